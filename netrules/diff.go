@@ -24,7 +24,7 @@ type op struct {
 	verb   opVerb
 	key    chainKey
 	rule   encoded // opAppend, opInsert
-	handle uint64  // opDelRule
+	handle uint64  // opDelRule; of opInsert, unless 0, the rule that it comes before
 	owner  string
 	keep   bool // the rule's handle will be needed
 	text   func() string

@@ -23,6 +23,7 @@ type kernelRule struct {
 	handle uint64
 	print  fingerprint // zero: not ours
 	jump   string      // the chain it jumps to
+	always Verb        // what it does with every packet, if so; only where one chain was read
 }
 
 // read lists tables nat and filter.
@@ -77,8 +78,13 @@ func (w *Writer) read() (*kernel, error) {
 }
 
 func (k *kernel) addRule(b []byte) {
-	var key chainKey
-	var r kernelRule
+	key, r := parseRule(b)
+	if c := k.chains[key]; c != nil {
+		c.rules = append(c.rules, r)
+	}
+}
+
+func parseRule(b []byte) (key chainKey, r kernelRule) {
 	attributes(b, func(typ uint16, data []byte) {
 		switch typ {
 		case unix.NFTA_RULE_TABLE:
@@ -93,9 +99,7 @@ func (k *kernel) addRule(b []byte) {
 			r.jump = jumpOf(data)
 		}
 	})
-	if c := k.chains[key]; c != nil {
-		c.rules = append(c.rules, r)
-	}
+	return key, r
 }
 
 func handleOf(data []byte) uint64 {

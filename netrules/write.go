@@ -161,6 +161,9 @@ func (w *Writer) add(t *transaction, o *op) uint32 {
 	return w.c.op(t, unix.NFT_MSG_NEWRULE, flags, f, o.owner, what, func(b *buffer) {
 		b.str(unix.NFTA_RULE_TABLE, o.key.table)
 		b.str(unix.NFTA_RULE_CHAIN, o.key.name)
+		if o.handle != 0 {
+			b.u64(unix.NFTA_RULE_POSITION, o.handle)
+		}
 		b.b = append(b.b, o.rule.attrs...)
 	})
 }
