@@ -186,14 +186,14 @@ func (d *daemon) parts() error {
 	d.svcs.Core().V1().Services().Informer() // a factory starts the informers that were asked for
 	d.svcs.Discovery().V1().EndpointSlices().Informer()
 
-	var podCIDR netip.Prefix
+	var podCIDRs []netip.Prefix
 	if cfg.PodCIDR != "" {
-		podCIDR = netip.MustParsePrefix(cfg.PodCIDR)
+		podCIDRs = append(podCIDRs, netip.MustParsePrefix(cfg.PodCIDR))
 	}
 	var err error
 	d.net, err = network.New(network.Config{
-		NodeName: d.name, NodeIP: d.ip, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
-		MTU: cfg.Network.MTU, PodCIDR: podCIDR, ClusterCIDR: netip.MustParsePrefix(cfg.ClusterCIDR), ServiceCIDR: netip.MustParsePrefix(cfg.ServiceCIDR),
+		NodeName: d.name, NodeIPs: []netip.Addr{d.ip}, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
+		MTU: cfg.Network.MTU, PodCIDRs: podCIDRs, ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(cfg.ClusterCIDR)}, ServiceCIDRs: []netip.Prefix{netip.MustParsePrefix(cfg.ServiceCIDR)},
 		DNS: cfg.DNSAddress(), APIPort: apiPort(d.set.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodes.Core().V1().Nodes(), Logger: d.log,
 	})
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // Setting is one of the files below /proc/sys, in the network namespace of the calling thread.
 type Setting struct {
-	Name  string // as sysctl(8) prints it, such as net.ipv4.ip_forward
+	Name  string // as sysctl(8) prints it, such as net.ipv4.ip_forward; a dot in a link's name is a slash
 	Value string
 	// Default, if not empty, is the kernel's own value: only that one is replaced, another one is an operator's choice.
 	Default string
@@ -30,7 +30,7 @@ type Setting struct {
 var root = "/proc/sys"
 
 func (s Setting) path() string {
-	return filepath.Join(root, strings.ReplaceAll(s.Name, ".", "/"))
+	return filepath.Join(root, strings.NewReplacer(".", "/", "/", ".").Replace(s.Name))
 }
 
 func (s Setting) fits(have string) bool {

@@ -45,9 +45,9 @@ func TestPodsThatComeAndGoDoNotDisturbTheNetwork(t *testing.T) {
 	}()
 	err := a.try(func() error {
 		for n := range 50 { // the part of a turn that listens to the kernel
-			up, err := findUplink(a.net.cfg.NodeIP)
+			ups, _, err := a.net.uplinks()
 			if err == nil {
-				err = errors.Join(serviceRoute(a.net.cfg.ServiceCIDR, a.net.cfg.NodeIP, a.net.cfg.DNS), applyRoutes(plan{}, up))
+				err = errors.Join(a.net.routeServices(ups), applyRoutes(plan{}))
 			}
 			if err != nil {
 				return fmt.Errorf("turn %d: %w", n, err)

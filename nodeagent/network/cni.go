@@ -28,7 +28,11 @@ const Bridge = cniBridge
 
 // cniConfig is the configuration that the runtime hands to the CNI plugins
 // (CNI specification 0.4.0, which the plugins of Debian 12 and later all speak).
-func cniConfig(podCIDR netip.Prefix, mtu int) ([]byte, error) {
+func cniConfig(blocks []netip.Prefix, mtu int) ([]byte, error) {
+	var ranges []any // a pod gets an address of each
+	for _, b := range blocks {
+		ranges = append(ranges, []any{map[string]any{"subnet": b.Masked().String()}})
+	}
 	conf := map[string]any{
 		"cniVersion": "0.4.0",
 		"name":       cniName,
@@ -45,7 +49,7 @@ func cniConfig(podCIDR netip.Prefix, mtu int) ([]byte, error) {
 				"ipam": map[string]any{
 					"type":    "host-local",
 					"dataDir": ipamDir,
-					"ranges":  []any{[]any{map[string]any{"subnet": podCIDR.Masked().String()}}},
+					"ranges":  ranges,
 				},
 			},
 			map[string]any{"type": "portmap", "capabilities": map[string]any{"portMappings": true}, "snat": true},

@@ -1,261 +1,175 @@
 package network
 
 import (
+	"context"
 	"errors"
-	"fmt"
 	"net/netip"
-	"slices"
-	"strconv"
-	"strings"
-	"sync"
 
-	"github.com/coreos/go-iptables/iptables"
-	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
-	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/netrules"
 )
 
 const (
 	natTable     = "tripod_net"
 	natChain     = "postrouting"
-	localSet     = "local"
+	nodeSet      = "nodes"
 	forwardChain = "TRIPOD-FORWARD"
 	inputChain   = "TRIPOD-INPUT"
 )
 
-// firewall holds the rules of the pod network: an nf_tables table of our own for
-// masquerading, and chains in iptables' filter table, since an accept in a table
-// of our own would not outdo a DROP policy there.
+// ofTheLink are destinations that pods reach across their bridge, which shows them to the rules too.
+var ofTheLink = map[family]netip.Prefix{
+	ipv4: netip.MustParsePrefix("224.0.0.0/4"),
+	ipv6: netip.MustParsePrefix("fe00::/7"), // link-local and multicast
+}
+
+// firewall holds the rules of the pod network in one family: an nf_tables table of our own for masquerading, and chains
+// in iptables' filter table, since an accept in a table of our own would not outdo a DROP policy there.
 type firewall struct {
-	mu sync.Mutex
-	ip *iptables.IPTables // made on first use: it asks the binary for its version
-	// hooks are the built-in chains that lead to one of ours.
-	hooks map[string]string
-	there map[string]bool // what of ours was in nf_tables when it was last seen to
+	family  family
+	cluster netip.Prefix // invalid: the cluster lacks the family, and there are no rules
+
+	// What was written.
+	table *netrules.Table
+	tails map[string]netrules.Tail // by hook
 }
 
-// masquerade makes traffic of pods here that leaves the cluster carry the node's
-// address. It writes the table only when the kernel's differs.
-func (f *firewall) masquerade(pods, cluster netip.Prefix, direct []netip.Addr) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	c, err := nftables.New()
-	if err != nil {
-		return fmt.Errorf("open nf_tables: %w", err)
-	}
-	keep := []netip.Prefix{cluster.Masked(), netip.MustParsePrefix("224.0.0.0/4")}
-	for _, a := range direct {
-		if !cluster.Contains(a) {
-			keep = append(keep, netip.PrefixFrom(a, 32))
-		}
-	}
-	want := "tripod: " + pods.Masked().String() + " but to " + join(keep)
-	if have := tableComment(c); have == want {
-		return nil
-	}
-	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: natTable}
-	c.AddTable(t)
-	c.DelTable(t) // add first: deleting what is not there would fail the transaction
-	t = c.AddTable(t)
-	ch := c.AddChain(&nftables.Chain{Name: natChain, Table: t, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource})
-	set := &nftables.Set{Table: t, Name: localSet, KeyType: nftables.TypeIPAddr, Interval: true}
-	if err := c.AddSet(set, elements(keep)); err != nil {
-		return fmt.Errorf("nf_tables set %s: %w", localSet, err)
-	}
-	mask := ipNet(pods.Masked()).Mask
-	c.AddRule(&nftables.Rule{Table: t, Chain: ch, UserData: comment(want), Exprs: []expr.Any{
-		// ip saddr PODS
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: 12, Len: 4},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: mask, Xor: binaryutil.NativeEndian.PutUint32(0)},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: pods.Masked().Addr().AsSlice()},
-		// ip daddr != @local
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: 16, Len: 4},
-		&expr.Lookup{SourceRegister: 1, SetName: localSet, SetID: set.ID, Invert: true},
-		&expr.Counter{},
-		&expr.Masq{FullyRandom: true},
-	}})
-	if err := c.Flush(); err != nil {
-		return fmt.Errorf("write nf_tables table %s: %w", natTable, err)
-	}
-	return nil
-}
-
-// elements turns disjoint prefixes into the half-open intervals of a set.
-func elements(ps []netip.Prefix) []nftables.SetElement {
-	ps = slices.Clone(ps)
-	slices.SortFunc(ps, func(a, b netip.Prefix) int { return a.Addr().Compare(b.Addr()) })
-	var out []nftables.SetElement
-	for _, p := range ps {
-		out = append(out, nftables.SetElement{Key: p.Masked().Addr().AsSlice()})
-		if end := after(p); end.IsValid() {
-			out = append(out, nftables.SetElement{Key: end.AsSlice(), IntervalEnd: true})
-		}
+func newFirewalls(cluster []netip.Prefix) (out []*firewall) {
+	for _, f := range families {
+		out = append(out, &firewall{family: f, cluster: prefixIn(f, cluster), tails: map[string]netrules.Tail{}})
 	}
 	return out
 }
 
-// after is the first address behind p; invalid where p reaches the last one.
-func after(p netip.Prefix) netip.Addr {
-	b := p.Masked().Addr().As4()
-	for i := p.Bits(); i < 32; i++ {
-		b[i/8] |= 0x80 >> (i % 8)
+// apply writes the rules of the built-in network; a plan without a block of the family has none.
+func (f *firewall) apply(ctx context.Context, p plan) error {
+	block := prefixIn(f.family, p.blocks)
+	if f.tableLost() {
+		f.close() // a new one writes all of it
 	}
-	return netip.AddrFrom4(b).Next()
-}
-
-func join(ps []netip.Prefix) string {
-	s := make([]string, len(ps))
-	for i, p := range ps {
-		s[i] = p.String()
+	if f.table == nil {
+		t, err := netrules.OpenTable(f.family, natTable)
+		if err != nil {
+			return err
+		}
+		f.table = t
 	}
-	return strings.Join(s, ", ")
-}
-
-// comment is a rule's comment in libnftnl's user data form (type 0, length,
-// text, NUL), which nft prints; its length is a byte.
-func comment(s string) []byte {
-	if len(s) > 200 {
-		s = s[:180] + fmt.Sprintf("… %08x", sum(s))
+	if !block.IsValid() {
+		defer f.close()
+		return errors.Join(f.table.Delete(), f.accept("FORWARD", forwardChain))
 	}
-	return append(append([]byte{0, byte(len(s) + 1)}, s...), 0)
-}
-
-func sum(s string) uint32 {
-	h := uint32(2166136261)
-	for i := range len(s) {
-		h = (h ^ uint32(s[i])) * 16777619
+	err := f.table.Apply(ctx, f.content(block, p.direct))
+	if err != nil {
+		f.close()
 	}
-	return h
+	return errors.Join(err, f.accept("FORWARD", forwardChain,
+		netrules.Rule{Src: f.cluster, Comment: "tripod: from pods"},
+		netrules.Rule{Dst: f.cluster, Comment: "tripod: to pods"}))
 }
 
-// tableComment reads back what masquerade wrote; "" when the table, its chain or
-// its only rule is missing.
-func tableComment(c *nftables.Conn) string {
-	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: natTable}
-	rules, err := c.GetRules(t, &nftables.Chain{Name: natChain, Table: t})
-	if err != nil || len(rules) != 1 || len(rules[0].UserData) < 3 {
-		return ""
+// content makes traffic of pods here that leaves the cluster carry the node's address, and lets no pod tell others of
+// routes.
+func (f *firewall) content(block netip.Prefix, direct []netip.Addr) netrules.Content {
+	const sourceNAT, raw = 100, -300         // NF_IP_PRI_NAT_SRC, NF_IP_PRI_RAW
+	const advertisement, redirect = 134, 137 // RFC 4861
+	nodes := &netrules.Set{Key: []netrules.Datatype{netrules.TypeIPv4}, Elements: map[string]string{}}
+	for _, a := range direct {
+		if familyOf(a) == f.family {
+			nodes.Elements[string(a.AsSlice())] = ""
+		}
 	}
-	d := rules[0].UserData
-	return string(d[2 : len(d)-1])
+	chains := map[string]netrules.TableChain{natChain: {
+		Hook: &netrules.Hook{Type: "nat", Hook: netrules.HookPostrouting, Priority: sourceNAT},
+		Rules: []netrules.TableRule{{Comment: "tripod: pods leave the cluster as their node", Matches: []netrules.Match{
+			netrules.From(f.family, block), netrules.Outside(f.family, f.cluster), netrules.Outside(f.family, ofTheLink[f.family]),
+			netrules.NotTo(f.family, nodeSet), netrules.Count(), netrules.MasqueradeFully(),
+		}}},
+	}}
+	if f.family == ipv6 {
+		nodes.Key[0] = netrules.TypeIPv6
+		guard := netrules.TableChain{Hook: &netrules.Hook{Type: "filter", Hook: netrules.HookPrerouting, Priority: raw}}
+		for _, typ := range []uint8{advertisement, redirect} {
+			guard.Rules = append(guard.Rules, netrules.TableRule{Comment: "tripod: pods are no routers", Matches: []netrules.Match{
+				netrules.ICMPv6From(cniBridge, typ), netrules.Count(), netrules.Verdict(netrules.Drop, ""),
+			}})
+		}
+		chains["prerouting"] = guard
+	}
+	return netrules.Content{Sets: map[string]*netrules.Set{nodeSet: nodes}, Chains: chains}
 }
 
-// acceptForward accepts traffic from and to pods in iptables' FORWARD, after
-// every rule but one that refuses all the rest: what an operator or a Service's
-// rules refuse stays refused.
-func (f *firewall) acceptForward(cluster netip.Prefix) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.accept("FORWARD", forwardChain, [][]string{
-		{"-s", cluster.Masked().String(), "-m", "comment", "--comment", "tripod: from pods", "-j", "ACCEPT"},
-		{"-d", cluster.Masked().String(), "-m", "comment", "--comment", "tripod: to pods", "-j", "ACCEPT"},
-	})
-}
-
-// acceptInput accepts what pods must reach on the hosts themselves, at the end of
-// INPUT likewise: the cluster's DNS on this node, and the API, whose Service leads
-// to the hosts' own addresses. Without dns, or with port 0, there is none.
-func (f *firewall) acceptInput(pods netip.Prefix, dns netip.Addr, api int) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	var rules [][]string
-	if dns.IsValid() {
-		for _, proto := range []string{"udp", "tcp"} {
-			rules = append(rules, []string{"-d", dns.String() + "/32", "-p", proto, "-m", proto, "--dport", "53", "-m", "comment", "--comment", "tripod: cluster DNS", "-j", "ACCEPT"})
+// acceptInput accepts what pods must reach on the hosts themselves: the cluster's DNS on this node, and the API, whose
+// Service leads to the hosts' own addresses. Without dns, or with port 0, there is none.
+func (f *firewall) acceptInput(dns netip.Addr, api int) error {
+	if !f.cluster.IsValid() {
+		return f.accept("INPUT", inputChain)
+	}
+	var rules []netrules.Rule
+	if dns.IsValid() && familyOf(dns) == f.family {
+		for _, proto := range []uint8{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
+			rules = append(rules, netrules.Rule{Dst: alone(dns), Proto: proto, DPort: 53, Comment: "tripod: cluster DNS"})
 		}
 	}
 	if api != 0 {
-		rules = append(rules, []string{"-s", pods.Masked().String(), "-p", "tcp", "-m", "tcp", "--dport", strconv.Itoa(api), "-m", "comment", "--comment", "tripod: API for pods", "-j", "ACCEPT"})
+		rules = append(rules, netrules.Rule{Src: f.cluster, Proto: unix.IPPROTO_TCP, DPort: uint16(api), Comment: "tripod: API for pods"})
 	}
-	if len(rules) == 0 {
-		return f.drop("INPUT", inputChain)
+	if f.family == ipv6 { // unlike ARP, it passes the rules
+		rules = append(rules, netrules.Rule{Src: f.cluster, Proto: unix.IPPROTO_ICMPV6, Comment: "tripod: neighbour discovery of pods"})
 	}
-	return f.accept("INPUT", inputChain, rules)
+	return f.accept("INPUT", inputChain, rules...)
 }
 
-// accept makes a chain of ours hold these rules, and the last of hook lead to it.
-func (f *firewall) accept(hook, chain string, rules [][]string) error {
-	if err := f.open(); err != nil {
-		return err
+// accept accepts what these rules match at the end of a built-in chain: what an operator or a Service's rules refuse
+// stays refused. Without rules, our chain goes.
+func (f *firewall) accept(hook, chain string, rules ...netrules.Rule) error {
+	for i := range rules {
+		rules[i].Do.Verb = netrules.Accept
 	}
-	exists, err := f.ip.ChainExists("filter", chain)
-	if err == nil && !exists {
-		err = f.ip.NewChain("filter", chain)
+	t := netrules.Tail{Family: f.family, Hook: hook, Chain: chain, Comment: "tripod: pod network", Rules: rules}
+	delete(f.tails, hook)
+	err := t.Keep()
+	if err == nil && len(rules) > 0 {
+		f.tails[hook] = t
 	}
-	if err != nil {
-		return fmt.Errorf("iptables chain %s: %w", chain, err)
-	}
-	have, err := f.ip.List("filter", chain)
-	if err != nil {
-		return fmt.Errorf("iptables chain %s: %w", chain, err)
-	}
-	for _, r := range rules {
-		if err := f.ip.AppendUnique("filter", chain, r...); err != nil {
-			return fmt.Errorf("iptables chain %s: %w", chain, err)
+	return err
+}
+
+// lost tells that somebody has removed what was written, or come before it. Others flush: a restart of
+// nftables.service begins with it.
+func (f *firewall) lost() bool {
+	for _, t := range f.tails {
+		if intact, err := t.Intact(); err == nil && !intact {
+			return true
 		}
 	}
-	if len(have) > 1+len(rules) { // rules of an older configuration
-		if err := f.ip.ClearChain("filter", chain); err != nil {
-			return fmt.Errorf("iptables chain %s: %w", chain, err)
-		}
-		for _, r := range rules {
-			if err := f.ip.Append("filter", chain, r...); err != nil {
-				return fmt.Errorf("iptables chain %s: %w", chain, err)
-			}
-		}
-	}
-	if err := f.lead(hook, chain); err != nil {
-		return fmt.Errorf("iptables %s: jump to %s: %w", hook, chain, err)
-	}
-	f.hooks[hook] = chain
-	return nil
+	return f.tableLost()
 }
 
-// drop removes a chain of ours and the jump to it, if they are there.
-func (f *firewall) drop(hook, chain string) error {
-	if f.open() != nil {
-		return nil // no iptables: nothing of ours in it
+func (f *firewall) tableLost() bool {
+	if f.table == nil {
+		return false
 	}
-	if ok, err := f.ip.ChainExists("filter", chain); err != nil || !ok {
-		return nil
+	if intact, err := f.table.Intact(); err == nil && !intact {
+		return true
 	}
-	delete(f.hooks, hook)
-	if err := errors.Join(f.ip.DeleteIfExists("filter", hook, jump(chain)...), f.ip.ClearAndDeleteChain("filter", chain)); err != nil {
-		return fmt.Errorf("remove iptables chain %s: %w", chain, err)
-	}
-	return nil
+	n, err := netrules.CountRules(f.family, natTable, natChain)
+	return err == nil && n != 1
 }
 
-func jump(chain string) []string {
-	return []string{"-m", "comment", "--comment", "tripod: pod network", "-j", chain}
+// close leaves the rules as they are.
+func (f *firewall) close() {
+	if f.table != nil {
+		_ = f.table.Close() // a socket with nothing under way
+		f.table = nil
+	}
 }
 
-func (f *firewall) open() error {
-	if f.ip != nil {
-		return nil
-	}
-	ip, err := iptables.New(iptables.IPFamily(iptables.ProtocolIPv4), iptables.Timeout(10))
-	if err != nil {
-		return fmt.Errorf("run iptables: %w: install it with `apt install iptables`", err)
-	}
-	f.ip, f.hooks = ip, map[string]string{}
-	return nil
-}
-
-// remove takes away every rule of the built-in network.
-func (f *firewall) remove() error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// removeRules takes away every rule that this package writes.
+func removeRules() error {
 	var errs []error
-	if c, err := nftables.New(); err != nil {
-		errs = append(errs, fmt.Errorf("open nf_tables: %w", err))
-	} else {
-		t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: natTable}
-		c.AddTable(t)
-		c.DelTable(t)
-		if err := c.Flush(); err != nil {
-			errs = append(errs, fmt.Errorf("remove nf_tables table %s: %w", natTable, err))
-		}
+	for _, f := range newFirewalls(nil) {
+		errs = append(errs, f.apply(context.Background(), plan{}), f.acceptInput(netip.Addr{}, 0))
 	}
-	return errors.Join(append(errs, f.drop("FORWARD", forwardChain))...)
+	return errors.Join(errs...)
 }

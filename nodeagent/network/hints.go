@@ -31,25 +31,18 @@ func (n *Network) setHints(now []string) {
 	n.mu.Unlock()
 	for _, h := range now {
 		if !slices.Contains(was, h) {
-			n.log.Warn("pod network: another program is in the way", "what", h)
+			n.log.Warn("pod network: something on this host is in the way", "what", h)
 		}
 	}
 }
 
 // misrouted compares the way that the host's routing takes to other nodes' pods with the planned one. A route to the
 // same place that is not ours stays, and so do rules and narrower routes that are before ours.
-func misrouted(p plan, up uplink) []string {
-	tunnel := -1
-	if l, err := netlink.LinkByName(tunnelName); err == nil {
-		tunnel = l.Attrs().Index
-	}
+func misrouted(p plan) []string {
+	links := indexes{}
 	var out []string
 	for _, r := range p.routes {
-		link := up.index
-		if r.vxlan {
-			link = tunnel
-		}
-		pod := r.dst.Addr().Next()
+		link, pod := links.of(r.link), gateway(r.dst)
 		got, err := netlink.RouteGet(pod.AsSlice())
 		if err == nil && len(got) > 0 && got[0].LinkIndex == link && got[0].Gw.Equal(r.via.AsSlice()) {
 			continue
@@ -79,11 +72,12 @@ func refusing(c *nftables.Conn, pods netip.Prefix) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list nf_tables chains: %w", err)
 	}
+	own := nftables.TableFamily(familyOf(pods.Addr()))
 	tables := map[string]*table{}
 	for _, ch := range chains {
 		t := ch.Table
-		if t.Family != nftables.TableFamilyINet && t.Family != nftables.TableFamilyIPv4 || t.Name == natTable ||
-			t.Family == nftables.TableFamilyIPv4 && slices.Contains([]string{"filter", "nat", "mangle", "raw", "security"}, t.Name) { // iptables'
+		if t.Family != nftables.TableFamilyINet && t.Family != own || strings.HasPrefix(t.Name, "tripod") ||
+			t.Family == own && slices.Contains([]string{"filter", "nat", "mangle", "raw", "security"}, t.Name) { // iptables'
 			continue
 		}
 		key := fmt.Sprint(t.Family, t.Name)
@@ -122,16 +116,20 @@ func advice(t *nftables.Table, closed map[nftables.ChainHook]string, pods netip.
 	if t.Name == "firewalld" {
 		return fmt.Sprintf("firewalld refuses what pods send: `firewall-cmd --permanent --zone=trusted --add-source=%s`, then `firewall-cmd --reload`", pods)
 	}
-	family := "ip"
+	ip := "ip"
+	if pods.Addr().Is6() {
+		ip = "ip6"
+	}
+	family := ip
 	if t.Family == nftables.TableFamilyINet {
 		family = "inet"
 	}
 	var rules []string
 	if ch := closed[*nftables.ChainHookForward]; ch != "" {
-		rules = append(rules, fmt.Sprintf("`nft insert rule %s %s %s ip saddr %s accept`, the same with daddr", family, t.Name, ch, pods))
+		rules = append(rules, fmt.Sprintf("`nft insert rule %s %s %s %s saddr %s accept`, the same with daddr", family, t.Name, ch, ip, pods))
 	}
 	if ch := closed[*nftables.ChainHookInput]; ch != "" {
-		rules = append(rules, fmt.Sprintf("`nft insert rule %s %s %s ip saddr %s accept`", family, t.Name, ch, pods))
+		rules = append(rules, fmt.Sprintf("`nft insert rule %s %s %s %s saddr %s accept`", family, t.Name, ch, ip, pods))
 	}
 	return fmt.Sprintf("the nf_tables table %s %s refuses what pods send: %s; and write it into its file, such as /etc/nftables.conf", family, t.Name, strings.Join(rules, ", "))
 }

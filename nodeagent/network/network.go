@@ -11,13 +11,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/google/nftables"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/labels"
-	coreinformers "k8s.io/client-go/informers/core/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
@@ -35,49 +34,19 @@ const (
 	patience = 30 * time.Second
 )
 
-// Mode says who makes the pod network.
-type Mode string
-
-// The modes.
-const (
-	ModeAuto Mode = "auto" // built in, unless the operator has a CNI configuration of their own
-	ModeNone Mode = "none" // somebody else, always
-)
-
-// Config is what New needs. Zero values take the default named.
-type Config struct {
-	NodeName    string
-	NodeIP      netip.Addr   // IPv4, on an interface of this host
-	Mode        Mode         // default auto
-	VXLAN       VXLANMode    // default auto
-	VXLANPort   int          // UDP, default 8472; the same on every node
-	MTU         int          // of pods, default from the interface that has NodeIP
-	PodCIDR     netip.Prefix // default Node.spec.podCIDR
-	ClusterCIDR netip.Prefix // default 10.244.0.0/16: traffic within it keeps the pods' addresses
-	ServiceCIDR netip.Prefix // default 10.96.0.0/16
-	DNS         netip.Addr   // IPv4, at which this node answers the cluster's names; invalid: it does not
-
-	APIPort int // of the cluster's API, which pods reach on the hosts that have it; 0: not known
-
-	CNIConfDir string   // default /etc/cni/net.d
-	CNIBinDirs []string // default /usr/lib/cni, /opt/cni/bin
-
-	Nodes  coreinformers.NodeInformer
-	Logger *slog.Logger
-
-	resultsDir string
-}
-
 // Network keeps the pod network of this host as the Nodes of the cluster need it.
 type Network struct {
-	cfg  Config
-	log  *slog.Logger
-	fw   *firewall
-	kick chan struct{}
+	cfg    Config
+	log    *slog.Logger
+	kick   chan struct{}
+	lacks  []string                       // hints that hold as long as the process
+	ranges atomic.Pointer[[]netip.Prefix] // of SetServiceRanges
 
 	// Of the goroutine that makes the turns.
-	modprobed bool // br_netfilter was asked for
-	kernel    sysctl.Keeper
+	firewalls  []*firewall
+	advertised []string // links that hear routers
+	modprobed  bool     // br_netfilter was asked for
+	kernel     sysctl.Keeper
 	// badResults are CNI results that said nothing at the last look.
 	badResults map[string]bool
 
@@ -91,25 +60,21 @@ type Network struct {
 
 // New checks the configuration. Nothing of the host is touched before Run.
 func New(cfg Config) (*Network, error) {
-	if cfg.NodeName == "" || cfg.Nodes == nil {
-		return nil, errors.New("pod network: NodeName and Nodes are required")
-	}
-	if !cfg.NodeIP.Is4() {
-		return nil, fmt.Errorf("pod network: node address %q is not IPv4: set nodeIP in the configuration", cfg.NodeIP)
-	}
 	cfg = cfg.withDefaults()
-	switch cfg.Mode {
-	case ModeAuto, ModeNone:
-	default:
-		return nil, fmt.Errorf("pod network: mode %q is not known: use auto or none", cfg.Mode)
+	if err := cfg.check(); err != nil {
+		return nil, fmt.Errorf("pod network: %w", err)
 	}
-	switch cfg.VXLAN {
-	case VXLANAuto, VXLANAlways, VXLANNever:
-	default:
-		return nil, fmt.Errorf("pod network: vxlan %q is not known: use auto, always or never", cfg.VXLAN)
-	}
-	n := &Network{cfg: cfg, log: cfg.Logger, fw: &firewall{}, kick: make(chan struct{}, 1), said: map[string]bool{},
+	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{},
 		ready: errors.New("pod network: not set up yet")}
+	if why := cfg.withoutIPv6(); why != "" && n.has(ipv6) {
+		if n.primary() == ipv6 {
+			return nil, fmt.Errorf("pod network: the cluster's pods have IPv6, and %s", why)
+		}
+		// A cluster that gains IPv6 must not lose this node by it.
+		n.cfg.ClusterCIDRs = cfg.ClusterCIDRs[:1]
+		n.lacks = []string{"pods of this node get no IPv6 address: " + why}
+	}
+	n.firewalls = newFirewalls(n.cfg.ClusterCIDRs)
 	if n.configured() {
 		n.ready = nil // a restart must not make the node NotReady for a moment
 	}
@@ -118,41 +83,15 @@ func New(cfg Config) (*Network, error) {
 	return n, nil
 }
 
+// has tells whether pods have a family.
+func (n *Network) has(f family) bool { return prefixIn(f, n.cfg.ClusterCIDRs).IsValid() }
+
+func (n *Network) primary() family { return familyOf(n.cfg.ClusterCIDRs[0].Addr()) }
+
 // configured tells whether our CNI configuration is in place.
 func (n *Network) configured() bool {
 	_, err := os.Stat(filepath.Join(n.cfg.CNIConfDir, cniFile))
 	return err == nil && n.cfg.Mode == ModeAuto
-}
-
-func (c Config) withDefaults() Config {
-	if c.Mode == "" {
-		c.Mode = ModeAuto
-	}
-	if c.VXLAN == "" {
-		c.VXLAN = VXLANAuto
-	}
-	if c.VXLANPort == 0 {
-		c.VXLANPort = 8472
-	}
-	if !c.ClusterCIDR.IsValid() {
-		c.ClusterCIDR = netip.MustParsePrefix("10.244.0.0/16")
-	}
-	if !c.ServiceCIDR.IsValid() {
-		c.ServiceCIDR = netip.MustParsePrefix("10.96.0.0/16")
-	}
-	if c.CNIConfDir == "" {
-		c.CNIConfDir = "/etc/cni/net.d"
-	}
-	if len(c.CNIBinDirs) == 0 {
-		c.CNIBinDirs = []string{"/usr/lib/cni", "/opt/cni/bin"}
-	}
-	if c.resultsDir == "" {
-		c.resultsDir = resultsDir
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	return c
 }
 
 // Ready returns nil when pods can be given an address, and otherwise what is missing.
@@ -185,7 +124,7 @@ func (n *Network) Run(ctx context.Context) error {
 		DeleteFunc: func(any) { n.Kick() },
 		UpdateFunc: func(old, new any) {
 			a, b := toNode(old.(*v1.Node)), toNode(new.(*v1.Node))
-			if a != b {
+			if !slices.Equal(a.ips, b.ips) || !slices.Equal(a.blocks, b.blocks) {
 				n.Kick()
 			}
 		},
@@ -194,6 +133,9 @@ func (n *Network) Run(ctx context.Context) error {
 		return fmt.Errorf("pod network: watch nodes: %w", err)
 	}
 	defer func() { _ = n.cfg.Nodes.Informer().RemoveEventHandler(reg) }()
+	for _, f := range n.firewalls {
+		defer f.close()
+	}
 	// The service route and forwarding need no API: Services that noded knew
 	// before a restart go on while the API is away.
 	n.Kick()
@@ -215,7 +157,7 @@ func (n *Network) Run(ctx context.Context) error {
 			if len(n.badResults) > 0 {
 				n.lookAtResults()
 			}
-			if n.fw.lost() {
+			if slices.ContainsFunc(n.firewalls, (*firewall).lost) {
 				n.Kick()
 			}
 			continue
@@ -284,7 +226,7 @@ func (n *Network) listen(ctx context.Context) {
 	said := false
 	rtnetlink.Watch(ctx, rtnetlink.Watcher{
 		Route: func(u netlink.RouteUpdate) {
-			if u.Protocol == RouteProtocol && u.Type == unixRTMDelRoute {
+			if u.Protocol == RouteProtocol && u.Type == unix.RTM_DELROUTE {
 				n.Kick()
 			}
 		},
@@ -294,7 +236,7 @@ func (n *Network) listen(ctx context.Context) {
 			}
 		},
 		Addr: func(u netlink.AddrUpdate) {
-			if a, ok := netip.AddrFromSlice(u.LinkAddress.IP); ok && (a.Unmap() == n.cfg.NodeIP || a.Unmap() == n.cfg.DNS && !u.NewAddr) {
+			if a, ok := netip.AddrFromSlice(u.LinkAddress.IP); ok && n.needs(a.Unmap()) {
 				n.Kick()
 			}
 		},
@@ -308,159 +250,12 @@ func (n *Network) listen(ctx context.Context) {
 	})
 }
 
+// needs tells whether an address of the host concerns the network.
+func (n *Network) needs(a netip.Addr) bool {
+	return a == n.cfg.DNS || slices.Contains(n.cfg.NodeIPs, a) || prefixIn(familyOf(a), n.cfg.ClusterCIDRs).Contains(a)
+}
+
 // owns tells whether a link's change can concern the network: pods' own links come and go.
 func (n *Network) owns(a *netlink.LinkAttrs) bool {
 	return a != nil && a.MasterIndex == 0 && !strings.HasPrefix(a.Name, "veth") && a.Name != "lo"
-}
-
-// Sync makes one turn: observe, plan, apply. It returns what is missing for pods
-// to be given addresses, or what could not be applied.
-func (n *Network) Sync(ctx context.Context) error {
-	up, err := findUplink(n.cfg.NodeIP)
-	if err != nil {
-		return fmt.Errorf("pod network: %w", err)
-	}
-	errs := []error{n.keepSettings(), serviceRoute(n.cfg.ServiceCIDR, n.cfg.NodeIP, n.cfg.DNS), n.fw.acceptInput(n.cfg.ClusterCIDR, n.cfg.DNS, n.cfg.APIPort)}
-	foreign, before, err := foreignConfig(n.cfg.CNIConfDir)
-	errs = append(errs, err)
-	if err == nil {
-		n.setOther(foreign)
-	}
-	if n.cfg.Mode == ModeNone || foreign != "" {
-		errs = append(errs, n.standAside(foreign))
-		n.fw.remember()
-		n.look(foreign, before, plan{}, up)
-		return errors.Join(errs...)
-	}
-	if m := missingPlugins(n.cfg.CNIBinDirs); len(m) > 0 {
-		errs = append(errs, fmt.Errorf("pod network: CNI plugins missing in %s: %s: install them with `apt install containernetworking-plugins`",
-			strings.Join(n.cfg.CNIBinDirs, ", "), strings.Join(m, ", ")))
-	}
-	if !n.cfg.Nodes.Informer().HasSynced() {
-		if n.configured() {
-			return errors.Join(errs...) // what an earlier process set up holds until the API tells more
-		}
-		return errors.Join(append(errs, errors.New("pod network: waiting for the list of nodes from the API"))...)
-	}
-	self, others, err := n.nodes()
-	if err != nil {
-		return errors.Join(append(errs, err)...)
-	}
-	p, problems := makePlan(self, up, others, n.cfg.VXLAN, n.cfg.MTU)
-	n.say(problems)
-	errs = append(errs, n.apply(p, up))
-	n.fw.remember()
-	n.look("", before, p, up)
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	conf, err := cniConfig(p.podCIDR, p.podMTU)
-	if err != nil {
-		return err
-	}
-	changed, err := writeCNI(n.cfg.CNIConfDir, conf)
-	if changed {
-		n.log.Info("pod network configured", "podCIDR", p.podCIDR.String(), "mtu", p.podMTU, "uplink", up.name, "routes", len(p.routes), "tunnels", len(p.tunnel))
-	}
-	return err
-}
-
-// look finds what of others is in the way.
-func (n *Network) look(foreign, before string, p plan, up uplink) {
-	hints := misrouted(p, up)
-	if before != "" {
-		hints = append(hints, fmt.Sprintf("new pods get no address that others reach: the runtime takes the first file by name in %s, and %s is a program's own network: rename it to 90-%s", n.cfg.CNIConfDir, before, before))
-	}
-	if foreign != "" {
-		if why := broken(n.cfg.CNIConfDir, foreign, n.cfg.CNIBinDirs); why != "" {
-			hints = append(hints, why)
-		}
-	} else if c, err := nftables.New(); err == nil {
-		closed, err := refusing(c, n.cfg.ClusterCIDR)
-		if err != nil {
-			n.log.Debug("pod network: others' rules not read", "err", err)
-		}
-		hints = append(hints, closed...)
-	}
-	n.setHints(hints)
-}
-
-func (n *Network) apply(p plan, up uplink) error {
-	return errors.Join(
-		applyTunnel(p, up, n.cfg.VXLANPort),
-		applyRoutes(p, up),
-		n.fw.masquerade(p.podCIDR, n.cfg.ClusterCIDR, p.direct),
-		n.fw.acceptForward(n.cfg.ClusterCIDR),
-	)
-}
-
-// standAside removes what the built-in network made, but the service route and the
-// DNS address, and tells whether somebody's configuration is there instead.
-func (n *Network) standAside(foreign string) error {
-	if err := os.Remove(filepath.Join(n.cfg.CNIConfDir, cniFile)); err == nil {
-		n.log.Info("built-in pod network stands aside", "for", foreign)
-	}
-	err := errors.Join(applyRoutes(plan{}, uplink{}), applyTunnel(plan{}, uplink{}, 0), n.fw.remove())
-	if foreign == "" {
-		return errors.Join(err, fmt.Errorf("pod network: network.mode is none and %s holds no CNI configuration: install a network, or set network.mode to auto", n.cfg.CNIConfDir))
-	}
-	return err
-}
-
-// say logs each problem once, and again after it was gone.
-func (n *Network) say(problems []error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	now := map[string]bool{}
-	for _, p := range problems {
-		now[p.Error()] = true
-		if !n.said[p.Error()] {
-			n.log.Warn("pod network: a node is left out", "err", p)
-		}
-	}
-	n.said = now
-}
-
-// nodes reads this node and the others from the cache.
-func (n *Network) nodes() (self node, others []node, err error) {
-	list, err := n.cfg.Nodes.Lister().List(labels.Everything())
-	if err != nil {
-		return self, nil, fmt.Errorf("pod network: list nodes: %w", err)
-	}
-	for _, o := range list {
-		if o.Name == n.cfg.NodeName {
-			self = toNode(o)
-		} else {
-			others = append(others, toNode(o))
-		}
-	}
-	if n.cfg.PodCIDR.IsValid() {
-		self.podCIDR = n.cfg.PodCIDR
-	}
-	self.name, self.ip = n.cfg.NodeName, n.cfg.NodeIP
-	if !self.podCIDR.IsValid() {
-		return self, nil, fmt.Errorf("pod network: node %s has no pod CIDR yet: the cluster's leader assigns it after registration; see `controld status` on a peer if it does not", n.cfg.NodeName)
-	}
-	return self, others, nil
-}
-
-// toNode takes the IPv4 side of a Node.
-func toNode(o *v1.Node) node {
-	out := node{name: o.Name}
-	for _, c := range append(slices.Clone(o.Spec.PodCIDRs), o.Spec.PodCIDR) {
-		if p, err := netip.ParsePrefix(c); err == nil && p.Addr().Is4() {
-			out.podCIDR = p
-			break
-		}
-	}
-	for _, a := range o.Status.Addresses {
-		if a.Type != v1.NodeInternalIP {
-			continue
-		}
-		if ip, err := netip.ParseAddr(a.Address); err == nil && ip.Unmap().Is4() {
-			out.ip = ip.Unmap()
-			break
-		}
-	}
-	return out
 }

@@ -2,6 +2,7 @@ package network
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/netip"
 	"path/filepath"
 	"reflect"
@@ -14,11 +15,11 @@ import (
 
 func mk(name, ip, cidr string) node {
 	n := node{name: name}
-	if ip != "" {
-		n.ip = netip.MustParseAddr(ip)
+	for _, s := range strings.Fields(ip) {
+		n.ips = append(n.ips, netip.MustParseAddr(s))
 	}
-	if cidr != "" {
-		n.podCIDR = netip.MustParsePrefix(cidr)
+	for _, s := range strings.Fields(cidr) {
+		n.blocks = append(n.blocks, netip.MustParsePrefix(s))
 	}
 	return n
 }
@@ -50,11 +51,11 @@ func TestPlan(t *testing.T) {
 			routes: "10.244.1.0/24>192.0.2.2", podMTU: 1500, problems: []string{"node z"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			p, problems := makePlan(self, up, tc.others, tc.mode, tc.mtu)
+			p, problems := makePlan(self, uplinks{ipv4: up}, tc.others, tc.mode, tc.mtu)
 			var got []string
 			for _, r := range p.routes {
 				s := r.dst.String() + ">" + r.via.String()
-				if r.vxlan {
+				if r.link == tunnelName {
 					s += "v"
 				}
 				got = append(got, s)
@@ -74,9 +75,39 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestPlanOfTwoFamilies(t *testing.T) {
+	for _, tc := range []struct {
+		name, own, other string // addresses
+		mode             VXLANMode
+		mtu              int    // of the uplinks
+		want             string // links by family, MTUs of pods and tunnel
+		problem          string
+	}{
+		{"the other lacks IPv6", "192.0.2.1 2001:db8::1", "192.0.2.2", VXLANAuto, 1500, "[eth0 tripod.vxlan] 1500 1450", ""},
+		{"their order does not matter", "2001:db8::1 192.0.2.1", "192.0.2.2 2001:db8::2", VXLANAlways, 1500, "[tripod.vxlan tripod.vxlan] 1450 1450", ""},
+		{"over IPv6", "2001:db8::1", "2001:db8::2", VXLANAuto, 1500, "[tripod.vxlan eth0] 1430 1430", ""},
+		{"no tunnel allowed", "192.0.2.1", "192.0.2.2", VXLANNever, 1500, "[eth0] 1500 1450", "network.vxlan is never"},
+		{"no family in common", "192.0.2.1", "2001:db8::2", VXLANAuto, 1500, "[] 1500 1450", "first family"},
+		{"no room for IPv6", "192.0.2.1", "192.0.2.2", VXLANAlways, 1280, "[tripod.vxlan] 1280 1230", "raise the MTU"},
+	} {
+		self, ups := mk("a", tc.own, "10.244.0.0/24 fd00:244::/64"), uplinks{}
+		for _, ip := range self.ips {
+			ups[familyOf(ip)] = uplink{name: "eth0", mtu: tc.mtu, ip: ip, onLink: netip.PrefixFrom(ip, 24)}
+		}
+		p, problems := makePlan(self, ups, []node{mk("b", tc.other, "10.244.1.0/24 fd00:244:0:1::/64")}, tc.mode, 0)
+		var links []string
+		for _, r := range p.routes {
+			links = append(links, r.link)
+		}
+		if got := fmt.Sprint(links, p.podMTU, p.tunnelMTU); got != tc.want || (problems == nil) != (tc.problem == "") || !strings.Contains(fmt.Sprint(problems), tc.problem) {
+			t.Errorf("%s: %s, %v", tc.name, got, problems)
+		}
+	}
+}
+
 func TestTunnelAddressesDiffer(t *testing.T) {
 	seen := map[string]string{}
-	for _, a := range []string{"192.0.2.1", "192.0.2.2", "192.1.2.1", "10.0.0.1"} {
+	for _, a := range []string{"192.0.2.1", "192.0.2.2", "192.1.2.1", "10.0.0.1", "2001:db8:1::1", "2001:db8:2::1"} {
 		m := tunnelMAC(netip.MustParseAddr(a))
 		if m[0]&1 != 0 || m[0]&2 == 0 {
 			t.Errorf("%s of %s is no local unicast address", m, a)
@@ -88,36 +119,17 @@ func TestTunnelAddressesDiffer(t *testing.T) {
 	}
 }
 
-func TestSetElementsCoverExactlyThePrefixes(t *testing.T) {
-	els := elements([]netip.Prefix{netip.MustParsePrefix("224.0.0.0/4"), netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("192.0.2.7/32")})
-	in := func(s string) bool {
-		a, inside := netip.MustParseAddr(s), false
-		for _, e := range els {
-			if k, _ := netip.AddrFromSlice(e.Key); k.Compare(a) <= 0 {
-				inside = !e.IntervalEnd
-			}
-		}
-		return inside
-	}
-	for s, want := range map[string]bool{"10.244.0.0": true, "10.244.255.255": true, "10.245.0.0": false, "10.243.255.255": false,
-		"192.0.2.7": true, "192.0.2.8": false, "192.0.2.6": false, "224.0.0.1": true, "239.255.255.255": true, "240.0.0.0": false} {
-		if in(s) != want {
-			t.Errorf("%s: inside is %v", s, in(s))
-		}
-	}
-}
-
-func TestNodesAreReadByTheirIPv4Side(t *testing.T) {
+func TestNodesAreReadInBothFamilies(t *testing.T) {
 	got := toNode(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}, Spec: v1.NodeSpec{PodCIDR: "2001:db8::/64", PodCIDRs: []string{"2001:db8::/64", "10.244.3.0/24"}},
 		Status: v1.NodeStatus{Addresses: []v1.NodeAddress{{Type: v1.NodeHostName, Address: "n"}, {Type: v1.NodeExternalIP, Address: "203.0.113.1"},
 			{Type: v1.NodeInternalIP, Address: "2001:db8::1"}, {Type: v1.NodeInternalIP, Address: "192.0.2.5"}}}})
-	if want := mk("n", "192.0.2.5", "10.244.3.0/24"); !reflect.DeepEqual(got, want) {
+	if want := mk("n", "2001:db8::1 192.0.2.5", "2001:db8::/64 10.244.3.0/24"); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v", got)
 	}
 }
 
 func TestCNIConfiguration(t *testing.T) {
-	b, err := cniConfig(netip.MustParsePrefix("10.244.3.7/24"), 1450)
+	b, err := cniConfig([]netip.Prefix{netip.MustParsePrefix("10.244.3.7/24")}, 1450)
 	if err != nil {
 		t.Fatal(err)
 	}

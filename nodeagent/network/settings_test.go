@@ -44,7 +44,8 @@ func running(t *testing.T) {
 		t.Fatal(err)
 	}
 	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
-	n, err := New(Config{NodeName: "n1", NodeIP: netip.MustParseAddr("192.0.2.1"), CNIConfDir: t.TempDir(), Nodes: inf.Core().V1().Nodes()})
+	n, err := New(Config{NodeName: "n1", NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ClusterCIDRs: prefixes(both, podNet), ServiceCIDRs: prefixes(both, serviceNet),
+		CNIConfDir: t.TempDir(), Nodes: inf.Core().V1().Nodes()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +70,10 @@ func running(t *testing.T) {
 func TestKernelSettingsStayWhoeverResetsThem(t *testing.T) {
 	running(t)
 	want := map[string]string{
-		"net.ipv4.ip_forward": "1",
+		"net.ipv4.ip_forward":                 "1",
+		"net.ipv6.conf.all.forwarding":        "1",
+		"net.ipv6.conf.uplink.accept_ra":      "2",
+		"net.bridge.bridge-nf-call-ip6tables": "1",
 		// kube-proxy's: a client that has closed its sending side may wait for the answer.
 		"net.netfilter.nf_conntrack_tcp_timeout_close_wait":  "3600",
 		"net.netfilter.nf_conntrack_tcp_timeout_established": "86400",
@@ -78,7 +82,8 @@ func TestKernelSettingsStayWhoeverResetsThem(t *testing.T) {
 		until(t, name+" to be "+value, func() bool { return setting(t, name) == value })
 	}
 	// As `sysctl --system` does with a hardening guide's file.
-	for name, value := range map[string]string{"net.ipv4.ip_forward": "0", "net.netfilter.nf_conntrack_tcp_timeout_close_wait": "60"} {
+	for name, value := range map[string]string{"net.ipv4.ip_forward": "0", "net.ipv6.conf.uplink.accept_ra": "1", "net.bridge.bridge-nf-call-ip6tables": "0",
+		"net.netfilter.nf_conntrack_tcp_timeout_close_wait": "60"} {
 		if err := os.WriteFile("/proc/sys/"+strings.ReplaceAll(name, ".", "/"), []byte(value), 0o644); err != nil {
 			t.Fatal(err)
 		}

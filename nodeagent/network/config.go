@@ -1,0 +1,111 @@
+package network
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+
+	coreinformers "k8s.io/client-go/informers/core/v1"
+)
+
+// Mode says who makes the pod network.
+type Mode string
+
+// The modes.
+const (
+	ModeAuto Mode = "auto" // built in, unless the operator has a CNI configuration of their own
+	ModeNone Mode = "none" // somebody else, always
+)
+
+// Config is what New needs. Zero values take the default named.
+type Config struct {
+	NodeName  string
+	NodeIPs   []netip.Addr // on interfaces of this host: at most one of a family, the primary first
+	Mode      Mode         // default auto
+	VXLAN     VXLANMode    // default auto
+	VXLANPort int          // UDP, default 8472; the same on every node
+	MTU       int          // of pods, default from the interface that has the node's address
+
+	// Networks are at most one of a family, the cluster's primary family first.
+	PodCIDRs     []netip.Prefix // default, for each family, of Node.spec.podCIDRs
+	ClusterCIDRs []netip.Prefix // required: pods have these families, and keep their addresses within them
+	ServiceCIDRs []netip.Prefix // required
+	DNS          netip.Addr     // at which this node answers the cluster's names; invalid: it does not
+
+	APIPort int // of the cluster's API, which pods reach on the hosts that have it; 0: not known
+
+	CNIConfDir string   // default /etc/cni/net.d
+	CNIBinDirs []string // default /usr/lib/cni, /opt/cni/bin
+
+	Nodes  coreinformers.NodeInformer
+	Logger *slog.Logger
+
+	resultsDir string
+}
+
+func (c Config) withDefaults() Config {
+	if c.Mode == "" {
+		c.Mode = ModeAuto
+	}
+	if c.VXLAN == "" {
+		c.VXLAN = VXLANAuto
+	}
+	if c.VXLANPort == 0 {
+		c.VXLANPort = 8472
+	}
+	if c.CNIConfDir == "" {
+		c.CNIConfDir = "/etc/cni/net.d"
+	}
+	if len(c.CNIBinDirs) == 0 {
+		c.CNIBinDirs = []string{"/usr/lib/cni", "/opt/cni/bin"}
+	}
+	if c.resultsDir == "" {
+		c.resultsDir = resultsDir
+	}
+	if c.Logger == nil {
+		c.Logger = slog.Default()
+	}
+	return c
+}
+
+func (c Config) check() error {
+	if c.NodeName == "" || c.Nodes == nil || len(c.NodeIPs) == 0 || len(c.ClusterCIDRs) == 0 || len(c.ServiceCIDRs) == 0 {
+		return errors.New("NodeName, Nodes, NodeIPs, ClusterCIDRs and ServiceCIDRs are required")
+	}
+	var ips []netip.Prefix
+	for _, a := range c.NodeIPs {
+		ips = append(ips, alone(a))
+	}
+	if !oneEach(ips) {
+		return fmt.Errorf("the node's addresses %v are not at most one of each family: correct nodeIP in the configuration", c.NodeIPs)
+	}
+	for _, list := range [][]netip.Prefix{c.PodCIDRs, c.ClusterCIDRs, c.ServiceCIDRs} {
+		if !oneEach(list) {
+			return fmt.Errorf("the networks %v are not at most one of each family: correct the configuration", list)
+		}
+	}
+	switch c.Mode {
+	case ModeAuto, ModeNone:
+	default:
+		return fmt.Errorf("mode %q is not known: use auto or none", c.Mode)
+	}
+	switch c.VXLAN {
+	case VXLANAuto, VXLANAlways, VXLANNever:
+	default:
+		return fmt.Errorf("vxlan %q is not known: use auto, always or never", c.VXLAN)
+	}
+	return nil
+}
+
+// withoutIPv6 says why pods on this host can have no IPv6; "" if they can.
+func (c Config) withoutIPv6() string {
+	if _, err := os.Stat(ipv6Conf); err != nil {
+		return "this kernel has no IPv6: boot it without ipv6.disable=1"
+	}
+	if c.MTU > 0 && c.MTU < minMTU[ipv6] {
+		return fmt.Sprintf("network.mtu is %d: raise it to %d or more", c.MTU, minMTU[ipv6])
+	}
+	return ""
+}

@@ -1,0 +1,56 @@
+package network
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/tripod-cluster/tripod/netrules"
+)
+
+// family is IPv4 or IPv6. The kernel has the same numbers for them in rules, addresses and routes.
+type family = netrules.Family
+
+const (
+	ipv4 = netrules.IPv4
+	ipv6 = netrules.IPv6
+)
+
+var families = []family{ipv4, ipv6}
+
+func familyOf(a netip.Addr) family {
+	if a.Is4() {
+		return ipv4
+	}
+	return ipv6
+}
+
+// addrIn is the first address of a family; invalid where there is none.
+func addrIn(f family, list []netip.Addr) netip.Addr {
+	for _, a := range list {
+		if a.IsValid() && familyOf(a) == f {
+			return a
+		}
+	}
+	return netip.Addr{}
+}
+
+// prefixIn is the first network of a family; invalid where there is none.
+func prefixIn(f family, list []netip.Prefix) netip.Prefix {
+	for _, p := range list {
+		if p.IsValid() && familyOf(p.Addr()) == f {
+			return p.Masked()
+		}
+	}
+	return netip.Prefix{}
+}
+
+// oneEach tells whether all are valid, and no two of one family.
+func oneEach(list []netip.Prefix) bool {
+	if slices.ContainsFunc(list, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }) {
+		return false
+	}
+	return len(list) < 2 || len(list) == 2 && list[0].Addr().Is4() != list[1].Addr().Is4()
+}
+
+// alone is the network of one address.
+func alone(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }

@@ -1,0 +1,152 @@
+package network
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+)
+
+// Rules as other programs leave them.
+func TestPodsPassTheFirewallsOfOthers(t *testing.T) {
+	for name, rules := range map[string]string{
+		"iptables-persistent": `
+			-A INPUT -m state --state RELATED,ESTABLISHED -j ACCEPT
+			-A INPUT -i lo -j ACCEPT
+			-A INPUT -j REJECT
+			-A FORWARD -j REJECT`,
+		"ufw with routed traffic rejected": `
+			-P INPUT DROP
+			-N ufw-before-forward
+			-N ufw-reject-forward
+			-A ufw-before-forward -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+			-A ufw-reject-forward -j REJECT
+			-A FORWARD -j ufw-before-forward
+			-A FORWARD -j ufw-reject-forward`,
+		"Docker": `
+			-P FORWARD DROP
+			-N DOCKER
+			-N DOCKER-USER
+			-N DOCKER-ISOLATION-STAGE-1
+			-N DOCKER-ISOLATION-STAGE-2
+			-A FORWARD -j DOCKER-USER
+			-A FORWARD -j DOCKER-ISOLATION-STAGE-1
+			-A FORWARD -o docker0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+			-A FORWARD -o docker0 -j DOCKER
+			-A FORWARD -i docker0 ! -o docker0 -j ACCEPT
+			-A DOCKER-ISOLATION-STAGE-1 -i docker0 ! -o docker0 -j DOCKER-ISOLATION-STAGE-2
+			-A DOCKER-ISOLATION-STAGE-1 -j RETURN
+			-A DOCKER-ISOLATION-STAGE-2 -o docker0 -j DROP
+			-A DOCKER-ISOLATION-STAGE-2 -j RETURN
+			-A DOCKER-USER -j RETURN`,
+	} {
+		for _, variant := range []string{"nft", "legacy"} {
+			t.Run(name+"/"+variant, func(t *testing.T) {
+				t.Parallel()
+				if _, err := os.Stat("/proc/net/ip6_tables_names"); err != nil && variant == "legacy" {
+					t.Skip("this kernel has no legacy iptables loaded")
+				}
+				s := kind{pods: both, hosts: both}.site(t)
+				a, b := s.hosts[0], s.hosts[1]
+				b.do(removeRules) // there they come before noded's own
+				for _, h := range s.hosts {
+					for _, f := range both {
+						// Hosts of IPv6 must find each other.
+						h.sh("%s-%s-restore -w -n <<-E\n*filter\n-A INPUT -i eth0 -p 58 -j ACCEPT%s\nCOMMIT\nE", tool[f], variant, rules)
+					}
+					h.sync()
+				}
+				b.pod.serve(":8080")
+				b.serve(dnsIP + ":53")
+				b.pod.expect(dnsIP+":53", b.pod.ip[ipv4])
+				b.serve(":6443") // the API's Service leads pods to the hosts' own addresses
+				near := b.addPod()
+				for _, f := range both {
+					for _, p := range []*pod{a.pod, near} {
+						p.expect(at(b.pod.ip[f], 8080), p.ip[f])
+						p.expect(at(b.ip[f], 6443), p.ip[f])
+					}
+				}
+				counted := func() string { return a.sh("iptables-%s -w -v -S %s", variant, forwardChain) }
+				if a.sync(); strings.Contains(strings.Split(counted(), "\n")[1], "-c 0 0") {
+					t.Errorf("a turn without change wrote rules:\n%s", counted())
+				}
+				a.do(removeRules)
+				if left := a.sh("iptables-%s-save; ip6tables-%[1]s-save", variant); strings.Contains(left, "TRIPOD") {
+					t.Errorf("rules are left:\n%s", left)
+				}
+			})
+		}
+	}
+}
+
+func TestRulesThatOthersFlushOrComeBeforeAreMissed(t *testing.T) {
+	s := kind{pods: both, hosts: both}.site(t)
+	a := s.hosts[0]
+	lost := func() (is bool) {
+		a.do(func() error { is = slices.ContainsFunc(a.net.firewalls, (*firewall).lost); return nil })
+		return is
+	}
+	mended := func(what string) {
+		t.Helper()
+		if !lost() {
+			t.Errorf("%s: nothing is missed", what)
+		}
+		if a.sync(); lost() {
+			t.Errorf("%s: not mended", what)
+		}
+	}
+	for _, line := range []string{"iptables -F FORWARD", "ip6tables -F " + inputChain, "ip6tables -I FORWARD -j DROP", "iptables -A FORWARD -p tcp --dport 25 -j REJECT"} {
+		a.sh("%s", line)
+		mended(line)
+	}
+	s.out.serve(":25")
+	if _, err := a.pod.ask(at(hostIP(ipv4, outside), 25)); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("what the operator refuses by a later rule: %v", err)
+	}
+	s.out.serve(":8080")
+	for what, flush := range map[string]func(*nftables.Conn){
+		"nft flush ruleset": (*nftables.Conn).FlushRuleset, // Debian's nftables.service begins with it
+		"nft flush table": func(c *nftables.Conn) {
+			c.FlushTable(&nftables.Table{Family: nftables.TableFamilyIPv6, Name: natTable})
+		},
+	} {
+		a.do(func() error { c := &nftables.Conn{}; flush(c); return c.Flush() })
+		mended(what)
+		for _, f := range both {
+			a.pod.expect(at(hostIP(f, outside), 8080), a.ip[f])
+		}
+	}
+}
+
+func TestRulesOfTheFirstReleaseAreTakenOver(t *testing.T) {
+	s := newSite(t, VXLANAuto)
+	a := s.hosts[0]
+	a.iptables("-P", "FORWARD", "DROP")
+	want := a.run("iptables", "-S")
+	a.do(removeRules)
+	a.sh(`iptables -N TRIPOD-FORWARD
+		iptables -A TRIPOD-FORWARD -s 10.244.0.0/16 -m comment --comment "tripod: from pods" -j ACCEPT
+		iptables -A TRIPOD-FORWARD -d 10.244.0.0/16 -m comment --comment "tripod: to pods" -j ACCEPT
+		iptables -A FORWARD -m comment --comment "tripod: pod network" -j TRIPOD-FORWARD`)
+	a.do(func() error {
+		c := &nftables.Conn{}
+		tab := c.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: natTable})
+		ch := c.AddChain(&nftables.Chain{Name: natChain, Table: tab, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource})
+		c.AddRule(&nftables.Rule{Table: tab, Chain: ch, Exprs: []expr.Any{&expr.Masq{FullyRandom: true}}})
+		return c.Flush()
+	})
+	talk := a.pod.talk(s.out, hostIP(ipv4, outside))
+	a.restart(only4)
+	talk()
+	if got := a.run("iptables", "-S"); got != want {
+		t.Errorf("rules:\n%s\nwant:\n%s", got, want)
+	}
+	s.hosts[1].pod.serve(":8080")
+	a.pod.expect("10.244.2.2:8080", "10.244.1.2")
+}

@@ -1,0 +1,93 @@
+package network
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"syscall"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+)
+
+// RouteProtocol marks the routes that are ours; iproute2 shows it as
+// "proto 84". No routing daemon is assigned it (iproute2, rt_protos).
+const RouteProtocol = netlink.RouteProtocol(84)
+
+func listRoutes(family int, filter *netlink.Route, mask uint64) ([]netlink.Route, error) {
+	list, err := rtnetlink.List(func() ([]netlink.Route, error) { return netlink.RouteListFiltered(family, filter, mask) })
+	if err != nil {
+		return nil, fmt.Errorf("list routes: %w", err)
+	}
+	return list, nil
+}
+
+// ourRoutes lists the routes that are ours, of both families.
+func ourRoutes() (toPods, toServices []netlink.Route, err error) {
+	list, err := listRoutes(netlink.FAMILY_ALL, &netlink.Route{Protocol: RouteProtocol}, netlink.RT_FILTER_PROTOCOL)
+	services := indexes{}.of(serviceBridge)
+	for _, r := range list {
+		if r.LinkIndex == services {
+			toServices = append(toServices, r)
+		} else {
+			toPods = append(toPods, r)
+		}
+	}
+	return toPods, toServices, err
+}
+
+// applyRoutes makes the routes of the plan, and removes our others to pods.
+func applyRoutes(p plan) error {
+	have, _, err := ourRoutes()
+	if err != nil {
+		return err
+	}
+	return changeRoutes(have, p.routes)
+}
+
+// changeRoutes turns routes of ours into the wanted ones. A route to the same place that is not ours stays: the
+// operator knows better.
+func changeRoutes(have []netlink.Route, routes []route) error {
+	links := indexes{}
+	want := map[netip.Prefix]*netlink.Route{}
+	for _, r := range routes {
+		w := &netlink.Route{Dst: ipNet(r.dst), Gw: r.via.AsSlice(), Src: r.src.AsSlice(), LinkIndex: links.of(r.link), Protocol: RouteProtocol}
+		switch {
+		case !r.via.IsValid():
+			w.Scope = netlink.SCOPE_LINK
+		case r.link == tunnelName && r.via.Is4():
+			w.Flags = int(netlink.FLAG_ONLINK)
+		}
+		want[r.dst] = w
+	}
+	var errs []error
+	ours := map[netip.Prefix]bool{}
+	for _, h := range have {
+		dst, _ := prefixOf(h.Dst)
+		switch w := want[dst]; {
+		case w == nil:
+			if err := netlink.RouteDel(&h); err != nil && !errors.Is(err, syscall.ESRCH) {
+				errs = append(errs, fmt.Errorf("remove route to %s: %w", dst, err))
+			}
+		case w.LinkIndex == h.LinkIndex && w.Gw.Equal(h.Gw) && w.Src.Equal(h.Src):
+			delete(want, dst)
+		default:
+			ours[dst] = true // replaced below, without a moment without a route
+		}
+	}
+	for _, r := range routes {
+		w := want[r.dst]
+		if w == nil {
+			continue
+		}
+		write := netlink.RouteAdd
+		if ours[r.dst] {
+			write = netlink.RouteReplace
+		}
+		if err := write(w); err != nil && !errors.Is(err, syscall.EEXIST) {
+			errs = append(errs, fmt.Errorf("route to %s over %s: %w", r.dst, r.link, err))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,277 @@
+package network
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/informers"
+	coreinformers "k8s.io/client-go/informers/core/v1"
+	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/tools/cache"
+)
+
+const (
+	dnsIP     = "10.96.0.10"
+	pluginDir = "/usr/lib/cni" // of the package containernetworking-plugins
+	outside   = 100            // the number of the machine that is no node
+)
+
+var (
+	only4, only6   = []family{ipv4}, []family{ipv6}
+	both, sixFirst = []family{ipv4, ipv6}, []family{ipv6, ipv4}
+
+	podNet     = map[family]string{ipv4: "10.244.0.0/16", ipv6: "fd00:244::/56"}
+	serviceNet = map[family]string{ipv4: "10.96.0.0/16", ipv6: "fd00:96::/112"}
+	tool       = map[family]string{ipv4: "iptables", ipv6: "ip6tables"}
+)
+
+func numbered(f family, i int, v4, v6 string) string {
+	return fmt.Sprintf(map[family]string{ipv4: v4, ipv6: v6}[f], i)
+}
+
+func hostIP(f family, i int) string    { return numbered(f, i, "192.0.2.%d", "2001:db8::%d") }
+func serviceIP(f family, i int) string { return numbered(f, i, "10.96.0.%d", "fd00:96::%d") }
+func at(ip string, port int) string    { return net.JoinHostPort(ip, strconv.Itoa(port)) }
+
+func prefixes(fs []family, of map[family]string) (out []netip.Prefix) {
+	for _, f := range fs {
+		out = append(out, netip.MustParsePrefix(of[f]))
+	}
+	return out
+}
+
+// kind is a kind of site: the families of its pods and of its hosts.
+type kind struct {
+	pods, hosts []family
+	vxlan       VXLANMode
+	prepare     func(*host) // before noded's first turn; may be nil
+}
+
+// site is two nodes and an outside host on one segment, without a default route.
+type site struct {
+	kind
+	sw    *space
+	out   *space // knows nothing of pods
+	hosts []*host
+	nodes coreinformers.NodeInformer
+	store cache.Store
+}
+
+// host is a node with one pod.
+type host struct {
+	*space
+	site              *site
+	number            int
+	name              string
+	ip                map[family]string
+	blocks            []family
+	pod               *pod
+	conf, bin, leases string
+	net               *Network
+}
+
+func newSite(t *testing.T, mode VXLANMode) *site {
+	t.Helper()
+	return kind{pods: only4, hosts: only4, vxlan: mode}.site(t)
+}
+
+func (k kind) site(t *testing.T) *site {
+	t.Helper()
+	s := &site{kind: k, sw: newSpace(t), out: newSpace(t)}
+	s.sw.sh("ip link add br0 up type bridge mcast_snooping 0")
+	s.plug(s.out, outside)
+	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
+	s.nodes = inf.Core().V1().Nodes()
+	s.store = s.nodes.Informer().GetStore()
+	t.Cleanup(inf.Shutdown)
+	inf.Start(t.Context().Done())
+	until(t, "the cache", s.nodes.Informer().HasSynced)
+	for i := 1; i <= 2; i++ {
+		h := &host{space: newSpace(t), site: s, number: i, name: fmt.Sprintf("n%d", i), conf: t.TempDir(), bin: t.TempDir(), leases: t.TempDir()}
+		h.ip = s.plug(h.space, i)
+		for _, p := range []string{"bridge", "host-local", "portmap", "loopback"} {
+			if err := os.Symlink(filepath.Join(pluginDir, p), filepath.Join(h.bin, p)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if k.prepare != nil {
+			k.prepare(h)
+		}
+		h.assign(k.pods)
+		s.hosts = append(s.hosts, h)
+	}
+	for _, h := range s.hosts {
+		h.restart(k.pods)
+		h.pod = h.addPod()
+	}
+	return s
+}
+
+// plug puts a machine on the segment, and returns its addresses.
+func (s *site) plug(m *space, i int) map[family]string {
+	s.sw.sh("ip link add p%d up master br0 type veth peer name eth0 netns %s", i, m.path())
+	ips, line := map[family]string{}, "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_dad; ip link set eth0 up"
+	for _, f := range s.kind.hosts {
+		ips[f] = hostIP(f, i)
+		line += "; ip address add dev eth0 " + ips[f] + map[family]string{ipv4: "/24", ipv6: "/64 nodad"}[f]
+	}
+	m.sh("%s", line)
+	return ips
+}
+
+func (h *host) block(f family) netip.Prefix {
+	return netip.MustParsePrefix(numbered(f, h.number, "10.244.%d.0/24", "fd00:244:0:%d::/64"))
+}
+
+func (h *host) node() *v1.Node {
+	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
+	for _, f := range h.blocks {
+		n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, h.block(f).String())
+	}
+	n.Spec.PodCIDR = n.Spec.PodCIDRs[0]
+	for _, f := range h.site.kind.hosts {
+		n.Status.Addresses = append(n.Status.Addresses, v1.NodeAddress{Type: v1.NodeInternalIP, Address: h.ip[f]})
+	}
+	return n
+}
+
+// assign gives the Node its blocks of these families.
+func (h *host) assign(blocks []family) {
+	h.t.Helper()
+	h.blocks = blocks
+	if err := h.site.store.Update(h.node()); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// restart is a new noded in a cluster of these families, and its first turn.
+func (h *host) restart(cluster []family) {
+	h.t.Helper()
+	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan,
+		ClusterCIDRs: prefixes(cluster, podNet), ServiceCIDRs: prefixes(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
+		APIPort: 6443, CNIConfDir: h.conf, CNIBinDirs: []string{h.bin}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	if err := n.Ready(); h.net != nil && err != nil {
+		h.t.Errorf("after a restart: %v", err)
+	}
+	for _, f := range n.firewalls {
+		h.t.Cleanup(f.close)
+	}
+	h.net = n
+	h.sync()
+}
+
+func (h *host) sync() {
+	h.t.Helper()
+	h.do(func() error { return h.net.Sync(context.Background()) })
+}
+
+// pod has its network of the real CNI plugins.
+type pod struct {
+	*space
+	ip     map[family]string
+	ports  []any
+	result json.RawMessage
+}
+
+// addPod makes a pod whose port 8080 is at these ports of the host.
+func (h *host) addPod(hostPorts ...int) *pod {
+	h.t.Helper()
+	p := &pod{space: newSpace(h.t), ip: map[family]string{}}
+	for _, port := range hostPorts {
+		p.ports = append(p.ports, map[string]any{"hostPort": port, "containerPort": 8080, "protocol": "tcp"})
+	}
+	h.do(func() error { return h.cni("ADD", p) })
+	var result struct {
+		IPs []struct{ Address netip.Prefix }
+	}
+	if err := json.Unmarshal(p.result, &result); err != nil {
+		h.t.Fatal(err)
+	}
+	for _, ip := range result.IPs {
+		p.ip[familyOf(ip.Address.Addr())] = ip.Address.Addr().String()
+	}
+	return p
+}
+
+// cni calls the plugins of the host's configuration as a runtime does.
+func (h *host) cni(command string, p *pod) error {
+	b, err := os.ReadFile(filepath.Join(h.conf, cniFile))
+	if err != nil {
+		return err
+	}
+	var list struct {
+		CNIVersion, Name string
+		Plugins          []map[string]any
+	}
+	if err := json.Unmarshal(bytes.ReplaceAll(b, []byte(ipamDir), []byte(h.leases)), &list); err != nil {
+		return err
+	}
+	if command == "DEL" {
+		slices.Reverse(list.Plugins)
+	}
+	for _, conf := range list.Plugins {
+		maps.Copy(conf, map[string]any{"cniVersion": list.CNIVersion, "name": list.Name, "prevResult": p.result, "runtimeConfig": map[string]any{"portMappings": p.ports}})
+		in, err := json.Marshal(conf)
+		if err != nil {
+			return err
+		}
+		cmd := exec.Command(filepath.Join(h.bin, conf["type"].(string)))
+		cmd.Stdin = bytes.NewReader(in)
+		cmd.Env = append(os.Environ(), "CNI_COMMAND="+command, fmt.Sprint("CNI_CONTAINERID=pod", p.fd), "CNI_NETNS="+p.path(), "CNI_IFNAME=eth0", "CNI_PATH="+h.bin)
+		out, err := cmd.Output()
+		if err != nil {
+			return fmt.Errorf("%s of %s: %w: %s", command, conf["type"], err, out)
+		}
+		if command == "ADD" {
+			p.result = out
+		}
+	}
+	return nil
+}
+
+// talk connects to another namespace at its address. Each call of the result sends full packets both ways.
+func (s *space) talk(to *space, ip string) func() {
+	s.t.Helper()
+	var l net.Listener
+	var c net.Conn
+	to.do(func() (err error) { l, err = net.Listen("tcp", at(ip, 0)); return err })
+	s.t.Cleanup(func() { l.Close() })
+	go func() {
+		if c, err := l.Accept(); err == nil {
+			_, _ = io.Copy(c, c) // the other side misses what is lost
+			c.Close()
+		}
+	}()
+	s.do(func() (err error) { c, err = net.DialTimeout("tcp", l.Addr().String(), 30*time.Second); return err })
+	s.t.Cleanup(func() { c.Close() })
+	return func() {
+		s.t.Helper()
+		b := make([]byte, 20000)
+		err := c.SetDeadline(time.Now().Add(30 * time.Second))
+		_, wrote := c.Write(b)
+		_, read := io.ReadFull(c, b)
+		if err := errors.Join(err, wrote, read); err != nil {
+			s.t.Errorf("connection to %s: %v", ip, err)
+		}
+	}
+}

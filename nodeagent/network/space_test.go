@@ -1,0 +1,178 @@
+package network
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
+)
+
+func TestMain(m *testing.M) { nettest.Main(m) }
+
+// space is a network namespace without a name.
+type space struct {
+	t  *testing.T
+	fd int
+}
+
+func newSpace(t *testing.T) *space {
+	t.Helper()
+	s := &space{t: t, fd: -1}
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // and never unlocked: the thread ends with its namespace
+		err := unix.Unshare(unix.CLONE_NEWNET)
+		if err == nil {
+			s.fd, err = unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		}
+		done <- err
+	}()
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { unix.Close(s.fd) })
+	s.do(func() error {
+		lo, err := netlink.LinkByName("lo")
+		if err != nil {
+			return err
+		}
+		return netlink.LinkSetUp(lo)
+	})
+	return s
+}
+
+// try runs f in the namespace.
+func (s *space) try(f func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		if err := unix.Setns(s.fd, unix.CLONE_NEWNET); err != nil {
+			done <- err
+			return
+		}
+		done <- f()
+	}()
+	return <-done
+}
+
+func (s *space) do(f func() error) {
+	s.t.Helper()
+	if err := s.try(f); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func up(name, addr string) error {
+	l, err := netlink.LinkByName(name)
+	if err != nil {
+		return err
+	}
+	if addr != "" {
+		a, err := netlink.ParseAddr(addr)
+		if err != nil {
+			return err
+		}
+		if err := netlink.AddrAdd(l, a); err != nil {
+			return err
+		}
+	}
+	return netlink.LinkSetUp(l)
+}
+
+func routeVia(dst, gw string) error {
+	d, err := netlink.ParseIPNet(dst)
+	if err != nil {
+		return err
+	}
+	return netlink.RouteAdd(&netlink.Route{Dst: d, Gw: net.ParseIP(gw)})
+}
+
+// serve answers every connection with the address it came from.
+func (s *space) serve(addr string) {
+	s.t.Helper()
+	s.do(func() error {
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			return err
+		}
+		s.t.Cleanup(func() { l.Close() })
+		go func() {
+			for {
+				c, err := l.Accept()
+				if err != nil {
+					return
+				}
+				fmt.Fprintln(c, c.RemoteAddr().(*net.TCPAddr).IP)
+				c.Close()
+			}
+		}()
+		return nil
+	})
+}
+
+// ask connects to addr and returns which source the other side saw.
+func (s *space) ask(addr string) (src string, err error) {
+	err = s.try(func() error {
+		// Resolved here already: a dial of a literal stays on this thread.
+		d := net.Dialer{Timeout: 30 * time.Second, FallbackDelay: -1}
+		c, err := d.Dial("tcp", addr)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		line, err := bufio.NewReader(c).ReadString('\n')
+		if err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		src = strings.TrimSpace(line)
+		return nil
+	})
+	return src, err
+}
+
+func (s *space) expect(addr, src string) {
+	s.t.Helper()
+	got, err := s.ask(addr)
+	if err != nil || got != src {
+		s.t.Errorf("asked %s: seen as %q, %v; want %q", addr, got, err, src)
+	}
+}
+
+// run runs a program in the namespace, and returns what it printed.
+func (s *space) run(args ...string) (out string) {
+	s.t.Helper()
+	s.do(func() error {
+		b, err := exec.Command(args[0], args[1:]...).CombinedOutput()
+		if out = string(b); err != nil {
+			return fmt.Errorf("%q: %w: %s", args, err, b)
+		}
+		return nil
+	})
+	return out
+}
+
+// sh is run for a command line.
+func (s *space) sh(format string, a ...any) string {
+	s.t.Helper()
+	return s.run("sh", "-ec", fmt.Sprintf(format, a...))
+}
+
+func (s *space) iptables(args ...string) {
+	s.t.Helper()
+	s.run(append([]string{"iptables", "-w"}, args...)...)
+}
+
+// path is what other processes know the namespace by.
+func (s *space) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), s.fd) }

@@ -1,0 +1,196 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+// Sync makes one turn: observe, plan, apply. It returns what is missing for pods
+// to be given addresses, or what could not be applied.
+func (n *Network) Sync(ctx context.Context) error {
+	ups, hints, err := n.uplinks()
+	if err != nil {
+		return fmt.Errorf("pod network: %w", err)
+	}
+	errs := []error{n.keepSettings()}
+	for _, f := range n.firewalls {
+		errs = append(errs, f.acceptInput(n.cfg.DNS, n.cfg.APIPort))
+	}
+	foreign, before, err := foreignConfig(n.cfg.CNIConfDir)
+	errs = append(errs, err)
+	if err == nil {
+		n.setOther(foreign)
+	}
+	var p plan
+	if n.cfg.Mode == ModeNone || foreign != "" {
+		err = n.standAside(ctx, foreign)
+	} else {
+		p, err = n.build(ctx, ups)
+	}
+	errs = append(errs, err, n.routeServices(ups)) // after the bridge, whose address may be their source
+	n.setHints(slices.Concat(n.lacks, hints, n.look(foreign, before, p)))
+	if err := errors.Join(errs...); err != nil || len(p.blocks) == 0 {
+		return err
+	}
+	conf, err := cniConfig(p.blocks, p.podMTU)
+	if err != nil {
+		return err
+	}
+	changed, err := writeCNI(n.cfg.CNIConfDir, conf)
+	if changed {
+		n.log.Info("pod network configured", "podCIDRs", fmt.Sprint(p.blocks), "mtu", p.podMTU, "uplink", p.underlay.name, "routes", len(p.routes), "tunnels", len(p.tunnel))
+	}
+	return err
+}
+
+// uplinks finds the node's addresses on the host. It goes on without the second one, and says so in a hint.
+func (n *Network) uplinks() (ups uplinks, hints []string, err error) {
+	ups = uplinks{}
+	first := node{ips: n.cfg.NodeIPs}.tunnelEnd(n.primary())
+	for _, ip := range n.cfg.NodeIPs {
+		switch up, err := findUplink(ip); {
+		case err == nil:
+			ups[familyOf(ip)] = up
+		case ip == first:
+			return nil, nil, err
+		case n.has(familyOf(ip)):
+			hints = append(hints, "other nodes reach this one's pods in one family only: "+err.Error())
+		}
+	}
+	return ups, hints, nil
+}
+
+// build makes the built-in network. The plan is empty where too little is known for one.
+func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
+	var plugins error
+	if m := missingPlugins(n.cfg.CNIBinDirs); len(m) > 0 {
+		plugins = fmt.Errorf("pod network: CNI plugins missing in %s: %s: install them with `apt install containernetworking-plugins`",
+			strings.Join(n.cfg.CNIBinDirs, ", "), strings.Join(m, ", "))
+	}
+	if !n.cfg.Nodes.Informer().HasSynced() {
+		if n.configured() {
+			return plan{}, plugins // what an earlier process set up holds until the API tells more
+		}
+		return plan{}, errors.Join(plugins, errors.New("pod network: waiting for the list of nodes from the API"))
+	}
+	self, others, err := n.nodes()
+	if err != nil {
+		return plan{}, errors.Join(plugins, err)
+	}
+	p, problems := makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
+	n.say(problems)
+	return p, errors.Join(plugins, n.apply(ctx, p))
+}
+
+// look finds what of others is in the way.
+func (n *Network) look(foreign, before string, p plan) []string {
+	hints := misrouted(p)
+	if before != "" {
+		hints = append(hints, fmt.Sprintf("new pods get no address that others reach: the runtime takes the first file by name in %s, and %s is a program's own network: rename it to 90-%s", n.cfg.CNIConfDir, before, before))
+	}
+	if foreign != "" {
+		if why := broken(n.cfg.CNIConfDir, foreign, n.cfg.CNIBinDirs); why != "" {
+			hints = append(hints, why)
+		}
+	} else if c, err := nftables.New(); err == nil {
+		for _, pods := range n.cfg.ClusterCIDRs {
+			closed, err := refusing(c, pods)
+			if err != nil {
+				n.log.Debug("pod network: others' rules not read", "err", err)
+			}
+			hints = append(hints, closed...)
+		}
+	}
+	return hints
+}
+
+func (n *Network) apply(ctx context.Context, p plan) error {
+	errs := []error{applyBridge(p), applyTunnel(p, n.cfg.VXLANPort), applyRoutes(p)}
+	for _, f := range n.firewalls {
+		errs = append(errs, f.apply(ctx, p))
+	}
+	return errors.Join(errs...)
+}
+
+// standAside removes what the built-in network made, but the service route and the
+// DNS address, and tells whether somebody's configuration is there instead.
+func (n *Network) standAside(ctx context.Context, foreign string) error {
+	var err error
+	if os.Remove(filepath.Join(n.cfg.CNIConfDir, cniFile)) == nil {
+		n.log.Info("built-in pod network stands aside", "for", foreign)
+		err = removeIdleBridge() // only now: later, one of this name is the other's
+	}
+	err = errors.Join(err, n.apply(ctx, plan{}))
+	if foreign == "" {
+		return errors.Join(err, fmt.Errorf("pod network: network.mode is none and %s holds no CNI configuration: install a network, or set network.mode to auto", n.cfg.CNIConfDir))
+	}
+	return err
+}
+
+// say logs each problem once, and again after it was gone.
+func (n *Network) say(problems []error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	now := map[string]bool{}
+	for _, p := range problems {
+		now[p.Error()] = true
+		if !n.said[p.Error()] {
+			n.log.Warn("pod network: a node is left out", "err", p)
+		}
+	}
+	n.said = now
+}
+
+// nodes reads this node and the others from the cache.
+func (n *Network) nodes() (self node, others []node, err error) {
+	list, err := n.cfg.Nodes.Lister().List(labels.Everything())
+	if err != nil {
+		return self, nil, fmt.Errorf("pod network: list nodes: %w", err)
+	}
+	for _, o := range list {
+		if o.Name == n.cfg.NodeName {
+			self = toNode(o)
+		} else {
+			others = append(others, toNode(o))
+		}
+	}
+	blocks := slices.Concat(n.cfg.PodCIDRs, self.blocks)
+	self = node{name: n.cfg.NodeName, ips: n.cfg.NodeIPs}
+	for _, pods := range n.cfg.ClusterCIDRs {
+		if b := prefixIn(familyOf(pods.Addr()), blocks); b.IsValid() {
+			self.blocks = append(self.blocks, b)
+		}
+	}
+	if !prefixIn(n.primary(), self.blocks).IsValid() { // the second may come at any time
+		return self, nil, fmt.Errorf("pod network: node %s has no pod CIDR yet: the cluster's leader assigns it after registration; see `controld status` on a peer if it does not", n.cfg.NodeName)
+	}
+	return self, others, nil
+}
+
+func toNode(o *v1.Node) node {
+	out := node{name: o.Name}
+	for _, c := range append(slices.Clone(o.Spec.PodCIDRs), o.Spec.PodCIDR) {
+		if p, err := netip.ParsePrefix(c); err == nil && !slices.Contains(out.blocks, p) {
+			out.blocks = append(out.blocks, p)
+		}
+	}
+	for _, a := range o.Status.Addresses {
+		if a.Type != v1.NodeInternalIP {
+			continue
+		}
+		if ip, err := netip.ParseAddr(a.Address); err == nil {
+			out.ips = append(out.ips, ip.Unmap())
+		}
+	}
+	return out
+}
