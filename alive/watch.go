@@ -48,8 +48,8 @@ type Watch struct {
 
 // New checks the configuration; nothing is sent before Run.
 func New(cfg Config) (*Watch, error) {
-	if !cfg.Self.Is4() {
-		return nil, errors.New("watch hosts: this host's IPv4 address is required")
+	if !cfg.Self.IsValid() {
+		return nil, errors.New("watch hosts: this host's address is required")
 	}
 	if cfg.Port == 0 {
 		cfg.Port = 10250
@@ -72,7 +72,7 @@ func (w *Watch) Set(nodes map[string]netip.Addr) {
 	w.addrs, w.names = maps.Clone(nodes), map[netip.Addr]string{}
 	var list []netip.Addr
 	for name, a := range nodes {
-		if a.Is4() {
+		if a.BitLen() == w.cfg.Self.BitLen() {
 			w.names[a] = name
 			list = append(list, a)
 		}

@@ -6,8 +6,10 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -29,9 +31,17 @@ func lives(t *testing.T, a netip.Addr) (ends func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(32, 32)}}
+	addr := &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}, Flags: syscall.IFA_F_NODAD}
 	if err := netlink.AddrAdd(lo, addr); err != nil {
 		t.Fatal(err)
+	}
+	for end := time.Now().Add(time.Minute); ; runtime.Gosched() { // the route to an address of IPv6 comes a moment after it
+		if r, err := netlink.RouteGet(a.AsSlice()); err == nil && r[0].Type == syscall.RTN_LOCAL {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatalf("%s does not become this host's own", a)
+		}
 	}
 	gone := false
 	ends = func() {
@@ -94,6 +104,14 @@ func TestAHostWithoutPowerIsSilent(t *testing.T) {
 }
 
 func TestWordOfAHostReachesTheOthers(t *testing.T) {
+	t.Run("IPv4", func(t *testing.T) { wordReaches(t, one, two, three) })
+	t.Run("IPv6", func(t *testing.T) {
+		wordReaches(t, netip.MustParseAddr("fd00:9::1"), netip.MustParseAddr("fd00:9::2"), netip.MustParseAddr("fd00:9::3"))
+	})
+}
+
+func wordReaches(t *testing.T, one, two, three netip.Addr) {
+	t.Helper()
 	lives(t, one)
 	lives(t, two)
 	a, err := open(one)
