@@ -14,6 +14,7 @@ import (
 
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -29,6 +30,9 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 	}, {
 		ObjectMeta: meta("tripod:authorities-reader"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{pki.TrustPath}}},
+	}, {
+		ObjectMeta: meta("tripod:node-networks"),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{networks.Path}}},
 	}, {
 		ObjectMeta: meta("tripod:node-policies"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathPolicies}}},
@@ -46,6 +50,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-bootstrapper", "system:node-bootstrapper", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-bootstrap", csr+"nodeclient", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-renewal", csr+"selfnodeclient", "system:nodes"),
+		binding("tripod:node-networks", "tripod:node-networks", "system:nodes"),
 		binding("tripod:node-policies", "tripod:node-policies", "system:nodes"),
 		binding("tripod:node-dataplane", "system:node-proxier", "system:nodes"),
 	}

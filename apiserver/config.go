@@ -10,15 +10,15 @@ import (
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
 )
 
 // Defaults of Config.
 const (
-	DefaultPort        = 6443
-	DefaultServiceCIDR = "10.96.0.0/16"
-	DefaultNodePorts   = "30000-32767"
+	DefaultPort      = 6443
+	DefaultNodePorts = "30000-32767"
 	// DefaultVersion is the Kubernetes release whose API is served.
 	DefaultVersion = "v1.37.2"
 	// DefaultCompaction is how often history is compacted, as upstream.
@@ -63,8 +63,8 @@ type Config struct {
 	// PKI holds the certificates and keys of this peer.
 	PKI pki.Dir
 
-	// ServiceCIDR is the range of ClusterIPs; its first address is the
-	// `kubernetes` Service. Empty means DefaultServiceCIDR.
+	// ServiceCIDR is the range of ClusterIPs, or one of each family with a comma; its
+	// first address is the `kubernetes` Service. Empty means the default of IPv4.
 	ServiceCIDR string
 	// NodePorts is the range of node ports, as FIRST-LAST. Empty means
 	// DefaultNodePorts.
@@ -112,14 +112,15 @@ type settings struct {
 	Config
 	bind        net.IP
 	advertise   net.IP
-	serviceCIDR *net.IPNet
+	serviceCIDR networks.Ranges
 	nodePorts   utilnet.PortRange
+	nodes       nodeStorage // filled while the chain is built
 }
 
 func (c Config) complete() (*settings, error) {
 	s := &settings{Config: c}
 	orDefault(&s.Port, DefaultPort)
-	orDefault(&s.ServiceCIDR, DefaultServiceCIDR)
+	orDefault(&s.ServiceCIDR, networks.Default(networks.IPv4).Services.String())
 	orDefault(&s.NodePorts, DefaultNodePorts)
 	orDefault(&s.Version, DefaultVersion)
 	orDefault(&s.Compaction, DefaultCompaction)
@@ -148,7 +149,7 @@ func (c Config) complete() (*settings, error) {
 	if s.advertise = net.ParseIP(s.AdvertiseAddress); s.AdvertiseAddress != "" && s.advertise == nil {
 		errs = append(errs, fmt.Errorf("advertise address %q is not an IP address", s.AdvertiseAddress))
 	}
-	if _, cidr, err := net.ParseCIDR(s.ServiceCIDR); err != nil {
+	if cidr, err := networks.ParseRanges(s.ServiceCIDR); err != nil {
 		errs = append(errs, fmt.Errorf("service CIDR: %w", err))
 	} else {
 		s.serviceCIDR = cidr

@@ -108,7 +108,8 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	crd := config.ApiExtensions
 	front := config.Aggregator.GenericConfig
 
-	kube.RESTOptionsGetter = backend.Wrap(kube.RESTOptionsGetter)
+	s.nodes.next = backend.Wrap(kube.RESTOptionsGetter)
+	kube.RESTOptionsGetter = &s.nodes
 	crd.GenericConfig.RESTOptionsGetter = backend.Wrap(crd.GenericConfig.RESTOptionsGetter)
 	crd.ExtraConfig.CRDRESTOptionsGetter = backend.Wrap(crd.ExtraConfig.CRDRESTOptionsGetter)
 	front.RESTOptionsGetter = backend.Wrap(front.RESTOptionsGetter)

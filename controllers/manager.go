@@ -28,6 +28,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/diskprovisioner"
 	"github.com/tripod-cluster/tripod/controllers/horizontalpodautoscaler"
 	"github.com/tripod-cluster/tripod/controllers/loadbalancer"
+	"github.com/tripod-cluster/tripod/controllers/nodeipam"
 	"github.com/tripod-cluster/tripod/controllers/persistentvolume"
 	"github.com/tripod-cluster/tripod/controllers/resourcequota"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
@@ -69,10 +70,10 @@ type Config struct {
 	SigningDuration time.Duration
 	// RootCA is the bundle in PEM published in every namespace; CACert when nil.
 	RootCA []byte
-	// ClusterCIDR is the pods' network; each node gets a NodeCIDRMaskSize (24)
-	// block of it. Without it nodes get none. IPv4 and IPv6.
-	ClusterCIDR      netip.Prefix
-	NodeCIDRMaskSize int
+	// ClusterCIDRs are the pods' networks, one a family; each node gets a block of each.
+	// AddPodCIDR is required where there are two.
+	ClusterCIDRs []netip.Prefix
+	AddPodCIDR   nodeipam.AddBlock
 	// NodeMonitorGracePeriod is how long a node may be silent before it counts
 	// as lost: 40 s.
 	NodeMonitorGracePeriod time.Duration
@@ -242,12 +243,6 @@ func (c *Config) complete() error {
 	}
 	if c.SigningDuration <= 0 {
 		c.SigningDuration = 365 * 24 * time.Hour
-	}
-	if c.NodeCIDRMaskSize == 0 {
-		c.NodeCIDRMaskSize = 24
-		if c.ClusterCIDR.Addr().Is6() {
-			c.NodeCIDRMaskSize = 64
-		}
 	}
 	if c.NodeMonitorGracePeriod <= 0 {
 		c.NodeMonitorGracePeriod = 40 * time.Second

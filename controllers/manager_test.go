@@ -55,7 +55,7 @@ func newCluster(t *testing.T, grace time.Duration, nodes ...string) *cluster {
 		Informers:              c.Informers,
 		Signer:                 key,
 		CACert:                 caPEM,
-		ClusterCIDR:            netip.MustParsePrefix("10.244.0.0/16"),
+		ClusterCIDRs:           []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")},
 		NodeMonitorGracePeriod: grace,
 		Recorder:               c.Events,
 		Log:                    slog.New(slog.DiscardHandler),

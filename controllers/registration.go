@@ -139,9 +139,9 @@ var registrations = []registration{
 	{name: "kubedns", component: "cluster-dns-controller", build: plain(kubedns.New)},
 	{
 		name: "nodeipam", component: "cidrAllocator",
-		needs: func(c *Config) bool { return c.ClusterCIDR.IsValid() },
+		needs: func(c *Config) bool { return len(c.ClusterCIDRs) > 0 },
 		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return nodeipam.New(d, q, c.ClusterCIDR, c.NodeCIDRMaskSize)
+			return nodeipam.New(d, q, c.ClusterCIDRs, c.AddPodCIDR)
 		},
 	},
 	{

@@ -70,6 +70,7 @@ func (p *Peer) adminHandler() http.Handler {
 	})
 	p.handleRestores(mux)
 	p.handleCertificates(mux)
+	p.handleNetworks(mux)
 	return mux
 }
 

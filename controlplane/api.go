@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -67,7 +68,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		RuntimeDir:      filepath.Join(runtimeDir, "apiserver"),
 		PodEvictionWait: (*time.Duration)(&p.cfg.PodEvictionWait),
 		Options:         apiOptions(p.cfg),
-		Handlers:        map[string]http.Handler{peer.JoinPath: http.HandlerFunc(p.serveJoin), pki.TrustPath: http.HandlerFunc(p.serveTrust), feed.Path: policies},
+		Handlers:        map[string]http.Handler{peer.JoinPath: http.HandlerFunc(p.serveJoin), pki.TrustPath: http.HandlerFunc(p.serveTrust), feed.Path: policies, networks.Path: http.HandlerFunc(p.serveNetworks)},
 		Streams:         []string{feed.Path},
 		ReadyChecks:     map[string]func() error{"raft-leader": p.hasLeader},
 		Components:      map[string]func() error{"scheduler": p.schedulerHealth, "controller-manager": p.controllersHealth},

@@ -120,7 +120,7 @@ func (p *Peer) newAuthorities() *authorities.Keeper {
 	p.replaced.Store(&c)
 	return authorities.New(authorities.Config{
 		Store: p.store, Proposer: p.writes, Dir: p.pki, Peer: p.id.ID, Name: p.id.Name, Cluster: p.id.Cluster,
-		Encryption: p.encryptionFile, Leading: p.node.IsLeader,
+		Encryption: p.encryptionFile, Leading: p.node.IsLeader, Serves: p.serves,
 		Members: func() map[string]string {
 			m := map[string]string{}
 			for _, x := range p.node.Members() {

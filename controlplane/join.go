@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -61,6 +62,11 @@ func (p *Peer) checkJoin(q peer.JoinRequest) (int, error) {
 	}
 	if q.ID == "" || q.Name == "" || net.ParseIP(q.Address) == nil || q.PeerPort < 1 || q.PeerPort > 65535 {
 		return http.StatusBadRequest, fmt.Errorf("the join request lacks an ID, a name, an address or a port")
+	}
+	if a, err := netip.ParseAddr(q.Address); err == nil {
+		if err := p.id.Cluster.Validate(a); err != nil {
+			return http.StatusBadRequest, err
+		}
 	}
 	for _, m := range p.node.Members() {
 		host, _, _ := net.SplitHostPort(m.PeerAddr)

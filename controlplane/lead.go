@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -100,9 +99,9 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	cidr, err := netip.ParsePrefix(p.id.Cluster.ClusterCIDR)
+	nets, err := p.id.Cluster.Networks()
 	if err != nil {
-		return fmt.Errorf("cluster CIDR: %w", err)
+		return err
 	}
 	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(dropManagedFields))
 	usage, err := quotaUsage(factory)
@@ -127,7 +126,7 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 	}
 	m, err := controllers.New(controllers.Config{
 		RestConfig: limited, Informers: factory, QuotaUsage: usage, SignAccountToken: sign, TrustsAccountKey: trusts, PolicyCheck: check,
-		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDR: cidr,
+		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDRs: nets.Pods, AddPodCIDR: api.AddPodCIDR,
 		NodeMonitorGracePeriod: time.Duration(p.cfg.NodeMonitorGracePeriod),
 		LoadBalancer:           balancer,
 		Workers:                p.cfg.Workers, Log: p.log, Registerer: t.reg,

@@ -136,6 +136,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	}
 	part("certificates", p.renew)
 	part("authorities", p.authorities.Run)
+	part("networks", p.followNetworks)
 	part("watchdog", p.watchdog)
 	part("snapshots", p.runBackups)
 	part("rivals", p.yield)
@@ -161,7 +162,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	<-apiDone // its last words are writes: the store is there until then
 	p.node.Close()
 	stopEtcd()
-	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, errAgain) {
 		return cause
 	}
 	return nil

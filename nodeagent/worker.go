@@ -61,7 +61,7 @@ type worker struct {
 func newWorker(a *Agent, ref cri.Ref) *worker {
 	life, over := context.WithCancel(context.Background())
 	return &worker{
-		a: a, ref: ref, life: life, over: over, wake: make(chan struct{}, 1), obs: cri.NewObserver(a.runtime, ref.UID),
+		a: a, ref: ref, life: life, over: over, wake: make(chan struct{}, 1), obs: cri.NewObserver(a.runtime, ref.UID, a.cfg.NodeIPs[0].Is6()),
 		log: a.cfg.Logger.With("pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID),
 		known: pods.Input{
 			StoppedBoxes: map[string]bool{}, ImageReady: map[string]bool{}, Pulling: map[string]bool{}, Starting: map[string]bool{},

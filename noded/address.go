@@ -1,24 +1,44 @@
 package noded
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 
+	"github.com/vishvananda/netlink"
+
+	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// nodeIP finds the address by which others reach this host: the configured one,
-// or the first address of the interface that leads to one of the API peers. The
-// first, since a peer's virtual address may be on the same interface for a time.
-func nodeIP(c config.Config, peers []string) (netip.Addr, error) {
-	if c.NodeIP != "" {
-		return netip.ParseAddr(c.NodeIP)
+// nodeIPs finds the addresses by which others reach this host: that of the cluster's first family, and that of its second
+// where there is one and the host has such an address.
+func nodeIPs(c config.Config, n networks.Networks, peers []string) ([]netip.Addr, error) {
+	ip, err := nodeIP(c, n.First(), peers)
+	if err != nil || !n.Has(n.First().Other()) {
+		return []netip.Addr{ip}, err
 	}
-	var last error
+	second, _ := secondAddresses(c, ip) // a node does without, and looks again
+	return append([]netip.Addr{ip}, second[:min(1, len(second))]...), nil
+}
+
+// nodeIP is the configured address of a family, or the first one of the interface that leads to one of the API peers. The
+// first, since a peer's virtual address may be on the same interface for a time.
+func nodeIP(c config.Config, f networks.Family, peers []string) (netip.Addr, error) {
+	if set, err := c.NodeIPs(); err != nil || set[f].IsValid() {
+		return set[f], err
+	}
+	network := "udp4"
+	if f == networks.IPv6 {
+		network = "udp6"
+	}
+	last := errors.New("no API peer is known")
 	for _, p := range peers {
-		conn, err := net.Dial("udp4", p) // sends nothing: it only asks for a route
+		conn, err := net.Dial(network, p) // sends nothing: it only asks for a route
 		if err != nil {
 			last = err
 			continue
@@ -29,40 +49,54 @@ func nodeIP(c config.Config, peers []string) (netip.Addr, error) {
 			last = err
 			continue
 		}
-		ip, err := firstOnInterface(local.Addr().Unmap())
-		if err == nil {
-			return ip, nil
+		here, err := beside(local.Addr().Unmap().WithZone(""), f)
+		if len(here) > 0 {
+			return ownAddress(here), nil
 		}
-		last = err
-	}
-	if last == nil {
-		last = fmt.Errorf("no API peer is known")
+		last = cmp.Or(err, fmt.Errorf("the interface of %s has no lasting address of %s", local.Addr(), f))
 	}
 	return netip.Addr{}, fmt.Errorf("find this node's address: %w: set nodeIP in %s", last, config.Path)
 }
 
-// firstOnInterface gives the first IPv4 address of the interface that has ip.
-func firstOnInterface(ip netip.Addr) (netip.Addr, error) {
-	ifs, err := net.Interfaces()
+// secondAddresses are those that this host may be known by in the family that ip is not of, the best one first.
+func secondAddresses(c config.Config, ip netip.Addr) ([]netip.Addr, error) {
+	f := networks.FamilyOf(ip).Other()
+	if set, _ := c.NodeIPs(); set[f].IsValid() { // checked when the file was read
+		return []netip.Addr{set[f]}, nil
+	}
+	here, err := beside(ip, f)
+	var out []netip.Addr
+	for _, p := range here {
+		// One of IPv4 without a network is a load balancer's, one of IPv6 is of DHCP.
+		if p.Addr().IsGlobalUnicast() && (f == networks.IPv6 || !p.IsSingleIP()) {
+			out = append(out, p.Addr())
+		}
+	}
+	return out, err
+}
+
+// beside lists the lasting addresses of a family on the interface that has ip, the oldest one first.
+func beside(ip netip.Addr, f networks.Family) ([]netip.Prefix, error) {
+	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
-		return netip.Addr{}, fmt.Errorf("list interfaces: %w", err)
+		return nil, fmt.Errorf("list addresses: %w", err)
 	}
-	for _, i := range ifs {
-		addrs, err := i.Addrs()
-		if err != nil || i.Flags&net.FlagLoopback != 0 {
-			continue
-		}
-		var here []netip.Prefix
-		for _, a := range addrs {
-			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() {
-				here = append(here, p)
-			}
-		}
-		if slices.ContainsFunc(here, func(p netip.Prefix) bool { return p.Addr() == ip }) {
-			return ownAddress(here), nil
+	const loopback = 1 // its index, in every namespace
+	i := slices.IndexFunc(all, func(a netlink.Addr) bool { return a.LinkIndex != loopback && a.IP.Equal(ip.AsSlice()) })
+	if i < 0 {
+		return nil, fmt.Errorf("no interface has the address %s", ip)
+	}
+	var here []netip.Prefix
+	for _, a := range all {
+		p, err := netip.ParsePrefix(a.IPNet.String())
+		if err == nil && a.LinkIndex == all[i].LinkIndex && networks.FamilyOf(p.Addr()) == f && !rtnetlink.Passing(a) && (f == networks.IPv4 || p.Addr().IsGlobalUnicast()) {
+			here = append(here, p)
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("no interface has the address %s", ip)
+	if f == networks.IPv6 { // the kernel lists the newest first, and an address that is added must not become the node's
+		slices.Reverse(here)
+	}
+	return here, nil
 }
 
 // ownAddress is the first address that comes with a network: a virtual address or a load balancer's has none, and may be

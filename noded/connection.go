@@ -53,7 +53,7 @@ func (d *daemon) connection(from, to string) (c Connection, err error) {
 	if conn.To, err = d.end(host); err != nil {
 		return c, err
 	}
-	if service, err := netip.ParsePrefix(d.config().ServiceCIDR); err == nil && service.Contains(conn.To) {
+	if d.nets.Services.Contains(conn.To) {
 		return c, fmt.Errorf("%s is a Service's address, and policies are about the pods behind it: ask with the address and port of one (kubectl get endpointslices)", conn.To)
 	}
 	if st := d.policy.guard.Status(); st.Note != "" || st.Problem != "" {

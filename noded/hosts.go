@@ -67,10 +67,10 @@ func soon(f func()) func() {
 	}
 }
 
-// internalIP is the address at which other hosts reach a node; invalid: it has none of IPv4.
+// internalIP is the address at which other hosts reach a node; its first one is of the cluster's first family.
 func internalIP(n *v1.Node) netip.Addr {
 	for _, a := range n.Status.Addresses {
-		if ip, err := netip.ParseAddr(a.Address); err == nil && a.Type == v1.NodeInternalIP && ip.Unmap().Is4() {
+		if ip, err := netip.ParseAddr(a.Address); err == nil && a.Type == v1.NodeInternalIP {
 			return ip.Unmap()
 		}
 	}

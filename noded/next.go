@@ -30,5 +30,9 @@ func (d *daemon) next() (changed []string, doubts, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return config.Changed(d.config(), c), errors.Join(c.Doubts, Check(c)), named(c, d.name)
+	all := []error{c.Doubts, Check(c)}
+	if told := d.told.Load(); told != nil {
+		all = append(all, c.Against(*told)...)
+	}
+	return config.Changed(d.config(), c), errors.Join(all...), named(c, d.name)
 }

@@ -1,15 +1,18 @@
 package noded
 
 import (
-	"net"
+	"errors"
+	"fmt"
 	"net/netip"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
@@ -66,11 +69,11 @@ func TestAReloadSwitchesServicesOnlyForWhatConcernsThem(t *testing.T) {
 func TestNodeIPIsTheConfiguredOneOrTheFirstOfTheInterface(t *testing.T) {
 	c := config.Default()
 	c.NodeIP = "192.0.2.5"
-	if ip, err := nodeIP(c, nil); err != nil || ip.String() != "192.0.2.5" {
+	if ip, err := nodeIP(c, networks.IPv4, nil); err != nil || ip.String() != "192.0.2.5" {
 		t.Errorf("configured: %v, %v", ip, err)
 	}
 	c.NodeIP = ""
-	if _, err := nodeIP(c, nil); err == nil || !strings.Contains(err.Error(), "set nodeIP") {
+	if _, err := nodeIP(c, networks.IPv4, nil); err == nil || !strings.Contains(err.Error(), "set nodeIP") {
 		t.Errorf("without peers: %v", err)
 	}
 	// Each of an interface's addresses leads to its first.
@@ -92,30 +95,37 @@ func TestNodeIPIsTheConfiguredOneOrTheFirstOfTheInterface(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got, err := firstOnInterface(netip.MustParseAddr("192.0.2.10")); err != nil || got.String() != "192.0.2.1" {
-		t.Errorf("a later address leads to %v, %v", got, err)
-	}
-	ifs, err := net.Interfaces()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, i := range ifs {
-		addrs, _ := i.Addrs()
-		var first netip.Addr
-		for _, a := range addrs {
-			p, err := netip.ParsePrefix(a.String())
-			if err != nil || !p.Addr().Is4() || i.Flags&net.FlagLoopback != 0 {
-				continue
-			}
-			if !first.IsValid() {
-				first = p.Addr()
-			}
-			if got, err := firstOnInterface(p.Addr()); err != nil || got != first {
-				t.Errorf("%s: %v, %v", p, got, err)
-			}
+	for _, a := range []struct {
+		prefix    string
+		preferred int
+	}{{"2001:db8::10/128", 0}, {"2001:db8::1/64", 600}, {"2001:db8::2/64", 600}} { // the first as a virtual address is
+		ad, err := netlink.ParseAddr(a.prefix)
+		if err == nil {
+			ad.Flags, ad.ValidLft, ad.PreferedLft = syscall.IFA_F_NODAD, 600, a.preferred
+			err = errors.Join(netlink.LinkSetUp(l), netlink.AddrAdd(l, ad))
+		}
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
-	if _, err := firstOnInterface(netip.MustParseAddr("203.0.113.77")); err == nil {
+	if _, err := beside(netip.MustParseAddr("203.0.113.77"), networks.IPv4); err == nil {
 		t.Error("an address that no interface has was found")
+	}
+	v4, v6 := networks.IPv4, networks.IPv6
+	for _, x := range []struct {
+		of        networks.Networks
+		set, want string
+	}{
+		{networks.Default(v4), "", "[192.0.2.1]"},
+		{networks.Default(v6), "", "[2001:db8::1]"},
+		{networks.Default(v4, v6), "", "[192.0.2.1 2001:db8::1]"},
+		{networks.Default(v6, v4), "", "[2001:db8::1 192.0.2.1]"},
+		{networks.Default(v4, v6), "2001:db8::2, 198.51.100.1", "[198.51.100.1 2001:db8::2]"},
+		{networks.Default(v4, v6), "203.0.113.1", "[203.0.113.1]"},
+	} {
+		c.NodeIP = x.set
+		if got, err := nodeIPs(c, x.of, []string{"192.0.2.10:6443", "[2001:db8::7]:6443"}); err != nil || fmt.Sprint(got) != x.want {
+			t.Errorf("%s, nodeIP %q: %v, %v; want %s", x.of, x.set, got, err, x.want)
+		}
 	}
 }

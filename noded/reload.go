@@ -34,7 +34,7 @@ func (d *daemon) reload(ctx context.Context) {
 		d.log.Info("configuration reloaded")
 		return
 	}
-	backend, err := modes.Open(PlaneOptions(next, d.log))
+	backend, err := modes.Open(PlaneOptions(next, d.nets.Pods, d.log))
 	if err != nil {
 		d.log.ErrorContext(ctx, "service mode not changed, the one before stays", "mode", next.Proxy.Mode, "err", err)
 		return

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -39,6 +40,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/journal"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/sockets"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/clusterdns"
@@ -71,7 +73,10 @@ type daemon struct {
 	cfg config.Config
 
 	name    string
-	ip      netip.Addr
+	nets    networks.Networks                 // the cluster's at this process' start, with what the configuration has in their place
+	told    atomic.Pointer[networks.Networks] // the cluster's, once a peer has answered
+	ips     []netip.Addr                      // of this host, one a family at most
+	ip      netip.Addr                        // the first of them
 	set     *peers.Set
 	client  *peers.Client
 	clock   clustertime.Clock
@@ -142,9 +147,11 @@ func (d *daemon) identity() error {
 	if d.set, err = peers.Open(paths.Peers()); err != nil {
 		return err
 	}
-	if d.ip, err = nodeIP(d.cfg, d.set.Candidates()); err != nil {
+	d.nets = d.knownNetworks().With(d.cfg.Networks())
+	if d.ips, err = nodeIPs(d.cfg, d.nets, d.set.Candidates()); err != nil {
 		return err
 	}
+	d.ip = d.ips[0]
 	d.certs, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ClientCert(), Node: d.name, Logger: d.log,
 		Issuer: d.trust.Issuer, Changed: func() { d.client.CloseConnections() }})
 	if err != nil {
@@ -158,7 +165,7 @@ func (d *daemon) identity() error {
 		return fmt.Errorf("make the API client: %w", err)
 	}
 	d.serving, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ServingCert(), Node: d.name, Logger: d.log,
-		Names: func() ([]string, []netip.Addr) { return []string{d.name}, []netip.Addr{d.ip} },
+		Names: func() ([]string, []netip.Addr) { return []string{d.name}, d.ips },
 		Ready: d.registered, Issuer: d.trust.Issuer})
 	return err
 }
@@ -170,7 +177,7 @@ func (d *daemon) parts() error {
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
 	d.nodes = informers.NewSharedInformerFactory(d.kube, 0)
-	d.nodes.Core().V1().Nodes().Informer()
+	d.nodes.Networking().V1().ServiceCIDRs().Informer()
 	if err := d.nodes.Core().V1().Nodes().Informer().SetTransform(slimNode); err != nil {
 		return err
 	}
@@ -186,15 +193,11 @@ func (d *daemon) parts() error {
 	d.svcs.Core().V1().Services().Informer() // a factory starts the informers that were asked for
 	d.svcs.Discovery().V1().EndpointSlices().Informer()
 
-	var podCIDRs []netip.Prefix
-	if cfg.PodCIDR != "" {
-		podCIDRs = append(podCIDRs, netip.MustParsePrefix(cfg.PodCIDR))
-	}
 	var err error
 	d.net, err = network.New(network.Config{
-		NodeName: d.name, NodeIPs: []netip.Addr{d.ip}, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
-		MTU: cfg.Network.MTU, PodCIDRs: podCIDRs, ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(cfg.ClusterCIDR)}, ServiceCIDRs: []netip.Prefix{netip.MustParsePrefix(cfg.ServiceCIDR)},
-		DNS: cfg.DNSAddress(), APIPort: apiPort(d.set.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodes.Core().V1().Nodes(), Logger: d.log,
+		NodeName: d.name, NodeIPs: d.ips, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
+		MTU: cfg.Network.MTU, PodCIDRs: cfg.PodCIDRs(), ClusterCIDRs: d.nets.Pods, ServiceCIDRs: d.nets.Services,
+		DNS: cfg.DNSAddress(d.nets), APIPort: apiPort(d.set.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodes.Core().V1().Nodes(), Logger: d.log,
 	})
 	if err != nil {
 		return err
@@ -214,14 +217,14 @@ func (d *daemon) parts() error {
 		return err
 	}
 	if d.dns != nil {
-		resolvers = []string{cfg.DNSAddress().String()}
+		resolvers = []string{cfg.DNSAddress(d.nets).String()}
 	}
 	if d.csi, err = newCSIDrivers(driversRoot, d.name, d.kube, d.clock.Now, d.log); err != nil {
 		return err
 	}
 	kinds, inUse := d.allKinds(cfg)
 	d.agent, err = nodeagent.New(nodeagent.Config{
-		NodeName: d.name, Client: d.kube, NodeIPs: []netip.Addr{d.ip}, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
+		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, EvictionHard: thresholds, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.policy}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
@@ -240,11 +243,11 @@ func (d *daemon) parts() error {
 	if err != nil {
 		return err
 	}
-	backend, err := modes.Open(PlaneOptions(cfg, d.log))
+	backend, err := modes.Open(PlaneOptions(cfg, d.nets.Pods, d.log))
 	if err != nil {
 		return fmt.Errorf("service rules: %w", err)
 	}
-	stale, err := modes.Others(PlaneOptions(cfg, d.log))
+	stale, err := modes.Others(PlaneOptions(cfg, d.nets.Pods, d.log))
 	if err != nil {
 		d.log.Warn("rules of the other service mode, if there are any, cannot be looked for", "err", err)
 	}
@@ -264,14 +267,14 @@ func (d *daemon) factories() []informers.SharedInformerFactory {
 // nameServer is what answers the cluster's names here; nil: others do, by the configuration.
 func (d *daemon) nameServer(reg prometheus.Registerer) (*clusterdns.Server, error) {
 	cfg := d.cfg
-	at := cfg.DNSAddress()
+	at := cfg.DNSAddress(d.nets)
 	if !at.IsValid() {
 		sockets.Inherited("") // gives them up
 		return nil, nil
 	}
 	prefix := "dns-" + at.String() + "-"
 	return clusterdns.New(clusterdns.Config{
-		Addr: at, Domain: cfg.ClusterDomain, Ranges: []netip.Prefix{netip.MustParsePrefix(cfg.ClusterCIDR), netip.MustParsePrefix(cfg.ServiceCIDR)},
+		Addr: at, Domain: cfg.ClusterDomain, Ranges: d.nets.All(),
 		StateFile: filepath.Join(cfg.StateDir, "dns.json"), Logger: d.log, Registerer: reg,
 		Inherited: sockets.Inherited(prefix), Keep: func(name string, s syscall.Conn) {
 			if err := sockets.Keep(prefix+name, s); err != nil {
@@ -282,9 +285,9 @@ func (d *daemon) nameServer(reg prometheus.Registerer) (*clusterdns.Server, erro
 }
 
 // PlaneOptions are the settings of the service rules.
-func PlaneOptions(c config.Config, log *slog.Logger) modes.Options {
+func PlaneOptions(c config.Config, pods networks.Ranges, log *slog.Logger) modes.Options {
 	o := modes.Options{Mode: c.Proxy.Mode, Scheduler: c.Proxy.Scheduler, MasqueradeAll: c.Proxy.MasqueradeAll, MasqueradeBit: &c.Proxy.MasqueradeBit, LocalhostNodePorts: c.Proxy.LocalhostNodePorts,
-		ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(c.ClusterCIDR)}, Logger: log}
+		ClusterCIDRs: pods, Logger: log}
 	for _, p := range c.Proxy.NodePortAddresses {
 		o.NodePortAddresses = append(o.NodePortAddresses, netip.MustParsePrefix(p))
 	}
@@ -319,7 +322,7 @@ func (d *daemon) config() config.Config {
 	return d.cfg
 }
 
-// registered blocks until the Node has the address that the serving certificate
+// registered blocks until the Node has the addresses that the serving certificate
 // is to name: the cluster compares them.
 func (d *daemon) registered(ctx context.Context) error {
 	inf := d.nodes.Core().V1().Nodes()
@@ -331,7 +334,7 @@ func (d *daemon) registered(ctx context.Context) error {
 	for {
 		if n, err := inf.Lister().Get(d.name); err == nil {
 			for _, a := range n.Status.Addresses {
-				if a.Address == d.ip.String() {
+				if a.Address == d.ips[len(d.ips)-1].String() { // they are written together
 					return nil
 				}
 			}
@@ -387,7 +390,7 @@ func (d *daemon) run(ctx context.Context) error {
 	watch := kube.Config{Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), NodeName: d.name,
 		Nodes: d.nodes.Core().V1().Nodes(), Hosts: d.hosts, Logger: d.log}
 	if d.dns != nil {
-		watch.Names, watch.Own = d.dns, d.config().DNSAddress()
+		watch.Names, watch.Own = d.dns, d.config().DNSAddress(d.nets)
 		part("cluster DNS", d.dns.Run)
 	}
 	for _, f := range d.factories() {
@@ -395,6 +398,10 @@ func (d *daemon) run(ctx context.Context) error {
 	}
 	part("node agent", d.agent.Run)
 	part("CSI drivers", forever(d.csi.run))
+	part("the cluster's networks", d.followNetworks)
+	if d.nets.Has(d.nets.First().Other()) {
+		part("this host's second address", d.followAddress)
+	}
 	part("pod network", d.net.Run)
 	part("watch on other hosts", d.hosts.Run)
 	part("network policies", d.policy.guard.Run)
@@ -428,7 +435,7 @@ func (d *daemon) run(ctx context.Context) error {
 	for _, f := range d.factories() {
 		f.Shutdown()
 	}
-	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) {
+	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errAgain) {
 		return err
 	}
 	d.log.Info("noded ends; pods live on")

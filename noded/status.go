@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 )
 
@@ -27,41 +28,44 @@ const StatusSocket = "/run/noded/status.sock"
 
 // Status is how a node is. Empty problem fields mean well.
 type Status struct {
-	Running        bool         `json:"running"`
-	Joined         bool         `json:"joined"`
-	Version        string       `json:"version"`
-	Node           string       `json:"node"`
-	IP             string       `json:"ip,omitempty"`
-	Peer           string       `json:"apiPeer,omitempty"`
-	Peers          []string     `json:"apiPeers,omitempty"`
-	Ready          string       `json:"ready"` // the Node's Ready condition, as the cluster has it
-	PodCIDR        string       `json:"podCIDR,omitempty"`
-	Pods           int          `json:"pods"`
-	PodsRunning    int          `json:"podsRunning"`
-	SyncLoop       string       `json:"syncLoopProblem,omitempty"`
-	Network        string       `json:"networkProblem,omitempty"`
-	Others         []string     `json:"othersInTheWay,omitempty"` // what other programs have on the host that stops pods' traffic
-	Runtime        string       `json:"runtime,omitempty"`
-	Swaps          []string     `json:"swaps,omitempty"` // what the host swaps to
-	RuntimeProblem string       `json:"runtimeProblem,omitempty"`
-	ProxyMode      string       `json:"proxyMode,omitempty"`
-	Services       int          `json:"services"`
-	ServicesBad    int          `json:"servicesInError"`
-	Proxy          string       `json:"proxyProblem,omitempty"`
-	DNS            string       `json:"dnsProblem,omitempty"`
-	Balancers      []netip.Addr `json:"loadBalancerAddresses,omitempty"` // those that this node has now
-	Balancing      string       `json:"loadBalancerProblem,omitempty"`
-	Silent         []string     `json:"silentHosts,omitempty"` // nodes whose hosts do not answer this one
-	Policies       guard.Status `json:"networkPolicies"`
-	Pools          []disks.Pool `json:"pools,omitempty"`
-	Missing        []string     `json:"volumesMissing,omitempty"`       // that pods wait for, and what to do
-	Pressures      []string     `json:"pressures,omitempty"`            // what runs short, and what is free
-	Absent         string       `json:"registrationProblem,omitempty"`  // why the cluster does not have the node
-	Configuration  string       `json:"configurationProblem,omitempty"` // why the next start could not use the file
-	Doubts         string       `json:"configurationDoubts,omitempty"`  // what the file says and a node cannot have
-	Changed        []string     `json:"configurationChanged,omitempty"` // keys that differ in the file from what runs
-	ClientCert     time.Time    `json:"clientCertificateExpires"`
-	ServingCert    time.Time    `json:"servingCertificateExpires"`
+	Running        bool              `json:"running"`
+	Joined         bool              `json:"joined"`
+	Version        string            `json:"version"`
+	Node           string            `json:"node"`
+	IP             string            `json:"ip,omitempty"`
+	IPs            []netip.Addr      `json:"ips,omitempty"`
+	Networks       networks.Networks `json:"networks,omitzero"`
+	Peer           string            `json:"apiPeer,omitempty"`
+	Peers          []string          `json:"apiPeers,omitempty"`
+	Ready          string            `json:"ready"` // the Node's Ready condition, as the cluster has it
+	PodCIDR        string            `json:"podCIDR,omitempty"`
+	PodCIDRs       []string          `json:"podCIDRs,omitempty"`
+	Pods           int               `json:"pods"`
+	PodsRunning    int               `json:"podsRunning"`
+	SyncLoop       string            `json:"syncLoopProblem,omitempty"`
+	Network        string            `json:"networkProblem,omitempty"`
+	Others         []string          `json:"othersInTheWay,omitempty"` // what other programs have on the host that stops pods' traffic
+	Runtime        string            `json:"runtime,omitempty"`
+	Swaps          []string          `json:"swaps,omitempty"` // what the host swaps to
+	RuntimeProblem string            `json:"runtimeProblem,omitempty"`
+	ProxyMode      string            `json:"proxyMode,omitempty"`
+	Services       int               `json:"services"`
+	ServicesBad    int               `json:"servicesInError"`
+	Proxy          string            `json:"proxyProblem,omitempty"`
+	DNS            string            `json:"dnsProblem,omitempty"`
+	Balancers      []netip.Addr      `json:"loadBalancerAddresses,omitempty"` // those that this node has now
+	Balancing      string            `json:"loadBalancerProblem,omitempty"`
+	Silent         []string          `json:"silentHosts,omitempty"` // nodes whose hosts do not answer this one
+	Policies       guard.Status      `json:"networkPolicies"`
+	Pools          []disks.Pool      `json:"pools,omitempty"`
+	Missing        []string          `json:"volumesMissing,omitempty"`       // that pods wait for, and what to do
+	Pressures      []string          `json:"pressures,omitempty"`            // what runs short, and what is free
+	Absent         string            `json:"registrationProblem,omitempty"`  // why the cluster does not have the node
+	Configuration  string            `json:"configurationProblem,omitempty"` // why the next start could not use the file
+	Doubts         string            `json:"configurationDoubts,omitempty"`  // what the file says and a node cannot have
+	Changed        []string          `json:"configurationChanged,omitempty"` // keys that differ in the file from what runs
+	ClientCert     time.Time         `json:"clientCertificateExpires"`
+	ServingCert    time.Time         `json:"servingCertificateExpires"`
 }
 
 // Problems says what is not well at now, this host's time.
@@ -102,7 +106,7 @@ func (d *daemon) status() Status {
 		}
 		return err.Error()
 	}
-	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.name, IP: d.ip.String(),
+	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.name, IP: d.ip.String(), IPs: d.ips, Networks: d.nets,
 		Peer: d.set.Current(), Peers: d.set.Candidates(), Ready: "Unknown",
 		SyncLoop: text(d.agent.Healthy()), Network: text(d.net.Ready()), Others: d.net.Hints(), Proxy: text(d.plane.Healthy()), ProxyMode: d.plane.Mode(),
 		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Expiry(), ServingCert: d.serving.Expiry()}
@@ -117,7 +121,7 @@ func (d *daemon) status() Status {
 		s.DNS = text(d.dns.Healthy())
 	}
 	if n, err := d.nodes.Core().V1().Nodes().Lister().Get(d.name); err == nil {
-		s.PodCIDR = n.Spec.PodCIDR
+		s.PodCIDR, s.PodCIDRs = n.Spec.PodCIDR, n.Spec.PodCIDRs
 		for _, c := range n.Status.Conditions {
 			if c.Type == v1.NodeReady {
 				s.Ready = string(c.Status)

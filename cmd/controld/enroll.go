@@ -19,6 +19,7 @@ const enrollTimeout = 5 * time.Minute
 func initCommand(f *flags) *cobra.Command {
 	cl := peer.DefaultCluster()
 	var name, advertise string
+	var dual bool
 	c := &cobra.Command{
 		Use: "init", Short: "Start a new cluster on this host", Args: cobra.NoArgs,
 		Long: "init makes the certificate authorities of a new cluster, starts controld as its first\npeer, writes an admin kubeconfig, and prints the recovery key and how other hosts join. If it is interrupted\nor fails, run it again.",
@@ -30,7 +31,7 @@ func initCommand(f *flags) *cobra.Command {
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
 			out := c.OutOrStdout()
-			if err := enroll.Init(ctx, enroll.InitOptions{Config: cfg, Name: name, Advertise: advertise, Cluster: cl, Out: out}); err != nil {
+			if err := enroll.Init(ctx, enroll.InitOptions{Config: cfg, Name: name, Advertise: advertise, Cluster: cl, DualStack: dual, Out: out}); err != nil {
 				return err
 			}
 			fmt.Fprintf(out, "The cluster serves. Try:\n\n  export KUBECONFIG=%s\n  kubectl get nodes\n\n", peer.AdminKubeconfig)
@@ -44,8 +45,9 @@ func initCommand(f *flags) *cobra.Command {
 	fl.StringVar(&name, "name", "", "name of this peer (default: the host name)")
 	fl.StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: chosen from the routes)")
 	fl.StringVar(&cl.VIP, "vip", "", "virtual address of the API, a free address of this network, held by the leader")
-	fl.StringVar(&cl.ServiceCIDR, "service-cidr", cl.ServiceCIDR, "network of Service addresses")
-	fl.StringVar(&cl.ClusterCIDR, "cluster-cidr", cl.ClusterCIDR, "network of pod addresses; each node takes a /24 of it")
+	fl.StringVar(&cl.ServiceCIDR, "service-cidr", "", "network of Service addresses, or one of each family with a comma "+defaultOf(bothFamilies.Services))
+	fl.StringVar(&cl.ClusterCIDR, "cluster-cidr", "", "network of pod addresses, likewise; each node takes a /24 or a /64 of it "+defaultOf(bothFamilies.Pods))
+	fl.BoolVar(&dual, "dual-stack", false, "IPv4 and IPv6 (default: the family of this host's address)")
 	fl.StringVar(&cl.NodePortRange, "node-ports", cl.NodePortRange, "range of node ports")
 	return c
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -89,7 +90,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	row := func(k, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", k, fmt.Sprintf(format, args...)) }
 	if s.Node != "" {
-		row("node", "%s (%s)", s.Node, orDash(s.IP))
+		row("node", "%s (%s)", s.Node, orDash(cmp.Or(strings.Trim(fmt.Sprint(s.IPs), "[]"), s.IP)))
 	}
 	row("version", "%s", s.Version)
 	if s.Running {
@@ -99,7 +100,10 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 		if len(s.Swaps) > 0 {
 			row("swap", "%s: %s", strings.Join(s.Swaps, ", "), bootstrap.SwapAdvice)
 		}
-		row("pods", "%d running of %d, from %s", s.PodsRunning, s.Pods, orDash(s.PodCIDR))
+		row("pods", "%d running of %d, from %s", s.PodsRunning, s.Pods, orDash(cmp.Or(strings.Join(s.PodCIDRs, " "), s.PodCIDR)))
+		if s.Networks.Whole() == nil {
+			row("networks", "%s", s.Networks)
+		}
 		poolRows(s.Pools, row)
 		row("services", "%d by %s, %d in error", s.Services, s.ProxyMode, s.ServicesBad)
 		if len(s.Balancers) > 0 {

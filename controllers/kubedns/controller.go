@@ -3,8 +3,8 @@ package kubedns
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,6 +18,7 @@ import (
 	networkinglisters "k8s.io/client-go/listers/networking/v1"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/networks"
 )
 
 const (
@@ -93,20 +94,11 @@ func plan(cidr *networkingv1.ServiceCIDR, all []*corev1.Service) *corev1.Service
 	}
 }
 
-// address is the tenth of the first IPv4 range, as noded reckons it; "": there is none.
+// address is where nodes answer; "": nowhere.
 func address(cidr *networkingv1.ServiceCIDR) string {
-	for _, s := range cidr.Spec.CIDRs {
-		p, err := netip.ParsePrefix(s)
-		if err != nil || !p.Addr().Is4() {
-			continue
-		}
-		a := p.Masked().Addr()
-		for range 10 {
-			a = a.Next()
-		}
-		if p.Contains(a) {
-			return a.String()
-		}
+	ranges, err := networks.ParseRanges(strings.Join(cidr.Spec.CIDRs, ","))
+	if err != nil || len(ranges) == 0 || !networks.DNS(ranges[0]).IsValid() {
+		return ""
 	}
-	return ""
+	return networks.DNS(ranges[0]).String()
 }

@@ -26,7 +26,8 @@ func TestPlan(t *testing.T) {
 		want string
 	}{
 		"a fresh cluster":             {cidr("10.96.0.0/16"), []*corev1.Service{service("default", "kubernetes", "10.96.0.1")}, "10.96.0.10"},
-		"another network":             {cidr("fd00::/112", "172.20.0.0/20"), nil, "172.20.0.10"},
+		"another network":             {cidr("172.20.0.0/20", "fd00::/112"), nil, "172.20.0.10"},
+		"IPv6 first":                  {cidr("fd00::/112", "172.20.0.0/20"), nil, "fd00::a"},
 		"a network that is too small": {cidr("10.96.0.0/29"), nil, ""},
 		"it is there":                 {cidr("10.96.0.0/16"), []*corev1.Service{service("kube-system", "kube-dns", "10.96.0.99")}, ""},
 		"another has the address":     {cidr("10.96.0.0/16"), []*corev1.Service{service("dns", "coredns", "10.96.0.10")}, ""},

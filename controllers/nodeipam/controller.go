@@ -1,12 +1,15 @@
 package nodeipam
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,9 +22,10 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/networks"
 )
 
-// BeforeAnnotation is where a node that registers again tells which block it had;
+// BeforeAnnotation is where a node that registers again tells which blocks it had;
 // noded writes it (nodeagent/node).
 const BeforeAnnotation = "tripod.dev/pod-cidr-before"
 
@@ -30,30 +34,37 @@ const retryFull = time.Minute
 
 type controller struct {
 	client kubernetes.Interface
+	add    AddBlock
 	nodes  corelisters.NodeLister
 	events record.EventRecorder
 	log    *slog.Logger
 
 	mu     sync.Mutex
-	pool   *pool
-	filled bool                 // pool holds what the API server had
+	pools  []*pool              // one a family
+	filled bool                 // the pools hold what the API server had
 	given  map[string]types.UID // nodes that have been written, by name: the cache may be behind
 }
 
-// New builds the controller. Each node gets a block of network with a prefix of
-// that many bits.
-func New(d runtime.Deps, q runtime.Queue, network netip.Prefix, bits int) (runtime.Controller, error) {
-	p, err := newPool(network, bits)
-	if err != nil {
-		return runtime.Controller{}, err
-	}
+// AddBlock gives a node that has a block one of the other family, which the API lets no client do.
+type AddBlock func(ctx context.Context, node string, uid types.UID, block netip.Prefix) error
+
+// New builds the controller. Each node gets a block of each of the networks; add is
+// needed where there are two.
+func New(d runtime.Deps, q runtime.Queue, pods networks.Ranges, add AddBlock) (runtime.Controller, error) {
 	nodes := d.Informers.Core().V1().Nodes()
-	c := &controller{client: d.Client, nodes: nodes.Lister(), events: d.Recorder, log: d.Log, pool: p, given: map[string]types.UID{}}
+	c := &controller{client: d.Client, add: add, nodes: nodes.Lister(), events: d.Recorder, log: d.Log, given: map[string]types.UID{}}
+	for _, network := range pods {
+		p, err := newPool(network, networks.BlockBits(network))
+		if err != nil {
+			return runtime.Controller{}, err
+		}
+		c.pools = append(c.pools, p)
+	}
 	return runtime.Controller{
 		Sources: []runtime.Source{runtime.On(nodes.Informer(), runtime.Handlers[*corev1.Node]{
 			Add: func(n *corev1.Node) { q.Add(n.Name) },
 			Update: func(o, n *corev1.Node) {
-				if n.Spec.PodCIDR == "" || o.Spec.PodCIDR != n.Spec.PodCIDR || o.UID != n.UID {
+				if n.Spec.PodCIDR == "" || !slices.Equal(o.Spec.PodCIDRs, n.Spec.PodCIDRs) || o.UID != n.UID {
 					q.Add(n.Name)
 				}
 			},
@@ -71,38 +82,60 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 	switch {
 	case apierrors.IsNotFound(err):
 		c.mu.Lock()
-		c.pool.release(name)
+		for _, p := range c.pools {
+			p.release(name)
+		}
 		delete(c.given, name)
 		c.mu.Unlock()
 		return 0, nil
 	case err != nil:
 		return 0, err
-	case node.Spec.PodCIDR != "":
-		c.mu.Lock()
-		err := occupy(c.pool, node)
-		c.mu.Unlock()
-		if err != nil {
-			c.events.Event(node, corev1.EventTypeWarning, "CIDRConflict", err.Error())
-			c.log.Error("two nodes have one pod network block", "node", name, "err", err)
+	}
+	lacks, full := c.reserve(node)
+	if len(lacks) > 0 {
+		if err := c.assign(ctx, node, lacks); err != nil {
+			return 0, err
 		}
-		return 0, nil
-	case node.DeletionTimestamp != nil:
-		return 0, nil
 	}
-	c.mu.Lock()
-	if c.given[name] == node.UID {
-		c.mu.Unlock()
-		return 0, nil
-	}
-	before, _ := netip.ParsePrefix(node.Annotations[BeforeAnnotation]) // only a wish
-	block, err := c.pool.take(name, before)
-	c.mu.Unlock()
-	if errors.Is(err, errFull) {
-		c.events.Event(node, corev1.EventTypeWarning, "CIDRNotAvailable", err.Error())
-		c.log.Error("node gets no pod network", "node", name, "err", err)
+	if full != nil {
+		c.events.Event(node, corev1.EventTypeWarning, "CIDRNotAvailable", full.Error())
+		c.log.Error("node gets no pod network", "node", name, "err", full)
 		return retryFull, nil
 	}
-	return 0, c.assign(ctx, node, block)
+	if len(lacks) > 0 {
+		c.mu.Lock()
+		c.given[name] = node.UID
+		c.mu.Unlock()
+	}
+	return 0, nil
+}
+
+// reserve returns the blocks that node lacks, in their order, up to a network that is full.
+func (c *controller) reserve(node *corev1.Node) (lacks networks.Ranges, full error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	has, err := c.occupy(node)
+	if err != nil {
+		c.events.Event(node, corev1.EventTypeWarning, "CIDRConflict", err.Error())
+		c.log.Error("two nodes have one pod network block", "node", node.Name, "err", err)
+		return nil, nil
+	}
+	if uid, given := c.given[node.Name]; given && uid == node.UID || node.DeletionTimestamp != nil || len(has) >= len(c.pools) {
+		return nil, nil
+	}
+	before, _ := networks.ParseRanges(node.Annotations[BeforeAnnotation]) // only a wish
+	for _, p := range c.pools {
+		family := networks.FamilyOf(p.network.Addr())
+		if has.Of(family).IsValid() {
+			continue
+		}
+		block, err := p.take(node.Name, before.Of(family))
+		if err != nil {
+			return lacks, err
+		}
+		lacks = append(lacks, block)
+	}
+	return lacks, nil
 }
 
 // fill reads the blocks in use from the API server once.
@@ -117,7 +150,7 @@ func (c *controller) fill(ctx context.Context) error {
 		return fmt.Errorf("read pod network blocks in use: %w", err)
 	}
 	for i := range list.Items {
-		if err := occupy(c.pool, &list.Items[i]); err != nil {
+		if _, err := c.occupy(&list.Items[i]); err != nil {
 			c.log.Error("two nodes have one pod network block", "node", list.Items[i].Name, "err", err)
 		}
 	}
@@ -125,45 +158,40 @@ func (c *controller) fill(ctx context.Context) error {
 	return nil
 }
 
-// occupy notes all blocks that node has.
-func occupy(p *pool, node *corev1.Node) error {
-	cidrs := node.Spec.PodCIDRs
-	if len(cidrs) == 0 && node.Spec.PodCIDR != "" {
-		cidrs = []string{node.Spec.PodCIDR}
+// occupy notes all blocks that node has, and returns them.
+func (c *controller) occupy(node *corev1.Node) (networks.Ranges, error) {
+	has, err := networks.ParseRanges(cmp.Or(strings.Join(node.Spec.PodCIDRs, ","), node.Spec.PodCIDR))
+	if err != nil {
+		return nil, fmt.Errorf("pod network blocks of node %s: %w", node.Name, err)
 	}
-	for _, s := range cidrs {
-		prefix, err := netip.ParsePrefix(s)
-		if err != nil {
-			return fmt.Errorf("pod network block %q of node %s: %w", s, node.Name, err)
-		}
-		if err := p.occupy(node.Name, prefix); err != nil {
-			return err
-		}
+	for _, p := range c.pools {
+		err = errors.Join(err, p.occupy(node.Name, has.Of(networks.FamilyOf(p.network.Addr()))))
 	}
-	return nil
+	return has, err
 }
 
-// assign writes the block. Whatever the outcome it stays reserved for the node:
+// assign writes the blocks. Whatever the outcome they stay reserved for the node:
 // a failed request may have been carried out.
-func (c *controller) assign(ctx context.Context, node *corev1.Node, block netip.Prefix) error {
+func (c *controller) assign(ctx context.Context, node *corev1.Node, blocks networks.Ranges) error {
 	patch, err := json.Marshal(map[string]any{
 		// Not onto another node of the same name.
 		"metadata": map[string]any{"uid": node.UID},
-		"spec":     map[string]any{"podCIDR": block.String(), "podCIDRs": []string{block.String()}},
+		"spec":     map[string]any{"podCIDR": blocks[0], "podCIDRs": blocks},
 	})
 	if err != nil {
 		return err
 	}
-	_, err = c.client.CoreV1().Nodes().Patch(ctx, node.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{})
+	if node.Spec.PodCIDR == "" {
+		_, err = c.client.CoreV1().Nodes().Patch(ctx, node.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{})
+	} else {
+		err = c.add(ctx, node.Name, node.UID, blocks[0])
+	}
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("give node %s the pod network block %s: %w", node.Name, block, err)
+		return fmt.Errorf("give node %s the pod network block %s: %w", node.Name, blocks, err)
 	}
-	c.mu.Lock()
-	c.given[node.Name] = node.UID
-	c.mu.Unlock()
-	c.log.Info("node has a pod network block", "node", node.Name, "cidr", block.String())
+	c.log.Info("node has a pod network block", "node", node.Name, "cidr", blocks.String())
 	return nil
 }

@@ -1,4 +1,5 @@
-// Package nodeipam gives every node a block of the pods' network: its podCIDR.
+// Package nodeipam gives every node a block of each of the pods' networks: its podCIDRs.
+// A node of a cluster that has gained a family gains a block.
 //
 // Reads and writes nodes.
 //

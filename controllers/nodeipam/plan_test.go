@@ -1,6 +1,7 @@
 package nodeipam
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
@@ -94,7 +96,7 @@ func TestAssignedBlocksSurviveARestart(t *testing.T) {
 	}
 	c := runtimetest.New(t, node("a", "10.244.0.0/24"), node("b", "10.244.2.0/24"), node("c", ""), node("d", ""), node("e", ""))
 	c.Run(t, map[string]runtime.Builder{"nodeipam": func(q runtime.Queue) (runtime.Controller, error) {
-		return New(c.Deps(), q, netip.MustParsePrefix("10.244.0.0/22"), 24)
+		return New(c.Deps(), q, []netip.Prefix{netip.MustParsePrefix("10.244.0.0/22")}, nil)
 	}})
 	runtimetest.Eventually(t, func() string {
 		l, err := c.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
@@ -166,7 +168,7 @@ func TestANodeIsWrittenOnce(t *testing.T) {
 	if err := c.Informers.Core().V1().Nodes().Informer().GetIndexer().Add(n); err != nil {
 		t.Fatal(err)
 	}
-	ctl, err := New(c.Deps(), nil, netip.MustParsePrefix("10.244.0.0/22"), 24)
+	ctl, err := New(c.Deps(), nil, []netip.Prefix{netip.MustParsePrefix("10.244.0.0/22")}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,5 +179,50 @@ func TestANodeIsWrittenOnce(t *testing.T) {
 	}
 	if w := c.Writes(); w != 1 {
 		t.Errorf("%d writes", w)
+	}
+}
+
+func TestEveryNodeGetsABlockOfEachFamily(t *testing.T) {
+	node := func(name, wish string, has ...string) *corev1.Node {
+		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), Annotations: map[string]string{BeforeAnnotation: wish}}}
+		if len(has) > 0 {
+			n.Spec.PodCIDR, n.Spec.PodCIDRs = has[0], has
+		}
+		return n
+	}
+	cases := []struct {
+		node *corev1.Node
+		want string
+	}{
+		{node("whole", "", "10.244.0.0/24", "fd00::/64"), "[10.244.0.0/24 fd00::/64]"},
+		{node("older", "", "10.244.1.0/24"), "[10.244.1.0/24 fd00:0:0:1::/64]"},
+		{node("back", "10.244.7.0/24,fd00:0:0:3::/64"), "[10.244.7.0/24 fd00:0:0:3::/64]"},
+		{node("new", ""), "[10.244.2.0/24 fd00:0:0:2::/64]"},
+		{node("late", ""), "[10.244.3.0/24]"}, // the second network is full: it runs pods all the same
+	}
+	c := runtimetest.New(t, cases[0].node, cases[1].node, cases[2].node, cases[3].node, cases[4].node)
+	added := map[string][]string{}
+	ctl, err := New(c.Deps(), nil, []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00::/62")},
+		func(_ context.Context, name string, _ types.UID, block netip.Prefix) error {
+			added[name] = append(added[name], block.String())
+			return nil
+		})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, x := range cases {
+		n, err := c.CoreV1().Nodes().Get(t.Context(), x.node.Name, metav1.GetOptions{})
+		if err := errors.Join(err, c.Informers.Core().V1().Nodes().Informer().GetIndexer().Add(n)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ctl.Reconcile(t.Context(), n.Name); err != nil {
+			t.Fatal(err)
+		}
+		if n, err = c.CoreV1().Nodes().Get(t.Context(), n.Name, metav1.GetOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(append(n.Spec.PodCIDRs, added[n.Name]...)); got != x.want {
+			t.Errorf("%s has %s, want %s", n.Name, got, x.want)
+		}
 	}
 }

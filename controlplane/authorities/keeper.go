@@ -31,7 +31,7 @@ const (
 	replaced = seal.Key + ".replaced"
 )
 
-// Config is what a Keeper works with. All but Nodes and Now are required.
+// Config is what a Keeper works with. All but Serves, Nodes and Now are required.
 type Config struct {
 	Store    *store.Store
 	Proposer store.Proposer
@@ -42,6 +42,8 @@ type Config struct {
 	// Encryption returns the EncryptionConfiguration that is in force; nil for none.
 	Encryption func() []byte
 	Leading    func() bool
+	// Serves tells whether the peer's API answers, with the networks of Cluster.
+	Serves func() bool
 	// Members are the names of the cluster's peers by their IDs.
 	Members func() map[string]string
 	// Nodes says which nodes have certificates of a generation, by its number.
@@ -56,7 +58,8 @@ type Config struct {
 // Keeper keeps the authorities of one peer.
 type Keeper struct {
 	Config
-	turn sync.Mutex // held by who takes steps
+	turn  sync.Mutex // held by who takes steps
+	grown chan peer.Cluster
 
 	mu     sync.Mutex
 	opened *seal.Contents // what the document of revision at holds
@@ -68,8 +71,11 @@ func New(c Config) *Keeper {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	return &Keeper{Config: c}
+	return &Keeper{Config: c, grown: make(chan peer.Cluster)}
 }
+
+// Grown delivers Config's Cluster with the family that the document has and it lacks, at each look while that is so.
+func (k *Keeper) Grown() <-chan peer.Cluster { return k.grown }
 
 // Run keeps them until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
@@ -143,6 +149,14 @@ func (k *Keeper) step(ctx context.Context, patient bool) (done bool, err error) 
 			return false, err
 		}
 		return false, k.Adopted()
+	}
+	if seen.Document != nil {
+		if c := k.Cluster.Grown(seen.Document.Cluster); c != k.Cluster {
+			select {
+			case k.grown <- c:
+			default:
+			}
+		}
 	}
 	return true, k.report(ctx, seen.Known)
 }

@@ -81,8 +81,9 @@ func Next(s Seen) Step {
 	if !s.Leading {
 		return Step{}
 	}
-	if len(s.Encryption) > 0 && !bytes.Equal(s.Encryption, doc.Encryption) || doc.Cluster != s.Cluster {
-		doc.Cluster = s.Cluster
+	cluster := s.Cluster.Grown(doc.Cluster) // a family is in the document before any peer has it
+	if len(s.Encryption) > 0 && !bytes.Equal(s.Encryption, doc.Encryption) || doc.Cluster != cluster {
+		doc.Cluster = cluster
 		if len(s.Encryption) > 0 { // without: data may still be encrypted by the keys of before
 			doc.Encryption = s.Encryption
 		}

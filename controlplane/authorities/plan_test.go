@@ -7,6 +7,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -50,6 +51,8 @@ func TestTheNextStepFollowsFromWhatIsSeen(t *testing.T) {
 	doc := func(a []pki.Generation, enc string) *seal.Contents {
 		return &seal.Contents{Format: 1, Cluster: cl, Authorities: a, Encryption: []byte(enc), Recovery: []string{"age1x"}}
 	}
+	gained := doc(one, "")
+	gained.Cluster = cl.WithNetworks(networks.Default(networks.IPv4, networks.IPv6))
 	for _, c := range []struct {
 		name string
 		seen Seen
@@ -58,6 +61,8 @@ func TestTheNextStepFollowsFromWhatIsSeen(t *testing.T) {
 		{"upgraded: nothing sealed yet, and others lead", Seen{Known: one}, ""},
 		{"upgraded: nothing sealed yet", Seen{Leading: true, Known: one}, "sealed into"},
 		{"all is well", Seen{Leading: true, Known: one, Document: doc(one, "")}, ""},
+		{"a family that the leader has not taken up yet stays", Seen{Leading: true, Known: one, Document: gained}, ""},
+		{"a snapshot of before a family was restored", Seen{Leading: true, Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "up to date"},
 		{"other peers have rotated", Seen{Known: two[1:], Document: doc(two, "")}, "generation 2 of the authorities issues"},
 		{"other peers have retired the first", Seen{Known: two, Document: doc(two[:1], "")}, "generation 2 of the authorities issues"},
 		{"a snapshot of before the rotation was restored", Seen{Known: restored, Document: doc(restored[1:], "")}, "put back"},

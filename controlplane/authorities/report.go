@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -23,6 +24,8 @@ type Report struct {
 	// Generation is the newest that the peer works with.
 	Generation   int               `json:"generation"`
 	Certificates []pki.Certificate `json:"certificates"`
+	// Networks are those with which its API has answered last.
+	Networks networks.Networks `json:"networks,omitzero"`
 }
 
 // Reports are those of the members, ordered by name.
@@ -53,14 +56,25 @@ func (k *Keeper) report(ctx context.Context, known []pki.Generation) error {
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(Report{ID: k.Peer, Name: k.Name, Generation: known[0].Number, Certificates: certs})
+	key := []byte(reports + k.Peer)
+	old, err := k.read(string(key))
+	if err != nil {
+		return err
+	}
+	var was Report
+	_ = json.Unmarshal(old.GetValue(), &was) // none, or one that is replaced
+	r := Report{ID: k.Peer, Name: k.Name, Generation: known[0].Number, Certificates: certs, Networks: was.Networks}
+	if k.Serves != nil && k.Serves() {
+		if r.Networks, err = k.Cluster.Networks(); err != nil {
+			return err
+		}
+	}
+	b, err := json.Marshal(r)
 	if err != nil {
 		return fmt.Errorf("encode the report on certificates: %w", err)
 	}
-	key := []byte(reports + k.Peer)
-	old, err := k.read(string(key))
-	if err != nil || old != nil && string(old.Value) == string(b) {
-		return err
+	if string(old.GetValue()) == string(b) {
+		return nil
 	}
 	res, err := k.Proposer.Propose(ctx, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Value: b}})
 	if err == nil {

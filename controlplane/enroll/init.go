@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -22,7 +23,8 @@ type InitOptions struct {
 	Config    peer.Config
 	Name      string // overrides the configuration's
 	Advertise string
-	Cluster   peer.Cluster
+	Cluster   peer.Cluster // networks that it does not name are the defaults
+	DualStack bool
 	Out       io.Writer // progress
 }
 
@@ -51,7 +53,7 @@ func Init(ctx context.Context, o InitOptions) error {
 		if err != nil {
 			return err
 		}
-		if err := o.Cluster.Validate(addr); err != nil {
+		if o.Cluster, err = o.cluster(addr); err != nil {
 			return err
 		}
 		if o.Cluster.VIP != "" {
@@ -79,6 +81,28 @@ func Init(ctx context.Context, o InitOptions) error {
 		return err
 	}
 	return markMember(c, id)
+}
+
+// cluster is what is asked for, made whole for a first peer at addr.
+func (o InitOptions) cluster(addr netip.Addr) (peer.Cluster, error) {
+	n, err := networks.Parse(o.Cluster.ClusterCIDR, o.Cluster.ServiceCIDR)
+	if err != nil {
+		return o.Cluster, err
+	}
+	if n, err = networks.Choose(networks.FamilyOf(addr), o.DualStack, n); err != nil {
+		return o.Cluster, err
+	}
+	own, err := addresses()
+	if err != nil {
+		return o.Cluster, err
+	}
+	for _, p := range own { // of the first family, Validate sees to the one that matters
+		if err := n.Gained().Apart("a network of this host", p); err != nil {
+			return o.Cluster, err
+		}
+	}
+	c := o.Cluster.WithNetworks(n)
+	return c, c.Validate(addr)
 }
 
 // found writes the state of a new cluster's first peer; the identity comes last,

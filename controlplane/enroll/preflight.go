@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -138,15 +139,15 @@ func chooseAddress(asked, vipAddr, remote string) (netip.Addr, error) {
 			}
 		}
 	}
-	for _, to := range []string{remote, "192.0.2.1:9"} { // the second stands for anywhere: a default route (RFC 5737)
+	for _, to := range []string{remote, "192.0.2.1:9", "[2001:db8::1]:9"} { // these stand for anywhere: a default route (RFC 5737, 3849)
 		if to == "" {
 			continue
 		}
 		if c, err := net.Dial("udp", to); err == nil { // sends nothing: asks the routing table
 			a := c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 			c.Close()
-			if !a.IsLoopback() {
-				return a, nil
+			if a.Is4() && !a.IsLoopback() || a.IsGlobalUnicast() {
+				return lasting(a, all), nil
 			}
 		}
 	}
@@ -154,6 +155,15 @@ func chooseAddress(asked, vipAddr, remote string) (netip.Addr, error) {
 		return all[0].Addr(), nil
 	}
 	return netip.Addr{}, fmt.Errorf("this host has the addresses %v: say with --advertise which one the other hosts reach it by", all)
+}
+
+// lasting is a, or the one of all in its network where a is a temporary address of IPv6: routes prefer those.
+func lasting(a netip.Addr, all []netip.Prefix) netip.Addr {
+	i := slices.IndexFunc(all, func(p netip.Prefix) bool { return p.Contains(a) })
+	if a.Is4() || i < 0 || slices.ContainsFunc(all, func(p netip.Prefix) bool { return p.Addr() == a }) {
+		return a
+	}
+	return all[i].Addr()
 }
 
 // addresses are the global addresses of the physical side of this host.
@@ -175,7 +185,7 @@ func addresses() ([]netip.Prefix, error) {
 		for _, a := range as {
 			ip, _ := netip.AddrFromSlice(a.IP)
 			ip = ip.Unmap()
-			if ones, bits := a.Mask.Size(); ones < bits && ip.IsGlobalUnicast() {
+			if ones, bits := a.Mask.Size(); ones < bits && ip.IsGlobalUnicast() && !rtnetlink.Passing(a) {
 				out = append(out, netip.PrefixFrom(ip, ones))
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -266,75 +265,4 @@ func (c *Config) SnapshotDestinations() []backup.Destination {
 		out = append(out, backup.NewSSH(c.SnapshotSSH))
 	}
 	return out
-}
-
-// Cluster is what all peers agree on. It is set by `controld init` and handed to
-// each peer that joins.
-type Cluster struct {
-	ServiceCIDR   string `json:"serviceCIDR"`
-	ClusterCIDR   string `json:"clusterCIDR"`
-	NodePortRange string `json:"nodePortRange"`
-	VIP           string `json:"vip,omitempty"`
-}
-
-// DefaultCluster is what `controld init` sets where no flag says otherwise.
-func DefaultCluster() Cluster {
-	return Cluster{ServiceCIDR: "10.96.0.0/16", ClusterCIDR: "10.244.0.0/16", NodePortRange: "30000-32767"}
-}
-
-// Validate checks the networks of a new cluster against each other and against
-// the address of its first peer.
-func (c Cluster) Validate(peer netip.Addr) error {
-	svc, err := netip.ParsePrefix(c.ServiceCIDR)
-	if err != nil {
-		return fmt.Errorf("service CIDR: %w", err)
-	}
-	pods, err := netip.ParsePrefix(c.ClusterCIDR)
-	if err != nil {
-		return fmt.Errorf("cluster CIDR: %w", err)
-	}
-	if pods.Bits() > nodeMask(pods) {
-		return fmt.Errorf("the cluster CIDR %s is too small: each node takes a /%d of it", pods, nodeMask(pods))
-	}
-	var low, high int
-	if n, err := fmt.Sscanf(c.NodePortRange, "%d-%d", &low, &high); n != 2 || err != nil || low < 1 || high > 65535 || low > high {
-		return fmt.Errorf("node ports: %q is not a range of ports such as 30000-32767", c.NodePortRange)
-	}
-	if svc.Overlaps(pods) {
-		return fmt.Errorf("the service CIDR %s and the cluster CIDR %s overlap", svc, pods)
-	}
-	addrs := map[string]netip.Addr{"address of this peer": peer}
-	if c.VIP != "" {
-		v, err := netip.ParseAddr(c.VIP)
-		if err != nil {
-			return fmt.Errorf("vip: %w", err)
-		}
-		if v == peer {
-			return fmt.Errorf("vip: %s is this host's own address; it must be a free address of the same network", v)
-		}
-		addrs["vip"] = v
-	}
-	for what, a := range addrs {
-		if svc.Contains(a) || pods.Contains(a) {
-			return fmt.Errorf("the %s, %s, lies inside the service or cluster CIDR; choose others with --service-cidr and --cluster-cidr", what, a)
-		}
-	}
-	return nil
-}
-
-// nodeMask is the length of the block that a node takes of the cluster CIDR.
-func nodeMask(p netip.Prefix) int {
-	if p.Addr().Is4() {
-		return 24
-	}
-	return 64
-}
-
-// FirstServiceIP is the address of the `kubernetes` Service.
-func (c Cluster) FirstServiceIP() (net.IP, error) {
-	p, err := netip.ParsePrefix(c.ServiceCIDR)
-	if err != nil {
-		return nil, fmt.Errorf("service CIDR: %w", err)
-	}
-	return net.IP(p.Masked().Addr().Next().AsSlice()), nil
 }

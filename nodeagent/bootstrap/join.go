@@ -362,6 +362,11 @@ func (j *joiner) enroll(ctx context.Context) error {
 		}
 	}
 	known := j.learnPeers(ctx, node)
+	nets, err := AskNetworks(ctx, node.CoreV1().RESTClient())
+	told := err == nil
+	if !told && !errors.Is(err, ErrUntold) {
+		return fmt.Errorf("%w: run the same command again", err)
+	}
 
 	// From here on the host changes.
 	if err := os.MkdirAll(filepath.Join(j.Root, "pki"), 0o700); err != nil {
@@ -375,7 +380,7 @@ func (j *joiner) enroll(ctx context.Context) error {
 		}
 	}
 	if j.Force {
-		for _, p := range []string{j.paths.Peers(), j.paths.ServingCert()} {
+		for _, p := range []string{j.paths.Peers(), j.paths.ServingCert(), j.paths.Networks()} {
 			if err := os.Remove(p); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("remove old state: %w", err)
 			}
@@ -395,6 +400,11 @@ func (j *joiner) enroll(ctx context.Context) error {
 	}
 	if err := errors.Join(set.Update(known), set.Save()); err != nil {
 		return err
+	}
+	if told {
+		if err := j.paths.KeepNetworks(nets); err != nil {
+			return err
+		}
 	}
 	// The certificate comes last: it is what makes the host a node.
 	j.fresh = true

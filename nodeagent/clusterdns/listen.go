@@ -68,17 +68,17 @@ func (s *Server) listen(ctx context.Context) (udp net.PacketConn, tcp net.Listen
 		return udp, tcp, nil
 	}
 	at := netip.AddrPortFrom(s.cfg.Addr, uint16(s.cfg.Port)).String()
-	// The address may come later than the socket.
+	// The address may come later than the socket. The option is the same one for both families.
 	free := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
 		if cerr := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_FREEBIND, 1) }); cerr != nil {
 			return cerr
 		}
 		return err
 	}}
-	if udp, err = free.ListenPacket(ctx, "udp4", at); err != nil {
+	if udp, err = free.ListenPacket(ctx, "udp", at); err != nil {
 		return nil, nil, err
 	}
-	if tcp, err = free.Listen(ctx, "tcp4", at); err != nil {
+	if tcp, err = free.Listen(ctx, "tcp", at); err != nil {
 		udp.Close()
 		return nil, nil, err
 	}

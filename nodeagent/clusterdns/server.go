@@ -57,8 +57,8 @@ type Server struct {
 
 // New makes a server with the state that an earlier one kept. It listens when it runs.
 func New(cfg Config) (*Server, error) {
-	if !cfg.Addr.Is4() || cfg.Domain == "" {
-		return nil, fmt.Errorf("cluster DNS: address %q and domain %q: an IPv4 address and a domain are required", cfg.Addr, cfg.Domain)
+	if !cfg.Addr.IsValid() || cfg.Domain == "" {
+		return nil, fmt.Errorf("cluster DNS: address %q and domain %q: an address and a domain are required", cfg.Addr, cfg.Domain)
 	}
 	if cfg.Port == 0 {
 		cfg.Port = 53

@@ -39,8 +39,8 @@ type Config struct {
 	// NodeName is the Node's name. Empty: what the node joined as, at joining
 	// the host's name in lower case.
 	NodeName string `json:"nodeName"`
-	// NodeIP is the address by which other nodes reach this one. Empty: the
-	// first address of the interface that leads to the API.
+	// NodeIP is the address by which other nodes reach this one, or one of each family
+	// with a comma. Empty: the first address of the interface that leads to the API.
 	NodeIP string            `json:"nodeIP"`
 	Labels map[string]string `json:"labels"`
 	// Taints are KEY=VALUE:EFFECT or KEY:EFFECT, set when the node registers first.
@@ -60,9 +60,9 @@ type Config struct {
 	// ClusterDNS are the name servers of pods. Empty: noded itself, see DNSAddress.
 	ClusterDNS    []string `json:"clusterDNS"`
 	ClusterDomain string   `json:"clusterDomain"`
-	ClusterCIDR   string   `json:"clusterCIDR"` // all pods of the cluster
-	ServiceCIDR   string   `json:"serviceCIDR"`
-	PodCIDR       string   `json:"podCIDR"` // this node's pods; empty: what the cluster assigns
+	ClusterCIDR   string   `json:"clusterCIDR"` // all pods of the cluster; empty: what the cluster says
+	ServiceCIDR   string   `json:"serviceCIDR"` // likewise
+	PodCIDR       string   `json:"podCIDR"`     // this node's pods; empty: what the cluster assigns
 
 	Network Network `json:"network"`
 	Proxy   Proxy   `json:"proxy"`
@@ -131,7 +131,6 @@ func Default() Config {
 	return Config{
 		Labels: map[string]string{}, Taints: []string{}, Capacity: map[string]Value{}, SystemReserved: map[string]Value{}, EvictionHard: map[string]Value{},
 		MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
-		ClusterCIDR: "10.244.0.0/16", ServiceCIDR: "10.96.0.0/16",
 		Network: Network{Mode: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
 		Proxy:   Proxy{Mode: "iptables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true},
 		Storage: Storage{Pools: Pools{{Name: disks.DefaultPool}}},
@@ -205,21 +204,7 @@ func (c Config) validate() error {
 			bad("nodeName", "%q: %s", c.NodeName, e)
 		}
 	}
-	if c.NodeIP != "" {
-		if _, err := netip.ParseAddr(c.NodeIP); err != nil {
-			bad("nodeIP", "%q is not an IP address", c.NodeIP)
-		}
-	}
-	for _, r := range []struct{ key, v string }{{"clusterCIDR", c.ClusterCIDR}, {"serviceCIDR", c.ServiceCIDR}} {
-		if _, err := netip.ParsePrefix(r.v); err != nil {
-			bad(r.key, "%q is not an address range such as 10.244.0.0/16", r.v)
-		}
-	}
-	if c.PodCIDR != "" {
-		if _, err := netip.ParsePrefix(c.PodCIDR); err != nil {
-			bad("podCIDR", "%q is not an address range such as 10.244.7.0/24", c.PodCIDR)
-		}
-	}
+	c.validateNetworks(bad)
 	for _, p := range c.Proxy.NodePortAddresses {
 		if _, err := netip.ParsePrefix(p); err != nil {
 			bad("proxy.nodePortAddresses", "%q is not an address range", p)
@@ -232,9 +217,6 @@ func (c Config) validate() error {
 	}
 	for _, e := range validation.IsDNS1123Subdomain(c.ClusterDomain) {
 		bad("clusterDomain", "%q: %s", c.ClusterDomain, e)
-	}
-	if _, err := netip.ParsePrefix(c.ServiceCIDR); err == nil && len(c.ClusterDNS) == 0 && !c.DNSAddress().IsValid() {
-		bad("serviceCIDR", "%s has no tenth IPv4 address, on which noded answers the cluster's names: name other servers in clusterDNS", c.ServiceCIDR)
 	}
 	port := func(key string, v int) {
 		if v < 1 || v > 65535 {
@@ -288,23 +270,6 @@ func (c Config) validate() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// DNSAddress is where noded answers the cluster's names: the tenth address of the
-// service network, where operators expect it. Invalid: clusterDNS names others.
-func (c Config) DNSAddress() netip.Addr {
-	services, err := netip.ParsePrefix(c.ServiceCIDR)
-	if err != nil || len(c.ClusterDNS) > 0 {
-		return netip.Addr{}
-	}
-	a := services.Masked().Addr()
-	for range 10 {
-		a = a.Next()
-	}
-	if !services.Contains(a) || !a.Is4() {
-		return netip.Addr{}
-	}
-	return a
 }
 
 // Level is LogLevel.

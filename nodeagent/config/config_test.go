@@ -1,11 +1,14 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/networks"
 )
 
 // uncomment turns the package's file into one that sets every key: prose has one
@@ -142,8 +145,23 @@ func TestTheAddressOfTheClustersDNS(t *testing.T) {
 		"clusterDNS: [192.0.2.53]":     "invalid IP",
 	} {
 		c, err := Parse([]byte(text))
-		if err != nil || c.DNSAddress().String() != want {
-			t.Errorf("%q: %s, %v; want %s", text, c.DNSAddress(), err, want)
+		if got := c.DNSAddress(networks.Default(networks.IPv4).With(c.Networks())); err != nil || got.String() != want {
+			t.Errorf("%q: %s, %v; want %s", text, got, err, want)
+		}
+	}
+}
+
+func TestNetworksOfTheFileAgainstThoseOfTheCluster(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                                    "[]",
+		"clusterCIDR: 192.168.0.0/16":         "[]", // another pod network may have its own
+		"serviceCIDR: 10.96.0.0/12":           "[]",
+		"serviceCIDR: 172.20.0.0/16":          "Services are in 10.96.0.0/16",
+		"podCIDR: 10.244.7.0/24, fd00:7::/64": "controld networks add ipv6",
+	} {
+		c, err := Parse([]byte(text))
+		if got := fmt.Sprint(c.Against(networks.Default(networks.IPv4))); err != nil || !strings.Contains(got, want) {
+			t.Errorf("%q: %s, %v; want %s", text, got, err, want)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -87,12 +88,24 @@ func LogDir(root string, r Ref) string {
 type Observer struct {
 	client *Client
 	uid    types.UID
+	v6     bool
 	ended  map[string]pods.Container
 }
 
-// NewObserver makes an Observer of the pod with that UID.
-func NewObserver(c *Client, uid types.UID) *Observer {
-	return &Observer{client: c, uid: uid, ended: map[string]pods.Container{}}
+// NewObserver makes an Observer of the pod with that UID. v6 says that IPv6 is the cluster's first family.
+func NewObserver(c *Client, uid types.UID, v6 bool) *Observer {
+	return &Observer{client: c, uid: uid, v6: v6, ended: map[string]pods.Container{}}
+}
+
+// podIPs are a sandbox's addresses as a pod's status has them: one of each family, that of the cluster's first one first.
+// containerd begins with IPv4 in any cluster.
+func podIPs(all []string, v6 bool) (out []string) {
+	for _, want := range []bool{v6, !v6} {
+		if i := slices.IndexFunc(all, func(a string) bool { return strings.Contains(a, ":") == want }); i >= 0 {
+			out = append(out, all[i])
+		}
+	}
+	return out
 }
 
 // Observe asks the runtime.
@@ -123,6 +136,7 @@ func (o *Observer) Observe(ctx context.Context) (pods.Observed, error) {
 				for _, ip := range n.AdditionalIps {
 					s.IPs = append(s.IPs, ip.Ip)
 				}
+				s.IPs = podIPs(s.IPs, o.v6)
 			}
 		}
 		out.Sandboxes = append(out.Sandboxes, s)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -65,7 +66,7 @@ func again(want, was *v1.Node) *v1.Node {
 		}
 	}
 	if was.Spec.PodCIDR != "" {
-		metav1.SetMetaDataAnnotation(&n.ObjectMeta, beforeAnnotation, was.Spec.PodCIDR)
+		metav1.SetMetaDataAnnotation(&n.ObjectMeta, beforeAnnotation, cmp.Or(strings.Join(was.Spec.PodCIDRs, ","), was.Spec.PodCIDR))
 	}
 	return n
 }

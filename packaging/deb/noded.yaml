@@ -8,8 +8,8 @@
 # Name of the Node. Empty: what the host joined as; at joining, its host name.
 #nodeName: ""
 
-# Address by which other nodes reach this one. Empty: the first address of the
-# interface that leads to the API.
+# Address by which other nodes reach this one, or one of each family with a comma.
+# Empty: the first addresses of the interface that leads to the API.
 #nodeIP: ""
 
 # Labels of the Node, for example {rack: r1}; values are text: "3" in quotes. A role
@@ -40,15 +40,16 @@
 #allowedUnsafeSysctls: []
 
 # Name servers of pods with dnsPolicy ClusterFirst. Empty: noded itself, at the
-# tenth address of serviceCIDR; it asks the host's for names outside the cluster.
+# tenth address of the Services'; it asks the host's for names outside the cluster.
 #clusterDNS: []
 #clusterDomain: cluster.local
 
-# All pods of the cluster, and all Services: the same on every node and peer.
-#clusterCIDR: 10.244.0.0/16
-#serviceCIDR: 10.96.0.0/16
+# All pods of the cluster, and all Services. Empty: what the cluster says (`controld networks`).
+# A range here takes the place of that of its family, as for a CNI plugin with ranges of its own.
+#clusterCIDR: ""
+#serviceCIDR: ""
 
-# This node's pods. Empty: what the cluster assigns.
+# This node's pods, a range for each family. Empty: what the cluster assigns.
 #podCIDR: ""
 
 # The built-in pod network. Another CNI configuration in cniConfDir wins over it.

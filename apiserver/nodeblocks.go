@@ -1,0 +1,68 @@
+package apiserver
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apiserver/pkg/registry/generic"
+	kstorage "k8s.io/apiserver/pkg/storage"
+	storageerrors "k8s.io/apiserver/pkg/storage/errors"
+	"k8s.io/apiserver/pkg/storage/storagebackend"
+	"k8s.io/apiserver/pkg/storage/storagebackend/factory"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/kubernetes/pkg/apis/core"
+	"k8s.io/kubernetes/pkg/apis/core/validation"
+)
+
+// nodeStorage notes the storage of Nodes while upstream's registry makes it.
+type nodeStorage struct {
+	next    generic.RESTOptionsGetter
+	storage kstorage.Interface
+	key     func(runtime.Object) (string, error)
+}
+
+func (n *nodeStorage) GetRESTOptions(r schema.GroupResource, example runtime.Object) (generic.RESTOptions, error) {
+	o, err := n.next.GetRESTOptions(r, example)
+	if err != nil || r != core.Resource("nodes") {
+		return o, err
+	}
+	decorate := o.Decorator
+	o.Decorator = func(c *storagebackend.ConfigForResource, prefix string, key func(runtime.Object) (string, error), one, list func() runtime.Object,
+		attrs kstorage.AttrFunc, triggers kstorage.IndexerFuncs, indexers *cache.Indexers,
+	) (kstorage.Interface, factory.DestroyFunc, error) {
+		s, destroy, err := decorate(c, prefix, key, one, list, attrs, triggers, indexers)
+		n.storage, n.key = s, key
+		return s, destroy, err
+	}
+	return o, nil
+}
+
+// AddPodCIDR gives a Node that has a block of one family a block of the other. No client can: the API refuses every change
+// of spec.podCIDRs, so that elsewhere each node has to be deleted for it. A Node that has the block is left as it is.
+func (s *Server) AddPodCIDR(ctx context.Context, name string, uid types.UID, block netip.Prefix) error {
+	nodes := &s.settings.nodes
+	key, err := nodes.key(&core.Node{ObjectMeta: metav1.ObjectMeta{Name: name}})
+	if err != nil {
+		return err
+	}
+	err = nodes.storage.GuaranteedUpdate(ctx, key, &core.Node{}, false, &kstorage.Preconditions{UID: &uid},
+		kstorage.SimpleUpdate(func(o runtime.Object) (runtime.Object, error) {
+			was, ok := o.(*core.Node)
+			if !ok {
+				return nil, fmt.Errorf("a %T is stored as node %s", o, name)
+			}
+			if slices.Contains(was.Spec.PodCIDRs, block.String()) {
+				return was, nil
+			}
+			node := was.DeepCopy()
+			node.Spec.PodCIDRs = append(node.Spec.PodCIDRs, block.String())
+			return node, validation.ValidateNode(node).ToAggregate()
+		}), nil)
+	return storageerrors.InterpretUpdateError(err, core.Resource("nodes"), name)
+}

@@ -1,0 +1,46 @@
+package apiserver_test
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+func TestANodeGainsABlockOfTheOtherFamilyAndByNoClient(t *testing.T) {
+	c, ctx := start(t), testContext(t)
+	nodes := c.admin(t).CoreV1().Nodes()
+	n, err := nodes.Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "gains"}, Spec: corev1.NodeSpec{PodCIDR: "10.244.9.0/24"}}, metav1.CreateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = nodes.Delete(context.Background(), "gains", metav1.DeleteOptions{}) })
+	block := netip.MustParsePrefix("fd00:9::/64")
+	n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, block.String())
+	if _, err := nodes.Update(ctx, n, metav1.UpdateOptions{}); !apierrors.IsInvalid(err) {
+		t.Errorf("a client adds a block: %v", err)
+	}
+	if c.server.AddPodCIDR(ctx, n.Name, "another", block) == nil || c.server.AddPodCIDR(ctx, n.Name, n.UID, netip.MustParsePrefix("10.244.8.0/24")) == nil {
+		t.Error("it gets the block of another node of its name, or a second one of its family")
+	}
+	if err := c.server.AddPodCIDR(ctx, "nobody", n.UID, block); !apierrors.IsNotFound(err) {
+		t.Errorf("a node that is gone: %v", err)
+	}
+	for range 2 { // an answer may be lost
+		if err := c.server.AddPodCIDR(ctx, n.Name, n.UID, block); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := nodes.Get(ctx, n.Name, metav1.GetOptions{})
+	if err != nil || !slices.Equal(got.Spec.PodCIDRs, n.Spec.PodCIDRs) {
+		t.Fatalf("%v, %v", got.Spec, err)
+	}
+	got.Spec.Unschedulable = true
+	if _, err := nodes.Update(ctx, got, metav1.UpdateOptions{}); err != nil {
+		t.Errorf("it cannot be cordoned afterwards: %v", err)
+	}
+}

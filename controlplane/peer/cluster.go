@@ -1,0 +1,123 @@
+package peer
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+
+	"github.com/tripod-cluster/tripod/networks"
+)
+
+// Cluster is what all peers agree on. It is set by `controld init` and handed to
+// each peer that joins.
+type Cluster struct {
+	// ServiceCIDR and ClusterCIDR have a range for each family, with a comma between two.
+	ServiceCIDR   string `json:"serviceCIDR"`
+	ClusterCIDR   string `json:"clusterCIDR"`
+	NodePortRange string `json:"nodePortRange"`
+	VIP           string `json:"vip,omitempty"`
+}
+
+// DefaultCluster is what `controld init` sets on a host of IPv4 where no flag says otherwise.
+func DefaultCluster() Cluster {
+	return Cluster{NodePortRange: "30000-32767"}.WithNetworks(networks.Default(networks.IPv4))
+}
+
+// Networks are those of its pods and Services.
+func (c Cluster) Networks() (networks.Networks, error) {
+	n, err := networks.Parse(c.ClusterCIDR, c.ServiceCIDR)
+	if err != nil {
+		return n, err
+	}
+	return n, n.Whole()
+}
+
+// WithNetworks is c with others.
+func (c Cluster) WithNetworks(n networks.Networks) Cluster {
+	c.ClusterCIDR, c.ServiceCIDR = n.Pods.String(), n.Services.String()
+	return c
+}
+
+// Grown is c with the family that it has gained in o, if it has.
+func (c Cluster) Grown(o Cluster) Cluster {
+	own, err := c.Networks()
+	if n, oerr := o.Networks(); err == nil && oerr == nil && n.Extends(own) {
+		return c.WithNetworks(n)
+	}
+	return c
+}
+
+// Validate checks a cluster against the address of one of its peers.
+func (c Cluster) Validate(peer netip.Addr) error {
+	n, err := c.Networks()
+	if err != nil {
+		return err
+	}
+	var low, high int
+	if n, err := fmt.Sscanf(c.NodePortRange, "%d-%d", &low, &high); n != 2 || err != nil || low < 1 || high > 65535 || low > high {
+		return fmt.Errorf("node ports: %q is not a range of ports such as 30000-32767", c.NodePortRange)
+	}
+	if networks.FamilyOf(peer) != n.First() {
+		return fmt.Errorf("the peers of this cluster reach each other by %s, and %s is no such address: give one with --advertise", n.First(), peer)
+	}
+	addrs := map[string]netip.Addr{"address of this peer": peer}
+	if c.VIP != "" {
+		v, err := netip.ParseAddr(c.VIP)
+		if err != nil {
+			return fmt.Errorf("vip: %w", err)
+		}
+		if v == peer {
+			return fmt.Errorf("vip: %s is this host's own address; it must be a free address of the same network", v)
+		}
+		addrs["vip"] = v
+	}
+	for what, a := range addrs {
+		if n.Services.Contains(a) || n.Pods.Contains(a) {
+			return fmt.Errorf("the %s, %s, lies inside the service or cluster CIDR; choose others with --service-cidr and --cluster-cidr", what, a)
+		}
+	}
+	return nil
+}
+
+// FirstServiceIP is the address of the `kubernetes` Service.
+func (c Cluster) FirstServiceIP() (net.IP, error) {
+	n, err := c.Networks()
+	if err != nil {
+		return nil, err
+	}
+	return net.IP(n.Services[0].Addr().Next().AsSlice()), nil
+}
+
+// NetworksStatus is what `controld networks -o json` prints.
+type NetworksStatus struct {
+	Networks networks.Networks `json:"networks"`
+	// Waiting are the peers that do not serve with them yet, as "peer NAME", and the nodes that lack a block, as "node NAME".
+	Waiting []string       `json:"waiting,omitempty"`
+	Nodes   []NodeNetworks `json:"nodes"`
+}
+
+// NodeNetworks are the addresses of a node, and the blocks of its pods.
+type NodeNetworks struct {
+	Name      string   `json:"name"`
+	Addresses []string `json:"addresses"`
+	Blocks    []string `json:"blocks"`
+}
+
+// FamilyRequest asks for a second family. Ranges that it does not name are the defaults.
+type FamilyRequest struct {
+	Family networks.Family   `json:"family"`
+	Ranges networks.Networks `json:"ranges"`
+}
+
+// Networks asks for the cluster's networks, and who has them.
+func (a *Admin) Networks(ctx context.Context) (s NetworksStatus, err error) {
+	err = a.call(ctx, http.MethodGet, "/v1/networks", nil, &s)
+	return s, err
+}
+
+// AddFamily gives the cluster a second family. Peers and nodes take it up afterwards, by themselves.
+func (a *Admin) AddFamily(ctx context.Context, r FamilyRequest) error {
+	return a.call(ctx, http.MethodPost, "/v1/networks", r, nil)
+}

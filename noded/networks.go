@@ -1,0 +1,147 @@
+package noded
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net/netip"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+)
+
+// errAgain ends noded in order, for systemd to start it again: every part takes the networks and this host's addresses
+// once, and a restart is what no pod notices.
+var errAgain = errors.New("noded starts again")
+
+// knownNetworks are the cluster's as far as this node knows at its start. A node of the first release was never told,
+// and ran with the defaults.
+func (d *daemon) knownNetworks() networks.Networks {
+	n, err := bootstrap.Paths{Root: d.cfg.StateDir}.LoadNetworks()
+	if err == nil {
+		return n
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		d.log.Warn("the cluster's networks are not known until a peer answers", "err", err)
+	}
+	family := networks.IPv4
+	for _, p := range d.set.Candidates() {
+		if a, err := netip.ParseAddrPort(p); err == nil {
+			if family = networks.FamilyOf(a.Addr()); family == networks.IPv4 {
+				break
+			}
+		}
+	}
+	return networks.Default(family)
+}
+
+// followNetworks ends with errAgain when the cluster has other networks than this process runs with. It asks at the start,
+// and when a ServiceCIDR changes: that of the API's own does when the cluster gains a family.
+func (d *daemon) followNetworks(ctx context.Context) error {
+	changed := make(chan struct{}, 1)
+	cidrs := d.nodes.Networking().V1().ServiceCIDRs().Informer()
+	poke := func(any) {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+	_, err := cidrs.AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc: poke, DeleteFunc: poke, UpdateFunc: func(_, o any) { poke(o) }})
+	if err != nil {
+		return err
+	}
+	if !cache.WaitForCacheSync(ctx.Done(), cidrs.HasSynced) {
+		return ctx.Err()
+	}
+	for pause := time.Second; ; {
+		d.routeServices()
+		var retry <-chan time.Time
+		switch err := d.learnNetworks(ctx); {
+		case errors.Is(err, errAgain):
+			return err
+		case err == nil:
+			pause = time.Second
+		default:
+			if ctx.Err() == nil && pause > 10*time.Second && !errors.Is(err, bootstrap.ErrUntold) {
+				d.log.Warn("this node goes on with the networks that it knows", "err", err)
+			}
+			retry, pause = time.After(pause), min(2*pause, time.Minute)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		case <-retry:
+		}
+	}
+}
+
+func (d *daemon) learnNetworks(ctx context.Context) error {
+	cfg := d.config()
+	paths := bootstrap.Paths{Root: cfg.StateDir}
+	told, err := bootstrap.AskNetworks(ctx, d.kube.CoreV1().RESTClient())
+	if err != nil {
+		return err
+	}
+	if kept, err := paths.LoadNetworks(); err != nil || !kept.Equal(told) {
+		if err := paths.KeepNetworks(told); err != nil {
+			return err
+		}
+	}
+	d.told.Store(&told)
+	if told.With(cfg.Networks()).Equal(d.nets) {
+		return nil
+	}
+	return d.again("the cluster's networks have changed", "networks", told.String())
+}
+
+// again returns errAgain, unless the next start would fail for what somebody has left in noded.yaml.
+func (d *daemon) again(why string, args ...any) error {
+	if _, _, err := d.next(); err != nil {
+		return err
+	}
+	d.log.Info(why+": noded starts again, pods live on", args...)
+	return errAgain
+}
+
+// routeServices tells the pod network the ranges of all ServiceCIDRs: an admin may add to the cluster's own.
+func (d *daemon) routeServices() {
+	all, _ := d.nodes.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // of a cache
+	var ranges []netip.Prefix
+	for _, c := range all {
+		for _, s := range c.Spec.CIDRs {
+			if p, err := netip.ParsePrefix(s); err == nil {
+				ranges = append(ranges, p)
+			}
+		}
+	}
+	slices.SortFunc(ranges, netip.Prefix.Compare)
+	d.net.SetServiceRanges(ranges)
+}
+
+// followAddress ends with errAgain when this host has got an address of the cluster's second family, or another one in
+// place of it: routers give theirs some seconds after a boot.
+func (d *daemon) followAddress(ctx context.Context) error {
+	t := time.NewTicker(10 * time.Second)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.C:
+		}
+		now, err := secondAddresses(d.config(), d.ip)
+		if err != nil || len(now) == 0 || slices.Contains(now, d.ips[len(d.ips)-1]) {
+			continue
+		}
+		if err := d.again("this host has a new address", "address", now[0].String()); errors.Is(err, errAgain) {
+			return err
+		}
+	}
+}
