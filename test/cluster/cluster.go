@@ -59,7 +59,7 @@ func (c Cluster) Kubeconfig() string { return filepath.Join(c.State, "kubeconfig
 func (c Cluster) Switch() string { return strings.TrimSuffix(c.Host(0), "0") + "sw" }
 
 // Gateway is the address of the switch, which hosts reach.
-func (c Cluster) Gateway() string { return strings.TrimSuffix(c.Addr(0), ".10") + ".1" }
+func (c Cluster) Gateway() string { return strings.TrimSuffix(c.Addr(0), "10") + "1" }
 
 // Inside runs f in a network namespace of the fleet, on a thread of its own that ends with it. Sockets stay in the
 // namespace in which f opened them.
@@ -98,7 +98,7 @@ func (c Cluster) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 func (c Cluster) Listen() (net.Listener, error) {
 	var l net.Listener
 	err := c.Inside(c.Switch(), func() (err error) {
-		l, err = net.Listen("tcp4", c.Gateway()+":0")
+		l, err = net.Listen("tcp", net.JoinHostPort(c.Gateway(), "0"))
 		return err
 	})
 	return l, err
@@ -114,7 +114,7 @@ func (c Cluster) RESTConfig(addr string) (*rest.Config, error) {
 	r.Dial = c.Dial
 	r.QPS = -1
 	if addr != "" {
-		r.Host = "https://" + addr + ":6443"
+		r.Host = "https://" + net.JoinHostPort(addr, "6443")
 	}
 	return r, nil
 }

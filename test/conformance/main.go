@@ -98,7 +98,10 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	}
 	kind := isConformance
 	if o.others {
-		kind = others(maps.Keys(images.images))
+		runs, dual := others(maps.Keys(images.images)), c.Families() == "dual"
+		kind = func(name string) bool {
+			return runs(name) && (dual || !strings.Contains(name, "[Feature:IPv6DualStack]"))
+		}
 	}
 	rs, todo, err := selection(o, here, all, kind)
 	if err != nil {

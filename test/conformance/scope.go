@@ -25,6 +25,7 @@ var hindrances = []struct {
 	{"it wants a cloud, or ssh to nodes that a cloud made", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
 	{"it wants the Internet", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},
 	{"it wants hardware, a kernel or a program beside the cluster that the test hosts lack", regexp.MustCompile(`\[Feature:(GPUDevicePlugin|SELinux\w*|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|Flexvolumes)\]`)},
+	{"it rewrites the configuration of CoreDNS' pods, of which Tripod has none", regexp.MustCompile(`DNS configMap nameserver`)},
 	{"it measures or loads a cluster for long", regexp.MustCompile(`\[Feature:(\w+ResourceUsageTracking|PodGarbageCollector|PerformanceDNS|Networking-Performance)\]`)},
 	{"upstream does not rely on it", regexp.MustCompile(`\[Flaky\]`)},
 	{"it breaks nodes", regexp.MustCompile(`\[Disruptive\]`)},
@@ -32,7 +33,6 @@ var hindrances = []struct {
 	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`)},
 	{"Tripod's nodes have no devices for resource claims", regexp.MustCompile(`\[DRA\]|\[Feature:DynamicResourceAllocation\]`)},
 	{"Tripod's nodes make no user namespaces", regexp.MustCompile(`\[Feature:UserNamespacesSupport\]`)},
-	{"Tripod has no IPv6 pod network", regexp.MustCompile(`\[Feature:IPv6DualStack\]`)},
 	{"Tripod has no metrics.k8s.io", regexp.MustCompile(`\[Feature:HPA\]`)},
 	{wantsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
 }

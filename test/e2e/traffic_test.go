@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -116,6 +117,11 @@ func value(answer, key string) string {
 // route is a way to a Service: from a network namespace to a URL.
 type route struct{ from, url string }
 
+// urlOf is that of a port at an address of either family.
+func urlOf(addr string, port int32) string {
+	return "http://" + net.JoinHostPort(addr, strconv.Itoa(int(port)))
+}
+
 // service is the Service called site.
 func service(t *testing.T, ns string) (s *corev1.Service) {
 	t.Helper()
@@ -133,8 +139,8 @@ func routes(t *testing.T, ns string, hosts ...int) []route {
 	s := service(t, ns)
 	var r []route
 	for _, i := range hosts {
-		r = append(r, route{outside(), fmt.Sprintf("http://%s:%d", cluster.Addr(i), s.Spec.Ports[0].NodePort)},
-			route{cluster.Host(i), "http://" + s.Spec.ClusterIP})
+		r = append(r, route{outside(), urlOf(cluster.Addr(i), s.Spec.Ports[0].NodePort)},
+			route{cluster.Host(i), urlOf(s.Spec.ClusterIP, 80)})
 	}
 	return r
 }

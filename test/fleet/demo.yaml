@@ -64,6 +64,7 @@ metadata:
   labels: {app: hello}
 spec:
   type: LoadBalancer
+  ipFamilyPolicy: PreferDualStack
   selector: {app: hello}
   ports:
   - {name: http, port: 80, targetPort: http, nodePort: 30080}

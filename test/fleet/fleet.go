@@ -3,6 +3,7 @@ package fleet
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -43,11 +44,27 @@ func exists(path string) bool { _, err := os.Stat(path); return err == nil }
 // Top is the root of the checkout.
 func Top() string { return filepath.Dir(filepath.Dir(filepath.Dir(Script()))) }
 
-// Addr is the address of host i, which counts from 1.
-func (f Fleet) Addr(i int) string { return f.net() + "." + strconv.Itoa(10+i) }
+// Families are those of the hosts' addresses, as the fleet was booted: ipv4, ipv6 or dual.
+func (f Fleet) Families() string {
+	b, _ := os.ReadFile(filepath.Join(cmp.Or(f.Dir, "/var/lib/tripod-fleet"), "families")) // none before its first boot
+	return cmp.Or(strings.TrimSpace(string(b)), "ipv4")
+}
+
+// Addr is the address of host i, which counts from 1: of IPv4, unless the hosts have none.
+func (f Fleet) Addr(i int) string {
+	if f.Families() == "ipv6" {
+		return f.Addr6(i)
+	}
+	return f.net() + "." + strconv.Itoa(10+i)
+}
+
+// Addr6 is the address of IPv6 that host i has, or would have.
+func (f Fleet) Addr6(i int) string {
+	return "fd00:" + strings.ReplaceAll(f.net(), ".", ":") + "::" + strconv.Itoa(10+i)
+}
 
 // VIP is the virtual address that no host has of its own.
-func (f Fleet) VIP() string { return f.net() + ".10" }
+func (f Fleet) VIP() string { return f.Addr(0) }
 
 // Host is the name of host i.
 func (f Fleet) Host(i int) string {

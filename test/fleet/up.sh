@@ -9,7 +9,13 @@ here=$(cd "$(dirname "$0")" && pwd); top=$(cd "$here/../.." && pwd); cd "$top"
 T=${TRIPOD_STATE:-$top/.tripod}
 fleet=$here/fleet
 NET=${FLEET_NET:-172.31.77}
-VIP=$NET.10
+families=$("$fleet" families)
+VIP=$("$fleet" address 10)
+pool4=$NET.200-$NET.219 pool6=fd00:${NET//./:}::200-fd00:${NET//./:}::219 dual=
+case $families in ipv6) pool=$pool6 ;; dual) pool="$pool4, $pool6" dual=--dual-stack ;; *) pool=$pool4 ;; esac
+# url ADDRESS, host N: as a URL has an address, and the fleet's Nth.
+url() { case $1 in *:*) echo "[$1]" ;; *) echo "$1" ;; esac; }
+host() { url "$("$fleet" address "$1")"; }
 HOSTS="1 2 3"
 mkdir -p "$T/logs" "$T/etcd"
 log=$T/logs/up.log; : >"$log"
@@ -91,12 +97,12 @@ enabled() { ask "$1" systemctl is-enabled "$2" >/dev/null; }
 # Addresses of the segment for load balancers; the released controld, which test/upgrade begins with, knows no such key.
 for i in $HOSTS; do
   enabled "$i" controld && continue
-  where=$i; at "$i" sed -i "s/^#loadBalancerAddresses:.*/loadBalancerAddresses: [$NET.200-$NET.219]/" /etc/controld/controld.yaml
+  where=$i; at "$i" sed -i "s/^#loadBalancerAddresses:.*/loadBalancerAddresses: [$pool]/" /etc/controld/controld.yaml
 done
 
 if ! enabled 1 controld; then
-  step "controld init --vip $VIP" 1
-  at 1 controld init --vip "$VIP"
+  step "controld init --vip $VIP${dual:+ $dual}" 1
+  at 1 controld init --vip "$VIP" $dual
 fi
 for i in 2 3; do
   enabled "$i" controld && continue
@@ -107,7 +113,7 @@ done
 
 step "administrator's kubeconfig, and etcd's client certificate, into .tripod" 1
 (umask 077
-  ask 1 cat /etc/controld/admin.kubeconfig | sed -E "s#server: https://.*#server: https://$VIP:6443#" >"$T/kubeconfig.new"
+  ask 1 cat /etc/controld/admin.kubeconfig | sed -E "s#server: https://.*#server: https://$(host 10):6443#" >"$T/kubeconfig.new"
   mv "$T/kubeconfig.new" "$T/kubeconfig"
   for f in ca.crt client.crt client.key; do ask 1 cat "/var/lib/controld/pki/etcd/$f" >"$T/etcd/$f"; done)
 where=
@@ -143,33 +149,36 @@ rolled_out() {
 await 240 "three ready pods of deployment/hello" rolled_out
 
 step "the page, from every host, through ClusterIP and NodePort"
-cluster_ip=$(kubectl get service hello -o 'jsonpath={.spec.clusterIP}')
+cluster_ips=$(kubectl get service hello -o 'jsonpath={.spec.clusterIPs[*]}')
 page() { local out; out=$("$fleet" "${@:2}" curl -sS --max-time 5 "$1" 2>&1 </dev/null) || { echo "$out"; return 1; }; grep -q 'Tripod serves this page' <<<"$out" || { echo "unexpected answer: $out"; return 1; }; }
 for i in $HOSTS; do
   where=$i
-  await 60 "http://$cluster_ip from host $i" page "http://$cluster_ip/" in "$i"
-  for k in $HOSTS; do await 60 "http://$NET.1$k:30080 from host $i" page "http://$NET.1$k:30080/" in "$i"; done
-  say "  host $i: ClusterIP $cluster_ip and NodePort 30080 of all hosts answer"
+  for a in $cluster_ips; do await 60 "http://$(url "$a") from host $i" page "http://$(url "$a")/" in "$i"; done
+  for k in $HOSTS; do await 60 "http://$(host "1$k"):30080 from host $i" page "http://$(host "1$k"):30080/" in "$i"; done
+  say "  host $i: ClusterIP $cluster_ips and NodePort 30080 of all hosts answer"
 done
 where=
-for k in $HOSTS; do await 60 "http://$NET.1$k:30080 from outside" page "http://$NET.1$k:30080/" run; done
+for k in $HOSTS; do await 60 "http://$(host "1$k"):30080 from outside" page "http://$(host "1$k"):30080/" run; done
 say "  outside: NodePort 30080 of all hosts answers"
 balanced=
 if ask 1 grep -q '^loadBalancerAddresses:' /etc/controld/controld.yaml; then
-  address() { balanced=$(kubectl get service hello -o 'jsonpath={.status.loadBalancer.ingress[0].ip}'); [ -n "$balanced" ] || { echo "service/hello is pending"; return 1; }; }
+  address() { balanced=$(kubectl get service hello -o 'jsonpath={.status.loadBalancer.ingress[*].ip}'); [ -n "$balanced" ] || { echo "service/hello is pending"; return 1; }; }
   await 60 "a load balancer's address" address; address
-  await 60 "http://$balanced from outside" page "http://$balanced/" run
-  say "  outside: http://$balanced answers, the address of the load balancer"
+  for a in $balanced; do
+    balanced=$(url "$a")
+    await 60 "http://$balanced from outside" page "http://$balanced/" run
+    say "  outside: http://$balanced answers, the address of the load balancer"
+  done
 fi
 
 cat <<X
 
 The cluster is up ($((SECONDS - began)) s). Try:
   test/fleet/fleet run kubectl --kubeconfig .tripod/kubeconfig get pods -A -o wide
-  test/fleet/fleet run curl http://${balanced:-$NET.11:30080}/
+  test/fleet/fleet run curl http://${balanced:-$(host 11):30080}/
   test/fleet/fleet in 1 controld status
   test/fleet/fleet in 2 noded status
-  test/fleet/fleet run etcdctl --endpoints https://$NET.11:2379,https://$NET.12:2379,https://$NET.13:2379 \\
+  test/fleet/fleet run etcdctl --endpoints https://$(host 11):2379,https://$(host 12):2379,https://$(host 13):2379 \\
       --cacert .tripod/etcd/ca.crt --cert .tripod/etcd/client.crt --key .tripod/etcd/client.key endpoint status -w table
   test/fleet/fleet kill 1      (power cut of a host; the cluster goes on; fleet start 1 boots it again)
   make down
