@@ -21,6 +21,7 @@ type Hook struct {
 
 // The hooks of enum nf_inet_hooks that are used.
 const (
+	HookInput       = 1
 	HookForward     = 2
 	HookOutput      = 3
 	HookPostrouting = 4
@@ -64,14 +65,16 @@ func (d Datatype) size() uint32 {
 	return 4
 }
 
-// Set is a set, or a map from keys to chains. Treat one that was given to a Table as immutable: a Table compares only
-// Sets that are not the same pointer.
+// Set is a set, or a map from keys to chains. Treat one that was given to a Table as immutable, but for Put: a Table
+// compares only Sets that are not the same pointer.
 type Set struct {
 	Key      []Datatype
 	Interval bool // elements are First to Last
 	Verdicts bool // elements lead to a chain
 	// Elements by key: "" of a plain set, the chain that a map jumps to, of an interval the last key in it.
 	Elements map[string]string
+
+	edited map[string]bool // by Put, since it was written: whether a key came or went
 }
 
 func (s *Set) alike(o *Set) bool {
@@ -357,7 +360,9 @@ func (t *Table) newSet(tx *transaction, name string, s *Set) {
 
 // change adds and removes what differs between two versions of a set.
 func (t *Table) change(tx *transaction, name string, was, now *Set) {
+	defer func() { now.edited = nil }() // after a transaction that fails, all is written anew
 	if was == now {
+		t.edit(tx, name, now)
 		return
 	}
 	if was == nil {
