@@ -2,6 +2,7 @@ package controllers
 
 import (
 	"github.com/tripod-cluster/tripod/controllers/attachdetach"
+	"github.com/tripod-cluster/tripod/controllers/clusternetworkpolicy"
 	"github.com/tripod-cluster/tripod/controllers/clusterroleaggregation"
 	"github.com/tripod-cluster/tripod/controllers/clustertrustbundle"
 	"github.com/tripod-cluster/tripod/controllers/cronjob"
@@ -123,6 +124,13 @@ var registrations = []registration{
 		needs: func(c *Config) bool { return c.Metrics != nil && c.Scales != nil },
 		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
 			return horizontalpodautoscaler.New(d, q, c.Scales, c.Metrics)
+		},
+	},
+	{
+		name: "clusternetworkpolicy", component: "clusternetworkpolicy-controller",
+		needs: func(c *Config) bool { return c.Dynamic != nil },
+		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
+			return clusternetworkpolicy.New(d, q, c.Dynamic)
 		},
 	},
 	{name: "endpointslice", component: "endpoint-slice-controller", build: plain(endpointslice.New)},

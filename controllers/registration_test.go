@@ -55,7 +55,7 @@ var upstream = map[string]string{
 }
 
 // own has no like in the controller manager's defaults.
-var own = []string{"diskprovisioner", "kubedns", "loadbalancer", "tokencleaner"}
+var own = []string{"clusternetworkpolicy", "diskprovisioner", "kubedns", "loadbalancer", "tokencleaner"}
 
 func TestEveryControllerHasARoom(t *testing.T) {
 	var rooms []string

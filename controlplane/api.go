@@ -60,7 +60,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		p.log.Warn("the API starts with the authorities that this peer knew before", "error", err)
 	}
 	p.setWaiting("the Kubernetes API to start")
-	policies := newPolicies(ctx)
+	policies := &feed.Server{}
 	conf := apiserver.Config{
 		Store: p.store, Proposer: p.writes, Leaser: p.node, EtcdSocket: socket,
 		BindAddress: p.cfg.ListenAddress, Port: p.cfg.APIPort, AdvertiseAddress: p.id.Address, PKI: p.pki,
@@ -86,7 +86,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err != nil {
 		return err
 	}
-	if err := policies.follow(api.Informers()); err != nil {
+	if err := p.followPolicies(ctx, api, policies); err != nil {
 		return err
 	}
 	kube, err := kubernetes.NewForConfig(api.LoopbackConfig())

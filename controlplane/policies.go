@@ -8,32 +8,18 @@ import (
 	"slices"
 	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	v1 "k8s.io/api/core/v1"
-	networkingv1 "k8s.io/api/networking/v1"
-	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/request"
-	"k8s.io/client-go/informers"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/netpolicy/kube"
 )
-
-// policies tells every node which network policies are about its pods. Each peer does, by the caches that its API server
-// has anyway.
-type policies struct {
-	feed.Server
-	ctx   context.Context
-	ready chan struct{}
-}
-
-// newPolicies makes it; requests end with ctx.
-func newPolicies(ctx context.Context) *policies {
-	p := &policies{ctx: ctx, ready: make(chan struct{})}
-	p.Server = feed.Server{Node: nodeOf, Ready: p.ready, Done: ctx.Done()}
-	return p
-}
 
 // nodeOf names the node whose identity a request has: it hears of its own pods alone.
 func nodeOf(r *http.Request) (string, error) {
@@ -48,49 +34,50 @@ func nodeOf(r *http.Request) (string, error) {
 	return node, nil
 }
 
-// follow fills the index from the API server's informers, which are not running yet.
-func (p *policies) follow(f informers.SharedInformerFactory) error {
-	pods := f.Core().V1().Pods()
-	index := kube.NewIndex(func() []*v1.Pod {
-		all, _ := pods.Lister().List(labels.Everything()) // a cache has no errors
-		return all
-	})
-	p.Source = index
-	var synced []cache.InformerSynced
-	var errs []error
-	on := func(i cache.SharedIndexInformer, set func(was, now any), gone func(any)) {
-		h, err := i.AddEventHandler(cache.ResourceEventHandlerFuncs{
-			AddFunc:    func(o any) { set(nil, o) },
-			UpdateFunc: set,
-			DeleteFunc: func(o any) {
-				if d, ok := o.(cache.DeletedFinalStateUnknown); ok {
-					o = d.Obj
-				}
-				gone(o)
-			},
-		})
-		if errs = append(errs, err); err == nil {
-			synced = append(synced, h.HasSynced)
-		}
+// followPolicies has s tell every node which network policies are about its pods, until ctx ends. Each peer does, by the
+// caches that its API server has anyway; that is not running yet.
+func (p *Peer) followPolicies(ctx context.Context, api *apiserver.Server, s *feed.Server) error {
+	custom, err := dynamic.NewForConfig(api.LoopbackConfig())
+	if err != nil {
+		return fmt.Errorf("make client: %w", err)
 	}
-	on(f.Core().V1().Namespaces().Informer(), func(_, o any) { index.SetNamespace(o.(*v1.Namespace)) }, func(o any) { index.DeleteNamespace(o.(*v1.Namespace).Name) })
-	on(f.Networking().V1().NetworkPolicies().Informer(), func(_, o any) { index.SetPolicy(o.(*networkingv1.NetworkPolicy)) },
-		func(o any) {
-			index.DeletePolicy(o.(*networkingv1.NetworkPolicy).Namespace, o.(*networkingv1.NetworkPolicy).Name)
-		})
-	on(pods.Informer(), func(was, o any) {
-		if old, ok := was.(*v1.Pod); ok && old.UID != o.(*v1.Pod).UID { // deleted and made again while the watch was broken
-			index.DeletePod(old)
-		}
-		index.SetPod(o.(*v1.Pod))
-	}, func(o any) { index.DeletePod(o.(*v1.Pod)) })
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("watch network policies: %w", err)
+	f, err := kube.Follow(api.Informers(), custom, p.mark)
+	if err != nil {
+		return err
 	}
+	*s = feed.Server{Source: f, Node: nodeOf, Current: f.Current, Done: ctx.Done()}
 	go func() {
-		if cache.WaitForCacheSync(p.ctx.Done(), synced...) {
-			close(p.ready)
+		// Not before the API answers, but whether it is ready or not: a KMS plugin that is down is no reason to keep pods waiting.
+		if cache.WaitForCacheSync(ctx.Done(), api.Informers().Core().V1().Namespaces().Informer().HasSynced) {
+			f.Run(ctx)
 		}
 	}()
 	return nil
+}
+
+// mark implements kube.Marks. It reads keys alone, where a list from the API would encode every pod of the cluster.
+func (p *Peer) mark(ctx context.Context, resource schema.GroupResource, name string) (kube.Mark, error) {
+	if err := p.node.ReadIndex(ctx); err != nil {
+		return kube.Mark{}, err
+	}
+	dir := "/registry/" + resource.Resource
+	switch resource {
+	case v1.Resource("nodes"):
+		dir = "/registry/minions"
+	case kube.ClusterResource, kube.Definitions.GroupResource():
+		dir = "/registry/" + resource.Group + "/" + resource.Resource
+	}
+	keys := &pb.RangeRequest{Key: []byte(dir + "/" + name), KeysOnly: true}
+	if name == "" {
+		keys.RangeEnd = []byte(dir + "0") // what follows the slash
+	}
+	found, err := p.store.Range(keys)
+	if err != nil {
+		return kube.Mark{}, err
+	}
+	m := kube.Mark{Revision: found.Header.Revision, Count: len(found.Kvs)}
+	for _, kv := range found.Kvs {
+		m.Newest = max(m.Newest, kv.ModRevision)
+	}
+	return m, nil
 }

@@ -1,11 +1,8 @@
 package netpolicy
 
 import (
-	"encoding/json"
-	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 )
 
 // Update leads from one State to the next. A nil value says that something is gone.
@@ -17,22 +14,13 @@ type Update struct {
 	Sets     map[string]*SetChange `json:"sets,omitempty"`
 }
 
-// SetChange is what enters and leaves a set. A set that is not there before is empty.
-type SetChange struct {
-	Add    []Member `json:"add,omitempty"`
-	Remove []Member `json:"remove,omitempty"`
-}
-
 // Empty says whether the update changes nothing of a State whose Any is any.
 func (u *Update) Empty(any bool) bool {
 	return !u.Whole && u.Any == any && len(u.Pods)+len(u.Policies)+len(u.Sets) == 0
 }
 
 // Diff is what leads from was to now; from nil it is Whole.
-func Diff(was, now *State) *Update { return (*Changes)(nil).Diff(was, now) }
-
-// Diff is the function Diff, for many nodes.
-func (c *Changes) Diff(was, now *State) *Update {
+func Diff(was, now *State) *Update {
 	u := &Update{Any: now.Any, Whole: was == nil}
 	if was == nil {
 		was = &State{}
@@ -45,11 +33,11 @@ func (c *Changes) Diff(was, now *State) *Update {
 		if old == s {
 			continue
 		}
-		change := c.between(old, s)
+		change := s.Since(old)
 		if old != nil && len(change.Add)+len(change.Remove) == 0 {
 			continue
 		}
-		u.Sets[name] = change
+		u.Sets[name] = &change
 	}
 	for name := range was.Sets {
 		if now.Sets[name] == nil {
@@ -74,21 +62,6 @@ func differ[T any](was, now map[string]*T, equal func(a, b *T) bool) map[string]
 	return out
 }
 
-// missing lists what of has and in lacks.
-func missing(in, of *Set) []Member {
-	var out []Member
-	for m := range of.Members {
-		if in != nil {
-			if _, ok := in.Members[m]; ok {
-				continue
-			}
-		}
-		out = append(out, m)
-	}
-	slices.SortFunc(out, Member.compare)
-	return out
-}
-
 // After returns the State that an update leads to; s, which may be nil, stays as it is.
 func (s *State) After(u *Update) *State {
 	out := &State{Any: u.Any, Pods: map[string]*Pod{}, Policies: map[string]*Policy{}, Sets: map[string]*Set{}}
@@ -104,17 +77,7 @@ func (s *State) After(u *Update) *State {
 			delete(out.Sets, name)
 			continue
 		}
-		next := &Set{Members: map[Member]struct{}{}}
-		if old := out.Sets[name]; old != nil {
-			maps.Copy(next.Members, old.Members)
-		}
-		for _, m := range c.Remove {
-			delete(next.Members, m)
-		}
-		for _, m := range c.Add {
-			next.Members[m] = struct{}{}
-		}
-		out.Sets[name] = next
+		out.Sets[name] = out.Sets[name].After(*c)
 	}
 	return out
 }
@@ -127,20 +90,4 @@ func patch[T any](into, with map[string]*T) {
 			into[k] = v
 		}
 	}
-}
-
-// MarshalJSON writes the members in order.
-func (s *Set) MarshalJSON() ([]byte, error) { return json.Marshal(missing(nil, s)) }
-
-// UnmarshalJSON reads a list of members.
-func (s *Set) UnmarshalJSON(b []byte) error {
-	var list []Member
-	if err := json.Unmarshal(b, &list); err != nil {
-		return fmt.Errorf("read a set of addresses: %w", err)
-	}
-	s.Members = make(map[Member]struct{}, len(list))
-	for _, m := range list {
-		s.Members[m] = struct{}{}
-	}
-	return nil
 }

@@ -13,16 +13,15 @@ func randomState(r *rand.Rand) *State {
 	addr := func() netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(r.IntN(4))}) }
 	for _, k := range []string{"a", "b", "c"} {
 		if r.IntN(2) == 0 {
-			s.Pods[k] = &Pod{Name: "ns/" + k, Addrs: []netip.Addr{addr()}, Ingress: []string{"ns/p"}}
+			s.Pods[k] = &Pod{Name: "ns/" + k, Addrs: []netip.Addr{addr()}, Ingress: []string{"ns/p"}, Cluster: []string{"a", "b"}[r.IntN(2):]}
 		}
 		if r.IntN(2) == 0 {
 			s.Policies[k] = &Policy{Egress: []Rule{{Peers: k, Ports: []Ports{{Protocol: TCP, First: uint16(r.IntN(2) + 1), Last: 9}}}}}
 		}
 		if r.IntN(2) == 0 {
-			s.Sets[k] = &Set{Members: map[Member]struct{}{}}
+			s.Sets[k] = NewSet()
 			for range r.IntN(4) {
-				s.Sets[k].Members[Member{Addr: addr()}] = struct{}{}
-				s.Sets[k].Members[Member{Addr: netip.MustParseAddr("fd00::1"), Protocol: UDP, Port: uint16(r.IntN(3))}] = struct{}{}
+				s.Sets[k] = s.Sets[k].After(SetChange{Add: []Member{{Addr: addr()}, {Addr: netip.MustParseAddr("fd00::1"), Protocol: UDP, Port: uint16(r.IntN(3))}}})
 			}
 		}
 	}
@@ -33,10 +32,9 @@ func randomState(r *rand.Rand) *State {
 func TestUpdatesLeadToTheState(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 14))
 	var told, before *State
-	var changes Changes
 	for range 500 {
 		now := randomState(r)
-		b, err := json.Marshal(changes.Diff(before, now))
+		b, err := json.Marshal(Diff(before, now))
 		if err != nil {
 			t.Fatal(err)
 		}

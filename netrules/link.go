@@ -6,26 +6,48 @@ import "golang.org/x/sys/unix"
 // net.bridge.bridge-nf-call-iptables and -ip6tables say.
 func AcrossBridge(name string) Match {
 	return Match{"iifname " + name + " oifname " + name, func(w *buffer) {
-		for _, key := range []uint32{unix.NFT_META_IIFNAME, unix.NFT_META_OIFNAME} {
-			w.expr("meta", func() {
-				w.u32(unix.NFTA_META_DREG, unix.NFT_REG_1)
-				w.u32(unix.NFTA_META_KEY, key)
-			})
-			padded := make([]byte, unix.IFNAMSIZ)
-			copy(padded, name)
-			w.cmp(unix.NFT_CMP_EQ, padded)
-		}
+		linkIs(w, unix.NFT_META_IIFNAME, name)
+		linkIs(w, unix.NFT_META_OIFNAME, name)
 	}}
 }
 
-// NotICMPv6 matches what is neither of ICMPv6 nor, with that, of neighbour discovery.
-func NotICMPv6() Match {
-	return Match{"meta l4proto != icmpv6", func(w *buffer) {
+// FromBridge matches packets that came by a port of a bridge.
+func FromBridge(name string) Match {
+	return Match{"iifname " + name, func(w *buffer) { linkIs(w, unix.NFT_META_IIFNAME, name) }}
+}
+
+func linkIs(w *buffer, key uint32, name string) {
+	w.expr("meta", func() {
+		w.u32(unix.NFTA_META_DREG, unix.NFT_REG_1)
+		w.u32(unix.NFTA_META_KEY, key)
+	})
+	padded := make([]byte, unix.IFNAMSIZ)
+	copy(padded, name)
+	w.cmp(unix.NFT_CMP_EQ, padded)
+}
+
+// NeighbourDiscovery matches what IPv6 has in the place of ARP: solicitations and advertisements of neighbours that have
+// passed no router (RFC 4861, 7.1).
+func NeighbourDiscovery() Match {
+	return Match{"icmpv6 type 135-136 ip6 hoplimit 255", func(w *buffer) {
+		byteAt := func(header, offset uint32) {
+			w.expr("payload", func() {
+				w.u32(unix.NFTA_PAYLOAD_DREG, unix.NFT_REG_1)
+				w.u32(unix.NFTA_PAYLOAD_BASE, header)
+				w.u32(unix.NFTA_PAYLOAD_OFFSET, offset)
+				w.u32(unix.NFTA_PAYLOAD_LEN, 1)
+			})
+		}
 		w.expr("meta", func() {
 			w.u32(unix.NFTA_META_DREG, unix.NFT_REG_1)
 			w.u32(unix.NFTA_META_KEY, unix.NFT_META_L4PROTO)
 		})
-		w.cmp(unix.NFT_CMP_NEQ, []byte{unix.IPPROTO_ICMPV6})
+		w.cmp(unix.NFT_CMP_EQ, []byte{unix.IPPROTO_ICMPV6})
+		byteAt(unix.NFT_PAYLOAD_TRANSPORT_HEADER, 0)
+		w.cmp(unix.NFT_CMP_GTE, []byte{135})
+		w.cmp(unix.NFT_CMP_LTE, []byte{136})
+		byteAt(unix.NFT_PAYLOAD_NETWORK_HEADER, 7)
+		w.cmp(unix.NFT_CMP_EQ, []byte{255})
 	}}
 }
 

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -25,7 +26,79 @@ type Connection struct {
 // connection answers `noded why connection`. An end is a pod of this node as NAMESPACE/NAME, or an address; to has
 // :PORT and maybe /PROTOCOL behind it.
 func (d *daemon) connection(from, to string) (c Connection, err error) {
-	conn := netpolicy.Conn{Protocol: netpolicy.TCP}
+	conn, to, err := cutPort(to)
+	if err != nil {
+		return c, err
+	}
+	sources, err := d.end(from)
+	if err != nil {
+		return c, err
+	}
+	targets, err := d.end(to)
+	if err != nil {
+		return c, err
+	}
+	dns := conn.Port == 53 && ofThisHost(targets[0])
+	if d.nets.Services.Contains(targets[0]) && !dns {
+		return c, fmt.Errorf("%s is a Service's address, and policies are about the pods behind it: ask with the address and port of one (kubectl get endpointslices)", to)
+	}
+	st := d.policy.guard.Status()
+	if d.policy.off {
+		return c, errors.New(st.Note)
+	}
+	c, err = judge(conn, sources, targets, ofThisHost, d.policy.guard.Decide)
+	if st.Note != "" || st.Problem != "" {
+		c.Why = slices.Insert(c.Why, 0, strings.TrimSpace("network policies: "+st.Note+" "+st.Problem))
+	}
+	return c, err
+}
+
+// judge asks for each family that both ends have. The connection is allowed if it is in all of them: a client takes any.
+func judge(conn netpolicy.Conn, sources, targets []netip.Addr, own func(netip.Addr) bool, decide func(netpolicy.Conn) *netpolicy.Decision) (Connection, error) {
+	c := Connection{Allowed: true}
+	var said [][]string
+	for _, family := range []func(netip.Addr) bool{netip.Addr.Is4, netip.Addr.Is6} {
+		from, to := slices.IndexFunc(sources, family), slices.IndexFunc(targets, family)
+		if from < 0 || to < 0 {
+			continue
+		}
+		conn.From, conn.To, conn.ToNode = sources[from], targets[to], own(targets[to])
+		if own(conn.From) {
+			said = append(said, []string{"a node always reaches its own pods; for another node's pod, ask there"})
+			continue
+		}
+		d := decide(conn)
+		if d == nil {
+			return Connection{}, errors.New("this node has not heard of network policies yet: see `noded status`")
+		}
+		c.Allowed, said = c.Allowed && d.Allowed(), append(said, d.Explain(conn))
+	}
+	switch {
+	case len(said) == 0:
+		return Connection{}, fmt.Errorf("%v and %v have no IP family in common: no connection is possible, whatever the policies", sources, targets)
+	case len(said) == 1 || slices.Equal(said[0], said[1]):
+		c.Why = said[0]
+	default:
+		for i, family := range []string{"IPv4: ", "IPv6: "} {
+			for _, line := range said[i] {
+				c.Why = append(c.Why, family+line)
+			}
+		}
+	}
+	return c, nil
+}
+
+func ofThisHost(a netip.Addr) bool {
+	all, _ := net.InterfaceAddrs() // without them it is taken for a stranger's
+	return slices.ContainsFunc(all, func(has net.Addr) bool {
+		n, ok := has.(*net.IPNet)
+		return ok && n.IP.Equal(a.AsSlice())
+	})
+}
+
+// cutPort reads protocol and port, and leaves who has them.
+func cutPort(to string) (conn netpolicy.Conn, host string, err error) {
+	conn.Protocol = netpolicy.TCP
 	to, proto, ported := cutProtocol(to)
 	if ported {
 		switch strings.ToLower(proto) {
@@ -35,47 +108,19 @@ func (d *daemon) connection(from, to string) (c Connection, err error) {
 		case "sctp":
 			conn.Protocol = netpolicy.SCTP
 		default:
-			return c, fmt.Errorf("protocol %q is not known: use tcp, udp or sctp", proto)
+			return conn, "", fmt.Errorf("protocol %q is not known: use tcp, udp or sctp", proto)
 		}
 	}
 	host, port, err := net.SplitHostPort(to)
 	if err != nil {
-		return c, fmt.Errorf("%q has no port: write POD:PORT or ADDRESS:PORT", to)
+		return conn, "", fmt.Errorf("%q has no port: write POD:PORT, ADDRESS:PORT or [IPV6]:PORT", to)
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || n == 0 {
-		return c, fmt.Errorf("port %q is not a number from 1 to 65535", port)
+		return conn, "", fmt.Errorf("port %q is not a number from 1 to 65535", port)
 	}
 	conn.Port = uint16(n)
-	if conn.From, err = d.end(from); err != nil {
-		return c, err
-	}
-	if conn.To, err = d.end(host); err != nil {
-		return c, err
-	}
-	if d.nets.Services.Contains(conn.To) {
-		return c, fmt.Errorf("%s is a Service's address, and policies are about the pods behind it: ask with the address and port of one (kubectl get endpointslices)", conn.To)
-	}
-	if st := d.policy.guard.Status(); st.Note != "" || st.Problem != "" {
-		c.Why = append(c.Why, strings.TrimSpace("network policies: "+st.Note+" "+st.Problem))
-	}
-	if conn.From == d.ip || conn.To == d.ip {
-		c.Allowed, c.Why = true, append(c.Why, "a node and its own pods always reach each other")
-		return c, nil
-	}
-	v := d.policy.guard.Decide(conn)
-	if v == nil {
-		return c, errors.New("this node has not heard of network policies yet: see `noded status`")
-	}
-	c.Allowed = v.Allowed()
-	for _, e := range []struct {
-		direction string
-		at        netip.Addr
-		netpolicy.Verdict
-	}{{"egress", conn.From, v.Egress}, {"ingress", conn.To, v.Ingress}} {
-		c.Why = append(c.Why, explain(e.direction, e.at, e.Verdict))
-	}
-	return c, nil
+	return conn, host, nil
 }
 
 // cutProtocol cuts /PROTOCOL off. A pod's name has a slash too, but before the port.
@@ -87,22 +132,13 @@ func cutProtocol(to string) (rest, proto string, ok bool) {
 	return to[:i], to[i+1:], true
 }
 
-func explain(direction string, at netip.Addr, v netpolicy.Verdict) string {
-	switch {
-	case v.Pod == "":
-		return fmt.Sprintf("%s of %s: not this node's to say; if it is another node's pod, ask there too", direction, at)
-	case len(v.Isolated) == 0:
-		return fmt.Sprintf("%s of %s: allowed, no policy isolates it", direction, v.Pod)
-	case v.Policy != "":
-		return fmt.Sprintf("%s of %s: allowed by NetworkPolicy %s, %s rule %d", direction, v.Pod, v.Policy, direction, v.Rule)
-	}
-	return fmt.Sprintf("%s of %s: forbidden, it is isolated by NetworkPolicy %s, and no rule allows this", direction, v.Pod, strings.Join(v.Isolated, ", "))
-}
-
-// end is the address of a pod of this node, or the address that s is.
-func (d *daemon) end(s string) (netip.Addr, error) {
-	if a, err := netip.ParseAddr(s); err == nil {
-		return a.Unmap(), nil
+// end is the addresses of a pod of this node, or the address that s is.
+func (d *daemon) end(s string) (addrs []netip.Addr, err error) {
+	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
+		if a = a.Unmap(); a.Is6() && a.IsLinkLocalUnicast() {
+			return nil, fmt.Errorf("%s is an address of a link: while policies are about a pod of this node, its pods reach each other at none", a)
+		}
+		return []netip.Addr{a}, nil
 	}
 	if !strings.Contains(s, "/") {
 		s = "default/" + s
@@ -111,15 +147,17 @@ func (d *daemon) end(s string) (netip.Addr, error) {
 		if p.Namespace+"/"+p.Name != s {
 			continue
 		}
-		if p.Spec.HostNetwork {
-			return d.ip, nil
+		for _, ip := range p.Status.PodIPs {
+			if a, err := netip.ParseAddr(ip.IP); err == nil {
+				addrs = append(addrs, a.Unmap())
+			}
 		}
-		if a, err := netip.ParseAddr(p.Status.PodIP); err == nil {
-			return a.Unmap(), nil
+		if len(addrs) == 0 {
+			return nil, fmt.Errorf("pod %s has no address yet", s)
 		}
-		return netip.Addr{}, fmt.Errorf("pod %s has no address yet", s)
+		return addrs, nil
 	}
-	return netip.Addr{}, fmt.Errorf("pod %s is not on this node: write its address (kubectl get pod -o wide)", s)
+	return nil, fmt.Errorf("pod %s is not on this node: write its address (kubectl get pod -o wide)", s)
 }
 
 func (d *daemon) serveConnection(w http.ResponseWriter, r *http.Request) {

@@ -1,6 +1,14 @@
 package noded
 
-import "testing"
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/netpolicy"
+)
 
 func TestAProtocolIsCutOffAndANameIsNot(t *testing.T) {
 	for to, want := range map[string][2]string{
@@ -13,6 +21,37 @@ func TestAProtocolIsCutOffAndANameIsNot(t *testing.T) {
 	} {
 		if rest, proto, _ := cutProtocol(to); rest != want[0] || proto != want[1] {
 			t.Errorf("%s: %q and %q", to, rest, proto)
+		}
+	}
+}
+
+func TestAConnectionIsJudgedInEachFamilyOfBothEnds(t *testing.T) {
+	at := func(n string) []netip.Addr {
+		return []netip.Addr{netip.MustParseAddr("fd00::" + n), netip.MustParseAddr("10.0.0." + n)}
+	}
+	node, web, db := at("1"), at("2"), at("3")
+	st := &netpolicy.State{
+		Pods: map[string]*netpolicy.Pod{"web": {Name: "shop/web", Addrs: web, Cluster: []string{"old"}}, "db": {Name: "shop/db", Addrs: db}},
+		Policies: map[string]*netpolicy.Policy{"old": {Tier: netpolicy.Admin, Priority: 7, Egress: []netpolicy.Rule{
+			{Name: "no-six", Action: netpolicy.Deny, AnyPort: true, Blocks: []netpolicy.Block{{CIDR: netip.MustParsePrefix("::/0")}}},
+		}}},
+	}
+	for _, x := range []struct {
+		from, to []netip.Addr
+		allowed  bool
+		says     string
+	}{
+		{web, db, false, `IPv6: egress of shop/web: forbidden by ClusterNetworkPolicy old (tier Admin, priority 7), egress rule 1 "no-six"`},
+		{web, db[1:], true, "egress of shop/web: allowed"},
+		{db, web, true, "egress of shop/db: allowed"},
+		{web, node[:1], false, "egress of shop/web: forbidden"},
+		{node, web, true, "a node always"},
+		{web[:1], db[1:], false, "[fd00::2] and [10.0.0.3] have no IP family in common"},
+	} {
+		c, err := judge(netpolicy.Conn{Protocol: netpolicy.TCP, Port: 80}, x.from, x.to, func(a netip.Addr) bool { return slices.Contains(node, a) },
+			func(c netpolicy.Conn) *netpolicy.Decision { return new(st.Decide(c)) })
+		if c.Allowed != x.allowed || !slices.ContainsFunc(append(c.Why, fmt.Sprint(err)), func(l string) bool { return strings.HasPrefix(l, x.says) }) {
+			t.Errorf("%v to %v: %+v, %v", x.from, x.to, c, err)
 		}
 	}
 }

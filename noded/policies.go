@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
@@ -32,24 +33,31 @@ const (
 )
 
 // policies are the network policies, as the part of pods that has them wait for their rules.
-type policies struct{ guard *guard.Guard }
+type policies struct {
+	guard *guard.Guard
+	off   bool // by the configuration
+}
 
 var _ parts.Doorkeeper = policies{}
 
 // openPolicies makes it for a node. other says who else makes the pods' network.
-func openPolicies(stateDir, node string, api kubernetes.Interface, other func() string, log *slog.Logger) (policies, error) {
+func openPolicies(cfg config.Config, node string, api kubernetes.Interface, other func() string, log *slog.Logger) (policies, error) {
 	events := record.NewBroadcaster()
 	events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: api.CoreV1().Events("")})
 	recorder := events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: node})
 	ref := &v1.ObjectReference{Kind: "Node", APIVersion: "v1", Name: node, UID: types.UID(node)}
-	g, err := guard.New(guard.Config{File: filepath.Join(stateDir, "policies.json"), Bridge: network.Bridge, Leave: other, Log: log, Warn: func(why string) {
+	off := cfg.Network.Policies == "none"
+	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Bridge: network.Bridge, Leave: other, Off: off, Log: log, Warn: func(why string) {
 		recorder.Event(ref, v1.EventTypeWarning, "NetworkPoliciesNotEnforced", why)
 	}})
-	return policies{g}, err
+	return policies{g, off}, err
 }
 
 // hear takes the cluster's word until ctx ends.
 func (p policies) hear(ctx context.Context, c rest.Interface) {
+	if p.off {
+		<-ctx.Done()
+	}
 	for ctx.Err() == nil {
 		err := feed.Follow(ctx, func(ctx context.Context) (io.ReadCloser, error) {
 			return c.Get().AbsPath(feed.Path).SetHeader("Accept", "application/json").Stream(ctx)

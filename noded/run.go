@@ -205,7 +205,7 @@ func (d *daemon) parts() error {
 	if d.hosts, err = d.watchHosts(); err != nil {
 		return err
 	}
-	if d.policy, err = openPolicies(cfg.StateDir, d.name, d.kube, d.net.Other, d.log); err != nil {
+	if d.policy, err = openPolicies(cfg, d.name, d.kube, d.net.Other, d.log); err != nil {
 		return err
 	}
 	capacity, _ := cfg.CapacityList() // checked when the file was read

@@ -18,8 +18,9 @@ func whyCommand() *cobra.Command {
 		Short: "Says which network policy allows or forbids a connection; exit status 0 allowed, 1 forbidden",
 		Long: `Says which network policy, and which rule of it, allows or forbids a connection
 of this node's pods. FROM and TO are pods of this node as NAMESPACE/NAME, or
-addresses. The protocol is tcp unless udp or sctp is given.`,
-		Example: "  noded why connection shop/web shop/db:5432\n  noded why connection 10.244.3.7 shop/dns:53/udp",
+addresses. The protocol is tcp unless udp or sctp is given. Pods with both IP
+families are judged in each, and allowed if both are.`,
+		Example: "  noded why connection shop/web shop/db:5432\n  noded why connection 10.244.3.7 shop/dns:53/udp\n  noded why connection shop/web [fd00:244:3::7]:443",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := noded.AskConnection(cmd.Context(), args[0], args[1])

@@ -40,6 +40,7 @@ var rooms = []room{
 
 	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/..."}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 	{pkgs: []string{"controllers/kubedns", "controllers/nodeipam"}, own: []string{"controllers/runtime/...", "networks"}, never: kubernetesMachinery, why: "they divide the cluster's networks as nodes expect"},
+	{pkgs: []string{"controllers/clusternetworkpolicy"}, own: []string{"controllers/runtime/...", "netpolicy/kube"}, never: kubernetesMachinery, why: "it tells of a policy what the nodes are told"},
 	{pkgs: []string{"controllers/diskprovisioner"}, own: []string{"controllers/runtime/...", "disks"}, never: kubernetesMachinery, why: "it asks nodes for volumes in the words of disks"},
 	{pkgs: []string{"controllers/loadbalancer"}, own: []string{"announce/pool", "controllers/runtime/..."}, never: kubernetesMachinery, why: "it gives addresses in the words that nodes know them by"},
 	{pkgs: []string{"controllers/*"}, own: []string{"controllers/runtime/..."}, never: kubernetesMachinery, why: "a controller sees Kubernetes clients and controllers/runtime, never another controller"},

@@ -3,6 +3,8 @@
 // A node keeps one request open, which any peer answers: first with the whole State of its pods, then with what changes,
 // each as a netpolicy.Update in JSON. A blank line now and then says that the peer is there. After a new connection the
 // node has the State whole again and compares.
+//
+// A peer says nothing before it has caught up with the cluster, so that it takes away nothing newer that another one told.
 package feed
 
 import (
@@ -21,7 +23,7 @@ import (
 const Path = "/tripod/v1/policies"
 
 const (
-	gather  = 20 * time.Millisecond // changes that come together are told together
+	gather  = 20 * time.Millisecond // a change is told at once, those on its heels together
 	beat    = 15 * time.Second
 	silence = 4 * beat // after which a peer is given up
 )
@@ -37,10 +39,10 @@ type Server struct {
 	Source Source
 	// Node names the node that asks; an error says why it is none.
 	Node func(*http.Request) (string, error)
-	// Ready is closed when Source knows the cluster; Done when requests are to end.
-	Ready, Done <-chan struct{}
-
-	changes netpolicy.Changes
+	// Current returns when Source knows all that the cluster had decided at the call.
+	Current func(context.Context) error
+	// Done is closed when requests are to end.
+	Done <-chan struct{}
 }
 
 // ServeHTTP tells one node until it, or the Server, goes.
@@ -54,12 +56,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
-	select {
-	case <-s.Ready:
-	case <-s.Done:
-		http.Error(w, "this peer is ending", http.StatusServiceUnavailable)
-		return
-	case <-r.Context().Done():
+	if err := s.Current(r.Context()); err != nil {
+		http.Error(w, "this peer may not know the newest network policies: "+err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	wake, stop := s.Source.Watch(node)
@@ -75,6 +73,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	tick := time.NewTicker(beat)
 	defer tick.Stop()
 	var told *netpolicy.State
+	var looked time.Time
 	for {
 		select {
 		case <-s.Done:
@@ -89,11 +88,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			if !ok {
 				return // the node asks by another connection
 			}
-			if told != nil {
-				time.Sleep(gather)
-			}
+			time.Sleep(gather - time.Since(looked))
+			looked = time.Now()
 			now := s.Source.State(node)
-			u := s.changes.Diff(told, now)
+			u := netpolicy.Diff(told, now)
 			if told != nil && u.Empty(told.Any) {
 				continue
 			}

@@ -34,9 +34,11 @@ func (s *source) State(node string) *netpolicy.State {
 
 func TestANodeHearsItsStateAndThenChanges(t *testing.T) {
 	src := &source{state: &netpolicy.State{}, wake: make(chan struct{}, 1)}
-	ready, done := make(chan struct{}), make(chan struct{})
-	close(ready)
-	srv := httptest.NewServer(&Server{Source: src, Ready: ready, Done: done, Node: func(r *http.Request) (string, error) {
+	done := make(chan struct{})
+	lags := make(chan error, 1)
+	lags <- errors.New("no leader")
+	close(lags)
+	srv := httptest.NewServer(&Server{Source: src, Current: func(context.Context) error { return <-lags }, Done: done, Node: func(r *http.Request) (string, error) {
 		if n := r.Header.Get("Node"); n != "" {
 			return n, nil
 		}
@@ -63,6 +65,9 @@ func TestANodeHearsItsStateAndThenChanges(t *testing.T) {
 	}
 	if err := Follow(t.Context(), open(""), nil); err == nil || err.Error() != "403 Forbidden" {
 		t.Errorf("who is no node hears %v", err)
+	}
+	if err := Follow(t.Context(), open("a"), nil); err == nil || err.Error() != "503 Service Unavailable" {
+		t.Errorf("a peer that lags tells %v", err)
 	}
 	heard := make(chan *netpolicy.Update)
 	ended := make(chan error)

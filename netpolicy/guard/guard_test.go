@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -349,4 +350,53 @@ func TestAfterARestartAPeerThatIsThereHasTheFirstWord(t *testing.T) {
 	l = start(t, file, nil)
 	l.Deaf(errors.New("connection refused"), false)
 	admit(t, l, "a", a) // by what is on disk: nobody has a newer word
+}
+
+// A cluster gains IPv6: a is older than that, b has both families, and the cluster has heard of only one of b's addresses.
+func TestAPodStartsWhenRulesKnowAllItsAddresses(t *testing.T) {
+	s := nettest.NewStage(t)
+	for _, h := range s.Pods {
+		h.Serve("tcp", 80)
+	}
+	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	u := denied("b")
+	u.Pods["b"].Addrs = addrs(s.B)
+	u.Pods["a"], u.Pods["c"] = &netpolicy.Pod{Name: "test/a"}, &netpolicy.Pod{Name: "test/c"}
+	l.Update(u)
+	admit(t, l, "a", addrs(s.A))
+	admit(t, l, "c", []netip.Addr{netip.MustParseAddr(s.C.IP6)})
+	admit(t, l, "b", append(addrs(s.B), netip.MustParseAddr(s.B.IP6)))
+	var wg sync.WaitGroup
+	for _, x := range []struct {
+		from     *nettest.Host
+		to, fail string
+	}{{s.A, s.B.IP, "timeout"}, {s.C, s.B.IP6, "timeout"}, {s.B, s.A.IP, ""}, {s.B, s.C.IP6, ""}} {
+		wg.Go(func() {
+			if a := x.from.Ask("tcp", net.JoinHostPort(x.to, "80")); a.Fail != x.fail {
+				t.Errorf("%s asking %s: %+v", x.from.Name, x.to, a)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+func TestSwitchedOffNothingIsLeftAndNobodyWaits(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "policies.json")
+	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
+	l := start(t, file, nil)
+	l.Update(denied("a"))
+	admit(t, l, "a", a)
+	l.stop()
+	g, err := New(Config{File: file, Off: true, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := errors.Join(g.Admit(ended, "b", a), g.Run(ended)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(file); err == nil || hasRules(t) || !strings.Contains(g.Status().Note, "network.policies") {
+		t.Errorf("file: %v, rules: %v, %+v", err, hasRules(t), g.Status())
+	}
 }

@@ -189,7 +189,7 @@ func TestPoliciesFollowLabelsAndPods(t *testing.T) {
 	default:
 	}
 	step("the policy's end", "shop/web shop/db:1/6 yes", func() { c.DeletePolicy("shop", "p") })
-	if st := c.State("node-10.0.0.2"); st.Any || len(st.Pods)+len(c.Index.pods)+len(c.sets) != 0 {
+	if st := c.State("node-10.0.0.2"); st.Any || len(st.Pods)+len(c.onNode)+len(c.inNamespace)+len(c.filled)+len(c.sets) != 0 {
 		t.Errorf("something is kept without a policy: %+v", st)
 	}
 }

@@ -35,11 +35,22 @@ func isolate(policies map[string]*netpolicy.Policy, ingress, egress map[*nettest
 	return st
 }
 
+var denyAll = netpolicy.Rule{Action: netpolicy.Deny, Anyone: true, AnyPort: true}
+
+// subject is a State in which a policy of the cluster has rules for a host's egress.
+func subject(h *nettest.Host, egress ...netpolicy.Rule) *netpolicy.State {
+	st := isolate(map[string]*netpolicy.Policy{"c": {Tier: netpolicy.Admin, Egress: egress}}, map[*nettest.Host][]string{h: nil}, nil)
+	st.Pods[h.Name].Cluster = []string{"c"}
+	return st
+}
+
+// expect asks beside the test, which so waits once for all that is dropped. The next apply waits for the answer.
 func (s *site) expect(from *nettest.Host, to string, pass bool) {
-	s.t.Helper()
-	if a := from.Ask("tcp", to); (a.Fail == "") != pass {
-		s.t.Errorf("%s asking %s: %q from %q, want it to pass: %v", from.Name, to, a.Fail, a.Who, pass)
-	}
+	s.asked.Go(func() {
+		if a := from.Ask("tcp", to); (a.Fail == "") != pass {
+			s.t.Errorf("%s asking %s: %q from %q, want it to pass: %v", from.Name, to, a.Fail, a.Who, pass)
+		}
+	})
 }
 
 func TestAConnectionIsCutByANewPolicyAndGoesOnWithoutIt(t *testing.T) {
@@ -123,6 +134,16 @@ func TestServicesAreJudgedByTheirEndpoints(t *testing.T) {
 			s.expect(s.Node, "10.96.0.1:8000", true)           // the node
 			s.expect(s.Client, nettest.NodeIP+":30001", false) // by a node port
 			s.expect(s.Client, nettest.NodeIP+":30002", true)
+
+			// Where a Service's address is the node's, as with IPVS, it is not the node that is asked.
+			s.Node.Serve("tcp", 53)
+			s.apply(subject(s.A, to(s.B), denyAll))
+			s.expect(s.A, "10.96.0.2:8000", true)
+			s.expect(s.A, "10.96.0.3:8000", false)
+			s.expect(s.A, nettest.NodeIP+":80", false)
+			s.expect(s.A, nettest.NodeIP+":53", true)
+			s.expect(s.Node, s.A.IP+":80", true)
+			s.asked.Wait()
 		})
 	}
 }
@@ -138,7 +159,7 @@ func TestManyPoliciesAllowWhatEachAllows(t *testing.T) {
 		name := fmt.Sprint("test/p", i)
 		st.Policies[name] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Peers: fmt.Sprint("peers", i), Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: uint16(80 + i%2)}}}}}
 		st.Policies[name].Ingress[0].Ports[0].Last = uint16(80 + i%2)
-		st.Sets[fmt.Sprint("peers", i)] = set()
+		st.Sets[fmt.Sprint("peers", i)] = netpolicy.NewSet()
 		st.Pods[s.B.Name].Ingress = append(st.Pods[s.B.Name].Ingress, name)
 	}
 	s.apply(st)
@@ -150,7 +171,13 @@ func TestManyPoliciesAllowWhatEachAllows(t *testing.T) {
 	may(43, s.C)
 	s.expect(s.C, s.B.IP+":80", false)
 	s.expect(s.C, s.B.IP+":81", true)
-	if c := s.plan.Plan(st); len(c.Chains) != 5 || len(c.Chains["pods/ingress-"+digest(strings.Join(st.Pods[s.B.Name].Ingress, " "))].Rules) > 4 {
+	may(44, s.A)
+	for _, n := range []int{42, 44} { // it may while any of them says so
+		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{fmt.Sprint("peers", n): {Remove: []netpolicy.Member{{Addr: addr(s.A.IP)}}}}})
+		s.apply(st)
+		s.expect(s.A, s.B.IP+":80", n == 42)
+	}
+	if c := (&Planner{Family: netrules.IPv4}).Plan(st); len(c.Chains) != 3 || len(c.Chains["pods/ingress-"+digest(strings.Join(st.Pods[s.B.Name].Ingress, " "))].Rules) > 4 {
 		t.Errorf("a packet passes %d chains, %+v", len(c.Chains), c.Chains)
 	}
 }

@@ -16,11 +16,11 @@ func crowd(n int) *netpolicy.State {
 	for i := range n {
 		name := fmt.Sprintf("test/p%04d", i)
 		names = append(names, name)
-		members := set()
+		var members []netpolicy.Member
 		for k := range 10 {
-			members.Members[netpolicy.Member{Addr: netip.AddrFrom4([4]byte{10, 245, byte(i), byte(k)})}] = struct{}{}
+			members = append(members, netpolicy.Member{Addr: netip.AddrFrom4([4]byte{10, 245, byte(i), byte(k)})})
 		}
-		st.Sets[name] = members
+		st.Sets[name] = netpolicy.NewSet(members...)
 		st.Policies[name] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Peers: name, AnyPort: true}}}
 	}
 	for i := range 100 {
@@ -45,18 +45,33 @@ func BenchmarkWrite1000Policies(b *testing.B) {
 	clear1000(b)
 }
 
-func BenchmarkChangeAmong1000Policies(b *testing.B) {
-	st := crowd(1000)
+func BenchmarkChangeAmong1000Policies(b *testing.B) { change(b, crowd(1000)) }
+
+func BenchmarkChangeAmong30000Pods(b *testing.B) {
+	var all []netpolicy.Member
+	for i := range 30000 {
+		all = append(all, netpolicy.Member{Addr: netip.AddrFrom4([4]byte{10, 247, byte(i >> 8), byte(i)})})
+	}
+	st := crowd(1)
+	st.Sets["test/p0000"] = netpolicy.NewSet(all...)
+	change(b, st)
+}
+
+// change adds one peer after the other.
+func change(b *testing.B, st *netpolicy.State) {
 	t, err := netrules.OpenTable(netrules.IPv4, Name)
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer t.Close()
 	p := Planner{Family: netrules.IPv4}
+	if err := t.Apply(b.Context(), p.Plan(st)); err != nil {
+		b.Fatal(err)
+	}
 	i := 0
 	for b.Loop() {
 		i++
-		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{"test/p0500": {Add: []netpolicy.Member{{Addr: netip.AddrFrom4([4]byte{10, 246, byte(i >> 8), byte(i)})}}}}})
+		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{"test/p0000": {Add: []netpolicy.Member{{Addr: netip.AddrFrom4([4]byte{10, 246, byte(i >> 8), byte(i)})}}}}})
 		if err := t.Apply(b.Context(), p.Plan(st)); err != nil {
 			b.Fatal(err)
 		}

@@ -2,6 +2,8 @@ package rules
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/netpolicy"
@@ -20,131 +23,158 @@ import (
 // site is a stage whose node has the rules of a State.
 type site struct {
 	*nettest.Stage
-	t     *testing.T
-	table *netrules.Table
-	plan  Planner
+	t      *testing.T
+	tables map[*Planner]*netrules.Table
+	asked  *sync.WaitGroup // by expect
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{Stage: nettest.NewStage(t), t: t, plan: Planner{Family: netrules.IPv4}}
+	s := &site{Stage: nettest.NewStage(t), t: t, tables: map[*Planner]*netrules.Table{}, asked: &sync.WaitGroup{}}
 	if b, err := os.ReadFile("/proc/sys/net/bridge/bridge-nf-call-iptables"); err != nil || strings.TrimSpace(string(b)) != "1" {
 		t.Fatalf("packets between pods of one bridge pass no rules on this machine: %q, %v", b, err)
 	}
-	for _, p := range append(slices.Clone(s.Pods), s.Client) {
+	s.Client.IP6, s.Node.IP6 = "fd00:30::9", nettest.NodeIP6
+	for _, p := range s.hosts() {
 		for _, port := range []int{80, 81} {
 			p.Serve("tcp", port)
 			p.Serve("udp", port)
 		}
 	}
 	s.Client.RouteBy(nettest.NodeIP, "10.244.1.0/24")
-	var err error
-	if s.table, err = netrules.OpenTable(netrules.IPv4, Name); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.table.Delete(); err != nil {
-			t.Error(err)
+	s.Client.RouteBy(nettest.NodeIP6, "fd00:244:1::/64")
+	for _, f := range []netrules.Family{netrules.IPv4, netrules.IPv6} {
+		table, err := netrules.OpenTable(f, Name)
+		if err != nil {
+			t.Fatal(err)
 		}
-		s.table.Close()
-	})
+		s.tables[&Planner{Family: f, Bridge: "cni0"}] = table
+		t.Cleanup(func() {
+			s.asked.Wait()
+			if err := errors.Join(table.Delete(), table.Close()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
 	return s
 }
 
 func (s *site) apply(st *netpolicy.State) {
 	s.t.Helper()
-	if err := s.table.Apply(context.Background(), s.plan.Plan(st)); err != nil {
-		s.t.Fatal(err)
+	s.asked.Wait()
+	for plan, table := range s.tables {
+		if err := table.Apply(context.Background(), plan.Plan(st)); err != nil {
+			s.t.Fatal(err)
+		}
 	}
 }
 
-func (s *site) hosts() []*nettest.Host { return []*nettest.Host{s.A, s.B, s.C, s.Far, s.Client} }
-
-// compare asks every pod and machine from every other one, and fails where the kernel does not do what Decide says.
-func (s *site) compare(st *netpolicy.State) (allowed, forbidden int) {
+// await returns when a host is answered. An address of the link, which routing of IPv6 needs too, takes a moment.
+func (s *site) await(from *nettest.Host, to string) nettest.Answer {
 	s.t.Helper()
-	type result struct {
-		conn netpolicy.Conn
-		ans  nettest.Answer
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		if a := from.Ask("tcp", to); a.Fail == "" {
+			return a
+		} else if time.Now().After(deadline) {
+			s.t.Fatalf("%s asking %s: %s", from.Name, to, a.Fail)
+		}
 	}
-	results := make(chan result, 200)
-	var wg sync.WaitGroup
-	for _, from := range s.hosts() {
-		for _, to := range s.hosts() {
-			local := slices.Contains([]*nettest.Host{s.A, s.B, s.C}, from) || slices.Contains([]*nettest.Host{s.A, s.B, s.C}, to)
-			if from == to || !local {
-				continue
-			}
-			for proto, name := range map[uint8]string{netpolicy.TCP: "tcp", netpolicy.UDP: "udp"} {
-				for _, port := range []uint16{80, 81} {
-					wg.Go(func() {
-						c := netpolicy.Conn{From: source(from), To: netip.MustParseAddr(to.IP), Protocol: proto, Port: port}
-						results <- result{c, from.Ask(name, netip.AddrPortFrom(c.To, port).String())}
-					})
+}
+
+func (s *site) hosts() []*nettest.Host {
+	return []*nettest.Host{s.A, s.B, s.C, s.Far, s.Client, s.Node}
+}
+
+// addrs are those of a host; of a pod those that the State knows.
+func (s *site) addrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
+	if p := st.Pods[h.Name]; p != nil {
+		return p.Addrs
+	}
+	if h == s.Far {
+		return []netip.Addr{addr(h.IP)}
+	}
+	return []netip.Addr{addr(h.IP), addr(h.IP6)}
+}
+
+// conns are the connections that one host can make to another, in the families that both have.
+func (s *site) conns(st *netpolicy.State, from, to *nettest.Host) (out []netpolicy.Conn) {
+	for _, src := range s.addrs(st, from) {
+		if from == s.Far { // its pod's address is a second one of the machine
+			src = addr(nettest.RemoteIP)
+		}
+		for _, dst := range s.addrs(st, to) {
+			for i, proto := range []uint8{netpolicy.TCP, netpolicy.TCP, netpolicy.UDP, netpolicy.UDP} {
+				if src.Is4() == dst.Is4() {
+					out = append(out, netpolicy.Conn{From: src, To: dst, Protocol: proto, Port: uint16(80 + i%2), ToNode: to == s.Node})
 				}
 			}
 		}
 	}
-	wg.Wait()
-	close(results)
-	for r := range results {
-		d := st.Decide(r.conn)
-		if d.Allowed() {
-			allowed++
-		} else {
-			forbidden++
-		}
-		if d.Allowed() != (r.ans.Fail == "") {
-			s.t.Errorf("%+v: the kernel says %q, the model %+v", r.conn, r.ans.Fail, d)
-		}
-	}
-	return allowed, forbidden
+	return out
 }
 
-// source is the address from which a host asks.
-func source(h *nettest.Host) netip.Addr {
-	if h.Name == "far" { // its pod's address is a second one of the machine
-		return addr(nettest.RemoteIP)
+// compare asks every pod and machine from every other one, and fails where the kernel does not do what Decide says. It
+// counts in seen what decided.
+func (s *site) compare(st *netpolicy.State, seen map[string]int) {
+	for _, from := range s.hosts() {
+		for _, to := range s.hosts() {
+			if from == to || from == s.Node || st.Pods[from.Name] == nil && st.Pods[to.Name] == nil {
+				continue
+			}
+			for _, c := range s.conns(st, from, to) {
+				d := st.Decide(c)
+				seen[fmt.Sprintf("IPv6 %v, to the node %v, allowed %v", c.To.Is6(), c.ToNode, d.Allowed())]++
+				for _, v := range []netpolicy.Verdict{d.Egress, d.Ingress} {
+					if v.By != nil {
+						v.Before = append(v.Before, *v.By)
+					}
+					for _, r := range v.Before {
+						seen[fmt.Sprintf("%q %q", r.Tier, r.Action)]++
+					}
+				}
+				s.asked.Go(func() {
+					if a := from.Ask(netpolicy.ProtocolName(c.Protocol), netip.AddrPortFrom(c.To, c.Port).String()); d.Allowed() != (a.Fail == "") {
+						s.t.Errorf("%+v: the kernel says %q, the model %+v", c, a.Fail, d)
+					}
+				})
+			}
+		}
 	}
-	return addr(h.IP)
+	s.asked.Wait()
 }
 
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
-
-func set(members ...netpolicy.Member) *netpolicy.Set {
-	out := &netpolicy.Set{Members: map[netpolicy.Member]struct{}{}}
-	for _, m := range members {
-		out.Members[m] = struct{}{}
-	}
-	return out
-}
 
 // random makes a State of the stage's pods.
 func (s *site) random(r *rand.Rand) *netpolicy.State {
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{}, Sets: map[string]*netpolicy.Set{}}
 	some := func() bool { return r.IntN(2) == 0 }
 	for i := range 4 {
-		members := set()
-		named := set()
+		var members, named []netpolicy.Member
+		if some() {
+			members = append(members, netpolicy.Member{Addr: addr(nettest.RemoteIP)})
+		}
 		for _, h := range s.hosts() {
-			if some() {
-				members.Members[netpolicy.Member{Addr: source(h)}] = struct{}{}
-				members.Members[netpolicy.Member{Addr: addr(h.IP)}] = struct{}{}
-			}
-			if some() {
-				named.Members[netpolicy.Member{Addr: addr(h.IP), Protocol: netpolicy.TCP, Port: uint16(80 + r.IntN(2))}] = struct{}{}
+			for _, a := range s.addrs(st, h) {
+				if some() {
+					members = append(members, netpolicy.Member{Addr: a})
+				}
+				if some() {
+					named = append(named, netpolicy.Member{Addr: a, Protocol: netpolicy.TCP, Port: uint16(80 + r.IntN(2))})
+				}
 			}
 		}
-		st.Sets[fmt.Sprint("peers", i)], st.Sets[fmt.Sprint("named", i)] = members, named
+		st.Sets[fmt.Sprint("peers", i)], st.Sets[fmt.Sprint("named", i)] = netpolicy.NewSet(members...), netpolicy.NewSet(named...)
 	}
 	blocks := []netpolicy.Block{
 		{CIDR: netip.MustParsePrefix("0.0.0.0/0"), Except: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/30")}},
 		{CIDR: netip.MustParsePrefix("172.30.0.0/24")},
 		{CIDR: netip.MustParsePrefix("10.244.0.0/16"), Except: []netip.Prefix{netip.MustParsePrefix("10.244.1.4/32"), netip.MustParsePrefix("10.244.2.0/24")}},
-		{CIDR: netip.MustParsePrefix("fd00::/8")},
+		{CIDR: netip.MustParsePrefix("fd00:30::/64")},
+		{CIDR: netip.MustParsePrefix("::/0"), Except: []netip.Prefix{netip.MustParsePrefix("fd00:244:1::3/128")}},
 	}
-	rules := func() (out []netpolicy.Rule) {
-		for range r.IntN(3) {
-			rule := netpolicy.Rule{Anyone: r.IntN(4) == 0, AnyPort: r.IntN(3) == 0}
+	rules := func(actions ...netpolicy.Action) (out []netpolicy.Rule) {
+		for range r.IntN(2 + len(actions)) {
+			rule := netpolicy.Rule{Action: actions[r.IntN(len(actions))], Anyone: r.IntN(4) == 0, AnyPort: r.IntN(3) == 0}
 			if !rule.Anyone {
 				if some() {
 					rule.Peers = fmt.Sprint("peers", r.IntN(5)) // one of them is missing
@@ -172,39 +202,42 @@ func (s *site) random(r *rand.Rand) *netpolicy.State {
 		return out
 	}
 	for i := range 5 {
-		st.Policies[fmt.Sprint("test/p", i)] = &netpolicy.Policy{Ingress: rules(), Egress: rules()}
+		st.Policies[fmt.Sprint("test/p", i)] = &netpolicy.Policy{Ingress: rules(netpolicy.Accept), Egress: rules(netpolicy.Accept)}
 	}
 	names := append(slices.Sorted(maps.Keys(st.Policies)), "test/unknown")
-	choose := func() (out []string) {
-		for _, n := range names {
-			if r.IntN(4) == 0 {
-				out = append(out, n)
-			}
-		}
-		return out
+	var cluster []string
+	for i, tier := range []netpolicy.Tier{netpolicy.Admin, netpolicy.Admin, netpolicy.Baseline, netpolicy.Baseline} {
+		all := []netpolicy.Action{netpolicy.Accept, netpolicy.Deny, netpolicy.Pass}
+		cluster = append(cluster, fmt.Sprint("c", 9-i)) // their order is not that of their names
+		st.Policies[cluster[i]] = &netpolicy.Policy{Tier: tier, Ingress: rules(all...), Egress: rules(all...)}
+	}
+	choose := func(of []string, oneIn int) []string {
+		return slices.DeleteFunc(slices.Clone(of), func(string) bool { return r.IntN(oneIn) > 0 })
 	}
 	for _, h := range []*nettest.Host{s.A, s.B, s.C} {
-		st.Pods["uid-"+h.Name] = &netpolicy.Pod{Name: "test/" + h.Name, Addrs: []netip.Addr{addr(h.IP)}, Ingress: choose(), Egress: choose()}
+		both := s.addrs(st, h)
+		has := [][]netip.Addr{both, both, both, both[:1], both[1:]}[r.IntN(5)]
+		st.Pods[h.Name] = &netpolicy.Pod{Name: "test/" + h.Name, Addrs: has, Ingress: choose(names, 7), Egress: choose(names, 7), Cluster: choose(cluster, 2)}
 	}
 	return st
 }
 
-// The kernel decides as Decide does, whatever the rules, and whatever they were before.
+var seeds = flag.Uint64("seeds", 10, "how many random States the kernel is compared with")
+
+// The kernel decides as Decide does, whatever the rules and the pods' families, and whatever they were before.
 func TestTheKernelDecidesAsTheModel(t *testing.T) {
 	s := newSite(t)
-	var allowed, forbidden int
-	for seed := range uint64(8) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			in := *s
-			in.t = t
-			st := s.random(rand.New(rand.NewPCG(seed, 14)))
-			in.apply(st)
-			a, f := in.compare(st)
-			allowed, forbidden = allowed+a, forbidden+f
-		})
+	s.await(s.Client, "["+s.A.IP6+"]:80")
+	seen := map[string]int{}
+	for seed := range *seeds {
+		st := s.random(rand.New(rand.NewPCG(seed, 14)))
+		s.apply(st)
+		if s.compare(st, seen); t.Failed() {
+			t.Fatalf("with seed %d", seed)
+		}
 	}
-	t.Logf("%d connections allowed, %d forbidden", allowed, forbidden)
-	if allowed < 100 || forbidden < 100 {
-		t.Errorf("%d connections allowed, %d forbidden: the rules are too much alike to show anything", allowed, forbidden)
+	t.Log(seen)
+	if outcomes, rulings := 2*2*2, 3+1+3; len(seen) != outcomes+rulings {
+		t.Error("the rules are too much alike to show everything")
 	}
 }

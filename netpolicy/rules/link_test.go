@@ -1,46 +1,69 @@
 package rules
 
 import (
+	"net"
+	"net/netip"
 	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/netpolicy"
-	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// The pods of the stage have IPv6 addresses that the State does not know, as every pod has one of its link.
-func TestPodsOfABridgeHaveNoWayAroundPolicies(t *testing.T) {
+func TestAddressesOfTheLinkAreNoWayAroundPolicies(t *testing.T) {
 	s := newSite(t)
-	six, err := netrules.OpenTable(netrules.IPv6, Name)
+	bridge, err := netlink.LinkByName("cni0")
+	if err == nil {
+		err = netlink.AddrAdd(bridge, &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP("fe80::1"), Mask: net.CIDRMask(64, 128)}, Flags: unix.IFA_F_NODAD})
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer six.Close()
-	defer func() {
-		if err := six.Delete(); err != nil {
-			t.Error(err)
+	s.Node.ServeAt("tcp", "", 90)
+	s.B.ServeAt("tcp", "", 90)
+	const node = "[fe80::1%eth0]:90"
+	ofLink := func(h *nettest.Host) string {
+		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+			if a := s.await(h, node).Saw.Addr(); a.IsLinkLocalUnicast() {
+				return netip.AddrPortFrom(a.WithZone("eth0"), 90).String()
+			}
 		}
-	}()
-	plan := Planner{Family: netrules.IPv6, Bridge: "cni0"}
-	apply := func(st *netpolicy.State) {
-		t.Helper()
-		s.apply(st)
-		if err := six.Apply(t.Context(), plan.Plan(st)); err != nil {
-			t.Fatal(err)
-		}
+		t.Fatalf("%s gets no address of its link", h.Name)
+		return ""
 	}
+	ofLink(s.A)
+	b := ofLink(s.B)
 	deny := map[string]*netpolicy.Policy{"test/deny": {}}
-	for name, st := range map[string]*netpolicy.State{
-		"ingress": isolate(deny, map[*nettest.Host][]string{s.B: {"test/deny"}}, nil),
-		"egress":  isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}),
-	} {
-		t.Log(name)
-		apply(st)
+	dual := isolate(deny, map[*nettest.Host][]string{s.A: nil, s.B: {"test/deny"}}, nil)
+	for _, h := range []*nettest.Host{s.A, s.B} {
+		dual.Pods[h.Name].Addrs = append(dual.Pods[h.Name].Addrs, addr(h.IP6))
+	}
+	for st, reachesNode := range map[*netpolicy.State]bool{dual: true, isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}): true, subject(s.A, denyAll): false} {
+		s.apply(st)
 		s.expect(s.A, s.B.IP+":80", false)
 		s.expect(s.A, "["+s.B.IP6+"]:80", false)
-		s.expect(s.Node, "["+s.B.IP6+"]:80", true)
+		s.expect(s.A, b, false)
+		s.expect(s.A, node, reachesNode)
 		s.expect(s.C, s.A.IP+":80", true)
-		apply(&netpolicy.State{Any: true})
-		s.expect(s.A, "["+s.B.IP6+"]:80", true)
+		s.apply(&netpolicy.State{Any: true})
+		s.expect(s.A, b, true)
 	}
+}
+
+// Nobody has talked before the rules are there, so nobody knows a neighbour.
+func TestIsolatedPodsFindTheirNeighbours(t *testing.T) {
+	s := newSite(t)
+	web := []netpolicy.Rule{{Anyone: true, Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}}
+	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{"test/web": {Ingress: web, Egress: web}}}
+	for _, h := range []*nettest.Host{s.A, s.B, s.C} {
+		st.Pods[h.Name] = &netpolicy.Pod{Addrs: []netip.Addr{addr(h.IP6)}, Ingress: []string{"test/web"}, Egress: []string{"test/web"}}
+	}
+	s.apply(st)
+	s.await(s.A, "["+s.B.IP6+"]:80")
+	s.await(s.Client, "["+s.C.IP6+"]:80")
+	s.await(s.Node, "["+s.B.IP6+"]:81")
+	s.expect(s.A, "["+s.B.IP6+"]:81", false)
 }

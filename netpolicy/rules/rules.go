@@ -1,7 +1,7 @@
 // Package rules turns a netpolicy.State into rules of the kernel: one table of nf_tables for each IP family, which is
 // there only while a pod of the node is isolated.
 //
-// Two maps lead from the address of an isolated pod to a chain for all pods with the same policies. It has what these allow,
+// Maps lead from the address of an isolated pod to a chain for all pods with the same policies. It has what these allow,
 // by ports, with sets of peers. So a pod that comes or goes elsewhere changes an element, and a packet costs about as much
 // under a thousand policies as under ten.
 //
@@ -9,17 +9,14 @@
 // translated. So replies pass with what they answer, and a connection that a new policy forbids is cut in both directions
 // with its next packet.
 //
-// What the node itself sends to its pods, and hears from them, is never judged.
+// The cluster's policies are a chain for each tier, before and behind those rules. They alone keep a pod from its own node;
+// what the node asks of its pods is never judged.
 package rules
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/netpolicy"
 	"github.com/tripod-cluster/tripod/netrules"
@@ -31,38 +28,40 @@ const Name = "tripod_policy"
 const (
 	// priority is behind iptables' filter table: what others refuse is not judged again.
 	priority = 10
+	// behindIPVS is where what is for a Service, whose address is the node's then, has been taken out of the node's input.
+	behindIPVS = 110
 	// lookups are how many sets of peers are looked into one by one. More are one set for the pod: it has all their
 	// elements again.
 	lookups = 8
 )
 
-// direction is what differs between the two.
+// direction is what differs between a pod's egress, its ingress, and its egress to its own node.
 type direction struct {
 	name     string             // of the map
 	end      netrules.Direction // of the connection, whose source is the pod
 	peer     netrules.Direction // whose source is the peer
 	dst      bool               // the pod is the packet's destination, if that is of no connection
+	toNode   bool
 	isolated func(*netpolicy.Pod) []string
 	rules    func(*netpolicy.Policy) []netpolicy.Rule
 }
 
-var directions = []direction{
-	{"egress", netrules.Original, netrules.Reply, false, func(p *netpolicy.Pod) []string { return p.Egress }, func(p *netpolicy.Policy) []netpolicy.Rule { return p.Egress }},
-	{"ingress", netrules.Reply, netrules.Original, true, func(p *netpolicy.Pod) []string { return p.Ingress }, func(p *netpolicy.Policy) []netpolicy.Rule { return p.Ingress }},
-}
+var directions = func() []direction {
+	egress := direction{"egress", netrules.Original, netrules.Reply, false, false, func(p *netpolicy.Pod) []string { return p.Egress }, func(p *netpolicy.Policy) []netpolicy.Rule { return p.Egress }}
+	ingress := direction{"ingress", netrules.Reply, netrules.Original, true, false, func(p *netpolicy.Pod) []string { return p.Ingress }, func(p *netpolicy.Policy) []netpolicy.Rule { return p.Ingress }}
+	node := egress
+	node.name, node.toNode = "node", true
+	return []direction{egress, ingress, node}
+}()
 
-// Planner remembers what it made of the sets that have not changed.
+// Planner plans for one Table, and remembers what it made.
 type Planner struct {
 	Family netrules.Family
 	Bridge string // that joins the node's pods; "": none does
-	sets   map[*netpolicy.Set]*netrules.Set
-	unions map[string]*union // by name in the kernel
-}
 
-// union is a set of the elements of others.
-type union struct {
-	of  []*netpolicy.Set
-	set *netrules.Set
+	planned *netpolicy.State
+	content netrules.Content
+	unions  map[string]*union // by name in the kernel
 }
 
 func (p *Planner) mine(a netip.Addr) bool { return a.Is4() == (p.Family == netrules.IPv4) }
@@ -74,237 +73,74 @@ func (p *Planner) address() netrules.Datatype {
 	return netrules.TypeIPv6
 }
 
-// Plan is what the table must hold. It is empty where no pod is isolated.
+// Plan is what the table must hold. It is empty where no policy is about a pod. The next Plan changes its sets.
 func (p *Planner) Plan(s *netpolicy.State) netrules.Content {
-	b := &builder{p: p, s: s, c: netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}, sets: map[*netpolicy.Set]*netrules.Set{}, unions: map[string]*union{}}
+	if was := p.planned; was == nil || !maps.Equal(was.Policies, s.Policies) || !maps.EqualFunc(was.Pods, s.Pods, (*netpolicy.Pod).Equal) {
+		p.content = p.build(s)
+	}
+	p.planned = s
+	for _, u := range p.unions {
+		p.follow(u, s)
+	}
+	return p.content
+}
+
+// build makes all but the members of sets.
+func (p *Planner) build(s *netpolicy.State) netrules.Content {
+	b := &builder{p: p, s: s, c: netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}, unions: map[string]*union{}}
 	self := &netrules.Set{Key: []netrules.Datatype{p.address(), p.address()}, Elements: map[string]string{}}
-	isolated := false
 	for _, d := range directions {
 		pods := &netrules.Set{Key: []netrules.Datatype{p.address()}, Verdicts: true, Elements: map[string]string{}}
 		for _, pod := range s.Pods {
-			policies := d.isolated(pod)
 			for _, a := range pod.Addrs {
-				if len(policies) == 0 || !p.mine(a) {
+				if !p.mine(a) {
 					continue
 				}
-				key := string(a.AsSlice())
-				pods.Elements[key] = b.pods(d, policies)
-				self.Elements[key+key] = ""
-				isolated = true
+				if chain := b.pod(d, pod); chain != "" {
+					key := string(a.AsSlice())
+					pods.Elements[key], self.Elements[key+key] = chain, ""
+				}
 			}
 		}
-		b.c.Sets[d.name] = pods
-		b.hook(d, "forward", netrules.HookForward, nil)
-		// Services by IPVS send on what they translated as if this host had made it.
-		b.hook(d, "output", netrules.HookOutput, []netrules.TableRule{{Matches: []netrules.Match{netrules.FromThisHost(), netrules.Verdict(netrules.Accept, "")}, Comment: "the node reaches its pods"}})
+		if len(pods.Elements) > 0 {
+			b.c.Sets[d.name], b.c.Sets["self"] = pods, self
+			b.enter(d)
+		}
 	}
-	p.sets, p.unions = b.sets, b.unions
-	if !isolated {
-		b.c = netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}
-	} else {
-		b.c.Sets["self"] = self
-	}
+	p.unions = b.unions
 	b.link()
 	return b.c
 }
 
 type builder struct {
-	p *Planner
-	s *netpolicy.State
-	c netrules.Content
-	// Used now:
-	sets   map[*netpolicy.Set]*netrules.Set
-	unions map[string]*union
+	p      *Planner
+	s      *netpolicy.State
+	c      netrules.Content
+	unions map[string]*union // used now
 }
 
-func (b *builder) hook(d direction, name string, hook uint32, before []netrules.TableRule) {
-	// Each direction has a chain of its own: what one accepts comes to the other.
-	b.c.Chains[name+"-"+d.name] = netrules.TableChain{Hook: &netrules.Hook{Type: "filter", Hook: hook, Priority: priority}, Rules: append(before,
-		netrules.TableRule{Matches: []netrules.Match{netrules.FlowSourceMap(b.p.Family, d.end, d.name)}},
-		netrules.TableRule{Matches: []netrules.Match{netrules.Untracked(), netrules.AddrMap(b.p.Family, d.dst, d.name)}},
-	)}
+// hook makes a chain that the kernel calls. Each direction has its own: what one accepts comes to the other.
+func (b *builder) hook(name string, hook uint32, rules ...netrules.TableRule) {
+	h := &netrules.Hook{Type: "filter", Hook: hook, Priority: priority}
+	if hook == netrules.HookInput {
+		h.Priority = behindIPVS
+	}
+	if b.p.Family == netrules.IPv6 { // rules of IPv4 never see ARP
+		rules = slices.Insert(rules, 0, rule("neighbours find each other", netrules.Accept, netrules.NeighbourDiscovery()))
+	}
+	b.c.Chains[name] = netrules.TableChain{Hook: h, Rules: rules}
 }
 
-// pods makes the chain for pods with these policies.
-func (b *builder) pods(d direction, policies []string) string {
-	name := "pods/" + d.name + "-" + digest(strings.Join(policies, " "))
-	if _, ok := b.c.Chains[name]; ok {
-		return name
+// enter leads the packets of a direction to its map.
+func (b *builder) enter(d direction) {
+	tracked := netrules.TableRule{Matches: []netrules.Match{netrules.FlowSourceMap(b.p.Family, d.end, d.name)}}
+	if d.toNode {
+		names := b.rules(d, &group{ports: netpolicy.Rule{Ports: netpolicy.DNS}, anyone: true, by: "the cluster's DNS"}, netrules.Accept)
+		b.hook("input-"+d.name, netrules.HookInput, append(names, tracked)...)
+		return
 	}
-	rules := []netrules.TableRule{{Matches: []netrules.Match{netrules.FlowEndsIn(b.p.Family, "self"), netrules.Verdict(netrules.Accept, "")}, Comment: "a pod reaches itself"}}
-	for _, a := range b.allowed(d, policies) {
-		for _, peer := range b.peers(d, a) {
-			for _, port := range b.ports(a.ports) {
-				rules = append(rules, netrules.TableRule{Matches: slices.Concat(peer, port, []netrules.Match{netrules.Verdict(netrules.Accept, "")}), Comment: a.by})
-			}
-		}
-	}
-	rules = append(rules, netrules.TableRule{Matches: []netrules.Match{netrules.Count(), netrules.Verdict(netrules.Drop, "")}, Comment: "no policy allows it"})
-	b.c.Chains[name] = netrules.TableChain{Rules: rules}
-	return name
-}
-
-// allowance is who may connect at the same ports.
-type allowance struct {
-	ports  netpolicy.Rule // of which only those count
-	by     string         // the policies, for a person who lists the rules
-	anyone bool
-	peers  []string // sets
-	blocks []netpolicy.Block
-}
-
-// allowed gathers the rules of policies by their ports.
-func (b *builder) allowed(d direction, policies []string) []*allowance {
-	found := map[string]*allowance{}
-	for _, policy := range policies {
-		pol := b.s.Policies[policy]
-		if pol == nil {
-			continue
-		}
-		for _, r := range d.rules(pol) {
-			key := ""
-			if !r.AnyPort {
-				key = fmt.Sprint(r.Ports, r.Named)
-			}
-			a := found[key]
-			if a == nil {
-				a = &allowance{ports: r, by: policy}
-				found[key] = a
-			} else if !strings.HasSuffix(a.by, policy) && len(a.by) < 200 {
-				a.by += ", " + policy
-			}
-			a.anyone = a.anyone || r.Anyone
-			a.blocks = append(a.blocks, r.Blocks...)
-			if b.s.Sets[r.Peers] != nil {
-				a.peers = append(a.peers, r.Peers)
-			}
-		}
-	}
-	out := make([]*allowance, 0, len(found))
-	for _, key := range slices.Sorted(maps.Keys(found)) {
-		a := found[key]
-		slices.Sort(a.peers)
-		a.peers = slices.Compact(a.peers)
-		out = append(out, a)
-	}
-	return out
-}
-
-// peers are the ways in which a connection's other end can match.
-func (b *builder) peers(d direction, a *allowance) (out [][]netrules.Match) {
-	if a.anyone {
-		return [][]netrules.Match{nil}
-	}
-	var sets []string
-	if len(a.peers) > lookups {
-		sets = append(sets, b.union(a.peers))
-	} else {
-		for _, p := range a.peers {
-			sets = append(sets, b.set(p, b.p.address()))
-		}
-	}
-	if set := b.blocks(a.blocks); set != "" {
-		sets = append(sets, set)
-	}
-	for _, set := range sets {
-		out = append(out, []netrules.Match{netrules.FlowSourceIn(b.p.Family, d.peer, set)})
-	}
-	return out
-}
-
-// ports are the ways in which protocol and port can match.
-func (b *builder) ports(r netpolicy.Rule) (out [][]netrules.Match) {
-	if r.AnyPort {
-		return [][]netrules.Match{nil}
-	}
-	for _, p := range r.Ports {
-		m := []netrules.Match{netrules.FlowProtocol(p.Protocol)}
-		if p.First != 0 {
-			m = append(m, netrules.ServedPort(p.First, p.Last))
-		}
-		out = append(out, m)
-	}
-	for _, n := range r.Named {
-		if set := b.set(n, b.p.address(), netrules.TypeProtocol, netrules.TypePort); set != "" {
-			out = append(out, []netrules.Match{netrules.ServedAtIn(b.p.Family, set)})
-		}
-	}
-	return out
-}
-
-// union makes one set of the peers in several.
-func (b *builder) union(names []string) string {
-	name := "union-" + digest(strings.Join(names, "\n"))
-	if b.c.Sets[name] != nil {
-		return name
-	}
-	u := &union{of: make([]*netpolicy.Set, len(names))}
-	for i, n := range names {
-		u.of[i] = b.s.Sets[n]
-	}
-	if was := b.p.unions[name]; was != nil && slices.Equal(was.of, u.of) {
-		u = was
-	} else {
-		u.set = &netrules.Set{Key: []netrules.Datatype{b.p.address()}, Elements: map[string]string{}}
-		for _, s := range u.of {
-			for m := range s.Members {
-				if b.p.mine(m.Addr) {
-					u.set.Elements[string(m.Addr.AsSlice())] = ""
-				}
-			}
-		}
-	}
-	b.unions[name], b.c.Sets[name] = u, u.set
-	return name
-}
-
-// set makes the kernel's set of one of the State's; "" where there is none.
-func (b *builder) set(name string, key ...netrules.Datatype) string {
-	s := b.s.Sets[name]
-	if s == nil {
-		return ""
-	}
-	kernel := "set-" + digest(name)
-	if b.c.Sets[kernel] != nil {
-		return kernel
-	}
-	out := b.p.sets[s]
-	if out == nil {
-		out = &netrules.Set{Key: key, Elements: make(map[string]string, len(s.Members))}
-		for m := range s.Members {
-			if !b.p.mine(m.Addr) {
-				continue
-			}
-			k := string(m.Addr.AsSlice())
-			if m.Protocol != 0 {
-				k += string([]byte{m.Protocol, 0, 0, 0, byte(m.Port >> 8), byte(m.Port), 0, 0})
-			}
-			out.Elements[k] = ""
-		}
-	}
-	b.sets[s] = out
-	b.c.Sets[kernel] = out
-	return kernel
-}
-
-// blocks makes a set of ranges, named by what is in it: it never changes.
-func (b *builder) blocks(blocks []netpolicy.Block) string {
-	ranges := netpolicy.Ranges(blocks, b.p.Family == netrules.IPv4)
-	if len(ranges) == 0 {
-		return ""
-	}
-	name := "range-" + digest(fmt.Sprint(ranges))
-	if b.c.Sets[name] == nil {
-		set := &netrules.Set{Key: []netrules.Datatype{b.p.address()}, Interval: true, Elements: map[string]string{}}
-		for _, r := range ranges {
-			set.Elements[string(r.First.AsSlice())] = string(r.Last.AsSlice())
-		}
-		b.c.Sets[name] = set
-	}
-	return name
-}
-
-func digest(s string) string {
-	h := sha256.Sum256([]byte(s))
-	return hex.EncodeToString(h[:8])
+	untracked := netrules.TableRule{Matches: []netrules.Match{netrules.Untracked(), netrules.AddrMap(b.p.Family, d.dst, d.name)}}
+	b.hook("forward-"+d.name, netrules.HookForward, tracked, untracked)
+	// Services by IPVS send on what they translated as if this host had made it.
+	b.hook("output-"+d.name, netrules.HookOutput, rule("the node reaches its pods", netrules.Accept, netrules.FromThisHost()), tracked, untracked)
 }

@@ -95,6 +95,7 @@ type Network struct {
 	VXLANPort  int      `json:"vxlanPort"`
 	CNIConfDir string   `json:"cniConfDir"`
 	CNIBinDirs []string `json:"cniBinDirs"`
+	Policies   string   `json:"policies"` // auto, none
 }
 
 // Proxy is how Services are programmed.
@@ -131,7 +132,7 @@ func Default() Config {
 	return Config{
 		Labels: map[string]string{}, Taints: []string{}, Capacity: map[string]Value{}, SystemReserved: map[string]Value{}, EvictionHard: map[string]Value{},
 		MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
-		Network: Network{Mode: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
+		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
 		Proxy:   Proxy{Mode: "iptables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true},
 		Storage: Storage{Pools: Pools{{Name: disks.DefaultPool}}},
 
@@ -243,6 +244,7 @@ func (c Config) validate() error {
 	}
 	c.absolute(bad)
 	c.Storage.validate(bad)
+	oneOf("network.policies", c.Network.Policies, "auto", "none")
 	oneOf("network.mode", c.Network.Mode, "auto", "none")
 	oneOf("network.vxlan", c.Network.VXLAN, "auto", "always", "never")
 	oneOf("proxy.mode", c.Proxy.Mode, "iptables", "ipvs")

@@ -63,6 +63,9 @@
 #  vxlanPort: 8472
 #  cniConfDir: /etc/cni/net.d
 #  cniBinDirs: [/usr/lib/cni, /opt/cni/bin]
+# Network policies: auto (enforced on the built-in network), or none (left to
+# another program).
+#  policies: auto
 
 # How Services are programmed.
 #proxy:

@@ -1,0 +1,88 @@
+package kube
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/watch"
+	dynamicfake "k8s.io/client-go/dynamic/fake"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes/fake"
+)
+
+import clienttesting "k8s.io/client-go/testing"
+
+func TestAPeerIsCurrentWhenItHasWhatTheStoreHas(t *testing.T) {
+	client, events := fake.NewSimpleClientset(), watch.NewFake()
+	client.PrependWatchReactor("networkpolicies", clienttesting.DefaultWatchReactor(events, nil))
+	shared := informers.NewSharedInformerFactory(client, 0)
+	var stored Mark
+	var away error
+	f, err := Follow(shared, nil, func(_ context.Context, r schema.GroupResource, _ string) (Mark, error) {
+		if r.Resource == "networkpolicies" {
+			return stored, away
+		}
+		return Mark{Revision: stored.Revision}, away
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	shared.Start(t.Context().Done())
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, x := range []struct {
+		event         watch.EventType
+		name, version string
+		stored        Mark
+	}{
+		{watch.Added, "a", "5", Mark{Revision: 9, Count: 1, Newest: 5}},
+		{watch.Added, "b", "15", Mark{Revision: 19, Count: 2, Newest: 15}},
+		{watch.Modified, "b", "25", Mark{Revision: 29, Count: 2, Newest: 25}},
+		{watch.Deleted, "a", "35", Mark{Revision: 39, Count: 1, Newest: 25}},
+		{watch.Added, "c", "55", Mark{Revision: 49, Count: 1, Newest: 45}}, // it is ahead of the mark
+	} {
+		if stored = x.stored; f.Current(ended) == nil {
+			t.Errorf("current before %+v", x)
+		}
+		events.Action(x.event, &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: x.name, ResourceVersion: x.version}})
+		if err := f.Current(t.Context()); err != nil {
+			t.Errorf("after %+v: %v", x, err)
+		}
+	}
+	if away = errors.New("no leader"); !errors.Is(f.Current(t.Context()), away) {
+		t.Error("current without a majority")
+	}
+}
+
+func TestClusterPoliciesAreFollowedInTheVersionThatIsServed(t *testing.T) {
+	alpha, beta := clusterPolicy(t, "c", "tier: Admin"), clusterPolicy(t, "c", "tier: Admin")
+	beta.SetAPIVersion(ClusterResource.Group + "/v1beta1")
+	client := dynamicfake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
+		Definitions: "CustomResourceDefinitionList", ClusterResource.WithVersion("v1alpha2"): "ClusterNetworkPolicyList", ClusterResource.WithVersion("v1beta1"): "ClusterNetworkPolicyList",
+	}, alpha, beta)
+	events, heard := watch.NewFake(), make(chan string, 10)
+	client.PrependWatchReactor(Definitions.Resource, clienttesting.DefaultWatchReactor(events, nil))
+	go NewClusterPolicies(client, func(u *unstructured.Unstructured) { heard <- u.GroupVersionKind().Version }, func(string) { heard <- "gone" }).Run(t.Context())
+	last := ""
+	for _, x := range []struct {
+		event watch.EventType
+		alpha bool
+		want  string
+	}{{watch.Added, true, "v1alpha2"}, {watch.Modified, false, "v1beta1"}, {watch.Deleted, false, "gone"}, {watch.Added, false, "v1beta1"}} {
+		events.Action(x.event, object(t, fmt.Sprintf(`{kind: CustomResourceDefinition, metadata: {name: %s}, status: {conditions: [{type: Established, status: "True"}]},
+  spec: {versions: [{name: v1beta1, served: true}, {name: v1alpha2, served: %v}]}}`, ClusterResource, x.alpha)))
+		for was := last; last == was; {
+			last = <-heard
+		}
+		if last != x.want {
+			t.Fatalf("%+v: heard %s", x, last)
+		}
+	}
+}
