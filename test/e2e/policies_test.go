@@ -1,52 +1,55 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 )
 
-// guarded is a web server that its node probes, and on every host a friend and a stranger of it.
-const guarded = `
+// onEveryHost is a DaemonSet of one container, whose /notes outlive the host's power.
+func onEveryHost(app, container string) string {
+	return fmt.Sprintf(`---
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {name: web}
+metadata: {name: %[1]s}
 spec:
-  selector: {matchLabels: {app: web}}
+  selector: {matchLabels: {app: %[1]s}}
   template:
-    metadata: {labels: {app: web}}
+    metadata: {labels: {app: %[1]s}}
     spec:
       terminationGracePeriodSeconds: 0
-      containers:
-      - {name: web, image: "tripod.local/web:1", ports: [{name: http, containerPort: 8080}], readinessProbe: {httpGet: {port: http}, periodSeconds: 1}}
----
-apiVersion: apps/v1
-kind: DaemonSet
-metadata: {name: friend}
-spec:
-  selector: {matchLabels: {app: friend}}
-  template:
-    metadata: {labels: {app: friend}}
-    spec:
-      terminationGracePeriodSeconds: 0
-      containers:
-      - {name: sh, image: "tripod.local/client:1", command: [sleep, "100000"]}
----
-apiVersion: apps/v1
-kind: DaemonSet
-metadata: {name: stranger}
-spec:
-  selector: {matchLabels: {app: stranger}}
-  template:
-    metadata: {labels: {app: stranger}}
-    spec:
-      terminationGracePeriodSeconds: 0
-      containers:
-      - {name: sh, image: "tripod.local/client:1", command: [sleep, "100000"]}
----
+      volumes: [{name: notes, emptyDir: {}}]
+      containers: [{name: main, volumeMounts: [{name: notes, mountPath: /notes}], %[2]s}]
+`, app, container)
+}
+
+func shellOf(script string) string {
+	return fmt.Sprintf(`image: "tripod.local/client:1", command: [sh, -c, %q]`, script)
+}
+
+// networkPolicy is a NetworkPolicy for the pods of an app.
+func networkPolicy(name, app, spec string) string {
+	return fmt.Sprintf("---\napiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: %s}\nspec: {podSelector: {matchLabels: {app: %s}}, %s}\n", name, app, spec)
+}
+
+var (
+	denyAll      = networkPolicy("deny", "web", "policyTypes: [Ingress]")
+	allowFriends = networkPolicy("friends", "web", "ingress: [{from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [friend, prisoner]}]}}], ports: [{port: http}]}]")
+	prison       = networkPolicy("prison", "prisoner", "policyTypes: [Egress]")
+)
+
+// guarded is, on every host, a web server that its node probes, and a friend and a stranger of it.
+var guarded = onEveryHost("web", `image: "tripod.local/web:1", ports: [{name: http, containerPort: 8080}], readinessProbe: {httpGet: {port: http}, periodSeconds: 1}`) +
+	onEveryHost("friend", shellOf("sleep 100000")) + onEveryHost("stranger", shellOf("sleep 100000")) + `---
 apiVersion: v1
 kind: Service
 metadata: {name: web}
@@ -55,212 +58,208 @@ spec:
   ports: [{port: 80, targetPort: http}]
 `
 
-const denyAll = `
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: deny}
-spec: {podSelector: {matchLabels: {app: web}}, policyTypes: [Ingress]}
-`
-
-const allowFriends = `
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: friends}
-spec:
-  podSelector: {matchLabels: {app: web}}
-  policyTypes: [Ingress]
-  ingress: [{from: [{podSelector: {matchLabels: {app: friend}}}], ports: [{port: http}]}]
-`
-
-// denyBoth isolates all pods of a namespace both ways.
-const denyBoth = `
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: deny-all}
-spec: {podSelector: {}, policyTypes: [Ingress, Egress]}
-`
-
-// prisoners may ask nobody, and try it from their first moment.
-const prisoners = `
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: prison}
-spec: {podSelector: {matchLabels: {app: prisoner}}, policyTypes: [Egress]}
----
-apiVersion: batch/v1
-kind: Job
-metadata: {name: prisoners}
-spec:
-  completions: 12
-  parallelism: 12
-  backoffLimit: 0
-  template:
-    metadata: {labels: {app: prisoner}}
-    spec:
-      restartPolicy: Never
-      terminationGracePeriodSeconds: 0
-      containers:
-      - {name: sh, image: "tripod.local/client:1", command: [sh, -c, "for i in 1 2 3 4 5 6 7 8 9 10; do curl -s -o /dev/null --max-time 0.2 http://ADDRESS:8080 && exit 3; done; exit 0"]}
-`
-
 // town is a namespace with a web server, a friend and a stranger of it on every host.
 type town struct {
 	t                       *testing.T
 	ns                      string
-	web, friends, strangers []corev1.Pod
+	web, friends, strangers []corev1.Pod // by host
+	servers                 []string     // all addresses of all of them, and their Service by its name
 }
 
 func newTown(t *testing.T) *town {
 	whole(t)
-	ns := namespace(t)
-	manifest(t, ns, guarded)
-	return &town{t: t, ns: ns, web: waitReady(t, ns, "app=web", hosts), friends: waitReady(t, ns, "app=friend", hosts), strangers: waitReady(t, ns, "app=stranger", hosts)}
-}
-
-// asks is how many of these addresses answer a pod.
-func (w *town) asks(pod string, addrs ...string) (n int, err error) {
-	out, err := tryKubectl("-n", w.ns, "exec", pod, "--", "sh", "-c", "for a in "+strings.Join(addrs, " ")+"; do (curl -s -o /dev/null --max-time 3 http://$a && echo answered) & done; wait")
-	return strings.Count(out, "answered"), err
-}
-
-// servers are the addresses of all servers, and their Service by its name.
-func (w *town) servers() []string {
-	out := []string{"web"}
+	w := &town{t: t, ns: namespace(t), servers: []string{"web"}}
+	manifest(t, w.ns, guarded)
+	w.web, w.friends, w.strangers = w.pods("web"), w.pods("friend"), w.pods("stranger")
 	for _, p := range w.web {
-		out = append(out, p.Status.PodIP+":8080")
+		w.servers = append(w.servers, servedAt(p)...)
+	}
+	return w
+}
+
+func (w *town) pods(app string) []corev1.Pod {
+	return slices.SortedFunc(slices.Values(waitReady(w.t, w.ns, "app="+app, hosts)), func(a, b corev1.Pod) int { return strings.Compare(a.Spec.NodeName, b.Spec.NodeName) })
+}
+
+func servedAt(p corev1.Pod) (out []string) {
+	for _, ip := range p.Status.PodIPs {
+		out = append(out, net.JoinHostPort(ip.IP, "8080"))
 	}
 	return out
 }
 
-func (w *town) expect(what, pod string, want int, addrs ...string) {
+// until runs a script in all these pods at once, until it succeeds in all, and returns what each printed.
+func (w *town) until(what string, pods []corev1.Pod, script string) []string {
 	w.t.Helper()
-	eventually(w.t, time.Minute, what, func() error {
-		n, err := w.asks(pod, addrs...)
-		if err == nil && n != want {
-			err = fmt.Errorf("%s was answered by %d of %v, want %d", pod, n, addrs, want)
+	out, errs := make([]string, len(pods)), make([]error, len(pods))
+	eventually(w.t, 3*time.Minute, what, func() error {
+		var wg sync.WaitGroup
+		for i, p := range pods {
+			wg.Go(func() { out[i], errs[i] = tryKubectl("-n", w.ns, "exec", p.Name, "--", "sh", "-c", script) })
 		}
-		return err
+		wg.Wait()
+		return errors.Join(errs...)
 	})
+	return out
+}
+
+// asking is a script that asks all these addresses at once, and prints those that answer.
+func asking(seconds string, addrs []string) string {
+	return "(set -f; for a in " + strings.Join(addrs, " ") + "; do (curl -gs -o /dev/null --max-time " + seconds + " http://$a && echo $a) & done; wait)"
+}
+
+// expect waits until all of these addresses answer the pods, or none.
+func (w *town) expect(what string, pods []corev1.Pod, answered bool, addrs []string) {
+	w.t.Helper()
+	want := map[bool]int{true: len(addrs)}[answered]
+	w.until(what, pods, fmt.Sprintf(`by=$( %s); echo "answered by: $by" >&2; test $(echo "$by" | wc -w) = %d`, asking("3", addrs), want))
+}
+
+func (w *town) onlyFriends() {
+	w.t.Helper()
+	manifest(w.t, w.ns, denyAll+allowFriends)
+	w.expect("friends may", w.friends, true, w.servers)
+	w.expect("strangers may not", w.strangers, false, w.servers)
+}
+
+// why asks the first host about its stranger and its server.
+func (w *town) why(want ...string) {
+	w.t.Helper()
+	out, _ := tryIn(1, fmt.Sprintf("noded why connection %s/%s %[1]s/%[3]s:8080 || echo status $?", w.ns, w.strangers[0].Name, w.web[0].Name))
+	if slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(out, s) }) {
+		w.t.Errorf("noded does not say %q:\n%s", want, out)
+	}
+}
+
+// crowd gives the servers n policies that allow nobody who is there.
+func (w *town) crowd(n int, label string) {
+	policies := client(w.t, cluster.Addr(1)).NetworkingV1().NetworkPolicies(w.ns)
+	for i := range n {
+		name := fmt.Sprint("p", i)
+		text := networkPolicy(name+", labels: {crowd: here}", "web", fmt.Sprintf("ingress: [{from: [{podSelector: {matchLabels: {%s: %s}}}]}]", label, name))
+		change(w.t, "policy "+name, func() error {
+			_, err := policies.Patch(w.t.Context(), name, types.ApplyPatchType, []byte(text), metav1.PatchOptions{FieldManager: "e2e"})
+			return err
+		})
+	}
+}
+
+// trying is a script that does something again and again until verdict. What that prints must not have been.
+func trying(script string) string {
+	return "until [ -e /notes/end ]; do " + script + " >>/notes/wrong; echo >>/notes/tries; sleep 0.05; done; touch /notes/ended"
+}
+
+func (w *town) try(pods []corev1.Pod, script string) {
+	w.until("they begin", pods, "("+trying(script)+") >/dev/null 2>&1 &")
+}
+
+func (w *town) verdict(pods []corev1.Pod) {
+	w.t.Helper()
+	for i, out := range w.until("they end", pods, "test -s /notes/tries && touch /notes/end && test -e /notes/ended && wc -l </notes/tries && cat /notes/wrong") {
+		tries, wrong, _ := strings.Cut(strings.TrimSpace(out), "\n")
+		if w.t.Logf("%s: %s tries", pods[i].Name, tries); wrong != "" {
+			w.t.Errorf("%s was answered, or not, against the policies:\n%s", pods[i].Name, wrong)
+		}
+	}
 }
 
 // TestDefaultDeny: it cuts what it should and nothing else, on every host.
 func TestDefaultDeny(t *testing.T) {
 	w := newTown(t)
-	all := w.servers()
-	for i := range hosts {
-		w.expect("without a policy all may", w.strangers[i].Name, len(all), all...)
-	}
+	w.expect("without a policy all may", w.strangers, true, w.servers)
 	manifest(t, w.ns, denyAll)
-	for i := range hosts {
-		w.expect("a default deny forbids", w.friends[i].Name, 0, all...)
-		w.expect("a default deny forbids", w.strangers[i].Name, 0, all...)
+	w.expect("a default deny forbids", slices.Concat(w.friends, w.strangers), false, w.servers)
+	w.pods("web") // the nodes probe them all the same
+	w.onlyFriends()
+	w.why("forbidden", "status 1", w.ns+"/deny")
+	if out, _ := tryIn(1, "noded status || true"); !strings.Contains(out, "isolate") {
+		t.Errorf("noded status says nothing of policies:\n%s", out)
 	}
-	waitReady(t, w.ns, "app=web", hosts) // the nodes probe them all the same
-	manifest(t, w.ns, allowFriends)
-	for i := range hosts {
-		w.expect("friends may again", w.friends[i].Name, len(all), all...)
-		w.expect("strangers may not", w.strangers[i].Name, 0, all...)
-	}
-
-	// A policy is told by the node that has the pod.
-	from, to := w.strangers[0], w.web[0]
-	for _, p := range w.web {
-		if p.Spec.NodeName == from.Spec.NodeName {
-			to = p
-		}
-	}
-	for i := 1; i <= hosts; i++ {
-		if name := strings.TrimSpace(in(t, i, "hostname")); name != from.Spec.NodeName {
-			continue
-		}
-		out, _ := tryIn(i, fmt.Sprintf("noded why connection %s/%s %s/%s:8080 || echo status $?; noded status", w.ns, from.Name, w.ns, to.Name))
-		for _, want := range []string{"forbidden", "status 1", w.ns + "/deny", "isolate"} {
-			if !strings.Contains(out, want) {
-				t.Errorf("noded does not say %q:\n%s", want, out)
-			}
-		}
-	}
-
-	// Both ways: names are answered still, by the node itself.
-	manifest(t, w.ns, denyBoth)
-	for i := range hosts {
-		pod := w.friends[i].Name
-		w.expect("nobody may ask", pod, 0, all...)
-		kubectl(t, "-n", w.ns, "exec", pod, "--", "nslookup", "-type=a", "web."+w.ns+".svc.cluster.local")
-	}
+	manifest(t, w.ns, networkPolicy("mute", "friend", "policyTypes: [Ingress, Egress]"))
+	w.expect("nobody may ask", w.friends, false, w.servers)
+	w.until("names are answered still, by the node itself", w.friends, "nslookup web."+w.ns+".svc.cluster.local | grep ^Name:")
 	kubectl(t, "-n", w.ns, "delete", "networkpolicies", "--all")
-	for i := range hosts {
-		w.expect("without a policy all may again", w.strangers[i].Name, len(all), all...)
-	}
+	w.expect("without a policy all may again", w.strangers, true, w.servers)
 }
 
-// TestNoPacketBeforeItsPolicies: a pod that may ask nobody is never answered, not even in its first moment, while its
-// policy is as new as itself.
-func TestNoPacketBeforeItsPolicies(t *testing.T) {
+// TestClusterNetworkPolicies: the cluster has the kind by itself; its tiers are before and behind NetworkPolicies.
+func TestClusterNetworkPolicies(t *testing.T) {
 	w := newTown(t)
-	w.expect("without a policy all may", w.strangers[0].Name, 1, w.web[0].Status.PodIP+":8080")
-	manifest(t, w.ns, strings.ReplaceAll(prisoners, "ADDRESS", w.web[0].Status.PodIP))
-	eventually(t, 3*time.Minute, "the prisoners end", func() error {
-		out, err := tryKubectl("-n", w.ns, "get", "job", "prisoners", "-o", "jsonpath={.status.succeeded}/{.status.failed}")
-		if _, failed, _ := strings.Cut(out, "/"); err == nil && failed != "" && failed != "0" {
-			t.Fatalf("%s of them were answered", failed)
-		}
-		if err == nil && out != "12/" && out != "12/0" {
-			err = fmt.Errorf("succeeded/failed: %s", out)
+	tier := func(tier, rules string) {
+		name := w.ns + "-" + strings.ToLower(tier)
+		t.Cleanup(func() { kubectl(t, "delete", "clusternetworkpolicy", name, "--ignore-not-found") })
+		manifest(t, w.ns, fmt.Sprintf("apiVersion: policy.networking.k8s.io/v1alpha2\nkind: ClusterNetworkPolicy\nmetadata: {name: %s}\n"+
+			"spec: {tier: %s, priority: 5, subject: {namespaces: {matchLabels: {kubernetes.io/metadata.name: %s}}}, %s}", name, tier, w.ns, rules))
+	}
+	tier("Baseline", "ingress: [{action: Deny, from: [{namespaces: {}}]}]")
+	w.expect("the baseline forbids", w.friends, false, w.servers)
+	manifest(t, w.ns, networkPolicy("open", "web", "ingress: [{}]"))
+	w.expect("a NetworkPolicy is before it", w.strangers, true, w.servers)
+
+	var nodes []string // their port answers plain HTTP with an error, which is an answer
+	for _, p := range w.web {
+		nodes = append(nodes, net.JoinHostPort(p.Status.HostIP, "10250"))
+	}
+	w.expect("pods reach the nodes", w.friends, true, nodes)
+	tier("Admin", `ingress: [{action: Pass, from: [{pods: {podSelector: {matchLabels: {app: friend}}}}]},
+  {name: others, action: Deny, from: [{namespaces: {}}], protocols: [{destinationNamedPort: http}]}],
+  egress: [{action: Accept, to: [{domainNames: [example.test]}]}, {action: Deny, to: [{nodes: {}}]}]`)
+	w.expect("the administrator is before both, and keeps pods from their own node too", w.strangers, false, slices.Concat(w.servers, nodes))
+	w.expect("what is passed on is the NetworkPolicy's", w.friends, true, w.servers)
+	w.why("forbidden by ClusterNetworkPolicy "+w.ns+`-admin (tier Admin, priority 5), ingress rule 2 "others"`, "domainNames")
+	eventually(t, time.Minute, "the policy says what is not enforced", func() error {
+		out, err := tryKubectl("get", "clusternetworkpolicy", w.ns+"-admin")
+		if err == nil && !strings.Contains(out, "egress rule 1 accepts nothing") {
+			err = errors.New(out)
 		}
 		return err
 	})
 }
 
-// TestPoliciesThatChange: while 300 policies come, change and go, and a noded starts anew, no forbidden connection is made
-// and no allowed one is lost.
+// TestNoPacketBeforeItsPolicies: a pod that may ask nobody is never answered, not even in its first moment: neither while its
+// networkPolicy is as new as itself, nor when its host comes back from a power cut with 1000 policies. Nor is a stranger by that
+// host's server.
+func TestNoPacketBeforeItsPolicies(t *testing.T) {
+	w := newTown(t)
+	w.onlyFriends()
+	w.crowd(1000, "role")
+	first := servedAt(w.web[0])
+	manifest(t, w.ns, prison+onEveryHost("prisoner", shellOf("echo >>/notes/starts; "+trying(asking("0.2", first))+"; sleep 100000")))
+	prisoners := w.pods("prisoner")
+	w.try(w.strangers[:1], asking("0.2", []string{"web"}))
+	w.until("the prisoners try", prisoners, "test -s /notes/tries")
+	if err := errors.Join(cluster.Kill(t.Context(), hosts), cluster.Start(t.Context(), hosts)); err != nil {
+		t.Fatal(err)
+	}
+	whole(t)
+	w.until("the prisoner is back", prisoners[hosts-1:], "test $(wc -l </notes/starts) -gt 1")
+	var back corev1.Pod
+	eventually(t, 2*time.Minute, "the server is back", func() error {
+		if back = w.pods("web")[hosts-1]; back.Status.ContainerStatuses[0].RestartCount == 0 {
+			return errors.New("its status is that of before")
+		}
+		return nil
+	})
+	w.expect("friends may", w.friends, true, servedAt(back))
+	w.expect("strangers may not", w.strangers, false, servedAt(back))
+	w.verdict(append(prisoners, w.strangers[0]))
+	kubectl(t, "-n", w.ns, "delete", "networkpolicy", "prison")
+	w.expect("nothing but their policy held them", prisoners, true, first)
+}
+
+// TestPoliciesThatChange: while 300 policies come, change and go, and every noded starts anew, no forbidden connection is
+// made and no allowed one is lost.
 func TestPoliciesThatChange(t *testing.T) {
 	w := newTown(t)
-	all := w.servers()
-	manifest(t, w.ns, denyAll)
-	manifest(t, w.ns, allowFriends)
-	for i := range hosts {
-		w.expect("friends may", w.friends[i].Name, len(all), all...)
-		w.expect("strangers may not", w.strangers[i].Name, 0, all...)
-	}
-	// Each tries all the time, and notes what must not be.
-	loop := func(pod, note string) {
-		kubectl(t, "-n", w.ns, "exec", pod, "--", "sh", "-c", fmt.Sprintf(
-			`touch /tmp/tries /tmp/wrong; (while [ ! -e /tmp/end ]; do curl -s -o /dev/null --max-time 5 http://%s:8080 %s date >>/tmp/wrong; echo >>/tmp/tries; sleep 0.05; done; touch /tmp/ended) >/dev/null 2>&1 &`, w.web[0].Status.PodIP, note))
-	}
-	for i := range hosts {
-		loop(w.friends[i].Name, "||")
-		loop(w.strangers[i].Name, "&&")
-	}
-	policies := func(role string) string {
-		var b strings.Builder
-		for i := range 300 {
-			fmt.Fprintf(&b, "---\napiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: p%d, labels: {many: \"yes\"}}\nspec: {podSelector: {matchLabels: {app: web}}, policyTypes: [Ingress], ingress: [{from: [{podSelector: {matchLabels: {%s: r%d}}}]}]}\n", i, role, i)
-		}
-		return b.String()
-	}
-	manifest(t, w.ns, policies("role"))
+	w.onlyFriends()
+	first := servedAt(w.web[0])
+	w.try(w.friends, fmt.Sprintf("test $( %s | wc -l) = %d || date", asking("5", first), len(first)))
+	w.try(w.strangers, asking("0.2", first))
+	w.crowd(300, "role")
 	for i := 1; i <= hosts; i++ {
 		in(t, i, "systemctl restart noded")
 	}
-	manifest(t, w.ns, policies("other"))
-	kubectl(t, "-n", w.ns, "delete", "networkpolicies", "-l", "many=yes")
-	for i := range hosts {
-		for _, pod := range []string{w.friends[i].Name, w.strangers[i].Name} {
-			kubectl(t, "-n", w.ns, "exec", pod, "--", "touch", "/tmp/end")
-			eventually(t, time.Minute, pod+" ends", func() error {
-				_, err := tryKubectl("-n", w.ns, "exec", pod, "--", "test", "-e", "/tmp/ended")
-				return err
-			})
-			out := kubectl(t, "-n", w.ns, "exec", pod, "--", "sh", "-c", "wc -l </tmp/tries; cat /tmp/wrong")
-			var tries int
-			if _, err := fmt.Sscan(out, &tries); err != nil || tries == 0 {
-				t.Errorf("%s tried nothing: %q, %v", pod, out, err)
-			}
-			if lines := strings.Fields(out); len(lines) > 1 {
-				t.Errorf("%s was answered, or not, against the policies:\n%s", pod, out)
-			}
-			t.Logf("%s: %d connections", pod, tries)
-		}
-	}
+	w.crowd(300, "other")
+	kubectl(t, "-n", w.ns, "delete", "networkpolicies", "-l", "crowd", "--wait=false")
+	w.verdict(slices.Concat(w.friends, w.strangers))
 }
