@@ -200,6 +200,9 @@ func (p *Plane) working(t testing.TB) {
 // URL is where the API is.
 func (p *Plane) URL() string { return "https://" + net.JoinHostPort(p.addr, apiPort) }
 
+// Kubeconfig is the file of an administrator's.
+func (p *Plane) Kubeconfig() string { return p.kubeconfig }
+
 // Config is an administrator's, for protobuf and without a limit to its rate.
 func (p *Plane) Config(t testing.TB) *rest.Config {
 	t.Helper()

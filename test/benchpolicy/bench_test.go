@@ -1,0 +1,124 @@
+package benchpolicy
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/load"
+	"github.com/tripod-cluster/tripod/test/plane"
+)
+
+// scale is how much is measured.
+type scale struct {
+	nodes, apps int
+	policies    []int
+	rounds      int // of two changes, there and back
+	connections int
+}
+
+var (
+	full  = scale{nodes: 20, apps: 100, policies: []int{100, 1000}, rounds: 2, connections: 2000}
+	smoke = scale{nodes: 2, apps: 3, policies: []int{6}, rounds: 1, connections: 5}
+)
+
+// out is the directory for policies.json. Without it nothing is measured beside ours.
+var out = os.Getenv("TRIPOD_BENCH")
+
+// patience is for one step of an engine.
+var patience = time.Minute
+
+func TestMain(m *testing.M) {
+	var err error
+	if len(os.Args) == 4 && os.Args[1] == asOurs {
+		err = fmt.Errorf("our engine ended: %w", runOurs(os.Args[2], os.Args[3]))
+	} else if out != "" {
+		patience, err = 15*time.Minute, buildPeer()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	plane.Main(m, false)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestBench measures when TRIPOD_BENCH names the directory for policies.json; else it tries whether that works.
+func TestBench(t *testing.T) {
+	t.Run("policies", func(t *testing.T) {
+		s := smoke
+		if out != "" {
+			s = full
+			s.nodes, s.rounds = load.Number(t, "TRIPOD_BENCH_NODES", s.nodes), load.Number(t, "TRIPOD_BENCH_ROUNDS", s.rounds)
+			if n := load.Number(t, "TRIPOD_BENCH_POLICIES", 0); n > 0 {
+				s.policies = []int{n}
+			}
+		}
+		c, w := newCluster(t, s.nodes, s.apps), newWire(t)
+		w.wipe(t)
+		all := []figure.Figure{figure.Alone("no policy: first packet, p50", "µs", w.connect(t, s.connections))}
+		for _, n := range s.policies {
+			c.legislate(t, n)
+			ours := measure(t, s, c, w, c.ours(t))
+			if out == "" {
+				return
+			}
+			for i, f := range measure(t, s, c, w, c.peer()) {
+				all = append(all, figure.Less(fmt.Sprintf("%d policies, %d pods: %s", n, s.nodes*s.apps, f.Name), f.Unit, ours[i].Ours, f.Ours))
+			}
+			all = append(all, figure.Load())
+		}
+		must(t, figure.Publish(out, "policies", all))
+	})
+}
+
+// measure takes one engine through all steps.
+func measure(t *testing.T, s scale, c *cluster, w *wire, command []string) (figures []figure.Figure) {
+	var e *engine
+	// step does something that is to give the client's datagrams each of these fates in turn.
+	step := func(name string, do func(*testing.T, bool), fates ...bool) {
+		var took []time.Duration
+		before := c.CPU(t)
+		if e != nil {
+			before += e.cpu(t)
+		}
+		for _, pass := range fates {
+			began := time.Now()
+			do(t, pass)
+			took = append(took, w.await(t, pass).Sub(began))
+			e.settle(t)
+		}
+		t.Logf("%d policies, %s, %s: %v", c.policies, filepath.Base(command[0]), name, took)
+		figures = append(figures, figure.Alone(name, "ms", figure.Milliseconds(figure.Quantile(took, 0.5))),
+			figure.Alone(name+", processor time", "ms", figure.Milliseconds(c.CPU(t)+e.cpu(t)-before)/float64(len(fates))))
+	}
+	launch := func(t *testing.T, _ bool) { e = start(t, command) }
+	thereAndBack := slices.Repeat([]bool{false, true}, s.rounds)
+
+	w.wipe(t)
+	c.byPolicy(t, false)
+	if out != "" {
+		c.Settle(t)
+	}
+	step("full sync", launch, false)
+	e.stop()
+	e = nil
+	c.byPolicy(t, true)
+	step("restart", launch, true)
+	defer e.stop()
+	step("one policy changes", c.byPolicy, thereAndBack...)
+	step("one pod changes", c.byLabel, thereAndBack...)
+	memory, err := load.Memory(e.pid, "VmRSS")
+	must(t, err)
+	return append(figures, figure.Alone("first packet, p50", "µs", w.connect(t, s.connections)), figure.Alone("memory", "MiB", memory))
+}
