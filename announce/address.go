@@ -45,7 +45,28 @@ func Interface(addr netip.Addr) (netlink.Link, error) {
 			have = append(have, a.IPNet.String()+" on "+l.Attrs().Name)
 		}
 	}
+	if addr.Is6() {
+		if l, err := advertised(addr); l != nil || err != nil {
+			return l, err
+		}
+	}
 	return nil, fmt.Errorf("%w %s (it has %v)", ErrNoNetwork, addr, have)
+}
+
+// advertised finds the link of which a router said that addr is on it; nil: there is none. An address that came by
+// DHCPv6 has no network of its own (RFC 5942).
+func advertised(addr netip.Addr) (netlink.Link, error) {
+	routes, err := rtnetlink.List(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_V6) })
+	if err != nil {
+		return nil, fmt.Errorf("list routes: %w", err)
+	}
+	for _, r := range routes {
+		learned := r.Protocol == unix.RTPROT_RA || r.Protocol == unix.RTPROT_KERNEL
+		if learned && r.Gw == nil && r.LinkIndex > 1 && r.Dst != nil && !r.Dst.IP.IsUnspecified() && r.Dst.Contains(addr.AsSlice()) {
+			return netlink.LinkByIndex(r.LinkIndex)
+		}
+	}
+	return nil, nil
 }
 
 func netlinkAddr(addr netip.Addr) *netlink.Addr {
@@ -53,7 +74,8 @@ func netlinkAddr(addr netip.Addr) *netlink.Addr {
 	bits := addr.BitLen()
 	a := &netlink.Addr{IPNet: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(bits, bits)}}
 	if addr.Is6() {
-		a.Flags = unix.IFA_F_NODAD // the former holder may still have it for a moment
+		// The former holder may still have it for a moment. A route of its own would outlive the address.
+		a.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
 	}
 	return a
 }
@@ -63,6 +85,11 @@ func netlinkAddr(addr netip.Addr) *netlink.Addr {
 func Put(link netlink.Link, addr netip.Addr, lifetime time.Duration) error {
 	a := netlinkAddr(addr)
 	a.ValidLft, a.PreferedLft = int(lifetime/time.Second), int(lifetime/time.Second)
+	if addr.Unmap().Is6() {
+		// Deprecated: it answers, and is not chosen as the source of this host's connections, nor for masquerading
+		// (RFC 6724 section 5, rule 3). IPv4 chooses the address that has the network anyway.
+		a.PreferedLft = 0
+	}
 	if err := netlink.AddrReplace(link, a); err != nil {
 		return fmt.Errorf("add address %s to %s: %w", addr, link.Attrs().Name, err)
 	}
@@ -91,9 +118,9 @@ func Has(link netlink.Link, addr netip.Addr) (put, own bool, err error) {
 		if !a.IP.Equal(addr.AsSlice()) {
 			continue
 		}
-		if ones, bits := a.Mask.Size(); ones == bits && a.ValidLft != math.MaxUint32 {
+		if ones, bits := a.Mask.Size(); ones == bits && a.ValidLft != math.MaxUint32 && (addr.Is4() || a.Flags&unix.IFA_F_NODAD != 0 && a.PreferedLft == 0) {
 			put = true
-		} else { // it has a network, or lives for ever
+		} else { // it has a network, lives for ever, or came by DHCPv6
 			own = true
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -20,6 +19,8 @@ const (
 	announceEvery = 200 * time.Millisecond
 	// Neighbours that missed all of the first ones learn it by a slow repeat.
 	reannounce = 30 * time.Second
+
+	untold = "virtual address not announced; neighbours may go on talking to its former holder until their caches expire"
 )
 
 // Holder holds the virtual address. It is made by New and used by one goroutine.
@@ -43,42 +44,46 @@ func (h *Holder) Hold(ctx context.Context) error {
 	if err := h.renew(link); err != nil {
 		return err
 	}
-	if h.addr.Is4() { // for IPv6 the kernel would find this host
-		if fd, err := listenARP(link); err != nil {
-			h.log.Warn("it stays unseen if another machine has the virtual address as well", "error", err)
-		} else {
-			watched, stop := context.WithCancel(ctx)
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				h.watch(watched, fd, link)
-			}()
-			defer func() { stop(); <-done; unix.Close(fd) }()
-		}
+	wire, words, err := about(link, h.addr)
+	tell, ask := time.NewTimer(0), time.NewTimer(Lifetime+renewal) // a former holder has let go by then
+	if err != nil {
+		h.log.Warn(untold, "error", err)
+		tell.Stop()
+		ask.Stop()
+	} else {
+		defer wire.Close()
 	}
 	defer func() { _ = h.release(link) }() // at once, before what is above; it logs its failure
 	h.log.Info("virtual address taken", "interface", link.Attrs().Name)
-	said := 0
-	renew, announce := time.NewTicker(renewal), time.NewTimer(0)
-	defer renew.Stop()
-	defer announce.Stop()
-	for {
+	said, asked, named := 0, false, map[string]bool{}
+	for renew := time.Tick(renewal); ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-renew.C:
+		case <-renew:
 			if err := h.renew(link); err != nil {
 				return err
 			}
-		case <-announce.C:
-			if err := Tell(link, h.addr); err != nil {
-				h.log.Warn("virtual address not announced; neighbours may go on talking to its former holder until their caches expire", "error", err)
+		case <-tell.C:
+			if err := wire.Tell(h.addr); err != nil {
+				h.log.Warn(untold, "error", err)
 			}
 			next := announceEvery
 			if said++; said >= announceTimes {
 				next = reannounce
 			}
-			announce.Reset(next)
+			tell.Reset(next)
+		case <-ask.C:
+			if err := wire.Ask(h.addr); err != nil {
+				h.log.Warn("cannot look whether another machine has the virtual address", "error", err)
+			}
+			asked = true
+			ask.Reset(reannounce)
+		case w := <-words:
+			if other := w.From.String(); asked && !w.Asks && !named[other] {
+				named[other] = true
+				h.log.Error("another machine has the virtual address as well, and gets a part of its clients: find it by its Ethernet address and take the address from it", "ethernet", other, "interface", link.Attrs().Name)
+			}
 		}
 	}
 }

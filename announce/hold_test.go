@@ -64,6 +64,23 @@ func wire(t *testing.T, f func(self, other netns.NsHandle)) {
 	f(self, other)
 }
 
+// each runs f on a wire of its own with an address of each family.
+func each(t *testing.T, v4, v6 string, f func(t *testing.T, addr string, self, other netns.NsHandle)) {
+	for _, addr := range []string{v4, v6} {
+		t.Run(addr, func(t *testing.T) {
+			t.Parallel()
+			wire(t, func(self, other netns.NsHandle) { f(t, addr, self, other) })
+		})
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func has(t *testing.T, h *netlink.Handle, link, addr string) bool {
 	t.Helper()
 	l, err := h.LinkByName(link)
@@ -159,8 +176,8 @@ func TestHoldMovesTheNeighbourEntry(t *testing.T) {
 
 // TestAHolderThatHangsLosesTheAddress: nobody renews, the kernel removes it.
 func TestAHolderThatHangsLosesTheAddress(t *testing.T) {
-	wire(t, func(self, other netns.NsHandle) {
-		h := New(netip.MustParseAddr("192.0.2.10"), slog.New(slog.NewTextHandler(io.Discard, nil)))
+	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
+		h := New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(io.Discard, nil)))
 		link, err := Interface(h.addr)
 		if err != nil {
 			t.Fatal(err)
@@ -172,10 +189,10 @@ func TestAHolderThatHangsLosesTheAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !has(t, here, "a", "192.0.2.10") {
+		if !has(t, here, "a", addr) {
 			t.Fatal("not added")
 		}
-		eventually(t, "the kernel dropped it", func() bool { return !has(t, here, "a", "192.0.2.10") })
+		eventually(t, "the kernel dropped it", func() bool { return !has(t, here, "a", addr) })
 	})
 }
 

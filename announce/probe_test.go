@@ -69,7 +69,7 @@ func (l *lines) String() string {
 
 // Who holds the address says so when another machine has it too, by its Ethernet address.
 func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
-	wire(t, func(self, other netns.NsHandle) {
+	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		there, err := netlink.NewHandleAt(other)
 		if err != nil {
 			t.Fatal(err)
@@ -86,7 +86,7 @@ func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
 			runtime.LockOSThread()
 			err := netns.Set(self)
 			if err == nil {
-				err = New(netip.MustParseAddr("192.0.2.2"), slog.New(slog.NewTextHandler(&log, nil))).Hold(ctx)
+				err = New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(&log, nil))).Hold(ctx)
 			}
 			done <- err
 		}()

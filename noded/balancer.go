@@ -64,11 +64,11 @@ func (d *daemon) balancers() {
 		default:
 		}
 	})
-	d.lb = services.New(services.Config{
+	cluster := services.Cluster{
 		Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), Nodes: d.nodes.Core().V1().Nodes(),
-		NodeName: d.name, Alive: d.hosts.Alive, Changed: changed, Heard: d.taken.lately, StateFile: announced(d.cfg), Logger: d.log,
-		Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.name}),
-	})
+		NodeName: d.name, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.name}),
+	}
+	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, Heard: d.taken.lately, StateFile: announced(d.cfg)})
 }
 
 // runBalancers runs it until ctx ends.

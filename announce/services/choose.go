@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net/netip"
 	"slices"
@@ -16,12 +17,36 @@ type machine struct {
 	name string
 	// excluded: never, says an operator. leaving: only if nobody else can.
 	alive, excluded, leaving bool
+	ready                    bool          // by the control plane's word alone
+	addrs                    [2]netip.Addr // its first InternalIP of each family
+}
+
+// at is the node's own address in the family of another; invalid: it has none.
+func (m machine) at(like netip.Addr) netip.Addr { return m.addrs[family(like)] }
+
+// rank is lower for nodes that are to have an address sooner. One without the family comes last and not never, so that
+// somebody says why the address is nowhere.
+func (m machine) rank(a netip.Addr) (r int) {
+	if m.leaving {
+		r++
+	}
+	if !m.at(a).IsValid() {
+		r += 2
+	}
+	return r
 }
 
 // see is how a node is. It lives if the control plane says so and nobody who hears it knows better.
 func see(n *corev1.Node, heard bool) machine {
 	_, excluded := n.Labels[corev1.LabelNodeExcludeBalancers]
-	return machine{name: n.Name, alive: heard && ready(n), excluded: excluded, leaving: n.Spec.Unschedulable || n.DeletionTimestamp != nil}
+	m := machine{name: n.Name, ready: ready(n), alive: heard && ready(n), excluded: excluded, leaving: n.Spec.Unschedulable || n.DeletionTimestamp != nil}
+	for _, a := range n.Status.Addresses {
+		ip, err := netip.ParseAddr(a.Address)
+		if ip = ip.Unmap(); err == nil && a.Type == corev1.NodeInternalIP && !m.at(ip).IsValid() {
+			m.addrs[family(ip)] = ip
+		}
+	}
+	return m
 }
 
 // ready is a node that its control plane hears, and that says to be well.
@@ -58,7 +83,7 @@ func choose(c claim, nodes []machine) (name string, known bool) {
 			continue
 		}
 		v := score(n.name, at)
-		if !found || best.leaving && !n.leaving || best.leaving == n.leaving && (v > high || v == high && n.name < best.name) {
+		if !found || cmp.Or(n.rank(c.addr)-best.rank(c.addr), cmp.Compare(high, v), cmp.Compare(n.name, best.name)) < 0 {
 			best, high, found = n, v, true
 		}
 	}
@@ -97,15 +122,15 @@ func claims(services []*corev1.Service, slicesOf func(*corev1.Service) []*discov
 		for _, g := range pool.ReadGiven(s.Annotations[pool.GivenKey]) {
 			given[g.Addr] = true
 		}
-		var on map[string]bool
 		near := s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 		for _, in := range s.Status.LoadBalancer.Ingress {
 			a, err := netip.ParseAddr(in.IP)
 			if a = a.Unmap(); err != nil || !given[a] {
 				continue
 			}
-			if near && on == nil {
-				on = withEndpoints(slicesOf(s))
+			var on map[string]bool
+			if near {
+				on = withEndpoints(slicesOf(s), a)
 			}
 			if have, ok := out[a]; ok { // shared, so by Services of the same pods; the first by name speaks for all
 				if have.svc.Namespace+"/"+have.svc.Name < s.Namespace+"/"+s.Name {
@@ -126,11 +151,14 @@ func names(s *corev1.Service, addr netip.Addr) bool {
 	})
 }
 
-// withEndpoints are the nodes that have ready endpoints; where there are none, those whose endpoints serve while they
-// end, as the Service rules have it.
-func withEndpoints(all []*discoveryv1.EndpointSlice) map[string]bool {
+// withEndpoints are the nodes that have ready endpoints of an address's family; where there are none, those whose
+// endpoints serve while they end, as the Service rules have it.
+func withEndpoints(all []*discoveryv1.EndpointSlice, like netip.Addr) map[string]bool {
 	ready, serving := map[string]bool{}, map[string]bool{}
 	for _, s := range all {
+		if (s.AddressType == discoveryv1.AddressTypeIPv6) != like.Is6() {
+			continue
+		}
 		for _, e := range s.Endpoints {
 			if e.NodeName == nil {
 				continue

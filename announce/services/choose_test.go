@@ -124,11 +124,14 @@ func TestNodesWithEndpoints(t *testing.T) {
 	of := func(all ...discoveryv1.Endpoint) []*discoveryv1.EndpointSlice {
 		return []*discoveryv1.EndpointSlice{{Endpoints: all}}
 	}
-	if got := withEndpoints(of(end("a", true, true), end("b", false, true), end("c", false, false))); len(got) != 1 || !got["a"] {
+	if got := withEndpoints(of(end("a", true, true), end("b", false, true), end("c", false, false)), address(1)); len(got) != 1 || !got["a"] {
 		t.Errorf("one is ready: %v", got)
 	}
-	if got := withEndpoints(of(end("b", false, true), end("c", false, false))); len(got) != 1 || !got["b"] {
+	if got := withEndpoints(of(end("b", false, true), end("c", false, false)), address(1)); len(got) != 1 || !got["b"] {
 		t.Errorf("one serves while it ends: %v", got)
+	}
+	if got := withEndpoints(of(end("a", true, true)), netip.MustParseAddr(web6)); len(got) != 0 {
+		t.Errorf("one of the other family: %v", got)
 	}
 }
 
@@ -141,5 +144,16 @@ func TestChoosingAmongThousandsIsCheap(t *testing.T) {
 	c := claim{addr: netip.MustParseAddr("192.0.2.10")}
 	if n := testing.AllocsPerRun(10, func() { choose(c, nodes) }); n > 1 {
 		t.Errorf("%v pieces of memory for one address", n)
+	}
+}
+
+// While a cluster gains IPv6 some nodes have none.
+func TestAnAddressIsOnANodeOfItsFamily(t *testing.T) {
+	old, both := node("a"), node("b")
+	old.Status.Addresses, both.Spec.Unschedulable = old.Status.Addresses[:1], true
+	for addr, want := range map[string]string{web: "a", web6: "b"} {
+		if got, _ := choose(claim{addr: netip.MustParseAddr(addr)}, []machine{see(old, true), see(both, true)}); got != want {
+			t.Errorf("%s is on %s, want %s", addr, got, want)
+		}
 	}
 }

@@ -1,7 +1,6 @@
 package services
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"math"
@@ -9,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -17,174 +15,24 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
-	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-func TestMain(m *testing.M) { nettest.Main(m) }
-
-// host is a machine of the segment, in a network namespace.
-type host struct {
-	ns   netns.NsHandle
-	net  *netlink.Handle
-	link netlink.Link
-	// deaf: the control plane does not reach the host. keeper is what runs there.
-	deaf   atomic.Bool
-	keeper *Keeper
-	change func(*Config) // if any, before it is made
-}
-
-// segment makes machines with one wire between them all: 192.0.2.1, .2 and so on.
-func segment(t *testing.T, n int) []*host {
-	t.Helper()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	origin, err := netns.Get()
-	check(err)
-	defer func() { check(netns.Set(origin)) }()
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "wire"}}
-	check(netlink.LinkAdd(bridge))
-	check(netlink.LinkSetUp(bridge))
-	t.Cleanup(func() { _ = netlink.LinkDel(bridge) })
-	var out []*host
-	for i := range n {
-		h := &host{}
-		h.ns, err = netns.New()
-		check(err)
-		check(netns.Set(origin))
-		port := fmt.Sprintf("port%d", i)
-		check(netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: port}, PeerName: "eth0", PeerNamespace: netlink.NsFd(int(h.ns))}))
-		l, err := netlink.LinkByName(port)
-		check(err)
-		check(netlink.LinkSetMaster(l, bridge))
-		check(netlink.LinkSetUp(l))
-		h.net, err = netlink.NewHandleAt(h.ns)
-		check(err)
-		h.link, err = h.net.LinkByName("eth0")
-		check(err)
-		a, err := netlink.ParseAddr(fmt.Sprintf("192.0.2.%d/24", i+1))
-		check(err)
-		check(h.net.AddrAdd(h.link, a))
-		check(h.net.LinkSetUp(h.link))
-		t.Cleanup(func() { _ = netlink.LinkDel(l); h.net.Close(); h.ns.Close() })
-		out = append(out, h)
-	}
-	return out
-}
-
-// has tells how long the host has an address by its kernel, the second that has begun included; 0: it has it not.
-func (h *host) has(t *testing.T, addr string) time.Duration {
-	t.Helper()
-	all, err := h.net.AddrList(h.link, netlink.FAMILY_V4)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range all {
-		if a.IP.Equal(net.ParseIP(addr)) {
-			return time.Duration(a.ValidLft+1) * time.Second
-		}
-	}
-	return 0
-}
-
-// believes is the Ethernet address at which the host looks for another.
-func (h *host) believes(t *testing.T, addr string) string {
-	t.Helper()
-	all, err := h.net.NeighList(h.link.Attrs().Index, netlink.FAMILY_V4)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range all {
-		if n.IP.Equal(net.ParseIP(addr)) {
-			return n.HardwareAddr.String()
-		}
-	}
-	return ""
-}
-
-// keep runs a Keeper on the host until stop is called. Its informers are filled if api is not nil.
-func (h *host) keep(t *testing.T, name, state string, api *fake.Clientset) (stop func()) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	client := api
-	if api == nil {
-		client = fake.NewClientset()
-	}
-	f := informers.NewSharedInformerFactory(client, 0)
-	cfg := Config{Services: f.Core().V1().Services(), Slices: f.Discovery().V1().EndpointSlices(), Nodes: f.Core().V1().Nodes(),
-		NodeName: name, Heard: func() bool { return !h.deaf.Load() }, StateFile: state, Logger: slog.New(slog.DiscardHandler)}
-	if h.change != nil {
-		h.change(&cfg)
-	}
-	k := New(cfg)
-	f.Core().V1().Services().Informer()
-	f.Discovery().V1().EndpointSlices().Informer()
-	f.Core().V1().Nodes().Informer()
-	if api != nil {
-		f.Start(ctx.Done())
-	}
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-		if err := netns.Set(h.ns); err != nil {
-			done <- err
-			return
-		}
-		done <- k.Run(ctx)
-	}()
-	stopped := false
-	h.keeper = k
-	stop = func() {
-		if stopped {
-			return
-		}
-		stopped = true
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	}
-	t.Cleanup(stop)
-	return stop
-}
-
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !f(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
-// node is a or b, which are the first and the second of a segment.
-func node(name string) *corev1.Node {
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
-		{Type: corev1.NodeInternalIP, Address: fmt.Sprintf("192.0.2.%d", name[0]-'a'+1)}}, Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}}}
-}
-
-const web = "192.0.2.100"
-
 // One node of several has an address; when it is drained another one has it at once, and the neighbours know.
-func TestAnAddressFollowsItsNode(t *testing.T) {
+func TestAnAddressFollowsItsNode(t *testing.T) { inBoth(t, anAddressFollowsItsNode) }
+
+func anAddressFollowsItsNode(t *testing.T, web string) {
 	hosts := segment(t, 3)
 	client := hosts[2]
-	api := fake.NewClientset(node("a"), node("b"), balancer("web", nil))
+	api := fake.NewClientset(node("a"), node("b"), balancer("web", dual))
 	dir := t.TempDir()
 	hosts[0].keep(t, "a", filepath.Join(dir, "a"), api)
 	hosts[1].keep(t, "b", filepath.Join(dir, "b"), api)
@@ -248,26 +96,20 @@ func TestAnAddressOutlivesNodedAndNotForLong(t *testing.T) {
 
 // A node that the control plane does not reach believes that all is as it was: it leaves an address to the one that took
 // it over, and does not take it back before it has heard of the cluster again. One that is reached tells the neighbours.
-func TestANodeThatIsCutOffGivesWay(t *testing.T) {
+func TestANodeThatIsCutOffGivesWay(t *testing.T) { inBoth(t, aNodeThatIsCutOffGivesWay) }
+
+func aNodeThatIsCutOffGivesWay(t *testing.T, web string) {
 	hosts := segment(t, 2)
-	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), balancer("web", nil)))
+	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), balancer("web", dual)))
 	mine := hosts[0].link.Attrs().HardwareAddr.String()
 	eventually(t, "the only node has it", func() bool { return hosts[0].has(t, web) > 0 })
-	take := func() {
-		t.Helper()
-		done := make(chan error)
-		go func() {
-			runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-			err := netns.Set(hosts[1].ns)
-			if err == nil {
-				err = announce.Tell(hosts[1].link, netip.MustParseAddr(web))
-			}
-			done <- err
-		}()
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
-	}
+	var rival *announce.Wire
+	hosts[1].inside(t, func() (err error) {
+		rival, err = announce.Open(hosts[1].link, netip.MustParseAddr(web), func(announce.Word) {})
+		return err
+	})
+	defer rival.Close()
+	take := func() { must(t, rival.Tell(netip.MustParseAddr(web))) }
 	stale := &netlink.Neigh{LinkIndex: hosts[1].link.Attrs().Index, State: netlink.NUD_STALE, IP: net.ParseIP(web), HardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 9}}
 	if err := hosts[1].net.NeighSet(stale); err != nil {
 		t.Fatal(err)
@@ -346,29 +188,14 @@ func TestAMachinesOwnAddressIsNoLoadBalancers(t *testing.T) {
 	}
 }
 
-// inside runs f in a host's network namespace.
-func (h *host) inside(t *testing.T, f func() error) {
-	t.Helper()
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-		err := netns.Set(h.ns)
-		if err == nil {
-			err = f()
-		}
-		done <- err
-	}()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-}
-
 // A connection that is open when its address moves goes on, and also when noded restarts then. New ones go where the
 // address is.
-func TestOpenConnectionsOutliveAMove(t *testing.T) {
+func TestOpenConnectionsOutliveAMove(t *testing.T) { inBoth(t, openConnectionsOutliveAMove) }
+
+func openConnectionsOutliveAMove(t *testing.T, web string) {
 	hosts := segment(t, 3)
 	client := hosts[2]
-	api := fake.NewClientset(node("a"), node("b"), balancer("web", nil))
+	api := fake.NewClientset(node("a"), node("b"), balancer("web", dual))
 	dir := t.TempDir()
 	stops := map[string]func(){}
 	names := []string{"a", "b"}
@@ -383,12 +210,12 @@ func TestOpenConnectionsOutliveAMove(t *testing.T) {
 				err = netlink.LinkSetUp(lo)
 			}
 			if err == nil {
-				err = netlink.AddrAdd(lo, &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP(web).To4(), Mask: net.CIDRMask(32, 32)}})
+				err = netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(web)), Flags: unix.IFA_F_NODAD})
 			}
 			if err != nil {
 				return err
 			}
-			l, err := net.Listen("tcp4", web+":80")
+			l, err := net.Listen("tcp", net.JoinHostPort(web, "80"))
 			if err != nil {
 				return err
 			}
@@ -419,7 +246,7 @@ func TestOpenConnectionsOutliveAMove(t *testing.T) {
 	dial := func() (c net.Conn) {
 		t.Helper()
 		client.inside(t, func() (err error) {
-			c, err = net.DialTimeout("tcp4", web+":80", 10*time.Second)
+			c, err = net.DialTimeout("tcp", net.JoinHostPort(web, "80"), 10*time.Second)
 			return err
 		})
 		t.Cleanup(func() { c.Close() })
@@ -466,18 +293,20 @@ func TestOpenConnectionsOutliveAMove(t *testing.T) {
 	}
 	stops[second]()
 	of(second).keep(t, second, filepath.Join(dir, second), api)
-	eventually(t, "it knows the Services again", func() bool { return len(of(second).keeper.Addresses()) == 1 })
+	eventually(t, "it knows the Services again", func() bool { return slices.Contains(of(second).keeper.Addresses(), netip.MustParseAddr(web)) })
 	if got := says(open); got != first {
 		t.Errorf("after a restart %s answers on the open connection", got)
 	}
 }
 
 // A host whose cable was out for a while had its addresses all along, and so had another one meanwhile. When the cable is
-// back the neighbours are told who has them.
-func TestACableThatWasOut(t *testing.T) {
+// back one of them gives way and the neighbours are told, though each still takes the other for silent.
+func TestACableThatWasOut(t *testing.T) { inBoth(t, aCableThatWasOut) }
+
+func aCableThatWasOut(t *testing.T, web string) {
 	hosts := segment(t, 3)
 	client := hosts[2]
-	api := fake.NewClientset(node("a"), node("b"), balancer("web", nil))
+	api := fake.NewClientset(node("a"), node("b"), balancer("web", dual))
 	first, _ := choose(claim{addr: netip.MustParseAddr(web)}, []machine{{name: "a", alive: true}, {name: "b", alive: true}})
 	names := []string{"a", "b"}
 	i := slices.Index(names, first)
@@ -493,45 +322,30 @@ func TestACableThatWasOut(t *testing.T) {
 	}
 	eventually(t, "the first has it", func() bool { return holder.has(t, web) > 0 && other.has(t, web) == 0 })
 	cable, err := netlink.LinkByName(fmt.Sprintf("port%d", i))
-	if err != nil {
-		t.Fatal(err)
+	must(t, err)
+	client.mislead(t, web)
+	believed := func(h *host) bool {
+		return h.has(t, web) > 0 && client.believes(t, web) == h.link.Attrs().HardwareAddr.String()
 	}
-	if err := netlink.LinkSetDown(cable); err != nil {
-		t.Fatal(err)
-	}
-	pull := func(is bool) {
-		out.Store(is)
-		changed[holder] <- struct{}{}
-		changed[other] <- struct{}{}
-	}
-	stale := &netlink.Neigh{LinkIndex: client.link.Attrs().Index, State: netlink.NUD_STALE, IP: net.ParseIP(web), HardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 9}}
-	if err := client.net.NeighSet(stale); err != nil {
-		t.Fatal(err)
-	}
-	pull(true)
-	eventually(t, "the other one has it too, and is believed", func() bool {
-		return holder.has(t, web) > 0 && other.has(t, web) > 0 && client.believes(t, web) == other.link.Attrs().HardwareAddr.String()
-	})
-	// It stops telling: what is believed now stays.
-	for heard := time.Now(); time.Since(heard) < 4*tellEvery; time.Sleep(10 * time.Millisecond) {
-		if client.believes(t, web) != stale.HardwareAddr.String() {
-			if err := client.net.NeighSet(stale); err != nil {
-				t.Fatal(err)
-			}
-			heard = time.Now()
-		}
-	}
-	stale.HardwareAddr = other.link.Attrs().HardwareAddr
-	if err := client.net.NeighSet(stale); err != nil {
-		t.Fatal(err)
-	}
-	if err := netlink.LinkSetUp(cable); err != nil {
-		t.Fatal(err)
-	}
-	pull(false)
+	must(t, netlink.LinkSetNoMaster(cable))
+	out.Store(true)
+	changed[holder] <- struct{}{}
+	changed[other] <- struct{}{}
+	eventually(t, "the other one has it too, and is believed", func() bool { return holder.has(t, web) > 0 && believed(other) })
+	must(t, netlink.LinkSetMasterByIndex(cable, cable.Attrs().MasterIndex))
 	eventually(t, "the first has it alone, and is believed", func() bool {
-		return holder.has(t, web) > 0 && other.has(t, web) == 0 && client.believes(t, web) == holder.link.Attrs().HardwareAddr.String()
+		other.inside(t, func() error { // as its pings do
+			c, err := net.Dial("udp", fmt.Sprintf("192.0.2.%d:9", i+1))
+			if err == nil {
+				defer c.Close()
+				_, err = c.Write(nil)
+			}
+			return err
+		})
+		return believed(holder) && other.has(t, web) == 0
 	})
+	must(t, netlink.LinkSetNoMaster(cable))
+	eventually(t, "the other one stands in again", func() bool { return believed(other) })
 }
 
 // A host that hears nobody may be cut off: when it is back it may have answered for every address for a while, whosever
@@ -546,33 +360,13 @@ func TestWhoWasCutOffMayHaveHadEveryAddress(t *testing.T) {
 		order = append(order, name)
 		machines = slices.DeleteFunc(machines, func(m machine) bool { return m.name == name })
 	}
-	var out atomic.Bool
-	changed := make(chan struct{}, 1)
-	holder.change = func(c *Config) {
-		c.Changed, c.Alive = changed, func(n string) bool { return n != order[2] || !out.Load() }
-	}
-	holder.keep(t, order[0], filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), node("b"), node("c"), balancer("web", nil)))
-	mac := holder.link.Attrs().HardwareAddr.String()
-	other := &netlink.Neigh{LinkIndex: client.link.Attrs().Index, State: netlink.NUD_STALE, IP: net.ParseIP(web), HardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 9}}
-	misled := func() {
-		t.Helper()
-		if err := client.net.NeighSet(other); err != nil {
-			t.Fatal(err)
-		}
-	}
-	misled()
-	eventually(t, "it has the address, and is believed", func() bool { return holder.has(t, web) > 0 && client.believes(t, web) == mac })
-	out.Store(true)
-	changed <- struct{}{}
-	for heard := time.Now(); time.Since(heard) < 4*tellEvery; time.Sleep(10 * time.Millisecond) { // until it stops telling
-		if client.believes(t, web) == mac {
-			misled()
-			heard = time.Now()
-		}
-	}
-	out.Store(false)
-	changed <- struct{}{}
-	eventually(t, "it is believed again", func() bool { return client.believes(t, web) == mac })
+	out := true
+	k := holder.stepped(t, order[0], func(n string) bool { return n != order[2] || !out }, balancer("web", nil), order...)
+	k.pass(t, renewal) // it has told all that it had to
+	client.mislead(t, web)
+	out = false
+	k.pass(t, renewal)
+	eventually(t, "it is believed again", func() bool { return client.believes(t, web) == holder.link.Attrs().HardwareAddr.String() })
 }
 
 // A host without a link hears nobody, and would take every address, to answer for all of them when the link is back.
@@ -585,6 +379,10 @@ func TestWithoutALinkNothingIsTaken(t *testing.T) {
 	if err := netlink.LinkSetDown(cable); err != nil {
 		t.Fatal(err)
 	}
+	eventually(t, "the kernel has noticed", func() bool {
+		l, err := hosts[0].net.LinkByName("eth0")
+		return err == nil && l.Attrs().RawFlags&unix.IFF_RUNNING == 0
+	})
 	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), balancer("web", nil)))
 	eventually(t, "it says so", func() bool {
 		err := hosts[0].keeper.Healthy()
@@ -601,33 +399,28 @@ func TestWithoutALinkNothingIsTaken(t *testing.T) {
 
 // Who replaces a Service whole drops the mark of its address. The control plane puts it back, when it can.
 func TestAServiceThatWasReplacedKeepsItsAddress(t *testing.T) {
-	hosts := segment(t, 1)
-	api := fake.NewClientset(node("a"), balancer("web", nil))
-	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), api)
-	eventually(t, "it has the address", func() bool { return hosts[0].has(t, web) > 0 })
+	h := segment(t, 1)[0]
+	k := h.stepped(t, "a", nil, balancer("web", nil), "a")
+	k.pass(t, renewal)
 	bare := balancer("web", func(s *corev1.Service) { s.Annotations = nil })
-	if _, err := api.CoreV1().Services("default").Update(t.Context(), bare, metav1.UpdateOptions{}); err != nil {
-		t.Fatal(err)
+	must(t, k.cfg.Services.Informer().GetStore().Update(bare))
+	if k.pass(t, unmarked/2); h.has(t, web) == 0 {
+		t.Fatal("nobody has its address")
 	}
-	for end := time.Now().Add(4 * overlap); time.Now().Before(end); time.Sleep(overlap / 10) {
-		if hosts[0].has(t, web) == 0 {
-			t.Fatal("nobody has its address")
-		}
+	must(t, k.cfg.Services.Informer().GetStore().Delete(bare))
+	if k.pass(t, 2*overlap); h.has(t, web) > 0 {
+		t.Error("the address has not gone with the Service")
 	}
-	if err := api.CoreV1().Services("default").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the address has gone with the Service", func() bool { return hosts[0].has(t, web) == 0 })
 }
 
 // Two clusters may have one pool. They shall not flood the segment by contradicting each other (RFC 5227 section 2.4).
 func TestAnAddressIsDefendedNowAndThen(t *testing.T) {
-	k := New(Config{Logger: slog.New(slog.DiscardHandler)})
+	k := New(Config{Cluster: Cluster{Logger: slog.New(slog.DiscardHandler)}})
 	a, now, defences := netip.MustParseAddr(web), time.Now(), 0
 	h := &holding{told: tellTimes}
 	k.held[a] = h
 	for end := now.Add(time.Minute); now.Before(end); now = now.Add(tellEvery) {
-		k.contested(claimant{a, net.HardwareAddr{2, 0, 0, 0, 0, 9}}, now)
+		k.contested(announce.Word{Addr: a, From: net.HardwareAddr{2, 0, 0, 0, 0, 9}}, now)
 		if h.told < tellTimes && !now.Before(h.tell) {
 			h.told++
 			defences++

@@ -95,7 +95,7 @@ var rooms = []room{
 	{pkgs: []string{"disks/..."}, own: []string{"disks/...", "internal/atomicfile", "internal/hosttool"}, test: []string{"nodeagent/mounts/mountstest"}, never: everythingOfK8s, why: "pools are of a host, whatever uses them"},
 
 	{pkgs: []string{"announce/pool"}, only: nothing, why: "it is for node and control plane, and knows neither the kernel nor Kubernetes"},
-	{pkgs: []string{"announce/services"}, own: []string{"announce", "announce/pool", "internal/atomicfile", "netrules"}, test: []string{"dataplane/nettest"}, never: kubernetesMachinery, why: "it knows Services and the segment, and nothing of the node agent"},
+	{pkgs: []string{"announce/services"}, own: []string{"announce", "announce/pool", "internal/atomicfile", "netrules"}, test: []string{"dataplane/nettest", "internal/rtnetlink"}, never: kubernetesMachinery, why: "it knows Services and the segment, and nothing of the node agent"},
 	{pkgs: []string{"alive"}, own: []string{"internal/atomicfile"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "it knows hosts and no cluster"},
 	{pkgs: []string{"announce"}, own: []string{"internal/rtnetlink"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "it knows an address and no cluster"},
 	{pkgs: []string{"controlplane/vip"}, never: everythingOfK8s, why: "it knows an address and no cluster"},

@@ -1,0 +1,53 @@
+package announce
+
+import (
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+)
+
+// An address can be used at once. Connections of the host do not come from it, though it is the newest and the most
+// like their destination: they would end when it moves.
+func TestAnAddressAnswersAndIsNoSource(t *testing.T) {
+	each(t, "192.0.2.3", "2001:db8::3", func(t *testing.T, addr string, _, _ netns.NsHandle) {
+		a := netip.MustParseAddr(addr)
+		link, err := Interface(a)
+		must(t, err)
+		for range 2 { // added, renewed
+			must(t, Put(link, a, time.Minute))
+			l, err := net.Listen("tcp", net.JoinHostPort(addr, "0"))
+			must(t, err)
+			l.Close()
+			routes, err := netlink.RouteGet(a.Prev().AsSlice())
+			must(t, err)
+			if own := a.Prev().Prev(); !routes[0].Src.Equal(own.AsSlice()) {
+				t.Errorf("connections come from %s, want %s", routes[0].Src, own)
+			}
+			if put, own, err := Has(link, a); !put || own || err != nil {
+				t.Errorf("put %v, own %v, %v", put, own, err)
+			}
+		}
+	})
+}
+
+// DHCPv6 gives a host an address without a network and with a lifetime, much like those of Put.
+func TestAHostWithALeasedAddress(t *testing.T) {
+	wire(t, func(_, _ netns.NsHandle) {
+		link, err := netlink.LinkByName("a")
+		must(t, err)
+		leased, network, _ := net.ParseCIDR("2001:db8:7::1/64")
+		must(t, netlink.AddrAdd(link, &netlink.Addr{IPNet: netlink.NewIPNet(leased), ValidLft: 600, PreferedLft: 300}))
+		must(t, netlink.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: network, Protocol: unix.RTPROT_RA}))
+		if l, err := Interface(netip.MustParseAddr("2001:db8:7::10")); err != nil || l.Attrs().Name != "a" {
+			t.Errorf("%v, %v", l, err)
+		}
+		if put, own, err := Has(link, netip.MustParseAddr("2001:db8:7::1")); put || !own || err != nil {
+			t.Errorf("put %v, own %v, %v", put, own, err)
+		}
+	})
+}

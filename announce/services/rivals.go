@@ -1,0 +1,178 @@
+package services
+
+import (
+	"bytes"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/tripod-cluster/tripod/announce"
+)
+
+const (
+	// insist is how long another machine may say to have an address of this node before the neighbours are told again.
+	// It is longer than two nodes differ in what they know while an address moves.
+	insist = 2 * time.Second
+	// defence is the least time between two such words, so that two who both insist do not flood the segment (RFC 5227
+	// section 2.4, DEFEND_INTERVAL).
+	defence = 10 * time.Second
+	// askEvery is how often a node that stands in for a silent one asks whether that has the address after all, and
+	// believed is how long an answer counts.
+	askEvery = 400 * time.Millisecond
+	believed = 4 * askEvery
+)
+
+// port is an interface, for one family.
+type port struct {
+	link int
+	v6   bool
+}
+
+// wire is where this node speaks of an address, and hears who else does.
+func (k *Keeper) wire(link netlink.Link, a netip.Addr) (*announce.Wire, error) {
+	at := port{link.Attrs().Index, a.Is6()}
+	if w := k.wires[at]; w != nil {
+		return w, nil
+	}
+	w, err := announce.Open(link, a, func(w announce.Word) {
+		k.mu.Lock()
+		concerns := slices.Contains(k.have, w.Addr) || k.standIns[w.Addr] != nil
+		k.mu.Unlock()
+		if concerns {
+			select {
+			case k.words <- w:
+			default: // it will be said again
+			}
+		}
+	})
+	if err == nil {
+		k.wires[at] = w
+	}
+	return w, err
+}
+
+func (k *Keeper) speak(link netlink.Link, a netip.Addr, say func(*announce.Wire, netip.Addr) error) error {
+	w, err := k.wire(link, a)
+	if err != nil {
+		return err
+	}
+	return say(w, a)
+}
+
+// standIn is an address that is this node's only because another one is silent. A host that comes back counts as silent
+// for some seconds more, since it may have restarted. One that was only cut off has the address still, and says so when
+// it is asked.
+type standIn struct {
+	link  netlink.Link
+	ask   time.Time
+	node  string // the silent one that has the address; empty: none
+	until time.Time
+}
+
+// standsIn is called for an address that this node is chosen for. It says who has it after all, and what is to be asked
+// about it; nil: nothing.
+func (k *Keeper) standsIn(c claim, machines []machine) (string, *standIn) {
+	with := func(heard func(string) bool) string {
+		all := slices.Clone(machines)
+		for i, m := range all {
+			all[i].alive = m.alive || m.ready && heard(m.name)
+		}
+		name, _ := choose(c, all)
+		return name
+	}
+	if len(k.silent) == 0 || with(func(string) bool { return true }) == k.cfg.NodeName {
+		return k.cfg.NodeName, nil
+	}
+	s := k.standIns[c.addr]
+	if s == nil {
+		link, err := announce.Interface(c.addr)
+		if err != nil {
+			return k.cfg.NodeName, nil // told when the address is taken
+		}
+		s = &standIn{link: link}
+	}
+	return with(func(name string) bool { return name == s.node }), s
+}
+
+// inquire asks for the addresses that this node stands in for, and returns when to go on, at next or before.
+func (k *Keeper) inquire(now, next time.Time) time.Time {
+	for a, s := range k.standIns {
+		if !now.Before(s.ask) {
+			_ = k.speak(s.link, a, (*announce.Wire).Ask) // as if nobody answered
+			s.ask = now.Add(askEvery)
+		}
+		if s.node != "" && !now.Before(s.until) {
+			s.node = ""
+			k.wake.ring()
+		}
+		next = earlier(next, s.ask)
+	}
+	return next
+}
+
+// silentAt is the silent node that has an Ethernet address, if any. The kernel knows, as this host pings them.
+func (k *Keeper) silentAt(link netlink.Link, mac net.HardwareAddr) string {
+	neighbours, _ := netlink.NeighList(link.Attrs().Index, netlink.FAMILY_ALL) // the next answer is looked up anew
+	for _, n := range neighbours {
+		ip, ok := netip.AddrFromSlice(n.IP)
+		if ip = ip.Unmap(); !ok || !bytes.Equal(n.HardwareAddr, mac) {
+			continue
+		}
+		for name, m := range k.silent {
+			if m.ready && m.at(ip) == ip {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// heard takes in what another machine said of an address.
+func (k *Keeper) heard(w announce.Word, now time.Time) {
+	if w.Asks { // it may be one that stood in for this node: the neighbours still believe in that
+		if h := k.held[w.Addr]; h != nil && h.ends.IsZero() {
+			h.told, h.tell = min(h.told, tellTimes-1), earlier(h.tell, now.Add(tellEvery))
+		}
+		return
+	}
+	if s := k.standIns[w.Addr]; s != nil {
+		if name := k.silentAt(s.link, w.From); name != "" {
+			if s.node != name {
+				k.wake.ring()
+			}
+			s.node, s.until = name, now.Add(believed)
+			return
+		}
+	}
+	k.contested(w, now)
+}
+
+// contested sees to an address that is here and that another machine says to have. While an address moves that is as it
+// should be. A node that the control plane does not reach is not asked whether others took its addresses, and gives way.
+func (k *Keeper) contested(w announce.Word, now time.Time) {
+	h := k.held[w.Addr]
+	if h == nil || !h.ends.IsZero() {
+		return
+	}
+	if !k.cfg.Heard() {
+		k.log.Warn("another machine has taken a load balancer address, while this node cannot ask the control plane: it is left to that one", "address", w.Addr.String(), "ethernet", w.From.String())
+		k.yielded[w.Addr], h.ends = true, now
+		k.wake.ring() // and again, until the control plane can be asked
+		return
+	}
+	if h.told < tellTimes { // it is being told
+		return
+	}
+	if now.Sub(h.warned) > time.Minute {
+		h.warned = now
+		k.log.Warn("another machine says to have a load balancer address of this node; if this comes again, find it by its Ethernet address and take the address from it", "address", w.Addr.String(), "ethernet", w.From.String())
+	}
+	h.told, h.tell = tellTimes-1, now.Add(insist)
+	if next := h.defended.Add(defence); h.tell.Before(next) {
+		h.tell = next
+	}
+	h.defended = h.tell
+}

@@ -1,0 +1,85 @@
+package services
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
+)
+
+// keep writes down what is here, for the next process.
+func (k *Keeper) keep() {
+	all := slices.SortedFunc(maps.Keys(k.held), netip.Addr.Compare)
+	k.mu.Lock()
+	k.have = all
+	k.mu.Unlock()
+	state := map[netip.Addr]string{}
+	for a, h := range k.held {
+		state[a] = h.from
+	}
+	b, err := json.Marshal(state)
+	if err == nil {
+		err = atomicfile.Write(k.cfg.StateFile, bytes.NewReader(b), 0o600)
+	}
+	if err != nil {
+		k.log.Warn("load balancers' addresses will move when noded restarts", "err", err)
+	}
+}
+
+// adopt finds the addresses that an earlier process left here and the kernel still has. Others have the rest by now.
+func (k *Keeper) adopt() {
+	all, err := left(k.cfg.StateFile)
+	if err != nil {
+		k.log.Warn("which load balancers' addresses were here is not known", "err", err)
+	}
+	now := time.Now()
+	for a, from := range all {
+		link, err := announce.Interface(a)
+		if err != nil {
+			continue
+		}
+		if had, own, err := announce.Has(link, a); err != nil || !had || own {
+			continue
+		}
+		k.held[a] = &holding{link: link, from: from, told: tellTimes, renew: now, until: now.Add(Lifetime)}
+		_, _ = k.wire(link, a) // to hear rivals; its failure is told when there is something to say
+	}
+	k.keep()
+}
+
+// left reads what keep wrote.
+func left(file string) (all map[netip.Addr]string, err error) {
+	b, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(b, &all)
+	}
+	return all, err
+}
+
+// Reset takes from this host what a Keeper that does not run any more left on it.
+func Reset(stateFile string) error {
+	all, err := left(stateFile)
+	errs := []error{err}
+	for a := range all {
+		link, err := announce.Interface(a)
+		if err != nil {
+			continue // its network is gone, and so is the address
+		}
+		if had, own, err := announce.Has(link, a); err == nil && had && !own {
+			_, err = announce.Remove(link, a)
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(append(errs, removeTables(handoverTable))...)
+}

@@ -1,0 +1,23 @@
+package announce
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+)
+
+func TestAWireHearsAgainAfterItsInterfaceWasDown(t *testing.T) {
+	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, _, _ netns.NsHandle) {
+		a := netip.MustParseAddr(addr)
+		link, err := Interface(a)
+		must(t, err)
+		must(t, netlink.LinkSetDown(link))
+		w, words, err := about(link, a)
+		must(t, err)
+		defer w.Close()
+		must(t, netlink.LinkSetUp(link))
+		eventually(t, "the other machine is heard", func() bool { return w.Ask(a) == nil && len(words) > 0 })
+	})
+}
