@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// Group is the API group of AddressPools, and the prefix of the annotations of Services.
+// Group is the API group of AddressPools and BGPPeers, and the prefix of the annotations of Services.
 const Group = "network.tripod.dev"
 
 const (
-	// GivenKey has, on a Service, the addresses that this control plane gave it, each as ADDRESS@POOL, with commas
-	// between them. Nodes announce those and no others, so that somebody else's load balancer is left alone.
+	// GivenKey has, on a Service, the addresses that this control plane gave it, each as ADDRESS@POOL[/WAY], with
+	// commas between them. Nodes announce those and no others, so that somebody else's load balancer is left alone.
 	GivenKey = Group + "/given"
 	// AddressesKey has the addresses that a Service asks for, with commas between them; of more than one family, or in
 	// place of spec.loadBalancerIP.
@@ -25,10 +25,30 @@ const (
 	ShareKey = Group + "/share"
 )
 
+// Passwords is the Secret in kube-system that has the passwords of BGPPeers. Nodes may read it.
+const Passwords = "bgp-passwords"
+
+// Way is how an address is announced.
+type Way string
+
+// The ways.
+const (
+	Segment Way = "" // by ARP or neighbour discovery, from one node
+	BGP     Way = "bgp"
+	Both    Way = "both"
+)
+
+// OnSegment tells whether the neighbours are told.
+func (w Way) OnSegment() bool { return w == Segment || w == Both }
+
+// Routed tells whether routers are.
+func (w Way) Routed() bool { return w == BGP || w == Both }
+
 // Given is an address that a Service was given, and the pool that it came from.
 type Given struct {
 	Addr netip.Addr
 	Pool string
+	Way  Way
 }
 
 // WriteGiven is the value of GivenKey.
@@ -36,6 +56,9 @@ func WriteGiven(all []Given) string {
 	out := make([]string, len(all))
 	for i, g := range all {
 		out[i] = g.Addr.String() + "@" + g.Pool
+		if g.Way != Segment {
+			out[i] += "/" + string(g.Way)
+		}
 	}
 	return strings.Join(out, ",")
 }
@@ -46,7 +69,8 @@ func ReadGiven(s string) []Given {
 	for item := range strings.SplitSeq(s, ",") {
 		addr, name, _ := strings.Cut(strings.TrimSpace(item), "@")
 		if a, err := netip.ParseAddr(addr); err == nil && a.Zone() == "" {
-			out = append(out, Given{a.Unmap(), name})
+			name, way, _ := strings.Cut(name, "/")
+			out = append(out, Given{a.Unmap(), name, Way(way)})
 		}
 	}
 	return out

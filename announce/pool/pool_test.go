@@ -58,7 +58,7 @@ func TestRangeContains(t *testing.T) {
 }
 
 func TestGivenAddressesAreReadAsWritten(t *testing.T) {
-	all := []Given{{netip.MustParseAddr("192.0.2.7"), "office"}, {netip.MustParseAddr("2001:db8::7"), "office-6"}}
+	all := []Given{{netip.MustParseAddr("192.0.2.7"), "office", Segment}, {netip.MustParseAddr("2001:db8::7"), "office-6", BGP}}
 	if got := ReadGiven(WriteGiven(all)); !reflect.DeepEqual(got, all) {
 		t.Errorf("%v", got)
 	}

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic/fake"
 	clienttesting "k8s.io/client-go/testing"
 
@@ -179,4 +180,49 @@ func TestANewLeaderKeepsTheAddresses(t *testing.T) {
 	}
 	run(t, c, custom, Config{})
 	shows(t, c, map[string]string{"a": "192.0.2.101", "b": "192.0.2.100"})
+}
+
+func TestWhatCannotBeAskedForIsRefused(t *testing.T) {
+	office := []*addressPool{{name: "office", ranges: ranges(t, "192.0.2.100", "2001:db8::7")}}
+	for asked, want := range map[string]string{"192.0.2.1OO": "is no address", "2001:db8::7": "of a family that the Service has not"} {
+		s := read(balanced("web", func(s *corev1.Service) { s.Spec.LoadBalancerIP = asked }), nil, office)
+		if a := plan([]*service{s}, office, nil)[s.uid]; len(a.given) > 0 || !strings.Contains(a.why, want) {
+			t.Errorf("%s: %+v", asked, a)
+		}
+	}
+}
+
+func TestMarkAndFinalizerFollowTheServiceAndItsPool(t *testing.T) {
+	c := runtimetest.New(t, balanced("web", nil),
+		balanced("theirs", func(s *corev1.Service) { s.Spec.Type, s.Finalizers = corev1.ServiceTypeClusterIP, []string{finalizer} }),
+		balanced("deleted", func(s *corev1.Service) {
+			s.DeletionTimestamp, s.Finalizers = new(metav1.Now()), []string{finalizer, "example.com/other"}
+			s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.101"}}
+		}))
+	custom := pools(map[string]string{"office": "192.0.2.100-192.0.2.101"})
+	run(t, c, custom, Config{})
+	has := func(name, mark string, finalizers ...string) {
+		t.Helper()
+		runtimetest.Eventually(t, func() string {
+			s, err := c.CoreV1().Services("default").Get(t.Context(), name, metav1.GetOptions{})
+			if err != nil || s.Annotations[pool.GivenKey] != mark || !slices.Equal(s.Finalizers, finalizers) {
+				return fmt.Sprint(s, err)
+			}
+			return ""
+		})
+	}
+	has("web", "192.0.2.100@office", finalizer)
+	has("deleted", "192.0.2.101@office", "example.com/other")
+	runtimetest.Eventually(t, func() string { // this API has no versions: a status that is written late would undo the change
+		u, err := custom.Resource(resource).Patch(t.Context(), "office", types.MergePatchType, []byte(`{"spec":{"announce":["BGP"]}}`), metav1.PatchOptions{})
+		if s, _ := c.CoreV1().Services("default").Get(t.Context(), "web", metav1.GetOptions{}); s.Annotations[pool.GivenKey] != "192.0.2.100@office/bgp" {
+			return fmt.Sprint(s.Annotations, u, err)
+		}
+		return ""
+	})
+	if _, err := c.CoreV1().Services("default").Patch(t.Context(), "web", types.MergePatchType, []byte(`{"spec":{"type":"ClusterIP"}}`), metav1.PatchOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	has("web", "")
+	has("theirs", "", finalizer)
 }

@@ -1,7 +1,8 @@
 package loadbalancer
 
 import (
-	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -11,16 +12,21 @@ import (
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation"
 	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema"
 	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel"
+	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/yaml"
 	celconfig "k8s.io/apiserver/pkg/apis/cel"
+
+	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// TestTheAPITakesTheDefinition checks it as the API does, and by its rules what people write.
-func TestTheAPITakesTheDefinition(t *testing.T) {
+// admission checks a definition as the API does, and returns what its rules say to a spec.
+func admission(t *testing.T, text []byte) func(spec string) string {
 	scheme := apiruntime.NewScheme()
 	install.Install(scheme)
 	v1 := &apiextensionsv1.CustomResourceDefinition{}
-	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(definition().Object, v1, true); err != nil {
+	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(definition(text).Object, v1, true); err != nil {
 		t.Fatal(err)
 	}
 	scheme.Default(v1)
@@ -37,15 +43,73 @@ func TestTheAPITakesTheDefinition(t *testing.T) {
 		t.Fatal(err)
 	}
 	rules := cel.NewValidator(s, true, celconfig.PerCallLimit)
+	return func(spec string) string {
+		var o map[string]any
+		if err := yaml.Unmarshal([]byte("spec: {"+spec+"}"), &o); err != nil {
+			t.Fatal(err)
+		}
+		defaulting.Default(o, s)
+		if errs, _ := rules.Validate(t.Context(), nil, s, o, nil, celconfig.RuntimeCELCostBudget); len(errs) > 0 {
+			return errs.ToAggregate().Error()
+		}
+		return ""
+	}
+}
+
+func refuses(t *testing.T, admit func(string) string, specs map[string]string) {
+	t.Helper()
+	for spec, want := range specs {
+		if got := admit(spec); (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%s: %q, want %q", spec, got, want)
+		}
+	}
+}
+
+func TestWhatTheAPITakesOfPools(t *testing.T) {
+	admit := admission(t, poolsDefinition)
 	for in, good := range map[string]bool{
 		"192.0.2.100-192.0.2.120": true, " 192.0.2.100 - 192.0.2.120 ": true, "192.0.2.128/28": true, "192.0.2.7": true, "2001:db8::/64": true,
 		"192.0.2.100-120": false, "192.0.2.0/33": false, "lots": false, "": false, "192.0.2.1-192.0.2.2-192.0.2.3": false,
 	} {
-		o := map[string]any{"apiVersion": "network.tripod.dev/v1", "kind": kind, "metadata": map[string]any{"name": "office"},
-			"spec": map[string]any{"addresses": []any{in}}}
-		errs, _ := rules.Validate(context.Background(), nil, s, o, nil, celconfig.RuntimeCELCostBudget)
-		if good != (len(errs) == 0) || !good && !strings.Contains(errs.ToAggregate().Error(), "write 192.0.2.100-192.0.2.120") {
-			t.Errorf("%q: %v", in, errs)
+		want := "write 192.0.2.100-192.0.2.120"
+		if good {
+			want = ""
+		}
+		refuses(t, admit, map[string]string{fmt.Sprintf("addresses: [%q]", in): want})
+	}
+	refuses(t, admit, map[string]string{
+		`announce: [BGP], bgp: {communities: ["65535:65281", "4200000000:1:2"]}`: "",
+		`announce: [BGP], bgp: {communities: ["65536:1"]}`:                       "two numbers",
+		`announce: [BGP], bgp: {communities: [no-export]}`:                       "two numbers",
+		`bgp: {localPreference: 5}`:                                              "no effect",
+	})
+}
+
+func TestWhatTheAPITakesOfRouters(t *testing.T) {
+	refuses(t, admission(t, peersDefinition), map[string]string{
+		`address: 10.0.0.1, sourceAddress: 10.0.0.2`:                    "",
+		`address: "fd00::1"`:                                            "",
+		`address: router`:                                               "the router's address",
+		`address: "fe80::1"`:                                            "link-local",
+		`address: "fd00::1", sourceAddress: 10.0.0.2`:                   "family",
+		`nodeSelector: {matchExpressions: [{key: rack, operator: In}]}`: "have values",
+	})
+}
+
+func TestOlderDefinitionsAreReplacedAndNewerOnesStay(t *testing.T) {
+	for had, want := range map[string]int{"1": version(definition(poolsDefinition)), "99": 99} {
+		c, old := &controller{dynamic: pools(nil)}, definition(poolsDefinition)
+		old.SetAnnotations(map[string]string{definitionKey: had})
+		client := c.dynamic.Resource(definitions)
+		_, err := client.Create(t.Context(), old, metav1.CreateOptions{})
+		if err = errors.Join(err, c.ensureDefinitions(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		if now, err := client.Get(t.Context(), old.GetName(), metav1.GetOptions{}); err != nil || version(now) != want {
+			t.Errorf("after %s: %v, %v", had, now, err)
+		}
+		if _, err := client.Get(t.Context(), "bgppeers."+pool.Group, metav1.GetOptions{}); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -2,8 +2,9 @@
 // announce them (announce/services).
 //
 // Reads Services, AddressPools and Nodes. Writes status.loadBalancer of the Services that it serves, with the annotation
-// that says which addresses are its own, in one request; the status of AddressPools; the CustomResourceDefinition of
-// these, and the pool that the configuration has.
+// that says which addresses are its own and the finalizer of load balancers, in one request; the status of
+// AddressPools; the CustomResourceDefinitions of these and of BGPPeers,
+// and the pool that the configuration has.
 //
 // Invariants: two Services have one address only if both say so and their ports differ. A Service keeps its address as
 // long as it does not ask for another, whatever becomes of the pools and whoever leads. An address that somebody else's

@@ -18,6 +18,11 @@ type addressPool struct {
 	manual     bool     // gives only to who asks for it, or for an address of it
 	namespaces []string // whose Services it is for; empty: everybody's
 	class      string   // of Services; empty: of those without one
+	way        pool.Way
+}
+
+func (p *addressPool) give(a netip.Addr) pool.Given {
+	return pool.Given{Addr: a, Pool: p.name, Way: p.way}
 }
 
 func (p *addressPool) has(a netip.Addr) bool {
@@ -42,6 +47,7 @@ type service struct {
 	families             []int // lengths in bits: 32, 128
 	lenient              bool  // content with one of the families
 	asked                []netip.Addr
+	unclear              string       // what is wrong with what it asks for
 	pool                 string       // the one it asks for
 	has                  []pool.Given // what it was given before
 	tried                []pool.Given // what it may have been given: nobody knows
@@ -59,6 +65,8 @@ type answer struct {
 	why   string // the reason where an address is missing
 	// outside are addresses that it keeps, though no pool would give them now.
 	outside []netip.Addr
+	// unrouted are those of them that routers hear of no more, since their pool is gone.
+	unrouted []netip.Addr
 }
 
 // plan says which Service has which addresses. It is pure, and independent of the order of its arguments. taken are
@@ -85,6 +93,8 @@ func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string
 	for _, s := range services {
 		out[s.uid] = p.keep(s)
 	}
+	// Who takes any address is not to take the one that another asks for.
+	slices.SortStableFunc(services, func(a, b *service) int { return boolInt(len(a.asked) == 0) - boolInt(len(b.asked) == 0) })
 	for _, s := range services {
 		out[s.uid] = p.complete(s, out[s.uid])
 	}
@@ -110,16 +120,20 @@ type planner struct {
 func (p *planner) keep(s *service) (a answer) {
 	for _, g := range s.has {
 		from := p.poolOf(g, s)
+		if from != nil {
+			g = from.give(g.Addr)
+		}
 		wants := s.wants(g.Addr.BitLen())
-		another := len(wants) > 0 && !slices.Contains(wants, g.Addr) || s.pool != "" && (from == nil || from.name != s.pool)
+		another := len(wants) > 0 && !slices.Contains(wants, g.Addr) || s.pool != "" && g.Pool != s.pool
 		if another || !slices.Contains(s.families, g.Addr.BitLen()) || a.has(g.Addr.BitLen()) || p.busy(g.Addr, s, p.users) != "" {
 			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
 			continue
 		}
 		if from == nil {
 			a.outside = append(a.outside, g.Addr)
-		} else {
-			g.Pool = from.name
+			if g.Way.Routed() && !slices.ContainsFunc(p.pools, func(q *addressPool) bool { return q.name == g.Pool }) {
+				a.unrouted = append(a.unrouted, g.Addr)
+			}
 		}
 		a.given = append(a.given, g)
 		p.users[g.Addr] = append(p.users[g.Addr], s)
@@ -131,10 +145,10 @@ func (a answer) has(family int) bool {
 	return slices.ContainsFunc(a.given, func(g pool.Given) bool { return g.Addr.BitLen() == family })
 }
 
-// poolOf is the pool that gives s such an address, the one it came from first.
+// poolOf is the pool that gives s such an address: first the one it asks for, or else came from.
 func (p *planner) poolOf(g pool.Given, s *service) (found *addressPool) {
 	for _, q := range p.pools {
-		if q.serves(s) && q.has(g.Addr) && (found == nil || q.name == g.Pool) {
+		if q.serves(s) && q.has(g.Addr) && (found == nil || q.name == cmp.Or(s.pool, g.Pool)) {
 			found = q
 		}
 	}
@@ -153,7 +167,12 @@ func (s *service) wants(family int) (out []netip.Addr) {
 
 // complete gives s what it lacks.
 func (p *planner) complete(s *service, a answer) answer {
+	if s.unclear != "" {
+		a.why = s.unclear
+		return a
+	}
 	var missing []string
+	content := s.lenient
 	for _, family := range s.families {
 		if a.has(family) {
 			continue
@@ -161,12 +180,13 @@ func (p *planner) complete(s *service, a answer) answer {
 		g, why := p.find(s, family)
 		if why != "" {
 			missing = append(missing, why)
+			content = content && len(s.wants(family)) == 0
 			continue
 		}
 		a.given = append(a.given, g)
 		p.users[g.Addr] = append(p.users[g.Addr], s)
 	}
-	if len(missing) > 0 && (!s.lenient || len(a.given) == 0) {
+	if len(missing) > 0 && (!content || len(a.given) == 0) {
 		a.why = strings.Join(missing, "; ")
 	}
 	slices.SortStableFunc(a.given, func(x, y pool.Given) int {
@@ -239,7 +259,7 @@ func (p *planner) find(s *service, family int) (g pool.Given, why string) {
 	if s.share != "" { // with those that it shares with, where it can be
 		for _, q := range open {
 			if a := p.shared(s, q, family); a.IsValid() {
-				return pool.Given{Addr: a, Pool: q.name}, ""
+				return q.give(a), ""
 			}
 		}
 	}
@@ -252,7 +272,7 @@ func (p *planner) find(s *service, family int) (g pool.Given, why string) {
 			}
 			for a := r.First; a.IsValid() && r.Contains(a); a = a.Next() {
 				if !odd(a) && len(p.users[a]) == 0 && p.busy(a, s, p.leaving) == "" {
-					return pool.Given{Addr: a, Pool: q.name}, ""
+					return q.give(a), ""
 				}
 			}
 		}
@@ -273,7 +293,7 @@ func (p *planner) asked(s *service, open []*addressPool, wants []netip.Addr) (g 
 			no = append(no, fmt.Sprintf("%s, which it asks for, is that of %s", a, who))
 			continue
 		}
-		return pool.Given{Addr: a, Pool: open[i].name}, ""
+		return open[i].give(a), ""
 	}
 	return g, strings.Join(no, "; ")
 }
@@ -289,7 +309,11 @@ func (p *planner) shared(s *service, q *addressPool, family int) (best netip.Add
 }
 
 // odd tells of addresses that are given to who asks for them only: the ends of a /24, which often are a network's own
-// and its broadcast address, and which some machines take for those everywhere.
+// and its broadcast address, and which some machines take for those everywhere; and the first of a /64, for which every
+// router of the segment answers, and so every node (RFC 4291 section 2.6.1).
 func odd(a netip.Addr) bool {
-	return a.Is4() && (a.As4()[3] == 0 || a.As4()[3] == 255)
+	if a.Is6() {
+		return netip.PrefixFrom(a, 64).Masked().Addr() == a
+	}
+	return a.As4()[3] == 0 || a.As4()[3] == 255
 }

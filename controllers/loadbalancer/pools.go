@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
-	"strconv"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -49,6 +47,7 @@ type document struct {
 		Addresses         []string `json:"addresses"`
 		AutoAssign        *bool    `json:"autoAssign"`
 		Namespaces        []string `json:"namespaces"`
+		Announce          []string `json:"announce"`
 		LoadBalancerClass string   `json:"loadBalancerClass"`
 	} `json:"spec"`
 	Status poolStatus `json:"status"`
@@ -78,6 +77,11 @@ func readPool(o any) (*custom, error) {
 // decided is what of a pool decides. Ranges that cannot be read are left out, and named by the error.
 func (c *custom) decided() (*addressPool, error) {
 	p := &addressPool{name: c.Name, manual: c.Spec.AutoAssign != nil && !*c.Spec.AutoAssign, namespaces: c.Spec.Namespaces, class: c.Spec.LoadBalancerClass}
+	if slices.Contains(c.Spec.Announce, "BGP") {
+		if p.way = pool.BGP; slices.Contains(c.Spec.Announce, "Segment") {
+			p.way = pool.Both
+		}
+	}
 	var errs []error
 	for _, s := range c.Spec.Addresses {
 		r, err := pool.ParseRange(s)
@@ -90,10 +94,10 @@ func (c *custom) decided() (*addressPool, error) {
 	return p, errors.Join(errs...)
 }
 
-// watchPools sees to the definition of AddressPools and the configured pool, and follows the pools until ctx ends.
+// watchPools sees to the definitions and the configured pool, and follows the pools until ctx ends.
 func (c *controller) watchPools(ctx context.Context) error {
 	for said := ""; ; {
-		err := c.ensureDefinition(ctx)
+		err := c.ensureDefinitions(ctx)
 		if err == nil {
 			err = c.ensureConfigured(ctx)
 		}
@@ -114,15 +118,8 @@ func (c *controller) watchPools(ctx context.Context) error {
 		}
 	}
 	informer := dynamicinformer.NewFilteredDynamicInformer(c.dynamic, resource, "", 0, cache.Indexers{}, nil).Informer()
-	see := func(any) { c.queue.Add(everything) }
-	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(o, n any) {
-		if a, err := readPool(o); err == nil {
-			if b, err := readPool(n); err == nil && reflect.DeepEqual(a.Spec, b.Spec) {
-				return // our own word on its use
-			}
-		}
-		see(n)
-	}, DeleteFunc: see}); err != nil {
+	see := func(any) { c.queue.Add(everything) } // also for our own word on its use, which may be outdated when it comes
+	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
 		return fmt.Errorf("follow AddressPools: %w", err)
 	}
 	go func() {
@@ -132,32 +129,6 @@ func (c *controller) watchPools(ctx context.Context) error {
 		}
 	}()
 	informer.RunWithContext(ctx)
-	return nil
-}
-
-// ensureDefinition makes the definition of AddressPools, or brings an older one up to date.
-func (c *controller) ensureDefinition(ctx context.Context) error {
-	want := definition()
-	client := c.dynamic.Resource(definitions)
-	have, err := client.Get(ctx, want.GetName(), metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		_, err = client.Create(ctx, want, metav1.CreateOptions{})
-		if err == nil || apierrors.IsAlreadyExists(err) {
-			return errors.New("the API does not serve them yet")
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("definition of AddressPools: %w", err)
-	}
-	if old, _ := strconv.Atoi(have.GetAnnotations()[definitionKey]); old < definitionVersion {
-		want.SetResourceVersion(have.GetResourceVersion())
-		if _, err := client.Update(ctx, want, metav1.UpdateOptions{}); err != nil {
-			return fmt.Errorf("bring the definition of AddressPools up to date: %w", err)
-		}
-	}
-	if _, err := c.dynamic.Resource(resource).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
-		return fmt.Errorf("list AddressPools: %w", err)
-	}
 	return nil
 }
 
@@ -274,5 +245,5 @@ func readPools(store cache.Store) (all []*custom, decided []*addressPool, proble
 		}
 	}
 	slices.SortFunc(all, func(a, b *custom) int { return cmp.Compare(a.Name, b.Name) })
-	return all, decided, maps.Clone(problems)
+	return all, decided, problems
 }
