@@ -14,12 +14,16 @@ import (
 
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
+	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
 // bootstrapHook is the name of the post-start hook; readyz waits for it.
 const bootstrapHook = "tripod-bootstrap-rbac"
+
+// passwordsRole reads the passwords of BGPPeers. Nodes have it in kube-system alone.
+const passwordsRole = "tripod:node-bgp-passwords"
 
 // bootstrapRoles lets a joining peer ask for the cluster's authorities, and every user
 // for whom to trust. What a joining node needs, upstream has roles for.
@@ -36,6 +40,12 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 	}, {
 		ObjectMeta: meta("tripod:node-policies"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathPolicies}}},
+	}, {
+		ObjectMeta: meta("tripod:node-bgp"),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"list", "watch"}, APIGroups: []string{pool.Group}, Resources: []string{"bgppeers", "addresspools"}}},
+	}, {
+		ObjectMeta: meta(passwordsRole),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"list", "watch"}, APIGroups: []string{""}, Resources: []string{"secrets"}, ResourceNames: []string{pool.Passwords}}},
 	}}
 }
 
@@ -52,6 +62,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-autoapprove-renewal", csr+"selfnodeclient", "system:nodes"),
 		binding("tripod:node-networks", "tripod:node-networks", "system:nodes"),
 		binding("tripod:node-policies", "tripod:node-policies", "system:nodes"),
+		binding("tripod:node-bgp", "tripod:node-bgp", "system:nodes"),
 		binding("tripod:node-dataplane", "system:node-proxier", "system:nodes"),
 	}
 }
@@ -113,6 +124,16 @@ func reconcileBootstrap(client kubernetes.Interface) error {
 		if _, err := o.Run(); err != nil {
 			return fmt.Errorf("cluster role binding %s: %w", b.Name, err)
 		}
+	}
+	b := rbacv1.RoleBinding(binding(passwordsRole, passwordsRole, "system:nodes"))
+	b.Namespace = metav1.NamespaceSystem
+	o := reconciliation.ReconcileRoleBindingOptions{
+		RoleBinding: reconciliation.RoleBindingAdapter{RoleBinding: &b},
+		Client:      reconciliation.RoleBindingClientAdapter{Client: client.RbacV1(), NamespaceClient: client.CoreV1().Namespaces()},
+		Confirm:     true,
+	}
+	if _, err := o.Run(); err != nil {
+		return fmt.Errorf("role binding %s: %w", b.Name, err)
 	}
 	return nil
 }

@@ -2,17 +2,25 @@ package noded
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes/scheme"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/tools/record"
+	"k8s.io/component-base/version"
 
 	"github.com/tripod-cluster/tripod/announce/services"
+	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
@@ -54,8 +62,8 @@ func announced(cfg config.Config) string { return filepath.Join(cfg.StateDir, "a
 // ResetBalancers takes from a host what load balancers have on it.
 func ResetBalancers(cfg config.Config) error { return services.Reset(announced(cfg)) }
 
-// balancers makes the part that has the addresses of Services of type LoadBalancer which are this node's.
-func (d *daemon) balancers() {
+// balancers makes the parts that announce the addresses of Services of type LoadBalancer: to the segment, and to routers.
+func (d *daemon) balancers(reg prometheus.Registerer) error {
 	d.events = record.NewBroadcaster()
 	changed := make(chan struct{}, 1)
 	d.hosts.Notify(func() {
@@ -69,9 +77,29 @@ func (d *daemon) balancers() {
 		NodeName: d.name, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.name}),
 	}
 	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, Heard: d.taken.lately, StateFile: announced(d.cfg)})
+	custom, err := dynamic.NewForConfig(d.client.Config("noded/" + version.Get().GitVersion))
+	if err != nil {
+		return fmt.Errorf("make the API client for BGPPeers: %w", err)
+	}
+	d.bgp = services.NewSpeaker(services.SpeakerConfig{Cluster: cluster, Client: custom, Serves: d.serves, HostStops: hostStops,
+		StateFile: filepath.Join(d.cfg.StateDir, "bgp.json")})
+	return reg.Register(d.bgp)
 }
 
-// runBalancers runs it until ctx ends.
+// serves tells whether the Service rules were written: the first write has all of them.
+func (d *daemon) serves() bool {
+	return slices.ContainsFunc(d.plane.Status(), func(s dataplane.Status) bool { return s.State == dataplane.Done })
+}
+
+// hostStops tells whether the host is being shut down.
+func hostStops() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // it fails for all states but one
+	return strings.TrimSpace(string(out)) == "stopping"
+}
+
+// runBalancers runs the one for the segment, and the events of both, until ctx ends.
 func (d *daemon) runBalancers(ctx context.Context) error {
 	d.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: d.kube.CoreV1().Events("")})
 	defer d.events.Shutdown()

@@ -94,6 +94,7 @@ type daemon struct {
 	server  *server.Server
 	plane   *dataplane.Dataplane
 	lb      *services.Keeper
+	bgp     *services.Speaker
 	taken   taken
 	events  record.EventBroadcaster
 	dns     *clusterdns.Server // nil: somebody else answers the cluster's names
@@ -255,7 +256,9 @@ func (d *daemon) parts() error {
 	if err != nil {
 		return fmt.Errorf("service rules: %w", err)
 	}
-	d.balancers()
+	if err := d.balancers(reg); err != nil {
+		return err
+	}
 	d.plane, err = dataplane.New(dataplane.Config{Backend: backend, Stale: stale, Flows: flows, Logger: d.log, Registerer: reg})
 	return err
 }
@@ -412,6 +415,7 @@ func (d *daemon) run(ctx context.Context) error {
 	part("status", func(ctx context.Context) error { return d.serveStatus(ctx, status) })
 	part("service rules", d.plane.Run)
 	part("load balancers' addresses", d.runBalancers)
+	part("BGP", d.bgp.Run)
 	part("services", func(ctx context.Context) error { return kube.Watch(ctx, watch, d.plane) })
 	part("authorities", forever(func(ctx context.Context) { d.trust.Run(ctx, d.kube.CoreV1().RESTClient()) }))
 	part("word of the certificates", forever(d.tellCertificates))

@@ -11,11 +11,13 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"strings"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/announce/services"
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
@@ -66,12 +68,15 @@ type Status struct {
 	Changed        []string          `json:"configurationChanged,omitempty"` // keys that differ in the file from what runs
 	ClientCert     time.Time         `json:"clientCertificateExpires"`
 	ServingCert    time.Time         `json:"servingCertificateExpires"`
+
+	Routers []services.Session `json:"bgpSessions,omitempty"`
+	Routing string             `json:"bgpProblem,omitempty"`
 }
 
 // Problems says what is not well at now, this host's time.
 func (s Status) Problems(now time.Time) []string {
 	var out []string
-	for _, p := range []string{s.SyncLoop, s.RuntimeProblem, s.Network, s.Proxy, s.DNS, s.Balancing, s.Policies.Problem} {
+	for _, p := range []string{s.SyncLoop, s.RuntimeProblem, s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem} {
 		if p != "" {
 			out = append(out, p)
 		}
@@ -117,6 +122,7 @@ func (d *daemon) status() Status {
 	changed, doubts, err := d.next()
 	s.Changed, s.Doubts, s.Configuration = changed, text(doubts), text(err)
 	s.Balancers, s.Balancing = d.lb.Addresses(), text(d.lb.Healthy())
+	s.Routers, s.Routing = d.bgp.Sessions(), strings.ReplaceAll(text(d.bgp.Healthy()), "\n", "; ")
 	if d.dns != nil {
 		s.DNS = text(d.dns.Healthy())
 	}

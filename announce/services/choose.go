@@ -61,7 +61,10 @@ func ready(n *corev1.Node) bool {
 
 // claim is an address that some node is to have.
 type claim struct {
-	addr netip.Addr
+	addr  netip.Addr
+	given pool.Given
+	// sticky: a client is to stay with its pod, which each node remembers for itself.
+	sticky bool
 	// near: only a node with endpoints can take connections. There are none where nobody has any.
 	near bool
 	on   map[string]bool // nodes with endpoints
@@ -118,26 +121,27 @@ func claims(services []*corev1.Service, slicesOf func(*corev1.Service) []*discov
 		if s.Spec.Type != corev1.ServiceTypeLoadBalancer {
 			continue
 		}
-		given := map[netip.Addr]bool{}
+		given := map[netip.Addr]pool.Given{}
 		for _, g := range pool.ReadGiven(s.Annotations[pool.GivenKey]) {
-			given[g.Addr] = true
+			given[g.Addr] = g
 		}
 		near := s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 		for _, in := range s.Status.LoadBalancer.Ingress {
 			a, err := netip.ParseAddr(in.IP)
-			if a = a.Unmap(); err != nil || !given[a] {
+			if a = a.Unmap(); err != nil || given[a].Addr != a {
 				continue
 			}
 			var on map[string]bool
 			if near {
 				on = withEndpoints(slicesOf(s), a)
 			}
-			if have, ok := out[a]; ok { // shared, so by Services of the same pods; the first by name speaks for all
-				if have.svc.Namespace+"/"+have.svc.Name < s.Namespace+"/"+s.Name {
-					continue
-				}
+			c := claim{addr: a, given: given[a], near: near, on: on, svc: s}
+			have, shared := out[a] // so by Services of the same pods; the first by name speaks for all
+			if shared && have.svc.Namespace+"/"+have.svc.Name < s.Namespace+"/"+s.Name {
+				c = have
 			}
-			out[a] = claim{addr: a, near: near, on: on, svc: s}
+			c.sticky = have.sticky || s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP
+			out[a] = c
 		}
 	}
 	return out

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -38,6 +39,9 @@ func (k *Keeper) each(f func(netip.Addr, *holding)) {
 // take gets an address to this node. from is the one that had it before.
 func (k *Keeper) take(a netip.Addr, svc *corev1.Service, from string, now time.Time) error {
 	link, err := announce.Interface(a)
+	if errors.Is(err, announce.ErrNoNetwork) {
+		return fmt.Errorf("%w: give the AddressPool addresses of the segment, or have it announced by BGP", err)
+	}
 	if err != nil {
 		return err
 	}

@@ -174,6 +174,8 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 	}
 	k.silent = silent
 	wanted := claims(svcs, k.cfg.slicesOf())
+	// An address that is routed from now on stays like one without its mark, until the routers know.
+	maps.DeleteFunc(wanted, func(_ netip.Addr, c claim) bool { return !c.given.Way.OnSegment() })
 	problems, standIns := map[netip.Addr]string{}, map[netip.Addr]*standIn{}
 	for _, a := range slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare) {
 		name, known := choose(wanted[a], machines)

@@ -369,6 +369,21 @@ func TestWhoWasCutOffMayHaveHadEveryAddress(t *testing.T) {
 	eventually(t, "it is believed again", func() bool { return client.believes(t, web) == holder.link.Attrs().HardwareAddr.String() })
 }
 
+// The one that asks for an address may have stood in for this node, and the one that claims it may be mistaken.
+func TestTheNeighboursAreToldAgainAfterARival(t *testing.T) {
+	inBoth(t, func(t *testing.T, web string) {
+		hosts := segment(t, 2)
+		k := hosts[0].stepped(t, "a", nil, balancer("web", dual), "a")
+		k.pass(t, renewal)
+		for asks, within := range map[bool]time.Duration{true: overlap, false: 2 * insist} {
+			hosts[1].mislead(t, web)
+			k.heard(announce.Word{Addr: netip.MustParseAddr(web), Asks: asks}, k.now)
+			k.pass(t, within)
+			eventually(t, "it is believed", func() bool { return hosts[1].believes(t, web) == hosts[0].link.Attrs().HardwareAddr.String() })
+		}
+	})
+}
+
 // A host without a link hears nobody, and would take every address, to answer for all of them when the link is back.
 func TestWithoutALinkNothingIsTaken(t *testing.T) {
 	hosts := segment(t, 1)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"sync/atomic"
@@ -185,6 +186,21 @@ const web, web6 = "192.0.2.100", "2001:db8::100"
 // inside runs f in a host's network namespace.
 func (h *host) inside(t *testing.T, f func() error) {
 	t.Helper()
+	must(t, h.do(f))
+}
+
+func (h *host) sh(t *testing.T, script string) {
+	t.Helper()
+	h.inside(t, func() error {
+		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+}
+
+// do runs f in the host's network namespace, for any goroutine.
+func (h *host) do(f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
@@ -194,9 +210,12 @@ func (h *host) inside(t *testing.T, f func() error) {
 		}
 		done <- err
 	}()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
+	return <-done
+}
+
+func (h *host) dial(d *net.Dialer, ctx context.Context, network, address string) (c net.Conn, err error) {
+	err = h.do(func() (err error) { c, err = d.DialContext(ctx, network, address); return err })
+	return c, err
 }
 
 func must(t *testing.T, err error) {

@@ -25,18 +25,14 @@ func (k *Keeper) keep() {
 	for a, h := range k.held {
 		state[a] = h.from
 	}
-	b, err := json.Marshal(state)
-	if err == nil {
-		err = atomicfile.Write(k.cfg.StateFile, bytes.NewReader(b), 0o600)
-	}
-	if err != nil {
+	if err := writeState(k.cfg.StateFile, state); err != nil {
 		k.log.Warn("load balancers' addresses will move when noded restarts", "err", err)
 	}
 }
 
 // adopt finds the addresses that an earlier process left here and the kernel still has. Others have the rest by now.
 func (k *Keeper) adopt() {
-	all, err := left(k.cfg.StateFile)
+	all, err := readState[map[netip.Addr]string](k.cfg.StateFile)
 	if err != nil {
 		k.log.Warn("which load balancers' addresses were here is not known", "err", err)
 	}
@@ -55,11 +51,20 @@ func (k *Keeper) adopt() {
 	k.keep()
 }
 
-// left reads what keep wrote.
-func left(file string) (all map[netip.Addr]string, err error) {
+// writeState writes a file for the next process, which root alone may read.
+func writeState(file string, state any) error {
+	b, err := json.Marshal(state)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(file, bytes.NewReader(b), 0o600)
+}
+
+// readState reads it; one that is not there is empty.
+func readState[T any](file string) (all T, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return all, nil
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &all)
@@ -67,9 +72,9 @@ func left(file string) (all map[netip.Addr]string, err error) {
 	return all, err
 }
 
-// Reset takes from this host what a Keeper that does not run any more left on it.
+// Reset takes from this host what a Keeper and a Speaker that do not run any more left on it.
 func Reset(stateFile string) error {
-	all, err := left(stateFile)
+	all, err := readState[map[netip.Addr]string](stateFile)
 	errs := []error{err}
 	for a := range all {
 		link, err := announce.Interface(a)
@@ -81,5 +86,5 @@ func Reset(stateFile string) error {
 			errs = append(errs, err)
 		}
 	}
-	return errors.Join(append(errs, removeTables(handoverTable))...)
+	return errors.Join(append(errs, removeTables(handoverTable), removeTables(deadEndTable))...)
 }

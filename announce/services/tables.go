@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/netrules"
 )
@@ -43,6 +44,19 @@ func (t *tables) apply(ctx context.Context, content [2]netrules.Content) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// exist tells whether the kernel has one of them, whoever wrote it.
+func (t *tables) exist() bool {
+	return slices.ContainsFunc(families[:], func(f netrules.Family) bool {
+		table, err := netrules.OpenTable(f, t.name)
+		if err != nil {
+			return false
+		}
+		defer table.Close()
+		there, err := table.Exists()
+		return there && err == nil
+	})
 }
 
 func (t *tables) close() {

@@ -109,6 +109,9 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 		if len(s.Balancers) > 0 {
 			row("load balancers", "%s", strings.Trim(fmt.Sprint(s.Balancers), "[]"))
 		}
+		for _, r := range s.Routers {
+			row("BGP", "%s", r)
+		}
 		if len(s.Silent) > 0 {
 			row("silent hosts", "%s: their pods get no new connections from here", strings.Join(s.Silent, ", "))
 		}

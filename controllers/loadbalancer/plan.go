@@ -65,7 +65,7 @@ type answer struct {
 	why   string // the reason where an address is missing
 	// outside are addresses that it keeps, though no pool would give them now.
 	outside []netip.Addr
-	// unrouted are those of them that routers hear of no more, since their pool is gone.
+	// unrouted are those of them that routers hear of no more, since their pool is gone, or is not routed.
 	unrouted []netip.Addr
 }
 
@@ -131,7 +131,7 @@ func (p *planner) keep(s *service) (a answer) {
 		}
 		if from == nil {
 			a.outside = append(a.outside, g.Addr)
-			if g.Way.Routed() && !slices.ContainsFunc(p.pools, func(q *addressPool) bool { return q.name == g.Pool }) {
+			if g.Way.Routed() && !slices.ContainsFunc(p.pools, func(q *addressPool) bool { return q.name == g.Pool && q.way.Routed() }) {
 				a.unrouted = append(a.unrouted, g.Addr)
 			}
 		}

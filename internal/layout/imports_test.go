@@ -36,7 +36,7 @@ var rooms = []room{
 	{pkgs: []string{"etcdapi"}, own: []string{"store", "backup/etcddb"}, never: everythingOfK8s, why: "etcdapi is a front door of the store, beside apiserver"},
 
 	{pkgs: []string{"apiserver/internal/...", "apiserver/storage"}, own: []string{"store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
-	{pkgs: []string{"apiserver"}, own: []string{"apiserver/...", "internal/kubelog", "store", "pki", "networks"}, test: []string{"etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
+	{pkgs: []string{"apiserver"}, own: []string{"announce/pool", "apiserver/...", "internal/kubelog", "store", "pki", "networks"}, test: []string{"etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
 	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/..."}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 	{pkgs: []string{"controllers/kubedns", "controllers/nodeipam"}, own: []string{"controllers/runtime/...", "networks"}, never: kubernetesMachinery, why: "they divide the cluster's networks as nodes expect"},
@@ -94,8 +94,9 @@ var rooms = []room{
 	{pkgs: []string{"disks"}, only: nothing, why: "the model of pools is for node and control plane, and knows neither CSI nor Kubernetes"},
 	{pkgs: []string{"disks/..."}, own: []string{"disks/...", "internal/atomicfile", "internal/hosttool"}, test: []string{"nodeagent/mounts/mountstest"}, never: everythingOfK8s, why: "pools are of a host, whatever uses them"},
 
+	{pkgs: []string{"announce/bgp", "announce/bgp/birdtest"}, never: everythingOfK8s, why: "it knows a router and no cluster"},
 	{pkgs: []string{"announce/pool"}, only: nothing, why: "it is for node and control plane, and knows neither the kernel nor Kubernetes"},
-	{pkgs: []string{"announce/services"}, own: []string{"announce", "announce/pool", "internal/atomicfile", "netrules"}, test: []string{"dataplane/nettest", "internal/rtnetlink"}, never: kubernetesMachinery, why: "it knows Services and the segment, and nothing of the node agent"},
+	{pkgs: []string{"announce/services"}, own: []string{"announce", "announce/bgp", "announce/pool", "internal/atomicfile", "netrules"}, test: []string{"announce/bgp/birdtest", "dataplane/nettest", "internal/rtnetlink"}, never: kubernetesMachinery, why: "it knows Services and the segment, and nothing of the node agent"},
 	{pkgs: []string{"alive"}, own: []string{"internal/atomicfile"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "it knows hosts and no cluster"},
 	{pkgs: []string{"announce"}, own: []string{"internal/rtnetlink"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "it knows an address and no cluster"},
 	{pkgs: []string{"controlplane/vip"}, never: everythingOfK8s, why: "it knows an address and no cluster"},

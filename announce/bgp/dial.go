@@ -1,0 +1,51 @@
+package bgp
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// dialer opens connections as a peering wants them.
+func (p Peering) dialer() *net.Dialer {
+	d := &net.Dialer{Timeout: answerWithin, KeepAlive: -1, Control: func(_, _ string, raw syscall.RawConn) (err error) {
+		closed := raw.Control(func(fd uintptr) { err = p.prepare(int(fd)) })
+		return cmp.Or(closed, err)
+	}}
+	if p.Source.IsValid() {
+		d.LocalAddr = &net.TCPAddr{IP: p.Source.AsSlice()}
+	}
+	return d
+}
+
+func (p Peering) prepare(fd int) error {
+	const networkControl = 0xc0 // CS6 (RFC 4594): switches let it go first on a full link
+	hops := 1
+	if p.Multihop || p.internal() {
+		hops = 255
+	}
+	key := unix.TCPMD5Sig{Addr: unix.SockaddrStorage{Family: unix.AF_INET}}
+	level, limit, class, at := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS, 2 // in a sockaddr, after the port
+	if p.Router.Addr().Is6() {
+		key.Addr.Family = unix.AF_INET6
+		level, limit, class, at = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS, 6 // and the flow label
+	}
+	if err := cmp.Or(unix.SetsockoptInt(fd, level, limit, hops), unix.SetsockoptInt(fd, level, class, networkControl)); err != nil {
+		return fmt.Errorf("set hop limit and class: %w", err)
+	}
+	if p.Password == "" {
+		return nil
+	}
+	if len(p.Password) > len(key.Key) {
+		return fmt.Errorf("TCP MD5 takes %d bytes at most: choose a shorter password", len(key.Key))
+	}
+	copy(key.Addr.Data[at:], p.Router.Addr().AsSlice())
+	key.Keylen = uint16(copy(key.Key[:], p.Password))
+	if err := unix.SetsockoptTCPMD5Sig(fd, unix.IPPROTO_TCP, unix.TCP_MD5SIG, &key); err != nil {
+		return fmt.Errorf("set the password (the kernel needs CONFIG_TCP_MD5SIG): %w", err)
+	}
+	return nil
+}

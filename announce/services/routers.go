@@ -1,0 +1,109 @@
+package services
+
+import (
+	"bytes"
+	"net/netip"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/tripod-cluster/tripod/announce/bgp"
+	"github.com/tripod-cluster/tripod/announce/pool"
+)
+
+// router is a BGPPeer. The API has checked it, and filled in its defaults.
+type router struct {
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              struct {
+		Address         netip.Addr           `json:"address"`
+		Port            uint16               `json:"port"`
+		SourceAddress   netip.Addr           `json:"sourceAddress"`
+		PeerASN         uint32               `json:"peerASN"`
+		LocalASN        uint32               `json:"localASN"`
+		NodeSelector    metav1.LabelSelector `json:"nodeSelector"`
+		IPFamilies      []corev1.IPFamily    `json:"ipFamilies"`
+		HoldTimeSeconds uint16               `json:"holdTimeSeconds"`
+		Multihop        bool                 `json:"multihop"`
+		PasswordKey     string               `json:"passwordKey"`
+	} `json:"spec"`
+	nodes labels.Selector
+}
+
+func (r *router) complete() (err error) {
+	r.nodes, err = metav1.LabelSelectorAsSelector(&r.Spec.NodeSelector)
+	return err
+}
+
+func (r *router) selects(n *corev1.Node) bool {
+	return n != nil && r.nodes.Matches(labels.Set(n.Labels))
+}
+
+// takes tells whether the router is told of an address of a pool.
+func (r *router) takes(a netip.Addr, p *addressPool) bool {
+	f := [2]corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol}[family(a)]
+	return (len(r.Spec.IPFamilies) == 0 || slices.Contains(r.Spec.IPFamilies, f)) && (len(p.Spec.BGP.Peers) == 0 || slices.Contains(p.Spec.BGP.Peers, r.Name))
+}
+
+// peering is how a node speaks to the router, but for the password.
+func (r *router) peering(self machine) bgp.Peering {
+	id := self.addrs[0]
+	if !id.IsValid() { // any number will do (RFC 6286); some routers want it to look like a host's address
+		v := score(self.name, 0)
+		id = netip.AddrFrom4([4]byte{1 + byte(v>>24)%126, byte(v >> 16), byte(v >> 8), byte(v)})
+	}
+	s := r.Spec
+	return bgp.Peering{Router: netip.AddrPortFrom(s.Address, s.Port), Source: s.SourceAddress, PeerASN: s.PeerASN, LocalASN: s.LocalASN,
+		ID: id, OtherHop: self.addrs[1-family(s.Address)], Hold: time.Duration(s.HoldTimeSeconds) * time.Second, Multihop: s.Multihop}
+}
+
+// addressPool is an AddressPool, as far as it is about routes.
+type addressPool struct {
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              struct {
+		Addresses []string `json:"addresses"`
+		Announce  []string `json:"announce"`
+		BGP       struct {
+			Peers           []string `json:"peers"`
+			Communities     []string `json:"communities"`
+			LocalPreference *uint32  `json:"localPreference"`
+		} `json:"bgp"`
+	} `json:"spec"`
+	route  bgp.Route
+	ranges []pool.Range
+}
+
+func (p *addressPool) has(a netip.Addr) bool {
+	return slices.ContainsFunc(p.ranges, func(r pool.Range) bool { return r.Contains(a) })
+}
+
+func (p *addressPool) complete() error {
+	for _, s := range p.Spec.Addresses {
+		if r, err := pool.ParseRange(s); err == nil { // the pool's status tells of the others
+			p.ranges = append(p.ranges, r)
+		}
+	}
+	p.route.Preference = p.Spec.BGP.LocalPreference
+	for _, s := range p.Spec.BGP.Communities {
+		c, err := bgp.ParseCommunity(s)
+		if err != nil {
+			return err
+		}
+		p.route.Communities = append(p.route.Communities, c)
+	}
+	return nil
+}
+
+// secret has the routers' passwords.
+type secret struct {
+	Data map[string][]byte `json:"data"`
+}
+
+func (s *secret) complete() error {
+	for key, b := range s.Data {
+		s.Data[key] = bytes.TrimRight(b, "\r\n") // of the file that it was made from
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package services
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/announce/bgp"
+	"github.com/tripod-cluster/tripod/announce/pool"
+)
+
+// told is what a router hears from this node.
+type told struct {
+	UID     types.UID   `json:"uid"` // of the BGPPeer
+	Peering bgp.Peering `json:"peering"`
+	Routes  bgp.Routes  `json:"routes"`
+}
+
+// speech is all that routers hear from this node, by the names of their BGPPeers.
+type speech map[string]told
+
+// addresses are those that any router is told of.
+func (s speech) addresses() map[netip.Addr]bool {
+	out := map[netip.Addr]bool{}
+	for _, t := range s {
+		for a := range t.Routes {
+			out[a] = true
+		}
+	}
+	return out
+}
+
+// site is all that decides about routes.
+type site struct {
+	self      *corev1.Node // nil: the cluster has it not
+	nodes     []*corev1.Node
+	services  []*corev1.Service
+	claims    map[netip.Addr]claim
+	routers   map[string]*router
+	pools     map[string]*addressPool
+	passwords map[string][]byte
+}
+
+// plan says what this node tells which router, and why some are told nothing. It is pure; was is the plan before.
+func (s site) plan(was speech) (speech, error) {
+	out := speech{}
+	var errs []error
+	first := map[netip.AddrPort]string{}
+	for _, name := range slices.Sorted(maps.Keys(s.routers)) {
+		r := s.routers[name]
+		if !r.selects(s.self) {
+			continue
+		}
+		p := r.peering(see(s.self, true))
+		if other, ok := first[p.Router]; ok { // each session would end the other
+			errs = append(errs, fmt.Errorf("BGPPeer %s is left out: %s is the same router; give them other nodes", name, other))
+			continue
+		}
+		first[p.Router] = name
+		if key := r.Spec.PasswordKey; key != "" {
+			if len(s.passwords[key]) == 0 {
+				errs = append(errs, fmt.Errorf("BGPPeer %s has no password: put it at key %s of Secret %s/%s", name, key, metav1.NamespaceSystem, pool.Passwords))
+			}
+			// A Secret that is deleted and made anew ends no session.
+			if p.Password = cmp.Or(string(s.passwords[key]), was[name].Peering.Password); p.Password == "" {
+				continue
+			}
+		}
+		out[name] = told{r.UID, p, s.routes(r, was[name].Routes)}
+	}
+	return out, errors.Join(errs...)
+}
+
+// routes are those for one router.
+func (s site) routes(r *router, was bgp.Routes) bgp.Routes {
+	type kind struct {
+		pool   string
+		family int
+	}
+	out, speakers, self := bgp.Routes{}, map[kind][]machine{}, see(s.self, true)
+	for a, c := range s.claims {
+		p := s.routedBy(c.given)
+		if p == nil || !r.takes(a, p) {
+			continue
+		}
+		k := kind{p.Name, family(a)}
+		if speakers[k] == nil {
+			speakers[k] = s.speakers(a, p)
+		}
+		if draws, first := attracts(c, self, speakers[k]); draws {
+			route := p.route
+			route.Standby = c.sticky && !first
+			out[a] = route
+		}
+	}
+	for a, route := range was { // of a Service that was replaced without the mark, which the control plane puts back
+		if _, ok := s.claims[a]; !ok && slices.ContainsFunc(s.services, func(svc *corev1.Service) bool { return names(svc, a) }) {
+			out[a] = route
+		}
+	}
+	return out
+}
+
+// routedBy is the pool that says who hears of an address, and with which communities; nil: nobody does. The mark alone
+// does not count, since the Service's owner can write it.
+func (s site) routedBy(g pool.Given) *addressPool {
+	p := s.pools[g.Pool]
+	if p == nil || !g.Way.Routed() || !slices.Contains(p.Spec.Announce, "BGP") {
+		return nil
+	}
+	if !p.has(g.Addr) { // it has shrunk, unless the address is another's
+		for _, other := range s.pools {
+			if other.has(g.Addr) {
+				return nil
+			}
+		}
+	}
+	return p
+}
+
+// speakers are the nodes that have a router for such an address.
+func (s site) speakers(a netip.Addr, p *addressPool) (out []machine) {
+	for _, n := range s.nodes {
+		for _, r := range s.routers {
+			if r.takes(a, p) && r.selects(n) {
+				out = append(out, see(n, true))
+				break
+			}
+		}
+	}
+	return out
+}
+
+// attracts says whether a node draws an address's traffic: all do that are as fit for it as the first choice.
+func attracts(c claim, self machine, nodes []machine) (draws, first bool) {
+	if self.excluded || c.near && !c.on[self.name] {
+		return false, false
+	}
+	name, _ := choose(c, nodes)
+	i := slices.IndexFunc(nodes, func(m machine) bool { return m.name == name })
+	if i < 0 { // none is Ready, which says more of the control plane than of them
+		return true, true
+	}
+	return self.alive && self.rank(c.addr) == nodes[i].rank(c.addr), name == self.name
+}

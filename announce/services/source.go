@@ -1,0 +1,94 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/dynamic/dynamicinformer"
+	"k8s.io/client-go/tools/cache"
+)
+
+// source is objects of the API that are watched only while they are needed. It serves one goroutine.
+type source[T any, P interface {
+	*T
+	complete() error
+}] struct {
+	client          dynamic.Interface
+	resource        schema.GroupVersionResource
+	namespace, name string // empty: all
+	wake            bell
+
+	informer cache.SharedIndexInformer
+	stop     func()
+	failure  atomic.Pointer[error]
+	last     map[string]P
+}
+
+// read returns the objects by name; known is false until they have come. One that cannot be read stays as it was, and is
+// named by the error.
+func (s *source[T, P]) read(ctx context.Context, needed bool) (all map[string]P, known bool, err error) {
+	if !needed {
+		if s.informer != nil {
+			s.stop()
+			s.informer, s.last = nil, nil
+		}
+		return nil, true, nil
+	}
+	if s.informer == nil {
+		s.watch(ctx)
+	}
+	if !s.informer.HasSynced() {
+		if failed := s.failure.Load(); failed != nil {
+			err = *failed
+		}
+		return nil, false, err
+	}
+	all = map[string]P{}
+	var errs []error
+	for _, o := range s.informer.GetStore().List() {
+		u, v := o.(*unstructured.Unstructured), P(new(T))
+		b, err := u.MarshalJSON()
+		if err = cmp.Or(err, json.Unmarshal(b, v), v.complete()); err != nil {
+			errs = append(errs, fmt.Errorf("mend %s %s: %w", u.GetKind(), u.GetName(), err))
+			v = s.last[u.GetName()]
+		}
+		if v != nil {
+			all[u.GetName()] = v
+		}
+	}
+	s.last = all
+	return all, true, errors.Join(errs...)
+}
+
+func (s *source[T, P]) watch(ctx context.Context) {
+	ctx, s.stop = context.WithCancel(ctx)
+	informer := dynamicinformer.NewFilteredDynamicInformer(s.client, s.resource, s.namespace, 0, nil, func(o *metav1.ListOptions) {
+		if s.name != "" { // a node may read no other
+			o.FieldSelector = "metadata.name=" + s.name
+		}
+	}).Informer()
+	// Neither fails before the informer runs.
+	_, _ = informer.AddEventHandler(s.wake.on(func(_, _ any) bool { return true }))
+	_ = informer.SetWatchErrorHandler(func(_ *cache.Reflector, err error) {
+		s.failure.Store(&err)
+		s.wake.ring()
+	})
+	s.informer = informer
+	s.failure.Store(nil)
+	go informer.RunWithContext(ctx)
+	go func() {
+		select {
+		case <-informer.HasSyncedChecker().Done():
+			s.wake.ring()
+		case <-ctx.Done():
+		}
+	}()
+}

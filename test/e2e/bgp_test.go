@@ -1,0 +1,96 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/announce/bgp/birdtest"
+)
+
+const rack = `
+apiVersion: v1
+kind: Secret
+metadata: {name: bgp-passwords}
+stringData: {switch: sesame}
+---
+apiVersion: network.tripod.dev/v1
+kind: BGPPeer
+metadata: {name: switch}
+spec: {address: %q, peerASN: 64500, localASN: 4200000001, passwordKey: switch, holdTimeSeconds: 30} # a busy machine is no dead host
+---
+apiVersion: network.tripod.dev/v1
+kind: AddressPool
+metadata: {name: routed}
+spec: {addresses: [%q], namespaces: [%s], announce: [BGP], bgp: {communities: ["64500:7"]}}
+`
+
+// TestARouterSendsToEveryNode: the switch is a router, and learns a Service's address from all hosts. Its clients see
+// nothing of a noded that restarts or is killed; a host that is cordoned, or has no pod with policy Local, withdraws.
+func TestARouterSendsToEveryNode(t *testing.T) {
+	whole(t)
+	ns := namespace(t)
+	self, addr, version := strings.TrimSuffix(cluster.Addr(0), "0"), "198.51.100.7", "4" // NET.1 is the switch's
+	if strings.Contains(self, ":") {
+		addr, version = "2001:db8:7::7", "6"
+	}
+	neighbours := ""
+	for i := 1; i <= hosts; i++ {
+		neighbours += fmt.Sprintf(`protocol bgp from node { local as 64500; neighbor %s as 4200000001; password "sesame"; ipv%s { import all; export none; }; }`, cluster.Addr(i), version)
+	}
+	router := birdtest.Start(t, "/run/netns/"+outside(), neighbours)
+	byPorts := func(on string) {
+		if _, err := cluster.Run(context.Background(), "sysctl", "net.ipv"+version+".fib_multipath_hash_policy="+on); err != nil {
+			t.Error(err)
+		}
+	}
+	byPorts("1")
+	t.Cleanup(func() {
+		byPorts("0")
+		kubectl(t, "-n", "kube-system", "delete", "--ignore-not-found", "bgppeer/switch", "addresspool/routed", "secret/bgp-passwords")
+		kubectl(t, "uncordon", cluster.Host(1))
+	})
+	manifest(t, "kube-system", fmt.Sprintf(rack, self, addr, ns))
+	manifest(t, ns, strings.Replace(site, "type: NodePort", fmt.Sprintf("type: LoadBalancer\n  externalTrafficPolicy: Local\n  loadBalancerIP: %q", addr), 1))
+	paths := func(n int) {
+		t.Helper()
+		eventually(t, time.Minute, fmt.Sprintf("%d hosts announce %s", n, addr), func() error {
+			if out := router.Ask("show route all"); strings.Count(out, "(64500,7)") != n {
+				return fmt.Errorf("%s\nevents: %v", out, events(t, "default", "switch"))
+			}
+			return nil
+		})
+	}
+	pods := waitReady(t, ns, "app=site", 3)
+	paths(3)
+	from := route{outside(), "http://" + net.JoinHostPort(addr, "80")}
+	settle(t, []route{from}, pods) // each pod is reached through its own host alone
+
+	l := startLoad(t, []route{from, from, from})
+	in(t, 1, "systemctl restart noded")
+	in(t, 2, "systemctl kill --kill-who=main --signal=KILL noded")
+	for i := 1; i <= 2; i++ {
+		eventually(t, time.Minute, "the session is back", func() error {
+			if out, err := tryIn(i, "noded status"); err != nil || !strings.Contains(out, "1 routes, established") {
+				return fmt.Errorf("%s: %w", out, err)
+			}
+			return nil
+		})
+	}
+	l.more(t, 100)
+	l.finish(t)
+
+	kubectl(t, "cordon", cluster.Host(1))
+	paths(2)
+	scale(t, ns, "site", 1)
+	paths(1)
+
+	for namespace, secret := range map[string]string{"kube-system": "secret/other", ns: "secret/bgp-passwords"} {
+		if _, err := tryKubectl("auth", "can-i", "watch", secret, "-n", namespace, "--as=system:node:"+cluster.Host(1), "--as-group=system:nodes"); err == nil {
+			t.Errorf("a node may read %s of %s", secret, namespace)
+		}
+	}
+}
