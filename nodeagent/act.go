@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
@@ -152,6 +153,9 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 	handler, err := w.a.runtimeHandler(ctx, pod)
 	if err == nil {
 		err = w.insist(pod, unmet.UserNamespace(pod))
+	}
+	if err == nil {
+		err = bandwidth.Check(pod) // the runtime reads them too, and refuses less clearly
 	}
 	if err != nil {
 		w.warn(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())

@@ -18,6 +18,7 @@
 //	probes       liveness, readiness and startup probes
 //	parts        what each thing is that containers get from their node
 //	volumes      a pod's volumes; each kind is a package below it
+//	bandwidth    limits of what a pod receives and sends
 //	podfiles     files and directories that containers see: modes, groups, no way out of a volume
 //	tokens       ServiceAccount tokens that are bound to pods
 //	blockdevice  file systems of devices: made where there is nothing, checked, mounted

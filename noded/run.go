@@ -223,12 +223,16 @@ func (d *daemon) parts() error {
 	if d.csi, err = newCSIDrivers(driversRoot, d.name, d.kube, d.clock.Now, d.log); err != nil {
 		return err
 	}
+	shaper, err := d.shaper()
+	if err != nil {
+		return err
+	}
 	kinds, inUse := d.allKinds(cfg)
 	d.agent, err = nodeagent.New(nodeagent.Config{
 		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, EvictionHard: thresholds, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
-		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.policy}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	})
 	if err != nil {
 		return err

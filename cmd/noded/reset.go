@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/disks/pools"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
@@ -96,6 +97,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	step("give up load balancers' addresses", noded.ResetBalancers(cfg))
 	step("remove Service rules", cleanRules(ctx, cfg))
 	step("remove the rules of network policies", guard.Remove())
+	step("remove the limits of bandwidth", bandwidth.Reset())
 	step("remove the pod network", network.Reset(cfg.Network.CNIConfDir))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("the state of the node is kept, since not all could be removed: mend it and run `noded reset` again: %w", err)

@@ -71,7 +71,8 @@ var rooms = []room{
 		why: "the agent puts these together; they know it not"},
 	{pkgs: []string{"nodeagent/bootstrap", "nodeagent/clusterdns", "nodeagent/config", "nodeagent/network", "nodeagent/peers"}, own: []string{"disks", "internal/atomicfile", "internal/rtnetlink", "internal/sysctl", "netrules", "networks", "nodeagent/cgroups", "nodeagent/node", "nodeagent/peers", "nodeagent/unmet", "pki"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "these run beside the agent, and without it"},
-	{pkgs: []string{"nodeagent"}, own: []string{"nodeagent/cgroups", "nodeagent/cri", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/mounts", "nodeagent/node", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/probes", "nodeagent/status", "nodeagent/unmet", "nodeagent/usage", "nodeagent/volumes", "nodeagent/volumes/kind"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
+	{pkgs: []string{"nodeagent/bandwidth"}, own: []string{"internal/rtnetlink", "nodeagent/parts"}, test: []string{"dataplane/nettest"}, never: kubernetesMachinery, why: "it is a part of pods, and knows their links alone"},
+	{pkgs: []string{"nodeagent"}, own: []string{"nodeagent/bandwidth", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/mounts", "nodeagent/node", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/probes", "nodeagent/status", "nodeagent/unmet", "nodeagent/usage", "nodeagent/volumes", "nodeagent/volumes/kind"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "the agent asks parts, and knows no kind of volume by name"},
 
 	{pkgs: []string{"netrules"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "the kernel's side stands alone"},

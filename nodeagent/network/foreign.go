@@ -69,6 +69,9 @@ func foreignConfig(dir string) (foreign, before string, err error) {
 		if e.IsDir() || e.Name() == cniFile || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
 			continue
 		}
+		if to, err := os.Readlink(filepath.Join(dir, e.Name())); err == nil && filepath.Base(to) == cniFile {
+			continue // ours by another name, which keeps an add-on from writing its own
+		}
 		// What cannot be read counts: somebody is about to write it.
 		n, err := readConfig(filepath.Join(dir, e.Name()))
 		switch {

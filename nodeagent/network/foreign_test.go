@@ -62,6 +62,13 @@ func TestOnlyANetworkForPodsIsAChoiceAgainstOurs(t *testing.T) {
 			t.Errorf("%s with %.60s…: found %q, %q, %v; want %q", tc.file, tc.text, got, before, err, want)
 		}
 	}
+	dir := t.TempDir()
+	if err := os.Symlink(cniFile, filepath.Join(dir, "10-kuberouter.conflist")); err != nil {
+		t.Fatal(err)
+	}
+	if got, before, err := foreignConfig(dir); got+before != "" || err != nil {
+		t.Errorf("a link to ours: %q, %q, %v", got, before, err)
+	}
 	if got, before, err := foreignConfig(filepath.Join(t.TempDir(), "none")); got+before != "" || err != nil {
 		t.Errorf("no directory: %q, %q, %v", got, before, err)
 	}

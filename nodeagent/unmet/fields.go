@@ -83,7 +83,7 @@ func Told(pod *v1.Pod) []string {
 	}
 	for _, a := range []string{"kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"} {
 		_, set := pod.Annotations[a]
-		is(set, "annotation %s", a)
+		is(set && pod.Spec.HostNetwork, "annotation %s, since it is on its host's network", a)
 	}
 	return out
 }

@@ -157,7 +157,8 @@ func TestUsersAreToldWhatHasNoEffect(t *testing.T) {
 		c.Lifecycle = &v1.Lifecycle{StopSignal: ptr(v1.SIGUSR1)}
 	})
 	p.ObjectMeta = metav1.ObjectMeta{Annotations: map[string]string{"kubernetes.io/ingress-bandwidth": "1M"}}
-	want := []string{"stopSignal of container a, unless containerd is 2.3 or newer", "annotation kubernetes.io/ingress-bandwidth"}
+	p.Spec.HostNetwork = true
+	want := []string{"stopSignal of container a, unless containerd is 2.3 or newer", "annotation kubernetes.io/ingress-bandwidth, since it is on its host's network"}
 	if got := Told(p); !slices.Equal(got, want) {
 		t.Errorf("told %q", got)
 	}

@@ -1,0 +1,73 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// metered is a friend of the town's servers, with a mistake in its annotations.
+const metered = `
+apiVersion: v1
+kind: Pod
+metadata:
+  name: metered
+  labels: {app: friend, metered: "yes"}
+  annotations: {kubernetes.io/ingress-bandwidth: 1Mbit}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers:
+  - {name: sh, image: "tripod.local/client:1", command: [sleep, "100000"]}
+`
+
+// TestBandwidth: limits hold in both directions, through Services and beside policies, and leave nothing.
+func TestBandwidth(t *testing.T) {
+	w := newTown(t)
+	// 250 kB take 1.9 s at 1M, after the burst. A busy machine only adds to that.
+	held := func(pod string) error {
+		out, err := tryKubectl("-n", w.ns, "exec", pod, "--", "curl", "-sSf", "-o", "/dev/null", "--max-time", "60", "-w", "%{time_total}", "http://web/size?n=250000")
+		if took, _ := time.ParseDuration(strings.TrimSpace(out) + "s"); err == nil && took < 1800*time.Millisecond {
+			err = fmt.Errorf("%s had 250 kB in %s s", pod, out)
+		}
+		return err
+	}
+	devices := func(want int) {
+		t.Helper()
+		for i := 1; i <= hosts; i++ {
+			eventually(t, 2*time.Minute, fmt.Sprintf("host %d limits what %d pods send", i, want), func() error {
+				out, err := tryIn(i, "tc qdisc show")
+				if err == nil && strings.Count(out, "dev tripodb") != want {
+					err = fmt.Errorf("it has:\n%s", out)
+				}
+				return err
+			})
+		}
+	}
+
+	manifest(t, w.ns, metered)
+	eventually(t, time.Minute, "the mistake is told", func() error {
+		out, err := tryKubectl("-n", w.ns, "get", "events", "--field-selector", "involvedObject.name=metered")
+		if err == nil && !strings.Contains(out, `ingress-bandwidth is "1Mbit"`) {
+			err = fmt.Errorf("events:\n%s", out)
+		}
+		return err
+	})
+	kubectl(t, "-n", w.ns, "annotate", "--overwrite", "pod", "metered", "kubernetes.io/ingress-bandwidth=1M")
+	waitReady(t, w.ns, "metered=yes", 1)
+	w.expect("the Service answers", "metered", 1, "web")
+	if err := held("metered"); err != nil {
+		t.Error(err)
+	}
+
+	kubectl(t, "-n", w.ns, "annotate", "pods", "-l", "app=web", "kubernetes.io/egress-bandwidth=1M")
+	devices(1)
+	eventually(t, time.Minute, "running servers are limited", func() error { return held(w.friends[0].Name) })
+	manifest(t, w.ns, allowFriends)
+	all := w.servers()
+	w.expect("strangers may not", w.strangers[0].Name, 0, all...)
+	w.expect("friends may", "metered", len(all), all...)
+
+	kubectl(t, "-n", w.ns, "delete", "daemonset", "web")
+	devices(0)
+}
