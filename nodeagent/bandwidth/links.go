@@ -1,14 +1,9 @@
 package bandwidth
 
 import (
-	"bytes"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -29,31 +24,6 @@ func listLinks() ([]netlink.Link, error) {
 		return nil, fmt.Errorf("look for links that limit the bandwidth of pods: %w", err)
 	}
 	return links, nil
-}
-
-// linkOf finds the host's end of a pod's link; nil without one. CRI does not tell it, and what the bridge has learnt
-// is the pod's own word; the files of the runtime's CNI library (kind cniCacheV1) have it.
-func linkOf(results string, pod types.UID) netlink.Link {
-	files, _ := filepath.Glob(filepath.Join(results, "*-eth0")) // the pattern is sound
-	for _, file := range files {
-		var cached struct {
-			CNIArgs [][2]string
-			Result  struct {
-				Interfaces []struct{ Name, Sandbox string }
-			}
-		}
-		b, err := os.ReadFile(file)
-		if err != nil || !bytes.Contains(b, []byte(pod)) || json.Unmarshal(b, &cached) != nil ||
-			!slices.Contains(cached.CNIArgs, [2]string{"K8S_POD_UID", string(pod)}) {
-			continue
-		}
-		for _, i := range cached.Result.Interfaces {
-			if l, err := netlink.LinkByName(i.Name); err == nil && i.Sandbox == "" && l.Type() == "veth" {
-				return l
-			}
-		}
-	}
-	return nil
 }
 
 func mark(l netlink.Link, pod types.UID) error {

@@ -3,12 +3,14 @@ package bandwidth
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/vishvananda/netlink"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -17,9 +19,9 @@ import (
 
 // Config is what New needs.
 type Config struct {
-	Results string                // where the runtime keeps what the CNI plugins answered for each pod
-	Other   func() string         // who else makes the pods' network; "": nobody
-	Warn    func(*v1.Pod, string) // is told once why a pod runs without what it asks for
+	Link  func(types.UID) netlink.Link // the host's end of a pod's link; nil without one
+	Other func() string                // who else makes the pods' network; "": nobody
+	Warn  func(*v1.Pod, string)        // is told once why a pod runs without what it asks for
 }
 
 // Shaper is the part of pods that limits their traffic. It keeps none from running.
@@ -104,10 +106,10 @@ func (s *Shaper) apply(pod *v1.Pod, sandbox bool) error {
 		}
 		return fmt.Errorf("that is left to the network of %s, which may not do it", other)
 	}
-	link := linkOf(s.cfg.Results, pod.UID)
+	link := s.cfg.Link(pod.UID)
 	switch {
 	case link == nil && sandbox:
-		return fmt.Errorf("no file in %s names its link: delete the pod to have it made anew", s.cfg.Results)
+		return errors.New("no CNI result of the runtime names its link: delete the pod to have it made anew")
 	case link == nil:
 		return nil
 	case err != nil:

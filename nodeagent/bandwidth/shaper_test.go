@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"net"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -97,12 +96,11 @@ func newRig(t *testing.T) *rig {
 	t.Cleanup(func() {
 		r.must(errors.Join(netlink.LinkDel(veth), netlink.LinkDel(bridge), r.host.Close(), r.pod.Close(), Reset()))
 	})
-	dir := t.TempDir()
-	for i := range 2 { // the first is of a sandbox before a reboot
-		r.must(os.WriteFile(fmt.Sprintf("%s/tripod-%d-eth0", dir, i), fmt.Appendf(nil, `{"kind":"cniCacheV1","cniArgs":[["IgnoreUnknown","1"],["K8S_POD_UID","uid-1"]],
-			"result":{"interfaces":[{"name":"cni0"},{"name":"veth%d"},{"name":"eth0","sandbox":"/var/run/netns/cni-1"}]}}`, i), 0o600))
+	link := func(pod types.UID) netlink.Link {
+		l, _ := netlink.LinkByName(strings.Replace(string(pod), "uid-", "veth", 1)) // nil then
+		return l
 	}
-	r.start(Config{Results: dir, Other: func() string { return r.other }, Warn: func(_ *v1.Pod, why string) { r.warned = append(r.warned, why) }})
+	r.start(Config{Link: link, Other: func() string { return r.other }, Warn: func(_ *v1.Pod, why string) { r.warned = append(r.warned, why) }})
 	return r
 }
 

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	cniFile   = "10-tripod.conflist"
-	cniName   = "tripod"
-	cniBridge = "cni0"
+	cniFile    = "10-tripod.conflist"
+	cniName    = "tripod"
+	cniVersion = "0.4.0"
+	cniBridge  = "cni0"
 	// ipamDir holds host-local's leases. It is gone after a reboot, as every
 	// pod that had one is: a lease never outlives its pod by a power cut.
 	ipamDir = "/run/tripod-cni"
@@ -34,7 +35,7 @@ func cniConfig(blocks []netip.Prefix, mtu int) ([]byte, error) {
 		ranges = append(ranges, []any{map[string]any{"subnet": b.Masked().String()}})
 	}
 	conf := map[string]any{
-		"cniVersion": "0.4.0",
+		"cniVersion": cniVersion,
 		"name":       cniName,
 		"plugins": []any{
 			map[string]any{
@@ -52,11 +53,15 @@ func cniConfig(blocks []netip.Prefix, mtu int) ([]byte, error) {
 					"ranges":  ranges,
 				},
 			},
-			map[string]any{"type": "portmap", "capabilities": map[string]any{"portMappings": true}, "snat": true},
+			portmapConfig(),
 		},
 	}
 	b, err := json.MarshalIndent(conf, "", "  ")
 	return append(b, '\n'), err
+}
+
+func portmapConfig() map[string]any {
+	return map[string]any{"type": "portmap", "capabilities": map[string]any{"portMappings": true}, "snat": true}
 }
 
 // writeCNI puts the configuration in place if it differs, by rename: the runtime

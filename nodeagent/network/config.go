@@ -62,7 +62,7 @@ func (c Config) withDefaults() Config {
 		c.CNIBinDirs = []string{"/usr/lib/cni", "/opt/cni/bin"}
 	}
 	if c.resultsDir == "" {
-		c.resultsDir = ResultsDir
+		c.resultsDir = resultsDir
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()

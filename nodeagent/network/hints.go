@@ -114,7 +114,7 @@ func refusing(c *nftables.Conn, pods netip.Prefix) ([]string, error) {
 
 func advice(t *nftables.Table, closed map[nftables.ChainHook]string, pods netip.Prefix) string {
 	if t.Name == "firewalld" {
-		return fmt.Sprintf("firewalld refuses what pods send: `firewall-cmd --permanent --zone=trusted --add-source=%s`, then `firewall-cmd --reload`", pods)
+		return fmt.Sprintf("firewalld refuses what pods send: `firewall-cmd --permanent --zone=trusted --add-source=%s`, the same for the other nodes' addresses, then `firewall-cmd --reload`", pods)
 	}
 	ip := "ip"
 	if pods.Addr().Is6() {

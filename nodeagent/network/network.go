@@ -47,6 +47,7 @@ type Network struct {
 	advertised []string // links that hear routers
 	modprobed  bool     // br_netfilter was asked for
 	kernel     sysctl.Keeper
+	mended     map[string]sandbox // those whose host ports were written again, by ID
 	// badResults are CNI results that said nothing at the last look.
 	badResults map[string]bool
 
@@ -64,7 +65,7 @@ func New(cfg Config) (*Network, error) {
 	if err := cfg.check(); err != nil {
 		return nil, fmt.Errorf("pod network: %w", err)
 	}
-	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{},
+	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{}, mended: map[string]sandbox{},
 		ready: errors.New("pod network: not set up yet")}
 	if why := cfg.withoutIPv6(); why != "" && n.has(ipv6) {
 		if n.primary() == ipv6 {
@@ -154,6 +155,7 @@ func (n *Network) Run(ctx context.Context) error {
 			return nil
 		case <-look.C:
 			_ = n.keepSettings() // the next turn has the error
+			n.dropHostPorts(ctx)
 			if len(n.badResults) > 0 {
 				n.lookAtResults()
 			}

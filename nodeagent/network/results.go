@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 )
 
-// ResultsDir is where the runtime's CNI library keeps what the plugins answered for each pod.
-const ResultsDir = "/var/lib/cni/results"
+// resultsDir is where the runtime's CNI library keeps what the plugins answered for each pod.
+const resultsDir = "/var/lib/cni/results"
 
 // cleanResults removes results that say nothing: a power cut, or a full disk, leaves them empty or cut off, and then no
 // sandbox with such a one can be taken down. Without it, it can. The library writes them in place, so one that is bad

@@ -45,7 +45,7 @@ func running(t *testing.T) {
 	}
 	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
 	n, err := New(Config{NodeName: "n1", NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ClusterCIDRs: prefixes(both, podNet), ServiceCIDRs: prefixes(both, serviceNet),
-		CNIConfDir: t.TempDir(), Nodes: inf.Core().V1().Nodes()})
+		CNIConfDir: t.TempDir(), resultsDir: t.TempDir(), Nodes: inf.Core().V1().Nodes()})
 	if err != nil {
 		t.Fatal(err)
 	}

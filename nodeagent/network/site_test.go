@@ -77,14 +77,15 @@ type site struct {
 // host is a node with one pod.
 type host struct {
 	*space
-	site              *site
-	number            int
-	name              string
-	ip                map[family]string
-	blocks            []family
-	pod               *pod
-	conf, bin, leases string
-	net               *Network
+	site            *site
+	number          int
+	name            string
+	ip              map[family]string
+	blocks          []family
+	pod             *pod
+	conf, bin       string
+	leases, results string
+	net             *Network
 }
 
 func newSite(t *testing.T, mode VXLANMode) *site {
@@ -104,7 +105,7 @@ func (k kind) site(t *testing.T) *site {
 	inf.Start(t.Context().Done())
 	until(t, "the cache", s.nodes.Informer().HasSynced)
 	for i := 1; i <= 2; i++ {
-		h := &host{space: newSpace(t), site: s, number: i, name: fmt.Sprintf("n%d", i), conf: t.TempDir(), bin: t.TempDir(), leases: t.TempDir()}
+		h := &host{space: newSpace(t), site: s, number: i, name: fmt.Sprintf("n%d", i), conf: t.TempDir(), bin: t.TempDir(), leases: t.TempDir(), results: t.TempDir()}
 		h.ip = s.plug(h.space, i)
 		for _, p := range []string{"bridge", "host-local", "portmap", "loopback"} {
 			if err := os.Symlink(filepath.Join(pluginDir, p), filepath.Join(h.bin, p)); err != nil {
@@ -166,7 +167,7 @@ func (h *host) restart(cluster []family) {
 	h.t.Helper()
 	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan,
 		ClusterCIDRs: prefixes(cluster, podNet), ServiceCIDRs: prefixes(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
-		APIPort: 6443, CNIConfDir: h.conf, CNIBinDirs: []string{h.bin}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
+		APIPort: 6443, resultsDir: h.results, CNIConfDir: h.conf, CNIBinDirs: []string{h.bin}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -192,6 +193,8 @@ type pod struct {
 	ports  []any
 	result json.RawMessage
 }
+
+func (p *pod) id() string { return fmt.Sprintf("pod%06d", p.fd) }
 
 // addPod makes a pod whose port 8080 is at these ports of the host.
 func (h *host) addPod(hostPorts ...int) *pod {
@@ -237,7 +240,7 @@ func (h *host) cni(command string, p *pod) error {
 		}
 		cmd := exec.Command(filepath.Join(h.bin, conf["type"].(string)))
 		cmd.Stdin = bytes.NewReader(in)
-		cmd.Env = append(os.Environ(), "CNI_COMMAND="+command, fmt.Sprint("CNI_CONTAINERID=pod", p.fd), "CNI_NETNS="+p.path(), "CNI_IFNAME=eth0", "CNI_PATH="+h.bin)
+		cmd.Env = append(os.Environ(), "CNI_COMMAND="+command, "CNI_CONTAINERID="+p.id(), "CNI_NETNS="+p.path(), "CNI_IFNAME=eth0", "CNI_PATH="+h.bin)
 		out, err := cmd.Output()
 		if err != nil {
 			return fmt.Errorf("%s of %s: %w: %s", command, conf["type"], err, out)
@@ -246,7 +249,13 @@ func (h *host) cni(command string, p *pod) error {
 			p.result = out
 		}
 	}
-	return nil
+	file := filepath.Join(h.results, list.Name+"-"+p.id()+"-eth0")
+	if command == "DEL" {
+		return os.Remove(file)
+	}
+	b, err = json.Marshal(map[string]any{"kind": "cniCacheV1", "containerId": p.id(), "networkName": list.Name, "result": p.result,
+		"cniArgs": [][]string{{"K8S_POD_UID", p.id()}}, "capabilityArgs": map[string]any{"portMappings": p.ports}})
+	return errors.Join(err, os.WriteFile(file, b, 0o600))
 }
 
 // talk connects to another namespace at its address. Each call of the result sends full packets both ways.

@@ -36,6 +36,7 @@ func (n *Network) Sync(ctx context.Context) error {
 		err = n.standAside(ctx, foreign)
 	} else {
 		p, err = n.build(ctx, ups)
+		hints = append(hints, n.mendHostPorts(ctx)...)
 	}
 	errs = append(errs, err, n.routeServices(ups)) // after the bridge, whose address may be their source
 	n.setHints(slices.Concat(n.lacks, hints, n.look(foreign, before, p)))

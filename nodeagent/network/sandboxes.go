@@ -1,0 +1,72 @@
+package network
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// sandbox is what the runtime's CNI library has noted of a pod's network (a file of the kind cniCacheV1). CRI does not
+// tell it, and what the bridge has learnt is the pods' own word.
+type sandbox struct {
+	ContainerID, NetworkName string
+	CNIArgs                  [][2]string
+	CapabilityArgs           struct{ PortMappings []json.RawMessage }
+	Result                   json.RawMessage
+}
+
+// sandboxes reads those whose files have a word in them. Some may be of before a reboot.
+func (n *Network) sandboxes(word string) (out []sandbox) {
+	files, _ := filepath.Glob(filepath.Join(n.cfg.resultsDir, "*-eth0")) // the pattern is sound
+	for _, file := range files {
+		var s sandbox
+		if b, err := os.ReadFile(file); err == nil && bytes.Contains(b, []byte(word)) && json.Unmarshal(b, &s) == nil {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// attachment is where a sandbox is on this host.
+type attachment struct {
+	link      netlink.Link // the host's end; nil: the sandbox is no more
+	namespace string
+	ips       []netip.Addr
+}
+
+func (s sandbox) attachment() (a attachment) {
+	var result struct {
+		Interfaces []struct{ Name, Sandbox string }
+		IPs        []struct{ Address netip.Prefix }
+	}
+	if json.Unmarshal(s.Result, &result) != nil {
+		return a
+	}
+	for _, i := range result.Interfaces {
+		if i.Sandbox != "" {
+			a.namespace = i.Sandbox
+		} else if l, err := netlink.LinkByName(i.Name); err == nil && l.Type() == "veth" {
+			a.link = l
+		}
+	}
+	for _, ip := range result.IPs {
+		a.ips = append(a.ips, ip.Address.Addr())
+	}
+	return a
+}
+
+// LinkOf finds the host's end of a pod's link; nil without one. Any goroutine may call it.
+func (n *Network) LinkOf(pod types.UID) netlink.Link {
+	for _, s := range n.sandboxes(string(pod)) {
+		if l := s.attachment().link; l != nil && slices.Contains(s.CNIArgs, [2]string{"K8S_POD_UID", string(pod)}) {
+			return l
+		}
+	}
+	return nil
+}
