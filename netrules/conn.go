@@ -118,6 +118,9 @@ func (c *conn) receive(f func(message)) error {
 }
 
 func (c *conn) send(b []byte) error {
+	if len(b) > sockBytes { // if this is not allowed, sending tells
+		_ = unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, len(b))
+	}
 	for {
 		err := unix.Sendto(c.fd, b, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
 		if err != unix.EINTR {

@@ -195,6 +195,16 @@ func From(f Family, p netip.Prefix) Match {
 	return Match{f.ip() + " saddr " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, false) }}
 }
 
+// FromOutside matches packets whose source is not in a prefix.
+func FromOutside(f Family, p netip.Prefix) Match {
+	return Match{f.ip() + " saddr != " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, true) }}
+}
+
+// Toward matches packets whose destination is in a prefix.
+func Toward(f Family, p netip.Prefix) Match {
+	return Match{f.ip() + " daddr " + p.Masked().String(), func(w *buffer) { w.addr(f, true, p, false) }}
+}
+
 // NotTo matches packets whose destination is in no element of a set.
 func NotTo(f Family, set string) Match {
 	return Match{f.ip() + " daddr != @" + set, func(w *buffer) {
@@ -204,13 +214,18 @@ func NotTo(f Family, set string) Match {
 }
 
 // FromThisHost matches packets whose source is an address of this machine.
-func FromThisHost() Match {
-	return Match{"fib saddr type local", func(w *buffer) {
-		const resultType, bySource, local = 3, 1, 2 // NFT_FIB_RESULT_ADDRTYPE, NFTA_FIB_F_SADDR, RTN_LOCAL
+func FromThisHost() Match { return thisHost("saddr", unix.NFTA_FIB_F_SADDR) }
+
+// ToThisHost matches packets whose destination is an address of this machine.
+func ToThisHost() Match { return thisHost("daddr", unix.NFTA_FIB_F_DADDR) }
+
+func thisHost(name string, by uint32) Match {
+	return Match{"fib " + name + " type local", func(w *buffer) {
+		const resultType, local = 3, 2 // NFT_FIB_RESULT_ADDRTYPE, RTN_LOCAL
 		w.expr("fib", func() {
 			w.u32(1, unix.NFT_REG_1) // NFTA_FIB_DREG
 			w.u32(2, resultType)     // NFTA_FIB_RESULT
-			w.u32(3, bySource)       // NFTA_FIB_FLAGS
+			w.u32(3, by)             // NFTA_FIB_FLAGS
 		})
 		w.cmp(unix.NFT_CMP_EQ, native.AppendUint32(nil, local))
 	}}

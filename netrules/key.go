@@ -1,0 +1,157 @@
+package netrules
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Field is one part of a Key: something of the packet, or a number.
+type Field struct {
+	text string
+	typ  Datatype
+	expr []uint32 // as nft knows it: see typeof.go
+	load func(w *buffer, reg uint32)
+}
+
+// typeNumber is nft's "mark", its only named type of 32 bits in the machine's own order.
+const typeNumber Datatype = 19
+
+func payloadField(text string, typ Datatype, base, offset, size, header, field uint32) Field {
+	return Field{text, typ, []uint32{exprPayload, header, field}, func(w *buffer, reg uint32) {
+		w.expr("payload", func() {
+			w.u32(unix.NFTA_PAYLOAD_DREG, reg)
+			w.u32(unix.NFTA_PAYLOAD_BASE, base)
+			w.u32(unix.NFTA_PAYLOAD_OFFSET, offset)
+			w.u32(unix.NFTA_PAYLOAD_LEN, size)
+		})
+	}}
+}
+
+func metaField(text string, typ Datatype, key uint32) Field {
+	return Field{text, typ, []uint32{exprMeta, key}, func(w *buffer, reg uint32) {
+		w.expr("meta", func() {
+			w.u32(unix.NFTA_META_DREG, reg)
+			w.u32(unix.NFTA_META_KEY, key)
+		})
+	}}
+}
+
+// SourceField is the packet's source address.
+func SourceField(f Family) Field {
+	if f == IPv6 {
+		return payloadField("ip6 saddr", TypeIPv6, unix.NFT_PAYLOAD_NETWORK_HEADER, 8, 16, headerIPv6, 8)
+	}
+	return payloadField("ip saddr", TypeIPv4, unix.NFT_PAYLOAD_NETWORK_HEADER, 12, 4, headerIPv4, 11)
+}
+
+// DestinationField is the packet's destination address.
+func DestinationField(f Family) Field {
+	if f == IPv6 {
+		return payloadField("ip6 daddr", TypeIPv6, unix.NFT_PAYLOAD_NETWORK_HEADER, 24, 16, headerIPv6, 9)
+	}
+	return payloadField("ip daddr", TypeIPv4, unix.NFT_PAYLOAD_NETWORK_HEADER, 16, 4, headerIPv4, 12)
+}
+
+// ProtocolField is the packet's transport protocol.
+func ProtocolField() Field { return metaField("meta l4proto", TypeProtocol, unix.NFT_META_L4PROTO) }
+
+// PortField is the packet's destination port.
+func PortField() Field {
+	return payloadField("th dport", TypePort, unix.NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2, headerTransport, 2)
+}
+
+// RandomField is one of the n numbers from first on, drawn anew each time. With n 1 it is a constant, in the only form
+// that nft 1.0 can print within a key.
+func RandomField(first, n uint32) Field {
+	return Field{fmt.Sprintf("numgen random mod %d offset %d", n, first), typeNumber, []uint32{exprNumgen, unix.NFT_NG_RANDOM, n, first}, func(w *buffer, reg uint32) {
+		w.expr("numgen", func() {
+			w.u32(unix.NFTA_NG_DREG, reg)
+			w.u32(unix.NFTA_NG_MODULUS, n)
+			w.u32(unix.NFTA_NG_TYPE, unix.NFT_NG_RANDOM)
+			w.u32(unix.NFTA_NG_OFFSET, first)
+		})
+	}}
+}
+
+// Is matches packets of which the field has these bytes.
+func (f Field) Is(value ...byte) Match {
+	return Match{fmt.Sprintf("%s %#x", f.text, value), func(w *buffer) {
+		f.load(w, unix.NFT_REG_1)
+		w.cmp(unix.NFT_CMP_EQ, value)
+	}}
+}
+
+// Key is what a rule looks for in a set.
+type Key []Field
+
+func (k Key) String() string {
+	texts := make([]string, len(k))
+	for i, f := range k {
+		texts[i] = f.text
+	}
+	return strings.Join(texts, " . ")
+}
+
+// datatype is the type of a set's keys or values, and their size in bytes.
+func (k Key) datatype() (typ, size uint32) {
+	for _, f := range k {
+		typ, size = typ<<6|uint32(f.typ), size+f.typ.size()
+	}
+	return typ, size
+}
+
+func (k Key) load(w *buffer) {
+	reg := uint32(reg32)
+	for _, f := range k {
+		f.load(w, reg)
+		reg += f.typ.size() / 4
+	}
+}
+
+// In matches packets whose key is in a set.
+func (k Key) In(set string) Match {
+	return Match{k.String() + " @" + set, func(w *buffer) {
+		k.load(w)
+		lookup(w, set, false, false)
+	}}
+}
+
+// Dispatch jumps to the chain that a map has for the key; without one the rule does not match.
+func (k Key) Dispatch(set string) Match {
+	return Match{k.String() + " vmap @" + set, func(w *buffer) {
+		k.load(w)
+		lookup(w, set, true, false)
+	}}
+}
+
+// Remember has the key in a timed set for so long from now. Where the set is full the rule does not match.
+func (k Key) Remember(set string, d time.Duration) Match {
+	return Match{fmt.Sprintf("update @%s { %s timeout %s }", set, k, d), func(w *buffer) {
+		k.load(w)
+		w.expr("dynset", func() {
+			w.str(unix.NFTA_DYNSET_SET_NAME, set)
+			w.u32(unix.NFTA_DYNSET_OP, unix.NFT_DYNSET_OP_UPDATE)
+			w.u32(unix.NFTA_DYNSET_SREG_KEY, reg32)
+			w.u64(unix.NFTA_DYNSET_TIMEOUT, uint64(d.Milliseconds()))
+		})
+	}}
+}
+
+// Tuple is the key or the value of an element, field by field as the kernel has it.
+type Tuple []byte
+
+// Addr appends an address.
+func (t Tuple) Addr(a netip.Addr) Tuple { return append(t, a.AsSlice()...) }
+
+// Protocol appends a protocol's number.
+func (t Tuple) Protocol(p uint8) Tuple { return append(t, p, 0, 0, 0) }
+
+// Port appends a port.
+func (t Tuple) Port(p uint16) Tuple { return append(t, byte(p>>8), byte(p), 0, 0) }
+
+// Number appends what a RandomField gives.
+func (t Tuple) Number(n uint32) Tuple { return native.AppendUint32(t, n) }

@@ -1,0 +1,130 @@
+package netrules
+
+import (
+	"fmt"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+)
+
+// dnat translates the destination to the address in the first register and, with port, to the port behind it.
+func (w *buffer) dnat(f Family, port bool) {
+	w.expr("nat", func() {
+		w.u32(unix.NFTA_NAT_TYPE, unix.NFT_NAT_DNAT)
+		w.u32(unix.NFTA_NAT_FAMILY, uint32(f))
+		w.u32(unix.NFTA_NAT_REG_ADDR_MIN, reg32)
+		if port {
+			w.u32(unix.NFTA_NAT_REG_PROTO_MIN, reg32+f.size()/4)
+		}
+	})
+}
+
+// TranslateBy sends the connection to the address and port that a map has for the key; without one the rule does not
+// match.
+func TranslateBy(f Family, k Key, set string) Match {
+	return Match{"dnat to " + k.String() + " map @" + set, func(w *buffer) {
+		k.load(w)
+		w.expr("lookup", func() {
+			w.str(unix.NFTA_LOOKUP_SET, set)
+			w.u32(unix.NFTA_LOOKUP_SREG, reg32)
+			w.u32(unix.NFTA_LOOKUP_DREG, reg32)
+		})
+		w.dnat(f, true)
+	}}
+}
+
+// TranslateTo sends the connection to an address and port.
+func TranslateTo(f Family, to netip.AddrPort) Match {
+	return Match{"dnat to " + to.String(), func(w *buffer) {
+		w.load(reg32, to.Addr().AsSlice())
+		w.load(reg32+f.size()/4, Tuple{}.Port(to.Port())[:2])
+		w.dnat(f, true)
+	}}
+}
+
+// KeepDestination translates the destination to itself. Unlike an accept, that keeps later tables from translating it.
+func KeepDestination(f Family) Match {
+	return Match{"dnat to " + f.ip() + " daddr", func(w *buffer) {
+		DestinationField(f).load(w, reg32)
+		w.dnat(f, false)
+	}}
+}
+
+// PortUnreachable refuses the packet by ICMP.
+func PortUnreachable(f Family) Match {
+	code := byte(3) // RFC 792
+	if f == IPv6 {
+		code = 4 // RFC 4443
+	}
+	return Match{"reject", func(w *buffer) {
+		w.expr("reject", func() {
+			w.u32(unix.NFTA_REJECT_TYPE, unix.NFT_REJECT_ICMP_UNREACH)
+			w.attr(unix.NFTA_REJECT_ICMP_CODE, []byte{code})
+		})
+	}}
+}
+
+// ResetTCP refuses a packet of TCP as a closed port does.
+func ResetTCP() Match {
+	return Match{"reject with tcp reset", func(w *buffer) {
+		w.expr("reject", func() { w.u32(unix.NFTA_REJECT_TYPE, unix.NFT_REJECT_TCP_RST) })
+	}}
+}
+
+// anyBit goes on if the first register has one of the bits.
+func (w *buffer) anyBit(bits uint32) {
+	w.masked(unix.NFT_REG_1, native.AppendUint32(nil, bits))
+	w.cmp(unix.NFT_CMP_NEQ, make([]byte, 4))
+}
+
+// FlowState matches packets in one of these states, of which Translated is none: see FlowTranslated.
+func FlowState(s CTState) Match {
+	return Match{fmt.Sprintf("ct state %#x", uint16(s)), func(w *buffer) {
+		ctLoad(w, ctState, unix.NFT_REG_1, -1)
+		w.anyBit(uint32(s))
+	}}
+}
+
+// FlowTranslated matches connections whose destination was translated.
+func FlowTranslated() Match {
+	return Match{"ct status dnat", func(w *buffer) {
+		const translated = 1 << 5 // IPS_DST_NAT
+		ctLoad(w, unix.NFT_CT_STATUS, unix.NFT_REG_1, -1)
+		w.anyBit(translated)
+	}}
+}
+
+var markField = metaField("meta mark", typeNumber, unix.NFT_META_MARK)
+
+// HasMark matches packets whose mark has one of the bits.
+func HasMark(bits uint32) Match {
+	return Match{fmt.Sprintf("meta mark & %#x != 0", bits), func(w *buffer) {
+		markField.load(w, unix.NFT_REG_1)
+		w.anyBit(bits)
+	}}
+}
+
+// ChangeMark gives the bits of the packet's mark that mask has another value.
+func ChangeMark(mask, value uint32) Match {
+	return Match{fmt.Sprintf("meta mark set meta mark & %#x ^ %#x", ^mask, value), func(w *buffer) {
+		markField.load(w, unix.NFT_REG_1)
+		w.expr("bitwise", func() {
+			w.u32(unix.NFTA_BITWISE_SREG, unix.NFT_REG_1)
+			w.u32(unix.NFTA_BITWISE_DREG, unix.NFT_REG_1)
+			w.u32(unix.NFTA_BITWISE_LEN, 4)
+			w.value(unix.NFTA_BITWISE_MASK, native.AppendUint32(nil, ^mask))
+			w.value(unix.NFTA_BITWISE_XOR, native.AppendUint32(nil, value))
+		})
+		w.expr("meta", func() {
+			w.u32(unix.NFTA_META_KEY, unix.NFT_META_MARK)
+			w.u32(unix.NFTA_META_SREG, unix.NFT_REG_1)
+		})
+	}}
+}
+
+// value appends an attribute that holds data of nf_tables.
+func (w *buffer) value(typ uint16, data []byte) {
+	end := w.nest(typ)
+	w.attr(unix.NFTA_DATA_VALUE, data)
+	end()
+}
