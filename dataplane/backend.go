@@ -34,6 +34,24 @@ type Maintainer interface {
 	Changed() <-chan struct{}
 }
 
+// Drainer is a Backend whose connections would end with its Cleanup, because they do not live in connection tracking alone.
+type Drainer interface {
+	// Drain removes all that no open connection needs, also of an earlier process, and takes no new ones. It says whether
+	// any is still open.
+	Drain(ctx context.Context) (open bool, err error)
+}
+
+// MasqueradeMark is the packet mark that asks for masquerading, by the number of its bit; nil: 14, as kube-proxy's.
+func MasqueradeMark(bit *int) (uint32, error) {
+	if bit == nil {
+		return 1 << 14, nil
+	}
+	if *bit < 0 || *bit > 31 {
+		return 0, fmt.Errorf("masquerade bit %d is not between 0 and 31", *bit)
+	}
+	return 1 << *bit, nil
+}
+
 // RuleCounter is a Backend that can say how many kernel objects (rules, virtual servers) it keeps.
 type RuleCounter interface{ Rules() int }
 

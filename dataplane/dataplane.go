@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -64,16 +65,22 @@ type Dataplane struct {
 	switches chan switchRequest
 	once     sync.Once
 
+	// Run's own.
+	stale     []Backend // of other modes, that may have something in the kernel
+	retireAt  time.Time // when to see to them next
+	retireTry int       // failures at that
+
 	mu       sync.Mutex
 	backend  Backend
 	services map[ID]*record
-	fullAt   time.Time // when to verify the whole next
-	fullErr  error     // how the last verification ended
-	fullBad  time.Time // since when verifications fail
-	fullTry  int       // failures in a row
-	synced   time.Time // end of the last successful write
-	first    bool      // the first whole write has succeeded
-	writing  bool      // Run is at it
+	waiting  map[ID]*record // has the dirty ones, so that one change does not cost a walk over all
+	fullAt   time.Time      // when to verify the whole next
+	fullErr  error          // how the last verification ended
+	fullBad  time.Time      // since when verifications fail
+	fullTry  int            // failures in a row
+	synced   time.Time      // end of the last successful write
+	first    bool           // the first whole write has succeeded
+	writing  bool           // Run is at it
 }
 
 type switchRequest struct {
@@ -84,13 +91,13 @@ type switchRequest struct {
 // New checks cfg and makes a Dataplane; nothing is written before Run.
 func New(cfg Config) (*Dataplane, error) {
 	if cfg.Backend == nil {
-		return nil, errors.New("dataplane: no backend configured: choose mode iptables or ipvs")
+		return nil, errors.New("dataplane: no backend configured: choose mode nftables, iptables or ipvs")
 	}
 	cfg.defaults()
 	d := &Dataplane{
 		cfg: cfg, log: cfg.Logger, backend: cfg.Backend,
 		wake: make(chan struct{}, 1), ready: make(chan struct{}), switches: make(chan switchRequest),
-		services: map[ID]*record{},
+		services: map[ID]*record{}, waiting: map[ID]*record{}, stale: slices.Clone(cfg.Stale),
 	}
 	m, err := newMetrics(cfg.Registerer, d)
 	if err != nil {
@@ -112,7 +119,7 @@ func (d *Dataplane) Set(svc *Service) {
 		d.mu.Unlock()
 		return
 	}
-	r.want = svc
+	r.want, d.waiting[svc.ID] = svc, r
 	r.queue(time.Now())
 	d.mu.Unlock()
 	d.metrics.queued.SetToCurrentTime()
@@ -127,7 +134,7 @@ func (d *Dataplane) Remove(id ID) {
 		d.mu.Unlock()
 		return
 	}
-	r.want = nil
+	r.want, d.waiting[id] = nil, r
 	r.queue(time.Now())
 	d.mu.Unlock()
 	d.metrics.queued.SetToCurrentTime()
@@ -154,8 +161,8 @@ func (d *Dataplane) Mode() string {
 }
 
 // SetBackend moves to another backend while traffic flows: the new one is written whole, then the old one is cleaned
-// up and closed. If the new one cannot be written it is cleaned up and closed, the old one stays, and the error
-// tells why. It waits for Run to do so, or for ctx.
+// up and closed, a Drainer when its connections have ended. If the new one cannot be written it is cleaned up and closed,
+// the old one stays, and the error tells why. It waits for Run to do so, or for ctx.
 func (d *Dataplane) SetBackend(ctx context.Context, b Backend) error {
 	req := switchRequest{to: b, done: make(chan error, 1)}
 	select {
@@ -182,6 +189,7 @@ func (d *Dataplane) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
+		idle := false
 		var changed <-chan struct{}
 		if m, ok := d.current().(Maintainer); ok {
 			changed = m.Changed()
@@ -195,11 +203,16 @@ func (d *Dataplane) Run(ctx context.Context) error {
 		case <-d.wake:
 		case <-changed:
 		case <-timer.C:
+			idle = true
 		}
 		d.setWriting(true)
+		before := d.Updated()
 		next := d.step(ctx)
 		d.setWriting(false)
 		timer.Reset(next)
+		if idle && d.Updated().Equal(before) { // mere upkeep holds no change up
+			continue
+		}
 		// Bursts coalesce here: whatever is queued meanwhile is one write.
 		pause := time.NewTimer(d.cfg.MinInterval)
 		select {

@@ -1,7 +1,7 @@
 // Package dataplane turns Services and their endpoints into rules of the kernel.
 //
 // The model (Service, Endpoint) knows no Kubernetes types; package dataplane/kube fills it from the API.
-// A Backend (dataplane/iptables, dataplane/ipvs) brings the kernel in line with services it is given and does
+// A Backend (dataplane/nftables, iptables, ipvs) brings the kernel in line with services it is given and does
 // nothing else: coalescing, partial updates, retries with backoff, periodic verification, connection tracking,
 // status, metrics and the switch from one backend to another are written once, in Dataplane.
 //

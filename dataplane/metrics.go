@@ -33,7 +33,7 @@ func newMetrics(reg prometheus.Registerer, d *Dataplane) (*metrics, error) {
 		return m, nil
 	}
 	rules := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "tripod_dataplane_rules", Help: "Rules and virtual servers kept in the kernel."}, func() float64 {
+		Name: "tripod_dataplane_rules", Help: "Rules, map elements or virtual servers kept in the kernel."}, func() float64 {
 		if c, ok := d.current().(RuleCounter); ok {
 			return float64(c.Rules())
 		}

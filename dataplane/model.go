@@ -105,6 +105,7 @@ func cmpString(a, b string) int {
 type Endpoint struct {
 	Addr        netip.AddrPort
 	Local       bool // runs on this node
+	Unplaced    bool // names no node: it may run on this one
 	Ready       bool // takes new connections
 	Serving     bool // passes its readiness probe, whether or not it is terminating
 	Terminating bool
@@ -142,6 +143,24 @@ func (s *Service) Equal(o *Service) bool {
 		s.ExternalLocal == o.ExternalLocal && s.HealthCheckNodePort == o.HealthCheckNodePort &&
 		slices.Equal(s.ExternalIPs, o.ExternalIPs) && slices.Equal(s.LoadBalancerIPs, o.LoadBalancerIPs) &&
 		slices.Equal(s.Reserved, o.Reserved) && slices.Equal(s.SourceRanges, o.SourceRanges) && slices.Equal(s.Endpoints, o.Endpoints)
+}
+
+// Check says why a service cannot be programmed, if so.
+func (s *Service) Check() error {
+	fits := func(a netip.AddrPort) bool {
+		return a.IsValid() && a.Port() != 0 && FamilyOf(a.Addr()) == s.Family && !a.Addr().Is4In6()
+	}
+	for _, a := range s.VirtualAddrs() {
+		if !fits(a) {
+			return fmt.Errorf("service address %s is not an %s address with a port", a, s.Family)
+		}
+	}
+	for _, e := range s.Endpoints {
+		if !fits(e.Addr) {
+			return fmt.Errorf("endpoint %s is not an %s address with a port", e.Addr, s.Family)
+		}
+	}
+	return nil
 }
 
 // External says whether the Service is reachable by anything but its cluster address.

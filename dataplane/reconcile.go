@@ -52,6 +52,12 @@ func (d *Dataplane) step(ctx context.Context) time.Duration {
 		d.partial(ctx, now)
 	}
 	next := d.nextDue(time.Now())
+	if d.first && len(d.stale) > 0 { // before the upkeep, which puts back the kernel settings that they take along
+		if !d.retireAt.After(now) {
+			d.retire(ctx)
+		}
+		next = min(next, time.Until(d.retireAt))
+	}
 	if m, ok := d.current().(Maintainer); ok {
 		wait, err := m.Maintain(ctx)
 		if err != nil {
@@ -74,11 +80,13 @@ func (d *Dataplane) nextDue(now time.Time) time.Duration {
 	if d.fullErr != nil {
 		return max(next, 0)
 	}
-	for _, r := range d.services {
+	left := map[ID]*record{} // anew: a walk costs the most that a map has ever held
+	for id, r := range d.waiting {
 		if r.dirty {
-			next = min(next, r.notUntil.Sub(now))
+			left[id], next = r, min(next, r.notUntil.Sub(now))
 		}
 	}
+	d.waiting = left
 	return max(next, 0)
 }
 
@@ -105,8 +113,6 @@ func (d *Dataplane) full(ctx context.Context) {
 	d.mu.Lock()
 	d.fullErr, d.fullBad, d.fullTry = nil, time.Time{}, 0
 	d.fullAt = time.Now().Add(d.cfg.ResyncInterval)
-	stale := d.cfg.Stale
-	d.cfg.Stale = nil
 	firstTime := !d.first
 	d.first = true
 	d.mu.Unlock()
@@ -117,15 +123,6 @@ func (d *Dataplane) full(ctx context.Context) {
 	d.cleanFlows(ctx, flows)
 	if firstTime {
 		d.log.Info("dataplane in sync", "mode", b.Name(), "services", len(all), "took", time.Since(start).Round(time.Millisecond))
-	}
-	for _, s := range stale {
-		if err := s.Cleanup(ctx); err != nil {
-			d.metrics.errors.Inc()
-			d.log.Warn("cleaning up after another dataplane mode failed; restart the daemon to try again", "mode", s.Name(), "err", err)
-		}
-		if err := s.Close(); err != nil {
-			d.log.Debug("closing dataplane backend", "mode", s.Name(), "err", err)
-		}
 	}
 }
 
@@ -168,7 +165,7 @@ func (d *Dataplane) partial(ctx context.Context, now time.Time) {
 	var gone []ID
 	d.mu.Lock()
 	b := d.backend
-	for id, r := range d.services {
+	for id, r := range d.waiting {
 		switch {
 		case !r.dirty || r.notUntil.After(now):
 		case r.want == nil:
@@ -245,6 +242,7 @@ func (d *Dataplane) settle(set []*Service, gone []ID, failed ServiceErrors) (sta
 		}
 		if err := failed[s.ID]; err != nil {
 			r.fail(now, err, d.backoff(r.tries))
+			d.waiting[s.ID] = r
 			d.metrics.errors.Inc()
 			d.log.Warn("service not programmed, will retry", "service", s.ID.String(), "err", err)
 			continue
@@ -265,6 +263,7 @@ func (d *Dataplane) settle(set []*Service, gone []ID, failed ServiceErrors) (sta
 		stale = append(stale, staleFlows(r.done, nil)...)
 		if r.want == nil {
 			delete(d.services, id)
+			delete(d.waiting, id)
 		} else {
 			r.done = nil // came back meanwhile
 		}
@@ -299,20 +298,9 @@ func (d *Dataplane) switchTo(ctx context.Context, to Backend) error {
 	d.backend = to
 	d.mu.Unlock()
 	d.settle(all, gone, perService)
-	if from.Name() == to.Name() {
-		if err := from.Close(); err != nil {
-			d.log.Debug("closing dataplane backend", "mode", from.Name(), "err", err)
-		}
-	} else if err := from.Cleanup(ctx); err != nil {
-		d.metrics.errors.Inc()
-		d.log.Warn("cleaning up after the old dataplane mode failed; it is tried again with the next verification", "mode", from.Name(), "err", err)
-		d.mu.Lock()
-		d.cfg.Stale = append(d.cfg.Stale, from)
-		d.fullAt = time.Now().Add(d.cfg.RetryMin)
-		d.mu.Unlock()
-	} else if err := from.Close(); err != nil {
-		d.log.Debug("closing dataplane backend", "mode", from.Name(), "err", err)
-	}
+	d.stale, d.retireTry = append(d.stale, from), 0
+	d.unretire(to.Name())
+	d.retire(ctx)
 	// What the old mode translated would keep going where it went; the new mode decides anew.
 	d.cleanFlows(ctx, udpOnly(all))
 	d.log.Info("dataplane mode switched", "from", from.Name(), "mode", to.Name(), "services", len(all), "took", time.Since(start).Round(time.Millisecond))

@@ -56,7 +56,7 @@ func (d *Dataplane) Healthy() error {
 	if d.fullErr != nil && now.Sub(d.fullBad) > d.cfg.UnhealthyAfter {
 		return fmt.Errorf("service rules (%s) cannot be written for %s: %w", d.backend.Name(), now.Sub(d.fullBad).Round(time.Second), d.fullErr)
 	}
-	for id, r := range d.services {
+	for id, r := range d.waiting {
 		if r.dirty && now.Sub(r.since) > d.cfg.UnhealthyAfter {
 			if r.err != nil {
 				return fmt.Errorf("service %s is not programmed for %s: %w", id, now.Sub(r.since).Round(time.Second), r.err)
@@ -67,6 +67,13 @@ func (d *Dataplane) Healthy() error {
 	return nil
 }
 
+// Updated is when rules were last written or verified; zero before the first time.
+func (d *Dataplane) Updated() time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.synced
+}
+
 // InSync says whether the first whole write has been done, nothing is waiting, and nothing is being written or
 // cleaned up.
 func (d *Dataplane) InSync() bool {
@@ -75,7 +82,7 @@ func (d *Dataplane) InSync() bool {
 	if !d.first || d.fullErr != nil || d.writing || !d.fullAt.After(time.Now()) {
 		return false
 	}
-	for _, r := range d.services {
+	for _, r := range d.waiting {
 		if r.dirty {
 			return false
 		}

@@ -48,7 +48,7 @@ func TestAReloadSwitchesServicesOnlyForWhatConcernsThem(t *testing.T) {
 	b := a
 	b.Scheduler = "lc"
 	if !samePlane(a, b) {
-		t.Error("iptables has no scheduler, and is written again for it")
+		t.Error("nftables has no scheduler, and is written again for it")
 	}
 	a.Mode, b.Mode = "ipvs", "ipvs"
 	if samePlane(a, b) {

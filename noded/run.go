@@ -418,6 +418,7 @@ func (d *daemon) run(ctx context.Context) error {
 	part("health", func(ctx context.Context) error { return d.server.RunHealth(ctx, health) })
 	part("status", func(ctx context.Context) error { return d.serveStatus(ctx, status) })
 	part("service rules", d.plane.Run)
+	part("health of service rules", forever(d.serveProxyPorts))
 	part("load balancers' addresses", d.runBalancers)
 	part("BGP", d.bgp.Run)
 	part("services", func(ctx context.Context) error { return kube.Watch(ctx, watch, d.plane) })

@@ -13,7 +13,7 @@ import (
 // Names are answered on the tenth address of the service network, whatever programs Services, which must not take the
 // address for one that nobody has.
 func TestNodedAnswersNames(t *testing.T) {
-	all := []string{modes.IPTables}
+	all := []string{modes.NFTables, modes.IPTables}
 	if ipvs.Present() { // as in test/guest's kernel
 		all = append(all, modes.IPVS)
 	}

@@ -38,7 +38,7 @@ func TestConfigPrintsWhatIsInForce(t *testing.T) {
 	if err != nil || c.Proxy.Mode != "ipvs" || c.MaxPods != 110 {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if out, err := call(t, "proxy: {mode: ipvs}\n", "config", "--defaults"); err != nil || !strings.Contains(out, "mode: iptables") {
+	if out, err := call(t, "proxy: {mode: ipvs}\n", "config", "--defaults"); err != nil || !strings.Contains(out, "mode: nftables") {
 		t.Errorf("%s, %v", out, err)
 	}
 	for _, args := range [][]string{{"config"}, {"config", "--check"}} {

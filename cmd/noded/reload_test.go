@@ -147,13 +147,12 @@ func (n *node) start() {
 }
 
 // startIn is start, and waits until mode is in force and the rules of another one are gone: of the mode of before, or
-// of a test of before, since a noded that ends leaves its rules. They go after the new ones have come, and take
-// connections along that the node is just making.
+// of a test of before, since a noded that ends leaves its rules.
 func (n *node) startIn(mode string) {
 	n.t.Helper()
 	n.start()
 	n.until("mode "+mode+" after a start", func() bool { return n.mode() == mode })
-	for _, other := range []string{modes.IPTables, modes.IPVS} {
+	for _, other := range modes.All {
 		if other != mode {
 			n.until("the rules of before to go", func() bool { return len(nettest.Traces(n.t, other)) == 0 })
 		}
@@ -241,9 +240,9 @@ func (n *node) serves(mode string) {
 			n.t.Errorf("mode %s: %s asking %s: %q answered, failure %q", mode, a.from.Name, a.to, got.Who, got.Fail)
 		}
 	}
-	for _, other := range []string{modes.IPTables, modes.IPVS} {
-		if left := nettest.Traces(n.t, other); other != mode && len(left) > 0 {
-			n.t.Errorf("in mode %s there is of mode %s: %v", mode, other, left)
+	for _, other := range modes.All {
+		if other != mode { // IPVS stays until its connections have ended
+			n.until("mode "+other+" to go", func() bool { return len(nettest.Traces(n.t, other)) == 0 })
 		}
 	}
 }
@@ -261,8 +260,8 @@ func (n *node) refuses(mode, proxy string, words ...string) {
 }
 
 // drive asks the Service all the time, from a pod and from outside, one connection after the other. What it returns
-// ends that; of each client, at most as many connections as given may have failed.
-func (n *node) drive() (end func(may int)) {
+// ends that; no connection may have failed.
+func (n *node) drive() (end func()) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -291,12 +290,12 @@ func (n *node) drive() (end func(may int)) {
 		wg.Wait()
 	})
 	n.t.Cleanup(stopped) // before the stage goes
-	return func(may int) {
+	return func() {
 		n.t.Helper()
 		stopped()
 		for _, from := range []*nettest.Host{n.A, n.Client} {
-			if asked[from.Name] == 0 || len(failed[from.Name]) > may {
-				n.t.Errorf("meanwhile %s asked %d times and failed with %v; %d may fail", from.Name, asked[from.Name], failed[from.Name], may)
+			if asked[from.Name] == 0 || len(failed[from.Name]) > 0 {
+				n.t.Errorf("meanwhile %s asked %d times and failed with %v", from.Name, asked[from.Name], failed[from.Name])
 			}
 		}
 		n.t.Logf("meanwhile asked: %v, failed: %v", asked, failed)
@@ -313,7 +312,20 @@ func TestReloadSwitchesTheServiceModeAndLeavesNothingOfTheOld(t *testing.T) {
 	n.serves(modes.IPTables)
 	end := n.drive()
 	n.refuses(modes.IPTables, "{mode: ipvs", "configuration not reloaded", "noded.yaml")
-	n.refuses(modes.IPTables, "{mode: nftables}", "configuration not reloaded", "proxy.mode", "nftables")
+	n.refuses(modes.IPTables, "{mode: userspace}", "configuration not reloaded", "proxy.mode", "userspace")
+
+	// An upgrade from the release, whose default was iptables, and the way back.
+	long := n.A.Open("tcp", clusterIP+":80")
+	n.stop()
+	n.configure("{}")
+	n.startIn(modes.NFTables)
+	n.serves(modes.NFTables)
+	n.configure("{mode: iptables}")
+	n.reload(`msg="configuration reloaded" proxyMode=iptables`)
+	n.serves(modes.IPTables)
+	if a := long.Say(); a.Fail != "" {
+		t.Errorf("a connection of before the upgrade: %s", a.Fail)
+	}
 	if !ipvs.Present() {
 		if os.Getenv("TRIPOD_GUEST") != "" {
 			t.Fatal("the guest's kernel has no IPVS")
@@ -322,22 +334,19 @@ func TestReloadSwitchesTheServiceModeAndLeavesNothingOfTheOld(t *testing.T) {
 		n.configure("{mode: iptables, masqueradeAll: true}")
 		n.reload(`msg="configuration reloaded"`)
 		n.serves(modes.IPTables)
-		end(0)
+		end()
 		return
 	}
-	const times = 2
-	for range times {
+	for _, mode := range []string{modes.IPTables, modes.NFTables} {
 		n.configure("{mode: ipvs}")
 		n.reload(`msg="configuration reloaded" proxyMode=ipvs`)
 		n.serves(modes.IPVS)
 		n.refuses(modes.IPVS, "{mode: iptables", "configuration not reloaded", "noded.yaml")
-		n.configure("{mode: iptables}")
-		n.reload(`msg="configuration reloaded" proxyMode=iptables`)
-		n.serves(modes.IPTables)
+		n.configure("{mode: " + mode + "}")
+		n.reload(`msg="configuration reloaded" proxyMode=` + mode)
+		n.serves(mode)
 	}
-	// With its virtual server goes the connection that was being balanced at that moment, one of each client; whatever
-	// comes after it finds the rules of the new mode.
-	end(times)
+	end()
 
 	// The file may also change while noded is down.
 	n.stop()

@@ -4,19 +4,19 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
 // Node ports on the loopback need route_localnet, with which the kernel would take packets for 127.0.0.1 from the wire
 // (CVE-2020-8558).
 func TestWhatListensOnTheLoopbackIsTheNodesAlone(t *testing.T) {
-	w := newWorld(t, modes.IPTables)
-	w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = nodePort })
-	w.Client.SendLoopbackTo(nettest.NodeIP)
-	for _, p := range []dataplane.Protocol{dataplane.TCP, dataplane.UDP} {
-		w.Node.ServeAt(network(p), "127.0.0.1", 7070)
-		w.expect(w.Node, p, at("127.0.0.1", 7070), "127.0.0.1", w.Node)
-		w.unanswered(w.Client, p, at("127.0.0.1", 7070))
-	}
+	inEveryMode(t, func(w *world) {
+		w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = nodePort })
+		w.Client.SendLoopbackTo(nettest.NodeIP)
+		for _, p := range []dataplane.Protocol{dataplane.TCP, dataplane.UDP} {
+			w.Node.ServeAt(p.String(), "127.0.0.1", 7070)
+			w.expect(w.Node, p, w.at("127.0.0.1", 7070), "127.0.0.1", w.Node)
+			w.unanswered(w.Client, p, w.at("127.0.0.1", 7070))
+		}
+	})
 }

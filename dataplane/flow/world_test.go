@@ -24,18 +24,28 @@ func modesToRun() []string {
 		return strings.Split(s, ",")
 	}
 	if os.Getenv("TRIPOD_GUEST") != "" {
-		return []string{modes.IPTables, modes.IPVS}
+		return modes.All
 	}
-	return []string{modes.IPTables}
+	return []string{modes.NFTables, modes.IPTables}
+}
+
+// hasSCTP: the guest must have it.
+func hasSCTP() bool { return os.Getenv("TRIPOD_GUEST") != "" || nettest.HasSCTP() }
+
+func inEveryMode(t *testing.T, test func(*world)) {
+	for _, mode := range modesToRun() {
+		t.Run(mode, func(t *testing.T) { test(newWorld(t, mode)) })
+	}
 }
 
 // world is a stage and a running dataplane in its node.
 type world struct {
 	*nettest.Stage
-	t    testing.TB
-	mode string
-	dp   *dataplane.Dataplane
-	n    int // services made
+	t      *testing.T
+	family dataplane.Family
+	mode   string
+	dp     *dataplane.Dataplane
+	n      int // services made
 }
 
 // The ports that the stage's pods listen on.
@@ -48,8 +58,15 @@ func options(mode string) modes.Options {
 	return modes.Options{
 		LocalhostNodePorts: true,
 		Mode:               mode, Scheduler: "rr", Logger: logger(),
-		ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(nettest.ClusterCIDR), netip.MustParsePrefix(nettest.ClusterCID6)},
+		ClusterCIDRs: prefixes(nettest.ClusterCIDR, nettest.ClusterCID6),
 	}
+}
+
+func prefixes(texts ...string) (out []netip.Prefix) {
+	for _, s := range texts {
+		out = append(out, netip.MustParsePrefix(s))
+	}
+	return out
 }
 
 func logger() *slog.Logger {
@@ -61,10 +78,13 @@ func logger() *slog.Logger {
 
 func newWorld(t *testing.T, mode string) *world {
 	t.Helper()
-	w := &world{Stage: nettest.NewStage(t), t: t, mode: mode}
+	w := &world{Stage: nettest.NewStage(t), t: t, mode: mode, family: dataplane.IPv4}
 	for _, p := range w.Pods {
 		p.Serve("tcp", tcpPort)
 		p.Serve("udp", udpPort)
+		if hasSCTP() {
+			p.Serve("sctp", tcpPort)
+		}
 	}
 	backend, err := modes.Open(options(mode))
 	if err != nil {
@@ -97,6 +117,9 @@ func newWorld(t *testing.T, mode string) *world {
 		defer b.Close()
 		if err := b.Cleanup(context.Background()); err != nil {
 			t.Error(err)
+		}
+		if left := nettest.Traces(t, b.Name()); len(left) > 0 {
+			t.Errorf("after clean-up there is still %v", left)
 		}
 		flows.Close()
 	})
@@ -140,7 +163,7 @@ func (w *world) endpoints(proto dataplane.Protocol, pods ...*nettest.Host) []dat
 // set programs a version of a service and waits until it is in the kernel.
 func (w *world) set(s *dataplane.Service) {
 	w.t.Helper()
-	w.dp.Set(s)
+	w.dp.Set(w.twin(s))
 	w.settled()
 }
 
@@ -153,7 +176,7 @@ func (w *world) with(s *dataplane.Service, pods ...*nettest.Host) *dataplane.Ser
 
 func (w *world) remove(s *dataplane.Service) {
 	w.t.Helper()
-	w.dp.Remove(s.ID)
+	w.dp.Remove(w.twin(s).ID)
 	w.settled()
 }
 
@@ -183,26 +206,10 @@ func eventually(t testing.TB, what string, cond func() bool) {
 	}
 }
 
-// network is the protocol's name for package net.
-func network(p dataplane.Protocol) string {
-	if p == dataplane.UDP {
-		return "udp"
-	}
-	return "tcp"
-}
-
-func cluster(s *dataplane.Service) string {
-	return netip.AddrPortFrom(s.ClusterIP, s.ServicePort).String()
-}
-
-func at(ip string, port uint16) string {
-	return netip.AddrPortFrom(netip.MustParseAddr(ip), port).String()
-}
-
 // expect asks and fails unless one of who answers, having seen source (any if "").
 func (w *world) expect(from *nettest.Host, proto dataplane.Protocol, to string, source string, who ...*nettest.Host) {
 	w.t.Helper()
-	w.check(from.Name+" asking "+to+"/"+proto.String(), from.Ask(network(proto), to), source, who...)
+	w.check(from.Name+" asking "+to+"/"+proto.String(), from.Ask(proto.String(), to), source, who...)
 }
 
 func (w *world) check(what string, a nettest.Answer, source string, who ...*nettest.Host) {
@@ -220,15 +227,19 @@ func (w *world) check(what string, a nettest.Answer, source string, who ...*nett
 	if !ok {
 		w.t.Errorf("%s: %s answered, want one of %v", what, a.Who, names)
 	}
-	if source != "" && a.Saw.Addr().String() != source {
-		w.t.Errorf("%s: %s saw source %s, want %s", what, a.Who, a.Saw.Addr(), source)
+	if source != "" && a.Saw.Addr().String() != w.ip(source) {
+		w.t.Errorf("%s: %s saw source %s, want %s", what, a.Who, a.Saw.Addr(), w.ip(source))
 	}
 }
 
 // fails asks and fails unless the attempt ends that way.
 func (w *world) fails(from *nettest.Host, proto dataplane.Protocol, to, how string) {
 	w.t.Helper()
-	a := from.Ask(network(proto), to)
+	ask := from.Ask
+	if how == "timeout" {
+		ask = from.Probe
+	}
+	a := ask(proto.String(), to)
 	if a.Fail != how {
 		w.t.Errorf("%s asking %s/%s: got %q from %q, want %q", from.Name, to, proto, a.Fail, a.Who, how)
 	}
@@ -237,7 +248,7 @@ func (w *world) fails(from *nettest.Host, proto dataplane.Protocol, to, how stri
 // unanswered fails if the attempt is answered; whether it ends by a message or by silence is the network's choice.
 func (w *world) unanswered(from *nettest.Host, proto dataplane.Protocol, to string) {
 	w.t.Helper()
-	if a := from.Ask(network(proto), to); a.Fail == "" {
+	if a := from.Probe(proto.String(), to); a.Fail == "" {
 		w.t.Errorf("%s asking %s/%s: %s answered, want nobody", from.Name, to, proto, a.Who)
 	}
 }

@@ -49,19 +49,16 @@ type family struct {
 
 // New opens the sockets, in the network namespace of the calling thread, and writes nothing.
 func New(cfg Config) (*Backend, error) {
-	bit := 14
-	if cfg.MasqueradeBit != nil {
-		bit = *cfg.MasqueradeBit
-	}
-	if bit < 0 || bit > 31 {
-		return nil, fmt.Errorf("masquerade bit %d is not between 0 and 31", bit)
+	mark, err := dataplane.MasqueradeMark(cfg.MasqueradeBit)
+	if err != nil {
+		return nil, err
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
 	b := &Backend{cfg: cfg, log: cfg.Logger}
 	for _, f := range []dataplane.Family{dataplane.IPv4, dataplane.IPv6} {
-		w, err := netrules.Open(netrules.Family(f), base(f, cfg, uint32(1)<<bit))
+		w, err := netrules.Open(netrules.Family(f), base(f, cfg, mark))
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("iptables backend: %w", err), b.Close())
 		}
@@ -212,7 +209,7 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 }
 
 func (b *Backend) keepSettings() {
-	if _, err := b.kernel.Keep(settings(b.cfg)...); err != nil {
+	if _, err := b.kernel.Keep(settings(b.cfg, b.families[1].active)...); err != nil {
 		b.log.Warn("kernel setting for service rules could not be made", "err", err)
 	}
 }

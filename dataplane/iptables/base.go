@@ -106,6 +106,9 @@ func nodePortRules(f dataplane.Family, cfg Config) []netrules.Rule {
 	if len(cfg.NodePortAddresses) == 0 {
 		return append(rules, rule)
 	}
+	if slices.ContainsFunc(cfg.NodePortAddresses, rule.NotDstNet.Overlaps) { // a rule of iptables has one destination
+		rules = append(rules, netrules.Rule{Dst: rule.NotDstNet, Comment: "no node ports on the loopback", Do: netrules.Action{Verb: netrules.Return}})
+	}
 	for _, p := range cfg.NodePortAddresses {
 		if dataplane.FamilyOf(p.Addr()) == f {
 			r := rule
@@ -117,9 +120,12 @@ func nodePortRules(f dataplane.Family, cfg Config) []netrules.Rule {
 }
 
 // settings are what the rules need of the kernel. A read-only /proc/sys (a container) is the operator's choice.
-func settings(cfg Config) []sysctl.Setting {
+func settings(cfg Config, ipv6 bool) []sysctl.Setting {
 	// Without it the replies between pods of one bridge are not translated back.
 	out := []sysctl.Setting{{Name: "net.bridge.bridge-nf-call-iptables", Value: "1", Optional: true}}
+	if ipv6 {
+		out = append(out, sysctl.Setting{Name: "net.bridge.bridge-nf-call-ip6tables", Value: "1", Optional: true})
+	}
 	if cfg.loopbackNodePorts() {
 		out = append(out, sysctl.Setting{Name: routeLocalnet, Value: "1", Optional: true})
 	}

@@ -3,7 +3,6 @@ package iptables
 import (
 	"crypto/sha256"
 	"encoding/base32"
-	"fmt"
 	"net/netip"
 
 	"github.com/tripod-cluster/tripod/dataplane"
@@ -54,7 +53,7 @@ type planner struct {
 
 // plan is pure: the same service and policy give the same plan.
 func plan(s *dataplane.Service, pol policy) (*netrules.Plan, error) {
-	if err := check(s); err != nil {
+	if err := s.Check(); err != nil {
 		return nil, err
 	}
 	p := &planner{s: s, pol: pol, n: namesOf(s), sel: s.Select()}
@@ -82,21 +81,6 @@ func plan(s *dataplane.Service, pol policy) (*netrules.Plan, error) {
 			Comment: s.PortName() + " health check node port", Do: netrules.Action{Verb: netrules.Accept}})
 	}
 	return &p.out, nil
-}
-
-func check(s *dataplane.Service) error {
-	if !s.ClusterIP.IsValid() || dataplane.FamilyOf(s.ClusterIP) != s.Family {
-		return fmt.Errorf("cluster address %s is not an %s address", s.ClusterIP, s.Family)
-	}
-	if s.ServicePort == 0 {
-		return fmt.Errorf("service port 0")
-	}
-	for _, e := range s.Endpoints {
-		if !e.Addr.IsValid() || e.Addr.Port() == 0 || dataplane.FamilyOf(e.Addr.Addr()) != s.Family {
-			return fmt.Errorf("endpoint %s is not an %s address with a port", e.Addr, s.Family)
-		}
-	}
-	return nil
 }
 
 func (p *planner) entry(table, chain string, r netrules.Rule) {

@@ -84,12 +84,9 @@ func New(cfg Config) (_ *Backend, err error) {
 	if !slices.Contains(Schedulers, cfg.Scheduler) {
 		return nil, fmt.Errorf("unknown IPVS scheduler %q: choose one of %v", cfg.Scheduler, Schedulers)
 	}
-	bit := 14
-	if cfg.MasqueradeBit != nil {
-		bit = *cfg.MasqueradeBit
-	}
-	if bit < 0 || bit > 31 {
-		return nil, fmt.Errorf("masquerade bit %d is not between 0 and 31", bit)
+	mark, err := dataplane.MasqueradeMark(cfg.MasqueradeBit)
+	if err != nil {
+		return nil, err
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
@@ -97,10 +94,10 @@ func New(cfg Config) (_ *Backend, err error) {
 	if !Present() {
 		_ = exec.Command("modprobe", "ip_vs").Run()
 		if !Present() {
-			return nil, fmt.Errorf("IPVS is %w: load module ip_vs, or choose mode iptables", dataplane.ErrUnsupported)
+			return nil, fmt.Errorf("IPVS is %w: load module ip_vs, or choose another mode", dataplane.ErrUnsupported)
 		}
 	}
-	b := &Backend{cfg: cfg, mark: 1 << bit, log: cfg.Logger, changed: make(chan struct{}, 1)}
+	b := &Backend{cfg: cfg, mark: mark, log: cfg.Logger, changed: make(chan struct{}, 1)}
 	ctx, stop := context.WithCancel(context.Background())
 	b.stop = stop
 	defer func() {

@@ -175,7 +175,11 @@ var settings = []sysctl.Setting{
 }
 
 func (b *Backend) keepSettings() {
-	if _, err := b.kernel.Keep(settings...); err != nil {
+	want := settings
+	if b.families[1].active {
+		want = append(slices.Clip(want), sysctl.Setting{Name: "net.bridge.bridge-nf-call-ip6tables", Value: "1", Optional: true})
+	}
+	if _, err := b.kernel.Keep(want...); err != nil {
 		b.log.Warn("kernel setting for service balancing could not be made", "err", err)
 	}
 }

@@ -1,7 +1,6 @@
 package ipvs
 
 import (
-	"fmt"
 	"iter"
 	"maps"
 	"net/netip"
@@ -90,8 +89,8 @@ func (n nodeAddrs) without(services iter.Seq[*dataplane.Service]) nodeAddrs {
 
 // plan is pure.
 func plan(s *dataplane.Service, node nodeAddrs) (*wanted, error) {
-	if !s.ClusterIP.IsValid() || dataplane.FamilyOf(s.ClusterIP) != s.Family || s.ServicePort == 0 {
-		return nil, fmt.Errorf("cluster address %s port %d is not a valid %s address and port", s.ClusterIP, s.ServicePort, s.Family)
+	if err := s.Check(); err != nil {
+		return nil, err
 	}
 	p := &planner{s: s, sel: s.Select(), node: node}
 	cluster := key(s.ClusterIP, s.ServicePort, s.Protocol)
@@ -193,7 +192,7 @@ func (p *planner) external(k serverKey, nodePort bool) {
 // other end.
 func (p *planner) hairpins() {
 	for _, e := range p.s.Endpoints {
-		if a := e.Addr.Addr(); e.Local {
+		if a := e.Addr.Addr(); e.Local || e.Unplaced {
 			p.add(entry{set: setLoop, addr: a, port: e.Addr.Port(), proto: p.s.Protocol, other: netip.PrefixFrom(a, a.BitLen())})
 		}
 	}

@@ -41,7 +41,7 @@ func newHealthServers(sink Sink, log *slog.Logger) *healthServers {
 // update opens, moves, refreshes or closes the server of one Service.
 func (h *healthServers) update(key string, ports []*dataplane.Service) {
 	var port uint16
-	local := map[string]bool{}
+	local := map[dataplane.Family]map[string]bool{dataplane.IPv4: {}, dataplane.IPv6: {}}
 	for _, s := range ports {
 		if s.HealthCheckNodePort == 0 {
 			continue
@@ -49,7 +49,7 @@ func (h *healthServers) update(key string, ports []*dataplane.Service) {
 		port = s.HealthCheckNodePort
 		for _, e := range s.Endpoints { // not one that is leaving: new connections would end with it
 			if e.Local && e.Ready {
-				local[e.Addr.Addr().String()] = true
+				local[dataplane.FamilyOf(e.Addr.Addr())][e.Addr.Addr().String()] = true
 			}
 		}
 	}
@@ -75,7 +75,7 @@ func (h *healthServers) update(key string, ports []*dataplane.Service) {
 		h.open[key] = srv
 		go func() { _ = srv.srv.Serve(l) }()
 	}
-	srv.local = len(local)
+	srv.local = max(len(local[dataplane.IPv4]), len(local[dataplane.IPv6])) // a pod with both counts once
 }
 
 func (h *healthServers) close() {

@@ -235,6 +235,7 @@ func one(e *discoveryv1.Endpoint, port uint16, f dataplane.Family, here place) (
 			Addr: netip.AddrPortFrom(a.Unmap(), port), Ready: ready,
 			Serving: deref(e.Conditions.Serving, ready), Terminating: deref(e.Conditions.Terminating, false),
 			Local: here.node != "" && deref(e.NodeName, "") == here.node, Silent: here.silent[deref(e.NodeName, "")],
+			Unplaced: deref(e.NodeName, "") == "",
 		},
 		hints: e.Hints,
 	}, true

@@ -122,7 +122,7 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 		cfg.Hosts.Notify(w.poke)
 	}
 	started := time.Now()
-	if !cache.WaitForCacheSync(ctx.Done(), w.svcs.HasSynced, w.eps.HasSynced) {
+	if !cache.WaitFor(ctx, "", w.svcs.HasSyncedChecker(), w.eps.HasSyncedChecker()) {
 		return nil
 	}
 	for _, o := range w.svcs.GetStore().List() {

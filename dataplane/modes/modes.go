@@ -10,17 +10,22 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/iptables"
 	"github.com/tripod-cluster/tripod/dataplane/ipvs"
+	"github.com/tripod-cluster/tripod/dataplane/nftables"
 )
 
 // The modes.
 const (
+	NFTables = "nftables"
 	IPTables = "iptables"
 	IPVS     = "ipvs"
 )
 
+// All are the modes that there are.
+var All = []string{NFTables, IPTables, IPVS}
+
 // Options are every backend's settings; each uses what concerns it.
 type Options struct {
-	Mode          string         // IPTables or IPVS
+	Mode          string         // one of All
 	Scheduler     string         // IPVS: rr (default), wrr, lc or sh
 	ClusterCIDRs  []netip.Prefix // the pods' ranges, at most one a family
 	MasqueradeBit *int           // bit of the packet mark that asks for masquerading, 0 to 31; default 14
@@ -35,6 +40,9 @@ type Options struct {
 // Open makes the backend that o.Mode names, in the network namespace of the calling thread.
 func Open(o Options) (dataplane.Backend, error) {
 	switch o.Mode {
+	case NFTables:
+		return nftables.New(nftables.Config{ClusterCIDRs: o.ClusterCIDRs, MasqueradeBit: o.MasqueradeBit,
+			MasqueradeAll: o.MasqueradeAll, NodePortAddresses: o.NodePortAddresses, LocalhostNodePorts: o.LocalhostNodePorts, Logger: o.Logger})
 	case IPTables:
 		return iptables.New(iptables.Config{ClusterCIDRs: o.ClusterCIDRs, MasqueradeBit: o.MasqueradeBit,
 			MasqueradeAll: o.MasqueradeAll, NodePortAddresses: o.NodePortAddresses, LocalhostNodePorts: o.LocalhostNodePorts, Logger: o.Logger})
@@ -42,7 +50,7 @@ func Open(o Options) (dataplane.Backend, error) {
 		return ipvs.New(ipvs.Config{Scheduler: o.Scheduler, ClusterCIDRs: o.ClusterCIDRs, MasqueradeBit: o.MasqueradeBit,
 			MasqueradeAll: o.MasqueradeAll, NodePortAddresses: o.NodePortAddresses, Logger: o.Logger})
 	}
-	return nil, fmt.Errorf("unknown service mode %q: choose %s or %s", o.Mode, IPTables, IPVS)
+	return nil, fmt.Errorf("unknown service mode %q: choose %s, %s or %s", o.Mode, NFTables, IPTables, IPVS)
 }
 
 // Others opens the backends of the other modes, for dataplane.Config.Stale. One that this kernel cannot have has left
@@ -51,7 +59,7 @@ func Others(o Options) ([]dataplane.Backend, error) {
 	var out []dataplane.Backend
 	var errs []error
 	chosen := o.Mode
-	for _, m := range []string{IPTables, IPVS} {
+	for _, m := range All {
 		if m == chosen || (m == IPVS && !ipvs.Present()) {
 			continue
 		}

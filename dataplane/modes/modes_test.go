@@ -38,13 +38,14 @@ func TestOpen(t *testing.T) {
 
 func TestOthersAreTheModesThatCouldHaveLeftSomething(t *testing.T) {
 	got, err := Others(Options{Mode: IPVS})
-	if err != nil || len(got) != 1 || got[0].Name() != IPTables {
+	if err != nil || len(got) != 2 || got[0].Name() != NFTables || got[1].Name() != IPTables {
 		t.Fatalf("beside %s: %v, %v", IPVS, got, err)
 	}
 	got[0].Close()
-	want := 0
+	got[1].Close()
+	want := 1
 	if ipvs.Present() {
-		want = 1
+		want = 2
 	}
 	got, err = Others(Options{Mode: IPTables})
 	if err != nil || len(got) != want {

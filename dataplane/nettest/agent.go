@@ -2,6 +2,7 @@ package nettest
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -24,7 +25,7 @@ const agentFD = 3
 const patience = 3 * time.Second
 
 func agentMain() {
-	if err := loopbackUp(); err != nil {
+	if err := errors.Join(loopbackUp(), skipDAD()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -39,6 +40,11 @@ func agentMain() {
 		os.Exit(1)
 	}
 	s.ServeConn(conn)
+}
+
+// skipDAD makes the IPv6 addresses of links to come usable at once: without its link-local one a router finds no neighbour.
+func skipDAD() error {
+	return os.WriteFile("/proc/sys/net/ipv6/conf/default/accept_dad", []byte("0"), 0o644)
 }
 
 // Agent is what a process of the stage can do, called by the test through Host.
@@ -165,7 +171,7 @@ func bridgeAll(name string) error {
 
 // Listen is where a server is to listen and by what name it answers.
 type Listen struct {
-	Proto string // tcp or udp
+	Proto string // tcp, udp or sctp
 	IP    string // "": any; a datagram server with several addresses has to name the one it answers from
 	Port  int
 	Name  string
@@ -191,7 +197,7 @@ func (a *Agent) Serve(l Listen, _ *bool) error {
 		}()
 		return nil
 	}
-	ln, err := net.Listen("tcp", at)
+	ln, err := listen(l.Proto, at)
 	if err != nil {
 		return err
 	}
@@ -222,7 +228,8 @@ func (a *Agent) Serve(l Listen, _ *bool) error {
 type Dial struct {
 	Proto string
 	To    string
-	Times int // for Ask: as many separate connections
+	Times int           // for Ask: as many separate connections
+	Wait  time.Duration // for an answer; 0: patience
 }
 
 // Ask opens connections one after the other and returns each one's answer.
@@ -268,26 +275,35 @@ func (a *Agent) Say(id int, out *Answer) error {
 	return nil
 }
 
+// Close ends an open connection.
+func (a *Agent) Close(id int, _ *bool) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.talks[id].Close()
+}
+
 func open(d Dial) (talk, Answer) {
-	c, err := net.DialTimeout(d.Proto, d.To, patience)
+	wait := cmp.Or(d.Wait, patience)
+	c, err := dial(d.Proto, d.To, wait)
 	if err != nil {
 		return nil, Answer{Fail: failure(err)}
 	}
-	return &exchange{c: c, r: bufio.NewReader(c), datagrams: d.Proto == "udp"}, Answer{}
+	return &exchange{c: c, wait: wait, r: bufio.NewReader(c), datagrams: d.Proto == "udp"}, Answer{}
 }
 
 type exchange struct {
 	c         net.Conn
 	r         *bufio.Reader
+	wait      time.Duration
 	datagrams bool
 }
 
 func (e *exchange) Close() error { return e.c.Close() }
 
 func (e *exchange) say() (Answer, error) {
-	tries, wait := 1, patience
+	tries, wait := 1, e.wait
 	if e.datagrams {
-		tries, wait = 6, patience/6
+		tries, wait = 6, e.wait/6
 	}
 	var err error
 	for range tries {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Pings tells whether an IPv4 address answers an echo request of the host.
+// Pings tells whether an address answers an echo request of the host.
 func (h *Host) Pings(addr string) bool {
 	h.t.Helper()
 	var answered bool
@@ -17,13 +17,17 @@ func (h *Host) Pings(addr string) bool {
 
 // Ping sends echo requests until one is answered or patience ends.
 func (a *Agent) Ping(addr string, answered *bool) error {
-	c, err := net.ListenPacket("ip4:icmp", "0.0.0.0")
+	network, echo, reply := "ip4:icmp", byte(8), byte(0)
+	if net.ParseIP(addr).To4() == nil {
+		network, echo, reply = "ip6:58", 128, 129 // RFC 4443; the kernel makes the checksum
+	}
+	c, err := net.ListenPacket(network, "")
 	if err != nil {
 		return fmt.Errorf("ping %s: %w", addr, err)
 	}
 	defer c.Close()
 	to := &net.IPAddr{IP: net.ParseIP(addr)}
-	request := []byte{8, 0, 0, 0, 't', 'r', 0, 1} // type, code, checksum, identifier, number: RFC 792
+	request := []byte{echo, 0, 0, 0, 't', 'r', 0, 1} // type, code, checksum, identifier, number: RFC 792
 	binary.BigEndian.PutUint16(request[2:], ^uint16(8<<8+uint16('t')<<8+'r'+1))
 	for end := time.Now().Add(patience); time.Now().Before(end); {
 		if _, err := c.WriteTo(request, to); err != nil {
@@ -38,7 +42,7 @@ func (a *Agent) Ping(addr string, answered *bool) error {
 			if err != nil {
 				break // again
 			}
-			if n >= 8 && b[0] == 0 && b[4] == 't' && b[5] == 'r' && from.String() == addr {
+			if n >= 8 && b[0] == reply && b[4] == 't' && b[5] == 'r' && from.String() == addr {
 				*answered = true
 				return nil
 			}

@@ -39,7 +39,7 @@ type Host struct {
 //	a 10.244.1.2, b .3, c .4 -- bridge -- node 172.30.0.1 -- switch -- remote 172.30.0.2 (pod far 10.244.2.2)
 //	                                                            \---- client 172.30.0.9
 //
-// The client routes the service range and 192.0.2.0/24 to the node.
+// The client routes the service ranges, 192.0.2.0/24 and 2001:db8:2::/64 to the node. Everybody has an IPv6 address too.
 type Stage struct {
 	Node, A, B, C, Far, Client *Host
 	Pods                       []*Host // A, B, C and Far
@@ -57,6 +57,9 @@ func NewStage(t testing.TB) *Stage {
 	s := &Stage{}
 	must(os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644))
 	must(os.WriteFile("/proc/sys/net/ipv6/conf/all/forwarding", []byte("1"), 0o644))
+	must(skipDAD())
+	must(os.WriteFile("/proc/sys/net/ipv4/icmp_ratemask", []byte("0"), 0o644)) // tests are refused many times a second
+	must(os.WriteFile("/proc/sys/net/ipv6/icmp/ratelimit", []byte("0"), 0o644))
 
 	br := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "cni0"}}
 	must(netlink.LinkAdd(br))
@@ -64,7 +67,12 @@ func NewStage(t testing.TB) *Stage {
 	// A redirect for a service address would use up the allowance of ICMP errors that refusals need.
 	must(os.WriteFile("/proc/sys/net/ipv4/conf/cni0/send_redirects", []byte("0"), 0o644))
 	must(os.WriteFile("/proc/sys/net/ipv4/conf/all/send_redirects", []byte("0"), 0o644))
-	must(configure(Setup{Link: "cni0", Addrs: []string{Gateway + "/24", "fd00:244:1::1/64"}, Routes: map[string]string{ServiceCIDR: "", "fd00:96::/112": ""}}))
+	must(configure(Setup{Link: "cni0", Addrs: []string{Gateway + "/24", "fd00:244:1::1/64"}, Routes: map[string]string{ServiceCIDR: ""}}))
+	// Redirects of IPv6 cannot be switched off: its service range leads to a link of its own, as on a node.
+	nowhere := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "services0"}}
+	must(netlink.LinkAdd(nowhere))
+	t.Cleanup(func() { _ = netlink.LinkDel(nowhere) })
+	must(configure(Setup{Link: nowhere.Name, Routes: map[string]string{"fd00:96::/112": ""}}))
 	pod := func(name string, n int) *Host {
 		h := spawn(t, name, true)
 		h.IP, h.IP6 = fmt.Sprintf("10.244.1.%d", n), fmt.Sprintf("fd00:244:1::%d", n)
@@ -93,13 +101,13 @@ func NewStage(t testing.TB) *Stage {
 	}
 	wire.configure(Setup{Link: "sw0", Bridge: true})
 	must(configure(Setup{Link: "eth0", Addrs: []string{NodeIP + "/24", NodeIP6 + "/64"},
-		Routes: map[string]string{"10.244.2.0/24": RemoteIP}}))
-	s.Far.IP = "10.244.2.2"
-	s.Far.configure(Setup{Link: "eth0", Addrs: []string{RemoteIP + "/24"}, Lo: []string{"10.244.2.2/32"},
-		Routes: map[string]string{"10.244.1.0/24": NodeIP}})
+		Routes: map[string]string{"10.244.2.0/24": RemoteIP, "fd00:244:2::/64": "fd00:30::2"}}))
+	s.Far.IP, s.Far.IP6 = "10.244.2.2", "fd00:244:2::2"
+	s.Far.configure(Setup{Link: "eth0", Addrs: []string{RemoteIP + "/24", "fd00:30::2/64"}, Lo: []string{"10.244.2.2/32", "fd00:244:2::2/128"},
+		Routes: map[string]string{"10.244.1.0/24": NodeIP, "fd00:244:1::/64": NodeIP6}})
 	s.Client.IP = ClientIP
 	s.Client.configure(Setup{Link: "eth0", Addrs: []string{ClientIP + "/24", "fd00:30::9/64"},
-		Routes: map[string]string{ServiceCIDR: NodeIP, "192.0.2.0/24": NodeIP}})
+		Routes: map[string]string{ServiceCIDR: NodeIP, "192.0.2.0/24": NodeIP, "fd00:96::/112": NodeIP6, "2001:db8:2::/64": NodeIP6}})
 	s.Node = spawn(t, "node", false)
 	s.Node.IP = NodeIP
 	s.Pods = []*Host{s.A, s.B, s.C, s.Far}
@@ -216,6 +224,14 @@ func (h *Host) AskTimes(proto, to string, n int) []Answer {
 	return out
 }
 
+// Probe is Ask for where no answer is expected: it does not wait long.
+func (h *Host) Probe(proto, to string) Answer {
+	h.t.Helper()
+	var out []Answer
+	h.call("Ask", Dial{Proto: proto, To: to, Wait: patience / 10}, &out)
+	return out[0]
+}
+
 // Talk is a connection that stays open.
 type Talk struct {
 	h  *Host
@@ -236,4 +252,10 @@ func (t *Talk) Say() Answer {
 	var a Answer
 	t.h.call("Say", t.id, &a)
 	return a
+}
+
+// Close ends the connection.
+func (t *Talk) Close() {
+	t.h.t.Helper()
+	t.h.call("Close", t.id, new(bool))
 }

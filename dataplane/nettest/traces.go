@@ -11,8 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Traces lists what of a service mode, iptables or ipvs, is in the kernel of the test's namespace, by means other than
-// the backend's own: the chains that iptables-save would show, and of ipvs also its link, sets and virtual servers.
+// Traces lists what of a service mode is in the kernel of the test's namespace, by means other than
+// the backend's own: the chains of nf_tables, and of ipvs also its link, sets and virtual servers.
 func Traces(t testing.TB, mode string) []string {
 	t.Helper()
 	var out []string
@@ -22,7 +22,7 @@ func Traces(t testing.TB, mode string) []string {
 		t.Fatal(err)
 	}
 	for _, ch := range chains {
-		if strings.HasPrefix(ch.Name, "KUBE-") && strings.HasPrefix(ch.Name, "KUBE-IPVS-") == (mode == "ipvs") {
+		if modeOf(ch) == mode {
 			out = append(out, "chain "+ch.Table.Name+"/"+ch.Name)
 		}
 	}
@@ -41,6 +41,18 @@ func Traces(t testing.TB, mode string) []string {
 		}
 	}
 	return append(out, VirtualServers(t)...)
+}
+
+func modeOf(ch *nftables.Chain) string {
+	switch {
+	case ch.Table.Name == "tripod_services", strings.HasPrefix(ch.Name, "KUBE-NFT-"):
+		return "nftables"
+	case strings.HasPrefix(ch.Name, "KUBE-IPVS-"):
+		return "ipvs"
+	case strings.HasPrefix(ch.Name, "KUBE-"):
+		return "iptables"
+	}
+	return ""
 }
 
 // VirtualServers lists IPVS' virtual servers as "virtual server ADDRESS:PORT/PROTOCOL"; none where the kernel has no

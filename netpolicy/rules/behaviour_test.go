@@ -96,7 +96,7 @@ func TestRepliesPassAndTheNodeReachesItsPods(t *testing.T) {
 
 // A policy is about who answers, not about the Service's address; and a pod may always reach itself.
 func TestServicesAreJudgedByTheirEndpoints(t *testing.T) {
-	running := []string{modes.IPTables}
+	running := []string{modes.NFTables, modes.IPTables}
 	if _, err := os.Stat("/proc/net/ip_vs"); err == nil {
 		running = append(running, modes.IPVS)
 	}

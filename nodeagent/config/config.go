@@ -100,13 +100,15 @@ type Network struct {
 
 // Proxy is how Services are programmed.
 type Proxy struct {
-	Mode              string   `json:"mode"`      // iptables, ipvs
+	Mode              string   `json:"mode"`      // nftables, iptables, ipvs
 	Scheduler         string   `json:"scheduler"` // of ipvs: rr, wrr, lc, sh
 	MasqueradeAll     bool     `json:"masqueradeAll"`
 	MasqueradeBit     int      `json:"masqueradeBit"`
 	NodePortAddresses []string `json:"nodePortAddresses"`
-	// LocalhostNodePorts opens NodePorts on 127.0.0.1 too, in mode iptables.
+	// LocalhostNodePorts opens NodePorts on 127.0.0.1 too, but in mode ipvs.
 	LocalhostNodePorts bool `json:"localhostNodePorts"`
+	HealthPort         int  `json:"healthPort"` // /healthz and /livez, on all addresses; 0: none
+	StatusPort         int  `json:"statusPort"` // /proxyMode, on 127.0.0.1; 0: none
 }
 
 // Value is a quantity as the file has it: a string, or a number without quotes.
@@ -133,7 +135,7 @@ func Default() Config {
 		Labels: map[string]string{}, Taints: []string{}, Capacity: map[string]Value{}, SystemReserved: map[string]Value{}, EvictionHard: map[string]Value{},
 		MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
 		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
-		Proxy:   Proxy{Mode: "iptables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true},
+		Proxy:   Proxy{Mode: "nftables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true, HealthPort: 10256, StatusPort: 10249},
 		Storage: Storage{Pools: Pools{{Name: disks.DefaultPool}}},
 
 		StateDir: "/var/lib/noded", ImagesDir: "/var/lib/noded/images",
@@ -226,6 +228,12 @@ func (c Config) validate() error {
 	}
 	port("port", c.Port)
 	port("healthPort", c.HealthPort)
+	if p := c.Proxy.HealthPort; p != 0 {
+		port("proxy.healthPort", p)
+	}
+	if p := c.Proxy.StatusPort; p != 0 {
+		port("proxy.statusPort", p)
+	}
 	port("network.vxlanPort", c.Network.VXLANPort)
 	if m := c.Network.MTU; m != 0 && (m < 576 || m > 65535) {
 		bad("network.mtu", "%d is not 0 or 576 to 65535", m)
@@ -247,7 +255,7 @@ func (c Config) validate() error {
 	oneOf("network.policies", c.Network.Policies, "auto", "none")
 	oneOf("network.mode", c.Network.Mode, "auto", "none")
 	oneOf("network.vxlan", c.Network.VXLAN, "auto", "always", "never")
-	oneOf("proxy.mode", c.Proxy.Mode, "iptables", "ipvs")
+	oneOf("proxy.mode", c.Proxy.Mode, "nftables", "iptables", "ipvs")
 	oneOf("proxy.scheduler", c.Proxy.Scheduler, "rr", "wrr", "lc", "sh")
 	oneOf("cgroupDriver", c.CgroupDriver, "auto", "cgroupfs", "systemd")
 	if _, err := c.Level(); err != nil {

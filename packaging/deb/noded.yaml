@@ -69,8 +69,8 @@
 
 # How Services are programmed.
 #proxy:
-# iptables or ipvs.
-#  mode: iptables
+# nftables, iptables or ipvs.
+#  mode: nftables
 # Scheduler of ipvs: rr, wrr, lc, sh.
 #  scheduler: rr
 # Give every connection to a Service the node's address.
@@ -80,8 +80,12 @@
 # Ranges of the node's addresses that serve NodePorts. Empty: all.
 #  nodePortAddresses: []
 # NodePorts on 127.0.0.1 too, for what runs on the host itself, such as containerd
-# with a registry in the cluster. Mode iptables, IPv4.
+# with a registry in the cluster. IPv4; not in mode ipvs.
 #  localhostNodePorts: true
+# /healthz and /livez for load balancers outside, on all addresses. 0: none.
+#  healthPort: 10256
+# /proxyMode, on 127.0.0.1. 0: none.
+#  statusPort: 10249
 
 # Pools of this host's own disks, of which claims get volumes: each is the StorageClass
 # `local`, or `local-NAME`, on all hosts that have one of that name. A directory is on a

@@ -43,10 +43,10 @@ func TestReload(t *testing.T) {
 	}
 	// rules are the application's own: Services of other tests may still be on their way out.
 	rules := func() string {
-		return in(t, i, "iptables-save -t nat | grep -F default/hello | sort || true")
+		return in(t, i, `nft list table ip tripod_services 2>/dev/null | grep -oE '[0-9]+ comment "default/hello[^"]*"' | sort || true`)
 	}
-	if chains() == "" || rules() == "" {
-		t.Fatal("there is nothing of mode iptables on the host")
+	if chains() != "" || rules() == "" {
+		t.Fatal("the host's rules are not those of mode nftables")
 	}
 	// reload changes the file, reloads, and waits until the journal has all of words. systemctl fails for a file that
 	// noded cannot read, and for no other.
@@ -81,7 +81,7 @@ func TestReload(t *testing.T) {
 	same := func() {
 		t.Helper()
 		l.more(t, 10)
-		mode("iptables")
+		mode("nftables")
 		if after := rules(); after != before {
 			t.Errorf("the rules were\n%sand are\n%s", before, after)
 		}
@@ -92,27 +92,23 @@ func TestReload(t *testing.T) {
 
 	reload(set("proxy: {mode: ipvs"), "configuration not reloaded", file, "line")
 	same()
-	reload(set("proxy: {mode: nftables}"), "configuration not reloaded", "proxy.mode", "not one of iptables, ipvs")
+	reload(set("proxy: {mode: userspace}"), "configuration not reloaded", "proxy.mode", "not one of nftables, iptables, ipvs")
 	same()
 	if ipvs {
 		reload(set("proxy: {mode: ipvs}"), "configuration reloaded", "proxyMode=ipvs")
 		l.more(t, 10)
 		mode("ipvs")
-		if left := chains(); left != "" {
-			t.Errorf("in mode ipvs there is of mode iptables:\n%s", left)
-		}
 	} else {
-		reload(set("proxy: {mode: ipvs}"), "service mode not changed", "mode=ipvs", "load module ip_vs, or choose mode iptables")
+		reload(set("proxy: {mode: ipvs}"), "service mode not changed", "mode=ipvs", "load module ip_vs, or choose another mode")
 		same()
+	}
+	reload(set("proxy: {mode: iptables}"), "configuration reloaded", "proxyMode=iptables")
+	l.more(t, 10)
+	if chains() == "" || rules() != "" {
+		t.Error("the host's rules are not those of mode iptables")
 	}
 	reload(fmt.Sprintf("cp -a %s %s", kept, file), "configuration reloaded")
-	l.more(t, 10)
-	mode("iptables")
-	if ipvs {
-		in(t, i, "! ip link show kube-ipvs0 2>/dev/null")
-	} else {
-		same()
-	}
+	same()
 	l.finish(t)
 	if now := in(t, i, "systemctl show -p MainPID --value noded"); now != pid {
 		t.Errorf("noded was process %s and is %s: a reload is no restart", strings.TrimSpace(pid), strings.TrimSpace(now))

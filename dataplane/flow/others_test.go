@@ -1,0 +1,70 @@
+package flow
+
+import (
+	"testing"
+
+	"github.com/google/nftables"
+
+	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/dataplane/modes"
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
+)
+
+// policy does what `iptables -P` does, and ip6tables, until the test ends.
+func (w *world) policy(chain string, hook *nftables.ChainHook, p nftables.ChainPolicy) {
+	c := &nftables.Conn{}
+	for _, f := range families {
+		c.AddChain(&nftables.Chain{Name: chain, Table: c.AddTable(&nftables.Table{Name: "filter", Family: nftables.TableFamily(f)}),
+			Type: nftables.ChainTypeFilter, Hooknum: hook, Priority: nftables.ChainPriorityFilter, Policy: &p})
+	}
+	if err := c.Flush(); err != nil {
+		w.t.Fatal(err)
+	}
+	if p != nftables.ChainPolicyAccept {
+		w.t.Cleanup(func() { w.policy(chain, hook, nftables.ChainPolicyAccept) })
+	}
+}
+
+// As Docker and ufw have it. What pods send and get unmasqueraded is the pod network's to accept.
+func TestBesideAFirewallThatDrops(t *testing.T) {
+	inEveryMode(t, func(w *world) {
+		const p, health = dataplane.TCP, 31000
+		w.policy("FORWARD", nftables.ChainHookForward, nftables.ChainPolicyDrop)
+		for _, f := range families {
+			w := w.of(f)
+			s := w.service(p, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) {
+				balancer("192.0.2.20", 80)(s)
+				s.NodePort, s.HealthCheckNodePort = nodePort, health
+			})
+			w.expect(w.Client, p, w.at(nettest.NodeIP, nodePort), "", w.B)
+			w.set(w.with(s, w.Far))
+			w.expect(w.Client, p, w.at("192.0.2.20", 80), "", w.Far)
+			w.fails(w.A, p, w.at(w.Far.IP, tcpPort), "timeout")
+		}
+		if w.mode == modes.IPVS { // all its Services come by INPUT, which the operator has to open
+			return
+		}
+		w.Node.ServeAt("tcp", nettest.NodeIP, health)
+		w.policy("INPUT", nftables.ChainHookInput, nftables.ChainPolicyDrop)
+		w.expect(w.Client, p, w.at(nettest.NodeIP, health), "", w.Node)
+		w.service(p, 1, nil, nil)
+		w.fails(w.Client, p, w.at(nettest.NodeIP, health), "timeout")
+	})
+}
+
+func TestAFlushedRuleSetComesBack(t *testing.T) {
+	w := newWorld(t, modes.NFTables)
+	s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, nil)
+	w.of(dataplane.IPv6).set(s)
+	before := len(nettest.Traces(t, w.mode))
+	c := &nftables.Conn{}
+	c.FlushRuleset()
+	if err := c.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the rules", func() bool { return len(nettest.Traces(t, w.mode)) == before })
+	w.settled()
+	for _, f := range families {
+		w.expect(w.A, dataplane.TCP, w.of(f).cluster(s), "", w.B)
+	}
+}

@@ -1,0 +1,75 @@
+package nettest
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// HasSCTP tells whether this kernel has SCTP sockets. Then "sctp" is a protocol like "tcp".
+func HasSCTP() bool {
+	f, _, err := sctpSocket(netip.MustParseAddrPort("127.0.0.1:0"))
+	return err == nil && f.Close() == nil
+}
+
+func sockaddr(a netip.AddrPort) (family int, _ unix.Sockaddr) {
+	if ip := a.Addr().Unmap(); ip.Is4() {
+		return unix.AF_INET, &unix.SockaddrInet4{Addr: ip.As4(), Port: int(a.Port())}
+	}
+	return unix.AF_INET6, &unix.SockaddrInet6{Addr: a.Addr().As16(), Port: int(a.Port())}
+}
+
+// sctpSocket is a stream socket, which package net takes for TCP. It has one address: further ones would be told to the
+// other end, untranslated.
+func sctpSocket(at netip.AddrPort) (*os.File, int, error) {
+	family, addr := sockaddr(at)
+	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_SCTP)
+	if err != nil {
+		return nil, 0, err
+	}
+	if err := unix.Bind(fd, addr); err != nil {
+		return nil, 0, errors.Join(err, unix.Close(fd))
+	}
+	return os.NewFile(uintptr(fd), "sctp"), fd, nil
+}
+
+func listen(proto, at string) (net.Listener, error) {
+	if proto != "sctp" {
+		return net.Listen(proto, at)
+	}
+	f, fd, err := sctpSocket(netip.MustParseAddrPort(at))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if err := unix.Listen(fd, 16); err != nil {
+		return nil, err
+	}
+	return net.FileListener(f)
+}
+
+// dial of SCTP does not wait for the other end: what is written does.
+func dial(proto, to string, wait time.Duration) (net.Conn, error) {
+	if proto != "sctp" {
+		return net.DialTimeout(proto, to, wait)
+	}
+	route, err := net.Dial("udp", to) // sends nothing; tells the source address
+	if err != nil {
+		return nil, err
+	}
+	defer route.Close()
+	f, fd, err := sctpSocket(netip.AddrPortFrom(route.LocalAddr().(*net.UDPAddr).AddrPort().Addr(), 0))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	_, addr := sockaddr(netip.MustParseAddrPort(to))
+	if err := unix.Connect(fd, addr); err != nil && !errors.Is(err, unix.EINPROGRESS) {
+		return nil, err
+	}
+	return net.FileConn(f)
+}

@@ -1,0 +1,162 @@
+package nftables
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// start is a new process's first Sync.
+func start(t *testing.T, all ...*dataplane.Service) *Backend {
+	t.Helper()
+	b, err := New(Config{ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(nettest.ClusterCIDR)}})
+	must(t, err)
+	t.Cleanup(func() {
+		must(t, b.Cleanup(context.Background()))
+		must(t, b.Close())
+	})
+	must(t, b.Sync(t.Context(), all))
+	return b
+}
+
+func nft(t *testing.T, script string) string {
+	t.Helper()
+	cmd := exec.Command("nft", "-f", "-")
+	cmd.Stdin = strings.NewReader(script + "\n")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("nft %.80s: %v: %.3000s", script, err, out)
+	}
+	return string(out)
+}
+
+func tables(t *testing.T) string {
+	return nft(t, "list table ip "+Table) + nft(t, "list table ip6 "+Table)
+}
+
+// meaning is the lines of the tables without what depends on their history: order, slots and tickets.
+func meaning(t *testing.T) []string {
+	text := regexp.MustCompile(`\. \d+ :|0x\w{8}|offset \d+|elements = |[{}\t]`).ReplaceAllString(tables(t), "")
+	lines := strings.FieldsFunc(strings.ReplaceAll(text, " ", ""), func(r rune) bool { return r == '\n' || r == ',' })
+	slices.Sort(lines)
+	return lines
+}
+
+// random is service n with any features. Services fight over external addresses and share load balancers'.
+func random(r *rand.Rand, n int) *dataplane.Service {
+	addr := func(net, host int) netip.Addr {
+		return netip.MustParseAddr(fmt.Sprintf([]string{"10.%d.0.%d", "fd00:%d::%d"}[n%2], net, host+1))
+	}
+	maybe := func() bool { return r.IntN(3) == 0 }
+	s := &dataplane.Service{ClusterIP: addr(96, n), ServicePort: uint16(80 + r.IntN(2)), InternalLocal: maybe(), ExternalLocal: maybe()}
+	s.ID = dataplane.ID{Namespace: "shop", Name: fmt.Sprint("s", n), Family: dataplane.FamilyOf(s.ClusterIP),
+		Protocol: []dataplane.Protocol{dataplane.TCP, dataplane.UDP, dataplane.SCTP}[n%3]}
+	if maybe() {
+		s.NodePort, s.HealthCheckNodePort = uint16(30000+n), uint16(31000+n)
+	}
+	if maybe() {
+		s.ExternalIPs = []netip.Addr{addr(1, 0), addr(96, n%2)}
+	}
+	if maybe() {
+		s.LoadBalancerIPs = []netip.Addr{addr(1, r.IntN(2))}
+		s.Reserved, s.SourceRanges = s.LoadBalancerIPs, []netip.Prefix{netip.PrefixFrom(addr(2, 0), 8+r.IntN(20))}
+	}
+	if maybe() {
+		s.AffinityTimeout = time.Hour
+	}
+	for i := range []int{0, 6, 12, 70}[r.IntN(4)] {
+		s.Endpoints = append(s.Endpoints, dataplane.Endpoint{Addr: netip.AddrPortFrom(addr(244, i), 8080), Ready: maybe(), Local: maybe()})
+	}
+	return s
+}
+
+func assorted() (all []*dataplane.Service) {
+	r := rand.New(rand.NewPCG(1, 1))
+	for n := range 40 {
+		all = append(all, random(r, n))
+	}
+	return all
+}
+
+func TestAnyHistoryLeadsToWhatAFreshStartWritesAndARestartWritesNothing(t *testing.T) {
+	r := rand.New(rand.NewPCG(2, 2))
+	b, now := start(t), map[dataplane.ID]*dataplane.Service{}
+	for range 200 {
+		if s := random(r, r.IntN(24)); r.IntN(4) == 0 {
+			delete(now, s.ID)
+			must(t, b.Delete(t.Context(), []dataplane.ID{s.ID}))
+		} else {
+			now[s.ID] = s
+			must(t, b.Update(t.Context(), []*dataplane.Service{s}))
+		}
+	}
+	all, lived := slices.Collect(maps.Values(now)), meaning(t)
+	if w := written(t, func() { start(t, all...) }); w != (writes{}) {
+		t.Errorf("a restart wrote %+v", w)
+	}
+	must(t, b.Cleanup(t.Context()))
+	start(t, all...)
+	if fresh := meaning(t); !slices.Equal(lived, fresh) {
+		i := 0
+		for i < min(len(lived), len(fresh))-1 && lived[i] == fresh[i] {
+			i++
+		}
+		t.Errorf("the changes led to %s where a fresh start has %s", lived[i], fresh[i])
+	}
+}
+
+func TestNftPrintsTheTablesAndLoadsWhatItPrinted(t *testing.T) {
+	start(t, assorted()...)
+	if out := nft(t, "list ruleset"); !strings.Contains(out, `comment "shop/s7"`) || strings.Contains(out, "invalid type") {
+		t.Errorf("nft printed:\n%s", out)
+	}
+	nft(t, "flush ruleset\n"+tables(t))
+}
+
+func TestWhatOthersChangeIsPutRight(t *testing.T) {
+	b := start(t, assorted()...)
+	want := meaning(t)
+	for change, atOnce := range map[string]bool{
+		"flush ruleset":                                  true,
+		"flush table ip6 T":                              true,
+		"flush map ip T endpoints":                       false,
+		"flush chain ip T nat-output":                    false,
+		"add chain ip T theirs":                          false,
+		"insert rule ip T node counter":                  false,
+		"add table ip T { flags dormant; }":              false,
+		"add chain ip T filter-forward { policy drop; }": false,
+		"add element ip T reserved-ips { 10.9.9.9 }":     false,
+		"add rule ip T node tcp dport { 1, 2 } drop":     false,
+	} {
+		nft(t, strings.Replace(change, "T", Table, 1))
+		b.watched = time.Time{}
+		for _, f := range b.families {
+			if f.rested = (time.Time{}); atOnce {
+				f.rested = time.Now().Add(time.Hour)
+			}
+		}
+		_, err := b.Maintain(t.Context())
+		must(t, err)
+		if !slices.Equal(meaning(t), want) {
+			t.Fatalf("`nft %s` was not put right", change)
+		}
+	}
+}

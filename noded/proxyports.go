@@ -1,0 +1,78 @@
+package noded
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/dataplane/kube"
+)
+
+// proxyPort is one of the ports on which noded answers in kube-proxy's place.
+type proxyPort struct {
+	key, host string
+	handler   http.Handler
+
+	port int
+	srv  *http.Server // nil: not open
+}
+
+// serveProxyPorts keeps them open as the configuration says. The node does without one that another program has, and
+// opens it when it is free.
+func (d *daemon) serveProxyPorts(ctx context.Context) {
+	health := &proxyPort{key: "proxy.healthPort", handler: kube.Healthz(d.plane, func() *v1.Node {
+		n, _ := d.nodes.Core().V1().Nodes().Lister().Get(d.name)
+		return n
+	})}
+	mux := http.NewServeMux()
+	mux.HandleFunc("/proxyMode", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, d.plane.Mode()) })
+	mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") })
+	status := &proxyPort{key: "proxy.statusPort", host: "127.0.0.1", handler: mux}
+	defer health.close()
+	defer status.close()
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		cfg := d.config().Proxy
+		for p, port := range map[*proxyPort]int{health: cfg.HealthPort, status: cfg.StatusPort} {
+			told := p.port == port
+			if err := p.open(port); err != nil && !told {
+				d.log.Warn("a port is not served until it is free: find who has it with `ss -ltnp`, or set the key to another port or to 0", "key", p.key, "err", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// open serves on this port and no other; 0 is none.
+func (p *proxyPort) open(port int) error {
+	if p.port != port {
+		p.close()
+	}
+	if p.port = port; port == 0 || p.srv != nil {
+		return nil
+	}
+	l, err := net.Listen("tcp", net.JoinHostPort(p.host, strconv.Itoa(port)))
+	if err != nil {
+		return err
+	}
+	p.srv = &http.Server{Handler: p.handler, ReadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10}
+	go p.srv.Serve(l)
+	return nil
+}
+
+func (p *proxyPort) close() {
+	if p.srv != nil {
+		_ = p.srv.Close()
+		p.srv = nil
+	}
+}
