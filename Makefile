@@ -28,7 +28,7 @@ LDFLAGS := -s -w -X main.version=$(KUBE)+tripod.0.1.0-$(COMMITS) $(STAMP)
 # Tests that need the fleet or the guest are not unit tests.
 UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|bench|benchnode)(/|$$)|/test/upgrade$$')
 
-.PHONY: claims upstream conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node powercuts fuzz lint clean
+.PHONY: claims upstream conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -71,7 +71,7 @@ unit: deps ## unit tests, root's network namespaces included
 
 # The guest has no files of this tree and no mkfs, and its root is no ordinary mount; unit runs these.
 ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
-guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow over IPVS and iptables, noded's reload, volumes; and ten months that pass by a clock of their own
+guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes; and ten months that pass by a clock of their own
 	@.ci/gotest guest test/guest/run ./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
 	@.ci/gotest years test/years/run -steps 5
@@ -159,6 +159,17 @@ bench-node: up ## measure noded beside upstream's kubelet, on two hosts of the f
 	@echo "building kubelet $(KUBE) (a first build takes minutes)"
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kubelet
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
+
+bench-dataplane: deps ## measure service rules beside kube-proxy, and network policies; PART=services (policies); .tripod/bench/PART.json
+	@mkdir -p $(T)/bench $(T)/plane
+ifneq ($(PART),policies)
+	@echo "building kube-proxy $(KUBE) (a first build takes minutes)"
+	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kube-proxy
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
+endif
+ifneq ($(PART),services)
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchpolicy -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
+endif
 
 # CUTS=300 for more of them, SEED=N to see one run again.
 CUTS ?= 100

@@ -1,0 +1,176 @@
+package benchservices
+
+import (
+	"encoding/binary"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"path"
+	"strconv"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
+	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/utils/ptr"
+)
+
+const (
+	nodeName     = "bench"
+	nodeIP       = "172.30.0.1"
+	clientIP     = "10.128.0.1"
+	podCIDR      = "10.128.0.0/9"
+	serviceCIDR  = "10.96.0.0/12"
+	endpoints    = 10
+	endpointPort = 8080
+)
+
+func nth(cidr string, n int) netip.Addr {
+	first := binary.BigEndian.Uint32(netip.MustParsePrefix(cidr).Addr().AsSlice())
+	return netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, first+256+uint32(n))))
+}
+
+type object interface {
+	runtime.Object
+	metav1.Object
+}
+
+// resource is the objects of one kind, as the events that begin a watch, and the events since.
+type resource struct {
+	empty   object
+	current map[string][]byte
+	changes [][]byte
+}
+
+// api serves watches that begin with what there is, which is how informers list.
+type api struct {
+	mu        sync.Mutex
+	resources map[string]*resource
+	changed   chan struct{}
+	pods      [][]netip.Addr // by service
+	made      int            // pods so far
+}
+
+func event(typ string, o object) []byte {
+	kinds, _, err := scheme.Scheme.ObjectKinds(o)
+	if err != nil {
+		panic(err)
+	}
+	o.GetObjectKind().SetGroupVersionKind(kinds[0])
+	raw := runtime.EncodeOrDie(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), o)
+	b, err := (&metav1.WatchEvent{Type: typ, Object: runtime.RawExtension{Raw: []byte(raw)}}).Marshal()
+	if err != nil {
+		panic(err)
+	}
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...)
+}
+
+func newAPI(services int) *api {
+	a := &api{resources: map[string]*resource{}, changed: make(chan struct{}), pods: make([][]netip.Addr, services)}
+	for name, o := range map[string]object{"nodes": &corev1.Node{}, "services": &corev1.Service{},
+		"endpointslices": &discoveryv1.EndpointSlice{}, "servicecidrs": &networkingv1.ServiceCIDR{}} {
+		a.resources[name] = &resource{empty: o, current: map[string][]byte{}}
+	}
+	a.put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: nodeName},
+		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: nodeIP}}}})
+	a.put("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceCIDR}}})
+	for i := range services {
+		ip := nth(serviceCIDR, i).String()
+		a.put("services", &corev1.Service{ObjectMeta: named(i), Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: ip, ClusterIPs: []string{ip},
+			IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}, Ports: []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}}}})
+		a.grow(i)
+	}
+	return a
+}
+
+func named(service int) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: "bench", Name: fmt.Sprintf("svc-%05d", service)}
+}
+
+// put counts versions by resource: what there is at first has 1, and each change the next.
+func (a *api) put(name string, o object) {
+	r := a.resources[name]
+	o.SetResourceVersion("1")
+	if r.current[o.GetName()] != nil {
+		o.SetResourceVersion(strconv.Itoa(len(r.changes) + 2))
+		r.changes = append(r.changes, event("MODIFIED", o))
+	}
+	r.current[o.GetName()] = event("ADDED", o)
+}
+
+// grow gives a service the endpoints that it lacks.
+func (a *api) grow(service int) {
+	for ; len(a.pods[service]) < endpoints; a.made++ {
+		a.pods[service] = append(a.pods[service], nth(podCIDR, a.made))
+	}
+	s := &discoveryv1.EndpointSlice{ObjectMeta: named(service), AddressType: discoveryv1.AddressTypeIPv4,
+		Ports: []discoveryv1.EndpointPort{{Name: ptr.To("http"), Protocol: ptr.To(corev1.ProtocolTCP), Port: ptr.To[int32](endpointPort)}}}
+	s.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name}
+	for i, pod := range a.pods[service] {
+		s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Addresses: []string{pod.String()}, NodeName: ptr.To(fmt.Sprint("node-", i)),
+			Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true), Serving: ptr.To(true), Terminating: ptr.To(false)}})
+	}
+	a.put("endpointslices", s)
+}
+
+// replace gives each of the services a new endpoint for its oldest. Watches hear of it by tell.
+func (a *api) replace(services ...int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, i := range services {
+		a.pods[i] = a.pods[i][1:]
+		a.grow(i)
+	}
+}
+
+func (a *api) tell() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	close(a.changed)
+	a.changed = make(chan struct{})
+}
+
+func (a *api) newest(service int) netip.Addr { return a.pods[service][endpoints-1] }
+
+func (a *api) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	r := a.resources[path.Base(req.URL.Path)]
+	if r == nil || req.FormValue("watch") != "true" {
+		http.NotFound(w, req)
+		return
+	}
+	w.Header().Set("Content-Type", runtime.ContentTypeProtobuf+";stream=watch")
+	var out []byte
+	version, _ := strconv.Atoi(req.FormValue("resourceVersion"))
+	if req.FormValue("sendInitialEvents") == "true" {
+		a.mu.Lock()
+		for _, e := range r.current {
+			out = append(out, e...)
+		}
+		version = len(r.changes) + 1
+		r.empty.SetResourceVersion(strconv.Itoa(version))
+		r.empty.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
+		out = append(out, event("BOOKMARK", r.empty)...)
+		a.mu.Unlock()
+	}
+	for ; ; out = nil {
+		a.mu.Lock()
+		for ; version <= len(r.changes); version++ {
+			out = append(out, r.changes[version-1]...)
+		}
+		changed := a.changed
+		a.mu.Unlock()
+		if _, err := w.Write(out); err != nil {
+			return
+		}
+		w.(http.Flusher).Flush()
+		select {
+		case <-changed:
+		case <-req.Context().Done():
+			return
+		}
+	}
+}

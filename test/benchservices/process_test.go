@@ -1,0 +1,114 @@
+package benchservices
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// process is a running proxy.
+type process struct {
+	t       *testing.T
+	pid     int
+	log     bytes.Buffer // to be read when it has ended
+	ended   chan struct{}
+	largest float64 // MiB, of the programs that it was seen to run
+}
+
+func startProcess(t *testing.T, args []string) *process {
+	p := &process{t: t, ended: make(chan struct{})}
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Stderr = &p.log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	must(t, cmd.Start())
+	p.pid = cmd.Process.Pid
+	go func() {
+		_ = cmd.Wait()
+		close(p.ended)
+	}()
+	t.Cleanup(p.stop)
+	return p
+}
+
+func (p *process) running() bool {
+	select {
+	case <-p.ended:
+		return false
+	default:
+		return true
+	}
+}
+
+// stop waits for its programs too: one that is in the kernel goes on for a while, at the cost of who is measured next.
+func (p *process) stop() {
+	if !p.running() {
+		return
+	}
+	children := p.children()
+	_ = syscall.Kill(-p.pid, syscall.SIGTERM)
+	<-p.ended
+	for _, c := range children {
+		for memory(c, "VmRSS") > 0 {
+			<-time.After(100 * time.Millisecond)
+		}
+	}
+}
+
+func stat(pid int) []string {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
+}
+
+func (p *process) children() (pids []int) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.pid))
+	for _, f := range files {
+		b, _ := os.ReadFile(f)
+		for _, w := range strings.Fields(string(b)) {
+			pid, _ := strconv.Atoi(w)
+			if pids = append(pids, pid); memory(pid, "VmExe") != memory(p.pid, "VmExe") { // else it is not yet another program
+				p.largest = max(p.largest, memory(pid, "VmHWM"))
+			}
+		}
+	}
+	return pids
+}
+
+// memory is a line of /proc/PID/status, in MiB.
+func memory(pid int, key string) (size float64) {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, rest, _ := strings.Cut(string(b), key+":")
+	_, _ = fmt.Sscan(rest, &size)
+	return size / 1024
+}
+
+// cpu is its own processor time and, in steps of 10 ms, that of its programs which have ended.
+func (p *process) cpu() time.Duration {
+	var own unix.Timespec
+	must(p.t, unix.ClockGettime(int32(^p.pid<<3|2), &own)) // clock_getcpuclockid(3)
+	total := time.Duration(own.Nano())
+	for _, w := range stat(p.pid)[13:15] { // cutime, cstime: proc(5)
+		ticks, _ := strconv.Atoi(w)
+		total += time.Duration(ticks) * 10 * time.Millisecond
+	}
+	return total
+}
+
+// rest waits until it does next to nothing, or for the limit.
+func (p *process) rest(limit time.Duration) {
+	for end := time.Now().Add(limit); time.Now().Before(end); {
+		before := p.cpu()
+		<-time.After(200 * time.Millisecond)
+		if len(p.children()) == 0 && p.cpu()-before < 4*time.Millisecond {
+			return
+		}
+	}
+}
