@@ -45,7 +45,7 @@ func BenchmarkWrite1000Policies(b *testing.B) {
 	clear1000(b)
 }
 
-func BenchmarkChangeAmong1000Policies(b *testing.B) { change(b, crowd(1000)) }
+func BenchmarkChangeAmong1000Policies(b *testing.B) { change(b, crowd(1000), newPeer) }
 
 func BenchmarkChangeAmong30000Pods(b *testing.B) {
 	var all []netpolicy.Member
@@ -54,11 +54,15 @@ func BenchmarkChangeAmong30000Pods(b *testing.B) {
 	}
 	st := crowd(1)
 	st.Sets["test/p0000"] = netpolicy.NewSet(all...)
-	change(b, st)
+	change(b, st, newPeer)
 }
 
-// change adds one peer after the other.
-func change(b *testing.B, st *netpolicy.State) {
+func newPeer(i int) *netpolicy.Update {
+	return &netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{"test/p0000": {Add: []netpolicy.Member{{Addr: netip.AddrFrom4([4]byte{10, 246, byte(i >> 8), byte(i)})}}}}}
+}
+
+// change writes one update after the other.
+func change(b *testing.B, st *netpolicy.State, next func(int) *netpolicy.Update) {
 	t, err := netrules.OpenTable(netrules.IPv4, Name)
 	if err != nil {
 		b.Fatal(err)
@@ -71,7 +75,7 @@ func change(b *testing.B, st *netpolicy.State) {
 	i := 0
 	for b.Loop() {
 		i++
-		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{"test/p0000": {Add: []netpolicy.Member{{Addr: netip.AddrFrom4([4]byte{10, 246, byte(i >> 8), byte(i)})}}}}})
+		st = st.After(next(i))
 		if err := t.Apply(b.Context(), p.Plan(st)); err != nil {
 			b.Fatal(err)
 		}
@@ -88,4 +92,23 @@ func clear1000(b *testing.B) {
 	if err := t.Delete(); err != nil {
 		b.Fatal(err)
 	}
+}
+
+// BenchmarkPolicyAmong1000: each pod has ten policies of its own, each for its own ports, and one of them changes.
+func BenchmarkPolicyAmong1000(b *testing.B) {
+	st := crowd(1000)
+	at := func(name string, port int) *netpolicy.Policy {
+		n := uint16(port)
+		return &netpolicy.Policy{Ingress: []netpolicy.Rule{{Peers: name, Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: n, Last: n}, {Protocol: netpolicy.UDP, First: n, Last: n}}}}}
+	}
+	for i := range 100 {
+		pod := st.Pods[fmt.Sprint(i)]
+		pod.Ingress = pod.Ingress[10*i:][:10]
+		for k, name := range pod.Ingress {
+			st.Policies[name] = at(name, 1+k)
+		}
+	}
+	change(b, st, func(i int) *netpolicy.Update {
+		return &netpolicy.Update{Any: true, Policies: map[string]*netpolicy.Policy{"test/p0000": at("test/p0000", 100+i%2)}}
+	})
 }

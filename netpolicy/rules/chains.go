@@ -20,6 +20,33 @@ func rule(comment string, v netrules.Verb, matches ...netrules.Match) netrules.T
 	return netrules.TableRule{Matches: append(matches, netrules.Verdict(v, "")), Comment: comment}
 }
 
+// chain is what was made of some policies. It serves until one of them changes.
+type chain struct {
+	of    []*netpolicy.Policy
+	rules []netrules.TableRule
+	sets  map[string]*netrules.Set // that they look into
+}
+
+// chain has a chain in the table whose rules depend on these policies alone, and returns its name.
+func (b *builder) chain(kind string, policies []string, rules func() []netrules.TableRule) string {
+	name := kind + "-" + digest(strings.Join(policies, " "))
+	if _, ok := b.c.Chains[name]; ok {
+		return name
+	}
+	of := make([]*netpolicy.Policy, len(policies))
+	for i, policy := range policies {
+		of[i] = b.s.Policies[policy]
+	}
+	c := b.p.chains[name]
+	if c == nil || !slices.Equal(c.of, of) {
+		b.sets = map[string]*netrules.Set{}
+		c = &chain{of, rules(), b.sets}
+	}
+	b.p.chains[name], b.c.Chains[name] = c, netrules.TableChain{Rules: c.rules}
+	maps.Copy(b.c.Sets, c.sets)
+	return name
+}
+
 // pod makes the chain for all pods with the policies of this one; "" where they have nothing to say of a direction.
 func (b *builder) pod(d direction, pod *netpolicy.Pod) string {
 	admin, isolated, baseline := b.tier(d, netpolicy.Admin, pod.Cluster), d.isolated(pod), []netrules.TableRule(nil)
@@ -30,19 +57,16 @@ func (b *builder) pod(d direction, pod *netpolicy.Pod) string {
 	if !final && len(admin)+len(baseline) == 0 {
 		return ""
 	}
-	name := "pods/" + d.name + "-" + digest(strings.Join(slices.Concat(pod.Cluster, isolated), " "))
-	if _, ok := b.c.Chains[name]; ok {
-		return name
-	}
-	rules := append([]netrules.TableRule{rule("a pod reaches itself", netrules.Accept, netrules.FlowEndsIn(b.p.Family, "self"))}, admin...)
-	for _, a := range b.allowed(d, isolated) {
-		rules = append(rules, b.rules(d, a, netrules.Accept)...)
-	}
-	if final {
-		rules = append(rules, rule("no policy allows it", netrules.Drop))
-	}
-	b.c.Chains[name] = netrules.TableChain{Rules: append(rules, baseline...)}
-	return name
+	return b.chain("pods/"+d.name, slices.Concat(pod.Cluster, isolated), func() []netrules.TableRule {
+		rules := append([]netrules.TableRule{rule("a pod reaches itself", netrules.Accept, netrules.FlowEndsIn(b.p.Family, "self"))}, admin...)
+		for _, a := range b.allowed(d, isolated) {
+			rules = append(rules, b.rules(d, a, netrules.Accept)...)
+		}
+		if final {
+			rules = append(rules, rule("no policy allows it", netrules.Drop))
+		}
+		return append(rules, baseline...)
+	})
 }
 
 // tier makes a chain of the cluster's policies of one tier, from which Pass returns, and gives the rule that jumps to it;
@@ -57,8 +81,7 @@ func (b *builder) tier(d direction, tier netpolicy.Tier, policies []string) []ne
 	if len(names) == 0 {
 		return nil
 	}
-	chain := strings.ToLower(string(tier)) + "/" + d.name + "-" + digest(strings.Join(names, " "))
-	if _, ok := b.c.Chains[chain]; !ok {
+	chain := b.chain(strings.ToLower(string(tier))+"/"+d.name, names, func() []netrules.TableRule {
 		rules := []netrules.TableRule{rule("of no connection: no Deny would match it", netrules.Drop, netrules.Untracked())}
 		for _, name := range names {
 			for i, r := range d.rules(b.s.Policies[name]) {
@@ -67,8 +90,8 @@ func (b *builder) tier(d direction, tier netpolicy.Tier, policies []string) []ne
 				rules = append(rules, b.rules(d, g, verbs[r.Action])...)
 			}
 		}
-		b.c.Chains[chain] = netrules.TableChain{Rules: rules}
-	}
+		return rules
+	})
 	return []netrules.TableRule{{Matches: []netrules.Match{netrules.Verdict(netrules.Jump, chain)}}}
 }
 

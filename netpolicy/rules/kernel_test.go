@@ -241,3 +241,36 @@ func TestTheKernelDecidesAsTheModel(t *testing.T) {
 		t.Error("the rules are too much alike to show everything")
 	}
 }
+
+// What a Planner remembers makes no difference, whichever part of a State changes.
+func TestAPlanIsTheSameAfterAnyOther(t *testing.T) {
+	s, r := newSite(t), rand.New(rand.NewPCG(1, 14))
+	spell := func(c netrules.Content) string {
+		all := map[string]any{}
+		for name, set := range c.Sets {
+			all["set "+name] = set.Elements
+		}
+		for name, chain := range c.Chains {
+			all[name] = chain.Rules
+		}
+		return fmt.Sprintf("%q", all)
+	}
+	st, old := s.random(r), &Planner{Family: netrules.IPv6}
+	for i := range 500 {
+		u := netpolicy.Diff(st, s.random(r))
+		u.Pods, u.Policies, u.Sets = few(r, u.Pods), few(r, u.Policies), few(r, u.Sets)
+		st = st.After(u)
+		if got, want := spell(old.Plan(st)), spell((&Planner{Family: netrules.IPv6}).Plan(st)); got != want {
+			t.Fatalf("after %d changes\n%s\nwant\n%s", i, got, want)
+		}
+	}
+}
+
+func few[T any](r *rand.Rand, of map[string]T) map[string]T {
+	for _, key := range slices.Sorted(maps.Keys(of)) {
+		if r.IntN(10) > 0 {
+			delete(of, key)
+		}
+	}
+	return of
+}

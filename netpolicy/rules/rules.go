@@ -62,6 +62,7 @@ type Planner struct {
 	planned *netpolicy.State
 	content netrules.Content
 	unions  map[string]*union // by name in the kernel
+	chains  map[string]*chain
 }
 
 func (p *Planner) mine(a netip.Addr) bool { return a.Is4() == (p.Family == netrules.IPv4) }
@@ -87,7 +88,10 @@ func (p *Planner) Plan(s *netpolicy.State) netrules.Content {
 
 // build makes all but the members of sets.
 func (p *Planner) build(s *netpolicy.State) netrules.Content {
-	b := &builder{p: p, s: s, c: netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}, unions: map[string]*union{}}
+	if p.planned == nil {
+		p.unions, p.chains = map[string]*union{}, map[string]*chain{}
+	}
+	b := &builder{p: p, s: s, c: netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}}
 	self := &netrules.Set{Key: []netrules.Datatype{p.address(), p.address()}, Elements: map[string]string{}}
 	for _, d := range directions {
 		pods := &netrules.Set{Key: []netrules.Datatype{p.address()}, Verdicts: true, Elements: map[string]string{}}
@@ -107,16 +111,17 @@ func (p *Planner) build(s *netpolicy.State) netrules.Content {
 			b.enter(d)
 		}
 	}
-	p.unions = b.unions
+	maps.DeleteFunc(p.unions, func(name string, _ *union) bool { return b.c.Sets[name] == nil })
+	maps.DeleteFunc(p.chains, func(name string, _ *chain) bool { return b.c.Chains[name].Rules == nil })
 	b.link()
 	return b.c
 }
 
 type builder struct {
-	p      *Planner
-	s      *netpolicy.State
-	c      netrules.Content
-	unions map[string]*union // used now
+	p    *Planner
+	s    *netpolicy.State
+	c    netrules.Content
+	sets map[string]*netrules.Set // of the chain that is being made
 }
 
 // hook makes a chain that the kernel calls. Each direction has its own: what one accepts comes to the other.

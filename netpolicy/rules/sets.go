@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -22,11 +21,11 @@ type union struct {
 // union makes one, and returns its name in the kernel. A set that the State lacks is empty.
 func (b *builder) union(names []string, key ...netrules.Datatype) string {
 	name := "set-" + digest(strings.Join(names, "\n"))
-	u := cmp.Or(b.unions[name], b.p.unions[name])
+	u := b.p.unions[name]
 	if u == nil {
 		u = &union{names: names, of: make([]*netpolicy.Set, len(names)), set: &netrules.Set{Key: key, Elements: map[string]string{}}}
 	}
-	b.unions[name], b.c.Sets[name] = u, u.set
+	b.p.unions[name], b.sets[name] = u, u.set
 	return name
 }
 
@@ -66,12 +65,12 @@ func (b *builder) blocks(blocks []netpolicy.Block) string {
 		return ""
 	}
 	name := "range-" + digest(fmt.Sprint(ranges))
-	if b.c.Sets[name] == nil {
+	if b.sets[name] == nil {
 		set := &netrules.Set{Key: []netrules.Datatype{b.p.address()}, Interval: true, Elements: map[string]string{}}
 		for _, r := range ranges {
 			set.Elements[string(r.First.AsSlice())] = string(r.Last.AsSlice())
 		}
-		b.c.Sets[name] = set
+		b.sets[name] = set
 	}
 	return name
 }
