@@ -30,7 +30,7 @@ func applyBridge(p plan) error {
 	// Neighbour discovery is multicast: it must not depend on a pod that asks who listens, and then ends.
 	if b, ok := l.(*netlink.Bridge); ok && b.MulticastSnooping != nil && *b.MulticastSnooping {
 		only := netlink.NewLinkAttrs()
-		only.Name, only.Index = b.Name, b.Index
+		only.Name = b.Name // with the index too it is a renaming, which kernel 6.1 refuses while a link is up
 		if err := netlink.BridgeSetMcastSnoop(&netlink.Bridge{LinkAttrs: only}, false); err != nil {
 			return fmt.Errorf("switch multicast snooping of %s off: %w", cniBridge, err)
 		}

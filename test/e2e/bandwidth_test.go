@@ -54,8 +54,8 @@ func TestBandwidth(t *testing.T) {
 		return err
 	})
 	kubectl(t, "-n", w.ns, "annotate", "--overwrite", "pod", "metered", "kubernetes.io/ingress-bandwidth=1M")
-	waitReady(t, w.ns, "metered=yes", 1)
-	w.expect("the Service answers", "metered", 1, "web")
+	limited := waitReady(t, w.ns, "metered=yes", 1)
+	w.expect("the Service answers", limited, true, w.servers)
 	if err := held("metered"); err != nil {
 		t.Error(err)
 	}
@@ -64,9 +64,8 @@ func TestBandwidth(t *testing.T) {
 	devices(1)
 	eventually(t, time.Minute, "running servers are limited", func() error { return held(w.friends[0].Name) })
 	manifest(t, w.ns, allowFriends)
-	all := w.servers()
-	w.expect("strangers may not", w.strangers[0].Name, 0, all...)
-	w.expect("friends may", "metered", len(all), all...)
+	w.expect("strangers may not", w.strangers, false, w.servers)
+	w.expect("friends may", limited, true, w.servers)
 
 	kubectl(t, "-n", w.ns, "delete", "daemonset", "web")
 	devices(0)
