@@ -25,6 +25,8 @@ func settings(cpus int) []sysctl.Setting {
 	return []sysctl.Setting{
 		// Without it, a Service whose pod is on the client's own bridge answers from the wrong address.
 		{Name: bridgeNetfilter, Value: "1", Optional: true},
+		// Also in a cluster of IPv4: pods have link-local addresses, by which they would get past their policies.
+		{Name: "net.bridge.bridge-nf-call-ip6tables", Value: "1", Optional: true},
 		// Connections are tracked. The values are kube-proxy's: a client that has closed its sending side may wait an
 		// hour for the answer, silence ends a connection after a day, and many cores make many connections.
 		{Name: "net.netfilter.nf_conntrack_tcp_timeout_close_wait", Value: "3600", Default: "60", Optional: true},
@@ -49,8 +51,7 @@ func ipv6Settings(advertised []string) (out []sysctl.Setting) {
 	}
 	return append(out,
 		sysctl.Setting{Name: ofLink("all", "forwarding"), Value: "1"},
-		sysctl.Setting{Name: ofLink("lo", "disable_ipv6"), Value: "0"}, // what the host sends to itself comes in here
-		sysctl.Setting{Name: "net.bridge.bridge-nf-call-ip6tables", Value: "1", Optional: true})
+		sysctl.Setting{Name: ofLink("lo", "disable_ipv6"), Value: "0"}) // what the host sends to itself comes in here
 }
 
 // advertisedTo lists the host's links on which the kernel hears routers, or did so at the last look.

@@ -93,6 +93,14 @@ func TestKernelSettingsStayWhoeverResetsThem(t *testing.T) {
 	}
 }
 
+func TestRulesSeeLinkLocalTrafficInAClusterOfIPv4(t *testing.T) {
+	const file = "/proc/sys/net/bridge/bridge-nf-call-ip6tables"
+	a := kind{pods: only4, hosts: only4, prepare: func(h *host) { h.sh("echo 0 >%s", file) }}.site(t).hosts[0]
+	if got := a.run("cat", file); got != "1\n" {
+		t.Errorf("%s is %q", file, got)
+	}
+}
+
 func TestTheTableOfConnectionsGrowsWithTheProcessors(t *testing.T) {
 	for cpus, entries := range map[int]string{1: "131072", 8: "262144", 256: "1048576"} {
 		got := map[string]string{}

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// metered is a friend of the town's servers, with a mistake in its annotations.
+// metered is a client of the town's servers, with a mistake in its annotations.
 const metered = `
 apiVersion: v1
 kind: Pod
 metadata:
   name: metered
-  labels: {app: friend, metered: "yes"}
+  labels: {app: metered}
   annotations: {kubernetes.io/ingress-bandwidth: 1Mbit}
 spec:
   terminationGracePeriodSeconds: 0
@@ -54,7 +54,7 @@ func TestBandwidth(t *testing.T) {
 		return err
 	})
 	kubectl(t, "-n", w.ns, "annotate", "--overwrite", "pod", "metered", "kubernetes.io/ingress-bandwidth=1M")
-	limited := waitReady(t, w.ns, "metered=yes", 1)
+	limited := waitReady(t, w.ns, "app=metered", 1)
 	w.expect("the Service answers", limited, true, w.servers)
 	if err := held("metered"); err != nil {
 		t.Error(err)
@@ -64,8 +64,8 @@ func TestBandwidth(t *testing.T) {
 	devices(1)
 	eventually(t, time.Minute, "running servers are limited", func() error { return held(w.friends[0].Name) })
 	manifest(t, w.ns, allowFriends)
-	w.expect("strangers may not", w.strangers, false, w.servers)
-	w.expect("friends may", limited, true, w.servers)
+	w.expect("strangers may not", limited, false, w.servers)
+	w.expect("friends may", w.friends, true, w.servers)
 
 	kubectl(t, "-n", w.ns, "delete", "daemonset", "web")
 	devices(0)
