@@ -8,9 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/client-go/tools/cache"
-
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 )
@@ -43,24 +40,11 @@ func (d *daemon) knownNetworks() networks.Networks {
 // followNetworks ends with errAgain when the cluster has other networks than this process runs with. It asks at the start,
 // and when a ServiceCIDR changes: that of the API's own does when the cluster gains a family.
 func (d *daemon) followNetworks(ctx context.Context) error {
-	changed := make(chan struct{}, 1)
-	cidrs := d.nodes.Networking().V1().ServiceCIDRs().Informer()
-	poke := func(any) {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	}
-	_, err := cidrs.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: poke, DeleteFunc: poke, UpdateFunc: func(_, o any) { poke(o) }})
+	changed, err := d.watchServiceCIDRs(ctx)
 	if err != nil {
 		return err
 	}
-	if !cache.WaitForCacheSync(ctx.Done(), cidrs.HasSynced) {
-		return ctx.Err()
-	}
 	for pause := time.Second; ; {
-		d.routeServices()
 		var retry <-chan time.Time
 		switch err := d.learnNetworks(ctx); {
 		case errors.Is(err, errAgain):
@@ -108,21 +92,6 @@ func (d *daemon) again(why string, args ...any) error {
 	}
 	d.log.Info(why+": noded starts again, pods live on", args...)
 	return errAgain
-}
-
-// routeServices tells the pod network the ranges of all ServiceCIDRs: an admin may add to the cluster's own.
-func (d *daemon) routeServices() {
-	all, _ := d.nodes.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // of a cache
-	var ranges []netip.Prefix
-	for _, c := range all {
-		for _, s := range c.Spec.CIDRs {
-			if p, err := netip.ParsePrefix(s); err == nil {
-				ranges = append(ranges, p)
-			}
-		}
-	}
-	slices.SortFunc(ranges, netip.Prefix.Compare)
-	d.net.SetServiceRanges(ranges)
 }
 
 // followAddress ends with errAgain when this host has got an address of the cluster's second family, or another one in

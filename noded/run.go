@@ -409,6 +409,7 @@ func (d *daemon) run(ctx context.Context) error {
 	if d.nets.Has(d.nets.First().Other()) {
 		part("this host's second address", d.followAddress)
 	}
+	part("ranges of Services", d.routeServices)
 	part("pod network", d.net.Run)
 	part("watch on other hosts", d.hosts.Run)
 	part("network policies", d.policy.guard.Run)

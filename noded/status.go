@@ -115,6 +115,8 @@ func (d *daemon) status() Status {
 		Peer: d.set.Current(), Peers: d.set.Candidates(), Ready: "Unknown",
 		SyncLoop: text(d.agent.Healthy()), Network: text(d.net.Ready()), Others: d.net.Hints(), Proxy: text(d.plane.Healthy()), ProxyMode: d.plane.Mode(),
 		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Expiry(), ServingCert: d.serving.Expiry()}
+	_, refused := d.serviceRanges()
+	s.Others = append(refused, s.Others...)
 	s.Silent = d.hosts.Silent()
 	s.Missing = d.storage.driver.Missing()
 	s.Policies = d.policy.guard.Status()
