@@ -94,11 +94,12 @@ func (d *daemon) again(why string, args ...any) error {
 	return errAgain
 }
 
-// followAddress ends with errAgain when this host has got an address of the cluster's second family, or another one in
-// place of it: routers give theirs some seconds after a boot.
+// followAddress ends with errAgain when this host has got an address of the cluster's second family, another one, or has
+// lost it: routers give theirs some seconds after a boot, and other nodes send to this one's pods by it.
 func (d *daemon) followAddress(ctx context.Context) error {
 	t := time.NewTicker(10 * time.Second)
 	defer t.Stop()
+	second := secondWatch{ips: d.ips}
 	for {
 		select {
 		case <-ctx.Done():
@@ -106,11 +107,26 @@ func (d *daemon) followAddress(ctx context.Context) error {
 		case <-t.C:
 		}
 		now, err := secondAddresses(d.config(), d.ip)
-		if err != nil || len(now) == 0 || slices.Contains(now, d.ips[len(d.ips)-1]) {
+		if err != nil || !second.outdated(now) {
 			continue
 		}
-		if err := d.again("this host has a new address", "address", now[0].String()); errors.Is(err, errAgain) {
+		if err := d.again("this host's second address has changed", "addresses", now); errors.Is(err, errAgain) {
 			return err
 		}
 	}
+}
+
+// secondWatch compares the addresses that a process runs with to those that its host has of the second family.
+type secondWatch struct {
+	ips     []netip.Addr
+	without int // looks in a row that found none
+}
+
+func (w *secondWatch) outdated(now []netip.Addr) bool {
+	if len(now) > 0 {
+		w.without = 0
+		return !slices.Contains(now, w.ips[len(w.ips)-1])
+	}
+	w.without++
+	return len(w.ips) > 1 && w.without >= 3 // a link that is set up anew lacks it for a moment
 }

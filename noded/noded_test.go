@@ -129,3 +129,18 @@ func TestNodeIPIsTheConfiguredOneOrTheFirstOfTheInterface(t *testing.T) {
 		}
 	}
 }
+
+func TestASecondAddressIsFollowedAlsoWhenItGoes(t *testing.T) {
+	first := netip.MustParseAddr("192.0.2.1")
+	has := map[rune][]netip.Addr{'a': {netip.MustParseAddr("2001:db8::a")}, 'b': {netip.MustParseAddr("2001:db8::b")}}
+	// What the host has at the start, and at each look.
+	for looks, want := range map[string]bool{"-----": false, "-a": true, "aa": false, "ab": true, "a--a--": false, "a---": true} {
+		w, got := secondWatch{ips: append([]netip.Addr{first}, has[rune(looks[0])]...)}, false
+		for _, c := range looks[1:] {
+			got = got || w.outdated(has[c])
+		}
+		if got != want {
+			t.Errorf("%s: starts again: %t", looks, got)
+		}
+	}
+}
