@@ -75,7 +75,7 @@ func secondAddresses(c config.Config, ip netip.Addr) ([]netip.Addr, error) {
 	return out, err
 }
 
-// beside lists the lasting addresses of a family on the interface that has ip, the oldest one first.
+// beside lists the lasting addresses of a family on the interface that has ip, the best one first.
 func beside(ip netip.Addr, f networks.Family) ([]netip.Prefix, error) {
 	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -87,14 +87,11 @@ func beside(ip netip.Addr, f networks.Family) ([]netip.Prefix, error) {
 		return nil, fmt.Errorf("no interface has the address %s", ip)
 	}
 	var here []netip.Prefix
-	for _, a := range all {
+	for _, a := range rtnetlink.Lasting(all) {
 		p, err := netip.ParsePrefix(a.IPNet.String())
-		if err == nil && a.LinkIndex == all[i].LinkIndex && networks.FamilyOf(p.Addr()) == f && !rtnetlink.Passing(a) && (f == networks.IPv4 || p.Addr().IsGlobalUnicast()) {
+		if err == nil && a.LinkIndex == all[i].LinkIndex && networks.FamilyOf(p.Addr()) == f && (f == networks.IPv4 || p.Addr().IsGlobalUnicast()) {
 			here = append(here, p)
 		}
-	}
-	if f == networks.IPv6 { // the kernel lists the newest first, and an address that is added must not become the node's
-		slices.Reverse(here)
 	}
 	return here, nil
 }

@@ -157,10 +157,12 @@ func chooseAddress(asked, vipAddr, remote string) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("this host has the addresses %v: say with --advertise which one the other hosts reach it by", all)
 }
 
-// lasting is a, or the one of all in its network where a is a temporary address of IPv6: routes prefer those.
+// lasting is the best of all in the network of a, where that is of IPv6: routes prefer temporary addresses, and new ones.
 func lasting(a netip.Addr, all []netip.Prefix) netip.Addr {
-	i := slices.IndexFunc(all, func(p netip.Prefix) bool { return p.Contains(a) })
-	if a.Is4() || i < 0 || slices.ContainsFunc(all, func(p netip.Prefix) bool { return p.Addr() == a }) {
+	i := slices.IndexFunc(all, func(p netip.Prefix) bool {
+		return p.Contains(a) || p.IsSingleIP() && netip.PrefixFrom(p.Addr(), 64).Contains(a)
+	})
+	if a.Is4() || i < 0 {
 		return a
 	}
 	return all[i].Addr()
@@ -182,10 +184,10 @@ func addresses() ([]netip.Prefix, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list addresses of %s: %w", n, err)
 		}
-		for _, a := range as {
+		for _, a := range rtnetlink.Lasting(as) {
 			ip, _ := netip.AddrFromSlice(a.IP)
 			ip = ip.Unmap()
-			if ones, bits := a.Mask.Size(); ones < bits && ip.IsGlobalUnicast() && !rtnetlink.Passing(a) {
+			if ones, bits := a.Mask.Size(); (ones < bits || ip.Is6()) && ip.IsGlobalUnicast() { // DHCPv6 gives no network
 				out = append(out, netip.PrefixFrom(ip, ones))
 			}
 		}
