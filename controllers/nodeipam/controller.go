@@ -129,7 +129,13 @@ func (c *controller) reserve(node *corev1.Node) (lacks networks.Ranges, full err
 		if has.Of(family).IsValid() {
 			continue
 		}
-		block, err := p.take(node.Name, before.Of(family))
+		wish := before.Of(family)
+		// The second block has the number of the first. A snapshot of before the second family takes it from the Node and
+		// not from its pods: it must be the same one again, in whatever order the nodes come.
+		if i, ok := c.pools[0].byNode[node.Name]; ok && !wish.IsValid() && i < p.size {
+			wish = p.block(i)
+		}
+		block, err := p.take(node.Name, wish)
 		if err != nil {
 			return lacks, err
 		}

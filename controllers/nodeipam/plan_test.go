@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
+	"github.com/tripod-cluster/tripod/networks"
 )
 
 // The same draws each time, so that a change is judged by what it changes; -rapid.seed=0 draws anew.
@@ -223,6 +224,26 @@ func TestEveryNodeGetsABlockOfEachFamily(t *testing.T) {
 		}
 		if got := fmt.Sprint(append(n.Spec.PodCIDRs, added[n.Name]...)); got != x.want {
 			t.Errorf("%s has %s, want %s", n.Name, got, x.want)
+		}
+	}
+}
+
+// As after the restore of a snapshot of before the second family, under pods that have addresses of it.
+func TestSecondBlocksAreTheSameInAnyOrder(t *testing.T) {
+	for _, order := range [][]int{{0, 1, 5}, {5, 0, 1}} {
+		c := &controller{}
+		for _, network := range networks.Default(networks.IPv4, networks.IPv6).Pods {
+			p, err := newPool(network, networks.BlockBits(network))
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.pools = append(c.pools, p)
+		}
+		for _, i := range order {
+			got, err := c.reserve(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i)}, Spec: corev1.NodeSpec{PodCIDR: fmt.Sprintf("10.244.%d.0/24", i)}})
+			if want := netip.MustParsePrefix(fmt.Sprintf("fd00:10:244:%d::/64", i)); err != nil || got.String() != want.String() {
+				t.Errorf("in the order %v: %s, %v; want %s", order, got, err, want)
+			}
 		}
 	}
 }
