@@ -78,6 +78,11 @@ func Next(s Seen) Step {
 	}) {
 		return Step{What: fmt.Sprintf("this peer follows the store: generation %d of the authorities issues, of %d that are trusted", newest.Number, len(doc.Authorities)), Adopt: doc.Authorities}
 	}
+	if grown := doc.Cluster.Grown(s.Cluster); grown != doc.Cluster {
+		// Whether it leads or not: its API gives out addresses of the family, and tells nodes of it.
+		doc.Cluster = grown
+		return Step{What: "a family of addresses that is newer than the restored state is put back into it", Write: &doc}
+	}
 	if !s.Leading {
 		return Step{}
 	}
