@@ -93,7 +93,8 @@ func hostPorts(p *v1.Pod) []hostPort {
 }
 
 func ports(pod *v1.Pod, others []*v1.Pod) *refusal {
-	wild := func(ip string) bool { return ip == "" || ip == "0.0.0.0" || ip == "::" }
+	// Not "::", as for schedulers: a pod that they place and the node refuses is made and placed again without end.
+	wild := func(ip string) bool { return ip == "" || ip == "0.0.0.0" }
 	for _, want := range hostPorts(pod) {
 		for _, o := range others {
 			for _, have := range hostPorts(o) {

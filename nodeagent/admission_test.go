@@ -37,6 +37,8 @@ func TestAdmission(t *testing.T) {
 		{"other port", asking("1m", 8081), []*v1.Pod{asking("1m", 8080)}, nil, ""},
 		{"same port, other address", with(asking("1m", 8080), func(p *v1.Pod) { p.Spec.Containers[0].Ports[0].HostIP = "192.0.2.1" }),
 			[]*v1.Pod{with(asking("1m", 8080), func(p *v1.Pod) { p.Spec.Containers[0].Ports[0].HostIP = "192.0.2.2" })}, nil, ""},
+		{"same port, other family", with(asking("1m", 8080), func(p *v1.Pod) { p.Spec.Containers[0].Ports[0].HostIP = "::" }),
+			[]*v1.Pod{with(asking("1m", 8080), func(p *v1.Pod) { p.Spec.Containers[0].Ports[0].HostIP = "192.0.2.2" })}, nil, ""},
 		{"selector", with(asking("1m", 0), func(p *v1.Pod) { p.Spec.NodeSelector = map[string]string{"disk": "hdd"} }), nil, nil, "NodeAffinity"},
 		{"affinity", with(asking("1m", 0), affinity), nil, nil, "NodeAffinity"},
 		{"taint", asking("1m", 0), nil, &v1.Taint{Key: "k", Value: "v", Effect: v1.TaintEffectNoExecute}, "TaintToleration"},
