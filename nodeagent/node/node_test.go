@@ -201,3 +201,22 @@ func testADeletedNodeIsRegisteredAgain(t *testing.T) {
 	rt.mu.Unlock()
 	eventually(t, m, c, "back", func(*v1.Node) bool { return true })
 }
+
+// Two addresses have one type, which is their key in a patch.
+func TestASecondAddressComesChangesAndGoes(t *testing.T) {
+	have := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}
+	m := manager(t, fake.NewClientset(have), &runtimeFake{}, func() error { return nil })
+	for _, ips := range [][]string{{"192.0.2.1"}, {"192.0.2.1", "2001:db8::1"}, {"192.0.2.1", "2001:db8::1"}, {"192.0.2.1", "2001:db8::2"}, {"192.0.2.2", "2001:db8::3"}, {"192.0.2.2"}} {
+		want := &v1.Node{}
+		for _, ip := range ips {
+			want.Status.Addresses = append(want.Status.Addresses, v1.NodeAddress{Type: v1.NodeInternalIP, Address: ip})
+		}
+		want.Status.Addresses = append(want.Status.Addresses, v1.NodeAddress{Type: v1.NodeHostName, Address: "n1"})
+		if err := m.tell(t.Context(), have, want); err != nil {
+			t.Fatalf("%v: %v", ips, err)
+		}
+		if have = m.node; !slices.Equal(have.Status.Addresses, want.Status.Addresses) {
+			t.Fatalf("%v: the Node has %v", ips, have.Status.Addresses)
+		}
+	}
+}
