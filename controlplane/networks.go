@@ -117,7 +117,9 @@ func turnOf(name string, all []standing, n networks.Networks) bool {
 }
 
 // followNetworks ends with errAgain when the cluster has gained a family, and it is this peer's turn to take it up.
-func (p *Peer) followNetworks(ctx context.Context) error {
+// A peer that would not come back, by nextStart, serves on.
+func (p *Peer) followNetworks(ctx context.Context, nextStart func() error) error {
+	told := ""
 	for {
 		var grown peer.Cluster
 		select {
@@ -133,6 +135,9 @@ func (p *Peer) followNetworks(ctx context.Context) error {
 		if err == nil && !turnOf(p.id.Name, all, n) {
 			continue
 		}
+		if err == nil {
+			err = nextStart()
+		}
 		var id peer.Identity
 		if err == nil {
 			id, err = peer.ReadIdentity(p.cfg.StateDir) // `controld join` has written it since this process read it
@@ -142,7 +147,10 @@ func (p *Peer) followNetworks(ctx context.Context) error {
 			err = peer.WriteIdentity(p.cfg.StateDir, id)
 		}
 		if err != nil {
-			p.log.Warn("the cluster's new networks are not taken up; tried again", "error", err)
+			if err.Error() != told {
+				told = err.Error()
+				p.log.Warn("the cluster's new networks are not taken up; tried again", "error", err)
+			}
 			continue
 		}
 		p.log.Info("the cluster has gained a family of addresses: this peer starts again with it", "networks", n.String())

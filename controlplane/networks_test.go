@@ -3,6 +3,7 @@ package controlplane
 import (
 	"testing"
 
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/networks"
 )
 
@@ -30,5 +31,17 @@ func TestPeersTakeUpAFamilyOneAtATime(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: it is the turn of %q, want %q", peers, got, want)
 		}
+	}
+}
+
+func TestAPeerKnowsWhetherItWouldStartAgain(t *testing.T) {
+	cfg := peer.Default()
+	o := Options{Load: func() (peer.Config, error) { return cfg, nil }}
+	if err := o.nextStart(); err != nil {
+		t.Errorf("with the defaults: %v", err)
+	}
+	cfg.SchedulerConfig = t.TempDir() + "/gone.yaml"
+	if o.nextStart() == nil {
+		t.Error("it would start without a file that its configuration names")
 	}
 }

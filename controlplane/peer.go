@@ -63,14 +63,39 @@ type Options struct {
 	Log     *slog.Logger
 	// RuntimeDir holds sockets and generated files; default /run/controld.
 	RuntimeDir string
+	// Load reads the configuration as the next start would; nil: it is the same.
+	Load func() (peer.Config, error)
+}
+
+// checked refuses a configuration that no peer starts with, and returns its profiles of the scheduler.
+func checked(cfg peer.Config) (*profile.Config, error) {
+	if err := controllers.CheckNames(slices.Collect(maps.Keys(cfg.Workers))); err != nil {
+		return nil, fmt.Errorf("configuration: workers: %w", err)
+	}
+	if err := apiOptions(cfg).Validate(); err != nil {
+		return nil, fmt.Errorf("configuration of the API: %w", err)
+	}
+	if cfg.SchedulerConfig == "" {
+		return profile.Default(), nil
+	}
+	return profile.LoadFile(cfg.SchedulerConfig)
+}
+
+// nextStart says why it would fail, for what somebody has left in controld.yaml or the files that it names.
+func (o Options) nextStart() error {
+	if o.Load == nil {
+		return nil
+	}
+	cfg, err := o.Load()
+	if err == nil {
+		_, err = checked(cfg)
+	}
+	return err
 }
 
 // Run runs the peer that this host is, until ctx ends. It returns
 // peer.NoIdentity where the host is none.
 func Run(ctx context.Context, cfg peer.Config, o Options) error {
-	if err := controllers.CheckNames(slices.Collect(maps.Keys(cfg.Workers))); err != nil {
-		return fmt.Errorf("configuration: workers: %w", err)
-	}
 	id, err := peer.ReadIdentity(cfg.StateDir)
 	if err != nil {
 		return err
@@ -78,11 +103,10 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if id.Alone {
 		cfg = drillConfig(cfg)
 	}
-	profiles := profile.Default()
-	if cfg.SchedulerConfig != "" {
-		if profiles, err = profile.LoadFile(cfg.SchedulerConfig); err != nil {
-			return err
-		}
+	// A mistake is told before this peer takes part in anything.
+	profiles, err := checked(cfg)
+	if err != nil {
+		return err
 	}
 	if o.RuntimeDir == "" {
 		o.RuntimeDir = filepath.Dir(peer.AdminSocket)
@@ -94,10 +118,6 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 		// What is stuck may not let an orderly end happen: leave at once, systemd starts anew.
 		p.log.Error("this peer cannot go on and ends; systemd starts it again", "error", err)
 		os.Exit(1)
-	}
-	// A mistake is told before this peer takes part in anything.
-	if err := apiOptions(cfg).Validate(); err != nil {
-		return fmt.Errorf("configuration of the API: %w", err)
 	}
 	if err := p.certificates(); err != nil {
 		return err
@@ -136,7 +156,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	}
 	part("certificates", p.renew)
 	part("authorities", p.authorities.Run)
-	part("networks", p.followNetworks)
+	part("networks", func(ctx context.Context) error { return p.followNetworks(ctx, o.nextStart) })
 	part("watchdog", p.watchdog)
 	part("snapshots", p.runBackups)
 	part("rivals", p.yield)

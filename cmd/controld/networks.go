@@ -96,7 +96,7 @@ func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer) (peer.
 		}
 		select {
 		case <-ctx.Done():
-			return s, fmt.Errorf("the family is added, but %s does not have it yet: the cluster goes on by itself while all peers run; see `controld status` and `controld networks`", whom)
+			return s, fmt.Errorf("the family is added, but %s does not have it yet: the cluster goes on by itself while all peers run; see `controld status`, `controld networks`, and the journal of a peer that waits", whom)
 		case <-time.After(time.Second):
 		}
 	}

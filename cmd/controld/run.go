@@ -47,7 +47,8 @@ func runCommand(f *flags) *cobra.Command {
 				}
 			}()
 			heap.Bound()
-			if err := controlplane.Run(c.Context(), cfg, controlplane.Options{Version: version, Log: log}); err != nil {
+			load := func() (peer.Config, error) { return peer.LoadConfig(f.config) }
+			if err := controlplane.Run(c.Context(), cfg, controlplane.Options{Version: version, Log: log, Load: load}); err != nil {
 				return fmt.Errorf("run: %w", peer.Owned(err, cfg.StateDir))
 			}
 			return nil
