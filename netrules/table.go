@@ -102,6 +102,7 @@ type Table struct {
 type written struct {
 	sets   map[string]*Set
 	chains map[string][][]byte // the rules, encoded
+	hooked []string
 }
 
 // OpenTable makes a Table for the network namespace of the calling thread. Nothing is written before Apply.
@@ -176,6 +177,9 @@ func (t *Table) apply(want Content) error {
 			enc[i] = c.Rules[i].encode()
 		}
 		next.chains[name] = enc
+		if c.Hook != nil {
+			next.hooked = append(next.hooked, name)
+		}
 		if was := have.chains[name]; slices.EqualFunc(was, enc, bytes.Equal) {
 			continue
 		} else if len(was) > 0 {
@@ -252,6 +256,19 @@ func (t *Table) Intact() (bool, error) {
 	if h != t.handle {
 		t.have = nil
 		return false, nil
+	}
+	for _, name := range t.have.hooked { // a table that is flushed keeps its handle
+		rules, err := t.c.rulesOf(t.family, chainKey{t.name, name})
+		if errors.Is(err, errInterrupted) {
+			return t.Intact()
+		}
+		if err != nil {
+			return false, fmt.Errorf("list chain %s of nf_tables table %s: %w", name, t.name, err)
+		}
+		if len(rules) != len(t.have.chains[name]) {
+			t.have = nil
+			return false, nil
+		}
 	}
 	return true, nil
 }

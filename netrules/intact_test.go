@@ -1,0 +1,29 @@
+package netrules
+
+import (
+	"os/exec"
+	"testing"
+)
+
+func TestATableThatWasEmptiedIsNotIntactAndIsWrittenAnew(t *testing.T) {
+	table, err := OpenTable(IPv4, "ours")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer table.Close()
+	content := Content{Chains: map[string]TableChain{"c": {Hook: &Hook{Type: "filter", Hook: HookForward}, Rules: []TableRule{{Matches: []Match{Count()}}}}}}
+	for _, change := range []string{"flush table ip ours", "flush chain ip ours c", "insert rule ip ours c accept", "delete table ip ours"} {
+		if err := table.Apply(t.Context(), content); err != nil {
+			t.Fatal(err)
+		}
+		if ok, err := table.Intact(); !ok || err != nil {
+			t.Fatalf("before `nft %s`: intact %v, %v", change, ok, err)
+		}
+		if out, err := exec.Command("nft", change).CombinedOutput(); err != nil {
+			t.Fatalf("nft %s: %v: %s", change, err, out)
+		}
+		if ok, err := table.Intact(); ok || err != nil {
+			t.Errorf("after `nft %s`: intact %v, %v", change, ok, err)
+		}
+	}
+}
