@@ -2,6 +2,7 @@ package flow
 
 import (
 	"net/netip"
+	"os"
 	"testing"
 	"time"
 
@@ -20,14 +21,18 @@ type scenario struct {
 	except string             // a mode that does not do it
 }
 
-func (sc scenario) protocols() []dataplane.Protocol {
-	switch {
-	case sc.only != 0:
+func (sc scenario) protocols(mode string) []dataplane.Protocol {
+	if sc.only != 0 {
 		return []dataplane.Protocol{sc.only}
-	case sc.sctp && hasSCTP():
-		return []dataplane.Protocol{dataplane.TCP, dataplane.UDP, dataplane.SCTP}
 	}
-	return []dataplane.Protocol{dataplane.TCP, dataplane.UDP}
+	out := []dataplane.Protocol{dataplane.TCP, dataplane.UDP}
+	if os.Getenv("TRIPOD_GUEST") != "" && mode != modes.IPVS { // it is slow, and these run outside of it too
+		out = out[:1]
+	}
+	if sc.sctp && hasSCTP() {
+		out = append(out, dataplane.SCTP)
+	}
+	return out
 }
 
 const nodePort = 30080
@@ -253,7 +258,7 @@ func TestFlows(t *testing.T) {
 				if sc.family != 0 && sc.family != f || sc.except == w.mode {
 					continue
 				}
-				for j, p := range sc.protocols() {
+				for j, p := range sc.protocols(w.mode) {
 					w.t.Run(f.String()+"/"+p.String()+"/"+sc.name, func(t *testing.T) {
 						w := w.in(t).of(f)
 						sc.run(w, 1+i*6+j*2, p)

@@ -33,6 +33,8 @@ func TestSwitchingModesKeepsConnectionsAndLeavesNothingOfTheOld(t *testing.T) {
 		what string
 	}
 	var talks []talk
+	var sockets []*nettest.Talk
+	datagrams := w.service(dataplane.UDP, 2, []*nettest.Host{w.B}, nil)
 	for _, mode := range slices.Concat(run, run[:1], back) { // from each to each, and at first to the same
 		w.switchTo(options(mode))
 		for _, f := range families {
@@ -43,6 +45,10 @@ func TestSwitchingModesKeepsConnectionsAndLeavesNothingOfTheOld(t *testing.T) {
 		}
 		for _, c := range talks {
 			w.check("in mode "+mode+", "+c.what, c.Say(), "", w.B)
+		}
+		sockets = append(sockets, w.A.Open("udp", w.cluster(datagrams)))
+		for _, c := range sockets { // those of IPVS find their endpoint anew
+			eventually(t, "datagrams in mode "+mode, func() bool { return c.Say().Who == w.B.Name })
 		}
 		if mode != modes.IPVS {
 			w.expect(w.Node, dataplane.TCP, w.at("127.0.0.1", nodePort), "", w.B)

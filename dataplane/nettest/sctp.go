@@ -52,7 +52,6 @@ func listen(proto, at string) (net.Listener, error) {
 	return net.FileListener(f)
 }
 
-// dial of SCTP does not wait for the other end: what is written does.
 func dial(proto, to string, wait time.Duration) (net.Conn, error) {
 	if proto != "sctp" {
 		return net.DialTimeout(proto, to, wait)
@@ -71,5 +70,13 @@ func dial(proto, to string, wait time.Duration) (net.Conn, error) {
 	if err := unix.Connect(fd, addr); err != nil && !errors.Is(err, unix.EINPROGRESS) {
 		return nil, err
 	}
-	return net.FileConn(f)
+	for end := time.Now().Add(wait); time.Now().Before(end); <-time.After(time.Millisecond) {
+		if errno, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR); errno != 0 {
+			return nil, unix.Errno(errno)
+		}
+		if _, err := unix.Getpeername(fd); err == nil {
+			return net.FileConn(f)
+		}
+	}
+	return nil, os.ErrDeadlineExceeded
 }
