@@ -202,6 +202,9 @@ func (s *Service) Select() Selection {
 }
 
 func usable(eps []Endpoint, local bool) []Endpoint {
+	if !local && !slices.ContainsFunc(eps, func(e Endpoint) bool { return !e.Ready || e.Silent || e.Elsewhere }) {
+		return eps // as nearly always
+	}
 	var ready, leaving, silentReady, silentLeaving []Endpoint
 	for _, e := range eps {
 		switch {

@@ -60,7 +60,7 @@ func (d *Dataplane) step(ctx context.Context) time.Duration {
 	}
 	if m, ok := d.current().(Maintainer); ok {
 		wait, err := m.Maintain(ctx)
-		if err != nil {
+		if err != nil && ctx.Err() == nil {
 			d.metrics.errors.Inc()
 			d.log.Warn("dataplane upkeep failed, will verify everything", "mode", d.Mode(), "err", err)
 			d.failFull(time.Now(), err)

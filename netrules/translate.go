@@ -50,27 +50,6 @@ func KeepDestination(f Family) Match {
 	}}
 }
 
-// PortUnreachable refuses the packet by ICMP.
-func PortUnreachable(f Family) Match {
-	code := byte(3) // RFC 792
-	if f == IPv6 {
-		code = 4 // RFC 4443
-	}
-	return Match{"reject", func(w *buffer) {
-		w.expr("reject", func() {
-			w.u32(unix.NFTA_REJECT_TYPE, unix.NFT_REJECT_ICMP_UNREACH)
-			w.attr(unix.NFTA_REJECT_ICMP_CODE, []byte{code})
-		})
-	}}
-}
-
-// ResetTCP refuses a packet of TCP as a closed port does.
-func ResetTCP() Match {
-	return Match{"reject with tcp reset", func(w *buffer) {
-		w.expr("reject", func() { w.u32(unix.NFTA_REJECT_TYPE, unix.NFT_REJECT_TCP_RST) })
-	}}
-}
-
 // anyBit goes on if the first register has one of the bits.
 func (w *buffer) anyBit(bits uint32) {
 	w.masked(unix.NFT_REG_1, native.AppendUint32(nil, bits))

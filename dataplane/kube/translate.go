@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -166,7 +167,7 @@ type endpoint struct {
 }
 
 func endpoints(p *corev1.ServicePort, f dataplane.Family, eps []*discoveryv1.EndpointSlice, here place) []dataplane.Endpoint {
-	byAddr := map[netip.AddrPort]endpoint{}
+	var list []endpoint
 	for _, slice := range eps {
 		if slice.DeletionTimestamp != nil || foreign(slice.Labels) {
 			continue
@@ -176,22 +177,16 @@ func endpoints(p *corev1.ServicePort, f dataplane.Family, eps []*discoveryv1.End
 			if sp.Port == nil || deref(sp.Name, "") != p.Name || protocol(deref(sp.Protocol, corev1.ProtocolTCP)) != protocol(p.Protocol) {
 				continue
 			}
+			list = slices.Grow(list, len(slice.Endpoints))
 			for j := range slice.Endpoints {
-				e, ok := one(&slice.Endpoints[j], uint16(*sp.Port), f, here)
-				if !ok {
-					continue
-				}
-				if have, dup := byAddr[e.Addr]; !dup || better(e, have) {
-					byAddr[e.Addr] = e
+				if e, ok := one(&slice.Endpoints[j], uint16(*sp.Port), f, here); ok {
+					list = append(list, e)
 				}
 			}
 		}
 	}
-	list := make([]endpoint, 0, len(byAddr))
-	for _, e := range byAddr {
-		list = append(list, e)
-	}
-	slices.SortFunc(list, func(a, b endpoint) int { return a.Addr.Compare(b.Addr) })
+	slices.SortFunc(list, func(a, b endpoint) int { return cmp.Or(a.Addr.Compare(b.Addr), b.rank()-a.rank()) })
+	list = slices.CompactFunc(list, func(a, b endpoint) bool { return a.Addr == b.Addr })
 	topology(list, here)
 	out := make([]dataplane.Endpoint, len(list))
 	for i := range list {
@@ -207,18 +202,15 @@ func deref[T any](p *T, or T) T {
 	return *p
 }
 
-// better picks among two slices' word on one address, while an endpoint moves between slices.
-func better(a, b endpoint) bool {
-	rank := func(e endpoint) int {
-		switch {
-		case e.Ready:
-			return 2
-		case e.Serving:
-			return 1
-		}
-		return 0
+// rank decides among two slices' word on one address, while an endpoint moves between slices: the higher counts.
+func (e endpoint) rank() int {
+	switch {
+	case e.Ready:
+		return 2
+	case e.Serving:
+		return 1
 	}
-	return rank(a) > rank(b)
+	return 0
 }
 
 func one(e *discoveryv1.Endpoint, port uint16, f dataplane.Family, here place) (endpoint, bool) {

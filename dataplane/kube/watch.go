@@ -98,8 +98,9 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 	if err := w.eps.AddIndexers(cache.Indexers{byService: indexByService}); err != nil {
 		return fmt.Errorf("watch endpoint slices: %w", err)
 	}
+	var told []cache.DoneChecker // of all that there is at the start
 	for inf, key := range map[cache.SharedIndexInformer]func(any) string{w.svcs: serviceKey, w.eps: sliceKey} {
-		_, err := inf.AddEventHandler(cache.ResourceEventHandlerFuncs{
+		handler, err := inf.AddEventHandler(cache.ResourceEventHandlerFuncs{
 			AddFunc: func(o any) { w.touch(key(o)) },
 			UpdateFunc: func(old, o any) {
 				w.touch(key(old)) // a slice's service label may have changed
@@ -110,6 +111,7 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 		if err != nil {
 			return fmt.Errorf("watch services: %w", err)
 		}
+		told = append(told, handler.HasSyncedChecker())
 	}
 	if w.cfg.Nodes != nil {
 		stop, err := w.followZone()
@@ -122,11 +124,8 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 		cfg.Hosts.Notify(w.poke)
 	}
 	started := time.Now()
-	if !cache.WaitFor(ctx, "", w.svcs.HasSyncedChecker(), w.eps.HasSyncedChecker()) {
+	if !cache.WaitFor(ctx, "", told...) {
 		return nil
-	}
-	for _, o := range w.svcs.GetStore().List() {
-		w.touch(serviceKey(o))
 	}
 	w.drain()
 	sink.Ready()

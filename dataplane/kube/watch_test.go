@@ -251,6 +251,15 @@ func TestHealthCheckNodePortTellsWhetherToSendConnectionsHere(t *testing.T) {
 			t.Errorf("step %d, local endpoint %v: code %d, weight %s, endpoints %v", i, local, code, weight, n)
 		}
 	}
+	four, six := *svc, *svc
+	four.Endpoints = []dataplane.Endpoint{{Addr: netip.MustParseAddrPort("10.244.1.2:80"), Ready: true, Local: true}}
+	six.Endpoints = []dataplane.Endpoint{{Addr: netip.MustParseAddrPort("[fd00::2]:80"), Ready: true, Local: true}}
+	for _, ports := range [][]*dataplane.Service{{&six}, {&four, &six}} {
+		h.update("default/web", ports)
+		if code, weight, _ := ask(); code != 200 || weight != "1" {
+			t.Errorf("one pod in %d families: code %d, weight %s", len(ports), code, weight)
+		}
+	}
 	// The last one here is leaving: what is open goes on, and nothing new is to come.
 	leaving := *svc
 	leaving.Endpoints = []dataplane.Endpoint{{Serving: true, Terminating: true, Local: true}}

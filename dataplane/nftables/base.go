@@ -225,9 +225,9 @@ func (b *framer) masquerading() {
 func (b *framer) refusals() {
 	fresh, reject := netrules.FlowState(netrules.New), jump("refuse")
 	// The kernel rations ICMP errors, and TCP over IPv6 may take the first for no answer. Pings pass.
-	b.add("refuse", netrules.ProtocolField().Is(byte(dataplane.TCP)), netrules.ResetTCP())
+	b.add("refuse", netrules.ProtocolField().Is(byte(dataplane.TCP)), netrules.RefuseTCP())
 	for _, p := range []dataplane.Protocol{dataplane.UDP, dataplane.SCTP} {
-		b.add("refuse", netrules.ProtocolField().Is(byte(p)), netrules.PortUnreachable(b.f))
+		b.add("refuse", netrules.ProtocolField().Is(byte(p)), netrules.RefusePort(b.f))
 	}
 	refused := b.in(addresses.key(b.f), addresses.refused)
 	for chain, hook := range map[string]uint32{"filter-input": unix.NF_INET_LOCAL_IN, "filter-forward": unix.NF_INET_FORWARD, "filter-output": unix.NF_INET_LOCAL_OUT} {
