@@ -114,8 +114,8 @@ CONFORMANCE = go run ./test/conformance -bin $(T)/bin -kubectl $(T)/bin/kubectl 
 conformance: up conformance-build ## Kubernetes' conformance tests; FOCUS=… SKIP=… RESUME=1 KILL=2m; summary and junit in .tripod/conformance
 	@$(CONFORMANCE) -out $(T)/conformance -focus '$(FOCUS)' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume) $(if $(KILL),-kill $(KILL))
 
-upstream: up conformance-build ## upstream's other tests, by default of apps, auth and api-machinery; FOCUS SKIP RESUME PROCS as there
-	@$(CONFORMANCE) -out $(T)/upstream -others -focus '$(or $(FOCUS),\[sig-(apps|auth|api-machinery)\])' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume)
+upstream: up conformance-build ## upstream's other tests, by default of apps, auth and api-machinery; FOCUS SKIP RESUME PROCS as there; ROUTED=1: behind a router
+	@$(if $(ROUTED),test/fleet/routed) $(CONFORMANCE) -out $(T)/upstream -others -focus '$(or $(FOCUS),\[sig-(apps|auth|api-machinery)\])' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume)
 
 conformance-quick: up conformance-build ## some conformance tests of every SIG, in a few minutes
 	@$(CONFORMANCE) -out $(T)/conformance-quick -quick
