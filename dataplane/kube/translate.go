@@ -2,6 +2,7 @@ package kube
 
 import (
 	"cmp"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -175,6 +176,9 @@ func endpoints(p *corev1.ServicePort, f dataplane.Family, eps []*discoveryv1.End
 		for i := range slice.Ports {
 			sp := &slice.Ports[i]
 			if sp.Port == nil || deref(sp.Name, "") != p.Name || protocol(deref(sp.Protocol, corev1.ProtocolTCP)) != protocol(p.Protocol) {
+				continue
+			}
+			if *sp.Port < 1 || *sp.Port > math.MaxUint16 { // the API takes any number
 				continue
 			}
 			list = slices.Grow(list, len(slice.Endpoints))

@@ -191,3 +191,15 @@ func TestTopologyHints(t *testing.T) {
 		}
 	}
 }
+
+// One service that cannot be programmed would have every node tell all load balancers that it is unwell.
+func TestASliceWithANumberThatIsNoPortIsLeftOut(t *testing.T) {
+	for _, number := range []int32{0, -1, 1 << 16, 1<<16 + 80} {
+		bad := slice(discoveryv1.AddressTypeIPv4, ep("10.244.2.6", "n2"))
+		bad.Ports[0].Port = &number
+		s := translate(service(nil), []*discoveryv1.EndpointSlice{bad, slice(discoveryv1.AddressTypeIPv4, ep("10.244.1.5", "n1"))}, here)[0]
+		if err := s.Check(); err != nil || len(s.Endpoints) != 1 {
+			t.Errorf("port %d: endpoints %v, %v", number, s.Endpoints, err)
+		}
+	}
+}
