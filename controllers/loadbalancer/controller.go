@@ -61,7 +61,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 		first: cfg.Addresses, reserved: cfg.Reserved, written: map[types.UID]write{}, said: map[types.UID]string{},
 	}
 	balances := func(s *corev1.Service) bool {
-		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || s.Annotations[pool.GivenKey] != ""
+		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || signed(s)
 	}
 	return runtime.Controller{
 		Workers:    1,

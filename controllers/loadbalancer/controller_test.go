@@ -195,6 +195,16 @@ func TestWhatCannotBeAskedForIsRefused(t *testing.T) {
 func TestMarkAndFinalizerFollowTheServiceAndItsPool(t *testing.T) {
 	c := runtimetest.New(t, balanced("web", nil),
 		balanced("theirs", func(s *corev1.Service) { s.Spec.Type, s.Finalizers = corev1.ServiceTypeClusterIP, []string{finalizer} }),
+		balanced("unmarked-internal", func(s *corev1.Service) {
+			s.Spec.Type, s.Finalizers = corev1.ServiceTypeClusterIP, []string{finalizer, ownFinalizer}
+		}),
+		balanced("unmarked-outside", func(s *corev1.Service) { // its pool has shrunk
+			s.Finalizers = []string{finalizer, ownFinalizer}
+			s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.120"}}
+		}),
+		balanced("unmarked-pending", func(s *corev1.Service) {
+			s.Spec.LoadBalancerIP, s.Finalizers = "192.0.2.121", []string{finalizer, ownFinalizer}
+		}),
 		balanced("deleted", func(s *corev1.Service) {
 			s.DeletionTimestamp, s.Finalizers = new(metav1.Now()), []string{finalizer, "example.com/other"}
 			s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.101"}}
@@ -211,7 +221,7 @@ func TestMarkAndFinalizerFollowTheServiceAndItsPool(t *testing.T) {
 			return ""
 		})
 	}
-	has("web", "192.0.2.100@office", finalizer)
+	has("web", "192.0.2.100@office", finalizer, ownFinalizer)
 	has("deleted", "192.0.2.101@office", "example.com/other")
 	runtimetest.Eventually(t, func() string { // this API has no versions: a status that is written late would undo the change
 		u, err := custom.Resource(resource).Patch(t.Context(), "office", types.MergePatchType, []byte(`{"spec":{"announce":["BGP"]}}`), metav1.PatchOptions{})
@@ -224,5 +234,8 @@ func TestMarkAndFinalizerFollowTheServiceAndItsPool(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("web", "")
+	has("unmarked-internal", "")
+	has("unmarked-outside", "")
+	has("unmarked-pending", "")
 	has("theirs", "", finalizer)
 }

@@ -18,8 +18,17 @@ import (
 )
 
 // finalizer is Kubernetes' sign that a Service has a load balancer. Other controllers use it too: it is touched only on
-// Services that have our mark, or get it.
+// Services that are signed, or get an address.
 const finalizer = "service.kubernetes.io/load-balancer-cleanup"
+
+// ownFinalizer stands beside it and says whose it is. The mark cannot: many programs that keep a Service replace all its
+// annotations, and leave its finalizers.
+const ownFinalizer = pool.Group + "/address"
+
+// signed tells whether a Service has something that this controller must take away in the end.
+func signed(o *corev1.Service) bool {
+	return o.Annotations[pool.GivenKey] != "" || slices.Contains(o.Finalizers, ownFinalizer)
+}
 
 // write is what is known of a Service beyond the cache.
 type write struct {
@@ -107,7 +116,8 @@ func (c *controller) give(ctx context.Context, o *corev1.Service, s *service, a 
 	}
 	// A Service that is deleted and stays for others' finalizers has its address to the end.
 	guarded := mark != "" && o.DeletionTimestamp == nil
-	if o.Annotations[pool.GivenKey] == mark && reflect.DeepEqual(o.Status.LoadBalancer.Ingress, ingress) && (mark == "" || guarded == slices.Contains(o.Finalizers, finalizer)) {
+	settled := guarded == slices.Contains(o.Finalizers, ownFinalizer) && (mark == "" || guarded == slices.Contains(o.Finalizers, finalizer))
+	if o.Annotations[pool.GivenKey] == mark && reflect.DeepEqual(o.Status.LoadBalancer.Ingress, ingress) && settled {
 		return nil
 	}
 	// One request for both: nodes announce what both say.
@@ -126,10 +136,10 @@ func (c *controller) give(ctx context.Context, o *corev1.Service, s *service, a 
 	return nil
 }
 
-// release takes mark and finalizer from a Service that is ours no more: of another type, or somebody else's.
+// release takes mark and finalizers from a Service that is ours no more: of another type, or somebody else's.
 func (c *controller) release(ctx context.Context, o *corev1.Service) error {
 	c.tell(o, answer{})
-	if o.Annotations[pool.GivenKey] == "" {
+	if !signed(o) {
 		return nil
 	}
 	patch, err := json.Marshal(map[string]any{"metadata": marked(o, "", false)})
@@ -145,9 +155,9 @@ func marked(o *corev1.Service, mark string, guarded bool) map[string]any {
 	if mark != "" {
 		annotations[pool.GivenKey] = mark
 	}
-	finalizers := slices.DeleteFunc(slices.Clone(o.Finalizers), func(f string) bool { return f == finalizer })
+	finalizers := slices.DeleteFunc(slices.Clone(o.Finalizers), func(f string) bool { return f == finalizer || f == ownFinalizer })
 	if guarded {
-		finalizers = append(finalizers, finalizer)
+		finalizers = append(finalizers, finalizer, ownFinalizer)
 	}
 	return map[string]any{"resourceVersion": o.ResourceVersion, "uid": o.UID, "annotations": annotations, "finalizers": finalizers}
 }
