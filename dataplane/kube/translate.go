@@ -147,8 +147,11 @@ func sourceRanges(svc *corev1.Service, f dataplane.Family) []netip.Prefix {
 			continue
 		}
 		stated = true
+		if p = p.Masked(); p.Addr().Is4In6() {
+			p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
+		}
 		if dataplane.FamilyOf(p.Addr()) == f {
-			out = append(out, p.Masked())
+			out = append(out, p)
 		}
 	}
 	if stated && len(out) == 0 { // ranges of the other family only: nobody of this one may come in

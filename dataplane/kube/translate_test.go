@@ -203,3 +203,15 @@ func TestASliceWithANumberThatIsNoPortIsLeftOut(t *testing.T) {
 		}
 	}
 }
+
+// The API does not look at the annotation while the field is set, nor when the field is emptied. A rule that compares 16
+// bytes with an IPv4 address fails the transaction of all Services.
+func TestASourceRangeInMappedFormIsOneOfIPv4(t *testing.T) {
+	svc := service(func(s *corev1.Service) {
+		s.Annotations = map[string]string{sourceRangesAnnotation: "::ffff:198.51.100.7/120, ::ffff:198.51.100.7/24"}
+	})
+	want := []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
+	if got := sourceRanges(svc, dataplane.IPv4); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
