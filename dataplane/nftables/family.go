@@ -111,7 +111,13 @@ func (f *family) repair(ctx context.Context) error {
 
 func (f *family) cleanup(ctx context.Context) error {
 	f.fronts, f.active = newFronts(f.table), false
-	err := errors.Join(f.table.Delete(), f.filter.Cleanup(ctx))
+	// The filter's clean-up reads all of iptables, which takes long in that mode: not where nothing hints at its chains.
+	was, lookErr := f.table.Exists()
+	rules, countErr := netrules.CountRules(netrules.Family(f.f), "filter", forwardChain)
+	err := errors.Join(lookErr, countErr, f.table.Delete())
+	if was || rules > 0 {
+		err = errors.Join(err, f.filter.Cleanup(ctx))
+	}
 	f.clean = err == nil
 	return err
 }

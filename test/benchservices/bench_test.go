@@ -98,7 +98,7 @@ func (r *run) step(name string, begin func(), rounds ...[]int) bool {
 			r.over = name
 			r.note(name, "ms", figure.Milliseconds(r.limit))
 			r.proc.stop()
-			r.t.Logf("%s: over %s; the proxy wrote:\n%.6000s", name, r.limit, &r.proc.log)
+			r.t.Logf("%s: over %s; the proxy wrote:\n%.1500s", name, r.limit, &r.proc.log)
 			return false
 		}
 		took = append(took, time.Since(start))
