@@ -134,19 +134,27 @@ func (w *town) why(want ...string) {
 // crowd gives the servers n policies that allow nobody who is there.
 func (w *town) crowd(n int, label string) {
 	policies := client(w.t, cluster.Addr(1)).NetworkingV1().NetworkPolicies(w.ns)
-	for i := range n {
-		name := fmt.Sprint("p", i)
-		text := networkPolicy(name+", labels: {crowd: here}", "web", fmt.Sprintf("ingress: [{from: [{podSelector: {matchLabels: {%s: %s}}}]}]", label, name))
-		change(w.t, "policy "+name, func() error {
-			_, err := policies.Patch(w.t.Context(), name, types.ApplyPatchType, []byte(text), metav1.PatchOptions{FieldManager: "e2e"})
-			return err
-		})
-	}
+	errs := make([]error, 20) // of as many writers: one alone waits for the disks n times
+	change(w.t, "the crowd of policies", func() error {
+		clear(errs)
+		var wg sync.WaitGroup
+		for k := range errs {
+			wg.Go(func() {
+				for i := k; i < n && errs[k] == nil; i += len(errs) {
+					name := fmt.Sprint("p", i)
+					text := networkPolicy(name+", labels: {crowd: here}", "web", fmt.Sprintf("ingress: [{from: [{podSelector: {matchLabels: {%s: %s}}}]}]", label, name))
+					_, errs[k] = policies.Patch(w.t.Context(), name, types.ApplyPatchType, []byte(text), metav1.PatchOptions{FieldManager: "e2e"})
+				}
+			})
+		}
+		wg.Wait()
+		return errors.Join(errs...)
+	})
 }
 
 // trying is a script that does something again and again until verdict. What that prints must not have been.
 func trying(script string) string {
-	return "until [ -e /notes/end ]; do " + script + " >>/notes/wrong; echo >>/notes/tries; sleep 0.05; done; touch /notes/ended"
+	return "until [ -e /notes/end ]; do { " + script + "; } >>/notes/wrong; echo >>/notes/tries; sleep 0.2; done; touch /notes/ended"
 }
 
 func (w *town) try(pods []corev1.Pod, script string) {
