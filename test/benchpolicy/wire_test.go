@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os/exec"
 	"runtime"
 	"testing"
 	"time"
@@ -132,9 +133,8 @@ func (w *wire) wipe(t *testing.T) {
 	c := &nftables.Conn{}
 	c.FlushRuleset()
 	must(t, c.Flush())
-	sets, _ := netlink.IpsetListAll() // a kernel without them has none
-	for _, s := range sets {
-		plane.Await(t, "the kernel to let go of "+s.SetName, func(context.Context) error { return netlink.IpsetDestroy(s.SetName) })
+	if out != "" { // the peer's
+		plane.Await(t, "the kernel to let go of IP sets", func(ctx context.Context) error { return exec.CommandContext(ctx, "ipset", "destroy").Run() })
 	}
 	w.await(t, true)
 }
