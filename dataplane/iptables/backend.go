@@ -221,7 +221,7 @@ func (b *Backend) Changed() <-chan struct{} { return nil }
 func (b *Backend) Cleanup(ctx context.Context) error {
 	var errs []error
 	for _, f := range b.families {
-		if f.f == dataplane.IPv4 && b.cfg.loopbackNodePorts() {
+		if f.f == dataplane.IPv4 {
 			// The setting goes before the rule that makes it safe, if there is one: else it is not ours.
 			if ours, err := f.w.Has(filter, loopbackGuard); err != nil {
 				errs = append(errs, err)

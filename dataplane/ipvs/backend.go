@@ -75,6 +75,16 @@ func Present() bool {
 	return err == nil
 }
 
+var errAbsent = fmt.Errorf("IPVS is %w: load module ip_vs, or choose another mode", dataplane.ErrUnsupported)
+
+// Usable says why New would find no IPVS. It loads nothing.
+func Usable() error {
+	if Present() || exec.Command("/sbin/modprobe", "--dry-run", "ip_vs").Run() == nil {
+		return nil
+	}
+	return errAbsent
+}
+
 // New opens the sockets, in the network namespace of the calling thread. The error wraps dataplane.ErrUnsupported
 // where the kernel has no IPVS.
 func New(cfg Config) (_ *Backend, err error) {
@@ -94,7 +104,7 @@ func New(cfg Config) (_ *Backend, err error) {
 	if !Present() {
 		_ = exec.Command("modprobe", "ip_vs").Run()
 		if !Present() {
-			return nil, fmt.Errorf("IPVS is %w: load module ip_vs, or choose another mode", dataplane.ErrUnsupported)
+			return nil, errAbsent
 		}
 	}
 	b := &Backend{cfg: cfg, mark: mark, log: cfg.Logger, changed: make(chan struct{}, 1)}

@@ -53,6 +53,14 @@ func Open(o Options) (dataplane.Backend, error) {
 	return nil, fmt.Errorf("unknown service mode %q: choose %s, %s or %s", o.Mode, NFTables, IPTables, IPVS)
 }
 
+// Usable says why this host cannot have a mode, and changes nothing.
+func Usable(mode string) error {
+	if mode == IPVS {
+		return ipvs.Usable()
+	}
+	return nil
+}
+
 // Others opens the backends of the other modes, for dataplane.Config.Stale. One that this kernel cannot have has left
 // nothing behind and is not opened.
 func Others(o Options) ([]dataplane.Backend, error) {

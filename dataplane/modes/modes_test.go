@@ -2,6 +2,7 @@ package modes
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"testing"
 
@@ -24,7 +25,11 @@ func TestOpen(t *testing.T) {
 	if _, err := Open(Options{Mode: "userspace"}); err == nil || !strings.Contains(err.Error(), IPTables) {
 		t.Errorf("an unknown mode gave %v", err)
 	}
+	foretold := Usable(IPVS)
 	v, err := Open(Options{Mode: IPVS})
+	if foretold != nil && err == nil {
+		t.Errorf("mode %s opens, though: %v", IPVS, foretold)
+	}
 	switch {
 	case err == nil:
 		if v.Name() != IPVS {
@@ -53,5 +58,28 @@ func TestOthersAreTheModesThatCouldHaveLeftSomething(t *testing.T) {
 	}
 	for _, b := range got {
 		b.Close()
+	}
+}
+
+// Who cleans up (a reset, another mode) may have other options than who wrote.
+func TestTheLoopbackIsClosedWhenItsGuardGoes(t *testing.T) {
+	for _, mode := range []string{NFTables, IPTables} {
+		after := func(localhost bool, do func(dataplane.Backend) error) string {
+			b, err := Open(Options{Mode: mode, LocalhostNodePorts: localhost})
+			if err != nil {
+				t.Fatal(err)
+			}
+			done := errors.Join(do(b), b.Close())
+			open, err := os.ReadFile("/proc/sys/net/ipv4/conf/all/route_localnet")
+			if err = errors.Join(done, err); err != nil {
+				t.Fatal(err)
+			}
+			return strings.TrimSpace(string(open))
+		}
+		with := after(true, func(b dataplane.Backend) error { return b.Sync(t.Context(), nil) })
+		without := after(false, func(b dataplane.Backend) error { return b.Cleanup(t.Context()) })
+		if with != "1" || without != "0" {
+			t.Errorf("%s: route_localnet is %s with the rules and %s without", mode, with, without)
+		}
 	}
 }

@@ -197,7 +197,7 @@ func (b *Backend) keepSettings() {
 // Cleanup implements dataplane.Backend.
 func (b *Backend) Cleanup(ctx context.Context) error {
 	return b.each(ctx, func(f *family) (err error) {
-		if f.f == dataplane.IPv4 && b.cfg.loopbackNodePorts() {
+		if f.f == dataplane.IPv4 {
 			// The setting goes before the rule that makes it safe, if there is one: else it is not ours.
 			var ours bool
 			if ours, err = f.table.Exists(); ours {
