@@ -20,7 +20,7 @@ import (
 func Inherited(prefix string) map[string]*os.File {
 	out := map[string]*os.File{}
 	for _, f := range activation.Files(true) {
-		if name, ok := strings.CutPrefix(f.Name(), prefix); ok && prefix != "" && out[name] == nil {
+		if name, ok := strings.CutPrefix(f.Name(), legal(prefix)); ok && prefix != "" && out[name] == nil {
 			out[name] = f
 			continue
 		}
@@ -30,8 +30,7 @@ func Inherited(prefix string) map[string]*os.File {
 	return out
 }
 
-// Keep has systemd hold a socket; outside of systemd it does nothing. The name has
-// no colon.
+// Keep has systemd hold a socket; outside of systemd it does nothing.
 func Keep(name string, s syscall.Conn) error {
 	at := os.Getenv("NOTIFY_SOCKET")
 	if at == "" {
@@ -47,7 +46,7 @@ func Keep(name string, s syscall.Conn) error {
 		return fmt.Errorf("give socket %s to systemd: %w", name, err)
 	}
 	if cerr := raw.Control(func(fd uintptr) {
-		err = unix.Sendmsg(to, []byte("FDSTORE=1\nFDPOLL=0\nFDNAME="+name), unix.UnixRights(int(fd)), &unix.SockaddrUnix{Name: at}, 0)
+		err = unix.Sendmsg(to, []byte("FDSTORE=1\nFDPOLL=0\nFDNAME="+legal(name)), unix.UnixRights(int(fd)), &unix.SockaddrUnix{Name: at}, 0)
 	}); cerr != nil {
 		err = cerr
 	}
@@ -56,3 +55,6 @@ func Keep(name string, s syscall.Conn) error {
 	}
 	return nil
 }
+
+// legal is a name as systemd takes it: colons, which addresses of IPv6 have, part the names in LISTEN_FDNAMES.
+func legal(name string) string { return strings.ReplaceAll(name, ":", "_") }

@@ -23,12 +23,12 @@ func TestASocketIsGivenToSystemd(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if err := Keep("dns-tcp", l.(syscall.Conn)); err != nil {
+	if err := Keep("dns-fd00::a-tcp", l.(syscall.Conn)); err != nil {
 		t.Fatal(err)
 	}
 	text, oob := make([]byte, 100), make([]byte, 100)
 	n, m, _, _, err := systemd.ReadMsgUnix(text, oob)
-	if err != nil || string(text[:n]) != "FDSTORE=1\nFDPOLL=0\nFDNAME=dns-tcp" {
+	if err != nil || string(text[:n]) != "FDSTORE=1\nFDPOLL=0\nFDNAME=dns-fd00__a-tcp" {
 		t.Fatalf("%q, %v", text[:n], err)
 	}
 	msgs, err := unix.ParseSocketControlMessage(oob[:m])
