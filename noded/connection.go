@@ -39,7 +39,8 @@ func (d *daemon) connection(from, to string) (c Connection, err error) {
 		return c, err
 	}
 	dns := conn.Port == 53 && ofThisHost(targets[0])
-	if d.nets.Services.Contains(targets[0]) && !dns {
+	more, _ := d.serviceRanges()
+	if !dns && slices.ContainsFunc(append(more, d.nets.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
 		return c, fmt.Errorf("%s is a Service's address, and policies are about the pods behind it: ask with the address and port of one (kubectl get endpointslices)", to)
 	}
 	st := d.policy.guard.Status()
@@ -126,7 +127,7 @@ func cutPort(to string) (conn netpolicy.Conn, host string, err error) {
 // cutProtocol cuts /PROTOCOL off. A pod's name has a slash too, but before the port.
 func cutProtocol(to string) (rest, proto string, ok bool) {
 	i := strings.LastIndex(to, "/")
-	if i < 0 || i < strings.LastIndex(to, ":") {
+	if port := strings.LastIndex(to, ":"); port < 0 || i < port {
 		return to, "", false
 	}
 	return to[:i], to[i+1:], true

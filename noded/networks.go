@@ -3,6 +3,7 @@ package noded
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/netip"
 	"slices"
@@ -17,24 +18,38 @@ import (
 var errAgain = errors.New("noded starts again")
 
 // knownNetworks are the cluster's as far as this node knows at its start. A node of the first release was never told,
-// and ran with the defaults.
-func (d *daemon) knownNetworks() networks.Networks {
-	n, err := bootstrap.Paths{Root: d.cfg.StateDir}.LoadNetworks()
-	if err == nil {
-		return n
+// and ran with the defaults. One whose note is damaged does not guess: rules for other networks would cut its pods off.
+func knownNetworks(paths bootstrap.Paths, peers []string, ask func() (networks.Networks, error)) (networks.Networks, error) {
+	n, unread := paths.LoadNetworks()
+	if unread == nil {
+		return n, nil
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		d.log.Warn("the cluster's networks are not known until a peer answers", "err", err)
+	n, err := ask()
+	if err == nil {
+		return n, nil
+	}
+	if !errors.Is(unread, fs.ErrNotExist) && !errors.Is(err, bootstrap.ErrUntold) {
+		return n, fmt.Errorf("%w; %w: noded starts when a peer answers, or with a copy of that file from another node", unread, err)
 	}
 	family := networks.IPv4
-	for _, p := range d.set.Candidates() {
+	for _, p := range peers {
 		if a, err := netip.ParseAddrPort(p); err == nil {
 			if family = networks.FamilyOf(a.Addr()); family == networks.IPv4 {
 				break
 			}
 		}
 	}
-	return networks.Default(family)
+	return networks.Default(family), nil
+}
+
+// amid names the addresses of this host that lie in the cluster's networks, which a host that joins later may have.
+func amid(n networks.Networks, own []netip.Addr) (problems []string) {
+	for _, a := range own {
+		if n.Pods.Contains(a) || n.Services.Contains(a) {
+			problems = append(problems, fmt.Sprintf("this host's address %s lies in the cluster's networks (%s): give it another", a, n))
+		}
+	}
+	return problems
 }
 
 // followNetworks ends with errAgain when the cluster has other networks than this process runs with. It asks at the start,

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
@@ -34,5 +35,5 @@ func (d *daemon) next() (changed []string, doubts, err error) {
 	if told := d.told.Load(); told != nil {
 		all = append(all, c.Against(*told)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), named(c, d.name)
+	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(named(c, d.name), modes.Usable(c.Proxy.Mode))
 }

@@ -23,8 +23,8 @@ func TestStatusTellsWhatTheNextStartWillMeet(t *testing.T) {
 		problem string
 	}{
 		"":                                       {},
-		"maxPods: 20\nproxy: {mode: ipvs}\n":     {changed: []string{"maxPods", "proxy.mode"}},
-		"proxy: {mode: nftables}\n":              {problem: "proxy.mode"},
+		"maxPods: 20\nproxy: {mode: iptables}\n": {changed: []string{"maxPods", "proxy.mode"}},
+		"proxy: {mode: userspace}\n":             {problem: "proxy.mode"},
 		"systemReserved: {memory: 900Ti}\n":      {changed: []string{"systemReserved"}, doubt: "900Ti"},
 		"nodeName: other\n":                      {changed: []string{"nodeName"}, problem: "joined as n1"},
 		"labels: {node-role.kubernetes.io/a: x}": {doubt: "kubectl label node"},

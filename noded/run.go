@@ -148,11 +148,6 @@ func (d *daemon) identity() error {
 	if d.set, err = peers.Open(paths.Peers()); err != nil {
 		return err
 	}
-	d.nets = d.knownNetworks().With(d.cfg.Networks())
-	if d.ips, err = nodeIPs(d.cfg, d.nets, d.set.Candidates()); err != nil {
-		return err
-	}
-	d.ip = d.ips[0]
 	d.certs, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ClientCert(), Node: d.name, Logger: d.log,
 		Issuer: d.trust.Issuer, Changed: func() { d.client.CloseConnections() }})
 	if err != nil {
@@ -165,6 +160,19 @@ func (d *daemon) identity() error {
 	if d.kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return fmt.Errorf("make the API client: %w", err)
 	}
+	known, err := knownNetworks(paths, d.set.Candidates(), func() (networks.Networks, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+		defer cancel()
+		return bootstrap.AskNetworks(ctx, d.kube.CoreV1().RESTClient())
+	})
+	if err != nil {
+		return err
+	}
+	d.nets = known.With(d.cfg.Networks())
+	if d.ips, err = nodeIPs(d.cfg, d.nets, d.set.Candidates()); err != nil {
+		return err
+	}
+	d.ip = d.ips[0]
 	d.serving, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ServingCert(), Node: d.name, Logger: d.log,
 		Names: func() ([]string, []netip.Addr) { return []string{d.name}, d.ips },
 		Ready: d.registered, Issuer: d.trust.Issuer})

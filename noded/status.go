@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -116,7 +117,7 @@ func (d *daemon) status() Status {
 		SyncLoop: text(d.agent.Healthy()), Network: text(d.net.Ready()), Others: d.net.Hints(), Proxy: text(d.plane.Healthy()), ProxyMode: d.plane.Mode(),
 		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Expiry(), ServingCert: d.serving.Expiry()}
 	_, refused := d.serviceRanges()
-	s.Others = append(refused, s.Others...)
+	s.Others = slices.Concat(refused, amid(d.nets, d.ips), s.Others)
 	s.Silent = d.hosts.Silent()
 	s.Missing = d.storage.driver.Missing()
 	s.Policies = d.policy.guard.Status()

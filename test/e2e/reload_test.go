@@ -100,6 +100,9 @@ func TestReload(t *testing.T) {
 		mode("ipvs")
 	} else {
 		reload(set("proxy: {mode: ipvs}"), "service mode not changed", "mode=ipvs", "load module ip_vs, or choose another mode")
+		if out := in(t, i, "! noded status 2>&1"); !strings.Contains(out, "load module ip_vs") {
+			t.Errorf("noded status does not say that the next start will fail: %s", out)
+		}
 		same()
 	}
 	reload(set("proxy: {mode: iptables}"), "configuration reloaded", "proxyMode=iptables")
