@@ -103,6 +103,10 @@ func TestABareRestoreRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	typo := "Q"
+	if secret[30] == 'Q' {
+		typo = "P"
+	}
 	for name, c := range map[string]struct {
 		dir, key string
 		s        *store.Store
@@ -110,7 +114,7 @@ func TestABareRestoreRefuses(t *testing.T) {
 	}{
 		"no key":                         {t.TempDir(), "", s, "--recovery-key FILE"},
 		"another cluster's key":          {t.TempDir(), otherSecret, s, "not the recovery key"},
-		"a mistyped key":                 {t.TempDir(), secret[:30] + "Q" + secret[31:], s, "mistyped"},
+		"a mistyped key":                 {t.TempDir(), secret[:30] + typo + secret[31:], s, "mistyped"},
 		"no key in the file":             {t.TempDir(), "hello", s, "no recovery key found"},
 		"a snapshot without a document":  {t.TempDir(), secret, empty, "holds no sealed document"},
 		"on a peer of another cluster":   {member, secret, s, "controld reset --yes"},
