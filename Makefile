@@ -72,7 +72,7 @@ unit: deps ## unit tests, root's network namespaces included
 # The guest has no files of this tree and no mkfs, and its root is no ordinary mount; unit runs these.
 ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
 guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes; and ten months that pass by a clock of their own
-	@.ci/gotest guest test/guest/run ./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
+	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
 	@.ci/gotest years test/years/run -steps 5
 

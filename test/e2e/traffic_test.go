@@ -406,11 +406,8 @@ func TestPodsReachEachOther(t *testing.T) {
 
 	for _, r := range rs {
 		addr := strings.TrimPrefix(r.url, "http://")
-		if !strings.Contains(addr, ":") {
-			addr += ":80"
-		} else {
-			s := service(t, ns)
-			addr = fmt.Sprintf("%s:%d", addr[:strings.Index(addr, ":")], s.Spec.Ports[1].NodePort)
+		if host, _, _ := net.SplitHostPort(addr); r.from == outside() {
+			addr = net.JoinHostPort(host, fmt.Sprint(service(t, ns).Spec.Ports[1].NodePort))
 		}
 		eventually(t, 30*time.Second, "UDP from "+r.from+" to "+addr, func() error {
 			c, err := dialFrom(r.from)(context.Background(), "udp", addr)
