@@ -108,6 +108,21 @@ func (r Range) Contains(a netip.Addr) bool {
 	return a.BitLen() == r.First.BitLen() && r.First.Compare(a) <= 0 && a.Compare(r.Last) <= 0
 }
 
+// Without is what is left of the range outside a network: none, one or two ranges.
+func (r Range) Without(network netip.Prefix) (left []Range) {
+	from, to := network.Masked().Addr(), last(network)
+	if to.Less(r.First) || r.Last.Less(from) { // also where the families differ
+		return []Range{r}
+	}
+	if r.First.Less(from) {
+		left = append(left, Range{r.First, from.Prev()})
+	}
+	if to.Less(r.Last) {
+		left = append(left, Range{to.Next(), r.Last})
+	}
+	return left
+}
+
 // ParseRange reads "192.0.2.100-192.0.2.120", "192.0.2.128/28" or one address.
 func ParseRange(s string) (Range, error) {
 	s = strings.TrimSpace(s)

@@ -32,6 +32,8 @@ type Config struct {
 	Addresses []pool.Range
 	// Reserved are addresses that no Service may get, such as the control plane's own.
 	Reserved []netip.Addr
+	// Networks are those of the cluster's pods and Services. No pool gives an address of them.
+	Networks []netip.Prefix
 }
 
 type controller struct {
@@ -45,6 +47,7 @@ type controller struct {
 	log      *slog.Logger
 	first    []pool.Range
 	reserved []netip.Addr
+	networks []netip.Prefix
 
 	// written is what was sent for Services, until the cache has it. The worker's own.
 	written map[types.UID]write
@@ -58,7 +61,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 	core := d.Informers.Core().V1()
 	c := &controller{
 		client: d.Client, dynamic: custom, services: core.Services().Lister(), nodes: core.Nodes().Lister(), queue: q, events: d.Recorder, log: d.Log,
-		first: cfg.Addresses, reserved: cfg.Reserved, written: map[types.UID]write{}, said: map[types.UID]string{},
+		first: cfg.Addresses, reserved: cfg.Reserved, networks: cfg.Networks, written: map[types.UID]write{}, said: map[types.UID]string{},
 	}
 	balances := func(s *corev1.Service) bool {
 		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || signed(s)
@@ -107,7 +110,7 @@ func (c *controller) reconcile(ctx context.Context) error {
 	if informer == nil {
 		return nil // it comes back when they are known
 	}
-	all, pools, problems := readPools((*informer).GetStore())
+	all, pools := readPools((*informer).GetStore(), c.networks)
 	list, err := c.services.List(labels.Everything())
 	if err != nil {
 		return err
@@ -143,5 +146,5 @@ func (c *controller) reconcile(ctx context.Context) error {
 			errs = append(errs, c.give(ctx, objects[s.uid], s, answers[s.uid]))
 		}
 	}
-	return errors.Join(append(errs, c.tellPools(ctx, all, problems, ours, answers))...)
+	return errors.Join(append(errs, c.tellPools(ctx, all, ours, answers))...)
 }

@@ -19,6 +19,15 @@ type addressPool struct {
 	namespaces []string // whose Services it is for; empty: everybody's
 	class      string   // of Services; empty: of those without one
 	way        pool.Way
+	leftOut    []string // why addresses of its spec are not in ranges
+}
+
+// named are problems of the pool as a Service is told of them.
+func (p *addressPool) named(problems []string) (out []string) {
+	for _, what := range problems {
+		out = append(out, "AddressPool "+p.name+": "+what)
+	}
+	return out
 }
 
 func (p *addressPool) give(a netip.Addr) pool.Given {
@@ -187,6 +196,11 @@ func (p *planner) complete(s *service, a answer) answer {
 		p.users[g.Addr] = append(p.users[g.Addr], s)
 	}
 	if len(missing) > 0 && (!content || len(a.given) == 0) {
+		for _, q := range p.pools {
+			if q.serves(s) && (s.pool == "" || s.pool == q.name) {
+				missing = append(missing, q.named(q.leftOut)...)
+			}
+		}
 		a.why = strings.Join(missing, "; ")
 	}
 	slices.SortStableFunc(a.given, func(x, y pool.Given) int {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -38,7 +39,8 @@ const (
 // custom is an AddressPool as the API has it, read and whole.
 type custom struct {
 	document
-	object *unstructured.Unstructured // shared
+	object   *unstructured.Unstructured // shared
+	problems []string
 }
 
 type document struct {
@@ -74,24 +76,33 @@ func readPool(o any) (*custom, error) {
 	return c, nil
 }
 
-// decided is what of a pool decides. Ranges that cannot be read are left out, and named by the error.
-func (c *custom) decided() (*addressPool, error) {
+// decided is what of a pool decides. Ranges that cannot be read are left out, and so are the cluster's networks.
+func (c *custom) decided(networks []netip.Prefix) *addressPool {
 	p := &addressPool{name: c.Name, manual: c.Spec.AutoAssign != nil && !*c.Spec.AutoAssign, namespaces: c.Spec.Namespaces, class: c.Spec.LoadBalancerClass}
 	if slices.Contains(c.Spec.Announce, "BGP") {
 		if p.way = pool.BGP; slices.Contains(c.Spec.Announce, "Segment") {
 			p.way = pool.Both
 		}
 	}
-	var errs []error
 	for _, s := range c.Spec.Addresses {
 		r, err := pool.ParseRange(s)
 		if err != nil {
-			errs = append(errs, err)
+			p.leftOut = append(p.leftOut, err.Error())
 			continue
 		}
 		p.ranges = append(p.ranges, r)
 	}
-	return p, errors.Join(errs...)
+	for _, n := range networks { // cut out, since the search for a free address would never get through one of IPv6
+		var left []pool.Range
+		for _, r := range p.ranges {
+			left = append(left, r.Without(n)...)
+		}
+		if !slices.Equal(left, p.ranges) {
+			p.leftOut = append(p.leftOut, fmt.Sprintf("addresses in %s, the cluster's network of pods or Services, are not given out: take them out of the pool", n))
+		}
+		p.ranges = left
+	}
+	return p
 }
 
 // watchPools sees to the definitions and the configured pool, and follows the pools until ctx ends.
@@ -175,7 +186,7 @@ func (c *controller) ensureConfigured(ctx context.Context) error {
 }
 
 // tellPools writes how the pools are used, where that has changed.
-func (c *controller) tellPools(ctx context.Context, pools []*custom, problems map[string]error, services map[string]*service, answers map[string]answer) error {
+func (c *controller) tellPools(ctx context.Context, pools []*custom, services map[string]*service, answers map[string]answer) error {
 	used, outside := map[string]map[netip.Addr]bool{}, map[string][]string{}
 	for uid, a := range answers {
 		for _, g := range a.given {
@@ -192,9 +203,7 @@ func (c *controller) tellPools(ctx context.Context, pools []*custom, problems ma
 	var errs []error
 	for _, p := range pools {
 		want := poolStatus{Assigned: int64(len(used[p.Name])), Outside: slices.Sorted(slices.Values(outside[p.Name]))}
-		if err := problems[p.Name]; err != nil {
-			want.Problem = err.Error()
-		}
+		want.Problem = strings.Join(p.problems, "; ") // kubectl cuts a column at the end of a line
 		if reflect.DeepEqual(p.Status, want) || p.DeletionTimestamp != nil {
 			continue
 		}
@@ -228,22 +237,19 @@ func others(nodes []*corev1.Node, reserved []netip.Addr) map[netip.Addr]string {
 }
 
 // readPools gives the pools that there are, by name, and what is wrong with some.
-func readPools(store cache.Store) (all []*custom, decided []*addressPool, problems map[string]error) {
-	problems = map[string]error{}
+func readPools(store cache.Store, networks []netip.Prefix) (all []*custom, decided []*addressPool) {
 	for _, o := range store.List() {
 		p, err := readPool(o)
 		if err != nil {
 			continue // the API checks its form
 		}
-		d, err := p.decided()
-		if err != nil {
-			problems[p.Name] = err
-		}
+		d := p.decided(networks)
+		p.problems = d.leftOut
 		all = append(all, p)
 		if p.DeletionTimestamp == nil {
 			decided = append(decided, d)
 		}
 	}
 	slices.SortFunc(all, func(a, b *custom) int { return cmp.Compare(a.Name, b.Name) })
-	return all, decided, problems
+	return all, decided
 }

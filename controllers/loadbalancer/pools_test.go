@@ -1,0 +1,52 @@
+package loadbalancer
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/dynamic"
+
+	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
+)
+
+// complains waits until both a pool's problem and what a Service waits for have these words; empty: there is neither.
+func complains(t *testing.T, custom dynamic.Interface, g *runtime.Group, name, service, want string) {
+	t.Helper()
+	runtimetest.Eventually(t, func() string {
+		u, err := custom.Resource(resource).Get(t.Context(), name, metav1.GetOptions{})
+		if err != nil {
+			return err.Error()
+		}
+		if got, _, _ := unstructured.NestedString(u.Object, "status", "problem"); (got == "") != (want == "") || !strings.Contains(got, want) {
+			return fmt.Sprintf("the problem of %s is %q, want %q", name, got, want)
+		}
+		if waits, err := g.Explain("loadbalancer", "default", service); err != nil || (len(waits) == 0) != (want == "") || !strings.Contains(fmt.Sprint(waits), want) {
+			return fmt.Sprintf("%s waits for %v, %v; want %q", service, waits, err, want)
+		}
+		return ""
+	})
+}
+
+func TestNoAddressOfTheClustersNetworksIsGiven(t *testing.T) {
+	c := runtimetest.New(t,
+		balanced("below", func(s *corev1.Service) { s.Spec.LoadBalancerIP = "10.95.255.254" }),
+		balanced("inside", func(s *corev1.Service) { s.Spec.LoadBalancerIP = "10.96.0.10" }),
+		balanced("any", nil),
+		balanced("six", func(s *corev1.Service) { s.Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol} }),
+		balanced("had", func(s *corev1.Service) {
+			s.Annotations = map[string]string{pool.GivenKey: "10.96.7.7@across"}
+			s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.96.7.7"}}
+		}))
+	custom := pools(map[string]string{"across": "10.95.255.254-10.97.0.9", "within": "fd00:10:244:7::/64"})
+	g := run(t, c, custom, Config{Networks: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16"), netip.MustParsePrefix("fd00:10:244::/48")}})
+	complains(t, custom, g, "across", "inside", "addresses in 10.96.0.0/16")
+	complains(t, custom, g, "within", "six", "addresses in fd00:10:244::/48")
+	shows(t, c, map[string]string{"below": "10.95.255.254", "inside": "", "any": "10.97.0.1", "six": "", "had": "10.96.7.7"})
+}
