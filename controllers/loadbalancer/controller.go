@@ -16,7 +16,6 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
-	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
@@ -41,7 +40,7 @@ type controller struct {
 	dynamic  dynamic.Interface
 	services corelisters.ServiceLister
 	nodes    corelisters.NodeLister
-	pools    atomic.Pointer[cache.SharedIndexInformer] // nil: not known yet
+	pools    atomic.Pointer[stores] // nil: not known yet
 	queue    runtime.Queue
 	events   record.EventRecorder
 	log      *slog.Logger
@@ -53,7 +52,7 @@ type controller struct {
 	written map[types.UID]write
 
 	mu   sync.Mutex
-	said map[types.UID]string // what was told last of each Service that lacks something
+	said map[types.UID]answer // what was told last of each Service that lacks something
 }
 
 // New builds the controller. AddressPools are read and written through custom.
@@ -61,7 +60,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 	core := d.Informers.Core().V1()
 	c := &controller{
 		client: d.Client, dynamic: custom, services: core.Services().Lister(), nodes: core.Nodes().Lister(), queue: q, events: d.Recorder, log: d.Log,
-		first: cfg.Addresses, reserved: cfg.Reserved, networks: cfg.Networks, written: map[types.UID]write{}, said: map[types.UID]string{},
+		first: cfg.Addresses, reserved: cfg.Reserved, networks: cfg.Networks, written: map[types.UID]write{}, said: map[types.UID]answer{},
 	}
 	balances := func(s *corev1.Service) bool {
 		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || signed(s)
@@ -106,11 +105,11 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 }
 
 func (c *controller) reconcile(ctx context.Context) error {
-	informer := c.pools.Load()
-	if informer == nil {
+	known := c.pools.Load()
+	if known == nil {
 		return nil // it comes back when they are known
 	}
-	all, pools := readPools((*informer).GetStore(), c.networks)
+	all, pools := readPools(known, c.networks)
 	list, err := c.services.List(labels.Everything())
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ func pools(all map[string]string) *fake.FakeDynamicClient {
 			"metadata": map[string]any{"name": name}, "spec": map[string]any{"addresses": []any{addresses}}}})
 	}
 	return fake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
-		resource: kind + "List", definitions: "CustomResourceDefinitionList"}, objects...)
+		resource: kind + "List", bgpPeers: "BGPPeerList", definitions: "CustomResourceDefinitionList"}, objects...)
 }
 
 func run(t *testing.T, c *runtimetest.Cluster, custom *fake.FakeDynamicClient, cfg Config) *runtime.Group {

@@ -58,5 +58,8 @@ func (c *controller) ensureDefinitions(ctx context.Context) error {
 	if _, err := c.dynamic.Resource(resource).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
 		return fmt.Errorf("list AddressPools: %w", err)
 	}
+	if _, err := c.dynamic.Resource(bgpPeers).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
+		return fmt.Errorf("list BGPPeers: %w", err)
+	}
 	return nil
 }

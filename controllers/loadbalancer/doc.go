@@ -1,8 +1,8 @@
 // Package loadbalancer gives Services of type LoadBalancer their addresses, from the cluster's AddressPools. The nodes
 // announce them (announce/services).
 //
-// Reads Services, AddressPools and Nodes. Writes status.loadBalancer of the Services that it serves, with the annotation
-// that says which addresses are its own and the finalizer of load balancers, in one request; the status of
+// Reads Services, AddressPools, BGPPeers and Nodes. Writes status.loadBalancer of the Services that it serves, with the
+// annotation that says which addresses are its own and the finalizer of load balancers, in one request; the status of
 // AddressPools; the CustomResourceDefinitions of these and of BGPPeers,
 // and the pool that the configuration has.
 //

@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
-// lacks says in words what a Service lacks; empty: nothing.
+// lacks says in words what a Service lacks of addresses; empty: nothing.
 func (a answer) lacks() string {
 	var out []string
 	if a.why != "" {
@@ -29,12 +29,15 @@ func (a answer) lacks() string {
 func (c *controller) tell(o *corev1.Service, a answer) {
 	what := a.lacks()
 	c.mu.Lock()
-	news := c.said[o.UID] != what
-	if c.said[o.UID] = what; what == "" {
+	was := c.said[o.UID]
+	if c.said[o.UID] = a; what == "" && a.unheard == "" {
 		delete(c.said, o.UID)
 	}
 	c.mu.Unlock()
-	if !news || what == "" {
+	if a.unheard != "" && a.unheard != was.unheard {
+		c.events.Event(o, corev1.EventTypeWarning, "NotAnnounced", a.unheard)
+	}
+	if what == "" || what == was.lacks() {
 		return
 	}
 	reason := "NoAddress"
@@ -55,13 +58,17 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 		return waits, nil
 	}
 	c.mu.Lock()
-	what := c.said[o.UID]
+	said := c.said[o.UID]
 	c.mu.Unlock()
+	what := said.lacks()
 	if what == "" && len(o.Status.LoadBalancer.Ingress) == 0 {
 		what = "no AddressPool is for Services of its loadBalancerClass: make one, or have the load balancer of that class see to it"
 	}
 	if what != "" {
 		waits = append(waits, runtime.Wait{For: "an address: " + what, By: "controller loadbalancer"})
+	}
+	if said.unheard != "" {
+		waits = append(waits, runtime.Wait{For: "a router: " + said.unheard, By: "you"})
 	}
 	return waits, nil
 }

@@ -20,6 +20,7 @@ type addressPool struct {
 	class      string   // of Services; empty: of those without one
 	way        pool.Way
 	leftOut    []string // why addresses of its spec are not in ranges
+	unheard    []string // why routers are not told of it
 }
 
 // named are problems of the pool as a Service is told of them.
@@ -76,6 +77,8 @@ type answer struct {
 	outside []netip.Addr
 	// unrouted are those of them that routers hear of no more, since their pool is gone, or is not routed.
 	unrouted []netip.Addr
+	// unheard says which routers the pools of its addresses lack.
+	unheard string
 }
 
 // plan says which Service has which addresses. It is pure, and independent of the order of its arguments. taken are
@@ -105,7 +108,9 @@ func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string
 	// Who takes any address is not to take the one that another asks for.
 	slices.SortStableFunc(services, func(a, b *service) int { return boolInt(len(a.asked) == 0) - boolInt(len(b.asked) == 0) })
 	for _, s := range services {
-		out[s.uid] = p.complete(s, out[s.uid])
+		a := p.complete(s, out[s.uid])
+		a.unheard = p.unheard(a.given)
+		out[s.uid] = a
 	}
 	return out
 }
@@ -148,6 +153,17 @@ func (p *planner) keep(s *service) (a answer) {
 		p.users[g.Addr] = append(p.users[g.Addr], s)
 	}
 	return a
+}
+
+// unheard says which routers the pools of some addresses lack.
+func (p *planner) unheard(given []pool.Given) string {
+	var out []string
+	for _, q := range p.pools {
+		if slices.ContainsFunc(given, func(g pool.Given) bool { return g.Pool == q.name }) {
+			out = append(out, q.named(q.unheard)...)
+		}
+	}
+	return strings.Join(out, "; ")
 }
 
 func (a answer) has(family int) bool {

@@ -26,6 +26,7 @@ import (
 var (
 	definitions = schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}
 	resource    = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "addresspools"}
+	bgpPeers    = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "bgppeers"}
 )
 
 const (
@@ -35,6 +36,9 @@ const (
 	configured = "default"
 	fromConfig = pool.Group + "/from-configuration"
 )
+
+// stores have the AddressPools, and the BGPPeers that they name.
+type stores struct{ pools, peers cache.Store }
 
 // custom is an AddressPool as the API has it, read and whole.
 type custom struct {
@@ -51,6 +55,9 @@ type document struct {
 		Namespaces        []string `json:"namespaces"`
 		Announce          []string `json:"announce"`
 		LoadBalancerClass string   `json:"loadBalancerClass"`
+		BGP               struct {
+			Peers []string `json:"peers"`
+		} `json:"bgp"`
 	} `json:"spec"`
 	Status poolStatus `json:"status"`
 }
@@ -105,7 +112,19 @@ func (c *custom) decided(networks []netip.Prefix) *addressPool {
 	return p
 }
 
-// watchPools sees to the definitions and the configured pool, and follows the pools until ctx ends.
+// unheard says which routers a routed pool counts on that are not among the BGPPeers.
+func (c *custom) unheard(peers []string) []string {
+	missing := slices.DeleteFunc(slices.Clone(c.Spec.BGP.Peers), func(name string) bool { return slices.Contains(peers, name) })
+	switch {
+	case len(missing) > 0:
+		return []string{"there is no BGPPeer " + strings.Join(missing, ", ") + ": make it, or mend spec.bgp.peers"}
+	case len(peers) == 0:
+		return []string{"there is no BGPPeer to announce it to: make one, or mend spec.announce"}
+	}
+	return nil
+}
+
+// watchPools sees to the definitions and the configured pool, and follows pools and routers until ctx ends.
 func (c *controller) watchPools(ctx context.Context) error {
 	for said := ""; ; {
 		err := c.ensureDefinitions(ctx)
@@ -128,18 +147,22 @@ func (c *controller) watchPools(ctx context.Context) error {
 		case <-time.After(2 * time.Second): // the API takes a moment to serve a new kind
 		}
 	}
-	informer := dynamicinformer.NewFilteredDynamicInformer(c.dynamic, resource, "", 0, cache.Indexers{}, nil).Informer()
+	factory := dynamicinformer.NewDynamicSharedInformerFactory(c.dynamic, 0)
+	defer factory.Shutdown()
+	pools, peers := factory.ForResource(resource).Informer(), factory.ForResource(bgpPeers).Informer()
 	see := func(any) { c.queue.Add(everything) } // also for our own word on its use, which may be outdated when it comes
-	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
+	if _, err := pools.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
 		return fmt.Errorf("follow AddressPools: %w", err)
 	}
-	go func() {
-		if cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
-			c.pools.Store(&informer)
-			c.queue.Add(everything)
-		}
-	}()
-	informer.RunWithContext(ctx)
+	if _, err := peers.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, DeleteFunc: see}); err != nil {
+		return fmt.Errorf("follow BGPPeers: %w", err)
+	}
+	factory.Start(ctx.Done())
+	if cache.WaitForCacheSync(ctx.Done(), pools.HasSynced, peers.HasSynced) {
+		c.pools.Store(&stores{pools.GetStore(), peers.GetStore()})
+		c.queue.Add(everything)
+	}
+	<-ctx.Done()
 	return nil
 }
 
@@ -237,14 +260,17 @@ func others(nodes []*corev1.Node, reserved []netip.Addr) map[netip.Addr]string {
 }
 
 // readPools gives the pools that there are, by name, and what is wrong with some.
-func readPools(store cache.Store, networks []netip.Prefix) (all []*custom, decided []*addressPool) {
-	for _, o := range store.List() {
+func readPools(known *stores, networks []netip.Prefix) (all []*custom, decided []*addressPool) {
+	for _, o := range known.pools.List() {
 		p, err := readPool(o)
 		if err != nil {
 			continue // the API checks its form
 		}
 		d := p.decided(networks)
-		p.problems = d.leftOut
+		if d.way.Routed() {
+			d.unheard = p.unheard(known.peers.ListKeys())
+		}
+		p.problems = slices.Concat(d.leftOut, d.unheard)
 		all = append(all, p)
 		if p.DeletionTimestamp == nil {
 			decided = append(decided, d)

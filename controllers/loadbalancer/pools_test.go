@@ -50,3 +50,25 @@ func TestNoAddressOfTheClustersNetworksIsGiven(t *testing.T) {
 	complains(t, custom, g, "within", "six", "addresses in fd00:10:244::/48")
 	shows(t, c, map[string]string{"below": "10.95.255.254", "inside": "", "any": "10.97.0.1", "six": "", "had": "10.96.7.7"})
 }
+
+func TestARouterThatIsNotThereIsTold(t *testing.T) {
+	for peers, want := range map[string]string{"[top]": "there is no BGPPeer top", "[]": "there is no BGPPeer to announce"} {
+		t.Run(peers, func(t *testing.T) {
+			c, custom := runtimetest.New(t, balanced("web", nil)), pools(nil)
+			add := func(text string) {
+				if err := custom.Tracker().Add(definition([]byte("{apiVersion: network.tripod.dev/v1, " + text + "}"))); err != nil {
+					t.Fatal(err)
+				}
+			}
+			add("kind: AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.7], announce: [BGP], bgp: {peers: " + peers + "}}")
+			g := run(t, c, custom, Config{})
+			shows(t, c, map[string]string{"web": "198.51.100.7"})
+			complains(t, custom, g, "rack", "web", want)
+			add("kind: BGPPeer, metadata: {name: top}")
+			complains(t, custom, g, "rack", "web", "")
+			if all := fmt.Sprint(c.Events.All()); strings.Count(all, "NotAnnounced: AddressPool rack: "+want) != 1 {
+				t.Errorf("events: %s", all)
+			}
+		})
+	}
+}
