@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: addresspools.network.tripod.dev
-  annotations: {network.tripod.dev/definition: "2"}
+  annotations: {network.tripod.dev/definition: "3"}
 spec:
   group: network.tripod.dev
   scope: Cluster
@@ -18,7 +18,7 @@ spec:
     - {name: Announce, type: string, jsonPath: .spec.announce}
     - {name: Assigned, type: integer, jsonPath: .status.assigned}
     - {name: Class, type: string, jsonPath: .spec.loadBalancerClass, priority: 1}
-    - {name: Problem, type: string, jsonPath: .status.problem, priority: 1}
+    - {name: Problem, type: string, jsonPath: .status.problem}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     schema:
       openAPIV3Schema:

@@ -113,3 +113,16 @@ func TestOlderDefinitionsAreReplacedAndNewerOnesStay(t *testing.T) {
 		}
 	}
 }
+
+func TestAPoolsProblemShowsWithoutOutputWide(t *testing.T) {
+	var crd apiextensionsv1.CustomResourceDefinition
+	if err := yaml.Unmarshal(poolsDefinition, &crd); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range crd.Spec.Versions[0].AdditionalPrinterColumns {
+		if c.JSONPath == ".status.problem" && c.Priority == 0 {
+			return
+		}
+	}
+	t.Error("kubectl get has no column for it")
+}
