@@ -66,6 +66,23 @@ func (s *Speaker) report(name string, uid types.UID, state bgp.State) {
 	}
 	what := cmp.Or(state.Problem, "established")
 	s.cfg.Logger.Log(context.Background(), level, "BGP session", "peer", name, "state", what)
+	s.sayOfPeer(name, uid, kind, reason, what)
+}
+
+// reportFaults makes an event of each fault that is new, and returns them all as one error.
+func (s *Speaker) reportFaults(faults []fault) error {
+	var errs []error
+	for _, f := range faults {
+		if !slices.Contains(s.faults, f) {
+			s.sayOfPeer(f.peer, f.uid, corev1.EventTypeWarning, f.reason, f.Error())
+		}
+		errs = append(errs, f)
+	}
+	s.faults = faults
+	return errors.Join(errs...)
+}
+
+func (s *Speaker) sayOfPeer(name string, uid types.UID, kind, reason, what string) {
 	s.cfg.say(&corev1.ObjectReference{APIVersion: pool.Group + "/v1", Kind: "BGPPeer", Name: name, UID: uid}, kind, reason, "node "+s.cfg.NodeName+": "+what)
 }
 

@@ -2,7 +2,6 @@ package services
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -37,6 +36,15 @@ func (s speech) addresses() map[netip.Addr]bool {
 	return out
 }
 
+// fault is what is wrong with a BGPPeer before there is a session to tell of it.
+type fault struct {
+	peer         string
+	uid          types.UID
+	reason, what string
+}
+
+func (f fault) Error() string { return "BGPPeer " + f.peer + " " + f.what }
+
 // site is all that decides about routes.
 type site struct {
 	self      *corev1.Node // nil: the cluster has it not
@@ -49,9 +57,9 @@ type site struct {
 }
 
 // plan says what this node tells which router, and why some are told nothing. It is pure; was is the plan before.
-func (s site) plan(was speech) (speech, error) {
+func (s site) plan(was speech) (speech, []fault) {
 	out := speech{}
-	var errs []error
+	var faults []fault
 	first := map[netip.AddrPort]string{}
 	for _, name := range slices.Sorted(maps.Keys(s.routers)) {
 		r := s.routers[name]
@@ -60,13 +68,13 @@ func (s site) plan(was speech) (speech, error) {
 		}
 		p := r.peering(see(s.self, true))
 		if other, ok := first[p.Router]; ok { // each session would end the other
-			errs = append(errs, fmt.Errorf("BGPPeer %s is left out: %s is the same router; give them other nodes", name, other))
+			faults = append(faults, fault{name, r.UID, "SameRouter", "is left out: " + other + " is the same router; give them other nodes"})
 			continue
 		}
 		first[p.Router] = name
 		if key := r.Spec.PasswordKey; key != "" {
 			if len(s.passwords[key]) == 0 {
-				errs = append(errs, fmt.Errorf("BGPPeer %s has no password: put it at key %s of Secret %s/%s", name, key, metav1.NamespaceSystem, pool.Passwords))
+				faults = append(faults, fault{name, r.UID, "NoPassword", fmt.Sprintf("has no password: put it at key %s of Secret %s/%s", key, metav1.NamespaceSystem, pool.Passwords)})
 			}
 			// A Secret that is deleted and made anew ends no session.
 			if p.Password = cmp.Or(string(s.passwords[key]), was[name].Peering.Password); p.Password == "" {
@@ -75,7 +83,7 @@ func (s site) plan(was speech) (speech, error) {
 		}
 		out[name] = told{r.UID, p, s.routes(r, was[name].Routes)}
 	}
-	return out, errors.Join(errs...)
+	return out, faults
 }
 
 // routes are those for one router.

@@ -62,8 +62,11 @@ func TestWhoAnnouncesARoute(t *testing.T) {
 		x.change(s)
 		s.claims = claims(s.services, podOnA)
 		for _, s.self = range s.nodes {
-			said, err := s.plan(speech{"top": {Routes: bgp.Routes{a: {}}}})
-			if must(t, err); said.addresses()[a] {
+			said, faults := s.plan(speech{"top": {Routes: bgp.Routes{a: {}}}})
+			if len(faults) > 0 {
+				t.Fatal(faults)
+			}
+			if said.addresses()[a] {
 				got += s.self.Name
 			}
 		}

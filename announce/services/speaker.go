@@ -51,6 +51,7 @@ type Speaker struct {
 	secrets source[secret, *secret]
 	rules   tables
 	serves  bool
+	faults  []fault
 
 	mu       sync.Mutex // Run alone writes these
 	said     speech
@@ -136,8 +137,8 @@ func (s *Speaker) decide(ctx context.Context) (pause time.Duration, problem erro
 	if !known {
 		return 0, unread
 	}
-	next, lacks := at.plan(s.said)
-	if problem = errors.Join(unread, lacks); len(next) == 0 && len(s.said) == 0 {
+	next, faults := at.plan(s.said)
+	if problem = errors.Join(unread, s.reportFaults(faults)); len(next) == 0 && len(s.said) == 0 {
 		return 0, problem
 	}
 	if s.serves = s.serves || s.cfg.Serves(); !s.serves {

@@ -1,7 +1,10 @@
 package services
 
 import (
+	"context"
 	"errors"
+	"net"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +17,7 @@ import (
 	dynamicfake "k8s.io/client-go/dynamic/fake"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/tools/record"
 )
 
 const (
@@ -146,5 +150,43 @@ func TestANodeWithoutARouterReadsNothingElse(t *testing.T) {
 		if a.GetResource() != s.routers.resource {
 			t.Error(a)
 		}
+	}
+}
+
+// unanswered is a Speaker on node a whose router never answers, and the events since the last look at them. It does not
+// run: the test has it decide.
+func unanswered(t *testing.T, peer string) (s *Speaker, events func() string) {
+	const ours = "{apiVersion: network.tripod.dev/v1, kind: "
+	c, recorder := cluster(informers.NewSharedInformerFactory(fake.NewClientset(), 0), "a"), record.NewFakeRecorder(100)
+	c.Events = recorder
+	must(t, c.Nodes.Informer().GetStore().Add(node("a")))
+	s = NewSpeaker(SpeakerConfig{Cluster: c, Serves: func() bool { return true }, HostStops: func() bool { return false }, StateFile: filepath.Join(t.TempDir(), "a"),
+		Dial: func(_ *net.Dialer, ctx context.Context, _, _ string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		},
+		Client: dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
+			object(t, ours+"BGPPeer, metadata: {name: top}, spec: {"+peer+"}}"),
+			object(t, ours+"AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.1], announce: [BGP]}}"),
+			object(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: another}}"))})
+	t.Cleanup(func() { s.end(); s.rules.close() })
+	eventually(t, "it knows the site", func() bool { _, known, _ := s.look(t.Context()); return known })
+	return s, func() (all string) {
+		for len(recorder.Events) > 0 {
+			all += <-recorder.Events + "\n"
+		}
+		return all
+	}
+}
+
+func TestAMissingSecretIsToldOnce(t *testing.T) {
+	s, events := unanswered(t, plainPeer+"90, passwordKey: top")
+	for range 2 {
+		if _, err := s.decide(t.Context()); err == nil {
+			t.Error("it has no problem")
+		}
+	}
+	if got := events(); got != "Warning NoPassword node a: BGPPeer top has no password: put it at key top of Secret kube-system/bgp-passwords\n" {
+		t.Errorf("events: %s", got)
 	}
 }
