@@ -50,6 +50,7 @@ type site struct {
 	self      *corev1.Node // nil: the cluster has it not
 	nodes     []*corev1.Node
 	services  []*corev1.Service
+	overdue   map[netip.Addr]*corev1.Service // addresses whose mark has not come back
 	claims    map[netip.Addr]claim
 	routers   map[string]*router
 	pools     map[string]*addressPool
@@ -109,11 +110,24 @@ func (s site) routes(r *router, was bgp.Routes) bgp.Routes {
 		}
 	}
 	for a, route := range was { // of a Service that was replaced without the mark, which the control plane puts back
-		if _, ok := s.claims[a]; !ok && slices.ContainsFunc(s.services, func(svc *corev1.Service) bool { return names(svc, a) }) {
+		if s.withoutMark(a) != nil && s.overdue[a] == nil {
 			out[a] = route
 		}
 	}
 	return out
+}
+
+// withoutMark is a Service that has an address which no mark names; nil: there is none.
+func (s site) withoutMark(a netip.Addr) *corev1.Service {
+	if _, ok := s.claims[a]; ok {
+		return nil
+	}
+	for _, svc := range s.services {
+		if names(svc, a) {
+			return svc
+		}
+	}
+	return nil
 }
 
 // routedBy is the pool that says who hears of an address, and with which communities; nil: nobody does. The mark alone

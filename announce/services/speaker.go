@@ -1,9 +1,11 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"sync"
 	"time"
@@ -52,6 +54,7 @@ type Speaker struct {
 	rules   tables
 	serves  bool
 	faults  []fault
+	ends    map[netip.Addr]time.Time // of routes whose Service has lost its mark
 
 	mu       sync.Mutex // Run alone writes these
 	said     speech
@@ -93,7 +96,7 @@ func (s *Speaker) Run(ctx context.Context) error {
 		if known != nil {
 			continue
 		}
-		pause, problem := s.decide(ctx)
+		pause, problem := s.decide(ctx, time.Now())
 		if again = nil; pause > 0 {
 			again = time.After(pause)
 		}
@@ -132,11 +135,12 @@ func (s *Speaker) look(ctx context.Context) (at site, known bool, err error) {
 }
 
 // decide has routers hear what they should. It is to be called again after pause, if that is not 0.
-func (s *Speaker) decide(ctx context.Context) (pause time.Duration, problem error) {
+func (s *Speaker) decide(ctx context.Context, now time.Time) (pause time.Duration, problem error) {
 	at, known, unread := s.look(ctx)
 	if !known {
 		return 0, unread
 	}
+	at.overdue, pause = s.awaitMarks(at, now)
 	next, faults := at.plan(s.said)
 	if problem = errors.Join(unread, s.reportFaults(faults)); len(next) == 0 && len(s.said) == 0 {
 		return 0, problem
@@ -161,7 +165,31 @@ func (s *Speaker) decide(ctx context.Context) (pause time.Duration, problem erro
 			s.cfg.say(c.svc, corev1.EventTypeNormal, "Withdrawn", fmt.Sprintf("node %s announces %s by BGP no more", s.cfg.NodeName, a))
 		}
 	}
-	return recheck, problem
+	for a, svc := range at.overdue {
+		s.cfg.say(svc, corev1.EventTypeWarning, "Withdrawn", fmt.Sprintf("node %s announces %s by BGP no more, as annotation %s is gone: put the Service's addresses into an AddressPool, or make the Service anew", s.cfg.NodeName, a, pool.GivenKey))
+	}
+	return pause, problem
+}
+
+// awaitMarks says which routes have been without their mark for too long, and how soon to look again. The control plane
+// puts none back for an address that is in no pool: it takes that for another load balancer's.
+func (s *Speaker) awaitMarks(at site, now time.Time) (overdue map[netip.Addr]*corev1.Service, pause time.Duration) {
+	overdue, pause = map[netip.Addr]*corev1.Service{}, recheck
+	ends := map[netip.Addr]time.Time{}
+	for a := range s.said.addresses() {
+		svc := at.withoutMark(a)
+		if svc == nil {
+			continue
+		}
+		ends[a] = cmp.Or(s.ends[a], now.Add(unmarked))
+		if left := ends[a].Sub(now); left > 0 {
+			pause = min(pause, left)
+		} else {
+			overdue[a] = svc
+		}
+	}
+	s.ends = ends
+	return overdue, pause
 }
 
 // speak has the sessions of a speech, and no others.

@@ -143,7 +143,7 @@ func TestANodeWithoutARouterReadsNothingElse(t *testing.T) {
 	must(t, c.Nodes.Informer().GetStore().Add(node("a")))
 	s := NewSpeaker(SpeakerConfig{Cluster: c, Client: custom})
 	eventually(t, "it knows the routers", func() bool { _, known, _ := s.look(t.Context()); return known })
-	if pause, err := s.decide(t.Context()); pause != 0 || err != nil {
+	if pause, err := s.decide(t.Context(), time.Now()); pause != 0 || err != nil {
 		t.Errorf("it looks again after %v: %v", pause, err)
 	}
 	for _, a := range custom.Actions() {
@@ -182,11 +182,45 @@ func unanswered(t *testing.T, peer string) (s *Speaker, events func() string) {
 func TestAMissingSecretIsToldOnce(t *testing.T) {
 	s, events := unanswered(t, plainPeer+"90, passwordKey: top")
 	for range 2 {
-		if _, err := s.decide(t.Context()); err == nil {
+		if _, err := s.decide(t.Context(), time.Now()); err == nil {
 			t.Error("it has no problem")
 		}
 	}
 	if got := events(); got != "Warning NoPassword node a: BGPPeer top has no password: put it at key top of Secret kube-system/bgp-passwords\n" {
+		t.Errorf("events: %s", got)
+	}
+}
+
+func TestARouteGoesWhoseMarkDoesNotComeBack(t *testing.T) {
+	h, start := segment(t, 1)[0], time.Now()
+	s, events := unanswered(t, plainPeer+"90")
+	for i, step := range []struct {
+		at, pause time.Duration
+		marked    bool
+		routes    int
+	}{
+		{0, recheck, true, 2},
+		{0, unmarked, false, 2},
+		{time.Second, recheck, true, 2},
+		{unmarked, unmarked, false, 2}, // the time begins anew
+		{2*unmarked - time.Second, time.Second, false, 2},
+		{2 * unmarked, recheck, false, 0},
+		{3 * unmarked, recheck, false, 0},
+	} {
+		svc := balancer("web", routed)
+		if !step.marked {
+			svc.Annotations = nil
+		}
+		must(t, s.cfg.Services.Informer().GetStore().Update(svc))
+		h.inside(t, func() error {
+			pause, err := s.decide(t.Context(), start.Add(step.at))
+			if routes := s.said["top"].Routes; pause != step.pause || len(routes) != step.routes {
+				t.Errorf("step %d: %v, and it looks again after %v", i, routes, pause)
+			}
+			return err
+		})
+	}
+	if got := events(); strings.Count(got, "Warning Withdrawn node a announces "+routed4) != 1 {
 		t.Errorf("events: %s", got)
 	}
 }
