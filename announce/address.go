@@ -3,7 +3,6 @@ package announce
 import (
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"net/netip"
 	"time"
@@ -80,8 +79,12 @@ func netlinkAddr(addr netip.Addr) *netlink.Addr {
 	return a
 }
 
+// longestLifetime tells the addresses of Put from leased ones, which are renewed long before so little is left. IPv6 has
+// no labels for that, and whether an address is deprecated differs between the builds that may have put it.
+const longestLifetime = time.Minute
+
 // Put adds addr to an interface, or renews it there. The kernel removes it after lifetime, which counts in whole
-// seconds, unless it is renewed.
+// seconds and is a minute at most, unless it is renewed.
 func Put(link netlink.Link, addr netip.Addr, lifetime time.Duration) error {
 	a := netlinkAddr(addr)
 	a.ValidLft, a.PreferedLft = int(lifetime/time.Second), int(lifetime/time.Second)
@@ -118,9 +121,10 @@ func Has(link netlink.Link, addr netip.Addr) (put, own bool, err error) {
 		if !a.IP.Equal(addr.AsSlice()) {
 			continue
 		}
-		if ones, bits := a.Mask.Size(); ones == bits && a.ValidLft != math.MaxUint32 && (addr.Is4() || a.Flags&unix.IFA_F_NODAD != 0 && a.PreferedLft == 0) {
+		brief := time.Duration(a.ValidLft)*time.Second <= longestLifetime
+		if ones, bits := a.Mask.Size(); ones == bits && brief && (addr.Is4() || a.Flags&unix.IFA_F_NODAD != 0) {
 			put = true
-		} else { // it has a network, lives for ever, or came by DHCPv6
+		} else { // it has a network, lives for ever, or came by DHCP
 			own = true
 		}
 	}

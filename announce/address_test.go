@@ -51,3 +51,16 @@ func TestAHostWithALeasedAddress(t *testing.T) {
 		}
 	})
 }
+
+func TestWhatAnotherBuildPutIsNotTheHostsOwn(t *testing.T) {
+	each(t, "192.0.2.3", "2001:db8::3", func(t *testing.T, addr string, _, _ netns.NsHandle) {
+		link, err := netlink.LinkByName("a")
+		must(t, err)
+		for lifetime, want := range map[int]bool{20: true, 3600: false, 0: false} { // 0: for ever
+			must(t, netlink.AddrReplace(link, &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(addr)), Flags: unix.IFA_F_NODAD, ValidLft: lifetime, PreferedLft: lifetime}))
+			if put, own, err := Has(link, netip.MustParseAddr(addr)); put != want || own == want || err != nil {
+				t.Errorf("for %d s: put %v, own %v, %v", lifetime, put, own, err)
+			}
+		}
+	})
+}
