@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// probeTimes and probeEvery are those of RFC 5227 section 1.1, and so is the wait after
-	// the last probe: a host behind a switch that has just come up answers late.
+	// probeTimes and probeEvery are those of RFC 5227 section 1.1. The wait after the last
+	// probe is probeEvery too, where the RFC has two seconds.
 	probeTimes = 3
 	probeEvery = time.Second
 )

@@ -84,15 +84,26 @@ func Open(link netlink.Link, like netip.Addr, hear func(Word)) (*Wire, error) {
 func (w *Wire) Close() error { return w.socket.Close() }
 
 // Tell says to every machine of the segment that addr is here.
-func (w *Wire) Tell(addr netip.Addr) error { return w.send(w.tell(addr.Unmap(), w.link.HardwareAddr)) }
+func (w *Wire) Tell(addr netip.Addr) error { return w.send(w.tell, addr) }
 
 // Ask has every other machine that has addr say so. Nobody takes this host for its owner by that.
-func (w *Wire) Ask(addr netip.Addr) error { return w.send(w.ask(addr.Unmap(), w.link.HardwareAddr)) }
+func (w *Wire) Ask(addr netip.Addr) error { return w.send(w.ask, addr) }
 
-func (w *Wire) send(f frame) (err error) {
-	to := w.at
-	to.Addr = f.to
-	closed := w.raw.Control(func(fd uintptr) { err = unix.Sendto(int(fd), f.packet, 0, &to) })
+// ethernet is the interface's address by now: that of a bridge or a bond may change with its ports.
+func (w *Wire) ethernet(fd uintptr) net.HardwareAddr {
+	name, err := unix.Getsockname(int(fd))
+	if own, ok := name.(*unix.SockaddrLinklayer); err == nil && ok && own.Halen == 6 {
+		return own.Addr[:6]
+	}
+	return w.link.HardwareAddr // it is gone, which sending tells
+}
+
+func (w *Wire) send(say func(netip.Addr, net.HardwareAddr) frame, addr netip.Addr) (err error) {
+	closed := w.raw.Control(func(fd uintptr) {
+		f, to := say(addr.Unmap(), w.ethernet(fd)), w.at
+		to.Addr = f.to
+		err = unix.Sendto(int(fd), f.packet, 0, &to)
+	})
 	if err = cmp.Or(closed, err); err != nil {
 		return fmt.Errorf("send %s on %s: %w", w.name, w.link.Name, err)
 	}
@@ -108,7 +119,7 @@ func (w *Wire) listen(hear func(Word)) {
 			return err != unix.EAGAIN
 		}
 		word := w.read(b[:n])
-		if word.From = sender.Addr[:6]; word.Addr.IsValid() && !bytes.Equal(word.From, w.link.HardwareAddr) {
+		if word.From = sender.Addr[:6]; word.Addr.IsValid() && !bytes.Equal(word.From, w.ethernet(fd)) {
 			hear(word)
 		}
 		return true

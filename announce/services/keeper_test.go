@@ -445,3 +445,15 @@ func TestAnAddressIsDefendedNowAndThen(t *testing.T) {
 		t.Errorf("%d defences in a minute, want one in ten seconds", defences)
 	}
 }
+
+func TestTheNeighboursAreToldTheEthernetAddressOfNow(t *testing.T) {
+	inBoth(t, func(t *testing.T, web string) {
+		hosts, next := segment(t, 2), net.HardwareAddr{2, 0, 0, 0, 0, 7}
+		k := hosts[0].stepped(t, "a", nil, balancer("web", dual), "a")
+		k.pass(t, tellEvery)
+		must(t, hosts[0].net.LinkSetHardwareAddr(hosts[0].link, next))
+		hosts[1].mislead(t, web)
+		k.pass(t, renewal)
+		eventually(t, "it is believed", func() bool { return hosts[1].believes(t, web) == next.String() })
+	})
+}
