@@ -118,11 +118,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			k.each(func(a netip.Addr, h *holding) { // the whole lifetime for who comes next
-				if h.ends.IsZero() {
-					_ = announce.Put(h.link, a, Lifetime)
-				}
-			})
+			k.leave(time.Now())
 			return nil
 		case <-known:
 			synced, due, known = true, true, nil
@@ -140,6 +136,15 @@ func (k *Keeper) Run(ctx context.Context) error {
 		}
 		timer.Reset(time.Until(k.inquire(now, k.work(now))))
 	}
+}
+
+// leave gives who comes next the whole lifetime. What ran out while this process hung may be another node's by now.
+func (k *Keeper) leave(now time.Time) {
+	k.each(func(a netip.Addr, h *holding) {
+		if h.ends.IsZero() && now.Before(h.until) {
+			_ = announce.Put(h.link, a, Lifetime)
+		}
+	})
 }
 
 func (k *Keeper) close() {
@@ -200,7 +205,7 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 			if !h.ends.IsZero() || back { // another one may have told the neighbours otherwise
 				h.ends, h.told, h.tell = time.Time{}, 0, now
 			}
-		case h.ends.IsZero():
+		case h.ends.IsZero() || h.ends.After(now.Add(overlap)): // also one that waited for its mark
 			h.ends = now.Add(overlap)
 			k.log.Info("load balancer address goes to another node", "address", a.String(), "node", name)
 		}

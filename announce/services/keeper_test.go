@@ -457,3 +457,38 @@ func TestTheNeighboursAreToldTheEthernetAddressOfNow(t *testing.T) {
 		eventually(t, "it is believed", func() bool { return hosts[1].believes(t, web) == next.String() })
 	})
 }
+
+// systemd continues a stopped process to have it end.
+func TestWhoHungPutsNothingBackWhenItEnds(t *testing.T) {
+	h := segment(t, 1)[0]
+	k := h.stepped(t, "a", nil, balancer("web", nil), "a")
+	k.pass(t, renewal)
+	h.inside(t, func() error {
+		_, err := announce.Remove(h.link, netip.MustParseAddr(web)) // as the kernel does
+		k.leave(k.now.Add(Lifetime))
+		return err
+	})
+	if h.has(t, web) > 0 {
+		t.Error("it has the address again")
+	}
+}
+
+// cordon has node a give its addresses to b.
+func (s *stepped) cordon(t *testing.T) {
+	a := node("a")
+	a.Spec.Unschedulable = true
+	must(t, s.cfg.Nodes.Informer().GetStore().Replace([]any{a, node("b")}, ""))
+}
+
+func TestAnAddressWhoseMarkIsBackMovesAtOnce(t *testing.T) {
+	h := segment(t, 1)[0]
+	k := h.stepped(t, "a", nil, balancer("web", nil), "a")
+	k.pass(t, renewal)
+	must(t, k.cfg.Services.Informer().GetStore().Update(balancer("web", func(s *corev1.Service) { s.Annotations = nil })))
+	k.pass(t, overlap)
+	k.cordon(t)
+	must(t, k.cfg.Services.Informer().GetStore().Update(balancer("web", nil)))
+	if k.pass(t, 2*overlap); h.has(t, web) > 0 {
+		t.Error("two nodes have it")
+	}
+}
