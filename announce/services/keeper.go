@@ -201,6 +201,9 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 				problems[a] = err.Error()
 			}
 		case h == nil:
+			if known && k.cfg.Heard() { // it is another's by right: having given way once is no reason not to stand in later
+				delete(k.yielded, a)
+			}
 		case name == k.cfg.NodeName || !known:
 			if !h.ends.IsZero() || back { // another one may have told the neighbours otherwise
 				h.ends, h.told, h.tell = time.Time{}, 0, now

@@ -492,3 +492,21 @@ func TestAnAddressWhoseMarkIsBackMovesAtOnce(t *testing.T) {
 		t.Error("two nodes have it")
 	}
 }
+
+func TestWhoGaveWayLongAgoStandsInWithoutTheControlPlane(t *testing.T) {
+	h, heard, dead := segment(t, 1)[0], false, ""
+	k := h.stepped(t, "a", func(n string) bool { return n != dead }, balancer("web", nil), "a")
+	k.cfg.Heard = func() bool { return heard }
+	k.pass(t, renewal)
+	k.heard(announce.Word{Addr: netip.MustParseAddr(web)}, k.now)
+	if k.pass(t, renewal); h.has(t, web) > 0 {
+		t.Fatal("it has not given way")
+	}
+	heard = true
+	k.cordon(t)
+	k.pass(t, renewal)
+	heard, dead = false, "b"
+	if k.pass(t, renewal); h.has(t, web) == 0 {
+		t.Error("nobody has the address")
+	}
+}
