@@ -64,6 +64,7 @@ func TestARouterThatIsNotThereIsTold(t *testing.T) {
 			g := run(t, c, custom, Config{})
 			shows(t, c, map[string]string{"web": "198.51.100.7"})
 			complains(t, custom, g, "rack", "web", want)
+			runtimetest.Eventually(t, func() string { return runtimetest.Watching(custom.Actions()) })
 			add("kind: BGPPeer, metadata: {name: top}")
 			complains(t, custom, g, "rack", "web", "")
 			if all := fmt.Sprint(c.Events.All()); strings.Count(all, "NotAnnounced: AddressPool rack: "+want) != 1 {
