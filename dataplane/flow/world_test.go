@@ -45,7 +45,6 @@ type world struct {
 	family dataplane.Family
 	mode   string
 	dp     *dataplane.Dataplane
-	n      int // services made
 }
 
 // The ports that the stage's pods listen on.
