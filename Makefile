@@ -52,8 +52,8 @@ repo: deb ## apt repository of the packages and of all that they need, in .tripo
 images: deps ## image archives for the demo and the tests, in .tripod/images
 	@images/build $(T)/images
 
-up: repo images ## three hosts, a cluster installed from the packages, an application on it; FAMILIES=ipv6 or dual
-	@$(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) test/fleet/up.sh
+up: repo images ## three hosts, a cluster installed from the packages, an application on it; FAMILIES=ipv6 or dual; PROXY_MODE=iptables
+	@$(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) test/fleet/up.sh
 
 redeploy: repo images ## upgrade the running fleet's packages to this tree
 	@test/fleet/up.sh upgrade

@@ -128,6 +128,7 @@ for i in $HOSTS; do
   # The released noded, which test/upgrade begins with, does not know evictionHard, and refuses what it does not know.
   "$fleet" in "$i" sh -euc 'knows=$(grep -c "^#evictionHard:" /etc/noded/noded.yaml || true)
     cat >/etc/noded/noded.yaml; [ "$knows" != 0 ] || sed -i "/^evictionHard:/d" /etc/noded/noded.yaml' <"$here/noded.yaml"
+  [ -z "${FLEET_MODE-}" ] || at "$i" sh -c 'echo "proxy: {mode: $0}" >>/etc/noded/noded.yaml' "$FLEET_MODE"
   token=$(ask 1 controld token --role node -o token); where=$i
   at "$i" noded join "$token"
 done
