@@ -22,7 +22,6 @@ type encoded struct {
 const (
 	udataComment     = 0
 	udataFingerprint = 0x54
-	maxUserData      = 256 // NFT_USERDATA_MAXLEN
 )
 
 // buffer builds netlink attributes.
@@ -197,11 +196,12 @@ func (r *Rule) encode(f Family) encoded {
 	return e
 }
 
+// MaxComment is where a rule's comment is cut. The kernel takes more, and nft prints it, but then refuses the whole rule
+// set that it has saved.
+const MaxComment = 128
+
 func userData(comment string, print fingerprint) []byte {
-	// The fingerprint takes 10 bytes, the comment 2 and a final zero.
-	if most := maxUserData - 13; len(comment) > most {
-		comment = comment[:most]
-	}
+	comment = comment[:min(len(comment), MaxComment)]
 	var b []byte
 	if comment != "" {
 		b = append(b, udataComment, byte(len(comment)+1))

@@ -11,8 +11,8 @@ func TestFingerprintsSurviveUserData(t *testing.T) {
 		r := Rule{Comment: comment, Do: Action{Verb: Accept}}
 		e := r.encode(IPv4)
 		b := userData(comment, e.print)
-		if len(b) > maxUserData {
-			t.Errorf("a comment of %d bytes makes user data of %d, the kernel takes %d", len(comment), len(b), maxUserData)
+		if most := len(userData("", e.print)) + 2 + MaxComment + 1; len(b) > most {
+			t.Errorf("a comment of %d bytes makes user data of %d, nft reads back %d", len(comment), len(b), most)
 		}
 		if got, ok := printOf(b); !ok || got != e.print {
 			t.Errorf("comment of %d bytes: fingerprint %x read back as %x, %v", len(comment), e.print, got, ok)

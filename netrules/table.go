@@ -470,10 +470,7 @@ func (r *TableRule) encode() []byte {
 	}
 	list()
 	if r.Comment != "" {
-		c := r.Comment
-		if most := maxUserData - 3; len(c) > most {
-			c = c[:most]
-		}
+		c := r.Comment[:min(len(r.Comment), MaxComment)]
 		w.attr(unix.NFTA_RULE_USERDATA, append(append([]byte{udataComment, byte(len(c) + 1)}, c...), 0))
 	}
 	return w.b

@@ -139,7 +139,7 @@ func (b *builder) allowed(d direction, policies []string) []*group {
 			if a == nil {
 				a = &group{ports: r, by: policy}
 				found[key] = a
-			} else if !strings.HasSuffix(a.by, policy) && len(a.by) < 200 {
+			} else if !strings.HasSuffix(a.by, policy) && len(a.by) < netrules.MaxComment {
 				a.by += ", " + policy
 			}
 			a.add(r)
@@ -191,7 +191,9 @@ func (b *builder) ports(r netpolicy.Rule) (out [][]netrules.Match) {
 	}
 	for _, n := range r.Named {
 		set := b.union([]string{n}, b.p.address(), netrules.TypeProtocol, netrules.TypePort)
-		out = append(out, []netrules.Match{netrules.ServedAtIn(b.p.Family, set)})
+		for _, proto := range []uint8{netpolicy.TCP, netpolicy.UDP, netpolicy.SCTP} { // nft reads no port back without
+			out = append(out, []netrules.Match{netrules.FlowProtocol(proto), netrules.ServedAtIn(b.p.Family, set)})
+		}
 	}
 	return out
 }

@@ -1,0 +1,25 @@
+package rules
+
+import (
+	"math/rand/v2"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/netpolicy"
+)
+
+// An operator's firewall may be what `nft list ruleset` printed. One line that nft does not read back fails all of it.
+func TestNftLoadsWhatItPrinted(t *testing.T) {
+	s := newSite(t)
+	for seed := range uint64(10) {
+		st := s.random(rand.New(rand.NewPCG(seed, 14)))
+		long := "test/" + strings.Repeat("long", 50)
+		st.Policies[long] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Anyone: true, Named: []string{"named0"}}}}
+		st.Pods[s.A.Name].Ingress = []string{long}
+		s.apply(st)
+		if out, err := exec.Command("sh", "-c", "{ echo flush ruleset; nft list ruleset; } | nft --check -f -").CombinedOutput(); err != nil {
+			t.Fatalf("with seed %d: %v: %.3000s", seed, err, out)
+		}
+	}
+}
