@@ -400,3 +400,15 @@ func TestSwitchedOffNothingIsLeftAndNobodyWaits(t *testing.T) {
 		t.Errorf("file: %v, rules: %v, %+v", err, hasRules(t), g.Status())
 	}
 }
+
+// A reload of nftables.service brings back whatever was in the kernel when the operator saved the rule set.
+func TestASavedCopyOfRulesThatAreOverIsRemoved(t *testing.T) {
+	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l.Update(&netpolicy.Update{Whole: true})
+	c := &nftables.Conn{}
+	c.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: rules.Name})
+	if err := c.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the copy to go", func() bool { return !hasRules(t) })
+}

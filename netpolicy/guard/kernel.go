@@ -60,7 +60,8 @@ func (g *Guard) Run(ctx context.Context) error {
 	}
 }
 
-// lost looks whether the rules are to be written again: somebody removed them, or the pods' network is another's now.
+// lost looks whether the rules are to be written again: somebody removed them or brought old ones back, or the pods'
+// network is another's now.
 func (g *Guard) lost() bool {
 	g.warn()
 	lost := g.left != (g.cfg.Leave() != "")
@@ -68,6 +69,10 @@ func (g *Guard) lost() bool {
 		if ok, err := t.t.Intact(); err == nil && !ok {
 			g.cfg.Log.Warn("somebody removed the rules of network policies; they are written again")
 			lost = true
+		}
+		if !t.there { // a saved rule set that is loaded may have one, about pods that had these addresses then
+			t.there, _ = t.t.Exists() // the next look asks again
+			lost = lost || t.there
 		}
 	}
 	if time.Since(g.savedAt) >= saveEvery {
