@@ -65,17 +65,34 @@ func (h *healthServers) update(key string, ports []*dataplane.Service) {
 		return
 	}
 	if srv == nil {
-		l, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
-		if err != nil {
-			h.log.Warn("health check node port cannot be opened; load balancers take this node for unhealthy", "service", key, "port", port, "err", err)
-			return
-		}
 		srv = &healthServer{key: key, port: port, sink: h.sink, all: h}
 		srv.srv = &http.Server{Handler: srv, ReadHeaderTimeout: 10 * time.Second}
 		h.open[key] = srv
-		go func() { _ = srv.srv.Serve(l) }()
+		if err := srv.listen(); err != nil {
+			h.log.Warn("health check node port cannot be opened; load balancers take this node for unhealthy until it is free", "service", key, "port", port, "err", err)
+		}
 	}
 	srv.local = max(len(local[dataplane.IPv4]), len(local[dataplane.IPv6])) // a pod with both counts once
+}
+
+// reopenEvery is how often a port that is taken is tried.
+const reopenEvery = time.Second
+
+// listen opens the port, or goes on trying while the Service has it: that may not change for months. all.mu is held.
+func (s *healthServer) listen() error {
+	l, err := net.Listen("tcp", fmt.Sprintf(":%d", s.port))
+	if err == nil {
+		go func() { _ = s.srv.Serve(l) }()
+		return nil
+	}
+	time.AfterFunc(reopenEvery, func() {
+		s.all.mu.Lock()
+		defer s.all.mu.Unlock()
+		if s.all.open[s.key] == s {
+			_ = s.listen() // it was said
+		}
+	})
+	return err
 }
 
 func (h *healthServers) close() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -272,6 +273,28 @@ func TestHealthCheckNodePortTellsWhetherToSendConnectionsHere(t *testing.T) {
 		c.Close()
 		t.Error("the port is open without the service")
 	}
+}
+
+// The port may be that of a Service whose end is seen later, or of a kube-proxy that is still running.
+func TestAHealthCheckNodePortThatIsTakenIsOpenedWhenItIsFree(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := &sink{}
+	h := newHealthServers(out, slog.New(slog.DiscardHandler))
+	defer h.close()
+	h.update("default/web", []*dataplane.Service{{HealthCheckNodePort: uint16(l.Addr().(*net.TCPAddr).Port),
+		Endpoints: []dataplane.Endpoint{{Ready: true, Local: true}}}})
+	l.Close()
+	out.wait(t, "the port to answer", func() bool {
+		r, err := http.Get("http://" + l.Addr().String())
+		if err != nil {
+			return false
+		}
+		defer r.Body.Close()
+		return r.StatusCode == http.StatusOK
+	})
 }
 
 // hosts are nodes whose hosts do not answer.
