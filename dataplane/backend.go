@@ -34,6 +34,13 @@ type Maintainer interface {
 	Changed() <-chan struct{}
 }
 
+// Mender is a Backend that can tell when rules were not as it had left them. UDP flows that began meanwhile were not
+// translated, and stay so.
+type Mender interface {
+	// Mended says whether, since it was last asked, it has read the kernel and had to write.
+	Mended() bool
+}
+
 // Drainer is a Backend whose connections would end with its Cleanup, because they do not live in connection tracking alone.
 type Drainer interface {
 	// Drain removes all that no open connection needs, also of an earlier process, and takes no new ones. It says whether

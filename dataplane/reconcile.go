@@ -69,6 +69,12 @@ func (d *Dataplane) step(ctx context.Context) time.Duration {
 			next = min(next, wait)
 		}
 	}
+	if m, ok := d.current().(Mender); ok && m.Mended() {
+		d.mu.Lock()
+		all, _ := d.wanted()
+		d.mu.Unlock()
+		d.cleanFlows(ctx, udpOnly(all))
+	}
 	return max(next, time.Millisecond)
 }
 

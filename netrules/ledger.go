@@ -38,6 +38,8 @@ type Ledger struct {
 	known  bool   // the items tell what the kernel has
 	framed bool   // the kernel has the table, with the frame's sets and hooks
 	gen    uint32 // the generation that our last write led to, if nobody else wrote
+	reread bool   // the next write is the first after a Read
+	mended bool
 }
 
 // account is the elements of one set, or the chains.
@@ -185,6 +187,12 @@ func (l *Ledger) Commit() error {
 		err = fmt.Errorf("%w: the kernel may lack one of the modules nft_*", err)
 	}
 	return fmt.Errorf("write nf_tables table %s %s: %w", l.t.family.ip(), l.t.name, err)
+}
+
+// Mended says whether, since it was last asked, a Commit has had to write after a Read, its own included.
+func (l *Ledger) Mended() (is bool) {
+	is, l.mended = l.mended, false
+	return is
 }
 
 // Exists says whether the kernel has a table of this name, whoever wrote it.

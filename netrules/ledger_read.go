@@ -66,6 +66,7 @@ func (a *account) found(key, value []byte) {
 
 func (l *Ledger) read() (err error) {
 	l.forget()
+	l.reread = true
 	if l.gen, err = l.t.c.generation(); err != nil {
 		return err
 	}

@@ -55,8 +55,9 @@ func (l *Ledger) write() error {
 	}
 	if len(tx.what) > 0 {
 		l.gen++
+		l.mended = l.mended || l.reread
 	}
-	l.framed = true
+	l.framed, l.reread = true, false
 	l.chains.settle()
 	for _, a := range l.sets {
 		a.settle()

@@ -83,6 +83,7 @@ type Writer struct {
 	owners map[string]*ownerState
 	known  bool   // have is what the kernel holds
 	gen    uint32 // the tables' generation that our last write led to, if nobody else wrote
+	mended bool
 	rules  atomic.Int64
 }
 
@@ -224,8 +225,14 @@ func (w *Writer) syncOnce(ctx context.Context, refused OwnerErrors) error {
 	if err := w.write(ctx, d, k.generation); err != nil {
 		return err
 	}
-	w.known = true
+	w.known, w.mended = true, w.mended || w.gen != k.generation
 	return nil
+}
+
+// Mended says whether a Sync has had to write since it was last asked.
+func (w *Writer) Mended() (is bool) {
+	is, w.mended = w.mended, false
+	return is
 }
 
 // owned says whether a chain is one that this Writer may change as a whole.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
@@ -67,4 +68,28 @@ func TestAFlushedRuleSetComesBack(t *testing.T) {
 	for _, f := range families {
 		w.expect(w.A, dataplane.TCP, w.of(f).cluster(s), "", w.B)
 	}
+}
+
+// A flow that was not translated at its first datagram never is, for as long as more come.
+func TestDatagramsThatBeganWhileTheRulesWereGoneFindTheirService(t *testing.T) {
+	inEveryMode(t, func(w *world) {
+		s := w.service(dataplane.UDP, 1, []*nettest.Host{w.B}, nil)
+		c := &nftables.Conn{} // as a firewall is reloaded: its own rules keep connections tracked
+		c.FlushRuleset()
+		theirs := c.AddTable(&nftables.Table{Name: "theirs", Family: nftables.TableFamilyINet})
+		c.AddRule(&nftables.Rule{Table: theirs, Chain: c.AddChain(&nftables.Chain{Name: "c", Table: theirs}),
+			Exprs: []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}}})
+		if err := c.Flush(); err != nil {
+			w.t.Fatal(err)
+		}
+		socket := w.A.Open("udp", w.cluster(s))
+		defer socket.Close()
+		if socket.Say(); w.mode != modes.NFTables { // they look less often
+			w.dp.Resync()
+		}
+		eventually(w.t, "an answer", func() bool { return socket.Say().Who == w.B.Name })
+		if c.DelTable(theirs); c.Flush() != nil {
+			w.t.Error("the firewall's table stays")
+		}
+	})
 }

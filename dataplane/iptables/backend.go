@@ -208,6 +208,14 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 	return watchInterval, nil
 }
 
+// Mended implements dataplane.Mender.
+func (b *Backend) Mended() (is bool) {
+	for _, f := range b.families {
+		is = f.w.Mended() || is
+	}
+	return is
+}
+
 func (b *Backend) keepSettings() {
 	if _, err := b.kernel.Keep(settings(b.cfg, b.families[1].active)...); err != nil {
 		b.log.Warn("kernel setting for service rules could not be made", "err", err)

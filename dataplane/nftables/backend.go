@@ -36,7 +36,7 @@ func (c Config) loopbackNodePorts() bool {
 	return c.LocalhostNodePorts && (len(c.NodePortAddresses) == 0 || slices.ContainsFunc(c.NodePortAddresses, loopback.Overlaps))
 }
 
-// Backend implements dataplane.Backend and dataplane.Maintainer.
+// Backend implements dataplane.Backend, dataplane.Maintainer and dataplane.Mender.
 type Backend struct {
 	cfg      Config
 	families []*family // IPv4, IPv6
@@ -170,6 +170,14 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 		}
 		return f.repair(ctx)
 	})
+}
+
+// Mended implements dataplane.Mender.
+func (b *Backend) Mended() (is bool) {
+	for _, f := range b.families {
+		is, f.mended = is || f.mended, false
+	}
+	return is
 }
 
 // Changed implements dataplane.Maintainer: nothing is delivered. While anybody listens to nf_tables the kernel makes a

@@ -16,6 +16,7 @@ type family struct {
 	filter *netrules.Writer
 	active bool      // its rules were written
 	clean  bool      // nothing of ours is in the kernel
+	mended bool      // the table was read and then written, since the Backend was asked
 	rested time.Time // when the table may be read again on mere suspicion
 }
 
@@ -53,8 +54,14 @@ func (f *family) change(ctx context.Context, services map[dataplane.ID]*dataplan
 		}
 		f.put(id, s)
 	}
-	if err := f.table.Commit(); err != nil || len(opened)+len(closed) == 0 {
+	switch err := f.table.Commit(); {
+	case err != nil:
 		return err
+	case f.table.Mended(): // who had a hand in the table may have had one in the filter, and no drift tells of it any more
+		f.mended = true
+		return f.sync(ctx, f.services)
+	case len(opened)+len(closed) == 0:
+		return nil
 	}
 	return f.filter.Apply(ctx, opened, closed)
 }
@@ -87,7 +94,7 @@ func (f *family) sync(ctx context.Context, all map[dataplane.ID]*dataplane.Servi
 	if err := f.table.Commit(); err != nil {
 		return err
 	}
-	f.active = true
+	f.active, f.mended = true, f.table.Mended() || f.mended
 	return nil
 }
 

@@ -160,3 +160,21 @@ func TestWhatOthersChangeIsPutRight(t *testing.T) {
 		}
 	}
 }
+
+func TestAChangeThatFindsAllRulesGoneBringsAllBack(t *testing.T) {
+	b := start(t, web(1, 1))
+	b.Mended()
+	must(t, b.Update(t.Context(), []*dataplane.Service{web(1, 2)}))
+	must(t, b.Sync(t.Context(), []*dataplane.Service{web(1, 2)}))
+	if b.Mended() {
+		t.Error("something was mended though nobody had a hand in the rules")
+	}
+	nft(t, "flush ruleset")
+	must(t, b.Update(t.Context(), []*dataplane.Service{web(1, 3)}))
+	_, err := b.Maintain(t.Context())
+	must(t, err)
+	nft(t, "list chain ip filter "+forwardChain)
+	if !b.Mended() {
+		t.Error("the loss is not told")
+	}
+}
