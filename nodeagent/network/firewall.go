@@ -48,12 +48,14 @@ func (f *firewall) apply(ctx context.Context, p plan) error {
 	if f.tableLost() {
 		f.close() // a new one writes all of it
 	}
+	missing := false
 	if f.table == nil {
 		t, err := netrules.OpenTable(f.family, natTable)
 		if err != nil {
 			return err
 		}
-		f.table = t
+		n, _ := netrules.CountRules(f.family, natTable, natChain) // then it may be
+		f.table, missing = t, n == 0
 	}
 	if !block.IsValid() {
 		defer f.close()
@@ -62,6 +64,8 @@ func (f *firewall) apply(ctx context.Context, p plan) error {
 	err := f.table.Apply(ctx, f.content(block, p.direct))
 	if err != nil {
 		f.close()
+	} else if missing {
+		f.forgetBareFlows(block, p.direct)
 	}
 	return errors.Join(err, f.accept("FORWARD", forwardChain,
 		netrules.Rule{Src: f.cluster, Comment: "tripod: from pods"},

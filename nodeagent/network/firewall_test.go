@@ -2,11 +2,13 @@ package network
 
 import (
 	"errors"
+	"net"
 	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -120,6 +122,48 @@ func TestRulesThatOthersFlushOrComeBeforeAreMissed(t *testing.T) {
 		mended(what)
 		for _, f := range both {
 			a.pod.expect(at(hostIP(f, outside), 8080), a.ip[f])
+		}
+	}
+}
+
+// A flow keeps what its first datagram got, for as long as more come.
+func TestDatagramsThatBeganWithoutMasqueradingGetIt(t *testing.T) {
+	s := kind{pods: both, hosts: both}.site(t)
+	a := s.hosts[0]
+	a.sh("nft 'flush ruleset; table inet theirs { chain c { type filter hook input priority 0; ct state established accept; }; }'")
+	flow := func(to *space, ip string) (send func() (source string)) {
+		var l net.PacketConn
+		var c net.Conn
+		to.do(func() (err error) { l, err = net.ListenPacket("udp", at(ip, 0)); return err })
+		a.pod.do(func() (err error) { c, err = net.Dial("udp", l.LocalAddr().String()); return err })
+		t.Cleanup(func() { l.Close(); c.Close() })
+		return func() string {
+			_, wrote := c.Write([]byte("x"))
+			set := l.SetDeadline(time.Now().Add(30 * time.Second))
+			_, from, read := l.ReadFrom(make([]byte, 1))
+			if err := errors.Join(wrote, set, read); err != nil {
+				t.Fatalf("datagram to %s: %v", ip, err)
+			}
+			return from.(*net.UDPAddr).IP.String()
+		}
+	}
+	leaving := map[family]func() string{}
+	for _, f := range both {
+		s.out.sh("ip route add %s via %s", a.block(f), a.ip[f]) // whatever its rp_filter is
+		leaving[f] = flow(s.out, hostIP(f, outside))
+		for _, send := range []func() string{leaving[f], flow(a.space, a.ip[f]), flow(s.hosts[1].space, s.hosts[1].ip[f]), flow(s.hosts[1].pod.space, s.hosts[1].pod.ip[f])} {
+			if got := send(); got != a.pod.ip[f] {
+				t.Fatalf("without rules a datagram came from %s", got)
+			}
+		}
+	}
+	a.sync()
+	for _, f := range both {
+		if left := a.sh("conntrack -L -p udp -s %s 2>/dev/null", a.pod.ip[f]); strings.Count(left, "\n") != 3 {
+			t.Errorf("want the flows to nodes and to a pod, have:\n%s", left)
+		}
+		if got := leaving[f](); got != a.ip[f] {
+			t.Errorf("datagrams still come from %s, want %s", got, a.ip[f])
 		}
 	}
 }
