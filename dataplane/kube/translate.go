@@ -229,10 +229,11 @@ func one(e *discoveryv1.Endpoint, port uint16, f dataplane.Family, here place) (
 		return endpoint{}, false
 	}
 	ready := deref(e.Conditions.Ready, true)
+	terminating := deref(e.Conditions.Terminating, false) // one that ends serves unless it says otherwise
 	return endpoint{
 		Endpoint: dataplane.Endpoint{
 			Addr: netip.AddrPortFrom(a.Unmap(), port), Ready: ready,
-			Serving: deref(e.Conditions.Serving, ready), Terminating: deref(e.Conditions.Terminating, false),
+			Serving: deref(e.Conditions.Serving, ready || terminating), Terminating: terminating,
 			Local: here.node != "" && deref(e.NodeName, "") == here.node, Silent: here.silent[deref(e.NodeName, "")],
 			Unplaced: deref(e.NodeName, "") == "",
 		},

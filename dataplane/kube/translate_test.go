@@ -141,11 +141,12 @@ func TestEndpointConditions(t *testing.T) {
 			ep("10.0.0.1", "n1", cond(nil, nil, nil)),
 			ep("10.0.0.2", "n1", cond(ptr(false), nil, nil)),
 			ep("10.0.0.3", "n1", cond(ptr(false), ptr(true), ptr(true))),
-			ep("10.0.0.4", "n1", cond(ptr(false), nil, nil))),
+			ep("10.0.0.4", "n1", cond(ptr(false), nil, nil)),
+			ep("10.0.0.5", "n1", cond(ptr(false), nil, ptr(true)))),
 		slice(discoveryv1.AddressTypeIPv4, ep("10.0.0.4", "n1")), // moved between slices: the better word counts
 	}, here)[0].Endpoints
 	want := []dataplane.Endpoint{
-		{Ready: true, Serving: true}, {}, {Serving: true, Terminating: true}, {Ready: true, Serving: true},
+		{Ready: true, Serving: true}, {}, {Serving: true, Terminating: true}, {Ready: true, Serving: true}, {Serving: true, Terminating: true},
 	}
 	if len(got) != len(want) {
 		t.Fatalf("%d endpoints, want %d", len(got), len(want))
