@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -99,8 +100,10 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	kind := isConformance
 	if o.others {
 		runs, dual := others(maps.Keys(images.images)), c.Families() == "dual"
+		_, noCoreDNS := exec.LookPath("coredns") // images/build puts it into agnhost
 		kind = func(name string) bool {
-			return runs(name) && (dual || !strings.Contains(name, "[Feature:IPv6DualStack]"))
+			return runs(name) && (dual || !strings.Contains(name, "[Feature:IPv6DualStack]")) &&
+				(noCoreDNS == nil || !strings.Contains(name, "DNS should support configurable pod resolv.conf"))
 		}
 	}
 	rs, todo, err := selection(o, here, all, kind)
