@@ -27,6 +27,9 @@ const (
 	annotationGrace         = "io.kubernetes.pod.terminationGracePeriod"
 )
 
+// AnnotationRound has pods.Container.Round, where that is not 0.
+const AnnotationRound = "tripod.dev/round"
+
 // Ref names a pod as its labels in the runtime do.
 type Ref struct {
 	UID             types.UID
@@ -190,8 +193,9 @@ func container(c *runtimeapi.Container, st *runtimeapi.ContainerStatus) pods.Con
 	if err != nil {
 		grace = 30
 	}
+	round, _ := strconv.Atoi(a[AnnotationRound])
 	out := pods.Container{
-		ID: c.Id, SandboxID: c.PodSandboxId, Name: l[ktypes.KubernetesContainerNameLabel], Attempt: attempt,
+		ID: c.Id, SandboxID: c.PodSandboxId, Name: l[ktypes.KubernetesContainerNameLabel], Attempt: attempt, Round: round,
 		CreatedAt: unixNano(st.CreatedAt), StartedAt: unixNano(st.StartedAt), FinishedAt: unixNano(st.FinishedAt),
 		ExitCode: st.ExitCode, Reason: st.Reason, Message: st.Message,
 		Image: st.GetImage().GetImage(), ImageRef: st.ImageRef, ImageID: st.ImageId,

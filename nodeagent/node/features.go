@@ -12,7 +12,7 @@ import (
 // let pods use them, in their order. Resizing containers that are not init containers
 // needs none.
 func DeclaredFeatures() []string {
-	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers"}
+	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits"}
 }
 
 // abilities fills in what the runtime says that it can, as far as noded makes use of it.

@@ -52,7 +52,9 @@ type Container struct {
 	SandboxID  string
 	Name       string
 	State      State
-	Attempt    int // the restart count
+	Attempt    int  // the restart count
+	Round      int  // of the pod, in which it was made: see Observed.Round
+	Past       bool // that round is over: see Observed.InRounds
 	CreatedAt  time.Time
 	StartedAt  time.Time // zero if it never ran
 	FinishedAt time.Time // zero while it has not ended
@@ -89,10 +91,10 @@ func (o Observed) Newest(name string) *Container {
 	return nil
 }
 
-// In returns the newest instance of a container in one sandbox.
+// In returns the newest instance of a container in one sandbox and this round.
 func (o Observed) In(sandbox, name string) *Container {
 	for i := range o.Containers {
-		if c := &o.Containers[i]; c.Name == name && c.SandboxID == sandbox {
+		if c := &o.Containers[i]; c.Name == name && c.SandboxID == sandbox && !c.Past {
 			return c
 		}
 	}
@@ -125,6 +127,8 @@ type Stop struct {
 	Grace   time.Duration // from Since; at least a second is given
 	Reason  string        // of the pod's failure; empty for a deletion
 	Message string
+	// Disrupted says that the pod is not to blame: a Job need not count it as a failure.
+	Disrupted bool
 }
 
 // Probe is what the probes of one container instance say.
@@ -160,6 +164,8 @@ type Input struct {
 	Now  time.Time // of a clock that does not jump, like all times here but those of Pod and of the runtime
 	Observed
 	Stop *Stop
+	// Pause asks for the end of the pod's processes alone; they start again when it is nil.
+	Pause *Stop
 
 	Prepared      bool // volumes, directories and cgroup are there
 	PrepareAfter  time.Time
@@ -176,6 +182,7 @@ type Input struct {
 	Holds         map[string]Hold  // by container name
 	Crashes       map[string]Crash // by container name
 	Probes        map[string]Probe // by container ID
+	DiskShort     bool             // the logs of a pod that has ended are not kept
 	Cleaned       bool             // volumes and cgroup are gone
 	DeleteAfter   time.Time
 }

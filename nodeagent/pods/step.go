@@ -35,14 +35,8 @@ func ShouldRestart(pod *v1.Pod, c *v1.Container, last *Container) bool {
 	if last.Hash != "" && last.Hash != SpecHash(c) {
 		return true // what was asked for has not run yet
 	}
-	for _, r := range c.RestartPolicyRules {
-		if r.ExitCodes == nil || r.Action != v1.ContainerRestartRuleActionRestart {
-			continue
-		}
-		in := slices.Contains(r.ExitCodes.Values, last.ExitCode)
-		if in == (r.ExitCodes.Operator == v1.ContainerRestartRuleOnExitCodesOpIn) {
-			return true
-		}
+	if last.Past || ruleFor(c, last.ExitCode) != "" {
+		return true
 	}
 	switch restartPolicy(pod, c) {
 	case v1.RestartPolicyNever:
@@ -61,6 +55,16 @@ func restartPolicy(pod *v1.Pod, c *v1.Container) v1.RestartPolicy {
 	return pod.Spec.RestartPolicy
 }
 
+// Lasting says whether the pod's containers start again however they end.
+func Lasting(pod *v1.Pod) bool {
+	for i := range pod.Spec.Containers {
+		if restartPolicy(pod, &pod.Spec.Containers[i]) != v1.RestartPolicyAlways {
+			return false
+		}
+	}
+	return true
+}
+
 // Terminal says whether the API already holds the pod's outcome.
 func Terminal(pod *v1.Pod) bool {
 	return pod != nil && (pod.Status.Phase == v1.PodFailed || pod.Status.Phase == v1.PodSucceeded)
@@ -70,10 +74,14 @@ func Terminal(pod *v1.Pod) bool {
 func Step(in Input) Decision {
 	m := machine{in: in, waiting: map[string]Hold{}}
 	var a Action
-	if in.Stop != nil || in.Gone || in.Pod == nil || Terminal(in.Pod) {
+	switch {
+	case in.Stop != nil || in.Gone || in.Pod == nil || Terminal(in.Pod):
 		m.done = true
 		a = m.stop()
-	} else {
+	case in.Pause != nil:
+		a = m.pause()
+	default:
+		m.in.Observed = in.InRounds(in.Pod)
 		a = m.run()
 	}
 	return Decision{Action: a, Waiting: m.waiting, Done: m.done}
@@ -159,7 +167,7 @@ func (m *machine) clearOld(cur *Sandbox) (Action, bool) {
 // wantsSandbox says, with no sandbox ready, whether one is to be made.
 func (m *machine) wantsSandbox() bool {
 	pod := m.in.Pod
-	if len(m.in.Containers) == 0 {
+	if !slices.ContainsFunc(m.in.Containers, func(c Container) bool { return !c.Past }) {
 		return true
 	}
 	anyMain, want := false, false
@@ -186,6 +194,9 @@ func (m *machine) wantsSandbox() bool {
 // containers moves the containers in the current sandbox.
 func (m *machine) containers(cur *Sandbox) Action {
 	in, pod := m.in, m.in.Pod
+	if a, ok := m.endRound(); ok {
+		return a
+	}
 	// Sidecars end with the work, and so does what is to be started: it would be stopped at once.
 	if m.worked() {
 		m.done = true

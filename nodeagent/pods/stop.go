@@ -42,7 +42,7 @@ func (m *machine) stop() Action {
 	}
 	if !in.Gone && in.Pod != nil {
 		if in.Pod.DeletionTimestamp == nil {
-			return m.waitAction() // ended by itself: its containers stay for their logs
+			return m.ended()
 		}
 		if in.Now.Before(in.DeleteAfter) {
 			m.wait(in.DeleteAfter)
@@ -51,16 +51,50 @@ func (m *machine) stop() Action {
 		return Action{Kind: Delete}
 	}
 	if len(in.Containers) > 0 {
-		var ids []string
-		for _, c := range in.Containers {
-			ids = append(ids, c.ID)
-		}
-		return Action{Kind: RemoveContainers, IDs: ids}
+		return m.removeAll()
 	}
 	if len(in.Sandboxes) > 0 {
 		return Action{Kind: RemoveSandbox, SandboxID: in.Sandboxes[0].ID}
 	}
 	return Action{Kind: Finish}
+}
+
+// pause stops the containers in the order of an end, and leaves the rest as it is.
+func (m *machine) pause() Action {
+	if a, ok := m.stopAll(m.stage(), m.in.Pause.Since, max(m.in.Pause.Grace, minGrace), "Stopping container", true); ok {
+		return a
+	}
+	return m.waitAction()
+}
+
+// toldWithin is how long containers stay, though the disk is short, for the API to hear how they ended.
+const toldWithin = time.Second
+
+// ended is the step of a pod that is over and still there. Its containers stay for their logs while there is room.
+// They also are what says that the pod has run, unless the API or its Stop does.
+func (m *machine) ended() Action {
+	in := m.in
+	switch {
+	case !in.DiskShort || len(in.Containers) == 0 || Static(in.Pod):
+		return m.waitAction()
+	case Terminal(in.Pod):
+		return m.removeAll()
+	case in.Stop == nil:
+		return m.waitAction()
+	}
+	if told := in.Stop.Since.Add(in.Stop.Grace + toldWithin); in.Now.Before(told) {
+		m.wait(told)
+		return m.waitAction()
+	}
+	return m.removeAll()
+}
+
+func (m *machine) removeAll() Action {
+	var ids []string
+	for _, c := range m.in.Containers {
+		ids = append(ids, c.ID)
+	}
+	return Action{Kind: RemoveContainers, IDs: ids}
 }
 
 // madeFor is the grace written on the containers of a pod nobody knows.

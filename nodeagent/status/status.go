@@ -23,6 +23,7 @@ import (
 const (
 	ReasonContainerCreating = "ContainerCreating"
 	ReasonPodInitializing   = "PodInitializing"
+	ReasonRestartingAll     = "RestartingAllContainers"
 	ReasonUnknown           = "ContainerStatusUnknown"
 )
 
@@ -57,6 +58,9 @@ type Resize struct {
 func Compute(in Input) v1.PodStatus {
 	old := in.Pod.Status
 	st := *old.DeepCopy()
+	if !in.Done {
+		in.Observed = in.Observed.InRounds(in.Pod)
+	}
 	c := computer{in: in}
 	st.ObservedGeneration = in.Pod.Generation
 	if st.StartTime == nil {
@@ -82,6 +86,10 @@ func Compute(in Input) v1.PodStatus {
 		st.Phase = c.phase(&st, initialized)
 		if in.Stop != nil && in.Stop.Reason != "" {
 			st.Reason, st.Message = in.Stop.Reason, in.Stop.Message
+			if in.Stop.Disrupted {
+				SetCondition(&st, v1.PodCondition{Type: v1.DisruptionTarget, Status: v1.ConditionTrue, Reason: v1.PodReasonTerminationByKubelet,
+					Message: in.Stop.Message, ObservedGeneration: in.Pod.Generation}, in.Now)
+			}
 			if !in.Observed.Live() {
 				st.Phase = v1.PodFailed
 			}
@@ -175,12 +183,15 @@ func (c computer) container(spec *v1.Container, old []v1.ContainerStatus, init b
 	}
 	out.AllocatedResources = spec.Resources.Requests.DeepCopy()
 	w, waits := c.in.Waiting[spec.Name]
+	if cur.Past && !waits && !c.ephemeral(spec) {
+		w, waits = pods.Hold{Reason: ReasonRestartingAll, Message: "All containers of the pod start again"}, true
+	}
 	switch {
 	case cur.State == pods.Running:
 		out.State.Running = &v1.ContainerStateRunning{StartedAt: second(cur.StartedAt)}
 		r := c.in.Probes[cur.ID]
 		*out.Started = r.Started
-		out.Ready = r.Ready && r.Started && (!init || pods.Restartable(spec))
+		out.Ready = r.Ready && r.Started && !cur.Past && (!init || pods.Restartable(spec))
 	case cur.State == pods.Exited && waits && !c.in.Done:
 		out.State.Waiting = &v1.ContainerStateWaiting{Reason: w.Reason, Message: w.Message}
 		out.LastTerminationState.Terminated = known(was, cur)
@@ -198,6 +209,11 @@ func (c computer) container(spec *v1.Container, old []v1.ContainerStatus, init b
 		}
 	}
 	return out
+}
+
+// ephemeral says whether a container is one of those that never run again.
+func (c computer) ephemeral(spec *v1.Container) bool {
+	return slices.ContainsFunc(c.in.Pod.Spec.EphemeralContainers, func(e v1.EphemeralContainer) bool { return e.Name == spec.Name })
 }
 
 // held is what a running container is held to, without the limits that are the
@@ -315,7 +331,7 @@ func mountStatuses(spec *v1.Container) []v1.VolumeMountStatus {
 // started. A pod whose main containers ran has initialized.
 func (c computer) initialized(list []v1.ContainerStatus) bool {
 	for i := range c.in.Pod.Spec.Containers {
-		if c.in.Observed.Newest(c.in.Pod.Spec.Containers[i].Name) != nil {
+		if k := c.in.Observed.Newest(c.in.Pod.Spec.Containers[i].Name); k != nil && !k.Past {
 			return true
 		}
 	}
@@ -433,6 +449,14 @@ func (c computer) conditions(st *v1.PodStatus, initialized bool) {
 		}
 	}
 	set(v1.PodReady, ready, reason, msg)
+	if pods.HasRounds(pod) {
+		all := c.in.Observed.Containers
+		restarting, why := len(all) > 0 && !slices.ContainsFunc(all, func(k pods.Container) bool { return !k.Past }), ""
+		if restarting {
+			why = "RestartAllContainersStarted"
+		}
+		set(v1.AllContainersRestarting, restarting, why, "")
+	}
 	set(v1.PodScheduled, true, "", "") // binding left it without the generation
 }
 

@@ -1,0 +1,119 @@
+package pods
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+)
+
+// play does what Step says to a runtime in which containers whose name begins with "init" succeed at once, until it
+// has to wait, and returns who was started (+) and stopped (-). The agent remembers nothing from one call to the next.
+func play(t *testing.T, pod *v1.Pod, o *Observed, with func(*Input)) string {
+	t.Helper()
+	var did []string
+	for range 50 {
+		in := Input{Pod: pod, Now: t0.Add(time.Hour), Observed: *o, Prepared: true, ImageReady: map[string]bool{}, Probes: map[string]Probe{}}
+		for _, c := range Containers(pod) {
+			in.ImageReady[c.Name] = true
+		}
+		for _, c := range o.Containers {
+			in.Probes[c.ID] = Probe{Started: true}
+		}
+		if with != nil {
+			with(&in)
+		}
+		switch d := Step(in); d.Kind {
+		case StartContainer:
+			c := Container{ID: fmt.Sprint(d.Container, d.Attempt), SandboxID: d.SandboxID, Name: d.Container, State: Running, Attempt: d.Attempt, Round: o.Round(pod), Ended: t0}
+			if strings.HasPrefix(c.Name, "init") {
+				c.State = Exited
+			}
+			o.Containers = slices.Insert(o.Containers, 0, c)
+			did = append(did, "+"+c.ID)
+		case StopContainers:
+			for _, s := range d.Stops {
+				exit(o, s.Name, 137)
+				did = append(did, "-"+s.ID)
+			}
+		case RemoveContainers:
+			o.Containers = slices.DeleteFunc(o.Containers, func(c Container) bool { return slices.Contains(d.IDs, c.ID) })
+		case Wait:
+			return strings.Join(did, " ")
+		default:
+			return strings.Join(append(did, d.Kind.String()), " ")
+		}
+	}
+	t.Fatalf("no end of %v", did)
+	return ""
+}
+
+func exit(o *Observed, name string, code int32) {
+	c := o.Newest(name)
+	c.State, c.ExitCode = Exited, code
+}
+
+func TestARuleRestartsAllContainers(t *testing.T) {
+	pod := podWith(v1.RestartPolicyNever, "i:init", "s:side", "a", "b", "done")
+	rule := func(action v1.ContainerRestartRuleAction, op v1.ContainerRestartRuleOnExitCodesOperator, code int32) v1.ContainerRestartRule {
+		return v1.ContainerRestartRule{Action: action, ExitCodes: &v1.ContainerRestartRuleOnExitCodes{Operator: op, Values: []int32{code}}}
+	}
+	for i := range 2 { // b's rule is also about how it ends when it is killed
+		pod.Spec.Containers[i].RestartPolicyRules = []v1.ContainerRestartRule{rule(v1.ContainerRestartRuleActionRestart, v1.ContainerRestartRuleOnExitCodesOpIn, 7),
+			rule(v1.ContainerRestartRuleActionRestartAllContainers, v1.ContainerRestartRuleOnExitCodesOpNotIn, 0)}
+	}
+	o := &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
+	for _, c := range []struct {
+		ends string
+		code int32
+		want string
+	}{
+		{"", 0, "+init0 +side0 +a0 +b0 +done0"},
+		{"done", 0, ""},
+		{"a", 7, "+a1"},
+		{"a", 42, "-b0 -side0 +init1 +side1 +a2 +b1 +done1"},
+		{"b", 1, "-done1 -a2 -side1 +init2 +side2 +a3 +b2 +done2"},
+		{"a", 0, ""}, {"b", 0, ""},
+		{"done", 0, "-side2 stop sandbox"},
+	} {
+		if c.ends != "" {
+			exit(o, c.ends, c.code)
+		}
+		if got := play(t, pod, o, nil); got != c.want {
+			t.Fatalf("%s ends with %d: %q, want %q", c.ends, c.code, got, c.want)
+		}
+	}
+}
+
+func TestAPausedPodKeepsAllButItsProcesses(t *testing.T) {
+	pod, o := podWith(v1.RestartPolicyAlways, "s:side", "a"), &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
+	play(t, pod, o, nil)
+	if got := play(t, pod, o, func(in *Input) { in.Pause = &Stop{Since: in.Now, Grace: time.Second} }); got != "-a0 -side0" {
+		t.Errorf("paused: %q", got)
+	}
+	if got := play(t, pod, o, nil); got != "+side1 +a1" {
+		t.Errorf("after the pause: %q", got)
+	}
+}
+
+func TestAFullDiskTakesTheContainersOfPodsThatAreKnownToBeOver(t *testing.T) {
+	for name, c := range map[string]struct {
+		with func(*Input)
+		left int
+	}{
+		"room":               {func(in *Input) { in.DiskShort, in.Pod.Status.Phase = false, v1.PodSucceeded }, 1},
+		"the API knows":      {func(in *Input) { in.Pod.Status.Phase = v1.PodSucceeded }, 0},
+		"it would run again": {func(*Input) {}, 1},
+		"just evicted":       {func(in *Input) { in.Stop = &Stop{Since: in.Now, Reason: "Evicted"} }, 1},
+		"evicted, no API":    {func(in *Input) { in.Stop = &Stop{Since: t0, Reason: "Evicted"} }, 0},
+	} {
+		o := &Observed{Containers: []Container{{ID: "a0", Name: "a", State: Exited}}}
+		play(t, podWith(v1.RestartPolicyNever, "a"), o, func(in *Input) { in.DiskShort, in.Cleaned = true, true; c.with(in) })
+		if len(o.Containers) != c.left {
+			t.Errorf("%s: %d containers are left", name, len(o.Containers))
+		}
+	}
+}
