@@ -113,6 +113,8 @@ func (m *Manager) ensureV2(p string, l Limits) error {
 		{"cpu.weight", strconv.FormatUint(WeightFromShares(l.CPUShares), 10)},
 		{"cpu.max", quota + " " + strconv.FormatUint(period, 10)},
 		{"memory.max", memory},
+		{"memory.min", strconv.FormatInt(l.MemoryMin, 10)},
+		{"memory.low", strconv.FormatInt(l.MemoryLow, 10)},
 		{"pids.max", pids},
 	} {
 		if err := write(dir, f[0], f[1]); err != nil {

@@ -45,6 +45,9 @@ func detect(root string) Driver {
 	return Cgroupfs
 }
 
+// Unified says whether this host is on cgroup v2.
+func Unified() bool { return unified("/sys/fs/cgroup") }
+
 // unified says whether dir is a cgroup v2 tree with the controllers in it; a
 // hybrid host's v2 tree is elsewhere and empty.
 func unified(dir string) bool {
@@ -61,6 +64,8 @@ type Limits struct {
 	MemoryBytes int64
 	Pids        int64
 	NoSwap      bool // on cgroup v2; v1 cannot say so
+	// On cgroup v2 the kernel never takes back the first MemoryMin bytes, and the first MemoryLow only if nobody else has any to give.
+	MemoryMin, MemoryLow int64
 }
 
 // Widest returns limits that are nowhere below l or o.
@@ -72,7 +77,7 @@ func (l Limits) Widest(o Limits) Limits {
 		return max(a, b)
 	}
 	return Limits{CPUShares: max(l.CPUShares, o.CPUShares), CPUQuota: most(l.CPUQuota, o.CPUQuota), CPUPeriod: max(l.CPUPeriod, o.CPUPeriod),
-		MemoryBytes: most(l.MemoryBytes, o.MemoryBytes), Pids: most(l.Pids, o.Pids)}
+		MemoryBytes: most(l.MemoryBytes, o.MemoryBytes), Pids: most(l.Pids, o.Pids), MemoryMin: max(l.MemoryMin, o.MemoryMin), MemoryLow: max(l.MemoryLow, o.MemoryLow)}
 }
 
 // Manager makes the cgroups of one node's pods. It is safe for concurrent use

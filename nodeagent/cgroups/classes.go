@@ -22,7 +22,9 @@ type Classes struct {
 // with an error, until they take less.
 func (m *Manager) EnsureClasses(c Classes) error {
 	var errs []error
-	c.All.MemoryBytes &^= int64(os.Getpagesize() - 1) // as the kernel rounds it
+	for _, bytes := range []*int64{&c.All.MemoryBytes, &c.All.MemoryMin, &c.All.MemoryLow, &c.Burstable.MemoryLow} {
+		*bytes &^= int64(os.Getpagesize() - 1) // as the kernel rounds it
+	}
 	for _, g := range []struct {
 		path string
 		l    Limits
@@ -43,13 +45,17 @@ func (m *Manager) EnsureClasses(c Classes) error {
 	return errors.Join(errs...)
 }
 
-// weighs says whether the kernel gives a class this weight, and swap as it shall.
+// weighs says whether the kernel has all that a class shall have but for its limit of memory.
 func (m *Manager) weighs(p string, l Limits) bool {
+	if l.Pids > 0 && (m.v2 || m.v1["pids"] != "") && !m.is(p, "pids", "pids.max", uint64(l.Pids)) {
+		return false
+	}
 	if !m.v2 {
 		return m.is(p, "cpu", "cpu.shares", max(l.CPUShares, minShares))
 	}
 	swaps := l.NoSwap && exists(filepath.Join(m.root, m.place(p)), swapFile) && !m.is(p, "", swapFile, 0)
-	return m.is(p, "", "cpu.weight", WeightFromShares(l.CPUShares)) && !swaps
+	return m.is(p, "", "cpu.weight", WeightFromShares(l.CPUShares)) && !swaps &&
+		m.is(p, "", "memory.min", uint64(l.MemoryMin)) && m.is(p, "", "memory.low", uint64(l.MemoryLow))
 }
 
 // bounds says whether the kernel holds a class to its limit of memory, if it has one.

@@ -65,7 +65,7 @@ func sliceLimits(l Limits, v2 bool) []systemd.Property {
 		if l.NoSwap {
 			out = append(out, prop("MemorySwapMax", uint64(0)))
 		}
-		return append(out, prop("CPUWeight", WeightFromShares(shares)), prop("MemoryMax", memory))
+		return append(out, prop("CPUWeight", WeightFromShares(shares)), prop("MemoryMax", memory), prop("MemoryMin", uint64(l.MemoryMin)), prop("MemoryLow", uint64(l.MemoryLow)))
 	}
 	return append(out, prop("CPUShares", shares), prop("MemoryLimit", memory))
 }

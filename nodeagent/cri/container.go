@@ -127,7 +127,11 @@ func containerSecurity(pod *v1.Pod, c *v1.Container, o ContainerOptions) (*runti
 	if sc.ProcMount == nil || *sc.ProcMount == v1.DefaultProcMount {
 		out.MaskedPaths, out.ReadonlyPaths = maskedPaths, readonlyPaths
 	}
-	out.Seccomp = seccomp(first(sc.SeccompProfile, psc.SeccompProfile), out.Privileged, o.SeccompRoot)
+	var otherwise *v1.SeccompProfile
+	if o.Host.SeccompDefault {
+		otherwise = &v1.SeccompProfile{Type: v1.SeccompProfileTypeRuntimeDefault}
+	}
+	out.Seccomp = seccomp(first(sc.SeccompProfile, psc.SeccompProfile, otherwise), out.Privileged, o.SeccompRoot)
 	if o.AppArmor {
 		out.Apparmor = apparmor(first(sc.AppArmorProfile, psc.AppArmorProfile), out.Privileged)
 		if out.Apparmor != nil { // containerd 1.6 reads the older field

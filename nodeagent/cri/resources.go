@@ -1,6 +1,7 @@
 package cri
 
 import (
+	"os"
 	"slices"
 	"strconv"
 
@@ -83,6 +84,12 @@ type Host struct {
 	Memory    int64   // bytes
 	HugePages []int64 // the sizes that the kernel has, in bytes
 	V2        bool    // cgroup v2
+
+	PodPIDs  int64   // most tasks of a pod; 0: any number
+	Protect  bool    // memory that is requested is not taken back, on cgroup v2
+	Throttle float64 // part of the way from a request of memory to the limit at which a container is slowed, on cgroup v2; 0: never
+
+	SeccompDefault bool // containers without a profile have the runtime's
 }
 
 // ContainerResources is a container's share of the host.
@@ -104,8 +111,44 @@ func ContainerResources(pod *v1.Pod, c *v1.Container, h Host) *runtimeapi.LinuxC
 		// A container that lost one of its processes to the kernel would run on as a part of itself: it ends as a whole,
 		// and is started again.
 		out.Unified = map[string]string{"memory.oom.group": "1"}
+		h.memoryQoS(out.Unified, QOS(pod), c.Resources.Requests.Memory().Value(), out.MemoryLimitInBytes)
 	}
 	return out
+}
+
+// memoryQoS sets the files that protect and slow a container, by the rules of KEP-2570.
+func (h Host) memoryQoS(files map[string]string, qos v1.PodQOSClass, request, limit int64) {
+	if least, low := h.protected(qos, request); least+low > 0 {
+		files["memory.min"], files["memory.low"] = strconv.FormatInt(least, 10), strconv.FormatInt(low, 10)
+	}
+	if limit == 0 {
+		limit = h.Memory
+	}
+	if high := (request + int64(h.Throttle*float64(limit-request))) &^ int64(os.Getpagesize()-1); h.Throttle > 0 && request < limit && high > request {
+		files["memory.high"] = strconv.FormatInt(high, 10)
+	}
+}
+
+// protected is memory.min and memory.low for a request.
+func (h Host) protected(qos v1.PodQOSClass, request int64) (least, low int64) {
+	switch {
+	case !h.Protect || !h.V2:
+		return 0, 0
+	case qos == v1.PodQOSGuaranteed:
+		return request, 0
+	}
+	return 0, request
+}
+
+// PodLimits are those of the function PodLimits, with what this host adds to them.
+func (h Host) PodLimits(pod *v1.Pod) cgroups.Limits {
+	l := PodLimits(pod)
+	l.Pids = h.PodPIDs
+	if h.Protect {
+		requests := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})
+		l.MemoryMin, l.MemoryLow = h.protected(QOS(pod), requests.Memory().Value())
+	}
+	return l
 }
 
 // hugePages limits each size of huge pages to what the container asks for, or the

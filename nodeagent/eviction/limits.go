@@ -1,5 +1,5 @@
 // Package eviction decides which pods this node ends since they take more of it than
-// they may, with kubelet's reasons. It looks at figures that others measured.
+// they may, or than it has, with kubelet's reasons. It looks at figures that others measured.
 package eviction
 
 import (
@@ -21,8 +21,7 @@ type Disk struct {
 	Containers map[string]int64 // what a container wrote beside its volumes, and its logs
 }
 
-// critical is the priority from which on pods are the system's own, which are never
-// evicted: nothing would put them elsewhere.
+// critical is the priority from which on pods are the system's own.
 const critical = 2_000_000_000
 
 // Measured says whether limits of the pod need its figures.
@@ -59,7 +58,7 @@ func podLimit(pod *v1.Pod) (resource.Quantity, bool) {
 
 // OverLimit returns why the pod is to be evicted for what it has on the disk; "": it is not.
 func OverLimit(pod *v1.Pod, use Disk) string {
-	if pod.Spec.Priority != nil && *pod.Spec.Priority >= critical {
+	if Critical(pod) {
 		return ""
 	}
 	var total int64

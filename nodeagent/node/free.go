@@ -1,11 +1,10 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -21,46 +20,38 @@ func (m *Manager) Pressures() []string {
 	var out []string
 	for _, p := range pressures {
 		if c := condition(&n.Status, p.of); c != nil && c.Status == v1.ConditionTrue {
-			out = append(out, fmt.Sprintf("%s: %s; now free: %s: new pods wait until there has been enough for %d minutes", p.of, c.Message, p.free(m), int(pressureLasts.Minutes())))
+			out = append(out, fmt.Sprintf("%s: %s; now free: %s: new pods wait until there has been enough for %s", p.of, c.Message, cmp.Or(free(m.read(p.of)), "not known"), m.pressureLasts()))
 		}
 	}
 	return out
 }
 
-func memoryFree(*Manager) string {
-	avail, err := meminfo("MemAvailable")
-	all, aerr := meminfo("MemTotal")
-	if err != nil || aerr != nil {
-		return "not known"
-	}
-	return fmt.Sprintf("%d of %d MiB", avail>>20, all>>20)
-}
-
-func pidsFree(*Manager) string {
-	left, most, ok := pids()
-	if !ok {
-		return "not known"
-	}
-	return fmt.Sprintf("%d of %d", left, most)
-}
-
-func diskFree(m *Manager) string {
-	m.mu.Lock()
-	dirs := append([]string{m.cfg.RootDir}, m.imageDirs...)
-	m.mu.Unlock()
-	var seen []unix.Statfs_t
+// free puts readings into words; a file system that several directories are on is named once.
+func free(readings []Reading) string {
 	var out []string
-	for _, d := range dirs {
-		var st unix.Statfs_t
-		if err := m.statfs(d, &st); err != nil || slices.Contains(seen, st) {
+	seen := map[string]bool{}
+	for i, r := range readings {
+		s := fmt.Sprintf("%d of %d MiB", r.Left>>20, r.All>>20)
+		switch r.Resource {
+		case Inodes:
+			continue
+		case PIDs:
+			s = fmt.Sprintf("%d of %d", r.Left, r.All)
+		}
+		if i+1 < len(readings) && readings[i+1].Resource == Inodes {
+			s += fmt.Sprintf(" and %d of %d inodes", readings[i+1].Left, readings[i+1].All)
+		}
+		if seen[s] {
 			continue
 		}
-		seen = append(seen, st)
-		s := fmt.Sprintf("%d of %d MiB", int64(st.Bavail)*st.Bsize>>20, int64(st.Blocks)*st.Bsize>>20)
-		if st.Files > 0 {
-			s += fmt.Sprintf(" and %d of %d inodes", st.Ffree, st.Files)
+		seen[s] = true
+		switch {
+		case r.Pods:
+			s += " for pods"
+		case r.Dir != "":
+			s += " on the file system of " + r.Dir
 		}
-		out = append(out, s+" on the file system of "+d)
+		out = append(out, s)
 	}
 	return strings.Join(out, ", ")
 }

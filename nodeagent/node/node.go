@@ -48,12 +48,16 @@ type Config struct {
 	Reserved v1.ResourceList
 	// EvictionHard is what must be left of resources, or there is pressure.
 	EvictionHard Thresholds
-	Labels       map[string]string
-	Taints       []v1.Taint
-	MaxPods      int
-	DaemonPort   int32
-	RootDir      string // its file system is the node's ephemeral storage
-	Runtime      interface {
+	Eviction     Eviction
+	// PodsMemory and PodsPIDs say what all pods together use now; nil: it is not known.
+	PodsMemory, PodsPIDs func() (int64, error)
+
+	Labels     map[string]string
+	Taints     []v1.Taint
+	MaxPods    int
+	DaemonPort int32
+	RootDir    string // its file system is the node's ephemeral storage
+	Runtime    interface {
 		internalapi.RuntimeService
 		internalapi.ImageManagerService
 	}
@@ -75,16 +79,19 @@ type Manager struct {
 	told   time.Time
 	untold bool  // the API lacks what it was told: somebody deleted the node, or the last try failed
 	absent error // why the node is not registered, after the last try
+	closed error // why it is not ready, whatever else holds
 	ref    *metav1.OwnerReference
 	kick   chan struct{}
+
+	short   map[v1.NodeConditionType]map[shortageID]time.Time // since when
+	pressed map[v1.NodeConditionType]pressureAt
 
 	volumes sync.Mutex // held while the API is told which are in use
 
 	imageDirs []string // on the file systems of the images, as the runtime last told; run's goroutine alone changes them, under mu
 
 	// For run's goroutine alone.
-	fine    time.Time                           // when pods could last run here, or since when there is this Manager
-	pressed map[v1.NodeConditionType]pressureAt // when a resource was last short
+	fine time.Time // when pods could last run here, or since when there is this Manager
 
 	statfs func(string, *unix.Statfs_t) error
 }
@@ -99,7 +106,9 @@ func New(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("capacity of this host: %w", err)
 	}
 	maps.Copy(c, cfg.Capacity)
-	return &Manager{cfg: cfg, capacity: c, kick: make(chan struct{}, 1), fine: time.Now(), pressed: map[v1.NodeConditionType]pressureAt{}, statfs: unix.Statfs}, nil
+	delete(c, PID)
+	return &Manager{cfg: cfg, capacity: c, kick: make(chan struct{}, 1), fine: time.Now(), statfs: unix.Statfs,
+		short: map[v1.NodeConditionType]map[shortageID]time.Time{}, pressed: map[v1.NodeConditionType]pressureAt{}}, nil
 }
 
 // Capacity of the node, with overrides. It must not be changed.
@@ -116,10 +125,15 @@ func (m *Manager) ForPods() v1.ResourceList {
 	return out
 }
 
-// Allocatable is what pods may ask for. Memory that lies in huge pages is offered as
-// those, and not once more.
+// Allocatable is what pods may ask for: they would be evicted for using what must be left. Memory that lies in huge
+// pages is offered as those, and not once more.
 func (m *Manager) Allocatable() v1.ResourceList {
 	out := m.ForPods()
+	for name, signal := range map[v1.ResourceName]string{v1.ResourceMemory: memoryAvailable, v1.ResourceEphemeralStorage: "nodefs" + bytesAvailable} {
+		if all, ok := m.capacity[name]; ok {
+			out[name] = less(out[name], *resource.NewQuantity(int64(m.cfg.EvictionHard.Left(signal, uint64(all.Value()))), resource.BinarySI))
+		}
+	}
 	for name, q := range m.capacity {
 		if strings.HasPrefix(string(name), v1.ResourceHugePagesPrefix) {
 			out[v1.ResourceMemory] = less(out[v1.ResourceMemory], q)

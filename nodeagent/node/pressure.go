@@ -1,31 +1,28 @@
 package node
 
 import (
-	"fmt"
-	"strconv"
-	"strings"
+	"cmp"
+	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 )
 
-// pressureLasts is how long a resource must have been there again before it is told: the
-// taints that follow would come and go otherwise.
-const pressureLasts = 5 * time.Minute
-
-// pressures are the conditions that tell of a resource that runs short. look says
-// what is short now, in words that do not change while it is.
-var pressures = []struct {
+// pressure is a condition that tells of a resource that runs short.
+type pressure struct {
 	of            v1.NodeConditionType
 	short, enough string // reasons
-	calm          string // the message while nothing is short
-	look          func(*Manager) string
-	free          func(*Manager) string
-}{
-	{v1.NodeMemoryPressure, "KubeletHasInsufficientMemory", "KubeletHasSufficientMemory", "node has sufficient memory available", memoryShort, memoryFree},
-	{v1.NodeDiskPressure, "KubeletHasDiskPressure", "KubeletHasNoDiskPressure", "node has no disk pressure", diskShort, diskFree},
-	{v1.NodePIDPressure, "KubeletHasInsufficientPID", "KubeletHasSufficientPID", "node has sufficient PID available", pidsShort, pidsFree},
+	loud, calm    string // messages
+}
+
+var pressures = []pressure{
+	{v1.NodeMemoryPressure, "KubeletHasInsufficientMemory", "KubeletHasSufficientMemory", "node has insufficient memory available", "node has sufficient memory available"},
+	{v1.NodeDiskPressure, "KubeletHasDiskPressure", "KubeletHasNoDiskPressure", "node has disk pressure", "node has no disk pressure"},
+	{v1.NodePIDPressure, "KubeletHasInsufficientPID", "KubeletHasSufficientPID", "node has insufficient PID available", "node has sufficient PID available"},
+}
+
+func pressureOf(t v1.NodeConditionType) pressure {
+	return pressures[slices.IndexFunc(pressures, func(p pressure) bool { return p.of == t })]
 }
 
 // pressureAt is when a resource was last short, and what was said of it.
@@ -34,78 +31,38 @@ type pressureAt struct {
 	why string
 }
 
-// underPressure returns what to tell, given what was told (nil: nothing yet) and what
-// is short now.
-func (m *Manager) underPressure(told *v1.NodeCondition, now string) string {
-	if told == nil {
-		return now
+func (m *Manager) pressureLasts() time.Duration { return cmp.Or(m.cfg.Eviction.Lasts, 5*time.Minute) }
+
+// underPressure returns what to tell of a condition, given what was told (nil: nothing yet); "": there is none.
+func (m *Manager) underPressure(of v1.NodeConditionType, told *v1.NodeCondition) string {
+	m.Shortages(of)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	last, known := m.pressed[of]
+	if !known && told != nil {
+		if told.Status == v1.ConditionTrue { // by an earlier noded
+			last = pressureAt{time.Now(), told.Message}
+		}
+		m.pressed[of] = last
 	}
-	last, known := m.pressed[told.Type]
-	switch {
-	case now != "":
-		last = pressureAt{time.Now(), now}
-	case !known && told.Status == v1.ConditionTrue: // by an earlier noded
-		last = pressureAt{time.Now(), told.Message}
-	}
-	m.pressed[told.Type] = last
-	if last.at.IsZero() || time.Since(last.at) >= pressureLasts {
+	if !m.presses(last) {
 		return ""
 	}
 	return last.why
 }
 
-func memoryShort(m *Manager) string {
-	avail, err := meminfo("MemAvailable")
-	all, aerr := meminfo("MemTotal")
-	if err == nil && aerr == nil && m.cfg.EvictionHard.short("memory.available", uint64(avail), uint64(all)) {
-		return "node has insufficient memory available"
-	}
-	return ""
+func (m *Manager) presses(p pressureAt) bool {
+	return !p.at.IsZero() && time.Since(p.at) < m.pressureLasts()
 }
 
-func diskShort(m *Manager) string {
-	why := m.spaceShort(m.cfg.RootDir, "nodefs")
-	for _, d := range m.imageDirs {
-		if why == "" {
-			why = m.spaceShort(d, "imagefs")
+// Pressed are the conditions of pressure that hold, whether the cluster has heard of them or not.
+func (m *Manager) Pressed() (out []v1.NodeConditionType) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range pressures {
+		if m.presses(m.pressed[p.of]) {
+			out = append(out, p.of)
 		}
 	}
-	if why != "" {
-		why = "node has disk pressure: " + why
-	}
-	return why
-}
-
-// spaceShort says what is short on the file system of dir, which is fs in kubelet's words.
-func (m *Manager) spaceShort(dir, fs string) string {
-	var st unix.Statfs_t
-	if err := m.statfs(dir, &st); err != nil {
-		return ""
-	}
-	t, block := m.cfg.EvictionHard, uint64(st.Bsize)
-	switch {
-	case t.short(fs+".available", st.Bavail*block, st.Blocks*block):
-		return fmt.Sprintf("less than %s of the file system of %s is free", t.of(fs+".available"), dir)
-	case st.Files > 0 && t.short(fs+".inodesFree", st.Ffree, st.Files): // some count none
-		return fmt.Sprintf("less than %s of the inodes of the file system of %s are free", t.of(fs+".inodesFree"), dir)
-	}
-	return ""
-}
-
-func pidsShort(m *Manager) string {
-	if left, most, ok := pids(); ok && m.cfg.EvictionHard.short("pid.available", left, most) {
-		return "node has insufficient PID available"
-	}
-	return ""
-}
-
-func pids() (left, most uint64, ok bool) {
-	most, err := strconv.ParseUint(line("/proc/sys/kernel/pid_max"), 10, 64)
-	f := strings.Fields(line("/proc/loadavg"))
-	if err != nil || len(f) < 4 {
-		return 0, 0, false
-	}
-	_, all, _ := strings.Cut(f[3], "/")
-	used, err := strconv.ParseUint(all, 10, 64)
-	return most - min(used, most), most, err == nil
+	return out
 }

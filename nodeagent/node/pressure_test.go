@@ -12,6 +12,72 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
+// short says what is short, and of a soft threshold whose time is not over that it waits.
+func short(m *Manager, of v1.NodeConditionType) string {
+	list, _ := m.Shortages(of)
+	var out []string
+	for _, s := range list {
+		out = append(out, s.String())
+		if !s.Due {
+			out = append(out, "waits")
+		}
+	}
+	return strings.Join(out, ", ")
+}
+
+// diskWith gives the node a disk with so many percent free.
+func diskWith(m *Manager, left uint64) {
+	m.statfs = func(_ string, st *unix.Statfs_t) error {
+		*st = unix.Statfs_t{Blocks: 100, Bavail: left, Bsize: 4096}
+		return nil
+	}
+}
+
+func TestASoftThresholdHasItsTimeAndAShortageEndsAboveItsThreshold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
+		const signal = "nodefs.available"
+		m.cfg.Eviction = Eviction{Soft: Thresholds{signal: {percent: 30, text: "30%"}}, SoftFor: map[string]time.Duration{signal: time.Minute}, Reclaim: Thresholds{signal: {percent: 5}}}
+		soft, hard := "less than 30% of the file system of "+m.cfg.RootDir+" is free", "less than 10% of the file system of "+m.cfg.RootDir+" is free"
+		for i, c := range []struct {
+			left uint64
+			want string
+		}{
+			{31, ""}, {29, soft + ", waits"}, {40, ""}, {29, soft + ", waits"}, {29, soft + ", waits"}, {29, soft},
+			{9, hard + ", " + soft}, {14, hard + ", " + soft}, {15, soft}, {34, soft}, {35, ""}, {31, ""},
+		} {
+			diskWith(m, c.left)
+			if got := short(m, v1.NodeDiskPressure); got != c.want {
+				t.Errorf("look %d, %d%% free: %q, want %q", i, c.left, got, c.want)
+			}
+			time.Sleep(30 * time.Second)
+		}
+	})
+}
+
+func TestPodsRunShortOfWhatIsTheirsThoughTheHostHasMore(t *testing.T) {
+	m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
+	m.cfg.Capacity[PID] = resource.MustParse("1200")
+	m.cfg.Reserved = v1.ResourceList{v1.ResourceMemory: resource.MustParse("3Gi"), PID: resource.MustParse("200")}
+	memory, pids := int64(924<<20), int64(950)
+	m.cfg.PodsMemory = func() (int64, error) { return memory, nil }
+	m.cfg.PodsPIDs = func() (int64, error) { return pids, nil }
+	if got := short(m, v1.NodeMemoryPressure) + short(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) > 0 {
+		t.Errorf("at the thresholds: %s %v", got, m.Pressed())
+	}
+	memory, pids = memory+1, pids+1
+	if got := short(m, v1.NodeMemoryPressure); got != "less than 100Mi of the memory for pods is free" {
+		t.Errorf("memory: %q", got)
+	}
+	if got := short(m, v1.NodePIDPressure); got != "less than 5% of the pids for pods is free" {
+		t.Errorf("processes: %q", got)
+	}
+	memory, pids = 0, 0
+	if got := short(m, v1.NodeMemoryPressure) + short(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) != 2 {
+		t.Errorf("a moment after: %q, pressed %v", got, m.Pressed())
+	}
+}
+
 // TestDiskPressure looks at space and inodes of both file systems, and says which.
 func TestDiskPressure(t *testing.T) {
 	m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
@@ -33,7 +99,7 @@ func TestDiskPressure(t *testing.T) {
 			st.Blocks, st.Files, st.Bsize = 100, 100, 4096
 			return nil
 		}
-		if got := diskShort(m); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := short(m, v1.NodeDiskPressure); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("state %+v, images %+v: %q, want %q", c.state, c.images, got, c.want)
 		}
 	}
@@ -41,7 +107,7 @@ func TestDiskPressure(t *testing.T) {
 		*st = unix.Statfs_t{Blocks: 100, Bavail: 50, Bsize: 4096}
 		return nil
 	}
-	if got := diskShort(m); got != "" {
+	if got := short(m, v1.NodeDiskPressure); got != "" {
 		t.Errorf("a file system without a number of inodes: %s", got)
 	}
 }
@@ -53,12 +119,18 @@ func TestPressureDoesNotFlap(t *testing.T) {
 		m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 		told := &v1.NodeCondition{Type: v1.NodeDiskPressure, Status: v1.ConditionFalse}
 		tell := func(now string) string {
-			why := m.underPressure(told, now)
-			told.Status, told.Message = v1.ConditionFalse, why
-			if why != "" {
-				told.Status = v1.ConditionTrue
+			left := uint64(50)
+			if now != "" {
+				left = 1
 			}
-			return why
+			diskWith(m, left)
+			why := m.underPressure(told.Type, told)
+			told.Status, told.Message = v1.ConditionFalse, why
+			if why == "" {
+				return ""
+			}
+			told.Status = v1.ConditionTrue
+			return "short"
 		}
 		if got := tell(""); got != "" {
 			t.Errorf("at first: %q", got)
@@ -88,8 +160,8 @@ func TestHugePagesAreNotOfferedTwice(t *testing.T) {
 	m.capacity = v1.ResourceList{v1.ResourceMemory: resource.MustParse("8Gi"), "hugepages-2Mi": resource.MustParse("1Gi"), "hugepages-1Gi": resource.MustParse("2Gi")}
 	m.cfg.Reserved = v1.ResourceList{v1.ResourceMemory: resource.MustParse("1Gi")}
 	got := m.Allocatable()
-	if q := got[v1.ResourceMemory]; q.String() != "4Gi" {
-		t.Errorf("memory: %s, want 4Gi", q.String())
+	if q := got[v1.ResourceMemory]; q.String() != "3996Mi" {
+		t.Errorf("memory: %s, want 4Gi less the 100Mi that must be left", q.String())
 	}
 	if q := got["hugepages-1Gi"]; q.String() != "2Gi" {
 		t.Errorf("huge pages: %s", q.String())

@@ -14,10 +14,24 @@ import (
 // about to be restarted by an upgrade. kubelet gives it as long.
 const readyGrace = 30 * time.Second
 
+// Closed has the node told at once not to be ready, for this reason; nil takes that back.
+func (m *Manager) Closed(why error) {
+	m.mu.Lock()
+	m.closed = why
+	m.mu.Unlock()
+	m.Kick()
+}
+
 // readiness is why to say that pods cannot run on this host, given why they cannot
 // now. For a while that is nothing if the node was told to be ready, also by an earlier
 // noded; not over a reboot, which ends the pods.
 func (m *Manager) readiness(told *v1.NodeCondition, booted bool, now error) error {
+	m.mu.Lock()
+	closed := m.closed
+	m.mu.Unlock()
+	if closed != nil {
+		return closed
+	}
 	if now == nil {
 		m.fine = time.Now()
 		return nil

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 )
 
 // CheckReserved refuses, as kubelet does, to keep more from pods than this host has. A Manager takes it: such a node has
@@ -25,6 +26,7 @@ func CheckReserved(cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("capacity of this host: %w", err)
 	}
+	c[PID] = *resource.NewQuantity(mostPIDs(), resource.DecimalSI)
 	maps.Copy(c, cfg.Capacity)
 	return reservable(c, cfg.Reserved)
 }

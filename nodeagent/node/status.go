@@ -196,7 +196,7 @@ func (m *Manager) conditions(s *v1.NodeStatus, unready error) {
 		}
 	}
 	for _, p := range pressures {
-		if why := m.underPressure(condition(s, p.of), p.look(m)); why != "" {
+		if why := m.underPressure(p.of, condition(s, p.of)); why != "" {
 			set(p.of, true, p.short, why)
 		} else {
 			set(p.of, false, p.enough, p.calm)

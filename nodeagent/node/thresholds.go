@@ -6,8 +6,17 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/api/resource"
+)
+
+// Kubelet's names for what may run short.
+const (
+	memoryAvailable = "memory.available"
+	pidAvailable    = "pid.available"
+	bytesAvailable  = ".available"  // after nodefs or imagefs
+	inodesFree      = ".inodesFree" // likewise
 )
 
 // Thresholds is what must be left of resources, by kubelet's signals. Where one says
@@ -23,12 +32,22 @@ type Threshold struct {
 
 // Kubelet's defaults; it has none for PIDs.
 var defaultThresholds = Thresholds{
-	"memory.available":   {amount: 100 << 20, text: "100Mi"},
+	memoryAvailable:      {amount: 100 << 20, text: "100Mi"},
 	"nodefs.available":   {percent: 10, text: "10%"},
 	"nodefs.inodesFree":  {percent: 5, text: "5%"},
 	"imagefs.available":  {percent: 15, text: "15%"},
 	"imagefs.inodesFree": {percent: 5, text: "5%"},
-	"pid.available":      {percent: 5, text: "5%"},
+	pidAvailable:         {percent: 5, text: "5%"},
+}
+
+// Eviction says when the node is short of something, beyond its hard thresholds. Its zero value adds nothing.
+type Eviction struct {
+	Soft    Thresholds               // no defaults
+	SoftFor map[string]time.Duration // how long less than Soft may be left, by signal
+	Reclaim Thresholds               // how much more than a threshold must be left for a shortage to be over; no defaults
+	// Lasts is how long a resource must have been there again before that is told: the taints that follow would come and
+	// go otherwise. 0: five minutes.
+	Lasts time.Duration
 }
 
 // ParseThresholds reads them as kubelet's evictionHard: a quantity, or a percentage.
@@ -60,6 +79,9 @@ func ParseThresholds(m map[string]string) (Thresholds, error) {
 	return out, nil
 }
 
+// of is the threshold where there is all of a resource.
+func (h Threshold) of(all uint64) uint64 { return max(h.amount, uint64(float64(all)*h.percent/100)) }
+
 func (t Thresholds) get(signal string) Threshold {
 	if own, ok := t[signal]; ok {
 		return own
@@ -67,15 +89,5 @@ func (t Thresholds) get(signal string) Threshold {
 	return defaultThresholds[signal]
 }
 
-func (t Thresholds) of(signal string) string { return t.get(signal).text }
-
-func (t Thresholds) short(signal string, left, all uint64) bool {
-	h := t.get(signal)
-	return left < h.amount || float64(left) < float64(all)*h.percent/100
-}
-
 // Left is how much must be left of what there is all of, by a signal's threshold.
-func (t Thresholds) Left(signal string, all uint64) uint64 {
-	h := t.get(signal)
-	return max(h.amount, uint64(float64(all)*h.percent/100))
-}
+func (t Thresholds) Left(signal string, all uint64) uint64 { return t.get(signal).of(all) }

@@ -20,7 +20,7 @@ func TestThresholds(t *testing.T) {
 		{"imagefs.inodesFree", 0, 1000, false}, {"pid.available", 0, 1000, false},
 		{"nodefs.inodesFree", 49, 1000, true}, {"memory.available", 100 << 20, 1 << 40, false}, // the defaults
 	} {
-		if got := m.short(c.signal, c.left, c.all); got != c.short {
+		if got := c.left < m.Left(c.signal, c.all); got != c.short {
 			t.Errorf("%s with %d of %d left: short %v", c.signal, c.left, c.all, got)
 		}
 	}

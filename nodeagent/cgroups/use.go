@@ -1,0 +1,34 @@
+package cgroups
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Tasks returns how many processes and threads a pod has.
+func (m *Manager) Tasks(uid types.UID, qos v1.PodQOSClass) (int64, error) {
+	return m.tasks(m.dir(uid, qos))
+}
+
+// AllTasks is Tasks of all pods together.
+func (m *Manager) AllTasks() (int64, error) { return m.tasks(m.place("/kubepods")) }
+
+// AllWorkingSet is WorkingSet of all pods together.
+func (m *Manager) AllWorkingSet() (int64, error) { return m.workingSet(m.place("/kubepods")) }
+
+func (m *Manager) tasks(dir string) (int64, error) {
+	root := m.root
+	if !m.v2 {
+		root = m.v1["pids"]
+	}
+	b, err := os.ReadFile(filepath.Join(root, dir, "pids.current"))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
+}
