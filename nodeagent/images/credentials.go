@@ -23,6 +23,8 @@ type credential struct {
 	auth   *runtimeapi.AuthConfig
 	secret secretRef
 	server string // as matched: HOST[:PORT][/PATH]
+
+	provider string // that gave it, if one did; secret is then a ServiceAccount, or empty for the node's own
 }
 
 // secretRef says which secret had a credential, and which one that was.
@@ -90,8 +92,8 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 			sum := sha256.Sum256([]byte(user + ":" + password))
 			// No server address: containerd would compare it with the host that it
 			// asks, and a mirror, or a server written without https://, is another.
-			found = append(found, credential{&runtimeapi.AuthConfig{Username: user, Password: password},
-				secretRef{s.Namespace, s.Name, string(s.UID), hex.EncodeToString(sum[:])}, where})
+			found = append(found, credential{auth: &runtimeapi.AuthConfig{Username: user, Password: password},
+				secret: secretRef{s.Namespace, s.Name, string(s.UID), hex.EncodeToString(sum[:])}, server: where})
 		}
 	}
 	slices.SortStableFunc(found, func(a, b credential) int { return cmp.Compare(b.server, a.server) })

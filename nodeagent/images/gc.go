@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/distribution/reference"
 	"golang.org/x/sys/unix"
@@ -21,6 +22,7 @@ const (
 type Collector struct {
 	Images internalapi.ImageManagerService
 
+	mu    sync.Mutex
 	there map[string]bool // IDs, at the last call; nil: there was none
 	usage func(path string) (capacity, used uint64, err error)
 }
@@ -30,6 +32,17 @@ type Collector struct {
 // below 80 %. One that is new since the last call stays: it may be on its way from an
 // archive, or to a container that is about to be made. It returns how many it removed.
 func (c *Collector) Collect(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool) (int, error) {
+	return c.collect(ctx, containers, keep, gcAbove, gcBelow)
+}
+
+// CollectAll is Collect however full the disk is, and goes on until no such image is left.
+func (c *Collector) CollectAll(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool) (int, error) {
+	return c.collect(ctx, containers, keep, 0, 0)
+}
+
+func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool, above, below uint64) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	svc := c.Images
 	list, err := svc.ListImages(ctx, nil)
 	if err != nil {
@@ -56,12 +69,12 @@ func (c *Collector) Collect(ctx context.Context, containers []*runtimeapi.Contai
 	if err != nil {
 		return 0, fmt.Errorf("image file system %s: %w", mount, err)
 	}
-	if capacity == 0 || used*100 < capacity*gcAbove {
+	if capacity == 0 || used*100 < capacity*above {
 		return 0, nil
 	}
 	removed := 0
 	for _, im := range garbage(list, containers, keep) {
-		if used*100 < capacity*gcBelow {
+		if used*100 < capacity*below {
 			break
 		}
 		if err := svc.RemoveImage(ctx, &runtimeapi.ImageSpec{Image: im.Id}); err != nil {

@@ -14,6 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/providers"
 )
 
 var (
@@ -51,6 +53,8 @@ type Puller struct {
 	Images   internalapi.ImageManagerService
 	Pulled   *Pulled
 	Imported func(id string) bool // whether an archive on this node has the image, for every pod
+
+	Providers []*providers.Provider
 }
 
 // Secrets are a pod's pull secrets.
@@ -58,6 +62,10 @@ type Secrets struct {
 	Read []*v1.Secret
 	// Away are those that the API could not give now.
 	Away []types.NamespacedName
+
+	// Account is the pod's ServiceAccount, for providers that want it; AccountName names it.
+	Account     providers.Account
+	AccountName types.NamespacedName
 }
 
 // Ensure sees that an image is present as its pull policy says, which may be
@@ -76,6 +84,17 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 	with, unread := credentials(secrets.Read, image)
 	if st.GetImage() != nil && policy != v1.PullAlways {
 		if p.Imported(st.Image.Id) || p.Pulled.allows(image, st.Image.Id, with, secrets.Away) {
+			return Outcome{Image: st.Image, Present: true}, nil
+		}
+	}
+	if st.GetImage() != nil || policy != v1.PullNever {
+		more, failed := p.provided(ctx, image, secrets)
+		with, unread = append(with, more...), errors.Join(unread, failed)
+		var away []types.NamespacedName
+		if failed != nil {
+			away = append(away, types.NamespacedName{Namespace: secrets.AccountName.Namespace, Name: accountRef(secrets.AccountName.Name)})
+		}
+		if st.GetImage() != nil && policy != v1.PullAlways && p.Pulled.allows(image, st.Image.Id, more, away) {
 			return Outcome{Image: st.Image, Present: true}, nil
 		}
 	}
@@ -113,10 +132,16 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 func (p *Puller) pull(ctx context.Context, spec *runtimeapi.ImageSpec, with []credential, sandbox *runtimeapi.PodSandboxConfig) (id string, by *secretRef, err error) {
 	for _, c := range with {
 		id, perr := p.Images.PullImage(ctx, spec, c.auth, sandbox)
-		if perr == nil {
+		switch {
+		case perr == nil && c.secret == secretRef{}:
+			return id, nil, nil
+		case perr == nil:
 			return id, &c.secret, nil
+		case c.provider != "":
+			perr = fmt.Errorf("with credential provider %s: %w", c.provider, perr)
+		default:
+			perr = fmt.Errorf("with pull secret %s: %w", c.secret.Name, perr)
 		}
-		perr = fmt.Errorf("with pull secret %s: %w", c.secret.Name, perr)
 		if err != nil {
 			perr = fmt.Errorf("%w; %w", err, perr)
 		}
