@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
+	"github.com/tripod-cluster/tripod/internal/staticpod"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
@@ -85,6 +86,18 @@ func (c *cluster) expect(lines string) {
 		if len(f) == 3 && c.passes(f[0], f[1]) != (f[2] == "yes") {
 			c.t.Errorf("%s to %s: want %s", f[0], f[1], f[2])
 		}
+	}
+}
+
+func TestANodeIsToldOfAStaticPodByTheUIDThatItKnows(t *testing.T) {
+	c := newCluster(t)
+	uid := staticpod.UID("shop", "web", nil)
+	for _, name := range []string{"shop/web", "shop/db"} { // the second only says so
+		c.pods[name].Annotations = map[string]string{v1.MirrorPodAnnotationKey: uid}
+	}
+	c.policy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress]}}`)
+	if web, db := c.State("node-10.0.0.1").Pods, c.State("node-10.0.0.2").Pods; web[uid] == nil || db["shop/db"] == nil {
+		t.Errorf("got %v and %v", web, db)
 	}
 }
 

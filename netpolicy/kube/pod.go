@@ -8,6 +8,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/tripod-cluster/tripod/internal/staticpod"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
@@ -28,6 +29,9 @@ func podOf(o *v1.Pod) *pod {
 		return nil
 	}
 	p := &pod{uid: string(o.UID), namespace: o.Namespace, name: o.Name, node: o.Spec.NodeName, labels: o.Labels}
+	if uid := o.Annotations[v1.MirrorPodAnnotationKey]; staticpod.Is(uid, o.Namespace, o.Name) {
+		p.uid = uid // by which its node knows it
+	}
 	for _, ip := range o.Status.PodIPs {
 		if a, err := netip.ParseAddr(ip.IP); err == nil {
 			p.addrs = append(p.addrs, a.Unmap())

@@ -60,7 +60,7 @@ func (x *Index) State(node string) *netpolicy.State {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	st := &netpolicy.State{Any: len(x.policies) > 0, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{}, Sets: map[string]*netpolicy.Set{}}
-	for uid, p := range x.onNode[node] {
+	for _, p := range x.onNode[node] {
 		nsLabels, known := x.namespaces[p.namespace]
 		if !known && len(x.policies[clusterWide]) > 0 {
 			continue // which of them are about it depends on its namespace's labels: it waits
@@ -77,7 +77,7 @@ func (x *Index) State(node string) *netpolicy.State {
 				st.Sets[set] = x.members(set)
 			}
 		}
-		st.Pods[uid] = p.record
+		st.Pods[p.uid] = p.record
 	}
 	if w := x.watchers[node]; w != nil {
 		x.use(node, w, st.Sets)

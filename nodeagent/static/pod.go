@@ -1,0 +1,138 @@
+// Package static reads the pods that a node runs by files of its own, and makes the mirrors by which the API shows them.
+package static
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"go.yaml.in/yaml/v2"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	podutil "k8s.io/kubernetes/pkg/api/pod"
+	"k8s.io/kubernetes/pkg/apis/core"
+	corev1 "k8s.io/kubernetes/pkg/apis/core/v1"
+	"k8s.io/kubernetes/pkg/apis/core/validation"
+	kjson "sigs.k8s.io/json"
+	kyaml "sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/internal/staticpod"
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
+)
+
+const (
+	hashAnnotation = "kubernetes.io/config.hash"
+	// FileAnnotation has the name of the file that a static pod is from.
+	FileAnnotation = "tripod.dev/file"
+)
+
+// systemPriorities are those of the classes that every cluster has. A node cannot look up others.
+var systemPriorities = map[string]int32{"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
+
+// Parse reads the pods of a file, in YAML or JSON, for a node: with the API's defaults, and checked as it would.
+func Parse(text []byte, file, node string) ([]*v1.Pod, error) {
+	var out []*v1.Pod
+	documents := yaml.NewDecoder(bytes.NewReader(text))
+	documents.SetStrict(true) // refuses a key given twice
+	for {
+		var document any
+		switch err := documents.Decode(&document); {
+		case errors.Is(err, io.EOF):
+			return out, nil
+		case err != nil:
+			return nil, err
+		case document == nil:
+			continue
+		}
+		pod, err := decode(document)
+		if err == nil {
+			err = complete(pod, file, node)
+		}
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, pod)
+	}
+}
+
+func decode(document any) (*v1.Pod, error) {
+	text, err := yaml.Marshal(document)
+	if err == nil {
+		text, err = kyaml.YAMLToJSON(text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var kind metav1.TypeMeta
+	if json.Unmarshal(text, &kind) != nil || kind.Kind != "Pod" || kind.APIVersion != "v1" {
+		return nil, errors.New("it is no pod: it must have apiVersion v1 and kind Pod")
+	}
+	pod := &v1.Pod{}
+	unknown, err := kjson.UnmarshalStrict(text, pod)
+	return pod, errors.Join(append(unknown, err)...)
+}
+
+// complete makes of what was written the pod that runs.
+func complete(pod *v1.Pod, file, node string) error {
+	if pod.Name == "" {
+		return errors.New("a pod has no metadata.name")
+	}
+	// Of one that was saved from the API, the rest is about that one.
+	pod.ObjectMeta = metav1.ObjectMeta{Name: pod.Name + "-" + node, Namespace: cmp.Or(pod.Namespace, metav1.NamespaceDefault), Labels: pod.Labels, Annotations: pod.Annotations}
+	pod.Spec.NodeName, pod.Status = node, v1.PodStatus{}
+	delete(pod.Annotations, v1.MirrorPodAnnotationKey)
+	content, err := json.Marshal(pod) // before the defaults, which an upgrade may add to
+	if err != nil {
+		return err
+	}
+	pod.UID = types.UID(staticpod.UID(pod.Namespace, pod.Name, content))
+	for key, value := range map[string]string{pods.SourceAnnotation: "file", hashAnnotation: string(pod.UID), FileAnnotation: file} {
+		metav1.SetMetaDataAnnotation(&pod.ObjectMeta, key, value)
+	}
+	// Nothing would put it elsewhere.
+	pod.Spec.Tolerations = append(pod.Spec.Tolerations, v1.Toleration{Operator: v1.TolerationOpExists, Effect: v1.TaintEffectNoExecute})
+	if priority, ok := systemPriorities[pod.Spec.PriorityClassName]; ok {
+		pod.Spec.Priority = &priority
+	}
+	corev1.SetObjectDefaults_Pod(pod)
+	pod.Status.Phase = v1.PodPending
+	if err := check(pod); err != nil {
+		return fmt.Errorf("pod %s: %w", pod.Name, err)
+	}
+	return nil
+}
+
+func check(pod *v1.Pod) error {
+	var p core.Pod
+	if err := corev1.Convert_v1_Pod_To_core_Pod(pod.DeepCopy(), &p, nil); err != nil {
+		return err
+	}
+	if errs := validation.ValidatePodCreate(&p, podutil.GetValidationOptionsFromPodSpecAndMeta(&p.Spec, nil, &p.ObjectMeta, nil)); len(errs) > 0 {
+		return errs.ToAggregate()
+	}
+	names, what, err := podutil.HasAPIObjectReference(&p)
+	if names {
+		return fmt.Errorf("it runs without the API, and cannot have %s: use files of the host, by hostPath", what)
+	}
+	return err
+}
+
+// Mirror is the object that shows a static pod in the API. node is its Node, without which it is no more.
+func Mirror(pod *v1.Pod, node *v1.Node) *v1.Pod {
+	m := pod.DeepCopy()
+	m.UID, m.Status = "", v1.PodStatus{}
+	m.Spec.Priority = nil // the API says which that is
+	m.Annotations[v1.MirrorPodAnnotationKey] = string(pod.UID)
+	m.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID, Controller: new(true)}}
+	return m
+}
+
+// Mirrored returns the UID of the static pod that a pod of the API shows; false: it is no mirror.
+func Mirrored(pod *v1.Pod) (types.UID, bool) {
+	uid, ok := pod.Annotations[v1.MirrorPodAnnotationKey]
+	return types.UID(uid), ok
+}
