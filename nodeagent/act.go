@@ -88,7 +88,7 @@ func (w *worker) stopSandbox(ctx context.Context, id string) error {
 }
 
 func (w *worker) prepare(ctx context.Context, in pods.Input) {
-	pod, limits := in.Pod, limitsOf(in.Pod, in.Observed)
+	pod, limits := in.Pod, w.a.limitsOf(in.Pod, in.Observed)
 	err := podfiles.MakeDir(cri.LogDir(w.a.cfg.PodLogsDir, w.ref))
 	if err != nil {
 		w.warn(pod, "FailedCreatePodContainer", "unable to make the directory of its logs: "+err.Error())
@@ -181,11 +181,13 @@ func (a *Agent) runtimeHandler(ctx context.Context, pod *v1.Pod) (string, error)
 	if pod.Spec.RuntimeClassName == nil || *pod.Spec.RuntimeClassName == "" {
 		return "", nil
 	}
-	rc, err := a.cfg.Client.NodeV1().RuntimeClasses().Get(ctx, *pod.Spec.RuntimeClassName, metav1.GetOptions{})
-	if err != nil {
-		return "", fmt.Errorf("runtime class %s: %w", *pod.Spec.RuntimeClassName, err)
-	}
-	return rc.Handler, nil
+	return recalling(a, pod, theHandler, func() (string, error) {
+		rc, err := a.cfg.Client.NodeV1().RuntimeClasses().Get(ctx, *pod.Spec.RuntimeClassName, metav1.GetOptions{})
+		if err != nil {
+			return "", fmt.Errorf("runtime class %s: %w", *pod.Spec.RuntimeClassName, err)
+		}
+		return rc.Handler, nil
+	})
 }
 
 // pullImage sees, aside, that a container's image and those it mounts as volumes
@@ -303,6 +305,20 @@ func (w *worker) imagesArrived() {
 }
 
 func (w *worker) pullSecrets(ctx context.Context, pod *v1.Pod) (out images.Secrets) {
+	out.AccountName = types.NamespacedName{Namespace: pod.Namespace, Name: pod.Spec.ServiceAccountName}
+	out.Account = func(ctx context.Context, audience string) (*v1.ServiceAccount, string, error) {
+		if pod.Spec.ServiceAccountName == "" {
+			return nil, "", nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, objectTimeout)
+		defer cancel()
+		sa, err := w.a.cfg.Client.CoreV1().ServiceAccounts(pod.Namespace).Get(ctx, pod.Spec.ServiceAccountName, metav1.GetOptions{})
+		if err != nil {
+			return nil, "", err
+		}
+		token, err := w.a.volumes.Tokens().Get(ctx, pod, audience, 0)
+		return sa, token.Token, err
+	}
 	for _, r := range pod.Spec.ImagePullSecrets {
 		s, err := w.a.objects.Secret(ctx, pod.Namespace, r.Name)
 		if err != nil {
@@ -387,6 +403,9 @@ func (w *worker) finish() error {
 	w.a.unlinkLogs(w.ref)
 	if err := mounts.Remove(cri.LogDir(w.a.cfg.PodLogsDir, w.ref)); err != nil {
 		w.log.Warn("logs of a removed pod left", "err", err)
+	}
+	if err := os.Remove(w.a.verdictFile(w.ref.UID)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		w.log.Warn("why a removed pod ended is left on the disk", "err", err)
 	}
 	w.log.Info("pod removed")
 	return nil

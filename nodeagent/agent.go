@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -24,11 +25,13 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/env"
+	"github.com/tripod-cluster/tripod/nodeagent/eviction"
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/probes"
+	"github.com/tripod-cluster/tripod/nodeagent/static"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
@@ -44,6 +47,7 @@ type podCgroups interface {
 	Ensure(types.UID, v1.PodQOSClass, cgroups.Limits) error
 	EnsureClasses(cgroups.Classes) error
 	WorkingSet(types.UID, v1.PodQOSClass) (int64, error)
+	Tasks(types.UID, v1.PodQOSClass) (int64, error)
 	Remove(types.UID) error
 	Pods() []types.UID
 }
@@ -75,9 +79,21 @@ type Agent struct {
 	started    atomic.Bool
 	lastSync   atomic.Pointer[time.Time] // the sync loop's last turn; nil before the first
 	runtimeErr atomic.Pointer[error]
+	closing    atomic.Bool // the host shuts down
 	listed     atomic.Bool // the API has told which pods there are
 
 	misshared bool // told; for the sync loop alone
+
+	garbage   *images.Collector
+	evictions *prometheus.CounterVec
+	diskShort atomic.Bool
+	cleared   time.Time     // when a disk that is short was last rid of what nobody needs; for its goroutine alone
+	settle    time.Duration // settleAfter
+
+	statics statics
+
+	telling sync.Mutex // one pod at a time is taken, whichever source has it
+	heard   bool       // under telling: the API has listed the pods
 
 	admitting sync.Mutex // one decision at a time about who gets the node's resources
 
@@ -94,7 +110,7 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{cfg: cfg, pods: newPodCache(), disks: newDiskUse(), turns: newTurns(), objects: newObjects(cfg.Client), workers: map[types.UID]*worker{}, reborn: map[types.UID]*v1.Pod{}}
+	a := &Agent{cfg: cfg, pods: newPodCache(), disks: newDiskUse(), settle: settleAfter, turns: newTurns(), objects: newObjects(cfg.Client), workers: map[types.UID]*worker{}, reborn: map[types.UID]*v1.Pod{}}
 	if a.runtime, err = cri.Dial(cfg.CRIEndpoint); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
@@ -109,6 +125,7 @@ func New(cfg Config) (*Agent, error) {
 	a.cgroups = groups
 	a.volumes = volumes.New(filepath.Join(cfg.RootDir, "pods"), cfg.Client, images.NewMounter(a.runtime, a.runtime.Conn()), a.facts, cfg.Logger, cfg.Volumes...)
 	a.volumes.GoBy(cfg.Now)
+	a.volumes.Alone = a.alone
 	a.volumes.Warn = func(pod *v1.Pod, reason, message string) { a.event(pod, v1.EventTypeWarning, reason, message) }
 	a.volumes.Note = func(about apiruntime.Object, reason, message string) {
 		a.events.Event(about, v1.EventTypeNormal, reason, message)
@@ -119,22 +136,29 @@ func New(cfg Config) (*Agent, error) {
 	a.status = status.NewManager(cfg.Client, cfg.Logger, a.podAnswered)
 	a.importer = &images.Importer{Dirs: []string{cfg.SystemImages, cfg.ImagesDir}, StateFile: filepath.Join(cfg.RootDir, "imported-images.json"),
 		Images: a.runtime, Log: cfg.Logger, Pin: images.NewPinner(a.runtime, a.runtime.Conn()).Pin, Imported: a.imported, Failed: a.importFailed}
-	a.puller = &images.Puller{Images: a.runtime, Pulled: images.OpenPulled(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger), Imported: a.importer.Holds}
+	a.puller = &images.Puller{Images: a.runtime, Pulled: images.OpenPulled(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger), Imported: a.importer.Holds, Providers: cfg.Providers}
 	if a.node, err = node.New(node.Config{
 		Name: cfg.NodeName, Client: cfg.Client, IPs: func() []netip.Addr { return cfg.NodeIPs }, Capacity: cfg.Capacity, Reserved: cfg.SystemReserved, EvictionHard: cfg.EvictionHard,
+		Eviction: cfg.Eviction, PodsMemory: groups.AllWorkingSet, PodsPIDs: groups.AllTasks,
 		Labels: cfg.NodeLabels, Taints: cfg.NodeTaints, MaxPods: cfg.MaxPods, DaemonPort: cfg.DaemonPort, RootDir: cfg.RootDir,
 		Runtime: a.runtime, Health: a.canSync, Network: a.networkReady, VolumesInUse: cfg.VolumesInUse, Log: cfg.Logger,
 	}); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
 	memory := a.node.Capacity()[v1.ResourceMemory]
-	a.host = cri.Host{Memory: memory.Value(), HugePages: cgroups.HugePages(), V2: groups.V2()}
+	a.host = cri.Host{Memory: memory.Value(), HugePages: cgroups.HugePages(), V2: groups.V2(), PodPIDs: cfg.PodPIDs, Protect: cfg.ProtectMemory, Throttle: cfg.ThrottleMemory, SeccompDefault: cfg.SeccompDefault}
 	_, err = os.Stat("/sys/kernel/security/apparmor/profiles")
 	a.apparmor = err == nil
 	if a.sysctls, err = unmet.AllowSysctls(cfg.Sysctls); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
+	a.statics.dir, a.statics.kick, a.statics.mirrors = static.Dir{Path: cfg.StaticPods, Node: cfg.NodeName}, make(chan struct{}, 1), map[types.UID]*v1.Pod{}
+	a.garbage = &images.Collector{Images: a.runtime}
 	a.metrics = newMetrics(a, cfg.Registerer)
+	a.evictions = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kubelet_evictions", Help: "Pods that were ended since the node was short of something."}, []string{"eviction_signal"})
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(a.evictions)
+	}
 	return a, nil
 }
 
@@ -168,9 +192,21 @@ func (a *Agent) Run(ctx context.Context) error {
 		})
 	}
 	a.mu.Unlock()
+	last := a.shelved()
+	a.withhold(last)
+	a.syncStatic(last) // before the pods of the API, which take what room is left
 	synced := a.watch(ctx, &wg)
+	wg.Go(func() { a.keepMirrors(ctx) })
+	wg.Go(func() {
+		if sleep(ctx, aloneAfter) {
+			a.goAlone(last)
+		}
+	})
 	wg.Go(func() { a.keepHouse(ctx) })
 	wg.Go(func() { a.watchDisks(ctx) })
+	wg.Go(func() { a.watchPressure(ctx, v1.NodeMemoryPressure, memoryPace) })
+	wg.Go(func() { a.watchPressure(ctx, v1.NodePIDPressure, pidPace) })
+	wg.Go(func() { a.watchPressure(ctx, v1.NodeDiskPressure, 1) })
 	a.syncLoop(ctx, synced)
 	cancel()
 	a.mu.Lock()
@@ -217,8 +253,8 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 			if t, ok := o.(cache.DeletedFinalStateUnknown); ok {
 				o = t.Obj
 			}
-			if p, ok := o.(*v1.Pod); ok {
-				a.podRemoved(p)
+			if p, ok := o.(*v1.Pod); ok && !a.mirrorTold(p, false) {
+				a.podRemoved(fromAPI(p))
 			}
 		},
 	})
@@ -256,15 +292,31 @@ func (a *Agent) podAnswered(p *v1.Pod) {
 	w := a.workers[p.UID]
 	a.mu.Unlock()
 	if w != nil && !w.isGone() {
-		w.told(a.pods.told(p))
+		w.told(a.pods.told(fromAPI(p)))
 	}
 }
 
 // podTold takes a pod from the watch.
 func (a *Agent) podTold(p *v1.Pod) {
-	if p.Spec.NodeName != a.cfg.NodeName {
+	if p.Spec.NodeName != a.cfg.NodeName || a.mirrorTold(p, true) {
 		return
 	}
+	a.telling.Lock()
+	defer a.telling.Unlock()
+	a.take(fromAPI(p))
+}
+
+// fromAPI is a pod of the API without what only the agent may say of it.
+func fromAPI(p *v1.Pod) *v1.Pod {
+	if _, says := p.Annotations[pods.SourceAnnotation]; says {
+		p = p.DeepCopy()
+		delete(p.Annotations, pods.SourceAnnotation)
+	}
+	return p
+}
+
+// take has a pod run, or go on as it is now, wherever it is from. a.telling is held.
+func (a *Agent) take(p *v1.Pod) {
 	a.mu.Lock()
 	w := a.workers[p.UID]
 	if w != nil && w.isGone() {
@@ -287,7 +339,9 @@ func (a *Agent) podTold(p *v1.Pod) {
 	if !fresh {
 		return
 	}
-	if r := a.admission(p); r != nil {
+	if s, ok := a.condemned(p.UID); ok {
+		w.end(s)
+	} else if r := a.admission(p); r != nil {
 		a.event(p, v1.EventTypeWarning, r.reason, r.message)
 		w.fail(r.reason, "Pod was rejected: "+r.message, 0)
 	}
@@ -315,11 +369,14 @@ func (a *Agent) admission(p *v1.Pod) *refusal {
 	if r := a.refuse(p); r != nil {
 		return r
 	}
+	if why := eviction.Unwelcome(p, a.node.Pressed()); why != "" {
+		return &refusal{eviction.Reason, why}
+	}
 	r := admit(p, a.allocated(p.UID), a.nodeForAdmission())
 	if r != nil && a.lookAgain() {
 		r = admit(p, a.allocated(p.UID), a.nodeForAdmission())
 	}
-	if r != nil {
+	if r != nil && !a.makeRoom(p) {
 		return r
 	}
 	a.allocations.grant(p)
@@ -398,9 +455,17 @@ func (a *Agent) forget(w *worker) {
 	again := a.reborn[w.uid()]
 	delete(a.reborn, w.uid())
 	a.mu.Unlock()
+	a.statics.changed()
 	if again != nil {
 		a.podTold(again)
 	}
+}
+
+// worker is that of a pod; nil: it has none.
+func (a *Agent) worker(uid types.UID) *worker {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.workers[uid]
 }
 
 func (a *Agent) poke(uid types.UID) {
@@ -443,7 +508,7 @@ func (a *Agent) hostIPs() []string {
 
 // facts is what environment and downward API of a pod are read from.
 func (a *Agent) facts(pod *v1.Pod) env.Facts {
-	f := env.Facts{NodeName: a.cfg.NodeName, HostIPs: a.hostIPs(), Allocatable: a.node.Allocatable(), Objects: a.objects,
+	f := env.Facts{NodeName: a.cfg.NodeName, HostIPs: a.hostIPs(), Allocatable: a.node.Allocatable(), Objects: podObjects{a, pod},
 		VolumesDir: filepath.Join(a.volumes.PodDir(pod.UID), "volumes")}
 	if a.servicesKnown() {
 		f.Services, _ = a.cfg.Services.Lister().List(labels.Everything()) // from memory: no error

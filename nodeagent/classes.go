@@ -11,8 +11,12 @@ import (
 // granted: what one asks for is there also when others want all. It sees to the whole
 // again and again, since pods come and go, and an earlier noded shared otherwise.
 func (a *Agent) classes() {
-	var burstable int64
+	var burstable, least, low int64
 	for _, p := range a.allocated("") {
+		if a.host.Protect { // the kernel protects no more of a pod than of all above it
+			l := a.host.PodLimits(p)
+			least, low = least+l.MemoryMin, low+l.MemoryLow
+		}
 		if cri.QOS(p) == v1.PodQOSBurstable {
 			cpu := requests(p)[v1.ResourceCPU]
 			burstable += cpu.MilliValue()
@@ -21,8 +25,8 @@ func (a *Agent) classes() {
 	all := a.node.ForPods()
 	cpu, memory := all[v1.ResourceCPU], all[v1.ResourceMemory]
 	err := a.cgroups.EnsureClasses(cgroups.Classes{
-		All:       cgroups.Limits{CPUShares: cri.Shares(cpu.MilliValue()), MemoryBytes: memory.Value(), NoSwap: true},
-		Burstable: cgroups.Limits{CPUShares: cri.Shares(burstable)},
+		All:       cgroups.Limits{CPUShares: cri.Shares(cpu.MilliValue()), MemoryBytes: memory.Value(), NoSwap: true, Pids: a.node.PIDsForPods(), MemoryMin: least, MemoryLow: least + low},
+		Burstable: cgroups.Limits{CPUShares: cri.Shares(burstable), MemoryLow: low},
 	})
 	if err != nil && !a.misshared {
 		a.cfg.Logger.Warn("the host is not shared among pods as it shall be, will try again", "err", err)

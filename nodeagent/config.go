@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
+	"github.com/tripod-cluster/tripod/nodeagent/providers"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -22,6 +23,8 @@ type Network interface {
 	// Ready returns nil when pods that are not on the host's network can be
 	// given an address, and otherwise what is missing.
 	Ready() error
+	// Withhold keeps new pods from these addresses, and from no others.
+	Withhold(addrs []string) error
 }
 
 // Config is what an Agent needs. Zero values of optional fields take the
@@ -44,8 +47,22 @@ type Config struct {
 	Capacity       v1.ResourceList // overrides what is measured: cpu, memory, pods, ephemeral-storage
 	SystemReserved v1.ResourceList // taken from capacity to give allocatable
 	EvictionHard   node.Thresholds // what must be left of resources
-	NodeLabels     map[string]string
-	NodeTaints     []v1.Taint // set only when the Node is first registered
+	Eviction       node.Eviction
+	// SoftEvictionGrace is the most that a pod is given to end when a soft threshold ends it.
+	SoftEvictionGrace time.Duration
+	PodPIDs           int64   // most processes and threads of one pod; 0: any number
+	ProtectMemory     bool    // see cri.Host
+	ThrottleMemory    float64 // likewise
+	SeccompDefault    bool    // containers without a profile have the runtime's
+
+	Providers []*providers.Provider // of registries' logins
+
+	StaticPods  string // their directory; "": none
+	Remember    Remember
+	LocalDriver string // the CSI driver whose volumes no other host can have
+
+	NodeLabels map[string]string
+	NodeTaints []v1.Taint // set only when the Node is first registered
 
 	ClusterDomain string   // default cluster.local
 	ClusterDNS    []string // may be empty: ClusterFirst pods then use the host's resolvers

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/eviction"
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/usage"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
@@ -183,7 +184,7 @@ func (a *Agent) evictOverLimit(ctx context.Context) {
 			}
 		}
 		if why := eviction.OverLimit(p, use); why != "" {
-			a.evict(p, why)
+			a.evict(p, pods.Stop{Grace: evictGrace, Reason: eviction.Reason, Message: why})
 		}
 	}
 }
@@ -223,18 +224,6 @@ func (a *Agent) written(ctx context.Context, limited []*v1.Pod) map[types.UID]ma
 		}
 	}
 	return out
-}
-
-func (a *Agent) evict(p *v1.Pod, why string) {
-	a.mu.Lock()
-	w := a.workers[p.UID]
-	a.mu.Unlock()
-	if w == nil {
-		return
-	}
-	a.cfg.Logger.Warn("pod evicted", "pod", p.Namespace+"/"+p.Name, "why", why)
-	a.event(p, v1.EventTypeWarning, eviction.Reason, why)
-	w.fail(eviction.Reason, why, evictGrace)
 }
 
 // volumeStats are the volumes of a pod, as far as they were measured, in the form of /stats/summary.

@@ -13,6 +13,8 @@
 //
 //	cri          the runtime client, and pod spec to CRI configuration
 //	pods         the state machine of a pod: observed state to one transition
+//	static       pods in files of the node, and their mirrors
+//	recall       what is kept of a pod for a start without the API
 //	unmet        what a pod asks for and does not get here
 //	status       observed state to v1.PodStatus
 //	probes       liveness, readiness and startup probes
@@ -23,10 +25,11 @@
 //	tokens       ServiceAccount tokens that are bound to pods
 //	blockdevice  file systems of devices: made where there is nothing, checked, mounted
 //	usage        how much lies in directories, how full file systems are
-//	eviction     which pods end since they take more than they may
+//	eviction     which pods end since they take more than they may, or than there is
 //	mounts       what is mounted where, and removal that stops at mounts
 //	env          the environment of a container
 //	images       archives imported from a directory, presence, pulls, mounts, garbage
+//	providers    programs of the host that have the logins of registries
 //	cgroups      driver detection and the cgroup of a pod
 //	node         Node object, conditions, Lease
 //
@@ -36,6 +39,7 @@
 //	network      the pod network
 //	clusterdns   the cluster's names
 //	clustertime  the time by the clock of the API's peers
+//	shutdown     holds up the host's shutdown until pods have ended
 //	server       the HTTPS API on 10250
 //	plugins      programs that add to what the node can do, taken in by their sockets
 //	csi          CSI drivers of the node, and what the cluster is told of them

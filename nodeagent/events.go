@@ -1,11 +1,14 @@
 package nodeagent
 
 import (
+	"cmp"
+
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes/scheme"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/probes"
 )
 
@@ -21,9 +24,13 @@ func (a *Agent) startEvents() (stop func()) {
 }
 
 func (a *Agent) event(pod *v1.Pod, kind, reason, message string) {
-	if pod != nil {
-		a.events.Event(pod, kind, reason, message)
+	if pod == nil {
+		return
 	}
+	if pods.Static(pod) { // kubectl describe looks for them by the UID that the API has
+		pod = cmp.Or(a.mirrorOf(pod.UID), pod)
+	}
+	a.events.Event(pod, kind, reason, message)
 }
 
 func (a *Agent) probed(pod *v1.Pod, k probes.Kind, r probes.Result, message string) {

@@ -31,7 +31,6 @@ func (a *Agent) keepHouse(ctx context.Context) {
 	t := time.NewTicker(houseEvery)
 	defer t.Stop()
 	var collected time.Time
-	garbage := images.Collector{Images: a.runtime}
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,30 +44,39 @@ func (a *Agent) keepHouse(ctx context.Context) {
 			continue
 		}
 		collected = time.Now()
-		list, err := a.runtime.ListContainers(ctx, nil)
-		if err != nil {
-			continue
+		a.collectImages(ctx, false)
+	}
+}
+
+// collectImages removes images that nobody uses: as many as make room on a disk that fills up, or all.
+func (a *Agent) collectImages(ctx context.Context, all bool) {
+	list, err := a.runtime.ListContainers(ctx, nil)
+	if err != nil {
+		return
+	}
+	keep := a.importer.Names()
+	keep[a.cfg.SandboxImage] = true
+	for _, id := range a.parts.UsedImages() {
+		keep[id] = true
+	}
+	for _, p := range a.Pods().AllPods() { // also of those that have no container yet, or none now
+		for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+			keep[images.NameOf(c.Image)] = true
 		}
-		keep := a.importer.Names()
-		keep[a.cfg.SandboxImage] = true
-		for _, id := range a.parts.UsedImages() {
-			keep[id] = true
-		}
-		for _, p := range a.Pods().AllPods() { // also of those that have no container yet, or none now
-			for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
-				keep[images.NameOf(c.Image)] = true
-			}
-		}
-		n, err := garbage.Collect(ctx, list, keep)
-		if err != nil && ctx.Err() == nil {
-			a.cfg.Logger.Warn("unused images not removed", "err", err)
-		}
-		if n > 0 {
-			a.cfg.Logger.Info("unused images removed", "count", n)
-		}
-		if err := a.puller.Pulled.Prune(ctx, a.runtime); err != nil && ctx.Err() == nil {
-			a.cfg.Logger.Warn("records of pulled images not cleaned", "err", err)
-		}
+	}
+	collect := a.garbage.Collect
+	if all {
+		collect = a.garbage.CollectAll
+	}
+	n, err := collect(ctx, list, keep)
+	if err != nil && ctx.Err() == nil {
+		a.cfg.Logger.Warn("unused images not removed", "err", err)
+	}
+	if n > 0 {
+		a.cfg.Logger.Info("unused images removed", "count", n)
+	}
+	if err := a.puller.Pulled.Prune(ctx, a.runtime); err != nil && ctx.Err() == nil {
+		a.cfg.Logger.Warn("records of pulled images not cleaned", "err", err)
 	}
 }
 

@@ -134,23 +134,23 @@ func (a *Agent) resizeEvent(pod *v1.Pod, kind, reason, what, why string) {
 
 // limitsOf are the limits that a pod's cgroup shall have: wide enough for what
 // the pod was granted, and for what its containers are held to until they get it.
-func limitsOf(pod *v1.Pod, seen pods.Observed) cgroups.Limits {
-	l := cri.PodLimits(pod)
+func (a *Agent) limitsOf(pod *v1.Pod, seen pods.Observed) cgroups.Limits {
+	l := a.host.PodLimits(pod)
 	if len(seen.Resizing(pod)) > 0 {
-		l = l.Widest(cri.PodLimits(seen.AsRuns(pod)))
+		l = l.Widest(a.host.PodLimits(seen.AsRuns(pod)))
 	}
 	return l
 }
 
 // limited says whether the pod's cgroup, with these limits, is as it shall be.
-func limited(pod *v1.Pod, seen pods.Observed, l cgroups.Limits) bool {
-	return l == limitsOf(pod, seen) && (seen.SameForAll(pod) || len(seen.Resizing(pod)) > 0)
+func (a *Agent) limited(pod *v1.Pod, seen pods.Observed, l cgroups.Limits) bool {
+	return l == a.limitsOf(pod, seen) && (seen.SameForAll(pod) || len(seen.Resizing(pod)) > 0)
 }
 
 // limitPod sets the limits of the pod's cgroup, and notes when the pod as a
 // whole has what it was granted.
 func (w *worker) limitPod(in pods.Input) {
-	if l := limitsOf(in.Pod, in.Observed); l != w.limits {
+	if l := w.a.limitsOf(in.Pod, in.Observed); l != w.limits {
 		err := w.roomInPod(in.Pod, l.MemoryBytes)
 		if err == nil {
 			err = w.a.cgroups.Ensure(w.ref.UID, cri.QOS(in.Pod), l)

@@ -258,6 +258,12 @@ func (h hostCgroups) WorkingSet(uid types.UID, _ v1.PodQOSClass) (int64, error) 
 	return int64(h.memory[string(uid)]), nil
 }
 
+// Tasks are as many as the pod has MiB of memory.
+func (h hostCgroups) Tasks(uid types.UID, qos v1.PodQOSClass) (int64, error) {
+	n, err := h.WorkingSet(uid, qos)
+	return n >> 20, err
+}
+
 var _ podCgroups = hostCgroups{}
 
 func dial(t *testing.T, h *host) *cri.Client {

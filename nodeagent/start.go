@@ -162,8 +162,9 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	if pod.Spec.HostNetwork {
 		facts.PodIPs = w.a.hostIPs()
 	}
-	if !w.a.servicesKnown() && (pod.Spec.EnableServiceLinks == nil || *pod.Spec.EnableServiceLinks) {
-		return nil, errors.New("services have not yet been read at least once, cannot construct envvars")
+	var err error
+	if facts.Services, err = w.a.linked(pod, facts.Services); err != nil {
+		return nil, err
 	}
 	vars, err := env.Of(ctx, pod, c, facts)
 	if err != nil {
@@ -179,6 +180,9 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	gets, err := w.a.parts.Container(living, pod, c, lookup)
 	if err != nil {
 		return nil, err
+	}
+	if round := in.Round(pod); round > 0 {
+		gets.Annotations[cri.AnnotationRound] = strconv.Itoa(round)
 	}
 	mounts := gets.Mounts
 	if err := w.added(pod, c); err != nil {

@@ -60,8 +60,12 @@ func (a *Agent) syncLoop(ctx context.Context, synced func() bool) {
 				swept = time.Now()
 			}
 		}
+		a.syncStatic(nil)
 		if synced() {
-			a.listed.Store(true)
+			if !a.listed.Swap(true) {
+				a.noLongerAlone()
+				a.statics.changed()
+			}
 			a.resizes() // room may have come
 			a.classes()
 		}
@@ -126,15 +130,20 @@ func (a *Agent) orphans(refs map[types.UID]cri.Ref) {
 			refs[uid] = cri.Ref{UID: uid}
 		}
 	}
-	for uid, ref := range refs {
-		a.mu.Lock()
-		if _, ok := a.workers[uid]; !ok && a.spawn != nil {
-			w := newWorker(a, ref)
-			w.gone = true
-			a.workers[uid] = w
-			a.cfg.Logger.Info("ending what is left of a pod that is gone", "pod", ref.Namespace+"/"+ref.Name, "uid", uid)
-			a.spawn(w)
-		}
-		a.mu.Unlock()
+	for _, ref := range refs {
+		a.orphan(ref)
+	}
+}
+
+// orphan ends what there is of a pod, unless it has a worker.
+func (a *Agent) orphan(ref cri.Ref) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if _, ok := a.workers[ref.UID]; !ok && a.spawn != nil {
+		w := newWorker(a, ref)
+		w.gone = true
+		a.workers[ref.UID] = w
+		a.cfg.Logger.Info("ending what is left of a pod that is gone", "pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID)
+		a.spawn(w)
 	}
 }

@@ -40,11 +40,13 @@ type worker struct {
 	pod   *v1.Pod // as the API last told; nil when it never did
 	gone  bool    // from the API
 	stop  *pods.Stop
+	runs  bool       // a container had a process at the last look
 	known pods.Input // the maps and clocks of Step's input; the rest is filled in each time
 
 	// For run's goroutine alone.
 	times   pods.Timeline
 	limits  cgroups.Limits // of the pod's cgroup, once it is prepared
+	shelved **v1.Pod       // what was last put on its shelf, or taken off; nil: nothing yet
 	resizes bool           // the pod was told to be getting other resources
 
 	images    map[string]*runtimeapi.Image // checked for the next start, by container name
@@ -60,7 +62,7 @@ type worker struct {
 
 func newWorker(a *Agent, ref cri.Ref) *worker {
 	life, over := context.WithCancel(context.Background())
-	return &worker{
+	w := &worker{
 		a: a, ref: ref, life: life, over: over, wake: make(chan struct{}, 1), obs: cri.NewObserver(a.runtime, ref.UID, a.cfg.NodeIPs[0].Is6()),
 		log: a.cfg.Logger.With("pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID),
 		known: pods.Input{
@@ -69,6 +71,10 @@ func newWorker(a *Agent, ref cri.Ref) *worker {
 		},
 		images: map[string]*runtimeapi.Image{}, failures: map[pods.Kind]int{}, born: time.Now(), backoffTold: map[string]time.Time{}, complaints: map[string]complaint{},
 	}
+	if a.closing.Load() {
+		w.known.Pause = &pods.Stop{Since: time.Now(), Grace: minStopGrace}
+	}
+	return w
 }
 
 func (w *worker) poke() {
@@ -156,13 +162,31 @@ func (w *worker) isGone() bool {
 
 // fail ends the pod as failed.
 func (w *worker) fail(reason, message string, grace time.Duration) {
-	w.mu.Lock()
-	if w.stop == nil {
-		w.stop = &pods.Stop{Since: time.Now(), Grace: grace, Reason: reason, Message: message}
-	}
-	w.over()
-	w.mu.Unlock()
+	w.end(pods.Stop{Grace: grace, Reason: reason, Message: message})
+}
+
+// end ends the pod from now on. One that ends already does so for its own reason, and no later than this says.
+func (w *worker) end(s pods.Stop) {
+	w.lock(func() {
+		if w.stop == nil {
+			s.Since = time.Now()
+			w.stop = &s
+		}
+	})
+	w.hurry(s.Grace)
+}
+
+// hurry leaves a pod that ends no more than this time.
+func (w *worker) hurry(grace time.Duration) {
+	w.lock(func() { w.endLocked(grace) })
 	w.poke()
+}
+
+// cleaned says whether the pod's processes, volumes and control group are gone.
+func (w *worker) cleaned() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.known.Cleaned
 }
 
 // ended says whether the pod holds none of the node's resources any more.
@@ -245,13 +269,15 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		if in.Observed, err = w.obs.Observe(ctx); err != nil {
 			return time.Time{}, false, err
 		}
+		w.lock(func() { w.runs = in.Live() })
 		w.times.Date(&in.Observed, in.Now)
 		var change status.Resize
 		if in.Pod != nil {
 			in.Pod, change = w.a.granted(in.Pod)
 			w.a.allocations.held(in.Pod, &in.Observed)
-			in.LimitsChanged = in.Prepared && !limited(in.Pod, in.Observed, w.limits)
+			in.LimitsChanged = in.Prepared && !w.a.limited(in.Pod, in.Observed, w.limits)
 		}
+		w.remember(in)
 		w.watchProbes(ctx, &in)
 		d := pods.Step(in)
 		w.publish(in, d, resizing(in, change))
@@ -284,6 +310,7 @@ func (w *worker) snapshot() pods.Input {
 	}
 	in := w.known
 	in.Pod, in.Gone, in.Stop, in.Now = w.pod, w.gone, w.stop, now
+	in.DiskShort = w.a.diskShort.Load()
 	in.StoppedBoxes = maps.Clone(in.StoppedBoxes)
 	in.ImageReady = maps.Clone(in.ImageReady)
 	in.Pulling = maps.Clone(in.Pulling)
@@ -328,7 +355,7 @@ func (w *worker) watchProbes(ctx context.Context, in *pods.Input) {
 	for i := range in.Pod.Spec.Containers {
 		add(&in.Pod.Spec.Containers[i])
 	}
-	w.a.probes.Sync(ctx, in.Pod, ip, running, in.Stop != nil || in.Gone)
+	w.a.probes.Sync(ctx, in.Pod, ip, running, in.Stop != nil || in.Gone || in.Pause != nil)
 	for id, s := range w.a.probes.States(w.ref.UID) {
 		in.Probes[id] = pods.Probe{LivenessFailed: s.LivenessFailed, StartupFailed: s.StartupFailed, Started: s.Started, Grace: s.Grace, Message: s.Message}
 	}
@@ -341,7 +368,7 @@ func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
 	}
 	ready := map[string]status.Readiness{}
 	for id, s := range w.a.probes.States(w.ref.UID) {
-		ready[id] = status.Readiness{Started: s.Started, Ready: s.Ready}
+		ready[id] = status.Readiness{Started: s.Started, Ready: s.Ready && in.Pause == nil}
 	}
 	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change, HostIPs: w.a.hostIPs(), Now: w.a.cfg.Now()})
 	if w.resizes && !change.Running && in.Stop == nil && !d.Done {
@@ -349,7 +376,7 @@ func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
 	}
 	w.resizes = change.Running
 	w.a.pods.computed(w.ref.UID, st)
-	w.a.status.Set(in.Pod, st)
+	w.report(in.Pod, st)
 	for name, h := range d.Waiting {
 		if h.Reason == "CrashLoopBackOff" && w.tellAgain(name) {
 			w.a.event(in.Pod, v1.EventTypeWarning, "BackOff", "Back-off restarting failed container "+name+" in pod "+in.Pod.Name+"_"+in.Pod.Namespace+"("+string(in.Pod.UID)+")")

@@ -20,6 +20,7 @@ import (
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
@@ -72,6 +73,10 @@ func csiLeftovers(log *slog.Logger) *csivolumes.Volumes {
 // describe returns what the cluster knows of a driver, nil where that is nothing.
 func (c *csiDrivers) describe(ctx context.Context, driver string) (*storagev1.CSIDriver, error) {
 	all := c.objects.Storage().V1().CSIDrivers()
+	if driver == disks.Driver && !all.Informer().HasSynced() { // this host's own volumes wait for no peer
+		return &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{AttachRequired: ptr.To(false), FSGroupPolicy: ptr.To(storagev1.FileFSGroupPolicy),
+			VolumeLifecycleModes: []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecyclePersistent}}}, nil
+	}
 	if !cache.WaitForCacheSync(ctx.Done(), all.Informer().HasSynced) {
 		return nil, errors.New("not known yet: the API has not been reached")
 	}

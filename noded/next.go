@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/tripod-cluster/tripod/dataplane/modes"
+	"github.com/tripod-cluster/tripod/nodeagent"
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
@@ -13,7 +15,12 @@ import (
 func Check(c config.Config) error {
 	capacity, _ := c.CapacityList() // checked when the file was read
 	reserved, _ := c.ReservedList()
-	return node.CheckReserved(node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved})
+	err := node.CheckReserved(node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved})
+	if k := keeping(c, nodeagent.Config{}); (k.ProtectMemory || k.ThrottleMemory > 0) && !cgroups.Unified() {
+		err = errors.Join(err, errors.New("memoryReservationPolicy and memoryThrottlingFactor need cgroup v2, and this host has v1"))
+	}
+	_, unusable := loadProviders(c)
+	return errors.Join(err, unusable)
 }
 
 // named refuses a configuration of another node than this host joined as.

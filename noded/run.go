@@ -219,7 +219,6 @@ func (d *daemon) parts() error {
 	}
 	capacity, _ := cfg.CapacityList() // checked when the file was read
 	reserved, _ := cfg.ReservedList()
-	thresholds, _ := cfg.Thresholds()
 	taints, _ := cfg.TaintList()
 	resolvers := cfg.ClusterDNS
 	if d.dns, err = d.nameServer(reg); err != nil {
@@ -236,12 +235,12 @@ func (d *daemon) parts() error {
 		return err
 	}
 	kinds, inUse := d.allKinds(cfg)
-	d.agent, err = nodeagent.New(nodeagent.Config{
+	d.agent, err = nodeagent.New(keeping(cfg, nodeagent.Config{
 		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
-		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, EvictionHard: thresholds, NodeLabels: cfg.Labels, NodeTaints: taints,
+		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
-	})
+	}))
 	if err != nil {
 		return err
 	}
@@ -412,6 +411,7 @@ func (d *daemon) run(ctx context.Context) error {
 		f.Start(ctx.Done())
 	}
 	part("node agent", d.agent.Run)
+	part("the host's shutdown", forever(d.awaitShutdown))
 	part("CSI drivers", forever(d.csi.run))
 	part("the cluster's networks", d.followNetworks)
 	if d.nets.Has(d.nets.First().Other()) {

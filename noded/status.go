@@ -61,8 +61,10 @@ type Status struct {
 	Silent         []string          `json:"silentHosts,omitempty"` // nodes whose hosts do not answer this one
 	Policies       guard.Status      `json:"networkPolicies"`
 	Pools          []disks.Pool      `json:"pools,omitempty"`
-	Missing        []string          `json:"volumesMissing,omitempty"`       // that pods wait for, and what to do
-	Pressures      []string          `json:"pressures,omitempty"`            // what runs short, and what is free
+	Missing        []string          `json:"volumesMissing,omitempty"` // that pods wait for, and what to do
+	Pressures      []string          `json:"pressures,omitempty"`      // what runs short, and what is free
+	Static         []string          `json:"staticPodProblems,omitempty"`
+	Alone          int               `json:"podsFromMemory,omitempty"`       // that run by what the node knew last
 	Absent         string            `json:"registrationProblem,omitempty"`  // why the cluster does not have the node
 	Configuration  string            `json:"configurationProblem,omitempty"` // why the next start could not use the file
 	Doubts         string            `json:"configurationDoubts,omitempty"`  // what the file says and a node cannot have
@@ -91,7 +93,11 @@ func (s Status) Problems(now time.Time) []string {
 	if s.Doubts != "" {
 		out = append(out, "noded.yaml has what this node does without: "+s.Doubts)
 	}
+	if s.Alone > 0 {
+		out = append(out, fmt.Sprintf("no peer has answered since noded started: %d pods run as the node knew them last, without Services and tokens", s.Alone))
+	}
 	out = append(out, s.Pressures...)
+	out = append(out, s.Static...)
 	out = append(out, s.Others...)
 	out = append(out, poolProblems(s.Pools)...)
 	out = append(out, s.Missing...)
@@ -122,6 +128,7 @@ func (d *daemon) status() Status {
 	s.Missing = d.storage.driver.Missing()
 	s.Policies = d.policy.guard.Status()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.Absent())
+	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.Alone()
 	changed, doubts, err := d.next()
 	s.Changed, s.Doubts, s.Configuration = changed, text(doubts), text(err)
 	s.Balancers, s.Balancing = d.lb.Addresses(), text(d.lb.Healthy())

@@ -57,7 +57,7 @@ var rooms = []room{
 	{pkgs: []string{"scheduling/standalone"}, own: []string{"scheduling", "scheduling/profile"}, never: kubernetesMachinery, why: "it runs a scheduler against an API"},
 	{pkgs: []string{"scheduling"}, own: []string{"scheduling/..."}, never: kubernetesMachinery, why: "the scheduler sees Kubernetes clients only"},
 
-	{pkgs: []string{"nodeagent/blockdevice", "nodeagent/cgroups", "nodeagent/clustertime", "nodeagent/crilog", "nodeagent/mounts", "nodeagent/mounts/mountstest", "nodeagent/parts", "nodeagent/plugins", "nodeagent/pods", "nodeagent/tokens"}, own: []string{"internal/atomicfile", "internal/hosttool", "nodeagent/mounts"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
+	{pkgs: []string{"nodeagent/blockdevice", "nodeagent/cgroups", "nodeagent/clustertime", "nodeagent/crilog", "nodeagent/mounts", "nodeagent/mounts/mountstest", "nodeagent/parts", "nodeagent/plugins", "nodeagent/pods", "nodeagent/providers", "nodeagent/recall", "nodeagent/shutdown", "nodeagent/tokens"}, own: []string{"internal/atomicfile", "internal/hosttool", "nodeagent/mounts"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "it stands on nothing of the node agent but mounts"},
 	{pkgs: []string{"nodeagent/volumes/kind"}, own: []string{"nodeagent/pods"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "it says what a volume is, and mounts none"},
@@ -67,12 +67,13 @@ var rooms = []room{
 		why: "a kind of volume sees the host and what a volume is, never another kind, nor who asks it"},
 	{pkgs: []string{"nodeagent/volumes"}, own: []string{"internal/atomicfile", "nodeagent/env", "nodeagent/images", "nodeagent/mounts", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/tokens", "nodeagent/usage", "nodeagent/volumes/..."}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "it knows volumes, and neither the agent nor other parts"},
-	{pkgs: []string{"nodeagent/cri", "nodeagent/csi", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/node", "nodeagent/probes", "nodeagent/server", "nodeagent/status", "nodeagent/unmet"}, own: []string{"internal/atomicfile", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/crilog", "nodeagent/plugins", "nodeagent/pods"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
+	{pkgs: []string{"nodeagent/cri", "nodeagent/csi", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/node", "nodeagent/probes", "nodeagent/server", "nodeagent/status", "nodeagent/unmet"}, own: []string{"internal/atomicfile", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/crilog", "nodeagent/plugins", "nodeagent/pods", "nodeagent/providers"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "the agent puts these together; they know it not"},
 	{pkgs: []string{"nodeagent/bootstrap", "nodeagent/clusterdns", "nodeagent/config", "nodeagent/network", "nodeagent/peers"}, own: []string{"disks", "internal/atomicfile", "internal/rtnetlink", "internal/sysctl", "netrules", "networks", "nodeagent/cgroups", "nodeagent/node", "nodeagent/peers", "nodeagent/unmet", "pki"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "these run beside the agent, and without it"},
 	{pkgs: []string{"nodeagent/bandwidth"}, own: []string{"internal/rtnetlink", "nodeagent/parts"}, test: []string{"dataplane/nettest"}, never: kubernetesMachinery, why: "it is a part of pods, and knows their links alone"},
-	{pkgs: []string{"nodeagent"}, own: []string{"nodeagent/bandwidth", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/mounts", "nodeagent/node", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/probes", "nodeagent/status", "nodeagent/unmet", "nodeagent/usage", "nodeagent/volumes", "nodeagent/volumes/kind"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
+	{pkgs: []string{"nodeagent/static"}, own: []string{"internal/staticpod", "nodeagent/pods"}, why: "it reads pods as the API would, and runs none"},
+	{pkgs: []string{"nodeagent"}, own: []string{"internal/atomicfile", "nodeagent/bandwidth", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/mounts", "nodeagent/node", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/probes", "nodeagent/providers", "nodeagent/recall", "nodeagent/static", "nodeagent/status", "nodeagent/unmet", "nodeagent/usage", "nodeagent/volumes", "nodeagent/volumes/kind"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "the agent asks parts, and knows no kind of volume by name"},
 
 	{pkgs: []string{"netrules"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "the kernel's side stands alone"},
@@ -89,7 +90,7 @@ var rooms = []room{
 	{pkgs: []string{"netpolicy"}, only: nothing, why: "the model of policies needs the standard library alone"},
 	{pkgs: []string{"netpolicy/rules"}, own: []string{"netpolicy", "netrules"}, test: []string{"dataplane/..."}, never: everythingOfK8s, why: "it turns the model into rules"},
 	{pkgs: []string{"netpolicy/guard"}, own: []string{"internal/atomicfile", "netpolicy", "netpolicy/rules", "netrules"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "it keeps the model in force on a node, whoever tells it"},
-	{pkgs: []string{"netpolicy/kube"}, own: []string{"netpolicy"}, never: kubernetesMachinery, why: "it turns Kubernetes objects into the model"},
+	{pkgs: []string{"netpolicy/kube"}, own: []string{"internal/staticpod", "netpolicy"}, never: kubernetesMachinery, why: "it turns Kubernetes objects into the model"},
 	{pkgs: []string{"netpolicy/feed"}, own: []string{"netpolicy"}, never: everythingOfK8s, why: "it carries the model"},
 
 	{pkgs: []string{"disks"}, only: nothing, why: "the model of pools is for node and control plane, and knows neither CSI nor Kubernetes"},
@@ -126,6 +127,7 @@ var rooms = []room{
 // minutes that the tests of everything else must not pay for.
 var kubernetesUsers = []string{
 	"apiserver/...", "controlplane/...", "cmd/controld",
+	"nodeagent/static",     // a pod's defaults and checks alone
 	"test/conformance/...", // runs upstream's own tests
 	"test/plane",           // runs upstream's programs; only a file that no build has names them
 }
@@ -159,7 +161,7 @@ func checkImports(tr tree) ([]string, error) {
 			case within(imp, neverImported):
 				say(imp, "never, not even in tests")
 			case within(imp, []string{"k8s.io/kubernetes/..."}) && !within(f.dir, kubernetesUsers):
-				say(imp, "only apiserver, controlplane and cmd/controld do")
+				say(imp, "only apiserver, controlplane and cmd/controld do, and nodeagent/static")
 			case f.test || !strings.Contains(strings.SplitN(imp, "/", 2)[0], "."): // the standard library
 			case r.only != nil && !within(imp, r.only), within(imp, r.never):
 				say(imp, r.why)

@@ -46,14 +46,28 @@ type Config struct {
 	// Taints are KEY=VALUE:EFFECT or KEY:EFFECT, set when the node registers first.
 	Taints []string `json:"taints"`
 
-	// Capacity replaces what is measured: cpu, memory, ephemeral-storage.
+	// Capacity replaces what is measured: cpu, memory, ephemeral-storage, pid.
 	Capacity map[string]Value `json:"capacity"`
-	// SystemReserved is kept from pods: cpu, memory, ephemeral-storage.
+	// SystemReserved is kept from pods: cpu, memory, ephemeral-storage, pid.
 	SystemReserved map[string]Value `json:"systemReserved"`
 	// EvictionHard is what must be left of resources, by kubelet's signals, or the
 	// node is under pressure.
 	EvictionHard map[string]Value `json:"evictionHard"`
-	MaxPods      int              `json:"maxPods"`
+	// The next ones have kubelet's names and meanings.
+	EvictionSoft                     map[string]Value `json:"evictionSoft"`
+	EvictionSoftGracePeriod          map[string]Value `json:"evictionSoftGracePeriod"`
+	EvictionMaxPodGracePeriod        int              `json:"evictionMaxPodGracePeriod"` // seconds
+	EvictionMinimumReclaim           map[string]Value `json:"evictionMinimumReclaim"`
+	EvictionPressureTransitionPeriod Value            `json:"evictionPressureTransitionPeriod"`
+	MemoryReservationPolicy          string           `json:"memoryReservationPolicy"` // None, TieredReservation
+	MemoryThrottlingFactor           Value            `json:"memoryThrottlingFactor"`
+	PodPidsLimit                     int              `json:"podPidsLimit"`
+	ShutdownGracePeriod              Value            `json:"shutdownGracePeriod"`
+	StaticPodPath                    string           `json:"staticPodPath"` // empty: none
+	SeccompDefault                   bool             `json:"seccompDefault"`
+	// RememberPods says what is kept on the disk for pods to start while no peer answers: none, withoutSecrets, all.
+	RememberPods string `json:"rememberPods"`
+	MaxPods      int    `json:"maxPods"`
 	// AllowedUnsafeSysctls are sysctls that pods may set beside the safe ones: names, or beginnings that end in *.
 	AllowedUnsafeSysctls []string `json:"allowedUnsafeSysctls"`
 
@@ -74,6 +88,10 @@ type Config struct {
 	CRIEndpoint  string `json:"criEndpoint"`
 	CgroupDriver string `json:"cgroupDriver"`
 	SandboxImage string `json:"sandboxImage"`
+
+	// ImageCredentialProviderConfig is kubelet's file of that name, or a directory of such; empty: none.
+	ImageCredentialProviderConfig string `json:"imageCredentialProviderConfig"`
+	ImageCredentialProviderBinDir string `json:"imageCredentialProviderBinDir"`
 
 	Address    string `json:"address"` // that the node's API listens on; empty: all
 	Port       int    `json:"port"`
@@ -133,6 +151,8 @@ func (v *Value) UnmarshalJSON(b []byte) error {
 func Default() Config {
 	return Config{
 		Labels: map[string]string{}, Taints: []string{}, Capacity: map[string]Value{}, SystemReserved: map[string]Value{}, EvictionHard: map[string]Value{},
+		EvictionSoft: map[string]Value{}, EvictionSoftGracePeriod: map[string]Value{}, EvictionMinimumReclaim: map[string]Value{}, EvictionMaxPodGracePeriod: 30, EvictionPressureTransitionPeriod: "5m",
+		MemoryReservationPolicy: "None", MemoryThrottlingFactor: "0", PodPidsLimit: -1, ShutdownGracePeriod: "2m", StaticPodPath: "/etc/noded/pods", RememberPods: "withoutSecrets",
 		MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
 		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
 		Proxy:   Proxy{Mode: "nftables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true, HealthPort: 10256, StatusPort: 10249},
@@ -140,6 +160,8 @@ func Default() Config {
 
 		StateDir: "/var/lib/noded", ImagesDir: "/var/lib/noded/images",
 		CRIEndpoint: "unix:///run/containerd/containerd.sock", CgroupDriver: "auto", SandboxImage: "tripod.local/pause:1",
+		ImageCredentialProviderBinDir: "/usr/local/bin",
+
 		Port: 10250, HealthPort: 10248, LogLevel: "info",
 	}
 }
@@ -267,7 +289,9 @@ func (c Config) validate() error {
 	if _, err := c.ReservedList(); err != nil {
 		errs = append(errs, err)
 	}
-	if _, err := c.Thresholds(); err != nil {
+	oneOf("memoryReservationPolicy", c.MemoryReservationPolicy, "None", "TieredReservation")
+	oneOf("rememberPods", c.RememberPods, "none", "withoutSecrets", "all")
+	if err := c.validatePods(bad); err != nil {
 		errs = append(errs, err)
 	}
 	if _, err := c.TaintList(); err != nil {
@@ -299,27 +323,14 @@ func (c Config) ReservedList() (v1.ResourceList, error) {
 	return quantities("systemReserved", c.SystemReserved)
 }
 
-// Thresholds is EvictionHard.
-func (c Config) Thresholds() (node.Thresholds, error) {
-	m := map[string]string{}
-	for k, v := range c.EvictionHard {
-		m[k] = string(v)
-	}
-	t, err := node.ParseThresholds(m)
-	if err != nil {
-		return nil, fmt.Errorf("evictionHard: %w", err)
-	}
-	return t, nil
-}
-
 func quantities(key string, m map[string]Value) (v1.ResourceList, error) {
 	out := v1.ResourceList{}
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		s := m[name]
 		switch v1.ResourceName(name) {
-		case v1.ResourceCPU, v1.ResourceMemory, v1.ResourceEphemeralStorage:
+		case v1.ResourceCPU, v1.ResourceMemory, v1.ResourceEphemeralStorage, node.PID:
 		default:
-			return nil, fmt.Errorf("%s: %q is not one of cpu, memory, ephemeral-storage", key, name)
+			return nil, fmt.Errorf("%s: %q is not one of cpu, memory, ephemeral-storage, pid", key, name)
 		}
 		q, err := resource.ParseQuantity(string(s))
 		if err != nil || q.Sign() < 0 {

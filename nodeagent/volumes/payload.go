@@ -27,7 +27,7 @@ func definite(format string, args ...any) error { return definiteError{fmt.Error
 
 func (m *Manager) payload(ctx context.Context, pod *v1.Pod, v *v1.Volume) (map[string]file, error) {
 	f := m.facts(pod)
-	p := builder{m: m, ctx: ctx, pod: pod, facts: f, out: map[string]file{}}
+	p := builder{m: m, ctx: ctx, pod: pod, facts: f, out: map[string]file{}, made: made(m.volumeDir(pod.UID, v.Name))}
 	var err error
 	switch {
 	case v.ConfigMap != nil:
@@ -58,6 +58,7 @@ type builder struct {
 	pod   *v1.Pod
 	facts env.Facts
 	mode  os.FileMode
+	made  bool // the volume has content
 	out   map[string]file
 }
 
@@ -168,6 +169,12 @@ func (p *builder) downward(items []v1.DownwardAPIVolumeFile) error {
 }
 
 func (p *builder) token(s *v1.ServiceAccountTokenProjection) error {
+	if p.m.Alone != nil && p.m.Alone(p.pod) {
+		if p.made { // which may have one that is still good
+			return errors.New("no peer answers that could give a token")
+		}
+		return nil // nearly every pod has one, and few use it: it comes when a peer does
+	}
 	seconds := int64(0)
 	if s.ExpirationSeconds != nil {
 		seconds = *s.ExpirationSeconds

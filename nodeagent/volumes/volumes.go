@@ -47,6 +47,8 @@ type Manager struct {
 	Warn func(pod *v1.Pod, reason, message string)
 	// Note tells of a pod or claim that its volume is well. It is set before first use, and may be left nil.
 	Note func(about runtime.Object, reason, message string)
+	// Alone says whether a pod runs while no peer has answered: it starts without its tokens. It is set before first use, and may be left nil.
+	Alone func(*v1.Pod) bool
 
 	root         string
 	client       kubernetes.Interface
@@ -76,6 +78,9 @@ func New(root string, client kubernetes.Interface, images Images, facts func(*v1
 
 // GoBy makes tokens and certificates of pods be renewed by another clock than this host's: the cluster's, by which they end.
 func (m *Manager) GoBy(now func() time.Time) { m.tokens.Now, m.certificates.now = now, now }
+
+// Tokens are those of the pods, which go when a pod is released.
+func (m *Manager) Tokens() *tokens.Source { return m.tokens }
 
 // PodDir is the directory with a pod's files.
 func (m *Manager) PodDir(uid types.UID) string { return filepath.Join(m.root, string(uid)) }

@@ -20,17 +20,53 @@
 #taints: []
 
 # What the node offers to pods instead of what is measured, for example
-# {cpu: "4", memory: 8Gi, ephemeral-storage: 20Gi}.
+# {cpu: "4", memory: 8Gi, ephemeral-storage: 20Gi, pid: 30000}.
 #capacity: {}
 
-# What is kept from pods for the host itself, in the same form.
+# What is kept from pods for the host itself, in the same form. Of processes, 4096 are
+# unless pid says otherwise.
 #systemReserved: {}
 
-# What must be left of resources, or the node is under pressure and gets no new pods, as
+# What must be left of resources, or the node is under pressure and evicts pods, as
 # kubelet's evictionHard: a percentage or an amount, 0 for none. What is not named keeps
 # its default: {memory.available: 100Mi, nodefs.available: "10%", nodefs.inodesFree: "5%",
 # imagefs.available: "15%", imagefs.inodesFree: "5%", pid.available: "5%"}.
 #evictionHard: {}
+
+# Thresholds in the same form that end pods only after a time, for example
+# {memory.available: 1Gi} and {memory.available: 2m}; and the most seconds that a pod
+# then has to end.
+#evictionSoft: {}
+#evictionSoftGracePeriod: {}
+#evictionMaxPodGracePeriod: 30
+
+# How much more than a threshold must be left before evictions stop.
+#evictionMinimumReclaim: {}
+
+# How long there must have been enough before the node takes new pods again.
+#evictionPressureTransitionPeriod: 5m
+
+# On cgroup v2. TieredReservation keeps the kernel from taking back memory that pods
+# request. A factor above 0 slows a container down at that part of the way from its
+# request to its limit.
+#memoryReservationPolicy: None
+#memoryThrottlingFactor: 0
+
+# Most processes and threads of one pod. -1: any number.
+#podPidsLimit: -1
+
+# Containers without a seccomp profile get the runtime's default one.
+#seccompDefault: false
+
+# How long a shutdown of the host waits for its pods to end. 0s: it does not.
+#shutdownGracePeriod: 2m
+
+# Pods in the files of this directory run without any API. Empty: none.
+#staticPodPath: /etc/noded/pods
+
+# What is kept on the disk for pods to start at power-on while no peer answers: none,
+# withoutSecrets (pods that need a Secret wait), or all.
+#rememberPods: withoutSecrets
 
 # Most pods at a time.
 #maxPods: 110
@@ -101,6 +137,11 @@
 
 # Image archives dropped here are imported.
 #imagesDir: /var/lib/noded/images
+
+# Programs that have the logins of registries: kubelet's CredentialProviderConfig, as
+# a file or a directory of files, and where the programs are.
+#imageCredentialProviderConfig: ""
+#imageCredentialProviderBinDir: /usr/local/bin
 
 # The container runtime. cgroupDriver: auto, cgroupfs or systemd, as containerd's
 # SystemdCgroup says.

@@ -1,0 +1,43 @@
+package noded
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/nodeagent"
+	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/nodeagent/providers"
+	"github.com/tripod-cluster/tripod/nodeagent/shutdown"
+)
+
+// keeping adds to c what the file says about how pods are kept and ended.
+func keeping(cfg config.Config, c nodeagent.Config) nodeagent.Config {
+	c.EvictionHard, _ = cfg.Thresholds() // checked when the file was read
+	c.Eviction, _ = cfg.Eviction()
+	c.SoftEvictionGrace = time.Duration(cfg.EvictionMaxPodGracePeriod) * time.Second
+	c.PodPIDs = int64(max(cfg.PodPidsLimit, 0))
+	c.ProtectMemory = cfg.MemoryReservationPolicy == "TieredReservation"
+	c.ThrottleMemory, _ = cfg.ThrottlingFactor()
+	c.SeccompDefault, c.StaticPods, c.LocalDriver = cfg.SeccompDefault, cfg.StaticPodPath, disks.Driver
+	c.Providers, _ = loadProviders(cfg) // Check tells; pods that need none run
+	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
+	return c
+}
+
+func loadProviders(cfg config.Config) ([]*providers.Provider, error) {
+	list, err := providers.Load(cfg.ImageCredentialProviderConfig, cfg.ImageCredentialProviderBinDir)
+	if err != nil {
+		return nil, fmt.Errorf("imageCredentialProviderConfig: %w", err)
+	}
+	return list, nil
+}
+
+// awaitShutdown has pods end in order when the host shuts down.
+func (d *daemon) awaitShutdown(ctx context.Context) {
+	if grace, _ := d.config().ShutdownGrace(); grace > 0 {
+		shutdown.Run(ctx, shutdown.Config{Grace: grace, Close: d.agent.Close, Open: d.agent.Open, Log: d.log})
+	}
+	<-ctx.Done()
+}
