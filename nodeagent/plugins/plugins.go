@@ -57,13 +57,19 @@ type Registry struct {
 
 	// For Run's goroutine alone.
 	sockets map[string]*socket
+	leaving map[string]chan struct{} // sockets that have gone; closed when their handler knows it
 }
 
 // New makes a Registry of the sockets below dir, which may not be there yet, with who
 // takes plugins of each type.
 func New(dir string, handlers map[string]Handler, log *slog.Logger) *Registry {
-	return &Registry{dir: dir, handlers: maps.Clone(handlers), log: log, sockets: map[string]*socket{}}
+	r := &Registry{dir: dir, handlers: map[string]Handler{}, log: log, sockets: map[string]*socket{}, leaving: map[string]chan struct{}{}}
+	maps.Copy(r.handlers, handlers)
+	return r
 }
+
+// Handle has h take the plugins of one more type. It is called before Run.
+func (r *Registry) Handle(kind string, h Handler) { r.handlers[kind] = h }
 
 // Own takes in a plugin that is part of this process and serves at its endpoint for as
 // long as the process runs. It is called before Run.
@@ -142,18 +148,33 @@ func (r *Registry) look(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 			more = !slices.Contains(watched, d) && w.Add(d) == nil || more
 		}
 	}
+	for path, done := range r.leaving {
+		select {
+		case <-done:
+			delete(r.leaving, path)
+		default:
+		}
+	}
 	for path, s := range r.sockets {
 		if _, ok := found[path]; !ok {
 			close(s.seen)
 			delete(r.sockets, path)
+			r.leaving[path] = s.done
 		}
 	}
 	for path, id := range found {
 		s := r.sockets[path]
 		if s == nil {
-			s = &socket{r: r, path: path, seen: make(chan struct{}, 1)}
+			s = &socket{r: r, path: path, seen: make(chan struct{}, 1), done: make(chan struct{})}
 			r.sockets[path] = s
-			wg.Go(func() { s.follow(ctx) })
+			before := r.leaving[path]
+			wg.Go(func() {
+				defer close(s.done)
+				if before != nil {
+					<-before // else the end of the last one could take this one's registration with it
+				}
+				s.follow(ctx)
+			})
 		}
 		if s.id != id {
 			s.id = id

@@ -27,6 +27,7 @@ type socket struct {
 
 	// seen says that there is a new one under the name. It is closed when there is none.
 	seen chan struct{}
+	done chan struct{} // closed when it is followed no more
 }
 
 func identify(info os.FileInfo) identity {
