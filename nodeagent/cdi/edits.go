@@ -1,0 +1,123 @@
+package cdi
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	specs "tags.cncf.io/container-device-interface/specs-go"
+)
+
+// beyond is the error for what CRI cannot say.
+func beyond(format string, args ...any) error {
+	return fmt.Errorf("it has %s; %s", fmt.Sprintf(format, args...), Remedy)
+}
+
+// edit adds what a file asks for. What is at the same path or name already gives way.
+func (g *Gets) edit(e *specs.ContainerEdits) error {
+	switch {
+	case len(e.Hooks) > 0:
+		return beyond("a hook (%s)", e.Hooks[0].Path)
+	case len(e.NetDevices) > 0:
+		return beyond("netDevices")
+	case e.IntelRdt != nil:
+		return beyond("intelRdt")
+	}
+	for _, v := range e.Env {
+		name, value, ok := strings.Cut(v, "=")
+		if !ok || name == "" {
+			return errors.New("a variable of it is not NAME=VALUE")
+		}
+		g.env = append(g.env, &runtimeapi.KeyValue{Key: name, Value: []byte(value)})
+	}
+	for _, n := range e.DeviceNodes {
+		d, err := deviceOf(n)
+		if err != nil {
+			return err
+		}
+		g.Devices = append(slices.DeleteFunc(g.Devices, func(o *runtimeapi.Device) bool { return samePath(o.ContainerPath, d.ContainerPath) }), d)
+	}
+	for _, asked := range e.Mounts {
+		m, without, err := mountOf(asked)
+		if err != nil {
+			return err
+		}
+		g.Mounts = append(slices.DeleteFunc(g.Mounts, func(o *runtimeapi.Mount) bool { return samePath(o.ContainerPath, m.ContainerPath) }), m)
+		g.Without = slices.Compact(slices.Sorted(slices.Values(append(g.Without, without...))))
+	}
+	for _, gid := range e.AdditionalGIDs {
+		if gid != 0 { // says the specification
+			g.groups = append(g.groups, int64(gid))
+		}
+	}
+	return nil
+}
+
+func samePath(a, b string) bool { return filepath.Join("/", a) == filepath.Join("/", b) }
+
+// deviceOf says a device node in CRI's terms, where it is a copy of one of the host.
+func deviceOf(n *specs.DeviceNode) (*runtimeapi.Device, error) {
+	d := &runtimeapi.Device{ContainerPath: n.Path, HostPath: cmp.Or(n.HostPath, n.Path), Permissions: cmp.Or(n.Permissions, "rwm")}
+	if n.Path == "" {
+		return nil, errors.New("a device node of it has no path")
+	}
+	if strings.Trim(d.Permissions, "rwm") != "" {
+		return nil, beyond("the permissions %q for %s", n.Permissions, n.Path)
+	}
+	var st unix.Stat_t
+	if err := unix.Stat(d.HostPath, &st); err != nil {
+		if n.Major != 0 {
+			return nil, beyond("a device node by numbers that the host does not have as %s", d.HostPath)
+		}
+		return nil, fmt.Errorf("its device node %s: %w", d.HostPath, err)
+	}
+	kind := map[uint32]string{unix.S_IFCHR: "c", unix.S_IFBLK: "b"}[st.Mode&unix.S_IFMT]
+	switch {
+	case kind == "":
+		return nil, beyond("%s as a device node, which is neither a character nor a block device", d.HostPath)
+	case n.Type != "" && strings.Replace(n.Type, "u", "c", 1) != kind,
+		n.Major != 0 && (n.Major != int64(unix.Major(st.Rdev)) || n.Minor != int64(unix.Minor(st.Rdev))):
+		return nil, beyond("another type or other numbers for %s than the host's %s", n.Path, d.HostPath)
+	case n.FileMode != nil && uint32(n.FileMode.Perm()) != st.Mode&0o777, n.UID != nil && *n.UID != st.Uid, n.GID != nil && *n.GID != st.Gid:
+		return nil, beyond("another mode or owner for %s than the host's %s", n.Path, d.HostPath)
+	}
+	return d, nil
+}
+
+// mountOf says a mount in CRI's terms, which has binds alone, and returns the options that are left out.
+func mountOf(asked *specs.Mount) (m *runtimeapi.Mount, without []string, err error) {
+	if asked.HostPath == "" || asked.ContainerPath == "" {
+		return nil, nil, errors.New("a mount of it lacks hostPath or containerPath")
+	}
+	if asked.Type != "" && asked.Type != "bind" && !slices.Contains(asked.Options, "bind") && !slices.Contains(asked.Options, "rbind") {
+		return nil, nil, beyond("a mount of the type %s at %s", asked.Type, asked.ContainerPath)
+	}
+	if _, err := os.Stat(asked.HostPath); err != nil { // the runtime would make an empty directory
+		return nil, nil, fmt.Errorf("its mount at %s: %w", asked.ContainerPath, err)
+	}
+	m = &runtimeapi.Mount{HostPath: asked.HostPath, ContainerPath: asked.ContainerPath}
+	for _, o := range asked.Options {
+		switch o {
+		case "bind", "rbind", "suid", "dev", "exec", "defaults":
+		case "ro", "rw":
+			m.Readonly = o == "ro"
+		case "private", "rprivate":
+			m.Propagation = runtimeapi.MountPropagation_PROPAGATION_PRIVATE
+		case "slave", "rslave":
+			m.Propagation = runtimeapi.MountPropagation_PROPAGATION_HOST_TO_CONTAINER
+		case "shared", "rshared":
+			m.Propagation = runtimeapi.MountPropagation_PROPAGATION_BIDIRECTIONAL
+		case "nosuid", "nodev", "noexec", "noatime", "nodiratime", "relatime":
+			without = append(without, o)
+		default:
+			return nil, nil, beyond("the option %s for its mount at %s", o, asked.ContainerPath)
+		}
+	}
+	return m, without, nil
+}
