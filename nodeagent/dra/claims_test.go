@@ -1,0 +1,260 @@
+package dra
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	resourceapi "k8s.io/api/resource/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	drabeta "k8s.io/kubelet/pkg/apis/dra/v1beta1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
+)
+
+func TestEachContainerGetsWhatItAsksFor(t *testing.T) {
+	n, p := newNode(t, nil), podWith("p", "all", "unused")
+	a, b := n.driver("a", ""), n.driver("b", "", drabeta.DRAPluginService)
+	p.Spec.ResourceClaims = append(p.Spec.ResourceClaims, v1.PodResourceClaim{Name: "own", ResourceClaimTemplateName: new("t")},
+		v1.PodResourceClaim{Name: "needless", ResourceClaimTemplateName: new("t")}, v1.PodResourceClaim{Name: "twice", ResourceClaimName: new("all")})
+	p.Status.ResourceClaimStatuses = []v1.PodResourceClaimStatus{{Name: "own", ResourceClaimName: new("p-own")}, {Name: "needless"}}
+	p.Status.ExtendedResourceClaimStatus = &v1.PodExtendedResourceClaimStatus{ResourceClaimName: "p-extended", RequestMappings: []v1.ContainerExtendedResourceRequest{
+		{ContainerName: "extended", ResourceName: "example.com/gpu", RequestName: "r0"}, {ContainerName: "init", ResourceName: "example.com/gpu", RequestName: "r1"}}}
+	using := func(name string, claims ...v1.ResourceClaim) v1.Container {
+		return v1.Container{Name: name, Resources: v1.ResourceRequirements{Claims: claims}}
+	}
+	p.Spec.InitContainers = []v1.Container{using("init", v1.ResourceClaim{Name: "own"}, v1.ResourceClaim{Name: "needless"})}
+	p.Spec.Containers = []v1.Container{using("whole", v1.ResourceClaim{Name: "all"}, v1.ResourceClaim{Name: "twice", Request: "x"}),
+		using("one", v1.ResourceClaim{Name: "all", Request: "x"}), using("alternative", v1.ResourceClaim{Name: "all", Request: "y"}), using("extended"), using("none")}
+	n.claim("all", []*v1.Pod{p}, "x a 1", "y/small b 2")
+	n.claim("unused", []*v1.Pod{p}, "x a 3")
+	n.claim("p-own", []*v1.Pod{p}, "x b 4").OwnerReferences = []metav1.OwnerReference{{UID: p.UID, Controller: new(true)}}
+	n.claim("p-extended", []*v1.Pod{p}, "r0 a 5", "r1 a 6")
+
+	n.prepared(p, "")
+	a.heard("prepare all unused p-extended")
+	b.heard("prepare all p-own")
+	for container, want := range map[string]string{"init": "b/dev=4 a/dev=6", "whole": "a/dev=1 b/dev=2", "one": "a/dev=1", "alternative": "b/dev=2", "extended": "a/dev=5", "none": ""} {
+		n.gets(p, container, want)
+		var told []string
+		for _, claim := range n.DynamicResources(p, container) {
+			for _, d := range claim.ClaimResources {
+				if told = append(told, d.CdiDevices[0].Name); d.CdiDevices[0].Name != d.DriverName+"/dev="+d.DeviceName || n.claims[claim.ClaimName] == nil {
+					t.Errorf("container %s has %v", container, claim)
+				}
+			}
+		}
+		if strings.Join(told, " ") != want {
+			t.Errorf("the pod resources API has %q of container %s, want %q", told, container, want)
+		}
+	}
+	families, err := n.gather.Gather()
+	n.is(err, "")
+	var metrics []string
+	for _, f := range families {
+		for _, m := range f.Metric {
+			metrics = append(metrics, fmt.Sprint(f.GetName(), " ", m.Label[0].GetValue(), " ", m.GetGauge().GetValue()+float64(m.GetHistogram().GetSampleCount())))
+		}
+	}
+	if want := []string{"dra_grpc_operations_duration_seconds a 1", "dra_grpc_operations_duration_seconds b 1", "dra_operations_duration_seconds false 1",
+		"dra_resource_claims_in_use <any> 4", "dra_resource_claims_in_use a 3", "dra_resource_claims_in_use b 2"}; !slices.Equal(metrics, want) {
+		t.Errorf("metrics %q", metrics)
+	}
+	n.released(p, "")
+	a.heard("unprepare all p-extended unused")
+	b.heard("unprepare all p-own")
+	n.nothingLeft()
+}
+
+// Nothing is asked or noted then, so that the pod can end without the driver.
+func TestAPodWaitsForAClaimThatItMayNotHave(t *testing.T) {
+	n := newNode(t, nil)
+	a := n.driver("a", "")
+	for words, spoil := range map[string]func(*v1.Pod, *resourceapi.ResourceClaim){
+		`"none" not found`: func(p *v1.Pod, _ *resourceapi.ResourceClaim) {
+			p.Spec.ResourceClaims[1].ResourceClaimName = new("none")
+		},
+		"not allocated": func(_ *v1.Pod, c *resourceapi.ResourceClaim) { c.Status.Allocation = nil },
+		"reserved for": func(_ *v1.Pod, c *resourceapi.ResourceClaim) {
+			c.Status.ReservedFor[0].UID = "an earlier pod of its name"
+		},
+		"not created yet": func(p *v1.Pod, _ *resourceapi.ResourceClaim) {
+			p.Spec.ResourceClaims[1] = v1.PodResourceClaim{Name: "bad", ResourceClaimTemplateName: new("t")}
+		},
+		"is not owner": func(p *v1.Pod, _ *resourceapi.ResourceClaim) {
+			p.Spec.ResourceClaims[1] = v1.PodResourceClaim{Name: "bad", ResourceClaimTemplateName: new("t")}
+			p.Status.ResourceClaimStatuses = []v1.PodResourceClaimStatus{{Name: "bad", ResourceClaimName: new("bad")}}
+		},
+		"DRA driver b is not registered": func(_ *v1.Pod, c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Driver = "b" },
+		"skipNodeOperations": func(_ *v1.Pod, c *resourceapi.ResourceClaim) {
+			c.Status.Allocation.Devices.Results[0].SkipNodeOperations = []resourceapi.SkipNodeOperation{resourceapi.SkipNodeOperationAll}
+		},
+	} {
+		p := podWith("p", "good", "bad")
+		n.claim("good", []*v1.Pod{p}, "r a 1")
+		spoil(p, n.claim("bad", []*v1.Pod{p}, "r a 2"))
+		err := n.Prepare(t.Context(), p)
+		n.is(err, words)
+		if f := (*parts.Failure)(nil); !errors.As(err, &f) || f.Reason != "FailedPrepareDynamicResources" {
+			t.Errorf("%s: not the event that kubelet has", words)
+		}
+		_, err = n.Container(t.Context(), p, &p.Spec.Containers[0], nil)
+		n.is(err, "not prepared")
+		a.heard()
+		n.nothingLeft()
+	}
+}
+
+func TestASharedClaimIsPreparedOnceAndGoesWithItsLastPod(t *testing.T) {
+	n := newNode(t, nil)
+	a := n.driver("a", "")
+	var pods []*v1.Pod
+	for i := range 6 {
+		pods = append(pods, podWith(fmt.Sprint("p", i), []string{"x", "y"}[i%2], []string{"y", "x"}[i%2], "empty"))
+	}
+	n.claim("x", pods, "r a 1")
+	n.claim("y", pods, "r a 2")
+	n.claim("empty", pods)
+	together := func(pods []*v1.Pod, f func(*v1.Pod) error) {
+		var wg sync.WaitGroup
+		for _, p := range pods {
+			wg.Go(func() {
+				if err := f(p); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+	}
+	together(pods, func(p *v1.Pod) error { return n.Prepare(t.Context(), p) })
+	a.mu.Lock()
+	if len(a.calls) != 1 {
+		t.Errorf("calls %q", a.calls)
+	}
+	a.calls = nil
+	a.mu.Unlock()
+	n.prepared(podWith("stranger", "x"), "reserved for")
+	together(pods[1:], func(p *v1.Pod) error { return n.Release(t.Context(), p.UID) })
+	n.restart()
+	a.called().heard()
+	n.gets(pods[0], "c", "a/dev=1 a/dev=2")
+	n.released(pods[0], "")
+	a.heard("unprepare x y")
+	n.nothingLeft()
+}
+
+func TestOnlyWhatADriverLeftUndoneIsAskedAgain(t *testing.T) {
+	n, p := newNode(t, nil), podWith("p", "x", "y", "z")
+	a, b := n.driver("a", ""), n.driver("b", "")
+	n.claim("x", []*v1.Pod{p}, "r a 1", "r b 4")
+	n.claim("y", []*v1.Pod{p}, "r a 2")
+	n.claim("z", []*v1.Pod{p}, "r a 3")
+	a.fail(map[string]string{"y": "too hot", "z": "omit"})
+	n.prepared(p, "driver a failed for ResourceClaim y: too hot\nNodePrepareResources of driver a left ResourceClaim z out")
+	a.fail(nil)
+	n.prepared(p, "")
+	a.heard("prepare x y z", "prepare y z")
+	b.heard("prepare x")
+	n.gets(p, "c", "a/dev=1 b/dev=4 a/dev=2 a/dev=3")
+
+	a.fail(map[string]string{"x": "busy", "z": "omit"})
+	n.released(p, "driver a failed for ResourceClaim x: busy")
+	a.fail(nil)
+	n.released(p, "")
+	a.heard("unprepare x y z", "unprepare x z")
+	b.heard("unprepare x")
+	n.nothingLeft()
+}
+
+func TestWhatWasAskedIsTakenBackAfterACrash(t *testing.T) {
+	n, p := newNode(t, nil), podWith("p", "x")
+	a := n.driver("a", "")
+	n.claim("x", []*v1.Pod{p}, "r a 1")
+	a.fail(map[string]string{"x": "hang"})
+	ended, old := make(chan error), n.Claims
+	go func() { ended <- old.Prepare(t.Context(), p) }()
+	eventually(t, "the driver is asked", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return len(a.calls) > 0 })
+	n.restart()
+	n.is(next(t, ended), "Canceled")
+	if !slices.Equal(n.Pods(), []types.UID{p.UID}) {
+		t.Fatalf("pods %v", n.Pods())
+	}
+	a.called().fail(nil)
+	n.apiAway(true)
+	n.released(p, "")
+	a.heard("prepare x", "unprepare x")
+	n.nothingLeft()
+}
+
+func TestADriverThatHangsIsGivenUp(t *testing.T) {
+	n, p := newNode(t, func(d *Drivers) { d.callTimeout = 20 * time.Millisecond }), podWith("p", "x")
+	n.driver("a", "").fail(map[string]string{"x": "hang"})
+	n.claim("x", []*v1.Pod{p}, "r a 1")
+	n.prepared(p, "NodePrepareResources of driver a")
+	n.released(p, "NodeUnprepareResources of driver a")
+}
+
+func TestPreparedClaimsNeedNobodyUntilTheHostBoots(t *testing.T) {
+	n, p := newNode(t, nil), podWith("p", "x")
+	a := n.driver("a", "")
+	n.claim("x", []*v1.Pod{p}, "r a 1")
+	n.prepared(p, "")
+	a.end()
+	n.apiAway(true)
+	n.is(os.WriteFile(filepath.Join(n.cfg.Dir, "damaged.json"), []byte("{"), 0o600), "")
+	n.restart()
+	n.prepared(p, "")
+	n.gets(p, "c", "a/dev=1")
+
+	n.boot = "second"
+	n.restart()
+	n.apiAway(false)
+	n.prepared(p, "not registered")
+	a = n.driver("a", "")
+	n.prepared(p, "")
+	a.heard("prepare x")
+	n.gets(p, "c", "a/dev=1")
+}
+
+// A pod that is deleted by force frees its claim in the cluster before it does on its node.
+func TestAPodWaitsUntilItsForerunnersClaimIsTakenBack(t *testing.T) {
+	n, old, p := newNode(t, nil), podWith("old", "x"), podWith("new", "x")
+	a := n.driver("a", "")
+	n.claim("x", []*v1.Pod{old}, "r a 1")
+	n.prepared(old, "")
+	n.claim("x", []*v1.Pod{p}, "r a 1").UID = "another"
+	n.prepared(p, "old ResourceClaim with same name x and different UID uid-x still exists")
+	n.claim("x", []*v1.Pod{p}, "r a 2")
+	n.prepared(p, "has other devices now")
+	n.claim("x", []*v1.Pod{p}, "r a 1")
+	a.fail(map[string]string{"x": "busy"})
+	n.released(old, "busy")
+	n.restart()
+	a.called().fail(nil)
+	n.prepared(p, "is being taken back")
+	n.released(old, "")
+	n.prepared(p, "")
+	a.heard("prepare x", "unprepare x", "unprepare x", "prepare x")
+}
+
+func TestAClaimThatMayBeHalfTakenBackIsPreparedAnew(t *testing.T) {
+	n, p := newNode(t, nil), podWith("p", "x")
+	a, b := n.driver("a", ""), n.driver("b", "")
+	n.claim("x", []*v1.Pod{p}, "r a 1", "r b 2")
+	n.prepared(p, "")
+	b.fail(map[string]string{"x": "busy"})
+	n.released(p, "busy")
+	b.fail(nil)
+	n.prepared(p, "")
+	a.heard("prepare x", "unprepare x", "prepare x")
+	b.heard("prepare x", "unprepare x", "prepare x")
+	n.gets(p, "c", "a/dev=1 b/dev=2")
+}

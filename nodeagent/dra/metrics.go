@@ -1,0 +1,68 @@
+package dra
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+)
+
+// metrics have kubelet's names, labels and buckets.
+type metrics struct {
+	claims     *Claims
+	inUse      *prometheus.Desc
+	operations *prometheus.HistogramVec
+	calls      *prometheus.HistogramVec
+}
+
+func newMetrics(c *Claims, r prometheus.Registerer) *metrics {
+	buckets := prometheus.ExponentialBucketsRange(0.1, 40, 15)
+	m := &metrics{
+		claims: c,
+		inUse:  prometheus.NewDesc("dra_resource_claims_in_use", "ResourceClaims that are prepared on this node, by driver; <any> counts each once.", []string{"driver_name"}, nil),
+		operations: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_operations_duration_seconds",
+			Help: "How long it took to prepare all ResourceClaims of a pod, or to take them back.", Buckets: buckets}, []string{"operation_name", "is_error"}),
+		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_grpc_operations_duration_seconds",
+			Help: "How long calls to DRA drivers took.", Buckets: buckets}, []string{"driver_name", "method_name", "grpc_status_code"}),
+	}
+	if r != nil {
+		r.MustRegister(m, m.operations, m.calls)
+	}
+	return m
+}
+
+func (m *metrics) operation(name string, began time.Time, err error) {
+	m.operations.WithLabelValues(name, strconv.FormatBool(err != nil)).Observe(time.Since(began).Seconds())
+}
+
+// timed measures the calls to a driver.
+func (m *metrics) timed(driver string) grpc.UnaryClientInterceptor {
+	return func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		began := time.Now()
+		err := call(ctx, method, req, reply, conn, opts...)
+		m.calls.WithLabelValues(driver, method, status.Code(err).String()).Observe(time.Since(began).Seconds())
+		return err
+	}
+}
+
+func (m *metrics) Describe(ch chan<- *prometheus.Desc) { ch <- m.inUse }
+
+func (m *metrics) Collect(ch chan<- prometheus.Metric) {
+	const anyDriver = "<any>"
+	counts := map[string]int{anyDriver: 0}
+	for _, r := range m.claims.all() {
+		if len(r.waitsFor(m.claims.cfg.Boot)) > 0 {
+			continue
+		}
+		counts[anyDriver]++
+		for driver := range r.Drivers {
+			counts[driver]++
+		}
+	}
+	for driver, n := range counts {
+		ch <- prometheus.MustNewConstMetric(m.inUse, prometheus.GaugeValue, float64(n), driver)
+	}
+}

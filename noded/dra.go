@@ -1,0 +1,29 @@
+package noded
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/dra"
+)
+
+// resourceClaims makes the part of pods that gives them the devices of their claims. Its
+// drivers register where those of CSI do.
+func (d *daemon) resourceClaims(reg prometheus.Registerer) (*dra.Claims, error) {
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return nil, fmt.Errorf("resource claims: %w", err)
+	}
+	claims, err := dra.New(dra.Config{Node: d.name, Client: d.kube, Dir: filepath.Join(d.cfg.StateDir, dra.Folder), Boot: strings.TrimSpace(string(boot)),
+		Log: d.log, Registerer: reg})
+	if err != nil {
+		return nil, err
+	}
+	d.csi.plugins.Handle(registration.DRAPlugin, claims.Drivers)
+	return claims, nil
+}
