@@ -23,9 +23,6 @@ func admit(pod *v1.Pod, others []*v1.Pod, node *v1.Node) *refusal {
 	if os := pod.Spec.OS; os != nil && os.Name != v1.Linux {
 		return &refusal{"PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS"}
 	}
-	if len(pod.Spec.ResourceClaims) > 0 {
-		return &refusal{"UnexpectedAdmissionError", "Pod has resource claims, whose devices noded cannot give to containers"}
-	}
 	if len(pod.Spec.NodeSelector) > 0 && !labels.SelectorFromSet(pod.Spec.NodeSelector).Matches(labels.Set(node.Labels)) {
 		return &refusal{"NodeAffinity", "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"}
 	}
@@ -123,7 +120,7 @@ func resize(pod, granted *v1.Pod, others []*v1.Pod, have v1.ResourceList) *refus
 }
 
 func requests(pod *v1.Pod) v1.ResourceList {
-	return resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})
+	return resourcehelper.PodRequests(withoutClaimed(pod), resourcehelper.PodResourcesOptions{})
 }
 
 func fits(want v1.ResourceList, others []*v1.Pod, have v1.ResourceList) *refusal {

@@ -44,7 +44,6 @@ func TestAdmission(t *testing.T) {
 		{"taint", asking("1m", 0), nil, &v1.Taint{Key: "k", Value: "v", Effect: v1.TaintEffectNoExecute}, "TaintToleration"},
 		{"taint that only keeps the scheduler away", asking("1m", 0), nil, &v1.Taint{Key: "k", Effect: v1.TaintEffectNoSchedule}, ""},
 		{"tolerated", with(asking("1m", 0), func(p *v1.Pod) { p.Spec.Tolerations = []v1.Toleration{{Operator: v1.TolerationOpExists}} }), nil, &v1.Taint{Key: "k", Effect: v1.TaintEffectNoExecute}, ""},
-		{"devices that it would start without", with(asking("1m", 0), func(p *v1.Pod) { p.Spec.ResourceClaims = []v1.PodResourceClaim{{Name: "gpu"}} }), nil, nil, "UnexpectedAdmissionError"},
 		{"other system", with(asking("1m", 0), func(p *v1.Pod) { p.Spec.OS = &v1.PodOS{Name: v1.Windows} }), nil, nil, "PodOSNotSupported"},
 	} {
 		n := node.DeepCopy()

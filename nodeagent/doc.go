@@ -21,6 +21,7 @@
 //	parts        what each thing is that containers get from their node
 //	volumes      a pod's volumes; each kind is a package below it
 //	bandwidth    limits of what a pod receives and sends
+//	cdi          devices by their CDI names, also for a runtime that knows none
 //	podfiles     files and directories that containers see: modes, groups, no way out of a volume
 //	tokens       ServiceAccount tokens that are bound to pods
 //	blockdevice  file systems of devices: made where there is nothing, checked, mounted
@@ -43,5 +44,6 @@
 //	server       the HTTPS API on 10250
 //	plugins      programs that add to what the node can do, taken in by their sockets
 //	csi          CSI drivers of the node, and what the cluster is told of them
+//	dra          drivers of resource claims, and the devices that they prepare for pods
 //	crilog       container logs as the runtime writes them, for the server
 package nodeagent

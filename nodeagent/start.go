@@ -177,7 +177,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	lookup := func(n string) (string, bool) { v, ok := byName[n]; return v, ok }
 	living, done := w.whilePodLives(ctx)
 	defer done()
-	gets, err := w.a.parts.Container(living, pod, c, lookup)
+	gets, err := w.gets(living, pod, c, lookup)
 	if err != nil {
 		return nil, err
 	}
@@ -213,7 +213,12 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 			o.TargetID = t.ID
 		}
 	}
-	return cri.ContainerConfig(pod, c, o)
+	cfg, err := cri.ContainerConfig(pod, c, o)
+	if err != nil {
+		return nil, err
+	}
+	gets.Finish(cfg)
+	return cfg, nil
 }
 
 // given are variables of parts. They come first: what the pod itself says counts.

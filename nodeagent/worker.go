@@ -371,6 +371,7 @@ func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
 		ready[id] = status.Readiness{Started: s.Started, Ready: s.Ready && in.Pause == nil}
 	}
 	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change, HostIPs: w.a.hostIPs(), Now: w.a.cfg.Now()})
+	st.Phase = phaseToTell(in, st.Phase)
 	if w.resizes && !change.Running && in.Stop == nil && !d.Done {
 		w.a.resizeEvent(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")
 	}

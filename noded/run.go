@@ -46,6 +46,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/clusterdns"
 	"github.com/tripod-cluster/tripod/nodeagent/clustertime"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/nodeagent/dra"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -90,6 +91,7 @@ type daemon struct {
 	net     *network.Network
 	hosts   *alive.Watch
 	csi     *csiDrivers
+	claims  *dra.Claims
 	agent   *nodeagent.Agent
 	server  *server.Server
 	plane   *dataplane.Dataplane
@@ -230,6 +232,9 @@ func (d *daemon) parts() error {
 	if d.csi, err = newCSIDrivers(driversRoot, d.name, d.kube, d.clock.Now, d.log); err != nil {
 		return err
 	}
+	if d.claims, err = d.resourceClaims(reg); err != nil {
+		return err
+	}
 	shaper, err := d.shaper()
 	if err != nil {
 		return err
@@ -239,7 +244,7 @@ func (d *daemon) parts() error {
 		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
-		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.claims, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {
 		return err
@@ -413,6 +418,7 @@ func (d *daemon) run(ctx context.Context) error {
 	part("node agent", d.agent.Run)
 	part("the host's shutdown", forever(d.awaitShutdown))
 	part("CSI drivers", forever(d.csi.run))
+	part("drivers of resource claims", forever(d.claims.Drivers.Run))
 	part("the cluster's networks", d.followNetworks)
 	if d.nets.Has(d.nets.First().Other()) {
 		part("this host's second address", d.followAddress)

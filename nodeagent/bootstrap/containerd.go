@@ -67,6 +67,9 @@ version = 2
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "{{.SandboxImage}}"
   restrict_oom_score_adj = {{.RestrictOOM}}
+{{- if ge .Minor 7}}
+  enable_cdi = true
+{{- end}}
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "{{.CNIBinDir}}"
     conf_dir = "{{.CNIConfDir}}"

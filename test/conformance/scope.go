@@ -31,7 +31,6 @@ var hindrances = []struct {
 	{"it breaks nodes", regexp.MustCompile(`\[Disruptive\]`)},
 	{"the test hosts' kernel has neither an NFS server nor iSCSI", regexp.MustCompile(`\[Driver: (nfs3?|iscsi)\]|\[NFS\]|PersistentVolumes NFS|DynamicProvisioner External`)},
 	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`)},
-	{"Tripod's nodes have no devices for resource claims", regexp.MustCompile(`\[DRA\]|\[Feature:DynamicResourceAllocation\]`)},
 	{"Tripod's nodes make no user namespaces", regexp.MustCompile(`\[Feature:UserNamespacesSupport\]`)},
 	{"Tripod has no metrics.k8s.io", regexp.MustCompile(`\[Feature:HPA\]`)},
 	{wantsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
@@ -41,7 +40,7 @@ var hindrances = []struct {
 // them; where archives of them are, the tests run.
 const (
 	wantsSidecars = "it wants images of CSI drivers' sidecars, which others publish"
-	sidecars      = "registry.k8s.io/sig-storage/"
+	sidecars      = "registry.k8s.io/sig-storage/csi-"
 )
 
 // hindrance says why a test in scope is not run, and nothing of one that is.
