@@ -1,0 +1,105 @@
+package hardware
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	v1 "k8s.io/api/core/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	api "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
+	"github.com/tripod-cluster/tripod/nodeagent/placement"
+)
+
+// Container returns what the plugins said that a container needs for its devices, once those are ready for it.
+func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ func(string) (string, bool)) (parts.Gets, error) {
+	// A plugin may have come since the pod was prepared, for a resource that somebody had patched into the Node.
+	if slices.ContainsFunc(p.lacking(pod, p.record(pod.UID), false, true), func(w placement.Want) bool { return w.Container == c.Name && len(w.Devices) > 0 }) {
+		if err := p.grant(ctx, pod, false, true); err != nil {
+			return parts.Gets{}, err
+		}
+	}
+	r := p.record(pod.UID)
+	r.Answers = slices.Clone(r.Answers)
+	var all api.ContainerAllocateResponse
+	for i, a := range r.Answers {
+		if a.Container != c.Name {
+			continue
+		}
+		if err := p.ready(ctx, a, placement.DeviceIDs(r.of(c.Name).Devices[a.Resource])); err != nil {
+			return parts.Gets{}, err
+		}
+		if a.Boot != p.cfg.Boot {
+			r.Answers[i].Boot = p.cfg.Boot
+			if err := p.keep(pod.UID, record{r.Grants, slices.Clone(r.Answers)}); err != nil {
+				return parts.Gets{}, err
+			}
+		}
+		if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(a.Response, &all); err != nil {
+			return parts.Gets{}, fmt.Errorf("what the device plugin of %s answered is not readable: %w: delete the pod", a.Resource, err)
+		}
+	}
+	return gets(&all), nil
+}
+
+// ready returns nil when a container may start with its devices. After the host's start their drivers may be there only when
+// the plugin lists them; later a container restarts without the plugin, unless that wants to be told.
+func (p *Part) ready(ctx context.Context, a answer, ids []string) error {
+	booted := a.Boot != p.cfg.Boot
+	plugin, err := p.cfg.Plugins.Get(a.Resource)
+	if err != nil {
+		if booted || a.PreStart {
+			return err
+		}
+		return nil
+	}
+	healthy := placement.DeviceIDs(plugin.Healthy)
+	for _, id := range ids {
+		if booted && !slices.Contains(healthy, id) {
+			return fmt.Errorf("the device plugin of %s does not list the container's device %s as healthy: if it will not be again, delete the pod", a.Resource, id)
+		}
+	}
+	return plugin.PreStart(ctx, ids)
+}
+
+// gets names each path in the container once: plugins repeat what several devices need.
+func gets(r *api.ContainerAllocateResponse) parts.Gets {
+	out := parts.Gets{Annotations: r.Annotations}
+	for _, name := range slices.Sorted(maps.Keys(r.Envs)) {
+		out.Env = append(out.Env, &runtimeapi.KeyValue{Key: name, Value: []byte(r.Envs[name])})
+	}
+	for _, m := range r.Mounts {
+		if !slices.ContainsFunc(out.Mounts, func(o *runtimeapi.Mount) bool { return o.ContainerPath == m.ContainerPath }) {
+			out.Mounts = append(out.Mounts, &runtimeapi.Mount{ContainerPath: m.ContainerPath, HostPath: m.HostPath, Readonly: m.ReadOnly})
+		}
+	}
+	for _, d := range r.Devices {
+		if !slices.ContainsFunc(out.Devices, func(o *runtimeapi.Device) bool { return o.ContainerPath == d.ContainerPath }) {
+			out.Devices = append(out.Devices, &runtimeapi.Device{ContainerPath: d.ContainerPath, HostPath: d.HostPath, Permissions: d.Permissions})
+		}
+	}
+	for _, d := range r.CdiDevices {
+		if !slices.Contains(out.CDI, d.Name) {
+			out.CDI = append(out.CDI, d.Name)
+		}
+	}
+	return out
+}
+
+// Health is that of a container's devices.
+func (p *Part) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
+	devices := p.Granted(pod.UID, container).Devices
+	var out []v1.ResourceStatus
+	for _, name := range slices.Sorted(maps.Keys(devices)) {
+		s := v1.ResourceStatus{Name: v1.ResourceName(name)}
+		for _, d := range devices[name] {
+			s.Resources = append(s.Resources, v1.ResourceHealth{ResourceID: v1.ResourceID(d.ID), Health: p.cfg.Plugins.Health(name, d.ID)})
+		}
+		out = append(out, s)
+	}
+	return out
+}

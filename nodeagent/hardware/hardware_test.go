@@ -1,0 +1,307 @@
+package hardware
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/cpuset"
+
+	"github.com/tripod-cluster/tripod/nodeagent/deviceplugins"
+	"github.com/tripod-cluster/tripod/nodeagent/deviceplugins/plugintest"
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
+	"github.com/tripod-cluster/tripod/nodeagent/placement"
+)
+
+const gpu = plugintest.Resource
+
+var static = placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(0), StaticMemory: true}
+
+// rig is a host with CPUs 0 and 1 on NUMA node 0, 2 and 3 on node 1, and a GiB on each.
+type rig struct {
+	*Part
+	t   *testing.T
+	dir string
+
+	lock   sync.Mutex
+	pods   []*v1.Pod
+	woken  map[types.UID]bool
+	warned []string
+}
+
+func newRig(t *testing.T, policy placement.Policy) *rig {
+	r := &rig{t: t, dir: plugintest.Dir(t), woken: map[types.UID]bool{}}
+	r.restart("first", policy)
+	return r
+}
+
+// restart is that of noded, and with another boot that of the host.
+func (r *rig) restart(boot string, policy placement.Policy) {
+	if r.Part != nil {
+		r.cfg.Plugins.Close()
+	}
+	var top placement.Topology
+	for id := range 4 {
+		top.CPUs = append(top.CPUs, placement.CPU{ID: id, Core: id, Node: id / 2})
+	}
+	for id := range 2 {
+		top.Nodes = append(top.Nodes, placement.Node{ID: id, Memory: placement.Memory{"memory": 1 << 30}})
+	}
+	host, err := placement.New(top, policy)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	log := slog.New(slog.DiscardHandler)
+	plugins := deviceplugins.New(deviceplugins.Config{StateFile: r.dir + "/plugins.json", Changed: func() { r.DevicesChanged() }, Log: log})
+	r.t.Cleanup(plugins.Close)
+	r.Part = New(Config{Dir: r.dir + "/pods", Boot: boot, Host: host, Plugins: plugins, Log: log,
+		Pods: func() []*v1.Pod { return r.pods },
+		Wake: func(uid types.UID) { r.lock.Lock(); defer r.lock.Unlock(); r.woken[uid] = true },
+		Warn: func(pod *v1.Pod, reason, _ string) { r.warned = append(r.warned, pod.Name+" "+reason) }})
+}
+
+func (r *rig) plugin(all bool, devices ...string) *plugintest.Plugin {
+	p := plugintest.Start(r.t, plugintest.Dir(r.t)+"/p.sock", all, devices...)
+	if err := r.cfg.Plugins.Register(r.t.Context(), p.Who()); err != nil {
+		r.t.Fatal(err)
+	}
+	plugintest.Eventually(r.t, true, func() bool { _, err := r.cfg.Plugins.Get(gpu); return err == nil })
+	return p
+}
+
+// wakes does something that is to wake a pod.
+func (r *rig) wakes(pod *v1.Pod, do func()) {
+	r.t.Helper()
+	r.lock.Lock()
+	clear(r.woken)
+	r.lock.Unlock()
+	do()
+	plugintest.Eventually(r.t, true, func() bool { r.lock.Lock(); defer r.lock.Unlock(); return r.woken[pod.UID] })
+}
+
+// podOf has a container c with limits such as "cpu=1".
+func podOf(name string, limits ...string) *v1.Pod {
+	l := v1.ResourceList{}
+	for _, s := range limits {
+		k, v, _ := strings.Cut(s, "=")
+		l[v1.ResourceName(k)] = resource.MustParse(v)
+	}
+	return &v1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)},
+		Spec: v1.PodSpec{Containers: []v1.Container{{Name: "c", Resources: v1.ResourceRequirements{Requests: l, Limits: l}}}}}
+}
+
+// prepare wants the outcome "", "waits" or the reason of a refusal. A pod that is prepared runs.
+func (r *rig) prepare(pod *v1.Pod, want string) *v1.Pod {
+	r.t.Helper()
+	err, got := r.Prepare(r.t.Context(), pod), ""
+	var o *parts.Refusal
+	switch {
+	case err == nil:
+		pod.Status.ContainerStatuses = []v1.ContainerStatus{{ContainerID: "x"}}
+		if !slices.Contains(r.pods, pod) {
+			r.pods = append(r.pods, pod)
+		}
+	case errors.As(err, &o):
+		got = o.Reason
+	default:
+		got = "waits"
+	}
+	if got != want {
+		r.t.Fatalf("%s: %q (%v), want %q", pod.Name, got, err, want)
+	}
+	return pod
+}
+
+// starts wants the container's GPUs, or words of why it does not start.
+func (r *rig) starts(pod *v1.Pod, want string) {
+	r.t.Helper()
+	g, err := r.Container(r.t.Context(), pod, &pod.Spec.Containers[0], nil)
+	got := "none"
+	if len(g.Env) > 0 {
+		got = string(g.Env[0].Value)
+	}
+	if got != want && (err == nil || len(want) < 5 || !strings.Contains(err.Error(), want)) || got == want && err != nil {
+		r.t.Errorf("%s: %s, %v, want %s", pod.Name, got, err, want)
+	}
+}
+
+func (r *rig) release(pod *v1.Pod) {
+	if err := r.Release(r.t.Context(), pod.UID); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) pinned(pod *v1.Pod, cpus, memory string, own bool) {
+	r.t.Helper()
+	if got := r.Pinning(pod, "c"); got != (parts.Pinning{CPUs: cpus, Memory: memory, Exclusive: own}) || r.Exclusive(pod) != own {
+		r.t.Errorf("%s: %+v", pod.Name, got)
+	}
+}
+
+func TestAContainerGetsItsDevices(t *testing.T) {
+	r := newRig(t, placement.Policy{})
+	plugin := r.plugin(true, "a", "b", "c")
+	pod := podOf("p", gpu+"=2", "example.com/patched=1")
+	pod.Spec.InitContainers = podOf("", gpu+"=1").Spec.Containers
+	pod.Spec.InitContainers[0].Name = "init"
+	r.prepare(pod, "")
+	g, err := r.Container(t.Context(), pod, &pod.Spec.Containers[0], nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := plugin.Calls(); got != "allocate[c], allocate[c a], prestart[c a]" {
+		t.Error(got)
+	}
+	m, d := g.Mounts[0], g.Devices[1]
+	got := fmt.Sprintln(g.Env[0].Key, len(g.Mounts), m.HostPath, m.ContainerPath, m.Readonly, d.HostPath, d.ContainerPath, d.Permissions, g.CDI, g.Annotations)
+	if got != "GPUS 1 /opt/gpu /lib/gpu true /dev/a /dev/gpu-a rw [example.com/gpu=c example.com/gpu=a] map[gpus:yes]\n" {
+		t.Error(got)
+	}
+	r.pinned(pod, "", "", false)
+
+	r.wakes(pod, func() { plugin.List("a!", "b!", "c") })
+	plugintest.Eventually(t, "c Healthy, a Unhealthy", func() string {
+		h := r.Health(pod, "c")[0].Resources
+		return fmt.Sprintf("%s %s, %s %s", h[0].ResourceID, h[0].Health, h[1].ResourceID, h[1].Health)
+	})
+	r.prepare(podOf("more", gpu+"=1"), placement.ReasonUnexpected)
+
+	byClaim := podOf("claim", gpu+"=1")
+	byClaim.Status.ExtendedResourceClaimStatus = &v1.PodExtendedResourceClaimStatus{RequestMappings: []v1.ContainerExtendedResourceRequest{{ContainerName: "c", ResourceName: gpu}}}
+	r.starts(r.prepare(byClaim, ""), "none")
+}
+
+func TestWhatAPluginRefuses(t *testing.T) {
+	r := newRig(t, static)
+	plugin := r.plugin(true, "a")
+	plugin.Fail(errors.New("on fire"))
+	r.prepare(podOf("refused", gpu+"=1", "cpu=3", "memory=1Mi"), placement.ReasonUnexpected)
+	plugin.Fail(nil)
+	pod := r.prepare(podOf("p", gpu+"=1", "cpu=3", "memory=1Mi"), "")
+	plugin.Fail(errors.New("on fire"))
+	r.starts(pod, "on fire")
+	r.restart("first", static)
+	r.starts(pod, "is not registered")
+}
+
+func TestAPodWaitsForWhatAnEndingOneHas(t *testing.T) {
+	r := newRig(t, placement.Policy{})
+	r.plugin(false, "a")
+	old := r.prepare(podOf("old", gpu+"=1"), "")
+	r.pods = nil
+	next := r.prepare(podOf("next", gpu+"=1"), "waits")
+	r.wakes(next, func() { r.release(old) })
+	r.starts(r.prepare(next, ""), "a")
+	if left, err := os.ReadDir(r.dir + "/pods/old"); err != nil || len(left) > 0 || !slices.Equal(r.Pods(), []types.UID{"next"}) {
+		t.Errorf("left: %v, %v, %v", left, err, r.Pods())
+	}
+}
+
+func TestGrantsOutliveNodedAndTheHost(t *testing.T) {
+	r := newRig(t, placement.Policy{})
+	r.plugin(false, "a", "b")
+	pod := r.prepare(podOf("p", gpu+"=1"), "")
+
+	r.restart("first", placement.Policy{})
+	r.starts(r.prepare(pod, ""), "a")
+
+	r.restart("second", placement.Policy{})
+	r.starts(r.prepare(pod, ""), "is not registered")
+	next := r.prepare(podOf("next", gpu+"=1"), "waits")
+	var plugin *plugintest.Plugin
+	r.wakes(next, func() { plugin = r.plugin(false, "a!", "b") })
+	r.starts(pod, "device a as healthy")
+	plugin.List("a", "b")
+	plugintest.Eventually(t, v1.ResourceHealthStatusHealthy, func() v1.ResourceHealthStatus { return r.cfg.Plugins.Health(gpu, "a") })
+	r.starts(pod, "a")
+	r.starts(r.prepare(next, ""), "b")
+	if got := plugin.Calls(); got != "allocate[b]" {
+		t.Error(got)
+	}
+
+	r.restart("second", placement.Policy{})
+	r.starts(pod, "a")
+}
+
+func TestAPluginComesForAResourceThatWasPatchedIn(t *testing.T) {
+	r := newRig(t, static)
+	pod := r.prepare(podOf("p", gpu+"=1", "cpu=1", "memory=1Mi"), "")
+	r.starts(pod, "none")
+	r.plugin(false, "a")
+	r.starts(pod, "a")
+	r.pinned(pod, "1", "0", true)
+}
+
+func TestWhoGetsCPUsAndMemoryOfItsOwn(t *testing.T) {
+	r := newRig(t, static)
+	burstable := r.prepare(podOf("burstable", "cpu=1"), "")
+	r.pinned(burstable, "0-3", "0-1", false)
+	r.pinned(r.prepare(podOf("part", "cpu=1500m", "memory=600Mi"), ""), "0-3", "0", false)
+	whole := podOf("as a whole", "cpu=1", "memory=1Mi")
+	whole.Spec.Resources = &whole.Spec.Containers[0].Resources
+	r.pinned(r.prepare(whole, ""), "0-3", "0-1", false)
+
+	own := podOf("own", "cpu=2", "memory=600Mi")
+	if !r.Exclusive(own) {
+		t.Error("its control group is made with a quota")
+	}
+	r.wakes(burstable, func() { r.prepare(own, "") })
+	r.restart("first", static)
+	r.pinned(own, "2-3", "1", true)
+	r.pinned(burstable, "0-1", "0-1", false)
+	r.wakes(burstable, func() { r.release(own) })
+	r.pinned(burstable, "0-3", "0-1", false)
+}
+
+func TestThePolicyChangesUnderPods(t *testing.T) {
+	r := newRig(t, placement.Policy{})
+	a, b := r.prepare(podOf("a", "cpu=2", "memory=1Mi"), ""), r.prepare(podOf("b", "cpu=2", "memory=1Mi"), "")
+	r.pinned(a, "", "", false)
+
+	r.restart("first", static)
+	r.pinned(r.prepare(a, ""), "2-3", "0", true)
+	r.pinned(r.prepare(b, ""), "0-1", "0-1", false)
+	if !slices.Equal(r.warned, []string{"b NotEnforced"}) {
+		t.Errorf("events: %q", r.warned)
+	}
+
+	r.restart("first", placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(3)})
+	r.pinned(r.prepare(a, ""), "0-1", "0-1", true)
+
+	r.restart("first", placement.Policy{})
+	r.pinned(r.prepare(a, ""), "0-3", "0-1", false)
+	r.pinned(r.prepare(podOf("new", "cpu=1", "memory=1Mi"), ""), "", "", false)
+
+	r.restart("first", placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(3)})
+	r.pinned(a, "0-3", "0-1", false)
+}
+
+func TestWhatIsAContainersOwnIsNotResized(t *testing.T) {
+	cpus := placement.Policy{StaticCPUs: true, ReservedCount: 1}
+	for _, c := range []struct {
+		policy   placement.Policy
+		from, to string
+		ok       bool
+	}{
+		{cpus, "cpu=1 memory=1Mi", "cpu=2 memory=1Mi", false},
+		{cpus, "cpu=500m memory=1Mi", "cpu=1 memory=1Mi", false},
+		{cpus, "cpu=500m memory=1Mi", "cpu=1500m memory=1Mi", true},
+		{cpus, "cpu=1 memory=1Mi", "cpu=1 memory=2Mi", true},
+		{static, "cpu=1 memory=1Mi", "cpu=1 memory=2Mi", false},
+		{static, "cpu=1", "cpu=2", true},
+		{placement.Policy{}, "cpu=1 memory=1Mi", "cpu=2 memory=2Mi", true},
+	} {
+		if err := newRig(t, c.policy).Resizable(podOf("p", strings.Fields(c.to)...), podOf("p", strings.Fields(c.from)...)); (err == nil) != c.ok {
+			t.Errorf("%s to %s: %v", c.from, c.to, err)
+		}
+	}
+}

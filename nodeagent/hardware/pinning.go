@@ -1,0 +1,57 @@
+package hardware
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/cpuset"
+
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
+	"github.com/tripod-cluster/tripod/nodeagent/placement"
+)
+
+// Pinning is what a container was granted, and else what is there for all. It is empty where no policy pins, or ever
+// pinned this pod.
+func (p *Part) Pinning(pod *v1.Pod, container string) parts.Pinning {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.marked[pod.UID] {
+		if !p.cfg.Host.Pins() {
+			return parts.Pinning{}
+		}
+		p.mark(pod.UID)
+	}
+	g := p.records[pod.UID].of(container)
+	pin := parts.Pinning{CPUs: p.shared, Memory: p.cfg.Host.MemoryNodes().String()}
+	if len(g.CPUs) > 0 {
+		pin.CPUs, pin.Exclusive = cpuset.New(g.CPUs...).String(), true
+	}
+	if g.Nodes != 0 {
+		pin.Memory = g.Nodes.String()
+	}
+	return pin
+}
+
+// mark does not wait for the disk: no container outlives a power cut. mu is held.
+func (p *Part) mark(uid types.UID) {
+	p.marked[uid] = true
+	path := p.file(uid, pinnedFile)
+	err := os.MkdirAll(filepath.Dir(path), 0o750)
+	if err == nil {
+		err = os.WriteFile(path, nil, 0o600)
+	}
+	if err != nil {
+		p.cfg.Log.Warn("a pod's containers would stay pinned if the policies were switched off", "uid", uid, "err", err)
+	}
+}
+
+// Exclusive says whether a container of the pod has CPUs of its own, or will before it starts.
+func (p *Part) Exclusive(pod *v1.Pod) bool {
+	if !p.cfg.Host.StaticCPUs {
+		return false
+	}
+	return p.record(pod.UID).hasCPUs() || !hasRun(pod) && slices.ContainsFunc(p.wants(pod), func(w placement.Want) bool { return w.CPUs > 0 })
+}
