@@ -59,6 +59,9 @@ func (a *Agent) resizes() {
 	have := a.nodeForAdmission().Status.Allocatable
 	for _, c := range asked {
 		r := resize(c.pod, c.granted, a.allocated(c.pod.UID), have)
+		if err := a.parts.Resizable(c.pod, c.granted); err != nil {
+			r = &refusal{v1.PodReasonInfeasible, err.Error()}
+		}
 		switch {
 		case r == nil:
 			a.allocations.grant(c.pod)
@@ -134,23 +137,26 @@ func (a *Agent) resizeEvent(pod *v1.Pod, kind, reason, what, why string) {
 
 // limitsOf are the limits that a pod's cgroup shall have: wide enough for what
 // the pod was granted, and for what its containers are held to until they get it.
-func limitsOf(pod *v1.Pod, seen pods.Observed) cgroups.Limits {
+func (a *Agent) limitsOf(pod *v1.Pod, seen pods.Observed) cgroups.Limits {
 	l := cri.PodLimits(pod)
 	if len(seen.Resizing(pod)) > 0 {
 		l = l.Widest(cri.PodLimits(seen.AsRuns(pod)))
+	}
+	if a.parts.Exclusive(pod) {
+		l.CPUQuota = 0 // or it would throttle the container that has none
 	}
 	return l
 }
 
 // limited says whether the pod's cgroup, with these limits, is as it shall be.
-func limited(pod *v1.Pod, seen pods.Observed, l cgroups.Limits) bool {
-	return l == limitsOf(pod, seen) && (seen.SameForAll(pod) || len(seen.Resizing(pod)) > 0)
+func (a *Agent) limited(pod *v1.Pod, seen pods.Observed, l cgroups.Limits) bool {
+	return l == a.limitsOf(pod, seen) && (seen.SameForAll(pod) || len(seen.Resizing(pod)) > 0)
 }
 
 // limitPod sets the limits of the pod's cgroup, and notes when the pod as a
 // whole has what it was granted.
 func (w *worker) limitPod(in pods.Input) {
-	if l := limitsOf(in.Pod, in.Observed); l != w.limits {
+	if l := w.a.limitsOf(in.Pod, in.Observed); l != w.limits {
 		err := w.roomInPod(in.Pod, l.MemoryBytes)
 		if err == nil {
 			err = w.a.cgroups.Ensure(w.ref.UID, cri.QOS(in.Pod), l)
@@ -183,9 +189,10 @@ func (w *worker) roomInPod(pod *v1.Pod, limit int64) error {
 func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 	c, spec := in.Newest(name), containerOf(in.Pod, name)
 	want := pods.Resources(in.Pod, spec)
+	pin := w.a.parts.Pinning(in.Pod, name)
 	err := w.room(ctx, c, want)
 	if err == nil {
-		err = w.a.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: cri.ContainerResources(in.Pod, spec, w.a.host)})
+		err = w.a.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.a.resources(in.Pod, spec, pin)})
 	}
 	if err != nil {
 		if ctx.Err() == nil {
@@ -194,6 +201,7 @@ func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 		return
 	}
 	w.log.Info("container resized", "container", name, "id", c.ID)
+	w.pins.told.Store(name, pinned{c.ID, pin})
 	w.a.allocations.hold(w.ref.UID, c.ID, want)
 	w.accepted(pods.Resize, name)
 }

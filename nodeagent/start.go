@@ -16,9 +16,13 @@ import (
 
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/env"
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
+
+// reasonNoConfig is why a container waits for something that it is to get.
+const reasonNoConfig = "CreateContainerConfigError"
 
 // failedStart is a start that did not come to be, with its waiting reason.
 type failedStart struct {
@@ -94,7 +98,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
 	if err != nil {
-		return "", failed("CreateContainerConfigError", "Error: ", err)
+		return "", failed(reasonNoConfig, "Error: ", err)
 	}
 	if err := podfiles.MakeDir(filepath.Join(cri.LogDir(w.a.cfg.PodLogsDir, w.ref), c.Name)); err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
@@ -118,6 +122,8 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 	if err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
+	r := cfg.Linux.Resources
+	w.pins.told.Store(c.Name, pinned{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: r.CpuQuota == noQuota}})
 	w.a.allocations.hold(pod.UID, id, pods.Resources(pod, c))
 	w.a.event(pod, v1.EventTypeNormal, "Created", "Container created")
 	if err := w.a.runtime.StartContainer(ctx, id); err != nil {
@@ -180,6 +186,11 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	if err != nil {
 		return nil, err
 	}
+	for _, e := range gets.Env { // a command may name them too
+		if _, own := byName[e.Key]; !own {
+			byName[e.Key] = string(e.Value)
+		}
+	}
 	mounts := gets.Mounts
 	if err := w.added(pod, c); err != nil {
 		return nil, err
@@ -198,7 +209,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	o := cri.ContainerOptions{
 		Attempt: attempt, Image: img, Command: env.ExpandAll(c.Command, lookup), Args: env.ExpandAll(c.Args, lookup),
 		Env: append(given(gets.Env), vars...), Mounts: mounts, Devices: gets.Devices, CDI: gets.CDI, Annotations: gets.Annotations, Host: w.a.host,
-		SeccompRoot: filepath.Join(w.a.cfg.RootDir, "seccomp"), AppArmor: w.a.apparmor,
+		SeccompRoot: filepath.Join(w.a.cfg.RootDir, "seccomp"), AppArmor: w.a.apparmor, Resources: w.a.resources(pod, c, w.a.parts.Pinning(pod, c.Name)),
 	}
 	for i := range pod.Spec.EphemeralContainers {
 		if e := &pod.Spec.EphemeralContainers[i]; e.Name == c.Name && e.TargetContainerName != "" {

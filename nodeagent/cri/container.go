@@ -24,9 +24,10 @@ type ContainerOptions struct {
 	CDI         []string          // devices by the names of the Container Device Interface
 	Annotations map[string]string // beside those that noded itself reads
 	Host        Host
-	SeccompRoot string // directory of localhost profiles
-	AppArmor    bool   // the host has it
-	TargetID    string // of an ephemeral container's target, to share its processes
+	Resources   *runtimeapi.LinuxContainerResources // nil: ContainerResources on Host
+	SeccompRoot string                              // directory of localhost profiles
+	AppArmor    bool                                // the host has it
+	TargetID    string                              // of an ephemeral container's target, to share its processes
 }
 
 // ContainerConfig is the runtime's configuration of one container instance.
@@ -36,6 +37,9 @@ func ContainerConfig(pod *v1.Pod, c *v1.Container, o ContainerOptions) (*runtime
 	sec, err := containerSecurity(pod, c, o)
 	if err != nil {
 		return nil, err
+	}
+	if o.Resources == nil {
+		o.Resources = ContainerResources(pod, c, o.Host)
 	}
 	cfg := &runtimeapi.ContainerConfig{
 		Metadata:    &runtimeapi.ContainerMetadata{Name: c.Name, Attempt: uint32(o.Attempt)},
@@ -52,7 +56,7 @@ func ContainerConfig(pod *v1.Pod, c *v1.Container, o ContainerOptions) (*runtime
 		StdinOnce:   c.StdinOnce,
 		Tty:         c.TTY,
 		Linux: &runtimeapi.LinuxContainerConfig{
-			Resources:       ContainerResources(pod, c, o.Host),
+			Resources:       o.Resources,
 			SecurityContext: sec,
 		},
 	}

@@ -1,0 +1,28 @@
+package node
+
+import (
+	"fmt"
+	"testing"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/client-go/kubernetes/fake"
+)
+
+func TestDevicesAreOfferedBesideWhatOthersPatchedIn(t *testing.T) {
+	q := resource.MustParse
+	m := manager(t, fake.NewClientset(), &runtimeFake{}, func() error { return nil })
+	m.cfg.Offer = func(v1.ResourceList) (capacity, allocatable v1.ResourceList) {
+		return v1.ResourceList{"a/plugin": q("4")}, v1.ResourceList{"a/plugin": q("3")}
+	}
+	n := &v1.Node{Status: v1.NodeStatus{
+		Capacity:    v1.ResourceList{"a/plugin": q("9"), "a/patched": q("2"), "a/once-a-plugins": q("5")},
+		Allocatable: v1.ResourceList{"a/plugin": q("9"), "a/once-a-plugins": q("0")}}}
+	m.status(t.Context(), n)
+	for name, want := range map[v1.ResourceName]string{"a/plugin": "3 of 4", "a/patched": "2 of 2", "a/once-a-plugins": "5 of 5"} {
+		a, c := n.Status.Allocatable[name], n.Status.Capacity[name]
+		if got := fmt.Sprint(a.Value(), " of ", c.Value()); got != want {
+			t.Errorf("%s: %s, want %s", name, got, want)
+		}
+	}
+}
