@@ -1,0 +1,133 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/utils/cpuset"
+)
+
+// samplePlugin is Kubernetes' own sample of a device plugin. It has two devices, and mounts /tmp/ID for each.
+const samplePlugin = `
+apiVersion: v1
+kind: Pod
+metadata: {name: plugin}
+spec:
+  nodeName: HOST
+  terminationGracePeriodSeconds: 1
+  containers:
+  - name: c
+    image: tripod.local/sample-device-plugin:1
+    volumeMounts: [{name: sockets, mountPath: /var/lib/kubelet/device-plugins}, {name: tmp, mountPath: /tmp}]
+  volumes: [{name: sockets, hostPath: {path: /var/lib/kubelet/device-plugins}}, {name: tmp, hostPath: {path: /tmp}}]
+`
+
+// withLimits is a pod that the scheduler has to find room for on a node.
+func withLimits(node, name, limits string) string {
+	return fmt.Sprintf(`
+apiVersion: v1
+kind: Pod
+metadata: {name: %s, labels: {app: %[1]s}}
+spec:
+  nodeSelector: {kubernetes.io/hostname: %s}
+  terminationGracePeriodSeconds: 0
+  containers:
+  - {name: c, image: "tripod.local/client:1", command: [sleep, "100000"], resources: {limits: {%s}}}
+`, name, node, limits)
+}
+
+// prints waits until what kubectl prints has the wanted words.
+func prints(t *testing.T, want string, args ...string) {
+	t.Helper()
+	eventually(t, 3*time.Minute, fmt.Sprintf("kubectl %s prints %q", strings.Join(args, " "), want), func() error {
+		out, err := tryKubectl(args...)
+		if err == nil && !strings.Contains(out, want) {
+			err = fmt.Errorf("it prints %q", out)
+		}
+		return err
+	})
+}
+
+// A pod has its device through a restart of noded, and through a power cut after which the plugin is late.
+func TestDevicesOfAPlugin(t *testing.T) {
+	const host, device = 2, "example.com/resource: 1"
+	ns, node := namespace(t), cluster.Host(host)
+	t.Cleanup(func() { _, _ = tryIn(host, "rm -rf /tmp/Dev-1 /tmp/Dev-2") })
+	plugin := strings.ReplaceAll(samplePlugin, "HOST", node)
+	offers := func(want string) {
+		t.Helper()
+		prints(t, want, "get", "node", node, "-o", `jsonpath={.status.allocatable.example\.com/resource} of {.status.capacity.example\.com/resource}`)
+	}
+	has := func(pod, id string) {
+		t.Helper()
+		prints(t, "["+id+"]", "-n", ns, "exec", pod, "--", "sh", "-c", "cd /tmp; echo [$(ls -d Dev-*)]")
+		prints(t, id+" Healthy", "-n", ns, "get", "pod", pod, "-o", "jsonpath={.status.containerStatuses[0].allocatedResourcesStatus[0].resources[0]['resourceID','health']}")
+	}
+	apply(t, ns, plugin)
+	offers("2 of 2")
+	apply(t, ns, withLimits(node, "first", device))
+	has("first", "Dev-1")
+
+	in(t, host, "systemctl restart noded")
+	apply(t, ns, withLimits(node, "second", device))
+	has("second", "Dev-2")
+	apply(t, ns, strings.Replace(withLimits(node, "third", device), "nodeSelector:", "nodeName: "+node+"\n  nodeSelector:", 1))
+	prints(t, "Failed UnexpectedAdmissionError", "-n", ns, "get", "pod", "third", "-o", "jsonpath={.status.phase} {.status.reason}")
+
+	kubectl(t, "-n", ns, "delete", "pod", "plugin", "first")
+	offers("0 of 2")
+	if err := cluster.Kill(t.Context(), host); err != nil {
+		t.Fatal(err)
+	}
+	if err := cluster.Start(t.Context(), host); err != nil {
+		t.Fatal(err)
+	}
+	prints(t, "the device plugin of example.com/resource", "-n", ns, "get", "pod", "second", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
+	whole(t)
+	apply(t, ns, plugin)
+	has("second", "Dev-2")
+	in(t, host, "test -S /var/lib/kubelet/pod-resources/kubelet.sock")
+}
+
+// A Guaranteed pod takes a CPU from those that run, and has no quota on it; the policy comes and goes under running pods.
+func TestACPUOfItsOwn(t *testing.T) {
+	const host, file, kept = 3, "/etc/noded/noded.yaml", "/root/noded.yaml.placed"
+	ns, node := namespace(t), cluster.Host(host)
+	all, err := cpuset.Parse(strings.TrimSpace(in(t, host, "cat /sys/devices/system/cpu/online")))
+	if err != nil || all.Size() < 2 {
+		t.Fatalf("the host has CPUs %s, and needs two: %v", all, err)
+	}
+	own := cpuset.New(all.List()[all.Size()-1])
+	rest := all.Difference(own)
+	runsOn := func(pod string, cpus cpuset.CPUSet) {
+		t.Helper()
+		prints(t, "Cpus_allowed_list:\t"+cpus.String()+"\n", "-n", ns, "exec", pod, "--", "cat", "/proc/1/status")
+	}
+	quota := func(want string) {
+		t.Helper()
+		prints(t, "["+want+"]", "-n", ns, "exec", "own", "--", "sh", "-c",
+			`cd /sys/fs/cgroup; set -- $(cat cpu.max cpu/cpu.cfs_quota_us 2>/dev/null); [ "$1" != -1 ] || set -- max; echo "[$1]"`)
+	}
+	apply(t, ns, withLimits(node, "shared", ""))
+	runsOn("shared", all)
+
+	restore := "if test -e " + kept + "; then mv " + kept + " " + file + " && systemctl restart noded; fi"
+	t.Cleanup(func() { in(t, host, restore) })
+	in(t, host, fmt.Sprintf(`cp -a %s %s; printf 'cpuManagerPolicy: static\nreservedSystemCPUs: "%s"\nmemoryManagerPolicy: Static\ntopologyManagerPolicy: single-numa-node\n' >>%[1]s
+		sed -i 's/^  cpu: .*/  cpu: "%[4]d"/' %[1]s # capacity: the one CPU that is not reserved is not enough beside other pods' requests
+		systemctl restart noded`, file, kept, rest, all.Size()+2))
+	apply(t, ns, withLimits(node, "own", "cpu: 1, memory: 32Mi"))
+	runsOn("own", own)
+	runsOn("shared", rest)
+	quota("max")
+
+	kubectl(t, "-n", ns, "patch", "pod", "own", "--subresource", "resize", "-p", `{"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "500m"}, "limits": {"cpu": "500m"}}}]}}`)
+	prints(t, "Infeasible", "-n", ns, "get", "pod", "own", "-o", `jsonpath={.status.conditions[?(@.type=="PodResizePending")].reason}`)
+
+	in(t, host, restore)
+	runsOn("own", all)
+	runsOn("shared", all)
+	quota("50000")
+}
