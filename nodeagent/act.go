@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
@@ -88,7 +89,7 @@ func (w *worker) stopSandbox(ctx context.Context, id string) error {
 }
 
 func (w *worker) prepare(ctx context.Context, in pods.Input) {
-	pod, limits := in.Pod, limitsOf(in.Pod, in.Observed)
+	pod, limits := in.Pod, w.a.limitsOf(in.Pod, in.Observed)
 	err := podfiles.MakeDir(cri.LogDir(w.a.cfg.PodLogsDir, w.ref))
 	if err != nil {
 		w.warn(pod, "FailedCreatePodContainer", "unable to make the directory of its logs: "+err.Error())
@@ -102,11 +103,18 @@ func (w *worker) prepare(ctx context.Context, in pods.Input) {
 	if err == nil {
 		living, done := w.whilePodLives(ctx)
 		err = onceHeard(living, func() error { return w.a.parts.Prepare(living, pod) })
+		var failure *parts.Failure
+		var refused *parts.Refusal
 		switch unfit := (*kind.Unfit)(nil); {
 		case err == nil || living.Err() != nil:
 		case errors.As(err, &unfit):
 			w.fail(unfit.Reason, "Pod was rejected: "+err.Error(), 0)
 			w.a.event(pod, v1.EventTypeWarning, unfit.Reason, err.Error())
+		case errors.As(err, &refused):
+			w.fail(refused.Reason, "Pod was rejected: "+err.Error(), 0)
+			w.a.event(pod, v1.EventTypeWarning, refused.Reason, err.Error())
+		case errors.As(err, &failure):
+			w.warn(pod, failure.Reason, err.Error())
 		default:
 			w.warn(pod, "FailedMount", err.Error())
 		}

@@ -123,7 +123,7 @@ func New(cfg Config) (*Agent, error) {
 	if a.node, err = node.New(node.Config{
 		Name: cfg.NodeName, Client: cfg.Client, IPs: func() []netip.Addr { return cfg.NodeIPs }, Capacity: cfg.Capacity, Reserved: cfg.SystemReserved, EvictionHard: cfg.EvictionHard,
 		Labels: cfg.NodeLabels, Taints: cfg.NodeTaints, MaxPods: cfg.MaxPods, DaemonPort: cfg.DaemonPort, RootDir: cfg.RootDir,
-		Runtime: a.runtime, Health: a.canSync, Network: a.networkReady, VolumesInUse: cfg.VolumesInUse, Log: cfg.Logger,
+		Runtime: a.runtime, Health: a.canSync, Network: a.networkReady, VolumesInUse: cfg.VolumesInUse, Offer: a.parts.Offer, Log: cfg.Logger,
 	}); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
@@ -374,6 +374,7 @@ func (a *Agent) nodeForAdmission() *v1.Node {
 		}
 		n.Status.Allocatable[name] = q
 	}
+	a.leaveToParts(n.Status.Allocatable)
 	return n
 }
 

@@ -39,5 +39,9 @@
 //	server       the HTTPS API on 10250
 //	plugins      programs that add to what the node can do, taken in by their sockets
 //	csi          CSI drivers of the node, and what the cluster is told of them
+//	placement    which CPUs, memory and devices containers get for themselves: a pure plan
+//	deviceplugins  device plugins of the node, and their devices
+//	hardware     the part that grants what placement plans, and keeps it
+//	podresources  tells programs on the host what each container was granted
 //	crilog       container logs as the runtime writes them, for the server
 package nodeagent

@@ -156,7 +156,7 @@ func (h *host) UpdateContainerResources(_ context.Context, r *runtimeapi.UpdateC
 	if h.refuse != nil {
 		return nil, h.refuse
 	}
-	h.note("%s %s", r.ContainerId, shape(uint64(r.Linux.CpuShares), r.Linux.CpuQuota, r.Linux.MemoryLimitInBytes))
+	h.note("%s %s%s", r.ContainerId, shape(uint64(r.Linux.CpuShares), r.Linux.CpuQuota, r.Linux.MemoryLimitInBytes), strings.TrimSuffix(" on "+r.Linux.CpusetCpus, " on "))
 	return &runtimeapi.UpdateContainerResourcesResponse{}, nil
 }
 

@@ -42,6 +42,8 @@ type worker struct {
 	stop  *pods.Stop
 	known pods.Input // the maps and clocks of Step's input; the rest is filled in each time
 
+	pins pins
+
 	// For run's goroutine alone.
 	times   pods.Timeline
 	limits  cgroups.Limits // of the pod's cgroup, once it is prepared
@@ -250,8 +252,9 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		if in.Pod != nil {
 			in.Pod, change = w.a.granted(in.Pod)
 			w.a.allocations.held(in.Pod, &in.Observed)
-			in.LimitsChanged = in.Prepared && !limited(in.Pod, in.Observed, w.limits)
+			in.LimitsChanged = in.Prepared && !w.a.limited(in.Pod, in.Observed, w.limits)
 		}
+		w.pin(ctx, in)
 		w.watchProbes(ctx, &in)
 		d := pods.Step(in)
 		w.publish(in, d, resizing(in, change))
@@ -344,6 +347,7 @@ func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
 		ready[id] = status.Readiness{Started: s.Started, Ready: s.Ready}
 	}
 	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change, HostIPs: w.a.hostIPs(), Now: w.a.cfg.Now()})
+	w.a.health(in.Pod, &st)
 	if w.resizes && !change.Running && in.Stop == nil && !d.Done {
 		w.a.resizeEvent(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")
 	}

@@ -13,7 +13,7 @@ import (
 func Check(c config.Config) error {
 	capacity, _ := c.CapacityList() // checked when the file was read
 	reserved, _ := c.ReservedList()
-	return node.CheckReserved(node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved})
+	return errors.Join(node.CheckReserved(node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved}), placeable(c))
 }
 
 // named refuses a configuration of another node than this host joined as.
@@ -35,5 +35,5 @@ func (d *daemon) next() (changed []string, doubts, err error) {
 	if told := d.told.Load(); told != nil {
 		all = append(all, c.Against(*told)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(named(c, d.name), modes.Usable(c.Proxy.Mode))
+	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(named(c, d.name), modes.Usable(c.Proxy.Mode), placeable(c))
 }

@@ -90,6 +90,7 @@ type daemon struct {
 	net     *network.Network
 	hosts   *alive.Watch
 	csi     *csiDrivers
+	devices *devices
 	agent   *nodeagent.Agent
 	server  *server.Server
 	plane   *dataplane.Dataplane
@@ -235,12 +236,15 @@ func (d *daemon) parts() error {
 	if err != nil {
 		return err
 	}
+	if d.devices, err = d.openDevices(nil); err != nil {
+		return err
+	}
 	kinds, inUse := d.allKinds(cfg)
 	d.agent, err = nodeagent.New(nodeagent.Config{
 		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, EvictionHard: thresholds, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
-		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.devices, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	})
 	if err != nil {
 		return err
@@ -413,6 +417,7 @@ func (d *daemon) run(ctx context.Context) error {
 	}
 	part("node agent", d.agent.Run)
 	part("CSI drivers", forever(d.csi.run))
+	part("device plugins", forever(d.devices.run))
 	part("the cluster's networks", d.followNetworks)
 	if d.nets.Has(d.nets.First().Other()) {
 		part("this host's second address", d.followAddress)

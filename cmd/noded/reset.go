@@ -95,6 +95,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	step("remove volumes", removeVolumes(cfg))
 	step("take down volumes on demand", noded.ResetStorage(ctx, cfg, clear, out))
 	step("give up load balancers' addresses", noded.ResetBalancers(cfg))
+	step("remove the sockets of device plugins", noded.ResetDevices())
 	step("remove Service rules", cleanRules(ctx, cfg))
 	step("remove the rules of network policies", guard.Remove())
 	step("remove the limits of bandwidth", bandwidth.Reset())
@@ -218,7 +219,7 @@ func removeCgroups(root string) error {
 
 // ownState are the names in the state directory that noded makes, but for the image
 // archives: those are the operator's. packaging/deb/noded.postrm has them too.
-var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "dns.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "imported-images.json", "pulled-images.json", "pods", pools.Record}
+var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "dns.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "device-plugins.json", "imported-images.json", "pulled-images.json", "pods", pools.Record}
 
 // removeState removes what noded made in the state directory, and returns the names
 // of what else is there: stateDir may be a directory with other things in it.

@@ -57,6 +57,16 @@ type Config struct {
 	// AllowedUnsafeSysctls are sysctls that pods may set beside the safe ones: names, or beginnings that end in *.
 	AllowedUnsafeSysctls []string `json:"allowedUnsafeSysctls"`
 
+	// Where on the host containers run, by kubelet's keys: see Placement.
+	CPUManagerPolicy             string              `json:"cpuManagerPolicy"`
+	CPUManagerPolicyOptions      map[string]string   `json:"cpuManagerPolicyOptions"`
+	ReservedSystemCPUs           string              `json:"reservedSystemCPUs"`
+	MemoryManagerPolicy          string              `json:"memoryManagerPolicy"`
+	ReservedMemory               []MemoryReservation `json:"reservedMemory"`
+	TopologyManagerPolicy        string              `json:"topologyManagerPolicy"`
+	TopologyManagerScope         string              `json:"topologyManagerScope"`
+	TopologyManagerPolicyOptions map[string]string   `json:"topologyManagerPolicyOptions"`
+
 	// ClusterDNS are the name servers of pods. Empty: noded itself, see DNSAddress.
 	ClusterDNS    []string `json:"clusterDNS"`
 	ClusterDomain string   `json:"clusterDomain"`
@@ -137,6 +147,9 @@ func Default() Config {
 		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
 		Proxy:   Proxy{Mode: "nftables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true, HealthPort: 10256, StatusPort: 10249},
 		Storage: Storage{Pools: Pools{{Name: disks.DefaultPool}}},
+
+		CPUManagerPolicy: "none", CPUManagerPolicyOptions: map[string]string{}, MemoryManagerPolicy: "None", ReservedMemory: []MemoryReservation{},
+		TopologyManagerPolicy: "none", TopologyManagerScope: "container", TopologyManagerPolicyOptions: map[string]string{},
 
 		StateDir: "/var/lib/noded", ImagesDir: "/var/lib/noded/images",
 		CRIEndpoint: "unix:///run/containerd/containerd.sock", CgroupDriver: "auto", SandboxImage: "tripod.local/pause:1",
@@ -270,6 +283,9 @@ func (c Config) validate() error {
 	if _, err := c.Thresholds(); err != nil {
 		errs = append(errs, err)
 	}
+	if _, err := c.Placement(); err != nil {
+		errs = append(errs, err)
+	}
 	if _, err := c.TaintList(); err != nil {
 		errs = append(errs, err)
 	}
@@ -294,9 +310,9 @@ func (c Config) Level() (slog.Level, error) {
 // CapacityList is Capacity.
 func (c Config) CapacityList() (v1.ResourceList, error) { return quantities("capacity", c.Capacity) }
 
-// ReservedList is SystemReserved.
+// ReservedList is SystemReserved, with the CPUs and memory that are reserved by name.
 func (c Config) ReservedList() (v1.ResourceList, error) {
-	return quantities("systemReserved", c.SystemReserved)
+	return c.reservedByName(quantities("systemReserved", c.SystemReserved))
 }
 
 // Thresholds is EvictionHard.

@@ -62,7 +62,9 @@ type Config struct {
 	Network func() error
 	// VolumesInUse are the attached volumes that must not be detached; nil: there are none.
 	VolumesInUse func() ([]v1.UniqueVolumeName, error)
-	Log          *slog.Logger
+	// Offer returns the extended resources that the node has itself, given the capacity that the Node says; may be nil.
+	Offer func(told v1.ResourceList) (capacity, allocatable v1.ResourceList)
+	Log   *slog.Logger
 }
 
 // Manager keeps one Node object.

@@ -71,12 +71,13 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 		if strings.Contains(string(name), "/") { // an extended resource, which someone else put there
 			capacity[name] = q
 			allocatable[name] = q
-			if a, ok := s.Allocatable[name]; ok {
+			if a, ok := s.Allocatable[name]; ok && !a.IsZero() { // 0 is what a device plugin left
 				allocatable[name] = a
 			}
 		}
 	}
 	s.Capacity, s.Allocatable = capacity, allocatable
+	m.offer(s)
 	s.DaemonEndpoints.KubeletEndpoint.Port = m.cfg.DaemonPort
 	s.Addresses = nil
 	for _, ip := range m.cfg.IPs() {

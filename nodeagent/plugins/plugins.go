@@ -65,6 +65,9 @@ func New(dir string, handlers map[string]Handler, log *slog.Logger) *Registry {
 	return &Registry{dir: dir, handlers: maps.Clone(handlers), log: log, sockets: map[string]*socket{}}
 }
 
+// Handle has h take the plugins of one more type. It is called before Run.
+func (r *Registry) Handle(kind string, h Handler) { r.handlers[kind] = h }
+
 // Own takes in a plugin that is part of this process and serves at its endpoint for as
 // long as the process runs. It is called before Run.
 func (r *Registry) Own(p Plugin) {

@@ -39,6 +39,26 @@
 # that end in *, for example [net.core.somaxconn, "kernel.msg*"].
 #allowedUnsafeSysctls: []
 
+# static gives containers of Guaranteed pods that ask for whole CPUs some of their own
+# (docs/devices.md). It needs reservedSystemCPUs, for example "0-1", or cpu in systemReserved.
+# Options, each "true" or "false": full-pcpus-only, strict-cpu-reservation,
+# distribute-cpus-across-numa, prefer-align-cpus-by-uncorecache.
+#cpuManagerPolicy: none
+#cpuManagerPolicyOptions: {}
+#reservedSystemCPUs: ""
+
+# Static sets memory and huge pages of Guaranteed pods aside on NUMA nodes. reservedMemory is
+# kept from pods, for example [{numaNode: 0, limits: {memory: 1Gi}}].
+#memoryManagerPolicy: None
+#reservedMemory: []
+
+# How near to each other CPUs, memory and devices must be: none, best-effort, restricted or
+# single-numa-node; for each container, or for the pod. Options: prefer-closest-numa-nodes,
+# max-allowable-numa-nodes.
+#topologyManagerPolicy: none
+#topologyManagerScope: container
+#topologyManagerPolicyOptions: {}
+
 # Name servers of pods with dnsPolicy ClusterFirst. Empty: noded itself, at the
 # tenth address of the Services'; it asks the host's for names outside the cluster.
 #clusterDNS: []
