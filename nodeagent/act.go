@@ -104,11 +104,15 @@ func (w *worker) prepare(ctx context.Context, in pods.Input) {
 		living, done := w.whilePodLives(ctx)
 		err = onceHeard(living, func() error { return w.a.parts.Prepare(living, pod) })
 		var failure *parts.Failure
+		var refused *parts.Refusal
 		switch unfit := (*kind.Unfit)(nil); {
 		case err == nil || living.Err() != nil:
 		case errors.As(err, &unfit):
 			w.fail(unfit.Reason, "Pod was rejected: "+err.Error(), 0)
 			w.a.event(pod, v1.EventTypeWarning, unfit.Reason, err.Error())
+		case errors.As(err, &refused):
+			w.fail(refused.Reason, "Pod was rejected: "+err.Error(), 0)
+			w.a.event(pod, v1.EventTypeWarning, refused.Reason, err.Error())
 		case errors.As(err, &failure):
 			w.warn(pod, failure.Reason, err.Error())
 		default:

@@ -43,6 +43,8 @@ type worker struct {
 	runs  bool       // a container had a process at the last look
 	known pods.Input // the maps and clocks of Step's input; the rest is filled in each time
 
+	pins pins
+
 	// For run's goroutine alone.
 	times   pods.Timeline
 	limits  cgroups.Limits // of the pod's cgroup, once it is prepared
@@ -278,6 +280,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 			in.LimitsChanged = in.Prepared && !w.a.limited(in.Pod, in.Observed, w.limits)
 		}
 		w.remember(in)
+		w.pin(ctx, in)
 		w.watchProbes(ctx, &in)
 		d := pods.Step(in)
 		w.publish(in, d, resizing(in, change))
@@ -372,6 +375,7 @@ func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
 	}
 	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change, HostIPs: w.a.hostIPs(), Now: w.a.cfg.Now()})
 	st.Phase = phaseToTell(in, st.Phase)
+	w.a.health(in.Pod, &st)
 	if w.resizes && !change.Running && in.Stop == nil && !d.Done {
 		w.a.resizeEvent(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")
 	}

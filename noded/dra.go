@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/apimachinery/pkg/types"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"github.com/tripod-cluster/tripod/nodeagent/dra"
@@ -20,7 +21,7 @@ func (d *daemon) resourceClaims(reg prometheus.Registerer) (*dra.Claims, error) 
 		return nil, fmt.Errorf("resource claims: %w", err)
 	}
 	claims, err := dra.New(dra.Config{Node: d.name, Client: d.kube, Dir: filepath.Join(d.cfg.StateDir, dra.Folder), Boot: strings.TrimSpace(string(boot)),
-		Log: d.log, Registerer: reg})
+		Changed: func(uid types.UID) { d.agent.PodChanged(uid) }, Log: d.log, Registerer: reg})
 	if err != nil {
 		return nil, err
 	}

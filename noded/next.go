@@ -20,7 +20,7 @@ func Check(c config.Config) error {
 		err = errors.Join(err, errors.New("memoryReservationPolicy and memoryThrottlingFactor need cgroup v2, and this host has v1"))
 	}
 	_, unusable := loadProviders(c)
-	return errors.Join(err, unusable)
+	return errors.Join(err, unusable, placeable(c))
 }
 
 // named refuses a configuration of another node than this host joined as.
@@ -42,5 +42,5 @@ func (d *daemon) next() (changed []string, doubts, err error) {
 	if told := d.told.Load(); told != nil {
 		all = append(all, c.Against(*told)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(named(c, d.name), modes.Usable(c.Proxy.Mode))
+	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(named(c, d.name), modes.Usable(c.Proxy.Mode), placeable(c))
 }

@@ -92,6 +92,7 @@ type daemon struct {
 	hosts   *alive.Watch
 	csi     *csiDrivers
 	claims  *dra.Claims
+	devices *devices
 	agent   *nodeagent.Agent
 	server  *server.Server
 	plane   *dataplane.Dataplane
@@ -239,12 +240,15 @@ func (d *daemon) parts() error {
 	if err != nil {
 		return err
 	}
+	if d.devices, err = d.openDevices(d.claims.DynamicResources); err != nil {
+		return err
+	}
 	kinds, inUse := d.allKinds(cfg)
 	d.agent, err = nodeagent.New(keeping(cfg, nodeagent.Config{
 		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
-		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.claims, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.devices, d.claims, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {
 		return err
@@ -419,6 +423,7 @@ func (d *daemon) run(ctx context.Context) error {
 	part("the host's shutdown", forever(d.awaitShutdown))
 	part("CSI drivers", forever(d.csi.run))
 	part("drivers of resource claims", forever(d.claims.Drivers.Run))
+	part("device plugins", forever(d.devices.run))
 	part("the cluster's networks", d.followNetworks)
 	if d.nets.Has(d.nets.First().Other()) {
 		part("this host's second address", d.followAddress)
