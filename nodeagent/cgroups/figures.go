@@ -1,0 +1,246 @@
+package cgroups
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Figures are what the kernel has counted of a cgroup and those below it, in the same terms for v1 and v2. Memory is in
+// bytes. What a kernel does not count is zero, and so is a limit that is none.
+type Figures struct {
+	At time.Time
+
+	CPU                         time.Duration
+	Memory, WorkingSet          uint64 // the latter without files that nobody reads
+	RSS, Cache, Mapped          uint64
+	Faults, MajorFaults         uint64
+	MemoryLimit                 uint64
+	Swap                        uint64
+	SwapLimit                   *uint64   // nil: none
+	CPUPressure, MemoryPressure *Pressure // nil where the kernel has none
+
+	// Of a whole reading alone.
+	User, System, Throttled   time.Duration
+	Periods, ThrottledPeriods uint64
+	Shares, Quota, Period     uint64 // as Limits has them
+	Peak, Reserved            uint64
+	LimitHits, OOMKills       uint64
+	Threads, ThreadLimit      uint64
+	Processes                 []int // in this very cgroup
+	Disks                     []DiskFigures
+	IOPressure                *Pressure
+}
+
+// Pressure is how long some of the processes, and all of them, had to wait for a resource:
+// https://docs.kernel.org/accounting/psi.html
+type Pressure struct{ Some, Full Stall }
+
+// Stall is the time waited, and its share of the last 10, 60 and 300 seconds in percent.
+type Stall struct {
+	Total                time.Duration
+	Avg10, Avg60, Avg300 float64
+}
+
+// DiskFigures are what was read from and written to one block device.
+type DiskFigures struct {
+	Device                                 string // MAJOR:MINOR
+	Reads, Writes, ReadBytes, WrittenBytes uint64
+}
+
+// Read reads the processors and memory of a cgroup, or the whole of it. The error for one that is not there is
+// os.ErrNotExist.
+func (t Tree) Read(group string, whole bool) (Figures, error) {
+	f := Figures{At: time.Now()}
+	unified := t.files(t.Unified, group)
+	f.CPUPressure, f.MemoryPressure = unified.pressure("cpu.pressure"), unified.pressure("memory.pressure")
+	if whole {
+		f.IOPressure = unified.pressure("io.pressure")
+	}
+	memory := unified
+	if t.V1 == nil {
+		f.readV2(unified, whole)
+	} else {
+		memory = t.files(t.V1["memory"], group)
+		f.readV1(func(controller string) groupFiles { return t.files(t.V1[controller], group) }, whole)
+	}
+	// Last, so that a cgroup which went meanwhile is not one whose counters fell to nothing.
+	if _, err := os.Stat(filepath.Join(string(memory), "memory.stat")); err != nil {
+		return Figures{}, fmt.Errorf("read cgroup %s: %w", group, err)
+	}
+	return f, nil
+}
+
+// Made is about when a cgroup was made; zero for one that is not there.
+func (t Tree) Made(group string) time.Time {
+	root := t.Unified
+	if t.V1 != nil {
+		root = t.V1["memory"]
+	}
+	// The directory's own time moves when a cgroup is made in it.
+	st, err := os.Stat(filepath.Join(root, group, "cgroup.procs"))
+	if err != nil {
+		return time.Time{}
+	}
+	return st.ModTime()
+}
+
+// readV2 goes by https://docs.kernel.org/admin-guide/cgroup-v2.html.
+func (f *Figures) readV2(g groupFiles, whole bool) {
+	cpu, mem := g.table("cpu.stat"), g.table("memory.stat")
+	micro := func(key string) time.Duration { return time.Duration(cpu[key]) * time.Microsecond }
+	f.CPU = micro("usage_usec")
+	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["anon"], mem["file"], mem["file_mapped"], mem["pgfault"], mem["pgmajfault"]
+	var counted bool
+	if f.Memory, counted = g.limit("memory.current"); !counted { // the root has no such file
+		f.Memory = f.RSS + f.Cache
+	}
+	f.WorkingSet = f.Memory - min(f.Memory, mem["inactive_file"])
+	f.MemoryLimit, f.Swap = g.number("memory.max"), g.number("memory.swap.current")
+	if n, ok := g.limit("memory.swap.max"); ok {
+		f.SwapLimit = &n
+	}
+	if !whole {
+		return
+	}
+	f.User, f.System, f.Throttled = micro("user_usec"), micro("system_usec"), micro("throttled_usec")
+	f.Periods, f.ThrottledPeriods = cpu["nr_periods"], cpu["nr_throttled"]
+	if w := g.number("cpu.weight"); w > 0 {
+		f.Shares = minShares + (w-1)*(maxShares-minShares)/9999
+	}
+	quota, period, _ := strings.Cut(g.text("cpu.max"), " ")
+	f.Quota, f.Period = figure(quota), figure(period)
+	events := g.table("memory.events")
+	f.Peak, f.Reserved, f.LimitHits, f.OOMKills = g.number("memory.peak"), g.number("memory.min"), events["max"], events["oom_kill"]
+	f.Threads, f.ThreadLimit, f.Processes = g.number("pids.current"), g.number("pids.max"), members(string(g))
+	for l := range strings.Lines(g.text("io.stat")) {
+		device, of := assignments(l)
+		if of["rios"] != "" {
+			f.Disks = append(f.Disks, DiskFigures{device, figure(of["rios"]), figure(of["wios"]), figure(of["rbytes"]), figure(of["wbytes"])})
+		}
+	}
+}
+
+// userTick is USER_HZ, which is 100 on every architecture that Linux exports it for.
+const userTick = time.Second / 100
+
+// readV1 goes by https://docs.kernel.org/admin-guide/cgroup-v1/.
+func (f *Figures) readV1(of func(controller string) groupFiles, whole bool) {
+	account, memory := of("cpuacct"), of("memory")
+	mem := memory.table("memory.stat")
+	f.CPU = time.Duration(account.number("cpuacct.usage"))
+	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["total_rss"], mem["total_cache"], mem["total_mapped_file"], mem["total_pgfault"], mem["total_pgmajfault"]
+	f.Memory = memory.number("memory.usage_in_bytes")
+	f.WorkingSet = f.Memory - min(f.Memory, mem["total_inactive_file"])
+	f.MemoryLimit, f.Swap = memory.number("memory.limit_in_bytes"), mem["total_swap"]
+	if both, ok := memory.limit("memory.memsw.limit_in_bytes"); ok {
+		n := both - min(both, f.MemoryLimit)
+		f.SwapLimit = &n
+	}
+	if !whole {
+		return
+	}
+	cpu, pids := of("cpu"), of("pids")
+	ticks, periods := account.table("cpuacct.stat"), cpu.table("cpu.stat")
+	f.User, f.System = time.Duration(ticks["user"])*userTick, time.Duration(ticks["system"])*userTick
+	f.Periods, f.ThrottledPeriods, f.Throttled = periods["nr_periods"], periods["nr_throttled"], time.Duration(periods["throttled_time"])
+	f.Shares, f.Quota, f.Period = cpu.number("cpu.shares"), cpu.number("cpu.cfs_quota_us"), cpu.number("cpu.cfs_period_us")
+	f.Peak, f.Reserved = memory.number("memory.max_usage_in_bytes"), memory.number("memory.soft_limit_in_bytes")
+	f.LimitHits, f.OOMKills = memory.number("memory.failcnt"), memory.table("memory.oom_control")["oom_kill"]
+	f.Threads, f.ThreadLimit, f.Processes = pids.number("pids.current"), pids.number("pids.max"), members(string(memory))
+	// Lines are "MAJOR:MINOR Read 12", so a table has them by both words.
+	times, size := of("blkio").table("blkio.throttle.io_serviced_recursive"), of("blkio").table("blkio.throttle.io_service_bytes_recursive")
+	for key, reads := range times {
+		if d, ok := strings.CutSuffix(key, " Read"); ok {
+			f.Disks = append(f.Disks, DiskFigures{d, reads, times[d+" Write"], size[key], size[d+" Write"]})
+		}
+	}
+	slices.SortFunc(f.Disks, func(a, b DiskFigures) int { return strings.Compare(a.Device, b.Device) })
+}
+
+// groupFiles is the directory of a cgroup in one hierarchy; empty where the host has no such hierarchy. Kernels differ in
+// which files they have: one that cannot be read is empty.
+type groupFiles string
+
+func (Tree) files(root, group string) groupFiles {
+	if root == "" {
+		return ""
+	}
+	return groupFiles(filepath.Join(root, group))
+}
+
+func (g groupFiles) text(file string) string {
+	if g == "" {
+		return ""
+	}
+	b, _ := os.ReadFile(string(g) + "/" + file)
+	return strings.TrimSpace(string(b))
+}
+
+// limit reads a number, and is false for all ways to say that there is none: "max", -1, and v1's greatest number of pages.
+func (g groupFiles) limit(file string) (uint64, bool) {
+	n, err := strconv.ParseUint(g.text(file), 10, 64)
+	if err != nil || n >= 1<<62 {
+		return 0, false
+	}
+	return n, true
+}
+
+func (g groupFiles) number(file string) uint64 {
+	n, _ := g.limit(file)
+	return n
+}
+
+// table reads lines that end in a number.
+func (g groupFiles) table(file string) map[string]uint64 {
+	out := map[string]uint64{}
+	for l := range strings.SplitSeq(g.text(file), "\n") {
+		if i := strings.LastIndexByte(l, ' '); i > 0 {
+			out[l[:i]] = figure(l[i+1:])
+		}
+	}
+	return out
+}
+
+func (g groupFiles) pressure(file string) *Pressure { return ParsePressure(g.text(file)) }
+
+// ParsePressure reads a file of pressure, of a cgroup or of /proc/pressure; nil for an empty one.
+func ParsePressure(text string) *Pressure {
+	if text == "" {
+		return nil
+	}
+	var p Pressure
+	for l := range strings.Lines(text) {
+		who, of := assignments(l)
+		share := func(key string) float64 { n, _ := strconv.ParseFloat(of[key], 64); return n }
+		s := Stall{time.Duration(figure(of["total"])) * time.Microsecond, share("avg10"), share("avg60"), share("avg300")}
+		switch who {
+		case "some":
+			p.Some = s
+		case "full":
+			p.Full = s
+		}
+	}
+	return &p
+}
+
+// assignments reads a line "NAME KEY=VALUE KEY=VALUE…".
+func assignments(line string) (name string, of map[string]string) {
+	name, rest, _ := strings.Cut(line, " ")
+	of = map[string]string{}
+	for f := range strings.FieldsSeq(rest) {
+		k, v, _ := strings.Cut(f, "=")
+		of[k] = v
+	}
+	return name, of
+}
+
+// figure is 0 for what is no number.
+func figure(s string) uint64 {
+	n, _ := strconv.ParseUint(s, 10, 64)
+	return n
+}
