@@ -54,6 +54,8 @@ type Manager struct {
 	mu   sync.Mutex
 	pods map[types.UID]map[string]*instance
 	wg   sync.WaitGroup
+
+	tallies map[types.UID]map[tallyKey]*tally
 }
 
 type instance struct {
@@ -120,6 +122,7 @@ func (m *Manager) Forget(uid types.UID) {
 		in.cancel()
 	}
 	delete(m.pods, uid)
+	delete(m.tallies, uid)
 }
 
 // Wait returns when all probe goroutines ended, after their context did.
@@ -137,10 +140,11 @@ func (m *Manager) States(uid types.UID) map[string]State {
 }
 
 func (m *Manager) start(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p *v1.Probe, t Target, since time.Time) {
-	m.wg.Go(func() { m.loop(ctx, pod, in, k, p, t, since) })
+	tally := m.tally(pod, t.Container.Name, k)
+	m.wg.Go(func() { m.loop(ctx, pod, in, k, p, t, since, tally) })
 }
 
-func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p *v1.Probe, t Target, since time.Time) {
+func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p *v1.Probe, t Target, since time.Time, tally *tally) {
 	period := time.Duration(p.PeriodSeconds) * time.Second
 	if period <= 0 {
 		period = 10 * time.Second
@@ -165,10 +169,12 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 			timer.Reset(min(period, time.Second))
 			continue
 		}
+		began := time.Now()
 		res, msg := Once(ctx, m.Exec, p, t)
 		if ctx.Err() != nil {
 			return
 		}
+		tally.note(res, time.Since(began))
 		if res != Success && msg != "" && m.Tell != nil {
 			m.Tell(pod, k, res, msg)
 		}
