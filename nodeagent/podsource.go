@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
-	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 	ktypes "k8s.io/kubelet/pkg/types"
 
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
 
 // Pods returns the agent's view of its pods, usable as soon as New returned.
@@ -46,6 +47,8 @@ func (s *podSource) SandboxID(ctx context.Context, pod *v1.Pod) (string, error) 
 // AllPods lists the pods of the agent's cache.
 func (s *podSource) AllPods() []*v1.Pod { return s.pods.all() }
 
-func (s *podSource) Summary(ctx context.Context) (*statsapi.Summary, error) {
-	return (*Agent)(s).summary(ctx)
+func (s *podSource) Measure(ctx context.Context, want stats.Want) (*stats.Node, error) {
+	return s.meter.Measure(ctx, want)
 }
+
+func (s *podSource) Probes() prometheus.Collector { return s.probes }

@@ -3,9 +3,11 @@ package nodeagent
 import (
 	"context"
 
+	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
 	internalapi "k8s.io/cri-api/pkg/apis"
-	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
 
 // PodSource is the agent's view of its pods for the node's API server. All
@@ -21,6 +23,8 @@ type PodSource interface {
 	// Runtime returns the CRI runtime service, shared with the agent. The
 	// caller must not close it.
 	Runtime() internalapi.RuntimeService
-	// Summary returns what /stats/summary answers.
-	Summary(ctx context.Context) (*statsapi.Summary, error)
+	// Measure returns what the node and its pods use now.
+	Measure(ctx context.Context, want stats.Want) (*stats.Node, error)
+	// Probes returns what /metrics/probes shows.
+	Probes() prometheus.Collector
 }

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	v1 "k8s.io/api/core/v1"
@@ -33,6 +34,8 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 	ktypes "k8s.io/kubelet/pkg/types"
 
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
+	"github.com/tripod-cluster/tripod/nodeagent/stats"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -132,12 +135,14 @@ func (p *fakePods) PodByName(ns, name string) (*v1.Pod, bool) {
 func (p *fakePods) AllPods() []*v1.Pod                                 { return []*v1.Pod{p.pod} }
 func (p *fakePods) SandboxID(context.Context, *v1.Pod) (string, error) { return "sandbox", nil }
 func (p *fakePods) Runtime() internalapi.RuntimeService                { return p.rt }
-func (p *fakePods) Summary(context.Context) (*statsapi.Summary, error) {
-	u, m := uint64(2_500_000_000), uint64(4096)
-	cpu, mem := &statsapi.CPUStats{Time: metav1.Now(), UsageCoreNanoSeconds: &u}, &statsapi.MemoryStats{Time: metav1.Now(), WorkingSetBytes: &m}
-	return &statsapi.Summary{Node: statsapi.NodeStats{NodeName: "n1", CPU: cpu, Memory: mem}, Pods: []statsapi.PodStats{{
-		PodRef: statsapi.PodReference{Name: "web", Namespace: "default"}, CPU: cpu, Memory: mem,
-		Containers: []statsapi.ContainerStats{{Name: "main", CPU: cpu, Memory: mem, StartTime: metav1.Now()}}}}}, nil
+func (p *fakePods) Measure(_ context.Context, want stats.Want) (*stats.Node, error) {
+	g := stats.Group{Started: time.Now(), Figures: cgroups.Figures{At: time.Now(), CPU: 2500 * time.Millisecond, WorkingSet: 4096}}
+	return &stats.Node{Name: "n1", Group: g, Whole: want.Whole, Pods: []stats.Pod{{
+		Ref: statsapi.PodReference{Name: "web", Namespace: "default"}, Group: g, Containers: []stats.Container{{Name: "main", Group: g}}}}}, nil
+}
+
+func (p *fakePods) Probes() prometheus.Collector {
+	return prometheus.NewCounter(prometheus.CounterOpts{Name: "prober_probe_total"})
 }
 
 // node is a served node API and ways to call it.

@@ -1,83 +1,75 @@
 package server
 
 import (
-	"context"
 	"net/http"
-	"time"
+	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
 
-// The names of /metrics/resource are a stable interface (metrics-server scrapes
-// it): https://kubernetes.io/docs/reference/instrumentation/node-metrics
-var (
-	nodeCPU      = prometheus.NewDesc("node_cpu_usage_seconds_total", "Cumulative cpu time consumed by the node in core-seconds", nil, nil)
-	nodeMemory   = prometheus.NewDesc("node_memory_working_set_bytes", "Current working set of the node in bytes", nil, nil)
-	ctrCPU       = prometheus.NewDesc("container_cpu_usage_seconds_total", "Cumulative cpu time consumed by the container in core-seconds", []string{"container", "pod", "namespace"}, nil)
-	ctrMemory    = prometheus.NewDesc("container_memory_working_set_bytes", "Current working set of the container in bytes", []string{"container", "pod", "namespace"}, nil)
-	ctrStart     = prometheus.NewDesc("container_start_time_seconds", "Start time of the container since unix epoch in seconds", []string{"container", "pod", "namespace"}, nil)
-	podCPU       = prometheus.NewDesc("pod_cpu_usage_seconds_total", "Cumulative cpu time consumed by the pod in core-seconds", []string{"pod", "namespace"}, nil)
-	podMemory    = prometheus.NewDesc("pod_memory_working_set_bytes", "Current working set of the pod in bytes", []string{"pod", "namespace"}, nil)
-	scrapeFailed = prometheus.NewDesc("resource_scrape_error", "1 if there was an error while getting container metrics, 0 otherwise", nil, nil)
-)
+func (s *Server) metricsRoutes(m *http.ServeMux) {
+	m.HandleFunc("GET /stats/summary", s.summary)
+	m.Handle("GET /metrics", series(s.cfg.Gatherer))
+	m.Handle("GET /metrics/resource", s.measured(stats.Want{}, stats.Resource))
+	m.Handle("GET /metrics/cadvisor", s.measured(stats.Want{Whole: true}, stats.CAdvisor))
+	m.Handle("GET /metrics/probes", collected(s.cfg.Pods.Probes()))
+	m.Handle("GET /metrics/slis", collected(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "kubernetes_healthcheck", Help: "1 while the check passes.", ConstLabels: prometheus.Labels{"name": "syncloop", "type": "healthz"},
+	}, func() float64 {
+		if s.cfg.Healthy() != nil {
+			return 0
+		}
+		return 1
+	})))
+}
 
-type resourceCollector struct{ s *Server }
+func series(g prometheus.Gatherer) http.Handler {
+	return promhttp.HandlerFor(g, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
+}
 
-func (s *Server) resourceMetrics() http.Handler {
+func collected(c prometheus.Collector) http.Handler {
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(resourceCollector{s})
-	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
+	reg.MustRegister(c)
+	return series(reg)
 }
 
-func (c resourceCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{nodeCPU, nodeMemory, ctrCPU, ctrMemory, ctrStart, podCPU, podMemory, scrapeFailed} {
-		ch <- d
+// measured serves a measurement in a form, which has a series that tells of a failure.
+func (s *Server) measured(want stats.Want, form func(*stats.Node) []*dto.MetricFamily) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n, _ := s.measure(r, want)
+		series(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return form(n), nil })).ServeHTTP(w, r)
+	})
+}
+
+func (s *Server) summary(w http.ResponseWriter, r *http.Request) {
+	var brief bool
+	if v := r.FormValue("only_cpu_and_memory"); v != "" {
+		var err error
+		if brief, err = strconv.ParseBool(v); err != nil {
+			http.Error(w, "only_cpu_and_memory is "+strconv.Quote(v)+": say true or false", http.StatusBadRequest)
+			return
+		}
 	}
-}
-
-func (c resourceCollector) Collect(ch chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	sum, err := c.s.cfg.Pods.Summary(ctx)
+	n, err := s.measure(r, stats.Want{Rates: true, Whole: !brief})
 	if err != nil {
-		c.s.log.Warn("node API: resource metrics", "err", err)
-		ch <- prometheus.MustNewConstMetric(scrapeFailed, prometheus.GaugeValue, 1)
+		writeError(w, err)
 		return
 	}
-	ch <- prometheus.MustNewConstMetric(scrapeFailed, prometheus.GaugeValue, 0)
-	cpu := func(d *prometheus.Desc, s *statsapi.CPUStats, labels ...string) {
-		if s != nil && s.UsageCoreNanoSeconds != nil {
-			emit(ch, d, prometheus.CounterValue, s.Time, float64(*s.UsageCoreNanoSeconds)/1e9, labels...)
-		}
-	}
-	mem := func(d *prometheus.Desc, s *statsapi.MemoryStats, labels ...string) {
-		if s != nil && s.WorkingSetBytes != nil {
-			emit(ch, d, prometheus.GaugeValue, s.Time, float64(*s.WorkingSetBytes), labels...)
-		}
-	}
-	cpu(nodeCPU, sum.Node.CPU)
-	mem(nodeMemory, sum.Node.Memory)
-	for _, p := range sum.Pods {
-		for _, ct := range p.Containers {
-			cpu(ctrCPU, ct.CPU, ct.Name, p.PodRef.Name, p.PodRef.Namespace)
-			mem(ctrMemory, ct.Memory, ct.Name, p.PodRef.Name, p.PodRef.Namespace)
-			if !ct.StartTime.IsZero() {
-				emit(ch, ctrStart, prometheus.GaugeValue, metav1.Time{}, float64(ct.StartTime.UnixNano())/1e9, ct.Name, p.PodRef.Name, p.PodRef.Namespace)
-			}
-		}
-		cpu(podCPU, p.CPU, p.PodRef.Name, p.PodRef.Namespace)
-		mem(podMemory, p.Memory, p.PodRef.Name, p.PodRef.Namespace)
-	}
+	writeJSON(w, stats.Summary(n))
 }
 
-// emit sends a sample with the time it was taken at: rates are computed from it.
-func emit(ch chan<- prometheus.Metric, d *prometheus.Desc, t prometheus.ValueType, at metav1.Time, v float64, labels ...string) {
-	m := prometheus.MustNewConstMetric(d, t, v, labels...)
-	if !at.IsZero() {
-		m = prometheus.NewMetricWithTimestamp(at.Time, m)
+func (s *Server) measure(r *http.Request, want stats.Want) (*stats.Node, error) {
+	n, err := s.cfg.Pods.Measure(r.Context(), want)
+	switch {
+	case r.Context().Err() != nil: // the caller has gone
+	case err != nil:
+		s.log.Warn("node API: the node is not measured", "err", err)
+	case n.Lack != nil:
+		s.log.Warn("node API: a part of the node is not measured", "err", n.Lack)
 	}
-	ch <- m
+	return n, err
 }

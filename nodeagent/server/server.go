@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 	internalapi "k8s.io/cri-api/pkg/apis"
-	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
 
 // Pods is what the server must know of the node's pods; nodeagent's PodSource
@@ -26,7 +26,8 @@ type Pods interface {
 	AllPods() []*v1.Pod
 	SandboxID(ctx context.Context, pod *v1.Pod) (string, error)
 	Runtime() internalapi.RuntimeService
-	Summary(ctx context.Context) (*statsapi.Summary, error)
+	Measure(ctx context.Context, want stats.Want) (*stats.Node, error)
+	Probes() prometheus.Collector
 }
 
 // Config is what New needs.
@@ -109,9 +110,7 @@ func (s *Server) routes() {
 	m.HandleFunc("GET /pods", s.pods)
 	m.HandleFunc("GET /pods/", s.pods)
 	m.HandleFunc("GET /runningpods/", s.runningPods)
-	m.HandleFunc("GET /stats/summary", s.summary)
-	m.Handle("GET /metrics", promhttp.HandlerFor(s.cfg.Gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}))
-	m.Handle("GET /metrics/resource", s.resourceMetrics())
+	s.metricsRoutes(m)
 	m.HandleFunc("GET /healthz", s.healthz)
 	m.HandleFunc("GET /healthz/", s.healthz)
 	m.HandleFunc("GET /configz", s.configz)

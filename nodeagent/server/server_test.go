@@ -257,6 +257,26 @@ func TestState(t *testing.T) {
 	}
 }
 
+func TestEachPathHasItsFigures(t *testing.T) {
+	n := newNode(t)
+	for path, want := range map[string]string{
+		"/stats/summary":    `"rlimit"`,
+		"/metrics/cadvisor": "\ncontainer_memory_rss{",
+		"/metrics/probes":   "\nprober_probe_total ",
+		"/metrics/slis":     `kubernetes_healthcheck{name="syncloop",type="healthz"} 1`,
+	} {
+		if code, body := n.do(n.apiserver(), http.MethodGet, path); code != 200 || !strings.Contains(body, want) {
+			t.Errorf("%s has no %q: %d %s", path, want, code, body)
+		}
+	}
+	if _, body := n.do(n.apiserver(), http.MethodGet, "/stats/summary?only_cpu_and_memory=true"); strings.Contains(body, `"rlimit"`) || !strings.Contains(body, `"workingSetBytes":4096`) {
+		t.Errorf("only CPU and memory: %s", body)
+	}
+	if code, body := n.do(n.apiserver(), http.MethodGet, "/stats/summary?only_cpu_and_memory=please"); code != http.StatusBadRequest {
+		t.Errorf("neither true nor false: %d %s", code, body)
+	}
+}
+
 func TestHealthFollowsTheSyncLoop(t *testing.T) {
 	n := newNode(t)
 	n.allowed["apiserver/get/healthz"] = true

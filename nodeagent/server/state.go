@@ -62,15 +62,6 @@ func (s *Server) runningPods(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, l)
 }
 
-func (s *Server) summary(w http.ResponseWriter, r *http.Request) {
-	sum, err := s.cfg.Pods.Summary(r.Context())
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	writeJSON(w, sum)
-}
-
 func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 	if err := s.cfg.Healthy(); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
