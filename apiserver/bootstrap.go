@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/component-helpers/auth/rbac/reconciliation"
+	"k8s.io/metrics/pkg/apis/metrics"
 
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
@@ -26,9 +27,17 @@ const bootstrapHook = "tripod-bootstrap-rbac"
 const passwordsRole = "tripod:node-bgp-passwords"
 
 // bootstrapRoles lets a joining peer ask for the cluster's authorities, and every user
-// for whom to trust. What a joining node needs, upstream has roles for.
+// for whom to trust; who may view pods, see what they use. What a joining node needs, upstream has roles for.
 func bootstrapRoles() []rbacv1.ClusterRole {
+	// Not by the name of metrics-server's role, which Helm would not install over this one.
+	usage := meta("tripod:usage-reader")
+	for _, role := range []string{"view", "edit", "admin"} {
+		usage.Labels[rbacv1.GroupName+"/aggregate-to-"+role] = "true"
+	}
 	return []rbacv1.ClusterRole{{
+		ObjectMeta: usage,
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get", "list"}, APIGroups: []string{metrics.GroupName}, Resources: []string{"nodes", "pods"}}},
+	}, {
 		ObjectMeta: meta("tripod:peer-bootstrapper"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"post"}, NonResourceURLs: []string{PathJoin}}},
 	}, {

@@ -4,8 +4,8 @@
 //
 // What is ours: the storage of every resource (package apiserver/storage), the
 // membership of the `kubernetes` Service, the readiness of the store, the RBAC
-// objects that let hosts join, and the options, which are set here and nowhere
-// else.
+// objects that let hosts join, metrics.k8s.io (package metricsapi), and the
+// options, which are set here and nowhere else.
 //
 // There is one Server per process: upstream keeps feature gates, metrics and
 // admission capabilities in globals.

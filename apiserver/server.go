@@ -87,6 +87,7 @@ func buildChain(s *settings, backend *storage.Backend) (*aggregatorapiserver.API
 	if err := customize(config, s, backend); err != nil {
 		return nil, nil, err
 	}
+	usage := newUsageAPI(config)
 	gate := newGate(&config.Aggregator.GenericConfig.Config, config.KubeAPIs.ControlPlane.VersionedInformers)
 	chain, err := config.Complete()
 	if err != nil {
@@ -95,6 +96,9 @@ func buildChain(s *settings, backend *storage.Backend) (*aggregatorapiserver.API
 	front, err := app.CreateServerChain(chain)
 	if err != nil {
 		return nil, nil, err
+	}
+	if err := usage.install(front, gate.informers, s.PKI); err != nil {
+		return nil, nil, fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}
 	for path, h := range s.Handlers {
 		front.GenericAPIServer.Handler.NonGoRestfulMux.Handle(path, h)

@@ -1,0 +1,81 @@
+package apiserver
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/apiserver/pkg/endpoints/openapi"
+	"k8s.io/apiserver/pkg/registry/rest"
+	genericapiserver "k8s.io/apiserver/pkg/server"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/transport"
+	aggregatorapiserver "k8s.io/kube-aggregator/pkg/apiserver"
+	"k8s.io/kube-openapi/pkg/validation/spec"
+	"k8s.io/kubernetes/cmd/kube-apiserver/app"
+	"k8s.io/metrics/pkg/apis/metrics"
+	"k8s.io/metrics/pkg/apis/metrics/install"
+
+	"github.com/tripod-cluster/tripod/metricsapi"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+// usageAPI is metrics.k8s.io in this server: one more of the built-in groups, but without an APIService. With one, Helm
+// would refuse to install metrics-server, whose own has that name, and peers of the first release would take it away.
+// What an APIService would do for it, and what happens when somebody else makes one, is in usagediscovery.go.
+type usageAPI struct {
+	scheme *runtime.Scheme
+	standIn
+}
+
+// newUsageAPI prepares config; install does the rest when the chain is built.
+func newUsageAPI(config *app.Config) *usageAPI {
+	u := &usageAPI{scheme: runtime.NewScheme()}
+	install.Install(u.scheme)
+	metav1.AddToGroupVersion(u.scheme, schema.GroupVersion{Version: "v1"})
+
+	// Upstream has the group's definitions, but does not know which kinds they are, and kubectl explain goes by that.
+	kube, own := config.KubeAPIs.ControlPlane.Generic, openapi.NewDefinitionNamer(u.scheme)
+	for _, namer := range []*func(string) (string, spec.Extensions){&kube.OpenAPIConfig.GetDefinitionName, &kube.OpenAPIV3Config.GetDefinitionName} {
+		others := *namer
+		*namer = func(name string) (string, spec.Extensions) {
+			if strings.HasPrefix(name, "io.k8s.metrics.") {
+				return own.GetDefinitionName(name)
+			}
+			return others(name)
+		}
+	}
+	u.versions, u.openAPI = u.scheme.PrioritizedVersionsForGroup(metrics.GroupName), kube.OpenAPIV3Config
+
+	front := &config.Aggregator.GenericConfig.Config
+	build := front.BuildHandlerChainFunc
+	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return build(u.before(api), c) }
+	return u
+}
+
+// install adds the group to the server of the built-in ones, which gets what the aggregator has no APIService for.
+func (u *usageAPI) install(front *aggregatorapiserver.APIAggregator, f informers.SharedInformerFactory, dir pki.Dir) error {
+	kube, ok := front.GenericAPIServer.NextDelegate().(*genericapiserver.GenericAPIServer)
+	if !ok {
+		return fmt.Errorf("the aggregator stands before a %T", front.GenericAPIServer.NextDelegate())
+	}
+	// As for logs and exec.
+	toNodes, err := transport.New(&transport.Config{TLS: transport.TLSConfig{
+		CAFile: dir.CACert(), CertFile: dir.KubeletClient().Cert, KeyFile: dir.KubeletClient().Key, ReloadTLSFiles: true}})
+	if err != nil {
+		return fmt.Errorf("client of the nodes: %w", err)
+	}
+	nodes, pods := metricsapi.New(metricsapi.Config{Nodes: f.Core().V1().Nodes().Lister(), Pods: f.Core().V1().Pods().Lister(), Transport: toNodes})
+	group := genericapiserver.NewDefaultAPIGroupInfo(metrics.GroupName, u.scheme, metav1.ParameterCodec, serializer.NewCodecFactory(u.scheme))
+	for _, v := range u.versions {
+		group.VersionedResourcesStorageMap[v.Version] = map[string]rest.Storage{"nodes": nodes, "pods": pods}
+	}
+	if err := kube.InstallAPIGroup(&group); err != nil {
+		return err
+	}
+	return u.follow(front, kube)
+}

@@ -1,0 +1,141 @@
+package apiserver
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	apidiscoveryv2 "k8s.io/api/apidiscovery/v2"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apiserver/pkg/endpoints/discovery/aggregated"
+	"k8s.io/apiserver/pkg/endpoints/handlers/negotiation"
+	"k8s.io/apiserver/pkg/endpoints/handlers/responsewriters"
+	genericapiserver "k8s.io/apiserver/pkg/server"
+	"k8s.io/client-go/tools/cache"
+	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
+	aggregatorapiserver "k8s.io/kube-aggregator/pkg/apiserver"
+	aggregatorscheme "k8s.io/kube-aggregator/pkg/apiserver/scheme"
+	"k8s.io/kube-openapi/pkg/builder3"
+	"k8s.io/kube-openapi/pkg/cached"
+	"k8s.io/kube-openapi/pkg/common"
+	"k8s.io/kube-openapi/pkg/common/restfuladapter"
+	"k8s.io/kube-openapi/pkg/spec3"
+	"k8s.io/metrics/pkg/apis/metrics"
+)
+
+// usagePriority is the one that metrics-server asks for: behind all that is built in, whose nodes and pods are meant first.
+const usagePriority = 100
+
+// standIn has our metrics.k8s.io in discovery while no APIService sends a version of that group to another server. While one
+// does, all of ours is gone: kubectl would else read one version from us, and the autoscaler another from there.
+type standIn struct {
+	versions []schema.GroupVersion // the preferred one first
+	openAPI  *common.OpenAPIV3Config
+	theirs   atomic.Pointer[[]string] // versions that others serve
+}
+
+func (s *standIn) others() []string {
+	if p := s.theirs.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// follow keeps theirs, and what kube says of the group, as the APIServices are.
+func (s *standIn) follow(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer) error {
+	s.announce(kube)
+	services := front.APIRegistrationInformers.Apiregistration().V1().APIServices().Informer()
+	look := func(any) {
+		var theirs []string
+		for _, o := range services.GetStore().List() {
+			if a, ok := o.(*apiregistrationv1.APIService); ok && a.Spec.Group == metrics.GroupName && a.Spec.Service != nil {
+				theirs = append(theirs, a.Spec.Version)
+			}
+		}
+		was := s.others()
+		s.theirs.Store(&theirs)
+		switch {
+		case was == nil && theirs != nil:
+			for _, v := range s.versions {
+				kube.AggregatedDiscoveryGroupManager.RemoveGroupVersion(metav1.GroupVersion(v))
+				kube.OpenAPIV3VersionedService.DeleteGroupVersion("apis/" + v.String())
+			}
+		case was != nil && theirs == nil:
+			s.announce(kube)
+			s.describe(kube)
+		}
+	}
+	_, err := services.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: look, UpdateFunc: func(_, o any) { look(o) }, DeleteFunc: look})
+	return err
+}
+
+// announce puts the group into aggregated discovery.
+func (s *standIn) announce(kube *genericapiserver.GenericAPIServer) {
+	for _, v := range s.versions {
+		resource := func(name, kind string, scope apidiscoveryv2.ResourceScope) apidiscoveryv2.APIResourceDiscovery {
+			return apidiscoveryv2.APIResourceDiscovery{Resource: name, SingularResource: strings.ToLower(kind), Scope: scope, Verbs: []string{"get", "list"},
+				ResponseKind: &metav1.GroupVersionKind{Group: v.Group, Version: v.Version, Kind: kind}}
+		}
+		kube.AggregatedDiscoveryGroupManager.AddGroupVersion(v.Group, apidiscoveryv2.APIVersionDiscovery{Version: v.Version, Freshness: apidiscoveryv2.DiscoveryFreshnessCurrent,
+			Resources: []apidiscoveryv2.APIResourceDiscovery{resource("nodes", "NodeMetrics", apidiscoveryv2.ScopeCluster), resource("pods", "PodMetrics", apidiscoveryv2.ScopeNamespace)}})
+		kube.AggregatedDiscoveryGroupManager.SetGroupVersionPriority(metav1.GroupVersion(v), usagePriority, usagePriority)
+	}
+}
+
+// describe puts the group into OpenAPI v3 again, as the server did at its start.
+func (s *standIn) describe(kube *genericapiserver.GenericAPIServer) {
+	all := kube.Handler.GoRestfulContainer.RegisteredWebServices()
+	for i, routes := range all {
+		if strings.HasPrefix(routes.RootPath(), "/apis/"+metrics.GroupName+"/") {
+			kube.OpenAPIV3VersionedService.UpdateGroupVersionLazy(routes.RootPath()[1:], cached.Once(cached.Func(func() (*spec3.OpenAPI, string, error) {
+				doc, err := builder3.BuildOpenAPISpecFromRoutes(restfuladapter.AdaptWebServices(all[i:i+1]), s.openAPI)
+				return doc, routes.RootPath(), err
+			})))
+		}
+	}
+}
+
+// before has what stands behind authorization and before the aggregator.
+func (s *standIn) before(next http.Handler) http.Handler {
+	plain := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.listGroups(next, w, r) })
+	either := aggregated.WrapAggregatedDiscoveryToHandler(plain, next, nil)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		theirs := s.others()
+		rest, inGroup := strings.CutPrefix(r.URL.Path, "/apis/"+metrics.GroupName+"/")
+		version, _, _ := strings.Cut(rest, "/")
+		switch {
+		case theirs == nil && r.URL.Path == "/apis":
+			either.ServeHTTP(w, r)
+		case theirs == nil && r.URL.Path == "/apis/":
+			plain(w, r)
+		case theirs != nil && inGroup && version != "" && !slices.Contains(theirs, version):
+			http.NotFound(w, r)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// listGroups answers with the aggregator's plain list of groups, which it makes of APIServices alone, and ours.
+func (s *standIn) listGroups(aggregator http.Handler, w http.ResponseWriter, r *http.Request) {
+	asked, answer := r.Clone(r.Context()), httptest.NewRecorder()
+	asked.Header = http.Header{"Accept": {"application/json"}}
+	aggregator.ServeHTTP(answer, asked)
+	var list metav1.APIGroupList
+	if answer.Code != http.StatusOK || json.Unmarshal(answer.Body.Bytes(), &list) != nil ||
+		slices.ContainsFunc(list.Groups, func(g metav1.APIGroup) bool { return g.Name == metrics.GroupName }) {
+		aggregator.ServeHTTP(w, r)
+		return
+	}
+	group := metav1.APIGroup{Name: metrics.GroupName}
+	for _, v := range s.versions {
+		group.Versions = append(group.Versions, metav1.GroupVersionForDiscovery{GroupVersion: v.String(), Version: v.Version})
+	}
+	group.PreferredVersion = group.Versions[0]
+	list.Groups = append(list.Groups, group)
+	responsewriters.WriteObjectNegotiated(aggregatorscheme.Codecs, negotiation.DefaultEndpointRestrictions, schema.GroupVersion{}, w, r, http.StatusOK, &list, false)
+}
