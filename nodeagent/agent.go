@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/probes"
+	"github.com/tripod-cluster/tripod/nodeagent/stats"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
@@ -70,7 +71,7 @@ type Agent struct {
 	host        cri.Host
 	sysctls     unmet.Sysctls
 	metrics     *metrics
-	processors  cpuMeter
+	meter       *stats.Meter
 
 	started    atomic.Bool
 	lastSync   atomic.Pointer[time.Time] // the sync loop's last turn; nil before the first
@@ -95,7 +96,8 @@ func New(cfg Config) (*Agent, error) {
 		return nil, err
 	}
 	a := &Agent{cfg: cfg, pods: newPodCache(), disks: newDiskUse(), turns: newTurns(), objects: newObjects(cfg.Client), workers: map[types.UID]*worker{}, reborn: map[types.UID]*v1.Pod{}}
-	if a.runtime, err = cri.Dial(cfg.CRIEndpoint); err != nil {
+	a.metrics = newMetrics()
+	if a.runtime, err = cri.Dial(cfg.CRIEndpoint, a.metrics.countCalls()); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
 	driver := cgroups.Driver(cfg.CgroupDriver)
@@ -106,7 +108,7 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
-	a.cgroups = groups
+	a.cgroups = timedCgroups{groups, a.metrics}
 	a.volumes = volumes.New(filepath.Join(cfg.RootDir, "pods"), cfg.Client, images.NewMounter(a.runtime, a.runtime.Conn()), a.facts, cfg.Logger, cfg.Volumes...)
 	a.volumes.GoBy(cfg.Now)
 	a.volumes.Warn = func(pod *v1.Pod, reason, message string) { a.event(pod, v1.EventTypeWarning, reason, message) }
@@ -134,7 +136,8 @@ func New(cfg Config) (*Agent, error) {
 	if a.sysctls, err = unmet.AllowSysctls(cfg.Sysctls); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
-	a.metrics = newMetrics(a, cfg.Registerer)
+	a.meter = a.newMeter(groups.Tree())
+	a.metrics.register(a, cfg.Registerer)
 	return a, nil
 }
 

@@ -23,6 +23,7 @@
 //	tokens       ServiceAccount tokens that are bound to pods
 //	blockdevice  file systems of devices: made where there is nothing, checked, mounted
 //	usage        how much lies in directories, how full file systems are
+//	stats        what node, pods and containers use, measured when somebody asks
 //	eviction     which pods end since they take more than they may
 //	mounts       what is mounted where, and removal that stops at mounts
 //	env          the environment of a container

@@ -30,6 +30,7 @@ func (a *Agent) syncLoop(ctx context.Context, synced func() bool) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		seen, refs, err := a.list(ctx)
+		a.metrics.listed(began)
 		a.turned()
 		was := a.runtimeErr.Load()
 		a.runtimeErr.Store(&err)

@@ -234,6 +234,7 @@ func (w *worker) deadline() time.Time {
 
 // advance steps until the pod has to wait.
 func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, err error) {
+	defer w.a.metrics.advanced(time.Now())
 	for range maxSteps {
 		if ctx.Err() != nil {
 			return time.Time{}, false, ctx.Err()
@@ -348,6 +349,7 @@ func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
 		w.a.resizeEvent(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")
 	}
 	w.resizes = change.Running
+	w.a.metrics.changed(w.a.pods.get(w.ref.UID), &st)
 	w.a.pods.computed(w.ref.UID, st)
 	w.a.status.Set(in.Pod, st)
 	for name, h := range d.Waiting {

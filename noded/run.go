@@ -100,6 +100,8 @@ type daemon struct {
 	dns     *clusterdns.Server // nil: somebody else answers the cluster's names
 	storage storage
 	policy  policies
+
+	requests requestMetrics
 }
 
 func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, error) {
@@ -157,6 +159,8 @@ func (d *daemon) identity() error {
 	conf := d.client.Config("noded/" + version.Get().GitVersion)
 	conf.Wrap(d.clock.Watch)
 	conf.Wrap(d.taken.watch)
+	d.requests = newRequestMetrics()
+	conf.Wrap(d.requests.watch)
 	if d.kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return fmt.Errorf("make the API client: %w", err)
 	}
@@ -184,6 +188,7 @@ func (d *daemon) parts() error {
 	cfg := d.cfg
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	reg.MustRegister(d.identityMetrics()...)
 
 	d.nodes = informers.NewSharedInformerFactory(d.kube, 0)
 	d.nodes.Networking().V1().ServiceCIDRs().Informer()

@@ -36,7 +36,8 @@ var rooms = []room{
 	{pkgs: []string{"etcdapi"}, own: []string{"store", "backup/etcddb"}, never: everythingOfK8s, why: "etcdapi is a front door of the store, beside apiserver"},
 
 	{pkgs: []string{"apiserver/internal/...", "apiserver/storage"}, own: []string{"store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
-	{pkgs: []string{"apiserver"}, own: []string{"announce/pool", "apiserver/...", "internal/kubelog", "store", "pki", "networks"}, test: []string{"etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
+	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
+	{pkgs: []string{"apiserver"}, own: []string{"announce/pool", "apiserver/...", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
 	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/..."}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 	{pkgs: []string{"controllers/kubedns", "controllers/nodeipam"}, own: []string{"controllers/runtime/...", "networks"}, never: kubernetesMachinery, why: "they divide the cluster's networks as nodes expect"},
@@ -67,12 +68,13 @@ var rooms = []room{
 		why: "a kind of volume sees the host and what a volume is, never another kind, nor who asks it"},
 	{pkgs: []string{"nodeagent/volumes"}, own: []string{"internal/atomicfile", "nodeagent/env", "nodeagent/images", "nodeagent/mounts", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/tokens", "nodeagent/usage", "nodeagent/volumes/..."}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "it knows volumes, and neither the agent nor other parts"},
-	{pkgs: []string{"nodeagent/cri", "nodeagent/csi", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/node", "nodeagent/probes", "nodeagent/server", "nodeagent/status", "nodeagent/unmet"}, own: []string{"internal/atomicfile", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/crilog", "nodeagent/plugins", "nodeagent/pods"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
+	{pkgs: []string{"nodeagent/stats"}, own: []string{"nodeagent/cgroups", "nodeagent/cri", "nodeagent/usage"}, never: kubernetesMachinery, why: "it measures pods, and runs none"},
+	{pkgs: []string{"nodeagent/cri", "nodeagent/csi", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/node", "nodeagent/probes", "nodeagent/server", "nodeagent/status", "nodeagent/unmet"}, own: []string{"internal/atomicfile", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/crilog", "nodeagent/plugins", "nodeagent/pods", "nodeagent/stats"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "the agent puts these together; they know it not"},
 	{pkgs: []string{"nodeagent/bootstrap", "nodeagent/clusterdns", "nodeagent/config", "nodeagent/network", "nodeagent/peers"}, own: []string{"disks", "internal/atomicfile", "internal/rtnetlink", "internal/sysctl", "netrules", "networks", "nodeagent/cgroups", "nodeagent/node", "nodeagent/peers", "nodeagent/unmet", "pki"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "these run beside the agent, and without it"},
 	{pkgs: []string{"nodeagent/bandwidth"}, own: []string{"internal/rtnetlink", "nodeagent/parts"}, test: []string{"dataplane/nettest"}, never: kubernetesMachinery, why: "it is a part of pods, and knows their links alone"},
-	{pkgs: []string{"nodeagent"}, own: []string{"nodeagent/bandwidth", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/mounts", "nodeagent/node", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/probes", "nodeagent/status", "nodeagent/unmet", "nodeagent/usage", "nodeagent/volumes", "nodeagent/volumes/kind"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
+	{pkgs: []string{"nodeagent"}, own: []string{"nodeagent/bandwidth", "nodeagent/cgroups", "nodeagent/cri", "nodeagent/env", "nodeagent/eviction", "nodeagent/images", "nodeagent/mounts", "nodeagent/node", "nodeagent/parts", "nodeagent/podfiles", "nodeagent/pods", "nodeagent/probes", "nodeagent/stats", "nodeagent/status", "nodeagent/unmet", "nodeagent/usage", "nodeagent/volumes", "nodeagent/volumes/kind"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "the agent asks parts, and knows no kind of volume by name"},
 
 	{pkgs: []string{"netrules"}, test: []string{"dataplane/nettest"}, never: everythingOfK8s, why: "the kernel's side stands alone"},

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	certificatesv1 "k8s.io/api/certificates/v1"
@@ -19,6 +20,8 @@ import (
 
 // Manager keeps one certificate valid. Run is in renew.go.
 type Manager struct {
+	Failures atomic.Uint64 // renewals that failed
+
 	path   string
 	node   string
 	signer string

@@ -120,6 +120,7 @@ func (m *Manager) look(ctx context.Context, client kubernetes.Interface) {
 	case ctx.Err() != nil:
 	case err != nil:
 		m.pause = min(max(2*m.pause, minBackoff), maxBackoff)
+		m.Failures.Add(1)
 		m.complain(ctx, err)
 	case m.superseded():
 		m.pause = trustRetry // the peer that leads has not taken up the new authority yet

@@ -33,7 +33,6 @@ var hindrances = []struct {
 	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`)},
 	{"Tripod's nodes have no devices for resource claims", regexp.MustCompile(`\[DRA\]|\[Feature:DynamicResourceAllocation\]`)},
 	{"Tripod's nodes make no user namespaces", regexp.MustCompile(`\[Feature:UserNamespacesSupport\]`)},
-	{"Tripod has no metrics.k8s.io", regexp.MustCompile(`\[Feature:HPA\]`)},
 	{wantsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
 }
 
