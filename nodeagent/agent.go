@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -32,6 +31,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/probes"
 	"github.com/tripod-cluster/tripod/nodeagent/static"
+	"github.com/tripod-cluster/tripod/nodeagent/stats"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
@@ -74,7 +74,7 @@ type Agent struct {
 	host        cri.Host
 	sysctls     unmet.Sysctls
 	metrics     *metrics
-	processors  cpuMeter
+	meter       *stats.Meter
 
 	started    atomic.Bool
 	lastSync   atomic.Pointer[time.Time] // the sync loop's last turn; nil before the first
@@ -85,7 +85,6 @@ type Agent struct {
 	misshared bool // told; for the sync loop alone
 
 	garbage   *images.Collector
-	evictions *prometheus.CounterVec
 	diskShort atomic.Bool
 	cleared   time.Time     // when a disk that is short was last rid of what nobody needs; for its goroutine alone
 	settle    time.Duration // settleAfter
@@ -111,7 +110,8 @@ func New(cfg Config) (*Agent, error) {
 		return nil, err
 	}
 	a := &Agent{cfg: cfg, pods: newPodCache(), disks: newDiskUse(), settle: settleAfter, turns: newTurns(), objects: newObjects(cfg.Client), workers: map[types.UID]*worker{}, reborn: map[types.UID]*v1.Pod{}}
-	if a.runtime, err = cri.Dial(cfg.CRIEndpoint); err != nil {
+	a.metrics = newMetrics()
+	if a.runtime, err = cri.Dial(cfg.CRIEndpoint, a.metrics.countCalls()); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
 	driver := cgroups.Driver(cfg.CgroupDriver)
@@ -122,7 +122,7 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
-	a.cgroups = groups
+	a.cgroups = timedCgroups{groups, a.metrics}
 	a.volumes = volumes.New(filepath.Join(cfg.RootDir, "pods"), cfg.Client, images.NewMounter(a.runtime, a.runtime.Conn()), a.facts, cfg.Logger, cfg.Volumes...)
 	a.volumes.GoBy(cfg.Now)
 	a.volumes.Alone = a.alone
@@ -154,11 +154,8 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a.statics.dir, a.statics.kick, a.statics.mirrors = static.Dir{Path: cfg.StaticPods, Node: cfg.NodeName}, make(chan struct{}, 1), map[types.UID]*v1.Pod{}
 	a.garbage = &images.Collector{Images: a.runtime}
-	a.metrics = newMetrics(a, cfg.Registerer)
-	a.evictions = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kubelet_evictions", Help: "Pods that were ended since the node was short of something."}, []string{"eviction_signal"})
-	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(a.evictions)
-	}
+	a.meter = a.newMeter(groups.Tree())
+	a.metrics.register(a, cfg.Registerer)
 	return a, nil
 }
 

@@ -119,7 +119,7 @@ func (a *Agent) evictFor(ctx context.Context, u eviction.Use, s node.Shortage) {
 		stop.Grace = max(min(grace(u.Pod), a.cfg.SoftEvictionGrace), evictGrace)
 	}
 	a.events.Event(a.node.Ref(), v1.EventTypeWarning, "EvictionThresholdMet", "Attempting to reclaim "+string(s.Resource)+": "+s.String())
-	a.evictions.WithLabelValues(s.Signal).Inc()
+	a.metrics.evictions.WithLabelValues(s.Signal).Inc()
 	a.evict(u.Pod, stop)
 	of := s.Condition()
 	for end := time.Now().Add(stop.Grace + goneWithin); !w.cleaned() && time.Now().Before(end) && sleep(ctx, soonestLook); {
