@@ -93,6 +93,8 @@ type Agent struct {
 
 	telling sync.Mutex // one pod at a time is taken, whichever source has it
 	heard   bool       // under telling: the API has listed the pods
+	// held are, under telling, pods of the API that wait for the end of its first list, since the node runs remembered ones.
+	held map[types.UID]*v1.Pod
 
 	admitting sync.Mutex // one decision at a time about who gets the node's resources
 
@@ -194,9 +196,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.syncStatic(last) // before the pods of the API, which take what room is left
 	synced := a.watch(ctx, &wg)
 	wg.Go(func() { a.keepMirrors(ctx) })
+	wg.Go(func() { a.restock(ctx) })
 	wg.Go(func() {
 		if sleep(ctx, aloneAfter) {
-			a.goAlone(last)
+			a.goAlone(ctx, last)
 		}
 	})
 	wg.Go(func() { a.keepHouse(ctx) })
@@ -251,6 +254,9 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 				o = t.Obj
 			}
 			if p, ok := o.(*v1.Pod); ok && !a.mirrorTold(p, false) {
+				a.telling.Lock()
+				defer a.telling.Unlock()
+				delete(a.held, p.UID)
 				a.podRemoved(fromAPI(p))
 			}
 		},
@@ -300,6 +306,10 @@ func (a *Agent) podTold(p *v1.Pod) {
 	}
 	a.telling.Lock()
 	defer a.telling.Unlock()
+	if a.held != nil && a.worker(p.UID) == nil {
+		a.held[p.UID] = fromAPI(p)
+		return
+	}
 	a.take(fromAPI(p))
 }
 
@@ -341,6 +351,9 @@ func (a *Agent) take(p *v1.Pod) {
 	} else if r := a.admission(p); r != nil {
 		a.event(p, v1.EventTypeWarning, r.reason, r.message)
 		w.fail(r.reason, "Pod was rejected: "+r.message, 0)
+	}
+	if p.Status.StartTime == nil {
+		w.after = a.yielding()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

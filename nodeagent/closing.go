@@ -81,7 +81,7 @@ func (w *worker) close(within time.Duration) {
 	w.mu.Lock()
 	pod, ends := w.pod, w.stop != nil || w.gone
 	within = min(within, grace(pod))
-	if pod != nil && !ends && (pods.Lasting(pod) || pods.Static(pod)) {
+	if pod != nil && !ends && (pods.Lasting(pod) || pods.Static(pod) || w.done.Load()) {
 		w.known.Pause = &pods.Stop{Since: time.Now(), Grace: within}
 		w.mu.Unlock()
 		w.poke()

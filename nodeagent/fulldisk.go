@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -26,31 +27,32 @@ const (
 
 // clearDisk removes, while a disk is short, what costs no pod its life: containers and logs of pods that have ended, and
 // images that nobody uses. It says whether it has done so now.
-func (a *Agent) clearDisk(ctx context.Context, short bool) bool {
-	if was := a.diskShort.Swap(short); !short || was && time.Since(a.cleared) < clearEvery {
+func (a *Agent) clearDisk(ctx context.Context, short []node.Shortage) bool {
+	if was := a.diskShort.Swap(len(short) > 0); len(short) == 0 || was && time.Since(a.cleared) < clearEvery {
 		return false
 	}
 	a.everyWorker((*worker).poke)
 	a.settleDisk(ctx)
-	a.collectImages(ctx, true)
-	a.settleDisk(ctx)
+	short, _ = a.due(v1.NodeDiskPressure)
+	if slices.ContainsFunc(short, func(s node.Shortage) bool {
+		return slices.ContainsFunc(a.node.ImageDirs(), func(d string) bool { return sameDisk(d, s.Dir) })
+	}) && a.importer.Between(func() { a.collectImages(ctx, true) }) {
+		a.settleDisk(ctx)
+	}
 	a.cleared = time.Now()
 	return true
 }
 
-// settleDisk returns when the space on disks that are short has stopped growing.
+// settleDisk returns when no disk that is short gains room any more.
 func (a *Agent) settleDisk(ctx context.Context) {
-	left := func() (sum uint64, short bool) {
-		list, _ := a.due(v1.NodeDiskPressure)
-		for _, s := range list {
-			sum += s.Left
-		}
-		return sum, len(list) > 0
-	}
-	was, short := left()
-	for end := time.Now().Add(goneWithin); short && time.Now().Before(end) && sleep(ctx, a.settle); {
-		var is uint64
-		if is, short = left(); is <= was {
+	was, _ := a.due(v1.NodeDiskPressure)
+	for end := time.Now().Add(goneWithin); len(was) > 0 && time.Now().Before(end) && sleep(ctx, a.settle); {
+		is, _ := a.due(v1.NodeDiskPressure)
+		if !slices.ContainsFunc(is, func(now node.Shortage) bool {
+			return slices.ContainsFunc(was, func(then node.Shortage) bool {
+				return then.Signal == now.Signal && then.Dir == now.Dir && then.Left < now.Left
+			})
+		}) {
 			return
 		}
 		was = is
@@ -68,7 +70,7 @@ func (a *Agent) diskUses(ctx context.Context, s node.Shortage) []eviction.Use {
 	}
 	layers := a.layers(ctx, s)
 	var out []eviction.Use
-	for _, p := range a.allocated("") {
+	for _, p := range a.evictable() {
 		u := eviction.Use{Pod: p, Amount: of(layers[p.UID])}
 		dirs := []string{cri.LogDir(a.cfg.PodLogsDir, cri.PodRef(p))}
 		for _, v := range p.Spec.Volumes {

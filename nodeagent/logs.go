@@ -59,7 +59,11 @@ func (a *Agent) collectImages(ctx context.Context, all bool) {
 	for _, id := range a.parts.UsedImages() {
 		keep[id] = true
 	}
-	for _, p := range a.Pods().AllPods() { // also of those that have no container yet, or none now
+	users := a.Pods().AllPods()
+	if all {
+		users = a.running("")
+	}
+	for _, p := range users { // also of those that have no container yet, or none now
 		for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
 			keep[images.NameOf(c.Image)] = true
 		}

@@ -58,7 +58,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // relieve looks once, and ends a pod if it must. It returns when that is gone.
 func (a *Agent) relieve(ctx context.Context, of v1.NodeConditionType) (room uint64, went bool) {
 	short, room := a.due(of)
-	if of == v1.NodeDiskPressure && a.clearDisk(ctx, len(short) > 0) {
+	if of == v1.NodeDiskPressure && a.clearDisk(ctx, short) {
 		short, room = a.due(of)
 	}
 	for _, s := range short {
@@ -73,6 +73,7 @@ func (a *Agent) relieve(ctx context.Context, of v1.NodeConditionType) (room uint
 		a.evictFor(ctx, u, s)
 		if of == v1.NodeDiskPressure {
 			a.settleDisk(ctx)
+			a.cleared = time.Time{} // its images are of no use now
 		}
 		return 0, true
 	}
@@ -88,6 +89,14 @@ func (a *Agent) due(of v1.NodeConditionType) ([]node.Shortage, uint64) {
 	return slices.DeleteFunc(short, func(s node.Shortage) bool { return !s.Due }), room
 }
 
+// evictable are the pods that may be ended as failed: one whose work is over has its outcome, also if the API has not heard it.
+func (a *Agent) evictable() []*v1.Pod {
+	return slices.DeleteFunc(a.allocated(""), func(p *v1.Pod) bool {
+		w := a.worker(p.UID)
+		return w == nil || w.done.Load() && p.DeletionTimestamp == nil
+	})
+}
+
 // uses measures what each pod has of what is short.
 func (a *Agent) uses(ctx context.Context, s node.Shortage) []eviction.Use {
 	if s.Dir != "" {
@@ -98,7 +107,7 @@ func (a *Agent) uses(ctx context.Context, s node.Shortage) []eviction.Use {
 		measure = a.cgroups.Tasks
 	}
 	var out []eviction.Use
-	for _, p := range a.allocated("") {
+	for _, p := range a.evictable() {
 		if n, err := measure(p.UID, cri.QOS(p)); err == nil { // else it has not begun
 			out = append(out, eviction.Use{Pod: p, Amount: n})
 		}
@@ -138,6 +147,7 @@ func (a *Agent) makeRoom(p *v1.Pod) bool {
 	yield := eviction.Yielding(p, a.allocated(p.UID), func(others []*v1.Pod) bool { return admit(p, others, n) == nil })
 	for _, y := range yield {
 		a.evict(y, pods.Stop{Grace: grace(y), Reason: "Preempting", Message: "Preempted in order to admit critical pod " + p.Namespace + "/" + p.Name, Disrupted: true})
+		a.yield(y.UID)
 	}
 	return len(yield) > 0
 }

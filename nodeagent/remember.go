@@ -12,7 +12,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/nodeagent/env"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/recall"
 )
@@ -65,9 +67,6 @@ func (w *worker) remember(in pods.Input) {
 	} else {
 		kept := *p
 		kept.ResourceVersion, kept.ManagedFields = "", nil // whatever the API says is newer, also after a restore
-		if !pods.Static(p) {                               // whose status nobody else has
-			kept.Status = v1.PodStatus{StartTime: p.Status.StartTime, QOSClass: p.Status.QOSClass, PodIPs: p.Status.PodIPs}
-		}
 		err = shelf.Keep(thePod, &kept)
 	}
 	if err != nil {
@@ -116,20 +115,26 @@ func (a *Agent) withhold(last []*v1.Pod) {
 	}
 }
 
-// goAlone runs the pods that were here last. One whose volumes other hosts can have too waits: it may run elsewhere by now.
-func (a *Agent) goAlone(last []*v1.Pod) {
+// goAlone runs the pods that were here last, unless the API has listed them. One whose volumes other hosts can have too
+// is not begun anew: it may run elsewhere by now.
+func (a *Agent) goAlone(ctx context.Context, last []*v1.Pod) {
 	n := 0
 	for _, p := range last {
-		if pods.Static(p) {
+		if pods.Static(p) || a.listed.Load() {
 			continue
 		}
 		if i := slices.IndexFunc(p.Spec.Volumes, func(v v1.Volume) bool { return a.shared(p, &v) }); i >= 0 {
-			a.cfg.Logger.Warn("pod waits for a peer: its volume is not of this host alone", "pod", p.Namespace+"/"+p.Name, "volume", p.Spec.Volumes[i].Name)
-			continue
+			if _, err := a.Pods().SandboxID(ctx, p); err != nil {
+				a.cfg.Logger.Warn("pod waits for a peer: its volume is not of this host alone", "pod", p.Namespace+"/"+p.Name, "volume", p.Spec.Volumes[i].Name)
+				continue
+			}
 		}
 		metav1.SetMetaDataAnnotation(&p.ObjectMeta, pods.SourceAnnotation, recalled)
 		a.telling.Lock()
 		if a.worker(p.UID) == nil && !a.heard {
+			if a.held == nil {
+				a.held = map[types.UID]*v1.Pod{}
+			}
 			a.take(p)
 			n++
 		}
@@ -149,7 +154,7 @@ func (a *Agent) shared(p *v1.Pod, v *v1.Volume) bool {
 	}
 }
 
-// noLongerAlone ends the remembered pods that the API did not list.
+// noLongerAlone ends the remembered pods that the API did not list. Only then is it known what room there is for new ones.
 func (a *Agent) noLongerAlone() {
 	a.telling.Lock()
 	defer a.telling.Unlock()
@@ -158,8 +163,13 @@ func (a *Agent) noLongerAlone() {
 	for _, p := range a.pods.all() {
 		if a.alone(p) {
 			a.podRemoved(p)
+			a.yield(p.UID)
 		}
 	}
+	for _, p := range a.held {
+		a.take(p)
+	}
+	a.held = nil
 }
 
 // Alone is how many pods run by what the node remembers, since no peer has answered.
@@ -167,34 +177,55 @@ func (a *Agent) Alone() int {
 	return len(slices.DeleteFunc(a.pods.all(), func(p *v1.Pod) bool { return !a.alone(p) }))
 }
 
-// kept is an answer of the API. That it has no such object is one too: a pod may do without it.
-type kept[T any] struct {
-	Value  T    `json:"value"`
-	Absent bool `json:"absent,omitempty"`
-}
-
 // recalling gets something that a pod needs from the API and keeps it; of a pod that runs alone, it is what was kept.
-func recalling[T any](a *Agent, pod *v1.Pod, t recall.Thing, get func() (T, error)) (T, error) {
-	shelf := a.shelf(pod.UID)
-	var k kept[T]
+// That the API has no such thing is kept too: a pod may do without it.
+func recalling[T any](a *Agent, pod *v1.Pod, t recall.Thing, get func() (T, error)) (v T, err error) {
+	shelf, absent := a.shelf(pod.UID), recall.Thing{Kind: "absent", Name: t.Kind + "/" + t.Name}
 	if a.alone(pod) {
 		switch {
-		case !shelf.Get(t, &k):
-			return k.Value, fmt.Errorf("no peer answers, and the node has not kept %s: see rememberPods in noded.yaml", strings.TrimSpace(t.Kind+" "+t.Name))
-		case k.Absent:
-			return k.Value, apierrors.NewNotFound(v1.Resource(t.Kind), t.Name)
+		case shelf.Get(t, &v):
+			return v, nil
+		case shelf.Get(absent, new(bool)):
+			return v, apierrors.NewNotFound(v1.Resource(t.Kind), t.Name)
 		}
-		return k.Value, nil
+		return v, fmt.Errorf("no peer answers, and the node has not kept %s: see rememberPods in noded.yaml", strings.TrimSpace(t.Kind+" "+t.Name))
 	}
-	var err error
-	k.Value, err = get()
-	k.Absent = apierrors.IsNotFound(err)
-	if r := a.cfg.Remember; (err == nil || k.Absent) && (r == RememberAll || r == RememberWithoutSecrets && (t.Kind != secretKind || k.Absent)) {
-		if err := shelf.Keep(t, k); err != nil {
-			a.cfg.Logger.Warn("what a pod needs is not kept on the disk: at power-on it will wait for a peer", "pod", pod.Namespace+"/"+pod.Name, "err", err)
+	v, err = get()
+	var unkept error
+	switch {
+	case a.cfg.Remember == RememberNothing:
+	case apierrors.IsNotFound(err):
+		unkept = errors.Join(shelf.Drop(t), shelf.Keep(absent, true))
+	case err != nil:
+	case t.Kind == secretKind && a.cfg.Remember != RememberAll:
+		unkept = shelf.Drop(absent)
+	default:
+		unkept = errors.Join(shelf.Drop(absent), shelf.Keep(t, v))
+	}
+	if unkept != nil {
+		a.cfg.Logger.Warn("what a pod needs is not kept on the disk: at power-on it will wait for a peer", "pod", pod.Namespace+"/"+pod.Name, "err", unkept)
+	}
+	return v, err
+}
+
+// restock asks, once the API answers, for all that the containers of running pods needed at their start: that may have
+// been under a noded that kept less.
+func (a *Agent) restock(ctx context.Context) {
+	if a.cfg.Remember == RememberNothing || !cache.WaitForCacheSync(ctx.Done(), a.listed.Load, a.servicesKnown) {
+		return
+	}
+	for _, p := range a.running("") {
+		if p.Status.StartTime == nil {
+			continue
+		}
+		// What fails here fails at the next start too, and is told then.
+		facts := a.facts(p)
+		_, _ = a.linked(p, facts.Services)
+		_, _ = a.runtimeHandler(ctx, p)
+		for _, c := range pods.Containers(p) {
+			_, _ = env.Of(ctx, p, &c, facts)
 		}
 	}
-	return k.Value, err
 }
 
 // podObjects are the ConfigMaps and Secrets of one pod.

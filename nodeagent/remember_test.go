@@ -18,7 +18,7 @@ import (
 
 func TestANodeWithoutPeersRunsItsLastPodsUntilOneAnswers(t *testing.T) {
 	h, dir := newHost(t), t.TempDir()
-	stays, deleted, ended, shared := podOf("stays", "-/-/-/-"), podOf("deleted", "-/-/-/-"), podOf("ended", "-/-/-/-"), podOf("shared", "-/-/-/-")
+	stays, deleted, ended, shared := podOf("stays", "-/-/-/-"), podOf("deleted", "2/-/-/-"), podOf("ended", "-/-/-/-"), podOf("shared", "-/-/-/-")
 	shared.Spec.Volumes = []v1.Volume{{Name: "v", VolumeSource: v1.VolumeSource{NFS: &v1.NFSVolumeSource{}}}}
 	n := agentOn(t, h, dir)
 	n.cfg.Remember = RememberWithoutSecrets
@@ -32,16 +32,24 @@ func TestANodeWithoutPeersRunsItsLastPodsUntilOneAnswers(t *testing.T) {
 	n.podTold(ended)
 	n.workers[ended.UID].remember(n.workers[ended.UID].snapshot())
 
+	h.boxes[3].Labels = nil // the host was off
 	n = agentOn(t, h, dir)
 	n.cfg.Remember = RememberWithoutSecrets
-	n.goAlone(n.shelved())
+	n.listed.Store(false)
+	n.goAlone(t.Context(), n.shelved())
 	if n.Alone() != 2 || n.workers[stays.UID] == nil || n.workers[deleted.UID] == nil {
 		t.Fatalf("alone it has %v", n.workers)
 	}
 	stays = stays.DeepCopy()
 	stays.ResourceVersion = "7" // the cluster was restored
+	n.goOn(deleted)
 	n.podTold(stays)
+	successor := podOf("successor", "2/-/-/-")
+	n.podTold(successor)
 	n.noLongerAlone()
+	if w := n.workers[successor.UID]; w == nil || w.ended() || !w.waitsForRoom() {
+		t.Errorf("the pod that has the room of a deleted one: %+v", w)
+	}
 	if n.workers[stays.UID].isGone() || !n.workers[deleted.UID].isGone() {
 		t.Error("the pods are not those of the API")
 	}
@@ -68,7 +76,7 @@ func TestSecretsAreOnTheDiskOnlyWhereTheOperatorSaysSo(t *testing.T) {
 		if s, err := o.Secret(ctx, p.Namespace, "x"); err == nil {
 			got += " " + string(s.Data["k"])
 		}
-		if _, err := o.ConfigMap(ctx, p.Namespace, "optional"); !apierrors.IsNotFound(err) {
+		if _, err := o.Secret(ctx, p.Namespace, "optional"); !apierrors.IsNotFound(err) {
 			t.Errorf("what is not there: %v", err)
 		}
 		if err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
@@ -87,7 +95,8 @@ func TestSecretsAreOnTheDiskOnlyWhereTheOperatorSaysSo(t *testing.T) {
 	}{{RememberAll, "v sesame"}, {RememberWithoutSecrets, "v"}} {
 		next := agentOn(t, h, dir)
 		next.cfg.Remember = c.keep
-		next.goAlone(next.shelved())
+		next.listed.Store(false)
+		next.goAlone(ctx, next.shelved())
 		if got, stored := has(next); got != c.want || stored != (c.keep == RememberAll) {
 			t.Errorf("with %d: %q; in a file: %v", c.keep, got, stored)
 		}
@@ -95,6 +104,30 @@ func TestSecretsAreOnTheDiskOnlyWhereTheOperatorSaysSo(t *testing.T) {
 	n.cfg.Remember = RememberWithoutSecrets
 	if got, stored := has(n); got != "v sesame" || stored {
 		t.Errorf("with the API: %q; in a file: %v", got, stored)
+	}
+}
+
+func TestWhatARunningPodNeededIsKeptAfterAnUpgrade(t *testing.T) {
+	h, dir, p := newHost(t), t.TempDir(), podOf("p", "-/-/-/-")
+	p.Spec.Containers[0].EnvFrom = []v1.EnvFromSource{{ConfigMapRef: &v1.ConfigMapEnvSource{LocalObjectReference: v1.LocalObjectReference{Name: "x"}}}}
+	h.run(p)
+	n := agentOn(t, h, dir)
+	n.cfg.Remember = RememberWithoutSecrets
+	if _, err := n.cfg.Client.CoreV1().ConfigMaps(p.Namespace).Create(t.Context(), &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "x"}}, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	go n.cfg.Services.Informer().Run(t.Context().Done())
+	n.tell(p)
+	n.restock(t.Context())
+
+	n = agentOn(t, h, dir)
+	n.cfg.Remember = RememberWithoutSecrets
+	n.listed.Store(false)
+	n.goAlone(t.Context(), n.shelved())
+	p = n.pods.get(p.UID)
+	_, err := n.linked(p, nil)
+	if _, cerr := n.facts(p).Objects.ConfigMap(t.Context(), p.Namespace, "x"); err != nil || cerr != nil {
+		t.Error(err, cerr)
 	}
 }
 

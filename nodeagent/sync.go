@@ -56,7 +56,7 @@ func (a *Agent) syncLoop(ctx context.Context, synced func() bool) {
 				}
 			}
 			last = seen
-			if synced() && time.Since(swept) > orphansEvery {
+			if a.listed.Load() && time.Since(swept) > orphansEvery {
 				a.orphans(refs)
 				swept = time.Now()
 			}
@@ -68,6 +68,8 @@ func (a *Agent) syncLoop(ctx context.Context, synced func() bool) {
 				a.statics.changed()
 			}
 			a.resizes() // room may have come
+		}
+		if synced() || a.knowsAll(last) {
 			a.classes()
 		}
 		t := time.NewTimer(a.pause(time.Since(began), synced()))
@@ -77,6 +79,16 @@ func (a *Agent) syncLoop(ctx context.Context, synced func() bool) {
 		}
 		t.Stop()
 	}
+}
+
+// knowsAll says whether each pod that the runtime has is one that the agent runs: static or remembered, without the API.
+func (a *Agent) knowsAll(seen map[types.UID]uint64) bool {
+	for uid := range seen {
+		if a.worker(uid) == nil {
+			return false
+		}
+	}
+	return len(seen) > 0
 }
 
 // pause is how long the loop rests after a listing that took so long. Until the

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -43,9 +44,12 @@ type worker struct {
 	runs  bool       // a container had a process at the last look
 	known pods.Input // the maps and clocks of Step's input; the rest is filled in each time
 
-	pins pins
+	pins   pins
+	yields atomic.Bool // see Agent.yield
+	done   atomic.Bool // no container will be started any more
 
 	// For run's goroutine alone.
+	after   []*worker // see waitsForRoom
 	times   pods.Timeline
 	limits  cgroups.Limits // of the pod's cgroup, once it is prepared
 	shelved **v1.Pod       // what was last put on its shelf, or taken off; nil: nothing yet
@@ -283,7 +287,11 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		w.remember(in)
 		w.pin(ctx, in)
 		w.watchProbes(ctx, &in)
+		if in.Stop == nil && w.waitsForRoom() {
+			in.PrepareAfter = in.Now.Add(yieldLook)
+		}
 		d := pods.Step(in)
+		w.done.Store(d.Done)
 		w.publish(in, d, resizing(in, change))
 		if d.Kind != pods.Wait {
 			w.log.Debug("transition", "kind", d.Kind.String(), "container", d.Container, "sandbox", d.SandboxID)

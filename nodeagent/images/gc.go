@@ -32,15 +32,15 @@ type Collector struct {
 // below 80 %. One that is new since the last call stays: it may be on its way from an
 // archive, or to a container that is about to be made. It returns how many it removed.
 func (c *Collector) Collect(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool) (int, error) {
-	return c.collect(ctx, containers, keep, gcAbove, gcBelow)
+	return c.collect(ctx, containers, keep, false)
 }
 
-// CollectAll is Collect however full the disk is, and goes on until no such image is left.
+// CollectAll is Collect however full the disk is, and spares no new image: keep must have all that are on their way.
 func (c *Collector) CollectAll(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool) (int, error) {
-	return c.collect(ctx, containers, keep, 0, 0)
+	return c.collect(ctx, containers, keep, true)
 }
 
-func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool, above, below uint64) (int, error) {
+func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Container, keep map[string]bool, all bool) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	svc := c.Images
@@ -53,7 +53,7 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 	for _, im := range list {
 		c.there[im.Id] = true
 	}
-	list = slices.DeleteFunc(list, func(im *runtimeapi.Image) bool { return !before[im.Id] })
+	list = slices.DeleteFunc(list, func(im *runtimeapi.Image) bool { return !all && !before[im.Id] })
 	info, err := svc.ImageFsInfo(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("image file system: %w", err)
@@ -69,12 +69,12 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 	if err != nil {
 		return 0, fmt.Errorf("image file system %s: %w", mount, err)
 	}
-	if capacity == 0 || used*100 < capacity*above {
+	if !all && (capacity == 0 || used*100 < capacity*gcAbove) {
 		return 0, nil
 	}
 	removed := 0
 	for _, im := range garbage(list, containers, keep) {
-		if used*100 < capacity*below {
+		if !all && used*100 < capacity*gcBelow {
 			break
 		}
 		if err := svc.RemoveImage(ctx, &runtimeapi.ImageSpec{Image: im.Id}); err != nil {

@@ -44,6 +44,8 @@ type Importer struct {
 	Failed   func(path string, err error)
 	Log      *slog.Logger
 
+	busy sync.Mutex // while an archive is looked at
+
 	mu    sync.Mutex
 	state map[string]record
 	first chan struct{}
@@ -116,6 +118,21 @@ func (im *Importer) signalFirst() {
 	im.once.Do(func() { close(ch) })
 }
 
+// Between calls f while no archive is on its way in, so that Names has all their images; false: one is, and f is not called.
+func (im *Importer) Between(f func()) bool {
+	select {
+	case <-im.FirstScan():
+	default:
+		return false
+	}
+	if !im.busy.TryLock() {
+		return false
+	}
+	defer im.busy.Unlock()
+	f()
+	return true
+}
+
 // Names returns the images that archives still present brought; they are not
 // garbage, since nothing but their archive could bring them back.
 func (im *Importer) Names() map[string]bool {
@@ -172,6 +189,8 @@ func (im *Importer) consider(ctx context.Context, path string, settled bool) {
 	if ctx.Err() != nil || err != nil || !fi.Mode().IsRegular() || !archive(filepath.Base(path)) {
 		return
 	}
+	im.busy.Lock()
+	defer im.busy.Unlock()
 	im.mu.Lock()
 	r, known := im.state[path]
 	im.mu.Unlock()

@@ -62,14 +62,18 @@ func (m *Manager) read(of v1.NodeConditionType) []Reading {
 	case v1.NodePIDPressure:
 		return m.readPIDs()
 	}
-	m.mu.Lock()
-	images := m.imageDirs
-	m.mu.Unlock()
 	out := m.readSpace("nodefs", m.cfg.RootDir)
-	for _, d := range images {
+	for _, d := range m.ImageDirs() {
 		out = append(out, m.readSpace("imagefs", d)...)
 	}
 	return out
+}
+
+// ImageDirs are on the file systems of the runtime's images, as it last told. They must not be changed.
+func (m *Manager) ImageDirs() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.imageDirs
 }
 
 func (m *Manager) readMemory() (out []Reading) {

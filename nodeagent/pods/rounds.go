@@ -2,6 +2,7 @@ package pods
 
 import (
 	"slices"
+	"time"
 
 	v1 "k8s.io/api/core/v1"
 )
@@ -40,12 +41,29 @@ func (o Observed) Round(pod *v1.Pod) int {
 	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
 			c := o.Newest(list[i].Name)
-			if c != nil && c.Round == round && c.State == Exited && ruleFor(&list[i], c.ExitCode) == v1.ContainerRestartRuleActionRestartAllContainers {
+			if c != nil && c.Round == round && c.State == Exited && ruleFor(&list[i], c.ExitCode) == v1.ContainerRestartRuleActionRestartAllContainers &&
+				(!isSidecar(pod, c.Name) || !o.overBy(pod, round, c.FinishedAt)) {
 				return round + 1
 			}
 		}
 	}
 	return round
+}
+
+func isSidecar(pod *v1.Pod, name string) bool {
+	return slices.ContainsFunc(pod.Spec.InitContainers, func(c v1.Container) bool { return c.Name == name && Restartable(&c) })
+}
+
+// overBy says whether the pod's work had ended for good by then: its sidecars were stopped for that, however they ended.
+func (o Observed) overBy(pod *v1.Pod, round int, t time.Time) bool {
+	ended := func(c *v1.Container) *Container {
+		if k := o.Newest(c.Name); k != nil && k.Round == round && k.State == Exited && !k.FinishedAt.After(t) && !ShouldRestart(pod, c, k) {
+			return k
+		}
+		return nil
+	}
+	return !slices.ContainsFunc(pod.Spec.Containers, func(c v1.Container) bool { return ended(&c) == nil }) ||
+		slices.ContainsFunc(pod.Spec.InitContainers, func(c v1.Container) bool { k := ended(&c); return k != nil && k.ExitCode != 0 })
 }
 
 // InRounds returns o with the instances of earlier rounds marked as Past.

@@ -53,6 +53,11 @@ func play(t *testing.T, pod *v1.Pod, o *Observed, with func(*Input)) string {
 
 func exit(o *Observed, name string, code int32) {
 	c := o.Newest(name)
+	for _, other := range o.Containers { // after all that have ended
+		if !other.FinishedAt.Before(c.FinishedAt) {
+			c.FinishedAt = other.FinishedAt.Add(time.Second)
+		}
+	}
 	c.State, c.ExitCode = Exited, code
 }
 
@@ -85,6 +90,22 @@ func TestARuleRestartsAllContainers(t *testing.T) {
 		if got := play(t, pod, o, nil); got != c.want {
 			t.Fatalf("%s ends with %d: %q, want %q", c.ends, c.code, got, c.want)
 		}
+	}
+}
+
+func TestASidecarThatEndsWithTheWorkRestartsNothing(t *testing.T) {
+	pod := podWith(v1.RestartPolicyNever, "s:side", "a")
+	pod.Spec.InitContainers[0].RestartPolicyRules = []v1.ContainerRestartRule{{Action: v1.ContainerRestartRuleActionRestartAllContainers,
+		ExitCodes: &v1.ContainerRestartRuleOnExitCodes{Operator: v1.ContainerRestartRuleOnExitCodesOpNotIn, Values: []int32{0}}}}
+	o := &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
+	play(t, pod, o, nil)
+	exit(o, "side", 1)
+	if got := play(t, pod, o, nil); got != "-a0 +side1 +a1" {
+		t.Fatalf("the sidecar fails: %q", got)
+	}
+	exit(o, "a", 0)
+	if got := play(t, pod, o, nil); got != "-side1 stop sandbox" {
+		t.Errorf("the work is done: %q", got)
 	}
 }
 

@@ -45,18 +45,6 @@ func onSmall(name, spec string) string {
 		name, cluster.Host(spare), spec)
 }
 
-// says waits until kubectl get prints this.
-func says(t *testing.T, want string, args ...string) {
-	t.Helper()
-	eventually(t, 2*time.Minute, fmt.Sprintf("%v says %s", args, want), func() error {
-		got, err := tryKubectl(append([]string{"get"}, args...)...)
-		if err == nil && !strings.Contains(got, want) {
-			err = fmt.Errorf("it says %q", got)
-		}
-		return err
-	})
-}
-
 func answersAt(t *testing.T, port int32) (answer string) {
 	t.Helper()
 	eventually(t, 2*time.Minute, fmt.Sprintf("port %d of the small node answers", port), func() (err error) {
@@ -94,23 +82,23 @@ func TestANodeLooksAfterItself(t *testing.T) {
 		t.Run("a pod takes all "+c.resource, func(t *testing.T) {
 			manifest(t, ns, onSmall(c.resource, `volumes: [{name: e, emptyDir: {}}],
  containers: [{name: c, image: "tripod.local/client:1", command: [sh, -c, '`+c.script+`'], volumeMounts: [{name: e, mountPath: /e}]}]`))
-			says(t, "Failed Evicted The node was low on resource: "+c.resource, "-n", ns, "pod", c.resource, "-o", "jsonpath={.status.phase} {.status.reason} {.status.message}")
-			says(t, "[Ready]", "node", node, "-o", `jsonpath=[{.status.conditions[?(@.status=="True")].type}]`)
-			says(t, "[small]", "node", node, "-o", "jsonpath=[{.spec.taints[*].key}]")
+			prints(t, "Failed Evicted The node was low on resource: "+c.resource, "get", "-n", ns, "pod", c.resource, "-o", "jsonpath={.status.phase} {.status.reason} {.status.message}")
+			prints(t, "[Ready]", "get", "node", node, "-o", `jsonpath=[{.status.conditions[?(@.status=="True")].type}]`)
+			prints(t, "[small]", "get", "node", node, "-o", "jsonpath=[{.spec.taints[*].key}]")
 		})
 	}
 	l.finish(t)
-	says(t, "Running 0", "-n", ns, "pod", "web", "-o", "jsonpath={.status.phase} {.status.containerStatuses[0].restartCount}")
+	prints(t, "Running 0", "get", "-n", ns, "pod", "web", "-o", "jsonpath={.status.phase} {.status.containerStatuses[0].restartCount}")
 
 	static := "static-" + node
 	t.Run("a static pod", func(t *testing.T) {
 		in(t, spare, `echo '{apiVersion: v1, kind: Pod, metadata: {name: static, namespace: `+ns+`},
  spec: {containers: [{name: c, image: "tripod.local/web:1", ports: [{containerPort: 8080, hostPort: 8082}]}]}}' >/etc/noded/pods/web.yaml`)
 		answersAt(t, 8082)
-		ready := []string{"-n", ns, "pod", static, "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}"}
-		says(t, "true 0", ready...)
+		ready := []string{"get", "-n", ns, "pod", static, "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}"}
+		prints(t, "true 0", ready...)
 		kubectl(t, "-n", ns, "delete", "pod", static, "--timeout=1m")
-		says(t, "true 0", ready...)
+		prints(t, "true 0", ready...)
 		eventually(t, time.Minute, "its log has the request", func() error {
 			out, err := tryKubectl("-n", ns, "logs", static)
 			if err == nil && !strings.Contains(out, "GET /") {
@@ -150,7 +138,7 @@ func TestANodeLooksAfterItself(t *testing.T) {
 			}
 			return nil
 		})
-		says(t, "Failed Terminated", "-n", ns, "pod", "job", "-o", "jsonpath={.status.phase} {.status.reason}")
+		prints(t, "Failed Terminated", "get", "-n", ns, "pod", "job", "-o", "jsonpath={.status.phase} {.status.reason}")
 		kubectl(t, "-n", ns, "delete", "pod", "needed", "--force")
 
 		peers := func(verb string) {
@@ -181,7 +169,7 @@ func TestANodeLooksAfterItself(t *testing.T) {
 
 		peers("start")
 		noted("all", "-job -db -needed -needed")
-		says(t, "true 1", "-n", ns, "pod", "web", "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}")
+		prints(t, "true 1", "get", "-n", ns, "pod", "web", "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}")
 		eventually(t, time.Minute, "a pod has its token", func() error {
 			_, err := tryKubectl("-n", ns, "exec", "db", "--", "test", "-s", "/var/run/secrets/kubernetes.io/serviceaccount/token")
 			return err
