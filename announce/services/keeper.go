@@ -62,6 +62,7 @@ type Keeper struct {
 	wires   map[port]*announce.Wire
 	chosen  map[netip.Addr]string // the node that an address was given last
 	silent  map[string]machine    // nodes that did not live when it was decided last
+	lonely  time.Time             // when no other node lived, last
 	astray  tables
 
 	mu       sync.Mutex
@@ -178,6 +179,9 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 		}
 	}
 	k.silent = silent
+	if len(silent) > 0 && !slices.ContainsFunc(machines, func(m machine) bool { return m.alive && m.name != k.cfg.NodeName }) {
+		k.lonely = now
+	}
 	wanted := claims(svcs, k.cfg.slicesOf())
 	// An address that is routed from now on stays like one without its mark, until the routers know.
 	maps.DeleteFunc(wanted, func(_ netip.Addr, c claim) bool { return !c.given.Way.OnSegment() })
@@ -186,7 +190,7 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 		name, known := choose(wanted[a], machines)
 		if name == k.cfg.NodeName {
 			var s *standIn
-			if name, s = k.standsIn(wanted[a], machines); s != nil {
+			if name, s = k.standsIn(wanted[a], machines, now); s != nil {
 				standIns[a] = s
 			}
 		}
@@ -195,6 +199,7 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 		case h != nil && k.yielded[a]: // about to go
 		case name == k.cfg.NodeName && h == nil && k.yielded[a] && !k.cfg.Heard():
 			problems[a] = a.String() + " is left to another machine that announces it, while the control plane cannot be asked whose it is"
+		case name == k.cfg.NodeName && h == nil && standIns[a] != nil && now.Before(standIns[a].free):
 		case name == k.cfg.NodeName && h == nil:
 			delete(k.yielded, a)
 			if err := k.take(a, wanted[a].svc, k.before(wanted[a], machines), now); err != nil {

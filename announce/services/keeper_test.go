@@ -20,6 +20,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/announce"
@@ -348,6 +349,43 @@ func aCableThatWasOut(t *testing.T, web string) {
 	eventually(t, "the other one stands in again", func() bool { return believed(other) })
 }
 
+// To a host whose cable was out all others are silent for some seconds more, and it would stand in for them.
+func TestWhoseCableIsBackTakesNoAddressThatIsInUse(t *testing.T) {
+	inBoth(t, func(t *testing.T, web string) {
+		hosts := segment(t, 2)
+		api := fake.NewClientset(node("a"), node("b"), balancer("web", dual))
+		first, _ := choose(claim{addr: netip.MustParseAddr(web)}, []machine{{name: "a", alive: true}, {name: "b", alive: true}})
+		second := map[string]string{"a": "b", "b": "a"}[first]
+		stop := hosts[0].keep(t, first, filepath.Join(t.TempDir(), first), api)
+		eventually(t, "the first has it", func() bool { return hosts[0].has(t, web) > 0 })
+		events := record.NewFakeRecorder(100)
+		hosts[1].change = func(c *Config) { c.Alive, c.Events = func(n string) bool { return n == second }, events }
+		cable, err := netlink.LinkByName("port1")
+		must(t, err)
+		must(t, netlink.LinkSetDown(cable))
+		hosts[1].keep(t, second, filepath.Join(t.TempDir(), second), api)
+		quiet := func() {
+			t.Helper()
+			for end := time.After(believed + 2*askEvery); ; {
+				select {
+				case e := <-events.Events:
+					if strings.HasPrefix(e, "Normal Announced") && strings.HasSuffix(e, web) {
+						t.Fatal(e)
+					}
+				case <-end:
+					return
+				}
+			}
+		}
+		quiet()
+		must(t, netlink.LinkSetUp(cable))
+		quiet()
+		stop()
+		hosts[0].inside(t, func() error { _, err := announce.Remove(hosts[0].link, netip.MustParseAddr(web)); return err })
+		eventually(t, "it stands in when nobody answers", func() bool { return hosts[1].has(t, web) > 0 })
+	})
+}
+
 // A host that hears nobody may be cut off: when it is back it may have answered for every address for a while, whosever
 // that was. So all neighbours are told again.
 func TestWhoWasCutOffMayHaveHadEveryAddress(t *testing.T) {
@@ -506,6 +544,7 @@ func TestWhoGaveWayLongAgoStandsInWithoutTheControlPlane(t *testing.T) {
 	k.cordon(t)
 	k.pass(t, renewal)
 	heard, dead = false, "b"
+	k.pass(t, believed) // it asks first
 	if k.pass(t, renewal); h.has(t, web) == 0 {
 		t.Error("nobody has the address")
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/announce"
 )
@@ -23,6 +24,8 @@ const (
 	// believed is how long an answer counts.
 	askEvery = 400 * time.Millisecond
 	believed = 4 * askEvery
+	// wary is how long a node that heard nobody asks before it stands in: hosts count again one by one.
+	wary = 10 * time.Second
 )
 
 // port is an interface, for one family.
@@ -70,11 +73,14 @@ type standIn struct {
 	ask   time.Time
 	node  string // the silent one that has the address; empty: none
 	until time.Time
+	// free is when the address counts as nobody's, if nobody answers until then; zero: it does. A node that hears no other
+	// may be the one that is cut off, and so asks first.
+	free time.Time
 }
 
 // standsIn is called for an address that this node is chosen for. It says who has it after all, and what is to be asked
 // about it; nil: nothing.
-func (k *Keeper) standsIn(c claim, machines []machine) (string, *standIn) {
+func (k *Keeper) standsIn(c claim, machines []machine, now time.Time) (string, *standIn) {
 	with := func(heard func(string) bool) string {
 		all := slices.Clone(machines)
 		for i, m := range all {
@@ -93,6 +99,9 @@ func (k *Keeper) standsIn(c claim, machines []machine) (string, *standIn) {
 			return k.cfg.NodeName, nil // told when the address is taken
 		}
 		s = &standIn{link: link}
+		if !k.lonely.IsZero() && now.Sub(k.lonely) < wary {
+			s.free = now.Add(believed)
+		}
 	}
 	return with(func(name string) bool { return name == s.node }), s
 }
@@ -103,6 +112,13 @@ func (k *Keeper) inquire(now, next time.Time) time.Time {
 		if !now.Before(s.ask) {
 			_ = k.speak(s.link, a, (*announce.Wire).Ask) // as if nobody answered
 			s.ask = now.Add(askEvery)
+			if !s.free.IsZero() && !running(s.link) { // nobody has heard it
+				s.free = now.Add(believed)
+			}
+		}
+		if !s.free.IsZero() && !now.Before(s.free) {
+			s.free = time.Time{}
+			k.wake.ring()
 		}
 		if s.node != "" && !now.Before(s.until) {
 			s.node = ""
@@ -111,6 +127,11 @@ func (k *Keeper) inquire(now, next time.Time) time.Time {
 		next = earlier(next, s.ask)
 	}
 	return next
+}
+
+func running(link netlink.Link) bool {
+	now, err := netlink.LinkByIndex(link.Attrs().Index)
+	return err != nil || now.Attrs().RawFlags&unix.IFF_RUNNING != 0 // one that is gone is told of when the address is taken
 }
 
 // silentAt is the silent node that has an Ethernet address, if any. The kernel knows, as this host pings them.
@@ -139,6 +160,9 @@ func (k *Keeper) heard(w announce.Word, now time.Time) {
 		return
 	}
 	if s := k.standIns[w.Addr]; s != nil {
+		if !s.free.IsZero() {
+			s.free = now.Add(believed)
+		}
 		if name := k.silentAt(s.link, w.From); name != "" {
 			if s.node != name {
 				k.wake.ring()
