@@ -44,7 +44,10 @@ func (v Verdict) Allowed() bool {
 }
 
 // Decision is what a State says of a connection.
-type Decision struct{ Egress, Ingress Verdict }
+type Decision struct {
+	Egress, Ingress Verdict
+	None            bool // the cluster has no policy, and so has not told of its pods
+}
 
 // Allowed says whether the connection is made, as far as this node has a word in it.
 func (d Decision) Allowed() bool { return d.Egress.Allowed() && d.Ingress.Allowed() }
@@ -56,6 +59,7 @@ func (s *State) Decide(c Conn) Decision {
 		return Decision{}
 	}
 	return Decision{
+		None:    !s.Any,
 		Egress:  s.judge(c, c.From, c.To, func(p *Pod) []string { return p.Egress }, func(p *Policy) []Rule { return p.Egress }),
 		Ingress: s.judge(c, c.To, c.From, func(p *Pod) []string { return p.Ingress }, func(p *Policy) []Rule { return p.Ingress }),
 	}

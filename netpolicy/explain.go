@@ -11,6 +11,8 @@ func (d Decision) Explain(c Conn) []string {
 	switch {
 	case c.From == c.To:
 		return []string{"a pod always reaches itself"}
+	case d.None && d.Egress.Pod == "" && d.Ingress.Pod == "":
+		return []string{"allowed, the cluster has no network policy"}
 	case c.ToNode:
 		return d.Egress.explain("egress", c.From, "no policy keeps it from this port of its own node")
 	}

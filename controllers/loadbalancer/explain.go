@@ -63,6 +63,9 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	what := said.lacks()
 	if what == "" && len(o.Status.LoadBalancer.Ingress) == 0 {
 		what = "no AddressPool is for Services of its loadBalancerClass: make one, or have the load balancer of that class see to it"
+		if o.Spec.LoadBalancerClass == nil {
+			what = "no AddressPool is for Services without a loadBalancerClass: make one without, or give the Service that of a pool"
+		}
 	}
 	if what != "" {
 		waits = append(waits, runtime.Wait{For: "an address: " + what, By: "controller loadbalancer"})
