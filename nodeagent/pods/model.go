@@ -153,6 +153,7 @@ type Hold struct {
 type Crash struct {
 	Delay time.Duration
 	At    time.Time
+	Of    string // the ID of the instance
 }
 
 // Input is all that Step looks at.

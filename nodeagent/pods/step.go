@@ -421,7 +421,8 @@ func (m *machine) start(cur *Sandbox, c *v1.Container, last *Container) (Action,
 		return Action{}, false
 	}
 	var crash *Crash
-	if last != nil && last.State == Exited {
+	// A start that fails before it has made an instance is tried again by its Hold: the end before it counts once.
+	if last != nil && last.State == Exited && in.Crashes[c.Name].Of != last.ID {
 		ended := last.over(in.Now)
 		delay := restartDelay(c.Name, ended, in.Crashes)
 		if last.Hash != "" && last.Hash != SpecHash(c) || !SameResources(last.Resources, Resources(in.Pod, c)) {
@@ -434,7 +435,7 @@ func (m *machine) start(cur *Sandbox, c *v1.Container, last *Container) (Action,
 				Message: fmt.Sprintf("back-off %s restarting failed container=%s pod=%s_%s(%s)", delay, c.Name, in.Pod.Name, in.Pod.Namespace, in.Pod.UID)}
 			return Action{}, false
 		}
-		crash = &Crash{Delay: nextDelay(delay), At: ended}
+		crash = &Crash{Delay: nextDelay(delay), At: ended, Of: last.ID}
 	}
 	if h, ok := in.Holds[c.Name]; ok {
 		m.waiting[c.Name] = h
