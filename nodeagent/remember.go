@@ -128,6 +128,8 @@ func (a *Agent) goAlone(ctx context.Context, last []*v1.Pod) {
 				a.cfg.Logger.Warn("pod waits for a peer: its volume is not of this host alone", "pod", p.Namespace+"/"+p.Name, "volume", p.Spec.Volumes[i].Name)
 				continue
 			}
+		} else if err := a.volumes.GoByNotes(p); err != nil {
+			a.cfg.Logger.Warn("pod waits for a peer to say where its claims lead", "pod", p.Namespace+"/"+p.Name, "err", err)
 		}
 		metav1.SetMetaDataAnnotation(&p.ObjectMeta, pods.SourceAnnotation, recalled)
 		a.telling.Lock()

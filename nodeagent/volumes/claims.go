@@ -30,15 +30,29 @@ func (m *Manager) bondFile(uid types.UID, volume string) string {
 
 // noted returns where the claim of a pod's volume led when the volume was mounted.
 func (m *Manager) noted(uid types.UID, volume string) (bond, bool) {
+	if n, ok := m.everNoted(uid, volume); ok && n.Boot == boot() {
+		return n.bond, true
+	}
+	return bond{}, false
+}
+
+// everNoted is noted, of whichever start of the host.
+func (m *Manager) everNoted(uid types.UID, volume string) (n notedBond, ok bool) {
 	b, err := os.ReadFile(m.bondFile(uid, volume))
-	if err != nil {
-		return bond{}, false
+	return n, err == nil && json.Unmarshal(b, &n) == nil && n.PV != nil && n.Claim != nil
+}
+
+// GoByNotes has the claims of a pod lead where they did before the host's start, with no word of the API. It is for
+// volumes that only this host can have given to others.
+func (m *Manager) GoByNotes(pod *v1.Pod) error {
+	for _, v := range pod.Spec.Volumes {
+		if n, ok := m.everNoted(pod.UID, v.Name); ok {
+			if err := m.note(pod.UID, v.Name, n.bond); err != nil {
+				return err
+			}
+		}
 	}
-	var n notedBond
-	if json.Unmarshal(b, &n) != nil || n.PV == nil || n.Claim == nil || n.Boot != boot() {
-		return bond{}, false
-	}
-	return n.bond, true
+	return nil
 }
 
 // note keeps where the claim of a pod's volume led.
@@ -56,7 +70,7 @@ func (m *Manager) note(uid types.UID, volume string, b bond) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return err
 	}
-	// Not flushed: after a power cut it counts for nothing, and the pod's start would wait for the disk.
+	// Not flushed: one that a power cut spoils costs a question to the API, and the pod's start would wait for the disk.
 	tmp := path + "~"
 	if err := os.WriteFile(tmp, data, 0o600); err != nil {
 		return err

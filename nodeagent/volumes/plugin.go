@@ -27,7 +27,7 @@ func (m *Manager) Plugin(pod *v1.Pod, v *v1.Volume) string {
 	case v.CSI != nil:
 		name = "csi:" + v.CSI.Driver
 	case claimed(v):
-		if b, ok := m.noted(pod.UID, v.Name); ok {
+		if b, ok := m.everNoted(pod.UID, v.Name); ok {
 			name = pluginOf(b.PV)
 		}
 	}

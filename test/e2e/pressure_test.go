@@ -41,7 +41,7 @@ mv /root/noded.yaml /etc/noded/noded.yaml
 
 // onSmall is a pod on that node.
 func onSmall(name, spec string) string {
-	return fmt.Sprintf("---\n{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: {app: %[1]s}}, spec: {nodeSelector: {kubernetes.io/hostname: %s}, tolerations: [{key: small}], %s}}\n",
+	return fmt.Sprintf("---\n{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: {app: %[1]s}}, spec: {nodeSelector: {kubernetes.io/hostname: %s}, tolerations: [{key: small, operator: Exists}], %s}}\n",
 		name, cluster.Host(spare), spec)
 }
 
