@@ -65,6 +65,7 @@ func TestANodeLooksAfterItself(t *testing.T) {
 		}
 		in(t, spare, noSmallNode)
 		kubectl(t, "delete", "node", node)
+		whole(t)
 	})
 	in(t, spare, "noded join "+token(t, "node"))
 	ns := namespace(t)
@@ -147,7 +148,7 @@ func TestANodeLooksAfterItself(t *testing.T) {
 			}
 		}
 		peers("stop")
-		t.Cleanup(func() { peers("start"); whole(t) })
+		t.Cleanup(func() { peers("start") })
 		if err := cluster.Stop(context.Background(), spare); err != nil { // takes its network and loop devices
 			t.Fatal(err)
 		}
