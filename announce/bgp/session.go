@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	gobgp "github.com/osrg/gobgp/v3/pkg/packet/bgp"
@@ -126,6 +127,9 @@ func (s *Session) run(ctx context.Context) {
 // connect has one connection, and says why it ended.
 func (s *Session) connect(ctx context.Context) error {
 	conn, err := s.cfg.Dial(s.cfg.dialer(), ctx, "tcp", s.cfg.Router.String())
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return fmt.Errorf("no connection: %w; sourceAddress must be an address of this host", bare(err))
+	}
 	if err != nil {
 		return fmt.Errorf("no connection: %w; see to the router's address and port, the password, and multihop if it is on another segment", bare(err))
 	}

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
@@ -171,7 +172,7 @@ func withEndpoints(all []*discoveryv1.EndpointSlice, like netip.Addr) map[string
 			switch {
 			case isReady:
 				ready[*e.NodeName] = true
-			case e.Conditions.Serving != nil && *e.Conditions.Serving:
+			case ptr.Deref(e.Conditions.Serving, ptr.Deref(e.Conditions.Terminating, false)):
 				serving[*e.NodeName] = true
 			}
 		}

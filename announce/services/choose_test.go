@@ -130,6 +130,11 @@ func TestNodesWithEndpoints(t *testing.T) {
 	if got := withEndpoints(of(end("b", false, true), end("c", false, false)), address(1)); len(got) != 1 || !got["b"] {
 		t.Errorf("one serves while it ends: %v", got)
 	}
+	unsaid := end("b", false, true)
+	unsaid.Conditions.Serving = nil
+	if got := withEndpoints(of(unsaid), address(1)); !got["b"] {
+		t.Errorf("one ends, and does not say whether it serves: %v", got)
+	}
 	if got := withEndpoints(of(end("a", true, true)), netip.MustParseAddr(web6)); len(got) != 0 {
 		t.Errorf("one of the other family: %v", got)
 	}

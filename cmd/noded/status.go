@@ -122,7 +122,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 			row("note", "%s", n)
 		}
 	}
-	if len(s.Changed) > 0 {
+	if len(s.Changed) > 0 && s.Configuration == "" { // else a restart is the last thing to do
 		row("configuration", "the file has other values than noded runs with: %s: `systemctl restart noded`, which no pod notices", strings.Join(s.Changed, ", "))
 	}
 	if s.Joined {
