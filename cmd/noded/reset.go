@@ -83,6 +83,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 			return fmt.Errorf("stop noded: %w: %s", err, strings.TrimSpace(string(b)))
 		}
 	}
+	_ = exec.CommandContext(ctx, "systemctl", "reset-failed", "noded.service").Run() // it fails where there is no failure to forget
 	var errs []error
 	step := func(what string, err error) {
 		if err != nil {

@@ -73,5 +73,7 @@ func (s *service) stop(ctx context.Context, out io.Writer) error {
 	if _, err := s.conn.DisableUnitFilesContext(ctx, []string{unit}, false); err != nil {
 		return fmt.Errorf("systemctl disable %s: %w", unit, err)
 	}
+	// A peer that was removed ends with a failure, which would stay on a host that is no peer. The error is that there is none.
+	_ = s.conn.ResetFailedUnitContext(ctx, unit)
 	return nil
 }
