@@ -20,7 +20,7 @@ var hindrances = []struct {
 	why   string
 	names *regexp.Regexp
 }{
-	{"the feature is off by default in Kubernetes", regexp.MustCompile(`\[Feature:OffByDefault\]|\[Alpha\]|\[Feature:(NodeLogQuery|StorageVersionAPI)\]`)},
+	{"the feature is off by default in Kubernetes", regexp.MustCompile(`\[Feature:OffByDefault\]|\[Alpha\]|\[Feature:(NodeLogQuery|StorageVersionAPI)\]|\[DRA\].* with v1beta[12] API`)},
 	{"it is for Windows nodes", regexp.MustCompile(`\[Feature:Windows`)},
 	{"it wants a cloud, or ssh to nodes that a cloud made", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
 	{"it wants the Internet", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},
