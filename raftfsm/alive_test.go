@@ -249,11 +249,7 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 // they do.
 func TestALifetimeOutlivesRestarts(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	for _, p := range c.peers {
-		p.rivals.life.mu.Lock()
-		p.rivals.life.since = time.Now().Add(-time.Hour)
-		p.rivals.life.mu.Unlock()
-	}
+	c.hasLived(time.Hour)
 	for _, p := range c.peers {
 		c.stop(p)
 		c.start(p)

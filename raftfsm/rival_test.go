@@ -10,6 +10,17 @@ import (
 	"time"
 )
 
+// hasLived makes the cluster old. Each peer must have seen a leader first: one that has not takes the next moment without
+// a leader for a long time, and the life for ended.
+func (c *cluster) hasLived(d time.Duration) {
+	for _, p := range c.peers {
+		c.until("it knows its cluster's lifetime", p.rivals.life.settled)
+		p.rivals.life.mu.Lock()
+		p.rivals.life.since = time.Now().Add(-d)
+		p.rivals.life.mu.Unlock()
+	}
+}
+
 // Of two clusters that meet one serves, whatever they stepped back for before: never both, never none.
 func TestOneOfTwoClustersServes(t *testing.T) {
 	const x, first, second, third = 1, 2, 3, 4
@@ -38,11 +49,7 @@ func TestOneOfTwoClustersServes(t *testing.T) {
 // does not step back meanwhile for one that is younger.
 func TestARestartedPeerDoesNotStepBack(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	for _, p := range c.peers {
-		p.rivals.life.mu.Lock()
-		p.rivals.life.since = time.Now().Add(-time.Hour)
-		p.rivals.life.mu.Unlock()
-	}
+	c.hasLived(time.Hour)
 	p := c.peers[1]
 	younger := claim{side: side{Cluster: 5, Replaced: []uint64{p.ClusterID()}, Voters: 1, ages: ages{Lives: 10 * time.Minute}}}
 	c.stop(p)
@@ -61,11 +68,7 @@ func TestALifetimeIsLearntBesideADeadPeer(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	byID := slices.SortedFunc(slices.Values(c.peers), func(a, b *peer) int { return cmp.Compare(a.id, b.id) })
 	dead, p := byID[0], byID[2]
-	for _, q := range c.peers {
-		q.rivals.life.mu.Lock()
-		q.rivals.life.since = time.Now().Add(-time.Hour)
-		q.rivals.life.mu.Unlock()
-	}
+	c.hasLived(time.Hour)
 	c.stop(dead)
 	c.stop(p)
 	dial := p.cfg.faults.dial
@@ -140,12 +143,7 @@ func TestAShortStopOfAllHostsCostsNobodyTheirRight(t *testing.T) {
 // What a cluster had lived before all of its hosts were switched off is known after that, for an hour.
 func TestALifeIsKnownAfterAShortStop(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	for _, p := range c.peers {
-		c.until("it knows its cluster's lifetime", p.rivals.life.settled)
-		p.rivals.life.mu.Lock()
-		p.rivals.life.since = time.Now().Add(-48 * time.Hour)
-		p.rivals.life.mu.Unlock()
-	}
+	c.hasLived(48 * time.Hour)
 	for _, stop := range []time.Duration{10 * time.Minute, 3 * time.Hour} {
 		for _, p := range c.peers {
 			c.stop(p)
