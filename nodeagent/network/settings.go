@@ -4,12 +4,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/cpus"
 	"github.com/tripod-cluster/tripod/internal/sysctl"
 )
 
@@ -87,7 +87,7 @@ func (n *Network) keepSettings() error {
 		n.modprobed = true
 		_ = exec.Command("modprobe", "br_netfilter").Run() // modules may be built in or refused
 	}
-	want := settings(runtime.NumCPU())
+	want := settings(cpus.Online())
 	if n.has(ipv4) {
 		want = append(want, sysctl.Setting{Name: "net.ipv4.ip_forward", Value: "1"})
 	}

@@ -1,0 +1,26 @@
+package cpus
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestAProcessThatIsKeptToOneCountsAll(t *testing.T) {
+	if os.Getenv("KEPT") != "" {
+		fmt.Println(Online())
+		return
+	}
+	c := exec.Command("taskset", "-c", "0", os.Args[0], "-test.run", t.Name())
+	c.Env = append(os.Environ(), "KEPT=1")
+	got, err := c.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, err := exec.Command("getconf", "_NPROCESSORS_ONLN").Output()
+	if err != nil || !strings.HasPrefix(string(got), string(want)) {
+		t.Errorf("it counts %s, of %s (%v)", got, want, err)
+	}
+}
