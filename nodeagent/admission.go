@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -40,7 +41,17 @@ func admit(pod *v1.Pod, others []*v1.Pod, node *v1.Node) *refusal {
 	if max, ok := node.Status.Allocatable[v1.ResourcePods]; ok && int64(len(others))+1 > max.Value() {
 		return &refusal{"OutOfpods", fmt.Sprintf("Node didn't have enough resource: pods, requested: 1, used: %d, capacity: %d", len(others), max.Value())}
 	}
-	return fits(requests(pod), others, node.Status.Allocatable)
+	want := requests(pod)
+	maps.DeleteFunc(want, func(name v1.ResourceName, _ resource.Quantity) bool {
+		_, listed := node.Status.Allocatable[name]
+		return !listed && extended(name) // an extender's, or the whole cluster's: not this node's to count
+	})
+	return fits(want, others, node.Status.Allocatable)
+}
+
+// extended says whether a resource is none of Kubernetes' own.
+func extended(name v1.ResourceName) bool {
+	return strings.Contains(string(name), "/") && !strings.Contains(string(name), v1.ResourceDefaultNamespacePrefix)
 }
 
 func tolerates(t v1.Toleration, taint v1.Taint) bool {

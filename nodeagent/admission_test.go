@@ -16,7 +16,12 @@ func asking(cpu string, hostPort int32) *v1.Pod {
 
 func TestAdmission(t *testing.T) {
 	node := &v1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"disk": "ssd"}},
-		Status: v1.NodeStatus{Allocatable: v1.ResourceList{v1.ResourceCPU: resource.MustParse("2"), v1.ResourcePods: resource.MustParse("3")}}}
+		Status: v1.NodeStatus{Allocatable: v1.ResourceList{v1.ResourceCPU: resource.MustParse("2"), v1.ResourcePods: resource.MustParse("3"), "example.com/gpu": {}}}}
+	wanting := func(name v1.ResourceName) *v1.Pod {
+		p := asking("1m", 0)
+		p.Spec.Containers[0].Resources.Requests[name] = resource.MustParse("1")
+		return p
+	}
 	with := func(p *v1.Pod, f func(*v1.Pod)) *v1.Pod { f(p); return p }
 	affinity := func(p *v1.Pod) {
 		p.Spec.Affinity = &v1.Affinity{NodeAffinity: &v1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &v1.NodeSelector{NodeSelectorTerms: []v1.NodeSelectorTerm{
@@ -33,6 +38,9 @@ func TestAdmission(t *testing.T) {
 		{"too much", asking("2001m", 0), nil, nil, "OutOfcpu"},
 		{"too much beside another", asking("1", 0), []*v1.Pod{asking("1500m", 0)}, nil, "OutOfcpu"},
 		{"too many", asking("1m", 0), []*v1.Pod{asking("1m", 0), asking("1m", 0), asking("1m", 0)}, nil, "OutOfpods"},
+		{"an extended resource that no node lists", wanting("example.com/memory-of-gpus"), nil, nil, ""},
+		{"one of which this node has none", wanting("example.com/gpu"), nil, nil, "OutOfexample.com/gpu"},
+		{"huge pages that it does not list", wanting("hugepages-1Gi"), nil, nil, "OutOfhugepages-1Gi"},
 		{"port taken", asking("1m", 8080), []*v1.Pod{asking("1m", 8080)}, nil, "NodePorts"},
 		{"other port", asking("1m", 8081), []*v1.Pod{asking("1m", 8080)}, nil, ""},
 		{"same port, other address", with(asking("1m", 8080), func(p *v1.Pod) { p.Spec.Containers[0].Ports[0].HostIP = "192.0.2.1" }),

@@ -21,10 +21,11 @@ func TestResourcesThatAClaimMeetsAreNotTheNodes(t *testing.T) {
 		return p
 	}
 	claimed, plain := pod("c"), pod("another")
-	if r := admit(claimed, nil, &v1.Node{}); r != nil || len(claimed.Spec.Containers[0].Resources.Requests) != 1 {
+	none := &v1.Node{Status: v1.NodeStatus{Allocatable: v1.ResourceList{gpu: {}}}}
+	if r := admit(claimed, nil, none); r != nil || len(claimed.Spec.Containers[0].Resources.Requests) != 1 {
 		t.Errorf("refused with %v, or changed", r)
 	}
-	if r := admit(plain, nil, &v1.Node{}); r == nil {
+	if r := admit(plain, nil, none); r == nil {
 		t.Error("admitted without a device")
 	}
 	if r := admit(plain, []*v1.Pod{claimed}, &v1.Node{Status: v1.NodeStatus{Allocatable: v1.ResourceList{gpu: resource.MustParse("1")}}}); r != nil {
