@@ -24,7 +24,7 @@ type credential struct {
 	secret secretRef
 	server string // as matched: HOST[:PORT][/PATH]
 
-	provider string // that gave it, if one did; secret is then a ServiceAccount, or empty for the node's own
+	provider string // who gave it, if no secret did; secret is then a ServiceAccount, or empty for the node's own
 }
 
 // secretRef says which secret had a credential, and which one that was.

@@ -5,17 +5,38 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/distribution/reference"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
 // accountRef is the name under which a ServiceAccount stands among the secrets that opened an image. No secret can have it.
 func accountRef(name string) string { return "serviceaccount:" + name }
 
-// provided are the credentials that the node's providers have for an image, the most specific first. Providers that
-// failed are in err, beside the others.
+// filed are the credentials for an image in the node's file of logins. It is read at each pull, so that an edit counts.
+func (p *Puller) filed(image string) ([]credential, error) {
+	b, err := os.ReadFile(p.Logins)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	var found []credential
+	if err == nil {
+		found, err = credentials([]*v1.Secret{{ObjectMeta: metav1.ObjectMeta{Namespace: filepath.Dir(p.Logins), Name: filepath.Base(p.Logins)},
+			Type: v1.SecretTypeDockerConfigJson, Data: map[string][]byte{v1.DockerConfigJsonKey: b}}}, image)
+	}
+	for i := range found {
+		found[i].secret, found[i].provider = secretRef{}, "the login in "+p.Logins
+	}
+	return found, err
+}
+
+// provided are the credentials that the node has for an image, in its file and from its providers, the most specific first.
+// What failed of these is in err, beside the others.
 func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (found []credential, err error) {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
@@ -24,7 +45,8 @@ func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (f
 	matches := func(server string) bool {
 		return covers(serverOf(server), reference.Domain(named), reference.Path(named))
 	}
-	var errs []error
+	found, err = p.filed(image)
+	errs := []error{err}
 	for _, provider := range p.Providers {
 		if !slices.ContainsFunc(provider.Patterns(), matches) {
 			continue
@@ -34,7 +56,7 @@ func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (f
 			errs = append(errs, fmt.Errorf("credential provider %s: %w", provider.Name(), err))
 		}
 		for server, l := range logins.ByServer {
-			c := credential{auth: &runtimeapi.AuthConfig{Username: l.Username, Password: l.Password}, server: serverOf(server), provider: provider.Name()}
+			c := credential{auth: &runtimeapi.AuthConfig{Username: l.Username, Password: l.Password}, server: serverOf(server), provider: "credential provider " + provider.Name()}
 			if sa := logins.For; sa != nil {
 				c.secret = secretRef{Namespace: sa.Namespace, Name: accountRef(sa.Name), UID: string(sa.UID), Hash: accountRef(string(sa.UID))}
 			}

@@ -2,9 +2,11 @@ package images
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	v1 "k8s.io/api/core/v1"
@@ -18,6 +20,7 @@ import (
 const provider = `#!/bin/sh
 request=$(cat)
 echo "$request" >>"$NOTES"
+case $request in *team/hangs*) read -r _ <"$NOTES.pipe" ;; esac
 case $request in *token-of-stranger*) echo "not for you" >&2; exit 3 ;; esac
 echo '{"apiVersion": "credentialprovider.kubelet.k8s.io/v1", "kind": "CredentialProviderResponse", "cacheKeyType": "Registry", "auth": {"*.example": {"username": "u", "password": "p"}}}'
 `
@@ -33,6 +36,7 @@ func provided(t *testing.T, more string) (*Puller, func() []string) {
 		}
 	}
 	p := (&store{have: map[string]bool{}, user: "u"}).puller(t)
+	p.Logins = filepath.Join(dir, "config.docker")
 	var err error
 	if p.Providers, err = providers.Load(dir, dir); err != nil {
 		t.Fatal(err)
@@ -51,6 +55,41 @@ func TestAProviderLogsTheNodeIn(t *testing.T) {
 	}
 	if p.Providers = nil; ensure(p, private, v1.PullNever) != "" {
 		t.Error("the image is not there for all")
+	}
+}
+
+func TestAProviderThatHangsHoldsUpOnlyWhoNeedsIt(t *testing.T) {
+	p, asked := provided(t, "")
+	pipe := filepath.Join(filepath.Dir(p.Logins), "notes.pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	gaveUp := make(chan error)
+	go func() { _, err := p.Providers[0].Ask(ctx, "r.example/team/hangs", nil); gaveUp <- err }()
+	w, err := os.OpenFile(pipe, os.O_WRONLY, 0) // once the provider reads
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	if got := ensure(p, "r.example/team/hangs:1", "", pullSecret("s", "r.example", "u")) + " " + ensure(p, private, ""); got != "pulled pulled" || len(asked()) != 2 {
+		t.Errorf("a pod with a secret, and one of another image: %s; it was asked %v", got, asked())
+	}
+	if cancel(); !errors.Is(<-gaveUp, context.Canceled) {
+		t.Error("a pod that is deleted waits for the answer")
+	}
+}
+
+func TestANodesFileOfLogins(t *testing.T) {
+	p, _ := provided(t, "")
+	p.Providers = nil
+	for _, c := range [][2]string{{"{", "config.docker"}, {`{"auths": {"r.example": {"username": "x", "password": "p"}}}`, "with the login in "}, {`{"auths": {"r.example": {"auth": "dTpw"}}}`, ""}} {
+		if err := os.WriteFile(p.Logins, []byte(c[0]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.Ensure(t.Context(), private, "", Secrets{}, nil, nil); (err == nil) != (c[1] == "") || err != nil && !strings.Contains(err.Error(), c[1]) {
+			t.Errorf("%s: %v", c[0], err)
+		}
 	}
 }
 

@@ -8,7 +8,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
+	"sync"
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -54,6 +57,8 @@ type Puller struct {
 	Pulled   *Pulled
 	Imported func(id string) bool // whether an archive on this node has the image, for every pod
 
+	// Logins is a file in Docker's form with logins for every pod; there may be none.
+	Logins    string
 	Providers []*providers.Provider
 }
 
@@ -87,14 +92,15 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 			return Outcome{Image: st.Image, Present: true}, nil
 		}
 	}
-	if st.GetImage() != nil || policy != v1.PullNever {
-		more, failed := p.provided(ctx, image, secrets)
-		with, unread = append(with, more...), errors.Join(unread, failed)
+	// A provider may take a minute to fail: it is asked when nothing else will do.
+	nodes := sync.OnceValues(func() ([]credential, error) { return p.provided(ctx, image, secrets) })
+	if st.GetImage() != nil && policy != v1.PullAlways {
+		more, failed := nodes()
 		var away []types.NamespacedName
 		if failed != nil {
 			away = append(away, types.NamespacedName{Namespace: secrets.AccountName.Namespace, Name: accountRef(secrets.AccountName.Name)})
 		}
-		if st.GetImage() != nil && policy != v1.PullAlways && p.Pulled.allows(image, st.Image.Id, more, away) {
+		if p.Pulled.allows(image, st.Image.Id, more, away) {
 			return Outcome{Image: st.Image, Present: true}, nil
 		}
 	}
@@ -108,7 +114,16 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 	if err := p.Pulled.begin(image); err != nil {
 		return Outcome{}, fmt.Errorf("%w: image %q: %w", ErrPull, image, err)
 	}
-	id, by, err := p.pull(ctx, spec, with, sandbox)
+	id, by, err := p.pull(ctx, spec, sandbox, func(try func(credential) bool) {
+		for _, c := range with {
+			if !try(c) {
+				return
+			}
+		}
+		more, failed := nodes()
+		unread = errors.Join(unread, failed)
+		slices.Values(more)(try)
+	})
 	if err != nil {
 		p.Pulled.failed(image)
 		if unread != nil {
@@ -129,8 +144,8 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 
 // pull tries the credentials one after the other, and then none. It returns the
 // image's ID, and whose secret opened it, nil for none.
-func (p *Puller) pull(ctx context.Context, spec *runtimeapi.ImageSpec, with []credential, sandbox *runtimeapi.PodSandboxConfig) (id string, by *secretRef, err error) {
-	for _, c := range with {
+func (p *Puller) pull(ctx context.Context, spec *runtimeapi.ImageSpec, sandbox *runtimeapi.PodSandboxConfig, with iter.Seq[credential]) (id string, by *secretRef, err error) {
+	for c := range with {
 		id, perr := p.Images.PullImage(ctx, spec, c.auth, sandbox)
 		switch {
 		case perr == nil && c.secret == secretRef{}:
@@ -138,7 +153,7 @@ func (p *Puller) pull(ctx context.Context, spec *runtimeapi.ImageSpec, with []cr
 		case perr == nil:
 			return id, &c.secret, nil
 		case c.provider != "":
-			perr = fmt.Errorf("with credential provider %s: %w", c.provider, perr)
+			perr = fmt.Errorf("with %s: %w", c.provider, perr)
 		default:
 			perr = fmt.Errorf("with pull secret %s: %w", c.secret.Name, perr)
 		}

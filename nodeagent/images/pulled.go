@@ -41,6 +41,8 @@ type pulledFile struct {
 	// Pulling are images whose pull began. One that is there after noded died over
 	// its pull is not taken for an image that nobody pulled.
 	Pulling []string `json:"pulling,omitempty"`
+	// Lost says that the records could not be read, and Prune has not yet noted the images that are there.
+	Lost bool `json:"lost,omitempty"`
 }
 
 type pulledImage struct {
@@ -67,8 +69,8 @@ func OpenPulled(path string, log *slog.Logger) *Pulled {
 		err = json.Unmarshal(b, &p.pulledFile)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		log.Error("record of pulled images not readable: the images that are there can be used by every pod", "path", path, "err", err)
-		p.pulledFile = pulledFile{}
+		log.Error("record of pulled images not readable: pods pull those that are there once more, unless an archive has them", "path", path, "err", err)
+		p.pulledFile = pulledFile{Lost: true}
 	}
 	if p.Images == nil {
 		p.Images = map[string]*pulledImage{}
@@ -94,7 +96,7 @@ func (p *Pulled) allows(image, id string, with []credential, away []types.Namesp
 	im := p.Images[id]
 	if im == nil {
 		if !slices.Contains(p.Pulling, image) {
-			return true
+			return !p.Lost
 		}
 		if p.under[image] > 0 {
 			return false
@@ -202,9 +204,15 @@ func (p *Pulled) Prune(ctx context.Context, svc internalapi.ImageManagerService)
 	defer p.mu.Unlock()
 	n := len(p.Images)
 	maps.DeleteFunc(p.Images, func(id string, im *pulledImage) bool { return !there[id] && im.turn < now })
-	if len(p.Images) == n {
+	if len(p.Images) == n && !p.Lost {
 		return nil
 	}
+	for id := range there {
+		if p.Lost && p.Images[id] == nil {
+			p.Images[id] = &pulledImage{Repositories: map[string]access{}}
+		}
+	}
+	p.Lost = false
 	return p.save()
 }
 

@@ -149,8 +149,17 @@ func TestRecordsOfPulls(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Pulled, s.have[private], s.fail = OpenPulled(bad, slog.New(slog.DiscardHandler)), true, errors.New("no route")
-	if got := ensure(p, private, ""); got != "" {
-		t.Errorf("without readable records: %s", got)
+	for range 2 {
+		if got := ensure(p, private, ""); got != "ErrImagePull" {
+			t.Errorf("without readable records: %q", got)
+		}
+		if err := p.Pulled.Prune(context.Background(), s); err != nil {
+			t.Fatal(err)
+		}
+		p.Pulled = OpenPulled(bad, slog.New(slog.DiscardHandler))
+	}
+	if s.have["later:1"] = true; ensure(p, "later:1", "") != "" {
+		t.Error("an image that somebody brought afterwards is not for all")
 	}
 }
 

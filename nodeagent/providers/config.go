@@ -46,7 +46,7 @@ func Load(path, bin string) ([]*Provider, error) {
 			return nil, fmt.Errorf("%s: its kind is %q, not CredentialProviderConfig", file, c.Kind)
 		}
 		for _, spec := range c.Providers {
-			p := &Provider{spec: spec, program: filepath.Join(bin, spec.Name), turn: make(chan struct{}, 1), answers: map[question]answer{}}
+			p := &Provider{spec: spec, program: filepath.Join(bin, spec.Name), answers: map[question]answer{}}
 			err := p.check()
 			if slices.ContainsFunc(out, func(o *Provider) bool { return o.spec.Name == spec.Name }) {
 				err = errors.New("it is named twice")

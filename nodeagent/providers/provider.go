@@ -2,6 +2,7 @@ package providers
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,8 +12,10 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	config "k8s.io/kubelet/config/v1"
@@ -26,7 +29,9 @@ type Provider struct {
 	spec    config.CredentialProvider
 	program string
 
-	turn    chan struct{} // held while it is asked: a hundred pods of one image ask once
+	flights singleflight.Group // a hundred pods of one image ask once
+
+	mu      sync.Mutex
 	answers map[question]answer
 }
 
@@ -80,34 +85,49 @@ func (p *Provider) Ask(ctx context.Context, image string, account Account) (Logi
 			}
 		}
 	}
+	registry, _, _ := strings.Cut(image, "/")
+	questions := []question{{protocol.ImagePluginCacheKeyType, image, who}, {protocol.RegistryPluginCacheKeyType, registry, who}, {protocol.GlobalPluginCacheKeyType, "", who}}
+	// One run answers all who wait with the same question, also by its failure, and outlives the pod that asked first.
+	flight := p.flights.DoChan(image+" "+who, func() (any, error) { return p.answer(context.WithoutCancel(ctx), questions, req) })
 	select {
-	case p.turn <- struct{}{}:
-		defer func() { <-p.turn }()
+	case r := <-flight:
+		out.ByServer = r.Val.(answer).logins
+		return out, r.Err
 	case <-ctx.Done():
 		return Logins{}, ctx.Err()
 	}
-	registry, _, _ := strings.Cut(image, "/")
-	questions := []question{{protocol.ImagePluginCacheKeyType, image, who}, {protocol.RegistryPluginCacheKeyType, registry, who}, {protocol.GlobalPluginCacheKeyType, "", who}}
-	maps.DeleteFunc(p.answers, func(_ question, a answer) bool { return !time.Now().Before(a.until) })
-	for _, q := range questions {
-		if a, ok := p.answers[q]; ok {
-			out.ByServer = a.logins
-			return out, nil
-		}
+}
+
+// answer is one that holds for any of the questions, kept or new.
+func (p *Provider) answer(ctx context.Context, questions []question, req protocol.CredentialProviderRequest) (answer, error) {
+	if a, ok := p.kept(questions); ok {
+		return a, nil
 	}
 	resp, err := p.run(ctx, req)
 	if err != nil {
-		return Logins{}, err
+		return answer{}, err
 	}
 	i := slices.IndexFunc(questions, func(q question) bool { return q.scope == resp.CacheKeyType })
 	if i < 0 {
-		return Logins{}, fmt.Errorf("its cacheKeyType %q is none of Image, Registry, Global", resp.CacheKeyType)
+		return answer{}, fmt.Errorf("its cacheKeyType %q is none of Image, Registry, Global", resp.CacheKeyType)
 	}
-	if resp.CacheDuration == nil {
-		resp.CacheDuration = p.spec.DefaultCacheDuration
+	a := answer{resp.Auth, time.Now().Add(cmp.Or(resp.CacheDuration, p.spec.DefaultCacheDuration).Duration)}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.answers[questions[i]] = a
+	return a, nil
+}
+
+func (p *Provider) kept(questions []question) (answer, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.answers, func(_ question, a answer) bool { return !time.Now().Before(a.until) })
+	for _, q := range questions {
+		if a, ok := p.answers[q]; ok {
+			return a, true
+		}
 	}
-	p.answers[questions[i]], out.ByServer = answer{resp.Auth, time.Now().Add(resp.CacheDuration.Duration)}, resp.Auth
-	return out, nil
+	return answer{}, false
 }
 
 func annotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttributes) (map[string]string, error) {
