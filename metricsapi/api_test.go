@@ -268,7 +268,16 @@ func TestFiguresOutliveANodeByAMinute(t *testing.T) {
 		time.Sleep(fresh)
 		s.lists(s.nodeAPI, "", all, 0, "")
 		time.Sleep(2 * time.Second)
-		s.lists(s.nodeAPI, "", all, 0, "a 2 1Mi 1s")
+		s.lists(s.nodeAPI, "", all, 0, "a 2 1Mi 1m30s")
+	})
+}
+
+func TestWhoAsksEachMinuteHasTheMeanOfIt(t *testing.T) {
+	within(t, func(s *site) {
+		s.node("a", v1.ConditionTrue)
+		s.lists(s.nodeAPI, "", all, time.Second, "a 2 1Mi 1s")
+		time.Sleep(61 * time.Second)
+		s.lists(s.nodeAPI, "", all, 0, "a 2 1Mi 1m1s")
 	})
 }
 

@@ -15,7 +15,8 @@ import (
 
 const (
 	fresh     = 10 * time.Second // figures are answered with, unasked; less than the autoscaler's period
-	kept      = time.Minute      // figures are answered with while there are no newer ones, and a reading begins a rate
+	kept      = time.Minute      // figures are answered with while there are no newer ones
+	longest   = 90 * time.Second // a reading begins a rate: who asks each minute has the mean of it
 	patience  = 2 * time.Second  // an answer waits for one reading
 	readLimit = 10 * time.Second // a reading is given up
 	// Readings begin at this pace, which bounds what they cost a peer. A number of them at a time would not do: dead nodes
@@ -42,7 +43,7 @@ type reader struct {
 	nodes map[string]*known
 }
 
-// known is what is remembered of a node that somebody has asked for, until it has not been read for the time kept.
+// known is what is remembered of a node that somebody has asked for, until it has not been read for the time longest.
 type known struct {
 	last    *reading
 	figures figures
@@ -131,7 +132,7 @@ func (r *reader) run(n *v1.Node, k *known, before *reading, round chan struct{})
 	}
 	var now *reading
 	var err error
-	if before == nil || time.Since(before.asked) > kept {
+	if before == nil || time.Since(before.asked) > longest {
 		if before, err = r.read(n, late); err == nil {
 			time.Sleep(shortest)
 		}
@@ -155,10 +156,10 @@ func (r *reader) run(n *v1.Node, k *known, before *reading, round chan struct{})
 	if k.forget != nil {
 		k.forget.Stop()
 	}
-	k.forget = time.AfterFunc(kept, func() {
+	k.forget = time.AfterFunc(longest, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if k.round == nil && time.Since(k.ended) >= kept {
+		if k.round == nil && time.Since(k.ended) >= longest {
 			delete(r.nodes, n.Name)
 		}
 	})
