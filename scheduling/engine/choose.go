@@ -215,6 +215,10 @@ func (s *shape) fitting(p *cluster.Pod) ([]*cluster.Node, *Refusal) {
 			fit = append(fit, n)
 			continue
 		}
+		if why.OfPod {
+			s.refused = why
+			return nil, s.refuseAll()
+		}
 		if r == nil {
 			r = newRefusal(s)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
+	"github.com/tripod-cluster/tripod/scheduling/plugin"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	. "github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
@@ -129,6 +130,30 @@ func TestDecide(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// faultOn finds a fault of the pod on one node.
+type faultOn string
+
+func (faultOn) Name() string        { return "fault" }
+func (faultOn) Wakes() plugin.Event { return 0 }
+func (f faultOn) Prepare(*cluster.Pod, plugin.View) (*plugin.Check, *plugin.Reason) {
+	return &plugin.Check{Alone: true, Fits: func(n *cluster.Node) *plugin.Reason {
+		if n.Name != string(f) {
+			return nil
+		}
+		return &plugin.Reason{Plugin: "fault", Texts: []string{"its selector fails"}, Final: true, OfPod: true}
+	}}, nil
+}
+
+func TestAFaultOfThePodThatOneNodeShowsKeepsItFromAll(t *testing.T) {
+	e := engine.New(Cluster([]*corev1.Node{Node("a", "9", "9Gi"), Node("b", "9", "9Gi")}), &Objects{})
+	for _, node := range []faultOn{"a", "b"} {
+		got := verdict(t, e, cluster.NewPod(Pod("p", "", "")), &engine.Profile{Filters: []plugin.Filter{node}})
+		if got != "0/2 nodes are available: its selector fails." {
+			t.Errorf("on %s: %s", node, got)
+		}
 	}
 }
 

@@ -62,6 +62,9 @@ type Reason struct {
 	Texts []string
 	// Final means that the removal of pods from the node cannot help.
 	Final bool
+	// OfPod means that the node has shown a fault of the pod, which is placed on no other one either. Only a Check that is
+	// Alone may say so.
+	OfPod bool
 }
 
 // Refuse makes a Reason of a filter that the removal of pods may turn.

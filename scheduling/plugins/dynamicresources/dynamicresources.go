@@ -298,12 +298,13 @@ func (n *needs) allocate(node *cluster.Node) ([]allocation, *plugin.Reason) {
 	case err != nil:
 		// It is the claim's or the class's, or the search takes too long: not again on
 		// every other node.
-		text := err.Error()
-		if errors.Is(err, context.DeadlineExceeded) {
-			text = fmt.Sprintf("no devices found within %v", n.searches)
+		r := plugin.RefuseFinal(name, fmt.Sprintf("no devices found within %v", n.searches))
+		if !errors.Is(err, context.DeadlineExceeded) {
+			// A selector that fails on some devices would go unnoticed as long as others are free.
+			r.Texts, r.OfPod = []string{err.Error()}, true
 		}
-		n.hopeless.Store(plugin.RefuseFinal(name, text))
-		return nil, n.hopeless.Load()
+		n.hopeless.Store(r)
+		return nil, r
 	case len(results) != len(claims):
 		return nil, tooFew
 	}
