@@ -116,11 +116,7 @@ func New(cfg Config) (*Agent, error) {
 	if a.runtime, err = cri.Dial(cfg.CRIEndpoint, a.metrics.countCalls()); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
-	driver := cgroups.Driver(cfg.CgroupDriver)
-	if cfg.CgroupDriver == "auto" {
-		driver = cgroups.Detect()
-	}
-	groups, err := cgroups.New(driver)
+	groups, err := cgroups.New(a.CgroupDriver())
 	if err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
@@ -138,12 +134,13 @@ func New(cfg Config) (*Agent, error) {
 	a.status = status.NewManager(cfg.Client, cfg.Logger, a.podAnswered)
 	a.importer = &images.Importer{Dirs: []string{cfg.SystemImages, cfg.ImagesDir}, StateFile: filepath.Join(cfg.RootDir, "imported-images.json"),
 		Images: a.runtime, Log: cfg.Logger, Pin: images.NewPinner(a.runtime, a.runtime.Conn()).Pin, Imported: a.imported, Failed: a.importFailed}
-	a.puller = &images.Puller{Images: a.runtime, Pulled: images.OpenPulled(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger), Imported: a.importer.Holds, Providers: cfg.Providers}
+	a.puller = &images.Puller{Images: a.runtime, Pulled: images.OpenPulled(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger), Imported: a.importer.Holds,
+		Logins: "/var/lib/kubelet/config.json", Providers: cfg.Providers}
 	if a.node, err = node.New(node.Config{
 		Name: cfg.NodeName, Client: cfg.Client, IPs: func() []netip.Addr { return cfg.NodeIPs }, Capacity: cfg.Capacity, Reserved: cfg.SystemReserved, EvictionHard: cfg.EvictionHard,
 		Eviction: cfg.Eviction, PodsMemory: groups.AllWorkingSet, PodsPIDs: groups.AllTasks,
 		Labels: cfg.NodeLabels, Taints: cfg.NodeTaints, MaxPods: cfg.MaxPods, DaemonPort: cfg.DaemonPort, RootDir: cfg.RootDir,
-		Runtime: a.runtime, Health: a.canSync, Network: a.networkReady, VolumesInUse: cfg.VolumesInUse, Offer: a.parts.Offer, Log: cfg.Logger,
+		Runtime: a.runtime, Health: a.canSync, Network: a.networkReady, VolumesInUse: cfg.VolumesInUse, Offer: a.parts.Offer, Offered: a.parts.Offered, Log: cfg.Logger,
 	}); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}

@@ -12,6 +12,7 @@ import (
 	coreinformers "k8s.io/client-go/informers/core/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
@@ -135,3 +136,14 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	return c, nil
 }
+
+// CgroupDriver is the one that is configured, or fits the host.
+func (a *Agent) CgroupDriver() cgroups.Driver {
+	if a.cfg.CgroupDriver == "auto" {
+		return cgroups.Detect()
+	}
+	return cgroups.Driver(a.cfg.CgroupDriver)
+}
+
+// PodLogsDir has the logs of the containers.
+func (a *Agent) PodLogsDir() string { return a.cfg.PodLogsDir }

@@ -12,8 +12,10 @@ import (
 	"google.golang.org/grpc"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/pkg/version"
 
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
+	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
 
 // metrics of the agent. Those with kubelet's names are what dashboards and alerts that people have look for.
@@ -75,7 +77,7 @@ func (m *metrics) register(a *Agent, r prometheus.Registerer) {
 		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help, ConstLabels: labels}, value))
 	}
 	r.MustRegister(m.all...)
-	r.MustRegister(volumeMetrics{a}, a.node.Metrics())
+	r.MustRegister(volumeMetrics{a}, a.node.Metrics(), a.volumes.Metrics())
 	gauge("noded_pods", "Pods on this node, ended ones included.", nil, func() float64 {
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -89,6 +91,9 @@ func (m *metrics) register(a *Agent, r prometheus.Registerer) {
 		return time.Since(*last).Seconds()
 	})
 	gauge("kubelet_node_name", "The node's name; always 1.", prometheus.Labels{"node": a.cfg.NodeName}, func() float64 { return 1 })
+	v := version.Get()
+	gauge("kubernetes_build_info", "The version of Kubernetes that this node is; always 1.", prometheus.Labels{"major": v.Major, "minor": v.Minor, "git_version": node.Version,
+		"git_commit": v.GitCommit, "git_tree_state": v.GitTreeState, "build_date": v.BuildDate, "go_version": v.GoVersion, "compiler": v.Compiler, "platform": v.Platform}, func() float64 { return 1 })
 	gauge("kubelet_running_pods", "Pods of which a container runs.", nil, func() float64 { return takeCensus(a.pods.all()).pods })
 	const containers, help = "kubelet_running_containers", "Containers of this node's pods, by state."
 	gauge(containers, help, prometheus.Labels{"container_state": "running"}, func() float64 { return takeCensus(a.pods.all()).running })

@@ -90,6 +90,18 @@ func New(cfg Config) *Plugins {
 	return p
 }
 
+// Expect waits for the plugins of those resources that are not known yet, as if they had just left.
+func (p *Plugins) Expect(names []v1.ResourceName) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, name := range names {
+		if p.resources[string(name)] == nil {
+			p.resources[string(name)] = &served{}
+			p.expect(p.resources[string(name)])
+		}
+	}
+}
+
 // expect begins the wait for a resource's plugin.
 func (p *Plugins) expect(r *served) {
 	r.plugin, r.left = nil, time.Now()

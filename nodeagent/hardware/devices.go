@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	api "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 
@@ -23,21 +24,17 @@ func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ fu
 			return parts.Gets{}, err
 		}
 	}
+	if err := p.renew(ctx, pod.UID); err != nil {
+		return parts.Gets{}, err
+	}
 	r := p.record(pod.UID)
-	r.Answers = slices.Clone(r.Answers)
 	var all api.ContainerAllocateResponse
-	for i, a := range r.Answers {
+	for _, a := range r.Answers {
 		if a.Container != c.Name {
 			continue
 		}
-		if err := p.ready(ctx, a, placement.DeviceIDs(r.of(c.Name).Devices[a.Resource])); err != nil {
+		if err := p.preStart(ctx, a, r.ids(a)); err != nil {
 			return parts.Gets{}, err
-		}
-		if a.Boot != p.cfg.Boot {
-			r.Answers[i].Boot = p.cfg.Boot
-			if err := p.keep(pod.UID, record{r.Grants, slices.Clone(r.Answers)}); err != nil {
-				return parts.Gets{}, err
-			}
 		}
 		if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(a.Response, &all); err != nil {
 			return parts.Gets{}, fmt.Errorf("what the device plugin of %s answered is not readable: %w: delete the pod", a.Resource, err)
@@ -46,24 +43,46 @@ func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ fu
 	return gets(&all), nil
 }
 
-// ready returns nil when a container may start with its devices. After the host's start their drivers may be there only when
-// the plugin lists them; later a container restarts without the plugin, unless that wants to be told.
-func (p *Part) ready(ctx context.Context, a answer, ids []string) error {
-	booted := a.Boot != p.cfg.Boot
-	plugin, err := p.cfg.Plugins.Get(a.Resource)
-	if err != nil {
-		if booted || a.PreStart {
-			return err
-		}
+// renew asks the plugins again for the devices that a pod had before the host's start. Their drivers may be there only when
+// the plugin lists them, their nodes may have other numbers, and what Allocate left in /run for the pod's network is gone.
+func (p *Part) renew(ctx context.Context, uid types.UID) error {
+	r := p.record(uid)
+	if !slices.ContainsFunc(r.Answers, func(a answer) bool { return a.Boot != p.cfg.Boot }) {
 		return nil
 	}
-	healthy := placement.DeviceIDs(plugin.Healthy)
-	for _, id := range ids {
-		if booted && !slices.Contains(healthy, id) {
-			return fmt.Errorf("the device plugin of %s does not list the container's device %s as healthy: if it will not be again, delete the pod", a.Resource, id)
+	p.setWaiting(uid, true) // before the look, so that no change is missed
+	r.Answers = slices.Clone(r.Answers)
+	for i, a := range r.Answers {
+		plugin, err := p.cfg.Plugins.Get(a.Resource)
+		if err != nil {
+			return waits(err)
+		}
+		for _, id := range r.ids(a) {
+			if !slices.Contains(placement.DeviceIDs(plugin.Healthy), id) {
+				return waits(fmt.Errorf("the device plugin of %s does not list the container's device %s as healthy: if it will not be again, delete the pod", a.Resource, id))
+			}
+		}
+		if r.Answers[i], err = p.ask(ctx, plugin, a.Container, a.Resource, r.ids(a)); err != nil {
+			return waits(err)
 		}
 	}
-	return plugin.PreStart(ctx, ids)
+	if err := p.keep(uid, r); err != nil {
+		return waits(err)
+	}
+	p.setWaiting(uid, false)
+	return nil
+}
+
+// preStart returns nil when a container may start with its devices. It restarts without the plugin, unless that wants to be told.
+func (p *Part) preStart(ctx context.Context, a answer, ids []string) error {
+	plugin, err := p.cfg.Plugins.Get(a.Resource)
+	switch {
+	case err == nil:
+		return plugin.PreStart(ctx, ids)
+	case a.PreStart:
+		return err
+	}
+	return nil
 }
 
 // gets names each path in the container once: plugins repeat what several devices need.

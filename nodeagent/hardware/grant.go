@@ -21,6 +21,9 @@ const reasonWaits = "FailedAllocation"
 // Prepare grants a new pod all that it wants, or nothing. One that has run is offered CPUs and memory that it lacks, as
 // after a change of the policy.
 func (p *Part) Prepare(ctx context.Context, pod *v1.Pod) error {
+	if err := p.renew(ctx, pod.UID); err != nil {
+		return err
+	}
 	if !hasRun(pod) {
 		return p.grant(ctx, pod, true, true)
 	}
@@ -131,18 +134,24 @@ func (p *Part) allocate(ctx context.Context, grants []placement.Grant, plugins m
 	var out []answer
 	for _, g := range grants {
 		for _, name := range slices.Sorted(maps.Keys(g.Devices)) {
-			got, err := plugins[name].Allocate(ctx, placement.DeviceIDs(g.Devices[name]))
+			a, err := p.ask(ctx, plugins[name], g.Container, name, placement.DeviceIDs(g.Devices[name]))
 			if err != nil {
-				return nil, err
-			}
-			a := answer{Container: g.Container, Resource: name, PreStart: plugins[name].WantsPreStart(), Boot: p.cfg.Boot}
-			if a.Response, err = proto.Marshal(got); err != nil {
 				return nil, err
 			}
 			out = append(out, a)
 		}
 	}
 	return out, nil
+}
+
+func (p *Part) ask(ctx context.Context, plugin deviceplugins.Plugin, container, resource string, ids []string) (answer, error) {
+	got, err := plugin.Allocate(ctx, ids)
+	if err != nil {
+		return answer{}, err
+	}
+	a := answer{Container: container, Resource: resource, PreStart: plugin.WantsPreStart(), Boot: p.cfg.Boot}
+	a.Response, err = proto.Marshal(got)
+	return a, err
 }
 
 // with returns the record with more grants, one for each container, of what it lacked.

@@ -44,7 +44,7 @@ type Part struct {
 	mu      sync.Mutex
 	records map[types.UID]record
 	waiting map[types.UID]bool // for a plugin, or for what another pod has
-	marked  map[types.UID]bool // have the file pinnedFile
+	marked  map[types.UID]mark // have the file pinnedFile
 	shared  string             // the pool of CPUs
 }
 
@@ -57,7 +57,7 @@ var _ interface {
 
 // New takes over what earlier nodeds granted, as far as it goes with this host and policy.
 func New(cfg Config) *Part {
-	p := &Part{cfg: cfg, deciding: make(chan struct{}, 1), records: map[types.UID]record{}, waiting: map[types.UID]bool{}, marked: map[types.UID]bool{}}
+	p := &Part{cfg: cfg, deciding: make(chan struct{}, 1), records: map[types.UID]record{}, waiting: map[types.UID]bool{}, marked: map[types.UID]mark{}}
 	p.load()
 	p.share()
 	return p
@@ -155,6 +155,9 @@ func (p *Part) Allocatable() []placement.Grant {
 func (p *Part) Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList) {
 	return p.cfg.Plugins.Offer(told)
 }
+
+// Offered has the resources' plugins be waited for.
+func (p *Part) Offered(names []v1.ResourceName) { p.cfg.Plugins.Expect(names) }
 
 // Supplies says whether a resource is that of a device plugin.
 func (p *Part) Supplies(name v1.ResourceName) bool { return p.cfg.Plugins.Supplies(name) }

@@ -215,21 +215,32 @@ func TestGrantsOutliveNodedAndTheHost(t *testing.T) {
 	r.starts(r.prepare(pod, ""), "a")
 
 	r.restart("second", placement.Policy{})
-	r.starts(r.prepare(pod, ""), "is not registered")
+	r.starts(r.prepare(pod, "waits"), "is not registered") // and has no sandbox: a plugin's Allocate may prepare its network
 	next := r.prepare(podOf("next", gpu+"=1"), "waits")
 	var plugin *plugintest.Plugin
 	r.wakes(next, func() { plugin = r.plugin(false, "a!", "b") })
 	r.starts(pod, "device a as healthy")
 	plugin.List("a", "b")
 	plugintest.Eventually(t, v1.ResourceHealthStatusHealthy, func() v1.ResourceHealthStatus { return r.cfg.Plugins.Health(gpu, "a") })
-	r.starts(pod, "a")
+	r.starts(r.prepare(pod, ""), "a")
 	r.starts(r.prepare(next, ""), "b")
-	if got := plugin.Calls(); got != "allocate[b]" {
+	if got := plugin.Calls(); got != "allocate[a], allocate[b]" {
 		t.Error(got)
 	}
 
 	r.restart("second", placement.Policy{})
 	r.starts(pod, "a")
+}
+
+func TestAPodWaitsForThePluginOfAnEarlierInstallation(t *testing.T) {
+	r := newRig(t, placement.Policy{})
+	r.Offered([]v1.ResourceName{gpu})
+	if _, allocatable := r.Offer(v1.ResourceList{gpu: resource.MustParse("8")}); len(allocatable) != 1 || !allocatable.Name(gpu, "").IsZero() {
+		t.Errorf("allocatable: %v", allocatable)
+	}
+	pod := r.prepare(podOf("p", gpu+"=1"), "waits")
+	r.wakes(pod, func() { r.plugin(false, "a") })
+	r.starts(r.prepare(pod, ""), "a")
 }
 
 func TestAPluginComesForAResourceThatWasPatchedIn(t *testing.T) {
@@ -244,11 +255,11 @@ func TestAPluginComesForAResourceThatWasPatchedIn(t *testing.T) {
 func TestWhoGetsCPUsAndMemoryOfItsOwn(t *testing.T) {
 	r := newRig(t, static)
 	burstable := r.prepare(podOf("burstable", "cpu=1"), "")
-	r.pinned(burstable, "0-3", "0-1", false)
+	r.pinned(burstable, "0-3", "", false)
 	r.pinned(r.prepare(podOf("part", "cpu=1500m", "memory=600Mi"), ""), "0-3", "0", false)
 	whole := podOf("as a whole", "cpu=1", "memory=1Mi")
 	whole.Spec.Resources = &whole.Spec.Containers[0].Resources
-	r.pinned(r.prepare(whole, ""), "0-3", "0-1", false)
+	r.pinned(r.prepare(whole, ""), "0-3", "", false)
 
 	own := podOf("own", "cpu=2", "memory=600Mi")
 	if !r.Exclusive(own) {
@@ -257,9 +268,9 @@ func TestWhoGetsCPUsAndMemoryOfItsOwn(t *testing.T) {
 	r.wakes(burstable, func() { r.prepare(own, "") })
 	r.restart("first", static)
 	r.pinned(own, "2-3", "1", true)
-	r.pinned(burstable, "0-1", "0-1", false)
+	r.pinned(burstable, "0-1", "", false)
 	r.wakes(burstable, func() { r.release(own) })
-	r.pinned(burstable, "0-3", "0-1", false)
+	r.pinned(burstable, "0-3", "", false)
 }
 
 func TestThePolicyChangesUnderPods(t *testing.T) {
@@ -269,7 +280,7 @@ func TestThePolicyChangesUnderPods(t *testing.T) {
 
 	r.restart("first", static)
 	r.pinned(r.prepare(a, ""), "2-3", "0", true)
-	r.pinned(r.prepare(b, ""), "0-1", "0-1", false)
+	r.pinned(r.prepare(b, ""), "0-1", "", false)
 	if !slices.Equal(r.warned, []string{"b NotEnforced"}) {
 		t.Errorf("events: %q", r.warned)
 	}

@@ -2,6 +2,7 @@ package hardware
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 // Files in a pod's directory.
 const (
 	recordFile = "hardware.json"
-	// pinnedFile is empty, and says that the pod's containers may be pinned: a noded without such a policy sets them free.
+	// pinnedFile holds a mark: a noded without such a policy sets the pod's containers free.
 	pinnedFile = "pinned"
 )
 
@@ -28,13 +29,13 @@ type record struct {
 	Answers []answer          `json:"answers,omitempty"`
 }
 
-// answer is what a plugin said to Allocate for one container. It is asked once in a pod's life, as by kubelet.
+// answer is what a plugin said to Allocate for one container. It is asked once in each boot of the host.
 type answer struct {
 	Container string `json:"container"`
 	Resource  string `json:"resource"`
 	Response  []byte `json:"response"` // a ContainerAllocateResponse in protobuf's wire format
 	PreStart  bool   `json:"preStart,omitempty"`
-	Boot      string `json:"boot"` // in which the plugin was last seen to have the devices
+	Boot      string `json:"boot"` // in which it was asked
 }
 
 func (r record) of(container string) placement.Grant {
@@ -42,6 +43,11 @@ func (r record) of(container string) placement.Grant {
 		return r.Grants[i]
 	}
 	return placement.Grant{}
+}
+
+// ids are the devices that an answer is about.
+func (r record) ids(a answer) []string {
+	return placement.DeviceIDs(r.of(a.Container).Devices[a.Resource])
 }
 
 func (r record) hasCPUs() bool {
@@ -71,8 +77,8 @@ func (p *Part) load() {
 }
 
 func (p *Part) takeOver(uid types.UID) error {
-	if _, err := os.Stat(p.file(uid, pinnedFile)); err == nil {
-		p.marked[uid] = true
+	if b, err := os.ReadFile(p.file(uid, pinnedFile)); err == nil {
+		p.marked[uid] = cmp.Or(mark(b), toCPUs)
 	}
 	b, err := os.ReadFile(p.file(uid, recordFile))
 	if errors.Is(err, os.ErrNotExist) {

@@ -68,7 +68,9 @@ type Config struct {
 	VolumesInUse func() ([]v1.UniqueVolumeName, error)
 	// Offer returns the extended resources that the node has itself, given the capacity that the Node says; may be nil.
 	Offer func(told v1.ResourceList) (capacity, allocatable v1.ResourceList)
-	Log   *slog.Logger
+	// Offered is told, before the Node is taken over, of the resources that an earlier noded offered; may be nil.
+	Offered func([]v1.ResourceName)
+	Log     *slog.Logger
 }
 
 // Manager keeps one Node object.
@@ -285,8 +287,9 @@ func (m *Manager) enter(ctx context.Context) error {
 			}
 		}
 		got = cur
+		m.offered(cur)
 		if len(missing) > 0 || cur.Annotations[attachedByController] != "true" {
-			patch, merr := json.Marshal(map[string]any{"metadata": map[string]any{"labels": missing, "annotations": want.Annotations}})
+			patch, merr := json.Marshal(map[string]any{"metadata": map[string]any{"labels": missing, "annotations": map[string]string{attachedByController: "true"}}})
 			if merr != nil {
 				return merr
 			}
@@ -334,11 +337,11 @@ func (m *Manager) tell(ctx context.Context, base, want *v1.Node) error {
 	if in, err := m.inUse(); err == nil { // since the status was made there may be more; where it is not known, the last word stays
 		want.Status.VolumesInUse = in
 	}
-	a, err := json.Marshal(&v1.Node{Status: base.Status})
+	a, err := json.Marshal(ours(base))
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(&v1.Node{Status: want.Status})
+	b, err := json.Marshal(ours(want))
 	if err != nil {
 		return err
 	}
@@ -393,5 +396,6 @@ func same(a, b *v1.Node) bool {
 			s.Conditions[i].LastHeartbeatTime = metav1.Time{}
 		}
 	}
-	return apiequality.Semantic.DeepEqual(x, y) && reflect.DeepEqual(a.Labels, b.Labels)
+	return apiequality.Semantic.DeepEqual(x, y) && reflect.DeepEqual(a.Labels, b.Labels) &&
+		a.Annotations[offerAnnotation] == b.Annotations[offerAnnotation]
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -24,5 +25,31 @@ func TestDevicesAreOfferedBesideWhatOthersPatchedIn(t *testing.T) {
 		if got := fmt.Sprint(a.Value(), " of ", c.Value()); got != want {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
+	}
+}
+
+func TestAHostThatIsInstalledAnewKnowsWhatWasAPlugins(t *testing.T) {
+	client := fake.NewClientset()
+	var has v1.ResourceList
+	var told []v1.ResourceName
+	start := func() *v1.Node {
+		t.Helper()
+		m := manager(t, client, &runtimeFake{}, func() error { return nil })
+		m.cfg.Offer = func(v1.ResourceList) (capacity, allocatable v1.ResourceList) { return has, has }
+		m.cfg.Offered, told = func(names []v1.ResourceName) { told = names }, nil
+		if err := errors.Join(m.register(t.Context()), m.update(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		return m.Node()
+	}
+	start()
+	has = v1.ResourceList{"b/nic": resource.MustParse("1"), "a/gpu": resource.MustParse("8")}
+	start()
+	has = nil
+	if n := start(); fmt.Sprint(told) != "[a/gpu b/nic]" || len(n.Annotations) != 1 {
+		t.Errorf("it is told of %v, and the Node's annotations are %v", told, n.Annotations)
+	}
+	if start(); told != nil {
+		t.Errorf("what is offered no more: %v", told)
 	}
 }

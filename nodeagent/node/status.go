@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/cpus"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 
@@ -36,7 +37,7 @@ func measure(rootDir string, maxPods int) (v1.ResourceList, error) {
 		return nil, fmt.Errorf("file system of %s: %w", rootDir, err)
 	}
 	out := v1.ResourceList{
-		v1.ResourceCPU:              *resource.NewQuantity(int64(runtime.NumCPU()), resource.DecimalSI),
+		v1.ResourceCPU:              *resource.NewQuantity(int64(cpus.Online()), resource.DecimalSI),
 		v1.ResourceMemory:           *resource.NewQuantity(mem, resource.BinarySI),
 		v1.ResourcePods:             *resource.NewQuantity(int64(maxPods), resource.DecimalSI),
 		v1.ResourceEphemeralStorage: *resource.NewQuantity(int64(st.Blocks)*st.Bsize, resource.BinarySI),
@@ -77,7 +78,7 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 		}
 	}
 	s.Capacity, s.Allocatable = capacity, allocatable
-	m.offer(s)
+	m.offer(n)
 	s.DaemonEndpoints.KubeletEndpoint.Port = m.cfg.DaemonPort
 	s.Addresses = nil
 	for _, ip := range m.cfg.IPs() {

@@ -17,6 +17,8 @@ type HealthTeller interface {
 type Supplier interface {
 	// Offer returns what the Node is to say of them, given the capacity that it says now.
 	Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList)
+	// Offered tells of those that an earlier noded offered, of which this host may have no record.
+	Offered([]v1.ResourceName)
 	// Supplies says whether a resource is this part's. Whether there is enough of it for a pod is for Prepare to say.
 	Supplies(v1.ResourceName) bool
 }
@@ -43,6 +45,15 @@ func (l List) Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList
 		}
 	}
 	return capacity, allocatable
+}
+
+// Offered tells all parts.
+func (l List) Offered(names []v1.ResourceName) {
+	for _, p := range l {
+		if s, ok := p.(Supplier); ok {
+			s.Offered(names)
+		}
+	}
 }
 
 // Supplies says whether a resource is that of any part.

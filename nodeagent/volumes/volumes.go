@@ -22,6 +22,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -57,6 +58,7 @@ type Manager struct {
 	kinds        []kind.Kind // of volumes that are not made here
 	tokens       *tokens.Source
 	certificates *certificates
+	operations   *prometheus.HistogramVec
 	log          *slog.Logger
 }
 
@@ -65,7 +67,7 @@ type Manager struct {
 // downward API fields and object volumes are read from. kinds are further ones; the
 // first that says it is a volume's has it.
 func New(root string, client kubernetes.Interface, images Images, facts func(*v1.Pod) env.Facts, log *slog.Logger, kinds ...kind.Kind) *Manager {
-	m := &Manager{root: root, client: client, images: images, facts: facts, log: log, tokens: tokens.New(client), certificates: newCertificates(client)}
+	m := &Manager{root: root, client: client, images: images, facts: facts, log: log, tokens: tokens.New(client), certificates: newCertificates(client), operations: newOperations()}
 	owners := &podfiles.Owners{Roots: []string{root}}
 	m.kinds = append([]kind.Kind{
 		emptydir.Kind{Allocatable: func(p *v1.Pod) v1.ResourceList { return m.facts(p).Allocatable }},
@@ -103,7 +105,10 @@ func (m *Manager) Prepare(ctx context.Context, pod *v1.Pod) error {
 		if !used(pod, v.Name) {
 			continue
 		}
-		if _, err := m.prepare(ctx, pod, nil, v); err != nil {
+		began := time.Now()
+		_, err := m.prepare(ctx, pod, nil, v)
+		m.observe("volume_mount", m.Plugin(pod, v), began, err)
+		if err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", v.Name, err)
 		}
 	}
@@ -251,7 +256,8 @@ func fsGroup(pod *v1.Pod) *int64 {
 
 // Release removes everything of a pod, and leaves what was mounted for it as it
 // is everywhere else. No process of the pod may be left. It is idempotent.
-func (m *Manager) Release(ctx context.Context, uid types.UID) error {
+func (m *Manager) Release(ctx context.Context, uid types.UID) (err error) {
+	defer func(began time.Time) { m.observe("volume_unmount", "all", began, err) }(time.Now())
 	m.tokens.Drop(uid)
 	m.certificates.drop(uid)
 	if err := errors.Join(m.releaseImages(ctx, uid), m.releaseKinds(ctx, uid)); err != nil {
