@@ -28,7 +28,7 @@ LDFLAGS := -s -w -X main.version=$(KUBE)+tripod.0.1.0-$(COMMITS) $(STAMP)
 # Tests that need the fleet or the guest are not unit tests.
 UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|bench|benchnode)(/|$$)|/test/upgrade$$')
 
-.PHONY: claims upstream conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+.PHONY: claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -116,6 +116,11 @@ conformance: up conformance-build ## Kubernetes' conformance tests; FOCUS=… SK
 
 upstream: up conformance-build ## upstream's other tests, by default of apps, auth and api-machinery; FOCUS SKIP RESUME PROCS as there; ROUTED=1: behind a router
 	@$(if $(ROUTED),test/fleet/routed) $(CONFORMANCE) -out $(T)/upstream -others -focus '$(or $(FOCUS),\[sig-(apps|auth|api-machinery)\])' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume)
+
+upstream-node: up conformance-build ## of upstream's test/e2e_node what needs no kubelet's own process, on host 1; FOCUS SKIP RESUME PROCS as there
+	@mkdir -p $(T)/images/conformance/node && cp $(T)/bin/ginkgo $(T)/images/conformance/node/
+	@go test -c -vet=off -ldflags '-s -w' -o $(T)/images/conformance/node/ k8s.io/kubernetes/test/e2e_node
+	@$(CONFORMANCE) -out $(T)/upstream-node -others -node -focus '$(FOCUS)' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume)
 
 conformance-quick: up conformance-build ## some conformance tests of every SIG, in a few minutes
 	@$(CONFORMANCE) -out $(T)/conformance-quick -quick

@@ -23,7 +23,7 @@ import (
 type options struct {
 	bin, images, hostImages, kubectl, out string
 	focus, skip                           string
-	resume, quick, others, table          bool
+	resume, quick, others, node, table    bool
 	procs                                 int
 	kill                                  time.Duration
 }
@@ -40,6 +40,7 @@ func main() {
 	flag.BoolVar(&o.resume, "resume", false, "run what failed or did not run last time; keep the other results")
 	flag.BoolVar(&o.quick, "quick", false, "run the tests of quick.txt, some of every SIG")
 	flag.BoolVar(&o.others, "others", false, "upstream's other tests, those that any cluster can run, in place of conformance")
+	flag.BoolVar(&o.node, "node", false, "with -others: those of test/e2e_node, on host 1; its program and ginkgo are in node/ of -images")
 	flag.BoolVar(&o.table, "table", false, "run nothing; write the table of docs/conformance.md anew from what earlier runs recorded, and from the results in -out, if given")
 	flag.IntVar(&o.procs, "procs", 4, "tests at a time")
 	flag.DurationVar(&o.kill, "kill", 0, "kill a peer so often while the tests run, each in its turn; 0: never")
@@ -86,11 +87,17 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	if s.drivers, err = filepath.Glob(filepath.Join(here, "drivers", "*.yaml")); err != nil {
 		return false, err
 	}
-	all, err := s.list(ctx)
+	var all []string
+	if o.node {
+		all, err = listNode(ctx, filepath.Join(o.images, "node"))
+	} else {
+		all, err = s.list(ctx)
+	}
 	if err != nil {
 		return false, err
 	}
-	if names := unknown(maps.Keys(causes), all); len(names) > 0 {
+	ofOther := func(name string) bool { return strings.HasPrefix(name, ofNode) != o.node }
+	if names := slices.DeleteFunc(unknown(maps.Keys(causes), all), ofOther); len(names) > 0 {
 		return false, fmt.Errorf("%s lists what is no test of this Kubernetes version:\n  %s", list, strings.Join(names, "\n  "))
 	}
 	images, err := readArchives(o.images)
@@ -113,6 +120,11 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	if err := preload(ctx, c, images, o.hostImages, screen); err != nil {
 		return false, err
 	}
+	if o.others {
+		if err := addHandler(ctx, c); err != nil {
+			return false, err
+		}
+	}
 	takeBack, err := lendRegistry(ctx, c, images)
 	if err != nil {
 		return false, err
@@ -122,6 +134,18 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 			fmt.Fprintf(screen, "the registry for the tests was not removed: %v\n", err)
 		}
 	}()
+	if o.node {
+		token, undo, err := oneNode(ctx, c)
+		if err != nil {
+			return false, err
+		}
+		defer func() {
+			if err := undo(); err != nil {
+				fmt.Fprintf(screen, "the other nodes are not back: %v\n", err)
+			}
+		}()
+		s.node = &onHost{o.hostImages + "/node", token}
+	}
 	if o.kill > 0 {
 		killing, stop := context.WithCancel(ctx)
 		killed := make(chan int)

@@ -60,9 +60,18 @@ func parseRecord(from io.Reader) (record, error) {
 	return r, lines.Err()
 }
 
-// take returns the record of the tests that upstream has now, with what a run brought.
+// take returns the record of the tests that upstream has now, with what a run brought. Where all are of one of its two
+// programs, those of the other stay.
 func (r record) take(all []string, run records) record {
-	next := record{}
+	next, listed := record{}, map[bool]bool{}
+	for _, name := range all {
+		listed[strings.HasPrefix(name, ofNode)] = true
+	}
+	for name, s := range r {
+		if !listed[strings.HasPrefix(name, ofNode)] {
+			next[name] = s
+		}
+	}
 	for _, name := range all {
 		switch {
 		case !inScope(name):

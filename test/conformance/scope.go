@@ -11,7 +11,7 @@ var elsewheres = regexp.MustCompile(`^\[sig-windows\]|\[Driver: (azure-disk|azur
 
 // inScope tells whether a test needs neither a cloud nor Windows.
 func inScope(name string) bool {
-	return (strings.HasPrefix(name, "[sig-") || strings.HasPrefix(name, ofDriver)) && !elsewheres.MatchString(name)
+	return (strings.HasPrefix(name, "[sig-") || strings.HasPrefix(name, ofDriver) || strings.HasPrefix(name, ofNode)) && !elsewheres.MatchString(name)
 }
 
 // hindrances say why a test in scope is not run: what has none to hinder it is. The first that matches a name counts.
@@ -21,6 +21,7 @@ var hindrances = []struct {
 	names *regexp.Regexp
 }{
 	{"the feature is off by default in Kubernetes", regexp.MustCompile(`\[Feature:OffByDefault\]|\[Alpha\]|\[Feature:(NodeLogQuery|StorageVersionAPI)\]|\[DRA\].* with v1beta[12] API`)},
+	{"it stops, starts or sets up a kubelet's own process, or wants its host alone for that", regexp.MustCompile(`^e2e_node/(standalone|split_disk)_test|^e2e_node/.*(\[Serial\]|without PodReadyToStartContainersCondition)`)},
 	{"it is for Windows nodes", regexp.MustCompile(`\[Feature:Windows`)},
 	{"it wants a cloud, or ssh to nodes that a cloud made", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
 	{"it wants the Internet", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},

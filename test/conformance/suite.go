@@ -1,13 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -23,6 +26,7 @@ type suite struct {
 	drivers []string // definitions of CSI drivers, for which upstream has tests too
 	out     string   // directory of results
 	screen  io.Writer
+	node    *onHost // not nil: the tests are of e2e_node
 }
 
 // list returns the names of all tests that e2e.test holds.
@@ -64,12 +68,13 @@ func (s suite) run(ctx context.Context, name string, tests []string, procs int, 
 	defer log.Close()
 	fmt.Fprintf(s.screen, "%s: %d tests, %d at a time; whole output: %s\n", name, len(tests), procs, log.Name())
 
-	args := []string{"run", filepath.Join(s.bin, "ginkgo"), "-v", "--no-color", "--timeout=24h", "--procs=" + strconv.Itoa(procs)}
-	args = append(args, focusFlags(tests)...)
-	args = append(args, filepath.Join(s.bin, "e2e.test"), "--", "--provider=skeleton", "--kubeconfig="+s.cluster.Kubeconfig(),
-		"--kubectl-path="+s.kubectl, "--num-nodes="+strconv.Itoa(cluster.Hosts), "--minStartupPods=0", "--report-dir="+dir)
-	args = append(args, s.define()...)
-	c := s.cluster.Command(ctx, args...)
+	ours := map[string]string{}
+	for _, name := range tests {
+		ours[upstreams(name)] = name
+	}
+	named := func(r result) result { r.Name = cmp.Or(ours[r.Name], r.Name); return r }
+	flags := append([]string{"-v", "--no-color", "--timeout=24h", "--procs=" + strconv.Itoa(procs)}, focusFlags(slices.Sorted(maps.Keys(ours)))...)
+	c := s.cluster.Command(ctx, s.command(flags, dir)...)
 	// Asked to stop, ginkgo cleans up and reports what it has. Its processes that run tests side by side must be asked too,
 	// each once: a second time stops the cleaning. So they are a group of their own, which a terminal does not reach.
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -83,15 +88,31 @@ func (s suite) run(ctx context.Context, name string, tests []string, procs int, 
 	if err := c.Start(); err != nil {
 		return nil, err
 	}
-	p := &progress{out: s.screen, total: len(tests), streamed: procs == 1, passes: passes}
+	p := &progress{out: s.screen, total: len(tests), streamed: procs == 1, passes: func(r result) error { return passes(named(r)) }}
 	followErr := p.follow(output, log)
 	ran := c.Wait()
 	if followErr != nil {
 		return nil, fmt.Errorf("read ginkgo's output: %w", followErr)
 	}
-	got, err := readJUnit(filepath.Join(dir, "junit_01.xml"), fails)
-	if err != nil {
+	report := filepath.Join(dir, "junit_01.xml")
+	if s.node != nil {
+		err = s.node.fetch(ctx, s.cluster, report)
+	}
+	got, unread := readJUnit(report, fails)
+	if err := cmp.Or(err, unread); err != nil {
 		return nil, fmt.Errorf("ginkgo left no report (%w); it ended with %v, see the end of %s", err, ran, log.Name())
 	}
+	for i := range got {
+		got[i] = named(got[i])
+	}
 	return got, nil
+}
+
+// command is what the fleet is to run: ginkgo with its flags, reporting to dir.
+func (s suite) command(flags []string, dir string) []string {
+	if s.node != nil {
+		return s.node.command(flags)
+	}
+	return slices.Concat([]string{"run", filepath.Join(s.bin, "ginkgo")}, flags, []string{filepath.Join(s.bin, "e2e.test"), "--", "--provider=skeleton",
+		"--kubeconfig=" + s.cluster.Kubeconfig(), "--kubectl-path=" + s.kubectl, "--num-nodes=" + strconv.Itoa(cluster.Hosts), "--minStartupPods=0", "--report-dir=" + dir}, s.define())
 }
