@@ -41,6 +41,10 @@ func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
 		w.limitPod(in)
 	case pods.Resize:
 		w.resize(ctx, in, a.Container)
+	case pods.RunHooks:
+		for _, s := range a.Stops {
+			w.runHook(ctx, in, s)
+		}
 	case pods.StopContainers:
 		for _, s := range a.Stops {
 			w.stopContainer(ctx, in, s)
@@ -161,6 +165,9 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 	handler, err := w.a.runtimeHandler(ctx, pod)
 	if err == nil {
 		err = w.insist(pod, unmet.UserNamespace(pod))
+	}
+	if err == nil {
+		err = cri.CheckHostname(pod, w.a.cfg.ClusterDomain)
 	}
 	if err == nil {
 		err = bandwidth.Check(pod) // the runtime reads them too, and refuses less clearly

@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/probes"
 )
 
-const minStopGrace = 2 * time.Second // left for a container whose hook used the grace up
+const minStopGrace = pods.LastGrace // left for a container whose hook used the grace up
 
 // stopContainer stops one container, aside: preStop hook, stop signal, and
 // at the end of the grace the kill. A second call for the same container, with
@@ -29,23 +30,9 @@ func (w *worker) stopContainer(ctx context.Context, in pods.Input, s pods.StopOn
 		w.a.event(in.Pod, v1.EventTypeNormal, "Killing", killMessage(s))
 	}
 	w.log.Info("stopping container", "container", s.Name, "id", s.ID, "grace", s.Grace.Round(time.Second), "why", s.Reason)
-	var spec *v1.Container
-	if in.Pod != nil {
-		spec = containerOf(in.Pod, s.Name)
-	}
-	ip := ""
-	if in.Pod != nil {
-		ip = ipOf(in.Pod, in.ReadySandbox(), w.a)
-	}
 	w.aside(func() {
 		grace := s.Grace
-		if s.Hook && spec != nil && spec.Lifecycle != nil && spec.Lifecycle.PreStop != nil {
-			hctx, cancel := context.WithTimeout(ctx, grace)
-			err := w.a.hook(hctx, in.Pod, spec, spec.Lifecycle.PreStop, s.ID, ip)
-			cancel()
-			if err != nil && ctx.Err() == nil {
-				w.a.event(in.Pod, v1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: "+err.Error())
-			}
+		if s.Hook && w.preStop(ctx, in, s) {
 			grace = max(time.Until(deadline), minStopGrace)
 		}
 		if ctx.Err() != nil {
@@ -65,6 +52,43 @@ func (w *worker) stopContainer(ctx context.Context, in pods.Input, s pods.StopOn
 				delete(w.known.Stopping, s.ID)
 			}
 		})
+	})
+}
+
+// runHook runs the preStop hook of a sidecar whose turn to stop has not come, aside.
+func (w *worker) runHook(ctx context.Context, in pods.Input, s pods.StopOne) {
+	w.lock(func() { w.known.Hooked[s.ID] = false })
+	w.aside(func() {
+		w.preStop(ctx, in, s)
+		w.lock(func() { w.known.Hooked[s.ID] = true })
+	})
+}
+
+// preStop runs a container's hook within its grace, and says whether it has one.
+func (w *worker) preStop(ctx context.Context, in pods.Input, s pods.StopOne) bool {
+	if in.Pod == nil {
+		return false
+	}
+	spec := containerOf(in.Pod, s.Name)
+	if spec == nil || spec.Lifecycle == nil || spec.Lifecycle.PreStop == nil {
+		return false
+	}
+	within, cancel := context.WithTimeout(ctx, s.Grace)
+	defer cancel()
+	if err := w.a.hook(within, in.Pod, spec, spec.Lifecycle.PreStop, s.ID, ipOf(in.Pod, in.ReadySandbox(), w.a)); err != nil && ctx.Err() == nil {
+		w.a.event(in.Pod, v1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: "+err.Error())
+	}
+	return true
+}
+
+// noteEnd notes since when the pod ends by itself, and forgets hooks that ran for a shutdown that was called off.
+func (w *worker) noteEnd(in pods.Input, d pods.Decision) {
+	w.lock(func() {
+		if d.Done {
+			w.known.Ending = cmp.Or(w.known.Ending, in.Now)
+		} else if w.known.Ending = (time.Time{}); in.Pause == nil {
+			clear(w.known.Hooked)
+		}
 	})
 }
 

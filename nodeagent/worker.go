@@ -73,7 +73,7 @@ func newWorker(a *Agent, ref cri.Ref) *worker {
 		log: a.cfg.Logger.With("pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID),
 		known: pods.Input{
 			StoppedBoxes: map[string]bool{}, ImageReady: map[string]bool{}, Pulling: map[string]bool{}, Starting: map[string]bool{},
-			Stopping: map[string]time.Time{}, Restarting: map[string]bool{}, Refusals: map[string]pods.Hold{}, Holds: map[string]pods.Hold{}, Crashes: map[string]pods.Crash{},
+			Stopping: map[string]time.Time{}, Hooked: map[string]bool{}, Restarting: map[string]bool{}, Refusals: map[string]pods.Hold{}, Holds: map[string]pods.Hold{}, Crashes: map[string]pods.Crash{},
 		},
 		images: map[string]*runtimeapi.Image{}, failures: map[pods.Kind]int{}, born: time.Now(), backoffTold: map[string]time.Time{}, complaints: map[string]complaint{},
 	}
@@ -292,6 +292,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		}
 		d := pods.Step(in)
 		w.done.Store(d.Done)
+		w.noteEnd(in, d)
 		w.publish(in, d, resizing(in, change))
 		if d.Kind != pods.Wait {
 			w.log.Debug("transition", "kind", d.Kind.String(), "container", d.Container, "sandbox", d.SandboxID)
@@ -328,6 +329,7 @@ func (w *worker) snapshot() pods.Input {
 	in.Pulling = maps.Clone(in.Pulling)
 	in.Starting = maps.Clone(in.Starting)
 	in.Stopping = maps.Clone(in.Stopping)
+	in.Hooked = maps.Clone(in.Hooked)
 	in.Restarting = maps.Clone(in.Restarting)
 	in.Refusals = maps.Clone(in.Refusals)
 	in.Holds = maps.Clone(in.Holds)

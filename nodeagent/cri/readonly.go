@@ -20,7 +20,7 @@ func RecursiveReadOnly(c *v1.Container, mounts []*runtimeapi.Mount, supported fu
 			return fmt.Errorf("volume %q requested recursive read-only mode, and the runtime does not say whether it can: %w", vm.Name, err)
 		}
 		if !can && *vm.RecursiveReadOnly != v1.RecursiveReadOnlyIfPossible {
-			return fmt.Errorf("volume %q requested recursive read-only mode, but it is not supported by the runtime", vm.Name)
+			return fmt.Errorf("failed to resolve recursive read-only mode: volume %q requested recursive read-only mode, but it is not supported by the runtime", vm.Name)
 		}
 		for _, m := range mounts {
 			if m.ContainerPath == vm.MountPath || m.ContainerPath == "/"+vm.MountPath {

@@ -1,6 +1,7 @@
 package cri
 
 import (
+	"fmt"
 	"strings"
 
 	v1 "k8s.io/api/core/v1"
@@ -38,6 +39,15 @@ func Hostname(pod *v1.Pod, clusterDomain string) (host, domain string) {
 		host = host + "." + domain
 	}
 	return host, domain
+}
+
+// CheckHostname refuses a name that the kernel would: the runtime says no more than "invalid argument".
+func CheckHostname(pod *v1.Pod, clusterDomain string) error {
+	const longest = 64
+	if host, _ := Hostname(pod, clusterDomain); len(host) > longest {
+		return fmt.Errorf("failed to construct FQDN from pod hostname and cluster domain, FQDN %s is too long (%d characters is the max): shorten the pod's name or subdomain, or leave setHostnameAsFQDN out", host, longest)
+	}
+	return nil
 }
 
 // SandboxConfig is the runtime's configuration of a pod's sandbox.

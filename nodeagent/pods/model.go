@@ -177,6 +177,8 @@ type Input struct {
 	Pulling       map[string]bool // by container name
 	Starting      map[string]bool // by container name
 	Stopping      map[string]time.Time
+	Hooked        map[string]bool  // sidecars, by container ID, whose preStop hook began ahead of their stop; true: it is over
+	Ending        time.Time        // since when a pod that nobody stops is Done; zero: since now
 	Restarting    map[string]bool  // by container ID: stopped to be started again, however it ended
 	LimitsChanged bool             // the pod's cgroup has other limits than it shall have
 	Refusals      map[string]Hold  // of changed resources, by container name; of the pod's cgroup, by ""
@@ -200,6 +202,7 @@ const (
 	StartContainer               // create and start Container in SandboxID, with Attempt
 	LimitPod                     // set the limits of the pod's cgroup
 	Resize                       // give Container, which runs, its resources
+	RunHooks                     // the preStop hooks of those in Stops, aside and at the same time
 	StopContainers               // those in Stops, at the same time
 	StopSandbox                  // SandboxID
 	RemoveContainers             // those in IDs, none of which has a process
@@ -210,7 +213,7 @@ const (
 )
 
 func (k Kind) String() string {
-	return [...]string{"wait", "prepare", "create sandbox", "pull image", "start container", "limit pod", "resize container", "stop containers", "stop sandbox",
+	return [...]string{"wait", "prepare", "create sandbox", "pull image", "start container", "limit pod", "resize container", "run hooks", "stop containers", "stop sandbox",
 		"remove containers", "remove sandbox", "clean up", "delete", "finish"}[k]
 }
 

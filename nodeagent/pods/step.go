@@ -5,14 +5,16 @@ import (
 	"hash/fnv"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
 )
 
 const (
-	// minGrace is given to every container, as kubelet does.
+	// minGrace is given to every container, as kubelet does, and LastGrace to one whose pod's grace is used up.
 	minGrace     = time.Second
+	LastGrace    = 2 * time.Second
 	defaultGrace = 30 * time.Second
 )
 
@@ -32,20 +34,28 @@ func Restartable(c *v1.Container) bool {
 // ShouldRestart says whether a container whose last instance ended is to be
 // started again.
 func ShouldRestart(pod *v1.Pod, c *v1.Container, last *Container) bool {
-	if last.Hash != "" && last.Hash != SpecHash(c) {
+	if last.Hash != "" && last.Hash != SpecHash(c) && !toldEnded(pod, last) {
 		return true // what was asked for has not run yet
 	}
-	if last.Past || ruleFor(c, last.ExitCode) != "" {
-		return true
-	}
-	switch restartPolicy(pod, c) {
-	case v1.RestartPolicyNever:
-		return false
-	case v1.RestartPolicyOnFailure:
-		return last.ExitCode != 0
-	default:
-		return true
-	}
+	return last.Past || byPolicy(pod, c, last.ExitCode)
+}
+
+func byPolicy(pod *v1.Pod, c *v1.Container, exit int32) bool {
+	policy := restartPolicy(pod, c)
+	return ruleFor(c, exit) != "" || policy != v1.RestartPolicyNever && (policy != v1.RestartPolicyOnFailure || exit != 0)
+}
+
+// Final says whether the API takes such an end of a container for its last: once it has heard of it, it refuses each status
+// of the pod in which that container waits or runs.
+func Final(pod *v1.Pod, c *v1.Container, exit int32) bool {
+	return !byPolicy(pod, c, exit) && !HasRounds(pod)
+}
+
+// toldEnded says whether the pod's status has an instance as ended.
+func toldEnded(pod *v1.Pod, c *Container) bool {
+	return slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses), func(s v1.ContainerStatus) bool {
+		return s.State.Terminated != nil && strings.HasSuffix(s.ContainerID, "/"+c.ID)
+	})
 }
 
 func restartPolicy(pod *v1.Pod, c *v1.Container) v1.RestartPolicy {
@@ -84,7 +94,25 @@ func Step(in Input) Decision {
 		m.in.Observed = in.InRounds(in.Pod)
 		a = m.run()
 	}
+	if !m.done {
+		m.comingBack()
+	}
 	return Decision{Action: a, Waiting: m.waiting, Done: m.done}
+}
+
+// comingBack has those containers wait that were stopped to start again against their policy, for another image or a
+// probe's sake: their end must not be told as one, since it would be Final.
+func (m *machine) comingBack() {
+	pod := m.in.Pod
+	for i, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		last := m.in.Newest(c.Name)
+		if _, waits := m.waiting[c.Name]; waits || last == nil || last.State != Exited || !Final(pod, &c, last.ExitCode) {
+			continue
+		}
+		if init := i < len(pod.Spec.InitContainers); init && restartInit(pod, &c, last) || !init && m.again(&c, last) {
+			m.waiting[c.Name] = Hold{Reason: "ContainerCreating"}
+		}
+	}
 }
 
 type machine struct {

@@ -1,6 +1,8 @@
 package pods
 
 import (
+	"cmp"
+	"slices"
 	"time"
 )
 
@@ -9,20 +11,15 @@ import (
 // in the runtime.
 func (m *machine) stop() Action {
 	in := m.in
-	since, grace := in.Now, m.podGrace()
+	since, grace := cmp.Or(in.Ending, in.Now), m.podGrace()
 	if in.Pod == nil {
 		grace = m.madeFor()
 	}
 	if in.Stop != nil {
 		since, grace = in.Stop.Since, max(in.Stop.Grace, minGrace)
 	}
-	stage := m.stage()
-	if len(stage) > 0 {
-		reason := "Stopping container"
-		if a, ok := m.stopAll(stage, since, grace, reason, false); ok {
-			return a
-		}
-		return m.waitAction()
+	if a, ok := m.inOrder(since, grace, false); ok {
+		return a
 	}
 	if len(in.Starting) > 0 || len(in.Pulling) > 0 {
 		// What is being started appears as a container, or fails.
@@ -61,7 +58,7 @@ func (m *machine) stop() Action {
 
 // pause stops the containers in the order of an end, and leaves the rest as it is.
 func (m *machine) pause() Action {
-	if a, ok := m.stopAll(m.stage(), m.in.Pause.Since, max(m.in.Pause.Grace, minGrace), "Stopping container", true); ok {
+	if a, ok := m.inOrder(m.in.Pause.Since, max(m.in.Pause.Grace, minGrace), true); ok {
 		return a
 	}
 	return m.waitAction()
@@ -106,38 +103,61 @@ func (m *machine) madeFor() time.Duration {
 	return g
 }
 
-// stage returns the containers to end now: all but sidecars first, then the
-// last sidecar that lives.
-func (m *machine) stage() []*Container {
-	in := m.in
-	order := map[string]int{}
-	if in.Pod != nil {
-		for i := range in.Pod.Spec.InitContainers {
-			if c := &in.Pod.Spec.InitContainers[i]; Restartable(c) {
-				order[c.Name] = i + 1
+// inOrder ends the containers that live; false: none does. Sidecars' preStop hooks begin at once, and their signals come
+// after the other containers have ended, the last one's first. When the grace is over nobody waits for another.
+func (m *machine) inOrder(since time.Time, grace time.Duration, restart bool) (Action, bool) {
+	in, deadline := m.in, since.Add(grace)
+	now, sidecars, hooks := m.living()
+	if len(now)+len(sidecars) == 0 {
+		return Action{}, false
+	}
+	if left := deadline.Sub(in.Now); left <= 0 {
+		now = append(now, sidecars...)
+	} else if len(sidecars) > 0 {
+		if len(hooks) > 0 {
+			for i := range hooks {
+				hooks[i].Grace = left + LastGrace // for as long as their containers may live
 			}
+			return Action{Kind: RunHooks, Stops: hooks}, true
+		}
+		m.wait(deadline)
+		last := sidecars[len(sidecars)-1]
+		if over, began := in.Hooked[last.ID]; len(now) == 0 && (over || !began) {
+			now = append(now, last)
 		}
 	}
-	var mains []*Container
-	var last *Container
+	if a, ok := m.stopAll(now, since, grace, "Stopping container", restart); ok {
+		return a, true
+	}
+	return m.waitAction(), true
+}
+
+// living returns the containers that have a process: sidecars in the order of their start, the others, and the sidecars'
+// preStop hooks that have not begun.
+func (m *machine) living() (others, sidecars []*Container, hooks []StopOne) {
+	in := m.in
 	for i := range in.Containers {
-		c := &in.Containers[i]
-		if c.State != Running && c.State != Unknown {
-			continue
-		}
-		o := order[c.Name]
-		if o == 0 {
-			mains = append(mains, c)
-			continue
-		}
-		if last == nil || o > order[last.Name] {
-			last = c
+		if c := &in.Containers[i]; c.State == Running || c.State == Unknown {
+			others = append(others, c)
 		}
 	}
-	if len(mains) > 0 || last == nil {
-		return mains
+	if in.Pod == nil {
+		return others, nil, nil
 	}
-	return []*Container{last}
+	for _, spec := range in.Pod.Spec.InitContainers {
+		others = slices.DeleteFunc(others, func(c *Container) bool {
+			if c.Name != spec.Name || !Restartable(&spec) {
+				return false
+			}
+			sidecars = append(sidecars, c)
+			_, began := in.Hooked[c.ID]
+			if _, busy := in.Stopping[c.ID]; !began && !busy && c.State == Running && spec.Lifecycle != nil && spec.Lifecycle.PreStop != nil {
+				hooks = append(hooks, StopOne{ID: c.ID, Name: c.Name})
+			}
+			return true
+		})
+	}
+	return others, sidecars, hooks
 }
 
 // stopAll stops those of list that are not being stopped, or not soon enough.
@@ -152,7 +172,11 @@ func (m *machine) stopAll(list []*Container, since time.Time, grace time.Duratio
 		if busy && !by.After(m.in.Now.Add(left+2*time.Second)) {
 			continue
 		}
-		stops = append(stops, StopOne{ID: c.ID, Name: c.Name, Grace: left, Reason: reason, Hook: !busy && c.State == Running, Restart: restart})
+		_, hooked := m.in.Hooked[c.ID]
+		if !busy && !m.in.Now.Before(deadline) {
+			left = LastGrace
+		}
+		stops = append(stops, StopOne{ID: c.ID, Name: c.Name, Grace: left, Reason: reason, Hook: !busy && !hooked && c.State == Running, Restart: restart})
 	}
 	if len(stops) == 0 {
 		return Action{}, false

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/distribution/reference"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -146,13 +147,36 @@ func (c computer) addresses(st *v1.PodStatus) {
 }
 
 func (c computer) container(spec *v1.Container, old []v1.ContainerStatus, init bool) v1.ContainerStatus {
-	out := v1.ContainerStatus{Name: spec.Name, Image: spec.Image, Started: new(bool)}
 	var was *v1.ContainerStatus
 	for i := range old {
 		if old[i].Name == spec.Name {
 			was = &old[i]
 		}
 	}
+	out := c.observed(spec, was, init)
+	// An init container runs again in a new sandbox, whatever the policy. The API would refuse all of the status for it.
+	if was != nil && was.State.Terminated != nil && out.State.Terminated == nil && pods.Final(c.in.Pod, spec, was.State.Terminated.ExitCode) {
+		return *was.DeepCopy()
+	}
+	return out
+}
+
+// imageName is the name by which an instance's image was asked for, in the runtime's long form. The runtime itself tells any
+// one of the image's names.
+func imageName(spec *v1.Container, cur *pods.Container, was *v1.ContainerStatus) string {
+	switch named, err := reference.ParseDockerRef(spec.Image); {
+	case cur.Hash == pods.SpecHash(spec) && err == nil && !strings.Contains(spec.Image, "@"):
+		return named.String()
+	case was != nil && was.ContainerID == "containerd://"+cur.ID:
+		return was.Image
+	case cur.Image != "" && !strings.HasPrefix(cur.Image, "sha256:"):
+		return cur.Image
+	}
+	return spec.Image
+}
+
+func (c computer) observed(spec *v1.Container, was *v1.ContainerStatus, init bool) v1.ContainerStatus {
+	out := v1.ContainerStatus{Name: spec.Name, Image: spec.Image, Started: new(bool)}
 	var cur, prev *pods.Container
 	for i := range c.in.Observed.Containers {
 		switch k := &c.in.Observed.Containers[i]; {
@@ -174,9 +198,7 @@ func (c computer) container(spec *v1.Container, old []v1.ContainerStatus, init b
 	out.RestartCount = int32(cur.Attempt)
 	out.ContainerID = "containerd://" + cur.ID
 	out.ImageID = cur.ImageRef
-	if cur.Image != "" && !strings.HasPrefix(cur.Image, "sha256:") {
-		out.Image = cur.Image
-	}
+	out.Image = imageName(spec, cur, was)
 	out.Resources = spec.Resources.DeepCopy()
 	if cur.State == pods.Running {
 		out.Resources = held(spec, cur)
@@ -190,7 +212,7 @@ func (c computer) container(spec *v1.Container, old []v1.ContainerStatus, init b
 	case cur.State == pods.Running:
 		out.State.Running = &v1.ContainerStateRunning{StartedAt: second(cur.StartedAt)}
 		r := c.in.Probes[cur.ID]
-		*out.Started = r.Started
+		*out.Started = r.Started || init && !pods.Restartable(spec) // such a one has no probes
 		out.Ready = r.Ready && r.Started && !cur.Past && (!init || pods.Restartable(spec))
 	case cur.State == pods.Exited && waits && !c.in.Done:
 		out.State.Waiting = &v1.ContainerStateWaiting{Reason: w.Reason, Message: w.Message}

@@ -333,3 +333,32 @@ func TestDeleteSendsTheLastStatusFirst(t *testing.T) {
 		t.Errorf("a pod that is gone: %v", err)
 	}
 }
+
+func TestNoStatusIsOneThatTheAPIRefuses(t *testing.T) {
+	p := pod(v1.RestartPolicyOnFailure)
+	p.Status = Compute(input(p, inst("i", pods.Exited, 0, 0), inst("s", pods.Exited, 0, 0)))
+	st := Compute(input(p, inst("i", pods.Running, 1, 0), inst("s", pods.Running, 1, 0)))
+	if i, s := st.InitContainerStatuses[0].State, st.InitContainerStatuses[1].State; i.Terminated == nil || s.Running == nil {
+		t.Errorf("in a new sandbox the init container is %+v, the sidecar %+v", i, s)
+	}
+}
+
+func TestAnInitContainerThatRunsHasStarted(t *testing.T) {
+	in := input(pod(v1.RestartPolicyNever), inst("i", pods.Running, 0, 0))
+	clear(in.Probes)
+	if s := Compute(in).InitContainerStatuses[0]; !*s.Started || s.Ready {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestAnImageHasTheNameThatItWasAskedForBy(t *testing.T) {
+	p, a := pod(v1.RestartPolicyAlways), inst("a", pods.Running, 0, 0)
+	p.Spec.Containers[0].Image = "app:2"
+	a.Hash, a.Image = pods.SpecHash(&p.Spec.Containers[0]), "docker.io/library/app:latest"
+	for range 2 {
+		if p.Status = Compute(input(p, a)); p.Status.ContainerStatuses[0].Image != "docker.io/library/app:2" {
+			t.Errorf("asked for %s: %s", p.Spec.Containers[0].Image, p.Status.ContainerStatuses[0].Image)
+		}
+		p.Spec.Containers[0].Image = "app:3" // which does not run yet
+	}
+}
