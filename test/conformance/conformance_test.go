@@ -87,6 +87,7 @@ func TestJudge(t *testing.T) {
 		"an expected one is skipped": {result{Name: secrets, State: skipped}, ""},
 		"another fails":              {result{Name: deployment, State: failed}, "failed"},
 		"another passes":             {result{Name: deployment, State: passed}, ""},
+		"another never ran":          {result{Name: deployment, State: skipped, Message: notRun}, "did not run"},
 	} {
 		wrong := judge([]result{c.of}, causes)
 		if c.want == "" && len(wrong) > 0 || c.want != "" && (len(wrong) != 1 || !strings.Contains(wrong[0], c.want)) {

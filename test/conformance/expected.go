@@ -64,13 +64,15 @@ func readNames(path string) (names []string, err error) {
 	return names, nil
 }
 
-// judge returns what is wrong with results: failures that are not expected, and expected ones that passed.
+// judge returns what is wrong with results: failures that are not expected, expected ones that passed, and tests that never ran.
 func judge(results []result, causes map[string]string) (wrong []string) {
 	for _, r := range results {
 		cause, known := causes[r.Name]
 		switch {
 		case r.State == failed && !known:
 			wrong = append(wrong, r.Name+" failed")
+		case r.Message == notRun: // the suite's own start failed, or its report has the test by another name
+			wrong = append(wrong, r.Name+" did not run")
 		case r.State == passed && known:
 			wrong = append(wrong, r.Name+" passed: take it out of expected.txt ("+cause+")")
 		}

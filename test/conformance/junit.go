@@ -11,6 +11,9 @@ import (
 	"github.com/onsi/ginkgo/v2/reporters"
 )
 
+// versions is what ginkgo puts behind the name of a test that wants a version of something: " [kubelet: [>=1.34]]".
+var versions = regexp.MustCompile(` \[\w+: \[[^]]*\]\]$`)
+
 // readJUnit returns the tests that ran to their end or skipped themselves in a report of e2e.test. The report also lists every test
 // that was not selected, as skipped without a reason. What each failed test said goes to a file in dir.
 func readJUnit(path, dir string) ([]result, error) {
@@ -29,6 +32,7 @@ func readJUnit(path, dir string) ([]result, error) {
 			if !isTest {
 				continue
 			}
+			name = versions.ReplaceAllString(name, "")
 			r := result{Name: name, State: passed, Seconds: c.Time}
 			said := ""
 			switch {

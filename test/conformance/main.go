@@ -144,6 +144,11 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 				fmt.Fprintf(screen, "the other nodes are not back: %v\n", err)
 			}
 		}()
+		port, err := lendOpenPort(c)
+		if err != nil {
+			return false, err
+		}
+		defer port.Close()
 		s.node = &onHost{o.hostImages + "/node", token}
 	}
 	if o.kill > 0 {

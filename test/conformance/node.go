@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
@@ -60,7 +64,7 @@ type onHost struct {
 // command is what runs ginkgo, with its flags, on host 1.
 func (h onHost) command(flags []string) []string {
 	// The tests check the host against what a kubelet wants of it, unless they are given a list of their own.
-	script := `rm -rf ` + nodeWork + `; mkdir ` + nodeWork + `; cd ` + nodeWork + `; echo '{os: Linux}' >host.yaml; exec "$@"`
+	script := `rm -rf ` + nodeWork + `; mkdir ` + nodeWork + `; cd ` + nodeWork + `; echo 'os: Linux' >host.yaml; exec "$@"`
 	return slices.Concat([]string{"in", "1", "sh", "-euc", script, "-", h.dir + "/ginkgo"}, flags, []string{h.dir + "/" + nodeProgram, "--",
 		"--start-services=false", "--prepull-images=false", "--system-spec-file=" + nodeWork + "/host.yaml", "--config-dir=" + nodeWork,
 		"--container-runtime-endpoint=unix:///run/containerd/containerd.sock", "--dns-domain=cluster.local", "--report-dir=" + nodeWork, "--bearer-token=" + h.token})
@@ -73,6 +77,26 @@ func (h onHost) fetch(ctx context.Context, c cluster.Cluster, to string) error {
 		return err
 	}
 	return os.WriteFile(to, []byte(report), 0o644)
+}
+
+// lendOpenPort serves the node's metrics on host 1's own address, at the port where tests want them without authentication.
+func lendOpenPort(c cluster.Cluster) (io.Closer, error) {
+	var l net.Listener
+	err := c.Inside(c.Host(1), func() (err error) { l, err = net.Listen("tcp", "127.0.0.1:10255"); return err })
+	if err != nil {
+		return nil, fmt.Errorf("open a port for the node's metrics: %w", err)
+	}
+	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !slices.Contains([]string{"/metrics", "/metrics/cadvisor", "/metrics/resource"}, r.URL.Path) {
+			http.NotFound(w, r)
+		} else if page, err := c.Kubectl("get", "--raw", "/api/v1/nodes/"+c.Host(1)+"/proxy"+r.URL.Path); err != nil {
+			http.Error(w, err.Error(), http.StatusBadGateway)
+		} else {
+			_, _ = fmt.Fprintln(w, page)
+		}
+	})}
+	go func() { _ = server.Serve(l) }()
+	return server, nil
 }
 
 // oneNode leaves host 1 the cluster's only node until undo is called, and returns a token with every right, the only

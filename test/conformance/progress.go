@@ -54,7 +54,7 @@ func (p *progress) line(l string) {
 		return
 	}
 	if strings.HasPrefix(l, "[sig-") || strings.HasPrefix(l, ofDriver) {
-		l = labels.ReplaceAllString(l, "")
+		l = labels.ReplaceAllString(versions.ReplaceAllString(l, ""), "")
 		if p.pending != nil {
 			p.tell(p.pending, l)
 			p.pending = nil

@@ -22,6 +22,8 @@ var hindrances = []struct {
 }{
 	{"the feature is off by default in Kubernetes", regexp.MustCompile(`\[Feature:OffByDefault\]|\[Alpha\]|\[Feature:(NodeLogQuery|StorageVersionAPI)\]|\[DRA\].* with v1beta[12] API`)},
 	{"it stops, starts or sets up a kubelet's own process, or wants its host alone for that", regexp.MustCompile(`^e2e_node/(standalone|split_disk)_test|^e2e_node/.*(\[Serial\]|without PodReadyToStartContainersCondition)`)},
+	{"it wants kubelet's port without authentication, which Tripod's nodes do not have", regexp.MustCompile(`^e2e_node/summary_test`)},
+	{"it wants an image by the digest that upstream's registry has", regexp.MustCompile(`^e2e_node/image_id_test`)},
 	{"it is for Windows nodes", regexp.MustCompile(`\[Feature:Windows`)},
 	{"it wants a cloud, or ssh to nodes that a cloud made", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
 	{"it wants the Internet", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},
