@@ -3,6 +3,7 @@
 # skipped where it was done before, so a second run mends what is missing. `up.sh upgrade` also installs what is in
 # .tripod/repo on hosts that have an older version, one host after the other.
 # Leaves .tripod/kubeconfig and .tripod/etcd/{ca.crt,client.crt,client.key}. Whole output: .tripod/logs/up.log
+# FLEET_RUNTIME: 1.7 or 2, for that containerd in place of Debian's on the hosts that are no nodes yet.
 # TRIPOD_STATE: another directory than .tripod; the repository in it is the one that the hosts have at /srv/repo.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd); top=$(cd "$here/../.." && pwd); cd "$top"
@@ -122,6 +123,7 @@ await 120 "the API at $VIP" api_answers
 
 for i in $HOSTS; do
   enabled "$i" noded && continue
+  if [ -n "${FLEET_RUNTIME-}" ]; then step "containerd $FLEET_RUNTIME" "$i"; "$here/runtime" "$i" "$FLEET_RUNTIME" >>"$log" 2>&1; fi
   step "images and noded join" "$i"
   at "$i" sh -euc 'for f in /srv/images/*.tar; do n=$(basename "$f"); [ "$n" = pause.tar ] && continue
     cp "$f" /var/lib/noded/images/."$n".part; mv /var/lib/noded/images/."$n".part /var/lib/noded/images/"$n"; done'
