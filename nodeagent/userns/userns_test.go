@@ -1,0 +1,115 @@
+package userns
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// host has these files in /etc.
+func host(t *testing.T, etc map[string]string) *Ranges {
+	t.Helper()
+	g := &Ranges{Pods: t.TempDir(), Etc: t.TempDir(), PerPod: Unit}
+	for name, content := range etc {
+		if err := os.WriteFile(filepath.Join(g.Etc, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return g
+}
+
+func both(lines string) map[string]string { return map[string]string{"subuid": lines, "subgid": lines} }
+
+func grant(t *testing.T, g *Ranges, uid string) Range {
+	t.Helper()
+	r, err := g.Grant(uid)
+	if err != nil {
+		t.Error(err)
+	}
+	return r
+}
+
+func TestNoTwoPodsShareAnID(t *testing.T) {
+	const pods = 8
+	g := host(t, both(fmt.Sprintf("kubelet:%d:%d\n", 2*Unit, pods*Unit)))
+	got := make([]Range, pods)
+	var wg sync.WaitGroup
+	for i := range got {
+		wg.Go(func() { got[i] = grant(t, g, fmt.Sprint("p", i)) })
+	}
+	wg.Wait()
+	for i := range int64(pods) {
+		if want := (Range{(2 + i) * Unit, Unit}); !slices.Contains(got, want) {
+			t.Errorf("nobody has %v: %v", want, got)
+		}
+	}
+
+	g = &Ranges{Pods: g.Pods, Etc: g.Etc, PerPod: Unit} // noded starts anew
+	if _, err := g.Grant("late"); err == nil || !strings.Contains(err.Error(), "give the user kubelet more") {
+		t.Errorf("with all IDs taken: %v", err)
+	}
+	if err := os.RemoveAll(filepath.Join(g.Pods, "p3")); err != nil {
+		t.Fatal(err)
+	}
+	g.PerPod = 2 * Unit
+	if r := grant(t, g, "p5"); r != got[5] {
+		t.Errorf("a pod has %v, and had %v", r, got[5])
+	}
+	if r, err := g.Grant("late"); err == nil {
+		t.Errorf("a pod has %v, where %v is free", r, got[3])
+	}
+	g.PerPod = Unit
+	if r := grant(t, g, "late"); r != got[3] {
+		t.Errorf("a pod has %v, where %v is free", r, got[3])
+	}
+}
+
+func TestWhichIDsAreForPods(t *testing.T) {
+	for name, c := range map[string]struct {
+		etc   map[string]string
+		first int64
+		err   string
+	}{
+		"by name":                {etc: both("# a comment\nann:100000:65536\nkubelet:1000000:65536\nbad line\n"), first: 1000000},
+		"by number":              {etc: map[string]string{"passwd": "kubelet:x:998:998::/:/bin/false\n", "subuid": "998:131072:65536", "subgid": "kubelet:131072:65536"}, first: 2 * Unit},
+		"what others leave":      {etc: map[string]string{"subuid": "ann:65536:65536\n", "subgid": "ben:196608:4294770688\n"}, first: 2 * Unit},
+		"never -1":               {etc: both("ann:65536:4294836224\n"), err: "no 65536 IDs are free"},
+		"never -1, though given": {etc: both("kubelet:4294901760:65536\n"), err: "no 65536 IDs are free"},
+		"the host's own":         {etc: both("kubelet:0:131072\n"), err: "with IDs from 65536"},
+		"beyond all":             {etc: both("kubelet:4294901760:131072\n"), err: "with IDs from 65536"},
+		"no number":              {etc: both("kubelet:65536\n"), err: "is not kubelet:FIRST:COUNT"},
+		"two lines":              {etc: both("kubelet:65536:65536\nkubelet:131072:65536\n"), err: "one line"},
+		"users without groups":   {etc: map[string]string{"subuid": "kubelet:65536:65536\n"}, err: "the same in both"},
+	} {
+		r, err := host(t, c.etc).Grant("p")
+		if r.First != c.first || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
+			t.Errorf("%s: %v, %v", name, r, err)
+		}
+	}
+}
+
+func TestAPodDoesNotFollowAnotherInItsIDs(t *testing.T) {
+	if a, b := grant(t, host(t, nil), "a"), grant(t, host(t, nil), "b"); a == b || a.First < Unit || a.Count != Unit {
+		t.Errorf("%v and %v", a, b)
+	}
+}
+
+func TestIDsThatAreNotKnownAreNotGivenAgain(t *testing.T) {
+	for _, content := range []string{"", "{}", `{"first":0,"count":65536}`} {
+		g := host(t, nil)
+		grant(t, g, "a")
+		path := filepath.Join(g.Pods, "a", file)
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, uid := range []string{"a", "b"} {
+			if r, err := g.Grant(uid); err == nil || !strings.Contains(err.Error(), path) {
+				t.Errorf("%q, pod %s: %v, %v", content, uid, r, err)
+			}
+		}
+	}
+}
