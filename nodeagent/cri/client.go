@@ -290,12 +290,6 @@ func (c *Client) ReopenContainerLog(ctx context.Context, id string) error {
 	return err
 }
 
-// CheckpointContainer passes a checkpoint request through.
-func (c *Client) CheckpointContainer(ctx context.Context, req *runtimeapi.CheckpointContainerRequest) error {
-	_, err := c.rt.CheckpointContainer(ctx, req)
-	return err
-}
-
 // GetContainerEvents sends the runtime's events to ch until ctx ends or the
 // stream breaks. containerd 1.6 answers Unimplemented.
 func (c *Client) GetContainerEvents(ctx context.Context, ch chan *runtimeapi.ContainerEventResponse, connected func(runtimeapi.RuntimeService_GetContainerEventsClient)) error {

@@ -1,6 +1,6 @@
 // Package server is the node's HTTPS API on port 10250, the one that the API
 // server, metrics scrapers and kubelet clients speak: container logs, exec,
-// attach, port-forward, pods, statistics, metrics, health.
+// attach, port-forward, checkpoints, pods, statistics, metrics, health.
 //
 // Who may call: a client certificate of the cluster CA, or a bearer token that
 // the API server reviews; what a caller may do is asked by SubjectAccessReview on

@@ -49,6 +49,7 @@ type fakeRuntime struct {
 	containers []*runtimeapi.Container
 	logs       map[string]string // container ID → path
 	execs      [][]string
+	checkpoint func(context.Context, *runtimeapi.CheckpointContainerRequest) error
 }
 
 func (f *fakeRuntime) ListContainers(_ context.Context, filter *runtimeapi.ContainerFilter) ([]*runtimeapi.Container, error) {
@@ -210,7 +211,7 @@ func newNode(t *testing.T) *node {
 	})
 	serving := n.pair(n.ca, pki.Leaf{CommonName: "n1", DNSNames: []string{"n1"}, Server: true})
 	n.srv, err = New(Config{NodeName: "n1", Pods: n.pods, Client: n.client, Certificate: func() (*tls.Certificate, error) { return serving, nil }, ClientCAs: n.ca.Pool,
-		Healthy: func() error { n.mu.Lock(); defer n.mu.Unlock(); return n.health }, LogDir: n.dir, Address: "127.0.0.1:0"})
+		Healthy: func() error { n.mu.Lock(); defer n.mu.Unlock(); return n.health }, LogDir: n.dir, StateDir: t.TempDir(), Address: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}

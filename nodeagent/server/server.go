@@ -45,6 +45,7 @@ type Config struct {
 	Configz  func() any          // the effective configuration, without secrets
 	Gatherer prometheus.Gatherer // what /metrics shows
 	LogDir   string              // served read-only under /logs/; default /var/log
+	StateDir string              // checkpoints go below it; default /var/lib/noded
 	// Handlers serve what others have on this node, by path. Who may ask is decided here, as for all paths.
 	Handlers map[string]http.Handler
 
@@ -58,6 +59,8 @@ type Server struct {
 	auth *authenticator
 	az   *authorizer
 	mux  *http.ServeMux
+
+	checkpointing chan struct{} // full while one is written
 }
 
 // New checks the configuration and makes a Server that is not serving yet.
@@ -83,10 +86,13 @@ func New(cfg Config) (*Server, error) {
 	if cfg.LogDir == "" {
 		cfg.LogDir = "/var/log"
 	}
+	if cfg.StateDir == "" {
+		cfg.StateDir = "/var/lib/noded"
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	s := &Server{cfg: cfg, log: cfg.Logger, auth: newAuthenticator(cfg.ClientCAs, cfg.Client), az: newAuthorizer(cfg.Client, cfg.NodeName)}
+	s := &Server{cfg: cfg, log: cfg.Logger, auth: newAuthenticator(cfg.ClientCAs, cfg.Client), az: newAuthorizer(cfg.Client, cfg.NodeName), checkpointing: make(chan struct{}, 1)}
 	s.routes()
 	return s, nil
 }
@@ -106,6 +112,7 @@ func (s *Server) routes() {
 	}
 	m.HandleFunc("POST /run/{namespace}/{pod}/{container}", s.run)
 	m.HandleFunc("POST /run/{namespace}/{pod}/{uid}/{container}", s.run)
+	m.HandleFunc("POST /checkpoint/{namespace}/{pod}/{container}", s.checkpoint)
 	m.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", s.containerLogs)
 	m.HandleFunc("GET /pods", s.pods)
 	m.HandleFunc("GET /pods/", s.pods)

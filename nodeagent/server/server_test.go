@@ -62,7 +62,7 @@ func TestPermissionsAreAskedAsAKubeletDoesAndRemembered(t *testing.T) {
 	for path, want := range map[string][]string{
 		"/stats/summary": {"stats"}, "/metrics": {"metrics"}, "/metrics/resource": {"metrics"}, "/logs/": {"log"}, "/logs/x": {"log"},
 		"/pods": {"pods", "proxy"}, "/runningpods/": {"pods", "proxy"}, "/healthz": {"healthz", "proxy"}, "/configz": {"configz", "proxy"},
-		"/exec/a/b/c": {"proxy"}, "/containerLogs/a/b/c": {"proxy"}, "/metricsx": {"proxy"},
+		"/exec/a/b/c": {"proxy"}, "/containerLogs/a/b/c": {"proxy"}, "/metricsx": {"proxy"}, "/checkpoint/a/b/c": {"checkpoint"},
 	} {
 		if got := subresources(path); !slices.Equal(got, want) {
 			t.Errorf("%s: %v", path, got)

@@ -1,0 +1,106 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+)
+
+func (f *fakeRuntime) CheckpointContainer(ctx context.Context, r *runtimeapi.CheckpointContainerRequest) error {
+	return f.checkpoint(ctx, r)
+}
+
+// dump is a runtime that does not care who reads its archive.
+func dump(_ context.Context, r *runtimeapi.CheckpointContainerRequest) error {
+	b, err := json.Marshal([]any{r.ContainerId, r.Timeout})
+	return errors.Join(err, os.WriteFile(r.Location, b, 0o644))
+}
+
+func TestACheckpointIsAnArchiveForRootAlone(t *testing.T) {
+	n := newNode(t)
+	n.rt.checkpoint, n.allowed["examiner/create/checkpoint"] = dump, true
+	dir := filepath.Join(n.srv.cfg.StateDir, Checkpoints)
+	if code, body := n.do(n.apiserver(), http.MethodPost, "/checkpoint/default/web/main"); code != http.StatusForbidden {
+		t.Errorf("with nodes/proxy alone: %d %s", code, body)
+	}
+	name := regexp.MustCompile(`^checkpoint-web_default-main-\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[+-]\d\d:\d\d)\.tar$`)
+	for query, want := range map[string]string{"": `["c2",120]`, "?timeout=5": `["c2",120]`, "?timeout=1&timeout=600": `["c2",600]`} {
+		code, body := n.do(n.as("examiner", n.ca), http.MethodPost, "/checkpoint/default/web/main"+query)
+		var answer struct{ Items []string }
+		if err := json.Unmarshal([]byte(body), &answer); err != nil || code != http.StatusOK || len(answer.Items) != 1 {
+			t.Fatalf("%q: %d %s", query, code, body)
+		}
+		path := answer.Items[0]
+		if b, err := os.ReadFile(path); string(b) != want || filepath.Dir(path) != dir || !name.MatchString(filepath.Base(path)) {
+			t.Errorf("%q: %s has %s, %v", query, path, b, err)
+		}
+		for _, p := range []string{dir, path} {
+			if fi, err := os.Stat(p); err != nil || fi.Mode().Perm()&0o077 != 0 {
+				t.Errorf("%s: %v, %v", p, fi, err)
+			}
+		}
+	}
+	if all, err := os.ReadDir(dir); len(all) != 3 {
+		t.Errorf("three checkpoints left %v, %v", all, err)
+	}
+}
+
+func TestACheckpointThatFailsSaysWhyAndLeavesNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		path string
+		err  error
+		code int
+		says string
+	}{
+		"no pod":           {"default/other/main", nil, 404, `pod "other" not found`},
+		"no container":     {"default/web/other", nil, 404, `container "other" does not exist`},
+		"no number":        {"default/web/main?timeout=1m", nil, 404, "a number of seconds"},
+		"negative timeout": {"default/web/main?timeout=-1", nil, 500, "less than none"},
+		"not running":      {"default/web/slow", nil, 500, "checkpointing of default/web/slow failed"},
+		"containerd 1":     {"default/web/main", status.Error(codes.Unimplemented, "unknown method"), 500, "containerd 2.0 or newer"},
+		"no criu":          {"default/web/main", status.Error(codes.Unknown, "criu binary not found in shim path"), 500, "apt-get install criu"},
+		"too slow":         {"default/web/main", status.Error(codes.DeadlineExceeded, "late"), 500, "?timeout="},
+	} {
+		n := newNode(t)
+		n.allowed["apiserver/create/checkpoint"] = true
+		n.rt.checkpoint = func(ctx context.Context, r *runtimeapi.CheckpointContainerRequest) error {
+			if err := dump(ctx, r); err != nil {
+				return err
+			}
+			return c.err
+		}
+		if code, body := n.do(n.apiserver(), http.MethodPost, "/checkpoint/"+c.path); code != c.code || !strings.Contains(body, c.says) {
+			t.Errorf("%s: %d %s", name, code, body)
+		}
+		if left, _ := os.ReadDir(filepath.Join(n.srv.cfg.StateDir, Checkpoints)); len(left) > 0 {
+			t.Errorf("%s: left %v", name, left)
+		}
+	}
+}
+
+// containerd would leave the container frozen.
+func TestACallerWhoHangsUpEndsNoCheckpoint(t *testing.T) {
+	n := newNode(t)
+	ctx, hangUp := context.WithCancel(t.Context())
+	defer hangUp()
+	n.rt.checkpoint = func(ctx context.Context, r *runtimeapi.CheckpointContainerRequest) error {
+		hangUp()
+		return errors.Join(ctx.Err(), dump(ctx, r))
+	}
+	w := httptest.NewRecorder()
+	n.srv.mux.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/checkpoint/default/web/main", nil))
+	if w.Code != http.StatusOK {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
