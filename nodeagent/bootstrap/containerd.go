@@ -46,7 +46,9 @@ type ContainerdSettings struct {
 }
 
 // containerdConfig is the whole file: version 2 for containerd 1.6 and 1.7,
-// version 3 from 2.0 on (containerd, docs/cri/config.md).
+// version 3 from 2.0 on (containerd, docs/cri/config.md). Each containerd reads
+// the versions before its own, so the file outlasts an upgrade. From 2.2 on it
+// imports conf.d, as containerd's default does, where handlers of GPUs are put.
 func containerdConfig(s ContainerdSettings) ([]byte, error) {
 	var b bytes.Buffer
 	t := configV2
@@ -57,6 +59,17 @@ func containerdConfig(s ContainerdSettings) ([]byte, error) {
 		return nil, fmt.Errorf("write containerd configuration: %w", err)
 	}
 	return b.Bytes(), nil
+}
+
+// settingsOf is a configuration without its comments, set in, for somebody who copies from it: the mark would make their file ours.
+func settingsOf(conf []byte) string {
+	var b strings.Builder
+	for line := range strings.Lines(string(conf)) {
+		if line != "\n" && !strings.HasPrefix(line, "#") {
+			b.WriteString("    " + line)
+		}
+	}
+	return strings.TrimSuffix(b.String(), "\n")
 }
 
 var configV2 = template.Must(template.New("v2").Parse(configMark + ` It is written again by noded join.
@@ -87,6 +100,9 @@ var configV3 = template.Must(template.New("v3").Parse(configMark + ` It is writt
 # To keep a configuration of your own, remove this line; noded then never touches
 # the file, and you keep these values in it.
 version = 3
+{{- if or (gt .Major 2) (ge .Minor 2)}}
+imports = ["/etc/containerd/conf.d/*.toml"]
+{{- end}}
 
 [plugins."io.containerd.cri.v1.images".pinned_images]
   sandbox = "{{.SandboxImage}}"

@@ -492,8 +492,7 @@ func (j *joiner) configureContainerd(ctx context.Context) error {
 	}
 	changed, err := writeContainerdConfig(j.ContainerdConfig, conf, j.Host.PackageDefault)
 	if errors.Is(err, ErrForeignConfig) {
-		j.say("leaving %s as it is, since you changed it; see that it has sandbox_image %q, SystemdCgroup = %v, restrict_oom_score_adj = %v and the CNI bin_dir %q",
-			j.ContainerdConfig, s.SandboxImage, s.SystemdCgroup, s.RestrictOOM, s.CNIBinDir)
+		j.say("leaving %s as it is, since you changed it; see that it has these values:\n%s", j.ContainerdConfig, settingsOf(conf))
 	} else if err != nil {
 		return err
 	}

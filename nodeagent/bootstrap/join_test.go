@@ -350,6 +350,7 @@ func TestContainerdConfigurationFollowsTheVersion(t *testing.T) {
 		"containerd containerd.io 1.7.27 05044ec0a9a75232cad458027ca83437aae3f4da":    {"version = 2"},
 		"containerd github.com/containerd/containerd/v2 v2.0.4 1a43cb6a":              {"version = 3", `sandbox = "tripod.local/pause:1"`, "io.containerd.cri.v1.runtime", `bin_dir = "/x"`},
 		"containerd containerd.io v2.1.3 c787fb98911740dd3ff2d0e45ce88cdf01410486":    {"version = 3", `bin_dirs = ["/x"]`},
+		"containerd github.com/containerd/containerd/v2 v2.4.3":                       {"version = 3\nimports = [", `bin_dirs = ["/x"]`},
 	} {
 		major, minor, err := parseContainerdVersion(out)
 		if err != nil {
@@ -358,6 +359,12 @@ func TestContainerdConfigurationFollowsTheVersion(t *testing.T) {
 		b, err := containerdConfig(ContainerdSettings{Major: major, Minor: minor, SandboxImage: DefaultSandboxImage, CNIBinDir: "/x", SystemdCgroup: true, RestrictOOM: true})
 		if err != nil {
 			t.Fatal(err)
+		}
+		if strings.Contains(string(b), "conf.d") != (major == 2 && minor >= 2) {
+			t.Errorf("%s: imports in\n%s", out, b)
+		}
+		if told := settingsOf(b); strings.Contains(told, configMark) || !strings.Contains(told, want[len(want)-1]) {
+			t.Errorf("%s: who has a file of their own is told\n%s", out, told)
 		}
 		for _, w := range append(want, "SystemdCgroup = true", "restrict_oom_score_adj = true", `config_path = "/etc/containerd/certs.d"`) {
 			if !strings.Contains(string(b), w) {
