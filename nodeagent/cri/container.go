@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -61,7 +62,7 @@ func ContainerConfig(pod *v1.Pod, c *v1.Container, o ContainerOptions) (*runtime
 		},
 	}
 	if c.Lifecycle != nil && c.Lifecycle.StopSignal != nil {
-		if s, ok := runtimeapi.Signal_value[string(*c.Lifecycle.StopSignal)]; ok {
+		if s, ok := runtimeapi.Signal_value["SIGNAL_"+signalWords.Replace(string(*c.Lifecycle.StopSignal))]; ok {
 			cfg.StopSignal = runtimeapi.Signal(s)
 		}
 	}
@@ -78,6 +79,9 @@ func ContainerConfig(pod *v1.Pod, c *v1.Container, o ContainerOptions) (*runtime
 	}
 	return cfg, nil
 }
+
+// signalWords spells SIGRTMIN+1 as CRI does.
+var signalWords = strings.NewReplacer("+", "PLUS", "-", "MINUS")
 
 // What a container must not see, and not write, of /proc and /sys with the
 // default proc mount; Kubernetes' and Docker's lists.
