@@ -21,7 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
-	"github.com/tripod-cluster/tripod/nodeagent/unmet"
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -141,6 +141,7 @@ func (w *worker) createSandbox(ctx context.Context, pod *v1.Pod, a pods.Action) 
 		if ctx.Err() != nil || w.life.Err() != nil {
 			return
 		}
+		w.notStarted()
 		w.log.Warn("sandbox not created, will try again", "err", err)
 		d := w.backoff(pods.CreateSandbox, 20*time.Second)
 		w.lock(func() {
@@ -163,8 +164,9 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 		}
 	}
 	handler, err := w.a.runtimeHandler(ctx, pod)
+	var users userns.Range
 	if err == nil {
-		err = w.insist(pod, unmet.UserNamespace(pod))
+		users, err = w.grantUsers(ctx, pod, handler)
 	}
 	if err == nil {
 		err = cri.CheckHostname(pod, w.a.cfg.ClusterDomain)
@@ -183,7 +185,7 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 		return "", err
 	}
 	defer done()
-	id, err := w.a.runtime.RunPodSandbox(ctx, w.sandboxConfig(pod, attempt), handler)
+	id, err := w.a.runtime.RunPodSandbox(ctx, cri.SandboxIn(users, w.sandboxConfig(pod, attempt)), handler)
 	if err != nil {
 		w.warn(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
 		return "", fmt.Errorf("create sandbox: %w", err)

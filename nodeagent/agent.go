@@ -34,6 +34,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 )
 
@@ -60,6 +61,7 @@ type Agent struct {
 	cgroups     podCgroups
 	parts       parts.List       // what containers get beside their image
 	volumes     *volumes.Manager // the first of parts, which has the pods' directories
+	users       *userns.Ranges
 	probes      *probes.Manager
 	status      *status.Manager
 	node        *node.Manager
@@ -129,6 +131,7 @@ func New(cfg Config) (*Agent, error) {
 		a.events.Event(about, v1.EventTypeNormal, reason, message)
 	}
 	a.parts = append(parts.List{a.volumes}, cfg.Parts...)
+	a.users = &userns.Ranges{Pods: filepath.Join(cfg.RootDir, "pods"), Etc: "/etc", PerPod: max(cfg.IDsPerPod, userns.Unit)}
 	a.allocations = newAllocations(a.volumes.PodDir, cfg.Logger)
 	a.probes = &probes.Manager{Exec: a.runtime, Changed: a.poke, Tell: a.probed}
 	a.status = status.NewManager(cfg.Client, cfg.Logger, a.podAnswered)

@@ -55,6 +55,7 @@ type Config struct {
 	ProtectMemory     bool    // see cri.Host
 	ThrottleMemory    float64 // likewise
 	SeccompDefault    bool    // containers without a profile have the runtime's
+	IDsPerPod         int64   // in a user namespace; default userns.Unit
 
 	Providers []*providers.Provider // of registries' logins
 

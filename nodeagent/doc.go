@@ -29,6 +29,7 @@
 //	stats        what node, pods and containers use, measured when somebody asks
 //	eviction     which pods end since they take more than they may, or than there is
 //	mounts       what is mounted where, and removal that stops at mounts
+//	userns       the IDs of pods that have a user namespace
 //	env          the environment of a container
 //	images       archives imported from a directory, presence, pulls, mounts, garbage
 //	providers    programs of the host that have the logins of registries

@@ -25,6 +25,8 @@ type metrics struct {
 	ends      *prometheus.CounterVec
 	evictions *prometheus.CounterVec
 
+	ownUsers, ownUsersFailed prometheus.Counter
+
 	calls, failedCalls      *prometheus.CounterVec
 	callTime, groups, turns *prometheus.HistogramVec
 	listTime, listInterval  prometheus.Histogram
@@ -54,6 +56,8 @@ func newMetrics() *metrics {
 	m.starts = counter("noded_container_starts_total", "Container starts, by result.", "result")
 	m.ends = counter("kubelet_terminated_containers_total", "Containers that ended.", "container_type", "exit_code", "reason")
 	m.evictions = counter("kubelet_evictions", "Pods that were ended since the node was short of something.", "eviction_signal")
+	m.ownUsers = counter("kubelet_started_user_namespaced_pods_total", "Tries to start a pod in a user namespace.").WithLabelValues()
+	m.ownUsersFailed = counter("kubelet_started_user_namespaced_pods_errors_total", "Those of them in which the sandbox or a container did not start.").WithLabelValues()
 	m.calls = counter("kubelet_runtime_operations_total", "Calls of the container runtime.", operation)
 	m.failedCalls = counter("kubelet_runtime_operations_errors_total", "Calls of the container runtime that failed.", operation)
 	m.callTime = byOperation("kubelet_runtime_operations_duration_seconds", "How long calls of the container runtime took.", prometheus.ExponentialBuckets(0.005, 2.5, 14))

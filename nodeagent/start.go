@@ -87,8 +87,13 @@ func (w *worker) startContainer(ctx context.Context, in pods.Input, a pods.Actio
 
 func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *runtimeapi.Image, sb *pods.Sandbox, in pods.Input, a pods.Action) (string, error) {
 	failed := func(reason, event string, err error) error {
+		w.notStarted()
 		w.warn(pod, "Failed", event+err.Error())
 		return &failedStart{reason, err}
+	}
+	users, err := w.usersOf(pod)
+	if err != nil {
+		return "", failed(reasonNoConfig, "Error: ", err)
 	}
 	cfg, err := w.containerConfig(ctx, pod, c, img, sb, in, a.Attempt)
 	if err != nil && w.life.Err() != nil {
@@ -100,6 +105,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 	if err != nil {
 		return "", failed(reasonNoConfig, "Error: ", err)
 	}
+	cri.ContainerIn(users, pod, c, cfg)
 	if err := podfiles.MakeDir(filepath.Join(cri.LogDir(w.a.cfg.PodLogsDir, w.ref), c.Name)); err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
@@ -118,7 +124,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 		return "", fmt.Errorf("the pod ends: %w", err)
 	}
 	defer done()
-	id, err := w.a.runtime.CreateContainer(ctx, a.SandboxID, cfg, w.sandboxConfig(pod, int(sb.Attempt)))
+	id, err := w.a.runtime.CreateContainer(ctx, a.SandboxID, cfg, cri.SandboxIn(users, w.sandboxConfig(pod, int(sb.Attempt))))
 	if err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
@@ -127,7 +133,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 	w.a.allocations.hold(pod.UID, id, pods.Resources(pod, c))
 	w.a.event(pod, v1.EventTypeNormal, "Created", "Container created")
 	if err := w.a.runtime.StartContainer(ctx, id); err != nil {
-		return id, failed("RunContainerError", "Error: ", err)
+		return id, failed("RunContainerError", "Error: ", cri.Unmappable(err))
 	}
 	done()
 	w.a.event(pod, v1.EventTypeNormal, "Started", "Container started")

@@ -48,6 +48,8 @@ type worker struct {
 	yields atomic.Bool // see Agent.yield
 	done   atomic.Bool // no container will be started any more
 
+	counted atomic.Bool // see notStarted
+
 	// For run's goroutine alone.
 	after   []*worker // see waitsForRoom
 	times   pods.Timeline

@@ -2,6 +2,7 @@ package cri
 
 import (
 	"fmt"
+	"path"
 
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -29,4 +30,14 @@ func RecursiveReadOnly(c *v1.Container, mounts []*runtimeapi.Mount, supported fu
 		}
 	}
 	return nil
+}
+
+// readOnlyBelow are the paths of a container's mounts that are read-only with all that is mounted below them.
+func readOnlyBelow(st *runtimeapi.ContainerStatus) (paths []string) {
+	for _, m := range st.Mounts {
+		if m.RecursiveReadOnly {
+			paths = append(paths, path.Clean(m.ContainerPath))
+		}
+	}
+	return paths
 }

@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
 )
 
 const mountTimeout = 2 * time.Minute // of all that one call asks of containerd
@@ -28,6 +30,8 @@ type RootFS struct {
 	Image       string // the runtime's ID of the image
 	Snapshotter string // has the layers
 	ChainID     string // the snapshot of the topmost layer
+
+	Users userns.Range // of the pod that is to see it as its own; the caller sets it
 }
 
 // Mounter mounts file systems of images that are present, without a container.
@@ -103,7 +107,7 @@ func (m *Mounter) Mount(ctx context.Context, fs RootFS, dir string) error {
 		return fmt.Errorf("snapshot of image %s: %w", fs.Image, err)
 	}
 	for _, mt := range view.Mounts {
-		if err := mount(mt, dir); err != nil {
+		if err := fs.Users.Mount(layersOf(mt), dir, func() error { return mount(mt, dir) }); err != nil {
 			return fmt.Errorf("mount image %s on %s: %w", fs.Image, dir, err)
 		}
 	}
@@ -120,6 +124,17 @@ func (m *Mounter) Release(ctx context.Context, snapshotter, dir string) error {
 		return fmt.Errorf("remove snapshot %s: %w", dir, err)
 	}
 	return nil
+}
+
+// layersOf is the directory that has all files of a snapshot.
+func layersOf(m *types.Mount) string {
+	for _, o := range m.Options {
+		if lower, ok := strings.CutPrefix(o, "lowerdir="); ok {
+			first, _, _ := strings.Cut(lower, ":")
+			return filepath.Dir(filepath.Dir(first))
+		}
+	}
+	return m.Source
 }
 
 // mount mounts on dir what containerd names for a snapshot, read-only.
@@ -142,10 +157,9 @@ func mount(m *types.Mount, dir string) error {
 		return unix.Mount("", dir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, "")
 	}
 	data := strings.Join(options, ",")
-	if _, lower, ok := strings.Cut(data, "lowerdir="); ok && len(data) >= os.Getpagesize() {
+	if strings.Contains(data, "lowerdir=") && len(data) >= os.Getpagesize() {
 		// The kernel reads one page. Many layers fit when the directory they all lie in is named by its descriptor.
-		first, _, _ := strings.Cut(lower, ":")
-		parent := filepath.Dir(filepath.Dir(first))
+		parent := layersOf(m)
 		f, err := os.Open(parent)
 		if err != nil {
 			return err

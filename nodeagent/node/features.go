@@ -15,13 +15,13 @@ func DeclaredFeatures() []string {
 	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits"}
 }
 
-// abilities fills in what the runtime says that it can, as far as noded makes use of it.
+// abilities fills in what the runtime says that it can.
 func abilities(st *runtimeapi.StatusResponse, s *v1.NodeStatus) {
 	groups := st.GetFeatures().GetSupplementalGroupsPolicy()
 	s.Features = &v1.NodeFeatures{SupplementalGroupsPolicy: &groups}
 	s.RuntimeHandlers = nil
 	for _, h := range st.RuntimeHandlers {
-		rro, userns := h.GetFeatures().GetRecursiveReadOnlyMounts(), false // noded makes no user namespaces
+		rro, userns := h.GetFeatures().GetRecursiveReadOnlyMounts(), h.GetFeatures().GetUserNamespaces()
 		s.RuntimeHandlers = append(s.RuntimeHandlers, v1.NodeRuntimeHandler{Name: h.Name, Features: &v1.NodeRuntimeHandlerFeatures{RecursiveReadOnlyMounts: &rro, UserNamespaces: &userns}})
 	}
 	slices.SortFunc(s.RuntimeHandlers, func(a, b v1.NodeRuntimeHandler) int { return cmp.Compare(a.Name, b.Name) })

@@ -16,7 +16,7 @@ func TestTheNodeTellsWhatItsRuntimeCan(t *testing.T) {
 		"containerd 1": {&runtimeapi.StatusResponse{}, `{"features":{"supplementalGroupsPolicy":false}}`},
 		"containerd 2": {&runtimeapi.StatusResponse{Features: &runtimeapi.RuntimeFeatures{SupplementalGroupsPolicy: true}, RuntimeHandlers: []*runtimeapi.RuntimeHandler{
 			{Name: "runc", Features: &runtimeapi.RuntimeHandlerFeatures{RecursiveReadOnlyMounts: true, UserNamespaces: true}}, {Name: ""}}},
-			`{"runtimeHandlers":[{"name":"","features":{"recursiveReadOnlyMounts":false,"userNamespaces":false}},{"name":"runc","features":{"recursiveReadOnlyMounts":true,"userNamespaces":false}}],"features":{"supplementalGroupsPolicy":true}}`},
+			`{"runtimeHandlers":[{"name":"","features":{"recursiveReadOnlyMounts":false,"userNamespaces":false}},{"name":"runc","features":{"recursiveReadOnlyMounts":true,"userNamespaces":true}}],"features":{"supplementalGroupsPolicy":true}}`},
 	} {
 		s := &v1.NodeStatus{RuntimeHandlers: []v1.NodeRuntimeHandler{{Name: "former"}}}
 		abilities(c.st, s)

@@ -70,6 +70,9 @@ type Container struct {
 	Grace        int64  // seconds, from the pod it was made for
 	LogPath      string
 	Resources    v1.ResourceRequirements // it is held to
+
+	User          *v1.ContainerUser // that it began as; nil: the runtime does not tell
+	ReadOnlyBelow []string          // paths of its recursively read-only mounts
 }
 
 // Observed is what the runtime holds of one pod.

@@ -5,6 +5,7 @@ package status
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -190,14 +191,14 @@ func (c computer) observed(spec *v1.Container, was *v1.ContainerStatus, init boo
 	if prev != nil && prev.State == pods.Exited {
 		out.LastTerminationState.Terminated = known(was, prev)
 	}
-	out.VolumeMounts = mountStatuses(spec)
+	out.VolumeMounts = mountStatuses(spec, cur)
 	if cur == nil {
 		c.absent(&out, was, spec)
 		return out
 	}
 	out.RestartCount = int32(cur.Attempt)
 	out.ContainerID = "containerd://" + cur.ID
-	out.ImageID = cur.ImageRef
+	out.ImageID, out.User = cur.ImageRef, cur.User
 	out.Image = imageName(spec, cur, was)
 	out.Resources = spec.Resources.DeepCopy()
 	if cur.State == pods.Running {
@@ -333,13 +334,13 @@ func second(t time.Time) metav1.Time {
 	return metav1.NewTime(t.Truncate(time.Second))
 }
 
-func mountStatuses(spec *v1.Container) []v1.VolumeMountStatus {
+func mountStatuses(spec *v1.Container, cur *pods.Container) []v1.VolumeMountStatus {
 	var out []v1.VolumeMountStatus
 	for _, m := range spec.VolumeMounts {
 		s := v1.VolumeMountStatus{Name: m.Name, MountPath: m.MountPath, ReadOnly: m.ReadOnly}
 		if m.ReadOnly {
 			mode := v1.RecursiveReadOnlyDisabled
-			if m.RecursiveReadOnly != nil && *m.RecursiveReadOnly == v1.RecursiveReadOnlyEnabled {
+			if m.RecursiveReadOnly != nil && *m.RecursiveReadOnly == v1.RecursiveReadOnlyEnabled || cur != nil && slices.Contains(cur.ReadOnlyBelow, path.Join("/", m.MountPath)) {
 				mode = v1.RecursiveReadOnlyEnabled
 			}
 			s.RecursiveReadOnly = &mode

@@ -5,6 +5,7 @@
 package unmet
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	declared "k8s.io/component-helpers/nodedeclaredfeatures"
 	"k8s.io/component-helpers/nodedeclaredfeatures/features"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
@@ -84,10 +86,17 @@ func appArmor(pod *v1.Pod, enabled bool) error {
 	return nil
 }
 
-// UserNamespace returns why the pod cannot have the user namespace that it asks for.
-func UserNamespace(pod *v1.Pod) error {
-	if pod.Spec.HostUsers == nil || *pod.Spec.HostUsers {
+// UserNamespace returns why a runtime with this status makes no user namespaces by a handler; "" is its default one.
+func UserNamespace(st *runtimeapi.StatusResponse, handler string) error {
+	const cannot = "can't set `spec.hostUsers: false`, "
+	i := slices.IndexFunc(st.GetRuntimeHandlers(), func(h *runtimeapi.RuntimeHandler) bool { return h.Name == handler })
+	switch {
+	case i >= 0 && st.RuntimeHandlers[i].GetFeatures().GetUserNamespaces():
 		return nil
+	case handler == "" || len(st.GetRuntimeHandlers()) == 0:
+		return errors.New(cannot + "runtime does not support user namespaces: give the node containerd 2.0 and runc 1.2 or newer ones, or the pod another node")
+	case i < 0:
+		return fmt.Errorf(cannot+"containerd has no RuntimeClass handler %q: add it to its configuration, or give the pod another class", handler)
 	}
-	return fmt.Errorf("can't set `spec.hostUsers: false`, this node does not make user namespaces")
+	return fmt.Errorf(cannot+"RuntimeClass handler %q does not support user namespaces: its program must map the IDs of mounts, as runc does from 1.2 on; or give the pod another class", handler)
 }

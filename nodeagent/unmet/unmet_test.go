@@ -7,6 +7,7 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
 func ptr[T any](v T) *T { return &v }
@@ -138,13 +139,24 @@ func TestSysctls(t *testing.T) {
 	}
 }
 
-func TestAUserNamespaceIsNotForgotten(t *testing.T) {
-	for _, c := range []struct {
-		hostUsers *bool
-		refused   bool
-	}{{nil, false}, {ptr(true), false}, {ptr(false), true}} {
-		if err := UserNamespace(pod(func(p *v1.PodSpec, _ *v1.Container) { p.HostUsers = c.hostUsers })); (err != nil) != c.refused {
-			t.Errorf("%v: %v", c.hostUsers, err)
+func TestWhoMakesNoUserNamespaceSaysWhatToDo(t *testing.T) {
+	can := &runtimeapi.RuntimeHandlerFeatures{UserNamespaces: true}
+	two := []*runtimeapi.RuntimeHandler{{Features: can}, {Name: "runc", Features: can}, {Name: "gpu"}}
+	for name, c := range map[string]struct {
+		handlers      []*runtimeapi.RuntimeHandler
+		handler, want string
+	}{
+		"containerd 1":              {nil, "", "containerd 2.0"},
+		"containerd 1, a class":     {nil, "gpu", "containerd 2.0"},
+		"containerd 2, runc 1.1":    {[]*runtimeapi.RuntimeHandler{{Features: &runtimeapi.RuntimeHandlerFeatures{}}}, "", "runc 1.2"},
+		"containerd 2":              {two, "", ""},
+		"a class that can":          {two, "runc", ""},
+		"a class that cannot":       {two, "gpu", `handler "gpu" does not support`},
+		"a class that is not there": {two, "other", `no RuntimeClass handler "other"`},
+	} {
+		err := UserNamespace(&runtimeapi.StatusResponse{RuntimeHandlers: c.handlers}, c.handler)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
 )
 
 // Images mounts the file systems of images; *images.Mounter does.
@@ -68,6 +69,9 @@ func (m *Manager) image(ctx context.Context, uid types.UID, v *v1.Volume) error 
 	}
 	fs, err := m.images.Find(ctx, v.Image.Reference)
 	if err != nil {
+		return fail(err)
+	}
+	if fs.Users, err = userns.Of(m.PodDir(uid)); err != nil {
 		return fail(err)
 	}
 	link := m.imageLink(uid, v.Name)

@@ -1,0 +1,67 @@
+package cri
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	v1 "k8s.io/api/core/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
+)
+
+// OwnUsers says whether the pod asks for a user namespace.
+func OwnUsers(pod *v1.Pod) bool { return pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers }
+
+func userNamespace(r userns.Range) *runtimeapi.UserNamespace {
+	if r == (userns.Range{}) {
+		return nil
+	}
+	ids := []*runtimeapi.IDMapping{{HostId: uint32(r.First), Length: uint32(r.Count)}}
+	return &runtimeapi.UserNamespace{Mode: runtimeapi.NamespaceMode_POD, Uids: ids, Gids: ids}
+}
+
+// SandboxIn puts a sandbox into a user namespace with these IDs.
+func SandboxIn(r userns.Range, cfg *runtimeapi.PodSandboxConfig) *runtimeapi.PodSandboxConfig {
+	cfg.Linux.SecurityContext.NamespaceOptions.UsernsOptions = userNamespace(r)
+	return cfg
+}
+
+// ContainerIn puts a container into its sandbox's user namespace, and has the runtime map the IDs of its mounts. Those of
+// images are mapped already.
+func ContainerIn(r userns.Range, pod *v1.Pod, c *v1.Container, cfg *runtimeapi.ContainerConfig) {
+	ns := userNamespace(r)
+	if ns == nil {
+		return
+	}
+	cfg.Linux.SecurityContext.NamespaceOptions.UsernsOptions = ns
+	images := map[string]bool{}
+	for _, vm := range c.VolumeMounts {
+		images[path.Join("/", vm.MountPath)] = slices.ContainsFunc(pod.Spec.Volumes, func(v v1.Volume) bool { return v.Name == vm.Name && v.Image != nil })
+	}
+	for _, m := range cfg.Mounts {
+		if !images[path.Clean(m.ContainerPath)] {
+			m.UidMappings, m.GidMappings = ns.Uids, ns.Gids
+		}
+	}
+}
+
+// Unmappable adds the next step to runc's error about a mount whose IDs the kernel does not map. Others stay as they are.
+func Unmappable(err error) error {
+	if err == nil || !strings.Contains(err.Error(), "MOUNT_ATTR_IDMAP") {
+		return err
+	}
+	return fmt.Errorf("%w: with `hostUsers: false` noded's stateDir and each volume must be on a file system that maps IDs, "+
+		"such as ext4, xfs, btrfs and, from Linux 6.3 on, the tmpfs of secrets and tokens; NFS does not", err)
+}
+
+// user is whom a container's first process began as; nil where the runtime does not tell, as containerd before 2.0.
+func user(st *runtimeapi.ContainerStatus) *v1.ContainerUser {
+	u := st.GetUser().GetLinux()
+	if u == nil {
+		return nil
+	}
+	return &v1.ContainerUser{Linux: &v1.LinuxContainerUser{UID: u.Uid, GID: u.Gid, SupplementalGroups: u.SupplementalGroups}}
+}
