@@ -3,6 +3,7 @@ package nodeagent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
@@ -90,4 +92,14 @@ func (w *worker) recursiveReadOnly(ctx context.Context, pod *v1.Pod, c *v1.Conta
 		}
 		return false, nil
 	}))
+}
+
+// OtherDriver says what to do if the runtime makes control groups in another way than the agent; "" if it does not.
+func (a *Agent) OtherDriver(ctx context.Context) string {
+	theirs, ours := cri.CgroupDriver(ctx, a.runtime), a.CgroupDriver()
+	if theirs == "" || theirs == string(ours) {
+		return ""
+	}
+	return fmt.Sprintf("containerd's cgroup driver is %s and noded's is %s, so containers do not start, or escape the limits of their pod: "+
+		"set SystemdCgroup = %v in containerd's configuration, or cgroupDriver: %[1]s in noded.yaml", theirs, ours, ours == cgroups.Systemd)
 }

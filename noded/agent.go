@@ -18,6 +18,7 @@ func keeping(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.Eviction, _ = cfg.Eviction()
 	c.SoftEvictionGrace = time.Duration(cfg.EvictionMaxPodGracePeriod) * time.Second
 	c.PodPIDs = int64(max(cfg.PodPidsLimit, 0))
+	c.IDsPerPod = int64(cfg.UserNamespaces.IDsPerPod)
 	c.ProtectMemory = cfg.MemoryReservationPolicy == "TieredReservation"
 	c.ThrottleMemory, _ = cfg.ThrottlingFactor()
 	c.SeccompDefault, c.StaticPods, c.LocalDriver = cfg.SeccompDefault, cfg.StaticPodPath, disks.Driver

@@ -264,7 +264,7 @@ func (d *daemon) parts() error {
 	d.server, err = server.New(server.Config{
 		NodeName: d.name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.kube,
 		Certificate: func() (*tls.Certificate, error) { return d.serving.Certificate() }, ClientCAs: d.trust.Roots,
-		Healthy: d.agent.Healthy, Gatherer: reg, Handlers: d.storage.handlers(), Logger: d.log,
+		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: d.storage.handlers(), Logger: d.log,
 		Configz: func() any { return d.config().Shown(string(d.agent.CgroupDriver()), d.agent.PodLogsDir()) },
 	})
 	if err != nil {

@@ -192,6 +192,7 @@ func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 			s.RuntimeProblem = "containerd does not answer: " + err.Error()
 		} else {
 			s.Runtime = v.RuntimeName + "://" + v.RuntimeVersion
+			s.RuntimeProblem = d.agent.OtherDriver(ctx)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s)

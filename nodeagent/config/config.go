@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
 )
 
 // Path is where the configuration is read from by default.
@@ -70,6 +71,8 @@ type Config struct {
 	MaxPods      int    `json:"maxPods"`
 	// AllowedUnsafeSysctls are sysctls that pods may set beside the safe ones: names, or beginnings that end in *.
 	AllowedUnsafeSysctls []string `json:"allowedUnsafeSysctls"`
+
+	UserNamespaces UserNamespaces `json:"userNamespaces"`
 
 	// Where on the host containers run, by kubelet's keys: see Placement.
 	CPUManagerPolicy             string              `json:"cpuManagerPolicy"`
@@ -113,6 +116,11 @@ type Config struct {
 	Doubts error `json:"-"`
 	// Dir is where the file is, or would be; empty: from no file.
 	Dir string `json:"-"`
+}
+
+// UserNamespaces are those of pods with hostUsers: false.
+type UserNamespaces struct {
+	IDsPerPod int `json:"idsPerPod"`
 }
 
 // Network is the built-in pod network.
@@ -167,6 +175,8 @@ func Default() Config {
 		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
 		Proxy:   Proxy{Mode: "nftables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true, HealthPort: 10256, StatusPort: 10249},
 		Storage: Storage{Pools: Pools{{Name: disks.DefaultPool}}},
+
+		UserNamespaces: UserNamespaces{IDsPerPod: userns.Unit},
 
 		CPUManagerPolicy: "none", CPUManagerPolicyOptions: map[string]string{}, MemoryManagerPolicy: "None", ReservedMemory: []MemoryReservation{},
 		TopologyManagerPolicy: "none", TopologyManagerScope: "container", TopologyManagerPolicyOptions: map[string]string{},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/nodeagent/node"
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
 )
 
 // Thresholds is EvictionHard.
@@ -79,6 +80,9 @@ func (c Config) validatePods(bad func(key, format string, args ...any)) error {
 	}
 	if n := c.PodPidsLimit; n < -1 {
 		bad("podPidsLimit", "%d is not a number of processes, or -1 for any", n)
+	}
+	if n := int64(c.UserNamespaces.IDsPerPod); n < userns.Unit || n%userns.Unit != 0 || n > 1<<31 {
+		bad("userNamespaces.idsPerPod", "%d is not a multiple of %d, up to %d", n, userns.Unit, int64(1<<31))
 	}
 	_, hard := c.Thresholds()
 	_, others := c.Eviction()

@@ -75,6 +75,11 @@
 # that end in *, for example [net.core.somaxconn, "kernel.msg*"].
 #allowedUnsafeSysctls: []
 
+# Pods with hostUsers: false, which need containerd 2. Each has so many user and group
+# IDs of the host for itself: a multiple of 65536.
+#userNamespaces:
+#  idsPerPod: 65536
+
 # static gives containers of Guaranteed pods that ask for whole CPUs some of their own
 # (docs/devices.md). It needs reservedSystemCPUs, for example "0-1", or cpu in systemReserved.
 # Options, each "true" or "false": full-pcpus-only, strict-cpu-reservation,

@@ -330,7 +330,7 @@ func TestWordsAreHeldToWhatTheySay(t *testing.T) {
 		{"SchedulingGroup", "refused", "", ""},
 		{"HostNetwork", "refused", "", "is not refused"},
 		{"HostNetwork", "told", "", "is not told"},
-		{"HostUsers", "says", `nodeagent/unmet/unmet.go "does not make user namespaces"`, ""},
+		{"HostUsers", "says", `nodeagent/unmet/unmet.go "does not support user namespaces"`, ""},
 		{"HostUsers", "says", `nodeagent/unmet/unmet.go "is done"`, "does not say"},
 		{"HostUsers", "none", "later", "say why"},
 		{"HostUsers", "ignored", "nobody asked for it so far", "is not one of"},
