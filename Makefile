@@ -28,7 +28,7 @@ LDFLAGS := -s -w -X main.version=$(KUBE)+tripod.0.1.0-$(COMMITS) $(STAMP)
 # Tests that need the fleet or the guest are not unit tests.
 UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|bench|benchnode)(/|$$)|/test/upgrade$$')
 
-.PHONY: claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+.PHONY: runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -52,8 +52,8 @@ repo: deb ## apt repository of the packages and of all that they need, in .tripo
 images: deps ## image archives for the demo and the tests, in .tripod/images
 	@images/build $(T)/images
 
-up: repo images ## three hosts, a cluster installed from the packages, an application on it; FAMILIES=ipv6 or dual; PROXY_MODE=iptables
-	@$(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) test/fleet/up.sh
+up: repo images ## three hosts, a cluster installed from the packages, an application on it; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2
+	@$(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) $(if $(RUNTIME),FLEET_RUNTIME=$(RUNTIME)) test/fleet/up.sh
 
 redeploy: repo images ## upgrade the running fleet's packages to this tree
 	@test/fleet/up.sh upgrade
@@ -88,6 +88,11 @@ CLAIMS ?= 110
 claims: up ## pods with claims come and go on one host, and leave nothing; CLAIMS=110
 	@CLAIMS=$(CLAIMS) .ci/gotest claims go test ./test/e2e -count=1 -v -run '^TestNothingIsLeftOfClaims$$' -timeout 120m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
 	@grep -h -E 'round [0-9]' $(T)/logs/claims.log
+
+RUNTIMES ?= 1.7 2
+runtimes: up ## a host goes from Debian's containerd to 1.7 and 2 under its pods: user namespaces, checkpoints; RUNTIMES='1.7 2'
+	@for v in $(RUNTIMES); do test/fleet/runtime build $$v >/dev/null; done
+	@RUNTIMES='$(RUNTIMES)' .ci/gotest runtimes go test ./test/e2e -count=1 -v -run '^TestANodeDoesWhatItsContainerdCan$$' -timeout 45m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
 
 # A step takes about 10 s; STEPS=5 for a short run.
 years: repo images ## a cluster lives for eleven years by a clock that is set on, with no hand on it; STEPS=67 DAYS=60
