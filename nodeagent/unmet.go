@@ -45,6 +45,13 @@ func (a *Agent) groupsPolicy() bool {
 // older noded admitted is not failed for what it would be refused for now.
 func (a *Agent) tellUnmet(p *v1.Pod, refused *refusal) {
 	without := unmet.Told(p)
+	if unmet.Labelled(p) {
+		ctx, cancel := context.WithTimeout(context.Background(), abilitiesTimeout)
+		defer cancel()
+		if !cri.Labels(ctx, a.runtime) {
+			without = append(without, "seLinuxOptions, which need SELinux on the host and enable_selinux in containerd's configuration")
+		}
+	}
 	if refused != nil {
 		without = append(without, refused.message)
 	}

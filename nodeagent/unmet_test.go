@@ -51,6 +51,7 @@ func TestWhatANodeCannotDoIsRefusedOrTold(t *testing.T) {
 	}{
 		"an unsafe sysctl":            {v1.PodSecurityContext{Sysctls: []v1.Sysctl{{Name: "net.core.somaxconn", Value: "1"}}}, false, "SysctlForbidden", `"net.core.somaxconn" not allowlisted`},
 		"strict groups, containerd 1": {v1.PodSecurityContext{SupplementalGroupsPolicy: &strict}, false, "SupplementalGroupsPolicyNotSupported", "SupplementalGroupsPolicy=Strict"},
+		"a label of SELinux":          {v1.PodSecurityContext{SELinuxOptions: &v1.SELinuxOptions{Level: "s0:c1"}}, false, "", "NotEnforced This node runs the pod without what it asks for: seLinuxOptions"},
 		"strict groups, containerd 2": {v1.PodSecurityContext{SupplementalGroupsPolicy: &strict}, true, "", ""},
 	} {
 		for _, upgraded := range []bool{false, true} {

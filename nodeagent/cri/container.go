@@ -3,8 +3,10 @@ package cri
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -91,6 +93,12 @@ var (
 	readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 )
 
+// throttles tell how hot each processor is, and so what others compute on it. Kubernetes masks them too.
+var throttles = sync.OnceValue(func() []string {
+	found, _ := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") // the pattern is well formed
+	return found
+})
+
 func containerSecurity(pod *v1.Pod, c *v1.Container, o ContainerOptions) (*runtimeapi.LinuxContainerSecurityContext, error) {
 	psc, sc := pod.Spec.SecurityContext, c.SecurityContext
 	if psc == nil {
@@ -133,7 +141,7 @@ func containerSecurity(pod *v1.Pod, c *v1.Container, o ContainerOptions) (*runti
 	}
 	out.SelinuxOptions = selinux(first(sc.SELinuxOptions, psc.SELinuxOptions))
 	if sc.ProcMount == nil || *sc.ProcMount == v1.DefaultProcMount {
-		out.MaskedPaths, out.ReadonlyPaths = maskedPaths, readonlyPaths
+		out.MaskedPaths, out.ReadonlyPaths = slices.Concat(maskedPaths, throttles()), readonlyPaths
 	}
 	var otherwise *v1.SeccompProfile
 	if o.Host.SeccompDefault {

@@ -86,6 +86,16 @@ func appArmor(pod *v1.Pod, enabled bool) error {
 	return nil
 }
 
+// Labelled says whether the pod, or a container of it, asks for a label of SELinux.
+func Labelled(pod *v1.Pod) bool {
+	asks := func(o *v1.SELinuxOptions) bool { return o != nil && *o != v1.SELinuxOptions{} }
+	some := pod.Spec.SecurityContext != nil && asks(pod.Spec.SecurityContext.SELinuxOptions)
+	for _, c := range pods.Containers(pod) {
+		some = some || c.SecurityContext != nil && asks(c.SecurityContext.SELinuxOptions)
+	}
+	return some
+}
+
 // UserNamespace returns why a runtime with this status makes no user namespaces by a handler; "" is its default one.
 func UserNamespace(st *runtimeapi.StatusResponse, handler string) error {
 	const cannot = "can't set `spec.hostUsers: false`, "

@@ -34,7 +34,6 @@ var hindrances = []struct {
 	{"it breaks nodes", regexp.MustCompile(`\[Disruptive\]`)},
 	{"the test hosts' kernel has neither an NFS server nor iSCSI", regexp.MustCompile(`\[Driver: (nfs3?|iscsi)\]|\[NFS\]|PersistentVolumes NFS|DynamicProvisioner External`)},
 	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`)},
-	{"Tripod's nodes make no user namespaces", regexp.MustCompile(`\[Feature:UserNamespacesSupport\]`)},
 	{wantsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
 }
 

@@ -84,7 +84,11 @@ func TestAPodHasTheDeviceOfItsClaim(t *testing.T) {
 			"exec", "user", "--", "sh", "-ec", `echo ${CLAIM%-*}; head -c 3 /dev/claimed | wc -c; cat /claimed; id -G`)
 	}
 	hasDevice("at first")
-	says("a hook is refused", "it has a hook (/bin/true); that needs a runtime that does CDI", "get", "pod", "hook", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
+	if strings.Contains(in(t, host, "containerd --version"), " 1.6.") {
+		says("a hook is refused", "it has a hook (/bin/true); that needs a runtime that does CDI", "get", "pod", "hook", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
+	} else {
+		says("a device with a hook is given", "Running", "get", "pod", "hook", "-o", "jsonpath={.status.phase}")
+	}
 
 	if err := cluster.Kill(t.Context(), host); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,20 @@
+package cri
+
+import (
+	"context"
+	"encoding/json"
+
+	kernel "github.com/opencontainers/selinux/go-selinux"
+	internalapi "k8s.io/cri-api/pkg/apis"
+)
+
+// Labels says whether containers get the SELinux labels that they ask for. containerd passes them over, without a word,
+// unless it is set to look at them.
+func Labels(ctx context.Context, rt internalapi.RuntimeService) bool {
+	if !kernel.GetEnabled() {
+		return false
+	}
+	st, err := rt.Status(ctx, true)
+	var config struct{ EnableSelinux bool }
+	return err == nil && json.Unmarshal([]byte(st.GetInfo()["config"]), &config) == nil && config.EnableSelinux
+}
