@@ -97,7 +97,7 @@ func (p *Plugins) Register(ctx context.Context, who plugins.Plugin) error {
 	defer cancel()
 	if c.options, err = c.api.GetDevicePluginOptions(ctx, &api.Empty{}, grpc.WaitForReady(true)); err != nil {
 		c.hangUp()
-		return fmt.Errorf("ask the device plugin of %s at %s for its options: %w", who.Name, who.Endpoint, err)
+		return fmt.Errorf("failed to get device plugin options of %s at %s: %w", who.Name, who.Endpoint, err)
 	}
 	p.Unregister(ctx, who)
 	p.mu.Lock()

@@ -311,8 +311,10 @@ func (m *machine) initialize(cur *Sandbox, initialized bool) (ready, failed bool
 		c := &pod.Spec.InitContainers[i]
 		here := in.In(cur.ID, c.Name)
 		if Restartable(c) {
+			// A sidecar holds up those after it only until it has started once: one that crashes then hides no failure of theirs.
+			passed := initialized || i < reached
 			if here != nil && (here.State == Running || here.State == Unknown) {
-				if initialized || m.started(here) {
+				if passed || m.started(here) {
 					continue
 				}
 				return false, false, nil
@@ -320,7 +322,7 @@ func (m *machine) initialize(cur *Sandbox, initialized bool) (ready, failed bool
 			if a, ok := m.start(cur, c, in.Newest(c.Name)); ok {
 				return false, false, &a
 			}
-			if initialized {
+			if passed {
 				continue
 			}
 			return false, false, nil

@@ -106,6 +106,9 @@ func TestStep(t *testing.T) {
 
 		{"sidecar blocks until started", input(podWith(alwaysP, "s:s", "a"), inst("s", Running, 0, 0)), Wait, "", 0},
 		{"main after the sidecar started", with(input(podWith(alwaysP, "s:s", "a"), inst("s", Running, 0, 0)), func(i *Input) { i.Probes["s0"] = Probe{Started: true} }), StartContainer, "a", 0},
+		{"an init container fails behind a sidecar that backs off", with(input(podWith(never, "s:s", "i:i", "a"), inst("s", Exited, 0, 1), inst("i", Exited, 0, 1)), func(i *Input) {
+			i.Holds = map[string]Hold{"s": {Until: i.Now.Add(time.Minute)}}
+		}), StopSandbox, "", 0},
 		{"dead sidecar is restarted while main runs", input(podWith(never, "s:s", "a"), inst("s", Exited, 0, 0), inst("a", Running, 0, 0)), StartContainer, "s", 1},
 		{"sidecar is stopped when main is done", with(input(podWith(never, "s:s", "a"), inst("s", Running, 0, 0), inst("a", Exited, 0, 0)), func(i *Input) { i.Probes["s0"] = Probe{Started: true} }), StopContainers, "s", 0},
 		{"sidecar that ended after main is not started again", input(podWith(never, "s:s", "a"), inst("s", Exited, 0, 0), inst("a", Exited, 0, 0)), StopSandbox, "", 0},

@@ -247,7 +247,7 @@ func (w *world) start(d Decision) {
 }
 
 // checkOrder: what comes before a container in the spec must have completed,
-// or for sidecars must run, when it is first started in a sandbox.
+// or for sidecars must run unless one after them has, when it is first started in a sandbox.
 func (w *world) checkOrder(d Decision) {
 	if w.everMain[d.SandboxID] {
 		return
@@ -259,6 +259,8 @@ func (w *world) checkOrder(d Decision) {
 		}
 		ok := false
 		for _, k := range w.cs {
+			later := slices.ContainsFunc(w.pod.Spec.InitContainers[i+1:], func(l v1.Container) bool { return l.Name == k.Name })
+			ok = ok || Restartable(c) && later && k.SandboxID == d.SandboxID
 			if k.Name == c.Name && k.SandboxID == d.SandboxID {
 				ok = ok || (Restartable(c) && k.State == Running) || (!Restartable(c) && k.State == Exited && k.ExitCode == 0)
 			}
