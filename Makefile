@@ -164,11 +164,11 @@ bench-scheduling: ## measure the scheduler beside kube-scheduler, on one API ser
 	@echo "building kube-scheduler $(KUBE) (a first build takes minutes)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchscheduling -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
 
-bench-node: up ## measure noded beside upstream's kubelet, on two hosts of the fleet; PART=volumes; .tripod/bench/node.json
+bench-node: up ## measure noded beside upstream's kubelet and kube-proxy, on two hosts of the fleet; PART=pods (rest, volumes); .tripod/bench/node.json
 	@mkdir -p $(T)/bench $(T)/plane
-	@echo "building kubelet $(KUBE) (a first build takes minutes)"
-	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kubelet
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
+	@echo "building kubelet and kube-proxy $(KUBE) (a first build takes minutes)"
+	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kubelet k8s.io/kubernetes/cmd/kube-proxy
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
 
 bench-dataplane: deps ## measure service rules beside kube-proxy, and network policies; PART=services (policies); .tripod/bench/PART.json
 	@mkdir -p $(T)/bench $(T)/plane

@@ -19,21 +19,46 @@ import (
 
 // scale is how much is measured.
 type scale struct {
-	pods   int // one by one, on each node
-	batch  int // of those, that are removed at once: to wait for each would take longer than to measure
-	atOnce int
+	pods int // on each node: at once and at rest; with volumes, one by one
+
+	single, probed int // pods one by one, without and with a readiness probe
+
+	batch  int // pods with volumes that are removed at once: to wait for each would take longer than to measure
+	atOnce int // pods with volumes
+
+	settle        time.Duration // before a node counts as at rest
+	empty, window time.Duration // how long it is watched then, without pods and with them
 }
 
 var (
-	full  = scale{pods: 100, batch: 10, atOnce: 20}
-	smoke = scale{pods: 2, batch: 2, atOnce: 3}
+	// The window has room for one status of the node, which both tell every five minutes.
+	full  = scale{pods: 100, single: 50, probed: 10, batch: 10, atOnce: 20, settle: 30 * time.Second, empty: 2 * time.Minute, window: 5 * time.Minute}
+	smoke = scale{pods: 2, single: 1, probed: 1, batch: 2, atOnce: 3, empty: time.Second / 2, window: time.Second / 2}
 )
+
+// fullScale is full, but for what the environment says.
+func fullScale(t *testing.T) scale {
+	s := full
+	s.pods = load.Number(t, "TRIPOD_BENCH_PODS", s.pods)
+	s.single, s.probed, s.atOnce = min(s.single, s.pods), min(s.probed, s.pods), min(s.atOnce, s.pods)
+	if text := os.Getenv("TRIPOD_BENCH_REST"); text != "" {
+		var err error
+		if s.window, err = time.ParseDuration(text); err != nil || s.window <= 0 {
+			t.Fatalf("TRIPOD_BENCH_REST=%s is no time: write it as 1h or 90s", text)
+		}
+		s.empty, s.settle = min(s.empty, s.window), min(s.settle, s.window)
+	}
+	return s
+}
 
 var (
 	// out is the directory for node.json. Without it nothing is measured beside noded.
 	out     = os.Getenv("TRIPOD_BENCH")
 	cluster access.Cluster
 )
+
+// The hosts that are measured.
+const nodedHost, kubeletHost = 2, 3
 
 func TestMain(m *testing.M) {
 	var err error
@@ -48,6 +73,20 @@ func TestMain(m *testing.M) {
 type node struct {
 	agent string
 	host  int
+
+	agents  []process // noded, or the kubelet and kube-proxy
+	runtime process
+	users   []string // who the agents are to the API
+}
+
+// running is a node whose agents run, as these units.
+func running(t *testing.T, agent string, host int, units ...string) node {
+	t.Helper()
+	n := node{agent: agent, host: host, runtime: unitProcess(t, host, "containerd"), users: []string{"system:node:" + cluster.Host(host)}}
+	for _, u := range units {
+		n.agents = append(n.agents, unitProcess(t, host, u))
+	}
+	return n
 }
 
 func (n node) name() string { return cluster.Host(n.host) }
@@ -62,26 +101,27 @@ type rig struct {
 // TestBench measures when TRIPOD_BENCH names the directory for node.json; else it tries whether each part works.
 func TestBench(t *testing.T) {
 	eventually(t, "the cluster is whole", cluster.Whole)
-	r := &rig{scale: smoke, nodes: []node{{"noded", 2}}}
+	r := &rig{scale: smoke}
 	var err error
 	if r.client, err = cluster.Client(""); err != nil {
 		t.Fatal(err)
 	}
 	if out != "" {
-		r.scale = full
-		r.pods = load.Number(t, "TRIPOD_BENCH_PODS", r.pods)
-		r.atOnce = min(r.atOnce, r.pods)
-		r.nodes = append(r.nodes, node{"kubelet", 3})
-		for _, n := range r.nodes {
-			r.empty(t, n)
+		r.scale = fullScale(t)
+		for _, host := range []int{nodedHost, kubeletHost} {
+			drain(t, host)
+			in(t, host, "systemctl restart containerd noded") // as new as the kubelet will be
 		}
-		r.replace(t, r.nodes[1])
+		r.nodes = []node{r.replace(t, kubeletHost)}
 	}
+	r.nodes = append([]node{running(t, "noded", nodedHost, "noded")}, r.nodes...)
 	var all []figure.Figure
 	for _, part := range []struct {
 		name    string
 		measure func(*testing.T, *rig) []figure.Figure
 	}{
+		{"rest", rest}, // first: the agents have done nothing yet
+		{"pods", pods},
 		{"volumes", volumes},
 	} {
 		t.Run(part.name, func(t *testing.T) {
@@ -100,11 +140,11 @@ func TestBench(t *testing.T) {
 	}
 }
 
-// empty has no pods on a node, nor new ones but those that are sent there, until the test ends.
-func (r *rig) empty(t *testing.T, n node) {
+// drain has no pods on a node, nor new ones but those that are sent there, until the test ends.
+func drain(t *testing.T, host int) {
 	t.Helper()
-	kubectl(t, "drain", n.name(), "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=120s")
-	t.Cleanup(func() { kubectl(t, "uncordon", n.name()) })
+	kubectl(t, "drain", cluster.Host(host), "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=120s")
+	t.Cleanup(func() { kubectl(t, "uncordon", cluster.Host(host)) })
 }
 
 // here sends a pod to a node, also while that is emptied.
@@ -138,6 +178,13 @@ func (r *rig) namespace(t *testing.T) string {
 		return err
 	})
 	return ns.Name
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func kubectl(t *testing.T, args ...string) string {

@@ -3,6 +3,7 @@ package benchnode
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,20 +58,19 @@ done
 systemctl start noded
 `
 
-// replace has the kubelet run a node in the place of its noded, until the test ends. The node has no pods.
-func (r *rig) replace(t *testing.T, n node) {
+// replace has the kubelet and kube-proxy run a node in the place of its noded, until the test ends. The node has no pods.
+func (r *rig) replace(t *testing.T, host int) node {
 	t.Helper()
+	n := node{host: host}
 	fill := strings.NewReplacer("DIR", kubeletFiles, "VIP", cluster.VIP())
 	in(t, n.host, "systemctl stop noded")
 	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("the kubelet's last words:\n%s", in(t, n.host, "journalctl -q --no-pager -o cat -u bench-kubelet -n 40 | cut -c1-400"))
-		}
+		lastWords(t, n, "bench-kubelet")
 		in(t, n.host, fill.Replace(kubeletEnd))
 		eventually(t, "the cluster is whole again", cluster.Whole)
 	})
 	in(t, n.host, fill.Replace(kubeletConfig))
-	copyTo(t, n.host, filepath.Join(cluster.State, "plane", "kubelet"), kubeletFiles+"/kubelet")
+	copyTo(t, n.host, "kubelet")
 	in(t, n.host, fill.Replace("systemd-run -q --unit bench-kubelet -p Delegate=yes -p LimitNOFILE=1048576 DIR/kubelet --config DIR/config.yaml --kubeconfig DIR/kubeconfig"))
 	eventually(t, "the kubelet says that its node is ready", func() error {
 		got, err := r.client.CoreV1().Nodes().Get(t.Context(), n.name(), metav1.GetOptions{})
@@ -84,21 +84,39 @@ func (r *rig) replace(t *testing.T, n node) {
 		}
 		return fmt.Errorf("its conditions are %v", got.Status.Conditions)
 	})
+	proxy := r.proxy(t, n, fill)
+	n = running(t, "kubelet", host, "bench-kubelet", "bench-kube-proxy")
+	n.users = append(n.users, proxy)
+	return n
 }
 
-// copyTo copies a program of this machine to a host.
-func copyTo(t *testing.T, host int, from, to string) {
+// lastWords logs the end of a unit's journal if the test has failed.
+func lastWords(t *testing.T, n node, unit string) {
 	t.Helper()
-	f, err := os.Open(from)
+	if t.Failed() {
+		t.Logf("the last words of %s:\n%s", unit, in(t, n.host, "journalctl -q --no-pager -o cat -n 40 -u "+unit+" | cut -c1-400"))
+	}
+}
+
+// copyTo copies one of upstream's programs to a host.
+func copyTo(t *testing.T, host int, program string) {
+	t.Helper()
+	f, err := os.Open(filepath.Join(cluster.State, "plane", program))
 	if err != nil {
 		t.Fatalf("%v: make bench-node builds it", err)
 	}
 	defer f.Close()
+	write(t, host, kubeletFiles+"/"+program, "755", f)
+}
+
+// write makes a file on a host.
+func write(t *testing.T, host int, path, mode string, content io.Reader) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	c := cluster.Command(ctx, "in", fmt.Sprint(host), "sh", "-c", `cat >"$0" && chmod 755 "$0"`, to)
-	c.Stdin = f
+	c := cluster.Command(ctx, "in", fmt.Sprint(host), "sh", "-c", `umask 077 && cat >"$0" && chmod "$1" "$0"`, path, mode)
+	c.Stdin = content
 	if said, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("copy %s to host %d: %v: %s", from, host, err, said)
+		t.Fatalf("write %s on host %d: %v: %s", path, host, err, said)
 	}
 }

@@ -132,7 +132,7 @@ func (r *rig) start(t *testing.T, w *watcher, n node, ns string, names ...string
 		}
 	}
 	for _, s := range all {
-		seen := w.await(t, s.name)
+		seen := w.await(t, s.name, "runs", func(s seen) time.Time { return s.running })
 		s.bound, s.running = seen.bound.Sub(s.began), seen.running.Sub(s.began)
 	}
 	return all
@@ -231,23 +231,7 @@ func compared(how string, all []starts) []figure.Figure {
 		{"claim to bound pod, the scheduler's part", func(s *start) time.Duration { return s.bound }},
 		{"bound pod to mounted volume", func(s *start) time.Duration { return s.mounted - s.bound }},
 	} {
-		var took [][]time.Duration
-		for _, one := range all {
-			var d []time.Duration
-			for _, s := range one {
-				d = append(d, m.of(s))
-			}
-			took = append(took, d)
-		}
-		name := m.what + ", " + how
-		if len(took) == 1 {
-			figures = append(figures, figure.Latency(name, took[0])...)
-			continue
-		}
-		for _, q := range []float64{0.5, 0.99} {
-			figures = append(figures, figure.Less(fmt.Sprintf("%s, p%.0f", name, 100*q), "ms",
-				figure.Milliseconds(figure.Quantile(took[0], q)), figure.Milliseconds(figure.Quantile(took[1], q))))
-		}
+		figures = append(figures, quantiles(m.what+", "+how, all, m.of)...)
 	}
 	return figures
 }

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 	watchtools "k8s.io/client-go/tools/watch"
 )
@@ -21,8 +22,8 @@ type watcher struct {
 }
 
 type seen struct {
-	bound, running time.Time
-	failed         string
+	bound, running, ready, gone time.Time
+	failed                      string
 }
 
 // watch begins to watch a namespace, until the part ends.
@@ -41,7 +42,7 @@ func (r *rig) watch(t *testing.T, ns string) *watcher {
 	go func() {
 		for e := range events.ResultChan() {
 			if p, is := e.Object.(*corev1.Pod); is {
-				w.saw(p, time.Now())
+				w.saw(p, e.Type == watch.Deleted, time.Now())
 			}
 		}
 		w.mu.Lock()
@@ -51,7 +52,7 @@ func (r *rig) watch(t *testing.T, ns string) *watcher {
 	return w
 }
 
-func (w *watcher) saw(p *corev1.Pod, now time.Time) {
+func (w *watcher) saw(p *corev1.Pod, gone bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.seen[p.Name]
@@ -61,17 +62,25 @@ func (w *watcher) saw(p *corev1.Pod, now time.Time) {
 	if s.running.IsZero() && p.Status.Phase == corev1.PodRunning {
 		s.running = now
 	}
-	if p.Status.Phase == corev1.PodFailed {
+	for _, c := range p.Status.Conditions {
+		if s.ready.IsZero() && c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue {
+			s.ready = now
+		}
+	}
+	if gone {
+		s.gone = now
+	}
+	if p.Status.Phase == corev1.PodFailed && p.DeletionTimestamp == nil {
 		s.failed = fmt.Sprintf("pod %s failed: %s %s", p.Name, p.Status.Reason, p.Status.Message)
 	}
 	w.seen[p.Name] = s
 }
 
-// await waits until a pod runs.
-func (w *watcher) await(t *testing.T, pod string) seen {
+// await waits until something has been seen of a pod.
+func (w *watcher) await(t *testing.T, pod, what string, when func(seen) time.Time) seen {
 	t.Helper()
 	var s seen
-	eventually(t, "pod "+pod+" runs", func() error {
+	eventually(t, "pod "+pod+" "+what, func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		s = w.seen[pod]
@@ -80,8 +89,8 @@ func (w *watcher) await(t *testing.T, pod string) seen {
 			t.Fatal(s.failed)
 		case w.ended:
 			t.Fatal("the watch ended")
-		case s.running.IsZero():
-			return errors.New("it does not")
+		case when(s).IsZero():
+			return errors.New("not yet")
 		}
 		return nil
 	})

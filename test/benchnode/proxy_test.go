@@ -1,0 +1,65 @@
+package benchnode
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	authenticationv1 "k8s.io/api/authentication/v1"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// proxyStart runs kube-proxy with its defaults. The size of the table of connections is this machine's, not a host's to set.
+const proxyStart = `
+cd DIR
+cat >proxy.kubeconfig <<END
+apiVersion: v1
+kind: Config
+clusters: [{name: c, cluster: {server: "https://VIP:6443", certificate-authority: /var/lib/noded/ca.crt}}]
+users: [{name: u, user: {tokenFile: DIR/proxy.token}}]
+contexts: [{name: x, context: {cluster: c, user: u}}]
+current-context: x
+END
+systemd-run -q --unit bench-kube-proxy DIR/kube-proxy --kubeconfig DIR/proxy.kubeconfig --proxy-mode nftables --conntrack-max-per-core 0
+`
+
+const proxyEnd = `
+systemctl stop bench-kube-proxy || :
+systemctl reset-failed bench-kube-proxy || :
+for f in ip ip6; do nft delete table $f kube-proxy || :; done
+`
+
+// proxy runs kube-proxy on the kubelet's host until the test ends, and returns who it is to the API.
+func (r *rig) proxy(t *testing.T, n node, fill *strings.Replacer) (user string) {
+	t.Helper()
+	ns := r.namespace(t)
+	account, err := r.client.CoreV1().ServiceAccounts(ns).Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "kube-proxy"}}, metav1.CreateOptions{})
+	must(t, err)
+	bindings := r.client.RbacV1().ClusterRoleBindings()
+	_, err = bindings.Create(t.Context(), &rbacv1.ClusterRoleBinding{
+		ObjectMeta: metav1.ObjectMeta{Name: ns},
+		RoleRef:    rbacv1.RoleRef{Kind: "ClusterRole", Name: "system:node-proxier"},
+		Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: ns, Name: account.Name}},
+	}, metav1.CreateOptions{})
+	must(t, err)
+	t.Cleanup(func() { must(t, bindings.Delete(context.Background(), ns, metav1.DeleteOptions{})) })
+	day := int64(24 * 3600)
+	token, err := r.client.CoreV1().ServiceAccounts(ns).CreateToken(t.Context(), account.Name,
+		&authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &day}}, metav1.CreateOptions{})
+	must(t, err)
+	write(t, n.host, kubeletFiles+"/proxy.token", "600", strings.NewReader(token.Status.Token))
+	copyTo(t, n.host, "kube-proxy")
+
+	t.Cleanup(func() {
+		lastWords(t, n, "bench-kube-proxy")
+		in(t, n.host, proxyEnd)
+	})
+	in(t, n.host, fill.Replace(proxyStart))
+	eventually(t, "kube-proxy has written the rules of the API's Service", func() error {
+		_, err := cluster.Script(n.host, "nft list ruleset | grep -q 'chain service-.*default/kubernetes/tcp/https'")
+		return err
+	})
+	return "system:serviceaccount:" + ns + ":" + account.Name
+}
