@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,35 +36,61 @@ type Manager struct {
 	mu   sync.Mutex
 	want map[types.UID]*v1.Pod // pod with the status it shall have
 	have map[types.UID]*v1.Pod // pod as the API last told
-	// kept is what the API made of a status when it left out some of it, as it
-	// does for features that are off there. To send that again changes nothing.
-	kept map[types.UID]answer
+	base map[types.UID]*v1.Pod // pod from which want's status was made
+	last map[types.UID]answer
 }
 
+// answer is what became of the status that was sent last.
 type answer struct {
-	sent    v1.PodStatus
-	version string // of the pod with what was kept of it
+	sent     v1.PodStatus
+	from, to string // versions of the pod: that it was made from, and with it
+	// partly: the API left out some of it, as it does for features that are off there.
+	partly bool
+}
+
+// has says whether to send a status of pod would change nothing, since just that was sent.
+func (a answer) has(pod *v1.Pod, st v1.PodStatus) bool {
+	v := pod.ResourceVersion
+	return (v != "" && v == a.from || a.partly && v == a.to) && Equal(a.sent, st)
 }
 
 // NewManager makes a Manager. sent is called with what the API answered, from
 // the manager's goroutines.
 func NewManager(client kubernetes.Interface, log *slog.Logger, sent func(*v1.Pod)) *Manager {
-	return &Manager{client: client, log: log, sent: sent, want: map[types.UID]*v1.Pod{}, have: map[types.UID]*v1.Pod{}, kept: map[types.UID]answer{},
+	return &Manager{client: client, log: log, sent: sent, want: map[types.UID]*v1.Pod{}, have: map[types.UID]*v1.Pod{}, base: map[types.UID]*v1.Pod{}, last: map[types.UID]answer{},
 		queue: workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[types.UID](200*time.Millisecond, 10*time.Second))}
 }
 
 // Set wants pod to have the given status. pod is as the API last told.
 func (m *Manager) Set(pod *v1.Pod, st v1.PodStatus) {
-	w := pod.DeepCopy()
+	w := *pod
 	w.Status = st
 	m.mu.Lock()
-	m.want[pod.UID] = w
-	m.have[pod.UID] = pod
-	k, ok := m.kept[pod.UID]
+	if before := m.want[pod.UID]; before != nil {
+		w.Status = keepTimes(st, pod.Status, before.Status, m.base[pod.UID].Status)
+	}
+	m.want[pod.UID], m.have[pod.UID], m.base[pod.UID] = &w, pod, pod
+	last := m.last[pod.UID]
 	m.mu.Unlock()
-	if !Equal(pod.Status, st) && !(ok && k.version == pod.ResourceVersion && Equal(k.sent, st)) {
+	if !Equal(pod.Status, w.Status) && !last.has(pod, w.Status) {
 		m.queue.Add(pod.UID)
 	}
+}
+
+// keepTimes gives st, made from base, the times of what was news already in the status before it, made from older. Until
+// the API has answered, each look at the pod takes it for news again, and a second later that would be another write.
+func keepTimes(st, base, before, older v1.PodStatus) v1.PodStatus {
+	if base.StartTime == nil && before.StartTime != nil {
+		st.StartTime = before.StartTime
+	}
+	st.Conditions = slices.Clone(st.Conditions)
+	for i, c := range st.Conditions {
+		same := func(o v1.PodCondition) bool { return o.Type == c.Type && o.Status == c.Status }
+		if k := slices.IndexFunc(before.Conditions, same); k >= 0 && !slices.ContainsFunc(base.Conditions, same) && !slices.ContainsFunc(older.Conditions, same) {
+			st.Conditions[i].LastTransitionTime = before.Conditions[k].LastTransitionTime
+		}
+	}
+	return st
 }
 
 // Equal says whether two statuses are the same to the API.
@@ -75,7 +102,8 @@ func (m *Manager) Forget(uid types.UID) {
 	defer m.mu.Unlock()
 	delete(m.want, uid)
 	delete(m.have, uid)
-	delete(m.kept, uid)
+	delete(m.base, uid)
+	delete(m.last, uid)
 }
 
 // Run sends until ctx ends.
@@ -107,9 +135,9 @@ func (m *Manager) Run(ctx context.Context) {
 // holds. A pod that is gone, or another of the same name, is not an error.
 func (m *Manager) Flush(ctx context.Context, uid types.UID) error {
 	m.mu.Lock()
-	want, have := m.want[uid], m.have[uid]
+	want, have, last := m.want[uid], m.have[uid], m.last[uid]
 	m.mu.Unlock()
-	if want == nil || Equal(have.Status, want.Status) {
+	if want == nil || Equal(have.Status, want.Status) || last.has(want, want.Status) {
 		return nil
 	}
 	patch, err := patchOf(have, want)
@@ -126,13 +154,13 @@ func (m *Manager) Flush(ctx context.Context, uid types.UID) error {
 	if err != nil {
 		return fmt.Errorf("status of pod %s/%s: %w", want.Namespace, want.Name, err)
 	}
+	got.ManagedFields = nil // nobody here reads them
 	m.mu.Lock()
 	if m.have[uid] == have {
 		m.have[uid] = got
 	}
-	delete(m.kept, uid)
-	if !Equal(got.Status, want.Status) {
-		m.kept[uid] = answer{want.Status, got.ResourceVersion}
+	if m.want[uid] != nil { // else it was forgotten meanwhile
+		m.last[uid] = answer{want.Status, want.ResourceVersion, got.ResourceVersion, !Equal(got.Status, want.Status)}
 	}
 	m.mu.Unlock()
 	if m.sent != nil {

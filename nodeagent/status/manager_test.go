@@ -1,0 +1,46 @@
+package status
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes/fake"
+)
+
+func TestALookBeforeTheAPIsAnswerIsNoSecondWrite(t *testing.T) {
+	p, now := pod(v1.RestartPolicyAlways), time.Now()
+	p.ResourceVersion = "7"
+	c := fake.NewClientset(p)
+	m := NewManager(c, slog.New(slog.DiscardHandler), nil)
+	for i := range 3 {
+		m.Set(p, Compute(Input{Pod: p, Now: now.Add(time.Duration(i) * time.Second)}))
+		if err := m.Flush(t.Context(), p.UID); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := len(c.Actions()); n != 1 {
+		t.Errorf("%d writes", n)
+	}
+}
+
+func TestAConditionThatAnotherTurnedIsTurnedBackWithANewTime(t *testing.T) {
+	p, now := pod(v1.RestartPolicyAlways), time.Now().Truncate(time.Second)
+	p.ResourceVersion, p.Status = "7", Compute(Input{Pod: p, Now: now})
+	m := NewManager(fake.NewClientset(p), slog.New(slog.DiscardHandler), nil)
+	m.Set(p, p.Status)
+
+	turned, later := p.DeepCopy(), now.Add(time.Minute)
+	turned.ResourceVersion = "8"
+	SetCondition(&turned.Status, v1.PodCondition{Type: v1.PodScheduled, Status: v1.ConditionFalse}, now)
+	m.Set(turned, Compute(Input{Pod: turned, Now: later}))
+	for _, c := range m.want[p.UID].Status.Conditions {
+		if c.LastTransitionTime.Time.Equal(later) != (c.Type == v1.PodScheduled) {
+			t.Errorf("%s since %v", c.Type, c.LastTransitionTime)
+		}
+	}
+	if m.queue.Len() != 1 {
+		t.Error("it is not to be sent")
+	}
+}
