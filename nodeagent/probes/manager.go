@@ -61,6 +61,7 @@ type Manager struct {
 type instance struct {
 	cancel  context.CancelFunc
 	relieve context.CancelFunc // ends the probes that would restart the container
+	started chan struct{}      // closed when the startup probe succeeds
 	state   State
 }
 
@@ -90,7 +91,7 @@ func (m *Manager) Sync(ctx context.Context, pod *v1.Pod, ip string, running []In
 		c := r.Container
 		ictx, cancel := context.WithCancel(ctx)
 		rctx, relieve := context.WithCancel(ictx)
-		in := &instance{cancel: cancel, relieve: relieve, state: State{Started: c.StartupProbe == nil || r.WasStarted, Ready: c.ReadinessProbe == nil || r.WasReady}}
+		in := &instance{cancel: cancel, relieve: relieve, started: make(chan struct{}), state: State{Started: c.StartupProbe == nil || r.WasStarted, Ready: c.ReadinessProbe == nil || r.WasReady}}
 		have[r.ID] = in
 		t := Target{ContainerID: r.ID, Container: c, PodIP: ip}
 		if !in.state.Started && !terminating {
@@ -157,6 +158,18 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 	timer := time.NewTimer(max(first, 0))
 	defer timer.Stop()
 	c := counter{probe: p}
+	var eager eagerness
+	if state := m.state(in); k == Readiness {
+		eager = newEagerness(p, since.Add(time.Duration(p.InitialDelaySeconds)*time.Second), period, state.Ready)
+		if !state.Started {
+			select {
+			case <-ctx.Done():
+				return
+			case <-in.started:
+			}
+			eager.from(time.Now())
+		}
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -164,7 +177,7 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 		case <-timer.C:
 		}
 		timer.Reset(period)
-		if k != Startup && !m.started(in) {
+		if k != Startup && !m.state(in).Started {
 			// Looked at again soon after the startup probe succeeds.
 			timer.Reset(min(period, time.Second))
 			continue
@@ -175,7 +188,11 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 			return
 		}
 		tally.note(res, time.Since(began))
-		if res != Success && msg != "" && m.Tell != nil {
+		next, extra := eager.after(res, began)
+		if next > 0 {
+			timer.Reset(next)
+		}
+		if res != Success && msg != "" && m.Tell != nil && !extra {
 			m.Tell(pod, k, res, msg)
 		}
 		if res == Warning {
@@ -194,10 +211,10 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 	}
 }
 
-func (m *Manager) started(in *instance) bool {
+func (m *Manager) state(in *instance) State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return in.state.Started
+	return in.state
 }
 
 func (m *Manager) apply(in *instance, k Kind, good bool, p *v1.Probe, msg string) bool {
@@ -207,6 +224,9 @@ func (m *Manager) apply(in *instance, k Kind, good bool, p *v1.Probe, msg string
 	switch k {
 	case Startup:
 		in.state.Started, in.state.StartupFailed = good, !good
+		if good {
+			close(in.started)
+		}
 	case Liveness:
 		in.state.LivenessFailed = !good
 	case Readiness:

@@ -43,7 +43,7 @@ func TestProbesAreCountedOverRestartsUntilThePodGoes(t *testing.T) {
 		pod := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "u"}}
 		c := &v1.Container{Name: "main", ReadinessProbe: &v1.Probe{PeriodSeconds: 10, ProbeHandler: v1.ProbeHandler{Exec: &v1.ExecAction{Command: []string{"x"}}}}}
 		for id, lives := range map[string]time.Duration{"first": 15 * time.Second, "second": 25 * time.Second} {
-			m.Sync(t.Context(), pod, "", []Instance{{ID: id, Container: c, StartedAt: time.Now()}}, false)
+			m.Sync(t.Context(), pod, "", []Instance{{ID: id, Container: c, StartedAt: time.Now(), WasReady: true}}, false)
 			time.Sleep(lives)
 			m.Sync(t.Context(), pod, "", nil, false)
 		}
