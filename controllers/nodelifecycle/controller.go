@@ -151,9 +151,25 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 		next = min(next, wait)
 	}
 	if readiness(node) != corev1.ConditionTrue {
-		err = c.markPods(ctx, node)
+		return next, c.markPods(ctx, node)
 	}
-	return next, err
+	return next, c.tellGrace(ctx, node)
+}
+
+// lostAfterAnnotation is on the nodes that want to know how long they may be silent.
+const lostAfterAnnotation = "tripod.dev/lost-after"
+
+// tellGrace answers such a node, which renews its Lease the less often for it.
+func (c *controller) tellGrace(ctx context.Context, n *corev1.Node) error {
+	if told, asks := n.Annotations[lostAfterAnnotation]; !asks || told == c.grace.String() {
+		return nil
+	}
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, lostAfterAnnotation, c.grace)
+	_, err := c.client.CoreV1().Nodes().Patch(ctx, n.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("tell node %s how long it may be silent: %w", n.Name, err)
+	}
+	return nil
 }
 
 // watchSilence writes the Unknown conditions once the node has been silent for

@@ -4,8 +4,9 @@
 // Reads nodes, their Leases in kube-node-lease, and pods. Writes node conditions
 // (to Unknown, when a node has been silent for the grace period), node taints
 // that follow from conditions, and the Ready condition of pods on nodes that are
-// not ready, so that Services drop them at once. It deletes no pod: that is
-// tainteviction's, by the NoExecute taints.
+// not ready, so that Services drop them at once; and the grace period into the
+// annotation tripod.dev/lost-after of nodes that have it. It deletes no pod: that
+// is tainteviction's, by the NoExecute taints.
 //
 // A node's silence is measured on this process's clock, from the last event of
 // its Lease or of a heartbeat in its conditions; clocks of nodes do not matter.

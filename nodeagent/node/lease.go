@@ -18,8 +18,19 @@ const (
 	renewTimeout = 5 * time.Second
 )
 
+// lostAfterAnnotation says after how long a silence the control plane gives the node up. The node asks by an empty one;
+// controllers/nodelifecycle answers.
+const lostAfterAnnotation = "tripod.dev/lost-after"
+
+// patient says whether the control plane is known to wait for as long as the Lease lasts.
+func (m *Manager) patient() bool {
+	grace, err := time.ParseDuration(m.Node().Annotations[lostAfterAnnotation])
+	return err == nil && grace >= leaseSeconds*time.Second
+}
+
 // renewLease renews the node's Lease until ctx ends. A renewal that failed is
-// tried again soon: three lost in a row would make the node look dead.
+// tried again soon. Where the control plane is patient every other one is left
+// out, which leaves time for three that get no answer (docs/decisions/0026).
 func (m *Manager) renewLease(ctx context.Context) {
 	var held *coordinationv1.Lease
 	for {
@@ -34,6 +45,9 @@ func (m *Manager) renewLease(ctx context.Context) {
 		}
 		held = l
 		if !sleep(ctx, next) {
+			return
+		}
+		if err == nil && m.patient() && !sleep(ctx, renewEvery) {
 			return
 		}
 	}

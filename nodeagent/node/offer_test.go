@@ -46,7 +46,7 @@ func TestAHostThatIsInstalledAnewKnowsWhatWasAPlugins(t *testing.T) {
 	has = v1.ResourceList{"b/nic": resource.MustParse("1"), "a/gpu": resource.MustParse("8")}
 	start()
 	has = nil
-	if n := start(); fmt.Sprint(told) != "[a/gpu b/nic]" || len(n.Annotations) != 1 {
+	if n := start(); fmt.Sprint(told) != "[a/gpu b/nic]" || len(n.Annotations) != 2 {
 		t.Errorf("it is told of %v, and the Node's annotations are %v", told, n.Annotations)
 	}
 	if start(); told != nil {
