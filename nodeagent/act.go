@@ -179,7 +179,7 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 		return "", err
 	}
 	living, cancel := w.whilePodLives(ctx)
-	done, err := w.a.turns.take(living)
+	done, err := w.a.boxTurns.take(living)
 	cancel()
 	if err != nil {
 		return "", err

@@ -57,7 +57,9 @@ type podCgroups interface {
 type Agent struct {
 	cfg         Config
 	runtime     *cri.Client
-	turns       turns
+	ends        *ends
+	turns       turns // of containers
+	boxTurns    turns // of sandboxes
 	cgroups     podCgroups
 	parts       parts.List       // what containers get beside their image
 	volumes     *volumes.Manager // the first of parts, which has the pods' directories
@@ -84,7 +86,11 @@ type Agent struct {
 	closing    atomic.Bool // the host shuts down
 	listed     atomic.Bool // the API has told which pods there are
 
-	misshared bool // told; for the sync loop alone
+	stirred atomic.Bool // a worker was woken since the host was last shared out
+
+	// For the sync loop alone.
+	sharedAt  time.Time
+	misshared bool // told
 
 	garbage   *images.Collector
 	diskShort atomic.Bool
@@ -113,7 +119,7 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{cfg: cfg, pods: newPodCache(), disks: newDiskUse(), settle: settleAfter, turns: newTurns(), objects: newObjects(cfg.Client), workers: map[types.UID]*worker{}, reborn: map[types.UID]*v1.Pod{}}
+	a := &Agent{cfg: cfg, pods: newPodCache(), disks: newDiskUse(), settle: settleAfter, ends: newEnds(), turns: newTurns(), boxTurns: newTurns(), objects: newObjects(cfg.Client), workers: map[types.UID]*worker{}, reborn: map[types.UID]*v1.Pod{}}
 	a.metrics = newMetrics()
 	if a.runtime, err = cri.Dial(cfg.CRIEndpoint, a.metrics.countCalls()); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
@@ -202,6 +208,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			a.goAlone(ctx, last)
 		}
 	})
+	wg.Go(func() { a.ends.listen(ctx, a.runtime.Conn(), a.cfg.SyncInterval) })
 	wg.Go(func() { a.keepHouse(ctx) })
 	wg.Go(func() { a.watchDisks(ctx) })
 	wg.Go(func() { a.watchPressure(ctx, v1.NodeMemoryPressure, memoryPace) })
@@ -246,6 +253,7 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 	}
 	podFactory := informers.NewSharedInformerFactoryWithOptions(a.cfg.Client, 0, own("spec.nodeName"))
 	podInformer := podFactory.Core().V1().Pods().Informer()
+	_ = podInformer.SetTransform(slimPod) // fails only for one that runs
 	reg, err := podInformer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    func(o any) { a.podTold(o.(*v1.Pod)) },
 		UpdateFunc: func(_, o any) { a.podTold(o.(*v1.Pod)) },
@@ -284,6 +292,14 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 		}
 	})
 	return reg.HasSynced
+}
+
+// slimPod drops what nobody here reads, and is a third of a pod.
+func slimPod(o any) (any, error) {
+	if p, ok := o.(*v1.Pod); ok {
+		p.ManagedFields = nil
+	}
+	return o, nil
 }
 
 func (a *Agent) servicesKnown() bool { return a.cfg.Services.Informer().HasSynced() }

@@ -71,7 +71,7 @@ type Config struct {
 	ResolvConf    string   // default /etc/resolv.conf, or systemd-resolved's own file where that is a stub
 
 	DaemonPort   int32         // default 10250: the port of the node's API, told in the Node's status
-	SyncInterval time.Duration // default 1 s: how often CRI is listed
+	SyncInterval time.Duration // default 1 s: how often static pods are looked for, and CRI is listed where it tells of no ends
 	Sysctls      []string      // that pods may set beside the safe ones: see unmet.AllowSysctls
 	MaxPods      int           // default 110, unless Capacity has pods
 

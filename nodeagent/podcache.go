@@ -42,7 +42,7 @@ func (c *podCache) get(uid types.UID) *v1.Pod {
 	return nil
 }
 
-// told stores what the API told of a pod; older news than what is held is
+// told stores what the API told of a pod; what is no newer than what is held is
 // dropped. It returns what is held then.
 func (c *podCache) told(p *v1.Pod) *v1.Pod {
 	c.mu.Lock()
@@ -52,13 +52,11 @@ func (c *podCache) told(p *v1.Pod) *v1.Pod {
 		c.byID[p.UID] = &podEntry{api: p, view: p}
 		return p
 	}
-	if older(p, e.api) {
+	if older(p, e.api) || p.ResourceVersion != "" && p.ResourceVersion == e.api.ResourceVersion {
 		return e.api
 	}
 	e.api = p
-	view := p.DeepCopy()
-	view.Status = e.view.Status
-	e.view = view
+	e.view = withStatus(p, e.view.Status)
 	return p
 }
 
@@ -75,10 +73,15 @@ func (c *podCache) computed(uid types.UID, st v1.PodStatus) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.byID[uid]; e != nil {
-		view := e.api.DeepCopy()
-		view.Status = st
-		e.view = view
+		e.view = withStatus(e.api, st)
 	}
+}
+
+// withStatus shares all else with p.
+func withStatus(p *v1.Pod, st v1.PodStatus) *v1.Pod {
+	view := *p
+	view.Status = st
+	return &view
 }
 
 func (c *podCache) drop(uid types.UID) {

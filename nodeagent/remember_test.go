@@ -28,7 +28,7 @@ func TestANodeWithoutPeersRunsItsLastPodsUntilOneAnswers(t *testing.T) {
 		n.tell(p)
 	}
 	ended = ended.DeepCopy()
-	ended.DeletionTimestamp = new(metav1.Now())
+	ended.DeletionTimestamp, ended.ResourceVersion = new(metav1.Now()), "101"
 	n.podTold(ended)
 	n.workers[ended.UID].remember(n.workers[ended.UID].snapshot())
 

@@ -28,14 +28,15 @@ const (
 // worker carries out the transitions of one pod. One goroutine runs it; what
 // takes long runs aside and wakes it.
 type worker struct {
-	a    *Agent
-	ref  cri.Ref
-	log  *slog.Logger
-	wake chan struct{}
-	obs  *cri.Observer
-	wg   sync.WaitGroup     // operations aside
-	life context.Context    // of the pod: ends when the pod is to end
-	over context.CancelFunc // ends life
+	a     *Agent
+	ref   cri.Ref
+	log   *slog.Logger
+	wake  chan struct{}
+	fresh chan struct{} // a refresh of volumes is over
+	obs   *cri.Observer
+	wg    sync.WaitGroup     // operations aside
+	life  context.Context    // of the pod: ends when the pod is to end
+	over  context.CancelFunc // ends life
 
 	mu    sync.Mutex
 	pod   *v1.Pod // as the API last told; nil when it never did
@@ -71,7 +72,7 @@ type worker struct {
 func newWorker(a *Agent, ref cri.Ref) *worker {
 	life, over := context.WithCancel(context.Background())
 	w := &worker{
-		a: a, ref: ref, life: life, over: over, wake: make(chan struct{}, 1), obs: cri.NewObserver(a.runtime, ref.UID, a.cfg.NodeIPs[0].Is6()),
+		a: a, ref: ref, life: life, over: over, wake: make(chan struct{}, 1), fresh: make(chan struct{}, 1), obs: cri.NewObserver(a.runtime, ref.UID, a.cfg.NodeIPs[0].Is6()),
 		log: a.cfg.Logger.With("pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID),
 		known: pods.Input{
 			StoppedBoxes: map[string]bool{}, ImageReady: map[string]bool{}, Pulling: map[string]bool{}, Starting: map[string]bool{},
@@ -86,6 +87,7 @@ func newWorker(a *Agent, ref cri.Ref) *worker {
 }
 
 func (w *worker) poke() {
+	w.a.stirred.Store(true)
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -95,6 +97,10 @@ func (w *worker) poke() {
 // told takes what the API told of the pod.
 func (w *worker) told(pod *v1.Pod) {
 	w.mu.Lock()
+	if w.pod == pod { // each status that was sent comes back twice: as the answer, and by the watch
+		w.mu.Unlock()
+		return
+	}
 	changed := w.pod != nil && (!maps.Equal(w.pod.Labels, pod.Labels) || !maps.Equal(w.pod.Annotations, pod.Annotations))
 	if start := pod.Status.StartTime; start != nil && w.active.IsZero() {
 		w.active = w.activeSince(start.Time)
@@ -228,24 +234,46 @@ func (w *worker) run(ctx context.Context) bool {
 				timer = time.After(d)
 			}
 		}
+		if !w.rest(ctx, timer) {
+			return false
+		}
+	}
+}
+
+// rest waits until there is a reason to look at the pod again; false: ctx has ended. That volumes are to be brought up
+// to date is none.
+func (w *worker) rest(ctx context.Context, timer <-chan time.Time) bool {
+	for {
+		var refresh <-chan time.Time
+		if at, ok := w.nextRefresh(); ok {
+			refresh = time.After(time.Until(at))
+		}
 		select {
 		case <-ctx.Done():
 			return false
 		case <-w.wake:
+			return true
 		case <-timer:
+			return true
+		case <-refresh:
+			w.refreshVolumes(ctx)
+		case <-w.fresh:
 		}
 	}
+}
+
+// nextRefresh is when the pod's volumes are to be brought up to date; false: they are not, or that is under way.
+func (w *worker) nextRefresh() (time.Time, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p := w.pod
+	return w.refreshed.Add(refreshEvery), p != nil && !w.gone && w.stop == nil && w.known.Prepared && !w.refresh && !pods.Terminal(p) && w.a.parts.Refreshable(p)
 }
 
 // nextWake is how long to sleep when nothing happens; 0: for good.
 func (w *worker) nextWake(until time.Time) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.pod != nil && w.stop == nil && w.known.Prepared && w.a.parts.Refreshable(w.pod) && !pods.Terminal(w.pod) {
-		if r := w.refreshed.Add(refreshEvery); until.IsZero() || r.Before(until) {
-			until = r
-		}
-	}
 	if d := w.deadline(); !d.IsZero() && (until.IsZero() || d.Before(until)) {
 		until = d
 	}
@@ -417,17 +445,13 @@ func (w *worker) tellAgain(container string) bool {
 
 // refreshVolumes brings volumes up to date, aside, when it is time.
 func (w *worker) refreshVolumes(ctx context.Context) {
-	w.mu.Lock()
-	pod := w.pod
-	due := pod != nil && !w.gone && w.stop == nil && w.known.Prepared && !w.refresh && !pods.Terminal(pod) &&
-		w.a.parts.Refreshable(pod) && time.Since(w.refreshed) >= refreshEvery
-	w.refresh = w.refresh || due
-	w.mu.Unlock()
-	if !due {
+	if at, ok := w.nextRefresh(); !ok || time.Now().Before(at) {
 		return
 	}
+	var pod *v1.Pod
+	w.lock(func() { pod, w.refresh = w.pod, true })
 	pod, _, _ = w.a.allocations.of(pod)
-	w.aside(func() {
+	w.wg.Go(func() {
 		if err := w.a.parts.Refresh(ctx, pod); err != nil && ctx.Err() == nil {
 			w.log.Warn("volumes not brought up to date", "err", err)
 			w.warn(pod, "FailedMount", err.Error())
@@ -436,6 +460,10 @@ func (w *worker) refreshVolumes(ctx context.Context) {
 		// Not all pods of a node at the same moment.
 		w.refreshed, w.refresh = time.Now().Add(-time.Duration(rand.Int64N(int64(refreshEvery/4)))), false
 		w.mu.Unlock()
+		select {
+		case w.fresh <- struct{}{}:
+		default:
+		}
 	})
 }
 
