@@ -8,6 +8,10 @@ import (
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 )
 
+// calmLineEvery is how often the line of `systemctl status` is made anew while it tells of no problem: for that the
+// configuration is read, and checked against the host.
+const calmLineEvery = 30 * time.Second
+
 // notify tells systemd when noded is ready (its sync loop turns), how it is, and
 // that it lives. The watchdog hears of the sync loop alone: a restart mends a
 // stuck loop, but neither the API nor the runtime.
@@ -23,6 +27,7 @@ func (d *daemon) notify(ctx context.Context) {
 	t := time.NewTicker(250 * time.Millisecond)
 	defer t.Stop()
 	ready, last := false, ""
+	var calm time.Time // when the line last had no problem
 	for {
 		if err := d.agent.Healthy(); err == nil {
 			if !ready {
@@ -36,9 +41,15 @@ func (d *daemon) notify(ctx context.Context) {
 		} else if ready {
 			d.log.Error("the watchdog is not fed", "err", err)
 		}
-		if s := d.summaryLine(); s != last {
-			last = s
-			_, _ = systemd.SdNotify(false, "STATUS="+s)
+		if time.Since(calm) >= calmLineEvery {
+			s, well := d.summaryLine()
+			if well {
+				calm = time.Now()
+			}
+			if s != last {
+				last = s
+				_, _ = systemd.SdNotify(false, "STATUS="+s)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -53,11 +64,11 @@ func notifyStopping() {
 }
 
 // summaryLine is what `systemctl status` shows.
-func (d *daemon) summaryLine() string {
+func (d *daemon) summaryLine() (line string, well bool) {
 	s := d.status()
-	line := fmt.Sprintf("node %s, %d pods, API %s, services by %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
+	line = fmt.Sprintf("node %s, %d pods, API %s, services by %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
 	if p := s.Problems(time.Now()); len(p) > 0 {
-		line += "; " + p[0]
+		return line + "; " + p[0], false
 	}
-	return line
+	return line, true
 }

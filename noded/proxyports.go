@@ -35,20 +35,24 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 	status := &proxyPort{key: "proxy.statusPort", host: "127.0.0.1", handler: mux}
 	defer health.close()
 	defer status.close()
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
+		var again <-chan time.Time
 		cfg := d.config().Proxy
 		for p, port := range map[*proxyPort]int{health: cfg.HealthPort, status: cfg.StatusPort} {
 			told := p.port == port
-			if err := p.open(port); err != nil && !told {
+			err := p.open(port)
+			if err != nil {
+				again = time.After(time.Second)
+			}
+			if err != nil && !told {
 				d.log.Warn("a port is not served until it is free: find who has it with `ss -ltnp`, or set the key to another port or to 0", "key", p.key, "err", err)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-again:
+		case <-d.reloaded:
 		}
 	}
 }

@@ -54,6 +54,10 @@ func (d *daemon) setProxy(next config.Config) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.cfg.Proxy, d.cfg.LogLevel = next.Proxy, next.LogLevel
+	select {
+	case d.reloaded <- struct{}{}:
+	default:
+	}
 }
 
 func samePlane(a, b config.Proxy) bool {

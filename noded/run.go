@@ -70,8 +70,9 @@ type daemon struct {
 	log   *slog.Logger
 	level *slog.LevelVar
 
-	mu  sync.Mutex
-	cfg config.Config
+	mu       sync.Mutex
+	cfg      config.Config
+	reloaded chan struct{} // cfg has changed: for the ports of the service rules
 
 	name    string
 	nets    networks.Networks                 // the cluster's at this process' start, with what the configuration has in their place
@@ -108,7 +109,7 @@ type daemon struct {
 }
 
 func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, error) {
-	d := &daemon{load: load, cfg: cfg, level: new(slog.LevelVar)}
+	d := &daemon{load: load, cfg: cfg, level: new(slog.LevelVar), reloaded: make(chan struct{}, 1)}
 	level, err := cfg.Level()
 	if err != nil {
 		return nil, err
@@ -160,6 +161,9 @@ func (d *daemon) identity() error {
 	}
 	d.client = peers.NewClient(peers.ClientConfig{Set: d.set, Roots: d.trust.Roots, Certificate: d.certs.Certificate, Logger: d.log})
 	conf := d.client.Config("noded/" + version.Get().GitVersion)
+	// A pod's start is some seven requests. Those of a hundred shall not wait here, nor the Lease behind them: the API
+	// shares itself out by priority and fairness.
+	conf.QPS, conf.Burst = 200, 800
 	conf.Wrap(d.clock.Watch)
 	conf.Wrap(d.taken.watch)
 	d.requests = newRequestMetrics()
