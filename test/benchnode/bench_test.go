@@ -26,13 +26,14 @@ type scale struct {
 	batch  int // pods with volumes that are removed at once: to wait for each would take longer than to measure
 	atOnce int // pods with volumes
 
-	settle        time.Duration // before a node counts as at rest
+	settle        time.Duration // from the last pod's start until a node counts as at rest
 	empty, window time.Duration // how long it is watched then, without pods and with them
 }
 
 var (
-	// The window has room for one status of the node, which both tell every five minutes.
-	full  = scale{pods: 100, single: 50, probed: 10, batch: 10, atOnce: 20, settle: 30 * time.Second, empty: 2 * time.Minute, window: 5 * time.Minute}
+	// The window has room for one status of the node, which both tell every five minutes. The kubelet writes each pod's
+	// status once more 60 to 90 s after its start, which is not of its rest.
+	full  = scale{pods: 100, single: 50, probed: 10, batch: 10, atOnce: 20, settle: 100 * time.Second, empty: 2 * time.Minute, window: 5 * time.Minute}
 	smoke = scale{pods: 2, single: 1, probed: 1, batch: 2, atOnce: 3, empty: time.Second / 2, window: time.Second / 2}
 )
 

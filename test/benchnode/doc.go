@@ -12,8 +12,8 @@
 //
 // # rest
 //
-// Both nodes at the same time: 2 minutes without a pod, then 5 minutes with 100 pods each, every time after 30 s to settle.
-// The pods are idle servers with a token and no probe.
+// Both nodes at the same time: 2 minutes without a pod, then 5 minutes with 100 pods each, from 100 s after the last
+// one was ready. The pods are idle servers with a token and no probe.
 //
 //   - Memory is the proportional set size of noded, and the sum of the kubelet's and kube-proxy's, in the mean of ten readings.
 //   - Processor time is theirs with that of the programs that they run; and apart, containerd's without its shims.

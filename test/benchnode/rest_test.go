@@ -17,7 +17,7 @@ func rest(t *testing.T, r *rig) []figure.Figure {
 	w := r.watch(t, ns)
 	count := r.countWrites(t)
 
-	time.Sleep(r.settle)
+	time.Sleep(r.settle / 5)
 	figures := r.atRest(t, "no pod", r.empty)
 
 	var lives []life

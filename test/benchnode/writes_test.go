@@ -76,6 +76,17 @@ func (r *rig) countWrites(t *testing.T) counter {
 			t.Cleanup(func() { must(t, schemas.Delete(context.Background(), schemaName(n, kind), metav1.DeleteOptions{})) })
 		}
 	}
+	// Each peer takes them up a moment later, the last one last. A request is counted before it is refused.
+	last := r.nodes[len(r.nodes)-1]
+	for _, peer := range c.peers {
+		eventually(t, "a peer counts the nodes' writes", func() error {
+			err := peer.CoreV1().RESTClient().Delete().Resource("namespaces").Name("bench-none").SetHeader("Impersonate-User", last.users[0]).Do(t.Context()).Error()
+			if (counter{[]node{last}, []*kubernetes.Clientset{peer}}).read(t)[0][otherWrites] == 0 {
+				return fmt.Errorf("not one that it answered so: %w", err)
+			}
+			return nil
+		})
+	}
 	return c
 }
 
