@@ -121,14 +121,11 @@ func (m *Manager) ensureV2(p string, l Limits) error {
 			return err
 		}
 	}
-	if l.NoSwap && exists(dir, swapFile) {
-		return write(dir, swapFile, "0")
+	if exists(dir, swapFile) {
+		return write(dir, swapFile, strconv.FormatInt(l.SwapBytes, 10))
 	}
 	return nil
 }
-
-// swapFile is absent where the kernel does not count swap by cgroup.
-const swapFile = "memory.swap.max"
 
 func exists(dir, file string) bool {
 	_, err := os.Stat(filepath.Join(dir, file))

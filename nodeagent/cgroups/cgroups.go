@@ -56,14 +56,14 @@ func unified(dir string) bool {
 }
 
 // Limits of a pod's cgroup. Zero means no limit, for CPUShares the kernel's
-// least.
+// least, and for SwapBytes no swap.
 type Limits struct {
 	CPUShares   uint64 // cgroup v1's scale: 1024 is one CPU
 	CPUQuota    int64  // microseconds in each period
 	CPUPeriod   uint64 // microseconds
 	MemoryBytes int64
 	Pids        int64
-	NoSwap      bool // on cgroup v2; v1 cannot say so
+	SwapBytes   int64 // on cgroup v2; v1 can only be told to swap as a last resort, and always is
 	// On cgroup v2 the kernel never takes back the first MemoryMin bytes, and the first MemoryLow only if nobody else has any to give.
 	MemoryMin, MemoryLow int64
 }
@@ -77,7 +77,8 @@ func (l Limits) Widest(o Limits) Limits {
 		return max(a, b)
 	}
 	return Limits{CPUShares: max(l.CPUShares, o.CPUShares), CPUQuota: most(l.CPUQuota, o.CPUQuota), CPUPeriod: max(l.CPUPeriod, o.CPUPeriod),
-		MemoryBytes: most(l.MemoryBytes, o.MemoryBytes), Pids: most(l.Pids, o.Pids), MemoryMin: max(l.MemoryMin, o.MemoryMin), MemoryLow: max(l.MemoryLow, o.MemoryLow)}
+		MemoryBytes: most(l.MemoryBytes, o.MemoryBytes), Pids: most(l.Pids, o.Pids), SwapBytes: max(l.SwapBytes, o.SwapBytes),
+		MemoryMin: max(l.MemoryMin, o.MemoryMin), MemoryLow: max(l.MemoryLow, o.MemoryLow)}
 }
 
 // Manager makes the cgroups of one node's pods. It is safe for concurrent use
@@ -88,11 +89,13 @@ type Manager struct {
 	root   string            // of the v2 tree
 	v1     map[string]string // controller to mount point
 	units  unitManager
+
+	witness string // for keepWhole: the directory of a container's cgroup
 }
 
 // New makes a Manager for this host with the given driver.
 func New(driver Driver) (*Manager, error) {
-	m := &Manager{driver: driver, root: "/sys/fs/cgroup", units: dbusUnits{}}
+	m := &Manager{driver: driver, root: "/sys/fs/cgroup", units: dbusUnits{make(chan struct{}, unitCalls)}}
 	if unified(m.root) {
 		m.v2 = true
 		return m, nil
@@ -218,14 +221,19 @@ func (m *Manager) Ensure(uid types.UID, qos v1.PodQOSClass, l Limits) error {
 }
 
 func (m *Manager) ensure(p string, l Limits) error {
+	var err error
 	switch {
 	case m.driver == Systemd:
-		return m.ensureSlice(sliceName(p), l)
+		err = m.ensureSlice(sliceName(p), l)
 	case m.v2:
-		return m.ensureV2(p, l)
+		err = m.ensureV2(p, l)
 	default:
-		return m.ensureV1(p, l)
+		err = m.ensureV1(p, l)
 	}
+	if err != nil || m.v2 {
+		return err
+	}
+	return m.shunSwap(p)
 }
 
 // WorkingSet returns the bytes of memory in the pod's cgroup that the kernel

@@ -19,10 +19,10 @@ type Classes struct {
 // EnsureClasses gives the classes their limits where the kernel has others, so that it
 // may be called again and again. Pods that take more memory than all of them together
 // shall have are not made to give it back, which would kill some: their limit waits,
-// with an error, until they take less.
+// with an error, until they take less. It has one caller at a time.
 func (m *Manager) EnsureClasses(c Classes) error {
-	var errs []error
-	for _, bytes := range []*int64{&c.All.MemoryBytes, &c.All.MemoryMin, &c.All.MemoryLow, &c.Burstable.MemoryLow} {
+	errs := []error{m.keepWhole()}
+	for _, bytes := range []*int64{&c.All.MemoryBytes, &c.All.MemoryMin, &c.All.MemoryLow, &c.All.SwapBytes, &c.Burstable.MemoryLow, &c.Burstable.SwapBytes} {
 		*bytes &^= int64(os.Getpagesize() - 1) // as the kernel rounds it
 	}
 	for _, g := range []struct {
@@ -51,10 +51,9 @@ func (m *Manager) weighs(p string, l Limits) bool {
 		return false
 	}
 	if !m.v2 {
-		return m.is(p, "cpu", "cpu.shares", max(l.CPUShares, minShares))
+		return m.is(p, "cpu", "cpu.shares", max(l.CPUShares, minShares)) && m.swaps(p, l)
 	}
-	swaps := l.NoSwap && exists(filepath.Join(m.root, m.place(p)), swapFile) && !m.is(p, "", swapFile, 0)
-	return m.is(p, "", "cpu.weight", WeightFromShares(l.CPUShares)) && !swaps &&
+	return m.is(p, "", "cpu.weight", WeightFromShares(l.CPUShares)) && m.swaps(p, l) &&
 		m.is(p, "", "memory.min", uint64(l.MemoryMin)) && m.is(p, "", "memory.low", uint64(l.MemoryLow))
 }
 

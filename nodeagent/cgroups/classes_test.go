@@ -80,7 +80,7 @@ func TestBestEffortPodsDoNotOutweighOthers(t *testing.T) {
 			}
 		}
 	}
-	c := Classes{All: Limits{CPUShares: 4096, MemoryBytes: 1<<30 + 5, NoSwap: true}, Burstable: Limits{CPUShares: 1536}}
+	c := Classes{All: Limits{CPUShares: 4096, MemoryBytes: 1<<30 + 5}, Burstable: Limits{CPUShares: 1536}}
 	for range 2 {
 		if err := m.EnsureClasses(c); err != nil {
 			t.Fatal(err)
@@ -92,9 +92,23 @@ func TestBestEffortPodsDoNotOutweighOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(4096, 3000, "1073741824")
-	if m.v2 && exists(m.root+"/kubepods", swapFile) {
-		if got := strings.TrimSpace(file(t, m.root+"/kubepods/"+swapFile)); got != "0" {
-			t.Errorf("pods may swap: %s", got)
+}
+
+// TestSwapIsGivenAndTakenBack: on cgroup v2 the classes follow the setting both ways; v1 always shuns swap.
+func TestSwapIsGivenAndTakenBack(t *testing.T) {
+	m := ownTree(t)
+	for _, swap := range []int64{0, 1 << 30, 0} {
+		if err := errors.Join(m.EnsureClasses(Classes{All: Limits{SwapBytes: swap + 5}, Burstable: Limits{SwapBytes: swap}}), m.Ensure("u", v1.PodQOSGuaranteed, Limits{})); err != nil {
+			t.Fatal(err)
+		}
+		for group, want := range map[string]int64{"kubepods": swap, "kubepods/burstable": swap, "kubepods/besteffort": 0, "kubepods/podu": 0} {
+			at := filepath.Join(m.root, group, swapFile)
+			if !m.v2 {
+				at, want = filepath.Join(m.v1["memory"], group, swappinessFile), 0
+			}
+			if got := strings.TrimSpace(file(t, at)); got != fmt.Sprint(want) {
+				t.Errorf("%s is %s, want %d", at, got, want)
+			}
 		}
 	}
 }
@@ -130,7 +144,7 @@ func TestPodsThatTakeTooMuchAreNotKilled(t *testing.T) {
 func TestClassesOfSystemd(t *testing.T) {
 	u := &fakeUnits{started: map[string]map[string]any{}}
 	m := &Manager{driver: Systemd, v2: true, root: t.TempDir(), units: u}
-	c := Classes{All: Limits{CPUShares: 4096, MemoryBytes: 1 << 30, NoSwap: true}, Burstable: Limits{CPUShares: 1536}}
+	c := Classes{All: Limits{CPUShares: 4096, MemoryBytes: 1 << 30}, Burstable: Limits{CPUShares: 1536}}
 	if err := m.EnsureClasses(c); err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package cgroups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -10,7 +11,12 @@ import (
 	"github.com/godbus/dbus/v5"
 )
 
-const unitTimeout = 30 * time.Second
+const (
+	unitTimeout = 30 * time.Second
+	// unitCalls are with systemd at a time. It serves one after the other, so a node full of pods would spend its timeouts
+	// in the queue, and the bus lets in 256 connections of a user.
+	unitCalls = 4
+)
 
 // unitManager is the part of systemd that makes slices.
 type unitManager interface {
@@ -24,7 +30,11 @@ func (m *Manager) ensureSlice(slice string, l Limits) error {
 	// controllers are not enabled in them.
 	parts := strings.Split(strings.TrimSuffix(slice, ".slice"), "-")
 	for i := 1; i < len(parts); i++ {
-		if err := m.units.start(strings.Join(parts[:i], "-")+".slice", accounting()); err != nil {
+		above := strings.Join(parts[:i], "-") + ".slice"
+		if m.v2 && exists(m.root, slicePath(above)) {
+			continue
+		}
+		if err := m.units.start(above, accounting()); err != nil {
 			return err
 		}
 	}
@@ -62,19 +72,20 @@ func sliceLimits(l Limits, v2 bool) []systemd.Property {
 	shares := max(l.CPUShares, minShares)
 	out := []systemd.Property{prop("CPUQuotaPerSecUSec", quota), prop("TasksMax", pids)}
 	if v2 {
-		if l.NoSwap {
-			out = append(out, prop("MemorySwapMax", uint64(0)))
-		}
-		return append(out, prop("CPUWeight", WeightFromShares(shares)), prop("MemoryMax", memory), prop("MemoryMin", uint64(l.MemoryMin)), prop("MemoryLow", uint64(l.MemoryLow)))
+		return append(out, prop("CPUWeight", WeightFromShares(shares)), prop("MemoryMax", memory), prop("MemorySwapMax", uint64(l.SwapBytes)),
+			prop("MemoryMin", uint64(l.MemoryMin)), prop("MemoryLow", uint64(l.MemoryLow)))
 	}
 	return append(out, prop("CPUShares", shares), prop("MemoryLimit", memory))
 }
 
 // dbusUnits is systemd over the system bus. Connections are short: pods come
 // and go seldom, and a kept connection would have to survive restarts of dbus.
-type dbusUnits struct{}
+type dbusUnits struct{ turns chan struct{} }
 
-func (dbusUnits) start(name string, props []systemd.Property) error {
+// call gives f a connection, when it is its turn.
+func (u dbusUnits) call(f func(context.Context, *systemd.Conn) error) error {
+	u.turns <- struct{}{}
+	defer func() { <-u.turns }()
 	ctx, cancel := context.WithTimeout(context.Background(), unitTimeout)
 	defer cancel()
 	c, err := systemd.NewWithContext(ctx)
@@ -82,47 +93,76 @@ func (dbusUnits) start(name string, props []systemd.Property) error {
 		return fmt.Errorf("reach systemd: %w", err)
 	}
 	defer c.Close()
-	if p, err := c.GetUnitPropertyContext(ctx, name, "ActiveState"); err == nil && p.Value.Value() == "active" {
-		if err := c.SetUnitPropertiesContext(ctx, name, true, props...); err != nil {
-			return fmt.Errorf("set properties of %s: %w", name, err)
-		}
-		return nil
-	}
-	all := append([]systemd.Property{prop("Description", "pods of this node: "+name), prop("DefaultDependencies", false)}, props...)
-	done := make(chan string, 1)
-	if _, err := c.StartTransientUnitContext(ctx, name, "replace", all, done); err != nil {
-		return fmt.Errorf("start %s: %w", name, err)
-	}
-	select {
-	case r := <-done:
-		if r != "done" {
-			return fmt.Errorf("start %s: systemd says %s", name, r)
-		}
-	case <-ctx.Done():
-		return fmt.Errorf("start %s: %w", name, ctx.Err())
-	}
-	return nil
+	return f(ctx, c)
 }
 
-func (dbusUnits) stop(name string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), unitTimeout)
-	defer cancel()
-	c, err := systemd.NewWithContext(ctx)
-	if err != nil {
-		return fmt.Errorf("reach systemd: %w", err)
-	}
-	defer c.Close()
-	done := make(chan string, 1)
-	if _, err := c.StopUnitContext(ctx, name, "replace", done); err != nil {
-		if strings.Contains(err.Error(), "not loaded") {
+func (u dbusUnits) start(name string, props []systemd.Property) error {
+	return u.call(func(ctx context.Context, c *systemd.Conn) error {
+		set := func() error {
+			if err := c.SetUnitPropertiesContext(ctx, name, true, props...); err != nil {
+				return fmt.Errorf("set properties of %s: %w", name, err)
+			}
 			return nil
 		}
-		return fmt.Errorf("stop %s: %w", name, err)
+		if p, err := c.GetUnitPropertyContext(ctx, name, "ActiveState"); err == nil && p.Value.Value() == "active" {
+			return set()
+		}
+		all := append([]systemd.Property{prop("Description", "pods of this node: "+name), prop("DefaultDependencies", false)}, props...)
+		done := make(chan string, 1)
+		_, err := c.StartTransientUnitContext(ctx, name, "replace", all, done)
+		if refusal(err) == "UnitExists" { // another pod of the class was quicker, or an operator has a file of that name
+			if err := set(); err != nil {
+				return err
+			}
+			_, err = c.StartUnitContext(ctx, name, "replace", done)
+		}
+		if err != nil {
+			return fmt.Errorf("start %s: %w", name, err)
+		}
+		select {
+		case r := <-done:
+			if r != "done" {
+				return fmt.Errorf("start %s: systemd says %s", name, r)
+			}
+		case <-ctx.Done():
+			return fmt.Errorf("start %s: %w", name, ctx.Err())
+		}
+		return nil
+	})
+}
+
+func (u dbusUnits) stop(name string) error {
+	return u.call(func(ctx context.Context, c *systemd.Conn) error {
+		done := make(chan string, 1)
+		if _, err := c.StopUnitContext(ctx, name, "replace", done); err != nil {
+			if refusal(err) == "NoSuchUnit" {
+				return nil
+			}
+			return fmt.Errorf("stop %s: %w", name, err)
+		}
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return fmt.Errorf("stop %s: %w", name, ctx.Err())
+		}
+		return nil
+	})
+}
+
+// refusal is the name of an error of systemd's.
+func refusal(err error) string {
+	var e dbus.Error
+	if !errors.As(err, &e) {
+		return ""
 	}
-	select {
-	case <-done:
-	case <-ctx.Done():
-		return fmt.Errorf("stop %s: %w", name, ctx.Err())
+	return strings.TrimPrefix(e.Name, "org.freedesktop.systemd1.")
+}
+
+// StopSlices has systemd forget the slices of pods and their classes, if it has any: it would make their cgroups again.
+func StopSlices() error {
+	all := sliceName("/kubepods")
+	if !exists("/run/systemd/transient", all) {
+		return nil
 	}
-	return nil
+	return dbusUnits{make(chan struct{}, 1)}.stop(all)
 }

@@ -143,3 +143,9 @@ func (m *Manager) PIDsForPods() int64 {
 	}
 	return max(all-kept, 0)
 }
+
+// Swap is how many bytes of it the host has.
+func Swap() int64 {
+	n, _ := meminfo("SwapTotal") // a kernel without swap has no such line
+	return n
+}

@@ -115,7 +115,7 @@ func (m *Manager) info(s *v1.NodeStatus) {
 	_ = unix.Uname(&u) // cannot fail on a valid pointer
 	old := s.NodeInfo.ContainerRuntimeVersion
 	var swap *v1.NodeSwapStatus
-	if n, err := meminfo("SwapTotal"); err == nil && n > 0 {
+	if n := Swap(); n > 0 {
 		swap = &v1.NodeSwapStatus{Capacity: &n}
 	}
 	s.NodeInfo = v1.NodeSystemInfo{
