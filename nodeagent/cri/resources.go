@@ -89,6 +89,9 @@ type Host struct {
 	Protect  bool    // memory that is requested is not taken back, on cgroup v2
 	Throttle float64 // part of the way from a request of memory to the limit at which a container is slowed, on cgroup v2; 0: never
 
+	LimitsSwap bool  // the kernel holds a cgroup to an amount of swap
+	Swap       int64 // bytes of it that Burstable containers share; 0: nobody swaps
+
 	SeccompDefault bool // containers without a profile have the runtime's
 }
 
@@ -111,7 +114,11 @@ func ContainerResources(pod *v1.Pod, c *v1.Container, h Host) *runtimeapi.LinuxC
 		// A container that lost one of its processes to the kernel would run on as a part of itself: it ends as a whole,
 		// and is started again.
 		out.Unified = map[string]string{"memory.oom.group": "1"}
+		out.Unified["pids.max"] = "max" // the pod has the limit; systemd would give the container its DefaultTasksMax
 		h.memoryQoS(out.Unified, QOS(pod), c.Resources.Requests.Memory().Value(), out.MemoryLimitInBytes)
+		if h.LimitsSwap {
+			out.Unified["memory.swap.max"] = strconv.FormatInt(h.swap(pod, c), 10)
+		}
 	}
 	return out
 }
@@ -143,7 +150,7 @@ func (h Host) protected(qos v1.PodQOSClass, request int64) (least, low int64) {
 // PodLimits are those of the function PodLimits, with what this host adds to them.
 func (h Host) PodLimits(pod *v1.Pod) cgroups.Limits {
 	l := PodLimits(pod)
-	l.Pids = h.PodPIDs
+	l.Pids, l.SwapBytes = h.PodPIDs, h.podSwap(pod)
 	if h.Protect {
 		requests := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})
 		l.MemoryMin, l.MemoryLow = h.protected(QOS(pod), requests.Memory().Value())
