@@ -155,6 +155,9 @@ func New(cfg Config) (*Agent, error) {
 	}
 	memory := a.node.Capacity()[v1.ResourceMemory]
 	a.host = cri.Host{Memory: memory.Value(), HugePages: cgroups.HugePages(), V2: groups.V2(), PodPIDs: cfg.PodPIDs, Protect: cfg.ProtectMemory, Throttle: cfg.ThrottleMemory, SeccompDefault: cfg.SeccompDefault}
+	if a.host.LimitsSwap = cgroups.LimitsSwap(); a.host.LimitsSwap && cfg.LimitedSwap {
+		a.host.Swap = node.Swap()
+	}
 	_, err = os.Stat("/sys/kernel/security/apparmor/profiles")
 	a.apparmor = err == nil
 	if a.sysctls, err = unmet.AllowSysctls(cfg.Sysctls); err != nil {

@@ -25,8 +25,8 @@ func (a *Agent) classes() {
 	all := a.node.ForPods()
 	cpu, memory := all[v1.ResourceCPU], all[v1.ResourceMemory]
 	err := a.cgroups.EnsureClasses(cgroups.Classes{
-		All:       cgroups.Limits{CPUShares: cri.Shares(cpu.MilliValue()), MemoryBytes: memory.Value(), NoSwap: true, Pids: a.node.PIDsForPods(), MemoryMin: least, MemoryLow: least + low},
-		Burstable: cgroups.Limits{CPUShares: cri.Shares(burstable), MemoryLow: low},
+		All:       cgroups.Limits{CPUShares: cri.Shares(cpu.MilliValue()), MemoryBytes: memory.Value(), SwapBytes: a.host.Swap, Pids: a.node.PIDsForPods(), MemoryMin: least, MemoryLow: least + low},
+		Burstable: cgroups.Limits{CPUShares: cri.Shares(burstable), SwapBytes: a.host.Swap, MemoryLow: low},
 	})
 	if err != nil && !a.misshared {
 		a.cfg.Logger.Warn("the host is not shared among pods as it shall be, will try again", "err", err)

@@ -54,6 +54,7 @@ type Config struct {
 	PodPIDs           int64   // most processes and threads of one pod; 0: any number
 	ProtectMemory     bool    // see cri.Host
 	ThrottleMemory    float64 // likewise
+	LimitedSwap       bool    // Burstable containers share the host's swap, where its kernel can limit that
 	SeccompDefault    bool    // containers without a profile have the runtime's
 	IDsPerPod         int64   // in a user namespace; default userns.Unit
 

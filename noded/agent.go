@@ -21,6 +21,7 @@ func keeping(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.IDsPerPod = int64(cfg.UserNamespaces.IDsPerPod)
 	c.ProtectMemory = cfg.MemoryReservationPolicy == "TieredReservation"
 	c.ThrottleMemory, _ = cfg.ThrottlingFactor()
+	c.LimitedSwap = cfg.MemorySwap.SwapBehavior == "LimitedSwap"
 	c.SeccompDefault, c.StaticPods, c.LocalDriver = cfg.SeccompDefault, cfg.StaticPodPath, disks.Driver
 	c.Providers, _ = loadProviders(cfg) // Check tells; pods that need none run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/dra"
@@ -107,7 +108,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 		return fmt.Errorf("the state of the node is kept, since not all could be removed: mend it and run `noded reset` again: %w", err)
 	}
 	step("remove pod logs", removeLogs())
-	step("remove control groups", removeCgroups("/sys/fs/cgroup"))
+	step("remove control groups", errors.Join(cgroups.StopSlices(), removeCgroups("/sys/fs/cgroup")))
 	left, err := removeState(cfg)
 	step("remove state", err)
 	if err == nil { // else the rest of it says still that this host is a node

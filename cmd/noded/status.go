@@ -98,7 +98,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 		row("API peer", "%s (known: %v)", orDash(s.Peer), s.Peers)
 		row("runtime", "%s", orDash(s.Runtime))
 		if len(s.Swaps) > 0 {
-			row("swap", "%s: %s", strings.Join(s.Swaps, ", "), bootstrap.SwapAdvice)
+			row("swap", "%s: %s", strings.Join(s.Swaps, ", "), bootstrap.SwapAdvice())
 		}
 		row("pods", "%d running of %d, from %s", s.PodsRunning, s.Pods, orDash(cmp.Or(strings.Join(s.PodCIDRs, " "), s.PodCIDR)))
 		if s.Networks.Whole() == nil {

@@ -231,7 +231,7 @@ func (j *joiner) preflight(ctx context.Context) error {
 		// is replaced below: only a missing containerd ends here.
 	}
 	if to := j.Host.Swaps(); len(to) > 0 {
-		j.say("this host swaps to %s: %s", strings.Join(to, ", "), SwapAdvice)
+		j.say("this host swaps to %s: %s", strings.Join(to, ", "), SwapAdvice())
 	}
 	return nil
 }

@@ -3,11 +3,19 @@ package bootstrap
 import (
 	"os"
 	"strings"
+
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 
-// SwapAdvice is what to do about a host that swaps. Pods' memory stays out of it on
-// cgroup v2 alone, and what a volume in memory holds does not on either.
-const SwapAdvice = "what pods keep in memory, Secrets too, may be written there: turn it off with `swapoff -a`, and in /etc/fstab"
+// SwapAdvice is what it means for pods that this host swaps.
+func SwapAdvice() string { return swapAdvice(cgroups.LimitsSwap()) }
+
+func swapAdvice(limited bool) string {
+	if limited {
+		return "pods stay out of it, but for Burstable containers with memorySwap.swapBehavior: LimitedSwap and, before Linux 6.4, what those write to volumes in memory"
+	}
+	return "without cgroup v2 what pods keep in memory, Secrets too, may be written there: turn it off with `swapoff -a`, and in /etc/fstab"
+}
 
 // Swaps returns the disks and files that this host swaps to.
 func Swaps() []string {

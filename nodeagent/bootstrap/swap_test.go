@@ -27,7 +27,7 @@ func TestJoinTellsOfSwap(t *testing.T) {
 	if err := s.join(t); err != nil {
 		t.Fatalf("%v\n%s", err, s.out.String())
 	}
-	if out := s.out.String(); !strings.Contains(out, "/dev/sda5") || !strings.Contains(out, "swapoff -a") {
+	if out := s.out.String(); !strings.Contains(out, "/dev/sda5") || !strings.Contains(out, SwapAdvice()) || !strings.Contains(swapAdvice(false), "swapoff -a") {
 		t.Errorf("not told:\n%s", out)
 	}
 }

@@ -62,6 +62,7 @@ type Config struct {
 	EvictionPressureTransitionPeriod Value            `json:"evictionPressureTransitionPeriod"`
 	MemoryReservationPolicy          string           `json:"memoryReservationPolicy"` // None, TieredReservation
 	MemoryThrottlingFactor           Value            `json:"memoryThrottlingFactor"`
+	MemorySwap                       MemorySwap       `json:"memorySwap"`
 	PodPidsLimit                     int              `json:"podPidsLimit"`
 	ShutdownGracePeriod              Value            `json:"shutdownGracePeriod"`
 	StaticPodPath                    string           `json:"staticPodPath"` // empty: none
@@ -171,7 +172,7 @@ func Default() Config {
 		Labels: map[string]string{}, Taints: []string{}, Capacity: map[string]Value{}, SystemReserved: map[string]Value{}, EvictionHard: map[string]Value{},
 		EvictionSoft: map[string]Value{}, EvictionSoftGracePeriod: map[string]Value{}, EvictionMinimumReclaim: map[string]Value{}, EvictionMaxPodGracePeriod: 30, EvictionPressureTransitionPeriod: "5m",
 		MemoryReservationPolicy: "None", MemoryThrottlingFactor: "0", PodPidsLimit: -1, ShutdownGracePeriod: "2m", StaticPodPath: "/etc/noded/pods", RememberPods: "withoutSecrets",
-		MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
+		MemorySwap: MemorySwap{SwapBehavior: "NoSwap"}, MaxPods: 110, AllowedUnsafeSysctls: []string{}, ClusterDNS: []string{}, ClusterDomain: "cluster.local",
 		Network: Network{Mode: "auto", Policies: "auto", VXLAN: "auto", VXLANPort: 8472, CNIConfDir: "/etc/cni/net.d", CNIBinDirs: []string{"/usr/lib/cni", "/opt/cni/bin"}},
 		Proxy:   Proxy{Mode: "nftables", Scheduler: "rr", MasqueradeBit: 14, NodePortAddresses: []string{}, LocalhostNodePorts: true, HealthPort: 10256, StatusPort: 10249},
 		Storage: Storage{Pools: Pools{{Name: disks.DefaultPool}}},
@@ -313,6 +314,7 @@ func (c Config) validate() error {
 		errs = append(errs, err)
 	}
 	oneOf("memoryReservationPolicy", c.MemoryReservationPolicy, "None", "TieredReservation")
+	oneOf("memorySwap.swapBehavior", c.MemorySwap.SwapBehavior, "NoSwap", "LimitedSwap")
 	oneOf("rememberPods", c.RememberPods, "none", "withoutSecrets", "all")
 	if err := c.validatePods(bad); err != nil {
 		errs = append(errs, err)

@@ -12,6 +12,11 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/userns"
 )
 
+// MemorySwap says whether pods swap.
+type MemorySwap struct {
+	SwapBehavior string `json:"swapBehavior"` // NoSwap, LimitedSwap
+}
+
 // Thresholds is EvictionHard.
 func (c Config) Thresholds() (node.Thresholds, error) {
 	return thresholds("evictionHard", c.EvictionHard)

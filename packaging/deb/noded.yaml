@@ -52,6 +52,11 @@
 #memoryReservationPolicy: None
 #memoryThrottlingFactor: 0
 
+# NoSwap keeps pods out of the host's swap. With LimitedSwap, on cgroup v2, a container of a
+# Burstable pod may have the same part of it as it requests of the memory.
+#memorySwap:
+#  swapBehavior: NoSwap
+
 # Most processes and threads of one pod. -1: any number.
 #podPidsLimit: -1
 
