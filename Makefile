@@ -26,9 +26,9 @@ STAMP := $(foreach p,k8s.io/component-base/version k8s.io/client-go/pkg/version,
 LDFLAGS := -s -w -X main.version=$(KUBE)+tripod.0.1.0-$(COMMITS) $(STAMP)
 
 # Tests that need the fleet or the guest are not unit tests.
-UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|bench|benchnode)(/|$$)|/test/upgrade$$')
+UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|bench|benchnode|guesthost)(/|$$)|/test/upgrade$$')
 
-.PHONY: runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+.PHONY: runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -79,6 +79,9 @@ guest: repo images ## tests that need a kernel of their own, under QEMU: packet 
 guest-storage: deps ## all tests of volumes that need a kernel of their own: LVM, servers of NFS and iSCSI that fail, a mounted ext4 that grows, SELinux
 	@GUEST_FLAGS='-timeout 1h' .ci/gotest guest-storage test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi,./disks/lvm,./disks/images -test.v -test.run 'Kernel|Group|Crash|RealSize'
 	@GUEST_FLAGS='-append security=selinux' .ci/gotest guest-selinux test/guest/storage ./nodeagent/volumes/csi -test.v -test.run 'WithTheLabel'
+
+guest-node: up ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: weights, eviction and swap with few pods
+	@.ci/gotest guest-node go test ./test/guesthost -count=1 -v -timeout 90m $(if $(SHORT),-short -run 'GetsItsProcessor|IsEvicted|StayOutOfSwap')
 
 e2e: up ## end-to-end tests on the fleet
 	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 45m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
