@@ -11,6 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 )
 
+// atATime pods start together: with more, an emulated runtime would take longer than noded waits for it.
+const atATime = 6
+
 // TestAGuaranteedPodGetsItsProcessor: it asks for one of two, so it has half of all that is used, however slow they are.
 // Without weights it would have a 51st, or with three neighbours a quarter.
 func TestAGuaranteedPodGetsItsProcessor(t *testing.T) {
@@ -26,9 +29,12 @@ func TestAGuaranteedPodGetsItsProcessor(t *testing.T) {
 		name := fmt.Sprint("busy-", i)
 		names, pods = append(names, name), append(pods, s.pod(name, bestEffort, "export POD="+name+";"+script, hostNetwork))
 	}
-	s.apply(pods...)
-	for _, name := range slices.Backward(names) {
-		s.running(name)
+	for i := 0; i < len(pods); i += atATime {
+		end := min(i+atATime, len(pods))
+		s.apply(pods[i:end]...)
+		for _, name := range names[i:end] {
+			s.running(name)
+		}
 	}
 	// The root's own count goes by ticks, which a virtual machine loses: all that is used is the sum of the groups below it.
 	used := numbers(t, `cd %s; exec 3>gate; trap 'rm spin' EXIT
