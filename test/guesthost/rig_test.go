@@ -130,14 +130,6 @@ func await(t *testing.T, what string, f func() error) {
 	})
 }
 
-// configure restarts noded with more settings, for this test.
-func configure(t *testing.T, more string) {
-	t.Helper()
-	restart := func(with string) { in(t, "cat >/etc/noded/noded.yaml <<'END'\n%s\nEND\nsystemctl restart noded", with) }
-	t.Cleanup(func() { restart(settings) })
-	restart(settings + more)
-}
-
 // A space is a namespace, whose pods are gone when its test is.
 type space struct {
 	*testing.T

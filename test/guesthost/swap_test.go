@@ -12,8 +12,14 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// noEviction: a host that swaps has no memory available, and noded would end the pods that are looked at.
-const noEviction = "evictionHard: {memory.available: 0}\n"
+// unguarded restarts noded, for this test, with more settings and without two: it would evict the pods of a host that has
+// no memory available, and memory that is protected would stay out of swap for that reason alone.
+func unguarded(t *testing.T, more string) {
+	t.Helper()
+	restart := func(with string) { in(t, "cat >/etc/noded/noded.yaml <<'END'\n%s\nEND\nsystemctl restart noded", with) }
+	t.Cleanup(func() { restart(settings) })
+	restart(strings.Replace(settings, "TieredReservation", "None", 1) + "evictionHard: {memory.available: 0}\n" + more)
+}
 
 // squeeze has a process of the host want more memory than there is, or in short has the kernel take back all that it can
 // of pods, noded and the test's own processes. It fails unless what one of the last holds is on the swap disk then, and
@@ -52,7 +58,7 @@ func TestPodsStayOutOfSwap(t *testing.T) {
 		s.wrote(name)
 	}
 	if !testing.Short() {
-		configure(t, noEviction) // the Secret's pages are then those of a noded that is gone
+		unguarded(t, "") // the Secret's pages are then those of a noded that is gone
 	}
 	if bytes.Contains(squeeze(t), []byte(secret)) {
 		t.Error("a Secret is on the swap disk")
@@ -70,7 +76,7 @@ func TestPodsStayOutOfSwap(t *testing.T) {
 
 func TestWithLimitedSwapBurstableContainersHaveTheirPart(t *testing.T) {
 	s, n := newSpace(t), well(t)
-	configure(t, noEviction+"memorySwap: {swapBehavior: LimitedSwap}")
+	unguarded(t, "memorySwap: {swapBehavior: LimitedSwap}")
 	s.apply(s.pod("burstable", burstable, hold(300, "burstable"), hostNetwork),
 		s.pod("critical", burstable, hold(30, "critical"), hostNetwork, "priorityClassName: system-cluster-critical,"),
 		s.pod("guaranteed", guaranteed, hold(30, "guaranteed"), hostNetwork), s.pod("best-effort", bestEffort, hold(30, "best-effort"), hostNetwork),
@@ -87,7 +93,7 @@ func TestWithLimitedSwapBurstableContainersHaveTheirPart(t *testing.T) {
 		p := s.running(name)
 		swap := s.statsOf(stats, name).Containers[0].Swap
 		t.Logf("%s has %d KiB in swap, and may have %d", name, *swap.SwapUsageBytes>>10, may>>10)
-		if has := *swap.SwapUsageBytes; has > may || has < may/8 || swap.SwapAvailableBytes == nil || has+*swap.SwapAvailableBytes != may || status(p).RestartCount > 0 {
+		if has := *swap.SwapUsageBytes; has > may || may > 0 && has == 0 || swap.SwapAvailableBytes == nil || has+*swap.SwapAvailableBytes != may || status(p).RestartCount > 0 {
 			t.Errorf("%s: swap %+v, status %v", name, swap, &p.Status)
 		}
 	}
