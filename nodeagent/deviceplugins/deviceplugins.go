@@ -224,7 +224,10 @@ func (p *Plugins) settle(name string) bool {
 	}
 	r := p.resources[name]
 	if newest == nil {
-		if r == nil || r.plugin == nil {
+		if r == nil { // it left before its first list: pods wait for it all the same, and do not start without devices
+			r = &served{}
+			p.resources[name] = r
+		} else if r.plugin == nil {
 			return false
 		}
 		p.expect(r)
