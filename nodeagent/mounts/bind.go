@@ -57,6 +57,11 @@ func Restrict(target string, options []string) error {
 // there. Its files are kept from swap where the kernel can. size is the most that they
 // take, in bytes; 0: half of the memory.
 func Memory(dir string, size int64) error {
+	// Each pod's token comes here at each refresh, and the mount table grows with the pods. This directory answers at once.
+	var st unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, dir, 0, 0, &st) == nil && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
+		return nil
+	}
 	mounted, err := Is(dir)
 	if err != nil || mounted {
 		return err
