@@ -278,7 +278,7 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 	}
 	nodeFactory := informers.NewSharedInformerFactoryWithOptions(a.cfg.Client, 0, own("metadata.name"))
 	nodeReg, err := nodeFactory.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(o any) { a.node.Told(o.(*v1.Node)) },
+		AddFunc:    func(o any) { a.node.Found(o.(*v1.Node)) }, // before any pod is
 		UpdateFunc: func(_, o any) { a.node.Told(o.(*v1.Node)) },
 		DeleteFunc: func(any) { a.node.Deleted() },
 	})

@@ -68,10 +68,11 @@ func (as *allocations) takeOver(pod *v1.Pod) bool {
 	if !errors.Is(err, os.ErrNotExist) {
 		as.log.Warn("what a pod was granted is not readable, going by its status", "pod", pod.Namespace+"/"+pod.Name, "err", err)
 	}
-	if pod.Status.StartTime == nil {
+	// Without its directory the pod ran before the host was installed anew, which may not do for it what it did.
+	if _, missing := os.Stat(as.dir(pod.UID)); pod.Status.StartTime == nil || errors.Is(missing, os.ErrNotExist) {
 		return false
 	}
-	al = &allocation{Generation: pod.Status.ObservedGeneration, Granted: resourcesOf(pod), Held: map[string]v1.ResourceRequirements{}}
+	al = &allocation{Judged: !errors.Is(err, os.ErrNotExist), Generation: pod.Status.ObservedGeneration, Granted: resourcesOf(pod), Held: map[string]v1.ResourceRequirements{}}
 	for _, list := range [][]v1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for _, s := range list {
 			if s.Resources != nil {

@@ -149,3 +149,6 @@ func (a *Agent) CgroupDriver() cgroups.Driver {
 
 // PodLogsDir has the logs of the containers.
 func (a *Agent) PodLogsDir() string { return a.cfg.PodLogsDir }
+
+// Patient says whether the node renews its Lease half as often, since the control plane is known to wait long enough.
+func (a *Agent) Patient() bool { return a.node.Patient() }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
@@ -108,5 +109,21 @@ func TestAnEphemeralContainerIsRefusedWhatTheNodeLacks(t *testing.T) {
 	}
 	if err := w.added(p, containerOf(p, "debug")); err == nil || !strings.Contains(err.Error(), "AppArmor is not enabled on the host") {
 		t.Errorf("the ephemeral one: %v", err)
+	}
+}
+
+// A pod that ran with a user namespace does not start without one where the records of that are lost.
+func TestAHostThatIsInstalledAnewJudgesItsPodsAnew(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
+		p.Spec.HostUsers, p.Status.StartTime = new(false), new(metav1.Now())
+		if damaged {
+			n.asUpgraded(p)
+			if err := os.Truncate(filepath.Join(n.volumes.PodDir(p.UID), allocationFile), 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n.podTold(p)
+		n.says(p, "Warning FailedCreatePodSandBox Failed to create pod sandbox: can't set `spec.hostUsers: false`")
 	}
 }

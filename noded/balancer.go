@@ -26,15 +26,16 @@ import (
 
 // current is how long what this node knows of the cluster counts as true after the control plane took something from it,
 // such as its heartbeat each 10 s. It is shorter than the control plane waits before it gives the node up.
-const current = 25 * time.Second
+// A node whose heartbeats come each 20 s, since the control plane waits 40 s or more, has as much to spare.
+const current, currentIfPatient = 25 * time.Second, 35 * time.Second
 
 // taken remembers when the control plane last took a write of this node. Answers to reads say less: they may be those of
 // a peer that is cut off together with the node.
 type taken struct{ last atomic.Pointer[time.Time] }
 
-func (t *taken) lately() bool {
+func (t *taken) lately(patient bool) bool {
 	last := t.last.Load()
-	return last != nil && time.Since(*last) < current
+	return last != nil && (time.Since(*last) < current || patient && time.Since(*last) < currentIfPatient)
 }
 
 // watch returns a transport that sees to it.
@@ -76,7 +77,8 @@ func (d *daemon) balancers(reg prometheus.Registerer) error {
 		Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), Nodes: d.nodes.Core().V1().Nodes(),
 		NodeName: d.name, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.name}),
 	}
-	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, Heard: d.taken.lately, StateFile: announced(d.cfg)})
+	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, StateFile: announced(d.cfg),
+		Heard: func() bool { return d.taken.lately(d.agent.Patient()) }})
 	custom, err := dynamic.NewForConfig(d.client.Config("noded/" + version.Get().GitVersion))
 	if err != nil {
 		return fmt.Errorf("make the API client for BGPPeers: %w", err)

@@ -82,10 +82,12 @@ func sliceLimits(l Limits, v2 bool) []systemd.Property {
 // and go seldom, and a kept connection would have to survive restarts of dbus.
 type dbusUnits struct{ turns chan struct{} }
 
-// call gives f a connection, when it is its turn.
-func (u dbusUnits) call(f func(context.Context, *systemd.Conn) error) error {
-	u.turns <- struct{}{}
-	defer func() { <-u.turns }()
+// call gives f a connection. A pod's slice waits for its turn; a class's does not, since the node's sync loop waits for it.
+func (u dbusUnits) call(slice string, f func(context.Context, *systemd.Conn) error) error {
+	if strings.Contains(slice, "-pod") {
+		u.turns <- struct{}{}
+		defer func() { <-u.turns }()
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), unitTimeout)
 	defer cancel()
 	c, err := systemd.NewWithContext(ctx)
@@ -97,7 +99,7 @@ func (u dbusUnits) call(f func(context.Context, *systemd.Conn) error) error {
 }
 
 func (u dbusUnits) start(name string, props []systemd.Property) error {
-	return u.call(func(ctx context.Context, c *systemd.Conn) error {
+	return u.call(name, func(ctx context.Context, c *systemd.Conn) error {
 		set := func() error {
 			if err := c.SetUnitPropertiesContext(ctx, name, true, props...); err != nil {
 				return fmt.Errorf("set properties of %s: %w", name, err)
@@ -132,7 +134,7 @@ func (u dbusUnits) start(name string, props []systemd.Property) error {
 }
 
 func (u dbusUnits) stop(name string) error {
-	return u.call(func(ctx context.Context, c *systemd.Conn) error {
+	return u.call(name, func(ctx context.Context, c *systemd.Conn) error {
 		done := make(chan string, 1)
 		if _, err := c.StopUnitContext(ctx, name, "replace", done); err != nil {
 			if refusal(err) == "NoSuchUnit" {

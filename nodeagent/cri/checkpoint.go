@@ -17,13 +17,13 @@ import (
 func (c *Client) CheckpointContainer(ctx context.Context, req *runtimeapi.CheckpointContainerRequest) error {
 	_, err := c.rt.CheckpointContainer(ctx, req)
 	if end, ok := ctx.Deadline(); err != nil && (ctx.Err() != nil || ok && time.Until(end) < time.Second) { // the runtime may see the end first
-		err = errors.Join(err, c.thaw(context.WithoutCancel(ctx), req.ContainerId))
+		err = errors.Join(err, c.Thaw(context.WithoutCancel(ctx), req.ContainerId))
 	}
 	return err
 }
 
-// thaw lets a container run on. containerd does so within the call that froze it, and so not when that is given up.
-func (c *Client) thaw(ctx context.Context, id string) error {
+// Thaw lets a container run on. containerd does so within the call that froze it, and so not when that is given up.
+func (c *Client) Thaw(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, "containerd-namespace", "k8s.io"), callTimeout)
 	defer cancel()
 	tasks := tasksapi.NewTasksClient(c.conn)

@@ -2,6 +2,7 @@ package cri
 
 import (
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -60,7 +61,8 @@ func Unmappable(err error) error {
 // user is whom a container's first process began as; nil where the runtime does not tell, as containerd before 2.0.
 func user(st *runtimeapi.ContainerStatus) *v1.ContainerUser {
 	u := st.GetUser().GetLinux()
-	if u == nil {
+	// An image may have groups that the API takes for none, and it would refuse all of the pod's status.
+	if u == nil || slices.Max(append([]int64{u.Gid}, u.SupplementalGroups...)) > math.MaxInt32 {
 		return nil
 	}
 	return &v1.ContainerUser{Linux: &v1.LinuxContainerUser{UID: u.Uid, GID: u.Gid, SupplementalGroups: u.SupplementalGroups}}

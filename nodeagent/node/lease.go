@@ -22,8 +22,8 @@ const (
 // controllers/nodelifecycle answers.
 const lostAfterAnnotation = "tripod.dev/lost-after"
 
-// patient says whether the control plane is known to wait for as long as the Lease lasts.
-func (m *Manager) patient() bool {
+// Patient says whether the control plane is known to wait for as long as the Lease lasts.
+func (m *Manager) Patient() bool {
 	grace, err := time.ParseDuration(m.Node().Annotations[lostAfterAnnotation])
 	return err == nil && grace >= leaseSeconds*time.Second
 }
@@ -47,7 +47,7 @@ func (m *Manager) renewLease(ctx context.Context) {
 		if !sleep(ctx, next) {
 			return
 		}
-		if err == nil && m.patient() && !sleep(ctx, renewEvery) {
+		if err == nil && m.Patient() && !sleep(ctx, renewEvery) {
 			return
 		}
 	}

@@ -31,6 +31,12 @@ func (m *Manager) offer(n *v1.Node) {
 	}
 }
 
+// Found takes the Node as a watch first tells it.
+func (m *Manager) Found(n *v1.Node) {
+	m.offered(n)
+	m.Told(n)
+}
+
 // offered tells of the resources that a Node had from an earlier noded.
 func (m *Manager) offered(n *v1.Node) {
 	if list := n.Annotations[offerAnnotation]; list != "" && m.cfg.Offered != nil {

@@ -24,7 +24,7 @@ const (
 	Checkpoints = "checkpoints"
 	// leastCheckpoint is the seconds that a checkpoint has where the caller names no more, as with kubelet.
 	leastCheckpoint = 120
-	// unfinished begins the name of the directory in which an archive is written.
+	// unfinished begins the name of the directory in which an archive is written; the container's ID follows.
 	unfinished = ".unfinished-"
 )
 
@@ -73,7 +73,7 @@ func (s *Server) writeCheckpoint(r *http.Request, seconds int64) (string, error)
 		return "", err
 	}
 	dir := filepath.Join(s.cfg.StateDir, Checkpoints)
-	work, err := workDir(dir)
+	work, err := workDir(dir, c.Id)
 	if err != nil {
 		return "", err
 	}
@@ -105,7 +105,7 @@ func (s *Server) writeCheckpoint(r *http.Request, seconds int64) (string, error)
 
 // workDir makes a directory in dir that root alone reads, since an archive has all secrets of its container. It removes
 // those that a crash left.
-func workDir(dir string) (string, error) {
+func workDir(dir, container string) (string, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
@@ -118,7 +118,32 @@ func workDir(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return os.MkdirTemp(dir, unfinished)
+	work := filepath.Join(dir, unfinished+container)
+	return work, os.Mkdir(work, 0o700)
+}
+
+// finishCheckpoints lets the containers run on that an earlier noded left frozen, and removes what it had written of them.
+func (s *Server) finishCheckpoints(ctx context.Context) {
+	s.checkpointing <- struct{}{}
+	defer func() { <-s.checkpointing }()
+	dir := filepath.Join(s.cfg.StateDir, Checkpoints)
+	entries, _ := os.ReadDir(dir) // most nodes have none
+	for _, e := range entries {
+		id, left := strings.CutPrefix(e.Name(), unfinished)
+		if !left {
+			continue
+		}
+		var err error
+		if rt, can := s.cfg.Pods.Runtime().(thawer); can {
+			err = rt.Thaw(ctx, id)
+		}
+		s.log.Warn("a checkpoint was cut off by noded's end", "container", id, "err", errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name()))))
+	}
+}
+
+// thawer is a runtime that lets a frozen container run on.
+type thawer interface {
+	Thaw(ctx context.Context, id string) error
 }
 
 // freeName ends a path with the time, or with the next second that no earlier archive has.

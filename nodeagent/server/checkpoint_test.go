@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
@@ -102,5 +103,33 @@ func TestACallerWhoHangsUpEndsNoCheckpoint(t *testing.T) {
 	n.srv.mux.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/checkpoint/default/web/main", nil))
 	if w.Code != http.StatusOK {
 		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
+
+// thawing is a runtime that notes which containers it lets run on.
+type thawing struct {
+	Pods
+	*fakeRuntime
+	thawed []string
+}
+
+func (r *thawing) Runtime() internalapi.RuntimeService { return r }
+
+func (r *thawing) Thaw(_ context.Context, id string) error {
+	r.thawed = append(r.thawed, id)
+	return nil
+}
+
+func TestTheNextNodedThawsWhatACheckpointFroze(t *testing.T) {
+	n := newNode(t)
+	dir := filepath.Join(t.TempDir(), Checkpoints)
+	if _, err := workDir(dir, "c2"); err != nil {
+		t.Fatal(err)
+	}
+	rt := &thawing{fakeRuntime: n.rt}
+	next := &Server{cfg: Config{StateDir: filepath.Dir(dir), Pods: rt}, log: n.srv.log, checkpointing: make(chan struct{}, 1)}
+	next.finishCheckpoints(t.Context())
+	if left, err := os.ReadDir(dir); len(rt.thawed) != 1 || rt.thawed[0] != "c2" || len(left) > 0 {
+		t.Errorf("thawed %v; left are %v, %v", rt.thawed, left, err)
 	}
 }

@@ -170,6 +170,7 @@ func (s *Server) Listen() (net.Listener, error) {
 // Run serves l until ctx ends, then closes every connection: streams end with
 // the server, containers do not.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
+	s.finishCheckpoints(ctx)
 	srv := &http.Server{
 		Handler:           s.Handler(),
 		ReadHeaderTimeout: 30 * time.Second,

@@ -185,7 +185,7 @@ func patchOf(have, want *v1.Pod) ([]byte, error) {
 // Delete sends the last status and then removes the pod from the API at once.
 // A pod that is gone already is not an error.
 func (m *Manager) Delete(ctx context.Context, pod *v1.Pod) error {
-	if err := m.Flush(ctx, pod.UID); err != nil {
+	if err := m.Flush(ctx, pod.UID); err != nil && !apierrors.IsInvalid(err) { // one that is refused would be so for good
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
