@@ -84,7 +84,8 @@ func TestDevicesOfAPlugin(t *testing.T) {
 	if err := cluster.Start(t.Context(), host); err != nil {
 		t.Fatal(err)
 	}
-	prints(t, "the device plugin of example.com/resource", "-n", ns, "get", "pod", "second", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
+	prints(t, "the device plugin of example.com/resource", "-n", ns, "get", "events", "--field-selector", "involvedObject.name=second,reason=FailedAllocation", "-o", "jsonpath={.items[*].message}")
+	prints(t, "Unknown", "-n", ns, "get", "pod", "second") // its container of before the boot is still the last one
 	whole(t)
 	apply(t, ns, plugin)
 	has("second", "Dev-2")

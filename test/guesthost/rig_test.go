@@ -144,8 +144,15 @@ func newSpace(t *testing.T) space {
 			journal, _ := host("in", "journalctl", "--no-pager", "-n", "60", "-u", "noded", "--since", "-"+strconv.Itoa(int(time.Since(ns.CreationTimestamp.Time).Seconds()))+"s") // it may be off
 			t.Log(journal)
 		}
-		_, err := fleetOf.Kubectl("delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--timeout=10m")
+		_, err := fleetOf.Kubectl("delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--wait=false")
 		must(t, err)
+		cluster.Eventually(t, 3*patience, "the pods are gone", func() error { // 51 take longer than a kubectl may
+			left, err := api.CoreV1().Pods(ns.Name).List(context.Background(), metav1.ListOptions{})
+			if err == nil && len(left.Items) > 0 {
+				err = fmt.Errorf("%d are left", len(left.Items))
+			}
+			return err
+		})
 		must(t, api.CoreV1().Namespaces().Delete(context.Background(), ns.Name, metav1.DeleteOptions{}))
 	})
 	await(t, "the namespace takes pods", func() error {
