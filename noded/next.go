@@ -16,10 +16,11 @@ func Check(c config.Config) error {
 	capacity, _ := c.CapacityList() // checked when the file was read
 	reserved, _ := c.ReservedList()
 	err := node.CheckReserved(node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved})
-	if k := keeping(c, nodeagent.Config{}); (k.ProtectMemory || k.ThrottleMemory > 0) && !cgroups.Unified() {
+	k := keeping(c, nodeagent.Config{})
+	if (k.ProtectMemory || k.ThrottleMemory > 0) && !cgroups.Unified() {
 		err = errors.Join(err, errors.New("memoryReservationPolicy and memoryThrottlingFactor need cgroup v2, and this host has v1"))
 	}
-	if keeping(c, nodeagent.Config{}).LimitedSwap && !cgroups.LimitsSwap() {
+	if k.LimitedSwap && !cgroups.LimitsSwap() {
 		err = errors.Join(err, errors.New("memorySwap.swapBehavior: LimitedSwap needs cgroup v2 and a kernel that counts swap by cgroup, which this host has not: set NoSwap, or boot it so"))
 	}
 	_, unusable := loadProviders(c)

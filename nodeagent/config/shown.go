@@ -1,7 +1,5 @@
 package config
 
-import "strconv"
-
 // Shown is the configuration as /configz has it. Programs read that as kubelet's, so a key that kubelet has too has
 // kubelet's type, and those of kubelet's that say where things are on the host are added.
 type Shown struct {
@@ -15,6 +13,6 @@ type Shown struct {
 // Shown is c with what the agent has found out or chosen.
 func (c Config) Shown(cgroupDriver, podLogsDir string) Shown {
 	c.CgroupDriver = cgroupDriver
-	factor, _ := strconv.ParseFloat(string(c.MemoryThrottlingFactor), 64) // it was checked when it was read
+	factor, _ := c.ThrottlingFactor() // it was checked when it was read
 	return Shown{Config: c, MemoryThrottlingFactor: factor, ContainerRuntimeEndpoint: c.CRIEndpoint, PodLogsDir: podLogsDir, CgroupsPerQOS: true}
 }
