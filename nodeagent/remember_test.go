@@ -167,6 +167,18 @@ func TestAStaticPodFollowsItsFile(t *testing.T) {
 		t.Errorf("the mirror is of %s; %d pods run", uid, len(n.workers))
 	}
 
+	// A changed copy, whose name comes first.
+	copied := filepath.Join(files, "copy of p.yaml")
+	if err := os.WriteFile(copied, []byte(strings.Replace(text, "image: x", "image: w", 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if save(text); len(n.workers) != 1 || n.workers[first.UID].isGone() || len(n.StaticProblems()) != 1 {
+		t.Fatalf("with two files of one pod: %v, %v", n.workers, n.StaticProblems())
+	}
+	if err := os.Remove(copied); err != nil {
+		t.Fatal(err)
+	}
+
 	save(strings.Replace(text, "image: x", "image: z", 1))
 	if !n.workers[first.UID].isGone() || len(n.workers) != 1 {
 		t.Fatalf("the new one does not wait for the end of the old one: %v", n.workers)

@@ -64,18 +64,21 @@ func (a *Agent) syncStatic(last []*v1.Pod) {
 			a.orphan(cri.PodRef(p))
 		}
 	}
-	ending := map[string]bool{}
+	// A name stays with the pod that has it: while that ends, for its ports and files, and while a mistake keeps it.
+	held := map[string]bool{}
 	a.everyWorker(func(w *worker) {
-		if p := a.pods.get(w.uid()); p != nil && pods.Static(p) && !w.isGone() && !wish.Keeps(p) {
+		p := a.pods.get(w.uid())
+		static := p != nil && pods.Static(p)
+		if static && !w.isGone() && !wish.Keeps(p) {
 			a.podRemoved(p)
 		}
-		if len(wish.Pods) > 0 && w.isGone() {
-			ending[w.ref.Namespace+"/"+w.ref.Name] = true
+		if len(wish.Pods) > 0 && (w.isGone() || static && wish.Pods[p.UID] == nil) {
+			held[w.ref.Namespace+"/"+w.ref.Name] = true
 		}
 	})
 	for uid, p := range wish.Pods {
 		switch have := a.pods.get(uid); {
-		case ending[p.Namespace+"/"+p.Name]: // it has its ports and files until it is gone
+		case held[p.Namespace+"/"+p.Name]:
 		case have == nil:
 			a.take(p)
 		case have.Annotations[static.FileAnnotation] != p.Annotations[static.FileAnnotation]:
