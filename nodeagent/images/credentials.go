@@ -71,8 +71,12 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 	}
 	var errs []error
 	for _, s := range secrets {
+		source := "pull secret " + s.Namespace + "/" + s.Name
+		if s.Namespace == "" { // none of the API
+			source = "the node's file " + s.Name
+		}
 		bad := func(format string, args ...any) {
-			errs = append(errs, fmt.Errorf("pull secret %s/%s: "+format, append([]any{s.Namespace, s.Name}, args...)...))
+			errs = append(errs, fmt.Errorf("%s: "+format, append([]any{source}, args...)...))
 		}
 		servers, err := serversOf(s)
 		if err != nil {

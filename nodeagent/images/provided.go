@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/distribution/reference"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/providers"
 )
 
 // accountRef is the name under which a ServiceAccount stands among the secrets that opened an image. No secret can have it.
@@ -26,7 +27,7 @@ func (p *Puller) filed(image string) ([]credential, error) {
 	}
 	var found []credential
 	if err == nil {
-		found, err = credentials([]*v1.Secret{{ObjectMeta: metav1.ObjectMeta{Namespace: filepath.Dir(p.Logins), Name: filepath.Base(p.Logins)},
+		found, err = credentials([]*v1.Secret{{ObjectMeta: metav1.ObjectMeta{Name: p.Logins},
 			Type: v1.SecretTypeDockerConfigJson, Data: map[string][]byte{v1.DockerConfigJsonKey: b}}}, image)
 	}
 	for i := range found {
@@ -52,6 +53,9 @@ func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (f
 			continue
 		}
 		logins, err := provider.Ask(ctx, named.Name(), secrets.Account)
+		if failed := (*providers.Failure)(nil); errors.As(err, &failed) {
+			p.Pulled.log.Warn("a credential provider failed", "provider", provider.Name(), "err", failed.Unwrap(), "said", failed.Said)
+		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("credential provider %s: %w", provider.Name(), err))
 		}

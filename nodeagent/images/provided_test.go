@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -83,7 +84,7 @@ func TestAProviderThatHangsHoldsUpOnlyWhoNeedsIt(t *testing.T) {
 func TestANodesFileOfLogins(t *testing.T) {
 	p, _ := provided(t, "")
 	p.Providers = nil
-	for _, c := range [][2]string{{"{", "config.docker"}, {`{"auths": {"r.example": {"username": "x", "password": "p"}}}`, "with the login in "}, {`{"auths": {"r.example": {"auth": "dTpw"}}}`, ""}} {
+	for _, c := range [][2]string{{"{", "the node's file " + p.Logins}, {`{"auths": {"r.example": {"username": "x", "password": "p"}}}`, "with the login in "}, {`{"auths": {"r.example": {"auth": "dTpw"}}}`, ""}} {
 		if err := os.WriteFile(p.Logins, []byte(c[0]), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +112,10 @@ func TestWhatAProviderOpensForAnAccountIsNotForOthers(t *testing.T) {
 	if len(asked()) != 3 || !strings.Contains(asked()[0], "token-of-owner-for-registry") {
 		t.Errorf("it was asked %v", asked())
 	}
-	if _, err := p.Ensure(t.Context(), private, "", as("stranger", nil), nil, nil); err == nil || !strings.Contains(err.Error(), "credential provider login: exit status 3: not for you") {
-		t.Errorf("got %v", err)
+	var journal strings.Builder
+	p.Pulled.log = slog.New(slog.NewTextHandler(&journal, nil))
+	if _, err := p.Ensure(t.Context(), private, "", as("stranger", nil), nil, nil); err == nil || !strings.Contains(err.Error(), "credential provider login: exit status 3") ||
+		strings.Contains(err.Error(), "not for you") || !strings.Contains(journal.String(), "not for you") {
+		t.Errorf("the pod is told %v, the journal %s", err, &journal)
 	}
 }

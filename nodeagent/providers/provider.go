@@ -57,6 +57,16 @@ type Logins struct {
 	For *v1.ServiceAccount
 }
 
+// Failure is the end of a program that did not answer.
+type Failure struct {
+	err error
+	// Said is the beginning of its standard error, for the journal.
+	Said string
+}
+
+func (f *Failure) Error() string { return f.err.Error() + "; the node's journal has what it said" }
+func (f *Failure) Unwrap() error { return f.err }
+
 // Name is that of the program.
 func (p *Provider) Name() string { return p.spec.Name }
 
@@ -142,7 +152,7 @@ func annotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttributes)
 	return out, nil
 }
 
-// run asks the program. Errors go to pods' events, and so have nothing of what it printed but for that of its failure.
+// run asks the program. Errors go to pods' events, which others than the host's admin read, and so have nothing of what it printed.
 func (p *Provider) run(ctx context.Context, req protocol.CredentialProviderRequest) (resp protocol.CredentialProviderResponse, err error) {
 	in, err := json.Marshal(req)
 	if err != nil {
@@ -157,7 +167,7 @@ func (p *Provider) run(ctx context.Context, req protocol.CredentialProviderReque
 	}
 	out, err := c.Output()
 	if failed := (*exec.ExitError)(nil); errors.As(err, &failed) {
-		return resp, fmt.Errorf("%w: %.300s", errors.Join(err, ctx.Err()), bytes.TrimSpace(failed.Stderr))
+		return resp, &Failure{errors.Join(err, ctx.Err()), fmt.Sprintf("%.300s", bytes.TrimSpace(failed.Stderr))}
 	}
 	if err != nil {
 		return resp, err
