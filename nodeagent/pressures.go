@@ -78,6 +78,7 @@ func (a *Agent) relieve(ctx context.Context, of v1.NodeConditionType) (room uint
 		return 0, true
 	}
 	if len(short) > 0 { // nobody's end would help; to measure all pods again and again would not either
+		a.cfg.Logger.Warn("no pod is evicted, since none that may be has enough of what is short: find what else has it, or set evictionHard", "short", short[0].String())
 		room = ^uint64(0)
 	}
 	return room, false

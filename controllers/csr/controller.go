@@ -133,7 +133,7 @@ func (c *controller) approveClient(ctx context.Context, csr *certv1.CertificateS
 		return 0, fmt.Errorf("look up node %s: %w", name, err)
 	case nodeAlive(node):
 		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "NodeNameTaken",
-			fmt.Sprintf("Node %s is in the cluster and ready. Join under another name, or stop that node and delete it first (kubectl delete node %s).", name, name))
+			fmt.Sprintf("Node %s is in the cluster and ready. Join under another name, or stop that node and delete it first (kubectl delete node %s). One that has just been stopped counts as ready for a minute.", name, name))
 	}
 	return 0, c.decide(ctx, csr, certv1.CertificateApproved, "AutoApproved", "The requestor may make client certificates for nodes.")
 }

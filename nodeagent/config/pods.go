@@ -78,6 +78,9 @@ func duration(key string, v Value) (time.Duration, error) {
 	return d, nil
 }
 
+// fewestPIDs leaves room for the sandbox and for runc's threads.
+const fewestPIDs = 10
+
 // validatePods checks the keys that say how pods are kept and ended.
 func (c Config) validatePods(bad func(key, format string, args ...any)) error {
 	if c.EvictionMaxPodGracePeriod < 0 {
@@ -85,6 +88,8 @@ func (c Config) validatePods(bad func(key, format string, args ...any)) error {
 	}
 	if n := c.PodPidsLimit; n < -1 {
 		bad("podPidsLimit", "%d is not a number of processes, or -1 for any", n)
+	} else if n > 0 && n < fewestPIDs {
+		bad("podPidsLimit", "%d is too few, since the runtime's threads count too while a container starts: give %d or more, or -1 for any", n, fewestPIDs)
 	}
 	if n := int64(c.UserNamespaces.IDsPerPod); n < userns.Unit || n%userns.Unit != 0 || n > 1<<31 {
 		bad("userNamespaces.idsPerPod", "%d is not a multiple of %d, up to %d", n, userns.Unit, int64(1<<31))
