@@ -129,8 +129,9 @@ func lendRegistry(ctx context.Context, c cluster.Cluster, all archive) (takeBack
 	takeBack = func() error {
 		return errors.Join(each(context.WithoutCancel(ctx), "rm -rf "+dir), server.Close())
 	}
-	// containerd 1.6 takes no brackets, so no address of IPv6, in the head of a table.
-	err = each(ctx, fmt.Sprintf("mkdir -p %s && printf '[host]\\n\"http://%s\" = {}\\n' >%[1]s/hosts.toml", dir, l.Addr()))
+	// containerd 1 takes no brackets, so no address of IPv6, in the head of a table; containerd 2 takes nothing but heads.
+	err = each(ctx, fmt.Sprintf(`mkdir -p %s; form='[host."%%s"]\n'; containerd --version | grep -q ' v\?2\.' || form='[host]\n"%%s" = {}\n'
+		printf "$form" 'http://%s' >%[1]s/hosts.toml`, dir, l.Addr()))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("name the registry to the hosts: %w", err), takeBack())
 	}
