@@ -33,13 +33,13 @@ func CAdvisor(n *Node) []*dto.MetricFamily {
 		p.memory(l, c.Group)
 		p.processes(l, c.Group)
 		p.disks(l, c.Disks, n.Machine.Disks)
-		p.space(l, c.Layer)
+		p.space(l, c.Layer, c.Name == "")
 		return l
 	}
 	root := row(Pod{}, Container{Group: n.Group, Layer: n.State})
 	p.links(root, n.Links)
 	if i := n.Images; i != nil && (n.State == nil || i.Device != n.State.Device) {
-		p.space(root, i.with(i.Capacity-i.Available, i.Inodes-i.InodesFree))
+		p.space(root, i.with(i.Capacity-i.Available, i.Inodes-i.InodesFree), true)
 	}
 	for _, s := range n.Services {
 		row(Pod{}, Container{Group: s.Group})
@@ -132,13 +132,16 @@ func (p *page) disks(of labels, disks []cgroups.DiskFigures, names map[string]st
 	}
 }
 
-func (p *page) space(of labels, f *FileSystem) {
+func (p *page) space(of labels, f *FileSystem, inodes bool) {
 	if f == nil {
 		return
 	}
 	l := of.with("device", f.Device)
 	p.add("container_fs_usage_bytes", "What it has on the file system.", l, float64(f.Used))
 	p.add("container_fs_limit_bytes", "Size of the file system.", l, float64(f.Capacity))
+	if !inodes { // they say nothing of a container, and with containerd kubelet has none
+		return
+	}
 	p.add("container_fs_inodes_free", "Free inodes of the file system.", l, float64(f.InodesFree))
 	p.add(inodesTotal, "Inodes of the file system.", l, float64(f.Inodes))
 }
