@@ -80,8 +80,8 @@ guest-storage: deps ## all tests of volumes that need a kernel of their own: LVM
 	@GUEST_FLAGS='-timeout 1h' .ci/gotest guest-storage test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi,./disks/lvm,./disks/images -test.v -test.run 'Kernel|Group|Crash|RealSize'
 	@GUEST_FLAGS='-append security=selinux' .ci/gotest guest-selinux test/guest/storage ./nodeagent/volumes/csi -test.v -test.run 'WithTheLabel'
 
-guest-node: up ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: weights, eviction and swap with few pods
-	@.ci/gotest guest-node go test ./test/guesthost -count=1 -v -timeout 90m $(if $(SHORT),-short -run 'GetsItsProcessor|IsEvicted|StayOutOfSwap')
+guest-node: up ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: eviction and swap
+	@.ci/gotest guest-node go test ./test/guesthost -count=1 -v -timeout 90m $(if $(SHORT),-short -run 'IsEvicted|StayOutOfSwap')
 
 e2e: up ## end-to-end tests on the fleet
 	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 45m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
