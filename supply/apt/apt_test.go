@@ -1,0 +1,59 @@
+package apt
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"os/exec"
+	"testing"
+)
+
+func TestVersionsAreOrderedAsByDpkg(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	version := func() string {
+		v := []string{"", "", "1:", "0:"}[r.IntN(4)] + "1"
+		for range r.IntN(4) {
+			v += []string{"0", "9", "10", ".", "~", "+", "a", "Z", "-1", "-0"}[r.IntN(10)]
+		}
+		return v
+	}
+	for range 300 {
+		a, b := version(), version()
+		if relation := []string{"lt", "eq", "gt"}[Compare(a, b)+1]; exec.Command("dpkg", "--compare-versions", a, relation, b).Run() != nil {
+			t.Errorf("dpkg denies %s %s %s", a, relation, b)
+		}
+	}
+}
+
+func TestASecretMakesOneKeyAndOneSignature(t *testing.T) {
+	sign := func(secret string) (public, signed []byte) {
+		k, err := NewKey("a name", []byte(secret))
+		public, publicErr := k.Public()
+		signed, signErr := k.Sign(Release("here", Epoch, File{"Packages", 1, "ab"}))
+		if err := errors.Join(err, publicErr, signErr); err != nil {
+			t.Fatal(err)
+		}
+		return public, signed
+	}
+	public, signed := sign("secret")
+	if again, signedAgain := sign("secret"); !bytes.Equal(public, again) || !bytes.Equal(signed, signedAgain) {
+		t.Error("a second time they differ")
+	}
+	// Hosts keep the key: it must be the same with every version of the library.
+	if k, _ := NewKey("a name", []byte("secret")); k.Fingerprint() != "6610BC5ADC87FB578D80F1CD80EA77F1C449737C" {
+		t.Errorf("the key is %s", k.Fingerprint())
+	}
+	var ring Keyring
+	if err := ring.Add(public); err != nil {
+		t.Fatal(err)
+	}
+	if text, _, err := ring.Open(signed); err != nil || len(Files(text)) != 1 || Files(text)[0] != (File{"Packages", 1, "ab"}) {
+		t.Errorf("%q, %v", text, err)
+	}
+	if _, _, err := ring.Open(bytes.Replace(signed, []byte(" ab "), []byte(" ac "), 1)); err == nil {
+		t.Error("a changed text passes")
+	}
+	if _, other := sign("other"); !errors.Is(func() error { _, _, err := ring.Open(other); return err }(), ErrUnknownKey) {
+		t.Error("a stranger's passes")
+	}
+}

@@ -1,0 +1,92 @@
+// Package apt has the formats of Debian's repositories: paragraphs of fields, versions, indexes and their signatures.
+// The source is Debian's Policy, chapter 5, and https://wiki.debian.org/DebianRepository/Format.
+package apt
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"iter"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Paragraph is the fields of one package or Release, as text without an empty line.
+type Paragraph string
+
+// Paragraphs reads a file of them.
+func Paragraphs(r io.Reader) iter.Seq2[Paragraph, error] {
+	return func(yield func(Paragraph, error) bool) {
+		lines := bufio.NewScanner(r)
+		lines.Buffer(nil, 1<<20)
+		var p strings.Builder
+		for more := true; more; {
+			if more = lines.Scan(); more && strings.TrimSpace(lines.Text()) != "" {
+				p.WriteString(lines.Text() + "\n")
+			} else if p.Len() > 0 {
+				if !yield(Paragraph(p.String()), lines.Err()) {
+					return
+				}
+				p.Reset()
+			}
+		}
+		if lines.Err() != nil {
+			yield("", lines.Err())
+		}
+	}
+}
+
+// lines yields each line with the name of the field that it is of, in lower case.
+func (p Paragraph) lines() iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		name := ""
+		for line := range strings.Lines(string(p)) {
+			if line[0] != ' ' && line[0] != '\t' {
+				name, _, _ = strings.Cut(line, ":")
+			}
+			if !yield(strings.ToLower(name), line) {
+				return
+			}
+		}
+	}
+}
+
+// Get is the value of a field, with all its lines.
+func (p Paragraph) Get(field string) string {
+	var all strings.Builder
+	field = strings.ToLower(field)
+	for name, line := range p.lines() {
+		if name == field {
+			all.WriteString(line)
+		}
+	}
+	_, value, _ := strings.Cut(all.String(), ":")
+	return strings.TrimSpace(value)
+}
+
+// Own is what a package says of itself, without what a repository says of its file.
+func (p Paragraph) Own() Paragraph {
+	var out strings.Builder
+	for name, line := range p.lines() {
+		if !slices.Contains([]string{"filename", "size", "md5sum", "sha1", "sha256", "sha512", "description-md5"}, name) && strings.TrimSpace(line) != "" {
+			out.WriteString(strings.TrimRight(line, "\r\n") + "\n")
+		}
+	}
+	return Paragraph(out.String())
+}
+
+var (
+	validName         = regexp.MustCompile(`^[a-z0-9][a-z0-9+.-]+$`)
+	validVersion      = regexp.MustCompile(`^[0-9][A-Za-z0-9.+~:-]*$`)
+	validArchitecture = regexp.MustCompile(`^[a-z0-9-]+$`)
+)
+
+// ID is NAME_VERSION_ARCHITECTURE, of which a repository has one file.
+func (p Paragraph) ID() (string, error) {
+	name, version, architecture := p.Get("Package"), p.Get("Version"), p.Get("Architecture")
+	if !validName.MatchString(name) || !validVersion.MatchString(version) || !validArchitecture.MatchString(architecture) {
+		return "", fmt.Errorf("%q, %q and %q are no name, version and architecture of a Debian package", name, version, architecture)
+	}
+	return name + "_" + version + "_" + architecture, nil
+}

@@ -1,0 +1,42 @@
+package apt
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// File is one that an index names.
+type File struct {
+	Path   string
+	Size   int64
+	SHA256 string // in hex
+}
+
+// Entry is the paragraph of a package in the file Packages, with the empty line behind it.
+func Entry(control Paragraph, f File) string {
+	return fmt.Sprintf("%sFilename: %s\nSize: %d\nSHA256: %s\n\n", control.Own(), f.Path, f.Size, f.SHA256)
+}
+
+// Release is the text that is signed for a flat repository: it names Packages, and whatever else lies there.
+func Release(origin string, date time.Time, files ...File) []byte {
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "Origin: %[1]s\nLabel: %[1]s\nDate: %s\nSHA256:\n", origin, date.UTC().Format(time.RFC1123))
+	for _, f := range files {
+		fmt.Fprintf(&b, " %s %d %s\n", f.SHA256, f.Size, f.Path)
+	}
+	return b.Bytes()
+}
+
+// Files are those that a Release names.
+func Files(release Paragraph) (out []File) {
+	for line := range strings.Lines(release.Get("SHA256")) {
+		if f := strings.SplitN(strings.Join(strings.Fields(line), " "), " ", 3); len(f) == 3 {
+			size, _ := strconv.ParseInt(f[1], 10, 64) // the hash decides
+			out = append(out, File{Path: f[2], Size: size, SHA256: f[0]})
+		}
+	}
+	return out
+}

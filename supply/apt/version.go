@@ -1,0 +1,60 @@
+package apt
+
+import (
+	"cmp"
+	"strings"
+)
+
+// Compare orders two versions as dpkg does (Policy, 5.6.12).
+func Compare(a, b string) int {
+	x, y := parts(a), parts(b)
+	return cmp.Or(comparePart(x[0], y[0]), comparePart(x[1], y[1]), comparePart(x[2], y[2]))
+}
+
+// parts are epoch, upstream's version and revision.
+func parts(v string) (p [3]string) {
+	if epoch, rest, ok := strings.Cut(v, ":"); ok {
+		p[0], v = epoch, rest
+	}
+	if p[1] = v; strings.Contains(v, "-") {
+		i := strings.LastIndex(v, "-")
+		p[1], p[2] = v[:i], v[i+1:]
+	}
+	return p
+}
+
+func comparePart(a, b string) int {
+	for a != "" || b != "" {
+		for weight(a) != 0 || weight(b) != 0 {
+			if c := cmp.Compare(weight(a), weight(b)); c != 0 {
+				return c
+			}
+			a, b = a[1:], b[1:]
+		}
+		var x, y string
+		x, a = number(a)
+		y, b = number(b)
+		if c := cmp.Or(cmp.Compare(len(x), len(y)), cmp.Compare(x, y)); c != 0 {
+			return c
+		}
+	}
+	return 0
+}
+
+// weight orders by the first character: a tilde, then the end or a digit, letters, all others.
+func weight(s string) int {
+	switch {
+	case s == "" || s[0] >= '0' && s[0] <= '9':
+		return 0
+	case s[0] == '~':
+		return -1
+	case s[0]|0x20 >= 'a' && s[0]|0x20 <= 'z':
+		return int(s[0])
+	}
+	return int(s[0]) + 256
+}
+
+func number(s string) (digits, rest string) {
+	rest = strings.TrimLeft(s, "0123456789")
+	return strings.TrimLeft(s[:len(s)-len(rest)], "0"), rest
+}

@@ -1,0 +1,103 @@
+package oci
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+// saved is an image as docker save wrote it before Docker 25, and podman save does. It has no manifest.
+type saved struct {
+	Config           string
+	RepoTags, Layers []string
+}
+
+func readSaved(t archive.Tree) (images []Image, err error) {
+	var all []saved
+	if err := readJSON(t, "manifest.json", &all); err != nil {
+		return nil, err
+	}
+	for _, s := range all {
+		if len(s.RepoTags) == 0 {
+			continue
+		}
+		image, err := s.image(t)
+		if err != nil {
+			return nil, fmt.Errorf("image %s: %w", s.RepoTags[0], err)
+		}
+		for _, tag := range s.RepoTags {
+			if image.Name, err = Name(tag); err != nil {
+				return nil, err
+			}
+			images = append(images, image)
+		}
+	}
+	return images, nil
+}
+
+func (s saved) image(t archive.Tree) (Image, error) {
+	image := Image{Parts: map[digest.Digest]archive.File{}}
+	part := func(f archive.File, mediaType string) (v1.Descriptor, error) {
+		d, err := f.Digest()
+		image.Parts[d] = f
+		return v1.Descriptor{MediaType: mediaType, Digest: d, Size: f.Size}, err
+	}
+	var config v1.Image
+	if err := readJSON(t, s.Config, &config); err != nil {
+		return image, err
+	}
+	own, err := part(t[s.Config], v1.MediaTypeImageConfig)
+	if err != nil {
+		return image, err
+	}
+	if named := digest.NewDigestFromEncoded(digest.SHA256, strings.TrimPrefix(strings.TrimSuffix(path.Base(s.Config), ".json"), "sha256:")); Valid(named) == nil && named != own.Digest {
+		return image, fmt.Errorf("%s: %w", s.Config, errChanged)
+	}
+	if len(config.RootFS.DiffIDs) != len(s.Layers) {
+		return image, errors.New("it has other layers than its configuration says")
+	}
+	m := Manifest{SchemaVersion: 2, MediaType: v1.MediaTypeImageManifest, Config: &own}
+	for i, name := range s.Layers {
+		f, ok := t[name]
+		if !ok {
+			return image, fmt.Errorf("it lacks %s", name)
+		}
+		layer, err := part(f, v1.MediaTypeImageLayer)
+		if err == nil && layer.Digest != config.RootFS.DiffIDs[i] {
+			layer.MediaType, err = compressed(f, config.RootFS.DiffIDs[i])
+		}
+		if err != nil {
+			return image, fmt.Errorf("%s: %w", name, err)
+		}
+		m.Layers = append(m.Layers, layer)
+	}
+	b, err := json.Marshal(m)
+	if err != nil {
+		return image, err
+	}
+	root, err := part(archive.Bytes(b), m.MediaType)
+	image.Root = root.Digest
+	return image, err
+}
+
+// compressed is the media type of a layer that is want when it is decompressed.
+func compressed(f archive.File, want digest.Digest) (string, error) {
+	plain, err := archive.Decompressed(f)
+	if plain == nil || err != nil {
+		return "", errChanged
+	}
+	if is, _ := digest.FromReader(plain); is != want {
+		return "", errChanged
+	}
+	first := []byte{0}
+	_, err = f.ReadAt(first, 0)
+	return cmp.Or(map[byte]string{0x28: v1.MediaTypeImageLayerZstd}[first[0]], v1.MediaTypeImageLayerGzip), err
+}
