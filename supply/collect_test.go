@@ -1,0 +1,52 @@
+package supply
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+)
+
+// Sweep has a shelf follow the catalog before and after a change.
+func Sweep(ctx context.Context, k *Keeper, change func()) {
+	was, _ := k.follow(ctx, &Catalog{})
+	change()
+	_, _ = k.follow(ctx, was)
+}
+
+func TestWhatIsOfNoUseIsCollected(t *testing.T) {
+	items := map[string]Item{}
+	for serial, name := range []string{"noded_10_amd64", "noded_9_amd64", "noded_8_amd64", "noded_1_arm64",
+		"r.example/runs:1", "r.example/runs:2", "r.example/runs:3", "r.example/waits:1", "r.example/done:1", "r.example/yearly:1"} {
+		i := Item{Name: name, Serial: int64(serial + 1), Root: digest.FromString(name)}
+		if name[0] == 'n' {
+			i.Control = "x"
+		}
+		items[name] = i
+	}
+	var idle map[string]Idle
+	for hour := range 30 {
+		needs := Needs{}
+		needs.Package("noded", "9", "a host")
+		needs.Image("r.example/runs@"+digest.FromString("r.example/runs:1").String(), "a pod")
+		if hour == 0 {
+			needs.Image("r.example/done:1", "a pod")
+		}
+		if hour%9 == 0 {
+			needs.Image("r.example/yearly:1", "a pod")
+		}
+		var gone []string
+		idle, gone = anHourOn(newCatalog(items, 1), idle, needs, 10)
+		for _, name := range gone {
+			if delete(items, name); hour < 10 {
+				t.Errorf("%s goes after %d hours", name, hour)
+			}
+		}
+	}
+	want := []string{"noded_10_amd64", "noded_1_arm64", "noded_9_amd64", "r.example/runs:1", "r.example/runs:3", "r.example/waits:1", "r.example/yearly:1"}
+	if left := slices.Sorted(maps.Keys(items)); !slices.Equal(left, want) {
+		t.Errorf("left: %v", left)
+	}
+}

@@ -1,0 +1,96 @@
+package supply
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"net/http"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+)
+
+// Path is where a Keeper is asked by other peers, and by the commands of its own host.
+const Path = "/tripod/v1/supply/"
+
+// Handler serves what a Client asks.
+func (k *Keeper) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+Path+"status", answer(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))
+	mux.HandleFunc("GET "+Path+"shelf", answer(func(context.Context, struct{}) (any, error) { return k.Own(), nil }))
+	mux.HandleFunc("POST "+Path+"add", answer(func(ctx context.Context, items []Item) (any, error) { return nil, k.Add(ctx, items...) }))
+	mux.HandleFunc("POST "+Path+"remove", answer(func(ctx context.Context, names []string) (any, error) { return nil, k.Remove(ctx, names...) }))
+	mux.HandleFunc("POST "+Path+"offer", answer(func(_ context.Context, blobs map[digest.Digest]int64) (any, error) {
+		for d := range blobs {
+			if _, ok := k.Shelf.Await(d); ok {
+				delete(blobs, d)
+			}
+		}
+		return blobs, k.Shelf.Fits(sum(blobs))
+	}))
+	mux.HandleFunc("PUT "+Path+"blobs/{digest}", func(w http.ResponseWriter, r *http.Request) {
+		if err := k.Shelf.Put(digest.Digest(r.PathValue("digest")), r.Body); err != nil {
+			http.Error(w, err.Error(), Code(err))
+		}
+	})
+	mux.HandleFunc("GET "+Path+"blobs/{digest}", func(w http.ResponseWriter, r *http.Request) {
+		b, err := k.Shelf.Open(digest.Digest(r.PathValue("digest"))) // not k.Open: two that lack it would ask each other
+		if err != nil {
+			http.Error(w, err.Error(), Code(err))
+			return
+		}
+		Serve(w, r, b)
+	})
+	return mux
+}
+
+// Code is HTTP's for an error of this package.
+func Code(err error) int {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return http.StatusNotFound
+	case errors.Is(err, ErrFull):
+		return http.StatusInsufficientStorage
+	case errors.Is(err, ErrChanged):
+		return http.StatusBadRequest
+	}
+	return http.StatusServiceUnavailable
+}
+
+func answer[Q any](f func(context.Context, Q) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var q Q
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 256<<20)).Decode(&q); err != nil && !errors.Is(err, io.EOF) {
+			http.Error(w, "read the request: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		v, err := f(r.Context(), q)
+		if err != nil {
+			http.Error(w, err.Error(), Code(err))
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(v) // who went away needs no answer
+	}
+}
+
+// Serve answers with a blob or the ranges of it that are asked for, as long as the request's context lasts, and closes it.
+func Serve(w http.ResponseWriter, r *http.Request, b *Blob) {
+	defer b.Close()
+	w.Header().Set("Content-Type", "application/octet-stream")
+	http.ServeContent(w, r, "", time.Time{}, until{b, r.Context().Err})
+}
+
+type until struct {
+	*Blob
+	ended func() error
+}
+
+func (u until) Read(p []byte) (int, error) {
+	if err := u.ended(); err != nil {
+		return 0, err
+	}
+	return u.Blob.Read(p)
+}

@@ -1,0 +1,296 @@
+package supply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+// Peer is another one, as a Keeper sees it.
+type Peer struct {
+	Name  string
+	Voter bool
+	Client
+}
+
+// Keeper is one peer's part of the supply. It is safe for concurrent use.
+type Keeper struct {
+	Name    string
+	Shelf   *Shelf
+	Records records.Store
+	// Others are the peers beside this one, and whether this one votes.
+	Others func() (peers []Peer, voter bool)
+	// Needs tells what is in use now.
+	Needs func(context.Context) (Needs, error)
+	// Keep is how long what is of no use stays; 0: for ever.
+	Keep time.Duration
+	Log  *slog.Logger
+
+	fetches singleflight.Group
+	mu      sync.Mutex
+	catalog *Catalog
+}
+
+// Catalog is that which this peer knows.
+func (k *Keeper) Catalog() (*Catalog, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	v, err := k.Records.Get(changedKey, nil)
+	if err != nil {
+		return nil, err
+	}
+	if k.catalog == nil || k.catalog.revision != v.Revision {
+		items, err := records.List[Item](k.Records, itemsDir)
+		if err != nil {
+			return nil, err
+		}
+		k.catalog = newCatalog(items, v.Revision)
+	}
+	return k.catalog, nil
+}
+
+// Fresh is the Catalog with all that was added anywhere; without a majority, which hosts must not need to start their
+// pods, it is that which this peer knows.
+func (k *Keeper) Fresh(ctx context.Context) (*Catalog, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = k.Records.ReadIndex(ctx)
+	return k.Catalog()
+}
+
+// storeWithin bounds what waits for a majority of the store.
+const storeWithin = 20 * time.Second
+
+// change writes what decide makes of the newest catalog: items by name, nil for one that goes.
+func (k *Keeper) change(ctx context.Context, decide func(*Catalog) (map[string]*Item, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	for {
+		if err := k.Records.ReadIndex(ctx); err != nil {
+			return fmt.Errorf("read the supply's catalog: %w: see `controld status`", err)
+		}
+		c, err := k.Catalog()
+		if err != nil {
+			return err
+		}
+		changes, err := decide(c)
+		if err != nil || len(changes) == 0 {
+			return err
+		}
+		values := map[string]any{changedKey: true}
+		for name, i := range changes {
+			if values[itemsDir+name] = nil; i != nil {
+				values[itemsDir+name] = i
+			}
+		}
+		if err := k.Records.Write(ctx, values, records.Version{Key: changedKey, Revision: c.revision}); !errors.Is(err, records.ErrChanged) {
+			return err
+		}
+	}
+}
+
+// atOnce is how many items enter the catalog by one write.
+const atOnce = 500
+
+// Add takes items whose blobs are on this peer's shelf. They are there when a majority has these too.
+func (k *Keeper) Add(ctx context.Context, items ...Item) error {
+	c, err := k.Fresh(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := c.with(items); err != nil {
+		return err
+	}
+	blobs := map[digest.Digest]int64{}
+	for _, i := range items {
+		for d, size := range i.Blobs {
+			if has, ok := k.Shelf.Await(d); !ok || has != size {
+				return fmt.Errorf("%s: its part %s: %w", i.Name, d, fs.ErrNotExist)
+			}
+			blobs[d] = size
+		}
+	}
+	defer k.Shelf.hold(blobs)()
+	if err := k.spread(ctx, blobs); err != nil {
+		return err
+	}
+	for some := range slices.Chunk(items, atOnce) {
+		err := k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
+			changes, err := c.with(some)
+			out := map[string]*Item{}
+			for name, i := range changes {
+				out[name] = &i
+			}
+			return out, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// spread gives blobs to the others until a majority has all of them.
+func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) error {
+	peers, voter := k.Others()
+	peers = slices.DeleteFunc(peers, func(p Peer) bool { return !p.Voter })
+	have := 0
+	if voter {
+		have = 1
+	}
+	majority := (len(peers)+have)/2 + 1
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan error, len(peers))
+	for _, p := range peers {
+		go func() {
+			err := p.Give(ctx, blobs, func(d digest.Digest) (Content, error) { return k.Shelf.Open(d) })
+			if err != nil {
+				err = fmt.Errorf("peer %s: %w", p.Name, err)
+			}
+			results <- err
+		}()
+	}
+	var errs []error
+	for range peers {
+		if have >= majority {
+			break
+		}
+		if err := <-results; err != nil {
+			errs = append(errs, err)
+		} else {
+			have++
+		}
+	}
+	if have < majority {
+		return fmt.Errorf("nothing is added, since no majority of the peers has taken it: %w", errors.Join(errs...))
+	}
+	return nil
+}
+
+// Remove takes items out by their names, unless one is needed.
+func (k *Keeper) Remove(ctx context.Context, names ...string) error {
+	needs, err := k.Needs(ctx)
+	if err != nil {
+		return fmt.Errorf("nothing is removed, since it is not known what is in use: %w", err)
+	}
+	return k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
+		changes := map[string]*Item{}
+		for _, name := range names {
+			found := c.called(name)
+			if len(found) == 0 {
+				return nil, fmt.Errorf("the supply has no %s: `controld supply` lists what it has (%w)", name, fs.ErrNotExist)
+			}
+			for _, i := range found {
+				if who := needs.of(i); who != "" {
+					return nil, fmt.Errorf("nothing is removed: %s is needed by %s", i.Name, who)
+				}
+				changes[i.Name] = nil
+			}
+		}
+		return changes, nil
+	})
+}
+
+// Open opens a blob. One of the catalog that this peer lacks is fetched first.
+func (k *Keeper) Open(ctx context.Context, d digest.Digest) (*Blob, error) {
+	if b, err := k.Shelf.Open(d); !errors.Is(err, fs.ErrNotExist) {
+		return b, err
+	}
+	c, err := k.Catalog()
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := c.Blobs[d]; !ok {
+		return nil, fs.ErrNotExist
+	}
+	if err := k.fetch(ctx, d, c.Blobs[d]); err != nil {
+		return nil, err
+	}
+	return k.Shelf.Open(d)
+}
+
+// fetch gets a blob from any peer. It goes on for those who come later when the one who asked first has left.
+func (k *Keeper) fetch(ctx context.Context, d digest.Digest, size int64) error {
+	done := k.fetches.DoChan(d.String(), func() (any, error) {
+		if err := k.Shelf.Fits(size); err != nil {
+			return nil, err
+		}
+		peers, _ := k.Others()
+		errs := []error{fmt.Errorf("no peer gives %s (%w)", d, fs.ErrNotExist)}
+		for _, p := range peers {
+			body, err := p.Blob(context.WithoutCancel(ctx), d)
+			if err == nil {
+				err = errors.Join(k.Shelf.Put(d, body), body.Close())
+			}
+			if err == nil {
+				return nil, nil
+			}
+			errs = append(errs, fmt.Errorf("%s: %w", p.Name, err))
+		}
+		return nil, errors.Join(errs...)
+	})
+	select {
+	case r := <-done:
+		return r.Err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Run has the shelf follow the catalog until ctx ends.
+func (k *Keeper) Run(ctx context.Context) error {
+	changed := k.Records.Changes(ctx, Dir)
+	was := &Catalog{}
+	for pause := time.Second; ; {
+		again := patience / 4
+		is, err := k.follow(ctx, was)
+		if was = is; err == nil {
+			pause = time.Second
+		} else {
+			if ctx.Err() == nil && pause > 10*time.Second {
+				k.Log.Warn("this peer lacks something of the supply, and tries again", "err", err)
+			}
+			again, pause = pause, min(2*pause, time.Minute)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-time.After(again):
+		}
+	}
+}
+
+// follow returns the catalog by which it has swept last.
+func (k *Keeper) follow(ctx context.Context, was *Catalog) (*Catalog, error) {
+	asking, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	if err := k.Records.ReadIndex(asking); err != nil { // a peer that lags would throw away what it is about to need
+		return was, err
+	}
+	c, err := k.Catalog()
+	if err != nil {
+		return was, err
+	}
+	k.Shelf.sweep(was.Blobs, c.Blobs)
+	for _, d := range slices.Sorted(maps.Keys(c.Blobs)) {
+		if _, ok := k.Shelf.Has(d); !ok && ctx.Err() == nil {
+			if failed := k.fetch(ctx, d, c.Blobs[d]); err == nil {
+				err = failed
+			}
+		}
+	}
+	return c, err
+}

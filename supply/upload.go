@@ -1,0 +1,140 @@
+package supply
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply/oci"
+)
+
+// mostUploads bounds what clients that begin and never end can hold.
+const mostUploads = 1000
+
+// Upload is a blob that comes in pieces. One caller at a time has it: from Begin or Resume until Pause, Finish or Cancel.
+type Upload struct {
+	ID string
+
+	shelf *Shelf
+	path  string
+	hash  digest.Digester
+
+	// Under the shelf's lock:
+	size   int64
+	heard  time.Time
+	paused bool
+}
+
+// Begin starts one.
+func (s *Shelf) Begin() (*Upload, error) {
+	if err := errors.Join(os.MkdirAll(s.uploadDir(), 0o700), os.MkdirAll(s.blobDir(), 0o700)); err != nil {
+		return nil, fmt.Errorf("make the supply's directory: %w", err)
+	}
+	u := &Upload{ID: rand.Text(), shelf: s, hash: digest.SHA256.Digester(), heard: time.Now()}
+	u.path = filepath.Join(s.uploadDir(), u.ID)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.uploads) >= mostUploads {
+		return nil, fmt.Errorf("%w: %d uploads are unfinished; they end after an hour", ErrFull, mostUploads)
+	}
+	if err := os.WriteFile(u.path, nil, 0o600); err != nil {
+		return nil, err
+	}
+	s.uploads[u.ID] = u
+	return u, nil
+}
+
+// Resume returns one that is paused; nil: there is none.
+func (s *Shelf) Resume(id string) *Upload {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u := s.uploads[id]
+	if u == nil || !u.paused {
+		return nil
+	}
+	u.paused, u.heard = false, time.Now()
+	return u
+}
+
+// Pause leaves it to the next request.
+func (u *Upload) Pause() {
+	u.shelf.mu.Lock()
+	defer u.shelf.mu.Unlock()
+	u.paused = true
+}
+
+// Size is how much it has.
+func (u *Upload) Size() int64 {
+	u.shelf.mu.Lock()
+	defer u.shelf.mu.Unlock()
+	return u.size
+}
+
+// Append adds what r gives. What came before an error of r stays.
+func (u *Upload) Append(r io.Reader) error {
+	f, err := os.OpenFile(u.path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	for piece := make([]byte, 256<<10); err == nil; {
+		var n int
+		if n, err = r.Read(piece); n > 0 {
+			if failed := u.write(f, piece[:n]); failed != nil {
+				err = failed
+			}
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+func (u *Upload) write(f *os.File, piece []byte) error {
+	s, n := u.shelf, int64(len(piece))
+	if err := s.take(n); err != nil {
+		return err
+	}
+	_, err := f.WriteAt(piece, u.Size())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil && s.uploads[u.ID] == nil {
+		err = errors.New("the upload was given up after an hour without a byte")
+	}
+	if err != nil {
+		s.used -= n
+		return errors.Join(err, f.Truncate(u.size))
+	}
+	u.size, u.heard = u.size+n, time.Now()
+	_, err = u.hash.Hash().Write(piece)
+	return err
+}
+
+// Finish makes it the blob d, if it is that.
+func (u *Upload) Finish(d digest.Digest) error {
+	if err := oci.Valid(d); err != nil {
+		return fmt.Errorf("%w: %w", ErrChanged, err)
+	}
+	if u.hash.Digest() != d {
+		return fmt.Errorf("%s: %w", d, ErrChanged)
+	}
+	return u.shelf.commit(u, d)
+}
+
+// Cancel removes it, unless it is finished.
+func (u *Upload) Cancel() {
+	s := u.shelf
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.uploads[u.ID] != nil {
+		_ = os.Remove(u.path) // what stays goes at the next start
+		s.used -= u.size
+		delete(s.uploads, u.ID)
+	}
+}
