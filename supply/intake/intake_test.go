@@ -1,0 +1,190 @@
+package intake
+
+import (
+	"bytes"
+	"compress/gzip"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply/apt"
+	. "github.com/tripod-cluster/tripod/supply/supplytest"
+)
+
+type files = map[string][]byte
+
+func listed(path string, b []byte) apt.File {
+	return apt.File{Path: path, Size: int64(len(b)), SHA256: digest.FromBytes(b).Encoded()}
+}
+
+func signed(t *testing.T, secret string, all ...apt.File) []byte {
+	key, err := apt.NewKey("maker", []byte(secret))
+	Must(t, err)
+	b, err := key.Sign(apt.Release("test", apt.Epoch, all...))
+	Must(t, err)
+	return b
+}
+
+// read is the names of what a path has, with the key of "trusted".
+func read(t *testing.T, path string, unsigned bool) (string, error) {
+	key, err := apt.NewKey("maker", []byte("trusted"))
+	Must(t, err)
+	public, err := key.Public()
+	Must(t, err)
+	d := Delivery{Unsigned: unsigned, Codename: "bookworm"}
+	defer d.Close()
+	d.Trust(Dir(t, files{"maker.GPG": public, "odd.gpg": []byte("no key")}), "/does/not/exist")
+	if err := d.Read(t.Context(), path); err != nil {
+		return "", err
+	}
+	var names []string
+	for _, i := range d.Items {
+		for sum := range i.Blobs {
+			if is, err := d.Blobs[sum].Digest(); is != sum {
+				t.Errorf("%s has %s for %s (%v)", i.Name, is, sum, err)
+			}
+		}
+		names = append(names, i.Name)
+	}
+	slices.Sort(names)
+	return strings.Join(names, " "), nil
+}
+
+func file(t *testing.T, name string, b []byte) string {
+	return filepath.Join(Dir(t, files{name: b}), name)
+}
+
+func zipped(t *testing.T, b []byte) []byte {
+	var out bytes.Buffer
+	z := gzip.NewWriter(&out)
+	_, err := z.Write(b)
+	Must(t, err)
+	Must(t, z.Close())
+	return out.Bytes()
+}
+
+func flipped(b []byte) []byte {
+	b = bytes.Clone(b)
+	b[len(b)/4] ^= 1
+	return b
+}
+
+func TestABundleIsTakenOnlyAsItWasSigned(t *testing.T) {
+	deb, control := Deb(t, "shop", "1.0")
+	stray, _ := Deb(t, "stray", "1.0")
+	image := Tar(t, NewImage(t, []byte("layer")).Layout(t, "example.com/shop:1"))
+	index := []byte(apt.Entry(apt.Paragraph(control), listed("./shop_1.0_all.deb", deb)))
+	all := []apt.File{listed("Packages", index), listed("images/shop.tar", image)}
+	whole := files{"b/shop_1.0_all.deb": deb, "b/images/shop.tar": image, "b/Packages": index, "b/InRelease": signed(t, "trusted", all...), "b/._shop_1.0_all.deb": {0}}
+	for _, path := range []string{Dir(t, whole), file(t, "b.tar", Tar(t, whole)), file(t, "B.TGZ", zipped(t, Tar(t, whole)))} {
+		if got, err := read(t, path, false); got != "example.com/shop:1 shop_1.0_all" {
+			t.Errorf("%s: %q, %v", path, got, err)
+		}
+	}
+	for _, c := range []struct {
+		name      string
+		b         []byte
+		want      string
+		excusable bool
+	}{
+		{"b/shop_1.0_all.deb", flipped(deb), "shop_1.0_all.deb: its bytes are not those that were signed", false},
+		{"b/images/shop.tar", flipped(image), "images/shop.tar: its bytes are not those that were signed", false},
+		{"b/Packages", flipped(index), "Packages: its bytes are not those that were signed", false},
+		{"b/InRelease", flipped(whole["b/InRelease"]), "InRelease: its signature does not hold", false},
+		{"b/shop_1.0_all.deb", nil, "lacks b/shop_1.0_all.deb", false},
+		{"b/images/shop.tar", nil, "lacks b/images/shop.tar", false},
+		{"b/InRelease", signed(t, "stranger", all...), "no key that is trusted here", true},
+		{"b/InRelease", nil, "no signature covers it", true},
+		{"stray.deb", stray, "stray.deb: no signature covers it", true},
+	} {
+		changed := maps.Clone(whole)
+		if changed[c.name] = c.b; c.b == nil {
+			delete(changed, c.name)
+		}
+		path := file(t, "b.tar", Tar(t, changed))
+		if _, err := read(t, path, false); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("want %q, got %v", c.want, err)
+		}
+		if _, err := read(t, path, true); (err == nil) != c.excusable {
+			t.Errorf("%q with --unsigned: %v", c.want, err)
+		}
+	}
+	cut := Tar(t, whole)
+	if _, err := read(t, file(t, "b.tar", cut[:len(cut)/2+7]), false); err == nil {
+		t.Error("half of it passes")
+	}
+}
+
+func TestPackagesOfDebianComeWithItsLists(t *testing.T) {
+	deb, control := Deb(t, "libx", "1:2.0-1")
+	index := []byte(apt.Entry("Package: absent\nVersion: 1\nArchitecture: all\n", listed("pool/a/absent_1_all.deb", nil)) + apt.Entry(apt.Paragraph(control), listed("pool/l/libx_2.0-1_all.deb", deb)))
+	xz := exec.Command("xz")
+	xz.Stdin = bytes.NewReader(index)
+	small, err := xz.Output()
+	Must(t, err)
+	release := signed(t, "trusted", listed("main/binary-amd64/Packages", index), listed("main/binary-amd64/Packages.xz", small))
+	for name, tree := range map[string]files{
+		"a mirror": {"dists/x/InRelease": release, "dists/x/main/binary-amd64/Packages.xz": small, "pool/l/libx_2.0-1_all.deb": deb},
+		"apt's own": {"lists/d_dists_x_InRelease": release, "lists/d_dists_x_main_binary-amd64_Packages.gz": zipped(t, index), "archives/libx_1%3a2.0-1_all.deb": deb,
+			"lists/other_InRelease": signed(t, "stranger")},
+	} {
+		if got, err := read(t, Dir(t, tree), false); got != "libx_1:2.0-1_all" {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+		for file := range tree {
+			if isPackage(file) {
+				tree[file] = flipped(deb)
+			}
+		}
+		if _, err := read(t, Dir(t, tree), true); err == nil || !strings.Contains(err.Error(), "2.0-1_all.deb: its bytes are not") {
+			t.Errorf("%s, changed: %v", name, err)
+		}
+	}
+}
+
+func TestPackagesOfAnotherDebianAreRefused(t *testing.T) {
+	key, err := apt.NewKey("maker", []byte("trusted"))
+	Must(t, err)
+	deb, control := Deb(t, "libx", "2")
+	index := []byte(apt.Entry(apt.Paragraph(control), listed("libx_2_all.deb", deb)))
+	for fields, taken := range map[string]bool{"Codename: bookworm-security\n": true, "Codename: trixie\n": false, "Codename: bookworm-backports\nNotAutomatic: yes\n": false} {
+		release, err := key.Sign(append([]byte(fields), apt.Release("Debian", apt.Epoch, listed("main/Packages", index))...))
+		Must(t, err)
+		if _, err := read(t, Dir(t, files{"InRelease": release, "main/Packages": index, "libx_2_all.deb": deb}), false); taken != (err == nil) || !taken && !strings.Contains(err.Error(), "would replace") {
+			t.Errorf("%s: %v", fields, err)
+		}
+	}
+}
+
+func TestArchivesOfImagesAreHeldAgainstTheirDigests(t *testing.T) {
+	image := NewImage(t, []byte("layer"))
+	config := image.Config.Digest.Encoded() + ".json"
+	saved := func(layer []byte) files {
+		return files{config: image.Blobs[image.Config.Digest], "x/layer.tar": layer, "manifest.json": []byte(`[{"Config": "` + config + `", "RepoTags": ["shop:1"], "Layers": ["x/layer.tar"]}]`)}
+	}
+	for layer, tree := range map[string]files{"blobs/sha256/" + image.Layer.Digest.Encoded(): image.Layout(t, "shop:1"), "x/layer.tar": saved([]byte("layer")), config: saved(zipped(t, []byte("layer")))} {
+		path := file(t, "shop.tar", Tar(t, tree))
+		if got, err := read(t, path, true); got != "docker.io/library/shop:1" {
+			t.Errorf("%s: %q, %v", layer, got, err)
+		}
+		if _, err := read(t, path, false); err == nil {
+			t.Errorf("%s passes without a signature", layer)
+		}
+		tree[layer] = bytes.ToUpper(tree[layer])
+		if _, err := read(t, file(t, "shop.tar", Tar(t, tree)), true); err == nil || !strings.Contains(err.Error(), "shop:1") {
+			t.Errorf("%s changed: %v", layer, err)
+		}
+	}
+	if _, err := read(t, file(t, "shop.tar", Tar(t, image.Layout(t, "latest"))), true); err == nil || !strings.Contains(err.Error(), "no image with a name") {
+		t.Errorf("with a tag alone: %v", err)
+	}
+	deb, _ := Deb(t, "shop", "1")
+	if _, err := read(t, file(t, "shop.deb", deb[:len(deb)-20]), true); err == nil {
+		t.Error("a package that is cut off passes")
+	}
+}

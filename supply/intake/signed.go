@@ -1,0 +1,197 @@
+package intake
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+// largestRelease is some times Debian's.
+const largestRelease = 8 << 20
+
+// word is what trusted keys have signed, of the files that are there.
+type word struct {
+	files map[digest.Digest]apt.Paragraph // "": an archive
+	names map[string]bool                 // by plainName, whatever their bytes
+}
+
+// plainName is that of a file without its directory, and of a package without the epoch that apt's cache adds.
+func plainName(name string) string {
+	name = path.Base(name)
+	if plain, err := url.PathUnescape(name); err == nil {
+		name = plain
+	}
+	if pkg, rest, ok := strings.Cut(name, "_"); ok && strings.Contains(rest, ":") {
+		return pkg + "_" + rest[strings.Index(rest, ":")+1:]
+	}
+	return name
+}
+
+func sha256(hex string) digest.Digest { return digest.NewDigestFromEncoded(digest.SHA256, hex) }
+
+// signed follows each signature in t to the files that it names.
+func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]digest.Digest) (word, error) {
+	w := word{map[digest.Digest]apt.Paragraph{}, map[string]bool{}}
+	wanted, called := map[digest.Digest]bool{}, map[string]bool{}
+	for name, sum := range there {
+		wanted[sum], called[plainName(name)] = true, true
+	}
+	names := slices.Sorted(maps.Keys(t))
+	indexes := map[digest.Digest]bool{}
+	whole := map[string]bool{} // flat repositories, as bundles are: nothing of them may be missing
+	for _, name := range names {
+		release, err := d.release(t, name)
+		if errors.Is(err, apt.ErrUnknownKey) {
+			d.doubts = append(d.doubts, fmt.Errorf("%s: %w: if you trust its maker, put their key into /etc/controld/keyrings", name, err))
+		} else if err != nil {
+			return w, fmt.Errorf("%s: %w", name, err)
+		}
+		if code, _, _ := strings.Cut(release.Get("Codename"), "-"); release.Get("NotAutomatic") == "yes" || strings.HasPrefix(release.Get("Origin"), "Debian") && code != d.Codename {
+			d.doubts = append(d.doubts, fmt.Errorf("%s: its packages are of %s, and would replace those of %s on every host", name, release.Get("Codename"), d.Codename))
+			continue
+		}
+		files := apt.Files(release)
+		flat := strings.HasSuffix("/"+name, "/InRelease") && slices.ContainsFunc(files, func(f apt.File) bool { return f.Path == "Packages" })
+		for _, f := range files {
+			at := path.Join(path.Dir(name), f.Path)
+			if isArchive(f.Path) {
+				w.files[sha256(f.SHA256)], w.names[plainName(f.Path)] = "", true
+			} else {
+				indexes[sha256(f.SHA256)] = true
+			}
+			if flat && (f.Path == "Packages" || isArchive(f.Path)) {
+				if _, ok := t[at]; !ok {
+					return w, lacks(at)
+				}
+				whole[at] = true
+			}
+		}
+	}
+	for _, name := range names {
+		if !strings.Contains(path.Base(name), "Packages") || isPackage(name) {
+			continue
+		}
+		index, err := d.index(ctx, name, t[name], indexes)
+		if err == nil && index == nil && whole[name] {
+			err = errors.New("its bytes are not those that were signed: it is damaged, or was changed")
+		}
+		if err != nil {
+			return w, fmt.Errorf("%s: %w", name, err)
+		}
+		if index == nil {
+			continue
+		}
+		for p, err := range apt.Paragraphs(index) {
+			if err != nil {
+				return w, fmt.Errorf("%s: %w", name, err)
+			}
+			file, sum := p.Get("Filename"), sha256(p.Get("SHA256"))
+			if wanted[sum] {
+				w.files[sum] = p
+			}
+			if called[plainName(file)] {
+				w.names[plainName(file)] = true
+			} else if whole[name] && !wanted[sum] {
+				return w, lacks(path.Join(path.Dir(name), file))
+			}
+		}
+	}
+	return w, nil
+}
+
+func lacks(name string) error {
+	return fmt.Errorf("it lacks %s, which was signed with the rest: copy it again", name)
+}
+
+// release is the text of a file if that is a signed Release; "": it is none.
+func (d *Delivery) release(t archive.Tree, name string) (text apt.Paragraph, err error) {
+	detached, isDetached := t[name+".gpg"]
+	if !strings.HasSuffix(name, "InRelease") && (!strings.HasSuffix(name, "Release") || !isDetached) {
+		return "", nil
+	}
+	b, err := t[name].Small(largestRelease)
+	if err != nil {
+		return "", err
+	}
+	var signer string
+	if isDetached {
+		var signature []byte
+		if signature, err = detached.Small(largestRelease); err == nil {
+			text = apt.Paragraph(b)
+			signer, err = d.Keys.Check(b, signature)
+		}
+	} else {
+		text, signer, err = d.Keys.Open(b)
+	}
+	if err != nil {
+		return "", err
+	}
+	if !slices.Contains(d.Signers, signer) {
+		d.Signers = append(d.Signers, signer)
+	}
+	return text, nil
+}
+
+// index reads a file if it is a signed index, as it is or decompressed; nil: it is none.
+func (d *Delivery) index(ctx context.Context, name string, f archive.File, signed map[digest.Digest]bool) (io.Reader, error) {
+	sum, err := f.Digest()
+	if err != nil {
+		return nil, err
+	}
+	is := signed[sum]
+	if ext := path.Ext(name); slices.Contains([]string{".gz", ".xz", ".lz4", ".zst", ".bz2"}, ext) && (is || ext == ".lz4" || ext == ".gz") {
+		// apt keeps its lists compressed in a way of its own.
+		if f, err = d.decompress(ctx, f, ext); err != nil && is {
+			return nil, err
+		} else if err == nil {
+			sum, err = f.Digest()
+			is = is || err == nil && signed[sum]
+		}
+	}
+	if !is {
+		return nil, nil
+	}
+	return f.Reader(), nil
+}
+
+// decompress has apt do it, which knows all of its ways, by the end of a file's name.
+func (d *Delivery) decompress(ctx context.Context, f archive.File, ext string) (archive.File, error) {
+	dir, err := os.MkdirTemp("", "tripod-")
+	if err != nil {
+		return f, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	link := filepath.Join(dir, "Packages"+ext)
+	if err := os.Symlink("/dev/stdin", link); err != nil {
+		return f, err
+	}
+	c := exec.CommandContext(ctx, "/usr/lib/apt/apt-helper", "cat-file", link)
+	c.Stdin = f.Reader()
+	out, err := c.StdoutPipe()
+	if err == nil {
+		err = c.Start()
+	}
+	if err != nil {
+		return f, fmt.Errorf("decompress it: %w", err)
+	}
+	plain, err := d.Spool(io.LimitReader(out, 1<<30))
+	_ = out.Close() // ends one that has more to say
+	if err := errors.Join(err, c.Wait()); err != nil {
+		return f, fmt.Errorf("decompress it: %w", err)
+	}
+	return plain, nil
+}

@@ -1,0 +1,112 @@
+package registry
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/oci"
+)
+
+func (q request) created(kind string, d digest.Digest) {
+	q.w.Header().Set("Location", Path+q.path+"/"+kind+"/"+d.String())
+	q.w.Header().Set("Docker-Content-Digest", d.String())
+	q.w.WriteHeader(http.StatusCreated)
+}
+
+func (q request) standing(u *supply.Upload) {
+	q.w.Header().Set("Location", Path+q.path+"/blobs/uploads/"+u.ID)
+	q.w.Header().Set("Range", fmt.Sprintf("0-%d", max(u.Size()-1, 0)))
+}
+
+// upload takes a blob, at once or in pieces. It stays on this peer until a manifest names it.
+func (s *Server) upload(q request) (err error) {
+	shelf, query := s.Keeper.Shelf, q.URL.Query()
+	var u *supply.Upload
+	if q.Method == http.MethodPost && q.last == "" {
+		if d := digest.Digest(query.Get("mount")); d != "" {
+			if _, ok := shelf.Await(d); ok {
+				q.created("blobs", d)
+				return nil
+			}
+		}
+		if u, err = shelf.Begin(); err != nil {
+			return err
+		}
+	} else if u = shelf.Resume(q.last); u == nil {
+		return refuse(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN", "this peer has no such upload: begin it again")
+	}
+	defer u.Pause()
+	switch q.Method {
+	case http.MethodDelete:
+		u.Cancel()
+		q.w.WriteHeader(http.StatusNoContent)
+		return nil
+	case http.MethodGet, http.MethodHead:
+		q.standing(u)
+		q.w.WriteHeader(http.StatusNoContent)
+		return nil
+	}
+	if from, _, ok := strings.Cut(strings.TrimPrefix(q.Header.Get("Content-Range"), "bytes "), "-"); ok && from != strconv.FormatInt(u.Size(), 10) {
+		q.standing(u)
+		return refuse(http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID", "the upload has %d bytes, and this piece begins at %.20s", u.Size(), from)
+	}
+	if err := u.Append(q.Body); err != nil {
+		if errors.Is(err, supply.ErrFull) {
+			u.Cancel()
+		}
+		return err
+	}
+	d := digest.Digest(query.Get("digest"))
+	if d == "" && q.Method != http.MethodPut {
+		q.standing(u)
+		q.w.WriteHeader(http.StatusAccepted)
+		return nil
+	}
+	defer u.Cancel()
+	if err := u.Finish(d); err != nil {
+		return err
+	}
+	q.created("blobs", d)
+	return nil
+}
+
+// putManifest makes an image of what was uploaded. It answers when a majority has it.
+func (s *Server) putManifest(q request) error {
+	b, err := io.ReadAll(io.LimitReader(q.Body, oci.LargestManifest+1))
+	if err != nil {
+		return err
+	}
+	if len(b) > oci.LargestManifest {
+		return refuse(http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", "a manifest has %d MiB at most", oci.LargestManifest>>20)
+	}
+	i := supply.Item{Name: q.name(), Root: digest.FromBytes(b)}
+	if _, err := oci.Name(i.Name); err != nil {
+		return refuse(http.StatusBadRequest, "NAME_INVALID", "%w", err)
+	}
+	if strings.Contains(q.last, ":") && q.last != i.Root.String() {
+		return fmt.Errorf("%s: %w", q.last, supply.ErrChanged)
+	}
+	if err := s.Keeper.Shelf.Put(i.Root, bytes.NewReader(b)); err != nil {
+		return err
+	}
+	if i.Blobs, err = oci.Parts(s.shelf(q.Context()), i.Root); errors.Is(err, fs.ErrNotExist) {
+		return refuse(http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN", "%s: %w", i.Name, err)
+	} else if err != nil {
+		return refuse(http.StatusBadRequest, "MANIFEST_INVALID", "%s: %w", i.Name, err)
+	}
+	if err := s.Keeper.Add(q.Context(), i); err != nil {
+		return err
+	}
+	s.Log.Info("an image was pushed", "image", i.Name, "digest", i.Root, "by", s.User(q.Request))
+	q.created("manifests", i.Root)
+	return nil
+}

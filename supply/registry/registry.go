@@ -1,0 +1,236 @@
+// Package registry serves the supply's images by the OCI distribution specification 1.1: pull, push, tags.
+//
+// It stands in for every registry. An image keeps the name that it has in the world: containerd says whose mirror it asks
+// (?ns=docker.io), and others put that before the path (/v2/docker.io/library/nginx). A path without a registry is below
+// oci.Local. Who may ask is decided before this package.
+package registry
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/oci"
+)
+
+// Path is where it answers.
+const Path = "/v2/"
+
+// Server is the registry of one peer.
+type Server struct {
+	Keeper *supply.Keeper
+	// Port is that of the peers.
+	Port int
+	// Relay is where the node that asks will give blobs to others, as a URL that a digest follows; "": it is no such node.
+	Relay func(*http.Request) string
+	// User names who asks, for the journal.
+	User func(*http.Request) string
+	Log  *slog.Logger
+
+	chains chains
+}
+
+// refusal is an error in the specification's words.
+type refusal struct {
+	status int
+	code   string
+	error
+}
+
+func refuse(status int, code, format string, args ...any) error {
+	return refusal{status, code, fmt.Errorf(format, args...)}
+}
+
+// request is one about a repository.
+type request struct {
+	*http.Request
+	w          http.ResponseWriter
+	path       string // of the repository, as it was asked for
+	repository string
+	last       string // digest, tag or upload
+}
+
+var route = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags)(?:/([^/]*))?$`)
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
+	err := s.serve(w, r)
+	if err == nil {
+		return
+	}
+	why := refusal{supply.Code(err), "DENIED", err}
+	if !errors.As(err, &why) && errors.Is(err, supply.ErrChanged) {
+		why.code = "DIGEST_INVALID"
+	}
+	reply(w, why.status, map[string]any{"errors": []any{map[string]string{"code": why.code, "message": why.Error()}}})
+}
+
+func reply(w http.ResponseWriter, status int, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(v) // who went away needs no answer
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	m := route.FindStringSubmatch(r.URL.Path)
+	switch {
+	case reads && r.URL.Path == Path:
+		reply(w, http.StatusOK, struct{}{})
+		return nil
+	case m == nil:
+		return refuse(http.StatusNotFound, "UNSUPPORTED", "this registry has nothing at %s", r.URL.Path)
+	}
+	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), last: m[3]}
+	name, err := oci.Name(q.repository + ":x")
+	if err != nil {
+		return refuse(http.StatusBadRequest, "NAME_INVALID", "%w", err)
+	}
+	q.repository = oci.Repository(name)
+	switch kind := m[2]; {
+	case kind == "blobs/uploads":
+		return s.upload(q)
+	case kind == "blobs" && reads:
+		return s.blob(q)
+	case kind == "manifests" && reads:
+		return s.manifest(q)
+	case kind == "manifests" && r.Method == http.MethodPut:
+		return s.putManifest(q)
+	case kind == "tags" && reads && q.last == "list":
+		return s.tags(q)
+	}
+	return refuse(http.StatusMethodNotAllowed, "UNSUPPORTED", "this registry does not take %s there; `controld supply remove` removes images", r.Method)
+}
+
+// repository is the one that a path means. Pods may name an image as it was pushed, by the address of a peer.
+func (s *Server) repository(path, mirrored string) string {
+	if at, err := netip.ParseAddrPort(mirrored); mirrored == "" || err == nil && int(at.Port()) == s.Port {
+		return oci.Pushed(path)
+	}
+	return mirrored + "/" + path
+}
+
+func (q request) name() string {
+	if strings.Contains(q.last, ":") {
+		return q.repository + "@" + q.last
+	}
+	return q.repository + ":" + q.last
+}
+
+// shelf implements oci.Blobs.
+type shelf struct {
+	open func(digest.Digest) (*supply.Blob, error)
+}
+
+func (s *Server) shelf(ctx context.Context) shelf {
+	return shelf{func(d digest.Digest) (*supply.Blob, error) { return s.Keeper.Open(ctx, d) }}
+}
+
+func (s shelf) Size(d digest.Digest) (int64, error) {
+	b, err := s.open(d)
+	if err != nil {
+		return 0, err
+	}
+	return b.Size(), b.Close()
+}
+
+func (s shelf) Manifest(d digest.Digest) ([]byte, error) {
+	b, err := s.open(d)
+	if err != nil {
+		return nil, err
+	}
+	defer b.Close()
+	return io.ReadAll(io.LimitReader(b, oci.LargestManifest))
+}
+
+func (s *Server) manifest(q request) error {
+	c, err := s.Keeper.Fresh(q.Context())
+	if err != nil {
+		return err
+	}
+	d, ok := c.Resolve(q.name())
+	if !ok {
+		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.name())
+	}
+	b, err := s.shelf(q.Context()).Manifest(d)
+	if err != nil {
+		return err
+	}
+	m, err := oci.Parse(b)
+	if err != nil {
+		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.name(), err)
+	}
+	h := q.w.Header()
+	h.Set("Content-Type", m.MediaType)
+	h.Set("Content-Length", strconv.Itoa(len(b)))
+	h.Set("Docker-Content-Digest", d.String())
+	_, _ = q.w.Write(b) // who went away needs no answer
+	return nil
+}
+
+func (s *Server) blob(q request) error {
+	d := digest.Digest(q.last)
+	c, err := s.Keeper.Catalog()
+	if err != nil {
+		return err
+	}
+	size, listed := c.Blobs[d]
+	if q.Method == http.MethodHead && !listed { // one who pushes will not send it again
+		s.Keeper.Shelf.Await(d)
+	}
+	if from := q.Header.Get("Range"); listed && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= worthRelaying {
+		if to := s.chains.next(d, s.Relay(q.Request)); to != "" {
+			http.Redirect(q.w, q.Request, to+d.String(), http.StatusTemporaryRedirect)
+			return nil
+		}
+	}
+	b, err := s.Keeper.Open(q.Context(), d)
+	if errors.Is(err, fs.ErrNotExist) {
+		return refuse(http.StatusNotFound, "BLOB_UNKNOWN", "%.80s: %w", q.last, err)
+	}
+	if err != nil {
+		return err
+	}
+	q.w.Header().Set("Docker-Content-Digest", d.String())
+	supply.Serve(q.w, q.Request, b)
+	return nil
+}
+
+func (s *Server) tags(q request) error {
+	c, err := s.Keeper.Fresh(q.Context())
+	if err != nil {
+		return err
+	}
+	known, tags := false, []string{}
+	for name := range c.Items {
+		tag, ok := strings.CutPrefix(name, q.repository+":")
+		if known = known || ok || strings.HasPrefix(name, q.repository+"@"); ok && tag > q.URL.Query().Get("last") {
+			tags = append(tags, tag)
+		}
+	}
+	if !known {
+		return refuse(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no image of %s", q.repository)
+	}
+	slices.Sort(tags)
+	if n, err := strconv.Atoi(q.URL.Query().Get("n")); err == nil && n >= 0 && n < len(tags) {
+		if tags = tags[:n]; n > 0 {
+			q.w.Header().Set("Link", fmt.Sprintf(`<%s?n=%d&last=%s>; rel="next"`, q.URL.Path, n, url.QueryEscape(tags[n-1])))
+		}
+	}
+	reply(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": tags})
+	return nil
+}

@@ -1,0 +1,91 @@
+// Package repository serves the supply's packages to apt, as one flat repository that the cluster signs.
+package repository
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/apt"
+)
+
+// Server answers below a path that has been taken off.
+type Server struct {
+	Keeper *supply.Keeper
+	Key    func() (apt.Key, error)
+}
+
+func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		http.Error(w, "packages come by `controld supply add`", http.StatusMethodNotAllowed)
+		return
+	}
+	if err := s.serve(w, r, strings.TrimPrefix(r.URL.Path, "./")); err != nil {
+		http.Error(w, err.Error(), supply.Code(err))
+	}
+}
+
+func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error {
+	c, err := s.Keeper.Fresh(r.Context())
+	if err != nil {
+		return err
+	}
+	hex, _, _ := strings.Cut(strings.TrimPrefix(name, "pool/"), "/")
+	var text []byte
+	switch d := digest.NewDigestFromEncoded(digest.SHA256, hex); {
+	case name == "Packages":
+		text = packages(c)
+	case name == "InRelease":
+		if text, err = s.release(packages(c)); err != nil {
+			return err
+		}
+	case isPackage(c, d):
+		b, err := s.Keeper.Open(r.Context(), d)
+		if err == nil {
+			supply.Serve(w, r, b)
+		}
+		return err
+	default:
+		http.NotFound(w, r)
+		return nil
+	}
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Content-Length", fmt.Sprint(len(text)))
+	_, _ = w.Write(text) // who went away needs no answer
+	return nil
+}
+
+func isPackage(c *supply.Catalog, d digest.Digest) bool {
+	for _, i := range c.Items {
+		if i.Root == d && i.IsPackage() {
+			return true
+		}
+	}
+	return false
+}
+
+// packages is the index. It is the same on every peer.
+func packages(c *supply.Catalog) (index []byte) {
+	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
+		if i := c.Items[name]; i.IsPackage() {
+			pkg, _, _ := i.Package()
+			index = append(index, apt.Entry(i.Control, apt.File{Path: "pool/" + i.Root.Encoded() + "/" + pkg + ".deb", Size: i.Size(), SHA256: i.Root.Encoded()})...)
+		}
+	}
+	return index
+}
+
+// release has always the same date: apt throws away one that is older than what it has, or newer than its host's clock.
+// That it is the present one, the connection vouches for.
+func (s Server) release(index []byte) ([]byte, error) {
+	key, err := s.Key()
+	if err != nil {
+		return nil, err
+	}
+	return key.Sign(apt.Release("Tripod supply", apt.Epoch, apt.File{Path: "Packages", Size: int64(len(index)), SHA256: digest.FromBytes(index).Encoded()}))
+}
