@@ -1,0 +1,356 @@
+package upgrade
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/version"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+// Keys of the store.
+const (
+	// Dir has all that hosts' orders depend on.
+	Dir        = "/tripod/upgrade/"
+	planKey    = Dir + "plan"
+	lastKey    = "/tripod/upgraded" // the last plan that has touched hosts, while another one looks
+	waitsKey   = "/tripod/upgrading"
+	reportsDir = "/tripod/upkeep/" // by Host.String
+)
+
+// Cluster is what a Keeper asks of its peer.
+type Cluster interface {
+	// ID is the cluster's.
+	ID() uint64
+	// Peers are all of them, as Members without their Package.
+	Peers(context.Context) []Member
+	// Kube is the API, with all nodes and pods as its caches have them.
+	Kube() (kube kubernetes.Interface, nodes []*v1.Node, pods []*v1.Pod, err error)
+	// Metrics is a peer's page of them.
+	Metrics(ctx context.Context, peer string) (string, error)
+	// Snapshot takes one, and says where it is.
+	Snapshot() (string, error)
+}
+
+// Keeper is one peer's way to the plan. Any peer takes requests and reports; the leader runs Lead.
+type Keeper struct {
+	Records records.Store
+	Supply  *supply.Keeper
+	Cluster Cluster
+	Log     *slog.Logger
+}
+
+// Progress is what `controld upgrade status -o json` prints.
+type Progress struct {
+	Plan
+	// Waits is what a plan that runs waits for.
+	Waits []string `json:"waits,omitempty"`
+}
+
+// Plan is the last one, as this peer knows it. Without an ID there has been none.
+func (k *Keeper) Plan() (Plan, error) {
+	p, _, err := k.read()
+	return p, err
+}
+
+func (k *Keeper) read() (p Plan, v records.Version, err error) {
+	v, err = k.Records.Get(planKey, &p)
+	return p.in(k.Cluster.ID()), v, err
+}
+
+// Installed is the version of a host's daemon, by its last report.
+func (k *Keeper) Installed(h Host) string {
+	var r upkeep.Report
+	_, _ = k.Records.Get(reportsDir+h.String(), &r) // then it is not known
+	return r.Installed[h.Role.daemon()]
+}
+
+// Progress is the plan with what it waits for.
+func (k *Keeper) Progress() (p Progress, err error) {
+	if p.Plan, err = k.Plan(); err == nil && p.Runs() {
+		_, err = k.Records.Get(waitsKey, &p.Waits)
+	}
+	return p, err
+}
+
+// change writes what decide makes of the newest plan.
+func (k *Keeper) change(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	for {
+		if err := k.Records.ReadIndex(ctx); err != nil {
+			return Plan{}, fmt.Errorf("read the upgrade: %w: see `controld status`", err)
+		}
+		p, v, err := k.read()
+		if err != nil {
+			return p, err
+		}
+		values := map[string]any{waitsKey: nil}
+		if p, err = decide(p, values); err != nil {
+			return p, err
+		}
+		p.Cluster = k.Cluster.ID()
+		values[planKey] = p
+		if err := k.Records.Write(ctx, values, v); !errors.Is(err, records.ErrChanged) {
+			return p, err
+		}
+	}
+}
+
+// touched tells whether a plan has changed hosts, or may have.
+func (p Plan) touched() bool { return p.Stage != Look && !p.Check && len(p.Hosts) > 0 }
+
+// Begin begins an upgrade.
+func (k *Keeper) Begin(ctx context.Context, q Request) (Plan, error) {
+	return k.change(ctx, func(was Plan, more map[string]any) (Plan, error) {
+		if was.Open() {
+			return was, errors.New("another upgrade is under way: see `controld upgrade status`")
+		}
+		if was.touched() {
+			more[lastKey] = was
+		}
+		members, _, err := k.members(ctx)
+		if err != nil {
+			return was, err
+		}
+		c, err := k.Supply.Catalog()
+		if err != nil {
+			return was, err
+		}
+		return begin(strings.ToLower(rand.Text()[:8]), q, members, c)
+	})
+}
+
+// last is the plan that back would undo: a look that has changed nothing does not take its place.
+func (k *Keeper) last(p Plan) (Plan, error) {
+	if p.Open() || p.touched() || p.Back {
+		return p, nil
+	}
+	var last Plan
+	_, err := k.Records.Get(lastKey, &last)
+	return last, err
+}
+
+// Command takes an operator's word: see the function of this name. skip are more nodes to leave as they are.
+func (k *Keeper) Command(ctx context.Context, word string, skip []string) (Plan, error) {
+	return k.change(ctx, func(p Plan, _ map[string]any) (_ Plan, err error) {
+		if word == "back" {
+			if p, err = k.last(p); err != nil {
+				return p, err
+			}
+		}
+		p.Skip = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Skip, skip))))
+		return Command(p, word)
+	})
+}
+
+// Tell takes a host's report.
+func (k *Keeper) Tell(ctx context.Context, h Host, r upkeep.Report) error {
+	var was upkeep.Report
+	if _, err := k.Records.Get(reportsDir+h.String(), &was); err == nil && reflect.DeepEqual(was, r) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	return k.Records.Write(ctx, map[string]any{reportsDir + h.String(): r})
+}
+
+// Needs notes the packages that hosts have, are about to get, or may go back to.
+func (k *Keeper) Needs(ctx context.Context, needs supply.Needs) error {
+	_, reports, err := k.members(ctx)
+	p, planErr := k.Plan()
+	last, lastErr := k.last(p)
+	for _, h := range last.Hosts {
+		for name, v := range h.Before {
+			needs.Package(name, v, "`controld upgrade back`")
+		}
+	}
+	for _, name := range upkeep.Own {
+		if p.Open() {
+			needs.Package(name, p.To, "the upgrade that is under way")
+		}
+		for host, r := range reports {
+			needs.Package(name, r.Installed[name], host)
+		}
+	}
+	return errors.Join(err, planErr, lastErr)
+}
+
+// members are peers and nodes, with a report for each, which may be empty.
+func (k *Keeper) members(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
+	_, nodes, _, err := k.Cluster.Kube()
+	if err != nil {
+		return nil, nil, err
+	}
+	all, err := records.List[upkeep.Report](k.Records, reportsDir)
+	if err != nil {
+		return nil, nil, err
+	}
+	members := k.Cluster.Peers(ctx)
+	for _, n := range nodes {
+		members = append(members, nodeMember(n))
+	}
+	reports := map[string]upkeep.Report{}
+	for i, m := range members {
+		r := all[m.String()]
+		reports[m.String()], members[i].Package = r, r.Installed[m.Role.daemon()]
+	}
+	return members, reports, nil
+}
+
+func nodeMember(n *v1.Node) Member {
+	m := Member{Host: Host{Role: Node, Name: n.Name}, Kubernetes: n.Status.NodeInfo.KubeletVersion, Unwell: "is not ready: mend it, or --skip it"}
+	for _, a := range n.Status.Addresses {
+		m.Addresses = append(m.Addresses, a.Address)
+	}
+	if slices.ContainsFunc(n.Status.Conditions, func(c v1.NodeCondition) bool { return c.Type == v1.NodeReady && c.Status == v1.ConditionTrue }) {
+		m.Unwell = ""
+	}
+	return m
+}
+
+// Lead carries plans on until ctx ends. Without one that runs it waits for the store alone.
+func (k *Keeper) Lead(ctx context.Context) error {
+	changed := k.Records.Changes(ctx, Dir)
+	var t timing
+	for {
+		var again <-chan time.Time
+		if more, err := k.step(ctx, &t); more || err != nil {
+			again = time.After(500 * time.Millisecond)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+// timing is what a leader remembers of a stage. Another one begins anew.
+type timing struct {
+	order       string
+	began, well time.Time
+	obstacles   []string
+	looked      bool
+	waits       []string
+}
+
+func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
+	p, v, err := k.read()
+	if err != nil || p.ID == "" {
+		return false, err
+	}
+	if id := p.orderID(); id != t.order {
+		*t = timing{order: id, began: time.Now(), well: time.Now()}
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	s := Seen{Waited: time.Since(t.began)}
+	if s.Failure = k.see(ctx, p, &s, t); !p.Runs() {
+		return false, s.Failure
+	}
+	next, waits := Next(p, s)
+	waits = waits[:min(len(waits), 10)]
+	values := map[string]any{}
+	if !reflect.DeepEqual(next, p) {
+		h, _ := next.Current()
+		k.Log.Info("upgrade", "id", next.ID, "stage", next.Stage, "host", h.Name, "stopped", next.Stopped)
+		values[planKey], values[waitsKey] = next, nil
+	} else if !slices.Equal(waits, t.waits) {
+		values[waitsKey], t.waits = waits, waits
+	}
+	if len(values) == 0 {
+		return true, nil
+	}
+	return true, k.Records.Write(ctx, values, v)
+}
+
+// see does what the stage says, and looks.
+func (k *Keeper) see(ctx context.Context, p Plan, s *Seen, t *timing) error {
+	kube, nodes, pods, err := k.Cluster.Kube()
+	if err != nil {
+		return err
+	}
+	emptied := p.Emptied()
+	if p.Stage == Drain && !p.Runs() { // nothing has happened to it yet
+		emptied = ""
+	}
+	since, err := taint(ctx, kube, nodes, emptied)
+	if err != nil || !p.Runs() {
+		return err
+	}
+	var members []Member
+	if members, s.Reports, err = k.members(ctx); err != nil {
+		return err
+	}
+	for _, m := range members {
+		switch {
+		case m.Unwell == "":
+		case m.Role == Peer:
+			s.Peers = append(s.Peers, m.String()+" "+m.Unwell)
+		case !slices.Contains(p.Skip, m.Name):
+			s.Nodes = append(s.Nodes, m.String()+" "+m.Unwell)
+		}
+	}
+	if len(s.Peers)+len(s.Nodes) > 0 {
+		t.well = time.Now()
+	}
+	switch s.Well = time.Since(t.well); {
+	case p.Stage == Look && !t.looked:
+		t.obstacles, err = k.obstacles(ctx, p, members, kube, pods)
+		t.looked = err == nil
+	case p.Stage == Snapshot:
+		s.Snapshot, err = k.Cluster.Snapshot()
+	case p.Stage == Drain && p.Then == "":
+		s.Staying, err = drain(ctx, kube, emptied, since)
+	}
+	s.Obstacles = t.obstacles
+	return err
+}
+
+func (k *Keeper) obstacles(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod) (stops []string, err error) {
+	if p.Drain {
+		budgets, err := kube.PolicyV1().PodDisruptionBudgets("").List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return nil, fmt.Errorf("list disruption budgets: %w", err)
+		}
+		stops = undrainable(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
+	}
+	if p.System {
+		return stops, nil
+	}
+	c, err := k.Supply.Catalog()
+	if err != nil {
+		return nil, err
+	}
+	control, _ := target(c, p.To)
+	kubernetes, err := version.ParseGeneric(control.Get(kubernetesField))
+	if err != nil {
+		return append(stops, fmt.Sprintf("controld %s does not say which Kubernetes it is, as the first release does not: it is installed by hand", p.To)), nil
+	}
+	stops = append(stops, skew(p, kubernetes, members)...)
+	for _, m := range members {
+		if m.Role == Peer && m.Unwell == "" {
+			metrics, err := k.Cluster.Metrics(ctx, m.Name)
+			if err != nil {
+				return nil, fmt.Errorf("ask %s which APIs are in use: %w", m, err)
+			}
+			stops = append(stops, removed(m.Name, metrics, kubernetes)...)
+		}
+	}
+	return stops, nil
+}

@@ -1,0 +1,331 @@
+package upgrade
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+// Request is what an operator asks for.
+type Request struct {
+	// To is the version of Tripod's packages; "": the highest in the supply.
+	To string `json:"to,omitempty"`
+	// System is an upgrade of the hosts' other packages instead.
+	System bool `json:"system,omitempty"`
+	Drain  bool `json:"drain,omitempty"`
+	Reboot bool `json:"reboot,omitempty"`
+	// Check ends it after the look.
+	Check bool `json:"check,omitempty"`
+	// Skip are nodes that are left as they are, and whose health does not count.
+	Skip []string `json:"skip,omitempty"`
+}
+
+// Role is which daemon's agent acts on a host. A host with both is in a plan twice, unless that is of the System.
+type Role string
+
+// The roles.
+const (
+	Peer Role = "peer"
+	Node Role = "node"
+)
+
+func (r Role) daemon() string { return map[Role]string{Peer: "controld", Node: "noded"}[r] }
+
+// Host is one turn of a plan.
+type Host struct {
+	Role Role   `json:"role"`
+	Name string `json:"name"`
+	// Before are the packages that its turn changes, as they were.
+	Before upkeep.Versions `json:"before,omitempty"`
+}
+
+func (h Host) String() string { return string(h.Role) + " " + h.Name }
+
+// Stage is where a plan is.
+type Stage string
+
+// The stages, in order.
+const (
+	Look     Stage = "look"
+	Snapshot Stage = "snapshot"
+	Drain    Stage = "drain"
+	Install  Stage = "install"
+	Reboot   Stage = "reboot"
+	Settle   Stage = "settle"
+	Done     Stage = "done"
+)
+
+// patience is how long a stage may take under one leader.
+var patience = map[Stage]time.Duration{Look: 10 * time.Minute, Snapshot: 10 * time.Minute, Drain: 10 * time.Minute, Install: 20 * time.Minute, Reboot: 30 * time.Minute, Settle: 10 * time.Minute}
+
+// Plan is one upgrade, or its way back.
+type Plan struct {
+	ID string `json:"id"`
+	// Cluster is the ID of the one in which an operator has last said to go on. A restore makes another.
+	Cluster uint64 `json:"cluster,string"`
+	Request
+	// Back says that hosts return to their Before.
+	Back bool `json:"back,omitempty"`
+	// OneWay says why they cannot.
+	OneWay string `json:"oneWay,omitempty"`
+
+	Hosts []Host `json:"hosts"`
+	At    int    `json:"at"` // whose turn it is
+	Stage Stage  `json:"stage"`
+	// Try makes an order that failed a new one.
+	Try int `json:"try,omitempty"`
+	// Stopped says why it does not go on by itself.
+	Stopped []string `json:"stopped,omitempty"`
+	// Then is what an operator wants when the host whose turn it is may be left: "pause" or "back".
+	Then string `json:"then,omitempty"`
+
+	Snapshot string   `json:"snapshot,omitempty"`
+	Notes    []string `json:"notes,omitempty"`
+}
+
+// Open tells whether hosts have begun, and not all have ended.
+func (p Plan) Open() bool {
+	return p.ID != "" && p.Stage != Done && (p.Stage != Look || p.Stopped == nil)
+}
+
+// Runs tells whether the leader has something to do.
+func (p Plan) Runs() bool { return p.Open() && p.Stopped == nil }
+
+// in is the plan as a cluster has it. One that was restored must not go on unasked with what it was restored from.
+func (p Plan) in(cluster uint64) Plan {
+	if p.Runs() && p.Cluster != cluster {
+		p.Then, p.Stopped = "", []string{"the cluster has been restored or recovered since it began: `controld upgrade cancel` ends it"}
+	}
+	return p
+}
+
+func (p Plan) skips(h Host) bool { return h.Role == Node && slices.Contains(p.Skip, h.Name) }
+
+// Current is the host whose turn it is.
+func (p Plan) Current() (Host, bool) {
+	if p.Stage == Look || p.Stage == Snapshot || p.Stage == Done || p.At >= len(p.Hosts) {
+		return Host{}, false
+	}
+	return p.Hosts[p.At], true
+}
+
+// Emptied is the node that is to have no pods now.
+func (p Plan) Emptied() string {
+	if h, ok := p.Current(); ok && p.Drain && h.Role == Node && !p.skips(h) {
+		return h.Name
+	}
+	return ""
+}
+
+func (p Plan) orderID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }
+
+// OrderFor is what a host is to do now; nil: nothing.
+func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
+	i := slices.IndexFunc(p.Hosts, func(h Host) bool { return h.Role == role && h.Name == name })
+	act, ok := map[Stage]upkeep.Act{Look: upkeep.Look, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
+	if !ok || !p.Runs() || i < 0 || p.skips(p.Hosts[i]) || act != upkeep.Look && i != p.At {
+		return nil
+	}
+	o := &upkeep.Order{ID: p.orderID(), Act: act}
+	switch {
+	case p.Back:
+		o.Packages = p.Hosts[i].Before
+	case p.System:
+		o.System = true
+	default:
+		o.Packages = upkeep.Versions{role.daemon(): p.To, "kubectl": p.To}
+	}
+	return o
+}
+
+// Seen is what the leader knows.
+type Seen struct {
+	// Reports are by Host.String, of the hosts that are in the cluster.
+	Reports map[string]upkeep.Report
+	// Obstacles are, in Look, what would stop the upgrade beside health and hosts.
+	Obstacles []string
+	// Peers and Nodes say what is not well with them. Well is for how long both have been empty in this stage.
+	Peers, Nodes []string
+	Well         time.Duration
+	// Staying are, in Drain, the pods that have not left, each with why.
+	Staying []string
+	// Snapshot is, in that stage, the one that was taken.
+	Snapshot string
+	// Failure is of what the leader tried to do.
+	Failure error
+	// Waited is for how long this leader has seen the stage.
+	Waited time.Duration
+}
+
+// settled is how long the cluster is well between two hosts.
+const settled = 2 * time.Second
+
+// Next is the plan after a look at the cluster, and what it waits for.
+func Next(p Plan, s Seen) (next Plan, waits []string) {
+	if !p.Runs() {
+		return p, nil
+	}
+	if p.Then != "" && (p.Stage == Look || p.Stage == Snapshot || p.Stage == Drain) {
+		return p.heed(), nil
+	}
+	h, _ := p.Current()
+	r, there := s.Reports[h.String()]
+	switch {
+	case s.Failure != nil:
+		waits = []string{s.Failure.Error()}
+	case p.Stage == Look:
+		p, waits = p.look(s)
+	case p.Stage == Snapshot:
+		p.Snapshot = s.Snapshot
+		p = p.turn(0)
+	case !there || p.skips(h): // the former has been taken out of the cluster
+		p = p.turn(p.At + 1)
+	case p.Stage == Drain:
+		if waits = s.Staying; len(waits) == 0 {
+			p.Stage = Install
+		}
+	case p.Stage == Settle:
+		// The way back must not wait for nodes that the new version has made unwell.
+		if waits = s.Peers; !p.Back {
+			waits = slices.Concat(s.Peers, s.Nodes)
+		}
+		if len(waits) == 0 && (p.Back || s.Well >= settled) {
+			p = p.turn(p.At + 1)
+		}
+	case r.Order != p.orderID():
+		waits = []string{silent(h)}
+	case r.Failed != "":
+		p.Stopped = []string{h.String() + ": " + r.Failed}
+	case p.Stage == Install && p.Reboot && (!p.Back || len(r.Before) > 0):
+		p.Stage = Reboot
+	default:
+		p.Stage = Settle
+	}
+	if len(waits) > 0 && s.Waited > patience[p.Stage] {
+		p.Stopped = append([]string{fmt.Sprintf("the stage %q has not ended within %s", p.Stage, patience[p.Stage])}, waits...)
+	}
+	if p.Stopped != nil && p.Then != "" {
+		p = p.heed()
+	}
+	return p, waits
+}
+
+func silent(h Host) string {
+	return fmt.Sprintf("%s has not answered yet: see `journalctl -u %s-upkeep` there", h, h.Role.daemon())
+}
+
+// look ends when all hosts have answered, so that one look tells of all that is wrong.
+func (p Plan) look(s Seen) (_ Plan, waits []string) {
+	stops := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
+	var hosts []Host
+	var notes []string
+	for _, h := range p.Hosts {
+		switch r, there := s.Reports[h.String()]; {
+		case !there || p.skips(h):
+		case r.Installed == nil:
+			stops = append(stops, h.String()+" takes no orders, as the first release does not: upgrade it by hand, once")
+		case r.Order != p.orderID():
+			waits = append(waits, silent(h))
+		case r.Failed != "":
+			stops = append(stops, h.String()+": "+r.Failed)
+		case len(r.Before)+len(r.OneWay) > 0:
+			if hosts = append(hosts, Host{h.Role, h.Name, r.Before}); len(r.OneWay) > 0 {
+				notes = append(notes, fmt.Sprintf("`back` would not undo this on %s, being new there or without its earlier version in the supply: %s", h, strings.Join(r.OneWay, ", ")))
+			}
+		}
+	}
+	switch {
+	case len(waits) > 0 && len(s.Peers)+len(s.Nodes) == 0: // one that is unwell may never answer
+		return p, waits
+	case len(stops) > 0:
+		p.Stopped = stops
+	case p.Check || len(hosts) == 0:
+		p.Hosts, p.Stage, p.Notes = hosts, Done, append(slices.Clone(p.Notes), notes...)
+	default:
+		p.Hosts, p.Stage, p.Notes = hosts, Snapshot, append(slices.Clone(p.Notes), notes...)
+	}
+	return p, nil
+}
+
+// turn begins that of a host, unless the operator wants something else.
+func (p Plan) turn(at int) Plan {
+	switch p.At, p.Try = at, 0; {
+	case at >= len(p.Hosts):
+		p.Stage = Done
+	case p.Drain && p.Hosts[at].Role == Node, p.Then == "back": // which is before anything has happened to it
+		p.Stage = Drain
+	default:
+		p.Stage = Install
+	}
+	if p.Then != "" {
+		return p.heed()
+	}
+	return p
+}
+
+// heed does what the operator wants, now that no host is in the middle of something.
+func (p Plan) heed() Plan {
+	then := p.Then
+	switch p.Then = ""; {
+	case then == "back":
+		return p.reversed()
+	case p.Runs():
+		p.Stopped = []string{"an operator has paused it"}
+	}
+	return p
+}
+
+// reversed takes back the hosts that may have been touched, the last one first.
+func (p Plan) reversed() Plan {
+	touched := min(p.At+1, len(p.Hosts))
+	switch p.Stage {
+	case Look, Snapshot:
+		touched = 0
+	case Drain:
+		touched = p.At
+	}
+	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts[:touched]), func(h Host) bool { return len(h.Before) == 0 })
+	slices.Reverse(p.Hosts)
+	p.ID, p.Back, p.Stopped, p.Notes = p.ID+"-back", true, nil, nil
+	return p.turn(0)
+}
+
+var errNone = errors.New("no upgrade is under way")
+
+// Command is the plan after an operator's word: resume, pause, back or cancel.
+func Command(p Plan, word string) (Plan, error) {
+	switch {
+	case word == "back" && (p.ID == "" || p.Check || p.Back && !p.Open() || p.Stage == Look && !p.Open()):
+		return p, errors.New("there is no upgrade to go back from")
+	case word == "back" && p.OneWay != "" && p.Stage != Look && p.Stage != Snapshot:
+		return p, errors.New(p.OneWay)
+	case word == "back" && !p.Back && p.Runs():
+		p.Then = word
+	case word == "back" && !p.Back:
+		p = p.reversed()
+	case !p.Open():
+		return p, errNone
+	case word == "resume" || word == "back":
+		if p.Then = ""; p.Stopped != nil {
+			p.Stopped, p.Try = nil, p.Try+1
+		}
+	case word == "pause" && p.Runs():
+		p.Then = word
+	case word == "pause":
+	case word == "cancel" && p.Runs():
+		return p, errors.New("it is running: `controld upgrade pause` first")
+	case word == "cancel": // back still knows whom it has touched
+		if p.Stage == Snapshot {
+			p.Hosts = nil
+		}
+		p.Hosts, p.Stage, p.Stopped = p.Hosts[:min(p.At+1, len(p.Hosts))], Done, nil
+		p.Notes = append(slices.Clone(p.Notes), "an operator has cancelled it: not all hosts have had their turn")
+	default:
+		return p, fmt.Errorf("%q is not something to do with an upgrade", word)
+	}
+	return p, nil
+}
