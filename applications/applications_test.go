@@ -1,0 +1,93 @@
+package applications
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+	"k8s.io/client-go/kubernetes/fake"
+)
+
+const two = "# a comment\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: grün}\n---\n\n--- \n{apiVersion: v1, kind: List, items: [{apiVersion: v1, kind: Secret, metadata: {name: b}}]}\n"
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestFilesAsEditorsSaveThem(t *testing.T) {
+	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(two)
+	must(t, err)
+	for _, text := range []string{two, "\ufeff" + two, strings.ReplaceAll(two, "\n", "\r\n"), wide, strings.TrimSpace(two)} {
+		all, err := Parse([]byte(text))
+		if err != nil || len(all) != 2 || all[0].Object["data"].(map[string]any)["k"] != "grün" || all[1].GetName() != "b" {
+			t.Errorf("%q: %v, %v", text, all, err)
+		}
+	}
+	for _, text := range []string{"text", "[1]", "kind: Pod", "a: b: c", two + "---\n{apiVersion: v1, kind: Pod}"} {
+		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), "document ") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestTheLastChangeCountsAndTheLastPeerEndsIt(t *testing.T) {
+	api, peers := fake.NewClientset().CoreV1(), map[string]string{"1": "one", "2": "two", "3": "three"}
+	teller := func(id string) *Teller {
+		return &Teller{Dir: t.TempDir(), ID: id, API: api, Peers: func() map[string]string { return peers }, Log: slog.New(slog.DiscardHandler)}
+	}
+	a, b, c := teller("1"), teller("2"), teller("3")
+	save := func(on *Teller, text string) {
+		t.Helper()
+		if file := filepath.Join(on.Dir, "Shop.YAML"); text == "-" {
+			must(t, os.Remove(file))
+		} else {
+			must(t, os.WriteFile(file, []byte(text), 0o600))
+		}
+		must(t, on.Tell(t.Context(), ""))
+	}
+	want := func(why, word string) {
+		t.Helper()
+		for _, on := range []*Teller{a, b, c} {
+			must(t, on.Tell(t.Context(), ""))
+		}
+		all, err := List(t.Context(), api)
+		must(t, err)
+		var text []byte
+		if r := all["shop"]; r != nil {
+			text, err = r.Manifests()
+		}
+		if must(t, err); !strings.Contains(string(text), word) || word == "" && len(text) > 0 {
+			t.Fatalf("%s it is %q", why, text)
+		}
+	}
+	save(a, two)
+	want("on one peer of three", "grün")
+	save(b, strings.Replace(two, "grün", "blue", 1))
+	want("changed on another", "blue")
+	for _, mistake := range []string{"", "# nothing\n", two + "---\n{"} {
+		save(a, mistake)
+		if want("with a mistake", "blue"); a.Broken()["shop"] == "" {
+			t.Errorf("%q is not told of", mistake)
+		}
+	}
+	save(a, "-")
+	want("while one has it", "blue")
+	must(t, os.RemoveAll(b.Dir))
+	if b.Tell(t.Context(), "") == nil {
+		t.Error("a directory that is away is taken for empty")
+	}
+	must(t, os.Mkdir(b.Dir, 0o700))
+	want("when that peer is restored on a bare host", "blue")
+	save(b, two)
+	delete(peers, "2")
+	b = c
+	want("when that peer is lost", "grün")
+	must(t, c.Tell(t.Context(), "shop"))
+	want("removed by name", "")
+}

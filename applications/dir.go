@@ -1,0 +1,123 @@
+package applications
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+// entry is an application in a directory.
+type entry struct {
+	files []string
+	// stamp is of their names, sizes and times, so that a file which is touched or installed again is applied again.
+	stamp string
+	// rights are modes and owners: who mends these is to be heard too.
+	rights string
+	err    error
+}
+
+func isManifest(name string) bool {
+	return slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name)))
+}
+
+// ValidName refuses a name that no application can have.
+func ValidName(name string) error {
+	if len(validation.IsDNS1123Subdomain(secretPrefix+name)) > 0 {
+		return fmt.Errorf("%q is no name of an application, which has small letters, digits, dots and hyphens", name)
+	}
+	return nil
+}
+
+// look finds the applications of a directory without reading them. What editors and dpkg leave beside a file is none.
+func look(dir string) (map[string]entry, error) {
+	names, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]entry{}
+	for _, n := range names {
+		path, name := filepath.Join(dir, n.Name()), strings.ToLower(n.Name())
+		fi, err := os.Stat(path)
+		switch isDir := err == nil && fi.IsDir(); {
+		case strings.HasPrefix(name, ".") || name == "lost+found" || !isDir && !isManifest(name) && err == nil:
+			continue
+		case isManifest(name) && !isDir:
+			name = strings.TrimSuffix(name, filepath.Ext(name))
+		}
+		e := all[name]
+		e.err = errors.Join(e.err, ValidName(name), e.add(path, 8))
+		all[name] = e
+	}
+	return all, nil
+}
+
+func (e *entry) add(path string, depth int) error {
+	fi, err := os.Stat(path)
+	switch {
+	case err != nil:
+		return err
+	case depth == 0:
+		return fmt.Errorf("%s lies too deep", path)
+	case fi.Mode().IsRegular() && isManifest(path):
+		e.files = append(e.files, path)
+		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
+			e.rights += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
+		}
+		e.stamp = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.stamp, path, fi.Size(), " ", fi.ModTime().UnixNano())))
+	case fi.IsDir():
+		names, err := os.ReadDir(path)
+		for _, n := range names {
+			if !strings.HasPrefix(n.Name(), ".") {
+				err = errors.Join(err, e.add(filepath.Join(path, n.Name()), depth-1))
+			}
+		}
+		return err
+	}
+	return nil
+}
+
+// read is the entry's objects, compressed.
+func (e entry) read() ([]byte, error) {
+	var all []*unstructured.Unstructured
+	size := int64(0)
+	for _, name := range e.files {
+		if fi, err := os.Stat(name); err == nil {
+			size += fi.Size()
+		}
+		if size > largest {
+			return nil, fmt.Errorf("it has more than %d MiB", largest>>20)
+		}
+		text, err := os.ReadFile(name)
+		if errors.Is(err, fs.ErrPermission) {
+			return nil, fmt.Errorf("%w: let the user controld read it", err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		objects, err := Parse(text)
+		if err == nil && len(text) == 0 { // as a full disk or a power cut leaves one
+			err = errors.New("it is empty: remove it to prune what it had")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		all = append(all, objects...)
+	}
+	if len(all) == 0 {
+		return nil, errors.New("it has no object: remove it to prune what it had")
+	}
+	text, err := Format(all)
+	if err != nil {
+		return nil, err
+	}
+	return compress(text)
+}
