@@ -1,0 +1,142 @@
+// Package application makes a Debian package of manifests and images. Installed on a peer, it hands both to controld.
+//
+// A chart or a kustomization is rendered here, once: the cluster sees plain objects, and the site needs no tool for them.
+package application
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+// Recipe says what a package is made of.
+type Recipe struct {
+	Name, Version string
+	Depends       []string // as in a control file
+	// Source is a chart, a kustomization, or a file or directory of manifests.
+	Source    string
+	Namespace string // for the objects that have none; "": they keep none
+
+	// Of a chart alone: files of values, KEY=VALUE, and what the site serves beside Tripod's own APIs.
+	Values, Set, APIVersions []string
+
+	Images []string // archives
+	// Pull fetches the images that no archive has, for Architectures. WithoutImages leaves them to the site.
+	Pull, WithoutImages bool
+	Architectures       []string
+
+	Kubernetes string // such as 1.37.2
+	Date       time.Time
+	// Notice is told what was left out or changed.
+	Notice func(text string)
+}
+
+func (r Recipe) notice(format string, args ...any) { r.Notice(fmt.Sprintf(format, args...)) }
+
+const (
+	namePattern    = `[a-z0-9][a-z0-9+.-]+`
+	versionPattern = `(?:[0-9]{1,9}:)?[0-9](?:[A-Za-z0-9.+~-]*[A-Za-z0-9.+~])?`
+)
+
+var (
+	validName     = regexp.MustCompile(`^` + namePattern + `$`)
+	validVersion  = regexp.MustCompile(`^` + versionPattern + `$`)
+	validRelation = regexp.MustCompile(`^ *(` + namePattern + `) *(?:\( *(<<|<=|=|>=|>>) *(` + versionPattern + `) *\))? *$`)
+	// tripods are the packages whose place apt would give to an application of the same name.
+	tripods = []string{"controld", "noded", "kubectl", "tripod-pack", "tripod-archive-keyring"}
+)
+
+// check lets nothing pass that could be more than a word in a control file or a script.
+func (r Recipe) check() error {
+	switch {
+	case !validName.MatchString(r.Name) || applications.ValidName(r.Name) != nil:
+		return fmt.Errorf("--name %q: a name has two or more small letters, digits, dots and hyphens, and begins and ends with a letter or digit", r.Name)
+	case slices.Contains(tripods, r.Name):
+		return fmt.Errorf("--name %s: that is a package of Tripod's own: take another name", r.Name)
+	case !validVersion.MatchString(r.Version):
+		return fmt.Errorf("--version %q: a version begins with a digit, and has letters, digits and . + ~ -, such as 1.0 or 2.1~rc1-3", r.Version)
+	case r.Namespace != "" && len(validation.IsDNS1123Label(r.Namespace)) > 0:
+		return fmt.Errorf("--namespace %q: a namespace has up to 63 small letters, digits and hyphens", r.Namespace)
+	case r.Pull && r.WithoutImages:
+		return errors.New("--pull fetches the images that no archive has, and --without-images leaves them out: take one of the two")
+	case !r.Pull && len(r.Architectures) > 0:
+		return errors.New("--arch says what --pull fetches; archives are taken whole")
+	}
+	for _, a := range r.Architectures {
+		if !slices.Contains(architectures, a) {
+			return fmt.Errorf("--arch %q: it is %s", a, strings.Join(architectures, " or "))
+		}
+	}
+	return nil
+}
+
+// depends is the field of the control file, written anew from what was understood.
+func (r Recipe) depends() (string, error) {
+	all := []string{"controld"}
+	for _, given := range r.Depends {
+		for clause := range strings.SplitSeq(given, ",") {
+			var either []string
+			for relation := range strings.SplitSeq(clause, "|") {
+				m := validRelation.FindStringSubmatch(relation)
+				if m == nil {
+					return "", fmt.Errorf("--depends %q: write NAME or 'NAME (>= VERSION)', with one of << <= = >= >>, and | between alternatives", given)
+				}
+				if m[2] != "" {
+					m[1] += " (" + m[2] + " " + m[3] + ")"
+				}
+				either = append(either, m[1])
+			}
+			if clause = strings.Join(either, " | "); !slices.Contains(all, clause) {
+				all = append(all, clause)
+			}
+		}
+	}
+	return strings.Join(all, ", "), nil
+}
+
+// Make writes NAME_VERSION_all.deb into dir, whole or not at all, and returns its path.
+func Make(ctx context.Context, r Recipe, dir string) (string, error) {
+	depends, err := r.depends()
+	if err := errors.Join(r.check(), err); err != nil {
+		return "", err
+	}
+	objects, err := r.objects(ctx)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", r.Source, err)
+	}
+	manifests, err := applications.Format(objects)
+	if err == nil {
+		err = applications.Fits(manifests)
+	}
+	if err != nil {
+		return "", fmt.Errorf("the manifests: %w", err)
+	}
+	var o archive.Opened
+	defer o.Close()
+	images, err := r.images(ctx, &o, objects)
+	if err != nil {
+		return "", err
+	}
+	mode := os.FileMode(0o644)
+	if slices.ContainsFunc(objects, func(o object) bool { return o.GetKind() == "Secret" }) {
+		mode = 0o600
+		r.notice("the package has Secrets, which anybody who gets it can read: its file is yours alone")
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return "", err
+	}
+	// Debian's files leave out the epoch.
+	file := filepath.Join(dir, r.Name+"_"+r.Version[strings.Index(r.Version, ":")+1:]+"_all.deb")
+	return file, r.deb(depends, manifests, images).write(&o, file, mode)
+}

@@ -1,0 +1,240 @@
+package application
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/applications"
+	pt "github.com/tripod-cluster/tripod/pack/packtest"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/supply/intake"
+)
+
+func manifest(kind, name, rest string) string {
+	return "---\napiVersion: v1\nkind: " + kind + "\nmetadata: {name: " + name + "}\n" + rest + "\n"
+}
+
+func pod(image string) string {
+	return manifest("Pod", "web", "spec: {containers: [{image: '"+image+"'}]}")
+}
+
+// made is a package, as dpkg-deb unpacks it.
+type made struct{ file, root, notices string }
+
+func try(t *testing.T, r Recipe) (m made, err error) {
+	t.Helper()
+	r.Name, r.Version, r.Kubernetes, r.Date = cmp.Or(r.Name, "shop"), cmp.Or(r.Version, "1.0"), "1.37.2", apt.Epoch
+	r.Notice = func(text string) { m.notices += text + "\n" }
+	dir := t.TempDir()
+	if m.file, err = Make(t.Context(), r, dir); err == nil {
+		m.root = filepath.Join(t.TempDir(), "root")
+		pt.Run(t, "dpkg-deb", "--raw-extract", m.file, m.root)
+	} else if left := pt.Run(t, "ls", "-A", dir); left != "" {
+		t.Errorf("%v: it left %s", err, left)
+	}
+	return m, err
+}
+
+func build(t *testing.T, r Recipe) made {
+	t.Helper()
+	m, err := try(t, r)
+	pt.Must(t, err)
+	return m
+}
+
+const own = "usr/share/tripod/applications/shop"
+
+func (m made) manifests(t *testing.T) string { return pt.Read(t, m.root, own, "manifests.yaml") }
+
+func (m made) has(t *testing.T, want ...string) {
+	t.Helper()
+	objects, err := applications.Parse([]byte(m.manifests(t)))
+	pt.Must(t, err)
+	var got []string
+	for _, o := range objects {
+		got = append(got, o.GetKind()+" "+o.GetNamespace()+"/"+o.GetName())
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("it has %q, want %q", got, want)
+	}
+}
+
+// images are what controld would take of it.
+func (m made) images(t *testing.T) []supply.Item {
+	t.Helper()
+	d := intake.Delivery{Unsigned: true}
+	defer d.Close()
+	pt.Must(t, d.Read(t.Context(), filepath.Join(m.root, own, "images")))
+	return d.Items
+}
+
+func says(t *testing.T, text string, words ...string) {
+	t.Helper()
+	for _, w := range words {
+		if !strings.Contains(text, w) {
+			t.Errorf("%q is not in:\n%s", w, text)
+		}
+	}
+}
+
+func TestAPackageIsOneForDpkgAndLintian(t *testing.T) {
+	image, _ := pt.Archive(t, "my image.tar", "example.com/web:1", "a server")
+	r := Recipe{Version: "2:1.0-1", Source: pt.File(t, "app.yaml", pod("example.com/web:1")+manifest("Secret", "s", "")), Images: []string{image}, Depends: []string{"db(>=2) |other, cache", "controld"}}
+	m := build(t, r)
+	if got := pt.Run(t, "dpkg-deb", "--field", m.file, "Package", "Version", "Depends"); filepath.Base(m.file) != "shop_1.0-1_all.deb" || got != "Package: shop\nVersion: 2:1.0-1\nDepends: controld, db (>= 2) | other, cache\n" {
+		t.Errorf("%s: %s", m.file, got)
+	}
+	if got := pt.Run(t, "stat", "-c%a", m.file, filepath.Join(m.root, own, "manifests.yaml")); got != "600\n600\n" {
+		t.Errorf("files with a Secret have the modes %q", got)
+	}
+	if images := m.images(t); len(images) != 1 || images[0].Name != "example.com/web:1" {
+		t.Errorf("its images: %v", images)
+	}
+	if pt.Read(t, m.file) != pt.Read(t, build(t, r).file) {
+		t.Error("a second one differs")
+	}
+	pt.Run(t, "env", "-C", m.root, "md5sum", "-c", "DEBIAN/md5sums")
+	pt.Run(t, "lintian", "--allow-root", "--fail-on", "error", m.file)
+}
+
+func TestAnUpgradeRemovesNothing(t *testing.T) {
+	m := build(t, Recipe{Source: pt.File(t, "app.yaml", manifest("ConfigMap", "c", ""))})
+	path := "PATH=" + pt.Dir(t, map[string]string{"bin/controld": "#!/bin/sh\necho \"$@\"\nexit 3\n"}) + "/bin"
+	for call, want := range map[string]string{
+		"postinst configure":     "applications install shop /" + own + "\n",
+		"postinst configure 0.9": "applications install shop /" + own + "\n",
+		"prerm remove":           "applications remove shop\n",
+		"prerm upgrade 1.1":      "", "prerm failed-upgrade 0.9": "", "postinst abort-upgrade 1.1": "",
+	} {
+		words := strings.Fields(call)
+		c := exec.Command(filepath.Join(m.root, "DEBIAN", words[0]), words[1:]...)
+		c.Env = []string{path}
+		if out, err := c.Output(); string(out) != want || (err != nil) != (want != "") {
+			t.Errorf("%s ran %q (%v), want %q, and controld's failure", call, out, err, want)
+		}
+	}
+}
+
+func TestPlainManifestsGetTheNamespace(t *testing.T) {
+	dir := pt.Dir(t, map[string]string{"a.yaml": manifest("ConfigMap", "a", ""), "sub/b.YML": manifest("ConfigMap", "b, namespace: theirs", "") + manifest("ConfigMap", "a", ""),
+		"README.md": "words", ".git/c.yaml": "{"})
+	build(t, Recipe{Source: dir}).has(t, "ConfigMap /a", "ConfigMap theirs/b")
+	build(t, Recipe{Source: dir, Namespace: "ns"}).has(t, "Namespace /ns", "ConfigMap ns/a", "ConfigMap theirs/b")
+	build(t, Recipe{Source: pt.File(t, "a.yaml", manifest("ConfigMap", "a", "")+manifest("Namespace", "ns", "")), Namespace: "ns"}).has(t, "ConfigMap ns/a", "Namespace /ns")
+}
+
+func TestAKustomizationIsBuilt(t *testing.T) {
+	dir := pt.Dir(t, map[string]string{"base/kustomization.yaml": "resources: [pod.yaml]", "base/pod.yaml": pod("example.com/web:1"),
+		"site/kustomization.yml": "resources: [../base]\nnamePrefix: site-\nimages: [{name: example.com/web, newTag: '2'}]"})
+	for _, source := range []string{"site", "site/kustomization.yml"} {
+		m := build(t, Recipe{Source: filepath.Join(dir, source), WithoutImages: true})
+		m.has(t, "Pod /site-web")
+		says(t, m.notices, "example.com/web:2 of Pod site-web is not in the package")
+	}
+}
+
+func chartOf(name, more string) string {
+	return "apiVersion: v2\nname: " + name + "\nversion: 1.0.0\n" + more
+}
+
+func TestAChartIsRenderedForThisCluster(t *testing.T) {
+	hook := func(kind, name, events string) string {
+		return manifest(kind, name+", annotations: {helm.sh/hook: '"+events+"', helm.sh/hook-weight: '1'}", "")
+	}
+	dir := pt.Dir(t, map[string]string{
+		"c/Chart.yaml":  chartOf("c", "kubeVersion: '>=1.37.1'\ndependencies: [{name: db, version: 1.0.0}, {name: cache, version: 1.0.0, condition: cache.enabled}]"),
+		"c/values.yaml": "a: chart\nb: chart\nc: chart\ncache: {enabled: true}",
+		"c/crds/w.yaml": "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: {name: ws.example.com}\nspec: {group: example.com, names: {kind: W}, versions: [{name: v1, served: true}]}",
+		"c/templates/map.yaml": manifest("ConfigMap", "'{{ .Release.Name }}'", `data:
+  values: {{ .Values.a }} {{ .Values.b }} {{ .Values.c }} {{ .Release.Namespace }} {{ .Capabilities.KubeVersion }}
+  apis: is{{ range list "policy/v1" "apps/v1/Deployment" "example.com/v1/W" "theirs.example.com/v2" "policy/v1beta1" "autoscaling/v2beta2" }} {{ $.Capabilities.APIVersions.Has . }}{{ end }}
+  file: |
+    a line`),
+		"c/templates/hooks.yaml": hook("Service", "migrate", "pre-upgrade,post-delete") + hook("Pod", "test", "test") + hook("Pod", "bye", "pre-delete,pre-rollback") + hook("ConfigMap", "shop", "pre-install"),
+		"c/templates/NOTES.txt":  "Thanks: {",
+		"c/charts/db/Chart.yaml": chartOf("db", ""), "c/charts/db/templates/s.yaml": manifest("Secret", "db", "stringData: {password: '{{ randAlphaNum 20 }}'}"),
+		"c/charts/cache/Chart.yaml": chartOf("cache", ""), "c/charts/cache/templates/s.yaml": manifest("Secret", "cache", ""),
+	})
+	pt.Run(t, "tar", "-C", dir, "-czf", filepath.Join(dir, "c.tgz"), "c")
+	for _, source := range []string{"c", "c.tgz"} {
+		m := build(t, Recipe{Source: filepath.Join(dir, source), Namespace: "ns", APIVersions: []string{"theirs.example.com/v2/T"},
+			Values: []string{pt.File(t, "v.yaml", "b: file\nc: file")}, Set: []string{"c=set,cache.enabled=false"}})
+		m.has(t, "Namespace /ns", "CustomResourceDefinition ns/ws.example.com", "Secret ns/db", "ConfigMap ns/shop", "Service ns/migrate")
+		says(t, m.manifests(t), "chart file set ns v1.37.2", "is true true true true false false", "file: |\n    a line\n")
+		says(t, m.notices, "Pod test is left out", "Pod bye is left out", "Service migrate, a hook", "ConfigMap shop is left out as a hook", "Secret db is another each time")
+		if strings.Contains(m.manifests(t), "helm.sh/hook") || strings.Count(m.notices, "each time") != 1 {
+			t.Errorf("%s%s", m.notices, m.manifests(t))
+		}
+	}
+}
+
+func TestEveryImageOfAPodTemplateIsAskedFor(t *testing.T) {
+	web, sum := pt.Archive(t, "web.tar", "example.com/web:1", "a server")
+	source := pt.File(t, "app.yaml", pod("example.com/web:1@"+sum.String())+`---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: nightly}
+spec: {jobTemplate: {spec: {template: {spec: {initContainers: [{image: example.com/init}], containers: [{image: "example.com/web:2"}], volumes: [{image: {reference: "example.com/data:1"}}]}}}}}
+---
+apiVersion: example.com/v1
+kind: Rollout
+metadata: {name: theirs}
+spec: {template: {spec: {containers: [{image: "example.com/theirs:1"}, {image: "*:latest"}]}}}
+`)
+	_, err := try(t, Recipe{Source: source, Images: []string{web}})
+	pt.Refused(t, err, "example.com/init:latest (CronJob nightly)", "example.com/web:2 (", "example.com/data:1 (", "example.com/theirs:1 (Rollout theirs)", "--image", "--pull", "--without-images")
+	if strings.Contains(fmt.Sprint(err), "Pod web") {
+		t.Errorf("an image is not known by its digest: %v", err)
+	}
+}
+
+func TestBadInputLeavesNoPackage(t *testing.T) {
+	good := pt.File(t, "app.yaml", manifest("ConfigMap", "c", ""))
+	chart := func(more, template string) string {
+		return pt.Dir(t, map[string]string{"Chart.yaml": chartOf("c", more), "templates/t.yaml": template})
+	}
+	one, _ := pt.Archive(t, "web.tar", "example.com/web:1", "one")
+	other, _ := pt.Archive(t, "web.tar", "example.com/web:1", "another")
+	for want, recipes := range map[string][]Recipe{
+		"--name":                {{Name: "Shop"}, {Name: "a"}, {Name: "my shop"}, {Name: "shop\n"}, {Name: "../shop"}, {Name: "c++"}, {Name: "noded"}},
+		"--version":             {{Version: "v1"}, {Version: "1-"}, {Version: "1\nEssential: yes"}, {Version: "1/2"}},
+		"--depends":             {{Depends: []string{"db\nEssential: yes"}}, {Depends: []string{"db >= 1"}}, {Depends: []string{"db,"}}},
+		"--namespace":           {{Namespace: "a.b"}},
+		"--arch":                {{Architectures: []string{"arm64"}}, {Pull: true, Architectures: []string{"x86_64"}}},
+		"one of the two":        {{Pull: true, WithoutImages: true}},
+		"no Helm chart":         {{Set: []string{"a=b"}}},
+		"no such file":          {{Source: good + "x"}, {Images: []string{good + "x"}}, {Source: chart("", ""), Values: []string{good + "x"}}},
+		"no object":             {{Source: t.TempDir()}, {Source: chart("", "")}, {Source: chart("type: library", "")}},
+		"b.yaml: document 1":    {{Source: pt.Dir(t, map[string]string{"b.yaml": "a: b"})}},
+		"ConfigMap c twice":     {{Source: pt.File(t, "a.yaml", manifest("ConfigMap", "c", "")+manifest("ConfigMap", "c", "data: {a: b}"))}},
+		"no name of an image":   {{Source: pt.File(t, "a.yaml", pod("${IMAGE}")), WithoutImages: true}},
+		"no tar file":           {{Images: []string{good}}},
+		"another image":         {{Images: []string{one, other}}},
+		"gone.yaml":             {{Source: pt.File(t, "kustomization.yaml", "resources: [gone.yaml]")}},
+		"KEY=VALUE":             {{Source: chart("", ""), Set: []string{"a"}}},
+		"give a password":       {{Source: chart("", `{{ required "give a password" .Values.password }}`)}},
+		"for Kubernetes <1.30":  {{Source: chart("kubeVersion: '<1.30'", "")}},
+		"helm dependency build": {{Source: chart("dependencies: [{name: db, version: 1.0.0}]", "")}},
+	} {
+		for _, r := range recipes {
+			r.Source = cmp.Or(r.Source, good)
+			_, err := try(t, r)
+			pt.Refused(t, err, want)
+		}
+	}
+}
+
+// Whatever the user who runs these tests is logged in to, they know nothing of it.
+func TestMain(m *testing.M) {
+	if err := os.Setenv("DOCKER_CONFIG", "/nonexistent"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}

@@ -1,0 +1,120 @@
+package application
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/md5"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tripod-cluster/tripod/pack"
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+const maintainer = "Tripod maintainers <maintainers@tripod-cluster.invalid>"
+
+// deb is a Debian package: deb(5).
+type deb struct {
+	control, data map[string]pack.File
+	date          time.Time
+}
+
+func text(mode fs.FileMode, format string, args ...any) pack.File {
+	return pack.File{File: archive.Bytes(fmt.Appendf(nil, format, args...)), Mode: mode}
+}
+
+// deb lays the package out. Of the user's words it has only those that check and depends have passed.
+func (r Recipe) deb(depends string, manifests []byte, images archive.Tree) deb {
+	own, doc := "usr/share/tripod/applications/"+r.Name, "usr/share/doc/"+r.Name
+	changelog := doc + "/changelog.gz"
+	if strings.Contains(r.Version, "-") {
+		changelog = doc + "/changelog.Debian.gz"
+	}
+	var changes bytes.Buffer
+	z, _ := gzip.NewWriterLevel(&changes, gzip.BestCompression) // the level is one
+	fmt.Fprintf(z, "%s (%s) unstable; urgency=medium\n\n  * Made by tripod-pack.\n\n -- %s  %s\n", r.Name, r.Version, maintainer, r.Date.UTC().Format(time.RFC1123Z))
+	_ = z.Close() // memory takes it
+	data := map[string]pack.File{
+		own + "/manifests.yaml": {File: archive.Bytes(manifests), Mode: 0o600},
+		changelog:               {File: archive.Bytes(changes.Bytes()), Mode: 0o644},
+		doc + "/copyright":      text(0o644, "Copyright and licences of the manifests and images of %s are those of their\nauthors. tripod-pack has put them together, and adds none of its own.\n", r.Name),
+	}
+	for name, f := range images {
+		data[own+"/images/"+name] = pack.File{File: f, Mode: 0o644}
+	}
+	var kibibytes int64
+	for _, f := range data {
+		kibibytes += (f.Size + 1023) / 1024
+	}
+	return deb{date: r.Date, data: data, control: map[string]pack.File{
+		"control": text(0o644, `Package: %s
+Version: %s
+Architecture: all
+Maintainer: %s
+Installed-Size: %d
+Depends: %s
+Section: admin
+Priority: optional
+%s: kubernetes %s
+Description: application for a Tripod cluster
+ Manifests and container images. Installed on a peer of the cluster, this
+ package has the cluster serve the images and apply the manifests; removed, it
+ has the objects pruned.
+`, r.Name, r.Version, maintainer, kibibytes, depends, pack.ApplicationField, r.Kubernetes),
+		"postinst": text(0o755, "#!/bin/sh\nset -e\nif [ \"$1\" = configure ]; then\n\tcontrold applications install %s /%s\nfi\n", r.Name, own),
+		"prerm":    text(0o755, "#!/bin/sh\nset -e\n# Through an upgrade the application runs on.\nif [ \"$1\" = remove ]; then\n\tcontrold applications remove %s\nfi\n", r.Name),
+	}}
+}
+
+// largestMember is what the ten digits of ar's header hold.
+const largestMember = 9_999_999_999
+
+func (d deb) write(o *archive.Opened, file string, mode fs.FileMode) error {
+	var sums string // for dpkg --verify
+	for _, name := range slices.Sorted(maps.Keys(d.data)) {
+		h := md5.New()
+		if _, err := io.Copy(h, d.data[name].Reader()); err != nil {
+			return err
+		}
+		sums += fmt.Sprintf("%x  %s\n", h.Sum(nil), name)
+	}
+	d.control["md5sums"] = text(0o644, "%s", sums)
+	control, err := d.member(o, d.control)
+	if err != nil {
+		return err
+	}
+	data, err := d.member(o, d.data)
+	if err != nil {
+		return err
+	}
+	if data.Size > largestMember {
+		return errors.New("its images are more than the 10 GB that a Debian package holds: put them into the bundle by themselves, and say --without-images")
+	}
+	return pack.Write(file, mode, func(w io.Writer) error {
+		_, err := io.Copy(w, io.MultiReader(strings.NewReader("!<arch>\n"),
+			d.entry("debian-binary", archive.Bytes([]byte("2.0\n"))), d.entry("control.tar.gz", control), d.entry("data.tar.gz", data)))
+		return err
+	})
+}
+
+// member is a compressed tar file, on disk since ar has its size before it.
+func (d deb) member(o *archive.Opened, files map[string]pack.File) (archive.File, error) {
+	r := pack.Stream(func(w io.Writer) error {
+		z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // most layers are compressed already
+		return errors.Join(pack.Tar(z, ".", files, d.date), z.Close())
+	})
+	defer r.Close()
+	return o.Spool(r)
+}
+
+// entry is a file in ar's format, where each begins at an even offset.
+func (d deb) entry(name string, f archive.File) io.Reader {
+	header := fmt.Sprintf("%-16s%-12d%-6d%-6d%-8s%-10d`\n", name, d.date.Unix(), 0, 0, "100644", f.Size)
+	return io.MultiReader(strings.NewReader(header), f.Reader(), strings.NewReader("\n"[:f.Size%2]))
+}

@@ -1,0 +1,143 @@
+package application
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/tripod-cluster/tripod/pack"
+	"github.com/tripod-cluster/tripod/supply/archive"
+	"github.com/tripod-cluster/tripod/supply/oci"
+)
+
+// named returns the images of pod templates, each with the first object that asks for it.
+func named(objects []object) (map[string]string, error) {
+	all := map[string]string{}
+	for _, o := range slices.Backward(objects) {
+		if o.GetKind() == "CustomResourceDefinition" {
+			continue
+		}
+		for _, image := range imagesIn(o.Object) {
+			name, err := oci.Name(image)
+			if err == nil {
+				all[name] = called(o)
+			} else if scheme.Scheme.Recognizes(o.GroupVersionKind()) { // others may have patterns there, as policies do
+				return nil, fmt.Errorf("%s: %w", called(o), err)
+			}
+		}
+	}
+	return all, nil
+}
+
+// imagesIn knows a pod's spec by its containers, wherever it lies: custom resources have templates too.
+func imagesIn(value any) (images []string) {
+	switch v := value.(type) {
+	case []any:
+		for _, item := range v {
+			images = append(images, imagesIn(item)...)
+		}
+	case map[string]any:
+		for _, key := range slices.Sorted(maps.Keys(v)) {
+			images = append(images, imagesIn(v[key])...)
+		}
+		if _, isSpec := v["containers"].([]any); !isSpec {
+			break
+		}
+		for _, at := range [][]string{{"initContainers", "image"}, {"containers", "image"}, {"ephemeralContainers", "image"}, {"volumes", "image", "reference"}} {
+			items, _ := v[at[0]].([]any)
+			for _, item := range items {
+				fields, _ := item.(map[string]any)
+				if image, ok, _ := unstructured.NestedString(fields, at[1:]...); ok {
+					images = append(images, image)
+				}
+			}
+		}
+	}
+	return images
+}
+
+// shelf has the archives of a package by the names of their files, and the images in them by theirs.
+type shelf struct {
+	files  archive.Tree
+	images map[string]oci.Image
+}
+
+func (s shelf) add(o *archive.Opened, f archive.File) error {
+	f, images, err := pack.ReadImages(o, f)
+	if err != nil {
+		return err
+	}
+	for _, i := range images {
+		if other, ok := s.images[i.Name]; ok && other.Root != i.Root {
+			return fmt.Errorf("another archive has another image of the name %s: leave one out", i.Name)
+		}
+		s.images[i.Name] = i
+	}
+	sum, err := f.Digest()
+	if err == nil {
+		s.files[fmt.Sprintf("%.40s-%.12s.tar", path.Base(oci.Repository(images[0].Name)), sum.Encoded())] = f
+	}
+	return err
+}
+
+// has tells whether a pod gets the image that it asks for, by its tag or by its digest.
+func (s shelf) has(name string) bool {
+	_, sum, _ := strings.Cut(name, "@")
+	for _, i := range s.images {
+		if _, isPart := i.Parts[digest.Digest(sum)]; oci.Repository(i.Name) == oci.Repository(name) && (isPart || sum == "" && i.Name == name) {
+			return true
+		}
+	}
+	return false
+}
+
+// images returns the archives that go into the package.
+func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object) (archive.Tree, error) {
+	wanted, err := named(objects)
+	if err != nil {
+		return nil, err
+	}
+	s := shelf{archive.Tree{}, map[string]oci.Image{}}
+	for _, file := range r.Images {
+		f, err := o.File(file)
+		if err == nil {
+			err = s.add(o, f)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("--image %s: %w", file, err)
+		}
+	}
+	var lacks string
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		switch {
+		case s.has(name):
+		case r.WithoutImages:
+			r.notice("image %s of %s is not in the package: the site must have it", name, wanted[name])
+		case r.Pull:
+			r.notice("pulling %s", name)
+			f, err := pull(ctx, o, name, r.Architectures)
+			if err == nil {
+				err = s.add(o, f)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("pull %s of %s: %w", name, wanted[name], err)
+			}
+		default:
+			lacks += fmt.Sprintf("  %s (%s)\n", name, wanted[name])
+		}
+	}
+	if lacks == "" {
+		return s.files, nil
+	}
+	if len(s.images) > 0 {
+		lacks += "the archives have: " + strings.Join(slices.Sorted(maps.Keys(s.images)), ", ") + "\n"
+	}
+	return nil, fmt.Errorf("these images are in no archive:\n%sbring each with --image ARCHIVE, fetch them with --pull, or say --without-images if the site has them already", lacks)
+}

@@ -1,0 +1,136 @@
+package application
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/kubernetes/scheme"
+	"sigs.k8s.io/kustomize/api/konfig"
+	"sigs.k8s.io/kustomize/api/krusty"
+	"sigs.k8s.io/kustomize/kyaml/filesys"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+type object = *unstructured.Unstructured
+
+func called(o object) string { return o.GetKind() + " " + o.GetName() }
+
+// identity is the same for what is one object in the cluster.
+func (r Recipe) identity(o object) string {
+	return fmt.Sprint(o.GroupVersionKind().GroupKind(), " ", cmp.Or(o.GetNamespace(), r.Namespace, "default"), " ", o.GetName())
+}
+
+// objects are those of the source, each once and in its namespace.
+func (r Recipe) objects(ctx context.Context) (all []object, err error) {
+	read, err := r.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(read) == 0 {
+		return nil, errors.New("it has no object: name a chart, a kustomization, or files that end in .yaml, .yml or .json")
+	}
+	seen, needsNamespace := map[string]object{}, r.Namespace != ""
+	for _, o := range read {
+		if o.GetAPIVersion() == "v1" && o.GetKind() == "Namespace" {
+			needsNamespace = needsNamespace && o.GetName() != r.Namespace
+		} else if o.GetNamespace() == "" && r.Namespace != "" {
+			o.SetNamespace(r.Namespace) // only the cluster knows which kinds have none, and clears it there
+		}
+		if first, twice := seen[r.identity(o)]; twice && !reflect.DeepEqual(first, o) {
+			return nil, fmt.Errorf("it has %s twice, and the two differ: leave one out", called(o))
+		} else if twice {
+			continue
+		}
+		if kind := o.GroupVersionKind(); scheme.Scheme.Recognizes(kind) && !stable.MatchString(kind.Version) {
+			r.notice("%s is of %s, which Kubernetes %s does not serve, or not by default", called(o), o.GetAPIVersion(), r.Kubernetes)
+		}
+		seen[r.identity(o)], all = o, append(all, o)
+	}
+	if needsNamespace {
+		all = slices.Insert(all, 0, &unstructured.Unstructured{Object: map[string]any{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": r.Namespace}}})
+	}
+	return all, nil
+}
+
+func (r Recipe) read(ctx context.Context) ([]object, error) {
+	fi, err := os.Stat(r.Source)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	dir := r.Source
+	if !fi.IsDir() {
+		dir = filepath.Dir(r.Source)
+	}
+	// A directory is known by a file in it, which may be named in its place.
+	marked := func(file string) bool {
+		_, err := os.Stat(filepath.Join(dir, file))
+		return err == nil && (fi.IsDir() || fi.Name() == file)
+	}
+	switch {
+	case marked("Chart.yaml"):
+		return r.chart(ctx, dir)
+	case !fi.IsDir() && (strings.HasSuffix(r.Source, ".tgz") || strings.HasSuffix(r.Source, ".tar.gz")):
+		return r.chart(ctx, r.Source)
+	case len(r.Values)+len(r.Set)+len(r.APIVersions) > 0:
+		return nil, errors.New("it is no Helm chart, and --values, --set and --api-version are for those")
+	case slices.ContainsFunc(konfig.RecognizedKustomizationFileNames(), marked):
+		return kustomization(dir)
+	case fi.IsDir():
+		return directory(dir)
+	}
+	text, err := os.ReadFile(r.Source)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	return applications.Parse(text)
+}
+
+func kustomization(dir string) ([]object, error) {
+	resources, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
+	if err != nil {
+		return nil, err
+	}
+	text, err := resources.AsYaml()
+	if err != nil {
+		return nil, err
+	}
+	return applications.Parse(text)
+}
+
+func directory(dir string) (all []object, err error) {
+	var o archive.Opened
+	defer o.Close()
+	files, err := o.Dir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if !slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name))) {
+			continue
+		}
+		text, err := files[name].Small(64 << 20)
+		if err == nil {
+			all, err = appendParsed(all, text)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return all, nil
+}
+
+func appendParsed(all []object, text []byte) ([]object, error) {
+	objects, err := applications.Parse(text)
+	return append(all, objects...), err
+}

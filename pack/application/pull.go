@@ -1,0 +1,122 @@
+package application
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"oras.land/oras-go/v2"
+	"oras.land/oras-go/v2/content"
+	layout "oras.land/oras-go/v2/content/oci"
+	"oras.land/oras-go/v2/registry/remote"
+	"oras.land/oras-go/v2/registry/remote/auth"
+	"oras.land/oras-go/v2/registry/remote/credentials"
+	"oras.land/oras-go/v2/registry/remote/errcode"
+	"oras.land/oras-go/v2/registry/remote/retry"
+
+	"github.com/tripod-cluster/tripod/pack"
+	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+// architectures are those that Tripod runs on.
+var architectures = []string{"amd64", "arm64"}
+
+// pull makes an archive of an image. Its index stays whole, and so its digest; other platforms' parts are left out.
+func pull(ctx context.Context, o *archive.Opened, name string, only []string) (archive.File, error) {
+	if len(only) == 0 {
+		only = architectures
+	}
+	from, root, err := resolve(ctx, name)
+	if err != nil {
+		return archive.File{}, err
+	}
+	dir, err := os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "tripod-")
+	if err != nil {
+		return archive.File{}, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	to, err := layout.NewStorage(dir)
+	if err != nil {
+		return archive.File{}, err
+	}
+	if err := oras.CopyGraph(ctx, from, to, root, oras.CopyGraphOptions{FindSuccessors: partsFor(only)}); err != nil {
+		return archive.File{}, err
+	}
+	var pulled archive.Opened
+	defer pulled.Close()
+	tree, err := pulled.Dir(dir)
+	if err != nil {
+		return archive.File{}, err
+	}
+	root.Annotations = map[string]string{"io.containerd.image.name": name, v1.AnnotationRefName: name}
+	index, err := json.Marshal(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{root}})
+	if err != nil {
+		return archive.File{}, err
+	}
+	tree[v1.ImageIndexFile], tree[v1.ImageLayoutFile] = archive.Bytes(index), archive.Bytes([]byte(`{"imageLayoutVersion":"1.0.0"}`))
+	files := map[string]pack.File{}
+	for at, f := range tree {
+		files[at] = pack.File{File: f, Mode: 0o644}
+	}
+	tar := pack.Stream(func(w io.Writer) error { return pack.Tar(w, ".", files, apt.Epoch) })
+	defer tar.Close()
+	return o.Spool(tar)
+}
+
+// resolve finds an image's manifest, as the user whom docker login left in Docker's configuration.
+func resolve(ctx context.Context, name string) (*remote.Repository, v1.Descriptor, error) {
+	from, err := remote.NewRepository(name)
+	if err != nil {
+		return nil, v1.Descriptor{}, err
+	}
+	logins, err := credentials.NewStoreFromDocker(credentials.StoreOptions{})
+	if err != nil {
+		return nil, v1.Descriptor{}, fmt.Errorf("read Docker's configuration: %w", err)
+	}
+	from.Client = &auth.Client{Client: retry.DefaultClient, Cache: auth.NewCache(), Credential: credentials.Credential(logins)}
+	root, err := from.Resolve(ctx, from.Reference.Reference)
+	if errors.Is(err, http.ErrSchemeMismatch) && onLoopback(from.Reference.Registry) {
+		from.PlainHTTP = true
+		root, err = from.Resolve(ctx, from.Reference.Reference)
+	}
+	var answer *errcode.ErrorResponse
+	if errors.Is(err, auth.ErrBasicCredentialNotFound) || errors.As(err, &answer) && slices.Contains([]int{http.StatusUnauthorized, http.StatusForbidden}, answer.StatusCode) {
+		err = fmt.Errorf("%w: check its name, and run `docker login %s`", err, from.Reference.Registry)
+	}
+	return from, root, err
+}
+
+func onLoopback(registry string) bool {
+	host := (&url.URL{Host: registry}).Hostname()
+	address, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && address.IsLoopback()
+}
+
+// partsFor follows an index to the manifests for Linux on some architectures.
+func partsFor(only []string) func(context.Context, content.Fetcher, v1.Descriptor) ([]v1.Descriptor, error) {
+	return func(ctx context.Context, from content.Fetcher, d v1.Descriptor) ([]v1.Descriptor, error) {
+		parts, err := content.Successors(ctx, from, d)
+		if err != nil || len(parts) == 0 {
+			return nil, err
+		}
+		parts = slices.DeleteFunc(parts, func(p v1.Descriptor) bool {
+			return p.Platform != nil && (p.Platform.OS != "linux" || !slices.Contains(only, p.Platform.Architecture))
+		})
+		if len(parts) == 0 {
+			return nil, fmt.Errorf("it is not built for Linux on %s", strings.Join(only, " or "))
+		}
+		return parts, nil
+	}
+}

@@ -1,0 +1,107 @@
+package pack
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+// writeDirectory has dir hold files and nothing else. It stays the same directory, since it may be mounted or served, and
+// what did not change is left alone. Nothing is removed or overwritten but what an earlier bundle put there.
+func writeDirectory(dir string, files map[string]File) (err error) {
+	if fi, statErr := os.Stat(dir); errors.Is(statErr, fs.ErrNotExist) {
+		if err := mkdir(dir); err != nil {
+			return err
+		}
+		defer func() {
+			if err != nil {
+				_ = os.RemoveAll(dir) // it was made here
+			}
+		}()
+	} else if statErr == nil && !fi.IsDir() {
+		return fmt.Errorf("%s is a file: name a directory, or an archive that ends in .tar", dir)
+	}
+	var o archive.Opened
+	defer o.Close()
+	there, err := o.Dir(dir)
+	if err != nil {
+		return fmt.Errorf("%s: %w", dir, err)
+	}
+	earlier, same := bundled(there), map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(there)) {
+		if same[name] = equal(there[name], files[name].File); !same[name] && !earlier[name] {
+			return fmt.Errorf("%s has %s, which is of no bundle: name an empty directory, or one that is not there", dir, name)
+		}
+	}
+	for name := range there {
+		if _, stays := files[name]; !stays {
+			if err := os.Remove(filepath.Join(dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	// Who sees the new signature finds all that it names.
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(n string) bool { return n == indexFile || n == releaseFile })
+	for _, name := range append(names, indexFile, releaseFile) {
+		f, path := files[name], filepath.Join(dir, name)
+		if same[name] {
+			err = os.Chmod(path, f.Mode)
+		} else if err = mkdir(filepath.Dir(path)); err == nil {
+			err = atomicfile.Write(path, f.Reader(), f.Mode)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mkdir makes one that apt's own user can read, whatever the umask.
+func mkdir(dir string) error {
+	if _, err := os.Stat(dir); err == nil {
+		return nil
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o755)
+}
+
+func equal(a, b archive.File) bool {
+	if b.ReaderAt == nil || a.Size != b.Size {
+		return false
+	}
+	x, errA := a.Digest()
+	y, errB := b.Digest()
+	return errA == nil && errB == nil && x == y
+}
+
+// bundled are the files that a bundle says are its own, whoever signed it.
+func bundled(t archive.Tree) map[string]bool {
+	own := map[string]bool{}
+	if f, ok := t[releaseFile]; ok {
+		text, _ := f.Small(8 << 20) // what cannot be read names nothing
+		release, _, _ := new(apt.Keyring).Open(text)
+		if release.Get("Origin") != "Tripod" {
+			return own
+		}
+		own[releaseFile] = true
+		for _, f := range apt.Files(release) {
+			own[f.Path] = true
+		}
+	}
+	if f, ok := t[indexFile]; ok && own[indexFile] {
+		for p := range apt.Paragraphs(f.Reader()) {
+			own[p.Get("Filename")] = true
+		}
+	}
+	return own
+}

@@ -1,0 +1,115 @@
+package pack
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"debug/buildinfo"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply/archive"
+	"github.com/tripod-cluster/tripod/supply/oci"
+)
+
+// module is one of Go that a program was linked of. The standard library is "stdlib".
+type module struct{ path, version string }
+
+// packageModules are those of the Go programs in a Debian package.
+func packageModules(ctx context.Context, deb archive.File) ([]module, error) {
+	files := Stream(func(w io.Writer) error {
+		c := exec.CommandContext(ctx, "dpkg-deb", "--fsys-tarfile", "/dev/stdin")
+		c.Stdin, c.Stdout = deb.Reader(), w
+		return c.Run()
+	})
+	defer files.Close()
+	return modules(files)
+}
+
+// imageModules are those of the Go programs in the layers of the manifest d, or of the manifests of that index.
+func imageModules(image oci.Image, d digest.Digest) (all []module, err error) {
+	f, ok := image.Parts[d]
+	if !ok { // a platform that the archive leaves out
+		return nil, nil
+	}
+	b, err := f.Small(oci.LargestManifest)
+	if err != nil {
+		return nil, err
+	}
+	m, err := oci.Parse(b)
+	if err != nil {
+		return nil, err
+	}
+	for _, child := range m.Manifests {
+		found, err := imageModules(image, child.Digest)
+		if all = append(all, found...); err != nil {
+			return nil, err
+		}
+	}
+	for _, l := range m.Layers {
+		f, ok := image.Parts[l.Digest]
+		if !ok || !strings.Contains(l.MediaType, ".tar") { // attestations are layers too
+			continue
+		}
+		layer, err := archive.Decompressed(f)
+		if err == nil {
+			var found []module
+			found, err = modules(cmp.Or(layer, io.Reader(f.Reader())))
+			all = append(all, found...)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("layer %s: %w", l.Digest, err)
+		}
+	}
+	return all, nil
+}
+
+// modules asks each program in a tar file what it is made of.
+func modules(files io.Reader) (all []module, err error) {
+	for t := tar.NewReader(files); ; {
+		h, err := t.Next()
+		if errors.Is(err, io.EOF) {
+			return all, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		r := bufio.NewReader(t)
+		if magic, _ := r.Peek(4); h.Mode&0o111 == 0 || !bytes.Equal(magic, []byte("\x7fELF")) {
+			continue
+		}
+		found, err := programModules(r)
+		if all = append(all, found...); err != nil {
+			return nil, fmt.Errorf("%s: %w", h.Name, err)
+		}
+	}
+}
+
+func programModules(program io.Reader) ([]module, error) {
+	var o archive.Opened
+	defer o.Close()
+	f, err := o.Spool(program)
+	if err != nil {
+		return nil, err
+	}
+	info, err := buildinfo.Read(f)
+	if err != nil {
+		return nil, nil // it is not of Go
+	}
+	version, _, _ := strings.Cut(info.GoVersion, " ")
+	all := []module{{"stdlib", "v" + strings.TrimPrefix(version, "go")}}
+	for _, m := range info.Deps {
+		if m.Replace != nil && strings.HasPrefix(m.Replace.Version, "v") { // not by a directory
+			m = m.Replace
+		}
+		all = append(all, module{m.Path, m.Version})
+	}
+	return all, nil
+}

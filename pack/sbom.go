@@ -1,0 +1,139 @@
+package pack
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/supply/archive"
+	"github.com/tripod-cluster/tripod/supply/oci"
+)
+
+// The types are those of SPDX 2.3 in JSON: https://spdx.github.io/spdx-spec/v2.3/.
+type (
+	spdxPackage struct {
+		ID        string              `json:"SPDXID"`
+		Name      string              `json:"name"`
+		Version   string              `json:"versionInfo,omitempty"`
+		File      string              `json:"packageFileName,omitempty"`
+		Source    string              `json:"sourceInfo,omitempty"`
+		Download  string              `json:"downloadLocation"`
+		Analyzed  bool                `json:"filesAnalyzed"`
+		Purpose   string              `json:"primaryPackagePurpose"`
+		Checksums []map[string]string `json:"checksums,omitempty"`
+		Refs      []map[string]string `json:"externalRefs"`
+	}
+	spdxRelation struct {
+		From string `json:"spdxElementId"`
+		Kind string `json:"relationshipType"`
+		To   string `json:"relatedSpdxElement"`
+	}
+)
+
+const spdxDocument = "SPDXRef-DOCUMENT"
+
+// sbom has each thing and each relation once.
+type sbom struct {
+	packages  map[string]spdxPackage
+	relations map[spdxRelation]bool
+}
+
+var notInID = regexp.MustCompile(`[^A-Za-z0-9.]+`)
+
+// add returns the identifier of p, which is of its package URL.
+func (s sbom) add(in, kind string, p spdxPackage, purl string, sum digest.Digest) string {
+	p.ID = "SPDXRef-" + notInID.ReplaceAllString(p.Name, "-") + "-" + digest.FromString(purl).Encoded()[:12]
+	p.Download = "NOASSERTION"
+	p.Refs = []map[string]string{{"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl", "referenceLocator": purl}}
+	if sum != "" {
+		p.Checksums = []map[string]string{{"algorithm": "SHA256", "checksumValue": sum.Encoded()}}
+	}
+	s.packages[p.ID], s.relations[spdxRelation{in, kind, p.ID}] = p, true
+	return p.ID
+}
+
+func (s sbom) addModules(in string, modules []module) {
+	for _, m := range modules {
+		s.add(in, "CONTAINS", spdxPackage{Name: m.path, Version: m.version, Purpose: "LIBRARY"}, "pkg:golang/"+m.path+"@"+url.QueryEscape(m.version), "")
+	}
+}
+
+// addPackage takes every package for Debian's but those of Tripod and of its applications: no package says whose it is.
+func (s sbom) addPackage(ctx context.Context, file string, m member) error {
+	name, version, source := m.control.Get("Package"), m.control.Get("Version"), m.control.Get("Source")
+	vendor := "debian"
+	if source == "tripod" || m.control.Get(ApplicationField) != "" {
+		vendor = "tripod"
+	}
+	id := s.add(spdxDocument, "DESCRIBES", spdxPackage{Name: name, Version: version, File: file, Source: "built package from: " + cmp.Or(source, name), Purpose: "INSTALL"},
+		fmt.Sprintf("pkg:deb/%s/%s@%s?arch=%s", vendor, url.QueryEscape(name), url.QueryEscape(version), m.control.Get("Architecture")), m.sum)
+	if source != "tripod" {
+		return nil
+	}
+	modules, err := packageModules(ctx, m.File.File)
+	s.addModules(id, modules)
+	return err
+}
+
+// ApplicationField is in the package of an application, and has the version of Kubernetes that it was rendered for.
+const ApplicationField = "Tripod-Application"
+
+func (s sbom) addImage(file string, i oci.Image) error {
+	repository := oci.Repository(i.Name)
+	version := strings.TrimPrefix(i.Name, repository)
+	where := url.Values{"repository_url": {repository}}
+	if tag, ok := strings.CutPrefix(version, ":"); ok {
+		where.Set("tag", tag)
+	}
+	id := s.add(spdxDocument, "DESCRIBES", spdxPackage{Name: repository, Version: strings.TrimLeft(version, ":@"), File: file, Purpose: "CONTAINER"},
+		fmt.Sprintf("pkg:oci/%s@%s?%s", path.Base(repository), url.QueryEscape(i.Root.String()), where.Encode()), i.Root)
+	modules, err := imageModules(i, i.Root)
+	s.addModules(id, modules)
+	return err
+}
+
+// AddSBOM adds a list of the packages and images that were added, and of the Go modules in Tripod's programs and in images.
+func (b *Bundle) AddSBOM(ctx context.Context, name string, date time.Time) error {
+	s := sbom{map[string]spdxPackage{}, map[spdxRelation]bool{}}
+	all := digest.SHA256.Digester()
+	for _, file := range b.names() {
+		m := b.members[file]
+		fmt.Fprintln(all.Hash(), file, m.sum)
+		if m.control != "" {
+			if err := s.addPackage(ctx, file, m); err != nil {
+				return fmt.Errorf("%s: %w", m.from, err)
+			}
+		}
+		for _, i := range m.images {
+			if err := s.addImage(file, i); err != nil {
+				return fmt.Errorf("%s: image %s: %w", m.from, i.Name, err)
+			}
+		}
+	}
+	text, err := json.MarshalIndent(map[string]any{
+		"spdxVersion": "SPDX-2.3", "dataLicense": "CC0-1.0", "SPDXID": spdxDocument, "name": name,
+		"documentNamespace": "https://tripod-cluster.invalid/spdx/" + url.PathEscape(name) + "-" + all.Digest().Encoded(),
+		"creationInfo":      map[string]any{"created": date.UTC().Format(time.RFC3339), "creators": []string{"Tool: tripod-pack"}},
+		"packages":          slices.SortedFunc(maps.Values(s.packages), func(a, b spdxPackage) int { return cmp.Compare(a.ID, b.ID) }),
+		"relationships": slices.SortedFunc(maps.Keys(s.relations), func(a, b spdxRelation) int {
+			return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To))
+		}),
+	}, "", " ")
+	if err == nil {
+		err = b.put(sbomFile, member{File: File{archive.Bytes(append(text, '\n')), 0o644}})
+	}
+	if err != nil {
+		return fmt.Errorf("the list of what it is made of: %w", err)
+	}
+	return nil
+}

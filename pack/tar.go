@@ -1,0 +1,79 @@
+package pack
+
+import (
+	"archive/tar"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/supply/archive"
+)
+
+// File is one that is to be written.
+type File struct {
+	archive.File
+	Mode fs.FileMode
+}
+
+// Date is the time of all that is written: SOURCE_DATE_EPOCH, or one that never changes.
+func Date() (time.Time, error) {
+	text := os.Getenv("SOURCE_DATE_EPOCH")
+	if text == "" {
+		return apt.Epoch, nil
+	}
+	seconds, err := strconv.ParseUint(text, 10, 33) // what tar has room for
+	if err != nil {
+		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH is %q, which is no number of seconds since 1970", text)
+	}
+	return time.Unix(int64(seconds), 0).UTC(), nil
+}
+
+// Tar writes files below the directory top, and the directories between, as root's and in the order of their names.
+func Tar(w io.Writer, top string, files map[string]File, date time.Time) error {
+	all := map[string]File{top + "/": {}}
+	for name, f := range files {
+		all[top+"/"+name] = f
+		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+			all[top+"/"+dir+"/"] = File{}
+		}
+	}
+	t := tar.NewWriter(w)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		f := all[name]
+		// GNU's format, since dpkg does not read that of POSIX for long names.
+		h := &tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: int64(f.Mode), Size: f.Size, ModTime: date, Uname: "root", Gname: "root", Format: tar.FormatGNU}
+		if f.ReaderAt == nil {
+			h.Typeflag, h.Mode = tar.TypeDir, 0o755
+		}
+		err := t.WriteHeader(h)
+		if err == nil && f.Size > 0 {
+			_, err = io.Copy(t, f.Reader())
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return t.Close()
+}
+
+// Stream gives what write writes, and its error. Close it.
+func Stream(write func(io.Writer) error) io.ReadCloser {
+	r, w := io.Pipe()
+	go func() { _ = w.CloseWithError(write(w)) }()
+	return r
+}
+
+// Write makes a file of all that write writes, or none.
+func Write(file string, mode fs.FileMode, write func(io.Writer) error) error {
+	r := Stream(write)
+	defer r.Close()
+	return atomicfile.Write(file, r, mode)
+}
