@@ -50,6 +50,19 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 		ObjectMeta: meta("tripod:node-policies"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathPolicies}}},
 	}, {
+		ObjectMeta: meta("tripod:host-setup"),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathSetup}}},
+	}, {
+		ObjectMeta: meta("tripod:node-supply"),
+		Rules: []rbacv1.PolicyRule{{Verbs: []string{"get", "post"}, NonResourceURLs: []string{PathUpkeep}},
+			{Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"nodes/supply"}}},
+	}, {
+		ObjectMeta: meta("tripod:image-puller"),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get", "head"}, NonResourceURLs: []string{PathRegistry + "*"}}},
+	}, {
+		ObjectMeta: meta("tripod:image-pusher"),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get", "head", "post", "put", "patch", "delete"}, NonResourceURLs: []string{PathRegistry + "*"}}},
+	}, {
 		ObjectMeta: meta("tripod:node-bgp"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"list", "watch"}, APIGroups: []string{pool.Group}, Resources: []string{"bgppeers", "addresspools"}}},
 	}, {
@@ -71,6 +84,9 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-autoapprove-renewal", csr+"selfnodeclient", "system:nodes"),
 		binding("tripod:node-networks", "tripod:node-networks", "system:nodes"),
 		binding("tripod:node-policies", "tripod:node-policies", "system:nodes"),
+		binding("tripod:host-setup", "tripod:host-setup", "system:bootstrappers"),
+		binding("tripod:node-supply", "tripod:node-supply", "system:nodes"),
+		binding("tripod:node-images", "tripod:image-puller", "system:nodes"),
 		binding("tripod:node-bgp", "tripod:node-bgp", "system:nodes"),
 		binding("tripod:node-dataplane", "system:node-proxier", "system:nodes"),
 	}

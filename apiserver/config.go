@@ -36,6 +36,12 @@ const (
 	PathJoin = "/tripod/v1/join"
 	// PathPolicies is where nodes hear of network policies. Members of system:nodes may GET it.
 	PathPolicies = "/tripod/v1/policies"
+	// PathUpkeep is where nodes hear what is wished of their packages, and answer.
+	PathUpkeep = "/tripod/v1/upkeep"
+	// PathSetup is where a host with a join token GETs what sets its apt up.
+	PathSetup = "/tripod/v1/setup"
+	// PathRegistry has the supply's images below it. Nodes may pull.
+	PathRegistry = "/v2/"
 )
 
 // Config says what a Server serves and from where. Store, Proposer, Leaser,
@@ -90,10 +96,13 @@ type Config struct {
 	// Handlers are served beside the API, by path, behind its authentication
 	// and authorization: a request needs the verb on the path as a
 	// non-resource URL. The handler finds the user in the request's context.
+	// A path that ends with a slash stands for all below it.
 	Handlers map[string]http.Handler
 	// Streams are the paths of Handlers whose requests last: they end by themselves when the Server is to stop, have no
 	// timeout, and take no other request's turn.
 	Streams []string
+	// Before gets every request before anybody has asked whose it is; may be nil.
+	Before func(next http.Handler) http.Handler
 	// ReadyChecks make readyz fail, by name. They are called for every
 	// request of readyz and must return at once.
 	ReadyChecks map[string]func() error

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"k8s.io/apiserver/pkg/endpoints/request"
+	genericapiserver "k8s.io/apiserver/pkg/server"
 	"k8s.io/apiserver/pkg/server/healthz"
 	"k8s.io/apiserver/pkg/storage/etcd3/metrics"
 	"k8s.io/client-go/informers"
@@ -89,6 +90,10 @@ func buildChain(s *settings, backend *storage.Backend) (*aggregatorapiserver.API
 	}
 	usage := newUsageAPI(config)
 	gate := newGate(&config.Aggregator.GenericConfig.Config, config.KubeAPIs.ControlPlane.VersionedInformers)
+	if c := config.Aggregator.GenericConfig; s.Before != nil {
+		build := c.BuildHandlerChainFunc
+		c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return s.Before(build(api, c)) }
+	}
 	chain, err := config.Complete()
 	if err != nil {
 		return nil, nil, err
@@ -101,7 +106,11 @@ func buildChain(s *settings, backend *storage.Backend) (*aggregatorapiserver.API
 		return nil, nil, fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}
 	for path, h := range s.Handlers {
-		front.GenericAPIServer.Handler.NonGoRestfulMux.Handle(path, h)
+		if mux := front.GenericAPIServer.Handler.NonGoRestfulMux; strings.HasSuffix(path, "/") {
+			mux.UnlistedHandlePrefix(path, h)
+		} else {
+			mux.Handle(path, h)
+		}
 	}
 	return front, gate, nil
 }
@@ -133,7 +142,9 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 
 	lasts := front.LongRunningFunc
 	front.LongRunningFunc = func(r *http.Request, info *request.RequestInfo) bool {
-		return lasts(r, info) || !info.IsResourceRequest && slices.Contains(s.Streams, info.Path)
+		return lasts(r, info) || !info.IsResourceRequest && slices.ContainsFunc(s.Streams, func(path string) bool {
+			return path == info.Path || strings.HasSuffix(path, "/") && strings.HasPrefix(info.Path, path)
+		})
 	}
 	front.Authentication.Authenticator = clientcert.New(front.Authentication.Authenticator)
 

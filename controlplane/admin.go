@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/supply"
 )
 
 // listenAdmin opens the admin socket, for root and this daemon's user alone.
@@ -71,6 +72,9 @@ func (p *Peer) adminHandler() http.Handler {
 	p.handleRestores(mux)
 	p.handleCertificates(mux)
 	p.handleNetworks(mux)
+	p.handleUpgrades(mux)
+	p.handleApplications(mux)
+	mux.Handle(supply.Path, p.supply.Handler())
 	return mux
 }
 

@@ -73,6 +73,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		ReadyChecks:     map[string]func() error{"raft-leader": p.hasLeader},
 		Components:      map[string]func() error{"scheduler": p.schedulerHealth, "controller-manager": p.controllersHealth},
 	}
+	p.outlets(ctx, &conf)
 	if conf.Also, err = p.listenVIP(); err != nil {
 		return err
 	}
@@ -89,12 +90,13 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err := p.followPolicies(ctx, api, policies); err != nil {
 		return err
 	}
+	api.Informers().Core().V1().Nodes().Informer() // for cached
 	kube, err := kubernetes.NewForConfig(api.LoopbackConfig())
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
 	}
 	p.mu.Lock()
-	p.api, p.kube = api, kube
+	p.api, p.kube, p.tells = api, kube, p.newTeller(kube)
 	p.mu.Unlock()
 	go p.watchReady(ctx, api)
 	return api.Run(ctx)

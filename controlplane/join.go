@@ -96,4 +96,9 @@ func (p *Peer) admit(ctx context.Context, q peer.JoinRequest) (voter bool, err e
 	return false, p.addNonvoter(ctx, q)
 }
 
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }

@@ -65,6 +65,8 @@ func (t *leadership) duties() []*duty {
 	}
 	t.all = []*duty{{name: deciders, run: t.untilReplaced(t.runDeciders)}}
 	t.all = append(t.all, &duty{name: "store-space", run: t.peer.relieve}, &duty{name: "retired-authorities", run: t.peer.forgetRetired})
+	t.all = append(t.all, &duty{name: "applications", run: t.peer.applyApplications},
+		&duty{name: "supply", run: atOnce(t.peer.supply.Collect)}, &duty{name: "upgrade", run: atOnce(t.peer.upgrades.Lead)})
 	if t.peer.id.Cluster.VIP != "" {
 		t.all = append(t.all, &duty{name: "virtual-address", run: func(ctx context.Context, ready func()) error {
 			h, err := t.peer.vip()
@@ -79,6 +81,14 @@ func (t *leadership) duties() []*duty {
 		}})
 	}
 	return t.all
+}
+
+// atOnce is a duty that has nothing to prepare.
+func atOnce(run func(context.Context) error) func(context.Context, func()) error {
+	return func(ctx context.Context, ready func()) error {
+		ready()
+		return run(ctx)
+	}
 }
 
 // runDeciders runs the controllers and the scheduler on one set of caches. Each

@@ -52,6 +52,9 @@ func (p *Peer) removePeer(ctx context.Context, nameOrID string) error {
 		if m.Name != nameOrID && m.ID.String() != nameOrID {
 			continue
 		}
+		if err := p.supply.Spares(ctx, m.Name); err != nil {
+			return err
+		}
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
 		p.log.Info("removing a peer", "name", m.Name, "id", m.ID.String())

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,14 +19,18 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	"github.com/tripod-cluster/tripod/store"
+	"github.com/tripod-cluster/tripod/supply"
 )
 
 // Peer is one running controld.
@@ -47,6 +52,12 @@ type Peer struct {
 	inForce     []byte                        // the encryption configuration, for authorities alone
 	replaced    atomic.Pointer[chan struct{}] // closed when this peer takes up other authorities
 
+	records  records.Store
+	supply   *supply.Keeper
+	upgrades *upgrade.Keeper
+	wishes   wishes
+	toPeers  *http.Client
+
 	metrics     prometheus.Gatherer // of the node
 	termMetrics termMetrics
 
@@ -55,6 +66,7 @@ type Peer struct {
 	api     *apiserver.Server
 	kube    kubernetes.Interface
 	term    *leadership
+	tells   *applications.Teller
 }
 
 // Options are what Run needs beside the configuration.
@@ -160,6 +172,12 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	part("watchdog", p.watchdog)
 	part("snapshots", p.runBackups)
 	part("rivals", p.yield)
+	if !id.Alone {
+		part("supply", p.supply.Run)
+		part("wishes", p.followWishes)
+		part("upkeep", p.carryUpkeep)
+		part("applications", p.tellApplications)
+	}
 	started()
 	notify(daemon.SdNotifyReady)
 	part("raft", p.bootstrap)

@@ -55,6 +55,7 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	p.restores(&s)
 	s.Authorities = p.authoritiesStatus()
 	s.Nodes, s.NodesError = p.nodes(ctx)
+	s.Supply = p.supplyStatus(ctx)
 	if term != nil {
 		s.Duties = term.status()
 	}

@@ -48,6 +48,8 @@ func (p *Peer) open() error {
 		p.node.Close()
 		return err
 	}
+	p.openSupply()
+	reg.MustRegister(p.supplyMetrics()...)
 	p.authorities = p.newAuthorities()
 	return nil
 }

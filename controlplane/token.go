@@ -2,8 +2,11 @@ package controlplane
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
 	"net"
+	"os"
 	"strconv"
 	"time"
 
@@ -89,5 +92,24 @@ func (p *Peer) makeToken(ctx context.Context, q peer.TokenRequest) (peer.TokenRe
 	if p.cfg.APIPort != apiserver.DefaultPort {
 		out.Host = net.JoinHostPort(out.Host, strconv.Itoa(p.cfg.APIPort))
 	}
-	return out, nil
+	out.Apt, err = p.aptLine(tok)
+	return out, err
+}
+
+// aptLine knows this peer by its key, since the new host knows no authority yet. So it is good until that is renewed.
+func (p *Peer) aptLine(tok pki.Token) (string, error) {
+	if c, err := p.supply.Catalog(); err != nil || c.Packages == 0 {
+		return "", err
+	}
+	b, err := os.ReadFile(p.pki.APIServer().Cert)
+	if err != nil {
+		return "", err
+	}
+	cert, err := pki.ParseCert(b)
+	if err != nil {
+		return "", err
+	}
+	pin := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
+	return fmt.Sprintf("curl -fsSk --noproxy '*' --pinnedpubkey sha256//%s -u join:%s 'https://%s%s' | sh",
+		base64.StdEncoding.EncodeToString(pin[:]), tok.Bearer(), hostPort(p.id.Address, p.cfg.APIPort), apiserver.PathSetup), nil
 }

@@ -28,6 +28,9 @@ const (
 // Pressures says what runs short on this node, as the cluster was told it, and what is free now.
 func (a *Agent) Pressures() []string { return a.node.Pressures() }
 
+// ImageDirs are where the runtime keeps images, once it has said.
+func (a *Agent) ImageDirs() []string { return a.node.ImageDirs() }
+
 // Absent is why the cluster does not have this node, after the last try to register it.
 func (a *Agent) Absent() error { return a.node.Absent() }
 

@@ -52,6 +52,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/nodeagent/server"
+	"github.com/tripod-cluster/tripod/supply/relay"
 )
 
 // Run runs this host's node until ctx ends or one of its parts fails; containers live on.
@@ -104,6 +105,8 @@ type daemon struct {
 	dns     *clusterdns.Server // nil: somebody else answers the cluster's names
 	storage storage
 	policy  policies
+
+	supplied supplied
 
 	requests requestMetrics
 }
@@ -265,10 +268,12 @@ func (d *daemon) parts() error {
 	d.storage = openStorage(cfg, d.name, d.log)
 	d.csi.agent = d.agent
 	d.csi.plugins.Own(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
+	handlers := d.storage.handlers()
+	handlers["GET "+relay.Path] = d.relay()
 	d.server, err = server.New(server.Config{
 		NodeName: d.name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.kube,
 		Certificate: func() (*tls.Certificate, error) { return d.serving.Certificate() }, ClientCAs: d.trust.Roots,
-		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: d.storage.handlers(), Logger: d.log,
+		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: handlers, Logger: d.log,
 		Configz: func() any { return d.config().Shown(string(d.agent.CgroupDriver()), d.agent.PodLogsDir()) },
 	})
 	if err != nil {
@@ -347,6 +352,7 @@ func (d *daemon) learn(o any) {
 	if err := d.set.Update(peers.FromSlice(s)); err != nil {
 		d.log.Warn("list of API peers not kept", "err", err)
 	}
+	d.pointAtPeers()
 }
 
 func (d *daemon) config() config.Config {
@@ -457,6 +463,7 @@ func (d *daemon) run(ctx context.Context) error {
 	part("client certificate", forever(func(ctx context.Context) { d.certs.Run(ctx, d.kube) }))
 	part("serving certificate", forever(func(ctx context.Context) { d.serving.Run(ctx, d.kube) }))
 	part("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, 15*time.Second) }))
+	part("upkeep of packages", forever(d.carryUpkeep))
 	part("systemd", forever(d.notify))
 	part("reload", forever(func(ctx context.Context) {
 		for {

@@ -56,6 +56,7 @@ type Status struct {
 	ServicesBad    int               `json:"servicesInError"`
 	Proxy          string            `json:"proxyProblem,omitempty"`
 	DNS            string            `json:"dnsProblem,omitempty"`
+	Supply         string            `json:"supplyProblem,omitempty"`
 	Balancers      []netip.Addr      `json:"loadBalancerAddresses,omitempty"` // those that this node has now
 	Balancing      string            `json:"loadBalancerProblem,omitempty"`
 	Silent         []string          `json:"silentHosts,omitempty"` // nodes whose hosts do not answer this one
@@ -79,7 +80,7 @@ type Status struct {
 // Problems says what is not well at now, this host's time.
 func (s Status) Problems(now time.Time) []string {
 	var out []string
-	for _, p := range []string{s.SyncLoop, s.RuntimeProblem, s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem} {
+	for _, p := range []string{s.SyncLoop, s.RuntimeProblem, s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem, s.Supply} {
 		if p != "" {
 			out = append(out, p)
 		}
@@ -124,7 +125,7 @@ func (d *daemon) status() Status {
 		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Expiry(), ServingCert: d.serving.Expiry()}
 	_, refused := d.serviceRanges()
 	s.Others = slices.Concat(refused, amid(d.nets, d.ips), s.Others)
-	s.Silent = d.hosts.Silent()
+	s.Silent, s.Supply = d.hosts.Silent(), d.supplied.Problem()
 	s.Missing = d.storage.driver.Missing()
 	s.Policies = d.policy.guard.Status()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.Absent())

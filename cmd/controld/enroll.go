@@ -100,6 +100,15 @@ func tokenCommand() *cobra.Command {
 			switch output {
 			case "":
 				return printJoinLines(c.Context(), c, roles, ttl)
+			case "apt":
+				t, err := peer.NewAdmin(peer.AdminSocket).Token(c.Context(), peer.TokenRequest{Role: pki.RoleNode, TTL: ttl})
+				if err == nil && t.Apt == "" {
+					err = errors.New("the supply has no packages: `controld supply add` a bundle")
+				}
+				if err == nil {
+					_, err = fmt.Fprintln(c.OutOrStdout(), t.Apt)
+				}
+				return err
 			case "token":
 				if len(roles) != 1 {
 					return errors.New("-o token needs --role peer or --role node")
@@ -111,21 +120,24 @@ func tokenCommand() *cobra.Command {
 				_, err = fmt.Fprintf(c.OutOrStdout(), "%s@%s\n", t.Word, t.Host)
 				return err
 			}
-			return fmt.Errorf("-o %s is not known (known: token)", output)
+			return fmt.Errorf("-o %s is not known (known: token, apt)", output)
 		},
 	}
 	c.Flags().StringVar(&role, "role", "", "peer or node (default: one line for each)")
 	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is good for")
-	c.Flags().StringVarP(&output, "output", "o", "", "token: only TOKEN@HOST")
+	c.Flags().StringVarP(&output, "output", "o", "", "token: only TOKEN@HOST; apt: only the line that sets apt up")
 	return c
 }
 
 func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl time.Duration) error {
 	out := c.OutOrStdout()
-	for _, r := range roles {
+	for i, r := range roles {
 		t, err := peer.NewAdmin(peer.AdminSocket).Token(ctx, peer.TokenRequest{Role: r, TTL: ttl})
 		if err != nil {
 			return err
+		}
+		if i == 0 && t.Apt != "" {
+			fmt.Fprintf(out, "To have a new host's apt know the peers, run on it:\n\n  %s\n\n", t.Apt)
 		}
 		program, what := "noded", "To make a host a node, run on it"
 		if r == pki.RolePeer {

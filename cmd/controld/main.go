@@ -50,7 +50,7 @@ func root() *cobra.Command {
 		SilenceErrors: true, SilenceUsage: true,
 	}
 	c.PersistentFlags().StringVar(&f.config, "config", peer.DefaultConfigPath, "configuration file")
-	c.AddCommand(initCommand(f), joinCommand(f), tokenCommand(), kubeconfigCommand(f), certificatesCommand(), statusCommand(f), whyCommand(), memberCommand(), networksCommand(), snapshotCommand(f), recoverCommand(f), followCommand(f), recoveryKeyCommand(), resetCommand(f), configCommand(f), runCommand(f), schedulerCommand(), versionCommand())
+	c.AddCommand(initCommand(f), joinCommand(f), tokenCommand(), kubeconfigCommand(f), certificatesCommand(), statusCommand(f), whyCommand(), memberCommand(), networksCommand(), supplyCommand(), upgradeCommand(), applicationsCommand(f), upkeepCommand(), snapshotCommand(f), recoverCommand(f), followCommand(f), recoveryKeyCommand(), resetCommand(f), configCommand(f), runCommand(f), schedulerCommand(), versionCommand())
 	usage.Explain(c)
 	return c
 }

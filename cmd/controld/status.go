@@ -128,6 +128,11 @@ func worries(st peer.Status) []error {
 		}
 	}
 	w = append(w, restoreWorries(st)...)
+	if st.Supply != nil {
+		for _, why := range st.Supply.Worries {
+			add("%s", why)
+		}
+	}
 	if st.Encryption != nil && st.Encryption.Problem != "" {
 		add("%s", st.Encryption.Problem)
 	}
@@ -152,6 +157,9 @@ func printStatus(out io.Writer, st peer.Status) error {
 		return err
 	}
 	printSnapshots(out, st.Snapshots)
+	if s := st.Supply; s != nil && s.Packages+s.Images > 0 {
+		fmt.Fprintf(out, "supply: %d packages, %d images, %s; room for %s\n", s.Packages, s.Images, mebibytes(s.Used), mebibytes(s.Room))
+	}
 	if st.Encryption != nil {
 		for _, r := range st.Encryption.Rules {
 			fmt.Fprintf(out, "encrypted at rest: %s\n", r)

@@ -48,7 +48,7 @@ func command() *cobra.Command {
 	path := root.PersistentFlags().String("config", config.Path, "configuration file")
 	// The file at the default path may be missing: every key has a default.
 	load := func() (config.Config, error) { return config.Load(*path, *path == config.Path) }
-	root.AddCommand(runCommand(load), joinCommand(load), resetCommand(load), statusCommand(load), whyCommand(), configCommand(load), versionCommand())
+	root.AddCommand(runCommand(load), joinCommand(load), resetCommand(load), statusCommand(load), whyCommand(), configCommand(load), upkeepCommand(), versionCommand())
 	usage.Explain(root)
 	return root
 }

@@ -100,6 +100,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	step("take down volumes on demand", noded.ResetStorage(ctx, cfg, clear, out))
 	step("give up load balancers' addresses", noded.ResetBalancers(cfg))
 	step("remove the sockets of device plugins", noded.ResetDevices())
+	step("have containerd forget the peers", noded.ResetSupply())
 	step("remove Service rules", cleanRules(ctx, cfg))
 	step("remove the rules of network policies", guard.Remove())
 	step("remove the limits of bandwidth", bandwidth.Reset())

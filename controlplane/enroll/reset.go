@@ -33,7 +33,7 @@ func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
 			return fmt.Errorf("remove %s: %w", p, err)
 		}
 	}
-	for _, d := range []string{"raft", "pki", "audit", "tmp"} {
+	for _, d := range []string{"raft", "pki", "audit", "tmp", "applications"} {
 		p := filepath.Join(c.StateDir, d)
 		if err := os.RemoveAll(p); err != nil {
 			return fmt.Errorf("remove %s: %w", p, err)
@@ -42,6 +42,9 @@ func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
 	fmt.Fprintln(out, "this host belongs to no cluster any more")
 	if kept, err := os.ReadDir(c.SnapshotDirectory); err == nil && len(kept) > 0 {
 		fmt.Fprintf(out, "%d files in %s are kept: they hold the cluster's data, Secrets too; delete them when nobody needs them\n", len(kept), c.SnapshotDirectory)
+	}
+	if kept, _ := os.ReadDir(filepath.Join(c.StateDir, "supply/sha256")); len(kept) > 0 {
+		fmt.Fprintf(out, "packages and images in %s are kept, since no other host may have them; a cluster that this one joins removes those that it does not know\n", filepath.Join(c.StateDir, "supply"))
 	}
 	return nil
 }

@@ -51,6 +51,8 @@ type Status struct {
 	Snapshots []backup.PlaceStatus `json:"snapshots,omitempty"`
 	// Space is how much of its limit the store takes.
 	Space *SpaceStatus `json:"space,omitempty"`
+	// Supply is what this peer has of it.
+	Supply *SupplyStatus `json:"supply,omitempty"`
 	// Encryption is what this peer encrypts in the store; nil for nothing.
 	Encryption *EncryptionStatus `json:"encryption,omitempty"`
 	// Rivals are other living clusters of this one's origin; StepsBack: this one does not
@@ -141,6 +143,8 @@ type TokenResponse struct {
 	Word    string    `json:"word"`
 	Host    string    `json:"host"` // the address of the answering peer
 	Expires time.Time `json:"expires"`
+	// Apt is the command that sets a new host's apt up, with the token; "": the supply has no packages.
+	Apt string `json:"apt,omitempty"`
 }
 
 // JoinPath is where a host asks any peer's API server to become a peer.

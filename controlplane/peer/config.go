@@ -97,6 +97,10 @@ type Config struct {
 	SnapshotDirectory string           `json:"snapshotDirectory,omitempty"`
 	SnapshotS3        backup.S3Config  `json:"snapshotS3,omitzero"`
 	SnapshotSSH       backup.SSHConfig `json:"snapshotSSH,omitzero"`
+	// SupplyLimit is how much this peer keeps of packages and images at most, and SupplyKeep for how long what is of no use
+	// stays; 0 for ever.
+	SupplyLimit Size     `json:"supplyLimit,omitempty"`
+	SupplyKeep  Duration `json:"supplyKeep,omitempty"`
 	// LogLevel is debug, info, warn or error.
 	LogLevel string `json:"logLevel,omitempty"`
 }
@@ -127,6 +131,7 @@ func Default() Config {
 		MaxRequestsInFlight: 400, MaxMutatingRequestsInFlight: 200,
 		NodeMonitorGracePeriod: Duration(40 * time.Second), PodEvictionWait: Duration(5 * time.Minute),
 		SnapshotInterval: Duration(time.Hour), SnapshotKeep: 24, SnapshotDirectory: DefaultStateDir + "/snapshots",
+		SupplyLimit: "100Gi", SupplyKeep: Duration(30 * 24 * time.Hour),
 		LogLevel: "info",
 	}
 }
@@ -199,6 +204,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.validateSnapshots(); err != nil {
+		return err
+	}
+	if err := c.validateSupply(); err != nil {
 		return err
 	}
 	switch c.LogLevel {

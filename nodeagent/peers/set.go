@@ -128,6 +128,16 @@ func (s *Set) Candidates() []string {
 	return s.candidates()
 }
 
+// Serving lists the peers that the cluster has told of last; where it has told of none, the Candidates.
+func (s *Set) Serving() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.peers) == 0 {
+		return s.candidates()
+	}
+	return slices.Clone(s.peers)
+}
+
 func (s *Set) candidates() []string {
 	var out []string
 	add := func(a string) {

@@ -34,6 +34,8 @@ func subresources(path string) []string {
 		return []string{"metrics"}
 	case under("/logs"):
 		return []string{"log"}
+	case under("/supply"):
+		return []string{"supply"}
 	case under("/checkpoint"):
 		return []string{"checkpoint"}
 	case under("/pods"), under("/runningpods"):

@@ -1,0 +1,78 @@
+package controlplane
+
+import (
+	"context"
+	"net/http"
+
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/applications"
+)
+
+func (p *Peer) newTeller(kube kubernetes.Interface) *applications.Teller {
+	return &applications.Teller{Dir: p.cfg.ApplicationsDir(), ID: p.id.ID, API: kube.CoreV1(), Log: p.log, Peers: func() map[string]string {
+		names := map[string]string{}
+		for _, m := range p.node.Members() {
+			names[m.ID.String()] = m.Name
+		}
+		return names
+	}}
+}
+
+// teller is there when the API is.
+func (p *Peer) teller() (*applications.Teller, error) {
+	if _, err := p.client(); err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.tells, nil
+}
+
+// tellApplications has the cluster hear of this peer's directory until ctx ends.
+func (p *Peer) tellApplications(ctx context.Context) error {
+	if _, err := p.awaitAPI(ctx); err != nil {
+		return err
+	}
+	t, err := p.teller()
+	if err == nil {
+		t.Run(ctx)
+	}
+	return err
+}
+
+// applyApplications is a duty.
+func (p *Peer) applyApplications(ctx context.Context, ready func()) error {
+	api, err := p.awaitAPI(ctx)
+	if err != nil {
+		return err
+	}
+	conf := api.LoopbackConfig()
+	conf.UserAgent = "controld/applications"
+	a := applications.Applier{Changed: p.records.Changes(ctx, "/registry/secrets/kube-system/"), Log: p.log}
+	if a.Kube, err = kubernetes.NewForConfig(conf); err != nil {
+		return err
+	}
+	if a.Dynamic, err = dynamic.NewForConfig(conf); err != nil {
+		return err
+	}
+	ready()
+	a.Run(ctx)
+	return nil
+}
+
+// handleApplications answers with the status of all; to a POST, after the directory has been told.
+func (p *Peer) handleApplications(mux *http.ServeMux) {
+	mux.HandleFunc("/v1/applications", func(w http.ResponseWriter, r *http.Request) {
+		var all []applications.Status
+		t, err := p.teller()
+		if err == nil && r.Method == http.MethodPost {
+			err = t.Tell(r.Context(), r.URL.Query().Get("remove"))
+		}
+		if err == nil {
+			all, err = t.Status(r.Context())
+		}
+		answer(w, all, err)
+	})
+}

@@ -1,0 +1,118 @@
+package controlplane
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+// tagged finds what may be an image's name in manifests: operators are told of theirs in arguments and custom resources.
+var tagged = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
+
+// needs is what the cluster has a use for: the images of pods, of those that controllers would make, and of applications;
+// the packages of hosts.
+func (p *Peer) needs(ctx context.Context) (supply.Needs, error) {
+	kube, _, pods, err := p.cached()
+	if err != nil {
+		return nil, err
+	}
+	needs := supply.Needs{}
+	apps, err := applications.List(ctx, kube.CoreV1())
+	for name, r := range apps {
+		text, _ := r.Manifests() // the application says so
+		for _, word := range tagged.FindAll(text, -1) {
+			needs.Image(string(word), "application "+name)
+		}
+	}
+	note := func(kind string, o metav1.Object, spec *v1.PodSpec) {
+		for _, image := range imagesOf(spec) {
+			needs.Image(image, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
+		}
+	}
+	revisions, revisionsErr := kube.AppsV1().ControllerRevisions("").List(ctx, metav1.ListOptions{})
+	if err := errors.Join(err, revisionsErr); err != nil {
+		return nil, err
+	}
+	for _, r := range revisions.Items { // the earlier templates of StatefulSets and DaemonSets
+		var of struct {
+			Spec struct{ Template v1.PodTemplateSpec }
+		}
+		_ = json.Unmarshal(r.Data.Raw, &of) // others' have none
+		note("controllerrevision", &r, &of.Spec.Template.Spec)
+	}
+	err = templates(ctx, kube, note)
+	for _, pod := range pods {
+		note("pod", pod, &pod.Spec)
+		for _, all := range [][]v1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses, pod.Status.EphemeralContainerStatuses} {
+			for _, s := range all {
+				needs.Image(s.ImageID, "pod "+pod.Namespace+"/"+pod.Name)
+			}
+		}
+	}
+	return needs, errors.Join(err, p.upgrades.Needs(ctx, needs))
+}
+
+func imagesOf(spec *v1.PodSpec) (images []string) {
+	for _, all := range [][]v1.Container{spec.InitContainers, spec.Containers} {
+		for i := range all {
+			images = append(images, all[i].Image)
+		}
+	}
+	for i := range spec.EphemeralContainers {
+		images = append(images, spec.EphemeralContainers[i].Image)
+	}
+	for _, v := range spec.Volumes {
+		if v.Image != nil {
+			images = append(images, v.Image.Reference)
+		}
+	}
+	return images
+}
+
+// templates tells of the pods that controllers may make. A ReplicaSet without any is what `kubectl rollout undo` goes back to.
+func templates(ctx context.Context, kube kubernetes.Interface, note func(kind string, o metav1.Object, spec *v1.PodSpec)) error {
+	all, apps := metav1.ListOptions{}, kube.AppsV1()
+	deployments, err1 := apps.Deployments("").List(ctx, all)
+	replicaSets, err2 := apps.ReplicaSets("").List(ctx, all)
+	statefulSets, err3 := apps.StatefulSets("").List(ctx, all)
+	daemonSets, err4 := apps.DaemonSets("").List(ctx, all)
+	jobs, err5 := kube.BatchV1().Jobs("").List(ctx, all)
+	cronJobs, err6 := kube.BatchV1().CronJobs("").List(ctx, all)
+	controllers, err7 := kube.CoreV1().ReplicationControllers("").List(ctx, all)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7); err != nil {
+		return fmt.Errorf("list what makes pods: %w", err)
+	}
+	for _, o := range replicaSets.Items {
+		note("replicaset", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range deployments.Items {
+		note("deployment", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range statefulSets.Items {
+		note("statefulset", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range daemonSets.Items {
+		note("daemonset", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range jobs.Items {
+		note("job", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range cronJobs.Items {
+		note("cronjob", &o, &o.Spec.JobTemplate.Spec.Template.Spec)
+	}
+	for _, o := range controllers.Items {
+		if o.Spec.Template != nil {
+			note("replicationcontroller", &o, &o.Spec.Template.Spec)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,191 @@
+package controlplane
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apiserver/pkg/endpoints/request"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/supply/registry"
+	"github.com/tripod-cluster/tripod/supply/relay"
+	"github.com/tripod-cluster/tripod/supply/repository"
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+// outlets has the API's port give out the supply: to containerd and who pushes, to apt, to other peers. Requests are cut off
+// when ctx ends; their clients go on with the next peer.
+func (p *Peer) outlets(ctx context.Context, c *apiserver.Config) {
+	cut := func(h http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			lasts, cancel := context.WithCancel(r.Context())
+			defer cancel()
+			defer context.AfterFunc(ctx, cancel)()
+			h.ServeHTTP(w, r.WithContext(lasts))
+		})
+	}
+	for path, h := range map[string]http.Handler{
+		registry.Path:       &registry.Server{Keeper: p.supply, Port: p.cfg.APIPort, Relay: p.relayOf, User: userOf, Log: p.log},
+		supply.Path:         p.supply.Handler(),
+		upkeep.Path:         http.HandlerFunc(p.serveUpkeep),
+		apiserver.PathSetup: http.HandlerFunc(p.serveSetup),
+	} {
+		c.Handlers[path], c.Streams = cut(h), append(c.Streams, path)
+	}
+	packages := cut(http.StripPrefix(upkeep.AptPath, repository.Server{Keeper: p.supply, Key: p.aptKey}))
+	c.Before = func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if path := r.URL.Path; !strings.HasPrefix(path, upkeep.AptPath) && !strings.HasPrefix(path, registry.Path) && path != apiserver.PathSetup {
+				next.ServeHTTP(w, r)
+				return
+			}
+			_, password, basic := r.BasicAuth()
+			switch isApt := strings.HasPrefix(r.URL.Path, upkeep.AptPath); {
+			case isApt && p.isAptPassword(password):
+				packages.ServeHTTP(w, r)
+			case isApt, r.Header.Get("Authorization") == "" && (r.TLS == nil || len(r.TLS.PeerCertificates) == 0):
+				w.Header().Set("WWW-Authenticate", `Basic realm="tripod"`)
+				http.Error(w, "Unauthorized", http.StatusUnauthorized)
+			default:
+				if basic { // clients of registries know passwords, and the API tokens
+					r.Header.Set("Authorization", "Bearer "+password)
+				}
+				next.ServeHTTP(w, r)
+			}
+		})
+	}
+}
+
+func userOf(r *http.Request) string {
+	if u, ok := request.UserFrom(r.Context()); ok {
+		return u.GetName()
+	}
+	return ""
+}
+
+// relayOf is registry.Server.Relay. The node of this host takes no link.
+func (p *Peer) relayOf(r *http.Request) string {
+	name, err := nodeOf(r)
+	if err != nil {
+		return ""
+	}
+	p.mu.Lock()
+	nodes := p.api.Informers().Core().V1().Nodes().Lister()
+	p.mu.Unlock()
+	n, err := nodes.Get(name)
+	if err != nil {
+		return ""
+	}
+	for _, a := range n.Status.Addresses {
+		if a.Type == v1.NodeInternalIP {
+			if _, err := netip.ParseAddr(a.Address); err != nil || a.Address == p.id.Address {
+				break
+			}
+			return "https://" + hostPort(a.Address, int(n.Status.DaemonEndpoints.KubeletEndpoint.Port)) + relay.Path
+		}
+	}
+	return ""
+}
+
+// derived are secrets for a purpose, one for each generation of the authorities, newest first. So the key that signs packages
+// and apt's password are on every peer and in every sealed snapshot, and are replaced with the rest.
+func (p *Peer) derived(purpose string) ([][]byte, error) {
+	all, err := p.pki.Generations()
+	if err != nil {
+		return nil, err
+	}
+	var secrets [][]byte
+	for _, g := range all {
+		key, err := pki.ParseKey(g.Bundle.CA.Key)
+		if err != nil {
+			return nil, err
+		}
+		plain, err := pki.EncodeKey(key)
+		if err != nil {
+			return nil, err
+		}
+		mac := hmac.New(sha256.New, plain)
+		mac.Write([]byte(purpose))
+		secrets = append(secrets, mac.Sum(nil))
+	}
+	return secrets, nil
+}
+
+const (
+	forAptKey      = "the key of the supply"
+	forAptPassword = "the password of apt"
+	aptKeyName     = "Tripod cluster's supply"
+)
+
+// aptKey is that of the oldest generation, which every host knows.
+func (p *Peer) aptKey() (apt.Key, error) {
+	secrets, err := p.derived(forAptKey)
+	if err != nil {
+		return apt.Key{}, err
+	}
+	return apt.NewKey(aptKeyName, secrets[len(secrets)-1])
+}
+
+func (p *Peer) isAptPassword(given string) bool {
+	secrets, _ := p.derived(forAptPassword) // then there is none
+	return slices.ContainsFunc(secrets, func(s []byte) bool { return hmac.Equal([]byte(hex.EncodeToString(s)), []byte(given)) })
+}
+
+// aptSettings are those of every host.
+func (p *Peer) aptSettings() (*upkeep.Apt, error) {
+	trust, err := p.pki.Trust()
+	if err != nil {
+		return nil, err
+	}
+	passwords, err := p.derived(forAptPassword)
+	if err != nil {
+		return nil, err
+	}
+	a := &upkeep.Apt{CA: []byte(trust.Bundle), Password: hex.EncodeToString(passwords[0]), Version: p.upgrades.Installed(upgrade.Host{Role: upgrade.Peer, Name: p.id.Name})}
+	secrets, err := p.derived(forAptKey)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range secrets {
+		key, err := apt.NewKey(aptKeyName, s)
+		if err != nil {
+			return nil, err
+		}
+		public, err := key.Public()
+		if err != nil {
+			return nil, err
+		}
+		a.Keyring = append(a.Keyring, public...)
+	}
+	for _, m := range p.node.Members() {
+		for _, u := range m.APIURLs {
+			a.Peers = append(a.Peers, strings.TrimPrefix(u, "https://"))
+		}
+	}
+	slices.Sort(a.Peers)
+	return a, nil
+}
+
+// serveSetup gives a new host, which has shown a join token, the script that sets its apt up.
+func (p *Peer) serveSetup(w http.ResponseWriter, _ *http.Request) {
+	a, err := p.aptSettings()
+	if err != nil {
+		http.Error(w, fmt.Sprint("this peer cannot tell: ", err), http.StatusServiceUnavailable)
+		return
+	}
+	w.Header().Set("Content-Type", "text/x-shellscript")
+	_, _ = io.WriteString(w, a.Script()) // who went away needs no answer
+}

@@ -1,0 +1,100 @@
+package controlplane
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+// openSupply prepares this peer's part of the supply, and of upgrades from it.
+func (p *Peer) openSupply() {
+	shelf, err := supply.OpenShelf(filepath.Join(p.cfg.StateDir, "supply"), p.cfg.SupplyLimit.Bytes())
+	if err != nil { // the cluster is worth more than one copy of its packages
+		p.log.Error("the directory of the supply cannot be used", "err", err)
+	}
+	p.records = records.Store{Local: p.store, Proposer: p.writes}
+	p.toPeers = &http.Client{Transport: &http.Transport{DialTLSContext: p.dialPeer, IdleConnTimeout: 10 * time.Second}}
+	p.supply = &supply.Keeper{Name: p.id.Name, Shelf: shelf, Records: p.records, Others: p.otherPeers, Needs: p.needs, Keep: time.Duration(p.cfg.SupplyKeep), Log: p.log}
+	p.upgrades = &upgrade.Keeper{Records: p.records, Supply: p.supply, Cluster: upgraded{p}, Log: p.log}
+}
+
+func (p *Peer) otherPeers() (peers []supply.Peer, voter bool) {
+	for _, m := range p.node.Members() {
+		if m.ID == p.node.ID() {
+			voter = m.Voter
+		} else if len(m.APIURLs) > 0 && !p.id.Alone {
+			peers = append(peers, supply.Peer{Name: m.Name, Voter: m.Voter, Client: supply.Client{HTTP: p.toPeers, URL: m.APIURLs[0]}})
+		}
+	}
+	return peers, voter
+}
+
+// dialPeer connects to another peer's API, as the administrator that this one is to nodes.
+func (p *Peer) dialPeer(ctx context.Context, network, address string) (net.Conn, error) {
+	ca, err := p.pki.Authority()
+	if err != nil {
+		return nil, err
+	}
+	files := p.pki.KubeletClient()
+	own, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	c := tls.Client(lively{raw}, &tls.Config{RootCAs: ca.Pool(), ServerName: pki.ServerName, Certificates: []tls.Certificate{own}, MinVersion: tls.VersionTLS12})
+	if err := c.HandshakeContext(ctx); err != nil {
+		return nil, errors.Join(err, raw.Close())
+	}
+	return c, nil
+}
+
+// lively is a connection that may take as long as it likes, and ends when nothing has moved for some time.
+type lively struct{ net.Conn }
+
+// stillFor is more than a slow disk takes to flush a large blob.
+const stillFor = 2 * time.Minute
+
+func (c lively) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(stillFor)) // Read says what is wrong
+	return c.Conn.Read(p)
+}
+
+func (c lively) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(stillFor))
+	return c.Conn.Write(p)
+}
+
+// cached is the API with the nodes and pods that its server knows anyway.
+func (p *Peer) cached() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+	kube, err := p.client()
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	p.mu.Lock()
+	core := p.api.Informers().Core().V1()
+	p.mu.Unlock()
+	if !core.Nodes().Informer().HasSynced() || !core.Pods().Informer().HasSynced() {
+		return nil, nil, nil, errors.New("this peer has not read all nodes and pods yet")
+	}
+	nodes, err := core.Nodes().Lister().List(labels.Everything())
+	pods, podsErr := core.Pods().Lister().List(labels.Everything())
+	return kube, nodes, pods, errors.Join(err, podsErr)
+}

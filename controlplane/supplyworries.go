@@ -1,0 +1,60 @@
+package controlplane
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// supplyWorries is what needs a look of supply, upgrade and applications.
+func (p *Peer) supplyWorries(ctx context.Context) (worries []string) {
+	if err := p.supply.Own().Problem(); err != nil && !p.id.Alone {
+		worries = append(worries, err.Error())
+	}
+	if plan, err := p.upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
+		first, _, _ := strings.Cut(plan.Stopped[0], "\n")
+		worries = append(worries, fmt.Sprintf("an upgrade has stopped (%s): see `controld upgrade status`", first))
+	}
+	t, err := p.teller()
+	if err != nil || !p.serves() {
+		return worries
+	}
+	all, _ := t.Status(ctx) // why the API does not answer is said elsewhere
+	for _, a := range all {
+		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
+			worries = append(worries, fmt.Sprintf("application %s is %s (%s): see `controld applications`", a.Name, a.State, first))
+		}
+	}
+	return worries
+}
+
+func (p *Peer) supplyStatus(ctx context.Context) *peer.SupplyStatus {
+	s := &peer.SupplyStatus{Worries: p.supplyWorries(ctx)}
+	if c, err := p.supply.Catalog(); err == nil {
+		s.Packages, s.Images = c.Packages, c.Images
+	}
+	s.Used, s.Room = p.supply.Shelf.Space()
+	return s
+}
+
+func (p *Peer) supplyMetrics() []prometheus.Collector {
+	gauge := func(name, help string, f func() int64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(f()) })
+	}
+	return []prometheus.Collector{
+		gauge("controld_supply_used_bytes", "What this peer has of the supply.", func() int64 { used, _ := p.supply.Shelf.Space(); return used }),
+		gauge("controld_supply_room_bytes", "How much more of the supply this peer takes.", func() int64 { _, room := p.supply.Shelf.Space(); return room }),
+		gauge("controld_supply_items_lacking", "Packages and images of the supply that this peer does not have whole.", func() int64 { return int64(len(p.supply.Own().Lacks)) }),
+		gauge("controld_upgrade_stopped", "1 while an upgrade waits for an operator.", func() int64 {
+			if plan, err := p.upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
+				return 1
+			}
+			return 0
+		}),
+	}
+}
