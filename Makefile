@@ -25,10 +25,21 @@ STAMP := $(foreach p,k8s.io/component-base/version k8s.io/client-go/pkg/version,
   -X $(p).buildDate=$(shell date -u -d @$(SOURCE_DATE_EPOCH) +%Y-%m-%dT%H:%M:%SZ))
 LDFLAGS := -s -w -X main.version=$(KUBE)+tripod.0.1.0-$(COMMITS) $(STAMP)
 
-# Tests that need the fleet or the guest are not unit tests.
-UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|bench|benchnode|guesthost)(/|$$)|/test/upgrade$$')
+# `make bundle ARCH=arm64` keeps what it builds on its way in .tripod/arm64. SIGNING_KEY: packaging/signing-key.
+NATIVE := $(shell dpkg --print-architecture 2>/dev/null)
+ARCH := $(NATIVE)
+CROSS := $(filter-out $(NATIVE),$(ARCH))
+A := $(T)$(if $(CROSS),/$(ARCH))
+ifneq ($(CROSS),)
+$(if $(filter-out amd64 arm64,$(ARCH)),$(error ARCH is amd64 or arm64, not $(ARCH)))
+$(if $(filter-out build deb bundle,$(MAKECMDGOALS)),$(error ARCH=$(ARCH) is for build, deb and bundle: all else runs on this machine))
+endif
+PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
-.PHONY: runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo images up redeploy down test vet unit guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+# Tests that need the fleet or the guest are not unit tests.
+UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site)(/|$$)|/test/upgrade$$')
+
+.PHONY: examples examples-test site bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test vet unit guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -36,21 +47,32 @@ help: ## list what make can do
 deps: ## install the Debian packages that building and testing need
 	@packaging/build-deps
 
-build: ## controld, noded, kubectl and etcdctl, static, in .tripod/bin
+build: ## controld, noded, kubectl, tripod-pack and etcdctl, static, in .tripod/bin
 	@mkdir -p $(T)/bin
 	@echo "building $(VERSION) (a first build of Kubernetes' API takes about 15 minutes on 2 cores)"
-	@go build -ldflags '$(LDFLAGS)' -o $(T)/bin/ ./cmd/controld ./cmd/noded ./cmd/kubectl
+	@go build -ldflags '$(LDFLAGS)' -o $(T)/bin/ $(PROGRAMS)
 	@go build -ldflags '-s -w' -o $(T)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
+	@$(if $(CROSS),GOARCH=$(ARCH) go build -ldflags '$(LDFLAGS)' -o $(A)/bin/ $(PROGRAMS))
 
 deb: deps build ## Debian packages in .tripod/deb
-	@images/build $(T)/images pause
-	@packaging/build-debs '$(VERSION)' $(T)/bin $(T)/deb
+	@IMAGE_ARCH=$(ARCH) images/build $(A)/images pause web
+	@packaging/build-debs '$(VERSION)' $(A)/bin $(A)/deb $(ARCH)
 
-repo: deb ## apt repository of the packages and of all that they need, in .tripod/repo
+repo: deb ## signed apt repository of the packages and of what the fleet's hosts lack for them, in .tripod/repo
 	@packaging/build-repo $(T)/deb $(T)/repo
+
+# The version is the packages': they are not built again for a change that is not in them.
+bundle: deb ## the one signed archive that a site needs, .tripod/tripod-VERSION-ARCH.tar; ARCH=arm64 SIGNING_KEY=file
+	@packaging/build-repo $(A)/deb "$(T)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
 
 images: deps ## image archives for the demo and the tests, in .tripod/images
 	@images/build $(T)/images
+
+examples: deps build ## an ingress controller and Prometheus as packages, in .tripod/tripod-examples-VERSION-ARCH.tar; VALUES=file
+	@examples/build '$(VERSION)' $(T)
+
+examples-test: up examples ## those two on the fleet: installed by apt, asked from outside, removed
+	@.ci/gotest examples go test ./test/examples -count=1 -v -timeout 30m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
 
 up: repo images ## three hosts, a cluster installed from the packages, an application on it; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2
 	@$(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) $(if $(RUNTIME),FLEET_RUNTIME=$(RUNTIME)) test/fleet/up.sh
@@ -103,6 +125,9 @@ years: repo images ## a cluster lives for eleven years by a clock that is set on
 
 upgrade: repo images ## three hosts of the released commit, upgraded to this tree host by host under writes; on a fleet of its own
 	@test/upgrade/run
+
+site: bundle ## bare hosts and a bundle, on a fleet of their own: supply, applications, upgrades; EARLIER=commit; SHORT=1: without kills and reboots
+	@test/site/run $(if $(SHORT),-short)
 
 test: deps ## everything: lint, unit, guest, end-to-end, some of conformance; fails if any of them does
 	@.ci/all
@@ -172,6 +197,9 @@ bench-node: up ## measure noded beside upstream's kubelet and kube-proxy, on two
 	@echo "building kubelet and kube-proxy $(KUBE) (a first build takes minutes)"
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kubelet k8s.io/kubernetes/cmd/kube-proxy
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
+
+bench-supply: bundle ## measure ten pulls of 200 MB from the supply, beside ten from one registry; and the peers with up to 250 nodes
+	@test/site/run -pulls
 
 bench-dataplane: deps ## measure service rules beside kube-proxy, and network policies; PART=services (policies); .tripod/bench/PART.json
 	@mkdir -p $(T)/bench $(T)/plane

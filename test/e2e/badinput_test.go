@@ -36,8 +36,7 @@ func bootSpare(t *testing.T) {
 func install(t *testing.T, i int) {
 	t.Helper()
 	in(t, i, `dpkg -s controld noded >/dev/null 2>&1 && exit 0
-		echo "deb [trusted=yes] file:/srv/repo ./" >/etc/apt/sources.list.d/tripod.list
-		apt-get update -qq
+		/srv/repo/setup >/dev/null
 		DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Use-Pty=0 controld noded kubectl >/var/log/install.log 2>&1 || { tail -n 20 /var/log/install.log >&2; exit 1; }`)
 	in(t, i, `test "$(systemctl is-enabled controld noded | sort -u)" = disabled`) // installing starts nothing
 }

@@ -65,8 +65,7 @@ await() {
 install_packages() {        # on one host
   local i=$1
   "$fleet" in "$i" sh -euc '
-    echo "deb [trusted=yes] file:/srv/repo ./" >/etc/apt/sources.list.d/tripod.list
-    apt-get update -qq
+    /srv/repo/setup >/dev/null
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confdef \
       -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io controld noded kubectl' >"$T/logs/install-$i.log" 2>&1 </dev/null
 }

@@ -86,7 +86,7 @@ func TestUpgradeUnderWrites(t *testing.T) {
 	failover, _ := w.longest()
 
 	for i := 1; i <= cluster.Hosts; i++ {
-		in(i, "apt-get update -qq; DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-confold --only-upgrade controld noded kubectl >/dev/null")
+		in(i, "/srv/repo/setup >/dev/null && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-confold --only-upgrade controld noded kubectl >/dev/null")
 		whole(fmt.Sprintf("host %d upgraded", i))
 		gap, n := w.longest()
 		t.Logf("host %d upgraded: longest time without an acknowledged write %s, %d writes so far", i, gap.Round(time.Millisecond), n)
