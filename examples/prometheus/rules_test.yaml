@@ -1,0 +1,131 @@
+# promtool test rules rules_test.yaml; examples/build runs it. A sample is a minute.
+rule_files: [rules.yaml]
+evaluation_interval: 1m
+tests:
+- name: a cluster at rest is silent, also with what a former leader still tells
+  interval: 1m
+  input_series:
+  - {series: 'up{job="apiserver", instance="a"}', values: 1x180}
+  - {series: 'up{job="apiserver", instance="b"}', values: 1x180}
+  - {series: 'up{job="apiserver", instance="c"}', values: 1x180}
+  - {series: 'up{job="kubelet", metrics_path="/metrics", node="n"}', values: 1x180}
+  - {series: 'tripod_raft_has_leader{instance="a"}', values: 1x179 0}
+  - {series: 'tripod_raft_is_leader{instance="a"}', values: 1x180}
+  - {series: 'tripod_raft_is_leader{instance="b"}', values: 0x180}
+  - {series: 'tripod_raft_voter{instance="a"}', values: 1x180}
+  - {series: 'tripod_raft_leader_changes_total{instance="a"}', values: 7x150 9x29}
+  - {series: 'tripod_raft_disk_stalled{instance="a"}', values: 0x180}
+  - {series: 'tripod_raft_disk_free_bytes{instance="a"}', values: 2200000000x180}
+  - {series: 'apiserver_storage_size_bytes{job="apiserver", instance="a"}', values: 3800000000x180}
+  - {series: 'controld_snapshot_last_success_timestamp_seconds{instance="a", place="directory"}', values: 0x59 3600x59 7200x60}
+  - {series: 'controld_snapshot_failures_total{instance="a", place="directory"}', values: 0+1x180}
+  - {series: 'controld_snapshot_last_success_timestamp_seconds{instance="a", place="s3"}', values: 0x59 3600x59 7200x20 stale}
+  - {series: 'controld_snapshot_last_success_timestamp_seconds{instance="b", place="s3"}', values: 0x180}
+  - {series: 'controld_snapshot_failures_total{instance="c", place="s3"}', values: 0x180}
+  - {series: 'controld_snapshot_check_success{instance="a", place="directory"}', values: 1x180}
+  - {series: 'tripod_controller_healthy{instance="a", controller="job"}', values: 1x180}
+  - {series: 'tripod_controller_healthy{instance="b", controller="job"}', values: 0x180}
+  - {series: 'scheduler_pending_pods{instance="a", queue="unschedulable"}', values: 0x180}
+  - {series: 'scheduler_pending_pods{instance="a", queue="gated"}', values: 4x180}
+  - {series: 'scheduler_pending_pods{instance="b", queue="unschedulable"}', values: 4x180}
+  - {series: 'controld_supply_room_bytes{instance="a"}', values: 1100000000x180}
+  - {series: 'controld_supply_items_lacking{instance="a"}', values: 0x160 9x19}
+  - {series: 'controld_upgrade_stopped{instance="a"}', values: 0x180}
+  - {series: 'noded_pressure{node="n", condition="DiskPressure"}', values: 0x180}
+  - {series: 'noded_sync_age_seconds{node="n"}', values: 60x180}
+  - {series: 'tripod_dataplane_services{node="n", state="Error"}', values: 0x180}
+  - {series: 'tripod_dataplane_services{node="n", state="Done"}', values: 5x180}
+  promql_expr_test:
+  - {expr: &firing 'group without (alertstate, severity) (ALERTS{alertstate="firing"})', eval_time: 180m, exp_samples: []}
+
+- name: a peer that leaves the Service is missed, and one that only fails is too
+  interval: 1m
+  input_series:
+  - {series: 'up{job="apiserver", instance="a"}', values: 1x180}
+  - {series: 'up{job="apiserver", instance="b"}', values: 1x9 0x4 1x165}
+  - {series: 'up{job="apiserver", instance="c"}', values: 1x19 stale}
+  - {series: 'up{job="kubelet"}', values: 1x180}
+  promql_expr_test:
+  - {expr: *firing, eval_time: 10m, exp_samples: []}
+  - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="TripodPeerDown", instance="b"}', value: 1}]}
+  - {expr: *firing, eval_time: 21m, exp_samples: [{labels: '{alertname="TripodPeerDown", instance="c"}', value: 1}]}
+  - {expr: *firing, eval_time: 180m, exp_samples: [{labels: '{alertname="TripodPeerMissing"}', value: 1}]}
+
+- name: no targets are no good news
+  interval: 1m
+  promql_expr_test:
+  - expr: *firing
+    eval_time: 5m
+    exp_samples:
+    - {labels: '{alertname="TripodNotScraped", job="apiserver"}', value: 1}
+    - {labels: '{alertname="TripodNotScraped", job="kubelet"}', value: 1}
+
+- name: snapshots that stop, and those that fail from the start
+  interval: 1m
+  input_series:
+  - {series: 'up{job="apiserver", instance="a"}', values: 1x130}
+  - {series: 'up{job="kubelet"}', values: 1x130}
+  - {series: 'controld_snapshot_last_success_timestamp_seconds{instance="a", place="directory"}', values: 0x130}
+  - {series: 'controld_snapshot_last_success_timestamp_seconds{instance="a", place="s3"}', values: 0x130}
+  - {series: 'controld_snapshot_failures_total{instance="b", place="directory"}', values: 0+0.2x130}
+  promql_expr_test:
+  - {expr: *firing, eval_time: 120m, exp_samples: [{labels: '{alertname="TripodSnapshotsFail", instance="b", place="directory"}', value: 1}]}
+  alert_rule_test:
+  - alertname: TripodSnapshotsFail
+    eval_time: 126m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: a, place: directory}
+      exp_annotations:
+        summary: No new snapshots reach the place "directory" from peer a.
+        description: &next "`controld status` on the peers has the cause, such as a full disk, credentials, or a host key that changed."
+    - exp_labels: {severity: warning, instance: b, place: directory}
+      exp_annotations: {summary: No new snapshots reach the place "directory" from peer b., description: *next}
+    - exp_labels: {severity: warning, place: s3}
+      exp_annotations: {summary: No new snapshots reach the place "s3"., description: *next}
+
+- name: every other trouble is told, after its time
+  interval: 1m
+  input_series:
+  - {series: 'up{job="apiserver", instance="a"}', values: 1x30}
+  - {series: 'up{job="kubelet", metrics_path="/metrics", node="n"}', values: 0x30}
+  - {series: 'up{job="kubelet", metrics_path="/metrics/cadvisor", node="n"}', values: 0x30}
+  - {series: 'tripod_raft_has_leader{instance="b"}', values: 0x30}
+  - {series: 'tripod_raft_is_leader{instance="a"}', values: 1x30}
+  - {series: 'tripod_raft_voter{instance="b"}', values: 0x30}
+  - {series: 'tripod_raft_leader_changes_total{instance="a"}', values: 7x9 8x4 9x4 10x10}
+  - {series: 'tripod_raft_disk_stalled{instance="a"}', values: 1x30}
+  - {series: 'tripod_raft_disk_free_bytes{instance="a"}', values: 2100000000x30}
+  - {series: 'apiserver_storage_size_bytes{job="apiserver", instance="a"}', values: 3900000000x30}
+  - {series: 'controld_snapshot_check_success{instance="a", place="s3"}', values: 0x30}
+  - {series: 'tripod_controller_healthy{instance="a", controller="job"}', values: 0x30}
+  - {series: 'scheduler_pending_pods{instance="a", queue="unschedulable"}', values: 1x30}
+  - {series: 'controld_supply_room_bytes{instance="a"}', values: 1000000000x30}
+  - {series: 'controld_supply_items_lacking{instance="a"}', values: 1x30}
+  - {series: 'controld_upgrade_stopped{instance="a"}', values: 1x30}
+  - {series: 'controld_upgrade_stopped{instance="b"}', values: 1x30}
+  - {series: 'noded_pressure{node="m", condition="PIDPressure"}', values: 1x30}
+  - {series: 'noded_sync_age_seconds{node="m"}', values: 61x30}
+  - {series: 'tripod_dataplane_services{node="m", state="Error"}', values: 1x30}
+  promql_expr_test:
+  - {expr: &count 'count(ALERTS{alertstate="firing"})', eval_time: 0m, exp_samples: [{labels: '{}', value: 5}]}
+  - {expr: *count, eval_time: 4m, exp_samples: [{labels: '{}', value: 8}]}
+  - {expr: *count, eval_time: 9m, exp_samples: [{labels: '{}', value: 11}]}
+  - expr: *firing
+    eval_time: 30m
+    exp_samples:
+    - {labels: '{alertname="TripodNoLeader", instance="b"}', value: 1}
+    - {labels: '{alertname="TripodPeerDoesNotVote", instance="b"}', value: 1}
+    - {labels: '{alertname="TripodLeaderChangesOften"}', value: 1}
+    - {labels: '{alertname="TripodDiskStalled", instance="a"}', value: 1}
+    - {labels: '{alertname="TripodDiskNearlyFull", instance="a"}', value: 1}
+    - {labels: '{alertname="TripodStoreNearlyFull"}', value: 1}
+    - {labels: '{alertname="TripodSnapshotUnreadable", instance="a", place="s3"}', value: 1}
+    - {labels: '{alertname="TripodControllerFails", controller="job"}', value: 1}
+    - {labels: '{alertname="TripodPodsFitNowhere"}', value: 1}
+    - {labels: '{alertname="TripodSupplyNearlyFull", instance="a"}', value: 1}
+    - {labels: '{alertname="TripodSupplyIncomplete", instance="a"}', value: 1}
+    - {labels: '{alertname="TripodUpgradeStopped"}', value: 1}
+    - {labels: '{alertname="TripodNodeDown", job="kubelet", metrics_path="/metrics", node="n"}', value: 1}
+    - {labels: '{alertname="TripodNodeUnderPressure", node="m", condition="PIDPressure"}', value: 1}
+    - {labels: '{alertname="TripodNodeHangs", node="m"}', value: 1}
+    - {labels: '{alertname="TripodServiceRulesFail", node="m", state="Error"}', value: 1}
