@@ -1,0 +1,93 @@
+package site
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"oras.land/oras-go/v2/registry/remote"
+)
+
+const (
+	nodes    = 10
+	registry = nodes + 1
+)
+
+// large is the archive of a new image with 200 MB.
+func (s site) large() string {
+	root := s.TempDir()
+	f, err := os.Create(filepath.Join(root, "noise"))
+	s.must(err)
+	_, err = io.CopyN(f, rand.Reader, 194e6)
+	s.must(err)
+	s.must(f.Close())
+	archive := filepath.Join(s.TempDir(), "large.tar")
+	for _, c := range [][]string{{"cp", filepath.Join(s.State, "web"), root}, {filepath.Join(s.State, "pack"), "-o", archive, "-name", "large.example/large:1", "-root", root, "-entrypoint", "/web"}} {
+		if out, err := exec.Command(c[0], c[1:]...).CombinedOutput(); err != nil {
+			s.Fatalf("%v: %s", err, out)
+		}
+	}
+	return archive
+}
+
+// links are the megabytes that each host has sent and received.
+func (s site) links() (sent, received []int) {
+	for host := 1; host <= registry; host++ {
+		f := strings.Fields(s.on(host, "cd /sys/class/net/eth0/statistics; cat tx_bytes rx_bytes"))
+		out, _ := strconv.Atoi(f[0])
+		in, _ := strconv.Atoi(f[1])
+		sent, received = append(sent, out/1e6), append(received, in/1e6)
+	}
+	return sent, received
+}
+
+func tenPulls(s site) {
+	s.fleet("up", registry)
+	s.bare(1, 5, 6, 7)
+	s.bare(1, 8, 9, 10)
+	debs, err := filepath.Glob(filepath.Join(s.State, "registry/*.deb"))
+	s.must(err)
+	for _, deb := range debs {
+		s.carry(registry, "registry/"+filepath.Base(deb))
+	}
+	s.on(registry, `%s /srv/*.deb; echo '{version: 0.1, storage: {filesystem: {rootdirectory: /var/lib/docker-registry}}, http: {addr: ":5000"}}' >/etc/docker/registry/config.yml
+		systemctl restart docker-registry`, install)
+	one, err := remote.NewRepository(s.Addr(registry) + ":5000/large")
+	s.must(err)
+	one.PlainHTTP, one.Client = true, &http.Client{Transport: &http.Transport{DialContext: s.Dial}}
+	for _, to := range []*remote.Repository{one, s.repository("supply.example/large", s.pusher())} {
+		archive := s.large()
+		s.await("the push", func() error { return s.push(archive, to) })
+	}
+	s.well()
+
+	const shape = "tc qdisc replace dev %s root tbf rate 100mbit burst 256kb latency 50ms"
+	for host := 1; host <= registry; host++ {
+		s.on(host, shape+`; mkdir -p /etc/containerd/certs.d/registry.example; echo '[host."http://%s:5000"]' >/etc/containerd/certs.d/registry.example/hosts.toml`, "eth0", s.Addr(registry))
+		_, err := s.Cluster.Run(s.Context(), strings.Fields(fmt.Sprintf(shape, "v"+s.Host(host)))...)
+		s.must(err)
+	}
+	var took []time.Duration
+	for _, from := range []string{"supply", "registry"} {
+		sentBefore, receivedBefore := s.links()
+		began := time.Now()
+		_, err := s.Apply("default", fmt.Sprintf(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %s}, spec: {selector: {matchLabels: {app: %[1]s}},
+			template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: c, image: "%[1]s.example/large:1"}]}}}}`, from))
+		s.must(err)
+		s.on(1, "kubectl wait daemonset/%s --for=jsonpath='{.status.numberReady}'=%d --timeout=10m", from, nodes)
+		took = append(took, time.Since(began))
+		sent, received := s.links()
+		for i := range sent {
+			sent[i], received[i] = sent[i]-sentBefore[i], received[i]-receivedBefore[i]
+		}
+		s.Logf("figure: from the %s: %s; MB by host (1-3 peers, %d the registry): sent %v, received %v", from, took[len(took)-1].Round(time.Second), registry, sent, received)
+	}
+	s.Logf("figure: the supply is %.1f times as fast", took[1].Seconds()/took[0].Seconds())
+}

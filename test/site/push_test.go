@@ -1,0 +1,61 @@
+package site
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"net/http"
+	"path/filepath"
+	"strings"
+
+	"oras.land/oras-go/v2"
+	"oras.land/oras-go/v2/content/oci"
+	"oras.land/oras-go/v2/registry/remote"
+	"oras.land/oras-go/v2/registry/remote/auth"
+)
+
+// push copies the one image of an archive into a repository.
+func (s site) push(archive string, to *remote.Repository) error {
+	from, err := oci.NewFromTar(s.Context(), archive)
+	s.must(err)
+	var tag string
+	s.must(from.Tags(s.Context(), "", func(tags []string) error { tag = tags[0]; return nil }))
+	_, err = oras.Copy(s.Context(), from, tag, to, "1", oras.DefaultCopyOptions)
+	return err
+}
+
+// repository is one of the supply, for who has this token.
+func (s site) repository(path, token string) *remote.Repository {
+	conf, err := s.RESTConfig("")
+	s.must(err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(conf.CAData)
+	r, err := remote.NewRepository(s.Addr(0) + ":6443/" + path)
+	s.must(err)
+	r.Client = &auth.Client{Client: &http.Client{Transport: &http.Transport{DialContext: s.Dial, TLSClientConfig: &tls.Config{RootCAs: roots}}}, Cache: auth.NewCache(),
+		Credential: auth.StaticCredential(r.Reference.Registry, auth.Credential{Username: "any", Password: token})}
+	return r
+}
+
+func (s site) pusher() (token string) {
+	return s.on(1, `{ kubectl create serviceaccount builder; kubectl create clusterrolebinding builder --clusterrole=tripod:image-pusher --serviceaccount=default:builder; } >/dev/null
+		kubectl create token builder`)
+}
+
+func pushed(s site) {
+	archive := filepath.Join(s.State, "pushed.tar")
+	apt := s.on(4, "sed -n '$s/.* //p' /etc/apt/auth.conf.d/tripod-supply.conf")
+	for token, want := range map[string]string{"wrong": "401", apt: "401", s.on(1, "kubectl create token default"): "403"} {
+		r := s.repository("docker.io/library/pushed", token)
+		_, pull := s.repository("shop.example/shop", token).Resolve(s.Context(), "1")
+		for _, err := range []error{s.push(archive, r), pull} {
+			if err == nil || !strings.Contains(err.Error(), want) {
+				s.Errorf("want %s, got %v", want, err)
+			}
+		}
+	}
+	r := s.repository("docker.io/library/pushed", s.pusher())
+	s.await("the push", func() error { return s.push(archive, r) }) // the role's binding takes a moment
+	s.on(1, `kubectl run pushed --image=pushed:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'; kubectl wait --for=condition=Ready pod/pushed --timeout=2m`, s.Host(4))
+	s.refused(2, "controld supply remove pushed:1", "needed by pod default/pushed")
+	s.on(2, "kubectl delete pod pushed; controld supply remove pushed:1")
+}

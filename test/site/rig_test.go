@@ -1,0 +1,229 @@
+package site
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/test/fleet"
+)
+
+const patience = 5 * time.Minute
+
+// site is the fleet that test/site/run has named, in one test.
+type site struct {
+	*testing.T
+	cluster.Cluster
+}
+
+func newSite(t *testing.T) site {
+	s := site{t, cluster.Cluster{State: os.Getenv("TRIPOD_STATE"), Fleet: fleet.Fleet{Dir: os.Getenv("FLEET_DIR"), Net: os.Getenv("FLEET_NET"), Prefix: os.Getenv("FLEET_PREFIX")}}}
+	if _, err := os.Stat(filepath.Join(s.State, "earlier.tar")); err != nil {
+		t.Fatalf("%v: run `make site`", err)
+	}
+	return s
+}
+
+// step is a test on which the next ones stand.
+func (s site) step(name string, f func(site)) {
+	if !s.T.Run(name, func(t *testing.T) { f(site{t, s.Cluster}) }) {
+		s.FailNow()
+	}
+}
+
+func (s site) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// try runs a script on a host, with a standard input, and returns all that it printed.
+func (s site) try(host int, in io.Reader, script string, args ...any) (string, error) {
+	ctx, cancel := context.WithTimeout(s.Context(), 3*patience)
+	defer cancel()
+	script = fmt.Sprintf(script, args...)
+	c := s.Command(ctx, "in", fmt.Sprint(host), "env", "DEBIAN_FRONTEND=noninteractive", "KUBECONFIG=/etc/controld/admin.kubeconfig", "sh", "-euc", script)
+	c.Stdin = in
+	out, err := c.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("on host %d: %s: %w\n%s", host, script, err, out)
+	}
+	return strings.TrimSpace(string(out)), err
+}
+
+func (s site) on(host int, script string, args ...any) string {
+	s.Helper()
+	out, err := s.try(host, nil, script, args...)
+	s.must(err)
+	return out
+}
+
+// refused runs what must fail, and say these words.
+func (s site) refused(host int, script string, words ...string) {
+	s.Helper()
+	out, err := s.try(host, nil, "%s", script)
+	if err == nil || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(out, w) }) {
+		s.Fatalf("%s should fail with %q, and says (%v):\n%s", script, words, errors.Unwrap(err), out)
+	}
+}
+
+// each runs a script on hosts at the same time.
+func (s site) each(hosts []int, script string, args ...any) {
+	s.Helper()
+	errs := make([]error, len(hosts))
+	var wg sync.WaitGroup
+	for i, host := range hosts {
+		wg.Go(func() { _, errs[i] = s.try(host, nil, script, args...) })
+	}
+	wg.Wait()
+	s.must(errors.Join(errs...))
+}
+
+func (s site) fleet(args ...any) {
+	s.Helper()
+	if out, err := s.Command(s.Context(), strings.Fields(fmt.Sprintln(args...))...).CombinedOutput(); err != nil {
+		s.Fatalf("fleet %v: %v\n%s", args, err, out)
+	}
+}
+
+// carry puts a file that test/site/run has made into a host's /srv.
+func (s site) carry(host int, name string) string {
+	s.Helper()
+	f, err := os.Open(filepath.Join(s.State, name))
+	s.must(err)
+	defer f.Close()
+	_, err = s.try(host, f, "cat >/srv/%s", filepath.Base(name))
+	s.must(err)
+	return "/srv/" + filepath.Base(name)
+}
+
+func (s site) supply(host int, name string) {
+	s.Helper()
+	s.on(host, "controld supply add %s; rm %[1]s", s.carry(host, name))
+}
+
+func (s site) await(what string, f func() error) {
+	s.Helper()
+	cluster.Eventually(s, patience, what, f)
+}
+
+func (s site) api() *kubernetes.Clientset {
+	s.Helper()
+	k, err := s.Client("")
+	s.must(err)
+	return k
+}
+
+const install = "apt-get install -y -qq -o Dpkg::Use-Pty=0 "
+
+// nodeSettings are for hosts that share this machine.
+const nodeSettings = `echo '{capacity: {cpu: "2", memory: 2Gi}, evictionHard: {nodefs.available: 1Gi, imagefs.available: 1Gi}}' >/etc/noded/noded.yaml`
+
+// bare makes hosts nodes that have seen nothing but the line of a peer.
+func (s site) bare(peer int, hosts ...int) {
+	s.Helper()
+	s.each(hosts, "%s\n%s noded\n%s\nnoded join %s", s.on(peer, "controld token -o apt"), install, nodeSettings, s.on(peer, "controld token --role node -o token"))
+}
+
+// shop is what the application answers outside the cluster.
+func (s site) shop(ctx context.Context) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.balancer()+"/", nil)
+	if err != nil {
+		return "", err
+	}
+	resp, err := (&http.Transport{DialContext: s.Dial, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	return string(b), err
+}
+
+func (s site) balancer() string { return s.Net + ".200" }
+
+func (s site) serves(who string) {
+	s.Helper()
+	s.on(1, "kubectl -n shop rollout status deployment/shop --timeout=5m")
+	s.await("the shop answers", func() error {
+		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
+		defer cancel()
+		page, err := s.shop(ctx)
+		if err == nil && !strings.Contains(page, "="+who) {
+			err = errors.New(page)
+		}
+		return err
+	})
+}
+
+// containers are those of the shop.
+func (s site) containers() (ids []string) {
+	s.Helper()
+	s.await("the shop's pods are three", func() error {
+		pods, err := s.api().CoreV1().Pods("shop").List(s.Context(), metav1.ListOptions{})
+		ids = nil
+		for _, p := range pods.Items {
+			for _, c := range p.Status.ContainerStatuses {
+				ids = append(ids, c.ContainerID)
+			}
+		}
+		if err == nil && len(ids) != 3 {
+			err = fmt.Errorf("%v", ids)
+		}
+		return err
+	})
+	return ids
+}
+
+// versions are those of the daemons that are installed, and run: controld's on the peers, then noded's on the nodes.
+func (s site) versions() (all []string) {
+	s.Helper()
+	for _, d := range []struct {
+		name  string
+		hosts int
+	}{{"controld", 3}, {"noded", 4}} {
+		for host := 1; host <= d.hosts; host++ {
+			s.await(d.name+" runs as it is installed", func() error {
+				v, err := s.try(host, nil, `[ /proc/$(systemctl show --value -p MainPID %[1]s)/exe -ef /usr/bin/%[1]s ]; [ -z "$(dpkg --audit)" ]; dpkg-query -W -f '${Version}' %[1]s`, d.name)
+				if err == nil {
+					all = append(all, v)
+				}
+				return err
+			})
+		}
+	}
+	return all
+}
+
+func (s site) allHave(version string) {
+	s.Helper()
+	if all := s.versions(); slices.ContainsFunc(all, func(v string) bool { return v != version }) {
+		s.Fatalf("the hosts have %v, not %s", all, version)
+	}
+}
+
+func (s site) well() {
+	s.Helper()
+	s.await("all is well", func() error {
+		for host := 1; host <= 3; host++ {
+			if _, err := s.try(host, nil, "controld status"); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

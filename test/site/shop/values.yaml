@@ -1,0 +1,2 @@
+who: first
+sale: true

@@ -1,0 +1,134 @@
+package site
+
+import (
+	"flag"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+var pulls = flag.Bool("pulls", false, "measure ten pulls at once, in place of the upgrades")
+
+func TestASite(t *testing.T) {
+	s := newSite(t)
+	s.step("from a stick to an application", fromAStick)
+	s.step("a fourth host joins with one line", func(s site) {
+		s.fleet("up", 4)
+		s.refused(4, strings.Replace(strings.TrimSuffix(s.on(2, "controld token -o apt"), "| sh"), "join:", "join:x", 1), "401")
+		s.bare(2, 4)
+		s.on(4, `! grep -ri trusted /etc/apt/sources.list.d && [ -z "$(apt-get update -qq 2>&1)" ]`)
+	})
+	if *pulls {
+		s.step("ten pulls", tenPulls)
+		s.step("sizes", sizes)
+		return
+	}
+	s.step("a changed byte is refused", changedBytes)
+	s.step("an image is pushed", pushed)
+	earlier := s.versions()[0]
+	s.step("an upgrade under load", underLoad)
+	now := s.versions()[0]
+	s.step("a version that does not start", func(s site) { doesNotStart(s, now) })
+	if !testing.Short() {
+		s.step("killed in each stage", func(s site) { killed(s, earlier, now) })
+		s.step("updates of the system", systemUpdates)
+		s.step("a new peer, and one that is lost", peersChange)
+	}
+	s.step("an application's versions are apt's", applicationVersions)
+}
+
+func fromAStick(s site) {
+	s.fleet("up", 3)
+	began := time.Now()
+	s.on(1, `cd /srv; mkdir 'the stick'; tar -xf %s -C 'the stick' --strip-components=1; 'the stick/setup'
+		%s controld kubectl
+		echo 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml
+		controld init --vip %s
+		controld supply add %[1]s
+		rm -r 'the stick' %[1]s`, s.carry(1, "earlier.tar"), install, s.balancer(), s.Addr(0))
+	s.each([]int{2, 3}, "%s\n%s controld kubectl\necho 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml", s.on(1, "controld token -o apt"), install, s.balancer())
+	for _, host := range []int{2, 3} {
+		s.on(host, "controld join %s", s.on(1, "controld token --role peer -o token"))
+	}
+	s.must(os.WriteFile(s.Kubeconfig(), []byte(s.on(1, "cat /etc/controld/admin.kubeconfig")), 0o600))
+	s.each([]int{1, 2, 3}, "apt-get update -qq; %s noded\n%s\nnoded join %s", install, nodeSettings, s.on(1, "controld token --role node -o token"))
+
+	shop := s.carry(1, "shop.tar")
+	s.refused(1, "controld supply add "+shop, "no key that is trusted here", "/etc/controld/keyrings")
+	s.on(1, "install -D -t /etc/controld/keyrings %s; controld supply add %s", s.carry(1, "site-key.gpg"), shop)
+	s.on(3, "apt-get update -qq; %s shop=1", install)
+	s.serves("first")
+	took := time.Since(began)
+	if s.Logf("figure: from three bare hosts to a served application: %s", took.Round(time.Second)); took > 10*time.Minute {
+		s.Error("that is more than ten minutes")
+	}
+	s.well()
+}
+
+func changedBytes(s site) {
+	before := s.on(1, "controld supply -o json | grep name")
+	const flip = "printf '\\377\\0' | dd bs=1 seek=300000 conv=notrunc status=none of="
+	s.on(1, "mkdir /srv/b; tar -xf %s -C /srv/b --strip-components=1; rm %[1]s; cd /srv/b; %s$(echo noded_*.deb); %[2]simages/web.tar", s.carry(1, "now.tar"), flip)
+	s.refused(1, "controld supply add /srv/b", "noded_", "images/web.tar", "not those that were signed")
+	s.refused(1, "controld supply add --unsigned /srv/b/images/web.tar", "tripod.local/web:1", "damaged")
+	if after := s.on(1, "rm -r /srv/b; controld supply -o json | grep name"); after != before {
+		s.Errorf("the supply has now\n%s", after)
+	}
+	// On the peers' disks: apt is not given it by one that has it spoilt, and takes the next.
+	s.each([]int{1, 2}, `cd /var/lib/controld/supply/sha256; %s$(apt-cache show shop=2 | sed -n 's/^SHA256: //p')`, "apt-get update -qq; "+flip)
+	s.on(3, "cd /tmp; apt-get download -qq shop=2")
+}
+
+func applicationVersions(s site) {
+	s.on(2, "apt-get update -qq; %s shop", install)
+	s.serves("second")
+	s.refused(1, "kubectl -n shop get configmap sale", "NotFound")
+	s.refused(1, "controld supply remove shop.example/shop:1", "is needed by")
+	s.on(2, "%s --allow-downgrades shop=1; kubectl -n shop get configmap sale", install)
+	s.serves("first")
+	if out := s.on(2, "apt-get remove -y -qq shop"); !strings.Contains(out, "runs on") {
+		s.Errorf("while another peer has it: %s", out)
+	}
+	s.on(3, "apt-get remove -y -qq shop; kubectl -n shop get pvc orders; kubectl -n shop wait --for=delete pod -l app=shop --timeout=2m")
+	s.refused(1, "kubectl -n shop get deployment shop", "NotFound")
+
+	// A file by hand, with a kind that it defines itself.
+	const file = "/var/lib/controld/applications/notes.yaml"
+	_, err := s.try(1, strings.NewReader(`{apiVersion: notes.example/v1, kind: Note, metadata: {name: a}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: notes.notes.example}
+spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Note}, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}
+`), "cat >"+file)
+	s.must(err)
+	until := func(script string) {
+		s.await(script, func() error { _, err := s.try(1, nil, "%s", script); return err })
+	}
+	until("controld applications | grep 'notes *applied'; kubectl get note a")
+	s.on(1, "echo '{' >>"+file)
+	until("controld status 2>&1 | grep 'application notes is broken'; kubectl get note a")
+	s.on(1, "rm "+file)
+	until(`[ -z "$(kubectl get notes -o name)" ]; controld status; controld supply remove shop.example/shop:1 shop`)
+	if left := s.on(1, "controld supply; controld applications"); slices.ContainsFunc([]string{"shop", "notes"}, func(w string) bool { return strings.Contains(left, w) }) {
+		s.Errorf("left:\n%s", left)
+	}
+}
+
+// peersChange: a new peer has everything by itself, and hosts go on with it alone.
+func peersChange(s site) {
+	s.on(4, "%s controld; controld join %s", install, s.on(1, "controld token --role peer -o token"))
+	s.await("the new peer has the supply, and hosts know it", func() error {
+		_, err := s.try(1, nil, `controld supply | grep '^%s .* 0$'; grep %s /etc/apt/tripod-supply/mirrors; grep %[2]s /etc/containerd/certs.d/_default/hosts.toml`, s.Host(4), s.Addr(4))
+		return err
+	})
+	s.on(1, "systemctl stop controld; apt-get update -qq; cd /tmp; apt-get download -qq kubectl")
+	s.on(2, `kubectl run far --image=tripod.local/web:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'
+		kubectl wait --for=condition=Ready pod/far --timeout=2m; kubectl delete pod far`, s.Host(1))
+	s.on(1, "systemctl start controld")
+	s.on(2, "controld member remove %s", s.Host(4))
+	s.on(4, "controld reset --yes; apt-get purge -y -qq controld; apt-get update -qq; apt-cache show shop")
+	s.well()
+}
