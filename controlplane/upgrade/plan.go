@@ -161,8 +161,12 @@ type Seen struct {
 	Waited time.Duration
 }
 
-// settled is how long the cluster is well between two hosts.
-const settled = 2 * time.Second
+const (
+	// settled is how long the cluster is well between two hosts.
+	settled = 2 * time.Second
+	// passing is how long a look waits for a host that is unwell: a daemon may just be starting again.
+	passing = 20 * time.Second
+)
 
 // Next is the plan after a look at the cluster, and what it waits for.
 func Next(p Plan, s Seen) (next Plan, waits []string) {
@@ -238,8 +242,10 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 			}
 		}
 	}
-	switch {
-	case len(waits) > 0 && len(s.Peers)+len(s.Nodes) == 0: // one that is unwell may never answer
+	switch unwell := slices.Concat(s.Peers, s.Nodes); {
+	case len(unwell) > 0 && s.Waited < passing:
+		return p, unwell
+	case len(waits) > 0 && len(unwell) == 0: // one that is unwell may never answer
 		return p, waits
 	case len(stops) > 0:
 		p.Stopped = stops

@@ -90,24 +90,16 @@ func killed(s site, earlier, now string) {
 	// A store whose snapshot takes long enough to be killed in.
 	s.on(1, "kubectl cordon %s; for i in $(seq 60); do head -c 700000 /dev/urandom >/tmp/f; kubectl create configmap large-$i --from-file=/tmp/f; done", s.Host(3))
 
+	s.on(4, "systemctl stop noded-upkeep.path")
 	leader, kill := s.armed()
 	other := leader%3 + 1
-	s.begin(other, "--check")
+	s.begin(other, "--drain")
 	s.stage(other, upgrade.Look, "")
 	kill()
-	// The look is to tell that a peer is away, if it is; it must end either way.
-	s.await("the look ends", func() error {
-		out, _ := s.try(other, nil, "controld upgrade status")
-		if !strings.Contains(out, "nothing is known that would stop it") && !strings.Contains(out, "nothing has been changed") {
-			return errors.New(out)
-		}
-		s.Log(out)
-		return nil
-	})
-
+	// Host 4 cannot answer the look before the next kill is ready.
 	leader, kill = s.armed()
 	other = leader%3 + 1
-	s.begin(other, "--drain")
+	s.on(4, "systemctl start noded-upkeep.path")
 	s.stage(other, upgrade.Snapshot, "")
 	kill()
 
@@ -141,7 +133,7 @@ func killed(s site, earlier, now string) {
 
 // systemUpdates: a host of the fleet that reboots is off until it is started, which shows that the others wait.
 func systemUpdates(s site) {
-	s.each([]int{2, 4}, "apt-get update -qq; %s libsite=1", install)
+	s.each([]int{2, 4}, "apt-get update -qq; %s --allow-downgrades libsite=1", install)
 	s.begin(1, "--system")
 	for _, host := range []int{2, 4} {
 		s.await(s.Host(host)+" reboots", func() error {

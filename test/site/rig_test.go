@@ -158,7 +158,10 @@ func (s site) balancer() string { return s.Net + ".200" }
 
 func (s site) serves(who string) {
 	s.Helper()
-	s.on(1, "kubectl -n shop rollout status deployment/shop --timeout=5m")
+	s.await("the shop is rolled out", func() error {
+		_, err := s.try(1, nil, "kubectl -n shop rollout status deployment/shop --timeout=20s")
+		return err
+	})
 	s.await("the shop answers", func() error {
 		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
 		defer cancel()
