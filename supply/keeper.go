@@ -268,6 +268,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-k.Shelf.lost:
 		case <-time.After(again):
 		}
 	}

@@ -82,6 +82,11 @@ func TestASpoiltBlobIsNotGivenWholeAndComesAgain(t *testing.T) {
 		}
 		Must(t, os.Remove(file))
 	}
+	run(t, p[0])
+	for range 2 { // the second time, when it has nothing else to do
+		await(t, "it has it again unasked", func() bool { return has(p[0], image.Layer.Digest) })
+		Must(t, os.Truncate(file, 1))
+	}
 }
 
 func TestAShelfIsBounded(t *testing.T) {

@@ -34,6 +34,7 @@ var (
 type Shelf struct {
 	dir   string
 	limit int64
+	lost  chan struct{} // has a value when a blob has gone
 
 	mu      sync.Mutex
 	sizes   map[digest.Digest]int64
@@ -46,7 +47,7 @@ type Shelf struct {
 // OpenShelf opens that in a directory, which is made with the first blob. It takes no more than limit bytes. With
 // an error it has what could be read.
 func OpenShelf(dir string, limit int64) (*Shelf, error) {
-	s := &Shelf{dir: dir, limit: limit, sizes: map[digest.Digest]int64{}, awaited: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, uploads: map[string]*Upload{}}
+	s := &Shelf{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, awaited: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, uploads: map[string]*Upload{}}
 	entries, err := os.ReadDir(s.blobDir())
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
@@ -121,6 +122,10 @@ func (s *Shelf) forget(d digest.Digest) {
 	s.used -= s.sizes[d]
 	delete(s.sizes, d)
 	delete(s.awaited, d)
+	select {
+	case s.lost <- struct{}{}:
+	default:
+	}
 }
 
 // Put takes a blob, which is on the disk when it returns.

@@ -79,6 +79,7 @@ func changedBytes(s site) {
 	// On the peers' disks: apt is not given it by one that has it spoilt, and takes the next.
 	s.each([]int{1, 2}, `cd /var/lib/controld/supply/sha256; %s$(apt-cache show shop=2 | sed -n 's/^SHA256: //p')`, "apt-get update -qq; "+flip)
 	s.on(3, "cd /tmp; apt-get download -qq shop=2")
+	s.well()
 }
 
 func applicationVersions(s site) {
