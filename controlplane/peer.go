@@ -175,8 +175,10 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if !id.Alone {
 		part("supply", p.supply.Run)
 		part("wishes", p.followWishes)
-		part("upkeep", p.carryUpkeep)
 		part("applications", p.tellApplications)
+	}
+	if !id.Alone && o.RuntimeDir == filepath.Dir(peer.AdminSocket) { // another peer than the host's own has no say in its packages
+		part("upkeep", p.carryUpkeep)
 	}
 	started()
 	notify(daemon.SdNotifyReady)

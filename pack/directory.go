@@ -99,8 +99,8 @@ func bundled(t archive.Tree) map[string]bool {
 		}
 	}
 	if f, ok := t[indexFile]; ok && own[indexFile] {
-		for p := range apt.Paragraphs(f.Reader()) {
-			own[p.Get("Filename")] = true
+		for p, err := range apt.Paragraphs(f.Reader()) {
+			own[p.Get("Filename")] = err == nil
 		}
 	}
 	return own

@@ -39,7 +39,7 @@ func newSite(t *testing.T) site {
 
 // step is a test on which the next ones stand.
 func (s site) step(name string, f func(site)) {
-	if !s.T.Run(name, func(t *testing.T) { f(site{t, s.Cluster}) }) {
+	if !s.Run(name, func(t *testing.T) { f(site{t, s.Cluster}) }) {
 		s.FailNow()
 	}
 }
