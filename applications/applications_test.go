@@ -29,7 +29,7 @@ func TestFilesAsEditorsSaveThem(t *testing.T) {
 			t.Errorf("%q: %v, %v", text, all, err)
 		}
 	}
-	for _, text := range []string{"text", "[1]", "kind: Pod", "a: b: c", two + "---\n{apiVersion: v1, kind: Pod}"} {
+	for _, text := range []string{"text", "[1]", "kind: Pod", "a: b: c", strings.Repeat("apiVersion: v1\nkind: Secret\nmetadata: {name: a}\n", 2), two + "---\n{apiVersion: v1, kind: Pod}"} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), "document ") {
 			t.Errorf("%q: %v", text, err)
 		}

@@ -15,7 +15,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/discovery/cached/memory"
 	"k8s.io/client-go/dynamic"
@@ -93,7 +92,7 @@ func (a Applier) pass(ctx context.Context, tries map[string]*try) error {
 	if err != nil {
 		return fmt.Errorf("ask the API for its kinds: %w", err)
 	}
-	p := pass{Applier: a, kinds: restmapper.NewDiscoveryRESTMapper(groups), wanted: map[Ref]string{}}
+	p := pass{Applier: a, kinds: restmapper.NewDiscoveryRESTMapper(groups), wanted: map[Ref]heir{}}
 	if _, _, err := known.ServerGroupsAndResources(); err != nil {
 		failed, _ := discovery.GroupDiscoveryFailedErrorGroups(err)
 		for gv := range failed {
@@ -104,7 +103,7 @@ func (a Applier) pass(ctx context.Context, tries map[string]*try) error {
 	for name, r := range all {
 		objects, err := objectsOf(r)
 		for _, o := range objects {
-			p.wanted[p.plain(refOf(o))] = name
+			p.wanted[p.plain(refOf(o))] = heir{name, o}
 		}
 		if unread[name] = err; tries[name] == nil && !done(r) {
 			tries[name] = &try{stamp: r.Stamp, objects: objects, applied: map[*unstructured.Unstructured]bool{}, pause: time.Second}
@@ -130,8 +129,14 @@ func (a Applier) pass(ctx context.Context, tries map[string]*try) error {
 type pass struct {
 	Applier
 	kinds  meta.RESTMapper
-	silent []string       // groups that have not told their kinds
-	wanted map[Ref]string // by any application
+	silent []string     // groups that have not told their kinds
+	wanted map[Ref]heir // by any application
+}
+
+// heir is an application with its own form of an object.
+type heir struct {
+	application string
+	object      *unstructured.Unstructured
 }
 
 // plain is a Ref with the namespace that its object has in the API.
@@ -223,7 +228,7 @@ func (p pass) apply(ctx context.Context, application string, o *unstructured.Uns
 		return err
 	}
 	// A Job cannot be changed, and that of a new version is to run.
-	if err := p.prune(ctx, application, "", refOf(o)); err != nil {
+	if err := p.prune(ctx, application, heir{}, refOf(o)); err != nil {
 		return err
 	}
 	_, err = c.Apply(ctx, o.GetName(), o, options)
@@ -240,7 +245,7 @@ func immutable(err error) bool {
 var holdsData = []string{"Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomResourceDefinition"}
 
 // prune deletes an object if it is the application's, or leaves it to an heir that has it too.
-func (p pass) prune(ctx context.Context, application, heir string, r Ref) error {
+func (p pass) prune(ctx context.Context, application string, next heir, r Ref) error {
 	c, err := p.client(r)
 	if meta.IsNoMatchError(err) && !slices.Contains(p.silent, r.Group) { // its definition has gone, and it with that
 		return nil
@@ -252,8 +257,8 @@ func (p pass) prune(ctx context.Context, application, heir string, r Ref) error 
 	switch {
 	case err != nil:
 	case o.GetAnnotations()[Annotation] != application:
-	case heir != "":
-		_, err = c.Patch(ctx, r.Name, types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, Annotation, heir), metav1.PatchOptions{FieldManager: manager})
+	case next.object != nil:
+		err = p.apply(ctx, next.application, next.object)
 	case slices.Contains(holdsData, r.Kind) || o.GetAnnotations()["helm.sh/resource-policy"] == "keep":
 		p.Log.Info("left in the cluster, since it may hold data: delete it when nobody needs that", "application", application, "object", r.String())
 	default:

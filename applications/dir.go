@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -37,6 +38,8 @@ func ValidName(name string) error {
 	return nil
 }
 
+var leftOver = regexp.MustCompile(`(~|\.(bak|old|orig|dpkg-\w+))$`)
+
 // look finds the applications of a directory without reading them. What editors and dpkg leave beside a file is none.
 func look(dir string) (map[string]entry, error) {
 	names, err := os.ReadDir(dir)
@@ -48,7 +51,7 @@ func look(dir string) (map[string]entry, error) {
 		path, name := filepath.Join(dir, n.Name()), strings.ToLower(n.Name())
 		fi, err := os.Stat(path)
 		switch isDir := err == nil && fi.IsDir(); {
-		case strings.HasPrefix(name, ".") || name == "lost+found" || !isDir && !isManifest(name) && err == nil:
+		case strings.HasPrefix(name, ".") || name == "lost+found" || leftOver.MatchString(name) || !isDir && !isManifest(name) && err == nil:
 			continue
 		case isManifest(name) && !isDir:
 			name = strings.TrimSuffix(name, filepath.Ext(name))

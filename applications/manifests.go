@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -30,7 +31,7 @@ func Parse(file []byte) (objects []*unstructured.Unstructured, err error) {
 		}
 		var o map[string]any
 		if err == nil {
-			document, err = sigsyaml.YAMLToJSON(document)
+			document, err = toJSON(document)
 		}
 		if err == nil && utiljson.Unmarshal(document, &o) != nil {
 			err = errors.New("it is no object of Kubernetes")
@@ -43,6 +44,17 @@ func Parse(file []byte) (objects []*unstructured.Unstructured, err error) {
 		}
 	}
 }
+
+// toJSON refuses a document that is two, for want of a line --- between them: the first would be pruned. Other keys that are
+// there twice are as kubectl takes them, and common in charts.
+func toJSON(document []byte) ([]byte, error) {
+	if len(kindLine.FindAll(document, 2)) > 1 {
+		return nil, errors.New("it has kind twice: a line --- is missing between two objects")
+	}
+	return sigsyaml.YAMLToJSON(document)
+}
+
+var kindLine = regexp.MustCompile(`(?m)^kind *:`)
 
 func flatten(all []*unstructured.Unstructured, o *unstructured.Unstructured) (_ []*unstructured.Unstructured, err error) {
 	if o.IsList() {

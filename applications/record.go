@@ -10,6 +10,7 @@ import (
 	"io"
 	"path"
 	"strings"
+	"time"
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -97,9 +98,11 @@ func compress(text []byte) ([]byte, error) {
 
 // List reads all records, by name.
 func List(ctx context.Context, from corev1.SecretsGetter) (map[string]*Record, error) {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
 	secrets, err := from.Secrets(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{FieldSelector: "type=" + secretType})
 	if err != nil {
-		return nil, fmt.Errorf("list applications: %w", err)
+		return nil, fmt.Errorf("list applications: %w: see `controld status`", err)
 	}
 	all := map[string]*Record{}
 	for i := range secrets.Items {

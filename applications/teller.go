@@ -159,6 +159,14 @@ func (t *Teller) Status(ctx context.Context) ([]Status, error) {
 			all[name] = &Record{Name: name}
 		}
 	}
+	owners := map[Ref][]string{}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		for _, o := range all[name].Objects {
+			if o.Kind != "Namespace" && !slices.Contains(owners[o], name) {
+				owners[o] = append(owners[o], name)
+			}
+		}
+	}
 	out := []Status{}
 	for name, r := range all {
 		s := Status{Name: name, State: Applied, Objects: len(r.Objects), Problem: r.Problem}
@@ -171,6 +179,9 @@ func (t *Teller) Status(ctx context.Context) ([]Status, error) {
 			s.State = Removing
 		case r.Stamp != r.Applied:
 			s.State = Applying
+		}
+		if i := slices.IndexFunc(r.Objects, func(o Ref) bool { return len(owners[o]) > 1 }); i >= 0 && s.Problem == "" {
+			s.Problem = fmt.Sprintf("%s is in each of %s, and is as the one says that was applied last", r.Objects[i], strings.Join(owners[r.Objects[i]], ", "))
 		}
 		for id := range r.Holders {
 			if peers[id] != "" {

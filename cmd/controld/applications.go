@@ -85,10 +85,24 @@ func applicationFile(f *flags, name string) (string, error) {
 	return filepath.Join(cfg.ApplicationsDir(), name+".yaml"), errors.Join(err, applications.ValidName(name))
 }
 
+// installed is the first line of a file that a package has put there.
+const installed = "# Put here by `controld applications install`, and replaced by the next.\n"
+
+// notByHand refuses to replace or remove what an operator has written.
+func notByHand(file string) error {
+	if b, err := os.ReadFile(file); err == nil && !bytes.HasPrefix(b, []byte(installed)) {
+		return fmt.Errorf("%s is of no package, and stays: give it another name, or remove it yourself", file)
+	}
+	return nil
+}
+
 // installApplication takes manifests.yaml and the archives in images/ of a directory, the images first.
 func installApplication(ctx context.Context, out io.Writer, name, dir, file string) error {
 	text, err := os.ReadFile(filepath.Join(dir, "manifests.yaml"))
 	if err != nil {
+		return err
+	}
+	if err := notByHand(file); err != nil {
 		return err
 	}
 	if _, err := askApplications(ctx, http.MethodGet, ""); err != nil {
@@ -103,10 +117,10 @@ func installApplication(ctx context.Context, out io.Writer, name, dir, file stri
 		return err
 	}
 	// The state directory is closed to all but controld.
-	if err := atomicfile.Write(file, bytes.NewReader(text), 0o644); err != nil {
+	if err := atomicfile.Write(file, io.MultiReader(strings.NewReader(installed), bytes.NewReader(text)), 0o644); err != nil {
 		return err
 	}
-	s, err := awaitApplication(ctx, name, "")
+	s, err := awaitApplication(ctx, out, name, "")
 	if err == nil {
 		fmt.Fprintf(out, "application %s is applied: %d objects\n", name, s.Objects)
 	}
@@ -114,15 +128,24 @@ func installApplication(ctx context.Context, out io.Writer, name, dir, file stri
 }
 
 func removeApplication(ctx context.Context, out io.Writer, name, file string) error {
+	// None of these is a failure: its package must be able to go.
+	if err := notByHand(file); err != nil {
+		fmt.Fprintln(out, err)
+		return nil
+	}
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// Its package must go from a host that is no peer any more, too.
-	if _, err := askApplications(ctx, http.MethodGet, ""); err != nil {
+	all, err := askApplications(ctx, http.MethodGet, "")
+	if err == nil && !slices.ContainsFunc(all, func(a applications.Status) bool { return a.Name == name }) {
+		fmt.Fprintf(out, "the cluster has no application %s\n", name)
+		return nil
+	}
+	if err != nil {
 		fmt.Fprintf(out, "the cluster hears that %s is removed when this host serves as its peer: %v\n", name, err)
 		return nil
 	}
-	s, err := awaitApplication(ctx, name, name)
+	s, err := awaitApplication(ctx, out, name, name)
 	switch {
 	case err != nil:
 	case s.Name != "":
@@ -134,7 +157,8 @@ func removeApplication(ctx context.Context, out io.Writer, name, file string) er
 }
 
 // awaitApplication tells the directory, and returns when the application is applied, or is no more.
-func awaitApplication(ctx context.Context, name, remove string) (s applications.Status, err error) {
+func awaitApplication(ctx context.Context, out io.Writer, name, remove string) (s applications.Status, err error) {
+	told := false
 	for end, method := time.Now().Add(appliedWithin), http.MethodPost; ; {
 		var all []applications.Status
 		if all, err = askApplications(ctx, method, remove); err == nil {
@@ -149,6 +173,10 @@ func awaitApplication(ctx context.Context, name, remove string) (s applications.
 		}
 		if s.State == applications.Broken {
 			return s, err
+		}
+		if !told && s.State != applications.Applying && s.State != applications.Removing {
+			told = true
+			fmt.Fprintf(out, "%v\nthis may pass, as when something has to start first: waiting up to %s\n", err, appliedWithin)
 		}
 		if time.Now().After(end) || ctx.Err() != nil {
 			return s, fmt.Errorf("%w\nthe cluster goes on trying: see `controld applications`", err)
