@@ -21,7 +21,7 @@ func (p *Peer) handleUpgrades(mux *http.ServeMux) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
 		_ = p.node.ReadIndex(ctx) // without a majority, what this peer knows
-		progress, err := p.upgrades.Progress()
+		progress, err := p.upgrades.Progress(r.URL.Query().Get("id"))
 		answer(w, progress, err)
 	})
 	mux.HandleFunc("POST /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {

@@ -110,6 +110,7 @@ func (c Client) Add(ctx context.Context, items []Item) error {
 }
 
 // Remove is Keeper.Remove.
-func (c Client) Remove(ctx context.Context, names []string) error {
-	return c.call(ctx, http.MethodPost, "remove", names, nil)
+func (c Client) Remove(ctx context.Context, names []string) (gone []string, err error) {
+	err = c.call(ctx, http.MethodPost, "remove", names, &gone)
+	return gone, err
 }

@@ -45,7 +45,7 @@ func (n Needs) of(i Item) string {
 func (c *Catalog) called(name string) (found []Item) {
 	image, _ := oci.Name(name)
 	for _, i := range c.Items {
-		if i.Name == name || i.Name == image || i.IsPackage() && strings.HasPrefix(i.Name, name+"_") {
+		if i.Name == strings.TrimSuffix(name, ".deb") || i.Name == image || i.IsPackage() && strings.HasPrefix(i.Name, name+"_") {
 			found = append(found, i)
 		}
 	}

@@ -21,7 +21,7 @@ func (k *Keeper) Handler() http.Handler {
 	mux.HandleFunc("GET "+Path+"status", answer(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))
 	mux.HandleFunc("GET "+Path+"shelf", answer(func(context.Context, struct{}) (any, error) { return k.Own(), nil }))
 	mux.HandleFunc("POST "+Path+"add", answer(func(ctx context.Context, items []Item) (any, error) { return nil, k.Add(ctx, items...) }))
-	mux.HandleFunc("POST "+Path+"remove", answer(func(ctx context.Context, names []string) (any, error) { return nil, k.Remove(ctx, names...) }))
+	mux.HandleFunc("POST "+Path+"remove", answer(func(ctx context.Context, names []string) (any, error) { return k.Remove(ctx, names...) }))
 	mux.HandleFunc("POST "+Path+"offer", answer(func(_ context.Context, blobs map[digest.Digest]int64) (any, error) {
 		for d := range blobs {
 			if _, ok := k.Shelf.Await(d); ok {

@@ -179,18 +179,20 @@ func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) erro
 	return nil
 }
 
-// Remove takes items out by their names, unless one is needed.
-func (k *Keeper) Remove(ctx context.Context, names ...string) error {
+// Remove takes items out by their names, unless one is needed, and says which.
+func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
 	needs, err := k.Needs(ctx)
 	if err != nil {
-		return fmt.Errorf("nothing is removed, since it is not known what is in use: %w", err)
+		return nil, fmt.Errorf("nothing is removed, since it is not known what is in use: %w", err)
 	}
-	return k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
+	err = k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
 		changes := map[string]*Item{}
 		for _, name := range names {
 			found := c.called(name)
 			if len(found) == 0 {
-				return nil, fmt.Errorf("the supply has no %s: `controld supply` lists what it has (%w)", name, fs.ErrNotExist)
+				return nil, fmt.Errorf("the supply has no %s: `controld supply` lists what it has", name)
 			}
 			for _, i := range found {
 				if who := needs.of(i); who != "" {
@@ -199,8 +201,10 @@ func (k *Keeper) Remove(ctx context.Context, names ...string) error {
 				changes[i.Name] = nil
 			}
 		}
+		gone = slices.Sorted(maps.Keys(changes))
 		return changes, nil
 	})
+	return gone, err
 }
 
 // Open opens a blob. One of the catalog that this peer lacks is fetched first.

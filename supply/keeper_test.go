@@ -124,12 +124,15 @@ func TestWhatAPodRunsStaysWhenItsTagMovesOn(t *testing.T) {
 	if _, ok := c.Resolve(old); !ok {
 		t.Error("the first is gone")
 	}
-	if err := p.Remove(t.Context(), "a", old); err == nil || !strings.Contains(err.Error(), "needed by pod x") {
+	if _, err := p.Remove(t.Context(), "a", old); err == nil || !strings.Contains(err.Error(), "needed by pod x") {
 		t.Fatalf("removed: %v", err)
 	}
 	awaited := []byte("of a push that is under way")
 	Must(t, p.Shelf.Put(digest.FromBytes(awaited), bytes.NewReader(awaited)))
-	supply.Sweep(t.Context(), p.Keeper, func() { Must(t, p.Remove(t.Context(), "a")) })
+	supply.Sweep(t.Context(), p.Keeper, func() {
+		_, err := p.Remove(t.Context(), "a")
+		Must(t, err)
+	})
 	if has(p, second.Layer.Digest) || !has(p, first.Layer.Digest) || !has(p, digest.FromBytes(awaited)) {
 		t.Errorf("it has the second: %v, the first: %v", has(p, second.Layer.Digest), has(p, first.Layer.Digest))
 	}

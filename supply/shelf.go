@@ -158,7 +158,7 @@ func (s *Shelf) room() int64 {
 
 func (s *Shelf) full(more int64) error {
 	if s.used+more > s.limit {
-		return fmt.Errorf("%w: the supply has %d MiB and may have %d: `controld supply remove` something, or raise supplyLimit in controld.yaml", ErrFull, s.used>>20, s.limit>>20)
+		return fmt.Errorf("%w: the supply has %d MiB, is to take %d more, and may have %d: `controld supply remove` something, or raise supplyLimit in controld.yaml", ErrFull, s.used>>20, more>>20+1, s.limit>>20)
 	}
 	return fmt.Errorf("%w: less than %d GiB would be free on the disk of %s: make room there, or `controld supply remove` something", ErrFull, Reserve>>30, s.dir)
 }

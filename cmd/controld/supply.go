@@ -50,7 +50,11 @@ func supplyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return client.Remove(c.Context(), args)
+			gone, err := client.Remove(c.Context(), args)
+			for _, name := range gone {
+				fmt.Fprintf(c.OutOrStdout(), "removed %s\n", name)
+			}
+			return err
 		},
 	})
 	return c

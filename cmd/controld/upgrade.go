@@ -20,8 +20,8 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-func askUpgrade(ctx context.Context) (p upgrade.Progress, err error) {
-	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade", nil, &p)
+func askUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) {
+	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, &p)
 	return p, err
 }
 
@@ -41,7 +41,7 @@ func upgradeCommand() *cobra.Command {
 		Use: "upgrade", Short: "Take every host to the newest packages of the supply", Args: cobra.NoArgs,
 		Long: "upgrade looks whether it will work, takes a snapshot, and goes peer by peer, then node by node.\nIt stops at the first trouble. The cluster does it: this command only watches, and when it is run\nagain, it goes on with the upgrade that is under way.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			p, err := askUpgrade(c.Context())
+			p, err := askUpgrade(c.Context(), "")
 			switch {
 			case err != nil:
 				return err
@@ -100,7 +100,7 @@ func upgradeStatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show how far the last upgrade is", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			p, err := askUpgrade(c.Context())
+			p, err := askUpgrade(c.Context(), "")
 			if err != nil {
 				return err
 			}
@@ -162,7 +162,7 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 			return errors.New("the upgrade goes on by itself: `controld upgrade` watches it again, `controld upgrade pause` stops it")
 		case <-time.After(200 * time.Millisecond):
 		}
-		if now, err := askUpgrade(ctx); err != nil {
+		if now, err := askUpgrade(ctx, p.ID); err != nil {
 			p.Waits = []string{err.Error()}
 		} else if strings.HasPrefix(now.ID, id) {
 			p = now

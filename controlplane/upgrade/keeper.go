@@ -79,8 +79,12 @@ func (k *Keeper) Installed(h Host) string {
 }
 
 // Progress is the plan with what it waits for.
-func (k *Keeper) Progress() (p Progress, err error) {
-	if p.Plan, err = k.Plan(); err == nil && p.Runs() {
+// With id it is that plan, if it is the newest; else a look that has changed nothing does not hide the last upgrade.
+func (k *Keeper) Progress(id string) (p Progress, err error) {
+	if p.Plan, err = k.Plan(); err == nil && p.ID != id {
+		p.Plan, err = k.last(p.Plan)
+	}
+	if err == nil && p.Runs() {
 		_, err = k.Records.Get(waitsKey, &p.Waits)
 	}
 	return p, err

@@ -166,6 +166,8 @@ func (p *Puller) pull(ctx context.Context, spec *runtimeapi.ImageSpec, sandbox *
 	switch {
 	case perr == nil:
 		return id, nil, nil
+	case err == nil && strings.Contains(perr.Error(), "dial tcp"): // containerd tells of the last that it asked, and not of the peers
+		return "", nil, fmt.Errorf("%w; nor is it of the supply: `controld supply add` it on a peer", perr)
 	case err == nil:
 		return "", nil, perr
 	}

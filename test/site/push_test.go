@@ -58,4 +58,9 @@ func pushed(s site) {
 	s.on(1, `kubectl run pushed --image=pushed:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'; kubectl wait --for=condition=Ready pod/pushed --timeout=2m`, s.Host(4))
 	s.refused(2, "controld supply remove pushed:1", "needed by pod default/pushed")
 	s.on(2, "kubectl delete pod pushed; controld supply remove pushed:1")
+	s.on(2, "kubectl run absent --image=absent:1")
+	s.await("a pod is told where its image is missing", func() error {
+		_, err := s.try(2, nil, "kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")
+		return err
+	})
 }

@@ -109,6 +109,12 @@ spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Not
 		s.await(script, func() error { _, err := s.try(1, nil, "%s", script); return err })
 	}
 	until("controld applications | grep 'notes *applied'; kubectl get note a")
+	s.refused(1, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "is of no package")
+	// A copy is named, and what it has changed comes back when it goes.
+	s.on(1, "sed 's/{name: a}/{name: a, labels: {of: copy}}/' %s >%[1]s.yml", file)
+	until("controld applications | grep 'Note a is in each of'; kubectl get notes -l of=copy | grep ^a")
+	s.on(1, "rm %s.yml", file)
+	until(`kubectl get notes -l '!of' | grep ^a`)
 	s.on(1, "echo '{' >>"+file)
 	until("controld status 2>&1 | grep 'application notes is broken'; kubectl get note a")
 	s.on(1, "rm "+file)

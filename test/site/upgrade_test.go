@@ -26,7 +26,7 @@ func underLoad(s site) {
 	if s.allHave(now); now == earlier || !slices.Equal(containers, s.containers()) {
 		s.Errorf("%s after %s; the containers were %v, and are %v", now, earlier, containers, s.containers())
 	}
-	status := s.on(1, "controld upgrade status")
+	status := s.on(1, "controld upgrade --check >/dev/null; controld upgrade status")
 	_, snapshot, _ := strings.Cut(status, "the snapshot from before is ")
 	file, peer, _ := strings.Cut(strings.Split(snapshot, "\n")[0], " on ")
 	s.on(int(peer[len(peer)-1]-'0'), "controld snapshot verify %s", file)
