@@ -25,11 +25,11 @@ func TestASite(t *testing.T) {
 		s.step("sizes", sizes)
 		return
 	}
-	s.step("a changed byte is refused", changedBytes)
-	s.step("an image is pushed", pushed)
 	earlier := s.versions()[0]
 	s.step("an upgrade under load", underLoad)
 	now := s.versions()[0]
+	s.step("a changed byte is refused", changedBytes)
+	s.step("an image is pushed", pushed)
 	s.step("a version that does not start", func(s site) { doesNotStart(s, now) })
 	if !testing.Short() {
 		s.step("killed in each stage", func(s site) { killed(s, earlier, now) })
