@@ -112,7 +112,7 @@ spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Not
 	s.refused(1, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "is of no package")
 	// A copy is named, and what it has changed comes back when it goes.
 	s.on(1, "sed 's/{name: a}/{name: a, labels: {of: copy}}/' %s >%[1]s.yml", file)
-	until("controld applications | grep 'Note a is in each of'; kubectl get notes -l of=copy | grep ^a")
+	until("controld applications | grep 'is in each of notes, notes.yaml'; kubectl get notes -l of=copy | grep ^a")
 	s.on(1, "rm %s.yml", file)
 	until(`kubectl get notes -l '!of' | grep ^a`)
 	s.on(1, "echo '{' >>"+file)
