@@ -2,12 +2,14 @@ package upkeep
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
@@ -76,6 +78,20 @@ func (a Apt) write(root string) error {
 		}
 	}
 	return nil
+}
+
+// AwaitApt returns when this host's apt knows the peers, which its Agent sees to after the first package; false: it does not
+// within some seconds.
+func AwaitApt(ctx context.Context) bool {
+	for range 150 {
+		if b, _ := os.ReadFile(sourcesFile); bytes.Contains(b, []byte(ownDir)) {
+			return true
+		}
+		if !sleep(ctx, 100*time.Millisecond) {
+			break
+		}
+	}
+	return false
 }
 
 // Script sets a host up that has nothing of Tripod yet. Cut off on its way, it does nothing.

@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/intake"
+	"github.com/tripod-cluster/tripod/upkeep"
 )
 
 // keyrings have the keys whose word the supply takes: Tripod's makers', the site's own, and those that this host's apt trusts.
@@ -139,5 +140,8 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 		return err
 	}
 	fmt.Fprintf(out, "a majority of the peers has it: %d packages, %d images, %s\n", packages, len(d.Items)-packages, mebibytes(all))
+	if packages > 0 && !upkeep.AwaitApt(ctx) { // apt-get update may be the next command
+		fmt.Fprintln(out, "this host's apt does not know the peers yet: see `journalctl -u controld-upkeep`; after a bundle's setup, restart controld")
+	}
 	return nil
 }
