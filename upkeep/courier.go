@@ -44,7 +44,7 @@ func writeJSON(path string, v any, mode os.FileMode) error {
 // Courier is a daemon's side.
 type Courier struct {
 	Place
-	// Next returns the Wish when its Tag is not this one, or after some minutes.
+	// Next returns the Wish when its Tag is not this one.
 	Next func(ctx context.Context, after string) (Wish, error)
 	// Tell takes a Report to the cluster.
 	Tell func(context.Context, Report) error
