@@ -83,11 +83,17 @@ func (t *leadTracker) run() {
 	t.n.raft.RegisterObserver(o)
 	defer t.n.raft.DeregisterObserver(o)
 	// The observations are the news; the tick is for what they cannot tell: a term that changed
-	// within one state, a barrier that failed.
-	tick := time.NewTicker(100 * time.Millisecond)
+	// within one state, a barrier that failed. Neither happens while a leadership stands.
+	const unsettled, settled = 100 * time.Millisecond, 2 * time.Second
+	tick := time.NewTimer(unsettled)
 	defer tick.Stop()
 	for {
 		t.refresh()
+		if t.settled() {
+			tick.Reset(settled)
+		} else {
+			tick.Reset(unsettled)
+		}
 		select {
 		case <-t.n.stop:
 			return
@@ -97,6 +103,13 @@ func (t *leadTracker) run() {
 		case <-tick.C:
 		}
 	}
+}
+
+// settled says whether a leader is known, and is ready if it is this peer.
+func (t *leadTracker) settled() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.now.id != 0 && t.now.self == t.told.IsLeader
 }
 
 func (t *leadTracker) kick() {

@@ -322,7 +322,9 @@ func (n *Node) startRaft(logs raft.LogStore, stable raft.StableStore) error {
 	rc.LocalID = raft.ServerID(n.id.String())
 	rc.HeartbeatTimeout, rc.ElectionTimeout = n.part.timeouts()
 	rc.LeaderLeaseTimeout = cfg.LeaderLeaseTimeout
-	rc.CommitTimeout = 50 * time.Millisecond // nudge.go is faster, for all but raft's own entries
+	// It is how long a peer that has come back waits for the log in a cluster without writes, and how often followers are
+	// woken there beside the heartbeats. Of commits nudge.go tells them at once.
+	rc.CommitTimeout = max(50*time.Millisecond, cfg.HeartbeatTimeout/2)
 	if cfg.faults.commitTimeout != 0 {
 		rc.CommitTimeout = cfg.faults.commitTimeout
 	}

@@ -246,18 +246,19 @@ func (n *Node) readdressHere(ctx context.Context, to Member) error {
 
 // promoteWaiting makes members that want to vote voters while this peer leads.
 func (n *Node) promoteWaiting() {
-	const every = 250 * time.Millisecond
-	for {
+	const idle, busy = time.Second, 250 * time.Millisecond
+	for pause := idle; ; {
 		select {
 		case <-n.stop:
 			return
-		case <-time.After(every):
+		case <-time.After(pause):
 		}
-		if !n.IsLeader() {
+		if pause = idle; !n.IsLeader() {
 			continue
 		}
 		for _, m := range n.Members() {
 			if m.WantsVote && !m.Voter {
+				pause = busy
 				n.promoteIfReady(m.ID)
 			}
 		}

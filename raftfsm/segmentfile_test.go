@@ -1,0 +1,39 @@
+package raftfsm
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// TestZerosAheadOverwriteNothing: a segment reads as what was written to it, and zeros, however the appends are cut, when one
+// is made again, and when the last one goes beyond the size.
+func TestZerosAheadOverwriteNothing(t *testing.T) {
+	const size = 4 * zerosAhead
+	dir, chance := t.TempDir(), rand.New(rand.NewPCG(1, 1))
+	f, err := newOSFiles().Create(dir, "segment", size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	want := make([]byte, size)
+	for at := 0; at <= size; {
+		p := bytes.Repeat([]byte{byte(1 + chance.IntN(255))}, 1<<(8+chance.IntN(9)))
+		if _, err := f.WriteAt(p, int64(at)); err != nil {
+			t.Fatal(err)
+		}
+		if err := f.Sync(); err != nil {
+			t.Fatal(err)
+		}
+		want = append(want, make([]byte, max(0, at+len(p)-len(want)))...)
+		copy(want[at:], p)
+		if got, err := os.ReadFile(filepath.Join(dir, "segment")); err != nil || !bytes.Equal(got, want) {
+			t.Fatalf("after %d bytes at %d the file has %d bytes, want %d, or others: %v", len(p), at, len(got), len(want), err)
+		}
+		if chance.IntN(5) > 0 {
+			at += len(p)
+		}
+	}
+}
