@@ -28,6 +28,7 @@ func (s *Store) RestoreBeside(r io.Reader, each func(...func())) error {
 	defer s.mu.Unlock()
 	before := s.cur.rev
 	s.cur = st
+	s.restores.Add(1)
 	s.auth.Store(st.auth)
 	s.published.Store(nil)
 	for _, w := range s.watches.all() {

@@ -27,6 +27,7 @@ type Options struct {
 type Store struct {
 	onLease      func(LeaseChange)
 	leaseVersion atomic.Uint64
+	restores     atomic.Uint64
 
 	// mu guards cur. It is held for one request at a time.
 	mu  sync.Mutex
@@ -73,6 +74,9 @@ func (s *Store) Revision() int64 { return s.view().rev }
 // CompactRevision returns the revision of the last compaction, the oldest that
 // can be read; -1 when there was none, as in etcd.
 func (s *Store) CompactRevision() int64 { return s.view().compactRev }
+
+// Restores counts the calls of Restore that replaced the state: who holds key-values of before holds them alone.
+func (s *Store) Restores() uint64 { return s.restores.Load() }
 
 // Size estimates the bytes that keys and values take in memory, history
 // included. It is the same on every peer.
