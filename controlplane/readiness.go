@@ -78,16 +78,24 @@ func waitsFor(store, api error) string {
 	return ""
 }
 
-// watchReady keeps what this peer says it waits for up to date.
+// watchReady keeps what this peer says it waits for up to date. Asking the API is a request through all of its filters, so
+// one that serves is asked seldom, or when the leader is gone.
 func (p *Peer) watchReady(ctx context.Context, api *apiserver.Server) {
-	t := time.NewTicker(200 * time.Millisecond)
-	defer t.Stop()
+	const waiting, serving, askEvery = 200 * time.Millisecond, time.Second, 10 * time.Second
+	var served time.Time // when the API last said that it does; zero while it does not
 	for {
-		p.setWaiting(waitsFor(p.hasLeader(), api.Ready()))
+		pause := serving
+		if leader := p.hasLeader(); leader != nil || time.Since(served) >= askEvery {
+			what := waitsFor(leader, api.Ready())
+			p.setWaiting(what)
+			if served = time.Now(); what != "" {
+				served, pause = time.Time{}, waiting
+			}
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-time.After(pause):
 		}
 	}
 }

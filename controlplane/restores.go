@@ -59,7 +59,7 @@ var errStepsBack = errors.New("another cluster of this one's origin lives, and h
 
 // yield ends this process when it has to step back. Started again, it waits.
 func (p *Peer) yield(ctx context.Context) error {
-	t := time.NewTicker(200 * time.Millisecond)
+	t := time.NewTicker(time.Second)
 	defer t.Stop()
 	for {
 		select {
