@@ -1,49 +1,44 @@
 package apiserver
 
 import (
-	"crypto/x509"
-	"encoding/pem"
-	"errors"
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
+	genericapiserver "k8s.io/apiserver/pkg/server"
 	"k8s.io/apiserver/pkg/server/healthz"
 	"k8s.io/client-go/rest"
+
+	"github.com/tripod-cluster/tripod/apiserver/inprocess"
 )
 
-// loopbackCheck is upstream's, by which the server is to be restarted after three years.
+// loopbackCheck is upstream's, by which the server is to be restarted after three years: then the certificate ends by which
+// it talks to itself. Here nobody uses that.
 const loopbackCheck = "loopback-serving-certificate"
 
-// keepLoopback makes the certificate by which this process talks to itself last as long as
-// the process. Upstream makes one for three years from what the clock says at the start,
-// and clients in the process that pin it: they verify it by the time at which it was made.
-// Nobody else has or needs its key, so that its dates protect nothing.
-//
-// It returns the transport that all clients of equal configuration share while it is
-// referred to.
-func keepLoopback(c *rest.Config) (http.RoundTripper, error) {
-	block, _ := pem.Decode(c.CAData)
-	if block == nil {
-		return nil, errors.New("the loopback client has no certificate to verify")
-	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return nil, fmt.Errorf("loopback certificate: %w", err)
-	}
-	made := cert.NotBefore.Add(time.Second)
+// loopback is how the clients of this process reach the server.
+type loopback struct {
+	*inprocess.Transport
+	// shared is what all clients of equal configuration get from client-go while it is referred to.
+	shared http.RoundTripper
+}
+
+// newLoopback has the clients of c call the server's handler. Upstream has made many of them before its configuration can
+// be changed, but they share one transport, which none has used yet: that is made one which passes every request on.
+func newLoopback(c *rest.Config) (*loopback, error) {
 	// Without the credentials, which wrap what is shared.
 	shared, err := rest.TransportFor(rest.AnonymousClientConfig(c))
 	if err != nil {
 		return nil, fmt.Errorf("loopback transport: %w", err)
 	}
-	rt := shared
-	for {
+	l := &loopback{Transport: inprocess.New(genericapiserver.LoopbackClientServerNameOverride), shared: shared}
+	for rt := shared; ; {
 		if t, ok := rt.(*http.Transport); ok {
-			t.TLSClientConfig.Time = func() time.Time { return made }
-			return shared, nil
+			*t = http.Transport{TLSClientConfig: t.TLSClientConfig, TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{}}
+			t.RegisterProtocol("https", l.Transport)
+			return l, nil
 		}
 		w, ok := rt.(utilnet.RoundTripperWrapper)
 		if !ok {

@@ -2,45 +2,31 @@ package apiserver_test
 
 import (
 	"io"
-	"net/http"
+	"net/http/httptrace"
 	"strings"
 	"testing"
-	"time"
 
-	utilnet "k8s.io/apimachinery/pkg/util/net"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
-
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // TestTheProcessTalksToItselfForEver: upstream's certificate for that ends after three
-// years, and the server's health with it.
+// years, and the server's health with it. Here no connection is made that would show it.
 func TestTheProcessTalksToItselfForEver(t *testing.T) {
-	c := start(t)
-	conf := c.server.LoopbackConfig()
-	cert, err := pki.ParseCert(conf.CAData)
-	if err != nil {
-		t.Fatal(err)
+	conf := start(t).server.LoopbackConfig()
+	ctx := httptrace.WithClientTrace(testContext(t), &httptrace.ClientTrace{GetConn: func(to string) { t.Errorf("a connection to %s is used", to) }})
+	if _, err := client(t, conf).CoreV1().Namespaces().List(ctx, metav1.ListOptions{}); err != nil {
+		t.Error(err)
 	}
-	rt, err := rest.TransportFor(conf)
-	if err != nil {
-		t.Fatal(err)
+	// The way is no key.
+	if _, err := client(t, rest.AnonymousClientConfig(conf)).CoreV1().Namespaces().List(ctx, metav1.ListOptions{}); !apierrors.IsUnauthorized(err) {
+		t.Errorf("without the token: %v", err)
 	}
-	for {
-		w, ok := rt.(utilnet.RoundTripperWrapper)
-		if !ok {
-			break
-		}
-		rt = w.WrappedRoundTripper()
-	}
-	verified := rt.(*http.Transport).TLSClientConfig.Time
-	if verified == nil {
-		t.Fatalf("clients of this process refuse its own certificate from %v on", cert.NotAfter)
-	}
-	first := verified()
-	time.Sleep(time.Millisecond)
-	if !verified().Equal(first) || first.Before(cert.NotBefore) || first.After(cert.NotAfter) {
-		t.Errorf("the certificate of %v to %v is judged by a clock that says %v, then %v", cert.NotBefore, cert.NotAfter, first, verified())
+	other := rest.CopyConfig(conf)
+	other.Impersonate.UserName = "stranger"
+	if _, err := client(t, other).CoreV1().Namespaces().List(ctx, metav1.ListOptions{}); !apierrors.IsForbidden(err) {
+		t.Errorf("as a user without a role: %v", err)
 	}
 
 	for _, path := range []string{"/livez", "/healthz"} {

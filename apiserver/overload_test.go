@@ -156,16 +156,19 @@ func TestUnreadWatchesHurtNobody(t *testing.T) {
 		t.Error("the watch that is read did not see the last event")
 	}
 	sent, grown := watches*events*size>>20, heap()-before
-	t.Logf("%d watches, %d MiB for them: heap grew by %d MiB, slowest write %s, %v watches were ended", watches, sent, grown, slowest, counted(t, "apiserver_terminated_watchers_total")-ended)
+	t.Logf("%d watches, %d MiB for them: heap grew by %d MiB, slowest write %s", watches, sent, grown, slowest)
 	if grown > sent/4 {
 		t.Errorf("the heap grew by %d MiB for watches that nobody reads", grown)
 	}
 	if slowest > 5*time.Second {
 		t.Errorf("a write took %s beside them", slowest)
 	}
-	if counted(t, "apiserver_terminated_watchers_total") == ended {
-		t.Error("no watch was ended, or no metric tells it")
-	}
+	eventually(t, "they are ended", func() error {
+		if n := counted(t, "apiserver_terminated_watchers_total") - ended; n < float64(watches) {
+			return fmt.Errorf("the metric tells of %v", n)
+		}
+		return nil
+	})
 	closeAll()
 	slow.CloseIdleConnections()
 	eventually(t, "what served the watches is gone", func() error {

@@ -25,7 +25,10 @@ import (
 	"k8s.io/kubernetes/pkg/controlplane/reconcilers"
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
+	"github.com/tripod-cluster/tripod/apiserver/internal/gather"
+	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
+	"github.com/tripod-cluster/tripod/internal/alike"
 )
 
 // Server is the Kubernetes API of one peer.
@@ -33,7 +36,8 @@ type Server struct {
 	settings *settings
 	backend  *storage.Backend
 	front    *aggregatorapiserver.APIAggregator
-	loopback http.RoundTripper // kept, as keepLoopback says
+	loopback *loopback
+	alike    alike.Objects
 	gate     *gate
 	ready    chan struct{} // closed when the start-up hooks have been started
 	once     sync.Once
@@ -47,72 +51,95 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	logToSlog()
-	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser})
+	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, Schemes: schemes})
 	if err != nil {
 		return nil, err
 	}
-	front, gate, err := buildChain(s, backend)
-	if err != nil {
+	server := &Server{settings: s, backend: backend, ready: make(chan struct{})}
+	if err := server.build(); err != nil {
 		return nil, fmt.Errorf("build the API server: %w", err)
 	}
-	loopback, err := keepLoopback(front.GenericAPIServer.LoopbackClientConfig)
-	if err != nil {
-		return nil, err
-	}
-	return &Server{settings: s, backend: backend, front: front, loopback: loopback, gate: gate, ready: make(chan struct{})}, nil
+	return server, nil
 }
 
-// buildChain is upstream's start with our storage put under it.
-func buildChain(s *settings, backend *storage.Backend) (*aggregatorapiserver.APIAggregator, *gate, error) {
-	o, err := buildOptions(s)
+// build is upstream's start with our storage put under it.
+func (s *Server) build() error {
+	o, err := buildOptions(s.settings)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	// Upstream's own loopback clients would log the deprecation of every API
 	// that they read.
 	rest.SetDefaultWarningHandler(rest.NoWarnings{})
 	if o.InformerName, err = cache.NewInformerName("kube-apiserver"); err != nil {
-		return nil, nil, fmt.Errorf("name the informers: %w", err)
+		return fmt.Errorf("name the informers: %w", err)
 	}
 	completed, err := o.Complete(context.Background())
 	if err != nil {
-		return nil, nil, fmt.Errorf("complete the options: %w", err)
+		return fmt.Errorf("complete the options: %w", err)
 	}
 	if errs := completed.Validate(); len(errs) > 0 {
-		return nil, nil, fmt.Errorf("validate the options: %w", errors.Join(errs...))
+		return fmt.Errorf("validate the options: %w", errors.Join(errs...))
 	}
-	config, err := app.NewConfig(completed)
-	if err != nil {
-		return nil, nil, err
+	var config *app.Config
+	if config, s.loopback, err = configure(completed); err != nil {
+		return err
 	}
-	if err := customize(config, s, backend); err != nil {
-		return nil, nil, err
+	if err := customize(config, s.settings, s.backend); err != nil {
+		return err
 	}
+	front := &config.Aggregator.GenericConfig.Config
 	usage := newUsageAPI(config)
-	gate := newGate(&config.Aggregator.GenericConfig.Config, config.KubeAPIs.ControlPlane.VersionedInformers)
-	if c := config.Aggregator.GenericConfig; s.Before != nil {
-		build := c.BuildHandlerChainFunc
-		c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return s.Before(build(api, c)) }
+	inside(front, splice.Offer)
+	s.gate = newGate(front, config.KubeAPIs.ControlPlane.VersionedInformers)
+	if before := s.settings.Before; before != nil {
+		build := front.BuildHandlerChainFunc
+		front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return before(build(api, c)) }
 	}
 	chain, err := config.Complete()
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	front, err := app.CreateServerChain(chain)
-	if err != nil {
-		return nil, nil, err
+	if s.front, err = app.CreateServerChain(chain); err != nil {
+		return err
 	}
-	if err := usage.install(front, gate.informers, s.PKI); err != nil {
-		return nil, nil, fmt.Errorf("serve metrics.k8s.io: %w", err)
+	// The server of the built-in groups, which gets what the aggregator has no APIService for.
+	kube, ok := s.front.GenericAPIServer.NextDelegate().(*genericapiserver.GenericAPIServer)
+	if !ok {
+		return fmt.Errorf("the aggregator stands before a %T", s.front.GenericAPIServer.NextDelegate())
 	}
-	for path, h := range s.Handlers {
-		if mux := front.GenericAPIServer.Handler.NonGoRestfulMux; strings.HasSuffix(path, "/") {
+	kube.Handler.GoRestfulContainer.Router(&routes{})
+	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
+		return fmt.Errorf("serve metrics.k8s.io: %w", err)
+	}
+	for path, h := range s.settings.Handlers {
+		if mux := s.front.GenericAPIServer.Handler.NonGoRestfulMux; strings.HasSuffix(path, "/") {
 			mux.UnlistedHandlePrefix(path, h)
 		} else {
 			mux.Handle(path, h)
 		}
 	}
-	return front, gate, nil
+	return s.shareCaches()
+}
+
+// shareCaches is for those that grow with a cluster, among the ones that upstream has anyway.
+func (s *Server) shareCaches() error {
+	core := s.gate.informers.Core().V1()
+	for _, i := range []cache.SharedIndexInformer{
+		core.Pods().Informer(), core.Nodes().Informer(), core.Secrets().Informer(), core.ServiceAccounts().Informer(), core.Services().Informer(),
+		core.PersistentVolumes().Informer(), s.gate.informers.Discovery().V1().EndpointSlices().Informer(),
+	} {
+		if err := i.SetTransform(s.Share); err != nil {
+			return fmt.Errorf("have the caches share their objects: %w", err)
+		}
+	}
+	return nil
+}
+
+// inside puts a filter behind all of upstream's, authorization the last of them.
+func inside(c *genericapiserver.Config, filter func(http.Handler) http.Handler) {
+	build := c.BuildHandlerChainFunc
+	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return build(filter(api), c) }
 }
 
 // customize replaces, in upstream's finished configuration, what is ours.
@@ -139,6 +166,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	if s.Also != nil {
 		front.SecureServing.Listener = join(front.SecureServing.Listener, s.Also)
 	}
+	front.SecureServing.Listener = gather.Listener(front.SecureServing.Listener)
 
 	lasts := front.LongRunningFunc
 	front.LongRunningFunc = func(r *http.Request, info *request.RequestInfo) bool {
@@ -146,7 +174,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 			return path == info.Path || strings.HasSuffix(path, "/") && strings.HasPrefix(info.Path, path)
 		})
 	}
-	front.Authentication.Authenticator = clientcert.New(front.Authentication.Authenticator)
+	front.Authentication.Authenticator = grown(clientcert.New(front.Authentication.Authenticator))
 
 	client, err := kubernetes.NewForConfig(kube.LoopbackClientConfig)
 	if err != nil {
@@ -189,6 +217,9 @@ func named(name string, check func() error) healthz.HealthChecker {
 // Informers are the server's own, which it runs for its authorization and admission. Ask for more before Run.
 func (s *Server) Informers() informers.SharedInformerFactory { return s.gate.informers }
 
+// Share is the transform for other informers of this process: with it they hold the objects that the server's hold.
+func (s *Server) Share(o any) (any, error) { return s.alike.Transform(o) }
+
 // Run serves until ctx ends, and then stops gracefully: within ten seconds,
 // whatever a client does. It returns the error that made it stop, or nil. A
 // Server runs once.
@@ -211,6 +242,7 @@ func (s *Server) run(ctx context.Context) error {
 	wg.Go(func() { s.gate.run(background) })
 	defer wg.Wait()
 	defer stop()
+	s.loopback.Serve(background, s.front.GenericAPIServer.Handler)
 
 	done := make(chan error, 1)
 	go func() { done <- prepared.Run(ctx) }()
@@ -232,7 +264,7 @@ func (s *Server) run(ctx context.Context) error {
 }
 
 // Ready says whether this peer can serve: started, and with a store that has a
-// leader. It is what readyz says, asked over the loopback connection, and
+// leader. It is what readyz says, and
 // takes at most two seconds.
 func (s *Server) Ready() error {
 	select {

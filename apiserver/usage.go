@@ -2,7 +2,6 @@ package apiserver
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -49,20 +48,14 @@ func newUsageAPI(config *app.Config) *usageAPI {
 			return others(name)
 		}
 	}
-	u.versions, u.openAPI = u.scheme.PrioritizedVersionsForGroup(metrics.GroupName), kube.OpenAPIV3Config
+	u.versions = u.scheme.PrioritizedVersionsForGroup(metrics.GroupName)
 
-	front := &config.Aggregator.GenericConfig.Config
-	build := front.BuildHandlerChainFunc
-	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return build(u.before(api), c) }
+	inside(&config.Aggregator.GenericConfig.Config, u.before)
 	return u
 }
 
-// install adds the group to the server of the built-in ones, which gets what the aggregator has no APIService for.
-func (u *usageAPI) install(front *aggregatorapiserver.APIAggregator, f informers.SharedInformerFactory, dir pki.Dir) error {
-	kube, ok := front.GenericAPIServer.NextDelegate().(*genericapiserver.GenericAPIServer)
-	if !ok {
-		return fmt.Errorf("the aggregator stands before a %T", front.GenericAPIServer.NextDelegate())
-	}
+// install adds the group to the server of the built-in ones.
+func (u *usageAPI) install(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer, f informers.SharedInformerFactory, dir pki.Dir) error {
 	// As for logs and exec.
 	toNodes, err := transport.New(&transport.Config{TLS: transport.TLSConfig{
 		CAFile: dir.CACert(), CertFile: dir.KubeletClient().Cert, KeyFile: dir.KubeletClient().Key, ReloadTLSFiles: true}})

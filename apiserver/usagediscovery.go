@@ -19,11 +19,7 @@ import (
 	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
 	aggregatorapiserver "k8s.io/kube-aggregator/pkg/apiserver"
 	aggregatorscheme "k8s.io/kube-aggregator/pkg/apiserver/scheme"
-	"k8s.io/kube-openapi/pkg/builder3"
-	"k8s.io/kube-openapi/pkg/cached"
-	"k8s.io/kube-openapi/pkg/common"
-	"k8s.io/kube-openapi/pkg/common/restfuladapter"
-	"k8s.io/kube-openapi/pkg/spec3"
+	"k8s.io/kube-openapi/pkg/handler3"
 	"k8s.io/metrics/pkg/apis/metrics"
 )
 
@@ -33,8 +29,7 @@ const usagePriority = 100
 // standIn has our metrics.k8s.io in discovery while no APIService sends a version of that group to another server. While one
 // does, all of ours is gone: kubectl would else read one version from us, and the autoscaler another from there.
 type standIn struct {
-	versions []schema.GroupVersion // the preferred one first
-	openAPI  *common.OpenAPIV3Config
+	versions []schema.GroupVersion    // the preferred one first
 	theirs   atomic.Pointer[[]string] // versions that others serve
 }
 
@@ -48,6 +43,7 @@ func (s *standIn) others() []string {
 // follow keeps theirs, and what kube says of the group, as the APIServices are.
 func (s *standIn) follow(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer) error {
 	s.announce(kube)
+	kube.Handler.Director = s.listDescriptions(kube.Handler.Director)
 	services := front.APIRegistrationInformers.Apiregistration().V1().APIServices().Informer()
 	look := func(any) {
 		var theirs []string
@@ -62,11 +58,9 @@ func (s *standIn) follow(front *aggregatorapiserver.APIAggregator, kube *generic
 		case was == nil && theirs != nil:
 			for _, v := range s.versions {
 				kube.AggregatedDiscoveryGroupManager.RemoveGroupVersion(metav1.GroupVersion(v))
-				kube.OpenAPIV3VersionedService.DeleteGroupVersion("apis/" + v.String())
 			}
 		case was != nil && theirs == nil:
 			s.announce(kube)
-			s.describe(kube)
 		}
 	}
 	_, err := services.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: look, UpdateFunc: func(_, o any) { look(o) }, DeleteFunc: look})
@@ -86,17 +80,32 @@ func (s *standIn) announce(kube *genericapiserver.GenericAPIServer) {
 	}
 }
 
-// describe puts the group into OpenAPI v3 again, as the server did at its start.
-func (s *standIn) describe(kube *genericapiserver.GenericAPIServer) {
-	all := kube.Handler.GoRestfulContainer.RegisteredWebServices()
-	for i, routes := range all {
-		if strings.HasPrefix(routes.RootPath(), "/apis/"+metrics.GroupName+"/") {
-			kube.OpenAPIV3VersionedService.UpdateGroupVersionLazy(routes.RootPath()[1:], cached.Once(cached.Func(func() (*spec3.OpenAPI, string, error) {
-				doc, err := builder3.BuildOpenAPISpecFromRoutes(restfuladapter.AdaptWebServices(all[i:i+1]), s.openAPI)
-				return doc, routes.RootPath(), err
-			})))
+// listDescriptions stands before the server of the built-in groups, whose list of OpenAPI v3 documents the aggregator asks
+// for every second. It is made once, with our group and without: nothing else changes it.
+func (s *standIn) listDescriptions(kube http.Handler) http.Handler {
+	var lists atomic.Pointer[[2][]byte]
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/openapi/v3" && lists.Load() == nil {
+			answer := httptest.NewRecorder()
+			kube.ServeHTTP(answer, r)
+			var all handler3.OpenAPIV3Discovery
+			if answer.Code == http.StatusOK && json.Unmarshal(answer.Body.Bytes(), &all) == nil {
+				for _, v := range s.versions {
+					delete(all.Paths, "apis/"+v.String())
+				}
+				if without, err := json.Marshal(all); err == nil {
+					lists.Store(&[2][]byte{answer.Body.Bytes(), without})
+				}
+			}
 		}
-	}
+		both := lists.Load()
+		if r.URL.Path != "/openapi/v3" || both == nil {
+			kube.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(both[min(len(s.others()), 1)]) // to the aggregator's memory
+	})
 }
 
 // before has what stands behind authorization and before the aggregator.

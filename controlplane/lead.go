@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -113,7 +112,7 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(dropManagedFields))
+	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(api.Share))
 	usage, err := quotaUsage(factory)
 	if err != nil {
 		return err
@@ -236,12 +235,4 @@ func (p *Peer) setLeadership(t *leadership) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.term = t
-}
-
-// dropManagedFields keeps what nobody reads out of the caches.
-func dropManagedFields(o any) (any, error) {
-	if m, err := meta.Accessor(o); err == nil {
-		m.SetManagedFields(nil)
-	}
-	return o, nil
 }

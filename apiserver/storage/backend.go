@@ -16,6 +16,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/tripod-cluster/tripod/apiserver/objects"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -30,6 +33,10 @@ const (
 	// DefaultLeaderTimeout is how long a watch that requires a leader outlives
 	// the last proof of one.
 	DefaultLeaderTimeout = 10 * time.Second
+	// keptBytes bounds what is kept of encoded and decoded objects, for lists
+	// that come again within keptFor.
+	keptBytes = 256 << 20
+	keptFor   = 2 * time.Minute
 )
 
 // Options configures a Backend. Store, Proposer and Leaser are required.
@@ -49,6 +56,8 @@ type Options struct {
 	// LeaderTimeout is how long the peer may be without a leader before
 	// watches that require one end. Zero means DefaultLeaderTimeout.
 	LeaderTimeout time.Duration
+	// Schemes convert the objects of lists to the versions of the API.
+	Schemes []*runtime.Scheme
 }
 
 // Backend serves the Kubernetes API's storage from a Store. It is safe for
@@ -60,6 +69,8 @@ type Backend struct {
 	requestTimeout   time.Duration
 	progressInterval time.Duration
 	leader           *leaderWatch
+	budget           *objects.Budget
+	schemes          []*runtime.Scheme
 }
 
 // New makes a Backend. It starts nothing; Run does the periodic work.
@@ -83,6 +94,8 @@ func New(o Options) (*Backend, error) {
 		leaser:           o.Leaser,
 		requestTimeout:   o.RequestTimeout,
 		progressInterval: o.ProgressInterval,
+		budget:           objects.NewBudget(keptBytes, keptFor),
+		schemes:          o.Schemes,
 	}
 	b.leader = newLeaderWatch(o.Proposer, o.LeaderTimeout)
 	return b, nil
@@ -95,7 +108,7 @@ func New(o Options) (*Backend, error) {
 func (b *Backend) Client() (*kubernetes.Client, func()) {
 	c := clientv3.NewCtxClient(context.Background())
 	w := newWatchHub(b)
-	kv := &kvClient{b: b, hub: w}
+	kv := &kvClient{b: b}
 	c.KV = clientv3.NewKVFromKVClient(kv, c)
 	c.Watcher = w
 	c.Lease = clientv3.NewLeaseFromLeaseClient(leaseClient{b}, c, b.requestTimeout)
@@ -114,8 +127,8 @@ func (b *Backend) Client() (*kubernetes.Client, func()) {
 // It makes the Backend an etcd3.Compactor.
 func (b *Backend) CompactRevision() int64 { return b.store.CompactRevision() }
 
-// Healthy says whether a leader answered lately. The answer is at most as old
-// as one period of Run's probe, or taken now when there was none yet.
+// Healthy says whether a leader answered lately. A yes is at most a second old:
+// else the leader is asked now.
 func (b *Backend) Healthy() error { return b.leader.healthy() }
 
 // Alive says whether the local store answers reads, leader or not. A store that hangs makes it hang.

@@ -22,10 +22,10 @@ import (
 	"k8s.io/apiserver/pkg/registry/generic"
 	"k8s.io/apiserver/pkg/registry/generic/registry"
 	kstorage "k8s.io/apiserver/pkg/storage"
-	"k8s.io/apiserver/pkg/storage/cacher"
 	"k8s.io/apiserver/pkg/storage/storagebackend"
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 
+	"github.com/tripod-cluster/tripod/apiserver/objects"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -164,33 +164,6 @@ func TestReadOfHeldRevisionNeedsNoLeader(t *testing.T) {
 	}
 	if len(resp.Kvs) != 1 {
 		t.Errorf("%d keys at revision %d, want 1", len(resp.Kvs), rev)
-	}
-}
-
-// TestCurrentRevisionBringsProgress: whoever asks for the current revision
-// waits for a watch to reach it, so the watch says so without being polled.
-func TestCurrentRevisionBringsProgress(t *testing.T) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	r := newRig(t, func(o *rigOptions) { o.backend.ProgressInterval = time.Hour })
-	asked := r.client.Watch(ctx, "/pods/", clientv3.WithPrefix(), clientv3.WithProgressNotify())
-	silent := r.client.Watch(ctx, "/pods/", clientv3.WithPrefix())
-	rev := r.increaseRV(ctx, t)
-	got, err := r.storage.GetCurrentResourceVersion(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != uint64(rev) {
-		t.Fatalf("current revision %d, want %d", got, rev)
-	}
-	resp := <-asked
-	if !resp.IsProgressNotify() || resp.Header.Revision != rev {
-		t.Errorf("watch told %+v, want progress at %d", resp, rev)
-	}
-	// One that did not ask hears nothing but events.
-	create(t, r, "a")
-	if resp := <-silent; len(resp.Events) != 1 {
-		t.Errorf("watch without progress told %+v", resp)
 	}
 }
 
@@ -447,7 +420,7 @@ func TestWrapKeepsTheChoiceOfCache(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := s.(*cacher.CacheDelegator); ok != c.cached {
+		if _, ok := s.(*objects.Resource); ok != c.cached {
 			t.Errorf("storage is %T, cached should be %v", s, c.cached)
 		}
 		destroy()

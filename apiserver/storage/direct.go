@@ -34,11 +34,7 @@ func (d *direct) Get(ctx context.Context, key string, o kubernetes.GetOptions) (
 	out := kubernetes.GetResponse{Revision: resp.Header.Revision}
 	if len(resp.Kvs) == 1 {
 		out.KV = resp.Kvs[0]
-		return out, nil
 	}
-	// The root of a resource holds no object: whoever reads it wants the
-	// current revision, to wait until a watch cache has come that far.
-	d.kv.hub.reportProgress(key, out.Revision)
 	return out, nil
 }
 

@@ -2,8 +2,8 @@
 // process.
 //
 // Upstream's etcd3 store keeps its meaning (keys, transformers, resource
-// versions, list continuation, watch events) and its cacher stays on top; what
-// is replaced is everything below: the etcd client it is given has no
+// versions, list continuation, watch events), with package objects on top in
+// the place of its cacher. The etcd client that it is given has no
 // connection. A read is a read index and a walk of the local store, a write is
 // one proposal, a watch is a goroutine that pulls from the store's history. No
 // gRPC is on the path, and only writes are marshalled, for the log.
@@ -17,11 +17,6 @@
 // A read without a revision and the current revision are linearizable: they
 // wait for the proposer's read index. A read at a revision that the local store
 // already holds is answered from it at once, since history does not change.
-//
-// A list from the watch cache first asks for the current revision, then waits
-// until the cache has seen it. The cache would poll for progress every 100 ms;
-// here the question itself makes the watches of that client report how far they
-// are, as soon as they have nothing older left to deliver.
 //
 // # Errors
 //

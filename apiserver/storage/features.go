@@ -13,7 +13,7 @@ import (
 )
 
 // declareFeatures tells upstream, for the whole process, that consistent reads
-// from the watch cache are safe here. Upstream finds out in the background by
+// from memory are safe here, by which priority and fairness weighs lists. Upstream finds out in the background by
 // asking each endpoint's version, and a client without endpoints would leave
 // the answer at no.
 var declareFeatures = sync.OnceFunc(func() {

@@ -17,8 +17,7 @@ const streamChunk = 1000
 // kvClient is etcd's KV service without a server: clientv3 turns options into
 // the requests of the API, and these are answered here.
 type kvClient struct {
-	b   *Backend
-	hub *watchHub
+	b *Backend
 }
 
 var _ pb.KVClient = (*kvClient)(nil)

@@ -11,44 +11,54 @@ import (
 )
 
 const (
+	// A probe is six messages between three peers. It is made each probePeriod while there is no leader or somebody asks,
+	// and else each restPeriod.
 	probePeriod  = time.Second
+	restPeriod   = 5 * time.Second
 	probeTimeout = time.Second
 	// refuseAfter is how long a watch that requires a leader waits for one before it ends as
 	// it began. Upstream's caches begin anew at once, for half a minute.
 	refuseAfter = 5 * time.Second
+	// desertAfter is how many time-outs pass without a leader before the clients of the API's lists and watches are sent
+	// away. They come back with growing pauses, which an outage of the whole cluster that is soon over should not cost.
+	desertAfter = 4
 )
 
-// leaderWatch asks for a read index once a second: the only question whose
+// leaderWatch asks for a read index now and then: the only question whose
 // answer proves that a majority follows a leader that this peer can reach.
 type leaderWatch struct {
 	proposer store.Proposer
 	timeout  time.Duration
 
 	mu     sync.Mutex
-	probed bool
+	probed time.Time
 	err    error         // of the last probe
 	since  time.Time     // of the first failure in a row
 	lost   chan struct{} // closed while there has been no leader for timeout
 	found  chan struct{} // closed while there is one
 	isLost bool
+	led    context.Context // ends after desertAfter
+	desert context.CancelFunc
 }
 
 func newLeaderWatch(p store.Proposer, timeout time.Duration) *leaderWatch {
 	l := &leaderWatch{proposer: p, timeout: timeout, lost: make(chan struct{}), found: make(chan struct{})}
 	close(l.found)
+	l.led, l.desert = context.WithCancel(context.Background())
 	return l
 }
 
 // run probes until ctx ends.
 func (l *leaderWatch) run(ctx context.Context) {
-	tick := time.NewTicker(probePeriod)
-	defer tick.Stop()
 	for {
-		l.probe(ctx)
+		began, period := time.Now(), restPeriod
+		if l.probe(ctx) != nil {
+			period = probePeriod
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-time.After(period - time.Since(began)):
 		}
 	}
 }
@@ -71,7 +81,7 @@ func (l *leaderWatch) probe(parent context.Context) error {
 func (l *leaderWatch) record(err error, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.probed = true
+	l.probed = now
 	switch {
 	case err == nil:
 		if l.isLost {
@@ -79,13 +89,18 @@ func (l *leaderWatch) record(err error, now time.Time) {
 			l.isLost, l.lost = false, make(chan struct{})
 			close(l.found)
 		}
+		if l.led.Err() != nil {
+			l.led, l.desert = context.WithCancel(context.Background())
+		}
 		l.since = time.Time{}
 	case l.since.IsZero():
 		l.since = now
 	case !l.isLost && now.Sub(l.since) >= l.timeout:
-		slog.Warn("no store leader, ending watches", "for", now.Sub(l.since).Round(time.Millisecond), "err", err)
+		slog.Warn("no store leader, watches will be ended", "for", now.Sub(l.since).Round(time.Millisecond), "err", err)
 		l.isLost, l.found = true, make(chan struct{})
 		close(l.lost)
+	case now.Sub(l.since) >= desertAfter*l.timeout:
+		l.desert()
 	}
 	l.err = err
 }
@@ -94,10 +109,17 @@ func (l *leaderWatch) healthy() error {
 	l.mu.Lock()
 	probed, err := l.probed, l.err
 	l.mu.Unlock()
-	if !probed {
+	if err == nil && time.Since(probed) > probePeriod {
 		return l.probe(context.Background())
 	}
 	return err
+}
+
+// lately ends when there has been no leader for desertAfter time-outs.
+func (l *leaderWatch) lately() context.Context {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.led
 }
 
 // gone is closed when there has been no leader for the time-out.

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"fmt"
 	"reflect"
 	"sync"
@@ -10,17 +11,19 @@ import (
 	"k8s.io/apiserver/pkg/features"
 	"k8s.io/apiserver/pkg/registry/generic"
 	kstorage "k8s.io/apiserver/pkg/storage"
-	"k8s.io/apiserver/pkg/storage/cacher"
 	"k8s.io/apiserver/pkg/storage/etcd3"
 	"k8s.io/apiserver/pkg/storage/storagebackend"
 	"k8s.io/apiserver/pkg/storage/storagebackend/factory"
+	"k8s.io/apiserver/pkg/storage/value"
 	"k8s.io/apiserver/pkg/storage/value/encrypt/identity"
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/apiserver/objects"
 )
 
-// Wrap makes g's resources live in the Backend. Whether a resource has a watch
-// cache stays g's decision.
+// Wrap makes g's resources live in the Backend. Those that g would give a watch
+// cache are listed and watched by package objects.
 func (b *Backend) Wrap(g generic.RESTOptionsGetter) generic.RESTOptionsGetter {
 	return &getter{b: b, next: g}
 }
@@ -49,44 +52,51 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 	return func(
 		c *storagebackend.ConfigForResource,
 		prefix string,
-		keyFunc func(runtime.Object) (string, error),
+		_ func(runtime.Object) (string, error),
 		newFunc, newListFunc func() runtime.Object,
 		attrs kstorage.AttrFunc,
 		triggers kstorage.IndexerFuncs,
-		indexers *cache.Indexers,
+		_ *cache.Indexers,
 	) (kstorage.Interface, factory.DestroyFunc, error) {
 		raw, destroy, err := b.Storage(c, newFunc, newListFunc, prefix)
 		if err != nil || !withCache {
 			return raw, destroy, err
 		}
-		front, err := cacher.NewCacherFromConfig(cacher.Config{
-			Storage:             raw,
-			Versioner:           kstorage.APIObjectVersioner{},
-			GroupResource:       c.GroupResource,
-			EventsHistoryWindow: c.EventsHistoryWindow,
-			ResourcePrefix:      prefix,
-			KeyFunc:             keyFunc,
-			NewFunc:             newFunc,
-			NewListFunc:         newListFunc,
-			GetAttrsFunc:        attrs,
-			IndexerFuncs:        triggers,
-			Indexers:            indexers,
-			Codec:               c.Codec,
+		front, err := objects.New(objects.Config{
+			Source: b.Source(), Storage: raw, Prefix: c.Prefix, ResourcePrefix: prefix, Codec: c.Codec, Transformer: transformerOf(c),
+			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource],
 		})
 		if err != nil {
 			destroy()
-			return nil, nil, fmt.Errorf("watch cache of %s: %w", c.GroupResource, err)
+			return nil, nil, err
 		}
-		delegator := cacher.NewCacheDelegator(front, raw)
-		var once sync.Once
-		return delegator, func() {
-			once.Do(func() {
-				delegator.Stop()
-				front.Stop()
-				destroy()
-			})
+		return front, func() {
+			front.Stop()
+			destroy()
 		}, nil
 	}
+}
+
+// decorated are the resources whose registry gives defaults to what it has read. Nothing tells the storage of that: a test
+// compares this with upstream's source.
+var decorated = map[schema.GroupResource]bool{{Resource: "services"}: true, {Resource: "persistentvolumeclaims"}: true}
+
+// Source is what the lists and watches of all resources are answered from.
+func (b *Backend) Source() objects.Source {
+	fresh := func(ctx context.Context) error {
+		if err := b.readIndex(ctx); err != nil {
+			return asStatus(ctx, err, false)
+		}
+		return nil
+	}
+	return objects.Source{Store: b.store, Fresh: fresh, Led: b.leader.lately, Budget: b.budget, Schemes: b.schemes}
+}
+
+func transformerOf(c *storagebackend.ConfigForResource) value.Transformer {
+	if c.Transformer == nil {
+		return identity.NewEncryptCheckTransformer()
+	}
+	return c.Transformer
 }
 
 // Storage is upstream's etcd3 store for one resource on the Backend, and what
@@ -96,10 +106,7 @@ func (b *Backend) Storage(c *storagebackend.ConfigForResource, newFunc, newListF
 	client, closeClient := b.Client()
 	client.KV = etcd3.NewETCDLatencyTracker(client.KV)
 
-	transformer := c.Transformer
-	if transformer == nil {
-		transformer = identity.NewEncryptCheckTransformer()
-	}
+	transformer := transformerOf(c)
 	versioner := kstorage.APIObjectVersioner{}
 	decoder := etcd3.NewDefaultDecoder(c.Codec, versioner)
 	unsafeDelete := utilfeature.DefaultFeatureGate.Enabled(features.AllowUnsafeMalformedObjectDeletion)

@@ -111,18 +111,6 @@ func (h *watchHub) RequestProgress(context.Context) error {
 	return nil
 }
 
-// reportProgress does so for the watches of the resource whose root is key,
-// up to rev, which the store holds.
-func (h *watchHub) reportProgress(key string, rev int64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for w := range h.watches {
-		if w.progress && (w.key == key || w.key == key+"/") {
-			w.want(rev)
-		}
-	}
-}
-
 // Close ends all watches and waits for their goroutines.
 func (h *watchHub) Close() error {
 	h.mu.Lock()

@@ -35,9 +35,12 @@ var rooms = []room{
 	{pkgs: []string{"backup"}, own: []string{"backup/etcddb", "internal/atomicfile", "store"}, never: everythingOfK8s, why: "backups are of the store and know no API"},
 	{pkgs: []string{"etcdapi"}, own: []string{"store", "backup/etcddb"}, never: everythingOfK8s, why: "etcdapi is a front door of the store, beside apiserver"},
 
-	{pkgs: []string{"apiserver/internal/...", "apiserver/storage"}, own: []string{"store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
+	{pkgs: []string{"apiserver/inprocess", "apiserver/splice"}, why: "they know HTTP, and nothing of the store"},
+	{pkgs: []string{"apiserver/objects"}, own: []string{"apiserver/splice", "store"}, test: []string{"apiserver/..."}, why: "lists and watches are made of the store's bytes"},
+	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/objects", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
+	{pkgs: []string{"apiserver/internal/..."}, own: []string{"store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
-	{pkgs: []string{"apiserver"}, own: []string{"announce/pool", "apiserver/...", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
+	{pkgs: []string{"apiserver"}, own: []string{"announce/pool", "apiserver/...", "internal/alike", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
 	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/..."}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 	{pkgs: []string{"controllers/kubedns", "controllers/nodeipam"}, own: []string{"controllers/runtime/...", "networks"}, never: kubernetesMachinery, why: "they divide the cluster's networks as nodes expect"},

@@ -1,0 +1,107 @@
+package objects
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// Budget bounds the memory of the forms that are kept. When it is spent, no more are kept: were older ones to give way, a
+// list that is larger than the budget would never find one of its own. Forms that are not used any more make room.
+type Budget struct {
+	limit  int64
+	unused time.Duration
+
+	mu      sync.Mutex
+	spent   int64
+	holders map[*version]struct{}
+	due     bool // a sweep will come
+}
+
+// NewBudget allows so many bytes. A form goes when it has not been used for between once and twice the time.
+func NewBudget(limit int64, unused time.Duration) *Budget {
+	return &Budget{limit: limit, unused: unused, holders: map[*version]struct{}{}}
+}
+
+// Spent is what the kept forms take, in bytes.
+func (b *Budget) Spent() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.spent
+}
+
+// overhead is what a kept form takes beside its content.
+const overhead = 256
+
+// keep has v keep f, which takes so many bytes, if there is room.
+func (b *Budget) keep(v *version, f *form, size int) {
+	if f.in == nil {
+		return
+	}
+	cost := int64(size + overhead)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.spent+cost > b.limit || !v.hold(f, cost) {
+		return
+	}
+	b.spent += cost
+	b.holders[v] = struct{}{}
+	if !b.due {
+		b.due = true
+		time.AfterFunc(b.unused, b.sweep)
+	}
+}
+
+// hold keeps f, unless the version has passed or has it already. What costs nothing is kept until the version passes.
+func (v *version) hold(f *form, cost int64) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.passed || named(v.kept, f.name) != nil {
+		return false
+	}
+	kept := &form{name: f.name, bytes: f.bytes, object: f.object, cost: cost}
+	kept.used.Store(true)
+	v.kept = append(v.kept, kept)
+	return true
+}
+
+// release ends the keeping of v's forms, for good.
+func (b *Budget) release(v *version) {
+	v.mu.Lock()
+	kept := v.kept
+	v.passed, v.kept = true, nil
+	v.mu.Unlock()
+	if len(kept) == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, f := range kept {
+		b.spent -= f.cost
+	}
+	delete(b.holders, v)
+}
+
+func (b *Budget) sweep() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for v := range b.holders {
+		paid := false
+		v.mu.Lock()
+		v.kept = slices.DeleteFunc(v.kept, func(f *form) bool {
+			if f.cost == 0 || f.used.Swap(false) {
+				paid = paid || f.cost > 0
+				return false
+			}
+			b.spent -= f.cost
+			return true
+		})
+		v.mu.Unlock()
+		if !paid {
+			delete(b.holders, v)
+		}
+	}
+	if b.due = len(b.holders) > 0; b.due {
+		time.AfterFunc(b.unused, b.sweep)
+	}
+}

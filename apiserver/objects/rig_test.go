@@ -1,0 +1,203 @@
+package objects_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/watch"
+	kstorage "k8s.io/apiserver/pkg/storage"
+	"k8s.io/apiserver/pkg/storage/cacher"
+	"k8s.io/apiserver/pkg/storage/storagebackend"
+	"k8s.io/apiserver/pkg/storage/value/encrypt/identity"
+	"k8s.io/kubernetes/pkg/api/legacyscheme"
+	"k8s.io/kubernetes/pkg/apis/core"
+	_ "k8s.io/kubernetes/pkg/controlplane" // all of the API's types
+	podregistry "k8s.io/kubernetes/pkg/registry/core/pod"
+
+	"github.com/tripod-cluster/tripod/apiserver/internal/localleaser"
+	"github.com/tripod-cluster/tripod/apiserver/objects"
+	"github.com/tripod-cluster/tripod/apiserver/storage"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+const root = "/things"
+
+// rig is a store with upstream's etcd3 storage of one resource on it.
+type rig struct {
+	t      *testing.T
+	store  *store.Store
+	config objects.Config
+	codec  *counting
+	list   func() runtime.Object
+}
+
+// counting is a codec that counts what it decodes.
+type counting struct {
+	runtime.Codec
+	decoded atomic.Int64
+}
+
+func (c *counting) Decode(data []byte, kind *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+	c.decoded.Add(1)
+	return c.Codec.Decode(data, kind, into)
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// newRig stores objects of a kind in protobuf, in its version.
+func newRig(t *testing.T, scheme *runtime.Scheme, codecs runtime.NegotiatedSerializer, kind schema.GroupVersionKind) *rig {
+	s := store.New(store.Options{})
+	p := store.NewLocal(s)
+	b := must(storage.New(storage.Options{Store: s, Proposer: p, Leaser: localleaser.New(s, p), Schemes: []*runtime.Scheme{scheme}}))
+	inner := schema.GroupVersion{Group: kind.Group, Version: runtime.APIVersionInternal}
+	info, _ := runtime.SerializerInfoForMediaType(codecs.SupportedMediaTypes(), runtime.ContentTypeProtobuf)
+	codec := runtime.NewCodec(codecs.EncoderForVersion(info.Serializer, kind.GroupVersion()), codecs.DecoderToVersion(info.Serializer, inner))
+	r := &rig{t: t, store: s, codec: &counting{Codec: codec}, list: func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind + "List"))) }}
+	one := func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind))) }
+	name := schema.GroupResource{Group: kind.Group, Resource: "things"}
+	raw, destroy, err := b.Storage(&storagebackend.ConfigForResource{Config: storagebackend.Config{Codec: codec, Prefix: "/registry"}, GroupResource: name}, one, r.list, root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(destroy)
+	r.config = objects.Config{
+		Source: b.Source(), Storage: raw, Prefix: "/registry", ResourcePrefix: root, Codec: r.codec, Transformer: identity.NewEncryptCheckTransformer(),
+		Name: name, New: one, Attrs: kstorage.DefaultNamespaceScopedAttr,
+	}
+	return r
+}
+
+func podRig(t *testing.T) *rig {
+	r := newRig(t, legacyscheme.Scheme, legacyscheme.Codecs, corev1.SchemeGroupVersion.WithKind("Pod"))
+	r.config.Attrs, r.config.Triggers = podregistry.GetAttrs, kstorage.IndexerFuncs{"spec.nodeName": podregistry.NodeNameTriggerFunc}
+	return r
+}
+
+// ours begins to serve the resource.
+func (r *rig) ours() *objects.Resource {
+	resource := must(objects.New(r.config))
+	r.t.Cleanup(resource.Stop)
+	return resource
+}
+
+// upstream is the watch cache that stood there before.
+func (r *rig) upstream() kstorage.Interface {
+	c := r.config
+	front := must(cacher.NewCacherFromConfig(cacher.Config{
+		Storage: c.Storage, Versioner: kstorage.APIObjectVersioner{}, GroupResource: c.Name, EventsHistoryWindow: cacher.DefaultEventFreshDuration,
+		ResourcePrefix: root, KeyFunc: func(o runtime.Object) (string, error) { return kstorage.NamespaceKeyFunc(root+"/", o) },
+		GetAttrsFunc: c.Attrs, IndexerFuncs: c.Triggers, NewFunc: c.New, NewListFunc: r.list, Codec: r.codec.Codec,
+	}))
+	delegator := cacher.NewCacheDelegator(front, c.Storage)
+	r.t.Cleanup(func() { delegator.Stop(); front.Stop() })
+	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
+	defer cancel()
+	if err := front.Wait(ctx); err != nil {
+		r.t.Fatal(err)
+	}
+	return delegator
+}
+
+func (r *rig) apply(q *pb.InternalRaftRequest) int64 {
+	if res := r.store.Apply(q); res.Err != nil {
+		r.t.Fatal(res.Err)
+	}
+	return r.store.Revision()
+}
+
+// put writes bytes as they are, under namespace/name.
+func (r *rig) put(name string, value []byte) int64 {
+	return r.apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry" + root + "/" + name), Value: value}})
+}
+
+func (r *rig) putPod(namespace, name, node string, labels map[string]string) int64 {
+	pod := &core.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: labels}, Spec: core.PodSpec{NodeName: node}}
+	// As the API stores it, with its defaults.
+	full := must(runtime.Decode(r.codec.Codec, must(runtime.Encode(r.codec, pod))))
+	return r.put(namespace+"/"+name, must(runtime.Encode(r.codec, full)))
+}
+
+func (r *rig) remove(name string) int64 {
+	return r.apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("/registry" + root + "/" + name)}})
+}
+
+// putOutside is a write to another resource.
+var putOutside = &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry/others/a")}}
+
+func (r *rig) compact(rev int64) {
+	r.apply(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: rev}})
+}
+
+// selecting are options for pods by labels and fields, from a revision if that is not 0.
+func selecting(label, field string, from int64) kstorage.ListOptions {
+	o := kstorage.ListOptions{Recursive: true, Predicate: podregistry.MatchPod(must(labels.Parse(label)), fields.ParseSelectorOrDie(field))}
+	if from != 0 {
+		o.ResourceVersion = fmt.Sprint(from)
+	}
+	return o
+}
+
+func watching(ctx context.Context, t *testing.T, s kstorage.Interface, key string, o kstorage.ListOptions) watch.Interface {
+	t.Helper()
+	w, err := s.Watch(ctx, key, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Stop)
+	return w
+}
+
+var errEnded = errors.New("the watch has ended")
+
+// next is an event as text: its type, then the name and the resource version or the error's code.
+func next(w watch.Interface) (string, error) {
+	select {
+	case e, ok := <-w.ResultChan():
+		if !ok {
+			return "", errEnded
+		}
+		if s, ok := e.Object.(*metav1.Status); ok {
+			return fmt.Sprint(e.Type, " ", s.Code), nil
+		}
+		m, err := meta.Accessor(e.Object)
+		if err != nil {
+			return "", err
+		}
+		return fmt.Sprint(e.Type, " ", m.GetName(), " ", m.GetResourceVersion()), nil
+	case <-time.After(time.Minute):
+		return "", errors.New("no event within a minute")
+	}
+}
+
+// ended stands for the end of a watch in expect.
+const ended = "the end"
+
+func expect(t *testing.T, w watch.Interface, want ...string) {
+	t.Helper()
+	for i, want := range want {
+		got, err := next(w)
+		if errors.Is(err, errEnded) {
+			got, err = ended, nil
+		}
+		if err != nil || got != want {
+			t.Fatalf("event %d is %q, %v; want %q", i+1, got, err, want)
+		}
+	}
+}

@@ -1,0 +1,278 @@
+package objects_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"reflect"
+	"strings"
+	"testing"
+
+	apiextensions "k8s.io/apiextensions-apiserver/pkg/apiserver"
+	"k8s.io/apimachinery/pkg/api/apitesting/roundtrip"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/apimachinery/pkg/runtime/serializer/cbor"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/apiserver/pkg/endpoints/handlers"
+	"k8s.io/apiserver/pkg/endpoints/request"
+	"k8s.io/apiserver/pkg/registry/rest"
+	kstorage "k8s.io/apiserver/pkg/storage"
+	aggregator "k8s.io/kube-aggregator/pkg/apiserver/scheme"
+	"k8s.io/kubernetes/pkg/api/legacyscheme"
+	"k8s.io/kubernetes/pkg/apis/core"
+
+	"github.com/tripod-cluster/tripod/apiserver/splice"
+)
+
+// registry is the least that upstream's handler of lists and watches needs above a storage.
+type registry struct {
+	rest.TableConvertor
+	storage kstorage.Interface
+	rig     *rig
+	events  int // after which a watch ends
+}
+
+func (r registry) NewList() runtime.Object { return r.rig.list() }
+
+func (r registry) options(o *internalversion.ListOptions) kstorage.ListOptions {
+	p := kstorage.SelectionPredicate{Label: labels.Everything(), Field: fields.Everything(), GetAttrs: r.rig.config.Attrs, Limit: o.Limit, Continue: o.Continue, AllowWatchBookmarks: o.AllowWatchBookmarks}
+	if o.LabelSelector != nil {
+		p.Label = o.LabelSelector
+	}
+	return kstorage.ListOptions{Recursive: true, Predicate: p, ResourceVersion: o.ResourceVersion, ResourceVersionMatch: o.ResourceVersionMatch, SendInitialEvents: o.SendInitialEvents}
+}
+
+func (r registry) List(ctx context.Context, o *internalversion.ListOptions) (runtime.Object, error) {
+	list := r.NewList()
+	return list, r.storage.GetList(ctx, root, r.options(o), list)
+}
+
+func (r registry) Watch(ctx context.Context, o *internalversion.ListOptions) (watch.Interface, error) {
+	w, err := r.storage.Watch(ctx, root, r.options(o))
+	if err != nil {
+		return nil, err
+	}
+	defer w.Stop()
+	some := make(chan watch.Event, r.events)
+	for range r.events {
+		some <- <-w.ResultChan()
+	}
+	close(some)
+	return watch.NewProxyWatcher(some), nil
+}
+
+// front answers requests for a kind with upstream's handler.
+type front struct {
+	scope   *handlers.RequestScope
+	storage kstorage.Interface
+	rig     *rig
+}
+
+func codecsOf(scheme *runtime.Scheme) serializer.CodecFactory {
+	return serializer.NewCodecFactory(scheme, serializer.WithSerializer(cbor.NewSerializerInfo), serializer.WithStreamingCollectionEncodingToJSON(), serializer.WithStreamingCollectionEncodingToProtobuf())
+}
+
+func scopeOf(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind) *handlers.RequestScope {
+	resource := kind.GroupVersion().WithResource("things")
+	return &handlers.RequestScope{
+		Namer: handlers.ContextBasedNaming{Namer: meta.NewAccessor(), ClusterScoped: true}, Serializer: codecs, ParameterCodec: runtime.NewParameterCodec(scheme),
+		Convertor: scheme, Typer: scheme, TableConvertor: rest.NewDefaultTableConvertor(resource.GroupResource()), Resource: resource, Kind: kind, MetaGroupVersion: metav1.SchemeGroupVersion,
+	}
+}
+
+// ask returns the answer, after so many events if it is a watch.
+func (f front) ask(ctx context.Context, query string, events int, header http.Header) *httptest.ResponseRecorder {
+	info := &request.RequestInfo{IsResourceRequest: true, Verb: "list", APIGroup: f.scope.Kind.Group, APIVersion: f.scope.Kind.Version, Resource: "things"}
+	if events > 0 {
+		info.Verb, query = "watch", "watch=true&timeoutSeconds=60&"+query
+	}
+	r := httptest.NewRequestWithContext(request.WithRequestInfo(ctx, info), http.MethodGet, "/things?"+query, nil)
+	r.Header = header
+	w, both := httptest.NewRecorder(), registry{f.scope.TableConvertor, f.storage, f.rig, events}
+	splice.Offer(handlers.ListResource(both, both, f.scope, false, 0)).ServeHTTP(w, r)
+	return w
+}
+
+func accepting(mediaType string) http.Header { return http.Header{"Accept": {mediaType}} }
+
+// builtIn calls f for each kind, in each version, that has a list and is stored.
+func builtIn(f func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind)) {
+	for _, scheme := range []*runtime.Scheme{legacyscheme.Scheme, apiextensions.Scheme, aggregator.Scheme} {
+		codecs := codecsOf(scheme)
+		for kind, goType := range scheme.AllKnownTypes() {
+			list := kind.GroupVersion().WithKind(kind.Kind + "List")
+			_, hasMeta := reflect.New(goType).Interface().(metav1.Object)
+			if hasMeta && kind.Version != runtime.APIVersionInternal && scheme.Recognizes(list) && scheme.Recognizes(list.GroupKind().WithVersion(runtime.APIVersionInternal)) {
+				f(scheme, codecs, kind)
+			}
+		}
+	}
+}
+
+// TestAnswersAreUpstreams: for every kind of the API, with all of its fields set, lists and watches have the bytes that
+// upstream's watch cache and encoders give; the first time, and when they are made of what was kept.
+func TestAnswersAreUpstreams(t *testing.T) {
+	kinds := 0
+	builtIn(func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind) {
+		kinds++
+		t.Run(kind.String(), func(t *testing.T) {
+			r := newRig(t, scheme, codecs, kind)
+			write := func(name, label string, defaulted bool) int64 {
+				o := must(roundtrip.CompatibilityTestObject(scheme, kind, nil))
+				m := o.(metav1.Object)
+				m.SetNamespace("here")
+				m.SetName(name)
+				m.SetResourceVersion("")
+				m.SetLabels(map[string]string{"kind": label, "text": `<"items":[]>`})
+				value := must(runtime.Encode(r.codec, o))
+				if defaulted {
+					value = must(runtime.Encode(r.codec, must(runtime.Decode(r.codec.Codec, value))))
+				}
+				return r.put("here/"+name, value)
+			}
+			scope := scopeOf(scheme, codecs, kind)
+			write("a", "odd", true)
+			ours, theirs := front{scope, r.ours(), r}, front{scope, r.upstream(), r}
+			first := write("b", "even", false) // as an earlier version wrote it
+			write("c", "odd", true)
+			write("d", "even", true)
+			write("c", "even", true)
+			r.remove("here/d")
+			var page struct{ Metadata metav1.ListMeta }
+			if err := json.Unmarshal(theirs.ask(t.Context(), "limit=1", 0, nil).Body.Bytes(), &page); err != nil || page.Metadata.Continue == "" {
+				t.Fatalf("the first page has no continuation: %v", err)
+			}
+			const initial = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
+			for _, q := range []struct {
+				query  string
+				events int
+			}{
+				{"", 0}, {"limit=2", 0}, {"limit=1&continue=" + url.QueryEscape(page.Metadata.Continue), 0}, {"resourceVersion=0&limit=1", 0},
+				{"labelSelector=kind%3Deven&limit=1", 0}, {"labelSelector=kind%3Dnone", 0}, {"pretty=true", 0},
+				{fmt.Sprintf("resourceVersion=%d&resourceVersionMatch=Exact", first+2), 0},
+				{initial, 4}, {initial + "&labelSelector=kind%3Deven", 3},
+				{fmt.Sprintf("resourceVersion=%d", first), 4}, {fmt.Sprintf("resourceVersion=%d&labelSelector=kind%%3Dodd", first), 2},
+			} {
+				partial := ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+				if q.events > 0 {
+					partial = strings.Replace(partial, "List", "", 1)
+				}
+				for _, mediaType := range []string{
+					runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR, "*/*",
+					runtime.ContentTypeProtobuf + partial, runtime.ContentTypeJSON + ";as=Table;g=meta.k8s.io;v=v1",
+				} {
+					want := theirs.ask(t.Context(), q.query, q.events, accepting(mediaType))
+					if want.Code != http.StatusOK {
+						t.Fatalf("?%s as %s: upstream says %d: %s", q.query, mediaType, want.Code, want.Body)
+					}
+					for range 2 {
+						got := ours.ask(t.Context(), q.query, q.events, accepting(mediaType))
+						if got.Code != want.Code || !reflect.DeepEqual(got.Header(), want.Header()) || !bytes.Equal(got.Body.Bytes(), want.Body.Bytes()) {
+							t.Fatalf("?%s as %s:\n got %d %v %.400q\nwant %d %v %.400q", q.query, mediaType, got.Code, got.Header(), got.Body, want.Code, want.Header(), want.Body)
+						}
+					}
+				}
+			}
+		})
+	})
+	if kinds < 100 {
+		t.Errorf("only %d kinds were compared", kinds)
+	}
+}
+
+// TestLongListsAreUpstreams: beyond the sizes at which lengths take another byte, a list is sent in pieces, and compressed.
+func TestLongListsAreUpstreams(t *testing.T) {
+	r := podRig(t)
+	scope := scopeOf(legacyscheme.Scheme, codecsOf(legacyscheme.Scheme), schema.GroupVersionKind{Version: "v1", Kind: "Pod"})
+	for i := range 300 {
+		r.putPod("here", fmt.Sprint(i), "node", map[string]string{"fill": strings.Repeat("x", 10*i)})
+	}
+	ours, theirs := front{scope, r.ours(), r}, front{scope, r.upstream(), r}
+	for _, limit := range []int{1, 23, 24, 100, 200, 255, 256, 300} {
+		for _, mediaType := range []string{runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR} {
+			read := func(f front) (http.Header, []byte) {
+				w := f.ask(t.Context(), fmt.Sprint("limit=", limit), 0, http.Header{"Accept": {mediaType}, "Accept-Encoding": {"gzip"}})
+				if w.Header().Get("Content-Encoding") == "gzip" {
+					return w.Header(), must(io.ReadAll(must(gzip.NewReader(w.Body))))
+				}
+				return w.Header(), w.Body.Bytes()
+			}
+			gotHeader, got := read(ours)
+			wantHeader, want := read(theirs)
+			if !reflect.DeepEqual(gotHeader, wantHeader) || !bytes.Equal(got, want) || limit == 300 && gotHeader.Get("Content-Encoding") != "gzip" {
+				t.Errorf("%d pods as %s: %d bytes with %v, want %d with %v", limit, mediaType, len(got), gotHeader, len(want), wantHeader)
+			}
+		}
+	}
+}
+
+// TestSelectorsAreUpstreams: pods come, go, and change their labels and nodes by chance; watches and pages say what
+// upstream's do.
+func TestSelectorsAreUpstreams(t *testing.T) {
+	for seed := range uint64(5) {
+		r, chance := podRig(t), rand.New(rand.NewPCG(seed, 0))
+		ours, theirs := r.ours(), r.upstream()
+		type view struct{ key, label, field string }
+		views := []view{
+			{root, "", ""}, {root + "/n0", "", ""}, {root, "app=0", ""}, {root, "app,app notin (1)", "metadata.name!=p1"},
+			{root, "", "spec.nodeName=1"}, {root + "/n1", "app!=1", "spec.nodeName=2"}, {root, "", "spec.nodeName="}, {root, "", "spec.nodeName!="},
+		}
+		began := r.store.Revision()
+		var live []watch.Interface
+		for _, v := range views {
+			live = append(live, watching(t.Context(), t, ours, v.key, selecting(v.label, v.field, began)))
+		}
+		for range 60 {
+			namespace, name := fmt.Sprint("n", chance.IntN(2)), fmt.Sprint("p", chance.IntN(6))
+			if chance.IntN(4) == 0 {
+				r.remove(namespace + "/" + name)
+			} else {
+				r.putPod(namespace, name, strings.TrimPrefix(fmt.Sprint(chance.IntN(3)), "0"), map[string]string{"app": fmt.Sprint(chance.IntN(3))})
+			}
+		}
+		// Each view selects one of these, at which its watches are known to be through.
+		r.putPod("n0", "last", "", map[string]string{"app": "0"})
+		r.putPod("n1", "last", "1", nil)
+		r.putPod("n1", "last", "2", nil)
+		for i, v := range views {
+			o := selecting(v.label, v.field, 0)
+			for o.Predicate.Limit = 2; ; {
+				var got, want core.PodList
+				if err := ours.GetList(t.Context(), v.key, o, &got); err != nil {
+					t.Fatal(err)
+				}
+				if err := theirs.GetList(t.Context(), v.key, o, &want); err != nil {
+					t.Fatal(err)
+				}
+				// Who has an index knows sooner that nothing more comes.
+				if !reflect.DeepEqual(got.Items, want.Items) || !strings.Contains(v.field, "nodeName=") && !reflect.DeepEqual(got.ListMeta, want.ListMeta) {
+					t.Fatalf("seed %d, %v: a page is %v, want %v", seed, v, got, want)
+				}
+				if o.Predicate.Continue = want.Continue; want.Continue == "" {
+					break
+				}
+			}
+			o = selecting(v.label, v.field, began)
+			late, reference := watching(t.Context(), t, ours, v.key, o), watching(t.Context(), t, theirs, v.key, o)
+			for want := ""; !strings.Contains(want, "last"); {
+				want = must(next(reference))
+				expect(t, live[i], want)
+				expect(t, late, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package apiserver
+
+import (
+	apiextensions "k8s.io/apiextensions-apiserver/pkg/apiserver"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apiserver/pkg/util/webhook"
+	aggregator "k8s.io/kube-aggregator/pkg/apiserver/scheme"
+	"k8s.io/kubernetes/cmd/kube-apiserver/app"
+	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
+	"k8s.io/kubernetes/pkg/api/legacyscheme"
+	"k8s.io/kubernetes/pkg/controlplane"
+	servers "k8s.io/kubernetes/pkg/controlplane/apiserver"
+	"k8s.io/kubernetes/pkg/generated/openapi"
+)
+
+// schemes know all types that are built in.
+var schemes = []*runtime.Scheme{legacyscheme.Scheme, apiextensions.Scheme, aggregator.Scheme}
+
+// configure takes the steps of upstream's app.NewConfig, to get between the first two: after the first there is a loopback
+// client, and in the second admission plugins begin to use it.
+func configure(o options.CompletedOptions) (*app.Config, *loopback, error) {
+	generic, informers, storage, err := servers.BuildGenericConfig(o.CompletedOptions, schemes, controlplane.DefaultAPIResourceConfigSource(), openapi.GetOpenAPIDefinitions, o.InformerName)
+	if err != nil {
+		return nil, nil, err
+	}
+	self, err := newLoopback(generic.LoopbackClientConfig)
+	if err != nil {
+		return nil, nil, err
+	}
+	builtIn, resolver, initializers, err := app.CreateKubeAPIServerConfig(o, generic, informers, storage)
+	if err != nil {
+		return nil, nil, err
+	}
+	c, kube := &app.Config{Options: o, KubeAPIs: builtIn}, builtIn.ControlPlane
+	credentials := webhook.NewDefaultAuthenticationInfoResolverWrapper(kube.ProxyTransport, kube.Generic.EgressSelector, kube.Generic.LoopbackClientConfig, kube.Generic.TracerProvider)
+	if c.ApiExtensions, err = servers.CreateAPIExtensionsConfig(*kube.Generic, informers, initializers, o.CompletedOptions, o.MasterCount, resolver, credentials); err != nil {
+		return nil, nil, err
+	}
+	c.Aggregator, err = servers.CreateAggregatorConfig(*kube.Generic, o.CompletedOptions, informers, resolver, kube.ProxyTransport, kube.PeerProxy, initializers)
+	return c, self, err
+}

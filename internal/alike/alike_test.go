@@ -1,0 +1,98 @@
+package alike_test
+
+import (
+	"fmt"
+	"reflect"
+	"runtime"
+	"testing"
+	"weak"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/randfill"
+
+	"github.com/tripod-cluster/tripod/internal/alike"
+)
+
+// decoded is a pod as it comes from the wire: it shares nothing.
+func decoded(t *testing.T, pod *corev1.Pod) *corev1.Pod {
+	t.Helper()
+	b, err := pod.Marshal()
+	out := &corev1.Pod{}
+	if err == nil {
+		err = out.Unmarshal(b)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func transformed(t *testing.T, s *alike.Objects, pod *corev1.Pod) *corev1.Pod {
+	t.Helper()
+	o, err := s.Transform(pod)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return o.(*corev1.Pod)
+}
+
+func replica(name, version, image string) *corev1.Pod {
+	return &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), ResourceVersion: version, ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "somebody"}},
+			OwnerReferences: []metav1.OwnerReference{{UID: types.UID(image), Controller: new(true)}}},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Image: image, Resources: corev1.ResourceRequirements{Limits: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}}}}},
+	}
+}
+
+func TestCachesHoldOneObjectAndReplicasOneContainer(t *testing.T) {
+	var s alike.Objects
+	a := transformed(t, &s, decoded(t, replica("a", "1", "web")))
+	other := transformed(t, &s, decoded(t, replica("x", "2", "database")))
+	b := transformed(t, &s, decoded(t, replica("b", "3", "web")))
+	if again := transformed(t, &s, decoded(t, replica("a", "1", "web"))); again != a || len(a.ManagedFields) > 0 {
+		t.Errorf("a second cache has a copy of its own, or managed fields: %v", again)
+	}
+	if &a.Spec.Containers[0] != &b.Spec.Containers[0] || other.Spec.Containers[0].Image != "database" {
+		t.Error("two replicas have containers of their own")
+	}
+	if later := transformed(t, &s, decoded(t, replica("a", "4", "web"))); later.ResourceVersion != "4" || transformed(t, &s, a) != a {
+		t.Error("one version stands for another")
+	}
+}
+
+func TestWhatNoCacheHoldsGoes(t *testing.T) {
+	var s alike.Objects
+	held := weak.Make(transformed(t, &s, decoded(t, replica("a", "1", "web"))))
+	if runtime.GC(); held.Value() != nil {
+		t.Error("the pod is still there")
+	}
+	if pod := transformed(t, &s, decoded(t, replica("a", "1", "web"))); pod.Name != "a" {
+		t.Errorf("it comes back as %v", pod)
+	}
+}
+
+// TestSharingChangesNothing: each pod differs from the one before in a few places, by chance.
+func TestSharingChangesNothing(t *testing.T) {
+	var s alike.Objects
+	var got, want []*corev1.Pod
+	pod := &corev1.Pod{}
+	for seed := range int64(300) {
+		fill := randfill.NewWithSeed(seed).NilChance(0.3).NumElements(0, 2).MaxDepth(12)
+		places := []any{&pod.Labels, &pod.CreationTimestamp, &pod.Spec.NodeName, &pod.Spec.Overhead, &pod.Spec.Tolerations, &pod.Spec.Priority, &pod.Spec.Containers, &pod.Status}
+		if len(pod.Spec.Containers) > 0 {
+			c := &pod.Spec.Containers[len(pod.Spec.Containers)-1]
+			places = append(places, &c.Env, &c.Args, &c.Resources, &c.SecurityContext, &c.TTY)
+		}
+		fill.Fill(places[int(seed)%len(places)])
+		pod.UID = types.UID(fmt.Sprint(seed))
+		got, want = append(got, transformed(t, &s, decoded(t, pod))), append(want, decoded(t, pod))
+	}
+	for i := range got {
+		if want[i].ManagedFields = got[i].ManagedFields; !reflect.DeepEqual(got[i], want[i]) {
+			t.Fatalf("pod %d is\n%v\nwant\n%v", i, got[i], want[i])
+		}
+	}
+}
