@@ -39,7 +39,7 @@ PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 # Tests that need the fleet or the guest are not unit tests.
 UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site)(/|$$)|/test/upgrade$$')
 
-.PHONY: examples examples-test site bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test vet unit guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+.PHONY: examples examples-test site bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test vet unit guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -182,10 +182,14 @@ bench-store: ## measure the store beside etcd, three processes each; .tripod/ben
 	@mkdir -p $(T)/bench
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchstore -count=1 -v -run '^TestBench/$(PART)' -timeout 30m
 
-bench-api: ## measure the Kubernetes API beside upstream's control plane; PART=writes (pods, watches, deployment); .tripod/bench/api.json
+bench-api: ## measure the Kubernetes API beside upstream's control plane, three peers and one; PART=writes (pods, watches, deployment); .tripod/bench/api.json
 	@mkdir -p $(T)/bench
 	@echo "building upstream's control plane $(KUBE) (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
+
+bench-scale: ## three peers grow to 5000 hollow nodes with 150,000 pods, and are restarted; NODES=1000; .tripod/bench/scale.json
+	@mkdir -p $(T)/bench
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=none TRIPOD_BENCH_NODES=$(or $(NODES),5000) go test ./test/benchapi -count=1 -v -run '^TestBench$$' -timeout 90m
 
 bench-scheduling: ## measure the scheduler beside kube-scheduler, on one API server; PART=growth (plain, spread, …); .tripod/bench/scheduling.json
 	@mkdir -p $(T)/bench

@@ -21,24 +21,19 @@ import (
 const (
 	podsOfNode = 100
 	page       = 500 // objects, as kubectl asks for
-	listers    = 4
+	listers    = 3
 )
 
-// pods fills both sides with pods that run on hollow nodes, and measures the control planes at rest, and lists of the pods.
-func pods(t *testing.T, both sides, s scale) []figure.Figure {
+// pods measures the control plane at rest, fills it with pods that run on hollow nodes, and measures it at rest again, lists
+// of the pods, and how soon some more are bound.
+func pods(t *testing.T, p *plane.Plane, s scale) []reading {
+	all := rest(t, p, s, "no node")
 	nodes := (s.objects + podsOfNode - 1) / podsOfNode
-	ns := map[*plane.Plane]string{}
-	both.each(func(p *plane.Plane) {
-		p.Grow(t, nodes)
-		p.Kubelets(t)
-		ns[p] = namespace(t, p)
-	})
-	x, y := inTurn(t, both, 1, func(p *plane.Plane) load.Result { return run(t, p, ns[p], s.objects, nodes) })
-	figures := load.Compared(fmt.Sprintf("pod create, %d by %d clients", s.objects, runners), x, y)
-	if out != "" {
-		both.each(func(p *plane.Plane) { p.Settle(t) })
-	}
-	figures = append(figures, rest(t, both, s)...)
+	p.Grow(t, nodes)
+	p.Kubelets(t)
+	ns := namespace(t, p)
+	all = append(all, driven(fmt.Sprintf("pod create, %d by %d clients", s.objects, runners), []load.Result{run(t, p, ns, s.objects, nodes)})...)
+	all = append(all, rest(t, p, s, fmt.Sprintf("%d pods, %d nodes", s.objects, nodes))...)
 
 	for _, kind := range []struct {
 		name, accept string
@@ -48,16 +43,16 @@ func pods(t *testing.T, both sides, s scale) []figure.Figure {
 		{"protobuf", inProtobuf, 0},
 		{fmt.Sprintf("JSON, %d a page", page), inJSON, page},
 	} {
-		x, y := inTurn(t, both, s.rounds, func(p *plane.Plane) load.Result {
+		rounds := repeat(t, p, s.rounds, func() load.Result {
 			conns := connect(t, p, listers)
 			defer p.Profile(t, "list "+kind.name, s.lists.Time)()
 			return load.Drive(t, listers, s.lists, func() time.Duration { return p.CPU(t) }, func(i int, _ int64) error {
-				return list(conns[i], p.URL()+"/api/v1/namespaces/"+ns[p]+"/pods", kind.accept, kind.limit)
+				return list(conns[i], p.Spread(i)+"/api/v1/namespaces/"+ns+"/pods", kind.accept, kind.limit)
 			})
 		})
-		figures = append(figures, load.Compared(fmt.Sprintf("list of %d pods, %s, %d clients", s.objects, kind.name, listers), x, y)...)
+		all = append(all, driven(fmt.Sprintf("list of %d pods, %s, %d clients", s.objects, kind.name, listers), rounds)...)
 	}
-	return figures
+	return append(all, bursts(t, p, s)...)
 }
 
 // runners is how many clients create the pods.
@@ -67,6 +62,7 @@ const runners = 50
 func run(t *testing.T, p *plane.Plane, ns string, n, nodes int) load.Result {
 	t.Helper()
 	conns := connect(t, p, runners)
+	defer p.Profile(t, "pod create", 5*time.Second)()
 	r := load.Drive(t, runners, load.Limits{Ops: n}, func() time.Duration { return p.CPU(t) }, func(i int, call int64) error {
 		pod := plane.Pod(fmt.Sprintf("p-%05d", call))
 		pod.Spec.NodeName = plane.NodeName(int(call) % nodes)
@@ -74,7 +70,7 @@ func run(t *testing.T, p *plane.Plane, ns string, n, nodes int) load.Result {
 		if err != nil {
 			return err
 		}
-		return send(context.Background(), conns[i], http.MethodPost, p.URL()+"/api/v1/namespaces/"+ns+"/pods", body)
+		return send(context.Background(), conns[i], http.MethodPost, p.Spread(i)+"/api/v1/namespaces/"+ns+"/pods", body)
 	})
 	c := p.Client(t)
 	plane.Await(t, "pods that run", func(ctx context.Context) error {
@@ -88,26 +84,15 @@ func run(t *testing.T, p *plane.Plane, ns string, n, nodes int) load.Result {
 	return r
 }
 
-// scheduler is upstream's, which the figures have both with and without: ours has one in it.
-const scheduler = "kube-scheduler"
-
-// rest measures both sides at the same time, while nothing happens but that nodes renew their leases.
-func rest(t *testing.T, both sides, s scale) []figure.Figure {
-	type usage struct{ cpu, cpuWithout, rss, rssWithout float64 } // seconds, MiB
-	now := func(p *plane.Plane) usage {
-		return usage{p.CPU(t).Seconds(), p.CPU(t, scheduler).Seconds(), p.Memory(t), p.Memory(t, scheduler)}
-	}
-	both.each(func(p *plane.Plane) { t.Cleanup(p.Profile(t, "rest", s.rest)) })
-	x0, y0 := now(both.ours), now(both.peer)
+// rest measures while nothing happens but that the nodes, if there are any, renew their leases.
+func rest(t *testing.T, p *plane.Plane, s scale, with string) []reading {
+	settle(t, p)
+	defer p.Profile(t, "rest "+with, s.rest)()
+	began, spent := time.Now(), p.CPU(t)
 	time.Sleep(s.rest)
-	x, y := now(both.ours), now(both.peer)
-	percent := func(seconds float64) float64 { return 100 * seconds / s.rest.Seconds() }
-	with := fmt.Sprintf("at rest, %d pods: ", s.objects)
-	return []figure.Figure{
-		figure.Less(with+"processor time", "% of a core", percent(x.cpu-x0.cpu), percent(y.cpu-y0.cpu)),
-		figure.Less(with+"resident memory", "MiB", x.rss, y.rss),
-		figure.Less(with+"processor time, upstream's without its scheduler", "% of a core", percent(x.cpu-x0.cpu), percent(y.cpuWithout-y0.cpuWithout)),
-		figure.Less(with+"resident memory, upstream's without its scheduler", "MiB", x.rss, y.rssWithout),
+	return []reading{
+		{"at rest, " + with + ": processor time", "% of a core", 100 * (p.CPU(t) - spent).Seconds() / time.Since(began).Seconds(), figure.Less},
+		{"at rest, " + with + ": resident memory", "MiB", p.Memory(t), figure.Less},
 	}
 }
 

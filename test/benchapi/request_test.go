@@ -65,7 +65,7 @@ func send(ctx context.Context, c *http.Client, method, url string, body []byte) 
 	return err
 }
 
-// connect returns n clients, each over a connection of its own that is open.
+// connect returns n clients, each over a connection of its own to p.Spread(i) that is open.
 func connect(t *testing.T, p *plane.Plane, n int) []*http.Client {
 	t.Helper()
 	all := make([]*http.Client, n)
@@ -73,7 +73,7 @@ func connect(t *testing.T, p *plane.Plane, n int) []*http.Client {
 		all[i] = p.HTTP(t)
 	}
 	plane.Each(t, n, func(ctx context.Context, i int) error {
-		return send(ctx, all[i], http.MethodGet, p.URL()+"/version", nil)
+		return send(ctx, all[i], http.MethodGet, p.Spread(i)+"/version", nil)
 	})
 	return all
 }

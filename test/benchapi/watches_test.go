@@ -22,9 +22,9 @@ const (
 )
 
 // watches has one client create ConfigMaps, of which many watches get each. An operation is one event to one watch.
-func watches(t *testing.T, both sides, s scale) []figure.Figure {
-	x, y := inTurn(t, both, s.rounds, func(p *plane.Plane) load.Result { return fanOut(t, p, s) })
-	return load.Compared(fmt.Sprintf("event to one of %d watches, 1 writer, ConfigMap of 1 KiB, JSON", s.watches), x, y)
+func watches(t *testing.T, p *plane.Plane, s scale) []reading {
+	rounds := repeat(t, p, s.rounds, func() load.Result { return fanOut(t, p, s) })
+	return driven(fmt.Sprintf("event to one of %d watches, 1 writer, ConfigMap of 1 KiB, JSON", s.watches), rounds)
 }
 
 func fanOut(t *testing.T, p *plane.Plane, s scale) load.Result {
@@ -33,7 +33,7 @@ func fanOut(t *testing.T, p *plane.Plane, s scale) load.Result {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	url := p.URL() + "/api/v1/namespaces/" + namespace(t, p) + "/configmaps"
+	path := "/api/v1/namespaces/" + namespace(t, p) + "/configmaps"
 	began := time.Now()
 	var (
 		sent = make([]time.Duration, s.events) // when each write began
@@ -45,7 +45,7 @@ func fanOut(t *testing.T, p *plane.Plane, s scale) load.Result {
 	conns := connect(t, p, (s.watches+watchesOfConn-1)/watchesOfConn)
 	// The root CA's ConfigMap comes by itself: watches begin at what the list says.
 	plane.Each(t, s.watches, func(_ context.Context, i int) error {
-		resp, err := request(ctx, conns[i/watchesOfConn], http.MethodGet, url+"?watch=true&fieldSelector=metadata.name!=kube-root-ca.crt", inJSON, nil)
+		resp, err := request(ctx, conns[i/watchesOfConn], http.MethodGet, p.Spread(i/watchesOfConn)+path+"?watch=true&fieldSelector=metadata.name!=kube-root-ca.crt", inJSON, nil)
 		if err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func fanOut(t *testing.T, p *plane.Plane, s scale) load.Result {
 		return nil
 	})
 	writer := connect(t, p, 1)[0]
-	defer p.Profile(t, "watch", 5*time.Second)()
+	defer p.Profile(t, "watch", 2*time.Second)()
 	done := 0
 	wait := func() {
 		for i := range tokens {
@@ -87,7 +87,7 @@ func fanOut(t *testing.T, p *plane.Plane, s scale) load.Result {
 			t.Fatal(err)
 		}
 		sent[n] = time.Since(began)
-		if err := send(ctx, writer, http.MethodPost, url, body); err != nil {
+		if err := send(ctx, writer, http.MethodPost, p.URL()+path, body); err != nil {
 			t.Fatal(err)
 		}
 	}

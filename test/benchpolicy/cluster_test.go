@@ -36,7 +36,7 @@ func namespace(app int) string     { return fmt.Sprint("team", app%namespaces) }
 func podName(node, app int) string { return fmt.Sprintf("app%d-%d", app, node) }
 
 func newCluster(t *testing.T, nodes, apps int) *cluster {
-	c := &cluster{Plane: plane.Ours(t), apps: apps}
+	c := &cluster{Plane: plane.Ours(t, 1), apps: apps}
 	c.client = c.Client(t)
 	core := c.client.CoreV1()
 	c.Grow(t, nodes)

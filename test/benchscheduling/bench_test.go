@@ -44,7 +44,7 @@ func TestBench(t *testing.T) {
 		s.few = min(s.few, s.pods)
 		s.growth = slices.DeleteFunc(s.growth, func(n int) bool { return n > s.nodes })
 	}
-	r := &rig{Plane: plane.Ours(t)}
+	r := &rig{Plane: plane.Ours(t, 1)}
 	r.client = r.Client(t)
 	var all []figure.Figure
 	part := func(name string, measure func(*testing.T) []figure.Figure) {

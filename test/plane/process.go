@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,6 +22,10 @@ import (
 type Process struct {
 	Name string
 
+	host    string
+	program program
+	args    []string
+
 	cmd    *exec.Cmd
 	log    string // file
 	exited chan struct{}
@@ -28,16 +33,20 @@ type Process struct {
 	debug  string       // URL that metrics and profiles are below; empty: none
 }
 
-// start runs a program with a /run of its own: controld has its sockets there.
-func start(t testing.TB, dir string, p program, args ...string) *Process {
+// start runs a program on a host, with a /run of its own: controld has its sockets there.
+func start(t testing.TB, h *host, p program, args ...string) *Process {
 	t.Helper()
-	log, err := os.CreateTemp(dir, p.name+"-*.log")
+	log, err := os.CreateTemp(h.dir, p.name+"-*.log")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	c := &Process{Name: p.name, log: log.Name(), exited: make(chan struct{})}
-	c.cmd = exec.Command("unshare", append([]string{"--mount", "sh", "-c", `mount -t tmpfs tmpfs /run && exec "$0" "$@"`, p.path()}, args...)...)
+	c := &Process{Name: p.name, host: h.name, program: p, args: args, log: log.Name(), exited: make(chan struct{})}
+	line := append([]string{"unshare", "--mount", "sh", "-c", `mount -t tmpfs tmpfs /run && exec "$0" "$@"`, p.path()}, args...)
+	if h.network != "" {
+		line = append([]string{"nsenter", "--net=" + h.network}, line...)
+	}
+	c.cmd = exec.Command(line[0], line[1:]...)
 	c.cmd.Stdout, c.cmd.Stderr = log, log
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := c.cmd.Start(); err != nil {
@@ -50,7 +59,7 @@ func start(t testing.TB, dir string, p program, args ...string) *Process {
 	t.Cleanup(func() {
 		c.Stop()
 		if t.Failed() {
-			t.Logf("the last words of %s:\n%s", c.Name, c.lastWords())
+			t.Logf("the last words of %s on %s:\n%s", c.Name, c.host, c.lastWords())
 		}
 	})
 	return c
@@ -107,6 +116,25 @@ func (c *Process) Memory(t testing.TB) float64 {
 	}
 	return m
 }
+
+// Live is the process's heap after a collection, with its stacks, in MiB.
+func (c *Process) Live(t testing.TB) (sum float64) {
+	t.Helper()
+	b, err := c.Get(t.Context(), "/debug/pprof/heap?gc=1&debug=1")
+	must(t, err)
+	found := liveSizes.FindAllSubmatch(b, -1)
+	if len(found) != 2 {
+		t.Fatalf("the heap profile of %s has %d of its two sizes", c.Name, len(found))
+	}
+	for _, m := range found {
+		n, err := strconv.ParseFloat(string(m[1]), 64)
+		must(t, err)
+		sum += n / (1 << 20)
+	}
+	return sum
+}
+
+var liveSizes = regexp.MustCompile(`(?m)^# (?:HeapAlloc|Stack) = ([0-9]+)`)
 
 // Get reads a page of the process's debug address, such as /metrics.
 func (c *Process) Get(ctx context.Context, page string) ([]byte, error) {

@@ -22,23 +22,24 @@ func (p *Plane) PeerScheduler(t testing.TB, name string) *Process {
 	if other.file != "" {
 		return p.ourScheduler(t, other, name)
 	}
-	return p.kubeScheduler(t, name)
+	return p.kubeScheduler(t, p.hosts[0], name, false)
 }
 
 func (p *Plane) ourScheduler(t testing.TB, daemon program, name string) *Process {
 	t.Helper()
-	addr := net.JoinHostPort(p.addr, schedulerPort)
-	c := start(t, p.dir, daemon, "scheduler", "--scheduler-config", p.schedulerConfig(t, name), "--metrics-address", addr)
+	h := p.hosts[0]
+	addr := net.JoinHostPort(h.addr, schedulerPort)
+	c := start(t, h, daemon, "scheduler", "--scheduler-config", h.schedulerConfig(t, name, false), "--metrics-address", addr)
 	c.Name = "scheduler"
 	return p.scheduler(t, c, "http://"+addr)
 }
 
-func (p *Plane) kubeScheduler(t testing.TB, name string) *Process {
+func (p *Plane) kubeScheduler(t testing.TB, h *host, name string, elected bool) *Process {
 	t.Helper()
-	c := start(t, p.dir, scheduler, "--config="+p.schedulerConfig(t, name), "--bind-address="+p.addr, "--secure-port="+schedulerPort,
-		"--authentication-kubeconfig="+p.kubeconfig, "--authorization-kubeconfig="+p.kubeconfig,
-		"--tls-cert-file="+p.pki.APIServer().Cert, "--tls-private-key-file="+p.pki.APIServer().Key)
-	return p.scheduler(t, c, "https://"+net.JoinHostPort(p.addr, schedulerPort))
+	c := start(t, h, scheduler, "--config="+h.schedulerConfig(t, name, elected), "--bind-address="+h.addr, "--secure-port="+schedulerPort,
+		"--authentication-kubeconfig="+h.kubeconfig, "--authorization-kubeconfig="+h.kubeconfig,
+		"--tls-cert-file="+h.pki.APIServer().Cert, "--tls-private-key-file="+h.pki.APIServer().Key)
+	return p.scheduler(t, c, "https://"+net.JoinHostPort(h.addr, schedulerPort))
 }
 
 func (p *Plane) scheduler(t testing.TB, c *Process, debug string) *Process {
@@ -51,14 +52,14 @@ func (p *Plane) scheduler(t testing.TB, c *Process, debug string) *Process {
 	return c
 }
 
-// schedulerConfig writes the KubeSchedulerConfiguration that both have: every default, but for the limits of the client
-// and the election of one of several.
-func (p *Plane) schedulerConfig(t testing.TB, name string) string {
+// schedulerConfig writes the KubeSchedulerConfiguration that both have: every default, but for the limits of the client,
+// and that one which runs alone is not elected.
+func (h *host) schedulerConfig(t testing.TB, name string, elected bool) string {
 	t.Helper()
-	return p.write(t, name+".scheduler.yaml", map[string]any{
+	return h.write(t, name+".scheduler.yaml", map[string]any{
 		"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
-		"clientConnection": map[string]any{"kubeconfig": p.kubeconfig, "qps": rate, "burst": rate, "contentType": "application/vnd.kubernetes.protobuf"},
-		"leaderElection":   map[string]any{"leaderElect": false},
+		"clientConnection": map[string]any{"kubeconfig": h.kubeconfig, "qps": rate, "burst": rate, "contentType": "application/vnd.kubernetes.protobuf"},
+		"leaderElection":   map[string]any{"leaderElect": elected},
 		"profiles":         []any{map[string]any{"schedulerName": name}},
 	})
 }

@@ -1,0 +1,71 @@
+package benchapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/load"
+	"github.com/tripod-cluster/tripod/test/plane"
+)
+
+// bound is when a watch saw the first and the last pod of a burst on a node, from before the first request.
+type bound struct{ first, last time.Duration }
+
+// bursts has as many clients as pods make one each at the same time, and one pod alone.
+func bursts(t *testing.T, p *plane.Plane, s scale) []reading {
+	one := repeat(t, p, s.rounds, func() bound { return burst(t, p, 1) })
+	many := repeat(t, p, s.rounds, func() bound { return burst(t, p, s.burst) })
+	first := func(b bound) float64 { return figure.Milliseconds(b.first) }
+	last := func(b bound) float64 { return figure.Milliseconds(b.last) }
+	return []reading{
+		{"one pod until it is bound", "ms", load.Median(one, last), figure.Less},
+		{fmt.Sprintf("%d pods at once until the first is bound", s.burst), "ms", load.Median(many, first), figure.Less},
+		{fmt.Sprintf("%d pods at once until all are bound", s.burst), "ms", load.Median(many, last), figure.Less},
+	}
+}
+
+func burst(t *testing.T, p *plane.Plane, n int) (b bound) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	ns, conns := namespace(t, p), connect(t, p, n)
+	w, err := p.Client(t).CoreV1().Pods(ns).Watch(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName!="})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Stop()
+	settle(t, p)
+	began, done := time.Now(), make(chan int, 1)
+	go func() {
+		seen := map[string]bool{}
+		for e := range w.ResultChan() {
+			if pod, is := e.Object.(*corev1.Pod); is {
+				if b.last = time.Since(began); len(seen) == 0 {
+					b.first = b.last
+				}
+				if seen[pod.Name] = true; len(seen) == n {
+					break
+				}
+			}
+		}
+		done <- len(seen)
+	}()
+	plane.Each(t, n, func(ctx context.Context, i int) error {
+		body, err := encode(plane.Pod(fmt.Sprintf("b-%02d", i)), corev1.SchemeGroupVersion)
+		if err != nil {
+			return err
+		}
+		return send(ctx, conns[i], http.MethodPost, p.Spread(i)+"/api/v1/namespaces/"+ns+"/pods", body)
+	})
+	if seen := <-done; seen != n {
+		t.Fatalf("%d of %d pods were seen bound", seen, n)
+	}
+	return b
+}

@@ -1,0 +1,52 @@
+package benchapi
+
+import (
+	"testing"
+
+	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/load"
+	"github.com/tripod-cluster/tripod/test/plane"
+)
+
+// reading is a quantity of one side.
+type reading struct {
+	name, unit string
+	value      float64
+	better     func(name, unit string, ours, peer float64) figure.Figure // figure.More or figure.Less
+}
+
+// compare pairs what a part read on both sides, or gives ours alone where there is no other.
+func compare(prefix string, ours, peer []reading) (all []figure.Figure) {
+	for i, r := range ours {
+		if peer == nil {
+			all = append(all, figure.Alone(prefix+r.name, r.unit, r.value))
+		} else {
+			all = append(all, r.better(prefix+r.name, r.unit, r.value, peer[i].value))
+		}
+	}
+	return all
+}
+
+// driven are the medians of rounds under load.
+func driven(name string, rounds []load.Result) []reading {
+	return []reading{
+		{name + ", throughput", "/s", load.Median(rounds, load.Result.PerSecond), figure.More},
+		{name + ", p99", "ms", load.Median(rounds, func(r load.Result) float64 { return figure.Milliseconds(r.P99) }), figure.Less},
+		{name + ", processor time an operation", "µs", load.Median(rounds, load.Result.CPUPerOp), figure.Less},
+	}
+}
+
+// repeat runs rounds. Where they are measured, each begins when what the last one caused is over.
+func repeat[T any](t *testing.T, p *plane.Plane, rounds int, round func() T) (all []T) {
+	for range rounds {
+		settle(t, p)
+		all = append(all, round())
+	}
+	return all
+}
+
+func settle(t *testing.T, p *plane.Plane) {
+	if out != "" {
+		p.Settle(t)
+	}
+}

@@ -1,0 +1,201 @@
+package benchapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/load"
+	"github.com/tripod-cluster/tripod/test/plane"
+)
+
+// growth is how a cluster grows.
+type growth struct {
+	nodes       []int
+	pods        int // of a node
+	ofNamespace int // nodes whose pods are in one
+	rest        time.Duration
+}
+
+var (
+	large = growth{nodes: []int{100, 1000, 5000}, pods: 30, ofNamespace: 100, rest: 20 * time.Second}
+	small = growth{nodes: []int{3, 6}, pods: 2, ofNamespace: 3, rest: 100 * time.Millisecond}
+)
+
+// upTo is large, but that it ends with so many nodes.
+func upTo(most int) growth {
+	g := large
+	g.nodes = append(slices.DeleteFunc(slices.Clone(g.nodes), func(n int) bool { return n >= most }), most)
+	return g
+}
+
+// grow measures each size, and at the last one the restart of a follower and of the leader.
+func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
+	swarm, nodes := p.Swarm(t), 0
+	note := func(name, unit string, value float64) {
+		all = append(all, figure.Alone(fmt.Sprintf("%d nodes, %d pods: %s", nodes, nodes*g.pods, name), unit, value))
+		t.Logf("%s: %.4g %s", all[len(all)-1].Name, value, unit)
+	}
+	conns := connect(t, p, runners)
+	for _, n := range g.nodes {
+		first, empty := nodes, held(t, p)
+		nodes = n
+		swarm.Grow(t, nodes)
+		await(t, "open watches", &swarm.Open, first*plane.WatchesOfNode+(nodes-first)*(plane.WatchesOfNode-1))
+		bare := held(t, p)
+
+		var spaces []string
+		for range (nodes - first + g.ofNamespace - 1) / g.ofNamespace {
+			spaces = append(spaces, namespace(t, p))
+		}
+		added := (nodes - first) * g.pods
+		began, spent := time.Now(), p.CPU(t)
+		profiled := p.Profile(t, fmt.Sprintf("fill %d", nodes), 5*time.Second)
+		load.Drive(t, runners, load.Limits{Ops: added}, func() time.Duration { return 0 }, func(i int, call int64) error {
+			node := int(call-1) % (nodes - first)
+			pod := plane.Pod(fmt.Sprintf("p-%06d", call))
+			pod.Spec.NodeName = plane.NodeName(first + node)
+			body, err := encode(pod, corev1.SchemeGroupVersion)
+			if err != nil {
+				return err
+			}
+			// Nodes that fall behind would leave the store's history more than a cluster has that is filled by controllers.
+			for int64(first*g.pods)+call-swarm.Running.Load() > 4*runners {
+				time.Sleep(10 * time.Millisecond)
+			}
+			return send(context.Background(), conns[i], http.MethodPost, p.Spread(i)+"/api/v1/namespaces/"+spaces[node/g.ofNamespace]+"/pods", body)
+		})
+		await(t, "pods that run", &swarm.Running, nodes*g.pods)
+		note("pods created and reported running", "/s", float64(added)/time.Since(began).Seconds())
+		note("processor time of three peers for one of them", "ms", figure.Milliseconds(p.CPU(t)-spent)/float64(added))
+		profiled()
+		await(t, "open watches", &swarm.Open, nodes*plane.WatchesOfNode)
+
+		full := held(t, p)
+		for i, role := range []string{"leader", "follower"} {
+			note("live memory for a node, "+role, "KiB", (bare[i]-empty[i])*1024/float64(nodes-first))
+			note("live memory for a pod, "+role, "KiB", (full[i]-bare[i])*1024/float64(added))
+			note("live memory, "+role, "MiB", full[i])
+			note("resident memory, "+role, "MiB", p.API((p.Leader(t)+i)%p.Peers()).Memory(t))
+		}
+		began, spent = time.Now(), p.CPU(t)
+		profiled = p.Profile(t, fmt.Sprintf("rest %d", nodes), g.rest)
+		slowest := probe(t, p, 0, func() { time.Sleep(g.rest) })
+		note("at rest, processor time of three peers", "% of a core", 100*(p.CPU(t)-spent).Seconds()/time.Since(began).Seconds())
+		note("at rest, the slowest write", "ms", figure.Milliseconds(slowest))
+		profiled()
+		began = time.Now()
+		if err := list(conns[1], p.Spread(1)+"/api/v1/pods", inProtobuf, 0); err != nil {
+			t.Fatal(err)
+		}
+		note("list of all pods, protobuf", "ms", figure.Milliseconds(time.Since(began)))
+		note("a pod until it is bound", "ms", figure.Milliseconds(placed(t, p, 0)))
+	}
+	for _, role := range []string{"follower", "leader"} {
+		victim := p.Leader(t)
+		if role == "follower" {
+			victim = (victim + 1) % p.Peers()
+		}
+		other, resumed := (victim+1)%p.Peers(), swarm.Resumed.Load()
+		began := time.Now()
+		slowest := probe(t, p, other, func() {
+			p.Restart(t, victim, func() {
+				if role == "leader" {
+					placed(t, p, other)
+					note("leader killed, until a new pod is bound", "s", time.Since(began).Seconds())
+				}
+				plane.Await(t, "the watches of a killed peer at the others", func(context.Context) error {
+					if open := swarm.Open.Load(); swarm.Resumed.Load() == resumed || open < int64(nodes*plane.WatchesOfNode) {
+						return fmt.Errorf("%d are open", open)
+					}
+					return nil
+				})
+				note(fmt.Sprintf("%s killed, until its %d watches go on at the others", role, swarm.Resumed.Load()-resumed), "s", time.Since(began).Seconds())
+				began = time.Now()
+			})
+		})
+		note(role+" started again, until it is ready", "s", time.Since(began).Seconds())
+		note(role+" killed and started, the slowest write", "ms", figure.Milliseconds(slowest))
+	}
+	if n := swarm.Relisted.Load(); n > 0 {
+		t.Errorf("%d watches could not go on where they were", n)
+	}
+	return append(all, figure.Load())
+}
+
+func await(t *testing.T, what string, count interface{ Load() int64 }, want int) {
+	t.Helper()
+	plane.Await(t, what, func(context.Context) error {
+		if n := count.Load(); n < int64(want) {
+			return fmt.Errorf("%d of %d", n, want)
+		}
+		return nil
+	})
+}
+
+// held is the live memory of the leader and of a follower, in MiB.
+func held(t *testing.T, p *plane.Plane) [2]float64 {
+	leader := p.Leader(t)
+	return [2]float64{p.API(leader).Live(t), p.API((leader + 1) % p.Peers()).Live(t)}
+}
+
+// probe writes to a host twice a second while f runs, and gives the longest time that one write took, with its repeats.
+func probe(t *testing.T, p *plane.Plane, host int, f func()) (slowest time.Duration) {
+	url, c := p.Spread(host)+"/api/v1/namespaces/default/configmaps", p.HTTP(t)
+	body, err := encode(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{GenerateName: "probe-"}}, corev1.SchemeGroupVersion)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() {
+		tick := time.NewTicker(500 * time.Millisecond)
+		defer tick.Stop()
+		for began := time.Now(); ctx.Err() == nil; {
+			err := send(ctx, c, http.MethodPost, url, body)
+			slowest = max(slowest, time.Since(began))
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+			}
+			if err == nil {
+				began = time.Now()
+			}
+		}
+	})
+	f()
+	return slowest
+}
+
+// placed makes a pod at a host, and gives the time until it is bound.
+func placed(t *testing.T, p *plane.Plane, host int) time.Duration {
+	t.Helper()
+	pods, pod := p.ClientOf(t, host).CoreV1().Pods("default"), plane.Pod("")
+	pod.GenerateName = "placed-"
+	began, name := time.Now(), ""
+	plane.Await(t, "a pod that is bound", func(ctx context.Context) error {
+		if name == "" {
+			made, err := pods.Create(ctx, pod, metav1.CreateOptions{})
+			if err != nil {
+				return err
+			}
+			name = made.Name
+		}
+		now, err := pods.Get(ctx, name, metav1.GetOptions{})
+		if err == nil && now.Spec.NodeName == "" {
+			err = fmt.Errorf("%s has no node", name)
+		}
+		return err
+	})
+	return time.Since(began)
+}

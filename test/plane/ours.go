@@ -1,0 +1,88 @@
+package plane
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// Ours starts a controld on each of so many hosts, as the peers of a new cluster, and returns when all serve and the
+// controllers work.
+func Ours(t testing.TB, peers int) *Plane {
+	t.Helper()
+	return tripod(t, controld, "ours", peers)
+}
+
+func tripod(t testing.TB, daemon program, name string, peers int) *Plane {
+	t.Helper()
+	p, ids := prepare(t, name, peers)
+	for i, h := range p.hosts {
+		id := ids[i]
+		id.First, id.Phase = true, peer.PhaseInit
+		if i > 0 {
+			id.First, id.Phase = false, peer.PhaseJoining
+		}
+		must(t, peer.WriteIdentity(h.dir, id))
+		conf := h.write(t, "controld.yaml", map[string]any{
+			"name": h.name, "listenAddress": h.addr, "advertiseAddress": h.addr, "stateDir": h.dir, "auditLog": "none",
+			"snapshotDirectory": filepath.Join(h.dir, "snapshots"), "nodeMonitorGracePeriod": silence.String(),
+		})
+		h.api = p.run(t, h, daemon, "--config", conf, "run")
+		if i == 0 {
+			p.serves(t, h)
+		}
+	}
+	for i, h := range p.hosts[1:] {
+		id := ids[i+1]
+		p.admit(t, h, id)
+		id.Phase = peer.PhaseMember
+		must(t, peer.WriteIdentity(h.dir, id))
+	}
+	p.works(t)
+	return p
+}
+
+// admit does what `controld join` does when the new peer runs: it asks the first one until that lets it vote.
+func (p *Plane) admit(t testing.TB, h *host, id peer.Identity) {
+	t.Helper()
+	ask, err := json.Marshal(peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: 2380, APIPort: 6443, EtcdPort: 2379, Ready: true})
+	must(t, err)
+	h.api.await(t, "its vote", func(ctx context.Context) error {
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL()+peer.JoinPath, bytes.NewReader(ask))
+		if err != nil {
+			return err
+		}
+		resp, err := p.admin.Do(req)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		var answer peer.JoinResponse
+		if err := peer.DecodeAnswer(resp, &answer); err != nil || answer.Voter {
+			return err
+		}
+		return errors.New("it catches up")
+	})
+}
+
+// Leader is the host whose controld leads.
+func (p *Plane) Leader(t testing.TB) (i int) {
+	t.Helper()
+	admin := peer.NewAdmin(fmt.Sprintf("/proc/%d/root/run/controld/admin.sock", p.API(0).cmd.Process.Pid))
+	Await(t, "a leader", func(ctx context.Context) error {
+		s, err := admin.Status(ctx)
+		if i = slices.IndexFunc(p.hosts, func(h *host) bool { return h.name == s.Leader }); err == nil && i < 0 {
+			err = errors.New("none is known")
+		}
+		return err
+	})
+	return i
+}

@@ -1,0 +1,80 @@
+package plane
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Peer starts what ours is measured beside, as Ours does: upstream's control plane, or the controld that TRIPOD_BENCH_PEER is
+// the path of.
+func Peer(t testing.TB, peers int) *Plane {
+	t.Helper()
+	if other.file != "" {
+		return tripod(t, other, "peer", peers)
+	}
+	p, _ := prepare(t, "upstream", peers)
+	var members []string
+	for _, h := range p.hosts {
+		members = append(members, h.name+"=https://"+h.addr+":2380")
+	}
+	for _, h := range p.hosts {
+		p.etcd(t, h, strings.Join(members, ","))
+	}
+	for _, h := range p.hosts {
+		p.apiserver(t, h)
+	}
+	for _, h := range p.hosts {
+		p.serves(t, h)
+	}
+	for _, h := range p.hosts {
+		p.manager(t, h)
+		p.processes = append(p.processes, p.kubeScheduler(t, h, "default-scheduler", true))
+	}
+	p.works(t)
+	return p
+}
+
+func (p *Plane) etcd(t testing.TB, h *host, members string) {
+	t.Helper()
+	clients, peers := "https://"+h.addr+":2379", "https://"+h.addr+":2380"
+	p.run(t, h, etcd,
+		"--name="+h.name, "--data-dir="+filepath.Join(h.dir, "etcd"), "--log-level=warn",
+		"--listen-client-urls="+clients, "--advertise-client-urls="+clients,
+		"--listen-peer-urls="+peers, "--initial-advertise-peer-urls="+peers, "--initial-cluster="+members, "--peer-auto-tls",
+		"--client-cert-auth", "--trusted-ca-file="+h.pki.EtcdCACert(), "--cert-file="+h.pki.EtcdServer().Cert, "--key-file="+h.pki.EtcdServer().Key,
+	)
+}
+
+// apiserver asks the etcd of its own host, as kubeadm has it.
+func (p *Plane) apiserver(t testing.TB, h *host) {
+	t.Helper()
+	h.api = p.run(t, h, apiserver,
+		"--advertise-address="+h.addr, "--bind-address="+h.addr, "--secure-port="+apiPort,
+		"--tls-cert-file="+h.pki.APIServer().Cert, "--tls-private-key-file="+h.pki.APIServer().Key,
+		"--client-ca-file="+h.pki.CACert(), "--authorization-mode=Node,RBAC", "--enable-bootstrap-token-auth", "--allow-privileged",
+		"--enable-admission-plugins=NodeRestriction",
+		"--etcd-servers=https://"+h.addr+":2379", "--etcd-cafile="+h.pki.EtcdCACert(), "--etcd-certfile="+h.pki.EtcdClient().Cert, "--etcd-keyfile="+h.pki.EtcdClient().Key,
+		"--kubelet-client-certificate="+h.pki.KubeletClient().Cert, "--kubelet-client-key="+h.pki.KubeletClient().Key,
+		"--proxy-client-cert-file="+h.pki.FrontProxyClient().Cert, "--proxy-client-key-file="+h.pki.FrontProxyClient().Key,
+		"--requestheader-client-ca-file="+h.pki.FrontProxyCACert(), "--requestheader-allowed-names=front-proxy-client",
+		"--requestheader-username-headers=X-Remote-User", "--requestheader-group-headers=X-Remote-Group", "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+		"--service-account-issuer=https://kubernetes.default.svc.cluster.local",
+		"--service-account-key-file="+h.pki.SAPub(), "--service-account-signing-key-file="+h.pki.SAKey(),
+		"--service-cluster-ip-range="+cluster.ServiceCIDR, "--service-node-port-range="+cluster.NodePortRange,
+	)
+}
+
+func (p *Plane) manager(t testing.TB, h *host) {
+	t.Helper()
+	p.run(t, h, manager,
+		"--bind-address="+h.addr, "--leader-elect",
+		"--kubeconfig="+h.kubeconfig, "--authentication-kubeconfig="+h.kubeconfig, "--authorization-kubeconfig="+h.kubeconfig,
+		"--client-ca-file="+h.pki.CACert(), "--requestheader-client-ca-file="+h.pki.FrontProxyCACert(), "--root-ca-file="+h.pki.CACert(),
+		"--cluster-signing-cert-file="+h.pki.CACert(), "--cluster-signing-key-file="+h.pki.CAKey(),
+		"--service-account-private-key-file="+h.pki.SAKey(), "--use-service-account-credentials", "--controllers=*,bootstrapsigner,tokencleaner",
+		"--allocate-node-cidrs", "--cluster-cidr="+cluster.ClusterCIDR, "--service-cluster-ip-range="+cluster.ServiceCIDR,
+		"--node-monitor-grace-period="+silence.String(), fmt.Sprintf("--kube-api-qps=%d", rate), fmt.Sprintf("--kube-api-burst=%d", rate),
+	)
+}
