@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-base/metrics/legacyregistry"
 )
 
@@ -55,6 +56,19 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 		t.Fatalf("only %d resources are served", len(paths))
 	}
 	at := fmt.Sprint(c.store.Revision())
+	defer func() { // a new definition may give other defaults: who has the objects of before has to list again
+		patch := `[{"op":"add","path":"/spec/versions/0/schema/openAPIV3Schema/properties","value":{"new":{"type":"string","default":"yes"}}}]`
+		if err := cs.RESTClient().Patch(types.JSONPatchType).AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/ways.both.example.com").Body([]byte(patch)).Do(ctx).Error(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a watch from before the definition changed is refused", func() error {
+			b, err := cs.RESTClient().Get().AbsPath(paths[0]).Param("watch", "true").Param("timeoutSeconds", "1").Param("resourceVersion", at).DoRaw(ctx)
+			if err == nil && !strings.Contains(string(b), `"code":410`) {
+				err = fmt.Errorf("it has %q", b)
+			}
+			return err
+		})
+	}()
 	for _, path := range paths {
 		for _, accept := range []string{runtime.ContentTypeJSON, runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON} {
 			for _, query := range [][2]string{{"limit", "0"}, {"limit", "2"}, {"labelSelector", "n!=1"}} {

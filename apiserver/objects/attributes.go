@@ -16,9 +16,9 @@ type attributes struct {
 	trigger string // the value of the index's field
 }
 
-// attributes gives those of v. A version that has them can be decoded.
+// attributes gives those of v, unless it is known that it cannot be decoded.
 func (r *Resource) attributes(v *version) (*attributes, error) {
-	if a := v.attributes.Load(); a != nil {
+	if a := v.attributes.Load(); a != nil && !v.unreadable.Load() {
 		return a, nil
 	}
 	f, err := r.decoded(v)

@@ -17,13 +17,13 @@ const decodedForm = "decoded"
 var errPanicked = errors.New("decoding or encoding it ended in a panic")
 
 // decode gives an object that is the caller's own.
-func (r *Resource) decode(v *version) (runtime.Object, error) {
+func (r *Resource) decode(v *version) (o runtime.Object, err error) {
+	defer func() { v.unreadable.Store(err != nil) }()
 	data, _, err := r.c.Transformer.TransformFromStorage(r.ctx, v.kv.Value, value.DefaultContext(v.kv.Key))
 	if err != nil {
 		return nil, fmt.Errorf("decrypt %s of revision %d: %w", v.kv.Key, v.kv.ModRevision, err)
 	}
-	o, err := runtime.Decode(r.c.Codec, data)
-	if err != nil {
+	if o, err = runtime.Decode(r.c.Codec, data); err != nil {
 		return nil, fmt.Errorf("decode %s of revision %d: %w", v.kv.Key, v.kv.ModRevision, err)
 	}
 	return o, storage.APIObjectVersioner{}.UpdateObject(o, uint64(v.rev))
@@ -39,10 +39,10 @@ func (r *Resource) decoded(v *version) (*form, error) {
 	})
 }
 
-// dear says whether decoding may have asked another process, a KMS plugin or a conversion webhook. That is slow, and the
-// other may be away the next time: such an object is kept for as long as it is current.
+// dear says whether decoding needs what may be slow, or gone the next time: a key, a KMS plugin, a conversion webhook. Such
+// an object is kept for as long as it is current, as upstream's cache would.
 func dear(stored []byte, o runtime.Object) bool {
-	if bytes.HasPrefix(stored, []byte("k8s:enc:kms:")) {
+	if bytes.HasPrefix(stored, []byte("k8s:enc:")) {
 		return true
 	}
 	_, custom := o.(runtime.Unstructured)
@@ -67,7 +67,11 @@ func (r *Resource) own(v *version) (runtime.Object, error) {
 	if f != nil {
 		return f.object.DeepCopyObject(), nil
 	}
-	return r.decode(v)
+	o, err := r.decode(v)
+	if err == nil && dear(v.kv.Value, o) {
+		v.hold(&form{name: decodedForm, object: o.DeepCopyObject()}, 0)
+	}
+	return o, err
 }
 
 // forEncoder gives an object whose kind may be set, which is all that an encoder changes.

@@ -50,7 +50,7 @@ func (r *Resource) dropIndex(err error) {
 	r.index = nil
 	for _, watchers := range r.byValue {
 		for w := range watchers {
-			r.end(w, err)
+			r.end(w, unreadable(err))
 		}
 	}
 }

@@ -50,6 +50,9 @@ type Config struct {
 	Attrs storage.AttrFunc
 	// Triggers has the one field, if any, by which many clients select: that of a pod's node.
 	Triggers storage.IndexerFuncs
+	// Since is the revision of the definition of a custom resource. Who has seen its objects before that has to list again,
+	// since defaults and conversion may have changed them.
+	Since int64
 	// Decorated says that the registry changes objects after it has read them, so that it has to be given objects.
 	Decorated bool
 }

@@ -15,6 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/request"
+	kstorage "k8s.io/apiserver/pkg/storage"
+	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 	"k8s.io/kubernetes/pkg/api/legacyscheme"
 	"k8s.io/kubernetes/pkg/apis/core"
 
@@ -149,8 +151,10 @@ func TestAnObjectThatCannotBeReadIsNeverLeftOut(t *testing.T) {
 	pods := r.ours()
 	all, ofNode := watching(t.Context(), t, pods, root, selecting("", "", from)), watching(t.Context(), t, pods, root, selecting("", "spec.nodeName=1", from))
 	r.put("there/broken", []byte("no pod"))
-	expect(t, all, "ERROR 500", ended)
-	expect(t, ofNode, "ERROR 500", ended)
+	expect(t, all, "ERROR 410", ended)
+	expect(t, ofNode, "ERROR 410", ended)
+	// Here a 410 would have an informer ask again at once.
+	expect(t, watching(t.Context(), t, pods, root+"/there", selecting("", "", 0)), "ERROR 500", ended)
 	list := func(key, field string) error {
 		return pods.GetList(t.Context(), key, selecting("", field, 0), &core.PodList{})
 	}
@@ -162,6 +166,39 @@ func TestAnObjectThatCannotBeReadIsNeverLeftOut(t *testing.T) {
 		t.Error(err)
 	}
 	expect(t, watching(t.Context(), t, pods, root, selecting("", "spec.nodeName=1", gone)), fmt.Sprint("ADDED b ", r.putPod("here", "b", "1", nil)))
+}
+
+// TestAnObjectThatCannotBeReadAnyMore: the first answer breaks off, since its head is out; the next ones say why.
+func TestAnObjectThatCannotBeReadAnyMore(t *testing.T) {
+	r := podRig(t)
+	from := r.putPod("here", "a", "", nil)
+	f := podFront(r)
+	expect(t, watching(t.Context(), t, f.storage, root, selecting("", "", 0)), fmt.Sprint("ADDED a ", from))
+	r.codec.broken.Store(true)
+	goruntime.GC()
+	f.ask(t.Context(), "resourceVersion=0", 1, nil)
+	expect(t, watching(t.Context(), t, f.storage, root, selecting("", "", 0)), "ERROR 500", ended)
+	r.remove("here/a")
+	expect(t, watching(t.Context(), t, f.storage, root, selecting("", "", from)), "ERROR 410", ended)
+}
+
+// TestWhatIsEncryptedOutlivesItsKey, until the peer starts again: time for an operator to put the key back.
+func TestWhatIsEncryptedOutlivesItsKey(t *testing.T) {
+	r := podRig(t)
+	const prefix = "k8s:enc:some:v1:key:"
+	r.config.Transformer = storagetesting.NewPrefixTransformer([]byte(prefix), false)
+	r.put("here/a", append([]byte(prefix), must(runtime.Encode(r.codec, &core.Pod{}))...))
+	pods := r.ours()
+	for range 2 {
+		if err := pods.Get(t.Context(), root+"/here/a", kstorage.GetOptions{ResourceVersion: "0"}, &core.Pod{}); err != nil {
+			t.Fatal(err)
+		}
+		r.codec.broken.Store(true)
+		goruntime.GC()
+	}
+	if err := pods.GetList(t.Context(), root, selecting("", "", 0), &core.PodList{}); err != nil {
+		t.Error(err)
+	}
 }
 
 // TestWithoutALeaderOnlyOthersAreSentAway: the caches of this process have no other peer to ask.
@@ -199,7 +236,11 @@ func TestTimeInAWatch(t *testing.T) {
 		for range 100 {
 			r.putPod("here", "busy", "", nil)
 		}
-		time.Sleep(time.Minute - time.Second)
+		time.Sleep(20 * time.Second)
+		for i := range 50 { // amid the state a client has more time
+			expect(t, slow, fmt.Sprintf("ADDED %02d %d", i, i+2))
+		}
+		time.Sleep(39 * time.Second)
 		expect(t, quiet, fmt.Sprint("BOOKMARK  ", r.store.Revision()))
 		expect(t, quiet, fmt.Sprint("BOOKMARK  ", r.apply(putOutside)), ended) // just before its end
 
@@ -213,8 +254,9 @@ func TestTimeInAWatch(t *testing.T) {
 		if n == 0 || n == 100 {
 			t.Errorf("a watch that was not read has %d of 100 events", n)
 		}
-		for i := range 100 { // but nobody is amid the state
-			expect(t, slow, fmt.Sprintf("ADDED %02d %d", i, i+2))
+		for n = 50; len(slow.ResultChan()) > 0; n++ {
+			expect(t, slow, fmt.Sprintf("ADDED %02d %d", n, n+2))
 		}
+		expect(t, slow, ended)
 	})
 }

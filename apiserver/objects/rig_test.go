@@ -43,14 +43,17 @@ type rig struct {
 	list   func() runtime.Object
 }
 
-// counting is a codec that counts what it decodes.
+// counting is a codec that counts what it decodes, and fails when it is told to.
 type counting struct {
 	runtime.Codec
 	decoded atomic.Int64
+	broken  atomic.Bool
 }
 
 func (c *counting) Decode(data []byte, kind *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
-	c.decoded.Add(1)
+	if c.decoded.Add(1); c.broken.Load() {
+		return nil, nil, errors.New("it is broken")
+	}
 	return c.Codec.Decode(data, kind, into)
 }
 

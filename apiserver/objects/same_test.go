@@ -96,15 +96,20 @@ func scopeOf(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema
 
 // ask returns the answer, after so many events if it is a watch.
 func (f front) ask(ctx context.Context, query string, events int, header http.Header) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	f.serve(ctx, w, query, events, header)
+	return w
+}
+
+func (f front) serve(ctx context.Context, w http.ResponseWriter, query string, events int, header http.Header) {
 	info := &request.RequestInfo{IsResourceRequest: true, Verb: "list", APIGroup: f.scope.Kind.Group, APIVersion: f.scope.Kind.Version, Resource: "things"}
 	if events > 0 {
 		info.Verb, query = "watch", "watch=true&timeoutSeconds=60&"+query
 	}
 	r := httptest.NewRequestWithContext(request.WithRequestInfo(ctx, info), http.MethodGet, "/things?"+query, nil)
 	r.Header = header
-	w, both := httptest.NewRecorder(), registry{f.scope.TableConvertor, f.storage, f.rig, events}
+	both := registry{f.scope.TableConvertor, f.storage, f.rig, events}
 	splice.Offer(handlers.ListResource(both, both, f.scope, false, 0)).ServeHTTP(w, r)
-	return w
 }
 
 func accepting(mediaType string) http.Header { return http.Header{"Accept": {mediaType}} }
@@ -274,5 +279,25 @@ func TestSelectorsAreUpstreams(t *testing.T) {
 				expect(t, late, want)
 			}
 		}
+	}
+}
+
+// left is the answer to a client that has gone.
+type left struct{ *httptest.ResponseRecorder }
+
+func (left) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+
+// TestAClientThatLeavesIsNoPanic, which the audit log and the metrics would tell of as one.
+func TestAClientThatLeavesIsNoPanic(t *testing.T) {
+	r := podRig(t)
+	r.putPod("here", "a", "", nil)
+	f := podFront(r)
+	defer func() {
+		if p := recover(); p != nil {
+			t.Error(p)
+		}
+	}()
+	for _, mediaType := range []string{runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR} {
+		f.serve(t.Context(), left{httptest.NewRecorder()}, "", 0, accepting(mediaType))
 	}
 }

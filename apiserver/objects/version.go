@@ -17,6 +17,8 @@ type version struct {
 	rev int64
 	// attributes is nil until the version has been decoded.
 	attributes atomic.Pointer[attributes]
+	// unreadable says that the last try to decode it failed, whatever earlier ones did: a key may have been taken away.
+	unreadable atomic.Bool
 	// asStored is the API version in which decoding and encoding kv's value was seen to change nothing but the resource
 	// version, or nil. size is that of the object then, here so that a list can be measured without a look at its bytes.
 	asStored atomic.Pointer[string]

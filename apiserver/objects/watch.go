@@ -58,18 +58,18 @@ func (r *Resource) begin(ctx context.Context, w *watcher, rev int64, o storage.L
 	if err := r.advance(); err != nil {
 		return err
 	}
-	switch {
+	switch oldest := max(r.oldest, r.c.Since); {
 	case rev == 0:
 		rev = r.rev
-	case rev < r.oldest:
+	case rev < oldest:
 		w.state, w.marksState = nil, false
-		return expired(rev, r.oldest)
+		return expired(rev, oldest)
 	}
 	w.after, w.missed = rev, r.since(rev)
 	if w.value, w.byValue = r.indexed(&w.selector); w.byValue && w.span.recursive {
 		if err := r.buildIndex(); err != nil {
 			w.missed = nil
-			return err
+			return unreadable(err)
 		}
 		enter(r.byValue, w.value, w)
 	} else {
@@ -81,6 +81,11 @@ func (r *Resource) begin(ctx context.Context, w *watcher, rev int64, o storage.L
 
 func expired(rev, oldest int64) error {
 	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d (%d)", rev, oldest))
+}
+
+// unreadable is for a change that cannot be decoded. To watch again from before it would not help; to list may.
+func unreadable(err error) error {
+	return apierrors.NewResourceExpired("list again: " + err.Error())
 }
 
 // dispatch hands c to the watchers whom it may concern. The caller holds mu, here and below.
@@ -117,6 +122,7 @@ func (r *Resource) hand(watchers map[*watcher]struct{}, c *change) {
 		if c.rev > w.after && !w.push(c) {
 			r.meters.terminated.Inc()
 			r.end(w, nil)
+			w.cancel()
 		}
 	}
 }

@@ -15,9 +15,10 @@ import (
 
 const (
 	// A watch is ended when its client has taken no event for stall, or when it is behind by maxBehind changes. The client
-	// goes on from the last event that it has.
-	stall     = 5 * time.Second
-	maxBehind = 1 << 17
+	// goes on from the last event that it has; amid the state it has to begin anew, and so has more time.
+	stall        = 5 * time.Second
+	stallInState = 30 * time.Second
+	maxBehind    = 1 << 17
 	// buffered events let the handler flush once for many.
 	buffered = 16
 	// A bookmark comes each bookmarkEvery, and one lastBookmark before the watch's time is over, as from upstream.
@@ -217,10 +218,15 @@ func (w *watcher) selects(v *version) (bool, error) {
 	return w.r.matches(&w.selector, v)
 }
 
-func (w *watcher) sendChange(c *change, past bool) error {
+func (w *watcher) sendChange(c *change, past bool) (err error) {
 	if c.now == nil && c.before == nil {
 		return w.sendBookmark(c.rev, false)
 	}
+	defer func() {
+		if err != nil && !errors.Is(err, errOver) {
+			err = unreadable(err)
+		}
+	}()
 	is, err := w.selects(c.now)
 	if err != nil {
 		return err
@@ -241,6 +247,11 @@ func (w *watcher) sendChange(c *change, past bool) error {
 			c.gone = &version{kv: c.before.kv, rev: c.rev, passed: true}
 			c.gone.asStored.Store(c.before.asStored.Load()) // without the size: it is in no list
 		})
+		if c.gone.asStored.Load() == nil { // an encoder that fails cannot tell the client
+			if _, err := w.r.decoded(c.gone); err != nil {
+				return err
+			}
+		}
 		return w.sendVersion(watch.Deleted, c.gone, past, false)
 	}
 	return nil
@@ -248,7 +259,7 @@ func (w *watcher) sendChange(c *change, past bool) error {
 
 func (w *watcher) sendVersion(kind watch.EventType, v *version, past, initial bool) error {
 	if !past || !w.r.c.Decorated {
-		return w.send(kind, &eventObject{r: w.r, v: v, initial: initial && w.outside}, past)
+		return w.send(kind, &eventObject{r: w.r, v: v, initial: initial && w.outside}, initial)
 	}
 	// Only what was written long ago is changed by a registry's decorator, so that upstream spares it the live events too.
 	f, err := w.r.decoded(v)
@@ -258,7 +269,7 @@ func (w *watcher) sendVersion(kind watch.EventType, v *version, past, initial bo
 	if w.outside {
 		w.r.keepDecoded(v, f)
 	}
-	return w.send(kind, f.object.DeepCopyObject(), past)
+	return w.send(kind, f.object.DeepCopyObject(), initial)
 }
 
 func (w *watcher) sendBookmark(rev int64, endsState bool) error {
@@ -274,8 +285,7 @@ func (w *watcher) sendBookmark(rev int64, endsState bool) error {
 	return w.send(watch.Bookmark, o, endsState)
 }
 
-// send waits for a client that stalls only if it is patient: who is ended amid the state has to begin anew.
-func (w *watcher) send(kind watch.EventType, o runtime.Object, patient bool) error {
+func (w *watcher) send(kind watch.EventType, o runtime.Object, ofState bool) error {
 	if w.ctx.Err() != nil {
 		return errOver
 	}
@@ -285,16 +295,16 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, patient bool) err
 		return nil
 	default:
 	}
-	var stalled <-chan time.Time
-	if !patient {
-		t := time.NewTimer(stall)
-		defer t.Stop()
-		stalled = t.C
+	patience := stall
+	if ofState {
+		patience = stallInState
 	}
+	stalled := time.NewTimer(patience)
+	defer stalled.Stop()
 	select {
 	case w.out <- e:
 		return nil
-	case <-stalled:
+	case <-stalled.C:
 		w.r.meters.terminated.Inc()
 	case <-w.ctx.Done():
 	}

@@ -68,11 +68,11 @@ func (w *writer) Write(p []byte) (int, error) {
 	gv := schema.GroupVersion{Group: w.info.APIGroup, Version: w.info.APIVersion}
 	out := &counter{w: w.ResponseWriter}
 	err := w.send(out, l, &Format{MediaType: mediaType, Version: gv, APIVersion: gv.String(), Name: mediaType + " " + gv.String()})
+	if out.err != nil {
+		return 0, out.err // the client has left
+	}
 	if err != nil {
-		if out.err == nil {
-			w.abort(err)
-		}
-		panic(http.ErrAbortHandler) // the client has left
+		w.abort(err)
 	}
 	if mediaType == runtime.ContentTypeCBOR {
 		return len(p), nil

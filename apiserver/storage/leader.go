@@ -29,6 +29,7 @@ const (
 type leaderWatch struct {
 	proposer store.Proposer
 	timeout  time.Duration
+	failed   chan struct{} // of capacity one: a probe has failed while run rests
 
 	mu     sync.Mutex
 	probed time.Time
@@ -42,7 +43,7 @@ type leaderWatch struct {
 }
 
 func newLeaderWatch(p store.Proposer, timeout time.Duration) *leaderWatch {
-	l := &leaderWatch{proposer: p, timeout: timeout, lost: make(chan struct{}), found: make(chan struct{})}
+	l := &leaderWatch{proposer: p, timeout: timeout, failed: make(chan struct{}, 1), lost: make(chan struct{}), found: make(chan struct{})}
 	close(l.found)
 	l.led, l.desert = context.WithCancel(context.Background())
 	return l
@@ -58,6 +59,7 @@ func (l *leaderWatch) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-l.failed:
 		case <-time.After(period - time.Since(began)):
 		}
 	}
@@ -110,7 +112,12 @@ func (l *leaderWatch) healthy() error {
 	probed, err := l.probed, l.err
 	l.mu.Unlock()
 	if err == nil && time.Since(probed) > probePeriod {
-		return l.probe(context.Background())
+		if err = l.probe(context.Background()); err != nil {
+			select {
+			case l.failed <- struct{}{}:
+			default:
+			}
+		}
 	}
 	return err
 }

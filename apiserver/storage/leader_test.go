@@ -1,10 +1,14 @@
 package storage
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tripod-cluster/tripod/store"
 )
 
 // TestAWatchWithoutALeaderIsNotRefusedInALoop: upstream begins it anew at once, and would keep the processor from the
@@ -40,5 +44,41 @@ func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
 		if lost := l.await(t.Context(), nil); ended(lost) || time.Since(begin) != 2*time.Second {
 			t.Errorf("with one that comes back: waits %s, lost %t", time.Since(begin), ended(lost))
 		}
+	})
+}
+
+// answering is a proposer that has a leader or not.
+type answering struct {
+	store.Proposer
+	away atomic.Bool
+}
+
+func (a *answering) ReadIndex(context.Context) error {
+	if a.away.Load() {
+		return errors.New("no leader")
+	}
+	return nil
+}
+
+// TestHealthFollowsTheLeaderWithinASecond, both ways, though nobody probes so often at rest. Clients are sent away much later.
+func TestHealthFollowsTheLeaderWithinASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &answering{}
+		l := newLeaderWatch(p, DefaultLeaderTimeout)
+		go l.run(t.Context())
+		after := func(away bool, d time.Duration, healthy, led bool) {
+			t.Helper()
+			synctest.Wait()
+			p.away.Store(away)
+			time.Sleep(d + time.Millisecond)
+			if err, deserted := l.healthy(), l.lately().Err(); (err == nil) != healthy || (deserted == nil) != led {
+				t.Errorf("%v after the leader is away: %t: health %v, clients %v", d, away, err, deserted)
+			}
+		}
+		after(true, time.Second, false, true)
+		after(false, time.Second, true, true)
+		after(true, 30*time.Second, false, true)
+		after(true, 20*time.Second, false, false)
+		after(false, time.Second, true, true)
 	})
 }

@@ -3,9 +3,11 @@ package storage
 import (
 	"context"
 	"fmt"
+	"path"
 	"reflect"
 	"sync"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apiserver/pkg/features"
@@ -64,7 +66,7 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 		}
 		front, err := objects.New(objects.Config{
 			Source: b.Source(), Storage: raw, Prefix: c.Prefix, ResourcePrefix: prefix, Codec: c.Codec, Transformer: transformerOf(c),
-			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource],
+			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource], Since: b.definedAt(c),
 		})
 		if err != nil {
 			destroy()
@@ -80,6 +82,19 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 // decorated are the resources whose registry gives defaults to what it has read. Nothing tells the storage of that: a test
 // compares this with upstream's source.
 var decorated = map[schema.GroupResource]bool{{Resource: "services"}: true, {Resource: "persistentvolumeclaims"}: true}
+
+// definedAt is the revision of a custom resource's definition, and 0 for one that is built in.
+func (b *Backend) definedAt(c *storagebackend.ConfigForResource) int64 {
+	key := path.Join("/", c.Prefix, "apiextensions.k8s.io/customresourcedefinitions", c.GroupResource.String())
+	resp, err := b.store.Range(&pb.RangeRequest{Key: []byte(key)})
+	switch {
+	case err != nil:
+		return b.store.Revision()
+	case len(resp.Kvs) == 0:
+		return 0
+	}
+	return resp.Kvs[0].ModRevision
+}
 
 // Source is what the lists and watches of all resources are answered from.
 func (b *Backend) Source() objects.Source {
