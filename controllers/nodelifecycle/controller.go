@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -40,6 +41,11 @@ type controller struct {
 	mu        sync.Mutex
 	evictedAt map[string]time.Time // zone to when a node of it last got a NoExecute taint
 	allDown   bool
+	zones     map[string]zoneState // as of the last survey
+
+	// A survey walks all nodes, so it is made only after one has changed, and then serves for all that have.
+	surveying sync.Mutex
+	stale     atomic.Bool
 }
 
 // New builds the controller. A node that has been silent for grace counts as
@@ -62,19 +68,20 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
 				Add: func(n *corev1.Node) {
 					c.pulse.node(n)
-					c.surveyed()
+					c.stale.Store(true)
 					q.Add(n.Name)
 				},
 				Update: func(o, n *corev1.Node) {
 					c.pulse.node(n)
-					if readiness(o) != readiness(n) || zoneOf(o) != zoneOf(n) {
-						c.surveyed()
+					if readiness(o) != readiness(n) || reports(o) != reports(n) || zoneOf(o) != zoneOf(n) {
+						c.stale.Store(true)
 					}
 					q.Add(n.Name)
 				},
 				Delete: func(n *corev1.Node) {
 					c.pulse.forget(n.Name)
-					c.surveyed()
+					c.stale.Store(true)
+					q.Add(n.Name)
 				},
 			}),
 			// A renewal changes nothing but the time to look next, and there are
@@ -107,14 +114,19 @@ func (c *controller) podChanged(p *corev1.Pod) {
 // surveyed looks whether all zones are down, and on a change of that has every
 // node reconciled.
 func (c *controller) surveyed() {
+	c.surveying.Lock()
+	defer c.surveying.Unlock()
+	if !c.stale.Swap(false) {
+		return
+	}
 	nodes, err := c.nodes.List(labels.Everything())
 	if err != nil {
 		return
 	}
-	_, allDown := survey(nodes)
+	zones, allDown := survey(nodes)
 	c.mu.Lock()
 	changed := allDown != c.allDown
-	c.allDown = allDown
+	c.zones, c.allDown = zones, allDown
 	c.mu.Unlock()
 	if !changed {
 		return
@@ -131,6 +143,7 @@ func (c *controller) surveyed() {
 }
 
 func (c *controller) reconcile(ctx context.Context, name string) (time.Duration, error) {
+	c.surveyed()
 	node, err := c.nodes.Get(name)
 	if apierrors.IsNotFound(err) {
 		c.pulse.forget(name)
@@ -219,13 +232,8 @@ func nodeRef(n *corev1.Node) *corev1.ObjectReference {
 // taint brings the node's taints in line with its conditions. A positive
 // duration asks to try again, for a NoExecute taint had to wait.
 func (c *controller) taint(ctx context.Context, n *corev1.Node) (time.Duration, error) {
-	all, err := c.nodes.List(labels.Everything())
-	if err != nil {
-		return 0, err
-	}
-	zones, _ := survey(all)
 	c.mu.Lock()
-	suspended := c.allDown
+	zones, suspended := c.zones, c.allDown
 	c.mu.Unlock()
 	var wait time.Duration
 	list, changed, needed := taints(n, func() bool {

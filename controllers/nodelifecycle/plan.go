@@ -188,13 +188,15 @@ func zoneOf(n *corev1.Node) string {
 	return n.Labels[corev1.LabelTopologyRegion] + "/" + n.Labels[corev1.LabelTopologyZone]
 }
 
+func reports(n *corev1.Node) bool { return condition(n.Status.Conditions, corev1.NodeReady) != nil }
+
 // survey counts the nodes by zone, and tells whether no zone has a ready node
 // left though there are nodes. A node that has never reported is not lost, it is
 // just joining, and does not count.
 func survey(nodes []*corev1.Node) (zones map[string]zoneState, allDown bool) {
 	zones = map[string]zoneState{}
 	for _, n := range nodes {
-		if condition(n.Status.Conditions, corev1.NodeReady) == nil {
+		if !reports(n) {
 			continue
 		}
 		z := zones[zoneOf(n)]
