@@ -21,13 +21,14 @@ import (
 type growth struct {
 	nodes       []int
 	pods        int // of a node
+	created     int // of a step's pods, the last ones, go through the API; the others are cloned
 	ofNamespace int // nodes whose pods are in one
 	rest        time.Duration
 }
 
 var (
-	large = growth{nodes: []int{100, 1000, 5000}, pods: 30, ofNamespace: 100, rest: 20 * time.Second}
-	small = growth{nodes: []int{3, 6}, pods: 2, ofNamespace: 3, rest: 100 * time.Millisecond}
+	large = growth{nodes: []int{100, 1000, 5000}, pods: 30, created: 1500, ofNamespace: 100, rest: 20 * time.Second}
+	small = growth{nodes: []int{3, 6}, pods: 2, created: 3, ofNamespace: 3, rest: 100 * time.Millisecond}
 )
 
 // upTo is large, but that it ends with so many nodes.
@@ -45,6 +46,7 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		t.Logf("%s: %.4g %s", all[len(all)-1].Name, value, unit)
 	}
 	conns := connect(t, p, runners)
+	var clone func(ctx context.Context, namespace, name, node string) error
 	for _, n := range g.nodes {
 		first, empty := nodes, held(t, p)
 		nodes = n
@@ -56,26 +58,38 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		for range (nodes - first + g.ofNamespace - 1) / g.ofNamespace {
 			spaces = append(spaces, namespace(t, p))
 		}
-		added := (nodes - first) * g.pods
+		if clone == nil {
+			clone = swarm.Cloner(t)
+		}
+		added, made := (nodes-first)*g.pods, 0
+		// fill makes so many pods, at most ahead of the nodes by so many, and returns when all run.
+		fill := func(pods int, ahead int64, write func(client int, namespace, name, node string) error) {
+			load.Drive(t, runners, load.Limits{Ops: pods}, func() time.Duration { return 0 }, func(i int, call int64) error {
+				number := made + int(call-1)
+				for int64(first*g.pods+number)-swarm.Running.Load() > ahead {
+					time.Sleep(20 * time.Millisecond)
+				}
+				node := number % (nodes - first)
+				return write(i, spaces[node/g.ofNamespace], fmt.Sprintf("p-%06d", number), plane.NodeName(first+node))
+			})
+			made += pods
+			await(t, "pods that run", &swarm.Running, first*g.pods+made)
+		}
+		created := min(g.created, added/2)
+		fill(added-created, 2000, func(_ int, namespace, name, node string) error { return clone(t.Context(), namespace, name, node) })
 		began, spent := time.Now(), p.CPU(t)
-		profiled := p.Profile(t, fmt.Sprintf("fill %d", nodes), 5*time.Second)
-		load.Drive(t, runners, load.Limits{Ops: added}, func() time.Duration { return 0 }, func(i int, call int64) error {
-			node := int(call-1) % (nodes - first)
-			pod := plane.Pod(fmt.Sprintf("p-%06d", call))
-			pod.Spec.NodeName = plane.NodeName(first + node)
+		profiled := p.Profile(t, fmt.Sprintf("fill %d", nodes), 3*time.Second)
+		fill(created, 4*runners, func(i int, namespace, name, node string) error {
+			pod := plane.Pod(name)
+			pod.Spec.NodeName = node
 			body, err := encode(pod, corev1.SchemeGroupVersion)
 			if err != nil {
 				return err
 			}
-			// Nodes that fall behind would leave the store's history more than a cluster has that is filled by controllers.
-			for int64(first*g.pods)+call-swarm.Running.Load() > 4*runners {
-				time.Sleep(10 * time.Millisecond)
-			}
-			return send(context.Background(), conns[i], http.MethodPost, p.Spread(i)+"/api/v1/namespaces/"+spaces[node/g.ofNamespace]+"/pods", body)
+			return send(t.Context(), conns[i], http.MethodPost, p.Spread(i)+"/api/v1/namespaces/"+namespace+"/pods", body)
 		})
-		await(t, "pods that run", &swarm.Running, nodes*g.pods)
-		note("pods created and reported running", "/s", float64(added)/time.Since(began).Seconds())
-		note("processor time of three peers for one of them", "ms", figure.Milliseconds(p.CPU(t)-spent)/float64(added))
+		note("pods created and reported running", "/s", float64(created)/time.Since(began).Seconds())
+		note("processor time of three peers for one of them", "ms", figure.Milliseconds(p.CPU(t)-spent)/float64(created))
 		profiled()
 		await(t, "open watches", &swarm.Open, nodes*plane.WatchesOfNode)
 

@@ -187,27 +187,33 @@ func (h *hollow) renew(ctx context.Context) error {
 	}
 	l := lease(h.name, metav1.NowMicro())
 	l.ResourceVersion = h.lease
-	raw, err := l.Marshal()
+	body, err := envelope("coordination.k8s.io/v1", "Lease", l)
 	if err != nil {
 		return err
 	}
-	body, err := (&runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"}, Raw: raw}).Marshal()
-	if err != nil {
-		return err
-	}
-	return ask(http.MethodPut, append([]byte(magic), body...))
+	return ask(http.MethodPut, body)
 }
 
 const magic = "k8s\x00"
 
+// envelope is an object in protobuf, as the API takes and stores it.
+func envelope(apiVersion, kind string, o interface{ Marshal() ([]byte, error) }) ([]byte, error) {
+	raw, err := o.Marshal()
+	if err != nil {
+		return nil, err
+	}
+	b, err := (&runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: apiVersion, Kind: kind}, Raw: raw}).Marshal()
+	return append([]byte(magic), b...), err
+}
+
 // metadata decodes no more of an object in protobuf, to leave the processors to what is measured.
 func metadata(object []byte) (*metav1.ObjectMeta, error) {
-	var envelope runtime.Unknown
-	if err := envelope.Unmarshal(bytes.TrimPrefix(object, []byte(magic))); err != nil {
+	var outer runtime.Unknown
+	if err := outer.Unmarshal(bytes.TrimPrefix(object, []byte(magic))); err != nil {
 		return nil, err
 	}
 	var o metav1.PartialObjectMetadata
-	return &o.ObjectMeta, o.Unmarshal(envelope.Raw)
+	return &o.ObjectMeta, o.Unmarshal(outer.Raw)
 }
 
 // run reports a pod that it has not seen before.
@@ -221,7 +227,8 @@ func (h *hollow) run(pod *metav1.ObjectMeta) {
 		})
 	}
 	path := "/api/v1/namespaces/" + pod.Namespace + "/pods/" + pod.Name + "/status"
-	for h.write(h.ctx, http.MethodPatch, path, string(types.StrategicMergePatchType), h.status) != nil {
+	_, runs := pod.Annotations[cloned]
+	for !runs && h.write(h.ctx, http.MethodPatch, path, string(types.StrategicMergePatchType), h.status) != nil {
 		if !h.pause(time.Second) {
 			return
 		}

@@ -1,0 +1,61 @@
+package plane
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/apimachinery/pkg/util/uuid"
+)
+
+// cloned is the annotation of a pod that runs from its beginning.
+const cloned = "bench.example/cloned"
+
+// Cloner has a pod run on the swarm's first node, and returns what writes copies of it into the store, by etcd's API. They
+// differ in all that replicas differ in. Peers and nodes take them in as any other pod, at a fifth of the price.
+func (s *Swarm) Cloner(t testing.TB) func(ctx context.Context, namespace, name, node string) error {
+	t.Helper()
+	pods, model := s.plane.Client(t).CoreV1().Pods("default"), Pod("model")
+	model.Spec.NodeName = NodeName(0)
+	_, err := pods.Create(t.Context(), model, metav1.CreateOptions{})
+	must(t, err)
+	Await(t, "a pod to copy", func(ctx context.Context) error {
+		if model, err = pods.Get(ctx, "model", metav1.GetOptions{}); err == nil && model.Status.Phase != corev1.PodRunning {
+			err = fmt.Errorf("it is %s", model.Status.Phase)
+		}
+		return err
+	})
+	s.Running.Add(-1)
+	h := s.plane.hosts[0]
+	conf, err := transport.TLSInfo{CertFile: h.pki.EtcdClient().Cert, KeyFile: h.pki.EtcdClient().Key, TrustedCAFile: h.pki.EtcdCACert()}.ClientConfig()
+	must(t, err)
+	store, err := clientv3.New(clientv3.Config{Endpoints: []string{net.JoinHostPort(h.addr, "2379")}, TLS: conf})
+	must(t, err)
+	t.Cleanup(func() { store.Close() })
+	return func(ctx context.Context, namespace, name, node string) error {
+		pod := model.DeepCopy()
+		pod.Namespace, pod.Name, pod.UID, pod.ResourceVersion, pod.Spec.NodeName = namespace, name, uuid.NewUUID(), "", node
+		pod.Annotations, pod.CreationTimestamp = map[string]string{cloned: ""}, metav1.Now()
+		token := "kube-api-access-" + rand.String(5)
+		pod.Spec.Volumes[0].Name, pod.Spec.Containers[0].VolumeMounts[0].Name = token, token
+		status := &pod.Status
+		status.PodIP = fmt.Sprintf("10.%d.%d.%d", 128+rand.Intn(128), rand.Intn(256), rand.Intn(256))
+		status.PodIPs[0].IP, status.StartTime = status.PodIP, &pod.CreationTimestamp
+		status.ContainerStatuses[0].ContainerID = "containerd://" + rand.String(64)
+		for i := range status.Conditions {
+			status.Conditions[i].LastTransitionTime = pod.CreationTimestamp
+		}
+		value, err := envelope("v1", "Pod", pod)
+		if err == nil {
+			_, err = store.Put(ctx, strings.Join([]string{"/registry/pods", namespace, name}, "/"), string(value))
+		}
+		return err
+	}
+}
