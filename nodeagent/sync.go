@@ -2,7 +2,7 @@ package nodeagent
 
 import (
 	"context"
-	"hash/fnv"
+	"hash/maphash"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -167,10 +167,7 @@ func (a *Agent) list(ctx context.Context) (listing, error) {
 		if !ok {
 			return
 		}
-		h := fnv.New64a()
-		h.Write([]byte(id))
-		h.Write([]byte{byte(state)})
-		sums[r.UID] += h.Sum64()
+		sums[r.UID] += summand(id, state)
 		refs[r.UID] = r
 	}
 	for _, b := range boxes {
@@ -182,6 +179,17 @@ func (a *Agent) list(ctx context.Context) (listing, error) {
 		live[c.Id] = c.State == runtimeapi.ContainerState_CONTAINER_RUNNING
 	}
 	return listing{sums, refs, live}, nil
+}
+
+var sumSeed = maphash.MakeSeed()
+
+// summand is what a sandbox or container adds to its pod's sum. It has to be well mixed: by a hash like FNV, two that change
+// in the same way often cancel each other.
+func summand(id string, state int32) uint64 {
+	return maphash.Comparable(sumSeed, struct {
+		id    string
+		state int32
+	}{id, state})
 }
 
 // orphans ends what no pod of this node owns any more: sandboxes, files and

@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -24,5 +25,17 @@ func TestASlowRuntimeDoesNotStallTheSyncLoop(t *testing.T) {
 	}
 	if listTimeout+longestPause >= stallAfter {
 		t.Errorf("a listing may take %v and the pause %v: the agent counts as stalled after %v", listTimeout, longestPause, stallAfter)
+	}
+}
+
+// TestContainersThatEndTogetherAreNoticed: a pod's worker is woken only when the sum changes.
+func TestContainersThatEndTogetherAreNoticed(t *testing.T) {
+	for i := range 1000 {
+		a, b := fmt.Sprintf("%064x", 2*i), fmt.Sprintf("%064x", 2*i+1)
+		for state := range int32(20) {
+			if summand(a, state)+summand(b, state) == summand(a, state+1)+summand(b, state+1) {
+				t.Fatalf("%s and %s go from state %d to the next unnoticed", a, b, state)
+			}
+		}
 	}
 }
