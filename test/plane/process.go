@@ -33,7 +33,7 @@ type Process struct {
 	debug  string       // URL that metrics and profiles are below; empty: none
 }
 
-// start runs a program on a host, with a /run of its own: controld has its sockets there.
+// start runs a program on a host, with its name and a /run of its own: controld has its sockets there.
 func start(t testing.TB, h *host, p program, args ...string) *Process {
 	t.Helper()
 	log, err := os.CreateTemp(h.dir, p.name+"-*.log")
@@ -42,7 +42,7 @@ func start(t testing.TB, h *host, p program, args ...string) *Process {
 	}
 	defer log.Close()
 	c := &Process{Name: p.name, host: h.name, program: p, args: args, log: log.Name(), exited: make(chan struct{})}
-	line := append([]string{"unshare", "--mount", "sh", "-c", `mount -t tmpfs tmpfs /run && exec "$0" "$@"`, p.path()}, args...)
+	line := append([]string{"unshare", "--mount", "--uts", "sh", "-c", `mount -t tmpfs tmpfs /run && hostname "$0" && exec "$@"`, h.name, p.path()}, args...)
 	if h.network != "" {
 		line = append([]string{"nsenter", "--net=" + h.network}, line...)
 	}
