@@ -23,7 +23,7 @@ stateDir: /small/noded
 taints: ["small=yes:NoSchedule"]
 capacity: {cpu: "2", memory: 512Mi, pid: 600}
 systemReserved: {pid: 100}
-evictionHard: {imagefs.available: 1Gi, imagefs.inodesFree: 1000, nodefs.inodesFree: 1000, pid.available: 150}
+evictionHard: {nodefs.available: 29Mi, imagefs.available: 1Gi, imagefs.inodesFree: 1000, nodefs.inodesFree: 1000, pid.available: 150}
 evictionPressureTransitionPeriod: 2s
 storage: {pools: [{name: default, directory: /var/lib/small-pool}]}
 END
