@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/tripod-cluster/tripod/test/figure"
 	"github.com/tripod-cluster/tripod/test/load"
@@ -66,8 +67,11 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		fill := func(pods int, ahead int64, write func(client int, namespace, name, node string) error) {
 			load.Drive(t, runners, load.Limits{Ops: pods}, func() time.Duration { return 0 }, func(i int, call int64) error {
 				number := made + int(call-1)
-				for int64(first*g.pods+number)-swarm.Running.Load() > ahead {
-					time.Sleep(20 * time.Millisecond)
+				caughtUp := func(context.Context) (bool, error) {
+					return int64(first*g.pods+number)-swarm.Running.Load() <= ahead, nil
+				}
+				if err := wait.PollUntilContextTimeout(t.Context(), 20*time.Millisecond, 10*time.Minute, true, caughtUp); err != nil {
+					return fmt.Errorf("waiting for the nodes to come within %d pods of pod %d: %w", ahead, number, err)
 				}
 				node := number % (nodes - first)
 				return write(i, spaces[node/g.ofNamespace], fmt.Sprintf("p-%06d", number), plane.NodeName(first+node))
