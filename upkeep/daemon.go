@@ -55,6 +55,7 @@ func (a Agent) awaitDaemon(ctx context.Context) error {
 	if why == nil {
 		why = errors.New("it ends again and again")
 	}
-	said, _ := run("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=6", "--unit="+a.Daemon+".service")
-	return fmt.Errorf("%s %s does not serve (%w). Its journal ends:\n%s", a.Daemon, installed(a.Daemon)[a.Daemon], why, tail(said, 6))
+	unit, ended := a.Daemon+".service", a.property("NRestarts") > restarts
+	said, _ := run("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=5000", "--unit="+unit)
+	return fmt.Errorf("%s %s does not serve (%w). From its journal:\n%s", a.Daemon, installed(a.Daemon)[a.Daemon], why, lastWords(said, unit, ended))
 }
