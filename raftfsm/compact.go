@@ -32,7 +32,7 @@ func (n *Node) snapshots() {
 		applied, _ := n.fsm.applied()
 		entries := applied - min(applied, n.snapped.index)
 		bytes := n.logs.written.Load()
-		if entries == 0 || (entries < n.cfg.SnapshotEntries && bytes < max(n.cfg.SnapshotBytes, n.snapped.size)) {
+		if !n.cfg.snapshotDue(entries, bytes, n.snapped.size) {
 			continue
 		}
 		if err := n.snapshotNow(entries, bytes); err != nil {
@@ -43,6 +43,13 @@ func (n *Node) snapshots() {
 			wait = 4 * n.cfg.SnapshotInterval
 		}
 	}
+}
+
+// snapshotDue tells whether so many entries and bytes of log are worth writing a state of that size again. Both limits
+// grow with the state: else the small entries of nodes' Leases would have a large one written all the time.
+func (c *Config) snapshotDue(entries uint64, bytes, size int64) bool {
+	times := max(1, float64(size)/float64(c.SnapshotBytes))
+	return entries > 0 && (float64(entries) >= times*float64(c.SnapshotEntries) || bytes >= max(c.SnapshotBytes, size))
 }
 
 // logBytesSince is about how many bytes of entries follow index in the log. It reads few of them: all are

@@ -79,8 +79,8 @@ type Config struct {
 	LeaseCheckpointInterval time.Duration
 
 	// A snapshot is taken when SnapshotEntries (default 20000) entries or SnapshotBytes
-	// (default 64 MiB, and at least the size of the last snapshot) of log were written since the last one; checked every
-	// SnapshotInterval (default 5 s). About TrailingBytes (default 32 MiB) of log stay behind it
+	// (default 64 MiB) of log were written since the last one; if that was n times SnapshotBytes, n times as many.
+	// It is checked every SnapshotInterval (default 5 s). About TrailingBytes (default 32 MiB) of log stay behind it
 	// for followers that lag.
 	SnapshotEntries  uint64
 	SnapshotBytes    int64

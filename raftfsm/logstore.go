@@ -442,7 +442,25 @@ func (s *logStore) clear() {
 	s.first, s.next, s.bytes = 0, 0, 0
 }
 
+// dropAtOnce is about how many bytes of the log's beginning are removed in one go. Appends wait meanwhile.
+const dropAtOnce = 32 << 20
+
 func (s *logStore) DeleteRange(lo, hi uint64) error {
+	first, firstErr := s.LogStore.FirstIndex()
+	last, lastErr := s.LogStore.LastIndex()
+	if firstErr == nil && lastErr == nil && lo <= first && first <= hi && hi < last {
+		// What goes behind a snapshot is about what was written since the one before.
+		step := (hi-first)/uint64(max(s.written.Load(), 0)/dropAtOnce+1) + 1
+		for lo = first; lo+step <= hi; lo += step {
+			if err := s.deleteRange(lo, lo+step-1); err != nil {
+				return err
+			}
+		}
+	}
+	return s.deleteRange(lo, hi)
+}
+
+func (s *logStore) deleteRange(lo, hi uint64) error {
 	if err := s.settle(hi); err != nil {
 		return err
 	}

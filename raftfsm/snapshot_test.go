@@ -77,6 +77,26 @@ func TestLogIsTruncatedAcrossShortRuns(t *testing.T) {
 	}
 }
 
+// What snapshots write is in proportion to what clients do, whatever the size of the state.
+func TestALargeStateIsWrittenTheMoreSeldom(t *testing.T) {
+	c := Config{SnapshotEntries: 20_000, SnapshotBytes: 64 << 20}
+	const leases = 900_000 // of 5000 nodes in an hour, an entry of 600 bytes each
+	for size, want := range map[int64]int{0: 45, 1 << 20: 45, 64 << 20: 45, 640 << 20: 4, 2 << 30: 1} {
+		taken, since := 0, int64(0)
+		for range leases {
+			if since++; c.snapshotDue(uint64(since), since*600, size) {
+				taken, since = taken+1, 0
+			}
+		}
+		if taken != want {
+			t.Errorf("a state of %d MiB is written %d times an hour, not %d", size>>20, taken, want)
+		}
+	}
+	if c.snapshotDue(0, 1<<30, 0) || !c.snapshotDue(700, 640<<20, 640<<20) {
+		t.Error("a snapshot is due without an entry, or is not when the log is as large as the state")
+	}
+}
+
 type memSink struct {
 	bytes.Buffer
 	cancelled bool

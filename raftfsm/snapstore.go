@@ -17,6 +17,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/tripod-cluster/tripod/internal/steady"
 )
 
 const (
@@ -208,7 +210,7 @@ func (s *snapStore) Create(v raft.SnapshotVersion, index, term uint64, conf raft
 	if err != nil {
 		return nil, err
 	}
-	k.f, k.w = f, bufio.NewWriterSize(io.NewOffsetWriter(f, 0), 256<<10)
+	k.f, k.w = f, bufio.NewWriterSize(steady.Writer(io.NewOffsetWriter(f, 0), f.Sync), 256<<10)
 	return k, nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/steady"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
@@ -82,10 +83,11 @@ func (u *Upload) Append(r io.Reader) error {
 	if err != nil {
 		return err
 	}
+	w := steady.Writer(appender{u, f}, f.Sync)
 	for piece := make([]byte, 256<<10); err == nil; {
 		var n int
 		if n, err = r.Read(piece); n > 0 {
-			if failed := u.write(f, piece[:n]); failed != nil {
+			if _, failed := w.Write(piece[:n]); failed != nil {
 				err = failed
 			}
 		}
@@ -94,6 +96,19 @@ func (u *Upload) Append(r io.Reader) error {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
+}
+
+// appender adds to an upload that has its file open.
+type appender struct {
+	*Upload
+	f *os.File
+}
+
+func (a appender) Write(piece []byte) (int, error) {
+	if err := a.write(a.f, piece); err != nil {
+		return 0, err
+	}
+	return len(piece), nil
 }
 
 func (u *Upload) write(f *os.File, piece []byte) error {
