@@ -47,9 +47,8 @@ func serveComponents(c *genericapiserver.Config, checks map[string]func() error)
 		HubGroupVersion: core.SchemeGroupVersion, MetaGroupVersion: metav1.SchemeGroupVersion,
 	}
 	answer := map[string]http.HandlerFunc{"get": handlers.GetResource(storage, scope), "list": handlers.ListResource(storage, nil, scope, false, 0)}
-	build := c.BuildHandlerChainFunc
-	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
-		return build(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	inside(c, func(api http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			i, ok := request.RequestInfoFrom(r.Context())
 			if ok && i.IsResourceRequest && i.APIGroup == "" && i.Resource == componentStatuses && answer[i.Verb] != nil {
 				warning.AddWarning(r.Context(), "", "v1 ComponentStatus is deprecated in v1.19+")
@@ -57,6 +56,6 @@ func serveComponents(c *genericapiserver.Config, checks map[string]func() error)
 				return
 			}
 			api.ServeHTTP(w, r)
-		}), c)
-	}
+		})
+	})
 }

@@ -3,6 +3,7 @@ package objects
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,7 +14,7 @@ type Budget struct {
 	unused time.Duration
 
 	mu      sync.Mutex
-	spent   int64
+	spent   atomic.Int64 // changed under mu
 	holders map[*version]struct{}
 	due     bool // a sweep will come
 }
@@ -24,27 +25,23 @@ func NewBudget(limit int64, unused time.Duration) *Budget {
 }
 
 // Spent is what the kept forms take, in bytes.
-func (b *Budget) Spent() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.spent
-}
+func (b *Budget) Spent() int64 { return b.spent.Load() }
 
 // overhead is what a kept form takes beside its content.
 const overhead = 256
 
 // keep has v keep f, which takes so many bytes, if there is room.
 func (b *Budget) keep(v *version, f *form, size int) {
-	if f.in == nil {
+	cost := int64(size + overhead)
+	if f.in == nil || b.Spent()+cost > b.limit { // each item of a list beyond the budget comes here, and needs no lock
 		return
 	}
-	cost := int64(size + overhead)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.spent+cost > b.limit || !v.hold(f, cost) {
+	if b.Spent()+cost > b.limit || !v.hold(f, cost) {
 		return
 	}
-	b.spent += cost
+	b.spent.Add(cost)
 	b.holders[v] = struct{}{}
 	if !b.due {
 		b.due = true
@@ -77,7 +74,7 @@ func (b *Budget) release(v *version) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range kept {
-		b.spent -= f.cost
+		b.spent.Add(-f.cost)
 	}
 	delete(b.holders, v)
 }
@@ -93,7 +90,7 @@ func (b *Budget) sweep() {
 				paid = paid || f.cost > 0
 				return false
 			}
-			b.spent -= f.cost
+			b.spent.Add(-f.cost)
 			return true
 		})
 		v.mu.Unlock()

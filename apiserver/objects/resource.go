@@ -50,9 +50,9 @@ type Config struct {
 	Attrs storage.AttrFunc
 	// Triggers has the one field, if any, by which many clients select: that of a pod's node.
 	Triggers storage.IndexerFuncs
-	// Since is the revision of the definition of a custom resource. Who has seen its objects before that has to list again,
-	// since defaults and conversion may have changed them.
-	Since int64
+	// Defined, if it is not nil, tells the revision of a custom resource's definition; 0: there is none. Who has seen its objects
+	// under another one has to list again, since defaults and conversion may have changed them.
+	Defined func() int64
 	// Decorated says that the registry changes objects after it has read them, so that it has to be given objects.
 	Decorated bool
 }
@@ -65,6 +65,7 @@ type Resource struct {
 	root    string // of the store's keys, with a slash at its end
 	field   string // by which the index is; empty: there is none
 	trigger storage.IndexerFunc
+	defined int64 // when this began
 	meters  meters
 	example runtime.Object
 	scheme  *runtime.Scheme // that knows its type, or nil
@@ -123,6 +124,7 @@ func New(c Config) (*Resource, error) {
 		example: c.New(), ready: store.NewReadyList(), done: make(chan struct{}),
 		byKey: map[string]map[*watcher]struct{}{}, byValue: map[string]map[*watcher]struct{}{},
 	}
+	r.defined = r.definition()
 	r.root = r.base + strings.TrimSuffix(c.ResourcePrefix, "/") + "/"
 	for field, trigger := range c.Triggers {
 		r.field, r.trigger = field, trigger
@@ -170,10 +172,21 @@ func (r *Resource) follow() {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.unload()
+			// Upstream serves an old definition for a while yet, so that clients may have revisions from after the new one.
+			if now := r.definition(); now > r.defined {
+				r.endAll(expired(r.defined, now))
+			}
 			r.endAll(nil)
 			return
 		}
 	}
+}
+
+func (r *Resource) definition() int64 {
+	if r.c.Defined == nil {
+		return 0
+	}
+	return r.c.Defined()
 }
 
 var errStopped = errors.New("the resource is no longer served")

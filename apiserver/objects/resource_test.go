@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	goruntime "runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -259,4 +260,20 @@ func TestTimeInAWatch(t *testing.T) {
 		}
 		expect(t, slow, ended)
 	})
+}
+
+func TestWatchesOfAChangedDefinitionListAgainWhateverTheyHaveSeen(t *testing.T) {
+	for then, want := range map[int64][]string{1: {ended}, 0: {ended}, 2: {"ERROR 410", ended}} {
+		r := podRig(t)
+		var defined atomic.Int64
+		defined.Store(1)
+		r.config.Defined = defined.Load
+		pods := r.ours()
+		w := watching(t.Context(), t, pods, root, selecting("", "", r.store.Revision()))
+		defined.Store(then)
+		r.putPod("here", "late", "", nil)
+		expect(t, w, "ADDED late 2")
+		pods.Stop()
+		expect(t, w, want...)
+	}
 }

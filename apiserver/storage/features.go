@@ -13,9 +13,9 @@ import (
 )
 
 // declareFeatures tells upstream, for the whole process, that consistent reads
-// from memory are safe here, by which priority and fairness weighs lists. Upstream finds out in the background by
-// asking each endpoint's version, and a client without endpoints would leave
-// the answer at no.
+// from memory are safe here, by which priority and fairness weighs lists.
+// Upstream finds out in the background by asking each endpoint's version, and
+// a client without endpoints would leave the answer at no.
 var declareFeatures = sync.OnceFunc(func() {
 	c := feature.DefaultFeatureSupportChecker
 	c.CheckClient(context.Background(), inProcess{}, kstorage.RequestWatchProgress)

@@ -66,7 +66,8 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 		}
 		front, err := objects.New(objects.Config{
 			Source: b.Source(), Storage: raw, Prefix: c.Prefix, ResourcePrefix: prefix, Codec: c.Codec, Transformer: transformerOf(c),
-			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource], Since: b.definedAt(c),
+			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource],
+			Defined: func() int64 { return b.definedAt(c) },
 		})
 		if err != nil {
 			destroy()
