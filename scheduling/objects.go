@@ -1,6 +1,7 @@
 package scheduling
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -16,6 +17,7 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	policylisters "k8s.io/client-go/listers/policy/v1"
 	storagelisters "k8s.io/client-go/listers/storage/v1"
+	"k8s.io/client-go/tools/cache"
 	"k8s.io/dynamic-resource-allocation/deviceclass/extendedresourcecache"
 	"k8s.io/klog/v2"
 
@@ -31,7 +33,7 @@ type objects struct {
 	csiNodes     storagelisters.CSINodeLister
 	csiDrivers   storagelisters.CSIDriverLister
 	capacities   storagelisters.CSIStorageCapacityLister
-	attachments  storagelisters.VolumeAttachmentLister
+	attachments  cache.Indexer
 	services     corelisters.ServiceLister
 	controllers  corelisters.ReplicationControllerLister
 	replicaSets  appslisters.ReplicaSetLister
@@ -44,15 +46,25 @@ type objects struct {
 
 var _ plugin.Objects = (*objects)(nil)
 
-func newObjects(f informers.SharedInformerFactory) *objects {
+// byNode is the index of VolumeAttachments.
+const byNode = "tripod-scheduler-node"
+
+func newObjects(f informers.SharedInformerFactory) (*objects, error) {
 	core, st, apps := f.Core().V1(), f.Storage().V1(), f.Apps().V1()
+	attachments := st.VolumeAttachments().Informer()
+	if _, ok := attachments.GetIndexer().GetIndexers()[byNode]; !ok { // else an earlier scheduler has had these caches
+		nodeOf := func(o any) ([]string, error) { return []string{o.(*storagev1.VolumeAttachment).Spec.NodeName}, nil }
+		if err := attachments.AddIndexers(cache.Indexers{byNode: nodeOf}); err != nil {
+			return nil, fmt.Errorf("scheduling: index VolumeAttachments: %w", err)
+		}
+	}
 	return &objects{
 		claims: core.PersistentVolumeClaims().Lister(), volumes: core.PersistentVolumes().Lister(), classes: st.StorageClasses().Lister(),
-		csiNodes: st.CSINodes().Lister(), csiDrivers: st.CSIDrivers().Lister(), capacities: st.CSIStorageCapacities().Lister(), attachments: st.VolumeAttachments().Lister(),
+		csiNodes: st.CSINodes().Lister(), csiDrivers: st.CSIDrivers().Lister(), capacities: st.CSIStorageCapacities().Lister(), attachments: attachments.GetIndexer(),
 		services: core.Services().Lister(), controllers: core.ReplicationControllers().Lister(), replicaSets: apps.ReplicaSets().Lister(), statefulSets: apps.StatefulSets().Lister(),
 		budgets: f.Policy().V1().PodDisruptionBudgets().Lister(), assumed: plugin.NewAssumed(),
 		devices: f.Resource().V1(), extended: extendedresourcecache.NewExtendedResourceCache(klog.Background()),
-	}
+	}, nil
 }
 
 // found is the object, or nil where there is none: a cache has no other error.
@@ -80,8 +92,11 @@ func (o *objects) CSIDriver(name string) *storagev1.CSIDriver { return found(o.c
 func (o *objects) CSICapacities(class string) []*storagev1.CSIStorageCapacity {
 	return slices.DeleteFunc(slices.Clone(listed(o.capacities.List(labels.Everything()))), func(c *storagev1.CSIStorageCapacity) bool { return c.StorageClassName != class })
 }
-func (o *objects) Attachments(node string) []*storagev1.VolumeAttachment {
-	return slices.DeleteFunc(slices.Clone(listed(o.attachments.List(labels.Everything()))), func(a *storagev1.VolumeAttachment) bool { return a.Spec.NodeName != node })
+func (o *objects) Attachments(node string) (all []*storagev1.VolumeAttachment) {
+	for _, a := range listed(o.attachments.ByIndex(byNode, node)) {
+		all = append(all, a.(*storagev1.VolumeAttachment))
+	}
+	return all
 }
 
 func (o *objects) ResourceClaim(namespace, name string) *resourcev1.ResourceClaim {

@@ -72,7 +72,11 @@ func New(cfg Config) (*Scheduler, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.Default()
 	}
-	c, o := cluster.New(), newObjects(cfg.Informers)
+	o, err := newObjects(cfg.Informers)
+	if err != nil {
+		return nil, err
+	}
+	c := cluster.New()
 	s := &Scheduler{
 		cfg: cfg, log: cfg.Log.With("component", "scheduler"), profiles: map[string]*engine.Profile{},
 		cluster: c, objects: o, engine: engine.New(c, o), queue: newQueue(cfg.Profiles.BackoffFirst, cfg.Profiles.BackoffMost, c.NominatedOn), wake: [2]chan struct{}{make(chan struct{}, 1), make(chan struct{}, 1)},
@@ -84,7 +88,6 @@ func New(cfg Config) (*Scheduler, error) {
 	for _, p := range cfg.Profiles.Profiles {
 		s.profiles[p.Name] = p
 	}
-	var err error
 	s.metrics, err = newMetrics(cfg.Registerer, s)
 	return s, err
 }
@@ -101,7 +104,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	}
 	stop, err := s.watch(ctx)
 	defer stop()
-	if err != nil {
+	if err != nil || ctx.Err() != nil {
 		return err
 	}
 	s.log.Info("scheduler runs", "names", slices.Sorted(maps.Keys(s.profiles)))

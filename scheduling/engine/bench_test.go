@@ -65,6 +65,9 @@ func workloads() []workload {
 			s := sizes[(i*7)%len(sizes)]
 			return Pod(fmt.Sprint("p", i), s[0], s[1], OwnedBy(fmt.Sprint("rs", i%40)), Labels(map[string]string{"app": fmt.Sprint(i % 40)}))
 		}},
+		{name: "daemons", pod: func(i int) *corev1.Pod {
+			return Pod(fmt.Sprint("p", i), "100m", "", OwnedBy(fmt.Sprint("ds", i%2)), daemonOn(fmt.Sprint("n", i/2)))
+		}},
 		{name: "preemption", perSecond: 570, full: true, pod: func(i int) *corev1.Pod {
 			prio := int32(100)
 			return Pod(fmt.Sprint("p", i), "9", "1Gi", OwnedBy("high"), func(p *corev1.Pod) { p.Spec.Priority = &prio })

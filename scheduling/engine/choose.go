@@ -198,6 +198,11 @@ func (s *shape) fitting(p *cluster.Pod) ([]*cluster.Node, *Refusal) {
 	if s.refused != nil {
 		return nil, s.refuseAll()
 	}
+	for _, c := range s.local {
+		if n := s.e.Get(c.Only); n != nil && s.judge(n, p) == nil { // else the refusal counts all nodes
+			return []*cluster.Node{n}, nil
+		}
+	}
 	nodes := s.e.Nodes()
 	enough := s.enough(len(nodes))
 	fit := make([]*cluster.Node, 0, min(enough, len(nodes)))

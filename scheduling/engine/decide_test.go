@@ -51,6 +51,13 @@ func spread(skew int32, key, app string) func(*corev1.Pod) {
 	}
 }
 
+func daemonOn(node string) func(*corev1.Pod) {
+	return func(p *corev1.Pod) {
+		p.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
+			NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchFields: []corev1.NodeSelectorRequirement{{Key: metav1.ObjectNameField, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}}}}}}}
+	}
+}
+
 // TestDecide: which nodes a pod may go to, or why there is none.
 func TestDecide(t *testing.T) {
 	app := func(a string) func(*corev1.Pod) { return Labels(map[string]string{"app": a}) }
@@ -79,6 +86,9 @@ func TestDecide(t *testing.T) {
 		}), want: "0/1 nodes are available: 1 Insufficient example.com/gpu."},
 		{name: "node selector", nodes: []*corev1.Node{Node("a", "1", "1Gi"), Node("b", "1", "1Gi", label("disk", "ssd"))},
 			pod: Pod("p", "", "", func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{"disk": "ssd"} }), want: "b"},
+		{name: "a daemon's node", nodes: []*corev1.Node{Node("a", "4", "1Gi"), Node("b", "1", "1Gi")}, pod: Pod("p", "1", "", daemonOn("b")), want: "b"},
+		{name: "a daemon's node is full", nodes: []*corev1.Node{Node("a", "4", "1Gi"), Node("b", "1", "1Gi")}, pod: Pod("p", "2", "", daemonOn("b")),
+			want: "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match Pod's node affinity/selector."},
 		{name: "taints", nodes: []*corev1.Node{Node("a", "1", "1Gi", taint("x", corev1.TaintEffectNoSchedule)), Node("b", "1", "1Gi", taint("x", corev1.TaintEffectNoExecute)), Node("c", "1", "1Gi", taint("x", corev1.TaintEffectPreferNoSchedule))},
 			pod: Pod("p", "", ""), want: "c"},
 		{name: "taints tolerated", nodes: []*corev1.Node{Node("a", "1", "1Gi", taint("x", corev1.TaintEffectNoSchedule)), Node("b", "1", "1Gi", taint("y", corev1.TaintEffectNoSchedule))},

@@ -138,6 +138,8 @@ type Check struct {
 	// Alone says that the verdict holds for this pod at this moment: it is not kept
 	// for others of its shape.
 	Alone bool
+	// Only, if it is not empty, names the one node that Fits does not refuse.
+	Only string
 }
 
 // Filter is a hard constraint.

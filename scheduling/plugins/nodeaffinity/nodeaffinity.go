@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
@@ -46,6 +47,19 @@ func required(a *corev1.NodeAffinity) *corev1.NodeSelector {
 	return a.RequiredDuringSchedulingIgnoredDuringExecution
 }
 
+// named is the one node that a selector names, as that of a DaemonSet's pod does.
+func named(s *corev1.NodeSelector) string {
+	if s == nil || len(s.NodeSelectorTerms) != 1 {
+		return ""
+	}
+	for _, f := range s.NodeSelectorTerms[0].MatchFields {
+		if f.Key == metav1.ObjectNameField && f.Operator == corev1.NodeSelectorOpIn && len(f.Values) == 1 {
+			return f.Values[0]
+		}
+	}
+	return ""
+}
+
 // Prepare concerns pods with a selector or a required affinity.
 func (f Plugin) Prepare(p *cluster.Pod, _ plugin.View) (*plugin.Check, *plugin.Reason) {
 	var own *corev1.NodeAffinity
@@ -63,7 +77,7 @@ func (f Plugin) Prepare(p *cluster.Pod, _ plugin.View) (*plugin.Check, *plugin.R
 		}
 		added = s
 	}
-	return &plugin.Check{Fits: func(n *cluster.Node) *plugin.Reason {
+	return &plugin.Check{Only: named(required(own)), Fits: func(n *cluster.Node) *plugin.Reason {
 		if added != nil && !added.Match(n.Node) {
 			return refusedAdded
 		}

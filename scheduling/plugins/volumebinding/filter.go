@@ -46,8 +46,15 @@ const (
 // needs are the claims of a pod, by what they still need.
 type needs struct {
 	bound   []*corev1.PersistentVolume
-	missing bool                            // a bound claim's volume is not there
-	delayed []*corev1.PersistentVolumeClaim // wait for their first consumer
+	missing bool // a bound claim's volume is not there
+	delayed []waiting
+}
+
+// waiting is a claim that waits for its first consumer, with what there is for it.
+type waiting struct {
+	*corev1.PersistentVolumeClaim
+	volumes    offers[*corev1.PersistentVolume]
+	capacities offers[*storagev1.CSIStorageCapacity]
 }
 
 // read sorts the pod's claims; the text says why the pod cannot be placed at all.
@@ -86,7 +93,7 @@ func read(p *corev1.Pod, o plugin.Objects) (n needs, text string) {
 		if c.Spec.VolumeName != "" || class == nil || class.VolumeBindingMode == nil || *class.VolumeBindingMode != storagev1.VolumeBindingWaitForFirstConsumer {
 			return n, unbound
 		}
-		n.delayed = append(n.delayed, c)
+		n.delayed = append(n.delayed, waiting{c, volumesFor(c, o.Volumes()), capacitiesFor(c, o.CSICapacities(class.Name))})
 	}
 	return n, ""
 }
@@ -133,9 +140,9 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 	}
 	held := o.Held()
 	taken := map[string]*corev1.PersistentVolume{}
-	all := o.Volumes()
 	var out []found
-	for _, c := range n.delayed {
+	for _, w := range n.delayed {
+		c := w.PersistentVolumeClaim
 		key := c.Namespace + "/" + c.Name
 		exclude := map[string]*corev1.PersistentVolume{}
 		for pv := range taken {
@@ -148,7 +155,7 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		}
 		selected := c.Annotations[volume.AnnSelectedNode]
 		if selected == "" {
-			pv, err := volume.FindMatchingVolume(c, all, node.Node, exclude, true, true)
+			pv, err := volume.FindMatchingVolume(c, w.volumes.near(node.Labels), node.Node, exclude, true, true)
 			if err != nil {
 				return nil, plugin.RefuseFinal(name, err.Error())
 			}
@@ -160,7 +167,7 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		} else if selected != node.Name {
 			return nil, noVolume // it is being provisioned for another node
 		}
-		room, r := provisionable(c, node, o)
+		room, r := w.provisionable(node, o)
 		if r != nil {
 			return nil, r
 		}
@@ -171,8 +178,8 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 
 // provisionable says whether a claim can be provisioned on the node, and how much
 // there is, in bytes, where the driver tells.
-func provisionable(c *corev1.PersistentVolumeClaim, node *cluster.Node, o plugin.Objects) (room int64, r *plugin.Reason) {
-	class := o.StorageClass(volume.GetPersistentVolumeClaimClass(c))
+func (w waiting) provisionable(node *cluster.Node, o plugin.Objects) (room int64, r *plugin.Reason) {
+	class := o.StorageClass(volume.GetPersistentVolumeClaimClass(w.PersistentVolumeClaim))
 	if class == nil || class.Provisioner == "" || class.Provisioner == noProvisioner || !allowed(class.AllowedTopologies, node.Labels) {
 		return 0, noVolume
 	}
@@ -180,15 +187,7 @@ func provisionable(c *corev1.PersistentVolumeClaim, node *cluster.Node, o plugin
 	if d == nil || d.Spec.StorageCapacity == nil || !*d.Spec.StorageCapacity {
 		return 0, nil
 	}
-	want := c.Spec.Resources.Requests[corev1.ResourceStorage]
-	for _, k := range o.CSICapacities(class.Name) {
-		size := k.Capacity
-		if k.MaximumVolumeSize != nil {
-			size = k.MaximumVolumeSize
-		}
-		if size == nil || size.Cmp(want) < 0 || k.NodeTopology == nil {
-			continue
-		}
+	for _, k := range w.capacities.near(node.Labels) {
 		if s, err := metav1.LabelSelectorAsSelector(k.NodeTopology); err == nil && s.Matches(labels.Set(node.Labels)) {
 			if k.Capacity == nil {
 				return 0, nil

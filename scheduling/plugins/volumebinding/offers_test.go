@@ -1,0 +1,77 @@
+package volumebinding
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/component-helpers/storage/volume"
+)
+
+func gibibytes(n int) corev1.ResourceList {
+	return corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(fmt.Sprint(n, "Gi"))}
+}
+
+var claim = &corev1.PersistentVolumeClaim{
+	ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "mine"},
+	Spec:       corev1.PersistentVolumeClaimSpec{Resources: corev1.VolumeResourceRequirements{Requests: gibibytes(2)}},
+}
+
+func TestAClaimGetsTheVolumeThatItWouldAmongAll(t *testing.T) {
+	r, matched := rand.New(rand.NewPCG(1, 2)), 0
+	key, value := func() string { return fmt.Sprint("k", r.IntN(3)) }, func() string { return fmt.Sprint(r.IntN(3)) }
+	for range 3000 {
+		var all []*corev1.PersistentVolume
+		for i := range r.IntN(6) {
+			pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i)}}
+			pv.Spec.Capacity, pv.Status.Phase = gibibytes(1+r.IntN(4)), corev1.VolumeAvailable
+			if n := r.IntN(12); n < 2 {
+				pv.Spec.ClaimRef = &corev1.ObjectReference{Namespace: "default", Name: []string{"mine", "other"}[n]}
+			}
+			terms := make([]corev1.NodeSelectorTerm, r.IntN(3))
+			for j := range terms {
+				for range r.IntN(3) {
+					op := []corev1.NodeSelectorOperator{corev1.NodeSelectorOpIn, corev1.NodeSelectorOpNotIn}[r.IntN(2)]
+					terms[j].MatchExpressions = append(terms[j].MatchExpressions, corev1.NodeSelectorRequirement{Key: key(), Operator: op, Values: []string{value(), value()}})
+				}
+			}
+			if len(terms) > 0 {
+				pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: terms}}
+			}
+			all = append(all, pv)
+		}
+		node, offered := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{key(): value(), key(): value()}}}, volumesFor(claim, all)
+		want, _ := volume.FindMatchingVolume(claim, all, node, nil, true, true) // a claim without a selector has no error
+		if got, err := volume.FindMatchingVolume(claim, offered.near(node.Labels), node, nil, true, true); got != want || err != nil {
+			t.Fatalf("on a node with %v it gets %v, not %v: %v", node.Labels, got, want, err)
+		}
+		if want != nil {
+			matched++
+		}
+	}
+	if matched < 1000 {
+		t.Errorf("only %d claims got a volume", matched)
+	}
+}
+
+func TestANodeIsAskedAboutFewCapacitiesAndItsOwnAmongThem(t *testing.T) {
+	of := func(node int) labels.Set { return labels.Set{"a-zone": fmt.Sprint(node % 2), "host": fmt.Sprint(node)} }
+	var all []*storagev1.CSIStorageCapacity
+	for i := range 1000 {
+		all = append(all, &storagev1.CSIStorageCapacity{Capacity: new(gibibytes(1 + i%3)[corev1.ResourceStorage]), NodeTopology: &metav1.LabelSelector{MatchLabels: of(i)}})
+	}
+	everywhere := &storagev1.CSIStorageCapacity{Capacity: all[1].Capacity, NodeTopology: &metav1.LabelSelector{}}
+	offered := capacitiesFor(claim, append(slices.Clone(all), everywhere))
+	for i, own := range all {
+		near := offered.near(of(i))
+		if len(near) > 3 || !slices.Contains(near, everywhere) || slices.Contains(near, own) != (i%3 > 0) {
+			t.Fatalf("node %d with %s is asked about %v", i, own.Capacity, near)
+		}
+	}
+}
