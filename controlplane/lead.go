@@ -98,6 +98,16 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 	if err != nil {
 		return nil //nolint:nilerr // ctx has ended
 	}
+	p.mu.Lock()
+	earlier := p.cachesGone
+	p.mu.Unlock()
+	if earlier != nil { // short terms must not heap them up
+		select {
+		case <-earlier:
+		case <-ctx.Done():
+			return nil
+		}
+	}
 	conf := rest.CopyConfig(api.LoopbackConfig())
 	conf.UserAgent = "controld"
 	client, err := kubernetes.NewForConfig(conf)
@@ -171,7 +181,15 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 	first := <-ended
 	cancel(first)
 	second := <-ended
-	factory.Shutdown()
+	// Caches decide nothing, and those of a large cluster are long in ending while they are filled.
+	gone := make(chan struct{})
+	p.mu.Lock()
+	p.cachesGone = gone
+	p.mu.Unlock()
+	go func() {
+		defer close(gone)
+		factory.Shutdown()
+	}()
 	if first != nil {
 		return first
 	}

@@ -67,6 +67,8 @@ type Peer struct {
 	kube    kubernetes.Interface
 	term    *leadership
 	tells   *applications.Teller
+
+	cachesGone <-chan struct{} // of the last scheduler and controllers; nil: none have run
 }
 
 // Options are what Run needs beside the configuration.

@@ -25,13 +25,16 @@ import (
 func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 	var undo []func()
 	stop = func() {
-		for _, f := range undo {
-			f()
-		}
+		// An informer holds this up while it hands out its first list, which a term's end must not wait for.
+		go func() {
+			for _, f := range undo {
+				f()
+			}
+		}()
 	}
 	var synced []cache.InformerSynced
 	add := func(i cache.SharedIndexInformer, h cache.ResourceEventHandler) error {
-		r, err := i.AddEventHandler(h)
+		r, err := i.AddEventHandler(cache.FilteringResourceEventHandler{FilterFunc: func(any) bool { return ctx.Err() == nil }, Handler: h})
 		if err != nil {
 			return fmt.Errorf("watch: %w", err)
 		}

@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/record"
@@ -28,6 +27,10 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
+	index, err := runtime.NewPodIndex(core.Pods().Informer())
+	if err != nil {
+		return runtime.Controller{}, err
+	}
 	c := &controller{d.Client, core.Pods().Lister(), core.PersistentVolumeClaims().Lister(), d.Recorder}
 	return runtime.Controller{
 		Sources: []runtime.Source{
@@ -42,11 +45,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 			}}),
 			// A claim that is gone is made again, and one in the way has gone.
 			runtime.On(core.PersistentVolumeClaims().Informer(), runtime.Handlers[*corev1.PersistentVolumeClaim]{Delete: func(claim *corev1.PersistentVolumeClaim) {
-				pods, err := c.pods.Pods(claim.Namespace).List(labels.Everything())
-				if err != nil {
-					return
-				}
-				for _, pod := range pods {
+				for _, pod := range index.Naming(claim.Namespace, claim.Name) {
 					for i := range pod.Spec.Volumes {
 						if v := &pod.Spec.Volumes[i]; v.Ephemeral != nil && runtime.EphemeralClaimName(pod, v) == claim.Name {
 							q.Add(pod.Namespace + "/" + pod.Name)

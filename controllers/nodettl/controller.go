@@ -66,21 +66,29 @@ func stepFor(n, step int) int {
 	return step
 }
 
-func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, error) {
+func (c *controller) want() string { return strconv.Itoa(steps[c.step].seconds) }
+
+// round finds the step, and the nodes that lack it. It comes before any node's turn, and after each change of their number.
+func (c *controller) round() error {
 	all, err := c.nodes.List(labels.Everything())
 	if err != nil {
-		return 0, err
+		return err
 	}
 	c.step = stepFor(len(all), c.step)
-	want := strconv.Itoa(steps[c.step].seconds)
-	if key == roundKey {
-		for _, n := range all {
-			if n.Annotations[corev1.ObjectTTLAnnotationKey] != want {
-				c.queue.Add(n.Name)
-			}
+	want := c.want()
+	for _, n := range all {
+		if n.Annotations[corev1.ObjectTTLAnnotationKey] != want {
+			c.queue.Add(n.Name)
 		}
-		return 0, nil
 	}
+	return nil
+}
+
+func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, error) {
+	if key == roundKey {
+		return 0, c.round()
+	}
+	want := c.want()
 	n, err := c.nodes.Get(key)
 	if apierrors.IsNotFound(err) {
 		return 0, nil

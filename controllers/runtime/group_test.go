@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
+	"k8s.io/client-go/tools/cache"
 )
 
 const patience = 60 * time.Second
@@ -277,4 +278,33 @@ func hasLabel(m *dto.Metric, value string) bool {
 		}
 	}
 	return false
+}
+
+// handingOut is an informer in the middle of a long first list: it has not synced, and lets no handler go.
+type handingOut struct {
+	cache.SharedInformer
+	handlers chan cache.ResourceEventHandler
+	over     <-chan struct{}
+}
+
+func (h handingOut) AddEventHandler(handler cache.ResourceEventHandler) (cache.ResourceEventHandlerRegistration, error) {
+	h.handlers <- handler
+	return h.SharedInformer.AddEventHandler(handler)
+}
+
+func (h handingOut) RemoveEventHandler(cache.ResourceEventHandlerRegistration) error {
+	<-h.over
+	return nil
+}
+
+func TestTheEndDoesNotWaitForACacheThatIsBeingFilled(t *testing.T) {
+	informer := handingOut{cache.NewSharedInformer(&cache.ListWatch{}, nil, 0), make(chan cache.ResourceEventHandler, 1), t.Context().Done()}
+	g := run(t, Options{}, map[string]Builder{"a": func(Queue) (Controller, error) {
+		return Controller{Sources: []Source{Each(informer, func(o string) { t.Errorf("after its end a controller hears of %s", o) })}}, nil
+	}})
+	handler := <-informer.handlers
+	if err := g.stop(); err != nil {
+		t.Fatal(err)
+	}
+	handler.OnAdd("the rest of the list", true)
 }

@@ -104,12 +104,15 @@ func (in *instance) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	registrations, err := in.register()
+	registrations, err := in.register(ctx)
 	defer func() {
-		for _, r := range registrations {
-			// Fails only for an informer that never had the handler.
-			_ = r.informer.RemoveEventHandler(r.registration)
-		}
+		// An informer holds this up while it hands out its first list, which a term's end must not wait for.
+		go func() {
+			for _, r := range registrations {
+				// Fails only for an informer that never had the handler.
+				_ = r.informer.RemoveEventHandler(r.registration)
+			}
+		}()
 	}()
 	if err != nil {
 		in.queue.ShutDown()
@@ -162,10 +165,10 @@ type registration struct {
 	registration cache.ResourceEventHandlerRegistration
 }
 
-func (in *instance) register() ([]registration, error) {
+func (in *instance) register(ctx context.Context) ([]registration, error) {
 	var all []registration
 	for _, s := range in.ctl.Sources {
-		r, err := s.informer.AddEventHandler(guarded{in, s.handler})
+		r, err := s.informer.AddEventHandler(guarded{ctx, in, s.handler})
 		if err != nil {
 			return all, fmt.Errorf("controller %s: listen to an informer: %w", in.sup.name, err)
 		}
@@ -175,25 +178,32 @@ func (in *instance) register() ([]registration, error) {
 }
 
 // guarded keeps a panic of an event handler away from the informer, whose
-// goroutine it would end together with the process.
+// goroutine it would end together with the process. When ctx has ended the handler hears no more.
 type guarded struct {
-	in *instance
-	h  cache.ResourceEventHandler
+	ctx context.Context
+	in  *instance
+	h   cache.ResourceEventHandler
 }
 
 func (g guarded) OnAdd(o any, initial bool) {
 	defer g.in.catch("event handler", func(p *PanicError) { g.in.fail(p) })
-	g.h.OnAdd(o, initial)
+	if g.ctx.Err() == nil {
+		g.h.OnAdd(o, initial)
+	}
 }
 
 func (g guarded) OnUpdate(o, n any) {
 	defer g.in.catch("event handler", func(p *PanicError) { g.in.fail(p) })
-	g.h.OnUpdate(o, n)
+	if g.ctx.Err() == nil {
+		g.h.OnUpdate(o, n)
+	}
 }
 
 func (g guarded) OnDelete(o any) {
 	defer g.in.catch("event handler", func(p *PanicError) { g.in.fail(p) })
-	g.h.OnDelete(o)
+	if g.ctx.Err() == nil {
+		g.h.OnDelete(o)
+	}
 }
 
 // waitForCaches returns false when ctx ended or the instance failed first.
