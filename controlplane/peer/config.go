@@ -71,6 +71,9 @@ type Config struct {
 	// this peer serves at once; priority and fairness divides them.
 	MaxRequestsInFlight         int `json:"maxRequestsInFlight,omitempty"`
 	MaxMutatingRequestsInFlight int `json:"maxMutatingRequestsInFlight,omitempty"`
+	// ElectionTimeout is how long a leader may be silent before it is replaced. A host that runs pods beside this peer may be
+	// short of processor time for half a second: raftfsm's own 500 ms were seen to cost elections then.
+	ElectionTimeout Duration `json:"electionTimeout,omitempty"`
 	// NodeMonitorGracePeriod is how long a node may be silent before it counts as
 	// unreachable.
 	NodeMonitorGracePeriod Duration `json:"nodeMonitorGracePeriod,omitempty"`
@@ -129,7 +132,7 @@ func Default() Config {
 		ListenAddress: "0.0.0.0", APIPort: 6443, EtcdPort: 2379, PeerPort: 2380,
 		StateDir: DefaultStateDir, AuditLog: DefaultStateDir + "/audit/audit.log",
 		MaxRequestsInFlight: 400, MaxMutatingRequestsInFlight: 200,
-		NodeMonitorGracePeriod: Duration(40 * time.Second), PodEvictionWait: Duration(5 * time.Minute),
+		ElectionTimeout: Duration(750 * time.Millisecond), NodeMonitorGracePeriod: Duration(40 * time.Second), PodEvictionWait: Duration(5 * time.Minute),
 		SnapshotInterval: Duration(time.Hour), SnapshotKeep: 24, SnapshotDirectory: DefaultStateDir + "/snapshots",
 		SupplyLimit: "100Gi", SupplyKeep: Duration(30 * 24 * time.Hour),
 		LogLevel: "info",
@@ -190,6 +193,9 @@ func (c *Config) validate() error {
 			return fmt.Errorf("%s: port %d is %s already", p.key, p.port, o)
 		}
 		seen[p.port] = p.key
+	}
+	if d := time.Duration(c.ElectionTimeout); d < 750*time.Millisecond || d > 5*time.Second {
+		return fmt.Errorf("electionTimeout: %v is out of range (750ms to 5s)", d)
 	}
 	if d := time.Duration(c.NodeMonitorGracePeriod); d < 2*time.Second || d > time.Hour {
 		return fmt.Errorf("nodeMonitorGracePeriod: %v is out of range (2s to 1h)", d)

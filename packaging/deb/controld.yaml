@@ -68,6 +68,11 @@
 #maxRequestsInFlight: 400
 #maxMutatingRequestsInFlight: 200
 
+# How long the leader may be silent before it is replaced: 750ms to 5s. Raise it where leaders
+# change though no host has failed, as with thousands of nodes on peers of few processors;
+# writes then wait up to three times as long when one does fail. Set it alike on every peer.
+#electionTimeout: 750ms
+
 # How long a node may be silent before it counts as unreachable: 2s to 1h. The
 # leader's value counts, so set it alike on every peer.
 #nodeMonitorGracePeriod: 40s
