@@ -66,9 +66,10 @@ func (k *Keeper) Plan() (Plan, error) {
 	return p, err
 }
 
-func (k *Keeper) read() (p Plan, v records.Version, err error) {
-	v, err = k.Records.Get(planKey, &p)
-	return p.in(k.Cluster.ID()), v, err
+func (k *Keeper) read() (Plan, records.Version, error) {
+	var s stored
+	v, err := k.Records.Get(planKey, &s)
+	return s.plan().in(k.Cluster.ID()), v, err
 }
 
 // Installed is the version of a host's daemon, by its last report.
@@ -107,7 +108,7 @@ func (k *Keeper) change(ctx context.Context, decide func(p Plan, more map[string
 			return p, err
 		}
 		p.Cluster = k.Cluster.ID()
-		values[planKey] = p
+		values[planKey] = p.stored()
 		if err := k.Records.Write(ctx, values, v); !errors.Is(err, records.ErrChanged) {
 			return p, err
 		}
@@ -124,7 +125,7 @@ func (k *Keeper) Begin(ctx context.Context, q Request) (Plan, error) {
 			return was, errors.New("another upgrade is under way: see `controld upgrade status`")
 		}
 		if was.touched() {
-			more[lastKey] = was
+			more[lastKey] = was.stored()
 		}
 		members, _, err := k.members(ctx)
 		if err != nil {
@@ -143,9 +144,9 @@ func (k *Keeper) last(p Plan) (Plan, error) {
 	if p.Open() || p.touched() || p.Back {
 		return p, nil
 	}
-	var last Plan
+	var last stored
 	_, err := k.Records.Get(lastKey, &last)
-	return last, err
+	return last.plan(), err
 }
 
 // Command takes an operator's word: see the function of this name. skip are more nodes to leave as they are.
@@ -230,10 +231,15 @@ func nodeMember(n *v1.Node) Member {
 func (k *Keeper) Lead(ctx context.Context) error {
 	changed := k.Records.Changes(ctx, Dir)
 	var t timing
-	for {
+	for told := ""; ; {
 		var again <-chan time.Time
-		if more, err := k.step(ctx, &t); more || err != nil {
+		more, err := k.step(ctx, &t)
+		if more || err != nil {
 			again = time.After(500 * time.Millisecond)
+		}
+		if err != nil && ctx.Err() == nil && err.Error() != told && !errors.Is(err, records.ErrChanged) {
+			told = err.Error()
+			k.Log.Warn("the upgrade's next step failed, and is tried again", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -273,7 +279,7 @@ func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
 	if !reflect.DeepEqual(next, p) {
 		h, _ := next.Current()
 		k.Log.Info("upgrade", "id", next.ID, "stage", next.Stage, "host", h.Name, "stopped", next.Stopped)
-		values[planKey], values[waitsKey] = next, nil
+		values[planKey], values[waitsKey] = next.stored(), nil
 	} else if !slices.Equal(waits, t.waits) {
 		values[waitsKey], t.waits = waits, waits
 	}

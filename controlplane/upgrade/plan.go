@@ -125,9 +125,14 @@ func (p Plan) orderID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p
 
 // OrderFor is what a host is to do now; nil: nothing.
 func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
-	i := slices.IndexFunc(p.Hosts, func(h Host) bool { return h.Role == role && h.Name == name })
+	is, i := func(h Host) bool { return h.Role == role && h.Name == name }, -1
+	if p.Stage == Look {
+		i = slices.IndexFunc(p.Hosts, is)
+	} else if h, ok := p.Current(); ok && is(h) { // every host asks at each step
+		i = p.At
+	}
 	act, ok := map[Stage]upkeep.Act{Look: upkeep.Look, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
-	if !ok || !p.Runs() || i < 0 || p.skips(p.Hosts[i]) || act != upkeep.Look && i != p.At {
+	if !ok || !p.Runs() || i < 0 || p.skips(p.Hosts[i]) {
 		return nil
 	}
 	o := &upkeep.Order{ID: p.orderID(), Act: act}
@@ -166,6 +171,8 @@ const (
 	settled = 2 * time.Second
 	// passing is how long a look waits for a host that is unwell: a daemon may just be starting again.
 	passing = 20 * time.Second
+	// mostTold is of how many hosts a plan tells what is wrong: it has to fit the store.
+	mostTold = 50
 )
 
 // Next is the plan after a look at the cluster, and what it waits for.
@@ -212,6 +219,9 @@ func Next(p Plan, s Seen) (next Plan, waits []string) {
 	if len(waits) > 0 && s.Waited > patience[p.Stage] {
 		p.Stopped = append([]string{fmt.Sprintf("the stage %q has not ended within %s", p.Stage, patience[p.Stage])}, waits...)
 	}
+	if n := len(p.Stopped); n > mostTold {
+		p.Stopped = append(p.Stopped[:mostTold:mostTold], fmt.Sprintf("and %d more", n-mostTold))
+	}
 	if p.Stopped != nil && p.Then != "" {
 		p = p.heed()
 	}
@@ -227,6 +237,7 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 	stops := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
 	var hosts []Host
 	var notes []string
+	oneWay := 0
 	for _, h := range p.Hosts {
 		switch r, there := s.Reports[h.String()]; {
 		case !there || p.skips(h):
@@ -237,10 +248,19 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 		case r.Failed != "":
 			stops = append(stops, h.String()+": "+r.Failed)
 		case len(r.Before)+len(r.OneWay) > 0:
-			if hosts = append(hosts, Host{h.Role, h.Name, r.Before}); len(r.OneWay) > 0 {
+			if hosts = append(hosts, Host{h.Role, h.Name, r.Before}); len(r.OneWay) == 0 {
+				continue
+			}
+			if oneWay++; oneWay <= mostTold {
 				notes = append(notes, fmt.Sprintf("`back` would not undo this on %s, being new there or without its earlier version in the supply: %s", h, strings.Join(r.OneWay, ", ")))
 			}
 		}
+	}
+	if oneWay > mostTold {
+		notes = append(notes, fmt.Sprintf("`back` would not undo all of it on %d more hosts", oneWay-mostTold))
+	}
+	if len(waits) == 0 {
+		stops = append(stops, Plan{Hosts: hosts}.tooLarge()...)
 	}
 	switch unwell := slices.Concat(s.Peers, s.Nodes); {
 	case len(unwell) > 0 && s.Waited < passing:

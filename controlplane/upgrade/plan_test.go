@@ -1,8 +1,10 @@
 package upgrade
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -202,5 +204,28 @@ apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoi
 			[]policyv1.PodDisruptionBudget{budget("db", 0), budget("web", 1), budget("far", 0)}, func(node string) bool { return node == "a" }))
 	if !slices.EqualFunc(got, []string{"peer b runs", "node d runs", "node e has 10", "olds of g/v1beta1", "pod n/bare", "budget n/db"}, strings.Contains) {
 		t.Errorf("got:\n%s", strings.Join(got, "\n"))
+	}
+}
+
+func TestAPlanForThousandsOfHostsFitsTheStoreOrSaysWhyNot(t *testing.T) {
+	for kinds, want := range map[int]string{20: "", 5000: "differ too much"} {
+		p, reports := Plan{ID: "id", Request: Request{System: true}, Stage: Look}, map[string]upkeep.Report{}
+		for i := range 5000 {
+			h, before := Host{Role: Node, Name: fmt.Sprintf("node-%04d.rack-12.site.example", i)}, upkeep.Versions{}
+			for n := range 60 {
+				before[fmt.Sprint("libsomething", n)] = fmt.Sprint("1:2.3.4-5+deb12u", i%kinds)
+			}
+			p.Hosts = append(p.Hosts, h)
+			reports[h.String()] = upkeep.Report{Installed: upkeep.Versions{}, Order: p.orderID(), Before: before, OneWay: []string{"linux-image-6.1.0-40-amd64"}}
+		}
+		p, _ = Next(p, Seen{Reports: reports})
+		b, err := json.Marshal(p.stored())
+		var back stored
+		if err != nil || len(b) > mostStored || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back.plan(), p) {
+			t.Errorf("with %d kinds of hosts it is stored in %d bytes, or read as another: %v", kinds, len(b), err)
+		}
+		if p.Runs() != (want == "") || !strings.Contains(fmt.Sprint(p.Stopped), want) || p.Runs() && len(p.Hosts[4999].Before) != 60 {
+			t.Errorf("with %d kinds of hosts it is at %s, stopped by %q", kinds, p.Stage, p.Stopped)
+		}
 	}
 }

@@ -1,0 +1,51 @@
+package upgrade
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+// mostStored is the size of a plan in bytes. The store takes 2 MiB in a request, which may have the last plan too.
+const mostStored = 900 << 10
+
+// stored is a Plan in the store. Most hosts change the same packages, so that each list of them is there once.
+type stored struct {
+	Plan
+	Befores []upkeep.Versions `json:"befores,omitempty"`
+	// Of is the place in Befores for each of Hosts.
+	Of []int `json:"of,omitempty"`
+}
+
+func (p Plan) stored() stored {
+	s, places := stored{Plan: p}, map[string]int{}
+	s.Hosts = slices.Clone(p.Hosts)
+	for i, h := range p.Hosts {
+		key := fmt.Sprintf("%q", h.Before)
+		at, ok := places[key]
+		if !ok {
+			at, places[key], s.Befores = len(s.Befores), len(s.Befores), append(s.Befores, h.Before)
+		}
+		s.Hosts[i].Before, s.Of = nil, append(s.Of, at)
+	}
+	return s
+}
+
+func (s stored) plan() Plan {
+	for i, at := range s.Of {
+		if i < len(s.Hosts) && at >= 0 && at < len(s.Befores) {
+			s.Hosts[i].Before = s.Befores[at]
+		}
+	}
+	return s.Plan
+}
+
+// tooLarge says why the store would not take a plan, if so.
+func (p Plan) tooLarge() []string {
+	if b, err := json.Marshal(p.stored()); err == nil && len(b) <= mostStored {
+		return nil
+	}
+	return []string{fmt.Sprintf("the packages of %d hosts differ too much for one upgrade: --skip some of them, and upgrade those next", len(p.Hosts))}
+}
