@@ -56,6 +56,7 @@ func (a Agent) awaitDaemon(ctx context.Context) error {
 		why = errors.New("it ends again and again")
 	}
 	unit, ended := a.Daemon+".service", a.property("NRestarts") > restarts
-	said, _ := run("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=5000", "--unit="+unit)
+	// A crash prints the stacks of all goroutines behind its reason.
+	said, _ := run("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=200000", "--unit="+unit)
 	return fmt.Errorf("%s %s does not serve (%w). From its journal:\n%s", a.Daemon, installed(a.Daemon)[a.Daemon], why, lastWords(said, unit, ended))
 }

@@ -18,6 +18,7 @@ Stopped noded.service - Tripod node.
 		"created by main.main in goroutine 1\n\tcmd/noded/main.go:7 +0x25\n"
 	for reason, more := range map[string]string{
 		"noded: this version cannot start":      "",
+		"  line 3: key \"name\" already set":    "",
 		"panic: assignment to entry in nil map": stack,
 		"SIGILL: illegal instruction":           stack + "\nrax    0x0\nrflags 0x10246\n",
 	} {
