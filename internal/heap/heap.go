@@ -17,13 +17,13 @@ import (
 
 const (
 	// share of what lives that may be garbage, in a large heap; in percent.
-	share = 25
+	share = 10
 	// floor is the garbage that is always allowed, up to as much as what lives.
 	floor = 128 << 20
 )
 
 // Percent returns the GC percent for a heap of which live bytes live and scan bytes
-// are looked through by each collection: garbage is bounded by a quarter of what lives,
+// are looked through by each collection: garbage is bounded by a tenth of what lives,
 // by 128 MiB, or by scan, whichever is most, and never by more than what lives. So a
 // byte that is allocated costs no more than Go's own bound makes it cost at worst.
 func Percent(live, scan uint64) int {
