@@ -2,6 +2,7 @@ package benchapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -39,6 +40,14 @@ func upTo(most int) growth {
 	return g
 }
 
+// patience is what the peers are told for so many nodes. Beyond 1000, two processors for all keep a leader silent for seconds.
+func patience(nodes int) map[string]any {
+	if nodes <= 1000 {
+		return nil
+	}
+	return map[string]any{"electionTimeout": "5s"}
+}
+
 // grow measures each size, and at the last one the restart of a follower and of the leader.
 func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 	swarm, nodes := p.Swarm(t), 0
@@ -50,6 +59,7 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 	var clone func(ctx context.Context, namespace, name, node string) error
 	for _, n := range g.nodes {
 		first, empty := nodes, held(t, p)
+		_, term := p.Reign(t)
 		nodes = n
 		swarm.Grow(t, nodes)
 		await(t, "open watches", &swarm.Open, first*plane.WatchesOfNode+(nodes-first)*(plane.WatchesOfNode-1))
@@ -74,7 +84,9 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 					return fmt.Errorf("waiting for the nodes to come within %d pods of pod %d: %w", ahead, number, err)
 				}
 				node := number % (nodes - first)
-				return write(i, spaces[node/g.ofNamespace], fmt.Sprintf("p-%06d", number), plane.NodeName(first+node))
+				return insist(t.Context(), func() error {
+					return write(i, spaces[node/g.ofNamespace], fmt.Sprintf("p-%06d", number), plane.NodeName(first+node))
+				})
 			})
 			made += pods
 			await(t, "pods that run", &swarm.Running, first*g.pods+made)
@@ -116,6 +128,8 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		}
 		note("list of all pods, protobuf", "ms", figure.Milliseconds(time.Since(began)))
 		note("a pod until it is bound", "ms", figure.Milliseconds(placed(t, p, 0)))
+		_, now := p.Reign(t)
+		note("elections while it grew and rested", "", float64(now-term))
 	}
 	for _, role := range []string{"follower", "leader"} {
 		victim := p.Leader(t)
@@ -147,6 +161,19 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		t.Errorf("%d watches could not go on where they were", n)
 	}
 	return append(all, figure.Load())
+}
+
+// insist repeats a write that fails, as a controller would, for two minutes. That its object exists then is its own doing.
+func insist(ctx context.Context, write func() error) (err error) {
+	repeated := false
+	_ = wait.PollUntilContextTimeout(ctx, time.Second, 2*time.Minute, true, func(context.Context) (bool, error) { // err says more
+		if err = write(); repeated && errors.Is(err, errConflict) {
+			err = nil
+		}
+		repeated = true
+		return err == nil, nil
+	})
+	return err
 }
 
 func await(t *testing.T, what string, count interface{ Load() int64 }, want int) {

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/rand"
@@ -36,7 +37,7 @@ func (s *Swarm) Cloner(t testing.TB) func(ctx context.Context, namespace, name, 
 	h := s.plane.hosts[0]
 	conf, err := transport.TLSInfo{CertFile: h.pki.EtcdClient().Cert, KeyFile: h.pki.EtcdClient().Key, TrustedCAFile: h.pki.EtcdCACert()}.ClientConfig()
 	must(t, err)
-	store, err := clientv3.New(clientv3.Config{Endpoints: []string{net.JoinHostPort(h.addr, "2379")}, TLS: conf})
+	store, err := clientv3.New(clientv3.Config{Endpoints: []string{net.JoinHostPort(h.addr, "2379")}, TLS: conf, Logger: zap.NewNop()})
 	must(t, err)
 	t.Cleanup(func() { store.Close() })
 	return func(ctx context.Context, namespace, name, node string) error {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -18,10 +19,16 @@ import (
 // controllers work.
 func Ours(t testing.TB, peers int) *Plane {
 	t.Helper()
-	return tripod(t, controld, "ours", peers)
+	return OursWith(t, peers, nil)
 }
 
-func tripod(t testing.TB, daemon program, name string, peers int) *Plane {
+// OursWith is Ours with more keys in controld.yaml.
+func OursWith(t testing.TB, peers int, more map[string]any) *Plane {
+	t.Helper()
+	return tripod(t, controld, "ours", peers, more)
+}
+
+func tripod(t testing.TB, daemon program, name string, peers int, more map[string]any) *Plane {
 	t.Helper()
 	p, ids := prepare(t, name, peers)
 	for i, h := range p.hosts {
@@ -31,10 +38,12 @@ func tripod(t testing.TB, daemon program, name string, peers int) *Plane {
 			id.First, id.Phase = false, peer.PhaseJoining
 		}
 		must(t, peer.WriteIdentity(h.dir, id))
-		conf := h.write(t, "controld.yaml", map[string]any{
+		keys := map[string]any{
 			"name": h.name, "listenAddress": h.addr, "advertiseAddress": h.addr, "stateDir": h.dir, "auditLog": "none",
 			"snapshotDirectory": filepath.Join(h.dir, "snapshots"), "nodeMonitorGracePeriod": silence.String(),
-		})
+		}
+		maps.Copy(keys, more)
+		conf := h.write(t, "controld.yaml", keys)
 		h.api = p.run(t, h, daemon, "--config", conf, "run")
 		if i == 0 {
 			p.serves(t, h)
@@ -74,7 +83,14 @@ func (p *Plane) admit(t testing.TB, h *host, id peer.Identity) {
 }
 
 // Leader is the host whose controld leads.
-func (p *Plane) Leader(t testing.TB) (i int) {
+func (p *Plane) Leader(t testing.TB) int {
+	t.Helper()
+	i, _ := p.Reign(t)
+	return i
+}
+
+// Reign is the host whose controld leads, and raft's term, which grows with each election.
+func (p *Plane) Reign(t testing.TB) (i int, term uint64) {
 	t.Helper()
 	admin := peer.NewAdmin(fmt.Sprintf("/proc/%d/root/run/controld/admin.sock", p.API(0).cmd.Process.Pid))
 	Await(t, "a leader", func(ctx context.Context) error {
@@ -82,7 +98,8 @@ func (p *Plane) Leader(t testing.TB) (i int) {
 		if i = slices.IndexFunc(p.hosts, func(h *host) bool { return h.name == s.Leader }); err == nil && i < 0 {
 			err = errors.New("none is known")
 		}
+		term = s.Term
 		return err
 	})
-	return i
+	return i, term
 }

@@ -2,6 +2,7 @@ package plane
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -222,7 +223,7 @@ func (p *Plane) Profile(t testing.TB, name string, d time.Duration, others ...*P
 				{"heap", "/debug/pprof/heap"},
 			} {
 				b, err := c.Get(context.Background(), kind.page)
-				if err == nil {
+				if err = errors.Join(err, os.MkdirAll(profiles, 0o755)); err == nil {
 					err = os.WriteFile(filepath.Join(profiles, name+c.host+"-"+c.Name+"."+kind.name), b, 0o644)
 				}
 				if err != nil {

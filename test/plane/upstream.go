@@ -12,7 +12,7 @@ import (
 func Peer(t testing.TB, peers int) *Plane {
 	t.Helper()
 	if other.file != "" {
-		return tripod(t, other, "peer", peers)
+		return tripod(t, other, "peer", peers, nil)
 	}
 	p, _ := prepare(t, "upstream", peers)
 	var members []string
