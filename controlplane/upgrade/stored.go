@@ -11,6 +11,9 @@ import (
 // mostStored is the size of a plan in bytes. The store takes 2 MiB in a request, which may have the last plan too.
 const mostStored = 900 << 10
 
+// mostPlain is the size up to which a plan is stored as it is, which the builds that know no Befores read too.
+const mostPlain = 128 << 10
+
 // stored is a Plan in the store. Most hosts change the same packages, so that each list of them is there once.
 type stored struct {
 	Plan
@@ -21,6 +24,9 @@ type stored struct {
 
 func (p Plan) stored() stored {
 	s, places := stored{Plan: p}, map[string]int{}
+	if b, err := json.Marshal(p); err == nil && len(b) <= mostPlain {
+		return s
+	}
 	s.Hosts = slices.Clone(p.Hosts)
 	for i, h := range p.Hosts {
 		key := fmt.Sprintf("%q", h.Before)
