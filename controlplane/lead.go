@@ -104,6 +104,8 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 	if earlier != nil { // short terms must not heap them up
 		select {
 		case <-earlier:
+		case <-time.After(time.Minute):
+			p.log.Warn("the caches of an earlier term have not ended, and are left behind: restart controld to free their memory")
 		case <-ctx.Done():
 			return nil
 		}

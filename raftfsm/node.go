@@ -356,7 +356,7 @@ func (n *Node) HandOver(ctx context.Context) error {
 }
 
 func (n *Node) shutdown() {
-	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.ElectionTimeout+time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), min(n.cfg.ElectionTimeout, time.Second)+time.Second) // within what systemd gives a stop
 	if err := n.HandOver(ctx); err != nil {
 		n.log.Warn("stopping without handing the leadership over", "error", err)
 	}

@@ -324,8 +324,10 @@ func (n *Node) startRaft(logs raft.LogStore, stable raft.StableStore) error {
 	rc.LeaderLeaseTimeout = cfg.LeaderLeaseTimeout
 	// It is how long a peer that has come back waits for the log in a cluster without writes, and how often followers are
 	// woken there beside the heartbeats. Of commits nudge.go tells them at once.
-	// It does not grow beyond that of controld's default, by which a follower that is less patient than its leader hears enough.
-	rc.CommitTimeout = min(max(50*time.Millisecond, cfg.HeartbeatTimeout/2), 375*time.Millisecond)
+	rc.CommitTimeout = max(50*time.Millisecond, cfg.HeartbeatTimeout/2)
+	if cfg.HeartbeatTimeout > time.Second { // heartbeats are too few then for a follower that has not been told to be as patient
+		rc.CommitTimeout = 200 * time.Millisecond
+	}
 	if cfg.faults.commitTimeout != 0 {
 		rc.CommitTimeout = cfg.faults.commitTimeout
 	}

@@ -7,23 +7,26 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 // A restore or a recovery in the moment between two leaders would begin a second cluster
 // beside one that lives.
 func TestAClusterIsNotTakenForDeadDuringAnElection(t *testing.T) {
 	for name, c := range map[string]struct {
-		after time.Duration // until a leader is known
-		want  string
+		timeout, after time.Duration // of an election; until a leader is known
+		want           string
 	}{
-		"a leader":                {0, "host2"},
-		"an election":             {5 * time.Second, "host2"},
-		"a majority that is gone": {time.Hour, ""},
+		"a leader":                {750 * time.Millisecond, 0, "host2"},
+		"an election":             {750 * time.Millisecond, 5 * time.Second, "host2"},
+		"one of patient peers":    {5 * time.Second, 25 * time.Second, "host2"},
+		"a majority that is gone": {750 * time.Millisecond, time.Hour, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began, asked := time.Now(), 0
-				got := awaitLeader(t.Context(), io.Discard, func(context.Context) (string, error) {
+				got := awaitLeader(t.Context(), electionTime(peer.Config{ElectionTimeout: peer.Duration(c.timeout)}), io.Discard, func(context.Context) (string, error) {
 					if asked++; asked == 2 {
 						return "", errors.New("context deadline exceeded")
 					}
@@ -35,7 +38,7 @@ func TestAClusterIsNotTakenForDeadDuringAnElection(t *testing.T) {
 				if got != c.want {
 					t.Errorf("leader %q, want %q", got, c.want)
 				}
-				if took := time.Since(began); took > electionTime {
+				if took := time.Since(began); c.want == "" && took != 20*time.Second {
 					t.Errorf("took %v", took)
 				}
 			})

@@ -99,7 +99,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 			return fmt.Errorf("%w, with --vip; if it is the cluster in the snapshot that has it, that lives, and --alone restores beside it for a drill", err)
 		}
 	}
-	led := svc.leader(ctx, o.Out) != ""
+	led := svc.leader(ctx, o.Config, o.Out) != ""
 	o.announce(info, s.Revision(), r, led, say)
 	if !o.Yes {
 		return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
@@ -161,15 +161,17 @@ func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restored, 
 }
 
 // electionTime is how long a cluster that lives may be without a leader, on slow disks too.
-const electionTime = 20 * time.Second
+func electionTime(c peer.Config) time.Duration {
+	return max(20*time.Second, 8*time.Duration(c.ElectionTimeout))
+}
 
 // leader names the leader of the cluster of this host's peer, which can agree to be replaced,
 // or has nothing to recover; empty where controld does not run, or there is none.
-func (s *service) leader(ctx context.Context, out io.Writer) string {
+func (s *service) leader(ctx context.Context, c peer.Config, out io.Writer) string {
 	if !s.active(ctx) {
 		return ""
 	}
-	return awaitLeader(ctx, out, func(ctx context.Context) (string, error) {
+	return awaitLeader(ctx, electionTime(c), out, func(ctx context.Context) (string, error) {
 		st, err := peer.NewAdmin(peer.AdminSocket).Status(ctx)
 		return st.Leader, err
 	})
@@ -177,15 +179,15 @@ func (s *service) leader(ctx context.Context, out io.Writer) string {
 
 // awaitLeader asks until there is a leader, for as long as an election may take: a cluster
 // must not be taken for dead in the moment between two leaders, nor by a peer that is busy.
-func awaitLeader(ctx context.Context, out io.Writer, ask func(context.Context) (string, error)) string {
-	ctx, cancel := context.WithTimeout(ctx, electionTime)
+func awaitLeader(ctx context.Context, within time.Duration, out io.Writer, ask func(context.Context) (string, error)) string {
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for said := false; ; said = true {
 		if l, err := ask(ctx); err == nil && l != "" {
 			return l
 		}
 		if !said {
-			fmt.Fprintf(out, "no leader is known: waiting up to %v for an election\n", electionTime)
+			fmt.Fprintf(out, "no leader is known: waiting up to %v for an election\n", within)
 		}
 		select {
 		case <-ctx.Done():
@@ -228,7 +230,7 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 	}
 	running := svc.active(ctx)
 	if running {
-		if l := svc.leader(ctx, o.Out); l != "" {
+		if l := svc.leader(ctx, o.Config, o.Out); l != "" {
 			return fmt.Errorf("the cluster has a leader, %s: there is nothing to recover; `controld member replace` exchanges a peer that is gone", l)
 		}
 		if err := svc.halt(ctx, o.Out); err != nil {

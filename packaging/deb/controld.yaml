@@ -69,8 +69,9 @@
 #maxMutatingRequestsInFlight: 200
 
 # How long the leader may be silent before it is replaced: 750ms to 5s. Raise it where leaders
-# change though no host has failed, as with thousands of nodes on peers of few processors;
-# writes then wait up to three times as long when one does fail. Set it alike on every peer.
+# change though no host has failed, as with thousands of nodes on peers of few processors.
+# When one does fail, there is no leader for up to five times as long, and writes wait or fail.
+# Set it alike on every peer: a patient leader that is cut off keeps the virtual address that long.
 #electionTimeout: 750ms
 
 # How long a node may be silent before it counts as unreachable: 2s to 1h. The
