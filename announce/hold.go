@@ -106,6 +106,13 @@ func (h *Holder) renew(link netlink.Link) error {
 }
 
 func (h *Holder) release(link netlink.Link) error {
+	put, own, err := Has(link, h.addr)
+	if put && !own {
+		err = reset(h.addr)
+	}
+	if err != nil {
+		h.log.Warn("clients of the virtual address are not told that it leaves, and wait until they notice", "error", err)
+	}
 	had, err := Remove(link, h.addr)
 	if err != nil {
 		h.log.Error("virtual address not released; the kernel drops it when its lifetime ends", "error", err, "lifetime", Lifetime)

@@ -1,0 +1,54 @@
+package announce
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// reset ends this host's TCP connections on addr, also those that no process has accepted yet. Once the address is gone
+// nothing can be sent from it, and a client that only waits for an answer would not learn that none will come.
+func reset(addr netip.Addr) error {
+	var failed error
+	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // a socket of IPv6 may have an address of IPv4
+		all, err := netlink.SocketDiagTCP(family)
+		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) && (family == unix.AF_INET) == addr.Is4() {
+			failed = fmt.Errorf("list connections: %w", err)
+		}
+		for _, s := range all {
+			if !s.ID.Source.Equal(addr.AsSlice()) || s.State == netlink.TCP_LISTEN || s.State == netlink.TCP_TIME_WAIT {
+				continue
+			}
+			req := nl.NewNetlinkRequest(nl.SOCK_DESTROY, unix.NLM_F_ACK)
+			req.AddRawData(naming(s))
+			if _, err := req.Execute(unix.NETLINK_SOCK_DIAG, 0); err != nil && !errors.Is(err, unix.ENOENT) { // or it has just ended
+				failed = fmt.Errorf("reset a connection: %w", err)
+			}
+		}
+	}
+	return failed
+}
+
+// naming is the kernel's inet_diag_req_v2 for one socket. The library has it for IPv4 alone.
+func naming(s *netlink.Socket) []byte {
+	b := binary.NativeEndian.AppendUint32([]byte{s.Family, unix.IPPROTO_TCP, 0, 0}, 1<<s.State)
+	b = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(b, s.ID.SourcePort), s.ID.DestinationPort)
+	for _, ip := range []net.IP{s.ID.Source, s.ID.Destination} {
+		var field [net.IPv6len]byte
+		if s.Family == unix.AF_INET {
+			ip = ip.To4()
+		}
+		copy(field[:], ip)
+		b = append(b, field[:]...)
+	}
+	for _, word := range []uint32{s.ID.Interface, s.ID.Cookie[0], s.ID.Cookie[1]} {
+		b = binary.NativeEndian.AppendUint32(b, word)
+	}
+	return b
+}

@@ -1,0 +1,64 @@
+package announce
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+)
+
+// A client that only waits, for a watch's next event or for a process to accept it, sends nothing that the next holder
+// could refuse.
+func TestClientsAreToldWhenTheAddressLeaves(t *testing.T) {
+	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
+		virtual, own := netip.MustParseAddr(addr), addr[:len(addr)-1]
+		link, err := Interface(virtual)
+		must(t, err)
+		must(t, Put(link, virtual, time.Minute))
+		// Of both families, which Go would not choose where loopback is down.
+		both := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
+			return raw.Control(func(fd uintptr) { must(t, unix.SetsockoptInt(int(fd), unix.SOL_IPV6, unix.IPV6_V6ONLY, 0)) })
+		}}
+		ofAll, err := both.Listen(t.Context(), "tcp6", ":6443")
+		must(t, err)
+		defer ofAll.Close()
+		ofOne, err := net.Listen("tcp", net.JoinHostPort(addr, "6444"))
+		must(t, err)
+		defer ofOne.Close()
+		dial := func(host, port string) net.Conn {
+			must(t, netns.Set(other))
+			c, err := net.DialTimeout("tcp", net.JoinHostPort(host, port), 20*time.Second)
+			must(t, errors.Join(err, netns.Set(self)))
+			t.Cleanup(func() { c.Close() })
+			must(t, c.SetDeadline(time.Now().Add(time.Minute)))
+			return c
+		}
+		accept := func() net.Conn {
+			c, err := ofAll.Accept()
+			must(t, err)
+			t.Cleanup(func() { c.Close() })
+			return c
+		}
+		direct, directEnd := dial(own, "6443"), accept()
+		served, _ := dial(addr, "6443"), accept()
+		waiting := dial(addr, "6444")
+
+		must(t, New(virtual, slog.New(slog.DiscardHandler)).Release())
+		for name, c := range map[string]net.Conn{"that is served": served, "that waits to be accepted": waiting} {
+			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
+				t.Errorf("a client %s: %v", name, err)
+			}
+		}
+		_, err = directEnd.Write([]byte{1})
+		must(t, err)
+		if _, err := direct.Read(make([]byte, 1)); err != nil {
+			t.Errorf("a client of the host's own address: %v", err)
+		}
+	})
+}
