@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"sigs.k8s.io/yaml"
@@ -148,7 +151,7 @@ func LoadConfig(path string) (Config, error) {
 		return c, fmt.Errorf("read configuration: %w", err)
 	}
 	if err := yaml.UnmarshalStrict(b, &c); err != nil {
-		return c, fmt.Errorf("%s: %w", path, err)
+		return c, fmt.Errorf("%s: %s%w", path, atFault(b, err), err)
 	}
 	if err := keysOnce(b, reflect.TypeFor[Config]()); err != nil {
 		return c, fmt.Errorf("%s: %w", path, err)
@@ -157,6 +160,19 @@ func LoadConfig(path string) (Config, error) {
 		return c, fmt.Errorf("%s: %w", path, err)
 	}
 	return c, nil
+}
+
+// atFault names the key whose value has caused err, where that does not.
+func atFault(file []byte, err error) string {
+	var keys map[string]any
+	_ = yaml.Unmarshal(file, &keys) // else no single key is at fault
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		alone, _ := yaml.Marshal(map[string]any{key: keys[key]}) // it was read from YAML
+		if its := yaml.UnmarshalStrict(alone, &Config{}); its != nil && its.Error() == err.Error() && !strings.Contains(err.Error(), key) {
+			return key + ": "
+		}
+	}
+	return ""
 }
 
 var validName = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)

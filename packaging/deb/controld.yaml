@@ -68,10 +68,11 @@
 #maxRequestsInFlight: 400
 #maxMutatingRequestsInFlight: 200
 
-# How long the leader may be silent before it is replaced: 750ms to 5s. Raise it where leaders
+# For how long at least a silent leader is waited for: 750ms to 5s. Raise it where leaders
 # change though no host has failed, as with thousands of nodes on peers of few processors.
 # When one does fail, there is no leader for up to five times as long, and writes wait or fail.
-# Set it alike on every peer: a patient leader that is cut off keeps the virtual address that long.
+# Change it on every peer, one after the other: while they differ, a leader that is cut off
+# may keep the virtual address for some seconds beside the next one.
 #electionTimeout: 750ms
 
 # How long a node may be silent before it counts as unreachable: 2s to 1h. The
