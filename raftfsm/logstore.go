@@ -446,7 +446,7 @@ func (s *logStore) clear() {
 const dropAtOnce = 32 << 20
 
 func (s *logStore) DeleteRange(lo, hi uint64) error {
-	first, firstErr := s.LogStore.FirstIndex()
+	first, firstErr := s.FirstIndex()
 	last, lastErr := s.LogStore.LastIndex()
 	if firstErr == nil && lastErr == nil && lo <= first && first <= hi && hi < last {
 		// What goes behind a snapshot is about what was written since the one before.

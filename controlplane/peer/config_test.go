@@ -122,7 +122,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		"peerPort: 6443":                     "peerPort: port 6443 is apiPort already",
 		"nodeMonitorGracePeriod: 40":         "40 is not a duration (write 40s or 5m)",
 		"electionTimeout: 100ms":             "electionTimeout: 100ms is out of range (750ms to 5s)",
-		"electionTimeout: 5": ": electionTimeout: ",
+		"electionTimeout: 5":                 ": electionTimeout: ",
 		"electionTimeout: 1m":                "electionTimeout: 1m0s is out of range",
 		"nodeMonitorGracePeriod: 1s":         "nodeMonitorGracePeriod: 1s is out of range (2s to 1h)",
 		"nodeMonitorGracePeriod: 2h":         "nodeMonitorGracePeriod: 2h0m0s is out of range",
