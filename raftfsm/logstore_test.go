@@ -403,14 +403,14 @@ func (d *dropping) DeleteRange(lo, hi uint64) error {
 }
 
 func TestALongLogIsDroppedInPartsAndAnEndAtOnce(t *testing.T) {
-	for want, cut := range map[string][2]uint64{"[[1 25] [26 50] [51 75] [76 99]]": {1, 99}, "[[1 100]]": {1, 100}, "[[2 100]]": {2, 100}, "[[1 1]]": {1, 1}} {
+	for want, cut := range map[string][2]uint64{"[[1 33] [34 66] [67 99]]": {1, 99}, "[[1 100]]": {1, 100}, "[[2 100]]": {2, 100}, "[[1 1]]": {1, 1}} {
 		log := &dropping{LogStore: raft.NewInmemStore()}
 		s := newLogStore(log, &diskWatch{calls: map[uint64]diskCall{}, log: quiet(t)}, func(err error) { t.Error(err) })
-		if err := s.StoreLogs(entries(1, 100, 1<<20)); err != nil {
+		if err := s.StoreLogs(entries(1, 100, 1e6)); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.DeleteRange(cut[0], cut[1]); err != nil || fmt.Sprint(log.ranges) != want {
-			t.Errorf("%v of 100 entries of 1 MiB are deleted as %v: %v", cut, log.ranges, err)
+			t.Errorf("%v of 100 entries of 1 MB are deleted as %v: %v", cut, log.ranges, err)
 		}
 	}
 }
