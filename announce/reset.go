@@ -10,6 +10,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
 // reset ends this host's TCP connections on addr, also those that no process has accepted yet. Once the address is gone
@@ -17,8 +19,8 @@ import (
 func reset(addr netip.Addr) error {
 	var failed error
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // a socket of IPv6 may have an address of IPv4
-		all, err := netlink.SocketDiagTCP(family)
-		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) && (family == unix.AF_INET) == addr.Is4() {
+		all, err := rtnetlink.List(func() ([]*netlink.Socket, error) { return netlink.SocketDiagTCP(family) })
+		if err != nil && (family == unix.AF_INET) == addr.Is4() {
 			failed = fmt.Errorf("list connections: %w", err)
 		}
 		for _, s := range all {
