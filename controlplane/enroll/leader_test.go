@@ -38,7 +38,7 @@ func TestAClusterIsNotTakenForDeadDuringAnElection(t *testing.T) {
 				if got != c.want {
 					t.Errorf("leader %q, want %q", got, c.want)
 				}
-				if took := time.Since(began); c.want == "" && took != 20*time.Second {
+				if took := time.Since(began); c.want == "" && took != 20*time.Second || c.want != "" && took != c.after {
 					t.Errorf("took %v", took)
 				}
 			})
