@@ -34,11 +34,11 @@ func (p *Peer) handleUpgrades(mux *http.ServeMux) {
 		if err == nil {
 			plan, err = p.upgrades.Begin(r.Context(), q)
 		}
-		answer(w, plan, err)
+		answer(w, upgrade.Progress{Plan: plan}, err)
 	})
 	mux.HandleFunc("POST /v1/upgrade/{word}", func(w http.ResponseWriter, r *http.Request) {
 		plan, err := p.upgrades.Command(r.Context(), r.PathValue("word"), r.URL.Query()["skip"])
-		answer(w, plan, err)
+		answer(w, upgrade.Progress{Plan: plan}, err)
 	})
 }
 

@@ -27,11 +27,11 @@ func askUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) 
 
 // tellUpgrade begins one, or says a word about one, and watches what comes of it.
 func tellUpgrade(c *cobra.Command, path string, request any) error {
-	var p upgrade.Plan
+	var p upgrade.Progress
 	if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, &p); err != nil {
 		return err
 	}
-	return watchUpgrade(c.Context(), c.OutOrStdout(), upgrade.Progress{Plan: p})
+	return watchUpgrade(c.Context(), c.OutOrStdout(), p)
 }
 
 func upgradeCommand() *cobra.Command {

@@ -269,9 +269,13 @@ func (a *Admin) call(ctx context.Context, method, path string, in, out any) erro
 
 // DecodeAnswer reads a JSON answer into out, or the refusal as an error.
 func DecodeAnswer(resp *http.Response, out any) error {
-	b, err := io.ReadAll(io.LimitReader(resp.Body, 8<<20))
+	const most = 8 << 20
+	b, err := io.ReadAll(io.LimitReader(resp.Body, most+1))
 	if err != nil {
 		return fmt.Errorf("read answer: %w", err)
+	}
+	if len(b) > most {
+		return fmt.Errorf("read answer: it is longer than the %d MiB that a command takes", most>>20)
 	}
 	if resp.StatusCode/100 != 2 {
 		var r Refusal

@@ -57,7 +57,7 @@ type Keeper struct {
 type Progress struct {
 	Plan
 	// Waits is what a plan that runs waits for.
-	Waits []string `json:"waits,omitempty"`
+	Waits []string
 }
 
 // Plan is the last one, as this peer knows it. Without an ID there has been none.
@@ -237,7 +237,9 @@ func (k *Keeper) Lead(ctx context.Context) error {
 		if more || err != nil {
 			again = time.After(500 * time.Millisecond)
 		}
-		if err != nil && ctx.Err() == nil && err.Error() != told && !errors.Is(err, records.ErrChanged) {
+		if err == nil {
+			told = ""
+		} else if ctx.Err() == nil && err.Error() != told && !errors.Is(err, records.ErrChanged) {
 			told = err.Error()
 			k.Log.Warn("the upgrade's next step failed, and is tried again", "err", err)
 		}

@@ -260,7 +260,7 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 		notes = append(notes, fmt.Sprintf("`back` would not undo all of it on %d more hosts", oneWay-mostTold))
 	}
 	if len(waits) == 0 {
-		stops = append(stops, Plan{Hosts: hosts}.tooLarge()...)
+		stops = append(Plan{Hosts: hosts}.tooLarge(), stops...) // of many, only the first are told
 	}
 	switch unwell := slices.Concat(s.Peers, s.Nodes); {
 	case len(unwell) > 0 && s.Waited < passing:

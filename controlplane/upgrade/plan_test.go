@@ -218,7 +218,15 @@ func TestAPlanForThousandsOfHostsFitsTheStoreOrSaysWhyNot(t *testing.T) {
 			p.Hosts = append(p.Hosts, h)
 			reports[h.String()] = upkeep.Report{Installed: upkeep.Versions{}, Order: p.orderID(), Before: before, OneWay: []string{"linux-image-6.1.0-40-amd64"}}
 		}
-		p, _ = Next(p, Seen{Reports: reports})
+		seen := Seen{Reports: reports}
+		if want != "" { // it is told among many other faults too
+			seen.Obstacles = slices.Repeat([]string{"a pod has no owner"}, 2*mostTold)
+		}
+		p, _ = Next(p, seen)
+		asked, got := Progress{p, []string{"a host"}}, Progress{}
+		if b, err := json.Marshal(asked); err != nil || len(b) > mostStored || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, asked) {
+			t.Errorf("with %d kinds of hosts a command is sent %d bytes, or reads another: %v", kinds, len(b), err)
+		}
 		b, err := json.Marshal(p.stored())
 		var back stored
 		if err != nil || len(b) > mostStored || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back.plan(), p) {

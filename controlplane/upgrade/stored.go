@@ -48,6 +48,23 @@ func (s stored) plan() Plan {
 	return s.Plan
 }
 
+// sent is a Progress on its way to a command, which asks five times a second and takes no answer beyond 8 MiB.
+type sent struct {
+	stored
+	Waits []string `json:"waits,omitempty"`
+}
+
+// MarshalJSON has the plan as the store does.
+func (p Progress) MarshalJSON() ([]byte, error) { return json.Marshal(sent{p.stored(), p.Waits}) }
+
+// UnmarshalJSON reads what MarshalJSON wrote.
+func (p *Progress) UnmarshalJSON(b []byte) error {
+	var s sent
+	err := json.Unmarshal(b, &s)
+	*p = Progress{s.plan(), s.Waits}
+	return err
+}
+
 // tooLarge says why the store would not take a plan, if so.
 func (p Plan) tooLarge() []string {
 	if b, err := json.Marshal(p.stored()); err == nil && len(b) <= mostStored {
