@@ -106,17 +106,20 @@ func (h *Holder) renew(link netlink.Link) error {
 }
 
 func (h *Holder) release(link netlink.Link) error {
-	put, own, err := Has(link, h.addr)
+	put, own, failed := Has(link, h.addr)
 	if put && !own {
-		err = reset(h.addr)
-	}
-	if err != nil {
-		h.log.Warn("clients of the virtual address are not told that it leaves, and wait until they notice", "error", err)
+		failed = reset(h.addr)
 	}
 	had, err := Remove(link, h.addr)
 	if err != nil {
 		h.log.Error("virtual address not released; the kernel drops it when its lifetime ends", "error", err, "lifetime", Lifetime)
 		return err
+	}
+	if failed == nil && !own { // those who came again at once, or were there when its lifetime ended
+		failed = reset(h.addr)
+	}
+	if failed != nil {
+		h.log.Warn("clients of the virtual address are not told that it leaves, and wait until they notice", "error", failed)
 	}
 	if had {
 		h.log.Info("virtual address released", "interface", link.Attrs().Name)

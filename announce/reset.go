@@ -15,9 +15,15 @@ import (
 )
 
 // reset ends this host's TCP connections on addr, also those that no process has accepted yet. Once the address is gone
-// nothing can be sent from it, and a client that only waits for an answer would not learn that none will come.
+// only sockets with IP_TRANSPARENT can send from it, and a client that only waits for an answer would not learn that
+// none will come.
 func reset(addr netip.Addr) error {
-	var failed error
+	diag, failed := nl.Subscribe(unix.NETLINK_SOCK_DIAG)
+	if failed != nil {
+		return fmt.Errorf("ask the kernel about connections: %w", failed)
+	}
+	defer diag.Close()
+	through := map[int]*nl.SocketHandle{unix.NETLINK_SOCK_DIAG: {Socket: diag}}
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // a socket of IPv6 may have an address of IPv4
 		all, err := rtnetlink.List(func() ([]*netlink.Socket, error) { return netlink.SocketDiagTCP(family) })
 		if err != nil && (family == unix.AF_INET) == addr.Is4() {
@@ -29,7 +35,11 @@ func reset(addr netip.Addr) error {
 			}
 			req := nl.NewNetlinkRequest(nl.SOCK_DESTROY, unix.NLM_F_ACK)
 			req.AddRawData(naming(s))
-			if _, err := req.Execute(unix.NETLINK_SOCK_DIAG, 0); err != nil && !errors.Is(err, unix.ENOENT) { // or it has just ended
+			req.Sockets = through
+			switch _, err := req.Execute(unix.NETLINK_SOCK_DIAG, 0); {
+			case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EPERM): // it would be so with each
+				return fmt.Errorf("reset a connection, which takes CAP_NET_ADMIN and a kernel with CONFIG_INET_DIAG_DESTROY: %w", err)
+			case err != nil && !errors.Is(err, unix.ENOENT): // or it has just ended
 				failed = fmt.Errorf("reset a connection: %w", err)
 			}
 		}

@@ -62,3 +62,40 @@ func TestClientsAreToldWhenTheAddressLeaves(t *testing.T) {
 		}
 	})
 }
+
+// So is one that was reset, and came again before the address had left.
+func TestClientsAreToldWhenTheAddressHasLeft(t *testing.T) {
+	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
+		virtual := netip.MustParseAddr(addr)
+		link, err := Interface(virtual)
+		must(t, err)
+		must(t, Put(link, virtual, time.Minute))
+		transparent := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
+			return raw.Control(func(fd uintptr) { must(t, unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_TRANSPARENT, 1)) })
+		}}
+		l, err := transparent.Listen(t.Context(), "tcp", net.JoinHostPort(addr, "6443"))
+		must(t, err)
+		defer l.Close()
+		var clients []net.Conn
+		for range 200 {
+			must(t, netns.Set(other))
+			c, err := net.DialTimeout("tcp", l.Addr().String(), 20*time.Second)
+			must(t, errors.Join(err, netns.Set(self)))
+			t.Cleanup(func() { c.Close() })
+			must(t, c.SetDeadline(time.Now().Add(10*time.Second))) // before its first keepalive
+			clients = append(clients, c)
+		}
+		served, err := l.Accept()
+		must(t, err)
+		defer served.Close()
+		_, err = Remove(link, virtual)
+		must(t, err)
+
+		must(t, New(virtual, slog.New(slog.DiscardHandler)).Release())
+		for i, c := range clients {
+			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
+				t.Fatalf("client %d: %v", i, err)
+			}
+		}
+	})
+}

@@ -19,7 +19,20 @@ import (
 // of this address and port, and closed if not. Another socket of the same user may
 // listen on the port of all addresses, if it has SO_REUSEPORT too; the kernel
 // prefers this one for its address.
+//
+// Its connections can be reset when the address has gone, if this process may hold one at all.
 func Listen(addr netip.AddrPort, inherited *os.File) (net.Listener, error) {
+	l, err := open(addr, inherited)
+	if s, ok := l.(syscall.Conn); ok {
+		if raw, err := s.SyscallConn(); err == nil {
+			// One flag for both families. It is refused without CAP_NET_ADMIN, of which the holder tells.
+			_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_TRANSPARENT, 1) })
+		}
+	}
+	return l, err
+}
+
+func open(addr netip.AddrPort, inherited *os.File) (net.Listener, error) {
 	if inherited != nil {
 		l, err := net.FileListener(inherited)
 		inherited.Close()

@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // The port on the virtual address is open where the address is not, beside that of all addresses, and stays so while
@@ -48,6 +50,14 @@ func TestPortOfTheVirtualAddressOutlivesItsProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+	raw, err := s.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	transparent := 0
+	if cerr := raw.Control(func(fd uintptr) { transparent, err = unix.GetsockoptInt(int(fd), unix.SOL_IP, unix.IP_TRANSPARENT) }); cerr != nil || err != nil || transparent != 1 {
+		t.Errorf("the connection could not be reset once its address is gone: %v, %v", cerr, err)
+	}
 	fmt.Fprintln(s, "served")
 	if got, err := bufio.NewReader(c).ReadString('\n'); err != nil || got != "served\n" {
 		t.Errorf("got %q, %v", got, err)
