@@ -44,6 +44,9 @@ func (c S3Config) Validate() error {
 	u, err := url.Parse(c.Endpoint)
 	switch {
 	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil:
+		if strings.ContainsAny(c.Endpoint, "@?") { // not quoted: a key may be in it
+			return errors.New("endpoint: it has more than https://HOST:PORT; keys go into accessKeyFile and secretKeyFile")
+		}
 		return fmt.Errorf("endpoint: %q is not of the form https://HOST or https://HOST:PORT", c.Endpoint)
 	case c.Bucket == "":
 		return errors.New("bucket: none is given")

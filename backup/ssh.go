@@ -48,7 +48,8 @@ func (c SSHConfig) Validate() error {
 		return fmt.Errorf("directory: %q is not an absolute path", c.Directory)
 	}
 	if _, _, _, _, err := ssh.ParseAuthorizedKey([]byte(c.HostKey)); err != nil {
-		return fmt.Errorf("hostKey: %q is not a public key such as `ssh-keyscan -t ed25519 HOST` prints behind the host's name", c.HostKey)
+		// Not quoted: it may be a private one.
+		return errors.New("hostKey: it is not a public key such as `ssh-keyscan -t ed25519 HOST` prints behind the host's name")
 	}
 	return absolute(map[string]string{"keyFile": c.KeyFile}, nil)
 }

@@ -152,6 +152,19 @@ func TestMistakesAreNamed(t *testing.T) {
 	}
 }
 
+func TestASecretInTheWrongPlaceIsNotRepeated(t *testing.T) {
+	for text, key := range map[string]string{
+		`snapshotS3: {bucket: b, endpoint: "https://id:hush@s3.example"}`:                "endpoint",
+		`snapshotS3: {bucket: b, endpoint: "https://id:hush/more@s3.example"}`:           "endpoint",
+		`snapshotS3: {bucket: b, endpoint: "https://s3.example/b?X-Amz-Signature=hush"}`: "endpoint",
+		`snapshotSSH: {address: h, user: u, directory: /d, hostKey: "PRIVATE KEY hush"}`: "hostKey",
+	} {
+		if _, err := load(t, text); err == nil || !strings.Contains(err.Error(), key) || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
 // TestClusterNetworksAreChecked: what `controld init` is told must not contradict itself.
 func TestClusterNetworksAreChecked(t *testing.T) {
 	host := netip.MustParseAddr("192.0.2.7")
