@@ -256,6 +256,13 @@ func (r *reader) index(ctx context.Context, who leader) (uint64, error) {
 	// A leader that hangs must not hold up the reads for the whole timeout.
 	ctx, cancel := context.WithTimeout(ctx, 4*r.n.cfg.HeartbeatTimeout)
 	defer cancel()
+	go func() { // with patient peers that is longer than a read lasts
+		select {
+		case <-who.changed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	b, err := r.n.rpc.call(ctx, who.id, classControl, rpcReadIndex, nil)
 	if err != nil {
 		return 0, err

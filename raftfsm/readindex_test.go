@@ -118,6 +118,27 @@ func TestDeposedLeaderServesNoRead(t *testing.T) {
 	}
 }
 
+func TestAReadLeavesASilentLeaderWhenAnotherIsKnown(t *testing.T) {
+	g := &gate{}
+	c := newCluster(t, 3, func(c *Config) {
+		inner := c.faults.conn
+		c.faults.conn = func(nc net.Conn, peer PeerID) net.Conn { return &heldConn{inner(nc, peer), g} }
+	})
+	old, asker := c.leader(), c.peers[0]
+	if asker == old {
+		asker = c.peers[1]
+	}
+	if err := asker.ReadIndex(c.ctx()); err != nil {
+		t.Fatal(err)
+	}
+	defer g.close()()
+	changed := make(chan struct{})
+	close(changed)
+	if _, err := (&reader{n: asker.Node}).index(c.ctx(), leader{id: old.id, changed: changed}); !errors.Is(err, context.Canceled) {
+		t.Errorf("the question to the former leader ended with %v", err)
+	}
+}
+
 // log0 is the log that the rig's faults put under the peer.
 func (p *peer) log0(t testing.TB) *stallLog {
 	t.Helper()
