@@ -22,7 +22,7 @@ func (p *Peer) handleUpgrades(mux *http.ServeMux) {
 		defer cancel()
 		_ = p.node.ReadIndex(ctx) // without a majority, what this peer knows
 		progress, err := p.upgrades.Progress(r.URL.Query().Get("id"))
-		answer(w, progress, err)
+		answer(w, upgrade.Sent(progress), err)
 	})
 	mux.HandleFunc("POST /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
 		var q upgrade.Request
@@ -34,11 +34,11 @@ func (p *Peer) handleUpgrades(mux *http.ServeMux) {
 		if err == nil {
 			plan, err = p.upgrades.Begin(r.Context(), q)
 		}
-		answer(w, upgrade.Progress{Plan: plan}, err)
+		answer(w, upgrade.Sent{Plan: plan}, err)
 	})
 	mux.HandleFunc("POST /v1/upgrade/{word}", func(w http.ResponseWriter, r *http.Request) {
 		plan, err := p.upgrades.Command(r.Context(), r.PathValue("word"), r.URL.Query()["skip"])
-		answer(w, upgrade.Progress{Plan: plan}, err)
+		answer(w, upgrade.Sent{Plan: plan}, err)
 	})
 }
 

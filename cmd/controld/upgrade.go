@@ -21,14 +21,14 @@ import (
 )
 
 func askUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) {
-	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, &p)
+	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, (*upgrade.Sent)(&p))
 	return p, err
 }
 
 // tellUpgrade begins one, or says a word about one, and watches what comes of it.
 func tellUpgrade(c *cobra.Command, path string, request any) error {
 	var p upgrade.Progress
-	if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, &p); err != nil {
+	if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, (*upgrade.Sent)(&p)); err != nil {
 		return err
 	}
 	return watchUpgrade(c.Context(), c.OutOrStdout(), p)

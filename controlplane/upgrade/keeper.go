@@ -57,7 +57,7 @@ type Keeper struct {
 type Progress struct {
 	Plan
 	// Waits is what a plan that runs waits for.
-	Waits []string
+	Waits []string `json:"waits,omitempty"`
 }
 
 // Plan is the last one, as this peer knows it. Without an ID there has been none.

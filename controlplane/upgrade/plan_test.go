@@ -223,9 +223,12 @@ func TestAPlanForThousandsOfHostsFitsTheStoreOrSaysWhyNot(t *testing.T) {
 			seen.Obstacles = slices.Repeat([]string{"a pod has no owner"}, 2*mostTold)
 		}
 		p, _ = Next(p, seen)
-		asked, got := Progress{p, []string{"a host"}}, Progress{}
+		asked, got := Sent{p, []string{"a host"}}, Sent{}
 		if b, err := json.Marshal(asked); err != nil || len(b) > mostStored || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, asked) {
 			t.Errorf("with %d kinds of hosts a command is sent %d bytes, or reads another: %v", kinds, len(b), err)
+		}
+		if b, err := json.Marshal(Progress(got)); err != nil || strings.Contains(string(b), `"befores"`) {
+			t.Errorf("with %d kinds of hosts a command prints it as it is stored: %v", kinds, err)
 		}
 		b, err := json.Marshal(p.stored())
 		var back stored

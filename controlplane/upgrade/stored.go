@@ -48,20 +48,22 @@ func (s stored) plan() Plan {
 	return s.Plan
 }
 
-// sent is a Progress on its way to a command, which asks five times a second and takes no answer beyond 8 MiB.
-type sent struct {
+// Sent is a Progress on its way to a command, which asks five times a second and takes no answer beyond 8 MiB.
+type Sent Progress
+
+type onTheWay struct {
 	stored
 	Waits []string `json:"waits,omitempty"`
 }
 
 // MarshalJSON has the plan as the store does.
-func (p Progress) MarshalJSON() ([]byte, error) { return json.Marshal(sent{p.stored(), p.Waits}) }
+func (p Sent) MarshalJSON() ([]byte, error) { return json.Marshal(onTheWay{p.stored(), p.Waits}) }
 
 // UnmarshalJSON reads what MarshalJSON wrote.
-func (p *Progress) UnmarshalJSON(b []byte) error {
-	var s sent
+func (p *Sent) UnmarshalJSON(b []byte) error {
+	var s onTheWay
 	err := json.Unmarshal(b, &s)
-	*p = Progress{s.plan(), s.Waits}
+	*p = Sent{s.plan(), s.Waits}
 	return err
 }
 
