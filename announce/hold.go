@@ -2,6 +2,7 @@ package announce
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -115,8 +116,8 @@ func (h *Holder) release(link netlink.Link) error {
 		h.log.Error("virtual address not released; the kernel drops it when its lifetime ends", "error", err, "lifetime", Lifetime)
 		return err
 	}
-	if failed == nil && !own { // those who came again at once, or were there when its lifetime ended
-		failed = reset(h.addr)
+	if !own { // those who came again at once, or were there when its lifetime ended
+		failed = errors.Join(failed, resetIfGone(h.addr))
 	}
 	if failed != nil {
 		h.log.Warn("clients of the virtual address are not told that it leaves, and wait until they notice", "error", failed)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -37,14 +38,26 @@ func reset(addr netip.Addr) error {
 			req.AddRawData(naming(s))
 			req.Sockets = through
 			switch _, err := req.Execute(unix.NETLINK_SOCK_DIAG, 0); {
-			case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EPERM): // it would be so with each
-				return fmt.Errorf("reset a connection, which takes CAP_NET_ADMIN and a kernel with CONFIG_INET_DIAG_DESTROY: %w", err)
+			case errors.Is(err, unix.EOPNOTSUPP): // older kernels say so too of one that is nearly over
+				failed = fmt.Errorf("reset a connection, which takes a kernel with CONFIG_INET_DIAG_DESTROY: %w", err)
 			case err != nil && !errors.Is(err, unix.ENOENT): // or it has just ended
 				failed = fmt.Errorf("reset a connection: %w", err)
 			}
 		}
 	}
 	return failed
+}
+
+// resetIfGone spares an address that somebody else has given to another interface of this host.
+func resetIfGone(addr netip.Addr) error {
+	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
+	if err != nil {
+		return fmt.Errorf("list addresses: %w", err)
+	}
+	if slices.ContainsFunc(all, func(a netlink.Addr) bool { return a.IP.Equal(addr.AsSlice()) }) {
+		return nil
+	}
+	return reset(addr)
 }
 
 // naming is the kernel's inet_diag_req_v2 for one socket. The library has it for IPv4 alone.

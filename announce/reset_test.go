@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 )
@@ -90,8 +91,20 @@ func TestClientsAreToldWhenTheAddressHasLeft(t *testing.T) {
 		defer served.Close()
 		_, err = Remove(link, virtual)
 		must(t, err)
+		holder := New(virtual, slog.New(slog.DiscardHandler))
 
-		must(t, New(virtual, slog.New(slog.DiscardHandler)).Release())
+		// Not while another interface has it, as behind a balancer whose servers answer directly.
+		lo, err := netlink.LinkByName("lo")
+		must(t, err)
+		others := &netlink.Addr{IPNet: netlink.NewIPNet(virtual.AsSlice())}
+		must(t, netlink.AddrAdd(lo, others))
+		must(t, holder.Release())
+		if _, err := served.Write(nil); err != nil {
+			t.Errorf("a connection on an address of another interface: %v", err)
+		}
+		must(t, netlink.AddrDel(lo, others))
+
+		must(t, holder.Release())
 		for i, c := range clients {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
 				t.Fatalf("client %d: %v", i, err)
