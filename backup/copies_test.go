@@ -208,3 +208,11 @@ func TestTheNewLeaderCopies(t *testing.T) {
 		}
 	})
 }
+
+func TestAFailureDoesNotRepeatAnEndpointsQuery(t *testing.T) {
+	missing := t.TempDir() + "/key"
+	_, err := NewS3(S3Config{Endpoint: "https://s3.example?X-Amz-Signature=hush", Bucket: "b", AccessKeyFile: missing, SecretKeyFile: missing}).List(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "s3.example") || strings.Contains(err.Error(), "hush") {
+		t.Error(err)
+	}
+}

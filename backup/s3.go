@@ -117,7 +117,8 @@ func (s *S3) do(what string, f func(c *minio.Client) error) error {
 		err = f(c)
 	}
 	if err != nil {
-		return fmt.Errorf("%s at the bucket %s of %s: %w", what, s.cfg.Bucket, s.cfg.Endpoint, err)
+		place, _, _ := strings.Cut(s.cfg.Endpoint, "?") // a query is not used, and may be signed
+		return fmt.Errorf("%s at the bucket %s of %s: %w", what, s.cfg.Bucket, place, err)
 	}
 	return nil
 }
