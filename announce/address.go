@@ -112,10 +112,15 @@ func Remove(link netlink.Link, addr netip.Addr) (had bool, err error) {
 }
 
 // Has tells whether addr is on an interface by Put, and whether it is this host's own: there by somebody else.
+// A nil link stands for all.
 func Has(link netlink.Link, addr netip.Addr) (put, own bool, err error) {
 	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(link, netlink.FAMILY_ALL) })
 	if err != nil {
-		return false, false, fmt.Errorf("list addresses of %s: %w", link.Attrs().Name, err)
+		where := "this host"
+		if link != nil {
+			where = link.Attrs().Name
+		}
+		return false, false, fmt.Errorf("list addresses of %s: %w", where, err)
 	}
 	for _, a := range all {
 		if !a.IP.Equal(addr.AsSlice()) {

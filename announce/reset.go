@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -50,12 +49,8 @@ func reset(addr netip.Addr) error {
 
 // resetIfGone spares an address that somebody else has given to another interface of this host.
 func resetIfGone(addr netip.Addr) error {
-	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
-	if err != nil {
-		return fmt.Errorf("list addresses: %w", err)
-	}
-	if slices.ContainsFunc(all, func(a netlink.Addr) bool { return a.IP.Equal(addr.AsSlice()) }) {
-		return nil
+	if put, own, err := Has(nil, addr); put || own || err != nil {
+		return err
 	}
 	return reset(addr)
 }
