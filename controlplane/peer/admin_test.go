@@ -1,0 +1,22 @@
+package peer
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestAnAnswerIsReadWholeOrSaidToBeTooLong(t *testing.T) {
+	decode := func(size int) (text string, err error) {
+		body := `"` + strings.Repeat("x", size-2) + `"`
+		err = DecodeAnswer(&http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body))}, &text)
+		return text, err
+	}
+	if text, err := decode(8 << 20); err != nil || len(text) != 8<<20-2 {
+		t.Errorf("at the limit: %d bytes, %v", len(text), err)
+	}
+	if _, err := decode(8<<20 + 1); err == nil || !strings.Contains(err.Error(), "longer than the 8 MiB") {
+		t.Errorf("beyond it: %v", err)
+	}
+}
