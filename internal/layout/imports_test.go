@@ -42,7 +42,7 @@ var rooms = []room{
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
 	{pkgs: []string{"apiserver"}, own: []string{"announce/pool", "apiserver/...", "internal/alike", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
-	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/..."}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
+	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/...", "internal/listen"}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 	{pkgs: []string{"controllers/kubedns", "controllers/nodeipam"}, own: []string{"controllers/runtime/...", "networks"}, never: kubernetesMachinery, why: "they divide the cluster's networks as nodes expect"},
 	{pkgs: []string{"controllers/clusternetworkpolicy"}, own: []string{"controllers/runtime/...", "netpolicy/kube"}, never: kubernetesMachinery, why: "it tells of a policy what the nodes are told"},
 	{pkgs: []string{"controllers/diskprovisioner"}, own: []string{"controllers/runtime/...", "disks"}, never: kubernetesMachinery, why: "it asks nodes for volumes in the words of disks"},
@@ -59,7 +59,7 @@ var rooms = []room{
 	{pkgs: []string{"scheduling/extender"}, own: []string{"scheduling/plugin"}, never: kubernetesMachinery, why: "it asks other programs"},
 	{pkgs: []string{"scheduling/profile"}, own: []string{"scheduling/engine", "scheduling/extender", "scheduling/plugin", "scheduling/plugins/..."}, never: kubernetesMachinery, why: "it makes profiles of plugins"},
 	{pkgs: []string{"scheduling/standalone"}, own: []string{"scheduling", "scheduling/profile"}, never: kubernetesMachinery, why: "it runs a scheduler against an API"},
-	{pkgs: []string{"scheduling"}, own: []string{"scheduling/..."}, never: kubernetesMachinery, why: "the scheduler sees Kubernetes clients only"},
+	{pkgs: []string{"scheduling"}, own: []string{"internal/listen", "scheduling/..."}, never: kubernetesMachinery, why: "the scheduler sees Kubernetes clients only"},
 
 	{pkgs: []string{"nodeagent/blockdevice", "nodeagent/cgroups", "nodeagent/clustertime", "nodeagent/crilog", "nodeagent/mounts", "nodeagent/mounts/mountstest", "nodeagent/parts", "nodeagent/plugins", "nodeagent/pods", "nodeagent/providers", "nodeagent/recall", "nodeagent/shutdown", "nodeagent/tokens", "nodeagent/userns"}, own: []string{"internal/atomicfile", "internal/hosttool", "nodeagent/mounts"}, test: []string{"dataplane/nettest", "nodeagent/...", "pki", "test/csidriver"}, never: kubernetesMachinery,
 		why: "it stands on nothing of the node agent but mounts"},
