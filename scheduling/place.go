@@ -103,9 +103,13 @@ func (p *placer) take(ctx context.Context, e *pending, prof *engine.Profile, n *
 	if err != nil {
 		return p.failed(ctx, e, err)
 	}
+	nominated := p.cluster.NominatedOn(pod.UID)
 	p.cluster.Nominate(pod, "")
 	p.cluster.Assume(pod, node)
 	p.queue.placed(e, time.Now())
+	if nominated != node {
+		p.releaseRoom(nominated)
+	}
 	act := action{then: func() { p.bind(ctx, e, pod, node, held) }}
 	if len(held) > 0 {
 		act.first = func() bool { return p.commit(ctx, e, held) }
@@ -116,10 +120,9 @@ func (p *placer) take(ctx context.Context, e *pending, prof *engine.Profile, n *
 // failed has a pod tried again after a pause, as something went wrong. Its caller
 // has the lock.
 func (p *placer) failed(ctx context.Context, e *pending, err error) action {
-	pod := e.pod.Pod
 	p.metrics.failed(e, time.Now())
 	p.queue.retry(e, time.Now())
-	return action{then: func() { p.explain(ctx, pod, err.Error(), nil) }}
+	return action{then: func() { p.explain(ctx, e, corev1.PodReasonSchedulerError, err.Error()) }}
 }
 
 // refuse puts a pod aside that fits nowhere until something changes: what free
@@ -135,13 +138,21 @@ func (p *placer) refuse(ctx context.Context, e *pending, prof *engine.Profile, r
 			by = append(by, f)
 		}
 	}
-	var cleared []*corev1.Pod
+	var cleared []*pending
 	var promised string
-	if victims != nil {
+	switch {
+	case victims != nil:
 		promised = victims.Node.Name // read here: the node may change when the lock is gone
 		cleared = p.promise(pod, victims.Node)
+	case !p.engine.AwaitsVictims(pod, prof):
+		// Preemption cannot help any more, so the pod must not keep room from the others.
+		p.setNomination(pod, "")
 	}
-	p.queue.refuse(e, p.engine.ShapeOf(pod, prof), by, now)
+	shape := p.engine.ShapeOf(pod, prof)
+	p.queue.refuse(e, shape, by, now)
+	if victims != nil {
+		p.queue.preempted(shape, now)
+	}
 	why := r.String()
 	return action{then: func() {
 		if free != nil {
@@ -149,10 +160,8 @@ func (p *placer) refuse(ctx context.Context, e *pending, prof *engine.Profile, r
 		}
 		if victims != nil {
 			p.evict(ctx, e, pod, victims, promised, cleared)
-			p.explain(ctx, pod.Pod, why, &promised)
-			return
 		}
-		p.explain(ctx, pod.Pod, why, nil)
+		p.explain(ctx, e, corev1.PodReasonUnschedulable, why)
 	}}
 }
 
@@ -189,7 +198,7 @@ func (p *placer) bind(ctx context.Context, e *pending, pod *cluster.Pod, node st
 		return // deleted meanwhile
 	}
 	p.log.Warn("binding failed, the pod is tried again", "pod", pod.Namespace+"/"+pod.Name, "node", node, "error", err)
-	p.explain(ctx, pod.Pod, fmt.Sprintf("binding to node %s failed: %v", node, err), nil)
+	p.explain(ctx, e, corev1.PodReasonSchedulerError, fmt.Sprintf("binding to node %s failed: %v", node, err))
 }
 
 // write binds the pod, or has the extender do so whose matter it is.
@@ -208,26 +217,6 @@ func (p *placer) write(ctx context.Context, pod *cluster.Pod, node string) error
 		ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
 		Target:     corev1.ObjectReference{Kind: "Node", Name: node},
 	}, metav1.CreateOptions{})
-}
-
-// explain says why a pod is pending, in an event and in its condition, and names
-// the node that it was promised, where there is one.
-func (p *placer) explain(ctx context.Context, pod *corev1.Pod, why string, promised *string) {
-	p.recorder.Event(pod, corev1.EventTypeWarning, "FailedScheduling", shortened(why))
-	said := promised == nil || pod.Status.NominatedNodeName == *promised
-	for _, c := range pod.Status.Conditions {
-		if said && c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse && c.Reason == corev1.PodReasonUnschedulable && c.Message == why {
-			return
-		}
-	}
-	status := map[string]any{"conditions": []map[string]any{{
-		"type": corev1.PodScheduled, "status": corev1.ConditionFalse, "reason": corev1.PodReasonUnschedulable,
-		"message": why, "lastTransitionTime": since(pod, corev1.PodScheduled, corev1.ConditionFalse), "observedGeneration": pod.Generation,
-	}}}
-	if promised != nil {
-		status["nominatedNodeName"] = *promised
-	}
-	p.patchStatus(ctx, pod, status)
 }
 
 // since is the transition time of a condition that may hold already.

@@ -13,30 +13,12 @@ import (
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 )
 
-// promise keeps the room on the node for the pod, and takes it from less important
-// pods that were promised it before; those are returned and look for another. Its
-// caller has the lock.
-func (s *Scheduler) promise(p *cluster.Pod, n *cluster.Node) (cleared []*corev1.Pod) {
-	for _, q := range append([]*cluster.Pod(nil), n.Nominated...) {
-		if q.Priority >= p.Priority || q.UID == p.UID {
-			continue
-		}
-		s.cluster.Nominate(q, "")
-		cleared = append(cleared, q.Pod)
-		if e := s.queue.byUID[q.UID]; e != nil && e.at == waiting {
-			s.queue.wake(e, time.Now())
-		}
-	}
-	s.cluster.Nominate(p, n.Name)
-	return cleared
-}
-
 // evict makes the victims go. The pod that they make room for is tried again when
 // they are gone, and after a pause where that cannot be reached.
-func (p *placer) evict(ctx context.Context, e *pending, pod *cluster.Pod, v *engine.Victims, node string, cleared []*corev1.Pod) {
+func (p *placer) evict(ctx context.Context, e *pending, pod *cluster.Pod, v *engine.Victims, node string, cleared []*pending) {
 	p.metrics.preempted(len(v.Pods))
 	for _, q := range cleared {
-		p.patchStatus(ctx, q, map[string]any{"nominatedNodeName": nil})
+		p.writeStatus(ctx, q, nil)
 	}
 	for _, q := range v.Pods {
 		if q.DeletionTimestamp != nil {

@@ -48,6 +48,8 @@ type pending struct {
 	prompt   bool            // flying: a claim of it came meanwhile, so that it need not pause
 	index    int             // in its heap
 	asks     bool            // extenders are asked about it
+
+	nomination nominationStatus
 }
 
 // fold is the pods of one shape that wait. A change that can help wakes the first
@@ -56,6 +58,8 @@ type pending struct {
 type fold struct {
 	members pendingHeap
 	lead    types.UID // the member that was woken, until it is judged
+	// refusers are the filters of the latest refusal, which holds for all members.
+	refusers []plugin.Filter
 }
 
 // queue orders the pending pods. It has no clock and no lock: its owner tells the
@@ -182,6 +186,7 @@ func (q *queue) put(e *pending, at where) {
 			f = &fold{members: pendingHeap{less: before}}
 			q.folds[e.shape] = f
 		}
+		f.refusers = e.refusers
 		heap.Push(&f.members, e)
 	}
 }
@@ -240,6 +245,8 @@ func (q *queue) refuse(e *pending, shape string, by []plugin.Filter, now time.Ti
 		f.lead = ""
 		if f.members.Len() == 0 {
 			delete(q.folds, e.shape)
+		} else if e.shape != shape {
+			q.wakeOne(f, now) // the pod has changed, so its refusal says nothing about the others
 		}
 	}
 	e.shape, e.refusers = shape, by
@@ -260,6 +267,14 @@ func (q *queue) refuse(e *pending, shape string, by []plugin.Filter, now time.Ti
 	}
 	e.until = now.Add(retryAnyway)
 	q.put(e, waiting)
+}
+
+// preempted wakes the next pod of a shape after one of them has found victims, because
+// the next one may find victims too.
+func (q *queue) preempted(shape string, now time.Time) {
+	if f := q.folds[shape]; f != nil {
+		q.wakeUnnominated(f, now)
+	}
 }
 
 // placed ends the wait of a pod that has found a node, and wakes the next of its
@@ -310,8 +325,19 @@ func (q *queue) wake(e *pending, now time.Time) {
 }
 
 // wakeOne wakes the member of the fold that may be tried first, unless one is on
-// its way. Those that were promised a node wait for that.
+// its way. A nominated pod is chosen only if there is no other: it cannot preempt
+// again yet, but it takes room that has become free on another node.
 func (q *queue) wakeOne(f *fold, now time.Time) {
+	q.wakeUnnominated(f, now)
+	if f.lead == "" && f.members.Len() > 0 {
+		first := f.members.list[0]
+		f.lead = first.pod.UID
+		q.wake(first, now)
+	}
+}
+
+// wakeUnnominated is wakeOne for the members that have no nominated node.
+func (q *queue) wakeUnnominated(f *fold, now time.Time) {
 	if f.lead != "" {
 		return
 	}
@@ -339,11 +365,13 @@ func (q *queue) wakeOne(f *fold, now time.Time) {
 }
 
 // helps says whether a change can turn what refused the pod.
-func (e *pending) helps(c plugin.Change) bool {
+func (e *pending) helps(c plugin.Change) bool { return e.helpsAgainst(e.refusers, c) }
+
+func (e *pending) helpsAgainst(refusers []plugin.Filter, c plugin.Change) bool {
 	if c.Kind == plugin.AnyEvent {
 		return true
 	}
-	for _, f := range e.refusers {
+	for _, f := range refusers {
 		if f.Wakes()&c.Kind == 0 {
 			continue
 		}
@@ -351,7 +379,7 @@ func (e *pending) helps(c plugin.Change) bool {
 			return true
 		}
 	}
-	return c.Kind == plugin.NodeAdded && len(e.refusers) == 0
+	return c.Kind == plugin.NodeAdded && len(refusers) == 0
 }
 
 // happened wakes the pods that the change can help.
@@ -360,7 +388,7 @@ func (q *queue) happened(c plugin.Change, now time.Time) {
 		q.wake(e, now)
 	}
 	for _, f := range q.folds {
-		if f.members.Len() > 0 && f.members.list[0].helps(c) { // one speaks for all
+		if f.members.Len() > 0 && f.members.list[0].helpsAgainst(f.refusers, c) { // one speaks for all
 			q.wakeOne(f, now)
 		}
 	}

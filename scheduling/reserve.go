@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
@@ -44,7 +46,7 @@ func (p *placer) commit(ctx context.Context, e *pending, held []plugin.Reservati
 			p.undo(ctx, e, held)
 			p.giveUp(e, held)
 			if ctx.Err() == nil {
-				p.explain(ctx, e.pod.Pod, err.Error(), nil)
+				p.explain(ctx, e, corev1.PodReasonSchedulerError, err.Error())
 			}
 			return false
 		}

@@ -290,7 +290,7 @@ func TestWhyNamesTheNearestHelp(t *testing.T) {
 	for _, x := range w.Waits {
 		got = append(got, x.For+" ("+x.By+")")
 	}
-	want := []string{"1 of 3: Insufficient memory (NodeResourcesFit)", "1 of 3: node(s) had untolerated taint(s) (TaintToleration)", "2 of 3: Insufficient cpu (NodeResourcesFit)",
+	want := []string{"1 of 3: node(s) had untolerated taint(s) (TaintToleration)", "2 of 3: Insufficient cpu (NodeResourcesFit)", "also on 1 of 3: Insufficient memory (NodeResourcesFit)",
 		"nearest help: needs 300m more cpu on any of 2 nodes (you)"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/component-helpers/storage/volume"
 
+	"github.com/tripod-cluster/tripod/internal/listen"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
@@ -34,7 +35,7 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 	}
 	var synced []cache.InformerSynced
 	add := func(i cache.SharedIndexInformer, h cache.ResourceEventHandler) error {
-		r, err := i.AddEventHandler(cache.FilteringResourceEventHandler{FilterFunc: func(any) bool { return ctx.Err() == nil }, Handler: h})
+		r, err := listen.Add(ctx, i, cache.FilteringResourceEventHandler{FilterFunc: func(any) bool { return ctx.Err() == nil }, Handler: h})
 		if err != nil {
 			return fmt.Errorf("watch: %w", err)
 		}
@@ -64,7 +65,7 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 	err = errors.Join(err, add(core.PersistentVolumeClaims().Informer(), cache.ResourceEventHandlerFuncs{
 		AddFunc: func(o any) { s.claimed(claimKey(o)) },
 		UpdateFunc: func(old, o any) {
-			if !isBound(old) && isBound(o) {
+			if old.(metav1.Object).GetUID() != o.(metav1.Object).GetUID() || !isBound(old) && isBound(o) {
 				s.claimed(claimKey(o))
 			}
 		},
@@ -105,11 +106,21 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 		}))
 	}
 	for _, i := range []cache.SharedIndexInformer{core.ReplicationControllers().Informer(), apps.ReplicaSets().Informer(), apps.StatefulSets().Informer()} {
-		err = errors.Join(err, add(i, cache.ResourceEventHandlerFuncs{AddFunc: func(o any) { s.ownerCame(o.(metav1.Object)) }}))
+		err = errors.Join(err, add(i, cache.ResourceEventHandlerFuncs{
+			AddFunc: func(o any) { s.ownerCame(o.(metav1.Object)) },
+			UpdateFunc: func(old, o any) {
+				if old.(metav1.Object).GetUID() != o.(metav1.Object).GetUID() { // replaced under its name
+					s.ownerCame(o.(metav1.Object))
+				}
+			},
+		}))
 	}
 	err = errors.Join(err, add(f.Policy().V1().PodDisruptionBudgets().Informer(), cache.ResourceEventHandlerFuncs{
 		AddFunc: func(any) { s.budgetsChanged() }, UpdateFunc: func(any, any) { s.budgetsChanged() }, DeleteFunc: func(any) { s.budgetsChanged() },
 	}))
+	if ctx.Err() != nil {
+		return stop, nil
+	}
 	if err != nil {
 		return stop, err
 	}
@@ -149,14 +160,18 @@ func (s *Scheduler) setNode(old, n *corev1.Node) {
 	defer s.mu.Unlock()
 	s.cluster.SetNode(n)
 	s.tell(plugin.Change{Kind: ev, Node: s.cluster.Get(n.Name)})
+	if ev != 0 {
+		s.wakeNominated(s.cluster.Get(n.Name)) // the node may be of no use to them any more
+	}
 }
 
 func (s *Scheduler) removeNode(n *corev1.Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if gone := s.cluster.Get(n.Name); gone != nil {
+		s.wakeNominated(gone) // they may preempt on another node
 		for _, p := range slices.Clone(gone.Nominated) {
-			s.cluster.Nominate(p, "") // and so it is woken like any other
+			s.cluster.Nominate(p, "")
 		}
 	}
 	s.cluster.RemoveNode(n.Name)
@@ -207,12 +222,12 @@ func (s *Scheduler) takePod(p, old *corev1.Pod) {
 	case p.DeletionTimestamp != nil || s.profiles[p.Spec.SchedulerName] == nil:
 		s.forgetPending(p)
 	case !s.cluster.Counted(p.UID): // else it is assumed, and being bound
-		q := cluster.NewPod(p)
-		s.nominate(q, old)
 		if s.queue.byUID[p.UID] == nil {
 			s.metrics.came("active", "PodAdd")
+			old = nil
 		}
-		s.queue.set(q, time.Now())
+		s.queue.set(cluster.NewPod(p), time.Now())
+		s.syncNomination(s.queue.byUID[p.UID], old)
 		s.kick()
 	}
 }
@@ -220,17 +235,27 @@ func (s *Scheduler) takePod(p, old *corev1.Pod) {
 func (s *Scheduler) takePlaced(p, old *corev1.Pod) {
 	known := s.cluster.Counted(p.UID)
 	if known && old != nil && old.Spec.NodeName == p.Spec.NodeName && sameToOthers(old, p) {
+		if !old.Status.StartTime.Equal(p.Status.StartTime) {
+			s.cluster.SetPod(cluster.NewPod(p)) // preemption spares the pods that have run longest
+		}
 		return // its status alone
 	}
+	before, assumedOn := s.cluster.Lookup(p.UID)
 	s.forgetPending(p)
 	q := cluster.NewPod(p)
 	s.cluster.SetPod(q)
 	n := s.cluster.Get(p.Spec.NodeName)
-	switch {
-	case !known || old != nil && !maps.Equal(old.Labels, p.Labels):
+	if !known || old == nil || old.Spec.NodeName == "" {
 		s.tell(plugin.Change{Kind: plugin.PodPlaced, Node: n, Pod: q})
-	case old != nil:
-		s.tell(plugin.Change{Kind: plugin.PodRemoved, Node: n, Pod: q})
+		if assumedOn != nil && assumedOn != n { // another client has bound it elsewhere
+			s.tell(plugin.Change{Kind: plugin.PodRemoved, Node: assumedOn, Pod: q})
+		}
+		return
+	}
+	// A pod that waits may have been refused for the old labels, or want the new ones.
+	s.tell(plugin.Change{Kind: plugin.PodRemoved, Node: n, Pod: before})
+	if !maps.Equal(old.Labels, p.Labels) {
+		s.tell(plugin.Change{Kind: plugin.PodPlaced, Node: n, Pod: q})
 	}
 }
 
@@ -239,19 +264,6 @@ func (s *Scheduler) takePlaced(p, old *corev1.Pod) {
 func sameToOthers(old, p *corev1.Pod) bool {
 	return old.Generation == p.Generation && maps.Equal(old.Labels, p.Labels) && (old.DeletionTimestamp == nil) == (p.DeletionTimestamp == nil) &&
 		equality.Semantic.DeepEqual(cluster.OfPod(old), cluster.OfPod(p))
-}
-
-// nominate notes the node that a pending pod has been promised, by this scheduler
-// or, as its status says, by an earlier one.
-func (s *Scheduler) nominate(p *cluster.Pod, old *corev1.Pod) {
-	node := s.cluster.NominatedOn(p.UID)
-	switch {
-	case p.Status.NominatedNodeName != "":
-		node = p.Status.NominatedNodeName
-	case old != nil && old.Status.NominatedNodeName != "":
-		node = "" // taken back
-	}
-	s.cluster.Nominate(p, node)
 }
 
 func (s *Scheduler) removePod(p *corev1.Pod) {
@@ -273,8 +285,8 @@ func (s *Scheduler) forgetPending(p *corev1.Pod) {
 	s.queue.remove(p.UID)
 	if name := s.cluster.NominatedOn(p.UID); name != "" {
 		s.cluster.Nominate(&cluster.Pod{Pod: p}, "")
-		if p.Spec.NodeName == "" { // it will not come: the room is free for others
-			s.tell(plugin.Change{Kind: plugin.PodRemoved, Node: s.cluster.Get(name)})
+		if p.Spec.NodeName != name { // it will not come: the room is free for others
+			s.releaseRoom(name)
 		}
 	}
 }
@@ -323,7 +335,7 @@ func (s *Scheduler) objectsChanged(wakes plugin.Event) {
 func (s *Scheduler) claimChanged(old, c *resourcev1.ResourceClaim) {
 	change := plugin.Change{Kind: plugin.ClaimsChanged}
 	switch {
-	case old != nil && old.Status.Allocation != nil && (c == nil || c.Status.Allocation == nil):
+	case old != nil && old.Status.Allocation != nil && (c == nil || c.UID != old.UID || !equality.Semantic.DeepEqual(c.Status.Allocation, old.Status.Allocation)):
 	case c != nil:
 		change.Claim = c.Namespace + "/" + c.Name
 	default:

@@ -95,7 +95,9 @@ func waits(p *corev1.Pod, x engine.Explanation) []Wait {
 	if len(x.Nodes) == 0 {
 		return []Wait{{For: "a node: there is none", By: "you"}}
 	}
-	type reason struct{ by, text string }
+	// As in the pod's event, a node counts for the first filter that refuses it. What
+	// further filters say is listed separately.
+	type reason struct{ prefix, by, text string }
 	count := map[reason]int{}
 	for _, n := range x.Nodes {
 		if len(n.Refusals) == 0 {
@@ -104,15 +106,17 @@ func waits(p *corev1.Pod, x engine.Explanation) []Wait {
 			}
 			return []Wait{{For: "its turn: it fits on node " + n.Node, By: "scheduler"}}
 		}
+		prefix := ""
 		for _, r := range n.Refusals {
 			for _, t := range r.Texts {
-				count[reason{r.Plugin, t}]++
+				count[reason{prefix, r.Plugin, t}]++
 			}
+			prefix = "also on "
 		}
 	}
 	var out []Wait
 	for r, n := range count {
-		out = append(out, Wait{For: fmt.Sprintf("%d of %d: %s", n, len(x.Nodes), r.text), By: r.by})
+		out = append(out, Wait{For: fmt.Sprintf("%s%d of %d: %s", r.prefix, n, len(x.Nodes), r.text), By: r.by})
 	}
 	slices.SortFunc(out, func(a, b Wait) int { return strings.Compare(a.For, b.For) })
 	for _, h := range x.Help {

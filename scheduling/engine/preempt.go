@@ -58,7 +58,8 @@ func (e *Engine) Preempt(p *cluster.Pod, prof *Profile, r *Refusal) *Victims {
 // Preemptable are the nodes among which Preempt chooses.
 func (e *Engine) Preemptable(p *cluster.Pod, prof *Profile, r *Refusal) iter.Seq[*Victims] {
 	none := func(func(*Victims) bool) {}
-	if ok, why := e.mayPreempt(p); !ok {
+	r.Preemption = "" // the refusal is shared by the pods of a shape
+	if ok, why := e.mayPreempt(p, prof); !ok {
 		r.Preemption = why
 		return none
 	}
@@ -103,7 +104,7 @@ func unhelpful(nodes int, reasons map[string]int) string {
 // shapeFor is the kept shape of the pod, built and up to date, or one made for
 // this call.
 func (e *Engine) shapeFor(p *cluster.Pod, prof *Profile) (s *shape, done func()) {
-	if el := e.shapes[e.ShapeOf(p, prof)]; el != nil {
+	if el := e.shapes[e.ShapeOf(p, prof)]; el != nil && e.NominatedOn(p.UID) == "" { // a kept shape counts every nomination, the pod's own too
 		if s = el.Value.(*shape); !s.stale() {
 			if s.refused == nil {
 				s.sync()
@@ -119,22 +120,36 @@ func (e *Engine) shapeFor(p *cluster.Pod, prof *Profile) (s *shape, done func())
 }
 
 // mayPreempt says whether the pod may take the place of others now.
-func (e *Engine) mayPreempt(p *cluster.Pod) (ok bool, why string) {
+func (e *Engine) mayPreempt(p *cluster.Pod, prof *Profile) (ok bool, why string) {
 	if p.Spec.PreemptionPolicy != nil && *p.Spec.PreemptionPolicy == corev1.PreemptNever {
 		return false, textNever
 	}
-	name := e.NominatedOn(p.UID)
-	if name == "" {
-		name = p.Status.NominatedNodeName
-	}
-	if n := e.Get(name); n != nil {
-		for _, q := range n.Pods {
-			if q.Priority < p.Priority && leaves(q) {
-				return false, textTerminating
-			}
-		}
+	if e.AwaitsVictims(p, prof) {
+		return false, textTerminating
 	}
 	return true, ""
+}
+
+// AwaitsVictims reports whether preempted pods are still terminating on the pod's nominated
+// node, and the pod can still use that node afterwards. Such a pod keeps its nomination and
+// preempts no more pods.
+func (e *Engine) AwaitsVictims(p *cluster.Pod, prof *Profile) bool {
+	n := e.Get(e.NominatedOn(p.UID))
+	if n == nil {
+		return false
+	}
+	for _, q := range n.Pods {
+		if q.Priority < p.Priority && leaves(q) {
+			s := e.prepare(p, prof)
+			defer e.release(s)
+			why := s.refused
+			if why == nil {
+				why = s.judge(n, p)
+			}
+			return why == nil || !why.Final
+		}
+	}
+	return false
 }
 
 // leaves says whether a pod is going away for preemption already.

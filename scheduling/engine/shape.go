@@ -253,7 +253,12 @@ func (s *shape) besidePromised(n *cluster.Node) {
 	if x.reason != nil || len(n.Nominated) == 0 {
 		return
 	}
-	if above := n.NominatedAbove(s.pod); len(above) > 0 {
+	// A kept shape serves many pods, so it counts the nomination of the pod that it was made for too.
+	above := n.NominatedAbove(s.pod)
+	if s.key != "" {
+		above = slices.DeleteFunc(slices.Clone(n.Nominated), func(q *cluster.Pod) bool { return q.Priority < s.pod.Priority })
+	}
+	if len(above) > 0 {
 		s.e.With(n, above, func() { x.reason = s.alone(n) })
 	}
 }

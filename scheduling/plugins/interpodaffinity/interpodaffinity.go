@@ -28,7 +28,8 @@ func (Plugin) Wakes() plugin.Event {
 }
 
 // Helps: a pod that came is one that the pod wants to be near; one that went had
-// terms, or was one that the pod wants to be away from.
+// terms, or was one that the pod wants to be away from. It also helps when the last pod of
+// a group with affinity to itself goes, because the first pod of such a group may go anywhere.
 func (Plugin) Helps(p *cluster.Pod, c plugin.Change) bool {
 	if c.Pod == nil {
 		return true
@@ -40,7 +41,7 @@ func (Plugin) Helps(p *cluster.Pod, c plugin.Change) bool {
 	case plugin.PodPlaced:
 		return p.Terms != nil && match(p.Terms.Near)
 	case plugin.PodRemoved:
-		return c.Pod.Terms != nil && len(c.Pod.Terms.Away) > 0 || p.Terms != nil && match(p.Terms.Away)
+		return c.Pod.Terms != nil && len(c.Pod.Terms.Away) > 0 || p.Terms != nil && (match(p.Terms.Away) || match(p.Terms.Near))
 	}
 	return true
 }

@@ -33,10 +33,18 @@ func (Fit) Wakes() plugin.Event {
 	return plugin.NodeAdded | plugin.NodeAllocatable | plugin.PodRemoved
 }
 
-// Helps: the node would have room for the pod, whatever else is wrong with it. What
-// it does not count may be claimed.
+// Helps reports whether the node has room for the pod, or has pods that the pod could
+// preempt. A resource that the node does not count may come from a device class.
 func (f Fit) Helps(p *cluster.Pod, c plugin.Change) bool {
-	return c.Node == nil || f.lacks(p, c.Node, func(corev1.ResourceName) bool { return true }) == nil
+	if c.Node == nil || f.lacks(p, c.Node, func(corev1.ResourceName) bool { return true }) == nil {
+		return true
+	}
+	for _, q := range c.Node.Pods {
+		if q.Priority < p.Priority {
+			return true // preemption may free enough now
+		}
+	}
+	return false
 }
 
 // Prepare concerns every pod: it takes at least the room of one pod. What a node

@@ -1,0 +1,105 @@
+package scheduling
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/scheduling/cluster"
+	"github.com/tripod-cluster/tripod/scheduling/plugin"
+)
+
+// nominationStatus tracks status.nominatedNodeName of a pending pod. The scheduler's
+// memory decides where a pod is nominated; the status follows it with a delay, so a
+// watch event that shows one of the scheduler's own writes must not be taken for news.
+type nominationStatus struct {
+	writing sync.Mutex // held during a status write, so that the latest decision is written last
+
+	// The fields below are guarded by Scheduler.mu.
+	published string   // the value that the API has, or will have after the last write
+	uncertain bool     // the last write failed, so the API may have either value
+	unseen    []string // values that were written and that the watch has not shown yet
+}
+
+// publish records that node is about to be written, and reports whether a write is needed.
+func (n *nominationStatus) publish(node string) bool {
+	if node == n.published && !n.uncertain {
+		return false
+	}
+	if node != n.published {
+		n.unseen = append(n.unseen, node)
+	}
+	n.published, n.uncertain = node, false
+	return true
+}
+
+// observe takes a changed value from the watch, and reports whether another client wrote it.
+func (n *nominationStatus) observe(node string) (foreign bool) {
+	if i := slices.Index(n.unseen, node); i >= 0 {
+		n.unseen = n.unseen[i+1:]
+		return false
+	}
+	n.published = node
+	return true
+}
+
+// syncNomination updates the nomination of a queued pod after a watch event. The pod's
+// status counts when the pod is new to the queue, or when another client changed it.
+// The caller holds the lock.
+func (s *Scheduler) syncNomination(e *pending, old *corev1.Pod) {
+	node, status := s.cluster.NominatedOn(e.pod.UID), e.pod.Status.NominatedNodeName
+	if (old == nil || old.Status.NominatedNodeName != status) && e.nomination.observe(status) {
+		node = status
+	}
+	s.setNomination(e.pod, node)
+}
+
+// setNomination reserves room for the pod on the node, or nowhere if node is empty, and
+// wakes the pods that can use the room it had reserved before. The caller holds the lock.
+func (s *Scheduler) setNomination(p *cluster.Pod, node string) {
+	before := s.cluster.NominatedOn(p.UID)
+	s.cluster.Nominate(p, node)
+	if before != node {
+		s.releaseRoom(before)
+	}
+}
+
+// releaseRoom wakes the pods that were refused because of a nomination on the node.
+func (s *Scheduler) releaseRoom(node string) {
+	if n := s.cluster.Get(node); n != nil {
+		s.tell(plugin.Change{Kind: plugin.PodRemoved, Node: n})
+	}
+}
+
+// wakeNominated has the pods that are nominated on the node scheduled again.
+func (s *Scheduler) wakeNominated(n *cluster.Node) {
+	for _, p := range n.Nominated {
+		if e := s.queue.byUID[p.UID]; e != nil && e.at == waiting {
+			s.queue.wake(e, time.Now())
+		}
+	}
+}
+
+// promise nominates the pod on the node. Pods of lower priority lose their nomination
+// there and are scheduled again; they are returned. The caller holds the lock.
+func (s *Scheduler) promise(p *cluster.Pod, n *cluster.Node) (cleared []*pending) {
+	for _, q := range slices.Clone(n.Nominated) {
+		if q.Priority >= p.Priority || q.UID == p.UID {
+			continue
+		}
+		s.cluster.Nominate(q, "")
+		if e := s.queue.byUID[q.UID]; e != nil {
+			cleared = append(cleared, e)
+			if e.at == waiting {
+				s.queue.wake(e, time.Now())
+			}
+		}
+	}
+	s.setNomination(p, n.Name)
+	if len(cleared) > 0 {
+		s.releaseRoom(n.Name) // they may have reserved more than the pod takes
+	}
+	return cleared
+}

@@ -1,0 +1,270 @@
+package scheduling
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/watch"
+	k8stesting "k8s.io/client-go/testing"
+
+	"github.com/tripod-cluster/tripod/scheduling/schedtest"
+)
+
+func init() { watch.DefaultChanSize = 4096 } // the fake API panics when a watcher falls further behind
+
+var podsResource = corev1.SchemeGroupVersion.WithResource("pods")
+
+func priority(n int32) func(*corev1.Pod) { return func(p *corev1.Pod) { p.Spec.Priority = &n } }
+
+// startGraceful starts a scheduler on virtual time. A pod that it deletes keeps terminating
+// until the test removes it.
+func startGraceful(t *testing.T, objects ...runtime.Object) *rig {
+	t.Helper()
+	r := start(t, objects...)
+	r.client.PrependReactor("delete", "pods", func(a k8stesting.Action) (bool, runtime.Object, error) {
+		o, err := r.client.Tracker().Get(podsResource, "default", a.(k8stesting.DeleteAction).GetName())
+		if err != nil {
+			return true, nil, err
+		}
+		p, now := o.(*corev1.Pod), metav1.Now()
+		p.DeletionTimestamp = &now
+		return true, nil, r.client.Tracker().Update(podsResource, p, "default")
+	})
+	go func() {
+		for {
+			select {
+			case <-r.events.Events:
+			case <-t.Context().Done():
+				return
+			}
+		}
+	}()
+	return r
+}
+
+// advance lets virtual time pass.
+func advance(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+// settle waits for every backoff, but not for the retry of all pods after five minutes.
+func settle() { advance(25 * time.Second) }
+
+func (r *rig) pods(t *testing.T) []corev1.Pod {
+	t.Helper()
+	l, err := r.client.CoreV1().Pods("default").List(t.Context(), metav1.ListOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l.Items
+}
+
+func (r *rig) remove(t *testing.T, name string) {
+	t.Helper()
+	if err := r.client.Tracker().Delete(podsResource, "default", name); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// finishTerminating removes each terminating pod for which pick is true, and returns how many were terminating.
+func (r *rig) finishTerminating(t *testing.T, pick func() bool) (terminating int) {
+	t.Helper()
+	for _, p := range r.pods(t) {
+		if p.DeletionTimestamp != nil {
+			terminating++
+			if pick() {
+				r.remove(t, p.Name)
+			}
+		}
+	}
+	return terminating
+}
+
+func (r *rig) wantNode(t *testing.T, pod, want string) {
+	t.Helper()
+	settle()
+	if got := r.pod(t, pod).Spec.NodeName; got != want {
+		t.Fatalf("pod %s: got node %q, want %q", pod, got, want)
+	}
+}
+
+// When no pod is terminating any more, no pending pod fits on a node, with or without
+// preemption, and none keeps a nomination.
+func TestPreemption_LeavesNoPodPendingThatFits(t *testing.T) {
+	const nodes, room = 3, 4
+	for seed := range uint64(6) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				rnd := rand.New(rand.NewPCG(seed, 0))
+				var objects []runtime.Object
+				for n := range nodes {
+					name := fmt.Sprint("n", n)
+					objects = append(objects, schedtest.Node(name, fmt.Sprint(room), "8Gi"))
+					for i := range room {
+						objects = append(objects, schedtest.Pod(fmt.Sprint(name, "-low", i), "1", "", priority(1), schedtest.On(name)))
+					}
+				}
+				r := startGraceful(t, objects...)
+				for wave, count := range []int{nodes * room, nodes * room / 2, rnd.IntN(3)} {
+					for i := range count {
+						cpu := 1 + rnd.IntN(1+int(seed%2))
+						r.create(t, schedtest.Pod(fmt.Sprint("w", wave, "-", i), fmt.Sprint(cpu), "", priority(int32(2+wave))))
+					}
+					advance(time.Duration(rnd.IntN(2000)) * time.Millisecond)
+					r.finishTerminating(t, func() bool { return seed > 1 && rnd.IntN(4) == 0 })
+				}
+				for settle(); r.finishTerminating(t, func() bool { return true }) > 0; {
+					settle()
+				}
+
+				pods := r.pods(t)
+				for _, p := range pods {
+					if p.Spec.NodeName != "" {
+						continue
+					}
+					if p.Status.NominatedNodeName != "" {
+						t.Errorf("pod %s: got a nomination on %s, want none", p.Name, p.Status.NominatedNodeName)
+					}
+					used := map[string]int64{}
+					for _, q := range pods {
+						if *q.Spec.Priority >= *p.Spec.Priority {
+							used[q.Spec.NodeName] += q.Spec.Containers[0].Resources.Requests.Cpu().Value()
+						}
+					}
+					for n := range nodes {
+						if free, want := room-used[fmt.Sprint("n", n)], p.Spec.Containers[0].Resources.Requests.Cpu().Value(); free >= want {
+							t.Errorf("pod %s wants %d CPUs and is pending, but it can have %d on node n%d", p.Name, want, free, n)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestNominatedPod_TakesRoomOnAnotherNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startGraceful(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
+			schedtest.Pod("stuck", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("equal", "1", "", priority(5), schedtest.On("b")))
+		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
+		r.wantNode(t, "p", "")
+		r.remove(t, "equal")
+		r.wantNode(t, "p", "b")
+	})
+}
+
+func TestNominatedPod_PreemptsElsewhereWhenItsNodeIsCordoned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startGraceful(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
+			schedtest.Pod("stuck", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("other", "1", "", priority(2), schedtest.On("b")))
+		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
+		r.wantNode(t, "p", "")
+		cordoned := schedtest.Node("a", "1", "8Gi", func(n *corev1.Node) { n.Spec.Unschedulable = true })
+		if _, err := r.client.CoreV1().Nodes().Update(t.Context(), cordoned, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		settle()
+		if got := r.pod(t, "p").Status.NominatedNodeName; got != "b" {
+			t.Fatalf("got a nomination on %q, want b", got)
+		}
+	})
+}
+
+func TestPendingPod_PreemptsWhenThatBecomesEnough(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"),
+			schedtest.Pod("low", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("high", "1", "", priority(9), schedtest.On("a")))
+		r.create(t, schedtest.Pod("p", "2", "", priority(5)))
+		r.wantNode(t, "p", "")
+		r.remove(t, "high")
+		settle()
+		r.finishTerminating(t, func() bool { return true })
+		r.wantNode(t, "p", "a")
+	})
+}
+
+func TestPreemption_SparesThePodThatStartedFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"),
+			schedtest.Pod("x-young", "1", "", schedtest.On("a")), schedtest.Pod("y-old", "1", "", schedtest.On("a")))
+		for _, name := range []string{"y-old", "x-young"} {
+			p, now := r.pod(t, name), metav1.Now()
+			p.Status.StartTime = &now
+			if _, err := r.client.CoreV1().Pods("default").UpdateStatus(t.Context(), p, metav1.UpdateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			settle()
+		}
+		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
+		settle()
+		if r.pod(t, "y-old").DeletionTimestamp != nil || r.pod(t, "x-young").DeletionTimestamp == nil {
+			t.Fatal("got the older pod preempted, want the younger one")
+		}
+	})
+}
+
+func termFor(app string) []corev1.PodAffinityTerm {
+	return []corev1.PodAffinityTerm{{TopologyKey: corev1.LabelHostname, LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": app}}}}
+}
+
+func TestPodAffinity_WakesWhenThePartnerIsScheduled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"))
+		r.create(t, schedtest.Pod("web", "", "", func(p *corev1.Pod) {
+			p.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{RequiredDuringSchedulingIgnoredDuringExecution: termFor("db")}}
+		}))
+		r.wantNode(t, "web", "")
+		r.create(t, schedtest.Pod("db", "", "", schedtest.Labels(map[string]string{"app": "db"})))
+		r.wantNode(t, "web", "a")
+	})
+}
+
+func TestPodAntiAffinity_WakesWhenTheLabelIsRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"), schedtest.Pod("db", "", "", schedtest.On("a"), schedtest.Labels(map[string]string{"app": "db"})))
+		r.create(t, schedtest.Pod("web", "", "", func(p *corev1.Pod) {
+			p.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{RequiredDuringSchedulingIgnoredDuringExecution: termFor("db")}}
+		}))
+		r.wantNode(t, "web", "")
+		db := r.pod(t, "db")
+		db.Labels = nil
+		if _, err := r.client.CoreV1().Pods("default").Update(t.Context(), db, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		r.wantNode(t, "web", "a")
+	})
+}
+
+// Pods of one shape wake by the latest reason for which one of them was refused.
+func TestEqualPods_WakeByTheLatestRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tainted := schedtest.Node("a", "2", "8Gi", func(n *corev1.Node) {
+			n.Spec.Taints = []corev1.Taint{{Key: "x", Effect: corev1.TaintEffectNoSchedule}}
+		})
+		r := startGraceful(t, tainted, schedtest.Pod("big", "2", "", schedtest.On("a")))
+		r.create(t, schedtest.Pod("first", "1", ""))
+		settle()
+		r.create(t, schedtest.Pod("second", "1", ""))
+		settle()
+		first := r.pod(t, "first")
+		first.Generation++ // judged again and so in backoff: the second pod is tried after the next change
+		if _, err := r.client.CoreV1().Pods("default").Update(t.Context(), first, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if _, err := r.client.CoreV1().Nodes().Update(t.Context(), schedtest.Node("a", "2", "8Gi"), metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		settle()
+		r.remove(t, "big")
+		r.wantNode(t, "first", "a")
+		r.wantNode(t, "second", "a")
+	})
+}
