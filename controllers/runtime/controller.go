@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
@@ -101,7 +102,9 @@ type Handlers[T any] struct {
 }
 
 // On makes a source of an informer whose objects are of type T. Other objects
-// are ignored.
+// are ignored. After a relist, as after a snapshot restore, an informer reports an
+// object that was replaced under its name as one update; the handlers get that as a
+// Delete of the old object and an Add of the new one (an Update if there is no Add).
 func On[T any](informer cache.SharedInformer, h Handlers[T]) Source {
 	return Source{informer: informer, handler: cache.ResourceEventHandlerFuncs{
 		AddFunc: func(o any) {
@@ -112,7 +115,18 @@ func On[T any](informer cache.SharedInformer, h Handlers[T]) Source {
 		UpdateFunc: func(o, n any) {
 			oldObj, ok1 := o.(T)
 			newObj, ok2 := n.(T)
-			if ok1 && ok2 && h.Update != nil {
+			switch {
+			case !ok1 || !ok2:
+			case replaced(o, n) && (h.Add != nil || h.Delete != nil):
+				if h.Delete != nil {
+					h.Delete(oldObj)
+				}
+				if h.Add != nil {
+					h.Add(newObj)
+				} else if h.Update != nil {
+					h.Update(oldObj, newObj)
+				}
+			case h.Update != nil:
 				h.Update(oldObj, newObj)
 			}
 		},
@@ -125,6 +139,13 @@ func On[T any](informer cache.SharedInformer, h Handlers[T]) Source {
 			}
 		},
 	}}
+}
+
+// replaced reports whether an update is from one object to another of the same name.
+func replaced(old, current any) bool {
+	a, ok1 := old.(metav1.Object)
+	b, ok2 := current.(metav1.Object)
+	return ok1 && ok2 && a.GetUID() != b.GetUID()
 }
 
 // Each makes a source that calls f for every event: with the object for an

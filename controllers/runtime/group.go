@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -165,7 +166,7 @@ func (s *supervised) supervise(ctx context.Context, in *instance) {
 		started := time.Now()
 		var err error
 		if in == nil {
-			if in, err = newInstance(s); err != nil {
+			if in, err = s.rebuild(ctx); err != nil {
 				s.setFailure(err)
 			}
 		}
@@ -192,6 +193,33 @@ func (s *supervised) supervise(ctx context.Context, in *instance) {
 		in.queue.ShutDown()
 	}
 	s.setMessage("stopped", false)
+}
+
+// rebuild makes a new instance, or returns nil when ctx ends first. A builder that asks for
+// an index blocks while the informer stores its first list, which can take longer than the
+// end of a leadership term may.
+func (s *supervised) rebuild(ctx context.Context) (*instance, error) {
+	type result struct {
+		in  *instance
+		err error
+	}
+	built := make(chan result)
+	go func() {
+		in, err := newInstance(s)
+		select {
+		case built <- result{in, err}:
+		case <-ctx.Done():
+			if in != nil {
+				in.queue.ShutDown()
+			}
+		}
+	}()
+	select {
+	case r := <-built:
+		return r.in, r.err
+	case <-ctx.Done():
+		return nil, nil
+	}
 }
 
 func (s *supervised) failedOnce(err error, backoff time.Duration) {
@@ -283,7 +311,7 @@ func (g *Group) Explain(controller, namespace, name string) (waits []Wait, err e
 			waits = append(waits, Wait{For: (&HangError{Key: wait.key, For: time.Since(wait.since)}).Error(), By: "controller " + controller})
 		}
 		more, err := in.ctl.Explain(namespace, name)
-		return append(waits, more...), err
+		return slices.Concat(waits, more, in.failing.waits(controller, namespace, name)), err
 	}
 	return nil, fmt.Errorf("no controller %s runs here", controller)
 }

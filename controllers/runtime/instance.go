@@ -11,6 +11,8 @@ import (
 
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/util/workqueue"
+
+	"github.com/tripod-cluster/tripod/internal/listen"
 )
 
 // PanicError is a panic that was caught in a controller.
@@ -42,6 +44,7 @@ type instance struct {
 
 	failed  chan error // the first failure
 	workers sync.WaitGroup
+	failing keyFailures
 
 	mu   sync.Mutex
 	busy map[int]work
@@ -168,7 +171,7 @@ type registration struct {
 func (in *instance) register(ctx context.Context) ([]registration, error) {
 	var all []registration
 	for _, s := range in.ctl.Sources {
-		r, err := s.informer.AddEventHandler(guarded{ctx, in, s.handler})
+		r, err := listen.Add(ctx, s.informer, guarded{ctx, in, s.handler})
 		if err != nil {
 			return all, fmt.Errorf("controller %s: listen to an informer: %w", in.sup.name, err)
 		}
@@ -301,6 +304,7 @@ func (in *instance) process(ctx context.Context, n int, key string) {
 		return // an ended run says nothing about the object
 	}
 	in.sup.release(key)
+	in.failing.record(key, err, in.queue.NumRequeues(key))
 	switch {
 	case err != nil:
 		if rctx.Err() != nil {

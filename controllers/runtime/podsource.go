@@ -65,11 +65,6 @@ func (e PodEvents) updated(o, n *corev1.Pod) {
 	if o.ResourceVersion == n.ResourceVersion && o.ResourceVersion != "" {
 		return
 	}
-	if o.UID != n.UID { // deleted and made anew between two events
-		e.deleted(o)
-		e.added(n)
-		return
-	}
 	oldKey, hadOwner := e.key(o)
 	key, hasOwner := e.key(n)
 	if hadOwner && (!hasOwner || oldKey != key) {
@@ -120,13 +115,8 @@ func Objects[T metav1.Object](all []T, err error) []metav1.Object {
 func OwnWithExpectations[T metav1.Object](q Queue, informer cache.SharedInformer, inFlight *Expectations) Source {
 	key := func(o T) string { return o.GetNamespace() + "/" + o.GetName() }
 	return On(informer, Handlers[T]{
-		Add: func(o T) { q.Add(key(o)) },
-		Update: func(o, n T) {
-			if o.GetUID() != n.GetUID() { // deleted and made anew between two events
-				inFlight.Forget(key(o))
-			}
-			q.Add(key(n))
-		},
+		Add:    func(o T) { q.Add(key(o)) },
+		Update: func(_, n T) { q.Add(key(n)) },
 		Delete: func(o T) {
 			inFlight.Forget(key(o))
 			q.Add(key(o))
