@@ -19,6 +19,11 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
+// deletionDelay is the time between the deletion of a namespace and that of its content;
+// upstream's value. In that time every API server learns to refuse new objects in the
+// namespace, and a client that deletes a whole manifest still finds the objects that it names.
+const deletionDelay = 5 * time.Second
+
 type controller struct {
 	client     kubernetes.Interface
 	namespaces corelisters.NamespaceLister
@@ -37,7 +42,7 @@ func New(d runtime.Deps, q runtime.Queue, client metadata.Interface, disco disco
 		Workers: 10,
 		Sources: []runtime.Source{runtime.Each(namespaces.Informer(), func(ns *corev1.Namespace) {
 			if ns.DeletionTimestamp != nil {
-				q.Add(ns.Name)
+				q.AddAfter(ns.Name, deletionDelay)
 			}
 		})},
 		Reconcile: c.reconcile,
@@ -46,12 +51,10 @@ func New(d runtime.Deps, q runtime.Queue, client metadata.Interface, disco disco
 }
 
 func (c *controller) reconcile(ctx context.Context, name string) (time.Duration, error) {
-	ns, err := c.namespaces.Get(name)
-	if apierrors.IsNotFound(err) {
-		return 0, nil
-	}
+	// Not from the cache: it may still show a deleted namespace when a new one has its name.
+	ns, err := c.client.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return 0, err
+		return 0, ignoreGone(err, "read namespace %s", name)
 	}
 	if ns.DeletionTimestamp == nil || !slices.Contains(ns.Spec.Finalizers, corev1.FinalizerKubernetes) {
 		return 0, nil
