@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
@@ -147,16 +148,26 @@ func (c *controller) proposeResource(ctx context.Context, name corev1.ResourceNa
 		return n, average(used, serving), what, err
 	}
 	percent := int64(*goal.AverageUtilization)
+	// A share of a request of a few millicores is no whole number of them, so CPU is computed in a finer unit.
+	unit := int64(1)
+	if name == corev1.ResourceCPU {
+		unit = 100
+		samples = maps.Clone(samples)
+		for pod, s := range samples {
+			s.value *= unit
+			samples[pod] = s
+		}
+	}
 	share := func(percent int64) func(*corev1.Pod) (int64, error) {
 		return func(pod *corev1.Pod) (int64, error) {
 			r, err := request(pod, name, container)
-			return r * percent / 100, err
+			return r * unit * percent / 100, err
 		}
 	}
 	p := c.pool(t, samples, share(percent))
 	p.cpu, p.fallback = name == corev1.ResourceCPU, share(max(percent, 100))
 	n, used, sum, serving, err := p.propose(tol)
-	value := average(used, serving)
+	value := average(used/unit, serving)
 	if sum > 0 {
 		// The goals add up to that percentage of the requests.
 		u := int32(min(used*percent/sum, math.MaxInt32))

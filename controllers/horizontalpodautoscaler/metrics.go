@@ -3,11 +3,13 @@ package horizontalpodautoscaler
 import (
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -36,7 +38,6 @@ type apis struct {
 	custom    custom_metrics.CustomMetricsClient
 	available custom_metrics.AvailableAPIsGetter
 	external  external_metrics.ExternalMetricsClient
-	mapper    meta.RESTMapper
 }
 
 // NewMetrics makes a client of the metrics APIs. Which versions of the custom
@@ -52,7 +53,7 @@ func NewMetrics(config *rest.Config, d discovery.DiscoveryInterface, mapper meta
 	}
 	available := custom_metrics.NewAvailableAPIsGetter(d)
 	return &apis{
-		resource: resource, external: external, available: available, mapper: mapper,
+		resource: resource, external: external, available: available,
 		custom: custom_metrics.NewForConfig(config, mapper, available),
 	}, nil
 }
@@ -97,7 +98,7 @@ func (a *apis) Pods(_ context.Context, namespace string, pods labels.Selector, m
 		if m.WindowSeconds != nil {
 			window = time.Duration(*m.WindowSeconds) * time.Second
 		}
-		out[m.DescribedObject.Name] = sample{value: m.Value.MilliValue(), at: m.Timestamp.Time, window: window}
+		out[m.DescribedObject.Name] = sample{value: milliValue(m.Value), at: m.Timestamp.Time, window: window}
 	}
 	return out, nil
 }
@@ -108,16 +109,17 @@ func (a *apis) Object(_ context.Context, namespace string, of autoscalingv2.Cros
 		return 0, err
 	}
 	kind := schema.FromAPIVersionAndKind(of.APIVersion, of.Kind).GroupKind()
-	var from custom_metrics.MetricsInterface = a.custom.NamespacedMetrics(namespace)
-	if m, err := a.mapper.RESTMapping(kind); err == nil && m.Scope.Name() == meta.RESTScopeNameRoot && kind != (schema.GroupKind{Kind: "Namespace"}) {
-		from = a.custom.RootScopedMetrics()
+	from, name := a.custom.NamespacedMetrics(namespace), of.Name
+	if kind == (schema.GroupKind{Kind: "Namespace"}) {
+		// An autoscaler reads only metrics of its own namespace, whichever one it names.
+		from, name = a.custom.RootScopedMetrics(), namespace
 	}
-	v, err := from.GetForObject(kind, of.Name, metric.Name, selector)
+	v, err := from.GetForObject(kind, name, metric.Name, selector)
 	if err != nil {
 		a.available.Invalidate()
 		return 0, fmt.Errorf("unable to fetch metrics from custom metrics API: %w", err)
 	}
-	return v.Value.MilliValue(), nil
+	return milliValue(v.Value), nil
 }
 
 func (a *apis) External(_ context.Context, namespace string, metric autoscalingv2.MetricIdentifier) (int64, error) {
@@ -134,9 +136,21 @@ func (a *apis) External(_ context.Context, namespace string, metric autoscalingv
 	}
 	var sum int64
 	for _, v := range l.Items {
-		sum += v.Value.MilliValue()
+		sum = min(sum+milliValue(v.Value), maxMilliValue)
 	}
 	return sum, nil
+}
+
+// maxMilliValue bounds a metric, so that sums of two values do not overflow.
+const maxMilliValue = math.MaxInt64 / 2
+
+// milliValue is Quantity.MilliValue without its overflow, which would turn a very high
+// load into a negative one.
+func milliValue(q resource.Quantity) int64 {
+	if q.AsApproximateFloat64()*1000 >= maxMilliValue {
+		return maxMilliValue
+	}
+	return q.MilliValue()
 }
 
 func orAll(s *metav1.LabelSelector) *metav1.LabelSelector {

@@ -86,7 +86,7 @@ func (p pool) propose(t tolerances) (replicas int, used, goal int64, serving int
 		if err != nil {
 			return 0, 0, 0, 0, err
 		}
-		used += p.samples[pod.Name].value
+		used = min(used+p.samples[pod.Name].value, maxMilliValue)
 		goal += g
 	}
 	if goal <= 0 {
@@ -97,7 +97,7 @@ func (p pool) propose(t tolerances) (replicas int, used, goal int64, serving int
 		if t.within(ratio) {
 			return p.current, used, goal, len(ready), nil
 		}
-		return int(math.Ceil(ratio * float64(len(ready)))), used, goal, len(ready), nil
+		return replicasFor(ratio * float64(len(ready))), used, goal, len(ready), nil
 	}
 	// What is not known counts so that it damps the change.
 	all, allUsed, allGoal := len(ready), used, goal
@@ -136,12 +136,15 @@ func (p pool) propose(t tolerances) (replicas int, used, goal int64, serving int
 	if t.within(damped) || ratio < 1 && damped > 1 || ratio > 1 && damped < 1 {
 		return p.current, used, goal, len(ready), nil
 	}
-	replicas = int(math.Ceil(damped * float64(all)))
+	replicas = replicasFor(damped * float64(all))
 	if damped < 1 && replicas > p.current || damped > 1 && replicas < p.current {
 		replicas = p.current
 	}
 	return replicas, used, goal, len(ready), nil
 }
+
+// replicasFor rounds a computed size up, to at most what the API can hold.
+func replicasFor(size float64) int { return int(math.Ceil(min(size, math.MaxInt32))) }
 
 // proposeWhole returns the size for one value of the whole target: perPod is
 // whether goal is for each pod. serving is how many pods are ready.
@@ -150,16 +153,16 @@ func proposeWhole(current, serving int, used, goal int64, perPod bool, t toleran
 		if current > 0 && t.within(float64(used)/(float64(goal)*float64(current))) {
 			return current
 		}
-		return int(math.Ceil(float64(used) / float64(goal)))
+		return replicasFor(float64(used) / float64(goal))
 	}
 	ratio := float64(used) / float64(goal)
 	if current == 0 {
-		return int(math.Ceil(ratio))
+		return replicasFor(ratio)
 	}
 	if t.within(ratio) {
 		return current
 	}
-	return int(math.Ceil(ratio * float64(serving)))
+	return replicasFor(ratio * float64(serving))
 }
 
 // request returns what a pod, or one container of it, requests of a resource, in
