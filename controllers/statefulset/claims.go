@@ -3,6 +3,8 @@ package statefulset
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -21,8 +23,12 @@ const claimWait = 2 * time.Second
 // keep brings a pod's labels and the owners of its claims to what they are to
 // be, and makes claims that a pod which does not run yet lacks.
 func (c *controller) keep(ctx context.Context, set *appsv1.StatefulSet, n numbered) error {
-	if n.pod == nil || n.pod.DeletionTimestamp != nil {
+	if n.pod == nil {
 		return nil
+	}
+	if n.pod.DeletionTimestamp != nil {
+		// The set may have been scaled down and up again: the claims must outlive the pod.
+		return c.ownClaims(ctx, set, n, false)
 	}
 	if !identified(n.pod, n.ordinal) {
 		pod := n.pod.DeepCopy()
@@ -88,6 +94,28 @@ func (c *controller) ownClaims(ctx context.Context, set *appsv1.StatefulSet, n n
 		want.OwnerReferences = refs
 		if _, err := c.client.CoreV1().PersistentVolumeClaims(set.Namespace).Update(ctx, want, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("set owners of claim %s/%s: %w", set.Namespace, name, err)
+		}
+	}
+	return nil
+}
+
+// retainClaims removes the set's owner reference from its claims when the policy is to
+// retain them. This covers claims without a pod, which a scale-down has left behind.
+func (c *controller) retainClaims(ctx context.Context, set *appsv1.StatefulSet) error {
+	if deleted, _ := retention(set); deleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
+		return nil
+	}
+	for _, claim := range c.ownedClaims.Get(string(set.UID)) {
+		if !slices.ContainsFunc(set.Spec.VolumeClaimTemplates, func(t corev1.PersistentVolumeClaim) bool {
+			pod, ok := strings.CutPrefix(claim.Name, t.Name+"-")
+			return ok && isOfSet(set, pod)
+		}) {
+			continue
+		}
+		want := claim.DeepCopy()
+		want.OwnerReferences = slices.DeleteFunc(want.OwnerReferences, func(r metav1.OwnerReference) bool { return r.UID == set.UID })
+		if _, err := c.client.CoreV1().PersistentVolumeClaims(claim.Namespace).Update(ctx, want, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
+			return fmt.Errorf("retain claim %s/%s: %w", claim.Namespace, claim.Name, err)
 		}
 	}
 	return nil

@@ -36,6 +36,8 @@ type controller struct {
 	inFlight *runtime.Expectations
 	events   record.EventRecorder
 	ran      *elapsed.Record
+
+	ownedClaims runtime.Index[*corev1.PersistentVolumeClaim] // by the UID of their controller
 }
 
 // New builds the controller.
@@ -45,12 +47,21 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	if err != nil {
 		return runtime.Controller{}, err
 	}
+	ownedClaims, err := runtime.NewIndex(core.PersistentVolumeClaims().Informer(), "controller", func(claim *corev1.PersistentVolumeClaim) []string {
+		if ref := metav1.GetControllerOf(claim); ref != nil {
+			return []string{string(ref.UID)}
+		}
+		return nil
+	})
+	if err != nil {
+		return runtime.Controller{}, err
+	}
 	inFlight := runtime.NewExpectations(d.Clock.Now)
 	c := &controller{
 		client: d.Client, sets: apps.StatefulSets().Lister(), claims: core.PersistentVolumeClaims().Lister(), pods: index,
 		history:  revision.History{Client: d.Client, Lister: apps.ControllerRevisions().Lister(), Kind: kind},
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
-		inFlight: inFlight, events: d.Recorder, ran: d.Elapsed,
+		inFlight: inFlight, events: d.Recorder, ran: d.Elapsed, ownedClaims: ownedClaims,
 	}
 	pods := runtime.PodEvents{
 		Queue: q, Kind: kind.GroupKind(), InFlight: inFlight,
@@ -210,14 +221,16 @@ func (c *controller) manage(ctx context.Context, key string, s state, current, u
 	if _, err := c.writer.Create(ctx, key, s.set, create); err != nil {
 		errs = append(errs, err)
 	}
+	// Every surplus pod owns its claims at once: it may be evicted before its turn comes.
 	gone := p.delete
-	for _, n := range p.condemn {
+	for _, n := range s.condemned {
 		if err := c.ownClaims(ctx, s.set, n, true); err != nil {
 			errs = append(errs, err)
-			continue
+		} else if slices.Contains(p.condemn, n) {
+			gone = append(gone, n.pod)
 		}
-		gone = append(gone, n.pod)
 	}
+	errs = append(errs, c.retainClaims(ctx, s.set))
 	if err := c.writer.Delete(ctx, key, s.set, gone); err != nil {
 		errs = append(errs, err)
 	}

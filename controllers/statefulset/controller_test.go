@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/util/retry"
 
@@ -218,4 +219,58 @@ func TestSettledSetWritesNothing(t *testing.T) {
 	if w := c.Writes() - before - 1; w != 0 {
 		t.Errorf("%d writes without a need", w)
 	}
+}
+
+func waitForClaimOwner(t *testing.T, c *runtimetest.Cluster, name, want string) {
+	t.Helper()
+	runtimetest.Eventually(t, func() string {
+		claim, err := c.CoreV1().PersistentVolumeClaims("default").Get(t.Context(), name, metav1.GetOptions{})
+		if err != nil {
+			return err.Error()
+		}
+		got := ""
+		if ref := metav1.GetControllerOf(claim); ref != nil {
+			got = ref.Kind
+		}
+		if got != want {
+			return fmt.Sprintf("owner of %s: got %q, want %q", name, got, want)
+		}
+		return ""
+	})
+}
+
+func TestRetain_ProtectsClaimsLeftByAScaleDown(t *testing.T) {
+	set := newSet(2)
+	withClaims(set)
+	set.Spec.PersistentVolumeClaimRetentionPolicy = policy(appsv1.DeletePersistentVolumeClaimRetentionPolicyType, "")
+	c := runtimetest.New(t, set)
+	start(t, c)
+	waitFor(t, c, "v1", 2)
+	edit(t, c, func(s *appsv1.StatefulSet) { *s.Spec.Replicas = 1 })
+	waitFor(t, c, "v1", 1)
+	waitForClaimOwner(t, c, "data-web-1", "StatefulSet")
+	edit(t, c, func(s *appsv1.StatefulSet) { s.Spec.PersistentVolumeClaimRetentionPolicy = nil })
+	waitForClaimOwner(t, c, "data-web-1", "")
+}
+
+func TestScaleUp_SavesTheClaimOfATerminatingPod(t *testing.T) {
+	set := newSet(2)
+	withClaims(set)
+	set.Spec.PersistentVolumeClaimRetentionPolicy = policy("", appsv1.DeletePersistentVolumeClaimRetentionPolicyType)
+	c := runtimetest.New(t, set)
+	c.PrependReactor("delete", "pods", func(a clienttesting.Action) (bool, apiruntime.Object, error) {
+		o, err := c.Tracker().Get(a.GetResource(), "default", a.(clienttesting.DeleteAction).GetName())
+		if err != nil {
+			return true, nil, err
+		}
+		pod := o.(*corev1.Pod)
+		pod.DeletionTimestamp, pod.ResourceVersion = new(metav1.Now()), "terminating"
+		return true, nil, c.Tracker().Update(a.GetResource(), pod, "default")
+	})
+	start(t, c)
+	waitFor(t, c, "v1", 2)
+	edit(t, c, func(s *appsv1.StatefulSet) { *s.Spec.Replicas = 1 })
+	waitForClaimOwner(t, c, "data-web-1", "Pod")
+	edit(t, c, func(s *appsv1.StatefulSet) { *s.Spec.Replicas = 2 })
+	waitForClaimOwner(t, c, "data-web-1", "")
 }

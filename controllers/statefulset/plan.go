@@ -76,13 +76,13 @@ func (s state) partition() int {
 	return first(s.set) + int(*ru.Partition)
 }
 
-// maxUnavailable is resolved by the wanted size, rounded up, and at least 1.
+// maxUnavailable is resolved by the wanted size, rounded down as upstream does, and at least 1.
 func (s state) maxUnavailable() int {
 	ru := s.set.Spec.UpdateStrategy.RollingUpdate
 	if ru == nil || ru.MaxUnavailable == nil {
 		return 1
 	}
-	n, err := intstr.GetScaledValueFromIntOrPercent(ru.MaxUnavailable, len(s.replicas), true)
+	n, err := intstr.GetScaledValueFromIntOrPercent(ru.MaxUnavailable, len(s.replicas), false)
 	if err != nil {
 		return 1 // validation let no such value in
 	}
