@@ -11,6 +11,8 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
 // slack is added to waits, so that the time has come when one ends.
@@ -115,6 +117,8 @@ func (s state) decide() plan {
 	p.zone = zone
 	if next := schedule.Next(s.now); !next.IsZero() {
 		p.again = min(next.Sub(s.now)+slack, lookEvery)
+	} else {
+		p.warn("InvalidSchedule", "the schedule %q names no date that exists, so no Job will start: correct spec.schedule", s.cj.Spec.Schedule)
 	}
 	from := s.cj.CreationTimestamp.Time
 	if t := s.cj.Status.LastScheduleTime; t != nil {
@@ -130,7 +134,7 @@ func (s state) decide() plan {
 		return p
 	}
 	if d := s.cj.Spec.StartingDeadlineSeconds; d != nil {
-		earliest := s.now.Add(-time.Duration(*d) * time.Second)
+		earliest := s.now.Add(-runtime.Seconds(*d))
 		if at.Before(earliest) {
 			p.warn("MissSchedule", "Missed scheduled time to start a job: %s", at.UTC().Format(time.RFC1123Z))
 			return p

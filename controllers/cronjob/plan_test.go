@@ -160,3 +160,15 @@ func TestJobTellsItsTime(t *testing.T) {
 		t.Errorf("%+v", job.ObjectMeta)
 	}
 }
+
+func TestStartingDeadline_VeryLargeStillStarts(t *testing.T) {
+	if p := (state{cj: cronJob(deadline(1<<63 - 1)), now: noon}).decide(); p.start.IsZero() {
+		t.Errorf("got no start and events %v, want a start", p.events)
+	}
+}
+
+func TestSchedule_ImpossibleDateIsReported(t *testing.T) {
+	if p := (state{cj: cronJob(every("0 0 31 2 *")), now: noon}).decide(); len(p.events) != 1 || p.events[0].reason != "InvalidSchedule" {
+		t.Errorf("got events %v, want InvalidSchedule", p.events)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	_ "time/tzdata" // spec.timeZone must work on hosts without the tzdata package
 
 	batchv1 "k8s.io/api/batch/v1"
 

@@ -50,6 +50,9 @@ func newPod(ds *appsv1.DaemonSet, node, hash string) *corev1.Pod {
 		pod.Labels = map[string]string{}
 	}
 	pod.Labels[appsv1.DefaultDaemonSetUniqueLabelKey] = hash
+	if generation := ds.Annotations[appsv1.DeprecatedTemplateGeneration]; generation != "" {
+		pod.Labels["pod-template-generation"] = generation // deprecated, but rollout scripts still select by it
+	}
 	addTolerations(&pod.Spec)
 	if pod.Spec.Affinity == nil {
 		pod.Spec.Affinity = &corev1.Affinity{}

@@ -110,3 +110,11 @@ func TestPodIsPinnedAndTolerant(t *testing.T) {
 		t.Error("the template was changed")
 	}
 }
+
+func TestNewPod_HasTheTemplateGeneration(t *testing.T) {
+	ds := newSet()
+	ds.Annotations = map[string]string{appsv1.DeprecatedTemplateGeneration: "3"}
+	if got := newPod(ds, "n", "h").Labels["pod-template-generation"]; got != "3" {
+		t.Errorf("got %q, want 3", got)
+	}
+}

@@ -6,8 +6,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
 
 // explain says what a Deployment waits for.
@@ -31,6 +33,11 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	if r.new != nil {
 		waits = append(waits, runtime.PodsWait(c.pods.OwnedBy(r.new.UID))...)
 	}
+	if r.oldPods {
+		for _, rs := range r.old {
+			waits = append(waits, runtime.PodsWait(slices.DeleteFunc(c.pods.OwnedBy(rs.UID), podstate.Terminal))...)
+		}
+	}
 	return waits, nil
 }
 
@@ -53,13 +60,13 @@ func (r rollout) waits() (waits []runtime.Wait) {
 	if c := find(&d.Status, appsv1.DeploymentProgressing); c != nil && c.Status == corev1.ConditionFalse {
 		add(me, "progress, and has none: %s: %s", c.Reason, c.Message)
 	}
+	if r.oldPods && !d.Spec.Paused {
+		add("kubelet of their nodes", "the pods of its old replica sets to end (strategy Recreate)")
+		return waits
+	}
 	if r.new == nil {
 		if r.wantsNew() {
-			if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType && r.oldPods {
-				add("kubelet of their nodes", "the pods of its old replica sets to end (strategy Recreate)")
-			} else {
-				add(me, "its new replica set to be made")
-			}
+			add(me, "its new replica set to be made")
 		}
 		return waits
 	}

@@ -81,6 +81,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 				},
 			}),
 			runtime.On(pods.Informer(), runtime.Handlers[*corev1.Pod]{
+				Add: c.seePod, // the claim may have been judged before the pod was in the cache
 				Update: func(o, n *corev1.Pod) {
 					if o.Spec.NodeName != n.Spec.NodeName {
 						c.seePod(n)

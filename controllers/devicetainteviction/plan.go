@@ -5,6 +5,8 @@ import (
 	"time"
 
 	resourcev1 "k8s.io/api/resource/v1"
+
+	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
 // device names a device in the cluster.
@@ -72,7 +74,7 @@ func evictIn(t resourcev1.DeviceTaint, tolerations []resourcev1.DeviceToleration
 	case forever:
 		return 0, false
 	}
-	left := time.Duration(least) * time.Second
+	left := runtime.Seconds(least)
 	if t.TimeAdded != nil {
 		left = max(0, left-since(t.TimeAdded.Time))
 	}

@@ -108,7 +108,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if apierrors.IsNotFound(err) {
 		return 0, nil
 	}
-	if err != nil || pdb.DeletionTimestamp != nil {
+	if err != nil {
 		return 0, err
 	}
 	s := state{pdb: pdb, now: c.clock.Now(), since: c.ran.Since}

@@ -136,7 +136,8 @@ func fail(s *policyv1.PodDisruptionBudgetStatus, err error, now time.Time) {
 // taken back, or false when it has none to take back.
 func stale(p *corev1.Pod, since func(time.Time) time.Duration) (time.Duration, bool) {
 	c := podstate.Condition(p, corev1.DisruptionTarget)
-	if c == nil || c.Status != corev1.ConditionTrue || !podstate.Active(p) {
+	// A node that evicts a pod or shuts down may need any time to stop it, so its mark never expires.
+	if c == nil || c.Status != corev1.ConditionTrue || c.Reason == corev1.PodReasonTerminationByKubelet || !podstate.Active(p) {
 		return 0, false
 	}
 	return max(0, staleAfter-since(c.LastTransitionTime.Time)), true

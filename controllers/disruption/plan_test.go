@@ -122,9 +122,10 @@ func TestStaleMarks(t *testing.T) {
 		t.Errorf("after an hour: %s, %v", wait, ok)
 	}
 	for name, change := range map[string]func(*corev1.Pod){
-		"going": func(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{Time: now} },
-		"ended": func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed },
-		"false": func(p *corev1.Pod) { p.Status.Conditions[1].Status = corev1.ConditionFalse },
+		"going":       func(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{Time: now} },
+		"ended":       func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed },
+		"by its node": func(p *corev1.Pod) { p.Status.Conditions[1].Reason = corev1.PodReasonTerminationByKubelet },
+		"false":       func(p *corev1.Pod) { p.Status.Conditions[1].Status = corev1.ConditionFalse },
 	} {
 		if _, ok := stale(marked(time.Hour, change), now.Sub); ok {
 			t.Errorf("%s: has a mark to take back", name)

@@ -305,3 +305,16 @@ func TestOwnerThatCannotBeReadIsNotAbsent(t *testing.T) {
 	w.run(t, lists)
 	w.waitNames(t, pods, "p")
 }
+
+// After a relist, as after a snapshot restore, a replaced owner arrives as an update.
+func TestCollect_OwnerReplacedUnderItsName(t *testing.T) {
+	w := start(t, []*metav1.APIResourceList{core(), custom()}, item("example.com/v1", "Widget", "ns", "w"),
+		pod("dependent", owner("Widget", "w")), pod("marker", owner("Widget", "gone")))
+	w.waitNames(t, pods, "dependent")
+	replacement := item("example.com/v1", "Widget", "ns", "w")
+	replacement.UID = "another"
+	if err := w.client.Tracker().Update(widgets, replacement, "ns"); err != nil {
+		t.Fatal(err)
+	}
+	w.waitNames(t, pods, "")
+}

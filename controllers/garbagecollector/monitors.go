@@ -153,8 +153,17 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 		}
 	}
 	registration, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(o any) { put(o); schemaChange() },
-		UpdateFunc: func(_, o any) { put(o); schemaChange() },
+		AddFunc: func(o any) { put(o); schemaChange() },
+		UpdateFunc: func(old, o any) {
+			// After a relist, an object that was replaced under its name arrives as one update.
+			before, ok1 := old.(*metav1.PartialObjectMetadata)
+			after, ok2 := o.(*metav1.PartialObjectMetadata)
+			if ok1 && ok2 && before.UID != after.UID && ctx.Err() == nil {
+				m.enqueue(m.graph.remove(before.UID))
+			}
+			put(o)
+			schemaChange()
+		},
 		DeleteFunc: func(o any) {
 			if t, ok := o.(cache.DeletedFinalStateUnknown); ok {
 				o = t.Obj

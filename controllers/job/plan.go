@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
 
@@ -311,7 +312,7 @@ func (s state) judge(p *plan, t tally) *batchv1.JobCondition {
 		return failure(batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
 	}
 	if spec.ActiveDeadlineSeconds != nil && !s.suspended() && p.status.StartTime != nil && !s.resuming() {
-		left := time.Duration(*spec.ActiveDeadlineSeconds)*time.Second - s.since(p.status.StartTime.Time)
+		left := runtime.Seconds(*spec.ActiveDeadlineSeconds) - s.since(p.status.StartTime.Time)
 		if left <= 0 {
 			return failure(batchv1.JobReasonDeadlineExceeded, "Job was active longer than specified deadline")
 		}
@@ -361,6 +362,9 @@ func (s state) manage(p *plan, t tally) {
 	st := &p.status
 	if s.suspended() {
 		p.remove = t.active
+		if !holds(st, batchv1.JobSuspended) {
+			st.StartTime = nil // the API lets queueing controllers change the pod template only without it
+		}
 		set(st, batchv1.JobSuspended, corev1.ConditionTrue, "JobSuspended", "Job suspended", s.now)
 		return
 	}
@@ -369,7 +373,7 @@ func (s state) manage(p *plan, t tally) {
 		// The deadline does not count the time of the suspension.
 		st.StartTime = &metav1.Time{Time: s.now}
 		if d := s.job.Spec.ActiveDeadlineSeconds; d != nil {
-			p.wait(time.Duration(*d) * time.Second)
+			p.wait(runtime.Seconds(*d))
 		}
 	}
 	want := s.parallelism()

@@ -405,3 +405,25 @@ func TestPodOfAnIndex(t *testing.T) {
 		}
 	}
 }
+
+func TestSuspend_ClearsTheStartTime(t *testing.T) {
+	s := state{job: newJob(started(time.Minute), suspend), stripped: func(types.UID) bool { return false }, now: now, since: now.Sub}
+	if got := s.decide().status.StartTime; got != nil {
+		t.Errorf("got start time %v, want none", got)
+	}
+}
+
+func TestActiveDeadline_VeryLargeNeverExpires(t *testing.T) {
+	s := state{job: newJob(started(time.Minute), deadline(1<<63-1)), stripped: func(types.UID) bool { return false }, now: now, since: now.Sub}
+	if p := s.decide(); len(p.status.Conditions) > 0 {
+		t.Errorf("got conditions %v, want none", p.status.Conditions)
+	}
+}
+
+func TestIndexedPod_LongJobNameKeepsTheIndex(t *testing.T) {
+	job := newJob(size(1, 20), byIndex)
+	job.Name = strings.Repeat("j", 60)
+	if got, want := newPod(job, creation{index: 12}).GenerateName, strings.Repeat("j", 54)+"-12-"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

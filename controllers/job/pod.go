@@ -16,6 +16,9 @@ import (
 // indexVariable is the environment variable that tells a container its index.
 const indexVariable = "JOB_COMPLETION_INDEX"
 
+// maxNamePrefix is how much of a generateName the API server keeps. The index must be within it.
+const maxNamePrefix = 58
+
 func indexed(job *batchv1.Job) bool {
 	return job.Spec.CompletionMode != nil && *job.Spec.CompletionMode == batchv1.IndexedCompletion && job.Spec.Completions != nil
 }
@@ -59,7 +62,7 @@ func terminating(pod *corev1.Pod) bool {
 // finishTime is when a pod ended, as well as it can be told.
 func finishTime(pod *corev1.Pod) time.Time {
 	var t time.Time
-	for _, c := range pod.Status.ContainerStatuses {
+	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if c.State.Terminated != nil && c.State.Terminated.FinishedAt.After(t) {
 			t = c.State.Terminated.FinishedAt.Time
 		}
@@ -121,7 +124,8 @@ func newPod(job *batchv1.Job, c creation) *corev1.Pod {
 			pod.Annotations[batchv1.JobIndexIgnoredFailureCountAnnotation] = strconv.Itoa(c.ignored)
 		}
 	}
-	pod.GenerateName = job.Name + "-" + index + "-"
+	suffix := "-" + index + "-"
+	pod.GenerateName = job.Name[:min(len(job.Name), maxNamePrefix-len(suffix))] + suffix
 	pod.Spec.Hostname = job.Name + "-" + index
 	variable := corev1.EnvVar{Name: indexVariable, ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{
 		FieldPath: fmt.Sprintf("metadata.labels['%s']", batchv1.JobCompletionIndexAnnotation),

@@ -73,7 +73,7 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 				},
 				Update: func(o, n *corev1.Node) {
 					c.pulse.node(n)
-					if readiness(o) != readiness(n) || reports(o) != reports(n) || zoneOf(o) != zoneOf(n) {
+					if readiness(o) != readiness(n) || surveyed(o) != surveyed(n) || zoneOf(o) != zoneOf(n) {
 						c.stale.Store(true)
 					}
 					q.Add(n.Name)

@@ -1,6 +1,7 @@
 package nodelifecycle
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -185,7 +186,17 @@ func (z zoneState) interval() time.Duration {
 }
 
 func zoneOf(n *corev1.Node) string {
-	return n.Labels[corev1.LabelTopologyRegion] + "/" + n.Labels[corev1.LabelTopologyZone]
+	return cmp.Or(n.Labels[corev1.LabelFailureDomainBetaRegion], n.Labels[corev1.LabelTopologyRegion]) + "/" +
+		cmp.Or(n.Labels[corev1.LabelFailureDomainBetaZone], n.Labels[corev1.LabelTopologyZone])
+}
+
+// excludeDisruptionLabel keeps a node out of the count that decides whether a zone is disrupted.
+const excludeDisruptionLabel = "node.kubernetes.io/exclude-disruption"
+
+// surveyed reports whether the node counts for the state of its zone.
+func surveyed(n *corev1.Node) bool {
+	_, excluded := n.Labels[excludeDisruptionLabel]
+	return reports(n) && !excluded
 }
 
 func reports(n *corev1.Node) bool { return condition(n.Status.Conditions, corev1.NodeReady) != nil }
@@ -196,7 +207,7 @@ func reports(n *corev1.Node) bool { return condition(n.Status.Conditions, corev1
 func survey(nodes []*corev1.Node) (zones map[string]zoneState, allDown bool) {
 	zones = map[string]zoneState{}
 	for _, n := range nodes {
-		if !reports(n) {
+		if !surveyed(n) {
 			continue
 		}
 		z := zones[zoneOf(n)]

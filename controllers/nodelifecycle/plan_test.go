@@ -154,3 +154,11 @@ func TestPulseCountsEventsNotNodeClocks(t *testing.T) {
 		t.Errorf("an unknown node is silent for %s", got)
 	}
 }
+
+func TestSurvey_SkipsExcludedNodes(t *testing.T) {
+	excluded := node(corev1.ConditionTrue)
+	excluded.Labels = map[string]string{"node.kubernetes.io/exclude-disruption": ""}
+	if _, allDown := survey([]*corev1.Node{excluded, node(corev1.ConditionUnknown)}); !allDown {
+		t.Error("got evictions going on, want them suspended: the only ready node is excluded")
+	}
+}

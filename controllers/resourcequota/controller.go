@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -124,6 +125,14 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	}
 	used, countErr := c.count(ctx, q)
 	next := status(q, used)
+	if countErr != nil {
+		// Admission refuses while a use is unknown. A made-up zero would let it pass the limit.
+		maps.DeleteFunc(next.Used, func(name corev1.ResourceName, _ resource.Quantity) bool {
+			_, counted := used[name]
+			_, known := q.Status.Used[name]
+			return !counted && !known
+		})
+	}
 	if same(q.Status, next) {
 		return interval(q.Spec.Hard), countErr
 	}

@@ -141,3 +141,20 @@ func TestWhatCannotBeCountedKeepsItsValue(t *testing.T) {
 		return ""
 	})
 }
+
+func TestUse_StaysUnknownWhenItCannotBeCounted(t *testing.T) {
+	c := runtimetest.New(t, newQuota(list("pods", "9")))
+	start(t, c, func(string, *corev1.ResourceQuotaSpec) (corev1.ResourceList, error) {
+		return nil, errors.New("no cache")
+	})
+	runtimetest.Eventually(t, func() string {
+		l, err := c.CoreV1().ResourceQuotas("").List(t.Context(), metav1.ListOptions{})
+		if err != nil || len(l.Items[0].Status.Hard) == 0 {
+			return "the status is not written"
+		}
+		if got := l.Items[0].Status.Used; len(got) > 0 {
+			t.Errorf("got use %v, want none", got)
+		}
+		return ""
+	})
+}

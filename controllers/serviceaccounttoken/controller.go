@@ -101,12 +101,16 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if c.filled(s) && c.good(ctx, s) {
 		return keyEvery, nil
 	}
+	cached := s
 	s, err = api.Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return 0, nil
 	}
 	if err != nil {
 		return 0, fmt.Errorf("read token secret %s: %w", key, err)
+	}
+	if s.UID != cached.UID || s.Annotations[corev1.ServiceAccountNameKey] != account.Name {
+		return 0, nil // it is not the account's Secret any more; the cache will show that and queue it
 	}
 	if c.filled(s) && c.good(ctx, s) || s.Type != corev1.SecretTypeServiceAccountToken {
 		return keyEvery, nil

@@ -98,3 +98,22 @@ func TestTokenSecretsThroughTheirLives(t *testing.T) {
 		return ""
 	})
 }
+
+func TestToken_IsNotWrittenIntoAReplacedSecret(t *testing.T) {
+	cached, replacement := secret("s", "admin", ""), secret("s", "robot", "")
+	cached.UID, replacement.UID = "first", "second"
+	c := runtimetest.New(t, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "admin", Namespace: "default"}}, replacement)
+	ctl, err := New(c.Deps(), nil, func(_ context.Context, a *corev1.ServiceAccount, _ *corev1.Secret) (string, error) {
+		t.Errorf("got a token signed for %s, want none", a.Name)
+		return "token", nil
+	}, func(context.Context, string) bool { return true }, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := ctl.Private[0].GetStore().Add(cached); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ctl.Reconcile(t.Context(), "default/s"); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -72,7 +73,7 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
 				Add: func(p *corev1.Pod) { q.Add(p.Namespace + "/" + p.Name) },
 				Update: func(o, n *corev1.Pod) {
-					if o.UID != n.UID || o.Spec.NodeName != n.Spec.NodeName || len(o.Spec.Tolerations) != len(n.Spec.Tolerations) {
+					if o.Spec.NodeName != n.Spec.NodeName || !equality.Semantic.DeepEqual(o.Spec.Tolerations, n.Spec.Tolerations) {
 						q.Add(n.Namespace + "/" + n.Name)
 					}
 				},

@@ -116,3 +116,25 @@ type discard struct{}
 
 func (discard) Add(string)                     {}
 func (discard) AddAfter(string, time.Duration) {}
+
+func TestEviction_FollowsAShortenedToleration(t *testing.T) {
+	n := lost("n", 0, time.Now())
+	n.Spec.Taints[0].Key = "maintenance"
+	c := runtimetest.New(t, n, pod("p", "n", 3600))
+	c.Run(t, map[string]runtime.Builder{"tainteviction": func(q runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, 40*time.Second) }})
+	c.Settle(t)
+	p, err := c.CoreV1().Pods("default").Get(t.Context(), "p", metav1.GetOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Spec.Tolerations[0].TolerationSeconds = new(int64(0))
+	if _, err := c.CoreV1().Pods("default").Update(t.Context(), p, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	runtimetest.Eventually(t, func() string {
+		if _, err := c.CoreV1().Pods("default").Get(t.Context(), "p", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+			return "the pod is not evicted"
+		}
+		return ""
+	})
+}

@@ -4,6 +4,8 @@
 // Reads pods and nodes; deletes pods, after noting why in their condition
 // DisruptionTarget. Its key is the pod's.
 //
+// For each taint the pod's first matching toleration counts.
+//
 // The time a pod has is counted from when this instance first saw it on a node with
 // the taint, as upstream does it: what the taint says of its beginning was written by
 // another clock, perhaps before the whole site was off. So a change of the leader

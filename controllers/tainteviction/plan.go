@@ -5,6 +5,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
 // verdict is what is to become of a pod.
@@ -57,24 +59,19 @@ func ofState(t *corev1.Taint) bool {
 	return t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable
 }
 
-// tolerated returns how long the taint is tolerated: for ever when negative. Of
-// several tolerations the shortest counts. ok is false when there is none.
+// tolerated returns how long the taint is tolerated: for ever when negative. As upstream,
+// the first toleration that matches counts. ok is false when there is none.
 func tolerated(tolerations []corev1.Toleration, t *corev1.Taint) (d time.Duration, ok bool) {
-	d = -1
 	for i := range tolerations {
-		tol := &tolerations[i]
-		if !matches(tol, t) {
-			continue
-		}
-		ok = true
-		if tol.TolerationSeconds != nil {
-			s := max(0, time.Duration(*tol.TolerationSeconds)*time.Second)
-			if d < 0 || s < d {
-				d = s
-			}
+		switch tol := &tolerations[i]; {
+		case !matches(tol, t):
+		case tol.TolerationSeconds == nil:
+			return -1, true
+		default:
+			return runtime.Seconds(*tol.TolerationSeconds), true
 		}
 	}
-	return d, ok
+	return -1, false
 }
 
 // matches follows the API's definition of a toleration.

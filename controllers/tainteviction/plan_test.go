@@ -39,7 +39,9 @@ func TestJudge(t *testing.T) {
 		{"lost before we came, hardly tolerated", []corev1.Taint{taint(corev1.TaintNodeNotReady)}, []corev1.Toleration{exists("", &for10)}, 10 * time.Second, wait, 20 * time.Second},
 		{"lost before we came, tolerated for longer", []corev1.Taint{taint(corev1.TaintNodeUnreachable)}, []corev1.Toleration{exists("", &for300)}, 10 * time.Second, wait, 290 * time.Second},
 		{"time is over", []corev1.Taint{taint("a")}, []corev1.Toleration{exists("a", &for10)}, time.Hour, evict, 0},
-		{"shortest of two", []corev1.Taint{taint("a")}, []corev1.Toleration{exists("a", &for300), exists("a", &for10)}, time.Hour, evict, 0},
+		{"first of two", []corev1.Taint{taint("a")}, []corev1.Toleration{exists("a", &for10), exists("a", &for300)}, time.Minute, evict, 0},
+		{"unlimited before limited", []corev1.Taint{taint("a")}, []corev1.Toleration{exists("", forever), exists("a", &for10)}, time.Hour, stay, 0},
+		{"largest number of seconds", []corev1.Taint{taint("a")}, []corev1.Toleration{exists("a", new(int64(1<<63-1)))}, time.Hour, wait, 100*365*24*time.Hour - time.Hour},
 		{"two taints, one untolerated", []corev1.Taint{taint("a"), taint("b")}, []corev1.Toleration{exists("a", forever)}, time.Hour, evict, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
