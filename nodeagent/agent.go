@@ -71,6 +71,7 @@ type Agent struct {
 	puller      *images.Puller
 	objects     *objects
 	pods        *podCache
+	outcomes    *outcomeStore
 	disks       *diskUse
 	allocations *allocations
 	events      record.EventRecorder
@@ -85,6 +86,9 @@ type Agent struct {
 	runtimeErr atomic.Pointer[error]
 	closing    atomic.Bool // the host shuts down
 	listed     atomic.Bool // the API has told which pods there are
+	swept      atomic.Bool // every pod that the runtime had at the start has a worker
+
+	podInformer atomic.Pointer[cache.SharedIndexInformer] // nil until the watch begins
 
 	stirred atomic.Bool // a worker was woken since the host was last shared out
 
@@ -121,6 +125,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a := &Agent{cfg: cfg, pods: newPodCache(), disks: newDiskUse(), settle: settleAfter, ends: newEnds(), turns: newTurns(), boxTurns: newTurns(), objects: newObjects(cfg.Client), workers: map[types.UID]*worker{}, reborn: map[types.UID]*v1.Pod{}}
 	a.metrics = newMetrics()
+	a.outcomes = &outcomeStore{dir: filepath.Join(cfg.RootDir, OutcomesDir), limit: maxOutcomes}
 	if a.runtime, err = cri.Dial(cfg.CRIEndpoint, a.metrics.countCalls()); err != nil {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
@@ -257,18 +262,16 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 	podFactory := informers.NewSharedInformerFactoryWithOptions(a.cfg.Client, 0, own("spec.nodeName"))
 	podInformer := podFactory.Core().V1().Pods().Informer()
 	_ = podInformer.SetTransform(slimPod) // fails only for one that runs
+	a.podInformer.Store(&podInformer)
 	reg, err := podInformer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    func(o any) { a.podTold(o.(*v1.Pod)) },
-		UpdateFunc: func(_, o any) { a.podTold(o.(*v1.Pod)) },
+		UpdateFunc: func(old, o any) { a.onPodUpdate(old.(*v1.Pod), o.(*v1.Pod)) },
 		DeleteFunc: func(o any) {
 			if t, ok := o.(cache.DeletedFinalStateUnknown); ok {
 				o = t.Obj
 			}
-			if p, ok := o.(*v1.Pod); ok && !a.mirrorTold(p, false) {
-				a.telling.Lock()
-				defer a.telling.Unlock()
-				delete(a.held, p.UID)
-				a.podRemoved(fromAPI(p))
+			if p, ok := o.(*v1.Pod); ok {
+				a.onPodDelete(p)
 			}
 		},
 	})
@@ -295,6 +298,25 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 		}
 	})
 	return reg.HasSynced
+}
+
+// onPodUpdate handles an update of the informer. After a relist, a pod that was deleted and created again under the
+// same name arrives as one update.
+func (a *Agent) onPodUpdate(old, p *v1.Pod) {
+	if old.UID != p.UID {
+		a.onPodDelete(old)
+	}
+	a.podTold(p)
+}
+
+func (a *Agent) onPodDelete(p *v1.Pod) {
+	if a.mirrorTold(p, false) {
+		return
+	}
+	a.telling.Lock()
+	defer a.telling.Unlock()
+	delete(a.held, p.UID)
+	a.podRemoved(fromAPI(p))
 }
 
 // slimPod drops what nobody here reads, and is a third of a pod.
@@ -365,15 +387,14 @@ func (a *Agent) take(p *v1.Pod) {
 	if !fresh {
 		return
 	}
+	w.outcome = a.outcomes.load(p.UID)
 	if s, ok := a.condemned(p.UID); ok {
 		w.end(s)
-	} else if r := a.admission(p); r != nil {
+	} else if r := a.admission(w.outcome.apply(p)); r != nil {
 		a.event(p, v1.EventTypeWarning, r.reason, r.message)
 		w.fail(r.reason, "Pod was rejected: "+r.message, 0)
 	}
-	if p.Status.StartTime == nil {
-		w.after = a.yielding()
-	}
+	w.after = a.yielding()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.spawn != nil {

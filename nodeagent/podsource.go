@@ -21,13 +21,19 @@ type podSource Agent
 
 func (s *podSource) Runtime() internalapi.RuntimeService { return s.runtime }
 
+// PodByName prefers the pod that has the name now to a deleted one that is still stopping.
 func (s *podSource) PodByName(namespace, name string) (*v1.Pod, bool) {
+	var found *v1.Pod
 	for _, p := range s.AllPods() {
-		if p.Namespace == namespace && p.Name == name {
+		if p.Namespace != namespace || p.Name != name {
+			continue
+		}
+		if w := (*Agent)(s).worker(p.UID); w != nil && !w.isGone() {
 			return p, true
 		}
+		found = p
 	}
-	return nil, false
+	return found, found != nil
 }
 
 func (s *podSource) SandboxID(ctx context.Context, pod *v1.Pod) (string, error) {

@@ -111,7 +111,7 @@ func (h *host) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxReq
 	defer h.mu.Unlock()
 	out := &runtimeapi.ListPodSandboxResponse{}
 	for _, b := range h.boxes {
-		if b.Labels[ktypes.KubernetesPodUIDLabel] == r.GetFilter().GetLabelSelector()[ktypes.KubernetesPodUIDLabel] {
+		if r.GetFilter() == nil || b.Labels[ktypes.KubernetesPodUIDLabel] == r.GetFilter().GetLabelSelector()[ktypes.KubernetesPodUIDLabel] {
 			out.Items = append(out.Items, b)
 		}
 	}
@@ -127,8 +127,8 @@ func (h *host) ListContainers(_ context.Context, r *runtimeapi.ListContainersReq
 	defer h.mu.Unlock()
 	out := &runtimeapi.ListContainersResponse{}
 	for _, id := range slices.Sorted(maps.Keys(h.containers)) {
-		if uid := h.containers[id].Labels[ktypes.KubernetesPodUIDLabel]; uid == r.GetFilter().GetLabelSelector()[ktypes.KubernetesPodUIDLabel] {
-			out.Containers = append(out.Containers, &runtimeapi.Container{Id: id, PodSandboxId: "sb-" + strings.Split(id, "-")[0]})
+		if uid := h.containers[id].Labels[ktypes.KubernetesPodUIDLabel]; r.GetFilter() == nil || uid == r.GetFilter().GetLabelSelector()[ktypes.KubernetesPodUIDLabel] {
+			out.Containers = append(out.Containers, &runtimeapi.Container{Id: id, PodSandboxId: "sb-" + strings.Split(id, "-")[0], Labels: h.containers[id].Labels, State: h.containers[id].State})
 		}
 	}
 	return out, nil

@@ -27,6 +27,8 @@ type listing struct {
 	sums map[types.UID]uint64 // over the states of each pod's sandboxes and containers
 	refs map[types.UID]cri.Ref
 	live map[string]bool // the IDs of those that have a process
+	// running has the pods with a container that may have a process.
+	running map[types.UID]bool
 }
 
 // syncLoop lists the runtime's sandboxes and containers, when it hears that one has ended and from time to time for what
@@ -114,6 +116,7 @@ func (l *lister) look(ctx context.Context) time.Duration {
 	l.sums = seen.sums
 	if a.listed.Load() && time.Since(l.swept) > orphansEvery {
 		a.orphans(seen.refs)
+		a.swept.Store(true)
 		l.swept = time.Now()
 	}
 	switch hears, awaited := a.ends.listed(began, seen.live); {
@@ -174,11 +177,15 @@ func (a *Agent) list(ctx context.Context) (listing, error) {
 		note(b.Labels, b.Id, int32(b.State))
 		live[b.Id] = b.State == runtimeapi.PodSandboxState_SANDBOX_READY
 	}
+	running := map[types.UID]bool{}
 	for _, c := range containers {
+		if r, ok := cri.RefOf(c.Labels); ok && c.State != runtimeapi.ContainerState_CONTAINER_EXITED && c.State != runtimeapi.ContainerState_CONTAINER_CREATED {
+			running[r.UID] = true
+		}
 		note(c.Labels, c.Id, int32(c.State)+16)
 		live[c.Id] = c.State == runtimeapi.ContainerState_CONTAINER_RUNNING
 	}
-	return listing{sums, refs, live}, nil
+	return listing{sums, refs, live, running}, nil
 }
 
 var sumSeed = maphash.MakeSeed()

@@ -48,11 +48,14 @@ type worker struct {
 	pins   pins
 	yields atomic.Bool // see Agent.yield
 	done   atomic.Bool // no container will be started any more
+	// stopped is set while the pod has no process and will get none, as the worker has seen in the runtime.
+	stopped atomic.Bool
 
 	counted atomic.Bool // see notStarted
 
 	// For run's goroutine alone.
 	after   []*worker // see waitsForRoom
+	outcome *outcome  // nil until the pod has finished on this node
 	times   pods.Timeline
 	limits  cgroups.Limits // of the pod's cgroup, once it is prepared
 	shelved **v1.Pod       // what was last put on its shelf, or taken off; nil: nothing yet
@@ -314,16 +317,26 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 			w.a.allocations.held(in.Pod, &in.Observed)
 			in.LimitsChanged = in.Prepared && !w.a.limited(in.Pod, in.Observed, w.limits)
 		}
+		inAPI := in.Pod
+		if len(in.Containers) == 0 {
+			in.Pod = w.outcome.apply(in.Pod)
+		}
 		w.remember(in)
 		w.pin(ctx, in)
 		w.watchProbes(ctx, &in)
-		if in.Stop == nil && w.waitsForRoom() {
+		if wait, err := w.mustWait(ctx, in); err != nil {
+			return time.Time{}, false, err
+		} else if wait {
 			in.PrepareAfter = in.Now.Add(yieldLook)
 		}
 		d := pods.Step(in)
 		w.done.Store(d.Done)
+		w.stopped.Store(d.Done && !in.Live() && len(in.Starting) == 0)
 		w.noteEnd(in, d)
-		w.publish(in, d, resizing(in, change))
+		w.publish(inAPI, in, d, resizing(in, change))
+		if d.Done {
+			w.recordOutcome(in)
+		}
 		if d.Kind != pods.Wait {
 			w.log.Debug("transition", "kind", d.Kind.String(), "container", d.Container, "sandbox", d.SandboxID)
 		}
@@ -405,8 +418,8 @@ func (w *worker) watchProbes(ctx context.Context, in *pods.Input) {
 	}
 }
 
-// publish tells the pod's status.
-func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
+// publish tells the pod's status. inAPI is in.Pod with the status that the API has.
+func (w *worker) publish(inAPI *v1.Pod, in pods.Input, d pods.Decision, change status.Resize) {
 	if in.Pod == nil || in.Gone {
 		return
 	}
@@ -423,7 +436,7 @@ func (w *worker) publish(in pods.Input, d pods.Decision, change status.Resize) {
 	w.resizes = change.Running
 	w.a.metrics.changed(w.a.pods.get(w.ref.UID), &st)
 	w.a.pods.computed(w.ref.UID, st)
-	w.report(in.Pod, st)
+	w.report(inAPI, st)
 	for name, h := range d.Waiting {
 		if h.Reason == "CrashLoopBackOff" && w.tellAgain(name) {
 			w.a.event(in.Pod, v1.EventTypeWarning, "BackOff", "Back-off restarting failed container "+name+" in pod "+in.Pod.Name+"_"+in.Pod.Namespace+"("+string(in.Pod.UID)+")")

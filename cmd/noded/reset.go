@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/disks/pools"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
@@ -224,7 +225,7 @@ func removeCgroups(root string) error {
 
 // ownState are the names in the state directory that noded makes, but for the image
 // archives: those are the operator's. packaging/deb/noded.postrm has them too.
-var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "dns.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "device-plugins.json", "imported-images.json", "pulled-images.json", "pods", server.Checkpoints, dra.Folder, pools.Record}
+var ownState = []string{"ca.crt", "pki", "peers.json", "networks.json", "dns.json", "announced.json", "bgp.json", "hosts.json", "policies.json", "device-plugins.json", "imported-images.json", "pulled-images.json", "pods", nodeagent.OutcomesDir, server.Checkpoints, dra.Folder, pools.Record}
 
 // removeState removes what noded made in the state directory, and returns the names
 // of what else is there: stateDir may be a directory with other things in it.

@@ -172,6 +172,11 @@ func (m *Manager) Told(n *v1.Node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.node = n
+	// After a restore the Node may be another object of the same name. A Lease that names the old one as its owner
+	// would be garbage collected after each renewal.
+	if m.ref != nil && m.ref.UID != n.UID {
+		m.ref = &metav1.OwnerReference{APIVersion: "v1", Kind: "Node", Name: n.Name, UID: n.UID}
+	}
 }
 
 // Kick makes the status be looked at now.

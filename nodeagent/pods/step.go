@@ -195,6 +195,9 @@ func (m *machine) clearOld(cur *Sandbox) (Action, bool) {
 // wantsSandbox says, with no sandbox ready, whether one is to be made.
 func (m *machine) wantsSandbox() bool {
 	pod := m.in.Pod
+	if len(m.in.Containers) == 0 {
+		return m.mayBeginAgain()
+	}
 	if !slices.ContainsFunc(m.in.Containers, func(c Container) bool { return !c.Past }) {
 		return true
 	}
@@ -202,6 +205,10 @@ func (m *machine) wantsSandbox() bool {
 	for i := range pod.Spec.Containers {
 		c := &pod.Spec.Containers[i]
 		last := m.in.Newest(c.Name)
+		if m.missingForGood(c) {
+			anyMain = true
+			continue
+		}
 		if last != nil {
 			anyMain = true
 		}
@@ -226,7 +233,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 		return a
 	}
 	// Sidecars end with the work, and so does what is to be started: it would be stopped at once.
-	if m.worked() {
+	if m.worked() || len(in.Containers) == 0 && !m.mayBeginAgain() {
 		m.done = true
 		return m.stop()
 	}
@@ -247,7 +254,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 	}
 	for i := range pod.Spec.EphemeralContainers {
 		c := v1.Container(pod.Spec.EphemeralContainers[i].EphemeralContainerCommon)
-		if in.Newest(c.Name) == nil {
+		if _, ran := m.missing(c.Name); !ran && in.Newest(c.Name) == nil {
 			if a, ok := m.start(cur, &c, nil); ok {
 				return a
 			}
@@ -268,7 +275,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 	for i := range pod.Spec.Containers {
 		c := &pod.Spec.Containers[i]
 		last := in.Newest(c.Name)
-		if last != nil && last.State != Created && (last.State != Exited || !m.again(c, last)) {
+		if m.missingForGood(c) || last != nil && last.State != Created && (last.State != Exited || !m.again(c, last)) {
 			continue
 		}
 		if a, ok := m.start(cur, c, last); ok {
@@ -282,6 +289,9 @@ func (m *machine) containers(cur *Sandbox) Action {
 func (m *machine) worked() bool {
 	for i := range m.in.Pod.Spec.Containers {
 		c := &m.in.Pod.Spec.Containers[i]
+		if m.missingForGood(c) {
+			continue
+		}
 		if last := m.in.Newest(c.Name); last == nil || last.State != Exited || m.again(c, last) {
 			return false
 		}

@@ -193,7 +193,7 @@ func (c computer) observed(spec *v1.Container, was *v1.ContainerStatus, init boo
 	}
 	out.VolumeMounts = mountStatuses(spec, cur)
 	if cur == nil {
-		c.absent(&out, was, spec)
+		c.absent(&out, was, spec, init)
 		return out
 	}
 	out.RestartCount = int32(cur.Attempt)
@@ -248,28 +248,36 @@ func held(spec *v1.Container, c *pods.Container) *v1.ResourceRequirements {
 }
 
 // absent is the status of a container the runtime has no instance of.
-func (c computer) absent(out, was *v1.ContainerStatus, spec *v1.Container) {
-	lost := was != nil && was.ContainerID != "" // it ran once
+func (c computer) absent(out, was *v1.ContainerStatus, spec *v1.Container, init bool) {
+	var exit int32
+	lost := false // it ran once
 	if was != nil {
+		exit, lost = pods.ReportedExit(was)
 		out.RestartCount = was.RestartCount
 		out.LastTerminationState = was.LastTerminationState
 	}
 	switch {
-	case lost && was.State.Terminated != nil && (c.in.Done || c.initDone):
+	case lost && was.State.Terminated != nil && (c.in.Done || c.initDone || c.ephemeral(spec)):
 		*out = *was.DeepCopy() // ended, reported, and removed since
 		return
 	case lost:
-		t := &v1.ContainerStateTerminated{ExitCode: 137, Reason: ReasonUnknown, ContainerID: was.ContainerID,
+		t := &v1.ContainerStateTerminated{ExitCode: pods.MissingExitCode, Reason: ReasonUnknown, ContainerID: was.ContainerID,
 			Message: "The container could not be located when the pod was terminated"}
 		if was.State.Running != nil {
 			t.StartedAt = was.State.Running.StartedAt
 		}
 		out.ContainerID, out.ImageID = was.ContainerID, was.ImageID
-		if c.in.Done {
+		if c.in.Done || c.ephemeral(spec) || !init && pods.Final(c.in.Pod, spec, exit) {
 			out.State.Terminated = t
 			return
 		}
+		if was.State.Waiting != nil && was.LastTerminationState.Terminated != nil {
+			break // Its last exit is known, and decides whether it restarts.
+		}
 		t.Message = "The container could not be located when the pod was deleted.  The container used to be Running"
+		if was.State.Terminated != nil {
+			t = was.State.Terminated.DeepCopy()
+		}
 		out.LastTerminationState.Terminated = t
 	}
 	out.State.Waiting = c.waiting(spec)

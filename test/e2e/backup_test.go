@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,14 +71,69 @@ func TestDisasterRecovery(t *testing.T) {
 	waitReady(t, ns, "app=sleeper", 3)
 }
 
+// appender appends its pod's UID to a local volume five times a second. It ignores SIGTERM, so it writes until its
+// grace period is over. The pod one-shot must never run twice.
+const appender = `
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: appender}
+spec:
+  selector: {matchLabels: {app: appender}}
+  template:
+    metadata: {labels: {app: appender}}
+    spec:
+      terminationGracePeriodSeconds: 5
+      containers:
+      - name: appender
+        image: tripod.local/client:1
+        env: [{name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}]
+        command: [sh, -c, 'while :; do echo $POD_UID >>/data/writers; sleep 0.2; done']
+        volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 64Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: one-shot, labels: {app: one-shot}}
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 1
+  containers: [{name: work, image: "tripod.local/client:1", command: [sleep, "1000000"]}]
+`
+
+// writers returns the UIDs of the pods that have written to the appender's volume, one entry for each change of writer.
+func writers(ns string) ([]string, error) {
+	out, err := tryKubectl("-n", ns, "exec", "appender-0", "--", "cat", "/data/writers")
+	return slices.Compact(strings.Fields(out)), err
+}
+
+// awaitWriters waits until the writer has changed at least n-1 times, and returns the writers.
+func awaitWriters(t *testing.T, ns string, n int) (got []string) {
+	t.Helper()
+	eventually(t, 2*time.Minute, fmt.Sprintf("%d pods have written in turn", n), func() (err error) {
+		if got, err = writers(ns); err == nil && len(got) < n {
+			err = fmt.Errorf("the writers so far are %v", got)
+		}
+		return err
+	})
+	return got
+}
+
 // TestRestoreUnderARunningCluster: a snapshot is restored on one peer while the others
-// run. They learn that their cluster was replaced, and follow.
+// run. They learn that their cluster was replaced, and follow. A StatefulSet's pod that was replaced
+// after the snapshot never writes beside its replacement, and a pod that must not restart does not.
 func TestRestoreUnderARunningCluster(t *testing.T) {
 	whole(t)
 	ns := namespace(t)
 	kubectl(t, "-n", ns, "create", "configmap", "kept", "--from-literal=k=v")
+	apply(t, ns, appender)
+	first := string(waitReady(t, ns, "app=appender", 1)[0].UID)
+	waitReady(t, ns, "app=one-shot", 1)
 	const file = "/root/running.db"
 	in(t, 2, "rm -f "+file+" && controld snapshot save "+file)
+	kubectl(t, "-n", ns, "delete", "pod", "appender-0", "one-shot")
+	second := awaitWriters(t, ns, 2)[1]
 	kubectl(t, "-n", ns, "create", "configmap", "lost", "--from-literal=k=v")
 	t.Log(in(t, 2, "controld snapshot restore --yes "+file))
 	eventually(t, 3*time.Minute, "all peers serve what was restored", func() error {
@@ -97,4 +153,17 @@ func TestRestoreUnderARunningCluster(t *testing.T) {
 	if out, err := tryKubectl("-n", ns, "get", "configmap", "lost"); err == nil {
 		t.Errorf("what was made after the snapshot is there:\n%s", out)
 	}
+	awaitWriters(t, ns, 3)
+	// A second writer would show within a few lines, so the restored pod writes some more before the check.
+	kubectl(t, "-n", ns, "exec", "appender-0", "--", "sh", "-c", `n=$(wc -l </data/writers); while [ $(wc -l </data/writers) -lt $((n+6)) ]; do sleep 0.2; done`)
+	if got, want := awaitWriters(t, ns, 3), []string{first, second, first}; !slices.Equal(got, want) {
+		t.Errorf("the volume was written by %v in turn, want %v", got, want)
+	}
+	eventually(t, time.Minute, "the pod with restartPolicy Never has failed", func() error {
+		phase, err := tryKubectl("-n", ns, "get", "pod", "one-shot", "-o", "jsonpath={.status.phase}")
+		if err == nil && phase != "Failed" {
+			err = fmt.Errorf("its phase is %s", phase)
+		}
+		return err
+	})
 }

@@ -1,0 +1,134 @@
+package nodeagent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/component-helpers/storage/ephemeral"
+
+	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
+)
+
+// predecessor is a pod that should not run on this node any more, and may still have processes.
+//
+// A pod does not start while a predecessor has its name, one of its PVCs or one of its host ports. The API cannot
+// guarantee this: a forced deletion or a snapshot restore removes a pod from it while the processes go on.
+type predecessor struct {
+	ref cri.Ref
+	pod *v1.Pod // nil if only the runtime knows the pod
+	// inAPI is set for a pod that terminates in the ordinary way, so that its controller knows of the overlap.
+	inAPI bool
+}
+
+// mustWait reports whether the pod may not start yet, and records the reason in an event.
+func (w *worker) mustWait(ctx context.Context, in pods.Input) (bool, error) {
+	if in.Pod == nil || in.Stop != nil || in.Gone || in.Prepared || in.Live() || pods.Terminal(in.Pod) {
+		return false, nil
+	}
+	all, err := w.a.predecessors(ctx, in.Pod)
+	if err != nil {
+		return false, err
+	}
+	for _, p := range all {
+		if shared := w.a.conflict(in.Pod, p); shared != "" {
+			w.warn(in.Pod, "WaitingForPreviousPod", fmt.Sprintf("The pod starts when pod %s/%s (UID %s), which %s, has stopped on this node", p.ref.Namespace, p.ref.Name, p.ref.UID, shared))
+			return true, nil
+		}
+	}
+	return w.waitsForRoom(), nil
+}
+
+// predecessors lists the pods on this node, other than pod, that are ending or unknown and may have processes.
+func (a *Agent) predecessors(ctx context.Context, pod *v1.Pod) ([]predecessor, error) {
+	var out []predecessor
+	// Until the first sweep, a pod that was removed while noded was down has no worker.
+	if !a.swept.Load() {
+		seen, err := a.list(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("list the pods of the runtime: %w", err)
+		}
+		for uid, ref := range seen.refs {
+			switch {
+			case !seen.running[uid] || a.worker(uid) != nil:
+			case pods.Static(pod) && ref.Namespace == pod.Namespace && ref.Name == pod.Name:
+				a.orphan(ref) // The file has replaced it, and a static pod must not depend on the API.
+			default:
+				out = append(out, predecessor{ref: ref})
+			}
+		}
+	}
+	a.everyWorker(func(w *worker) {
+		if w.uid() == pod.UID || w.stopped.Load() {
+			return
+		}
+		var p predecessor
+		var gone, stopping bool
+		w.lock(func() { p, gone, stopping = predecessor{ref: w.ref, pod: w.pod}, w.gone, w.stop != nil })
+		p.inAPI = !gone && !a.dropped(p.pod)
+		if !p.inAPI || stopping || w.done.Load() || pods.Terminal(p.pod) {
+			out = append(out, p)
+		}
+	})
+	return out, nil
+}
+
+// dropped reports whether the informer no longer has a pod of the API. After a relist the informer's store changes at
+// once, while the handlers hear of one pod after the other.
+func (a *Agent) dropped(pod *v1.Pod) bool {
+	informer := a.podInformer.Load()
+	if informer == nil || pod == nil || pods.Static(pod) || !(*informer).HasSynced() {
+		return false
+	}
+	current, ok, _ := (*informer).GetStore().GetByKey(cache.MetaObjectToName(pod).String()) // The store is in memory and returns no errors.
+	return !ok || current.(*v1.Pod).UID != pod.UID
+}
+
+// conflict describes what pod and a predecessor cannot both have. It returns "" if there is nothing.
+func (a *Agent) conflict(pod *v1.Pod, p predecessor) string {
+	if p.ref.Namespace == pod.Namespace && p.ref.Name == pod.Name {
+		return "has the same name"
+	}
+	if p.pod != nil && ports(pod, []*v1.Pod{p.pod}) != nil {
+		return "uses the same host port"
+	}
+	wanted := claimNames(pod)
+	if len(wanted) == 0 || p.ref.Namespace != pod.Namespace {
+		return ""
+	}
+	mounted := a.volumes.MountedClaims(p.ref.UID)
+	used := claimNames(p.pod)
+	for _, c := range mounted {
+		used = append(used, c.Name)
+	}
+	for _, name := range wanted {
+		// Replicas share such a volume by design, and a long grace period of one must not delay a rollout.
+		forMany := slices.ContainsFunc(mounted, func(c *v1.PersistentVolumeClaim) bool {
+			return c.Name == name && (slices.Contains(c.Spec.AccessModes, v1.ReadWriteMany) || slices.Contains(c.Spec.AccessModes, v1.ReadOnlyMany))
+		})
+		if slices.Contains(used, name) && (!p.inAPI || !forMany) {
+			return "uses PVC " + name
+		}
+	}
+	return ""
+}
+
+// claimNames returns the names of the PVCs that a pod refers to. pod may be nil.
+func claimNames(pod *v1.Pod) []string {
+	if pod == nil {
+		return nil
+	}
+	var out []string
+	for i := range pod.Spec.Volumes {
+		switch v := &pod.Spec.Volumes[i]; {
+		case v.PersistentVolumeClaim != nil:
+			out = append(out, v.PersistentVolumeClaim.ClaimName)
+		case v.Ephemeral != nil:
+			out = append(out, ephemeral.VolumeClaimName(pod, v))
+		}
+	}
+	return out
+}

@@ -1,0 +1,243 @@
+package nodeagent
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/kubernetes/fake"
+	ktesting "k8s.io/client-go/testing"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
+	"github.com/tripod-cluster/tripod/nodeagent/status"
+)
+
+func waitFor(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	if err := wait.PollUntilContextTimeout(t.Context(), 5*time.Millisecond, 30*time.Second, true, func(context.Context) (bool, error) { return ok(), nil }); err != nil {
+		t.Fatalf("waiting until %s: %v", what, err)
+	}
+}
+
+func TestWatch_PodReplacedUnderItsNameIsStopped(t *testing.T) {
+	n := agentOn(t, newHost(t), t.TempDir())
+	newer, restored := podOf("db", "-/-/-/-"), podOf("db", "-/-/-/-")
+	newer.UID, restored.UID = "newer", "restored"
+	client, events := fake.NewClientset(newer), watch.NewRaceFreeFake()
+	var once sync.Once
+	client.PrependWatchReactor("pods", func(ktesting.Action) (first bool, _ watch.Interface, _ error) {
+		once.Do(func() { first = true })
+		return first, events, nil
+	})
+	n.cfg.Client = client
+	var wg sync.WaitGroup
+	ctx, cancel := context.WithCancel(t.Context())
+	defer wg.Wait()
+	defer cancel()
+	waitFor(t, "the pods are listed", n.watch(ctx, &wg))
+
+	if err := client.Tracker().Update(v1.SchemeGroupVersion.WithResource("pods"), restored, "ns"); err != nil {
+		t.Fatal(err)
+	}
+	events.Error(&apierrors.NewResourceExpired("restored").ErrStatus)
+	waitFor(t, "the restored pod has a worker", func() bool { return n.worker(restored.UID) != nil && n.pods.get(restored.UID) != nil })
+	if !n.worker(newer.UID).isGone() {
+		t.Error("the replaced pod is not being stopped")
+	}
+	for range 20 { // The pods are in a map.
+		if got, _ := n.Pods().PodByName("ns", "db"); got.UID != restored.UID {
+			t.Fatalf("logs and exec go to pod %s, want %s", got.UID, restored.UID)
+		}
+	}
+}
+
+// withClaim gives a pod a volume of PVC data, and creates that PVC and its PV.
+func (n *rig) withClaim(p *v1.Pod, mode v1.PersistentVolumeAccessMode) {
+	n.t.Helper()
+	p.Spec.Volumes = []v1.Volume{{Name: "v", VolumeSource: v1.VolumeSource{PersistentVolumeClaim: &v1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
+	p.Spec.Containers[0].VolumeMounts = []v1.VolumeMount{{Name: "v", MountPath: "/v"}}
+	host := n.t.TempDir()
+	n.t.Cleanup(func() { // The volume is a bind mount.
+		if err := n.volumes.Release(context.Background(), p.UID); err != nil {
+			n.t.Error(err)
+		}
+	})
+	modes := []v1.PersistentVolumeAccessMode{mode}
+	for _, o := range []runtime.Object{
+		&v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "data", UID: "data"},
+			Spec: v1.PersistentVolumeClaimSpec{VolumeName: "pv", AccessModes: modes}, Status: v1.PersistentVolumeClaimStatus{Phase: v1.ClaimBound}},
+		&v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}, Spec: v1.PersistentVolumeSpec{AccessModes: modes, ClaimRef: &v1.ObjectReference{UID: "data"},
+			PersistentVolumeSource: v1.PersistentVolumeSource{HostPath: &v1.HostPathVolumeSource{Path: host}}}},
+	} {
+		if err := n.cfg.Client.(*fake.Clientset).Tracker().Add(o); err != nil && !apierrors.IsAlreadyExists(err) {
+			n.t.Fatal(err)
+		}
+	}
+}
+
+func TestWorker_WaitsForConflictingPredecessor(t *testing.T) {
+	const removed, unknown, terminating, running = "removed", "unknown", "terminating", "running"
+	for _, c := range []struct {
+		shares, state string
+		waits         bool
+	}{
+		{"name", removed, true},
+		{"name", unknown, true},
+		{"ReadWriteOnce", removed, true},
+		{"ReadWriteOnce", unknown, true},
+		{"ReadWriteOnce", terminating, true},
+		{"ReadWriteOnce", running, false},
+		{"ReadWriteMany", removed, true},
+		{"ReadWriteMany", terminating, false},
+		{"port", removed, true},
+		{"nothing", removed, false},
+		{"nothing", unknown, false},
+	} {
+		t.Run(c.shares+" of a pod that is "+c.state, func(t *testing.T) {
+			h, dir := newHost(t), t.TempDir()
+			n := agentOn(t, h, dir)
+			old, next := podOf("old", "-/-/-/-"), podOf("next", "-/-/-/-")
+			next.Status.StartTime = new(metav1.Now()) // as in a snapshot
+			for _, p := range []*v1.Pod{old, next} {
+				switch c.shares {
+				case "name":
+					p.Name = "db"
+				case "port":
+					p.Spec.Containers[0].Ports = []v1.ContainerPort{{HostPort: 80, ContainerPort: 80}}
+				case "ReadWriteOnce", "ReadWriteMany":
+					n.withClaim(p, v1.PersistentVolumeAccessMode(c.shares))
+				}
+			}
+			h.run(old)
+			n.tell(old)
+			switch c.state {
+			case removed:
+				n.podRemoved(old)
+			case terminating:
+				old = old.DeepCopy()
+				old.DeletionTimestamp = new(metav1.Now())
+				n.podTold(old)
+			case unknown:
+				n = agentOn(t, h, dir) // noded has restarted, and the API does not list the pod.
+			}
+			// Preparing a pod begins with its cgroup.
+			began := func() bool { n.goOn(next); return h.calls("pod next") > 0 }
+			n.podTold(next)
+			if got := began(); got == c.waits {
+				t.Fatalf("the pod began beside the other one: got %v, want %v", got, !c.waits)
+			}
+			if !c.waits {
+				return
+			}
+			if c.state == unknown {
+				(&lister{a: n.Agent}).look(t.Context())
+			}
+			w := n.worker(old.UID)
+			for range 2 {
+				_, _, _ = w.advance(t.Context()) // The mock runtime cannot remove containers.
+				w.wg.Wait()
+			}
+			if !began() {
+				t.Error("the pod still waits although the other one has stopped")
+			}
+		})
+	}
+}
+
+func TestWorker_RestoredPodDoesNotRunAgain(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		inSnapshot v1.PodPhase
+		deleted    bool // while it ran
+		reset      bool // the node has lost its state
+		want       v1.PodPhase
+		exit       int32
+	}{
+		{name: "running in the snapshot", inSnapshot: v1.PodRunning, want: v1.PodSucceeded},
+		{name: "pending in the snapshot", inSnapshot: v1.PodPending, want: v1.PodSucceeded},
+		{name: "deleted while it ran", inSnapshot: v1.PodPending, deleted: true, want: v1.PodFailed},
+		{name: "node was reset", inSnapshot: v1.PodRunning, reset: true, want: v1.PodFailed, exit: 137},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h, dir, pending := newHost(t), t.TempDir(), podOf("job", "-/-/-/-")
+			pending.Spec.RestartPolicy, pending.Status.Phase = v1.RestartPolicyNever, v1.PodPending
+			h.run(pending)
+			n := agentOn(t, h, dir)
+			snapshot := n.tell(pending)
+			if c.inSnapshot == v1.PodPending {
+				snapshot = pending
+			}
+			if c.deleted {
+				n.podRemoved(pending)
+			}
+			h.containers["job-a"].State = runtimeapi.ContainerState_CONTAINER_EXITED
+			_, _, _ = n.worker(pending.UID).advance(t.Context()) // The mock runtime cannot remove containers.
+
+			if c.reset {
+				dir = t.TempDir()
+			}
+			h = newHost(t)
+			n = agentOn(t, h, dir)
+			client := fake.NewClientset(snapshot)
+			n.status = status.NewManager(client, n.cfg.Logger, nil)
+			n.tell(snapshot)
+			if err := n.status.Flush(t.Context(), snapshot.UID); err != nil {
+				t.Fatal(err)
+			}
+			got, err := client.CoreV1().Pods("ns").Get(t.Context(), "job", metav1.GetOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if calls := h.took(); strings.Contains(calls, "pod job") {
+				t.Errorf("the pod was prepared for another run: %s", calls)
+			}
+			if end := got.Status.ContainerStatuses[0].State.Terminated; got.Status.Phase != c.want || end == nil || end.ExitCode != c.exit {
+				t.Errorf("got phase %s and %v, want %s and exit code %d", got.Status.Phase, end, c.want, c.exit)
+			}
+		})
+	}
+}
+
+func TestOutcomeOf_InterruptedPodThatMayRestartIsNotRecorded(t *testing.T) {
+	for _, policy := range []v1.RestartPolicy{v1.RestartPolicyAlways, v1.RestartPolicyOnFailure} {
+		p := podOf("p", "-/-/-/-")
+		p.Spec.RestartPolicy = policy
+		in := pods.Input{Pod: p, Gone: true, Stop: &pods.Stop{}, Observed: pods.Observed{Containers: []pods.Container{{Name: "a", State: pods.Exited}}}}
+		if got := outcomeOf(in, time.Now()); got != nil {
+			t.Errorf("%s: got %+v, want no record", policy, got)
+		}
+	}
+}
+
+func TestOutcomeStore_OldestRecordsArePruned(t *testing.T) {
+	s := &outcomeStore{dir: t.TempDir(), limit: 2}
+	for i := range 4 {
+		uid := types.UID(fmt.Sprint(i))
+		if err := s.save(uid, &outcome{Format: outcomeFormat}); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Chtimes(s.path(uid), time.Time{}, time.Unix(int64(1000+i), 0)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.prune(); err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []bool{false, false, true, true} {
+		if got := s.load(types.UID(fmt.Sprint(i))) != nil; got != want {
+			t.Errorf("record %d kept: got %v, want %v", i, got, want)
+		}
+	}
+}
