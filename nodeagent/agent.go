@@ -151,7 +151,7 @@ func New(cfg Config) (*Agent, error) {
 	a.puller = &images.Puller{Images: a.runtime, Pulled: images.OpenPulled(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger), Imported: a.importer.Holds,
 		Logins: "/var/lib/kubelet/config.json", Providers: cfg.Providers}
 	if a.node, err = node.New(node.Config{
-		Name: cfg.NodeName, Client: cfg.Client, IPs: func() []netip.Addr { return cfg.NodeIPs }, Capacity: cfg.Capacity, Reserved: cfg.SystemReserved, EvictionHard: cfg.EvictionHard,
+		Name: cfg.NodeName, Client: cfg.HeartbeatClient, LeaseRenewed: cfg.LeaseRenewed, IPs: func() []netip.Addr { return cfg.NodeIPs }, Capacity: cfg.Capacity, Reserved: cfg.SystemReserved, EvictionHard: cfg.EvictionHard,
 		Eviction: cfg.Eviction, PodsMemory: groups.AllWorkingSet, PodsPIDs: groups.AllTasks,
 		Labels: cfg.NodeLabels, Taints: cfg.NodeTaints, MaxPods: cfg.MaxPods, DaemonPort: cfg.DaemonPort, RootDir: cfg.RootDir,
 		Runtime: a.runtime, Health: a.canSync, Network: a.networkReady, VolumesInUse: cfg.VolumesInUse, Offer: a.parts.Offer, Offered: a.parts.Offered, Log: cfg.Logger,

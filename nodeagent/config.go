@@ -84,6 +84,11 @@ type Config struct {
 	// VolumesInUse are the attached volumes that must not be detached from this node; nil: there are none.
 	VolumesInUse func() ([]v1.UniqueVolumeName, error)
 
+	// HeartbeatClient is used for the Node and its Lease. It should have a rate limiter of its own. Default Client.
+	HeartbeatClient kubernetes.Interface
+	// LeaseRenewed, if set, is called with the Lease's resource version after each renewal. It must not block.
+	LeaseRenewed func(resourceVersion string)
+
 	Network    Network // optional: nil means the network needs no word from outside
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // optional
@@ -125,6 +130,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.MaxPods <= 0 {
 		c.MaxPods = 110
 	}
+	if c.HeartbeatClient == nil {
+		c.HeartbeatClient = c.Client
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -152,3 +160,6 @@ func (a *Agent) PodLogsDir() string { return a.cfg.PodLogsDir }
 
 // Patient says whether the node renews its Lease half as often, since the control plane is known to wait long enough.
 func (a *Agent) Patient() bool { return a.node.Patient() }
+
+// HeartbeatProblem returns an error once the node's Lease has expired because it cannot be renewed.
+func (a *Agent) HeartbeatProblem() error { return a.node.HeartbeatProblem() }

@@ -84,6 +84,7 @@ type daemon struct {
 	client  *peers.Client
 	clock   clustertime.Clock
 	kube    kubernetes.Interface
+	side    sideClients
 	trust   *bootstrap.Trust   // the cluster's authorities
 	certs   *bootstrap.Manager // client certificate
 	serving *bootstrap.Manager
@@ -109,10 +110,11 @@ type daemon struct {
 	supplied supplied
 
 	requests requestMetrics
+	renewals chan string // resource versions of the Lease, for followRevision
 }
 
 func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, error) {
-	d := &daemon{load: load, cfg: cfg, level: new(slog.LevelVar), reloaded: make(chan struct{}, 1)}
+	d := &daemon{load: load, cfg: cfg, level: new(slog.LevelVar), reloaded: make(chan struct{}, 1), renewals: make(chan string, 1)}
 	level, err := cfg.Level()
 	if err != nil {
 		return nil, err
@@ -164,7 +166,7 @@ func (d *daemon) identity() error {
 	}
 	d.client = peers.NewClient(peers.ClientConfig{Set: d.set, Roots: d.trust.Roots, Certificate: d.certs.Certificate, Logger: d.log})
 	conf := d.client.Config("noded/" + version.Get().GitVersion)
-	// A pod's start is some seven requests. Those of a hundred shall not wait here, nor the Lease behind them: the API
+	// A pod's start is some seven requests. Those of a hundred shall not wait here: the API
 	// shares itself out by priority and fairness.
 	conf.QPS, conf.Burst = 200, 800
 	conf.Wrap(d.clock.Watch)
@@ -173,6 +175,9 @@ func (d *daemon) identity() error {
 	conf.Wrap(d.requests.watch)
 	if d.kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return fmt.Errorf("make the API client: %w", err)
+	}
+	if d.side, err = newSideClients(conf); err != nil {
+		return err
 	}
 	known, err := knownNetworks(paths, d.set.Candidates(), func() (networks.Networks, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
@@ -260,6 +265,7 @@ func (d *daemon) parts() error {
 		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
+		HeartbeatClient: d.side.heartbeat, LeaseRenewed: d.leaseRenewed,
 		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.devices, d.claims, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {
@@ -271,7 +277,7 @@ func (d *daemon) parts() error {
 	handlers := d.storage.handlers()
 	handlers["GET "+relay.Path] = d.relay()
 	d.server, err = server.New(server.Config{
-		NodeName: d.name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.kube,
+		NodeName: d.name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.side.accessReviews, TokenClient: d.side.tokenReviews,
 		Certificate: func() (*tls.Certificate, error) { return d.serving.Certificate() }, ClientCAs: d.trust.Roots,
 		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: handlers, Logger: d.log,
 		Configz: func() any { return d.config().Shown(string(d.agent.CgroupDriver()), d.agent.PodLogsDir()) },
@@ -441,6 +447,7 @@ func (d *daemon) run(ctx context.Context) error {
 	part("drivers of resource claims", forever(d.claims.Drivers.Run))
 	part("device plugins", forever(d.devices.run))
 	part("the cluster's networks", d.followNetworks)
+	part("the cluster's revision", d.followRevision)
 	if d.nets.Has(d.nets.First().Other()) {
 		part("this host's second address", d.followAddress)
 	}

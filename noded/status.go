@@ -67,6 +67,7 @@ type Status struct {
 	Static         []string          `json:"staticPodProblems,omitempty"`
 	Alone          int               `json:"podsFromMemory,omitempty"`       // that run by what the node knew last
 	Absent         string            `json:"registrationProblem,omitempty"`  // why the cluster does not have the node
+	Heartbeat      string            `json:"heartbeatProblem,omitempty"`     // why the Lease is not renewed
 	Configuration  string            `json:"configurationProblem,omitempty"` // why the next start could not use the file
 	Doubts         string            `json:"configurationDoubts,omitempty"`  // what the file says and a node cannot have
 	Changed        []string          `json:"configurationChanged,omitempty"` // keys that differ in the file from what runs
@@ -80,7 +81,7 @@ type Status struct {
 // Problems says what is not well at now, this host's time.
 func (s Status) Problems(now time.Time) []string {
 	var out []string
-	for _, p := range []string{s.SyncLoop, s.RuntimeProblem, s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem, s.Supply} {
+	for _, p := range []string{s.SyncLoop, s.Heartbeat, s.RuntimeProblem, s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem, s.Supply} {
 		if p != "" {
 			out = append(out, p)
 		}
@@ -129,6 +130,7 @@ func (d *daemon) status() Status {
 	s.Missing = d.storage.driver.Missing()
 	s.Policies = d.policy.guard.Status()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.Absent())
+	s.Heartbeat = text(d.agent.HeartbeatProblem())
 	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.Alone()
 	changed, doubts, err := d.next()
 	s.Changed, s.Doubts, s.Configuration = changed, text(doubts), text(err)

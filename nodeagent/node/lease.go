@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -33,6 +34,7 @@ func (m *Manager) Patient() bool {
 // out, which leaves time for three that get no answer (docs/decisions/0026).
 func (m *Manager) renewLease(ctx context.Context) {
 	var held *coordinationv1.Lease
+	m.heartbeat.record(nil) // The node has just registered.
 	for {
 		next := renewEvery
 		l, err := m.renew(ctx, held)
@@ -42,6 +44,16 @@ func (m *Manager) renewLease(ctx context.Context) {
 			}
 			m.cfg.Log.Warn("lease of the node not renewed, will try again", "node", m.cfg.Name, "err", err)
 			next, l = renewRetry, nil // read it anew
+		}
+		if recovered := m.heartbeat.record(err); recovered {
+			// The control plane may have marked the node Unknown meanwhile, and the watch may not say so.
+			m.mu.Lock()
+			m.untold = true
+			m.mu.Unlock()
+			m.Kick()
+		}
+		if err == nil && m.cfg.LeaseRenewed != nil {
+			m.cfg.LeaseRenewed(l.ResourceVersion)
 		}
 		held = l
 		if !sleep(ctx, next) {
@@ -90,4 +102,33 @@ func (m *Manager) stamp(l *coordinationv1.Lease, ref *metav1.OwnerReference) {
 	if ref != nil && ref.UID != "" {
 		l.OwnerReferences = []metav1.OwnerReference{*ref}
 	}
+}
+
+// heartbeat is the result of the latest Lease renewals.
+type heartbeat struct {
+	mu        sync.Mutex
+	succeeded time.Time
+	err       error // of the last attempt
+}
+
+// record notes the result of a renewal, and reports whether it is the first success after a failure.
+func (h *heartbeat) record(err error) (recovered bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	recovered = err == nil && h.err != nil
+	if h.err = err; err == nil {
+		h.succeeded = time.Now()
+	}
+	return recovered
+}
+
+// HeartbeatProblem returns an error once the Lease has expired because it cannot be renewed.
+func (m *Manager) HeartbeatProblem() error {
+	h := &m.heartbeat
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if age := time.Since(h.succeeded); h.err != nil && age > leaseSeconds*time.Second {
+		return fmt.Errorf("the node's Lease has not been renewed for %s, so the cluster takes this node for unreachable; check the network and `controld status` on a peer: %w", age.Round(time.Second), h.err)
+	}
+	return nil
 }

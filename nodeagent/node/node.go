@@ -70,7 +70,9 @@ type Config struct {
 	Offer func(told v1.ResourceList) (capacity, allocatable v1.ResourceList)
 	// Offered is told, before the Node is taken over, of the resources that an earlier noded offered; may be nil.
 	Offered func([]v1.ResourceName)
-	Log     *slog.Logger
+	// LeaseRenewed is called with the Lease's resource version after each renewal; may be nil.
+	LeaseRenewed func(resourceVersion string)
+	Log          *slog.Logger
 }
 
 // Manager keeps one Node object.
@@ -89,6 +91,8 @@ type Manager struct {
 
 	short   map[v1.NodeConditionType]map[shortageID]time.Time // since when
 	pressed map[v1.NodeConditionType]pressureAt
+
+	heartbeat heartbeat
 
 	volumes sync.Mutex // held while the API is told which are in use
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/singleflight"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
@@ -34,11 +35,18 @@ type user struct {
 type authenticator struct {
 	roots  func() *x509.CertPool
 	client kubernetes.Interface
-	tokens *ttlCache[[sha256.Size]byte, *user] // nil: reviewed and refused
+	tokens *ttlCache[[sha256.Size]byte, *user]
+	// refused is a cache of its own, so that a stream of bad tokens cannot push the good ones out.
+	refused *ttlCache[[sha256.Size]byte, struct{}]
+	pending singleflight.Group
+	limiter reviewLimiter
 }
 
+const tokenCacheSize = 4096
+
 func newAuthenticator(roots func() *x509.CertPool, client kubernetes.Interface) *authenticator {
-	return &authenticator{roots: roots, client: client, tokens: newTTLCache[[sha256.Size]byte, *user](4096)}
+	return &authenticator{roots: roots, client: client, tokens: newTTLCache[[sha256.Size]byte, *user](tokenCacheSize),
+		refused: newTTLCache[[sha256.Size]byte, struct{}](tokenCacheSize)}
 }
 
 var errNobody = errors.New("no client certificate and no bearer token")
@@ -57,7 +65,7 @@ func (a *authenticator) authenticate(r *http.Request) (*user, error) {
 	if t == "" {
 		return nil, errNobody
 	}
-	return a.token(r.Context(), t)
+	return a.token(r.Context(), t, r.RemoteAddr)
 }
 
 func bearer(r *http.Request) string {
@@ -82,14 +90,33 @@ func (a *authenticator) certificate(chain []*x509.Certificate) (*user, error) {
 	return &user{Name: chain[0].Subject.CommonName, Groups: append(append([]string{}, chain[0].Subject.Organization...), "system:authenticated")}, nil
 }
 
-func (a *authenticator) token(ctx context.Context, t string) (*user, error) {
+func (a *authenticator) token(ctx context.Context, t, remoteAddr string) (*user, error) {
+	if len(t) > maxTokenBytes {
+		return nil, errors.New("bearer token is too long")
+	}
 	key := sha256.Sum256([]byte(t)) // the cache must not hold usable tokens
 	if u, ok := a.tokens.get(key); ok {
-		if u == nil {
-			return nil, errors.New("bearer token refused (remembered)")
-		}
 		return u, nil
 	}
+	if _, ok := a.refused.get(key); ok {
+		return nil, errors.New("bearer token refused (remembered)")
+	}
+	u, err, _ := a.pending.Do(string(key[:]), func() (any, error) {
+		release, err := a.limiter.acquire(remoteAddr)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+		// A caller that hangs up must neither free its slot early nor fail the others who wait for this review.
+		return a.review(context.WithoutCancel(ctx), t, key)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return u.(*user), nil
+}
+
+func (a *authenticator) review(ctx context.Context, t string, key [sha256.Size]byte) (*user, error) {
 	ctx, cancel := context.WithTimeout(ctx, reviewLimit)
 	defer cancel()
 	r, err := a.client.AuthenticationV1().TokenReviews().Create(ctx, &authenticationv1.TokenReview{Spec: authenticationv1.TokenReviewSpec{Token: t}}, metav1.CreateOptions{})
@@ -97,7 +124,7 @@ func (a *authenticator) token(ctx context.Context, t string) (*user, error) {
 		return nil, fmt.Errorf("token review: %w", err)
 	}
 	if !r.Status.Authenticated {
-		a.tokens.put(key, nil, deniedTTL)
+		a.refused.put(key, struct{}{}, deniedTTL)
 		return nil, fmt.Errorf("bearer token refused: %s", r.Status.Error)
 	}
 	u := &user{Name: r.Status.User.Username, UID: r.Status.User.UID, Groups: r.Status.User.Groups, Extra: map[string][]string{}}

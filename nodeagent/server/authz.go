@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"golang.org/x/sync/singleflight"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
@@ -16,6 +17,8 @@ type authorizer struct {
 	client kubernetes.Interface
 	node   string
 	cache  *ttlCache[string, bool]
+
+	pending singleflight.Group // Equal questions share one review.
 }
 
 func newAuthorizer(client kubernetes.Interface, node string) *authorizer {
@@ -93,6 +96,11 @@ func (a *authorizer) ask(ctx context.Context, u *user, verb, sub string) (bool, 
 	if ok, found := a.cache.get(string(key)); found {
 		return ok, nil
 	}
+	ok, err, _ := a.pending.Do(string(key), func() (any, error) { return a.review(context.WithoutCancel(ctx), spec, string(key)) })
+	return ok.(bool), err
+}
+
+func (a *authorizer) review(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec, key string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, reviewLimit)
 	defer cancel()
 	res, err := a.client.AuthorizationV1().SubjectAccessReviews().Create(ctx, &authorizationv1.SubjectAccessReview{Spec: spec}, metav1.CreateOptions{})
@@ -100,9 +108,9 @@ func (a *authorizer) ask(ctx context.Context, u *user, verb, sub string) (bool, 
 		return false, fmt.Errorf("subject access review: %w", err)
 	}
 	if res.Status.Allowed {
-		a.cache.put(string(key), true, allowedTTL)
+		a.cache.put(key, true, allowedTTL)
 	} else {
-		a.cache.put(string(key), false, deniedTTL)
+		a.cache.put(key, false, deniedTTL)
 	}
 	return res.Status.Allowed, nil
 }

@@ -36,6 +36,9 @@ type Config struct {
 	Address  string // default :10250
 	Pods     Pods
 	Client   kubernetes.Interface // asked for TokenReviews and SubjectAccessReviews
+	// TokenClient, if set, is asked for the TokenReviews instead. Anybody who reaches the port can cause those, so it
+	// should share its rate limiter with nothing else.
+	TokenClient kubernetes.Interface
 
 	// Certificate gives the serving certificate of a new connection.
 	Certificate func() (*tls.Certificate, error)
@@ -92,7 +95,10 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	s := &Server{cfg: cfg, log: cfg.Logger, auth: newAuthenticator(cfg.ClientCAs, cfg.Client), az: newAuthorizer(cfg.Client, cfg.NodeName), checkpointing: make(chan struct{}, 1)}
+	if cfg.TokenClient == nil {
+		cfg.TokenClient = cfg.Client
+	}
+	s := &Server{cfg: cfg, log: cfg.Logger, auth: newAuthenticator(cfg.ClientCAs, cfg.TokenClient), az: newAuthorizer(cfg.Client, cfg.NodeName), checkpointing: make(chan struct{}, 1)}
 	s.routes()
 	return s, nil
 }
@@ -132,6 +138,11 @@ func (s *Server) routes() {
 func (s *Server) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, err := s.auth.authenticate(r)
+		if errors.Is(err, errTooManyReviews) {
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, err.Error(), http.StatusTooManyRequests)
+			return
+		}
 		if err != nil {
 			s.log.Debug("node API: caller refused", "path", r.URL.Path, "remote", r.RemoteAddr, "err", err)
 			http.Error(w, "Unauthorized", http.StatusUnauthorized)

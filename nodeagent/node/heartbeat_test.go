@@ -1,0 +1,91 @@
+package node
+
+import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
+	ktesting "k8s.io/client-go/testing"
+)
+
+// pass lets time go by in a synctest bubble.
+func pass(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+func TestManager_UnknownNodeIsReportedReadyWithoutAWatchEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := fake.NewClientset()
+		var conflict atomic.Bool
+		api.PrependReactor("update", "leases", func(ktesting.Action) (bool, runtime.Object, error) {
+			return conflict.Swap(false), nil, apierrors.NewConflict(v1.Resource("leases"), "n1", errors.New("another cluster's version"))
+		})
+		run(t, manager(t, api, &runtimeFake{}, nil))
+		pass(time.Minute)
+		nodes := api.CoreV1().Nodes()
+		n, err := nodes.Get(t.Context(), "n1", metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		condition(&n.Status, v1.NodeReady).Status = v1.ConditionUnknown
+		if _, err := nodes.UpdateStatus(t.Context(), n, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		conflict.Store(true)
+		pass(35 * time.Second)
+		if n, err = nodes.Get(t.Context(), "n1", metav1.GetOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := ready(n); got != v1.ConditionTrue {
+			t.Errorf("Ready is %s, want True", got)
+		}
+	})
+}
+
+func TestManager_LastingLeaseFailureIsAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := fake.NewClientset()
+		var down atomic.Bool
+		api.PrependReactor("*", "leases", func(ktesting.Action) (bool, runtime.Object, error) {
+			return down.Load(), nil, errors.New("no route to host")
+		})
+		m := manager(t, api, &runtimeFake{}, nil)
+		run(t, m)
+		pass(time.Minute)
+		for i, step := range []struct {
+			down    bool
+			lasts   time.Duration
+			problem bool
+		}{{true, 15 * time.Second, false}, {true, time.Minute, true}, {false, 2 * time.Second, false}} {
+			down.Store(step.down)
+			pass(step.lasts)
+			if err := m.HeartbeatProblem(); (err != nil) != step.problem || err != nil && !strings.Contains(err.Error(), "no route to host") {
+				t.Errorf("step %d: got %v, want a problem: %v", i, err, step.problem)
+			}
+		}
+	})
+}
+
+func TestManager_LeaseOwnerFollowsAReplacedNode(t *testing.T) {
+	m := manager(t, fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "newer"}}), &runtimeFake{}, nil)
+	if err := m.register(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m.Told(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "restored"}})
+	lease, err := m.renew(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := lease.OwnerReferences[0].UID; got != "restored" {
+		t.Errorf("the Lease's owner is %s, want restored", got)
+	}
+}

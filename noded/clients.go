@@ -1,0 +1,29 @@
+package noded
+
+import (
+	"fmt"
+
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+)
+
+// sideClients are API clients with rate limiters of their own, so that one kind of request cannot delay another.
+type sideClients struct {
+	// heartbeat renews the Lease and reports the Node's status. Its callers pace themselves.
+	heartbeat kubernetes.Interface
+	// tokenReviews is driven by anybody who can reach the node's API port.
+	tokenReviews kubernetes.Interface
+	// accessReviews is driven by authenticated callers of that port.
+	accessReviews kubernetes.Interface
+}
+
+func newSideClients(base *rest.Config) (c sideClients, err error) {
+	for client, qps := range map[*kubernetes.Interface]float32{&c.heartbeat: -1, &c.tokenReviews: 50, &c.accessReviews: 50} {
+		conf := rest.CopyConfig(base)
+		conf.QPS, conf.Burst = qps, 100
+		if *client, err = kubernetes.NewForConfig(conf); err != nil {
+			return c, fmt.Errorf("make the API client: %w", err)
+		}
+	}
+	return c, nil
+}
