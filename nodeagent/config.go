@@ -163,3 +163,6 @@ func (a *Agent) Patient() bool { return a.node.Patient() }
 
 // HeartbeatProblem returns an error once the node's Lease has expired because it cannot be renewed.
 func (a *Agent) HeartbeatProblem() error { return a.node.HeartbeatProblem() }
+
+// CapacityChange names the resources of the host that have changed since the start. It returns "" if there are none.
+func (a *Agent) CapacityChange() string { return a.node.CapacityChange() }

@@ -32,30 +32,34 @@ func nodeIP(c config.Config, f networks.Family, peers []string) (netip.Addr, err
 	if set, err := c.NodeIPs(); err != nil || set[f].IsValid() {
 		return set[f], err
 	}
+	last := errors.New("no API peer is known")
+	for _, p := range peers {
+		local, err := routeSource(f, p)
+		if err != nil {
+			last = err
+			continue
+		}
+		here, err := beside(local, f)
+		if len(here) > 0 {
+			return ownAddress(here), nil
+		}
+		last = cmp.Or(err, fmt.Errorf("the interface of %s has no lasting address of %s", local, f))
+	}
+	return netip.Addr{}, fmt.Errorf("find this node's address: %w: set nodeIP in %s", last, config.Path)
+}
+
+// routeSource is the address of a family from which this host sends to a peer (host:port).
+func routeSource(f networks.Family, peer string) (netip.Addr, error) {
 	network := "udp4"
 	if f == networks.IPv6 {
 		network = "udp6"
 	}
-	last := errors.New("no API peer is known")
-	for _, p := range peers {
-		conn, err := net.Dial(network, p) // sends nothing: it only asks for a route
-		if err != nil {
-			last = err
-			continue
-		}
-		local, err := netip.ParseAddrPort(conn.LocalAddr().String())
-		conn.Close()
-		if err != nil {
-			last = err
-			continue
-		}
-		here, err := beside(local.Addr().Unmap().WithZone(""), f)
-		if len(here) > 0 {
-			return ownAddress(here), nil
-		}
-		last = cmp.Or(err, fmt.Errorf("the interface of %s has no lasting address of %s", local.Addr(), f))
+	conn, err := net.Dial(network, peer) // sends nothing: it only asks for a route
+	if err != nil {
+		return netip.Addr{}, err
 	}
-	return netip.Addr{}, fmt.Errorf("find this node's address: %w: set nodeIP in %s", last, config.Path)
+	local, err := netip.ParseAddrPort(conn.LocalAddr().String())
+	return local.Addr().Unmap().WithZone(""), errors.Join(err, conn.Close())
 }
 
 // secondAddresses are those that this host may be known by in the family that ip is not of, the best one first.

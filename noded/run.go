@@ -448,6 +448,8 @@ func (d *daemon) run(ctx context.Context) error {
 	part("device plugins", forever(d.devices.run))
 	part("the cluster's networks", d.followNetworks)
 	part("the cluster's revision", d.followRevision)
+	part("this host's address", d.followFirstAddress)
+	part("this host's capacity", d.followCapacity)
 	if d.nets.Has(d.nets.First().Other()) {
 		part("this host's second address", d.followAddress)
 	}

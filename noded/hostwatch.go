@@ -1,0 +1,98 @@
+package noded
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/nodeagent/config"
+)
+
+const (
+	addressCheckEvery  = 5 * time.Second
+	capacityCheckEvery = 30 * time.Second
+	// confirmations is how many checks in a row must see the same change. An interface that is being set up again
+	// passes through states that must not restart noded.
+	confirmations = 3
+)
+
+// restartOnChange calls changed every period, and ends with errAgain once it has returned the same description of a
+// change often enough in a row. changed returns "" while there is none.
+func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what string, changed func() string) error {
+	t := time.NewTicker(period)
+	defer t.Stop()
+	last, seen := "", 0
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.C:
+		}
+		if now := changed(); now != last {
+			last, seen = now, 0
+		}
+		if seen++; last == "" || seen < confirmations {
+			continue
+		}
+		err := d.again(what+" has changed", "now", last)
+		if errors.Is(err, errAgain) {
+			return err
+		}
+		if seen == confirmations {
+			d.log.Error(what+" has changed, and noded cannot restart to follow it; correct noded.yaml", "now", last, "err", err)
+		}
+	}
+}
+
+// followFirstAddress ends with errAgain when the address that noded detected is no longer the host's address towards
+// the API peers. The restart updates the Node, the serving certificate, the routes and the Service rules.
+func (d *daemon) followFirstAddress(ctx context.Context) error {
+	own, _ := beside(d.ip, networks.FamilyOf(d.ip)) // Without the list, the address counts as an ordinary one.
+	single := slices.Contains(own, netip.PrefixFrom(d.ip, d.ip.BitLen()))
+	return d.restartOnChange(ctx, addressCheckEvery, "this host's address", func() string {
+		if next := replacementAddress(d.config(), d.ip, single, d.set.Candidates()); next.IsValid() {
+			return next.String()
+		}
+		return ""
+	})
+}
+
+// replacementAddress returns the address that the node should have in place of current, or the zero Addr if there is
+// none. single says that current has no network of its own (/32 or /128).
+func replacementAddress(c config.Config, current netip.Addr, single bool, peers []string) netip.Addr {
+	f := networks.FamilyOf(current)
+	if set, _ := c.NodeIPs(); set[f].IsValid() { // checked when the file was read
+		return netip.Addr{}
+	}
+	var sources []netip.Addr
+	for _, peer := range peers {
+		if source, err := routeSource(f, peer); err == nil {
+			sources = append(sources, source)
+		}
+	}
+	if slices.Contains(sources, current) {
+		return netip.Addr{} // This is the usual case, and it needs no list of the host's addresses, which IPVS makes long.
+	}
+	var next netip.Addr
+	for _, source := range sources {
+		here, err := beside(source, f)
+		if err != nil || slices.ContainsFunc(here, func(p netip.Prefix) bool { return p.Addr() == current }) {
+			return netip.Addr{}
+		}
+		// A virtual IP or a load balancer's address may be all that is left while the host has lost its own.
+		usable := single || slices.ContainsFunc(here, func(p netip.Prefix) bool { return !p.IsSingleIP() })
+		if !next.IsValid() && len(here) > 0 && usable {
+			next = ownAddress(here)
+		}
+	}
+	return next
+}
+
+// followCapacity ends with errAgain when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
+// the cgroups and the Node's status all go by what was measured at the start.
+func (d *daemon) followCapacity(ctx context.Context) error {
+	return d.restartOnChange(ctx, capacityCheckEvery, "this host's capacity", d.agent.CapacityChange)
+}

@@ -1,0 +1,72 @@
+package noded
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/tripod-cluster/tripod/nodeagent/config"
+)
+
+// The tests of this package run in a network namespace of their own.
+func TestReplacementAddress_FollowsTheHost(t *testing.T) {
+	for _, c := range []struct {
+		name, nodeIP string
+		addresses    []string
+		want         string
+	}{
+		{name: "unchanged", addresses: []string{"203.0.113.13/24"}},
+		{name: "another address was added first", addresses: []string{"203.0.113.63/24", "203.0.113.13/24"}},
+		{name: "replaced", addresses: []string{"203.0.113.63/24"}, want: "203.0.113.63"},
+		{name: "replaced beside a virtual IP", addresses: []string{"203.0.113.11/32", "203.0.113.63/24"}, want: "203.0.113.63"},
+		{name: "only a virtual IP is left", addresses: []string{"203.0.113.11/32"}},
+		{name: "no address"},
+		{name: "nodeIP is set", nodeIP: "203.0.113.13", addresses: []string{"203.0.113.63/24"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "moving0"}, PeerName: "moving1"}
+			if err := netlink.LinkAdd(link); err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = netlink.LinkDel(link) }()
+			err := netlink.LinkSetUp(link)
+			for _, s := range c.addresses {
+				a, parseErr := netlink.ParseAddr(s)
+				err = errors.Join(err, parseErr, netlink.AddrAdd(link, a))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			var want netip.Addr
+			if c.want != "" {
+				want = netip.MustParseAddr(c.want)
+			}
+			if got := replacementAddress(config.Config{NodeIP: c.nodeIP}, netip.MustParseAddr("203.0.113.13"), false, []string{"203.0.113.11:6443", "203.0.113.12:6443"}); got != want {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestRestartOnChange_NeedsALastingChange(t *testing.T) {
+	cfg, err := config.Parse([]byte("stateDir: " + t.TempDir()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		d := &daemon{cfg: cfg, load: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler)}
+		seen, checks := []string{"", "", "", "", "a", "a", "", "a", "b", "b", "b"}, 0
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		err := d.restartOnChange(ctx, time.Second, "something", func() string { checks++; return seen[min(checks, len(seen))-1] })
+		if !errors.Is(err, errAgain) || checks != len(seen) {
+			t.Errorf("got %v after %d checks, want a restart after %d", err, checks, len(seen))
+		}
+	})
+}
