@@ -12,11 +12,15 @@ import (
 )
 
 // Check tells what is wrong on this host with a configuration that is right by itself. A new node is refused for it.
-func Check(c config.Config) error {
+func Check(c config.Config) error { return check(c, nil) }
+
+// check is Check for a host whose runtime keeps its images in imageDirs.
+func check(c config.Config, imageDirs []string) error {
 	capacity, _ := c.CapacityList() // checked when the file was read
 	reserved, _ := c.ReservedList()
-	err := node.CheckReserved(node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved})
 	k := keeping(c, nodeagent.Config{})
+	host := node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved, EvictionHard: k.EvictionHard, Eviction: k.Eviction}
+	err := errors.Join(node.CheckReserved(host), node.CheckThresholds(host, imageDirs))
 	if (k.ProtectMemory || k.ThrottleMemory > 0) && !cgroups.Unified() {
 		err = errors.Join(err, errors.New("memoryReservationPolicy and memoryThrottlingFactor need cgroup v2, and this host has v1"))
 	}
@@ -42,7 +46,11 @@ func (d *daemon) next() (changed []string, doubts, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	all := []error{c.Doubts, Check(c)}
+	var imageDirs []string
+	if d.agent != nil {
+		imageDirs = d.agent.ImageDirs()
+	}
+	all := []error{c.Doubts, check(c, imageDirs)}
 	if told := d.told.Load(); told != nil {
 		all = append(all, c.Against(*told)...)
 	}

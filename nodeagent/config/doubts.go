@@ -53,6 +53,7 @@ func (c Config) settle(doubts ...error) Config {
 			delete(c.Labels, k)
 		}
 	}
-	c.Doubts = errors.Join(doubts...)
+	c, implausible := c.withPlausibleThresholds()
+	c.Doubts = errors.Join(append(doubts, implausible...)...)
 	return c
 }

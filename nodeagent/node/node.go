@@ -139,7 +139,9 @@ func (m *Manager) Allocatable() v1.ResourceList {
 	out := m.ForPods()
 	for name, signal := range map[v1.ResourceName]string{v1.ResourceMemory: memoryAvailable, v1.ResourceEphemeralStorage: "nodefs" + bytesAvailable} {
 		if all, ok := m.capacity[name]; ok {
-			out[name] = less(out[name], *resource.NewQuantity(int64(m.cfg.EvictionHard.Left(signal, uint64(all.Value()))), resource.BinarySI))
+			forPods := out[name]
+			kept := m.cfg.EvictionHard.forTotal(signal, uint64(forPods.Value())).of(uint64(all.Value()))
+			out[name] = less(forPods, *resource.NewQuantity(int64(kept), resource.BinarySI))
 		}
 	}
 	for name, q := range m.capacity {

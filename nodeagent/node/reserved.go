@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 
 	v1 "k8s.io/api/core/v1"
@@ -15,14 +13,7 @@ import (
 // CheckReserved refuses, as kubelet does, to keep more from pods than this host has. A Manager takes it: such a node has
 // nothing for pods that ask for something, and runs those that do not. It changes nothing.
 func CheckReserved(cfg Config) error {
-	dir := cfg.RootDir
-	for { // the file system that it will be on
-		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) || dir == filepath.Dir(dir) {
-			break
-		}
-		dir = filepath.Dir(dir)
-	}
-	c, err := measure(dir, cfg.MaxPods)
+	c, err := measure(existingParent(cfg.RootDir), cfg.MaxPods)
 	if err != nil {
 		return fmt.Errorf("capacity of this host: %w", err)
 	}

@@ -48,16 +48,21 @@ func (m *Manager) Shortages(of v1.NodeConditionType) (short []Shortage, room uin
 	room = ^uint64(0)
 	for _, soft := range []bool{false, true} {
 		for _, r := range readings {
-			h := m.cfg.EvictionHard.get(r.Signal)
+			h := m.cfg.EvictionHard.forTotal(r.Signal, r.All)
 			if soft {
 				h = e.Soft[r.Signal]
+			}
+			if soft && h.amount > r.All {
+				continue // It could never be met; see CheckThresholds.
 			}
 			threshold := h.of(r.All)
 			id := shortageID{r.Signal, r.Dir, r.Pods, soft}
 			since, goesOn := was[id]
 			enough := threshold
 			if goesOn {
-				enough += e.Reclaim[r.Signal].of(r.All)
+				if more := e.Reclaim[r.Signal].of(r.All); threshold+more <= r.All {
+					enough += more
+				}
 			} else {
 				since = now
 			}

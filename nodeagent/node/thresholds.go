@@ -90,4 +90,4 @@ func (t Thresholds) get(signal string) Threshold {
 }
 
 // Left is how much must be left of what there is all of, by a signal's threshold.
-func (t Thresholds) Left(signal string, all uint64) uint64 { return t.get(signal).of(all) }
+func (t Thresholds) Left(signal string, all uint64) uint64 { return t.forTotal(signal, all).of(all) }

@@ -1,0 +1,89 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+)
+
+const (
+	// maxPercent is the most that a threshold may keep free. A higher figure was meant as how much may be used.
+	maxPercent = 75
+	// maxPIDs is the kernel's PID_MAX_LIMIT.
+	maxPIDs = 1 << 22
+)
+
+// Implausible returns why a threshold makes no sense on any host, or nil.
+func (h Threshold) Implausible(signal string) error {
+	q, err := resource.ParseQuantity(h.text)
+	switch {
+	case h.percent > maxPercent:
+		return fmt.Errorf("%s is how much must stay free, so the node would almost always be under pressure: give at most %d%%", h.text, maxPercent)
+	case err == nil && q.Sign() > 0 && (strings.HasSuffix(h.text, "m") || q.CmpInt64(1) < 0):
+		return fmt.Errorf("%s is %s (the suffix m means a thousandth): write megabytes as Mi", h.text, q.AsDec())
+	case signal == pidAvailable && h.amount > maxPIDs:
+		return fmt.Errorf("%s is more than the %d processes that Linux can have: give a number such as 1000, or a percentage", h.text, maxPIDs)
+	}
+	return nil
+}
+
+// Shadows reports whether the hard threshold of a signal is always reached before the soft one.
+func (t Thresholds) Shadows(signal string, soft Threshold) bool {
+	hard := t.get(signal)
+	return soft.percent > 0 && soft.percent < hard.percent || soft.amount > 0 && soft.amount < hard.amount
+}
+
+// forTotal returns the threshold of a signal where there is all of the resource. One that could never be met gives
+// way to the default: it would evict every pod and keep the node under pressure for good.
+func (t Thresholds) forTotal(signal string, all uint64) Threshold {
+	if h := t.get(signal); h.amount <= all {
+		return h
+	}
+	return defaultThresholds[signal]
+}
+
+// CheckThresholds returns an error for each eviction threshold that asks for more than this host has. imageDirs are
+// on the file systems of the runtime's images, where those are known. It changes nothing.
+func CheckThresholds(cfg Config, imageDirs []string) error {
+	dir := existingParent(cfg.RootDir)
+	capacity, err := measure(dir, cfg.MaxPods)
+	if err != nil {
+		return fmt.Errorf("capacity of this host: %w", err)
+	}
+	maps.Copy(capacity, cfg.Capacity)
+	m := &Manager{cfg: cfg, capacity: capacity, statfs: unix.Statfs}
+	memory := m.ForPods()[v1.ResourceMemory]
+	readings := append(m.readSpace("nodefs", dir), Reading{Signal: memoryAvailable, Resource: v1.ResourceMemory, All: uint64(memory.Value())},
+		Reading{Signal: pidAvailable, Resource: PIDs, All: uint64(m.PIDsForPods())})
+	for _, d := range imageDirs {
+		readings = append(readings, m.readSpace("imagefs", d)...)
+	}
+	keys := map[string]Thresholds{"evictionHard": cfg.EvictionHard, "evictionSoft": cfg.Eviction.Soft, "evictionMinimumReclaim": cfg.Eviction.Reclaim}
+	var errs []error
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		for _, r := range readings {
+			if h := keys[key][r.Signal]; r.All > 0 && h.amount > r.All {
+				errs = append(errs, fmt.Errorf("%s: %s: %s is more than the %s that this node has for pods: lower it", key, r.Signal, h.text, r.Amount(r.All)))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// existingParent returns dir or the nearest directory above it that exists, which is on the file system that dir will be on.
+func existingParent(dir string) string {
+	for {
+		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) || dir == filepath.Dir(dir) {
+			return dir
+		}
+		dir = filepath.Dir(dir)
+	}
+}
