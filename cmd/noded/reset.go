@@ -97,6 +97,9 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 		fmt.Fprintf(out, "%s: done\n", what)
 	}
 	step("stop pods", stopPods(ctx, cfg.CRIEndpoint))
+	if err := bootstrap.ReportStopped(ctx, paths); err != nil && !errors.Is(err, os.ErrNotExist) {
+		fmt.Fprintf(out, "the cluster was not told, and notices within a minute that this node has stopped: %v\n", err)
+	}
 	step("remove volumes", removeVolumes(cfg))
 	step("take down volumes on demand", noded.ResetStorage(ctx, cfg, clear, out))
 	step("give up load balancers' addresses", noded.ResetBalancers(cfg))

@@ -49,7 +49,8 @@ type fakeAPI struct {
 	lease       *coordinationv1.Lease
 	slices      []discoveryv1.EndpointSlice
 	lastUser    string
-	trust       *pki.Trust // nil: a cluster of an older version
+	observe     func(*http.Request) // sees each authenticated request; may be nil
+	trust       *pki.Trust          // nil: a cluster of an older version
 }
 
 func newFakeAPI(t *testing.T) *fakeAPI {
@@ -135,6 +136,9 @@ func (f *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	f.lastUser = u
+	if f.observe != nil {
+		f.observe(r)
+	}
 	if r.URL.Path == pki.TrustPath && f.trust != nil {
 		f.answer(w, http.StatusOK, f.trust)
 		return

@@ -333,8 +333,13 @@ func (j *joiner) enroll(ctx context.Context) error {
 	defer cancel()
 	what := certificateRequest{signer: certificatesv1.KubeAPIServerClientKubeletSignerName, node: j.NodeName}
 	pair, err := j.renew(actx, what)
-	if err != nil {
-		pair, err = request(actx, boot, what, func(s string) { j.say("%s", s) })
+	ask := func() ([]byte, error) { return request(actx, boot, what, func(s string) { j.say("%s", s) }) }
+	if err != nil && j.Force {
+		pair, err = whileNameTaken(actx, func() {
+			j.say("node %s still counts as Ready: waiting up to %s for the cluster to notice that it has stopped", j.NodeName, nameTakenFor)
+		}, ask)
+	} else if err != nil {
+		pair, err = ask()
 	}
 	switch {
 	case apierrors.IsUnauthorized(err):
