@@ -243,11 +243,26 @@ func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action) {
 	})
 }
 
+// importHeadStart is how long a missing image is expected from the archives that are being imported before it is pulled.
+const importHeadStart = time.Minute
+
 func (w *worker) ensureImage(ctx context.Context, pod *v1.Pod, im v1.ImageVolumeSource, secrets images.Secrets) (*runtimeapi.Image, error) {
+	ensure := func() (images.Outcome, error) {
+		return w.a.puller.Ensure(ctx, im.Reference, im.PullPolicy, secrets, w.sandboxConfig(pod, 0), func() {
+			w.a.event(pod, v1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", im.Reference))
+		})
+	}
+	importable := images.Policy(im.Reference, im.PullPolicy) != v1.PullAlways
+	if importable {
+		headStart, cancel := context.WithTimeout(ctx, importHeadStart)
+		w.a.importer.Await(headStart, im.Reference)
+		cancel()
+	}
 	began := time.Now()
-	out, err := w.a.puller.Ensure(ctx, im.Reference, im.PullPolicy, secrets, w.sandboxConfig(pod, 0), func() {
-		w.a.event(pod, v1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", im.Reference))
-	})
+	out, err := ensure()
+	if err != nil && importable && w.a.importer.Await(ctx, im.Reference) {
+		out, err = ensure()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,9 @@ func (a *Agent) imported(string, []string) {
 	a.node.Kick()
 }
 
+// ImageProblems describes the image archives that cannot be imported.
+func (a *Agent) ImageProblems() []string { return a.importer.Problems() }
+
 func (a *Agent) importFailed(path string, err error) {
 	a.events.Event(a.node.Ref(), v1.EventTypeWarning, "ImageImportFailed", "image archive "+path+" was not imported, "+err.Error())
 }

@@ -65,6 +65,7 @@ type Status struct {
 	Missing        []string          `json:"volumesMissing,omitempty"` // that pods wait for, and what to do
 	Pressures      []string          `json:"pressures,omitempty"`      // what runs short, and what is free
 	Static         []string          `json:"staticPodProblems,omitempty"`
+	Archives       []string          `json:"imageArchiveProblems,omitempty"`
 	Alone          int               `json:"podsFromMemory,omitempty"`       // that run by what the node knew last
 	Absent         string            `json:"registrationProblem,omitempty"`  // why the cluster does not have the node
 	Heartbeat      string            `json:"heartbeatProblem,omitempty"`     // why the Lease is not renewed
@@ -100,6 +101,7 @@ func (s Status) Problems(now time.Time) []string {
 	}
 	out = append(out, s.Pressures...)
 	out = append(out, s.Static...)
+	out = append(out, s.Archives...)
 	out = append(out, s.Others...)
 	out = append(out, poolProblems(s.Pools)...)
 	out = append(out, s.Missing...)
@@ -130,7 +132,7 @@ func (d *daemon) status() Status {
 	s.Missing = d.storage.driver.Missing()
 	s.Policies = d.policy.guard.Status()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.Absent())
-	s.Heartbeat = text(d.agent.HeartbeatProblem())
+	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()
 	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.Alone()
 	changed, doubts, err := d.next()
 	s.Changed, s.Doubts, s.Configuration = changed, text(doubts), text(err)

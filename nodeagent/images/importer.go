@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	internalapi "k8s.io/cri-api/pkg/apis"
@@ -46,6 +47,9 @@ type Importer struct {
 
 	busy sync.Mutex // while an archive is looked at
 
+	importing atomic.Bool // Run is at work
+	unsettled atomic.Bool // the last scan passed over an archive that was too new
+
 	mu    sync.Mutex
 	state map[string]record
 	first chan struct{}
@@ -75,16 +79,28 @@ const (
 
 // Run imports until ctx ends.
 func (im *Importer) Run(ctx context.Context) {
+	im.importing.Store(true)
 	im.load()
 	if err := os.MkdirAll(im.Dirs[len(im.Dirs)-1], 0o755); err != nil {
 		im.Log.Error("image directory cannot be made", "err", err)
 	}
 	w := watch(ctx, im.Dirs, im.Log)
-	tick := time.NewTicker(rescan)
-	defer tick.Stop()
-	im.scan(ctx, true)
+	next := time.NewTimer(rescan)
+	defer next.Stop()
+	scan := func() {
+		im.importing.Store(true)
+		im.unsettled.Store(false)
+		im.scan(ctx, true)
+		if im.unsettled.Load() {
+			next.Reset(settle)
+		} else {
+			next.Reset(rescan)
+		}
+	}
+	scan()
 	im.signalFirst()
 	for {
+		im.importing.Store(false)
 		select {
 		case <-ctx.Done():
 			return
@@ -93,9 +109,10 @@ func (im *Importer) Run(ctx context.Context) {
 				w = nil // the scans go on
 				continue
 			}
+			im.importing.Store(true)
 			im.consider(ctx, path, false)
-		case <-tick.C:
-			im.scan(ctx, true)
+		case <-next.C:
+			scan()
 		}
 	}
 }
@@ -160,11 +177,12 @@ func (im *Importer) Holds(id string) bool {
 }
 
 func (im *Importer) scan(ctx context.Context, settled bool) {
-	seen := map[string]bool{}
+	seen, unread := map[string]bool{}, map[string]bool{}
 	for _, d := range im.Dirs {
 		entries, err := os.ReadDir(d)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			im.Log.Warn("image directory not readable", "dir", d, "err", err)
+			unread[filepath.Clean(d)] = true // Its images must stay protected from garbage collection.
 		}
 		for _, e := range entries {
 			p := filepath.Join(d, e.Name())
@@ -174,7 +192,7 @@ func (im *Importer) scan(ctx context.Context, settled bool) {
 	}
 	im.mu.Lock()
 	n := len(im.state)
-	maps.DeleteFunc(im.state, func(p string, _ record) bool { return !seen[p] })
+	maps.DeleteFunc(im.state, func(p string, _ record) bool { return !seen[p] && !unread[filepath.Dir(p)] })
 	changed := len(im.state) != n
 	im.mu.Unlock()
 	if changed {
@@ -206,6 +224,7 @@ func (im *Importer) consider(ctx context.Context, path string, settled bool) {
 			return
 		}
 	} else if settled && time.Since(fi.ModTime()) < settle && time.Since(fi.ModTime()) >= 0 {
+		im.unsettled.Store(true)
 		return // the next scan, or its writer's close
 	}
 	if w := im.waits[path]; w.size == fi.Size() && w.mtime.Equal(fi.ModTime()) && time.Now().Before(w.until) {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/distribution/reference"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	internalapi "k8s.io/cri-api/pkg/apis"
@@ -38,9 +39,10 @@ func Policy(image string, given v1.PullPolicy) v1.PullPolicy {
 	if given != "" {
 		return given
 	}
-	_, after, _ := strings.Cut(image[strings.LastIndex(image, "/")+1:], ":")
-	if (after == "" || after == "latest") && !strings.Contains(image, "@") {
-		return v1.PullAlways
+	if named, err := reference.ParseNormalizedNamed(image); err == nil {
+		if tagged, ok := reference.TagNameOnly(named).(reference.Tagged); ok && tagged.Tag() == "latest" {
+			return v1.PullAlways
+		}
 	}
 	return v1.PullIfNotPresent
 }
