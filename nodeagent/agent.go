@@ -387,6 +387,7 @@ func (a *Agent) take(p *v1.Pod) {
 	if !fresh {
 		return
 	}
+	a.objects.expire(p.Namespace)
 	w.outcome = a.outcomes.load(p.UID)
 	if s, ok := a.condemned(p.UID); ok {
 		w.end(s)

@@ -3,6 +3,7 @@ package nodeagent
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,6 +35,7 @@ type objects struct {
 type object struct {
 	value any
 	at    time.Time
+	stale bool // to be fetched again, whatever its age
 }
 
 func newObjects(c kubernetes.Interface) *objects {
@@ -60,11 +62,24 @@ func (o *objects) Secret(ctx context.Context, namespace, name string) (*v1.Secre
 	return v.(*v1.Secret), nil
 }
 
+// expire has the objects of a namespace fetched again. A new pod must see every change that was made before it was
+// created, because its environment is never updated.
+func (o *objects) expire(namespace string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for key, h := range o.have {
+		if strings.Contains(key, "/"+namespace+"/") {
+			h.stale = true
+			o.have[key] = h
+		}
+	}
+}
+
 func (o *objects) get(ctx context.Context, key string, fetch func(context.Context) (any, error)) (any, error) {
 	o.mu.Lock()
 	h, ok := o.have[key]
 	o.mu.Unlock()
-	if ok && time.Since(h.at) < objectTTL {
+	if ok && !h.stale && time.Since(h.at) < objectTTL {
 		return h.value, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, objectTimeout)
@@ -88,6 +103,6 @@ func (o *objects) get(ctx context.Context, key string, fetch func(context.Contex
 			delete(o.have, k)
 		}
 	}
-	o.have[key] = object{v, now}
+	o.have[key] = object{value: v, at: now}
 	return v, nil
 }

@@ -11,6 +11,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
@@ -256,12 +257,35 @@ func (o podObjects) Secret(ctx context.Context, namespace, name string) (*v1.Sec
 	})
 }
 
+// servicesBeforeSync is for a pod that starts before the Services have been listed. Without service links it needs
+// only the API's own Service, for KUBERNETES_SERVICE_HOST.
+func (a *Agent) servicesBeforeSync(links bool) ([]*v1.Service, error) {
+	if a.servicesKnown() { // The list has arrived since the caller looked.
+		return a.cfg.Services.Lister().List(labels.Everything())
+	}
+	if links {
+		return nil, errors.New("services have not yet been read at least once, cannot construct envvars")
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), objectTimeout)
+	defer cancel()
+	s, err := a.cfg.Client.CoreV1().Services(metav1.NamespaceDefault).Get(ctx, "kubernetes", metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("get the Service kubernetes: %w", err)
+	}
+	return []*v1.Service{s}, nil
+}
+
 // linked are those of all Services that a pod's environment names.
 func (a *Agent) linked(pod *v1.Pod, all []*v1.Service) ([]*v1.Service, error) {
 	links := pod.Spec.EnableServiceLinks == nil || *pod.Spec.EnableServiceLinks
 	return recalling(a, pod, theServices, func() (out []*v1.Service, err error) {
-		if links && !a.servicesKnown() && !pods.Static(pod) {
-			return nil, errors.New("services have not yet been read at least once, cannot construct envvars")
+		if len(all) == 0 && !pods.Static(pod) {
+			if all, err = a.servicesBeforeSync(links); err != nil {
+				return nil, err
+			}
 		}
 		for _, s := range all {
 			if links && s.Namespace == pod.Namespace || s.Namespace == metav1.NamespaceDefault && s.Name == "kubernetes" {

@@ -399,7 +399,7 @@ func (w *worker) watchProbes(ctx context.Context, in *pods.Input) {
 	var running []probes.Instance
 	add := func(c *v1.Container) {
 		if k := in.Newest(c.Name); k != nil && k.State == pods.Running && !in.Starting[c.Name] {
-			i := probes.Instance{ID: k.ID, Container: c, StartedAt: k.Began}
+			i := probes.Instance{ID: k.ID, Container: withExpandedProbes(c), StartedAt: k.Began}
 			i.WasStarted, i.WasReady = status.Reported(in.Pod, c.Name, k.ID)
 			running = append(running, i)
 		}
@@ -412,7 +412,7 @@ func (w *worker) watchProbes(ctx context.Context, in *pods.Input) {
 	for i := range in.Pod.Spec.Containers {
 		add(&in.Pod.Spec.Containers[i])
 	}
-	w.a.probes.Sync(ctx, in.Pod, ip, running, in.Stop != nil || in.Gone || in.Pause != nil)
+	w.a.probes.Sync(ctx, in.Pod, ip, running, in.Stop != nil || in.Gone || in.Pause != nil || in.Finishing())
 	for id, s := range w.a.probes.States(w.ref.UID) {
 		in.Probes[id] = pods.Probe{LivenessFailed: s.LivenessFailed, StartupFailed: s.StartupFailed, Started: s.Started, Grace: s.Grace, Message: s.Message}
 	}

@@ -121,6 +121,7 @@ func TestTerminationMessages(t *testing.T) {
 		{v1.TerminationMessageFallbackToLogsOnError, "", 1, "one\ntwo\n"},
 		{v1.TerminationMessageFallbackToLogsOnError, "", 0, ""},
 		{v1.TerminationMessageReadFile, strings.Repeat("x", 5000), 0, strings.Repeat("x", 4096)},
+		{v1.TerminationMessageReadFile, "start" + strings.Repeat("x", 4096), 0, strings.Repeat("x", 4096)},
 	} {
 		if err := os.WriteFile(msg, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ func terminationMessage(st *runtimeapi.ContainerStatus) string {
 	msg := ""
 	for _, m := range st.Mounts {
 		if path != "" && m.ContainerPath == path {
-			msg = readHead(m.HostPath, maxMessageBytes)
+			msg = readTail(m.HostPath, maxMessageBytes)
 		}
 	}
 	failed := st.ExitCode != 0 || st.Reason == "OOMKilled"
@@ -39,13 +39,18 @@ func terminationMessage(st *runtimeapi.ContainerStatus) string {
 	return msg
 }
 
-func readHead(path string, n int64) string {
+// readTail returns the last n bytes of a file: the end of a long message says how the program ended.
+func readTail(path string, n int64) string {
 	f, err := os.Open(path)
 	if err != nil {
 		return ""
 	}
 	defer f.Close()
-	b, _ := io.ReadAll(io.LimitReader(f, n))
+	var skip int64
+	if fi, err := f.Stat(); err == nil {
+		skip = max(fi.Size()-n, 0)
+	}
+	b, _ := io.ReadAll(io.NewSectionReader(f, skip, n))
 	return string(b)
 }
 

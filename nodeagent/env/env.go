@@ -179,7 +179,7 @@ func Field(pod *v1.Pod, path string, f Facts) (string, error) {
 		return formatMap(pod.Labels), nil
 	case "metadata.annotations":
 		return formatMap(pod.Annotations), nil
-	case "spec.nodeName":
+	case "spec.nodeName", "spec.host": // The API still accepts the old name.
 		return pod.Spec.NodeName, nil
 	case "spec.serviceAccountName":
 		return pod.Spec.ServiceAccountName, nil

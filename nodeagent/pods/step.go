@@ -237,6 +237,9 @@ func (m *machine) containers(cur *Sandbox) Action {
 		m.done = true
 		return m.stop()
 	}
+	if in.Finishing() {
+		return m.waitAction()
+	}
 	initialized := false
 	for i := range pod.Spec.Containers {
 		if in.In(cur.ID, pod.Spec.Containers[i].Name) != nil {
@@ -293,6 +296,28 @@ func (m *machine) worked() bool {
 			continue
 		}
 		if last := m.in.Newest(c.Name); last == nil || last.State != Exited || m.again(c, last) {
+			return false
+		}
+	}
+	return true
+}
+
+// Finishing reports whether the pod's last running main containers are being stopped and will not restart, as after a
+// failed liveness probe under restartPolicy Never. Sidecars are then no longer probed for liveness or restarted.
+func (in Input) Finishing() bool {
+	if len(in.Stopping) == 0 || in.Pod == nil || HasRounds(in.Pod) {
+		return false
+	}
+	m := machine{in: in}
+	for i := range in.Pod.Spec.Containers {
+		c := &in.Pod.Spec.Containers[i]
+		last := in.Newest(c.Name)
+		if last == nil {
+			return false
+		}
+		_, stopping := in.Stopping[last.ID]
+		// The exit code of one that still runs is not known yet, so any rule may restart it.
+		if last.State != Exited && (!stopping || len(c.RestartPolicyRules) > 0) || m.again(c, last) {
 			return false
 		}
 	}

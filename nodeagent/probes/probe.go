@@ -141,22 +141,20 @@ func HTTPRequest(ctx context.Context, h *v1.HTTPGetAction, c *v1.Container, podI
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("User-Agent", userAgent)
-	req.Header.Set("Accept", "*/*")
 	for _, kv := range h.HTTPHeaders {
 		if http.CanonicalHeaderKey(kv.Name) == "Host" {
 			req.Host = kv.Value
 			continue
 		}
-		if len(req.Header.Values(kv.Name)) > 0 && (strings.EqualFold(kv.Name, "User-Agent") || strings.EqualFold(kv.Name, "Accept")) {
-			if kv.Value == "" {
-				req.Header.Del(kv.Name)
-			} else {
-				req.Header.Set(kv.Name, kv.Value)
-			}
-			continue
-		}
 		req.Header.Add(kv.Name, kv.Value)
+	}
+	if _, given := req.Header["User-Agent"]; !given { // For an empty one, net/http sends none.
+		req.Header.Set("User-Agent", userAgent)
+	}
+	if _, given := req.Header["Accept"]; !given {
+		req.Header.Set("Accept", "*/*")
+	} else if req.Header.Get("Accept") == "" {
+		req.Header.Del("Accept")
 	}
 	return req, nil
 }

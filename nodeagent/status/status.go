@@ -84,6 +84,7 @@ func Compute(in Input) v1.PodStatus {
 		ec := v1.Container(in.Pod.Spec.EphemeralContainers[i].EphemeralContainerCommon)
 		st.EphemeralContainerStatuses = append(st.EphemeralContainerStatuses, c.container(&ec, old.EphemeralContainerStatuses, false))
 	}
+	limitMessages(&st)
 	if !pods.Terminal(in.Pod) {
 		st.Phase = c.phase(&st, initialized)
 		if in.Stop != nil && in.Stop.Reason != "" {
@@ -105,6 +106,21 @@ func Compute(in Input) v1.PodStatus {
 		st.InitContainerStatuses, st.ContainerStatuses, st.EphemeralContainerStatuses = nil, nil, nil
 	}
 	return st
+}
+
+// maxMessageBytes is what the termination messages of a pod's containers share, in equal parts.
+const maxMessageBytes = 12 << 10
+
+// limitMessages cuts the termination messages to their share, and drops bytes that are not UTF-8.
+func limitMessages(st *v1.PodStatus) {
+	all := slices.Concat(st.InitContainerStatuses, st.ContainerStatuses, st.EphemeralContainerStatuses)
+	for _, s := range all {
+		for _, t := range []*v1.ContainerStateTerminated{s.State.Terminated, s.LastTerminationState.Terminated} {
+			if t != nil {
+				t.Message = strings.ToValidUTF8(t.Message[:min(len(t.Message), maxMessageBytes/len(all))], "")
+			}
+		}
+	}
 }
 
 func neverRan(st *v1.PodStatus) bool {
@@ -254,7 +270,7 @@ func (c computer) absent(out, was *v1.ContainerStatus, spec *v1.Container, init 
 	if was != nil {
 		exit, lost = pods.ReportedExit(was)
 		out.RestartCount = was.RestartCount
-		out.LastTerminationState = was.LastTerminationState
+		out.LastTerminationState = *was.LastTerminationState.DeepCopy()
 	}
 	switch {
 	case lost && was.State.Terminated != nil && (c.in.Done || c.initDone || c.ephemeral(spec)):

@@ -1,0 +1,124 @@
+package nodeagent
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	internalapi "k8s.io/cri-api/pkg/apis"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/images"
+)
+
+// importedImages has every image once imported is closed, and no registry.
+type importedImages struct {
+	internalapi.ImageManagerService
+	imported chan struct{}
+	asked    chan struct{} // gets a value for each ImageStatus before that
+}
+
+func (s importedImages) ImageStatus(context.Context, *runtimeapi.ImageSpec, bool) (*runtimeapi.ImageStatusResponse, error) {
+	select {
+	case <-s.imported:
+		return &runtimeapi.ImageStatusResponse{Image: &runtimeapi.Image{Id: "app"}}, nil
+	case s.asked <- struct{}{}:
+		return &runtimeapi.ImageStatusResponse{}, nil
+	}
+}
+
+func TestEnsureImage_WaitsForARunningImport(t *testing.T) {
+	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
+	store, dir, began := importedImages{imported: make(chan struct{}), asked: make(chan struct{})}, t.TempDir(), make(chan struct{})
+	archive := filepath.Join(dir, "app.tar")
+	if err := os.WriteFile(archive, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chtimes(archive, time.Time{}, time.Unix(1, 0)); err != nil {
+		t.Fatal(err)
+	}
+	n.puller.Images, n.importer.Images, n.importer.Dirs, n.importer.Pin = store, store, []string{dir}, nil
+	n.importer.Import = func(ctx context.Context, _ string) ([]string, error) {
+		close(began)
+		select { // The import ends after the pod has found its image missing.
+		case <-store.asked:
+		case <-ctx.Done():
+		}
+		close(store.imported)
+		return []string{"app:1"}, nil
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() { n.importer.Run(ctx) })
+	<-began
+	n.podTold(p)
+	if got, err := n.worker(p.UID).ensureImage(ctx, p, v1.ImageVolumeSource{Reference: "app:1", PullPolicy: v1.PullNever}, images.Secrets{}); err != nil || got.GetId() != "app" {
+		t.Errorf("got %v and %v, want the imported image", got, err)
+	}
+}
+
+func TestObjects_NewPodGetsTheCurrentSecret(t *testing.T) {
+	n := agentOn(t, newHost(t), t.TempDir())
+	secrets := n.cfg.Client.CoreV1().Secrets("ns")
+	secret := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "s"}}
+	if _, err := secrets.Create(t.Context(), secret, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"old", "rotated"} {
+		secret.Data = map[string][]byte{"k": []byte(want)}
+		if _, err := secrets.Update(t.Context(), secret, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		p := podOf(want, "-/-/-/-")
+		n.podTold(p)
+		got, err := n.facts(p).Objects.Secret(t.Context(), "ns", "s")
+		if err != nil || string(got.Data["k"]) != want {
+			t.Errorf("got %v and %v, want the value %q", got, err, want)
+		}
+	}
+}
+
+func TestLinked_APIServiceBeforeServicesAreListed(t *testing.T) {
+	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
+	p.Spec.EnableServiceLinks = new(false)
+	if _, err := n.cfg.Client.CoreV1().Services("default").Create(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}}, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := n.linked(p, nil); err != nil || len(got) != 1 {
+		t.Errorf("got %v and %v, want the Service kubernetes", got, err)
+	}
+}
+
+// commandRecorder is a runtime that passes on the command of each exec probe.
+type commandRecorder chan []string
+
+func (r commandRecorder) ExecSync(ctx context.Context, _ string, cmd []string, _ time.Duration) (_, _ []byte, _ error) {
+	select {
+	case r <- cmd:
+	case <-ctx.Done():
+	}
+	return nil, nil, nil
+}
+
+func TestWorker_ExecProbeCommandIsExpanded(t *testing.T) {
+	h, p := newHost(t), podOf("p", "-/-/-/-")
+	c := &p.Spec.Containers[0]
+	c.Env = []v1.EnvVar{{Name: "PORT", Value: "5432"}}
+	c.ReadinessProbe = &v1.Probe{PeriodSeconds: 1, ProbeHandler: v1.ProbeHandler{Exec: &v1.ExecAction{Command: []string{"--port=$(PORT)", "$$(PORT)", "$(OTHER)"}}}}
+	h.run(p)
+	n, commands := agentOn(t, h, t.TempDir()), make(commandRecorder)
+	n.probes.Exec = commands
+	defer n.probes.Forget(p.UID)
+	n.tell(p)
+	if got, want := <-commands, []string{"--port=5432", "$(PORT)", "$(OTHER)"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
