@@ -47,7 +47,15 @@ func (d *daemon) connection(from, to string) (c Connection, err error) {
 	if d.policy.off {
 		return c, errors.New(st.Note)
 	}
+	var tunnelled []string
+	for i, from := range sources {
+		if tunnel, ok := d.policy.guard.TunnelSource(from); ok && d.nets.Pods.Contains(targets[0]) {
+			sources[i] = tunnel
+			tunnelled = append(tunnelled, fmt.Sprintf("the node at %s reaches this node's pods over VXLAN, from its tunnel address %s", from, tunnel))
+		}
+	}
 	c, err = judge(conn, sources, targets, ofThisHost, d.policy.guard.Decide)
+	c.Why = append(c.Why, tunnelled...)
 	if st.Note != "" || st.Problem != "" {
 		c.Why = slices.Insert(c.Why, 0, strings.TrimSpace("network policies: "+st.Note+" "+st.Problem))
 	}

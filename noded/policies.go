@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
+	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
@@ -30,6 +31,8 @@ const (
 	hearAgain = time.Second
 	// askOlder is how often a peer that knows no policies is asked again: the next one may.
 	askOlder = 15 * time.Second
+	// retryDenied is the pause after the peer denied access to the policy feed.
+	retryDenied = 3 * time.Second
 )
 
 // policies are the network policies, as the part of pods that has them wait for their rules.
@@ -62,18 +65,31 @@ func (p policies) hear(ctx context.Context, c rest.Interface) {
 		err := feed.Follow(ctx, func(ctx context.Context) (io.ReadCloser, error) {
 			return c.Get().AbsPath(feed.Path).SetHeader("Accept", "application/json").Stream(ctx)
 		}, p.guard.Update)
-		// Who does not know the path refuses it before it looks for it.
-		older := apierrors.IsNotFound(err) || apierrors.IsForbidden(err)
-		p.guard.Deaf(err, older)
 		pause := hearAgain
-		if older {
+		switch older := peerLacksPolicies(ctx, c, err); {
+		case older:
+			p.guard.Deaf(err, true)
 			pause = askOlder
+		case apierrors.IsForbidden(err):
+			p.guard.Denied(fmt.Errorf("%w: check the ClusterRole and ClusterRoleBinding tripod:node-policies, and any authorization webhook", err))
+			pause = retryDenied
+		default:
+			p.guard.Deaf(err, false)
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
 	}
+}
+
+// peerLacksPolicies reports whether the feed failed with err because the peer's release has no network policies.
+func peerLacksPolicies(ctx context.Context, c rest.Interface, err error) bool {
+	if !apierrors.IsForbidden(err) {
+		return apierrors.IsNotFound(err)
+	}
+	first, _ := bootstrap.PeerIsFirstRelease(ctx, c) // an unknown version must not lift the isolation
+	return first
 }
 
 // Admit implements parts.Doorkeeper.

@@ -63,6 +63,8 @@ func (g *Guard) waits(uid string, need *uint64) error {
 	case !g.heard && g.deaf == nil && time.Since(g.began) < firstWord:
 		// What is on disk may be older than the policies: a peer that answers has the first word.
 		return errors.New("the cluster has not told them yet")
+	case g.told == nil && g.denied:
+		return fmt.Errorf("this node may not read them: %w", g.deaf)
 	case g.told == nil: // a node that has never heard of policies
 		// Containers start again without any peer, and so did they before nodes knew policies. A peer that is there, and has
 		// not answered yet, is waited for.

@@ -33,6 +33,8 @@ type Config struct {
 	Leave func() string
 	// Off has the Guard remove its rules, forget what it knew, and hold no pod back.
 	Off bool
+	// WaitForTunnelSources keeps the rules of an earlier process until SetTunnelSources was called, for at most 10 s.
+	WaitForTunnelSources bool
 	// Warn takes why policies that isolate pods of this node do not hold, or may not; nil: nobody wants to know.
 	Warn func(why string)
 	Log  *slog.Logger
@@ -50,6 +52,7 @@ type Guard struct {
 	deaf   error                   // why the cluster does not tell; nil: it does
 	since  time.Time               // of deaf
 	older  bool                    // because the peer is of a release that knows no policies
+	denied bool                    // because the peer denies this node access
 	addrs  map[string][]netip.Addr // by UID, as the runtime says
 	kept   map[string]keeping      // of addrs, which the cluster has forgotten
 	passed map[string]bool         // pods whose rules were there once
@@ -58,6 +61,8 @@ type Guard struct {
 	err    error                   // why it has not the last one
 	moved  chan struct{}           // closed and replaced when something above changes
 	kick   chan struct{}
+
+	tunnels tunnelSources
 
 	// Of Run's goroutine.
 	saved   map[string]*netpolicy.Pod

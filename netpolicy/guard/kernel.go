@@ -84,7 +84,8 @@ func (g *Guard) lost() bool {
 // sync writes what is wanted.
 func (g *Guard) sync(ctx context.Context) error {
 	g.mu.Lock()
-	st, turn, heard := g.current(), g.wanted, g.heard
+	st, turn := g.current(), g.wanted
+	heard := g.heard && (g.tunnels.known || !g.cfg.WaitForTunnelSources)
 	g.mu.Unlock()
 	// What an earlier process wrote is newer than what it left on disk: it stays until the cluster has spoken.
 	if st == nil || g.old && !heard && time.Since(g.began) < firstWord {

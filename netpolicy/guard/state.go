@@ -20,7 +20,7 @@ func (g *Guard) Update(u *netpolicy.Update) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	was := g.told
-	g.told, g.heard, g.deaf, g.older = g.told.After(u), true, nil, false
+	g.told, g.heard, g.deaf, g.older, g.denied = g.told.After(u), true, nil, false, false
 	if !g.told.Any {
 		clear(g.kept)
 	} else if was != nil {
@@ -42,7 +42,19 @@ func (g *Guard) Deaf(err error, older bool) {
 	if g.deaf == nil {
 		g.since = time.Now()
 	}
-	g.deaf, g.older = err, older
+	g.deaf, g.older, g.denied = err, older, g.denied && !older
+	g.move()
+}
+
+// Denied records that a peer that serves policies refuses to send them to this node. New pods still reach the node
+// meanwhile, so they wait until the next Update, unless the cluster was last known to have no policy.
+func (g *Guard) Denied(err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.denied {
+		g.since = time.Now()
+	}
+	g.deaf, g.older, g.denied = err, false, true
 	g.move()
 }
 
@@ -60,6 +72,7 @@ func (g *Guard) current() *netpolicy.State {
 			k.restore(&st)
 		}
 	}
+	st.Policies = g.tunnels.apply(st.Policies)
 	taken := map[netip.Addr]bool{}
 	for _, addrs := range g.addrs {
 		for _, a := range addrs {

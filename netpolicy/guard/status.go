@@ -39,7 +39,7 @@ func (g *Guard) Status() Status {
 		}
 		s.Policies = len(st.Policies)
 	}
-	err, deaf, since, older := g.err, g.deaf, g.since, g.older
+	err, deaf, since, older, denied := g.err, g.deaf, g.since, g.older, g.denied
 	g.mu.Unlock()
 	left := g.cfg.Leave()
 	switch {
@@ -53,6 +53,8 @@ func (g *Guard) Status() Status {
 		s.Problem = "network policies do not hold between pods of this node: the kernel does not show bridged packets to its rules: `modprobe br_netfilter`"
 	case six && !bridged("ip6tables"):
 		s.Problem = "network policies do not hold for IPv6 between pods of this node: `modprobe br_netfilter; sysctl net.bridge.bridge-nf-call-ip6tables=1`"
+	case denied:
+		s.Problem = "this node may not read network policies, so changes to them are not enforced and new pods may have to wait: " + deaf.Error()
 	case older:
 		s.Note = "new network policies are not heard of, nor enforced: the API's peer is of an older release: upgrade controld"
 	case deaf != nil && s.Pods > 0 && time.Since(since) > silence:

@@ -24,6 +24,11 @@ func AskNetworks(ctx context.Context, c rest.Interface) (networks.Networks, erro
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	b, err := c.Get().AbsPath(networks.Path).DoRaw(ctx)
+	if apierrors.IsForbidden(err) {
+		if first, unknown := PeerIsFirstRelease(ctx, c); unknown == nil && !first {
+			return networks.Networks{}, fmt.Errorf("ask for the cluster's networks: %w: check the ClusterRole and ClusterRoleBinding tripod:node-networks", err)
+		}
+	}
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		return networks.Networks{}, ErrUntold
 	}

@@ -1,0 +1,83 @@
+package guard
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/tripod-cluster/tripod/netpolicy"
+)
+
+// tunnelSources makes the ipBlocks of ingress rules treat a node's tunnel address like the node's own address. A host
+// sends to pods behind a tunnel from an address in its pod CIDR, which a block of the hosts' network does not contain.
+type tunnelSources struct {
+	known  bool
+	byNode map[netip.Addr]netip.Addr
+	// rewritten caches the result for each policy: the planner recognizes an unchanged policy by its pointer.
+	rewritten map[*netpolicy.Policy]*netpolicy.Policy
+}
+
+// SetTunnelSources gives, for the address of each node that is reached through a tunnel, the address of the same family
+// from which that node sends to this node's pods. The Guard keeps the map.
+func (g *Guard) SetTunnelSources(byNode map[netip.Addr]netip.Addr) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.tunnels.known || !maps.Equal(g.tunnels.byNode, byNode) {
+		g.tunnels = tunnelSources{known: true, byNode: byNode}
+		g.change()
+	}
+}
+
+// TunnelSource returns the address from which the node with this address sends to this node's pods, if it uses a tunnel.
+func (g *Guard) TunnelSource(node netip.Addr) (netip.Addr, bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	source, ok := g.tunnels.byNode[node]
+	return source, ok
+}
+
+// apply returns the policies with rewritten blocks. It does not modify its argument.
+func (t *tunnelSources) apply(policies map[string]*netpolicy.Policy) map[string]*netpolicy.Policy {
+	if len(t.byNode) == 0 {
+		return policies
+	}
+	out := make(map[string]*netpolicy.Policy, len(policies))
+	rewritten := make(map[*netpolicy.Policy]*netpolicy.Policy, len(policies))
+	for name, p := range policies {
+		r := t.rewritten[p]
+		if r == nil {
+			r = t.rewrite(p)
+		}
+		out[name], rewritten[p] = r, r
+	}
+	t.rewritten = rewritten
+	return out
+}
+
+func (t *tunnelSources) rewrite(p *netpolicy.Policy) *netpolicy.Policy {
+	out := *p
+	out.Ingress = slices.Clone(p.Ingress)
+	for i, rule := range p.Ingress {
+		out.Ingress[i].Blocks = nil
+		for _, b := range rule.Blocks {
+			out.Ingress[i].Blocks = append(out.Ingress[i].Blocks, t.expand(b)...)
+		}
+	}
+	return &out
+}
+
+// expand adds the tunnel addresses of the nodes that a block contains, and excludes those of the nodes that it excepts.
+func (t *tunnelSources) expand(b netpolicy.Block) []netpolicy.Block {
+	out := []netpolicy.Block{{CIDR: b.CIDR, Except: slices.Clone(b.Except)}}
+	for node, source := range t.byNode {
+		single := netip.PrefixFrom(source, source.BitLen())
+		switch {
+		case !b.CIDR.Contains(node):
+		case b.Contains(node) && !b.Contains(source):
+			out = append(out, netpolicy.Block{CIDR: single})
+		case !b.Contains(node) && b.Contains(source):
+			out[0].Except = append(out[0].Except, single)
+		}
+	}
+	return out
+}
