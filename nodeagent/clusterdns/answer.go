@@ -58,6 +58,12 @@ func (z *Zone) Answer(q dns.Question) (r Reply, ok bool) {
 	return r, true
 }
 
+// searchExpanded reports whether a name outside the cluster is a full name of the cluster with a search domain appended.
+func (z *Zone) searchExpanded(name string) bool {
+	name = strings.ToLower(name)
+	return strings.Contains(name, ".svc."+z.origin) || strings.Contains(name, ".pod."+z.origin)
+}
+
 // pop takes the last label off a name that is relative to another and ends with a dot.
 func pop(name string) (rest, label string) {
 	name = strings.TrimSuffix(name, ".")
@@ -91,6 +97,8 @@ func (z *Zone) service(r *Reply, q dns.Question, rest string) {
 		if r.Exists = label == ""; r.Exists {
 			r.Answer = append(r.Answer, &dns.CNAME{Hdr: header(q.Name, dns.TypeCNAME), Target: s.Target})
 		}
+	case label == "" && q.Qtype == dns.TypeSRV:
+		z.allPorts(r, q, s)
 	case label == "" && len(s.Addrs) > 0:
 		r.Exists = true
 		for _, a := range s.Addrs {
@@ -122,7 +130,7 @@ func (r *Reply) endpoints(q dns.Question, list []Endpoint, match func(Endpoint) 
 // ports answers _PORT._PROTO and _PROTO, which exists because of the former.
 func (z *Zone) ports(r *Reply, q dns.Question, s *Service, port, proto string) {
 	one := func(p Port, target func() string, addrs ...netip.Addr) {
-		if proto[1:] != p.Proto || port != "" && (port[0] != '_' || port[1:] != p.Name) {
+		if p.Name == "" || proto[1:] != p.Proto || port != "" && (port[0] != '_' || port[1:] != p.Name) {
 			return
 		}
 		r.Exists = true
@@ -149,6 +157,45 @@ func (z *Zone) ports(r *Reply, q dns.Question, s *Service, port, proto string) {
 		for _, p := range e.Ports {
 			one(p, func() string { return e.label() + "." + z.nameOf(s) }, e.Addr)
 		}
+	}
+}
+
+// allPorts answers an SRV query for the Service's own name with a record for each port, and for a headless Service for
+// each endpoint. The specification lacks it, but CoreDNS answers it and peer discovery of StatefulSets relies on that.
+func (z *Zone) allPorts(r *Reply, q dns.Question, s *Service) {
+	r.Exists = len(s.Addrs)+len(s.Endpoints) > 0
+	type record struct {
+		target string
+		port   uint16
+		addr   netip.Addr
+	}
+	seen := map[record]bool{}
+	isNew := func(k record) bool {
+		was := seen[k]
+		seen[k] = true
+		return !was
+	}
+	add := func(target string, ports []Port, addrs ...netip.Addr) {
+		if len(ports) == 0 {
+			ports = []Port{{}} // a headless Service needs no ports; its endpoints are listed with port 0
+		}
+		for _, p := range ports {
+			if isNew(record{target: target, port: p.Number}) {
+				r.Answer = append(r.Answer, &dns.SRV{Hdr: header(q.Name, dns.TypeSRV), Weight: 10, Port: p.Number, Target: target})
+			}
+		}
+		for _, a := range addrs {
+			if isNew(record{target: target, addr: a}) {
+				r.Extra = append(r.Extra, address(target, a))
+			}
+		}
+	}
+	if len(s.Addrs) > 0 {
+		add(z.nameOf(s), s.Ports, s.Addrs...)
+		return
+	}
+	for _, e := range s.Endpoints {
+		add(e.label()+"."+z.nameOf(s), e.Ports, e.Addr)
 	}
 }
 

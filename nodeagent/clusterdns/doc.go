@@ -3,7 +3,7 @@
 // servers.
 //
 // Where: noded listens on the tenth address of the service network (10.96.0.10),
-// which package network puts on the bridge tripod0 of each node. A pod's question
+// which package network puts on a bridge of each node. A pod's question
 // so ends on its own node, whatever CNI plugin made its network: no hop, no
 // translation, no pod that must run first, and nothing that another node's death
 // takes away. The sockets are bound before the address is there (IP_FREEBIND):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -22,6 +23,7 @@ const (
 
 var (
 	errNoServer = errors.New("the host has no name server")
+	errOutage   = errors.New("the host's name servers do not respond")
 	errBusy     = errors.New("too many questions wait for the host's name servers")
 )
 
@@ -33,14 +35,16 @@ type forwarder struct {
 	waiting chan struct{}
 	first   atomic.Int64 // the server that answered last
 	speaks  dialects
+	outage  outage
+	log     *slog.Logger
 
 	mu   sync.Mutex
 	list []string // HOST:PORT
 	read time.Time
 }
 
-func newForwarder(path string, not netip.Addr) *forwarder {
-	return &forwarder{path: path, not: not, waiting: make(chan struct{}, maxWaiting)}
+func newForwarder(path string, not netip.Addr, log *slog.Logger) *forwarder {
+	return &forwarder{path: path, not: not, log: log, waiting: make(chan struct{}, maxWaiting)}
 }
 
 // servers are the host's name servers as they are now.
@@ -73,23 +77,52 @@ func (f *forwarder) ask(ctx context.Context, q dns.Question, req *dns.Msg) (m *d
 		Question: []dns.Question{q}}
 	o := req.IsEdns0()
 	out.SetEdns0(upstreamSize, o != nil && o.Do())
-	key := keyOf(out)
-	if m := f.cache.get(key, time.Now()); m != nil {
+	if m := f.cache.get(keyOf(out), time.Now()); m != nil {
 		return m, true, nil
 	}
 	select {
 	case f.waiting <- struct{}{}:
-		defer func() { <-f.waiting }()
 	default:
 		return nil, false, errBusy
 	}
+	var giveUp <-chan time.Time
+	if f.outage.affects(servers) {
+		giveUp = time.After(outageWait)
+	}
+	type result struct {
+		m   *dns.Msg
+		err error
+	}
+	done := make(chan result, 1)
+	go func() { // it outlives a client that gave up: a late answer is cached, and ends the outage
+		defer func() { <-f.waiting }()
+		sent := time.Now()
+		m, err := f.query(ctx, out, servers)
+		if err != nil && f.outage.unanswered(servers, sent, time.Now()) {
+			f.log.Warn("cluster DNS: the host's name servers do not respond", "servers", servers, "err", err)
+		}
+		done <- result{m, err}
+	}()
+	select {
+	case r := <-done:
+		return r.m, false, r.err
+	case <-giveUp:
+		return nil, false, errOutage
+	}
+}
+
+// query asks the servers one after the other, and caches the answer.
+func (f *forwarder) query(ctx context.Context, out *dns.Msg, servers []string) (_ *dns.Msg, err error) {
 	first := int(f.first.Load())
 	var silent []int // servers that may have dropped the question for its EDNS
 	try := func(n int, how func(context.Context, *dns.Msg, string) (*dns.Msg, error)) *dns.Msg {
 		m, e := how(ctx, out, servers[n])
+		if e == nil && f.outage.responded(time.Now()) {
+			f.log.Info("cluster DNS: a name server of the host responds again", "server", servers[n])
+		}
 		if e == nil && m.Rcode != dns.RcodeServerFailure && m.Rcode != dns.RcodeRefused {
 			f.first.Store(int64(n))
-			f.cache.put(key, m, time.Now())
+			f.cache.put(keyOf(out), m, time.Now())
 			return m.Copy()
 		}
 		if e == nil {
@@ -102,15 +135,15 @@ func (f *forwarder) ask(ctx context.Context, q dns.Question, req *dns.Msg) (m *d
 	}
 	for i := range servers {
 		if m := try((first+i)%len(servers), f.speaks.ask); m != nil {
-			return m, false, nil
+			return m, nil
 		}
 	}
 	for _, n := range silent {
 		if m := try(n, f.speaks.askPlain); m != nil {
-			return m, false, nil
+			return m, nil
 		}
 	}
-	return nil, false, err
+	return nil, err
 }
 
 // exchange asks one server, again over TCP when the answer did not fit.

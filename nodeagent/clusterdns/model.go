@@ -17,11 +17,11 @@ type Service struct {
 	Name      string
 	Target    string       `json:",omitempty"` // of an ExternalName, with the last dot
 	Addrs     []netip.Addr `json:",omitempty"` // cluster addresses; neither these nor a target: headless
-	Ports     []Port       `json:",omitempty"` // named ports of a Service with cluster addresses
+	Ports     []Port       `json:",omitempty"` // ports of a Service with cluster addresses
 	Endpoints []Endpoint   `json:",omitempty"` // those that have a name, ordered by address
 }
 
-// Port is a named port.
+// Port is a port of a Service or an endpoint. Its name may be empty.
 type Port struct {
 	Name   string
 	Proto  string // in lower case
@@ -73,7 +73,7 @@ func translate(svc *corev1.Service, eps []*discoveryv1.EndpointSlice) *Service {
 	}
 	if len(s.Addrs) > 0 {
 		for _, p := range svc.Spec.Ports {
-			s.Ports = named(s.Ports, p.Name, p.Protocol, p.Port)
+			s.Ports = appendPort(s.Ports, p.Name, p.Protocol, p.Port)
 		}
 	}
 	for _, slice := range eps {
@@ -82,8 +82,8 @@ func translate(svc *corev1.Service, eps []*discoveryv1.EndpointSlice) *Service {
 		}
 		var ports []Port
 		for _, p := range slice.Ports {
-			if p.Name != nil && p.Port != nil {
-				ports = named(ports, *p.Name, deref(p.Protocol), *p.Port)
+			if p.Port != nil {
+				ports = appendPort(ports, deref(p.Name), deref(p.Protocol), *p.Port)
 			}
 		}
 		for i := range slice.Endpoints {
@@ -102,10 +102,7 @@ func translate(svc *corev1.Service, eps []*discoveryv1.EndpointSlice) *Service {
 	return s
 }
 
-func named(list []Port, name string, proto corev1.Protocol, number int32) []Port {
-	if name == "" {
-		return list // no record is about it
-	}
+func appendPort(list []Port, name string, proto corev1.Protocol, number int32) []Port {
 	return append(list, Port{Name: name, Proto: strings.ToLower(string(cmp.Or(proto, corev1.ProtocolTCP))), Number: uint16(number)})
 }
 

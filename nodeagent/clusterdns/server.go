@@ -69,7 +69,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	s := &Server{cfg: cfg, log: cfg.Logger, zone: NewZone(cfg.Domain, cfg.Ranges...), forward: newForwarder(cfg.ResolvConf, cfg.Addr), known: make(chan struct{})}
+	s := &Server{cfg: cfg, log: cfg.Logger, zone: NewZone(cfg.Domain, cfg.Ranges...), forward: newForwarder(cfg.ResolvConf, cfg.Addr, cfg.Logger), known: make(chan struct{})}
 	s.fail(errors.New("cluster DNS: not listening yet"))
 	var err error
 	if s.metrics, err = newMetrics(cfg.Registerer, s.zone); err != nil {
@@ -111,7 +111,10 @@ func (s *Server) know() {
 func (s *Server) Healthy() error {
 	select {
 	case <-s.known:
-		return *s.problem.Load()
+		if err := *s.problem.Load(); err != nil {
+			return err
+		}
+		return s.forward.outage.problem(s.forward.servers(), s.cfg.ResolvConf, time.Now())
 	default:
 		return errors.New("cluster DNS: waiting for the list of Services from the API")
 	}
@@ -201,6 +204,9 @@ func (s *Server) outside(ctx context.Context, m *dns.Msg, q dns.Question, req *d
 	switch {
 	case errors.Is(err, errNoServer):
 		m.Rcode, from = dns.RcodeNameError, nobody // see the package comment
+	case err != nil && s.zone.searchExpanded(q.Name):
+		// musl ends its search on SERVFAIL, and would never try the Service's name as it was written.
+		m.Rcode = dns.RcodeNameError
 	case err != nil:
 		s.log.Debug("cluster DNS: no answer from the host's name servers", "name", q.Name, "err", err)
 		m.Rcode = dns.RcodeServerFailure

@@ -101,6 +101,10 @@ func TestNamesAreAnsweredAsSpecified(t *testing.T) {
 		{"named port of the other protocol", "_https._udp.kubernetes.default.svc.cluster.local SRV", "NXDOMAIN"},
 		{"above a named port", "_udp.kubernetes.default.svc.cluster.local SRV", "no data"},
 		{"unnamed port", "_._tcp.dual.default.svc.cluster.local SRV", "NXDOMAIN"},
+		{"all ports", "dual.default.svc.cluster.local SRV", "SRV 0 10 80 dual.default.svc.cluster.local., +A 10.96.0.2, +AAAA fd00::2"},
+		{"all ports of a headless Service", "patient.default.svc.cluster.local SRV", "SRV 0 10 8080 patient-0.patient.default.svc.cluster.local., " +
+			"SRV 0 10 9090 patient-0.patient.default.svc.cluster.local., +A 10.244.4.1"},
+		{"all ports while nobody is ready", "down.default.svc.cluster.local SRV", "NXDOMAIN"},
 		{"reverse cluster IP", "1.0.96.10.in-addr.arpa PTR", "PTR kubernetes.default.svc.cluster.local."},
 		{"reverse cluster IP, 6", "2.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa PTR", "PTR dual.default.svc.cluster.local."},
 
