@@ -1,10 +1,10 @@
 package nodeagent
 
 import (
-	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,11 +19,14 @@ import (
 const (
 	maxSearches = 32 // Kubernetes' limits of a pod's resolver configuration
 	maxServers  = 3
+	// maxSearchChars limits the whole search list, and maxDomainChars each domain. glibc aborts on a longer domain.
+	maxSearchChars, maxDomainChars = 2048, 253
 
 	resolvedConf = "/run/systemd/resolve/resolv.conf"
 )
 
-// dnsConfig is the resolver configuration of a pod by its policy.
+// dnsConfig is the resolver configuration of a pod by its policy. If the host's configuration cannot be read, it
+// returns the error together with a configuration that lacks the host's part.
 func (a *Agent) dnsConfig(pod *v1.Pod) (*runtimeapi.DNSConfig, error) {
 	policy := pod.Spec.DNSPolicy
 	if policy == "" {
@@ -33,19 +36,16 @@ func (a *Agent) dnsConfig(pod *v1.Pod) (*runtimeapi.DNSConfig, error) {
 		policy = v1.DNSDefault
 	}
 	out := &runtimeapi.DNSConfig{}
+	var err error
 	switch policy {
 	case v1.DNSNone:
 	case v1.DNSDefault:
-		host, err := hostResolver(a.cfg.ResolvConf)
-		if err != nil {
-			return nil, err
+		if out, err = hostResolver(a.cfg.ResolvConf); !pod.Spec.HostNetwork {
+			out.Servers = withoutLoopback(out.Servers, a.cfg.ClusterDNS)
 		}
-		out = host
 	default:
-		host, err := hostResolver(a.cfg.ResolvConf)
-		if err != nil {
-			return nil, err
-		}
+		var host *runtimeapi.DNSConfig
+		host, err = hostResolver(a.cfg.ResolvConf)
 		d := a.cfg.ClusterDomain
 		out.Servers = slices.Clone(a.cfg.ClusterDNS)
 		out.Searches = append([]string{pod.Namespace + ".svc." + d, "svc." + d, d}, host.Searches...)
@@ -55,20 +55,38 @@ func (a *Agent) dnsConfig(pod *v1.Pod) (*runtimeapi.DNSConfig, error) {
 		out.Servers = append(out.Servers, c.Nameservers...)
 		out.Searches = append(out.Searches, c.Searches...)
 		for _, o := range c.Options {
-			out.Options = slices.DeleteFunc(out.Options, func(s string) bool {
-				name, _, _ := strings.Cut(s, ":")
-				return name == o.Name
-			})
 			s := o.Name
 			if o.Value != nil && *o.Value != "" {
 				s += ":" + *o.Value
 			}
-			out.Options = append(out.Options, s)
+			out.Options = setOption(out.Options, s)
 		}
 	}
 	out.Servers = unique(out.Servers, maxServers)
-	out.Searches = unique(out.Searches, maxSearches)
-	return out, nil
+	out.Searches = unique(slices.DeleteFunc(out.Searches, func(s string) bool { return len(s) > maxDomainChars }), maxSearches)
+	for len(strings.Join(out.Searches, " ")) > maxSearchChars {
+		out.Searches = out.Searches[:len(out.Searches)-1]
+	}
+	return out, err
+}
+
+// withoutLoopback replaces name servers on the host's loopback, which a pod cannot reach, by the cluster's DNS, which
+// forwards to them.
+func withoutLoopback(servers, clusterDNS []string) (out []string) {
+	for _, s := range servers {
+		if ip, err := netip.ParseAddr(s); err == nil && (ip.IsLoopback() || ip.IsUnspecified()) && len(clusterDNS) > 0 {
+			out = append(out, clusterDNS...)
+		} else {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// setOption adds a resolver option, NAME or NAME:VALUE, in place of an earlier one of that name.
+func setOption(options []string, option string) []string {
+	name, _, _ := strings.Cut(option, ":")
+	return append(slices.DeleteFunc(options, func(s string) bool { return s == name || strings.HasPrefix(s, name+":") }), option)
 }
 
 func unique(list []string, limit int) []string {
@@ -82,50 +100,48 @@ func unique(list []string, limit int) []string {
 }
 
 // hostResolver reads the host's resolver configuration. A host without one is
-// a host without names: that is not an error.
+// a host without names: that is not an error. The result is never nil.
 func hostResolver(path string) (*runtimeapi.DNSConfig, error) {
-	if path == "" {
-		path = "/etc/resolv.conf"
-		if b, err := os.ReadFile(path); err == nil && strings.Contains(string(b), "nameserver 127.0.0.53") {
-			path = resolvedConf // the stub listens on the host's loopback only
+	b, err := os.ReadFile(cmp.Or(path, "/etc/resolv.conf"))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return &runtimeapi.DNSConfig{}, fmt.Errorf("resolver configuration of the host: %w", err)
+	}
+	conf := parseResolver(string(b))
+	if path == "" && slices.Contains(conf.Servers, "127.0.0.53") { // systemd-resolved's stub listens on the host's loopback only
+		if b, err := os.ReadFile(resolvedConf); err == nil {
+			return parseResolver(string(b)), nil
 		}
 	}
-	f, err := os.Open(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return &runtimeapi.DNSConfig{}, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("resolver configuration of the host: %w", err)
-	}
-	defer f.Close()
-	return parseResolver(f)
+	return conf, nil
 }
 
-func parseResolver(r io.Reader) (*runtimeapi.DNSConfig, error) {
+func parseResolver(text string) *runtimeapi.DNSConfig {
 	out := &runtimeapi.DNSConfig{}
-	sc := bufio.NewScanner(r)
-	for sc.Scan() {
-		line := strings.TrimSpace(sc.Text())
+	for line := range strings.FieldsFuncSeq(strings.TrimPrefix(text, "\ufeff"), func(r rune) bool { return r == '\n' || r == '\r' }) {
+		if comment := strings.IndexAny(line, "#;"); comment >= 0 {
+			line = line[:comment]
+		}
 		f := strings.Fields(line)
-		if len(f) < 2 || line[0] == '#' || line[0] == ';' {
+		if len(f) == 0 {
 			continue
 		}
 		switch f[0] {
 		case "nameserver":
-			out.Servers = append(out.Servers, f[1])
+			out.Servers = append(out.Servers, f[1:min(2, len(f))]...)
 		case "search":
 			out.Searches = nil // the last one counts
 			for _, s := range f[1:] {
-				if s != "." {
-					s = strings.TrimSuffix(s, ".")
+				if s != "." { // systemd-resolved writes it for an empty list, and it breaks musl's resolver
+					out.Searches = append(out.Searches, strings.TrimSuffix(s, "."))
 				}
-				out.Searches = append(out.Searches, s)
 			}
 		case "options":
-			out.Options = append(out.Options, f[1:]...)
+			for _, option := range f[1:] {
+				out.Options = setOption(out.Options, option)
+			}
 		}
 	}
-	return out, sc.Err()
+	return out
 }
 
 // writeHosts writes the hosts file of a pod and returns its path.
