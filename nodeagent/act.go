@@ -157,8 +157,8 @@ func (w *worker) createSandbox(ctx context.Context, pod *v1.Pod, a pods.Action) 
 }
 
 func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (string, error) {
-	if n := w.a.cfg.Network; n != nil && !pod.Spec.HostNetwork {
-		if err := n.Ready(); err != nil {
+	if w.a.cfg.Network != nil && !pod.Spec.HostNetwork {
+		if err := w.a.admitSandbox(); err != nil {
 			w.warn(pod, "NetworkNotReady", "network is not ready: "+err.Error())
 			return "", fmt.Errorf("network is not ready: %w", err)
 		}

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
@@ -149,18 +150,22 @@ func detectSettings(ctx context.Context, cniBinDirs []string, cniConfDir string)
 	if err != nil {
 		return ContainerdSettings{}, fmt.Errorf("run containerd --version: %w: install it with `apt install containerd`", err)
 	}
-	s := ContainerdSettings{SandboxImage: DefaultSandboxImage, CNIConfDir: cniConfDir, CNIBinDir: cniBinDirs[0],
+	s := ContainerdSettings{SandboxImage: DefaultSandboxImage, CNIConfDir: cniConfDir, CNIBinDir: cniBinDir(cniBinDirs),
 		SystemdCgroup: cgroups.Detect() == cgroups.Systemd, RestrictOOM: !hasCapability(unix.CAP_SYS_RESOURCE)}
 	if s.Major, s.Minor, err = parseContainerdVersion(string(out)); err != nil {
 		return s, err
 	}
-	for _, d := range cniBinDirs {
-		if _, err := os.Stat(filepath.Join(d, "bridge")); err == nil {
-			s.CNIBinDir = d
-			break
-		}
-	}
 	return s, nil
+}
+
+// cniBinDir chooses the directory in which containerd searches for CNI plugins: the one that CNI add-ons install into,
+// unless the operator has left it out. noded links the plugins of the other directories into it.
+func cniBinDir(dirs []string) string {
+	const standard = "/opt/cni/bin"
+	if slices.Contains(dirs, standard) {
+		return standard
+	}
+	return dirs[0]
 }
 
 // hasCapability looks at this process's bounding set: what containerd, started

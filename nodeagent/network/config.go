@@ -1,6 +1,7 @@
 package network
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -42,7 +43,15 @@ type Config struct {
 	Nodes  coreinformers.NodeInformer
 	Logger *slog.Logger
 
-	resultsDir string
+	// RuntimeInfo returns the info of the runtime's verbose CRI status. Without it, the runtime is assumed to search CNIBinDirs.
+	RuntimeInfo func(context.Context) (map[string]string, error)
+	// OnOutdatedSandboxes is called when SandboxOutdated has become true for some sandbox. It must not block. Optional.
+	OnOutdatedSandboxes func()
+	// OnTunnelSources receives, for the address of each node behind the tunnel, the address of the same family from
+	// which that node sends to this node's pods. It may keep the map and must not block. Optional.
+	OnTunnelSources func(map[netip.Addr]netip.Addr)
+
+	resultsDir, ipamDir string
 }
 
 func (c Config) withDefaults() Config {
@@ -59,10 +68,19 @@ func (c Config) withDefaults() Config {
 		c.CNIConfDir = "/etc/cni/net.d"
 	}
 	if len(c.CNIBinDirs) == 0 {
-		c.CNIBinDirs = []string{"/usr/lib/cni", "/opt/cni/bin"}
+		c.CNIBinDirs = []string{"/usr/lib/cni", standardBinDir}
 	}
 	if c.resultsDir == "" {
 		c.resultsDir = resultsDir
+	}
+	if c.ipamDir == "" {
+		c.ipamDir = ipamDir
+	}
+	if c.OnOutdatedSandboxes == nil {
+		c.OnOutdatedSandboxes = func() {}
+	}
+	if c.OnTunnelSources == nil {
+		c.OnTunnelSources = func(map[netip.Addr]netip.Addr) {}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()

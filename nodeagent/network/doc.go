@@ -11,7 +11,7 @@
 //     address as source, or without one its address among its pods: a ClusterIP is
 //     translated in the OUTPUT hook, which comes after routing, so without a route a
 //     host with no default route could not reach any Service;
-//   - on tripod0 the address of the cluster's DNS, if noded serves it: of scope
+//   - on the bridge cni-tripod-dns the address of the cluster's DNS, if noded serves it: of scope
 //     host, or deprecated, so that nobody takes it for an address of this node; and the
 //     iptables chain TRIPOD-INPUT, which accepts questions to it, and pods' to the API,
 //     where the policy of INPUT is DROP or its last rule refuses. Pods ask their own node,
@@ -19,11 +19,12 @@
 //   - the nf_tables tables tripod_net, which give pod traffic that leaves the
 //     cluster the node's address and drop pods' router advertisements, and the iptables
 //     chain TRIPOD-FORWARD, which accepts pod traffic likewise in FORWARD;
+//   - links to CNI plugins in the directory that the runtime searches (plugins.go);
 //   - forwarding, bridge-nf-call-* and the settings of connection tracking.
 //
 // It never touches what others own: a route, a chain or a CNI configuration that
 // it did not make stays, and an operator's CNI configuration turns everything off
-// but the service route, the DNS address and forwarding.
+// but the service route, the DNS address and forwarding. cniswitch.go moves running pods.
 //
 // State is observed → planned (plan.go, pure) → applied, on every change of a
 // Node, on every change that netlink tells of, and each minute.

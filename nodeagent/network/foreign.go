@@ -66,7 +66,7 @@ func foreignConfig(dir string) (foreign, before string, err error) {
 		return "", "", fmt.Errorf("look for CNI configurations: %w", err)
 	}
 	for _, e := range entries {
-		if e.IsDir() || e.Name() == cniFile || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
+		if e.IsDir() || e.Name() == cniFile || !isConfig(e.Name()) {
 			continue
 		}
 		if to, err := os.Readlink(filepath.Join(dir, e.Name())); err == nil && filepath.Base(to) == cniFile {
@@ -85,6 +85,11 @@ func foreignConfig(dir string) (foreign, before string, err error) {
 		}
 	}
 	return "", before, nil
+}
+
+// isConfig reports whether the runtime reads a file of this name.
+func isConfig(name string) bool {
+	return slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(name))
 }
 
 func readConfig(path string) (n cniNetwork, err error) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -180,11 +181,38 @@ func broken(dir, file string, bin []string) string {
 		} else if need := needs[p.Type]; need != "" {
 			if _, err := os.Stat(need); errors.Is(err, os.ErrNotExist) {
 				why = fmt.Sprintf("%s does not run here (no %s)", p.Type, need)
+				if p.Type == "flannel" && !hasDefaultRoute() {
+					why += ", and it exits on a host without a default route: " + addDefaultRoute
+				}
 			}
 		}
 		if why != "" {
-			return fmt.Sprintf("pods get no address from %s: %s: if an earlier cluster left this file, remove it, and noded makes the network", path, why)
+			return fmt.Sprintf("pods get no address from %s: %s. If this network is being installed, check its pod on this node; if an earlier cluster left this file, remove it, and noded makes the network", path, why)
 		}
 	}
 	return ""
+}
+
+const addDefaultRoute = "add one, such as `ip route add default dev INTERFACE metric 9999`"
+
+// calicoWithoutRoute reports Calico on a host without a default route. Calico's pods find their gateway by proxy ARP,
+// which the kernel answers only for an address that it has a route to.
+func calicoWithoutRoute(dir, file string) string {
+	n, _ := readConfig(filepath.Join(dir, file)) // broken reports the error
+	if !slices.ContainsFunc(n.all(), func(p cniPlugin) bool { return p.Type == "calico" }) {
+		return ""
+	}
+	if _, err := netlink.RouteGet(net.IPv4(169, 254, 1, 1)); err == nil {
+		return ""
+	}
+	return "Calico's IPv4 pods cannot reach their gateway 169.254.1.1 on a host without a default route: " + addDefaultRoute
+}
+
+// hasDefaultRoute reports whether the host has an IPv4 default route. If the routes cannot be read, it assumes one.
+func hasDefaultRoute() bool {
+	routes, err := listRoutes(netlink.FAMILY_V4, &netlink.Route{}, 0)
+	return err != nil || slices.ContainsFunc(routes, func(r netlink.Route) bool {
+		dst, ok := prefixOf(r.Dst)
+		return !ok || dst.Bits() == 0
+	})
 }

@@ -75,8 +75,11 @@ func (n *Network) portmap(ctx context.Context, command string, s sandbox) error 
 		return errors.New("the CNI plugin portmap is missing")
 	}
 	conf := portmapConfig()
-	maps.Copy(conf, map[string]any{"cniVersion": cniVersion, "name": cniName, "prevResult": s.Result,
+	maps.Copy(conf, map[string]any{"cniVersion": cniVersion, "name": s.NetworkName,
 		"runtimeConfig": map[string]any{"portMappings": s.CapabilityArgs.PortMappings}})
+	if command == "ADD" { // DEL needs none, and would refuse that of another network's CNI version
+		conf["prevResult"] = s.Result
+	}
 	in, err := json.Marshal(conf)
 	if err != nil {
 		return err

@@ -264,7 +264,7 @@ func TestResetLeavesNothing(t *testing.T) {
 		t.Errorf("routes left: %s", got)
 	}
 	a.do(func() error {
-		for _, name := range []string{tunnelName, serviceBridge, cniBridge} {
+		for _, name := range []string{tunnelName, serviceBridge, dnsBridge, cniBridge} {
 			if _, err := netlink.LinkByName(name); !errors.As(err, &netlink.LinkNotFoundError{}) {
 				return fmt.Errorf("%s is left: %v", name, err)
 			}

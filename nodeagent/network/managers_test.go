@@ -13,7 +13,7 @@ func TestManagersOfTheHostsLinksLeaveOursAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, want := range []string{key, cniBridge, serviceBridge, tunnelName, "kube-ipvs0"} {
+		for _, want := range []string{key, cniBridge, serviceBridge, dnsBridge, tunnelName, "kube-ipvs0"} {
 			if !strings.Contains(string(b), want) {
 				t.Errorf("%s does not speak of %s", file, want)
 			}

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -32,6 +30,8 @@ const (
 	// called not ready, which takes its pods out of their Services. Kubelet gives
 	// the runtime as long.
 	patience = 30 * time.Second
+	// sandboxSetup is how long the runtime is expected to need for a sandbox's network. The resync covers slower ones.
+	sandboxSetup = 10 * time.Second
 )
 
 // Network keeps the pod network of this host as the Nodes of the cluster need it.
@@ -50,6 +50,11 @@ type Network struct {
 	mended     map[string]sandbox // those whose host ports were written again, by ID
 	// badResults are CNI results that said nothing at the last look.
 	badResults map[string]bool
+	plugins    pluginDirs
+	// configuredAt is when the CNI configuration changed last. A sandbox that was being created then has the old MTU.
+	configuredAt time.Time
+
+	change cniSwitch
 
 	mu    sync.Mutex
 	ready error
@@ -75,12 +80,15 @@ func New(cfg Config) (*Network, error) {
 		n.cfg.ClusterCIDRs = cfg.ClusterCIDRs[:1]
 		n.lacks = []string{"pods of this node get no IPv6 address: " + why}
 	}
+	n.plugins.configured = cfg.CNIBinDirs
 	n.firewalls = newFirewalls(n.cfg.ClusterCIDRs)
 	if n.configured() {
 		n.ready = nil // a restart must not make the node NotReady for a moment
 	}
-	foreign, _, _ := foreignConfig(cfg.CNIConfDir) // Sync has the error
-	n.setOther(foreign)
+	foreign, _, _ := foreignConfig(cfg.CNIConfDir)       // Sync has the error
+	if !n.hasFile(cniFile) && !n.hasFile(switchMarker) { // otherwise pods may still run on the built-in network
+		n.setOther(foreign)
+	}
 	return n, nil
 }
 
@@ -91,8 +99,7 @@ func (n *Network) primary() family { return familyOf(n.cfg.ClusterCIDRs[0].Addr(
 
 // configured tells whether our CNI configuration is in place.
 func (n *Network) configured() bool {
-	_, err := os.Stat(filepath.Join(n.cfg.CNIConfDir, cniFile))
-	return err == nil && n.cfg.Mode == ModeAuto
+	return n.hasFile(cniFile) && n.cfg.Mode == ModeAuto
 }
 
 // Ready returns nil when pods can be given an address, and otherwise what is missing.
@@ -149,6 +156,7 @@ func (n *Network) Run(ctx context.Context) error {
 	backoff := time.Second
 	n.lookAtResults()
 	var retry <-chan time.Time
+	var cni string
 	for {
 		select {
 		case <-ctx.Done():
@@ -159,7 +167,9 @@ func (n *Network) Run(ctx context.Context) error {
 			if len(n.badResults) > 0 {
 				n.lookAtResults()
 			}
-			if slices.ContainsFunc(n.firewalls, (*firewall).lost) {
+			was := cni
+			cni = n.cniFingerprint(ctx)
+			if cni != was || time.Since(n.configuredAt) < sandboxSetup || slices.ContainsFunc(n.firewalls, (*firewall).lost) {
 				n.Kick()
 			}
 			continue

@@ -71,6 +71,8 @@ type plan struct {
 	// direct are destinations, besides the cluster CIDRs, that see pods'
 	// own addresses: nodes on this segment know the way back.
 	direct []netip.Addr
+	// tunnelSources maps the address of a node behind the tunnel to the address from which it sends through it.
+	tunnelSources map[netip.Addr]netip.Addr
 }
 
 // VXLANMode says when the tunnel is used.
@@ -88,7 +90,7 @@ const (
 func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (plan, []error) {
 	primary := familyOf(self.blocks[0].Addr())
 	under := familyOf(self.tunnelEnd(primary))
-	p := plan{blocks: self.blocks, underlay: ups[under]}
+	p := plan{blocks: self.blocks, underlay: ups[under], tunnelSources: map[netip.Addr]netip.Addr{}}
 	p.podMTU = cmp.Or(p.underlay.mtu, 1500)
 	p.tunnelMTU = max(p.podMTU-vxlanOverhead[under], minMTU[ipv4])
 	// Where two nodes claim the same addresses, the first by name has them,
@@ -114,8 +116,8 @@ func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (p
 			}
 			taken, by = append(taken, block), append(by, o.name)
 		}
-		// A tunnel for the second family alone leaves the pods' MTU as it is: a bridge drops in silence what older pods
-		// send to newer ones with a smaller one. Their own host tells pods what is too big for the tunnel.
+		// A tunnel for the second family alone leaves the pods' MTU as it is. Their own host tells pods what is too big
+		// for the tunnel.
 		if f == primary && len(p.tunnel) > 0 {
 			p.podMTU = p.tunnelMTU
 		}
@@ -152,6 +154,9 @@ func (p *plan) reach(o node, block netip.Prefix, up uplink, mode VXLANMode) erro
 			peer.ip = netip.AddrFrom16([16]byte(append([]byte{0xfe, 0x80, 9: 0}, peer.mac...)))
 		}
 		p.tunnel = append(p.tunnel, peer)
+		if ip.IsValid() {
+			p.tunnelSources[ip] = tunnelAddress(block)
+		}
 		p.routes = append(p.routes, route{dst: block, via: peer.ip, src: tunnelAddress(prefixIn(f, p.blocks)), link: tunnelName})
 	}
 	return nil

@@ -3,7 +3,6 @@ package network
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -16,10 +15,18 @@ func Reset(cniConfDir string) error {
 		cniConfDir = "/etc/cni/net.d"
 	}
 	var errs []error
-	if err := os.Remove(filepath.Join(cniConfDir, cniFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		errs = append(errs, fmt.Errorf("remove CNI configuration: %w", err))
+	for _, name := range []string{cniFile, switchMarker} {
+		if err := removeIfExists(filepath.Join(cniConfDir, name)); err != nil {
+			errs = append(errs, fmt.Errorf("remove CNI configuration: %w", err))
+		}
 	}
-	errs = append(errs, applyRoutes(plan{}), removeLink(tunnelName), removeLink(serviceBridge), removeLink(cniBridge), removeRules())
+	// Other networks name their bridge cni0 too, and containers that are not pods may be on it.
+	if foreign, _, err := foreignConfig(cniConfDir); err != nil || foreign != "" {
+		errs = append(errs, err, removeIdleBridge())
+	} else {
+		errs = append(errs, removeLink(cniBridge))
+	}
+	errs = append(errs, applyRoutes(plan{}), removeLink(tunnelName), removeLink(serviceBridge), removeLink(dnsBridge), removeRules())
 	if err := os.RemoveAll(ipamDir); err != nil {
 		errs = append(errs, fmt.Errorf("remove pod address leases: %w", err))
 	}

@@ -19,13 +19,33 @@ type sandbox struct {
 	CNIArgs                  [][2]string
 	CapabilityArgs           struct{ PortMappings []json.RawMessage }
 	Result                   json.RawMessage
+
+	file string
+}
+
+// podUIDArg is among the CNI arguments of every pod's sandbox, and of no other container.
+const podUIDArg = "K8S_POD_UID"
+
+// arg returns a CNI argument, or "".
+func (s sandbox) arg(name string) string {
+	for _, a := range s.CNIArgs {
+		if a[0] == name {
+			return a[1]
+		}
+	}
+	return ""
+}
+
+// runningSandboxes returns the pods' sandboxes that still have a link on this host.
+func (n *Network) runningSandboxes() []sandbox {
+	return slices.DeleteFunc(n.sandboxes(podUIDArg), func(s sandbox) bool { return s.attachment().link == nil })
 }
 
 // sandboxes reads those whose files have a word in them. Some may be of before a reboot.
 func (n *Network) sandboxes(word string) (out []sandbox) {
 	files, _ := filepath.Glob(filepath.Join(n.cfg.resultsDir, "*-eth0")) // the pattern is sound
 	for _, file := range files {
-		var s sandbox
+		s := sandbox{file: file}
 		if b, err := os.ReadFile(file); err == nil && bytes.Contains(b, []byte(word)) && json.Unmarshal(b, &s) == nil {
 			out = append(out, s)
 		}
@@ -64,7 +84,7 @@ func (s sandbox) attachment() (a attachment) {
 // LinkOf finds the host's end of a pod's link; nil without one. Any goroutine may call it.
 func (n *Network) LinkOf(pod types.UID) netlink.Link {
 	for _, s := range n.sandboxes(string(pod)) {
-		if l := s.attachment().link; l != nil && slices.Contains(s.CNIArgs, [2]string{"K8S_POD_UID", string(pod)}) {
+		if l := s.attachment().link; l != nil && slices.Contains(s.CNIArgs, [2]string{podUIDArg, string(pod)}) {
 			return l
 		}
 	}

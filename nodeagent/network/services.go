@@ -9,7 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const serviceBridge = "tripod0"
+const (
+	serviceBridge = "tripod0"
+	// dnsBridge has the address of the cluster's DNS. Calico takes the first address that it finds for the node's,
+	// whatever its scope, but skips interfaces whose names begin with cni.
+	dnsBridge = "cni-tripod-dns"
+)
 
 // SetServiceRanges names the ranges of the cluster's ServiceCIDR objects, which are routed like Config.ServiceCIDRs.
 // Until it is called, those of an earlier process stay. Any goroutine may call it, at any time.
@@ -29,12 +34,11 @@ func (n *Network) routeServices(ups uplinks) error {
 	if err != nil {
 		return err
 	}
-	var dns []netlink.Addr
-	if n.cfg.DNS.IsValid() {
-		dns = append(dns, neverSource(n.cfg.DNS))
+	if err := n.holdDNSAddress(); err != nil {
+		return err
 	}
-	// Before the routes: with a link's last address, the kernel removes its routes.
-	if err := onlyAddresses(l, dns); err != nil {
+	// Earlier releases had the DNS address here. Before the routes: with a link's last address, the kernel removes its routes.
+	if err := onlyAddresses(l, nil); err != nil {
 		return err
 	}
 	_, have, err := ourRoutes()
@@ -66,6 +70,18 @@ func (n *Network) routeServices(ups uplinks) error {
 		}
 	}
 	return changeRoutes(have, want)
+}
+
+// holdDNSAddress makes the address of the cluster's DNS a local one, if noded serves it.
+func (n *Network) holdDNSAddress() error {
+	if !n.cfg.DNS.IsValid() {
+		return removeLink(dnsBridge)
+	}
+	l, err := makeBridge(dnsBridge, nil, n.cfg.DNS.Is6())
+	if err != nil {
+		return err
+	}
+	return onlyAddresses(l, []netlink.Addr{neverSource(n.cfg.DNS)})
 }
 
 // neverSource is an address that the kernel does not choose to send from: IPv6 takes the scope from the address itself,

@@ -59,7 +59,7 @@ func advertisedTo(last []string) (links []string) {
 	entries, _ := os.ReadDir(ipv6Conf) // forwarding has the error
 	for _, e := range entries {
 		link := e.Name()
-		if strings.HasPrefix(link, "veth") || slices.Contains([]string{"all", "default", "lo", cniBridge, serviceBridge, tunnelName}, link) {
+		if strings.HasPrefix(link, "veth") || slices.Contains([]string{"all", "default", "lo", cniBridge, serviceBridge, dnsBridge, tunnelName}, link) {
 			continue
 		}
 		is := func(key, value string) bool {

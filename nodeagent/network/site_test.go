@@ -167,7 +167,7 @@ func (h *host) restart(cluster []family) {
 	h.t.Helper()
 	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan,
 		ClusterCIDRs: prefixes(cluster, podNet), ServiceCIDRs: prefixes(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
-		APIPort: 6443, resultsDir: h.results, CNIConfDir: h.conf, CNIBinDirs: []string{h.bin}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
+		APIPort: 6443, resultsDir: h.results, ipamDir: h.leases, CNIConfDir: h.conf, CNIBinDirs: []string{h.bin}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -5,10 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/nftables"
 	v1 "k8s.io/api/core/v1"
@@ -26,29 +25,43 @@ func (n *Network) Sync(ctx context.Context) error {
 	for _, f := range n.firewalls {
 		errs = append(errs, f.acceptInput(n.cfg.DNS, n.cfg.APIPort))
 	}
+	hints = append(hints, n.syncPlugins(ctx)...)
 	foreign, before, err := foreignConfig(n.cfg.CNIConfDir)
-	errs = append(errs, err)
-	if err == nil {
-		n.setOther(foreign)
+	if err != nil { // it is unknown whose network this is, so none is built or removed
+		return errors.Join(append(errs, err, n.routeServices(ups))...)
 	}
 	var p plan
+	var more []string
 	if n.cfg.Mode == ModeNone || foreign != "" {
-		err = n.standAside(ctx, foreign)
+		more, err = n.standAside(ctx, ups, foreign)
 	} else {
-		p, err = n.build(ctx, ups)
-		hints = append(hints, n.mendHostPorts(ctx)...)
+		n.setOther("")
+		if p, err = n.build(ctx, ups); len(p.blocks) > 0 {
+			errs = append(errs, err)
+			more, err = n.takeOver(p)
+		}
+		more = append(more, n.mendHostPorts(ctx)...)
 	}
 	errs = append(errs, err, n.routeServices(ups)) // after the bridge, whose address may be their source
-	n.setHints(slices.Concat(n.lacks, hints, n.look(foreign, before, p)))
-	if err := errors.Join(errs...); err != nil || len(p.blocks) == 0 {
-		return err
+	if err = errors.Join(errs...); err == nil && len(p.blocks) > 0 {
+		if err = n.configure(p); err == nil {
+			more = append(more, n.alignMTU(p.podMTU)...)
+		}
 	}
+	n.releaseEnded(ctx)
+	n.setHints(slices.Concat(n.lacks, hints, more, n.look(foreign, before, p)))
+	return err
+}
+
+// configure writes the CNI configuration for new pods.
+func (n *Network) configure(p plan) error {
 	conf, err := cniConfig(p.blocks, p.podMTU)
 	if err != nil {
 		return err
 	}
 	changed, err := writeCNI(n.cfg.CNIConfDir, conf)
 	if changed {
+		n.configuredAt = time.Now()
 		n.log.Info("pod network configured", "podCIDRs", fmt.Sprint(p.blocks), "mtu", p.podMTU, "uplink", p.underlay.name, "routes", len(p.routes), "tunnels", len(p.tunnel))
 	}
 	return err
@@ -74,9 +87,9 @@ func (n *Network) uplinks() (ups uplinks, hints []string, err error) {
 // build makes the built-in network. The plan is empty where too little is known for one.
 func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
 	var plugins error
-	if m := missingPlugins(n.cfg.CNIBinDirs); len(m) > 0 {
+	if m := missingPlugins(n.plugins.searched()); len(m) > 0 {
 		plugins = fmt.Errorf("pod network: CNI plugins missing in %s: %s: install them with `apt install containernetworking-plugins`",
-			strings.Join(n.cfg.CNIBinDirs, ", "), strings.Join(m, ", "))
+			strings.Join(n.plugins.searched(), ", "), strings.Join(m, ", "))
 	}
 	if !n.cfg.Nodes.Informer().HasSynced() {
 		if n.configured() {
@@ -100,7 +113,9 @@ func (n *Network) look(foreign, before string, p plan) []string {
 		hints = append(hints, fmt.Sprintf("new pods get no address that others reach: the runtime takes the first file by name in %s, and %s is a program's own network: rename it to 90-%s", n.cfg.CNIConfDir, before, before))
 	}
 	if foreign != "" {
-		if why := broken(n.cfg.CNIConfDir, foreign, n.cfg.CNIBinDirs); why != "" {
+		if why := broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()); why != "" {
+			hints = append(hints, why)
+		} else if why := calicoWithoutRoute(n.cfg.CNIConfDir, foreign); why != "" && n.has(ipv4) {
 			hints = append(hints, why)
 		}
 	} else if c, err := nftables.New(); err == nil {
@@ -116,26 +131,12 @@ func (n *Network) look(foreign, before string, p plan) []string {
 }
 
 func (n *Network) apply(ctx context.Context, p plan) error {
+	n.cfg.OnTunnelSources(p.tunnelSources)
 	errs := []error{applyBridge(p), applyTunnel(p, n.cfg.VXLANPort), applyRoutes(p)}
 	for _, f := range n.firewalls {
 		errs = append(errs, f.apply(ctx, p))
 	}
 	return errors.Join(errs...)
-}
-
-// standAside removes what the built-in network made, but the service route and the
-// DNS address, and tells whether somebody's configuration is there instead.
-func (n *Network) standAside(ctx context.Context, foreign string) error {
-	var err error
-	if os.Remove(filepath.Join(n.cfg.CNIConfDir, cniFile)) == nil {
-		n.log.Info("built-in pod network stands aside", "for", foreign)
-		err = removeIdleBridge() // only now: later, one of this name is the other's
-	}
-	err = errors.Join(err, n.apply(ctx, plan{}))
-	if foreign == "" {
-		return errors.Join(err, fmt.Errorf("pod network: network.mode is none and %s holds no CNI configuration: install a network, or set network.mode to auto", n.cfg.CNIConfDir))
-	}
-	return err
 }
 
 // say logs each problem once, and again after it was gone.

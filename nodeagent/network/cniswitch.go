@@ -1,0 +1,295 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+)
+
+// switchMarker is in the CNI configuration directory while the node changes between the built-in network and another
+// one. The runtime ignores its extension. It is a file so that a restart of noded continues the switch.
+const switchMarker = "10-tripod.switching"
+
+// cniSwitch is the state of a change between the built-in network and another CNI. The two allocate addresses without
+// knowing of each other, so no sandbox is created while one of the previous network could have the same address.
+//
+// Towards another CNI, the old sandboxes are recreated once that CNI is ready. Back to the built-in network, nothing
+// is restarted, because a configuration file may be missing only for a moment: sandboxes that fit the built-in network
+// keep their addresses, and the operator is asked to delete the other pods.
+type cniSwitch struct {
+	outdated atomic.Pointer[[]string] // IDs of the sandboxes to recreate
+	// leftovers is true while sandboxes of a network without a configuration exist. Only the sync goroutine uses it.
+	leftovers bool
+}
+
+func (n *Network) hasFile(name string) bool {
+	_, err := os.Stat(filepath.Join(n.cfg.CNIConfDir, name))
+	return err == nil
+}
+
+func (n *Network) beginSwitch() error {
+	if err := os.WriteFile(filepath.Join(n.cfg.CNIConfDir, switchMarker), nil, 0o600); err != nil {
+		return fmt.Errorf("record the change of CNI: %w", err)
+	}
+	return nil
+}
+
+func removeIfExists(path string) error {
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// AdmitSandbox returns why no sandbox may be created on the pod network now, or nil. It reads the host, because the
+// runtime uses a new CNI configuration at once. Any goroutine may call it.
+func (n *Network) AdmitSandbox() error {
+	foreign, _, err := foreignConfig(n.cfg.CNIConfDir)
+	switch {
+	case err != nil:
+		return err
+	case foreign != "" && (n.hasFile(switchMarker) || n.hasFile(cniFile)):
+		if old, _ := n.splitByNetwork(foreign); len(old) > 0 {
+			return fmt.Errorf("the node is switching to the CNI configuration %s, and pods still have addresses of the built-in network (%s): see `noded status` on the node", foreign, podNames(old))
+		}
+	case foreign == "" && n.hasFile(switchMarker):
+		if old := n.stranded(); len(old) > 0 {
+			return errors.New(strandedAdvice(old))
+		}
+	}
+	return nil
+}
+
+// SandboxOutdated reports whether a sandbox must be recreated because the node has switched to another CNI. Any
+// goroutine may call it.
+func (n *Network) SandboxOutdated(id string) bool {
+	ids := n.change.outdated.Load()
+	return ids != nil && slices.Contains(*ids, id)
+}
+
+func (n *Network) setOutdated(list []sandbox) {
+	var ids []string
+	for _, s := range list {
+		ids = append(ids, s.ContainerID)
+	}
+	if was := n.change.outdated.Swap(&ids); len(ids) > 0 && (was == nil || !slices.Equal(*was, ids)) {
+		n.log.Info("recreating pod sandboxes on the new CNI", "pods", podNames(list))
+		n.cfg.OnOutdatedSandboxes()
+	}
+}
+
+// standAside hands the pod network to another CNI. The service route and the DNS address stay.
+func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (hints []string, err error) {
+	if n.hasFile(cniFile) {
+		if err := n.beginSwitch(); err != nil {
+			return nil, err
+		}
+		n.log.Info("built-in pod network stands aside", "for", foreign)
+		err = removeIfExists(filepath.Join(n.cfg.CNIConfDir, cniFile))
+	}
+	if foreign == "" {
+		err = errors.Join(err, fmt.Errorf("pod network: network.mode is none and %s holds no CNI configuration: install a network, or set network.mode to auto", n.cfg.CNIConfDir))
+	}
+	old, others := n.splitByNetwork(foreign)
+	ready := foreign != "" && (len(others) > 0 || broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()) == "")
+	var outdated []sandbox
+	var p plan
+	switch {
+	case !n.hasFile(switchMarker):
+		if len(old) > 0 { // an earlier release switched and left them
+			hints = append(hints, fmt.Sprintf("pods still have addresses of the built-in network, which %s may assign again: delete them (%s)", foreign, podNames(old)))
+		}
+		n.setOther(foreign)
+	case !ready && (foreign != "" || len(old) > 0):
+		// Running pods keep their direct routes, masquerading and policies. The tunnel must go: Flannel cannot start
+		// while its VXLAN port and ID are taken, and Calico would detect the tunnel's address as the node's.
+		n.setOutdated(nil)
+		if !n.cfg.Nodes.Informer().HasSynced() {
+			return nil, errors.Join(err, removeLink(tunnelName))
+		}
+		if self, nodes, unknown := n.nodes(); unknown == nil {
+			p, _ = makePlan(self, ups, nodes, VXLANNever, n.cfg.MTU)
+		}
+	case len(old) > 0:
+		outdated = old
+		hints = append(hints, fmt.Sprintf("the node is switching to %s: new pods wait until these have been restarted on it: %s", foreign, podNames(old)))
+	default:
+		// Only now: later, a bridge of this name belongs to the other network.
+		err = errors.Join(err, removeIdleBridge(), removeIfExists(filepath.Join(n.cfg.CNIConfDir, switchMarker)))
+		n.setOther(foreign)
+	}
+	n.setOutdated(outdated)
+	return hints, errors.Join(err, n.apply(ctx, p))
+}
+
+// takeOver prepares the built-in network for the sandboxes that another CNI left. It must run before the built-in
+// configuration is written.
+func (n *Network) takeOver(p plan) (hints []string, err error) {
+	n.setOutdated(nil)
+	bridge := indexes{}.of(cniBridge)
+	for _, s := range n.stranded() {
+		a := s.attachment()
+		outside := func(ip netip.Addr) bool { return !prefixIn(familyOf(ip), p.blocks).Contains(ip) }
+		if a.link != nil && a.link.Attrs().MasterIndex == bridge && !slices.ContainsFunc(a.ips, outside) {
+			err = errors.Join(err, n.reserve(s))
+		}
+	}
+	old := n.stranded()
+	if len(old) == 0 {
+		return nil, errors.Join(err, removeIfExists(filepath.Join(n.cfg.CNIConfDir, switchMarker)))
+	}
+	if !n.hasFile(cniFile) {
+		err = errors.Join(err, n.beginSwitch())
+	}
+	return []string{strandedAdvice(old)}, err
+}
+
+func strandedAdvice(old []sandbox) string {
+	return fmt.Sprintf("pods still have addresses of the network %s, whose CNI configuration is gone, and the built-in network cannot serve them: "+
+		"restore that configuration, or delete these pods and those of the other nodes with `kubectl delete pod`: %s", old[0].NetworkName, podNames(old))
+}
+
+// splitByNetwork returns the running sandboxes that have addresses of the built-in network, and the others.
+func (n *Network) splitByNetwork(foreign string) (builtIn, others []sandbox) {
+	conf, _ := readConfig(filepath.Join(n.cfg.CNIConfDir, foreign)) // an unreadable one has no name, and broken reports it
+	for _, s := range n.runningSandboxes() {
+		if s.NetworkName == cniName || s.NetworkName != conf.Name && n.leased(s) {
+			builtIn = append(builtIn, s)
+		} else {
+			others = append(others, s)
+		}
+	}
+	return builtIn, others
+}
+
+// stranded returns the running sandboxes that belong to no configured network and have no lease of the built-in one.
+func (n *Network) stranded() []sandbox {
+	running, names := n.runningSandboxes(), append(n.networkNames(), cniName)
+	served := map[string]bool{} // with Multus, a sandbox has a result for each delegate too
+	for _, s := range running {
+		served[s.ContainerID] = served[s.ContainerID] || slices.Contains(names, s.NetworkName) || n.leased(s)
+	}
+	return slices.DeleteFunc(running, func(s sandbox) bool { return served[s.ContainerID] })
+}
+
+// networkNames lists the networks that have a configuration.
+func (n *Network) networkNames() (names []string) {
+	entries, _ := os.ReadDir(n.cfg.CNIConfDir) // foreignConfig reports the error
+	for _, e := range entries {
+		if conf, err := readConfig(filepath.Join(n.cfg.CNIConfDir, e.Name())); err == nil && isConfig(e.Name()) {
+			names = append(names, conf.Name)
+		}
+	}
+	return names
+}
+
+func (n *Network) leasePath(ip netip.Addr) string {
+	return filepath.Join(n.cfg.ipamDir, cniName, ip.String())
+}
+
+// lease is the content of host-local's file for an address of the sandbox.
+func (s sandbox) lease() string { return s.ContainerID + "\r\neth0" }
+
+// leased reports whether the built-in network holds an address for the sandbox.
+func (n *Network) leased(s sandbox) bool {
+	return slices.ContainsFunc(s.attachment().ips, func(ip netip.Addr) bool {
+		b, _ := os.ReadFile(n.leasePath(ip))
+		return string(b) == s.lease()
+	})
+}
+
+// reserve writes leases for the addresses of a sandbox, which host-local then releases with it. An address that another
+// sandbox has is left to that one.
+func (n *Network) reserve(s sandbox) error {
+	for _, ip := range s.attachment().ips {
+		path := n.leasePath(ip)
+		if b, err := os.ReadFile(path); err == nil && string(b) != withheld {
+			continue
+		}
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(s.lease()), 0o600)); err != nil {
+			return fmt.Errorf("reserve the address %s of a running pod: %w", ip, err)
+		}
+	}
+	return nil
+}
+
+// releaseEnded cleans up after sandboxes that ended when their network had no configuration any more. The runtime tore
+// them down with the plugins of the current network, which leaves their host ports and leases in place.
+func (n *Network) releaseEnded(ctx context.Context) {
+	names := n.networkNames()
+	n.change.leftovers = false
+	for _, s := range n.sandboxes(podUIDArg) {
+		if slices.Contains(names, s.NetworkName) {
+			continue
+		}
+		a := s.attachment()
+		if _, err := os.Stat(a.namespace); a.link != nil || err == nil {
+			n.change.leftovers = true
+			continue
+		}
+		var err error
+		if len(s.CapabilityArgs.PortMappings) > 0 {
+			err = n.portmap(ctx, "DEL", s)
+		}
+		for _, ip := range a.ips {
+			if b, _ := os.ReadFile(n.leasePath(ip)); string(b) == s.lease() {
+				err = errors.Join(err, removeIfExists(n.leasePath(ip)))
+			}
+		}
+		if err == nil {
+			err = removeIfExists(s.file)
+		}
+		if err != nil {
+			n.log.Warn("cannot clean up after a pod of the previous CNI; retrying", "sandbox", s.ContainerID, "err", err)
+		}
+	}
+}
+
+// cniFingerprint changes when a CNI configuration or plugin comes or goes, and when a switch can make progress.
+func (n *Network) cniFingerprint(ctx context.Context) string {
+	var b strings.Builder
+	if n.cfg.RuntimeInfo != nil && !n.plugins.answered { // retry until the runtime has said where it searches
+		_ = n.plugins.refresh(ctx, n.cfg.RuntimeInfo) // the next sync logs the error
+	}
+	fmt.Fprintln(&b, n.plugins.searched())
+	for _, dir := range append([]string{n.cfg.CNIConfDir}, n.cfg.CNIBinDirs...) {
+		entries, _ := os.ReadDir(dir) // a missing directory counts as empty
+		for _, e := range entries {
+			if info, err := e.Info(); err == nil {
+				fmt.Fprintln(&b, e.Name(), info.Size(), info.Mode())
+			}
+		}
+	}
+	if foreign, _, _ := foreignConfig(n.cfg.CNIConfDir); foreign != "" {
+		b.WriteString(broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()))
+	}
+	if n.change.leftovers || n.hasFile(switchMarker) {
+		for _, s := range n.sandboxes(podUIDArg) {
+			a := s.attachment()
+			_, err := os.Stat(a.namespace)
+			fmt.Fprintln(&b, s.ContainerID, a.link != nil, err == nil)
+		}
+	}
+	return b.String()
+}
+
+// podNames lists the pods of some sandboxes for a message.
+func podNames(list []sandbox) string {
+	const most = 5
+	var names []string
+	for _, s := range list {
+		names = append(names, s.arg("K8S_POD_NAMESPACE")+"/"+s.arg("K8S_POD_NAME"))
+	}
+	slices.Sort(names)
+	if names = slices.Compact(names); len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

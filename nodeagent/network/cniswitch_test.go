@@ -1,0 +1,177 @@
+package network
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/types"
+)
+
+func (h *host) expectAdmission(want string) {
+	h.t.Helper()
+	err := h.try(h.net.AdmitSandbox)
+	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		h.t.Errorf("admission of a sandbox: got %v, want %q", err, want)
+	}
+}
+
+func (h *host) resultFile(network string, p *pod) string {
+	return filepath.Join(h.results, network+"-"+p.id()+"-eth0")
+}
+
+// end removes a pod as a runtime does that uses another network's plugins: only its link and namespace go.
+func (h *host) end(network string, p *pod) {
+	p.sh("ip link del eth0")
+	h.sh("sed -i 's|%s|/run/netns/gone|' %s", p.path(), h.resultFile(network, p))
+}
+
+// moveTo makes a pod one that another network created: its result has that name, and the built-in network no lease.
+func (h *host) moveTo(network string, p *pod) {
+	h.sh(`sed 's|"networkName":"tripod"|"networkName":"%s"|' %s >%s; rm %[2]s %[4]s`,
+		network, h.resultFile(cniName, p), h.resultFile(network, p), filepath.Join(h.leases, cniName, p.ip[ipv4]))
+}
+
+func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
+	s := newSite(t, VXLANAuto)
+	a := s.hosts[0]
+	subnetEnv, standard := filepath.Join(t.TempDir(), "subnet.env"), needs["flannel"]
+	needs["flannel"] = subnetEnv
+	t.Cleanup(func() { needs["flannel"] = standard })
+	withPort := a.addPod(8088)
+	s.hosts[1].pod.serve(":8080")
+
+	// Flannel's init containers have run. The runtime uses its configuration before noded has seen it.
+	writeFile(t, filepath.Join(a.bin, "flannel"), "")
+	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), ofFlannel)
+	a.expectAdmission("switching")
+
+	// Its daemon does not start: running pods are not harmed, and stay under noded's policies.
+	a.hinted("flannel does not run here", "default route")
+	a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
+	if a.net.SandboxOutdated(a.pod.id()) || a.net.Other() != "" {
+		t.Errorf("got outdated %v and other network %q, want neither", a.net.SandboxOutdated(a.pod.id()), a.net.Other())
+	}
+
+	// It starts, and noded restarts meanwhile.
+	var before, after string
+	a.do(func() error { before = a.net.cniFingerprint(t.Context()); return nil })
+	writeFile(t, subnetEnv, "")
+	a.do(func() error { after = a.net.cniFingerprint(t.Context()); return nil })
+	if before == after {
+		t.Error("got the same fingerprint after Flannel started, want a sync to be triggered")
+	}
+	a.net = nil
+	a.restart(only4)
+	a.hinted("switching to 10-flannel.conflist")
+	if !a.net.SandboxOutdated(a.pod.id()) || !a.net.SandboxOutdated(withPort.id()) {
+		t.Error("got a sandbox of the built-in network that stays, want all recreated")
+	}
+	a.end(cniName, a.pod)
+	a.sync()
+	a.expectAdmission("switching")
+	a.end(cniName, withPort)
+	a.hinted()
+	a.expectAdmission("")
+	left := a.sh("iptables-save; ip link; ip route; ls %s %s %s/%s", a.conf, a.results, a.leases, cniName)
+	for _, word := range []string{"8088", cniBridge, "10.244.1.", "10.244.2.", "10-tripod", a.pod.id()} {
+		if strings.Contains(left, word) {
+			t.Errorf("got %q in the host's state, want it removed:\n%s", word, left)
+		}
+	}
+	if got := a.net.Other(); got != "10-flannel.conflist" {
+		t.Errorf("got other network %q, want Flannel's", got)
+	}
+}
+
+func TestSwitch_FreesTheVXLANPortAtOnce(t *testing.T) {
+	a := newSite(t, VXLANAlways).hosts[0]
+	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), ofFlannel)
+	a.sync()
+	a.sh("ip link add flannel.1 up type vxlan id 1 dstport 8472 dev eth0 nolearning")
+}
+
+func TestSwitch_OfAnEarlierReleaseOnlyReportsOldPods(t *testing.T) {
+	a := newSite(t, VXLANAuto).hosts[0]
+	removeFile(t, filepath.Join(a.conf, cniFile))
+	writeFile(t, filepath.Join(a.conf, "10-other.conf"), ofAnOperator)
+	a.hinted("built-in network", "delete them")
+	a.expectAdmission("")
+	if a.net.SandboxOutdated(a.pod.id()) {
+		t.Error("got a pod restarted by an upgrade, want it left running")
+	}
+}
+
+func TestSwitch_BackKeepsPodsThatFitAndRefusesUntilTheOthersAreGone(t *testing.T) {
+	a := newSite(t, VXLANAuto).hosts[0]
+	routed := a.addPod()
+	a.moveTo("cbr0", a.pod)
+	a.moveTo("k8s-pod-network", routed)
+	a.do(func() error {
+		link := a.net.LinkOf(types.UID(routed.id()))
+		return exec.Command("ip", "link", "set", link.Attrs().Name, "nomaster").Run()
+	})
+	removeFile(t, filepath.Join(a.conf, cniFile))
+	removeFile(t, filepath.Join(a.leases, cniName, "last_reserved_ip.0"))
+
+	a.hinted("k8s-pod-network", "kubectl delete pod")
+	a.expectAdmission("kubectl delete pod")
+	if a.net.SandboxOutdated(routed.id()) {
+		t.Error("got a pod restarted because a file is missing, want it left to the operator")
+	}
+	a.end("k8s-pod-network", routed)
+	a.hinted()
+	a.expectAdmission("")
+	if got := a.addPod().ip[ipv4]; got == a.pod.ip[ipv4] {
+		t.Errorf("got %s for a new pod, want an address that no running pod has", got)
+	}
+}
+
+// Calico's default autodetection takes the first global unicast address, whatever its scope, from the interfaces in
+// reverse order, and skips those with well-known names.
+func TestInterfaces_DoNotMisleadAddressAutodetection(t *testing.T) {
+	a := newSite(t, VXLANAlways).hosts[0]
+	a.sh("ip address add %s/32 dev %s scope host", dnsIP, serviceBridge) // as earlier releases left it
+	writeFile(t, filepath.Join(a.conf, "10-calico.conflist"), `{"name": "k8s-pod-network", "plugins": [{"type": "calico"}]}`)
+	a.sync()
+	skipped := regexp.MustCompile(`^(lo|cni|veth|dummy|kube-ipvs)`)
+	var detected []string
+	a.do(func() error {
+		links, err := net.Interfaces()
+		for _, l := range slices.Backward(links) {
+			addrs, err := l.Addrs()
+			if err != nil {
+				return err
+			}
+			for _, addr := range addrs {
+				if ip := addr.(*net.IPNet).IP; ip.IsGlobalUnicast() && !skipped.MatchString(l.Name) {
+					detected = append(detected, ip.String())
+				}
+			}
+		}
+		return err
+	})
+	if want := []string{a.ip[ipv4]}; !slices.Equal(detected, want) {
+		t.Errorf("got candidates %v, want %v", detected, want)
+	}
+	a.serve(dnsIP + ":53")
+	a.pod.expect(dnsIP+":53", a.pod.ip[ipv4])
+	if got := a.routes(); !strings.Contains(got, serviceNet[ipv4]) {
+		t.Errorf("got routes %s, want the one to Services", got)
+	}
+}
+
+func TestReset_KeepsABridgeThatAnotherNetworkUses(t *testing.T) {
+	a := newSite(t, VXLANAuto).hosts[0]
+	other := filepath.Join(a.conf, "10-other.conf")
+	writeFile(t, other, ofAnOperator)
+	a.do(func() error { return Reset(a.conf) })
+	if _, err := os.Stat(other); err != nil || !strings.Contains(a.sh("ip link"), "master "+cniBridge) {
+		t.Errorf("got %v and links %s, want the other network's file and bridge", err, a.sh("ip link"))
+	}
+}
