@@ -25,6 +25,8 @@ import (
 const (
 	// define is the key of the definition; no policy can have this name.
 	define = "/definition"
+	// checkDefinitionEvery is how soon a deleted definition is back. Removing an add-on that ships it deletes it.
+	checkDefinitionEvery = 5 * time.Minute
 	// flawed is the type of the condition.
 	flawed = "network.tripod.dev/Flawed"
 	reason = "NotEnforcedAsWritten"
@@ -51,7 +53,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface) (runtime.Con
 		}},
 		Reconcile: func(ctx context.Context, key string) (time.Duration, error) {
 			if key == define {
-				return 0, c.ensureDefinition(ctx)
+				return checkDefinitionEvery, c.ensureDefinition(ctx)
 			}
 			return 0, c.tell(ctx, c.policies.Get(key))
 		},

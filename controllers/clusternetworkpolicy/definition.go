@@ -5,6 +5,7 @@ import (
 	_ "embed"
 	"fmt"
 	"strconv"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -42,15 +43,37 @@ func (c *controller) ensureDefinition(ctx context.Context) error {
 	have, err := client.Get(ctx, want.GetName(), metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
-		_, err = client.Create(ctx, want, metav1.CreateOptions{})
+		have, err = client.Create(ctx, want, metav1.CreateOptions{})
 	case err == nil && outdated(have.GetAnnotations()):
 		want.SetResourceVersion(have.GetResourceVersion())
-		_, err = client.Update(ctx, want, metav1.UpdateOptions{})
+		have, err = client.Update(ctx, want, metav1.UpdateOptions{})
+	}
+	if err == nil && releaseFields(have) {
+		_, err = client.Update(ctx, have, metav1.UpdateOptions{})
 	}
 	if err != nil {
 		return fmt.Errorf("definition of ClusterNetworkPolicies: %w", err)
 	}
 	return nil
+}
+
+// releaseFields gives up our ownership of all fields but our annotation, and reports whether it changed u. Server-side
+// apply of another version of the definition, such as the one in Calico's manifest, then meets no conflict.
+func releaseFields(u *unstructured.Unstructured) (changed bool) {
+	const annotation = `"f:` + definitionKey + `"`
+	entries := u.GetManagedFields()
+	for i, e := range entries {
+		if e.FieldsV1 == nil || e.Operation != metav1.ManagedFieldsOperationUpdate {
+			continue
+		}
+		if fields := e.FieldsV1.GetRawString(); strings.Contains(fields, annotation) && strings.Contains(fields, `"f:spec"`) {
+			entries[i].FieldsV1, changed = metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{`+annotation+`:{}}}}`), true
+		}
+	}
+	if changed {
+		u.SetManagedFields(entries)
+	}
+	return changed
 }
 
 func outdated(marks map[string]string) bool {

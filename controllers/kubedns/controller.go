@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -26,6 +27,12 @@ const (
 	key  = metav1.NamespaceSystem + "/" + name
 	// defaultCIDR is the ServiceCIDR of the API servers' configuration.
 	defaultCIDR = "kubernetes"
+	// proxyNameLabel makes CNIs that replace kube-proxy ignore the Service. They would otherwise reject queries to an
+	// address without endpoints before noded sees them.
+	proxyNameLabel, proxyName = "service.kubernetes.io/service-proxy-name", "noded"
+
+	descriptionKey = "kubernetes.io/description"
+	description    = "The cluster's DNS. Every node answers at this address by itself; endpoints, if there are any, take over."
 )
 
 type controller struct {
@@ -62,6 +69,9 @@ func (c *controller) reconcile(ctx context.Context, _ string) (time.Duration, er
 	}
 	want := plan(cidr, all)
 	if want == nil {
+		if s, err := c.services.Services(metav1.NamespaceSystem).Get(name); err == nil {
+			return 0, c.hideFromOtherProxies(ctx, s)
+		}
 		return 0, nil
 	}
 	_, err = c.client.CoreV1().Services(want.Namespace).Create(ctx, want, metav1.CreateOptions{})
@@ -72,6 +82,23 @@ func (c *controller) reconcile(ctx context.Context, _ string) (time.Duration, er
 		return 0, fmt.Errorf("make service %s with address %s: %w", key, want.Spec.ClusterIP, err)
 	}
 	return 0, nil
+}
+
+// hideFromOtherProxies labels a Service that an earlier release created, unless the operator runs a server behind it.
+func (c *controller) hideFromOtherProxies(ctx context.Context, s *corev1.Service) error {
+	if _, named := s.Labels[proxyNameLabel]; named || len(s.Spec.Selector) > 0 || s.Annotations[descriptionKey] != description {
+		return nil
+	}
+	backends, err := c.client.DiscoveryV1().EndpointSlices(s.Namespace).List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + name})
+	if err == nil && len(backends.Items) == 0 {
+		s = s.DeepCopy()
+		metav1.SetMetaDataLabel(&s.ObjectMeta, proxyNameLabel, proxyName)
+		_, err = c.client.CoreV1().Services(s.Namespace).Update(ctx, s, metav1.UpdateOptions{})
+	}
+	if err != nil {
+		return fmt.Errorf("label service %s: %w", key, err)
+	}
+	return nil
 }
 
 // plan is the Service to make; nil: none.
@@ -87,9 +114,8 @@ func plan(cidr *networkingv1.ServiceCIDR, all []*corev1.Service) *corev1.Service
 	}
 	return &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: name,
-			Labels: map[string]string{"k8s-app": name, "kubernetes.io/cluster-service": "true"},
-			Annotations: map[string]string{"kubernetes.io/description": "The cluster's DNS. Every node answers at this address by itself; " +
-				"endpoints, if there are any, take over."}},
+			Labels:      map[string]string{"k8s-app": name, "kubernetes.io/cluster-service": "true", proxyNameLabel: proxyName},
+			Annotations: map[string]string{descriptionKey: description}},
 		Spec: corev1.ServiceSpec{ClusterIP: addr, Ports: []corev1.ServicePort{port("dns", corev1.ProtocolUDP), port("dns-tcp", corev1.ProtocolTCP)}},
 	}
 }

@@ -4,7 +4,8 @@
 //
 // Reads Services and ServiceCIDRs; writes that one Service.
 //
-// Invariants: it is made where it is missing and never changed afterwards, so that an
-// operator can give it a selector and run another server behind it. It is not made
-// while another Service has the address: that one is the cluster's DNS.
+// Invariants: it is made where it is missing and never changed afterwards (one of an
+// earlier release gets the proxy name label), so that an operator can give it a selector
+// and run another server behind it. It is not made while another Service has the address:
+// that one is the cluster's DNS.
 package kubedns

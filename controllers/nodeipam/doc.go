@@ -1,7 +1,7 @@
 // Package nodeipam gives every node a block of each of the pods' networks: its podCIDRs.
 // A node of a cluster that has gained a family gains a block.
 //
-// Reads and writes nodes.
+// Reads and writes nodes. Publishes the networks for CNI add-ons in the ConfigMap kube-system/kubeadm-config.
 //
 // Invariants: no block is given to two nodes. The set of blocks in use is filled
 // from a consistent read of the API server, not from the cache, before the first

@@ -18,6 +18,8 @@ import (
 const (
 	// proxyNameLabel marks Services and slices that another proxy programs.
 	proxyNameLabel = "service.kubernetes.io/service-proxy-name"
+	// ownProxyName as its value hides a Service from other proxies only. The Service kube-dns has it.
+	ownProxyName = "noded"
 	// sourceRangesAnnotation is the older form of spec.loadBalancerSourceRanges.
 	sourceRangesAnnotation = "service.beta.kubernetes.io/load-balancer-source-ranges"
 	defaultAffinity        = 3 * time.Hour
@@ -37,7 +39,8 @@ func proxied(svc *corev1.Service) bool {
 
 // foreign says whether a Service or slice is another proxy's, or no proxy's, by its labels.
 func foreign(labels map[string]string) bool {
-	_, other := labels[proxyNameLabel]
+	proxy, named := labels[proxyNameLabel]
+	other := named && proxy != ownProxyName
 	_, headless := labels[corev1.IsHeadlessService]
 	return other || headless
 }

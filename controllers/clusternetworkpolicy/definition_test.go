@@ -1,0 +1,62 @@
+package clusternetworkpolicy
+
+import (
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/managedfields"
+	"k8s.io/apimachinery/pkg/util/managedfields/managedfieldstest"
+	dynamicfake "k8s.io/client-go/dynamic/fake"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/netpolicy/kube"
+)
+
+// Calico's manifest has its own version of the definition.
+func TestDefinition_CanBeReplacedByServerSideApply(t *testing.T) {
+	for name, installed := range map[string]bool{"a new cluster": false, "installed by an earlier release": true} {
+		fields := managedfieldstest.NewTestFieldManager(managedfields.NewDeducedTypeConverter(), definition().GroupVersionKind())
+		client := dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme())
+		for _, verb := range []string{"create", "update"} { // as the API server records managers
+			client.PrependReactor(verb, "*", func(a clienttesting.Action) (bool, apiruntime.Object, error) {
+				u := a.(clienttesting.CreateAction).GetObject().(*unstructured.Unstructured)
+				err := fields.Update(u.DeepCopy(), "controld")
+				u.SetManagedFields(fields.ManagedFields())
+				return err != nil, nil, err
+			})
+		}
+		if installed {
+			if _, err := client.Resource(kube.Definitions).Create(t.Context(), definition(), metav1.CreateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := &controller{client: client}
+		if err := c.ensureDefinition(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		client.ClearActions()
+		if err := c.ensureDefinition(t.Context()); err != nil || len(client.Actions()) != 1 {
+			t.Errorf("%s: the second time: got %v and %d requests, want one read", name, err, len(client.Actions()))
+		}
+		theirs := definition()
+		theirs.SetAnnotations(map[string]string{bundleKey: "v0.2.0"})
+		spec := theirs.Object["spec"].(map[string]any)
+		spec["versions"] = spec["versions"].([]any)[:1]
+		if err := fields.Apply(theirs, "kubectl", false); err != nil {
+			t.Errorf("%s: got %v, want no conflict", name, err)
+		}
+	}
+}
+
+func TestDefinition_IsCheckedAgain(t *testing.T) {
+	ctl, err := New(runtime.Deps{}, nil, dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if again, err := ctl.Reconcile(t.Context(), define); err != nil || again <= 0 {
+		t.Errorf("got %v and a next check after %s, want one, since an add-on's removal deletes the definition", err, again)
+	}
+}
