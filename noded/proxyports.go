@@ -11,6 +11,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/dataplane/kube"
+	"github.com/tripod-cluster/tripod/dataplane/modes"
 )
 
 // proxyPort is one of the ports on which noded answers in kube-proxy's place.
@@ -38,6 +39,9 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 	for {
 		var again <-chan time.Time
 		cfg := d.config().Proxy
+		if cfg.Mode == modes.None { // the program that replaces kube-proxy may serve its ports
+			cfg.HealthPort, cfg.StatusPort = 0, 0
+		}
 		for p, port := range map[*proxyPort]int{health: cfg.HealthPort, status: cfg.StatusPort} {
 			told := p.port == port
 			err := p.open(port)
@@ -56,6 +60,9 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 		}
 	}
 }
+
+// otherProxy reports whether another program implements Services.
+func (d *daemon) otherProxy() bool { return d.config().Proxy.Mode == modes.None }
 
 // open serves on this port and no other; 0 is none.
 func (p *proxyPort) open(port int) error {

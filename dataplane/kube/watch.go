@@ -36,7 +36,12 @@ type Config struct {
 	Names Names
 	// Own is the address at which this node itself answers, with Names. A Service there is programmed while it has
 	// endpoints, and otherwise left to the node. Invalid: there is none.
-	Own    netip.Addr
+	Own netip.Addr
+	// OtherProxy reports whether another program implements Services, and so needs their health check node ports;
+	// nil: never. ProxyChanged delivers when its result may have changed.
+	OtherProxy   func() bool
+	ProxyChanged <-chan struct{}
+
 	Logger *slog.Logger // default: slog.Default()
 }
 
@@ -139,6 +144,10 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 			return nil
 		case <-w.wake:
 			w.drain()
+		case <-cfg.ProxyChanged:
+			for key := range w.programmed {
+				w.touch(key)
+			}
 		}
 	}
 }
@@ -227,6 +236,9 @@ func (w *watcher) reconcile(key string) {
 		delete(w.programmed, key)
 	} else {
 		w.programmed[key] = ids
+	}
+	if w.cfg.OtherProxy != nil && w.cfg.OtherProxy() {
+		want = nil
 	}
 	w.health.update(key, want)
 }

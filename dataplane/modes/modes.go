@@ -20,12 +20,12 @@ const (
 	IPVS     = "ipvs"
 )
 
-// All are the modes that there are.
+// All are the modes that write rules.
 var All = []string{NFTables, IPTables, IPVS}
 
 // Options are every backend's settings; each uses what concerns it.
 type Options struct {
-	Mode          string         // one of All
+	Mode          string         // one of All, or None
 	Scheduler     string         // IPVS: rr (default), wrr, lc or sh
 	ClusterCIDRs  []netip.Prefix // the pods' ranges, at most one a family
 	MasqueradeBit *int           // bit of the packet mark that asks for masquerading, 0 to 31; default 14
@@ -40,6 +40,8 @@ type Options struct {
 // Open makes the backend that o.Mode names, in the network namespace of the calling thread.
 func Open(o Options) (dataplane.Backend, error) {
 	switch o.Mode {
+	case None:
+		return noRules{}, nil
 	case NFTables:
 		return nftables.New(nftables.Config{ClusterCIDRs: o.ClusterCIDRs, MasqueradeBit: o.MasqueradeBit,
 			MasqueradeAll: o.MasqueradeAll, NodePortAddresses: o.NodePortAddresses, LocalhostNodePorts: o.LocalhostNodePorts, Logger: o.Logger})
@@ -50,7 +52,7 @@ func Open(o Options) (dataplane.Backend, error) {
 		return ipvs.New(ipvs.Config{Scheduler: o.Scheduler, ClusterCIDRs: o.ClusterCIDRs, MasqueradeBit: o.MasqueradeBit,
 			MasqueradeAll: o.MasqueradeAll, NodePortAddresses: o.NodePortAddresses, Logger: o.Logger})
 	}
-	return nil, fmt.Errorf("unknown service mode %q: choose %s, %s or %s", o.Mode, NFTables, IPTables, IPVS)
+	return nil, fmt.Errorf("unknown service mode %q: choose %s, %s, %s or %s", o.Mode, NFTables, IPTables, IPVS, None)
 }
 
 // Usable says why this host cannot have a mode, and changes nothing.

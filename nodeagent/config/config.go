@@ -301,7 +301,7 @@ func (c Config) validate() error {
 	oneOf("network.policies", c.Network.Policies, "auto", "none")
 	oneOf("network.mode", c.Network.Mode, "auto", "none")
 	oneOf("network.vxlan", c.Network.VXLAN, "auto", "always", "never")
-	oneOf("proxy.mode", c.Proxy.Mode, "nftables", "iptables", "ipvs")
+	oneOf("proxy.mode", c.Proxy.Mode, "nftables", "iptables", "ipvs", "none")
 	oneOf("proxy.scheduler", c.Proxy.Scheduler, "rr", "wrr", "lc", "sh")
 	oneOf("cgroupDriver", c.CgroupDriver, "auto", "cgroupfs", "systemd")
 	if _, err := c.Level(); err != nil {
