@@ -50,7 +50,7 @@ func openPolicies(cfg config.Config, node string, api kubernetes.Interface, othe
 	recorder := events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: node})
 	ref := &v1.ObjectReference{Kind: "Node", APIVersion: "v1", Name: node, UID: types.UID(node)}
 	off := cfg.Network.Policies == "none"
-	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Bridge: network.Bridge, Leave: other, Off: off, Log: log, Warn: func(why string) {
+	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Bridge: network.Bridge, Leave: other, Off: off, WaitForTunnelSources: true, Log: log, Warn: func(why string) {
 		recorder.Event(ref, v1.EventTypeWarning, "NetworkPoliciesNotEnforced", why)
 	}})
 	return policies{g, off}, err

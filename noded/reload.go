@@ -53,6 +53,12 @@ func (d *daemon) reload(ctx context.Context) {
 func (d *daemon) setProxy(next config.Config) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.cfg.Proxy.Mode != next.Proxy.Mode {
+		select {
+		case d.modeChanged <- struct{}{}:
+		default:
+		}
+	}
 	d.cfg.Proxy, d.cfg.LogLevel = next.Proxy, next.LogLevel
 	select {
 	case d.reloaded <- struct{}{}:

@@ -74,6 +74,8 @@ type daemon struct {
 	mu       sync.Mutex
 	cfg      config.Config
 	reloaded chan struct{} // cfg has changed: for the ports of the service rules
+	// modeChanged tells the watch of Services that proxy.mode has changed.
+	modeChanged chan struct{}
 
 	name    string
 	nets    networks.Networks                 // the cluster's at this process' start, with what the configuration has in their place
@@ -114,7 +116,7 @@ type daemon struct {
 }
 
 func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, error) {
-	d := &daemon{load: load, cfg: cfg, level: new(slog.LevelVar), reloaded: make(chan struct{}, 1), renewals: make(chan string, 1)}
+	d := &daemon{load: load, cfg: cfg, level: new(slog.LevelVar), reloaded: make(chan struct{}, 1), modeChanged: make(chan struct{}, 1), renewals: make(chan string, 1)}
 	level, err := cfg.Level()
 	if err != nil {
 		return nil, err
@@ -223,11 +225,11 @@ func (d *daemon) parts() error {
 	d.svcs.Discovery().V1().EndpointSlices().Informer()
 
 	var err error
-	d.net, err = network.New(network.Config{
+	d.net, err = network.New(d.connectNetwork(network.Config{
 		NodeName: d.name, NodeIPs: d.ips, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
 		MTU: cfg.Network.MTU, PodCIDRs: cfg.PodCIDRs(), ClusterCIDRs: d.nets.Pods, ServiceCIDRs: d.nets.Services,
 		DNS: cfg.DNSAddress(d.nets), APIPort: apiPort(d.set.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodes.Core().V1().Nodes(), Logger: d.log,
-	})
+	}))
 	if err != nil {
 		return err
 	}
@@ -433,7 +435,7 @@ func (d *daemon) run(ctx context.Context) error {
 		return func(ctx context.Context) error { f(ctx); return ctx.Err() }
 	}
 	watch := kube.Config{Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), NodeName: d.name,
-		Nodes: d.nodes.Core().V1().Nodes(), Hosts: d.hosts, Logger: d.log}
+		Nodes: d.nodes.Core().V1().Nodes(), Hosts: d.hosts, OtherProxy: d.otherProxy, ProxyChanged: d.modeChanged, Logger: d.log}
 	if d.dns != nil {
 		watch.Names, watch.Own = d.dns, d.config().DNSAddress(d.nets)
 		part("cluster DNS", d.dns.Run)

@@ -96,7 +96,8 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 		}
 		fmt.Fprintf(out, "%s: done\n", what)
 	}
-	step("stop pods", stopPods(ctx, cfg.CRIEndpoint))
+	stopErr := stopPods(ctx, cfg.CRIEndpoint)
+	step("stop pods", stopErr)
 	if err := bootstrap.ReportStopped(ctx, paths); err != nil && !errors.Is(err, os.ErrNotExist) {
 		fmt.Fprintf(out, "the cluster was not told, and notices within a minute that this node has stopped: %v\n", err)
 	}
@@ -106,9 +107,12 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	step("remove the sockets of device plugins", noded.ResetDevices())
 	step("have containerd forget the peers", noded.ResetSupply())
 	step("remove Service rules", cleanRules(ctx, cfg))
-	step("remove the rules of network policies", guard.Remove())
-	step("remove the limits of bandwidth", bandwidth.Reset())
-	step("remove the pod network", network.Reset(cfg.Network.CNIConfDir))
+	// Pods that still run keep their isolation, and the runtime needs the CNI configuration and plugins to stop them later.
+	if stopErr == nil {
+		step("remove the rules of network policies", guard.Remove())
+		step("remove the limits of bandwidth", bandwidth.Reset())
+		step("remove the pod network", errors.Join(network.Reset(cfg.Network.CNIConfDir), network.RemovePluginLinks(cfg.Network.CNIBinDirs)))
+	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("the state of the node is kept, since not all could be removed: mend it and run `noded reset` again: %w", err)
 	}

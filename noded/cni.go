@@ -1,0 +1,19 @@
+package noded
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/tripod-cluster/tripod/nodeagent/network"
+)
+
+// connectNetwork adds the pod network's calls to the node agent and the policies, which are created after it.
+func (d *daemon) connectNetwork(c network.Config) network.Config {
+	c.RuntimeInfo = func(ctx context.Context) (map[string]string, error) {
+		status, err := d.agent.Pods().Runtime().Status(ctx, true)
+		return status.GetInfo(), err
+	}
+	c.OnOutdatedSandboxes = func() { d.agent.RecheckSandboxes() }
+	c.OnTunnelSources = func(byNode map[netip.Addr]netip.Addr) { d.policy.guard.SetTunnelSources(byNode) }
+	return c
+}
