@@ -16,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	storagelisters "k8s.io/client-go/listers/storage/v1"
@@ -51,9 +52,13 @@ type controller struct {
 	clock   clock.PassiveClock
 	queue   runtime.Queue
 
+	// exclusive is held from the check that no other node has a volume until its attachment exists. Nodes are
+	// reconciled in parallel.
+	exclusive sync.Mutex
+
 	mu sync.Mutex
-	// idle is since when an attachment was seen to be of no use, by its name.
-	idle map[string]time.Time
+	// idle is since when an attachment was seen to be of no use, by its UID.
+	idle map[types.UID]time.Time
 	// told is what a pod was told about its volumes last, by its UID.
 	told map[string]string
 }
@@ -65,7 +70,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	c := &controller{
 		client: d.Client, nodes: core.Nodes().Lister(), claims: core.PersistentVolumeClaims().Lister(),
 		volumes: core.PersistentVolumes().Lister(), drivers: storage.CSIDrivers().Lister(),
-		events: d.Recorder, clock: d.Clock, queue: q, idle: map[string]time.Time{}, told: map[string]string{},
+		events: d.Recorder, clock: d.Clock, queue: q, idle: map[types.UID]time.Time{}, told: map[string]string{},
 	}
 	var err error
 	if c.pods, err = runtime.NewPodIndex(core.Pods().Informer()); err != nil {
@@ -92,7 +97,12 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
 				Add:    func(n *corev1.Node) { q.Add(n.Name) },
 				Update: func(o, n *corev1.Node) { c.seeNode(o, n) },
-				Delete: func(n *corev1.Node) { q.Add(n.Name) },
+				Delete: func(n *corev1.Node) {
+					q.Add(n.Name)
+					if blocksOthers(n) {
+						c.queueAll()
+					}
+				},
 			}),
 			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
 				Add: c.seePod,
@@ -108,22 +118,33 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 			}),
 			runtime.Each(attachments, c.seeAttachment),
 			runtime.Each(core.PersistentVolumeClaims().Informer(), func(claim *corev1.PersistentVolumeClaim) { users(claim.Namespace, claim.Name) }),
-			runtime.On(core.PersistentVolumes().Informer(), runtime.Handlers[*corev1.PersistentVolume]{Add: func(v *corev1.PersistentVolume) {
+			runtime.On(attachments, runtime.Handlers[*storagev1.VolumeAttachment]{Delete: c.forgetIdle}),
+			runtime.Each(core.PersistentVolumes().Informer(), func(v *corev1.PersistentVolume) {
 				if ref := v.Spec.ClaimRef; ref != nil {
 					users(ref.Namespace, ref.Name)
 				}
-			}}),
-			runtime.On(storage.CSIDrivers().Informer(), runtime.Handlers[*storagev1.CSIDriver]{Add: func(*storagev1.CSIDriver) {
-				if all, err := c.nodes.List(labels.Everything()); err == nil {
-					for _, n := range all {
-						q.Add(n.Name)
-					}
+				for _, va := range c.ofPV.Get(v.Name) {
+					q.Add(va.Spec.NodeName)
 				}
-			}}),
+			}),
+			runtime.Each(storage.CSIDrivers().Informer(), func(*storagev1.CSIDriver) { c.queueAll() }),
 		},
 		Synced:    []cache.InformerSynced{core.PersistentVolumeClaims().Informer().HasSynced, core.PersistentVolumes().Informer().HasSynced},
 		Reconcile: c.reconcile,
 	}, nil
+}
+
+func (c *controller) queueAll() {
+	all, _ := c.nodes.List(labels.Everything()) // a cache returns no error
+	for _, n := range all {
+		c.queue.Add(n.Name)
+	}
+}
+
+func (c *controller) forgetIdle(va *storagev1.VolumeAttachment) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.idle, va.UID)
 }
 
 func (c *controller) seePod(pod *corev1.Pod) {
@@ -134,7 +155,11 @@ func (c *controller) seePod(pod *corev1.Pod) {
 
 // seeNode leaves out the many changes of a node that say nothing of volumes.
 func (c *controller) seeNode(o, n *corev1.Node) {
-	if o.Annotations[managed] != n.Annotations[managed] || ready(o) != ready(n) || outOfService(o) != outOfService(n) ||
+	if blocksOthers(o) != blocksOthers(n) {
+		c.queueAll()
+	}
+	if o.Annotations[managed] != n.Annotations[managed] || o.Annotations[keepTerminated] != n.Annotations[keepTerminated] ||
+		unverified(o) != unverified(n) || ready(o) != ready(n) || outOfService(o) != outOfService(n) ||
 		!slices.Equal(o.Status.VolumesInUse, n.Status.VolumesInUse) || !slices.Equal(o.Status.VolumesAttached, n.Status.VolumesAttached) {
 		c.queue.Add(n.Name)
 	}
@@ -170,7 +195,20 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 		}
 		want = c.wanted(node)
 	}
+	if unverified(node) {
+		return 0, c.verify(ctx, node, c.held(name, want))
+	}
+	// Nodes are read before attachments: a verified node's attachments are in the cache by then.
+	waitFor, err := c.waitFor(node, want)
+	if err != nil {
+		return 0, err
+	}
 	p := decide(node, want, c.held(name, want), c.elsewhere(name), c.clock.Now())
+	if len(waitFor) > 0 {
+		for _, v := range p.withholdExclusive(node, want) {
+			c.reportUnverified(v, waitFor)
+		}
+	}
 	var errs []error
 	for _, h := range p.detach {
 		errs = append(errs, c.detach(ctx, name, h))
@@ -184,10 +222,20 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 	}
 	errs = append(errs, c.finish(ctx, name))
 	if node != nil {
-		c.report(want, c.onNode.Get(name))
+		c.report(want, c.onNode.Get(name), p.attached)
 		errs = append(errs, c.writeAttached(ctx, node, p.attached))
 	}
 	return p.again, errors.Join(errs...)
+}
+
+// waitFor returns the nodes that have to be verified before the node gets a single-node volume.
+func (c *controller) waitFor(node *corev1.Node, want map[string]attachable) ([]string, error) {
+	for _, v := range want {
+		if !v.several && !listed(node.Status.VolumesAttached, v.unique()) {
+			return c.unverifiedNodes()
+		}
+	}
+	return nil, nil
 }
 
 // wanted returns the volumes that the pods of a node need attached, by the name
@@ -252,7 +300,7 @@ func (c *controller) held(node string, want map[string]attachable) (out []held) 
 		h := held{va: va}
 		if a, ok := want[va.Name]; ok {
 			h.unique = a.unique()
-			delete(c.idle, va.Name)
+			delete(c.idle, va.UID)
 		} else {
 			if va.Spec.Source.PersistentVolumeName == nil {
 				continue
@@ -267,10 +315,10 @@ func (c *controller) held(node string, want map[string]attachable) (out []held) 
 			} else if !strings.HasPrefix(va.Name, "csi-") {
 				continue
 			}
-			if c.idle[va.Name].IsZero() {
-				c.idle[va.Name] = now
+			if c.idle[va.UID].IsZero() {
+				c.idle[va.UID] = now
 			}
-			h.since = c.idle[va.Name]
+			h.since = c.idle[va.UID]
 		}
 		out = append(out, h)
 	}
@@ -291,6 +339,8 @@ func (c *controller) elsewhere(node string) func(attachable) string {
 
 func (c *controller) attach(ctx context.Context, node string, v attachable) error {
 	if !v.several {
+		c.exclusive.Lock()
+		defer c.exclusive.Unlock()
 		// The cache may not show yet what was just attached elsewhere. And another PersistentVolume
 		// may have been the same volume, as after it was deleted and made anew by hand.
 		all, err := c.client.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
@@ -306,6 +356,10 @@ func (c *controller) attach(ctx context.Context, node string, v attachable) erro
 			}
 		}
 	}
+	return c.create(ctx, node, v)
+}
+
+func (c *controller) create(ctx context.Context, node string, v attachable) error {
 	va := &storagev1.VolumeAttachment{
 		ObjectMeta: metav1.ObjectMeta{Name: attachmentName(v.handle, v.driver, node)},
 		Spec: storagev1.VolumeAttachmentSpec{
@@ -338,9 +392,7 @@ func (c *controller) detach(ctx context.Context, name string, h held) error {
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 		return fmt.Errorf("detach volume from node %s: %w", name, err)
 	}
-	c.mu.Lock()
-	delete(c.idle, h.va.Name)
-	c.mu.Unlock()
+	c.forgetIdle(h.va)
 	return nil
 }
 
@@ -358,7 +410,7 @@ func (c *controller) writeAttached(ctx context.Context, node *corev1.Node, attac
 }
 
 // report tells the pods how the attachments of their volumes went.
-func (c *controller) report(want map[string]attachable, have []*storagev1.VolumeAttachment) {
+func (c *controller) report(want map[string]attachable, have []*storagev1.VolumeAttachment, attached []corev1.AttachedVolume) {
 	byName := map[string]*storagev1.VolumeAttachment{}
 	for _, va := range have {
 		byName[va.Name] = va
@@ -367,9 +419,9 @@ func (c *controller) report(want map[string]attachable, have []*storagev1.Volume
 		v, va := want[name], byName[name]
 		switch {
 		case va == nil:
-		case va.Status.Attached:
+		case listed(attached, v.unique()):
 			c.tell(v.pod, corev1.EventTypeNormal, "SuccessfulAttachVolume", fmt.Sprintf("AttachVolume.Attach succeeded for volume %q ", v.persistent))
-		case va.Status.AttachError != nil:
+		case !va.Status.Attached && va.Status.AttachError != nil:
 			c.tell(v.pod, corev1.EventTypeWarning, "FailedAttachVolume", fmt.Sprintf("AttachVolume.Attach failed for volume %q : %s", v.persistent, va.Status.AttachError.Message))
 		}
 	}

@@ -14,6 +14,11 @@
 // not ready and the detaching has waited six minutes, or a person has put the
 // taint node.kubernetes.io/out-of-service on the node.
 //
+// A restore rolls attachments back while the nodes keep their mounts. MarkRestored
+// marks every restored Node. A marked node gets no volume until it has reported what
+// it uses and its attachments match that report, and no node gets a single-node
+// volume while another node is marked and not out of service.
+//
 // Only attachments under the names that this controller gives are its own. Nodes
 // whose kubelet attaches itself are left alone.
 package attachdetach

@@ -77,7 +77,12 @@ func decide(node *corev1.Node, want map[string]attachable, have []held, elsewher
 		if h.va.DeletionTimestamp != nil {
 			continue // its end brings the node back
 		}
-		if _, ok := want[h.va.Name]; ok {
+		if v, ok := want[h.va.Name]; ok {
+			// After a restore two nodes can have an attachment of a single-node volume. Neither may begin to mount it.
+			if other := elsewhere(v); other != "" && !v.several && !listed(node.Status.VolumesAttached, h.unique) {
+				p.blocked[other+"/"+h.va.Name] = v
+				continue
+			}
 			if h.va.Status.Attached && h.unique != "" {
 				p.attached = append(p.attached, corev1.AttachedVolume{Name: h.unique, DevicePath: h.va.Status.AttachmentMetadata["devicePath"]})
 			}
@@ -91,8 +96,8 @@ func decide(node *corev1.Node, want map[string]attachable, have []held, elsewher
 		if left := h.since.Add(maxWaitForUnmount).Sub(now); left > 0 && (p.again == 0 || left < p.again) {
 			p.again = left
 		}
-		// What is mounted still is attached.
-		if h.va.Status.Attached && h.unique != "" {
+		// What is mounted still is attached. An entry that a restore removed is not put back: a later pod would mount by it.
+		if h.va.Status.Attached && h.unique != "" && (node == nil || listed(node.Status.VolumesAttached, h.unique)) {
 			p.attached = append(p.attached, corev1.AttachedVolume{Name: h.unique, DevicePath: h.va.Status.AttachmentMetadata["devicePath"]})
 		}
 	}
@@ -111,6 +116,25 @@ func decide(node *corev1.Node, want map[string]attachable, have []held, elsewher
 	}
 	slices.SortFunc(p.attached, func(a, b corev1.AttachedVolume) int { return cmp.Compare(a.Name, b.Name) })
 	return p
+}
+
+// withholdExclusive takes out of the plan every step that would give the node a single-node volume that is not in its
+// volumesAttached yet, and returns those volumes.
+func (p *plan) withholdExclusive(node *corev1.Node, want map[string]attachable) (withheld []attachable) {
+	for _, v := range want {
+		if v.several || listed(node.Status.VolumesAttached, v.unique()) {
+			continue
+		}
+		withheld = append(withheld, v)
+		p.attach = slices.DeleteFunc(p.attach, func(a attachable) bool { return a.unique() == v.unique() })
+		p.attached = slices.DeleteFunc(p.attached, func(a corev1.AttachedVolume) bool { return a.Name == v.unique() })
+		maps.DeleteFunc(p.blocked, func(_ string, a attachable) bool { return a.unique() == v.unique() })
+	}
+	return withheld
+}
+
+func listed(attached []corev1.AttachedVolume, name corev1.UniqueVolumeName) bool {
+	return slices.ContainsFunc(attached, func(a corev1.AttachedVolume) bool { return a.Name == name })
 }
 
 // mayDetach reports whether a volume that nothing needs may go from the node.

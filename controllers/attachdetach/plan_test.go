@@ -57,6 +57,7 @@ func TestDecide(t *testing.T) {
 		"needed, for several, attached elsewhere": {nodeWith(true), &shared, nil, "n2", "attach"},
 		"needed, under way":                       {nodeWith(true), &v, have(va(false), 0), "", ""},
 		"needed, attached":                        {nodeWith(true), &v, have(va(true), 0), "", "attached"},
+		"needed, attached here and elsewhere":     {nodeWith(true), &v, have(va(true), 0), "n2", "blocked by n2"},
 		"needed, but on its way out":              {nodeWith(true), &v, have(leaving, 0), "", ""},
 		"unneeded":                                {nodeWith(true), nil, have(va(true), 0), "", "detach"},
 		"unneeded, mounted":                       {nodeWith(true, v.unique()), nil, have(va(true), time.Hour), "", "waiting attached"},
@@ -71,6 +72,9 @@ func TestDecide(t *testing.T) {
 		want := map[string]attachable{}
 		if x.want != nil {
 			want[name] = *x.want
+		}
+		if x.node != nil && len(x.node.Status.VolumesInUse) > 0 { // a node mounts only what is in volumesAttached
+			x.node.Status.VolumesAttached = []corev1.AttachedVolume{{Name: v.unique()}}
 		}
 		p := decide(x.node, want, x.have, func(attachable) string { return x.elsewhere }, now)
 		var got []string

@@ -1,0 +1,160 @@
+// Package attachments edits the state of a restored or recovered cluster, before it serves, so that no node mounts a
+// volume on the strength of an attachment that was rolled back. controllers/attachdetach rebuilds the attachments from
+// what the nodes report.
+package attachments
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
+	"k8s.io/apiserver/pkg/server/options/encryptionconfig"
+	"k8s.io/apiserver/pkg/storage/value"
+	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/tripod-cluster/tripod/controllers/attachdetach"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+const (
+	nodePrefix       = "/registry/minions/"
+	attachmentPrefix = "/registry/volumeattachments/"
+	volumePrefix     = "/registry/persistentvolumes/"
+)
+
+var (
+	nodeResource       = corev1.Resource("nodes")
+	attachmentResource = storagev1.Resource("volumeattachments")
+)
+
+// Invalidate marks every Node in restored with attachdetach.MarkRestored and returns how many it marked.
+//
+// replaced is the state that the restore replaces, or nil if that is lost. It knows nodes and attachments that are
+// newer than the snapshot. Those that concern volumes are copied: a node that joined later may have a volume mounted,
+// and a driver has to detach what it attached later.
+//
+// encryptionConfig is the path of the EncryptionConfiguration, or empty. An object that cannot be read is left as it
+// is; the error names it, and all other objects are still processed.
+func Invalidate(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (int, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the connections to KMS plugins
+	c := &codec{config: encryptionConfig}
+	var errs []error
+	if replaced != nil {
+		errs = append(errs, copyNewer(ctx, c, restored, replaced))
+	}
+	marked := 0
+	errs = append(errs, each(restored, nodePrefix, func(kv *mvccpb.KeyValue) error {
+		node := &corev1.Node{}
+		if err := c.decode(ctx, nodeResource, kv, node); err != nil || !attachdetach.MarkRestored(node) {
+			return err
+		}
+		data, err := c.encodeNode(ctx, kv, node)
+		if err == nil {
+			err = put(restored, kv.Key, data)
+		}
+		if err == nil {
+			marked++
+		}
+		return err
+	}))
+	return marked, errors.Join(errs...)
+}
+
+// copyNewer copies the attachments of restored PersistentVolumes, and the nodes with attached volumes, that only
+// replaced has.
+func copyNewer(ctx context.Context, c *codec, restored, replaced *store.Store) error {
+	return errors.Join(
+		each(replaced, attachmentPrefix, func(kv *mvccpb.KeyValue) error {
+			va := &storagev1.VolumeAttachment{}
+			if has(restored, string(kv.Key)) {
+				return nil
+			}
+			if err := c.decode(ctx, attachmentResource, kv, va); err != nil {
+				return err
+			}
+			if pv := va.Spec.Source.PersistentVolumeName; pv == nil || !has(restored, volumePrefix+*pv) {
+				return nil
+			}
+			return put(restored, kv.Key, kv.Value)
+		}),
+		each(replaced, nodePrefix, func(kv *mvccpb.KeyValue) error {
+			node := &corev1.Node{}
+			if has(restored, string(kv.Key)) {
+				return nil
+			}
+			if err := c.decode(ctx, nodeResource, kv, node); err != nil || len(node.Status.VolumesAttached)+len(node.Status.VolumesInUse) == 0 {
+				return err
+			}
+			return put(restored, kv.Key, kv.Value)
+		}))
+}
+
+// each calls f for every key with a prefix that ends in a slash, and continues after errors.
+func each(s *store.Store, prefix string, f func(*mvccpb.KeyValue) error) error {
+	found, err := s.Range(&pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefix[:len(prefix)-1] + "0")})
+	if err != nil {
+		return fmt.Errorf("list %s: %w", prefix, err)
+	}
+	var errs []error
+	for _, kv := range found.Kvs {
+		if err := f(kv); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", kv.Key, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func has(s *store.Store, key string) bool {
+	found, err := s.Range(&pb.RangeRequest{Key: []byte(key), CountOnly: true})
+	return err == nil && found.Count > 0
+}
+
+func put(s *store.Store, key, data []byte) error {
+	return s.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: bytes.Clone(key), Value: bytes.Clone(data)}}).Err
+}
+
+// codec reads and writes objects as the API server stores them.
+type codec struct {
+	config       string
+	transformers encryptionconfig.StaticTransformers // loaded for the first encrypted object
+}
+
+func encrypted(kv *mvccpb.KeyValue) bool { return bytes.HasPrefix(kv.Value, []byte("k8s:enc:")) }
+
+func (c *codec) decode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, into runtime.Object) error {
+	data := kv.Value
+	if encrypted(kv) {
+		if c.transformers == nil {
+			loaded, err := encryptionconfig.LoadEncryptionConfig(ctx, c.config, false, "")
+			if err != nil { // not wrapped: it may quote keys
+				return fmt.Errorf("it is encrypted, and the encryption configuration %q cannot be loaded", c.config)
+			}
+			c.transformers = loaded.Transformers
+		}
+		var err error
+		if data, _, err = c.transformers.TransformerForResource(resource).TransformFromStorage(ctx, data, value.DefaultContext(kv.Key)); err != nil {
+			return fmt.Errorf("decrypt: %w", err)
+		}
+	}
+	_, _, err := scheme.Codecs.UniversalDeserializer().Decode(data, nil, into)
+	return err
+}
+
+// encodeNode returns the new value for kv, encrypted if the old one was.
+func (c *codec) encodeNode(ctx context.Context, kv *mvccpb.KeyValue, node *corev1.Node) ([]byte, error) {
+	node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
+	data, err := runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), node)
+	if err != nil || !encrypted(kv) {
+		return data, err
+	}
+	return c.transformers.TransformerForResource(nodeResource).TransformToStorage(ctx, data, value.DefaultContext(kv.Key))
+}
