@@ -39,8 +39,28 @@ func claim(v *kind.Volume, d disk) v1.UniqueVolumeName {
 	return v1.UniqueVolumeName(fmt.Sprintf("kubernetes.io/csi/iscsi.tripod.dev^%s:%d", d.IQN, d.LUN))
 }
 
-// granted waits until the cluster has attached the disk to this node. What is noted is in volumesInUse first, and only
-// if it is in volumesAttached then, it may be mounted: the cluster looks there before it gives it to another node.
+// acquire returns when this node may mount the disk. The disk is in volumesInUse first, and may be mounted only if it
+// is in volumesAttached then: the controller reads volumesInUse before it gives the disk to another node. A disk that
+// the node merely waits for is not in volumesInUse, because after a restore the controller takes that list for what
+// the node may have mounted.
+func (k *Kind) acquire(ctx context.Context, file string, n note, name v1.UniqueVolumeName) error {
+	if n.Claim != name {
+		if err := k.granted(ctx, name); err != nil {
+			return err
+		}
+		n.Claim = name
+		if err := write(file, n); err != nil {
+			return err
+		}
+	}
+	if err := k.granted(ctx, name); err != nil {
+		return err
+	}
+	n.Granted = boot()
+	return write(file, n)
+}
+
+// granted reports the volumes in use until the Node has the disk in volumesAttached.
 func (k *Kind) granted(ctx context.Context, name v1.UniqueVolumeName) error {
 	patience, cancel := context.WithTimeoutCause(ctx, grantPatience, errors.New("it may take longer"))
 	defer cancel()

@@ -17,8 +17,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
-// host is where the kernel and open-iscsi have their state.
-type host struct{ sys, dev, db string }
+// host is where the kernel and open-iscsi have their state. open-iscsi keeps its records in db or in oldDB, depending
+// on its version and on how it was built; Debian moved them with 2.1.10-3.
+type host struct{ sys, dev, db, oldDB string }
 
 const (
 	mapWait   = 10 * time.Second // for multipathd to make one disk of the ways to it
@@ -124,6 +125,10 @@ func (h host) mapped(way string) string {
 // device waits for a disk of the sessions, and returns its device.
 func (h host) device(ctx context.Context, sessions []string, d disk) (string, error) {
 	lun := strconv.Itoa(int(d.LUN))
+	own, err := d.atPortals(ctx, sessions)
+	if err != nil {
+		return "", err
+	}
 	if len(h.ways(sessions, lun)) < len(sessions) {
 		for _, s := range sessions {
 			if !answers(s) {
@@ -135,7 +140,7 @@ func (h host) device(ctx context.Context, sessions []string, d disk) (string, er
 		}
 	}
 	for first := (time.Time{}); ; {
-		ways, name := h.ways(sessions, lun), ""
+		ways, name := h.ways(own, lun), ""
 		if len(ways) > 0 && first.IsZero() {
 			first = time.Now()
 		}

@@ -44,7 +44,8 @@ if [ -e $top/fails ]; then rm $top/fails; echo "iscsiadm: Could not execute oper
 case "$*" in
 *"192.0.2.8"*--login*) echo "iscsiadm: cannot make connection to 192.0.2.8: No route to host" >&2; exit 4 ;;
 *"-o new"*) mkdir -p "$top/db/$4"; cat "$top/record" >"$file" ;;
-*--login*) setsid $top/iscsid $session "$8" >/dev/null 2>&1 & wait ;;
+*"-o show"*) ls -d "$file"* >/dev/null 2>&1 || exit 21 ;;
+*--login*) setsid $top/iscsid $session "$8" "$6" >/dev/null 2>&1 & wait ;;
 *--logout*) rm -r $session || exit 21 ;;
 *"-o delete"*) rm -r "$file" || exit 21 ;;
 esac
@@ -54,6 +55,8 @@ top=` + top + `
 [ ! -e $top/slow ] || { echo >$top/began; read _ <$top/slow; }
 mkdir -p $1/device/target2:0:0/2:0:0:3/block/sdx
 echo iqn.2026-01.example:disks >$1/targetname; echo "$2" >$1/ifacename
+connection=$1/device/connection1:0/iscsi_connection/connection1:0
+mkdir -p $connection; echo "${3%:*}" >$connection/persistent_address; echo "${3##*:}" >$connection/persistent_port
 [ ! -e $top/slow ] || echo >$top/ended
 `
 	for name, text := range map[string]string{"iscsiadm": script, "iscsid": daemon, "record": record, "sdx": "", "calls": ""} {
@@ -63,7 +66,7 @@ echo iqn.2026-01.example:disks >$1/targetname; echo "$2" >$1/ifacename
 	}
 	t.Setenv("PATH", top+":"+os.Getenv("PATH"))
 	k = New(top+"/pods", func(context.Context, string, string) (map[string][]byte, error) { return right, nil })
-	k.host = host{sys: top + "/sys", dev: top, db: top + "/db"}
+	k.host = host{sys: top + "/sys", dev: top, db: top + "/db", oldDB: top + "/etc/nodes"}
 	return k, func() string {
 		b, _ := os.ReadFile(top + "/calls")
 		_ = os.WriteFile(top+"/calls", nil, 0o600)
@@ -152,13 +155,13 @@ func TestASessionOfTheHostStays(t *testing.T) {
 	}
 }
 
-// Volumes may name the same target by other addresses. The session that they share ends with the last of them,
+// Volumes may name the same target by further addresses. The session that they share ends with the last of them,
 // whichever made it.
 func TestVolumesThatNameATargetByOtherPortals(t *testing.T) {
 	k, _ := target(t)
 	attach(t, k, "a", at("192.0.2.9"))
-	other := at("192.0.2.10")
-	other.ISCSIInterface = "storage"
+	other := at("192.0.2.8") // where nobody answers
+	other.Portals, other.ISCSIInterface = []string{"192.0.2.9"}, "storage"
 	attach(t, k, "b", other)
 	if s, _ := filepath.Glob(k.host.sys + "/class/iscsi_session/*"); len(s) != 1 {
 		t.Errorf("the host has the disk by %q", s)
@@ -245,6 +248,9 @@ func TestNewDisksAreAskedForWhereTheTargetAnswers(t *testing.T) {
 		hba, shown := k.host.sys+"/class/scsi_host/host"+name, k.host.sys+"/devices/host"+name+"/"+name
 		err := errors.Join(os.MkdirAll(hba, 0o755), os.MkdirAll(shown, 0o755), os.MkdirAll(sessions+name, 0o755), os.Symlink(shown, sessions+name+"/device"),
 			os.WriteFile(sessions+name+"/targetname", []byte(iqn+"\n"), 0o600), os.WriteFile(sessions+name+"/state", []byte(state+"\n"), 0o600))
+		connection := shown + "/connection1:0/iscsi_connection/connection1:0"
+		err = errors.Join(err, os.MkdirAll(connection, 0o755), os.WriteFile(connection+"/persistent_port", []byte("3260\n"), 0o600),
+			os.WriteFile(connection+"/persistent_address", []byte("192.0.2."+strings.TrimPrefix(name, "session")+"\n"), 0o600))
 		if state == "FAILED" {
 			err = errors.Join(err, unix.Mkfifo(hba+"/scan", 0o600)) // whose writer waits for ever
 		} else {
@@ -369,9 +375,11 @@ func TestADiskThatIsOneNodesIsWaitedFor(t *testing.T) {
 	v.Source = nil
 	name := v1.UniqueVolumeName("kubernetes.io/csi/iscsi.tripod.dev^iqn.2026-01.example:disks:3")
 	asked, free, changed := 0, false, 0
+	var reported []v1.UniqueVolumeName
 	k.Cluster = Cluster{Changed: func() { changed++ }, Tell: func(context.Context) (*v1.Node, error) {
-		if asked++; !slices.Equal(k.InUse(), []v1.UniqueVolumeName{name}) || calls() != "" {
-			t.Errorf("before it is attached: in use %q", k.InUse())
+		asked++
+		if reported = k.InUse(); !free && len(reported) > 0 || calls() != "" {
+			t.Errorf("before it is attached: in use %q", reported)
 		}
 		n := &v1.Node{}
 		if free {
@@ -387,6 +395,9 @@ func TestADiskThatIsOneNodesIsWaitedFor(t *testing.T) {
 	free = true
 	if _, err := k.attach(t.Context(), v, source(v)); err != nil {
 		t.Fatal(err)
+	}
+	if !slices.Equal(reported, []v1.UniqueVolumeName{name}) {
+		t.Errorf("the last report before the login has %q in use, want %s", reported, name)
 	}
 	asked = 0
 	if _, err := k.attach(t.Context(), v, source(v)); err != nil || asked != 0 {

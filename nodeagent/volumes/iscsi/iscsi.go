@@ -46,7 +46,7 @@ type Kind struct {
 
 // New makes the kind for volumes below root/UID. secret may be nil where nothing is mounted.
 func New(root string, secret Secret) *Kind {
-	k := &Kind{root: root, secret: secret, owners: &podfiles.Owners{Roots: []string{root}}, host: host{sys: "/sys", dev: "/dev", db: "/etc/iscsi/nodes"}}
+	k := &Kind{root: root, secret: secret, owners: &podfiles.Owners{Roots: []string{root}}, host: host{sys: "/sys", dev: "/dev", db: "/var/lib/iscsi/nodes", oldDB: "/etc/iscsi/nodes"}}
 	k.wait.attach = time.Minute       // for a target to answer and its disk to appear
 	k.wait.unmount = 30 * time.Second // for a disk to take what is not written yet
 	k.wait.logout = 30 * time.Second
@@ -175,15 +175,15 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 		}
 		sessions, err := k.host.sessions(d.IQN)
 		if err == nil {
-			n, known, err = k.note(file, d, name, len(sessions) > 0)
+			_, err = d.atPortals(ctx, sessions) // before the record, which would keep the other target's session
+		}
+		if err == nil {
+			n, known, err = k.note(file, d, len(sessions) > 0)
 		}
 		return err
 	})
 	if err == nil && name != "" && n.Granted != boot() {
-		if err = k.granted(ctx, name); err == nil {
-			n.Granted = boot()
-			err = write(file, n)
-		}
+		err = k.acquire(ctx, file, n, name)
 	}
 	if err != nil {
 		return "", err

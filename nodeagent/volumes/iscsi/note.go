@@ -20,8 +20,8 @@ type note struct {
 	Disk disk `json:"disk"`
 	// Made is set if noded logged in. Else the host's operator did, and the session stays.
 	Made bool `json:"made"`
-	// Claim is the disk's name in the Node's status, if it is one node's at a time, and Granted the run of the kernel in
-	// which this node got it.
+	// Claim is the disk's name in the Node's status, if it is one node's at a time and was attached to this node, and
+	// Granted the run of the kernel in which this node got it.
 	Claim   v1.UniqueVolumeName `json:"claim,omitempty"`
 	Granted string              `json:"granted,omitempty"`
 }
@@ -31,10 +31,10 @@ func (k *Kind) noteFile(uid types.UID, volume string) string {
 }
 
 // note notes that a volume is to have a disk, and says whether that was so before.
-func (k *Kind) note(file string, d disk, claim v1.UniqueVolumeName, loggedIn bool) (n note, known bool, err error) {
+func (k *Kind) note(file string, d disk, loggedIn bool) (n note, known bool, err error) {
 	old, err := read(file)
 	known = err == nil
-	n = note{Disk: d, Claim: claim, Granted: old.Granted, Made: !loggedIn || slices.ContainsFunc(k.notes(d.IQN), func(o note) bool { return o.Made })}
+	n = note{Disk: d, Claim: old.Claim, Granted: old.Granted, Made: !loggedIn || slices.ContainsFunc(k.notes(d.IQN), func(o note) bool { return o.Made })}
 	return n, known, write(file, n)
 }
 

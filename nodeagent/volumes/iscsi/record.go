@@ -11,8 +11,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
 // ours are the settings of records that noded makes: nothing is logged in to at boot, before the pods' own time, only
@@ -40,6 +42,9 @@ var keys = []string{"node.session.auth.username", "node.session.auth.password", 
 func (h host) prepare(ctx context.Context, d disk, portal string, settings map[string]string) error {
 	file, text, err := h.file(d, portal)
 	made := errors.Is(err, fs.ErrNotExist) || strings.Contains(text, mark) && strings.Contains(text, static)
+	if err == nil && !made { // an upgrade of open-iscsi may have left the file in a directory that it no longer reads
+		made = hosttool.Code(iscsiadm(ctx, d.record(portal, "-o", "show")...)) == notFound
+	}
 	if made { // anew, for a password that changed
 		if err := iscsiadm(ctx, d.record(portal, "-o", "new")...); err != nil {
 			return err
@@ -65,7 +70,8 @@ func (h host) prepare(ctx context.Context, d disk, portal string, settings map[s
 
 // write takes another name outside of the records first: iscsiadm takes whatever is there for one.
 func (h host) write(iqn, file, text string) error {
-	beside := filepath.Join(filepath.Dir(h.db), ".noded-"+iqn)
+	db, _, _ := strings.Cut(file, "/"+iqn+"/")
+	beside := filepath.Join(filepath.Dir(db), ".noded-"+iqn)
 	if err := atomicfile.Write(beside, strings.NewReader(text), 0o600); err != nil {
 		return err
 	}
@@ -74,7 +80,11 @@ func (h host) write(iqn, file, text string) error {
 
 // clear removes the records of a target that noded made, and what it wrote into others.
 func (h host) clear(iqn string) error {
-	dir := filepath.Join(h.db, iqn)
+	return errors.Join(h.clearIn(h.db, iqn), h.clearIn(h.oldDB, iqn))
+}
+
+func (h host) clearIn(db, iqn string) error {
+	dir := filepath.Join(db, iqn)
 	err := filepath.WalkDir(dir, func(file string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
 			return err
@@ -97,23 +107,34 @@ func (h host) clear(iqn string) error {
 	return nil
 }
 
-// file finds open-iscsi's record of a portal, and reads it.
+// file finds open-iscsi's record of a portal, and reads it. If both directories have one, it is the newer one.
 func (h host) file(d disk, portal string) (path, text string, err error) {
 	address, port, err := net.SplitHostPort(portal)
 	if err != nil {
 		return "", "", err
 	}
-	dir, at := filepath.Join(h.db, d.IQN), address+","+port
-	err = filepath.WalkDir(dir, func(p string, e fs.DirEntry, err error) error {
-		rel, _ := filepath.Rel(dir, p)
-		// ADDRESS,PORT or ADDRESS,PORT,GROUP/INTERFACE, as open-iscsi's version has it.
-		if err == nil && e.Type().IsRegular() && (rel == at || strings.HasPrefix(rel, at+",") && e.Name() == d.Interface) {
-			path = p
+	at := address + "," + port
+	var newest time.Time
+	for _, db := range []string{h.db, h.oldDB} {
+		dir := filepath.Join(db, d.IQN)
+		err := filepath.WalkDir(dir, func(p string, e fs.DirEntry, err error) error {
+			rel, _ := filepath.Rel(dir, p)
+			// ADDRESS,PORT or ADDRESS,PORT,GROUP/INTERFACE, as open-iscsi's version has it.
+			if err != nil || !e.Type().IsRegular() || rel != at && (!strings.HasPrefix(rel, at+",") || e.Name() != d.Interface) {
+				return err
+			}
+			info, err := e.Info()
+			if err == nil && (path == "" || info.ModTime().After(newest)) {
+				path, newest = p, info.ModTime()
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", "", fmt.Errorf("find open-iscsi's record of portal %s in %s: %w", portal, dir, err)
 		}
-		return err
-	})
-	if err != nil || path == "" {
-		return "", "", fmt.Errorf("find open-iscsi's record of portal %s in %s: %w", portal, dir, errors.Join(err, fs.ErrNotExist))
+	}
+	if path == "" {
+		return "", "", fmt.Errorf("find open-iscsi's record of portal %s in %s or %s: %w", portal, h.db, h.oldDB, fs.ErrNotExist)
 	}
 	b, err := os.ReadFile(path)
 	return path, string(b), err
