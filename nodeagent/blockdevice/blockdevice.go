@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -94,7 +95,12 @@ func Mount(ctx context.Context, s Spec, dir string) error {
 	if _, err := (hosttool.Tool{Name: "mount", Package: "mount"}).Run(ctx, append(args, "--", s.Device, dir)...); err != nil {
 		return fmt.Errorf("mount %s as %s: %w", s.Device, s.Type, err)
 	}
-	return nil
+	// With the option nofail, mount succeeds although the device has gone. The pod would then write to the host's disk.
+	there, err := mounts.Is(dir)
+	if err == nil && !there {
+		err = fmt.Errorf("mount reported success and did not mount %s: check that the device still exists", s.Device)
+	}
+	return err
 }
 
 // ready sees that there is a whole file system of the wanted type on the device.
@@ -180,17 +186,26 @@ func format(ctx context.Context, s Spec) error {
 	if !ok {
 		return fmt.Errorf("%s is empty, and this node makes no file system %q there: take ext4, xfs or btrfs, or make it by hand", s.Device, s.Type)
 	}
-	// Whoever holds it, a mount, a volume group, a RAID, keeps others from having it alone.
-	fd, err := unix.Open(s.Device, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	if err != nil {
+	if err := unclaimed(s.Device); err != nil {
 		return fmt.Errorf("%s is in use on this host: %w", s.Device, err)
 	}
-	_ = unix.Close(fd)
-	_, err = hosttool.Tool{Name: "mkfs." + s.Type, Package: m.pack}.Run(context.WithoutCancel(ctx), append(slices.Clone(m.args), s.Device)...)
+	_, err := hosttool.Tool{Name: "mkfs." + s.Type, Package: m.pack}.Run(context.WithoutCancel(ctx), append(slices.Clone(m.args), s.Device)...)
 	if err != nil {
 		return fmt.Errorf("make a file system on %s: %w", s.Device, err)
 	}
 	return nil
+}
+
+// unclaimed returns an error if anything has the device open exclusively, as a mount, a volume group or a RAID has.
+func unclaimed(device string) error {
+	// A child that is forked meanwhile would keep this claim until its exec, and mkfs would find the device busy.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	fd, err := unix.Open(device, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	return unix.Close(fd)
 }
 
 // check mends what a crash left, where that can be done without a question.
