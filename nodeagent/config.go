@@ -81,6 +81,8 @@ type Config struct {
 
 	Parts   []parts.Part // what containers get beside their volumes
 	Volumes []kind.Kind  // kinds of volumes beside those that the agent has itself
+	// KubeletPods is where add-ons look for the volumes of pods, /var/lib/kubelet/pods; empty: they are not shown.
+	KubeletPods string
 	// VolumesInUse are the attached volumes that must not be detached from this node; nil: there are none.
 	VolumesInUse func() ([]v1.UniqueVolumeName, error)
 

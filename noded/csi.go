@@ -24,14 +24,15 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
-	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
 	"github.com/tripod-cluster/tripod/nodeagent/tokens"
 	csivolumes "github.com/tripod-cluster/tripod/nodeagent/volumes/csi"
-	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
 // driversRoot is where published drivers look for the node's agent, wherever its own state is.
 const driversRoot = "/var/lib/kubelet"
+
+// KubeletPods is where add-ons look for the volumes of pods, wherever noded's own state is.
+const KubeletPods = driversRoot + "/pods"
 
 // csiDrivers serves the volumes of CSI drivers.
 type csiDrivers struct {
@@ -50,14 +51,12 @@ func newCSIDrivers(root, node string, api kubernetes.Interface, now func() time.
 	c := &csiDrivers{root: root, log: log, drivers: csi.New(node, api, log), objects: informers.NewSharedInformerFactory(api, 0)}
 	c.objects.Storage().V1().CSIDrivers().Informer()
 	c.plugins = plugins.New(filepath.Join(root, "plugins_registry"), map[string]plugins.Handler{registration.CSIPlugin: c.drivers}, log)
-	owners := &podfiles.Owners{Roots: []string{filepath.Join(root, "pods")}}
 	accounts := tokens.New(api)
 	accounts.Now = now
 	c.volumes = csivolumes.New(csivolumes.Config{
 		Root: root, Node: node, Client: api, Drivers: c.drivers, Describe: c.describe, Log: log,
 		Tell:    func(ctx context.Context) (*v1.Node, error) { return c.agent.TellVolumes(ctx) },
 		Changed: func() { c.agent.VolumesChanged() },
-		Own:     func(v *kind.Volume, path string) error { return owners.Take(v, path, func() error { return nil }) },
 		Token: func(ctx context.Context, pod *v1.Pod, audience string, seconds *int64) (authenticationv1.TokenRequestStatus, error) {
 			return accounts.Get(ctx, pod, audience, ptr.Deref(seconds, 0))
 		},

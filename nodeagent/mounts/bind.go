@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -35,7 +36,11 @@ var mountFlags = map[string]uintptr{
 // Restrict gives a bind mount the flags among options, beside those that it has.
 func Restrict(target string, options []string) error {
 	var flags uintptr
-	for _, o := range options {
+	for o := range strings.SplitSeq(strings.Join(options, ","), ",") {
+		flags |= mountFlags[strings.TrimSpace(o)]
+	}
+	flags &^= unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC // other options imply and override these
+	for _, o := range Restrictions(options) {
 		flags |= mountFlags[o]
 	}
 	if flags == 0 {

@@ -32,7 +32,7 @@ func Bind(v *kind.Volume, path string) error {
 	if err := mounts.Bind(path, v.Dir, v.Bidirectional()); err != nil {
 		return fmt.Errorf("bind %s: %w", path, err)
 	}
-	if err := mounts.Restrict(v.Dir, v.PV.Spec.MountOptions); err != nil {
+	if err := mounts.Restrict(v.Dir, kind.MountOptions(v.PV)); err != nil {
 		return errors.Join(err, mounts.Remove(v.Dir))
 	}
 	return nil

@@ -8,7 +8,8 @@
 // where its claim led, images/NAME the note that containerd keeps an image for it, subpaths/ the bind mounts of
 // subPath, containers/ the termination messages, etc-hosts the hosts file. What a
 // pod has is found from the file system and the mount table alone, so what a crash
-// left is taken down like anything else.
+// left is taken down like anything else. The volumes are also shown where kubelet
+// has them: see kubeletDir.
 package volumes
 
 import (
@@ -50,6 +51,9 @@ type Manager struct {
 	Note func(about runtime.Object, reason, message string)
 	// Alone says whether a pod runs while no peer has answered: it starts without its tokens. It is set before first use, and may be left nil.
 	Alone func(*v1.Pod) bool
+	// KubeletPods is the directory in which add-ons look for the volumes of pods: /var/lib/kubelet/pods. It is set
+	// before first use, and may be left empty.
+	KubeletPods string
 
 	root         string
 	client       kubernetes.Interface
@@ -100,17 +104,19 @@ func (m *Manager) Prepare(ctx context.Context, pod *v1.Pod) error {
 			return fmt.Errorf("directory of pod %s: %w", pod.UID, err)
 		}
 	}
+	m.warnKubeletDir(pod, m.kubeletDir(pod.UID).create())
 	for i := range pod.Spec.Volumes {
 		v := &pod.Spec.Volumes[i]
 		if !used(pod, v.Name) {
 			continue
 		}
 		began := time.Now()
-		_, err := m.prepare(ctx, pod, nil, v)
+		place, err := m.prepare(ctx, pod, nil, v)
 		m.observe("volume_mount", m.Plugin(pod, v), began, err)
 		if err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", v.Name, err)
 		}
+		m.warnKubeletDir(pod, m.addToKubeletDir(ctx, pod, v, place))
 	}
 	return nil
 }
@@ -260,10 +266,13 @@ func (m *Manager) Release(ctx context.Context, uid types.UID) (err error) {
 	defer func(began time.Time) { m.observe("volume_unmount", "all", began, err) }(time.Now())
 	m.tokens.Drop(uid)
 	m.certificates.drop(uid)
+	if err := m.removeBindMounts(uid); err != nil {
+		return err
+	}
 	if err := errors.Join(m.releaseImages(ctx, uid), m.releaseKinds(ctx, uid)); err != nil {
 		return err
 	}
-	if err := mounts.Remove(m.PodDir(uid)); err != nil {
+	if err := errors.Join(m.kubeletDir(uid).remove(), mounts.Remove(m.PodDir(uid))); err != nil {
 		return fmt.Errorf("remove files of pod %s: %w", uid, err)
 	}
 	return nil
@@ -278,11 +287,13 @@ func (m *Manager) Pods() []types.UID {
 			out = append(out, types.UID(e.Name()))
 		}
 	}
+	others := m.kubeletDirs()
 	for _, k := range m.kinds {
-		for _, uid := range k.Pods() {
-			if !slices.Contains(out, uid) {
-				out = append(out, uid)
-			}
+		others = append(others, k.Pods()...)
+	}
+	for _, uid := range others {
+		if !slices.Contains(out, uid) {
+			out = append(out, uid)
 		}
 	}
 	return out

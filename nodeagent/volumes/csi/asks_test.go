@@ -222,16 +222,19 @@ func TestAttached(t *testing.T) {
 		t.Errorf("without an attachment: %v", err)
 	}
 	r.attach("v", true)
-	mounted := make(chan error, 1)
-	go func() { _, err := r.Mount(t.Context(), v); mounted <- err }()
 	const name = v1.UniqueVolumeName("kubernetes.io/csi/csi.example.com^v")
-	r.eventually("the node says that it uses the volume", func() bool { return slices.Contains(r.node().Status.VolumesInUse, name) })
-	if n := r.calls("NodeStageVolume", "v"); n > 0 {
+	short, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := r.Mount(short, v); err == nil || r.calls("NodeStageVolume", "v") > 0 {
 		t.Error("mounted before the controller said that it is attached")
 	}
+	if got := r.node().Status.VolumesInUse; len(got) > 0 {
+		t.Errorf("volumesInUse is %v while the node only waits for the volume, want none", got)
+	}
 	r.listAttached(name)
-	if err := <-mounted; err != nil {
-		t.Fatal(err)
+	r.mount(v)
+	if got := r.node().Status.VolumesInUse; !slices.Contains(got, name) {
+		t.Errorf("volumesInUse is %v after the mount, want %s", got, name)
 	}
 	if got := r.published().PublishContext; got["lun"] != "7" {
 		t.Errorf("published with %v", got)

@@ -48,7 +48,8 @@ func sorted(names map[v1.UniqueVolumeName]bool) []v1.UniqueVolumeName {
 // Two sides look at the same Node's status before they act: the controller takes a volume
 // out of volumesAttached before it detaches, and does not where it is in volumesInUse.
 // So here it is in volumesInUse first, and only if it is in volumesAttached then, it is
-// mounted.
+// mounted. A volume that the node merely waits for is not in volumesInUse: after a restore
+// the controller takes that list for what the node may have mounted.
 func (m *Volumes) attached(ctx context.Context, v volume, about *storagev1.CSIDriver) (attachment, error) {
 	if !attaches(v, about) {
 		return attachment{}, nil
@@ -56,7 +57,7 @@ func (m *Volumes) attached(ctx context.Context, v volume, about *storagev1.CSIDr
 	m.mu.Lock()
 	var since time.Time
 	if w := m.wanted[v.key()]; w != nil { // the pod may have ended meanwhile
-		if w.attached = true; w.since.IsZero() {
+		if w.since.IsZero() {
 			w.since = time.Now()
 		}
 		since = w.since
@@ -152,12 +153,36 @@ func (m *Volumes) attachedNow(ctx context.Context, v volume) (attachment, error)
 	case !va.Status.Attached:
 		return attachment{}, fmt.Errorf("WaitForAttach: volume %v is not attached for volume attachment %v: see whether the external-attacher of driver %s runs", v.handle, name, v.driver)
 	}
-	node, err := m.cfg.Tell(ctx)
-	if err != nil {
-		return attachment{}, fmt.Errorf("tell that volume %s is in use: %w", v.name, err)
+	if err := m.inVolumesAttached(ctx, v); err != nil {
+		return attachment{}, err
 	}
-	if !slices.ContainsFunc(node.Status.VolumesAttached, func(a v1.AttachedVolume) bool { return a.Name == unique(v.key()) }) {
-		return attachment{}, fmt.Errorf("WaitForAttach: volume %s is attached, and node %s not yet told so", v.name, node.Name)
+	if m.markInUse(v) {
+		if err := m.inVolumesAttached(ctx, v); err != nil {
+			return attachment{}, err
+		}
 	}
 	return attachment{needed: true, metadata: va.Status.AttachmentMetadata}, nil
+}
+
+// inVolumesAttached reports the volumes in use, and returns an error unless the Node then has v in volumesAttached.
+func (m *Volumes) inVolumesAttached(ctx context.Context, v volume) error {
+	node, err := m.cfg.Tell(ctx)
+	if err != nil {
+		return fmt.Errorf("tell that volume %s is in use: %w", v.name, err)
+	}
+	if !slices.ContainsFunc(node.Status.VolumesAttached, func(a v1.AttachedVolume) bool { return a.Name == unique(v.key()) }) {
+		return fmt.Errorf("WaitForAttach: volume %s is attached, and node %s not yet told so", v.name, node.Name)
+	}
+	return nil
+}
+
+// markInUse adds a volume to InUse. It returns false if no pod wants the volume.
+func (m *Volumes) markInUse(v volume) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	w := m.wanted[v.key()]
+	if w != nil {
+		w.attached = true
+	}
+	return w != nil
 }

@@ -33,6 +33,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
+	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -52,7 +53,7 @@ type Config struct {
 	Tell func(context.Context) (*v1.Node, error)
 	// Changed says that InUse has become shorter, which need not be told at once.
 	Changed func()
-	// Own gives the files at path, where the pod has the volume, to the pod's fsGroup.
+	// Own gives the files at path, where the pod has the volume, to the pod's fsGroup; nil: podfiles.ApplyFSGroup.
 	Own func(v *kind.Volume, path string) error
 	// Token returns a token of the pod's service account.
 	Token func(ctx context.Context, pod *v1.Pod, audience string, seconds *int64) (authenticationv1.TokenRequestStatus, error)
@@ -76,6 +77,9 @@ type Volumes struct {
 // New makes the kind.
 func New(cfg Config) *Volumes {
 	cfg.Timeout = cmp.Or(cfg.Timeout, csi.Timeout)
+	if cfg.Own == nil {
+		cfg.Own = podfiles.ApplyFSGroup
+	}
 	return &Volumes{cfg: cfg, locks: map[string]*lock{}, wanted: map[string]*want{}, trials: map[string]bool{}, bare: map[string]bool{},
 		orphans: make(chan struct{}, 1)}
 }

@@ -204,10 +204,18 @@ func (m *Volumes) unpublish(ctx context.Context, h held) error {
 		if err != nil {
 			return err
 		}
+		if r, err := readRecord(h.dir); err != nil || r == nil { // an earlier call has finished meanwhile
+			return err
+		}
+		// If the pod starts again, after a shutdown that was called off, it has to wait for this call and publish anew.
+		// A disk that is too full for this record must not keep the volume here.
+		unfinished := maps.Clone(h.record)
+		unfinished[done] = ""
+		noted := unfinished.write(h.dir)
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 		defer cancel()
 		if _, err := d.NodeUnpublishVolume(ctx, &spec.NodeUnpublishVolumeRequest{VolumeId: h.record[volumeHandle], TargetPath: h.target}); err != nil {
-			return fmt.Errorf("UnmountVolume.TearDown failed for volume %q: driver %s: %w", h.record[specVolID], d.Name(), err)
+			return errors.Join(fmt.Errorf("UnmountVolume.TearDown failed for volume %q: driver %s: %w", h.record[specVolID], d.Name(), err), noted)
 		}
 		return m.forgetPublished(h.block, h.dir, h.target)
 	})

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	v1 "k8s.io/api/core/v1"
@@ -348,6 +349,21 @@ func (m *Volumes) users() (map[string]bool, error) {
 	return out, nil
 }
 
+// onlyStaged returns an error while the volume's file system is mounted anywhere but at its staging target. The driver's
+// unmount would not flush it then, and the driver may disconnect the device next.
+func (m *Volumes) onlyStaged(s stagedAt) error {
+	others, err := mounts.References(s.target)
+	if err != nil {
+		return err
+	}
+	// Below a bind mount the staging mount shows under two paths, and both go with one unmount.
+	own := strings.TrimPrefix(s.target, m.pluginDir())
+	if others = slices.DeleteFunc(others, func(at string) bool { return strings.Contains(at, own) }); len(others) > 0 {
+		return fmt.Errorf("volume %s is still mounted at %s: unmount it there", s.record[specVolID], strings.Join(others, ", "))
+	}
+	return nil
+}
+
 func (m *Volumes) unstage(ctx context.Context, s stagedAt) error {
 	if m.cfg.Drivers == nil {
 		if err := mounts.Unmount(ctx, s.target, m.cfg.Timeout); err != nil {
@@ -356,6 +372,9 @@ func (m *Volumes) unstage(ctx context.Context, s stagedAt) error {
 	} else if s.record[plain] == "" {
 		d, err := m.cfg.Drivers.Get(s.record[driverName])
 		if err != nil {
+			return err
+		}
+		if err := m.onlyStaged(s); err != nil {
 			return err
 		}
 		// Whatever comes of it, a pod that wants the volume now has it staged anew. A disk that is too full for this

@@ -1,0 +1,49 @@
+package mounts
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/moby/sys/mountinfo"
+)
+
+// References returns the other mount points that show the block device's file system that is mounted on path, or a part
+// of it. While there is one, unmounting path neither flushes the file system nor frees the device. It returns none if
+// nothing is mounted on path, or a file system without a device: unrelated mounts of one NFS export look the same.
+func References(path string) ([]string, error) {
+	real, err := resolve(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	all, err := mountinfo.GetMounts(nil)
+	if err != nil {
+		return nil, fmt.Errorf("read the mount table: %w", err)
+	}
+	var top *mountinfo.Info
+	for _, m := range slices.Backward(all) {
+		if m.Mountpoint == real {
+			top = m
+			break
+		}
+	}
+	if top == nil || top.Major == 0 && top.FSType != "btrfs" { // Btrfs reports a device number of its own
+		return nil, nil
+	}
+	var out []string
+	for _, m := range all {
+		if m.Major == top.Major && m.Minor == top.Minor && within(m.Root, top.Root) && !within(m.Mountpoint, real) {
+			out = append(out, m.Mountpoint)
+		}
+	}
+	return out, nil
+}
+
+func within(path, dir string) bool {
+	return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
+}

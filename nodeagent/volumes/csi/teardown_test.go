@@ -1,0 +1,163 @@
+package csi
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"golang.org/x/sys/unix"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/nodeagent/mounts"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
+)
+
+func (r *rig) check(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// onExt4 puts a volume of the test driver on a file system of its own, and returns the image file. Nothing is written
+// back to the image during a test unless somebody flushes the file system.
+func (r *rig) onExt4(name string) (image string) {
+	r.t.Helper()
+	image = filepath.Join(r.t.TempDir(), "image")
+	r.check(errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 8<<20)))
+	dir := filepath.Join(r.disk, "volumes", name, "data")
+	for _, args := range [][]string{{"mkfs.ext4", "-q", "-O", "^has_journal", image}, {"mount", "-o", "loop", image, dir}} {
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			r.t.Fatalf("%s: %v: %s", args[0], err, out)
+		}
+	}
+	return image
+}
+
+// manager returns a volume manager with k as its CSI kind, and a pod that mounts v with a subPath.
+func (r *rig) manager(k kind.Kind, v *kind.Volume) (*volumes.Manager, *v1.Pod) {
+	r.t.Helper()
+	v.PV.Spec.ClaimRef = &v1.ObjectReference{UID: "claim"}
+	r.check(r.client.Tracker().Add(v.PV))
+	r.check(r.client.Tracker().Add(&v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c", UID: "claim"},
+		Spec: v1.PersistentVolumeClaimSpec{VolumeName: v.PV.Name}, Status: v1.PersistentVolumeClaimStatus{Phase: v1.ClaimBound}}))
+	v.Pod.Spec.Volumes = []v1.Volume{{Name: "data", VolumeSource: v1.VolumeSource{PersistentVolumeClaim: &v1.PersistentVolumeClaimVolumeSource{ClaimName: "c"}}}}
+	v.Pod.Spec.Containers = []v1.Container{{Name: "app", VolumeMounts: []v1.VolumeMount{{Name: "data", MountPath: "/data", SubPath: "sub"}}}}
+	m := volumes.New(filepath.Join(r.root, "noded"), r.client, nil, nil, slog.New(slog.DiscardHandler), k)
+	m.KubeletPods = filepath.Join(r.root, "pods")
+	return m, v.Pod
+}
+
+// startContainer returns the host path of the pod's only mount.
+func (r *rig) startContainer(m *volumes.Manager, pod *v1.Pod) string {
+	r.t.Helper()
+	r.check(m.Prepare(r.t.Context(), pod))
+	got, err := m.Mounts(r.t.Context(), pod, &pod.Spec.Containers[0], nil)
+	r.check(err)
+	return got[0].HostPath
+}
+
+// releaseSpy calls before ahead of each Release.
+type releaseSpy struct {
+	*Volumes
+	before func()
+}
+
+func (s *releaseSpy) Release(ctx context.Context, uid types.UID) error {
+	s.before()
+	return s.Volumes.Release(ctx, uid)
+}
+
+func TestRelease_SubPathIsUnmountedBeforeTheDriverIsCalled(t *testing.T) {
+	r := newRig(t)
+	spy := &releaseSpy{Volumes: r.Volumes}
+	m, pod := r.manager(spy, r.volume("a", "v"))
+	subPath := r.startContainer(m, pod)
+	spy.before = func() {
+		if got, err := mounts.Below(subPath); len(got) > 0 || err != nil {
+			t.Errorf("got mounts %q, %v when the driver is called, want none for the subPath", got, err)
+		}
+	}
+	r.check(m.Release(t.Context(), pod.UID))
+	if got := r.calls("NodeUnstageVolume", "v"); got != 1 {
+		t.Errorf("got %d calls of NodeUnstageVolume, want 1", got)
+	}
+	r.nothingLeft()
+}
+
+func TestUnstage_RefusedWhileTheDeviceIsMountedElsewhere(t *testing.T) {
+	r := newRig(t)
+	// The kubelet directory is a bind mount, so that every mount in it shows twice.
+	twin := t.TempDir()
+	r.check(unix.Mount(r.root, twin, "", unix.MS_BIND, ""))
+	t.Cleanup(func() { r.check(mounts.Remove(twin)) })
+	v := r.volume("a", "v")
+	r.onExt4("v")
+	published, other := r.mount(v).Path, filepath.Join(r.disk, "other")
+	r.check(unix.Unmount(filepath.Join(r.disk, "volumes/v/data"), 0)) // a real driver has no mount but the staging one
+	r.check(errors.Join(os.Mkdir(published+"/sub", 0o700), os.Mkdir(other, 0o700)))
+	r.check(mounts.Bind(published+"/sub", other, false))
+	r.release("a")
+	if got := r.calls("NodeUnstageVolume", "v"); got != 0 {
+		t.Errorf("got %d calls of NodeUnstageVolume while %s is mounted, want 0", got, other)
+	}
+	r.check(unix.Unmount(other, 0))
+	r.nothingLeft()
+}
+
+func TestUnmountStorage_UnstagesAndPrepareMountsAgain(t *testing.T) {
+	r := newRig(t)
+	m, pod := r.manager(r.Volumes, r.volume("a", "v"))
+	r.write(r.startContainer(m, pod) + "/file")
+	r.check(m.UnmountStorage(t.Context(), pod.UID))
+	if got, err := mounts.Below(r.root); len(got) > 0 || err != nil || r.calls("NodeUnstageVolume", "v") != 1 {
+		t.Errorf("got mounts %q, %v and calls %q, want no mount and one NodeUnstageVolume", got, err, r.driver.Calls())
+	}
+	if got, err := os.ReadFile(r.startContainer(m, pod) + "/file"); string(got) != "precious" {
+		t.Errorf("got %q, %v after the shutdown was called off, want the pod's file", got, err)
+	}
+	r.check(m.Release(t.Context(), pod.UID))
+	r.nothingLeft()
+}
+
+func TestUnmountStorage_FlushesWithoutTheDriver(t *testing.T) {
+	r := newRig(t)
+	v := r.volume("a", "v")
+	image := r.onExt4("v")
+	m, pod := r.manager(r.Volumes, v)
+	r.write(r.startContainer(m, pod) + "/file")
+	r.check(r.driver.Fail("NodeUnpublishVolume", "Unavailable"))
+	if err := m.UnmountStorage(t.Context(), pod.UID); err == nil {
+		t.Error("got no error, want the driver's")
+	}
+	if got, err := exec.Command("debugfs", "-R", "cat /sub/file", image).Output(); string(got) != "precious" {
+		t.Errorf("got %q, %v on the device, want the pod's file", got, err)
+	}
+}
+
+func TestFSGroup_AppliedForEachPod(t *testing.T) {
+	r := newRig(t, without(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP))
+	cfg := r.cfg
+	cfg.Own = nil // as noded has it
+	r.Volumes = New(cfg)
+	first := r.volume("a", "v")
+	r.write(r.mount(first).Path + "/file")
+	second := &kind.Volume{Pod: podOf("b"), Name: "data", PV: first.PV}
+	second.Pod.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: new(int64(1001))}
+	var st unix.Stat_t
+	if err := unix.Stat(r.mount(second).Path+"/file", &st); err != nil || st.Gid != 1001 {
+		t.Errorf("got group %d, %v while another pod has the volume, want 1001", st.Gid, err)
+	}
+	if got := r.Pods(); !slices.Equal(got, []types.UID{"a", "b"}) {
+		t.Errorf("got pods %q, want a and b", got)
+	}
+}

@@ -1,0 +1,184 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/nodeagent/mounts"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
+)
+
+const (
+	// ownerMarker is a file in each kubeletDir that noded manages. packaging/deb/noded.postrm looks for it too.
+	ownerMarker = ".noded"
+	// csiPlugin is the directory in which CSI drivers mount volumes themselves. It belongs to the CSI kind.
+	csiPlugin = "kubernetes.io~csi"
+)
+
+// kubeletDir is the directory that kubelet would have for a pod, /var/lib/kubelet/pods/UID, where backup programs and
+// other add-ons look for the pod's volumes:
+//
+//	volumes/PLUGIN/NAME         a bind mount of the volume
+//	volumeDevices/PLUGIN/NAME   a symbolic link to the device of a block volume
+//
+// NAME is that of the PersistentVolume for a claim, and else the volume's name in the pod. The directory holds no data,
+// so it can be added while a pod runs and removed for a downgrade. The empty kubeletDir does nothing.
+type kubeletDir string
+
+func (m *Manager) kubeletDir(uid types.UID) kubeletDir {
+	if m.KubeletPods == "" {
+		return ""
+	}
+	return kubeletDir(filepath.Join(m.KubeletPods, string(uid)))
+}
+
+func (d kubeletDir) path(parts ...string) string {
+	return filepath.Join(append([]string{string(d)}, parts...)...)
+}
+
+func (d kubeletDir) has(name string) bool {
+	_, err := os.Lstat(d.path(name))
+	return err == nil
+}
+
+func (d kubeletDir) owned() bool { return d != "" && d.has(ownerMarker) }
+
+// create makes the directory, unless a kubelet has left one for the same pod, which may hold data.
+func (d kubeletDir) create() error {
+	if d == "" || d.owned() {
+		return nil
+	}
+	if d.has("plugins") || d.has("etc-hosts") {
+		return fmt.Errorf("%s was made by a kubelet: move it away and restart noded", d)
+	}
+	if err := os.MkdirAll(d.path("volumes"), 0o750); err != nil {
+		return err
+	}
+	return os.WriteFile(d.path(ownerMarker), nil, 0o600)
+}
+
+// add shows the volume that is at place, unless it is shown already.
+func (d kubeletDir) add(plugin, name string, place kind.Place) error {
+	if place.Block {
+		link := d.path("volumeDevices", plugin, name)
+		if old, err := os.Readlink(link); err == nil && old == place.Path {
+			return nil
+		}
+		if err := os.MkdirAll(filepath.Dir(link), 0o750); err != nil {
+			return err
+		}
+		if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return os.Symlink(place.Path, link)
+	}
+	target := d.path("volumes", plugin, name)
+	if err := os.MkdirAll(filepath.Dir(target), 0o750); err != nil {
+		return err
+	}
+	err := os.Mkdir(target, 0o750)
+	if errors.Is(err, fs.ErrExist) {
+		if sameFile(place.Path, target) {
+			return nil
+		}
+		// It is from before a reboot, or from before stateDir was moved.
+		if err = mounts.Remove(target); err == nil {
+			err = os.Mkdir(target, 0o750)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	// Mounts propagate both ways, since with kubelet the two paths are one directory.
+	if err := mounts.Bind(place.Path, target, true); err != nil {
+		// A backup of the empty directory would succeed and hold nothing.
+		return errors.Join(fmt.Errorf("bind %s: %w", place.Path, err), os.Remove(target))
+	}
+	return nil
+}
+
+// sameFile compares cached attributes only, so that it does not wait for an NFS server.
+func sameFile(a, b string) bool {
+	var x, y unix.Statx_t
+	return unix.Statx(unix.AT_FDCWD, a, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &x) == nil &&
+		unix.Statx(unix.AT_FDCWD, b, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &y) == nil &&
+		x.Ino == y.Ino && x.Dev_major == y.Dev_major && x.Dev_minor == y.Dev_minor
+}
+
+// removeVolumes undoes every add. It deletes nothing through a mount.
+func (d kubeletDir) removeVolumes() error {
+	if !d.owned() {
+		return nil
+	}
+	for _, top := range []string{"volumes", "volumeDevices"} {
+		plugins, err := os.ReadDir(d.path(top))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		for _, p := range plugins {
+			if p.Name() == csiPlugin {
+				continue
+			}
+			if err := mounts.Remove(d.path(top, p.Name())); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// remove undoes create. Files that other programs have put there stay.
+func (d kubeletDir) remove() error {
+	if !d.owned() {
+		return nil
+	}
+	for _, name := range []string{"volumes", "volumeDevices", ownerMarker, ""} {
+		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) {
+			return err
+		}
+	}
+	return nil
+}
+
+// kubeletDirs returns the pods that have a kubeletDir of noded.
+func (m *Manager) kubeletDirs() []types.UID {
+	entries, _ := os.ReadDir(m.KubeletPods) // a directory that is missing has none
+	var out []types.UID
+	for _, e := range entries {
+		if uid := types.UID(e.Name()); m.kubeletDir(uid).owned() {
+			out = append(out, uid)
+		}
+	}
+	return out
+}
+
+// addToKubeletDir shows a volume that was prepared at place in the pod's kubeletDir.
+func (m *Manager) addToKubeletDir(ctx context.Context, pod *v1.Pod, v *v1.Volume, place kind.Place) error {
+	dir, plugin, name := m.kubeletDir(pod.UID), strings.TrimPrefix(m.Plugin(pod, v), "kubernetes.io/"), v.Name
+	// Kubelet has no directory for hostPath and image volumes, and CSI volumes are there already.
+	if !dir.owned() || plugin == "host-path" || plugin == "image" || plugin == "unknown" || strings.HasPrefix(plugin, "csi:") {
+		return nil
+	}
+	if b, ok := m.everNoted(pod.UID, v.Name); ok {
+		name = b.PV.Name
+	}
+	return whileWanted(ctx, func() error { return dir.add("kubernetes.io~"+plugin, name, place) })
+}
+
+// warnKubeletDir reports a failure to maintain a kubeletDir. The pod itself does not need it and goes on.
+func (m *Manager) warnKubeletDir(pod *v1.Pod, err error) {
+	if err == nil {
+		return
+	}
+	m.log.Warn("cannot show the pod's volumes in kubelet's directory", "pod", pod.Namespace+"/"+pod.Name, "err", err)
+	m.warn(pod, "FailedKubeletDirectory", fmt.Sprintf("Backup programs will not find the pod's volumes in %s: %v", m.KubeletPods, err))
+}
