@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -16,6 +17,8 @@ import (
 const (
 	// leastStage is kept for each higher priority while the pods of a lower one end, where the time allows.
 	leastStage = 10 * time.Second
+	// leastUnmount is how long the volumes of a stage have to be unmounted, even if its pods used up its time.
+	leastUnmount = 5 * time.Second
 	// lastWords is how long the host waits for the cluster to hear how its pods ended.
 	lastWords = 2 * time.Second
 )
@@ -23,8 +26,8 @@ const (
 var errClosing = errors.New("node is shutting down")
 
 // Close stops the processes of all pods for a shutdown of the host, within this time: those of the lowest priority first,
-// and the next when these are gone. Pods whose containers always restart stay, to run again with the host; others fail
-// (docs/decisions/0024). Until Open, the node is not ready, and nothing starts.
+// and the next when these are gone and their volumes are unmounted. Pods whose containers always restart stay, to run
+// again with the host; others fail (docs/decisions/0024). Until Open, the node is not ready, and nothing starts.
 func (a *Agent) Close(ctx context.Context, within time.Duration) {
 	end := time.Now().Add(within)
 	a.cfg.Logger.Info("the host shuts down: pods end by priority", "within", within)
@@ -49,15 +52,16 @@ func (a *Agent) Close(ctx context.Context, within time.Duration) {
 		if ctx.Err() != nil {
 			return
 		}
+		by := time.Now().Add(share + minStopGrace) // the runtime needs a moment after the kill
+		var stage sync.WaitGroup
 		for _, w := range stages[priority] {
 			w.close(share)
+			stage.Go(func() { w.unmountWhenStopped(ctx, by) })
 		}
-		// The runtime needs a moment after the kill.
-		for by := time.Now().Add(share + minStopGrace); slices.ContainsFunc(stages[priority], (*worker).live) && time.Now().Before(by); {
-			if !sleep(ctx, 50*time.Millisecond) {
-				return
-			}
-		}
+		stage.Wait()
+	}
+	if ctx.Err() != nil {
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastWords)
 	defer cancel()
@@ -71,7 +75,7 @@ func (a *Agent) Open() {
 	a.closing.Store(false)
 	a.node.Closed(nil)
 	a.everyWorker(func(w *worker) {
-		w.lock(func() { w.known.Pause = nil })
+		w.lock(func() { w.known.Pause, w.known.Prepared = nil, false }) // its volumes have to be mounted again
 		w.poke()
 	})
 }
@@ -96,6 +100,25 @@ func (w *worker) close(within time.Duration) {
 		w.condemn(pods.Stop{Grace: within, Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown.", Disrupted: true})
 	default:
 		w.lock(func() { w.known.Pause = &pods.Stop{Since: time.Now(), Grace: within} })
+	}
+}
+
+// unmountWhenStopped waits until the pod has no process, at most until by, and then flushes and unmounts its volumes: the
+// pods of the next stage may be their CSI driver or their storage.
+func (w *worker) unmountWhenStopped(ctx context.Context, by time.Time) {
+	for w.live() && time.Now().Before(by) {
+		if !sleep(ctx, 50*time.Millisecond) {
+			return
+		}
+	}
+	if w.live() {
+		w.log.Warn("the pod did not stop in time for the shutdown, so its volumes stay mounted")
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(time.Until(by), leastUnmount))
+	defer cancel()
+	if err := w.a.volumes.UnmountStorage(ctx, w.uid()); err != nil {
+		w.log.Warn("cannot unmount the pod's volumes before the shutdown", "err", err)
 	}
 }
 

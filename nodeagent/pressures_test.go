@@ -58,7 +58,7 @@ func (n *rig) start(h *host, list ...*v1.Pod) {
 	n.working()
 	for _, p := range list {
 		n.podTold(p)
-		n.until(p.Name+" runs", func() bool { return n.outcome(p) == "Running" })
+		n.until(p.Name+" runs", func() bool { return n.outcome(p) == "Running" && n.worker(p.UID).snapshot().Prepared })
 	}
 }
 
