@@ -132,6 +132,9 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 	w.pins.told.Store(c.Name, pinned{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: r.CpuQuota == noQuota}})
 	w.a.allocations.hold(pod.UID, id, pods.Resources(pod, c))
 	w.a.event(pod, v1.EventTypeNormal, "Created", "Container created")
+	if err := w.restrictMounts(ctx, pod, c, id); err != nil {
+		return id, failed("CreateContainerError", "Error: ", err)
+	}
 	if err := w.a.runtime.StartContainer(ctx, id); err != nil {
 		return id, failed("RunContainerError", "Error: ", cri.Unmappable(err))
 	}
