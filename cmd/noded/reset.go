@@ -176,6 +176,7 @@ func removeVolumes(cfg config.Config) error {
 		mounter = images.NewMounter(rt, rt.Conn())
 	}
 	m := volumes.New(filepath.Join(cfg.StateDir, "pods"), nil, mounter, nil, slog.Default(), noded.Leftovers(cfg, slog.Default())...)
+	m.KubeletPods = noded.KubeletPods
 	var errs []error
 	for _, uid := range m.Pods() {
 		errs = append(errs, m.Release(context.Background(), uid))
