@@ -37,6 +37,20 @@ func (n *Network) setHints(now []string) {
 	}
 }
 
+// unreachable reports the nodes that the plan had to leave out, except those that are still registering.
+func unreachable(problems []error) (hints []string) {
+	const most = 3
+	for _, p := range problems {
+		if !errors.Is(p, errNoAddress) {
+			hints = append(hints, p.Error())
+		}
+	}
+	if len(hints) > most {
+		hints = append(hints[:most], fmt.Sprintf("%d more pod CIDRs cannot be reached: see `journalctl -u noded`", len(hints)-most))
+	}
+	return hints
+}
+
 // misrouted compares the way that the host's routing takes to other nodes' pods with the planned one. A route to the
 // same place that is not ours stays, and so do rules and narrower routes that are before ours.
 func misrouted(p plan) []string {

@@ -34,7 +34,11 @@ func findUplink(ip netip.Addr) (uplink, error) {
 			return uplink{}, fmt.Errorf("the node's address %s is not usable yet, or another machine has it too: see `ip address show %s`", ip, l.Attrs().Name)
 		}
 		onLink, err := segment(p, a.LinkIndex)
-		return uplink{name: l.Attrs().Name, index: l.Attrs().Index, mtu: l.Attrs().MTU, ip: ip, onLink: onLink}, err
+		up := uplink{name: l.Attrs().Name, index: l.Attrs().Index, mtu: l.Attrs().MTU, ip: ip, onLink: onLink}
+		if l.Attrs().Flags&net.FlagLoopback != 0 { // its MTU says nothing about the network
+			up.mtu = 1500
+		}
+		return up, err
 	}
 	return uplink{}, fmt.Errorf("no interface of this host has the node's address %s: correct nodeIP in the configuration", ip)
 }

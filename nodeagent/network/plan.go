@@ -18,6 +18,9 @@ var (
 	minMTU = map[family]int{ipv4: 576, ipv6: 1280}
 )
 
+// errNoAddress is the problem of a node that has not reported its addresses yet.
+var errNoAddress = errors.New("it has no InternalIP")
+
 // node is what the network must know of a Node.
 type node struct {
 	name   string
@@ -41,6 +44,8 @@ type uplink struct {
 	mtu    int
 	ip     netip.Addr
 	onLink netip.Prefix // the segment: addresses reached without a gateway
+	// routed means that tunnel packets leave by other interfaces too, so the tunnel must not be bound to this one.
+	routed bool
 }
 
 // uplinks lacks a family of which the node has no address.
@@ -73,6 +78,7 @@ type plan struct {
 	direct []netip.Addr
 	// tunnelSources maps the address of a node behind the tunnel to the address from which it sends through it.
 	tunnelSources map[netip.Addr]netip.Addr
+	problems      []error // with nodes that were left out
 }
 
 // VXLANMode says when the tunnel is used.
@@ -136,7 +142,7 @@ func (p *plan) reach(o node, block netip.Prefix, up uplink, mode VXLANMode) erro
 	ip, end := addrIn(f, o.ips), o.tunnelEnd(familyOf(p.blocks[0].Addr()))
 	switch {
 	case !end.IsValid():
-		return errors.New("it has no InternalIP")
+		return errNoAddress
 	case mode != VXLANAlways && up.onLink.Contains(ip):
 		p.routes = append(p.routes, route{dst: block, via: ip, src: up.ip, link: up.name})
 		p.direct = append(p.direct, ip)

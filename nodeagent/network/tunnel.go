@@ -17,20 +17,45 @@ const (
 	tunnelVNI  = 1
 )
 
+// followRoutes adapts an uplink to the interfaces by which the host reaches its tunnel peers. They differ from the one
+// with the node's address where that is on a loopback interface, or another network has the route to other segments.
+func followRoutes(up uplink, peers []tunnelPeer) uplink {
+	used := map[int]bool{}
+	for _, p := range peers {
+		bound, err := netlink.RouteGetWithOptions(p.remote.AsSlice(), &netlink.RouteGetOptions{SrcAddr: up.ip.AsSlice(), Oif: up.name})
+		if up.onLink.Contains(p.remote) || err == nil && len(bound) > 0 && bound[0].LinkIndex == up.index && bound[0].Gw != nil {
+			continue // the uplink has a route there, even if another one is preferred
+		}
+		if got, err := netlink.RouteGetWithOptions(p.remote.AsSlice(), &netlink.RouteGetOptions{SrcAddr: up.ip.AsSlice()}); err == nil && len(got) > 0 && got[0].Type == unix.RTN_UNICAST {
+			used[got[0].LinkIndex] = true
+		}
+	}
+	delete(used, up.index)
+	for index := range used {
+		if l, err := netlink.LinkByIndex(index); err == nil {
+			up.routed, up.mtu = true, min(up.mtu, l.Attrs().MTU)
+		}
+	}
+	return up
+}
+
 // applyTunnel makes the VXLAN device with a static neighbour and forwarding
 // entry for each peer, or removes it when there is none.
 func applyTunnel(p plan, port int) error {
 	if len(p.tunnel) == 0 {
 		return removeLink(tunnelName)
 	}
-	up := p.underlay
+	up, parent := p.underlay, p.underlay.index
+	if up.routed {
+		parent = 0 // a device without a parent follows the host's routes, so it stays when they change
+	}
 	l, err := netlink.LinkByName(tunnelName)
 	if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) {
 		return fmt.Errorf("look for %s: %w", tunnelName, err)
 	}
 	if l != nil {
 		v, ok := l.(*netlink.Vxlan)
-		if !ok || v.VxlanId != tunnelVNI || v.Port != port || v.VtepDevIndex != up.index || !v.SrcAddr.Equal(up.ip.AsSlice()) || v.Learning ||
+		if !ok || v.VxlanId != tunnelVNI || v.Port != port || v.VtepDevIndex != 0 && v.VtepDevIndex != parent || !v.SrcAddr.Equal(up.ip.AsSlice()) || v.Learning ||
 			!bytes.Equal(v.HardwareAddr, tunnelMAC(up.ip)) {
 			if err := netlink.LinkDel(l); err != nil {
 				return fmt.Errorf("replace %s: %w", tunnelName, err)
@@ -41,7 +66,7 @@ func applyTunnel(p plan, port int) error {
 	if l == nil {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.HardwareAddr, attrs.MTU = tunnelName, tunnelMAC(up.ip), p.tunnelMTU
-		err := netlink.LinkAdd(&netlink.Vxlan{LinkAttrs: attrs, VxlanId: tunnelVNI, VtepDevIndex: up.index, SrcAddr: up.ip.AsSlice(), Port: port, Learning: false})
+		err := netlink.LinkAdd(&netlink.Vxlan{LinkAttrs: attrs, VxlanId: tunnelVNI, VtepDevIndex: parent, SrcAddr: up.ip.AsSlice(), Port: port, Learning: false})
 		if err != nil {
 			return fmt.Errorf("make the VXLAN device %s on %s (UDP port %d): %w: if another device has this port, set network.vxlanPort on every node", tunnelName, up.name, port, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -102,13 +103,19 @@ func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
 		return plan{}, errors.Join(plugins, err)
 	}
 	p, problems := makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
+	if up := followRoutes(p.underlay, p.tunnel); up.routed {
+		ups = maps.Clone(ups)
+		ups[familyOf(up.ip)] = up
+		p, problems = makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
+	}
 	n.say(problems)
+	p.problems = problems
 	return p, errors.Join(plugins, n.apply(ctx, p))
 }
 
 // look finds what of others is in the way.
 func (n *Network) look(foreign, before string, p plan) []string {
-	hints := misrouted(p)
+	hints := append(unreachable(p.problems), misrouted(p)...)
 	if before != "" {
 		hints = append(hints, fmt.Sprintf("new pods get no address that others reach: the runtime takes the first file by name in %s, and %s is a program's own network: rename it to 90-%s", n.cfg.CNIConfDir, before, before))
 	}
