@@ -2,6 +2,7 @@ package netrules
 
 import (
 	"encoding/binary"
+	"errors"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,6 +27,16 @@ type kernelRule struct {
 	always Verb        // what it does with every packet, if so; only where one chain was read
 }
 
+// list is a dump that goes on while others write. The kernel flags a dump when any table changes, so a long one might never
+// end unflagged. If the change was to the listed table, objects may be missing or come twice; the generation has moved
+// then, and the next read puts that right.
+func (w *Writer) list(msg uint16, attrs []byte, f func([]byte)) error {
+	if err := w.c.dump(msg, w.family, attrs, f); !errors.Is(err, errInterrupted) {
+		return err
+	}
+	return nil
+}
+
 // read lists tables nat and filter.
 func (w *Writer) read() (*kernel, error) {
 	k := &kernel{tables: map[string]bool{}, chains: map[chainKey]*kernelChain{}}
@@ -33,7 +44,7 @@ func (w *Writer) read() (*kernel, error) {
 	if k.generation, err = w.c.generation(); err != nil {
 		return nil, err
 	}
-	err = w.c.dump(unix.NFT_MSG_GETTABLE, w.family, nil, func(b []byte) {
+	err = w.list(unix.NFT_MSG_GETTABLE, nil, func(b []byte) {
 		attributes(b, func(typ uint16, data []byte) {
 			if typ == unix.NFTA_TABLE_NAME {
 				k.tables[cstring(data)] = true
@@ -43,7 +54,7 @@ func (w *Writer) read() (*kernel, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = w.c.dump(unix.NFT_MSG_GETCHAIN, w.family, nil, func(b []byte) {
+	err = w.list(unix.NFT_MSG_GETCHAIN, nil, func(b []byte) {
 		var key chainKey
 		c := &kernelChain{accept: true}
 		attributes(b, func(typ uint16, data []byte) {
@@ -69,7 +80,13 @@ func (w *Writer) read() (*kernel, error) {
 		}
 		var sel buffer
 		sel.str(unix.NFTA_RULE_TABLE, t)
-		err := w.c.dump(unix.NFT_MSG_GETRULE, w.family, sel.b, func(b []byte) { k.addRule(b) })
+		seen := map[uint64]bool{}
+		err := w.list(unix.NFT_MSG_GETRULE, sel.b, func(b []byte) {
+			if key, r := parseRule(b); !seen[r.handle] {
+				seen[r.handle] = true
+				k.addRule(key, r)
+			}
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -77,11 +94,14 @@ func (w *Writer) read() (*kernel, error) {
 	return k, nil
 }
 
-func (k *kernel) addRule(b []byte) {
-	key, r := parseRule(b)
-	if c := k.chains[key]; c != nil {
-		c.rules = append(c.rules, r)
+func (k *kernel) addRule(key chainKey, r kernelRule) {
+	c := k.chains[key]
+	if c == nil { // chains are listed for all tables together, so a change of another table can hide one
+		_, base := hooks[key]
+		c = &kernelChain{base: base}
+		k.chains[key] = c
 	}
+	c.rules = append(c.rules, r)
 }
 
 func parseRule(b []byte) (key chainKey, r kernelRule) {

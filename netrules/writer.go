@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -85,6 +86,9 @@ type Writer struct {
 	gen    uint32 // the tables' generation that our last write led to, if nobody else wrote
 	mended bool
 	rules  atomic.Int64
+
+	restUntil  time.Time // no full read on mere suspicion before then
+	checkedLag uint32    // how many transactions of others there had been when the Base was last found intact
 }
 
 // Open makes a Writer for the network namespace of the calling thread. Nothing is written before Sync.
@@ -172,8 +176,8 @@ func (w *Writer) Sync(ctx context.Context, all map[string]*Plan) error {
 			return nil
 		case try == attempts:
 			return fmt.Errorf("sync iptables rules: %w", err)
-		case errors.Is(err, errInterrupted) || errors.Is(err, unix.ERESTART):
-			continue // someone else changed the tables meanwhile
+		case try < 2 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EBUSY)) && w.overtaken():
+			continue // someone else may have changed these tables since they were read; no owner is to blame yet
 		case errors.As(err, &ops) && ops.blame(refused):
 			continue
 		}
@@ -222,11 +226,20 @@ func (w *Writer) syncOnce(ctx context.Context, refused OwnerErrors) error {
 	}
 	d.prune()
 	d.finish()
-	if err := w.write(ctx, d, k.generation); err != nil {
+	// The write is not tied to the generation: on a busy host, some table changes during every long read.
+	w.gen = k.generation
+	if err := w.write(ctx, d, 0); err != nil {
 		return err
 	}
 	w.known, w.mended = true, w.mended || w.gen != k.generation
+	w.rest(k)
 	return nil
+}
+
+// overtaken says whether somebody else has written to any table since the last read.
+func (w *Writer) overtaken() bool {
+	gen, err := w.c.generation()
+	return err == nil && gen != w.gen
 }
 
 // Mended says whether a Sync has had to write since it was last asked.
@@ -252,6 +265,7 @@ func (w *Writer) fixed(k chainKey) bool {
 
 // Drifted says whether someone else has changed tables since the last Sync or Apply: a firewall tool that was
 // restarted may have flushed everything. It costs one small request. A Writer that holds nothing has not drifted.
+// Changes of unrelated tables count too: see NeedsRepair.
 func (w *Writer) Drifted() (bool, error) {
 	if !w.known {
 		return false, nil
@@ -287,13 +301,17 @@ func (w *Writer) Cleanup(ctx context.Context) error {
 		if err == nil {
 			d := newDiff(w)
 			d.remove(k)
-			err = w.write(ctx, d, k.generation)
+			if err = w.write(ctx, d, k.generation); errors.Is(err, unix.ERESTART) {
+				// A table may go only if nobody has added to it. Without the chains, the next read is short enough for that.
+				d.drop = slices.DeleteFunc(d.drop, func(o op) bool { return o.verb == opDelTable })
+				_ = w.write(ctx, d, 0) // the next try finds what is left
+			}
 		}
 		if err == nil {
 			w.rules.Store(0)
 			return nil
 		}
-		if try < attempts && (errors.Is(err, errInterrupted) || errors.Is(err, unix.ERESTART)) {
+		if try < attempts && errors.Is(err, unix.ERESTART) {
 			continue
 		}
 		return fmt.Errorf("remove iptables rules: %w", err)

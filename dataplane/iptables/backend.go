@@ -194,7 +194,7 @@ const watchInterval = 15 * time.Second
 func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 	b.keepSettings()
 	for _, f := range b.families {
-		drifted, err := f.w.Drifted()
+		drifted, err := f.w.NeedsRepair()
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", f.f, err)
 		}

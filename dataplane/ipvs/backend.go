@@ -353,7 +353,7 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 	const draining, watching = 10 * time.Second, 15 * time.Second
 	next := watching
 	for _, f := range b.families {
-		drifted, err := f.w.Drifted()
+		drifted, err := f.w.NeedsRepair()
 		if err == nil && drifted {
 			err = f.w.Repair(ctx)
 		}

@@ -110,7 +110,7 @@ func (f *family) repair(ctx context.Context) error {
 	if gone || time.Now().After(f.rested) {
 		return f.sync(ctx, f.services)
 	}
-	if drifted, err := f.filter.Drifted(); err != nil || !drifted {
+	if drifted, err := f.filter.NeedsRepair(); err != nil || !drifted {
 		return err
 	}
 	return f.filter.Repair(ctx)
