@@ -7,7 +7,9 @@ import (
 	"net/netip"
 	"slices"
 	"syscall"
+	"time"
 
+	"github.com/moby/ipvs"
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 	"github.com/tripod-cluster/tripod/internal/sysctl"
@@ -181,5 +183,20 @@ func (b *Backend) keepSettings() {
 	}
 	if _, err := b.kernel.Keep(want...); err != nil {
 		b.log.Warn("kernel setting for service balancing could not be made", "err", err)
+	}
+}
+
+// IPVS forgets an idle TCP connection after kernelIdleTimeout, whatever connection tracking remembers. idleTimeout is that
+// of connection tracking, and so of the other modes.
+const kernelIdleTimeout, idleTimeout = 900 * time.Second, 24 * time.Hour
+
+// keepIdleTimeout raises the timeout, unless the operator has set another than the kernel's.
+func (b *Backend) keepIdleTimeout() {
+	have, err := b.vs.GetConfig()
+	if err == nil && have.TimeoutTCP == kernelIdleTimeout {
+		err = b.vs.SetConfig(&ipvs.Config{TimeoutTCP: idleTimeout}) // the timeouts that are 0 stay
+	}
+	if err != nil {
+		b.log.Warn("cannot set the IPVS timeout; idle TCP connections to Services may end after 15 minutes", "err", err)
 	}
 }

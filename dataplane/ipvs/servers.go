@@ -15,13 +15,18 @@ import (
 // DrainLimit is how long a removed destination may keep its connections.
 const DrainLimit = 15 * time.Minute
 
-const persistent = 1 // IP_VS_SVC_F_PERSISTENT
+const (
+	persistent = 1 // IP_VS_SVC_F_PERSISTENT
+	// fallback makes scheduler sh pass over a draining destination. Without it, the clients that hash there are refused.
+	fallback = 8 // IP_VS_SVC_F_SCHED_SH_FALLBACK
+)
 
 // virtual is a virtual server as the kernel has it.
 type virtual struct {
 	owner    dataplane.ID
 	affinity uint32
 	sched    string
+	fallback bool
 	dests    map[netip.AddrPort]time.Time // when to give up draining it; zero: it takes new connections
 }
 
@@ -54,6 +59,9 @@ func (t *table) service(k serverKey, affinity uint32) *ipvs.Service {
 	if affinity > 0 {
 		s.Flags, s.Timeout = persistent, affinity
 	}
+	if t.sched == "sh" {
+		s.Flags |= fallback
+	}
 	return s
 }
 
@@ -70,6 +78,7 @@ func destination(a netip.AddrPort, weight int) *ipvs.Destination {
 func (t *table) ensure(owner dataplane.ID, want server) error {
 	v := t.virtual[want.key]
 	svc := t.service(want.key, want.affinity)
+	fallsBack := svc.Flags&fallback != 0
 	switch {
 	case v == nil:
 		if err := t.set.hold([]entry{in(setServers, want.key)}); err != nil {
@@ -84,12 +93,12 @@ func (t *table) ensure(owner dataplane.ID, want server) error {
 		}
 		v = &virtual{dests: map[netip.AddrPort]time.Time{}}
 		t.virtual[want.key] = v
-	case v.affinity != want.affinity || v.sched != t.sched:
+	case v.affinity != want.affinity || v.sched != t.sched || v.fallback != fallsBack:
 		if err := t.h.UpdateService(svc); err != nil {
 			return fmt.Errorf("change virtual server %s: %w", want.key, err)
 		}
 	}
-	v.owner, v.affinity, v.sched = owner, want.affinity, t.sched
+	v.owner, v.affinity, v.sched, v.fallback = owner, want.affinity, t.sched, fallsBack
 	for _, a := range want.dests {
 		until, have := v.dests[a]
 		switch {
@@ -188,7 +197,7 @@ func (t *table) read(f dataplane.Family, record map[entry]bool) error {
 		if !record[in(setServers, k)] {
 			continue
 		}
-		v := &virtual{sched: s.SchedName, dests: map[netip.AddrPort]time.Time{}}
+		v := &virtual{sched: s.SchedName, fallback: s.Flags&fallback != 0, dests: map[netip.AddrPort]time.Time{}}
 		if s.Flags&persistent != 0 {
 			v.affinity = s.Timeout
 		}

@@ -14,6 +14,7 @@ import (
 func (b *Backend) Sync(ctx context.Context, all []*dataplane.Service) error {
 	defer b.counted()
 	b.keepSettings()
+	b.keepIdleTimeout()
 	var err error
 	if b.node, err = ownAddrs(b.nl, b.cfg.NodePortAddresses); err != nil {
 		return err

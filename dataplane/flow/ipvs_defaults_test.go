@@ -1,0 +1,63 @@
+package flow
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/moby/ipvs"
+
+	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/dataplane/modes"
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
+)
+
+// inIPVS runs a test if this run has mode ipvs, as the one in the guest kernel does.
+func inIPVS(t *testing.T, test func(*world)) {
+	if slices.Contains(modesToRun(), modes.IPVS) {
+		test(newWorld(t, modes.IPVS))
+	}
+}
+
+func TestIPVS_SourceHashAvoidsDrainingEndpoint(t *testing.T) {
+	inIPVS(t, func(w *world) {
+		o := options(modes.IPVS)
+		o.Scheduler = "sh"
+		hashing, err := modes.Open(o)
+		if err == nil {
+			err = w.dp.SetBackend(t.Context(), hashing)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B, w.C}, nil)
+		open := w.A.Open("tcp", w.cluster(s)) // keeps its endpoint draining
+		rest := w.B
+		if open.Say().Who == w.B.Name {
+			rest = w.C
+		}
+		w.set(w.with(s, rest))
+		w.check("a new connection of the same client", w.A.Open("tcp", w.cluster(s)).Say(), "", rest)
+	})
+}
+
+func TestIPVS_IdleConnectionsLastADayUnlessConfigured(t *testing.T) {
+	inIPVS(t, func(w *world) {
+		h, err := ipvs.New("")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer h.Close()
+		for set, want := range map[time.Duration]time.Duration{900 * time.Second: 24 * time.Hour, time.Hour: time.Hour} {
+			w.settled()
+			if err := h.SetConfig(&ipvs.Config{TimeoutTCP: set}); err != nil {
+				t.Fatal(err)
+			}
+			w.dp.Resync()
+			w.settled()
+			if got, err := h.GetConfig(); err != nil || got.TimeoutTCP != want {
+				t.Errorf("after the TCP timeout was set to %v: got %+v, %v; want %v", set, got, err, want)
+			}
+		}
+	})
+}
