@@ -31,7 +31,11 @@ func familyOf(a netip.Addr) gobgp.RouteFamily {
 func (t *terms) offer(local netip.Addr) {
 	t.hops = map[gobgp.RouteFamily]netip.Addr{familyOf(local): local}
 	if t.OtherHop.IsValid() {
-		t.hops[familyOf(t.OtherHop)] = t.OtherHop
+		hop := t.OtherHop
+		if !t.Multihop {
+			hop = otherHop(local, hop, interfaceAddrs())
+		}
+		t.hops[familyOf(hop)] = hop
 	}
 }
 
@@ -183,6 +187,9 @@ func read(r io.Reader) (body gobgp.BGPBody, err error) {
 	}
 	if h.Type == gobgp.BGP_MSG_UPDATE {
 		return &gobgp.BGPUpdate{}, nil
+	}
+	if h.Type == gobgp.BGP_MSG_OPEN {
+		return parseOpen(b)
 	}
 	defer func() { // a length that the library trusts shall cost a session, and not the node's daemon
 		if p := recover(); p != nil {

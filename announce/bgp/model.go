@@ -19,6 +19,7 @@ type Peering struct {
 	LocalASN uint32         `json:"localASN"`
 	ID       netip.Addr     `json:"id"` // of this host, in the form of an IPv4 address
 	// OtherHop is this host's address of the family that Router is not of; invalid: that family is not announced.
+	// Without Multihop, an address of the session's interface takes its place if it is on another interface.
 	OtherHop netip.Addr    `json:"otherHop"`
 	Hold     time.Duration `json:"hold"` // in whole seconds, 3 or more
 	Multihop bool          `json:"multihop"`
