@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +22,8 @@ import (
 type healthServers struct {
 	sink Sink
 	log  *slog.Logger
+	// ranges returns the ranges of the addresses that have node ports. None, or a nil function, means all.
+	ranges func() []netip.Prefix
 
 	mu   sync.Mutex
 	open map[string]*healthServer // by namespace/name
@@ -82,7 +86,7 @@ const reopenEvery = time.Second
 func (s *healthServer) listen() error {
 	l, err := net.Listen("tcp", fmt.Sprintf(":%d", s.port))
 	if err == nil {
-		go func() { _ = s.srv.Serve(l) }()
+		go func() { _ = s.srv.Serve(nodePortListener{l, s.all.ranges}) }()
 		return nil
 	}
 	time.AfterFunc(reopenEvery, func() {
@@ -93,6 +97,27 @@ func (s *healthServer) listen() error {
 		}
 	})
 	return err
+}
+
+// nodePortListener closes connections to those of the host's addresses that have no node ports. Binding to the others
+// would have to follow the addresses as they come and go.
+type nodePortListener struct {
+	net.Listener
+	ranges func() []netip.Prefix
+}
+
+func (l nodePortListener) Accept() (net.Conn, error) {
+	for {
+		c, err := l.Listener.Accept()
+		if err != nil || l.ranges == nil {
+			return c, err
+		}
+		local, ranges := c.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap(), l.ranges()
+		if len(ranges) == 0 || slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(local) }) {
+			return c, nil
+		}
+		_ = c.Close()
+	}
 }
 
 func (h *healthServers) close() {

@@ -176,7 +176,7 @@ type endpoint struct {
 func endpoints(p *corev1.ServicePort, f dataplane.Family, eps []*discoveryv1.EndpointSlice, here place) []dataplane.Endpoint {
 	var list []endpoint
 	for _, slice := range eps {
-		if slice.DeletionTimestamp != nil || foreign(slice.Labels) {
+		if slice.DeletionTimestamp != nil || foreign(slice.Labels) || slice.AddressType == discoveryv1.AddressTypeFQDN {
 			continue
 		}
 		for i := range slice.Ports {
@@ -213,14 +213,18 @@ func deref[T any](p *T, or T) T {
 }
 
 // rank decides among two slices' word on one address, while an endpoint moves between slices: the higher counts.
-func (e endpoint) rank() int {
+// Among equals a local one does, so that the result does not depend on the order of the slices.
+func (e endpoint) rank() (r int) {
+	if e.Local {
+		r = 1
+	}
 	switch {
 	case e.Ready:
-		return 2
+		return r + 4
 	case e.Serving:
-		return 1
+		return r + 2
 	}
-	return 0
+	return r
 }
 
 func one(e *discoveryv1.Endpoint, port uint16, f dataplane.Family, here place) (endpoint, bool) {

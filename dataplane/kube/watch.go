@@ -32,6 +32,8 @@ type Config struct {
 	// Hosts knows the nodes whose hosts do not answer: their endpoints get no connections while there are others. nil:
 	// only the API's word counts.
 	Hosts Hosts
+	// NodePortAddresses returns the ranges of the node's addresses at which health check node ports answer; nil or none: all.
+	NodePortAddresses func() []netip.Prefix
 	// Names is told of every Service; nil: nobody is.
 	Names Names
 	// Own is the address at which this node itself answers, with Names. A Service there is programmed while it has
@@ -99,6 +101,7 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 		health: newHealthServers(sink, cfg.Logger),
 		dirty:  map[string]struct{}{}, wake: make(chan struct{}, 1), programmed: map[string][]dataplane.ID{},
 	}
+	w.health.ranges = cfg.NodePortAddresses
 	defer w.health.close()
 	if err := w.eps.AddIndexers(cache.Indexers{byService: indexByService}); err != nil {
 		return fmt.Errorf("watch endpoint slices: %w", err)
