@@ -12,52 +12,51 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-// inIPVS runs a test if this run has mode ipvs, as the one in the guest kernel does.
-func inIPVS(t *testing.T, test func(*world)) {
-	if slices.Contains(modesToRun(), modes.IPVS) {
-		test(newWorld(t, modes.IPVS))
+// The cases share one world, which is slow to build in the guest kernel.
+func TestIPVS_KernelDefaults(t *testing.T) {
+	if !slices.Contains(modesToRun(), modes.IPVS) {
+		return // as TestDraining, which fails if the guest lacks the mode
 	}
+	w := newWorld(t, modes.IPVS)
+	t.Run("source hashing avoids a draining endpoint", func(t *testing.T) { sourceHashAvoidsDrainingEndpoint(t, w.in(t)) })
+	t.Run("idle connections last a day unless configured", func(t *testing.T) { idleTimeoutIsRaised(t, w.in(t)) })
 }
 
-func TestIPVS_SourceHashAvoidsDrainingEndpoint(t *testing.T) {
-	inIPVS(t, func(w *world) {
-		o := options(modes.IPVS)
-		o.Scheduler = "sh"
-		hashing, err := modes.Open(o)
-		if err == nil {
-			err = w.dp.SetBackend(t.Context(), hashing)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B, w.C}, nil)
-		open := w.A.Open("tcp", w.cluster(s)) // keeps its endpoint draining
-		rest := w.B
-		if open.Say().Who == w.B.Name {
-			rest = w.C
-		}
-		w.set(w.with(s, rest))
-		w.check("a new connection of the same client", w.A.Open("tcp", w.cluster(s)).Say(), "", rest)
-	})
+func sourceHashAvoidsDrainingEndpoint(t *testing.T, w *world) {
+	o := options(modes.IPVS)
+	o.Scheduler = "sh"
+	hashing, err := modes.Open(o)
+	if err == nil {
+		err = w.dp.SetBackend(t.Context(), hashing)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B, w.C}, nil)
+	open := w.A.Open("tcp", w.cluster(s)) // keeps its endpoint draining
+	rest := w.B
+	if open.Say().Who == w.B.Name {
+		rest = w.C
+	}
+	w.set(w.with(s, rest))
+	w.expect(w.A, dataplane.TCP, w.cluster(s), "", rest)
 }
 
-func TestIPVS_IdleConnectionsLastADayUnlessConfigured(t *testing.T) {
-	inIPVS(t, func(w *world) {
-		h, err := ipvs.New("")
-		if err != nil {
+func idleTimeoutIsRaised(t *testing.T, w *world) {
+	h, err := ipvs.New("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.Close()
+	for set, want := range map[time.Duration]time.Duration{900 * time.Second: 24 * time.Hour, time.Hour: time.Hour} {
+		w.settled()
+		if err := h.SetConfig(&ipvs.Config{TimeoutTCP: set}); err != nil {
 			t.Fatal(err)
 		}
-		defer h.Close()
-		for set, want := range map[time.Duration]time.Duration{900 * time.Second: 24 * time.Hour, time.Hour: time.Hour} {
-			w.settled()
-			if err := h.SetConfig(&ipvs.Config{TimeoutTCP: set}); err != nil {
-				t.Fatal(err)
-			}
-			w.dp.Resync()
-			w.settled()
-			if got, err := h.GetConfig(); err != nil || got.TimeoutTCP != want {
-				t.Errorf("after the TCP timeout was set to %v: got %+v, %v; want %v", set, got, err, want)
-			}
+		w.dp.Resync()
+		w.settled()
+		if got, err := h.GetConfig(); err != nil || got.TimeoutTCP != want {
+			t.Errorf("after the TCP timeout was set to %v: got %+v, %v; want %v", set, got, err, want)
 		}
-	})
+	}
 }
