@@ -16,56 +16,15 @@ import (
 // ErrNoNetwork is wrapped by Interface's error where no interface has a network with the address.
 var ErrNoNetwork = errors.New("no interface of this host has a network that contains the address")
 
-// Interface finds the link whose network contains addr. The error names the
+// Interface finds the link whose network contains addr, as Host.Interface does. The error names the
 // networks that this host has.
 func Interface(addr netip.Addr) (netlink.Link, error) {
 	addr = addr.Unmap()
-	links, err := rtnetlink.List(netlink.LinkList)
+	h, err := readHost(addr.Is6())
 	if err != nil {
-		return nil, fmt.Errorf("list interfaces: %w", err)
+		return nil, err
 	}
-	var have []string
-	for _, l := range links {
-		if l.Attrs().Flags&net.FlagLoopback != 0 {
-			continue
-		}
-		as, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
-		if err != nil {
-			return nil, fmt.Errorf("list addresses of %s: %w", l.Attrs().Name, err)
-		}
-		for _, a := range as {
-			ones, bits := a.Mask.Size()
-			if ones == bits { // a host address, maybe the one in question
-				continue
-			}
-			if a.Contains(addr.AsSlice()) {
-				return l, nil
-			}
-			have = append(have, a.IPNet.String()+" on "+l.Attrs().Name)
-		}
-	}
-	if addr.Is6() {
-		if l, err := advertised(addr); l != nil || err != nil {
-			return l, err
-		}
-	}
-	return nil, fmt.Errorf("%w %s (it has %v)", ErrNoNetwork, addr, have)
-}
-
-// advertised finds the link of which a router said that addr is on it; nil: there is none. An address that came by
-// DHCPv6 has no network of its own (RFC 5942).
-func advertised(addr netip.Addr) (netlink.Link, error) {
-	routes, err := rtnetlink.List(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_V6) })
-	if err != nil {
-		return nil, fmt.Errorf("list routes: %w", err)
-	}
-	for _, r := range routes {
-		learned := r.Protocol == unix.RTPROT_RA || r.Protocol == unix.RTPROT_KERNEL
-		if learned && r.Gw == nil && r.LinkIndex > 1 && r.Dst != nil && !r.Dst.IP.IsUnspecified() && r.Dst.Contains(addr.AsSlice()) {
-			return netlink.LinkByIndex(r.LinkIndex)
-		}
-	}
-	return nil, nil
+	return h.Interface(addr)
 }
 
 func netlinkAddr(addr netip.Addr) *netlink.Addr {
@@ -126,8 +85,7 @@ func Has(link netlink.Link, addr netip.Addr) (put, own bool, err error) {
 		if !a.IP.Equal(addr.AsSlice()) {
 			continue
 		}
-		brief := time.Duration(a.ValidLft)*time.Second <= longestLifetime
-		if ones, bits := a.Mask.Size(); ones == bits && brief && (addr.Is4() || a.Flags&unix.IFA_F_NODAD != 0) {
+		if wasPut(*a.IPNet, a.ValidLft, a.Flags) {
 			put = true
 		} else { // it has a network, lives for ever, or came by DHCP
 			own = true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -78,6 +80,7 @@ func (d *daemon) balancers(reg prometheus.Registerer) error {
 		NodeName: d.name, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.name}),
 	}
 	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, StateFile: announced(d.cfg),
+		Isolated: d.hosts.Isolated, Returning: d.hosts.Returning, Serves: settled(d.serves, podStatusDelay),
 		Heard: func() bool { return d.taken.lately(d.agent.Patient()) }})
 	custom, err := dynamic.NewForConfig(d.client.Config("noded/" + version.Get().GitVersion))
 	if err != nil {
@@ -93,6 +96,20 @@ func (d *daemon) serves() bool {
 	return slices.ContainsFunc(d.plane.Status(), func(s dataplane.Status) bool { return s.State == dataplane.Done })
 }
 
+// podStatusDelay is how long the API may still show the pods of before a reboot as ready once the Service rules are written.
+const podStatusDelay = 5 * time.Second
+
+// settled returns a function that is true once a delay has passed since it first found ready true. It serves one goroutine.
+func settled(ready func() bool, delay time.Duration) func() bool {
+	var since time.Time
+	return func() bool {
+		if since.IsZero() && ready() {
+			since = time.Now()
+		}
+		return !since.IsZero() && time.Since(since) >= delay
+	}
+}
+
 // hostStops tells whether the host is being shut down.
 func hostStops() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
@@ -101,9 +118,16 @@ func hostStops() bool {
 	return strings.TrimSpace(string(out)) == "stopping"
 }
 
-// runBalancers runs the one for the segment, and the events of both, until ctx ends.
+// runBalancers runs the one for the segment with the node's report, and the events of both, until ctx ends.
 func (d *daemon) runBalancers(ctx context.Context) error {
 	d.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: d.kube.CoreV1().Events("")})
 	defer d.events.Shutdown()
-	return d.lb.Run(ctx)
+	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, the Node's status has none either
+	reporter := services.NewReporter(services.ReporterConfig{Keeper: d.lb, Nodes: d.kube.CoreV1().Nodes(),
+		BootID: strings.TrimSpace(string(bootID)), Ignore: d.nets.All()})
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { reporter.Watch(ctx); return nil })
+	group.Go(func() error { return reporter.Run(ctx) })
+	group.Go(func() error { return d.lb.Run(ctx) })
+	return group.Wait()
 }

@@ -20,6 +20,19 @@ type machine struct {
 	alive, excluded, leaving bool
 	ready                    bool          // by the control plane's word alone
 	addrs                    [2]netip.Addr // its first InternalIP of each family
+	// report is nil if the node publishes none. Only a Keeper sets it: routes do not depend on a segment.
+	report *pool.NodeReport
+}
+
+// handicap is 0 for a node that can serve an address on the segment, by its report, and higher the less it can.
+func (m machine) handicap(a netip.Addr) (h int) {
+	if m.report != nil && !m.report.Serving {
+		h++
+	}
+	if m.report != nil && !m.report.Reaches(a) {
+		h += 2
+	}
+	return h
 }
 
 // at is the node's own address in the family of another; invalid: it has none.
@@ -74,11 +87,15 @@ type claim struct {
 
 // choose says which node has an address. known is false where nobody can have it now who may: it stays where it is then.
 // It is pure, and the same on all nodes.
+//
+// Nodes of earlier releases ignore reports. So the first choice ignores them too, and only if that node reports that it
+// cannot serve the address does it go to the best of the nodes that publish reports. If none can serve it, one is chosen
+// all the same, and says why.
 func choose(c claim, nodes []machine) (name string, known bool) {
-	var best machine
-	var high uint64
-	allowed, found, at := false, false, place(c.addr)
-	for _, n := range nodes {
+	var first, fittest candidate
+	allowed, at := false, place(c.addr)
+	for i := range nodes {
+		n := &nodes[i]
 		if n.excluded {
 			continue
 		}
@@ -86,12 +103,34 @@ func choose(c claim, nodes []machine) (name string, known bool) {
 		if !n.alive || c.near && !c.on[n.name] {
 			continue
 		}
-		v := score(n.name, at)
-		if !found || cmp.Or(n.rank(c.addr)-best.rank(c.addr), cmp.Compare(high, v), cmp.Compare(n.name, best.name)) < 0 {
-			best, high, found = n, v, true
+		x := candidate{node: n, rank: n.rank(c.addr), score: score(n.name, at)}
+		if x.beats(first) {
+			first = x
+		}
+		if n.report != nil {
+			if x.handicap = n.handicap(c.addr); x.beats(fittest) {
+				fittest = x
+			}
 		}
 	}
-	return best.name, found || !allowed
+	switch {
+	case first.node == nil:
+		return "", !allowed
+	case first.node.report == nil:
+		return first.node.name, true
+	}
+	return fittest.node.name, true
+}
+
+// candidate is a node with its standing for one address.
+type candidate struct {
+	node           *machine
+	handicap, rank int
+	score          uint64
+}
+
+func (a candidate) beats(b candidate) bool {
+	return b.node == nil || cmp.Or(a.handicap-b.handicap, a.rank-b.rank, cmp.Compare(b.score, a.score), cmp.Compare(a.node.name, b.node.name)) < 0
 }
 
 // place and score are the hash of an address and a node (rendezvous hashing). Each node computes it for all of them

@@ -99,7 +99,7 @@ func (c Cluster) behind(o, n any) bool {
 func moves(o, n any) bool {
 	a, ok1 := o.(*corev1.Node)
 	b, ok2 := n.(*corev1.Node)
-	return !ok1 || !ok2 || see(a, true) != see(b, true) || !maps.Equal(a.Labels, b.Labels)
+	return !ok1 || !ok2 || see(a, true) != see(b, true) || !maps.Equal(a.Labels, b.Labels) || reportChanged(a, b)
 }
 
 // slicesOf finds the endpoints of Services. It goes through them all once, and only if it is asked.

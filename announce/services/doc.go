@@ -3,7 +3,9 @@
 //
 // Every node finds out by itself which one has an address (choose.go), from what all of them see: of the nodes that may
 // have it, the one with the highest hash of node and address. So there is no vote, each node has its share, and an
-// address moves only if its node does not stay, or one comes that has a higher hash.
+// address moves only if its node does not stay, or one comes that has a higher hash. Each node publishes which networks it
+// has a link to and whether it can serve (reporter.go), and is passed over for the addresses that it cannot. An address
+// that no other node had is probed before it is taken (probe.go).
 //
 // The kernel ends what nobody renews: a node that hangs loses its addresses after Lifetime, before the control plane has
 // given the node up and others have taken them. noded itself may be away for less than that: it leaves them when it

@@ -6,10 +6,10 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/announce"
@@ -28,6 +28,11 @@ type holding struct {
 	warned, defended time.Time
 	// ends is when it is removed; zero: it stays.
 	ends time.Time
+	// fault is why the last renewal found the address unreachable.
+	fault error
+	// asked is when the segment was last asked whether another machine has it too; conflict is the answer.
+	asked    time.Time
+	conflict conflict
 }
 
 func (k *Keeper) each(f func(netip.Addr, *holding)) {
@@ -36,28 +41,71 @@ func (k *Keeper) each(f func(netip.Addr, *holding)) {
 	}
 }
 
-// take gets an address to this node. from is the one that had it before.
-func (k *Keeper) take(a netip.Addr, svc *corev1.Service, from string, now time.Time) error {
-	link, err := announce.Interface(a)
-	if errors.Is(err, announce.ErrNoNetwork) {
-		return fmt.Errorf("%w: give the AddressPool addresses of the segment, or have it announced by BGP", err)
+// problem says why clients may not reach an address although it is here, or returns "".
+func (h *holding) problem(a netip.Addr, now time.Time) string {
+	if h.fault != nil {
+		return h.fault.Error()
 	}
+	if h.conflict.active(now) {
+		return h.conflict.describe(a)
+	}
+	return ""
+}
+
+// linkFor finds the interface on which this node can serve an address.
+func linkFor(host *announce.Host, a netip.Addr) (netlink.Link, error) {
+	link, err := host.Interface(a)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("%w: give the AddressPool addresses of the segment, or have it announced by BGP", err)
 	}
-	if link.Attrs().RawFlags&unix.IFF_RUNNING == 0 {
+	if !announce.Running(link) {
 		// Who hears nobody takes everything, and would answer for all of it when the link is back.
-		return fmt.Errorf("interface %s has no link: see to its cable, and the port of its switch", link.Attrs().Name)
+		return nil, fmt.Errorf("interface %s has no link: see to its cable, and the port of its switch", link.Attrs().Name)
 	}
-	if _, own, err := announce.Has(link, a); err != nil {
-		return err
-	} else if own {
-		return fmt.Errorf("%s is an address of this machine itself: take it out of the AddressPool", a)
+	return link, nil
+}
+
+// acquire takes an address that this node is chosen for, or returns the probe that must end first. from is the node that
+// had the address before.
+func (k *Keeper) acquire(readHost func() (*announce.Host, error), c claim, from string, now time.Time) (*probe, error) {
+	host, err := readHost()
+	if err != nil {
+		return nil, err
 	}
+	link, err := linkFor(host, c.addr)
+	if err != nil {
+		return nil, err
+	}
+	if slices.Contains(host.Addresses, c.addr) && hasOwn(link, c.addr) {
+		return nil, fmt.Errorf("%s is an address of this machine itself: take it out of the AddressPool", c.addr)
+	}
+	if owner := k.reports.owners[c.addr]; owner != "" {
+		return nil, fmt.Errorf("%s is an address of node %s itself: take it out of the AddressPool", c.addr, owner)
+	}
+	p := k.probes.needed(c, link, from, now)
+	if p == nil {
+		return nil, k.take(c.addr, link, c.svc, from, now)
+	}
+	if p.conflict.active(now) {
+		return p, errors.New(p.conflict.describe(c.addr))
+	}
+	return p, p.err
+}
+
+// hasOwn reports whether an address is configured on an interface, where Put would give it a lifetime.
+func hasOwn(link netlink.Link, a netip.Addr) bool {
+	_, own, err := announce.Has(link, a)
+	return own || err != nil
+}
+
+// take adds an address to an interface.
+func (k *Keeper) take(a netip.Addr, link netlink.Link, svc *corev1.Service, from string, now time.Time) error {
 	if err := announce.Put(link, a, Lifetime); err != nil {
 		return err
 	}
-	k.held[a] = &holding{link: link, from: from, tell: now, renew: now.Add(renewal), until: now.Add(Lifetime)}
+	k.held[a] = &holding{link: link, from: from, tell: now, renew: now.Add(renewal), until: now.Add(Lifetime),
+		asked: now.Add(insist - recheckEvery)} // the node that had it has let go by then
+	k.probes.trusted[a] = now
 	k.keep()
 	k.log.Info("load balancer address taken", "address", a.String(), "service", svc.Namespace+"/"+svc.Name, "interface", link.Attrs().Name)
 	k.cfg.say(svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s has %s", k.cfg.NodeName, a))
@@ -66,7 +114,7 @@ func (k *Keeper) take(a netip.Addr, svc *corev1.Service, from string, now time.T
 
 // work renews, tells and removes what is due, and returns when there is more to do.
 func (k *Keeper) work(now time.Time) time.Time {
-	next := now.Add(renewal)
+	next, host, isolated := k.runProbes(now, now.Add(renewal)), sync.OnceValues(announce.ReadHost), k.cfg.Isolated()
 	k.each(func(a netip.Addr, h *holding) {
 		if !now.Before(h.until) {
 			// This process did not run for so long that others may have it by now, and may know more.
@@ -85,10 +133,11 @@ func (k *Keeper) work(now time.Time) time.Time {
 			}
 			delete(k.held, a)
 			k.keep()
+			k.wake.ring() // one that was yielded may have to be taken again
 			return
 		}
 		if !now.Before(h.renew) {
-			if k.renew(a, h) {
+			if k.renew(host, a, h) {
 				h.until = now.Add(Lifetime)
 			}
 			h.renew = now.Add(renewal)
@@ -100,6 +149,7 @@ func (k *Keeper) work(now time.Time) time.Time {
 			h.told++
 			h.tell = now.Add(tellEvery)
 		}
+		next = earlier(next, k.lookForRivals(a, h, isolated, now))
 		if h.told < tellTimes && h.ends.IsZero() {
 			next = earlier(next, h.tell)
 		}
@@ -117,19 +167,36 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// renew puts the address back too, if somebody has removed it, on another interface where the first is gone.
-func (k *Keeper) renew(a netip.Addr, h *holding) bool {
-	if announce.Put(h.link, a, Lifetime) == nil {
-		return true
+// renew renews an address, or puts it back if somebody has removed it. It moves the address to another interface if its
+// own is gone or has no link. It reports whether the kernel has the address now.
+func (k *Keeper) renew(readHost func() (*announce.Host, error), a netip.Addr, h *holding) bool {
+	put := announce.Put(h.link, a, Lifetime)
+	fault := put
+	if put != nil || !announce.HasLink(h.link) {
+		var link netlink.Link
+		host, err := readHost()
+		if err == nil {
+			link, err = linkFor(host, a)
+		}
+		if err == nil {
+			err = announce.Put(link, a, Lifetime)
+		}
+		if fault = err; err == nil {
+			if link.Attrs().Index != h.link.Attrs().Index {
+				_, _ = announce.Remove(h.link, a) // else its lifetime ends it
+			}
+			h.link, h.told, put = link, 0, nil
+		}
 	}
-	link, err := announce.Interface(a)
-	if err == nil {
-		err = announce.Put(link, a, Lifetime)
+	if put != nil {
+		k.log.Error("load balancer address not renewed", "address", a.String(), "err", fault)
 	}
-	if err != nil {
-		k.log.Error("load balancer address not renewed", "address", a.String(), "err", err)
-		return false
+	if (fault == nil) != (h.fault == nil) {
+		k.wake.ring()
+		if fault == nil { // switches and neighbours may have learned otherwise meanwhile
+			h.told = 0
+		}
 	}
-	h.link, h.told = link, 0
-	return true
+	h.fault = fault
+	return put == nil
 }

@@ -42,6 +42,13 @@ type Config struct {
 	// nobody listens. Changed, if any, delivers when its word may be another.
 	Alive   func(node string) bool
 	Changed <-chan struct{}
+	// Isolated says whether no other host counts as alive, so that this one may be cut off; Returning, whether a node that
+	// is not Alive answers pings again. Nil means never. Changed also delivers when Isolated changes.
+	Isolated  func() bool
+	Returning func(node string) bool
+	// Serves says whether this node can handle connections to Services. After a boot it takes no address until then;
+	// nil: always.
+	Serves func() bool
 	// Heard says whether the control plane spoke to this node lately, so that what this one knows is true; nil: always.
 	Heard func() bool
 	// StateFile has the addresses that are here, and from which nodes, for the next process.
@@ -64,11 +71,17 @@ type Keeper struct {
 	silent  map[string]machine    // nodes that did not live when it was decided last
 	lonely  time.Time             // when no other node lived, last
 	astray  tables
+	reports nodeReports
+	probes  prober
+	state   stateWriter
 
 	mu       sync.Mutex
 	problems map[netip.Addr]string // why an address is not here that should be
 	have     []netip.Addr
 	standIns map[netip.Addr]*standIn // Run alone writes it, and looks into them
+	probing  map[netip.Addr]bool
+
+	local localStatus
 }
 
 // New makes a Keeper. It touches nothing.
@@ -79,8 +92,21 @@ func New(cfg Config) *Keeper {
 	if cfg.Heard == nil {
 		cfg.Heard = func() bool { return true }
 	}
+	if cfg.Isolated == nil {
+		cfg.Isolated = func() bool { return false }
+	}
+	if cfg.Returning == nil {
+		cfg.Returning = func(string) bool { return false }
+	}
+	if cfg.Serves == nil {
+		cfg.Serves = func() bool { return true }
+	}
 	return &Keeper{cfg: cfg, log: cfg.Logger, wake: make(bell, 1), words: make(chan announce.Word, 256), astray: tables{name: handoverTable}, held: map[netip.Addr]*holding{},
-		yielded: map[netip.Addr]bool{}, wires: map[port]*announce.Wire{}, chosen: map[netip.Addr]string{}, problems: map[netip.Addr]string{}}
+		yielded: map[netip.Addr]bool{}, wires: map[port]*announce.Wire{}, chosen: map[netip.Addr]string{}, problems: map[netip.Addr]string{},
+		probes: prober{trusted: map[netip.Addr]time.Time{}}, local: localStatus{changed: make(bell, 1)},
+		state: stateWriter{file: cfg.StateFile, failed: func(err error) {
+			cfg.Logger.Warn("load balancers' addresses will move when noded restarts", "err", err)
+		}}}
 }
 
 // Addresses are those that this node has now.
@@ -113,6 +139,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	defer stop()
 	defer k.close()
 	k.adopt()
+	k.local.setServing(len(k.held) > 0 || k.cfg.Serves()) // with addresses left by an earlier process, its rules are there too
 	synced, due := false, false
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -132,10 +159,18 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		now := time.Now()
+		if !k.local.isServing() && k.cfg.Serves() {
+			k.local.setServing(true)
+			due = true
+		}
 		if synced && due {
 			due = !k.decide(ctx, now)
 		}
-		timer.Reset(time.Until(k.inquire(now, k.work(now))))
+		next := k.inquire(now, k.work(now))
+		if !k.local.isServing() {
+			next = earlier(next, now.Add(lookAgain))
+		}
+		timer.Reset(time.Until(next))
 	}
 }
 
@@ -153,6 +188,7 @@ func (k *Keeper) close() {
 		_ = w.Close()
 	}
 	k.astray.close()
+	k.state.wait()
 }
 
 // decide compares what is here with what should be. It says whether all is: if not, it is to be tried again.
@@ -165,6 +201,7 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 	for i, n := range all {
 		machines[i] = see(n, k.cfg.Alive(n.Name))
 	}
+	k.reports.update(all, machines)
 	svcs, err := k.cfg.Services.Lister().List(labels.Everything())
 	if err != nil {
 		return false
@@ -186,8 +223,10 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 	// An address that is routed from now on stays like one without its mark, until the routers know.
 	maps.DeleteFunc(wanted, func(_ netip.Addr, c claim) bool { return !c.given.Way.OnSegment() })
 	problems, standIns := map[netip.Addr]string{}, map[netip.Addr]*standIn{}
+	probes, serving, host := map[netip.Addr]*probe{}, k.local.isServing() || k.cfg.Serves(), sync.OnceValues(announce.ReadHost)
 	for _, a := range slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare) {
 		name, known := choose(wanted[a], machines)
+		k.probes.observe(a, name != "" && name != k.cfg.NodeName, k.reports.conflicts[a], now)
 		if name == k.cfg.NodeName {
 			var s *standIn
 			if name, s = k.standsIn(wanted[a], machines, now); s != nil {
@@ -200,9 +239,14 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 		case name == k.cfg.NodeName && h == nil && k.yielded[a] && !k.cfg.Heard():
 			problems[a] = a.String() + " is left to another machine that announces it, while the control plane cannot be asked whose it is"
 		case name == k.cfg.NodeName && h == nil && standIns[a] != nil && now.Before(standIns[a].free):
+		case name == k.cfg.NodeName && h == nil && !serving:
 		case name == k.cfg.NodeName && h == nil:
 			delete(k.yielded, a)
-			if err := k.take(a, wanted[a].svc, k.before(wanted[a], machines), now); err != nil {
+			p, err := k.acquire(host, wanted[a], k.before(wanted[a], machines), now)
+			if p != nil {
+				probes[a] = p
+			}
+			if err != nil {
 				problems[a] = err.Error()
 			}
 		case h == nil:
@@ -213,6 +257,9 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 			if !h.ends.IsZero() || back { // another one may have told the neighbours otherwise
 				h.ends, h.told, h.tell = time.Time{}, 0, now
 			}
+			if why := h.problem(a, now); why != "" {
+				problems[a] = why
+			}
 		case h.ends.IsZero() || h.ends.After(now.Add(overlap)): // also one that waited for its mark
 			h.ends = now.Add(overlap)
 			k.log.Info("load balancer address goes to another node", "address", a.String(), "node", name)
@@ -222,6 +269,9 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 		}
 	}
 	maps.DeleteFunc(k.chosen, func(a netip.Addr, _ string) bool { _, ok := wanted[a]; return !ok })
+	maps.DeleteFunc(k.probes.trusted, func(a netip.Addr, _ time.Time) bool { _, ok := wanted[a]; return !ok })
+	k.probes.active = probes
+	k.local.setConflicts(k.conflicts(now))
 	k.each(func(a netip.Addr, h *holding) {
 		if _, ok := wanted[a]; ok {
 			return
@@ -239,9 +289,12 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 	defer k.mu.Unlock()
 	for a, why := range problems {
 		if k.problems[a] != why {
-			k.cfg.say(wanted[a].svc, corev1.EventTypeWarning, "NotAnnounced", fmt.Sprintf("node %s cannot have %s: %s", k.cfg.NodeName, a, why))
+			k.cfg.say(wanted[a].svc, corev1.EventTypeWarning, "NotAnnounced", fmt.Sprintf("node %s cannot serve %s: %s", k.cfg.NodeName, a, why))
 		}
 	}
-	k.problems, k.standIns = problems, standIns
+	k.problems, k.standIns, k.probing = problems, standIns, map[netip.Addr]bool{}
+	for a := range probes {
+		k.probing[a] = true
+	}
 	return len(problems) == 0
 }

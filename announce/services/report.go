@@ -69,11 +69,41 @@ func (s *Speaker) report(name string, uid types.UID, state bgp.State) {
 	s.sayOfPeer(name, uid, kind, reason, what)
 }
 
-// reportFaults makes an event of each fault that is new, and returns them all as one error.
-func (s *Speaker) reportFaults(faults []fault) error {
+// reportRoutes makes the events of Services. Of the many nodes that announce an address, only the first choice does: an
+// event for each node and address would fill the store of a large cluster.
+func (s *Speaker) reportRoutes(at site, had, has map[netip.Addr]bool) {
+	reports, speakers := map[netip.Addr]bool{}, speakerCache{}
+	for a := range has {
+		c, claimed := at.claims[a]
+		p := at.routedBy(c.given)
+		if !claimed || p == nil { // it waits for its mark
+			reports[a] = s.reports[a]
+			continue
+		}
+		name, _ := choose(c, speakers.of(at, a, p))
+		if reports[a] = name == s.cfg.NodeName; reports[a] && (!had[a] || s.reports != nil && !s.reports[a]) {
+			s.cfg.say(c.svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s announces %s by BGP, as the first of the nodes that can", s.cfg.NodeName, a))
+		}
+	}
+	for a, reported := range s.reports {
+		if !reported || has[a] {
+			continue
+		}
+		if svc := at.overdue[a]; svc != nil {
+			s.cfg.say(svc, corev1.EventTypeWarning, "Withdrawn", fmt.Sprintf("node %s announces %s by BGP no more, as annotation %s is gone: put the Service's addresses into an AddressPool, or make the Service anew", s.cfg.NodeName, a, pool.GivenKey))
+		} else if c, ok := at.claims[a]; ok {
+			s.cfg.say(c.svc, corev1.EventTypeNormal, "Withdrawn", fmt.Sprintf("node %s announces %s by BGP no more", s.cfg.NodeName, a))
+		}
+	}
+	s.reports = reports
+}
+
+// reportFaults makes an event of each fault that is new, and returns them all as one error. A missing password is the
+// same on all nodes, so only one of them makes that event.
+func (s *Speaker) reportFaults(at site, faults []fault) error {
 	var errs []error
 	for _, f := range faults {
-		if !slices.Contains(s.faults, f) {
+		if !slices.Contains(s.faults, f) && (f.reason != noPassword || at.isFirstFor(at.routers[f.peer])) {
 			s.sayOfPeer(f.peer, f.uid, corev1.EventTypeWarning, f.reason, f.Error())
 		}
 		errs = append(errs, f)

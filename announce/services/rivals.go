@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/announce"
 )
@@ -42,7 +41,7 @@ func (k *Keeper) wire(link netlink.Link, a netip.Addr) (*announce.Wire, error) {
 	}
 	w, err := announce.Open(link, a, func(w announce.Word) {
 		k.mu.Lock()
-		concerns := slices.Contains(k.have, w.Addr) || k.standIns[w.Addr] != nil
+		concerns := slices.Contains(k.have, w.Addr) || k.standIns[w.Addr] != nil || k.probing[w.Addr]
 		k.mu.Unlock()
 		if concerns {
 			select {
@@ -73,6 +72,9 @@ type standIn struct {
 	ask   time.Time
 	node  string // the silent one that has the address; empty: none
 	until time.Time
+	// first is the node that has the address when none is silent. Its answers do not count before deaf: see heard.
+	first string
+	deaf  time.Time
 	// free is when the address counts as nobody's, if nobody answers until then; zero: it does. A node that hears no other
 	// may be the one that is cut off, and so asks first.
 	free time.Time
@@ -89,7 +91,11 @@ func (k *Keeper) standsIn(c claim, machines []machine, now time.Time) (string, *
 		name, _ := choose(c, all)
 		return name
 	}
-	if len(k.silent) == 0 || with(func(string) bool { return true }) == k.cfg.NodeName {
+	if len(k.silent) == 0 {
+		return k.cfg.NodeName, nil
+	}
+	first := with(func(string) bool { return true })
+	if first == k.cfg.NodeName {
 		return k.cfg.NodeName, nil
 	}
 	s := k.standIns[c.addr]
@@ -103,6 +109,7 @@ func (k *Keeper) standsIn(c claim, machines []machine, now time.Time) (string, *
 			s.free = now.Add(believed)
 		}
 	}
+	s.first = first
 	return with(func(name string) bool { return name == s.node }), s
 }
 
@@ -112,7 +119,7 @@ func (k *Keeper) inquire(now, next time.Time) time.Time {
 		if !now.Before(s.ask) {
 			_ = k.speak(s.link, a, (*announce.Wire).Ask) // as if nobody answered
 			s.ask = now.Add(askEvery)
-			if !s.free.IsZero() && !running(s.link) { // nobody has heard it
+			if !s.free.IsZero() && !announce.HasLink(s.link) { // nobody has heard it
 				s.free = now.Add(believed)
 			}
 		}
@@ -129,41 +136,76 @@ func (k *Keeper) inquire(now, next time.Time) time.Time {
 	return next
 }
 
-func running(link netlink.Link) bool {
-	now, err := netlink.LinkByIndex(link.Attrs().Index)
-	return err != nil || now.Attrs().RawFlags&unix.IFF_RUNNING != 0 // one that is gone is told of when the address is taken
-}
-
-// silentAt is the silent node that has an Ethernet address, if any. The kernel knows, as this host pings them.
-func (k *Keeper) silentAt(link netlink.Link, mac net.HardwareAddr) string {
+// nodeAt finds the node that has an Ethernet address, by its report or else by the kernel's neighbour table, which knows
+// the hosts that this one pings. clusterNetwork is true if link is known to lead to the node's InternalIP.
+func (k *Keeper) nodeAt(link netlink.Link, mac net.HardwareAddr) (m machine, clusterNetwork bool) {
 	neighbours, _ := netlink.NeighList(link.Attrs().Index, netlink.FAMILY_ALL) // the next answer is looked up anew
 	for _, n := range neighbours {
-		ip, ok := netip.AddrFromSlice(n.IP)
-		if ip = ip.Unmap(); !ok || !bytes.Equal(n.HardwareAddr, mac) {
-			continue
-		}
-		for name, m := range k.silent {
-			if m.ready && m.at(ip) == ip {
-				return name
+		if ip, ok := netip.AddrFromSlice(n.IP); ok && bytes.Equal(n.HardwareAddr, mac) {
+			if m, found := k.reports.byIP[ip.Unmap()]; found {
+				return *m, true
 			}
 		}
+	}
+	if m, found := k.reports.byMAC[mac.String()]; found {
+		return *m, false
+	}
+	return machine{}, false
+}
+
+// silentAt is the silent node that has an Ethernet address and may keep an address, if any. One that answers only on a
+// second network may not: it cannot reach the pods of other nodes, unless it is this node that is cut off.
+func (k *Keeper) silentAt(link netlink.Link, mac net.HardwareAddr) string {
+	m, clusterNetwork := k.nodeAt(link, mac)
+	if m.ready && !m.alive && (clusterNetwork || k.cfg.Returning(m.name) || k.cfg.Isolated()) {
+		return m.name
 	}
 	return ""
 }
 
+// lookForRivals asks the segment, when it is time, whether another machine has an address of this node. It returns when to
+// ask next. An isolated node asks often, because the node that took over from it stops asking once it is not Ready.
+func (k *Keeper) lookForRivals(a netip.Addr, h *holding, isolated bool, now time.Time) time.Time {
+	every := recheckEvery
+	if isolated {
+		every = askEvery
+	}
+	if now.Before(h.asked.Add(every)) {
+		return h.asked.Add(every)
+	}
+	h.asked = now
+	// Any answer makes a node give way that cannot ask the control plane, so it does not invite one without cause.
+	if h.ends.IsZero() && k.standIns[a] == nil && (isolated || k.cfg.Heard()) {
+		_ = k.speak(h.link, a, (*announce.Wire).Ask) // as if nobody answered
+	}
+	return now.Add(every)
+}
+
 // heard takes in what another machine said of an address.
 func (k *Keeper) heard(w announce.Word, now time.Time) {
+	h, s := k.held[w.Addr], k.standIns[w.Addr]
 	if w.Asks { // it may be one that stood in for this node: the neighbours still believe in that
-		if h := k.held[w.Addr]; h != nil && h.ends.IsZero() {
+		if h != nil && h.ends.IsZero() {
 			h.told, h.tell = min(h.told, tellTimes-1), earlier(h.tell, now.Add(tellEvery))
+		}
+		if h != nil && s != nil && k.silentAt(s.link, w.From) == s.first {
+			// The node that this one stands in for is isolated and gives way on the kernel's answer. Only one of the two may.
+			s.node, s.deaf = "", now.Add(askEvery)
+			k.wake.ring()
 		}
 		return
 	}
-	if s := k.standIns[w.Addr]; s != nil {
+	if p := k.probes.active[w.Addr]; p != nil && h == nil {
+		k.answered(p, w, now)
+	}
+	if s != nil {
 		if !s.free.IsZero() {
 			s.free = now.Add(believed)
 		}
 		if name := k.silentAt(s.link, w.From); name != "" {
+			if now.Before(s.deaf) {
+				return
+			}
 			if s.node != name {
 				k.wake.ring()
 			}
@@ -176,6 +218,7 @@ func (k *Keeper) heard(w announce.Word, now time.Time) {
 
 // contested sees to an address that is here and that another machine says to have. While an address moves that is as it
 // should be. A node that the control plane does not reach is not asked whether others took its addresses, and gives way.
+// So does an isolated node, to the node that has taken over from it.
 func (k *Keeper) contested(w announce.Word, now time.Time) {
 	h := k.held[w.Addr]
 	if h == nil || !h.ends.IsZero() {
@@ -183,12 +226,27 @@ func (k *Keeper) contested(w announce.Word, now time.Time) {
 	}
 	if !k.cfg.Heard() {
 		k.log.Warn("another machine has taken a load balancer address, while this node cannot ask the control plane: it is left to that one", "address", w.Addr.String(), "ethernet", w.From.String())
-		k.yielded[w.Addr], h.ends = true, now
-		k.wake.ring() // and again, until the control plane can be asked
+		k.yield(w.Addr, h, now)
 		return
+	}
+	if k.cfg.Isolated() && k.standIns[w.Addr] == nil {
+		if rival, _ := k.nodeAt(h.link, w.From); rival.ready && rival.name != k.cfg.NodeName {
+			k.log.Warn("another node has taken a load balancer address while this one was cut off: it is left to that node", "address", w.Addr.String(), "node", rival.name)
+			k.yield(w.Addr, h, now)
+			return
+		}
 	}
 	if h.told < tellTimes { // it is being told
 		return
+	}
+	if h.link != nil && !h.conflict.same(w.From, now) {
+		if rival, _ := k.nodeAt(h.link, w.From); rival.name == "" {
+			h.conflict.mac = w.From.String()
+			k.wake.ring()
+		}
+	}
+	if h.conflict.mac == w.From.String() {
+		h.conflict.until = now.Add(2 * recheckEvery)
 	}
 	if now.Sub(h.warned) > time.Minute {
 		h.warned = now
@@ -199,4 +257,11 @@ func (k *Keeper) contested(w announce.Word, now time.Time) {
 		h.tell = next
 	}
 	h.defended = h.tell
+}
+
+// yield removes an address at once. It is probed before it is taken again.
+func (k *Keeper) yield(a netip.Addr, h *holding, now time.Time) {
+	k.yielded[a], h.ends = true, now
+	delete(k.probes.trusted, a)
+	k.wake.ring() // and again, until the control plane can be asked
 }

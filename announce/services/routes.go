@@ -43,6 +43,8 @@ type fault struct {
 	reason, what string
 }
 
+const noPassword = "NoPassword"
+
 func (f fault) Error() string { return "BGPPeer " + f.peer + " " + f.what }
 
 // site is all that decides about routes.
@@ -75,7 +77,7 @@ func (s site) plan(was speech) (speech, []fault) {
 		first[p.Router] = name
 		if key := r.Spec.PasswordKey; key != "" {
 			if len(s.passwords[key]) == 0 {
-				faults = append(faults, fault{name, r.UID, "NoPassword", fmt.Sprintf("has no password: put it at key %s of Secret %s/%s", key, metav1.NamespaceSystem, pool.Passwords)})
+				faults = append(faults, fault{name, r.UID, noPassword, fmt.Sprintf("has no password: put it at key %s of Secret %s/%s", key, metav1.NamespaceSystem, pool.Passwords)})
 			}
 			// A Secret that is deleted and made anew ends no session.
 			if p.Password = cmp.Or(string(s.passwords[key]), was[name].Peering.Password); p.Password == "" {
@@ -89,21 +91,13 @@ func (s site) plan(was speech) (speech, []fault) {
 
 // routes are those for one router.
 func (s site) routes(r *router, was bgp.Routes) bgp.Routes {
-	type kind struct {
-		pool   string
-		family int
-	}
-	out, speakers, self := bgp.Routes{}, map[kind][]machine{}, see(s.self, true)
+	out, speakers, self := bgp.Routes{}, speakerCache{}, see(s.self, true)
 	for a, c := range s.claims {
 		p := s.routedBy(c.given)
 		if p == nil || !r.takes(a, p) {
 			continue
 		}
-		k := kind{p.Name, family(a)}
-		if speakers[k] == nil {
-			speakers[k] = s.speakers(a, p)
-		}
-		if draws, first := attracts(c, self, speakers[k]); draws {
+		if draws, first := attracts(c, self, speakers.of(s, a, p)); draws {
 			route := p.route
 			route.Standby = c.sticky && !first
 			out[a] = route
@@ -145,6 +139,27 @@ func (s site) routedBy(g pool.Given) *addressPool {
 		}
 	}
 	return p
+}
+
+// isFirstFor reports whether no Ready node with a name before this node's has the router too.
+func (s site) isFirstFor(r *router) bool {
+	return !slices.ContainsFunc(s.nodes, func(n *corev1.Node) bool { return n.Name < s.self.Name && ready(n) && r.selects(n) })
+}
+
+// speakerCache keeps the results of site.speakers, which are the same for a pool's addresses of one family.
+type speakerCache map[poolFamily][]machine
+
+type poolFamily struct {
+	pool   string
+	family int
+}
+
+func (c speakerCache) of(s site, a netip.Addr, p *addressPool) []machine {
+	k := poolFamily{p.Name, family(a)}
+	if c[k] == nil {
+		c[k] = s.speakers(a, p)
+	}
+	return c[k]
 }
 
 // speakers are the nodes that have a router for such an address.

@@ -55,6 +55,8 @@ type Speaker struct {
 	serves  bool
 	faults  []fault
 	ends    map[netip.Addr]time.Time // of routes whose Service has lost its mark
+	reports map[netip.Addr]bool      // addresses for which this node writes the Service's events
+	state   stateWriter
 
 	mu       sync.Mutex // Run alone writes these
 	said     speech
@@ -66,6 +68,9 @@ type Speaker struct {
 func NewSpeaker(cfg SpeakerConfig) *Speaker {
 	wake, ours := make(bell, 1), schema.GroupVersion{Group: pool.Group, Version: "v1"}
 	return &Speaker{cfg: cfg, wake: wake, rules: tables{name: deadEndTable},
+		state: stateWriter{file: cfg.StateFile, failed: func(err error) {
+			cfg.Logger.Warn("routes may be wrong after a restart of noded, until the control plane answers", "err", err)
+		}},
 		routers: source[router, *router]{client: cfg.Client, wake: wake, resource: ours.WithResource("bgppeers")},
 		pools:   source[addressPool, *addressPool]{client: cfg.Client, wake: wake, resource: ours.WithResource("addresspools")},
 		secrets: source[secret, *secret]{client: cfg.Client, wake: wake, resource: corev1.SchemeGroupVersion.WithResource("secrets"),
@@ -142,7 +147,7 @@ func (s *Speaker) decide(ctx context.Context, now time.Time) (pause time.Duratio
 	}
 	at.overdue, pause = s.awaitMarks(at, now)
 	next, faults := at.plan(s.said)
-	if problem = errors.Join(unread, s.reportFaults(faults)); len(next) == 0 && len(s.said) == 0 {
+	if problem = errors.Join(unread, s.reportFaults(at, faults)); len(next) == 0 && len(s.said) == 0 {
 		return 0, problem
 	}
 	if s.serves = s.serves || s.cfg.Serves(); !s.serves {
@@ -154,20 +159,9 @@ func (s *Speaker) decide(ctx context.Context, now time.Time) (pause time.Duratio
 	}
 	if !reflect.DeepEqual(next, s.said) {
 		s.speak(next, false)
-		if err := writeState(s.cfg.StateFile, next); err != nil {
-			s.cfg.Logger.Warn("routes may be wrong after a restart of noded, until the control plane answers", "err", err)
-		}
+		s.state.save(next)
 	}
-	for a, c := range at.claims {
-		if has[a] && !had[a] {
-			s.cfg.say(c.svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s announces %s by BGP", s.cfg.NodeName, a))
-		} else if had[a] && !has[a] {
-			s.cfg.say(c.svc, corev1.EventTypeNormal, "Withdrawn", fmt.Sprintf("node %s announces %s by BGP no more", s.cfg.NodeName, a))
-		}
-	}
-	for a, svc := range at.overdue {
-		s.cfg.say(svc, corev1.EventTypeWarning, "Withdrawn", fmt.Sprintf("node %s announces %s by BGP no more, as annotation %s is gone: put the Service's addresses into an AddressPool, or make the Service anew", s.cfg.NodeName, a, pool.GivenKey))
-	}
+	s.reportRoutes(at, had, has)
 	return pause, problem
 }
 
@@ -235,4 +229,5 @@ func (s *Speaker) end() {
 	for _, session := range s.sessions {
 		end(session)
 	}
+	s.state.wait()
 }

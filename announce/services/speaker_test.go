@@ -40,7 +40,7 @@ func TestARouterSpreadsConnectionsOverTheNodes(t *testing.T) {
 			a, _ := r.speak("a", true)
 			r.speak("b", true)
 			r.reaches("ab")
-			r.tells("node a announces " + routed4)
+			r.tells(" announces " + routed4)
 			for _, addr := range []string{routed4, routed6} {
 				r.bird.Shows(t, "show route all for "+addr, x.shows, "(64512,100)", "(4200000000, 1, 2)")
 				for _, network := range []string{"tcp", "udp"} {

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tripod-cluster/tripod/announce"
@@ -25,10 +26,53 @@ func (k *Keeper) keep() {
 	for a, h := range k.held {
 		state[a] = h.from
 	}
-	if err := writeState(k.cfg.StateFile, state); err != nil {
-		k.log.Warn("load balancers' addresses will move when noded restarts", "err", err)
+	k.state.save(state)
+}
+
+// stateWriter writes a state file in the background, so that a slow or hung disk delays no announcement or renewal.
+type stateWriter struct {
+	file   string
+	failed func(error)
+	write  func(file string, state any) error // nil: writeState
+
+	writing sync.WaitGroup
+	mu      sync.Mutex
+	pending any // the newest state that is not written yet
+	busy    bool
+}
+
+// save schedules a state to be written in place of any that still waits. The state must not change afterwards.
+func (w *stateWriter) save(state any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pending = state
+	if !w.busy {
+		w.busy = true
+		w.writing.Go(w.flush)
 	}
 }
+
+func (w *stateWriter) flush() {
+	write := w.write
+	if write == nil {
+		write = writeState
+	}
+	for {
+		w.mu.Lock()
+		state := w.pending
+		w.pending, w.busy = nil, state != nil
+		w.mu.Unlock()
+		if state == nil {
+			return
+		}
+		if err := write(w.file, state); err != nil {
+			w.failed(err)
+		}
+	}
+}
+
+// wait returns when the last state has been written.
+func (w *stateWriter) wait() { w.writing.Wait() }
 
 // adopt finds the addresses that an earlier process left here and the kernel still has. Others have the rest by now.
 func (k *Keeper) adopt() {
@@ -45,7 +89,8 @@ func (k *Keeper) adopt() {
 		if had, own, err := announce.Has(link, a); err != nil || !had || own {
 			continue
 		}
-		k.held[a] = &holding{link: link, from: from, told: tellTimes, renew: now, until: now.Add(Lifetime)}
+		k.held[a] = &holding{link: link, from: from, told: tellTimes, renew: now, until: now.Add(Lifetime), asked: now}
+		k.probes.trusted[a] = now
 		_, _ = k.wire(link, a) // to hear rivals; its failure is told when there is something to say
 	}
 	k.keep()

@@ -10,9 +10,10 @@ import (
 
 // DeclaredFeatures are those that a node must declare for the API and the scheduler to
 // let pods use them, in their order. Resizing containers that are not init containers
-// needs none.
+// needs none. TripodNodeReport tells other nodes that this noded keeps its report for
+// load balancers up to date (announce/pool).
 func DeclaredFeatures() []string {
-	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits"}
+	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits", "TripodNodeReport"}
 }
 
 // abilities fills in what the runtime says that it can.

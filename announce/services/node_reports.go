@@ -1,0 +1,68 @@
+package services
+
+import (
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/announce/pool"
+)
+
+// TrimAnnotations returns those of a Node's annotations that this package reads, for a cache that drops the rest.
+func TrimAnnotations(all map[string]string) map[string]string {
+	if report, ok := all[pool.NodeReportKey]; ok {
+		return map[string]string{pool.NodeReportKey: report}
+	}
+	return nil
+}
+
+func reportChanged(a, b *corev1.Node) bool {
+	return a.Annotations[pool.NodeReportKey] != b.Annotations[pool.NodeReportKey] || a.Status.NodeInfo.BootID != b.Status.NodeInfo.BootID ||
+		!slices.Equal(a.Status.DeclaredFeatures, b.Status.DeclaredFeatures)
+}
+
+// nodeReports indexes what the nodes publish about themselves.
+type nodeReports struct {
+	parsed map[*corev1.Node]*pool.NodeReport // by the cache's object, which changes with every update
+
+	byMAC     map[string]*machine
+	byIP      map[netip.Addr]*machine // by InternalIP
+	owners    map[netip.Addr]string   // the nodes whose hosts have an address as their own
+	conflicts map[netip.Addr]bool     // addresses that a Ready node found in use outside the cluster
+}
+
+// update gives each machine the report of the node at the same index, and indexes them.
+func (r *nodeReports) update(nodes []*corev1.Node, machines []machine) {
+	was := r.parsed
+	*r = nodeReports{parsed: make(map[*corev1.Node]*pool.NodeReport, len(nodes)), byMAC: map[string]*machine{}, byIP: map[netip.Addr]*machine{},
+		owners: map[netip.Addr]string{}, conflicts: map[netip.Addr]bool{}}
+	for i, n := range nodes {
+		m := &machines[i]
+		report, ok := was[n]
+		if !ok {
+			report = pool.ReadNodeReport(n.Annotations[pool.NodeReportKey], n.Status.DeclaredFeatures, n.Status.NodeInfo.BootID)
+		}
+		m.report, r.parsed[n] = report, report
+		// A host that joined again under another name has two Nodes, of which one is Ready.
+		for _, a := range m.addrs {
+			if a.IsValid() && (m.ready || r.byIP[a] == nil) {
+				r.byIP[a] = m
+			}
+		}
+		if report == nil {
+			continue
+		}
+		for _, mac := range report.MACs {
+			if m.ready || r.byMAC[mac] == nil {
+				r.byMAC[mac] = m
+			}
+		}
+		for _, a := range report.Addresses {
+			r.owners[a] = m.name
+		}
+		for a := range report.Conflicts {
+			r.conflicts[a] = r.conflicts[a] || m.ready
+		}
+	}
+}

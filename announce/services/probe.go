@@ -1,0 +1,145 @@
+package services
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/announce/pool"
+)
+
+const (
+	// An address is free when probeTimes probes in a row, probeEvery apart, got no answer. RFC 5227 waits seconds between
+	// them, for hosts that all start at once on a slow network.
+	probeTimes = 3
+	probeEvery = 200 * time.Millisecond
+	// reprobeAfter is the pause in probing after a machine outside the cluster has answered.
+	reprobeAfter = 2 * time.Second
+	// trustAfter is how long another node must have been chosen for an address without reporting a conflict, before this
+	// one takes over without a probe.
+	trustAfter = 2 * time.Second
+	// recheckEvery is how often the holder of an address asks whether another machine has begun to use it.
+	recheckEvery = 30 * time.Second
+)
+
+// conflict is a machine outside the cluster that uses an address.
+type conflict struct {
+	mac   string
+	until time.Time // when it counts as gone, unless it answers again
+}
+
+func (c conflict) active(now time.Time) bool { return c.mac != "" && now.Before(c.until) }
+
+func (c conflict) same(mac net.HardwareAddr, now time.Time) bool {
+	return c.active(now) && c.mac == mac.String()
+}
+
+func (c conflict) describe(a netip.Addr) string {
+	return fmt.Sprintf("the machine with Ethernet address %s uses %s: take the address from that machine, or have the Service ask for another (annotation %s)",
+		c.mac, a, pool.AddressesKey)
+}
+
+// probe asks the segment whether an address is free before this node takes it.
+type probe struct {
+	link netlink.Link
+	svc  *corev1.Service
+	from string // the node that had the address before
+
+	unanswered int
+	next       time.Time
+	conflict   conflict
+	err        error // of the last attempt to take the address
+}
+
+// prober decides which addresses are probed. One that comes from another node is not, so failover loses no time.
+type prober struct {
+	active map[netip.Addr]*probe
+	// trusted says from when an address may be taken without a probe.
+	trusted map[netip.Addr]time.Time
+}
+
+// observe notes whether another node is chosen for an address, and whether any node reports a conflict.
+func (p *prober) observe(a netip.Addr, elsewhere, disputed bool, now time.Time) {
+	if _, ok := p.trusted[a]; disputed {
+		delete(p.trusted, a)
+	} else if elsewhere && !ok {
+		p.trusted[a] = now.Add(trustAfter)
+	}
+}
+
+// needed returns the running or a new probe for an address, or nil if it may be taken now.
+func (p *prober) needed(c claim, link netlink.Link, from string, now time.Time) *probe {
+	x := p.active[c.addr]
+	if at, ok := p.trusted[c.addr]; ok && !now.Before(at) {
+		return nil
+	}
+	delete(p.trusted, c.addr) // only the probe can tell now
+	if x == nil || x.link.Attrs().Index != link.Attrs().Index {
+		x = &probe{link: link, from: from}
+	}
+	x.svc = c.svc
+	return x
+}
+
+// runProbes sends the probes that are due and takes the addresses that are free. It returns when to go on, at next or before.
+func (k *Keeper) runProbes(now, next time.Time) time.Time {
+	for a, p := range k.probes.active {
+		switch {
+		case now.Before(p.next):
+		case p.unanswered < probeTimes:
+			_ = k.speak(p.link, a, (*announce.Wire).Ask) // as if nobody answered
+			p.unanswered, p.next = p.unanswered+1, now.Add(probeEvery)
+		case !announce.HasLink(p.link): // nobody has heard the probes
+			delete(k.probes.active, a)
+			k.wake.ring()
+			continue
+		default:
+			k.wake.ring()
+			if p.err = k.take(a, p.link, p.svc, p.from, now); p.err == nil {
+				delete(k.probes.active, a)
+				continue
+			}
+			p.unanswered, p.next = 0, now.Add(reprobeAfter)
+		}
+		next = earlier(next, p.next)
+	}
+	return next
+}
+
+// answered handles a machine's answer to a probe.
+func (k *Keeper) answered(p *probe, w announce.Word, now time.Time) {
+	node, _ := k.nodeAt(p.link, w.From)
+	switch {
+	case node.name == "":
+		if !p.conflict.same(w.From, now) {
+			k.wake.ring()
+		}
+		p.unanswered, p.next = 0, now.Add(reprobeAfter)
+		p.conflict = conflict{w.From.String(), now.Add(reprobeAfter + recheckEvery)}
+	case k.cfg.Isolated(): // it has taken over from this node, and is better connected
+		p.unanswered = 0
+	case !p.conflict.active(now): // it hands the address over
+		p.unanswered, p.next = probeTimes, now
+	}
+}
+
+// conflicts lists the machines outside the cluster that use addresses which this node is chosen for.
+func (k *Keeper) conflicts(now time.Time) map[netip.Addr]string {
+	out := map[netip.Addr]string{}
+	for a, p := range k.probes.active {
+		if p.conflict.active(now) {
+			out[a] = p.conflict.mac
+		}
+	}
+	for a, h := range k.held {
+		if h.conflict.active(now) {
+			out[a] = h.conflict.mac
+		}
+	}
+	return out
+}

@@ -1,0 +1,173 @@
+package services
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/announce/pool"
+)
+
+// reportingNode is a node whose noded publishes a report.
+func reportingNode(name string) *corev1.Node {
+	n := node(name)
+	n.Status.DeclaredFeatures = []string{pool.NodeReportFeature}
+	return n
+}
+
+// keepAndReport runs a Keeper and its Reporter on the host until the test ends.
+func (h *host) keepAndReport(t *testing.T, name string, api *fake.Clientset) {
+	h.keep(t, name, filepath.Join(t.TempDir(), name), api)
+	r := NewReporter(ReporterConfig{Keeper: h.keeper, Nodes: api.CoreV1().Nodes(), Ignore: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}})
+	var running sync.WaitGroup
+	for _, part := range []func(context.Context) error{r.Run, func(ctx context.Context) error { r.Watch(ctx); return nil }} {
+		running.Go(func() {
+			if err := h.do(func() error { return part(t.Context()) }); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	t.Cleanup(running.Wait)
+}
+
+// awaitReport waits for a report of a node that meets a condition.
+func awaitReport(t *testing.T, api *fake.Clientset, name, what string, ok func(*pool.NodeReport) bool) (r *pool.NodeReport) {
+	t.Helper()
+	eventually(t, "node "+name+" reports "+what, func() bool {
+		n, err := api.CoreV1().Nodes().Get(t.Context(), name, metav1.GetOptions{})
+		must(t, err)
+		r = pool.ReadNodeReport(n.Annotations[pool.NodeReportKey], n.Status.DeclaredFeatures, "")
+		return r != nil && ok(r)
+	})
+	return r
+}
+
+// byPreference returns nodes a and b, first the one that has an address when both can serve it.
+func byPreference(addr string) (first, second string) {
+	if name, _ := choose(claim{addr: netip.MustParseAddr(addr)}, []machine{{name: "a", alive: true}, {name: "b", alive: true}}); name == "a" {
+		return "a", "b"
+	}
+	return "b", "a"
+}
+
+// setCable plugs in or pulls the cable of a segment's host.
+func setCable(t *testing.T, index int, plugged bool) {
+	t.Helper()
+	cable, err := netlink.LinkByName(fmt.Sprintf("port%d", index))
+	must(t, err)
+	if plugged {
+		must(t, netlink.LinkSetUp(cable))
+	} else {
+		must(t, netlink.LinkSetDown(cable))
+	}
+}
+
+func (h *host) reportsProblem(want string) bool {
+	err := h.keeper.Healthy()
+	return err != nil && strings.Contains(err.Error(), want)
+}
+
+// The fake API and the nodes' liveness stand for a cluster network that stays up.
+func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
+	hosts := segment(t, 2)
+	first, second := byPreference(web)
+	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), balancer("web", nil))
+	hosts[0].keepAndReport(t, first, api)
+	hosts[1].keepAndReport(t, second, api)
+	only := func(i int) func() bool {
+		return func() bool { return hosts[i].has(t, web) > 0 && hosts[1-i].has(t, web) == 0 }
+	}
+	eventually(t, "the first choice has the address", only(0))
+	setCable(t, 0, false)
+	eventually(t, "the node with a link has the address", only(1))
+	setCable(t, 0, true)
+	eventually(t, "the address is back", only(0))
+}
+
+func TestKeeper_ReportsLostLinkOfHeldAddress(t *testing.T) {
+	h := segment(t, 1)[0]
+	k := h.stepped(t, "a", nil, balancer("web", nil), "a")
+	k.pass(t, renewal)
+	for _, plugged := range []bool{false, true} {
+		setCable(t, 0, plugged)
+		eventually(t, "the kernel has noticed", func() bool {
+			l, err := h.net.LinkByName("eth0")
+			return err == nil && announce.Running(l) == plugged
+		})
+		k.pass(t, renewal)
+		k.pass(t, renewal)
+		if err := k.Healthy(); (err == nil) != plugged || h.has(t, web) == 0 {
+			t.Errorf("cable plugged %v: got problem %v and lifetime %v; want the address kept, and a problem only without a link", plugged, err, h.has(t, web))
+		}
+	}
+}
+
+func TestKeeper_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
+	hosts := segment(t, 2)
+	first, second := byPreference(web)
+	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), balancer("web", nil))
+	var serves atomic.Bool
+	hosts[0].change = func(c *Config) { c.Serves = serves.Load }
+	hosts[0].keepAndReport(t, first, api)
+	hosts[1].keepAndReport(t, second, api)
+	eventually(t, "only the serving node has the address", func() bool { return hosts[1].has(t, web) > 0 && hosts[0].has(t, web) == 0 })
+	serves.Store(true)
+	eventually(t, "only the first choice has the address", func() bool { return hosts[0].has(t, web) > 0 && hosts[1].has(t, web) == 0 })
+}
+
+func TestKeeper_OnlyNodeTakesNothingBeforeItServes(t *testing.T) {
+	h := segment(t, 1)[0]
+	k := h.stepped(t, "a", nil, balancer("web", nil), "a")
+	for _, serves := range []bool{false, true} {
+		k.cfg.Serves = func() bool { return serves }
+		k.pass(t, renewal)
+		if got := h.has(t, web) > 0; got != serves {
+			t.Errorf("serving %v: has the address: got %v, want %[1]v", serves, got)
+		}
+	}
+}
+
+func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
+	h := segment(t, 1)[0]
+	h.sh(t, "ip link add kube-ipvs0 type bridge; ip address add 192.0.2.101/32 dev kube-ipvs0; ip link add pods type bridge; ip address add 10.244.1.1/24 dev pods")
+	api := fake.NewClientset(reportingNode("a"), balancer("web", dual))
+	h.keepAndReport(t, "a", api)
+	eventually(t, "the node has the Service's addresses", func() bool { return h.has(t, web) > 0 && h.has(t, web6) > 0 })
+	h.sh(t, "ip link add eth1 type veth peer name far; ip address add 198.51.100.13/24 dev eth1")
+	r := awaitReport(t, api, "a", "the new address", func(r *pool.NodeReport) bool { return r.Owns(netip.MustParseAddr("198.51.100.13")) })
+	got := fmt.Sprint(r.Addresses, r.Networks, r.Down)
+	if want := "[192.0.2.1 198.51.100.13 2001:db8::1] [192.0.2.0/24 2001:db8::/64] [198.51.100.0/24]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// Nodes of an earlier release choose without reports. No address may end up on two nodes, or on none that could serve it.
+func TestChoose_AgreesWithNodesThatIgnoreReports(t *testing.T) {
+	network := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	old, mixed := machines(5), machines(5)
+	mixed[0].report = &pool.NodeReport{Serving: true, Networks: []netip.Prefix{netip.MustParsePrefix("192.0.0.0/8")}, Down: network}
+	mixed[1].report = &pool.NodeReport{Networks: network}
+	mixed[2].report = &pool.NodeReport{Serving: true, Networks: network}
+	mixed[2].leaving, old[2].leaving = true, true
+	for i := range 100 {
+		c := claim{addr: address(i)}
+		want, _ := choose(c, old)
+		if want == "n0" || want == "n1" {
+			want = "n2"
+		}
+		if got, _ := choose(c, mixed); got != want {
+			t.Errorf("%s: got %s, want %s", c.addr, got, want)
+		}
+	}
+}

@@ -1,0 +1,38 @@
+package noded
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/node"
+)
+
+func TestNodeReport_IsDeclaredAndCached(t *testing.T) {
+	const feature, key = "TripodNodeReport", "network.tripod.dev/node-report"
+	if got := node.DeclaredFeatures(); !slices.Contains(got, feature) || !slices.IsSorted(got) {
+		t.Errorf("got declared features %v, want a sorted list with %s", got, feature)
+	}
+	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: "{}", "example.com/other": "x"}}}
+	if _, err := slimNode(n); err != nil || !maps.Equal(n.Annotations, map[string]string{key: "{}"}) {
+		t.Errorf("got annotations %v, %v; want only the report", n.Annotations, err)
+	}
+}
+
+func TestSettled_CountsFromWhenItWasReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ready := false
+		serves := settled(func() bool { return ready }, time.Minute)
+		for i, step := range []struct{ ready, want bool }{{false, false}, {false, false}, {true, false}, {true, true}} {
+			if ready = step.ready; serves() != step.want {
+				t.Errorf("after %d minutes: got %v, want %v", i, !step.want, step.want)
+			}
+			<-time.After(time.Minute)
+		}
+	})
+}
