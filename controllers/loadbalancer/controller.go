@@ -5,17 +5,18 @@ import (
 	"errors"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
+	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 	"k8s.io/client-go/tools/record"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
@@ -40,6 +41,7 @@ type controller struct {
 	dynamic  dynamic.Interface
 	services corelisters.ServiceLister
 	nodes    corelisters.NodeLister
+	slices   discoverylisters.EndpointSliceLister
 	pools    atomic.Pointer[stores] // nil: not known yet
 	queue    runtime.Queue
 	events   record.EventRecorder
@@ -50,6 +52,7 @@ type controller struct {
 
 	// written is what was sent for Services, until the cache has it. The worker's own.
 	written map[types.UID]write
+	states  nodeStates // the worker's own
 
 	mu   sync.Mutex
 	said map[types.UID]answer // what was told last of each Service that lacks something
@@ -57,10 +60,11 @@ type controller struct {
 
 // New builds the controller. AddressPools are read and written through custom.
 func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) (runtime.Controller, error) {
-	core := d.Informers.Core().V1()
+	core, endpoints := d.Informers.Core().V1(), d.Informers.Discovery().V1().EndpointSlices()
 	c := &controller{
 		client: d.Client, dynamic: custom, services: core.Services().Lister(), nodes: core.Nodes().Lister(), queue: q, events: d.Recorder, log: d.Log,
 		first: cfg.Addresses, reserved: cfg.Reserved, networks: cfg.Networks, written: map[types.UID]write{}, said: map[types.UID]answer{},
+		slices: endpoints.Lister(),
 	}
 	balances := func(s *corev1.Service) bool {
 		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || signed(s)
@@ -92,11 +96,16 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{ // their addresses are no Service's
 				Add: func(*corev1.Node) { q.Add(everything) },
 				Update: func(o, n *corev1.Node) {
-					if !slices.Equal(o.Status.Addresses, n.Status.Addresses) {
+					if nodeChanged(o, n) {
 						q.Add(everything)
 					}
 				},
 				Delete: func(*corev1.Node) { q.Add(everything) },
+			}),
+			runtime.Each(endpoints.Informer(), func(e *discoveryv1.EndpointSlice) {
+				if s, err := c.services.Services(e.Namespace).Get(e.Labels[discoveryv1.LabelServiceName]); err == nil && balances(s) && isLocal(s) {
+					q.Add(everything)
+				}
 			}),
 		},
 		Reconcile: func(ctx context.Context, _ string) (time.Duration, error) { return 0, c.reconcile(ctx) },
@@ -118,7 +127,8 @@ func (c *controller) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	taken := others(nodes, c.reserved)
+	announcers := announcers{nodes: c.states.update(nodes), pools: pools, peers: readPeers(known.peers.List())}
+	taken := others(announcers.nodes, c.reserved)
 	objects, ours := map[string]*corev1.Service{}, map[string]*service{}
 	var toPlan []*service
 	var errs []error
@@ -142,7 +152,9 @@ func (c *controller) reconcile(ctx context.Context) error {
 	answers := plan(toPlan, pools, taken)
 	for _, s := range toPlan {
 		if len(s.tried) == 0 {
-			errs = append(errs, c.give(ctx, objects[s.uid], s, answers[s.uid]))
+			o, a := objects[s.uid], answers[s.uid]
+			a.unserved = announcers.explain(a.given, c.endpointNodes(o))
+			errs = append(errs, c.give(ctx, o, s, a))
 		}
 	}
 	return errors.Join(append(errs, c.tellPools(ctx, all, ours, answers))...)

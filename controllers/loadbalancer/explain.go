@@ -30,12 +30,15 @@ func (c *controller) tell(o *corev1.Service, a answer) {
 	what := a.lacks()
 	c.mu.Lock()
 	was := c.said[o.UID]
-	if c.said[o.UID] = a; what == "" && a.unheard == "" {
+	if c.said[o.UID] = a; what == "" && a.unheard == "" && a.unserved == "" {
 		delete(c.said, o.UID)
 	}
 	c.mu.Unlock()
 	if a.unheard != "" && a.unheard != was.unheard {
 		c.events.Event(o, corev1.EventTypeWarning, "NotAnnounced", a.unheard)
+	}
+	if a.unserved != "" && a.unserved != was.unserved {
+		c.events.Event(o, corev1.EventTypeWarning, "NotAnnounced", a.unserved)
 	}
 	if what == "" || what == was.lacks() {
 		return
@@ -72,6 +75,12 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	}
 	if said.unheard != "" {
 		waits = append(waits, runtime.Wait{For: "a router: " + said.unheard, By: "you"})
+	}
+	if said.unserved != "" {
+		waits = append(waits, runtime.Wait{For: "a node: " + said.unserved, By: "you"})
+	}
+	if on := c.endpointNodes(o); on != nil && len(on) == 0 && signed(o) {
+		waits = append(waits, runtime.Wait{For: "a ready pod: with externalTrafficPolicy Local, only a node that has one announces the address", By: "you"})
 	}
 	return waits, nil
 }

@@ -19,6 +19,7 @@ type addressPool struct {
 	namespaces []string // whose Services it is for; empty: everybody's
 	class      string   // of Services; empty: of those without one
 	way        pool.Way
+	peers      []string // the BGPPeers that are told of it; empty: all
 	leftOut    []string // why addresses of its spec are not in ranges
 	unheard    []string // why routers are not told of it
 }
@@ -65,6 +66,10 @@ type service struct {
 	ports                []port
 	// endpoints are the same for Services that the same nodes can take connections for: empty where all can.
 	endpoints string
+	// granted are the sharing terms with which it got its addresses; empty: none are recorded.
+	granted string
+	// displaced are shared addresses that it had to leave after an edit, and returns to when it can share them again.
+	displaced []netip.Addr
 }
 
 func (s *service) key() string { return s.namespace + "/" + s.name }
@@ -79,14 +84,21 @@ type answer struct {
 	unrouted []netip.Addr
 	// unheard says which routers the pools of its addresses lack.
 	unheard string
+	// lost says which addresses it must give up although it asks for no others, and to whom.
+	lost []string
+	// displaced are the shared addresses that it returns to when it can.
+	displaced []netip.Addr
+	// unserved says why no node announces one of its addresses. It is filled in after the plan.
+	unserved string
 }
 
 // plan says which Service has which addresses. It is pure, and independent of the order of its arguments. taken are
 // addresses that others have, and who.
 //
-// What a Service has it keeps, while no older one has the same and it does not ask for another. Where pools have changed
-// since, an operator decides when it moves. What a Service gives up by a plan nobody else gets by the same one, so that
-// it does not matter in which order the answers are written.
+// A Service keeps its address until it asks for another. If two can no longer share one, the edited Service gives way, or
+// the younger if both were edited. Where pools have changed since, an operator decides when a Service moves.
+//
+// What a Service gives up by a plan nobody else gets by the same one, so that it does not matter in which order the answers are written.
 func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string) map[string]answer {
 	services, pools = slices.Clone(services), slices.Clone(pools)
 	slices.SortFunc(services, func(a, b *service) int {
@@ -102,8 +114,11 @@ func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string
 			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
 		}
 	}
-	for _, s := range services {
+	for _, s := range slices.SortedStableFunc(slices.Values(services), func(a, b *service) int { return a.editRank() - b.editRank() }) {
 		out[s.uid] = p.keep(s)
+	}
+	for _, s := range services {
+		out[s.uid] = p.rejoin(s, out[s.uid])
 	}
 	// Who takes any address is not to take the one that another asks for.
 	slices.SortStableFunc(services, func(a, b *service) int { return boolInt(len(a.asked) == 0) - boolInt(len(b.asked) == 0) })
@@ -139,8 +154,16 @@ func (p *planner) keep(s *service) (a answer) {
 		}
 		wants := s.wants(g.Addr.BitLen())
 		another := len(wants) > 0 && !slices.Contains(wants, g.Addr) || s.pool != "" && g.Pool != s.pool
-		if another || !slices.Contains(s.families, g.Addr.BitLen()) || a.has(g.Addr.BitLen()) || p.busy(g.Addr, s, p.users) != "" {
+		if another || !slices.Contains(s.families, g.Addr.BitLen()) || a.has(g.Addr.BitLen()) {
 			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
+			continue
+		}
+		if who := p.busy(g.Addr, s, p.users); who != "" {
+			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
+			a.lost = append(a.lost, fmt.Sprintf("the Service gives up %s, which is the address of %s", g.Addr, who))
+			if s.share != "" && len(wants) == 0 && len(p.users[g.Addr]) > 0 {
+				a.displaced = append(a.displaced, g.Addr)
+			}
 			continue
 		}
 		if from == nil {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -154,7 +153,7 @@ func (c *controller) watchPools(ctx context.Context) error {
 	if _, err := pools.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
 		return fmt.Errorf("follow AddressPools: %w", err)
 	}
-	if _, err := peers.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, DeleteFunc: see}); err != nil {
+	if _, err := peers.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
 		return fmt.Errorf("follow BGPPeers: %w", err)
 	}
 	factory.Start(ctx.Done())
@@ -244,9 +243,14 @@ func (c *controller) tellPools(ctx context.Context, pools []*custom, services ma
 }
 
 // others lists the addresses that machines of the cluster have themselves, and whose they are.
-func others(nodes []*corev1.Node, reserved []netip.Addr) map[netip.Addr]string {
+func others(nodes []nodeState, reserved []netip.Addr) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
 	for _, n := range nodes {
+		if n.report != nil {
+			for _, a := range n.report.Addresses {
+				out[a] = "node " + n.Name
+			}
+		}
 		for _, a := range n.Status.Addresses {
 			if ip, err := netip.ParseAddr(a.Address); err == nil {
 				out[ip.Unmap()] = "node " + n.Name
@@ -268,7 +272,7 @@ func readPools(known *stores, networks []netip.Prefix) (all []*custom, decided [
 		}
 		d := p.decided(networks)
 		if d.way.Routed() {
-			d.unheard = p.unheard(known.peers.ListKeys())
+			d.peers, d.unheard = p.Spec.BGP.Peers, p.unheard(known.peers.ListKeys())
 		}
 		p.problems = slices.Concat(d.leftOut, d.unheard)
 		all = append(all, p)

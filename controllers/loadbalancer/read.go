@@ -48,6 +48,7 @@ func read(o *corev1.Service, tried []pool.Given, pools []*addressPool) *service 
 		return nil
 	}
 	s.tried = tried
+	s.granted, s.displaced = grantedTerms(o), displacedFrom(o)
 	for _, f := range o.Spec.IPFamilies {
 		s.families = append(s.families, map[corev1.IPFamily]int{corev1.IPv4Protocol: 32, corev1.IPv6Protocol: 128}[f])
 	}

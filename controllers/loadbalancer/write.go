@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 
@@ -117,16 +118,25 @@ func (c *controller) give(ctx context.Context, o *corev1.Service, s *service, a 
 	// A Service that is deleted and stays for others' finalizers has its address to the end.
 	guarded := mark != "" && o.DeletionTimestamp == nil
 	settled := guarded == slices.Contains(o.Finalizers, ownFinalizer) && (mark == "" || guarded == slices.Contains(o.Finalizers, finalizer))
+	terms := ""
+	if mark != "" && s.share != "" {
+		terms = s.terms()
+	}
+	settled = settled && terms == s.granted && slices.Equal(a.displaced, s.displaced)
 	if o.Annotations[pool.GivenKey] == mark && reflect.DeepEqual(o.Status.LoadBalancer.Ingress, ingress) && settled {
 		return nil
 	}
 	// One request for both: nodes announce what both say.
-	patch, err := json.Marshal(map[string]any{"metadata": marked(o, mark, guarded), "status": map[string]any{"loadBalancer": map[string]any{"ingress": ingress}}})
+	status := map[string]any{"loadBalancer": map[string]any{"ingress": ingress}, "conditions": withTerms(o, terms)}
+	patch, err := json.Marshal(map[string]any{"metadata": marked(o, mark, a.displaced, guarded), "status": status})
 	if err != nil {
 		return err
 	}
 	if _, err := c.send(ctx, o, patch, a.given); err != nil {
 		return err
+	}
+	for _, why := range a.lost {
+		c.events.Event(o, corev1.EventTypeWarning, "AddressLost", why)
 	}
 	for _, g := range a.given {
 		if !slices.ContainsFunc(s.has, func(h pool.Given) bool { return h.Addr == g.Addr }) {
@@ -142,7 +152,7 @@ func (c *controller) release(ctx context.Context, o *corev1.Service) error {
 	if !signed(o) {
 		return nil
 	}
-	patch, err := json.Marshal(map[string]any{"metadata": marked(o, "", false)})
+	patch, err := json.Marshal(map[string]any{"metadata": marked(o, "", nil, false), "status": map[string]any{"conditions": withTerms(o, "")}})
 	if err == nil {
 		_, err = c.send(ctx, o, patch, nil)
 	}
@@ -150,8 +160,11 @@ func (c *controller) release(ctx context.Context, o *corev1.Service) error {
 }
 
 // marked is the metadata of a patch to this version of a Service.
-func marked(o *corev1.Service, mark string, guarded bool) map[string]any {
-	annotations := map[string]any{pool.GivenKey: nil}
+func marked(o *corev1.Service, mark string, displaced []netip.Addr, guarded bool) map[string]any {
+	annotations := map[string]any{pool.GivenKey: nil, displacedKey: nil}
+	if len(displaced) > 0 {
+		annotations[displacedKey] = joinAddrs(displaced)
+	}
 	if mark != "" {
 		annotations[pool.GivenKey] = mark
 	}

@@ -1,0 +1,112 @@
+package loadbalancer
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/announce/pool"
+)
+
+const (
+	// sharingCondition records, in its message, the terms with which a Service that may share its address got it. It shows
+	// which of two conflicting Services was edited. It is in the status because a Service's owner cannot write that.
+	sharingCondition = pool.Group + "/AddressSharing"
+	// displacedKey is the annotation with the shared addresses that a Service returns to. The owner may change it: it
+	// gives no more than asking for an address does.
+	displacedKey = pool.Group + "/displaced-from"
+)
+
+// terms is a digest of everything that decides with whom a Service can share an address.
+func (s *service) terms() string {
+	var ports []string
+	for _, p := range s.ports {
+		ports = append(ports, fmt.Sprintf("%d/%s", p.number, p.protocol))
+	}
+	slices.Sort(ports)
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.share, s.endpoints, ports))
+	return fmt.Sprintf("granted for the share key, ports and traffic policy with digest %x", sum[:16])
+}
+
+// editRank orders the Services that have one address: those known to be unchanged keep it first, edited ones last.
+func (s *service) editRank() int {
+	switch {
+	case s.granted == "":
+		return 1
+	case s.granted == s.terms():
+		return 0
+	}
+	return 2
+}
+
+// rejoin moves a Service back to a shared address that it had to leave, once it can share it again. Services that are
+// edited to match one after the other thus end up with the address that they had.
+func (p *planner) rejoin(s *service, a answer) answer {
+	for _, addr := range s.displaced {
+		family := addr.BitLen()
+		from := p.poolOf(pool.Given{Addr: addr}, s)
+		inUse := slices.ContainsFunc(p.users[addr], func(o *service) bool { return o.share == s.share })
+		if s.share == "" || !inUse || slices.Contains(p.users[addr], s) || len(s.wants(family)) > 0 || !slices.Contains(s.families, family) ||
+			from == nil || s.pool != "" && s.pool != from.name {
+			continue
+		}
+		if p.busy(addr, s, p.users, p.leaving) != "" {
+			a.displaced = append(slices.DeleteFunc(a.displaced, func(d netip.Addr) bool { return d.BitLen() == family }), addr)
+			continue
+		}
+		if i := slices.IndexFunc(a.given, func(g pool.Given) bool { return g.Addr.BitLen() == family }); i >= 0 {
+			interim := a.given[i].Addr
+			p.users[interim] = slices.DeleteFunc(p.users[interim], func(o *service) bool { return o == s })
+			p.leaving[interim] = append(p.leaving[interim], s)
+			a.given = slices.Delete(a.given, i, i+1)
+			isInterim := func(x netip.Addr) bool { return x == interim }
+			a.outside, a.unrouted = slices.DeleteFunc(a.outside, isInterim), slices.DeleteFunc(a.unrouted, isInterim)
+		}
+		a.displaced = slices.DeleteFunc(a.displaced, func(d netip.Addr) bool { return d.BitLen() == family })
+		a.given = append(a.given, from.give(addr))
+		p.users[addr] = append(p.users[addr], s)
+	}
+	slices.SortFunc(a.displaced, netip.Addr.Compare)
+	return a
+}
+
+func grantedTerms(o *corev1.Service) string {
+	if c := meta.FindStatusCondition(o.Status.Conditions, sharingCondition); c != nil {
+		return c.Message
+	}
+	return ""
+}
+
+// withTerms returns a Service's conditions with these terms recorded, or with none if they are empty.
+func withTerms(o *corev1.Service, terms string) []metav1.Condition {
+	conditions := slices.Clone(o.Status.Conditions)
+	if terms == "" {
+		meta.RemoveStatusCondition(&conditions, sharingCondition)
+	} else {
+		meta.SetStatusCondition(&conditions, metav1.Condition{Type: sharingCondition, Status: metav1.ConditionTrue, Reason: "Granted", Message: terms})
+	}
+	return conditions
+}
+
+func displacedFrom(o *corev1.Service) (out []netip.Addr) {
+	for item := range strings.SplitSeq(o.Annotations[displacedKey], ",") {
+		if a, err := netip.ParseAddr(item); err == nil {
+			out = append(out, a)
+		}
+	}
+	return out
+}
+
+func joinAddrs(all []netip.Addr) string {
+	out := make([]string, len(all))
+	for i, a := range all {
+		out[i] = a.String()
+	}
+	return strings.Join(out, ",")
+}
