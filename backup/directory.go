@@ -27,6 +27,8 @@ type directory struct {
 	path   string
 	peer   string // tells this peer from others; in the names of unfinished files
 	owners *Owners
+
+	keepAll bool // save deletes nothing to make room
 }
 
 // list returns the snapshots, newest first, with whose they are.
@@ -107,7 +109,7 @@ func (d directory) makeRoom(cluster string, need int64, free func(string) (int64
 			return err
 		}
 		old := surplus(of(cluster, all), 1, "")
-		if len(old) == 0 {
+		if len(old) == 0 || d.keepAll {
 			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB stay free for the store: free some space, or set snapshotDirectory to another file system%s",
 				d.path, have>>20, need>>20, int64(reserve)>>20, othersNeed(cluster, all))
 		}

@@ -221,6 +221,21 @@ func (s *Schedule) Save(kind Kind) (File, error) {
 	return f, nil
 }
 
+// SaveStale writes a manual snapshot of a state that may lack acknowledged writes. Unlike Save, it does not count as a
+// successful backup in the metrics, and it deletes no older snapshot to make room.
+func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (File, error) {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
+	dir := s.dir
+	dir.keepAll = true
+	f, err := dir.save(Manual, state, o)
+	if err == nil {
+		s.cfg.Log.Warn("snapshot taken without a quorum; it may lack recent writes", "name", f.Name, "bytes", f.Bytes)
+	}
+	return f, err
+}
+
 // failed remembers why the last attempt at a place failed.
 func (s *Schedule) failed(place string, err error) {
 	s.mu.Lock()

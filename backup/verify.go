@@ -65,7 +65,11 @@ const atOnce = 4 << 20
 // Verify reads the whole snapshot in a file, checks it as a restore does, and says what is
 // in it. It keeps no values, and touches nothing.
 func Verify(ctx context.Context, path string, skipHash bool, c Checks) (Report, error) {
-	return verify(ctx, path, skipHash, c, atOnce)
+	r, err := verify(ctx, path, skipHash, c, atOnce)
+	if err == nil && r.Keys == 0 {
+		return Report{}, fmt.Errorf("%s: %w", path, etcddb.ErrEmpty)
+	}
+	return r, err
 }
 
 func verify(ctx context.Context, path string, skipHash bool, c Checks, atOnce int) (Report, error) {

@@ -187,3 +187,15 @@ func TestFetchedBack(t *testing.T) {
 		}
 	}
 }
+
+func TestVerify_SnapshotWithoutKeys(t *testing.T) {
+	sn := store.New(store.Options{}).Snapshot()
+	defer sn.Close()
+	path := filepath.Join(t.TempDir(), "empty.db")
+	if err := etcddb.Write(path, sn, etcddb.Origin{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Verify(t.Context(), path, false, Checks{}); !errors.Is(err, etcddb.ErrEmpty) {
+		t.Errorf("got %v, want %v", err, etcddb.ErrEmpty)
+	}
+}

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/supply"
 )
@@ -62,8 +61,8 @@ func (p *Peer) adminHandler() http.Handler {
 		}
 		answer(w, struct{}{}, p.removePeer(r.Context(), q.Peer))
 	})
-	mux.HandleFunc("POST /v1/snapshots", func(w http.ResponseWriter, _ *http.Request) {
-		f, err := p.backups.Save(backup.Manual)
+	mux.HandleFunc("POST /v1/snapshots", func(w http.ResponseWriter, r *http.Request) {
+		f, err := p.saveSnapshot(r.Context(), r.URL.Query().Get("allowStale") == "true")
 		answer(w, f, err)
 	})
 	mux.HandleFunc("POST /v1/step-down", func(w http.ResponseWriter, r *http.Request) {
@@ -75,7 +74,7 @@ func (p *Peer) adminHandler() http.Handler {
 	p.handleUpgrades(mux)
 	p.handleApplications(mux)
 	mux.Handle(supply.Path, p.supply.Handler())
-	return mux
+	return p.sync.guard(mux)
 }
 
 func answer(w http.ResponseWriter, v any, err error) {

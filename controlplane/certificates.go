@@ -271,6 +271,12 @@ func (p *Peer) allCertificates(ctx context.Context) (peer.AllCertificates, error
 	for _, g := range known {
 		out.Authorities = append(out.Authorities, peer.Authority{Generation: g.Number, Made: g.Made, Ends: g.Ends()})
 	}
+	if err := p.sync.loaded(ctx); err != nil {
+		// Expired certificates can be the reason why there is no quorum, so show this peer's from its files.
+		own, readErr := p.pki.Certificates()
+		out.Peers, out.NodesError = []peer.Certificates{{Name: p.id.Name, Certificates: own}}, "only this peer is shown: "+err.Error()
+		return out, readErr
+	}
 	rs, err := p.authorities.Reports()
 	if err != nil {
 		return out, err

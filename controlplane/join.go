@@ -27,6 +27,11 @@ func (p *Peer) serveJoin(w http.ResponseWriter, r *http.Request) {
 		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("the join request cannot be read (%w): install the same version of controld on this host as on the peers", err))
 		return
 	}
+	// A peer that lags would hand out old keys, and could accept a token that was revoked.
+	if err := p.sync.current(r.Context()); err != nil {
+		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
+		return
+	}
 	code, err := p.checkJoin(q)
 	if err != nil {
 		peer.WriteRefusal(w, code, err)

@@ -45,6 +45,7 @@ type Peer struct {
 	node     *raftfsm.Node
 	writes   store.Proposer // node, under the quota
 	store    *store.Store
+	sync     storeSync
 	backups  *backup.Schedule
 	fatal    func(error)
 

@@ -36,7 +36,7 @@ func (p *Peer) setWaiting(what string) {
 func (p *Peer) awaitStore(ctx context.Context) error {
 	for {
 		rctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		err := p.node.ReadIndex(rctx)
+		err := p.sync.current(rctx)
 		cancel()
 		why := p.stepsBack()
 		if err == nil && why == "" {

@@ -39,6 +39,7 @@ func (p *Peer) open() error {
 	if err != nil {
 		return err
 	}
+	p.sync.readIndex = p.node.ReadIndex
 	// One limit for both front doors: a client that fills the store is refused
 	// before the store outgrows the memory of every peer.
 	p.writes = store.WithQuota(p.node, p.store, storeQuota, uint64(id))

@@ -50,6 +50,9 @@ func (u upgraded) ID() uint64 { return u.p.node.ClusterID() }
 func (u upgraded) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) { return u.p.cached() }
 
 func (u upgraded) Snapshot() (string, error) {
+	if err := u.p.sync.current(context.Background()); err != nil {
+		return "", err
+	}
 	f, err := u.p.backups.Save(backup.Manual)
 	return filepath.Join(u.p.cfg.SnapshotDirectory, f.Name) + " on " + u.p.id.Name, err
 }

@@ -19,6 +19,10 @@ const snapshotChunk = 256 << 10
 // its checksum in the last message. It is made while it is sent, so that a client that
 // is slow holds the store's snapshot and one message, and nothing on disk.
 func (m *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
+	// Unlike etcd's database, the store of a restarted peer is empty or old until a leader confirms the log.
+	if err := m.s.readIndex(out.Context()); err != nil {
+		return err
+	}
 	origin := m.s.snapshotOrigin()
 	sn := m.s.cfg.Store.Snapshot()
 	defer sn.Close()

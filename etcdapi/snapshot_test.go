@@ -540,3 +540,13 @@ func TestSnapshotOfEtcdIsServed(t *testing.T) {
 	c, _ = realEtcd(t, raised)
 	sameContent(t, content(t, c), want)
 }
+
+func TestSnapshot_PeerHasNotCaughtUp(t *testing.T) {
+	g := newRig(t, nil)
+	noLeader := rpctypes.ErrGRPCNoLeader
+	g.flaky.err.Store(&noLeader)
+	out := &fakeSnapshotStream{ctx: testContext(t), limit: math.MaxInt64}
+	if err := (&maintenanceServer{s: g.server}).Snapshot(&pb.SnapshotRequest{}, out); err == nil || len(out.bytes) > 0 {
+		t.Errorf("got %d bytes and error %v, want no data and an error", len(out.bytes), err)
+	}
+}

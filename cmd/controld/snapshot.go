@@ -46,9 +46,10 @@ func printer(c *cobra.Command, output string, v any, text func(io.Writer) error)
 
 func saveCommand(f *flags) *cobra.Command {
 	var output string
+	var allowStale bool
 	c := &cobra.Command{
 		Use: "save [FILE]", Short: "Take a snapshot now", Args: cobra.MaximumNArgs(1),
-		Long: "save takes a snapshot of what this host's peer holds, into FILE, or into the configured\ndirectory, where it stays until it is deleted by hand.",
+		Long: "save takes a snapshot of the cluster, into FILE, or into the configured directory, where it\nstays until it is deleted by hand. It fails if this host's peer cannot catch up with the\ncluster; --allow-stale then saves what the peer has.",
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -59,7 +60,12 @@ func saveCommand(f *flags) *cobra.Command {
 					return fmt.Errorf("%s exists already: choose another name", args[0])
 				}
 			}
-			s, err := peer.NewAdmin(peer.AdminSocket).SaveSnapshot(c.Context())
+			var s peer.SavedSnapshot
+			if admin := peer.NewAdmin(peer.AdminSocket); allowStale {
+				s, err = admin.SaveSnapshotAllowStale(c.Context())
+			} else {
+				s.File, err = admin.SaveSnapshot(c.Context())
+			}
 			if err != nil {
 				return err
 			}
@@ -76,9 +82,12 @@ func saveCommand(f *flags) *cobra.Command {
 			}
 			out := struct {
 				Path string `json:"path"`
-				backup.File
+				peer.SavedSnapshot
 				SHA256 string `json:"sha256"`
 			}{path, s, sum}
+			if s.Stale {
+				c.PrintErrln("warning: this peer has no quorum, so the snapshot may lack recent writes; compare its revision with those of the other peers")
+			}
 			return printer(c, output, out, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "%s: revision %d, %d bytes\n", path, s.Revision, s.Bytes)
 				return err
@@ -86,6 +95,7 @@ func saveCommand(f *flags) *cobra.Command {
 		},
 	}
 	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().BoolVar(&allowStale, "allow-stale", false, "without a quorum, save what this peer has, which may lack recent writes")
 	return c
 }
 

@@ -22,7 +22,7 @@ func verifyCommand(f *flags) *cobra.Command {
 	var skip bool
 	c := &cobra.Command{
 		Use: "verify SNAPSHOT", Short: "Say whether a snapshot would bring the cluster back", Args: cobra.ExactArgs(1),
-		Long: "verify reads the whole snapshot, checks it as a restore does, and says what is in it: the\nobjects by kind, whether those that are encrypted at rest can be read with the keys of this\nhost, and whether the sealed document with the cluster's authorities is there and who can\nopen it. It changes nothing. controld does the same by itself once a week for the newest\nsnapshot at each place: see `controld status`.\n" + whichSnapshot + "\n\nExit codes: 0 all of it can be used; 1 it is damaged, or the command failed; 2 some objects\ncannot be read, or the recovery key does not fit.",
+		Long: "verify reads the whole snapshot, checks it as a restore does, and says what is in it: the\nobjects by kind, whether those that are encrypted at rest can be read with the keys of this\nhost, and whether the sealed document with the cluster's authorities is there and who can\nopen it. It changes nothing. controld does the same by itself once a week for the newest\nsnapshot at each place: see `controld status`.\n" + whichSnapshot + "\n\nExit codes: 0 all of it can be used; 1 it is damaged or empty, or the command failed; 2 some objects\ncannot be read, or the recovery key does not fit.",
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {

@@ -60,7 +60,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if err := asRoot(); err != nil {
 		return err
 	}
-	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck})
+	s, info, err := o.read()
 	if err != nil {
 		return err
 	}
@@ -135,6 +135,15 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	n := old.Successor(held, led)
 	n.ID = cluster
 	return begin(ctx, svc, o.Config, r.id, old, n, s, o.Out, again)
+}
+
+// read loads and checks the snapshot.
+func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
+	s, info, err := etcddb.Read(o.Path, etcddb.Options{SkipHashCheck: o.SkipHashCheck})
+	if err == nil && info.Keys == 0 {
+		err = fmt.Errorf("%s: %w", o.Path, etcddb.ErrEmpty)
+	}
+	return s, info, err
 }
 
 // announce says what is in the snapshot, and what a restore does with it.

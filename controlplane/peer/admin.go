@@ -228,10 +228,25 @@ func (a *Admin) RemovePeer(ctx context.Context, nameOrID string) error {
 	return a.call(ctx, http.MethodPost, "/v1/peers/remove", map[string]string{"peer": nameOrID}, nil)
 }
 
-// SaveSnapshot takes a snapshot of the store in the configured directory.
+// SaveSnapshot takes a snapshot of the store in the configured directory. It fails if the peer cannot catch up
+// with the cluster.
 func (a *Admin) SaveSnapshot(ctx context.Context) (backup.File, error) {
 	var f backup.File
 	return f, a.call(ctx, http.MethodPost, "/v1/snapshots", struct{}{}, &f)
+}
+
+// SavedSnapshot is the answer to POST /v1/snapshots.
+type SavedSnapshot struct {
+	backup.File
+	// Stale is set if the peer had no quorum, so that the snapshot may lack acknowledged writes.
+	Stale bool `json:"stale,omitempty"`
+}
+
+// SaveSnapshotAllowStale is like SaveSnapshot, but a peer that cannot catch up saves what it has instead of refusing.
+func (a *Admin) SaveSnapshotAllowStale(ctx context.Context) (SavedSnapshot, error) {
+	var s SavedSnapshot
+	err := a.call(ctx, http.MethodPost, "/v1/snapshots?allowStale=true", struct{}{}, &s)
+	return s, err
 }
 
 // StepDown hands the leadership to another peer.
