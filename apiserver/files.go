@@ -6,14 +6,21 @@ import (
 	"path/filepath"
 )
 
-// auditPolicy records who changed what. Bodies are left out: they hold Secrets
-// and tokens. Left out as a whole are reads, the node's and the controllers'
-// constant status, lease and event writes, and the questions that every
-// component asks about itself.
+// auditPolicy records who changed what, who read Secrets, and who opened a stream into a pod or node. Those streams need a
+// rule of their own because a WebSocket request is a GET. Bodies are left out: they hold Secrets and tokens. Also left out
+// are other reads and the constant routine writes: status, leases, events, endpoints, bindings and access reviews.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
 rules:
+- level: None
+  users: ["system:apiserver"]
+  verbs: [get, list, watch]
+- level: Metadata
+  resources:
+  - {group: "", resources: [secrets, pods/exec, pods/attach, pods/portforward, pods/proxy, services/proxy, nodes/proxy]}
+- level: Metadata
+  nonResourceURLs: [` + PathSetup + `]
 - level: None
   verbs: [get, list, watch]
 - level: None
@@ -29,6 +36,10 @@ rules:
   - {group: "", resources: [nodes/status, pods/status]}
 - level: None
   users: ["system:apiserver"]
+  resources:
+  - {group: "*", resources: ["*/status"]}
+  - {group: "", resources: [endpoints, pods/binding]}
+  - {group: discovery.k8s.io, resources: [endpointslices]}
 - level: Metadata
 `
 

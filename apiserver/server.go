@@ -37,6 +37,7 @@ type Server struct {
 	backend  *storage.Backend
 	front    *aggregatorapiserver.APIAggregator
 	loopback *loopback
+	internal internalUsers
 	alike    alike.Objects
 	gate     *gate
 	ready    chan struct{} // closed when the start-up hooks have been started
@@ -55,7 +56,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	server := &Server{settings: s, backend: backend, ready: make(chan struct{})}
+	server := &Server{settings: s, backend: backend, internal: newInternalUsers(), ready: make(chan struct{})}
 	if err := server.build(); err != nil {
 		return nil, fmt.Errorf("build the API server: %w", err)
 	}
@@ -89,6 +90,7 @@ func (s *Server) build() error {
 		return err
 	}
 	front := &config.Aggregator.GenericConfig.Config
+	front.Authentication.Authenticator = s.internal.before(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	usage := newUsageAPI(config)
 	inside(front, splice.Offer)
 	s.gate = newGate(front, config.KubeAPIs.ControlPlane.VersionedInformers)
