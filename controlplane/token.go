@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -24,6 +25,8 @@ const (
 	maxTokenTTL     = 365 * 24 * time.Hour
 	// tokenPatience is how long the making of a token is tried.
 	tokenPatience = 20 * time.Second
+	// tokenUser is who creates join tokens, in the audit log.
+	tokenUser = "system:tripod:join-tokens"
 )
 
 // makeToken makes a join token: a bootstrap token Secret that expires, in the
@@ -39,10 +42,26 @@ func (p *Peer) makeToken(ctx context.Context, q peer.TokenRequest) (peer.TokenRe
 	if q.TTL < time.Second || q.TTL > maxTokenTTL {
 		return out, fmt.Errorf("a token lives from 1s to %v, not %v", maxTokenTTL, q.TTL)
 	}
-	client, err := p.client()
+	if _, err := p.client(); err != nil {
+		return out, err
+	}
+	p.mu.Lock()
+	conf := p.api.LoopbackConfigAs(tokenUser)
+	p.mu.Unlock()
+	client, err := kubernetes.NewForConfig(conf)
+	if err != nil {
+		return out, fmt.Errorf("make client: %w", err)
+	}
+	catalog, err := p.supply.Catalog()
 	if err != nil {
 		return out, err
 	}
+	return p.issueToken(ctx, client, q, catalog.Packages > 0 && !q.SkipApt)
+}
+
+// issueToken stores a token, and with withApt also returns the command that sets up apt on a new host.
+func (p *Peer) issueToken(ctx context.Context, client kubernetes.Interface, q peer.TokenRequest, withApt bool) (peer.TokenResponse, error) {
+	var out peer.TokenResponse
 	ca, err := p.pki.Authority()
 	if err != nil {
 		return out, err
@@ -92,15 +111,21 @@ func (p *Peer) makeToken(ctx context.Context, q peer.TokenRequest) (peer.TokenRe
 	if p.cfg.APIPort != apiserver.DefaultPort {
 		out.Host = net.JoinHostPort(out.Host, strconv.Itoa(p.cfg.APIPort))
 	}
-	out.Apt, err = p.aptLine(tok)
+	switch {
+	case !withApt:
+	case q.Role == pki.RoleNode:
+		out.Apt, err = p.aptLine(tok)
+	default:
+		// The line ends up in the shell history of workers, and a peer token fetches the CA keys.
+		var node peer.TokenResponse
+		node, err = p.issueToken(ctx, client, peer.TokenRequest{Role: pki.RoleNode, TTL: q.TTL}, true)
+		out.Apt = node.Apt
+	}
 	return out, err
 }
 
 // aptLine knows this peer by its key, since the new host knows no authority yet. So it is good until that is renewed.
 func (p *Peer) aptLine(tok pki.Token) (string, error) {
-	if c, err := p.supply.Catalog(); err != nil || c.Packages == 0 {
-		return "", err
-	}
 	b, err := os.ReadFile(p.pki.APIServer().Cert)
 	if err != nil {
 		return "", err

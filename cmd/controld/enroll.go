@@ -113,7 +113,7 @@ func tokenCommand() *cobra.Command {
 				if len(roles) != 1 {
 					return errors.New("-o token needs --role peer or --role node")
 				}
-				t, err := peer.NewAdmin(peer.AdminSocket).Token(c.Context(), peer.TokenRequest{Role: roles[0], TTL: ttl})
+				t, err := peer.NewAdmin(peer.AdminSocket).Token(c.Context(), peer.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true})
 				if err != nil {
 					return err
 				}
@@ -131,14 +131,19 @@ func tokenCommand() *cobra.Command {
 
 func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl time.Duration) error {
 	out := c.OutOrStdout()
+	tokens := make([]peer.TokenResponse, len(roles))
+	last := len(roles) - 1 // the node token, if one is asked for
 	for i, r := range roles {
-		t, err := peer.NewAdmin(peer.AdminSocket).Token(ctx, peer.TokenRequest{Role: r, TTL: ttl})
-		if err != nil {
+		var err error
+		if tokens[i], err = peer.NewAdmin(peer.AdminSocket).Token(ctx, peer.TokenRequest{Role: r, TTL: ttl, SkipApt: i != last}); err != nil {
 			return err
 		}
-		if i == 0 && t.Apt != "" {
-			fmt.Fprintf(out, "To have a new host's apt know the peers, run on it:\n\n  %s\n\n", t.Apt)
-		}
+	}
+	if apt := tokens[last].Apt; apt != "" {
+		_, _ = fmt.Fprintf(out, "To have a new host's apt know the peers, run on it:\n\n  %s\n\n", apt) // the next write reports a failure
+	}
+	for i, r := range roles {
+		t := tokens[i]
 		program, what := "noded", "To make a host a node, run on it"
 		if r == pki.RolePeer {
 			program, what = "controld", "To make a host a peer of the control plane, run on it"

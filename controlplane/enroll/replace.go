@@ -47,7 +47,7 @@ func Replace(ctx context.Context, a Members, old, with string, out io.Writer) er
 			said = step.waits
 			fmt.Fprintf(out, "waiting until %s\n", said)
 			if step.join {
-				t, err := a.Token(ctx, peer.TokenRequest{Role: pki.RolePeer})
+				t, err := a.Token(ctx, peer.TokenRequest{Role: pki.RolePeer, SkipApt: true})
 				if err != nil {
 					return err
 				}

@@ -136,6 +136,8 @@ type WhyWait struct {
 type TokenRequest struct {
 	Role pki.Role      `json:"role"`
 	TTL  time.Duration `json:"ttl"`
+	// SkipApt leaves TokenResponse.Apt empty. For a peer token, that saves the node token which the line would carry.
+	SkipApt bool `json:"skipApt,omitempty"`
 }
 
 // TokenResponse carries a join token: a secret.
@@ -143,7 +145,7 @@ type TokenResponse struct {
 	Word    string    `json:"word"`
 	Host    string    `json:"host"` // the address of the answering peer
 	Expires time.Time `json:"expires"`
-	// Apt is the command that sets a new host's apt up, with the token; "": the supply has no packages.
+	// Apt is the command that sets a new host's apt up, with a node token whatever the role; "": the supply has no packages.
 	Apt string `json:"apt,omitempty"`
 }
 
