@@ -68,6 +68,8 @@ type Config struct {
 	CACert []byte
 	// SigningDuration is the longest life of a signed certificate: a year.
 	SigningDuration time.Duration
+	// ControlPlane has the API's names and addresses, for which no node gets a certificate.
+	ControlPlane ControlPlane
 	// RootCA is the bundle in PEM published in every namespace; CACert when nil.
 	RootCA []byte
 	// ClusterCIDRs are the pods' networks, one a family; each node gets a block of each.

@@ -155,7 +155,7 @@ var registrations = []registration{
 	{
 		name: "csr", component: "certificate-controller",
 		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return csr.New(d, q, c.Signer, c.CACert, c.SigningDuration)
+			return csr.NewWithControlPlane(d, q, c.Signer, c.CACert, c.SigningDuration, c.ControlPlane)
 		},
 	},
 	{name: "podcertificaterequest", component: "podcertificaterequest-cleaner", build: plain(podcertificaterequest.New)},

@@ -150,6 +150,7 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDRs: nets.Pods, AddPodCIDR: api.AddPodCIDR,
 		NodeMonitorGracePeriod: time.Duration(p.cfg.NodeMonitorGracePeriod),
 		LoadBalancer:           balancer,
+		ControlPlane:           p.apiIdentities(nets.Services),
 		Workers:                p.cfg.Workers, Log: p.log, Registerer: t.reg,
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -14,8 +15,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
 	certlisters "k8s.io/client-go/listers/certificates/v1"
+	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
@@ -29,17 +32,24 @@ var signers = map[string]bool{
 }
 
 type controller struct {
-	client    kubernetes.Interface
-	requests  certlisters.CertificateSigningRequestLister
-	authority *authority // nil: approve only
-	clock     clock.PassiveClock
-	ran       *elapsed.Record
-	log       *slog.Logger
+	client       kubernetes.Interface
+	requests     certlisters.CertificateSigningRequestLister
+	nodes        corelisters.NodeLister
+	controlPlane ControlPlane
+	authority    *authority // nil: approve only
+	clock        clock.PassiveClock
+	ran          *elapsed.Record
+	log          *slog.Logger
 }
 
 // New builds the controller. key and certPEM are the cluster CA, with certificates by
 // which older ones certify it; with a nil key nothing is signed. No certificate lives longer than maxAge.
 func New(d runtime.Deps, q runtime.Queue, key crypto.Signer, certPEM []byte, maxAge time.Duration) (runtime.Controller, error) {
+	return NewWithControlPlane(d, q, key, certPEM, maxAge, ControlPlane{})
+}
+
+// NewWithControlPlane is like New, and also keeps the names and addresses in cp out of nodes' certificates.
+func NewWithControlPlane(d runtime.Deps, q runtime.Queue, key crypto.Signer, certPEM []byte, maxAge time.Duration, cp ControlPlane) (runtime.Controller, error) {
 	var a *authority
 	if key != nil {
 		var err error
@@ -48,9 +58,10 @@ func New(d runtime.Deps, q runtime.Queue, key crypto.Signer, certPEM []byte, max
 		}
 	}
 	requests := d.Informers.Certificates().V1().CertificateSigningRequests()
-	c := &controller{client: d.Client, requests: requests.Lister(), authority: a, clock: d.Clock, ran: d.Elapsed, log: d.Log}
+	nodes := d.Informers.Core().V1().Nodes()
+	c := &controller{client: d.Client, requests: requests.Lister(), nodes: nodes.Lister(), controlPlane: cp, authority: a, clock: d.Clock, ran: d.Elapsed, log: d.Log}
 	return runtime.Controller{
-		Sources:   []runtime.Source{runtime.Own(q, requests.Informer())},
+		Sources:   []runtime.Source{runtime.Own(q, requests.Informer()), runtime.On(nodes.Informer(), runtime.Handlers[*corev1.Node]{})},
 		Reconcile: c.reconcile,
 	}, nil
 }
@@ -135,6 +146,9 @@ func (c *controller) approveClient(ctx context.Context, csr *certv1.CertificateS
 		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "NodeNameTaken",
 			fmt.Sprintf("Node %s is in the cluster and ready. Join under another name, or stop that node and delete it first (kubectl delete node %s). One that has just been stopped counts as ready for a minute.", name, name))
 	}
+	if err := c.controlPlane.checkNodeName(csr, name); err != nil {
+		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "NameOfAPeer", err.Error())
+	}
 	return 0, c.decide(ctx, csr, certv1.CertificateApproved, "AutoApproved", "The requestor may make client certificates for nodes.")
 }
 
@@ -147,6 +161,17 @@ func (c *controller) approveServing(ctx context.Context, csr *certv1.Certificate
 		c.log.Warn("serving certificate requested by another than the node", "request", csr.Name, "node", name, "user", csr.Spec.Username)
 		return 0, nil
 	}
+	services, err := c.serviceRanges(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := c.controlPlane.checkReserved(req, services); err != nil {
+		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "ReservedNameOrAddress", fmt.Sprintf("No node gets a serving certificate for this: %v. Give the node another name or address.", err))
+	}
+	others, err := c.nodes.List(labels.Everything())
+	if err != nil {
+		return 0, fmt.Errorf("list nodes: %w", err)
+	}
 	node, err := c.client.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return 0, fmt.Errorf("look up node %s: %w", name, err)
@@ -154,8 +179,11 @@ func (c *controller) approveServing(ctx context.Context, csr *certv1.Certificate
 	if err == nil {
 		err = covered(req, node)
 	}
+	if err == nil {
+		err = c.controlPlane.checkOtherHosts(csr, req, name, others)
+	}
 	if err != nil {
-		// The node may register, or report the address, in a moment.
+		// The node may register or report the address in a moment, and another host may give it up.
 		wait := 2 * time.Second
 		if c.clock.Since(csr.CreationTimestamp.Time) > time.Minute {
 			wait = time.Minute
@@ -163,7 +191,27 @@ func (c *controller) approveServing(ctx context.Context, csr *certv1.Certificate
 		}
 		return wait, nil
 	}
-	return 0, c.decide(ctx, csr, certv1.CertificateApproved, "AutoApproved", "The node reports every name and address that the certificate is for.")
+	return 0, c.decide(ctx, csr, certv1.CertificateApproved, "AutoApproved", "The node reports every name and address that the certificate is for, and no other host has them.")
+}
+
+// serviceRanges returns the configured Service ranges and those of ServiceCIDR objects.
+func (c *controller) serviceRanges(ctx context.Context) ([]netip.Prefix, error) {
+	list, err := c.client.NetworkingV1().ServiceCIDRs().List(ctx, metav1.ListOptions{})
+	if err != nil && !apierrors.IsNotFound(err) { // the resource can be switched off
+		return nil, fmt.Errorf("list ServiceCIDRs: %w", err)
+	}
+	ranges := slices.Clone(c.controlPlane.ServiceCIDRs)
+	if err != nil {
+		return ranges, nil
+	}
+	for i := range list.Items {
+		for _, cidr := range list.Items[i].Spec.CIDRs {
+			if p, err := netip.ParsePrefix(cidr); err == nil {
+				ranges = append(ranges, p)
+			}
+		}
+	}
+	return ranges, nil
 }
 
 // may asks the authorizer whether the requestor may create the subresource.

@@ -7,11 +7,13 @@
 // What it approves:
 //   - a node's first client certificate (system:node:NAME in system:nodes), from
 //     a requestor that may create certificatesigningrequests/nodeclient, such as
-//     a join token, unless a node of that name is alive;
+//     a join token, unless a node of that name is alive, or the name is a peer's
+//     and the request came from another host;
 //   - a node's next client certificate, from that node itself, if it may create
 //     certificatesigningrequests/selfnodeclient;
 //   - a node's serving certificate, from that node itself, for names and
-//     addresses that its Node object reports and no others.
+//     addresses that its Node object reports and that belong neither to the API,
+//     nor to a Service, nor to another host.
 //
 // It signs for kubernetes.io/kube-apiserver-client-kubelet,
 // kubernetes.io/kubelet-serving and kubernetes.io/kube-apiserver-client; the
