@@ -26,6 +26,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/apiserver/internal/gather"
+	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
 	"github.com/tripod-cluster/tripod/internal/alike"
@@ -33,15 +34,17 @@ import (
 
 // Server is the Kubernetes API of one peer.
 type Server struct {
-	settings *settings
-	backend  *storage.Backend
-	front    *aggregatorapiserver.APIAggregator
-	loopback *loopback
-	internal internalUsers
-	alike    alike.Objects
-	gate     *gate
-	ready    chan struct{} // closed when the start-up hooks have been started
-	once     sync.Once
+	settings   *settings
+	backend    *storage.Backend
+	front      *aggregatorapiserver.APIAggregator
+	loopback   *loopback
+	internal   internalUsers
+	alike      alike.Objects
+	gate       *gate
+	toNodes    nodestream.Transports
+	endStreams context.CancelFunc
+	ready      chan struct{} // closed when the start-up hooks have been started
+	once       sync.Once
 }
 
 // New builds the API server and binds its port, but answers nothing before Run.
@@ -82,6 +85,9 @@ func (s *Server) build() error {
 	if errs := completed.Validate(); len(errs) > 0 {
 		return fmt.Errorf("validate the options: %w", errors.Join(errs...))
 	}
+	if s.toNodes, err = nodestream.AdaptTransports(nodestream.Files(o.KubeletConfig.TLSClientConfig)); err != nil {
+		return err
+	}
 	var config *app.Config
 	if config, s.loopback, err = configure(completed); err != nil {
 		return err
@@ -93,6 +99,9 @@ func (s *Server) build() error {
 	front.Authentication.Authenticator = s.internal.before(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	usage := newUsageAPI(config)
 	inside(front, splice.Offer)
+	var stopping context.Context
+	stopping, s.endStreams = context.WithCancel(context.Background())
+	inside(front, nodestream.Filter(stopping))
 	s.gate = newGate(front, config.KubeAPIs.ControlPlane.VersionedInformers)
 	if before := s.settings.Before; before != nil {
 		build := front.BuildHandlerChainFunc
@@ -246,6 +255,7 @@ func (s *Server) run(ctx context.Context) error {
 	defer stop()
 	s.loopback.Serve(background, s.front.GenericAPIServer.Handler)
 
+	defer context.AfterFunc(ctx, s.endStreams)()
 	done := make(chan error, 1)
 	go func() { done <- prepared.Run(ctx) }()
 	close(s.ready)

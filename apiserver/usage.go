@@ -56,9 +56,9 @@ func newUsageAPI(config *app.Config) *usageAPI {
 
 // install adds the group to the server of the built-in ones.
 func (u *usageAPI) install(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer, f informers.SharedInformerFactory, dir pki.Dir) error {
-	// As for logs and exec.
+	// NextProtos makes this another transport than the one for logs and exec, which keeps no connection open.
 	toNodes, err := transport.New(&transport.Config{TLS: transport.TLSConfig{
-		CAFile: dir.CACert(), CertFile: dir.KubeletClient().Cert, KeyFile: dir.KubeletClient().Key, ReloadTLSFiles: true}})
+		CAFile: dir.CACert(), CertFile: dir.KubeletClient().Cert, KeyFile: dir.KubeletClient().Key, ReloadTLSFiles: true, NextProtos: []string{"h2", "http/1.1"}}})
 	if err != nil {
 		return fmt.Errorf("client of the nodes: %w", err)
 	}

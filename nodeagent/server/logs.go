@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	v1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	ktypes "k8s.io/kubelet/pkg/types"
@@ -236,7 +238,8 @@ func (s *Server) containerLogs(w http.ResponseWriter, r *http.Request) {
 	alive := func(ctx context.Context) bool {
 		st, err := s.cfg.Pods.Runtime().ContainerStatus(ctx, c.Id, false)
 		if err != nil {
-			return false
+			// Containers keep running while the runtime restarts.
+			return status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded
 		}
 		state := st.GetStatus().GetState()
 		return state == runtimeapi.ContainerState_CONTAINER_RUNNING || state == runtimeapi.ContainerState_CONTAINER_CREATED
@@ -259,6 +262,7 @@ func (s *Server) containerLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := crilog.Copy(ctx, path, o.Options, limitCalls(alive), stdout, stderr, flush); err != nil {
 		s.log.Warn("node API: container log ended early", "pod", p.Namespace+"/"+p.Name, "container", r.PathValue("container"), "err", err)
+		panic(http.ErrAbortHandler) // a normal end of the response would pass for the end of the log
 	}
 }
 

@@ -63,17 +63,13 @@ func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
 		return tryKubectl("-n", ns, "exec", pod, "--", "cat", "/data/id")
 	}
 	ids := map[string]string{}
-	// A peer cuts its connections to nodes when it takes up a new certificate of its own, as after the test before.
-	eventually(t, time.Minute, "the data", func() error {
-		for _, pod := range []string{"db-0", "db-1"} {
-			id, err := read(pod)
-			if err != nil || strings.TrimSpace(id) == "" {
-				return fmt.Errorf("data of %s: %q, %v", pod, id, err)
-			}
-			ids[pod] = id
+	for _, pod := range []string{"db-0", "db-1"} {
+		id, err := read(pod)
+		if err != nil || strings.TrimSpace(id) == "" {
+			t.Fatalf("data of %s: %q, %v", pod, id, err)
 		}
-		return nil
-	})
+		ids[pod] = id
+	}
 	if ids["db-0"] == ids["db-1"] {
 		t.Fatal("both replicas have one volume")
 	}

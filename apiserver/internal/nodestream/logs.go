@@ -1,0 +1,54 @@
+package nodestream
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync/atomic"
+)
+
+type cutKey struct{}
+
+// serveLogs aborts the response if the node's response was cut off, so that the client sees an unexpected EOF.
+func serveLogs(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	var cut atomic.Bool
+	next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), cutKey{}, &cut)))
+	if cut.Load() && r.Context().Err() == nil {
+		_ = http.NewResponseController(w).Flush() // deliver what has arrived; the abort follows either way
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// watchForCut wraps a connection that was dialed for a request of serveLogs.
+func watchForCut(ctx context.Context, conn net.Conn) net.Conn {
+	if cut, ok := ctx.Value(cutKey{}).(*atomic.Bool); ok {
+		return &logConn{Conn: conn, cut: cut}
+	}
+	return conn
+}
+
+// logConn carries one HTTP/1.1 response. The HTTP client stops reading at the end of a complete response, so a read error
+// in the middle means that the response is incomplete.
+type logConn struct {
+	net.Conn
+	cut     *atomic.Bool
+	started bool // a failure before the response is reported by upstream
+	closed  atomic.Bool
+}
+
+func (c *logConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.started = true
+		return n, nil // TLS can return the last bytes together with EOF, and repeats the error on the next call
+	}
+	if err != nil && c.started && !c.closed.Load() {
+		c.cut.Store(true)
+	}
+	return 0, err
+}
+
+func (c *logConn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
+}

@@ -1,0 +1,168 @@
+package nodestream
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/remotecommand"
+)
+
+// The SPDY/3.1 framing. Every frame has a header of 8 bytes, whose last three are the length of the rest. A data frame
+// starts with its stream ID, a control frame with a set high bit and, in bytes 2 and 3, its type.
+const (
+	frameHeaderSize = 8
+	controlBit      = 0x80
+	flagFin         = 0x01
+	typeResetStream = 3
+	typeGoAway      = 7
+	// errorStreamID is the stream that carries the exit status: clients open it first.
+	errorStreamID = 1
+)
+
+const (
+	cutStatus = `{"kind":"Status","apiVersion":"v1","status":"Failure","code":503,"reason":"ServiceUnavailable",` +
+		`"message":"the connection to the container was lost before the command's exit status arrived; its output may be incomplete"}`
+	// linger is how long a client may take to read the end of a stream. Closing a socket with unread input resets it, which
+	// discards output that has not been sent yet.
+	linger = time.Minute
+)
+
+// statusGuard is the connection to the client of an exec or attach over SPDY. The node's response is written to it. If
+// that ends without an exit status, the guard sends a failure status of its own.
+type statusGuard struct {
+	net.Conn
+	unregister func() bool
+	finished   atomic.Bool
+
+	mu        sync.Mutex
+	pending   []byte // an incomplete HTTP header or frame; the client gets only whole ones
+	upgraded  bool   // the HTTP header has been passed on
+	statusDue bool   // the protocol promises an exit status, and none has been sent
+}
+
+func newStatusGuard(stopping context.Context, conn net.Conn) *statusGuard {
+	g := &statusGuard{Conn: conn}
+	g.unregister = context.AfterFunc(stopping, g.finish)
+	return g
+}
+
+// Read returns nothing once finish has begun to discard the client's input: the node must not get a stream with gaps.
+func (g *statusGuard) Read(p []byte) (int, error) {
+	n, err := g.Conn.Read(p)
+	if g.finished.Load() {
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+func (g *statusGuard) Write(p []byte) (int, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.upgraded && !g.statusDue && len(g.pending) == 0 {
+		return g.Conn.Write(p)
+	}
+	g.pending = append(g.pending, p...)
+	whole := 0 // bytes of pending that can be passed on
+	if !g.upgraded {
+		header, _, found := bytes.Cut(g.pending, []byte("\r\n\r\n"))
+		if !found {
+			return len(p), nil
+		}
+		// Before version 4, a command that succeeds sends no status.
+		g.statusDue = bytes.HasPrefix(header, []byte("HTTP/1.1 101")) &&
+			(bytes.Contains(header, []byte(remotecommand.StreamProtocolV4Name)) || bytes.Contains(header, []byte(remotecommand.StreamProtocolV5Name)))
+		g.upgraded, whole = true, len(header)+4
+	}
+	for g.statusDue {
+		frame, ok := nextFrame(g.pending[whole:])
+		if !ok {
+			break
+		}
+		switch {
+		case isStatus(frame):
+			g.statusDue = false
+		case endsErrorStream(frame):
+			g.pending = slices.Insert(g.pending, whole, failureFrame()...)
+			g.statusDue = false
+		}
+		whole += len(frame)
+	}
+	if !g.statusDue {
+		whole = len(g.pending)
+	}
+	if whole == 0 {
+		return len(p), nil
+	}
+	_, err := g.Conn.Write(g.pending[:whole])
+	g.pending = append(g.pending[:0], g.pending[whole:]...)
+	if err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// Close sends the failure status if one is due, and closes the connection.
+func (g *statusGuard) Close() error {
+	g.unregister()
+	g.finish()
+	return nil
+}
+
+func (g *statusGuard) finish() {
+	if g.finished.Swap(true) {
+		return
+	}
+	// A client that is blocked in a write might never read the status.
+	go func() {
+		_, _ = io.Copy(io.Discard, g.Conn)
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		_ = g.Conn.Close()
+	}()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.statusDue {
+		_, _ = g.Conn.Write(failureFrame()) // it fails only if the client has gone
+	}
+	g.statusDue, g.pending = false, nil
+	if half, ok := g.Conn.(interface{ CloseWrite() error }); !ok || half.CloseWrite() != nil || g.SetReadDeadline(time.Now().Add(linger)) != nil {
+		_ = g.Conn.Close()
+	}
+}
+
+// nextFrame returns the frame at the start of b, or false if it is not complete.
+func nextFrame(b []byte) ([]byte, bool) {
+	if len(b) < frameHeaderSize {
+		return nil, false
+	}
+	size := frameHeaderSize + int(binary.BigEndian.Uint32(b[4:])&0xffffff)
+	if len(b) < size {
+		return nil, false
+	}
+	return b[:size], true
+}
+
+func isStatus(frame []byte) bool {
+	return binary.BigEndian.Uint32(frame) == errorStreamID && len(frame) > frameHeaderSize
+}
+
+func endsErrorStream(frame []byte) bool {
+	if frame[0]&controlBit == 0 {
+		return binary.BigEndian.Uint32(frame) == errorStreamID && frame[4]&flagFin != 0
+	}
+	kind, body := binary.BigEndian.Uint16(frame[2:]), frame[frameHeaderSize:]
+	return kind == typeGoAway || kind == typeResetStream && len(body) >= 4 && binary.BigEndian.Uint32(body) == errorStreamID
+}
+
+func failureFrame() []byte {
+	frame := binary.BigEndian.AppendUint32(nil, errorStreamID)
+	frame = binary.BigEndian.AppendUint32(frame, flagFin<<24|uint32(len(cutStatus)))
+	return append(frame, cutStatus...)
+}
