@@ -44,6 +44,9 @@ const (
 	ParameterNamespace = "csi.storage.k8s.io/pvc/namespace"
 	ParameterClaim     = "csi.storage.k8s.io/pvc/name"
 
+	// OvercommitHint ends the messages that say that a volume does not fit.
+	OvercommitHint = "each volume reserves its whole size, unless its directory pool has an overcommitRatio in noded.yaml"
+
 	// Path is where the node's API serves all this.
 	Path = "/disks/"
 )
@@ -102,6 +105,10 @@ type Pool struct {
 	FSTypes   []string `json:"fsTypes,omitempty"` // that volumes can have here
 	Message   string   `json:"message,omitempty"` // what is wrong with the pool; empty: all is well
 	Limits    string   `json:"limits,omitempty"`  // what the pool cannot do, and why
+
+	SnapshotCount int `json:"snapshotCount,omitempty"`
+	// OvercommitRatio is how many times its disk space the pool may promise; 0: new volumes reserve their size.
+	OvercommitRatio int `json:"overcommitRatio,omitempty"`
 }
 
 var (

@@ -8,12 +8,17 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"k8s.io/component-base/version"
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/disks/pools"
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
@@ -22,14 +27,16 @@ import (
 type storage struct {
 	pools  map[string]disks.Backend
 	driver *driver.Driver
-	log    *slog.Logger
+	// reservations tells the node agent how much of its file systems belongs to volumes.
+	reservations *pools.Reservations
+	log          *slog.Logger
 }
 
 // openStorage looks at no disk yet.
 func openStorage(cfg config.Config, node string, log *slog.Logger) storage {
 	var specs []pools.Spec
 	for _, p := range cfg.Storage.Pools {
-		specs = append(specs, pools.Spec{Name: p.Name, Directory: p.Directory, Group: p.VolumeGroup})
+		specs = append(specs, pools.Spec{Name: p.Name, Directory: p.Directory, Group: p.VolumeGroup, OvercommitRatio: p.OvercommitRatio})
 	}
 	thresholds, _ := cfg.Thresholds() // checked when the file was read
 	all := pools.Open(pools.Config{Host: node, Pools: specs, StateDir: cfg.StateDir, Others: []string{"/", "/var/lib/containerd", cfg.ImagesDir}, Log: log, Spare: func(size int64) int64 {
@@ -37,7 +44,7 @@ func openStorage(cfg config.Config, node string, log *slog.Logger) storage {
 		keep := max(thresholds.Left("nodefs.available", uint64(size)), thresholds.Left("imagefs.available", uint64(size)))
 		return int64(keep) + min(size/20, 10<<30)
 	}})
-	return storage{pools: all, log: log, driver: driver.New(driver.Config{Node: node, Version: version.Get().GitVersion, Pools: all, Log: log})}
+	return storage{pools: all, reservations: pools.NewReservations(all), log: log, driver: driver.New(driver.Config{Node: node, Version: version.Get().GitVersion, Pools: all, Log: log})}
 }
 
 // run serves the driver at a socket and looks after the pools until ctx ends.
@@ -67,12 +74,46 @@ func poolProblems(all []disks.Pool) (out []string) {
 	return out
 }
 
+// formerNameFile has the name that the node had before a reset. It is in pools.Folder, which a reset keeps.
+const formerNameFile = "node-name"
+
+// nodeNameForReset returns the name with which this host's volume groups are tagged. The first reset
+// removes the certificate that has it, so the name is saved for a later `noded reset --delete-volumes`.
+func nodeNameForReset(cfg config.Config) (string, error) {
+	if !slices.ContainsFunc(cfg.Storage.Pools, func(p config.Pool) bool { return p.VolumeGroup != "" }) {
+		return "", nil // only volume groups need it
+	}
+	saved := filepath.Join(cfg.StateDir, pools.Folder, formerNameFile)
+	if pair, err := bootstrap.LoadPair(bootstrap.Paths{Root: cfg.StateDir}.ClientCert()); err == nil {
+		if name, _ := bootstrap.NodeName(pair); name != "" {
+			err := os.MkdirAll(filepath.Dir(saved), 0o700)
+			if err == nil {
+				err = atomicfile.Write(saved, strings.NewReader(name+"\n"), 0o600)
+			}
+			if err != nil { // a full or read-only disk must not prevent a reset
+				slog.Warn("cannot save the node's name: a later reset needs nodeName in noded.yaml to delete LVM volumes", "err", err)
+			}
+			return name, nil
+		}
+	}
+	if b, err := os.ReadFile(saved); err == nil {
+		return strings.TrimSpace(string(b)), nil
+	}
+	if cfg.NodeName != "" {
+		return cfg.NodeName, nil
+	}
+	host, err := os.Hostname() // as `noded join` names a node
+	if err != nil {
+		return "", fmt.Errorf("read the host name: %w", err)
+	}
+	return strings.ToLower(host), nil
+}
+
 // ResetStorage takes down what pods had of the pools, and deletes what is in them if it shall.
 func ResetStorage(ctx context.Context, cfg config.Config, clear bool, out io.Writer) error {
-	name := ""
-	paths := bootstrap.Paths{Root: cfg.StateDir}
-	if pair, err := bootstrap.LoadPair(paths.ClientCert()); err == nil {
-		name, _ = bootstrap.NodeName(pair)
+	name, err := nodeNameForReset(cfg)
+	if err != nil {
+		return err
 	}
 	s := openStorage(cfg, name, slog.Default())
 	if err := driver.TakeDown(); err != nil {

@@ -1,18 +1,26 @@
 package main
 
 import (
+	"fmt"
+
 	"github.com/tripod-cluster/tripod/disks"
 )
 
 func poolRows(all []disks.Pool, row func(k, format string, args ...any)) {
 	for _, p := range all {
-		switch p.Method {
-		case disks.None:
+		count := fmt.Sprintf("%d volumes", p.Volumes)
+		if p.SnapshotCount > 0 {
+			count += fmt.Sprintf(" and %d snapshots", p.SnapshotCount)
+		}
+		switch {
+		case p.Method == disks.None:
 			row("pool "+p.Name, "does not work")
-		case disks.LVM:
-			row("pool "+p.Name, "%s free of %s; %d volumes, logical ones of %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), p.Volumes, p.Where)
+		case p.Method == disks.LVM:
+			row("pool "+p.Name, "%s free of %s; %s, logical ones of %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), count, p.Where)
+		case p.OvercommitRatio > 1:
+			row("pool "+p.Name, "%s free of %s, with overcommitRatio %d; %s, files in %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), p.OvercommitRatio, count, p.Where)
 		default:
-			row("pool "+p.Name, "%s free of %s; %d volumes, files with reserved blocks in %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), p.Volumes, p.Where)
+			row("pool "+p.Name, "%s free of %s; %s, files with reserved blocks in %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), count, p.Where)
 		}
 	}
 }

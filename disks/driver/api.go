@@ -61,13 +61,17 @@ func (d *Driver) Pools(ctx context.Context) disks.Pools {
 		go func() { all[i] <- d.cfg.Pools[name].Pool(ctx) }()
 	}
 	out := disks.Pools{Pools: make([]disks.Pool, len(names))}
-	late := time.After(answers)
+	late, cancel := context.WithTimeout(context.Background(), answers)
+	defer cancel()
 	for i, name := range names {
 		select {
 		case out.Pools[i] = <-all[i]:
-		case <-late:
-			out.Pools[i] = disks.Pool{Name: name, Message: fmt.Sprintf("pool %s: its disk has not answered for %v", name, answers)}
-			late = time.After(0)
+		case <-late.Done():
+			select {
+			case out.Pools[i] = <-all[i]: // it answered while another pool used up the time
+			default:
+				out.Pools[i] = disks.Pool{Name: name, Message: fmt.Sprintf("pool %s: its disk has not answered for %v", name, answers)}
+			}
 		}
 	}
 	return out

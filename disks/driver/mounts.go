@@ -67,7 +67,7 @@ func elsewhere(dev disks.Device, staged string) (string, error) {
 		return "", fmt.Errorf("read the mount table: %w", err)
 	}
 	for _, m := range all {
-		if own != nil && m.Mountpoint == own.Mountpoint {
+		if own != nil && sameEntry(m.Mountpoint, own.Mountpoint) {
 			continue
 		}
 		if is, err := shows(m, dev); err == nil && is { // what cannot be looked at is none of ours
@@ -75,6 +75,17 @@ func elsewhere(dev disks.Device, staged string) (string, error) {
 		}
 	}
 	return "", nil
+}
+
+// sameEntry reports whether two paths name the same directory entry. Below a shared bind mount, the
+// kernel lists each mount once for every path that leads to it.
+func sameEntry(a, b string) bool {
+	if a == b || filepath.Base(a) != filepath.Base(b) {
+		return a == b
+	}
+	dirA, errA := os.Stat(filepath.Dir(a))
+	dirB, errB := os.Stat(filepath.Dir(b))
+	return errA == nil && errB == nil && os.SameFile(dirA, dirB)
 }
 
 func readOnly(on *mountinfo.Info) bool {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
@@ -122,15 +124,10 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 // ready has the file system on the device in a state to be mounted, and says whether the device
 // has grown beyond it. One that is mounted, here or in a container that is about to end, is left alone.
 func ready(ctx context.Context, v disks.Volume, dev disks.Device) (grown bool, err error) {
-	alone, err := os.OpenFile(dev.Name(), os.O_RDONLY|unix.O_EXCL, 0)
-	if errors.Is(err, unix.EBUSY) {
-		return false, nil
-	}
-	if err != nil {
+	if busy, err := claimed(dev.Name()); busy || err != nil {
 		return false, err
 	}
-	is, err := filesystem.Look(alone)
-	alone.Close()
+	is, err := filesystem.Look(dev)
 	if err != nil {
 		return false, err
 	}
@@ -138,6 +135,22 @@ func ready(ctx context.Context, v disks.Volume, dev disks.Device) (grown bool, e
 		return false, disks.Errorf(disks.Internal, "there is no %s on %s any more: its first blocks are damaged; look at it while no pod has the volume", v.FSType, dev.Name())
 	}
 	return filesystem.CanGrow(v.FSType) == nil && is.Size < v.Size, is.Mend(ctx, dev.Name(), v.Size)
+}
+
+// claimed reports whether a block device is mounted or otherwise held exclusively.
+func claimed(device string) (bool, error) {
+	// A child that is forked while the device is open keeps the exclusive claim until its exec, and the
+	// mount that follows would fail with EBUSY.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	f, err := os.OpenFile(device, os.O_RDONLY|unix.O_EXCL, 0)
+	if errors.Is(err, unix.EBUSY) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return false, f.Close()
 }
 
 // NodeUnstageVolume takes a volume off the node; its device goes with the last that has it mounted.
@@ -282,15 +295,50 @@ func (d *Driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRe
 	return &csi.NodeExpandVolumeResponse{CapacityBytes: v.Size}, nil
 }
 
-// NodeGetVolumeStats says how full a volume is.
-func (d *Driver) NodeGetVolumeStats(ctx context.Context, r *csi.NodeGetVolumeStatsRequest) (*csi.NodeGetVolumeStatsResponse, error) {
-	v, dev, err := d.at(ctx, r.GetVolumeId(), r.GetVolumePath())
+// inspector is a backend that can open an active volume read-only, much more cheaply than by Open.
+type inspector interface {
+	Inspect(name string) (disks.Device, error)
+}
+
+// inspect is a shortcut for usage readings, which are frequent. ok is true if the volume's backend has
+// the shortcut and the volume is mounted on path; size is then that of its device.
+func (d *Driver) inspect(handle, path string) (raw bool, size int64, ok bool) {
+	b, name, err := d.of(handle)
+	cheap, has := b.(inspector)
+	if err != nil || !has || !filepath.IsAbs(path) {
+		return false, 0, false
+	}
+	dev, err := cheap.Inspect(name)
 	if err != nil {
-		return nil, err
+		return false, 0, false
 	}
 	defer dev.Close()
-	if v.FSType == "" {
-		return &csi.NodeGetVolumeStatsResponse{Usage: []*csi.VolumeUsage{{Unit: csi.VolumeUsage_BYTES, Total: v.Size}}}, nil
+	on, _ := top(path) // nil on an error, which the slow path reports
+	seeker, seeks := dev.(io.Seeker)
+	if is, err := shows(on, dev); !is || err != nil || !seeks {
+		return false, 0, false
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return false, 0, false
+	}
+	size, err = seeker.Seek(0, io.SeekEnd)
+	return !info.IsDir(), size, err == nil
+}
+
+// NodeGetVolumeStats says how full a volume is.
+func (d *Driver) NodeGetVolumeStats(ctx context.Context, r *csi.NodeGetVolumeStatsRequest) (*csi.NodeGetVolumeStatsResponse, error) {
+	raw, size, ok := d.inspect(r.GetVolumeId(), r.GetVolumePath())
+	if !ok {
+		v, dev, err := d.at(ctx, r.GetVolumeId(), r.GetVolumePath())
+		if err != nil {
+			return nil, err
+		}
+		defer dev.Close()
+		raw, size = v.FSType == "", v.Size
+	}
+	if raw {
+		return &csi.NodeGetVolumeStatsResponse{Usage: []*csi.VolumeUsage{{Unit: csi.VolumeUsage_BYTES, Total: size}}}, nil
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(r.GetVolumePath(), &st); err != nil {

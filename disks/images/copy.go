@@ -17,8 +17,9 @@ import (
 	"github.com/tripod-cluster/tripod/disks/loop"
 )
 
-// Where the disk's file system can share blocks between files, a copy is there at once, also
-// of a volume in use: what had been written by then is in it, as after a power cut. Elsewhere
+// Where the disk's file system can share blocks between files, a copy's contents are fixed at once, also
+// of a volume in use: what had been written by then is in it, as after a power cut. It then gets
+// blocks of its own (unshare.go). Elsewhere
 // it is copied, which may take longer than anybody waits for an answer: it goes on, and who
 // asks again gets it when it is done. Meanwhile nobody may write to what is copied.
 
@@ -42,7 +43,15 @@ func (p *Pool) copyOf(ctx context.Context, w disks.Wish, m meta, done func()) (d
 		done()
 		return disks.Volume{}, err
 	}
+	m = p.inherit(m, src)
 	return m.volume(w.Name, size), p.copy(ctx, kind, from, "volumes", w.Name, m, size, done)
+}
+
+// inherit gives a copy the properties of its source. Only a copy of a sparse file may be sparse:
+// it goes on sharing blocks, which would cost any other source its reservation.
+func (p *Pool) inherit(m, src meta) meta {
+	m.Sparse, m.SectorSize = src.Sparse && p.overcommits(), src.SectorSize
+	return m
 }
 
 func contents(fs string) string {
@@ -66,23 +75,39 @@ func (p *Pool) copy(ctx context.Context, kind, from, to, name string, m meta, si
 		return filesystem.Part(ctx, m.FSType, dst.Name())
 	}
 	reason := p.clones()
+	end := func() { f.Close(); done() }
 	if reason == nil {
-		defer done()
-		defer f.Close()
 		if err := flush(f); err != nil {
+			end()
 			return fmt.Errorf("pool %s: write out what %s has in memory: %w", p.cfg.Name, from, err)
 		}
-		return p.put(ctx, to, name, m, func(dst *os.File) error { return p.share(dst, f, size) }, part)
+		share := func(dst *os.File) error { return p.share(dst, f, size, m.Sparse) }
+		if to == "snapshots" || m.Sparse {
+			defer end()
+			return p.put(ctx, to, name, m, share, part)
+		}
+		// A volume cannot be rewritten once a pod may write to it.
+		return p.jobs.Run(ctx, "copied", to, name, func(ctx context.Context) error {
+			defer end()
+			return p.put(ctx, to, name, m, share, func(ctx context.Context, dst *os.File) error {
+				if err := unshare(ctx, dst); err != nil {
+					return err
+				}
+				return part(ctx, dst)
+			})
+		})
 	}
-	end := func() { f.Close(); done() }
+	wanted := context.Background() // ends when a pod wants the source
 	if kind == "volumes" {
 		free, err := p.busy.Take(ctx, "copied", kind, from)
 		if err != nil {
 			end()
 			return err
 		}
+		var unregister func()
+		wanted, unregister = p.sources.register(from)
 		was := end
-		end = func() { free(); was() }
+		end = func() { unregister(); free(); was() }
 		d, err := loop.Find(f)
 		if d != nil {
 			d.Close()
@@ -95,21 +120,42 @@ func (p *Pool) copy(ctx context.Context, kind, from, to, name string, m meta, si
 	}
 	return p.jobs.Run(ctx, "copied", to, name, func(ctx context.Context) error {
 		defer end()
-		return p.put(ctx, to, name, m, func(dst *os.File) error { return p.grow(dst, 0, size) }, func(ctx context.Context, dst *os.File) error {
-			if err := transfer(ctx, dst, f); err != nil {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(wanted, cancel)()
+		err := p.put(ctx, to, name, m, func(dst *os.File) error { return p.growForCopy(dst, f, size, m.Sparse) }, func(ctx context.Context, dst *os.File) error {
+			if err := errors.Join(transfer(ctx, dst, f), wanted.Err()); err != nil {
 				return err
 			}
 			return part(ctx, dst)
 		})
+		if err != nil && wanted.Err() != nil {
+			return disks.Errorf(disks.FailedPrecondition, "the copy of volume %s was cancelled because a pod started to use the volume: %w; keep its pods stopped until the copy is ready", from, reason)
+		}
+		return err
 	})
 }
 
+// growForCopy sizes dst for a copy of src. A sparse copy needs real space for the blocks that src has.
+func (p *Pool) growForCopy(dst, src *os.File, size int64, sparse bool) error {
+	if sparse {
+		var st unix.Stat_t
+		if err := unix.Fstat(int(src.Fd()), &st); err != nil {
+			return fmt.Errorf("stat %s: %w", src.Name(), err)
+		}
+		if err := p.has(st.Blocks*512, false); err != nil {
+			return err
+		}
+	}
+	return p.grow(dst, 0, size, sparse)
+}
+
 // share has dst begin with the blocks of src. When either is written to, it needs blocks of its
-// own: there is room for them, and it is kept (see shared).
-func (p *Pool) share(dst, src *os.File, size int64) error {
+// own: there is room for them, and it is kept (see usage).
+func (p *Pool) share(dst, src *os.File, size int64, sparse bool) error {
 	p.room.Lock()
 	defer p.room.Unlock()
-	if err := p.has(size); err != nil {
+	if err := p.has(size, sparse); err != nil {
 		return err
 	}
 	thaw, err := freeze(src)
@@ -120,7 +166,7 @@ func (p *Pool) share(dst, src *os.File, size int64) error {
 	if err := errors.Join(err, thaw()); err != nil {
 		return fmt.Errorf("share the blocks of %s: %w", src.Name(), err)
 	}
-	return p.reserve(dst, 0, size)
+	return p.extend(dst, 0, size, sparse)
 }
 
 // From the kernel's include/uapi/linux/fs.h.
@@ -310,12 +356,18 @@ func (p *Pool) Snap(ctx context.Context, name, volume string) (disks.Snapshot, e
 		return disks.Snapshot{}, err
 	}
 	m := meta{Format: format, FSType: src.FSType, From: disks.Source{Volume: volume}, Created: time.Now().UTC().Truncate(time.Second)}
-	return m.snapshot(name, size), p.copy(ctx, "volumes", volume, "snapshots", name, m, size, done)
+	m = p.inherit(m, src)
+	if err := p.copy(ctx, "volumes", volume, "snapshots", name, m, size, done); err != nil {
+		return m.snapshot(name, size), err
+	}
+	p.unshareSnapshot(ctx, name)
+	return m.snapshot(name, size), nil
 }
 
 // Unsnap deletes a snapshot. Volumes that were made of it stay.
 func (p *Pool) Unsnap(ctx context.Context, name string) error {
 	p.jobs.End("snapshots", name)
+	p.jobs.End(unshareJob, name)
 	done, err := p.begin(ctx, "deleted", "snapshots", name)
 	if err != nil {
 		return err

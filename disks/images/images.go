@@ -45,6 +45,9 @@ type Config struct {
 	// Spare is how much of the file system's size is left to others.
 	Spare func(size int64) int64
 	Log   *slog.Logger
+	// OvercommitRatio, if above 1, makes new volumes sparse files, and lets their sizes add up to that many
+	// times the disk space that the pool may use. Volumes that were made with reserved blocks keep them.
+	OvercommitRatio int
 }
 
 // Pool is a disks.Backend.
@@ -56,6 +59,9 @@ type Pool struct {
 	jobs disks.Jobs
 	thaw sync.Once // what a crash left frozen
 
+	sources   sourceCopies
+	unsharing unsharer
+
 	mu    sync.Mutex
 	as    string // the id of the pool that was looked at
 	able  error  // whether it can keep volumes
@@ -66,7 +72,7 @@ var _ disks.Backend = (*Pool)(nil)
 
 // New makes a pool of a directory, which may be missing as yet.
 func New(c Config) *Pool {
-	return &Pool{cfg: c, make: make(chan struct{}, 8)}
+	return &Pool{cfg: c, make: make(chan struct{}, 8), unsharing: unsharer{slot: make(chan struct{}, 1)}}
 }
 
 const format = 1

@@ -51,7 +51,9 @@ func TestACopyOfAVolumeInUseHasWhatWasFlushed(t *testing.T) {
 			<-some
 			for _, name := range []string{"a", "b"} {
 				least := flushed.Load()
-				must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: name, FSType: fs, From: disks.Source{Volume: "v"}}))
+				patient[disks.Volume](t)(func() (disks.Volume, error) {
+					return p.Create(t.Context(), disks.Wish{Name: name, FSType: fs, From: disks.Source{Volume: "v"}})
+				})
 				copied, off := mount(t, p, name)
 				if b := must[[]byte](t)(os.ReadFile(filepath.Join(copied, "f"))); len(b) != 8 || binary.BigEndian.Uint64(b) < least {
 					t.Errorf("copy %s has %x, where %d was flushed", name, b, least)

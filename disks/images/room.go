@@ -2,12 +2,10 @@ package images
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -19,6 +17,8 @@ const (
 	unit = 1 << 20 // volumes are multiples of it
 	// ext4Most is the size of the biggest file on ext4, with its blocks of 4096 bytes.
 	ext4Most = 16<<40 - unit
+	// lowSpace is the least free space at which an overcommitted pool reports no problem.
+	lowSpace = 64 << 20
 )
 
 // reserve takes blocks of the disk for that part of the file, which grows if need be. What is
@@ -34,9 +34,11 @@ func reserve(f *os.File, from, to int64) error {
 
 // space is what the pool has and owes.
 type space struct {
-	free, all, largest int64
-	kept               int64 // for others on the same disk
-	volumes            int
+	usage
+	free, largest int64 // for new volumes
+	reservable    int64 // for volumes that are not sparse; less than free in an overcommitted pool
+	left          int64 // on the file system
+	kept          int64 // for others on the same disk
 }
 
 func (p *Pool) statfs() (st unix.Statfs_t, err error) {
@@ -56,6 +58,87 @@ func (p *Pool) writable() error {
 	return err
 }
 
+func (p *Pool) overcommits() bool { return p.cfg.OvercommitRatio > 1 }
+
+// usage is what the files of a pool take and have been promised, in bytes.
+type usage struct {
+	sizes int64 // of all files
+	// reserved is what the files that are not sparse hold, and owed what they lack: holes, and blocks
+	// that they share, which need new ones when they are written to.
+	reserved, owed int64
+	// sparseSizes are the sizes of the sparse files, and sparseHeld the blocks that are theirs alone.
+	sparseSizes, sparseHeld int64
+	volumes, snapshots      int
+}
+
+// measure adds up the pool's files. It asks for shared blocks only if withShared is set.
+func (p *Pool) measure(withShared bool) (u usage, err error) {
+	for _, kind := range []string{"volumes", "snapshots", ""} {
+		pattern := p.path(kind, "*", "disk")
+		if kind == "" {
+			pattern = p.path(".new-*", "disk")
+		}
+		files, err := filepath.Glob(pattern)
+		if err != nil {
+			return usage{}, err
+		}
+		for _, name := range files {
+			if err := u.add(kind, name, withShared); err != nil && !errors.Is(err, os.ErrNotExist) { // deleted since, or not ours
+				return usage{}, fmt.Errorf("pool %s: %s: %w", p.cfg.Name, name, err)
+			}
+		}
+	}
+	return u, nil
+}
+
+// add counts one file. An empty kind stands for one that is being made.
+func (u *usage) add(kind, name string, withShared bool) error {
+	var f unix.Stat_t
+	if err := unix.Stat(name, &f); err != nil {
+		return err
+	}
+	m, err := readMeta(filepath.Dir(name))
+	if kind != "" && errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	held := min(f.Blocks*512, f.Size)
+	if kind == "" {
+		m.Sparse = held < f.Size // its volume.json is written last
+	}
+	// A source's shared blocks are counted at its copies.
+	if withShared && (kind == "" || m.From != disks.Source{}) {
+		n, err := sharedBytes(name)
+		if err != nil {
+			return err
+		}
+		held = max(held-n, 0)
+	}
+	u.sizes += f.Size
+	if m.Sparse {
+		u.sparseSizes, u.sparseHeld = u.sparseSizes+f.Size, u.sparseHeld+held
+	} else {
+		u.reserved, u.owed = u.reserved+held, u.owed+f.Size-held
+	}
+	switch kind {
+	case "volumes":
+		u.volumes++
+	case "snapshots":
+		u.snapshots++
+	}
+	return nil
+}
+
+// Reserved returns the device number of the pool's file system, and how many bytes of it are reserved for
+// volumes and snapshots. It changes nothing on the disk.
+func (p *Pool) Reserved() (device uint64, bytes int64, err error) {
+	var st unix.Stat_t
+	if err := unix.Stat(p.cfg.Dir, &st); err != nil {
+		return 0, 0, fmt.Errorf("pool %s: stat %s: %w", p.cfg.Name, p.cfg.Dir, err)
+	}
+	u, err := p.measure(false)
+	return st.Dev, u.reserved, err
+}
+
 // look counts what is free for volumes: not what is kept for others on the same disk, and not
 // what volumes have been promised and do not hold.
 func (p *Pool) look() (space, error) {
@@ -63,39 +146,18 @@ func (p *Pool) look() (space, error) {
 	if err != nil {
 		return space{}, err
 	}
-	size, left := int64(st.Blocks)*st.Bsize, int64(st.Bavail)*st.Bsize
-	var s space
-	var owed int64
-	copies := p.clones() == nil
-	for _, kind := range []string{"volumes", "snapshots"} {
-		files, err := filepath.Glob(p.path(kind, "*", "disk"))
-		if err != nil {
-			return space{}, err
-		}
-		for _, name := range files {
-			var f unix.Stat_t
-			if err := unix.Stat(name, &f); errors.Is(err, unix.ENOENT) {
-				continue
-			} else if err != nil {
-				return space{}, fmt.Errorf("pool %s: %s: %w", p.cfg.Name, name, err)
-			}
-			s.all += f.Size
-			owed += max(f.Size-f.Blocks*512, 0)
-			if kind == "volumes" {
-				s.volumes++
-			}
-			if copies {
-				n, err := shared(name)
-				if err != nil {
-					return space{}, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
-				}
-				owed += n
-			}
-		}
+	u, err := p.measure(p.clones() == nil)
+	if err != nil {
+		return space{}, err
 	}
-	s.kept = p.cfg.Spare(size)
-	s.free = max(left-owed-s.kept, 0) / unit * unit
-	s.all += s.free
+	s := space{usage: u, left: int64(st.Bavail) * st.Bsize, kept: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
+	usable := max(s.left-u.owed-s.kept, 0)
+	s.reservable = max(usable-(u.sparseSizes-u.sparseHeld), 0) / unit * unit
+	s.free = s.reservable
+	if ratio := int64(p.cfg.OvercommitRatio); p.overcommits() {
+		s.reservable = usable / unit * unit
+		s.free = max(min(ratio*(usable+u.sparseHeld)-u.sparseSizes, ratio*usable), 0) / unit * unit
+	}
 	s.largest = s.free
 	if st.Type == unix.EXT4_SUPER_MAGIC {
 		s.largest = min(s.largest, ext4Most)
@@ -103,53 +165,17 @@ func (p *Pool) look() (space, error) {
 	return s, nil
 }
 
-// shared counts the bytes of a copy that it has in common with another file: when either is
-// written to, blocks are needed. Volumes that are no copies are not asked: their copies are.
-func shared(disk string) (int64, error) {
-	m, err := readMeta(filepath.Dir(disk))
-	if err != nil || m.From == (disks.Source{}) {
-		return 0, nil // one that is damaged or gone owes nothing more than the rest says
+// problem says why writes to volumes that are not full can fail, or "".
+func (p *Pool) problem(s space) string {
+	switch unwritten := s.sparseSizes - s.sparseHeld; {
+	case s.owed > s.left:
+		return fmt.Sprintf("pool %s: its volumes lack %s of their reserved blocks, as after fstrim or a snapshot, and the disk of %s has only %s free: "+
+			"writes in volumes can fail; free space on that disk", p.cfg.Name, disks.Bytes(s.owed), p.cfg.Dir, disks.Bytes(s.left))
+	case s.left-s.owed < min(unwritten, max(s.kept, lowSpace)):
+		return fmt.Sprintf("pool %s is overcommitted and the disk of %s has only %s free: writes in its volumes fail when the disk is full; free space on that disk",
+			p.cfg.Name, p.cfg.Dir, disks.Bytes(s.left-s.owed))
 	}
-	f, err := os.Open(disk)
-	if errors.Is(err, os.ErrNotExist) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	// The kernel's struct fiemap, and 512 of fiemap_extent behind it: include/uapi/linux/fiemap.h
-	const (
-		request      = 0xc020660b
-		head, extent = 32, 56
-		most         = 512
-		last, common = 0x1, 0x2000
-	)
-	ne := binary.NativeEndian
-	var sum int64
-	for start := uint64(0); ; {
-		b := make([]byte, head+most*extent)
-		ne.PutUint64(b, start)
-		ne.PutUint64(b[8:], ^uint64(0)-start)
-		ne.PutUint32(b[24:], most)
-		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), request, uintptr(unsafe.Pointer(&b[0]))); errno != 0 {
-			return 0, fmt.Errorf("ask which blocks %s shares: %w", disk, errno)
-		}
-		n := int(ne.Uint32(b[20:]))
-		if n == 0 {
-			return sum, nil
-		}
-		for e := b[head:][:n*extent]; len(e) > 0; e = e[extent:] {
-			at, long, flags := ne.Uint64(e), ne.Uint64(e[16:]), ne.Uint32(e[40:])
-			start = at + long
-			if flags&common != 0 {
-				sum += int64(long)
-			}
-			if flags&last != 0 {
-				return sum, nil
-			}
-		}
-	}
+	return ""
 }
 
 // Pool says how the pool is.
@@ -170,7 +196,11 @@ func (p *Pool) Pool(context.Context) disks.Pool {
 		return out
 	}
 	out.Method, out.FSTypes, out.Volumes = disks.Image, filesystem.Types(), s.volumes
-	out.Capacity, out.Free, out.Largest = s.all, s.free, s.largest
+	out.Capacity, out.Free, out.Largest = s.sizes+s.free, s.free, s.largest
+	out.SnapshotCount, out.Message = s.snapshots, p.problem(s)
+	if p.overcommits() {
+		out.OvercommitRatio = p.cfg.OvercommitRatio
+	}
 	if err := p.clones(); err != nil {
 		out.Limits = "no snapshots of volumes in use: " + err.Error()
 	} else {

@@ -27,6 +27,10 @@ type meta struct {
 	From    disks.Source `json:"from"`
 	Created time.Time    `json:"created"`
 	Owner   disks.Owner  `json:"owner,omitzero"`
+	// Sparse is set if an overcommitted pool made it: it takes blocks only when they are written.
+	Sparse bool `json:"sparse,omitempty"`
+	// SectorSize is that of a raw volume's device, in bytes; 0 until the volume is first opened.
+	SectorSize int `json:"sectorSize,omitempty"`
 	// Written is the time of the disk's last change that it was given when it became a volume, in nanoseconds: unwritten, as
 	// its file system keeps it. Whoever writes to it later, by a device or by hand, changes that time, and has it on the
 	// host's disk with what he flushes.
@@ -51,6 +55,15 @@ func readMeta(dir string) (m meta, err error) {
 		return m, fmt.Errorf("%s was made by a newer noded (format %d)", path, m.Format)
 	}
 	return m, nil
+}
+
+// writeMeta replaces volume.json atomically, and flushes the directory too.
+func writeMeta(dir string, m meta) error {
+	b, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(filepath.Join(dir, "volume.json"), strings.NewReader(string(b)+"\n"), 0o600)
 }
 
 // read gives what is in a directory of volumes or snapshots; NotFound: nothing.
@@ -133,12 +146,12 @@ func (p *Pool) Create(ctx context.Context, w disks.Wish) (disks.Volume, error) {
 	m := meta{Format: format, FSType: w.FSType, From: w.From, Owner: w.Owner, Created: time.Now().UTC().Truncate(time.Second)}
 	if w.From == (disks.Source{}) {
 		defer done()
-		m.untouched = true
+		m.untouched, m.Sparse = true, p.overcommits()
 		size, err := disks.Fit(w.Size, w.Limit, filesystem.Smallest(w.FSType), unit)
 		if err != nil {
 			return disks.Volume{}, err
 		}
-		err = p.put(ctx, "volumes", w.Name, m, func(f *os.File) error { return p.grow(f, 0, size) }, func(ctx context.Context, f *os.File) error {
+		err = p.put(ctx, "volumes", w.Name, m, func(f *os.File) error { return p.grow(f, 0, size, m.Sparse) }, func(ctx context.Context, f *os.File) error {
 			if w.FSType == "" {
 				return nil
 			}
@@ -194,10 +207,8 @@ func (p *Pool) put(ctx context.Context, kind, name string, m meta, take func(*os
 			m.Written = i.ModTime().UnixNano()
 		}
 	}
-	b, e := json.Marshal(m)
-	err = errors.Join(err, e)
 	if err == nil {
-		err = atomicfile.Write(filepath.Join(tmp, "volume.json"), strings.NewReader(string(b)+"\n"), 0o600) // flushes the directory too
+		err = writeMeta(tmp, m)
 	}
 	if err == nil {
 		err = atomicfile.Rename(tmp, p.path(kind, name))
@@ -217,28 +228,41 @@ func overwrite(f *os.File) {
 	}
 }
 
-// grow reserves blocks for the file up to that size, if the pool has them to give.
-func (p *Pool) grow(f *os.File, from, to int64) error {
+// grow extends the file to that size, if the pool has the space, and reserves its blocks unless it is sparse.
+func (p *Pool) grow(f *os.File, from, to int64, sparse bool) error {
 	p.room.Lock()
 	defer p.room.Unlock()
-	if err := p.has(to - from); err != nil {
+	if err := p.has(to-from, sparse); err != nil {
 		return err
 	}
-	return p.reserve(f, from, to)
+	return p.extend(f, from, to, sparse)
 }
 
 // has says whether there is room for so many bytes.
-func (p *Pool) has(size int64) error {
+func (p *Pool) has(size int64, sparse bool) error {
 	s, err := p.look()
-	if err == nil && size > s.free {
-		err = disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, %s are asked for; %s of its disk are kept for the host", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(size), disks.Bytes(s.kept))
+	free := s.free
+	if !sparse {
+		free = s.reservable
 	}
-	return err
+	if err != nil || size <= free {
+		return err
+	}
+	why := disks.OvercommitHint
+	if sparse && p.overcommits() {
+		why = fmt.Sprintf("its overcommitRatio in noded.yaml is %d", p.cfg.OvercommitRatio)
+	}
+	return disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, %s are asked for; %s of its disk are kept for the host; %s",
+		p.cfg.Name, disks.Bytes(free), disks.Bytes(size), disks.Bytes(s.kept), why)
 }
 
-// reserve leaves the file as it was when there are no blocks.
-func (p *Pool) reserve(f *os.File, from, to int64) error {
-	err := reserve(f, from, to)
+// extend leaves the file as it was when there are no blocks.
+func (p *Pool) extend(f *os.File, from, to int64, sparse bool) (err error) {
+	if sparse {
+		err = f.Truncate(to)
+	} else {
+		err = reserve(f, from, to)
+	}
 	if err == nil {
 		return nil
 	}
@@ -317,12 +341,22 @@ func (p *Pool) delete(ctx context.Context, name string, refuse func() error) err
 		case <-patience:
 		case <-ctx.Done():
 		}
-		return disks.Errorf(disks.FailedPrecondition, "volume %s is in use: %s is mounted or open (`grep %s /proc/*/mountinfo` finds by whom)", name, d.Name(), d.Name())
+		return disks.Errorf(disks.FailedPrecondition, "volume %s is in use: %s", name, describeUse("/sys/block", d.Name()))
 	}
 	if err := refuse(); err != nil {
 		return err
 	}
 	return p.remove("volumes", name)
+}
+
+// describeUse says what keeps a device busy, or how to find out. sysBlock is /sys/block.
+func describeUse(sysBlock, device string) string {
+	holders, _ := os.ReadDir(filepath.Join(sysBlock, filepath.Base(device), "holders")) // none if it cannot be read
+	if len(holders) == 0 {
+		return fmt.Sprintf("%s is mounted or open (`grep %s /proc/*/mountinfo` finds by whom)", device, device)
+	}
+	return fmt.Sprintf("the host has activated %s on top of %s: `lsblk %s` shows it, and `vgchange -an`, `mdadm --stop` or `dmsetup remove` deactivates it",
+		holders[0].Name(), device, device)
 }
 
 // remove takes a volume or snapshot out of sight at once, and then frees its blocks.
@@ -373,7 +407,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 		return disks.Volume{}, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	defer f.Close()
-	if err := p.grow(f, was, size); err != nil {
+	if err := p.grow(f, was, size, m.Sparse); err != nil {
 		return disks.Volume{}, err
 	}
 	if err := f.Sync(); err != nil {
@@ -394,12 +428,14 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 
 // Open gives the volume's loop device.
 func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
+	p.sources.cancel(name)
 	done, err := p.begin(ctx, "opened", "volumes", name)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	if _, _, err := p.read("volumes", name); err != nil {
+	m, _, err := p.read("volumes", name)
+	if err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(p.path("volumes", name, "disk"), os.O_RDWR, 0)
@@ -407,10 +443,14 @@ func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 		return nil, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	defer f.Close()
-	if err := p.refill(f); err != nil {
+	if err := p.refill(f, m); err != nil {
 		p.cfg.Log.Warn("a volume has not all of its blocks reserved: it may fail when the host's disk is full", "volume", name, "err", err)
 	}
-	d, err := loop.Attach(ctx, f, strayed)
+	sectorSize, err := p.sectorSize(ctx, name, m, f)
+	if err != nil {
+		return nil, fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err)
+	}
+	d, err := loop.AttachWithSectorSize(ctx, f, sectorSize, strayed)
 	if err != nil {
 		return nil, fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err)
 	}
@@ -446,7 +486,10 @@ func (p *Pool) Release(ctx context.Context, name string) error {
 }
 
 // refill reserves blocks that the file gave back: the kernel frees some where only zeros are.
-func (p *Pool) refill(f *os.File) error {
+func (p *Pool) refill(f *os.File, m meta) error {
+	if m.Sparse {
+		return nil
+	}
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks*512 >= st.Size {
 		return err
@@ -455,7 +498,7 @@ func (p *Pool) refill(f *os.File) error {
 }
 
 // Keep removes what a crash left half made or half deleted, and reserves what volumes gave back.
-func (p *Pool) Keep(context.Context) error {
+func (p *Pool) Keep(ctx context.Context) error {
 	in, err := p.enter()
 	if err != nil {
 		return err
@@ -476,16 +519,18 @@ func (p *Pool) Keep(context.Context) error {
 	files, err := filepath.Glob(p.path("volumes", "*", "disk"))
 	errs = append(errs, err)
 	for _, name := range files {
-		if _, _, err := p.read("volumes", filepath.Base(filepath.Dir(name))); err != nil && disks.CodeOf(err) == disks.NotFound {
+		m, _, err := p.read("volumes", filepath.Base(filepath.Dir(name)))
+		if err != nil && disks.CodeOf(err) == disks.NotFound {
 			continue // deleted since, or somebody else's, who may want it sparse
 		}
 		f, err := os.OpenFile(name, os.O_RDWR, 0)
 		if err == nil {
-			err = errors.Join(p.refill(f), f.Close())
+			err = errors.Join(p.refill(f, m), f.Close())
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, fmt.Errorf("reserve the blocks of %s: %w", name, err))
 		}
 	}
+	p.unshareSnapshots(ctx)
 	return errors.Join(errs...)
 }

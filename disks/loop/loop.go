@@ -83,6 +83,12 @@ func guess(i fs.FileInfo) *Device {
 // nothing against any other device of Namesakes. The file must be open for writing, by the
 // name that it has.
 func Attach(ctx context.Context, f *os.File, refuse func(*Device) error) (*Device, error) {
+	return AttachWithSectorSize(ctx, f, 0, refuse)
+}
+
+// AttachWithSectorSize is Attach for a device whose logical sectors have that many bytes. With 0 the
+// kernel chooses, by the file's alignment for direct I/O. A device that exists already keeps its size.
+func AttachWithSectorSize(ctx context.Context, f *os.File, sectorSize int, refuse func(*Device) error) (*Device, error) {
 	i, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -107,7 +113,7 @@ func Attach(ctx context.Context, f *os.File, refuse func(*Device) error) (*Devic
 	}
 	defer ctl.Close()
 	for {
-		d, err := claim(ctl, f)
+		d, err := claim(ctl, f, sectorSize)
 		// Between the answer and the claim another program may have taken the device.
 		if !errors.Is(err, unix.EBUSY) {
 			return d, err
@@ -118,7 +124,7 @@ func Attach(ctx context.Context, f *os.File, refuse func(*Device) error) (*Devic
 	}
 }
 
-func claim(ctl, f *os.File) (*Device, error) {
+func claim(ctl, f *os.File, sectorSize int) (*Device, error) {
 	n, err := unix.IoctlRetInt(int(ctl.Fd()), unix.LOOP_CTL_GET_FREE)
 	if err != nil {
 		return nil, fmt.Errorf("ask for a loop device: %w", err)
@@ -129,13 +135,19 @@ func claim(ctl, f *os.File) (*Device, error) {
 	}
 	// Through direct I/O the file's data is cached once, not twice, and a flush of the device is one of the disk.
 	// Where the file system has none, the kernel takes the other way.
-	back, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), os.O_RDWR|unix.O_DIRECT, 0)
+	// A given sector size may be too small for direct I/O. Older kernels can then fall back only if the file was
+	// opened without O_DIRECT; the device's flag alone selects direct I/O where it works.
+	flags := os.O_RDWR | unix.O_DIRECT
+	if sectorSize != 0 {
+		flags = os.O_RDWR
+	}
+	back, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), flags, 0)
 	if err != nil {
 		back = f
 	} else {
 		defer back.Close()
 	}
-	c := unix.LoopConfig{Fd: uint32(back.Fd()), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
+	c := unix.LoopConfig{Fd: uint32(back.Fd()), Size: uint32(sectorSize), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
 	err = unix.IoctlLoopConfigure(int(dev.Fd()), &c)
 	if errors.Is(err, unix.EINVAL) && back != f {
 		c.Fd, c.Info.Flags = uint32(f.Fd()), unix.LO_FLAGS_AUTOCLEAR
@@ -240,6 +252,15 @@ func (d *Device) Number() (major, minor uint32, err error) {
 		return 0, 0, fmt.Errorf("stat %s: %w", d.Name(), err)
 	}
 	return unix.Major(st.Rdev), unix.Minor(st.Rdev), nil
+}
+
+// SectorSize returns the size of the device's logical sectors in bytes.
+func (d *Device) SectorSize() (int, error) {
+	size, err := unix.IoctlGetUint32(int(d.Fd()), unix.BLKSSZGET)
+	if err != nil {
+		return 0, fmt.Errorf("read the sector size of %s: %w", d.Name(), err)
+	}
+	return int(size), nil
 }
 
 // Hold has the device stay, or not stay any more, when nobody has it open.

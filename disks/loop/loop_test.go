@@ -91,7 +91,7 @@ func TestAFileHasOneDeviceWhoeverAsks(t *testing.T) {
 // Two hosts of a fleet have files of one path on one kernel; so has a host whose disk was moved.
 func TestFilesOfOneNameAreToldApart(t *testing.T) {
 	in := func() string {
-		dir := filepath.Join(t.TempDir(), "v")
+		dir := filepath.Join(t.TempDir(), "namesake") // tests of other packages have devices of v/disk meanwhile
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}

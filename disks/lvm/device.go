@@ -32,6 +32,16 @@ func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 	return d, nil
 }
 
+// Inspect opens the device of an active volume read-only. It runs no LVM command, and unlike a
+// device that was open for writing, this one is not probed by udev when it is closed.
+func (p *Pool) Inspect(name string) (disks.Device, error) {
+	f, err := os.Open("/dev/" + p.path(volume+name))
+	if err != nil {
+		return nil, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
+	}
+	return &device{f}, nil
+}
+
 // touch notes, before a volume is opened for the first time, that it may have been written to.
 func (p *Pool) touch(ctx context.Context, name string) error {
 	if _, ok := p.used.Load(name); ok {

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -33,6 +34,9 @@ type Config struct {
 	Thin  string // a thin pool in it; empty: none
 }
 
+// reportTimeout bounds vgs and lvs, which hang while any disk that LVM scans does.
+const reportTimeout = 30 * time.Second
+
 // Pool is a disks.Backend.
 type Pool struct {
 	cfg  Config
@@ -42,16 +46,24 @@ type Pool struct {
 	used sync.Map   // names of volumes that are known not to be fresh
 	run  func(ctx context.Context, args ...string) (string, error)
 	open func(path string) (*os.File, error)
+	// siblings are the Thin values of the host's other pools in this volume group.
+	siblings []string
 }
 
 var _ disks.Backend = (*Pool)(nil)
 
 // New makes a pool of a volume group, which may be missing as yet.
 func New(c Config) *Pool {
-	// What LVM has begun, it shall end: metadata of all volumes of the group.
-	tool := hosttool.Tool{Name: "lvm", Package: "lvm2", Leave: true}
-	return &Pool{cfg: c, run: tool.Run, open: func(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) }}
+	run := func(ctx context.Context, args ...string) (string, error) {
+		// What LVM has begun, it shall end: metadata of all volumes of the group. A report can be killed.
+		return hosttool.Tool{Name: "lvm", Package: "lvm2", Leave: args[0] != "vgs" && args[0] != "lvs"}.Run(ctx, args...)
+	}
+	return &Pool{cfg: c, run: run, open: func(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) }}
 }
+
+// ShareGroup tells the pool that another pool of the host is in its volume group, in that thin pool or,
+// for "", in none. The pool then neither lists nor deletes the other's volumes. Call it before any other method.
+func (p *Pool) ShareGroup(thin string) { p.siblings = append(p.siblings, thin) }
 
 const (
 	own      = disks.Driver // the tag of all that is ours
@@ -78,6 +90,7 @@ type lv struct {
 	unready bool
 	fresh   bool
 	others  bool // of another pool in the group: in another thin pool, or in none
+	foreign bool // of a pool that was named to ShareGroup
 }
 
 func (p *Pool) lvm(ctx context.Context, args ...string) (string, error) {
@@ -90,6 +103,8 @@ func (p *Pool) lvm(ctx context.Context, args ...string) (string, error) {
 
 // report reads rows of one kind of what lvs or vgs says.
 func (p *Pool) report(ctx context.Context, command, kind, columns string) ([]map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
 	out, err := p.lvm(ctx, command, "--reportformat", "json", "--units", "b", "--nosuffix", "-o", columns, p.cfg.Group)
 	if err != nil {
 		return nil, disks.Errorf(disks.FailedPrecondition, "volume group %s: %w", p.cfg.Group, err)
@@ -150,6 +165,7 @@ func (p *Pool) look(ctx context.Context) (s state, err error) {
 		v := lv{name: r["lv_name"], size: number(r["lv_size"])}
 		inThin := strings.HasPrefix(r["lv_attr"], "V") // lvs(8): the first is the type
 		v.others = inThin != (p.cfg.Thin != "") || inThin && r["pool_lv"] != p.cfg.Thin
+		v.foreign = v.others && slices.Contains(p.siblings, r["pool_lv"])
 		ours := false
 		for _, t := range strings.Split(r["lv_tags"], ",") {
 			switch {
@@ -174,7 +190,9 @@ func (p *Pool) look(ctx context.Context) (s state, err error) {
 		v.created, _ = time.Parse("2006-01-02 15:04:05 -0700", r["lv_time"])
 		if ours && (strings.HasPrefix(v.name, volume) || strings.HasPrefix(v.name, snap)) {
 			s.lvs = append(s.lvs, v)
-			s.all += v.size
+			if !v.foreign {
+				s.all += v.size
+			}
 		}
 	}
 	if !thin {
@@ -214,8 +232,12 @@ func (p *Pool) Pool(ctx context.Context) disks.Pool {
 		return out
 	}
 	for _, v := range s.lvs {
-		if strings.HasPrefix(v.name, volume) {
+		switch {
+		case v.foreign:
+		case strings.HasPrefix(v.name, volume):
 			out.Volumes++
+		default:
+			out.SnapshotCount++
 		}
 	}
 	out.Method, out.FSTypes, out.Capacity, out.Free, out.Largest = disks.LVM, filesystem.Types(), s.all, s.free, s.free
@@ -275,7 +297,7 @@ func (p *Pool) remove(ctx context.Context, name string) error {
 func (p *Pool) Volumes() (out []disks.Volume, err error) {
 	s, err := p.look(context.Background())
 	for _, v := range s.lvs {
-		if !v.unready && strings.HasPrefix(v.name, volume) {
+		if !v.unready && !v.foreign && strings.HasPrefix(v.name, volume) {
 			out = append(out, v.volume())
 		}
 	}
@@ -493,7 +515,7 @@ func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 		return err
 	}
 	v, ok := s.find(name)
-	if !ok {
+	if !ok || v.foreign {
 		return nil
 	}
 	if untouched && !v.fresh && !v.unready {
@@ -543,7 +565,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
 	s, err := p.look(context.Background())
 	for _, v := range s.lvs {
-		if !v.unready && strings.HasPrefix(v.name, snap) {
+		if !v.unready && !v.foreign && strings.HasPrefix(v.name, snap) {
 			out = append(out, v.snapshot())
 		}
 	}

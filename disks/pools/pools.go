@@ -29,6 +29,8 @@ type Spec struct {
 	Directory string // empty: Folder in the state directory
 	// Group is a volume group of LVM in place of a directory: GROUP, or GROUP/POOL for a thin pool in it.
 	Group string
+	// OvercommitRatio is as in images.Config; it is for a directory only.
+	OvercommitRatio int
 }
 
 const (
@@ -59,7 +61,13 @@ func Open(c Config) map[string]disks.Backend {
 	for _, s := range c.Pools {
 		if s.Group != "" {
 			group, thin, _ := strings.Cut(s.Group, "/")
-			out[s.Name] = lvm.New(lvm.Config{Name: s.Name, Host: c.Host, Group: group, Thin: thin})
+			pool := lvm.New(lvm.Config{Name: s.Name, Host: c.Host, Group: group, Thin: thin})
+			for _, other := range c.Pools {
+				if g, t, _ := strings.Cut(other.Group, "/"); g == group && t != thin {
+					pool.ShareGroup(t)
+				}
+			}
+			out[s.Name] = pool
 			continue
 		}
 		dir, own := s.Directory, s.Directory == ""
@@ -68,7 +76,7 @@ func Open(c Config) map[string]disks.Backend {
 		}
 		others := slices.Clone(before)
 		before = append(before, place{s.Name, dir})
-		out[s.Name] = images.New(images.Config{Name: s.Name, Dir: dir, MakeDir: own, Log: c.Log,
+		out[s.Name] = images.New(images.Config{Name: s.Name, Dir: dir, MakeDir: own, OvercommitRatio: s.OvercommitRatio, Log: c.Log,
 			Known: func(id string) error {
 				if err := apart(dir, others); err != nil {
 					return err

@@ -53,7 +53,7 @@ var rooms = []room{
 	{pkgs: []string{"scheduling/cluster"}, never: kubernetesMachinery, why: "the scheduler's view stands alone"},
 	{pkgs: []string{"scheduling/schedtest"}, own: []string{"scheduling/cluster", "scheduling/plugin"}, never: kubernetesMachinery, why: "it makes what plugins see"},
 	{pkgs: []string{"scheduling/plugin"}, own: []string{"scheduling/cluster"}, never: kubernetesMachinery, why: "a plugin sees the scheduler's view"},
-	{pkgs: []string{"scheduling/plugins/*"}, own: []string{"scheduling/cluster", "scheduling/plugin"}, test: []string{"scheduling/schedtest"}, never: kubernetesMachinery,
+	{pkgs: []string{"scheduling/plugins/*"}, own: []string{"disks", "scheduling/cluster", "scheduling/plugin"}, test: []string{"scheduling/schedtest"}, never: kubernetesMachinery,
 		why: "a plugin sees the scheduler's view, never another plugin"},
 	{pkgs: []string{"scheduling/engine"}, own: []string{"scheduling/cluster", "scheduling/plugin"}, test: []string{"scheduling/..."}, never: kubernetesMachinery, why: "the engine decides and knows no plugin by name"},
 	{pkgs: []string{"scheduling/extender"}, own: []string{"scheduling/plugin"}, never: kubernetesMachinery, why: "it asks other programs"},
@@ -127,7 +127,7 @@ var rooms = []room{
 	{pkgs: []string{"controlplane"}, own: []string{"announce", "applications", "controlplane/upgrade", "internal/records", "supply/...", "upkeep", "backup/...", "controlplane/authorities", "controlplane/members", "controlplane/peer", "controlplane/seal", "internal/sockets", "controlplane/vip", "apiserver", "etcdapi", "netpolicy/feed", "netpolicy/kube", "raftfsm", "store", "pki", "controllers", "controllers/loadbalancer", "scheduling", "scheduling/profile", "networks"}, why: "it assembles a peer"},
 
 	{pkgs: []string{"cmd/controld"}, own: []string{"applications", "supply", "supply/intake", "upkeep", "backup/...", "controlplane/...", "internal/atomicfile", "internal/heap", "internal/journal", "internal/usage", "pki", "scheduling/profile", "scheduling/standalone", "networks"}, why: "flags, configuration, wiring"},
-	{pkgs: []string{"noded"}, own: []string{"supply/relay", "upkeep", "alive", "announce/services", "dataplane/...", "disks/...", "internal/journal", "internal/kubelog", "internal/rtnetlink", "internal/sockets", "netpolicy", "netpolicy/feed", "netpolicy/guard", "nodeagent/...", "pki", "networks"}, never: kubernetesMachinery, why: "it assembles a node; nothing of the control plane"},
+	{pkgs: []string{"noded"}, own: []string{"supply/relay", "upkeep", "alive", "announce/services", "dataplane/...", "disks/...", "internal/atomicfile", "internal/journal", "internal/kubelog", "internal/rtnetlink", "internal/sockets", "netpolicy", "netpolicy/feed", "netpolicy/guard", "nodeagent/...", "pki", "networks"}, never: kubernetesMachinery, why: "it assembles a node; nothing of the control plane"},
 	{pkgs: []string{"cmd/noded"}, own: []string{"upkeep", "dataplane/modes", "disks", "disks/pools", "internal/journal", "internal/usage", "netpolicy/guard", "nodeagent/...", "noded", "pki"}, test: []string{"dataplane/...", "disks/..."}, never: kubernetesMachinery, why: "flags, the operator's commands; nothing of the control plane"},
 	{pkgs: []string{"cmd/kubectl"}, why: "Kubernetes' own program"},
 	{pkgs: []string{"pack/..."}, own: []string{"applications", "internal/atomicfile", "pack/...", "supply/apt", "supply/archive", "supply/intake", "supply/oci"}, test: []string{"supply"}, never: kubernetesMachinery, why: "it writes what the supply and applications read, and needs no cluster"},

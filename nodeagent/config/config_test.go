@@ -102,6 +102,8 @@ func TestWrongFilesAreRefusedByTheNameOfTheKey(t *testing.T) {
 		"storage: {pools: [{name: a, directory: /a}, {name: b, directory: /a/}]}": "another pool has its directory",
 		"storage: {pools: [{name: a, directory: /a, volumeGroup: b}]}":            "in one of them",
 		"storage: {pools: [{name: a, volumeGroup: /dev/b/c}]}":                    "GROUP/POOL",
+		"storage: {pools: [{name: a, overcommitRatio: -1}]}":                      "overcommitRatio -1 is not from 1",
+		"storage: {pools: [{name: a, volumeGroup: b, overcommitRatio: 2}]}":       "is for a directory",
 		"storage: {pools: [{directory: /a}]}":                                     "no name of a pool",
 	} {
 		_, err := Parse([]byte(text))

@@ -26,6 +26,9 @@ type Pool struct {
 	Directory string `json:"directory"`
 	// VolumeGroup is one of LVM, in place of a directory: GROUP, or GROUP/POOL for a thin pool in it.
 	VolumeGroup string `json:"volumeGroup"`
+	// OvercommitRatio, if above 1, makes a directory's new volumes sparse: their sizes may add up to that
+	// many times its disk space. 0 and 1 reserve each volume's size.
+	OvercommitRatio int `json:"overcommitRatio"`
 }
 
 // UnmarshalJSON takes nothing of the default's pools over into those of the file. A key without
@@ -43,6 +46,8 @@ func (p *Pools) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
+const maxOvercommitRatio = 1000
+
 var group = regexp.MustCompile(`^[A-Za-z0-9+_.][-A-Za-z0-9+_.]*(/[A-Za-z0-9+_.][-A-Za-z0-9+_.]*)?$`)
 
 func (s Storage) validate(bad func(key, format string, args ...any)) {
@@ -53,6 +58,11 @@ func (s Storage) validate(bad func(key, format string, args ...any)) {
 		}
 		if names[p.Name] {
 			bad("storage.pools", "two pools have the name %q", p.Name)
+		}
+		if p.OvercommitRatio < 0 || p.OvercommitRatio > maxOvercommitRatio {
+			bad("storage.pools", "pool %s: overcommitRatio %d is not from 1 (no overcommit) to %d", p.Name, p.OvercommitRatio, maxOvercommitRatio)
+		} else if p.OvercommitRatio > 1 && p.VolumeGroup != "" {
+			bad("storage.pools", "pool %s: overcommitRatio is for a directory; remove it from a pool in a volumeGroup", p.Name)
 		}
 		dir := p.Directory
 		switch {

@@ -157,11 +157,15 @@
 # `local`, or `local-NAME`, on all hosts that have one of that name. A directory is on a
 # disk that you mounted; an empty one is disks in stateDir, for one pool. volumeGroup is
 # a volume group of LVM in its place, or GROUP/POOL for a thin pool in it. [] is none.
+# A volume reserves its whole size. With an overcommitRatio above 1, new volumes of a
+# directory take space only as they are written, and their sizes may add up to that many
+# times the disk's space: when the disk is full, writes fail in all of them.
 #storage:
 #  pools:
 #  - name: default
 #    directory: ""
 #    volumeGroup: ""
+#    overcommitRatio: 0
 
 #stateDir: /var/lib/noded
 

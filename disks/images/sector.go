@@ -1,0 +1,55 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/tripod-cluster/tripod/disks/loop"
+)
+
+// sectorSize returns the sector size for the device of a volume whose file is f; 0 lets the kernel choose.
+//
+// The file systems that the pool makes fit any size. What a pod writes to a raw volume may not, and the
+// kernel's choice changes with the disk and with whether the file shares blocks. So the size is recorded
+// when a raw volume is first opened.
+func (p *Pool) sectorSize(ctx context.Context, name string, m meta, f *os.File) (int, error) {
+	if m.FSType != "" || m.SectorSize != 0 {
+		return m.SectorSize, nil
+	}
+	d, err := loop.Find(f) // it is in use since before sizes were recorded
+	if err != nil {
+		return 0, err
+	}
+	if d == nil {
+		if d, err = p.scratchDevice(ctx); err != nil {
+			p.cfg.Log.Warn("cannot determine the sector size of a raw volume; the kernel chooses it", "volume", name, "err", err)
+			return 0, nil // a full or read-only disk must not keep pods from their data
+		}
+	}
+	defer d.Close()
+	if m.SectorSize, err = d.SectorSize(); err != nil {
+		return 0, err
+	}
+	if err := writeMeta(p.path("volumes", name), m); err != nil {
+		p.cfg.Log.Warn("cannot record the sector size of a raw volume", "volume", name, "err", err)
+	}
+	return m.SectorSize, nil
+}
+
+// scratchDevice returns a device as the kernel makes it for a file of this pool that was never copied.
+func (p *Pool) scratchDevice(ctx context.Context) (*loop.Device, error) {
+	f, err := os.CreateTemp(p.cfg.Dir, ".new-try-*")
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		_ = os.Remove(f.Name()) // Keep removes it otherwise
+		_ = f.Close()
+	}()
+	overwrite(f)
+	if err := f.Truncate(unit); err != nil {
+		return nil, fmt.Errorf("size %s: %w", f.Name(), err)
+	}
+	return loop.Attach(ctx, f, func(*loop.Device) error { return nil })
+}

@@ -1,0 +1,195 @@
+package images
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/disks"
+)
+
+// A write to a block that two files share needs a free block at that moment, and no file system can
+// reserve one for it. So sharing only fixes the contents of a copy; the copy is then rewritten, after
+// which it and its source are overwritten in place again. Only files that no pod uses are rewritten:
+// a new volume before it appears, and a snapshot in the background.
+
+// extent is a range of a file whose blocks are shared.
+type extent struct {
+	offset, length int64
+	unwritten      bool // allocated, and reads as zeros
+}
+
+// sharedExtents lists the shared ranges of a file.
+func sharedExtents(f *os.File) (all []extent, err error) {
+	// The kernel's struct fiemap, and 512 of fiemap_extent behind it: include/uapi/linux/fiemap.h
+	const (
+		request                             = 0xc020660b
+		headSize, entrySize                 = 32, 56
+		most                                = 512
+		flagLast, flagUnwritten, flagShared = 0x1, 0x800, 0x2000
+	)
+	ne := binary.NativeEndian
+	for start := uint64(0); ; {
+		b := make([]byte, headSize+most*entrySize)
+		ne.PutUint64(b, start)
+		ne.PutUint64(b[8:], ^uint64(0)-start)
+		ne.PutUint32(b[24:], most)
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), request, uintptr(unsafe.Pointer(&b[0]))); errno != 0 {
+			return nil, fmt.Errorf("ask which blocks %s shares: %w", f.Name(), errno)
+		}
+		n := int(ne.Uint32(b[20:]))
+		if n == 0 {
+			return all, nil
+		}
+		for e := b[headSize:][:n*entrySize]; len(e) > 0; e = e[entrySize:] {
+			offset, length, flags := ne.Uint64(e), ne.Uint64(e[16:]), ne.Uint32(e[40:])
+			start = offset + length
+			if flags&flagShared != 0 {
+				all = append(all, extent{int64(offset), int64(length), flags&flagUnwritten != 0})
+			}
+			if flags&flagLast != 0 {
+				return all, nil
+			}
+		}
+	}
+}
+
+// sharedBytes counts the bytes that a file has in common with others.
+func sharedBytes(path string) (sum int64, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = f.Close() }()
+	all, err := sharedExtents(f)
+	for _, e := range all {
+		sum += e.length
+	}
+	return sum, err
+}
+
+// unshare gives a file that nobody else writes to blocks of its own. Its contents are the same at every
+// moment, also after a crash.
+func unshare(ctx context.Context, f *os.File) error {
+	const step = 8 << 20
+	fd := int(f.Fd())
+	if err := f.Sync(); err != nil { // data in the page cache would look unwritten
+		return err
+	}
+	all, err := sharedExtents(f)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	buf := make([]byte, step)
+	var dirty int64
+	flush := func() error {
+		dirty = 0
+		if err := unix.Fdatasync(fd); err != nil {
+			return fmt.Errorf("flush %s: %w", f.Name(), err)
+		}
+		_ = unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) // only advice: spare the host's page cache
+		return nil
+	}
+	for _, e := range all {
+		if e.unwritten {
+			err := unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, e.offset, e.length)
+			if err == nil {
+				err = reserve(f, e.offset, e.offset+e.length)
+			}
+			if err != nil {
+				return fmt.Errorf("reserve blocks for %s: %w", f.Name(), err)
+			}
+			continue
+		}
+		for at, end := e.offset, e.offset+e.length; at < end; at += step {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			chunk := buf[:min(step, end-at)]
+			if _, err := f.ReadAt(chunk, at); err != nil {
+				return err
+			}
+			if _, err := f.WriteAt(chunk, at); err != nil {
+				return err
+			}
+			if dirty += int64(len(chunk)); dirty >= 8*step {
+				if err := flush(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return flush()
+}
+
+// unshareJob is the kind of the jobs that rewrite snapshots.
+const unshareJob = "unshare"
+
+// unsharer runs the jobs that rewrite a pool's snapshots, one at a time.
+type unsharer struct {
+	slot    chan struct{}
+	pending sync.Map // names of the snapshots that have a job
+}
+
+// unshareSnapshot starts to rewrite a snapshot, if it needs that, and waits a few seconds for the end.
+// The snapshot is usable meanwhile. After a failure or a restart, Keep starts again.
+func (p *Pool) unshareSnapshot(ctx context.Context, name string) {
+	if m, _, err := p.read("snapshots", name); err != nil || m.Sparse || p.clones() != nil {
+		return
+	}
+	if _, running := p.unsharing.pending.LoadOrStore(name, true); running {
+		return
+	}
+	// Run's error says only that the job goes on: the job logs its own.
+	_ = p.jobs.Run(ctx, "copied", unshareJob, name, func(ctx context.Context) error {
+		defer p.unsharing.pending.Delete(name)
+		select {
+		case p.unsharing.slot <- struct{}{}:
+			defer func() { <-p.unsharing.slot }()
+		case <-ctx.Done():
+			return nil
+		}
+		if err := p.rewriteSnapshot(ctx, name); err != nil && ctx.Err() == nil && !errors.Is(err, os.ErrNotExist) {
+			p.cfg.Log.Warn("a snapshot still shares blocks with a volume; will retry", "pool", p.cfg.Name, "snapshot", name, "err", err)
+		}
+		return nil
+	})
+}
+
+func (p *Pool) rewriteSnapshot(ctx context.Context, name string) error {
+	path := p.path("snapshots", name, "disk")
+	need, err := sharedBytes(path)
+	if err != nil || need == 0 {
+		return err
+	}
+	st, err := p.statfs()
+	if err != nil {
+		return err
+	}
+	// The space was counted for the snapshot, but others may have taken it since.
+	if left := int64(st.Bavail)*st.Bsize - p.cfg.Spare(int64(st.Blocks)*st.Bsize)/2; left < need {
+		return fmt.Errorf("its disk lacks %s", disks.Bytes(need-left))
+	}
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unshare(ctx, f), f.Close())
+}
+
+// unshareSnapshots is unshareSnapshot for all snapshots of the pool.
+func (p *Pool) unshareSnapshots(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // ends the wait, not the jobs
+	defer cancel()
+	entries, _ := os.ReadDir(p.path("snapshots")) // Snapshots reports the error
+	for _, e := range entries {
+		p.unshareSnapshot(ctx, e.Name())
+	}
+}
