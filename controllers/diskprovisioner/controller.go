@@ -60,6 +60,9 @@ type controller struct {
 	// strays are volumes without an object, by node.
 	strays map[string]strays
 	id     string // the cluster's, once it is known
+
+	refusals       snapshotRefusals
+	straySnapshots straySnapshots
 }
 
 // attempt is a volume that a node was asked for.

@@ -30,6 +30,9 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	if err != nil || !ours(claim, a.class) {
 		return nil, err
 	}
+	if ref := sourceOf(claim); populated(claim) && a.made == nil {
+		return []runtime.Wait{{For: fmt.Sprintf("a volume populator to fill it from %s %s: install the populator for that kind if none is running", ref.Kind, ref.Name), By: "you"}}, nil
+	}
 	s := decide(a)
 	switch s.do {
 	case refuse:

@@ -74,7 +74,7 @@ func (c *controller) origin(ctx context.Context, claim *corev1.PersistentVolumeC
 	if err != nil {
 		return nil, err
 	}
-	o := &origin{node: nodeOf(v), size: v.Spec.Capacity.Storage().Value()}
+	o := &origin{node: nodeOf(v), size: v.Spec.Capacity.Storage().Value(), requested: source.Spec.Resources.Requests.Storage().Value()}
 	if !isOurs(v) || o.node == "" {
 		return nil, missing("the volume of claim %s, which is to be copied, is not one of %s: copy the files by a pod that mounts both", ref.Name, disks.Driver)
 	}
@@ -82,9 +82,17 @@ func (c *controller) origin(ctx context.Context, claim *corev1.PersistentVolumeC
 	return o, o.fits(claim, v.Spec.VolumeMode)
 }
 
-// fits refuses a copy that is smaller than what it is one of, or of another mode.
+// extent is LVM's default allocation unit, and a multiple of that of a directory pool.
+const extent = 4 << 20
+
+// fits refuses a copy that is smaller than its source, or of another mode. The source's size was rounded
+// up, so the same request is enough for a copy: the node never makes one smaller than its source.
 func (o *origin) fits(claim *corev1.PersistentVolumeClaim, mode *corev1.PersistentVolumeMode) error {
-	if want := claim.Spec.Resources.Requests.Storage().Value(); want < o.size {
+	least := o.size - extent + 1
+	if o.requested > 0 {
+		least = min(least, o.requested)
+	}
+	if want := claim.Spec.Resources.Requests.Storage().Value(); want < least {
 		return missing("%s are too little for a copy of %s", disks.Bytes(want), disks.Bytes(o.size))
 	}
 	is, want := ptr.Deref(mode, corev1.PersistentVolumeFilesystem), ptr.Deref(claim.Spec.VolumeMode, corev1.PersistentVolumeFilesystem)

@@ -43,6 +43,8 @@ type origin struct {
 	volume   string // handle, or
 	snapshot string // handle
 	size     int64
+	// requested is what the source's claim asked for, before the node rounded it up to size; 0: unknown.
+	requested int64
 }
 
 // room is what a node can give to one volume of a class.
@@ -193,7 +195,7 @@ func noRoom(class *storagev1.StorageClass, want int64, rooms []room) string {
 	if more := len(rooms) - named; more > 0 {
 		text += fmt.Sprintf(", %d others have less", more)
 	}
-	return text
+	return text + "; " + disks.OvercommitHint
 }
 
 // pool is the one that a class' volumes come from.

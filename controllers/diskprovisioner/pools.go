@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -74,7 +75,7 @@ func (c *controller) reconcileNode(ctx context.Context, name string) (time.Durat
 	}
 	if err := c.measure(ctx, name, false); err != nil {
 		c.said.Say(node, corev1.EventTypeWarning, "PoolsUnknown", "its pools cannot be asked for: "+text(err))
-	} else if err := c.seekStrays(ctx, node); err != nil {
+	} else if err := errors.Join(c.seekStrays(ctx, node), c.findStraySnapshots(ctx, node)); err != nil {
 		return 0, err
 	}
 	return c.pause(), nil
@@ -85,6 +86,7 @@ func (c *controller) forgetNode(ctx context.Context, name string) error {
 	delete(c.pools, name)
 	delete(c.strays, name)
 	c.mu.Unlock()
+	c.straySnapshots.forget(name)
 	return c.writeCapacities(ctx, name, nil, true)
 }
 

@@ -97,25 +97,6 @@ func (c *controller) surroundings(ctx context.Context, claim *corev1.PersistentV
 	return a, nil
 }
 
-// crowded says why a claim that waits for the scheduler fits on no node, or "".
-func (c *controller) crowded(a asked) string {
-	if !ours(a.claim, a.class) || a.made != nil || a.claim.Annotations[volume.AnnSelectedNode] != "" {
-		return ""
-	}
-	waits := false
-	for _, pod := range c.pods.Naming(a.claim.Namespace, a.claim.Name) {
-		waits = waits || unschedulable(pod)
-	}
-	if !waits {
-		return ""
-	}
-	want, rooms := a.claim.Spec.Resources.Requests.Storage().Value(), a.rooms()
-	if fits(want, rooms) != "" {
-		return ""
-	}
-	return noRoom(a.class, want, rooms)
-}
-
 // create has a node make the claim's volume, and writes down what it made.
 func (c *controller) create(ctx context.Context, key string, a asked, node string) (time.Duration, error) {
 	since, fresh, written := c.openAttempt(key, a.claim, a.class, node)
@@ -163,7 +144,7 @@ func (c *controller) create(ctx context.Context, key string, a asked, node strin
 	}
 	c.closeAttempt(key)
 	c.tell(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on node %s, in its pool %s", v.Name, node, pool(a.class)))
-	c.queue.AddAfter(nodeKey+node, settle)
+	c.queue.Add(nodeKey + node) // the scheduler stops counting the claim once it is bound
 	return 0, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -48,7 +49,9 @@ const (
 	beingDeleted      = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
 	contentFinalizer  = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
 	defaultSnapshotIn = "snapshot.storage.kubernetes.io/is-default-class"
-	modeMayChange     = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
+	// sourceRequest has, on a VolumeSnapshotContent, the bytes that the source's claim asked for, if its volume is larger.
+	sourceRequest = disks.Driver + "/source-request"
+	modeMayChange = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
 )
 
 // content is what is read here of a VolumeSnapshotContent.
@@ -102,7 +105,7 @@ func (c *controller) watchSnapshots(ctx context.Context) error {
 			c.queue.Add(contentKey + u.GetName())
 		}
 	}
-	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }}); err != nil {
+	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
 		return fmt.Errorf("follow snapshots: %w", err)
 	}
 	informer.RunWithContext(ctx)
@@ -174,6 +177,7 @@ func decideContent(s *content) contentStep {
 func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.Duration, error) {
 	u, err := c.dynamic.Resource(contents).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
+		c.refusals.forget(name)
 		return 0, nil
 	}
 	if err != nil {
@@ -185,6 +189,9 @@ func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.D
 	}
 	switch decideContent(s) {
 	case contentTake:
+		if wait, hold, err := c.holdRefused(ctx, s); hold {
+			return wait, err
+		}
 		return c.takeSnapshot(ctx, s)
 	case contentFind:
 		return c.findSnapshot(ctx, s)
@@ -222,7 +229,15 @@ func annotate(kv map[string]any) map[string]any {
 // volumeOf finds the volume of ours with a handle.
 func (c *controller) volumeOf(handle string) *corev1.PersistentVolume {
 	_, name, _ := strings.Cut(handle, "/")
-	if v, err := c.volumes.Get(name); err == nil && isOurs(v) && v.Spec.CSI.VolumeHandle == handle {
+	// After a host was renamed, an object on the old node and one on the new node have the same handle.
+	live := func(v *corev1.PersistentVolume) bool {
+		if !isOurs(v) || v.Spec.CSI.VolumeHandle != handle {
+			return false
+		}
+		_, err := c.nodes.Get(nodeOf(v))
+		return err == nil
+	}
+	if v, err := c.volumes.Get(name); err == nil && live(v) {
 		return v
 	}
 	all, err := c.volumes.List(everything)
@@ -230,25 +245,42 @@ func (c *controller) volumeOf(handle string) *corev1.PersistentVolume {
 		return nil
 	}
 	// Somebody made it by hand, under a name of his own.
-	if i := slices.IndexFunc(all, func(v *corev1.PersistentVolume) bool { return isOurs(v) && v.Spec.CSI.VolumeHandle == handle }); i >= 0 {
+	if i := slices.IndexFunc(all, live); i >= 0 {
 		return all[i]
 	}
 	return nil
 }
 
+// requestOf returns the bytes that the claim of a volume asks for, or 0 if it has none.
+func (c *controller) requestOf(v *corev1.PersistentVolume) int64 {
+	ref := v.Spec.ClaimRef
+	if ref == nil {
+		return 0
+	}
+	claim, err := c.claims.PersistentVolumeClaims(ref.Namespace).Get(ref.Name)
+	if err != nil || claim.UID != ref.UID {
+		return 0
+	}
+	return claim.Spec.Resources.Requests.Storage().Value()
+}
+
 // takeSnapshot has the volume's node take a snapshot. The node is written down first: the
 // snapshot may outlive its volume, and this process.
 func (c *controller) takeSnapshot(ctx context.Context, s *content) (time.Duration, error) {
-	node := s.Annotations[snapshotNode]
+	node, notes := s.Annotations[snapshotNode], map[string]any{beingCreated: "yes"}
 	if node == "" {
 		v := c.volumeOf(s.Spec.Source.VolumeHandle)
 		if v == nil {
-			return later, c.snapshotFailed(ctx, s, fmt.Sprintf("volume %s is gone", s.Spec.Source.VolumeHandle))
+			return later, c.snapshotFailed(ctx, s, fmt.Sprintf("volume %s is gone, or its node is", s.Spec.Source.VolumeHandle))
 		}
 		node = nodeOf(v)
+		notes[snapshotNode] = node
+		if requested := c.requestOf(v); requested > 0 && requested < v.Spec.Capacity.Storage().Value() {
+			notes[sourceRequest] = strconv.FormatInt(requested, 10)
+		}
 	}
 	if _, asked := s.Annotations[beingCreated]; !asked || s.Annotations[snapshotNode] == "" {
-		if err := c.patchContent(ctx, s, "", annotate(map[string]any{beingCreated: "yes", snapshotNode: node})); err != nil {
+		if err := c.patchContent(ctx, s, "", annotate(notes)); err != nil {
 			return 0, err
 		}
 	}
@@ -269,7 +301,8 @@ func (c *controller) takeSnapshot(ctx context.Context, s *content) (time.Duratio
 		if !refused(err) {
 			return 0, runtime.Silent(fmt.Errorf("snapshot %s on node %s: %w", s.Name, node, err))
 		}
-		return later, c.patchContent(ctx, s, "", annotate(map[string]any{beingCreated: nil}))
+		c.refusals.note(s.Name, c.clock.Now())
+		return retryInterval, c.patchContent(ctx, s, "", annotate(map[string]any{beingCreated: nil}))
 	}
 	if err := c.snapshotThere(ctx, s, answer.GetSnapshot()); err != nil {
 		return 0, err
@@ -372,6 +405,7 @@ func (c *controller) snapshot(ctx context.Context, claim *corev1.PersistentVolum
 	if err != nil {
 		return nil, fmt.Errorf("read VolumeSnapshot %s: %w", name, err)
 	}
+	uid := u.GetUID()
 	bound, _, _ := unstructured.NestedString(u.Object, "status", "boundVolumeSnapshotContentName")
 	if u.GetDeletionTimestamp() != nil || bound == "" {
 		return nil, missing("the snapshot %s, which is to be copied, is not there yet, or is being deleted", name)
@@ -388,7 +422,7 @@ func (c *controller) snapshot(ctx context.Context, claim *corev1.PersistentVolum
 	}
 	ref := s.Spec.VolumeSnapshotRef
 	switch {
-	case ref.Namespace != claim.Namespace || ref.Name != name:
+	case ref.Namespace != claim.Namespace || ref.Name != name || uid != "" && ref.UID != uid:
 		return nil, missing("the content %s belongs to another snapshot than %s", bound, name)
 	case s.Spec.Driver != disks.Driver:
 		return nil, missing("the snapshot %s is one of %s, and the claim's class of %s", name, s.Spec.Driver, disks.Driver)
@@ -396,6 +430,7 @@ func (c *controller) snapshot(ctx context.Context, claim *corev1.PersistentVolum
 		return nil, missing("the snapshot %s is not ready: %s", name, cmp.Or(s.Status.Error.Message, "it is being taken"))
 	}
 	o := &origin{node: s.Annotations[snapshotNode], snapshot: s.Status.SnapshotHandle, size: s.Status.RestoreSize}
+	o.requested, _ = strconv.ParseInt(s.Annotations[sourceRequest], 10, 64) // 0 without the annotation
 	mode := s.Spec.SourceVolumeMode
 	if mode == nil || s.Annotations[modeMayChange] == "true" {
 		mode = claim.Spec.VolumeMode

@@ -1,0 +1,101 @@
+package diskprovisioner
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+	"k8s.io/component-helpers/storage/volume"
+
+	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/disks"
+)
+
+// crowded explains why a claim that waits for the scheduler fits on no node that its pod can use.
+// It returns "" if space is not the obstacle. The scheduler selects no node in that case, so no node
+// would report it.
+func (c *controller) crowded(a asked) string {
+	if !ours(a.claim, a.class) || a.made != nil || a.claim.Annotations[volume.AnnSelectedNode] != "" {
+		return ""
+	}
+	pods := slices.DeleteFunc(slices.Clone(c.pods.Naming(a.claim.Namespace, a.claim.Name)), func(p *corev1.Pod) bool { return !unschedulable(p) })
+	if len(pods) == 0 {
+		return ""
+	}
+	want, rooms := a.claim.Spec.Resources.Requests.Storage().Value(), a.rooms()
+	if fits(want, rooms) == "" {
+		return noRoom(a.class, want, rooms)
+	}
+	slices.SortFunc(pods, func(a, b *corev1.Pod) int { return strings.Compare(a.Name, b.Name) })
+	for _, pod := range pods {
+		if why := c.crowdedFor(pod, a, rooms); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+// podDemand is what a pod needs from one pool.
+type podDemand struct {
+	claims []string // that have no volume yet
+	bytes  int64    // their total size
+	// node has the volume of the pod's claim pinnedBy, so the pod can run nowhere else; "": no such claim.
+	node, pinnedBy string
+}
+
+func (c *controller) demandOf(pod *corev1.Pod, in string) (d podDemand) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(runtime.ClaimNames(pod)))) {
+		claim, err := c.claims.PersistentVolumeClaims(pod.Namespace).Get(name)
+		if err != nil {
+			continue // the scheduler reports a missing claim
+		}
+		if v, err := c.volumes.Get(claim.Spec.VolumeName); err == nil && isOurs(v) && nodeOf(v) != "" {
+			d.node, d.pinnedBy = nodeOf(v), name
+		}
+		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && ours(claim, class) && pool(class) == in {
+			d.claims = append(d.claims, name)
+			d.bytes += disks.RoundUp(claim.Spec.Resources.Requests.Storage().Value())
+		}
+	}
+	return d
+}
+
+// crowdedFor is crowded for a claim that would fit somewhere by itself: the pod's other claims or its
+// node affinity may rule those nodes out.
+func (c *controller) crowdedFor(pod *corev1.Pod, a asked, rooms []room) string {
+	in := pool(a.class)
+	d, affinity := c.demandOf(pod, in), nodeaffinity.GetRequiredNodeAffinity(pod)
+	usable := slices.DeleteFunc(slices.Clone(rooms), func(r room) bool {
+		node, err := c.nodes.Get(r.node)
+		if err != nil || d.node != "" && r.node != d.node {
+			return true
+		}
+		matches, err := affinity.Match(node)
+		return err != nil || !matches
+	})
+	if len(usable) == 0 || fits(d.bytes, usable) != "" {
+		return "" // the scheduler names the obstacle
+	}
+	if d.node != "" {
+		lack := "has just refused it"
+		if left := usable[0].left; left < d.bytes {
+			lack = "has " + disks.Bytes(left)
+		}
+		return fmt.Sprintf("pod %s must run on node %s, which has the volume of its claim %s; it needs %s more in pool %s, and the node %s. "+
+			"Free space there, or delete the pod and claim %s, with its data, so that another node can be selected",
+			pod.Name, d.node, d.pinnedBy, disks.Bytes(d.bytes), in, lack, d.pinnedBy)
+	}
+	var why []string
+	if len(d.claims) > 1 {
+		why = append(why, "needs the volumes of claims "+strings.Join(d.claims, ", ")+" on one node")
+	}
+	if len(usable) < len(rooms) {
+		why = append(why, "is limited to some nodes by its node selector or affinity")
+	}
+	if len(why) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("pod %s %s, and for it %s", pod.Name, strings.Join(why, " and "), noRoom(a.class, d.bytes, usable))
+}

@@ -1,0 +1,65 @@
+package diskprovisioner
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// retryWindow is how long after its creation a snapshot that the node refused is tried again. It leaves
+	// time to stop the volume's pods. A later snapshot would not hold the data that was asked for.
+	retryWindow = 10 * time.Minute
+	// retryInterval is the pause between those attempts.
+	retryInterval = 10 * time.Second
+	// abandoned starts the error of a snapshot that is not tried again.
+	abandoned = "the snapshot was not taken in time and is not retried; delete the VolumeSnapshot and create a new one: "
+)
+
+// snapshotRefusals remembers when nodes last refused snapshots, by the name of the VolumeSnapshotContent.
+// The zero value is ready to use.
+type snapshotRefusals struct {
+	mu   sync.Mutex
+	last map[string]time.Time
+}
+
+func (r *snapshotRefusals) note(name string, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.last == nil {
+		r.last = map[string]time.Time{}
+	}
+	r.last[name] = now
+}
+
+func (r *snapshotRefusals) get(name string) (at time.Time, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	at, ok = r.last[name]
+	return at, ok
+}
+
+func (r *snapshotRefusals) forget(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.last, name)
+}
+
+// holdRefused reports whether a snapshot that was refused must not be requested now, and when to look
+// at it again (0: never). Each attempt changes the object, which queues it again at once.
+func (c *controller) holdRefused(ctx context.Context, s *content) (wait time.Duration, hold bool, err error) {
+	if _, underWay := s.Annotations[beingCreated]; underWay || s.Status.Error.Message == "" {
+		return 0, false, nil
+	}
+	if strings.HasPrefix(s.Status.Error.Message, abandoned) {
+		return 0, true, nil
+	}
+	if created := s.CreationTimestamp; !created.IsZero() && c.elapsed.Lasted(created.Time) >= retryWindow {
+		return 0, true, c.snapshotFailed(ctx, s, abandoned+s.Status.Error.Message)
+	}
+	if at, ok := c.refusals.get(s.Name); ok {
+		wait = retryInterval - c.clock.Since(at)
+	}
+	return wait, wait > 0, nil
+}

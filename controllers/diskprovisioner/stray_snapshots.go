@@ -1,0 +1,155 @@
+package diskprovisioner
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/tripod-cluster/tripod/disks"
+)
+
+// straySnapshots tracks, by node, the snapshots on disk that no VolumeSnapshotContent names, as after
+// a restore from an older backup. The zero value is ready to use.
+type straySnapshots struct {
+	mu    sync.Mutex
+	nodes map[string]strays
+}
+
+func (s *straySnapshots) get(node string) (seen strays, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	seen, ok = s.nodes[node]
+	return seen, ok
+}
+
+func (s *straySnapshots) set(node string, seen strays) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.nodes == nil {
+		s.nodes = map[string]strays{}
+	}
+	s.nodes[node] = seen
+}
+
+func (s *straySnapshots) forget(node string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.nodes, node)
+}
+
+// findStraySnapshots creates a retained VolumeSnapshotContent for each snapshot of the node that has
+// had none for a while, so that an operator can see, restore or delete it. It deletes nothing.
+func (c *controller) findStraySnapshots(ctx context.Context, node *corev1.Node) error {
+	c.mu.Lock()
+	has := slices.ContainsFunc(c.pools[node.Name], func(p disks.Pool) bool { return p.SnapshotCount > 0 })
+	c.mu.Unlock()
+	was, ok := c.straySnapshots.get(node.Name)
+	if !has || c.dynamic == nil || ok && c.clock.Since(was.looked) < between {
+		return nil
+	}
+	asking, cancel := context.WithTimeout(ctx, answerIn)
+	defer cancel()
+	onDisk := &csi.ListSnapshotsResponse{}
+	if err := c.disks.Call(asking, node.Name, "ListSnapshots", &csi.ListSnapshotsRequest{}, onDisk); refused(err) {
+		return nil // one of its pools does not work, which the node reports
+	} else if err != nil {
+		return fmt.Errorf("list the snapshots of node %s: %w", node.Name, err)
+	}
+	now := strays{looked: c.clock.Now(), since: map[string]time.Time{}}
+	known, found, err := c.knownSnapshots(ctx, node.Name)
+	if apierrors.IsNotFound(err) {
+		c.straySnapshots.set(node.Name, now)
+		c.said.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound", fmt.Sprintf(
+			"its pools hold %d volume snapshots, but the cluster has no VolumeSnapshot CRDs: install external-snapshotter to list or delete them", len(onDisk.GetEntries())))
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, entry := range onDisk.GetEntries() {
+		handle := entry.GetSnapshot().GetSnapshotId()
+		_, name, err := disks.ParseHandle(handle)
+		if err != nil || known[handle] || known[name] {
+			continue
+		}
+		since, seen := was.since[handle]
+		if !seen {
+			since = now.looked
+		}
+		now.since[handle] = since
+		if c.clock.Since(since) < strayed || found >= mostFound {
+			continue
+		}
+		found++
+		object := c.foundSnapshot(entry.GetSnapshot(), node.Name)
+		if _, err := c.dynamic.Resource(contents).Create(ctx, object, metav1.CreateOptions{}); err == nil {
+			c.said.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound",
+				"it has volume snapshots that the cluster did not know; they are kept, see `kubectl get volumesnapshotcontents -l "+foundKey+"`")
+		} else if !apierrors.IsAlreadyExists(err) {
+			errs = append(errs, fmt.Errorf("create an object for snapshot %s on node %s: %w", handle, node.Name, err))
+		}
+	}
+	c.straySnapshots.set(node.Name, now)
+	return errors.Join(errs...)
+}
+
+// knownSnapshots returns the handles of the node's snapshots that have an object, the names of those
+// that are being taken, and how many of the objects were created for strays.
+func (c *controller) knownSnapshots(ctx context.Context, node string) (known map[string]bool, found int, err error) {
+	all, err := c.dynamic.Resource(contents).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, 0, fmt.Errorf("list VolumeSnapshotContents: %w", err)
+	}
+	known = map[string]bool{}
+	for i := range all.Items {
+		s, err := readContent(&all.Items[i])
+		if err != nil {
+			return nil, 0, err
+		}
+		if on := s.Annotations[snapshotNode]; s.Spec.Driver != disks.Driver || on != "" && on != node {
+			continue
+		}
+		known[s.Status.SnapshotHandle], known[s.Spec.Source.SnapshotHandle] = true, true
+		if !strings.HasPrefix(s.Status.Error.Message, abandoned) {
+			known["snapshot-"+string(s.Spec.VolumeSnapshotRef.UID)] = true
+		}
+		if s.Labels[foundKey] == node {
+			found++
+		}
+	}
+	return known, found, nil
+}
+
+// foundSnapshot returns the object for a stray snapshot. Only a VolumeSnapshot in the namespace of the
+// source's claim can bind to it, or one in kube-system if the source is unknown.
+func (c *controller) foundSnapshot(s *csi.Snapshot, node string) *unstructured.Unstructured {
+	name := fmt.Sprintf("found-%x", sha256.Sum256([]byte(node+"/"+s.GetSnapshotId())))[:38]
+	namespace := metav1.NamespaceSystem
+	if v := c.volumeOf(s.GetSourceVolumeId()); v != nil && v.Spec.ClaimRef != nil && nodeOf(v) == node {
+		namespace = v.Spec.ClaimRef.Namespace
+	}
+	return &unstructured.Unstructured{Object: map[string]any{
+		"apiVersion": snapshotGroup + "/v1", "kind": "VolumeSnapshotContent",
+		"metadata": map[string]any{
+			"name": name, "labels": map[string]any{foundKey: node}, "finalizers": []any{contentFinalizer},
+			"annotations": map[string]any{snapshotNode: node, disks.Driver + "/source-volume": s.GetSourceVolumeId()},
+		},
+		"spec": map[string]any{
+			"driver": disks.Driver, "deletionPolicy": "Retain",
+			"source":            map[string]any{"snapshotHandle": s.GetSnapshotId()},
+			"volumeSnapshotRef": map[string]any{"namespace": namespace, "name": name},
+		},
+	}}
+}
