@@ -1,6 +1,7 @@
 package volumebinding
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -36,6 +37,7 @@ var (
 	notFound  = plugin.RefuseFinal(name, "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)")
 	noVolume  = plugin.RefuseFinal(name, "node(s) didn't find available persistent volumes to bind")
 	noStorage = plugin.RefuseFinal(name, "node(s) did not have enough free storage")
+	noSource  = plugin.RefuseFinal(name, "node(s) are not known to have the data source of a persistent volume claim")
 )
 
 const (
@@ -48,6 +50,8 @@ type needs struct {
 	bound   []*corev1.PersistentVolume
 	missing bool // a bound claim's volume is not there
 	delayed []waiting
+	// inFlight is what other pods are about to take from the pools, in bytes.
+	inFlight map[nodePool]int64
 }
 
 // waiting is a claim that waits for its first consumer, with what there is for it.
@@ -59,6 +63,7 @@ type waiting struct {
 
 // read sorts the pod's claims; the text says why the pod cannot be placed at all.
 func read(p *corev1.Pod, o plugin.Objects) (n needs, text string) {
+	seen := map[string]bool{} // several volumes of a pod may name one claim
 	for i := range p.Spec.Volumes {
 		vol := &p.Spec.Volumes[i]
 		claim := cluster.ClaimName(p, vol)
@@ -81,6 +86,10 @@ func read(p *corev1.Pod, o plugin.Objects) (n needs, text string) {
 				return n, err.Error()
 			}
 		}
+		if seen[p.Namespace+"/"+claim] {
+			continue
+		}
+		seen[p.Namespace+"/"+claim] = true
 		if isBound(c) {
 			if pv := o.Volume(c.Spec.VolumeName); pv != nil {
 				n.bound = append(n.bound, pv)
@@ -94,6 +103,9 @@ func read(p *corev1.Pod, o plugin.Objects) (n needs, text string) {
 			return n, unbound
 		}
 		n.delayed = append(n.delayed, waiting{c, volumesFor(c, o.Volumes()), capacitiesFor(c, o.CSICapacities(class.Name))})
+	}
+	if len(n.delayed) > 0 {
+		n.inFlight = inFlight(o, seen)
 	}
 	return n, ""
 }
@@ -141,6 +153,7 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 	held := o.Held()
 	taken := map[string]*corev1.PersistentVolume{}
 	var out []found
+	sums := map[poolID]int64{} // of the pod's claims that are to be provisioned
 	for _, w := range n.delayed {
 		c := w.PersistentVolumeClaim
 		key := c.Namespace + "/" + c.Name
@@ -148,12 +161,23 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		for pv := range taken {
 			exclude[pv] = nil
 		}
+		// Another pod that shares the claim may have chosen its volume or node, which the cache does not show yet.
+		var chosen *corev1.PersistentVolume
 		for pv, claim := range held.Volumes {
 			if claim != key {
 				exclude[pv] = nil
+			} else {
+				chosen = o.Volume(pv)
 			}
 		}
-		selected := c.Annotations[volume.AnnSelectedNode]
+		if chosen != nil {
+			if volume.CheckNodeAffinity(chosen, node.Labels) != nil {
+				return nil, noVolume
+			}
+			out = append(out, found{claim: c, volume: chosen})
+			continue
+		}
+		selected := cmp.Or(c.Annotations[volume.AnnSelectedNode], held.Claims[key])
 		if selected == "" {
 			pv, err := volume.FindMatchingVolume(c, w.volumes.near(node.Labels), node.Node, exclude, true, true)
 			if err != nil {
@@ -167,7 +191,16 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		} else if selected != node.Name {
 			return nil, noVolume // it is being provisioned for another node
 		}
-		room, r := w.provisionable(node, o)
+		class := o.StorageClass(volume.GetPersistentVolumeClaimClass(c))
+		if class == nil {
+			return nil, noVolume
+		}
+		if selected == "" && isLocalCopy(c, class) {
+			return nil, noSource
+		}
+		pool := poolOf(class)
+		sums[pool] += demand(c, class)
+		room, r := w.provisionable(node, class, sums[pool]+n.inFlight[nodePool{node.Name, pool}], o)
 		if r != nil {
 			return nil, r
 		}
@@ -177,10 +210,10 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 }
 
 // provisionable says whether a claim can be provisioned on the node, and how much
-// there is, in bytes, where the driver tells.
-func (w waiting) provisionable(node *cluster.Node, o plugin.Objects) (room int64, r *plugin.Reason) {
-	class := o.StorageClass(volume.GetPersistentVolumeClaimClass(w.PersistentVolumeClaim))
-	if class == nil || class.Provisioner == "" || class.Provisioner == noProvisioner || !allowed(class.AllowedTopologies, node.Labels) {
+// there is, in bytes, where the driver tells. total is the size of this claim and of
+// all others that need the same pool first.
+func (w waiting) provisionable(node *cluster.Node, class *storagev1.StorageClass, total int64, o plugin.Objects) (room int64, r *plugin.Reason) {
+	if class.Provisioner == "" || class.Provisioner == noProvisioner || !allowed(class.AllowedTopologies, node.Labels) {
 		return 0, noVolume
 	}
 	d := o.CSIDriver(class.Provisioner)
@@ -188,7 +221,7 @@ func (w waiting) provisionable(node *cluster.Node, o plugin.Objects) (room int64
 		return 0, nil
 	}
 	for _, k := range w.capacities.near(node.Labels) {
-		if s, err := metav1.LabelSelectorAsSelector(k.NodeTopology); err == nil && s.Matches(labels.Set(node.Labels)) {
+		if s, err := metav1.LabelSelectorAsSelector(k.NodeTopology); err == nil && s.Matches(labels.Set(node.Labels)) && holds(k, total) {
 			if k.Capacity == nil {
 				return 0, nil
 			}

@@ -43,6 +43,15 @@ type need struct {
 	keys, values []string
 }
 
+func hasTopology(labels map[string]string) bool {
+	for key := range keys {
+		if _, ok := labels[key]; ok {
+			return true
+		}
+	}
+	return false
+}
+
 // Prepare concerns pods with bound claims whose volumes have such labels.
 func (Plugin) Prepare(p *cluster.Pod, v plugin.View) (*plugin.Check, *plugin.Reason) {
 	var needs []need
@@ -60,7 +69,7 @@ func (Plugin) Prepare(p *cluster.Pod, v plugin.View) (*plugin.Check, *plugin.Rea
 			continue // unbound: VolumeBinding judges it
 		}
 		for k, same := range keys {
-			if l, ok := pv.Labels[k]; ok {
+			if l, ok := pv.Labels[k]; ok && !slices.Contains(strings.Split(l, separator), "") { // a malformed label restricts nothing
 				needs = append(needs, need{same, strings.Split(l, separator)})
 			}
 		}
@@ -69,6 +78,9 @@ func (Plugin) Prepare(p *cluster.Pod, v plugin.View) (*plugin.Check, *plugin.Rea
 		return nil, nil
 	}
 	return &plugin.Check{Fits: func(n *cluster.Node) *plugin.Reason {
+		if !hasTopology(n.Labels) {
+			return nil // a cluster with one zone need not label its nodes
+		}
 		for _, x := range needs {
 			var has string
 			labelled := false
