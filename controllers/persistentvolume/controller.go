@@ -34,6 +34,7 @@ type controller struct {
 
 	volumesFor runtime.Index[*corev1.PersistentVolume]
 	unboundOf  runtime.Index[*corev1.PersistentVolumeClaim]
+	naming     runtime.Index[*corev1.PersistentVolumeClaim] // by spec.volumeName
 }
 
 // New builds the controller.
@@ -64,6 +65,14 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	}); err != nil {
 		return runtime.Controller{}, err
 	}
+	if c.naming, err = runtime.NewIndex(claims.Informer(), "volume", func(claim *corev1.PersistentVolumeClaim) []string {
+		if claim.Spec.VolumeName == "" {
+			return nil
+		}
+		return []string{claim.Spec.VolumeName}
+	}); err != nil {
+		return runtime.Controller{}, err
+	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.On(claims.Informer(), runtime.Handlers[*corev1.PersistentVolumeClaim]{
@@ -84,6 +93,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 				},
 				Delete: func(v *corev1.PersistentVolume) {
 					c.said.Forget(v.UID)
+					c.wakeNaming(v.Name)
 					if ref := v.Spec.ClaimRef; ref != nil {
 						q.Add(ref.Namespace + "/" + ref.Name)
 					}
@@ -123,10 +133,18 @@ func (c *controller) seeClaim(claim *corev1.PersistentVolumeClaim) {
 
 func (c *controller) seeVolume(v *corev1.PersistentVolume) {
 	c.queue.Add(v.Name)
+	c.wakeNaming(v.Name)
 	if ref := v.Spec.ClaimRef; ref != nil {
 		c.queue.Add(ref.Namespace + "/" + ref.Name)
 	} else {
 		c.wake(volume.GetPersistentVolumeClass(v))
+	}
+}
+
+// wakeNaming queues the claims that name a volume, whatever the volume's claimRef says.
+func (c *controller) wakeNaming(volume string) {
+	for _, claim := range c.naming.Get(volume) {
+		c.queue.Add(claim.Namespace + "/" + claim.Name)
 	}
 }
 
@@ -202,7 +220,12 @@ func (c *controller) surroundings(claim *corev1.PersistentVolumeClaim) (s surrou
 // match returns the best volume for a claim: the one promised to it, else the
 // one with the fewest access modes, and of those the smallest.
 func (c *controller) match(claim *corev1.PersistentVolumeClaim, delayed bool) (*corev1.PersistentVolume, error) {
-	groups := map[int][]*corev1.PersistentVolume{0: c.volumesFor.Get(claim.Namespace + "/" + claim.Name)}
+	groups := map[int][]*corev1.PersistentVolume{}
+	for _, v := range c.volumesFor.Get(claim.Namespace + "/" + claim.Name) {
+		if volume.CheckAccessModes(claim, v) {
+			groups[0] = append(groups[0], v)
+		}
+	}
 	for _, v := range c.volumesFor.Get(ofClass(volume.GetPersistentVolumeClaimClass(claim))) {
 		if volume.CheckAccessModes(claim, v) {
 			groups[len(v.Spec.AccessModes)] = append(groups[len(v.Spec.AccessModes)], v)

@@ -178,6 +178,7 @@ func (c *controller) reconcilePod(ctx context.Context, namespace, name string) e
 		if err != nil {
 			c.events.Eventf(pod, corev1.EventTypeWarning, "FailedResourceClaimCreation", "PodResourceClaim %s: %v", pc.Name, err)
 			errs = append(errs, fmt.Errorf("claim %s of pod %s/%s: %w", pc.Name, namespace, name, err))
+			names[pc.Name] = known // an apply without it would remove it
 			continue
 		}
 		names[pc.Name] = made
@@ -246,7 +247,7 @@ func (c *controller) writeNames(ctx context.Context, pod *corev1.Pod, names map[
 			status.WithResourceClaimStatuses(applycorev1.PodResourceClaimStatus().WithName(pc.Name).WithResourceClaimName(name))
 		}
 	}
-	_, err := c.client.CoreV1().Pods(pod.Namespace).ApplyStatus(ctx, applycorev1.Pod(pod.Name, pod.Namespace).WithStatus(status),
+	_, err := c.client.CoreV1().Pods(pod.Namespace).ApplyStatus(ctx, applycorev1.Pod(pod.Name, pod.Namespace).WithUID(pod.UID).WithStatus(status),
 		metav1.ApplyOptions{FieldManager: manager, Force: true})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("write claims of pod %s/%s: %w", pod.Namespace, pod.Name, err)
@@ -322,6 +323,9 @@ func (c *controller) reconcileClaim(ctx context.Context, namespace, name string)
 		return nil
 	}
 	pod, err := c.pods.Pods(namespace).Get(ref.Name)
+	if err == nil && pod.UID != ref.UID { // the cache may still have an earlier pod of this name
+		pod, err = c.client.CoreV1().Pods(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+	}
 	if apierrors.IsNotFound(err) || err == nil && pod.UID == ref.UID && !done(pod) {
 		return nil
 	}
@@ -341,8 +345,8 @@ func (c *controller) remaining(ctx context.Context, claim *resourcev1.ResourceCl
 	for _, r := range claim.Status.ReservedFor {
 		if r.APIGroup == "" && r.Resource == "pods" {
 			pod, err := c.pods.Pods(claim.Namespace).Get(r.Name)
-			if apierrors.IsNotFound(err) {
-				// The cache may lag behind the claim.
+			if apierrors.IsNotFound(err) || err == nil && pod.UID != r.UID {
+				// The cache may lag behind the claim, and still have an earlier pod of this name.
 				pod, err = c.client.CoreV1().Pods(claim.Namespace).Get(ctx, r.Name, metav1.GetOptions{})
 			}
 			if err != nil && !apierrors.IsNotFound(err) {
