@@ -125,6 +125,17 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 			return false, err
 		}
 	}
+	if o.others && !o.node {
+		undo, err := overcommitPools(ctx, c)
+		if err != nil {
+			return false, err
+		}
+		defer func() {
+			if err := undo(); err != nil {
+				fmt.Fprintf(screen, "the hosts' pools are still overcommitted: %v\n", err)
+			}
+		}()
+	}
 	takeBack, err := lendRegistry(ctx, c, images)
 	if err != nil {
 		return false, err
