@@ -301,10 +301,16 @@ func (a *Agent) watch(ctx context.Context, wg *sync.WaitGroup) func() bool {
 }
 
 // onPodUpdate handles an update of the informer. After a relist, a pod that was deleted and created again under the
-// same name arrives as one update.
+// same name arrives as one update. After a snapshot restore, a pod may also return to an earlier version.
 func (a *Agent) onPodUpdate(old, p *v1.Pod) {
-	if old.UID != p.UID {
+	switch {
+	case old.UID != p.UID:
 		a.onPodDelete(old)
+	case old.DeletionTimestamp != nil && p.DeletionTimestamp == nil:
+		a.onPodDelete(old) // A stop cannot be undone. The pod starts again when it is over.
+	case older(p, old):
+		a.pods.rewind(p.UID)
+		a.status.Forget(p.UID) // What was sent is no longer in the API.
 	}
 	a.podTold(p)
 }

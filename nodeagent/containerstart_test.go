@@ -2,6 +2,9 @@ package nodeagent
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +14,7 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -120,5 +124,19 @@ func TestWorker_ExecProbeCommandIsExpanded(t *testing.T) {
 	n.tell(p)
 	if got, want := <-commands, []string{"--port=5432", "$(PORT)", "$(OTHER)"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestHook_HTTPSFallsBackToHTTP(t *testing.T) {
+	seen := make(chan http.Header, 1)
+	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header }))
+	defer s.Close()
+	n, p, at := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-"), netip.MustParseAddrPort(s.Listener.Addr().String())
+	get := &v1.HTTPGetAction{Scheme: v1.URISchemeHTTPS, Port: intstr.FromInt32(int32(at.Port())), HTTPHeaders: []v1.HTTPHeader{{Name: "Authorization", Value: "secret"}}}
+	if err := n.hook(t.Context(), p, &p.Spec.Containers[0], &v1.LifecycleHandler{HTTPGet: get}, "p-a", at.Addr().String()); err != nil {
+		t.Fatal(err)
+	}
+	if got := (<-seen).Get("Authorization"); got != "" {
+		t.Errorf("the request without TLS has the Authorization %q, want none", got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -122,6 +123,14 @@ func (a *Agent) hook(ctx context.Context, pod *v1.Pod, c *v1.Container, h *v1.Li
 			return err
 		}
 		resp, err := probes.Client(0).Do(req)
+		if errors.Is(err, http.ErrSchemeMismatch) {
+			// Kubernetes once ignored the scheme of hooks, so manifests exist that name HTTPS for a plain server.
+			req.URL.Scheme = "http"
+			req.Header.Del("Authorization")
+			if resp, err = probes.Client(0).Do(req); err == nil {
+				a.event(pod, v1.EventTypeWarning, "LifecycleHTTPFallback", "The hook's scheme is HTTPS, but "+req.URL.Host+" speaks HTTP; the request was repeated without TLS")
+			}
+		}
 		if err != nil {
 			return fmt.Errorf("http hook of container %s in pod %s/%s: %w", c.Name, pod.Namespace, pod.Name, err)
 		}

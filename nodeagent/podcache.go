@@ -60,6 +60,17 @@ func (c *podCache) told(p *v1.Pod) *v1.Pod {
 	return p
 }
 
+// rewind makes told accept the next version of a pod, even if it is older than the one that is held.
+func (c *podCache) rewind(uid types.UID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.byID[uid]; e != nil {
+		unversioned := *e.api
+		unversioned.ResourceVersion = ""
+		e.api = &unversioned
+	}
+}
+
 // older compares resource versions, which are numbers that grow with each
 // change; where they are not, what comes later is newer.
 func older(a, b *v1.Pod) bool {

@@ -29,6 +29,9 @@ func (w *worker) mustWait(ctx context.Context, in pods.Input) (bool, error) {
 	if in.Pod == nil || in.Stop != nil || in.Gone || in.Prepared || in.Live() || pods.Terminal(in.Pod) {
 		return false, nil
 	}
+	if w.a.dropped(in.Pod) {
+		return true, nil // It is about to be stopped, and its successor may run already.
+	}
 	all, err := w.a.predecessors(ctx, in.Pod)
 	if err != nil {
 		return false, err

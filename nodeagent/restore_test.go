@@ -241,3 +241,81 @@ func TestOutcomeStore_OldestRecordsArePruned(t *testing.T) {
 		}
 	}
 }
+
+// A restore raises the cluster's revision, but every object keeps the older resource version that it had.
+func TestOnPodUpdate_StatusIsSentAgainAfterARestore(t *testing.T) {
+	h, p := newHost(t), podOf("job", "-/-/-/-")
+	p.Spec.RestartPolicy = v1.RestartPolicyNever
+	h.run(p)
+	n := agentOn(t, h, t.TempDir())
+	snapshot := n.tell(p)
+	snapshot.ResourceVersion = "100"
+	client := fake.NewClientset(snapshot)
+	n.status = status.NewManager(client, n.cfg.Logger, nil)
+	report := func() *v1.Pod {
+		t.Helper()
+		n.goOn(p)
+		if err := n.status.Flush(t.Context(), p.UID); err != nil {
+			t.Fatal(err)
+		}
+		got, err := client.CoreV1().Pods("ns").Get(t.Context(), "job", metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return got
+	}
+	n.onPodUpdate(p, snapshot)
+	h.containers["job-a"].State = runtimeapi.ContainerState_CONTAINER_EXITED
+	finished := report()
+	finished.ResourceVersion = "150"
+	n.onPodUpdate(snapshot, finished)
+	report()
+
+	if err := client.Tracker().Update(v1.SchemeGroupVersion.WithResource("pods"), snapshot, "ns"); err != nil {
+		t.Fatal(err)
+	}
+	n.onPodUpdate(finished, snapshot)
+	if got := report().Status.Phase; got != v1.PodSucceeded {
+		t.Errorf("the API has the phase %s, want Succeeded", got)
+	}
+}
+
+func TestOnPodUpdate_RestoreUndoesADeletion(t *testing.T) {
+	n, snapshot := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
+	snapshot.ResourceVersion = "100"
+	terminating := snapshot.DeepCopy()
+	terminating.ResourceVersion, terminating.DeletionTimestamp = "150", new(metav1.Now())
+	n.podTold(terminating)
+	stopping := n.worker(snapshot.UID)
+	n.onPodUpdate(terminating, snapshot)
+	if _, finished, err := stopping.advance(t.Context()); !finished || err != nil {
+		t.Fatalf("the stop that had begun: finished %v, error %v; want it to finish", finished, err)
+	}
+	n.forget(stopping)
+	if w := n.worker(snapshot.UID); w == nil || w.snapshot().Stop != nil {
+		t.Error("the restored pod is not started again")
+	}
+}
+
+func TestOrphan_PreStopHookRuns(t *testing.T) {
+	h, dir, p := newHost(t), t.TempDir(), podOf("p", "-/-/-/-")
+	p.Spec.Containers[0].Lifecycle = &v1.Lifecycle{PreStop: &v1.LifecycleHandler{Exec: &v1.ExecAction{Command: []string{"checkpoint"}}}}
+	h.run(p)
+	n := agentOn(t, h, dir)
+	n.cfg.Remember = RememberWithoutSecrets
+	n.tell(p)
+
+	n = agentOn(t, h, dir) // noded has restarted, and the API does not list the pod.
+	(&lister{a: n.Agent}).look(t.Context())
+	ctx, cancel := context.WithCancel(t.Context())
+	w := n.worker(p.UID)
+	defer w.wg.Wait()
+	defer cancel()
+	if _, _, err := w.advance(ctx); err != nil {
+		t.Fatal(err)
+	}
+	waitFor(t, "the container is stopped or its hook runs", func() bool { return h.calls("exec")+h.calls("p-a stopped") > 0 })
+	if h.calls("exec") == 0 {
+		t.Error("the container was stopped without its preStop hook")
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"time"
 
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -220,6 +221,11 @@ func (a *Agent) orphan(ref cri.Ref) {
 	if _, ok := a.workers[ref.UID]; !ok && a.spawn != nil {
 		w := newWorker(a, ref)
 		w.gone = true
+		// The remembered spec has the pod's preStop hooks, and says which containers are sidecars.
+		if last := new(v1.Pod); a.shelf(ref.UID).Get(thePod, last) && last.UID == ref.UID {
+			w.ref = cri.PodRef(last)
+			w.removed(last)
+		}
 		a.workers[ref.UID] = w
 		a.cfg.Logger.Info("ending what is left of a pod that is gone", "pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID)
 		a.spawn(w)

@@ -37,3 +37,13 @@ func TestOnce_HeadersReplaceTheDefaults(t *testing.T) {
 		}
 	}
 }
+
+func TestOnce_TruncatedBodyIsAFailure(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "10") }))
+	defer s.Close()
+	ip, port := hostPort(t, s.Listener.Addr().String())
+	p := &v1.Probe{TimeoutSeconds: 30, ProbeHandler: v1.ProbeHandler{HTTPGet: &v1.HTTPGetAction{Port: intstr.FromInt32(int32(port))}}}
+	if got, msg := Once(t.Context(), nil, p, Target{PodIP: ip, Container: &v1.Container{}}); got != Failure {
+		t.Errorf("got %v (%s), want a failure", got, msg)
+	}
+}

@@ -193,8 +193,10 @@ func httpProbe(ctx context.Context, h *v1.HTTPGetAction, t Target, timeout time.
 		return Failure, err.Error()
 	}
 	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxBody))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	switch {
+	case err != nil:
+		return Failure, "read the response body: " + err.Error()
 	case resp.StatusCode >= 300 && resp.StatusCode < 400:
 		return Warning, "Probe terminated redirects, Response body: " + string(body)
 	case resp.StatusCode >= 200 && resp.StatusCode < 300:
@@ -207,7 +209,7 @@ func grpcProbe(ctx context.Context, g *v1.GRPCAction, ip string, timeout time.Du
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	addr := net.JoinHostPort(ip, strconv.Itoa(int(g.Port)))
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent("kube-probe/1.37"))
+	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent("kube-probe/1.37"), grpc.WithNoProxy())
 	if err != nil {
 		return Failure, err.Error()
 	}
