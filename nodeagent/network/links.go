@@ -40,7 +40,7 @@ func findUplink(ip netip.Addr) (uplink, error) {
 		}
 		return up, err
 	}
-	return uplink{}, fmt.Errorf("no interface of this host has the node's address %s: correct nodeIP in the configuration", ip)
+	return uplink{}, fmt.Errorf("no interface of this host has the node's address %s: give it back or, if nodeIP is set in the configuration, correct that; without nodeIP, noded takes up a new address by itself", ip)
 }
 
 // segment is the network around an address of a link. DHCPv6 gives addresses without one: routers tell it, as a route.
