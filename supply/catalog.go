@@ -17,6 +17,8 @@ const (
 	itemsDir   = Dir + "items/"  // an Item, by its name
 	changedKey = Dir + "changed" // written with every change of items
 	idleKey    = Dir + "idle"    // an Idle for each item that has one
+	// idleClusterKey holds the ID of the cluster that wrote idleKey. A restore makes a new ID.
+	idleClusterKey = Dir + "idle-cluster"
 )
 
 // Item is a package or an image.
@@ -31,7 +33,17 @@ type Item struct {
 	Control apt.Paragraph `json:"control,omitempty"`
 	// Serial orders items by when they were added.
 	Serial int64 `json:"serial,omitempty"`
+	// Subject is the manifest that a referrer, such as a signature or an SBOM, is attached to.
+	Subject digest.Digest `json:"subject,omitempty"`
+	// Kept reports that an operator has pinned the item, so that it is neither collected nor removed.
+	Kept bool `json:"kept,omitempty"`
 }
+
+// applicationField is the control field that tripod-pack writes into every application package.
+const applicationField = "Tripod-Application"
+
+// IsApplication reports whether the item is an application package. Such a package may contain Secrets.
+func (i Item) IsApplication() bool { return i.Control.Get(applicationField) != "" }
 
 // IsPackage tells it from an image.
 func (i Item) IsPackage() bool { return i.Control != "" }
@@ -69,6 +81,9 @@ func (i Item) validate() error {
 			return err
 		}
 	}
+	if i.IsPackage() && (oci.Valid(i.Root) != nil || i.Root.Algorithm() != digest.SHA256) {
+		return fmt.Errorf("package %s is not identified by a SHA-256 digest", i.Name)
+	}
 	if _, ok := i.Blobs[i.Root]; !ok || name != i.Name || strings.Contains(name, "@") && name != i.byDigest() {
 		return fmt.Errorf("%s is not what its name says", i.Name)
 	}
@@ -82,12 +97,13 @@ type Catalog struct {
 	// Packages and Images count them.
 	Packages, Images int
 
-	revision  int64
-	manifests map[string]bool // REPOSITORY@DIGEST, for each part of an image
+	revision   int64
+	manifests  map[string]bool // REPOSITORY@DIGEST, for each part of an image
+	imageBlobs map[digest.Digest]bool
 }
 
 func newCatalog(items map[string]Item, revision int64) *Catalog {
-	c := &Catalog{Items: items, Blobs: map[digest.Digest]int64{}, revision: revision, manifests: map[string]bool{}}
+	c := &Catalog{Items: items, Blobs: map[digest.Digest]int64{}, revision: revision, manifests: map[string]bool{}, imageBlobs: map[digest.Digest]bool{}}
 	for _, i := range items {
 		repository := ""
 		if i.IsPackage() {
@@ -99,11 +115,15 @@ func newCatalog(items map[string]Item, revision int64) *Catalog {
 		for d, size := range i.Blobs {
 			if c.Blobs[d] = size; repository != "" {
 				c.manifests[repository+"@"+d.String()] = true
+				c.imageBlobs[d] = true
 			}
 		}
 	}
 	return c
 }
+
+// IsImageBlob reports whether a blob is part of an image, as opposed to a package.
+func (c *Catalog) IsImageBlob(d digest.Digest) bool { return c.imageBlobs[d] }
 
 // Resolve is the manifest that an oci.Name stands for: by its digest that of one platform, too.
 func (c *Catalog) Resolve(name string) (digest.Digest, bool) {
@@ -127,19 +147,26 @@ func (c *Catalog) Newest(pkg string) (newest string) {
 // with is what must be written for the catalog to have items, by name.
 func (c *Catalog) with(items []Item) (map[string]Item, error) {
 	changes := map[string]Item{}
+	lookup := func(name string) (Item, bool) {
+		i, ok := changes[name]
+		if !ok {
+			i, ok = c.Items[name]
+		}
+		return i, ok
+	}
 	for _, i := range items {
 		if err := i.validate(); err != nil {
 			return nil, err
 		}
-		old, known := changes[i.Name]
-		if !known {
-			old, known = c.Items[i.Name]
-		}
+		old, known := lookup(i.Name)
+		i.Kept = old.Kept // a pin follows its name
 		switch {
 		case known && old.Root != i.Root && i.IsPackage():
 			return nil, fmt.Errorf("the supply has %s with other bytes, and apt would not tell them apart: give this one another version, or `controld supply remove %[1]s`", i.Name)
 		case known && old.Root != i.Root: // pods may run by the digest that the tag had
-			old.Name = old.byDigest()
+			old.Subject, old.Name = old.subject(), old.byDigest()
+			untagged, _ := lookup(old.Name)
+			old.Kept = untagged.Kept
 			changes[old.Name] = old
 		case known: // of an index, more platforms may come later
 			all := map[digest.Digest]int64{}

@@ -114,3 +114,9 @@ func (c Client) Remove(ctx context.Context, names []string) (gone []string, err 
 	err = c.call(ctx, http.MethodPost, "remove", names, &gone)
 	return gone, err
 }
+
+// SetKept is Keeper.SetKept.
+func (c Client) SetKept(ctx context.Context, kept bool, names []string) (changed []string, err error) {
+	err = c.call(ctx, http.MethodPost, "keep", keepRequest{Names: names, Kept: kept}, &changed)
+	return changed, err
+}

@@ -1,45 +1,16 @@
 package supply
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
-
-// Needs says who needs what: an image by its oci.Name or by a digest alone, a package as NAME_VERSION.
-type Needs map[string]string
-
-// Image notes that somebody names an image, as a pod's spec or status does.
-func (n Needs) Image(image, who string) {
-	if i := strings.Index(image, "sha256:"); i >= 0 {
-		n[image[i:]] = who
-	} else if name, err := oci.Name(image); err == nil {
-		n[name] = who
-		if host, path, _ := strings.Cut(name, "/"); strings.Contains(host, ":") { // it may be a peer's
-			pushed, _ := oci.Name(oci.Pushed(path))
-			n[pushed] = who
-		}
-	}
-}
-
-// Package notes that somebody has a package, or may go back to it.
-func (n Needs) Package(name, version, who string) { n[name+"_"+version] = who }
-
-func (n Needs) of(i Item) string {
-	if name, version, _ := i.Package(); i.IsPackage() {
-		return n[name+"_"+version]
-	}
-	who := cmp.Or(n[i.Name], n[i.Root.String()])
-	for d := range i.Blobs { // the manifest of one platform, or the configuration, which is the image's ID
-		who = cmp.Or(who, n[d.String()])
-	}
-	return who
-}
 
 // called are the items that an operator means by a name: an image as pods call it, a package with or without the rest.
 func (c *Catalog) called(name string) (found []Item) {
@@ -52,6 +23,18 @@ func (c *Catalog) called(name string) (found []Item) {
 	return found
 }
 
+// find returns the items that an operator means by names. It fails if a name matches nothing.
+func (c *Catalog) find(names []string) (all []Item, err error) {
+	for _, name := range names {
+		found := c.called(name)
+		if len(found) == 0 {
+			return nil, fmt.Errorf("the supply has no %s: `controld supply` lists what it has", name)
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
 // Idle is what the leader remembers of an item. Hours are counted, not read from a clock that may jump.
 type Idle struct {
 	Serial int64 `json:"serial"`          // of the item: one that is added again begins anew
@@ -59,60 +42,41 @@ type Idle struct {
 	Hours  int   `json:"hours,omitempty"` // for so long it has been of no use
 }
 
-// latest are the items that wait for their day: the highest version of each package, and the tags that came last of each
-// repository.
-func (c *Catalog) latest() map[string]bool {
-	line := func(i Item) string {
-		if name, _, architecture := i.Package(); i.IsPackage() {
-			return name + "_" + architecture
-		}
-		return oci.Repository(i.Name)
-	}
-	compare := func(a, b Item) int {
-		if a.IsPackage() {
-			_, x, _ := a.Package()
-			_, y, _ := b.Package()
-			return apt.Compare(x, y)
-		}
-		return cmp.Compare(a.Serial, b.Serial)
-	}
-	best := map[string]Item{}
-	for _, i := range c.Items {
-		if b, ok := best[line(i)]; !ok || compare(i, b) > 0 {
-			best[line(i)] = i
-		}
-	}
-	out := map[string]bool{}
-	for name, i := range c.Items {
-		out[name] = compare(i, best[line(i)]) == 0
-	}
-	return out
-}
-
-// anHourOn is what is remembered an hour later, and what has been of no use for more than keep hours then. Of no use is
-// what nobody needs, and what is not the latest of its line or, as an image, has had its day.
+// anHourOn advances the idle counters by one hour, and returns the items to remove. An item is idle when nobody needs it
+// and a newer one supersedes it. It is removed after more than keep idle hours. Attachments and the children of an index
+// are removed with the last image that they belong to.
 func anHourOn(c *Catalog, was map[string]Idle, needs Needs, keep int) (is map[string]Idle, gone []string) {
-	is, latest := map[string]Idle{}, c.latest()
+	g := newGraph(c.Items)
+	needed := c.neededBy(g, needs)
+	retained := maps.Clone(needed)
+	for _, name := range slices.Concat(c.currentPackages(needed), c.currentImages(g)) {
+		retained[name] = "current"
+	}
+	g.inherit(retained)
+
+	is = map[string]Idle{}
+	expired := map[string]bool{}
 	for name, i := range c.Items {
 		idle := was[name]
 		if idle.Serial != i.Serial {
 			idle = Idle{Serial: i.Serial}
 		}
 		switch {
-		case needs.of(i) != "":
+		case needed[name] != "":
 			idle.Used, idle.Hours = true, 0
-		case latest[name] && (i.IsPackage() || !idle.Used):
+		case retained[name] != "":
 			continue
 		default:
 			idle.Hours++
 		}
-		if idle.Hours > keep {
-			gone = append(gone, name)
-		} else {
-			is[name] = idle
+		is[name] = idle
+		if idle.Hours > keep && len(g.owners[name]) == 0 {
+			expired[name] = true
 		}
 	}
-	return is, gone
+	g.cascade(expired, retained)
+	maps.DeleteFunc(is, func(name string, _ Idle) bool { return expired[name] })
+	return is, slices.Sorted(maps.Keys(expired))
 }
 
 // Collect is the leader's: each hour it takes out what has been of no use for Keep. It returns when ctx ends.
@@ -129,7 +93,25 @@ func (k *Keeper) Collect(ctx context.Context) error {
 	}
 }
 
+// idleCounters reads the counters. Those of a restored snapshot are dropped, because they miss every use since the snapshot
+// was taken. unrecorded reports that the store does not name this cluster as the one that counted.
+func (k *Keeper) idleCounters() (idle map[string]Idle, version records.Version, unrecorded bool, err error) {
+	var counted uint64
+	if _, err := k.Records.Get(idleClusterKey, &counted); err != nil {
+		return nil, version, false, err
+	}
+	version, err = k.Records.Get(idleKey, &idle)
+	unrecorded = k.ClusterID != nil && counted != k.ClusterID()
+	if unrecorded && counted != 0 {
+		idle = nil
+	}
+	return idle, version, unrecorded, err
+}
+
 func (k *Keeper) collect(ctx context.Context) error {
+	if err := k.catchUp(ctx, storeWithin); err != nil {
+		return fmt.Errorf("read the supply's catalog: %w", err)
+	}
 	if c, err := k.Catalog(); err != nil || len(c.Items) == 0 || k.Keep == 0 {
 		return err
 	}
@@ -137,8 +119,8 @@ func (k *Keeper) collect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var was, is map[string]Idle
-	version, err := k.Records.Get(idleKey, &was)
+	var is map[string]Idle
+	was, version, unrecorded, err := k.idleCounters()
 	if err != nil {
 		return err
 	}
@@ -157,8 +139,12 @@ func (k *Keeper) collect(ctx context.Context) error {
 	for _, name := range gone {
 		k.Log.Info("taken out of the supply: nobody has needed it for supplyKeep", "item", name)
 	}
-	if maps.Equal(was, is) {
+	if maps.Equal(was, is) && !unrecorded {
 		return nil
 	}
-	return k.Records.Write(ctx, map[string]any{idleKey: is}, version)
+	values := map[string]any{idleKey: is}
+	if unrecorded {
+		values[idleClusterKey] = k.ClusterID()
+	}
+	return k.Records.Write(ctx, values, version)
 }

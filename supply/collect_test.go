@@ -19,7 +19,7 @@ func Sweep(ctx context.Context, k *Keeper, change func()) {
 func TestWhatIsOfNoUseIsCollected(t *testing.T) {
 	items := map[string]Item{}
 	for serial, name := range []string{"noded_10_amd64", "noded_9_amd64", "noded_8_amd64", "noded_1_arm64",
-		"r.example/runs:1", "r.example/runs:2", "r.example/runs:3", "r.example/waits:1", "r.example/done:1", "r.example/yearly:1"} {
+		"r.example/runs:1", "r.example/runs:2", "r.example/runs:3", "r.example/waits:1", "r.example/done:1", "r.example/done:2", "r.example/yearly:1", "r.example/yearly:2"} {
 		i := Item{Name: name, Serial: int64(serial + 1), Root: digest.FromString(name)}
 		if name[0] == 'n' {
 			i.Control = "x"
@@ -45,7 +45,7 @@ func TestWhatIsOfNoUseIsCollected(t *testing.T) {
 			}
 		}
 	}
-	want := []string{"noded_10_amd64", "noded_1_arm64", "noded_9_amd64", "r.example/runs:1", "r.example/runs:3", "r.example/waits:1", "r.example/yearly:1"}
+	want := []string{"noded_10_amd64", "noded_1_arm64", "noded_9_amd64", "r.example/done:2", "r.example/runs:1", "r.example/runs:3", "r.example/waits:1", "r.example/yearly:1", "r.example/yearly:2"}
 	if left := slices.Sorted(maps.Keys(items)); !slices.Equal(left, want) {
 		t.Errorf("left: %v", left)
 	}

@@ -22,6 +22,7 @@ func (k *Keeper) Handler() http.Handler {
 	mux.HandleFunc("GET "+Path+"shelf", answer(func(context.Context, struct{}) (any, error) { return k.Own(), nil }))
 	mux.HandleFunc("POST "+Path+"add", answer(func(ctx context.Context, items []Item) (any, error) { return nil, k.Add(ctx, items...) }))
 	mux.HandleFunc("POST "+Path+"remove", answer(func(ctx context.Context, names []string) (any, error) { return k.Remove(ctx, names...) }))
+	mux.HandleFunc("POST "+Path+"keep", answer(func(ctx context.Context, q keepRequest) (any, error) { return k.SetKept(ctx, q.Kept, q.Names...) }))
 	mux.HandleFunc("POST "+Path+"offer", answer(func(_ context.Context, blobs map[digest.Digest]int64) (any, error) {
 		for d := range blobs {
 			if _, ok := k.Shelf.Await(d); ok {
@@ -44,6 +45,11 @@ func (k *Keeper) Handler() http.Handler {
 		Serve(w, r, b)
 	})
 	return mux
+}
+
+type keepRequest struct {
+	Names []string `json:"names"`
+	Kept  bool     `json:"kept"`
 }
 
 // Code is HTTP's for an error of this package.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -35,11 +36,14 @@ type Keeper struct {
 	Needs func(context.Context) (Needs, error)
 	// Keep is how long what is of no use stays; 0: for ever.
 	Keep time.Duration
-	Log  *slog.Logger
+	// ClusterID returns the ID of the cluster, which changes when a snapshot is restored. It may be nil.
+	ClusterID func() uint64
+	Log       *slog.Logger
 
-	fetches singleflight.Group
-	mu      sync.Mutex
-	catalog *Catalog
+	caughtUp atomic.Bool // the local store has been up to date at least once since the start
+	fetches  singleflight.Group
+	mu       sync.Mutex
+	catalog  *Catalog
 }
 
 // Catalog is that which this peer knows.
@@ -60,12 +64,29 @@ func (k *Keeper) Catalog() (*Catalog, error) {
 	return k.catalog, nil
 }
 
-// Fresh is the Catalog with all that was added anywhere; without a majority, which hosts must not need to start their
-// pods, it is that which this peer knows.
-func (k *Keeper) Fresh(ctx context.Context) (*Catalog, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+// catchUp waits until the local store has every committed write.
+func (k *Keeper) catchUp(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_ = k.Records.ReadIndex(ctx)
+	err := k.Records.ReadIndex(ctx)
+	if err == nil {
+		k.caughtUp.Store(true)
+	}
+	return err
+}
+
+// CaughtUp reports whether the local store has been up to date at least once since the peer started.
+func (k *Keeper) CaughtUp() bool { return k.caughtUp.Load() }
+
+// errNotLoaded is returned while the store of a peer that has just started may still be empty or far behind.
+var errNotLoaded = errors.New("this peer has not caught up with the cluster since it started: see `controld status`")
+
+// Fresh is the Catalog with all that was added anywhere; without a majority, which hosts must not need to start their
+// pods, it is that which this peer knows. It fails if the peer has not caught up once since it started.
+func (k *Keeper) Fresh(ctx context.Context) (*Catalog, error) {
+	if k.catchUp(ctx, time.Second) != nil && !k.caughtUp.Load() {
+		return nil, errNotLoaded
+	}
 	return k.Catalog()
 }
 
@@ -179,32 +200,65 @@ func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) erro
 	return nil
 }
 
-// Remove takes items out by their names, unless one is needed, and says which.
+// Remove takes items out by their names, unless one is needed, and says which. The attachments of an image and the children
+// of an index are removed with it.
 func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
-	needs, err := k.Needs(ctx)
+	var needs Needs
+	if err = k.catchUp(ctx, storeWithin); err == nil {
+		needs, err = k.Needs(ctx)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("nothing is removed, since it is not known what is in use: %w", err)
 	}
 	err = k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
-		changes := map[string]*Item{}
-		for _, name := range names {
-			found := c.called(name)
-			if len(found) == 0 {
-				return nil, fmt.Errorf("the supply has no %s: `controld supply` lists what it has", name)
-			}
-			for _, i := range found {
-				if who := needs.of(i); who != "" {
-					return nil, fmt.Errorf("nothing is removed: %s is needed by %s", i.Name, who)
-				}
-				changes[i.Name] = nil
-			}
+		found, err := c.find(names)
+		if err != nil {
+			return nil, err
 		}
-		gone = slices.Sorted(maps.Keys(changes))
+		g, removed := newGraph(c.Items), map[string]bool{}
+		needed := c.neededBy(g, needs)
+		for _, i := range found {
+			if i.Kept {
+				return nil, fmt.Errorf("nothing is removed: %s is pinned: run `controld supply keep --undo %[1]s` first", i.Name)
+			}
+			if who := needed[i.Name]; who != "" {
+				return nil, fmt.Errorf("nothing is removed: %s is needed by %s", i.Name, who)
+			}
+			removed[i.Name] = true
+		}
+		g.cascade(removed, needed)
+		gone = slices.Sorted(maps.Keys(removed))
+		changes := map[string]*Item{}
+		for _, name := range gone {
+			changes[name] = nil
+		}
 		return changes, nil
 	})
-	return gone, err
+	if err != nil {
+		return nil, err
+	}
+	return gone, nil
+}
+
+// SetKept pins or unpins the items with the given names, and returns their full names. A pinned item is neither collected
+// nor removed.
+func (k *Keeper) SetKept(ctx context.Context, kept bool, names ...string) (changed []string, err error) {
+	err = k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
+		found, err := c.find(names)
+		changes := map[string]*Item{}
+		for _, i := range found {
+			i.Kept = kept
+			changes[i.Name] = &i
+		}
+		changed = slices.Sorted(maps.Keys(changes))
+		return changes, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return changed, nil
 }
 
 // Open opens a blob. One of the catalog that this peer lacks is fetched first.
@@ -280,9 +334,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // follow returns the catalog by which it has swept last.
 func (k *Keeper) follow(ctx context.Context, was *Catalog) (*Catalog, error) {
-	asking, cancel := context.WithTimeout(ctx, storeWithin)
-	defer cancel()
-	if err := k.Records.ReadIndex(asking); err != nil { // a peer that lags would throw away what it is about to need
+	if err := k.catchUp(ctx, storeWithin); err != nil { // a peer that lags would throw away what it is about to need
 		return was, err
 	}
 	c, err := k.Catalog()

@@ -22,6 +22,9 @@ const (
 	Reserve = 2 << 30
 	// patience is how long a blob waits for its item, and an upload for its next byte.
 	patience = time.Hour
+	// startupGrace is how long a blob that is found at the start stays without an item. The cluster may have been restored
+	// from the wrong snapshot, and no snapshot could bring the blobs back.
+	startupGrace = 24 * time.Hour
 )
 
 // Errors of a Shelf.
@@ -41,30 +44,36 @@ type Shelf struct {
 	used    int64                       // by these, and by uploads
 	awaited map[digest.Digest]time.Time // somebody has shown that an item will have them
 	held    map[digest.Digest]int       // by so many who are adding one
+	pushed  map[digest.Digest]bool      // uploaded through the registry
 	uploads map[string]*Upload
 }
 
 // OpenShelf opens that in a directory, which is made with the first blob. It takes no more than limit bytes. With
 // an error it has what could be read.
 func OpenShelf(dir string, limit int64) (*Shelf, error) {
-	s := &Shelf{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, awaited: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, uploads: map[string]*Upload{}}
-	entries, err := os.ReadDir(s.blobDir())
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	for _, e := range entries {
-		d := digest.NewDigestFromEncoded(digest.SHA256, e.Name())
-		if fi, err := e.Info(); err == nil && fi.Mode().IsRegular() && oci.Valid(d) == nil {
-			s.sizes[d], s.awaited[d] = fi.Size(), time.Now()
-			s.used += fi.Size()
+	s := &Shelf{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, awaited: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, pushed: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
+	var errs []error
+	for _, algorithm := range []digest.Algorithm{digest.SHA256, digest.SHA512} {
+		entries, err := os.ReadDir(s.blobDir(algorithm))
+		if !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+		for _, e := range entries {
+			d := digest.NewDigestFromEncoded(algorithm, e.Name())
+			if fi, err := e.Info(); err == nil && fi.Mode().IsRegular() && oci.Valid(d) == nil {
+				s.sizes[d], s.awaited[d] = fi.Size(), time.Now().Add(startupGrace-patience)
+				s.used += fi.Size()
+			}
 		}
 	}
-	return s, errors.Join(err, os.RemoveAll(s.uploadDir()))
+	return s, errors.Join(append(errs, os.RemoveAll(s.uploadDir()))...)
 }
 
-func (s *Shelf) blobDir() string             { return filepath.Join(s.dir, "sha256") }
-func (s *Shelf) uploadDir() string           { return filepath.Join(s.dir, "uploads") }
-func (s *Shelf) path(d digest.Digest) string { return filepath.Join(s.blobDir(), d.Encoded()) }
+func (s *Shelf) blobDir(a digest.Algorithm) string { return filepath.Join(s.dir, a.String()) }
+func (s *Shelf) uploadDir() string                 { return filepath.Join(s.dir, "uploads") }
+func (s *Shelf) path(d digest.Digest) string {
+	return filepath.Join(s.blobDir(d.Algorithm()), d.Encoded())
+}
 
 // Has tells a blob's size, as the disk has it now.
 func (s *Shelf) Has(d digest.Digest) (int64, bool) {
@@ -97,6 +106,22 @@ func (s *Shelf) Await(d digest.Digest) (int64, bool) {
 	return size, ok
 }
 
+// MarkPushed records that a registry client has uploaded a blob. The mark lasts until the blob is dropped or the process ends.
+func (s *Shelf) MarkPushed(d digest.Digest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, ok := s.sizes[d]; ok {
+		s.pushed[d] = true
+	}
+}
+
+// IsPushed reports whether MarkPushed was called for a blob.
+func (s *Shelf) IsPushed(d digest.Digest) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pushed[d]
+}
+
 // hold keeps blobs for as long as it takes, until release is called.
 func (s *Shelf) hold(blobs map[digest.Digest]int64) (release func()) {
 	count := func(n int) {
@@ -122,6 +147,7 @@ func (s *Shelf) forget(d digest.Digest) {
 	s.used -= s.sizes[d]
 	delete(s.sizes, d)
 	delete(s.awaited, d)
+	delete(s.pushed, d)
 	select {
 	case s.lost <- struct{}{}:
 	default:
@@ -231,7 +257,7 @@ func (s *Shelf) Open(d digest.Digest) (*Blob, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Blob{file: f, shelf: s, want: d, size: size, hash: digest.SHA256.Digester()}, nil
+	return &Blob{file: f, shelf: s, want: d, size: size, hash: d.Algorithm().Digester()}, nil
 }
 
 // Size is that of the whole.
@@ -272,6 +298,9 @@ func (b *Blob) Read(p []byte) (int, error) {
 func (s *Shelf) commit(u *Upload, d digest.Digest) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := os.MkdirAll(s.blobDir(d.Algorithm()), 0o700); err != nil {
+		return err
+	}
 	if err := atomicfile.Rename(u.path, s.path(d)); err != nil {
 		return err
 	}

@@ -23,6 +23,8 @@ type ItemStatus struct {
 	Size int64  `json:"size"`
 	// NeededBy is one of those who need it.
 	NeededBy string `json:"neededBy,omitempty"`
+	// Kept reports that an operator has pinned it.
+	Kept bool `json:"kept,omitempty"`
 	// HoursLeft is when it is collected, unless somebody needs it before; 0: it is not.
 	HoursLeft int `json:"hoursLeft,omitempty"`
 }
@@ -52,6 +54,10 @@ func (s ShelfStatus) Problem() error {
 // Own is how this peer's shelf is.
 func (k *Keeper) Own() ShelfStatus {
 	s := ShelfStatus{Name: k.Name}
+	if !k.caughtUp.Load() && k.catchUp(context.Background(), 250*time.Millisecond) != nil {
+		s.Error = errNotLoaded.Error() // an empty catalog would say that nothing is missing
+		return s
+	}
 	c, err := k.Catalog()
 	if err != nil {
 		s.Error = err.Error()
@@ -72,7 +78,7 @@ func (k *Keeper) Own() ShelfStatus {
 // Spares says why the supply cannot do without a peer: it has an item that none of the others has yet. One that does not
 // answer is of no use to it.
 func (k *Keeper) Spares(ctx context.Context, peer string) error {
-	if c, err := k.Catalog(); err != nil || len(c.Items) == 0 {
+	if c, err := k.Fresh(ctx); err != nil || len(c.Items) == 0 {
 		return err
 	}
 	s, err := k.Status(ctx)
@@ -105,11 +111,11 @@ func (k *Keeper) Status(ctx context.Context) (Status, error) {
 		})
 	}
 	needs, _ := k.Needs(ctx) // the list is of use without
-	var idle map[string]Idle
-	_, err = k.Records.Get(idleKey, &idle)
+	needed := c.neededBy(newGraph(c.Items), needs)
+	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
 		i := c.Items[name]
-		of := ItemStatus{Name: name, Kind: "image", Size: i.Size(), NeededBy: needs.of(i)}
+		of := ItemStatus{Name: name, Kind: "image", Size: i.Size(), NeededBy: needed[name], Kept: i.Kept}
 		if i.IsPackage() {
 			of.Kind = "package"
 		}

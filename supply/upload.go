@@ -34,7 +34,7 @@ type Upload struct {
 
 // Begin starts one.
 func (s *Shelf) Begin() (*Upload, error) {
-	if err := errors.Join(os.MkdirAll(s.uploadDir(), 0o700), os.MkdirAll(s.blobDir(), 0o700)); err != nil {
+	if err := os.MkdirAll(s.uploadDir(), 0o700); err != nil {
 		return nil, fmt.Errorf("make the supply's directory: %w", err)
 	}
 	u := &Upload{ID: rand.Text(), shelf: s, hash: digest.SHA256.Digester(), heard: time.Now()}
@@ -136,10 +136,28 @@ func (u *Upload) Finish(d digest.Digest) error {
 	if err := oci.Valid(d); err != nil {
 		return fmt.Errorf("%w: %w", ErrChanged, err)
 	}
-	if u.hash.Digest() != d {
+	got, err := u.digest(d.Algorithm())
+	if err != nil {
+		return err
+	}
+	if got != d {
 		return fmt.Errorf("%s: %w", d, ErrChanged)
 	}
 	return u.shelf.commit(u, d)
+}
+
+// digest returns the digest of the upload. A client names the algorithm only at the end, so any but SHA-256 takes a second
+// pass over the file.
+func (u *Upload) digest(a digest.Algorithm) (digest.Digest, error) {
+	if a == digest.SHA256 {
+		return u.hash.Digest(), nil
+	}
+	f, err := os.Open(u.path)
+	if err != nil {
+		return "", err
+	}
+	d, err := a.FromReader(f)
+	return d, errors.Join(err, f.Close())
 }
 
 // Cancel removes it, unless it is finished.

@@ -6,9 +6,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/ProtonMail/go-crypto/openpgp"
+	"github.com/ProtonMail/go-crypto/openpgp/armor"
 	"github.com/ProtonMail/go-crypto/openpgp/clearsign"
 	"github.com/ProtonMail/go-crypto/openpgp/packet"
 )
@@ -68,5 +70,27 @@ func (k Key) Sign(release []byte) ([]byte, error) {
 	if err := errors.Join(err, w.Close()); err != nil {
 		return nil, fmt.Errorf("sign: %w", err)
 	}
-	return append(b.Bytes(), '\n'), nil
+	signed, err := withArmorChecksum(b.Bytes())
+	if err != nil {
+		return nil, fmt.Errorf("sign: %w", err)
+	}
+	return signed, nil
+}
+
+// withArmorChecksum armors the signature of a cleartext message again, with the CRC-24 line that the library omits. Without
+// that line gpgv fails on a signature whose base64 has no padding (GnuPG T7071).
+func withArmorChecksum(message []byte) ([]byte, error) {
+	start := bytes.LastIndex(message, []byte("\n-----BEGIN "+openpgp.SignatureType)) + 1
+	block, err := armor.Decode(bytes.NewReader(message[start:]))
+	if err != nil {
+		return nil, err
+	}
+	out := bytes.NewBuffer(bytes.Clone(message[:start]))
+	w, err := armor.EncodeWithChecksumOption(out, block.Type, block.Header, true)
+	if err != nil {
+		return nil, err
+	}
+	_, err = io.Copy(w, block.Body)
+	err = errors.Join(err, w.Close())
+	return append(out.Bytes(), '\n'), err
 }

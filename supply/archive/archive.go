@@ -52,7 +52,15 @@ func (f File) Small(limit int64) ([]byte, error) {
 type Tree map[string]File
 
 // Opened is what must stay open while Files are read. The zero value is ready.
-type Opened struct{ files []*os.File }
+type Opened struct {
+	// Reserve is how many bytes Spool and Tar leave free in the temporary directory.
+	Reserve int64
+	// Limit is how many bytes Spool and Tar may write there in total. 0 means no limit.
+	Limit int64
+
+	files   []*os.File
+	spooled int64
+}
 
 // Close ends all Files that came of o.
 func (o *Opened) Close() {
@@ -118,29 +126,16 @@ func Decompressed(f File) (io.Reader, error) {
 	return nil, nil
 }
 
-// Spool keeps what r gives in a file without a name: in /var/tmp, since /tmp may be memory.
-func (o *Opened) Spool(r io.Reader) (File, error) {
-	dir := os.Getenv("TMPDIR")
-	if dir == "" {
-		dir = "/var/tmp"
-	}
-	f, err := os.CreateTemp(dir, "tripod-")
-	if err != nil {
-		return File{}, err
-	}
-	o.files = append(o.files, f)
-	if err := os.Remove(f.Name()); err != nil {
-		return File{}, err
-	}
-	n, err := io.Copy(f, r)
-	return File{f, n}, err
-}
+var errNotTar = errors.New("it is no tar file, or one that is damaged or cut off: copy it again")
 
 // Tar is the files of an archive.
 func (o *Opened) Tar(f File) (Tree, error) {
 	plain, err := Decompressed(f)
 	if err == nil && plain != nil {
-		f, err = o.Spool(plain)
+		f, err = o.spoolTar(plain)
+	}
+	if errors.Is(err, errNotTar) {
+		return nil, err
 	}
 	if err != nil {
 		return nil, fmt.Errorf("decompress it: %w", err)
@@ -152,7 +147,7 @@ func (o *Opened) Tar(f File) (Tree, error) {
 			break
 		}
 		if err != nil || len(t)+len(links) >= mostFiles {
-			return nil, errors.New("it is no tar file, or one that is damaged or cut off: copy it again")
+			return nil, errNotTar
 		}
 		name := clean(h.Name)
 		switch offset, _ := at.Seek(0, io.SeekCurrent); {

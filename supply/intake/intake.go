@@ -7,6 +7,7 @@ package intake
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,6 +70,7 @@ func (d *Delivery) Trust(paths ...string) {
 // Read takes a directory, an archive of one, a package or an archive of images.
 func (d *Delivery) Read(ctx context.Context, name string) error {
 	had := len(d.Items)
+	d.Reserve = cmp.Or(d.Reserve, supply.Reserve) // the temporary directory is usually on the store's disk
 	err := d.read(ctx, name)
 	if err == nil && len(d.Items) == had {
 		err = errors.New("it has no package and no archive of images")
@@ -205,8 +207,20 @@ func (d *Delivery) archive(f archive.File) error {
 
 func (d *Delivery) images(t archive.Tree) error {
 	images, err := oci.Read(t)
-	for _, i := range images {
-		d.add(supply.Item{Name: i.Name, Root: i.Root}, i.Parts)
+	if err != nil {
+		return err
 	}
-	return err
+	attachments, err := oci.Attachments(t, images)
+	if err != nil {
+		return err
+	}
+	for _, i := range slices.Concat(images, attachments) {
+		manifest, err := i.Parts[i.Root].Small(oci.LargestManifest)
+		if err != nil {
+			return fmt.Errorf("image %s: %w", i.Name, err)
+		}
+		subject, _ := oci.Referrer(manifest)
+		d.add(supply.Item{Name: i.Name, Root: i.Root, Subject: subject}, i.Parts)
+	}
+	return nil
 }

@@ -70,11 +70,11 @@ func (l layout) Size(d digest.Digest) (int64, error) {
 	if f, ok := l.checked[d]; ok {
 		return f.Size, nil
 	}
-	f, ok := l.files["blobs/sha256/"+d.Encoded()]
+	f, ok := l.files["blobs/"+d.Algorithm().String()+"/"+d.Encoded()]
 	if !ok {
 		return 0, fs.ErrNotExist
 	}
-	if is, err := f.Digest(); is != d {
+	if is, err := d.Algorithm().FromReader(f.Reader()); is != d {
 		return 0, cmp.Or(err, errChanged)
 	}
 	l.checked[d] = f
@@ -102,18 +102,28 @@ func readLayout(t archive.Tree) (images []Image, err error) {
 		if given == "" {
 			continue
 		}
-		image := Image{Root: m.Digest, Parts: map[digest.Digest]archive.File{}}
-		if image.Name, err = Name(given); err != nil {
+		name, err := Name(given)
+		if err != nil {
 			return nil, err
 		}
-		parts, err := Parts(l, m.Digest)
+		image, err := l.image(name, m.Digest)
 		if err != nil {
-			return nil, fmt.Errorf("image %s: %w", image.Name, err)
-		}
-		for d := range parts {
-			image.Parts[d] = l.checked[d]
+			return nil, err
 		}
 		images = append(images, image)
 	}
 	return images, nil
+}
+
+// image verifies and returns the image with the given root manifest.
+func (l layout) image(name string, root digest.Digest) (Image, error) {
+	parts, err := Parts(l, root)
+	if err != nil {
+		return Image{}, fmt.Errorf("image %s: %w", name, err)
+	}
+	image := Image{Name: name, Root: root, Parts: map[digest.Digest]archive.File{}}
+	for d := range parts {
+		image.Parts[d] = l.checked[d]
+	}
+	return image, nil
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"strings"
 
 	"github.com/distribution/reference"
@@ -15,6 +14,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	_ "crypto/sha256" // for digests
+	_ "crypto/sha512"
 )
 
 // LargestManifest is what every registry is to take.
@@ -41,10 +41,10 @@ func Parse(b []byte) (m Manifest, err error) {
 	return m, nil
 }
 
-// Valid refuses a digest that is none of SHA-256, and so one that could be a path.
+// Valid refuses a digest that is neither SHA-256 nor SHA-512, and so one that could be a path.
 func Valid(d digest.Digest) error {
-	if d.Validate() != nil || d.Algorithm() != digest.SHA256 {
-		return fmt.Errorf("%.80q is no digest of the form sha256:HEX", string(d))
+	if d.Validate() != nil || d.Algorithm() != digest.SHA256 && d.Algorithm() != digest.SHA512 {
+		return fmt.Errorf("%.80q is no digest of the form sha256:HEX or sha512:HEX", string(d))
 	}
 	return nil
 }
@@ -53,67 +53,6 @@ func Valid(d digest.Digest) error {
 type Blobs interface {
 	Size(digest.Digest) (int64, error)
 	Manifest(digest.Digest) ([]byte, error)
-}
-
-// Parts are all that the image of a manifest consists of, with their sizes. An index may lack platforms, as archives of
-// one leave it, but not all.
-func Parts(from Blobs, root digest.Digest) (map[digest.Digest]int64, error) {
-	all := map[digest.Digest]int64{}
-	return all, walk(from, root, all, 4)
-}
-
-func walk(from Blobs, d digest.Digest, all map[digest.Digest]int64, depth int) error {
-	if err := Valid(d); err != nil {
-		return err
-	}
-	if depth == 0 {
-		return errors.New("its indexes are nested too deeply")
-	}
-	b, err := from.Manifest(d)
-	if err != nil {
-		return fmt.Errorf("manifest %s: %w", d, err)
-	}
-	m, err := Parse(b)
-	if err != nil {
-		return fmt.Errorf("manifest %s: %w", d, err)
-	}
-	own := map[digest.Digest]int64{d: int64(len(b))}
-	if m.Config != nil {
-		m.Layers = append(m.Layers, *m.Config)
-	}
-	for _, l := range m.Layers {
-		if err := Valid(l.Digest); err != nil {
-			return err
-		}
-		size, err := from.Size(l.Digest)
-		switch {
-		case errors.Is(err, fs.ErrNotExist) && len(l.URLs) > 0: // others hand it out
-			continue
-		case err != nil:
-			return fmt.Errorf("its part %s: %w", l.Digest, err)
-		case size != l.Size:
-			return fmt.Errorf("its part %s has %d bytes, not %d", l.Digest, size, l.Size)
-		}
-		own[l.Digest] = size
-	}
-	var lacks []error
-	for _, child := range m.Manifests {
-		if _, seen := all[child.Digest]; seen {
-			continue
-		}
-		if err := walk(from, child.Digest, all, depth-1); errors.Is(err, fs.ErrNotExist) {
-			lacks = append(lacks, err)
-		} else if err != nil {
-			return err
-		}
-	}
-	if len(lacks) > 0 && len(lacks) == len(m.Manifests) {
-		return lacks[0]
-	}
-	for part, size := range own {
-		all[part] = size
-	}
-	return nil
 }
 
 // Name is an image's name as containerd asks for it: REGISTRY/PATH:TAG, or REGISTRY/PATH@DIGEST where it has a digest.
@@ -143,4 +82,13 @@ func Repository(name string) string {
 		return name
 	}
 	return named.Name()
+}
+
+// Tag returns the tag of a Name, or "" if it has none.
+func Tag(name string) string {
+	ref, _ := reference.Parse(name)
+	if tagged, ok := ref.(reference.Tagged); ok {
+		return tagged.Tag()
+	}
+	return ""
 }

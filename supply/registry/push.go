@@ -33,9 +33,16 @@ func (s *Server) upload(q request) (err error) {
 	var u *supply.Upload
 	if q.Method == http.MethodPost && q.last == "" {
 		if d := digest.Digest(query.Get("mount")); d != "" {
-			if _, ok := shelf.Await(d); ok {
-				q.created("blobs", d)
-				return nil
+			c, err := s.Keeper.Catalog()
+			if err != nil {
+				return err
+			}
+			if s.exposes(c, d) {
+				if _, ok := shelf.Await(d); ok {
+					shelf.MarkPushed(d)
+					q.created("blobs", d)
+					return nil
+				}
 			}
 		}
 		if u, err = shelf.Begin(); err != nil {
@@ -75,8 +82,23 @@ func (s *Server) upload(q request) (err error) {
 	if err := u.Finish(d); err != nil {
 		return err
 	}
+	shelf.MarkPushed(d)
 	q.created("blobs", d)
 	return nil
+}
+
+// pendingManifest adds a manifest that is not stored yet to the blobs of the shelf, so that a refused one leaves nothing behind.
+type pendingManifest struct {
+	shelf
+	digest  digest.Digest
+	content []byte
+}
+
+func (p pendingManifest) Manifest(d digest.Digest) ([]byte, error) {
+	if d == p.digest {
+		return p.content, nil
+	}
+	return p.shelf.Manifest(d)
 }
 
 // putManifest makes an image of what was uploaded. It answers when a majority has it.
@@ -92,19 +114,34 @@ func (s *Server) putManifest(q request) error {
 	if _, err := oci.Name(i.Name); err != nil {
 		return refuse(http.StatusBadRequest, "NAME_INVALID", "%w", err)
 	}
-	if strings.Contains(q.last, ":") && q.last != i.Root.String() {
-		return fmt.Errorf("%s: %w", q.last, supply.ErrChanged)
+	claimed := digest.Digest(q.URL.Query().Get("digest")) // chooses the algorithm for a tag
+	if strings.Contains(q.last, ":") {
+		claimed = digest.Digest(q.last)
 	}
-	if err := s.Keeper.Shelf.Put(i.Root, bytes.NewReader(b)); err != nil {
+	if claimed != "" {
+		if oci.Valid(claimed) != nil || claimed.Algorithm().FromBytes(b) != claimed {
+			return fmt.Errorf("%.160s: %w", claimed, supply.ErrChanged)
+		}
+		i.Root = claimed
+	}
+	c, err := s.Keeper.Fresh(q.Context())
+	if err != nil {
 		return err
 	}
-	if i.Blobs, err = oci.Parts(s.shelf(q.Context()), i.Root); errors.Is(err, fs.ErrNotExist) {
+	if i.Blobs, err = oci.Parts(pendingManifest{s.shelf(q.Context(), c), i.Root, b}, i.Root); errors.Is(err, fs.ErrNotExist) {
 		return refuse(http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN", "%s: %w", i.Name, err)
 	} else if err != nil {
 		return refuse(http.StatusBadRequest, "MANIFEST_INVALID", "%s: %w", i.Name, err)
 	}
+	if err := s.Keeper.Shelf.Put(i.Root, bytes.NewReader(b)); err != nil {
+		return err
+	}
+	i.Subject, _ = oci.Referrer(b)
 	if err := s.Keeper.Add(q.Context(), i); err != nil {
 		return err
+	}
+	if i.Subject != "" { // tells the client that it need not maintain a referrers tag
+		q.w.Header().Set("OCI-Subject", i.Subject.String())
 	}
 	s.Log.Info("an image was pushed", "image", i.Name, "digest", i.Root, "by", s.User(q.Request))
 	q.created("manifests", i.Root)

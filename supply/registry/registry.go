@@ -1,8 +1,9 @@
-// Package registry serves the supply's images by the OCI distribution specification 1.1: pull, push, tags.
+// Package registry serves the supply's images by the OCI distribution specification 1.1: pull, push, tags, referrers.
 //
 // It stands in for every registry. An image keeps the name that it has in the world: containerd says whose mirror it asks
 // (?ns=docker.io), and others put that before the path (/v2/docker.io/library/nginx). A path without a registry is below
-// oci.Local. Who may ask is decided before this package.
+// oci.Local. Who may ask is decided before this package, by the path alone, so ?ns= cannot redirect a write. The blobs of
+// packages share the shelf with those of images, and are never served here.
 package registry
 
 import (
@@ -15,9 +16,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -64,7 +63,7 @@ type request struct {
 	last       string // digest, tag or upload
 }
 
-var route = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags)(?:/([^/]*))?$`)
+var route = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags|referrers)/([^/]*)$`)
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
@@ -79,8 +78,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	reply(w, why.status, map[string]any{"errors": []any{map[string]string{"code": why.code, "message": why.Error()}}})
 }
 
-func reply(w http.ResponseWriter, status int, v any) {
-	w.Header().Set("Content-Type", "application/json")
+func reply(w http.ResponseWriter, status int, v any) { replyAs(w, status, "application/json", v) }
+
+func replyAs(w http.ResponseWriter, status int, mediaType string, v any) {
+	w.Header().Set("Content-Type", mediaType)
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(v) // who went away needs no answer
 }
@@ -92,10 +93,15 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
 	case reads && r.URL.Path == Path:
 		reply(w, http.StatusOK, struct{}{})
 		return nil
+	case reads && r.URL.Path == Path+"_catalog":
+		return s.catalog(w, r)
 	case m == nil:
 		return refuse(http.StatusNotFound, "UNSUPPORTED", "this registry has nothing at %s", r.URL.Path)
 	}
 	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), last: m[3]}
+	if !reads && q.repository != oci.Pushed(q.path) {
+		return refuse(http.StatusBadRequest, "UNSUPPORTED", "?ns= is accepted only on reads: put the registry into the path, as in %s%s", Path, q.repository)
+	}
 	name, err := oci.Name(q.repository + ":x")
 	if err != nil {
 		return refuse(http.StatusBadRequest, "NAME_INVALID", "%w", err)
@@ -104,6 +110,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
 	switch kind := m[2]; {
 	case kind == "blobs/uploads":
 		return s.upload(q)
+	case kind == "blobs" && q.last == "uploads":
+		q.last = ""
+		return s.upload(q)
+	case kind == "referrers" && reads:
+		return s.referrers(q)
 	case kind == "blobs" && reads:
 		return s.blob(q)
 	case kind == "manifests" && reads:
@@ -131,13 +142,27 @@ func (q request) name() string {
 	return q.repository + ":" + q.last
 }
 
-// shelf implements oci.Blobs.
+// exposes reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other blob
+// on the shelf may be an application package with Secrets, even one that the catalog does not list at the moment.
+func (s *Server) exposes(c *supply.Catalog, d digest.Digest) bool {
+	return c.IsImageBlob(d) || s.Keeper.Shelf.IsPushed(d)
+}
+
+// shelf implements oci.Blobs for the blobs that the registry exposes.
 type shelf struct {
 	open func(digest.Digest) (*supply.Blob, error)
 }
 
-func (s *Server) shelf(ctx context.Context) shelf {
-	return shelf{func(d digest.Digest) (*supply.Blob, error) { return s.Keeper.Open(ctx, d) }}
+func (s *Server) shelf(ctx context.Context, c *supply.Catalog) shelf {
+	return shelf{func(d digest.Digest) (*supply.Blob, error) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		if !s.exposes(c, d) {
+			return nil, fs.ErrNotExist
+		}
+		return s.Keeper.Open(ctx, d)
+	}}
 }
 
 func (s shelf) Size(d digest.Digest) (int64, error) {
@@ -166,7 +191,7 @@ func (s *Server) manifest(q request) error {
 	if !ok {
 		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.name())
 	}
-	b, err := s.shelf(q.Context()).Manifest(d)
+	b, err := s.shelf(q.Context(), c).Manifest(d)
 	if err != nil {
 		return err
 	}
@@ -188,17 +213,23 @@ func (s *Server) blob(q request) error {
 	if err != nil {
 		return err
 	}
-	size, listed := c.Blobs[d]
-	if q.Method == http.MethodHead && !listed { // one who pushes will not send it again
+	if !s.exposes(c, d) { // another peer may have added it a moment ago
+		if c, err = s.Keeper.Fresh(q.Context()); err != nil {
+			return err
+		}
+	}
+	size, listed := c.Blobs[d], c.IsImageBlob(d)
+	if q.Method == http.MethodHead && !listed && s.exposes(c, d) { // one who pushes will not send it again
 		s.Keeper.Shelf.Await(d)
 	}
-	if from := q.Header.Get("Range"); listed && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= worthRelaying {
+	relayable := listed && d.Algorithm() == digest.SHA256 // nodes relay no other digests
+	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= worthRelaying {
 		if to := s.chains.next(d, s.Relay(q.Request)); to != "" {
 			http.Redirect(q.w, q.Request, to+d.String(), http.StatusTemporaryRedirect)
 			return nil
 		}
 	}
-	b, err := s.Keeper.Open(q.Context(), d)
+	b, err := s.shelf(q.Context(), c).open(d)
 	if errors.Is(err, fs.ErrNotExist) {
 		return refuse(http.StatusNotFound, "BLOB_UNKNOWN", "%.80s: %w", q.last, err)
 	}
@@ -207,30 +238,5 @@ func (s *Server) blob(q request) error {
 	}
 	q.w.Header().Set("Docker-Content-Digest", d.String())
 	supply.Serve(q.w, q.Request, b)
-	return nil
-}
-
-func (s *Server) tags(q request) error {
-	c, err := s.Keeper.Fresh(q.Context())
-	if err != nil {
-		return err
-	}
-	known, tags := false, []string{}
-	for name := range c.Items {
-		tag, ok := strings.CutPrefix(name, q.repository+":")
-		if known = known || ok || strings.HasPrefix(name, q.repository+"@"); ok && tag > q.URL.Query().Get("last") {
-			tags = append(tags, tag)
-		}
-	}
-	if !known {
-		return refuse(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no image of %s", q.repository)
-	}
-	slices.Sort(tags)
-	if n, err := strconv.Atoi(q.URL.Query().Get("n")); err == nil && n >= 0 && n < len(tags) {
-		if tags = tags[:n]; n > 0 {
-			q.w.Header().Set("Link", fmt.Sprintf(`<%s?n=%d&last=%s>; rel="next"`, q.URL.Path, n, url.QueryEscape(tags[n-1])))
-		}
-	}
-	reply(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": tags})
 	return nil
 }

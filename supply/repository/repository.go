@@ -18,6 +18,8 @@ import (
 type Server struct {
 	Keeper *supply.Keeper
 	Key    func() (apt.Key, error)
+	// Applications includes application packages, which may contain Secrets. Set it only for requests of peers.
+	Applications bool
 }
 
 func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -39,12 +41,12 @@ func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error
 	var text []byte
 	switch d := digest.NewDigestFromEncoded(digest.SHA256, hex); {
 	case name == "Packages":
-		text = packages(c)
+		text = s.packages(c)
 	case name == "InRelease":
-		if text, err = s.release(packages(c)); err != nil {
+		if text, err = s.release(s.packages(c)); err != nil {
 			return err
 		}
-	case isPackage(c, d):
+	case s.isPackage(c, d):
 		b, err := s.Keeper.Open(r.Context(), d)
 		if err == nil {
 			supply.Serve(w, r, b)
@@ -60,9 +62,14 @@ func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error
 	return nil
 }
 
-func isPackage(c *supply.Catalog, d digest.Digest) bool {
+// offers reports whether the repository lists and serves an item.
+func (s Server) offers(i supply.Item) bool {
+	return i.IsPackage() && (s.Applications || !i.IsApplication())
+}
+
+func (s Server) isPackage(c *supply.Catalog, d digest.Digest) bool {
 	for _, i := range c.Items {
-		if i.Root == d && i.IsPackage() {
+		if i.Root == d && s.offers(i) {
 			return true
 		}
 	}
@@ -70,9 +77,9 @@ func isPackage(c *supply.Catalog, d digest.Digest) bool {
 }
 
 // packages is the index. It is the same on every peer.
-func packages(c *supply.Catalog) (index []byte) {
+func (s Server) packages(c *supply.Catalog) (index []byte) {
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
-		if i := c.Items[name]; i.IsPackage() {
+		if i := c.Items[name]; s.offers(i) {
 			pkg, _, _ := i.Package()
 			index = append(index, apt.Entry(i.Control, apt.File{Path: "pool/" + i.Root.Encoded() + "/" + pkg + ".deb", Size: i.Size(), SHA256: i.Root.Encoded()})...)
 		}

@@ -1,0 +1,103 @@
+package archive
+
+import (
+	"archive/tar"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+)
+
+const (
+	// smallSpool is how many bytes are spooled regardless of Reserve, so that small files work on a disk with little room.
+	smallSpool = 64 << 20
+	// maxPadding is how many bytes may follow the end of a compressed tar archive. Writers pad it to a few blocks.
+	maxPadding = 16 << 20
+)
+
+// spoolFile is a temporary file without a name. Writes to it obey the Reserve and Limit of its owner.
+type spoolFile struct {
+	owner *Opened
+	dir   string
+	file  *os.File
+	size  int64
+	err   error // of the write that failed
+}
+
+// newSpoolFile creates one in TMPDIR, or in /var/tmp because /tmp may be in memory.
+func (o *Opened) newSpoolFile() (*spoolFile, error) {
+	dir := cmp.Or(os.Getenv("TMPDIR"), "/var/tmp")
+	f, err := os.CreateTemp(dir, "tripod-")
+	if err != nil {
+		return nil, err
+	}
+	o.files = append(o.files, f)
+	return &spoolFile{owner: o, dir: dir, file: f}, os.Remove(f.Name())
+}
+
+// fits returns an error if n more bytes must not be written.
+func (s *spoolFile) fits(n int64) error {
+	o := s.owner
+	if o.Limit > 0 && n > o.Limit-o.spooled {
+		return fmt.Errorf("it expands to more than the limit of %d MiB", o.Limit>>20)
+	}
+	var st syscall.Statfs_t
+	if n <= smallSpool-o.spooled || syscall.Statfs(s.dir, &st) != nil {
+		return nil
+	}
+	if n > int64(st.Bavail)*int64(st.Bsize)-o.Reserve {
+		return fmt.Errorf("it does not fit into %s, where %d MiB must stay free: make room there, or set TMPDIR to another disk", s.dir, o.Reserve>>20)
+	}
+	return nil
+}
+
+func (s *spoolFile) Write(p []byte) (n int, err error) {
+	if s.err = s.fits(int64(len(p))); s.err == nil {
+		n, s.err = s.file.Write(p)
+	}
+	s.size += int64(n)
+	s.owner.spooled += int64(n)
+	return n, s.err
+}
+
+// Spool keeps what r gives in a temporary file without a name, within Reserve and Limit.
+func (o *Opened) Spool(r io.Reader) (File, error) {
+	s, err := o.newSpoolFile()
+	if err != nil {
+		return File{}, err
+	}
+	_, err = io.Copy(s, r)
+	return File{s.file, s.size}, err
+}
+
+// spoolTar is Spool for a tar stream. It checks each header before it writes the content behind it, so that a stream that is
+// no tar archive, or that announces more than fits, is refused at once.
+func (o *Opened) spoolTar(r io.Reader) (File, error) {
+	s, err := o.newSpoolFile()
+	if err != nil {
+		return File{}, err
+	}
+	entries := tar.NewReader(io.TeeReader(r, s))
+	for n := 0; ; n++ {
+		h, err := entries.Next()
+		if s.err != nil {
+			return File{}, s.err
+		}
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil || n >= 2*mostFiles { // directories count here too
+			return File{}, errNotTar
+		}
+		if err := s.fits(h.Size); err != nil {
+			return File{}, err
+		}
+	}
+	// The decompressor verifies its checksum only at the end of the stream.
+	if _, err := io.CopyN(io.Discard, r, maxPadding); !errors.Is(err, io.EOF) {
+		return File{}, cmp.Or(err, errNotTar)
+	}
+	return File{s.file, s.size}, nil
+}

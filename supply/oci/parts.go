@@ -1,0 +1,104 @@
+package oci
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+
+	"github.com/opencontainers/go-digest"
+)
+
+// Limits on the work for one image. Real images stay far below them.
+const (
+	maxDepth         = 4
+	maxDescriptors   = 20_000
+	maxManifestBytes = 32 << 20
+)
+
+// Parts are all that the image of a manifest consists of, with their sizes. An index may lack platforms, as archives of
+// one leave it, but not all. Each manifest is read once, and an image past the limits above is refused.
+func Parts(from Blobs, root digest.Digest) (map[digest.Digest]int64, error) {
+	w := walker{from: from, parts: map[digest.Digest]int64{}, visited: map[digest.Digest]error{}}
+	return w.parts, w.visit(root, maxDepth)
+}
+
+// walker is the state of one call of Parts.
+type walker struct {
+	from    Blobs
+	parts   map[digest.Digest]int64
+	visited map[digest.Digest]error // the result for each manifest, failures included
+
+	descriptors, manifestBytes int
+}
+
+func (w *walker) visit(d digest.Digest, depth int) error {
+	err, ok := w.visited[d]
+	if !ok {
+		err = w.walk(d, depth)
+		w.visited[d] = err
+	}
+	return err
+}
+
+// read parses a manifest and counts it against the limits.
+func (w *walker) read(d digest.Digest) (m Manifest, size int64, err error) {
+	b, err := w.from.Manifest(d)
+	if err == nil {
+		m, err = Parse(b)
+	}
+	if err != nil {
+		return m, 0, fmt.Errorf("manifest %s: %w", d, err)
+	}
+	w.descriptors += len(m.Layers) + len(m.Manifests)
+	w.manifestBytes += len(b)
+	if w.descriptors > maxDescriptors || w.manifestBytes > maxManifestBytes {
+		return m, 0, fmt.Errorf("its manifests have more than %d descriptors or %d MiB in total: split the image", maxDescriptors, maxManifestBytes>>20)
+	}
+	return m, int64(len(b)), nil
+}
+
+func (w *walker) walk(d digest.Digest, depth int) error {
+	if err := Valid(d); err != nil {
+		return err
+	}
+	if depth == 0 {
+		return errors.New("its indexes are nested too deeply")
+	}
+	m, size, err := w.read(d)
+	if err != nil {
+		return err
+	}
+	own := map[digest.Digest]int64{d: size}
+	if m.Config != nil {
+		m.Layers = append(m.Layers, *m.Config)
+	}
+	for _, l := range m.Layers {
+		if err := Valid(l.Digest); err != nil {
+			return err
+		}
+		size, err := w.from.Size(l.Digest)
+		switch {
+		case errors.Is(err, fs.ErrNotExist) && len(l.URLs) > 0: // a foreign layer, which is served elsewhere
+			continue
+		case err != nil:
+			return fmt.Errorf("its part %s: %w", l.Digest, err)
+		case size != l.Size:
+			return fmt.Errorf("its part %s has %d bytes, not %d", l.Digest, size, l.Size)
+		}
+		own[l.Digest] = size
+	}
+	var missing []error
+	for _, child := range m.Manifests {
+		if err := w.visit(child.Digest, depth-1); errors.Is(err, fs.ErrNotExist) {
+			missing = append(missing, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	if len(missing) > 0 && len(missing) == len(m.Manifests) {
+		return missing[0]
+	}
+	maps.Copy(w.parts, own)
+	return nil
+}
