@@ -37,6 +37,8 @@ type Order struct {
 	Packages Versions `json:"packages,omitempty"`
 	// System takes the supply's newer versions of all packages but Tripod's own.
 	System bool `json:"system,omitempty"`
+	// OneWay forbids the automatic rollback, because the new version writes a store that the installed one cannot read.
+	OneWay bool `json:"oneWay,omitempty"`
 }
 
 // Report is what a host says of itself, and of its last Order.

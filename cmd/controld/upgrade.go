@@ -60,7 +60,7 @@ func upgradeCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&q.To, "to", "", "version of the packages (default: the highest in the supply)")
 	f.BoolVar(&q.Check, "check", false, "only look whether it would work")
-	f.BoolVar(&q.Drain, "drain", false, "evict each node's pods before its turn (default: where hosts are rebooted)")
+	f.BoolVar(&q.Drain, "drain", false, "cordon each node and evict its pods before its turn (default: where hosts are rebooted)")
 	f.BoolVar(&q.System, "system", false, "upgrade the hosts' other packages instead, and reboot each host that gets any")
 	f.BoolVar(&noReboot, "no-reboot", false, "with --system: reboot none")
 	f.StringSliceVar(&q.Skip, "skip", nil, "nodes that are left as they are")
@@ -135,6 +135,9 @@ func goal(p upgrade.Plan) string {
 func stageOf(p upgrade.Plan) string {
 	h, _ := p.Current()
 	turn := fmt.Sprintf("[%d/%d] %s: ", p.At+1, len(p.Hosts), h)
+	if p.Held && p.Runs() {
+		return turn + "waiting until the other peers are healthy"
+	}
 	return map[upgrade.Stage]string{
 		upgrade.Look:     "looking whether every host can take " + goal(p),
 		upgrade.Snapshot: "taking a snapshot",
@@ -149,7 +152,14 @@ func stageOf(p upgrade.Plan) string {
 // watchUpgrade prints each stage until the plan ends or stops. The peer of this host is away for some of that.
 func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error {
 	began, said, told := time.Now(), "", time.Now()
+	noted := map[string]bool{} // a warning is of use while the upgrade runs, not only at its end
 	for id := strings.TrimSuffix(p.ID, "-back"); p.Runs(); {
+		for _, n := range p.Notes {
+			if !noted[n] {
+				noted[n] = true
+				fmt.Fprintf(out, "note: %s\n", n)
+			}
+		}
 		if now := stageOf(p.Plan); now != said {
 			said, told = now, time.Now()
 			fmt.Fprintf(out, "%4.0fs %s\n", time.Since(began).Seconds(), now)
@@ -170,6 +180,7 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 			return errors.New("it has ended, and somebody has begun another upgrade: see `controld upgrade status`")
 		}
 	}
+	p.Notes = slices.DeleteFunc(p.Notes, func(n string) bool { return noted[n] })
 	return outcome(out, p.Plan)
 }
 

@@ -46,6 +46,13 @@ func target(c *supply.Catalog, to string) (apt.Paragraph, bool) {
 	return "", false
 }
 
+// onSameHost returns the index of the member with the given role that shares a name or an address with m, or -1.
+func onSameHost(members []Member, m Member, role Role) int {
+	return slices.IndexFunc(members, func(o Member) bool {
+		return o.Role == role && (o.Name == m.Name || slices.ContainsFunc(o.Addresses, func(a string) bool { return slices.Contains(m.Addresses, a) }))
+	})
+}
+
 // begin makes the plan for a request: followers, the leader, nodes. A peer that is a node has its System's turn as that,
 // for its pods.
 func begin(id string, q Request, members []Member, c *supply.Catalog) (Plan, error) {
@@ -71,15 +78,10 @@ func begin(id string, q Request, members []Member, c *supply.Catalog) (Plan, err
 			return p, fmt.Errorf("--skip: the cluster has no node %s", name)
 		}
 	}
-	beside := func(m Member, role Role) int {
-		return slices.IndexFunc(members, func(o Member) bool {
-			return o.Role == role && (o.Name == m.Name || slices.ContainsFunc(o.Addresses, func(a string) bool { return slices.Contains(m.Addresses, a) }))
-		})
-	}
 	var turns [3][]Host
 	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b Member) int { return strings.Compare(a.Name, b.Name) }) {
-		peer, rank := beside(m, Peer), 2
-		if p.skips(m.Host) || q.System && m.Role == Peer && beside(m, Node) >= 0 {
+		peer, rank := onSameHost(members, m, Peer), 2
+		if p.skips(m.Host) || q.System && m.Role == Peer && onSameHost(members, m, Node) >= 0 {
 			continue
 		}
 		if m.Role == Peer || q.System && peer >= 0 {

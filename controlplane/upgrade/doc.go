@@ -6,5 +6,7 @@
 //
 //	Look → Snapshot → for each host: [Drain] → Install → [Reboot] → Settle → Done
 //
+// Drain, Install and Reboot wait while a peer on another host is unhealthy (Plan.Held).
+//
 // Hosts learn what to do from the plan (OrderFor), do it by package upkeep, and answer with a report in the store.
 package upgrade

@@ -13,34 +13,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// TaintKey keeps new pods from a node that has its turn. It is no cordon: that is an admin's, who may set it at any time,
-// and an upgrade could not tell theirs from its own.
-const TaintKey = "tripod.dev/upgrade"
-
-func ours(t v1.Taint) bool { return t.Key == TaintKey }
-
-// taint has the one node have the taint, and no other. It returns since when.
-func taint(ctx context.Context, kube kubernetes.Interface, nodes []*v1.Node, name string) (since metav1.Time, err error) {
-	for _, n := range nodes {
-		i := slices.IndexFunc(n.Spec.Taints, ours)
-		if n.Name == name && i >= 0 && n.Spec.Taints[i].TimeAdded != nil {
-			since = *n.Spec.Taints[i].TimeAdded
-		}
-		if n.Name == name == (i >= 0) {
-			continue
-		}
-		n = n.DeepCopy()
-		if n.Spec.Taints = slices.DeleteFunc(n.Spec.Taints, ours); n.Name == name {
-			since = metav1.Now()
-			n.Spec.Taints = append(n.Spec.Taints, v1.Taint{Key: TaintKey, Effect: v1.TaintEffectNoSchedule, TimeAdded: &since})
-		}
-		if _, err := kube.CoreV1().Nodes().Update(ctx, n, metav1.UpdateOptions{}); err != nil {
-			return since, fmt.Errorf("set the taints of node %s: %w", n.Name, err)
-		}
-	}
-	return since, nil
-}
-
 // leaves tells whether a drain is about a pod: not those that belong to their node, or have ended.
 func leaves(p *v1.Pod) bool {
 	owner := metav1.GetControllerOf(p)
@@ -76,8 +48,9 @@ func drain(ctx context.Context, kube kubernetes.Interface, node string, since me
 	return staying, nil
 }
 
-// undrainable says what would keep the nodes from being drained, or be lost by it.
-func undrainable(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained func(node string) bool) (stops []string) {
+// checkDrain is the preflight check of a drain. Pods that the drain would lose stop the upgrade. A disruption budget at zero
+// is only a warning: database operators keep such a budget for their primary, and move it when its node is cordoned.
+func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained func(node string) bool) (stops, warnings []string) {
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p *v1.Pod) bool { return !leaves(p) || !drained(p.Spec.NodeName) || p.DeletionTimestamp != nil })
 	for _, p := range pods {
 		if metav1.GetControllerOf(p) == nil {
@@ -87,9 +60,11 @@ func undrainable(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained
 	for _, b := range budgets {
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
 		if err == nil && b.Status.DisruptionsAllowed == 0 && slices.ContainsFunc(pods, func(p *v1.Pod) bool { return p.Namespace == b.Namespace && selector.Matches(labels.Set(p.Labels)) }) {
-			stops = append(stops, fmt.Sprintf("the disruption budget %s/%s lets no pod go (%d are healthy, it wants %d): add replicas, or loosen it", b.Namespace, b.Name, b.Status.CurrentHealthy, b.Status.DesiredHealthy))
+			warnings = append(warnings, fmt.Sprintf("the disruption budget %s/%s allows no eviction now (%d healthy, %d required): unless an operator moves its pods off a cordoned node, the drain stops after %s; then add replicas or loosen the budget",
+				b.Namespace, b.Name, b.Status.CurrentHealthy, b.Status.DesiredHealthy, patience[Drain]))
 		}
 	}
 	slices.Sort(stops)
-	return stops
+	slices.Sort(warnings)
+	return stops, warnings
 }

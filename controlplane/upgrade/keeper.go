@@ -91,6 +91,21 @@ func (k *Keeper) Progress(id string) (p Progress, err error) {
 	return p, err
 }
 
+// CurrentProgress is Progress after the local store has caught up. Without a quorum it returns what this peer knows, and says
+// in Waits that the plan cannot advance. It fails if the peer has never caught up, because its store may still be empty.
+func (k *Keeper) CurrentProgress(ctx context.Context, id string) (Progress, error) {
+	behind := k.Records.ReadIndex(ctx)
+	p, err := k.Progress(id)
+	switch {
+	case behind == nil || err != nil:
+	case !k.Supply.CaughtUp():
+		return Progress{}, fmt.Errorf("this peer has not caught up with the cluster since it started (%w): see `controld status`", behind)
+	case p.Runs():
+		p.Waits = []string{"this peer reaches no quorum, without which the upgrade cannot go on: see `controld status`"}
+	}
+	return p, err
+}
+
 // change writes what decide makes of the newest plan.
 func (k *Keeper) change(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -257,11 +272,16 @@ type timing struct {
 	order       string
 	began, well time.Time
 	obstacles   []string
+	warnings    []string
 	looked      bool
-	waits       []string
 }
 
 func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	if err := k.Records.ReadIndex(ctx); err != nil { // an outdated plan would cordon and drain the wrong node
+		return false, fmt.Errorf("read the upgrade: %w", err)
+	}
 	p, v, err := k.read()
 	if err != nil || p.ID == "" {
 		return false, err
@@ -269,8 +289,6 @@ func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
 	if id := p.orderID(); id != t.order {
 		*t = timing{order: id, began: time.Now(), well: time.Now()}
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
 	s := Seen{Waited: time.Since(t.began)}
 	if s.Failure = k.see(ctx, p, &s, t); !p.Runs() {
 		return false, s.Failure
@@ -282,8 +300,11 @@ func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
 		h, _ := next.Current()
 		k.Log.Info("upgrade", "id", next.ID, "stage", next.Stage, "host", h.Name, "stopped", next.Stopped)
 		values[planKey], values[waitsKey] = next.stored(), nil
-	} else if !slices.Equal(waits, t.waits) {
-		values[waitsKey], t.waits = waits, waits
+	} else {
+		var published []string // read from the store: a write may have failed, or a command may have cleared it
+		if _, err := k.Records.Get(waitsKey, &published); err != nil || !slices.Equal(waits, published) {
+			values[waitsKey] = waits
+		}
 	}
 	if len(values) == 0 {
 		return true, nil
@@ -291,25 +312,67 @@ func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
 	return true, k.Records.Write(ctx, values, v)
 }
 
-// see does what the stage says, and looks.
-func (k *Keeper) see(ctx context.Context, p Plan, s *Seen, t *timing) error {
+// see does what the stage says, and observes the cluster.
+func (k *Keeper) see(ctx context.Context, p Plan, s *Seen, t *timing) (err error) {
 	kube, nodes, pods, err := k.Cluster.Kube()
 	if err != nil {
 		return err
 	}
+	if !p.Runs() {
+		return settleCordons(ctx, kube, p)
+	}
+	if p.Stage == Snapshot { // first, because it takes long and the health must be recent
+		if s.Snapshot, err = k.Cluster.Snapshot(); err != nil {
+			return err
+		}
+	}
+	members, err := k.observe(ctx, p, s, t)
+	if err != nil {
+		return err
+	}
+	emptied, blocked := p.Emptied(), p.Stage == Drain && len(p.blockers(*s)) > 0
+	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == emptied && isMarked(n) }) {
+		emptied = "" // a drain that cannot begin does not cordon either
+	}
+	since, err := syncCordons(ctx, kube, nodes, emptied)
+	switch {
+	case err != nil:
+	case p.Stage == Look && !t.looked:
+		err = k.preflight(ctx, p, members, kube, pods, t)
+		t.looked = err == nil
+	case p.Stage == Drain && p.Then == "" && !blocked && emptied != "":
+		s.Staying, err = drain(ctx, kube, emptied, since)
+	}
+	s.Obstacles, s.Warnings = t.obstacles, t.warnings
+	return err
+}
+
+// settleCordons releases the nodes after a plan has ended or stopped. A node that stopped after its drain stays cordoned. No
+// later step would correct a mistake, so the nodes are not taken from a cache.
+func settleCordons(ctx context.Context, kube kubernetes.Interface, p Plan) error {
+	nodes, err := listNodes(ctx, kube)
+	if err != nil {
+		return err
+	}
 	emptied := p.Emptied()
-	if p.Stage == Drain && !p.Runs() { // nothing has happened to it yet
+	if p.Stage == Drain { // nothing has been installed on it yet
 		emptied = ""
 	}
-	since, err := taint(ctx, kube, nodes, emptied)
-	if err != nil || !p.Runs() {
-		return err
-	}
-	var members []Member
+	_, err = syncCordons(ctx, kube, nodes, emptied)
+	return err
+}
+
+// observe fills in the reports and the health of the members.
+func (k *Keeper) observe(ctx context.Context, p Plan, s *Seen, t *timing) (members []Member, err error) {
 	if members, s.Reports, err = k.members(ctx); err != nil {
-		return err
+		return nil, err
 	}
+	peers := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Role != Peer })
+	s.PeerOfNode = map[string]string{}
 	for _, m := range members {
+		if i := onSameHost(peers, m, Peer); i >= 0 && m.Role == Node {
+			s.PeerOfNode[m.Name] = peers[i].Name
+		}
 		switch {
 		case m.Unwell == "":
 		case m.Role == Peer:
@@ -321,27 +384,27 @@ func (k *Keeper) see(ctx context.Context, p Plan, s *Seen, t *timing) error {
 	if len(s.Peers)+len(s.Nodes) > 0 {
 		t.well = time.Now()
 	}
-	switch s.Well = time.Since(t.well); {
-	case p.Stage == Look && !t.looked:
-		t.obstacles, err = k.obstacles(ctx, p, members, kube, pods)
-		t.looked = err == nil
-	case p.Stage == Snapshot:
-		s.Snapshot, err = k.Cluster.Snapshot()
-	case p.Stage == Drain && p.Then == "":
-		s.Staying, err = drain(ctx, kube, emptied, since)
-	}
-	s.Obstacles = t.obstacles
-	return err
+	s.Well = time.Since(t.well)
+	return members, nil
 }
 
-func (k *Keeper) obstacles(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod) (stops []string, err error) {
+// preflight records in t what would stop the upgrade, and what might hold it up.
+func (k *Keeper) preflight(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod, t *timing) error {
+	var stops []string
 	if p.Drain {
 		budgets, err := kube.PolicyV1().PodDisruptionBudgets("").List(ctx, metav1.ListOptions{})
 		if err != nil {
-			return nil, fmt.Errorf("list disruption budgets: %w", err)
+			return fmt.Errorf("list disruption budgets: %w", err)
 		}
-		stops = undrainable(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
+		stops, t.warnings = checkDrain(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
 	}
+	incompatible, err := k.checkVersions(ctx, p, members)
+	t.obstacles = append(stops, incompatible...)
+	return err
+}
+
+// checkVersions says why the cluster cannot go to the plan's version of Kubernetes.
+func (k *Keeper) checkVersions(ctx context.Context, p Plan, members []Member) (stops []string, err error) {
 	if p.System {
 		return stops, nil
 	}

@@ -78,6 +78,8 @@ type Plan struct {
 	Stage Stage  `json:"stage"`
 	// Try makes an order that failed a new one.
 	Try int `json:"try,omitempty"`
+	// Held withholds the order to install or reboot, until the leader has seen that all other peers are healthy.
+	Held bool `json:"held,omitempty"`
 	// Stopped says why it does not go on by itself.
 	Stopped []string `json:"stopped,omitempty"`
 	// Then is what an operator wants when the host whose turn it is may be left: "pause" or "back".
@@ -121,6 +123,28 @@ func (p Plan) Emptied() string {
 	return ""
 }
 
+// disrupts reports whether the present stage may take a host's daemons down.
+func (p Plan) disrupts() bool { return p.Stage == Install || p.Stage == Reboot }
+
+// blockers are the unhealthy peers on other hosts than the one whose turn it is. While there is one, that host is not
+// drained, upgraded or rebooted, because the cluster could lose its quorum.
+func (p Plan) blockers(s Seen) (blockers []string) {
+	h, ok := p.Current()
+	if !ok {
+		return nil
+	}
+	own := Host{Role: Peer, Name: h.Name}
+	if name, ok := s.PeerOfNode[h.Name]; ok && h.Role == Node {
+		own.Name = name
+	}
+	for _, problem := range s.Peers {
+		if !strings.HasPrefix(problem, own.String()+" ") {
+			blockers = append(blockers, fmt.Sprintf("%s: %s waits until the other peers are healthy", problem, h))
+		}
+	}
+	return blockers
+}
+
 func (p Plan) orderID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }
 
 // OrderFor is what a host is to do now; nil: nothing.
@@ -132,7 +156,7 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
 		i = p.At
 	}
 	act, ok := map[Stage]upkeep.Act{Look: upkeep.Look, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
-	if !ok || !p.Runs() || i < 0 || p.skips(p.Hosts[i]) {
+	if !ok || !p.Runs() || p.Held && p.disrupts() || i < 0 || p.skips(p.Hosts[i]) {
 		return nil
 	}
 	o := &upkeep.Order{ID: p.orderID(), Act: act}
@@ -143,6 +167,7 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
 		o.System = true
 	default:
 		o.Packages = upkeep.Versions{role.daemon(): p.To, "kubectl": p.To}
+		o.OneWay = p.OneWay != "" && role == Peer
 	}
 	return o
 }
@@ -153,7 +178,11 @@ type Seen struct {
 	Reports map[string]upkeep.Report
 	// Obstacles are, in Look, what would stop the upgrade beside health and hosts.
 	Obstacles []string
-	// Peers and Nodes say what is not well with them. Well is for how long both have been empty in this stage.
+	// Warnings are, in Look, what might hold the upgrade up later.
+	Warnings []string
+	// PeerOfNode names the peer that runs on the same host as a node, by the node's name.
+	PeerOfNode map[string]string
+	// Peers and Nodes say what is not well with them, each beginning with Host.String. Well is for how long both have been empty in this stage.
 	Peers, Nodes []string
 	Well         time.Duration
 	// Staying are, in Drain, the pods that have not left, each with why.
@@ -196,7 +225,7 @@ func Next(p Plan, s Seen) (next Plan, waits []string) {
 	case !there || p.skips(h): // the former has been taken out of the cluster
 		p = p.turn(p.At + 1)
 	case p.Stage == Drain:
-		if waits = s.Staying; len(waits) == 0 {
+		if waits = slices.Concat(p.blockers(s), s.Staying); len(waits) == 0 {
 			p.Stage = Install
 		}
 	case p.Stage == Settle:
@@ -208,13 +237,21 @@ func Next(p Plan, s Seen) (next Plan, waits []string) {
 			p = p.turn(p.At + 1)
 		}
 	case r.Order != p.orderID():
-		waits = []string{silent(h)}
+		if waits = p.blockers(s); len(waits) == 0 {
+			waits = []string{silent(h)}
+		} else if p.Then == "pause" {
+			p = p.heed()
+		}
 	case r.Failed != "":
 		p.Stopped = []string{h.String() + ": " + r.Failed}
 	case p.Stage == Install && p.Reboot && (!p.Back || len(r.Before) > 0):
 		p.Stage = Reboot
 	default:
 		p.Stage = Settle
+	}
+	// Checked at every step, so that an order which a host has not taken yet is withdrawn when another peer fails.
+	if s.Failure == nil {
+		p.Held = p.Runs() && p.disrupts() && len(p.blockers(s)) > 0
 	}
 	if len(waits) > 0 && s.Waited > patience[p.Stage] {
 		p.Stopped = append([]string{fmt.Sprintf("the stage %q has not ended within %s", p.Stage, patience[p.Stage])}, waits...)
@@ -236,7 +273,8 @@ func silent(h Host) string {
 func (p Plan) look(s Seen) (_ Plan, waits []string) {
 	stops := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
 	var hosts []Host
-	var notes []string
+	warnings := s.Warnings[:min(len(s.Warnings), mostTold)]
+	notes := slices.Clone(warnings)
 	oneWay := 0
 	for _, h := range p.Hosts {
 		switch r, there := s.Reports[h.String()]; {
@@ -245,6 +283,8 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 			stops = append(stops, h.String()+" takes no orders, as the first release does not: upgrade it by hand, once")
 		case r.Order != p.orderID():
 			waits = append(waits, silent(h))
+		case r.Failed != "" && r.Problem != "":
+			stops = append(stops, h.String()+": "+r.Problem+"\n"+r.Failed)
 		case r.Failed != "":
 			stops = append(stops, h.String()+": "+r.Failed)
 		case len(r.Before)+len(r.OneWay) > 0:
@@ -268,7 +308,7 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 	case len(waits) > 0 && len(unwell) == 0: // one that is unwell may never answer
 		return p, waits
 	case len(stops) > 0:
-		p.Stopped = stops
+		p.Stopped, p.Notes = stops, slices.Concat(p.Notes, warnings)
 	case p.Check || len(hosts) == 0:
 		p.Hosts, p.Stage, p.Notes = hosts, Done, append(slices.Clone(p.Notes), notes...)
 	default:
@@ -279,13 +319,13 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 
 // turn begins that of a host, unless the operator wants something else.
 func (p Plan) turn(at int) Plan {
-	switch p.At, p.Try = at, 0; {
+	switch p.At, p.Try, p.Held = at, 0, false; {
 	case at >= len(p.Hosts):
 		p.Stage = Done
 	case p.Drain && p.Hosts[at].Role == Node, p.Then == "back": // which is before anything has happened to it
 		p.Stage = Drain
 	default:
-		p.Stage = Install
+		p.Stage, p.Held = Install, true
 	}
 	if p.Then != "" {
 		return p.heed()
@@ -337,7 +377,7 @@ func Command(p Plan, word string) (Plan, error) {
 		return p, errNone
 	case word == "resume" || word == "back":
 		if p.Then = ""; p.Stopped != nil {
-			p.Stopped, p.Try = nil, p.Try+1
+			p.Stopped, p.Try, p.Held = nil, p.Try+1, p.disrupts()
 		}
 	case word == "pause" && p.Runs():
 		p.Then = word
@@ -348,7 +388,7 @@ func Command(p Plan, word string) (Plan, error) {
 		if p.Stage == Snapshot {
 			p.Hosts = nil
 		}
-		p.Hosts, p.Stage, p.Stopped = p.Hosts[:min(p.At+1, len(p.Hosts))], Done, nil
+		p.Hosts, p.Stage, p.Stopped, p.Held = p.Hosts[:min(p.At+1, len(p.Hosts))], Done, nil, false
 		p.Notes = append(slices.Clone(p.Notes), "an operator has cancelled it: not all hosts have had their turn")
 	default:
 		return p, fmt.Errorf("%q is not something to do with an upgrade", word)

@@ -194,15 +194,19 @@ func TestWhatWouldStopIt(t *testing.T) {
 		return policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: app}, Status: policyv1.PodDisruptionBudgetStatus{DisruptionsAllowed: allowed},
 			Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": app}}}}
 	}
+	undrainable, warnings := checkDrain([]*v1.Pod{pod("bare", "a", nil), pod("db", "a", owned), pod("web", "a", owned), pod("far", "skipped", nil)},
+		[]policyv1.PodDisruptionBudget{budget("db", 0), budget("web", 1), budget("far", 0)}, func(node string) bool { return node == "a" })
+	if !slices.EqualFunc(warnings, []string{"budget n/db"}, strings.Contains) {
+		t.Errorf("got warnings %q, want one about budget n/db", warnings)
+	}
 	got := slices.Concat(
 		skew(Plan{Request: Request{To: "5"}}, to, []Member{{Host: Host{Role: Peer, Name: "a"}, Kubernetes: "v1.38.1+tripod.0.1.0-9"}, {Host: Host{Role: Peer, Name: "b"}, Kubernetes: "v1.37.2"},
 			{Host: Host{Role: Node, Name: "c"}, Kubernetes: "v1.36.0"}, {Host: Host{Role: Node, Name: "d"}, Kubernetes: "v1.35.0"}, {Host: Host{Role: Node, Name: "e"}, Kubernetes: "v1.39.0", Package: "10"}}),
 		removed("a", `apiserver_requested_deprecated_apis{group="g",removed_release="1.39",resource="olds",subresource="",version="v1beta1"} 1
 apiserver_requested_deprecated_apis{group="g",removed_release="1.40",resource="laters",subresource="",version="v1beta1"} 1
 apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoints",subresource="",version="v1"} 1`, to),
-		undrainable([]*v1.Pod{pod("bare", "a", nil), pod("db", "a", owned), pod("web", "a", owned), pod("far", "skipped", nil)},
-			[]policyv1.PodDisruptionBudget{budget("db", 0), budget("web", 1), budget("far", 0)}, func(node string) bool { return node == "a" }))
-	if !slices.EqualFunc(got, []string{"peer b runs", "node d runs", "node e has 10", "olds of g/v1beta1", "pod n/bare", "budget n/db"}, strings.Contains) {
+		undrainable)
+	if !slices.EqualFunc(got, []string{"peer b runs", "node d runs", "node e has 10", "olds of g/v1beta1", "pod n/bare"}, strings.Contains) {
 		t.Errorf("got:\n%s", strings.Join(got, "\n"))
 	}
 }

@@ -1,0 +1,234 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	v1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/kubernetes/scheme"
+	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/rest"
+	restfake "k8s.io/client-go/rest/fake"
+
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/store"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// databaseCluster has the peers a and b, and the node "worker" on the host of a. On it runs the primary of a database whose
+// operator keeps a disruption budget at zero, and lets the pod go once the node is cordoned.
+type databaseCluster struct {
+	*fake.Clientset
+	t       *testing.T
+	keeper  *Keeper
+	unwell  map[string]string // by peer
+	cached  *v1.Node          // what the cache shows instead of the node, if set
+	evicted bool
+}
+
+func newDatabaseCluster(t *testing.T, p Plan) *databaseCluster {
+	labels := map[string]string{"role": "primary"}
+	c := &databaseCluster{t: t, unwell: map[string]string{}, Clientset: fake.NewClientset(
+		&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}, Status: v1.NodeStatus{Addresses: []v1.NodeAddress{{Address: "a"}},
+			Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}}}},
+		&v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "db", Name: "pg-1", Labels: labels, OwnerReferences: []metav1.OwnerReference{{Kind: "Cluster", Controller: new(true)}}},
+			Spec: v1.PodSpec{NodeName: "worker"}},
+		&policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "db", Name: "pg-primary"}, Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{MatchLabels: labels}}})}
+	s := store.New(store.Options{})
+	c.keeper = &Keeper{Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Supply: &supply.Keeper{}, Cluster: c, Log: slog.New(slog.DiscardHandler)}
+	p.ID, p.Request, p.Hosts = "id", Request{System: true, Drain: true}, []Host{{Role: Node, Name: "worker", Before: upkeep.Versions{"libc": "1"}}}
+	must(t, c.keeper.Records.Write(t.Context(), map[string]any{planKey: p.stored()}))
+	return c
+}
+
+func (c *databaseCluster) ID() uint64                                      { return 0 }
+func (c *databaseCluster) Metrics(context.Context, string) (string, error) { return "", nil }
+func (c *databaseCluster) Snapshot() (string, error)                       { return "taken", nil }
+
+func (c *databaseCluster) Peers(context.Context) (peers []Member) {
+	for _, name := range []string{"a", "b"} {
+		peers = append(peers, Member{Host: Host{Role: Peer, Name: name}, Addresses: []string{name}, Unwell: c.unwell[name]})
+	}
+	return peers
+}
+
+func (c *databaseCluster) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+	node := c.cached
+	if node == nil {
+		node = c.node()
+	}
+	var pods []*v1.Pod
+	if pod, err := c.CoreV1().Pods("db").Get(c.t.Context(), "pg-1", metav1.GetOptions{}); err == nil {
+		pods = append(pods, pod)
+	}
+	return c, []*v1.Node{node}, pods, nil
+}
+
+type coreWithEvictions struct {
+	corev1.CoreV1Interface
+	cluster *databaseCluster
+}
+
+func (c *databaseCluster) CoreV1() corev1.CoreV1Interface {
+	return coreWithEvictions{c.Clientset.CoreV1(), c}
+}
+
+func (c coreWithEvictions) RESTClient() rest.Interface {
+	return &restfake.RESTClient{NegotiatedSerializer: scheme.Codecs.WithoutConversion(), GroupVersion: v1.SchemeGroupVersion,
+		Client: restfake.CreateHTTPClient(func(r *http.Request) (*http.Response, error) {
+			resp := &http.Response{StatusCode: http.StatusTooManyRequests, Body: io.NopCloser(strings.NewReader(""))}
+			if !c.cluster.node().Spec.Unschedulable {
+				return resp, nil
+			}
+			resp.StatusCode, c.cluster.evicted = http.StatusCreated, true
+			return resp, c.Pods("db").Delete(r.Context(), "pg-1", metav1.DeleteOptions{})
+		})}
+}
+
+func (c *databaseCluster) node() *v1.Node {
+	n, err := c.CoreV1().Nodes().Get(c.t.Context(), "worker", metav1.GetOptions{})
+	must(c.t, err)
+	return n
+}
+
+// kubectl changes the node as an administrator.
+func (c *databaseCluster) kubectl(change func(*v1.Node)) {
+	n := c.node()
+	change(n)
+	_, err := c.CoreV1().Nodes().Update(c.t.Context(), n, metav1.UpdateOptions{FieldManager: "kubectl"})
+	must(c.t, err)
+}
+
+// steps runs each step on a new leader, which remembers nothing. The node answers only the preflight check.
+func (c *databaseCluster) steps(n int) Progress {
+	for range n {
+		p, err := c.keeper.Plan()
+		must(c.t, err)
+		if p.Stage == Look {
+			must(c.t, c.keeper.Tell(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.orderID(), Before: p.Hosts[0].Before}))
+		}
+		_, err = c.keeper.step(c.t.Context(), &timing{})
+		must(c.t, err)
+	}
+	p, err := c.keeper.Progress("id")
+	must(c.t, err)
+	return p
+}
+
+// cancel stops the plan, as a failure would, and cancels it.
+func (c *databaseCluster) cancel() {
+	p, err := c.keeper.Plan()
+	must(c.t, err)
+	p.Stopped = []string{"it failed"}
+	must(c.t, c.keeper.Records.Write(c.t.Context(), map[string]any{planKey: command(c.t, p, "cancel").stored()}))
+	c.steps(1)
+}
+
+func TestDrain_WithADatabaseOperator(t *testing.T) {
+	c := newDatabaseCluster(t, Plan{Stage: Look})
+	p := c.steps(5)
+	if !p.Runs() || p.Stage != Install || !c.evicted || !c.node().Spec.Unschedulable {
+		t.Errorf("got %+v, evicted %t, cordoned %t; want the node cordoned, drained and installing", p, c.evicted, c.node().Spec.Unschedulable)
+	}
+	if !slices.EqualFunc(p.Notes, []string{"budget db/pg-primary"}, strings.Contains) {
+		t.Errorf("got the notes %q, want a warning about the budget", p.Notes)
+	}
+}
+
+func TestCordon_IsLiftedOnlyIfTheUpgradeSetIt(t *testing.T) {
+	cordon := func(n *v1.Node) { n.Spec.Unschedulable = true }
+	releasedTaint := func(n *v1.Node) {
+		n.Spec.Taints = []v1.Taint{{Key: TaintKey, Effect: v1.TaintEffectNoSchedule, TimeAdded: new(metav1.Now())}}
+	}
+	for name, tc := range map[string]struct {
+		before, during []func(*v1.Node)
+		staleCache     bool
+		wantCordoned   bool
+	}{
+		"cordoned by the upgrade":           {},
+		"cache has not seen the cordon":     {staleCache: true},
+		"cordoned before":                   {before: []func(*v1.Node){cordon}, wantCordoned: true},
+		"uncordoned and cordoned meanwhile": {during: []func(*v1.Node){func(n *v1.Node) { n.Spec.Unschedulable = false }, cordon}, wantCordoned: true},
+		"annotation removed meanwhile":      {during: []func(*v1.Node){func(n *v1.Node) { n.Annotations = nil }}, wantCordoned: true},
+		"drain begun by an earlier release": {before: []func(*v1.Node){releasedTaint}},
+		"the same, and cordoned before":     {before: []func(*v1.Node){releasedTaint, cordon}, wantCordoned: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newDatabaseCluster(t, Plan{Stage: Drain})
+			for _, change := range tc.before {
+				c.kubectl(change)
+			}
+			if tc.staleCache {
+				c.cached = c.node()
+			}
+			if c.steps(3); !c.node().Spec.Unschedulable {
+				t.Error("the node is schedulable during its turn, want it cordoned")
+			}
+			for _, change := range tc.during {
+				c.kubectl(change)
+			}
+			c.cancel()
+			if n := c.node(); n.Spec.Unschedulable != tc.wantCordoned || len(n.Spec.Taints)+len(n.Annotations) > 0 {
+				t.Errorf("got %+v with the annotations %v, want cordoned %t and no marks", n.Spec, n.Annotations, tc.wantCordoned)
+			}
+		})
+	}
+}
+
+func TestDrain_WaitsWhileAnotherPeerIsDown(t *testing.T) {
+	c := newDatabaseCluster(t, Plan{Stage: Drain})
+	c.unwell["b"] = "does not answer"
+	if p := c.steps(3); p.Stage != Drain || isMarked(c.node()) || c.evicted || !slices.EqualFunc(p.Waits, []string{"peer b does not answer"}, strings.Contains) {
+		t.Errorf("got %+v and the node %+v, want it untouched and waiting for peer b", p, c.node().Spec)
+	}
+	c.unwell = map[string]string{"a": "does not answer"} // the node's own host
+	if p := c.steps(3); p.OrderFor(Node, "worker") == nil {
+		t.Errorf("got %+v, want an order to install", p)
+	}
+}
+
+type withoutQuorum struct{ store.Proposer }
+
+func (withoutQuorum) ReadIndex(context.Context) error { return errors.New("no leader") }
+
+func TestProgress_WithoutAQuorum(t *testing.T) {
+	k := newDatabaseCluster(t, Plan{Stage: Install}).keeper
+	k.Supply.Records = k.Records
+	k.Records.Proposer = withoutQuorum{k.Records.Proposer}
+	if p, err := k.CurrentProgress(t.Context(), ""); err == nil {
+		t.Errorf("on a peer that has never caught up: got %+v, want an error", p)
+	}
+	_, err := k.Supply.Fresh(t.Context())
+	must(t, err)
+	if p, err := k.CurrentProgress(t.Context(), ""); !slices.EqualFunc(p.Waits, []string{"no quorum"}, strings.Contains) {
+		t.Errorf("got %+v, %v, want it to say that there is no quorum", p, err)
+	}
+}
+
+func TestOrder_OfAOneWayPlan(t *testing.T) {
+	p := Plan{ID: "id", Stage: Install, OneWay: "the store format changes", Hosts: []Host{{Role: Peer, Name: "a"}, {Role: Node, Name: "a"}}}
+	for at, want := range []bool{true, false} {
+		p.At = at
+		if o := p.OrderFor(p.Hosts[at].Role, "a"); o.OneWay != want {
+			t.Errorf("%s: got OneWay %t, want %t", p.Hosts[at], o.OneWay, want)
+		}
+	}
+}
