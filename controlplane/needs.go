@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -25,16 +27,33 @@ func (p *Peer) needs(ctx context.Context) (supply.Needs, error) {
 	if err != nil {
 		return nil, err
 	}
+	needs, err := workloadNeeds(ctx, kube, pods)
+	if err != nil {
+		return nil, err
+	}
+	return needs, p.upgrades.Needs(ctx, needs)
+}
+
+// workloadNeeds returns what applications, pods and pod templates need. It fails unless it has read all of them.
+func workloadNeeds(ctx context.Context, kube kubernetes.Interface, pods []*v1.Pod) (supply.Needs, error) {
 	needs := supply.Needs{}
 	apps, err := applications.List(ctx, kube.CoreV1())
 	for name, r := range apps {
-		text, _ := r.Manifests() // the application says so
+		text, err := r.Manifests()
+		if err != nil {
+			return nil, fmt.Errorf("read the manifests of application %s: %w", name, err)
+		}
+		needs.Application(name, "")
 		for _, word := range tagged.FindAll(text, -1) {
 			needs.Image(string(word), "application "+name)
 		}
 	}
 	note := func(kind string, o metav1.Object, spec *v1.PodSpec) {
-		for _, image := range imagesOf(spec) {
+		images := imagesOf(spec)
+		if kind != "pod" { // a pod repeats its template, and there are many
+			images = append(images, operandImages(spec)...)
+		}
+		for _, image := range images {
 			needs.Image(image, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
 		}
 	}
@@ -58,7 +77,7 @@ func (p *Peer) needs(ctx context.Context) (supply.Needs, error) {
 			}
 		}
 	}
-	return needs, errors.Join(err, p.upgrades.Needs(ctx, needs))
+	return needs, err
 }
 
 func imagesOf(spec *v1.PodSpec) (images []string) {
@@ -78,6 +97,19 @@ func imagesOf(spec *v1.PodSpec) (images []string) {
 	return images
 }
 
+// operandImages returns the words in arguments and environment variables that may be images. That is how an operator is told
+// which images to run later.
+func operandImages(spec *v1.PodSpec) (images []string) {
+	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+		words := slices.Concat(c.Command, c.Args)
+		for _, e := range c.Env {
+			words = append(words, e.Value)
+		}
+		images = append(images, tagged.FindAllString(strings.Join(words, " "), -1)...)
+	}
+	return images
+}
+
 // templates tells of the pods that controllers may make. A ReplicaSet without any is what `kubectl rollout undo` goes back to.
 func templates(ctx context.Context, kube kubernetes.Interface, note func(kind string, o metav1.Object, spec *v1.PodSpec)) error {
 	all, apps := metav1.ListOptions{}, kube.AppsV1()
@@ -88,7 +120,8 @@ func templates(ctx context.Context, kube kubernetes.Interface, note func(kind st
 	jobs, err5 := kube.BatchV1().Jobs("").List(ctx, all)
 	cronJobs, err6 := kube.BatchV1().CronJobs("").List(ctx, all)
 	controllers, err7 := kube.CoreV1().ReplicationControllers("").List(ctx, all)
-	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7); err != nil {
+	podTemplates, err8 := kube.CoreV1().PodTemplates("").List(ctx, all)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7, err8); err != nil {
 		return fmt.Errorf("list what makes pods: %w", err)
 	}
 	for _, o := range replicaSets.Items {
@@ -108,6 +141,9 @@ func templates(ctx context.Context, kube kubernetes.Interface, note func(kind st
 	}
 	for _, o := range cronJobs.Items {
 		note("cronjob", &o, &o.Spec.JobTemplate.Spec.Template.Spec)
+	}
+	for _, o := range podTemplates.Items {
+		note("podtemplate", &o, &o.Template.Spec)
 	}
 	for _, o := range controllers.Items {
 		if o.Spec.Template != nil {

@@ -46,6 +46,7 @@ func (p *Peer) outlets(ctx context.Context, c *apiserver.Config) {
 		c.Handlers[path], c.Streams = cut(h), append(c.Streams, path)
 	}
 	packages := cut(http.StripPrefix(upkeep.AptPath, repository.Server{Keeper: p.supply, Key: p.aptKey}))
+	peerPackages := cut(http.StripPrefix(upkeep.AptPath, repository.Server{Keeper: p.supply, Key: p.aptKey, Applications: true}))
 	c.Before = func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if path := r.URL.Path; !strings.HasPrefix(path, upkeep.AptPath) && !strings.HasPrefix(path, registry.Path) && path != apiserver.PathSetup {
@@ -54,8 +55,10 @@ func (p *Peer) outlets(ctx context.Context, c *apiserver.Config) {
 			}
 			_, password, basic := r.BasicAuth()
 			switch isApt := strings.HasPrefix(r.URL.Path, upkeep.AptPath); {
-			case isApt && p.isAptPassword(password):
+			case isApt && p.isPassword(forAptPassword, password):
 				packages.ServeHTTP(w, r)
+			case isApt && p.isPassword(forPeerAptPassword, password):
+				peerPackages.ServeHTTP(w, r)
 			case isApt, r.Header.Get("Authorization") == "" && (r.TLS == nil || len(r.TLS.PeerCertificates) == 0):
 				w.Header().Set("WWW-Authenticate", `Basic realm="tripod"`)
 				http.Error(w, "Unauthorized", http.StatusUnauthorized)
@@ -125,9 +128,10 @@ func (p *Peer) derived(purpose string) ([][]byte, error) {
 }
 
 const (
-	forAptKey      = "the key of the supply"
-	forAptPassword = "the password of apt"
-	aptKeyName     = "Tripod cluster's supply"
+	forAptKey          = "the key of the supply"
+	forAptPassword     = "the password of apt"
+	forPeerAptPassword = "the password of apt on peers"
+	aptKeyName         = "Tripod cluster's supply"
 )
 
 // aptKey is that of the oldest generation, which every host knows.
@@ -139,8 +143,8 @@ func (p *Peer) aptKey() (apt.Key, error) {
 	return apt.NewKey(aptKeyName, secrets[len(secrets)-1])
 }
 
-func (p *Peer) isAptPassword(given string) bool {
-	secrets, _ := p.derived(forAptPassword) // then there is none
+func (p *Peer) isPassword(purpose, given string) bool {
+	secrets, _ := p.derived(purpose) // then there is none
 	return slices.ContainsFunc(secrets, func(s []byte) bool { return hmac.Equal([]byte(hex.EncodeToString(s)), []byte(given)) })
 }
 
@@ -177,6 +181,16 @@ func (p *Peer) aptSettings() (*upkeep.Apt, error) {
 	}
 	slices.Sort(a.Peers)
 	return a, nil
+}
+
+// withPeerPassword returns a copy of the settings of every host, with the password that also opens application packages.
+func (p *Peer) withPeerPassword(common upkeep.Apt) (*upkeep.Apt, error) {
+	passwords, err := p.derived(forPeerAptPassword)
+	if err != nil {
+		return nil, err
+	}
+	common.PeerPassword = hex.EncodeToString(passwords[0])
+	return &common, nil
 }
 
 // serveSetup gives a new host, which has shown a join token, the script that sets its apt up.

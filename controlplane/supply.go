@@ -27,7 +27,8 @@ func (p *Peer) openSupply() {
 	}
 	p.records = records.Store{Local: p.store, Proposer: p.writes}
 	p.toPeers = &http.Client{Transport: &http.Transport{DialTLSContext: p.dialPeer, IdleConnTimeout: 10 * time.Second}}
-	p.supply = &supply.Keeper{Name: p.id.Name, Shelf: shelf, Records: p.records, Others: p.otherPeers, Needs: p.needs, Keep: time.Duration(p.cfg.SupplyKeep), Log: p.log}
+	p.supply = &supply.Keeper{Name: p.id.Name, Shelf: shelf, Records: p.records, Others: p.otherPeers, Needs: p.needs, Keep: time.Duration(p.cfg.SupplyKeep),
+		ClusterID: upgraded{p}.ID, Log: p.log}
 	p.upgrades = &upgrade.Keeper{Records: p.records, Supply: p.supply, Cluster: upgraded{p}, Log: p.log}
 }
 

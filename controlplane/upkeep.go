@@ -19,6 +19,7 @@ import (
 type wishes struct {
 	mu      sync.Mutex
 	common  upkeep.Wish
+	peerApt *upkeep.Apt // replaces common.Apt for this peer's own host, and never leaves it
 	plan    upgrade.Plan
 	known   bool
 	changed chan struct{} // closed at the next
@@ -55,15 +56,19 @@ func (p *Peer) makeWishes() error {
 		return err
 	}
 	common := upkeep.Wish{Images: c.Images > 0, Upgrading: plan.Open()}
+	var peerApt *upkeep.Apt
 	if c.Packages > 0 {
 		if common.Apt, err = p.aptSettings(); err != nil {
+			return err
+		}
+		if peerApt, err = p.withPeerPassword(*common.Apt); err != nil {
 			return err
 		}
 	}
 	w := &p.wishes
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.common, w.plan, w.known = common, plan, true
+	w.common, w.peerApt, w.plan, w.known = common, peerApt, plan, true
 	if w.changed != nil {
 		close(w.changed)
 		w.changed = nil
@@ -79,6 +84,9 @@ func (w *wishes) next(ctx context.Context, h upgrade.Host, after string) (upkeep
 			w.changed = make(chan struct{})
 		}
 		wish, known, changed := w.common, w.known, w.changed
+		if h.Role == upgrade.Peer {
+			wish.Apt = w.peerApt
+		}
 		wish.Order = w.plan.OrderFor(h.Role, h.Name)
 		w.mu.Unlock()
 		b, err := json.Marshal(wish)

@@ -77,7 +77,7 @@ func (a Agent) Run(ctx context.Context) error {
 
 func (a Agent) take(w Wish, r *Report) error {
 	if r.Problem = ""; w.Apt != nil {
-		if err := w.Apt.write(a.Root); err != nil {
+		if err := a.setUpApt(w); err != nil {
 			r.Problem = "apt is not set up for the supply: " + err.Error()
 			a.Log.Error("apt is not set up for the supply", "err", err)
 		}
@@ -95,6 +95,22 @@ func (a Agent) take(w Wish, r *Report) error {
 		}
 	}
 	return a.report(r)
+}
+
+// setUpApt writes apt's files. The upgrade that first gives a peer its own password has fetched package lists without the
+// application packages, so the lists are fetched again.
+func (a Agent) setUpApt(w Wish) error {
+	_, err := os.Stat(filepath.Join(a.Root, PeerAuthFile))
+	first := err != nil && w.Apt.PeerPassword != ""
+	if err := w.Apt.write(a.Root); err != nil {
+		return err
+	}
+	if first && w.Upgrading {
+		if _, err := a.apt("new", "update"); err != nil {
+			a.Log.Warn("cannot update the package lists; run `apt-get update` before installing an application", "err", err)
+		}
+	}
+	return nil
 }
 
 func (a Agent) report(r *Report) error {
@@ -145,7 +161,7 @@ func (a Agent) work(ctx context.Context, r *Report) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		*r = Report{Order: j.ID}
+		*r = Report{Order: j.ID, Problem: r.Problem}
 		if j.Change != nil {
 			r.Before, r.OneWay = j.Change.Before, j.Change.OneWay
 		}
@@ -206,6 +222,9 @@ func (a Agent) install(ctx context.Context, j *job) (err error) {
 		}
 		j.Failed = err.Error()
 		_ = writeJSON(a.file("order.json"), j, 0o600) // on a full disk, going back may still work
+	}
+	if j.OneWay {
+		return fmt.Errorf("%s\nThe host keeps the new packages, because the earlier %s cannot read the new store format: fix the cause and run `controld upgrade` again, or restore the snapshot with the earlier packages", j.Failed, a.Daemon)
 	}
 	if err = a.backward(); err == nil {
 		err = a.awaitDaemon(ctx)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/upkeep"
 )
 
 func memberCommand() *cobra.Command {
@@ -100,7 +101,10 @@ func resetCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return enroll.Reset(c.Context(), cfg, c.OutOrStdout())
+			if err := enroll.Reset(c.Context(), cfg, c.OutOrStdout()); err != nil {
+				return err
+			}
+			return upkeep.RemovePeerPassword()
 		},
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "really delete")

@@ -44,7 +44,7 @@ func supplyCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVarP(&output, "output", "o", "", "json")
-	c.AddCommand(supplyAddCommand(), &cobra.Command{
+	c.AddCommand(supplyAddCommand(), supplyKeepCommand(), &cobra.Command{
 		Use: "remove NAME...", Short: "Take packages or images out that nobody needs", Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			client, err := supplyClient(c.Context())
@@ -58,6 +58,31 @@ func supplyCommand() *cobra.Command {
 			return err
 		},
 	})
+	return c
+}
+
+func supplyKeepCommand() *cobra.Command {
+	var undo bool
+	c := &cobra.Command{
+		Use: "keep NAME...", Short: "Pin packages or images, so that they are never collected", Args: cobra.MinimumNArgs(1),
+		Long: "keep pins images, named as `controld supply` lists them or as pods do, and packages, named as NAME\n(every version that the supply has now) or NAME_VERSION. Signatures stay with a pinned image.",
+		RunE: func(c *cobra.Command, args []string) error {
+			client, err := supplyClient(c.Context())
+			if err != nil {
+				return err
+			}
+			names, err := client.SetKept(c.Context(), !undo, args)
+			verb := "pinned"
+			if undo {
+				verb = "unpinned"
+			}
+			for _, name := range names {
+				_, _ = fmt.Fprintln(c.OutOrStdout(), verb, name)
+			}
+			return err
+		},
+	}
+	c.Flags().BoolVar(&undo, "undo", false, "remove the pin")
 	return c
 }
 
@@ -112,6 +137,9 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 	d := intake.Delivery{Unsigned: unsigned, Codename: codename()}
 	defer d.Close()
 	d.Trust(keyrings...)
+	if own, err := client.Shelf(ctx); err == nil && own.Error == "" {
+		d.Limit = 2*(own.Used+own.Room) + 1<<30 // a compressed bundle may hold compressed archives, and both are expanded
+	}
 	// Reading a large one heeds no context, and there is nothing to clean up.
 	defer context.AfterFunc(ctx, func() { os.Exit(130) })()
 	for _, path := range paths {

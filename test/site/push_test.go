@@ -37,8 +37,9 @@ func (s site) repository(path, token string) *remote.Repository {
 }
 
 func (s site) pusher() (token string) {
-	return s.on(1, `{ kubectl create serviceaccount builder; kubectl create clusterrolebinding builder --clusterrole=tripod:image-pusher --serviceaccount=default:builder; } >/dev/null
-		kubectl create token builder`)
+	return s.on(1, `{ kubectl create namespace image-builds; kubectl -n image-builds create serviceaccount builder
+		kubectl create clusterrolebinding builder --clusterrole=tripod:image-pusher --serviceaccount=image-builds:builder; } >/dev/null
+		kubectl -n image-builds create token builder`)
 }
 
 func pushed(s site) {
@@ -57,7 +58,9 @@ func pushed(s site) {
 	s.await("the push", func() error { return s.push(archive, r) }) // the role's binding takes a moment
 	s.on(1, `kubectl run pushed --image=pushed:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'; kubectl wait --for=condition=Ready pod/pushed --timeout=2m`, s.Host(4))
 	s.refused(2, "controld supply remove pushed:1", "needed by pod default/pushed")
-	s.on(2, "kubectl delete pod pushed; controld supply remove pushed:1")
+	s.on(2, "kubectl delete pod pushed; controld supply keep pushed:1")
+	s.refused(1, "controld supply remove pushed:1", "is pinned")
+	s.on(2, "controld supply keep --undo pushed:1; controld supply remove pushed:1")
 	s.on(2, "kubectl run absent --image=absent:1")
 	s.await("a pod is told where its image is missing", func() error {
 		_, err := s.try(2, nil, "kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")

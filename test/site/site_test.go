@@ -2,11 +2,14 @@ package site
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/upkeep"
 )
 
 var pulls = flag.Bool("pulls", false, "measure ten pulls at once, in place of the upgrades")
@@ -28,6 +31,7 @@ func TestASite(t *testing.T) {
 	earlier := s.versions()[0]
 	s.step("an upgrade under load", underLoad)
 	now := s.versions()[0]
+	s.step("application packages are for peers only", applicationsArePrivate)
 	s.step("a changed byte is refused", changedBytes)
 	s.step("an image is pushed", pushed)
 	s.step("a version that does not start", func(s site) { doesNotStart(s, now) })
@@ -65,6 +69,14 @@ func fromAStick(s site) {
 		s.Error("that is more than ten minutes")
 	}
 	s.well()
+}
+
+func applicationsArePrivate(s site) {
+	sum := s.on(3, "apt-get update -qq; apt-cache show shop=1 | sed -n 's/^SHA256: //p'")
+	s.on(3, `[ -z "$(find /var/cache/apt/archives -name 'shop_*.deb' -perm /o=r)" ]`)
+	s.on(4, "apt-get update -qq; apt-cache show noded >/dev/null; [ ! -e %s ]", upkeep.PeerAuthFile)
+	s.refused(4, "apt-get download shop", "Unable to locate package shop")
+	s.refused(4, fmt.Sprintf("/usr/lib/apt/apt-helper download-file https://%s:6443%spool/%s/shop.deb /tmp/shop.deb", s.Addr(1), upkeep.AptPath, sum), "404")
 }
 
 func changedBytes(s site) {
@@ -136,6 +148,6 @@ func peersChange(s site) {
 		kubectl wait --for=condition=Ready pod/far --timeout=2m; kubectl delete pod far`, s.Host(1))
 	s.on(1, "systemctl start controld")
 	s.on(2, "controld member remove %s", s.Host(4))
-	s.on(4, "controld reset --yes; apt-get purge -y -qq controld; apt-get update -qq; apt-cache show shop")
+	s.on(4, "controld reset --yes; apt-get purge -y -qq controld; apt-get update -qq; apt-cache show libsite")
 	s.well()
 }
