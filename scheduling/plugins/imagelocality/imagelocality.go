@@ -2,7 +2,9 @@
 package imagelocality
 
 import (
-	"strings"
+	_ "crypto/sha256" // for references with a digest
+
+	"github.com/distribution/reference"
 
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
@@ -20,7 +22,6 @@ func (Score) Name() string { return "ImageLocality" }
 const (
 	least        = 23 << 20
 	mostOfOne    = 1000 << 20
-	defaultTag   = ":latest"
 	maxPerImages = int64(mostOfOne)
 )
 
@@ -28,14 +29,14 @@ const (
 func (Score) Prepare(p *cluster.Pod, v plugin.View) *plugin.Rating {
 	var names []string
 	for i := range p.Spec.InitContainers {
-		names = append(names, normal(p.Spec.InitContainers[i].Image))
+		names = append(names, listedName(v, p.Spec.InitContainers[i].Image))
 	}
 	for i := range p.Spec.Containers {
-		names = append(names, normal(p.Spec.Containers[i].Image))
+		names = append(names, listedName(v, p.Spec.Containers[i].Image))
 	}
 	for i := range p.Spec.Volumes {
 		if img := p.Spec.Volumes[i].Image; img != nil {
-			names = append(names, normal(img.Reference))
+			names = append(names, listedName(v, img.Reference))
 		}
 	}
 	// Each image's share of nodes, as of now: it changes slowly.
@@ -59,10 +60,16 @@ func (Score) Prepare(p *cluster.Pod, v plugin.View) *plugin.Rating {
 	}}
 }
 
-// normal adds the tag that a name without one means.
-func normal(image string) string {
-	if strings.LastIndex(image, ":") <= strings.LastIndex(image, "/") {
-		return image + defaultTag
+// listedName returns the name under which nodes list an image. containerd lists the normalized one, such as
+// docker.io/library/nginx:latest for nginx. A node that lists a short name with a tag is matched too.
+func listedName(v plugin.View, image string) string {
+	for _, name := range [...]string{image, image + ":latest"} {
+		if v.ImageNodes(name) > 0 {
+			return name
+		}
+	}
+	if named, err := reference.ParseDockerRef(image); err == nil {
+		return named.String()
 	}
 	return image
 }
