@@ -73,8 +73,10 @@ func Mount(ctx context.Context, s Spec, dir string) error {
 	if err != nil {
 		return err
 	}
-	readOnly := s.ReadOnly || slices.Contains(s.Options, "ro")
-	options := slices.DeleteFunc(slices.Clone(s.Options), func(o string) bool { return o == "ro" })
+	options := strings.Split(strings.Join(s.Options, ","), ",")
+	s.ReadOnly = s.ReadOnly || slices.Contains(options, "ro") // so neither formatted nor repaired
+	readOnly := s.ReadOnly
+	options = slices.DeleteFunc(options, func(o string) bool { return o == "ro" || o == "" })
 	switch {
 	case used == nil:
 		if err := ready(ctx, s); err != nil {

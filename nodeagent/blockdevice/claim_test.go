@@ -45,3 +45,13 @@ func TestMount_SuccessWithoutAMountIsAnError(t *testing.T) {
 		t.Errorf("got %v, want an error that nothing was mounted", err)
 	}
 }
+
+func TestMount_ReadOnlyOptionNeverFormats(t *testing.T) {
+	for _, option := range []string{"ro", "noatime,ro"} {
+		device, _ := disk(t)
+		_, err := mountOn(t, Spec{Device: device, Options: []string{option}})
+		if content, cerr := Content(t.Context(), device); err == nil || content != "" || cerr != nil {
+			t.Errorf("%s: got error %v and content %q (%v), want an error and an empty device", option, err, content, cerr)
+		}
+	}
+}

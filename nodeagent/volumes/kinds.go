@@ -52,7 +52,8 @@ func (m *Manager) refreshKind(ctx context.Context, pod *v1.Pod, v *v1.Volume) er
 			return nil // not there yet, or of a kind that needs no looking after
 		}
 		fresh, err := m.bound(ctx, pod, v)
-		if err != nil { // the claim may have gone, or the API: what the pod has, it keeps
+		// The API may be down, or the claim gone or replaced by another of its name: what the pod has, it keeps.
+		if err != nil || fresh.Claim.UID != old.Claim.UID || fresh.PV.Name != old.PV.Name {
 			fresh = old
 		}
 		vol.PV, vol.Claim = fresh.PV, fresh.Claim

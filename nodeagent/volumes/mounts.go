@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
@@ -53,13 +52,13 @@ func (m *Manager) Mounts(ctx context.Context, pod *v1.Pod, c *v1.Container, look
 			missing := ""
 			sub = env.Expand(vm.SubPathExpr, func(n string) (string, bool) {
 				v, ok := lookup(n)
-				if !ok {
+				if !ok || v == "" { // an empty subPath would mount the whole volume
 					missing = n
 				}
 				return v, ok
 			})
 			if missing != "" {
-				return nil, fmt.Errorf("subPathExpr %q of volume %q: no variable %s in the container", vm.SubPathExpr, vm.Name, missing)
+				return nil, fmt.Errorf("subPathExpr %q of volume %q: no variable %s in the container, or it is empty", vm.SubPathExpr, vm.Name, missing)
 			}
 		}
 		if sub != "" {
@@ -153,15 +152,35 @@ func volumeOf(pod *v1.Pod, name string) *v1.Volume {
 	return &pod.Spec.Volumes[i]
 }
 
+// resolveWithin follows the links in sub and returns the result relative to root, if it is below root. The links may
+// change at any time, so the result still has to be opened with podfiles.OpenBeneath.
+func resolveWithin(root, sub string) (string, bool) {
+	root, err := filepath.EvalSymlinks(root)
+	if err != nil {
+		return "", false
+	}
+	target, err := filepath.EvalSymlinks(filepath.Join(root, sub))
+	if err != nil {
+		return "", false
+	}
+	rel, err := filepath.Rel(root, target)
+	return rel, err == nil && filepath.IsLocal(rel)
+}
+
 // bindSubPath binds the file or directory sub of the volume at root to target.
 // The path is walked by descriptor and never out of the volume, however the
 // pod's own processes change links in it meanwhile; a missing end is made a
 // directory.
 func bindSubPath(root, sub, target string, group *int64, back bool) error {
-	if filepath.IsAbs(sub) || strings.HasPrefix(filepath.Clean(sub), "..") {
+	if !filepath.IsLocal(sub) {
 		return fmt.Errorf("subPath %q must stay within the volume", sub)
 	}
 	fd, err := podfiles.OpenBeneath(root, filepath.Clean(sub), group)
+	if errors.Is(err, unix.EXDEV) { // as with kubelet, an absolute link is followed if it ends within the volume
+		if resolved, ok := resolveWithin(root, sub); ok {
+			fd, err = podfiles.OpenBeneath(root, resolved, group)
+		}
+	}
 	if err != nil {
 		return err
 	}
