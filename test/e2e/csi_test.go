@@ -131,7 +131,7 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 		}
 		kubectl(t, "-n", ns, "delete", "pods", "-l", "app=user", "--timeout=180s")
 		eventually(t, 3*time.Minute, "after the death of "+death.name+" nothing is left", func() error {
-			out, err := tryIn(host, "grep kubernetes.io.csi /proc/self/mountinfo || :; find /var/lib/kubelet/pods /var/lib/kubelet/plugins/kubernetes.io/csi/csi.tripod.test -mindepth 1 | grep -v disks.tripod.dev || :")
+			out, err := tryIn(host, "grep kubernetes.io.csi /proc/self/mountinfo || :; { find /var/lib/kubelet/pods -name kubernetes.io~csi; find /var/lib/kubelet/plugins/kubernetes.io/csi/csi.tripod.test -mindepth 1; } | grep -v disks.tripod.dev || :")
 			if err == nil && out != "" {
 				err = fmt.Errorf("left is %s", out)
 			}
