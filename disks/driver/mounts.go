@@ -143,9 +143,15 @@ func unmount(path string) error {
 
 var (
 	set = map[string]uintptr{"ro": unix.MS_RDONLY, "nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC, "sync": unix.MS_SYNCHRONOUS,
-		"dirsync": unix.MS_DIRSYNC, "noatime": unix.MS_NOATIME, "nodiratime": unix.MS_NODIRATIME, "relatime": unix.MS_RELATIME, "strictatime": unix.MS_STRICTATIME, "lazytime": unix.MS_LAZYTIME}
+		"dirsync": unix.MS_DIRSYNC, "noatime": unix.MS_NOATIME, "nodiratime": unix.MS_NODIRATIME, "relatime": unix.MS_RELATIME, "strictatime": unix.MS_STRICTATIME, "lazytime": unix.MS_LAZYTIME,
+		"nosymfollow": unix.MS_NOSYMFOLLOW, "iversion": unix.MS_I_VERSION, "silent": unix.MS_SILENT,
+		"user": unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC, "users": unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC,
+		"owner": unix.MS_NOSUID | unix.MS_NODEV, "group": unix.MS_NOSUID | unix.MS_NODEV}
 	clear = map[string]uintptr{"rw": unix.MS_RDONLY, "suid": unix.MS_NOSUID, "dev": unix.MS_NODEV, "exec": unix.MS_NOEXEC, "async": unix.MS_SYNCHRONOUS,
-		"atime": unix.MS_NOATIME, "diratime": unix.MS_NODIRATIME, "norelatime": unix.MS_RELATIME, "nostrictatime": unix.MS_STRICTATIME, "nolazytime": unix.MS_LAZYTIME, "defaults": 0}
+		"atime": unix.MS_NOATIME, "diratime": unix.MS_NODIRATIME, "norelatime": unix.MS_RELATIME, "nostrictatime": unix.MS_STRICTATIME, "nolazytime": unix.MS_LAZYTIME, "defaults": 0,
+		"symfollow": unix.MS_NOSYMFOLLOW, "noiversion": unix.MS_I_VERSION, "loud": unix.MS_SILENT}
+	// fstabOnly are options that mount(8) keeps from the kernel, which would refuse them.
+	fstabOnly = []string{"auto", "noauto", "nofail", "_netdev", "nouser", "nousers", "noowner", "nogroup"}
 )
 
 // mountOptions reads options as in mount(8): what is for the kernel, and what is for the file system.
@@ -161,8 +167,9 @@ func mountOptions(options []string, always string) (flags uintptr, data string, 
 		case off:
 			flags &^= c
 		case o == "discard": // it would give away blocks that are reserved for the volume
-		case o == "bind", o == "rbind", o == "remount", o == "loop", strings.HasPrefix(o, "x-"):
+		case o == "bind", o == "rbind", o == "remount", o == "loop", strings.HasPrefix(strings.ToLower(o), "x-mount."):
 			return 0, "", disks.Errorf(disks.InvalidArgument, "mount option %q has no meaning for a volume of %s", o, disks.Driver)
+		case slices.Contains(fstabOnly, o), strings.HasPrefix(o, "comment="), strings.HasPrefix(strings.ToLower(o), "x-"):
 		case o != "" && !slices.Contains(rest, o):
 			rest = append(rest, o)
 		}
