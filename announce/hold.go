@@ -36,7 +36,8 @@ func New(addr netip.Addr, log *slog.Logger) *Holder {
 }
 
 // Hold adds the address, announces it, and keeps it until ctx ends, when it is
-// released before Hold returns. An error means that the address is not held.
+// released before Hold returns. An error means that the address is not held, also
+// when the interface has been without a link for Lifetime.
 func (h *Holder) Hold(ctx context.Context) error {
 	link, err := Interface(h.addr)
 	if err != nil {
@@ -57,6 +58,7 @@ func (h *Holder) Hold(ctx context.Context) error {
 	defer func() { _ = h.release(link) }() // at once, before what is above; it logs its failure
 	h.log.Info("virtual address taken", "interface", link.Attrs().Name)
 	said, asked, named := 0, false, map[string]bool{}
+	linked := time.Now() // when the interface last had a link
 	for renew := time.Tick(renewal); ; {
 		select {
 		case <-ctx.Done():
@@ -64,6 +66,11 @@ func (h *Holder) Hold(ctx context.Context) error {
 		case <-renew:
 			if err := h.renew(link); err != nil {
 				return err
+			}
+			if HasLink(link) {
+				linked = time.Now()
+			} else if time.Since(linked) >= Lifetime {
+				return fmt.Errorf("virtual address %s: interface %s has no link: check its cable and its switch port, or stop controld here so that another peer takes over", h.addr, link.Attrs().Name)
 			}
 		case <-tell.C:
 			if err := wire.Tell(h.addr); err != nil {
@@ -85,6 +92,25 @@ func (h *Holder) Hold(ctx context.Context) error {
 				named[other] = true
 				h.log.Error("another machine has the virtual address as well, and gets a part of its clients: find it by its Ethernet address and take the address from it", "ethernet", other, "interface", link.Attrs().Name)
 			}
+		}
+	}
+}
+
+// AwaitLink returns when the interface for the address has a link, or with ctx's error. It also returns at once if there
+// is no such interface, which Hold reports.
+func (h *Holder) AwaitLink(ctx context.Context) error {
+	for said := false; ; said = true {
+		link, err := Interface(h.addr)
+		if err != nil || Running(link) {
+			return nil //nolint:nilerr // Hold reports it
+		}
+		if !said {
+			h.log.Error("the virtual address is unreachable until its interface has a link", "interface", link.Attrs().Name)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(renewal):
 		}
 	}
 }

@@ -75,6 +75,9 @@ func (t *leadership) duties() []*duty {
 			if _, err := t.peer.awaitAPI(ctx); err != nil {
 				return nil //nolint:nilerr // ctx has ended
 			}
+			if err := h.AwaitLink(ctx); err != nil {
+				return nil //nolint:nilerr // ctx has ended
+			}
 			ready()
 			return h.Hold(ctx)
 		}})
