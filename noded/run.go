@@ -268,7 +268,7 @@ func (d *daemon) parts() error {
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		HeartbeatClient: d.side.heartbeat, LeaseRenewed: d.leaseRenewed,
-		Volumes: kinds, VolumesInUse: inUse, Parts: []parts.Part{d.devices, d.claims, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.claims, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {
 		return err
