@@ -124,6 +124,10 @@ func (a *Agent) goAlone(ctx context.Context, last []*v1.Pod) {
 		if pods.Static(p) || a.listed.Load() {
 			continue
 		}
+		if slices.ContainsFunc(last, func(o *v1.Pod) bool { return o.UID != p.UID && o.Namespace == p.Namespace && o.Name == p.Name }) {
+			a.cfg.Logger.Warn("pod waits for a peer: the node remembers two pods of this name, and only one may run", "pod", p.Namespace+"/"+p.Name, "uid", p.UID)
+			continue
+		}
 		if i := slices.IndexFunc(p.Spec.Volumes, func(v v1.Volume) bool { return a.shared(p, &v) }); i >= 0 {
 			if _, err := a.Pods().SandboxID(ctx, p); err != nil {
 				a.cfg.Logger.Warn("pod waits for a peer: its volume is not of this host alone", "pod", p.Namespace+"/"+p.Name, "volume", p.Spec.Volumes[i].Name)

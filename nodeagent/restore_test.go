@@ -319,3 +319,23 @@ func TestOrphan_PreStopHookRuns(t *testing.T) {
 		t.Error("the container was stopped without its preStop hook")
 	}
 }
+
+func TestGoAlone_TwoRememberedPodsOfOneNameWaitForAPeer(t *testing.T) {
+	h, dir := newHost(t), t.TempDir()
+	n := agentOn(t, h, dir)
+	n.cfg.Remember = RememberWithoutSecrets
+	for _, uid := range []types.UID{"newer", "restored"} {
+		p := podOf("db", "-/-/-/-")
+		p.UID = uid
+		n.podTold(p)
+		n.worker(uid).remember(n.worker(uid).snapshot())
+	}
+	n = agentOn(t, h, dir) // The power failed before the newer one was forgotten.
+	n.cfg.Remember = RememberWithoutSecrets
+	n.listed.Store(false)
+	last := n.shelved()
+	n.goAlone(t.Context(), last)
+	if got := n.Alone(); len(last) != 2 || got != 0 {
+		t.Errorf("%d of %d remembered pods run, want 0 of 2", got, len(last))
+	}
+}
