@@ -128,6 +128,7 @@
 #  vxlan: auto
 #  vxlanPort: 8472
 #  cniConfDir: /etc/cni/net.d
+# Directories with CNI plugins. noded links them into the one that containerd searches.
 #  cniBinDirs: [/usr/lib/cni, /opt/cni/bin]
 # Network policies: auto (enforced on the built-in network), or none (left to
 # another program).
@@ -135,7 +136,7 @@
 
 # How Services are programmed.
 #proxy:
-# nftables, iptables or ipvs.
+# nftables, iptables, ipvs, or none for a CNI that replaces kube-proxy.
 #  mode: nftables
 # Scheduler of ipvs: rr, wrr, lc, sh.
 #  scheduler: rr
