@@ -169,7 +169,7 @@ func New(cfg Config) (*Agent, error) {
 		return nil, fmt.Errorf("node agent: %w", err)
 	}
 	a.statics.dir, a.statics.kick, a.statics.mirrors = static.Dir{Path: cfg.StaticPods, Node: cfg.NodeName}, make(chan struct{}, 1), map[types.UID]*v1.Pod{}
-	a.garbage = &images.Collector{Images: a.runtime}
+	a.garbage = &images.Collector{Images: a.runtime, VolumeSpace: cfg.Eviction.VolumeSpace}
 	a.meter = a.newMeter(groups.Tree())
 	a.metrics.register(a, cfg.Registerer)
 	return a, nil

@@ -16,6 +16,7 @@ import (
 func keeping(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.EvictionHard, _ = cfg.Thresholds() // checked when the file was read
 	c.Eviction, _ = cfg.Eviction()
+	c.Eviction.VolumeSpace = volumeSpace(cfg)
 	c.SoftEvictionGrace = time.Duration(cfg.EvictionMaxPodGracePeriod) * time.Second
 	c.PodPIDs = int64(max(cfg.PodPidsLimit, 0))
 	c.IDsPerPod = int64(cfg.UserNamespaces.IDsPerPod)

@@ -27,9 +27,7 @@ import (
 type storage struct {
 	pools  map[string]disks.Backend
 	driver *driver.Driver
-	// reservations tells the node agent how much of its file systems belongs to volumes.
-	reservations *pools.Reservations
-	log          *slog.Logger
+	log    *slog.Logger
 }
 
 // openStorage looks at no disk yet.
@@ -44,7 +42,12 @@ func openStorage(cfg config.Config, node string, log *slog.Logger) storage {
 		keep := max(thresholds.Left("nodefs.available", uint64(size)), thresholds.Left("imagefs.available", uint64(size)))
 		return int64(keep) + min(size/20, 10<<30)
 	}})
-	return storage{pools: all, reservations: pools.NewReservations(all), log: log, driver: driver.New(driver.Config{Node: node, Version: version.Get().GitVersion, Pools: all, Log: log})}
+	return storage{pools: all, log: log, driver: driver.New(driver.Config{Node: node, Version: version.Get().GitVersion, Pools: all, Log: log})}
+}
+
+// volumeSpace returns the function that tells the node agent how much of a file system the pools have reserved.
+func volumeSpace(cfg config.Config) func(dir string) uint64 {
+	return pools.NewReservations(openStorage(cfg, "", slog.Default()).pools).On
 }
 
 // run serves the driver at a socket and looks after the pools until ctx ends.

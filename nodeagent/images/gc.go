@@ -21,6 +21,9 @@ const (
 // Collector removes images that nobody uses when the disk fills up.
 type Collector struct {
 	Images internalapi.ImageManagerService
+	// VolumeSpace returns the bytes of a directory's file system that are reserved for persistent volumes.
+	// The percentages refer to the rest. nil: none.
+	VolumeSpace func(dir string) uint64
 
 	mu    sync.Mutex
 	there map[string]bool // IDs, at the last call; nil: there was none
@@ -68,6 +71,10 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 	capacity, used, err := c.usage(mount)
 	if err != nil {
 		return 0, fmt.Errorf("image file system %s: %w", mount, err)
+	}
+	if c.VolumeSpace != nil {
+		volumes := min(c.VolumeSpace(mount), used)
+		capacity, used = capacity-volumes, used-volumes
 	}
 	if !all && (capacity == 0 || used*100 < capacity*gcAbove) {
 		return 0, nil

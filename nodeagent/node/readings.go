@@ -117,7 +117,9 @@ func (m *Manager) readSpace(fs, dir string) []Reading {
 		return nil
 	}
 	block := uint64(st.Bsize)
-	out := []Reading{{Signal: fs + bytesAvailable, Resource: v1.ResourceEphemeralStorage, Dir: dir, Left: st.Bavail * block, All: st.Blocks * block}}
+	left, all := st.Bavail*block, st.Blocks*block
+	all -= min(m.volumeSpace(dir), all-min(left, all))
+	out := []Reading{{Signal: fs + bytesAvailable, Resource: v1.ResourceEphemeralStorage, Dir: dir, Left: left, All: all}}
 	if st.Files > 0 { // some count none
 		out = append(out, Reading{Signal: fs + inodesFree, Resource: Inodes, Dir: dir, Left: st.Ffree, All: st.Files})
 	}

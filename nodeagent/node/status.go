@@ -67,7 +67,7 @@ func meminfo(field string) (int64, error) {
 // status fills in n's status from the host.
 func (m *Manager) status(ctx context.Context, n *v1.Node) {
 	s := &n.Status
-	capacity, allocatable := m.capacity.DeepCopy(), m.Allocatable()
+	capacity, allocatable := m.capacity.DeepCopy(), m.advertised()
 	for name, q := range s.Capacity {
 		if strings.Contains(string(name), "/") { // an extended resource, which someone else put there
 			capacity[name] = q

@@ -48,6 +48,9 @@ type Eviction struct {
 	// Lasts is how long a resource must have been there again before that is told: the taints that follow would come and
 	// go otherwise. 0: five minutes.
 	Lasts time.Duration
+	// VolumeSpace returns the bytes of a directory's file system that are reserved for persistent volumes. No
+	// eviction frees them, so percentages refer to the rest. nil: none.
+	VolumeSpace func(dir string) uint64
 }
 
 // ParseThresholds reads them as kubelet's evictionHard: a quantity, or a percentage.
