@@ -137,6 +137,7 @@ func New(cfg Config) (*Agent, error) {
 	a.volumes = volumes.New(filepath.Join(cfg.RootDir, "pods"), cfg.Client, images.NewMounter(a.runtime, a.runtime.Conn()), a.facts, cfg.Logger, cfg.Volumes...)
 	a.volumes.GoBy(cfg.Now)
 	a.volumes.Alone = a.alone
+	a.volumes.KubeletPods = cfg.KubeletPods
 	a.volumes.Warn = func(pod *v1.Pod, reason, message string) { a.event(pod, v1.EventTypeWarning, reason, message) }
 	a.volumes.Note = func(about apiruntime.Object, reason, message string) {
 		a.events.Event(about, v1.EventTypeNormal, reason, message)
