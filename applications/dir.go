@@ -1,10 +1,13 @@
 package applications
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,6 +22,9 @@ import (
 // entry is an application in a directory.
 type entry struct {
 	files []string
+	dirs  []string
+	// modified is the latest modification time of the files, in nanoseconds since 1970.
+	modified int64
 	// stamp is of their names, sizes and times, so that a file which is touched or installed again is applied again.
 	stamp string
 	// rights are modes and owners: who mends these is to be heard too.
@@ -72,14 +78,16 @@ func (e *entry) add(path string, depth int) error {
 		return fmt.Errorf("%s lies too deep", path)
 	case fi.Mode().IsRegular() && isManifest(path):
 		e.files = append(e.files, path)
+		e.modified = max(e.modified, fi.ModTime().UnixNano())
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
 			e.rights += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
 		}
 		e.stamp = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.stamp, path, fi.Size(), " ", fi.ModTime().UnixNano())))
 	case fi.IsDir():
+		e.dirs = append(e.dirs, path)
 		names, err := os.ReadDir(path)
 		for _, n := range names {
-			if !strings.HasPrefix(n.Name(), ".") {
+			if !strings.HasPrefix(n.Name(), ".") && n.Name() != "lost+found" {
 				err = errors.Join(err, e.add(filepath.Join(path, n.Name()), depth-1))
 			}
 		}
@@ -91,7 +99,7 @@ func (e *entry) add(path string, depth int) error {
 // read is the entry's objects, compressed.
 func (e entry) read() ([]byte, error) {
 	var all []*unstructured.Unstructured
-	size := int64(0)
+	size, version := int64(0), ""
 	for _, name := range e.files {
 		if fi, err := os.Stat(name); err == nil {
 			size += fi.Size()
@@ -107,20 +115,32 @@ func (e entry) read() ([]byte, error) {
 			return nil, err
 		}
 		objects, err := Parse(text)
-		if err == nil && len(text) == 0 { // as a full disk or a power cut leaves one
+		if err == nil && len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))) == 0 { // as a full disk or a power cut leaves one
 			err = errors.New("it is empty: remove it to prune what it had")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		all = append(all, objects...)
+		all, version = append(all, objects...), cmp.Or(version, VersionOf(text))
 	}
 	if len(all) == 0 {
 		return nil, errors.New("it has no object: remove it to prune what it had")
+	}
+	if _, err := chartOf(all); err != nil {
+		return nil, err
 	}
 	text, err := Format(all)
 	if err != nil {
 		return nil, err
 	}
-	return compress(text)
+	return compress(WithVersion(text, version))
+}
+
+// fingerprint changes whenever the result of a scan does.
+func fingerprint(entries map[string]entry, err error) string {
+	state := fmt.Sprint(err)
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
+		state += fmt.Sprint(name, entries[name].stamp, entries[name].rights, entries[name].err)
+	}
+	return state
 }

@@ -8,19 +8,29 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path"
 	"strings"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 )
 
 const (
-	// Annotation names the application that has applied an object last. No other one prunes it.
+	// Annotation names the application that applied an object last. No other application prunes the object, and none
+	// changes an existing object that lacks the annotation.
 	Annotation = "tripod.dev/application"
+
+	// recordFormat is the format that this release writes. Format 1 has no number in it.
+	recordFormat = 2
+	// releaseAnnotation holds the releaseState on the record's Secret. A peer that knows only format 1 drops unknown fields
+	// of the record when it writes it, but keeps annotations, so no hook is repeated during a rolling upgrade.
+	releaseAnnotation = "tripod.dev/release"
 
 	secretType   = "tripod.dev/application"
 	secretPrefix = "application-"
@@ -58,20 +68,67 @@ type Record struct {
 	// Problem is why the last try at the present Stamp failed.
 	Problem string `json:"problem,omitempty"`
 
+	// Version is the version of the package that the manifests came from. It is empty for files that an operator wrote,
+	// and for manifests that were stored in format 1.
+	Version string `json:"version,omitempty"`
+
+	extension
+	uids      map[Ref]types.UID // of the objects as they were applied
+	release   releaseState
 	secret    *v1.Secret
-	manifests []byte // compressed
+	manifests []byte // compressed; during a removal they are kept for the delete hooks
 }
+
+// extension has the fields that format 2 added for the use of this package. Each may be absent.
+type extension struct {
+	Format int `json:"format,omitempty"`
+	// UIDs is the stored form of Record.uids, in the order of Record.Objects.
+	UIDs []types.UID `json:"uids,omitempty"`
+	// Modified is the modification time of the files that the manifests came from, in nanoseconds since 1970.
+	Modified int64 `json:"modified,omitempty"`
+	// Hold postpones pruning.
+	Hold pruneHold `json:"hold,omitzero"`
+	// Waiting says what the applier is waiting for, such as a hook.
+	Waiting string `json:"waiting,omitempty"`
+}
+
+// pruneHold is set by a peer that has not yet stored everything in its directory: an object that left one
+// application may have moved to a file that the cluster does not know yet.
+type pruneHold struct {
+	Peer   string `json:"peer"`
+	Reason string `json:"reason"`
+}
+
+// checkFormat refuses a record that a later release wrote.
+func (r *Record) checkFormat() error {
+	if r.Format > recordFormat {
+		return fmt.Errorf("its record has format %d, and this controld knows formats up to %d: upgrade this peer", r.Format, recordFormat)
+	}
+	return nil
+}
+
+// applied reports whether the cluster has everything that the record asks for.
+func (r *Record) applied() bool { return r.Stamp != "" && r.Stamp == r.Applied }
 
 // Manifests are its text.
 func (r Record) Manifests() ([]byte, error) {
 	if r.Stamp == "" {
 		return nil, nil
 	}
-	z, err := gzip.NewReader(bytes.NewReader(r.manifests))
+	return decompress(r.manifests, 4*largest)
+}
+
+func decompress(compressed []byte, limit int64) ([]byte, error) {
+	z, err := gzip.NewReader(bytes.NewReader(compressed))
 	if err != nil {
 		return nil, err
 	}
-	return io.ReadAll(io.LimitReader(z, 4*largest))
+	return io.ReadAll(io.LimitReader(z, limit))
+}
+
+func (r *Record) setManifests(compressed []byte) {
+	header, _ := decompress(compressed, maxHeader) // The applier reports manifests that cannot be read.
+	r.manifests, r.Version = compressed, VersionOf(header)
 }
 
 // Fits says why a cluster would refuse manifests for their size.
@@ -106,33 +163,71 @@ func List(ctx context.Context, from corev1.SecretsGetter) (map[string]*Record, e
 	}
 	all := map[string]*Record{}
 	for i := range secrets.Items {
-		s := &secrets.Items[i]
-		r := &Record{secret: s, manifests: s.Data["manifests"]}
-		if json.Unmarshal(s.Data["record"], r) == nil { // else somebody else's
-			r.Name = strings.TrimPrefix(s.Name, secretPrefix)
+		if r := decodeRecord(&secrets.Items[i]); r != nil {
 			all[r.Name] = r
 		}
 	}
 	return all, nil
 }
 
-// save fails where somebody else has written it since it was read.
+// decodeRecord returns nil for a Secret that is no record, such as a copy of one under another name.
+func decodeRecord(s *v1.Secret) *Record {
+	r := &Record{secret: s, uids: map[Ref]types.UID{}}
+	name, isRecord := strings.CutPrefix(s.Name, secretPrefix)
+	if !isRecord || json.Unmarshal(s.Data["record"], r) != nil {
+		return nil
+	}
+	r.Name = name
+	r.setManifests(s.Data["manifests"])
+	if len(r.UIDs) == len(r.Objects) {
+		for i, ref := range r.Objects {
+			r.uids[ref] = r.UIDs[i]
+		}
+	}
+	if json.Unmarshal([]byte(s.Annotations[releaseAnnotation]), &r.release) != nil {
+		r.release = releaseState{}
+	}
+	// Format 1 says only that some version was applied. That is enough to make the next change an upgrade.
+	if r.release.Deployed == nil && r.Applied != "" {
+		r.release.Deployed = &revision{Rendering: ForUpgrade}
+	}
+	return r
+}
+
+// save fails if somebody else has written the record since it was read. It deletes the record of a finished removal.
 func (r *Record) save(ctx context.Context, to corev1.SecretsGetter) error {
-	b, err := json.Marshal(r)
+	if err := r.checkFormat(); err != nil {
+		return fmt.Errorf("application %s: %w", r.Name, err)
+	}
+	r.Format, r.UIDs = recordFormat, nil
+	for _, ref := range r.Objects {
+		r.UIDs = append(r.UIDs, r.uids[ref])
+	}
+	record, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	secrets, data := to.Secrets(metav1.NamespaceSystem), map[string][]byte{"record": b, "manifests": r.manifests}
-	var s *v1.Secret
+	release, err := json.Marshal(r.release)
+	if err != nil {
+		return err
+	}
+	secrets := to.Secrets(metav1.NamespaceSystem)
+	s := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: secretPrefix + r.Name}, Type: secretType, Data: map[string][]byte{"record": record, "manifests": r.manifests}}
+	if r.secret != nil {
+		s.ObjectMeta = *r.secret.ObjectMeta.DeepCopy()
+	}
+	metav1.SetMetaDataAnnotation(&s.ObjectMeta, releaseAnnotation, string(release))
 	switch {
 	case r.secret == nil:
-		s, err = secrets.Create(ctx, &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: secretPrefix + r.Name}, Type: secretType, Data: data}, metav1.CreateOptions{})
-	case r.Stamp == "" && len(r.Objects) == 0:
-		err = secrets.Delete(ctx, r.secret.Name, *metav1.NewRVDeletionPrecondition(r.secret.ResourceVersion))
-	case bytes.Equal(b, r.secret.Data["record"]):
+		s, err = secrets.Create(ctx, s, metav1.CreateOptions{})
+	case r.Stamp == "" && len(r.Objects) == 0 && len(r.manifests) == 0:
+		if err = secrets.Delete(ctx, s.Name, *metav1.NewRVDeletionPrecondition(s.ResourceVersion)); apierrors.IsNotFound(err) {
+			return nil
+		}
+	case maps.EqualFunc(s.Data, r.secret.Data, bytes.Equal) && maps.Equal(s.Annotations, r.secret.Annotations):
 		return nil
 	default:
-		s, err = secrets.Update(ctx, &v1.Secret{ObjectMeta: r.secret.ObjectMeta, Type: secretType, Data: data}, metav1.UpdateOptions{})
+		s, err = secrets.Update(ctx, s, metav1.UpdateOptions{})
 	}
 	if err != nil {
 		return fmt.Errorf("write the record of application %s: %w", r.Name, err)

@@ -115,7 +115,7 @@ var rooms = []room{
 	{pkgs: []string{"supply"}, own: []string{"internal/atomicfile", "internal/records", "internal/steady", "supply/apt", "supply/oci"}, test: []string{"supply/supplytest"}, never: everythingOfK8s, why: "it keeps blobs, and is told who needs them"},
 	{pkgs: []string{"supply/intake", "supply/registry", "supply/repository"}, own: []string{"supply", "supply/apt", "supply/archive", "supply/oci"}, test: []string{"supply/supplytest"}, never: everythingOfK8s, why: "doors of the supply"},
 	{pkgs: []string{"supply/supplytest"}, own: []string{"internal/records", "store", "supply", "supply/oci"}, never: everythingOfK8s, why: "tests only"},
-	{pkgs: []string{"applications"}, never: kubernetesMachinery, why: "it sees Kubernetes clients and a directory"},
+	{pkgs: []string{"applications"}, own: []string{"internal/atomicfile", "supply/apt"}, never: kubernetesMachinery, why: "it sees Kubernetes clients and a directory"},
 	{pkgs: []string{"controlplane/upgrade"}, own: []string{"internal/records", "supply", "supply/apt", "upkeep"}, never: kubernetesMachinery, why: "it decides whose turn it is, and installs nothing"},
 	{pkgs: []string{"controlplane/vip"}, never: everythingOfK8s, why: "it knows an address and no cluster"},
 	{pkgs: []string{"controlplane/peer"}, own: []string{"announce/pool", "backup", "pki", "networks"}, never: []string{"k8s.io/..."}, why: "it reads, checks and writes what a peer is"},

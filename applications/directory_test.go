@@ -1,0 +1,210 @@
+package applications
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+func TestDirectory_RenameKeepsObjects(t *testing.T) {
+	for name, text := range map[string]string{"store.yaml": configMap("keys", ""), "shop_v2.yaml": configMap("keys", ""), "typo.yaml": "{", "empty.yaml": "\n"} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, func(c *testCluster) {
+				c.install("shop.yaml", configMap("keys", ""))
+				c.write(name, text)
+				c.uninstall("shop.yaml")
+				c.wantHistory("+ConfigMap/keys")
+				if name != "store.yaml" {
+					c.wantState("shop", Applied, "its file is gone")
+					must(c.T, os.Rename(c.path(name), c.path("store.yaml")))
+					c.install("store.yaml", configMap("keys", ""))
+				}
+				c.wantState("shop", "", "")
+				c.wantHistory("")
+				c.uninstall("store.yaml")
+				c.wantHistory("-ConfigMap/keys")
+			})
+		})
+	}
+}
+
+func TestDirectory_ObjectMovesToBrokenFile(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("a.yaml", configMap("stays", "v: '1'"), configMap("moves", ""), configMap("goes", ""))
+		c.takeHistory()
+		c.write("a.yaml", configMap("stays", "v: '2'"))
+		c.install("b.yaml", configMap("moves", ""), "{")
+		c.wantHistory("")
+		c.wantField("ConfigMap/stays", "data.v", "2")
+		c.install("b.yaml", configMap("moves", ""))
+		c.wantHistory("-ConfigMap/goes")
+		c.wantState("a", Applied, "")
+	})
+}
+
+func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("a.yaml", configMap("x", ""))
+		c.install("b.yaml", configMap("z", ""))
+		c.takeHistory()
+		c.write("a.yaml", configMap("z", ""))
+		c.write("b.yaml", configMap("x", ""))
+		c.stop()
+		writes := 0
+		c.setIntercept(func(string) error {
+			if writes++; writes == 2 {
+				return errors.New("no leader")
+			}
+			return nil
+		})
+		if c.teller.Tell(c.Context(), "") == nil {
+			c.Error("got no error, want the failed write")
+		}
+		c.lead()
+		c.settle()
+		c.sync()
+		c.wantHistory("")
+		c.wantState("a", Applied, "")
+		c.wantState("b", Applied, "")
+	})
+}
+
+func TestDirectory_BlankFileInSubdirectoryPrunesNothing(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		must(c.T, os.Mkdir(c.path("shop"), 0o700))
+		c.write("shop/a.yaml", configMap("a", ""))
+		c.install("shop/b.yaml", configMap("b", ""))
+		c.install("shop/b.yaml", "\r\n")
+		c.wantHistory("+ConfigMap/a +ConfigMap/b")
+		c.wantState("shop", Broken, "empty")
+	})
+}
+
+func TestDirectory_MissingIsReported(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", ""))
+		must(c.T, os.RemoveAll(c.teller.Dir))
+		if c.teller.Tell(c.Context(), "") == nil {
+			c.Error("got no error for a missing directory")
+		}
+		c.wantState(c.teller.Dir, Broken, "no such file")
+	})
+}
+
+func TestDirectory_UnmountedTwice(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", ""))
+		mounted, mountPoint := c.teller.Dir, c.TempDir()
+		for _, dir := range []string{mountPoint, mounted, mountPoint} {
+			c.teller = c.newTeller("1", dir)
+			c.sync()
+		}
+		c.wantHistory("+ConfigMap/a")
+		c.wantState("shop", Applied, "no peer has its manifests")
+	})
+}
+
+func TestDirectory_StalledWriterPrunesNothing(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.write("shop.yaml", configMap("a", ""), configMap("b", ""), configMap("c", ""))
+		ctx, cancel := context.WithCancel(c.Context())
+		defer cancel()
+		go c.teller.Run(ctx)
+		c.settle()
+		c.takeHistory()
+		f, err := os.Create(c.path("shop.yaml"))
+		must(c.T, err)
+		_, err = f.WriteString(configMap("a", "") + "\n---\n")
+		must(c.T, err)
+		c.settle()
+		c.wantState("shop", Broken, "open for writing")
+		_, err = f.WriteString(configMap("b", ""))
+		must(c.T, errors.Join(err, f.Close()))
+		c.settle()
+		c.wantHistory("-ConfigMap/c")
+		c.wantState("shop", Applied, "")
+	})
+}
+
+// snapshot returns a function that restores the records as they are now.
+func (c *testCluster) snapshot() (restore func()) {
+	secrets := c.kube.CoreV1().Secrets(metav1.NamespaceSystem)
+	saved, err := secrets.List(c.Context(), metav1.ListOptions{})
+	must(c.T, err)
+	return func() {
+		c.stop()
+		now, err := secrets.List(c.Context(), metav1.ListOptions{})
+		must(c.T, err)
+		for _, s := range now.Items {
+			must(c.T, secrets.Delete(c.Context(), s.Name, metav1.DeleteOptions{}))
+		}
+		for _, s := range saved.Items {
+			_, err := secrets.Create(c.Context(), &v1.Secret{ObjectMeta: s.ObjectMeta, Type: s.Type, Data: s.Data}, metav1.CreateOptions{})
+			must(c.T, err)
+		}
+		c.lead()
+	}
+}
+
+func TestDirectory_RestoreBringsBackRemovedApplication(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", ""))
+		restore, object := c.snapshot(), c.object("ConfigMap/a")
+		c.uninstall("shop.yaml")
+		restore()
+		c.mu.Lock()
+		c.objects["ConfigMap/a"] = object
+		c.mu.Unlock()
+		c.takeHistory()
+		c.sync()
+		c.wantHistory("")
+		must(c.T, c.teller.Tell(c.Context(), "shop"))
+		c.settle()
+		c.wantHistory("-ConfigMap/a")
+	})
+}
+
+func TestDirectory_OldFileDoesNotRollBack(t *testing.T) {
+	for _, cause := range []string{"new peer ID", "restore"} {
+		t.Run(cause, func(t *testing.T) {
+			inCluster(t, func(c *testCluster) {
+				c.peers["2"] = "two"
+				restore, old, current := c.snapshot(), c.teller, c.newTeller("2", c.TempDir())
+				c.install("shop.yaml", configMap("a", "v: '1'"))
+				c.teller = current
+				c.install("shop.yaml", configMap("a", "v: '2'"), configMap("b", ""))
+				if cause == "restore" {
+					restore()
+					c.sync()
+				} else {
+					c.peers = map[string]string{"2": "two", "3": "one"}
+					old = c.newTeller("3", old.Dir)
+				}
+				c.teller = old
+				c.sync()
+				c.wantField("ConfigMap/a", "data.v", "2")
+				c.wantHistory("+ConfigMap/a +ConfigMap/b")
+			})
+		})
+	}
+}
+
+func TestDirectory_FilePutBackAfterFailedChange(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", "v: good"))
+		backup := filepath.Join(c.TempDir(), "shop.yaml")
+		must(c.T, os.Rename(c.path("shop.yaml"), backup))
+		c.install("shop.yaml", configMap("a", "v: bad"), "{apiVersion: example.com/v1, kind: Unknown, metadata: {name: x}}")
+		c.wantState("shop", Failing, "Unknown")
+		must(c.T, os.Rename(backup, c.path("shop.yaml")))
+		c.sync()
+		c.pass(time.Minute)
+		c.wantField("ConfigMap/a", "data.v", "good")
+	})
+}

@@ -1,0 +1,47 @@
+package applications
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
+)
+
+// ledgerFile is in the applications directory, so that it is absent when the directory is new or not mounted.
+const ledgerFile = ".told"
+
+// ledger has the stamp with which each application of a directory was last stored in the cluster. It tells a change by
+// the operator from a difference that has another cause: a restored snapshot, a new peer ID, or a replaced directory.
+type ledger map[string]string
+
+// readLedger returns an empty ledger if the file is missing or damaged. Then no absent file counts as removed.
+func readLedger(dir, peer string, records map[string]*Record) ledger {
+	text, err := os.ReadFile(filepath.Join(dir, ledgerFile))
+	l := ledger{}
+	if err == nil && len(text) == 0 { // Format 1 wrote an empty file, and trusted the records.
+		for name, r := range records {
+			if stamp := r.Holders[peer]; stamp != "" {
+				l[name] = stamp
+			}
+		}
+		return l
+	}
+	if err != nil || json.Unmarshal(text, &l) != nil || l == nil {
+		return ledger{}
+	}
+	return l
+}
+
+func (l ledger) write(dir string) error {
+	text, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, ledgerFile)
+	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
+		return nil
+	}
+	return atomicfile.Write(path, bytes.NewReader(text), 0o600)
+}

@@ -1,0 +1,241 @@
+package applications
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/discovery"
+	"k8s.io/client-go/discovery/cached/memory"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/restmapper"
+)
+
+// objectClient reads, applies and prunes objects of any kind during one round over all applications.
+type objectClient struct {
+	Applier
+	kinds       meta.RESTMapper
+	unavailable []string        // API groups whose discovery failed
+	claims      map[Ref][]claim // by normalized Ref
+}
+
+func newObjectClient(a Applier) (*objectClient, error) {
+	known := memory.NewMemCacheClient(a.Kube.Discovery())
+	groups, err := restmapper.GetAPIGroupResources(known)
+	if err != nil {
+		return nil, fmt.Errorf("ask the API for its kinds: %w", err)
+	}
+	c := &objectClient{Applier: a, kinds: restmapper.NewDiscoveryRESTMapper(groups)}
+	if _, _, err := known.ServerGroupsAndResources(); err != nil {
+		failed, _ := discovery.GroupDiscoveryFailedErrorGroups(err)
+		for gv := range failed {
+			c.unavailable = append(c.unavailable, gv.Group)
+		}
+	}
+	return c, nil
+}
+
+// normalize returns a Ref with the namespace that its object has in the API.
+func (c *objectClient) normalize(r Ref) Ref {
+	if m, err := c.kinds.RESTMapping(schema.GroupKind{Group: r.Group, Kind: r.Kind}); err == nil && m.Scope.Name() == meta.RESTScopeNameRoot {
+		r.Namespace = ""
+	} else {
+		r.Namespace = cmp.Or(r.Namespace, metav1.NamespaceDefault)
+	}
+	return r
+}
+
+func (c *objectClient) resource(r Ref, versions ...string) (dynamic.ResourceInterface, error) {
+	m, err := c.kinds.RESTMapping(schema.GroupKind{Group: r.Group, Kind: r.Kind}, versions...)
+	if err != nil {
+		return nil, err
+	}
+	return c.Dynamic.Resource(m.Resource).Namespace(c.normalize(r).Namespace), nil
+}
+
+// get returns nil if the object does not exist, or its kind does not.
+func (c *objectClient) get(ctx context.Context, r Ref) (*unstructured.Unstructured, error) {
+	resource, err := c.resource(r)
+	if meta.IsNoMatchError(err) && !slices.Contains(c.unavailable, r.Group) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	live, err := resource.Get(ctx, r.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return live, nil
+}
+
+// patch sends a JSON merge patch.
+func (c *objectClient) patch(ctx context.Context, live *unstructured.Unstructured, patch map[string]any, options metav1.PatchOptions) (*unstructured.Unstructured, error) {
+	resource, err := c.resource(refOf(live))
+	if err != nil {
+		return nil, err
+	}
+	body, err := json.Marshal(patch)
+	if err != nil {
+		return nil, err
+	}
+	return resource.Patch(ctx, live.GetName(), types.MergePatchType, body, options)
+}
+
+// delete deletes the object that was read, and never a later one of the same name.
+func (c *objectClient) delete(ctx context.Context, live *unstructured.Unstructured) error {
+	resource, err := c.resource(refOf(live))
+	if err != nil {
+		return err
+	}
+	err = resource.Delete(ctx, live.GetName(), metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(live.GetUID())), PropagationPolicy: new(metav1.DeletePropagationBackground)})
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	return err
+}
+
+func (c *objectClient) createIfAbsent(ctx context.Context, r *Record, o *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+	if live, err := c.get(ctx, refOf(o)); err != nil || live != nil {
+		return live, err
+	}
+	return c.apply(ctx, r, o)
+}
+
+// apply creates or updates an object by server-side apply, notes its UID in the record, and returns it.
+func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+	ref := refOf(manifest)
+	resource, err := c.resource(ref, manifest.GroupVersionKind().Version)
+	if err != nil {
+		return nil, err
+	}
+	live, err := c.get(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	o := manifest.DeepCopy()
+	o.SetNamespace(c.normalize(ref).Namespace)
+	for _, field := range []string{"resourceVersion", "uid", "managedFields", "creationTimestamp"} { // as in the output of kubectl get
+		unstructured.RemoveNestedField(o.Object, "metadata", field)
+	}
+	unstructured.RemoveNestedField(o.Object, "metadata", "annotations", Annotation)
+	mergeDuplicateEnv(o.Object)
+
+	owns := live == nil || c.mayTakeOver(r.Name, live)
+	if owns {
+		if err := setAnnotation(o, Annotation, r.Name); err != nil {
+			return nil, err
+		}
+	} else if !isShared(ref) {
+		return nil, notOwnedError(r.Name, []Ref{refOf(live)})
+	}
+	if live != nil {
+		if live.GetDeletionTimestamp() != nil {
+			return nil, errors.New("it is being deleted, and is created again when it is gone")
+		}
+		if err := c.transferFields(ctx, r.Name, live); err != nil {
+			return nil, err
+		}
+		o.SetUID(live.GetUID()) // The API refuses the request if the object was replaced since the check.
+	}
+	options := metav1.ApplyOptions{FieldManager: fieldManager(r.Name), Force: owns && live != nil}
+	applied, err := resource.Apply(ctx, o.GetName(), o, options)
+	if live != nil && isJob(ref) && onlyImmutable(err) && !isKept(live) {
+		// A Job cannot be changed, and the Job of a new version must run.
+		if err := c.delete(ctx, live); err != nil {
+			return nil, err
+		}
+		o.SetUID("")
+		applied, err = resource.Apply(ctx, o.GetName(), o, options)
+	}
+	if !owns && apierrors.IsConflict(err) {
+		return nil, fmt.Errorf("it is shared with others who set a field differently; make the values agree: %w", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.uids[ref] = applied.GetUID()
+	return applied, nil
+}
+
+func setAnnotation(o *unstructured.Unstructured, key, value string) error {
+	if annotations, _, _ := unstructured.NestedFieldNoCopy(o.Object, "metadata", "annotations"); annotations == nil {
+		o.SetAnnotations(map[string]string{})
+	}
+	return unstructured.SetNestedField(o.Object, value, "metadata", "annotations", key)
+}
+
+// onlyImmutable reports whether an update was refused only for changing immutable fields. If the manifest has another
+// fault as well, its object could be deleted but not created again.
+func onlyImmutable(err error) bool {
+	var status apierrors.APIStatus
+	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
+		return false
+	}
+	causes := status.Status().Details.Causes
+	return len(causes) > 0 && !slices.ContainsFunc(causes, func(c metav1.StatusCause) bool {
+		return c.Field != "spec.template" && !strings.HasSuffix(c.Message, "field is immutable") && !strings.Contains(c.Message, "can only be modified")
+	})
+}
+
+// prune deletes an object that has left an application, if it is that application's own and no other one wants it.
+func (c *objectClient) prune(ctx context.Context, r *Record, ref Ref) error {
+	live, err := c.get(ctx, ref)
+	if err != nil || live == nil {
+		return err
+	}
+	if claims := c.claims[c.normalize(ref)]; len(claims) > 0 {
+		return c.handOver(ctx, r, live, claims)
+	}
+	switch {
+	case !r.owns(ref, live):
+		c.Log.Info("not pruning an object that the application does not own", "application", r.Name, "object", ref.String())
+	case holdsData(ref) || isKept(live):
+		c.Log.Info("not pruning an object that may hold data; delete it when nobody needs it", "application", r.Name, "object", ref.String())
+	default:
+		return c.delete(ctx, live)
+	}
+	return nil
+}
+
+// handOver gives an object the form that another application wants. An application that is not fully applied does that
+// itself when its turn comes, after its hooks.
+func (c *objectClient) handOver(ctx context.Context, from *Record, live *unstructured.Unstructured, claims []claim) error {
+	owner := live.GetAnnotations()[Annotation]
+	i := slices.IndexFunc(claims, func(cl claim) bool {
+		return cl.object != nil && cl.record.applied() && (owner == from.Name || owner == cl.record.Name && hasManager(live, fieldManager(from.Name)))
+	})
+	if i < 0 || live.GetDeletionTimestamp() != nil || isNamespace(refOf(live)) {
+		return nil
+	}
+	if _, err := c.apply(ctx, claims[i].record, claims[i].object); err != nil {
+		return err
+	}
+	return claims[i].record.save(ctx, c.Kube.CoreV1())
+}
+
+func isJob(r Ref) bool { return r.Group == "batch" && r.Kind == "Job" }
+
+func isNamespace(r Ref) bool { return r.Group == "" && r.Kind == "Namespace" }
+
+// holdsData reports whether deleting an object of this kind destroys something that no manifest can bring back.
+func holdsData(r Ref) bool {
+	return slices.Contains([]string{"Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomResourceDefinition", "VolumeSnapshot", "VolumeSnapshotContent"}, r.Kind)
+}
+
+func isKept(live *unstructured.Unstructured) bool {
+	return strings.EqualFold(strings.TrimSpace(live.GetAnnotations()["helm.sh/resource-policy"]), "keep")
+}

@@ -1,0 +1,142 @@
+package applications
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/client-go/util/csaupgrade"
+)
+
+const (
+	// sharedManager is the field manager that all applications used with records of format 1.
+	sharedManager = "tripod-applications"
+	managerPrefix = sharedManager + "/"
+	// maxManagerLength is the API's limit.
+	maxManagerLength = 128
+)
+
+// fieldManager returns an application's own field manager. Server-side apply removes the fields that a manager no longer
+// sends, so applications that shared one would remove each other's fields.
+func fieldManager(application string) string {
+	manager := managerPrefix + application
+	if len(manager) > maxManagerLength {
+		return fmt.Sprintf("%.*s-%.8x", maxManagerLength-17, manager, sha256.Sum256([]byte(application)))
+	}
+	return manager
+}
+
+// isManaged reports whether an application created the object, or the operator gave it to one.
+func isManaged(live *unstructured.Unstructured) bool { return live.GetAnnotations()[Annotation] != "" }
+
+// isShared reports whether an application may add fields to an object of others. Several applications live in one
+// namespace, and the cluster creates the default ServiceAccount before an application can.
+func isShared(r Ref) bool {
+	return isNamespace(r) || r.Group == "" && r.Kind == "ServiceAccount" && r.Name == "default"
+}
+
+// mayTakeOver reports whether an application may overwrite the fields of an existing object, and become its owner.
+func (c *objectClient) mayTakeOver(application string, live *unstructured.Unstructured) bool {
+	owner := live.GetAnnotations()[Annotation]
+	if owner == "" || owner == application || !isShared(refOf(live)) {
+		return owner != ""
+	}
+	return !slices.ContainsFunc(c.claims[refOf(live)], func(cl claim) bool { return cl.record.Name == owner })
+}
+
+// checkOwnership fails if any of the objects exists and belongs to no application.
+func (c *objectClient) checkOwnership(ctx context.Context, application string, objects []*unstructured.Unstructured) error {
+	var foreign []Ref
+	for _, o := range objects {
+		live, err := c.get(ctx, refOf(o))
+		if err != nil {
+			continue // The API of this kind may be one that the application itself repairs. Applying checks again.
+		}
+		if live != nil && !isManaged(live) && !isShared(refOf(o)) && !slices.Contains(foreign, refOf(live)) {
+			foreign = append(foreign, refOf(live))
+		}
+	}
+	if len(foreign) > 0 {
+		return notOwnedError(application, foreign)
+	}
+	return nil
+}
+
+func notOwnedError(application string, objects []Ref) error {
+	first := objects[0]
+	command := "kubectl annotate " + strings.TrimSuffix(strings.ToLower(first.Kind)+"."+first.Group, ".") + " " + first.Name
+	if first.Namespace != "" {
+		command += " -n " + first.Namespace
+	}
+	names := make([]string, len(objects))
+	for i, ref := range objects {
+		names[i] = ref.String()
+	}
+	return fmt.Errorf("not overwriting objects that exist and belong to no application: %.1500s\ndelete or rename them; or, to let the application change and later delete them, annotate each, as in `%s %s=%s`",
+		strings.Join(names, ", "), command, Annotation, application)
+}
+
+// owns reports whether a live object is the one that the application applied. The annotation is not enough: it is copied
+// when somebody recreates the object from the output of kubectl get.
+func (r *Record) owns(ref Ref, live *unstructured.Unstructured) bool {
+	if live.GetAnnotations()[Annotation] != r.Name {
+		return false
+	}
+	if uid := r.uids[ref]; uid != "" {
+		return uid == live.GetUID()
+	}
+	// The record has format 1, or its leader stopped before it stored the UID. A copy has other field managers.
+	return len(live.GetManagedFields()) == 0 || hasManager(live, sharedManager) || hasManager(live, fieldManager(r.Name))
+}
+
+func hasManager(live *unstructured.Unstructured, manager string) bool {
+	return slices.ContainsFunc(live.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Manager == manager })
+}
+
+// transferFields prepares an object for the application's next apply, which removes the fields that it manages and no
+// longer sends. The fields of the shared manager go to the application that applied last. The fields of applications
+// that no longer have the object go to this one, except on a Namespace, whose labels may protect others.
+func (c *objectClient) transferFields(ctx context.Context, application string, live *unstructured.Unstructured) error {
+	o := live.DeepCopy()
+	if owner := o.GetAnnotations()[Annotation]; owner != "" {
+		if err := mergeManager(o, sharedManager, fieldManager(owner)); err != nil {
+			return err
+		}
+	}
+	for _, e := range o.GetManagedFields() {
+		claimed := slices.ContainsFunc(c.claims[refOf(o)], func(cl claim) bool { return fieldManager(cl.record.Name) == e.Manager })
+		if strings.HasPrefix(e.Manager, managerPrefix) && e.Manager != fieldManager(application) && !claimed && !isNamespace(refOf(o)) {
+			if err := mergeManager(o, e.Manager, fieldManager(application)); err != nil {
+				return err
+			}
+		}
+	}
+	if reflect.DeepEqual(o.GetManagedFields(), live.GetManagedFields()) {
+		return nil
+	}
+	patch := map[string]any{"metadata": map[string]any{"resourceVersion": live.GetResourceVersion(), "managedFields": o.GetManagedFields()}}
+	if _, err := c.patch(ctx, live, patch, metav1.PatchOptions{FieldManager: fieldManager(application)}); err != nil {
+		return fmt.Errorf("transfer its fields to the application's field manager: %w", err)
+	}
+	return nil
+}
+
+// mergeManager gives the fields that one manager applied to another manager, in memory.
+func mergeManager(o *unstructured.Unstructured, from, to string) error {
+	entries := o.GetManagedFields()
+	i := slices.IndexFunc(entries, func(e metav1.ManagedFieldsEntry) bool {
+		return e.Manager == from && e.Operation == metav1.ManagedFieldsOperationApply && e.Subresource == ""
+	})
+	if i < 0 {
+		return nil
+	}
+	entries[i].Operation = metav1.ManagedFieldsOperationUpdate // The library merges only entries of this operation.
+	o.SetManagedFields(entries)
+	return csaupgrade.UpgradeManagedFields(o, sets.New(from), to)
+}

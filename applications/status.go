@@ -1,0 +1,102 @@
+package applications
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// States of an application.
+const (
+	Applied  = "applied"
+	Applying = "applying"
+	Removing = "removing"
+	Failing  = "failing" // The cluster tries again, unless a hook has failed.
+	Broken   = "broken"  // Its files on this peer cannot be used.
+)
+
+// Status is one line of `controld applications`.
+type Status struct {
+	Name    string   `json:"name"`
+	State   string   `json:"state"`
+	Objects int      `json:"objects"`
+	Peers   []string `json:"peers"` // in whose directories it is
+	Problem string   `json:"problem,omitempty"`
+	// Version is the version of its package, if that is known.
+	Version string `json:"version,omitempty"`
+	// Waiting says what the application is waiting for, such as a running hook.
+	Waiting string `json:"waiting,omitempty"`
+	// FailedHook is the event, such as "pre-upgrade", at which a hook failed. The cluster does not retry it by itself.
+	FailedHook string `json:"failedHook,omitempty"`
+}
+
+// Status returns the status of all applications, in the order of their names.
+func (t *Teller) Status(ctx context.Context) ([]Status, error) {
+	all, err := List(ctx, t.API)
+	if err != nil {
+		return nil, err
+	}
+	t.mu.Lock()
+	broken, deferred := maps.Clone(t.broken), maps.Clone(t.deferred)
+	t.mu.Unlock()
+	peers := t.Peers()
+	for name := range broken {
+		if all[name] == nil {
+			all[name] = &Record{Name: name}
+		}
+	}
+	names := slices.Sorted(maps.Keys(all))
+	owners := map[Ref][]string{}
+	for _, name := range names {
+		for _, o := range all[name].Objects {
+			if o.Kind != "Namespace" && !slices.Contains(owners[o], name) {
+				owners[o] = append(owners[o], name)
+			}
+		}
+	}
+	out := []Status{}
+	for _, name := range names {
+		r := all[name]
+		s := r.status(peers)
+		if broken[name] != "" {
+			s.State, s.Problem = Broken, broken[name]
+		}
+		s.Problem = cmp.Or(s.Problem, deferred[name])
+		if i := slices.IndexFunc(r.Objects, func(o Ref) bool { return len(owners[o]) > 1 }); i >= 0 && s.Problem == "" {
+			s.Problem = fmt.Sprintf("%s is in each of %s; where they differ, the one that was applied last counts", r.Objects[i], strings.Join(owners[r.Objects[i]], ", "))
+		}
+		if s.Problem == "" && r.Stamp != "" && len(s.Peers) == 0 {
+			s.Problem = fmt.Sprintf("it keeps running, but no peer has its manifests: install it again, or end it with `controld applications remove %s`", name)
+		}
+		out = append(out, s)
+	}
+	return out, nil
+}
+
+func (r *Record) status(peers map[string]string) Status {
+	s := Status{Name: r.Name, State: Applied, Objects: len(r.Objects), Problem: r.Problem, Version: r.Version, Waiting: r.Waiting}
+	if err := r.checkFormat(); err != nil {
+		s.Problem = err.Error()
+	}
+	switch {
+	case s.Problem != "":
+		s.State = Failing
+	case r.Stamp == "":
+		s.State = Removing
+	case r.Stamp != r.Applied:
+		s.State = Applying
+	}
+	if r.hookFailed() {
+		s.FailedHook = r.release.Operation.event()
+	}
+	for id := range r.Holders {
+		if peers[id] != "" {
+			s.Peers = append(s.Peers, peers[id])
+		}
+	}
+	slices.Sort(s.Peers)
+	return s
+}

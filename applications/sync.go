@@ -1,0 +1,222 @@
+package applications
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+)
+
+// directorySync is one attempt to bring the records in line with a peer's directory. It runs under the Teller's lock.
+type directorySync struct {
+	*Teller
+	syncRequest
+
+	entries map[string]entry
+	records map[string]*Record
+	ledger  ledger
+	peers   map[string]string
+}
+
+func (s *directorySync) run(ctx context.Context) (err error) {
+	if s.broken == nil {
+		s.broken, s.deferred = map[string]string{}, map[string]string{}
+	}
+	if s.entries, err = s.scan(); err != nil { // A directory that cannot be read is not an empty one.
+		s.broken[s.Dir] = fmt.Sprintf("%v: no application changes until the user controld can read the directory", err)
+		return err
+	}
+	if s.expect != "" && fingerprint(s.entries, nil) != s.expect {
+		return errDirectoryChanged
+	}
+	if s.records, err = List(ctx, s.API); err != nil {
+		return err
+	}
+	s.ledger, s.peers = readLedger(s.Dir, s.ID, s.records), s.Peers()
+	covered := func(name, _ string) bool { return s.covers(name) || name == s.Dir }
+	maps.DeleteFunc(s.broken, covered)
+	maps.DeleteFunc(s.deferred, covered)
+
+	changes := s.readChanges()
+	if err := s.checkUnchanged(); err != nil {
+		return err
+	}
+	// Additions are stored before removals, so that the objects of a renamed file have their new owner.
+	if err = s.storeChanges(ctx, changes); err == nil {
+		err = s.storeRemovals(ctx)
+	}
+	if err := s.ledger.write(s.Dir); err != nil {
+		s.broken[s.Dir] = fmt.Sprintf("%v: removed files may go unnoticed until the user controld can write to the directory", err)
+	}
+	return err
+}
+
+// readChanges returns the compressed manifests of the entries that the cluster does not have yet, and notes the broken ones.
+func (s *directorySync) readChanges() map[string][]byte {
+	changes := map[string][]byte{}
+	for name, e := range s.entries {
+		if !s.covers(name) {
+			continue
+		}
+		r, err := s.records[name], e.err
+		if err == nil && r != nil {
+			err = r.checkFormat()
+		}
+		if err == nil && r != nil && e.stamp != "" && r.Holders[s.ID] == e.stamp {
+			s.ledger[name] = e.stamp
+			continue
+		}
+		var manifests []byte
+		if err == nil {
+			manifests, err = e.read()
+		}
+		if err != nil {
+			s.broken[name] = err.Error()
+			s.Log.Error("cannot read an application; it stays as it was", "application", name, "err", err)
+			continue
+		}
+		changes[name] = manifests
+	}
+	return changes
+}
+
+// checkUnchanged fails if a file was written to, added or removed since the scan: what was read may be half of a change.
+func (s *directorySync) checkUnchanged() error {
+	now, err := s.scan()
+	before := maps.Clone(s.entries)
+	uncovered := func(name string, _ entry) bool { return !s.covers(name) }
+	maps.DeleteFunc(now, uncovered)
+	maps.DeleteFunc(before, uncovered)
+	if fingerprint(now, err) != fingerprint(before, nil) {
+		return errDirectoryChanged
+	}
+	return nil
+}
+
+// pruneBlocker returns why nothing may be pruned on account of this directory, or "". The objects may have moved to a
+// broken entry.
+func (s *directorySync) pruneBlocker() string {
+	if s.only != "" || len(s.broken) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("nothing is pruned while %s on peer %s is broken", slices.Min(slices.Collect(maps.Keys(s.broken))), s.peers[s.ID])
+}
+
+func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]byte) error {
+	var hold pruneHold
+	if reason := s.pruneBlocker(); reason != "" {
+		hold = pruneHold{Peer: s.ID, Reason: reason}
+	}
+	// Records are written one by one, and the leader must not prune between two that exchange an object.
+	firstHold := hold
+	if hold.Peer == "" && len(changes) > 1 {
+		firstHold = pruneHold{Peer: s.ID, Reason: fmt.Sprintf("nothing is pruned until peer %s has stored all of its changes", s.peers[s.ID])}
+	}
+	var errs []error
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		r, e := s.records[name], s.entries[name]
+		if r == nil {
+			r = &Record{Name: name}
+			s.records[name] = r
+		}
+		if r.Holders == nil {
+			r.Holders = map[string]string{}
+		}
+		if !s.isSuperseded(r, e) {
+			r.setManifests(changes[name])
+			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.stamp, e.modified, firstHold, "", ""
+		}
+		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.stamp && s.peers[id] == "" })
+		r.Holders[s.ID] = e.stamp
+		if err := r.save(ctx, s.API); err != nil {
+			if errs = append(errs, err); !apierrors.IsConflict(err) {
+				s.broken[name] = err.Error()
+			}
+			continue
+		}
+		s.ledger[name] = e.stamp
+	}
+	if len(errs) > 0 {
+		return errors.Join(errs...)
+	}
+	for name, r := range s.records {
+		abandoned := r.Hold.Peer != "" && s.peers[r.Hold.Peer] == "" && r.Holders[s.ID] != "" // as under this peer's earlier ID
+		if s.covers(name) && (r.Hold.Peer == s.ID || abandoned) && r.Hold != hold {
+			r.Hold = hold
+			errs = append(errs, r.save(ctx, s.API))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// isSuperseded reports whether an entry is no change by the operator, and the record is at least as new. This happens
+// when the peer has a new ID, or after a snapshot restore. Storing the entry would roll the application back.
+func (s *directorySync) isSuperseded(r *Record, e entry) bool {
+	if r.Stamp == "" {
+		return false
+	}
+	for id, stamp := range r.Holders {
+		if stamp == e.stamp && s.peers[id] == "" { // This peer stored it under an earlier ID.
+			return true
+		}
+	}
+	return s.ledger[r.Name] == e.stamp && r.Holders[s.ID] != r.Stamp && r.Modified > e.modified
+}
+
+func (s *directorySync) storeRemovals(ctx context.Context) error {
+	var errs []error
+	blocker := s.pruneBlocker()
+	for name, r := range s.records {
+		_, present := s.entries[name]
+		explicit := name == s.remove
+		if present || !s.covers(name) || r.Holders[s.ID] == "" && !explicit {
+			continue
+		}
+		// An absent file that the ledger does not list was not removed just now: the directory is another one, or the
+		// record came back with a snapshot.
+		removed := explicit || s.ledger[name] != ""
+		if removed && !explicit && blocker != "" {
+			s.deferred[name] = "its file is gone, but " + blocker
+			continue
+		}
+		delete(r.Holders, s.ID)
+		if removed {
+			if s.peers[s.ID] == "" {
+				return errors.New("this peer does not know the members of the cluster yet: see `controld status`")
+			}
+			maps.DeleteFunc(r.Holders, func(id, _ string) bool { return s.peers[id] == "" })
+			if len(r.Holders) == 0 {
+				r.markRemoved(s.skipHooks)
+			}
+		}
+		errs = append(errs, r.save(ctx, s.API))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	maps.DeleteFunc(s.ledger, func(name, _ string) bool {
+		_, present := s.entries[name]
+		return s.covers(name) && !present && s.deferred[name] == ""
+	})
+	return nil
+}
+
+// markRemoved asks the applier to remove the application, or to retry a removal whose hook failed.
+func (r *Record) markRemoved(skipHooks bool) {
+	op := r.release.Operation
+	if op != nil && op.Type == opDelete && r.Stamp == "" {
+		op.retry()
+	}
+	if op != nil && skipHooks {
+		op.Hooks, op.Failure = nil, ""
+	}
+	r.Stamp, r.Hold, r.Problem, r.Waiting = "", pruneHold{}, "", ""
+	// An installation that was refused has nothing to uninstall. Its hooks would act on the objects that were in its way.
+	neverStarted := r.release.Deployed == nil && len(r.Objects) == 0 && (op == nil || op.Type == opInstall && op.Phase == phasePrepare)
+	if c, err := readContent(r.manifests); skipHooks || neverStarted || err != nil || !c.chart.hasDeleteHooks() {
+		r.setManifests(nil)
+	}
+}
