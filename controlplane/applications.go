@@ -10,6 +10,9 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 )
 
+// applicationsUser is the name under which the audit log records what applications do.
+const applicationsUser = "system:tripod:applications"
+
 func (p *Peer) newTeller(kube kubernetes.Interface) *applications.Teller {
 	return &applications.Teller{Dir: p.cfg.ApplicationsDir(), ID: p.id.ID, API: kube.CoreV1(), Log: p.log, Peers: func() map[string]string {
 		names := map[string]string{}
@@ -48,7 +51,7 @@ func (p *Peer) applyApplications(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	conf := api.LoopbackConfig()
+	conf := api.LoopbackConfigAs(applicationsUser)
 	conf.UserAgent = "controld/applications"
 	a := applications.Applier{Changed: p.records.Changes(ctx, "/registry/secrets/kube-system/"), Log: p.log}
 	if a.Kube, err = kubernetes.NewForConfig(conf); err != nil {
@@ -62,13 +65,20 @@ func (p *Peer) applyApplications(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// handleApplications answers with the status of all; to a POST, after the directory has been told.
+// handleApplications answers with the status of all applications. A POST first stores the one that it names, or the whole directory.
 func (p *Peer) handleApplications(mux *http.ServeMux) {
 	mux.HandleFunc("/v1/applications", func(w http.ResponseWriter, r *http.Request) {
 		var all []applications.Status
 		t, err := p.teller()
 		if err == nil && r.Method == http.MethodPost {
-			err = t.Tell(r.Context(), r.URL.Query().Get("remove"))
+			switch query := r.URL.Query(); {
+			case query.Get("remove") != "":
+				err = t.Remove(r.Context(), query.Get("remove"), query.Get("hooks") == "false")
+			case query.Get("install") != "":
+				err = t.Install(r.Context(), query.Get("install"))
+			default:
+				err = t.Tell(r.Context(), "")
+			}
 		}
 		if err == nil {
 			all, err = t.Status(r.Context())

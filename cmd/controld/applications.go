@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,20 +24,25 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// appliedWithin is how long an installation waits: a webhook that it brings has to start before its objects pass.
+// appliedWithin is how long an installation waits: a webhook that it brings has to start before its objects pass. The time
+// that hooks take is not counted, since each has its own timeout.
 const appliedWithin = 2 * time.Minute
 
-func askApplications(ctx context.Context, method, remove string) (all []applications.Status, err error) {
-	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, method, "/v1/applications?"+url.Values{"remove": {remove}}.Encode(), nil, &all)
+// applicationsAPI calls /v1/applications on the admin socket.
+type applicationsAPI func(ctx context.Context, method string, query url.Values) ([]applications.Status, error)
+
+func askApplications(ctx context.Context, method string, query url.Values) (all []applications.Status, err error) {
+	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, method, "/v1/applications?"+query.Encode(), nil, &all)
 	return all, err
 }
 
 func applicationsCommand(f *flags) *cobra.Command {
 	var output string
+	var noHooks bool
 	c := &cobra.Command{
 		Use: "applications", Short: "Show what the cluster runs from the peers' directories of manifests", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			all, err := askApplications(c.Context(), http.MethodGet, "")
+			all, err := askApplications(c.Context(), http.MethodGet, nil)
 			if err != nil {
 				return err
 			}
@@ -51,18 +57,21 @@ func applicationsCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return installApplication(c.Context(), c.OutOrStdout(), args[0], args[1], file)
+			return installApplication(c.Context(), askApplications, c.OutOrStdout(), args[0], args[1], file)
 		},
-	}, &cobra.Command{
+	})
+	remove := &cobra.Command{
 		Use: "remove NAME", Short: "Take an application out of this peer's directory; its package runs this", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			file, err := applicationFile(f, args[0])
 			if err != nil {
 				return err
 			}
-			return removeApplication(c.Context(), c.OutOrStdout(), args[0], file)
+			return removeApplication(c.Context(), askApplications, c.OutOrStdout(), args[0], file, noHooks)
 		},
-	})
+	}
+	remove.Flags().BoolVar(&noHooks, "no-hooks", false, "do not run the delete hooks of its chart")
+	c.AddCommand(remove)
 	return c
 }
 
@@ -73,8 +82,8 @@ func printApplications(w io.Writer, all []applications.Status) error {
 		fmt.Fprintf(t, "%s\t%s\t%d\t%s\n", a.Name, a.State, a.Objects, strings.Join(a.Peers, ","))
 	}
 	for _, a := range all {
-		if a.Problem != "" {
-			fmt.Fprintf(t, "\n%s: %s\n", a.Name, a.Problem)
+		if note := cmp.Or(a.Problem, a.Waiting); note != "" {
+			fmt.Fprintf(t, "\n%s: %s\n", a.Name, note)
 		}
 	}
 	return t.Flush()
@@ -90,22 +99,32 @@ const installed = "# Put here by `controld applications install`, and replaced b
 
 // notByHand refuses to replace or remove what an operator has written.
 func notByHand(file string) error {
-	if b, err := os.ReadFile(file); err == nil && !bytes.HasPrefix(b, []byte(installed)) {
+	b, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && !bytes.HasPrefix(b, []byte(installed)) {
 		return fmt.Errorf("%s is of no package, and stays: give it another name, or remove it yourself", file)
 	}
-	return nil
+	return err
 }
 
 // installApplication takes manifests.yaml and the archives in images/ of a directory, the images first.
-func installApplication(ctx context.Context, out io.Writer, name, dir, file string) error {
+func installApplication(ctx context.Context, api applicationsAPI, out io.Writer, name, dir, file string) error {
 	text, err := os.ReadFile(filepath.Join(dir, "manifests.yaml"))
 	if err != nil {
 		return err
 	}
+	if calledByPackage(name) && applications.VersionOf(text) == "" { // An earlier tripod-pack made the package.
+		text = applications.WithVersion(text, dpkgField(ctx, name, "Version"))
+		if err := protectCachedPackages(ctx, name); err != nil {
+			fmt.Fprintf(out, "warning: apt's cache may have a copy of the package that everybody can read: %v\n", err)
+		}
+	}
 	if err := notByHand(file); err != nil {
 		return err
 	}
-	if _, err := askApplications(ctx, http.MethodGet, ""); err != nil {
+	if _, err := api(ctx, http.MethodGet, nil); err != nil {
 		return fmt.Errorf("an application is installed on a peer that serves: %w", err)
 	}
 	if images, _ := filepath.Glob(filepath.Join(dir, "images", "*.tar")); len(images) > 0 {
@@ -120,33 +139,50 @@ func installApplication(ctx context.Context, out io.Writer, name, dir, file stri
 	if err := atomicfile.Write(file, io.MultiReader(strings.NewReader(installed), bytes.NewReader(text)), 0o644); err != nil {
 		return err
 	}
-	s, err := awaitApplication(ctx, out, name, "")
-	if err == nil {
-		fmt.Fprintf(out, "application %s is applied: %d objects\n", name, s.Objects)
+	s, err := awaitApplication(ctx, api, out, name, url.Values{"install": {name}})
+	switch {
+	case err != nil:
+		return err
+	case s.Name == "":
+		return fmt.Errorf("the cluster has no application %s: check that controld reads %s, and that nobody removed the file", name, filepath.Dir(file))
 	}
-	return err
+	fmt.Fprintf(out, "application %s is applied: %d objects\n", name, s.Objects)
+	return nil
 }
 
-func removeApplication(ctx context.Context, out io.Writer, name, file string) error {
+func removeApplication(ctx context.Context, api applicationsAPI, out io.Writer, name, file string, noHooks bool) error {
 	// None of these is a failure: its package must be able to go.
+	if calledByPackage(name) && controldIsBeingRemoved(ctx) {
+		fmt.Fprintf(out, "application %s keeps running, because its package is removed together with controld; to end it, run `controld applications remove %[1]s` on a peer\n", name)
+		return nil
+	}
 	if err := notByHand(file); err != nil {
 		fmt.Fprintln(out, err)
 		return nil
 	}
+	// The request follows the file's removal at once, so that --no-hooks arrives before controld notices the missing file.
+	all, apiErr := api(ctx, http.MethodGet, nil)
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	all, err := askApplications(ctx, http.MethodGet, "")
-	if err == nil && !slices.ContainsFunc(all, func(a applications.Status) bool { return a.Name == name }) {
+	if apiErr != nil {
+		fmt.Fprintf(out, "the cluster hears that %s is removed when this host serves as its peer: %v\n", name, apiErr)
+		return nil
+	}
+	if !slices.ContainsFunc(all, func(a applications.Status) bool { return a.Name == name }) {
 		fmt.Fprintf(out, "the cluster has no application %s\n", name)
 		return nil
 	}
-	if err != nil {
-		fmt.Fprintf(out, "the cluster hears that %s is removed when this host serves as its peer: %v\n", name, err)
-		return nil
+	query := url.Values{"remove": {name}}
+	if noHooks {
+		query.Set("hooks", "false")
 	}
-	s, err := awaitApplication(ctx, out, name, name)
+	s, err := awaitApplication(ctx, api, out, name, query)
 	switch {
+	case err != nil && s.FailedHook == "post-delete" && calledByPackage(name):
+		// The objects are gone. If the script failed, dpkg would install them again.
+		fmt.Fprintf(out, "warning: %v\n", err)
+		return nil
 	case err != nil:
 	case s.Name != "":
 		fmt.Fprintf(out, "application %s runs on, since it is in the directory of %s\n", name, strings.Join(s.Peers, ", "))
@@ -156,26 +192,32 @@ func removeApplication(ctx context.Context, out io.Writer, name, file string) er
 	return err
 }
 
-// awaitApplication tells the directory, and returns when the application is applied, or is no more.
-func awaitApplication(ctx context.Context, out io.Writer, name, remove string) (s applications.Status, err error) {
-	told := false
+// awaitApplication posts a query, and returns when the application is applied, is gone (with a zero Status), or has failed.
+func awaitApplication(ctx context.Context, api applicationsAPI, out io.Writer, name string, query url.Values) (s applications.Status, err error) {
+	warned, waitingFor := false, ""
 	for end, method := time.Now().Add(appliedWithin), http.MethodPost; ; {
 		var all []applications.Status
-		if all, err = askApplications(ctx, method, remove); err == nil {
+		if all, err = api(ctx, method, query); err == nil {
 			i := slices.IndexFunc(all, func(a applications.Status) bool { return a.Name == name })
 			if i < 0 {
 				return applications.Status{}, nil
 			}
-			if s, method = all[i], http.MethodGet; s.State == applications.Applied {
+			if s, method = all[i], http.MethodGet; s.State == applications.Applied || query.Has("remove") && len(s.Peers) > 0 {
 				return s, nil
 			}
-			err = fmt.Errorf("application %s is %s: %s", name, s.State, s.Problem)
+			if s.Waiting != "" && s.State != applications.Failing {
+				if end = time.Now().Add(appliedWithin); s.Waiting != waitingFor {
+					fmt.Fprintln(out, s.Waiting)
+				}
+				waitingFor = s.Waiting
+			}
+			err = fmt.Errorf("application %s is %s: %s", name, s.State, cmp.Or(s.Problem, s.Waiting))
 		}
-		if s.State == applications.Broken {
+		if s.State == applications.Broken || s.FailedHook != "" {
 			return s, err
 		}
-		if !told && s.State != applications.Applying && s.State != applications.Removing {
-			told = true
+		if !warned && s.State != applications.Applying && s.State != applications.Removing {
+			warned = true
 			fmt.Fprintf(out, "%v\nthis may pass, as when something has to start first: waiting up to %s\n", err, appliedWithin)
 		}
 		if time.Now().After(end) || ctx.Err() != nil {

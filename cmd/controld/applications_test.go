@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tripod-cluster/tripod/applications"
+)
+
+func writeTestFile(t *testing.T, path, text string) string {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// asMaintainerScript gives the test the environment of a script of the package shop 1.0, with a dpkg database in which
+// controld has a selection. It returns apt's cache directory.
+func asMaintainerScript(t *testing.T, selection string) string {
+	dir := t.TempDir()
+	const fields = " ok installed\nVersion: 1.0\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n\n"
+	writeTestFile(t, dir+"/status", "Package: controld\nStatus: "+selection+fields+"Package: shop\nStatus: install"+fields)
+	t.Setenv("DPKG_ADMINDIR", dir)
+	t.Setenv("DPKG_MAINTSCRIPT_PACKAGE", "shop")
+	t.Setenv("APT_CONFIG", writeTestFile(t, dir+"/apt.conf", `Dir::Cache::archives "`+dir+`";`))
+	return dir
+}
+
+func answering(s applications.Status) applicationsAPI {
+	s.Name = "shop"
+	return func(context.Context, string, url.Values) ([]applications.Status, error) {
+		return []applications.Status{s}, nil
+	}
+}
+
+func TestRemoveApplication_KeepsItWhenControldIsRemoved(t *testing.T) {
+	for selection, wantRemoved := range map[string]bool{"install": true, "hold": true, "deinstall": false, "purge": false} {
+		asMaintainerScript(t, selection)
+		file, posted := writeTestFile(t, t.TempDir()+"/shop.yaml", installed), false
+		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
+			if posted = posted || method == http.MethodPost; posted {
+				return nil, nil
+			}
+			return answering(applications.Status{State: applications.Applied})(ctx, method, query)
+		}
+		err := removeApplication(t.Context(), api, io.Discard, "shop", file, false)
+		if _, statErr := os.Stat(file); err != nil || posted != wantRemoved || (statErr != nil) != wantRemoved {
+			t.Errorf("controld selected for %s: got %v, posted %t, file %v; want removal %t", selection, err, posted, statErr, wantRemoved)
+		}
+	}
+}
+
+func TestRemoveApplication_ExitStatus(t *testing.T) {
+	asMaintainerScript(t, "install")
+	for _, c := range []struct {
+		status  applications.Status
+		wantErr bool
+	}{
+		{applications.Status{State: applications.Failing, FailedHook: "pre-delete"}, true},
+		{applications.Status{State: applications.Failing, FailedHook: "post-delete"}, false},
+		{applications.Status{State: applications.Failing, Peers: []string{"another"}}, false},
+	} {
+		if err := removeApplication(t.Context(), answering(c.status), io.Discard, "shop", t.TempDir()+"/shop.yaml", false); (err != nil) != c.wantErr {
+			t.Errorf("%+v: got %v, want an error: %t", c.status, err, c.wantErr)
+		}
+	}
+}
+
+func TestInstallApplication_PackageOfEarlierRelease(t *testing.T) {
+	cache, dir := asMaintainerScript(t, "install"), t.TempDir()
+	cached := writeTestFile(t, cache+"/shop_1.0_all.deb", "")
+	writeTestFile(t, dir+"/manifests.yaml", "---\n")
+	if err := installApplication(t.Context(), answering(applications.Status{State: applications.Applied}), io.Discard, "shop", dir, dir+"/shop.yaml"); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := os.ReadFile(dir + "/shop.yaml"); err != nil || applications.VersionOf(text) != "1.0" {
+		t.Errorf("got %q, %v, want manifests with the version 1.0", text, err)
+	}
+	if info, err := os.Stat(cached); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("apt's copy: got %v, %v, want mode 0600", info, err)
+	}
+}
+
+func TestInstallApplication_WaitsForHookAndReportsItsFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, failsAt := t.TempDir(), time.Now().Add(2*appliedWithin)
+		writeTestFile(t, dir+"/manifests.yaml", "---\n")
+		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
+			if time.Now().Before(failsAt) {
+				return answering(applications.Status{State: applications.Applying, Waiting: "waiting for the hook"})(ctx, method, query)
+			}
+			return answering(applications.Status{State: applications.Failing, Problem: "the hook failed", FailedHook: "pre-install"})(ctx, method, query)
+		}
+		var out strings.Builder
+		err := installApplication(t.Context(), api, &out, "shop", dir, dir+"/shop.yaml")
+		if err == nil || !strings.Contains(err.Error(), "the hook failed") || out.String() != "waiting for the hook\n" || time.Since(failsAt) > time.Second {
+			t.Errorf("got %v and output %q, %s after the failure; want the hook's failure at once", err, out.String(), time.Since(failsAt))
+		}
+	})
+}
+
+func TestInstallApplication_FailsIfClusterDoesNotListIt(t *testing.T) {
+	dir := t.TempDir()
+	writeTestFile(t, dir+"/manifests.yaml", "---\n")
+	none := func(context.Context, string, url.Values) ([]applications.Status, error) { return nil, nil }
+	if err := installApplication(t.Context(), none, io.Discard, "shop", dir, dir+"/shop.yaml"); err == nil {
+		t.Error("got success, want an error")
+	}
+}

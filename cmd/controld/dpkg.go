@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// calledByPackage reports whether a maintainer script of this package runs the command.
+func calledByPackage(name string) bool { return os.Getenv("DPKG_MAINTSCRIPT_PACKAGE") == name }
+
+// dpkgField returns a field of a package in dpkg's database, or "" if it cannot be read.
+func dpkgField(ctx context.Context, name, field string) string {
+	out, err := exec.CommandContext(ctx, "dpkg-query", "--show", "--showformat=${"+field+"}", "--", name).Output()
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// controldIsBeingRemoved reports whether the running apt is going to remove controld. apt marks all packages that it
+// will remove before it runs the first script, and it removes the packages that depend on controld first.
+func controldIsBeingRemoved(ctx context.Context) bool {
+	selection := dpkgField(ctx, "controld", "db:Status-Want")
+	return selection == "deinstall" || selection == "purge"
+}
+
+// protectCachedPackages makes apt's copies of an application's package readable by root only, since they may contain Secrets.
+func protectCachedPackages(ctx context.Context, name string) error {
+	out, err := exec.CommandContext(ctx, "apt-config", "shell", "archives", "Dir::Cache::archives/d").Output()
+	if err != nil {
+		return err
+	}
+	dir := strings.Trim(strings.TrimPrefix(strings.TrimSpace(string(out)), "archives="), "'")
+	copies, err := filepath.Glob(filepath.Join(dir, name+"_*_all.deb"))
+	for _, file := range copies {
+		err = errors.Join(err, os.Chmod(file, 0o600))
+	}
+	return err
+}
