@@ -36,7 +36,9 @@ func applicationCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&r.Name, "name", "", "of the package, of the application, and of a chart's release")
+	f.StringVar(&r.Name, "name", "", "of the package and of the application")
+	f.StringVar(&r.ReleaseName, "release-name", "", "the Helm release name of a chart (default: --name)")
+	f.DurationVar(&r.HookTimeout, "hook-timeout", 0, "how long each hook of a chart may run (default 5m)")
 	f.StringVar(&r.Version, "version", "", "of the package, such as 1.0")
 	f.StringVar(&r.Namespace, "namespace", "", "for objects that name none; it is made")
 	f.StringArrayVar(&r.Values, "values", nil, "a file of values for a chart (repeat)")

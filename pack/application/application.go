@@ -1,6 +1,7 @@
 // Package application makes a Debian package of manifests and images. Installed on a peer, it hands both to controld.
 //
-// A chart or a kustomization is rendered here, once: the cluster sees plain objects, and the site needs no tool for them.
+// A chart or a kustomization is rendered here, so the site needs no tool for them. A chart is rendered both for an
+// installation and for an upgrade, and keeps its hooks; controld chooses among them.
 package application
 
 import (
@@ -14,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/tripod-cluster/tripod/applications"
@@ -30,6 +32,9 @@ type Recipe struct {
 
 	// Of a chart alone: files of values, KEY=VALUE, and what the site serves beside Tripod's own APIs.
 	Values, Set, APIVersions []string
+	// ReleaseName is a chart's .Release.Name; "" means Name. HookTimeout limits each of its hooks; 0 means Helm's default.
+	ReleaseName string
+	HookTimeout time.Duration
 
 	Images []string // archives
 	// Pull fetches the images that no archive has, for Architectures. WithoutImages leaves them to the site.
@@ -68,6 +73,10 @@ func (r Recipe) check() error {
 		return fmt.Errorf("--version %q: a version begins with a digit, and has letters, digits and . + ~ -, such as 1.0 or 2.1~rc1-3", r.Version)
 	case r.Namespace != "" && len(validation.IsDNS1123Label(r.Namespace)) > 0:
 		return fmt.Errorf("--namespace %q: a namespace has up to 63 small letters, digits and hyphens", r.Namespace)
+	case r.ReleaseName != "" && chartutil.ValidateReleaseName(r.ReleaseName) != nil:
+		return fmt.Errorf("--release-name %q: a release name has up to 53 small letters, digits, dots and hyphens", r.ReleaseName)
+	case r.HookTimeout < 0:
+		return fmt.Errorf("--hook-timeout %s: give a positive duration, such as 20m", r.HookTimeout)
 	case r.Pull && r.WithoutImages:
 		return errors.New("--pull fetches the images that no archive has, and --without-images leaves them out: take one of the two")
 	case !r.Pull && len(r.Architectures) > 0:
@@ -81,9 +90,10 @@ func (r Recipe) check() error {
 	return nil
 }
 
-// depends is the field of the control file, written anew from what was understood.
+// depends is the field of the control file, written anew from what was understood. It does not have controld unless the
+// user asks: apt would remove the package, and so the application, when controld is removed from one peer.
 func (r Recipe) depends() (string, error) {
-	all := []string{"controld"}
+	var all []string
 	for _, given := range r.Depends {
 		for clause := range strings.SplitSeq(given, ",") {
 			var either []string
@@ -111,12 +121,14 @@ func Make(ctx context.Context, r Recipe, dir string) (string, error) {
 	if err := errors.Join(r.check(), err); err != nil {
 		return "", err
 	}
-	objects, err := r.objects(ctx)
+	source, err := r.read(ctx)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", r.Source, err)
 	}
-	manifests, err := applications.Format(objects)
+	objects := source.objects
+	manifests, err := applications.Format(source.documents)
 	if err == nil {
+		manifests = applications.WithVersion(manifests, r.Version)
 		err = applications.Fits(manifests)
 	}
 	if err != nil {

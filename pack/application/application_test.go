@@ -86,7 +86,7 @@ func says(t *testing.T, text string, words ...string) {
 
 func TestAPackageIsOneForDpkgAndLintian(t *testing.T) {
 	image, _ := pt.Archive(t, "my image.tar", "example.com/web:1", "a server")
-	r := Recipe{Version: "2:1.0-1", Source: pt.File(t, "app.yaml", pod("example.com/web:1")+manifest("Secret", "s", "")), Images: []string{image}, Depends: []string{"db(>=2) |other, cache", "controld"}}
+	r := Recipe{Version: "2:1.0-1", Source: pt.File(t, "app.yaml", pod("example.com/web:1")+manifest("Secret", "s", "")), Images: []string{image}, Depends: []string{"controld", "db(>=2) |other, cache", "controld"}}
 	m := build(t, r)
 	if got := pt.Run(t, "dpkg-deb", "--field", m.file, "Package", "Version", "Depends"); filepath.Base(m.file) != "shop_1.0-1_all.deb" || got != "Package: shop\nVersion: 2:1.0-1\nDepends: controld, db (>= 2) | other, cache\n" {
 		t.Errorf("%s: %s", m.file, got)
@@ -110,6 +110,7 @@ func TestAnUpgradeRemovesNothing(t *testing.T) {
 	for call, want := range map[string]string{
 		"postinst configure":     "applications install shop /" + own + "\n",
 		"postinst configure 0.9": "applications install shop /" + own + "\n",
+		"postinst abort-remove":  "applications install shop /" + own + "\n",
 		"prerm remove":           "applications remove shop\n",
 		"prerm upgrade 1.1":      "", "prerm failed-upgrade 0.9": "", "postinst abort-upgrade 1.1": "",
 	} {
@@ -166,10 +167,11 @@ func TestAChartIsRenderedForThisCluster(t *testing.T) {
 	for _, source := range []string{"c", "c.tgz"} {
 		m := build(t, Recipe{Source: filepath.Join(dir, source), Namespace: "ns", APIVersions: []string{"theirs.example.com/v2/T"},
 			Values: []string{pt.File(t, "v.yaml", "b: file\nc: file")}, Set: []string{"c=set,cache.enabled=false"}})
-		m.has(t, "Namespace /ns", "CustomResourceDefinition ns/ws.example.com", "Secret ns/db", "ConfigMap ns/shop", "Service ns/migrate")
-		says(t, m.manifests(t), "chart file set ns v1.37.2", "is true true true true false false", "file: |\n    a line\n")
-		says(t, m.notices, "Pod test is left out", "Pod bye is left out", "Service migrate, a hook", "ConfigMap shop is left out as a hook", "Secret db is another each time")
-		if strings.Contains(m.manifests(t), "helm.sh/hook") || strings.Count(m.notices, "each time") != 1 {
+		m.hasChart(t, "crd ws.example.com", "Namespace /ns", "Secret ns/db only for install", "Secret ns/db only for upgrade", "ConfigMap ns/shop",
+			"ConfigMap ns/shop {[pre-install] 1 []}", "Service ns/migrate {[pre-upgrade post-delete] 1 []}", "Pod ns/bye {[pre-delete pre-rollback] 1 []}")
+		says(t, m.manifests(t), "chart file set ns v1.37.2", "is true true true true false false", "file: |\n          a line\n")
+		says(t, m.notices, "Pod test is left out", "Secret db is another each time")
+		if strings.Count(m.notices, "each time") != 1 {
 			t.Errorf("%s%s", m.notices, m.manifests(t))
 		}
 	}
@@ -209,7 +211,9 @@ func TestBadInputLeavesNoPackage(t *testing.T) {
 		"--namespace":           {{Namespace: "a.b"}},
 		"--arch":                {{Architectures: []string{"arm64"}}, {Pull: true, Architectures: []string{"x86_64"}}},
 		"one of the two":        {{Pull: true, WithoutImages: true}},
-		"no Helm chart":         {{Set: []string{"a=b"}}},
+		"no Helm chart":         {{Set: []string{"a=b"}}, {ReleaseName: "web"}, {HookTimeout: 1}},
+		"--release-name":        {{ReleaseName: "My_Shop"}},
+		"--hook-timeout":        {{HookTimeout: -1}},
 		"no such file":          {{Source: good + "x"}, {Images: []string{good + "x"}}, {Source: chart("", ""), Values: []string{good + "x"}}},
 		"no object":             {{Source: t.TempDir()}, {Source: chart("", "")}, {Source: chart("type: library", "")}},
 		"b.yaml: document 1":    {{Source: pt.Dir(t, map[string]string{"b.yaml": "a: b"})}},

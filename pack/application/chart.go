@@ -22,73 +22,151 @@ import (
 	release "helm.sh/helm/v4/pkg/release/v1"
 	releaseutil "helm.sh/helm/v4/pkg/release/v1/util"
 	"helm.sh/helm/v4/pkg/strvals"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/tripod-cluster/tripod/applications"
 )
 
-// chart renders one as for a first installation. It does so twice, to tell what it draws by chance.
-func (r Recipe) chart(ctx context.Context, source string) ([]object, error) {
-	objects, err := r.render(ctx, source)
+// rendered is a chart as Helm renders it for one kind of operation.
+type rendered struct {
+	crds    []object
+	objects []applications.ChartObject // ordinary objects, and then hooks
+}
+
+// chart renders a chart for an installation and for an upgrade. A chart that renders the same both times and has neither
+// hooks nor crds/ becomes plain manifests.
+func (r Recipe) chart(ctx context.Context, source string) (contents, error) {
+	install, err := r.render(ctx, source, applications.ForInstall)
 	if err != nil {
-		return nil, err
+		return contents{}, err
 	}
 	quiet := r
 	quiet.Notice = func(string) {}
-	again, err := quiet.render(ctx, source)
+	again, err := quiet.render(ctx, source, applications.ForInstall)
 	if err != nil {
-		return nil, err
+		return contents{}, err
 	}
-	for i, o := range objects {
-		if i >= len(again) || !reflect.DeepEqual(o, again[i]) {
-			r.notice("%s is another each time the chart is rendered, so each package replaces its passwords or keys: give them as values", called(o))
+	for _, o := range install.objects {
+		if !slices.ContainsFunc(again.objects, sameAs(o)) {
+			r.notice("%s is another each time the chart is rendered, so each package replaces its passwords or keys: give them as values", called(o.Object))
 		}
 	}
-	return objects, nil
+	c := applications.Chart{Release: r.releaseName(), Namespace: cmp.Or(r.Namespace, "default"), CRDs: install.crds, HookTimeout: metav1.Duration{Duration: r.HookTimeout}}
+	upgrade, err := quiet.render(ctx, source, applications.ForUpgrade)
+	if ctx.Err() != nil {
+		return contents{}, ctx.Err()
+	}
+	if err != nil { // Some charts refuse an upgrade unless they are given the passwords of the installation.
+		r.notice("this package can be installed, but cannot upgrade an earlier version: %v", err)
+		c.UpgradeError, upgrade = err.Error(), install
+	}
+	c.Objects = mergeRenderings(install.objects, upgrade.objects)
+
+	all := slices.Clone(c.CRDs)
+	for _, o := range c.Objects {
+		all = append(all, o.Object)
+	}
+	if len(c.CRDs) == 0 && c.UpgradeError == "" && !slices.ContainsFunc(c.Objects, func(o applications.ChartObject) bool { return o.Hook != nil || o.Only != "" }) {
+		return contents{documents: all, objects: all}, nil
+	}
+	document, err := c.Document()
+	return contents{documents: []object{document}, objects: all}, err
 }
 
-func (r Recipe) render(ctx context.Context, source string) (all []object, err error) {
+func (r Recipe) releaseName() string { return cmp.Or(r.ReleaseName, r.Name) }
+
+func sameAs(o applications.ChartObject) func(applications.ChartObject) bool {
+	return func(other applications.ChartObject) bool {
+		return o.Object.GetName() == other.Object.GetName() && reflect.DeepEqual(o, other)
+	}
+}
+
+// mergeRenderings lists once what both renderings have, and marks the rest. It keeps the order of each.
+func mergeRenderings(install, upgrade []applications.ChartObject) (merged []applications.ChartObject) {
+	add := func(only applications.Rendering, objects ...applications.ChartObject) {
+		for _, o := range objects {
+			o.Only = only
+			merged = append(merged, o)
+		}
+	}
+	for _, o := range install {
+		i := slices.IndexFunc(upgrade, sameAs(o))
+		if i < 0 {
+			add(applications.ForInstall, o)
+			continue
+		}
+		add(applications.ForUpgrade, upgrade[:i]...)
+		add("", o)
+		upgrade = upgrade[i+1:]
+	}
+	add(applications.ForUpgrade, upgrade...)
+	return merged
+}
+
+func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering) (out rendered, err error) {
 	values, err := r.values()
 	if err != nil {
-		return nil, err
+		return out, err
 	}
 	c, err := r.load(source, values)
 	if err != nil {
-		return nil, err
+		return out, err
 	}
 	for _, crd := range c.CRDObjects() {
-		if all, err = appendParsed(all, crd.File.Data); err != nil {
-			return nil, fmt.Errorf("%s: %w", crd.Filename, err)
+		if out.crds, err = appendParsed(out.crds, crd.File.Data); err != nil {
+			return out, fmt.Errorf("%s: %w", crd.Filename, err)
 		}
 	}
 	kubernetes, err := common.ParseKubeVersion(r.Kubernetes)
 	if err != nil {
-		return nil, fmt.Errorf("the version of Kubernetes: %w", err)
+		return out, fmt.Errorf("the version of Kubernetes: %w", err)
 	}
-	cluster := &common.Capabilities{KubeVersion: *kubernetes, APIVersions: r.served(all), HelmVersion: common.DefaultCapabilities.HelmVersion}
-	top, err := commonutil.ToRenderValues(c, values, common.ReleaseOptions{Name: r.Name, Namespace: cmp.Or(r.Namespace, "default"), Revision: 1, IsInstall: true}, cluster)
+	cluster := &common.Capabilities{KubeVersion: *kubernetes, APIVersions: r.served(out.crds), HelmVersion: common.DefaultCapabilities.HelmVersion}
+	options := common.ReleaseOptions{Name: r.releaseName(), Namespace: cmp.Or(r.Namespace, "default"), Revision: 1, IsInstall: true}
+	if rendering == applications.ForUpgrade {
+		options.Revision, options.IsInstall, options.IsUpgrade = 2, false, true
+	}
+	top, err := commonutil.ToRenderValues(c, values, options, cluster)
 	if err != nil {
-		return nil, err
+		return out, err
 	}
 	files, err := engine.Engine{}.RenderWithContext(ctx, c, top)
 	if err != nil {
-		return nil, err
+		return out, err
 	}
 	maps.DeleteFunc(files, func(name, _ string) bool { return strings.HasSuffix(name, "NOTES.txt") })
 	hooks, manifests, err := releaseutil.SortManifests(files, nil, releaseutil.InstallOrder)
 	if err != nil {
-		return nil, err
+		return out, err
 	}
+	var ordinary []object
 	for _, m := range manifests {
-		if all, err = appendParsed(all, []byte(m.Content+"\n")); err != nil {
-			return nil, fmt.Errorf("%s: %w", m.Name, err)
+		if ordinary, err = appendParsed(ordinary, []byte(m.Content+"\n")); err != nil {
+			return out, fmt.Errorf("%s: %w", m.Name, err)
 		}
 	}
+	var hookObjects []applications.ChartObject
 	for _, h := range hooks {
-		if all, err = r.appendHook(all, h); err != nil {
-			return nil, fmt.Errorf("%s: %w", h.Path, err)
+		if hookObjects, err = r.appendHook(hookObjects, h); err != nil {
+			return out, fmt.Errorf("%s: %w", h.Path, err)
 		}
 	}
-	return all, nil
+	if len(out.crds)+len(ordinary)+len(hookObjects) == 0 && rendering == applications.ForInstall {
+		return out, errNoObject
+	}
+	if ordinary, err = r.normalize(ordinary); err != nil {
+		return out, err
+	}
+	for _, o := range ordinary {
+		out.objects = append(out.objects, applications.ChartObject{Object: o})
+	}
+	out.objects = append(out.objects, hookObjects...)
+	for _, o := range out.crds {
+		o.SetNamespace(cmp.Or(o.GetNamespace(), r.Namespace))
+	}
+	return out, nil
 }
 
 func (r Recipe) values() (map[string]any, error) {
@@ -132,24 +210,25 @@ func (r Recipe) load(source string, values map[string]any) (*chart.Chart, error)
 	return c, chartutil.ProcessDependencies(c, values)
 }
 
-// appendHook adds what an installation or upgrade would make, unless the chart has that object anyway.
-func (r Recipe) appendHook(all []object, h *release.Hook) ([]object, error) {
-	wanted := []release.HookEvent{release.HookPreInstall, release.HookPostInstall, release.HookPreUpgrade, release.HookPostUpgrade}
-	if !slices.ContainsFunc(h.Events, func(e release.HookEvent) bool { return slices.Contains(wanted, e) }) {
+// appendHook adds the objects of a hook, unless only `helm test` would run it.
+func (r Recipe) appendHook(all []applications.ChartObject, h *release.Hook) ([]applications.ChartObject, error) {
+	hook := &applications.Hook{Weight: h.Weight}
+	for _, event := range h.Events {
+		if event != release.HookTest {
+			hook.Events = append(hook.Events, event.String())
+		}
+	}
+	if len(hook.Events) == 0 {
 		r.notice("%s %s is left out: it is a hook for %v", h.Kind, h.Name, h.Events)
 		return all, nil
 	}
-	objects, err := appendParsed(nil, []byte(h.Manifest+"\n"))
+	for _, policy := range h.DeletePolicies {
+		hook.DeletePolicies = append(hook.DeletePolicies, policy.String())
+	}
+	objects, err := applications.Parse([]byte(h.Manifest + "\n"))
 	for _, o := range objects {
-		if slices.ContainsFunc(all, func(other object) bool { return r.identity(other) == r.identity(o) }) {
-			r.notice("%s is left out as a hook for %v: the chart has another of that name", called(o), h.Events)
-			continue
-		}
-		annotations := o.GetAnnotations()
-		maps.DeleteFunc(annotations, func(key, _ string) bool { return strings.HasPrefix(key, release.HookAnnotation) })
-		o.SetAnnotations(annotations)
-		r.notice("%s, a hook for %v, becomes an ordinary object: it is applied with the others, and nothing waits for it", called(o), h.Events)
-		all = append(all, o)
+		o.SetNamespace(cmp.Or(o.GetNamespace(), r.Namespace))
+		all = append(all, applications.ChartObject{Hook: hook, Object: o})
 	}
 	return all, err
 }

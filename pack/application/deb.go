@@ -52,13 +52,16 @@ func (r Recipe) deb(depends string, manifests []byte, images archive.Tree) deb {
 	for _, f := range data {
 		kibibytes += (f.Size + 1023) / 1024
 	}
+	if depends != "" {
+		depends = "Depends: " + depends + "\n"
+	}
 	return deb{date: r.Date, data: data, control: map[string]pack.File{
 		"control": text(0o644, `Package: %s
 Version: %s
 Architecture: all
 Maintainer: %s
 Installed-Size: %d
-Depends: %s
+%sRecommends: controld
 Section: admin
 Priority: optional
 %s: kubernetes %s
@@ -67,10 +70,44 @@ Description: application for a Tripod cluster
  package has the cluster serve the images and apply the manifests; removed, it
  has the objects pruned.
 `, r.Name, r.Version, maintainer, kibibytes, depends, pack.ApplicationField, r.Kubernetes),
-		"postinst": text(0o755, "#!/bin/sh\nset -e\nif [ \"$1\" = configure ]; then\n\tcontrold applications install %s /%s\nfi\n", r.Name, own),
-		"prerm":    text(0o755, "#!/bin/sh\nset -e\n# Through an upgrade the application runs on.\nif [ \"$1\" = remove ]; then\n\tcontrold applications remove %s\nfi\n", r.Name),
+		"postinst": text(0o755, postinst, r.Name, own),
+		"prerm":    text(0o755, prerm, r.Name),
 	}}
 }
+
+// postinst takes the package's name and its directory.
+const postinst = `#!/bin/sh
+set -e
+# After a failed removal the package stays installed, so the application must run again.
+if [ "$1" = configure ] || [ "$1" = abort-remove ]; then
+	# The manifests may contain Secrets, and apt leaves its copy of the package readable by everybody.
+	archives=/var/cache/apt/archives/
+	if command -v apt-config >/dev/null; then
+		eval "$(apt-config shell archives Dir::Cache::archives/d)"
+	fi
+	for copy in "$archives"%[1]s_*_all.deb; do
+		[ ! -f "$copy" ] || chmod 600 "$copy" || true
+	done
+	if ! command -v controld >/dev/null; then
+		echo "%[1]s is an application for a Tripod cluster: install it on a peer, a host that runs controld" >&2
+		exit 1
+	fi
+	controld applications install %[1]s /%[2]s
+fi
+`
+
+// prerm takes the package's name.
+const prerm = `#!/bin/sh
+set -e
+# The application keeps running through an upgrade of its package.
+if [ "$1" = remove ]; then
+	if command -v controld >/dev/null; then
+		controld applications remove %[1]s
+	else
+		echo "controld is not installed here, so %[1]s keeps running in the cluster; to end it, run 'controld applications remove %[1]s' on a peer" >&2
+	fi
+fi
+`
 
 // largestMember is what the ten digits of ar's header hold.
 const largestMember = 9_999_999_999

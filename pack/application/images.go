@@ -134,6 +134,12 @@ func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object)
 		}
 	}
 	if lacks == "" {
+		mentioned := mentionedImages(objects)
+		for _, name := range slices.Sorted(maps.Keys(mentioned)) {
+			if wanted[name] == "" && !s.has(name) {
+				r.notice("%s in %s looks like an image, and is not in the package: if the application needs it, add it with --image ARCHIVE", name, mentioned[name])
+			}
+		}
 		return s.files, nil
 	}
 	if len(s.images) > 0 {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	release "helm.sh/helm/v4/pkg/release/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/kustomize/api/konfig"
@@ -31,15 +32,33 @@ func (r Recipe) identity(o object) string {
 	return fmt.Sprint(o.GroupVersionKind().GroupKind(), " ", cmp.Or(o.GetNamespace(), r.Namespace, "default"), " ", o.GetName())
 }
 
-// objects are those of the source, each once and in its namespace.
-func (r Recipe) objects(ctx context.Context) (all []object, err error) {
-	read, err := r.read(ctx)
+// contents is what a source yields.
+type contents struct {
+	documents []object // of the package's manifests
+	objects   []object // every object that can reach the cluster; they differ from documents for a chart with a lifecycle
+}
+
+var errNoObject = errors.New("it has no object: name a chart, a kustomization, or files that end in .yaml, .yml or .json")
+
+// plain returns the contents of a source that is no chart.
+func (r Recipe) plain(read []object, err error) (contents, error) {
 	if err != nil {
-		return nil, err
+		return contents{}, err
 	}
 	if len(read) == 0 {
-		return nil, errors.New("it has no object: name a chart, a kustomization, or files that end in .yaml, .yml or .json")
+		return contents{}, errNoObject
 	}
+	for _, o := range read {
+		if events := o.GetAnnotations()[release.HookAnnotation]; events != "" {
+			r.notice("%s is a Helm hook for %s, but is applied as an ordinary object: pack the chart itself to keep its hooks", called(o), events)
+		}
+	}
+	all, err := r.normalize(read)
+	return contents{documents: all, objects: all}, err
+}
+
+// normalize returns each object once and in its namespace, after the Namespace of --namespace.
+func (r Recipe) normalize(read []object) (all []object, err error) {
 	seen, needsNamespace := map[string]object{}, r.Namespace != ""
 	for _, o := range read {
 		if o.GetAPIVersion() == "v1" && o.GetKind() == "Namespace" {
@@ -63,10 +82,10 @@ func (r Recipe) objects(ctx context.Context) (all []object, err error) {
 	return all, nil
 }
 
-func (r Recipe) read(ctx context.Context) ([]object, error) {
+func (r Recipe) read(ctx context.Context) (contents, error) {
 	fi, err := os.Stat(r.Source)
 	if err != nil {
-		return nil, errors.Unwrap(err)
+		return contents{}, errors.Unwrap(err)
 	}
 	dir := r.Source
 	if !fi.IsDir() {
@@ -82,18 +101,18 @@ func (r Recipe) read(ctx context.Context) ([]object, error) {
 		return r.chart(ctx, dir)
 	case !fi.IsDir() && (strings.HasSuffix(r.Source, ".tgz") || strings.HasSuffix(r.Source, ".tar.gz")):
 		return r.chart(ctx, r.Source)
-	case len(r.Values)+len(r.Set)+len(r.APIVersions) > 0:
-		return nil, errors.New("it is no Helm chart, and --values, --set and --api-version are for those")
+	case len(r.Values)+len(r.Set)+len(r.APIVersions) > 0 || r.ReleaseName != "" || r.HookTimeout != 0:
+		return contents{}, errors.New("it is no Helm chart, and --values, --set, --api-version, --release-name and --hook-timeout are for those")
 	case slices.ContainsFunc(konfig.RecognizedKustomizationFileNames(), marked):
-		return kustomization(dir)
+		return r.plain(kustomization(dir))
 	case fi.IsDir():
-		return directory(dir)
+		return r.plain(directory(dir))
 	}
 	text, err := os.ReadFile(r.Source)
 	if err != nil {
-		return nil, errors.Unwrap(err)
+		return contents{}, errors.Unwrap(err)
 	}
-	return applications.Parse(text)
+	return r.plain(applications.Parse(text))
 }
 
 func kustomization(dir string) ([]object, error) {
