@@ -43,7 +43,7 @@ func workloadNeeds(ctx context.Context, kube kubernetes.Interface, pods []*v1.Po
 		if err != nil {
 			return nil, fmt.Errorf("read the manifests of application %s: %w", name, err)
 		}
-		needs.Application(name, "")
+		needs.Application(name, r.Version)
 		for _, word := range tagged.FindAll(text, -1) {
 			needs.Image(string(word), "application "+name)
 		}

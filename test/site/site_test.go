@@ -95,8 +95,12 @@ func changedBytes(s site) {
 }
 
 func applicationVersions(s site) {
-	s.on(2, "apt-get update -qq; %s shop", install)
+	s.refused(2, "apt-get update -qq; "+install+"shop=1.5", "pre-upgrade hook Job shop/check failed")
+	s.on(1, "controld applications | grep 'shop *failing'")
+	s.serves("first")
+	s.on(2, "%s shop", install)
 	s.serves("second")
+	s.refused(1, "kubectl -n shop get job check", "NotFound") // The hook has replaced the failed Job, succeeded, and been deleted.
 	s.refused(1, "kubectl -n shop get configmap sale", "NotFound")
 	s.refused(1, "controld supply remove shop.example/shop:1", "is needed by")
 	s.on(2, "%s --allow-downgrades shop=1; kubectl -n shop get configmap sale", install)
