@@ -117,9 +117,6 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 	}
 	if calledByPackage(name) && applications.VersionOf(text) == "" { // An earlier tripod-pack made the package.
 		text = applications.WithVersion(text, dpkgField(ctx, name, "Version"))
-		if err := protectCachedPackages(ctx, name); err != nil {
-			fmt.Fprintf(out, "warning: apt's cache may have a copy of the package that everybody can read: %v\n", err)
-		}
 	}
 	if err := notByHand(file); err != nil {
 		return err

@@ -25,15 +25,13 @@ func writeTestFile(t *testing.T, path, text string) string {
 }
 
 // asMaintainerScript gives the test the environment of a script of the package shop 1.0, with a dpkg database in which
-// controld has a selection. It returns apt's cache directory.
-func asMaintainerScript(t *testing.T, selection string) string {
+// controld has a selection.
+func asMaintainerScript(t *testing.T, selection string) {
 	dir := t.TempDir()
 	const fields = " ok installed\nVersion: 1.0\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n\n"
 	writeTestFile(t, dir+"/status", "Package: controld\nStatus: "+selection+fields+"Package: shop\nStatus: install"+fields)
 	t.Setenv("DPKG_ADMINDIR", dir)
 	t.Setenv("DPKG_MAINTSCRIPT_PACKAGE", "shop")
-	t.Setenv("APT_CONFIG", writeTestFile(t, dir+"/apt.conf", `Dir::Cache::archives "`+dir+`";`))
-	return dir
 }
 
 func answering(s applications.Status) applicationsAPI {
@@ -77,17 +75,14 @@ func TestRemoveApplication_ExitStatus(t *testing.T) {
 }
 
 func TestInstallApplication_PackageOfEarlierRelease(t *testing.T) {
-	cache, dir := asMaintainerScript(t, "install"), t.TempDir()
-	cached := writeTestFile(t, cache+"/shop_1.0_all.deb", "")
+	asMaintainerScript(t, "install")
+	dir := t.TempDir()
 	writeTestFile(t, dir+"/manifests.yaml", "---\n")
 	if err := installApplication(t.Context(), answering(applications.Status{State: applications.Applied}), io.Discard, "shop", dir, dir+"/shop.yaml"); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(dir + "/shop.yaml"); err != nil || applications.VersionOf(text) != "1.0" {
 		t.Errorf("got %q, %v, want manifests with the version 1.0", text, err)
-	}
-	if info, err := os.Stat(cached); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("apt's copy: got %v, %v, want mode 0600", info, err)
 	}
 }
 

@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"errors"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 )
 
@@ -26,18 +24,4 @@ func dpkgField(ctx context.Context, name, field string) string {
 func controldIsBeingRemoved(ctx context.Context) bool {
 	selection := dpkgField(ctx, "controld", "db:Status-Want")
 	return selection == "deinstall" || selection == "purge"
-}
-
-// protectCachedPackages makes apt's copies of an application's package readable by root only, since they may contain Secrets.
-func protectCachedPackages(ctx context.Context, name string) error {
-	out, err := exec.CommandContext(ctx, "apt-config", "shell", "archives", "Dir::Cache::archives/d").Output()
-	if err != nil {
-		return err
-	}
-	dir := strings.Trim(strings.TrimPrefix(strings.TrimSpace(string(out)), "archives="), "'")
-	copies, err := filepath.Glob(filepath.Join(dir, name+"_*_all.deb"))
-	for _, file := range copies {
-		err = errors.Join(err, os.Chmod(file, 0o600))
-	}
-	return err
 }
