@@ -250,7 +250,7 @@ type rpcPeers struct {
 
 type rpcPeer struct {
 	classes [rpcClasses]struct {
-		mu     sync.Mutex // held while dialling
+		busy   chan struct{} // a lock, held while dialling; callers can stop waiting for it
 		conn   *rpcConn
 		failed time.Time
 		err    error
@@ -269,6 +269,9 @@ func (p *rpcPeers) peer(id PeerID) *rpcPeer {
 	r := p.peers[id]
 	if r == nil {
 		r = &rpcPeer{}
+		for i := range r.classes {
+			r.classes[i].busy = make(chan struct{}, 1)
+		}
 		p.peers[id] = r
 	}
 	return r
@@ -276,8 +279,12 @@ func (p *rpcPeers) peer(id PeerID) *rpcPeer {
 
 func (p *rpcPeers) conn(ctx context.Context, id PeerID, class rpcClass) (*rpcConn, error) {
 	c := &p.peer(id).classes[class]
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	select {
+	case c.busy <- struct{}{}:
+		defer func() { <-c.busy }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %w", errNotSent, ctx.Err())
+	}
 	if c.conn != nil && !c.conn.broken() {
 		return c.conn, nil
 	}
@@ -308,11 +315,11 @@ func (p *rpcPeers) close() {
 	for _, r := range p.peers {
 		for i := range r.classes {
 			c := &r.classes[i]
-			c.mu.Lock()
+			c.busy <- struct{}{}
 			if c.conn != nil {
 				c.conn.fail(net.ErrClosed)
 			}
-			c.mu.Unlock()
+			<-c.busy
 		}
 	}
 }

@@ -254,6 +254,9 @@ func (s *streams) dial(ctx context.Context, peer PeerID, addr, proto string) (ne
 		c.Close()
 		return nil, fmt.Errorf("connect to peer %v at %s: %w", peer, addr, err)
 	}
+	// A peer that hangs after the TLS handshake must not hold the caller beyond its context.
+	stop := context.AfterFunc(ctx, func() { _ = c.NetConn().Close() })
+	defer stop()
 	if _, err := c.Write(s.hello(peer)); err != nil {
 		return fail(err)
 	}
@@ -266,6 +269,9 @@ func (s *streams) dial(ctx context.Context, peer PeerID, addr, proto string) (ne
 			s.removed()
 		}
 		return fail(helloError(code[0]))
+	}
+	if !stop() {
+		return fail(ctx.Err())
 	}
 	c.SetDeadline(time.Time{})
 	return s.wrap(c, peer, untrack), nil
