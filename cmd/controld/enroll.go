@@ -42,7 +42,7 @@ func initCommand(f *flags) *cobra.Command {
 		},
 	}
 	fl := c.Flags()
-	fl.StringVar(&name, "name", "", "name of this peer (default: the host name)")
+	fl.StringVar(&name, "name", "", "name of this peer (default: the host name in lower case)")
 	fl.StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: chosen from the routes)")
 	fl.StringVar(&cl.VIP, "vip", "", "virtual address of the API, a free address of this network, held by the leader")
 	fl.StringVar(&cl.ServiceCIDR, "service-cidr", "", "network of Service addresses, or one of each family with a comma "+defaultOf(bothFamilies.Services))
@@ -66,22 +66,23 @@ func joinCommand(f *flags) *cobra.Command {
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
 			out := c.OutOrStdout()
+			o := enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: args[0], Name: name, Advertise: advertise, Out: out}
 			if reset {
-				if _, _, err := pki.ParseToken(args[0]); err != nil {
-					return err
+				if err := enroll.CheckJoin(ctx, o); err != nil {
+					return fmt.Errorf("this host was not reset: %w", err)
 				}
 				if err := enroll.Reset(ctx, cfg, out); err != nil {
 					return err
 				}
 			}
-			if err := enroll.Join(ctx, enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: args[0], Name: name, Advertise: advertise, Out: out}); err != nil {
+			if err := enroll.Join(ctx, o); err != nil {
 				return err
 			}
 			fmt.Fprintf(out, "This host is a peer now. `controld status` shows the cluster.\n")
 			return nil
 		},
 	}
-	c.Flags().StringVar(&name, "name", "", "name of this peer (default: the host name)")
+	c.Flags().StringVar(&name, "name", "", "name of this peer (default: the host name in lower case)")
 	c.Flags().StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: the one towards HOST)")
 	c.Flags().BoolVar(&reset, "reset", false, "first make this host forget the cluster that it belongs to, as `controld reset --yes`")
 	return c

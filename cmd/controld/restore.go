@@ -58,7 +58,7 @@ func restoreCommand(f *flags) *cobra.Command {
 	c.Flags().BoolVar(&yes, "yes", false, "really replace the cluster")
 	c.Flags().BoolVar(&alone, "alone", false, "for a drill on a spare host: no other peer, node or machine hears of it")
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the cluster's recovery key, - for standard input: makes a host that is no peer one of the cluster in the snapshot")
-	c.Flags().StringVar(&name, "name", "", "name of this peer, with --recovery-key (default: the host name)")
+	c.Flags().StringVar(&name, "name", "", "name of this peer, with --recovery-key (default: the host name in lower case)")
 	c.Flags().StringVar(&place.Advertise, "advertise", "", "address at which other hosts reach this one (default: as before, or chosen from the routes)")
 	c.Flags().StringVar(&place.VIP, "vip", "", "another virtual address than the cluster had, or none")
 	return c

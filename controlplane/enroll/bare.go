@@ -92,8 +92,9 @@ func (o *RestoreOptions) become(s *store.Store) (restored, error) {
 		}
 		return r, nil
 	}
-	r.id.Name, r.id.Cluster = first(o.Name, o.Config.Name), doc.Cluster
-	return r, nil
+	r.id.Cluster = doc.Cluster
+	r.id.Name, err = o.Config.NewPeerName(o.Name)
+	return r, err
 }
 
 // drill makes r a peer that production does not notice.

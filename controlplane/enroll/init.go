@@ -49,6 +49,13 @@ func Init(ctx context.Context, o InitOptions) error {
 		if err := preflight(c, svc.active(ctx)); err != nil {
 			return err
 		}
+		if err := checkNoEarlierPeer(c.StateDir, peer.AdminKubeconfig); err != nil {
+			return err
+		}
+		name, err := c.NewPeerName(o.Name)
+		if err != nil {
+			return err
+		}
 		addr, err := chooseAddress(first(o.Advertise, c.AdvertiseAddress), o.Cluster.VIP, "")
 		if err != nil {
 			return err
@@ -61,7 +68,7 @@ func Init(ctx context.Context, o InitOptions) error {
 				return err
 			}
 		}
-		if id, err = found(c, first(o.Name, c.Name), addr, o.Cluster); err != nil {
+		if id, err = found(c, name, addr, o.Cluster); err != nil {
 			return err
 		}
 	}
@@ -96,13 +103,38 @@ func (o InitOptions) cluster(addr netip.Addr) (peer.Cluster, error) {
 	if err != nil {
 		return o.Cluster, err
 	}
-	for _, p := range own { // of the first family, Validate sees to the one that matters
+	c := o.Cluster.WithNetworks(n)
+	if err := c.Validate(addr); err != nil {
+		return c, err
+	}
+	return c, checkHostNetworks(n, own)
+}
+
+// checkHostNetworks refuses ranges that contain an address of this host, on any interface. The ranges of a second IP family
+// must not even overlap a network of this host.
+func checkHostNetworks(n networks.Networks, own []netip.Prefix) error {
+	for _, p := range own {
 		if err := n.Gained().Apart("a network of this host", p); err != nil {
-			return o.Cluster, err
+			return err
+		}
+		if err := n.Apart("an address of this host", netip.PrefixFrom(p.Addr(), p.Addr().BitLen())); err != nil {
+			return err
 		}
 	}
-	c := o.Cluster.WithNetworks(n)
-	return c, c.Validate(addr)
+	return nil
+}
+
+// checkNoEarlierPeer refuses a host that has no identity but shows other signs of being a peer. A new cluster there would
+// replace the admin kubeconfig or the CA keys, and could compete for the old cluster's nodes and virtual IP.
+func checkNoEarlierPeer(stateDir, kubeconfig string) error {
+	if _, err := os.Lstat(kubeconfig); err == nil { // it is on another file system than the state, and reset removes it
+		return fmt.Errorf("this host was a peer (%s exists), but its identity is not in %s: mount the disk that belongs there, and run `systemctl start controld`; only if that disk is lost, run `controld reset --yes` first", kubeconfig, stateDir)
+	}
+	dir := pki.Dir(filepath.Join(stateDir, "pki"))
+	if _, err := os.Lstat(dir.APIServer().Cert); err == nil { // an interrupted init leaves the CAs alone
+		return fmt.Errorf("%s holds the keys of an earlier cluster, but no identity belongs to them: move it away if they are not needed, then run this again", dir)
+	}
+	return nil
 }
 
 // found writes the state of a new cluster's first peer; the identity comes last,

@@ -37,12 +37,9 @@ type JoinOptions struct {
 // and serves.
 func Join(ctx context.Context, o JoinOptions) error {
 	c := o.Config
-	tok, host, err := pki.ParseToken(o.Line)
+	tok, host, err := parsePeerToken(o.Line)
 	if err != nil {
 		return err
-	}
-	if tok.Role != pki.RolePeer {
-		return fmt.Errorf("this is a token for nodes: `noded join` takes it; `controld token --role peer` on a peer makes one for peers")
 	}
 	svc, err := openService(ctx)
 	if err != nil {
@@ -63,18 +60,12 @@ func Join(ctx context.Context, o JoinOptions) error {
 		return err
 	}
 	if fresh {
-		addr, err := chooseAddress(first(o.Advertise, c.AdvertiseAddress), "", host)
-		if err != nil {
+		if id, err = o.newIdentity(host); err != nil {
 			return err
 		}
-		rid, err := peer.NewID()
-		if err != nil {
-			return err
-		}
-		id = peer.Identity{ID: rid, Name: first(o.Name, c.Name), Address: addr.String(), Phase: peer.PhaseJoining}
 	}
 	cl := newJoinClient(tok, host)
-	req := peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: c.PeerPort, APIPort: c.APIPort, EtcdPort: c.EtcdPort}
+	req := joinRequest(c, id)
 	fmt.Fprintf(o.Out, "asking %s to admit %s (%s)\n", host, id.Name, id.Address)
 	resp, err := cl.ask(ctx, req)
 	if err != nil {
@@ -126,6 +117,46 @@ func Join(ctx context.Context, o JoinOptions) error {
 		return err
 	}
 	return markMember(c, id)
+}
+
+// CheckJoin asks the cluster whether it would admit this host as a new peer, and changes nothing. `controld join --reset`
+// calls it before it deletes the host's data.
+func CheckJoin(ctx context.Context, o JoinOptions) error {
+	tok, host, err := parsePeerToken(o.Line)
+	if err != nil {
+		return err
+	}
+	id, err := o.newIdentity(host)
+	if err != nil {
+		return err
+	}
+	_, err = newJoinClient(tok, host).ask(ctx, joinRequest(o.Config, id))
+	return err
+}
+
+func parsePeerToken(line string) (tok pki.Token, host string, err error) {
+	if tok, host, err = pki.ParseToken(line); err == nil && tok.Role != pki.RolePeer {
+		err = errors.New("this is a token for nodes: `noded join` takes it; `controld token --role peer` on a peer makes one for peers")
+	}
+	return tok, host, err
+}
+
+// newIdentity chooses the ID, name and address of a peer that joins through host.
+func (o JoinOptions) newIdentity(host string) (peer.Identity, error) {
+	name, err := o.Config.NewPeerName(o.Name)
+	if err != nil {
+		return peer.Identity{}, err
+	}
+	addr, err := chooseAddress(first(o.Advertise, o.Config.AdvertiseAddress), "", host)
+	if err != nil {
+		return peer.Identity{}, err
+	}
+	id, err := peer.NewID()
+	return peer.Identity{ID: id, Name: name, Address: addr.String(), Phase: peer.PhaseJoining}, err
+}
+
+func joinRequest(c peer.Config, id peer.Identity) peer.JoinRequest {
+	return peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: c.PeerPort, APIPort: c.APIPort, EtcdPort: c.EtcdPort}
 }
 
 // joinEncryption gives a host without keys of encryption at rest those of the cluster: it

@@ -205,5 +205,14 @@ func hasAddress(a netip.Addr) error {
 			return nil
 		}
 	}
+	// A routed host has its address as a /32, often on the loopback interface. addresses leaves those out.
+	every, err := net.InterfaceAddrs()
+	if err != nil {
+		return fmt.Errorf("list this host's addresses: %w", err)
+	}
+	host := netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen()).String()
+	if a.IsGlobalUnicast() && slices.ContainsFunc(every, func(own net.Addr) bool { return own.String() == host }) {
+		return nil
+	}
 	return fmt.Errorf("this host does not have the address %s (it has %v)", a, all)
 }

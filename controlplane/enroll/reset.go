@@ -8,14 +8,18 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 // Reset stops the peer on this host and deletes what it knows of its cluster:
 // identity, certificates, data, the admin kubeconfig and the vip's drop-in. The
-// identity goes first, so that an interrupted reset leaves no half peer. Snapshots
-// stay, and are told of: they may be the last copy of the cluster.
+// identity goes first, so that an interrupted reset leaves no half peer. Snapshots,
+// the audit log and the manifests of applications stay, and are reported: this host
+// may have the only copy.
 func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
 	if os.Geteuid() != 0 {
 		return errors.New("this deletes files of the service: run it as root")
@@ -33,13 +37,32 @@ func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
 			return fmt.Errorf("remove %s: %w", p, err)
 		}
 	}
-	for _, d := range []string{"raft", "pki", "audit", "tmp", "applications"} {
+	return resetState(c, out)
+}
+
+// resetState deletes the data and keys in the state directory, and says what it keeps.
+func resetState(c peer.Config, out io.Writer) error {
+	// Left in place, the manifests would be applied to the next cluster that this host joins.
+	apps, keptApps := filepath.Join(c.StateDir, "applications"), ""
+	if files, _ := os.ReadDir(apps); slices.ContainsFunc(files, func(f fs.DirEntry) bool { return !strings.HasPrefix(f.Name(), ".") }) {
+		keptApps = apps + ".reset-" + time.Now().UTC().Format("20060102T150405Z")
+		if err := os.Rename(apps, keptApps); err != nil {
+			return fmt.Errorf("move the applications aside: %w", err)
+		}
+	}
+	for _, d := range []string{"raft", "pki", "tmp", "applications"} {
 		p := filepath.Join(c.StateDir, d)
 		if err := os.RemoveAll(p); err != nil {
 			return fmt.Errorf("remove %s: %w", p, err)
 		}
 	}
 	fmt.Fprintln(out, "this host belongs to no cluster any more")
+	if keptApps != "" {
+		_, _ = fmt.Fprintf(out, "the manifests of applications were moved to %s: they may hold Secrets; delete them when nobody needs them\n", keptApps)
+	}
+	if _, err := os.Stat(c.AuditLog); err == nil && c.AuditLog != "none" {
+		_, _ = fmt.Fprintf(out, "the audit log is kept in %s\n", filepath.Dir(c.AuditLog))
+	}
 	if kept, err := os.ReadDir(c.SnapshotDirectory); err == nil && len(kept) > 0 {
 		fmt.Fprintf(out, "%d files in %s are kept: they hold the cluster's data, Secrets too; delete them when nobody needs them\n", len(kept), c.SnapshotDirectory)
 	}

@@ -252,8 +252,8 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 		return again(err)
 	}
 	fmt.Fprint(o.Out, RecoverNotice(old))
-	if !running {
-		fmt.Fprintln(o.Out, "controld does not run here, so that the others have not been asked: if `controld status` on one of them names a leader, there is nothing to recover.")
+	if err := checkQuorumLost(ctx, old, electionTime(o.Config), o.Out, askOthers(o.Config, old)); err != nil {
+		return again(err)
 	}
 	if !o.AcceptDataLoss {
 		return again(fmt.Errorf("%w: look at the other peers that are left, then run it with --accept-data-loss on the best of them", ErrNotConfirmed))

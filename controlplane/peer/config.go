@@ -32,7 +32,7 @@ const (
 // Config is what the operator may set, in /etc/controld/controld.yaml. Zero
 // values mean the default; Default returns them.
 type Config struct {
-	// Name of this peer, unique among the peers. Default: the host name.
+	// Name of this peer, unique among the peers. Default: the host name in lower case.
 	Name string `json:"name,omitempty"`
 	// AdvertiseAddress is the address at which the other peers, nodes and clients
 	// reach this host. Default: chosen by `controld init` or `join`, see there.
@@ -177,15 +177,27 @@ func atFault(file []byte, err error) string {
 
 var validName = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
 
-func (c *Config) validate() error {
-	if c.Name == "" {
-		h, err := os.Hostname()
-		if err != nil {
-			return fmt.Errorf("name: no host name: %w", err)
-		}
-		c.Name = h
+// hostname is replaced in tests.
+var hostname = os.Hostname
+
+// NewPeerName returns the name for a peer that is being created: flag if it is set, or else the configuration's name, which
+// defaults to the host name in lower case.
+func (c *Config) NewPeerName(flag string) (string, error) {
+	if flag != "" {
+		return flag, nil
 	}
 	if !validName.MatchString(c.Name) {
+		return "", fmt.Errorf("the host name %q is not a DNS name of at most 63 characters: name this peer with --name", c.Name)
+	}
+	return c.Name, nil
+}
+
+func (c *Config) validate() error {
+	if c.Name == "" {
+		// Only a new peer uses this default, so NewPeerName checks it. The host may be renamed later.
+		h, _ := hostname()
+		c.Name = strings.ToLower(strings.TrimSpace(h))
+	} else if !validName.MatchString(c.Name) {
 		return fmt.Errorf("name: %q is not a DNS name in lower case", c.Name)
 	}
 	if c.AdvertiseAddress != "" && net.ParseIP(c.AdvertiseAddress) == nil {

@@ -32,7 +32,7 @@ func ofHost(t *testing.T) Config {
 		t.Fatal(err)
 	}
 	c := Default()
-	c.Name = h
+	c.Name = strings.ToLower(h)
 	return c
 }
 
