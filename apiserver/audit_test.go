@@ -28,9 +28,13 @@ func TestDefaultAuditPolicy_SensitiveReadsAndOwnWrites(t *testing.T) {
 	const pod = "/api/v1/namespaces/default/pods/none"
 	// These come first: once the records that are wanted have been written, theirs would have been too.
 	get(t, auditor, http.MethodGet, pod)
-	unwanted := []string{"auditor get pods/", "system:apiserver list secrets/", "system:apiserver update namespaces/status"}
+	unwanted := []string{"auditor get pods/", "system:apiserver list secrets/", "system:tripod:test list secrets/", "system:apiserver update namespaces/status"}
 	own := client(t, c.server.LoopbackConfig())
 	if _, err := own.CoreV1().Secrets("default").List(ctx, metav1.ListOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	internal := client(t, c.server.LoopbackConfigAs("system:tripod:test"))
+	if _, err := internal.CoreV1().Secrets("default").List(ctx, metav1.ListOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	ns, err := own.CoreV1().Namespaces().Get(ctx, "default", metav1.GetOptions{})
@@ -55,7 +59,7 @@ func TestDefaultAuditPolicy_SensitiveReadsAndOwnWrites(t *testing.T) {
 		Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}}}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client(t, c.server.LoopbackConfigAs("system:tripod:test")).CoreV1().Secrets("default").Create(ctx, secret("by-internal-user", "x"), metav1.CreateOptions{}); err != nil {
+	if _, err := internal.CoreV1().Secrets("default").Create(ctx, secret("by-internal-user", "x"), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	want = append(want, "system:apiserver create podtemplates/", "system:tripod:test create secrets/")

@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -52,6 +53,9 @@ type Config struct {
 	Proposer store.Proposer
 	// Leaser grants and renews the leases of events and of live peers.
 	Leaser store.Leaser
+	// MayBePartitioned tells, while there is no leader, whether the other peers may
+	// be serving without this one. It may be nil.
+	MayBePartitioned func(context.Context) bool
 	// EtcdSocket is the path of the unix socket where this process serves the
 	// etcd API without authentication. Only the NodePort allocator uses it.
 	EtcdSocket string

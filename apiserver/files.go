@@ -16,6 +16,9 @@ rules:
 - level: None
   users: ["system:apiserver"]
   verbs: [get, list, watch]
+- level: None
+  userGroups: ["` + internalGroup + `"]
+  verbs: [get, list, watch]
 - level: Metadata
   resources:
   - {group: "", resources: [secrets, pods/exec, pods/attach, pods/portforward, pods/proxy, services/proxy, nodes/proxy]}

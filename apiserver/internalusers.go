@@ -11,6 +11,9 @@ import (
 	"k8s.io/client-go/rest"
 )
 
+// internalGroup is the group of all internal users, by which the audit policy knows them.
+const internalGroup = "system:tripod:internal"
+
 // internalUsers authenticates clients of this process that act under a name of their own. Impersonation would not do:
 // audit policies match the authenticated user, which would still be system:apiserver.
 type internalUsers struct {
@@ -29,7 +32,7 @@ func (u internalUsers) before(next authenticator.Request) authenticator.Request 
 		if len(token) <= n || subtle.ConstantTimeCompare([]byte(token[:n]), []byte(u.secret)) != 1 {
 			return next.AuthenticateRequest(r)
 		}
-		return &authenticator.Response{User: &user.DefaultInfo{Name: token[n:], Groups: []string{user.SystemPrivilegedGroup, user.AllAuthenticated}}}, true, nil
+		return &authenticator.Response{User: &user.DefaultInfo{Name: token[n:], Groups: []string{internalGroup, user.SystemPrivilegedGroup, user.AllAuthenticated}}}, true, nil
 	})
 }
 

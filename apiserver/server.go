@@ -55,7 +55,7 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	logToSlog()
-	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, Schemes: schemes})
+	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, Schemes: schemes})
 	if err != nil {
 		return nil, err
 	}
@@ -99,6 +99,7 @@ func (s *Server) build() error {
 	front.Authentication.Authenticator = s.internal.before(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	usage := newUsageAPI(config)
 	inside(front, splice.Offer)
+	inside(front, s.closeWhenCutOff)
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())
 	inside(front, nodestream.Filter(stopping))
@@ -151,6 +152,17 @@ func (s *Server) shareCaches() error {
 func inside(c *genericapiserver.Config, filter func(http.Handler) http.Handler) {
 	build := c.BuildHandlerChainFunc
 	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return build(filter(api), c) }
+}
+
+// closeWhenCutOff has a client whose watch is refused open a new connection, which can reach another peer. It would
+// otherwise retry over the same one for as long as the partition lasts.
+func (s *Server) closeWhenCutOff(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if info, ok := request.RequestInfoFrom(r.Context()); ok && info.Verb == "watch" && s.backend.RefusesWatches() {
+			w.Header().Set("Connection", "close") // in HTTP/2, net/http sends GOAWAY for it
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // customize replaces, in upstream's finished configuration, what is ours.

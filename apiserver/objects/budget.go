@@ -15,6 +15,7 @@ type Budget struct {
 
 	mu      sync.Mutex
 	spent   atomic.Int64 // changed under mu
+	pinned  atomic.Int64 // the part of spent that no sweep frees; changed under mu
 	holders map[*version]struct{}
 	due     bool // a sweep will come
 }
@@ -38,7 +39,7 @@ func (b *Budget) keep(v *version, f *form, size int) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.Spent()+cost > b.limit || !v.hold(f, cost) {
+	if b.Spent()+cost > b.limit || !v.hold(f, cost, false) {
 		return
 	}
 	b.spent.Add(cost)
@@ -49,14 +50,33 @@ func (b *Budget) keep(v *version, f *form, size int) {
 	}
 }
 
-// hold keeps f, unless the version has passed or has it already. What costs nothing is kept until the version passes.
-func (v *version) hold(f *form, cost int64) bool {
+// canPin tells whether pin has room for so many bytes. Pinned forms may take half of the budget.
+func (b *Budget) canPin(size int) bool {
+	cost := int64(size + overhead)
+	return b.pinned.Load()+cost <= b.limit/2 && b.Spent()+cost <= b.limit
+}
+
+// pin is like keep, but f stays until the version passes, even if it is not used.
+func (b *Budget) pin(v *version, f *form, size int) {
+	if !b.canPin(size) {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if cost := int64(size + overhead); b.canPin(size) && v.hold(f, cost, true) {
+		b.spent.Add(cost)
+		b.pinned.Add(cost)
+	}
+}
+
+// hold keeps f, unless the version has passed or has it already.
+func (v *version) hold(f *form, cost int64, pinned bool) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.passed || named(v.kept, f.name) != nil {
 		return false
 	}
-	kept := &form{name: f.name, bytes: f.bytes, object: f.object, cost: cost}
+	kept := &form{name: f.name, bytes: f.bytes, object: f.object, cost: cost, pinned: pinned}
 	kept.used.Store(true)
 	v.kept = append(v.kept, kept)
 	return true
@@ -75,6 +95,9 @@ func (b *Budget) release(v *version) {
 	defer b.mu.Unlock()
 	for _, f := range kept {
 		b.spent.Add(-f.cost)
+		if f.pinned {
+			b.pinned.Add(-f.cost)
+		}
 	}
 	delete(b.holders, v)
 }
@@ -86,8 +109,8 @@ func (b *Budget) sweep() {
 		paid := false
 		v.mu.Lock()
 		v.kept = slices.DeleteFunc(v.kept, func(f *form) bool {
-			if f.cost == 0 || f.used.Swap(false) {
-				paid = paid || f.cost > 0
+			if f.pinned || f.used.Swap(false) {
+				paid = paid || !f.pinned
 				return false
 			}
 			b.spent.Add(-f.cost)

@@ -33,14 +33,14 @@ func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 func (r *Resource) decoded(v *version) (*form, error) {
 	return v.form(decodedForm, func(f *form) (err error) {
 		if f.object, err = r.decode(v); err == nil && dear(v.kv.Value, f.object) {
-			v.hold(f, 0)
+			r.c.Budget.pin(v, f, decodedSize(v, f.object))
 		}
 		return err
 	})
 }
 
 // dear says whether decoding needs what may be slow, or gone the next time: a key, a KMS plugin, a conversion webhook. Such
-// an object is kept for as long as it is current, as upstream's cache would.
+// an object is kept for as long as it is current, as upstream's cache would, if the budget has room.
 func dear(stored []byte, o runtime.Object) bool {
 	if bytes.HasPrefix(stored, []byte("k8s:enc:")) {
 		return true
@@ -49,14 +49,15 @@ func dear(stored []byte, o runtime.Object) bool {
 	return custom && !bytes.HasPrefix(stored, []byte(`{"apiVersion":"`+o.GetObjectKind().GroupVersionKind().GroupVersion().String()+`"`))
 }
 
-// keepDecoded is for readers who come again and need objects. What an object takes is a guess from its stored size: it is
-// about right for a pod, and for JSON as maps.
-func (r *Resource) keepDecoded(v *version, f *form) {
-	factor := 4
-	if _, custom := f.object.(runtime.Unstructured); custom {
-		factor = 8
+// keepDecoded is for readers who come again and need objects.
+func (r *Resource) keepDecoded(v *version, f *form) { r.c.Budget.keep(v, f, decodedSize(v, f.object)) }
+
+// decodedSize estimates what o takes from its stored size. It is about right for a pod, and for JSON as maps.
+func decodedSize(v *version, o runtime.Object) int {
+	if _, custom := o.(runtime.Unstructured); custom {
+		return 8 * len(v.kv.Value)
 	}
-	r.c.Budget.keep(v, f, factor*len(v.kv.Value))
+	return 4 * len(v.kv.Value)
 }
 
 // own gives an object that the caller may change.
@@ -68,8 +69,8 @@ func (r *Resource) own(v *version) (runtime.Object, error) {
 		return f.object.DeepCopyObject(), nil
 	}
 	o, err := r.decode(v)
-	if err == nil && dear(v.kv.Value, o) {
-		v.hold(&form{name: decodedForm, object: o.DeepCopyObject()}, 0)
+	if size := decodedSize(v, o); err == nil && dear(v.kv.Value, o) && r.c.Budget.canPin(size) {
+		r.c.Budget.pin(v, &form{name: decodedForm, object: o.DeepCopyObject()}, size)
 	}
 	return o, err
 }

@@ -30,8 +30,11 @@ type Source struct {
 	// Fresh returns when Store holds all that was acknowledged before the call. Its error is for the client.
 	Fresh func(context.Context) error
 	// Led ends when this peer has been without a leader for so long that clients had better ask another.
-	Led    func() context.Context
-	Budget *Budget
+	Led func() context.Context
+	// Watchable ends when the rest of the cluster may be going on without this peer. Unlike Led, it ends only the watches.
+	// It may be nil.
+	Watchable func() context.Context
+	Budget    *Budget
 	// Schemes convert objects to the versions of the API. Custom resources need none.
 	Schemes []*runtime.Scheme
 }
@@ -53,6 +56,9 @@ type Config struct {
 	// Defined, if it is not nil, tells the revision of a custom resource's definition; 0: there is none. Who has seen its objects
 	// under another one has to list again, since defaults and conversion may have changed them.
 	Defined func() int64
+	// StopsOnRedefinition says that Stop is called when the definition changes. Its revision can be the same then as in New,
+	// because upstream builds the storage from a cached definition that may be older than the store's.
+	StopsOnRedefinition bool
 	// Decorated says that the registry changes objects after it has read them, so that it has to be given objects.
 	Decorated bool
 }
@@ -173,13 +179,20 @@ func (r *Resource) follow() {
 			defer r.mu.Unlock()
 			r.unload()
 			// Upstream serves an old definition for a while yet, so that clients may have revisions from after the new one.
-			if now := r.definition(); now > r.defined {
+			if now := r.definition(); now > r.defined || now > 0 && r.c.StopsOnRedefinition {
 				r.endAll(expired(r.defined, now))
 			}
 			r.endAll(nil)
 			return
 		}
 	}
+}
+
+func (r *Resource) watchable() context.Context {
+	if r.c.Watchable == nil {
+		return context.Background()
+	}
+	return r.c.Watchable()
 }
 
 func (r *Resource) definition() int64 {

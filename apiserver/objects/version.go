@@ -52,8 +52,9 @@ type form struct {
 	once sync.Once
 	err  error
 
-	cost int64       // to the budget
-	used atomic.Bool // since the budget last looked
+	cost   int64       // to the budget
+	pinned bool        // no sweep frees it
+	used   atomic.Bool // since the budget last looked
 }
 
 // form gives the one of a name, and has fill make it if there is none.

@@ -26,6 +26,9 @@ func (r *Resource) Watch(ctx context.Context, key string, o storage.ListOptions)
 	if err := r.led(ctx); err != nil {
 		return nil, err
 	}
+	if !inProcess(ctx) && r.watchable().Err() != nil {
+		return nil, apierrors.NewTooManyRequests("this peer is cut off from the others; see controld status", retrySeconds)
+	}
 	if !utilfeature.DefaultFeatureGate.Enabled(features.WatchList) {
 		o.SendInitialEvents = nil
 	}

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// A watch is ended when its client has taken no event for stall, or when it is behind by maxBehind changes. The client
-	// goes on from the last event that it has; amid the state it has to begin anew, and so has more time.
+	// A watch is ended when its client has taken no event for stall, or when it is behind by maxBehind changes or by more
+	// than the store's history. The client goes on from the last event that it has; amid the state it has to begin anew,
+	// and so has more time.
 	stall        = 5 * time.Second
 	stallInState = 30 * time.Second
 	maxBehind    = 1 << 17
@@ -44,6 +45,8 @@ type watcher struct {
 	marksState bool       // with a bookmark at its end
 	missed     []*change  // then these, which are of the whole resource
 
+	sending int64 // revision of the change that run is sending; 0 during the state
+
 	mu       sync.Mutex
 	queue    []*change
 	running  bool // or not started yet, or closed
@@ -63,12 +66,15 @@ func (w *watcher) Stop()                          { w.cancel() }
 
 func (w *watcher) start() {
 	deserted := func() bool { return false }
+	cutOff := deserted
 	if w.outside {
 		deserted = context.AfterFunc(w.r.c.Led(), w.cancel)
+		cutOff = context.AfterFunc(w.r.watchable(), w.cancel)
 	}
 	w.planBookmark()
 	context.AfterFunc(w.ctx, func() {
 		deserted()
+		cutOff()
 		w.r.mu.Lock()
 		defer w.r.mu.Unlock()
 		w.r.end(w, nil)
@@ -163,6 +169,7 @@ func (w *watcher) run(first func() error) {
 		w.mu.Unlock()
 		for i := 0; i < len(batch) && err == nil; i++ {
 			err = w.sendChange(batch[i], false)
+			batch[i] = nil
 		}
 	}
 	if !errors.Is(err, errOver) {
@@ -173,6 +180,10 @@ func (w *watcher) run(first func() error) {
 		_ = w.send(watch.Error, new(status.Status()), false) // it ends either way
 	}
 	w.cancel()
+	w.finish(nil)
+	w.mu.Lock()
+	w.queue = nil // the client's handler may hold the watcher for a long time yet
+	w.mu.Unlock()
 	close(w.out)
 }
 
@@ -219,6 +230,7 @@ func (w *watcher) selects(v *version) (bool, error) {
 }
 
 func (w *watcher) sendChange(c *change, past bool) (err error) {
+	w.sending = c.rev
 	if c.now == nil && c.before == nil {
 		return w.sendBookmark(c.rev, false)
 	}
@@ -285,6 +297,20 @@ func (w *watcher) sendBookmark(rev int64, endsState bool) error {
 	return w.send(watch.Bookmark, o, endsState)
 }
 
+// behindCompaction tells whether the oldest change that has not been sent is compacted. The store no longer holds its bytes,
+// so a slow client would keep memory alive that no quota counts.
+func (w *watcher) behindCompaction() bool {
+	oldest := w.sending
+	if oldest == 0 {
+		w.mu.Lock()
+		if len(w.queue) > 0 {
+			oldest = w.queue[0].rev
+		}
+		w.mu.Unlock()
+	}
+	return oldest != 0 && oldest < w.r.c.Store.CompactRevision()
+}
+
 func (w *watcher) send(kind watch.EventType, o runtime.Object, ofState bool) error {
 	if w.ctx.Err() != nil {
 		return errOver
@@ -294,6 +320,10 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, ofState bool) err
 	case w.out <- e:
 		return nil
 	default:
+	}
+	if kind != watch.Error && w.behindCompaction() {
+		w.r.meters.terminated.Inc()
+		return errOver
 	}
 	patience := stall
 	if ofState {

@@ -56,6 +56,9 @@ type Options struct {
 	// LeaderTimeout is how long the peer may be without a leader before
 	// watches that require one end. Zero means DefaultLeaderTimeout.
 	LeaderTimeout time.Duration
+	// MayBePartitioned is asked while there is no leader. If it returns true, the other peers may be serving, and the
+	// watches of clients end after a few seconds. It may be nil.
+	MayBePartitioned func(context.Context) bool
 	// Schemes convert the objects of lists to the versions of the API.
 	Schemes []*runtime.Scheme
 }
@@ -98,6 +101,7 @@ func New(o Options) (*Backend, error) {
 		schemes:          o.Schemes,
 	}
 	b.leader = newLeaderWatch(o.Proposer, o.LeaderTimeout)
+	b.leader.mayBePartitioned = o.MayBePartitioned
 	return b, nil
 }
 
@@ -130,6 +134,9 @@ func (b *Backend) CompactRevision() int64 { return b.store.CompactRevision() }
 // Healthy says whether a leader answered lately. A yes is at most a second old:
 // else the leader is asked now.
 func (b *Backend) Healthy() error { return b.leader.healthy() }
+
+// RefusesWatches tells whether this peer has ended its clients' watches, so that they should connect to another peer.
+func (b *Backend) RefusesWatches() bool { return b.leader.watchable().Err() != nil }
 
 // Alive says whether the local store answers reads, leader or not. A store that hangs makes it hang.
 func (b *Backend) Alive() error {

@@ -22,6 +22,9 @@ const (
 	// desertAfter is how many time-outs pass without a leader before the clients of the API's lists and watches are sent
 	// away. They come back with growing pauses, which an outage of the whole cluster that is soon over should not cost.
 	desertAfter = 4
+	// partitionAfter is how long a peer that may be cut off keeps its clients' watches open. They would miss the events that
+	// the other peers go on delivering.
+	partitionAfter = 3 * time.Second
 )
 
 // leaderWatch asks for a read index now and then: the only question whose
@@ -30,6 +33,8 @@ type leaderWatch struct {
 	proposer store.Proposer
 	timeout  time.Duration
 	failed   chan struct{} // of capacity one: a probe has failed while run rests
+
+	mayBePartitioned func(context.Context) bool // may be nil
 
 	mu     sync.Mutex
 	probed time.Time
@@ -40,12 +45,16 @@ type leaderWatch struct {
 	isLost bool
 	led    context.Context // ends after desertAfter
 	desert context.CancelFunc
+
+	watches    context.Context // ends with led, or after partitionAfter
+	endWatches context.CancelFunc
 }
 
 func newLeaderWatch(p store.Proposer, timeout time.Duration) *leaderWatch {
 	l := &leaderWatch{proposer: p, timeout: timeout, failed: make(chan struct{}, 1), lost: make(chan struct{}), found: make(chan struct{})}
 	close(l.found)
 	l.led, l.desert = context.WithCancel(context.Background())
+	l.watches, l.endWatches = context.WithCancel(l.led)
 	return l
 }
 
@@ -55,6 +64,7 @@ func (l *leaderWatch) run(ctx context.Context) {
 		began, period := time.Now(), restPeriod
 		if l.probe(ctx) != nil {
 			period = probePeriod
+			l.checkPartition(ctx)
 		}
 		select {
 		case <-ctx.Done():
@@ -63,6 +73,29 @@ func (l *leaderWatch) run(ctx context.Context) {
 		case <-time.After(period - time.Since(began)):
 		}
 	}
+}
+
+// checkPartition ends the clients' watches if there has been no leader for partitionAfter and the other peers may have one.
+func (l *leaderWatch) checkPartition(ctx context.Context) {
+	l.mu.Lock()
+	since, ended := l.since, l.watches.Err() != nil
+	l.mu.Unlock()
+	if l.mayBePartitioned == nil || ended || since.IsZero() || time.Since(since) < partitionAfter || !l.mayBePartitioned(ctx) {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.since.Equal(since) { // no probe has succeeded meanwhile
+		slog.Warn("this peer is cut off from a quorum; ending watches so that clients move to another peer")
+		l.endWatches()
+	}
+}
+
+// watchable returns a context that ends when the clients' watches must end.
+func (l *leaderWatch) watchable() context.Context {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.watches
 }
 
 func (l *leaderWatch) probe(parent context.Context) error {
@@ -93,6 +126,9 @@ func (l *leaderWatch) record(err error, now time.Time) {
 		}
 		if l.led.Err() != nil {
 			l.led, l.desert = context.WithCancel(context.Background())
+		}
+		if l.watches.Err() != nil {
+			l.watches, l.endWatches = context.WithCancel(l.led)
 		}
 		l.since = time.Time{}
 	case l.since.IsZero():

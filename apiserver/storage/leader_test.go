@@ -82,3 +82,28 @@ func TestHealthFollowsTheLeaderWithinASecond(t *testing.T) {
 		after(false, time.Second, true, true)
 	})
 }
+
+func TestWatches_PartitionOrOutage(t *testing.T) {
+	for partitioned, want := range map[bool]time.Duration{true: 10 * time.Second, false: 50 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &answering{}
+			l := newLeaderWatch(p, DefaultLeaderTimeout)
+			l.mayBePartitioned = func(context.Context) bool { return partitioned }
+			go l.run(t.Context())
+			synctest.Wait()
+			p.away.Store(true)
+			began := time.Now()
+			<-l.watchable().Done()
+			if got := time.Since(began); got > want || got < want-10*time.Second {
+				t.Errorf("partitioned: %t: the watches ended after %v, want within the 10 s before %v", partitioned, got, want)
+			}
+			if partitioned && l.lately().Err() != nil {
+				t.Error("a partition ended stale reads together with the watches, want them served for longer")
+			}
+			p.away.Store(false)
+			if err := l.probe(t.Context()); err != nil || l.watchable().Err() != nil {
+				t.Errorf("with a leader again: got %v, %v, want watches to be accepted", err, l.watchable().Err())
+			}
+		})
+	}
+}

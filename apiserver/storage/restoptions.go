@@ -67,7 +67,7 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 		front, err := objects.New(objects.Config{
 			Source: b.Source(), Storage: raw, Prefix: c.Prefix, ResourcePrefix: prefix, Codec: c.Codec, Transformer: transformerOf(c),
 			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource],
-			Defined: func() int64 { return b.definedAt(c) },
+			Defined: func() int64 { return b.definedAt(c) }, StopsOnRedefinition: true,
 		})
 		if err != nil {
 			destroy()
@@ -105,7 +105,7 @@ func (b *Backend) Source() objects.Source {
 		}
 		return nil
 	}
-	return objects.Source{Store: b.store, Fresh: fresh, Led: b.leader.lately, Budget: b.budget, Schemes: b.schemes}
+	return objects.Source{Store: b.store, Fresh: fresh, Led: b.leader.lately, Watchable: b.leader.watchable, Budget: b.budget, Schemes: b.schemes}
 }
 
 func transformerOf(c *storagebackend.ConfigForResource) value.Transformer {
