@@ -62,7 +62,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	p.setWaiting("the Kubernetes API to start")
 	policies := &feed.Server{}
 	conf := apiserver.Config{
-		Store: p.store, Proposer: p.writes, Leaser: p.node, EtcdSocket: socket,
+		Store: p.store, Proposer: p.writes, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, EtcdSocket: socket,
 		BindAddress: p.cfg.ListenAddress, Port: p.cfg.APIPort, AdvertiseAddress: p.id.Address, PKI: p.pki,
 		ServiceCIDR: p.id.Cluster.ServiceCIDR, NodePorts: p.id.Cluster.NodePortRange,
 		RuntimeDir:      filepath.Join(runtimeDir, "apiserver"),
@@ -73,6 +73,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		ReadyChecks:     map[string]func() error{"raft-leader": p.hasLeader},
 		Components:      map[string]func() error{"scheduler": p.schedulerHealth, "controller-manager": p.controllersHealth},
 	}
+	conf.Handlers[problemsPath] = http.HandlerFunc(p.serveProblems)
 	p.outlets(ctx, &conf)
 	if conf.Also, err = p.listenVIP(); err != nil {
 		return err

@@ -56,6 +56,9 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	s.Authorities = p.authoritiesStatus()
 	s.Nodes, s.NodesError = p.nodes(ctx)
 	s.Supply = p.supplyStatus(ctx)
+	if s.Problems = p.hostProblems(); s.Ready {
+		s.Problems = append(s.Problems, p.problemsOfOthers(ctx, s.Peers)...)
+	}
 	if term != nil {
 		s.Duties = term.status()
 	}
@@ -77,6 +80,7 @@ func (p *Peer) nodes(ctx context.Context) ([]peer.NodeStatus, string) {
 		s := peer.NodeStatus{Name: n.Name}
 		s.Ready, s.Reason = nodeReady(n)
 		s.Short = nodeShort(n)
+		s.NoServingCertificate = lacksServingCertificate(n, time.Now())
 		for _, a := range n.Status.Addresses {
 			if a.Type == corev1.NodeInternalIP && s.Address == "" {
 				s.Address = a.Address

@@ -70,7 +70,7 @@ func statusCommand(f *flags) *cobra.Command {
 			}
 			if !st.Ready {
 				why := fmt.Errorf("this peer does not serve: it waits for %s", st.Waiting)
-				return codeError{errors.Join(append([]error{why}, restoreWorries(st)...)...), exitNotReady}
+				return codeError{errors.Join(slices.Concat([]error{why}, problems(st), restoreWorries(st))...), exitNotReady}
 			}
 			if w := worries(st); len(w) > 0 {
 				return codeError{errors.Join(w...), exitDegraded}
@@ -82,9 +82,20 @@ func statusCommand(f *flags) *cobra.Command {
 	return c
 }
 
+// maxLag is how many Raft entries a healthy peer may be behind under load.
+const maxLag = 10_000
+
+func problems(st peer.Status) []error {
+	var errs []error
+	for _, p := range st.Problems {
+		errs = append(errs, errors.New(p))
+	}
+	return errs
+}
+
 // worries is what an operator should look at.
 func worries(st peer.Status) []error {
-	var w []error
+	w := problems(st)
 	add := func(f string, a ...any) { w = append(w, fmt.Errorf(f, a...)) }
 	if st.Leader == "" {
 		add("no leader is known: writes wait; a majority of the peers must be up and reach each other")
@@ -101,11 +112,16 @@ func worries(st peer.Status) []error {
 			add("peer %s (%s) returned without its newest data (%s): it votes again when the leader has brought it up to date; if it stays so, `controld member remove %s` here and `controld join --reset` there", p.Name, p.Address, p.Behind, p.Name)
 		case !p.Voter:
 			add("peer %s (%s) does not vote yet: run `controld join` there again if it stays so", p.Name, p.Address)
+		case p.Lag > maxLag:
+			add("peer %s (%s) is %d entries behind: if that does not fall, check its disk and `journalctl -u controld` there", p.Name, p.Address, p.Lag)
 		}
 	}
 	for _, n := range st.Nodes {
 		if n.Ready != "True" {
 			add("node %s is not ready (%s): see `kubectl describe node %s`", n.Name, n.Reason, n.Name)
+		}
+		if n.NoServingCertificate {
+			add("node %s has no valid serving certificate, so kubectl logs and exec fail there: see `kubectl get csr` and the leader's journal", n.Name)
 		}
 		for _, what := range slices.Sorted(maps.Keys(n.Short)) {
 			add("node %s has %s (%s): it takes no new pods that mind, and may evict some: see `noded status` there", n.Name, what, n.Short[what])

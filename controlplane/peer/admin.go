@@ -42,6 +42,8 @@ type Status struct {
 	NodesError string `json:"nodesError,omitempty"`
 	// Duties is what the leader runs; empty on the others.
 	Duties []DutyStatus `json:"duties,omitempty"`
+	// Problems are faults of this host's network, and those that the other peers report of themselves.
+	Problems []string `json:"problems,omitempty"`
 	// CertificatesExpire is when the first certificate of this peer ends; they are
 	// renewed when a third of their life is left.
 	CertificatesExpire time.Time `json:"certificatesExpire"`
@@ -104,6 +106,8 @@ type NodeStatus struct {
 	// Short is what the node runs short of, by the name of its condition (DiskPressure,
 	// MemoryPressure, PIDPressure), with the node's words.
 	Short map[string]string `json:"short,omitempty"`
+	// NoServingCertificate is set if the node is Ready but has no valid certificate for logs and exec.
+	NoServingCertificate bool `json:"noServingCertificate,omitempty"`
 }
 
 // DutyStatus is one task of the leader: a controller, the scheduler, the vip.
