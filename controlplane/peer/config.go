@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -180,23 +181,28 @@ var validName = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
 // hostname is replaced in tests.
 var hostname = os.Hostname
 
+func defaultName() string {
+	h, _ := hostname() // NewPeerName refuses an empty name
+	return strings.ToLower(strings.TrimSpace(h))
+}
+
 // NewPeerName returns the name for a peer that is being created: flag if it is set, or else the configuration's name, which
 // defaults to the host name in lower case.
 func (c *Config) NewPeerName(flag string) (string, error) {
 	if flag != "" {
 		return flag, nil
 	}
-	if !validName.MatchString(c.Name) {
-		return "", fmt.Errorf("the host name %q is not a DNS name of at most 63 characters: name this peer with --name", c.Name)
+	name := cmp.Or(c.Name, defaultName())
+	if !validName.MatchString(name) {
+		return "", fmt.Errorf("the host name %q is not a DNS name of at most 63 characters: name this peer with --name", name)
 	}
-	return c.Name, nil
+	return name, nil
 }
 
 func (c *Config) validate() error {
 	if c.Name == "" {
 		// Only a new peer uses this default, so NewPeerName checks it. The host may be renamed later.
-		h, _ := hostname()
-		c.Name = strings.ToLower(strings.TrimSpace(h))
+		c.Name = defaultName()
 	} else if !validName.MatchString(c.Name) {
 		return fmt.Errorf("name: %q is not a DNS name in lower case", c.Name)
 	}
