@@ -46,7 +46,11 @@ func (h *Holder) Hold(ctx context.Context) error {
 	if err := h.renew(link); err != nil {
 		return err
 	}
+	// If this process is paused, the address expires and another peer takes it. That peer is then no intruder.
+	renewed := time.Now()
+	expired := func() bool { return time.Since(renewed) > Lifetime }
 	wire, words, err := about(link, h.addr)
+	announces := err == nil
 	tell, ask := time.NewTimer(0), time.NewTimer(Lifetime+renewal) // a former holder has let go by then
 	if err != nil {
 		h.log.Warn(untold, "error", err)
@@ -64,15 +68,31 @@ func (h *Holder) Hold(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-renew:
+			if expired() {
+				h.log.Warn("the virtual address expired while this process was paused; it is taken again if this peer still leads")
+				select { // the time to learn of a new leader
+				case <-ctx.Done():
+					return nil
+				case <-time.After(renewal):
+				}
+				if said, asked = 0, false; announces {
+					tell.Reset(0)
+					ask.Reset(Lifetime + renewal)
+				}
+			}
 			if err := h.renew(link); err != nil {
 				return err
 			}
+			renewed = time.Now()
 			if HasLink(link) {
 				linked = time.Now()
 			} else if time.Since(linked) >= Lifetime {
 				return fmt.Errorf("virtual address %s: interface %s has no link: check its cable and its switch port, or stop controld here so that another peer takes over", h.addr, link.Attrs().Name)
 			}
 		case <-tell.C:
+			if expired() {
+				continue
+			}
 			if err := wire.Tell(h.addr); err != nil {
 				h.log.Warn(untold, "error", err)
 			}
@@ -82,13 +102,16 @@ func (h *Holder) Hold(ctx context.Context) error {
 			}
 			tell.Reset(next)
 		case <-ask.C:
+			if expired() {
+				continue
+			}
 			if err := wire.Ask(h.addr); err != nil {
 				h.log.Warn("cannot look whether another machine has the virtual address", "error", err)
 			}
 			asked = true
 			ask.Reset(reannounce)
 		case w := <-words:
-			if other := w.From.String(); asked && !w.Asks && !named[other] {
+			if other := w.From.String(); asked && !expired() && !w.Asks && !named[other] {
 				named[other] = true
 				h.log.Error("another machine has the virtual address as well, and gets a part of its clients: find it by its Ethernet address and take the address from it", "ethernet", other, "interface", link.Attrs().Name)
 			}

@@ -1,0 +1,55 @@
+package announce
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netns"
+)
+
+// pausingLog stops the holder right after it has taken the address, for longer than the address lives. It ends the
+// holder's term when the holder next logs anything.
+type pausingLog struct {
+	lines
+	endTerm context.CancelFunc
+}
+
+func (l *pausingLog) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), "virtual address taken") {
+		<-time.After(Lifetime + renewal)
+	} else {
+		l.endTerm()
+	}
+	return l.lines.Write(p)
+}
+
+func TestHold_PausedWhileAnotherPeerTookOver(t *testing.T) {
+	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, _ netns.NsHandle) {
+		if netip.MustParseAddr(addr).Is6() {
+			return // the pause takes seconds, and the code is the same for both families
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		log := &pausingLog{endTerm: cancel}
+		done := make(chan error, 1)
+		go func() {
+			runtime.LockOSThread()
+			err := netns.Set(self)
+			if err == nil {
+				err = New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(log, nil))).Hold(ctx)
+			}
+			done <- err
+		}()
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		if got := log.String(); strings.Contains(got, "another machine") || !strings.Contains(got, "expired") {
+			t.Errorf("got the log %q, want the expiry and no complaint about another machine", got)
+		}
+	})
+}
