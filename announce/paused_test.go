@@ -30,9 +30,6 @@ func (l *pausingLog) Write(p []byte) (int, error) {
 
 func TestHold_PausedWhileAnotherPeerTookOver(t *testing.T) {
 	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, _ netns.NsHandle) {
-		if netip.MustParseAddr(addr).Is6() {
-			return // the pause takes seconds, and the code is the same for both families
-		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		log := &pausingLog{endTerm: cancel}
