@@ -7,7 +7,8 @@
 # controld writes itself (identity, certificates, data) is under /var/lib/controld.
 
 # Name of this peer, unique among the peers: a DNS name in lower case. Empty: the
-# host name. Read by init and join; a peer keeps the name that it joined with.
+# host name in lower case. Read by init and join; a peer keeps the name that it
+# joined with.
 #name: ""
 
 # Address at which the other peers, nodes and clients reach this host. Empty: init
@@ -28,8 +29,8 @@
 # controld.service with ReadWritePaths= and AssertPathExists=.
 #stateDir: /var/lib/controld
 
-# Audit log: who changed what, without bodies; ten files of 100 MB, 30 days. "none"
-# switches it off.
+# Audit log: who changed what, read Secrets or opened a stream into a pod, without
+# bodies; ten files of 100 MB, 30 days. "none" switches it off.
 #auditLog: /var/lib/controld/audit/audit.log
 
 # An audit.k8s.io/v1 Policy in place of the built-in one, and a kubeconfig of a server
