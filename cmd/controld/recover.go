@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 )
 
@@ -21,7 +22,7 @@ func recoverCommand(f *flags) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
-			return enroll.Recover(ctx, enroll.RecoverOptions{Config: cfg, Revision: *rev, AcceptDataLoss: accept, Out: c.OutOrStdout()})
+			return enroll.Recover(ctx, enroll.RecoverOptions{Config: cfg, Revision: *rev, AcceptDataLoss: accept, Out: c.OutOrStdout(), Amend: controlplane.InvalidateAttachments})
 		},
 	}
 	rev = revisionFlags(c)

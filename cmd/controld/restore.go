@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -46,6 +47,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			defer cancel()
 			err = enroll.Restore(ctx, enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: yes, Out: c.OutOrStdout(),
+				Amend: controlplane.InvalidateAttachments,
 			})
 			if err != nil || alone || key == "" {
 				return err

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,13 @@ type RestoreOptions struct {
 	// Yes does it; else it is only said what would be done.
 	Yes bool
 	Out io.Writer
+	// Amend, if set, is called unless this is a drill.
+	Amend AmendFunc
 }
+
+// AmendFunc edits the state with which a new cluster begins, before anything serves it. replaced is this host's state
+// before the restore, or nil. encryptionConfig is the path of the keys of encryption at rest, or empty.
+type AmendFunc func(ctx context.Context, state, replaced *store.Store, encryptionConfig string, out io.Writer)
 
 // ErrNotConfirmed is returned when nothing was changed as nobody confirmed it.
 var ErrNotConfirmed = errUnchanged
@@ -130,6 +137,9 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 			}
 			old = fromOrigin(info.Origin)
 		}
+	}
+	if o.Amend != nil && !o.Alone {
+		o.Amend(ctx, s, old.Store, cmp.Or(o.Config.EncryptionConfig, encryptionFile), o.Out)
 	}
 	held := raftfsm.Contained{Cluster: info.Origin.Cluster, Index: info.Origin.Index}
 	n := old.Successor(held, led)
@@ -220,6 +230,7 @@ type RecoverOptions struct {
 	Revision       Revision
 	AcceptDataLoss bool
 	Out            io.Writer
+	Amend          AmendFunc // may be nil
 }
 
 // Recover makes the peer on this host, which has lost the majority of its cluster,
@@ -260,6 +271,9 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 	}
 	if err := old.Store.Rebase(o.Revision.Bump, o.Revision.MarkCompacted); err != nil {
 		return again(err)
+	}
+	if o.Amend != nil {
+		o.Amend(ctx, old.Store, nil, o.Config.EncryptionConfig, o.Out)
 	}
 	return begin(ctx, svc, o.Config, id, old, old.Successor(old.Held(), false), old.Store, o.Out, again)
 }
