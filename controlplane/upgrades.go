@@ -20,8 +20,7 @@ func (p *Peer) handleUpgrades(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
-		_ = p.node.ReadIndex(ctx) // without a majority, what this peer knows
-		progress, err := p.upgrades.Progress(r.URL.Query().Get("id"))
+		progress, err := p.upgrades.CurrentProgress(ctx, r.URL.Query().Get("id"))
 		answer(w, upgrade.Sent(progress), err)
 	})
 	mux.HandleFunc("POST /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
