@@ -106,7 +106,13 @@ func chartOf(objects []*unstructured.Unstructured) (*Chart, error) {
 // objects returns the ordinary objects of a rendering, in the order in which they are applied.
 func (c *Chart) objects(rendering Rendering) (objects []*unstructured.Unstructured) {
 	for _, o := range c.Objects {
-		if o.Hook == nil && (o.Only == "" || o.Only == rendering) {
+		if o.Hook != nil || o.Only != "" && o.Only != rendering {
+			continue
+		}
+		// Each file of a directory may begin with the Namespace. A bare copy would remove the labels of an earlier one.
+		ref := refOf(o.Object)
+		bare := isNamespace(ref) && len(o.Object.GetLabels())+len(o.Object.GetAnnotations()) == 0
+		if !bare || !slices.ContainsFunc(objects, func(other *unstructured.Unstructured) bool { return refOf(other) == ref }) {
 			objects = append(objects, o.Object)
 		}
 	}

@@ -132,7 +132,7 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 		unstructured.RemoveNestedField(o.Object, "metadata", field)
 	}
 	unstructured.RemoveNestedField(o.Object, "metadata", "annotations", Annotation)
-	mergeDuplicateEnv(o.Object)
+	mergeDuplicates(o.Object)
 
 	owns := live == nil || c.mayTakeOver(r.Name, live)
 	if owns {

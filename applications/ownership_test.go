@@ -112,6 +112,24 @@ func TestApplier_DuplicateEnvName(t *testing.T) {
 	})
 }
 
+func TestApplier_OtherDuplicatesInPodSpec(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {imagePullSecrets: [{name: a}, {name: b}, {name: a}],
+			hostAliases: [{ip: 192.0.2.1, hostnames: [a]}, {ip: 192.0.2.1, hostnames: [b]}],
+			containers: [{ports: [{containerPort: 53}, {containerPort: 53, protocol: UDP}, {containerPort: 53}]}]}}`)
+		c.wantField("Pod/p", "spec.imagePullSecrets", "[map[name:a] map[name:b]]")
+		c.wantField("Pod/p", "spec.hostAliases", "[map[hostnames:[a b] ip:192.0.2.1]]")
+		c.wantField("Pod/p", "spec.containers", "[map[ports:[map[containerPort:53] map[containerPort:53 protocol:UDP]]]]")
+	})
+}
+
+func TestApplier_NamespaceTwiceInOneApplication(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", namespace("enforce: restricted"), namespace(""))
+		c.wantField("Namespace/shop", "metadata.labels.enforce", "restricted")
+	})
+}
+
 // installFormat1 leaves the file, record and objects of an application as the release with format 1 did.
 func (c *testCluster) installFormat1(name string, documents ...string) {
 	c.Helper()
