@@ -96,8 +96,12 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
 	}
+	applicationsClient, err := kubernetes.NewForConfig(api.LoopbackConfigAs(applicationsUser))
+	if err != nil {
+		return fmt.Errorf("make client: %w", err)
+	}
 	p.mu.Lock()
-	p.api, p.kube, p.tells = api, kube, p.newTeller(kube)
+	p.api, p.kube, p.tells = api, kube, p.newTeller(applicationsClient)
 	p.mu.Unlock()
 	go p.watchReady(ctx, api)
 	return api.Run(ctx)
