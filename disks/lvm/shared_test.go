@@ -3,7 +3,10 @@ package lvm
 import (
 	"context"
 	"errors"
+	"os"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/disks"
 )
@@ -35,5 +38,26 @@ func TestReports_HaveADeadline(t *testing.T) {
 	}
 	if _, err := p.Volumes(); err == nil || !limited {
 		t.Errorf("got error %v and deadline %t, want both", err, limited)
+	}
+}
+
+func TestInspect_OpensReadOnlyWithoutLVMCommands(t *testing.T) {
+	p, _ := group(t)
+	create(t, p, disks.Wish{Name: "v", Size: 16 * mib, FSType: "ext4"})
+	p.run = func(_ context.Context, args ...string) (string, error) {
+		t.Errorf("got the command %q, want none", args)
+		return "", nil
+	}
+	_, exists := os.Stat("/dev/tripodtest/vol-v") // only a real volume group has devices
+	d, err := p.Inspect("v")
+	if (err == nil) != (exists == nil) {
+		t.Fatalf("got %v, want the same outcome as stat: %v", err, exists)
+	}
+	if err != nil {
+		return
+	}
+	flags := must[int](t)(unix.FcntlInt(d.(*device).Fd(), unix.F_GETFL, 0))
+	if err := d.Close(); err != nil || flags&unix.O_ACCMODE != unix.O_RDONLY {
+		t.Errorf("got the flags %#o and %v, want read-only", flags, err)
 	}
 }
