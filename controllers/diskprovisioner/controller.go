@@ -15,6 +15,7 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	storagelisters "k8s.io/client-go/listers/storage/v1"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
@@ -197,10 +198,16 @@ func (c *controller) seeVolume(v *corev1.PersistentVolume) {
 	}
 }
 
-// seeClass asks nodes anew: capacities are told by class.
+// seeClass asks nodes anew, because capacities are told by class, and queues the claims that wait for the class.
 func (c *controller) seeClass(class *storagev1.StorageClass) {
 	if class.Provisioner != disks.Driver {
 		return
+	}
+	claims, _ := c.claims.List(everything) // a cache has no errors
+	for _, claim := range claims {
+		if volume.GetPersistentVolumeClaimClass(claim) == class.Name {
+			c.seeClaim(claim)
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
