@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
 // The agent pod does what Velero's node agent does: it runs before the application, has kubelet's pod directory mounted
