@@ -115,6 +115,9 @@ func (s state) decide() plan {
 	case outcome != nil:
 		p.delete = t.active
 		if len(t.active) == 0 && t.terminating == 0 && t.tracked == 0 && len(p.strip) == 0 && !uncounted(st) {
+			if st.StartTime == nil { // a suspended Job has none, and the API requires one of a finished Job
+				st.StartTime = &metav1.Time{Time: s.now}
+			}
 			finish(st, outcome, s.now)
 		}
 	default:

@@ -427,3 +427,10 @@ func TestIndexedPod_LongJobNameKeepsTheIndex(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestSuspendedJob_FinishesWithAStartTime(t *testing.T) {
+	s := state{job: newJob(suspend, wasSuspended, counted(1, 0)), stripped: func(types.UID) bool { return false }, now: now, since: now.Sub}
+	if st := s.decide().status; !holds(&st, batchv1.JobComplete) || st.StartTime == nil {
+		t.Errorf("got conditions %v and start time %v, want Complete and the start time that the API requires", st.Conditions, st.StartTime)
+	}
+}
