@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 
 	"github.com/tripod-cluster/tripod/pki"
@@ -62,6 +63,34 @@ func cniConfig(blocks []netip.Prefix, mtu int) ([]byte, error) {
 
 func portmapConfig() map[string]any {
 	return map[string]any{"type": "portmap", "capabilities": map[string]any{"portMappings": true}, "snat": true}
+}
+
+// keepChainedPlugins returns conf with the installed plugins that others have appended to our file, as istio-cni and
+// linkerd-cni do. If the file differs from the result only in its formatting, it returns the file's content, because
+// those programs write the file again whenever it changes.
+func keepChainedPlugins(conf []byte, dir string, binDirs []string) ([]byte, error) {
+	var have, want map[string]any
+	old, err := os.ReadFile(filepath.Join(dir, cniFile))
+	if err != nil || bytes.Equal(old, conf) || json.Unmarshal(old, &have) != nil {
+		return conf, nil // writeCNI replaces the file, or reports the error
+	}
+	if err := json.Unmarshal(conf, &want); err != nil {
+		return nil, err
+	}
+	plugins, _ := want["plugins"].([]any)
+	present, _ := have["plugins"].([]any)
+	for _, p := range present {
+		settings, _ := p.(map[string]any)
+		name, _ := settings["type"].(string)
+		if name != "" && name != "portmap" && !slices.Contains(hostLevelPlugins, name) && len(missing(binDirs, name)) == 0 {
+			plugins = append(plugins, p)
+		}
+	}
+	if want["plugins"] = plugins; reflect.DeepEqual(have, want) {
+		return old, nil
+	}
+	b, err := json.MarshalIndent(want, "", "  ")
+	return append(b, '\n'), err
 }
 
 // writeCNI puts the configuration in place if it differs, by rename: the runtime

@@ -20,8 +20,9 @@ const switchMarker = "10-tripod.switching"
 // cniSwitch is the state of a change between the built-in network and another CNI. The two allocate addresses without
 // knowing of each other, so no sandbox is created while one of the previous network could have the same address.
 //
-// Towards another CNI, the old sandboxes are recreated once that CNI is ready. Back to the built-in network, nothing
-// is restarted, because a configuration file may be missing only for a moment: sandboxes that fit the built-in network
+// Towards a cluster network add-on, the old sandboxes are recreated once it is ready. Any other configuration may be a
+// stray file, so the operator is asked to remove it or to drain the node. Back to the built-in network, nothing is
+// restarted, because a configuration file may be missing only for a moment: sandboxes that fit the built-in network
 // keep their addresses, and the operator is asked to delete the other pods.
 type cniSwitch struct {
 	outdated atomic.Pointer[[]string] // IDs of the sandboxes to recreate
@@ -99,24 +100,23 @@ func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (
 	}
 	old, others := n.splitByNetwork(foreign)
 	ready := foreign != "" && (len(others) > 0 || broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()) == "")
+	refusal := whyNoRestart(n.cfg.CNIConfDir, foreign)
 	var outdated []sandbox
-	var p plan
 	switch {
 	case !n.hasFile(switchMarker):
 		if len(old) > 0 { // an earlier release switched and left them
 			hints = append(hints, fmt.Sprintf("pods still have addresses of the built-in network, which %s may assign again: delete them (%s)", foreign, podNames(old)))
 		}
 		n.setOther(foreign)
+	case len(old) > 0 && refusal != "":
+		hints = append(hints, fmt.Sprintf("new pods wait because of the CNI configuration %s, and noded does not restart the running ones on it: %s. "+
+			"To keep the built-in network, remove that file. To switch, run `kubectl drain --ignore-daemonsets %s`, delete the pods that remain (now: %s), and uncordon the node",
+			filepath.Join(n.cfg.CNIConfDir, foreign), refusal, n.cfg.NodeName, podNames(old)))
+		return hints, errors.Join(err, n.serveRunningPods(ctx, ups, true))
 	case !ready && (foreign != "" || len(old) > 0):
-		// Running pods keep their direct routes, masquerading and policies. The tunnel must go: Flannel cannot start
-		// while its VXLAN port and ID are taken, and Calico would detect the tunnel's address as the node's.
-		n.setOutdated(nil)
-		if !n.cfg.Nodes.Informer().HasSynced() {
-			return nil, errors.Join(err, removeLink(tunnelName))
-		}
-		if self, nodes, unknown := n.nodes(); unknown == nil {
-			p, _ = makePlan(self, ups, nodes, VXLANNever, n.cfg.MTU)
-		}
+		// The tunnel must go: Flannel cannot start while its VXLAN port and ID are taken, and Calico would detect the
+		// tunnel's address as the node's.
+		return nil, errors.Join(err, removeLink(tunnelName), n.serveRunningPods(ctx, ups, false))
 	case len(old) > 0:
 		outdated = old
 		hints = append(hints, fmt.Sprintf("the node is switching to %s: new pods wait until these have been restarted on it: %s", foreign, podNames(old)))
@@ -126,7 +126,28 @@ func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (
 		n.setOther(foreign)
 	}
 	n.setOutdated(outdated)
-	return hints, errors.Join(err, n.apply(ctx, p))
+	return hints, errors.Join(err, n.apply(ctx, plan{}))
+}
+
+// serveRunningPods keeps the routes and masquerading of the built-in network while a switch waits. Without the tunnel,
+// only the direct routes stay.
+func (n *Network) serveRunningPods(ctx context.Context, ups uplinks, tunnel bool) error {
+	n.setOutdated(nil)
+	if !n.cfg.Nodes.Informer().HasSynced() {
+		return nil
+	}
+	self, others, unknown := n.nodes()
+	switch {
+	case unknown != nil:
+		return n.apply(ctx, plan{})
+	case tunnel:
+		return n.apply(ctx, n.planOnHost(self, ups, others))
+	}
+	p, _ := makePlan(self, ups, others, VXLANNever, n.cfg.MTU) // the problems are the nodes that need the tunnel
+	if n.cfg.VXLAN == VXLANAlways {                            // the operator has ruled out direct routes
+		p.routes, p.direct = nil, nil
+	}
+	return n.apply(ctx, p)
 }
 
 // takeOver prepares the built-in network for the sandboxes that another CNI left. It must run before the built-in

@@ -89,6 +89,75 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	}
 }
 
+func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
+	s := newSite(t, VXLANAlways)
+	a := s.hosts[0]
+	s.hosts[1].pod.serve(":8080")
+	for _, plugin := range []string{"multus", "addon"} {
+		if err := os.WriteFile(filepath.Join(a.bin, plugin), nil, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for cause, files := range map[string]map[string]string{
+		"plugin bridge": {"100-crio-bridge.conf": ofAnOperator},
+		"delegates":     {"00-multus.conf": overFlannel},
+		"first file":    {"00-multus.conf": overOurs, "10-addon.conf": `{"name": "addon", "type": "addon"}`},
+	} {
+		for name, text := range files {
+			writeFile(t, filepath.Join(a.conf, name), text)
+		}
+		a.hinted(cause, "remove that file", "kubectl drain")
+		a.expectAdmission("switching")
+		a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
+		if a.net.SandboxOutdated(a.pod.id()) {
+			t.Errorf("%s: got a pod restarted, want it left running", cause)
+		}
+		for name := range files {
+			removeFile(t, filepath.Join(a.conf, name))
+		}
+		a.hinted()
+		a.expectAdmission("")
+	}
+
+	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), "{}")
+	a.hinted("names no plugin")
+	if a.net.SandboxOutdated(a.pod.id()) {
+		t.Error("got a pod restarted on a configuration without a plugin, want it left running")
+	}
+
+	// The operator wants the configuration, and drains the node.
+	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), ofAnOperator)
+	a.end(cniName, a.pod)
+	a.hinted()
+	a.expectAdmission("")
+}
+
+func TestConfiguration_KeepsAChainedPluginWhileItIsInstalled(t *testing.T) {
+	a := newSite(t, VXLANAuto).hosts[0]
+	path, plugin := filepath.Join(a.conf, cniFile), filepath.Join(a.bin, "istio-cni")
+	content := func() string {
+		a.sync()
+		return a.sh("cat %s", path)
+	}
+	ours := content()
+	if err := os.WriteFile(plugin, nil, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	end := strings.LastIndex(ours, "]")
+	writeFile(t, path, ours[:end]+`, {"type": "istio-cni"}`+ours[end:])
+	if want, got := a.sh("cat %s", path), content(); got != want {
+		t.Errorf("got %s, want the file unchanged: %s", got, want)
+	}
+	a.net.cfg.MTU = 1400
+	if got := content(); !strings.Contains(got, "istio-cni") || !strings.Contains(got, `"mtu": 1400`) {
+		t.Errorf("got %s, want the new MTU and the chained plugin", got)
+	}
+	removeFile(t, plugin)
+	if got := content(); strings.Contains(got, "istio-cni") {
+		t.Errorf("got %s, want no plugin that is not installed", got)
+	}
+}
+
 func TestSwitch_FreesTheVXLANPortAtOnce(t *testing.T) {
 	a := newSite(t, VXLANAlways).hosts[0]
 	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), ofFlannel)

@@ -35,7 +35,14 @@ func (n cniNetwork) all() []cniPlugin {
 	return n.Plugins
 }
 
-// ofPrograms tells whether a configuration serves a program's own containers, or nothing but their loopback: it is no
+var (
+	// auxiliaryPlugins adjust a pod's network, but cannot give it an address.
+	auxiliaryPlugins = []string{"loopback", "portmap", "bandwidth", "firewall", "tuning", "sbr", "vrf", "istio-cni", "linkerd-cni"}
+	// hostLevelPlugins attach a container to its host, and do nothing to connect the nodes of a cluster.
+	hostLevelPlugins = []string{"bridge", "ptp", "macvlan", "ipvlan", "vlan", "host-device", "dummy", "tap", "sriov"}
+)
+
+// ofPrograms tells whether a configuration serves a program's own containers, or has only auxiliary plugins: it is no
 // choice of a network for pods.
 func (n cniNetwork) ofPrograms(file string) bool {
 	if strings.HasPrefix(file, "87-podman") || strings.HasPrefix(file, "nerdctl-") || n.NerdctlID != nil || n.Args["podman_labels"] != nil {
@@ -44,13 +51,15 @@ func (n cniNetwork) ofPrograms(file string) bool {
 	plugins := n.all()
 	return slices.ContainsFunc(plugins, func(p cniPlugin) bool {
 		return strings.HasPrefix(p.Bridge, "cni-podman") || strings.HasPrefix(p.Bridge, "nerdctl")
-	}) || !slices.ContainsFunc(plugins, func(p cniPlugin) bool { return p.Type != "loopback" })
+	}) || !slices.ContainsFunc(plugins, func(p cniPlugin) bool { return !slices.Contains(auxiliaryPlugins, p.Type) })
 }
 
-// leadsToOurs tells whether a configuration adds to our network and does not replace it.
+// leadsToOurs tells whether a configuration adds to our network and does not replace it. It may delegate to ours, or be
+// a copy of it, such as a backup or the file that Istio and Cilium write to chain their plugin.
 func (n cniNetwork) leadsToOurs() bool {
 	return slices.ContainsFunc(n.all(), func(p cniPlugin) bool {
 		return filepath.Base(p.ClusterNetwork) == cniFile || p.ClusterNetwork == cniName ||
+			n.Name == cniName && p.Bridge == cniBridge ||
 			slices.ContainsFunc(p.Delegates, func(d cniNetwork) bool { return d.Name == cniName })
 	})
 }
@@ -76,6 +85,7 @@ func foreignConfig(dir string) (foreign, before string, err error) {
 		n, err := readConfig(filepath.Join(dir, e.Name()))
 		switch {
 		case err == nil && n.leadsToOurs():
+		case err == nil && n.all()[0].Type == "" && e.Name() > cniFile: // other JSON, which the runtime never gets to
 		case err == nil && n.ofPrograms(e.Name()):
 			if before == "" && e.Name() < cniFile {
 				before = e.Name()
@@ -85,6 +95,30 @@ func foreignConfig(dir string) (foreign, before string, err error) {
 		}
 	}
 	return "", before, nil
+}
+
+// whyNoRestart returns why running pods must not be moved to a foreign configuration without the operator, or "".
+// They are moved only to the plugin of a cluster network add-on, and only if the runtime is going to use it.
+func whyNoRestart(dir, foreign string) string {
+	n, err := readConfig(filepath.Join(dir, foreign))
+	if err != nil {
+		return "" // broken reports it, and no pod is moved to a broken configuration
+	}
+	for _, p := range n.all() {
+		if slices.Contains(hostLevelPlugins, p.Type) {
+			return fmt.Sprintf("its plugin %s does not by itself connect the nodes", p.Type)
+		}
+		if strings.HasPrefix(p.Type, "multus") {
+			return "it delegates to a network whose state noded cannot check"
+		}
+	}
+	entries, _ := os.ReadDir(dir) // foreignConfig reports the error
+	for _, e := range entries {
+		if !e.IsDir() && isConfig(e.Name()) && e.Name() != cniFile && e.Name() < foreign {
+			return fmt.Sprintf("the runtime takes the first file by name, which is %s", e.Name())
+		}
+	}
+	return ""
 }
 
 // isConfig reports whether the runtime reads a file of this name.

@@ -185,6 +185,9 @@ var needs = map[string]string{
 func broken(dir, file string, bin []string) string {
 	path := filepath.Join(dir, file)
 	n, err := readConfig(path)
+	if err == nil && n.all()[0].Type == "" {
+		err = fmt.Errorf("the CNI configuration %s names no plugin", path)
+	}
 	if err != nil {
 		return fmt.Sprintf("pods get no address: %v: mend it, or remove it and noded makes the network", err)
 	}

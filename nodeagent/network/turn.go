@@ -57,6 +57,9 @@ func (n *Network) Sync(ctx context.Context) error {
 // configure writes the CNI configuration for new pods.
 func (n *Network) configure(p plan) error {
 	conf, err := cniConfig(p.blocks, p.podMTU)
+	if err == nil {
+		conf, err = keepChainedPlugins(conf, n.cfg.CNIConfDir, n.plugins.searched())
+	}
 	if err != nil {
 		return err
 	}
@@ -102,6 +105,12 @@ func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
 	if err != nil {
 		return plan{}, errors.Join(plugins, err)
 	}
+	p := n.planOnHost(self, ups, others)
+	return p, errors.Join(plugins, n.apply(ctx, p))
+}
+
+// planOnHost makes the plan for the host's present routes, and logs the nodes that it leaves out.
+func (n *Network) planOnHost(self node, ups uplinks, others []node) plan {
 	p, problems := makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
 	if up := followRoutes(p.underlay, p.tunnel); up.routed {
 		ups = maps.Clone(ups)
@@ -110,7 +119,7 @@ func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
 	}
 	n.say(problems)
 	p.problems = problems
-	return p, errors.Join(plugins, n.apply(ctx, p))
+	return p
 }
 
 // look finds what of others is in the way.
