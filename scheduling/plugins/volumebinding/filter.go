@@ -106,6 +106,10 @@ func read(p *corev1.Pod, o plugin.Objects) (n needs, text string) {
 	}
 	if len(n.delayed) > 0 {
 		n.inFlight = inFlight(o, seen)
+		// The smallest claim chooses its volume first, as in kube-scheduler.
+		slices.SortStableFunc(n.delayed, func(a, b waiting) int {
+			return a.Spec.Resources.Requests.Storage().Cmp(*b.Spec.Resources.Requests.Storage())
+		})
 	}
 	return n, ""
 }

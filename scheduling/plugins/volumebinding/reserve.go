@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/component-helpers/storage/volume"
@@ -75,12 +76,13 @@ var looks = wait.Backoff{Duration: 5 * time.Millisecond, Factor: 1.5, Steps: 9}
 // Commit binds the volumes, asks for those that are to be provisioned, and waits
 // until all claims are bound.
 func (r *reservation) Commit(ctx context.Context, client kubernetes.Interface) error {
-	for _, g := range r.found {
+	written := make([]string, len(r.found)) // the resource version of the volume or claim that has the choice
+	for i, g := range r.found {
 		var err error
 		if g.volume != nil {
-			err = bind(ctx, client, g)
+			written[i], err = bind(ctx, client, g)
 		} else {
-			err = r.provision(ctx, client, g)
+			written[i], err = r.provision(ctx, client, g)
 		}
 		if err != nil {
 			return err
@@ -90,7 +92,7 @@ func (r *reservation) Commit(ctx context.Context, client kubernetes.Interface) e
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	err := looks.DelayFunc().Until(ctx, true, true, func(context.Context) (bool, error) {
-		for _, g := range r.found {
+		for i, g := range r.found {
 			c := r.objects.Claim(g.claim.Namespace, g.claim.Name)
 			switch {
 			case c == nil || c.UID != g.claim.UID:
@@ -105,9 +107,14 @@ func (r *reservation) Commit(ctx context.Context, client kubernetes.Interface) e
 					return false, fmt.Errorf("persistentvolume %s of persistentvolumeclaim %s/%s cannot be reached from node %s", pv.Name, c.Namespace, c.Name, r.node)
 				}
 				continue
-			case g.volume == nil && c.Annotations[volume.AnnSelectedNode] == r.node:
+			case g.volume != nil:
+				pv := r.objects.Volume(g.volume.Name)
+				if pv == nil || reached(pv.ResourceVersion, written[i]) && (pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != c.UID) {
+					return false, fmt.Errorf("persistentvolume %s is no longer bound to persistentvolumeclaim %s/%s", g.volume.Name, c.Namespace, c.Name)
+				}
+			case c.Annotations[volume.AnnSelectedNode] == r.node:
 				asked[c.UID] = true
-			case asked[c.UID]:
+			case asked[c.UID] || reached(c.ResourceVersion, written[i]):
 				// The provisioner takes it off again when the node has no room.
 				return false, fmt.Errorf("provisioning for persistentvolumeclaim %s/%s failed on node %s", c.Namespace, c.Name, r.node)
 			}
@@ -122,28 +129,38 @@ func (r *reservation) Commit(ctx context.Context, client kubernetes.Interface) e
 	return err
 }
 
-func bind(ctx context.Context, client kubernetes.Interface, g found) error {
-	pv, dirty, err := volume.GetBindVolumeToClaim(g.volume, g.claim)
-	if err != nil {
-		return fmt.Errorf("bind persistentvolume %s: %w", g.volume.Name, err)
-	}
-	if !dirty {
-		return nil
-	}
-	if _, err := client.CoreV1().PersistentVolumes().Update(ctx, pv, metav1.UpdateOptions{}); err != nil {
-		return fmt.Errorf("bind persistentvolume %s: %w", pv.Name, err)
-	}
-	return nil
+// reached reports whether a cached object is at least as new as one that was written.
+func reached(cached, written string) bool {
+	order, err := resourceversion.CompareResourceVersion(cached, written)
+	return err == nil && order >= 0
 }
 
-func (r *reservation) provision(ctx context.Context, client kubernetes.Interface, g found) error {
+func bind(ctx context.Context, client kubernetes.Interface, g found) (version string, err error) {
+	pv, dirty, err := volume.GetBindVolumeToClaim(g.volume, g.claim)
+	if err != nil {
+		return "", fmt.Errorf("bind persistentvolume %s: %w", g.volume.Name, err)
+	}
+	if !dirty {
+		return pv.ResourceVersion, nil
+	}
+	updated, err := client.CoreV1().PersistentVolumes().Update(ctx, pv, metav1.UpdateOptions{})
+	if err != nil {
+		return "", fmt.Errorf("bind persistentvolume %s: %w", pv.Name, err)
+	}
+	return updated.ResourceVersion, nil
+}
+
+func (r *reservation) provision(ctx context.Context, client kubernetes.Interface, g found) (version string, err error) {
 	if g.claim.Annotations[volume.AnnSelectedNode] == r.node {
-		return nil
+		return g.claim.ResourceVersion, nil
 	}
 	patch := fmt.Sprintf(`{"metadata":{"uid":%q,"annotations":{%q:%q}}}`, g.claim.UID, volume.AnnSelectedNode, r.node)
-	_, err := client.CoreV1().PersistentVolumeClaims(g.claim.Namespace).Patch(ctx, g.claim.Name, types.MergePatchType, []byte(patch), metav1.PatchOptions{})
-	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("select node %s for persistentvolumeclaim %s/%s: %w", r.node, g.claim.Namespace, g.claim.Name, err)
+	patched, err := client.CoreV1().PersistentVolumeClaims(g.claim.Namespace).Patch(ctx, g.claim.Name, types.MergePatchType, []byte(patch), metav1.PatchOptions{})
+	if apierrors.IsNotFound(err) {
+		return "", nil // the cache will show that it is gone
 	}
-	return nil
+	if err != nil {
+		return "", fmt.Errorf("select node %s for persistentvolumeclaim %s/%s: %w", r.node, g.claim.Namespace, g.claim.Name, err)
+	}
+	return patched.ResourceVersion, nil
 }
