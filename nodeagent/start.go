@@ -238,6 +238,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 		return nil, err
 	}
 	gets.Finish(cfg)
+	cfg.Linux.SecurityContext.SupplementalGroups = w.a.volumes.SupplementalGroups(pod, cfg.Linux.SecurityContext.SupplementalGroups)
 	return cfg, nil
 }
 
