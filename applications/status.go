@@ -7,6 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	batchv1 "k8s.io/api/batch/v1"
+	v1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // States of an application.
@@ -31,6 +36,9 @@ type Status struct {
 	Waiting string `json:"waiting,omitempty"`
 	// FailedHook is the event, such as "pre-upgrade", at which a hook failed. The cluster does not retry it by itself.
 	FailedHook string `json:"failedHook,omitempty"`
+	// FailedJobs are the ordinary Jobs of an applied application that have failed, as NAMESPACE/NAME. The state stays
+	// Applied: the cluster has nothing left to apply, and an installation does not wait for such Jobs.
+	FailedJobs []string `json:"failedJobs,omitempty"`
 }
 
 // Status returns the status of all applications, in the order of their names.
@@ -64,6 +72,11 @@ func (t *Teller) Status(ctx context.Context) ([]Status, error) {
 		if broken[name] != "" {
 			s.State, s.Problem = Broken, broken[name]
 		}
+		if s.State == Applied && t.Jobs != nil {
+			if err := t.reportFailedJobs(ctx, r, &s); err != nil {
+				return nil, err
+			}
+		}
 		s.Problem = cmp.Or(s.Problem, deferred[name])
 		if i := slices.IndexFunc(r.Objects, func(o Ref) bool { return len(owners[o]) > 1 }); i >= 0 && s.Problem == "" {
 			s.Problem = fmt.Sprintf("%s is in each of %s; where they differ, the one that was applied last counts", r.Objects[i], strings.Join(owners[r.Objects[i]], ", "))
@@ -74,6 +87,34 @@ func (t *Teller) Status(ctx context.Context) ([]Status, error) {
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// reportFailedJobs sets the FailedJobs and the Problem of an applied application.
+func (t *Teller) reportFailedJobs(ctx context.Context, r *Record, s *Status) error {
+	var lines []string
+	for _, ref := range r.Objects {
+		if !isJob(ref) {
+			continue
+		}
+		namespace := cmp.Or(ref.Namespace, metav1.NamespaceDefault)
+		job, err := t.Jobs.Jobs(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+		if apierrors.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("read %s of application %s: %w", ref, r.Name, err)
+		}
+		for _, c := range job.Status.Conditions {
+			if c.Type == batchv1.JobFailed && c.Status == v1.ConditionTrue && job.Annotations[Annotation] == r.Name {
+				s.FailedJobs = append(s.FailedJobs, namespace+"/"+job.Name)
+				lines = append(lines, fmt.Sprintf("Job %[1]s/%[2]s has failed (%[3]s); see `kubectl -n %[1]s logs job/%[2]s`", namespace, job.Name, c.Reason))
+			}
+		}
+	}
+	if len(lines) > 0 {
+		s.Problem = strings.Join(lines, "\n") + "\ndelete the Job to clear this report; to run it again, then reinstall the package or touch the application's file"
+	}
+	return nil
 }
 
 func (r *Record) status(peers map[string]string) Status {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	batchv1 "k8s.io/client-go/kubernetes/typed/batch/v1"
 	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/util/retry"
 )
@@ -29,7 +30,9 @@ type Teller struct {
 	ID    string
 	Peers func() map[string]string
 	API   corev1.SecretsGetter
-	Log   *slog.Logger
+	// Jobs lets Status report failed Jobs. It may be nil.
+	Jobs batchv1.JobsGetter
+	Log  *slog.Logger
 
 	mu       sync.Mutex
 	writes   *writeTracker     // nil unless Run is running

@@ -14,7 +14,7 @@ import (
 const applicationsUser = "system:tripod:applications"
 
 func (p *Peer) newTeller(kube kubernetes.Interface) *applications.Teller {
-	return &applications.Teller{Dir: p.cfg.ApplicationsDir(), ID: p.id.ID, API: kube.CoreV1(), Log: p.log, Peers: func() map[string]string {
+	return &applications.Teller{Dir: p.cfg.ApplicationsDir(), ID: p.id.ID, API: kube.CoreV1(), Jobs: kube.BatchV1(), Log: p.log, Peers: func() map[string]string {
 		names := map[string]string{}
 		for _, m := range p.node.Members() {
 			names[m.ID.String()] = m.Name

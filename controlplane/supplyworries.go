@@ -29,6 +29,9 @@ func (p *Peer) supplyWorries(ctx context.Context) (worries []string) {
 		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
 			worries = append(worries, fmt.Sprintf("application %s is %s (%s): see `controld applications`", a.Name, a.State, first))
 		}
+		for _, job := range a.FailedJobs {
+			worries = append(worries, fmt.Sprintf("Job %s of application %s has failed: see `controld applications`", job, a.Name))
+		}
 	}
 	return worries
 }

@@ -144,6 +144,9 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 		return fmt.Errorf("the cluster has no application %s: check that controld reads %s, and that nobody removed the file", name, filepath.Dir(file))
 	}
 	fmt.Fprintf(out, "application %s is applied: %d objects\n", name, s.Objects)
+	if len(s.FailedJobs) > 0 {
+		_, _ = fmt.Fprintf(out, "warning: %s\n", s.Problem)
+	}
 	return nil
 }
 
