@@ -173,7 +173,15 @@ func (k *Keeper) Command(ctx context.Context, word string, skip []string) (Plan,
 			}
 		}
 		p.Skip = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Skip, skip))))
-		return Command(p, word)
+		if p, err = Command(p, word); err != nil || !p.Held || !p.Runs() {
+			return p, err
+		}
+		// The health is checked here too, because a leader of an earlier release would never clear Held.
+		var s Seen
+		if _, err := k.observe(ctx, p, &s, &timing{}); err == nil {
+			p.Held = len(p.blockers(s)) > 0
+		}
+		return p, nil
 	})
 }
 

@@ -232,3 +232,20 @@ func TestOrder_OfAOneWayPlan(t *testing.T) {
 		}
 	}
 }
+
+// A leader of an earlier release does not know Plan.Held and never clears it, so this test runs no step of the leader.
+func TestCommand_OrderDoesNotDependOnTheLeader(t *testing.T) {
+	for _, word := range []string{"resume", "back"} {
+		for _, unwell := range []string{"", "does not answer"} {
+			c := newDatabaseCluster(t, Plan{})
+			c.unwell["b"] = unwell
+			stopped := Plan{ID: "id", Stage: Install, Stopped: []string{"it failed"}, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": "1"}}}}
+			must(t, c.keeper.Records.Write(t.Context(), map[string]any{planKey: stopped.stored()}))
+			p, err := c.keeper.Command(t.Context(), word, nil)
+			must(t, err)
+			if got, want := p.OrderFor(Peer, "a") != nil, unwell == ""; got != want {
+				t.Errorf("%s with peer b unwell %q: got an order %t, want %t", word, unwell, got, want)
+			}
+		}
+	}
+}
