@@ -64,7 +64,8 @@ func TestKubectl_ReplacesDebiansPackage(t *testing.T) {
 }
 
 func TestReinstall_RestoresTheStateOfTheUnit(t *testing.T) {
-	for daemon, joinedFile := range map[string]string{"controld": "var/lib/controld/peer.json", "noded": "etc/noded/joined.json"} {
+	// A peer with another stateDir is recognised by its admin kubeconfig.
+	for joinedFile, daemon := range map[string]string{"var/lib/controld/peer.json": "controld", "etc/controld/admin.kubeconfig": "controld", "etc/noded/joined.json": "noded"} {
 		for name, c := range map[string]struct {
 			state   string // of the unit before
 			joined  bool
@@ -78,7 +79,7 @@ func TestReinstall_RestoresTheStateOfTheUnit(t *testing.T) {
 			"upgrade of a disabled unit":    {"disabled", true, []string{"preinst upgrade 1", "postinst configure 1"}, "disabled"},
 			"removal that fails":            {"enabled", true, []string{"prerm remove", "postinst abort-remove"}, "enabled started"},
 		} {
-			t.Run(daemon+"/"+name, func(t *testing.T) {
+			t.Run(filepath.Base(joinedFile)+"/"+name, func(t *testing.T) {
 				root := t.TempDir()
 				must(t, os.MkdirAll(root+"/run/systemd/system", 0o755))
 				writeFile(t, root+"/unit", c.state+"\n")

@@ -102,3 +102,13 @@ func TestApt_PeerPasswordSurvivesNodedUntilTheHostIsNoPeer(t *testing.T) {
 		t.Errorf("on a former peer: apt sent %q (the peer's file: %v), want the node's password and no file", sent(), err)
 	}
 }
+
+func TestApt_PeerWithAnotherStateDirKeepsItsPassword(t *testing.T) {
+	root := t.TempDir()
+	writeFile(t, root+"/etc/controld/admin.kubeconfig", "")
+	must(t, Apt{Peers: []string{"192.0.2.1:6443"}, Password: "node", PeerPassword: "peer"}.write(root))
+	must(t, Apt{Peers: []string{"192.0.2.1:6443"}, Password: "node"}.write(root))
+	if _, err := os.Stat(filepath.Join(root, PeerAuthFile)); err != nil {
+		t.Errorf("after noded wrote apt's files: got %v, want the peer's password kept", err)
+	}
+}

@@ -30,8 +30,9 @@ const (
 	// apt reads this directory in alphabetical order and takes the first match, so this file wins over tripod-supply.conf.
 	PeerAuthFile = "/etc/apt/auth.conf.d/tripod-peer.conf"
 
-	// peerIdentity exists while the host is a peer.
-	peerIdentity = "/var/lib/controld/peer.json"
+	// One of these exists while the host is a peer. The identity is elsewhere if controld has another stateDir.
+	peerIdentity    = "/var/lib/controld/peer.json"
+	adminKubeconfig = "/etc/controld/admin.kubeconfig"
 )
 
 // Apt is what a host's apt must know.
@@ -82,7 +83,7 @@ func (a Apt) files() []atomicfile.File {
 // write has the files below root be so.
 func (a Apt) write(root string) error {
 	// The password of a former peer would hide the valid one after the next CA rotation, or in another cluster.
-	if _, err := os.Stat(filepath.Join(root, peerIdentity)); a.PeerPassword == "" && errors.Is(err, fs.ErrNotExist) {
+	if a.PeerPassword == "" && !isPeer(root) {
 		if err := removePeerPassword(root); err != nil {
 			return err
 		}
@@ -100,6 +101,15 @@ func (a Apt) write(root string) error {
 		}
 	}
 	return nil
+}
+
+func isPeer(root string) bool {
+	for _, file := range []string{peerIdentity, adminKubeconfig} {
+		if _, err := os.Stat(filepath.Join(root, file)); !errors.Is(err, fs.ErrNotExist) {
+			return true
+		}
+	}
+	return false
 }
 
 // RemovePeerPassword takes the access to application packages from a host that is no longer a peer.
@@ -132,7 +142,7 @@ func AwaitApt(ctx context.Context) bool {
 func (a Apt) Script() string {
 	var b strings.Builder
 	b.WriteString("#!/bin/sh\nset -eu\nsetup() {\n[ \"$(id -u)\" = 0 ] || { echo 'this sets up apt: run it as root' >&2; exit 1; }\n")
-	fmt.Fprintf(&b, "[ -e %s ] || rm -f %s\n", peerIdentity, PeerAuthFile)
+	fmt.Fprintf(&b, "[ -e %s ] || [ -e %s ] || rm -f %s\n", peerIdentity, adminKubeconfig, PeerAuthFile)
 	for _, f := range a.files() {
 		fmt.Fprintf(&b, "base64 -d <<END | install -D -m %o /dev/stdin %s\n%s\nEND\n", f.Mode, f.Path, base64.StdEncoding.EncodeToString(f.Data))
 	}
