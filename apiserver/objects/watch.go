@@ -48,6 +48,8 @@ func (r *Resource) begin(ctx context.Context, w *watcher, rev int64, o storage.L
 		if err := r.reach(ctx, o.ResourceVersion); err != nil {
 			return err
 		}
+	} else if err := r.checkExists(ctx, rev); err != nil {
+		return err
 	}
 	if state {
 		f, err := r.find(w.span, &w.selector)
@@ -78,6 +80,22 @@ func (r *Resource) begin(ctx context.Context, w *watcher, rev int64, o storage.L
 	} else {
 		w.byValue = false
 		enter(r.byKey, w.span.key, w)
+	}
+	return nil
+}
+
+// checkExists fails if the cluster has not reached a revision. The client then got it from a history that the cluster has
+// given up, as with `controld follow`, and its watch would stay silent. Upstream lets such a watch wait; 410 makes every
+// kind of client list again. A peer without a quorum cannot tell, and lets the watch wait.
+func (r *Resource) checkExists(ctx context.Context, rev int64) error {
+	if rev <= r.c.Store.Revision() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, arrival)
+	defer cancel()
+	current := r.c.Fresh(ctx) == nil
+	if have := r.c.Store.Revision(); current && have < rev {
+		return apierrors.NewResourceExpired(fmt.Sprintf("resource version %d is newer than the cluster's (%d): list again", rev, have))
 	}
 	return nil
 }
