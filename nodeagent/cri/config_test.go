@@ -57,6 +57,8 @@ func TestUserAndNonRoot(t *testing.T) {
 	}{
 		{root, nil, false, ""}, {root, nil, true, "image will run as root"}, {root, ptr(int64(0)), true, "breaks non-root policy"},
 		{root, ptr(int64(5)), true, ""}, {named, nil, true, "non-numeric user (app)"}, {uid, nil, true, ""},
+		{&runtimeapi.Image{Uid: &runtimeapi.Int64Value{Value: 1 << 32}}, nil, true, "invalid user id"}, // The kernel's 32 bits of it are root's.
+		{&runtimeapi.Image{Uid: &runtimeapi.Int64Value{Value: -1}}, nil, true, "invalid user id"},
 	} {
 		p := &v1.Pod{Spec: v1.PodSpec{SecurityContext: &v1.PodSecurityContext{RunAsUser: c.user, RunAsNonRoot: &c.nonRoot}}}
 		_, err := ContainerConfig(p, &v1.Container{Name: "c"}, ContainerOptions{Image: c.img})

@@ -2,6 +2,7 @@ package cri
 
 import (
 	"fmt"
+	"math"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -183,6 +184,8 @@ func setUser(out *runtimeapi.LinuxContainerSecurityContext, user *int64, img *ru
 		return fmt.Errorf("container's runAsUser breaks non-root policy (container: %s)", name)
 	case out.RunAsUser == nil || out.RunAsUser.Value == 0:
 		return fmt.Errorf("container has runAsNonRoot and image will run as root (container: %s)", name)
+	case out.RunAsUser.Value < 0 || out.RunAsUser.Value > math.MaxInt32: // Cut to 32 bits, such an ID can be root's.
+		return fmt.Errorf("container has runAsNonRoot and image has an invalid user id (%d): set runAsUser (container: %s)", out.RunAsUser.Value, name)
 	}
 	return nil
 }
