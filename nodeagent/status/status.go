@@ -272,9 +272,13 @@ func (c computer) absent(out, was *v1.ContainerStatus, spec *v1.Container, init 
 		out.RestartCount = was.RestartCount
 		out.LastTerminationState = *was.LastTerminationState.DeepCopy()
 	}
+	completed := init && c.completed(spec)
 	switch {
-	case lost && was.State.Terminated != nil && (c.in.Done || c.initDone || c.ephemeral(spec)):
+	case lost && was.State.Terminated != nil && (c.in.Done || c.initDone || c.ephemeral(spec) || completed && exit == 0 || pods.Final(c.in.Pod, spec, exit)):
 		*out = *was.DeepCopy() // ended, reported, and removed since
+		return
+	case completed:
+		out.Ready, out.State.Terminated = true, &v1.ContainerStateTerminated{Reason: "Completed", Message: "The container was removed after it had completed"}
 		return
 	case lost:
 		t := &v1.ContainerStateTerminated{ExitCode: pods.MissingExitCode, Reason: ReasonUnknown, ContainerID: was.ContainerID,
@@ -297,6 +301,17 @@ func (c computer) absent(out, was *v1.ContainerStatus, spec *v1.Container, init 
 		out.LastTerminationState.Terminated = t
 	}
 	out.State.Waiting = c.waiting(spec)
+}
+
+// completed reports whether an init container must have succeeded, because a later container is in the ready sandbox.
+func (c computer) completed(spec *v1.Container) bool {
+	sandbox := c.in.Observed.ReadySandbox()
+	if sandbox == nil || pods.Restartable(spec) {
+		return false
+	}
+	all := slices.Concat(c.in.Pod.Spec.InitContainers, c.in.Pod.Spec.Containers)
+	later := all[1+slices.IndexFunc(all, func(o v1.Container) bool { return o.Name == spec.Name }):]
+	return slices.ContainsFunc(later, func(o v1.Container) bool { return c.in.Observed.In(sandbox.ID, o.Name) != nil })
 }
 
 // waiting says why a container has not been started. Those who watch a pod with init containers are told by
