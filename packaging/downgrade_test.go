@@ -13,8 +13,8 @@ func TestNodedPostrm_MountsInKubeletDirectory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const unchanged = "data nested csi other kubelet: .noded volumeDevices volumes; kubernetes.io~csi kubernetes.io~nfs"
-	const removed = "data nested csi other kubelet: volumes; kubernetes.io~csi"
+	const unchanged = "data nested csi own other kubelet: .noded volumeDevices volumes; cache kubernetes.io~csi kubernetes.io~nfs"
+	const removed = "data nested csi own other kubelet: volumes; cache kubernetes.io~csi"
 	for args, want := range map[string]string{"upgrade 3": unchanged, "upgrade 1": removed, "remove": unchanged, "purge": removed} {
 		root := t.TempDir()
 		script := strings.NewReplacer(" /var/", " "+root+"/var/", " /etc/", " "+root+"/etc/", "#DEBHELPER#", "").Replace(string(postrm))
@@ -34,9 +34,10 @@ func TestNodedPostrm_MountsInKubeletDirectory(t *testing.T) {
 			mount --rbind volume $pod/volumes/kubernetes.io~nfs/v
 			ln -s "$PWD/volume" $pod/volumeDevices/kubernetes.io~iscsi/v
 			touch $pod/.noded
+			mkdir $pod/volumes/cache; echo own >$pod/volumes/cache/f # an emptyDir, where stateDir is /var/lib/kubelet
 			echo data >volume/f; echo nested >volume/nested/f; echo csi >$pod/volumes/kubernetes.io~csi/v/f; echo other kubelet: >$other/f
 			PATH=$PWD:$PATH sh postrm `+args+`
-			echo $(cat volume/f volume/nested/f $pod/volumes/kubernetes.io~csi/v/f $other/f) $(LC_ALL=C ls -A $pod)\; $(ls $pod/volumes)`)
+			echo $(cat volume/f volume/nested/f $pod/volumes/kubernetes.io~csi/v/f $pod/volumes/cache/f $other/f) $(LC_ALL=C ls -A $pod)\; $(ls $pod/volumes)`)
 		c.Dir = root
 		if out, err := c.CombinedOutput(); strings.TrimSpace(string(out)) != want {
 			t.Errorf("postrm %s: got %q, %v, want %q", args, out, err, want)

@@ -22,6 +22,8 @@ const (
 	ownerMarker = ".noded"
 	// csiPlugin is the directory in which CSI drivers mount volumes themselves. It belongs to the CSI kind.
 	csiPlugin = "kubernetes.io~csi"
+	// pluginPrefix starts the name of every plugin's directory, and cannot start that of a volume.
+	pluginPrefix = "kubernetes.io~"
 )
 
 // kubeletDir is the directory that kubelet would have for a pod, /var/lib/kubelet/pods/UID, where backup programs and
@@ -52,12 +54,13 @@ func (d kubeletDir) has(name string) bool {
 
 func (d kubeletDir) owned() bool { return d != "" && d.has(ownerMarker) }
 
-// create makes the directory, unless a kubelet has left one for the same pod, which may hold data.
-func (d kubeletDir) create() error {
+// create makes the directory, unless a kubelet has left one for the same pod, which may hold data. podDir is
+// noded's own directory for the pod. It is the same one where /var/lib/kubelet is the state directory or a link to it.
+func (d kubeletDir) create(podDir string) error {
 	if d == "" || d.owned() {
 		return nil
 	}
-	if d.has("plugins") || d.has("etc-hosts") {
+	if (d.has("plugins") || d.has("etc-hosts")) && !sameFile(string(d), podDir) {
 		return fmt.Errorf("%s was made by a kubelet: move it away and restart noded", d)
 	}
 	if err := os.MkdirAll(d.path("volumes"), 0o750); err != nil {
@@ -125,7 +128,7 @@ func (d kubeletDir) removeVolumes() error {
 			return err
 		}
 		for _, p := range plugins {
-			if p.Name() == csiPlugin {
+			if p.Name() == csiPlugin || !strings.HasPrefix(p.Name(), pluginPrefix) { // the volumes themselves may be here
 				continue
 			}
 			if err := mounts.Remove(d.path(top, p.Name())); err != nil {
@@ -171,7 +174,7 @@ func (m *Manager) addToKubeletDir(ctx context.Context, pod *v1.Pod, v *v1.Volume
 	if b, ok := m.everNoted(pod.UID, v.Name); ok {
 		name = b.PV.Name
 	}
-	return whileWanted(ctx, func() error { return dir.add("kubernetes.io~"+plugin, name, place) })
+	return whileWanted(ctx, func() error { return dir.add(pluginPrefix+plugin, name, place) })
 }
 
 // warnKubeletDir reports a failure to maintain a kubeletDir. The pod itself does not need it and goes on.

@@ -204,3 +204,25 @@ func TestKubeletDir_OfAKubeletIsLeftAlone(t *testing.T) {
 		t.Errorf("got file %q and warnings %q, want the kubelet's file and one warning", got, warnings)
 	}
 }
+
+// An operator may have linked /var/lib/kubelet to the state directory, or set stateDir to it.
+func TestKubeletDir_IsThePodsOwnDirectory(t *testing.T) {
+	r := newRig(t)
+	r.Warn = func(_ *v1.Pod, _, message string) { t.Errorf("got the warning %q, want none", message) }
+	p := pod(emptyDir("v", v1.StorageMediumDefault))
+	file := r.volumeDir(p.UID, "v") + "/file"
+	check(t, r.Prepare(t.Context(), p), os.WriteFile(file, []byte("data"), 0o600), os.WriteFile(r.PodDir(p.UID)+"/etc-hosts", nil, 0o600))
+	r.KubeletPods = r.root
+	check(t, r.Prepare(t.Context(), p))
+	if got := read(t, findVolume(t, r.KubeletPods, p.UID, "v")+"/file"); got != "data" {
+		t.Errorf("got %q in kubelet's layout, want data", got)
+	}
+	check(t, r.UnmountStorage(t.Context(), p.UID))
+	if got := read(t, file); got != "data" {
+		t.Errorf("got %q after a shutdown, want data", got)
+	}
+	check(t, r.Release(t.Context(), p.UID))
+	if got := r.Pods(); len(got) > 0 {
+		t.Errorf("got the pods %q after the release, want none", got)
+	}
+}

@@ -104,7 +104,7 @@ func (m *Manager) Prepare(ctx context.Context, pod *v1.Pod) error {
 			return fmt.Errorf("directory of pod %s: %w", pod.UID, err)
 		}
 	}
-	m.warnKubeletDir(pod, m.kubeletDir(pod.UID).create())
+	m.warnKubeletDir(pod, m.kubeletDir(pod.UID).create(m.PodDir(pod.UID)))
 	for i := range pod.Spec.Volumes {
 		v := &pod.Spec.Volumes[i]
 		if !used(pod, v.Name) {
