@@ -113,8 +113,8 @@ func TestKeep_UnsharesExistingSnapshots(t *testing.T) {
 		os.WriteFile(p.path("snapshots", "s", "volume.json"), []byte(`{"format":1,"from":{"volume":"v"},"created":"2026-01-01T00:00:00Z"}`), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	src, dst := must[*os.File](t)(os.Open(source)), must[*os.File](t)(os.Create(snapshot))
-	if err := errors.Join(unix.IoctlFileClone(int(dst.Fd()), int(src.Fd())), src.Close(), dst.Close(), p.Keep(t.Context())); err != nil {
+	cloneFile(t, source, snapshot)
+	if err := p.Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	waitForUnshare(t, p, "s")
@@ -178,4 +178,42 @@ func TestOvercommit_SparseVolumesUpToTheRatio(t *testing.T) {
 	if got := p.Pool(t.Context()); got.Free != 0 || !strings.Contains(got.Message, "is overcommitted") {
 		t.Errorf("on a full disk: got %+v, want nothing free and a problem", got)
 	}
+}
+
+// cloneFile makes a file that shares all blocks of another one.
+func cloneFile(t *testing.T, from, to string) {
+	t.Helper()
+	src, dst := must[*os.File](t)(os.Open(from)), must[*os.File](t)(os.Create(to))
+	if err := errors.Join(unix.IoctlFileClone(int(dst.Fd()), int(src.Fd())), src.Close(), dst.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestKeep_RewritesASnapshotOnceAndOnlyWithSpareSpace(t *testing.T) {
+	disk := disktest.Disk(t, "xfs", 400*mib)
+	p := pool(t, disk)
+	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
+	source, snapshot := p.path("volumes", "v", "disk"), p.path("snapshots", "s", "disk")
+	if err := errors.Join(overwriteFile(source, 1), os.Mkdir(filepath.Dir(snapshot), 0o700),
+		writeMeta(filepath.Dir(snapshot), meta{Format: format, From: disks.Source{Volume: "v"}})); err != nil {
+		t.Fatal(err)
+	}
+	cloneFile(t, source, snapshot)
+	expectShared := func(when string, want int64) {
+		t.Helper()
+		if err := p.Keep(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		waitForUnshare(t, p, "s")
+		if got := must[int64](t)(sharedBytes(snapshot)); got != want {
+			t.Errorf("%s: got %d shared bytes, want %d", when, got, want)
+		}
+	}
+	st := must[unix.Statfs_t](t)(p.statfs())
+	p.cfg.Spare = func(int64) int64 { return int64(st.Bavail)*st.Bsize - 8*mib }
+	expectShared("when the copy would take the host's space", 16*mib)
+	p.cfg.Spare = func(int64) int64 { return 0 }
+	expectShared("with enough space", 0)
+	cloneFile(t, snapshot, filepath.Join(disk, "backup")) // as a btrfs snapshot of the host's file system does
+	expectShared("after a snapshot of the host", 16*mib)
 }

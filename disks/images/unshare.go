@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 	"unsafe"
@@ -141,7 +142,7 @@ type unsharer struct {
 // unshareSnapshot starts to rewrite a snapshot, if it needs that, and waits a few seconds for the end.
 // The snapshot is usable meanwhile. After a failure or a restart, Keep starts again.
 func (p *Pool) unshareSnapshot(ctx context.Context, name string) {
-	if m, _, err := p.read("snapshots", name); err != nil || m.Sparse || p.clones() != nil {
+	if m, _, err := p.read("snapshots", name); err != nil || m.Sparse || m.Unshared || p.clones() != nil {
 		return
 	}
 	if _, running := p.unsharing.pending.LoadOrStore(name, true); running {
@@ -163,8 +164,22 @@ func (p *Pool) unshareSnapshot(ctx context.Context, name string) {
 	})
 }
 
+// rewriteSnapshot gives a snapshot blocks of its own, once. What it shares later, it shares with the host's own
+// snapshots or through deduplication, and undoing that again and again would fill the disk.
 func (p *Pool) rewriteSnapshot(ctx context.Context, name string) error {
-	path := p.path("snapshots", name, "disk")
+	dir := p.path("snapshots", name)
+	m, err := readMeta(dir)
+	if err != nil {
+		return err
+	}
+	if err := p.unshareIfRoom(ctx, filepath.Join(dir, "disk")); err != nil {
+		return err
+	}
+	m.Unshared = true
+	return writeMeta(dir, m)
+}
+
+func (p *Pool) unshareIfRoom(ctx context.Context, path string) error {
 	need, err := sharedBytes(path)
 	if err != nil || need == 0 {
 		return err
@@ -173,8 +188,8 @@ func (p *Pool) rewriteSnapshot(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	// The space was counted for the snapshot, but others may have taken it since.
-	if left := int64(st.Bavail)*st.Bsize - p.cfg.Spare(int64(st.Blocks)*st.Bsize)/2; left < need {
+	// The space was counted for the snapshot, but others may have taken it since. The copy must not cause evictions.
+	if left := int64(st.Bavail)*st.Bsize - p.cfg.Spare(int64(st.Blocks)*st.Bsize); left < need {
 		return fmt.Errorf("its disk lacks %s", disks.Bytes(need-left))
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)

@@ -31,6 +31,8 @@ type meta struct {
 	Sparse bool `json:"sparse,omitempty"`
 	// SectorSize is that of a raw volume's device, in bytes; 0 until the volume is first opened.
 	SectorSize int `json:"sectorSize,omitempty"`
+	// Unshared is set on a snapshot once it has been rewritten to blocks of its own.
+	Unshared bool `json:"unshared,omitempty"`
 	// Written is the time of the disk's last change that it was given when it became a volume, in nanoseconds: unwritten, as
 	// its file system keeps it. Whoever writes to it later, by a device or by hand, changes that time, and has it on the
 	// host's disk with what he flushes.
