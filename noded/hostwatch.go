@@ -3,6 +3,7 @@ package noded
 import (
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -14,6 +15,7 @@ import (
 const (
 	addressCheckEvery  = 5 * time.Second
 	capacityCheckEvery = 30 * time.Second
+	peerDialTimeout    = time.Second
 	// confirmations is how many checks in a row must see the same change. An interface that is being set up again
 	// passes through states that must not restart noded.
 	confirmations = 3
@@ -53,10 +55,24 @@ func (d *daemon) followFirstAddress(ctx context.Context) error {
 	own, _ := beside(d.ip, networks.FamilyOf(d.ip)) // Without the list, the address counts as an ordinary one.
 	single := slices.Contains(own, netip.PrefixFrom(d.ip, d.ip.BitLen()))
 	return d.restartOnChange(ctx, addressCheckEvery, "this host's address", func() string {
-		if next := replacementAddress(d.config(), d.ip, single, d.set.Candidates()); next.IsValid() {
+		peers := d.set.Candidates()
+		if next := replacementAddress(d.config(), d.ip, single, peers); next.IsValid() && anyPeerAnswers(ctx, peers) {
 			return next.String()
 		}
 		return ""
+	})
+}
+
+// anyPeerAnswers reports whether one of the API peers (host:port) accepts a connection. While the cluster's network is
+// down, the default route of another network leads towards the peers, and that network's address is no replacement.
+func anyPeerAnswers(ctx context.Context, peers []string) bool {
+	dialer := net.Dialer{Timeout: peerDialTimeout}
+	return slices.ContainsFunc(peers, func(peer string) bool {
+		conn, err := dialer.DialContext(ctx, "tcp", peer)
+		if err == nil {
+			_ = conn.Close() // Nothing was sent.
+		}
+		return err == nil
 	})
 }
 

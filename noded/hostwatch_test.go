@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -69,4 +70,25 @@ func TestRestartOnChange_NeedsALastingChange(t *testing.T) {
 			t.Errorf("got %v after %d checks, want a restart after %d", err, checks, len(seen))
 		}
 	})
+}
+
+func TestAnyPeerAnswers_NeedsOneThatListens(t *testing.T) {
+	var listeners [2]net.Listener
+	for i := range listeners {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = l.Close() }()
+		listeners[i] = l
+	}
+	peers := []string{listeners[0].Addr().String(), listeners[1].Addr().String()}
+	for i, want := range []bool{true, false} {
+		if err := listeners[i].Close(); err != nil {
+			t.Fatal(err)
+		}
+		if got := anyPeerAnswers(t.Context(), peers); got != want {
+			t.Errorf("with %d of 2 peers stopped: got %v, want %v", i+1, got, want)
+		}
+	}
 }
