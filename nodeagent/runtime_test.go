@@ -39,6 +39,7 @@ type host struct {
 	fails      map[string]error  // calls of the runtime, by name
 	log        []string
 	abilities  runtimeapi.StatusResponse
+	noAddress  bool // sandboxes have lost their network namespace
 }
 
 func newHost(t *testing.T) *host {
@@ -119,6 +120,9 @@ func (h *host) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxReq
 }
 
 func (h *host) PodSandboxStatus(context.Context, *runtimeapi.PodSandboxStatusRequest) (*runtimeapi.PodSandboxStatusResponse, error) {
+	if h.noAddress {
+		return &runtimeapi.PodSandboxStatusResponse{Status: &runtimeapi.PodSandboxStatus{Network: &runtimeapi.PodSandboxNetworkStatus{}}}, nil
+	}
 	return &runtimeapi.PodSandboxStatusResponse{Status: &runtimeapi.PodSandboxStatus{Network: &runtimeapi.PodSandboxNetworkStatus{Ip: "10.0.0.1"}}}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -148,6 +149,12 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 			w.a.event(pod, v1.EventTypeWarning, "FailedPostStartHook", "PostStartHook failed: "+err.Error())
 			g := grace(pod)
 			w.a.event(pod, v1.EventTypeNormal, "Killing", "FailedPostStartHook")
+			if deadline := time.Now().Add(g); w.preStop(hctx, in, pods.StopOne{ID: id, Name: c.Name, Grace: g}) {
+				g = max(time.Until(deadline), minStopGrace)
+			}
+			if hctx.Err() != nil {
+				return id, fmt.Errorf("the pod ends: %w", err) // The pod's own stop takes over, with its grace period.
+			}
 			if serr := w.a.runtime.StopContainer(ctx, id, int64(g/time.Second)); serr != nil {
 				err = errors.Join(err, serr)
 			}
@@ -237,9 +244,26 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	if err != nil {
 		return nil, err
 	}
+	w.a.findSeccompProfile(cfg.Linux.SecurityContext.Seccomp, o.SeccompRoot)
 	gets.Finish(cfg)
 	cfg.Linux.SecurityContext.SupplementalGroups = w.a.volumes.SupplementalGroups(pod, cfg.Linux.SecurityContext.SupplementalGroups)
 	return cfg, nil
+}
+
+// findSeccompProfile points a Localhost profile that is missing below root to kubelet's seccomp directory, if it is
+// there. Add-ons such as the Security Profiles Operator install their profiles in that directory.
+func (a *Agent) findSeccompProfile(p *runtimeapi.SecurityProfile, root string) {
+	name, local := strings.CutPrefix(p.GetLocalhostRef(), root)
+	if !local || a.cfg.KubeletPods == "" {
+		return
+	}
+	if _, err := os.Stat(p.LocalhostRef); !errors.Is(err, os.ErrNotExist) {
+		return
+	}
+	other := filepath.Join(filepath.Dir(a.cfg.KubeletPods), "seccomp", name)
+	if _, err := os.Stat(other); err == nil {
+		p.LocalhostRef = other
+	}
 }
 
 // given are variables of parts. They come first: what the pod itself says counts.

@@ -310,6 +310,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 			return time.Time{}, false, err
 		}
 		w.a.retireOutdatedSandboxes(in.Sandboxes)
+		retireDisconnectedSandboxes(in.Pod, in.Sandboxes)
 		w.lock(func() { w.runs = in.Live() })
 		w.times.Date(&in.Observed, in.Now)
 		var change status.Resize
@@ -353,6 +354,16 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		}
 	}
 	return time.Now().Add(time.Second), false, nil
+}
+
+// retireDisconnectedSandboxes marks a sandbox that has lost its address as not ready, so that it is replaced. containerd
+// reports no address once the network namespace's mount is gone.
+func retireDisconnectedSandboxes(pod *v1.Pod, sandboxes []pods.Sandbox) {
+	for i := range sandboxes {
+		if sandboxes[i].NoAddress && pod != nil && !pod.Spec.HostNetwork {
+			sandboxes[i].Ready = false
+		}
+	}
 }
 
 // snapshot copies what the next step looks at. It is taken before the runtime

@@ -140,6 +140,8 @@ func (o *Observer) Observe(ctx context.Context) (pods.Observed, error) {
 					s.IPs = append(s.IPs, ip.Ip)
 				}
 				s.IPs = podIPs(s.IPs, o.v6)
+			} else {
+				s.NoAddress = n != nil
 			}
 		}
 		out.Sandboxes = append(out.Sandboxes, s)

@@ -44,6 +44,7 @@ type Sandbox struct {
 	Attempt   uint32
 	CreatedAt time.Time
 	IPs       []string // empty on the host's network
+	NoAddress bool     // the runtime reports a network without an address, as it does on the host's network
 }
 
 // Container is one instance of a container as the runtime reports it.
