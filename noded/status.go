@@ -65,6 +65,7 @@ type Status struct {
 	Missing        []string          `json:"volumesMissing,omitempty"` // that pods wait for, and what to do
 	Pressures      []string          `json:"pressures,omitempty"`      // what runs short, and what is free
 	Static         []string          `json:"staticPodProblems,omitempty"`
+	Unstages       []string          `json:"unstageProblems,omitempty"`
 	Archives       []string          `json:"imageArchiveProblems,omitempty"`
 	Alone          int               `json:"podsFromMemory,omitempty"`       // that run by what the node knew last
 	Absent         string            `json:"registrationProblem,omitempty"`  // why the cluster does not have the node
@@ -105,6 +106,7 @@ func (s Status) Problems(now time.Time) []string {
 	out = append(out, s.Others...)
 	out = append(out, poolProblems(s.Pools)...)
 	out = append(out, s.Missing...)
+	out = append(out, s.Unstages...)
 	if s.Running && s.Ready != "True" {
 		out = append(out, "the cluster has this node's Ready condition at "+s.Ready)
 	}
@@ -129,7 +131,7 @@ func (d *daemon) status() Status {
 	_, refused := d.serviceRanges()
 	s.Others = slices.Concat(refused, amid(d.nets, d.ips), s.Others)
 	s.Silent, s.Supply = d.hosts.Silent(), d.supplied.Problem()
-	s.Missing = d.storage.driver.Missing()
+	s.Missing, s.Unstages = d.storage.driver.Missing(), d.csi.volumes.BlockedUnstages()
 	s.Policies = d.policy.guard.Status()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.Absent())
 	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()

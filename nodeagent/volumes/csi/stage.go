@@ -364,6 +364,27 @@ func (m *Volumes) onlyStaged(s stagedAt) error {
 	return nil
 }
 
+// BlockedUnstages describes each volume that no pod uses and that cannot leave the node, because its device is mounted
+// elsewhere. No other node can get such a volume.
+func (m *Volumes) BlockedUnstages() (out []string) {
+	all, err := m.allStaged()
+	used, usedErr := m.users()
+	if err != nil || usedErr != nil { // Run logs these errors.
+		return nil
+	}
+	for _, s := range all {
+		if used[s.key()] {
+			continue
+		}
+		if err := m.onlyStaged(s); err != nil {
+			if now, usedErr := m.users(); usedErr == nil && !now[s.key()] { // The mount may be that of a new pod.
+				out = append(out, "a volume that no pod uses cannot be unstaged: "+err.Error())
+			}
+		}
+	}
+	return out
+}
+
 func (m *Volumes) unstage(ctx context.Context, s stagedAt) error {
 	if m.cfg.Drivers == nil {
 		if err := mounts.Unmount(ctx, s.target, m.cfg.Timeout); err != nil {

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
@@ -106,7 +107,13 @@ func TestUnstage_RefusedWhileTheDeviceIsMountedElsewhere(t *testing.T) {
 	r.check(unix.Unmount(filepath.Join(r.disk, "volumes/v/data"), 0)) // a real driver has no mount but the staging one
 	r.check(errors.Join(os.Mkdir(published+"/sub", 0o700), os.Mkdir(other, 0o700)))
 	r.check(mounts.Bind(published+"/sub", other, false))
+	if got := r.BlockedUnstages(); len(got) > 0 {
+		t.Errorf("got the problems %q while a pod uses the volume, want none", got)
+	}
 	r.release("a")
+	if got := r.BlockedUnstages(); len(got) != 1 || !strings.Contains(got[0], other) {
+		t.Errorf("got the problems %q, want one that names %s", got, other)
+	}
 	if got := r.calls("NodeUnstageVolume", "v"); got != 0 {
 		t.Errorf("got %d calls of NodeUnstageVolume while %s is mounted, want 0", got, other)
 	}
