@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -224,6 +225,9 @@ func (s *Schedule) Save(kind Kind) (File, error) {
 // SaveStale writes a manual snapshot of a state that may lack acknowledged writes. Unlike Save, it does not count as a
 // successful backup in the metrics, and it deletes no older snapshot to make room.
 func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (File, error) {
+	if state.Revision() <= 1 { // nothing was ever written to it
+		return File{}, errors.New("no snapshot was taken: this peer holds no data; use another peer")
+	}
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)

@@ -1,0 +1,28 @@
+package backup
+
+import (
+	"log/slog"
+	"path/filepath"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+func TestSaveStale_WritesTheGivenStateUnlessItIsEmpty(t *testing.T) {
+	dir, empty, held := t.TempDir(), store.New(store.Options{}), kubernetes(t)
+	s, err := New(Config{Dir: dir, Store: empty, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if f, err := s.SaveStale(empty, etcddb.Origin{Cluster: 1}); err == nil {
+		t.Errorf("an empty state: got %s, want an error", f.Name)
+	}
+	f, err := s.SaveStale(held, etcddb.Origin{Cluster: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r, err := Verify(t.Context(), filepath.Join(dir, f.Name), false, Checks{}); err != nil || r.Revision != held.Revision() {
+		t.Errorf("got revision %d, %v, want %d", r.Revision, err, held.Revision())
+	}
+}
