@@ -2,6 +2,7 @@ package apiserver_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -27,7 +28,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// streamNode is a mock node with one pod. Each of its streams sends "first\n" and then waits for a value from end.
+// streamNode is a mock node with one pod. Each of its streams sends "first\n" and then waits for a value from end. A
+// stream with input echoes it instead.
 type streamNode struct {
 	name    string
 	cluster *cluster
@@ -75,7 +77,8 @@ func newStreamNode(t *testing.T, name string) *streamNode {
 	}
 	t.Cleanup(func() {
 		ctx := context.WithoutCancel(ctx)
-		if err := errors.Join(core.Pods("default").Delete(ctx, name, *metav1.NewDeleteOptions(0)), core.Nodes().Delete(ctx, name, metav1.DeleteOptions{})); err != nil {
+		if err := errors.Join(core.Pods("default").Delete(ctx, name, *metav1.NewDeleteOptions(0)),
+			core.ServiceAccounts("default").Delete(ctx, name, metav1.DeleteOptions{}), core.Nodes().Delete(ctx, name, metav1.DeleteOptions{})); err != nil {
 			t.Error(err)
 		}
 	})
@@ -96,7 +99,7 @@ func (n *streamNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if _, err := httpstream.Handshake(r, w, []string{"v4.channel.k8s.io"}); err != nil {
 		return
 	}
-	opened := make(chan httpstream.Stream, 2)
+	opened := make(chan httpstream.Stream, 3)
 	conn := spdy.NewResponseUpgrader().UpgradeResponse(w, r, func(s httpstream.Stream, replied <-chan struct{}) error {
 		go func() { <-replied; opened <- s }()
 		return nil
@@ -105,10 +108,18 @@ func (n *streamNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer func() { _ = conn.Close() }()
-	streams := map[string]io.Writer{}
-	for range 2 {
+	streams, count := map[string]io.ReadWriter{}, 2
+	if r.URL.Query().Has(corev1.ExecStdinParam) {
+		count++
+	}
+	for range count {
 		s := <-opened
 		streams[s.Headers().Get(corev1.StreamType)] = s
+	}
+	if stdin := streams[corev1.StreamTypeStdin]; stdin != nil {
+		_, _ = io.Copy(streams[corev1.StreamTypeStdout], stdin)
+		_, _ = io.WriteString(streams[corev1.StreamTypeError], `{"status":"Success"}`)
+		return
 	}
 	_, _ = io.WriteString(streams[corev1.StreamTypeStdout], "first\n")
 	switch <-n.end {
@@ -129,7 +140,7 @@ func (n *streamNode) open(t *testing.T, kind string) func() string {
 	output, stdout := io.Pipe()
 	result := make(chan error, 1)
 	go func() {
-		err := n.stream(ctx, kind, stdout)
+		err := n.stream(ctx, kind, nil, stdout)
 		_ = stdout.CloseWithError(err)
 		result <- err
 	}()
@@ -150,7 +161,7 @@ func (n *streamNode) open(t *testing.T, kind string) func() string {
 	}
 }
 
-func (n *streamNode) stream(ctx context.Context, kind string, stdout io.Writer) error {
+func (n *streamNode) stream(ctx context.Context, kind string, stdin io.Reader, stdout io.Writer) error {
 	subresource, protocol, _ := strings.Cut(kind, " ")
 	if subresource == "logs" {
 		log, err := n.client.CoreV1().Pods("default").GetLogs(n.name, &corev1.PodLogOptions{Follow: true}).Stream(ctx)
@@ -160,7 +171,8 @@ func (n *streamNode) stream(ctx context.Context, kind string, stdout io.Writer) 
 		_, err = io.Copy(stdout, log)
 		return errors.Join(err, log.Close())
 	}
-	url := n.client.CoreV1().RESTClient().Post().Namespace("default").Resource("pods").Name(n.name).SubResource(subresource).Param("stdout", "true").Param("command", "dump").URL()
+	url := n.client.CoreV1().RESTClient().Post().Namespace("default").Resource("pods").Name(n.name).SubResource(subresource).
+		Param("stdin", fmt.Sprint(stdin != nil)).Param("stdout", "true").Param("command", "dump").URL()
 	executor, err := remotecommand.NewSPDYExecutor(n.admin, http.MethodPost, url)
 	if protocol == "websocket" {
 		executor, err = remotecommand.NewWebSocketExecutor(n.admin, http.MethodGet, url.String())
@@ -168,7 +180,7 @@ func (n *streamNode) stream(ctx context.Context, kind string, stdout io.Writer) 
 	if err != nil {
 		return err
 	}
-	return executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: stdout})
+	return executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: stdin, Stdout: stdout})
 }
 
 func TestStreams_ResultReachesTheClient(t *testing.T) {
@@ -187,11 +199,22 @@ func TestStreams_ResultReachesTheClient(t *testing.T) {
 	}
 }
 
+func TestStreams_LargeInputIsEchoedWhole(t *testing.T) {
+	n := newStreamNode(t, "stream-echo")
+	want := bytes.Repeat([]byte("0123456789abcde"), 1<<20)
+	for _, kind := range []string{"exec websocket", "exec spdy"} {
+		var got bytes.Buffer
+		if err := n.stream(testContext(t), kind, bytes.NewReader(want), &got); err != nil || !bytes.Equal(got.Bytes(), want) {
+			t.Errorf("%s: got %d bytes, %v, want the %d bytes of the input", kind, got.Len(), err, len(want))
+		}
+	}
+}
+
 func TestStreams_RefusalIsAnHTTPError(t *testing.T) {
 	n := newStreamNode(t, "stream-refusal")
 	missing := *n
 	missing.name = "no-such-pod"
-	if err := missing.stream(testContext(t), "exec websocket", io.Discard); err == nil || !strings.Contains(err.Error(), `"no-such-pod" not found`) {
+	if err := missing.stream(testContext(t), "exec websocket", nil, io.Discard); err == nil || !strings.Contains(err.Error(), `"no-such-pod" not found`) {
 		t.Errorf("got %v, want the API's NotFound", err)
 	}
 }
