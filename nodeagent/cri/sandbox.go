@@ -7,7 +7,10 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/node/util/sysctl"
+	resourcehelper "k8s.io/component-helpers/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
 // SandboxOptions is what a sandbox's configuration needs beside the pod.
@@ -63,6 +66,8 @@ func SandboxConfig(pod *v1.Pod, o SandboxOptions) *runtimeapi.PodSandboxConfig {
 			CgroupParent:    o.CgroupParent,
 			SecurityContext: sandboxSecurity(pod),
 			Sysctls:         map[string]string{},
+			Resources:       sandboxResources(pod),
+			Overhead:        cpuAndMemory(pod.Spec.Overhead, pod.Spec.Overhead),
 		},
 	}
 	if !pod.Spec.HostNetwork || pod.Spec.HostnameOverride != nil {
@@ -85,6 +90,20 @@ func SandboxConfig(pod *v1.Pod, o SandboxOptions) *runtimeapi.PodSandboxConfig {
 		}
 	}
 	return cfg
+}
+
+// sandboxResources are the sums of a pod's containers. Runtimes such as Kata Containers size their virtual machine by them.
+func sandboxResources(pod *v1.Pod) *runtimeapi.LinuxContainerResources {
+	own := resourcehelper.PodResourcesOptions{ExcludeOverhead: true}
+	return cpuAndMemory(resourcehelper.PodRequests(pod, own), resourcehelper.PodLimits(pod, own))
+}
+
+func cpuAndMemory(requests, limits v1.ResourceList) *runtimeapi.LinuxContainerResources {
+	if len(requests)+len(limits) == 0 {
+		return nil
+	}
+	return &runtimeapi.LinuxContainerResources{CpuShares: int64(Shares(requests.Cpu().MilliValue())),
+		CpuQuota: quota(limits.Cpu().MilliValue()), CpuPeriod: quotaPeriod, MemoryLimitInBytes: limits.Memory().Value()}
 }
 
 // allLongRunning are the main containers and sidecars.
@@ -133,7 +152,8 @@ func sandboxSecurity(pod *v1.Pod) *runtimeapi.LinuxSandboxSecurityContext {
 		// with it a pod may bring a profile tighter than pause could live with.
 		Seccomp: &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault},
 	}
-	for _, c := range append(append([]v1.Container{}, pod.Spec.InitContainers...), pod.Spec.Containers...) {
+	// Ephemeral containers count too: containerd checks the sandbox configuration that comes with each new container.
+	for _, c := range pods.Containers(pod) {
 		if c.SecurityContext != nil && c.SecurityContext.Privileged != nil && *c.SecurityContext.Privileged {
 			out.Privileged = true
 		}
