@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -34,10 +35,9 @@ type file struct {
 // either all of the old or all of the new content. Other volumes are, or will be,
 // mounted at points (relative too).
 func writeAtomically(dir string, files map[string]file, points []string, group *int64) error {
-	for _, p := range slices.Sorted(maps.Keys(files)) {
-		if err := checkPath(p); err != nil {
-			return err
-		}
+	files, err := cleanPaths(files)
+	if err != nil {
+		return err
 	}
 	shown := links(files, points)
 	old, err := os.Readlink(filepath.Join(dir, dataLink))
@@ -92,10 +92,24 @@ func lasting(err error, dir string) error {
 	return &os.PathError{Op: at.Op, Path: path, Err: at.Err}
 }
 
+// cleanPaths checks the paths of files and returns the files under their shortest paths. The API accepts
+// spellings such as ./name and dir//name.
+func cleanPaths(files map[string]file) (map[string]file, error) {
+	out := make(map[string]file, len(files))
+	for _, p := range slices.Sorted(maps.Keys(files)) {
+		clean := filepath.Clean(p)
+		if err := cmp.Or(checkPath(p), checkPath(clean)); err != nil {
+			return nil, err
+		}
+		out[clean] = files[p]
+	}
+	return out, nil
+}
+
 // checkPath refuses paths that would leave the volume or hide among its own
 // names.
 func checkPath(p string) error {
-	if p == "" || filepath.IsAbs(p) || len(p) > 4096 {
+	if p == "" || p == "." || filepath.IsAbs(p) || len(p) > 4096 {
 		return fmt.Errorf("invalid path %q in a volume: it must be relative and not empty", p)
 	}
 	for i, part := range strings.Split(p, "/") {
