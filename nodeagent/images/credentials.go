@@ -1,6 +1,7 @@
 package images
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
@@ -116,7 +117,7 @@ func serversOf(s *v1.Secret) (map[string]dockerAuth, error) {
 	if len(s.Data[key]) == 0 {
 		return nil, fmt.Errorf("it has neither %s nor %s: make it with `kubectl create secret docker-registry`", v1.DockerConfigJsonKey, v1.DockerConfigKey)
 	}
-	if json.Unmarshal(s.Data[key], into) != nil { // whose error may quote a secret
+	if json.Unmarshal(bytes.TrimPrefix(s.Data[key], []byte("\ufeff")), into) != nil { // whose error may quote a secret
 		return nil, fmt.Errorf("%s is not a configuration of docker's", key)
 	}
 	return config.Auths, nil
@@ -144,6 +145,9 @@ func serverOf(s string) string {
 // wildcards, each within one part of the name, and its path begins the image's.
 func covers(server, host, image string) bool {
 	pattern, prefix, _ := strings.Cut(server, "/")
+	if pattern == dockerHub[0] && slices.Contains(dockerHub, host) { // serverOf has replaced the other names in server
+		host = pattern
+	}
 	pattern, port := splitPort(pattern)
 	host, asked := splitPort(host)
 	want, have := strings.Split(pattern, "."), strings.Split(host, ".")

@@ -3,6 +3,7 @@ package images
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -80,17 +81,19 @@ func (c *Collector) collect(ctx context.Context, containers []*runtimeapi.Contai
 		return 0, nil
 	}
 	removed := 0
+	var errs []error
 	for _, im := range garbage(list, containers, keep) {
 		if !all && used*100 < capacity*gcBelow {
 			break
 		}
 		if err := svc.RemoveImage(ctx, &runtimeapi.ImageSpec{Image: im.Id}); err != nil {
-			return removed, fmt.Errorf("remove image %s: %w", im.Id, err)
+			errs = append(errs, fmt.Errorf("remove image %s: %w", im.Id, err))
+			continue // One image that cannot be removed must not keep the disk full.
 		}
 		removed++
 		used -= min(used, im.Size)
 	}
-	return removed, nil
+	return removed, errors.Join(errs...)
 }
 
 // garbage are the images that may go, the largest first.

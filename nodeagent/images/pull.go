@@ -88,6 +88,10 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 		}
 		return Outcome{}, fmt.Errorf("%w: image %q: %w", ErrInspect, image, err)
 	}
+	// containerd reports an invalid reference as absent. It does find an image by its bare ID, which is no valid reference.
+	if _, err := reference.ParseNormalizedNamed(image); err != nil && st.GetImage() == nil {
+		return Outcome{}, fmt.Errorf("%w: image %q: %w", ErrInvalidName, image, err)
+	}
 	with, unread := credentials(secrets.Read, image)
 	if st.GetImage() != nil && policy != v1.PullAlways {
 		if p.Imported(st.Image.Id) || p.Pulled.allows(image, st.Image.Id, with, secrets.Away) {
