@@ -72,9 +72,6 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 		if strings.Contains(string(name), "/") { // an extended resource, which someone else put there
 			capacity[name] = q
 			allocatable[name] = q
-			if a, ok := s.Allocatable[name]; ok && !a.IsZero() { // 0 is what a device plugin left
-				allocatable[name] = a
-			}
 		}
 	}
 	s.Capacity, s.Allocatable = capacity, allocatable
