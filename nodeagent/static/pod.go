@@ -98,12 +98,31 @@ func complete(pod *v1.Pod, file, node string) error {
 	if priority, ok := systemPriorities[pod.Spec.PriorityClassName]; ok {
 		pod.Spec.Priority = &priority
 	}
+	applyAppArmorAnnotations(pod)
 	corev1.SetObjectDefaults_Pod(pod)
 	pod.Status.Phase = v1.PodPending
 	if err := check(pod); err != nil {
 		return fmt.Errorf("pod %s: %w", pod.Name, err)
 	}
 	return nil
+}
+
+// applyAppArmorAnnotations copies the older annotations to the containers' appArmorProfile fields, as the API
+// server does for its pods. A value that is not valid is left for check to report.
+func applyAppArmorAnnotations(pod *v1.Pod) {
+	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
+		for i := range list {
+			c := &list[i]
+			profile := podutil.ApparmorFieldForAnnotation(pod.Annotations[core.DeprecatedAppArmorAnnotationKeyPrefix+c.Name])
+			if profile == nil {
+				continue
+			}
+			c.SecurityContext = cmp.Or(c.SecurityContext, &v1.SecurityContext{})
+			if c.SecurityContext.AppArmorProfile == nil {
+				c.SecurityContext.AppArmorProfile = &v1.AppArmorProfile{Type: v1.AppArmorProfileType(profile.Type), LocalhostProfile: profile.LocalhostProfile}
+			}
+		}
+	}
 }
 
 func check(pod *v1.Pod) error {
