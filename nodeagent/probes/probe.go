@@ -86,7 +86,8 @@ func Once(ctx context.Context, ex Execer, p *v1.Probe, t Target) (Result, string
 
 func execProbe(ctx context.Context, ex Execer, id string, cmd []string, timeout time.Duration) (Result, string) {
 	stdout, stderr, err := ex.ExecSync(ctx, id, cmd, timeout)
-	out := strings.TrimSpace(string(append(stdout, stderr...)))
+	output := append(stdout, stderr...)
+	out := strings.TrimSpace(string(output[:min(len(output), maxBody)]))
 	var exit *cri.ExitError
 	switch {
 	case err == nil:
