@@ -153,6 +153,8 @@ func (c computer) addresses(st *v1.PodStatus) {
 		if c.in.Pod.Spec.HostNetwork {
 			ips = c.in.HostIPs
 		}
+	} else if c.in.Pod.Spec.HostNetwork && st.PodIP == "" {
+		ips = c.in.HostIPs // They are known before the sandbox exists, and kubelet reports them at once.
 	}
 	if len(ips) == 0 {
 		return // what was there stays: an ended pod keeps its address for those who look
@@ -214,6 +216,11 @@ func (c computer) observed(spec *v1.Container, was *v1.ContainerStatus, init boo
 	}
 	out.RestartCount = int32(cur.Attempt)
 	out.ContainerID = "containerd://" + cur.ID
+	if prev == nil && was != nil { // The previous instance may have been removed from the runtime.
+		if last := was.LastTerminationState.Terminated; last != nil && last.ContainerID != out.ContainerID {
+			out.LastTerminationState.Terminated = last.DeepCopy()
+		}
+	}
 	out.ImageID, out.User = cur.ImageRef, cur.User
 	out.Image = imageName(spec, cur, was)
 	out.Resources = spec.Resources.DeepCopy()
