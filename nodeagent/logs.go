@@ -97,10 +97,17 @@ func (a *Agent) rotateLogs(ctx context.Context) error {
 		}
 		path := filepath.Join(cri.LogDir(a.cfg.PodLogsDir, ref), c.GetMetadata().GetName(), fmt.Sprintf("%d.log", c.GetMetadata().GetAttempt()))
 		fi, err := os.Stat(path)
-		if err != nil || fi.Size() < maxLogSize {
+		switch {
+		case errors.Is(err, os.ErrNotExist):
+			// The log was deleted, or noded stopped in the middle of a rotation. The runtime still writes to
+			// the old file, which nothing would read or limit.
+			err = a.runtime.ReopenContainerLog(ctx, c.Id)
+		case err != nil || fi.Size() < maxLogSize:
 			continue
+		default:
+			err = a.rotate(ctx, path, c.Id)
 		}
-		if err := a.rotate(ctx, path, c.Id); err != nil {
+		if err != nil {
 			errs = append(errs, fmt.Errorf("container %s of pod %s/%s: %w", c.GetMetadata().GetName(), ref.Namespace, ref.Name, err))
 		}
 	}
