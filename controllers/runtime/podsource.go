@@ -77,7 +77,7 @@ func (e PodEvents) updated(o, n *corev1.Pod) {
 	}
 	if hasOwner {
 		e.Queue.Add(key)
-	} else if metav1.GetControllerOf(n) == nil && (hadOwner || !equality.Semantic.DeepEqual(o.Labels, n.Labels)) {
+	} else if metav1.GetControllerOf(n) == nil && (metav1.GetControllerOf(o) != nil || !equality.Semantic.DeepEqual(o.Labels, n.Labels)) {
 		e.offer(n)
 	}
 }

@@ -104,7 +104,8 @@ func (h History) create(ctx context.Context, owner metav1.Object, t *corev1.PodT
 		return nil, runtime.Silent(fmt.Errorf("read controller revision %s/%s: %w", want.Namespace, want.Name, err))
 	}
 	ref := metav1.GetControllerOf(there)
-	if ref == nil || ref.UID != owner.GetUID() || !bytes.Equal(there.Data.Raw, want.Data.Raw) && !Holds(there, t) {
+	// An orphaned revision of the same template is no collision: a second name for the template would restart all pods.
+	if ref != nil && ref.UID != owner.GetUID() || !bytes.Equal(there.Data.Raw, want.Data.Raw) && !Holds(there, t) {
 		return nil, ErrCollision
 	}
 	return there, nil

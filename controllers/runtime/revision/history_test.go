@@ -79,3 +79,25 @@ func TestDeleteBearsWhatIsGone(t *testing.T) {
 		t.Error(l.Items, err)
 	}
 }
+
+// A deletion with --cascade=orphan releases the revision while its owner is still reconciled.
+func TestSync_OrphanedRevisionIsNoCollision(t *testing.T) {
+	orphan, err := New(owner(), kind, template("v1"), 1, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	orphan.OwnerReferences = nil
+	h := History{Client: runtimetest.New(t, orphan).Clientset, Kind: kind}
+	got, _, err := h.Sync(t.Context(), owner(), template("v1"), nil, nil)
+	if err != nil || got.Name != orphan.Name {
+		t.Errorf("got %v, %v, want the revision %s", got, err, orphan.Name)
+	}
+}
+
+func TestSurplus_NegativeLimitKeepsAll(t *testing.T) {
+	limit := int32(-1)
+	all := []*appsv1.ControllerRevision{{Revision: 1}, {Revision: 2}}
+	if got := Surplus(all, func(*appsv1.ControllerRevision) bool { return false }, &limit); len(got) != 0 {
+		t.Errorf("got %d surplus revisions, want none", len(got))
+	}
+}

@@ -124,7 +124,7 @@ func Sort(all []*appsv1.ControllerRevision) {
 // Surplus returns the oldest of the revisions that live does not name, beyond
 // limit of them. all must be sorted.
 func Surplus(all []*appsv1.ControllerRevision, live func(*appsv1.ControllerRevision) bool, limit *int32) []*appsv1.ControllerRevision {
-	if limit == nil {
+	if limit == nil || *limit < 0 { // a StatefulSet may have a negative limit, which keeps all revisions
 		return nil
 	}
 	idle := slices.DeleteFunc(slices.Clone(all), func(r *appsv1.ControllerRevision) bool {
