@@ -58,6 +58,8 @@ func observe(ds *appsv1.DaemonSet, nodes []*corev1.Node, pods []*corev1.Pod, upd
 	for _, p := range pods {
 		i, ok := slices.BinarySearchFunc(s.nodes, nodeOf(p), func(n nodeState, name string) int { return cmp.Compare(n.name, name) })
 		switch {
+		case podstate.Terminal(p) && p.DeletionTimestamp != nil:
+			// A finalizer may hold this pod for any time, so it must not delay its replacement.
 		case ok:
 			s.nodes[i].pods = append(s.nodes[i].pods, p)
 		case p.Spec.NodeName == "" && p.DeletionTimestamp == nil:
@@ -130,7 +132,9 @@ func (s state) place(backoff func(node string) time.Duration) plan {
 			}
 			continue
 		}
-		if n.run && len(n.pods) == 0 {
+		// With maxSurge, a replacement need not wait for a terminating pod.
+		occupied := slices.ContainsFunc(n.pods, func(pod *corev1.Pod) bool { return maxSurge == 0 || pod.DeletionTimestamp == nil })
+		if n.run && !occupied {
 			p.create = append(p.create, n.name)
 			continue
 		}
@@ -185,7 +189,7 @@ func (s state) available(pod *corev1.Pod) bool {
 func (s state) roll(p *plan) {
 	maxSurge, maxUnavailable := s.limits()
 	if maxSurge > 0 {
-		p.create = s.surge(maxSurge)
+		p.create, p.delete = s.surge(maxSurge), s.irreplaceable()
 		return
 	}
 	budget := maxUnavailable
@@ -229,6 +233,29 @@ func (s state) surge(maxSurge int) []string {
 		}
 	}
 	return append(create, spare[:min(len(spare), max(maxSurge, 0))]...)
+}
+
+// irreplaceable returns the outdated pods to delete from nodes that accept no new pod, such as
+// those with a NoSchedule taint. An available pod is deleted only while more pods are available than desired.
+func (s state) irreplaceable() []*corev1.Pod {
+	var unavailable, available []*corev1.Pod
+	surplus := 0
+	for _, n := range s.nodes {
+		updated, outdated, _ := s.oldest(n)
+		if pod := cmp.Or(outdated, updated); pod != nil && s.available(pod) {
+			surplus++
+		}
+		switch {
+		case n.run:
+			surplus--
+		case outdated == nil || updated != nil:
+		case s.available(outdated):
+			available = append(available, outdated)
+		default:
+			unavailable = append(unavailable, outdated)
+		}
+	}
+	return append(unavailable, available[:min(len(available), max(surplus, 0))]...)
 }
 
 // limits resolves maxSurge and maxUnavailable, both rounded up, by how many

@@ -95,6 +95,11 @@ func TestDecide(t *testing.T) {
 		"surge goes on":                    {change: surging(1), nodes: three, pods: []*corev1.Pod{podOn("n1", "a"), podOn("n2", "b", old), podOn("n3", "c", old)}, create: "n2"},
 		"surge does not wait for broken":   {change: surging(1), nodes: three, pods: []*corev1.Pod{podOn("n1", "a", old, notReady), podOn("n2", "b", old, notReady), podOn("n3", "c", old)}, create: "n1 n2 n3"},
 		"surge removes broken, having new": {change: surging(1), nodes: three[:1], pods: []*corev1.Pod{podOn("n1", "a", old, notReady), podOn("n1", "b", notReady)}, delete: "a"},
+		"surge replaces a terminating pod": {change: surging(1), nodes: three[:1], pods: []*corev1.Pod{podOn("n1", "a", going)}, create: "n1"},
+		"finalizer holds a failed pod":     {nodes: three[:1], pods: []*corev1.Pod{podOn("n1", "a", failed, going)}, create: "n1"},
+		"surge on a tainted node":          {change: surging(1), nodes: []*corev1.Node{newNode("n1", noSchedule), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old), podOn("n2", "b")}, delete: "a"},
+		"surge on a tainted node, unready": {change: surging(1), nodes: []*corev1.Node{newNode("n1", noSchedule), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old, notReady), podOn("n2", "b", notReady)}, delete: "a"},
+		"surge on a tainted node waits":    {change: surging(1), nodes: []*corev1.Node{newNode("n1", noSchedule), newNode("n2")}, pods: []*corev1.Pod{podOn("n1", "a", old), podOn("n2", "b", notReady)}},
 		"surge has no third":               {change: surging(1), nodes: three[:1], pods: []*corev1.Pod{podOn("n1", "a", old), podOn("n1", "b", notReady), podOn("n1", "c", notReady, young)}, delete: "c"},
 	} {
 		ds := newSet()
