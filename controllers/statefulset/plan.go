@@ -255,7 +255,7 @@ func (s state) status() (appsv1.StatefulSetStatus, time.Duration) {
 		}
 	}
 	want := int32(len(s.replicas))
-	if s.rolling() && s.current != s.update && out.Replicas == want && out.UpdatedReplicas == want && out.AvailableReplicas == want {
+	if s.current != s.update && out.Replicas == want && out.UpdatedReplicas == want && out.AvailableReplicas == want {
 		out.CurrentRevision, out.CurrentReplicas = s.update, out.UpdatedReplicas
 	}
 	return out, next

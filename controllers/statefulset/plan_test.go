@@ -239,3 +239,14 @@ func TestOrdinals(t *testing.T) {
 		}
 	}
 }
+
+func TestStatus_OnDeleteUpdateCompletes(t *testing.T) {
+	set := newSet(2)
+	onDelete(set)
+	for pods, want := range map[string]string{"0 1": "new", "0:old 1": "old"} {
+		got, _ := observe(set, "old", "new", parsePods(t, pods), now.Sub).status()
+		if got.CurrentRevision != want {
+			t.Errorf("pods %q: got the current revision %q, want %q", pods, got.CurrentRevision, want)
+		}
+	}
+}
