@@ -125,7 +125,9 @@ func (c *controller) orphaned(pod *corev1.Pod) bool {
 	ref := metav1.GetControllerOf(pod)
 	if ref == nil {
 		jobs, err := c.jobs.GetPodJobs(pod)
-		return err != nil || len(jobs) == 0
+		// Adoption requires that neither the pod nor the Job is being deleted.
+		return err != nil || pod.DeletionTimestamp != nil ||
+			!slices.ContainsFunc(jobs, func(job batchv1.Job) bool { return job.DeletionTimestamp == nil })
 	}
 	_, uid, ok := runtime.ControllerKey(pod, kind.GroupKind())
 	if !ok {
@@ -171,7 +173,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 			return !hasFinalizer(p) || p.DeletionTimestamp == nil && p.Status.Phase != corev1.PodSucceeded && p.Status.Phase != corev1.PodFailed
 		}))
 	}
-	s := state{job: job, pods: pods, stripped: stripped.has, now: c.clock.Now(), since: c.ran.Since}
+	s := state{job: job, pods: pods, stripped: stripped.has, now: c.clock.Now(), since: c.ran.Since, incomplete: !settled}
 	if err := c.verify(ctx, s, stripped); err != nil {
 		return 0, err
 	}

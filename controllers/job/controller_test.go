@@ -279,3 +279,25 @@ func TestSettledJobWritesNothing(t *testing.T) {
 		t.Errorf("%d writes without a need", w)
 	}
 }
+
+func TestOrphaned_MatchingJobCannotAdopt(t *testing.T) {
+	for name, tc := range map[string]struct {
+		job  *batchv1.Job
+		pod  string
+		want bool
+	}{
+		"the Job can adopt the pod": {newJob(), "a", false},
+		"the pod is being deleted":  {newJob(), "a:going", true},
+		"the Job is being deleted":  {newJob(deleted), "a", true},
+	} {
+		jobs := runtimetest.New(t).Informers.Batch().V1().Jobs()
+		if err := jobs.Informer().GetStore().Add(tc.job); err != nil {
+			t.Fatal(err)
+		}
+		pod := parsePods(t, tc.pod)[0]
+		pod.Labels = tc.job.Spec.Template.Labels
+		if got := (&controller{jobs: jobs.Lister()}).orphaned(pod); got != tc.want {
+			t.Errorf("%s: got orphaned %v, want %v", name, got, tc.want)
+		}
+	}
+}

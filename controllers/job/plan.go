@@ -36,6 +36,8 @@ type state struct {
 	now      time.Time
 	// since returns how long ago a date was, though clocks may have jumped.
 	since func(time.Time) time.Duration
+	// incomplete is set while the cache does not yet show all pods that were created or deleted.
+	incomplete bool
 }
 
 // plan is what a Job needs, in this order.
@@ -114,7 +116,9 @@ func (s state) decide() plan {
 	case s.job.DeletionTimestamp != nil:
 	case outcome != nil:
 		p.delete = t.active
-		if len(t.active) == 0 && t.terminating == 0 && t.tracked == 0 && len(p.strip) == 0 && !uncounted(st) {
+		if s.incomplete {
+			p.wait(time.Minute) // a pod that was just created must not outlive the Job; its event normally comes sooner
+		} else if len(t.active) == 0 && t.terminating == 0 && t.tracked == 0 && len(p.strip) == 0 && !uncounted(st) {
 			if st.StartTime == nil { // a suspended Job has none, and the API requires one of a finished Job
 				st.StartTime = &metav1.Time{Time: s.now}
 			}
@@ -321,9 +325,6 @@ func (s state) judge(p *plan, t tally) *batchv1.JobCondition {
 		}
 		p.wait(left)
 	}
-	if i := succeeds(s.job, t.completed); i >= 0 {
-		return success(batchv1.JobReasonSuccessPolicy, fmt.Sprintf("Matched rules at index %d", i))
-	}
 	if gone := t.failedIndexes.len(); gone > 0 {
 		if spec.MaxFailedIndexes != nil && gone > int(*spec.MaxFailedIndexes) {
 			return failure(batchv1.JobReasonMaxFailedIndexesExceeded, "Job has exceeded the specified maximal number of failed indexes")
@@ -331,6 +332,9 @@ func (s state) judge(p *plan, t tally) *batchv1.JobCondition {
 		if gone+t.completed.len() >= s.completions() {
 			return failure(batchv1.JobReasonFailedIndexes, "Job has failed indexes")
 		}
+	}
+	if i := succeeds(s.job, t.completed); i >= 0 {
+		return success(batchv1.JobReasonSuccessPolicy, fmt.Sprintf("Matched rules at index %d", i))
 	}
 	if spec.Completions == nil && t.succeeded > 0 && len(t.active) == 0 && t.terminating == 0 ||
 		spec.Completions != nil && t.succeeded >= s.completions() {

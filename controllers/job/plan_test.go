@@ -434,3 +434,22 @@ func TestSuspendedJob_FinishesWithAStartTime(t *testing.T) {
 		t.Errorf("got conditions %v and start time %v, want Complete and the start time that the API requires", st.Conditions, st.StartTime)
 	}
 }
+
+func TestDecide_FailedIndexesPrecedeSuccessPolicy(t *testing.T) {
+	job := newJob(size(3, 3), perIndex(0), maxFailed(0), success(1))
+	s := state{job: job, pods: parsePods(t, "a:succeeded,#0 b:failed,#1"), stripped: newStrippedPods().has, now: now, since: now.Sub}
+	p := s.decide()
+	if got := interim(&p.status); got == nil || got.Reason != batchv1.JobReasonMaxFailedIndexesExceeded {
+		t.Errorf("got %+v, want the reason %s", got, batchv1.JobReasonMaxFailedIndexesExceeded)
+	}
+}
+
+func TestDecide_NotFinishedWhileCreationsAreInFlight(t *testing.T) {
+	for _, incomplete := range []bool{true, false} {
+		s := state{job: newJob(condition(batchv1.JobFailureTarget)), stripped: newStrippedPods().has, now: now, since: now.Sub, incomplete: incomplete}
+		p := s.decide()
+		if got := finished(&p.status); got == incomplete {
+			t.Errorf("incomplete cache %v: got finished %v, want %v", incomplete, got, !incomplete)
+		}
+	}
+}
