@@ -36,6 +36,8 @@ type controller struct {
 
 	mu   sync.Mutex
 	gone map[string]bool // Services seen deleted
+	// superseded holds, by key, the resource version that the last update replaced.
+	superseded map[string]string
 }
 
 // New builds the controller.
@@ -43,7 +45,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
 	c := &controller{
 		client: d.Client, services: core.Services().Lister(), pods: core.Pods().Lister(), endpoints: core.Endpoints().Lister(),
-		triggers: endpointsliceutil.NewTriggerTimeTracker(), queue: q, gone: map[string]bool{},
+		triggers: endpointsliceutil.NewTriggerTimeTracker(), queue: q, gone: map[string]bool{}, superseded: map[string]string{},
 	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
@@ -106,7 +108,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	c.mu.Lock()
 	delete(c.gone, key)
 	c.mu.Unlock()
-	if svc.Spec.Type == corev1.ServiceTypeExternalName || svc.Spec.Selector == nil || svc.DeletionTimestamp != nil {
+	if svc.Spec.Type == corev1.ServiceTypeExternalName || svc.Spec.Selector == nil {
 		return 0, nil
 	}
 	pods, err := c.pods.Pods(namespace).List(labels.SelectorFromSet(svc.Spec.Selector))
@@ -122,6 +124,10 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if !exists {
 		current = &corev1.Endpoints{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
 	}
+	if exists && c.stale(key, current) {
+		// Comparing with it could skip a needed write, and no later event would correct that.
+		return 0, runtime.Silent(fmt.Errorf("the cache does not show the last update of endpoints %s yet", key))
+	}
 	want := c.wanted(svc, pods, current, trigger)
 	if exists && equality.Semantic.DeepEqual(current.Subsets, want.Subsets) && maps.Equal(current.Labels, want.Labels) &&
 		current.Annotations[corev1.EndpointsOverCapacity] == want.Annotations[corev1.EndpointsOverCapacity] {
@@ -129,7 +135,11 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	}
 	api := c.client.CoreV1().Endpoints(namespace)
 	if exists {
-		_, err = api.Update(ctx, want, metav1.UpdateOptions{})
+		if want, err = api.Update(ctx, want, metav1.UpdateOptions{}); err == nil && want.ResourceVersion != current.ResourceVersion {
+			c.mu.Lock()
+			c.superseded[key] = current.ResourceVersion
+			c.mu.Unlock()
+		}
 	} else {
 		_, err = api.Create(ctx, want, metav1.CreateOptions{})
 	}
@@ -140,6 +150,14 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 		return 0, runtime.Silent(fmt.Errorf("the cache is behind on endpoints %s: %w", key, err))
 	}
 	return 0, fmt.Errorf("write endpoints %s: %w", key, err)
+}
+
+// stale reports whether the cached Endpoints are the version that the last update replaced.
+func (c *controller) stale(key string, cached *corev1.Endpoints) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	version, ok := c.superseded[key]
+	return ok && version == cached.ResourceVersion
 }
 
 func (c *controller) wanted(svc *corev1.Service, pods []*corev1.Pod, current *corev1.Endpoints, trigger time.Time) *corev1.Endpoints {
@@ -178,6 +196,7 @@ func (c *controller) wanted(svc *corev1.Service, pods []*corev1.Pod, current *co
 func (c *controller) serviceGone(ctx context.Context, key, namespace, name string) error {
 	c.mu.Lock()
 	seen := c.gone[key]
+	delete(c.superseded, key)
 	c.mu.Unlock()
 	e, err := c.endpoints.Endpoints(namespace).Get(name)
 	if err != nil && !apierrors.IsNotFound(err) {

@@ -107,3 +107,26 @@ func TestSlicesFollowTheEndpoints(t *testing.T) {
 		t.Errorf("the slice of another is gone: %v", err)
 	}
 }
+
+func TestMirrored_ServiceHeldByFinalizer(t *testing.T) {
+	svc := service(nil)
+	svc.DeletionTimestamp = &metav1.Time{}
+	if !mirrored(endpoints("192.0.2.1"), svc) {
+		t.Error("got no mirroring, want it until the Service is gone")
+	}
+}
+
+func TestWanted_CanonicalIPv6Addresses(t *testing.T) {
+	var got []string
+	for _, s := range wanted(endpoints("2001:DB8:0::1", "2001:db8::1")) {
+		if s.AddressType != discoveryv1.AddressTypeIPv6 {
+			continue
+		}
+		for _, e := range s.Endpoints {
+			got = append(got, e.Addresses...)
+		}
+	}
+	if len(got) != 1 || got[0] != "2001:db8::1" {
+		t.Errorf("got %v, want only 2001:db8::1", got)
+	}
+}

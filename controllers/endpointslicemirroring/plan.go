@@ -32,7 +32,7 @@ const (
 // there is none.
 func mirrored(e *corev1.Endpoints, svc *corev1.Service) bool {
 	_, lock := e.Annotations[leaderAnnotation]
-	return svc != nil && svc.DeletionTimestamp == nil && len(svc.Spec.Selector) == 0 && e.DeletionTimestamp == nil &&
+	return svc != nil && len(svc.Spec.Selector) == 0 && e.DeletionTimestamp == nil &&
 		!lock && e.Labels[discoveryv1.LabelSkipMirror] != "true"
 }
 
@@ -54,6 +54,8 @@ func wanted(e *corev1.Endpoints) map[string]*discoveryv1.EndpointSlice {
 				return
 			}
 			n++
+			ip = ip.Unmap()
+			address := ip.String() // an EndpointSlice accepts only the canonical form of an IPv6 address
 			family := discoveryv1.AddressTypeIPv4
 			if ip.Is6() {
 				family = discoveryv1.AddressTypeIPv6
@@ -62,14 +64,14 @@ func wanted(e *corev1.Endpoints) map[string]*discoveryv1.EndpointSlice {
 			if groups[key] == nil {
 				groups[key] = &group{family, ports, map[string]discoveryv1.Endpoint{}}
 			}
-			if _, there := groups[key].endpoints[a.IP]; there {
+			if _, there := groups[key].endpoints[address]; there {
 				return // ready ones come first
 			}
-			end := discoveryv1.Endpoint{Addresses: []string{a.IP}, Conditions: discoveryv1.EndpointConditions{Ready: &ready}, NodeName: a.NodeName, TargetRef: a.TargetRef}
+			end := discoveryv1.Endpoint{Addresses: []string{address}, Conditions: discoveryv1.EndpointConditions{Ready: &ready}, NodeName: a.NodeName, TargetRef: a.TargetRef}
 			if a.Hostname != "" {
 				end.Hostname = &a.Hostname
 			}
-			groups[key].endpoints[a.IP] = end
+			groups[key].endpoints[address] = end
 		}
 		for j := range subset.Addresses {
 			add(&subset.Addresses[j], true)
