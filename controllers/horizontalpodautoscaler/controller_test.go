@@ -252,3 +252,11 @@ func TestSettledAutoscalerWritesNothing(t *testing.T) {
 		t.Errorf("%d writes without a need", w)
 	}
 }
+
+func TestCurrentMetrics_FailedMetricKeepsItsPosition(t *testing.T) {
+	r := newRig(t, 3, "100 100 100", newScaler(1, 10, cpu(50), queueLength("1")))
+	r.metrics.err, r.metrics.external = errors.New("no metrics"), 5000
+	if got := r.look(5).Status.CurrentMetrics; len(got) != 2 || got[0].Resource != nil || got[1].External == nil {
+		t.Errorf("got %+v, want an empty entry and then the external metric", got)
+	}
+}

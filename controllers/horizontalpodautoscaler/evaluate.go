@@ -44,6 +44,8 @@ func (c *controller) evaluate(ctx context.Context, hpa *autoscalingv2.Horizontal
 			if e.err == nil {
 				e.reason, e.err = reasonOf(spec.Type), err
 			}
+			// kubectl pairs status.currentMetrics with spec.metrics by position.
+			e.statuses = append(e.statuses, autoscalingv2.MetricStatus{})
 			continue
 		}
 		e.statuses = append(e.statuses, status)
