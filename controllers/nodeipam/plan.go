@@ -16,8 +16,9 @@ type pool struct {
 	size    int // number of blocks
 	used    map[int]string
 	byNode  map[string]int
-	before  map[string]int // the blocks of nodes that are gone
-	next    int            // where the search begins, so that a freed block is not reused at once
+	larger  map[string]netip.Prefix // by node: preset podCIDRs that span several blocks
+	before  map[string]int          // the blocks of nodes that are gone
+	next    int                     // where the search begins, so that a freed block is not reused at once
 }
 
 // maxBlocks bounds the size of a pool, hence of a cluster.
@@ -35,7 +36,7 @@ func newPool(network netip.Prefix, bits int) (*pool, error) {
 	if n > 16 {
 		return nil, fmt.Errorf("pod network %s holds more than %d blocks of /%d: choose a shorter block prefix", network, maxBlocks, bits)
 	}
-	return &pool{network: network, bits: bits, size: 1 << n, used: map[int]string{}, byNode: map[string]int{}, before: map[string]int{}}, nil
+	return &pool{network: network, bits: bits, size: 1 << n, used: map[int]string{}, byNode: map[string]int{}, before: map[string]int{}, larger: map[string]netip.Prefix{}}, nil
 }
 
 // index returns which block p lies in. ok is false when it is not of this pool.
@@ -64,6 +65,10 @@ func (p *pool) block(i int) netip.Prefix {
 
 // occupy notes that node has prefix. An error names the other node that has it.
 func (p *pool) occupy(node string, prefix netip.Prefix) error {
+	if p.network.Overlaps(prefix) && prefix.Bits() < p.bits {
+		p.larger[node] = prefix
+		return nil
+	}
 	i, ok := p.index(prefix)
 	if !ok {
 		return nil // given by somebody else from another network; it takes nothing of ours
@@ -89,13 +94,13 @@ func (p *pool) take(node string, before netip.Prefix) (netip.Prefix, error) {
 	if i, ok := p.index(before); ok && p.block(i) == before {
 		again, was = i, true
 	}
-	if _, taken := p.used[again]; was && !taken {
+	if was && p.free(again) {
 		p.used[again], p.byNode[node] = node, again
 		return p.block(again), nil
 	}
 	for k := range p.size {
 		i := (p.next + k) % p.size
-		if _, taken := p.used[i]; !taken {
+		if p.free(i) {
 			p.used[i], p.byNode[node] = node, i
 			p.next = i + 1
 			return p.block(i), nil
@@ -104,8 +109,20 @@ func (p *pool) take(node string, before netip.Prefix) (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("%w: %s has %d of /%d", errFull, p.network, p.size, p.bits)
 }
 
+// free reports whether no node has any part of block i.
+func (p *pool) free(i int) bool {
+	for _, prefix := range p.larger {
+		if prefix.Overlaps(p.block(i)) {
+			return false
+		}
+	}
+	_, taken := p.used[i]
+	return !taken
+}
+
 // release frees node's block.
 func (p *pool) release(node string) {
+	delete(p.larger, node)
 	if i, ok := p.byNode[node]; ok {
 		delete(p.used, i)
 		delete(p.byNode, node)

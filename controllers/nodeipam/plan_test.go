@@ -247,3 +247,22 @@ func TestSecondBlocksAreTheSameInAnyOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestPool_LargerPresetBlockIsNotGivenAway(t *testing.T) {
+	p, err := newPool(netip.MustParsePrefix("10.244.0.0/22"), 24)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := p.occupy("large", netip.MustParsePrefix("10.244.0.0/23")); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"10.244.2.0/24", "10.244.3.0/24"} {
+		if got, err := p.take(want, netip.MustParsePrefix("10.244.1.0/24")); err != nil || got.String() != want {
+			t.Errorf("got %v, %v, want %s", got, err, want)
+		}
+	}
+	p.release("large")
+	if got, err := p.take("last", netip.Prefix{}); err != nil || got.String() != "10.244.0.0/24" {
+		t.Errorf("after the release: got %v, %v, want 10.244.0.0/24", got, err)
+	}
+}
