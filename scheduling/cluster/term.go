@@ -73,7 +73,8 @@ func parseTerm(owner *corev1.Pod, t *corev1.PodAffinityTerm, weight int32) (Term
 	if x.nsSelector != nil {
 		ns = "{" + x.nsSelector.String() + "}"
 	}
-	x.id = fmt.Sprintf("%s|%s|%s%s|%d", x.TopologyKey, sel, strings.Join(x.namespaces, ","), ns, weight)
+	// A selector that matches nothing prints like one that matches everything; Empty tells them apart.
+	x.id = fmt.Sprintf("%s|%s|%t|%s%s|%d", x.TopologyKey, sel, sel.Empty(), strings.Join(x.namespaces, ","), ns, weight)
 	return x, nil
 }
 

@@ -256,3 +256,51 @@ func TestBudgetsAreRespectedWherePossible(t *testing.T) {
 		t.Fatalf("victims %+v, want those on a in spite of their budget", v)
 	}
 }
+
+func TestSpread_EmptySelectorCountsNoPods(t *testing.T) {
+	nodes := []*corev1.Node{Node("a", "1", "1Gi"), Node("b", "1", "1Gi")}
+	e := engine.New(Cluster(nodes, Pod("other", "", "", On("a"))), &Objects{})
+	p := Pod("p", "", "", spread(1, corev1.LabelHostname, "web"))
+	p.Spec.TopologySpreadConstraints[0].LabelSelector = &metav1.LabelSelector{}
+	if got := verdict(t, e, cluster.NewPod(p), profile.Default().Profiles[0]); got != "a b" {
+		t.Errorf("got %q, want both nodes", got)
+	}
+}
+
+// An absent selector matches no pod and an empty one matches all, but both print alike.
+func TestAntiAffinity_AbsentAndEmptySelectorsDiffer(t *testing.T) {
+	nodes := []*corev1.Node{Node("a", "1", "1Gi"), Node("b", "1", "1Gi")}
+	e := engine.New(Cluster(nodes, Pod("other", "", "", On("a"))), &Objects{})
+	p := Pod("p", "", "", antiAffine("web"))
+	p.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution = []corev1.PodAffinityTerm{
+		{TopologyKey: corev1.LabelHostname},
+		{TopologyKey: corev1.LabelHostname, LabelSelector: &metav1.LabelSelector{}},
+	}
+	if got := verdict(t, e, cluster.NewPod(p), profile.Default().Profiles[0]); got != "b" {
+		t.Errorf("got %q, want only node b", got)
+	}
+}
+
+func TestPreempt_SearchesUntilNoBudgetIsViolated(t *testing.T) {
+	protected, priority := map[string]string{"app": "db"}, int32(10)
+	var nodes []*corev1.Node
+	var pods []*corev1.Pod
+	for i := range 200 {
+		name := fmt.Sprint("n", i)
+		nodes = append(nodes, Node(name, "1", "1Gi"))
+		pods = append(pods, Pod(name, "1", "", On(name), Labels(protected)))
+	}
+	pods[77].Labels = nil
+	e := engine.New(Cluster(nodes, pods...), &Objects{})
+	e.SetBudgets([]engine.Budget{{Namespace: "default", Selector: labels.SelectorFromSet(protected)}})
+	prof := profile.Default().Profiles[0]
+	prof.CandidatesPercent, prof.CandidatesLeast = 0, 1
+	p := cluster.NewPod(Pod("p", "1", "", func(p *corev1.Pod) { p.Spec.Priority = &priority }))
+	v := e.Preempt(p, prof, e.Decide(p, prof).Refusal)
+	if v == nil {
+		t.Fatal("got no victims, want those on n77")
+	}
+	if v.Node.Name != "n77" {
+		t.Errorf("got victims on %s, want those on n77", v.Node.Name)
+	}
+}

@@ -165,7 +165,8 @@ func leaves(q *cluster.Pod) bool {
 	return false
 }
 
-// preempt looks for victims on as many nodes as the profile says. What was found
+// preempt looks for victims on as many nodes as the profile says, and on more until
+// one needs no violation of a PodDisruptionBudget. What was found
 // for a node is kept until something changes there.
 func (s *shape) preempt(p *cluster.Pod, helpless map[string]int) {
 	if s.victims == nil || len(s.wide) > 0 || s.budgets != s.e.budgetsGen {
@@ -179,7 +180,11 @@ func (s *shape) preempt(p *cluster.Pod, helpless map[string]int) {
 	if len(nodes) > 0 {
 		begin = s.e.rnd.IntN(len(nodes))
 	}
-	for i := 0; i < len(nodes) && len(s.victims) < want; i++ {
+	withinBudgets := false
+	for _, v := range s.victims {
+		withinBudgets = withinBudgets || v.Violations == 0
+	}
+	for i := 0; i < len(nodes) && (len(s.victims) < want || !withinBudgets); i++ {
 		n := nodes[(begin+i)%len(nodes)]
 		slot := int32(n.Slot())
 		if _, known := s.victims[slot]; known {
@@ -201,6 +206,7 @@ func (s *shape) preempt(p *cluster.Pod, helpless map[string]int) {
 			continue
 		}
 		s.victims[slot] = v
+		withinBudgets = withinBudgets || v.Violations == 0
 	}
 }
 

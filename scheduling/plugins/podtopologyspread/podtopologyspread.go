@@ -139,7 +139,8 @@ func counter(p *cluster.Pod, v plugin.View, c *corev1.TopologySpreadConstraint, 
 	namespace := p.Namespace
 	spec := cluster.CounterSpec{Key: c.TopologyKey, LabelKeys: cluster.SelectorKeys(sel),
 		Weigh: func(k *cluster.Kind) int64 {
-			if k.Namespace == namespace && !k.Terminating && sel.Matches(k.Labels) {
+			// As in kube-scheduler, an empty selector counts no pods.
+			if k.Namespace == namespace && !k.Terminating && !sel.Empty() && sel.Matches(k.Labels) {
 				return 1
 			}
 			return 0
