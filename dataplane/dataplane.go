@@ -14,7 +14,7 @@ import (
 // FlowCleaner forgets connection tracking entries that would keep UDP datagrams going to backends that left.
 type FlowCleaner interface {
 	// Clean deletes UDP flows addressed to one of the services whose backend is not among its serving endpoints,
-	// and returns how many. Flows of other destinations stay.
+	// and returns how many. Of a TCP service it deletes only such flows that were never answered. Other flows stay.
 	Clean(ctx context.Context, services []*Service) (int, error)
 }
 

@@ -7,7 +7,8 @@ import (
 
 // staleFlows says which UDP services need their tracked flows looked at when was (nil: new) becomes is (nil: gone).
 // A flow pins a client's source port to a backend for as long as datagrams come; so it has to go when its backend
-// has, and when it was opened before there was any backend.
+// has, and when it was opened before there was any backend. A TCP service is returned when the host of a backend
+// has stopped answering: an unanswered attempt would pin its source port to that backend for two minutes.
 func staleFlows(was, is *Service) []*Service {
 	switch {
 	case was == nil && is == nil:
@@ -19,6 +20,8 @@ func staleFlows(was, is *Service) []*Service {
 		empty := *was
 		empty.Endpoints = nil
 		return []*Service{&empty}
+	case is.Protocol == TCP && was != nil && fellSilent(was, is):
+		return []*Service{is}
 	case is.Protocol != UDP:
 		return nil
 	case was == nil:
@@ -41,6 +44,15 @@ func staleFlows(was, is *Service) []*Service {
 		out = append(out, is)
 	}
 	return out
+}
+
+// fellSilent reports whether a backend that served before is now avoided because its host does not answer.
+func fellSilent(was, is *Service) bool {
+	if !slices.ContainsFunc(is.Endpoints, func(e Endpoint) bool { return e.Silent }) {
+		return false
+	}
+	now, before := is.Serving(), was.Serving()
+	return slices.ContainsFunc(is.Endpoints, func(e Endpoint) bool { return e.Silent && before[e.Addr] && !now[e.Addr] })
 }
 
 func udpOnly(all []*Service) []*Service {

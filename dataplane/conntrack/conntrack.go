@@ -1,5 +1,6 @@
 // Package conntrack forgets tracked UDP flows that lead to backends which left. A flow keeps a client's source port
 // tied to the backend it was first translated to for as long as datagrams come, whatever the rules say by then.
+// It also deletes unanswered TCP connection attempts to such backends, so that the next SYN gets another one.
 package conntrack
 
 import (
@@ -12,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -65,27 +67,36 @@ func (c *Cleaner) Clean(ctx context.Context, services []*dataplane.Service) (int
 
 // filter picks stale flows; it is a netlink.CustomConntrackFilter.
 type filter struct {
-	addrs     map[netip.AddrPort]backends
-	nodePorts map[uint16]backends
+	addrs     map[frontend]backends
+	nodePorts map[frontend]backends // without an address
 	local     map[netip.Addr]bool
 }
 
+type frontend struct {
+	protocol uint8
+	addr     netip.Addr
+	port     uint16
+}
+
+var protocols = map[dataplane.Protocol]uint8{dataplane.UDP: unix.IPPROTO_UDP, dataplane.TCP: unix.IPPROTO_TCP}
+
 type backends map[netip.AddrPort]bool
 
-// newFilter gives nil where no service is a UDP service of the family. A later service of the same address overrules
+// newFilter gives nil where no service is a UDP or TCP service of the family. A later service of the same address overrules
 // an earlier one: callers put what is gone before what is there.
 func newFilter(f dataplane.Family, services []*dataplane.Service) *filter {
-	x := &filter{addrs: map[netip.AddrPort]backends{}, nodePorts: map[uint16]backends{}, local: map[netip.Addr]bool{}}
+	x := &filter{addrs: map[frontend]backends{}, nodePorts: map[frontend]backends{}, local: map[netip.Addr]bool{}}
 	for _, s := range services {
-		if s.Protocol != dataplane.UDP || s.Family != f {
+		protocol, ok := protocols[s.Protocol]
+		if !ok || s.Family != f {
 			continue
 		}
 		b := backends(s.Serving())
 		for _, a := range s.VirtualAddrs() {
-			x.addrs[a] = b
+			x.addrs[frontend{protocol, a.Addr(), a.Port()}] = b
 		}
 		if s.NodePort != 0 {
-			x.nodePorts[s.NodePort] = b
+			x.nodePorts[frontend{protocol: protocol, port: s.NodePort}] = b
 		}
 	}
 	if len(x.addrs)+len(x.nodePorts) == 0 {
@@ -114,16 +125,17 @@ func (x *filter) learnLocal(h *netlink.Handle, f dataplane.Family) error {
 // MatchConntrackFlow says whether a flow is to be deleted: it is addressed to one of the services and its replies
 // come from something that is no backend of it (the address itself, when it was never translated).
 func (x *filter) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
-	if flow.Forward.Protocol != unix.IPPROTO_UDP {
+	protocol := flow.Forward.Protocol
+	if tcp, ok := flow.ProtoInfo.(*netlink.ProtoInfoTCP); protocol != unix.IPPROTO_UDP && (!ok || tcp.State != nl.TCP_CONNTRACK_SYN_SENT) {
 		return false
 	}
 	dst, ok := addrPort(flow.Forward.DstIP, flow.Forward.DstPort)
 	if !ok {
 		return false
 	}
-	b, ok := x.addrs[dst]
+	b, ok := x.addrs[frontend{protocol, dst.Addr(), dst.Port()}]
 	if !ok {
-		b, ok = x.nodePorts[dst.Port()]
+		b, ok = x.nodePorts[frontend{protocol: protocol, port: dst.Port()}]
 		if !ok || !x.local[dst.Addr()] {
 			return false
 		}
