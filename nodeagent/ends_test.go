@@ -2,7 +2,9 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
 	"net"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -125,5 +127,30 @@ func TestARuntimeWithoutEventsIsNotAskedAgain(t *testing.T) {
 	e.listen(ctx, dial(t, newHost(t)).Conn(), time.Millisecond)
 	if hears, _ := e.listed(time.Now(), nil); hears || ctx.Err() != nil {
 		t.Errorf("hears %v, after %v", hears, ctx.Err())
+	}
+}
+
+// startingRuntime refuses listings after a delay, as containerd does on a busy host until it has recovered its state.
+type startingRuntime struct{ teller }
+
+func (*startingRuntime) ListPodSandbox(context.Context, *runtimeapi.ListPodSandboxRequest) (*runtimeapi.ListPodSandboxResponse, error) {
+	<-time.After(100 * time.Millisecond)
+	return nil, errors.New("server is not initialized yet")
+}
+
+func TestListing_FailureIsRetriedWithoutARest(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "s")
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := grpc.NewServer()
+	runtimeapi.RegisterRuntimeServiceServer(s, &startingRuntime{})
+	go func() { _ = s.Serve(listener) }()
+	defer s.Stop()
+	n := agentOn(t, &host{socket: socket}, t.TempDir())
+	n.listed.Store(true)
+	if got, want := (&lister{a: n.Agent}).look(t.Context()), n.cfg.SyncInterval; got != want {
+		t.Errorf("got the next listing after %v, want %v", got, want)
 	}
 }

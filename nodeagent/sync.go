@@ -97,7 +97,7 @@ func (l *lister) look(ctx context.Context) time.Duration {
 		if !failed && ctx.Err() == nil {
 			a.cfg.Logger.Error("container runtime not listed", "endpoint", a.cfg.CRIEndpoint, "err", err)
 		}
-		return a.pause(took, a.listed.Load())
+		return a.cfg.SyncInterval // the node is NotReady until a listing succeeds
 	}
 	if failed {
 		a.cfg.Logger.Info("container runtime answers", "endpoint", a.cfg.CRIEndpoint)
