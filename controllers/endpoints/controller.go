@@ -153,7 +153,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 }
 
 // stale reports whether the cached Endpoints are the version that the last update replaced.
-func (c *controller) stale(key string, cached *corev1.Endpoints) bool {
+func (c *controller) stale(key string, cached *corev1.Endpoints) bool { //nolint:staticcheck // this controller maintains the deprecated Endpoints
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	version, ok := c.superseded[key]

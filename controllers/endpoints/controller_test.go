@@ -35,7 +35,7 @@ func TestReconcile_StaleCacheIsRetried(t *testing.T) {
 		_, err := ctl.Reconcile(t.Context(), "default/web")
 		return err
 	}
-	refreshCache := func() *corev1.Endpoints {
+	refreshCache := func() *corev1.Endpoints { //nolint:staticcheck // this controller maintains the deprecated Endpoints
 		t.Helper()
 		e, err := c.CoreV1().Endpoints("default").Get(t.Context(), "web", metav1.GetOptions{})
 		if err != nil {

@@ -114,7 +114,7 @@ type inspectOnly struct {
 }
 
 func (p inspectOnly) Inspect(name string) (disks.Device, error) {
-	return p.Backend.Open(p.t.Context(), name)
+	return p.Open(p.t.Context(), name)
 }
 
 func (p inspectOnly) Volume(name string) (disks.Volume, error) {
