@@ -4,14 +4,16 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/attachments"
 	"github.com/tripod-cluster/tripod/store"
 )
 
 // InvalidateAttachments edits the state with which a restored or recovered cluster begins, so that no node mounts a
-// volume that another node may still have mounted. replaced is the state before the restore, or nil. A failure is
-// reported to out and does not stop the restore, which may be the only way to get the cluster back.
+// volume that another node may still have mounted, and no volume is deleted that was rescued after the snapshot.
+// replaced is the state before the restore, or nil. A failure is reported to out and does not stop the restore, which
+// may be the only way to get the cluster back.
 func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
 	marked, err := attachments.Invalidate(ctx, restored, replaced, encryptionConfig)
 	if marked > 0 {
@@ -21,5 +23,15 @@ func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store,
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some volume attachments could not be invalidated, so a volume that has moved to another node since the\n"+
 			"snapshot may be mounted twice. Power off the nodes that use such volumes now. The cause:\n%v\n", err)
+	}
+	retained, err := attachments.RetainVolumes(ctx, restored, replaced, encryptionConfig)
+	if len(retained) > 0 {
+		_, _ = fmt.Fprintf(out, "These PersistentVolumes now have the reclaim policy Retain instead of Delete, because they were about to be deleted\n"+
+			"in the restored state or were set to Retain later, and may hold newer data:\n  %s\n"+
+			"To undo that: kubectl patch pv NAME -p '{\"spec\":{\"persistentVolumeReclaimPolicy\":\"Delete\"}}'\n", strings.Join(retained, "\n  "))
+	}
+	if err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: some PersistentVolumes could not be checked. If one was about to be deleted in the restored state, it will be\n"+
+			"deleted, even if it has been used again since. The cause:\n%v\n", err)
 	}
 }

@@ -1,6 +1,6 @@
 // Package attachments edits the state of a restored or recovered cluster, before it serves, so that no node mounts a
 // volume on the strength of an attachment that was rolled back. controllers/attachdetach rebuilds the attachments from
-// what the nodes report.
+// what the nodes report. The package also keeps the restored cluster from deleting volumes that were rescued since.
 package attachments
 
 import (
@@ -57,7 +57,8 @@ func Invalidate(ctx context.Context, restored, replaced *store.Store, encryption
 		if err := c.decode(ctx, nodeResource, kv, node); err != nil || !attachdetach.MarkRestored(node) {
 			return err
 		}
-		data, err := c.encodeNode(ctx, kv, node)
+		node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
+		data, err := c.encode(ctx, nodeResource, kv, node)
 		if err == nil {
 			err = put(restored, kv.Key, data)
 		}
@@ -149,12 +150,11 @@ func (c *codec) decode(ctx context.Context, resource schema.GroupResource, kv *m
 	return err
 }
 
-// encodeNode returns the new value for kv, encrypted if the old one was.
-func (c *codec) encodeNode(ctx context.Context, kv *mvccpb.KeyValue, node *corev1.Node) ([]byte, error) {
-	node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
-	data, err := runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), node)
+// encode returns the new value for kv, encrypted if the old one was. The object's kind must be set.
+func (c *codec) encode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, object runtime.Object) ([]byte, error) {
+	data, err := runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), object)
 	if err != nil || !encrypted(kv) {
 		return data, err
 	}
-	return c.transformers.TransformerForResource(nodeResource).TransformToStorage(ctx, data, value.DefaultContext(kv.Key))
+	return c.transformers.TransformerForResource(resource).TransformToStorage(ctx, data, value.DefaultContext(kv.Key))
 }

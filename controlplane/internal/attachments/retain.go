@@ -1,0 +1,83 @@
+package attachments
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/tripod-cluster/tripod/store"
+)
+
+const (
+	claimPrefix     = "/registry/persistentvolumeclaims/"
+	namespacePrefix = "/registry/namespaces/"
+)
+
+var (
+	volumeResource    = corev1.Resource("persistentvolumes")
+	claimResource     = corev1.Resource("persistentvolumeclaims")
+	namespaceResource = corev1.Resource("namespaces")
+)
+
+// RetainVolumes changes the reclaim policy from Delete to Retain for the PersistentVolumes in restored whose deletion
+// was pending, and returns their names. Such a volume may have been rescued and used again since the snapshot, and the
+// restored cluster would delete it within seconds. It does the same for volumes that have the policy Retain in replaced.
+//
+// The arguments and the handling of errors are those of Invalidate.
+func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) ([]string, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the connections to KMS plugins
+	c := &codec{config: encryptionConfig}
+	var retained []string
+	err := each(restored, volumePrefix, func(kv *mvccpb.KeyValue) error {
+		pv := &corev1.PersistentVolume{}
+		if err := c.decode(ctx, volumeResource, kv, pv); err != nil || pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
+			return err
+		}
+		latest := &corev1.PersistentVolume{}
+		retainedSince := replaced != nil && c.get(ctx, replaced, volumeResource, string(kv.Key), latest) &&
+			latest.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+		if !retainedSince && !deletionPending(ctx, c, restored, pv) {
+			return nil
+		}
+		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+		pv.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("PersistentVolume"))
+		data, err := c.encode(ctx, volumeResource, kv, pv)
+		if err == nil {
+			err = put(restored, kv.Key, data)
+		}
+		if err == nil {
+			retained = append(retained, pv.Name)
+		}
+		return err
+	})
+	return retained, err
+}
+
+// deletionPending reports whether controllers would reclaim the volume without any further request. A claim or
+// namespace that cannot be read counts as deleted, which keeps the data.
+func deletionPending(ctx context.Context, c *codec, s *store.Store, pv *corev1.PersistentVolume) bool {
+	ref := pv.Spec.ClaimRef
+	if pv.DeletionTimestamp != nil || pv.Status.Phase == corev1.VolumeReleased {
+		return true
+	}
+	if ref == nil || ref.UID == "" {
+		return false
+	}
+	claim, namespace := &corev1.PersistentVolumeClaim{}, &corev1.Namespace{}
+	if !c.get(ctx, s, claimResource, claimPrefix+ref.Namespace+"/"+ref.Name, claim) || !c.get(ctx, s, namespaceResource, namespacePrefix+ref.Namespace, namespace) {
+		return true
+	}
+	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
+	return claim.UID != ref.UID || boundElsewhere || claim.DeletionTimestamp != nil || namespace.DeletionTimestamp != nil
+}
+
+// get reads one object, and reports whether it exists and could be read.
+func (c *codec) get(ctx context.Context, s *store.Store, resource schema.GroupResource, key string, into runtime.Object) bool {
+	found, err := s.Range(&pb.RangeRequest{Key: []byte(key)})
+	return err == nil && len(found.Kvs) == 1 && c.decode(ctx, resource, found.Kvs[0], into) == nil
+}
