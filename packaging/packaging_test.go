@@ -195,7 +195,7 @@ func TestPurgeKeepsTheKeys(t *testing.T) {
 func TestScriptsParse(t *testing.T) {
 	for shell, patterns := range map[string][]string{
 		"sh":   {"deb/*.preinst", "deb/*.postinst", "deb/protect-application-packages", "deb/*.postrm", "deb/*.prerm", "setup"},
-		"bash": {"build-debs", "build-deps", "build-repo", "debian-sources", "fetch-debs", "signing-key", "third-party-notices", "../images/build", "../images/debian-tree", "../.ci/*", "../test/fleet/fleet", "../test/fleet/*.sh"},
+		"bash": {"deb/apt-download-hook", "build-debs", "build-deps", "build-repo", "debian-sources", "fetch-debs", "signing-key", "third-party-notices", "../images/build", "../images/debian-tree", "../.ci/*", "../test/fleet/fleet", "../test/fleet/*.sh"},
 	} {
 		for _, p := range patterns {
 			files, err := filepath.Glob(p)
