@@ -213,6 +213,10 @@ func finishReplace(files fileSystem, dir string) error {
 			}
 		}
 	}
+	// The bolt file repeats the old vote file. The next start builds it from the new one.
+	if err := files.RemoveAll(filepath.Join(dir, boltFile)); err != nil {
+		return err
+	}
 	if err := makeDir(files, filepath.Join(dir, walDir)); err != nil {
 		return err
 	}
