@@ -213,7 +213,7 @@ func (c *testCluster) setIntercept(f func(key string) error) {
 	c.intercept = f
 }
 
-// applyAs applies a manifest as somebody else. With recreate, the object gets a new UID.
+// applyAs applies a manifest as someone else. With recreate, the object gets a new UID.
 func (c *testCluster) applyAs(manager, manifest string, recreate bool) {
 	c.Helper()
 	objects, err := Parse([]byte(manifest))

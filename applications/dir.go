@@ -96,6 +96,25 @@ func (e *entry) add(path string, depth int) error {
 	return nil
 }
 
+// checkReadable fails if one of the entry's files cannot be opened. A change of permissions does not change the stamp.
+func (e entry) checkReadable() error {
+	for _, name := range e.files {
+		f, err := os.Open(name)
+		if err != nil {
+			return explainPermission(err)
+		}
+		_ = f.Close()
+	}
+	return nil
+}
+
+func explainPermission(err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w: let the user controld read it", err)
+	}
+	return err
+}
+
 // read is the entry's objects, compressed.
 func (e entry) read() ([]byte, error) {
 	var all []*unstructured.Unstructured
@@ -108,11 +127,8 @@ func (e entry) read() ([]byte, error) {
 			return nil, fmt.Errorf("it has more than %d MiB", largest>>20)
 		}
 		text, err := os.ReadFile(name)
-		if errors.Is(err, fs.ErrPermission) {
-			return nil, fmt.Errorf("%w: let the user controld read it", err)
-		}
 		if err != nil {
-			return nil, err
+			return nil, explainPermission(err)
 		}
 		objects, err := Parse(text)
 		if err == nil && len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))) == 0 { // as a full disk or a power cut leaves one

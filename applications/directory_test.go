@@ -5,9 +5,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -207,4 +209,42 @@ func TestDirectory_FilePutBackAfterFailedChange(t *testing.T) {
 		c.pass(time.Minute)
 		c.wantField("ConfigMap/a", "data.v", "good")
 	})
+}
+
+func TestDirectory_MissingManifestsAreReportedBeforeSharedObjects(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", ""))
+		c.teller = c.newTeller("1", c.TempDir())
+		c.install("store.yaml", configMap("a", ""))
+		c.wantState("shop", Applied, "no peer has its manifests")
+		c.wantState("store", Applied, "is in each of shop, store")
+	})
+}
+
+func TestDirectory_AppliedFileBecomesUnreadable(t *testing.T) {
+	inCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", ""))
+		must(c.T, os.Chmod(c.path("shop.yaml"), 0))
+		must(c.T, withoutPermissionOverride(func() error { return c.teller.Tell(c.Context(), "") }))
+		c.wantState("shop", Broken, "let the user controld read it")
+		must(c.T, os.Chmod(c.path("shop.yaml"), 0o600))
+		c.sync()
+		c.wantState("shop", Applied, "")
+		c.wantHistory("+ConfigMap/a")
+	})
+}
+
+// withoutPermissionOverride runs f on a thread to which file modes apply even if the test runs as root.
+func withoutPermissionOverride(f func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // The thread ends with the goroutine.
+		header, none := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
+		if err := unix.Capset(&header, &none[0]); err != nil {
+			done <- err
+			return
+		}
+		done <- f()
+	}()
+	return <-done
 }

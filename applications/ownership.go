@@ -83,7 +83,7 @@ func notOwnedError(application string, objects []Ref) error {
 }
 
 // owns reports whether a live object is the one that the application applied. The annotation is not enough: it is copied
-// when somebody recreates the object from the output of kubectl get.
+// when someone recreates the object from the output of kubectl get.
 func (r *Record) owns(ref Ref, live *unstructured.Unstructured) bool {
 	if live.GetAnnotations()[Annotation] != r.Name {
 		return false

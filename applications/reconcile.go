@@ -167,7 +167,7 @@ func (r *reconciler) prepare(ctx context.Context, op *operation) error {
 			return fmt.Errorf("%s: %w", refOf(o), err)
 		}
 		if _, established := trueCondition(live, "Established"); o.GetKind() == "CustomResourceDefinition" && !established && pending == nil {
-			pending = r.wait("waiting for %s to be established", refOf(o))
+			pending = r.wait("waiting for %s to be established", refOf(live))
 		}
 	}
 	return pending

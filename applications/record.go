@@ -194,7 +194,7 @@ func decodeRecord(s *v1.Secret) *Record {
 	return r
 }
 
-// save fails if somebody else has written the record since it was read. It deletes the record of a finished removal.
+// save fails if someone else has written the record since it was read. It deletes the record of a finished removal.
 func (r *Record) save(ctx context.Context, to corev1.SecretsGetter) error {
 	if err := r.checkFormat(); err != nil {
 		return fmt.Errorf("application %s: %w", r.Name, err)

@@ -65,6 +65,9 @@ func (s *directorySync) readChanges() map[string][]byte {
 		if err == nil && r != nil {
 			err = r.checkFormat()
 		}
+		if err == nil {
+			err = e.checkReadable()
+		}
 		if err == nil && r != nil && e.stamp != "" && r.Holders[s.ID] == e.stamp {
 			s.ledger[name] = e.stamp
 			continue
