@@ -167,7 +167,7 @@ func (r *Resource) follow() {
 		err := r.advance()
 		r.mu.Unlock()
 		var again <-chan time.Time
-		if err != nil {
+		if err != nil && !errors.Is(err, errStopped) {
 			slog.Warn("the API cannot read a resource from the store, and tries again", "resource", r.c.Name, "err", err)
 			again = time.After(5 * time.Second)
 		}

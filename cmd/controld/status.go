@@ -49,6 +49,9 @@ func statusCommand(f *flags) *cobra.Command {
 		Long: "status shows the cluster as this host's peer sees it.\n\nExit codes: 0 all is well; 1 the command failed; 2 something needs a look; 3 this peer\nruns but does not serve; 4 controld does not run on this host.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			st, err := peer.NewAdmin(peer.AdminSocket).Status(c.Context())
+			if errors.Is(err, peer.ErrNotRunning) && enroll.Stopping(c.Context()) {
+				return codeError{errors.New("controld is not running on this host: it is still stopping; `systemctl status controld` shows when it has ended"), exitNotRunning}
+			}
 			if errors.Is(err, peer.ErrNotRunning) {
 				return codeError{stopped(f.load, func() string { return enroll.LastError(c.Context()) }), exitNotRunning}
 			}

@@ -201,6 +201,7 @@ func outcome(out io.Writer, p upgrade.Plan) error {
 		return codeError{fmt.Errorf("nothing has been changed, since this would stop it:%s", why), exitDegraded}
 	case p.Stopped != nil:
 		return codeError{fmt.Errorf("%w after %d of %d turns; the hosts behind are untouched:%s\n`controld upgrade` tries again, `controld upgrade back` undoes it", errStopped, p.At, len(p.Hosts), why), exitDegraded}
+	case slices.Contains(p.Notes, upgrade.CancelledNote):
 	case len(p.Hosts) == 0:
 		fmt.Fprintf(out, "nothing to do: the hosts have %s\n", goal(p))
 	case p.Check:

@@ -25,6 +25,17 @@ func LastError(ctx context.Context) string {
 	return ending(string(b))
 }
 
+// Stopping reports whether systemd has asked controld to stop and is waiting for its process to end.
+func Stopping(ctx context.Context) bool {
+	s, err := openService(ctx)
+	if err != nil {
+		return false
+	}
+	defer s.close()
+	p, err := s.conn.GetUnitPropertyContext(ctx, unit, "SubState")
+	return err == nil && p.Value.Value() == "stop-sigterm"
+}
+
 // ending is what the program printed at its end, which may have several lines.
 func ending(log string) string {
 	const begin = "controld: "

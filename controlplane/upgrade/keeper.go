@@ -250,6 +250,10 @@ func nodeMember(n *v1.Node) Member {
 	return m
 }
 
+// errNoCurrentState means that the store is still opening or has no quorum. The peer reports that itself, and it does
+// not imply that an upgrade is in progress.
+var errNoCurrentState = errors.New("read the upgrade")
+
 // Lead carries plans on until ctx ends. Without one that runs it waits for the store alone.
 func (k *Keeper) Lead(ctx context.Context) error {
 	changed := k.Records.Changes(ctx, Dir)
@@ -262,7 +266,7 @@ func (k *Keeper) Lead(ctx context.Context) error {
 		}
 		if err == nil {
 			told = ""
-		} else if ctx.Err() == nil && err.Error() != told && !errors.Is(err, records.ErrChanged) {
+		} else if ctx.Err() == nil && err.Error() != told && !errors.Is(err, records.ErrChanged) && !errors.Is(err, errNoCurrentState) {
 			told = err.Error()
 			k.Log.Warn("the upgrade's next step failed, and is tried again", "err", err)
 		}
@@ -288,7 +292,7 @@ func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := k.Records.ReadIndex(ctx); err != nil { // an outdated plan would cordon and drain the wrong node
-		return false, fmt.Errorf("read the upgrade: %w", err)
+		return false, fmt.Errorf("%w: %w", errNoCurrentState, err)
 	}
 	p, v, err := k.read()
 	if err != nil || p.ID == "" {

@@ -389,9 +389,12 @@ func Command(p Plan, word string) (Plan, error) {
 			p.Hosts = nil
 		}
 		p.Hosts, p.Stage, p.Stopped, p.Held = p.Hosts[:min(p.At+1, len(p.Hosts))], Done, nil, false
-		p.Notes = append(slices.Clone(p.Notes), "an operator has cancelled it: not all hosts have had their turn")
+		p.Notes = append(slices.Clone(p.Notes), CancelledNote)
 	default:
 		return p, fmt.Errorf("%q is not something to do with an upgrade", word)
 	}
 	return p, nil
 }
+
+// CancelledNote is among the Notes of a plan that was cancelled.
+const CancelledNote = "an operator has cancelled it: not all hosts have had their turn"
