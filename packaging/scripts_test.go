@@ -151,7 +151,7 @@ func TestSetup_VerifiesWithGpgvOrSqv(t *testing.T) {
 				if path, err := exec.LookPath(tool); err == nil {
 					must(t, os.Symlink(path, filepath.Join(bin, tool)))
 				} else if tool != "none" {
-					t.Skipf("%s is not installed: make deps installs it", tool)
+					t.Fatalf("%s is not installed: make deps installs it", tool)
 				}
 			}
 			writeFile(t, bundle+"/setup", strings.NewReplacer("PATH=/usr/sbin:/usr/bin:/sbin:/bin", "PATH="+bin, "/usr/share/keyrings/tripod-archive-keyring.gpg", keyring).Replace(checks)+

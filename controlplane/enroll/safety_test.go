@@ -73,7 +73,7 @@ func TestCheckJoin_ClusterRefuses(t *testing.T) {
 	})
 	own, err := addresses()
 	if err != nil || len(own) == 0 {
-		t.Skipf("this host has no address to advertise: %v", err)
+		t.Fatalf("got the addresses %v, %v; this test needs a host with a network address", own, err)
 	}
 	err = CheckJoin(t.Context(), JoinOptions{Config: peer.Default(), Line: tok.Word() + "@" + host, Name: "a", Advertise: own[0].Addr().String()})
 	if err == nil || !strings.Contains(err.Error(), "is taken") {
