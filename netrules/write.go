@@ -134,7 +134,7 @@ func (w *Writer) add(t *transaction, o *op) uint32 {
 			b.u32(unix.NFTA_HOOK_HOOKNUM, h.hook)
 			b.u32(unix.NFTA_HOOK_PRIORITY, uint32(h.priority))
 			end()
-			// No policy: a new chain accepts, and one that somebody has made meanwhile keeps its own.
+			// No policy: a new chain accepts, and one that someone has made meanwhile keeps its own.
 			b.str(unix.NFTA_CHAIN_TYPE, h.typ)
 		})
 	case opDelChain:

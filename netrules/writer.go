@@ -236,7 +236,7 @@ func (w *Writer) syncOnce(ctx context.Context, refused OwnerErrors) error {
 	return nil
 }
 
-// overtaken says whether somebody else has written to any table since the last read.
+// overtaken says whether someone else has written to any table since the last read.
 func (w *Writer) overtaken() bool {
 	gen, err := w.c.generation()
 	return err == nil && gen != w.gen

@@ -12,7 +12,7 @@ import (
 // Needs says who needs what: an image by its oci.Name or by a digest alone, a package as NAME_VERSION.
 type Needs map[string]string
 
-// Image notes that somebody names an image, as a pod's spec or status does. Text that is no image reference is ignored.
+// Image notes that someone names an image, as a pod's spec or status does. Text that is no image reference is ignored.
 func (n Needs) Image(image, who string) {
 	if _, rest, ok := strings.Cut(image, "://"); ok { // a runtime's image ID, or a URL such as oci://
 		image = rest
@@ -38,7 +38,7 @@ func (n Needs) Image(image, who string) {
 	}
 }
 
-// Package notes that somebody has a package, or may go back to it.
+// Package notes that someone has a package, or may go back to it.
 func (n Needs) Package(name, version, who string) { n[name+"_"+version] = who }
 
 // anyVersion cannot be a Debian version.

@@ -167,7 +167,7 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// renew renews an address, or puts it back if somebody has removed it. It moves the address to another interface if its
+// renew renews an address, or puts it back if someone has removed it. It moves the address to another interface if its
 // own is gone or has no link. It reports whether the kernel has the address now.
 func (k *Keeper) renew(readHost func() (*announce.Host, error), a netip.Addr, h *holding) bool {
 	put := announce.Put(h.link, a, Lifetime)

@@ -15,7 +15,7 @@ import (
 
 const (
 	// A watch is ended when its client has taken no event for stall, or when it is behind by maxBehind changes or by more
-	// than the store's history. The client goes on from the last event that it has; amid the state it has to begin anew,
+	// than the store's history. The client goes on from the last event that it has; amid the state it has to begin again,
 	// and so has more time.
 	stall        = 5 * time.Second
 	stallInState = 30 * time.Second

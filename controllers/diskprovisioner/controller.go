@@ -198,7 +198,7 @@ func (c *controller) seeVolume(v *corev1.PersistentVolume) {
 	}
 }
 
-// seeClass asks nodes anew, because capacities are told by class, and queues the claims that wait for the class.
+// seeClass asks nodes again, because capacities are told by class, and queues the claims that wait for the class.
 func (c *controller) seeClass(class *storagev1.StorageClass) {
 	if class.Provisioner != disks.Driver {
 		return

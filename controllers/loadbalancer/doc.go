@@ -9,7 +9,7 @@
 //
 // Invariants: two Services have one address only if both say so and their ports differ. A Service keeps its address as
 // long as it does not ask for another, whatever becomes of the pools and whoever leads; an edit of one Service
-// never moves another. An address that somebody else's
+// never moves another. An address that someone else's
 // load balancer wrote is left alone, and so is a Service of a class that no pool has. Without pools nothing is written
 // to any Service.
 //

@@ -42,7 +42,7 @@ func (t Thresholds) Shadows(signal string, soft Threshold) bool {
 }
 
 // forTotal returns the threshold of a signal where there is all of the resource. One that could never be met gives
-// way to the default: it would evict every pod and keep the node under pressure for good.
+// way to the default: it would evict every pod and keep the node under pressure permanently.
 func (t Thresholds) forTotal(signal string, all uint64) Threshold {
 	if h := t.get(signal); h.amount <= all {
 		return h

@@ -90,7 +90,7 @@ func (r Recipe) check() error {
 	return nil
 }
 
-// depends is the field of the control file, written anew from what was understood. It does not have controld unless the
+// depends is the field of the control file, written again from what was understood. It does not have controld unless the
 // user asks: apt would remove the package, and so the application, when controld is removed from one peer.
 func (r Recipe) depends() (string, error) {
 	var all []string

@@ -207,7 +207,7 @@ func (m *Volumes) unpublish(ctx context.Context, h held) error {
 		if r, err := readRecord(h.dir); err != nil || r == nil { // an earlier call has finished meanwhile
 			return err
 		}
-		// If the pod starts again, after a shutdown that was called off, it has to wait for this call and publish anew.
+		// If the pod starts again, after a shutdown that was called off, it has to wait for this call and publish again.
 		// A disk that is too full for this record must not keep the volume here.
 		unfinished := maps.Clone(h.record)
 		unfinished[done] = ""

@@ -30,7 +30,7 @@ func (r *rig) check(err error) {
 }
 
 // onExt4 puts a volume of the test driver on a file system of its own, and returns the image file. Nothing is written
-// back to the image during a test unless somebody flushes the file system.
+// back to the image during a test unless someone flushes the file system.
 func (r *rig) onExt4(name string) (image string) {
 	r.t.Helper()
 	image = filepath.Join(r.t.TempDir(), "image")
