@@ -199,6 +199,44 @@ func TestStreams_ResultReachesTheClient(t *testing.T) {
 	}
 }
 
+// The client's connection ends without a word from the API server, as it does when that process is killed.
+func TestStreams_ConnectionToThePeerIsCut(t *testing.T) {
+	n := newStreamNode(t, "stream-peer-cut")
+	peer := strings.TrimPrefix(n.admin.Host, "https://")
+	relay, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = relay.Close() }()
+	relayed := *n
+	relayed.admin = rest.CopyConfig(n.admin)
+	relayed.admin.Host = "https://" + relay.Addr().String()
+	relayed.client = client(t, relayed.admin)
+	for _, kind := range []string{"exec spdy", "attach spdy", "exec websocket"} {
+		cut := make(chan struct{})
+		go func() {
+			front, err := relay.Accept()
+			if err != nil {
+				return // open reports it
+			}
+			defer func() { _ = front.Close() }()
+			back, err := net.Dial("tcp", peer)
+			if err != nil {
+				return
+			}
+			defer func() { _ = back.Close() }()
+			go func() { _, _ = io.Copy(back, front) }()
+			go func() { _, _ = io.Copy(front, back) }()
+			<-cut
+		}()
+		result := relayed.open(t, kind)
+		close(cut)
+		if got := result(); got != "error" {
+			t.Errorf("%s: got %s, want an error", kind, got)
+		}
+	}
+}
+
 func TestStreams_LargeInputIsEchoedWhole(t *testing.T) {
 	n := newStreamNode(t, "stream-echo")
 	want := bytes.Repeat([]byte("0123456789abcde"), 1<<20)

@@ -20,15 +20,19 @@ const (
 	frameHeaderSize = 8
 	controlBit      = 0x80
 	flagFin         = 0x01
+	typeSynStream   = 1
+	typeSynReply    = 2
 	typeResetStream = 3
 	typeGoAway      = 7
-	// errorStreamID is the stream that carries the exit status: clients open it first.
-	errorStreamID = 1
 )
 
 const (
 	cutStatus = `{"kind":"Status","apiVersion":"v1","status":"Failure","code":503,"reason":"ServiceUnavailable",` +
 		`"message":"the connection to the container was lost before the command's exit status arrived; its output may be incomplete"}`
+	// statusPrefix is sent on the error stream as soon as that is open. client-go takes an error stream that ends empty for
+	// a success, and cannot tell a lost connection from a closed stream. A space before the status is valid JSON and a
+	// space alone is not, so the client fails even if this process is killed and can send nothing more.
+	statusPrefix = " "
 	// linger is how long a client may take to read the end of a stream. Closing a socket with unread input resets it, which
 	// discards output that has not been sent yet.
 	linger = time.Minute
@@ -38,8 +42,9 @@ const (
 // that ends without an exit status, the guard sends a failure status of its own.
 type statusGuard struct {
 	net.Conn
-	unregister func() bool
-	finished   atomic.Bool
+	unregister  func() bool
+	finished    atomic.Bool
+	errorStream errorStreamFinder
 
 	mu        sync.Mutex
 	pending   []byte // an incomplete HTTP header or frame; the client gets only whole ones
@@ -59,6 +64,7 @@ func (g *statusGuard) Read(p []byte) (int, error) {
 	if g.finished.Load() {
 		return 0, io.EOF
 	}
+	g.errorStream.scan(p[:n])
 	return n, err
 }
 
@@ -85,14 +91,20 @@ func (g *statusGuard) Write(p []byte) (int, error) {
 		if !ok {
 			break
 		}
-		switch {
-		case isStatus(frame):
+		size := len(frame)
+		switch id := g.errorStream.id.Load(); {
+		case id == 0: // the client has not opened the error stream yet
+		case isStatus(frame, id):
 			g.statusDue = false
-		case endsErrorStream(frame):
-			g.pending = slices.Insert(g.pending, whole, failureFrame()...)
+		case endsStream(frame, id):
+			g.pending = slices.Insert(g.pending, whole, dataFrame(id, flagFin, cutStatus)...)
 			g.statusDue = false
+		case isControl(frame, typeSynReply) && controlStreamID(frame) == id:
+			prefix := dataFrame(id, 0, statusPrefix)
+			g.pending = slices.Insert(g.pending, whole+size, prefix...)
+			size += len(prefix)
 		}
-		whole += len(frame)
+		whole += size
 	}
 	if !g.statusDue {
 		whole = len(g.pending)
@@ -128,8 +140,8 @@ func (g *statusGuard) finish() {
 	}()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.statusDue {
-		_, _ = g.Conn.Write(failureFrame()) // it fails only if the client has gone
+	if id := g.errorStream.id.Load(); g.statusDue && id != 0 {
+		_, _ = g.Conn.Write(dataFrame(id, flagFin, cutStatus)) // it fails only if the client has gone
 	}
 	g.statusDue, g.pending = false, nil
 	if half, ok := g.Conn.(interface{ CloseWrite() error }); !ok || half.CloseWrite() != nil || g.SetReadDeadline(time.Now().Add(linger)) != nil {
@@ -149,20 +161,27 @@ func nextFrame(b []byte) ([]byte, bool) {
 	return b[:size], true
 }
 
-func isStatus(frame []byte) bool {
+func isStatus(frame []byte, errorStreamID uint32) bool {
 	return binary.BigEndian.Uint32(frame) == errorStreamID && len(frame) > frameHeaderSize
 }
 
-func endsErrorStream(frame []byte) bool {
+func endsStream(frame []byte, id uint32) bool {
 	if frame[0]&controlBit == 0 {
-		return binary.BigEndian.Uint32(frame) == errorStreamID && frame[4]&flagFin != 0
+		return binary.BigEndian.Uint32(frame) == id && frame[4]&flagFin != 0
 	}
-	kind, body := binary.BigEndian.Uint16(frame[2:]), frame[frameHeaderSize:]
-	return kind == typeGoAway || kind == typeResetStream && len(body) >= 4 && binary.BigEndian.Uint32(body) == errorStreamID
+	return isControl(frame, typeGoAway) || isControl(frame, typeResetStream) && controlStreamID(frame) == id
 }
 
-func failureFrame() []byte {
-	frame := binary.BigEndian.AppendUint32(nil, errorStreamID)
-	frame = binary.BigEndian.AppendUint32(frame, flagFin<<24|uint32(len(cutStatus)))
-	return append(frame, cutStatus...)
+// controlStreamID returns the stream that a SYN_REPLY or RST_STREAM frame is about, or 0 if the frame is too short.
+func controlStreamID(frame []byte) uint32 {
+	if len(frame) < frameHeaderSize+4 {
+		return 0
+	}
+	return binary.BigEndian.Uint32(frame[frameHeaderSize:])
+}
+
+func dataFrame(id, flags uint32, data string) []byte {
+	frame := binary.BigEndian.AppendUint32(nil, id)
+	frame = binary.BigEndian.AppendUint32(frame, flags<<24|uint32(len(data)))
+	return append(frame, data...)
 }
