@@ -78,6 +78,35 @@ func TestWatch_DefinitionChangedBeforeTheStorageWasBuilt(t *testing.T) {
 	expect(t, w, "ERROR 410", ended)
 }
 
+func TestWatch_ResumesFromAListUnderTheOldDefinition(t *testing.T) {
+	for name, c := range map[string]struct {
+		builtIn, compacted bool
+		want               string
+	}{
+		"the definition has just changed":          {want: "ERROR 410"},
+		"the definition is older than the history": {compacted: true, want: "ADDED late 4"},
+		"a built-in resource":                      {builtIn: true, want: "ADDED late 4"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := podRig(t)
+			defined := r.apply(putOutside)
+			if !c.builtIn {
+				r.config.Defined = func() int64 { return defined }
+			}
+			listed := r.apply(putOutside) // the storage of the old definition still serves
+			r.putPod("here", "late", "", nil)
+			if c.compacted {
+				r.compact(listed)
+			}
+			pods := r.ours()
+			expect(t, watching(t.Context(), t, pods, root, selecting("", "", listed)), c.want)
+
+			r.putPod("here", "later", "", nil)
+			expect(t, watching(t.Context(), t, pods, root, selecting("", "", listed+1)), "ADDED later 5")
+		})
+	}
+}
+
 func TestBudget_CountsDecryptedObjects(t *testing.T) {
 	const prefix, count, limit = "k8s:enc:some:v1:key:", 100, 10_000
 	r := podRig(t)

@@ -72,9 +72,11 @@ type Resource struct {
 	field   string // by which the index is; empty: there is none
 	trigger storage.IndexerFunc
 	defined int64 // when this began
-	meters  meters
-	example runtime.Object
-	scheme  *runtime.Scheme // that knows its type, or nil
+	// resumable is the oldest revision from which a watch may resume, as far as the definition is concerned.
+	resumable int64
+	meters    meters
+	example   runtime.Object
+	scheme    *runtime.Scheme // that knows its type, or nil
 	// envelopes has the API version for each encoder that was seen to give stored bytes, by its identifier.
 	envelopes sync.Map
 	// apiVersions has one *string for each that versions point to.
@@ -131,6 +133,12 @@ func New(c Config) (*Resource, error) {
 		byKey: map[string]map[*watcher]struct{}{}, byValue: map[string]map[*watcher]struct{}{},
 	}
 	r.defined = r.definition()
+	// The previous definition is served for a moment after a change, on any peer, so a client can hold objects of that
+	// definition at a later revision. Like upstream's watch cache, refuse every revision from before this storage was built.
+	// That is unnecessary once the change has been compacted, and would only make clients list again after each failover.
+	if r.resumable = r.defined; r.defined > c.Store.CompactRevision() && r.defined > 0 {
+		r.resumable = max(r.defined, c.Store.Revision())
+	}
 	r.root = r.base + strings.TrimSuffix(c.ResourcePrefix, "/") + "/"
 	for field, trigger := range c.Triggers {
 		r.field, r.trigger = field, trigger

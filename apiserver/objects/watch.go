@@ -63,7 +63,7 @@ func (r *Resource) begin(ctx context.Context, w *watcher, rev int64, o storage.L
 	if err := r.advance(); err != nil {
 		return err
 	}
-	switch oldest := max(r.oldest, r.defined); {
+	switch oldest := max(r.oldest, r.resumable); {
 	case rev == 0:
 		rev = r.rev
 	case rev < oldest:
