@@ -27,6 +27,7 @@ var hindrances = []struct {
 	{"it is for Windows nodes", regexp.MustCompile(`\[Feature:Windows`)},
 	{"it wants a cloud, or ssh to nodes that a cloud made", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
 	{"it wants the Internet", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},
+	{"it runs CockroachDB's images, which others publish", regexp.MustCompile(`working CockroachDB cluster`)},
 	{"it wants hardware, a kernel or a program beside the cluster that the test hosts lack", regexp.MustCompile(`\[Feature:(GPUDevicePlugin|SELinux\w*|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|Flexvolumes)\]`)},
 	{"it rewrites the configuration of CoreDNS' pods, of which Tripod has none", regexp.MustCompile(`DNS configMap nameserver`)},
 	{"it measures or loads a cluster for long", regexp.MustCompile(`\[Feature:(\w+ResourceUsageTracking|PodGarbageCollector|PerformanceDNS|Networking-Performance)\]`)},
