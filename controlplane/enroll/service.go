@@ -59,13 +59,28 @@ func own(dir string) error {
 	})
 }
 
+// systemd is the part of systemd's D-Bus API that this package uses.
+type systemd interface {
+	Close()
+	GetUnitPropertyContext(ctx context.Context, unit, property string) (*dbus.Property, error)
+	ReloadContext(ctx context.Context) error
+	EnableUnitFilesContext(ctx context.Context, files []string, runtime, force bool) (bool, []dbus.EnableUnitFileChange, error)
+	DisableUnitFilesContext(ctx context.Context, files []string, runtime bool) ([]dbus.DisableUnitFileChange, error)
+	ResetFailedUnitContext(ctx context.Context, unit string) error
+	RestartUnitContext(ctx context.Context, unit, mode string, done chan<- string) (int, error)
+	StopUnitContext(ctx context.Context, unit, mode string, done chan<- string) (int, error)
+}
+
+// connectSystemd is replaced in tests.
+var connectSystemd = func(ctx context.Context) (systemd, error) { return dbus.NewSystemdConnectionContext(ctx) }
+
 // service drives the systemd unit.
 type service struct {
-	conn *dbus.Conn
+	conn systemd
 }
 
 func openService(ctx context.Context) (*service, error) {
-	c, err := dbus.NewSystemdConnectionContext(ctx)
+	c, err := connectSystemd(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("talk to systemd: %w (controld is managed by systemd, on a host that runs it)", err)
 	}
