@@ -1,10 +1,13 @@
 package packaging
 
 import (
+	"cmp"
 	"os"
+	"os/exec"
 	"path"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -40,6 +43,44 @@ func TestUdevRules_HideVolumesAndNothingElse(t *testing.T) {
 	} {
 		if got := matches(c.key, c.value); got != c.want {
 			t.Errorf("%s %s: matched = %t, want %t", c.key, c.value, got, c.want)
+		}
+	}
+}
+
+// udevScript makes the file $2 an LVM physical volume on a loop device, and prints what udev, unpacked in $1, would do with
+// that device under Debian's rules and ours. Its mounts keep udev and LVM away from the state of the machine.
+const udevScript = `set -eu
+rules=$PWD/udev
+cd "$3"
+mkdir -p "$(dirname "$2")" rules.d
+truncate -s 8M "$2"
+cp "$1/lib/udev/rules.d/60-persistent-storage.rules" /lib/udev/rules.d/69-lvm.rules "$rules"/*.rules rules.d
+loop=$(losetup --find --show "$2")
+trap 'losetup --detach "$loop"' EXIT
+mount -t tmpfs tmpfs /run
+mount -t tmpfs tmpfs /dev
+mknod "$loop" b $(tr : ' ' <"/sys/block/${loop#/dev/}/dev")
+mknod /dev/null c 1 3
+mknod /dev/urandom c 1 9
+mount --bind rules.d /lib/udev/rules.d
+LVM_SYSTEM_DIR=/run/lvm-test lvm pvcreate --quiet "$loop"
+"$1/bin/udevadm" test --action change "/sys/block/${loop#/dev/}"
+`
+
+func TestUdevRules_HostDoesNotScanLVMInsideAVolume(t *testing.T) {
+	udev := cmp.Or(os.Getenv("TRIPOD_CACHE"), "/var/cache/tripod") + "/udev"
+	if _, err := os.Stat(udev); err != nil {
+		t.Fatalf("%v: run packaging/build-deps", err)
+	}
+	for file, want := range map[string]bool{"volumes/pvc-0a1b/disk": false, "machines/web/disk": true} {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", udevScript, "sh", udev, file, t.TempDir())
+		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s (the test needs root): %v\n%s", file, err, out)
+		}
+		if got := strings.Contains(string(out), "lvm pvscan"); got != want {
+			t.Errorf("%s: udev runs pvscan: got %t, want %t\n%s", file, got, want, out)
 		}
 	}
 }
