@@ -11,6 +11,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/anypb"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes/fake"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
 // containerStore is containerd's store with one container.
@@ -58,5 +66,49 @@ func TestAddMountOptions_ChangesOnlyTheNamedMount(t *testing.T) {
 	}
 	if got := update.UpdateMask.GetPaths(); !slices.Equal(got, []string{"spec"}) || update.Container.Spec.TypeUrl != "spec" {
 		t.Errorf("got fields %q of type %q, want only the specification, with its type", got, update.Container.Spec.TypeUrl)
+	}
+}
+
+// claimStorage stands in for the storage of every PersistentVolume, and mounts nothing.
+type claimStorage struct{ loggedStorage }
+
+func (claimStorage) Is(v *kind.Volume) bool { return v.PV != nil }
+
+func TestWorker_NoexecOfAPersistentVolumeReachesTheContainer(t *testing.T) {
+	h, p := newHost(t), podOf("db", "-/-/-/-")
+	store := &containerStore{spec: `{"mounts":[{"destination":"/data","options":["rbind"]}]}`, updates: make(chan *containersapi.UpdateContainerRequest, 1)}
+	h.socket = filepath.Join(t.TempDir(), "s")
+	l, err := net.Listen("unix", h.socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	runtimeapi.RegisterRuntimeServiceServer(server, h)
+	runtimeapi.RegisterImageServiceServer(server, hostImages{h: h})
+	containersapi.RegisterContainersServer(server, store)
+	go func() { _ = server.Serve(l) }()
+	defer server.Stop()
+
+	api := fake.NewClientset(
+		&v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: "data", UID: "claim"},
+			Spec: v1.PersistentVolumeClaimSpec{VolumeName: "pv"}, Status: v1.PersistentVolumeClaimStatus{Phase: v1.ClaimBound}},
+		&v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}, Spec: v1.PersistentVolumeSpec{MountOptions: []string{"noexec"},
+			ClaimRef: &v1.ObjectReference{UID: "claim"}, PersistentVolumeSource: v1.PersistentVolumeSource{CSI: &v1.CSIPersistentVolumeSource{Driver: "csi.example.com"}}}})
+	n := agentOn(t, h, t.TempDir())
+	n.volumes = volumes.New(n.cfg.RootDir+"/pods", api, nil, n.facts, n.cfg.Logger, claimStorage{loggedStorage{h: h}})
+	n.parts[0] = n.volumes
+	p.Spec.EnableServiceLinks = new(false)
+	p.Spec.Volumes = []v1.Volume{{Name: "data", VolumeSource: v1.VolumeSource{PersistentVolumeClaim: &v1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
+	p.Spec.Containers[0].VolumeMounts = []v1.VolumeMount{{Name: "data", MountPath: "/data"}}
+	h.run(p)
+	n.tell(p)
+	if _, err := n.worker(p.UID).start(t.Context(), p, &p.Spec.Containers[0], &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{Pod: p}, pods.Action{}); err != nil {
+		t.Fatal(err)
+	}
+	if len(store.updates) == 0 {
+		t.Fatal("got a started container whose specification was not updated, want noexec in it")
+	}
+	if got, want := string((<-store.updates).Container.Spec.Value), `{"mounts":[{"destination":"/data","options":["rbind","noexec"]}]}`; got != want {
+		t.Errorf("got specification %s, want %s", got, want)
 	}
 }

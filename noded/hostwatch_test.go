@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 
 // The tests of this package run in a network namespace of their own.
@@ -91,4 +93,43 @@ func TestAnyPeerAnswers_NeedsOneThatListens(t *testing.T) {
 			t.Errorf("with %d of 2 peers stopped: got %v, want %v", i+1, got, want)
 		}
 	}
+}
+
+func TestFollowFirstAddress_RestartsOnlyIfAPeerAnswers(t *testing.T) {
+	cfg, err := config.Parse([]byte("stateDir: " + t.TempDir()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "moving0"}, PeerName: "moving1"}
+	if err := netlink.LinkAdd(link); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = netlink.LinkDel(link) }()
+	replacement, err := netlink.ParseAddr("203.0.113.63/24")
+	if err := errors.Join(err, netlink.LinkSetUp(link), netlink.AddrAdd(link, replacement)); err != nil {
+		t.Fatal(err)
+	}
+	api, err := net.Listen("tcp", "203.0.113.63:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	set, err := peers.Open(filepath.Join(cfg.StateDir, "peers"), api.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	follow := func(when string, want error) {
+		synctest.Test(t, func(t *testing.T) {
+			d := &daemon{cfg: cfg, load: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler), set: set, ip: netip.MustParseAddr("203.0.113.13")}
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
+			if got := d.followFirstAddress(ctx); !errors.Is(got, want) {
+				t.Errorf("%s: got %v, want %v", when, got, want)
+			}
+		})
+	}
+	follow("the peer answers", errAgain)
+	if err := api.Close(); err != nil {
+		t.Fatal(err)
+	}
+	follow("no peer answers", context.DeadlineExceeded)
 }

@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -71,5 +72,28 @@ func TestWhileNameTaken_WaitsForAStoppedNode(t *testing.T) {
 				t.Errorf("%s for %v: got %v after %v, want denied %v within %v", c.reason, c.deniedFor, err, time.Since(began), c.wantDenied, c.within)
 			}
 		})
+	}
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+func TestJoin_OnlyForceWaitsForATakenName(t *testing.T) {
+	for _, force := range []bool{true, false} {
+		s := newSite(t)
+		s.api.denyTokens = "NodeNameTaken"
+		ctx, cancel := context.WithCancel(t.Context())
+		s.o.Force, s.o.Out = force, writerFunc(func(p []byte) (int, error) {
+			if bytes.Contains(p, []byte("still counts as Ready")) {
+				cancel()
+			}
+			return len(p), nil
+		})
+		err := Join(ctx, s.o)
+		if waited := ctx.Err() != nil; waited != force || err == nil {
+			t.Errorf("force %t: got %v, waited: %t; want a refusal, and a wait only with force", force, err, waited)
+		}
+		cancel()
 	}
 }
