@@ -1,6 +1,9 @@
 package controlplane
 
 import (
+	"bytes"
+	"compress/gzip"
+	"errors"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -10,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
@@ -34,6 +38,21 @@ func TestWorkloadNeeds_IncludeWhatDoesNotRunNow(t *testing.T) {
 		if needs["shop.test/"+image+":1"] == "" {
 			t.Errorf("got %v, want shop.test/%s:1 among them", needs, image)
 		}
+	}
+}
+
+func TestWorkloadNeeds_IncludeThePackageOfAnInstalledApplication(t *testing.T) {
+	var manifests bytes.Buffer
+	z := gzip.NewWriter(&manifests)
+	_, err := z.Write(applications.WithVersion([]byte("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}"), "1.0"))
+	if err := errors.Join(err, z.Close()); err != nil {
+		t.Fatal(err)
+	}
+	record := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "application-shop"}, Type: "tripod.dev/application",
+		Data: map[string][]byte{"record": []byte(`{"stamp":"a"}`), "manifests": manifests.Bytes()}}
+	needs, err := workloadNeeds(t.Context(), fake.NewClientset(record), nil)
+	if got, want := needs["shop_1.0"], "application shop"; got != want || err != nil {
+		t.Errorf("got %v and %v, want shop_1.0 to be needed by %s", needs, err, want)
 	}
 }
 
