@@ -135,7 +135,7 @@ func TestRestoreUnderARunningCluster(t *testing.T) {
 	kubectl(t, "-n", ns, "delete", "pod", "appender-0", "one-shot")
 	second := awaitWriters(t, ns, 2)[1]
 	kubectl(t, "-n", ns, "create", "configmap", "lost", "--from-literal=k=v")
-	t.Log(in(t, 2, "controld snapshot restore --yes "+file))
+	wantAttachmentsInvalidated(t, in(t, 2, "controld snapshot restore --yes "+file))
 	eventually(t, 3*time.Minute, "all peers serve what was restored", func() error {
 		for i := 1; i <= hosts; i++ {
 			st, err := status(i)

@@ -154,6 +154,9 @@ func TestBadInput(t *testing.T) {
 		refuse(t, "controld join "+token(t, "peer"), "already", "controld reset")
 		// and leaves, for the tests that follow
 		in(t, spare, "noded reset --yes")
+		if got := kubectl(t, "get", "node", cluster.Host(spare), "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`); got == "True" {
+			t.Errorf("after the reset: got Ready=%s, want the Node not to be Ready, so that the host can join again at once", got)
+		}
 		kubectl(t, "delete", "node", cluster.Host(spare))
 		in(t, 1, "controld member remove "+cluster.Host(spare))
 		in(t, spare, "controld reset --yes")

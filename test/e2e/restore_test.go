@@ -106,6 +106,16 @@ func TestDrillBesideALivingCluster(t *testing.T) {
 	}
 }
 
+// wantAttachmentsInvalidated checks the output of a restore or a recovery for the notice that it prints only after it has
+// marked the volume attachments of the Nodes as unverified.
+func wantAttachmentsInvalidated(t *testing.T, out string) {
+	t.Helper()
+	t.Log(out)
+	if want := "ReadWriteOnce volumes of iSCSI targets"; !strings.Contains(out, want) {
+		t.Errorf("got the output above, want a notice that begins with %q", want)
+	}
+}
+
 // TestRecoverOnAPeerThatWasCutOff: controld recover on a peer whose cable was pulled, then
 // the cable back. Nothing that the majority acknowledged is gone, and one command ends it.
 func TestRecoverOnAPeerThatWasCutOff(t *testing.T) {
@@ -135,7 +145,7 @@ func TestRecoverOnAPeerThatWasCutOff(t *testing.T) {
 		}
 		return err
 	})
-	t.Log(in(t, cut, "controld recover --accept-data-loss"))
+	wantAttachmentsInvalidated(t, in(t, cut, "controld recover --accept-data-loss"))
 	w.advance(t, 20)
 	if err := cluster.Heal(ctx, cut); err != nil {
 		t.Fatal(err)
