@@ -113,6 +113,9 @@ type Config struct {
 	// Components are what the API's componentstatuses tells of beside the store, by
 	// name, with a check each.
 	Components map[string]func() error
+	// PreinstalledCRDs names the CRDs that controld installs and that manifests include too. A request to create one of
+	// them replaces the stored CRD if the policy allows it and the user may update that CRD.
+	PreinstalledCRDs map[string]ReplacePolicy
 
 	// Compaction is the time between compactions of the store's history.
 	// Zero means DefaultCompaction; negative turns it off here, for

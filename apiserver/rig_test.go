@@ -155,6 +155,8 @@ func newCluster(temp string) (*cluster, error) {
 			_ = json.NewEncoder(w).Encode(t)
 		}), apiserver.PathPolicies: http.HandlerFunc(lasting)},
 		Streams: []string{apiserver.PathPolicies},
+
+		PreinstalledCRDs: preinstalledCRDs,
 	})
 	if err != nil {
 		return nil, err

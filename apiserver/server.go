@@ -98,6 +98,9 @@ func (s *Server) build() error {
 	front := &config.Aggregator.GenericConfig.Config
 	front.Authentication.Authenticator = s.internal.before(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	usage := newUsageAPI(config)
+	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
+		return fmt.Errorf("client of CRDs: %w", err)
+	}
 	inside(front, splice.Offer)
 	inside(front, s.closeWhenCutOff)
 	var stopping context.Context

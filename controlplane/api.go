@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controllers/clusternetworkpolicy"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/networks"
@@ -74,6 +75,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		Components:      map[string]func() error{"scheduler": p.schedulerHealth, "controller-manager": p.controllersHealth},
 	}
 	conf.Handlers[problemsPath] = http.HandlerFunc(p.serveProblems)
+	conf.PreinstalledCRDs = map[string]apiserver.ReplacePolicy{clusternetworkpolicy.DefinitionName: clusternetworkpolicy.Replaces}
 	p.outlets(ctx, &conf)
 	if conf.Also, err = p.listenVIP(); err != nil {
 		return err

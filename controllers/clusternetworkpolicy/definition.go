@@ -15,6 +15,9 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy/kube"
 )
 
+// DefinitionName is the name of the ClusterNetworkPolicy CRD.
+const DefinitionName = "clusternetworkpolicies.policy.networking.k8s.io"
+
 const (
 	// definitionVersion grows with each change of definition.yaml, so that peers of two releases do not undo each other's.
 	definitionVersion = 1
@@ -74,6 +77,13 @@ func releaseFields(u *unstructured.Unstructured) (changed bool) {
 		u.SetManagedFields(entries)
 	}
 	return changed
+}
+
+// Replaces reports whether a request to create the CRD may replace the stored one: upstream's CRD, as add-ons ship it,
+// replaces the one that this controller installed.
+func Replaces(stored, created metav1.Object) bool {
+	have := stored.GetAnnotations()
+	return have[definitionKey] != "" && have[bundleKey] == "" && created.GetAnnotations()[bundleKey] != ""
 }
 
 func outdated(marks map[string]string) bool {

@@ -60,3 +60,27 @@ func TestDefinition_IsCheckedAgain(t *testing.T) {
 		t.Errorf("got %v and a next check after %s, want one, since an add-on's removal deletes the definition", err, again)
 	}
 }
+
+func TestReplaces_OnlyThePreinstalledDefinitionByUpstreams(t *testing.T) {
+	annotated := func(annotations map[string]string) metav1.Object {
+		return &metav1.ObjectMeta{Annotations: annotations}
+	}
+	ours, upstream := definition(), annotated(map[string]string{bundleKey: "v0.2.0"})
+	if ours.GetName() != DefinitionName {
+		t.Errorf("got the name %s, want %s", ours.GetName(), DefinitionName)
+	}
+	for name, c := range map[string]struct {
+		stored, created metav1.Object
+		want            bool
+	}{
+		"upstream's over ours":        {ours, upstream, true},
+		"another peer's over ours":    {ours, ours, false},
+		"over upstream's":             {upstream, upstream, false},
+		"over upstream's applied one": {annotated(map[string]string{bundleKey: "v0.3.1", definitionKey: "1"}), upstream, false},
+		"over an operator's own":      {annotated(nil), upstream, false},
+	} {
+		if got := Replaces(c.stored, c.created); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}
