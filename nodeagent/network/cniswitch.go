@@ -100,6 +100,10 @@ func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (
 	}
 	old, others := n.splitByNetwork(foreign)
 	ready := foreign != "" && (len(others) > 0 || broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()) == "")
+	if ready && len(others) == 0 && len(old) > 0 && n.hasFile(switchMarker) && awaitsFelix(n.cfg.CNIConfDir, foreign) {
+		ready = false
+		hints = append(hints, fmt.Sprintf("the switch to %s waits until Calico's Felix has started and written %s: check the calico-node pod on this node", foreign, calicoMTUFile))
+	}
 	refusal := whyNoRestart(n.cfg.CNIConfDir, foreign)
 	var outdated []sandbox
 	switch {
@@ -116,7 +120,7 @@ func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (
 	case !ready && (foreign != "" || len(old) > 0):
 		// The tunnel must go: Flannel cannot start while its VXLAN port and ID are taken, and Calico would detect the
 		// tunnel's address as the node's.
-		return nil, errors.Join(err, removeLink(tunnelName), n.serveRunningPods(ctx, ups, false))
+		return hints, errors.Join(err, removeLink(tunnelName), n.serveRunningPods(ctx, ups, false))
 	case len(old) > 0:
 		outdated = old
 		hints = append(hints, fmt.Sprintf("the node is switching to %s: new pods wait until these have been restarted on it: %s", foreign, podNames(old)))
@@ -289,7 +293,7 @@ func (n *Network) cniFingerprint(ctx context.Context) string {
 		}
 	}
 	if foreign, _, _ := foreignConfig(n.cfg.CNIConfDir); foreign != "" {
-		b.WriteString(broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()))
+		fmt.Fprintln(&b, broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()), awaitsFelix(n.cfg.CNIConfDir, foreign))
 	}
 	if n.change.leftovers || n.hasFile(switchMarker) {
 		for _, s := range n.sandboxes(podUIDArg) {

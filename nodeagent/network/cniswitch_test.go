@@ -89,6 +89,37 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	}
 }
 
+func TestSwitch_ToCalicoWaitsForFelix(t *testing.T) {
+	s := newSite(t, VXLANAuto)
+	a, state := s.hosts[0], t.TempDir()
+	nodename, mtu := needs["calico"], calicoMTUFile
+	needs["calico"], calicoMTUFile = filepath.Join(state, "nodename"), filepath.Join(state, "mtu")
+	t.Cleanup(func() { needs["calico"], calicoMTUFile = nodename, mtu })
+	s.hosts[1].pod.serve(":8080")
+
+	// calico-node has registered the node, which it does before it starts Felix.
+	writeFile(t, filepath.Join(a.bin, "calico"), "")
+	writeFile(t, filepath.Join(a.conf, "10-calico.conflist"), `{"name": "k8s-pod-network", "plugins": [{"type": "calico"}]}`)
+	writeFile(t, needs["calico"], "a")
+	a.sync()
+	if hints := strings.Join(a.net.Hints(), "\n"); a.net.SandboxOutdated(a.pod.id()) || !strings.Contains(hints, "Felix") {
+		t.Fatalf("got outdated %v and the hints %q, want the pod left running and a hint about Felix", a.net.SandboxOutdated(a.pod.id()), hints)
+	}
+	a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
+
+	var before, after string
+	a.do(func() error { before = a.net.cniFingerprint(t.Context()); return nil })
+	writeFile(t, calicoMTUFile, "1450")
+	a.do(func() error { after = a.net.cniFingerprint(t.Context()); return nil })
+	if before == after {
+		t.Error("got the same fingerprint after Felix started, want a sync to be triggered")
+	}
+	a.sync()
+	if !a.net.SandboxOutdated(a.pod.id()) {
+		t.Error("got a sandbox that stays after Felix started, want it recreated")
+	}
+}
+
 func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 	s := newSite(t, VXLANAlways)
 	a := s.hosts[0]

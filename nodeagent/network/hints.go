@@ -225,6 +225,17 @@ func calicoWithoutRoute(dir, file string) string {
 	return "Calico's IPv4 pods cannot reach their gateway 169.254.1.1 on a host without a default route: " + addDefaultRoute
 }
 
+// calicoMTUFile is where Calico's node agent, Felix, writes the MTU for pods when it starts.
+var calicoMTUFile = "/var/lib/calico/mtu"
+
+// awaitsFelix reports whether a configuration is Calico's and Felix has not started yet. Calico's plugin already
+// creates sandboxes then, but they have no routes to other nodes, and keep an MTU that is too large for its tunnel.
+func awaitsFelix(dir, file string) bool {
+	n, _ := readConfig(filepath.Join(dir, file)) // broken reports the error
+	_, err := os.Stat(calicoMTUFile)
+	return errors.Is(err, os.ErrNotExist) && slices.ContainsFunc(n.all(), func(p cniPlugin) bool { return p.Type == "calico" })
+}
+
 // hasDefaultRoute reports whether the host has an IPv4 default route. If the routes cannot be read, it assumes one.
 func hasDefaultRoute() bool {
 	routes, err := listRoutes(netlink.FAMILY_V4, &netlink.Route{}, 0)
