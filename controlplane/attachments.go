@@ -11,9 +11,9 @@ import (
 )
 
 // InvalidateAttachments edits the state with which a restored or recovered cluster begins, so that no node mounts a
-// volume that another node may still have mounted, and no volume is deleted that was rescued after the snapshot.
-// replaced is the state before the restore, or nil. A failure is reported to out and does not stop the restore, which
-// may be the only way to get the cluster back.
+// volume that another node may still have mounted, no volume is deleted that was rescued after the snapshot, and no pod
+// is scheduled that has finished since. replaced is the state before the restore, or nil. A failure is reported to out
+// and does not stop the restore, which may be the only way to get the cluster back.
 func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
 	marked, err := attachments.Invalidate(ctx, restored, replaced, encryptionConfig)
 	if marked > 0 {
@@ -34,4 +34,5 @@ func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store,
 		_, _ = fmt.Fprintf(out, "Warning: some PersistentVolumes could not be checked. If one was about to be deleted in the restored state, it will be\n"+
 			"deleted, even if it has been used again since. The cause:\n%v\n", err)
 	}
+	keepFinishedPods(ctx, restored, replaced, encryptionConfig, out)
 }

@@ -48,6 +48,9 @@ type RestoreOptions struct {
 	Out io.Writer
 	// Amend, if set, is called unless this is a drill.
 	Amend AmendFunc
+	// Preview, if set, is called before anything is changed, also without Yes, unless this is a drill. It tells the
+	// operator more about the effects of restoring state, which it must not change.
+	Preview func(ctx context.Context, state *store.Store, encryptionConfig string, out io.Writer)
 }
 
 // AmendFunc edits the state with which a new cluster begins, before anything serves it. replaced is this host's state
@@ -108,6 +111,9 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	led := svc.leader(ctx, o.Config, o.Out) != ""
 	o.announce(info, s.Revision(), r, led, say)
+	if o.Preview != nil && !o.Alone {
+		o.Preview(ctx, s, cmp.Or(o.Config.EncryptionConfig, encryptionFile), o.Out)
+	}
 	if !o.Yes {
 		return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
 	}

@@ -1,6 +1,7 @@
 // Package attachments edits the state of a restored or recovered cluster, before it serves, so that no node mounts a
 // volume on the strength of an attachment that was rolled back. controllers/attachdetach rebuilds the attachments from
-// what the nodes report. The package also keeps the restored cluster from deleting volumes that were rescued since.
+// what the nodes report. The package also keeps the restored cluster from deleting volumes that were rescued since, and
+// from running pods again that have finished since.
 package attachments
 
 import (

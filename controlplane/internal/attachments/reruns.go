@@ -1,0 +1,125 @@
+package attachments
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
+
+	"github.com/tripod-cluster/tripod/store"
+)
+
+const (
+	podPrefix     = "/registry/pods/"
+	jobPrefix     = "/registry/jobs/"
+	cronJobPrefix = "/registry/cronjobs/"
+)
+
+var (
+	podResource     = corev1.Resource("pods")
+	jobResource     = batchv1.Resource("jobs")
+	cronJobResource = batchv1.Resource("cronjobs")
+)
+
+// Reruns names, as NAMESPACE/NAME, the objects in a snapshot whose work may have been done since and may be done again
+// after a restore.
+type Reruns struct {
+	// Pods run to completion and have no node yet. A pod that has one is safe: its node knows whether it has run.
+	Pods []string
+	// Jobs are unfinished, and create again the pods that they created after the snapshot.
+	Jobs []string
+	// CronJobs are not suspended, and make up for the latest run that the snapshot does not know of.
+	CronJobs []string
+}
+
+// FindReruns reads a restored state without changing it. encryptionConfig and errors are as for Invalidate.
+func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig string) (Reruns, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the connections to KMS plugins
+	c := &codec{config: encryptionConfig}
+	var found Reruns
+	err := errors.Join(
+		each(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
+			pod := &corev1.Pod{}
+			err := c.decode(ctx, podResource, kv, pod)
+			if err == nil && awaitsSingleRun(pod) {
+				found.Pods = append(found.Pods, pod.Namespace+"/"+pod.Name)
+			}
+			return err
+		}),
+		each(restored, jobPrefix, func(kv *mvccpb.KeyValue) error {
+			job := &batchv1.Job{}
+			err := c.decode(ctx, jobResource, kv, job)
+			if err == nil && job.DeletionTimestamp == nil && !ptr.Deref(job.Spec.Suspend, false) && !jobFinished(job) {
+				found.Jobs = append(found.Jobs, job.Namespace+"/"+job.Name)
+			}
+			return err
+		}),
+		each(restored, cronJobPrefix, func(kv *mvccpb.KeyValue) error {
+			cronJob := &batchv1.CronJob{}
+			err := c.decode(ctx, cronJobResource, kv, cronJob)
+			if err == nil && cronJob.DeletionTimestamp == nil && !ptr.Deref(cronJob.Spec.Suspend, false) {
+				found.CronJobs = append(found.CronJobs, cronJob.Namespace+"/"+cronJob.Name)
+			}
+			return err
+		}))
+	return found, err
+}
+
+// KeepFinishedPods gives each pod that has no node in restored, and has finished in replaced, its node and its final
+// status, so that it is not scheduled again. It returns their names as NAMESPACE/NAME. The pod keeps the finalizers of the
+// snapshot, so a Job, whose counts were rolled back too, counts it once.
+//
+// A pod that still runs is left alone. Binding it would bypass the scheduler, whose decisions on the pod's PVCs, devices
+// and share of the node were rolled back.
+//
+// The arguments and the handling of errors are those of Invalidate.
+func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) ([]string, error) {
+	if replaced == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the connections to KMS plugins
+	c := &codec{config: encryptionConfig}
+	var kept []string
+	err := each(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
+		pod, latest := &corev1.Pod{}, &corev1.Pod{}
+		if err := c.decode(ctx, podResource, kv, pod); err != nil || !awaitsSingleRun(pod) {
+			return err
+		}
+		if !c.get(ctx, replaced, podResource, string(kv.Key), latest) || latest.UID != pod.UID || latest.Spec.NodeName == "" || !podFinished(latest) {
+			return nil
+		}
+		pod.Spec, pod.Status, pod.Generation = latest.Spec, latest.Status, latest.Generation
+		pod.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
+		data, err := c.encode(ctx, podResource, kv, pod)
+		if err == nil {
+			err = put(restored, kv.Key, data)
+		}
+		if err == nil {
+			kept = append(kept, pod.Namespace+"/"+pod.Name)
+		}
+		return err
+	})
+	return kept, err
+}
+
+// awaitsSingleRun reports whether a pod runs to completion and is still to be scheduled.
+func awaitsSingleRun(pod *corev1.Pod) bool {
+	completes := pod.Spec.RestartPolicy == corev1.RestartPolicyNever || pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure
+	return completes && pod.Spec.NodeName == "" && pod.DeletionTimestamp == nil && !podFinished(pod)
+}
+
+func podFinished(pod *corev1.Pod) bool {
+	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+}
+
+func jobFinished(job *batchv1.Job) bool {
+	return slices.ContainsFunc(job.Status.Conditions, func(c batchv1.JobCondition) bool {
+		return (c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed) && c.Status == corev1.ConditionTrue
+	})
+}
