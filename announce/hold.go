@@ -87,7 +87,7 @@ func (h *Holder) Hold(ctx context.Context) error {
 			if HasLink(link) {
 				linked = time.Now()
 			} else if time.Since(linked) >= Lifetime {
-				return fmt.Errorf("virtual address %s: interface %s has no link: check its cable and its switch port, or stop controld here so that another peer takes over", h.addr, link.Attrs().Name)
+				return fmt.Errorf("virtual address %s: interface %s has no link: check its cable and its switch port", h.addr, link.Attrs().Name)
 			}
 		case <-tell.C:
 			if expired() {

@@ -76,6 +76,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	}
 	conf.Handlers[problemsPath] = http.HandlerFunc(p.serveProblems)
 	conf.PreinstalledCRDs = map[string]apiserver.ReplacePolicy{clusternetworkpolicy.DefinitionName: clusternetworkpolicy.Replaces}
+	conf.Handlers[vipLinkPath] = http.HandlerFunc(p.serveVIPLink)
 	p.outlets(ctx, &conf)
 	if conf.Also, err = p.listenVIP(); err != nil {
 		return err

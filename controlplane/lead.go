@@ -67,7 +67,7 @@ func (t *leadership) duties() []*duty {
 	t.all = append(t.all, &duty{name: "applications", run: t.peer.applyApplications},
 		&duty{name: "supply", run: atOnce(t.peer.supply.Collect)}, &duty{name: "upgrade", run: atOnce(t.peer.upgrades.Lead)})
 	if t.peer.id.Cluster.VIP != "" {
-		t.all = append(t.all, &duty{name: "virtual-address", run: func(ctx context.Context, ready func()) error {
+		holder := &duty{name: "virtual-address", run: func(ctx context.Context, ready func()) error {
 			h, err := t.peer.vip()
 			if err != nil {
 				return err
@@ -80,7 +80,8 @@ func (t *leadership) duties() []*duty {
 			}
 			ready()
 			return h.Hold(ctx)
-		}})
+		}}
+		t.all = append(t.all, holder, t.peer.vipHandover(holder))
 	}
 	return t.all
 }

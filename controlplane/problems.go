@@ -33,7 +33,7 @@ func (p *Peer) hostProblems() []string {
 	if vip, err := netip.ParseAddr(p.id.Cluster.VIP); err == nil && p.node.IsLeader() {
 		// If there is no such interface, the leader's task reports that.
 		if link, err := announce.Interface(vip); err == nil && link.Attrs().RawFlags&syscall.IFF_RUNNING == 0 {
-			problems = append(problems, fmt.Sprintf("peer %s holds the virtual IP on %s, which has no link: repair it, or run `controld member step-down`", p.id.Name, link.Attrs().Name))
+			problems = append(problems, fmt.Sprintf("peer %s holds the virtual IP on %s, which has no link: check its cable and its switch port", p.id.Name, link.Attrs().Name))
 		}
 	}
 	return problems

@@ -1,0 +1,34 @@
+package controlplane
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+func TestVIPCandidates_OnlyPeersThatCanServeTheAddress(t *testing.T) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/linked"+vipLinkPath, func(w http.ResponseWriter, _ *http.Request) { answer(w, true, nil) })
+	mux.HandleFunc("/without-vip"+vipLinkPath, (&Peer{}).serveVIPLink)
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	var peers []raftfsm.PeerStatus
+	add := func(name, path string) *raftfsm.PeerStatus {
+		member := raftfsm.Member{ID: raftfsm.PeerID(len(peers) + 1), Name: name, Voter: true, APIURLs: []string{server.URL + path}}
+		peers = append(peers, raftfsm.PeerStatus{Member: member, Reachable: true})
+		return &peers[len(peers)-1]
+	}
+	self := add("self", "/linked").Member.ID
+	add("no link", "/without-vip")
+	add("older release", "/not-found")
+	add("full disk", "/linked").DiskFull = true
+	add("unreachable", "/linked").Reachable = false
+	add("non-voter", "/linked").Member.Voter = false
+	add("fit", "/linked")
+	if got, want := vipCandidates(t.Context(), server.Client(), self, peers), []string{"fit"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
