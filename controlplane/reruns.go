@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/attachments"
+	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -15,7 +15,7 @@ const maxListedNames = 20
 
 // ReportReruns tells the operator which pods, Jobs and CronJobs of a snapshot may repeat their work after a restore.
 func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig string, out io.Writer) {
-	found, err := attachments.FindReruns(ctx, restored, encryptionConfig)
+	found, err := restorestate.FindReruns(ctx, restored, encryptionConfig)
 	lists := nameList("Unscheduled pods that run to completion, unless this host's present state shows them as finished", found.Pods) +
 		nameList("Unfinished Jobs", found.Jobs) + nameList("CronJobs, for their latest scheduled run", found.CronJobs)
 	if err != nil {
@@ -30,7 +30,7 @@ func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig s
 
 // keepFinishedPods keeps pods that were unscheduled in the snapshot, and have finished since, from running again.
 func keepFinishedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
-	kept, err := attachments.KeepFinishedPods(ctx, restored, replaced, encryptionConfig)
+	kept, err := restorestate.KeepFinishedPods(ctx, restored, replaced, encryptionConfig)
 	if len(kept) > 0 {
 		_, _ = fmt.Fprint(out, "Some pods do not run again:\n", nameList("Unscheduled in the snapshot and finished since", kept))
 	}

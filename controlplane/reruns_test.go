@@ -45,7 +45,7 @@ func TestRestore_UnscheduledPodHasRunSince(t *testing.T) {
 		restored, replaced := store.New(store.Options{}), store.New(store.Options{})
 		putObject(t, restored, "Pod", "p", "u", podFields(c.restartPolicy, "", "Pending"))
 		putObject(t, replaced, "Pod", "p", c.uid, podFields(c.restartPolicy, c.node, c.phase))
-		InvalidateAttachments(t.Context(), restored, replaced, "", io.Discard)
+		AmendRestoredState(t.Context(), restored, replaced, "", io.Discard)
 
 		found, err := restored.Range(&pb.RangeRequest{Key: []byte("/registry/pods/shop/p")})
 		if err != nil {

@@ -22,7 +22,7 @@ func recoverCommand(f *flags) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
-			return enroll.Recover(ctx, enroll.RecoverOptions{Config: cfg, Revision: *rev, AcceptDataLoss: accept, Out: c.OutOrStdout(), Amend: controlplane.InvalidateAttachments})
+			return enroll.Recover(ctx, enroll.RecoverOptions{Config: cfg, Revision: *rev, AcceptDataLoss: accept, Out: c.OutOrStdout(), Amend: controlplane.AmendRestoredState})
 		},
 	}
 	rev = revisionFlags(c)

@@ -47,7 +47,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			defer cancel()
 			err = enroll.Restore(ctx, enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: yes, Out: c.OutOrStdout(),
-				Amend: controlplane.InvalidateAttachments, Preview: controlplane.ReportReruns,
+				Amend: controlplane.AmendRestoredState, Preview: controlplane.ReportReruns,
 			})
 			if err != nil || alone || key == "" {
 				return err

@@ -1,4 +1,4 @@
-package attachments
+package restorestate
 
 import (
 	"context"
@@ -27,7 +27,7 @@ var (
 // was pending, and returns their names. Such a volume may have been rescued and used again since the snapshot, and the
 // restored cluster would delete it within seconds. It does the same for volumes that have the policy Retain in replaced.
 //
-// The arguments and the handling of errors are those of Invalidate.
+// The arguments and the handling of errors are those of InvalidateAttachments.
 func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins

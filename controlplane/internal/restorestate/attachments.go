@@ -1,8 +1,4 @@
-// Package attachments edits the state of a restored or recovered cluster, before it serves, so that no node mounts a
-// volume on the strength of an attachment that was rolled back. controllers/attachdetach rebuilds the attachments from
-// what the nodes report. The package also keeps the restored cluster from deleting volumes that were rescued since, and
-// from running pods again that have finished since.
-package attachments
+package restorestate
 
 import (
 	"bytes"
@@ -36,7 +32,7 @@ var (
 	attachmentResource = storagev1.Resource("volumeattachments")
 )
 
-// Invalidate marks every Node in restored with attachdetach.MarkRestored and returns how many it marked.
+// InvalidateAttachments marks every Node in restored with attachdetach.MarkRestored and returns how many it marked.
 //
 // replaced is the state that the restore replaces, or nil if that is lost. It knows nodes and attachments that are
 // newer than the snapshot. Those that concern volumes are copied: a node that joined later may have a volume mounted,
@@ -44,7 +40,7 @@ var (
 //
 // encryptionConfig is the path of the EncryptionConfiguration, or empty. An object that cannot be read is left as it
 // is; the error names it, and all other objects are still processed.
-func Invalidate(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (int, error) {
+func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (int, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
 	c := &codec{config: encryptionConfig}

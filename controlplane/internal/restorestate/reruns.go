@@ -1,4 +1,4 @@
-package attachments
+package restorestate
 
 import (
 	"context"
@@ -36,7 +36,7 @@ type Reruns struct {
 	CronJobs []string
 }
 
-// FindReruns reads a restored state without changing it. encryptionConfig and errors are as for Invalidate.
+// FindReruns reads a restored state without changing it. encryptionConfig and errors are as for InvalidateAttachments.
 func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig string) (Reruns, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
@@ -77,7 +77,7 @@ func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig str
 // A pod that still runs is left alone. Binding it would bypass the scheduler, whose decisions on the pod's PVCs, devices
 // and share of the node were rolled back.
 //
-// The arguments and the handling of errors are those of Invalidate.
+// The arguments and the handling of errors are those of InvalidateAttachments.
 func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) ([]string, error) {
 	if replaced == nil {
 		return nil, nil

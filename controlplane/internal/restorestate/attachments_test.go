@@ -1,4 +1,4 @@
-package attachments
+package restorestate
 
 import (
 	"encoding/base64"
@@ -80,7 +80,7 @@ func TestInvalidate_KeepsWhatOnlyTheReplacedStateKnows(t *testing.T) {
 		attachmentPrefix + "moved":  attachment(t, "v"),
 		attachmentPrefix + "new-pv": attachment(t, "created-later"),
 	})
-	if marked, err := Invalidate(t.Context(), restored, replaced, ""); marked != 2 || err != nil {
+	if marked, err := InvalidateAttachments(t.Context(), restored, replaced, ""); marked != 2 || err != nil {
 		t.Fatalf("got %d marked nodes, %v, want 2", marked, err)
 	}
 	expectMarked(t, restored, "a", "")
@@ -111,7 +111,7 @@ func TestInvalidate_EncryptedNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := storeOf(t, map[string][]byte{nodePrefix + "a": []byte("k8s:enc:aesgcm:v1:lost:x"), nodePrefix + "b": sealed})
-	marked, err := Invalidate(t.Context(), s, nil, config)
+	marked, err := InvalidateAttachments(t.Context(), s, nil, config)
 	if marked != 1 || err == nil || !strings.Contains(err.Error(), nodePrefix+"a") {
 		t.Errorf("got %d marked nodes and error %v, want 1 and an error that names node a", marked, err)
 	}

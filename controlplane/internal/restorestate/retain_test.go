@@ -1,4 +1,4 @@
-package attachments
+package restorestate
 
 import (
 	"slices"

@@ -1,0 +1,8 @@
+// Package restorestate edits the state of a restored or recovered cluster before it serves, where the rolled-back state
+// would otherwise cause damage:
+//
+//   - No node may mount a volume because of an attachment that was rolled back. controllers/attachdetach rebuilds the
+//     attachments from what the nodes report.
+//   - A volume that was rescued after the snapshot must not be deleted.
+//   - A pod that has finished since the snapshot must not run again.
+package restorestate
