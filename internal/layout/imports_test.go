@@ -153,6 +153,10 @@ var kubernetesUsers = []string{
 	"test/plane",           // runs upstream's programs; only a file that no build has names them
 }
 
+// pollingTestSupport lists the packages that only tests use and that may therefore import
+// internal/poll, as every test file may.
+var pollingTestSupport = []string{"controllers/runtime/runtimetest", "nodeagent/deviceplugins/plugintest"}
+
 // neverImported are those whom we are measured against.
 var neverImported = []string{"k8s.io/kubernetes/pkg/scheduler/...", "k8s.io/kubernetes/pkg/controller/...", "k8s.io/kubernetes/pkg/kubelet/...", "k8s.io/kubernetes/pkg/proxy/..."}
 
@@ -171,6 +175,9 @@ func checkImports(tr tree) ([]string, error) {
 		}
 		r := rooms[i]
 		for _, imp := range f.own {
+			if imp == "internal/poll" && (f.test || within(f.dir, pollingTestSupport)) {
+				continue
+			}
 			// A test of the package's own API is in the directory that it imports.
 			if imp == f.dir && f.test || slices.Contains(r.own, "...") || within(imp, r.own) || f.test && within(imp, r.test) {
 				continue

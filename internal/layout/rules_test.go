@@ -40,6 +40,8 @@ func TestRulesCanFail(t *testing.T) {
 		"store and a client":                 {imp, one("store/a.go", "go.etcd.io/etcd/client/v3"), "pure state machine"},
 		"store and raft":                     {imp, one("store/a.go", module+"raftfsm"), "store/a.go imports raftfsm"},
 		"test of store and a library":        {imp, one("store/a_test.go", "pgregory.net/rapid"), ""},
+		"test of store and polling":          {imp, one("store/a_test.go", module+"internal/poll"), ""},
+		"store and polling":                  {imp, one("store/a.go", module+"internal/poll"), "store/a.go imports internal/poll"},
 		"pki and a library":                  {imp, one("pki/a.go", "github.com/x/y"), "standard library alone"},
 		"raft and the store":                 {imp, one("raftfsm/a.go", module+"store", "github.com/hashicorp/raft"), ""},
 		"raft and the API":                   {imp, one("raftfsm/a.go", module+"apiserver"), "knows no API"},
