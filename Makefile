@@ -36,10 +36,13 @@ $(if $(filter-out build deb bundle,$(MAKECMDGOALS)),$(error ARCH=$(ARCH) is for 
 endif
 PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
-# Tests that need the fleet or the guest are not unit tests.
-UNIT = $(shell go list ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site)(/|$$)|/test/upgrade$$')
+# System tests build the product in a subprocess or boot hosts. Go's test cache cannot see what they depend on.
+SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore etcdsuite fleet linearizability)
+# The slowest packages start first. Tests that need the fleet or the guest are not unit tests.
+SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
+UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site)(/|$$)|/test/upgrade$$'))
 
-.PHONY: examples examples-test site bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test vet unit guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+.PHONY: examples examples-test site bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test check vet unit system guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -89,7 +92,13 @@ vet: ## go vet
 	@.ci/gotest vet go vet ./...
 
 unit: deps ## unit tests, root's network namespaces included
-	@.ci/gotest unit go test -timeout 15m $(UNIT)
+	@.ci/gotest unit go test -p 4 -parallel 6 -vet=off -timeout 30m $(UNIT)
+
+system: deps ## tests that start the product's processes or boot hosts: etcd's suite, linearizability, short runs of the benchmarks
+	@.ci/gotest system go test -p 2 -count=1 -vet=off -timeout 30m $(SYSTEM)
+
+check: deps ## for daily work: vet, lint and the unit tests of changed packages and their importers; BASE=commit
+	@.ci/check $(UNIT)
 
 # The guest has no files of this tree and no mkfs, and its root is no ordinary mount; unit runs these.
 ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
@@ -129,7 +138,7 @@ upgrade: repo images ## three hosts of the released commit, upgraded to this tre
 site: bundle ## bare hosts and a bundle, on a fleet of their own: supply, applications, upgrades; EARLIER=commit; SHORT=1: without kills and reboots
 	@test/site/run $(if $(SHORT),-short)
 
-test: deps ## everything: lint, unit, guest, end-to-end, some of conformance; fails if any of them does
+test: deps ## everything that CI runs, with the time of each stage; SERIAL=1: one stage at a time
 	@.ci/all
 
 # Upstream's tests take the version that they are for from the link.
