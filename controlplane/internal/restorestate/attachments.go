@@ -129,22 +129,29 @@ type codec struct {
 func encrypted(kv *mvccpb.KeyValue) bool { return bytes.HasPrefix(kv.Value, []byte("k8s:enc:")) }
 
 func (c *codec) decode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, into runtime.Object) error {
-	data := kv.Value
-	if encrypted(kv) {
-		if c.transformers == nil {
-			loaded, err := encryptionconfig.LoadEncryptionConfig(ctx, c.config, false, "")
-			if err != nil { // not wrapped: it may quote keys
-				return fmt.Errorf("it is encrypted, and the encryption configuration %q cannot be loaded", c.config)
-			}
-			c.transformers = loaded.Transformers
-		}
-		var err error
-		if data, _, err = c.transformers.TransformerForResource(resource).TransformFromStorage(ctx, data, value.DefaultContext(kv.Key)); err != nil {
-			return fmt.Errorf("decrypt: %w", err)
-		}
+	data, err := c.decrypt(ctx, resource, kv)
+	if err == nil {
+		_, _, err = scheme.Codecs.UniversalDeserializer().Decode(data, nil, into)
 	}
-	_, _, err := scheme.Codecs.UniversalDeserializer().Decode(data, nil, into)
 	return err
+}
+
+func (c *codec) decrypt(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue) ([]byte, error) {
+	if !encrypted(kv) {
+		return kv.Value, nil
+	}
+	if c.transformers == nil {
+		loaded, err := encryptionconfig.LoadEncryptionConfig(ctx, c.config, false, "")
+		if err != nil { // not wrapped: it may quote keys
+			return nil, fmt.Errorf("it is encrypted, and the encryption configuration %q cannot be loaded", c.config)
+		}
+		c.transformers = loaded.Transformers
+	}
+	data, _, err := c.transformers.TransformerForResource(resource).TransformFromStorage(ctx, kv.Value, value.DefaultContext(kv.Key))
+	if err != nil {
+		return nil, fmt.Errorf("decrypt: %w", err)
+	}
+	return data, nil
 }
 
 // encode returns the new value for kv, encrypted if the old one was. The object's kind must be set.

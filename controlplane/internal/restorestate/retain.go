@@ -73,7 +73,8 @@ func deletionPending(ctx context.Context, c *codec, s *store.Store, pv *corev1.P
 		return true
 	}
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
-	return claim.UID != ref.UID || boundElsewhere || claim.DeletionTimestamp != nil || namespace.DeletionTimestamp != nil
+	return claim.UID != ref.UID || boundElsewhere || claim.DeletionTimestamp != nil || namespace.DeletionTimestamp != nil ||
+		awaitsCollection(ctx, c, s, claim)
 }
 
 // get reads one object, and reports whether it exists and could be read.

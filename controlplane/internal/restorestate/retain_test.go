@@ -1,9 +1,11 @@
 package restorestate
 
 import (
+	"maps"
 	"slices"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -16,11 +18,26 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 		claim     corev1.PersistentVolumeClaim
 		namespace corev1.Namespace
 		noClaim   bool
+		owners    map[string][]byte // by key
 		// latest is the volume's policy in the replaced state; empty if that state is lost.
 		latest corev1.PersistentVolumeReclaimPolicy
 	}
 	const retain, remove = corev1.PersistentVolumeReclaimRetain, corev1.PersistentVolumeReclaimDelete
 	now := metav1.Now()
+	// ownedBy gives the claim an owner with the UID "o", and stores value under key.
+	ownedBy := func(apiVersion, kind, name, key string, value []byte) func(*state) {
+		return func(s *state) {
+			s.claim.OwnerReferences = []metav1.OwnerReference{{APIVersion: apiVersion, Kind: kind, Name: name, UID: "o"}}
+			s.owners = map[string][]byte{"/registry/" + key: value}
+		}
+	}
+	statefulSet := func(object metav1.ObjectMeta) func(*state) {
+		return ownedBy("apps/v1", "StatefulSet", "db", "statefulsets/shop/db",
+			stored(t, &appsv1.StatefulSet{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: object}))
+	}
+	custom := func(key, metadata string) func(*state) {
+		return ownedBy("db.example/v1", "Cluster", "db", key, []byte(`{"metadata":{"uid":"o"`+metadata+`}}`))
+	}
 	for name, c := range map[string]struct {
 		change func(*state)
 		want   corev1.PersistentVolumeReclaimPolicy
@@ -36,21 +53,32 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 		"claim is terminating":      {func(s *state) { s.claim.DeletionTimestamp = &now }, retain},
 		"namespace is terminating":  {func(s *state) { s.namespace.DeletionTimestamp = &now }, retain},
 		"retained after the backup": {func(s *state) { s.latest = retain }, retain},
+
+		"StatefulSet stays":           {statefulSet(metav1.ObjectMeta{UID: "o"}), remove},
+		"StatefulSet is terminating":  {statefulSet(metav1.ObjectMeta{UID: "o", DeletionTimestamp: &now}), retain},
+		"StatefulSet was recreated":   {statefulSet(metav1.ObjectMeta{UID: "other"}), retain},
+		"pod is being scaled down":    {ownedBy("v1", "Pod", "db-1", "unrelated", nil), retain},
+		"ephemeral volume of a pod":   {ownedBy("v1", "Pod", "data", "unrelated", nil), remove},
+		"custom owner stays":          {custom("db.example/clusters/shop/db", ""), remove},
+		"cluster-scoped owner stays":  {custom("db.example/clusters/db", ""), remove},
+		"custom owner is terminating": {custom("db.example/clusters/shop/db", `,"deletionTimestamp":"2026-01-01T00:00:00Z"`), retain},
+		"custom owner is gone":        {custom("db.example/clusters/elsewhere/db", ""), retain},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &state{
 				pv: corev1.PersistentVolume{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolume"}, ObjectMeta: metav1.ObjectMeta{Name: "v"},
-					Spec:   corev1.PersistentVolumeSpec{PersistentVolumeReclaimPolicy: remove, ClaimRef: &corev1.ObjectReference{Namespace: "shop", Name: "data", UID: "u"}},
+					Spec:   corev1.PersistentVolumeSpec{PersistentVolumeReclaimPolicy: remove, ClaimRef: &corev1.ObjectReference{Namespace: "shop", Name: "data-db-1", UID: "u"}},
 					Status: corev1.PersistentVolumeStatus{Phase: corev1.VolumeBound}},
-				claim: corev1.PersistentVolumeClaim{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"}, ObjectMeta: metav1.ObjectMeta{UID: "u"},
+				claim: corev1.PersistentVolumeClaim{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data-db-1", UID: "u"},
 					Spec: corev1.PersistentVolumeClaimSpec{VolumeName: "v"}},
 				namespace: corev1.Namespace{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"}},
 			}
 			c.change(s)
 			values := map[string][]byte{"/registry/persistentvolumes/v": stored(t, &s.pv), "/registry/namespaces/shop": stored(t, &s.namespace)}
 			if !s.noClaim {
-				values["/registry/persistentvolumeclaims/shop/data"] = stored(t, &s.claim)
+				values["/registry/persistentvolumeclaims/shop/data-db-1"] = stored(t, &s.claim)
 			}
+			maps.Copy(values, s.owners)
 			restored := storeOf(t, values)
 			var replaced *store.Store
 			if s.latest != "" {

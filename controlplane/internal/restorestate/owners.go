@@ -1,0 +1,76 @@
+package restorestate
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"path"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// protobufMagic begins every object that the API server stores as protobuf.
+var protobufMagic = []byte("k8s\x00")
+
+// awaitsCollection reports whether the garbage collector would delete a PVC because none of its owners stays. An owner
+// that cannot be found or read counts as deleted, which keeps the data.
+func awaitsCollection(ctx context.Context, c *codec, s *store.Store, claim *corev1.PersistentVolumeClaim) bool {
+	for _, ref := range claim.OwnerReferences {
+		if ref.APIVersion == "v1" && ref.Kind == "Pod" {
+			// A generic ephemeral volume is meant to go with its pod. A StatefulSet makes a pod the owner of its PVCs only
+			// when it scales that pod down, possibly before it deletes the pod.
+			if strings.HasPrefix(claim.Name, ref.Name+"-") {
+				return false
+			}
+			continue
+		}
+		if owner := c.owner(ctx, s, claim.Namespace, ref); owner != nil && owner.DeletionTimestamp == nil {
+			return false
+		}
+	}
+	return len(claim.OwnerReferences) > 0
+}
+
+// owner returns the metadata of the object that ref names, or nil. Without a running API server, the name of the resource
+// has to be derived from the kind.
+func (c *codec) owner(ctx context.Context, s *store.Store, namespace string, ref metav1.OwnerReference) *metav1.PartialObjectMetadata {
+	resource, _ := meta.UnsafeGuessKindToResource(schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind))
+	for _, group := range []string{"", resource.Group} { // only the keys of custom resources have the group
+		for _, scope := range []string{namespace, ""} {
+			found, err := s.Range(&pb.RangeRequest{Key: []byte(path.Join("/registry", group, resource.Resource, scope, ref.Name))})
+			if err != nil || len(found.Kvs) == 0 {
+				continue
+			}
+			data, err := c.decrypt(ctx, resource.GroupResource(), found.Kvs[0])
+			if err != nil {
+				continue
+			}
+			if owner, err := decodeMetadata(data); err == nil && owner.UID == ref.UID {
+				return owner
+			}
+		}
+	}
+	return nil
+}
+
+// decodeMetadata reads the metadata of a stored object of any kind.
+func decodeMetadata(data []byte) (*metav1.PartialObjectMetadata, error) {
+	object := &metav1.PartialObjectMetadata{}
+	data, isProtobuf := bytes.CutPrefix(data, protobufMagic)
+	if !isProtobuf {
+		return object, json.Unmarshal(data, object)
+	}
+	var envelope runtime.Unknown
+	if err := envelope.Unmarshal(data); err != nil {
+		return nil, err
+	}
+	return object, object.Unmarshal(envelope.Raw)
+}
