@@ -16,7 +16,11 @@ import (
 // vipLinkPath is where a peer tells the leader whether its interface for the virtual IP has a link.
 const vipLinkPath = "/tripod/v1/vip-link"
 
-const vipLinkTimeout = time.Second
+const (
+	vipLinkTimeout = time.Second
+	// vipMinDiskFree is twice the free space below which a leader gives up the leadership (raftfsm.Config.MinFreeBytes).
+	vipMinDiskFree = 192 << 20
+)
 
 // hasVIPLink is also false without an interface in the virtual IP's network: network managers remove the addresses of an
 // interface that loses its link.
@@ -56,7 +60,7 @@ func (p *Peer) vipHandover(holder *duty) *duty {
 	})}
 }
 
-// vipCandidates returns the other voters that report a link. It skips a peer with a full disk, which would hand the
+// vipCandidates returns the other voters that report a link. It skips a peer whose disk is nearly full, which would hand the
 // leadership back.
 func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID, peers []raftfsm.PeerStatus) []string {
 	ctx, cancel := context.WithTimeout(ctx, vipLinkTimeout)
@@ -64,7 +68,7 @@ func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID
 	linked := make([]bool, len(peers))
 	var wg sync.WaitGroup
 	for i, s := range peers {
-		if s.Member.ID != self && s.Member.Voter && s.Reachable && !s.DiskFull && len(s.Member.APIURLs) > 0 {
+		if s.Member.ID != self && s.Member.Voter && s.Reachable && s.DiskFree >= vipMinDiskFree && len(s.Member.APIURLs) > 0 {
 			wg.Go(func() { linked[i] = askVIPLink(ctx, client, s.Member.APIURLs[0]) })
 		}
 	}

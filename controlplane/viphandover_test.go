@@ -18,13 +18,13 @@ func TestVIPCandidates_OnlyPeersThatCanServeTheAddress(t *testing.T) {
 	var peers []raftfsm.PeerStatus
 	add := func(name, path string) *raftfsm.PeerStatus {
 		member := raftfsm.Member{ID: raftfsm.PeerID(len(peers) + 1), Name: name, Voter: true, APIURLs: []string{server.URL + path}}
-		peers = append(peers, raftfsm.PeerStatus{Member: member, Reachable: true})
+		peers = append(peers, raftfsm.PeerStatus{Member: member, Reachable: true, DiskFree: 1 << 30})
 		return &peers[len(peers)-1]
 	}
 	self := add("self", "/linked").Member.ID
 	add("no link", "/without-vip")
 	add("older release", "/not-found")
-	add("full disk", "/linked").DiskFull = true
+	add("nearly full disk", "/linked").DiskFree = 100 << 20
 	add("unreachable", "/linked").Reachable = false
 	add("non-voter", "/linked").Member.Voter = false
 	add("fit", "/linked")
