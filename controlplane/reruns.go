@@ -23,8 +23,9 @@ func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig s
 	}
 	if lists != "" {
 		_, _ = fmt.Fprintf(out, "Work that was done after the snapshot may run again:\n%s"+
-			"To prevent that, stop noded on every host before the restore (pods keep running). In the restored cluster, suspend\n"+
-			"the CronJobs and delete the Jobs and pods that must not run. Then start noded again.\n", lists)
+			"To prevent that, stop noded on every host before the restore. Pods keep running, but cluster DNS and LoadBalancer\n"+
+			"addresses are down while noded is stopped. In the restored cluster, suspend the CronJobs and delete the Jobs and\n"+
+			"pods that must not run. Then start noded again.\n", lists)
 	}
 }
 
