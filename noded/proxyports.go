@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"time"
 
@@ -61,8 +62,14 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 	}
 }
 
-// otherProxy reports whether another program implements Services.
-func (d *daemon) otherProxy() bool { return d.config().Proxy.Mode == modes.None }
+// proxySettings implements kube.ProxySettings with the configuration that is in effect.
+type proxySettings struct{ d *daemon }
+
+func (s proxySettings) OtherProxy() bool { return s.d.config().Proxy.Mode == modes.None }
+
+func (s proxySettings) NodePortAddresses() []netip.Prefix {
+	return PlaneOptions(s.d.config(), nil, s.d.log).NodePortAddresses
+}
 
 // open serves on this port and no other; 0 is none.
 func (p *proxyPort) open(port int) error {

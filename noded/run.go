@@ -435,8 +435,7 @@ func (d *daemon) run(ctx context.Context) error {
 		return func(ctx context.Context) error { f(ctx); return ctx.Err() }
 	}
 	watch := kube.Config{Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), NodeName: d.name,
-		Nodes: d.nodes.Core().V1().Nodes(), Hosts: d.hosts, OtherProxy: d.otherProxy, ProxyChanged: d.modeChanged, Logger: d.log,
-		NodePortAddresses: func() []netip.Prefix { return PlaneOptions(d.config(), nil, d.log).NodePortAddresses }}
+		Nodes: d.nodes.Core().V1().Nodes(), Hosts: d.hosts, Proxy: proxySettings{d}, ProxyChanged: d.modeChanged, Logger: d.log}
 	if d.dns != nil {
 		watch.Names, watch.Own = d.dns, d.config().DNSAddress(d.nets)
 		part("cluster DNS", d.dns.Run)

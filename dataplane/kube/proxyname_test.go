@@ -3,6 +3,7 @@ package kube
 import (
 	"context"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,9 +34,9 @@ func TestWatch_LeavesHealthCheckPortsToAnotherProxy(t *testing.T) {
 		s.Spec.Type, s.Spec.ExternalTrafficPolicy = corev1.ServiceTypeLoadBalancer, corev1.ServiceExternalTrafficPolicyLocal
 		s.Spec.HealthCheckNodePort = int32(l.Addr().(*net.TCPAddr).Port)
 	})))
-	var other atomic.Bool
+	var other switchableProxy
 	changed := make(chan struct{})
-	cfg.OtherProxy, cfg.ProxyChanged = other.Load, changed
+	cfg.Proxy, cfg.ProxyChanged = &other, changed
 	out := &sink{svcs: map[dataplane.ID]*dataplane.Service{}}
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -53,3 +54,10 @@ func TestWatch_LeavesHealthCheckPortsToAnotherProxy(t *testing.T) {
 		})
 	}
 }
+
+// switchableProxy is a ProxySettings whose value says whether another program implements Services.
+type switchableProxy struct{ atomic.Bool }
+
+func (p *switchableProxy) OtherProxy() bool { return p.Load() }
+
+func (*switchableProxy) NodePortAddresses() []netip.Prefix { return nil }

@@ -32,19 +32,25 @@ type Config struct {
 	// Hosts knows the nodes whose hosts do not answer: their endpoints get no connections while there are others. nil:
 	// only the API's word counts.
 	Hosts Hosts
-	// NodePortAddresses returns the ranges of the node's addresses at which health check node ports answer; nil or none: all.
-	NodePortAddresses func() []netip.Prefix
 	// Names is told of every Service; nil: nobody is.
 	Names Names
 	// Own is the address at which this node itself answers, with Names. A Service there is programmed while it has
 	// endpoints, and otherwise left to the node. Invalid: there is none.
 	Own netip.Addr
-	// OtherProxy reports whether another program implements Services, and so needs their health check node ports;
-	// nil: never. ProxyChanged delivers when its result may have changed.
-	OtherProxy   func() bool
+	// Proxy has the settings that can change while Watch runs; nil: no other proxy, and all addresses of the node.
+	// ProxyChanged delivers when the result of OtherProxy may have changed.
+	Proxy        ProxySettings
 	ProxyChanged <-chan struct{}
 
 	Logger *slog.Logger // default: slog.Default()
+}
+
+// ProxySettings are the node's settings that concern health check node ports.
+type ProxySettings interface {
+	// NodePortAddresses returns the ranges of the node's addresses at which these ports answer; none: all addresses.
+	NodePortAddresses() []netip.Prefix
+	// OtherProxy reports whether another program implements Services, and so needs these ports.
+	OtherProxy() bool
 }
 
 // Names takes every Service that there is, headless ones and other proxies' too, with its slices. What it is given is
@@ -101,7 +107,9 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 		health: newHealthServers(sink, cfg.Logger),
 		dirty:  map[string]struct{}{}, wake: make(chan struct{}, 1), programmed: map[string][]dataplane.ID{},
 	}
-	w.health.ranges = cfg.NodePortAddresses
+	if cfg.Proxy != nil {
+		w.health.ranges = cfg.Proxy.NodePortAddresses
+	}
 	defer w.health.close()
 	if err := w.eps.AddIndexers(cache.Indexers{byService: indexByService}); err != nil {
 		return fmt.Errorf("watch endpoint slices: %w", err)
@@ -240,7 +248,7 @@ func (w *watcher) reconcile(key string) {
 	} else {
 		w.programmed[key] = ids
 	}
-	if w.cfg.OtherProxy != nil && w.cfg.OtherProxy() {
+	if w.cfg.Proxy != nil && w.cfg.Proxy.OtherProxy() {
 		want = nil
 	}
 	w.health.update(key, want)
