@@ -71,6 +71,7 @@ type Keeper struct {
 	silent  map[string]machine    // nodes that did not live when it was decided last
 	lonely  time.Time             // when no other node lived, last
 	astray  tables
+	nodes   []machine // as of the last decision
 	reports nodeReports
 	probes  prober
 	state   stateWriter
@@ -284,6 +285,7 @@ func (k *Keeper) decide(ctx context.Context, now time.Time) bool {
 			h.ends = ends
 		}
 	})
+	k.nodes = machines
 	k.handOver(ctx, machines) // before the neighbours are told
 	k.mu.Lock()
 	defer k.mu.Unlock()

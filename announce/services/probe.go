@@ -1,6 +1,7 @@
 package services
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -101,6 +102,8 @@ func (k *Keeper) runProbes(now, next time.Time) time.Time {
 		default:
 			k.wake.ring()
 			if p.err = k.take(a, p.link, p.svc, p.from, now); p.err == nil {
+				// work announces the address next, before the following decision could add the rule.
+				k.handOver(context.Background(), k.nodes)
 				delete(k.probes.active, a)
 				continue
 			}

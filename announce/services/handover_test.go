@@ -1,0 +1,26 @@
+package services
+
+import "testing"
+
+// The neighbours are told in the same step in which a probe ends. Without the rule by then,
+// this node would reset the connections that began at the previous holder.
+func TestKeeper_ForwardsOpenConnectionsAsSoonAsAProbeEnds(t *testing.T) {
+	h := segment(t, 1)[0]
+	first, second := byPreference(web)
+	k := h.stepped(t, second, nil, balancer("web", nil), "a", "b")
+	k.pass(t, 0) // less than trustAfter, so the move needs a probe
+	cordoned := node(first)
+	cordoned.Spec.Unschedulable = true
+	must(t, k.cfg.Nodes.Informer().GetStore().Update(cordoned))
+	if k.pass(t, 0); h.has(t, web) > 0 {
+		t.Fatal("got the address at once, want a probe first")
+	}
+	if k.pass(t, (probeTimes+1)*probeEvery); h.has(t, web) == 0 {
+		t.Fatal("got no address after the probe, want it taken")
+	}
+	var forwards bool
+	h.inside(t, func() error { forwards = k.astray.exist(); return nil })
+	if !forwards {
+		t.Errorf("got no table %s, want it before the address is announced", handoverTable)
+	}
+}
