@@ -19,7 +19,8 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// longRun is set by make targets that take their time.
+// longRun reports whether RAFTFSM_LONG asks for every byte and every length instead of a
+// sample. No make target sets it; docs/store.md has the command.
 func longRun() bool { return os.Getenv("RAFTFSM_LONG") != "" }
 
 // noise gives n bytes that do not compress and hold no runs of zeros, the same for a seed.

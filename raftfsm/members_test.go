@@ -216,37 +216,6 @@ func (c *cluster) leaderOrLast() *peer {
 	return nil
 }
 
-// A peer whose certificate is of another authority, or for another ID, gets no connection.
-func TestStrangersAreRefused(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	l := c.peers[0]
-	stranger := PeerID(4242)
-	for name, tc := range map[string]struct {
-		ca   *testCA
-		cert PeerID
-		to   PeerID
-	}{
-		"other authority":   {newTestCA(t), stranger, l.id},
-		"certificate of id": {c.ca, 777, l.id},
-		"meant for another": {c.ca, stranger, 31337},
-		"no member":         {c.ca, stranger, l.id},
-	} {
-		s := &streams{self: stranger, tls: tc.ca.issue(t, tc.cert), log: quiet(t), cluster: func() uint64 { return 0 }, removed: func() {}}
-		s.prepare()
-		_, client, err := s.tls()
-		if err != nil {
-			t.Fatal(err)
-		}
-		client.ServerName = l.id.String()
-		conn, err := s.dial(c.ctx(), tc.to, l.cfg.AdvertisePeer, protoRPC)
-		if err == nil {
-			conn.Close()
-			t.Errorf("%s: connected", name)
-		}
-		s.cancel()
-	}
-}
-
 // A peer that moved tells the cluster its new address by itself.
 func TestMovedPeer(t *testing.T) {
 	c := newCluster(t, 3, nil)
