@@ -1,0 +1,50 @@
+package nettest
+
+import (
+	"flag"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+)
+
+func TestMain(m *testing.M) { Main(m) }
+
+var outcome = flag.String("outcome", "pass", "how the child processes of TestParallelProcess_OwnNamespace end: pass, fail or skip")
+
+// Both subtests create the same link, which fails if they share a network namespace.
+func TestParallelProcess_OwnNamespace(t *testing.T) {
+	for _, name := range []string{"first", "second (a+b)"} {
+		t.Run(name, func(t *testing.T) {
+			if ParallelProcess(t) {
+				return
+			}
+			if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "shared"}}); err != nil {
+				t.Fatal(err)
+			}
+			switch *outcome {
+			case "fail":
+				t.Error("outcome is fail")
+			case "skip":
+				t.Skip("outcome is skip")
+			}
+		})
+	}
+}
+
+func TestParallelProcess_ReportsTheOutcome(t *testing.T) {
+	const test = "TestParallelProcess_OwnNamespace"
+	for _, outcome := range []string{"fail", "skip"} {
+		output, err := exec.Command("/proc/self/exe", "-test.v", "-test.run", test, "-outcome", outcome).CombinedOutput()
+		if got, want := err != nil, outcome == "fail"; got != want {
+			t.Errorf("outcome %s: got error %v, want a failure: %v", outcome, err, want)
+		}
+		// The parent's result is indented less than the quoted output of the child.
+		for _, want := range []string{"\n    --- " + strings.ToUpper(outcome) + ": " + test + "/first", "outcome is " + outcome} {
+			if !strings.Contains(string(output), want) {
+				t.Errorf("outcome %s: got\n%s\nwant %q in it", outcome, output, want)
+			}
+		}
+	}
+}
