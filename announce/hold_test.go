@@ -14,6 +14,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // wire makes two network namespaces with a veth between them, and runs f in the
@@ -99,17 +101,6 @@ func has(t *testing.T, h *netlink.Handle, link, addr string) bool {
 	return false
 }
 
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for !f() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
 // TestHoldMovesTheNeighbourEntry: while held, the address is there and the
 // neighbour that knew another owner learns the new one; afterwards it is gone.
 func TestHoldMovesTheNeighbourEntry(t *testing.T) {
@@ -149,8 +140,8 @@ func TestHoldMovesTheNeighbourEntry(t *testing.T) {
 					done <- New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(io.Discard, nil))).Hold(ctx)
 				}()
 				<-ready
-				eventually(t, "the address is held", func() bool { return has(t, here, "a", addr) })
-				eventually(t, "the neighbour knows the new holder", func() bool {
+				poll.Until(t, time.Minute, "the address is held", func() bool { return has(t, here, "a", addr) })
+				poll.Until(t, time.Minute, "the neighbour knows the new holder", func() bool {
 					ns, err := there.NeighList(b.Attrs().Index, netlink.FAMILY_ALL)
 					if err != nil {
 						t.Fatal(err)
@@ -192,7 +183,7 @@ func TestAHolderThatHangsLosesTheAddress(t *testing.T) {
 		if !has(t, here, "a", addr) {
 			t.Fatal("not added")
 		}
-		eventually(t, "the kernel dropped it", func() bool { return !has(t, here, "a", addr) })
+		poll.Until(t, time.Minute, "the kernel dropped it", func() bool { return !has(t, here, "a", addr) })
 	})
 }
 

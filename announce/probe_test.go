@@ -8,9 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // A machine that has the address is found, though it listens on no port at all; a free
@@ -90,7 +93,7 @@ func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
 			}
 			done <- err
 		}()
-		eventually(t, "the other machine is named", func() bool { return strings.Contains(log.String(), b.Attrs().HardwareAddr.String()) })
+		poll.Until(t, time.Minute, "the other machine is named", func() bool { return strings.Contains(log.String(), b.Attrs().HardwareAddr.String()) })
 		cancel()
 		if err := <-done; err != nil {
 			t.Fatal(err)

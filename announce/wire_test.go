@@ -3,9 +3,12 @@ package announce
 import (
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestAWireHearsAgainAfterItsInterfaceWasDown(t *testing.T) {
@@ -18,6 +21,6 @@ func TestAWireHearsAgainAfterItsInterfaceWasDown(t *testing.T) {
 		must(t, err)
 		defer w.Close()
 		must(t, netlink.LinkSetUp(link))
-		eventually(t, "the other machine is heard", func() bool { return w.Ask(a) == nil && len(words) > 0 })
+		poll.Until(t, time.Minute, "the other machine is heard", func() bool { return w.Ask(a) == nil && len(words) > 0 })
 	})
 }

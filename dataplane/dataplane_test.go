@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestNothingIsWrittenBeforeEverythingIsKnown(t *testing.T) {
@@ -24,7 +26,7 @@ func TestNothingIsWrittenBeforeEverythingIsKnown(t *testing.T) {
 		t.Errorf("before Ready the backend was asked for %v", got)
 	}
 	d.Ready()
-	waitFor(t, "the first sync", d.InSync)
+	poll.Until(t, time.Minute, "the first sync", d.InSync)
 	if got := b.said(); len(got) != 1 || got[0] != "sync one two" {
 		t.Errorf("the backend was asked for %v, want one sync of both", got)
 	}
@@ -37,15 +39,15 @@ func TestAChangeWritesWhatChanged(t *testing.T) {
 	d.Set(one)
 	d.Set(two)
 	d.Ready()
-	waitFor(t, "the first sync", d.InSync)
+	poll.Until(t, time.Minute, "the first sync", d.InSync)
 
 	changed := testService("one", TCP, "10.244.0.2:80")
 	d.Set(changed)
-	waitFor(t, "the update", func() bool { return d.InSync() && b.holds(changed) })
+	poll.Until(t, time.Minute, "the update", func() bool { return d.InSync() && b.holds(changed) })
 	d.Set(testService("one", TCP, "10.244.0.2:80")) // equal: nothing to do
 	d.Remove(two.ID)
 	d.Remove(ID{Name: "unknown"})
-	waitFor(t, "the removal", func() bool { return d.InSync() && !b.holds(two) })
+	poll.Until(t, time.Minute, "the removal", func() bool { return d.InSync() && !b.holds(two) })
 	want := []string{"sync one two", "update one", "delete two"}
 	if got := b.said(); strings.Join(got, ";") != strings.Join(want, ";") {
 		t.Errorf("the backend was asked for %q, want %q", got, want)
@@ -60,25 +62,25 @@ func TestAFailureIsShownRetriedAndHealed(t *testing.T) {
 	d := start(t, Config{Backend: b, UnhealthyAfter: time.Millisecond})
 	s := testService("one", TCP)
 	d.Ready()
-	waitFor(t, "the first sync", d.InSync)
+	poll.Until(t, time.Minute, "the first sync", d.InSync)
 	b.set(func() { b.fail = errKernel })
 	d.Set(s)
-	waitFor(t, "the failure to show", func() bool {
+	poll.Until(t, time.Minute, "the failure to show", func() bool {
 		st := d.Status()
 		return len(st) == 1 && st[0].State == Error && errors.Is(st[0].Err, errKernel)
 	})
-	waitFor(t, "health to complain", func() bool { return errors.Is(d.Healthy(), errKernel) })
+	poll.Until(t, time.Minute, "health to complain", func() bool { return errors.Is(d.Healthy(), errKernel) })
 	if d.InSync() {
 		t.Error("in sync in spite of a failure")
 	}
-	waitFor(t, "retries", func() bool { return len(b.said()) > 3 })
+	poll.Until(t, time.Minute, "retries", func() bool { return len(b.said()) > 3 })
 	for _, c := range b.said()[2:] { // what the kernel holds is not known: everything is verified
 		if c != "sync one" {
 			t.Errorf("retried by %q, want a sync", c)
 		}
 	}
 	b.set(func() { b.fail = nil })
-	waitFor(t, "healing", func() bool { return d.InSync() && b.holds(s) && d.Healthy() == nil })
+	poll.Until(t, time.Minute, "healing", func() bool { return d.InSync() && b.holds(s) && d.Healthy() == nil })
 	if st := d.Status(); st[0].State != Done || st[0].Err != nil || st[0].Tries != 0 {
 		t.Errorf("after healing the status is %+v", st)
 	}
@@ -92,13 +94,13 @@ func TestOneBadServiceHarmsOnlyItself(t *testing.T) {
 	d.Set(bad)
 	d.Set(good)
 	d.Ready()
-	waitFor(t, "the good one", func() bool { return b.holds(good) })
-	waitFor(t, "the bad one to show", func() bool { st := d.Status(); return st[0].State == Error && st[1].State == Done })
+	poll.Until(t, time.Minute, "the good one", func() bool { return b.holds(good) })
+	poll.Until(t, time.Minute, "the bad one to show", func() bool { st := d.Status(); return st[0].State == Error && st[1].State == Done })
 	later := testService("good", TCP, "10.244.0.9:80")
 	d.Set(later)
-	waitFor(t, "a change of the good one", func() bool { return b.holds(later) })
+	poll.Until(t, time.Minute, "a change of the good one", func() bool { return b.holds(later) })
 	b.set(func() { b.refused = nil })
-	waitFor(t, "the bad one to heal by a retry", func() bool { return b.holds(bad) && d.InSync() })
+	poll.Until(t, time.Minute, "the bad one to heal by a retry", func() bool { return b.holds(bad) && d.InSync() })
 }
 
 func TestWhatWasLostIsFoundByTheNextVerification(t *testing.T) {
@@ -107,16 +109,16 @@ func TestWhatWasLostIsFoundByTheNextVerification(t *testing.T) {
 	s := testService("one", TCP)
 	d.Set(s)
 	d.Ready()
-	waitFor(t, "the first sync", func() bool { return b.holds(s) })
+	poll.Until(t, time.Minute, "the first sync", func() bool { return b.holds(s) })
 	b.set(func() { b.kernel = map[ID]*Service{} })
-	waitFor(t, "the verification", func() bool { return b.holds(s) })
+	poll.Until(t, time.Minute, "the verification", func() bool { return b.holds(s) })
 }
 
 func TestStaleModesAreCleanedOnceInSync(t *testing.T) {
 	b, old := newFake("ipvs"), newFake("iptables")
 	d := start(t, Config{Backend: b, Stale: []Backend{old}})
 	d.Ready()
-	waitFor(t, "the clean-up", func() bool { old.mu.Lock(); defer old.mu.Unlock(); return old.closed })
+	poll.Until(t, time.Minute, "the clean-up", func() bool { old.mu.Lock(); defer old.mu.Unlock(); return old.closed })
 	if got := old.said(); len(got) != 1 || got[0] != "cleanup" {
 		t.Errorf("the stale backend was asked for %v", got)
 	}
@@ -128,7 +130,7 @@ func TestSwitchingWritesTheNewBeforeCleaningTheOld(t *testing.T) {
 	s := testService("one", TCP)
 	d.Set(s)
 	d.Ready()
-	waitFor(t, "the first sync", d.InSync)
+	poll.Until(t, time.Minute, "the first sync", d.InSync)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := d.SetBackend(ctx, next); err != nil {
@@ -139,7 +141,7 @@ func TestSwitchingWritesTheNewBeforeCleaningTheOld(t *testing.T) {
 	}
 	after := testService("two", TCP)
 	d.Set(after)
-	waitFor(t, "a later change in the new one", func() bool { return next.holds(after) })
+	poll.Until(t, time.Minute, "a later change in the new one", func() bool { return next.holds(after) })
 }
 
 func TestNewSettingsOfTheSameModeCleanNothingUp(t *testing.T) {
@@ -148,7 +150,7 @@ func TestNewSettingsOfTheSameModeCleanNothingUp(t *testing.T) {
 	s := testService("one", TCP)
 	d.Set(s)
 	d.Ready()
-	waitFor(t, "the first sync", d.InSync)
+	poll.Until(t, time.Minute, "the first sync", d.InSync)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := d.SetBackend(ctx, next); err != nil {
@@ -168,7 +170,7 @@ func TestASwitchThatFailsKeepsTheOld(t *testing.T) {
 	s := testService("one", TCP)
 	d.Set(s)
 	d.Ready()
-	waitFor(t, "the first sync", d.InSync)
+	poll.Until(t, time.Minute, "the first sync", d.InSync)
 	next.fail = errKernel
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -188,7 +190,7 @@ func TestFlowsOfGoneUDPBackendsAreCleaned(t *testing.T) {
 	d.Set(dns)
 	d.Set(web)
 	d.Ready()
-	waitFor(t, "the first sync", d.InSync)
+	poll.Until(t, time.Minute, "the first sync", d.InSync)
 	if got := flows.take(); len(got) != 1 || names(got[0]) != "dns" {
 		t.Errorf("at the start flows of %v were looked at, want dns", got)
 	}
@@ -210,7 +212,7 @@ func TestFlowsOfGoneUDPBackendsAreCleaned(t *testing.T) {
 		{"gone", func() { d.Remove(dns.ID) }, true},
 	} {
 		step.do()
-		waitFor(t, step.what, d.InSync)
+		poll.Until(t, time.Minute, step.what, d.InSync)
 		if got := flows.take(); (len(got) > 0) != step.clean {
 			t.Errorf("%s: flows cleaned %v, want %v", step.what, got, step.clean)
 		}

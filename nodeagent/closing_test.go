@@ -8,6 +8,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
@@ -54,5 +55,5 @@ func TestClose_VolumesAreUnmountedBeforeTheNextStage(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	n.Open()
-	n.until("the volume is mounted again after the shutdown was called off", func() bool { return h.calls("mounted") > 0 })
+	poll.Until(n.t, time.Minute, "the volume is mounted again after the shutdown was called off", func() bool { return h.calls("mounted") > 0 })
 }

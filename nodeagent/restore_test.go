@@ -14,22 +14,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes/fake"
 	ktesting "k8s.io/client-go/testing"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 )
-
-func waitFor(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	if err := wait.PollUntilContextTimeout(t.Context(), 5*time.Millisecond, 30*time.Second, true, func(context.Context) (bool, error) { return ok(), nil }); err != nil {
-		t.Fatalf("waiting until %s: %v", what, err)
-	}
-}
 
 func TestWatch_PodReplacedUnderItsNameIsStopped(t *testing.T) {
 	n := agentOn(t, newHost(t), t.TempDir())
@@ -46,13 +39,13 @@ func TestWatch_PodReplacedUnderItsNameIsStopped(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer wg.Wait()
 	defer cancel()
-	waitFor(t, "the pods are listed", n.watch(ctx, &wg))
+	poll.Until(t, time.Minute, "the pods are listed", n.watch(ctx, &wg))
 
 	if err := client.Tracker().Update(v1.SchemeGroupVersion.WithResource("pods"), restored, "ns"); err != nil {
 		t.Fatal(err)
 	}
 	events.Error(&apierrors.NewResourceExpired("restored").ErrStatus)
-	waitFor(t, "the restored pod has a worker", func() bool { return n.worker(restored.UID) != nil && n.pods.get(restored.UID) != nil })
+	poll.Until(t, time.Minute, "the restored pod has a worker", func() bool { return n.worker(restored.UID) != nil && n.pods.get(restored.UID) != nil })
 	if !n.worker(newer.UID).isGone() {
 		t.Error("the replaced pod is not being stopped")
 	}
@@ -314,7 +307,7 @@ func TestOrphan_PreStopHookRuns(t *testing.T) {
 	if _, _, err := w.advance(ctx); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the container is stopped or its hook runs", func() bool { return h.calls("exec")+h.calls("p-a stopped") > 0 })
+	poll.Until(t, time.Minute, "the container is stopped or its hook runs", func() bool { return h.calls("exec")+h.calls("p-a stopped") > 0 })
 	if h.calls("exec") == 0 {
 		t.Error("the container was stopped without its preStop hook")
 	}

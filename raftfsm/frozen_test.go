@@ -4,6 +4,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // A leader is frozen for longer than a lease lasts, while the others elect and the lease is kept alive there. When
@@ -43,7 +45,7 @@ func TestFrozenLeaderRevokesNoLivingLease(t *testing.T) {
 	if err := old.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the one that was frozen follows", func() bool {
+	poll.Until(t, patience, "the one that was frozen follows", func() bool {
 		return !old.once(childRequest{Op: "status"}).Leads && old.once(childRequest{Op: "get", Key: "kept"}).Err == ""
 	})
 	keep(12)
@@ -52,7 +54,7 @@ func TestFrozenLeaderRevokesNoLivingLease(t *testing.T) {
 			t.Fatalf("the key of a living lease is gone at %s", p.cc.Name)
 		}
 	}
-	eventually(t, "the lease that nobody keeps alive has ended", func() bool {
+	poll.Until(t, patience, "the lease that nobody keeps alive has ended", func() bool {
 		return old.must(childRequest{Op: "get", Key: "left"}).Value == ""
 	})
 }

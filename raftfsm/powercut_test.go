@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // ledger is what writers were told.
@@ -109,7 +111,7 @@ func TestPowerCuts(t *testing.T) {
 		wg := book.write(ps, cut+1, stop)
 		from := book.count()
 		want := 20 + rnd.IntN(150)
-		eventually(t, "writes are acknowledged", func() bool { return book.count() >= from+want })
+		poll.Until(t, patience, "writes are acknowledged", func() bool { return book.count() >= from+want })
 		victims := ps
 		what := "all peers"
 		if rnd.IntN(3) == 0 {
@@ -275,7 +277,7 @@ func loseDirectories(t *testing.T, ps []*proc, rnd *rand.Rand) (what string) {
 	}
 	vote := func() {
 		t.Helper()
-		eventually(t, "all peers vote", func() bool { return ps[rnd.IntN(len(ps))].once(childRequest{Op: "voters"}).Err == "" })
+		poll.Until(t, patience, "all peers vote", func() bool { return ps[rnd.IntN(len(ps))].once(childRequest{Op: "voters"}).Err == "" })
 	}
 	// put has a directory hold what from does, or nothing.
 	put := func(p *proc, from string) {

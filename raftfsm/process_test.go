@@ -26,6 +26,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -251,7 +252,7 @@ func startProcs(t *testing.T, n int, tweaks ...func(*childConfig)) []*proc {
 		}
 		m := Member{ID: id, Name: p.cc.Name, PeerAddr: p.cc.Addr}
 		ps[0].must(childRequest{Op: "add", Member: m})
-		eventually(t, "the peer is promoted", func() bool { return ps[0].once(childRequest{Op: "promote", Member: m}).Err == "" })
+		poll.Until(t, patience, "the peer is promoted", func() bool { return ps[0].once(childRequest{Op: "promote", Member: m}).Err == "" })
 	}
 	return ps
 }
@@ -324,14 +325,14 @@ func (p *proc) once(r childRequest) childReply {
 func (p *proc) must(r childRequest) childReply {
 	p.t.Helper()
 	var rep childReply
-	eventually(p.t, r.Op+" succeeds", func() bool { rep = p.once(r); return rep.Err == "" })
+	poll.Until(p.t, patience, r.Op+" succeeds", func() bool { rep = p.once(r); return rep.Err == "" })
 	return rep
 }
 
 func leaderOf(t *testing.T, ps []*proc) *proc {
 	t.Helper()
 	var l *proc
-	eventually(t, "a process leads", func() bool {
+	poll.Until(t, patience, "a process leads", func() bool {
 		for _, p := range ps {
 			if p.cmd != nil && p.once(childRequest{Op: "status"}).Leads {
 				l = p
@@ -345,7 +346,7 @@ func leaderOf(t *testing.T, ps []*proc) *proc {
 
 func converge(t *testing.T, ps []*proc) {
 	t.Helper()
-	eventually(t, "all processes hold the same bytes", func() bool {
+	poll.Until(t, patience, "all processes hold the same bytes", func() bool {
 		h := ps[0].must(childRequest{Op: "hash"}).Value
 		for _, p := range ps[1:] {
 			if p.must(childRequest{Op: "hash"}).Value != h {
@@ -400,7 +401,7 @@ func TestAcknowledgedWritesSurviveKills(t *testing.T) {
 	progress := func(n int) {
 		t.Helper()
 		from := len(acks)
-		eventually(t, "writes are acknowledged", func() bool { return len(acks) >= from+n })
+		poll.Until(t, patience, "writes are acknowledged", func() bool { return len(acks) >= from+n })
 	}
 	for round := range 4 {
 		progress(50)
@@ -538,7 +539,7 @@ func TestHistoryIsLinearizable(t *testing.T) {
 		t.Helper()
 		count := func() int { mu.Lock(); defer mu.Unlock(); return len(history) }
 		from := count()
-		eventually(t, "operations are answered", func() bool { return count() > from+150 })
+		poll.Until(t, patience, "operations are answered", func() bool { return count() > from+150 })
 	}
 	for round := range 4 {
 		progress()

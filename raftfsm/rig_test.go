@@ -24,6 +24,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -290,22 +291,7 @@ func (c *cluster) join(p *peer) {
 // until waits for a condition that something else makes true.
 func (c *cluster) until(what string, ok func() bool) {
 	c.t.Helper()
-	eventually(c.t, what, ok)
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("gave up waiting until %s", what)
-		}
-	}
+	poll.Until(c.t, patience, what, ok)
 }
 
 // leader waits for one peer that leads, among those that are up.

@@ -25,6 +25,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // One node of several has an address; when it is drained another one has it at once, and the neighbours know.
@@ -52,7 +53,7 @@ func anAddressFollowsItsNode(t *testing.T, web string) {
 			return h.has(t, web) > 0 && not.has(t, web) == 0 && client.believes(t, web) == h.link.Attrs().HardwareAddr.String()
 		}
 	}
-	eventually(t, "the node that is chosen has it alone, and is believed", alone(holder, other))
+	poll.Until(t, time.Minute, "the node that is chosen has it alone, and is believed", alone(holder, other))
 	drain := func(unschedulable bool) {
 		n, err := api.CoreV1().Nodes().Get(t.Context(), first, metav1.GetOptions{})
 		if err != nil {
@@ -64,13 +65,13 @@ func anAddressFollowsItsNode(t *testing.T, web string) {
 		}
 	}
 	drain(true)
-	eventually(t, "the other one has it", alone(other, holder))
+	poll.Until(t, time.Minute, "the other one has it", alone(other, holder))
 	drain(false)
-	eventually(t, "it is back", alone(holder, other))
+	poll.Until(t, time.Minute, "it is back", alone(holder, other))
 	if err := api.CoreV1().Services("default").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "nobody has it", func() bool { return holder.has(t, web) == 0 && other.has(t, web) == 0 })
+	poll.Until(t, time.Minute, "nobody has it", func() bool { return holder.has(t, web) == 0 && other.has(t, web) == 0 })
 }
 
 // A restart of noded loses no address, also while there is no control plane to ask; a node that hangs loses them.
@@ -78,17 +79,17 @@ func TestAnAddressOutlivesNodedAndNotForLong(t *testing.T) {
 	hosts := segment(t, 1)
 	state := filepath.Join(t.TempDir(), "announced.json")
 	stop := hosts[0].keep(t, "a", state, fake.NewClientset(node("a"), balancer("web", nil)))
-	eventually(t, "the only node has it", func() bool { return hosts[0].has(t, web) > 0 })
+	poll.Until(t, time.Minute, "the only node has it", func() bool { return hosts[0].has(t, web) > 0 })
 	stop()
 	left := hosts[0].has(t, web)
 	if left == 0 {
 		t.Fatal("gone with noded")
 	}
-	eventually(t, "its time runs", func() bool { return hosts[0].has(t, web) < left })
+	poll.Until(t, time.Minute, "its time runs", func() bool { return hosts[0].has(t, web) < left })
 	next := hosts[0].keep(t, "a", state, nil) // knows nothing of Services
-	eventually(t, "it is renewed", func() bool { return hosts[0].has(t, web) >= left })
+	poll.Until(t, time.Minute, "it is renewed", func() bool { return hosts[0].has(t, web) >= left })
 	next()
-	eventually(t, "the kernel has removed it", func() bool { return hosts[0].has(t, web) == 0 })
+	poll.Until(t, time.Minute, "the kernel has removed it", func() bool { return hosts[0].has(t, web) == 0 })
 	hosts[0].keep(t, "a", state, nil)() // it looks for what was left before it hears that it is to end
 	if hosts[0].has(t, web) != 0 {
 		t.Error("a node that was away for long takes it back without asking")
@@ -103,7 +104,7 @@ func aNodeThatIsCutOffGivesWay(t *testing.T, web string) {
 	hosts := segment(t, 2)
 	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), balancer("web", dual)))
 	mine := hosts[0].link.Attrs().HardwareAddr.String()
-	eventually(t, "the only node has it", func() bool { return hosts[0].has(t, web) > 0 })
+	poll.Until(t, time.Minute, "the only node has it", func() bool { return hosts[0].has(t, web) > 0 })
 	var rival *announce.Wire
 	hosts[1].inside(t, func() (err error) {
 		rival, err = announce.Open(hosts[1].link, netip.MustParseAddr(web), func(announce.Word) {})
@@ -116,15 +117,15 @@ func aNodeThatIsCutOffGivesWay(t *testing.T, web string) {
 		t.Fatal(err)
 	}
 	take()
-	eventually(t, "the neighbours are told again", func() bool { return hosts[1].believes(t, web) == mine })
+	poll.Until(t, time.Minute, "the neighbours are told again", func() bool { return hosts[1].believes(t, web) == mine })
 	if hosts[0].has(t, web) == 0 {
 		t.Fatal("a node that is reached has given way")
 	}
 	hosts[0].deaf.Store(true)
-	eventually(t, "it gives way", func() bool { take(); return hosts[0].has(t, web) == 0 })
-	eventually(t, "it says so", func() bool { return hosts[0].keeper.Healthy() != nil })
+	poll.Until(t, time.Minute, "it gives way", func() bool { take(); return hosts[0].has(t, web) == 0 })
+	poll.Until(t, time.Minute, "it says so", func() bool { return hosts[0].keeper.Healthy() != nil })
 	hosts[0].deaf.Store(false)
-	eventually(t, "it has it again", func() bool { return hosts[0].has(t, web) > 0 })
+	poll.Until(t, time.Minute, "it has it again", func() bool { return hosts[0].has(t, web) > 0 })
 }
 
 // With policy Local an address is where a ready pod is: it goes there when the pod does.
@@ -140,12 +141,12 @@ func TestAnAddressFollowsThePods(t *testing.T) {
 	for i, name := range []string{"a", "b"} {
 		hosts[i].keep(t, name, filepath.Join(dir, name), api)
 	}
-	eventually(t, "it is where the pod is", func() bool { return hosts[0].has(t, web) > 0 && hosts[1].has(t, web) == 0 })
+	poll.Until(t, time.Minute, "it is where the pod is", func() bool { return hosts[0].has(t, web) > 0 && hosts[1].has(t, web) == 0 })
 	for i, name := range []string{"b", "a"} {
 		if _, err := api.DiscoveryV1().EndpointSlices("default").Update(t.Context(), on(name), metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "it has gone with the pod", func() bool { return hosts[1-i].has(t, web) > 0 && hosts[i].has(t, web) == 0 })
+		poll.Until(t, time.Minute, "it has gone with the pod", func() bool { return hosts[1-i].has(t, web) > 0 && hosts[i].has(t, web) == 0 })
 	}
 }
 
@@ -162,13 +163,13 @@ func TestWhoIsNotHeardIsLeft(t *testing.T) {
 		c.Alive = func(name string) bool { d := deaf.Load(); return d == nil || *d != name }
 	}
 	hosts[0].keep(t, other, filepath.Join(t.TempDir(), "other"), api)
-	eventually(t, "it knows the nodes", func() bool { return hosts[0].keeper.cfg.Nodes.Informer().HasSynced() })
+	poll.Until(t, time.Minute, "it knows the nodes", func() bool { return hosts[0].keeper.cfg.Nodes.Informer().HasSynced() })
 	if hosts[0].has(t, web) > 0 {
 		t.Fatal("it has the address of a node that lives")
 	}
 	deaf.Store(&first)
 	changed <- struct{}{}
-	eventually(t, "it has the address", func() bool { return hosts[0].has(t, web) > 0 })
+	poll.Until(t, time.Minute, "it has the address", func() bool { return hosts[0].has(t, web) > 0 })
 }
 
 // A pool may name an address that this machine has anyway. It keeps it as it is.
@@ -178,7 +179,7 @@ func TestAMachinesOwnAddressIsNoLoadBalancers(t *testing.T) {
 		s.Annotations[pool.GivenKey], s.Status.LoadBalancer.Ingress[0].IP = "192.0.2.1@office", "192.0.2.1"
 	})
 	stop := hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), own))
-	eventually(t, "it says so", func() bool {
+	poll.Until(t, time.Minute, "it says so", func() bool {
 		err := hosts[0].keeper.Healthy()
 		return err != nil && strings.Contains(err.Error(), "192.0.2.1 is an address of this machine itself")
 	})
@@ -270,7 +271,7 @@ func openConnectionsOutliveAMove(t *testing.T, web string) {
 	of := func(name string) *host { return hosts[slices.Index(names, name)] }
 	first, _ := choose(claim{addr: netip.MustParseAddr(web)}, []machine{{name: "a", alive: true}, {name: "b", alive: true}})
 	second := map[string]string{"a": "b", "b": "a"}[first]
-	eventually(t, "the first has it", func() bool { return of(first).has(t, web) > 0 && of(second).has(t, web) == 0 })
+	poll.Until(t, time.Minute, "the first has it", func() bool { return of(first).has(t, web) > 0 && of(second).has(t, web) == 0 })
 	open := dial()
 	if got := says(open); got != first {
 		t.Fatalf("%s answers, want %s", got, first)
@@ -283,7 +284,7 @@ func openConnectionsOutliveAMove(t *testing.T, web string) {
 	if _, err := api.CoreV1().Nodes().Update(t.Context(), n, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the other one has it alone, and is believed", func() bool {
+	poll.Until(t, time.Minute, "the other one has it alone, and is believed", func() bool {
 		return of(second).has(t, web) > 0 && of(first).has(t, web) == 0 && client.believes(t, web) == of(second).link.Attrs().HardwareAddr.String()
 	})
 	if got := says(open); got != first {
@@ -294,7 +295,7 @@ func openConnectionsOutliveAMove(t *testing.T, web string) {
 	}
 	stops[second]()
 	of(second).keep(t, second, filepath.Join(dir, second), api)
-	eventually(t, "it knows the Services again", func() bool { return slices.Contains(of(second).keeper.Addresses(), netip.MustParseAddr(web)) })
+	poll.Until(t, time.Minute, "it knows the Services again", func() bool { return slices.Contains(of(second).keeper.Addresses(), netip.MustParseAddr(web)) })
 	if got := says(open); got != first {
 		t.Errorf("after a restart %s answers on the open connection", got)
 	}
@@ -321,7 +322,7 @@ func aCableThatWasOut(t *testing.T, web string) {
 		}
 		hosts[i].keep(t, name, filepath.Join(t.TempDir(), name), api)
 	}
-	eventually(t, "the first has it", func() bool { return holder.has(t, web) > 0 && other.has(t, web) == 0 })
+	poll.Until(t, time.Minute, "the first has it", func() bool { return holder.has(t, web) > 0 && other.has(t, web) == 0 })
 	cable, err := netlink.LinkByName(fmt.Sprintf("port%d", i))
 	must(t, err)
 	client.mislead(t, web)
@@ -332,9 +333,9 @@ func aCableThatWasOut(t *testing.T, web string) {
 	out.Store(true)
 	changed[holder] <- struct{}{}
 	changed[other] <- struct{}{}
-	eventually(t, "the other one has it too, and is believed", func() bool { return holder.has(t, web) > 0 && believed(other) })
+	poll.Until(t, time.Minute, "the other one has it too, and is believed", func() bool { return holder.has(t, web) > 0 && believed(other) })
 	must(t, netlink.LinkSetMasterByIndex(cable, cable.Attrs().MasterIndex))
-	eventually(t, "the first has it alone, and is believed", func() bool {
+	poll.Until(t, time.Minute, "the first has it alone, and is believed", func() bool {
 		other.inside(t, func() error { // as its pings do
 			c, err := net.Dial("udp", fmt.Sprintf("192.0.2.%d:9", i+1))
 			if err == nil {
@@ -346,7 +347,7 @@ func aCableThatWasOut(t *testing.T, web string) {
 		return believed(holder) && other.has(t, web) == 0
 	})
 	must(t, netlink.LinkSetNoMaster(cable))
-	eventually(t, "the other one stands in again", func() bool { return believed(other) })
+	poll.Until(t, time.Minute, "the other one stands in again", func() bool { return believed(other) })
 }
 
 // To a host whose cable was out all others are silent for some seconds more, and it would stand in for them.
@@ -357,7 +358,7 @@ func TestWhoseCableIsBackTakesNoAddressThatIsInUse(t *testing.T) {
 		first, _ := choose(claim{addr: netip.MustParseAddr(web)}, []machine{{name: "a", alive: true}, {name: "b", alive: true}})
 		second := map[string]string{"a": "b", "b": "a"}[first]
 		stop := hosts[0].keep(t, first, filepath.Join(t.TempDir(), first), api)
-		eventually(t, "the first has it", func() bool { return hosts[0].has(t, web) > 0 })
+		poll.Until(t, time.Minute, "the first has it", func() bool { return hosts[0].has(t, web) > 0 })
 		events := record.NewFakeRecorder(100)
 		hosts[1].change = func(c *Config) { c.Alive, c.Events = func(n string) bool { return n == second }, events }
 		cable, err := netlink.LinkByName("port1")
@@ -382,7 +383,7 @@ func TestWhoseCableIsBackTakesNoAddressThatIsInUse(t *testing.T) {
 		quiet()
 		stop()
 		hosts[0].inside(t, func() error { _, err := announce.Remove(hosts[0].link, netip.MustParseAddr(web)); return err })
-		eventually(t, "it stands in when nobody answers", func() bool { return hosts[1].has(t, web) > 0 })
+		poll.Until(t, time.Minute, "it stands in when nobody answers", func() bool { return hosts[1].has(t, web) > 0 })
 	})
 }
 
@@ -404,7 +405,7 @@ func TestWhoWasCutOffMayHaveHadEveryAddress(t *testing.T) {
 	client.mislead(t, web)
 	out = false
 	k.pass(t, renewal)
-	eventually(t, "it is believed again", func() bool { return client.believes(t, web) == holder.link.Attrs().HardwareAddr.String() })
+	poll.Until(t, time.Minute, "it is believed again", func() bool { return client.believes(t, web) == holder.link.Attrs().HardwareAddr.String() })
 }
 
 // The one that asks for an address may have stood in for this node, and the one that claims it may be mistaken.
@@ -417,7 +418,7 @@ func TestTheNeighboursAreToldAgainAfterARival(t *testing.T) {
 			hosts[1].mislead(t, web)
 			k.heard(announce.Word{Addr: netip.MustParseAddr(web), Asks: asks}, k.now)
 			k.pass(t, within)
-			eventually(t, "it is believed", func() bool { return hosts[1].believes(t, web) == hosts[0].link.Attrs().HardwareAddr.String() })
+			poll.Until(t, time.Minute, "it is believed", func() bool { return hosts[1].believes(t, web) == hosts[0].link.Attrs().HardwareAddr.String() })
 		}
 	})
 }
@@ -432,12 +433,12 @@ func TestWithoutALinkNothingIsTaken(t *testing.T) {
 	if err := netlink.LinkSetDown(cable); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the kernel has noticed", func() bool {
+	poll.Until(t, time.Minute, "the kernel has noticed", func() bool {
 		l, err := hosts[0].net.LinkByName("eth0")
 		return err == nil && l.Attrs().RawFlags&unix.IFF_RUNNING == 0
 	})
 	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), balancer("web", nil)))
-	eventually(t, "it says so", func() bool {
+	poll.Until(t, time.Minute, "it says so", func() bool {
 		err := hosts[0].keeper.Healthy()
 		return err != nil && strings.Contains(err.Error(), "has no link")
 	})
@@ -447,7 +448,7 @@ func TestWithoutALinkNothingIsTaken(t *testing.T) {
 	if err := netlink.LinkSetUp(cable); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it has the address", func() bool { return hosts[0].has(t, web) > 0 })
+	poll.Until(t, time.Minute, "it has the address", func() bool { return hosts[0].has(t, web) > 0 })
 }
 
 // Who replaces a Service whole drops the mark of its address. The control plane puts it back, when it can.
@@ -492,7 +493,7 @@ func TestTheNeighboursAreToldTheEthernetAddressOfNow(t *testing.T) {
 		must(t, hosts[0].net.LinkSetHardwareAddr(hosts[0].link, next))
 		hosts[1].mislead(t, web)
 		k.pass(t, renewal)
-		eventually(t, "it is believed", func() bool { return hosts[1].believes(t, web) == next.String() })
+		poll.Until(t, time.Minute, "it is believed", func() bool { return hosts[1].believes(t, web) == next.String() })
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestKeeper_LeavesAddressThatAnotherMachineUses(t *testing.T) {
@@ -22,13 +23,13 @@ func TestKeeper_LeavesAddressThatAnotherMachineUses(t *testing.T) {
 	mac := other.link.Attrs().HardwareAddr.String()
 	awaitReport(t, api, "a", "both conflicts", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 2 })
 	for _, addr := range []string{web, web6} {
-		eventually(t, "the status names the machine", func() bool { return h.reportsProblem(mac + " uses " + addr) })
+		poll.Until(t, time.Minute, "the status names the machine", func() bool { return h.reportsProblem(mac + " uses " + addr) })
 		if got := h.has(t, addr); got > 0 {
 			t.Errorf("%s: got lifetime %v, want the address left alone", addr, got)
 		}
 	}
 	other.sh(t, "ip address del "+web+"/32 dev eth0")
-	eventually(t, "the node takes the address that is free now", func() bool { return h.has(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node takes the address that is free now", func() bool { return h.has(t, web) > 0 })
 	awaitReport(t, api, "a", "one conflict", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 1 })
 }
 
@@ -37,7 +38,7 @@ func TestKeeper_ReportsMachineThatBeginsToUseAnAddress(t *testing.T) {
 	k := hosts[0].stepped(t, "a", nil, balancer("web", nil), "a")
 	k.pass(t, renewal)
 	hosts[1].sh(t, "ip address add "+web+"/32 dev eth0")
-	eventually(t, "the status names the machine", func() bool {
+	poll.Until(t, time.Minute, "the status names the machine", func() bool {
 		k.pass(t, recheckEvery)
 		for len(k.words) > 0 {
 			k.heard(<-k.words, k.now)
@@ -83,12 +84,12 @@ func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
 	changed := make(chan struct{}, 1)
 	hosts[0].change = func(c *Config) { c.Isolated, c.Changed = isolated.Load, changed }
 	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), balancer("web", nil)))
-	eventually(t, "the node has the address", func() bool { return hosts[0].has(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node has the address", func() bool { return hosts[0].has(t, web) > 0 })
 	hosts[0].deaf.Store(true)
 	isolated.Store(true)
 	changed <- struct{}{}
 	hosts[1].inside(t, func() error { return announce.Put(hosts[1].link, netip.MustParseAddr(web), time.Minute) })
-	eventually(t, "the node gives way while the stand-in still has the address", func() bool { return hosts[0].has(t, web) == 0 && hosts[1].has(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node gives way while the stand-in still has the address", func() bool { return hosts[0].has(t, web) == 0 && hosts[1].has(t, web) > 0 })
 }
 
 // The address is on a second network, where the nodes do not ping each other, and the cluster network of one node fails.
@@ -112,6 +113,6 @@ func TestKeeper_OneHolderWhileClusterNetworkIsPartitioned(t *testing.T) {
 		cut.Store(holder == 1)
 		changed[0] <- struct{}{}
 		changed[1] <- struct{}{}
-		eventually(t, "one node has the address", func() bool { return hosts[holder].has(t, web) > 0 && hosts[1-holder].has(t, web) == 0 })
+		poll.Until(t, time.Minute, "one node has the address", func() bool { return hosts[holder].has(t, web) > 0 && hosts[1-holder].has(t, web) == 0 })
 	}
 }

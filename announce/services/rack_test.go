@@ -28,6 +28,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/bgp/birdtest"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
@@ -151,9 +152,9 @@ func (r *rack) ask(network, addr, port string) (string, error) {
 func (r *rack) reaches(nodes string) {
 	r.Helper()
 	for _, addr := range []string{routed4, routed6} {
-		eventually(r.T, addr+" is routed to "+nodes, func() bool { return r.hops(addr) == nodes })
+		poll.Until(r.T, time.Minute, addr+" is routed to "+nodes, func() bool { return r.hops(addr) == nodes })
 		for _, n := range nodes {
-			eventually(r.T, string(n)+" answers at "+addr, func() bool { who, _ := r.ask("tcp", addr, "80"); return who == string(n) })
+			poll.Until(r.T, time.Minute, string(n)+" answers at "+addr, func() bool { who, _ := r.ask("tcp", addr, "80"); return who == string(n) })
 		}
 	}
 }
@@ -165,5 +166,5 @@ func (r *rack) patch(service string) {
 
 func (r *rack) tells(what string) {
 	r.Helper()
-	eventually(r.T, "an event says "+what, func() bool { return len(r.events.Events) > 0 && strings.Contains(<-r.events.Events, what) })
+	poll.Until(r.T, time.Minute, "an event says "+what, func() bool { return len(r.events.Events) > 0 && strings.Contains(<-r.events.Events, what) })
 }

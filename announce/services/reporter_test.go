@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	corev1 "k8s.io/api/core/v1"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // reportingNode is a node whose noded publishes a report.
@@ -44,7 +46,7 @@ func (h *host) keepAndReport(t *testing.T, name string, api *fake.Clientset) {
 // awaitReport waits for a report of a node that meets a condition.
 func awaitReport(t *testing.T, api *fake.Clientset, name, what string, ok func(*pool.NodeReport) bool) (r *pool.NodeReport) {
 	t.Helper()
-	eventually(t, "node "+name+" reports "+what, func() bool {
+	poll.Until(t, time.Minute, "node "+name+" reports "+what, func() bool {
 		n, err := api.CoreV1().Nodes().Get(t.Context(), name, metav1.GetOptions{})
 		must(t, err)
 		r = pool.ReadNodeReport(n.Annotations[pool.NodeReportKey], n.Status.DeclaredFeatures, "")
@@ -88,11 +90,11 @@ func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 	only := func(i int) func() bool {
 		return func() bool { return hosts[i].has(t, web) > 0 && hosts[1-i].has(t, web) == 0 }
 	}
-	eventually(t, "the first choice has the address", only(0))
+	poll.Until(t, time.Minute, "the first choice has the address", only(0))
 	setCable(t, 0, false)
-	eventually(t, "the node with a link has the address", only(1))
+	poll.Until(t, time.Minute, "the node with a link has the address", only(1))
 	setCable(t, 0, true)
-	eventually(t, "the address is back", only(0))
+	poll.Until(t, time.Minute, "the address is back", only(0))
 }
 
 func TestKeeper_ReportsLostLinkOfHeldAddress(t *testing.T) {
@@ -101,7 +103,7 @@ func TestKeeper_ReportsLostLinkOfHeldAddress(t *testing.T) {
 	k.pass(t, renewal)
 	for _, plugged := range []bool{false, true} {
 		setCable(t, 0, plugged)
-		eventually(t, "the kernel has noticed", func() bool {
+		poll.Until(t, time.Minute, "the kernel has noticed", func() bool {
 			l, err := h.net.LinkByName("eth0")
 			return err == nil && announce.Running(l) == plugged
 		})
@@ -121,9 +123,9 @@ func TestKeeper_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
 	hosts[0].change = func(c *Config) { c.Serves = serves.Load }
 	hosts[0].keepAndReport(t, first, api)
 	hosts[1].keepAndReport(t, second, api)
-	eventually(t, "only the serving node has the address", func() bool { return hosts[1].has(t, web) > 0 && hosts[0].has(t, web) == 0 })
+	poll.Until(t, time.Minute, "only the serving node has the address", func() bool { return hosts[1].has(t, web) > 0 && hosts[0].has(t, web) == 0 })
 	serves.Store(true)
-	eventually(t, "only the first choice has the address", func() bool { return hosts[0].has(t, web) > 0 && hosts[1].has(t, web) == 0 })
+	poll.Until(t, time.Minute, "only the first choice has the address", func() bool { return hosts[0].has(t, web) > 0 && hosts[1].has(t, web) == 0 })
 }
 
 func TestKeeper_OnlyNodeTakesNothingBeforeItServes(t *testing.T) {
@@ -143,7 +145,7 @@ func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
 	h.sh(t, "ip link add kube-ipvs0 type bridge; ip address add 192.0.2.101/32 dev kube-ipvs0; ip link add pods type bridge; ip address add 10.244.1.1/24 dev pods")
 	api := fake.NewClientset(reportingNode("a"), balancer("web", dual))
 	h.keepAndReport(t, "a", api)
-	eventually(t, "the node has the Service's addresses", func() bool { return h.has(t, web) > 0 && h.has(t, web6) > 0 })
+	poll.Until(t, time.Minute, "the node has the Service's addresses", func() bool { return h.has(t, web) > 0 && h.has(t, web6) > 0 })
 	h.sh(t, "ip link add eth1 type veth peer name far; ip address add 198.51.100.13/24 dev eth1")
 	r := awaitReport(t, api, "a", "the new address", func(r *pool.NodeReport) bool { return r.Owns(netip.MustParseAddr("198.51.100.13")) })
 	got := fmt.Sprint(r.Addresses, r.Networks, r.Down)

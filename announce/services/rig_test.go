@@ -23,6 +23,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
@@ -83,7 +84,7 @@ func segment(t *testing.T, n int) []*host {
 		h.inside(t, func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0o644) })
 		check(h.net.LinkSetUp(h.link))
 		t.Cleanup(func() { _ = netlink.LinkDel(l); h.net.Close(); h.ns.Close() })
-		eventually(t, "it has a link", func() bool {
+		poll.Until(t, time.Minute, "it has a link", func() bool {
 			l, err := h.net.LinkByName("eth0")
 			return err == nil && l.Attrs().RawFlags&unix.IFF_RUNNING != 0
 		})
@@ -162,15 +163,6 @@ func (h *host) keep(t *testing.T, name, state string, api *fake.Clientset) (stop
 	}
 	t.Cleanup(stop)
 	return stop
-}
-
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !f(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
 }
 
 // node is a or b, which are the first and the second of a segment.

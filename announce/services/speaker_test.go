@@ -18,6 +18,8 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/record"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 const (
@@ -50,7 +52,7 @@ func TestARouterSpreadsConnectionsOverTheNodes(t *testing.T) {
 				}
 			}
 			r.patch(`{"spec":{"sessionAffinity":"ClientIP"}}`)
-			eventually(t, "one node has the clients", func() bool { return len(r.hops(routed4)) == 1 && len(r.hops(routed6)) == 1 })
+			poll.Until(t, time.Minute, "one node has the clients", func() bool { return len(r.hops(routed4)) == 1 && len(r.hops(routed6)) == 1 })
 			r.bird.Shows(t, "show route for "+routed4, "[a ", "[b ")
 			r.patch(`{"spec":{"sessionAffinity":"None"}}`)
 			r.reaches("ab")
@@ -80,7 +82,7 @@ func TestRoutesOutliveNodedAndNotTheHost(t *testing.T) {
 	r.bird.Shows(t, "show protocols all a", waits)
 	r.reaches("a")
 	_, stop = r.speak("a", false)
-	eventually(t, "the router has heard all again", func() bool {
+	poll.Until(t, time.Minute, "the router has heard all again", func() bool {
 		says := r.bird.Ask("show protocols all a")
 		return strings.Contains(says, "Established") && !strings.Contains(says, waits)
 	})
@@ -111,7 +113,7 @@ func TestASilentHostLosesItsRoutesByTheHoldTime(t *testing.T) {
 	must(t, err)
 	must(t, netlink.LinkSetNoMaster(cable))
 	cut := time.Now()
-	eventually(t, "its routes are gone", func() bool { return r.hops(routed4) == "b" })
+	poll.Until(t, time.Minute, "its routes are gone", func() bool { return r.hops(routed4) == "b" })
 	t.Logf("gone %v after the cut", time.Since(cut).Round(10*time.Millisecond))
 	r.bird.Shows(t, "show protocols a", "Hold timer expired")
 	r.tells("SessionDown node a: the router has fallen silent")
@@ -142,7 +144,7 @@ func TestANodeWithoutARouterReadsNothingElse(t *testing.T) {
 	c := cluster(informers.NewSharedInformerFactory(fake.NewClientset(), 0), "a")
 	must(t, c.Nodes.Informer().GetStore().Add(node("a")))
 	s := NewSpeaker(SpeakerConfig{Cluster: c, Client: custom})
-	eventually(t, "it knows the routers", func() bool { _, known, _ := s.look(t.Context()); return known })
+	poll.Until(t, time.Minute, "it knows the routers", func() bool { _, known, _ := s.look(t.Context()); return known })
 	if pause, err := s.decide(t.Context(), time.Now()); pause != 0 || err != nil {
 		t.Errorf("it looks again after %v: %v", pause, err)
 	}
@@ -170,7 +172,7 @@ func unanswered(t *testing.T, peer string) (s *Speaker, events func() string) {
 			object(t, ours+"AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.1], announce: [BGP]}}"),
 			object(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: another}}"))})
 	t.Cleanup(func() { s.end(); s.rules.close() })
-	eventually(t, "it knows the site", func() bool { _, known, _ := s.look(t.Context()); return known })
+	poll.Until(t, time.Minute, "it knows the site", func() bool { _, known, _ := s.look(t.Context()); return known })
 	return s, func() (all string) {
 		for len(recorder.Events) > 0 {
 			all += <-recorder.Events + "\n"

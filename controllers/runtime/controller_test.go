@@ -12,6 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestOn_ReplacedObjectIsDeletedAndAdded(t *testing.T) {
@@ -42,12 +44,12 @@ func TestExplain_NamesAFailingReconcile(t *testing.T) {
 			},
 		}, nil
 	}})
-	eventually(t, "the error is named", func() bool {
+	poll.Until(t, patience, "the error is named", func() bool {
 		waits, err := g.Explain("a", "shop", "db")
 		return err == nil && len(waits) == 1 && strings.Contains(waits[0].For, "exceeded quota")
 	})
 	fixed.Store(true)
-	eventually(t, "the error is forgotten", func() bool {
+	poll.Until(t, patience, "the error is forgotten", func() bool {
 		waits, err := g.Explain("a", "shop", "db")
 		return err == nil && len(waits) == 0
 	})

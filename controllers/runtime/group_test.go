@@ -13,20 +13,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 const patience = 60 * time.Second
-
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !f() {
-		if time.Now().After(deadline) {
-			t.Fatalf("after %s: not %s", patience, what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
 
 type running struct {
 	*Group
@@ -103,8 +94,8 @@ func TestPanicHarmsOnlyItsController(t *testing.T) {
 		},
 		"b": ticking(&others),
 	})
-	eventually(t, "restarted three times", func() bool { return status(g, "a").Restarts == 3 })
-	eventually(t, "healthy again", func() bool { return status(g, "a").Healthy })
+	poll.Until(t, patience, "restarted three times", func() bool { return status(g, "a").Restarts == 3 })
+	poll.Until(t, patience, "healthy again", func() bool { return status(g, "a").Healthy })
 	if e := status(g, "a").LastError; !strings.Contains(e, "boom") || !strings.Contains(e, "poison") {
 		t.Errorf("last error %q names neither the panic nor its key", e)
 	}
@@ -112,7 +103,7 @@ func TestPanicHarmsOnlyItsController(t *testing.T) {
 		t.Errorf("the other controller: %+v", s)
 	}
 	before, goodBefore := others.Load(), good.Load()
-	eventually(t, "both going on", func() bool { return others.Load() > before+5 && good.Load() > goodBefore+5 })
+	poll.Until(t, patience, "both going on", func() bool { return others.Load() > before+5 && good.Load() > goodBefore+5 })
 	if got := metric(t, reg, "tripod_controller_restarts_total", "a"); got != 3 {
 		t.Errorf("restarts metric %v, want 3", got)
 	}
@@ -134,7 +125,7 @@ func TestPoisonedKeyDoesNotStarveOthers(t *testing.T) {
 			return time.Millisecond, nil
 		}}, nil
 	}})
-	eventually(t, "the good key reconciled often", func() bool { return good.Load() > 50 })
+	poll.Until(t, patience, "the good key reconciled often", func() bool { return good.Load() > 50 })
 }
 
 func TestHangIsSeenCancelledAndReplaced(t *testing.T) {
@@ -161,13 +152,13 @@ func TestHangIsSeenCancelledAndReplaced(t *testing.T) {
 		"b": ticking(&others),
 	})
 	<-cancelled
-	eventually(t, "restarted", func() bool { return status(g, "a").Restarts == 1 })
+	poll.Until(t, patience, "restarted", func() bool { return status(g, "a").Restarts == 1 })
 	if e := status(g, "a").LastError; !strings.Contains(e, "hangs") {
 		t.Errorf("last error %q does not say that it hangs", e)
 	}
-	eventually(t, "a new instance at work", func() bool { return second.Load() > 3 && status(g, "a").Healthy })
+	poll.Until(t, patience, "a new instance at work", func() bool { return second.Load() > 3 && status(g, "a").Healthy })
 	before := others.Load()
-	eventually(t, "the other going on", func() bool { return others.Load() > before+5 })
+	poll.Until(t, patience, "the other going on", func() bool { return others.Load() > before+5 })
 
 	// The deaf goroutine is named when all is to end.
 	if err := g.stop(); err == nil || !strings.Contains(err.Error(), "a did not stop") {
@@ -188,7 +179,7 @@ func TestSlowReconcileIsCancelledAndRetried(t *testing.T) {
 			return 0, nil
 		}}, nil
 	}})
-	eventually(t, "tried a third time", func() bool { return calls.Load() == 3 })
+	poll.Until(t, patience, "tried a third time", func() bool { return calls.Load() == 3 })
 	if s := status(g, "a"); s.Restarts != 0 || !strings.Contains(s.LastError, "took longer") {
 		t.Errorf("status %+v", s)
 	}
@@ -205,7 +196,7 @@ func TestErrorsAreRetriedAndKeptInHealth(t *testing.T) {
 			return 0, nil
 		}}, nil
 	}})
-	eventually(t, "tried a fourth time", func() bool { return calls.Load() == 4 })
+	poll.Until(t, patience, "tried a fourth time", func() bool { return calls.Load() == 4 })
 	if s := status(g, "a"); !s.Healthy || s.LastError != "not yet" {
 		t.Errorf("status %+v", s)
 	}
@@ -231,13 +222,13 @@ func TestBuilderAndBackgroundFailuresRestart(t *testing.T) {
 			return nil
 		}}}, nil
 	}})
-	eventually(t, "running in the end", func() bool { return loops.Load() == 3 && status(g, "a").Healthy })
+	poll.Until(t, patience, "running in the end", func() bool { return loops.Load() == 3 && status(g, "a").Healthy })
 }
 
 func TestNothingRunsAfterRunReturned(t *testing.T) {
 	var n atomic.Int64
 	g := run(t, Options{}, map[string]Builder{"a": ticking(&n), "b": ticking(&n)})
-	eventually(t, "running", func() bool { return n.Load() > 10 })
+	poll.Until(t, patience, "running", func() bool { return n.Load() > 10 })
 	if err := g.stop(); err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // sink records what Watch says.
@@ -37,23 +38,11 @@ func (s *sink) Healthy() error           { return nil }
 
 func (s *sink) wait(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	limit := time.NewTimer(time.Minute)
-	defer limit.Stop()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
+	poll.Until(t, time.Minute, what, func() bool {
 		s.mu.Lock()
-		ok := cond()
-		s.mu.Unlock()
-		if ok {
-			return
-		}
-		select {
-		case <-limit.C:
-			t.Fatalf("waited in vain for %s", what)
-		case <-tick.C:
-		}
-	}
+		defer s.mu.Unlock()
+		return cond()
+	})
 }
 
 // watched is a configuration whose informers run until ctx ends.

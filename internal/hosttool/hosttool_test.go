@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // program makes a shell script that is found by its name.
@@ -54,15 +56,22 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 		tool.Leave = leave
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
-			eventually(t, "the program starts", func() bool { b, _ := os.ReadFile(dir + "/up"); return len(b) > 0 })
-			cancel()
+			defer cancel()
+			if err := poll.Wait(time.Minute, func() error {
+				if b, _ := os.ReadFile(dir + "/up"); len(b) == 0 {
+					return errors.New("the program has not started")
+				}
+				return nil
+			}); err != nil {
+				t.Error(err)
+			}
 		}()
 		if _, err := tool.Run(ctx, dir); !errors.Is(err, context.Canceled) {
 			t.Errorf("leave %v: %v", leave, err)
 		}
 		if !leave {
 			b, _ := os.ReadFile(dir + "/up")
-			eventually(t, "the program's child ends", func() bool {
+			poll.Until(t, time.Minute, "the program's child ends", func() bool {
 				stat, err := os.ReadFile("/proc/" + strings.TrimSpace(string(b)) + "/stat")
 				return err != nil || strings.Contains(string(stat), ") Z ")
 			})
@@ -76,16 +85,6 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 		if _, err := f.WriteString("x\n"); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the program goes on", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
-	}
-}
-
-func eventually(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !is(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Errorf("not seen: %s", what)
-			return
-		}
+		poll.Until(t, time.Minute, "the program goes on", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/google/nftables"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/netpolicy"
 	"github.com/tripod-cluster/tripod/netpolicy/rules"
 	"github.com/tripod-cluster/tripod/netrules"
@@ -97,15 +98,6 @@ func hasRules(t *testing.T) bool {
 	return there
 }
 
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
-}
-
 func admit(t *testing.T, l *life, uid string, a []netip.Addr) {
 	t.Helper()
 	if err := l.Admit(t.Context(), uid, a); err != nil {
@@ -132,7 +124,7 @@ func TestAPodStartsWhenItsRulesAreThere(t *testing.T) {
 	l.Update(&netpolicy.Update{Any: true, Pods: map[string]*netpolicy.Pod{"a": {Name: "test/a"}}})
 	admitted := make(chan error, 1)
 	go func() { admitted <- l.Admit(t.Context(), "b", addrs(s.B)) }()
-	eventually(t, "pod b to wait", func() bool {
+	poll.Until(t, time.Minute, "pod b to wait", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.addrs["b"] != nil
@@ -163,7 +155,7 @@ func TestAPodStartsWhenItsRulesAreThere(t *testing.T) {
 		t.Errorf("b still runs and is not isolated any more: %+v", a)
 	}
 	l.Forget("b")
-	eventually(t, "the rules to go", func() bool { return !hasRules(t) })
+	poll.Until(t, time.Minute, "the rules to go", func() bool { return !hasRules(t) })
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Who != "b" {
 		t.Errorf("the address is another pod's now: %+v", a)
 	}
@@ -203,7 +195,7 @@ func TestRulesOutliveTheProcessAndAreKnownAfterAReboot(t *testing.T) {
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the rules to come back", func() bool { return hasRules(t) })
+	poll.Until(t, time.Minute, "the rules to come back", func() bool { return hasRules(t) })
 }
 
 func TestNodesOfAnOlderClusterGoOnAndSaySo(t *testing.T) {
@@ -224,7 +216,7 @@ func TestPoliciesAreLeftToWhoMakesTheNetwork(t *testing.T) {
 	mu.Lock()
 	other = "10-calico.conflist"
 	mu.Unlock()
-	eventually(t, "the rules to go", func() bool { return !hasRules(t) })
+	poll.Until(t, time.Minute, "the rules to go", func() bool { return !hasRules(t) })
 	if s := l.Status(); !strings.Contains(s.Note, "10-calico.conflist") {
 		t.Errorf("%+v", s)
 	}
@@ -287,7 +279,7 @@ func TestAPodThatNoPolicyIsolatesStartsWhereTheKernelRefusesRules(t *testing.T) 
 	go func() {
 		waiting <- l.Admit(ctx, "isolated", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	}()
-	eventually(t, "the kernel to refuse", func() bool { return strings.Contains(l.Status().Problem, "not in force") })
+	poll.Until(t, time.Minute, "the kernel to refuse", func() bool { return strings.Contains(l.Status().Problem, "not in force") })
 	if err := l.Admit(ctx, "free", []netip.Addr{netip.MustParseAddr("10.244.1.3")}); err != nil {
 		t.Errorf("no policy is about it, and it does not start: %v", err)
 	}
@@ -333,7 +325,7 @@ func TestAfterARestartAPeerThatIsThereHasTheFirstWord(t *testing.T) {
 	l = start(t, file, nil)
 	admitted := make(chan error, 1)
 	go func() { admitted <- l.Admit(t.Context(), "a", a) }()
-	eventually(t, "pod a to ask", func() bool {
+	poll.Until(t, time.Minute, "pod a to ask", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.addrs["a"] != nil
@@ -410,5 +402,5 @@ func TestASavedCopyOfRulesThatAreOverIsRemoved(t *testing.T) {
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the copy to go", func() bool { return !hasRules(t) })
+	poll.Until(t, time.Minute, "the copy to go", func() bool { return !hasRules(t) })
 }

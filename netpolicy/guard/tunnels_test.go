@@ -4,8 +4,10 @@ import (
 	"net/netip"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
@@ -53,7 +55,7 @@ func TestTunnelSources_ReachTheKernel(t *testing.T) {
 	l.Update(ingressFrom("198.51.100.0/24"))
 	admit(t, l, "b", addrs(s.B))
 	l.SetTunnelSources(map[netip.Addr]netip.Addr{netip.MustParseAddr("198.51.100.12"): addrs(s.A)[0]})
-	eventually(t, "the new rules", func() bool {
+	poll.Until(t, time.Minute, "the new rules", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.made == l.wanted

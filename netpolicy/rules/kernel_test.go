@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/netpolicy"
 	"github.com/tripod-cluster/tripod/netrules"
 )
@@ -71,13 +72,12 @@ func (s *site) apply(st *netpolicy.State) {
 // await returns when a host is answered. An address of the link, which routing of IPv6 needs too, takes a moment.
 func (s *site) await(from *nettest.Host, to string) nettest.Answer {
 	s.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		if a := from.Ask("tcp", to); a.Fail == "" {
-			return a
-		} else if time.Now().After(deadline) {
-			s.t.Fatalf("%s asking %s: %s", from.Name, to, a.Fail)
-		}
-	}
+	var a nettest.Answer
+	poll.UntilEqual(s.t, time.Minute, "the error of "+from.Name+" connecting to "+to, "", func() string {
+		a = from.Ask("tcp", to)
+		return a.Fail
+	})
+	return a
 }
 
 func (s *site) hosts() []*nettest.Host {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestForward_RemembersAndReportsSilentServers(t *testing.T) {
@@ -41,7 +43,7 @@ func TestForward_RemembersAndReportsSilentServers(t *testing.T) {
 		}
 	}
 	back.Store(true)
-	until(t, "an answer of the server that is back", func() bool { return line(ask(t, "udp", "www.example.com.", dns.TypeA)) == "NOERROR" })
+	poll.Until(t, time.Minute, "an answer of the server that is back", func() bool { return line(ask(t, "udp", "www.example.com.", dns.TypeA)) == "NOERROR" })
 	if err := r.Healthy(); err != nil {
 		t.Errorf("got %v, want no problem", err)
 	}

@@ -20,6 +20,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
@@ -78,17 +79,8 @@ func run(t testing.TB, change func(*Config)) *rig {
 		}
 	}
 	t.Cleanup(r.stop)
-	until(t, "listening", func() bool { return *r.problem.Load() == nil })
+	poll.Until(t, time.Minute, "listening", func() bool { return *r.problem.Load() == nil })
 	return r
-}
-
-func until(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
 }
 
 // ask sends one question and returns the whole answer.
@@ -155,7 +147,7 @@ func TestOverUDPAndTCP(t *testing.T) {
 		}
 	}
 	first := map[string]bool{}
-	until(t, "another address to come first", func() bool {
+	poll.Until(t, time.Minute, "another address to come first", func() bool {
 		first[line(ask(t, "tcp", "web.default.svc.cluster.local.", dns.TypeA))] = true
 		return len(first) > 1
 	})
@@ -233,7 +225,7 @@ func TestOtherNamesAreTheHostsNameServers(t *testing.T) {
 	if err := os.WriteFile(r.conf, []byte("nameserver "+here+"\nnameserver 192.0.2.54\nnameserver 192.0.2.53\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the new configuration", func() bool { return line(ask(t, "udp", "www.example.com.", dns.TypeA)) == "NOERROR 192.0.2.80" })
+	poll.Until(t, time.Minute, "the new configuration", func() bool { return line(ask(t, "udp", "www.example.com.", dns.TypeA)) == "NOERROR 192.0.2.80" })
 	before := asked.Load()
 	expect("WWW.example.com.", "NOERROR 192.0.2.80")
 	if asked.Load() != before {
@@ -371,9 +363,9 @@ func TestAPortThatIsTakenIsSaidAndTriedAgain(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	defer func() { cancel(); <-done }()
-	until(t, "the reason", func() bool { err := s.Healthy(); return err != nil && strings.Contains(err.Error(), "ss -lnp") })
+	poll.Until(t, time.Minute, "the reason", func() bool { err := s.Healthy(); return err != nil && strings.Contains(err.Error(), "ss -lnp") })
 	l.Close()
-	until(t, "the port", func() bool { return s.Healthy() == nil })
+	poll.Until(t, time.Minute, "the port", func() bool { return s.Healthy() == nil })
 }
 
 // BenchmarkServer is questions and answers over UDP, from eight clients a processor,

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 const t0 = "2026-11-30T10:00:0%d.000000000Z"
@@ -133,17 +135,7 @@ func (l *lockedBuffer) String() string { l.mu.Lock(); defer l.mu.Unlock(); retur
 
 func (l *lockedBuffer) await(t *testing.T, want string) {
 	t.Helper()
-	deadline := time.After(60 * time.Second)
-	for {
-		if l.String() == want {
-			return
-		}
-		select {
-		case <-deadline:
-			t.Fatalf("got %q, want %q", l.String(), want)
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
+	poll.UntilEqual(t, time.Minute, "the output", want, l.String)
 }
 
 func TestFollowGoesOverRotationAndEndsWithTheContainer(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	ktesting "k8s.io/client-go/testing"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/test/csidriver"
 )
@@ -125,11 +126,7 @@ func (n *node) told() string {
 
 func (n *node) eventually(want string) {
 	n.t.Helper()
-	for end := time.Now().Add(20 * time.Second); n.told() != want; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			n.t.Fatalf("the cluster is told\n%s\nand not\n%s", n.told(), want)
-		}
-	}
+	poll.UntilEqual(n.t, time.Minute, "the drivers, labels and annotation in the API", want, n.told)
 }
 
 // called waits until a driver can be.

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	drabeta "k8s.io/kubelet/pkg/apis/dra/v1beta1"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
 
@@ -181,7 +182,7 @@ func TestWhatWasAskedIsTakenBackAfterACrash(t *testing.T) {
 	a.fail(map[string]string{"x": "hang"})
 	ended, old := make(chan error), n.Claims
 	go func() { ended <- old.Prepare(t.Context(), p) }()
-	eventually(t, "the driver is asked", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return len(a.calls) > 0 })
+	poll.Until(t, time.Minute, "the driver is asked", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return len(a.calls) > 0 })
 	n.restart()
 	n.is(next(t, ended), "Canceled")
 	if !slices.Equal(n.Pods(), []types.UID{p.UID}) {

@@ -13,6 +13,8 @@ import (
 	healthpb "k8s.io/kubelet/pkg/apis/dra-health/v1"
 	healthalpha "k8s.io/kubelet/pkg/apis/dra-health/v1alpha1"
 	drapb "k8s.io/kubelet/pkg/apis/dra/v1"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestADriverOfAnUnknownVersionIsToldSo(t *testing.T) {
@@ -32,7 +34,7 @@ func TestTheNewestInstanceThatAnswersIsCalled(t *testing.T) {
 	n.released(p, "")
 	old.heard("unprepare x")
 	old.end()
-	eventually(t, "no instance answers", func() bool {
+	poll.Until(t, time.Minute, "no instance answers", func() bool {
 		_, err := n.Drivers.pick("a")
 		return err != nil
 	})
@@ -66,7 +68,7 @@ func TestSlicesGoWithTheirDriver(t *testing.T) {
 	n.apiAway(true)
 	n.api.ClearActions()
 	dies.server.Stop()
-	eventually(t, "it is tried in vain", func() bool { return len(n.api.Actions()) > 1 })
+	poll.Until(t, time.Minute, "it is tried in vain", func() bool { return len(n.api.Actions()) > 1 })
 	n.apiAway(false)
 	n.wipes("dies")
 }

@@ -29,6 +29,7 @@ import (
 	drabeta "k8s.io/kubelet/pkg/apis/dra/v1beta1"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
@@ -164,15 +165,6 @@ func (n *node) nothingLeft() {
 	}
 }
 
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not in time: %s", what)
-		}
-	}
-}
-
 func next[T any](t *testing.T, c <-chan T) (v T) {
 	t.Helper()
 	select {
@@ -242,7 +234,7 @@ func (n *node) driver(name, instance string, versions ...string) *driver {
 
 func (d *driver) called() *driver {
 	d.n.t.Helper()
-	eventually(d.n.t, d.socket+" is called", func() bool {
+	poll.Until(d.n.t, time.Minute, d.socket+" is called", func() bool {
 		in, err := d.n.Drivers.pick(d.name)
 		d.n.Drivers.mu.Lock()
 		defer d.n.Drivers.mu.Unlock()

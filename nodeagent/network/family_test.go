@@ -11,8 +11,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // switchOffIPv6 is what hardening guides have in /etc/sysctl.d.
@@ -192,7 +195,7 @@ func TestHostsHearRoutersAndNobodyHearsPods(t *testing.T) {
 	has := func(m *space, route string) bool { return strings.Contains(m.sh("ip -6 route"), route) }
 	hears := func(m, router *space, link, network string) {
 		t.Helper()
-		until(t, "a route to "+network, func() bool { router.advertise(link, network); return has(m, network) })
+		poll.Until(t, time.Minute, "a route to "+network, func() bool { router.advertise(link, network); return has(m, network) })
 	}
 	hears(a.space, s.out, "eth0", "2001:db8:1::")
 	a.assign(both)

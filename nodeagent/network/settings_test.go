@@ -11,6 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func setting(t *testing.T, name string) string {
@@ -20,16 +22,6 @@ func setting(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	return strings.TrimSpace(string(b))
-}
-
-// until waits for what a running network does by itself.
-func until(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
 }
 
 // running runs a network in the namespace of the test process, whose bridge uplink has the node's address.
@@ -79,7 +71,7 @@ func TestKernelSettingsStayWhoeverResetsThem(t *testing.T) {
 		"net.netfilter.nf_conntrack_tcp_timeout_established": "86400",
 	}
 	for name, value := range want {
-		until(t, name+" to be "+value, func() bool { return setting(t, name) == value })
+		poll.Until(t, time.Minute, name+" to be "+value, func() bool { return setting(t, name) == value })
 	}
 	// As `sysctl --system` does with a hardening guide's file.
 	for name, value := range map[string]string{"net.ipv4.ip_forward": "0", "net.ipv6.conf.uplink.accept_ra": "1", "net.bridge.bridge-nf-call-ip6tables": "0",
@@ -89,7 +81,7 @@ func TestKernelSettingsStayWhoeverResetsThem(t *testing.T) {
 		}
 	}
 	for name, value := range want {
-		until(t, name+" to be "+value+" again", func() bool { return setting(t, name) == value })
+		poll.Until(t, time.Minute, name+" to be "+value+" again", func() bool { return setting(t, name) == value })
 	}
 }
 

@@ -25,6 +25,8 @@ import (
 	coreinformers "k8s.io/client-go/informers/core/v1"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 const (
@@ -103,7 +105,7 @@ func (k kind) site(t *testing.T) *site {
 	s.store = s.nodes.Informer().GetStore()
 	t.Cleanup(inf.Shutdown)
 	inf.Start(t.Context().Done())
-	until(t, "the cache", s.nodes.Informer().HasSynced)
+	poll.Until(t, time.Minute, "the cache", s.nodes.Informer().HasSynced)
 	for i := 1; i <= 2; i++ {
 		h := &host{space: newSpace(t), site: s, number: i, name: fmt.Sprintf("n%d", i), conf: t.TempDir(), bin: t.TempDir(), leases: t.TempDir(), results: t.TempDir()}
 		h.ip = s.plug(h.space, i)

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -17,6 +18,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 type runtimeFake struct {
@@ -81,18 +84,15 @@ func run(t *testing.T, m *Manager) {
 // eventually looks at the Node until ok, kicking the manager.
 func eventually(t *testing.T, m *Manager, c *fake.Clientset, what string, ok func(*v1.Node) bool) *v1.Node {
 	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for {
-		n, err := c.CoreV1().Nodes().Get(context.Background(), "n1", metav1.GetOptions{})
-		if err == nil && ok(n) {
-			return n
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("never %s: %+v", what, n)
+	var n *v1.Node
+	poll.UntilNoError(t, time.Minute, what, func() (err error) {
+		if n, err = c.CoreV1().Nodes().Get(context.Background(), "n1", metav1.GetOptions{}); err == nil && ok(n) {
+			return nil
 		}
 		m.Kick()
-		time.Sleep(time.Second)
-	}
+		return errors.Join(err, fmt.Errorf("got Node %+v", n))
+	}, poll.Every(time.Second))
+	return n
 }
 
 func ready(n *v1.Node) (v1.ConditionStatus, string) {

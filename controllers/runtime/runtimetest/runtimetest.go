@@ -27,6 +27,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // Timeout is how long Eventually waits: long, for machines under load.
@@ -241,17 +242,12 @@ func Unhealthy(all []runtime.Status) string {
 // last when it does not in time.
 func Eventually(t *testing.T, f func() string) {
 	t.Helper()
-	deadline := time.Now().Add(Timeout)
-	for {
-		why := f()
-		if why == "" {
-			return
+	poll.UntilNoError(t, Timeout, "wait for the expected state", func() error {
+		if why := f(); why != "" {
+			return errors.New(why)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %s: %s", Timeout, why)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 // Recorder keeps events in memory.

@@ -16,6 +16,7 @@ import (
 	api "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
@@ -167,9 +168,5 @@ func (p *Plugin) PreStartContainer(_ context.Context, r *api.PreStartContainerRe
 // Eventually waits until got returns what is wanted.
 func Eventually[T comparable](t *testing.T, want T, got func() T) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); got() != want; time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("got %v, want %v", got(), want)
-		}
-	}
+	poll.UntilEqual(t, time.Minute, "wait for the expected value", want, got)
 }

@@ -21,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
@@ -117,7 +118,7 @@ func (r *rig) start() {
 	}()
 	r.kill = cancel
 	r.t.Cleanup(func() { cancel(); <-ended })
-	r.eventually("the driver serves", func() bool { _, err := os.Stat(r.socket()); return err == nil })
+	poll.Until(r.t, time.Minute, "the driver serves", func() bool { _, err := os.Stat(r.socket()); return err == nil })
 }
 
 // restart is a new noded: of the old one is left what is on the disk.
@@ -125,7 +126,7 @@ func (r *rig) restart() {
 	r.t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	r.drivers = csi.New("n1", r.client, log)
-	r.eventually("the driver registers", func() bool { return r.register() == nil })
+	poll.Until(r.t, time.Minute, "the driver registers", func() bool { return r.register() == nil })
 	r.Volumes = New(Config{Root: r.root, Node: "n1", Client: r.client, Drivers: r.drivers, Log: log,
 		Describe: func(context.Context, string) (*storagev1.CSIDriver, error) { return r.about, nil },
 		Tell:     r.tell, Timeout: r.timeout,
@@ -151,15 +152,6 @@ func (r *rig) tell(ctx context.Context) (*v1.Node, error) {
 		return nil, err
 	}
 	return r.client.CoreV1().Nodes().UpdateStatus(ctx, n, metav1.UpdateOptions{})
-}
-
-func (r *rig) eventually(what string, is func() bool) {
-	r.t.Helper()
-	for end := time.Now().Add(20 * time.Second); !is(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			r.t.Fatal("not so after 20 s: " + what)
-		}
-	}
 }
 
 // volume makes one at the driver and returns it as a pod's.
@@ -239,11 +231,11 @@ func (r *rig) left() []string {
 
 func (r *rig) nothingLeft() {
 	r.t.Helper()
-	r.eventually("nothing is left", func() bool { return r.unstageUnused(r.t.Context()) && len(r.left()) == 0 })
+	poll.Until(r.t, time.Minute, "nothing is left", func() bool { return r.unstageUnused(r.t.Context()) && len(r.left()) == 0 })
 	if l := r.left(); len(l) > 0 {
 		r.t.Errorf("left behind: %v", l)
 	}
-	r.eventually("nothing is remembered", func() bool {
+	poll.Until(r.t, time.Minute, "nothing is remembered", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return len(r.locks)+len(r.wanted)+len(r.trials)+len(r.bare) == 0
