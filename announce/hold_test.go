@@ -167,6 +167,7 @@ func TestHoldMovesTheNeighbourEntry(t *testing.T) {
 
 // TestAHolderThatHangsLosesTheAddress: nobody renews, the kernel removes it.
 func TestAHolderThatHangsLosesTheAddress(t *testing.T) {
+	t.Parallel()
 	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		h := New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(io.Discard, nil)))
 		link, err := Interface(h.addr)

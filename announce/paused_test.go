@@ -29,6 +29,7 @@ func (l *pausingLog) Write(p []byte) (int, error) {
 }
 
 func TestHold_PausedWhileAnotherPeerTookOver(t *testing.T) {
+	t.Parallel()
 	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, _ netns.NsHandle) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -19,6 +19,7 @@ import (
 // A machine that has the address is found, though it listens on no port at all; a free
 // address is free, and the probe leaves nothing in the neighbours' tables.
 func TestProbeFindsWhoHasAnAddress(t *testing.T) {
+	t.Parallel()
 	wire(t, func(self, other netns.NsHandle) {
 		there, err := netlink.NewHandleAt(other)
 		if err != nil {
@@ -72,6 +73,7 @@ func (l *lines) String() string {
 
 // Who holds the address says so when another machine has it too, by its Ethernet address.
 func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
+	t.Parallel()
 	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		there, err := netlink.NewHandleAt(other)
 		if err != nil {

@@ -66,6 +66,7 @@ func TestClientsAreToldWhenTheAddressLeaves(t *testing.T) {
 
 // So is one that was reset, and came again before the address had left.
 func TestClientsAreToldWhenTheAddressHasLeft(t *testing.T) {
+	t.Parallel()
 	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		virtual := netip.MustParseAddr(addr)
 		link, err := Interface(virtual)

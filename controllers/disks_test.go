@@ -350,6 +350,7 @@ func (s *site) waits(name string, parts ...string) {
 }
 
 func TestClaimGetsAVolumeOnItsPodsNode(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib, "b": 10 * gib}))
 	runtimetest.Eventually(t, func() string {
 		class, err := s.StorageV1().StorageClasses().Get(t.Context(), "local", metav1.GetOptions{})
@@ -384,6 +385,7 @@ func TestClaimGetsAVolumeOnItsPodsNode(t *testing.T) {
 }
 
 func TestFullNodeLosesTheClaim(t *testing.T) {
+	t.Parallel()
 	h := newHosts(map[string]int64{"a": 10 * gib, "b": 20 * gib})
 	s := newSite(t, h)
 	h.set(func() { h.free["a"] = 3 * gib }) // since it was asked
@@ -532,6 +534,7 @@ func TestVolumeIsDeletedWhenItsNodeIsBack(t *testing.T) {
 }
 
 func TestImmediateBindingTakesTheNodeWithMostRoom(t *testing.T) {
+	t.Parallel()
 	class := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "now"}, Provisioner: disks.Driver}
 	s := newSite(t, newHosts(map[string]int64{"a": 2 * gib, "b": 9 * gib, "c": 5 * gib}), class)
 	now := func(c *corev1.PersistentVolumeClaim) { c.Spec.StorageClassName = ptr.To("now") }
@@ -660,6 +663,7 @@ func TestRetainedVolumeIsBoundAgainByHand(t *testing.T) {
 // TestVolumeIsSavedByHand: who gives a released volume to another claim may write at once that it is deleted with that
 // one. Its phase says only later that it is not released any more.
 func TestVolumeIsSavedByHand(t *testing.T) {
+	t.Parallel()
 	for name, save := range map[string]func(*corev1.PersistentVolume, *corev1.PersistentVolumeClaim){
 		"freed": func(v *corev1.PersistentVolume, _ *corev1.PersistentVolumeClaim) { v.Spec.ClaimRef = nil },
 		"given": func(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) {
@@ -709,6 +713,7 @@ func TestVolumeIsSavedByHand(t *testing.T) {
 
 // TestTwoObjectsOfOneVolume: the data goes with the last of them.
 func TestTwoObjectsOfOneVolume(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}))
 	s.create(newClaim("data", "1Gi", on("a")))
 	v := s.bound("data")
@@ -726,6 +731,7 @@ func TestTwoObjectsOfOneVolume(t *testing.T) {
 }
 
 func TestClaimGrowsOnItsNode(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}))
 	s.create(newClaim("data", "1Gi", on("a")))
 	s.bound("data")

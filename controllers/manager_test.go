@@ -264,6 +264,7 @@ func (c *cluster) edit(t *testing.T, f func(*appsv1.Deployment)) {
 }
 
 func TestApplicationThroughItsLife(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, time.Hour, "n1", "n2", "n3")
 	ctx := t.Context()
 
@@ -326,6 +327,7 @@ func TestApplicationThroughItsLife(t *testing.T) {
 }
 
 func TestPodsOfALostNodeAreReplaced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 5*time.Second, "n1", "n2", "n3")
 	if _, err := c.AppsV1().Deployments("default").Create(t.Context(), web(6, "v1"), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)

@@ -34,6 +34,7 @@ func snapshotObject(kind, namespace, name string, rest map[string]any) *unstruct
 // TestCopiesAreMadeWhereTheirSourceIs: a snapshot is taken on its volume's node, and a claim of it, or of the volume itself,
 // is there too, whatever node the scheduler selected.
 func TestCopiesAreMadeWhereTheirSourceIs(t *testing.T) {
+	t.Parallel()
 	custom := fake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
 		ofSnapshots("volumesnapshots"): "VolumeSnapshotList", ofSnapshots("volumesnapshotcontents"): "VolumeSnapshotContentList",
 		ofSnapshots("volumesnapshotclasses"): "VolumeSnapshotClassList",

@@ -37,6 +37,7 @@ func kubeSystem() *corev1.Namespace {
 
 // TestVolumeOfALostAnswerGoes: the node made it, and refused when it was asked again.
 func TestVolumeOfALostAnswerGoes(t *testing.T) {
+	t.Parallel()
 	h := newHosts(map[string]int64{"a": 10 * gib, "b": 10 * gib})
 	h.mute["a"] = true
 	s := newSite(t, h, kubeSystem())
@@ -58,6 +59,7 @@ func TestVolumeOfALostAnswerGoes(t *testing.T) {
 // TestVolumesThatMayHoldDataAreKeptAndListed: a cluster that was restored from an older backup knows neither them nor
 // their claims.
 func TestVolumesThatMayHoldDataAreKeptAndListed(t *testing.T) {
+	t.Parallel()
 	h := newHosts(map[string]int64{"a": 9 * gib})
 	for handle, owner := range map[string]disks.Owner{
 		"default/pvc-used": {Cluster: "cluster", Claim: "default/db"}, "default/pvc-others": {Cluster: "another", Claim: "default/db"}, "default/By_Hand": {},
@@ -104,6 +106,7 @@ func TestVolumesThatMayHoldDataAreKeptAndListed(t *testing.T) {
 // TestRestoredClaimLosesNoData: in the backup it had no volume yet, and when the cluster comes back with that, the node on which
 // it got one since is still away.
 func TestRestoredClaimLosesNoData(t *testing.T) {
+	t.Parallel()
 	h := newHosts(map[string]int64{"a": 9 * gib, "b": 10 * gib})
 	h.volumes["a"]["default/pvc-of-data"], h.used["a:default/pvc-of-data"], h.deaf["a"] = gib, true, true
 	s := newSite(t, h, kubeSystem())

@@ -15,6 +15,7 @@ import (
 // A leader's entry is on the followers' disks while its own disk still writes it, and until that has it nobody applies
 // or answers it, at the leader or at a follower.
 func TestLeaderWritesWhileItReplicates(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) {
 		c.DiskStall, c.DiskDeadline = time.Hour, time.Hour
 		withStallLog(c)
@@ -66,6 +67,7 @@ func (s *logStore) volatileCount() int {
 
 // A leader whose disk has no space steps down, and what it accepted reaches its disk once that has space again.
 func TestLeaderDiskFullWhileItReplicates(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, withStallLog)
 	l := c.leader()
 	l.put(t, "x", "0")

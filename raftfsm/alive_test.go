@@ -60,6 +60,7 @@ func unharmed(t *testing.T, peers ...*peer) {
 // `controld recover` on a peer that was only cut off, then the cable back: the majority
 // that went on all along loses nothing, and the operator has the new cluster follow it.
 func TestALivingMajorityIsNotOverruled(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := recoverCutOff(c)
 	c.meet(a, b, d)
@@ -96,6 +97,7 @@ func TestALivingMajorityIsNotOverruled(t *testing.T) {
 // The operator may also give up the majority, on each of its peers. The first that goes
 // takes the majority with it; the other one holds what the new cluster lacks and stays.
 func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := recoverCutOff(c)
 	c.meet(a, b, d)
@@ -124,6 +126,7 @@ func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
 // others boot one by one. One that has nothing more follows by itself, also one whose
 // cluster has no leader; one that has an entry more does not.
 func TestWhoHasNothingMoreFollows(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]
 	a.put(t, "k", "1")
@@ -154,6 +157,7 @@ func TestWhoHasNothingMoreFollows(t *testing.T) {
 // A snapshot is restored where the cluster could not agree. A peer that comes back alone,
 // with entries that are not in the snapshot, keeps them until an operator decides.
 func TestAPeerWithMoreThanTheSnapshotStays(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b := c.peers[0], c.peers[1]
 	a.put(t, "k", "1")
@@ -176,6 +180,7 @@ func TestAPeerWithMoreThanTheSnapshotStays(t *testing.T) {
 // switched on again, all at once, and could go on where they had stopped: they do not, and
 // keep what they have.
 func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]
 	a.put(t, "k", "1")
@@ -248,6 +253,7 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 // Peers that restart one after the other do not make their cluster a young one; all at once
 // they do.
 func TestALifetimeOutlivesRestarts(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.hasLived(time.Hour)
 	for _, p := range c.peers {
@@ -271,6 +277,7 @@ func TestALifetimeOutlivesRestarts(t *testing.T) {
 // the clusters are siblings. They know of each other, one of them serves, and one command
 // ends it.
 func TestSiblingsMeet(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]
 	a.put(t, "k", "1")

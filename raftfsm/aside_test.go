@@ -12,6 +12,7 @@ import (
 // The wrong snapshot was restored, so another one is, twice: what was there before the
 // first restore is still there, and so is what came in between.
 func TestEveryReplacedStateIsKept(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	p.put(t, "k", "before the mishap")
@@ -54,6 +55,7 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 
 // A peer that had nothing leaves nothing aside.
 func TestNothingIsNotPutAside(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	c.stop(p)
@@ -70,6 +72,7 @@ func TestNothingIsNotPutAside(t *testing.T) {
 
 // A restore that found too little space, or was killed, leaves nothing that takes the space from then on.
 func TestAnUnfinishedStateIsRemoved(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	p.put(t, "k", "1")

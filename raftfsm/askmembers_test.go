@@ -10,6 +10,7 @@ import (
 )
 
 func TestAskMembers_FromAStoppedPeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	stopped := c.followers()[0]
 	c.sameState()

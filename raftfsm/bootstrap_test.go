@@ -8,6 +8,7 @@ import (
 // Founders that are given the same list make one cluster, a majority of them suffices, and a founder that
 // comes later, or starts again, finds itself in it.
 func TestBootstrapTogether(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 0, nil)
 	var founders []Member
 	for range 3 {

@@ -170,6 +170,7 @@ func filesIn(t testing.TB, dir string) []string {
 // the log gives the same state. Without verifySegments this ends at a damaged entry that is found only when it is
 // applied, without the name of its file.
 func TestChangedByteIsFoundOrHarmless(t *testing.T) {
+	t.Parallel()
 	p := stoppedPeer(t)
 	dir := copyDir(t, p.cfg.Dir)
 	want, err := readDisk(t, dir)
@@ -232,6 +233,7 @@ func TestChangedByteIsFoundOrHarmless(t *testing.T) {
 // The last write to the log, cut off at any byte or with any of its sectors missing, is repaired: the log ends
 // before it, and goes on from there.
 func TestTornTailIsRepaired(t *testing.T) {
+	t.Parallel()
 	const before = 5
 	for _, sealing := range []bool{false, true} {
 		dir := t.TempDir()

@@ -66,6 +66,7 @@ func (f cutFile) WriteAt(b []byte, off int64) (int, error) {
 // Wherever a power cut ends the writing of a sealed file, the new value or the old one is read, the new one if
 // it was acknowledged, and what was read once is never unread.
 func TestSealedFileIsAtomic(t *testing.T) {
+	t.Parallel()
 	files := newOSFiles()
 	for cut := range 12 {
 		path := filepath.Join(t.TempDir(), "value.json")
@@ -109,6 +110,7 @@ func TestSealedFileIsAtomic(t *testing.T) {
 // Whichever writes are torn, in this process and the ones after it: one copy is whole, what is read was stored,
 // and nothing older than what was acknowledged.
 func TestSealedFileAfterManyTornWrites(t *testing.T) {
+	t.Parallel()
 	type value struct {
 		N   int
 		Pad string // so that half of a write is in the middle of it
@@ -193,6 +195,7 @@ func TestSealSeesEveryByte(t *testing.T) {
 
 // The power goes twice in a row, as it does: the copy that the first cut tore is the first to be written then.
 func TestIdentityOutlivesTwoPowerCuts(t *testing.T) {
+	t.Parallel()
 	files := newOSFiles()
 	long := make([]uint64, maxReplaced) // more than one block of the disk, which tears
 	for first := range 4 {

@@ -82,6 +82,7 @@ func TestLeaseExpires(t *testing.T) {
 
 // A new leader gives every lease its full TTL, and then ends those that nobody renews.
 func TestNewLeaderExtendsLeases(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.sameState()
 	l := c.leader()
@@ -107,6 +108,7 @@ func TestNewLeaderExtendsLeases(t *testing.T) {
 
 // A former leader that thinks a lease has run out ends nothing once another peer leads.
 func TestStaleLeaderRevokesNothing(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.sameState()
 	old := c.leader()
@@ -162,6 +164,7 @@ func TestLessorFollowsTheStore(t *testing.T) {
 
 // With checkpoints a new leader knows about how much of a lease is left; a renewal gives all of it back.
 func TestLeaseCheckpoints(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(cfg *Config) { cfg.LeaseCheckpointInterval = 20 * time.Millisecond })
 	c.sameState()
 	l := c.leader()

@@ -7,6 +7,7 @@ import (
 )
 
 func TestLocalState_RestartedPeerWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, nil)
 	p := c.leader()
 	p.put(t, "in-snapshot", "1")

@@ -95,6 +95,7 @@ func (f *fullFile) WriteAt(b []byte, off int64) (int, error) {
 
 // A full disk fails appends, loses nothing that was acknowledged, and appends go on once there is space, without a restart.
 func TestLogGoesOnAfterAFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	disk := &fullFS{fileSystem: newOSFiles()}
 	w := openTestWALOn(t, dir, disk, segmentBytes)
@@ -131,6 +132,7 @@ func TestLogGoesOnAfterAFullDisk(t *testing.T) {
 
 // The disk is full when the log wants a new segment: raft-wal only logs that, and then refuses appends.
 func TestLogGoesOnAfterAFailedRotation(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	disk := &fullFS{fileSystem: newOSFiles()}
 	w := openTestWALOn(t, dir, disk, 64<<10)
@@ -164,6 +166,7 @@ func TestLogGoesOnAfterAFailedRotation(t *testing.T) {
 // The process ended after a segment was sealed and before the metadata said so; raft-wal 0.4.0 alone would refuse
 // every append from then on.
 func TestSealedTailIsTakenUp(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	w := openTestWALOn(t, dir, newOSFiles(), 64<<10)
 	var next uint64 = 1
@@ -215,6 +218,7 @@ func TestSealedTailIsTakenUp(t *testing.T) {
 }
 
 func TestLogStoreCache(t *testing.T) {
+	t.Parallel()
 	w := openTestWAL(t, t.TempDir())
 	s := newLogStore(w, &diskWatch{calls: map[uint64]diskCall{}, log: quiet(t)}, func(err error) { t.Error(err) })
 	if err := s.StoreLogs(entries(1, 2000, 10)); err != nil {
@@ -256,6 +260,7 @@ func TestLogStoreCache(t *testing.T) {
 // Random appends, truncations at both ends, failures and reopenings against a slice: the log is what was
 // acknowledged, always.
 func TestLogAgainstModel(t *testing.T) {
+	t.Parallel()
 	failed := 0 // removals on a full disk
 	for seed := range uint64(6) {
 		rnd := rand.New(rand.NewPCG(seed, 7))
@@ -356,6 +361,7 @@ func TestLogAgainstModel(t *testing.T) {
 // The disk becomes full while the end of the log is removed. raft-wal says that it failed after its list of segments was
 // written, when there is no room for the next segment: at the next opening the entries are gone.
 func TestRemovalOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	for name, inPlace := range map[string]bool{"nothing is written": false, "the list is written": true} {
 		for _, c := range []struct {
 			what         string
@@ -403,6 +409,7 @@ func (d *dropping) DeleteRange(lo, hi uint64) error {
 }
 
 func TestALongLogIsDroppedInPartsAndAnEndAtOnce(t *testing.T) {
+	t.Parallel()
 	for want, cut := range map[string][2]uint64{"[[1 33] [34 66] [67 99]]": {1, 99}, "[[1 100]]": {1, 100}, "[[2 100]]": {2, 100}, "[[1 1]]": {1, 1}} {
 		log := &dropping{LogStore: raft.NewInmemStore()}
 		s := newLogStore(log, &diskWatch{calls: map[uint64]diskCall{}, log: quiet(t)}, func(err error) { t.Error(err) })

@@ -16,6 +16,7 @@ func memberOf(p *peer) Member {
 
 // A peer learns first and votes only once it has caught up; changes may be asked for on any member.
 func TestJoin(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, func(c *Config) { c.ClientURLs = []string{"https://" + c.AdvertisePeer} })
 	for i := range 20 {
 		c.peers[0].put(t, fmt.Sprint("k", i), "v")
@@ -134,6 +135,7 @@ func TestRemovedIsTold(t *testing.T) {
 
 // A removed peer is told so, and its ID never comes back.
 func TestRemove(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.sameState()
 	f := c.followers()
@@ -169,6 +171,7 @@ func TestRemove(t *testing.T) {
 }
 
 func TestRemoveOfTheLeader(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.sameState()
 	l := c.leader()
@@ -185,6 +188,7 @@ func TestRemoveOfTheLeader(t *testing.T) {
 
 // Removing a live voter while another is down would leave no majority.
 func TestRemoveKeepsAMajority(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	f := c.followers()
 	c.stop(f[0])
@@ -218,6 +222,7 @@ func (c *cluster) leaderOrLast() *peer {
 
 // A peer that moved tells the cluster its new address by itself.
 func TestMovedPeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	f := c.followers()[0]
 	c.stop(f)

@@ -13,6 +13,7 @@ import (
 // A directory of an older version, with term, vote and segments in key-value files, is taken over with all that it
 // says, also when the first attempt was cut off before the old files were removed.
 func TestFilesOfAnOlderVersionAreTakenOver(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	p.put(t, "a", "1")

@@ -13,6 +13,7 @@ import (
 )
 
 func TestOnePeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	p.put(t, "a", "1")
@@ -39,6 +40,7 @@ func TestOnePeer(t *testing.T) {
 // Whoever wrote reads its own write locally, on whichever peer, and a read index on any other peer
 // makes it seen there.
 func TestEveryPeerWritesAndReads(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for i, p := range c.peers {
 		k := fmt.Sprint("k", i)
@@ -59,6 +61,7 @@ func TestEveryPeerWritesAndReads(t *testing.T) {
 }
 
 func TestResultIsThatOfTheRequest(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for _, p := range c.peers {
 		res, err := p.Propose(c.ctx(), &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: 1 << 40}})
@@ -81,6 +84,7 @@ func TestResultIsThatOfTheRequest(t *testing.T) {
 
 // Many proposers on all peers: each write is applied once, and larger ones than an entry holds go through.
 func TestConcurrentProposers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	var wg sync.WaitGroup
 	const each = 40
@@ -109,6 +113,7 @@ func TestConcurrentProposers(t *testing.T) {
 }
 
 func TestRestartOfAllPeersAtOnce(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for i := range 50 {
 		c.peers[i%3].put(t, fmt.Sprint("k", i), fmt.Sprint(i))
@@ -133,6 +138,7 @@ func TestRestartOfAllPeersAtOnce(t *testing.T) {
 
 // Closing the leader hands over: the others go on without waiting for a heartbeat timeout.
 func TestCloseHandsOver(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.sameState()
 	l := c.leader()
@@ -149,6 +155,7 @@ func TestCloseHandsOver(t *testing.T) {
 }
 
 func TestLeadershipIsTold(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	l := c.leader()
 	f := c.followers()[0]
@@ -181,6 +188,7 @@ func TestLeadershipIsTold(t *testing.T) {
 }
 
 func TestNoLeader(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.RequestTimeout = 300_000_000 })
 	l := c.leader()
 	f := c.followers()

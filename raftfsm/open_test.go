@@ -16,6 +16,7 @@ import (
 // Whatever keeps a peer from starting is named, with the file or port, and nothing stays behind: the same Open
 // works once the cause is gone.
 func TestOpenNamesWhatIsWrong(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	for i := range 20 {

@@ -12,6 +12,7 @@ import (
 // A voter that returns with less than it had helps nobody to win who lacks what was acknowledged: not with an empty
 // directory, nor with an older one. It waits for one that has it all, learns from that one, and votes again.
 func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
+	t.Parallel()
 	const writes = 3
 	remove := func(t *testing.T, paths ...string) {
 		t.Helper()
@@ -132,6 +133,7 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 
 // The only peer of a cluster has nobody to learn from: it goes on with what is there.
 func TestOnlyPeerGoesOnWithAnOlderDirectory(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	p.put(t, "a", "1")
@@ -156,6 +158,7 @@ func TestOnlyPeerGoesOnWithAnOlderDirectory(t *testing.T) {
 // A file system that was not mounted leaves an empty directory. With the right one back the peer votes as before, though
 // nobody leads who could take it in.
 func TestRightDirectoryIsBack(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	l := c.leader()
 	l.put(t, "a", "1")

@@ -210,6 +210,8 @@ type proc struct {
 	in   io.Closer
 }
 
+// A test that starts processes must not be parallel. Until it executes, a child holds a copy
+// of every descriptor, including the directory lock of a peer that another test restarts.
 func startProcs(t *testing.T, n int, tweaks ...func(*childConfig)) []*proc {
 	t.Helper()
 	ca := newTestCA(t)

@@ -17,6 +17,7 @@ import (
 
 // A proposal whose fate is open when the caller gives up has an unknown outcome, and says so.
 func TestUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.DiskStall, c.DiskDeadline = time.Hour, time.Hour; withStallLog(c) })
 	l := c.leader()
 	release := l.log0(t).stall()
@@ -35,6 +36,7 @@ func TestUnknownOutcome(t *testing.T) {
 // A follower's proposals while leaders come and go are applied exactly once: each is a counter step
 // that would show a second application.
 func TestForwardedProposalsAreAppliedOnce(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -97,6 +99,7 @@ func TestForwardedProposalsAreAppliedOnce(t *testing.T) {
 // The same record in the log twice, as a resend after a leader change leaves it, counts once, on every peer
 // and after a restart from snapshot.
 func TestSameRecordTwiceInTheLog(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	l := c.leader()
 	payload, err := pbMarshal(putReq("twice", "1"))

@@ -54,6 +54,7 @@ func (c *heldConn) Read(b []byte) (int, error) {
 // answers to its heartbeats are in flight, the others elect and acknowledge a write. A read that starts now
 // at the deposed leader must not pass, neither before nor after the old answers arrive and the disk is back.
 func TestDeposedLeaderServesNoRead(t *testing.T) {
+	t.Parallel()
 	gates := map[string]*gate{}
 	var mu sync.Mutex
 	c := newCluster(t, 3, func(c *Config) {
@@ -119,6 +120,7 @@ func TestDeposedLeaderServesNoRead(t *testing.T) {
 }
 
 func TestAReadLeavesASilentLeaderWhenAnotherIsKnown(t *testing.T) {
+	t.Parallel()
 	g := &gate{}
 	c := newCluster(t, 3, func(c *Config) {
 		inner := c.faults.conn

@@ -14,6 +14,7 @@ import (
 
 // The log of a stopped peer, replayed, is what its store holds; reading it changes no file.
 func TestReadLogOfAStoppedPeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	for _, v := range []string{"1", "2", "3"} {

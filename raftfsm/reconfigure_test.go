@@ -35,6 +35,7 @@ func (c *cluster) member(at *peer, id PeerID) (m Member) {
 // A member that is added before it starts does not count against the majority, and votes by itself once it
 // has started and caught up.
 func TestCreatedMemberVotesWhenItHasCaughtUp(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	first := c.peers[0]
 	p := c.created(first, true)
@@ -84,6 +85,7 @@ func TestLearnersAndTheirRules(t *testing.T) {
 
 // Strict rules look at who has started and who was in contact for some time.
 func TestStrictRules(t *testing.T) {
+	t.Parallel()
 	strict := Rules{Strict: true}
 	c := newCluster(t, 1, nil)
 	first := c.peers[0]
@@ -129,6 +131,7 @@ func TestContactEnough(t *testing.T) {
 
 // A change of leaders does not make a cluster unhealthy.
 func TestStrictRulesAfterAChangeOfLeaders(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.allVote(3)
 	strict := Rules{Strict: true}
@@ -158,6 +161,7 @@ func TestStrictRulesAfterAChangeOfLeaders(t *testing.T) {
 
 // An address that was changed by an operator holds until the peer's own configuration changes.
 func TestReaddress(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, nil)
 	first, second := c.peers[0], c.peers[1]
 	_, port, err := net.SplitHostPort(second.cfg.AdvertisePeer)

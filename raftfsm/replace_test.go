@@ -110,6 +110,7 @@ func (c *cluster) allVote(n int) {
 }
 
 func TestOfflineIsWhatThePeerHeld(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	gone := c.open()
 	c.join(gone)
@@ -155,6 +156,7 @@ func TestOfflineIsWhatThePeerHeld(t *testing.T) {
 // learn that it was replaced, and become members of the new one, with its state. What they
 // wrote meanwhile is gone, and the ID of a removed peer does not come back.
 func TestOthersFollowIntoTheNewCluster(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	gone := c.open()
 	c.join(gone)
@@ -219,6 +221,7 @@ func TestOthersFollowIntoTheNewCluster(t *testing.T) {
 // Peers whose directories are lost are added to the new cluster as well; one that does
 // not come back can be removed.
 func TestPeersWithoutStateFollow(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.peers[0].put(t, "k", "1")
 	c.sameState() // a majority has it; the one that is read below is perhaps not of it yet
@@ -251,6 +254,7 @@ func TestPeersWithoutStateFollow(t *testing.T) {
 
 // A peer of an unrelated cluster is left alone, whoever expects it.
 func TestUnrelatedClusterIsLeftAlone(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.peers[0].put(t, "mine", "1")
 	other := c.open()
@@ -281,6 +285,7 @@ func TestUnrelatedClusterIsLeftAlone(t *testing.T) {
 // However often the change of directories is cut off, finishing it gives the new state
 // and keeps the old one.
 func TestReplaceIsFinishedAfterACut(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	p.put(t, "k", "1")
@@ -339,6 +344,7 @@ func TestReplaceIsFinishedAfterACut(t *testing.T) {
 }
 
 func TestBeginClusterRefuses(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	sn := store.New(store.Options{}).Snapshot()

@@ -48,6 +48,7 @@ func TestOneOfTwoClustersServes(t *testing.T) {
 // A peer that was started just now does not know for how long its cluster has lived, until another one has said so. It
 // does not step back meanwhile for one that is younger.
 func TestARestartedPeerDoesNotStepBack(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.hasLived(time.Hour)
 	p := c.peers[1]
@@ -65,6 +66,7 @@ func TestARestartedPeerDoesNotStepBack(t *testing.T) {
 
 // The same while another peer is off, and takes all the time there is to ask it.
 func TestALifetimeIsLearntBesideADeadPeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	byID := slices.SortedFunc(slices.Values(c.peers), func(a, b *peer) int { return cmp.Compare(a.id, b.id) })
 	dead, p := byID[0], byID[2]
@@ -85,6 +87,7 @@ func TestALifetimeIsLearntBesideADeadPeer(t *testing.T) {
 
 // Who has lost its log answers, and can elect nobody: a cluster that needs it for a majority does not live.
 func TestAPeerWithoutItsLogMakesNoMajority(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b := c.peers[0], c.peers[1]
 	if !a.quorum(c.ctx()) {
@@ -142,6 +145,7 @@ func TestAShortStopOfAllHostsCostsNobodyTheirRight(t *testing.T) {
 
 // What a cluster had lived before all of its hosts were switched off is known after that, for an hour.
 func TestALifeIsKnownAfterAShortStop(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.hasLived(48 * time.Hour)
 	for _, stop := range []time.Duration{10 * time.Minute, 3 * time.Hour} {

@@ -48,6 +48,7 @@ func TestRoomier(t *testing.T) {
 
 // A leader whose disk alone is full hands over to a peer with room, and writes go on through all peers.
 func TestLeaderWithoutRoomHandsOver(t *testing.T) {
+	t.Parallel()
 	c, free := withDisks(t)
 	l, f := c.leader(), c.followers()
 	l.put(t, "a", "1")
@@ -76,6 +77,7 @@ func TestLeaderWithoutRoomHandsOver(t *testing.T) {
 // Where the disks of both followers are full, a write is refused soon, and deletes go on as long as there is room for
 // them; with room on one of them writes go on.
 func TestFollowersWithoutRoom(t *testing.T) {
+	t.Parallel()
 	c, free := withDisks(t)
 	l, f := c.leader(), c.followers()
 	l.put(t, "a", "1")

@@ -11,6 +11,7 @@ import (
 // TestZerosAheadOverwriteNothing: a segment reads as what was written to it, and zeros, however the appends are cut, when one
 // is made again, and when the last one goes beyond the size.
 func TestZerosAheadOverwriteNothing(t *testing.T) {
+	t.Parallel()
 	const size = 4 * zerosAhead
 	dir, chance := t.TempDir(), rand.New(rand.NewPCG(1, 1))
 	f, err := newOSFiles().Create(dir, "segment", size)

@@ -24,6 +24,7 @@ func frequentSnapshots(c *Config) {
 // A follower that was away while the log was truncated gets the state by snapshot, with its own proposals'
 // memory, the members and the store.
 func TestFollowerFarBehindCatchesUpBySnapshot(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, frequentSnapshots)
 	c.leader().put(t, "before", "1")
 	f := c.followers()[0]
@@ -56,6 +57,7 @@ func TestFollowerFarBehindCatchesUpBySnapshot(t *testing.T) {
 
 // Runs that are each too short for raft's own snapshot loop still truncate the log.
 func TestLogIsTruncatedAcrossShortRuns(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(c *Config) {
 		c.SnapshotEntries, c.TrailingBytes = 60, 1
 		c.SnapshotInterval = time.Hour // the first look comes early nonetheless
@@ -139,6 +141,7 @@ func fsmSnapshotBytes(t testing.TB, f *fsm) []byte {
 
 // Restore is all or nothing: a snapshot damaged in any byte, or cut off anywhere, changes nothing.
 func TestRestoreOfADamagedSnapshotChangesNothing(t *testing.T) {
+	t.Parallel()
 	src := bareFSM()
 	for i := uint64(1); i < 6; i++ {
 		payload, err := pbMarshal(putReq(fmt.Sprint("k", i), "v"))
@@ -185,6 +188,7 @@ func TestRestoreOfADamagedSnapshotChangesNothing(t *testing.T) {
 
 // The process ended between installing a snapshot and emptying the log: the log ends before the snapshot.
 func TestLogThatEndsBeforeTheSnapshot(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
 	for i := range 30 {
@@ -218,6 +222,7 @@ func TestLogThatEndsBeforeTheSnapshot(t *testing.T) {
 
 // A damaged newest snapshot is not the end: the one before it and the log still hold all.
 func TestOlderSnapshotIsUsedWhenTheNewestIsDamaged(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(c *Config) { c.TrailingBytes = 1 << 30 })
 	p := c.peers[0]
 	for round := range 2 {

@@ -12,6 +12,7 @@ import (
 
 // Only a heartbeat that changes neither term nor role goes past raft's main loop.
 func TestOnlySameTermHeartbeatsTakeTheFastPath(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	f := c.followers()[0]
 	term, state := f.raft.CurrentTerm(), f.raft.State()
@@ -68,6 +69,7 @@ func TestAppendEntriesIsCappedInBytes(t *testing.T) {
 
 // A follower that is behind by more than fits one request gets everything, in capped requests.
 func TestCatchUpAcrossCappedRequests(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.SnapshotBytes = 1<<30, 1<<40 })
 	f := c.followers()[0]
 	c.stop(f)
@@ -87,6 +89,7 @@ func TestCatchUpAcrossCappedRequests(t *testing.T) {
 // A leader whose log hangs while its network works: the others elect within moments, and the process is told to
 // end when the disk does not come back.
 func TestHungLogLosesLeadership(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) {
 		withStallLog(c)
 		c.DiskSlow, c.DiskStall, c.DiskDeadline = 100*time.Millisecond, 300*time.Millisecond, 2*time.Second
@@ -124,6 +127,7 @@ func TestHungLogLosesLeadership(t *testing.T) {
 
 // An input/output error in the log is the end of the peer: after a failed fsync nothing on that disk can be trusted.
 func TestBrokenDiskEndsThePeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, withStallLog)
 	l := c.leader()
 	l.log0(t).fail(errIO)

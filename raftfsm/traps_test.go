@@ -22,6 +22,7 @@ import (
 // election, is counted for a read that came after it. With VerifyLeader and the commit index in place of the read
 // index that scene serves the old value.
 func TestDeposedLeaderInThreeScenes(t *testing.T) {
+	t.Parallel()
 	for _, scene := range []struct {
 		name            string
 		stall, inFlight bool
@@ -131,6 +132,7 @@ var errOldState = errors.New("a deposed leader served a linearizable read of old
 // is behind is not asked: the answer comes at once, and writes go on. Without the measure of the lag, every write
 // during the transfer is held up for an election timeout, and this test's put does not return before the transfer.
 func TestTransferToAStuckPeerIsRefused(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) {
 		c.PromoteLag = 3
 		c.DiskStall, c.DiskDeadline = time.Hour, time.Hour
@@ -165,6 +167,7 @@ func TestTransferToAStuckPeerIsRefused(t *testing.T) {
 // hashicorp/raft refuses one ("wait until the configuration entry has been applied") when the state machine does not
 // count configurations, as one without batches does not: fsm without ApplyBatch fails this test so.
 func TestSnapshotBesideAConfiguration(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.TrailingBytes = 1 })
 	l := c.leader()
 	for i := range 100 {

@@ -25,11 +25,17 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // One node of several has an address; when it is drained another one has it at once, and the neighbours know.
-func TestAnAddressFollowsItsNode(t *testing.T) { inBoth(t, anAddressFollowsItsNode) }
+func TestAnAddressFollowsItsNode(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	inBoth(t, anAddressFollowsItsNode)
+}
 
 func anAddressFollowsItsNode(t *testing.T, web string) {
 	hosts := segment(t, 3)
@@ -76,6 +82,9 @@ func anAddressFollowsItsNode(t *testing.T, web string) {
 
 // A restart of noded loses no address, also while there is no control plane to ask; a node that hangs loses them.
 func TestAnAddressOutlivesNodedAndNotForLong(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 1)
 	state := filepath.Join(t.TempDir(), "announced.json")
 	stop := hosts[0].keep(t, "a", state, fake.NewClientset(node("a"), balancer("web", nil)))
@@ -98,7 +107,12 @@ func TestAnAddressOutlivesNodedAndNotForLong(t *testing.T) {
 
 // A node that the control plane does not reach believes that all is as it was: it leaves an address to the one that took
 // it over, and does not take it back before it has heard of the cluster again. One that is reached tells the neighbours.
-func TestANodeThatIsCutOffGivesWay(t *testing.T) { inBoth(t, aNodeThatIsCutOffGivesWay) }
+func TestANodeThatIsCutOffGivesWay(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	inBoth(t, aNodeThatIsCutOffGivesWay)
+}
 
 func aNodeThatIsCutOffGivesWay(t *testing.T, web string) {
 	hosts := segment(t, 2)
@@ -130,6 +144,9 @@ func aNodeThatIsCutOffGivesWay(t *testing.T, web string) {
 
 // With policy Local an address is where a ready pod is: it goes there when the pod does.
 func TestAnAddressFollowsThePods(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 2)
 	on := func(node string) *discoveryv1.EndpointSlice {
 		return &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-1", Labels: map[string]string{discoveryv1.LabelServiceName: "web"}},
@@ -152,6 +169,9 @@ func TestAnAddressFollowsThePods(t *testing.T) {
 
 // Who is not heard loses its addresses to others before the control plane has noticed.
 func TestWhoIsNotHeardIsLeft(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	var deaf atomic.Pointer[string]
 	changed := make(chan struct{}, 1)
 	hosts := segment(t, 2)
@@ -303,7 +323,12 @@ func openConnectionsOutliveAMove(t *testing.T, web string) {
 
 // A host whose cable was out for a while had its addresses all along, and so had another one meanwhile. When the cable is
 // back one of them gives way and the neighbours are told, though each still takes the other for silent.
-func TestACableThatWasOut(t *testing.T) { inBoth(t, aCableThatWasOut) }
+func TestACableThatWasOut(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	inBoth(t, aCableThatWasOut)
+}
 
 func aCableThatWasOut(t *testing.T, web string) {
 	hosts := segment(t, 3)
@@ -352,6 +377,9 @@ func aCableThatWasOut(t *testing.T, web string) {
 
 // To a host whose cable was out all others are silent for some seconds more, and it would stand in for them.
 func TestWhoseCableIsBackTakesNoAddressThatIsInUse(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	inBoth(t, func(t *testing.T, web string) {
 		hosts := segment(t, 2)
 		api := fake.NewClientset(node("a"), node("b"), balancer("web", dual))
@@ -425,6 +453,9 @@ func TestTheNeighboursAreToldAgainAfterARival(t *testing.T) {
 
 // A host without a link hears nobody, and would take every address, to answer for all of them when the link is back.
 func TestWithoutALinkNothingIsTaken(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 1)
 	cable, err := netlink.LinkByName("port0")
 	if err != nil {

@@ -11,10 +11,14 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestKeeper_LeavesAddressThatAnotherMachineUses(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 2)
 	h, other := hosts[0], hosts[1]
 	other.sh(t, "ip address add "+web+"/32 dev eth0; ip address add "+web6+"/128 dev eth0 nodad")
@@ -79,6 +83,9 @@ func TestKeeper_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
 
 // After a long partition the stand-in sees the node as not Ready and asks for nothing, and the node cannot reach the API yet.
 func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 2)
 	var isolated atomic.Bool
 	changed := make(chan struct{}, 1)
@@ -94,6 +101,9 @@ func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
 
 // The address is on a second network, where the nodes do not ping each other, and the cluster network of one node fails.
 func TestKeeper_OneHolderWhileClusterNetworkIsPartitioned(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 2)
 	first, second := byPreference(web)
 	a, b, c := reportingNode("a"), reportingNode("b"), reportingNode("c")

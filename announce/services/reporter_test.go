@@ -18,6 +18,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
@@ -82,6 +83,9 @@ func (h *host) reportsProblem(want string) bool {
 
 // The fake API and the nodes' liveness stand for a cluster network that stays up.
 func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 2)
 	first, second := byPreference(web)
 	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), balancer("web", nil))
@@ -116,6 +120,9 @@ func TestKeeper_ReportsLostLinkOfHeldAddress(t *testing.T) {
 }
 
 func TestKeeper_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	hosts := segment(t, 2)
 	first, second := byPreference(web)
 	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), balancer("web", nil))
@@ -141,6 +148,9 @@ func TestKeeper_OnlyNodeTakesNothingBeforeItServes(t *testing.T) {
 }
 
 func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	h := segment(t, 1)[0]
 	h.sh(t, "ip link add kube-ipvs0 type bridge; ip address add 192.0.2.101/32 dev kube-ipvs0; ip link add pods type bridge; ip address add 10.244.1.1/24 dev pods")
 	api := fake.NewClientset(reportingNode("a"), balancer("web", dual))

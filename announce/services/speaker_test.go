@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
@@ -29,6 +30,9 @@ const (
 )
 
 func TestARouterSpreadsConnectionsOverTheNodes(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	for name, x := range map[string]struct{ peer, neighbour, shows string }{
 		"between two AS, over IPv4": {"address: 192.0.2.3, peerASN: 4200000000, localASN: 4200000001, passwordKey: top",
 			`local as 4200000000; neighbor 192.0.2.%d as 4200000001; password "sesame";`, "as_path: 4200000001\n"},
@@ -72,6 +76,9 @@ func TestARouterSpreadsConnectionsOverTheNodes(t *testing.T) {
 
 // Also while there is no control plane to ask.
 func TestRoutesOutliveNodedAndNotTheHost(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	r := newRack(t, plainPeer+"90, passwordKey: top", plainNeighbour+`password "sesame";`+channels)
 	_, stop := r.speak("a", true)
 	r.reaches("a")
@@ -105,6 +112,9 @@ func TestRoutesOutliveNodedAndNotTheHost(t *testing.T) {
 }
 
 func TestASilentHostLosesItsRoutesByTheHoldTime(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	r := newRack(t, plainPeer+"3", plainNeighbour+channels)
 	r.speak("a", true)
 	r.speak("b", true)
@@ -122,6 +132,9 @@ func TestASilentHostLosesItsRoutesByTheHoldTime(t *testing.T) {
 }
 
 func TestWhatARouterDoesNotTakeIsTold(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	for want, neighbour := range map[string]string{
 		"expected 64500, received 64501": "local as 64501; neighbor 192.0.2.%d as 64512;" + channels,
 		"bad peer as":                    "local as 64500; neighbor 192.0.2.%d as 64513;" + channels,

@@ -106,6 +106,9 @@ func admit(t *testing.T, l *life, uid string, a []netip.Addr) {
 }
 
 func TestAPodStartsWhenItsRulesAreThere(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := nettest.NewStage(t)
 	for _, h := range s.Pods {
 		h.Serve("tcp", 80)
@@ -162,6 +165,9 @@ func TestAPodStartsWhenItsRulesAreThere(t *testing.T) {
 }
 
 func TestRulesOutliveTheProcessAndAreKnownAfterAReboot(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	file := filepath.Join(t.TempDir(), "policies.json")
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 	l := start(t, file, nil)
@@ -208,6 +214,9 @@ func TestNodesOfAnOlderClusterGoOnAndSaySo(t *testing.T) {
 }
 
 func TestPoliciesAreLeftToWhoMakesTheNetwork(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	var mu sync.Mutex
 	other := ""
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), func() string { mu.Lock(); defer mu.Unlock(); return other })
@@ -293,6 +302,9 @@ func TestAPodThatNoPolicyIsolatesStartsWhereTheKernelRefusesRules(t *testing.T) 
 // A pod that was deleted by force, or that another peer has not heard of yet, has its last process still: what was allowed
 // goes on, also where no other pod of the node has the same policies.
 func TestAPodThatIsForgottenKeepsWhatItMay(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := nettest.NewStage(t)
 	s.B.Serve("tcp", 80)
 	s.B.Serve("tcp", 81)
@@ -314,6 +326,9 @@ func TestAPodThatIsForgottenKeepsWhatItMay(t *testing.T) {
 
 // The first policy of the cluster came while the host was down. What is on disk knows of none.
 func TestAfterARestartAPeerThatIsThereHasTheFirstWord(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	file := filepath.Join(t.TempDir(), "policies.json")
 	l := start(t, file, nil)
 	l.Update(&netpolicy.Update{Whole: true})
@@ -346,6 +361,9 @@ func TestAfterARestartAPeerThatIsThereHasTheFirstWord(t *testing.T) {
 
 // A cluster gains IPv6: a is older than that, b has both families, and the cluster has heard of only one of b's addresses.
 func TestAPodStartsWhenRulesKnowAllItsAddresses(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := nettest.NewStage(t)
 	for _, h := range s.Pods {
 		h.Serve("tcp", 80)
@@ -395,6 +413,9 @@ func TestSwitchedOffNothingIsLeftAndNobodyWaits(t *testing.T) {
 
 // A reload of nftables.service brings back whatever was in the kernel when the operator saved the rule set.
 func TestASavedCopyOfRulesThatAreOverIsRemoved(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.Update(&netpolicy.Update{Whole: true})
 	c := &nftables.Conn{}

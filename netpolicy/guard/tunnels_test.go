@@ -49,6 +49,9 @@ func TestTunnelSources_FollowTheNodeAddressInBlocks(t *testing.T) {
 
 // Pod A stands in for the tunnel address of a node.
 func TestTunnelSources_ReachTheKernel(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := nettest.NewStage(t)
 	s.B.Serve("tcp", 80)
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)

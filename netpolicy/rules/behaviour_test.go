@@ -54,6 +54,9 @@ func (s *site) expect(from *nettest.Host, to string, pass bool) {
 }
 
 func TestAConnectionIsCutByANewPolicyAndGoesOnWithoutIt(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t)
 	deny := map[string]*netpolicy.Policy{"test/deny": {}}
 	for name, st := range map[string]*netpolicy.State{
@@ -78,6 +81,9 @@ func TestAConnectionIsCutByANewPolicyAndGoesOnWithoutIt(t *testing.T) {
 }
 
 func TestRepliesPassAndTheNodeReachesItsPods(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t)
 	policies := map[string]*netpolicy.Policy{
 		"test/deny":  {},
@@ -96,6 +102,9 @@ func TestRepliesPassAndTheNodeReachesItsPods(t *testing.T) {
 
 // A policy is about who answers, not about the Service's address; and a pod may always reach itself.
 func TestServicesAreJudgedByTheirEndpoints(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	running := []string{modes.NFTables, modes.IPTables}
 	if _, err := os.Stat("/proc/net/ip_vs"); err == nil {
 		running = append(running, modes.IPVS)
@@ -149,6 +158,9 @@ func TestServicesAreJudgedByTheirEndpoints(t *testing.T) {
 }
 
 func TestManyPoliciesAllowWhatEachAllows(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t)
 	st := isolate(map[string]*netpolicy.Policy{}, map[*nettest.Host][]string{s.B: nil}, nil)
 	may := func(n int, h *nettest.Host) {

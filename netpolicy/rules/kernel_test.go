@@ -226,6 +226,9 @@ var seeds = flag.Uint64("seeds", 10, "how many random States the kernel is compa
 
 // The kernel decides as Decide does, whatever the rules and the pods' families, and whatever they were before.
 func TestTheKernelDecidesAsTheModel(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t)
 	s.await(s.Client, "["+s.A.IP6+"]:80")
 	seen := map[string]int{}

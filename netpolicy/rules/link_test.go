@@ -14,6 +14,9 @@ import (
 )
 
 func TestAddressesOfTheLinkAreNoWayAroundPolicies(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t)
 	bridge, err := netlink.LinkByName("cni0")
 	if err == nil {
@@ -55,6 +58,9 @@ func TestAddressesOfTheLinkAreNoWayAroundPolicies(t *testing.T) {
 
 // Nobody has talked before the rules are there, so nobody knows a neighbour.
 func TestIsolatedPodsFindTheirNeighbours(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t)
 	web := []netpolicy.Rule{{Anyone: true, Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}}
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{"test/web": {Ingress: web, Egress: web}}}

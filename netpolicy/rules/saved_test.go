@@ -6,11 +6,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
 // An operator's firewall may be what `nft list ruleset` printed. One line that nft does not read back fails all of it.
 func TestNftLoadsWhatItPrinted(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t)
 	for seed := range uint64(10) {
 		st := s.random(rand.New(rand.NewPCG(seed, 14)))

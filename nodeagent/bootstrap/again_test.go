@@ -44,6 +44,7 @@ func TestJoinSaysWhyTheNodeIsNotRegistered(t *testing.T) {
 
 // After a power cut, or a hand that slipped: the command that the errors name mends it.
 func TestJoinMendsDamagedFiles(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(Paths) (string, error){
 		"empty certificate":   func(p Paths) (string, error) { return p.ClientCert(), os.WriteFile(p.ClientCert(), nil, 0o600) },
 		"half a certificate":  func(p Paths) (string, error) { return p.ClientCert(), os.Truncate(p.ClientCert(), 300) },

@@ -51,6 +51,7 @@ func (s *site) join(t *testing.T) error {
 }
 
 func TestJoinMakesANode(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	https, port := "https", int32(6443)
 	s.api.slices = []discoveryv1.EndpointSlice{{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes", Namespace: "default", Labels: map[string]string{discoveryv1.LabelServiceName: "kubernetes"}},
@@ -100,6 +101,7 @@ func TestJoinMakesANode(t *testing.T) {
 // Each refusal names the cause and the next step, and leaves the host as it was;
 // once the cause is mended the same command works.
 func TestJoinRefusesAndRecovers(t *testing.T) {
+	t.Parallel()
 	fresh := func(now time.Time) *coordinationv1.Lease {
 		mt := metav1.NewMicroTime(now)
 		return &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{RenewTime: &mt}}
@@ -180,6 +182,7 @@ func TestJoinOfTheSameHostTakesItsNameBack(t *testing.T) {
 // A host that was off until its certificate ended: its noded runs, with the
 // certificate that it read at the boot, and joins again by the documented line.
 func TestJoinOfARunningNodeWhoseCertificateEnded(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	if err := s.join(t); err != nil {
 		t.Fatal(err)
@@ -202,6 +205,7 @@ func TestJoinOfARunningNodeWhoseCertificateEnded(t *testing.T) {
 
 // A node that is well joins again: its name is taken, by itself.
 func TestANodeThatIsWellJoinsAgainByForce(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	if err := s.join(t); err != nil {
 		t.Fatal(err)
@@ -229,6 +233,7 @@ func TestANodeThatIsWellJoinsAgainByForce(t *testing.T) {
 }
 
 func TestJoinDoesNotMoveAHostToAnotherCluster(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	if err := s.join(t); err != nil {
 		t.Fatal(err)
@@ -251,6 +256,7 @@ func TestJoinDoesNotMoveAHostToAnotherCluster(t *testing.T) {
 }
 
 func TestJoinSaysWhatItWaitsFor(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.api.approve = false
 	ctx, cancel := context.WithCancel(context.Background())
@@ -287,6 +293,7 @@ func (w *watchWriter) Write(p []byte) (int, error) {
 }
 
 func TestContainerdConfigurationOfTheOperatorStays(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.host.isDefault = false
 	if err := os.MkdirAll(filepath.Dir(s.o.ContainerdConfig), 0o755); err != nil {

@@ -9,6 +9,7 @@ import (
 
 // The state directory of a node may be on a disk that is not mounted at boot. It is no new host then.
 func TestANodeWhoseStateIsAwayIsNoNewHost(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		brk    func(t *testing.T, s *site)
 		advice []string // of noded, its status, and of join
@@ -64,6 +65,7 @@ func TestANodeWhoseStateIsAwayIsNoNewHost(t *testing.T) {
 
 // The first release noted nothing but that noded starts with the host.
 func TestJoinTellsThatADiskMayBeMissing(t *testing.T) {
+	t.Parallel()
 	for _, enabled := range []bool{false, true} {
 		s := newSite(t)
 		s.host.enabled = enabled
@@ -75,6 +77,7 @@ func TestJoinTellsThatADiskMayBeMissing(t *testing.T) {
 }
 
 func TestAHostThatLeftMayJoinAgain(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.o.Config = t.TempDir()
 	must(t, s.join(t))

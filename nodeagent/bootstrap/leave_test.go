@@ -18,6 +18,7 @@ import (
 )
 
 func TestReportStopped_MarksOnlyThisHostsNodeNotReady(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	if err := s.join(t); err != nil {
 		t.Fatal(err)
@@ -80,6 +81,7 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func TestJoin_OnlyForceWaitsForATakenName(t *testing.T) {
+	t.Parallel()
 	for _, force := range []bool{true, false} {
 		s := newSite(t)
 		s.api.denyTokens = "NodeNameTaken"

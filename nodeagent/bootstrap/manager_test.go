@@ -65,6 +65,7 @@ func TestRenewalIsDueBetween70And80Percent(t *testing.T) {
 }
 
 func TestClientCertificateIsRenewedWithItself(t *testing.T) {
+	t.Parallel()
 	f := newFakeAPI(t)
 	path := firstCertificate(t, f)
 	changed := make(chan struct{}, 8)
@@ -98,6 +99,7 @@ func TestClientCertificateIsRenewedWithItself(t *testing.T) {
 }
 
 func TestServingCertificateFollowsTheNodesAddresses(t *testing.T) {
+	t.Parallel()
 	f := newFakeAPI(t)
 	client, err := NewManager(ManagerConfig{Path: firstCertificate(t, f), Node: "n1"})
 	if err != nil {
@@ -153,6 +155,7 @@ func TestAHostThatHasNotJoinedIsToldHow(t *testing.T) {
 }
 
 func TestRequestTellsWhyItWasDenied(t *testing.T) {
+	t.Parallel()
 	f := newFakeAPI(t)
 	m, err := NewManager(ManagerConfig{Path: firstCertificate(t, f), Node: "n1"})
 	if err != nil {

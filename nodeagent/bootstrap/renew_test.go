@@ -138,6 +138,7 @@ func (c *clocks) good(t *testing.T, when string) {
 }
 
 func TestACertificateIsRenewedForYears(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newClocks(t, false, 0)
 		c.m.every = time.Hour
@@ -155,6 +156,7 @@ func TestACertificateIsRenewedForYears(t *testing.T) {
 // Whoever's clock is set wrong, by however much, and set right again: the node
 // has a good certificate all the time, and floods nobody with requests.
 func TestAClockThatJumpsCostsNoCertificate(t *testing.T) {
+	t.Parallel()
 	for _, by := range []time.Duration{2 * time.Hour, 30 * time.Hour, 300 * day, 5 * 365 * day} {
 		for _, sign := range []time.Duration{1, -1} {
 			for name, set := range map[string]func(*clocks, time.Duration){
@@ -195,6 +197,7 @@ func TestAClockThatJumpsCostsNoCertificate(t *testing.T) {
 
 // A host whose clock is behind for good still gets its next certificate in time.
 func TestAClockThatStaysBehind(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newClocks(t, false, 0)
 		c.here, c.m.every = -3*time.Hour, time.Hour
@@ -226,6 +229,7 @@ func TestAFirstCertificateFromTheFutureIsReplaced(t *testing.T) {
 // A node whose certificate ended takes up the one that `noded join` writes,
 // without a restart.
 func TestANewCertificateOnTheDiskIsTakenUp(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newClocks(t, false, 364*day)
 		c.refuse = errors.New("unauthorized")

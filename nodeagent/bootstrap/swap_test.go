@@ -22,6 +22,7 @@ func TestSwaps(t *testing.T) {
 
 // TestJoinTellsOfSwap, and goes on: Debian installs with it.
 func TestJoinTellsOfSwap(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.host.swaps = []string{"/dev/sda5"}
 	if err := s.join(t); err != nil {

@@ -60,6 +60,7 @@ func rotated(t *testing.T, f *fakeAPI) (rotate func()) {
 // trusts both from then on, after a restart too, and has the new one sign its
 // certificate.
 func TestANodeFollowsTheClustersAuthorities(t *testing.T) {
+	t.Parallel()
 	f := newFakeAPI(t)
 	rotate := rotated(t, f)
 	p := Paths{t.TempDir()}
@@ -124,6 +125,7 @@ func TestANodeFollowsTheClustersAuthorities(t *testing.T) {
 // A host that was off while the authority was replaced, until its certificate
 // ended, joins again with a token of the new one.
 func TestJoinAfterTheAuthorityWasReplaced(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	rotate := rotated(t, s.api)
 	s.o.Token, s.o.Server = s.api.token, s.api.addr()

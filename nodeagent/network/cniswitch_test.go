@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
 func (h *host) expectAdmission(want string) {
@@ -38,6 +40,9 @@ func (h *host) moveTo(network string, p *pod) {
 }
 
 func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
 	subnetEnv, standard := filepath.Join(t.TempDir(), "subnet.env"), needs["flannel"]
@@ -90,6 +95,9 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 }
 
 func TestSwitch_ToCalicoWaitsForFelix(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t, VXLANAuto)
 	a, state := s.hosts[0], t.TempDir()
 	nodename, mtu := needs["calico"], calicoMTUFile
@@ -121,6 +129,9 @@ func TestSwitch_ToCalicoWaitsForFelix(t *testing.T) {
 }
 
 func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t, VXLANAlways)
 	a := s.hosts[0]
 	s.hosts[1].pod.serve(":8080")
@@ -164,6 +175,9 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 }
 
 func TestConfiguration_KeepsAChainedPluginWhileItIsInstalled(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	a := newSite(t, VXLANAuto).hosts[0]
 	path, plugin := filepath.Join(a.conf, cniFile), filepath.Join(a.bin, "istio-cni")
 	content := func() string {
@@ -190,6 +204,9 @@ func TestConfiguration_KeepsAChainedPluginWhileItIsInstalled(t *testing.T) {
 }
 
 func TestSwitch_FreesTheVXLANPortAtOnce(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	a := newSite(t, VXLANAlways).hosts[0]
 	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), ofFlannel)
 	a.sync()
@@ -197,6 +214,9 @@ func TestSwitch_FreesTheVXLANPortAtOnce(t *testing.T) {
 }
 
 func TestSwitch_OfAnEarlierReleaseOnlyReportsOldPods(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	a := newSite(t, VXLANAuto).hosts[0]
 	removeFile(t, filepath.Join(a.conf, cniFile))
 	writeFile(t, filepath.Join(a.conf, "10-other.conf"), ofAnOperator)
@@ -208,6 +228,9 @@ func TestSwitch_OfAnEarlierReleaseOnlyReportsOldPods(t *testing.T) {
 }
 
 func TestSwitch_BackKeepsPodsThatFitAndRefusesUntilTheOthersAreGone(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	a := newSite(t, VXLANAuto).hosts[0]
 	routed := a.addPod()
 	a.moveTo("cbr0", a.pod)
@@ -267,6 +290,9 @@ func TestInterfaces_DoNotMisleadAddressAutodetection(t *testing.T) {
 }
 
 func TestReset_KeepsABridgeThatAnotherNetworkUses(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	a := newSite(t, VXLANAuto).hosts[0]
 	other := filepath.Join(a.conf, "10-other.conf")
 	writeFile(t, other, ofAnOperator)

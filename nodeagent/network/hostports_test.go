@@ -7,9 +7,14 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
 func TestHostPortsThatOthersFlushComeBack(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := kind{pods: both, hosts: both}.site(t)
 	a := s.hosts[0]
 	before := a.addPod(8088) // its file stays, as after a reboot

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
@@ -35,6 +36,9 @@ func TestADropPolicyInForwardDoesNotStopPods(t *testing.T) {
 }
 
 func TestTheDNSAddressIsThePodsOwnNode(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
 	s := newSite(t, VXLANAuto)
 	for _, h := range s.hosts {
 		h.iptables("-P", "INPUT", "DROP")
