@@ -1,0 +1,68 @@
+// Command compat records what a release offers to other programs, as text files with one feature on each line:
+// the exported Go API, commands and flags, configuration keys, JSON output, exit codes, HTTP routes and metric names.
+// Its tests fail when the current source lacks a line that is recorded in testdata. Additions pass.
+//
+//	compat SOURCE OUTPUT
+//
+// SOURCE is a checkout of the release, and OUTPUT is the directory to write, testdata/COMMIT. It must run as root.
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// A surface is one kind of thing that a release offers. It is recorded in the file NAME.txt.
+type surface struct {
+	name string
+	// list returns the features of a source tree. The features of the release that they will be compared with are
+	// passed as well, and are nil while a release is recorded.
+	list func(tree *sourceTree, released features) (features, error)
+}
+
+var surfaces = []surface{
+	{"go-api", goAPI},
+	{"commands", commandsAndFlags},
+	{"configuration", configurationKeys},
+	{"json-output", jsonOutput},
+	{"exit-codes", exitCodes},
+	{"routes", routes},
+	{"metrics", metricNames},
+}
+
+func main() {
+	if len(os.Args) != 3 {
+		fmt.Fprintln(os.Stderr, "usage: compat SOURCE OUTPUT")
+		os.Exit(2)
+	}
+	if err := record(os.Args[1], os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, "compat:", err)
+		os.Exit(1)
+	}
+}
+
+func record(source, output string) error {
+	scratch, err := os.MkdirTemp("", "compat")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	tree, err := loadTree(source, scratch)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(output, 0o755); err != nil {
+		return err
+	}
+	for _, s := range surfaces {
+		found, err := s.list(tree, nil)
+		if err != nil {
+			return fmt.Errorf("list %s: %w", s.name, err)
+		}
+		if err := os.WriteFile(filepath.Join(output, s.name+".txt"), []byte(found.String()), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}

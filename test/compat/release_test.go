@@ -1,0 +1,97 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestReleases_EveryFeatureIsStillOffered compares the current source with each release in testdata.
+func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
+	releases, err := os.ReadDir("testdata")
+	if err != nil || len(releases) == 0 {
+		t.Fatalf("got %d releases in testdata (%v), want at least one", len(releases), err)
+	}
+	tree, err := loadTree("../..", t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	dependOnSource(t, tree)
+	for _, release := range releases {
+		for _, s := range surfaces {
+			t.Run(release.Name()+"/"+s.name, func(t *testing.T) {
+				released := readFeatures(t, filepath.Join("testdata", release.Name(), s.name+".txt"))
+				current, err := s.list(tree, released)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, f := range released.missingFrom(current) {
+					t.Errorf("removed or changed since the release: %s%s", f, similar(f, current))
+				}
+			})
+		}
+	}
+}
+
+// dependOnSource keeps `go test` from reusing a result after the product has changed. The test cache does not see
+// what subprocesses read, but it does record the size and time of every entry of a directory that the test reads.
+func dependOnSource(t *testing.T, tree *sourceTree) {
+	t.Helper()
+	dirs := []string{tree.root} // for go.mod and go.sum
+	for _, p := range tree.packages {
+		dirs = append(dirs, p.Dir)
+	}
+	for _, dir := range dirs {
+		if _, err := os.ReadDir(dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// readFeatures parses a file that features.String wrote.
+func readFeatures(t *testing.T, file string) features {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, section := features{}, ""
+	for line := range strings.Lines(string(text)) {
+		switch line = strings.TrimSpace(line); {
+		case line == "" || line[0] == '#':
+		case line[0] == '[' && line[len(line)-1] == ']':
+			section = line[1 : len(line)-1]
+		default:
+			out[feature{section, line}] = true
+		}
+	}
+	if len(out) == 0 {
+		t.Fatalf("%s lists nothing, want the features of a release", file)
+	}
+	return out
+}
+
+// similar returns the current features with the same name as f, for the failure message.
+func similar(f feature, current features) string {
+	name := func(f feature) string {
+		if commandLine, _, isExitCode := strings.Cut(f.text, " exits with "); isExitCode {
+			return commandLine
+		}
+		if word, _, _ := strings.Cut(f.text, " "); word != "GET" && word != "POST" && word != "PUT" {
+			return word
+		}
+		return f.text
+	}
+	found := features{}
+	for c := range current {
+		if c.section == f.section && name(c) == name(f) {
+			found[c] = true
+		}
+	}
+	var b strings.Builder
+	for _, c := range found.sorted() {
+		b.WriteString("\n\tgot " + c.text)
+	}
+	return b.String()
+}
