@@ -13,18 +13,10 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/supply"
 	. "github.com/tripod-cluster/tripod/supply/supplytest"
 )
-
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("never: " + what)
-		}
-	}
-}
 
 func run(t *testing.T, p *Peer) {
 	ctx, cancel := context.WithCancel(t.Context())
@@ -58,7 +50,7 @@ func TestAnItemIsThereWhenAMajorityHasIt(t *testing.T) {
 	p[1].Off.Store(false)
 	p[0].Off.Store(true)
 	run(t, p[2])
-	await(t, "the third has it from the second", func() bool { return len(p[2].Own().Lacks) == 0 })
+	poll.Until(t, time.Minute, "the third has it from the second", func() bool { return len(p[2].Own().Lacks) == 0 })
 }
 
 func TestASpoiltBlobIsNotGivenWholeAndComesAgain(t *testing.T) {
@@ -84,7 +76,7 @@ func TestASpoiltBlobIsNotGivenWholeAndComesAgain(t *testing.T) {
 	}
 	run(t, p[0])
 	for range 2 { // the second time, when it has nothing else to do
-		await(t, "it has it again unasked", func() bool { return has(p[0], image.Layer.Digest) })
+		poll.Until(t, time.Minute, "it has it again unasked", func() bool { return has(p[0], image.Layer.Digest) })
 		Must(t, os.Truncate(file, 1))
 	}
 }
