@@ -211,9 +211,13 @@ func TestVolumesKeepTheirBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := must[*os.File](t)(os.Open(dir))
-	if err := trim(d); err != nil {
-		t.Fatal(err)
-	}
+	t.Run("trim", func(t *testing.T) {
+		if err := trim(d); errors.Is(err, unix.EOPNOTSUPP) {
+			t.Skipf("the volume's device does not support discard, so only the punched hole is tested: %v", err)
+		} else if err != nil {
+			t.Fatal(err)
+		}
+	})
 	d.Close()
 	end()
 	held := func() int64 {
