@@ -191,43 +191,69 @@ func verdict(t *testing.T, e *engine.Engine, p *cluster.Pod, prof *engine.Profil
 	return strings.Join(fit, " ")
 }
 
-// TestClusterSumsEqualRecount: whatever events and assumptions come in whatever
-// order, the running sums equal those counted from scratch.
+// After any sequence of events and assumptions, the cache has the nodes, pods and sums of
+// a model that the test keeps separately.
 func TestClusterSumsEqualRecount(t *testing.T) {
+	type sums struct{ milliCPU, memory, pods int64 }
+	type placement struct {
+		node     string
+		requests sums
+		assumed  bool
+	}
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		c := cluster.New()
-		pods := map[string]*cluster.Pod{}
+		nodes, placed := map[string]bool{}, map[string]placement{}
+		pods, requested := map[string]*cluster.Pod{}, map[string]sums{}
 		for i := range 12 {
-			n := fmt.Sprint("p", i)
-			pods[n] = cluster.NewPod(Pod(n, fmt.Sprint(r.IntN(900), "m"), fmt.Sprint(r.IntN(900), "Mi")))
+			name, milliCPU, mebibytes := fmt.Sprint("p", i), r.Int64N(900), r.Int64N(900)
+			pods[name] = cluster.NewPod(Pod(name, fmt.Sprint(milliCPU, "m"), fmt.Sprint(mebibytes, "Mi")))
+			requested[name] = sums{milliCPU, mebibytes << 20, 1}
 		}
-		for range 300 {
+		for step := range 300 {
 			name, node := fmt.Sprint("p", r.IntN(12)), fmt.Sprint("n", r.IntN(4))
-			p := pods[name]
+			pod, requests := pods[name], requested[name]
 			switch r.IntN(6) {
 			case 0:
 				c.SetNode(Node(node, "4", "8Gi"))
+				nodes[node] = true
 			case 1:
-				c.RemoveNode(node)
+				c.RemoveNode(node) // its pods count again if the node returns
+				delete(nodes, node)
 			case 2:
-				c.Assume(p, node)
+				c.Assume(pod, node)
+				placed[name] = placement{node, requests, true}
 			case 3:
-				q := p.DeepCopy()
-				q.Spec.NodeName = node
-				c.SetPod(cluster.NewPod(q))
+				bound := pod.DeepCopy()
+				bound.Spec.NodeName = node
+				c.SetPod(cluster.NewPod(bound))
+				placed[name] = placement{node, requests, false}
 			case 4:
-				c.Forget(p.UID)
+				c.Forget(pod.UID)
+				if placed[name].assumed {
+					delete(placed, name)
+				}
 			case 5:
-				c.RemovePod(p.UID)
+				c.RemovePod(pod.UID)
+				delete(placed, name)
+			}
+			if got := len(c.Nodes()); got != len(nodes) {
+				t.Fatalf("seed %d, step %d: got %d nodes, want %d", seed, step, got, len(nodes))
 			}
 			for _, n := range c.Nodes() {
-				var cpu, mem, k int64
-				for _, q := range n.Pods {
-					cpu, mem, k = cpu+q.Requests.MilliCPU, mem+q.Requests.Memory, k+1
+				var want sums
+				for _, p := range placed {
+					if p.node == n.Name {
+						want = sums{want.milliCPU + p.requests.milliCPU, want.memory + p.requests.memory, want.pods + 1}
+					}
 				}
-				if n.Requested.MilliCPU != cpu || n.Requested.Memory != mem || n.Requested.Pods != k {
-					t.Fatalf("seed %d: node %s says %+v, recount %d %d %d", seed, n.Name, n.Requested, cpu, mem, k)
+				if got := (sums{n.Requested.MilliCPU, n.Requested.Memory, n.Requested.Pods}); got != want || int64(len(n.Pods)) != want.pods {
+					t.Fatalf("seed %d, step %d, node %s: got %+v and %d pods, want %+v", seed, step, n.Name, got, len(n.Pods), want)
+				}
+				for _, p := range n.Pods {
+					if want := placed[p.Name].node; n.Name != want {
+						t.Fatalf("seed %d, step %d: got pod %s on node %q, want %q", seed, step, p.Name, n.Name, want)
+					}
 				}
 			}
 		}
