@@ -27,6 +27,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/netrules"
 )
 
 // One node of several has an address; when it is drained another one has it at once, and the neighbours know.
@@ -291,7 +292,12 @@ func openConnectionsOutliveAMove(t *testing.T, web string) {
 	of := func(name string) *host { return hosts[slices.Index(names, name)] }
 	first, _ := choose(claim{addr: netip.MustParseAddr(web)}, []machine{{name: "a", alive: true}, {name: "b", alive: true}})
 	second := map[string]string{"a": "b", "b": "a"}[first]
-	poll.Until(t, time.Minute, "the first has it", func() bool { return of(first).has(t, web) > 0 && of(second).has(t, web) == 0 })
+	// These hosts have no Service rules, so connection tracking starts only with the hand-over table.
+	poll.Until(t, time.Minute, "the first has it, and tracks connections", func() bool {
+		var tracks bool
+		of(first).inside(t, func() error { tracks = hasTable(handoverTable, web); return nil })
+		return tracks && of(first).has(t, web) > 0 && of(second).has(t, web) == 0
+	})
 	open := dial()
 	if got := says(open); got != first {
 		t.Fatalf("%s answers, want %s", got, first)
@@ -319,6 +325,17 @@ func openConnectionsOutliveAMove(t *testing.T, web string) {
 	if got := says(open); got != first {
 		t.Errorf("after a restart %s answers on the open connection", got)
 	}
+}
+
+// hasTable reports whether the caller's network namespace has an nftables table in the family of addr.
+func hasTable(name, addr string) bool {
+	table, err := netrules.OpenTable(families[family(netip.MustParseAddr(addr))], name)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = table.Close() }()
+	exists, err := table.Exists()
+	return exists && err == nil
 }
 
 // A host whose cable was out for a while had its addresses all along, and so had another one meanwhile. When the cable is
