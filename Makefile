@@ -37,7 +37,7 @@ endif
 PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
 # System tests build the product in a subprocess or boot hosts. Go's test cache cannot see what they depend on.
-SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore etcdsuite fleet linearizability)
+SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore compat etcdsuite fleet linearizability)
 # The slowest packages start first. Tests that need the fleet or the guest are not unit tests.
 SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
 UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site)(/|$$)|/test/upgrade$$'))
@@ -92,7 +92,7 @@ vet: ## go vet
 	@.ci/gotest vet go vet ./...
 
 unit: deps ## unit tests, root's network namespaces included
-	@.ci/gotest unit go test -p 4 -parallel 6 -vet=off -timeout 30m $(UNIT)
+	@.ci/gotest unit go test -p 4 -vet=off -timeout 30m $(UNIT)
 
 system: deps ## tests that start the product's processes or boot hosts: etcd's suite, linearizability, short runs of the benchmarks
 	@.ci/gotest system go test -p 2 -count=1 -vet=off -timeout 30m $(SYSTEM)
