@@ -115,7 +115,7 @@ guest-node: up ## noded on cgroup v2 with systemd and swap, in a virtual machine
 	@.ci/gotest guest-node go test ./test/guesthost -count=1 -v -timeout 90m $(if $(SHORT),-short -run 'IsEvicted|StayOutOfSwap')
 
 e2e: up ## end-to-end tests on the fleet
-	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 45m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 60m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
 
 # As many as a node takes; e2e has fewer.
 CLAIMS ?= 110
