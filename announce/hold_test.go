@@ -140,8 +140,8 @@ func TestHoldMovesTheNeighbourEntry(t *testing.T) {
 					done <- New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(io.Discard, nil))).Hold(ctx)
 				}()
 				<-ready
-				poll.Until(t, time.Minute, "the address is held", func() bool { return has(t, here, "a", addr) })
-				poll.Until(t, time.Minute, "the neighbour knows the new holder", func() bool {
+				poll.Until(t, 20*time.Second, "the address is held", func() bool { return has(t, here, "a", addr) })
+				poll.Until(t, 20*time.Second, "the neighbour knows the new holder", func() bool {
 					ns, err := there.NeighList(b.Attrs().Index, netlink.FAMILY_ALL)
 					if err != nil {
 						t.Fatal(err)
@@ -184,7 +184,7 @@ func TestAHolderThatHangsLosesTheAddress(t *testing.T) {
 		if !has(t, here, "a", addr) {
 			t.Fatal("not added")
 		}
-		poll.Until(t, time.Minute, "the kernel dropped it", func() bool { return !has(t, here, "a", addr) })
+		poll.Until(t, 20*time.Second, "the kernel dropped it", func() bool { return !has(t, here, "a", addr) })
 	})
 }
 

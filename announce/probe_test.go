@@ -95,7 +95,7 @@ func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
 			}
 			done <- err
 		}()
-		poll.Until(t, time.Minute, "the other machine is named", func() bool { return strings.Contains(log.String(), b.Attrs().HardwareAddr.String()) })
+		poll.Until(t, 20*time.Second, "the other machine is named", func() bool { return strings.Contains(log.String(), b.Attrs().HardwareAddr.String()) })
 		cancel()
 		if err := <-done; err != nil {
 			t.Fatal(err)

@@ -21,6 +21,6 @@ func TestAWireHearsAgainAfterItsInterfaceWasDown(t *testing.T) {
 		must(t, err)
 		defer w.Close()
 		must(t, netlink.LinkSetUp(link))
-		poll.Until(t, time.Minute, "the other machine is heard", func() bool { return w.Ask(a) == nil && len(words) > 0 })
+		poll.Until(t, 20*time.Second, "the other machine is heard", func() bool { return w.Ask(a) == nil && len(words) > 0 })
 	})
 }

@@ -55,5 +55,5 @@ func TestClose_VolumesAreUnmountedBeforeTheNextStage(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	n.Open()
-	poll.Until(n.t, time.Minute, "the volume is mounted again after the shutdown was called off", func() bool { return h.calls("mounted") > 0 })
+	poll.Until(n.t, 30*time.Second, "the volume is mounted again after the shutdown was called off", func() bool { return h.calls("mounted") > 0 })
 }

@@ -50,7 +50,7 @@ func (n *rig) start(h *host, list ...*v1.Pod) {
 	n.working()
 	for _, p := range list {
 		n.podTold(p)
-		poll.Until(n.t, time.Minute, p.Name+" runs", func() bool { return n.outcome(p) == "Running" && n.worker(p.UID).snapshot().Prepared })
+		poll.Until(n.t, 30*time.Second, p.Name+" runs", func() bool { return n.outcome(p) == "Running" && n.worker(p.UID).snapshot().Prepared })
 	}
 }
 
@@ -86,14 +86,14 @@ func TestThePodThatTakesTheNodesMemoryGoesAndNoOther(t *testing.T) {
 			t.Fatalf("a pod went: %v", went)
 		}
 	}
-	poll.Until(n.t, time.Minute, "greedy has failed", func() bool { return n.outcome(greedy) == "Failed Evicted disrupted" })
+	poll.Until(n.t, 30*time.Second, "greedy has failed", func() bool { return n.outcome(greedy) == "Failed Evicted disrupted" })
 	if msg := n.pods.get(greedy.UID).Status.Message; n.outcome(modest) != "Running" || !strings.Contains(msg, "low on resource: memory") || !strings.Contains(msg, "819200Ki") {
 		t.Errorf("modest is %s; of greedy it says %s", n.outcome(modest), msg)
 	}
 	late := podOf("late", "-/-/-/-")
 	late.Status.QOSClass = v1.PodQOSBestEffort
 	n.podTold(late)
-	poll.Until(n.t, time.Minute, "a new pod is refused", func() bool { return n.outcome(late) == "Failed Evicted" })
+	poll.Until(n.t, 30*time.Second, "a new pod is refused", func() bool { return n.outcome(late) == "Failed Evicted" })
 
 	// The API has not heard of it.
 	next := agentOn(t, h, dir)
@@ -148,7 +148,7 @@ func TestAShutdownStopsPodsByPriority(t *testing.T) {
 	if got, want := h.took(), "job-"+c+" stopped, db-"+c+" stopped, storage-"+c+" stopped"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	poll.Until(n.t, time.Minute, "the job has failed, though its container ended well", func() bool { return n.outcome(job) == "Failed Terminated disrupted" })
+	poll.Until(n.t, 30*time.Second, "the job has failed, though its container ended well", func() bool { return n.outcome(job) == "Failed Terminated disrupted" })
 	if got := n.outcome(db); got != "Running" {
 		t.Errorf("db is %s", got)
 	}

@@ -39,13 +39,13 @@ func TestWatch_PodReplacedUnderItsNameIsStopped(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer wg.Wait()
 	defer cancel()
-	poll.Until(t, time.Minute, "the pods are listed", n.watch(ctx, &wg))
+	poll.Until(t, 30*time.Second, "the pods are listed", n.watch(ctx, &wg))
 
 	if err := client.Tracker().Update(v1.SchemeGroupVersion.WithResource("pods"), restored, "ns"); err != nil {
 		t.Fatal(err)
 	}
 	events.Error(&apierrors.NewResourceExpired("restored").ErrStatus)
-	poll.Until(t, time.Minute, "the restored pod has a worker", func() bool { return n.worker(restored.UID) != nil && n.pods.get(restored.UID) != nil })
+	poll.Until(t, 30*time.Second, "the restored pod has a worker", func() bool { return n.worker(restored.UID) != nil && n.pods.get(restored.UID) != nil })
 	if !n.worker(newer.UID).isGone() {
 		t.Error("the replaced pod is not being stopped")
 	}
@@ -307,7 +307,7 @@ func TestOrphan_PreStopHookRuns(t *testing.T) {
 	if _, _, err := w.advance(ctx); err != nil {
 		t.Fatal(err)
 	}
-	poll.Until(t, time.Minute, "the container is stopped or its hook runs", func() bool { return h.calls("exec")+h.calls("p-a stopped") > 0 })
+	poll.Until(t, 30*time.Second, "the container is stopped or its hook runs", func() bool { return h.calls("exec")+h.calls("p-a stopped") > 0 })
 	if h.calls("exec") == 0 {
 		t.Error("the container was stopped without its preStop hook")
 	}

@@ -57,7 +57,7 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
 			defer cancel()
-			if err := poll.Wait(time.Minute, func() error {
+			if err := poll.Wait(20*time.Second, func() error {
 				if b, _ := os.ReadFile(dir + "/up"); len(b) == 0 {
 					return errors.New("the program has not started")
 				}
@@ -71,7 +71,7 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 		}
 		if !leave {
 			b, _ := os.ReadFile(dir + "/up")
-			poll.Until(t, time.Minute, "the program's child ends", func() bool {
+			poll.Until(t, 20*time.Second, "the program's child ends", func() bool {
 				stat, err := os.ReadFile("/proc/" + strings.TrimSpace(string(b)) + "/stat")
 				return err != nil || strings.Contains(string(stat), ") Z ")
 			})
@@ -85,6 +85,6 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 		if _, err := f.WriteString("x\n"); err != nil {
 			t.Fatal(err)
 		}
-		poll.Until(t, time.Minute, "the program goes on", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
+		poll.Until(t, 20*time.Second, "the program goes on", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
 	}
 }

@@ -126,7 +126,7 @@ func (n *node) told() string {
 
 func (n *node) eventually(want string) {
 	n.t.Helper()
-	poll.UntilEqual(n.t, time.Minute, "the drivers, labels and annotation in the API", want, n.told)
+	poll.UntilEqual(n.t, 20*time.Second, "the drivers, labels and annotation in the API", want, n.told)
 }
 
 // called waits until a driver can be.

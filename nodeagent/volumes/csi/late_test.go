@@ -20,7 +20,7 @@ func TestPodEndsWhileItsVolumeIsMounted(t *testing.T) {
 			pod, end := context.WithCancel(t.Context())
 			left := make(chan error, 1)
 			go func() { _, err := r.Mount(pod, v); left <- err }()
-			poll.Until(r.t, time.Minute, "the driver is at work", func() bool { return r.calls(method, "v") == 1 })
+			poll.Until(r.t, 20*time.Second, "the driver is at work", func() bool { return r.calls(method, "v") == 1 })
 			end()
 			if err := <-left; err == nil {
 				t.Error("mounted for a pod that ended")
@@ -29,7 +29,7 @@ func TestPodEndsWhileItsVolumeIsMounted(t *testing.T) {
 			ended := make(chan error, 1)
 			go func() { ended <- r.Release(t.Context(), "a") }()
 			if method == "NodeStageVolume" {
-				poll.Until(r.t, time.Minute, "the pod's end is seen", func() bool { r.mu.Lock(); defer r.mu.Unlock(); return len(r.wanted) == 0 })
+				poll.Until(r.t, 20*time.Second, "the pod's end is seen", func() bool { r.mu.Lock(); defer r.mu.Unlock(); return len(r.wanted) == 0 })
 			}
 			if err := r.driver.Answer(method); err != nil {
 				t.Fatal(err)
@@ -54,7 +54,7 @@ func TestDriverRegistersAgainInTheMiddle(t *testing.T) {
 	}
 	mounted := make(chan error, 1)
 	go func() { _, err := r.Mount(t.Context(), v); mounted <- err }()
-	poll.Until(r.t, time.Minute, "the driver is at work", func() bool { return r.calls("NodeStageVolume", "v") == 1 })
+	poll.Until(r.t, 20*time.Second, "the driver is at work", func() bool { return r.calls("NodeStageVolume", "v") == 1 })
 	if err := r.register(); err != nil {
 		t.Fatal(err)
 	}

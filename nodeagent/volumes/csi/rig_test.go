@@ -118,7 +118,7 @@ func (r *rig) start() {
 	}()
 	r.kill = cancel
 	r.t.Cleanup(func() { cancel(); <-ended })
-	poll.Until(r.t, time.Minute, "the driver serves", func() bool { _, err := os.Stat(r.socket()); return err == nil })
+	poll.Until(r.t, 20*time.Second, "the driver serves", func() bool { _, err := os.Stat(r.socket()); return err == nil })
 }
 
 // restart is a new noded: of the old one is left what is on the disk.
@@ -126,7 +126,7 @@ func (r *rig) restart() {
 	r.t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	r.drivers = csi.New("n1", r.client, log)
-	poll.Until(r.t, time.Minute, "the driver registers", func() bool { return r.register() == nil })
+	poll.Until(r.t, 20*time.Second, "the driver registers", func() bool { return r.register() == nil })
 	r.Volumes = New(Config{Root: r.root, Node: "n1", Client: r.client, Drivers: r.drivers, Log: log,
 		Describe: func(context.Context, string) (*storagev1.CSIDriver, error) { return r.about, nil },
 		Tell:     r.tell, Timeout: r.timeout,
@@ -231,11 +231,11 @@ func (r *rig) left() []string {
 
 func (r *rig) nothingLeft() {
 	r.t.Helper()
-	poll.Until(r.t, time.Minute, "nothing is left", func() bool { return r.unstageUnused(r.t.Context()) && len(r.left()) == 0 })
+	poll.Until(r.t, 20*time.Second, "nothing is left", func() bool { return r.unstageUnused(r.t.Context()) && len(r.left()) == 0 })
 	if l := r.left(); len(l) > 0 {
 		r.t.Errorf("left behind: %v", l)
 	}
-	poll.Until(r.t, time.Minute, "nothing is remembered", func() bool {
+	poll.Until(r.t, 20*time.Second, "nothing is remembered", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return len(r.locks)+len(r.wanted)+len(r.trials)+len(r.bare) == 0
