@@ -2,8 +2,8 @@ package services
 
 import "testing"
 
-// The neighbours are told in the same step in which a probe ends. Without the rule by then,
-// this node would reset the connections that began at the previous holder.
+// The node sends its gratuitous ARP as soon as the address probe ends. The forwarding rule must
+// exist by then, or the node resets the connections that began at the previous holder.
 func TestKeeper_ForwardsOpenConnectionsAsSoonAsAProbeEnds(t *testing.T) {
 	h := segment(t, 1)[0]
 	first, second := byPreference(web)

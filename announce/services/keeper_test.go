@@ -132,7 +132,7 @@ func aNodeThatIsCutOffGivesWay(t *testing.T, web string) {
 		t.Fatal(err)
 	}
 	take()
-	poll.Until(t, time.Minute, "the neighbours are told again", func() bool { return hosts[1].believes(t, web) == mine })
+	poll.Until(t, time.Minute, "the client's neighbour cache has this node's MAC address again", func() bool { return hosts[1].believes(t, web) == mine })
 	if hosts[0].has(t, web) == 0 {
 		t.Fatal("a node that is reached has given way")
 	}
