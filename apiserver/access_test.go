@@ -19,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestAnonymousSeesHealthOnly(t *testing.T) {
@@ -92,7 +93,7 @@ func TestBootstrapTokensMayJoinAndNoMore(t *testing.T) {
 	peer := c.bearer(bootstrapToken(t, c, "peeraa", later, apiserver.GroupPeerBootstrappers))
 	expired := c.bearer(bootstrapToken(t, c, "pastaa", time.Now().Add(-time.Hour), apiserver.GroupPeerBootstrappers))
 
-	eventually(t, "a peer's token reaches the join handler", func() error {
+	poll.UntilNoError(t, within, "a peer's token reaches the join handler", func() error {
 		if got := get(t, peer, http.MethodPost, apiserver.PathJoin); got != http.StatusOK {
 			return fmt.Errorf("it got %d", got)
 		}
@@ -101,7 +102,7 @@ func TestBootstrapTokensMayJoinAndNoMore(t *testing.T) {
 	if user := <-c.joined; user != "system:bootstrap:peeraa" {
 		t.Errorf("the handler saw user %q", user)
 	}
-	eventually(t, "a node's token is known, and refused", func() error {
+	poll.UntilNoError(t, within, "a node's token is known, and refused", func() error {
 		if got := get(t, node, http.MethodPost, apiserver.PathJoin); got != http.StatusForbidden {
 			return fmt.Errorf("it got %d", got)
 		}

@@ -17,6 +17,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // room is a namespace where pods can be made: with its default ServiceAccount.
@@ -94,7 +96,7 @@ func TestAdmissionWebhooksChangeAndRefuse(t *testing.T) {
 	create := func(name string, data map[string]string) (*corev1.ConfigMap, error) {
 		return cs.CoreV1().ConfigMaps("hooked").Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}, Data: data}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	}
-	eventually(t, "both webhooks are asked", func() error {
+	poll.UntilNoError(t, within, "both webhooks are asked", func() error {
 		m, err := create("good", map[string]string{"a": "b"})
 		if err != nil || m.Data["changed"] != "yes" {
 			return fmt.Errorf("created as %v, %v", m.Data, err)
@@ -153,7 +155,7 @@ spec: {policyName: few, validationActions: [Deny], paramRef: {name: limits, name
 	create := func(data map[string]string) (*corev1.ConfigMap, error) {
 		return cs.CoreV1().ConfigMaps("ruled").Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{GenerateName: "x-"}, Data: data}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	}
-	eventually(t, "both policies hold", func() error {
+	poll.UntilNoError(t, within, "both policies hold", func() error {
 		m, err := create(map[string]string{"a": "1"})
 		if err != nil || m.Labels["by"] != "policy" {
 			return fmt.Errorf("created with labels %v, %v", m.Labels, err)
@@ -187,7 +189,7 @@ spec: {limits: [{type: Container, default: {cpu: 200m}, defaultRequest: {cpu: 10
 	pods := cs.CoreV1().Pods("limited")
 	var made *corev1.Pod
 	// Admission learns of the quota by a watch: a pod that came before that is not counted.
-	eventually(t, "a pod is made, with defaults, and counted", func() error {
+	poll.UntilNoError(t, within, "a pod is made, with defaults, and counted", func() error {
 		if made, err = pods.Create(ctx, pod("first"), metav1.CreateOptions{}); err != nil {
 			return err
 		}

@@ -19,6 +19,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
 	aggregator "k8s.io/kube-aggregator/pkg/client/clientset_generated/clientset"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // extensionServer serves fish.example.com/v1 and lets in nobody but the API server.
@@ -110,7 +112,7 @@ func TestAggregatedAPI(t *testing.T) {
 			return fmt.Errorf("conditions are %+v", s.Status.Conditions)
 		}
 	}
-	eventually(t, "the API that is down is told as unavailable", available(apiregistrationv1.ConditionFalse))
+	poll.UntilNoError(t, within, "the API that is down is told as unavailable", available(apiregistrationv1.ConditionFalse))
 	if served(t, cs, "fish.example.com/v1", "cods") {
 		t.Error("what is down is in discovery")
 	}
@@ -118,8 +120,8 @@ func TestAggregatedAPI(t *testing.T) {
 		t.Error("an API that is down hides the others from discovery")
 	}
 	up.Store(true)
-	eventually(t, "the API is available", available(apiregistrationv1.ConditionTrue))
-	eventually(t, "discovery has its resources", func() error {
+	poll.UntilNoError(t, within, "the API is available", available(apiregistrationv1.ConditionTrue))
+	poll.UntilNoError(t, within, "discovery has its resources", func() error {
 		if !served(t, cs, "fish.example.com/v1", "cods") {
 			return fmt.Errorf("it has not")
 		}

@@ -20,6 +20,7 @@ import (
 	auditv1 "k8s.io/apiserver/pkg/apis/audit/v1"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestDefaultAuditPolicy_SensitiveReadsAndOwnWrites(t *testing.T) {
@@ -65,7 +66,7 @@ func TestDefaultAuditPolicy_SensitiveReadsAndOwnWrites(t *testing.T) {
 	want = append(want, "system:apiserver create podtemplates/", "system:tripod:test create secrets/")
 
 	var got []string
-	eventually(t, "the audit records", func() error {
+	poll.UntilNoError(t, within, "the audit records", func() error {
 		log, err := os.ReadFile(c.auditLog)
 		if err != nil {
 			return err

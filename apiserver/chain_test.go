@@ -23,6 +23,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestStartServesEveryGroup(t *testing.T) {
@@ -201,7 +202,7 @@ func TestCustomResources(t *testing.T) {
 		"apiVersion": "example.com/v1", "kind": "Boat",
 		"metadata": map[string]any{"name": "tender"}, "spec": map[string]any{"length": int64(4)},
 	}}
-	eventually(t, "the new kind is served", func() error {
+	poll.UntilNoError(t, within, "the new kind is served", func() error {
 		_, err := boats.Create(ctx, boat, metav1.CreateOptions{})
 		return err
 	})
@@ -267,7 +268,7 @@ func TestServiceAccountTokenAuthenticates(t *testing.T) {
 		t.Fatal(err)
 	}
 	robot := client(t, c.bearer(tr.Status.Token))
-	eventually(t, "the token is accepted", func() error {
+	poll.UntilNoError(t, within, "the token is accepted", func() error {
 		me, err := robot.AuthenticationV1().SelfSubjectReviews().Create(ctx, &authenticationv1.SelfSubjectReview{}, metav1.CreateOptions{})
 		if err != nil {
 			return err
@@ -285,7 +286,7 @@ func TestServiceAccountTokenAuthenticates(t *testing.T) {
 func TestKubernetesServiceListsThisPeer(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	cs := c.admin(t)
-	eventually(t, "the endpoint of this peer", func() error {
+	poll.UntilNoError(t, within, "the endpoint of this peer", func() error {
 		slices, err := cs.DiscoveryV1().EndpointSlices("default").List(ctx, metav1.ListOptions{LabelSelector: "kubernetes.io/service-name=kubernetes"})
 		if err != nil {
 			return err
@@ -316,7 +317,7 @@ func TestAuditNamesWhoButNoSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	var log string
-	eventually(t, "the audit record", func() error {
+	poll.UntilNoError(t, within, "the audit record", func() error {
 		b, err := os.ReadFile(c.auditLog)
 		if err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // TestDecrypterReadsWhatTheAPIWrote: with its keys, with others, with none.
@@ -17,7 +18,7 @@ func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
 	if err := c.outside.writeEncryption("aescbc", "key1"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the keys are in force", func() error { return c.server.Encryption().Problem })
+	poll.UntilNoError(t, within, "the keys are in force", func() error { return c.server.Encryption().Problem })
 	if _, err := c.admin(t).CoreV1().Secrets("default").Create(ctx, secret("sealed", "x"), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

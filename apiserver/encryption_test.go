@@ -13,6 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -74,7 +75,7 @@ func TestKeysAreRotatedOnline(t *testing.T) {
 		if err := c.outside.writeEncryption(strings.Fields(next.keys)...); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the new keys are in force", func() error { return c.server.Encryption().Problem })
+		poll.UntilNoError(t, within, "the new keys are in force", func() error { return c.server.Encryption().Problem })
 		// Written again as it is, a Secret takes the new key.
 		s, err := secrets.Get(ctx, "rotated", metav1.GetOptions{})
 		if err != nil || string(s.Data["k"]) != value {
@@ -116,7 +117,7 @@ func TestKeysAreRotatedOnline(t *testing.T) {
 	if err := os.Chmod(c.outside.path("encryption.yaml"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the file is good again", func() error { return c.server.Encryption().Problem })
+	poll.UntilNoError(t, within, "the file is good again", func() error { return c.server.Encryption().Problem })
 }
 
 // TestCorruptObjectCanBeDeleted: one that cannot be read is told, does not go by a
@@ -125,7 +126,7 @@ func TestCorruptObjectCanBeDeleted(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	leases := c.admin(t).CoordinationV1().Leases("default")
 	c.put(t, "/registry/leases/default/corrupt", []byte("k8s:enc:aescbc:v1:lost:garbage"))
-	eventually(t, "the object cannot be read", func() error {
+	poll.UntilNoError(t, within, "the object cannot be read", func() error {
 		if _, err := leases.Get(ctx, "corrupt", metav1.GetOptions{}); !apierrors.IsInternalError(err) {
 			return fmt.Errorf("a get gave %v", err)
 		}
@@ -138,7 +139,7 @@ func TestCorruptObjectCanBeDeleted(t *testing.T) {
 	if resp, b := ask(t, c, http.MethodDelete, unsafe, "application/json", "", ""); resp.StatusCode != http.StatusOK {
 		t.Errorf("an unsafe delete: %s: %s", resp.Status, b)
 	}
-	eventually(t, "the rest is listed again", func() error {
+	poll.UntilNoError(t, within, "the rest is listed again", func() error {
 		_, err := leases.List(ctx, metav1.ListOptions{})
 		return err
 	})

@@ -17,6 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
 	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // shipsCRD has two versions that a webhook converts: v1 has spec.length, v2
@@ -139,7 +141,7 @@ func TestCustomResourcesHaveEveryFeature(t *testing.T) {
 		return u
 	}
 	var made *unstructured.Unstructured
-	eventually(t, "ships are served", func() error {
+	poll.UntilNoError(t, within, "ships are served", func() error {
 		made, err = v1.Create(ctx, ship("one", "{length: 10, mast: tall}"), metav1.CreateOptions{})
 		return err
 	})
@@ -198,7 +200,7 @@ func TestCustomResourcesHaveEveryFeature(t *testing.T) {
 	if _, err := v1.Create(ctx, ship("old", "{length: 5, flag: old}"), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the schema is narrowed", func() error {
+	poll.UntilNoError(t, within, "the schema is narrowed", func() error {
 		now, err := crds.Get(ctx, crd.Name, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -212,7 +214,7 @@ func TestCustomResourcesHaveEveryFeature(t *testing.T) {
 		_, err = crds.Update(ctx, now, metav1.UpdateOptions{})
 		return err
 	})
-	eventually(t, "the narrower schema holds", func() error {
+	poll.UntilNoError(t, within, "the narrower schema holds", func() error {
 		_, err := v1.Create(ctx, ship("new", "{length: 5, flag: old}"), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if apierrors.IsInvalid(err) {
 			return nil

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // whoami is the user as which the API takes a client.
@@ -38,7 +39,7 @@ func TestIssuersTokensAreTaken(t *testing.T) {
 		}
 		return whoami(t, client(t, c.bearer(token)))
 	}
-	eventually(t, "the issuer's keys are known", func() error {
+	poll.UntilNoError(t, within, "the issuer's keys are known", func() error {
 		u, err := as(map[string]any{"groups": []string{"crew"}})
 		if err != nil {
 			return err
@@ -59,7 +60,7 @@ func TestIssuersTokensAreTaken(t *testing.T) {
 	if err := c.outside.writeAuthentication("sso:"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the changed file is in force", func() error {
+	poll.UntilNoError(t, within, "the changed file is in force", func() error {
 		u, err := as(nil)
 		if err == nil && u.Username != "sso:ann" {
 			err = fmt.Errorf("the token is of %s", u.Username)
@@ -101,7 +102,7 @@ func TestAuditWebhookGetsTheEvents(t *testing.T) {
 	if _, err := c.admin(t).CoreV1().Secrets("default").Create(ctx, secret("told", "x"), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the webhook has the event", func() error {
+	poll.UntilNoError(t, within, "the webhook has the event", func() error {
 		c.outside.mu.Lock()
 		defer c.outside.mu.Unlock()
 		// With generated names in the rule, a create is told with the name of the request's object.
@@ -128,7 +129,7 @@ func TestServiceAccountTokensCanBeVerified(t *testing.T) {
 	}
 	own := client(t, c.bearer(tr.Status.Token))
 	var keys []byte
-	eventually(t, "a ServiceAccount reads the issuer's keys", func() error {
+	poll.UntilNoError(t, within, "a ServiceAccount reads the issuer's keys", func() error {
 		keys, err = own.Discovery().RESTClient().Get().AbsPath("/openid/v1/jwks").DoRaw(ctx)
 		return err
 	})
@@ -168,7 +169,7 @@ func TestServiceAccountTokensCanBeVerified(t *testing.T) {
 	if err := accounts.Delete(ctx, "verified", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the token of a deleted ServiceAccount is refused", func() error {
+	poll.UntilNoError(t, within, "the token of a deleted ServiceAccount is refused", func() error {
 		if review().Authenticated {
 			return errors.New("it is accepted")
 		}

@@ -15,6 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-base/metrics/legacyregistry"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // TestListsAreTheSameBothWays: of every resource that is served, custom ones in two versions among them, a list of encoded
@@ -35,7 +37,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 	}
 	for i := range 3 {
 		way := fmt.Sprintf(`{"apiVersion":"both.example.com/v1","kind":"Way","metadata":{"name":"w%d","labels":{"n":"%d"}},"spec":{"items":[],"text":"<ü>","large":9007199254740993,"part":0.5}}`, i, i)
-		eventually(t, "a custom resource is made", func() error {
+		poll.UntilNoError(t, within, "a custom resource is made", func() error {
 			return cs.RESTClient().Post().AbsPath("/apis/both.example.com/v1/namespaces/default/ways").SetHeader("Content-Type", runtime.ContentTypeJSON).Body([]byte(way)).Do(ctx).Error()
 		})
 	}
@@ -61,7 +63,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 		if err := cs.RESTClient().Patch(types.JSONPatchType).AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/ways.both.example.com").Body([]byte(patch)).Do(ctx).Error(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "a watch from before the definition changed is refused", func() error {
+		poll.UntilNoError(t, within, "a watch from before the definition changed is refused", func() error {
 			b, err := cs.RESTClient().Get().AbsPath(paths[0]).Param("watch", "true").Param("timeoutSeconds", "1").Param("resourceVersion", at).DoRaw(ctx)
 			if err == nil && !strings.Contains(string(b), `"code":410`) {
 				err = fmt.Errorf("it has %q", b)
@@ -115,7 +117,7 @@ func TestTheSizeOfAListIsCounted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the metric has the list as "+accept, func() error {
+		poll.UntilNoError(t, within, "the metric has the list as "+accept, func() error {
 			if counted := sum() - before; counted != float64(len(b)) {
 				return fmt.Errorf("%v of %d bytes", counted, len(b))
 			}

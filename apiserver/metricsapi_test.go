@@ -24,6 +24,7 @@ import (
 	aggregator "k8s.io/kube-aggregator/pkg/client/clientset_generated/clientset"
 	metricsclient "k8s.io/metrics/pkg/client/clientset/versioned"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -142,7 +143,7 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 		}
 		return nil
 	}
-	eventually(t, "usage is served", ours)
+	poll.UntilNoError(t, within, "usage is served", ours)
 
 	b, err := cs.RESTClient().Get().AbsPath("/apis/metrics.k8s.io/v1/nodes").Param("labelSelector", "metered").SetHeader("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io").DoRaw(ctx)
 	var table metav1.Table
@@ -163,7 +164,7 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 	}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the group is metrics-server's, which does not run", func() error {
+	poll.UntilNoError(t, within, "the group is metrics-server's, which does not run", func() error {
 		if _, err := usage.MetricsV1beta1().NodeMetricses().List(ctx, metav1.ListOptions{}); !apierrors.IsServiceUnavailable(err) {
 			return fmt.Errorf("v1beta1: %v", err)
 		}
@@ -178,5 +179,5 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 	if err := agg.Delete(ctx, theirs, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "ours is back", ours)
+	poll.UntilNoError(t, within, "ours is back", ours)
 }

@@ -25,6 +25,7 @@ import (
 	"k8s.io/streaming/pkg/httpstream"
 	"k8s.io/streaming/pkg/httpstream/spdy"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -275,7 +276,7 @@ func TestStreams_OutliveRenewalOfTheClientCertificate(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(files.Key, key, 0o600), os.WriteFile(files.Cert, cert, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a new request uses the new certificate", func() error {
+	poll.UntilNoError(t, within, "a new request uses the new certificate", func() error {
 		if _, err := n.client.CoreV1().Pods("default").GetLogs(n.name, &corev1.PodLogOptions{}).DoRaw(testContext(t)); err != nil {
 			t.Fatalf("a request after the renewal: %v", err)
 		}

@@ -17,6 +17,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/component-base/metrics/legacyregistry"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // crowd is how many clients or objects a test has: n, or more by the environment
@@ -163,7 +165,7 @@ func TestUnreadWatchesHurtNobody(t *testing.T) {
 	if slowest > 5*time.Second {
 		t.Errorf("a write took %s beside them", slowest)
 	}
-	eventually(t, "they are ended", func() error {
+	poll.UntilNoError(t, within, "they are ended", func() error {
 		if n := counted(t, "apiserver_terminated_watchers_total") - ended; n < float64(watches) {
 			return fmt.Errorf("the metric tells of %v", n)
 		}
@@ -171,7 +173,7 @@ func TestUnreadWatchesHurtNobody(t *testing.T) {
 	})
 	closeAll()
 	slow.CloseIdleConnections()
-	eventually(t, "what served the watches is gone", func() error {
+	poll.UntilNoError(t, within, "what served the watches is gone", func() error {
 		if n := runtime.NumGoroutine(); n > goroutines+watches/2 {
 			return fmt.Errorf("%d goroutines, %d before", n, goroutines)
 		}

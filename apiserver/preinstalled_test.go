@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 const preinstalledName = "widgets.preinstalled.example.com"
@@ -51,7 +52,7 @@ spec:
 			t.Fatalf("%s: got the CRD from %s with UID %s, want the one from %s with UID %s", step, got.Labels["from"], got.UID, source, original.UID)
 		}
 	}
-	eventually(t, "the CRD is established", func() error {
+	poll.UntilNoError(t, within, "the CRD is established", func() error {
 		got, err := crds.Get(ctx, preinstalledName, metav1.GetOptions{})
 		if err == nil && !apihelpers.IsCRDConditionTrue(got, apiextensionsv1.Established) {
 			err = fmt.Errorf("got the conditions %v", got.Status.Conditions)
@@ -73,7 +74,7 @@ spec:
 	}
 	defer func() { _ = rbac.ClusterRoleBindings().Delete(ctx, meta.Name, metav1.DeleteOptions{}) }()
 	creator := apiextensions.NewForConfigOrDie(c.as(t, meta.Name)).ApiextensionsV1().CustomResourceDefinitions()
-	eventually(t, "a create without permission to update", func() error {
+	poll.UntilNoError(t, within, "a create without permission to update", func() error {
 		if _, err := creator.Create(ctx, from("manifest"), metav1.CreateOptions{}); !apierrors.IsAlreadyExists(err) {
 			return fmt.Errorf("got %v, want AlreadyExists", err)
 		}

@@ -248,22 +248,6 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// eventually waits until f holds.
-func eventually(t *testing.T, what string, f func() error) {
-	t.Helper()
-	deadline := time.Now().Add(within)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-}
-
 // get asks for a path with the TLS of cfg.
 func get(t *testing.T, cfg *rest.Config, method, path string) int {
 	t.Helper()

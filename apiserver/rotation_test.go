@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -93,17 +94,17 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 	c.adopt(t, next, first)
 
 	newUser := keep(c.as(t, "ben", "system:masters"), next)
-	eventually(t, "a user of the new authority", func() error {
+	poll.UntilNoError(t, within, "a user of the new authority", func() error {
 		rt, err := rest.TLSConfigFor(newUser)
 		if err != nil {
 			return err
 		}
 		return dial(c.address, rt)
 	})
-	eventually(t, "a user of the new authority", func() error { return works(t, newUser) })
+	poll.UntilNoError(t, within, "a user of the new authority", func() error { return works(t, newUser) })
 	var newToken string
 	kid := func(token string) string { return strings.SplitN(token, ".", 2)[0] }
-	eventually(t, "a token of the new key", func() error {
+	poll.UntilNoError(t, within, "a token of the new key", func() error {
 		if newToken = token(); kid(newToken) == kid(oldToken) {
 			return fmt.Errorf("the old key signs")
 		}
@@ -134,7 +135,7 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 
 	c.adopt(t, next)
 	for what, cfg := range map[string]*rest.Config{"certificate": oldUser, "token": keep(c.bearer(oldToken), first)} {
-		eventually(t, "the old "+what+" is refused after the retirement", func() error {
+		poll.UntilNoError(t, within, "the old "+what+" is refused after the retirement", func() error {
 			if code := get(t, cfg, http.MethodGet, "/api/v1/namespaces/rotation"); code != http.StatusUnauthorized {
 				return fmt.Errorf("answer %d", code)
 			}

@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // TestStopIsGraceful is the last test of the process, by its file: it stops the one API server.
@@ -19,7 +21,7 @@ func TestStopIsGraceful(t *testing.T) {
 		}
 		return len(r.Kvs), nil
 	}
-	eventually(t, "this peer is registered", func() error {
+	poll.UntilNoError(t, within, "this peer is registered", func() error {
 		if n, err := registered(); err != nil || n != 1 {
 			return fmt.Errorf("%d peers: %w", n, err)
 		}

@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc/status"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // A lock goes from one to the next in the order of their coming, also between
@@ -31,7 +33,7 @@ func TestLock(t *testing.T) {
 	go func() { locked <- mutex.Lock(ctx) }()
 	queued := func(n int64) {
 		t.Helper()
-		eventually(t, func() bool {
+		poll.Until(t, patience, "the expected number of keys is queued", func() bool {
 			r, err := g.client.Get(ctx, "n/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 			return err == nil && r.Count == n
 		})
@@ -100,7 +102,7 @@ func TestElection(t *testing.T) {
 		}
 		elected <- b
 	}()
-	eventually(t, func() bool {
+	poll.Until(t, patience, "both candidates are queued", func() bool {
 		r, err := g.client.Get(ctx, "n/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		return err == nil && r.Count == 2
 	})

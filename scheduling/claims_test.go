@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
@@ -17,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	k8stesting "k8s.io/client-go/testing"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	. "github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
 
@@ -230,7 +232,7 @@ func TestNoDeviceIsGivenTwice(t *testing.T) {
 	// All get their turn.
 	for len(there) > 0 {
 		var placed string
-		r.eventually(t, "one more pod is placed", func() bool {
+		poll.Until(t, time.Minute, "one more pod is placed", func() bool {
 			r.freeClaims(t)
 			for _, name := range there {
 				if r.pod(t, name).Spec.NodeName != "" {
@@ -255,7 +257,7 @@ func TestAPodWaitsForItsClaimToBeMade(t *testing.T) {
 		p.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "gpu", ResourceClaimTemplateName: &template}}
 	}))
 	r.create(t, Pod("later", "", ""))
-	r.eventually(t, "the later pod is placed", func() bool { return r.pod(t, "later").Spec.NodeName != "" })
+	poll.Until(t, time.Minute, "the later pod is placed", func() bool { return r.pod(t, "later").Spec.NodeName != "" })
 	w, err := r.Explain("default", "p")
 	if err != nil || w.Attempts != 0 || w.State != stateWords[gated] {
 		t.Errorf("before its claim is made: %+v, %v", w, err)
@@ -271,7 +273,7 @@ func TestAPodWaitsForItsClaimToBeMade(t *testing.T) {
 	if _, err := r.client.CoreV1().Pods("default").UpdateStatus(ctx, p, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	r.eventually(t, "the pod is placed", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is placed", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
 }
 
 // TestDevicesThatHoldAPodBackAreFreed: its claim was allocated where it can not go
@@ -284,7 +286,7 @@ func TestDevicesThatHoldAPodBackAreFreed(t *testing.T) {
 			{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: []string{"full"}}}}}}}
 	r := start(t, gpus(""), c, Node("full", "1", "8Gi"), Node("b", "4", "8Gi"), devicesOf("full", 1), devicesOf("b", 1))
 	r.create(t, Pod("p", "2", "", claiming("c")))
-	r.eventually(t, "the pod is placed", func() bool { return r.pod(t, "p").Spec.NodeName == "b" })
+	poll.Until(t, time.Minute, "the pod is placed", func() bool { return r.pod(t, "p").Spec.NodeName == "b" })
 	r.checkDevices(t)
 }
 
@@ -293,7 +295,7 @@ func TestDevicesThatHoldAPodBackAreFreed(t *testing.T) {
 func TestAClaimIsMadeForExtendedResources(t *testing.T) {
 	r := start(t, gpus("example.com/dev"), Node("a", "4", "8Gi"), Node("b", "4", "8Gi"), devicesOf("b", 1))
 	r.create(t, Pod("p", "", "", device))
-	r.eventually(t, "the pod is placed", func() bool { return r.pod(t, "p").Spec.NodeName == "b" })
+	poll.Until(t, time.Minute, "the pod is placed", func() bool { return r.pod(t, "p").Spec.NodeName == "b" })
 	s := r.pod(t, "p").Status.ExtendedResourceClaimStatus
 	if s == nil || len(s.RequestMappings) != 1 || s.RequestMappings[0].ContainerName != "c" {
 		t.Fatalf("the pod knows of %+v", s)
@@ -303,7 +305,7 @@ func TestAClaimIsMadeForExtendedResources(t *testing.T) {
 		t.Errorf("claims %v, the pod's is %s", claims, s.ResourceClaimName)
 	}
 	r.create(t, Pod("q", "", "", device))
-	r.eventually(t, "the next is refused", func() bool {
+	poll.Until(t, time.Minute, "the next is refused", func() bool {
 		return slices.ContainsFunc(r.pod(t, "q").Status.Conditions, func(c corev1.PodCondition) bool { return c.Reason == corev1.PodReasonUnschedulable })
 	})
 }

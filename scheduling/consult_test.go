@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -19,6 +20,7 @@ import (
 	extenderv1 "k8s.io/kube-scheduler/extender/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	. "github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
@@ -131,10 +133,10 @@ func TestAnExtenderDecidesForThePodsOfItsResource(t *testing.T) {
 		r.create(t, Pod(fmt.Sprint("p", i), "1", "1Gi", device))
 	}
 	r.create(t, Pod("plain", "1", "1Gi"))
-	r.eventually(t, "the pod that is not its matter is bound meanwhile", func() bool { return r.pod(t, "plain").Spec.NodeName != "" })
+	poll.Until(t, time.Minute, "the pod that is not its matter is bound meanwhile", func() bool { return r.pod(t, "plain").Spec.NodeName != "" })
 	close(hold)
 	for name, node := range map[string]string{"p0": "a", "p1": "b", "p2": "a"} {
-		r.eventually(t, name+" goes where the extender says", func() bool { return r.pod(t, name).Spec.NodeName == node })
+		poll.Until(t, time.Minute, name+" goes where the extender says", func() bool { return r.pod(t, name).Spec.NodeName == node })
 	}
 	if got := asked(); !slices.Equal(got, []string{"p0", "p1", "p2"}) {
 		t.Errorf("asked about %v", got)
@@ -153,7 +155,7 @@ func TestAnExtendersScoresCount(t *testing.T) {
 	}})
 	r := startWith(t, cfg, Node("empty", "4", "8Gi"), Node("full", "4", "8Gi"), Pod("there", "3", "6Gi", On("full")))
 	r.create(t, Pod("p", "1", "1Gi"))
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
 	if on := r.pod(t, "p").Spec.NodeName; on != "full" {
 		t.Errorf("it is on %s", on)
 	}
@@ -176,7 +178,7 @@ func TestAnExtendersRefusalIsOneReasonAmongOthers(t *testing.T) {
 	r := startWith(t, cfg, Node("a", "4", "8Gi"), Node("b", "4", "8Gi"), Node("small", "1", "8Gi"))
 	r.create(t, Pod("p", "2", "1Gi", device))
 	url := cfg.Extenders[0].URLPrefix
-	r.eventually(t, "the condition says why", func() bool {
+	poll.Until(t, time.Minute, "the condition says why", func() bool {
 		return slices.ContainsFunc(r.pod(t, "p").Status.Conditions, func(c corev1.PodCondition) bool {
 			return strings.HasPrefix(c.Message, "0/3 nodes are available: 1 Insufficient cpu, 1 no device left, 1 node(s) refused by extender "+url+".")
 		})
@@ -189,7 +191,7 @@ func TestAnExtendersRefusalIsOneReasonAmongOthers(t *testing.T) {
 	open = true
 	mu.Unlock()
 	r.create(t, Pod("other", "", "", On("small")))
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
 }
 
 // TestAnExtenderThatFails: holds its pods back, unless it may be ignored.
@@ -206,18 +208,18 @@ func TestAnExtenderThatFails(t *testing.T) {
 	}})
 	r := startWith(t, cfg, Node("a", "4", "8Gi"))
 	r.create(t, Pod("p", "2", "1Gi", device))
-	r.eventually(t, "the pod says why", func() bool {
+	poll.Until(t, time.Minute, "the pod says why", func() bool {
 		return slices.ContainsFunc(r.pod(t, "p").Status.Conditions, func(c corev1.PodCondition) bool { return strings.HasSuffix(c.Message, "out of order") })
 	})
 	mu.Lock()
 	broken = false
 	mu.Unlock()
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
 
 	cfg, _ = extending(t, managed+"  ignorable: true\n  filterVerb: gone\n  bindVerb: gone\n", answers{})
 	r = startWith(t, cfg, Node("a", "4", "8Gi"))
 	r.create(t, Pod("p", "2", "1Gi", device))
-	r.eventually(t, "the pod is bound without it", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is bound without it", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
 }
 
 // TestAnExtenderBinds: in the scheduler's place.
@@ -238,7 +240,7 @@ func TestAnExtenderBinds(t *testing.T) {
 	r = startWith(t, cfg, Node("a", "4", "8Gi"))
 	close(ready)
 	r.create(t, Pod("p", "2", "1Gi", device))
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
 	if n := countBindings(r, "extender"); n != 1 {
 		t.Errorf("%d bindings by the extender", n)
 	}
@@ -270,7 +272,7 @@ func TestAnExtenderHasAWordInPreemption(t *testing.T) {
 	r := startWith(t, cfg, Node("a", "2", "8Gi"), Node("b", "2", "8Gi"), Node("c", "2", "8Gi"),
 		Pod("least", "2", "1Gi", prio(1), On("a")), Pod("low", "2", "1Gi", prio(3), On("b")), Pod("equal", "2", "1Gi", prio(5), On("c")))
 	r.create(t, Pod("p", "2", "1Gi", prio(5), device))
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
 	if on := r.pod(t, "p").Spec.NodeName; on != "b" {
 		t.Errorf("it is on %s", on)
 	}

@@ -21,6 +21,7 @@ import (
 	k8stesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	. "github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
@@ -117,16 +118,7 @@ func (r *rig) run(t *testing.T, profiles *profile.Config) {
 			t.Error(err)
 		}
 	}
-	r.eventually(t, "the scheduler runs", func() bool { return s.Health() == nil })
-}
-
-func (r *rig) eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
+	poll.Until(t, time.Minute, "the scheduler runs", func() bool { return s.Health() == nil })
 }
 
 func (r *rig) pod(t *testing.T, name string) *corev1.Pod {
@@ -150,7 +142,7 @@ func TestPodsAreBoundOnceAndOnlyWithRoom(t *testing.T) {
 	for i := range 7 {
 		r.create(t, Pod(fmt.Sprint("p", i), "1", "1Gi"))
 	}
-	r.eventually(t, "all are bound", func() bool {
+	poll.Until(t, time.Minute, "all are bound", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return len(r.binds) == 8
@@ -173,10 +165,10 @@ func TestPodsAreBoundOnceAndOnlyWithRoom(t *testing.T) {
 // condition; and it is placed as soon as a pod makes room.
 func TestAPendingPodSaysWhyAndIsPlacedWhenRoomComes(t *testing.T) {
 	r := start(t, Node("a", "2", "8Gi"), Pod("big", "2", "1Gi"))
-	r.eventually(t, "the first is bound", func() bool { return r.pod(t, "big").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the first is bound", func() bool { return r.pod(t, "big").Spec.NodeName == "a" })
 	r.create(t, Pod("second", "1", "1Gi"))
 	const why = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 No preemption victims found for incoming pod."
-	r.eventually(t, "the condition says why", func() bool {
+	poll.Until(t, time.Minute, "the condition says why", func() bool {
 		for _, c := range r.pod(t, "second").Status.Conditions {
 			if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse && c.Reason == "Unschedulable" && c.Message == why {
 				return true
@@ -184,7 +176,7 @@ func TestAPendingPodSaysWhyAndIsPlacedWhenRoomComes(t *testing.T) {
 		}
 		return false
 	})
-	r.eventually(t, "an event says why", func() bool {
+	poll.Until(t, time.Minute, "an event says why", func() bool {
 		select {
 		case e := <-r.events.Events:
 			return strings.Contains(e, "FailedScheduling "+why)
@@ -198,7 +190,7 @@ func TestAPendingPodSaysWhyAndIsPlacedWhenRoomComes(t *testing.T) {
 	if err := r.client.CoreV1().Pods("default").Delete(context.Background(), "big", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	r.eventually(t, "the second is bound", func() bool { return r.pod(t, "second").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the second is bound", func() bool { return r.pod(t, "second").Spec.NodeName == "a" })
 }
 
 func TestABindingThatFailsIsTriedAgainAndFreesTheRoom(t *testing.T) {
@@ -207,7 +199,7 @@ func TestABindingThatFailsIsTriedAgainAndFreesTheRoom(t *testing.T) {
 	r.fail = 2
 	r.mu.Unlock()
 	r.create(t, Pod("p", "1", "1Gi"))
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
 }
 
 func TestOthersPodsAreLeftAlone(t *testing.T) {
@@ -215,7 +207,7 @@ func TestOthersPodsAreLeftAlone(t *testing.T) {
 	r.create(t, Pod("theirs", "", "", func(p *corev1.Pod) { p.Spec.SchedulerName = "other" }))
 	r.create(t, Pod("gated", "", "", func(p *corev1.Pod) { p.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "g"}} }))
 	r.create(t, Pod("ours", "", ""))
-	r.eventually(t, "ours is bound", func() bool { return r.pod(t, "ours").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "ours is bound", func() bool { return r.pod(t, "ours").Spec.NodeName == "a" })
 	if p := r.pod(t, "theirs"); p.Spec.NodeName != "" {
 		t.Error("a pod of another scheduler was bound")
 	}
@@ -227,7 +219,7 @@ func TestOthersPodsAreLeftAlone(t *testing.T) {
 	if _, err := r.client.CoreV1().Pods("default").Update(context.Background(), p, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	r.eventually(t, "the pod is bound once its gate is gone", func() bool { return r.pod(t, "gated").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is bound once its gate is gone", func() bool { return r.pod(t, "gated").Spec.NodeName == "a" })
 }
 
 // TestAMoreImportantPodTakesTheRoomOfTheLeast: the victim is told why and deleted,
@@ -238,7 +230,7 @@ func TestAMoreImportantPodTakesTheRoomOfTheLeast(t *testing.T) {
 	never := corev1.PreemptNever
 	r := start(t, Node("a", "2", "8Gi"), Pod("low", "1", "1Gi", prio(1), On("a")), Pod("mid", "1", "1Gi", prio(5), On("a")))
 	r.create(t, Pod("polite", "1", "1Gi", prio(9), func(p *corev1.Pod) { p.Spec.PreemptionPolicy = &never }))
-	r.eventually(t, "the polite pod says that it may not", func() bool {
+	poll.Until(t, time.Minute, "the polite pod says that it may not", func() bool {
 		return slices.ContainsFunc(r.pod(t, "polite").Status.Conditions, func(c corev1.PodCondition) bool {
 			return strings.HasSuffix(c.Message, "preemption: not eligible due to preemptionPolicy=Never.")
 		})
@@ -260,7 +252,7 @@ func TestAMoreImportantPodTakesTheRoomOfTheLeast(t *testing.T) {
 		return false, nil, nil
 	})
 	r.create(t, Pod("high", "1", "1Gi", prio(5)))
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "high").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "high").Spec.NodeName == "a" })
 	if r.pod(t, "mid").DeletionTimestamp != nil {
 		t.Error("a pod of equal priority went")
 	}
@@ -278,7 +270,7 @@ func TestWhyNamesTheNearestHelp(t *testing.T) {
 		n.Spec.Taints = []corev1.Taint{{Key: "x", Effect: corev1.TaintEffectNoSchedule}}
 	}))
 	r.create(t, Pod("p", "1300m", "2Gi"))
-	r.eventually(t, "the pod is refused", func() bool {
+	poll.Until(t, time.Minute, "the pod is refused", func() bool {
 		w, err := r.Explain("default", "p")
 		return err == nil && w.Attempts > 0 && w.State == stateWords[waiting]
 	})
@@ -317,7 +309,7 @@ func TestAClaimIsBoundWhereItsFirstConsumerGoes(t *testing.T) {
 	r.create(t, Pod("p", "1", "1Gi", func(p *corev1.Pod) {
 		p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"}}}}
 	}))
-	r.eventually(t, "the volume is the claim's", func() bool {
+	poll.Until(t, time.Minute, "the volume is the claim's", func() bool {
 		v, err := r.client.CoreV1().PersistentVolumes().Get(ctx, "v", metav1.GetOptions{})
 		return err == nil && v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID == "uid-c"
 	})
@@ -331,7 +323,7 @@ func TestAClaimIsBoundWhereItsFirstConsumerGoes(t *testing.T) {
 	if _, err := r.client.CoreV1().PersistentVolumeClaims("default").Update(ctx, claim, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "b" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "b" })
 }
 
 // TestAPodGoesWhenItsClaimIsBound: whoever creates both at once has the pod refused for its claim, and does not wait for
@@ -347,7 +339,7 @@ func TestAPodGoesWhenItsClaimIsBound(t *testing.T) {
 	}))
 	refused := func(why string) {
 		t.Helper()
-		r.eventually(t, "the pod is refused: "+why, func() bool {
+		poll.Until(t, time.Minute, "the pod is refused: "+why, func() bool {
 			return slices.ContainsFunc(r.pod(t, "p").Status.Conditions, func(c corev1.PodCondition) bool { return strings.Contains(c.Message, why) })
 		})
 	}
@@ -363,7 +355,7 @@ func TestAPodGoesWhenItsClaimIsBound(t *testing.T) {
 	if _, err := claims.Update(t.Context(), claim, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName == "a" })
 }
 
 // TestAPodFollowsItsVolume: a volume that was made elsewhere than on the selected node, as a copy is beside its source,
@@ -380,7 +372,7 @@ func TestAPodFollowsItsVolume(t *testing.T) {
 		p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"}}}}
 	}))
 	other := ""
-	r.eventually(t, "a node is selected", func() bool {
+	poll.Until(t, time.Minute, "a node is selected", func() bool {
 		c, err := r.client.CoreV1().PersistentVolumeClaims("default").Get(ctx, "c", metav1.GetOptions{})
 		if err != nil {
 			return false
@@ -404,7 +396,7 @@ func TestAPodFollowsItsVolume(t *testing.T) {
 	if _, err := r.client.CoreV1().PersistentVolumeClaims("default").Update(ctx, claim, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	r.eventually(t, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
+	poll.Until(t, time.Minute, "the pod is bound", func() bool { return r.pod(t, "p").Spec.NodeName != "" })
 	if got := r.pod(t, "p").Spec.NodeName; got != other {
 		t.Errorf("the pod is on node %s, its volume on %s", got, other)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/ipvs"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 	"github.com/tripod-cluster/tripod/noded"
 )
@@ -174,20 +175,18 @@ func (n *node) stop() {
 // until waits for a condition; the bound is for broken code, not for slow machines.
 func (n *node) until(what string, cond func() bool) {
 	n.t.Helper()
-	late := time.NewTimer(3 * time.Minute)
-	defer late.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
+	poll.Until(n.t, 3*time.Minute, what, func() bool {
+		if cond() {
+			return true
+		}
 		select {
 		case err := <-n.ended:
 			n.ended <- err
 			n.t.Fatalf("noded ended (%v) while the test waited for %s", err, what)
-		case <-late.C:
-			n.t.Fatalf("waited in vain for %s", what)
-		case <-tick.C:
+		default:
 		}
-	}
+		return false
+	})
 }
 
 // mode is the service mode that noded says is in force, "" until its Service is programmed.

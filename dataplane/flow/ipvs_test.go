@@ -4,6 +4,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/moby/ipvs"
 	"golang.org/x/sys/unix"
@@ -11,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // destinations lists the destinations of one virtual server with their weights.
@@ -62,9 +64,9 @@ func TestDraining(t *testing.T) {
 
 	unused := w.service(dataplane.TCP, 2, []*nettest.Host{w.B, w.C}, nil)
 	w.set(w.with(unused, w.C))
-	eventually(t, "a destination without connections to go", func() bool { return len(destinations(t, unused)) == 1 })
+	poll.Until(t, 2*time.Minute, "a destination without connections to go", func() bool { return len(destinations(t, unused)) == 1 })
 	w.set(w.with(unused))
-	eventually(t, "a virtual server without destinations to go", func() bool {
+	poll.Until(t, 2*time.Minute, "a virtual server without destinations to go", func() bool {
 		return !slices.Contains(nettest.VirtualServers(t), "virtual server "+unused.ClusterIP.String()+":80/6")
 	})
 	datagrams := w.service(dataplane.UDP, 3, []*nettest.Host{w.B, w.C}, nil)

@@ -2,6 +2,7 @@ package flow
 
 import (
 	"testing"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -9,6 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // policy does what `iptables -P` does, and ip6tables, until the test ends.
@@ -63,7 +65,7 @@ func TestAFlushedRuleSetComesBack(t *testing.T) {
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the rules", func() bool { return len(nettest.Traces(t, w.mode)) == before })
+	poll.Until(t, 2*time.Minute, "the rules", func() bool { return len(nettest.Traces(t, w.mode)) == before })
 	w.settled()
 	for _, f := range families {
 		w.expect(w.A, dataplane.TCP, w.of(f).cluster(s), "", w.B)
@@ -87,7 +89,7 @@ func TestDatagramsThatBeganWhileTheRulesWereGoneFindTheirService(t *testing.T) {
 		if socket.Say(); w.mode != modes.NFTables { // they look less often
 			w.dp.Resync()
 		}
-		eventually(w.t, "an answer", func() bool { return socket.Say().Who == w.B.Name })
+		poll.Until(w.t, 2*time.Minute, "an answer", func() bool { return socket.Say().Who == w.B.Name })
 		if c.DelTable(theirs); c.Flush() != nil {
 			w.t.Error("the firewall's table stays")
 		}

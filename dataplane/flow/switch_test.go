@@ -3,10 +3,12 @@ package flow
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func (w *world) switchTo(o modes.Options) {
@@ -48,7 +50,7 @@ func TestSwitchingModesKeepsConnectionsAndLeavesNothingOfTheOld(t *testing.T) {
 		}
 		sockets = append(sockets, w.A.Open("udp", w.cluster(datagrams)))
 		for _, c := range sockets { // those of IPVS find their endpoint anew
-			eventually(t, "datagrams in mode "+mode, func() bool { return c.Say().Who == w.B.Name })
+			poll.Until(t, 2*time.Minute, "datagrams in mode "+mode, func() bool { return c.Say().Who == w.B.Name })
 		}
 		if mode != modes.IPVS {
 			w.expect(w.Node, dataplane.TCP, w.at("127.0.0.1", nodePort), "", w.B)
@@ -67,7 +69,7 @@ func TestSwitchingModesKeepsConnectionsAndLeavesNothingOfTheOld(t *testing.T) {
 		c.Close()
 	}
 	if run[0] != modes.IPVS {
-		eventually(t, "IPVS to go with its last connection", func() bool { return len(nettest.Traces(t, modes.IPVS)) == 0 })
+		poll.Until(t, 2*time.Minute, "IPVS to go with its last connection", func() bool { return len(nettest.Traces(t, modes.IPVS)) == 0 })
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/conntrack"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
@@ -181,7 +182,7 @@ func (w *world) remove(s *dataplane.Service) {
 
 func (w *world) settled() {
 	w.t.Helper()
-	eventually(w.t, "the dataplane to be in sync", func() bool {
+	poll.Until(w.t, 2*time.Minute, "the dataplane to be in sync", func() bool {
 		for _, s := range w.dp.Status() {
 			if s.Err != nil {
 				w.t.Fatalf("service %s: %v", s.ID, s.Err)
@@ -189,20 +190,6 @@ func (w *world) settled() {
 		}
 		return w.dp.InSync()
 	})
-}
-
-// eventually polls a condition; the bound is for broken code, not for slow machines.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(2 * time.Minute)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-		<-tick.C
-	}
 }
 
 // expect asks and fails unless one of who answers, having seen source (any if "").

@@ -2,10 +2,13 @@ package etcdsuite
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // lockedBuffer takes a process's output while it is read.
@@ -29,15 +32,10 @@ func (b *lockedBuffer) String() string {
 // await returns when text was written.
 func (b *lockedBuffer) await(t *testing.T, text string) {
 	t.Helper()
-	deadline := time.NewTimer(2 * time.Minute)
-	defer deadline.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !strings.Contains(b.String(), text) {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("gave up waiting for %q in\n%s", text, b)
+	poll.UntilNoError(t, 2*time.Minute, "the output", func() error {
+		if got := b.String(); !strings.Contains(got, text) {
+			return fmt.Errorf("got %q, want %q in it", got, text)
 		}
-	}
+		return nil
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/test/load"
 )
 
@@ -177,17 +178,9 @@ const patience = 5 * time.Minute
 // one call.
 func Await(t testing.TB, what string, f func(ctx context.Context) error) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	for {
+	poll.UntilNoError(t, patience, what, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-		err := f(ctx)
-		cancel()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %v: %v", what, patience, err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+		defer cancel()
+		return f(ctx)
+	}, poll.Every(20*time.Millisecond))
 }
