@@ -84,13 +84,17 @@ func segment(t *testing.T, n int) []*host {
 		h.inside(t, func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0o644) })
 		check(h.net.LinkSetUp(h.link))
 		t.Cleanup(func() { _ = netlink.LinkDel(l); h.net.Close(); h.ns.Close() })
-		poll.Until(t, time.Minute, "it has a link", func() bool {
-			l, err := h.net.LinkByName("eth0")
-			return err == nil && l.Attrs().RawFlags&unix.IFF_RUNNING != 0
+		// The kernel brings each device up on its own, up to a second later, and drops frames until then.
+		poll.Until(t, time.Minute, "the host's interface, its bridge port and the bridge are up", func() bool {
+			return isUp(h.net.LinkByName("eth0")) && isUp(netlink.LinkByName(port)) && isUp(netlink.LinkByName(bridge.Name))
 		})
 		out = append(out, h)
 	}
 	return out
+}
+
+func isUp(link netlink.Link, err error) bool {
+	return err == nil && link.Attrs().OperState == netlink.OperUp
 }
 
 // has tells how long the host has an address by its kernel, the second that has begun included; 0: it has it not.
