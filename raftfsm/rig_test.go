@@ -16,6 +16,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -236,6 +237,13 @@ func newCluster(t testing.TB, n int, tweak func(*Config)) *cluster {
 		}
 		c.join(p)
 	}
+	// A promotion is committed by a majority, so a follower may learn of it later.
+	c.until("every peer knows that all peers vote", func() bool {
+		return !slices.ContainsFunc(c.peers, func(p *peer) bool {
+			members := p.Members()
+			return len(members) != n || slices.ContainsFunc(members, func(m Member) bool { return !m.Voter })
+		})
+	})
 	return c
 }
 
