@@ -22,7 +22,8 @@ func disk(t *testing.T) (device, file string) {
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil { // this machine's disk may be slow
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = unix.Unmount(dir, 0) })
+	// A detached loop device keeps its file open until the last process, such as another test's losetup, closes the device.
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	file = filepath.Join(dir, "disk")
 	f, err := os.Create(file)
 	if err == nil {
@@ -50,7 +51,7 @@ func mountOn(t *testing.T, s Spec) (string, error) {
 	dir := t.TempDir()
 	err := Mount(t.Context(), s, dir)
 	if err == nil {
-		t.Cleanup(func() { _ = unix.Unmount(dir, 0) })
+		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	}
 	return dir, err
 }
