@@ -75,6 +75,10 @@ func TestUpgradeUnderWrites(t *testing.T) {
 	}
 	before := versions(in)
 	whole("before")
+	var site *site
+	if before[0] != firstRelease {
+		site = installSite(t, there)
+	}
 	pods := running(t, ctx, clients[0])
 	w := startWriter(t, peers)
 
@@ -93,6 +97,9 @@ func TestUpgradeUnderWrites(t *testing.T) {
 		if gap > 2*failover+5*time.Second { // the machine may be busy with something else
 			t.Errorf("upgrading host %d kept writes waiting for %s; a restart of a peer does for %s", i, gap, failover)
 		}
+		if site != nil {
+			site.checkUnchanged(fmt.Sprintf("host %d upgraded", i))
+		}
 	}
 	after := versions(in)
 	for i := range after {
@@ -109,6 +116,10 @@ func TestUpgradeUnderWrites(t *testing.T) {
 	}
 	if now := running(t, ctx, clients[0]); !slices.Equal(pods, now) {
 		t.Errorf("containers after the upgrade %v, before %v", now, pods)
+	}
+
+	if site != nil {
+		site.checkChangesWork()
 	}
 
 	// The whole way of a new pod: API, controllers, scheduler, node, network, Service.
