@@ -132,7 +132,7 @@ runtimes: up ## a host goes from Debian's containerd to 1.7 and 2 under its pods
 years: repo images ## a cluster lives for eleven years by a clock that is set on, with no hand on it; STEPS=67 DAYS=60
 	@test/years/run -steps $(or $(STEPS),67) -days $(or $(DAYS),60)
 
-upgrade: repo images ## three hosts of the released commit, upgraded to this tree host by host under writes; on a fleet of its own
+upgrade: repo images ## three hosts of each release, upgraded to this tree host by host under writes; on a fleet of its own; RELEASE=commit
 	@test/upgrade/run
 
 site: bundle ## bare hosts and a bundle, on a fleet of their own: supply, applications, upgrades; EARLIER=commit; SHORT=1: without kills and reboots

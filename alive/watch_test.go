@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
@@ -87,11 +88,7 @@ func TestAHostWithoutPowerIsSilent(t *testing.T) {
 		defer w.mu.Unlock()
 		return w.table.hosts[two].heard && w.table.hosts[three].heard
 	}
-	for end := time.Now().Add(time.Minute); !heard(); time.Sleep(every) {
-		if time.Now().After(end) {
-			t.Fatal("no answer to a ping")
-		}
-	}
+	poll.Until(t, time.Minute, "a ping is answered", heard, poll.Every(every))
 	ends()
 	next("power lost", "three")
 	lives(t, three)
@@ -236,11 +233,7 @@ func TestWhoDropsPingsLives(t *testing.T) {
 	}
 	wait := func(what string, want int) {
 		t.Helper()
-		for end := time.Now().Add(30 * time.Second); heard() != want; time.Sleep(every / 10) {
-			if time.Now().After(end) {
-				t.Fatalf("%s: %d hosts count by their pings, want %d; %q are silent", what, heard(), want, w.Silent())
-			}
-		}
+		poll.UntilEqual(t, 30*time.Second, what+": the number of hosts that answer pings", want, heard, poll.Every(every/10))
 	}
 	const ignore = "/proc/sys/net/ipv4/icmp_echo_ignore_all"
 	t.Cleanup(func() { _ = os.WriteFile(ignore, []byte("0"), 0o644) })

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 func TestAPodThatIsToldTwiceWakesItsWorkerOnce(t *testing.T) {
@@ -48,14 +50,10 @@ func TestVolumesAreRefreshedWithoutALookAtTheRuntime(t *testing.T) {
 	defer cancel()
 	looks := make(chan bool, 1)
 	go func() { looks <- w.rest(ctx, nil) }()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-		if at, ok := w.nextRefresh(); ok && time.Until(at) > 0 {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatal("no next refresh is planned")
-		}
-	}
+	poll.Until(t, time.Minute, "the next refresh is planned", func() bool {
+		at, ok := w.nextRefresh()
+		return ok && time.Until(at) > 0
+	})
 	cancel()
 	looked := <-looks
 	w.wg.Wait()

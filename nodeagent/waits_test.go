@@ -15,6 +15,7 @@ import (
 	ktesting "k8s.io/client-go/testing"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 )
 
@@ -133,9 +134,5 @@ func TestAFailedSandboxIsPreparedForAnew(t *testing.T) {
 	done := make(chan struct{})
 	go func() { defer close(done); n.workers[p.UID].run(ctx) }()
 	defer func() { cancel(); <-done }()
-	for end := time.Now().Add(time.Minute); h.calls("pod p") < 2; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("its control group is not looked after again")
-		}
-	}
+	poll.Until(t, time.Minute, "the pod's cgroup is reconciled again", func() bool { return h.calls("pod p") >= 2 })
 }

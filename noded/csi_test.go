@@ -12,6 +12,7 @@ import (
 
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
@@ -44,19 +45,15 @@ func TestNodedRunsWithoutAPlaceForCSIDrivers(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(top, "gone", "kubelet"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+	poll.UntilNoError(t, 10*time.Second, "the socket is served", func() error {
 		conn, err := net.Dial("unix", socket)
-		if err == nil {
-			conn.Close()
-			_, err = os.Stat(filepath.Join(root, "pods"))
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatalf("still not served: %v", err)
-		}
-	}
+		_ = conn.Close()
+		_, err = os.Stat(filepath.Join(root, "pods"))
+		return err
+	})
 	cancel()
 	<-drivers
 	if err := <-disks; err != nil && !errors.Is(err, context.Canceled) {

@@ -132,25 +132,17 @@ func (n *node) eventually(want string) {
 // called waits until a driver can be.
 func (n *node) called(driver string) {
 	n.t.Helper()
-	for end := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		if _, err := n.Get(driver); err == nil {
-			return
-		} else if time.Now().After(end) {
-			n.t.Fatal(err)
-		}
-	}
+	poll.UntilNoError(n.t, 20*time.Second, "the driver is registered", func() error {
+		_, err := n.Get(driver)
+		return err
+	})
 }
 
 // answer is what the driver was told of its registration.
 func (n *node) answer(d *csidriver.Driver) *registration.RegistrationStatus {
 	n.t.Helper()
-	for end := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		if s := d.Registered(); s != nil {
-			return s
-		} else if time.Now().After(end) {
-			n.t.Fatal("the driver was told nothing")
-		}
-	}
+	poll.Until(n.t, 20*time.Second, "the driver gets its registration status", func() bool { return d.Registered() != nil })
+	return d.Registered()
 }
 
 func TestDriversComeAndGo(t *testing.T) {
@@ -216,11 +208,7 @@ func TestDriverIsReplaced(t *testing.T) {
 	at := func() string { d, err := n.Get("one"); return fmt.Sprint(filepath.Base(d.plugin.Endpoint), err) }
 	is := func(want string) {
 		t.Helper()
-		for end := time.Now().Add(20 * time.Second); at() != want; time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("called is %s", at())
-			}
-		}
+		poll.UntilEqual(t, 20*time.Second, "the socket that is called", want, at)
 	}
 	is("b.sock<nil>")
 	stop()
@@ -279,13 +267,10 @@ func TestNodeMadeAnew(t *testing.T) {
 	}
 	n.Drivers.told.wake()
 	n.eventually(`one n1 [one/node] 0; map[one/node:n1]; {"one":"n1"}`)
-	for end := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		if o := n.csiNode().OwnerReferences; len(o) == 1 && o[0].UID == "node-2" && len(n.csiNode().Spec.Drivers) == 1 {
-			break
-		} else if time.Now().After(end) {
-			t.Fatalf("the CSINode is owned by %v", o)
-		}
-	}
+	poll.Until(t, 20*time.Second, "the CSINode has the driver and is owned by the new Node", func() bool {
+		o := n.csiNode().OwnerReferences
+		return len(o) == 1 && o[0].UID == "node-2" && len(n.csiNode().Spec.Drivers) == 1
+	})
 }
 
 func TestEnded(t *testing.T) {
@@ -338,11 +323,7 @@ func TestDriverGoesWhileItIsCounted(t *testing.T) {
 		_, err := os.Stat(filepath.Join(n.dir, "disk/reg.sock/faults/NodeGetInfo"))
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	for end := time.Now().Add(20 * time.Second); !taken(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the driver is not asked")
-		}
-	}
+	poll.Until(t, 20*time.Second, "the driver is called", taken)
 	gone, err := n.Get("one")
 	if err != nil {
 		t.Fatal(err)

@@ -3,18 +3,12 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // Eventually waits until f says nil, and fails with what it said last.
 func Eventually(t testing.TB, within time.Duration, what string, f func() error) {
 	t.Helper()
-	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Since(start) > within {
-			t.Fatalf("%s: not within %v: %v", what, within, err)
-		}
-	}
+	poll.UntilNoError(t, within, what, f, poll.Every(100*time.Millisecond))
 }

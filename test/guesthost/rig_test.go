@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/fleet"
@@ -121,13 +122,7 @@ func must(t *testing.T, err error) {
 // await asks once a second: each question may cost the host more than a tenth of that.
 func await(t *testing.T, what string, f func() error) {
 	t.Helper()
-	cluster.Eventually(t, patience, what, func() error {
-		err := f()
-		if err != nil {
-			time.Sleep(time.Second)
-		}
-		return err
-	})
+	poll.UntilNoError(t, patience, what, f, poll.Every(time.Second))
 }
 
 // A space is a namespace, whose pods are gone when its test is.

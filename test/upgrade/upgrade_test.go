@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
@@ -22,13 +23,7 @@ const patience = 5 * time.Minute
 // eventually asks until it holds.
 func eventually(t *testing.T, what string, holds func() error) {
 	t.Helper()
-	var err error
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(200 * time.Millisecond) {
-		if err = holds(); err == nil {
-			return
-		}
-	}
-	t.Fatalf("%s: not after %s: %v", what, patience, err)
+	poll.UntilNoError(t, patience, what, holds, poll.Every(200*time.Millisecond))
 }
 
 // TestUpgradeUnderWrites: the cluster that `cluster` made of the released packages is upgraded by apt, one host after the

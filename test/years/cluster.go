@@ -23,6 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -49,18 +50,19 @@ type cluster struct {
 
 // await asks until it holds.
 func (c *cluster) await(what string, holds func() error) error {
-	var err error
 	said := time.Now()
-	for began := said; time.Since(began) < c.patience; time.Sleep(500 * time.Millisecond) {
-		if err = holds(); err == nil {
-			return nil
-		}
-		if time.Since(said) > 20*time.Second {
+	err := poll.Wait(c.patience, func() error {
+		err := holds()
+		if err != nil && time.Since(said) > 20*time.Second {
 			said = time.Now()
 			fmt.Printf("       waiting: %s: %.300s\n", what, err)
 		}
+		return err
+	}, poll.Every(500*time.Millisecond))
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, err)
 	}
-	return fmt.Errorf("%s: not after %s: %w", what, c.patience, err)
+	return nil
 }
 
 // found makes the cluster as controld init and noded join do, but for systemd.

@@ -18,6 +18,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
@@ -217,15 +218,10 @@ func TestKernelServerThatDoesNotAnswer(t *testing.T) {
 	}
 	t.Log("nothing is left")
 	back()
-	for end := time.Now().Add(3 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	poll.Until(t, 3*time.Minute, "the pod's last write reaches the server", func() bool {
 		b, _ := os.ReadFile(s.path("data") + "/late")
-		if strings.HasPrefix(string(b), "written") {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatalf("the pod's last words are lost: %q", b)
-		}
-	}
+		return strings.HasPrefix(string(b), "written")
+	}, poll.Every(100*time.Millisecond))
 }
 
 // The client mounts what is mounted in an export by itself, when somebody goes there. The way to it leads through the
