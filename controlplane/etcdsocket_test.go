@@ -1,0 +1,37 @@
+package controlplane
+
+import (
+	"context"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// The socket gives full access to the store without authentication, so its mode must be set before it is served.
+func TestServeEtcd_SocketIsOnlyForItsOwner(t *testing.T) {
+	p := &Peer{cfg: peer.Default(), log: slog.New(slog.DiscardHandler), store: store.New(store.Options{})}
+	p.cfg.ListenAddress, p.cfg.EtcdPort = "127.0.0.1", 0
+	socket := filepath.Join(t.TempDir(), "etcd.sock")
+	var serving sync.WaitGroup
+	var mode fs.FileMode
+	stop, err := p.serveEtcd(socket, func(name string, serve func(context.Context) error) {
+		if info, err := os.Stat(socket); name == "etcd socket" && err == nil {
+			mode = info.Mode()
+		}
+		serving.Go(func() { _ = serve(t.Context()) }) // it may be stopped before it begins
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop()
+	serving.Wait()
+	if want := fs.ModeSocket | 0o600; mode != want {
+		t.Errorf("got the mode %v, want %v", mode, want)
+	}
+}
