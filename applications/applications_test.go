@@ -1,6 +1,7 @@
 package applications
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -79,8 +80,8 @@ func TestTheLastChangeCountsAndTheLastPeerEndsIt(t *testing.T) {
 	save(a, "-")
 	want("while one has it", "blue")
 	must(t, os.RemoveAll(b.Dir))
-	if b.Tell(t.Context(), "") == nil {
-		t.Error("a directory that is away is taken for empty")
+	if err := b.Tell(t.Context(), ""); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a missing directory: got %v, want %v", err, os.ErrNotExist)
 	}
 	must(t, os.Mkdir(b.Dir, 0o700))
 	want("when that peer is restored on a bare host", "blue")

@@ -3,6 +3,7 @@ package backup
 import (
 	"log/slog"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
@@ -15,8 +16,8 @@ func TestSaveStale_WritesTheGivenStateUnlessItIsEmpty(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f, err := s.SaveStale(empty, etcddb.Origin{Cluster: 1}); err == nil {
-		t.Errorf("an empty state: got %s, want an error", f.Name)
+	if _, err := s.SaveStale(empty, etcddb.Origin{Cluster: 1}); err == nil || !strings.Contains(err.Error(), "holds no data") {
+		t.Errorf("an empty state: got %v, want an error with \"holds no data\"", err)
 	}
 	f, err := s.SaveStale(held, etcddb.Origin{Cluster: 1})
 	if err != nil {

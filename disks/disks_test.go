@@ -18,8 +18,12 @@ func TestHandlesComeBackAsTheyWereMade(t *testing.T) {
 func TestNoHandleLeadsOutOfItsPool(t *testing.T) {
 	for _, h := range []string{"", "/", "default", "default/", "/x", "default/..", "default/.", "default/.x", "default/a/b", "../x", "default/-f", "Default/x",
 		"default/a b", "default/a\nb", "default/" + strings.Repeat("n", 121), "-a/x", "a-/x"} {
-		if pool, name, err := ParseHandle(h); err == nil {
-			t.Errorf("%q is taken as %q in %q", h, name, pool)
+		if pool, name, err := ParseHandle(h); err == nil || !strings.Contains(err.Error(), "it has the form POOL/NAME") {
+			t.Errorf("%q: got volume %q in pool %q and %v, want an error that gives the form of a handle", h, name, pool, err)
 		}
+	}
+	longest := strings.Repeat("n", 120)
+	if pool, name, err := ParseHandle("default/" + longest); err != nil || pool != "default" || name != longest {
+		t.Errorf("got volume %q in pool %q and %v, want the longest name accepted", name, pool, err)
 	}
 }

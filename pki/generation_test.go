@@ -80,8 +80,8 @@ func TestWhoKnowsAnOldAuthorityTrustsTheNewOnes(t *testing.T) {
 				err := verify(chain, roots, time.Now())
 				serr := openssl(t, chain, roots)
 				if o > n { // the future is not trusted by the past
-					if err == nil || serr == nil {
-						t.Errorf("%s: what generation %d issued verifies with that of %d alone: %v, %v", k.file, n+1, o+1, err, serr)
+					if !errors.As(err, new(x509.UnknownAuthorityError)) || serr == nil || !strings.Contains(serr.Error(), "signed certificate in certificate chain") {
+						t.Errorf("%s: a certificate of generation %d, verified with the CA of generation %d: got %v and %v, want an untrusted root", k.file, n+1, o+1, err, serr)
 					}
 					continue
 				}
@@ -171,8 +171,8 @@ func TestARotationGivesAPeerNewCertificates(t *testing.T) {
 	if trust, err = os.ReadFile(d.CACert()); err != nil {
 		t.Fatal(err)
 	}
-	if err := verify(before, trust, now); err == nil {
-		t.Error("a certificate of the retired authority is taken")
+	if err := verify(before, trust, now); !errors.As(err, new(x509.UnknownAuthorityError)) {
+		t.Errorf("a certificate of the retired CA: got %v, want an unknown authority", err)
 	}
 	// Who was away, or has an old kubeconfig, still knows the server.
 	if err := verify(chained, all[1].Bundle.CA.Cert, now); err != nil {

@@ -126,11 +126,22 @@ func TestParseToken(t *testing.T) {
 			t.Errorf("%q: %v %q %v", in, got, h, err)
 		}
 	}
-	for _, bad := range []string{"", tok.Word(), tok.Word() + "@", "x@h", strings.Replace(tok.Word(), "node", "king", 1) + "@h",
-		tok.Word()[:len(tok.Word())-1] + "@h", strings.ToUpper(tok.Word()) + "@h"} {
+	changed := func(old, replacement string) string { return strings.Replace(tok.Word(), old, replacement, 1) + "@h" }
+	for bad, want := range map[string]string{
+		"":                                       "has the form TOKEN@HOST",
+		tok.Word():                               "has the form TOKEN@HOST",
+		tok.Word() + "@":                         "has the form TOKEN@HOST",
+		"x@h":                                    "not a Tripod join token",
+		strings.ToUpper(tok.Word()) + "@h":       "not a Tripod join token",
+		changed("tripod1", "tripod2"):            "not a Tripod join token",
+		changed("node", "king"):                  `unknown role "king"`,
+		changed("."+tok.ID+".", "."+tok.ID+"a."): "is damaged",
+		changed(tok.Secret, tok.Secret+"a"):      "is damaged",
+		changed(hash, hash[1:]):                  "is damaged",
+	} {
 		_, _, err := ParseToken(bad)
-		if err == nil {
-			t.Errorf("%q was taken", bad)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want an error with %q", bad, err, want)
 		} else if strings.Contains(err.Error(), tok.Secret) {
 			t.Errorf("the error tells the secret: %v", err)
 		}

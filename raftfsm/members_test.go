@@ -98,13 +98,12 @@ func TestPromoteRefusesWhoLags(t *testing.T) {
 func TestNamesAndAddressesAreUnique(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	f := c.followers()[0]
-	for _, m := range []Member{
-		{ID: 99, Name: "p0", PeerAddr: "127.0.0.1:1"},
-		{ID: 99, Name: "p0"},
-		{ID: 99, Name: "other", PeerAddr: c.peers[0].cfg.AdvertisePeer},
+	for want, m := range map[string]Member{
+		"a member needs an ID, a name and a peer address": {ID: 99, Name: "other"},
+		"belongs to member": {ID: 99, Name: "other", PeerAddr: c.peers[0].cfg.AdvertisePeer},
 	} {
-		if err := f.AddNonvoter(c.ctx(), m); err == nil {
-			t.Errorf("%+v was added", m)
+		if err := f.AddNonvoter(c.ctx(), m); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, want an error with %q", m, err, want)
 		}
 	}
 	if err := f.AddNonvoter(c.ctx(), Member{ID: 99, Name: "p0", PeerAddr: "127.0.0.1:1"}); !errors.Is(err, ErrNameTaken) {
@@ -112,6 +111,9 @@ func TestNamesAndAddressesAreUnique(t *testing.T) {
 	}
 	if n := len(c.leader().Members()); n != 2 {
 		t.Errorf("%d members after refused additions", n)
+	}
+	if err := f.AddNonvoter(c.ctx(), Member{ID: 99, Name: "other", PeerAddr: c.open().cfg.AdvertisePeer}); err != nil {
+		t.Errorf("a free name and address: got %v, want no error", err)
 	}
 }
 

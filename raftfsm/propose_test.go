@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -194,10 +195,14 @@ func TestRecordsSurviveTheirEncoding(t *testing.T) {
 		t.Fatalf("%v became %v", in, out)
 	}
 	for i := range b {
+		want := "checksum is"
+		if i == 0 {
+			want = "entry version"
+		}
 		for bit := range 8 {
 			b[i] ^= 1 << bit
-			if _, err := openEntry(b); err == nil {
-				t.Fatalf("a flipped bit in byte %d goes unseen", i)
+			if _, err := openEntry(b); err == nil || !strings.Contains(err.Error(), want) {
+				t.Fatalf("a flipped bit in byte %d: got %v, want an error with %q", i, err, want)
 			}
 			b[i] ^= 1 << bit
 		}

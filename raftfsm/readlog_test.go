@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -98,11 +99,11 @@ func TestReplayAppliesAsPeersDo(t *testing.T) {
 	if got != "abc" || rs[2].Index != 4 {
 		t.Errorf("replayed %q", got)
 	}
-	if _, err := Replay(log[1:]); err == nil {
-		t.Error("a log without its beginning was replayed")
+	if _, err := Replay(log[1:]); err == nil || !strings.Contains(err.Error(), "entry 2 of the raft log follows entry 0") {
+		t.Errorf("a log without its beginning: got %v, want an error with \"entry 2 of the raft log follows entry 0\"", err)
 	}
 	log[2].Data[7] ^= 1
-	if _, err := Replay(log); err == nil {
-		t.Error("a damaged entry was replayed")
+	if _, err := Replay(log); err == nil || !strings.Contains(err.Error(), "entry 3 of the raft log: checksum is") {
+		t.Errorf("a damaged entry: got %v, want an error with \"entry 3 of the raft log: checksum is\"", err)
 	}
 }

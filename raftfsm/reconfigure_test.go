@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"strings"
 	"testing"
 	"time"
 )
@@ -203,12 +204,12 @@ func TestRoster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, conf := range map[string]*tls.Config{
-		"another authority's client": {Certificates: foreign.Certificates, RootCAs: client.RootCAs},
-		"a server that is not ours":  {Certificates: client.Certificates, RootCAs: foreign.RootCAs},
+	for want, conf := range map[string]*tls.Config{
+		"remote error: tls: ":                     {Certificates: foreign.Certificates, RootCAs: client.RootCAs}, // the server refuses the client
+		"certificate signed by unknown authority": {Certificates: client.Certificates, RootCAs: foreign.RootCAs},
 	} {
-		if _, _, err := Roster(c.ctx(), c.peers[0].cfg.AdvertisePeer, conf); err == nil {
-			t.Errorf("%s was answered", what)
+		if _, _, err := Roster(c.ctx(), c.peers[0].cfg.AdvertisePeer, conf); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
 }

@@ -365,8 +365,8 @@ func TestBeginClusterRefuses(t *testing.T) {
 	if err := begin(NewCluster{Self: self, Removed: []PeerID{p.id}}); !errors.Is(err, ErrRemoved) {
 		t.Errorf("a removed peer: %v", err)
 	}
-	if err := begin(NewCluster{Self: Member{ID: p.id}}); err == nil {
-		t.Error("a member without a name is taken")
+	if err := begin(NewCluster{Self: Member{ID: p.id, PeerAddr: self.PeerAddr}}); err == nil || !strings.Contains(err.Error(), "needs an ID, a name") {
+		t.Errorf("a member without a name: got %v, want an error with \"needs an ID, a name\"", err)
 	}
 	c.start(p) // nothing was changed
 	c.until("it leads", p.IsLeader)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -112,8 +113,8 @@ func TestAPeerWithoutItsLogMakesNoMajority(t *testing.T) {
 func TestAClusterThatStepsBackTakesNobodyIn(t *testing.T) {
 	c := newCluster(t, 0, func(c *Config) { c.Member = true })
 	p := c.open()
-	if _, err := p.judge(c.ctx(), 7, claim{side: side{Cluster: 5, Back: 6}}); err == nil {
-		t.Error("it lets itself be taken in")
+	if _, err := p.judge(c.ctx(), 7, claim{side: side{Cluster: 5, Back: 6}}); err == nil || !strings.Contains(err.Error(), "whose cluster does not serve") {
+		t.Errorf("a claim of a cluster that has stepped back: got %v, want an error with \"whose cluster does not serve\"", err)
 	}
 	if a, err := p.judge(c.ctx(), 7, claim{side: side{Cluster: 5}}); err != nil || a.Code != expectedWaits {
 		t.Errorf("one that serves is answered %+v, %v", a, err)

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -162,14 +163,25 @@ func TestRestoreOfADamagedSnapshotChangesNothing(t *testing.T) {
 	dst.Apply(command(t, 1, record{kind: recRequest, peer: 5, boot: 1, seq: 1, payload: payload}))
 	before := fsmSnapshotBytes(t, dst)
 	restore := func(b []byte) error { return dst.Restore(io.NopCloser(bytes.NewReader(b))) }
+	// The header has errors of its own. Everything after it is the store's snapshot.
+	rest := bytes.NewReader(good)
+	if _, _, err := readSnapshotHeader(rest); err != nil {
+		t.Fatal(err)
+	}
+	detected := func(offset int, err error) bool {
+		if offset >= len(good)-rest.Len() {
+			return errors.Is(err, store.ErrDamagedSnapshot)
+		}
+		return err != nil && (strings.Contains(err.Error(), "its header") || strings.Contains(err.Error(), "does not start as a snapshot"))
+	}
 	for i := range good {
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x10
-		if err := restore(bad); err == nil {
-			t.Fatalf("a flipped bit in byte %d of %d goes unseen", i, len(good))
+		if err := restore(bad); !detected(i, err) {
+			t.Fatalf("a flipped bit in byte %d of %d: got %v, want an error that names the damaged part", i, len(good), err)
 		}
-		if err := restore(good[:i]); err == nil {
-			t.Fatalf("a snapshot cut off at byte %d of %d is taken", i, len(good))
+		if err := restore(good[:i]); !detected(i, err) {
+			t.Fatalf("a snapshot cut off at byte %d of %d: got %v, want an error that names the damaged part", i, len(good), err)
 		}
 	}
 	if !bytes.Equal(fsmSnapshotBytes(t, dst), before) {

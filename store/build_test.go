@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -141,20 +143,20 @@ func TestBuilderRefusesWhatIsOutOfPlace(t *testing.T) {
 				err = b.Version(v)
 			}
 		}
-		if err == nil {
-			t.Errorf("%s is taken", name)
+		if want := outOfPlace(kvs[len(kvs)-1]); err == nil || err.Error() != want.Error() {
+			t.Errorf("%s: got %v, want %v", name, err, want)
 		}
 	}
-	if _, err := NewBuilder(-2); err == nil {
-		t.Error("compact revision -2 is taken")
+	if _, err := NewBuilder(-2); err == nil || !strings.Contains(err.Error(), "out of range") {
+		t.Errorf("compact revision -2: got %v, want an error with \"out of range\"", err)
 	}
 	b, _ := NewBuilder(-1)
 	if err := errors.Join(b.Lease(Lease{ID: 1, TTL: 1})); err != nil {
 		t.Error(err)
 	}
 	for _, l := range []Lease{{ID: 1, TTL: 1}, {TTL: 1}, {ID: 2, TTL: -1}} {
-		if b.Lease(l) == nil {
-			t.Errorf("lease %v is taken", l)
+		if err := b.Lease(l); err == nil || !strings.Contains(err.Error(), "out of place") {
+			t.Errorf("lease %v: got %v, want an error with \"out of place\"", l, err)
 		}
 	}
 }
@@ -175,8 +177,8 @@ func TestRebase(t *testing.T) {
 	if err != nil || fmt.Sprint(got.Kvs) != fmt.Sprint(want.Kvs) {
 		t.Errorf("%v, %v; want %v", got, err, want)
 	}
-	if _, err := s.Range(&pb.RangeRequest{Key: []byte("old"), Revision: before}); err == nil {
-		t.Error("an earlier revision can be read")
+	if _, err := s.Range(&pb.RangeRequest{Key: []byte("old"), Revision: before}); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		t.Errorf("a read at the earlier revision: got %v, want %v", err, rpctypes.ErrGRPCCompacted)
 	}
 	mustApply(t, s, put("next", "1"))
 	if s.Revision() != before+1001 {

@@ -174,19 +174,23 @@ func TestDatabaseIsReadByBolt(t *testing.T) {
 }
 
 func TestKeysOutOfOrderAreRefused(t *testing.T) {
-	for name, keys := range map[string][]string{
-		"empty":  {""},
-		"twice":  {"a", "a"},
-		"before": {"b", "a"},
-		"long":   {strings.Repeat("k", maxKeySize+1)},
+	for name, c := range map[string]struct {
+		keys []string
+		want string // a part of the error, or empty if the keys are accepted
+	}{
+		"in order": {[]string{"a", "b"}, ""},
+		"empty":    {[]string{""}, "a key has 0 bytes"},
+		"twice":    {[]string{"a", "a"}, `key "a" comes after "a"`},
+		"before":   {[]string{"b", "a"}, `key "a" comes after "b"`},
+		"long":     {[]string{strings.Repeat("k", maxKeySize+1)}, "and the format has 1 to"},
 	} {
 		var err error
 		tr := &tree{w: newPageWriter(nil, filePageSize)}
-		for _, k := range keys {
+		for _, k := range c.keys {
 			err = tr.put([]byte(k), nil)
 		}
-		if err == nil {
-			t.Errorf("%s: taken", name)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}
 }

@@ -45,7 +45,10 @@ func TestAKubeconfigIsWrittenWhereSomethingIs(t *testing.T) {
 	if i, err := os.Stat(path); err != nil || i.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", i, err)
 	}
-	if err := writeKubeconfig(path, []byte("other")); err == nil {
-		t.Error("a file that is there was overwritten")
+	if err := writeKubeconfig(path, []byte("other")); err == nil || !strings.Contains(err.Error(), "x.yaml exists") {
+		t.Errorf("an existing file: got %v, want an error with \"x.yaml exists\"", err)
+	}
+	if got, err := os.ReadFile(path); err != nil || string(got) != "k" {
+		t.Errorf("got the content %q and %v, want the file unchanged", got, err)
 	}
 }

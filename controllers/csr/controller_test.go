@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -294,9 +295,12 @@ func TestLifetime(t *testing.T) {
 }
 
 func TestKeyMustFitCertificate(t *testing.T) {
-	_, certPEM, _ := newCA(t)
+	key, certPEM, _ := newCA(t)
+	if _, err := newAuthority(key, certPEM, time.Hour); err != nil {
+		t.Errorf("the CA's own key: got %v, want no error", err)
+	}
 	other, _, _ := newCA(t)
-	if _, err := newAuthority(other, certPEM, time.Hour); err == nil {
-		t.Error("a key of another CA was accepted")
+	if _, err := newAuthority(other, certPEM, time.Hour); err == nil || !strings.Contains(err.Error(), "does not belong to its certificate") {
+		t.Errorf("the key of another CA: got %v, want an error with \"does not belong to its certificate\"", err)
 	}
 }

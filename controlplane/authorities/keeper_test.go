@@ -363,8 +363,8 @@ func TestTheDocumentOfAnotherClusterIsReplacedAndKept(t *testing.T) {
 	if _, err := c.writes.Propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: kv.Value}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.peer("b").Settle(t.Context(), false); err == nil {
-		t.Error("a follower is content with a document that it cannot read")
+	if err := c.peer("b").Settle(t.Context(), false); !errors.Is(err, seal.ErrNoKey) {
+		t.Errorf("a follower with the document of another cluster: got %v, want %v", err, seal.ErrNoKey)
 	}
 	c.settle("a", "b")
 	if d := c.document("b"); len(d.Authorities) != 1 {

@@ -44,7 +44,7 @@ func TestInit_SecondInterfaceInTheServiceRange(t *testing.T) {
 		t.Fatal(err)
 	}
 	for second, refused := range map[string]bool{"10.96.0.77/24": true, "10.244.3.1/24": true, "10.0.0.5/8": false} {
-		if err := checkHostNetworks(n, []netip.Prefix{netip.MustParsePrefix("192.0.2.1/24"), netip.MustParsePrefix(second)}); (err != nil) != refused {
+		if err := checkHostNetworks(n, []netip.Prefix{netip.MustParsePrefix("192.0.2.1/24"), netip.MustParsePrefix(second)}); (err != nil) != refused || refused && !strings.Contains(err.Error(), "overlaps") {
 			t.Errorf("with %s: got %v, want a refusal: %t", second, err, refused)
 		}
 	}

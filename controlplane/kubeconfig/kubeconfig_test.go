@@ -59,14 +59,18 @@ func TestAKubeconfigIsForAUserWithGroups(t *testing.T) {
 			t.Errorf("not towards the virtual address:\n%s", f)
 		}
 	}
-	for name, call := range map[string]func() ([]byte, error){
-		"no name":     func() ([]byte, error) { return p.New("", nil, day, now) },
-		"no group":    func() ([]byte, error) { return p.New("ann", []string{""}, day, now) },
-		"for ever":    func() ([]byte, error) { return p.New("ann", nil, 366*day, now) },
-		"for nothing": func() ([]byte, error) { return p.New("ann", nil, 0, now) },
+	for _, c := range []struct {
+		user, group string
+		life        time.Duration
+		want        string
+	}{
+		{"", "dev", day, "a user needs a name"},
+		{"ann", "", day, "a group needs a name"},
+		{"ann", "dev", 366 * day, "a certificate lives from"},
+		{"ann", "dev", 0, "a certificate lives from"},
 	} {
-		if _, err := call(); err == nil {
-			t.Errorf("%s: made", name)
+		if _, err := p.New(c.user, []string{c.group}, c.life, now); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("user %q, group %q, lifetime %v: got %v, want an error with %q", c.user, c.group, c.life, err, c.want)
 		}
 	}
 }

@@ -114,8 +114,8 @@ func TestADamagedDocumentIsRefused(t *testing.T) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	if _, err := Seal(Contents{}); err == nil {
-		t.Error("a document without authorities was made, which no peer could open")
+	if _, err := Seal(Contents{}); err == nil || !strings.Contains(err.Error(), "needs the authorities") {
+		t.Errorf("a document without CAs: got %v, want an error with \"needs the authorities\"", err)
 	}
 }
 
@@ -143,16 +143,16 @@ func TestRecoveryKeysAreReadAsPeopleKeepThem(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	for name, text := range map[string]string{
-		"nothing":         "\n",
-		"the public half": c.Recovery[0],
-		"one letter less": secret[:len(secret)-1],
-		"one more":        secret + "Q",
-		"a comment":       "# " + secret,
+	for name, bad := range map[string]struct{ text, want string }{
+		"nothing":         {"\n", "no recovery key found"},
+		"the public half": {c.Recovery[0], "the public half"},
+		"one letter less": {secret[:len(secret)-1], "mistyped"},
+		"one more":        {secret + "Q", "mistyped"},
+		"a comment":       {"# " + secret, "no recovery key found"},
 	} {
-		_, err := ParseRecoveryKey(text)
-		if err == nil {
-			t.Errorf("%s: taken", name)
+		_, err := ParseRecoveryKey(bad.text)
+		if err == nil || !strings.Contains(err.Error(), bad.want) {
+			t.Errorf("%s: got %v, want an error with %q", name, err, bad.want)
 		} else if strings.Contains(err.Error(), secret[20:30]) {
 			t.Errorf("%s: the error tells the key: %v", name, err)
 		}

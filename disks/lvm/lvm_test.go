@@ -371,8 +371,8 @@ func TestAGroupIsOneHosts(t *testing.T) {
 	if _, err := second.Create(t.Context(), disks.Wish{Name: "w", Size: 16 * mib, FSType: "ext4"}); disks.CodeOf(err) != disks.FailedPrecondition {
 		t.Error(err)
 	}
-	if err := second.Delete(t.Context(), "v"); err == nil {
-		t.Error("the other host's volume is deleted")
+	if err := second.Delete(t.Context(), "v"); err == nil || !strings.Contains(err.Error(), "is that of host n1") {
+		t.Errorf("deleting the other host's volume: got %v, want an error with \"is that of host n1\"", err)
 	}
 	if _, err := first.run(t.Context(), "vgchange", "--deltag", tagHost+"n1", first.cfg.Group); err != nil {
 		t.Fatal(err)

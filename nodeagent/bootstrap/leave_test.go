@@ -93,7 +93,7 @@ func TestJoin_OnlyForceWaitsForATakenName(t *testing.T) {
 			return len(p), nil
 		})
 		err := Join(ctx, s.o)
-		if waited := ctx.Err() != nil; waited != force || err == nil {
+		if waited := ctx.Err() != nil; waited != force || !errors.Is(err, ErrDenied) {
 			t.Errorf("force %t: got %v, waited: %t; want a refusal, and a wait only with force", force, err, waited)
 		}
 		cancel()

@@ -115,9 +115,17 @@ func TestANodeFollowsTheClustersAuthorities(t *testing.T) {
 	if _, certs, err := p.LoadCA(); err != nil || len(certs) != 2 {
 		t.Errorf("%d authorities after a restart, %v", len(certs), err)
 	}
-	for name, bad := range map[string]pki.Trust{"nothing": {}, "no issuer": {Bundle: string(f.ca.CertPEM()), Issuer: "x"}} {
-		if err := trust.Take(bad); err == nil {
-			t.Errorf("%s was taken", name)
+	leaf, err := m.Certificate()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, bad := range map[string]pki.Trust{
+		"no PEM certificate found":       {Issuer: pki.HashCA(f.ca.Cert)},
+		"did not send its certificate":   {Bundle: string(f.ca.CertPEM()), Issuer: "x"},
+		"as an authority, which is none": {Bundle: string(pki.EncodeCert(leaf.Leaf.Raw)), Issuer: pki.HashCA(leaf.Leaf)},
+	} {
+		if err := trust.Take(bad); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
 }

@@ -293,8 +293,8 @@ func TestAPeerOfAnotherClusterIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if who, err := get(t, c.client(s)); err == nil {
-		t.Fatalf("%s of another cluster was believed", who)
+	if who, err := get(t, c.client(s)); err == nil || !strings.Contains(err.Error(), "certificate signed by unknown authority") {
+		t.Fatalf("got the answer %q and %v, want an error for the unknown CA", who, err)
 	}
 	if other.peers[0].asked.Load() != 0 {
 		t.Error("the request reached it")

@@ -1,6 +1,7 @@
 package podfiles
 
 import (
+	"errors"
 	"os"
 	"testing"
 
@@ -24,8 +25,8 @@ func TestNoLinkInAVolumeLeadsToTheModeOfAFileOfTheHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(root)
-	if err := likeVolume(root, root, "made", nil); err == nil {
-		t.Error("a link was taken for the directory that was made")
+	if err := likeVolume(root, root, "made", nil); !errors.Is(err, unix.ENOTDIR) {
+		t.Errorf("a link in place of the directory: got %v, want %v", err, unix.ENOTDIR)
 	}
 	if fi, err := os.Stat(host); err != nil || fi.Mode().Perm() != 0o700 {
 		t.Errorf("mode of what the link leads to: %v, %v", fi.Mode(), err)

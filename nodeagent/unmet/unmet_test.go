@@ -132,9 +132,11 @@ func TestSysctls(t *testing.T) {
 			t.Errorf("%s with %q allowed: %v, want %q", c.name, c.allow, r, c.want)
 		}
 	}
-	for _, bad := range []string{"vm.swappiness", "kernel.*", "*", "net.*.x", "Net.Core", "net core", "", "net..x"} {
-		if _, err := AllowSysctls([]string{bad}); err == nil {
-			t.Errorf("%q can be allowed", bad)
+	const ofHost, malformed = "is the host's", "is not the name of a sysctl"
+	for bad, want := range map[string]string{"vm.swappiness": ofHost, "kernel.*": ofHost, "*": ofHost,
+		"net.*.x": malformed, "Net.Core": malformed, "net core": malformed, "": malformed, "net..x": malformed} {
+		if _, err := AllowSysctls([]string{bad}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want an error with %q", bad, err, want)
 		}
 	}
 }

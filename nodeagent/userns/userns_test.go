@@ -59,8 +59,8 @@ func TestNoTwoPodsShareAnID(t *testing.T) {
 	if r := grant(t, g, "p5"); r != got[5] {
 		t.Errorf("a pod has %v, and had %v", r, got[5])
 	}
-	if r, err := g.Grant("late"); err == nil {
-		t.Errorf("a pod has %v, where %v is free", r, got[3])
+	if _, err := g.Grant("late"); err == nil || !strings.Contains(err.Error(), "IDs are free") {
+		t.Errorf("a range larger than the free one: got %v, want an error with \"IDs are free\"", err)
 	}
 	g.PerPod = Unit
 	if r := grant(t, g, "late"); r != got[3] {

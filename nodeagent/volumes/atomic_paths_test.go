@@ -3,6 +3,7 @@ package volumes
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -30,8 +31,8 @@ func TestWriteAtomically_UncleanPaths(t *testing.T) {
 
 func TestWriteAtomically_ReservedNameBehindADot(t *testing.T) {
 	for _, path := range []string{"./..data", "."} {
-		if err := writeAtomically(t.TempDir(), map[string]file{path: {}}, nil, nil); err == nil {
-			t.Errorf("%s: got no error, want a refusal", path)
+		if err := writeAtomically(t.TempDir(), map[string]file{path: {}}, nil, nil); err == nil || !strings.Contains(err.Error(), "invalid path") {
+			t.Errorf("%s: got %v, want an error with \"invalid path\"", path, err)
 		}
 	}
 }

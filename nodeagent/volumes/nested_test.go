@@ -161,8 +161,8 @@ func TestMountPointsStayInTheVolume(t *testing.T) {
 	if err := os.Symlink(outside, r.volumeDir(p.UID, "o")+"/out"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.container(t, p); err == nil {
-		t.Error("no error")
+	if _, err := r.container(t, p); !errors.Is(err, unix.EXDEV) {
+		t.Errorf("a mount point behind a link that leaves the volume: got %v, want %v", err, unix.EXDEV)
 	}
 	if _, err := os.Lstat(outside + "/i"); !os.IsNotExist(err) {
 		t.Errorf("made outside of the volume: %v", err)

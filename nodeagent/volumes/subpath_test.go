@@ -3,8 +3,10 @@ package volumes
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -15,19 +17,23 @@ func TestSubPath_SpecialCasesOfKubelet(t *testing.T) {
 		os.Symlink(host+"/..data/file", host+"/absolute"), os.Symlink(filepath.Dir(host), host+"/outside"))
 	for name, tc := range map[string]struct {
 		mount v1.VolumeMount
-		valid bool
+		want  string // a part of the error, or empty if the mount is accepted
 	}{
-		"a name that begins with two dots":        {v1.VolumeMount{SubPath: "..data/file"}, true},
-		"an absolute link within the volume":      {v1.VolumeMount{SubPath: "absolute"}, true},
-		"an absolute link out of the volume":      {v1.VolumeMount{SubPath: "outside"}, false},
-		"an empty variable, not the whole volume": {v1.VolumeMount{SubPathExpr: "$(TENANT)"}, false},
+		"a name that begins with two dots":        {v1.VolumeMount{SubPath: "..data/file"}, ""},
+		"an absolute link within the volume":      {v1.VolumeMount{SubPath: "absolute"}, ""},
+		"an absolute link out of the volume":      {v1.VolumeMount{SubPath: "outside"}, unix.EXDEV.Error()},
+		"an empty variable, not the whole volume": {v1.VolumeMount{SubPathExpr: "$(TENANT)"}, "no variable TENANT"},
 	} {
 		r, p := newRig(t), pod(v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{HostPath: &v1.HostPathVolumeSource{Path: host}}})
 		tc.mount.Name, tc.mount.MountPath = "v", "/v"
 		p.Spec.Containers[0].VolumeMounts[0] = tc.mount
 		got, err := r.Mounts(t.Context(), p, &p.Spec.Containers[0], func(string) (string, bool) { return "", true })
-		if (err == nil) != tc.valid || err == nil && read(t, got[0].HostPath) != "inside" {
-			t.Errorf("%s: got %v, %v, want valid: %t", name, got, err, tc.valid)
+		if tc.want != "" {
+			if err == nil || !strings.Contains(err.Error(), tc.want) {
+				t.Errorf("%s: got %v, want an error with %q", name, err, tc.want)
+			}
+		} else if err != nil || read(t, got[0].HostPath) != "inside" {
+			t.Errorf("%s: got %v, %v, want the file in the volume", name, got, err)
 		}
 	}
 }

@@ -344,9 +344,10 @@ func TestSubPathStaysInTheVolume(t *testing.T) {
 		}
 		return ms[0].HostPath, nil
 	}
-	for _, bad := range []string{"abs", "abs/x", "up", "up/etc", "../x", "/etc"} {
-		if _, err := mount(bad); err == nil {
-			t.Errorf("subPath %q leads out of the volume and was mounted", bad)
+	byLink, byName := unix.EXDEV.Error(), "must stay within the volume"
+	for bad, want := range map[string]string{"abs": byLink, "abs/x": byLink, "up": byLink, "up/etc": byLink, "../x": byName, "/etc": byName} {
+		if _, err := mount(bad); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("subPath %q: got %v, want an error with %q", bad, err, want)
 		}
 	}
 	for _, good := range []string{"real", "inside"} {
@@ -412,9 +413,10 @@ func TestTeardownLeavesNothingAndSparesWhatIsMounted(t *testing.T) {
 }
 
 func TestPathsThatLeaveTheVolumeAreRefused(t *testing.T) {
-	for _, p := range []string{"", "/abs", "../x", "a/../../x", "..data", "..x/y"} {
-		if checkPath(p) == nil {
-			t.Errorf("%q is accepted", p)
+	const notRelative, dots = "must be relative and not empty", "must not contain or begin with '..'"
+	for p, want := range map[string]string{"": notRelative, "/abs": notRelative, "../x": dots, "a/../../x": dots, "..data": dots, "..x/y": dots} {
+		if err := checkPath(p); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want an error with %q", p, err, want)
 		}
 	}
 	for _, p := range []string{"a", "a/b", "a/..b", ".hidden"} {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"os/exec"
+	"strings"
 	"testing"
 )
 
@@ -50,8 +51,8 @@ func TestASecretMakesOneKeyAndOneSignature(t *testing.T) {
 	if text, _, err := ring.Open(signed); err != nil || len(Files(text)) != 1 || Files(text)[0] != (File{"Packages", 1, "ab"}) {
 		t.Errorf("%q, %v", text, err)
 	}
-	if _, _, err := ring.Open(bytes.Replace(signed, []byte(" ab "), []byte(" ac "), 1)); err == nil {
-		t.Error("a changed text passes")
+	if _, _, err := ring.Open(bytes.Replace(signed, []byte(" ab "), []byte(" ac "), 1)); err == nil || !strings.Contains(err.Error(), "its signature does not hold") {
+		t.Errorf("a changed text: got %v, want an error with \"its signature does not hold\"", err)
 	}
 	if _, other := sign("other"); !errors.Is(func() error { _, _, err := ring.Open(other); return err }(), ErrUnknownKey) {
 		t.Error("a stranger's passes")

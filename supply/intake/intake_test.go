@@ -3,6 +3,7 @@ package intake
 import (
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"maps"
 	"os/exec"
 	"path/filepath"
@@ -110,13 +111,13 @@ func TestABundleIsTakenOnlyAsItWasSigned(t *testing.T) {
 		if _, err := read(t, path, false); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("want %q, got %v", c.want, err)
 		}
-		if _, err := read(t, path, true); (err == nil) != c.excusable {
-			t.Errorf("%q with --unsigned: %v", c.want, err)
+		if _, err := read(t, path, true); (err == nil) != c.excusable || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q with --unsigned: got %v, want it accepted: %t", c.want, err, c.excusable)
 		}
 	}
 	cut := Tar(t, whole)
-	if _, err := read(t, file(t, "b.tar", cut[:len(cut)/2+7]), false); err == nil {
-		t.Error("half of it passes")
+	if _, err := read(t, file(t, "b.tar", cut[:len(cut)/2+7]), false); err == nil || !strings.Contains(err.Error(), "damaged or cut off") {
+		t.Errorf("half of a bundle: got %v, want an error with \"damaged or cut off\"", err)
 	}
 }
 
@@ -172,8 +173,8 @@ func TestArchivesOfImagesAreHeldAgainstTheirDigests(t *testing.T) {
 		if got, err := read(t, path, true); got != "docker.io/library/shop:1" {
 			t.Errorf("%s: %q, %v", layer, got, err)
 		}
-		if _, err := read(t, path, false); err == nil {
-			t.Errorf("%s passes without a signature", layer)
+		if _, err := read(t, path, false); !errors.Is(err, errUnsigned) {
+			t.Errorf("%s without a signature: got %v, want %v", layer, err, errUnsigned)
 		}
 		tree[layer] = bytes.ToUpper(tree[layer])
 		if _, err := read(t, file(t, "shop.tar", Tar(t, tree)), true); err == nil || !strings.Contains(err.Error(), "shop:1") {
@@ -184,7 +185,7 @@ func TestArchivesOfImagesAreHeldAgainstTheirDigests(t *testing.T) {
 		t.Errorf("with a tag alone: %v", err)
 	}
 	deb, _ := Deb(t, "shop", "1")
-	if _, err := read(t, file(t, "shop.deb", deb[:len(deb)-20]), true); err == nil {
-		t.Error("a package that is cut off passes")
+	if _, err := read(t, file(t, "shop.deb", deb[:len(deb)-20]), true); err == nil || !strings.Contains(err.Error(), "no Debian package, or a damaged one") {
+		t.Errorf("a truncated package: got %v, want an error with \"no Debian package, or a damaged one\"", err)
 	}
 }

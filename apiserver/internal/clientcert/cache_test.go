@@ -72,8 +72,8 @@ func TestCertificatesAreVerifiedOnceInAWhile(t *testing.T) {
 		is(ann, "ann", 3)
 		v.err = errors.New("expired")
 		for range 2 { // what was refused is asked again
-			if _, ok, err := c.AuthenticateRequest(ben); ok || err == nil {
-				t.Error("an expired certificate was taken")
+			if _, ok, err := c.AuthenticateRequest(ben); ok || !errors.Is(err, v.err) {
+				t.Errorf("an expired certificate: got %t and %v, want the error %v", ok, err, v.err)
 			}
 		}
 		v.err = nil

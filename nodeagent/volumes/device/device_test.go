@@ -58,8 +58,8 @@ func TestADeviceOfTheHostAsAVolume(t *testing.T) {
 	if s, err := k.Measure(t.Context(), raw); err != nil || s.Capacity != 32<<20 {
 		t.Errorf("%+v, %v", s, err)
 	}
-	if _, err := k.Mount(t.Context(), of("a", dir, &block)); err == nil {
-		t.Error("a directory is no device")
+	if _, err := k.Mount(t.Context(), of("a", dir, &block)); err == nil || !strings.Contains(err.Error(), "is no block device") {
+		t.Errorf("a directory with volumeMode Block: got %v, want an error with \"is no block device\"", err)
 	}
 	for _, pod := range []string{"a", "b", "a"} {
 		v := of(pod, dir+"/by-id", nil)

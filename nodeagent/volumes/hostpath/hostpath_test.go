@@ -3,6 +3,7 @@ package hostpath
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	v1 "k8s.io/api/core/v1"
@@ -27,8 +28,8 @@ func TestTypes(t *testing.T) {
 		{v1.HostPathSocket, file, false}, {v1.HostPathCharDev, "/dev/null", true}, {v1.HostPathCharDev, file, false}, {v1.HostPathBlockDev, "/dev/null", false},
 	} {
 		err := check(&v1.HostPathVolumeSource{Path: c.path, Type: &c.kind})
-		if (err == nil) != c.ok {
-			t.Errorf("%s as %q: %v", c.path, c.kind, err)
+		if (err == nil) != c.ok || err != nil && !strings.Contains(err.Error(), c.path+" is not a ") {
+			t.Errorf("%s as %q: got %v, want it accepted: %t", c.path, c.kind, err, c.ok)
 		}
 	}
 }
