@@ -1,0 +1,67 @@
+// Package action carries out the steps of a schedule on the testbed. Every fault stays inside the namespaces and disks
+// of the fleet's hosts.
+package action
+
+import (
+	"context"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// phase is the start or the healing of an action.
+type phase func(r *Runner, ctx context.Context, step schedule.Step) error
+
+// implementation carries out one schedule.Kind. heal is nil if there is nothing to undo.
+type implementation struct {
+	start, heal phase
+}
+
+var implementations = map[string]implementation{
+	"power-cut":           {(*Runner).powerOff, (*Runner).powerOn},
+	"blackout":            {(*Runner).powerOff, (*Runner).powerOn},
+	"partition":           {(*Runner).partition, (*Runner).healPartition},
+	"kill":                {(*Runner).kill, nil},
+	"pause":               {(*Runner).pause, (*Runner).resume},
+	"full-disk":           {(*Runner).fillDisk, (*Runner).freeDisk},
+	"lose-second-link":    {(*Runner).loseSecondLink, (*Runner).restoreSecondLink},
+	"rollout":             {(*Runner).rollout, nil},
+	"scale":               {(*Runner).scaleDown, (*Runner).scaleUp},
+	"force-delete":        {(*Runner).forceDelete, nil},
+	"drain":               {(*Runner).drain, (*Runner).uncordon},
+	"preempt":             {(*Runner).createUrgentPod, (*Runner).deleteUrgentPod},
+	"grow-volume":         {(*Runner).growVolume, nil},
+	"edit-service":        {(*Runner).editService, (*Runner).revertService},
+	"edit-manifest":       {(*Runner).editManifest, nil},
+	"install-application": {(*Runner).installApplication, nil},
+	"snapshot":            {(*Runner).snapshot, nil},
+	"restore":             {(*Runner).restore, nil},
+	"rotate-certificates": {(*Runner).rotateCertificates, nil},
+	"replace-member":      {(*Runner).removeMember, (*Runner).addMember},
+	"rejoin-node":         {(*Runner).resetNode, (*Runner).joinNode},
+	"upgrade":             {(*Runner).upgrade, (*Runner).rollBack},
+}
+
+// Runner carries out a schedule.
+type Runner struct {
+	bed      *testbed.Testbed
+	recorder *history.Recorder
+	logf     func(format string, args ...any)
+
+	// The lock "store" of the schedule keeps steps from using this field concurrently.
+	latestSnapshot snapshotFile
+}
+
+// NewRunner returns a Runner that reports the start and the end of each step to logf.
+func NewRunner(bed *testbed.Testbed, recorder *history.Recorder, logf func(format string, args ...any)) *Runner {
+	return &Runner{bed: bed, recorder: recorder, logf: logf}
+}
+
+// hosts returns the step's host, or all hosts if it names none.
+func (r *Runner) hosts(step schedule.Step) []int {
+	if step.Host == 0 {
+		return r.bed.AllHosts()
+	}
+	return []int{step.Host}
+}

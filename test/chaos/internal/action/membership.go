@@ -1,0 +1,50 @@
+package action
+
+import (
+	"context"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/observe"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+)
+
+// removeMember removes a peer from the cluster and erases its state. addMember joins it again as a new member.
+func (r *Runner) removeMember(ctx context.Context, step schedule.Step) error {
+	if err := r.bed.AwaitPeers(ctx); err != nil {
+		return err
+	}
+	other := step.Host%r.bed.Peers + 1
+	if err := r.bed.RetryShell(ctx, other, "controld member remove "+r.bed.Host(step.Host)); err != nil {
+		return err
+	}
+	return r.bed.RetryShell(ctx, step.Host, "controld reset --yes")
+}
+
+func (r *Runner) addMember(ctx context.Context, step schedule.Step) error {
+	if err := r.bed.Join(ctx, step.Host, "controld"); err != nil {
+		return err
+	}
+	return r.bed.AwaitPeers(ctx)
+}
+
+// resetNode removes a node as docs/operating.md describes. Its volumes stay on the host.
+func (r *Runner) resetNode(ctx context.Context, step schedule.Step) error {
+	if err := r.drain(ctx, step); err != nil {
+		return err
+	}
+	if err := r.bed.RetryShell(ctx, step.Host, "noded reset --yes"); err != nil {
+		return err
+	}
+	node := r.bed.Host(step.Host)
+	r.recorder.With(func(h *history.History) {
+		for _, key := range observe.NodeKeys(node) {
+			h.Deletions = append(h.Deletions, history.Deletion{At: time.Now(), Key: key})
+		}
+	})
+	return r.bed.RetryDelete(ctx, "/api/v1/nodes/"+node)
+}
+
+func (r *Runner) joinNode(ctx context.Context, step schedule.Step) error {
+	return r.bed.Join(ctx, step.Host, "noded")
+}

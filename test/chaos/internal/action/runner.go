@@ -1,0 +1,75 @@
+package action
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// Run carries out the steps, and returns when all have been healed. It stops at the first step that fails, or when
+// ctx ends, and then leaves the faults in place for inspection.
+func (r *Runner) Run(ctx context.Context, s schedule.Schedule) error {
+	return dispatch(ctx, s, r.runStep)
+}
+
+// dispatch starts the steps in order. A step starts at its time, or later if it conflicts with one that is overdue.
+func dispatch(ctx context.Context, s schedule.Schedule, run func(context.Context, schedule.Step) error) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	active, ended := map[int]schedule.Step{}, make(chan int, len(s.Steps))
+	var previous time.Duration
+	for i, step := range s.Steps {
+		// A delay shifts all later steps, so that they keep their distances and overlaps.
+		testbed.Wait(ctx, step.Start-previous)
+		previous = step.Start
+		for len(ended) > 0 || schedule.Conflict(s.Topology, slices.Collect(maps.Values(active)), step) != nil {
+			delete(active, <-ended)
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		active[i] = step
+		go func() {
+			if err := run(ctx, step); err != nil {
+				fail(fmt.Errorf("step %d (%s) failed: %w", i+1, step, err))
+			}
+			ended <- i
+		}()
+	}
+	for len(active) > 0 {
+		delete(active, <-ended)
+	}
+	return context.Cause(ctx)
+}
+
+func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
+	record := history.Step{Interval: history.Interval{Began: time.Now()}, Description: step.String()}
+	if kind, _ := schedule.KindOf(step.Action); kind.Accident {
+		record.Hosts = r.hosts(step)
+	}
+	var index int
+	r.recorder.With(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
+	r.logf("start %s", step)
+
+	action := implementations[step.Action]
+	err := action.start(r, ctx, step)
+	if err == nil && !testbed.Wait(ctx, step.Duration-time.Since(record.Began)) {
+		err = ctx.Err()
+	}
+	if err == nil && action.heal != nil {
+		err = action.heal(r, ctx, step)
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err() // The step stays open in the history.
+	}
+	r.recorder.With(func(h *history.History) { h.Steps[index].Ended, h.Steps[index].Failed = time.Now(), err != nil })
+	r.logf("end   %s", step)
+	return err
+}

@@ -1,0 +1,60 @@
+package action
+
+import (
+	"context"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
+)
+
+const snapshotPath = "/root/chaos-snapshot.db"
+
+// snapshotFile says on which host, and when, the file at snapshotPath was saved.
+type snapshotFile struct {
+	host  int
+	taken history.Interval
+}
+
+func (r *Runner) snapshot(ctx context.Context, step schedule.Step) error {
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		began := time.Now()
+		if err := r.bed.Shell(ctx, step.Host, "rm -f "+snapshotPath+"; controld snapshot save "+snapshotPath); err != nil {
+			return err
+		}
+		r.latestSnapshot = snapshotFile{step.Host, history.Since(began)}
+		return nil
+	})
+}
+
+// restore restores the latest snapshot on the peer that has saved it, and waits until the other peers follow.
+func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
+	if err := r.bed.AwaitPeers(ctx); err != nil {
+		return err
+	}
+	// After the restore, a write that an earlier accident has lost would pass for rolled back.
+	err := testbed.Retry(ctx, func(ctx context.Context) error {
+		return workload.AuditWrites(ctx, r.bed, r.recorder, r.latestSnapshot.host)
+	})
+	if err != nil {
+		return err
+	}
+	r.recorder.With(func(h *history.History) {
+		h.Restores = append(h.Restores, history.Restore{Interval: history.Interval{Began: time.Now()}, Snapshot: r.latestSnapshot.taken})
+	})
+	if err := r.bed.RetryShell(ctx, r.latestSnapshot.host, "controld snapshot restore --yes "+snapshotPath); err != nil {
+		return err
+	}
+	r.recorder.With(func(h *history.History) { h.Restores[len(h.Restores)-1].Ended = time.Now() })
+	if err := r.bed.AwaitPeers(ctx); err != nil {
+		return err
+	}
+	// The snapshot may have the cordon of a drain that has ended since.
+	return workload.UncordonAll(ctx, r.bed)
+}
+
+func (r *Runner) rotateCertificates(ctx context.Context, step schedule.Step) error {
+	return r.bed.RetryShell(ctx, step.Host, "controld certificates rotate")
+}

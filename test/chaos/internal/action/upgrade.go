@@ -1,0 +1,43 @@
+package action
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// nextSuffix ends the version of the packages that test/chaos/run builds for the upgrade.
+const nextSuffix = "+next"
+
+// upgrade upgrades the cluster. The bundle is added each time, because a restore may have rolled the supply back.
+func (r *Runner) upgrade(ctx context.Context, _ schedule.Step) error {
+	return r.runUpgradeCommand(ctx, "controld supply add /srv/chaos/upgrade.tar; controld upgrade", true)
+}
+
+func (r *Runner) rollBack(ctx context.Context, _ schedule.Step) error {
+	return r.runUpgradeCommand(ctx, "controld upgrade back", false)
+}
+
+// runUpgradeCommand runs a script, on one peer after the other, until it succeeds and every host has the wanted version.
+func (r *Runner) runUpgradeCommand(ctx context.Context, script string, wantNext bool) error {
+	peer := 0
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		peer = peer%r.bed.Peers + 1
+		if err := r.bed.Shell(ctx, peer, script); err != nil {
+			return err
+		}
+		for _, host := range r.bed.AllHosts() {
+			version, err := r.bed.In(ctx, host, "dpkg-query", "--show", "--showformat=${Version}", "noded")
+			if err != nil {
+				return err
+			}
+			if strings.HasSuffix(version, nextSuffix) != wantNext {
+				return fmt.Errorf("%q succeeded, but host %d has noded %s", script, host, version)
+			}
+		}
+		return nil
+	})
+}

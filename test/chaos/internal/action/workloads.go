@@ -1,0 +1,121 @@
+package action
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
+)
+
+var controllers = map[string]string{"web": testbed.AppsPath + "/deployments/web", "ledger": testbed.AppsPath + "/statefulsets/ledger"}
+
+func (r *Runner) rollout(ctx context.Context, step schedule.Step) error {
+	return r.bed.RetryPatch(ctx, controllers[step.Argument],
+		fmt.Sprintf(`{"spec": {"template": {"metadata": {"annotations": {"restarted": "%d"}}}}}`, time.Now().UnixNano()))
+}
+
+// scaleDown leaves two replicas, so that the web Service survives the loss of one more pod.
+func (r *Runner) scaleDown(ctx context.Context, step schedule.Step) error {
+	return r.bed.RetryPatch(ctx, controllers[step.Argument], `{"spec": {"replicas": 2}}`)
+}
+
+func (r *Runner) scaleUp(ctx context.Context, step schedule.Step) error {
+	return r.bed.RetryApply(ctx, workload.Manifest(r.bed, step.Argument))
+}
+
+// forceDelete removes the ledger pods of a host from the API while their processes still run.
+func (r *Runner) forceDelete(ctx context.Context, step schedule.Step) error {
+	pods := metav1.ListOptions{LabelSelector: "app=ledger", FieldSelector: "spec.nodeName=" + r.bed.Host(step.Host)}
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		return r.bed.API.CoreV1().Pods(testbed.Namespace).DeleteCollection(ctx, *metav1.NewDeleteOptions(0), pods)
+	})
+}
+
+// drain evicts the pods of a node. It does not wait for them to end, because an accident may have hit the node.
+func (r *Runner) drain(ctx context.Context, step schedule.Step) error {
+	return r.bed.RetryKubectl(ctx, "drain", r.bed.Host(step.Host), "--ignore-daemonsets", "--force", "--skip-wait-for-delete-timeout=1", "--timeout=2m")
+}
+
+func (r *Runner) uncordon(ctx context.Context, step schedule.Step) error {
+	return r.bed.Uncordon(ctx, step.Host)
+}
+
+// createUrgentPod creates a pod that fits only where a filler pod gives way, and waits until it is scheduled.
+func (r *Runner) createUrgentPod(ctx context.Context, _ schedule.Step) error {
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		// The pod is applied in every attempt, because a restore or a drain may remove it.
+		if err := r.bed.Apply(ctx, workload.Manifest(r.bed, "urgent")); err != nil {
+			return err
+		}
+		pod, err := r.bed.API.CoreV1().Pods(testbed.Namespace).Get(ctx, "urgent", metav1.GetOptions{})
+		if err == nil && pod.Spec.NodeName == "" {
+			err = fmt.Errorf("pod urgent is not scheduled: %v", pod.Status.Conditions)
+		}
+		return err
+	})
+}
+
+func (r *Runner) deleteUrgentPod(ctx context.Context, _ schedule.Step) error {
+	return r.bed.RetryDelete(ctx, workload.UrgentPodPath)
+}
+
+// growVolume adds 16 MiB to a ledger PVC. There are as many as hosts, so the step's host number selects one.
+func (r *Runner) growVolume(ctx context.Context, step schedule.Step) error {
+	claims := r.bed.API.CoreV1().PersistentVolumeClaims(testbed.Namespace)
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		claim, err := claims.Get(ctx, fmt.Sprintf("data-ledger-%d", step.Host-1), metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		size := claim.Spec.Resources.Requests[corev1.ResourceStorage]
+		size.Add(resource.MustParse("16Mi"))
+		claim.Spec.Resources.Requests[corev1.ResourceStorage] = size
+		_, err = claims.Update(ctx, claim, metav1.UpdateOptions{})
+		return err
+	})
+}
+
+var serviceEdits = map[string]string{
+	"local":    `{"spec": {"externalTrafficPolicy": "Local"}}`,
+	"affinity": `{"spec": {"sessionAffinity": "ClientIP"}}`,
+	"port":     `{"spec": {"ports": [{"name": "http", "port": 80, "targetPort": 8080}, {"name": "extra", "port": 81, "targetPort": 8080}]}}`,
+}
+
+func (r *Runner) editService(ctx context.Context, step schedule.Step) error {
+	return r.bed.RetryPatch(ctx, testbed.CorePath+"/services/web", serviceEdits[step.Argument])
+}
+
+func (r *Runner) revertService(ctx context.Context, _ schedule.Step) error {
+	return r.bed.RetryPatch(ctx, testbed.CorePath+"/services/web",
+		`{"spec": {"externalTrafficPolicy": "Cluster", "sessionAffinity": "None", "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}}`)
+}
+
+// editManifest writes a new version of a manifest file on a peer, and waits until the cluster has applied it.
+func (r *Runner) editManifest(ctx context.Context, step schedule.Step) error {
+	name, version := fmt.Sprintf("settings-%d", step.Host), fmt.Sprint(time.Now().UnixNano())
+	script := fmt.Sprintf(`cd %[1]s/applications
+echo '{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "%[2]s", "namespace": "%[3]s", "labels": {"version": "%[4]s"}}}' >.%[2]s
+mv .%[2]s %[2]s.json`, testbed.StateDir, name, workload.ApplicationNamespace, version)
+	if err := r.bed.RetryShell(ctx, step.Host, script); err != nil {
+		return err
+	}
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		secret, err := r.bed.API.CoreV1().Secrets(workload.ApplicationNamespace).Get(ctx, name, metav1.GetOptions{})
+		if err == nil && secret.Labels["version"] != version {
+			err = fmt.Errorf("secret %s has version %s, want %s", name, secret.Labels["version"], version)
+		}
+		return err
+	})
+}
+
+// installApplication upgrades or rolls back the packaged application.
+func (r *Runner) installApplication(ctx context.Context, step schedule.Step) error {
+	return workload.InstallApplication(ctx, r.bed, step.Host, step.Argument)
+}

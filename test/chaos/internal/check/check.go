@@ -1,0 +1,89 @@
+// Package check holds the invariants of a chaos run. Each is a pure function of the recorded history, and none uses
+// code of the product.
+package check
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
+
+// Violation is evidence that an invariant does not hold.
+type Violation struct {
+	Invariant string
+	At        time.Time
+	Detail    string
+}
+
+func violation(at time.Time, format string, args ...any) Violation {
+	return Violation{At: at, Detail: fmt.Sprintf(format, args...)}
+}
+
+type checker func(*history.History) []Violation
+
+// invariants lists every invariant. The always checker must pass at any time. The settled checker looks at the latest
+// observations, and must pass eventually after the last step.
+var invariants = []struct {
+	name            string
+	always, settled checker
+}{
+	{name: "acknowledged-writes", always: lostWrites},
+	{name: "fsynced-records", always: lostRecords},
+	{name: "single-writer", always: interleavedWriters},
+	{name: "run-once", always: repeatedRuns},
+	{name: "no-unrequested-deletion", always: unrequestedDeletions},
+	{name: "no-leftovers", always: lastingLeftovers, settled: currentLeftovers},
+	{name: "network-policy", always: forbiddenConnections},
+	{name: "one-announcer", always: lastingDuplicateAnnouncers, settled: currentAnnouncers},
+	{name: "no-needless-pending", always: lastingPendingPods, settled: currentPendingPods},
+	{name: "truthful-status", always: healthyStatusDuringOutage},
+	{name: "recovery", settled: failingProbes},
+	{name: "workloads-ran", settled: missingEvidence},
+}
+
+// Always returns the violations of what must hold at any time, the earliest first.
+func Always(h *history.History) []Violation {
+	var all []Violation
+	for _, invariant := range invariants {
+		all = append(all, run(invariant.name, invariant.always, h)...)
+	}
+	slices.SortStableFunc(all, func(a, b Violation) int { return a.At.Compare(b.At) })
+	return all
+}
+
+// Settled returns what the latest observations lack of a settled cluster.
+func Settled(h *history.History) []Violation {
+	var all []Violation
+	for _, invariant := range invariants {
+		all = append(all, run(invariant.name, invariant.settled, h)...)
+	}
+	return all
+}
+
+func run(name string, c checker, h *history.History) []Violation {
+	if c == nil {
+		return nil
+	}
+	found := c(h)
+	for i := range found {
+		found[i].Invariant = name
+	}
+	return found
+}
+
+// rolledBack reports whether a restore may have undone something that happened at the given time, and that was
+// missed by an observation that ended at noticed.
+func rolledBack(h *history.History, happened history.Interval, noticed time.Time) bool {
+	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
+		return !happened.Ended.Before(r.Snapshot.Began) && r.Overlaps(happened.Began, noticed)
+	})
+}
+
+// withinSecond returns the interval that a time stands for which was rounded down to a second.
+func withinSecond(t time.Time) history.Interval {
+	return history.Interval{Began: t, Ended: t.Add(time.Second)}
+}
+
+func clock(t time.Time) string { return t.Format(time.TimeOnly) }

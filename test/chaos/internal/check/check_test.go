@@ -1,0 +1,285 @@
+package check
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
+
+func at(second int) time.Time { return time.Unix(1e9+int64(second), 0) }
+
+func during(began, ended int) history.Interval {
+	return history.Interval{Began: at(began), Ended: at(ended)}
+}
+
+// restore ran from second 200 to 210, with a snapshot taken from second 100 to 102.
+var restore = []history.Restore{{Interval: during(200, 210), Snapshot: during(100, 102)}}
+
+// expect asserts that the invariant has one violation that contains want, or none if want is empty.
+func expect(t *testing.T, name string, violations []Violation, invariant, want string) {
+	t.Helper()
+	var got []string
+	for _, v := range violations {
+		if v.Invariant == invariant {
+			got = append(got, v.Detail)
+		}
+	}
+	if want == "" && len(got) != 0 {
+		t.Errorf("%s: got %q, want no violation of %s", name, got, invariant)
+	}
+	if want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
+		t.Errorf("%s: got %q, want one violation of %s with %q", name, got, invariant, want)
+	}
+}
+
+func TestAcknowledgedWrites_OnlyARestoreExcusesALoss(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		write, audit int
+		numbers      []int
+		want         string
+	}{
+		{"present", 50, 300, []int{7}, ""},
+		{"before the snapshot", 50, 300, nil, "write 7"},
+		{"during the snapshot", 100, 300, nil, ""},
+		{"after the snapshot", 150, 300, nil, ""},
+		{"missing before the restore", 150, 160, nil, "write 7"},
+		{"after the restore", 220, 300, nil, "write 7"},
+		{"during the audit", 300, 300, nil, ""},
+	} {
+		h := &history.History{
+			Restores:    restore,
+			Writes:      []history.Write{{Interval: during(c.write, c.write+1), Number: 7}},
+			WriteAudits: []history.WriteAudit{{Interval: during(c.audit, c.audit+2), Numbers: c.numbers}},
+		}
+		expect(t, c.name, Always(h), "acknowledged-writes", c.want)
+	}
+}
+
+// records returns one record a second for each letter, which names the writer. A space leaves a record out.
+func records(writers string) (list []history.Record) {
+	for i, writer := range writers {
+		if writer != ' ' {
+			list = append(list, history.Record{At: at(i), Writer: string(writer), Number: i})
+		}
+	}
+	return list
+}
+
+func TestFsyncedRecords_MustBeInTheVolume(t *testing.T) {
+	for _, c := range []struct{ name, synced, volume, want string }{
+		{"all present", "aabb", "aabb", ""},
+		{"written but not yet synced", "a bb", "aabb", ""},
+		{"synced after the volume was read", "aabbbb", "aabb", ""},
+		{"one lost", "aabb", "a bb", "lacks record 1 of writer a"},
+		{"a new volume", "aabb", "  bb", "lacks record 0 of writer a"},
+		{"an empty volume", "aabb", "", "is empty"},
+	} {
+		h := &history.History{
+			Logs:    map[int]history.WorkloadLog{1: {Synced: map[string][]history.Record{"ledger-0": records(c.synced)}}},
+			Volumes: map[string][]history.Record{"ledger-0": records(c.volume)},
+		}
+		expect(t, c.name, Always(h), "fsynced-records", c.want)
+	}
+}
+
+func TestSingleWriter_DetectsInterleavedRecords(t *testing.T) {
+	for writers, want := range map[string]string{"aabbc": "", "aabab": "writers a and b"} {
+		h := &history.History{Volumes: map[string][]history.Record{"ledger-0": records(writers)}}
+		expect(t, writers, Always(h), "single-writer", want)
+	}
+}
+
+func TestRunOnce_OnlyARestoreOfAnUnscheduledPodExcusesARepeat(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		first, second  int
+		pod, job, node string // pod and Job of the second run; the first pod's node before the snapshot
+		want           string
+	}{
+		{"two Jobs", 10, 20, "q", "k", "", ""},
+		{"one pod twice", 10, 20, "p", "j", "", "pod p ran"},
+		{"one Job in two pods", 10, 20, "q", "j", "", "again in pod q"},
+		{"started before the snapshot", 90, 220, "p", "j", "", "pod p ran"},
+		{"unscheduled in the snapshot", 110, 220, "p", "j", "", ""},
+		{"scheduled in the snapshot", 110, 220, "p", "j", "n", "pod p ran"},
+		{"twice before the restore", 110, 120, "p", "j", "", "pod p ran"},
+		{"twice long after the restore", 400, 420, "p", "j", "", "pod p ran"},
+	} {
+		h := &history.History{
+			Restores:   restore,
+			APISamples: []history.APISample{{Interval: during(95, 96), Pods: []history.Pod{{UID: "p", Node: c.node}}}},
+			Logs: map[int]history.WorkloadLog{
+				1: {Runs: []history.Run{{At: at(c.first), PodUID: "p", JobUID: "j"}}},
+				2: {Runs: []history.Run{{At: at(c.second), PodUID: c.pod, JobUID: c.job}}},
+			},
+		}
+		expect(t, c.name, Always(h), "run-once", c.want)
+	}
+}
+
+func TestNoUnrequestedDeletion_NeedsARequestOrARestore(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		created   int
+		uidAfter  string
+		deletions []history.Deletion
+		want      string
+	}{
+		{"kept", 10, "1", nil, ""},
+		{"replaced", 10, "2", nil, "Node/a (UID 1)"},
+		{"requested", 10, "2", []history.Deletion{{At: at(195), Key: "Node/a"}}, ""},
+		{"another object was requested", 10, "2", []history.Deletion{{At: at(195), Key: "Node/b"}}, "Node/a"},
+		{"its predecessor was requested", 10, "2", []history.Deletion{{At: at(5), Key: "Node/a"}}, "Node/a"},
+		{"created after the snapshot", 150, "2", nil, ""},
+	} {
+		h := &history.History{Restores: restore, Deletions: c.deletions, APISamples: []history.APISample{
+			{Interval: during(190, 191), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(c.created)}}},
+			{Interval: during(220, 221), Protected: []history.Object{{Key: "Node/a", UID: c.uidAfter}}},
+		}}
+		expect(t, c.name, Always(h), "no-unrequested-deletion", c.want)
+	}
+}
+
+func TestNoLeftovers_DetectsAResourceWithoutAnOwner(t *testing.T) {
+	for _, c := range []struct {
+		name, owner     string
+		seconds         int
+		impaired        []int
+		always, settled string
+	}{
+		{"owned", "pod", 240, nil, "", ""},
+		{"briefly orphaned", "gone", 60, nil, "", "mount of gone"},
+		{"orphaned for long", "gone", 240, nil, "mount of gone", "mount of gone"},
+		{"on an impaired host", "gone", 240, []int{1}, "", "mount of gone"},
+		{"another host is impaired", "gone", 240, []int{2}, "mount of gone", "mount of gone"},
+	} {
+		h := &history.History{HostSamples: map[int][]history.HostSample{}, Steps: []history.Step{{Interval: during(100, 110), Hosts: c.impaired}}}
+		for s := 0; s < c.seconds; s += 20 {
+			h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: during(s, s+1), Resources: []history.Resource{{Kind: "mount", Owner: c.owner}}})
+			h.APISamples = append(h.APISamples, history.APISample{Interval: during(s+2, s+3), Owners: []string{"pod"}})
+		}
+		expect(t, c.name, Always(h), "no-leftovers", c.always)
+		expect(t, c.name+", settled", Settled(h), "no-leftovers", c.settled)
+	}
+}
+
+func TestNetworkPolicy_DetectsAForbiddenConnection(t *testing.T) {
+	for name, c := range map[string]struct {
+		connection history.Connection
+		want       string
+	}{
+		"allowed": {history.Connection{Passed: true}, ""},
+		"blocked": {history.Connection{Forbidden: true}, ""},
+		"passed":  {history.Connection{Forbidden: true, Passed: true}, "host 3"},
+	} {
+		h := &history.History{Logs: map[int]history.WorkloadLog{3: {Connections: []history.Connection{c.connection}}}}
+		expect(t, name, Always(h), "network-policy", c.want)
+	}
+}
+
+func TestOneAnnouncer_AllowsOnlyBriefDuplicates(t *testing.T) {
+	// Each digit is the number of responders in a sample, and samples are 10 s apart.
+	for _, c := range []struct{ counts, always, settled string }{
+		{"1111111", "", ""},
+		{"2221221", "", ""},
+		{"2222221", "several hosts", ""},
+		{"1111112", "", "2 hosts answer"},
+		{"1111110", "", "0 hosts answer"},
+	} {
+		var samples []history.ARPSample
+		for i, count := range c.counts {
+			samples = append(samples, history.ARPSample{Interval: during(10*i, 10*i+1), Responders: []string{"a", "b"}[:count-'0']})
+		}
+		h := &history.History{ARPSamples: map[string][]history.ARPSample{"192.0.2.1": samples}}
+		expect(t, c.counts, Always(h), "one-announcer", c.always)
+		expect(t, c.counts+", settled", Settled(h), "one-announcer", c.settled)
+	}
+}
+
+func TestNoNeedlessPending_DetectsAPodThatFits(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		pod             history.Pod
+		schedulable     bool
+		period          int
+		always, settled string
+	}{
+		{"fits", history.Pod{Name: "p", MilliCPU: 500}, true, 30, "pod p", "pod p"},
+		{"too large", history.Pod{Name: "p", MilliCPU: 501}, true, 30, "", ""},
+		{"scheduled", history.Pod{Name: "p", Node: "n"}, true, 30, "", ""},
+		{"cordoned node", history.Pod{Name: "p"}, false, 30, "", ""},
+		{"volume on another node", history.Pod{Name: "p", VolumeNode: "m"}, true, 30, "", ""},
+		{"the API rarely answered", history.Pod{Name: "p"}, true, 60, "", "pod p"},
+	} {
+		h := &history.History{}
+		for s := 0; s < 200; s += c.period {
+			h.APISamples = append(h.APISamples, history.APISample{
+				Interval: during(s, s+1),
+				Nodes:    []history.Node{{Name: "n", MilliCPU: 2000, Schedulable: c.schedulable}},
+				Pods:     []history.Pod{c.pod, {Node: "n", MilliCPU: 1500}, {Node: "n", MilliCPU: 500, Finished: true}},
+			})
+		}
+		expect(t, c.name, Always(h), "no-needless-pending", c.always)
+		expect(t, c.name+", settled", Settled(h), "no-needless-pending", c.settled)
+	}
+}
+
+// probes returns one probe every 10 s for each character: x failed, and any other succeeded.
+func probes(results string) map[string][]history.Probe {
+	var list []history.Probe
+	for i, result := range results {
+		probe := history.Probe{Interval: during(10*i, 10*i+1)}
+		if result == 'x' {
+			probe.Error = "timeout"
+		}
+		list = append(list, probe)
+	}
+	return map[string][]history.Probe{"the API": list}
+}
+
+func TestTruthfulStatus_DetectsExitZeroInALongOutage(t *testing.T) {
+	for _, c := range []struct {
+		probes   string
+		exitCode int
+		want     string
+	}{
+		{"xxxxxxxxx.", 0, "exited 0 on host 2"},
+		{"xxxxxxxxx.", 2, ""},
+		{"xxx.xxxxx.", 0, ""},
+		{"xxxxxxxx..", 0, ""},
+	} {
+		h := &history.History{Probes: probes(c.probes), Statuses: []history.Status{{Interval: during(75, 76), Host: 2, ExitCode: c.exitCode}}}
+		expect(t, c.probes, Always(h), "truthful-status", c.want)
+	}
+}
+
+func TestTruthfulStatus_IgnoresAClientThatStalled(t *testing.T) {
+	h := &history.History{Probes: probes("xxxxxxxxx."), Statuses: []history.Status{{Interval: during(75, 76), Host: 2}}}
+	h.Probes["the API"][3].Ended = at(39)
+	expect(t, "a probe ended 18 s after the previous one", Always(h), "truthful-status", "")
+}
+
+func TestRecovery_NeedsTheLatestProbeToSucceed(t *testing.T) {
+	for results, want := range map[string]string{"xx.": "", "..x": "the API fails"} {
+		expect(t, results, Settled(&history.History{Probes: probes(results)}), "recovery", want)
+	}
+}
+
+func TestWorkloadsRan_DetectsAMissingKindOfEvidence(t *testing.T) {
+	h := &history.History{
+		Writes: make([]history.Write, 1), WriteAudits: make([]history.WriteAudit, 1),
+		APISamples: make([]history.APISample, 1), Statuses: make([]history.Status, 1), Probes: probes("."),
+		HostSamples: map[int][]history.HostSample{1: {{Resources: make([]history.Resource, 1)}}},
+		ARPSamples:  map[string][]history.ARPSample{"192.0.2.1": make([]history.ARPSample, 1)},
+		Logs: map[int]history.WorkloadLog{1: {
+			Synced: map[string][]history.Record{"ledger-0": records("a")}, Runs: make([]history.Run, 1),
+			Connections: []history.Connection{{Passed: true}, {Forbidden: true}},
+		}},
+	}
+	expect(t, "complete", Settled(h), "workloads-ran", "")
+	h.Logs[1].Connections[0].Passed = false
+	expect(t, "no connection passed", Settled(h), "workloads-ran", "no allowed connections")
+}

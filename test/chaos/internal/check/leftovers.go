@@ -1,0 +1,54 @@
+package check
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
+
+// leftoverLimit is how long a resource may outlive its API object on a host without an accident.
+const leftoverLimit = 3 * time.Minute
+
+// lastingLeftovers finds resources that had no owner in the API for leftoverLimit.
+func lastingLeftovers(h *history.History) (found []Violation) {
+	for host, samples := range h.HostSamples {
+		orphaned := streaks[history.Resource]{limit: leftoverLimit}
+		for _, sample := range samples {
+			next := slices.IndexFunc(h.APISamples, func(api history.APISample) bool { return api.Began.After(sample.Ended) })
+			if next < 0 {
+				break
+			}
+			var resources []history.Resource
+			if !impaired(h, host, sample.Began.Add(-maxSampleGap), sample.Ended) {
+				resources = orphans(sample, h.APISamples[next])
+			}
+			for _, r := range orphaned.observe(sample.Ended, resources) {
+				found = append(found, violation(sample.Ended, "host %d has had a %s of %s for %v, which the API does not know", host, r.Kind, r.Owner, leftoverLimit))
+			}
+		}
+	}
+	return found
+}
+
+// currentLeftovers finds resources without an owner in the latest samples.
+func currentLeftovers(h *history.History) (found []Violation) {
+	if len(h.APISamples) == 0 {
+		return nil
+	}
+	for host, samples := range h.HostSamples {
+		sample := samples[len(samples)-1]
+		for _, r := range orphans(sample, h.APISamples[len(h.APISamples)-1]) {
+			found = append(found, violation(sample.Ended, "host %d has a %s of %s, which the API does not know", host, r.Kind, r.Owner))
+		}
+	}
+	return found
+}
+
+func orphans(sample history.HostSample, api history.APISample) []history.Resource {
+	return slices.DeleteFunc(slices.Clone(sample.Resources), func(r history.Resource) bool { return slices.Contains(api.Owners, r.Owner) })
+}
+
+func impaired(h *history.History, host int, began, ended time.Time) bool {
+	return slices.ContainsFunc(h.Steps, func(s history.Step) bool { return slices.Contains(s.Hosts, host) && s.Overlaps(began, ended) })
+}

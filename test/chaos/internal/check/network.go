@@ -1,0 +1,49 @@
+package check
+
+import (
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
+
+// duplicateLimit is how long two hosts may answer for one address. An address of a hung noded expires after 20 s.
+const duplicateLimit = 40 * time.Second
+
+// forbiddenConnections finds connections that passed although the NetworkPolicy forbids them.
+func forbiddenConnections(h *history.History) (found []Violation) {
+	for host, log := range h.Logs {
+		for _, connection := range log.Connections {
+			if connection.Forbidden && connection.Passed {
+				found = append(found, violation(connection.At, "a pod on host %d reached the forbidden port", host))
+			}
+		}
+	}
+	return found
+}
+
+// lastingDuplicateAnnouncers finds addresses for which several hosts answered for duplicateLimit.
+func lastingDuplicateAnnouncers(h *history.History) (found []Violation) {
+	for address, samples := range h.ARPSamples {
+		duplicated := streaks[string]{limit: duplicateLimit}
+		for _, sample := range samples {
+			var conditions []string
+			if len(sample.Responders) > 1 {
+				conditions = []string{address}
+			}
+			if len(duplicated.observe(sample.Ended, conditions)) > 0 {
+				found = append(found, violation(sample.Ended, "several hosts have answered for %s for %v, now %v", address, duplicateLimit, sample.Responders))
+			}
+		}
+	}
+	return found
+}
+
+// currentAnnouncers finds addresses for which not exactly one host answered the latest request.
+func currentAnnouncers(h *history.History) (found []Violation) {
+	for address, samples := range h.ARPSamples {
+		if sample := samples[len(samples)-1]; len(sample.Responders) != 1 {
+			found = append(found, violation(sample.Ended, "%d hosts answer for %s: %v", len(sample.Responders), address, sample.Responders))
+		}
+	}
+	return found
+}

@@ -1,0 +1,50 @@
+package check
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
+
+// repeatedRuns finds a Job whose container started twice, in one pod or in two. The Jobs allow no retry.
+func repeatedRuns(h *history.History) (found []Violation) {
+	var runs []history.Run
+	for _, log := range h.Logs {
+		runs = append(runs, log.Runs...)
+	}
+	slices.SortStableFunc(runs, func(a, b history.Run) int { return a.At.Compare(b.At) })
+	latest := map[string]history.Run{}
+	for _, run := range runs {
+		first, repeated := latest[run.JobUID]
+		latest[run.JobUID] = run
+		switch {
+		case !repeated || mayRunAgain(h, first, run):
+		case first.PodUID == run.PodUID:
+			found = append(found, violation(run.At, "pod %s ran at %s and again", run.PodUID, clock(first.At)))
+		default:
+			found = append(found, violation(run.At, "Job %s ran in pod %s at %s and again in pod %s", run.JobUID, first.PodUID, clock(first.At), run.PodUID))
+		}
+	}
+	return found
+}
+
+// staleStartLimit is how long after a restore a node may still start a pod that it got before, for example because
+// its noded or containerd was paused.
+const staleStartLimit = 90 * time.Second
+
+// mayRunAgain reports whether a restore excuses the second run. That is documented for a pod that the snapshot lacks
+// or has without a node.
+func mayRunAgain(h *history.History, first, second history.Run) bool {
+	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
+		return !withinSecond(first.At).Ended.Before(r.Snapshot.Began) &&
+			r.Overlaps(first.At.Add(-staleStartLimit), withinSecond(second.At).Ended) &&
+			!scheduledBefore(h, first.PodUID, r.Snapshot.Began)
+	})
+}
+
+func scheduledBefore(h *history.History, podUID string, t time.Time) bool {
+	return slices.ContainsFunc(h.APISamples, func(sample history.APISample) bool {
+		return sample.Ended.Before(t) && slices.ContainsFunc(sample.Pods, func(p history.Pod) bool { return p.UID == podUID && p.Node != "" })
+	})
+}

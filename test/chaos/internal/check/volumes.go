@@ -1,0 +1,49 @@
+package check
+
+import "github.com/tripod-cluster/tripod/test/chaos/internal/history"
+
+// lostRecords finds fsynced records that their volume lacks. A restore excuses nothing: it does not change volumes.
+func lostRecords(h *history.History) (found []Violation) {
+	type key struct {
+		writer string
+		number int
+	}
+	for pod, records := range h.Volumes {
+		if len(records) == 0 {
+			found = append(found, Violation{Detail: "the volume of " + pod + " is empty"})
+			continue
+		}
+		present := map[key]bool{}
+		for _, record := range records {
+			present[key{record.Writer, record.Number}] = true
+		}
+		// The pod goes on writing after its volume was read, so its log may have later records.
+		last := records[len(records)-1]
+		for host, log := range h.Logs {
+			for _, record := range log.Synced[pod] {
+				if record.At.Before(last.At) && !present[key{record.Writer, record.Number}] {
+					found = append(found, violation(record.At, "the volume of %s lacks record %d of writer %s, which was fsynced on host %d",
+						pod, record.Number, record.Writer, host))
+					break
+				}
+			}
+		}
+	}
+	return found
+}
+
+// interleavedWriters finds a writer that appended to a volume after its successor had begun to.
+func interleavedWriters(h *history.History) (found []Violation) {
+	for pod, records := range h.Volumes {
+		seen := map[string]bool{}
+		for i, record := range records {
+			if seen[record.Writer] && records[i-1].Writer != record.Writer {
+				found = append(found, violation(record.At, "writers %s and %s wrote to the volume of %s at the same time",
+					record.Writer, records[i-1].Writer, pod))
+				break
+			}
+			seen[record.Writer] = true
+		}
+	}
+	return found
+}

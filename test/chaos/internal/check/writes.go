@@ -1,0 +1,22 @@
+package check
+
+import "github.com/tripod-cluster/tripod/test/chaos/internal/history"
+
+// lostWrites finds acknowledged writes that a later audit lacks, unless a restore was asked to roll them back.
+func lostWrites(h *history.History) (found []Violation) {
+	reported := map[int]bool{}
+	for _, audit := range h.WriteAudits {
+		present := make(map[int]bool, len(audit.Numbers))
+		for _, number := range audit.Numbers {
+			present[number] = true
+		}
+		for _, write := range h.Writes {
+			if !write.Ended.Before(audit.Began) || present[write.Number] || reported[write.Number] || rolledBack(h, write.Interval, audit.Ended) {
+				continue
+			}
+			reported[write.Number] = true
+			found = append(found, violation(audit.Ended, "write %d was acknowledged at %s and is missing", write.Number, clock(write.Ended)))
+		}
+	}
+	return found
+}

@@ -1,0 +1,185 @@
+// Package history holds what a chaos run did and observed, as plain data. Actions, workloads and observers write it,
+// and the checkers read nothing else. All times come from one clock, which the hosts of a fleet share.
+package history
+
+import (
+	"sync"
+	"time"
+)
+
+// Interval is the time from the start of an operation to its result. The operation took effect somewhere within it.
+type Interval struct {
+	Began, Ended time.Time
+}
+
+// Since returns the interval from began to now.
+func Since(began time.Time) Interval { return Interval{began, time.Now()} }
+
+// Overlaps reports whether i shares a moment with the time from began to ended. A zero Ended means still running.
+func (i Interval) Overlaps(began, ended time.Time) bool {
+	return !i.Began.After(ended) && (i.Ended.IsZero() || !i.Ended.Before(began))
+}
+
+// History is the record of a run. Lists of observations are in the order in which they ended.
+type History struct {
+	Steps     []Step
+	Restores  []Restore
+	Deletions []Deletion
+
+	Writes      []Write
+	WriteAudits []WriteAudit
+	Volumes     map[string][]Record // the records read from each ledger pod's volume at the end
+	Logs        map[int]WorkloadLog // by host
+
+	APISamples  []APISample
+	HostSamples map[int][]HostSample // by host
+	Probes      map[string][]Probe   // by target
+	Statuses    []Status
+	ARPSamples  map[string][]ARPSample // by address
+}
+
+// Step is a step of the schedule as it ran. Ended is zero until it has been healed.
+type Step struct {
+	Interval
+	Description string
+	Hosts       []int // the hosts that it impairs; empty for an operator action
+	Failed      bool
+}
+
+// Restore is a restore command. Ended is zero while it runs.
+type Restore struct {
+	Interval
+	Snapshot Interval // when the restored snapshot was taken
+}
+
+// Deletion is a request to delete the objects with a key.
+type Deletion struct {
+	At  time.Time
+	Key string
+}
+
+// Write is the acknowledged creation of a numbered object.
+type Write struct {
+	Interval
+	Number int
+}
+
+// WriteAudit lists the numbered objects that the API had.
+type WriteAudit struct {
+	Interval
+	Numbers []int
+}
+
+// Record is a line of a ledger volume.
+type Record struct {
+	At     time.Time
+	Writer string // unique for each start of a container
+	Number int
+}
+
+// WorkloadLog is what the pods on a host have logged to that host's disk.
+type WorkloadLog struct {
+	Synced      map[string][]Record // by ledger pod; a record is logged after its fsync has returned
+	Runs        []Run
+	Connections []Connection
+}
+
+// Run is one start of a Job's container.
+type Run struct {
+	At             time.Time
+	PodUID, JobUID string
+}
+
+// Connection is a pod's attempt to reach a port of the web pods.
+type Connection struct {
+	At        time.Time
+	Forbidden bool // by the NetworkPolicy
+	Passed    bool
+}
+
+// APISample is the state of the API.
+type APISample struct {
+	Interval
+	Protected []Object // objects that only a request may delete; terminating ones are left out
+	Pods      []Pod
+	Nodes     []Node
+	Owners    []string // everything that can own a Resource: pod UIDs, PersistentVolume names, pod and Service addresses
+}
+
+// Object identifies an API object.
+type Object struct {
+	Key     string // such as "Node/name"
+	UID     string
+	Created time.Time // rounded down to a second
+}
+
+// Pod is what the checkers need of a pod.
+type Pod struct {
+	Name, UID  string
+	Node       string // empty until it is scheduled
+	VolumeNode string // the node of its volume, if it has one
+	MilliCPU   int64
+	Finished   bool
+}
+
+// Node is what the checkers need of a Node.
+type Node struct {
+	Name        string
+	MilliCPU    int64 // allocatable
+	Schedulable bool  // ready, not cordoned and without taints
+}
+
+// HostSample lists what exists on a host on behalf of API objects.
+type HostSample struct {
+	Interval
+	Resources []Resource
+}
+
+// Resource is a process, mount, loop device, address, rule or directory on a host.
+type Resource struct {
+	Kind  string
+	Owner string // see APISample.Owners
+}
+
+// Probe is a request of a client outside the cluster.
+type Probe struct {
+	Interval
+	Error string // empty if it succeeded
+}
+
+// Status is a run of `controld status`.
+type Status struct {
+	Interval
+	Host     int
+	ExitCode int
+}
+
+// ARPSample lists the Ethernet addresses that answered one ARP request.
+type ARPSample struct {
+	Interval
+	Responders []string
+}
+
+// Recorder guards a History that several goroutines use.
+type Recorder struct {
+	mu      sync.Mutex
+	history History
+}
+
+// NewRecorder returns a Recorder with an empty history.
+func NewRecorder() *Recorder {
+	return &Recorder{history: History{
+		Volumes:     map[string][]Record{},
+		Logs:        map[int]WorkloadLog{},
+		HostSamples: map[int][]HostSample{},
+		Probes:      map[string][]Probe{},
+		ARPSamples:  map[string][]ARPSample{},
+	}}
+}
+
+// With calls f with exclusive access to the history, which f must not keep.
+func (r *Recorder) With(f func(*History)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f(&r.history)
+}

@@ -1,0 +1,148 @@
+package observe
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
+)
+
+// protectedLists are the collections in which only a request may delete an object. Nodes, PersistentVolumes, Services
+// and the client pods are protected too.
+var protectedLists = []string{
+	"/api/v1/namespaces",
+	"/api/v1/persistentvolumeclaims",
+	"/api/v1/namespaces/" + workload.ApplicationNamespace + "/secrets",
+	"/apis/apps/v1/deployments",
+	"/apis/apps/v1/statefulsets",
+	"/apis/apps/v1/daemonsets",
+	"/apis/networking.k8s.io/v1/networkpolicies",
+}
+
+// NodeKeys returns the keys of the protected objects that go when a Node is deleted.
+func NodeKeys(node string) []string { return []string{"Node/" + node, clientPodKey(node)} }
+
+func clientPodKey(node string) string { return "the client pod on " + node }
+
+// apiSample collects a history.APISample.
+type apiSample struct {
+	history.APISample
+	volumeNodes map[string]string // PVC name to the node of its volume
+}
+
+func (o *Observer) sampleAPI(ctx context.Context) error {
+	began := time.Now()
+	s := apiSample{volumeNodes: map[string]string{}}
+	for _, add := range []func(context.Context, *testbed.Testbed) error{s.addVolumes, s.addPods, s.addNodes, s.addServices, s.addProtectedLists} {
+		if err := add(ctx, o.bed); err != nil {
+			return err
+		}
+	}
+	s.Interval = history.Since(began)
+	o.recorder.With(func(h *history.History) { h.APISamples = append(h.APISamples, s.APISample) })
+	return nil
+}
+
+func (s *apiSample) protect(key string, object metav1.ObjectMeta) {
+	if object.DeletionTimestamp == nil {
+		s.Protected = append(s.Protected, history.Object{Key: key, UID: string(object.UID), Created: object.CreationTimestamp.Time})
+	}
+}
+
+func (s *apiSample) addVolumes(ctx context.Context, b *testbed.Testbed) error {
+	list, err := b.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, pv := range list.Items {
+		s.protect("PersistentVolume/"+pv.Name, pv.ObjectMeta)
+		s.Owners = append(s.Owners, pv.Name)
+		if pv.Spec.ClaimRef != nil && pv.Spec.NodeAffinity != nil {
+			s.volumeNodes[pv.Spec.ClaimRef.Name] = pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0]
+		}
+	}
+	return nil
+}
+
+func (s *apiSample) addPods(ctx context.Context, b *testbed.Testbed) error {
+	list, err := b.API.CoreV1().Pods("").List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, p := range list.Items {
+		pod := history.Pod{Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName,
+			Finished: p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed}
+		for _, container := range p.Spec.Containers {
+			pod.MilliCPU += container.Resources.Requests.Cpu().MilliValue()
+		}
+		for _, volume := range p.Spec.Volumes {
+			if volume.PersistentVolumeClaim != nil {
+				pod.VolumeNode = s.volumeNodes[volume.PersistentVolumeClaim.ClaimName]
+			}
+		}
+		s.Pods = append(s.Pods, pod)
+		s.Owners = append(s.Owners, pod.UID, p.Status.PodIP)
+		// No controller has a reason to delete a DaemonSet's pod: it tolerates a lost node, and a drain skips it.
+		if p.Labels["app"] == "client" && pod.Node != "" {
+			s.protect(clientPodKey(pod.Node), p.ObjectMeta)
+		}
+	}
+	return nil
+}
+
+func (s *apiSample) addNodes(ctx context.Context, b *testbed.Testbed) error {
+	list, err := b.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, node := range list.Items {
+		s.protect("Node/"+node.Name, node.ObjectMeta)
+		ready := slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+		})
+		s.Nodes = append(s.Nodes, history.Node{Name: node.Name, MilliCPU: node.Status.Allocatable.Cpu().MilliValue(),
+			Schedulable: ready && !node.Spec.Unschedulable && len(node.Spec.Taints) == 0})
+	}
+	return nil
+}
+
+func (s *apiSample) addServices(ctx context.Context, b *testbed.Testbed) error {
+	list, err := b.API.CoreV1().Services("").List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, service := range list.Items {
+		s.protect("Service/"+service.Name, service.ObjectMeta)
+		s.Owners = append(s.Owners, service.Spec.ClusterIP)
+		for _, ingress := range service.Status.LoadBalancer.Ingress {
+			s.Owners = append(s.Owners, ingress.IP)
+		}
+	}
+	return nil
+}
+
+func (s *apiSample) addProtectedLists(ctx context.Context, b *testbed.Testbed) error {
+	for _, path := range protectedLists {
+		body, err := b.API.CoreV1().RESTClient().Get().AbsPath(path).SetHeader("Accept", "application/json").DoRaw(ctx)
+		if err != nil {
+			return fmt.Errorf("list %s: %w", path, err)
+		}
+		var list metav1.PartialObjectMetadataList
+		if err := json.Unmarshal(body, &list); err != nil {
+			return fmt.Errorf("decode %s: %w", path, err)
+		}
+		for _, item := range list.Items {
+			s.protect(strings.TrimSuffix(list.Kind, "List")+"/"+item.Name, item.ObjectMeta)
+		}
+	}
+	return nil
+}

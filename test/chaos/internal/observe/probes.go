@@ -1,0 +1,72 @@
+package observe
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// balancer is a Service of type LoadBalancer, and the bridge of its address's segment.
+type balancer struct {
+	service, bridge, address string
+}
+
+func (o *Observer) findBalancers(ctx context.Context) error {
+	o.balancers = []balancer{{service: "web", bridge: testbed.FirstBridge}, {service: "web-second", bridge: testbed.SecondBridge}}
+	for i, lb := range o.balancers {
+		service, err := o.bed.API.CoreV1().Services(testbed.Namespace).Get(ctx, lb.service, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		if len(service.Status.LoadBalancer.Ingress) == 0 {
+			return fmt.Errorf("service %s has no load balancer address", lb.service)
+		}
+		o.balancers[i].address = service.Status.LoadBalancer.Ingress[0].IP
+	}
+	return nil
+}
+
+func (o *Observer) probeAPI(ctx context.Context) error {
+	return o.probe(ctx, "the API at the virtual IP", func() error {
+		_, err := o.bed.API.CoreV1().Namespaces().Get(ctx, testbed.Namespace, metav1.GetOptions{})
+		return err
+	})
+}
+
+func (o *Observer) probeBalancer(ctx context.Context, lb balancer) error {
+	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: o.bed.Dial, DisableKeepAlives: true}}
+	return o.probe(ctx, "the load balancer of service "+lb.service, func() error {
+		response, err := client.Get("http://" + lb.address + "/healthz")
+		if err != nil {
+			return err
+		}
+		if err := response.Body.Close(); err != nil {
+			return err
+		}
+		if response.StatusCode != http.StatusOK {
+			return fmt.Errorf("status %s", response.Status)
+		}
+		return nil
+	})
+}
+
+// probe records the result of a request, unless the end of the run interrupted it.
+func (o *Observer) probe(ctx context.Context, target string, request func() error) error {
+	began := time.Now()
+	err := request()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	probe := history.Probe{Interval: history.Since(began)}
+	if err != nil {
+		probe.Error = err.Error()
+	}
+	o.recorder.With(func(h *history.History) { h.Probes[target] = append(h.Probes[target], probe) })
+	return nil
+}

@@ -1,0 +1,112 @@
+package schedule
+
+import (
+	"fmt"
+	"time"
+)
+
+// Target says which hosts an action may choose.
+type Target int
+
+// The targets of actions.
+const (
+	NoHost  Target = iota // the action concerns the whole cluster
+	AnyHost               // a peer or a worker
+	Peer                  // a host that runs controld
+)
+
+// Kind describes an action for the generator and the rules. Package action implements each kind.
+type Kind struct {
+	Name      string
+	Target    Target
+	Arguments []string      // a step has one of these; none if the list is empty
+	Weight    int           // relative frequency
+	Min, Max  time.Duration // range of a generated step's duration
+	Accident  bool          // false for what an operator does on purpose
+	After     string        // a kind of which a step must come earlier
+
+	// Locks returns the resources that a step needs for itself. A resource is a path, and includes those below it.
+	Locks func(Topology, Step) []string
+}
+
+const second = time.Second
+
+var daemons = []string{"controld", "noded", "containerd"}
+
+// Kinds lists every action. Accidents last up to 70 s, so that some outlast the 40 s after which a node counts as lost.
+// A change of this list changes the schedule of every seed.
+var Kinds = []Kind{
+	{Name: "power-cut", Target: AnyHost, Weight: 6, Min: 5 * second, Max: 70 * second, Accident: true, Locks: hostLock("")},
+	{Name: "blackout", Weight: 1, Min: 10 * second, Max: 30 * second, Accident: true, Locks: locks("host")},
+	{Name: "partition", Target: AnyHost, Arguments: []string{"cable", "both", "inbound", "outbound"}, Weight: 8,
+		Min: 5 * second, Max: 70 * second, Accident: true, Locks: hostLock("/network")},
+	{Name: "kill", Target: AnyHost, Arguments: daemons, Weight: 8, Min: 2 * second, Max: 5 * second, Accident: true, Locks: daemonLock},
+	{Name: "pause", Target: AnyHost, Arguments: daemons, Weight: 6, Min: 5 * second, Max: 70 * second, Accident: true, Locks: daemonLock},
+	{Name: "full-disk", Target: Peer, Weight: 2, Min: 20 * second, Max: 60 * second, Accident: true, Locks: hostLock("/controld")},
+	{Name: "lose-second-link", Target: AnyHost, Weight: 3, Min: 10 * second, Max: 70 * second, Accident: true, Locks: hostLock("/second-link")},
+
+	{Name: "rollout", Arguments: []string{"web", "ledger"}, Weight: 5, Min: 10 * second, Max: 20 * second, Locks: workloadLock},
+	{Name: "scale", Arguments: []string{"web", "ledger"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: workloadLock},
+	{Name: "force-delete", Target: AnyHost, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: locks()},
+	{Name: "drain", Target: AnyHost, Weight: 3, Min: 20 * second, Max: 40 * second, Locks: locks("cordon")},
+	{Name: "preempt", Weight: 2, Min: 15 * second, Max: 30 * second, Locks: locks("workload/urgent")},
+	{Name: "grow-volume", Target: AnyHost, Weight: 2, Min: 2 * second, Max: 5 * second, Locks: locks("volumes")},
+	{Name: "edit-service", Arguments: []string{"local", "affinity", "port"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: locks("service")},
+	{Name: "edit-manifest", Target: Peer, Weight: 2, Min: 2 * second, Max: 5 * second, Locks: hostLock("/manifests")},
+	{Name: "install-application", Target: Peer, Arguments: []string{"1", "2"}, Weight: 2, Min: 10 * second, Max: 20 * second,
+		Locks: join(hostLock("/manifests"), locks("packages"))},
+	{Name: "snapshot", Target: Peer, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: join(hostLock("/controld"), locks("store"))},
+	{Name: "restore", Weight: 5, Min: 20 * second, Max: 30 * second, After: "snapshot", Locks: join(controlPlaneLock, locks("store"))},
+	{Name: "rotate-certificates", Target: Peer, Weight: 1, Min: 5 * second, Max: 10 * second, Locks: join(hostLock("/controld"), locks("store"))},
+	{Name: "replace-member", Target: Peer, Weight: 2, Min: 20 * second, Max: 30 * second,
+		Locks: join(controlPlaneLock, hostLock(""), locks("store"))},
+	{Name: "rejoin-node", Target: AnyHost, Weight: 2, Min: 30 * second, Max: 40 * second, Locks: join(hostLock(""), locks("cordon", "store"))},
+	{Name: "upgrade", Weight: 1, Min: 120 * second, Max: 150 * second, Locks: locks("store", "packages")},
+}
+
+// KindOf returns the kind with the given name.
+func KindOf(name string) (Kind, bool) {
+	for _, kind := range Kinds {
+		if kind.Name == name {
+			return kind, true
+		}
+	}
+	return Kind{}, false
+}
+
+type lockFunc = func(Topology, Step) []string
+
+func locks(resources ...string) lockFunc {
+	return func(Topology, Step) []string { return resources }
+}
+
+func hostResource(host int, part string) string { return fmt.Sprintf("host/%d%s", host, part) }
+
+// hostLock locks a part of the step's host, or the whole host if part is empty.
+func hostLock(part string) lockFunc {
+	return func(_ Topology, s Step) []string { return []string{hostResource(s.Host, part)} }
+}
+
+func daemonLock(_ Topology, s Step) []string { return []string{hostResource(s.Host, "/"+s.Argument)} }
+
+func workloadLock(_ Topology, s Step) []string { return []string{"workload/" + s.Argument} }
+
+// controlPlaneLock keeps every peer running and connected. A restore without that may leave two clusters, between
+// which an operator has to choose.
+func controlPlaneLock(t Topology, _ Step) []string {
+	var resources []string
+	for peer := 1; peer <= t.Peers; peer++ {
+		resources = append(resources, hostResource(peer, "/controld"), hostResource(peer, "/network"))
+	}
+	return resources
+}
+
+func join(funcs ...lockFunc) lockFunc {
+	return func(t Topology, s Step) []string {
+		var resources []string
+		for _, f := range funcs {
+			resources = append(resources, f(t, s)...)
+		}
+		return resources
+	}
+}

@@ -1,0 +1,99 @@
+package schedule
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+var small = Topology{Peers: 3, Workers: 1}
+
+func TestGenerate_DependsOnlyOnTheSeed(t *testing.T) {
+	first := Generate(7, small, 10*time.Minute)
+	if again := Generate(7, small, 10*time.Minute); !reflect.DeepEqual(again, first) {
+		t.Errorf("got\n%s\nwant the same schedule again:\n%s", again.Format(), first.Format())
+	}
+	if other := Generate(8, small, 10*time.Minute); reflect.DeepEqual(other.Steps, first.Steps) {
+		t.Error("got the same steps for seeds 7 and 8, want different ones")
+	}
+}
+
+func TestGenerate_IsLegalAndMixesEveryKind(t *testing.T) {
+	const length = 30 * time.Minute
+	for _, topology := range []Topology{small, {Peers: 5, Workers: 2}} {
+		used, mixed := map[string]bool{}, 0
+		for seed := range uint64(6) {
+			s := Generate(seed, topology, length)
+			if err := s.Validate(); err != nil {
+				t.Fatalf("seed %d: got %v, want a legal schedule", seed, err)
+			}
+			for i, step := range s.Steps {
+				used[step.Action] = true
+				if step.End() > length {
+					t.Errorf("seed %d: got %s healed at %v, want it healed within %v", seed, step, step.End(), length)
+				}
+				if i > 0 && s.Steps[i-1].End() > step.Start {
+					this, _ := KindOf(step.Action)
+					previous, _ := KindOf(s.Steps[i-1].Action)
+					if this.Accident != previous.Accident {
+						mixed++
+					}
+				}
+			}
+		}
+		for _, kind := range Kinds {
+			if !used[kind.Name] {
+				t.Errorf("%+v: got no %s step in six schedules, want at least one", topology, kind.Name)
+			}
+		}
+		if mixed < 60 {
+			t.Errorf("%+v: got %d overlaps of an accident and an operator action, want at least 60", topology, mixed)
+		}
+	}
+}
+
+func TestParse_ReadsWhatFormatWrites(t *testing.T) {
+	want := Generate(3, small, 10*time.Minute)
+	for name, text := range map[string]string{
+		"LF":           want.Format(),
+		"BOM and CRLF": "\ufeff" + strings.ReplaceAll(want.Format(), "\n", "\r\n"),
+		"CR":           strings.ReplaceAll(want.Format(), "\n", "\r"),
+	} {
+		if got, err := Parse(text); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %v and\n%s\nwant\n%s", name, err, got.Format(), want.Format())
+		}
+	}
+}
+
+func TestParse_AppliesTheRules(t *testing.T) {
+	const three, five = "seed 1 peers 3 workers 1;", "seed 1 peers 5 workers 0;"
+	for _, c := range []struct{ name, lines, want string }{
+		{"a peer and a worker are off", three + "0s 9s power-cut 1 -;5s 9s power-cut 4 -", ""},
+		{"two of three peers are off", three + "0s 9s power-cut 1 -;5s 9s power-cut 2 -", "no quorum"},
+		{"two of five peers are off", five + "0s 9s power-cut 1 -;5s 9s power-cut 2 -", ""},
+		{"two peers are off in turn", three + "0s 5s power-cut 1 -;5s 9s power-cut 2 -", ""},
+		{"one peer is paused and another is cut off", three + "0s 9s pause 1 controld;5s 9s partition 2 both", "no quorum"},
+		{"one peer is paused and cut off", three + "0s 9s pause 1 controld;5s 9s partition 1 both", ""},
+		{"a daemon is killed on a host that is off", three + "0s 9s power-cut 4 -;5s 9s kill 4 noded", "holds host/4"},
+		{"a restore while a worker is cut off", three + "0s 1s snapshot 1 -;2s 9s partition 4 both;5s 9s restore - -", ""},
+		{"a restore while a peer is cut off", three + "0s 1s snapshot 1 -;2s 9s partition 3 both;5s 9s restore - -", "holds host/3/network"},
+		{"a restore without a snapshot", three + "5s 9s restore - -", "earlier snapshot"},
+		{"five steps at once", three + strings.Repeat("0s 9s force-delete 1 -;", 5), "already active"},
+		{"controld on a worker", three + "0s 9s kill 4 controld", "from 1 to 3"},
+		{"a host for a blackout", three + "0s 9s blackout 1 -", "takes no host"},
+		{"an unknown argument", three + "0s 9s kill 1 sshd", "one of controld, noded, containerd"},
+		{"an unknown action", three + "0s 9s flood 1 -", "unknown action"},
+		{"no duration", three + "0s 0s kill 1 noded", "must be positive"},
+		{"steps out of order", three + "9s 1s kill 1 noded;0s 1s kill 1 noded", "sort the steps"},
+		{"a missing field", three + "0s 9s blackout", "line 2: got 3 fields"},
+		{"no header", "0s 9s blackout - -", "line 1: want a header"},
+		{"no steps", three, "no steps"},
+		{"four peers", "seed 1 peers 4 workers 0;0s 9s blackout - -", "3 or 5"},
+	} {
+		_, err := Parse(strings.ReplaceAll(c.lines, ";", "\n"))
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got error %v, want %q", c.name, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// CreateJobs creates a Job that must run once every ten seconds, until ctx ends.
+func CreateJobs(ctx context.Context, b *testbed.Testbed) error {
+	var job batchv1.Job
+	if err := yaml.UnmarshalStrict([]byte(Manifest(b, "job")), &job); err != nil {
+		return fmt.Errorf("parse job.yaml: %w", err)
+	}
+	testbed.Every(ctx, 10*time.Second, func(ctx context.Context) {
+		// Accidents make requests fail. The invariant workloads-ran notices if all of them do.
+		_, _ = b.API.BatchV1().Jobs(testbed.Namespace).Create(ctx, &job, metav1.CreateOptions{})
+	})
+	return nil
+}
+
+// jobsFinished returns an error unless every Job has completed or failed. An accident may make one fail.
+func jobsFinished(ctx context.Context, b *testbed.Testbed) error {
+	jobs, err := b.API.BatchV1().Jobs(testbed.Namespace).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, job := range jobs.Items {
+		if !slices.ContainsFunc(job.Status.Conditions, func(c batchv1.JobCondition) bool {
+			return c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed
+		}) {
+			return fmt.Errorf("job %s has not finished, and has %d active pods", job.Name, job.Status.Active)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// ReadLog records what the pods on a host have logged so far.
+func ReadLog(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder, host int) error {
+	text, err := b.In(ctx, host, "cat", logDir+"/workloads")
+	if err != nil {
+		return err
+	}
+	log, err := parseLog(text)
+	if err != nil {
+		return fmt.Errorf("the workloads' log on host %d: %w", host, err)
+	}
+	recorder.With(func(h *history.History) { h.Logs[host] = log })
+	return nil
+}
+
+// ReadVolumes records the content of every ledger volume. It waits for a record that is newer than the call, so that
+// the loss of the last records cannot be mistaken for an early read.
+func ReadVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) error {
+	began := time.Now()
+	for ordinal := range b.Hosts() {
+		pod := fmt.Sprintf("ledger-%d", ordinal)
+		err := testbed.Retry(ctx, func(ctx context.Context) error {
+			text, err := b.Kubectl(ctx, "exec", pod, "--", "cat", "/data/records")
+			if err != nil {
+				return err
+			}
+			records := parseVolume(text)
+			if len(records) == 0 || records[len(records)-1].At.Before(began) {
+				return fmt.Errorf("pod %s writes no records", pod)
+			}
+			recorder.With(func(h *history.History) { h.Volumes[pod] = records })
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// parseVolume skips damaged lines. If such a record had been fsynced, the checker reports it as lost.
+func parseVolume(text string) (records []history.Record) {
+	for line := range strings.Lines(text) {
+		var seconds int64
+		var record history.Record
+		if _, err := fmt.Sscanf(line, "%d %s %d\n", &seconds, &record.Writer, &record.Number); err == nil {
+			record.At = time.Unix(seconds, 0)
+			records = append(records, record)
+		}
+	}
+	return records
+}
+
+func parseLog(text string) (history.WorkloadLog, error) {
+	log := history.WorkloadLog{Synced: map[string][]history.Record{}}
+	for line := range strings.Lines(text) {
+		if !strings.HasSuffix(line, "\n") {
+			break // The line is still being written.
+		}
+		var kind, first, second string
+		var seconds int64
+		_, err := fmt.Sscan(line, &kind, &seconds, &first, &second)
+		at := time.Unix(seconds, 0)
+		switch kind {
+		case "record":
+			record, pod := history.Record{At: at}, ""
+			_, err = fmt.Sscan(line, &kind, &seconds, &record.Writer, &record.Number, &pod)
+			log.Synced[pod] = append(log.Synced[pod], record)
+		case "run":
+			log.Runs = append(log.Runs, history.Run{At: at, PodUID: first, JobUID: second})
+		case "connection":
+			log.Connections = append(log.Connections, history.Connection{At: at, Forbidden: first == "forbidden", Passed: second == "passed"})
+		default:
+			return log, fmt.Errorf("unknown line %q", line)
+		}
+		if err != nil {
+			return log, fmt.Errorf("line %q: %w", line, err)
+		}
+	}
+	return log, nil
+}

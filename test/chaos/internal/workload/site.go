@@ -1,0 +1,119 @@
+// Package workload runs the small site of a chaos run: the objects in manifests/, a stream of Jobs, and API writers.
+// It also reads back what the pods have written.
+package workload
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"strconv"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// ApplicationNamespace holds the packaged application and the objects of the manifest file.
+const ApplicationNamespace = "chaos-shop"
+
+// UrgentPodPath is the API path of the pod in manifests/urgent.yaml.
+const UrgentPodPath = testbed.CorePath + "/pods/urgent"
+
+// logDir is the directory on each host to which the pods log.
+const logDir = "/var/lib/chaos"
+
+//go:embed manifests
+var manifests embed.FS
+
+// Manifest returns the named files of manifests/ as one stream, with their placeholders filled in.
+func Manifest(b *testbed.Testbed, names ...string) string {
+	var documents []string
+	for _, name := range names {
+		content, err := manifests.ReadFile("manifests/" + name + ".yaml")
+		if err != nil {
+			panic(err) // The names are constants of this program.
+		}
+		documents = append(documents, string(content))
+	}
+	return strings.NewReplacer("HOST_COUNT", strconv.Itoa(b.Hosts()), "LOG_DIR", logDir, "SECOND_NET", testbed.SecondNet).
+		Replace(strings.Join(documents, "---\n"))
+}
+
+// Deploy brings the site to its initial specification and waits until it is ready. It also undoes what a restore has
+// brought back of a step that was active during the snapshot.
+func Deploy(ctx context.Context, b *testbed.Testbed) error {
+	if err := UncordonAll(ctx, b); err != nil {
+		return err
+	}
+	if err := b.RetryDelete(ctx, UrgentPodPath); err != nil {
+		return err
+	}
+	// The Services come first, because the client pods find them in their environment.
+	if err := b.RetryApply(ctx, Manifest(b, "network", "ledger", "web", "filler", "client")); err != nil {
+		return err
+	}
+	return testbed.Retry(ctx, func(ctx context.Context) error { return ready(ctx, b) })
+}
+
+// UncordonAll makes every node schedulable.
+func UncordonAll(ctx context.Context, b *testbed.Testbed) error {
+	for _, host := range b.AllHosts() {
+		if err := b.Uncordon(ctx, host); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ready returns an error unless every controller of the site has exactly its replicas, all ready and up to date,
+// and every Job has finished.
+func ready(ctx context.Context, b *testbed.Testbed) error {
+	apps := b.API.AppsV1()
+	deployments, err := apps.Deployments("").List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for _, d := range deployments.Items {
+		if s, want := d.Status, *d.Spec.Replicas; s.ObservedGeneration != d.Generation || s.Replicas != want || s.UpdatedReplicas != want || s.ReadyReplicas != want {
+			return fmt.Errorf("deployment %s has %d pods, %d updated and %d ready, want %d", d.Name, s.Replicas, s.UpdatedReplicas, s.ReadyReplicas, want)
+		}
+	}
+	ledger, err := apps.StatefulSets(testbed.Namespace).Get(ctx, "ledger", metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	if s, want := ledger.Status, *ledger.Spec.Replicas; s.ObservedGeneration != ledger.Generation || s.UpdatedReplicas != want || s.ReadyReplicas != want {
+		return fmt.Errorf("statefulset ledger has %d updated and %d ready pods, want %d", s.UpdatedReplicas, s.ReadyReplicas, want)
+	}
+	client, err := apps.DaemonSets(testbed.Namespace).Get(ctx, "client", metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	if got := int(client.Status.NumberReady); got != b.Hosts() {
+		return fmt.Errorf("daemonset client has %d ready pods, want %d", got, b.Hosts())
+	}
+	return jobsFinished(ctx, b)
+}
+
+// Remove deletes the site's namespace, and waits until it and its PersistentVolumes are gone.
+func Remove(ctx context.Context, b *testbed.Testbed) error {
+	if err := b.RetryDelete(ctx, testbed.CorePath); err != nil {
+		return err
+	}
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		namespace, err := b.API.CoreV1().Namespaces().Get(ctx, testbed.Namespace, metav1.GetOptions{})
+		if err == nil {
+			return fmt.Errorf("namespace %s still exists: %v", namespace.Name, namespace.Status.Conditions)
+		}
+		if !apierrors.IsNotFound(err) {
+			return err
+		}
+		volumes, err := b.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+		if err == nil && len(volumes.Items) > 0 {
+			err = fmt.Errorf("%d PersistentVolumes still exist, such as %s", len(volumes.Items), volumes.Items[0].Name)
+		}
+		return err
+	})
+}

@@ -1,0 +1,58 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+const writePrefix = "write-"
+
+// Write creates numbered ConfigMaps through every peer until ctx ends, and records those that were acknowledged. A
+// peer in a minority keeps getting requests, because partitions between the hosts do not cut off clients.
+func Write(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) {
+	var counter atomic.Int64
+	var writers sync.WaitGroup
+	for _, api := range b.PeerAPI {
+		writers.Go(func() {
+			testbed.Every(ctx, time.Second, func(ctx context.Context) {
+				number, began := int(counter.Add(1)), time.Now()
+				object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: writePrefix + strconv.Itoa(number), Labels: map[string]string{"app": "writer"}}}
+				if _, err := api.CoreV1().ConfigMaps(testbed.Namespace).Create(ctx, object, metav1.CreateOptions{}); err == nil {
+					write := history.Write{Interval: history.Since(began), Number: number}
+					recorder.With(func(h *history.History) { h.Writes = append(h.Writes, write) })
+				}
+			})
+		})
+	}
+	writers.Wait()
+}
+
+// AuditWrites records which numbered ConfigMaps a peer lists.
+func AuditWrites(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder, peer int) error {
+	began := time.Now()
+	list, err := b.PeerAPI[peer-1].CoreV1().ConfigMaps(testbed.Namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=writer"})
+	if err != nil {
+		return err
+	}
+	audit := history.WriteAudit{Interval: history.Since(began)}
+	for _, item := range list.Items {
+		number, err := strconv.Atoi(strings.TrimPrefix(item.Name, writePrefix))
+		if err != nil {
+			return fmt.Errorf("unexpected ConfigMap %s: %w", item.Name, err)
+		}
+		audit.Numbers = append(audit.Numbers, number)
+	}
+	recorder.With(func(h *history.History) { h.WriteAudits = append(h.WriteAudits, audit) })
+	return nil
+}

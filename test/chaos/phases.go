@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/action"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/check"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/observe"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
+)
+
+// chaosRun is one run of a schedule.
+type chaosRun struct {
+	schedule schedule.Schedule
+	bed      *testbed.Testbed
+	recorder *history.Recorder
+	observer *observe.Observer // set by setUp
+}
+
+// execute goes through the phases, and stops at the first that fails.
+func (c *chaosRun) execute(ctx context.Context) error {
+	for _, phase := range []struct {
+		name string
+		run  func(context.Context) error
+	}{
+		{"setting up the hosts and the site", c.setUp},
+		{"running the schedule", c.runSchedule},
+		{"waiting for the cluster to settle", c.settle},
+		{"removing the site", c.tearDown},
+	} {
+		logf("%s", phase.name)
+		if err := phase.run(ctx); err != nil {
+			return fmt.Errorf("%s: %w", phase.name, err)
+		}
+	}
+	return nil
+}
+
+func (c *chaosRun) setUp(ctx context.Context) (err error) {
+	if err := c.bed.Extend(ctx); err != nil {
+		return err
+	}
+	if err := c.bed.RetryKubectl(ctx, "--namespace=default", "delete", "deployment,service", "--selector=app=hello"); err != nil {
+		return err
+	}
+	if err := workload.InstallApplication(ctx, c.bed, 1, "1"); err != nil {
+		return err
+	}
+	if err := testbed.Retry(ctx, c.bed.Healthy); err != nil {
+		return err
+	}
+	if err := workload.Deploy(ctx, c.bed); err != nil {
+		return err
+	}
+	if c.observer, err = observe.New(ctx, c.bed, c.recorder); err != nil {
+		return err
+	}
+	return testbed.Retry(ctx, c.observer.SampleAll)
+}
+
+// runSchedule runs the steps beside the workloads, the observers and the checkers. It ends at the first violation.
+func (c *chaosRun) runSchedule(ctx context.Context) error {
+	return c.whileObserving(ctx, func(ctx context.Context) error {
+		ctx, stop := context.WithCancelCause(ctx)
+		var group sync.WaitGroup
+		defer group.Wait()
+		defer stop(nil)
+		group.Go(func() { workload.Write(ctx, c.bed, c.recorder) })
+		group.Go(func() { stop(workload.CreateJobs(ctx, c.bed)) })
+		return action.NewRunner(c.bed, c.recorder, logf).Run(ctx, c.schedule)
+	})
+}
+
+// settle waits until the site and the cluster are healthy again, and then checks the data.
+func (c *chaosRun) settle(ctx context.Context) error {
+	err := c.whileObserving(ctx, func(ctx context.Context) error {
+		if err := workload.Deploy(ctx, c.bed); err != nil {
+			return err
+		}
+		if err := workload.ReadVolumes(ctx, c.bed, c.recorder); err != nil {
+			return err
+		}
+		return testbed.Retry(ctx, c.bed.Healthy)
+	})
+	if err != nil {
+		return err
+	}
+	return errors.Join(c.awaitSettled(ctx, c.observer.SampleAll), c.check(check.Always))
+}
+
+// tearDown deletes the site, and waits until the hosts have nothing left of it.
+func (c *chaosRun) tearDown(ctx context.Context) error {
+	if err := workload.Remove(ctx, c.bed); err != nil {
+		return err
+	}
+	return c.awaitSettled(ctx, c.observer.SampleResources)
+}
+
+// whileObserving calls f beside the observers, and cancels it when an invariant is violated.
+func (c *chaosRun) whileObserving(ctx context.Context, f func(context.Context) error) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer stop(nil)
+	group.Go(func() { c.observer.Run(ctx) })
+	group.Go(func() {
+		testbed.Every(ctx, 10*time.Second, func(context.Context) {
+			if err := c.check(check.Always); err != nil {
+				stop(err)
+			}
+		})
+	})
+	err := f(ctx)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+func (c *chaosRun) awaitSettled(ctx context.Context, sample func(context.Context) error) error {
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		if err := sample(ctx); err != nil {
+			return err
+		}
+		return c.check(check.Settled)
+	})
+}
+
+// check returns the violations that a checker finds as an error.
+func (c *chaosRun) check(checker func(*history.History) []check.Violation) error {
+	var found violations
+	c.recorder.With(func(h *history.History) { found = checker(h) })
+	if len(found) == 0 {
+		return nil
+	}
+	return found
+}
