@@ -142,6 +142,7 @@ var rooms = []room{
 	{pkgs: []string{"internal/..."}, why: "nothing of the product"},
 	{pkgs: []string{"test/figure"}, only: nothing, why: "the form of benchmarks' results, for every package's benchmarks"},
 	{pkgs: []string{"test/fleet", "test/guest"}, why: "tools that know nothing of the product"},
+	{pkgs: []string{"test/chaos/..."}, own: []string{"test/chaos/...", "test/fleet"}, why: "its checkers share no code with the product"},
 	{pkgs: []string{"test/..."}, own: []string{"..."}, why: "tests of the whole"},
 }
 

@@ -35,7 +35,7 @@ func (c *chaosRun) execute(ctx context.Context) error {
 		{"waiting for the cluster to settle", c.settle},
 		{"removing the site", c.tearDown},
 	} {
-		logf("%s", phase.name)
+		testbed.Logf("%s", phase.name)
 		if err := phase.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", phase.name, err)
 		}
@@ -47,7 +47,7 @@ func (c *chaosRun) setUp(ctx context.Context) (err error) {
 	if err := c.bed.Extend(ctx); err != nil {
 		return err
 	}
-	if err := c.bed.RetryKubectl(ctx, "--namespace=default", "delete", "deployment,service", "--selector=app=hello"); err != nil {
+	if err := workload.Reset(ctx, c.bed); err != nil {
 		return err
 	}
 	if err := workload.InstallApplication(ctx, c.bed, 1, "1"); err != nil {
@@ -62,7 +62,15 @@ func (c *chaosRun) setUp(ctx context.Context) (err error) {
 	if c.observer, err = observe.New(ctx, c.bed, c.recorder); err != nil {
 		return err
 	}
-	return testbed.Retry(ctx, c.observer.SampleAll)
+	return testbed.Retry(ctx, c.sampleSite)
+}
+
+// sampleSite takes every observation once, and measures the volumes.
+func (c *chaosRun) sampleSite(ctx context.Context) error {
+	if err := workload.MeasureVolumes(ctx, c.bed, c.recorder); err != nil {
+		return err
+	}
+	return c.observer.SampleAll(ctx)
 }
 
 // runSchedule runs the steps beside the workloads, the observers and the checkers. It ends at the first violation.
@@ -74,7 +82,7 @@ func (c *chaosRun) runSchedule(ctx context.Context) error {
 		defer stop(nil)
 		group.Go(func() { workload.Write(ctx, c.bed, c.recorder) })
 		group.Go(func() { stop(workload.CreateJobs(ctx, c.bed)) })
-		return action.NewRunner(c.bed, c.recorder, logf).Run(ctx, c.schedule)
+		return action.NewRunner(c.bed, c.recorder).Run(ctx, c.schedule)
 	})
 }
 
@@ -92,7 +100,7 @@ func (c *chaosRun) settle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.awaitSettled(ctx, c.observer.SampleAll), c.check(check.Always))
+	return errors.Join(c.awaitSettled(ctx, c.sampleSite), c.check(check.Always))
 }
 
 // tearDown deletes the site, and waits until the hosts have nothing left of it.

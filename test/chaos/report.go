@@ -20,10 +20,6 @@ import (
 // shownLines limits the violations and the steps that a failure prints.
 const shownLines = 12
 
-func logf(format string, args ...any) {
-	fmt.Printf("%s %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
-}
-
 // violations is the error of a failed check.
 type violations []check.Violation
 
@@ -49,7 +45,7 @@ func runAndReport(ctx context.Context, s schedule.Schedule) error {
 	if err := os.WriteFile(schedulePath, []byte(s.Format()), 0o644); err != nil {
 		return err
 	}
-	logf("seed %d, %d steps, results in %s", s.Seed, len(s.Steps), dir)
+	testbed.Logf("seed %d, %d steps, results in %s", s.Seed, len(s.Steps), dir)
 
 	run := &chaosRun{schedule: s, bed: bed, recorder: history.NewRecorder()}
 	failure := run.execute(ctx)
@@ -61,10 +57,10 @@ func runAndReport(ctx context.Context, s schedule.Schedule) error {
 		}
 	})
 	if failure == nil {
-		logf("seed %d passed, with %s", s.Seed, summary)
+		testbed.Logf("seed %d passed, with %s", s.Seed, summary)
 		return err
 	}
-	logf("seed %d failed while %v\n%sreplay it with: make chaos SCHEDULE=%s", s.Seed, failure, summary, schedulePath)
+	testbed.Logf("seed %d failed while %v\n%sreplay it with: make chaos SCHEDULE=%s", s.Seed, failure, summary, schedulePath)
 	return errors.Join(fmt.Errorf("seed %d failed; the journals are in %s", s.Seed, dir), err, collect(bed, dir))
 }
 

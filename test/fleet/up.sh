@@ -4,6 +4,7 @@
 # .tripod/repo on hosts that have an older version, one host after the other.
 # Leaves .tripod/kubeconfig and .tripod/etcd/{ca.crt,client.crt,client.key}. Whole output: .tripod/logs/up.log
 # FLEET_RUNTIME: 1.7 or 2, for that containerd in place of Debian's on the hosts that are no nodes yet.
+# FLEET_DEMO=0: stops when the nodes are ready, without deploying demo.yaml.
 # TRIPOD_STATE: another directory than .tripod; the repository in it is the one that the hosts have at /srv/repo.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd); top=$(cd "$here/../.." && pwd); cd "$top"
@@ -142,6 +143,7 @@ nodes_ready() {
 }
 await 180 "three ready nodes" nodes_ready
 
+[ "${FLEET_DEMO:-1}" != 0 ] || exit 0
 step "application: test/fleet/demo.yaml"
 kubectl apply -f "$here/demo.yaml" >>"$log" 2>&1
 rolled_out() {

@@ -38,7 +38,8 @@ var implementations = map[string]implementation{
 	"snapshot":            {(*Runner).snapshot, nil},
 	"restore":             {(*Runner).restore, nil},
 	"rotate-certificates": {(*Runner).rotateCertificates, nil},
-	"replace-member":      {(*Runner).removeMember, (*Runner).addMember},
+	"replace-member":      {(*Runner).moveMemberToWorker, (*Runner).moveMemberBack},
+	"rejoin-member":       {(*Runner).removeMember, (*Runner).addMember},
 	"rejoin-node":         {(*Runner).resetNode, (*Runner).joinNode},
 	"upgrade":             {(*Runner).upgrade, (*Runner).rollBack},
 }
@@ -47,15 +48,14 @@ var implementations = map[string]implementation{
 type Runner struct {
 	bed      *testbed.Testbed
 	recorder *history.Recorder
-	logf     func(format string, args ...any)
 
 	// The lock "store" of the schedule keeps steps from using this field concurrently.
 	latestSnapshot snapshotFile
 }
 
-// NewRunner returns a Runner that reports the start and the end of each step to logf.
-func NewRunner(bed *testbed.Testbed, recorder *history.Recorder, logf func(format string, args ...any)) *Runner {
-	return &Runner{bed: bed, recorder: recorder, logf: logf}
+// NewRunner returns a Runner that records its steps in the history.
+func NewRunner(bed *testbed.Testbed, recorder *history.Recorder) *Runner {
+	return &Runner{bed: bed, recorder: recorder}
 }
 
 // hosts returns the step's host, or all hosts if it names none.

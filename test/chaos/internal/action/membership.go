@@ -2,6 +2,7 @@ package action
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
@@ -26,6 +27,36 @@ func (r *Runner) addMember(ctx context.Context, step schedule.Step) error {
 		return err
 	}
 	return r.bed.AwaitPeers(ctx)
+}
+
+// moveMemberToWorker replaces a peer by the first worker. moveMemberBack replaces the worker by that peer again.
+func (r *Runner) moveMemberToWorker(ctx context.Context, step schedule.Step) error {
+	if err := r.bed.AwaitPeers(ctx); err != nil {
+		return err
+	}
+	worker := r.bed.Peers + 1
+	if err := r.bed.Install(ctx, worker, "controld"); err != nil {
+		return err
+	}
+	return r.replaceMember(ctx, step.Host%r.bed.Peers+1, step.Host, worker)
+}
+
+func (r *Runner) moveMemberBack(ctx context.Context, step schedule.Step) error {
+	if err := r.replaceMember(ctx, step.Host%r.bed.Peers+1, r.bed.Peers+1, step.Host); err != nil {
+		return err
+	}
+	return r.bed.AwaitPeers(ctx)
+}
+
+// replaceMember runs `controld member replace` on a peer that stays, joins the new host meanwhile, and resets the old one.
+func (r *Runner) replaceMember(ctx context.Context, staying, oldHost, newHost int) error {
+	joined := make(chan error, 1)
+	go func() { joined <- r.bed.Join(ctx, newHost, "controld") }()
+	err := r.bed.RetryShell(ctx, staying, "controld member replace "+r.bed.Host(oldHost)+" --with "+r.bed.Host(newHost))
+	if err := errors.Join(err, <-joined); err != nil {
+		return err
+	}
+	return r.bed.RetryShell(ctx, oldHost, "controld reset --yes")
 }
 
 // resetNode removes a node as docs/operating.md describes. Its volumes stay on the host.

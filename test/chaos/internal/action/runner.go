@@ -56,7 +56,7 @@ func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 	}
 	var index int
 	r.recorder.With(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
-	r.logf("start %s", step)
+	testbed.Logf("start %s", step)
 
 	action := implementations[step.Action]
 	err := action.start(r, ctx, step)
@@ -70,6 +70,6 @@ func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 		return ctx.Err() // The step stays open in the history.
 	}
 	r.recorder.With(func(h *history.History) { h.Steps[index].Ended, h.Steps[index].Failed = time.Now(), err != nil })
-	r.logf("end   %s", step)
+	testbed.Logf("end   %s", step)
 	return err
 }

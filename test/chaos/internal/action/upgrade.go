@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
@@ -11,6 +12,9 @@ import (
 
 // nextSuffix ends the version of the packages that test/chaos/run builds for the upgrade.
 const nextSuffix = "+next"
+
+// upgradeLimitPerHost limits an upgrade or a rollback, which handles one host after the other.
+const upgradeLimitPerHost = 5 * time.Minute
 
 // upgrade upgrades the cluster. The bundle is added each time, because a restore may have rolled the supply back.
 func (r *Runner) upgrade(ctx context.Context, _ schedule.Step) error {
@@ -24,7 +28,7 @@ func (r *Runner) rollBack(ctx context.Context, _ schedule.Step) error {
 // runUpgradeCommand runs a script, on one peer after the other, until it succeeds and every host has the wanted version.
 func (r *Runner) runUpgradeCommand(ctx context.Context, script string, wantNext bool) error {
 	peer := 0
-	return testbed.Retry(ctx, func(ctx context.Context) error {
+	return testbed.RetryFor(ctx, time.Duration(r.bed.Hosts())*upgradeLimitPerHost, func(ctx context.Context) error {
 		peer = peer%r.bed.Peers + 1
 		if err := r.bed.Shell(ctx, peer, script); err != nil {
 			return err

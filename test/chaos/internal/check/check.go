@@ -32,6 +32,7 @@ var invariants = []struct {
 	{name: "acknowledged-writes", always: lostWrites},
 	{name: "fsynced-records", always: lostRecords},
 	{name: "single-writer", always: interleavedWriters},
+	{name: "volume-growth", settled: ungrownVolumes},
 	{name: "run-once", always: repeatedRuns},
 	{name: "no-unrequested-deletion", always: unrequestedDeletions},
 	{name: "no-leftovers", always: lastingLeftovers, settled: currentLeftovers},

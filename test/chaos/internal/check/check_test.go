@@ -283,3 +283,21 @@ func TestWorkloadsRan_DetectsAMissingKindOfEvidence(t *testing.T) {
 	h.Logs[1].Connections[0].Passed = false
 	expect(t, "no connection passed", Settled(h), "workloads-ran", "no allowed connections")
 }
+
+func TestVolumeGrowth_FollowsTheRequest(t *testing.T) {
+	for _, c := range []struct {
+		name                  string
+		requested, fileSystem int64
+		want                  string
+	}{
+		{"unchanged", 1000, 800, ""},
+		{"grown", 1100, 895, ""},
+		{"only the request has grown", 1100, 800, "grown by 100 KiB, and its file system by 0 KiB"},
+		{"a restore has rolled back the request", 1000, 895, ""},
+	} {
+		h := &history.History{VolumeSizes: map[string][]history.VolumeSize{
+			"ledger-0": {{Requested: 1000, FileSystem: 800}, {Requested: c.requested, FileSystem: c.fileSystem}},
+		}}
+		expect(t, c.name, Settled(h), "volume-growth", c.want)
+	}
+}

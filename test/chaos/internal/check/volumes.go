@@ -47,3 +47,14 @@ func interleavedWriters(h *history.History) (found []Violation) {
 	}
 	return found
 }
+
+// ungrownVolumes finds file systems that have grown less than their PVC's request. A tenth may go to metadata.
+func ungrownVolumes(h *history.History) (found []Violation) {
+	for pod, sizes := range h.VolumeSizes {
+		first, last := sizes[0], sizes[len(sizes)-1]
+		if requested, grown := last.Requested-first.Requested, last.FileSystem-first.FileSystem; grown < requested*9/10 {
+			found = append(found, violation(last.At, "the PVC of %s has grown by %d KiB, and its file system by %d KiB", pod, requested, grown))
+		}
+	}
+	return found
+}

@@ -28,8 +28,9 @@ type History struct {
 
 	Writes      []Write
 	WriteAudits []WriteAudit
-	Volumes     map[string][]Record // the records read from each ledger pod's volume at the end
-	Logs        map[int]WorkloadLog // by host
+	Volumes     map[string][]Record     // the records read from each ledger pod's volume at the end
+	VolumeSizes map[string][]VolumeSize // by ledger pod; the first is from before the schedule
+	Logs        map[int]WorkloadLog     // by host
 
 	APISamples  []APISample
 	HostSamples map[int][]HostSample // by host
@@ -75,6 +76,12 @@ type Record struct {
 	At     time.Time
 	Writer string // unique for each start of a container
 	Number int
+}
+
+// VolumeSize compares the size that a PVC requests with that of the file system which its pod sees. Both are in KiB.
+type VolumeSize struct {
+	At                    time.Time
+	Requested, FileSystem int64
 }
 
 // WorkloadLog is what the pods on a host have logged to that host's disk.
@@ -170,6 +177,7 @@ type Recorder struct {
 func NewRecorder() *Recorder {
 	return &Recorder{history: History{
 		Volumes:     map[string][]Record{},
+		VolumeSizes: map[string][]VolumeSize{},
 		Logs:        map[int]WorkloadLog{},
 		HostSamples: map[int][]HostSample{},
 		Probes:      map[string][]Probe{},

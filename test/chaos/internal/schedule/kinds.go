@@ -17,13 +17,14 @@ const (
 
 // Kind describes an action for the generator and the rules. Package action implements each kind.
 type Kind struct {
-	Name      string
-	Target    Target
-	Arguments []string      // a step has one of these; none if the list is empty
-	Weight    int           // relative frequency
-	Min, Max  time.Duration // range of a generated step's duration
-	Accident  bool          // false for what an operator does on purpose
-	After     string        // a kind of which a step must come earlier
+	Name        string
+	Target      Target
+	Arguments   []string      // a step has one of these; none if the list is empty
+	Weight      int           // relative frequency
+	Min, Max    time.Duration // range of a generated step's duration
+	Accident    bool          // false for what an operator does on purpose
+	After       string        // a kind of which a step must come earlier
+	NeedsWorker bool          // the action uses the first host that is no peer
 
 	// Locks returns the resources that a step needs for itself. A resource is a path, and includes those below it.
 	Locks func(Topology, Step) []string
@@ -58,8 +59,10 @@ var Kinds = []Kind{
 	{Name: "snapshot", Target: Peer, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: join(hostLock("/controld"), locks("store"))},
 	{Name: "restore", Weight: 5, Min: 20 * second, Max: 30 * second, After: "snapshot", Locks: join(controlPlaneLock, locks("store"))},
 	{Name: "rotate-certificates", Target: Peer, Weight: 1, Min: 5 * second, Max: 10 * second, Locks: join(hostLock("/controld"), locks("store"))},
-	{Name: "replace-member", Target: Peer, Weight: 2, Min: 20 * second, Max: 30 * second,
+	{Name: "rejoin-member", Target: Peer, Weight: 1, Min: 20 * second, Max: 30 * second,
 		Locks: join(controlPlaneLock, hostLock(""), locks("store"))},
+	{Name: "replace-member", Target: Peer, Weight: 1, Min: 30 * second, Max: 40 * second, NeedsWorker: true,
+		Locks: join(controlPlaneLock, hostLock(""), firstWorkerLock, locks("store"))},
 	{Name: "rejoin-node", Target: AnyHost, Weight: 2, Min: 30 * second, Max: 40 * second, Locks: join(hostLock(""), locks("cordon", "store"))},
 	{Name: "upgrade", Weight: 1, Min: 120 * second, Max: 150 * second, Locks: locks("store", "packages")},
 }
@@ -88,6 +91,8 @@ func hostLock(part string) lockFunc {
 }
 
 func daemonLock(_ Topology, s Step) []string { return []string{hostResource(s.Host, "/"+s.Argument)} }
+
+func firstWorkerLock(t Topology, _ Step) []string { return []string{hostResource(t.Peers+1, "")} }
 
 func workloadLock(_ Topology, s Step) []string { return []string{"workload/" + s.Argument} }
 

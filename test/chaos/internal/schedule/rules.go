@@ -91,6 +91,8 @@ func checkFields(t Topology, kind Kind, s Step) error {
 		return errors.New("the action takes no argument")
 	case len(kind.Arguments) > 0 && !slices.Contains(kind.Arguments, s.Argument):
 		return fmt.Errorf("the argument must be one of %s", strings.Join(kind.Arguments, ", "))
+	case kind.NeedsWorker && t.Workers == 0:
+		return errors.New("the action needs a worker")
 	case last == 0 && s.Host != 0:
 		return errors.New("the action takes no host")
 	case s.Host < first || s.Host > last:

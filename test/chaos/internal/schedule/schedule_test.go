@@ -79,6 +79,8 @@ func TestParse_AppliesTheRules(t *testing.T) {
 		{"a restore while a worker is cut off", three + "0s 1s snapshot 1 -;2s 9s partition 4 both;5s 9s restore - -", ""},
 		{"a restore while a peer is cut off", three + "0s 1s snapshot 1 -;2s 9s partition 3 both;5s 9s restore - -", "holds host/3/network"},
 		{"a restore without a snapshot", three + "5s 9s restore - -", "earlier snapshot"},
+		{"a worker replaces a peer", three + "0s 9s replace-member 1 -", ""},
+		{"no worker can replace a peer", five + "0s 9s replace-member 1 -", "needs a worker"},
 		{"five steps at once", three + strings.Repeat("0s 9s force-delete 1 -;", 5), "already active"},
 		{"controld on a worker", three + "0s 9s kill 4 controld", "from 1 to 3"},
 		{"a host for a blackout", three + "0s 9s blackout 1 -", "takes no host"},

@@ -10,40 +10,18 @@ import (
 // StateDir is controld's state directory. On a testbed it is a file system of its own, which an action may fill.
 const StateDir = "/var/lib/controld"
 
-// boundStateScript moves StateDir to a sparse image. The supply wants 2 GiB to stay free, and snapshots 1 GiB.
-const boundStateScript = `dir=` + StateDir + `
-! mountpoint -q $dir || exit 0
-active=$(systemctl is-active controld || true)
-systemctl stop controld
-truncate -s 4G /var/lib/controld.img
-mkfs.ext4 -q -m 0 -E lazy_itable_init=1,lazy_journal_init=1 /var/lib/controld.img
-echo "/var/lib/controld.img $dir ext4 loop,noinit_itable 0 0" >>/etc/fstab
-mkdir -p $dir; mv $dir $dir.old; mkdir $dir
-systemctl daemon-reload
-mount $dir
-cp -a $dir.old/. $dir; rm -r $dir.old
-[ "$active" != active ] || systemctl start controld`
-
-const installScript = `[ ! -e /usr/bin/noded ] || exit 0
+// installScript takes the name of a daemon, the path of its configuration file, and the content of that file.
+const installScript = `[ ! -e /usr/bin/%[1]s ] || exit 0
 /srv/repo/setup
-DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-unsafe-io %s
-cp /srv/images/*.tar /var/lib/noded/images/`
+DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-unsafe-io %[1]s
+cat >%[2]s <<'END'
+%[3]sEND`
 
-// Extend turns the three hosts of test/fleet/up.sh into the topology, and prepares them for the actions.
+// Extend adds the other hosts to the cluster that test/fleet/up.sh has made of the first three, and connects all to the
+// second segment.
 func (b *Testbed) Extend(ctx context.Context) error {
-	if err := b.Up(ctx, b.Hosts()); err != nil {
-		return err
-	}
 	for host := 4; host <= b.Hosts(); host++ {
 		if err := b.addHost(ctx, host); err != nil {
-			return err
-		}
-	}
-	for peer := 1; peer <= b.Peers; peer++ {
-		if err := b.Shell(ctx, peer, boundStateScript); err != nil {
-			return err
-		}
-		if err := b.AwaitPeers(ctx); err != nil {
 			return err
 		}
 	}
@@ -51,28 +29,31 @@ func (b *Testbed) Extend(ctx context.Context) error {
 }
 
 func (b *Testbed) addHost(ctx context.Context, host int) error {
-	packages, files := "noded", []string{"/etc/noded/noded.yaml"}
 	if host <= b.Peers {
-		packages, files = "controld noded kubectl", append(files, "/etc/controld/controld.yaml")
-	}
-	if err := b.Shell(ctx, host, fmt.Sprintf(installScript, packages)); err != nil {
-		return err
-	}
-	for _, file := range files {
-		content, err := b.In(ctx, 1, "cat", file)
-		if err != nil {
+		if err := b.Install(ctx, host, "controld"); err != nil {
 			return err
 		}
-		if err := b.Shell(ctx, host, "cat >"+file+" <<'END'\n"+content+"END"); err != nil {
-			return err
-		}
-	}
-	if host <= b.Peers {
 		if err := b.Join(ctx, host, "controld"); err != nil {
 			return err
 		}
 	}
+	if err := b.Install(ctx, host, "noded"); err != nil {
+		return err
+	}
+	if err := b.Shell(ctx, host, "cp -u /srv/images/*.tar /var/lib/noded/images/"); err != nil {
+		return err
+	}
 	return b.Join(ctx, host, "noded")
+}
+
+// Install installs controld or noded on a host that lacks it, with the configuration of host 1.
+func (b *Testbed) Install(ctx context.Context, host int, daemon string) error {
+	file := fmt.Sprintf("/etc/%[1]s/%[1]s.yaml", daemon)
+	content, err := b.In(ctx, 1, "cat", file)
+	if err != nil {
+		return err
+	}
+	return b.Shell(ctx, host, fmt.Sprintf(installScript, daemon, file, content))
 }
 
 // Join joins a host's controld or noded to the cluster, unless it has joined. Each attempt asks the next peer for a token.

@@ -128,6 +128,11 @@ func (b *Testbed) Kubectl(ctx context.Context, args ...string) (string, error) {
 	return b.Run(ctx, append(command, args...)...)
 }
 
+// Logf prints a line of progress with the time of day.
+func Logf(format string, args ...any) {
+	fmt.Printf("%s %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}
+
 // AllHosts returns the numbers of all hosts.
 func (b *Testbed) AllHosts() []int {
 	hosts := make([]int, b.Hosts())

@@ -10,20 +10,29 @@ import (
 const patience = 6 * time.Minute
 
 // Retry calls f every two seconds until it succeeds, as an operator repeats a command that an accident has
-// interrupted. It gives up after six minutes, with the last error that the deadline did not cause.
+// interrupted. It gives up after six minutes, with the errors of the last attempts.
 func Retry(ctx context.Context, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	return RetryFor(ctx, patience, f)
+}
+
+// RetryFor is Retry with another time limit.
+func RetryFor(ctx context.Context, limit time.Duration, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var last error
-	for {
+	for reported := time.Now(); ; {
 		err := f(ctx)
 		if err == nil {
 			return nil
 		}
-		if last == nil || ctx.Err() == nil {
-			last = err
+		if ctx.Err() != nil && last != nil {
+			return fmt.Errorf("%w; interrupted attempt: %w; previous attempt: %w", ctx.Err(), err, last)
 		}
-		if !Wait(ctx, 2*time.Second) {
+		if time.Since(reported) > time.Minute {
+			reported = time.Now()
+			Logf("still retrying: %v", err)
+		}
+		if last = err; !Wait(ctx, 2*time.Second) {
 			return fmt.Errorf("%w; last error: %w", ctx.Err(), last)
 		}
 	}

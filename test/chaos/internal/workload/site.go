@@ -97,6 +97,19 @@ func ready(ctx context.Context, b *testbed.Testbed) error {
 	return jobsFinished(ctx, b)
 }
 
+// Reset removes the site and the logs of an earlier run on the same fleet.
+func Reset(ctx context.Context, b *testbed.Testbed) error {
+	if err := Remove(ctx, b); err != nil {
+		return err
+	}
+	for _, host := range b.AllHosts() {
+		if err := b.Shell(ctx, host, "rm -f "+logDir+"/workloads"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Remove deletes the site's namespace, and waits until it and its PersistentVolumes are gone.
 func Remove(ctx context.Context, b *testbed.Testbed) error {
 	if err := b.RetryDelete(ctx, testbed.CorePath); err != nil {

@@ -1,0 +1,34 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// MeasureVolumes records the requested and the actual size of every ledger volume.
+func MeasureVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) error {
+	for ordinal := range b.Hosts() {
+		pod := fmt.Sprintf("ledger-%d", ordinal)
+		claim, err := b.API.CoreV1().PersistentVolumeClaims(testbed.Namespace).Get(ctx, "data-"+pod, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		out, err := b.Kubectl(ctx, "exec", pod, "--", "stat", "-f", "-c", "%b %S", "/data")
+		if err != nil {
+			return err
+		}
+		var blocks, blockSize int64
+		if _, err := fmt.Sscan(out, &blocks, &blockSize); err != nil {
+			return fmt.Errorf("the size of the volume of %s, %q: %w", pod, out, err)
+		}
+		size := history.VolumeSize{At: time.Now(), Requested: claim.Spec.Resources.Requests.Storage().Value() / 1024, FileSystem: blocks * blockSize / 1024}
+		recorder.With(func(h *history.History) { h.VolumeSizes[pod] = append(h.VolumeSizes[pod], size) })
+	}
+	return nil
+}
