@@ -19,9 +19,11 @@ func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll.UntilNoError(t, within, "the keys are in force", func() error { return c.server.Encryption().Problem })
-	if _, err := c.admin(t).CoreV1().Secrets("default").Create(ctx, secret("sealed", "x"), metav1.CreateOptions{}); err != nil {
+	secrets := c.admin(t).CoreV1().Secrets("default")
+	if _, err := secrets.Create(ctx, secret("sealed", "x"), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = secrets.Delete(context.Background(), "sealed", metav1.DeleteOptions{}) }) // the tests share one server
 	const key = "/registry/secrets/default/sealed"
 	config, err := os.ReadFile(c.outside.path("encryption.yaml"))
 	if err != nil {
@@ -39,8 +41,8 @@ func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
 	if err := can(string(config)); err != nil {
 		t.Errorf("with its own keys: %v", err)
 	}
-	if err := can(strings.ReplaceAll(string(config), "key1", "key2")); err == nil {
-		t.Error("with another key it was read")
+	if err := can(strings.ReplaceAll(string(config), "key1", "key2")); err == nil || !strings.Contains(err.Error(), "no matching key") {
+		t.Errorf("with another key: got %v, want an error that no key matches", err)
 	}
 	if err := can("secrets: of mine"); err == nil || strings.Contains(err.Error(), "of mine") {
 		t.Errorf("what is no configuration: %v", err)

@@ -132,8 +132,8 @@ func TestCorruptObjectCanBeDeleted(t *testing.T) {
 		}
 		return nil
 	})
-	if err := leases.Delete(ctx, "corrupt", metav1.DeleteOptions{}); err == nil {
-		t.Error("a usual delete of what cannot be read worked")
+	if err := leases.Delete(ctx, "corrupt", metav1.DeleteOptions{}); !apierrors.IsInternalError(err) {
+		t.Errorf("an ordinary delete of the corrupt object: got %v, want an internal error", err)
 	}
 	const unsafe = "/apis/coordination.k8s.io/v1/namespaces/default/leases/corrupt?ignoreStoreReadErrorWithClusterBreakingPotential=true"
 	if resp, b := ask(t, c, http.MethodDelete, unsafe, "application/json", "", ""); resp.StatusCode != http.StatusOK {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -24,8 +25,11 @@ func TestANodeGainsABlockOfTheOtherFamilyAndByNoClient(t *testing.T) {
 	if _, err := nodes.Update(ctx, n, metav1.UpdateOptions{}); !apierrors.IsInvalid(err) {
 		t.Errorf("a client adds a block: %v", err)
 	}
-	if c.server.AddPodCIDR(ctx, n.Name, "another", block) == nil || c.server.AddPodCIDR(ctx, n.Name, n.UID, netip.MustParsePrefix("10.244.8.0/24")) == nil {
-		t.Error("it gets the block of another node of its name, or a second one of its family")
+	if err := c.server.AddPodCIDR(ctx, n.Name, "another", block); !apierrors.IsConflict(err) {
+		t.Errorf("another UID: got %v, want a conflict", err)
+	}
+	if err := c.server.AddPodCIDR(ctx, n.Name, n.UID, netip.MustParsePrefix("10.244.8.0/24")); err == nil || !strings.Contains(err.Error(), "one CIDR for each IP family") {
+		t.Errorf("a second IPv4 block: got %v, want an error that allows one CIDR for each IP family", err)
 	}
 	if err := c.server.AddPodCIDR(ctx, "nobody", n.UID, block); !apierrors.IsNotFound(err) {
 		t.Errorf("a node that is gone: %v", err)

@@ -34,18 +34,19 @@ func TestParse_ReadsEveryObject(t *testing.T) {
 }
 
 func TestParse_RefusesInputThatItWouldDrop(t *testing.T) {
-	for name, text := range map[string]string{
-		"truncated JSON stream":    jsonA + "\n" + jsonB[:20],
-		"text after JSON":          jsonA + "\ntext",
-		"YAML after JSON":          jsonA + "\n" + yamlB,
-		"two flow mappings":        configMap("a", "") + "\n" + configMap("b", ""),
-		"less indentation":         indent(yamlA) + yamlB,
-		"indented, no separator":   indent(yamlA + yamlB),
-		"text after an end marker": yamlA + "...\n" + yamlB,
-		"list item without a dash": "apiVersion: v1\nkind: List\nitems:\n-" + indent(yamlA + yamlB)[1:],
+	const trailing, twice = "text follows the end of its object", "it has kind or items twice"
+	for name, c := range map[string]struct{ text, want string }{
+		"truncated JSON stream":    {jsonA + "\n" + jsonB[:20], trailing},
+		"text after JSON":          {jsonA + "\ntext", trailing},
+		"YAML after JSON":          {jsonA + "\n" + yamlB, trailing},
+		"two flow mappings":        {configMap("a", "") + "\n" + configMap("b", ""), trailing},
+		"less indentation":         {indent(yamlA) + yamlB, trailing},
+		"indented, no separator":   {indent(yamlA + yamlB), twice},
+		"text after an end marker": {yamlA + "...\n" + yamlB, trailing},
+		"list item without a dash": {"apiVersion: v1\nkind: List\nitems:\n-" + indent(yamlA + yamlB)[1:], twice},
 	} {
-		if objects, err := Parse([]byte(text)); err == nil {
-			t.Errorf("%s: got %d objects, want an error", name, len(objects))
+		if objects, err := Parse([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %d objects and %v, want an error with %q", name, len(objects), err, c.want)
 		}
 	}
 }

@@ -275,8 +275,14 @@ func TestWhoCannotSeeAllDoesNothing(t *testing.T) {
 					}
 					return true, c.answer, nil
 				})
-				if err := look(t, looks, now); err == nil {
-					t.Error("nobody hears of it")
+				want := "no leader"
+				if c.down != nil {
+					want = c.down.Error()
+				} else if c.answer != nil {
+					want = "lists only some"
+				}
+				if err := look(t, looks, now); err == nil || !strings.Contains(err.Error(), want) {
+					t.Errorf("got %v, want an error with %q", err, want)
 				}
 				have(t, k, d, "default/pvc-1", "")
 			}
