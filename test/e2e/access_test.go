@@ -9,6 +9,7 @@ import (
 
 // TestAccess: who may do what, as kubectl says it and as the API enforces it.
 func TestAccess(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	kubectl(t, "-n", ns, "create", "serviceaccount", "reader")
 	kubectl(t, "-n", ns, "create", "rolebinding", "reader", "--clusterrole=view", "--serviceaccount="+ns+":reader")
@@ -75,6 +76,7 @@ spec:
 // with what is mounted into every pod, whichever peer answers, and may do there
 // what its ServiceAccount may.
 func TestPodToken(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	apply(t, ns, inside)
 	waitReady(t, ns, "app=app", 1)

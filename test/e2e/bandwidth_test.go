@@ -23,6 +23,7 @@ spec:
 
 // TestBandwidth: limits hold in both directions, through Services and beside policies, and leave nothing.
 func TestBandwidth(t *testing.T) {
+	parallel(t)
 	w := newTown(t)
 	// 250 kB take 1.9 s at 1M, after the burst. A busy machine only adds to that.
 	held := func(pod string) error {

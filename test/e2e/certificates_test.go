@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,7 +45,7 @@ func whoami(t *testing.T, kubeconfig string) (authenticationv1.UserInfo, error) 
 }
 
 // TestAuthoritiesAreReplacedWhileTheClusterServes: kubeconfigs of before and after it work,
-// peers renew by themselves, and nodes stay ready.
+// peers renew by themselves, nodes stay ready, and neither an open nor a new kubectl exec is cut.
 func TestAuthoritiesAreReplacedWhileTheClusterServes(t *testing.T) {
 	whole(t)
 	user := func(i int, name string) string {
@@ -65,6 +66,15 @@ func TestAuthoritiesAreReplacedWhileTheClusterServes(t *testing.T) {
 	old, err := certificates(1)
 	if err != nil {
 		t.Fatal(err)
+	}
+	ns := namespace(t)
+	apply(t, ns, inside)
+	waitReady(t, ns, "app=app", 1)
+	var streams []*process
+	for i := 1; i <= hosts; i++ {
+		p := start(t, kubectlVia(i, ns, "exec", "app", "--", "sh", "-c", "echo started; until [ -e /tmp/end ]; do sleep 0.5; done; echo finished")...)
+		p.prints(t, "started")
+		streams = append(streams, p)
 	}
 	in(t, 2, "controld certificates rotate")
 	want := old.Authorities[0].Generation + 1
@@ -92,6 +102,12 @@ func TestAuthoritiesAreReplacedWhileTheClusterServes(t *testing.T) {
 	}
 	if err := is(before, "ann"); err != nil {
 		t.Errorf("a kubeconfig of before, after the rotation: %v", err)
+	}
+	kubectl(t, "-n", ns, "exec", "app", "--", "touch", "/tmp/end")
+	for _, p := range streams {
+		if code := p.exits(t); code != 0 || !strings.Contains(p.output(), "finished") {
+			t.Errorf("%s: got exit code %d and output %q, want it to finish after the rotation", p.what, code, p.output())
+		}
 	}
 	in(t, 1, "controld kubeconfig --renew /etc/controld/admin.kubeconfig && KUBECONFIG=/etc/controld/admin.kubeconfig kubectl get --raw /readyz")
 	whole(t)

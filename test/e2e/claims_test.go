@@ -3,11 +3,13 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -41,24 +43,21 @@ spec:
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 `
 
-// hostOf is the number of the host that a pod runs on.
-func hostOf(t testing.TB, ns, pod string) int {
-	t.Helper()
-	node := kubectl(t, "-n", ns, "get", "pod", pod, "-o", "jsonpath={.spec.nodeName}")
-	for i := 1; i <= hosts; i++ {
-		if cluster.Host(i) == node {
-			return i
-		}
-	}
-	t.Fatalf("pod %s is on node %q, which is no host", pod, node)
-	return 0
+// databaseOn is the database with all its pods on host i.
+func databaseOn(i int) string {
+	const line = "      terminationGracePeriodSeconds: 1\n"
+	return strings.Replace(database, line, line+"      nodeSelector: {kubernetes.io/hostname: "+cluster.Host(i)+"}\n", 1)
 }
 
 // TestDataOfAStatefulSetOutlivesEverything: pod, noded, host and the place of noded's state.
 func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
+	enter(t, stageBeforeRestart)
+	const host = faultHost
 	ns := namespace(t)
-	apply(t, ns, database)
+	apply(t, ns, databaseOn(host))
 	waitReady(t, ns, "app=db", 2)
+	// From here on, only its volume can bring a new pod to that host.
+	kubectl(t, "-n", ns, "patch", "statefulset", "db", "-p", `{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null},"template":{"spec":{"nodeSelector":null}}}}`)
 	read := func(pod string) (string, error) {
 		return tryKubectl("-n", ns, "exec", pod, "--", "cat", "/data/id")
 	}
@@ -86,20 +85,15 @@ func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
 	}
 	kubectl(t, "-n", ns, "delete", "pod", "db-0", "--wait=true")
 	same("the pod was deleted")
-	host := hostOf(t, ns, "db-0")
-	in(t, host, "systemctl restart noded")
+	enter(t, stageNodedRestart)
 	same("noded's restart")
 
+	enter(t, stagePowerCut)
 	t.Cleanup(func() { whole(t) })
-	if err := cluster.Kill(t.Context(), host); err != nil {
-		t.Fatal(err)
-	}
-	if err := cluster.Start(t.Context(), host); err != nil {
-		t.Fatal(err)
-	}
 	whole(t)
 	same("the host's power cut")
 
+	enter(t, stageAfterPowerCut)
 	t.Cleanup(func() {
 		_, _ = tryIn(host, "[ -L /var/lib/noded ] || exit 0; systemctl stop noded; rm /var/lib/noded; mv /var/lib/moved /var/lib/noded; systemctl start noded")
 	})
@@ -110,6 +104,7 @@ func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
 
 // TestFullVolumeIsFullForItsPodAlone, and it grows while its pod writes to it.
 func TestFullVolumeIsFullForItsPodAlone(t *testing.T) {
+	enter(t, stageSteady)
 	ns := namespace(t)
 	pod := func(name string) string {
 		return fmt.Sprintf(`
@@ -166,6 +161,7 @@ spec:
 // TestNothingIsLeftOfClaims has many pods with claims come and go on one host. CLAIMS says how many; 110 are as many
 // as a node takes.
 func TestNothingIsLeftOfClaims(t *testing.T) {
+	enter(t, stageSteady)
 	n := 8
 	if s := os.Getenv("CLAIMS"); s != "" {
 		var err error
@@ -173,17 +169,21 @@ func TestNothingIsLeftOfClaims(t *testing.T) {
 			t.Fatalf("CLAIMS=%s is no number of claims", s)
 		}
 	}
+	const host = 3 // No other test of this stage has a volume there.
+	// found lists the host's mounts, pod directories, staged volumes and volume images, one on a line.
+	found := func() []string {
+		return strings.Split(in(t, host, `cut -d' ' -f2 /proc/mounts | grep '^/var/lib/kubelet/\|^/var/lib/noded/' || :
+ls /var/lib/kubelet/pods
+find /var/lib/kubelet/plugins/kubernetes.io/csi/disks.tripod.dev -mindepth 1 -maxdepth 1 2>/dev/null || :
+find /var/lib/noded/disks/ -type f -name disk`), "\n")
+	}
 	// Loop devices are the kernel's, which other hosts of the fleet share: those of this host's volumes are known by
 	// the files' inodes.
-	left := func(inodes string) string {
-		return in(t, 2, `grep -c ' /var/lib/kubelet/\| /var/lib/noded/' /proc/mounts || :
-ls /var/lib/kubelet/pods | wc -l
-find /var/lib/kubelet/plugins/kubernetes.io/csi/disks.tripod.dev -mindepth 1 -maxdepth 1 2>/dev/null | wc -l
-find /var/lib/noded/disks/ -type f -name disk | wc -l
-for i in `+inodes+`; do losetup -nO BACK-INO | tr -d ' ' | grep -x $i || :; done`)
+	loops := func(inodes string) []string {
+		return strings.Fields(in(t, host, `for i in `+inodes+`; do losetup -nO BACK-INO | tr -d ' ' | grep -x $i || :; done`))
 	}
-	alone(t, 2, n)
-	before := left("")
+	alone(t, host, n)
+	before := found()
 	for round := 1; round <= 3; round++ {
 		ns := namespace(t)
 		var all strings.Builder
@@ -202,7 +202,7 @@ spec:
     command: [sh, -c, 'echo x >/data/x; exec sleep 1000000']
     volumeMounts: [{name: data, mountPath: /data}]
   volumes: [{name: data, ephemeral: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], storageClassName: e2e-small, resources: {requests: {storage: 16Mi}}}}}}]
-`, i, cluster.Host(2))
+`, i, cluster.Host(host))
 		}
 		apply(t, ns, `
 apiVersion: storage.k8s.io/v1
@@ -220,8 +220,13 @@ parameters: {pool: default, csi.storage.k8s.io/fstype: ext4}
 			return nil
 		})
 		t.Logf("round %d: %d pods ran after %v", round, n, time.Since(began).Round(time.Second))
-		inodes := strings.Join(strings.Fields(in(t, 2, "find /var/lib/noded/disks/ -type f -name disk -printf '%i\\n'")), " ")
-		if got := len(strings.Fields(left(inodes))) - 4; got < n {
+		var inodes string
+		for line := range strings.Lines(in(t, host, "find /var/lib/noded/disks/ -type f -name disk -printf '%i %p\\n'")) {
+			if inode, path, _ := strings.Cut(strings.TrimSpace(line), " "); !slices.Contains(before, path) {
+				inodes += " " + inode
+			}
+		}
+		if got := len(loops(inodes)); got < n {
 			t.Fatalf("%d loop devices are seen for %d volumes", got, n)
 		}
 		began = time.Now()
@@ -234,8 +239,17 @@ parameters: {pool: default, csi.storage.k8s.io/fstype: ext4}
 			return fmt.Errorf("it is there (%v)", err)
 		})
 		eventually(t, 2*time.Minute, fmt.Sprintf("round %d: nothing is left", round), func() error {
-			if now := left(inodes); now != before {
-				return fmt.Errorf("mounts, pods, staged volumes, images, loop devices: %q, were %q", now, before)
+			left := found()
+			// Other tests have pods on this host. The pods of this test no longer exist in the API.
+			others, err := client(t, "").CoreV1().Pods("").List(t.Context(), metav1.ListOptions{FieldSelector: "spec.nodeName=" + cluster.Host(host)})
+			if err != nil {
+				return err
+			}
+			left = slices.DeleteFunc(left, func(path string) bool {
+				return slices.Contains(before, path) || slices.ContainsFunc(others.Items, func(p corev1.Pod) bool { return strings.Contains(path, string(p.UID)) })
+			})
+			if attached := loops(inodes); len(left)+len(attached) > 0 {
+				return fmt.Errorf("got %q and loop devices on the inodes %v, want none", left, attached)
 			}
 			return nil
 		})

@@ -187,7 +187,7 @@ func (p *process) key(t testing.TB, s string) {
 // prints waits until the process has printed a text, while it runs or as its last words.
 func (p *process) prints(t testing.TB, want string) {
 	t.Helper()
-	eventually(t, 2*time.Minute, fmt.Sprintf("%s prints %q", p.what, want), func() error {
+	eventuallyFast(t, 2*time.Minute, fmt.Sprintf("%s prints %q", p.what, want), func() error {
 		ended := false
 		select {
 		case <-p.done:

@@ -48,7 +48,8 @@ spec:
 // published, taken back and made bigger: no volume is mounted twice, none is left behind, and
 // no file is lost.
 func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
-	const host = 2
+	enter(t, stageSteady)
+	const host = faultHost
 	ns, node := namespace(t), cluster.Host(host)
 	fill := strings.NewReplacer("HOST", node, "NS", ns)
 	t.Cleanup(func() {
@@ -89,24 +90,15 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 	for _, v := range volumes {
 		create(v)
 	}
-	for _, death := range []struct {
-		name string
-		die  func()
-	}{
-		{"the driver's pod", func() { in(t, host, "kill -9 $(pidof csidriver)") }},
-		{"noded", func() { in(t, host, "systemctl kill -s KILL noded") }},
-		{"the host", func() {
-			if err := cluster.Kill(t.Context(), host); err != nil {
-				t.Fatal(err)
-			}
-			if err := cluster.Start(t.Context(), host); err != nil {
-				t.Fatal(err)
-			}
-		}},
-	} {
+	// round calls die while four calls to the driver are under way.
+	round := func(death string, die func()) {
+		began := time.Now()
 		pod("unpublish")
 		pod("expand")
-		waitReady(t, ns, "app=user", 2)
+		var uids []string
+		for _, p := range waitReady(t, ns, "app=user", 2) {
+			uids = append(uids, string(p.UID))
+		}
 		stuck("NodeStageVolume", func() { pod("stage") })
 		stuck("NodePublishVolume", func() { pod("publish") })
 		stuck("NodeUnpublishVolume", func() { kubectl(t, "-n", ns, "delete", "pod", "unpublish", "--wait=false") })
@@ -114,9 +106,23 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 			kubectl(t, "patch", "pv", ns+"-expand", "-p", `{"spec":{"capacity":{"storage":"2Mi"}}}`)
 			kubectl(t, "-n", ns, "patch", "pvc", "expand", "--subresource=status", "-p",
 				`{"status":{"capacity":{"storage":"1Mi"},"allocatedResources":{"storage":"2Mi"},"allocatedResourceStatuses":{"storage":"NodeResizePending"}}}`)
+			// noded looks at a claim every 45 s, which TestFullVolumeIsFullForItsPodAlone waits for, and when its pod changes.
+			eventually(t, 3*time.Minute, "noded notices the claim's new size", func() error {
+				kubectl(t, "-n", ns, "annotate", "--overwrite", "pod", "expand", fmt.Sprint("changed=", time.Now().UnixNano()))
+				_, err := tryIn(host, "[ ! -e /var/lib/csidriver/faults/NodeExpandVolume ]")
+				return err
+			})
 		})
-		death.die()
-		eventually(t, 5*time.Minute, "after the death of "+death.name+" the pods run", func() error {
+		uids = append(uids, strings.Fields(kubectl(t, "-n", ns, "get", "pods", "stage", "publish", "-o", "jsonpath={.items[*].metadata.uid}"))...)
+		// ours filters the mounts and directories of this driver and these pods. Other tests have volumes on the host too.
+		ours := "grep -F -e /csi.tripod.test/ -e " + strings.Join(uids, " -e ")
+		if out := in(t, host, "grep kubernetes.io.csi /proc/self/mountinfo | "+ours+" || :"); !strings.Contains(out, "/csi.tripod.test/") || !strings.Contains(out, "kubernetes.io~csi") {
+			t.Fatalf("got the mounts %q before the death of %s, want staged and published volumes", out, death)
+		}
+		t.Logf("the calls were under way after %v", time.Since(began).Round(time.Second))
+		die()
+		began = time.Now()
+		eventually(t, 5*time.Minute, "after the death of "+death+" the pods run", func() error {
 			if n := len(readyPods(t, client(t, ""), ns, "app=user")); n != 3 {
 				return fmt.Errorf("%d do", n)
 			}
@@ -126,24 +132,31 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 			}
 			return err
 		})
-		if out := in(t, host, "cut -d' ' -f5 /proc/self/mountinfo | grep kubernetes.io.csi | sort | uniq -d"); out != "" {
-			t.Errorf("after the death of %s these have several mounts:\n%s", death.name, out)
+		t.Logf("the pods ran %v after the death of %s", time.Since(began).Round(time.Second), death)
+		if out := in(t, host, "cut -d' ' -f5 /proc/self/mountinfo | grep kubernetes.io.csi | "+ours+" | sort | uniq -d"); out != "" {
+			t.Errorf("after the death of %s these have several mounts:\n%s", death, out)
 		}
 		kubectl(t, "-n", ns, "delete", "pods", "-l", "app=user", "--timeout=180s")
-		eventually(t, 3*time.Minute, "after the death of "+death.name+" nothing is left", func() error {
-			out, err := tryIn(host, "grep kubernetes.io.csi /proc/self/mountinfo || :; { find /var/lib/kubelet/pods -name kubernetes.io~csi; find /var/lib/kubelet/plugins/kubernetes.io/csi/csi.tripod.test -mindepth 1; } | grep -v disks.tripod.dev || :")
+		eventually(t, 3*time.Minute, "after the death of "+death+" nothing is left", func() error {
+			out, err := tryIn(host, "{ grep kubernetes.io.csi /proc/self/mountinfo || :; find /var/lib/kubelet/pods -name kubernetes.io~csi || :; find /var/lib/kubelet/plugins/kubernetes.io/csi/csi.tripod.test -mindepth 1; } | "+ours+" || :")
 			if err == nil && out != "" {
 				err = fmt.Errorf("left is %s", out)
 			}
 			return err
 		})
 		if out := in(t, host, "cat /var/lib/csidriver/violations 2>/dev/null || :"); out != "" {
-			t.Errorf("after the death of %s the driver complains:\n%s", death.name, out)
+			t.Errorf("after the death of %s the driver complains:\n%s", death, out)
 		}
 		// The claim is as small as at first for the next one.
 		kubectl(t, "-n", ns, "delete", "pvc", "expand")
 		kubectl(t, "delete", "pv", ns+"-expand")
 	}
+	round("the driver's pod", func() { in(t, host, "kill -9 $(pidof csidriver)") })
+	release := reserveHost(t, host)
+	round("noded", func() { in(t, host, "systemctl kill -s KILL noded") })
+	release()
+	enter(t, stageNodedRestart) // The restart would end the calls that have to be under way at the power cut.
+	round("the host", func() { enter(t, stagePowerCut) })
 	for _, v := range volumes {
 		if out := in(t, host, "sort -u /var/lib/csidriver/volumes/"+v+"/data/file"); strings.TrimSpace(out) != "line" {
 			t.Errorf("on volume %s is %q", v, out)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // charted has all that a dashboard shows of a pod: a limit, a network, and a claim that it writes to.
@@ -20,6 +22,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: writer, labels: {app: writer}}
 spec:
+  nodeSelector: {kubernetes.io/hostname: HOST}
   terminationGracePeriodSeconds: 0
   containers:
   - name: main
@@ -33,16 +36,19 @@ spec:
 // TestDashboardsFindTheirSeries has the series that the dashboards, rules and alerts of kube-prometheus (4d719f1d, with
 // kubernetes-mixin aa38e2bf) take from a kubelet, each with the labels that it is selected or joined by. Left out are two
 // that count faults, and are there after the first (kubelet_evictions, kubelet_runtime_operations_errors_total), and two that
-// kubelet 1.37 has no more (storage_operation_errors_total, kubelet_node_config_error). The four of disk I/O are not
-// there on hosts with cgroup v1; test/guesthost looks at one of them on v2.
+// kubelet 1.37 has no more (storage_operation_errors_total, kubelet_node_config_error).
 func TestDashboardsFindTheirSeries(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
-	manifest(t, ns, charted)
+	const host = 1
+	manifest(t, ns, strings.Replace(charted, "HOST", cluster.Host(host), 1))
 	pod := waitReady(t, ns, "app=writer", 1)[0]
+	device := useDisk(t, host, pod)
 	ofPod := `namespace="` + ns + `" pod="writer" `
 	for path, wants := range map[string][]struct{ prefix, names, labels string }{
 		"/metrics/cadvisor": {
 			{"container_", "cpu_cfs_periods_total cpu_cfs_throttled_periods_total cpu_usage_seconds_total memory_cache memory_rss memory_swap memory_working_set_bytes", ofPod + `container="main" image="[^"]+"`},
+			{"container_fs_", "reads_bytes_total reads_total writes_bytes_total writes_total", ofPod + `container="main" device="` + device + `"`},
 			{"container_network_", "receive_bytes_total receive_packets_total receive_packets_dropped_total transmit_bytes_total transmit_packets_total transmit_packets_dropped_total", ofPod},
 		},
 		"/metrics": {
@@ -80,6 +86,26 @@ func TestDashboardsFindTheirSeries(t *testing.T) {
 			return nil
 		})
 	}
+}
+
+// useDisk makes the pod write to and read from its claim, and returns the claim's device. With cgroup v1, newer kernels
+// count the I/O of a device only after a limit was set for it, so the container gets a limit that it never reaches.
+func useDisk(t *testing.T, host int, pod corev1.Pod) (device string) {
+	t.Helper()
+	sh := func(script string) string {
+		return kubectl(t, "-n", pod.Namespace, "exec", pod.Name, "--", "sh", "-ec", script)
+	}
+	var numbers string
+	mount := sh(`awk '$5 == "/data" { print $3, $(NF-1) }' /proc/self/mountinfo`)
+	if _, err := fmt.Sscan(mount, &numbers, &device); err != nil {
+		t.Fatalf("got the mount %q, want device numbers and a device: %v", mount, err)
+	}
+	id := strings.TrimPrefix(pod.Status.ContainerStatuses[0].ContainerID, "containerd://")
+	in(t, host, fmt.Sprintf(`[ -d /sys/fs/cgroup/blkio ] || exit 0
+		cd /sys/fs/cgroup/blkio/kubepods/pod%s/%s # The pod is Guaranteed.
+		echo '%s 1000000' >blkio.throttle.read_iops_device`, pod.UID, id, numbers))
+	sh("dd if=/dev/zero of=/data/io bs=64k count=4 oflag=direct; dd if=/data/io of=/dev/null bs=64k iflag=direct")
+	return device
 }
 
 // hasSeries says whether a page has a series of that name whose labels match all of the patterns.

@@ -3,10 +3,14 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // dials opens new connections along routes all the time, and none of them waits for another: a connection to a host
@@ -15,6 +19,38 @@ type dials struct {
 	mu     sync.Mutex
 	made   int
 	failed []failure
+	// outcomes has an entry for each connection, in the order in which they began.
+	outcomes []outcome
+}
+
+type outcome int
+
+const (
+	outcomePending outcome = iota
+	outcomeAnswered
+	outcomeFailed
+)
+
+// started is the number of connections that have begun.
+func (d *dials) started() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.outcomes)
+}
+
+// streak returns the position of the first n consecutive answered connections at or after position from.
+func (d *dials) streak(from, n int) (position int, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	length := 0
+	for i := from; i < len(d.outcomes); i++ {
+		if d.outcomes[i] != outcomeAnswered {
+			length = 0
+		} else if length++; length == n {
+			return i - n + 1, nil
+		}
+	}
+	return 0, fmt.Errorf("no %d consecutive connections of %d were answered", n, len(d.outcomes)-from)
 }
 
 type failure struct {
@@ -36,12 +72,17 @@ func startDials(t *testing.T, rs []route) (d *dials, stop func()) {
 			defer tick.Stop()
 			for ctx.Err() == nil {
 				wg.Go(func() {
-					began := time.Now()
+					d.mu.Lock()
+					began, position := time.Now(), len(d.outcomes)
+					d.outcomes = append(d.outcomes, outcomePending)
+					d.mu.Unlock()
 					_, err := get(c, r.url)
 					d.mu.Lock()
 					defer d.mu.Unlock()
 					d.made++
+					d.outcomes[position] = outcomeAnswered
 					if err != nil {
+						d.outcomes[position] = outcomeFailed
 						d.failed = append(d.failed, failure{began, r, err})
 					}
 				})
@@ -57,9 +98,25 @@ func startDials(t *testing.T, rs []route) (d *dials, stop func()) {
 	return d, stop
 }
 
+// wantStillReady fails the test if the control plane has already given up on host i. Called after a failover, it shows
+// that the failover did not wait for the control plane.
+func wantStillReady(t *testing.T, i int, after string) {
+	t.Helper()
+	var got corev1.ConditionStatus
+	eventuallyFast(t, time.Minute, "get the Node", func() (err error) {
+		got, _, err = nodeReady(client(t, ""), cluster.Host(i))
+		return err
+	})
+	if got != corev1.ConditionTrue {
+		t.Errorf("after %s: got Ready=%s for the Node of the dead host, want it to be still True", after, got)
+	}
+}
+
 // TestAHostThatDiesLeavesItsServices: the host of a third of a Service's pods loses its power. The other hosts stop
-// sending it connections long before the control plane gives it up, and take its new pod when that runs.
+// sending it connections while its Node is still Ready and its pod is still an endpoint,
+// and take its new pod when that runs.
 func TestAHostThatDiesLeavesItsServices(t *testing.T) {
+	whole(t)
 	const dead = 3
 	ns, _, _ := startSite(t)
 	rs := routes(t, ns, 1, 2)
@@ -83,12 +140,16 @@ func TestAHostThatDiesLeavesItsServices(t *testing.T) {
 	quiet := time.Now()
 	made := func() int { d.mu.Lock(); defer d.mu.Unlock(); return d.made }
 	from := made()
-	eventually(t, time.Minute, "200 more connections", func() error {
+	eventuallyFast(t, time.Minute, "200 more connections", func() error {
 		if n := made() - from; n < 200 {
 			return fmt.Errorf("%d were made", n)
 		}
 		return nil
 	})
+	wantStillReady(t, dead, "the other hosts avoided its pod")
+	if ready, err := endpoints(client(t, ""), ns, "site"); err != nil || !slices.Contains(slices.Collect(maps.Values(ready)), cluster.Host(dead)) {
+		t.Errorf("got the ready endpoints %v (%v), want the dead host's pod to be still among them", ready, err)
+	}
 	// The host comes back while its pod is still an endpoint to the API, and before it runs.
 	back := time.Now()
 	if err := cluster.Start(context.Background(), dead); err != nil {

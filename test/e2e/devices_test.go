@@ -52,7 +52,8 @@ func prints(t *testing.T, want string, args ...string) {
 
 // A pod has its device through a restart of noded, and through a power cut after which the plugin is late.
 func TestDevicesOfAPlugin(t *testing.T) {
-	const host, device = 2, "example.com/resource: 1"
+	enter(t, stageBeforeRestart)
+	const host, device = faultHost, "example.com/resource: 1"
 	ns, node := namespace(t), cluster.Host(host)
 	t.Cleanup(func() { _, _ = tryIn(host, "rm -rf /tmp/Dev-1 /tmp/Dev-2") })
 	plugin := strings.ReplaceAll(samplePlugin, "HOST", node)
@@ -70,7 +71,7 @@ func TestDevicesOfAPlugin(t *testing.T) {
 	apply(t, ns, withLimits(node, "first", device))
 	has("first", "Dev-1")
 
-	in(t, host, "systemctl restart noded")
+	enter(t, stageNodedRestart)
 	apply(t, ns, withLimits(node, "second", device))
 	has("second", "Dev-2")
 	apply(t, ns, strings.Replace(withLimits(node, "third", device), "nodeSelector:", "nodeName: "+node+"\n  nodeSelector:", 1))
@@ -78,12 +79,7 @@ func TestDevicesOfAPlugin(t *testing.T) {
 
 	kubectl(t, "-n", ns, "delete", "pod", "plugin", "first")
 	offers("0 of 2")
-	if err := cluster.Kill(t.Context(), host); err != nil {
-		t.Fatal(err)
-	}
-	if err := cluster.Start(t.Context(), host); err != nil {
-		t.Fatal(err)
-	}
+	enter(t, stagePowerCut)
 	prints(t, "the device plugin of example.com/resource", "-n", ns, "get", "events", "--field-selector", "involvedObject.name=second,reason=FailedAllocation", "-o", "jsonpath={.items[*].message}")
 	prints(t, "Unknown", "-n", ns, "get", "pod", "second") // its container of before the boot is still the last one
 	whole(t)
@@ -95,6 +91,7 @@ func TestDevicesOfAPlugin(t *testing.T) {
 // A Guaranteed pod takes a CPU from those that run, and has no quota on it; the policy comes and goes under running pods.
 func TestACPUOfItsOwn(t *testing.T) {
 	const host, file, kept = 3, "/etc/noded/noded.yaml", "/root/noded.yaml.placed"
+	reserveHost(t, host)
 	ns, node := namespace(t), cluster.Host(host)
 	all, err := cpuset.Parse(strings.TrimSpace(in(t, host, "cat /sys/devices/system/cpu/online")))
 	if err != nil || all.Size() < 2 {

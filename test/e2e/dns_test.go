@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // pets have names of their own; on each host a pod can ask for them, another one from
@@ -75,7 +77,7 @@ spec:
 // Services, single pods and ports by name, and hear at once that a name outside is
 // not there. A change is seen within a second.
 func TestNames(t *testing.T) {
-	whole(t)
+	parallel(t)
 	ns := namespace(t)
 	manifest(t, ns, pets)
 	servers := waitReady(t, ns, "app=pets", 2)
@@ -108,16 +110,14 @@ func TestNames(t *testing.T) {
 		wg.Go(func() {
 			for _, q := range questions {
 				// Endpoints become known to each node by itself.
-				var out string
-				var err error
-				for end := time.Now().Add(30 * time.Second); ; time.Sleep(200 * time.Millisecond) {
-					out, err = tryKubectl("-n", ns, "exec", p.Name, "--", "sh", "-c", q.script)
-					if err == nil && strings.Contains(out, q.want) || time.Now().After(end) {
-						break
+				if err := poll.Wait(30*time.Second, func() error {
+					out, err := tryKubectl("-n", ns, "exec", p.Name, "--", "sh", "-c", q.script)
+					if err == nil && !strings.Contains(out, q.want) {
+						err = fmt.Errorf("got %q, want %q in it", out, q.want)
 					}
-				}
-				if err != nil || !strings.Contains(out, q.want) {
-					t.Errorf("pod %s on %s asks for %s: %v, %q has no %q", p.Name, p.Spec.NodeName, q.what, err, out, q.want)
+					return err
+				}, poll.Every(500*time.Millisecond)); err != nil {
+					t.Errorf("pod %s on %s asks for %s: %v", p.Name, p.Spec.NodeName, q.what, err)
 				}
 			}
 		})
@@ -163,22 +163,9 @@ func resolve(ns, name string) error {
 // TestNamesWithoutTheControlPlane: names are answered while no API serves, also by a
 // noded that is restarted meanwhile.
 func TestNamesWithoutTheControlPlane(t *testing.T) {
-	whole(t)
-	t.Cleanup(func() {
-		for i := 1; i <= hosts; i++ {
-			in(t, i, "systemctl start --no-block controld")
-		}
-		whole(t)
-	})
-	for i := 1; i <= hosts; i++ {
-		in(t, i, "systemctl stop --no-block controld")
-	}
-	for i := 1; i <= hosts; i++ {
-		eventually(t, time.Minute, fmt.Sprintf("controld of host %d stops", i), func() error {
-			_, err := tryIn(i, "! systemctl is-active -q controld")
-			return err
-		})
-	}
+	enter(t, stageBeforeOutage)
+	enterOutage(t, stageNoPeers)
+	onHosts(t, "! systemctl is-active -q controld", 1, 2, 3)
 	for i := 1; i <= hosts; i++ {
 		for _, when := range []string{"before", "after"} {
 			if when == "after" {

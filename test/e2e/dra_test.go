@@ -57,7 +57,8 @@ spec:
 // A container has the device of its claim, also after its host lost its power and with that all
 // that the driver prepared. One whose device the runtime cannot give does not run.
 func TestAPodHasTheDeviceOfItsClaim(t *testing.T) {
-	const host = 2
+	enter(t, stageBeforeRestart)
+	const host = faultHost
 	ns := namespace(t)
 	t.Cleanup(func() {
 		_, _ = tryKubectl("-n", ns, "delete", "pods", "-l", "app=user", "--timeout=60s") // while there is a driver
@@ -90,12 +91,7 @@ func TestAPodHasTheDeviceOfItsClaim(t *testing.T) {
 		says("a device with a hook is given", "Running", "get", "pod", "hook", "-o", "jsonpath={.status.phase}")
 	}
 
-	if err := cluster.Kill(t.Context(), host); err != nil {
-		t.Fatal(err)
-	}
-	if err := cluster.Start(t.Context(), host); err != nil {
-		t.Fatal(err)
-	}
+	enter(t, stagePowerCut)
 	hasDevice("after a boot")
 
 	kubectl(t, "-n", ns, "delete", "pods", "-l", "app=user", "--timeout=120s")

@@ -34,6 +34,7 @@ spec:
 `
 
 func TestAPodThatWritesMoreThanItMayIsEvicted(t *testing.T) {
+	enter(t, stageSteady)
 	ns := namespace(t)
 	apply(t, ns, greedy)
 	state := func(pod string) string {

@@ -8,6 +8,10 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 const sleeper = `
@@ -27,6 +31,28 @@ spec:
         command: [sleep, infinity]
 `
 
+// avoidNode is the end of a Deployment whose pods do not run on a node.
+const avoidNode = `      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: NotIn, values: [%s]}]}]
+`
+
+// wantLeaseValid fails the test if the node Lease of host i has expired. Only a leader can change a Node's condition, so
+// for the loss of the leader's host it is the Lease that shows whether the failover came before the node's timeout.
+func wantLeaseValid(t *testing.T, i int) {
+	t.Helper()
+	now := time.Now()
+	var lease *coordinationv1.Lease
+	eventuallyFast(t, time.Minute, "get the node's Lease", func() (err error) {
+		lease, err = client(t, "").CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(t.Context(), cluster.Host(i), metav1.GetOptions{})
+		return err
+	})
+	if expiry := lease.Spec.RenewTime.Add(time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second); now.After(expiry) {
+		t.Errorf("writes resumed at %v, want them to resume before the dead host's Lease expired at %v", now, expiry)
+	}
+}
+
 func addrs() []string {
 	var a []string
 	for i := 1; i <= hosts; i++ {
@@ -37,17 +63,19 @@ func addrs() []string {
 
 // TestLeaderLoss: the leader's process is killed, and then a leader's host loses
 // power. Writes resume through the other peers and through the virtual address,
-// where nobody is refused meanwhile; nothing acknowledged is lost, scheduler and
-// controllers go on.
+// where nobody is refused meanwhile, and they resume before the dead host's Lease
+// expires. Nothing acknowledged is lost, and scheduler and controllers go on.
 func TestLeaderLoss(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		hit  func(t *testing.T, i int)
 		mend func(t *testing.T, i int)
+
+		hostDies bool
 	}{
 		{"kill -9 of controld", func(t *testing.T, i int) {
 			in(t, i, "systemctl kill -s KILL --kill-whom=main controld")
-		}, func(*testing.T, int) {}}, // systemd starts it again
+		}, func(*testing.T, int) {}, false}, // systemd starts it again
 		{"power cut of its host", func(t *testing.T, i int) {
 			if err := cluster.Kill(context.Background(), i); err != nil {
 				t.Fatal(err)
@@ -56,7 +84,7 @@ func TestLeaderLoss(t *testing.T) {
 			if err := cluster.Start(context.Background(), i); err != nil {
 				t.Fatal(err)
 			}
-		}},
+		}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			whole(t)
@@ -72,23 +100,16 @@ func TestLeaderLoss(t *testing.T) {
 			c.hit(t, l)
 			peers.advance(t, 20)
 			vip.advance(t, 20)
+			if c.hostDies {
+				wantLeaseValid(t, l)
+			}
 			if n := refused(); n > 0 {
 				t.Errorf("%d new connections to the virtual address were refused", n)
 			}
-			// The deciders go on: a new replica is made, placed and run by a host that lives.
+			// Controllers and the scheduler go on. The old leader's Node is still Ready, so the new pods must avoid it themselves.
 			kubectl(t, "-n", ns, "scale", "deployment/sleeper", "--replicas=4")
-			eventually(t, 3*time.Minute, "two more pods run", func() error {
-				n := 0
-				for _, p := range readyPods(t, client(t, ""), ns, "app=sleeper") {
-					if p.Spec.NodeName != cluster.Host(l) {
-						n++
-					}
-				}
-				if n < 2 {
-					return fmt.Errorf("%d run on the other hosts", n)
-				}
-				return nil
-			})
+			apply(t, ns, strings.ReplaceAll(sleeper, "sleeper", "later")+fmt.Sprintf(avoidNode, cluster.Host(l)))
+			waitReady(t, ns, "app=later", 2)
 			c.mend(t, l)
 			whole(t)
 			gap, n := peers.finish(t)

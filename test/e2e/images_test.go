@@ -8,6 +8,7 @@ import (
 // TestImportedImagePinnedByDigest starts a pod whose image came from an archive and
 // is named as charts pin one.
 func TestImportedImagePinnedByDigest(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	digest := strings.TrimSpace(in(t, 1, `ctr -n k8s.io images ls name==tripod.local/web:1 | awk 'NR == 2 { print $3 }'`))
 	for pod, image := range map[string]string{"both": "tripod.local/web:1@" + digest, "digest": "tripod.local/web@" + digest} {

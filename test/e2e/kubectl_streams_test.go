@@ -61,6 +61,7 @@ spec:
 // TestKubectlStreams: logs, exec, cp and port-forward of the real kubectl, through
 // the API server to the host of the pod.
 func TestKubectlStreams(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	apply(t, ns, talker)
 	waitReady(t, ns, "app=talker", 1)

@@ -30,6 +30,7 @@ spec:
 
 // TestKubectlDeployment is the life of a Deployment in an operator's hands.
 func TestKubectlDeployment(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	watch := start(t, kubectlVia(1, ns, "get", "pods", "-w")...)
 	if out := apply(t, ns, roller); !strings.Contains(out, "deployment.apps/roller created") {
@@ -136,6 +137,7 @@ func firstFields(s string) []string {
 
 // TestKubectlExplain: the API describes itself.
 func TestKubectlExplain(t *testing.T) {
+	parallel(t)
 	out := kubectl(t, "explain", "deployment.spec.strategy")
 	for _, want := range []string{"GROUP:      apps", "VERSION:    v1", "FIELD: strategy <DeploymentStrategy>", "rollingUpdate", "enum: Recreate, RollingUpdate"} {
 		if !strings.Contains(out, want) {
@@ -159,6 +161,7 @@ func TestKubectlExplain(t *testing.T) {
 
 // TestServerSideApply: two managers of one field conflict, and one can insist.
 func TestServerSideApply(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	config := func(color string) string {
 		return "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: shared}\ndata: {color: " + color + "}\n"
@@ -231,6 +234,7 @@ rules:
 // TestCustomResource: a new kind is served, validated, defaulted, printed,
 // explained and granted like one of Kubernetes' own, and goes with its definition.
 func TestCustomResource(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	t.Cleanup(func() {
 		kubectl(t, "delete", "crd/gadgets.e2e.tripod.test", "clusterrole/e2e-gadgets-view", "--ignore-not-found", "--timeout=2m")

@@ -9,6 +9,7 @@ import (
 // The agent pod does what Velero's node agent does: it runs before the application, has kubelet's pod directory mounted
 // with HostToContainer propagation, and finds each volume by UID/volumes/*/NAME.
 func TestKubeletDirectory_BackupAgentAndMountOptions(t *testing.T) {
+	parallel(t)
 	ns, node := namespace(t), cluster.Host(1)
 	apply(t, ns, fmt.Sprintf(`
 apiVersion: v1

@@ -17,6 +17,7 @@ import (
 // which it is away for longer than noded takes to look twice, costs no request, and no
 // node is told not to be ready.
 func TestContainerdIsAwayUnderRequests(t *testing.T) {
+	whole(t)
 	ns, rs, _ := startSite(t)
 	since := func() map[string]time.Time {
 		out := map[string]time.Time{}
@@ -109,7 +110,7 @@ spec:
 
 // TestPodsHaveWhatTheyAskFor, as the kernel has it.
 func TestPodsHaveWhatTheyAskFor(t *testing.T) {
-	whole(t)
+	parallel(t)
 	ns := namespace(t)
 	manifest(t, ns, needy)
 	waitReady(t, ns, "app=burstable", hosts)

@@ -16,8 +16,8 @@ import (
 
 // TestLoadBalancerAddressFollowsItsNode: a Service of type LoadBalancer answers outside the hosts at an address of their
 // segment. Who uses it sees nothing of a restart of noded on the host that has the address, nor of that host's drain;
-// when the host loses power, the address is elsewhere some time later, which is told. With policy Local the servers see
-// who asks.
+// when the host loses power, the address answers at another host, without further failures, while the Node is still
+// Ready. With policy Local the servers see who asks.
 func TestLoadBalancerAddressFollowsItsNode(t *testing.T) {
 	whole(t)
 	ns := namespace(t)
@@ -95,16 +95,18 @@ func TestLoadBalancerAddressFollowsItsNode(t *testing.T) {
 			t.Error(err)
 		}
 	})
+	afterCut := d.started()
 	next = holderOf(t, addr)
-	good := func() int { d.mu.Lock(); defer d.mu.Unlock(); return d.made - len(d.failed) }
-	before := good()
-	eventually(t, 3*time.Minute, "the address answers at its new host", func() error {
-		if n := good() - before; n < 100 {
-			return fmt.Errorf("%d connections were answered", n)
-		}
-		return nil
+	var recovered int
+	eventuallyFast(t, 3*time.Minute, "the address answers at its new host", func() (err error) {
+		recovered, err = d.streak(afterCut, 50)
+		return err
 	})
+	wantStillReady(t, holder, "the address answered at its new host")
 	stop()
+	if i := slices.Index(d.outcomes[recovered:], outcomeFailed); i >= 0 {
+		t.Errorf("a connection failed after %d consecutive ones were answered, want none to fail; failures: %v", i, d.failed)
+	}
 	last := cut
 	for _, f := range d.failed {
 		if f.began.After(last) {

@@ -10,10 +10,11 @@ import (
 // A host's disk may not be mounted at boot, or be another one. Wherever one looks, one reads what is missing and what to
 // do; nothing is made in its place, and the data is there again with the disk.
 func TestADiskThatIsNotThereIsMissedByItsName(t *testing.T) {
+	const host = 1
+	reserveHost(t, host)
 	ns := namespace(t)
-	apply(t, ns, strings.Replace(database, "replicas: 2", "replicas: 1", 1))
+	apply(t, ns, strings.Replace(databaseOn(host), "replicas: 2", "replicas: 1", 1))
 	waitReady(t, ns, "app=db", 1)
-	host := hostOf(t, ns, "db-0")
 	id := kubectl(t, "-n", ns, "exec", "db-0", "--", "cat", "/data/id")
 	says := func(what string, ask func() (string, error), parts ...string) {
 		t.Helper()

@@ -106,6 +106,7 @@ func nodeReady(c kubernetes.Interface, name string) (corev1.ConditionStatus, *co
 // are waited for. The Service leaves its pods out, they are replaced elsewhere, and
 // once the network is back nothing of the old pods is left.
 func TestHostCutFromNetwork(t *testing.T) {
+	whole(t)
 	ns, _, pods := startSite(t)
 	victim := leader(t)
 	var others []int
@@ -223,8 +224,9 @@ func TestHostCutFromNetwork(t *testing.T) {
 // TestNodedRestart: pods live on, same processes and never out of their Service,
 // when noded is restarted or killed.
 func TestNodedRestart(t *testing.T) {
+	const host = 1 // No other host's noded is stopped for long in this stage, so no other Node loses its endpoints.
+	reserveHost(t, host)
 	ns, rs, pods := startSite(t)
-	const host = 2
 	for _, how := range []struct{ name, script string }{
 		{"systemctl restart", "systemctl restart noded"},
 		{"kill -9", "systemctl kill -s KILL --kill-whom=main noded"},
@@ -369,7 +371,7 @@ func remove(t *testing.T, ns, name string) {
 
 // TestPods: what happens to single pods on their hosts.
 func TestPods(t *testing.T) {
-	whole(t)
+	enter(t, stageSteady)
 	ns := namespace(t)
 	c := client(t, "")
 	// url is a page of the pod, to be read on host 1.

@@ -10,6 +10,7 @@ import (
 // What charts do with volumes and logs: one volume below another, directories of the host that who is not root reads, the
 // log of the run that crashed last.
 func TestVolumesAndLogsOfPods(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	dir := "/var/tmp/" + ns
 	t.Cleanup(func() {
@@ -91,6 +92,7 @@ spec:
 
 // A power cut leaves what the runtime kept of a pod's network empty. The pod runs again, and ends when it is deleted.
 func TestPodsOutliveAPowerCutsEmptyFiles(t *testing.T) {
+	enter(t, stageSteady)
 	ns := namespace(t)
 	apply(t, ns, `
 apiVersion: v1

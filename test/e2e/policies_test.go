@@ -67,7 +67,6 @@ type town struct {
 }
 
 func newTown(t *testing.T) *town {
-	whole(t)
 	w := &town{t: t, ns: namespace(t), servers: []string{"web"}}
 	manifest(t, w.ns, guarded)
 	w.web, w.friends, w.strangers = w.pods("web"), w.pods("friend"), w.pods("stranger")
@@ -173,6 +172,7 @@ func (w *town) verdict(pods []corev1.Pod) {
 
 // TestDefaultDeny: it cuts what it should and nothing else, on every host.
 func TestDefaultDeny(t *testing.T) {
+	parallel(t)
 	w := newTown(t)
 	w.expect("without a policy all may", w.strangers, true, w.servers)
 	manifest(t, w.ns, denyAll)
@@ -192,6 +192,7 @@ func TestDefaultDeny(t *testing.T) {
 
 // TestClusterNetworkPolicies: the cluster has the kind by itself; its tiers are before and behind NetworkPolicies.
 func TestClusterNetworkPolicies(t *testing.T) {
+	parallel(t)
 	w := newTown(t)
 	tier := func(tier, rules string) {
 		name := w.ns + "-" + strings.ToLower(tier)
@@ -228,6 +229,7 @@ func TestClusterNetworkPolicies(t *testing.T) {
 // networkPolicy is as new as itself, nor when its host comes back from a power cut with 1000 policies. Nor is a stranger by that
 // host's server.
 func TestNoPacketBeforeItsPolicies(t *testing.T) {
+	enter(t, stageBeforeRestart)
 	w := newTown(t)
 	w.onlyFriends()
 	w.crowd(1000, "role")
@@ -236,14 +238,12 @@ func TestNoPacketBeforeItsPolicies(t *testing.T) {
 	prisoners := w.pods("prisoner")
 	w.try(w.strangers[:1], asking("0.2", []string{"web"}))
 	w.until("the prisoners try", prisoners, "test -s /notes/tries")
-	if err := errors.Join(cluster.Kill(t.Context(), hosts), cluster.Start(t.Context(), hosts)); err != nil {
-		t.Fatal(err)
-	}
+	enter(t, stagePowerCut)
 	whole(t)
-	w.until("the prisoner is back", prisoners[hosts-1:], "test $(wc -l </notes/starts) -gt 1")
+	w.until("the prisoner is back", prisoners[faultHost-1:faultHost], "test $(wc -l </notes/starts) -gt 1")
 	var back corev1.Pod
 	eventually(t, 2*time.Minute, "the server is back", func() error {
-		if back = w.pods("web")[hosts-1]; back.Status.ContainerStatuses[0].RestartCount == 0 {
+		if back = w.pods("web")[faultHost-1]; back.Status.ContainerStatuses[0].RestartCount == 0 {
 			return errors.New("its status is that of before")
 		}
 		return nil
@@ -258,6 +258,7 @@ func TestNoPacketBeforeItsPolicies(t *testing.T) {
 // TestPoliciesThatChange: while 300 policies come, change and go, and every noded starts anew, no forbidden connection is
 // made and no allowed one is lost.
 func TestPoliciesThatChange(t *testing.T) {
+	whole(t)
 	w := newTown(t)
 	w.onlyFriends()
 	first := servedAt(w.web[0])

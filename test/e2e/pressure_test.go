@@ -55,7 +55,7 @@ func answersAt(t *testing.T, port int32) (answer string) {
 }
 
 func TestANodeLooksAfterItself(t *testing.T) {
-	whole(t)
+	enter(t, stageSteady)
 	bootSpare(t)
 	node := cluster.Host(spare)
 	in(t, spare, smallNode)
@@ -132,6 +132,7 @@ func TestANodeLooksAfterItself(t *testing.T) {
 		}
 		noted("db needed job", "+db +needed +job")
 		before := strings.Fields(kubectl(t, "-n", ns, "get", "pods", "web", "db", "needed", "-o", "jsonpath={.items[*].status.podIP}"))
+		enter(t, stageBeforeOutage) // Earlier, the node could be off for so long that its pods are evicted.
 		in(t, spare, "systemctl poweroff")
 		eventually(t, 3*time.Minute, "the host is off", func() error {
 			if _, err := cluster.Do(context.Background(), "pid", fmt.Sprint(spare)); err == nil {
@@ -142,13 +143,7 @@ func TestANodeLooksAfterItself(t *testing.T) {
 		prints(t, "Failed Terminated", "get", "-n", ns, "pod", "job", "-o", "jsonpath={.status.phase} {.status.reason}")
 		kubectl(t, "-n", ns, "delete", "pod", "needed", "--force")
 
-		peers := func(verb string) {
-			for i := 1; i <= hosts; i++ {
-				in(t, i, "systemctl "+verb+" controld")
-			}
-		}
-		peers("stop")
-		t.Cleanup(func() { peers("start") })
+		enterOutage(t, stageNoPeers)
 		if err := cluster.Stop(context.Background(), spare); err != nil { // takes its network and loop devices
 			t.Fatal(err)
 		}
@@ -168,7 +163,7 @@ func TestANodeLooksAfterItself(t *testing.T) {
 		}
 		t.Logf("the last pods run %.0f s after the boot", time.Since(began).Seconds())
 
-		peers("start")
+		enter(t, stageAfterOutage)
 		noted("all", "-job -db -needed -needed")
 		prints(t, "true 1", "get", "-n", ns, "pod", "web", "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}")
 		eventually(t, time.Minute, "a pod has its token", func() error {

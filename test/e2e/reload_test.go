@@ -27,9 +27,9 @@ func hello(t *testing.T, i int) []route {
 // which the kernel can have is switched to, and leaves nothing of the old one, is cmd/noded's own test, which
 // `make guest` runs on a kernel that has IPVS; here it is seen too where the hosts' kernel has it.
 func TestReload(t *testing.T) {
-	whole(t)
-	waitReady(t, "default", "app=hello", 3)
 	const i = 3
+	reserveHost(t, i)
+	waitReady(t, "default", "app=hello", 3)
 	const file, kept = "/etc/noded/noded.yaml", "/root/noded.yaml.kept"
 	restore := "if test -e " + kept + "; then cp -a " + kept + " " + file + " && systemctl reload noded && rm " + kept + "; fi"
 	in(t, i, "grep -q '^proxy:' "+file+" && exit 1; cp -a "+file+" "+kept)

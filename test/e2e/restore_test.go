@@ -53,7 +53,7 @@ func recoveryKey(t *testing.T) (path string) {
 // by somebody who forgot --alone and has copies of a peer's identity. Production, under
 // writes all the while, does not notice either.
 func TestDrillBesideALivingCluster(t *testing.T) {
-	whole(t)
+	reserveHost(t, spare)
 	bootSpare(t)
 	t.Cleanup(func() { in(t, spare, "controld reset --yes; rm -rf /var/lib/controld/snapshots") })
 	ns := namespace(t)
@@ -208,10 +208,8 @@ func TestEveryHostIsLost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, i := range fresh {
-		install(t, i)
-		in(t, i, "cat >/etc/noded/noded.yaml <<'END'\n"+string(config)+"END")
-	}
+	install(t, fresh...)
+	onHosts(t, "cat >/etc/noded/noded.yaml <<'END'\n"+string(config)+"END", fresh...)
 
 	// With copies of a former peer's identity, as before there were recovery keys.
 	in(t, fresh[0], identityBack)
@@ -221,17 +219,19 @@ func TestEveryHostIsLost(t *testing.T) {
 	in(t, fresh[0], "controld reset --yes")
 
 	t.Log(in(t, fresh[0], "controld snapshot restore --recovery-key "+key+" --yes "+file))
+	// The pods of a deleted Node are replaced after 40 s, and the new hosts join meanwhile.
+	kubectl(t, "delete", "node", cluster.Host(1), cluster.Host(2), cluster.Host(3))
 	line := func(role string) string {
 		return strings.TrimSpace(in(t, fresh[0], "controld token -o token --role "+role))
 	}
 	for _, i := range fresh[1:] {
 		in(t, i, "controld join "+line("peer"))
 	}
+	onHosts(t, "cd /var/lib/noded/images; cp /srv/images/nginx.tar .part; mv .part nginx.tar", fresh...) // The application's image.
 	for _, i := range fresh {
-		in(t, i, `for f in /srv/images/*.tar; do n=$(basename "$f"); cp "$f" /var/lib/noded/images/."$n".part; mv /var/lib/noded/images/."$n".part /var/lib/noded/images/"$n"; done; noded join `+line("node"))
+		in(t, i, "noded join "+line("node"))
 	}
 	for i := 1; i <= hosts; i++ {
-		kubectl(t, "delete", "node", cluster.Host(i))
 		in(t, fresh[0], "controld member remove "+cluster.Host(i))
 	}
 	eventually(t, 5*time.Minute, "the application answers on every new host", func() error {

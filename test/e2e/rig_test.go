@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/poll"
 	access "github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
@@ -37,6 +38,10 @@ func kubeconfig() string { return there.Kubeconfig() }
 func TestMain(m *testing.M) {
 	var err error
 	if there, err = access.FromEnv(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	if err := liftParallelLimit(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -176,10 +181,17 @@ func in(t testing.TB, i int, script string) string {
 
 func tryIn(i int, script string) (string, error) { return there.Script(i, script) }
 
-// eventually waits until f says nil, and fails with what it said last.
+// eventually waits until f returns nil, and fails with its last error. It checks twice a second, because most
+// conditions start a process and several tests wait at a time.
 func eventually(t testing.TB, within time.Duration, what string, f func() error) {
 	t.Helper()
-	access.Eventually(t, within, what, f)
+	poll.UntilNoError(t, within, what, f, poll.Every(500*time.Millisecond))
+}
+
+// eventuallyFast is eventually for a condition that starts no process. It checks ten times a second.
+func eventuallyFast(t testing.TB, within time.Duration, what string, f func() error) {
+	t.Helper()
+	poll.UntilNoError(t, within, what, f, poll.Every(100*time.Millisecond))
 }
 
 // status is what `controld status` says on host i.
@@ -257,7 +269,7 @@ func waitReady(t testing.TB, ns, selector string, n int) []corev1.Pod {
 	t.Helper()
 	c := client(t, "")
 	var pods []corev1.Pod
-	eventually(t, 3*time.Minute, fmt.Sprintf("%d ready pods of %s", n, selector), func() error {
+	eventuallyFast(t, 3*time.Minute, fmt.Sprintf("%d ready pods of %s", n, selector), func() error {
 		if pods = readyPods(t, c, ns, selector); len(pods) != n {
 			return fmt.Errorf("%d are", len(pods))
 		}

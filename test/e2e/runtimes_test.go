@@ -28,6 +28,8 @@ func TestANodeDoesWhatItsContainerdCan(t *testing.T) {
 	if len(upgrades) > 0 {
 		h.i = spare
 		joinSpare(t)
+	} else {
+		parallel(t)
 	}
 	h.node, h.ns = cluster.Host(h.i), namespace(t)
 	t.Run("as it is", h.abilities)

@@ -165,7 +165,7 @@ func TestSchedulerLoss(t *testing.T) {
 	}
 	l := leader(t)
 	hollow(t, c)
-	eventually(t, time.Minute, "some pods are placed", func() error {
+	eventuallyFast(t, time.Minute, "some pods are placed", func() error {
 		if n := seen.count(); n < hollowPods/10 {
 			return fmt.Errorf("%d are", n)
 		}
@@ -177,7 +177,7 @@ func TestSchedulerLoss(t *testing.T) {
 		t.Fatal("all pods were placed before the leader was killed: nothing is shown")
 	}
 	began := time.Now()
-	eventually(t, 5*time.Minute, "every pod is placed", func() error {
+	eventuallyFast(t, 5*time.Minute, "every pod is placed", func() error {
 		if n := seen.count(); n < hollowPods {
 			return fmt.Errorf("%d of %d are", n, hollowPods)
 		}

@@ -11,7 +11,7 @@ import (
 // TestApplication is what `make up` promises: the page, from every host and from
 // outside, through ClusterIP and NodePort.
 func TestApplication(t *testing.T) {
-	whole(t)
+	parallel(t)
 	waitReady(t, "default", "app=hello", 3)
 	ip := kubectl(t, "get", "service", "hello", "-o", "jsonpath={.spec.clusterIP}")
 	for i := 1; i <= hosts; i++ {

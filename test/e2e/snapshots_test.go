@@ -9,7 +9,7 @@ import (
 // TestSnapshotsTellWhatIsInThem: one that is saved by hand is verified, with the objects
 // that were there, and the list names the cluster of each.
 func TestSnapshotsTellWhatIsInThem(t *testing.T) {
-	whole(t)
+	enter(t, stageOneHost) // It counts the Nodes, and there is a fourth one in stageSteady.
 	ns := namespace(t)
 	kubectl(t, "-n", ns, "create", "configmap", "kept", "--from-literal=k=v")
 	const file = "/root/verified.db"

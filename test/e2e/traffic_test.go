@@ -205,7 +205,7 @@ func (l *load) count() int {
 func (l *load) more(t *testing.T, n int) {
 	t.Helper()
 	from := l.count()
-	eventually(t, 2*time.Minute, fmt.Sprintf("%d more requests", n), func() error {
+	eventuallyFast(t, 2*time.Minute, fmt.Sprintf("%d more requests", n), func() error {
 		if got := l.count() - from; got < n {
 			return fmt.Errorf("%d were made", got)
 		}
@@ -228,7 +228,6 @@ func (l *load) finish(t *testing.T) {
 // for every route to lead to each of them.
 func startSite(t *testing.T) (ns string, rs []route, pods []corev1.Pod) {
 	t.Helper()
-	whole(t)
 	ns = namespace(t)
 	manifest(t, ns, site)
 	pods = waitReady(t, ns, "app=site", 3)
@@ -297,7 +296,7 @@ func only(t *testing.T, ns, selector string, n int) []corev1.Pod {
 	t.Helper()
 	c := client(t, "")
 	var ready []corev1.Pod
-	eventually(t, 4*time.Minute, fmt.Sprintf("%d pods of %s, ready, and no other", n, selector), func() error {
+	eventuallyFast(t, 4*time.Minute, fmt.Sprintf("%d pods of %s, ready, and no other", n, selector), func() error {
 		ready = readyPods(t, c, ns, selector)
 		l, err := c.CoreV1().Pods(ns).List(context.Background(), metav1.ListOptions{LabelSelector: selector})
 		if err != nil {
@@ -336,7 +335,7 @@ func scale(t *testing.T, ns, name string, n int) {
 // included, and all of them, itself included, through ClusterIP and NodePort.
 // Hosts and outsiders reach them too, over UDP as well.
 func TestPodsReachEachOther(t *testing.T) {
-	whole(t)
+	parallel(t)
 	ns := namespace(t)
 	// A client beside each server, so that a request through the Service can come back to the pod that made it.
 	manifest(t, ns, strings.Replace(site, "      containers:\n", `      containers:
@@ -431,6 +430,7 @@ func TestPodsReachEachOther(t *testing.T) {
 
 // TestScalingUnderTraffic: 3 → 10 → 1 replicas; every request is answered.
 func TestScalingUnderTraffic(t *testing.T) {
+	parallel(t)
 	ns, rs, _ := startSite(t)
 	l := startLoad(t, rs)
 	l.more(t, 100)
@@ -449,6 +449,7 @@ func TestScalingUnderTraffic(t *testing.T) {
 
 // TestRollingUpdateUnderTraffic: a new version takes over; every request is answered.
 func TestRollingUpdateUnderTraffic(t *testing.T) {
+	parallel(t)
 	ns, rs, _ := startSite(t)
 	l := startLoad(t, rs)
 	l.more(t, 100)

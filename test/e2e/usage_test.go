@@ -46,6 +46,7 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: viewer}]
 
 // TestUsage: with nothing installed, kubectl top and an autoscaler have figures, and a node has the series of a kubelet.
 func TestUsage(t *testing.T) {
+	parallel(t)
 	ns := namespace(t)
 	manifest(t, ns, busy)
 	pod := waitReady(t, ns, "app=busy", 1)[0]
@@ -62,7 +63,7 @@ func TestUsage(t *testing.T) {
 		})
 	}
 	for i := 1; i <= hosts; i++ {
-		prints([]string{"--server", "https://" + cluster.Addr(i) + ":6443", "top", "nodes", "--no-headers"}, fmt.Sprintf(`\A(\S+ +[1-9]\d*m +\d+%% +[1-9]\d*Mi +\d+%% *\n?){%d}\z`, hosts))
+		prints([]string{"--server", "https://" + cluster.Addr(i) + ":6443", "top", "nodes", "--no-headers", "-l", "kubernetes.io/hostname!=" + cluster.Host(spare)}, fmt.Sprintf(`\A(\S+ +[1-9]\d*m +\d+%% +[1-9]\d*Mi +\d+%% *\n?){%d}\z`, hosts))
 	}
 	prints([]string{"-n", ns, "--as", "viewer", "top", "pods", "--containers", "-l", "app=busy"}, "^"+pod.Name+` +main +[1-6]\dm +\d+Mi`)
 	prints([]string{"-n", ns, "get", "podmetrics"}, "^"+pod.Name+" ")

@@ -99,7 +99,7 @@ func (w *writer) count() int {
 func (w *writer) advance(t *testing.T, n int) {
 	t.Helper()
 	from := w.count()
-	eventually(t, 2*time.Minute, fmt.Sprintf("%s: %d more writes are acknowledged", w.name, n), func() error {
+	eventuallyFast(t, 2*time.Minute, fmt.Sprintf("%s: %d more writes are acknowledged", w.name, n), func() error {
 		if got := w.count() - from; got < n {
 			return fmt.Errorf("%d were", got)
 		}

@@ -1,7 +1,5 @@
 package e2e
 
-// This file is the last by its name, and so is its test: a cluster that has gained a family keeps it.
-
 import (
 	"fmt"
 	"net/netip"
@@ -15,6 +13,7 @@ import (
 // TestALivingClusterGainsIPv6: one command makes a cluster dual-stack under requests and writes, of which none is lost.
 // One host has an address of IPv6 before, one gets it afterwards, and one never.
 func TestALivingClusterGainsIPv6(t *testing.T) {
+	enter(t, stageLast) // A cluster that has gained an IP family keeps it.
 	ns, rs, before := startSite(t)
 	address := func(i int) { in(t, i, "ip addr replace "+cluster.Addr6(i)+"/64 dev eth0 nodad") }
 	address(1)

@@ -1,0 +1,235 @@
+package e2e
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// A stage is a period of the suite in which several tests run in parallel. The stages follow each other in the order of
+// the constants. A stage begins when every test has ended or waits for that stage or a later one, and it may begin with
+// a fault that all its tests share. A stage that no selected test enters is left out, so each test also runs alone.
+//
+// Tests that enter no stage have the whole cluster to themselves. Go runs them first, one after the other.
+type stage int
+
+const (
+	// stageSteady is for tests that disturb no host. The spare host may be a fourth, tainted node.
+	stageSteady stage = iota
+	// stageBeforeOutage is for the last steps before the control plane stops.
+	stageBeforeOutage
+	// stageNoQuorum begins by stopping every peer except the one on host 1.
+	stageNoQuorum
+	// stageNoPeers begins by stopping every peer.
+	stageNoPeers
+	// stageAfterOutage begins by starting the peers.
+	stageAfterOutage
+	// stageOneHost is for tests that disturb the daemons of one host, which they take with reserveHost.
+	stageOneHost
+	// stageBeforeRestart is for tests that set up what has to survive a restart of noded and a power cut on faultHost.
+	stageBeforeRestart
+	// stageNodedRestart begins by restarting noded on faultHost.
+	stageNodedRestart
+	// stagePowerCut begins by cutting the power of faultHost and booting it again. Its services may not be up yet.
+	stagePowerCut
+	// stageAfterPowerCut is for the step of one test that disturbs faultHost again.
+	stageAfterPowerCut
+	// stageLast is for the test that changes the cluster for good.
+	stageLast
+)
+
+// faultHost is the host of the shared restart of noded and of the shared power cut.
+const faultHost = 2
+
+// stages has the name of each stage, and what is done once when it begins.
+var stages = map[stage]struct {
+	name  string
+	begin func(t *testing.T)
+}{
+	stageSteady:       {"steady", func(t *testing.T) { whole(t) }},
+	stageBeforeOutage: {"before the outage", func(*testing.T) {}},
+	stageNoQuorum: {"no quorum", func(t *testing.T) {
+		onHosts(t, "systemctl stop controld", 2, 3)
+	}},
+	stageNoPeers: {"no peers", func(t *testing.T) {
+		onHosts(t, "systemctl stop controld", 1, 2, 3)
+	}},
+	stageAfterOutage: {"after the outage", func(t *testing.T) {
+		onHosts(t, "systemctl start controld", 1, 2, 3)
+		eventually(t, 4*time.Minute, "every peer serves", peersServe)
+	}},
+	stageOneHost:       {"one host each", func(t *testing.T) { whole(t) }},
+	stageBeforeRestart: {"before the restart of noded", func(t *testing.T) { whole(t) }},
+	stageNodedRestart:  {"restart of noded", func(t *testing.T) { in(t, faultHost, "systemctl restart noded") }},
+	stagePowerCut: {"power cut", func(t *testing.T) {
+		if err := errors.Join(cluster.Kill(t.Context(), faultHost), cluster.Start(t.Context(), faultHost)); err != nil {
+			t.Fatal(err)
+		}
+	}},
+	stageAfterPowerCut: {"after the power cut", func(t *testing.T) { whole(t) }},
+	stageLast:          {"last", func(t *testing.T) { whole(t) }},
+}
+
+// peersServe returns an error unless every peer is ready and the API answers on the virtual IP.
+func peersServe() error {
+	for i := 1; i <= hosts; i++ {
+		s, err := status(i)
+		if err != nil {
+			return err
+		}
+		if !s.Ready {
+			return fmt.Errorf("host %d waits for %s", i, s.Waiting)
+		}
+	}
+	_, err := tryKubectl("get", "--raw", "/readyz")
+	return err
+}
+
+// stageTracker knows the stage of each test, and holds a test back until its stage begins.
+type stageTracker struct {
+	mu      sync.Mutex
+	changed *sync.Cond
+	tests   map[string]stage // by the name of the top-level test
+	starts  map[stage]*stageStart
+}
+
+type stageStart struct {
+	once sync.Once
+	ok   bool
+}
+
+var tracker = newStageTracker()
+
+func newStageTracker() *stageTracker {
+	s := &stageTracker{tests: map[string]stage{}, starts: map[stage]*stageStart{}}
+	s.changed = sync.NewCond(&s.mu)
+	return s
+}
+
+// advance moves a test forward to a stage, and reports whether the test is new.
+func (s *stageTracker) advance(test string, to stage) (isNew bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	from, known := s.tests[test]
+	s.tests[test] = max(from, to)
+	s.changed.Broadcast()
+	return !known
+}
+
+func (s *stageTracker) remove(test string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.tests, test)
+	if len(s.tests) == 0 {
+		clear(s.starts) // With -count, the next round starts every stage again.
+	}
+	s.changed.Broadcast()
+}
+
+// await blocks until no test is in an earlier stage.
+func (s *stageTracker) await(want stage) *stageStart {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.anyBefore(want) {
+		s.changed.Wait()
+	}
+	if s.starts[want] == nil {
+		s.starts[want] = &stageStart{}
+	}
+	return s.starts[want]
+}
+
+func (s *stageTracker) anyBefore(want stage) bool {
+	for _, at := range s.tests {
+		if at < want {
+			return true
+		}
+	}
+	return false
+}
+
+// enter waits until a stage has begun. A top-level test makes the first call before it touches the cluster, and
+// becomes parallel by it. The time that go test reports includes the waiting, so the log shows when each stage began.
+func enter(t *testing.T, s stage) {
+	t.Helper()
+	test, _, _ := strings.Cut(t.Name(), "/")
+	if tracker.advance(test, s) {
+		t.Cleanup(func() { tracker.remove(test) }) // It runs after the test's other cleanups.
+		t.Parallel()
+	}
+	start := tracker.await(s)
+	start.once.Do(func() {
+		t.Logf("%s: stage %q begins", time.Now().Format(time.TimeOnly), stages[s].name)
+		stages[s].begin(t)
+		start.ok = true
+	})
+	if !start.ok {
+		t.Fatalf("stage %q did not begin: see the test that started it", stages[s].name)
+	}
+}
+
+// enterOutage enters a stage in which peers are stopped. The test does not end before they are back, even if it fails.
+func enterOutage(t *testing.T, s stage) {
+	t.Helper()
+	t.Cleanup(func() { enter(t, stageAfterOutage) })
+	enter(t, s)
+}
+
+// steadySlots limits how many short tests of stageSteady run at a time, because all hosts share this machine's CPUs.
+var steadySlots = make(chan struct{}, 4)
+
+// parallel runs a short test that disturbs no host in stageSteady. A test that mostly waits, or that goes on to a later
+// stage, calls enter instead and takes no slot.
+func parallel(t *testing.T) {
+	t.Helper()
+	enter(t, stageSteady)
+	steadySlots <- struct{}{}
+	began := time.Now()
+	t.Cleanup(func() {
+		t.Logf("ran for %v", time.Since(began).Round(time.Second))
+		<-steadySlots
+	})
+}
+
+var hostLocks [spare + 1]sync.Mutex
+
+// reserveHost enters stageOneHost and waits until no other test disturbs host i. The host is reserved until the test
+// ends or calls release, which it must do before it enters a later stage.
+func reserveHost(t *testing.T, i int) (release func()) {
+	t.Helper()
+	enter(t, stageOneHost)
+	hostLocks[i].Lock()
+	began := time.Now()
+	release = sync.OnceFunc(func() {
+		t.Logf("had host %d for %v", i, time.Since(began).Round(time.Second))
+		hostLocks[i].Unlock()
+	})
+	t.Cleanup(release)
+	return release
+}
+
+// liftParallelLimit overrides -parallel. Go counts a test that waits for a stage as running, so with a limit the
+// tests of an earlier stage might never start.
+func liftParallelLimit() error {
+	flag.Parse()
+	return flag.Set("test.parallel", "1000")
+}
+
+// onHosts runs a shell script on several hosts at the same time.
+func onHosts(t *testing.T, script string, on ...int) {
+	t.Helper()
+	errs := make([]error, slices.Max(on)+1)
+	var wg sync.WaitGroup
+	for _, i := range on {
+		wg.Go(func() { _, errs[i] = tryIn(i, script) })
+	}
+	wg.Wait()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
