@@ -104,7 +104,7 @@ func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
 
 // TestFullVolumeIsFullForItsPodAlone, and it grows while its pod writes to it.
 func TestFullVolumeIsFullForItsPodAlone(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	ns := namespace(t)
 	pod := func(name string) string {
 		return fmt.Sprintf(`
@@ -161,7 +161,7 @@ spec:
 // TestNothingIsLeftOfClaims has many pods with claims come and go on one host. CLAIMS says how many; 110 are as many
 // as a node takes.
 func TestNothingIsLeftOfClaims(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	n := 8
 	if s := os.Getenv("CLAIMS"); s != "" {
 		var err error

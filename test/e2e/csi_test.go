@@ -48,7 +48,7 @@ spec:
 // published, taken back and made bigger: no volume is mounted twice, none is left behind, and
 // no file is lost.
 func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	const host = faultHost
 	ns, node := namespace(t), cluster.Host(host)
 	fill := strings.NewReplacer("HOST", node, "NS", ns)

@@ -63,7 +63,7 @@ func prefix(t *testing.T) string {
 // TestEtcdctl: keys, transactions, watches and leases through the real etcdctl;
 // what one peer is told, the others tell.
 func TestEtcdctl(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	p := prefix(t)
 	say := func(got, want string) {
 		t.Helper()
@@ -254,7 +254,7 @@ func endpointStatus(t *testing.T) error {
 // TestEtcdRefusesStrangers: who has no client certificate of this cluster's etcd
 // gets no answer, from any peer.
 func TestEtcdRefusesStrangers(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	// What etcdctl says about it, and that it says it within its own time-out.
 	at := []string{"etcdctl", "--endpoints", etcdAt(), "--cacert", etcdFile("ca.crt"), "--dial-timeout=3s", "--command-timeout=5s"}
 	if r := run(t, nil, nil, append(at, "get", "/", "--prefix", "--keys-only")...); r.code == 0 || r.out != "" {

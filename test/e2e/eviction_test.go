@@ -34,7 +34,7 @@ spec:
 `
 
 func TestAPodThatWritesMoreThanItMayIsEvicted(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	ns := namespace(t)
 	apply(t, ns, greedy)
 	state := func(pod string) string {

@@ -31,7 +31,7 @@ func helm(t *testing.T) string {
 // TestHelm: the real helm installs, tests, upgrades, rolls back and uninstalls a
 // chart, and waits for what it made.
 func TestHelm(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	bin := helm(t)
 	ns := namespace(t)
 	home := t.TempDir()

@@ -371,7 +371,7 @@ func remove(t *testing.T, ns, name string) {
 
 // TestPods: what happens to single pods on their hosts.
 func TestPods(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	ns := namespace(t)
 	c := client(t, "")
 	// url is a page of the pod, to be read on host 1.

@@ -92,7 +92,7 @@ spec:
 
 // A power cut leaves what the runtime kept of a pod's network empty. The pod runs again, and ends when it is deleted.
 func TestPodsOutliveAPowerCutsEmptyFiles(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	ns := namespace(t)
 	apply(t, ns, `
 apiVersion: v1

@@ -55,7 +55,7 @@ func answersAt(t *testing.T, port int32) (answer string) {
 }
 
 func TestANodeLooksAfterItself(t *testing.T) {
-	enter(t, stageSteady)
+	parallel(t)
 	bootSpare(t)
 	node := cluster.Host(spare)
 	in(t, spare, smallNode)

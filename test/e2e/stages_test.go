@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // A stage is a period of the suite in which several tests run in parallel. The stages follow each other in the order of
@@ -51,7 +53,18 @@ var stages = map[stage]struct {
 	name  string
 	begin func(t *testing.T)
 }{
-	stageSteady:       {"steady", func(t *testing.T) { whole(t) }},
+	stageSteady: {"steady", func(t *testing.T) {
+		whole(t)
+		// Some serial tests leave thousands of objects, and deleting them keeps the peers busy.
+		c := client(t, "")
+		eventually(t, 5*time.Minute, "the namespaces of earlier tests are deleted", func() error {
+			list, err := c.CoreV1().Namespaces().List(t.Context(), metav1.ListOptions{FieldSelector: "status.phase=Terminating"})
+			if err == nil && len(list.Items) > 0 {
+				err = fmt.Errorf("%s is still terminating", list.Items[0].Name)
+			}
+			return err
+		})
+	}},
 	stageBeforeOutage: {"before the outage", func(*testing.T) {}},
 	stageNoQuorum: {"no quorum", func(t *testing.T) {
 		onHosts(t, "systemctl stop controld", 2, 3)
@@ -158,8 +171,9 @@ func (s *stageTracker) anyBefore(want stage) bool {
 func enter(t *testing.T, s stage) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
+	freeSlot(test)
 	if tracker.advance(test, s) {
-		t.Cleanup(func() { tracker.remove(test) }) // It runs after the test's other cleanups.
+		t.Cleanup(func() { freeSlot(test); tracker.remove(test) }) // It runs after the test's other cleanups.
 		t.Parallel()
 	}
 	start := tracker.await(s)
@@ -171,6 +185,9 @@ func enter(t *testing.T, s stage) {
 	if !start.ok {
 		t.Fatalf("stage %q did not begin: see the test that started it", stages[s].name)
 	}
+	if s == stageSteady || s == stageBeforeRestart {
+		takeSlot(t, test)
+	}
 }
 
 // enterOutage enters a stage in which peers are stopped. The test does not end before they are back, even if it fails.
@@ -180,20 +197,32 @@ func enterOutage(t *testing.T, s stage) {
 	enter(t, s)
 }
 
-// steadySlots limits how many short tests of stageSteady run at a time, because all hosts share this machine's CPUs.
-var steadySlots = make(chan struct{}, 4)
+// slots limits how many tests run at a time in the stages that create many pods. All hosts share this machine's CPUs,
+// and starved peers lose their leader.
+var slots = make(chan struct{}, 3)
 
-// parallel runs a short test that disturbs no host in stageSteady. A test that mostly waits, or that goes on to a later
-// stage, calls enter instead and takes no slot.
+// slotHolders has a function that frees the slot, by the name of the top-level test that holds it.
+var slotHolders sync.Map
+
+func takeSlot(t *testing.T, test string) {
+	slots <- struct{}{}
+	began := time.Now()
+	slotHolders.Store(test, func() {
+		t.Logf("ran for %v", time.Since(began).Round(time.Second))
+		<-slots
+	})
+}
+
+func freeSlot(test string) {
+	if free, ok := slotHolders.LoadAndDelete(test); ok {
+		free.(func())()
+	}
+}
+
+// parallel runs a test that disturbs no host in stageSteady.
 func parallel(t *testing.T) {
 	t.Helper()
 	enter(t, stageSteady)
-	steadySlots <- struct{}{}
-	began := time.Now()
-	t.Cleanup(func() {
-		t.Logf("ran for %v", time.Since(began).Round(time.Second))
-		<-steadySlots
-	})
 }
 
 var hostLocks [spare + 1]sync.Mutex
