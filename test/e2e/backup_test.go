@@ -57,8 +57,8 @@ func TestDisasterRecovery(t *testing.T) {
 		t.Errorf("the revision went from %d to %d", before.Revision, after.Revision)
 	}
 	kubectl(t, "-n", ns, "get", "configmap", "kept")
-	if out, err := tryKubectl("-n", ns, "get", "configmap", "lost"); err == nil {
-		t.Errorf("what was made after the snapshot is there:\n%s", out)
+	if out, err := tryKubectl("-n", ns, "get", "configmap", "lost"); err == nil || !strings.Contains(err.Error(), "(NotFound)") {
+		t.Errorf("the ConfigMap that was created after the snapshot: got %q (%v), want NotFound", out, err)
 	}
 	waitReady(t, ns, "app=sleeper", 2)
 	kubectl(t, "-n", ns, "scale", "deployment/sleeper", "--replicas=3")
@@ -144,8 +144,8 @@ func TestRestoreUnderARunningCluster(t *testing.T) {
 	})
 	whole(t)
 	kubectl(t, "-n", ns, "get", "configmap", "kept")
-	if out, err := tryKubectl("-n", ns, "get", "configmap", "lost"); err == nil {
-		t.Errorf("what was made after the snapshot is there:\n%s", out)
+	if out, err := tryKubectl("-n", ns, "get", "configmap", "lost"); err == nil || !strings.Contains(err.Error(), "(NotFound)") {
+		t.Errorf("the ConfigMap that was created after the snapshot: got %q (%v), want NotFound", out, err)
 	}
 	awaitWriters(t, ns, 3)
 	// A second writer would show within a few lines, so the restored pod writes some more before the check.

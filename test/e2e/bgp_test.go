@@ -88,9 +88,14 @@ func TestARouterSendsToEveryNode(t *testing.T) {
 	scale(t, ns, "site", 1)
 	paths(1)
 
-	for namespace, secret := range map[string]string{"kube-system": "secret/other", ns: "secret/bgp-passwords"} {
-		if _, err := tryKubectl("auth", "can-i", "watch", secret, "-n", namespace, "--as=system:node:"+cluster.Host(1), "--as-group=system:nodes"); err == nil {
-			t.Errorf("a node may read %s of %s", secret, namespace)
+	for _, c := range []struct{ namespace, secret, want string }{
+		{"kube-system", "secret/bgp-passwords", "yes"},
+		{"kube-system", "secret/other", "no"},
+		{ns, "secret/bgp-passwords", "no"},
+	} {
+		out, err := tryKubectl("auth", "can-i", "watch", c.secret, "-n", c.namespace, "--as=system:node:"+cluster.Host(1), "--as-group=system:nodes")
+		if got, _, _ := strings.Cut(strings.TrimSpace(out), " "); got != c.want {
+			t.Errorf("may a node watch %s in %s: got %q (%v), want %s", c.secret, c.namespace, out, err, c.want)
 		}
 	}
 }
