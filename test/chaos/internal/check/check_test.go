@@ -89,6 +89,8 @@ func TestSingleWriter_DetectsInterleavedRecords(t *testing.T) {
 	for writers, want := range map[string]string{"aabbc": "", "aabab": "writers a and b"} {
 		h := &history.History{Volumes: map[string][]history.Record{"ledger-0": records(writers)}}
 		expect(t, writers, Always(h), "single-writer", want)
+		h = &history.History{Logs: map[int]history.WorkloadLog{1: {Synced: h.Volumes}}}
+		expect(t, writers+" in a host's log", Always(h), "single-writer", want)
 	}
 }
 

@@ -32,9 +32,18 @@ func lostRecords(h *history.History) (found []Violation) {
 	return found
 }
 
-// interleavedWriters finds a writer that appended to a volume after its successor had begun to.
-func interleavedWriters(h *history.History) (found []Violation) {
-	for pod, records := range h.Volumes {
+// interleavedWriters finds a writer that appended to a volume after its successor had begun to. The hosts' logs show
+// that during the run. The volumes, which are read at the end, also have the records that were not fsynced.
+func interleavedWriters(h *history.History) []Violation {
+	found := interleavedRecords(h.Volumes)
+	for _, log := range h.Logs {
+		found = append(found, interleavedRecords(log.Synced)...)
+	}
+	return found
+}
+
+func interleavedRecords(byPod map[string][]history.Record) (found []Violation) {
+	for pod, records := range byPod {
 		seen := map[string]bool{}
 		for i, record := range records {
 			if seen[record.Writer] && records[i-1].Writer != record.Writer {
