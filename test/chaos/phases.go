@@ -81,7 +81,7 @@ func (c *chaosRun) runSchedule(ctx context.Context) error {
 		defer group.Wait()
 		defer stop(nil)
 		group.Go(func() { workload.Write(ctx, c.bed, c.recorder) })
-		group.Go(func() { stop(workload.CreateJobs(ctx, c.bed)) })
+		group.Go(func() { stop(workload.CreateJobs(ctx, c.bed, c.recorder)) })
 		return action.NewRunner(c.bed, c.recorder).Run(ctx, c.schedule)
 	})
 }

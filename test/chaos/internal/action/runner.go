@@ -51,13 +51,21 @@ func dispatch(ctx context.Context, s schedule.Schedule, run func(context.Context
 
 func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 	record := history.Step{Interval: history.Interval{Began: time.Now()}, Description: step.String()}
-	if kind, _ := schedule.KindOf(step.Action); kind.Accident {
+	kind, _ := schedule.KindOf(step.Action)
+	record.Disruptive = kind.Accident || kind.Disruptive
+	if kind.Accident {
 		record.Hosts = r.hosts(step)
 	}
 	var index int
 	r.recorder.With(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
 	testbed.Logf("start %s", step)
 
+	if !kind.Accident {
+		ctx = testbed.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
+			r.recorder.With(func(h *history.History) { found = disturbed(h.Steps, index, history.Since(began)) })
+			return found
+		})
+	}
 	action := implementations[step.Action]
 	err := action.start(r, ctx, step)
 	if err == nil && !testbed.Wait(ctx, step.Duration-time.Since(record.Began)) {
@@ -72,4 +80,17 @@ func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 	r.recorder.With(func(h *history.History) { h.Steps[index].Ended, h.Steps[index].Failed = time.Now(), err != nil })
 	testbed.Logf("end   %s", step)
 	return err
+}
+
+// recoveryMargin is how long after its end a step may still make commands fail.
+const recoveryMargin = 2 * time.Minute
+
+// disturbed reports whether another step than the one at index own may have made an attempt fail.
+func disturbed(steps []history.Step, own int, attempt history.Interval) bool {
+	for i, step := range steps {
+		if i != own && step.Disruptive && step.Overlaps(attempt.Began.Add(-recoveryMargin), attempt.Ended) {
+			return true
+		}
+	}
+	return false
 }

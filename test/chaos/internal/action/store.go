@@ -19,7 +19,7 @@ type snapshotFile struct {
 }
 
 func (r *Runner) snapshot(ctx context.Context, step schedule.Step) error {
-	return testbed.Retry(ctx, func(ctx context.Context) error {
+	return testbed.RetryCommand(ctx, func(ctx context.Context) error {
 		began := time.Now()
 		if err := r.bed.Shell(ctx, step.Host, "rm -f "+snapshotPath+"; controld snapshot save "+snapshotPath); err != nil {
 			return err

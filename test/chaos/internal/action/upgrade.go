@@ -25,10 +25,10 @@ func (r *Runner) rollBack(ctx context.Context, _ schedule.Step) error {
 	return r.runUpgradeCommand(ctx, "controld upgrade back", false)
 }
 
-// runUpgradeCommand runs a script, on one peer after the other, until it succeeds and every host has the wanted version.
+// runUpgradeCommand runs a script, on one peer after the other, until it succeeds. Then every host must have the wanted version.
 func (r *Runner) runUpgradeCommand(ctx context.Context, script string, wantNext bool) error {
 	peer := 0
-	return testbed.RetryFor(ctx, time.Duration(r.bed.Hosts())*upgradeLimitPerHost, func(ctx context.Context) error {
+	return testbed.RetryCommandFor(ctx, time.Duration(r.bed.Hosts())*upgradeLimitPerHost, func(ctx context.Context) error {
 		peer = peer%r.bed.Peers + 1
 		if err := r.bed.Shell(ctx, peer, script); err != nil {
 			return err
@@ -39,7 +39,7 @@ func (r *Runner) runUpgradeCommand(ctx context.Context, script string, wantNext 
 				return err
 			}
 			if strings.HasSuffix(version, nextSuffix) != wantNext {
-				return fmt.Errorf("%q succeeded, but host %d has noded %s", script, host, version)
+				return fmt.Errorf("%w: %q succeeded, but host %d has noded %s", testbed.ErrFinal, script, host, version)
 			}
 		}
 		return nil

@@ -2,7 +2,9 @@ package action
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -54,12 +56,28 @@ func (r *Runner) createUrgentPod(ctx context.Context, _ schedule.Step) error {
 		if err := r.bed.Apply(ctx, workload.Manifest(r.bed, "urgent")); err != nil {
 			return err
 		}
-		pod, err := r.bed.API.CoreV1().Pods(testbed.Namespace).Get(ctx, "urgent", metav1.GetOptions{})
-		if err == nil && pod.Spec.NodeName == "" {
-			err = fmt.Errorf("pod urgent is not scheduled: %v", pod.Status.Conditions)
+		pods, err := r.bed.API.CoreV1().Pods(testbed.Namespace).List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return err
 		}
-		return err
+		return checkPreemption(pods.Items)
 	})
+}
+
+// checkPreemption returns nil if the urgent pod has a node without a filler pod. Both ask for more than half of the two
+// CPUs that test/fleet/noded.yaml gives each node.
+func checkPreemption(pods []corev1.Pod) error {
+	i := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == "urgent" && p.Spec.NodeName != "" })
+	if i < 0 {
+		return errors.New("pod urgent is not scheduled")
+	}
+	for _, p := range pods {
+		finished := p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
+		if p.Labels["app"] == "filler" && p.Spec.NodeName == pods[i].Spec.NodeName && p.DeletionTimestamp == nil && !finished {
+			return fmt.Errorf("%w: pod urgent was scheduled beside pod %s, which it had to preempt", testbed.ErrFinal, p.Name)
+		}
+	}
+	return nil
 }
 
 func (r *Runner) deleteUrgentPod(ctx context.Context, _ schedule.Step) error {

@@ -37,6 +37,7 @@ var invariants = []struct {
 	{name: "no-unrequested-deletion", always: unrequestedDeletions},
 	{name: "no-leftovers", always: lastingLeftovers, settled: currentLeftovers},
 	{name: "network-policy", always: forbiddenConnections},
+	{name: "pod-traffic", settled: missingPodTraffic},
 	{name: "one-announcer", always: lastingDuplicateAnnouncers, settled: currentAnnouncers},
 	{name: "no-needless-pending", always: lastingPendingPods, settled: currentPendingPods},
 	{name: "truthful-status", always: healthyStatusDuringOutage},
@@ -75,10 +76,12 @@ func run(name string, c checker, h *history.History) []Violation {
 }
 
 // rolledBack reports whether a restore may have undone something that happened at the given time, and that was
-// missed by an observation that ended at noticed.
-func rolledBack(h *history.History, happened history.Interval, noticed time.Time) bool {
+// missed by an observation that ended at noticed. lastSeen is the start of the last observation that contained it: a
+// restore does not excuse the loss of what has survived it.
+func rolledBack(h *history.History, happened history.Interval, lastSeen, noticed time.Time) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
-		return !happened.Ended.Before(r.Snapshot.Began) && r.Overlaps(happened.Began, noticed)
+		survived := !r.Ended.IsZero() && lastSeen.After(r.Ended)
+		return !survived && !happened.Ended.Before(r.Snapshot.Began) && r.Overlaps(happened.Began, noticed)
 	})
 }
 

@@ -271,10 +271,14 @@ func TestRecovery_NeedsTheLatestProbeToSucceed(t *testing.T) {
 }
 
 func TestWorkloadsRan_DetectsAMissingKindOfEvidence(t *testing.T) {
+	var resources []history.Resource
+	for _, kind := range resourceKinds {
+		resources = append(resources, history.Resource{Kind: kind})
+	}
 	h := &history.History{
 		Writes: make([]history.Write, 1), WriteAudits: make([]history.WriteAudit, 1),
 		APISamples: make([]history.APISample, 1), Statuses: make([]history.Status, 1), Probes: probes("."),
-		HostSamples: map[int][]history.HostSample{1: {{Resources: make([]history.Resource, 1)}}},
+		HostSamples: map[int][]history.HostSample{1: {{Resources: resources}}},
 		ARPSamples:  map[string][]history.ARPSample{"192.0.2.1": make([]history.ARPSample, 1)},
 		Logs: map[int]history.WorkloadLog{1: {
 			Synced: map[string][]history.Record{"ledger-0": records("a")}, Runs: make([]history.Run, 1),
@@ -282,6 +286,9 @@ func TestWorkloadsRan_DetectsAMissingKindOfEvidence(t *testing.T) {
 		}},
 	}
 	expect(t, "complete", Settled(h), "workloads-ran", "")
+	h.HostSamples[1][0].Resources = resources[1:]
+	expect(t, "one detector is blind", Settled(h), "workloads-ran", "no process samples")
+	h.HostSamples[1][0].Resources = resources
 	h.Logs[1].Connections[0].Passed = false
 	expect(t, "no connection passed", Settled(h), "workloads-ran", "no allowed connections")
 }
@@ -302,4 +309,57 @@ func TestVolumeGrowth_FollowsTheRequest(t *testing.T) {
 		}}
 		expect(t, c.name, Settled(h), "volume-growth", c.want)
 	}
+}
+
+func TestRunOnce_ARestoreExcusesOnlyJobsOfItsSnapshot(t *testing.T) {
+	for created, want := range map[int]string{99: "", 105: "pod p ran"} {
+		h := &history.History{Restores: restore, Jobs: map[string]time.Time{"j": at(created)}, Logs: map[int]history.WorkloadLog{
+			1: {Runs: []history.Run{{At: at(110), PodUID: "p", JobUID: "j"}, {At: at(220), PodUID: "p", JobUID: "j"}}},
+		}}
+		expect(t, "created at "+clock(at(created)), Always(h), "run-once", want)
+	}
+}
+
+func TestPodTraffic_NeedsRecentAttemptsFromEveryHost(t *testing.T) {
+	working := history.WorkloadLog{ReadAt: at(100), Connections: []history.Connection{{At: at(95), Passed: true}, {At: at(96), Forbidden: true}}}
+	for name, c := range map[string]struct {
+		connections []history.Connection
+		want        string
+	}{
+		"working":              {working.Connections, ""},
+		"failing since":        {[]history.Connection{{At: at(90), Passed: true}, {At: at(95)}, {At: at(96), Forbidden: true}}, "host 2 does not reach"},
+		"passed long ago":      {[]history.Connection{{At: at(10), Passed: true}, {At: at(96), Forbidden: true}}, "host 2 does not reach"},
+		"no forbidden attempt": {[]history.Connection{{At: at(95), Passed: true}}, "host 2 does not try"},
+	} {
+		h := &history.History{Logs: map[int]history.WorkloadLog{1: working, 2: {ReadAt: at(100), Connections: c.connections}}}
+		expect(t, name, Settled(h), "pod-traffic", c.want)
+	}
+}
+
+func TestRestore_DoesNotExcuseWhatSurvivedIt(t *testing.T) {
+	for _, c := range []struct {
+		seen          int
+		write, object string
+	}{{190, "", ""}, {220, "write 7", "Node/a"}} {
+		h := &history.History{
+			Restores:    restore,
+			Writes:      []history.Write{{Interval: during(150, 151), Number: 7}},
+			WriteAudits: []history.WriteAudit{{Interval: during(c.seen, c.seen+1), Numbers: []int{7}}, {Interval: during(300, 301)}},
+			APISamples: []history.APISample{
+				{Interval: during(c.seen, c.seen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(150)}}},
+				{Interval: during(300, 301)},
+			},
+		}
+		expect(t, "last seen at "+clock(at(c.seen)), Always(h), "acknowledged-writes", c.write)
+		expect(t, "last seen at "+clock(at(c.seen)), Always(h), "no-unrequested-deletion", c.object)
+	}
+}
+
+func TestNoLeftovers_CountsAcrossSlowSamples(t *testing.T) {
+	h := &history.History{HostSamples: map[int][]history.HostSample{}}
+	for s := 0; s < 300; s += 70 {
+		h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: during(s, s+40), Resources: []history.Resource{{Kind: "mount", Owner: "gone"}}})
+		h.APISamples = append(h.APISamples, history.APISample{Interval: during(s+41, s+42)})
+	}
+	expect(t, "samples end 70 s apart", Always(h), "no-leftovers", "mount of gone")
 }

@@ -16,7 +16,7 @@ func unrequestedDeletions(h *history.History) (found []Violation) {
 			requested := slices.ContainsFunc(h.Deletions, func(d history.Deletion) bool {
 				return d.Key == object.Key && !d.At.Before(object.Created) && d.At.Before(sample.Ended)
 			})
-			if !present && !requested && !rolledBack(h, withinSecond(object.Created), sample.Ended) {
+			if !present && !requested && !rolledBack(h, withinSecond(object.Created), h.APISamples[i-1].Began, sample.Ended) {
 				found = append(found, violation(sample.Ended, "%s (UID %s) was deleted", object.Key, object.UID))
 			}
 		}

@@ -8,9 +8,12 @@ type Count struct {
 	Number int
 }
 
+// resourceKinds are the kinds that observe/resources.sh reports.
+var resourceKinds = []string{"process", "mount", "directory", "volume image", "loop device", "network namespace", "address", "rule"}
+
 // Evidence counts the observations on which the invariants rest.
 func Evidence(h *history.History) []Count {
-	var records, runs, allowed, forbidden, resources, probes, arps int
+	var records, runs, allowed, forbidden, probes, arps int
 	for _, log := range h.Logs {
 		runs += len(log.Runs)
 		for _, synced := range log.Synced {
@@ -24,9 +27,12 @@ func Evidence(h *history.History) []Count {
 			}
 		}
 	}
+	resources := map[string]int{}
 	for _, samples := range h.HostSamples {
 		for _, sample := range samples {
-			resources += len(sample.Resources)
+			for _, resource := range sample.Resources {
+				resources[resource.Kind]++
+			}
 		}
 	}
 	for _, list := range h.Probes {
@@ -35,12 +41,16 @@ func Evidence(h *history.History) []Count {
 	for _, list := range h.ARPSamples {
 		arps += len(list)
 	}
-	return []Count{
+	counts := []Count{
 		{"acknowledged writes", len(h.Writes)}, {"write audits", len(h.WriteAudits)}, {"fsynced records", records},
 		{"Job runs", runs}, {"allowed connections", allowed}, {"forbidden attempts", forbidden},
-		{"API samples", len(h.APISamples)}, {"host resources", resources}, {"client probes", probes},
+		{"API samples", len(h.APISamples)}, {"client probes", probes},
 		{"ARP samples", arps}, {"status commands", len(h.Statuses)},
 	}
+	for _, kind := range resourceKinds {
+		counts = append(counts, Count{kind + " samples", resources[kind]})
+	}
+	return counts
 }
 
 // missingEvidence keeps a run from passing because a workload or an observer did nothing.

@@ -10,17 +10,20 @@ import (
 // leftoverLimit is how long a resource may outlive its API object on a host without an accident.
 const leftoverLimit = 3 * time.Minute
 
+// maxHostSampleGap covers the pause between two samples of a host and the timeout of one.
+const maxHostSampleGap = 150 * time.Second
+
 // lastingLeftovers finds resources that had no owner in the API for leftoverLimit.
 func lastingLeftovers(h *history.History) (found []Violation) {
 	for host, samples := range h.HostSamples {
-		orphaned := streaks[history.Resource]{limit: leftoverLimit}
-		for _, sample := range samples {
+		orphaned := streaks[history.Resource]{limit: leftoverLimit, maxGap: maxHostSampleGap}
+		for i, sample := range samples {
 			next := slices.IndexFunc(h.APISamples, func(api history.APISample) bool { return api.Began.After(sample.Ended) })
 			if next < 0 {
 				break
 			}
 			var resources []history.Resource
-			if !impaired(h, host, sample.Began.Add(-maxSampleGap), sample.Ended) {
+			if !impaired(h, host, samples[max(i-1, 0)].Began, sample.Ended) {
 				resources = orphans(sample, h.APISamples[next])
 			}
 			for _, r := range orphaned.observe(sample.Ended, resources) {

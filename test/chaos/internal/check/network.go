@@ -21,6 +21,30 @@ func forbiddenConnections(h *history.History) (found []Violation) {
 	return found
 }
 
+// recentAttempt is how old a client pod's last attempt may be when its host's log is read.
+const recentAttempt = 30 * time.Second
+
+// missingPodTraffic finds hosts whose client pod has not recently reached the allowed port, or tried the forbidden one.
+func missingPodTraffic(h *history.History) (found []Violation) {
+	for host, log := range h.Logs {
+		var allowed, forbidden history.Connection
+		for _, connection := range log.Connections {
+			if connection.Forbidden {
+				forbidden = connection
+			} else {
+				allowed = connection
+			}
+		}
+		if !allowed.Passed || log.ReadAt.Sub(allowed.At) > recentAttempt {
+			found = append(found, violation(log.ReadAt, "the client pod on host %d does not reach the allowed port", host))
+		}
+		if log.ReadAt.Sub(forbidden.At) > recentAttempt {
+			found = append(found, violation(log.ReadAt, "the client pod on host %d does not try the forbidden port", host))
+		}
+	}
+	return found
+}
+
 // lastingDuplicateAnnouncers finds addresses for which several hosts answered for duplicateLimit.
 func lastingDuplicateAnnouncers(h *history.History) (found []Violation) {
 	for address, samples := range h.ARPSamples {

@@ -33,11 +33,11 @@ func repeatedRuns(h *history.History) (found []Violation) {
 // its noded or containerd was paused.
 const staleStartLimit = 90 * time.Second
 
-// mayRunAgain reports whether a restore excuses the second run. That is documented for a pod that the snapshot lacks
-// or has without a node.
+// mayRunAgain reports whether a restore excuses the second run. That is documented for a Job that the snapshot has,
+// if it lacks the pod or has it without a node. A Job whose creation was not acknowledged counts as in the snapshot.
 func mayRunAgain(h *history.History, first, second history.Run) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
-		return !withinSecond(first.At).Ended.Before(r.Snapshot.Began) &&
+		return h.Jobs[first.JobUID].Before(r.Snapshot.Ended) && !withinSecond(first.At).Ended.Before(r.Snapshot.Began) &&
 			r.Overlaps(first.At.Add(-staleStartLimit), withinSecond(second.At).Ended) &&
 			!scheduledBefore(h, first.PodUID, r.Snapshot.Began)
 	})

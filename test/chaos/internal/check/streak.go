@@ -1,6 +1,9 @@
 package check
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // maxSampleGap is the longest time between two samples across which a condition counts as uninterrupted.
 const maxSampleGap = 45 * time.Second
@@ -8,6 +11,7 @@ const maxSampleGap = 45 * time.Second
 // streaks finds conditions that hold in every sample for at least limit.
 type streaks[K comparable] struct {
 	limit    time.Duration
+	maxGap   time.Duration // maxSampleGap if zero
 	previous time.Time
 	since    map[K]time.Time
 }
@@ -17,7 +21,7 @@ func (s *streaks[K]) observe(at time.Time, conditions []K) (reached []K) {
 	since := map[K]time.Time{}
 	for _, condition := range conditions {
 		began, ok := s.since[condition]
-		if !ok || at.Sub(s.previous) > maxSampleGap {
+		if !ok || at.Sub(s.previous) > cmp.Or(s.maxGap, maxSampleGap) {
 			began = at
 		}
 		since[condition] = began

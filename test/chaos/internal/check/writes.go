@@ -1,17 +1,24 @@
 package check
 
-import "github.com/tripod-cluster/tripod/test/chaos/internal/history"
+import (
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
 
 // lostWrites finds acknowledged writes that a later audit lacks, unless a restore was asked to roll them back.
 func lostWrites(h *history.History) (found []Violation) {
-	reported := map[int]bool{}
+	reported, lastSeen := map[int]bool{}, map[int]time.Time{}
 	for _, audit := range h.WriteAudits {
 		present := make(map[int]bool, len(audit.Numbers))
 		for _, number := range audit.Numbers {
 			present[number] = true
+			if audit.Began.After(lastSeen[number]) {
+				lastSeen[number] = audit.Began
+			}
 		}
 		for _, write := range h.Writes {
-			if !write.Ended.Before(audit.Began) || present[write.Number] || reported[write.Number] || rolledBack(h, write.Interval, audit.Ended) {
+			if !write.Ended.Before(audit.Began) || present[write.Number] || reported[write.Number] || rolledBack(h, write.Interval, lastSeen[write.Number], audit.Ended) {
 				continue
 			}
 			reported[write.Number] = true

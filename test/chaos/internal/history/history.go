@@ -26,6 +26,7 @@ type History struct {
 	Restores  []Restore
 	Deletions []Deletion
 
+	Jobs        map[string]time.Time // by UID, when the creation of each acknowledged Job was requested
 	Writes      []Write
 	WriteAudits []WriteAudit
 	Volumes     map[string][]Record     // the records read from each ledger pod's volume at the end
@@ -44,6 +45,7 @@ type Step struct {
 	Interval
 	Description string
 	Hosts       []int // the hosts that it impairs; empty for an operator action
+	Disruptive  bool  // it may make the commands of other steps fail
 	Failed      bool
 }
 
@@ -86,6 +88,7 @@ type VolumeSize struct {
 
 // WorkloadLog is what the pods on a host have logged to that host's disk.
 type WorkloadLog struct {
+	ReadAt      time.Time
 	Synced      map[string][]Record // by ledger pod; a record is logged after its fsync has returned
 	Runs        []Run
 	Connections []Connection
@@ -176,6 +179,7 @@ type Recorder struct {
 // NewRecorder returns a Recorder with an empty history.
 func NewRecorder() *Recorder {
 	return &Recorder{history: History{
+		Jobs:        map[string]time.Time{},
 		Volumes:     map[string][]Record{},
 		VolumeSizes: map[string][]VolumeSize{},
 		Logs:        map[int]WorkloadLog{},

@@ -27,6 +27,34 @@ func (o *Observer) sampleHost(ctx context.Context, host int) error {
 	return nil
 }
 
+// statusSampler runs `controld status` on a peer every 45 s, and every 5 s during a long outage.
+func (o *Observer) statusSampler(peer int) sampler {
+	var last time.Time
+	return sampler{5 * time.Second, func(ctx context.Context) error {
+		var due bool
+		o.recorder.With(func(h *history.History) { due = statusDue(h, last, time.Now()) })
+		if !due {
+			return nil
+		}
+		last = time.Now()
+		return o.sampleStatus(ctx, peer)
+	}}
+}
+
+// longOutage is a little less than the outage that `controld status` must report.
+const longOutage = 50 * time.Second
+
+func statusDue(h *history.History, last, now time.Time) bool {
+	for _, probes := range h.Probes {
+		for i := len(probes) - 1; i >= 0 && probes[i].Error != ""; i-- {
+			if now.Sub(probes[i].Ended) >= longOutage {
+				return true
+			}
+		}
+	}
+	return now.Sub(last) >= 45*time.Second
+}
+
 func (o *Observer) sampleStatus(ctx context.Context, peer int) error {
 	began := time.Now()
 	code, _, err := o.bed.ExitCode(ctx, peer, "timeout 20 controld status")

@@ -63,7 +63,7 @@ func (o *Observer) allSamplers() []sampler {
 	}
 	for peer := 1; peer <= o.bed.Peers; peer++ {
 		samplers = append(samplers,
-			sampler{45 * time.Second, func(ctx context.Context) error { return o.sampleStatus(ctx, peer) }},
+			o.statusSampler(peer),
 			sampler{30 * time.Second, func(ctx context.Context) error { return workload.AuditWrites(ctx, o.bed, o.recorder, peer) }})
 	}
 	return append(samplers, o.resourceSamplers()...)

@@ -23,6 +23,7 @@ type Kind struct {
 	Weight      int           // relative frequency
 	Min, Max    time.Duration // range of a generated step's duration
 	Accident    bool          // false for what an operator does on purpose
+	Disruptive  bool          // an operator action that restarts or removes daemons, or changes their certificates
 	After       string        // a kind of which a step must come earlier
 	NeedsWorker bool          // the action uses the first host that is no peer
 
@@ -34,17 +35,17 @@ const second = time.Second
 
 var daemons = []string{"controld", "noded", "containerd"}
 
-// Kinds lists every action. Accidents last up to 70 s, so that some outlast the 40 s after which a node counts as lost.
-// A change of this list changes the schedule of every seed.
+// Kinds lists every action. Accidents last up to 100 s, so that some outlast the 40 s after which a node counts as lost,
+// and the minute after which `controld status` must report an outage. A change of this list changes the schedule of every seed.
 var Kinds = []Kind{
-	{Name: "power-cut", Target: AnyHost, Weight: 6, Min: 5 * second, Max: 70 * second, Accident: true, Locks: hostLock("")},
+	{Name: "power-cut", Target: AnyHost, Weight: 6, Min: 5 * second, Max: 100 * second, Accident: true, Locks: hostLock("")},
 	{Name: "blackout", Weight: 1, Min: 10 * second, Max: 30 * second, Accident: true, Locks: locks("host")},
 	{Name: "partition", Target: AnyHost, Arguments: []string{"cable", "both", "inbound", "outbound"}, Weight: 8,
-		Min: 5 * second, Max: 70 * second, Accident: true, Locks: hostLock("/network")},
+		Min: 5 * second, Max: 100 * second, Accident: true, Locks: hostLock("/network")},
 	{Name: "kill", Target: AnyHost, Arguments: daemons, Weight: 8, Min: 2 * second, Max: 5 * second, Accident: true, Locks: daemonLock},
-	{Name: "pause", Target: AnyHost, Arguments: daemons, Weight: 6, Min: 5 * second, Max: 70 * second, Accident: true, Locks: daemonLock},
+	{Name: "pause", Target: AnyHost, Arguments: daemons, Weight: 6, Min: 5 * second, Max: 100 * second, Accident: true, Locks: daemonLock},
 	{Name: "full-disk", Target: Peer, Weight: 2, Min: 20 * second, Max: 60 * second, Accident: true, Locks: hostLock("/controld")},
-	{Name: "lose-second-link", Target: AnyHost, Weight: 3, Min: 10 * second, Max: 70 * second, Accident: true, Locks: hostLock("/second-link")},
+	{Name: "lose-second-link", Target: AnyHost, Weight: 3, Min: 10 * second, Max: 100 * second, Accident: true, Locks: hostLock("/second-link")},
 
 	{Name: "rollout", Arguments: []string{"web", "ledger"}, Weight: 5, Min: 10 * second, Max: 20 * second, Locks: workloadLock},
 	{Name: "scale", Arguments: []string{"web", "ledger"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: workloadLock},
@@ -57,14 +58,14 @@ var Kinds = []Kind{
 	{Name: "install-application", Target: Peer, Arguments: []string{"1", "2"}, Weight: 2, Min: 10 * second, Max: 20 * second,
 		Locks: join(hostLock("/manifests"), locks("packages"))},
 	{Name: "snapshot", Target: Peer, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: join(hostLock("/controld"), locks("store"))},
-	{Name: "restore", Weight: 5, Min: 20 * second, Max: 30 * second, After: "snapshot", Locks: join(controlPlaneLock, locks("store"))},
-	{Name: "rotate-certificates", Target: Peer, Weight: 1, Min: 5 * second, Max: 10 * second, Locks: join(hostLock("/controld"), locks("store"))},
-	{Name: "rejoin-member", Target: Peer, Weight: 1, Min: 20 * second, Max: 30 * second,
+	{Name: "restore", Disruptive: true, Weight: 5, Min: 20 * second, Max: 30 * second, After: "snapshot", Locks: join(controlPlaneLock, locks("store"))},
+	{Name: "rotate-certificates", Disruptive: true, Target: Peer, Weight: 1, Min: 5 * second, Max: 10 * second, Locks: join(hostLock("/controld"), locks("store"))},
+	{Name: "rejoin-member", Disruptive: true, Target: Peer, Weight: 1, Min: 20 * second, Max: 30 * second,
 		Locks: join(controlPlaneLock, hostLock(""), locks("store"))},
-	{Name: "replace-member", Target: Peer, Weight: 1, Min: 30 * second, Max: 40 * second, NeedsWorker: true,
+	{Name: "replace-member", Disruptive: true, Target: Peer, Weight: 1, Min: 30 * second, Max: 40 * second, NeedsWorker: true,
 		Locks: join(controlPlaneLock, hostLock(""), firstWorkerLock, locks("store"))},
-	{Name: "rejoin-node", Target: AnyHost, Weight: 2, Min: 30 * second, Max: 40 * second, Locks: join(hostLock(""), locks("cordon", "store"))},
-	{Name: "upgrade", Weight: 1, Min: 120 * second, Max: 150 * second, Locks: locks("store", "packages")},
+	{Name: "rejoin-node", Disruptive: true, Target: AnyHost, Weight: 2, Min: 30 * second, Max: 40 * second, Locks: join(hostLock(""), locks("cordon", "store"))},
+	{Name: "upgrade", Disruptive: true, Weight: 1, Min: 120 * second, Max: 150 * second, Locks: locks("store", "packages")},
 }
 
 // KindOf returns the kind with the given name.

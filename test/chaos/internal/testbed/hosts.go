@@ -63,7 +63,7 @@ func (b *Testbed) Join(ctx context.Context, host int, daemon string) error {
 		return nil
 	}
 	peer := 0
-	return Retry(ctx, func(ctx context.Context) error {
+	return RetryCommand(ctx, func(ctx context.Context) error {
 		if peer = peer%b.Peers + 1; peer == host && role == "peer" {
 			peer = peer%b.Peers + 1
 		}

@@ -2,6 +2,7 @@ package testbed
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -9,8 +10,11 @@ import (
 // patience is how long an operation is retried. It is generous, because the invariants are not about speed.
 const patience = 6 * time.Minute
 
-// Retry calls f every two seconds until it succeeds, as an operator repeats a command that an accident has
-// interrupted. It gives up after six minutes, with the errors of the last attempts.
+// ErrFinal marks an error after which nothing is retried.
+var ErrFinal = errors.New("not retried")
+
+// Retry calls f every two seconds until it succeeds.
+// It gives up after six minutes, with the errors of the last attempts.
 func Retry(ctx context.Context, f func(context.Context) error) error {
 	return RetryFor(ctx, patience, f)
 }
@@ -22,8 +26,8 @@ func RetryFor(ctx context.Context, limit time.Duration, f func(context.Context) 
 	var last error
 	for reported := time.Now(); ; {
 		err := f(ctx)
-		if err == nil {
-			return nil
+		if err == nil || errors.Is(err, ErrFinal) {
+			return err
 		}
 		if ctx.Err() != nil && last != nil {
 			return fmt.Errorf("%w; interrupted attempt: %w; previous attempt: %w", ctx.Err(), err, last)
@@ -56,17 +60,4 @@ func Wait(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 		return ctx.Err() == nil
 	}
-}
-
-// RetryShell runs a script on a host until it succeeds.
-func (b *Testbed) RetryShell(ctx context.Context, host int, script string) error {
-	return Retry(ctx, func(ctx context.Context) error { return b.Shell(ctx, host, script) })
-}
-
-// RetryKubectl runs kubectl until it succeeds.
-func (b *Testbed) RetryKubectl(ctx context.Context, args ...string) error {
-	return Retry(ctx, func(ctx context.Context) error {
-		_, err := b.Kubectl(ctx, args...)
-		return err
-	})
 }

@@ -10,18 +10,22 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // CreateJobs creates a Job that must run once every ten seconds, until ctx ends.
-func CreateJobs(ctx context.Context, b *testbed.Testbed) error {
+func CreateJobs(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) error {
 	var job batchv1.Job
 	if err := yaml.UnmarshalStrict([]byte(Manifest(b, "job")), &job); err != nil {
 		return fmt.Errorf("parse job.yaml: %w", err)
 	}
 	testbed.Every(ctx, 10*time.Second, func(ctx context.Context) {
 		// Accidents make requests fail. The invariant workloads-ran notices if all of them do.
-		_, _ = b.API.BatchV1().Jobs(testbed.Namespace).Create(ctx, &job, metav1.CreateOptions{})
+		began := time.Now()
+		if created, err := b.API.BatchV1().Jobs(testbed.Namespace).Create(ctx, &job, metav1.CreateOptions{}); err == nil {
+			recorder.With(func(h *history.History) { h.Jobs[string(created.UID)] = began })
+		}
 	})
 	return nil
 }

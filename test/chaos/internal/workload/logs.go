@@ -20,6 +20,7 @@ func ReadLog(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder
 	if err != nil {
 		return fmt.Errorf("the workloads' log on host %d: %w", host, err)
 	}
+	log.ReadAt = time.Now()
 	recorder.With(func(h *history.History) { h.Logs[host] = log })
 	return nil
 }
