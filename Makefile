@@ -42,7 +42,7 @@ SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices
 SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
 UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site)(/|$$)|/test/upgrade$$'))
 
-.PHONY: examples examples-test site chaos bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test check vet unit system guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+.PHONY: examples examples-test site chaos bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test check vet unit race system guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
 help: ## list what make can do
 	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -93,6 +93,11 @@ vet: ## go vet
 
 unit: deps ## unit tests, root's network namespaces included
 	@.ci/gotest unit go test -p 4 -vet=off -timeout 30m $(UNIT)
+
+# The race detector needs cgo, so these packages and their dependencies are compiled a second time.
+RACE := ./raftfsm ./store ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./nodeagent ./dataplane ./dataplane/kube
+race: deps ## unit tests of the most concurrent packages under Go's race detector; RACE=packages
+	@CGO_ENABLED=1 .ci/gotest race go test -race -p 2 -vet=off -timeout 30m $(RACE)
 
 system: deps ## tests that start the product's processes or boot hosts: etcd's suite, linearizability, short runs of the benchmarks
 	@.ci/gotest system go test -p 2 -count=1 -vet=off -timeout 30m $(SYSTEM)
