@@ -155,7 +155,7 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 	release := reserveHost(t, host)
 	round("noded", func() { in(t, host, "systemctl kill -s KILL noded") })
 	release()
-	enter(t, stageNodedRestart) // The restart would end the calls that have to be under way at the power cut.
+	enter(t, stageBeforePowerCut)
 	round("the host", func() { enter(t, stagePowerCut) })
 	for _, v := range volumes {
 		if out := in(t, host, "sort -u /var/lib/csidriver/volumes/"+v+"/data/file"); strings.TrimSpace(out) != "line" {

@@ -38,19 +38,16 @@ const avoidNode = `      affinity:
             nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: NotIn, values: [%s]}]}]
 `
 
-// wantLeaseValid fails the test if the node Lease of host i has expired. Only a leader can change a Node's condition, so
-// for the loss of the leader's host it is the Lease that shows whether the failover came before the node's timeout.
-func wantLeaseValid(t *testing.T, i int) {
+// leaseExpiry returns when the node Lease of host i expires unless it is renewed. Only a leader can change a Node's
+// condition, so it is the Lease that shows whether a failover came before the node's timeout.
+func leaseExpiry(t *testing.T, i int) time.Time {
 	t.Helper()
-	now := time.Now()
 	var lease *coordinationv1.Lease
 	eventuallyFast(t, time.Minute, "get the node's Lease", func() (err error) {
 		lease, err = client(t, "").CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(t.Context(), cluster.Host(i), metav1.GetOptions{})
 		return err
 	})
-	if expiry := lease.Spec.RenewTime.Add(time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second); now.After(expiry) {
-		t.Errorf("writes resumed at %v, want them to resume before the dead host's Lease expired at %v", now, expiry)
-	}
+	return lease.Spec.RenewTime.Add(time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second)
 }
 
 func addrs() []string {
@@ -63,19 +60,17 @@ func addrs() []string {
 
 // TestLeaderLoss: the leader's process is killed, and then a leader's host loses
 // power. Writes resume through the other peers and through the virtual address,
-// where nobody is refused meanwhile, and they resume before the dead host's Lease
+// where nobody is refused meanwhile, and they resume before that host's node Lease
 // expires. Nothing acknowledged is lost, and scheduler and controllers go on.
 func TestLeaderLoss(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		hit  func(t *testing.T, i int)
 		mend func(t *testing.T, i int)
-
-		hostDies bool
 	}{
 		{"kill -9 of controld", func(t *testing.T, i int) {
 			in(t, i, "systemctl kill -s KILL --kill-whom=main controld")
-		}, func(*testing.T, int) {}, false}, // systemd starts it again
+		}, func(*testing.T, int) {}}, // systemd starts it again
 		{"power cut of its host", func(t *testing.T, i int) {
 			if err := cluster.Kill(context.Background(), i); err != nil {
 				t.Fatal(err)
@@ -84,7 +79,7 @@ func TestLeaderLoss(t *testing.T) {
 			if err := cluster.Start(context.Background(), i); err != nil {
 				t.Fatal(err)
 			}
-		}, true},
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			whole(t)
@@ -97,11 +92,12 @@ func TestLeaderLoss(t *testing.T) {
 			peers.reset()
 			vip.reset()
 			refused := knock(t, cluster.Addr(0)+":6443")
+			expiry := leaseExpiry(t, l)
 			c.hit(t, l)
 			peers.advance(t, 20)
 			vip.advance(t, 20)
-			if c.hostDies {
-				wantLeaseValid(t, l)
+			if now := time.Now(); now.After(expiry) {
+				t.Errorf("writes resumed at %v, want them to resume before the node's Lease expires at %v", now, expiry)
 			}
 			if n := refused(); n > 0 {
 				t.Errorf("%d new connections to the virtual address were refused", n)

@@ -37,6 +37,8 @@ const (
 	stageBeforeRestart
 	// stageNodedRestart begins by restarting noded on faultHost.
 	stageNodedRestart
+	// stageBeforePowerCut is for the one test whose calls must still be in progress at the power cut.
+	stageBeforePowerCut
 	// stagePowerCut begins by cutting the power of faultHost and booting it again. Its services may not be up yet.
 	stagePowerCut
 	// stageAfterPowerCut is for the step of one test that disturbs faultHost again.
@@ -76,9 +78,10 @@ var stages = map[stage]struct {
 		onHosts(t, "systemctl start controld", 1, 2, 3)
 		eventually(t, 4*time.Minute, "every peer serves", peersServe)
 	}},
-	stageOneHost:       {"one host each", func(t *testing.T) { whole(t) }},
-	stageBeforeRestart: {"before the restart of noded", func(t *testing.T) { whole(t) }},
-	stageNodedRestart:  {"restart of noded", func(t *testing.T) { in(t, faultHost, "systemctl restart noded") }},
+	stageOneHost:        {"one host each", func(t *testing.T) { whole(t) }},
+	stageBeforeRestart:  {"before the restart of noded", func(t *testing.T) { whole(t) }},
+	stageNodedRestart:   {"restart of noded", func(t *testing.T) { in(t, faultHost, "systemctl restart noded") }},
+	stageBeforePowerCut: {"before the power cut", func(*testing.T) {}},
 	stagePowerCut: {"power cut", func(t *testing.T) {
 		if err := errors.Join(cluster.Kill(t.Context(), faultHost), cluster.Start(t.Context(), faultHost)); err != nil {
 			t.Fatal(err)

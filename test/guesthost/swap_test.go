@@ -93,7 +93,7 @@ func TestWithLimitedSwapBurstableContainersHaveTheirPart(t *testing.T) {
 		p := s.running(name)
 		swap := s.statsOf(stats, name).Containers[0].Swap
 		t.Logf("%s has %d KiB in swap, and may have %d", name, *swap.SwapUsageBytes>>10, may>>10)
-		if has := *swap.SwapUsageBytes; has > may || may > 0 && has == 0 || swap.SwapAvailableBytes == nil || has+*swap.SwapAvailableBytes != may || status(p).RestartCount > 0 {
+		if has := *swap.SwapUsageBytes; has > may || has < may/8 || swap.SwapAvailableBytes == nil || has+*swap.SwapAvailableBytes != may || status(p).RestartCount > 0 {
 			t.Errorf("%s: swap %+v, status %v", name, swap, &p.Status)
 		}
 	}
