@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
+	"github.com/tripod-cluster/tripod/test/upgrade/stored/internal/archive"
 )
 
 func main() {
@@ -66,7 +67,7 @@ func write(file string) error {
 	if err := os.WriteFile(strings.TrimSuffix(file, ".tar.gz")+".txt", []byte(text), 0o644); err != nil {
 		return err
 	}
-	return pack(file, dir)
+	return archive.Pack(file, dir)
 }
 
 // open starts the peer whose raft directory is dir.

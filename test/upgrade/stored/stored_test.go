@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
+	"github.com/tripod-cluster/tripod/test/upgrade/stored/internal/archive"
 )
 
 // Each archive in testdata is what a released commit left on disk. It opens whole: every version, lease, user and role,
@@ -22,8 +23,8 @@ func TestReleasedDataOpensWhole(t *testing.T) {
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("no archives in testdata: %v", err)
 	}
-	for _, archive := range archives {
-		text, err := os.ReadFile(strings.TrimSuffix(archive, ".tar.gz") + ".txt")
+	for _, file := range archives {
+		text, err := os.ReadFile(strings.TrimSuffix(file, ".tar.gz") + ".txt")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,12 +39,12 @@ func TestReleasedDataOpensWhole(t *testing.T) {
 		fresh := func(t *testing.T) string {
 			t.Helper()
 			dir := t.TempDir()
-			if err := unpack(archive, dir); err != nil {
+			if err := archive.Unpack(file, dir); err != nil {
 				t.Fatal(err)
 			}
 			return dir
 		}
-		name := filepath.Base(archive)
+		name := filepath.Base(file)
 
 		t.Run(name+"/peer", func(t *testing.T) {
 			dir := filepath.Join(fresh(t), "raft")

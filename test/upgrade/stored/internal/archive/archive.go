@@ -1,4 +1,5 @@
-package main
+// Package archive keeps a directory of sparse files in a small tar.gz file.
+package archive
 
 import (
 	"archive/tar"
@@ -17,8 +18,8 @@ import (
 // 64 MiB of them.
 const sizeRecord = "TRIPOD.size"
 
-// pack writes the files of dir into an archive.
-func pack(file, dir string) error {
+// Pack writes the files of dir into an archive.
+func Pack(file, dir string) error {
 	var buf bytes.Buffer
 	zip, err := gzip.NewWriterLevel(&buf, gzip.BestCompression)
 	if err != nil {
@@ -52,8 +53,8 @@ func pack(file, dir string) error {
 	return os.WriteFile(file, buf.Bytes(), 0o644)
 }
 
-// unpack puts the files of an archive into dir.
-func unpack(file, dir string) error {
+// Unpack puts the files of an archive into dir.
+func Unpack(file, dir string) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return err
