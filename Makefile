@@ -95,7 +95,8 @@ unit: deps ## unit tests, root's network namespaces included
 	@.ci/gotest unit go test -p 4 -vet=off -timeout 30m $(UNIT)
 
 # The race detector needs cgo, so these packages and their dependencies are compiled a second time.
-RACE := ./raftfsm ./store ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./nodeagent ./dataplane ./dataplane/kube
+RACE := ./raftfsm ./store ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./dataplane ./dataplane/kube \
+  ./nodeagent $(addprefix ./nodeagent/,node peers probes status)
 race: deps ## unit tests of the most concurrent packages under Go's race detector; RACE=packages
 	@CGO_ENABLED=1 .ci/gotest race go test -race -p 2 -vet=off -timeout 30m $(RACE)
 
