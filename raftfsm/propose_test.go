@@ -223,7 +223,7 @@ func TestDiskNearlyFull(t *testing.T) {
 		free = n
 		mu.Unlock()
 		for _, p := range c.peers {
-			p.disk.measure()
+			c.until("the peer has measured its disk", func() bool { return p.disk.full.Load() == (n < p.cfg.MinFreeBytes) })
 		}
 	}
 	c.leader().put(t, "a", "1")
