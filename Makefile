@@ -91,8 +91,8 @@ down: ## remove the hosts and everything that up made on this machine
 vet: ## go vet
 	@.ci/gotest vet go vet ./...
 
-unit: deps ## unit tests, root's network namespaces included
-	@.ci/gotest unit go test -p 4 -vet=off -timeout 30m $(UNIT)
+unit: deps ## unit tests, root's network namespaces included; WITHOUT_RACE=1: except the packages that race tests
+	@.ci/gotest unit go test -p 4 -vet=off -timeout 30m $(filter-out $(if $(WITHOUT_RACE),$(shell go list $(RACE))),$(UNIT))
 
 # The race detector needs cgo, so these packages and their dependencies are compiled a second time.
 RACE := ./raftfsm ./store ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./dataplane ./dataplane/kube \
