@@ -223,6 +223,9 @@ func TestDiskNearlyFull(t *testing.T) {
 		free = n
 		mu.Unlock()
 		for _, p := range c.peers {
+			p.disk.measure()
+		}
+		for _, p := range c.peers { // A periodic measurement may have stored an older result meanwhile.
 			c.until("the peer has measured its disk", func() bool { return p.disk.full.Load() == (n < p.cfg.MinFreeBytes) })
 		}
 	}
@@ -246,7 +249,10 @@ func TestDiskNearlyFull(t *testing.T) {
 	if !c.leader().Status(c.ctx()).DiskFull {
 		t.Error("the status does not tell that the disk is full")
 	}
+	// The leader asks for the other peers' free space once a second.
+	c.until("the leader knows that too few peers have space", func() bool { return c.leader().room.short.Load() })
 	set(1 << 40)
+	c.until("the leader knows that there is space again", func() bool { return !c.leader().room.short.Load() })
 	for _, p := range c.peers {
 		p.put(t, "a", p.cfg.Name)
 	}
