@@ -35,14 +35,18 @@ func TestARestartOfTheRuntimeIsNoState(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, rt := fake.NewClientset(), &runtimeFake{}
 			var network error
-			m := manager(t, c, rt, func() error { return network })
+			m := manager(t, c, rt, func() error {
+				rt.mu.Lock()
+				defer rt.mu.Unlock()
+				return network
+			})
 			fail := func(err error) {
+				rt.mu.Lock()
+				defer rt.mu.Unlock()
 				if part == "network" {
 					network = err
 					return
 				}
-				rt.mu.Lock()
-				defer rt.mu.Unlock()
 				rt.err, rt.hangs = err, part == "hangs" && err != nil
 			}
 			run(t, m)
