@@ -103,8 +103,8 @@ func (s *socket) prepare() error {
 func (s *socket) close() { s.conn.Close() }
 
 // ping asks each of the hosts whether it lives. unasked are those for whom this host itself had no room or no leave to
-// send: their silence means nothing.
-func (s *socket) ping(hosts []netip.Addr) (unasked []netip.Addr, err error) {
+// send, with the kernel's error: their silence means nothing.
+func (s *socket) ping(hosts []netip.Addr) (unasked map[netip.Addr]error, err error) {
 	s.seq++
 	return s.send(hosts, []byte("tripod"))
 }
@@ -116,7 +116,7 @@ func (s *socket) tell(hosts []netip.Addr, about netip.Addr) error {
 	return err
 }
 
-func (s *socket) send(hosts []netip.Addr, data []byte) (unsent []netip.Addr, err error) {
+func (s *socket) send(hosts []netip.Addr, data []byte) (unsent map[netip.Addr]error, err error) {
 	m := icmp.Message{Type: ipv4.ICMPTypeEcho, Body: &icmp.Echo{ID: int(s.id), Seq: int(s.seq), Data: data}}
 	if s.v6 {
 		m.Type = ipv6.ICMPTypeEchoRequest // its checksum is the kernel's to make
@@ -125,12 +125,13 @@ func (s *socket) send(hosts []netip.Addr, data []byte) (unsent []netip.Addr, err
 	if err != nil {
 		return nil, err
 	}
+	unsent = map[netip.Addr]error{}
 	err = s.raw.Control(func(fd uintptr) {
 		for _, a := range hosts {
 			// A blocking write would wait for the neighbour that is dead.
-			switch unix.Sendto(int(fd), packet, unix.MSG_DONTWAIT, sockaddr(a)) {
+			switch err := unix.Sendto(int(fd), packet, unix.MSG_DONTWAIT, sockaddr(a)); err {
 			case unix.EAGAIN, unix.ENOBUFS, unix.ENOMEM, unix.EPERM: // no room; a firewall, or no room in its table
-				unsent = append(unsent, a)
+				unsent[a] = err
 			}
 		}
 	})

@@ -39,6 +39,8 @@ type host struct {
 	looks int  // rounds left, by others' word
 	tell  int  // how often the others are still to be told
 
+	blocked int // pings since its last answer that this host's own firewall dropped
+
 	since time.Time // of its silence; zero: it is not silent
 	next  time.Time // when it is pinged without anybody's word, where others look after it
 
@@ -122,7 +124,7 @@ func (t *table) answered(a netip.Addr, now time.Time) bool {
 	if h.mine && (h.asked > doubted || !h.since.IsZero() && h.back.IsZero()) {
 		h.tell = 2
 	}
-	h.heard, h.asked = true, 0
+	h.heard, h.asked, h.blocked = true, 0, 0
 	if h.since.IsZero() || !h.back.IsZero() {
 		return false
 	}
@@ -141,6 +143,14 @@ func (t *table) unasked(a netip.Addr) {
 	}
 }
 
+// blocked records that this host's firewall dropped the last ping to a host. That does not make the other host silent,
+// but this host is isolated if it can reach nobody.
+func (t *table) blocked(a netip.Addr) {
+	if h := t.hosts[a]; h != nil {
+		h.blocked++
+	}
+}
+
 // spoke takes in what a host's kernel said at its noded's port: that noded is there, or that it is not. It tells whether
 // that changes who is silent.
 func (t *table) spoke(a netip.Addr, noded bool, now time.Time) bool {
@@ -153,7 +163,7 @@ func (t *table) spoke(a netip.Addr, noded bool, now time.Time) bool {
 			h.spoken = now
 		}
 		return false
-	case !h.heard || h.asked < doubted: // it answers pings again
+	case !h.heard || h.asked < doubted && h.blocked < doubted: // it answers pings again
 		return false
 	}
 	return t.unjudge(h)
@@ -213,7 +223,7 @@ func (t *table) listen(now time.Time) bool {
 	for _, h := range t.sorted {
 		if h.mine && h.heard {
 			asked++
-			if h.since.IsZero() {
+			if h.since.IsZero() && h.blocked < silent {
 				answer++
 			}
 		}
@@ -247,6 +257,8 @@ func (t *table) round(now time.Time) turn {
 			h.since, h.back, h.spoken = time.Time{}, time.Time{}, time.Time{}
 			do.changed = append(do.changed, h.addr)
 		case !h.back.IsZero() && h.spoken.IsZero(), h.back.IsZero() && h.heard && h.asked == doubted:
+			do.dial = append(do.dial, h.addr)
+		case h.heard && h.since.IsZero() && h.blocked%silent == doubted: // The firewall may drop only pings.
 			do.dial = append(do.dial, h.addr)
 		}
 		if h.mine && h.heard && (h.asked == doubted || h.asked == silent) {

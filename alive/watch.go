@@ -204,8 +204,11 @@ func (w *Watch) round(ctx context.Context, s *socket, dials *sync.WaitGroup) err
 	}
 	if len(unasked) > 0 {
 		w.mu.Lock()
-		for _, a := range unasked {
+		for a, why := range unasked {
 			w.table.unasked(a)
+			if errors.Is(why, syscall.EPERM) {
+				w.table.blocked(a)
+			}
 		}
 		w.mu.Unlock()
 	}
