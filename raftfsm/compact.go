@@ -17,10 +17,12 @@ type snapState struct {
 // counts entries only, and not before its interval has passed, so that a peer that is restarted often
 // would never truncate its log. Here the log found at the start counts as well.
 func (n *Node) snapshots() {
+	var found snapState
 	if snaps, err := n.snaps.List(); err == nil && len(snaps) > 0 {
-		n.snapped = snapState{snaps[0].Index, snaps[0].Size}
+		found = snapState{snaps[0].Index, snaps[0].Size}
 	}
-	n.logs.written.Store(n.logBytesSince(n.snapped.index))
+	n.snapped.Store(&found)
+	n.logs.written.Store(n.logBytesSince(found.index))
 	wait := min(time.Second, n.cfg.SnapshotInterval)
 	for {
 		select {
@@ -30,9 +32,10 @@ func (n *Node) snapshots() {
 		}
 		wait = n.cfg.SnapshotInterval
 		applied, _ := n.fsm.applied()
-		entries := applied - min(applied, n.snapped.index)
+		last := n.snapped.Load()
+		entries := applied - min(applied, last.index)
 		bytes := n.logs.written.Load()
-		if !n.cfg.snapshotDue(entries, bytes, n.snapped.size) {
+		if !n.cfg.snapshotDue(entries, bytes, last.size) {
 			continue
 		}
 		if err := n.snapshotNow(entries, bytes); err != nil {
@@ -100,7 +103,7 @@ func (n *Node) snapshotNow(entries uint64, bytes int64) error {
 	if err != nil || len(snaps) == 0 {
 		return err
 	}
-	n.snapped = snapState{snaps[0].Index, snaps[0].Size}
-	n.log.Info("snapshot taken", "index", n.snapped.index, "bytes", n.snapped.size, "took", time.Since(began), "entries", entries)
+	n.snapped.Store(&snapState{snaps[0].Index, snaps[0].Size})
+	n.log.Info("snapshot taken", "index", snaps[0].Index, "bytes", snaps[0].Size, "took", time.Since(began), "entries", entries)
 	return nil
 }

@@ -164,7 +164,7 @@ func TestSealedFileNeedsNoSpace(t *testing.T) {
 	}
 	full := &fullFS{fileSystem: newOSFiles()}
 	full.full.Store(true)
-	full.inPlace = true
+	full.inPlace.Store(true)
 	f := sealedFile{files: full, path: path}
 	if err := f.store("second, which is longer than the first"); err != nil {
 		t.Fatal(err)

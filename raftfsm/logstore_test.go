@@ -61,7 +61,7 @@ func (l *walLog) check(t *testing.T, last uint64) {
 type fullFS struct {
 	fileSystem
 	full    atomic.Bool
-	inPlace bool // what is there can be overwritten
+	inPlace atomic.Bool // what is there can be overwritten
 }
 
 type fullFile struct {
@@ -86,7 +86,7 @@ func (f *fullFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 }
 
 func (f *fullFile) WriteAt(b []byte, off int64) (int, error) {
-	if f.fs.full.Load() && !f.fs.inPlace {
+	if f.fs.full.Load() && !f.fs.inPlace.Load() {
 		n, _ := f.WritableFile.WriteAt(b[:len(b)/2], off)
 		return n, syscall.ENOSPC
 	}
@@ -304,10 +304,10 @@ func TestLogAgainstModel(t *testing.T) {
 			case what < 7 && last > first: // a suffix, as a follower with another leader's entries does
 				lo := first + 1 + rnd.Uint64N(last-first)
 				disk.full.Store(rnd.IntN(3) == 0)
-				disk.inPlace = rnd.IntN(2) == 0
+				disk.inPlace.Store(rnd.IntN(2) == 0)
 				err := w.DeleteRange(lo, last)
 				disk.full.Store(false)
-				disk.inPlace = false
+				disk.inPlace.Store(false)
 				if err != nil {
 					if !errors.Is(err, syscall.ENOSPC) {
 						t.Fatalf("seed %d step %d: remove %d to %d: %v", seed, step, lo, last, err)
@@ -369,7 +369,8 @@ func TestRemovalOnAFullDisk(t *testing.T) {
 		}{{"the end", 8, 10, 7}, {"all", 1, 10, 0}} {
 			t.Run(name+", "+c.what, func(t *testing.T) {
 				dir := t.TempDir()
-				disk := &fullFS{fileSystem: newOSFiles(), inPlace: inPlace}
+				disk := &fullFS{fileSystem: newOSFiles()}
+				disk.inPlace.Store(inPlace)
 				w := openTestWALOn(t, dir, disk, segmentBytes)
 				if err := w.StoreLogs(entries(1, 10, 100)); err != nil {
 					t.Fatal(err)

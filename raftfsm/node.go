@@ -66,7 +66,7 @@ type Node struct {
 	rivals       rivals
 
 	closers []func() error // in order of opening
-	snapped snapState
+	snapped atomic.Pointer[snapState]
 }
 
 // fatal reports, once, that this peer must end.
