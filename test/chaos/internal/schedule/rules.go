@@ -62,7 +62,7 @@ func impairedPeers(t Topology, steps []Step) int {
 func checkNext(t Topology, earlier []Step, next Step) error {
 	kind, ok := KindOf(next.Action)
 	if !ok {
-		return errors.New("unknown action; test/chaos/README.md lists the actions")
+		return errors.New("unknown action; docs/chaos.md lists the actions")
 	}
 	if err := checkFields(t, kind, next); err != nil {
 		return err
