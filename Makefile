@@ -91,7 +91,7 @@ down: ## remove the hosts and everything that up made on this machine
 vet: ## go vet
 	@.ci/gotest vet go vet ./...
 
-unit: deps ## unit tests, root's network namespaces included; WITHOUT_RACE=1: except the packages that race tests
+unit: deps ## unit tests, root's network namespaces included; WITHOUT_RACE=1: without the packages that `make race` covers
 	@.ci/gotest unit go test -p 4 -vet=off -timeout 30m $(filter-out $(if $(WITHOUT_RACE),$(shell go list $(RACE))),$(UNIT))
 
 # The race detector needs cgo, so these packages and their dependencies are compiled a second time.

@@ -112,7 +112,7 @@ func TestAggregatedAPI(t *testing.T) {
 			return fmt.Errorf("conditions are %+v", s.Status.Conditions)
 		}
 	}
-	poll.UntilNoError(t, within, "the API that is down is told as unavailable", available(apiregistrationv1.ConditionFalse))
+	poll.UntilNoError(t, within, "the APIService of the stopped server reports Available=False", available(apiregistrationv1.ConditionFalse))
 	if served(t, cs, "fish.example.com/v1", "cods") {
 		t.Error("what is down is in discovery")
 	}

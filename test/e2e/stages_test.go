@@ -43,7 +43,7 @@ const (
 	stagePowerCut
 	// stageAfterPowerCut is for the step of one test that disturbs faultHost again.
 	stageAfterPowerCut
-	// stageLast is for the test that changes the cluster for good.
+	// stageLast is for the test that changes the cluster permanently.
 	stageLast
 )
 
