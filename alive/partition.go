@@ -2,7 +2,7 @@ package alive
 
 // Isolated reports whether none of the hosts that this one watches counts as alive, although some did. Either they are
 // all down, or this host is cut off, which its own firewall can do too.
-// It stays true for some seconds after a partition has ended.
+// It stays true for some seconds after a partition of the network has ended, and ends at once with a firewall rule.
 func (w *Watch) Isolated() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// The API server reads a token's expiry and groups from its Secret. A Secret without an expiry is valid for ever.
+// The API server reads a token's expiry and groups from its Secret. A Secret without an expiry never expires.
 func TestIssueToken_SecretLimitsLifetimeAndGroups(t *testing.T) {
 	p := &Peer{cfg: peer.Default(), pki: pki.Dir(t.TempDir())}
 	bundle, err := pki.NewBundle(time.Now())

@@ -133,7 +133,7 @@ func TestAnExtenderDecidesForThePodsOfItsResource(t *testing.T) {
 		r.create(t, Pod(fmt.Sprint("p", i), "1", "1Gi", device))
 	}
 	r.create(t, Pod("plain", "1", "1Gi"))
-	poll.Until(t, time.Minute, "the pod that is not its matter is bound meanwhile", func() bool { return r.pod(t, "plain").Spec.NodeName != "" })
+	poll.Until(t, time.Minute, "a pod that the extender does not handle is bound meanwhile", func() bool { return r.pod(t, "plain").Spec.NodeName != "" })
 	close(hold)
 	for name, node := range map[string]string{"p0": "a", "p1": "b", "p2": "a"} {
 		poll.Until(t, time.Minute, name+" goes where the extender says", func() bool { return r.pod(t, name).Spec.NodeName == node })
