@@ -24,7 +24,7 @@ var (
 	nothing             = []string{}
 )
 
-// rooms is the table of ARCHITECTURE.md, "Packages and who may import whom".
+// rooms says which packages each package may import.
 var rooms = []room{
 	{pkgs: []string{"store"}, only: []string{"go.etcd.io/etcd/api/v3/...", "github.com/tidwall/btree", "google.golang.org/protobuf/proto", "google.golang.org/grpc/codes", "google.golang.org/grpc/status"},
 		why: "store is a pure state machine: etcd's API types, a B-tree and the standard library"},
@@ -172,7 +172,7 @@ func checkImports(tr tree) ([]string, error) {
 		say := func(imp, why string) { bad = append(bad, fmt.Sprintf("%s imports %s: %s", f.name, imp, why)) }
 		i := slices.IndexFunc(rooms, func(r room) bool { return within(f.dir, r.pkgs) })
 		if i < 0 {
-			bad = append(bad, fmt.Sprintf("%s: the package is in no room: say in rooms, and in ARCHITECTURE.md, what it may import", f.name))
+			bad = append(bad, fmt.Sprintf("%s: the package is in no room: say in rooms what it may import", f.name))
 			continue
 		}
 		r := rooms[i]

@@ -10,7 +10,7 @@ import (
 )
 
 // What pages say that a test can look up is looked up here: headings that links lead to,
-// flags, keys of the configuration, metrics, files, and who may import whom.
+// flags, keys of the configuration, metrics and files.
 func TestPagesSpeakOfWhatIsThere(t *testing.T) {
 	for name, rule := range pageRules {
 		t.Run(name, func(t *testing.T) { holds(t, rule(checkout(t)), nil) })
@@ -19,7 +19,7 @@ func TestPagesSpeakOfWhatIsThere(t *testing.T) {
 
 var pageRules = map[string]func(tree) []string{
 	"headings": checkHeadings, "flags": checkFlags, "keys": checkKeys, "metrics": checkMetrics, "files": checkFiles,
-	"index": checkIndex, "imports": checkImportTable, "decisions": checkDecisions, "nodeagent": checkBelow, "versions": checkVersions,
+	"index": checkIndex, "decisions": checkDecisions, "nodeagent": checkBelow, "versions": checkVersions,
 }
 
 var (
@@ -65,8 +65,12 @@ func checkFlags(tr tree) []string {
 		call := regexp.MustCompile(`(^|[^-a-z/.])` + d + `( [^|;#(]*)`)
 		for _, n := range tr.names(".md") {
 			var code []string
+			inFence := false
 			for _, line := range strings.Split(tr[n], "\n") {
-				if strings.HasPrefix(line, "    ") {
+				if strings.HasPrefix(strings.TrimSpace(line), "```") {
+					inFence = !inFence
+				}
+				if inFence || strings.HasPrefix(line, "    ") {
 					code = append(code, line)
 				} else {
 					for _, m := range span.FindAllStringSubmatch(line, -1) {
@@ -104,7 +108,7 @@ func checkKeys(tr tree) []string {
 				keys = false
 				continue
 			}
-			if strings.TrimSpace(cells[1]) == "key" {
+			if strings.EqualFold(strings.TrimSpace(cells[1]), "key") {
 				keys = true
 				continue
 			}
@@ -166,57 +170,13 @@ func checkFiles(tr tree) []string {
 	return bad
 }
 
-// checkIndex finds pages that README.md does not lead to.
+// checkIndex finds pages that the index of the manual does not link to.
 func checkIndex(tr tree) []string {
+	const index = "docs/README.md"
 	var bad []string
 	for _, n := range tr.names(".md") {
-		if path.Dir(n) == "docs" && !strings.Contains(tr["README.md"], "]("+n+")") {
-			bad = append(bad, "README.md does not lead to "+n)
-		}
-	}
-	return bad
-}
-
-// checkImportTable compares the table of ARCHITECTURE.md, "may import", with rooms.
-func checkImportTable(tr tree) []string {
-	plain := strings.NewReplacer("…", "...", "<name>", "*")
-	names := func(cell string) (out []string) {
-		for _, m := range span.FindAllStringSubmatch(cell, -1) {
-			out = append(out, strings.TrimSuffix(plain.Replace(m[1]), "/"))
-		}
-		slices.Sort(out)
-		return out
-	}
-	var bad []string
-	table := false
-	for _, line := range strings.Split(tr["ARCHITECTURE.md"], "\n") {
-		cells := strings.Split(line, "|")
-		if len(cells) != 5 {
-			table = false
-			continue
-		}
-		if strings.Contains(cells[3], "may import") {
-			table = true
-			continue
-		}
-		for _, p := range names(cells[1]) {
-			i := slices.IndexFunc(rooms, func(r room) bool { return slices.Contains(r.pkgs, p) || within(p, r.pkgs) })
-			if !table {
-				continue
-			}
-			if i < 0 {
-				bad = append(bad, fmt.Sprintf("ARCHITECTURE.md has a row for %s, which has no room", p))
-				continue
-			}
-			own := slices.Clone(rooms[i].own)
-			slices.Sort(own)
-			says := names(cells[3])
-			if strings.Contains(cells[3], "anything") {
-				says = []string{"..."}
-			}
-			if !slices.Equal(own, says) {
-				bad = append(bad, fmt.Sprintf("ARCHITECTURE.md says that %s may import %q; its room says %q", p, says, own))
-			}
+		if path.Dir(n) == "docs" && n != index && !strings.Contains(tr[index], "]("+path.Base(n)+")") {
+			bad = append(bad, index+" does not lead to "+n)
 		}
 	}
 	return bad
@@ -299,7 +259,6 @@ func checkVersions(tr tree) []string {
 }
 
 func TestPageRulesCanFail(t *testing.T) {
-	const table = "| package | does | may import of this tree |\n|---|---|---|\n"
 	for name, c := range map[string]struct {
 		rule string
 		tree tree
@@ -310,17 +269,15 @@ func TestPageRulesCanFail(t *testing.T) {
 		"a flag":               {"flags", tree{"cmd/noded/main.go": commands, "a.md": "`noded go --fast=1 | x --slow`\n\n    noded --config\n"}, ""},
 		"no flag":              {"flags", tree{"cmd/noded/main.go": commands, "a.md": "`noded go --slow`"}, "takes no --slow"},
 		"no flag, in a block":  {"flags", tree{"cmd/noded/main.go": commands, "a.md": "    noded go --slow  # x\n"}, "takes no --slow"},
+		"no flag, in a fence":  {"flags", tree{"cmd/noded/main.go": commands, "a.md": "```sh\nnoded go --slow\n```\nnoded --prose\n"}, "takes no --slow"},
 		"a key":                {"keys", tree{"packaging/deb/noded.yaml": "\n#one: 1\n", "a.md": "| key | x |\n|---|---|\n| `one` | |\n\n| what |\n| `two` |"}, ""},
 		"no key":               {"keys", tree{"a.md": "| key | x |\n|---|---|\n| `one` | |"}, "explains the key one"},
 		"a metric":             {"metrics", tree{"a.go": `"noded_x" "y_total"`, "a.md": "`noded_x`, `tripod_raft_y_total{a=\"b\"}`"}, ""},
 		"no metric":            {"metrics", tree{"a.md": "`noded_x`"}, "metric noded_x"},
 		"a file":               {"files", tree{"x/y/z.go": "", "a.md": "`x/y/z.go`, `x/y`, `x/y.Name`, `x/y/`, `w/v.go`, `/x/w`"}, ""},
 		"no file":              {"files", tree{"x/y/z.go": "", "a.md": "`x/y/w.go`"}, "names x/y/w.go"},
-		"an index":             {"index", tree{"README.md": "[x](docs/x.md)", "docs/x.md": ""}, ""},
-		"a page nobody finds":  {"index", tree{"README.md": "docs/x.md", "docs/x.md": ""}, "does not lead to docs/x.md"},
-		"imports":              {"imports", tree{"ARCHITECTURE.md": table + "| `backup/` | | `store`, `internal/atomicfile`, `backup/etcddb` |\n| `store/` | | nothing |\n"}, ""},
-		"other imports":        {"imports", tree{"ARCHITECTURE.md": table + "| `raftfsm/` | | nothing |\n"}, "says that raftfsm may import"},
-		"imports of nobody":    {"imports", tree{"ARCHITECTURE.md": table + "| `xyz` | | nothing |\n"}, "no room"},
+		"an index":             {"index", tree{"docs/README.md": "[x](x.md)", "docs/x.md": ""}, ""},
+		"a page nobody finds":  {"index", tree{"docs/README.md": "x.md", "docs/x.md": ""}, "does not lead to docs/x.md"},
 		"a decision":           {"decisions", tree{"docs/decisions/README.md": "| [0001](a.md) | Do it |\n", "docs/decisions/a.md": "# 0001: do it\n"}, ""},
 		"another title":        {"decisions", tree{"docs/decisions/README.md": "| [0001](a.md) | Do it |\n", "docs/decisions/a.md": "# 0001: do not\n"}, "calls a.md"},
 		"a decision left out":  {"decisions", tree{"docs/decisions/a.md": "# 0001: do it\n"}, "leaves out"},

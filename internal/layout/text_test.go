@@ -150,7 +150,7 @@ func checkLinks(tr tree) []string {
 }
 
 var (
-	makeCall   = regexp.MustCompile("`make ([a-z0-9-]+)[^`]*`|(?m)^    make ([a-z0-9-]+)")
+	makeCall   = regexp.MustCompile("`make ([a-z0-9-]+)[^`]*`|(?m)^ *make ([a-z0-9-]+)")
 	makeTarget = regexp.MustCompile(`(?m)^([a-z0-9-]+):[^=]`)
 )
 
@@ -195,7 +195,7 @@ func checkTestNames(tr tree) []string {
 	return bad
 }
 
-// checkMessages finds messages that docs/troubleshooting.md explains and that no
+// checkMessages finds messages that the troubleshooting pages explain and that no
 // program gives any more. They are in the first column of tables whose head ends in
 // "says"; what stands between two … must be in a program's source, word for word.
 func checkMessages(tr tree) []string {
@@ -205,10 +205,20 @@ func checkMessages(tr tree) []string {
 			source.WriteString(strings.ReplaceAll(tr[n], `\"`, `"`))
 		}
 	}
-	said := source.String()
+	var bad []string
+	for _, n := range tr.names(".md") {
+		if strings.HasPrefix(n, "docs/troubleshooting") {
+			bad = append(bad, unknownMessages(n, tr[n], source.String())...)
+		}
+	}
+	return bad
+}
+
+// unknownMessages finds the messages of one page that are not in the programs' source.
+func unknownMessages(name, page, said string) []string {
 	var bad []string
 	says := false
-	for _, line := range strings.Split(tr["docs/troubleshooting.md"], "\n") {
+	for _, line := range strings.Split(page, "\n") {
 		cells := strings.Split(line, "|")
 		if len(cells) < 3 || strings.HasPrefix(cells[1], "---") {
 			says = says && len(cells) >= 3
@@ -224,7 +234,7 @@ func checkMessages(tr tree) []string {
 		}
 		for _, part := range strings.FieldsFunc(first, func(r rune) bool { return r == '…' || r == ';' }) {
 			if part = strings.Trim(part, " :,."); len(part) > 3 && !strings.Contains(said, part) {
-				bad = append(bad, fmt.Sprintf("docs/troubleshooting.md explains %q, which no program says", part))
+				bad = append(bad, fmt.Sprintf("%s explains %q, which no program says", name, part))
 			}
 		}
 	}
