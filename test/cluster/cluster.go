@@ -11,11 +11,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"time"
 
-	"github.com/vishvananda/netns"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -55,44 +53,8 @@ func FromEnv() (Cluster, error) {
 // Kubeconfig is the path of the administrator's, whose server is the virtual address.
 func (c Cluster) Kubeconfig() string { return filepath.Join(c.State, "kubeconfig") }
 
-// Switch is the network namespace outside the hosts, where clients stand; a host's namespace is named as the host is.
-func (c Cluster) Switch() string { return strings.TrimSuffix(c.Host(0), "0") + "sw" }
-
 // Gateway is the address of the switch, which hosts reach.
 func (c Cluster) Gateway() string { return strings.TrimSuffix(c.Addr(0), "10") + "1" }
-
-// Inside runs f in a network namespace of the fleet, on a thread of its own that ends with it. Sockets stay in the
-// namespace in which f opened them.
-func (c Cluster) Inside(ns string, f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with this goroutine
-		h, err := netns.GetFromName(ns)
-		if err != nil {
-			done <- fmt.Errorf("network namespace %s of the fleet: %w", ns, err)
-			return
-		}
-		err = netns.Set(h)
-		h.Close()
-		if err != nil {
-			done <- fmt.Errorf("enter network namespace %s of the fleet: %w", ns, err)
-			return
-		}
-		done <- f()
-	}()
-	return <-done
-}
-
-// Dial opens a connection from the switch.
-func (c Cluster) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	var conn net.Conn
-	err := c.Inside(c.Switch(), func() (err error) {
-		// Fallback would dial from another thread, in the machine's own namespace.
-		conn, err = (&net.Dialer{Timeout: 5 * time.Second, FallbackDelay: -1}).DialContext(ctx, network, addr)
-		return err
-	})
-	return conn, err
-}
 
 // Listen opens a TCP port on the switch, which hosts reach at the listener's address.
 func (c Cluster) Listen() (net.Listener, error) {

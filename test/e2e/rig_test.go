@@ -189,10 +189,7 @@ func eventually(t testing.TB, within time.Duration, what string, f func() error)
 }
 
 // eventuallyFast is eventually for a condition that starts no process. It checks ten times a second.
-func eventuallyFast(t testing.TB, within time.Duration, what string, f func() error) {
-	t.Helper()
-	poll.UntilNoError(t, within, what, f, poll.Every(100*time.Millisecond))
-}
+var eventuallyFast = access.Eventually
 
 // status is what `controld status` says on host i.
 func status(i int) (peer.Status, error) { return there.Status(i) }
