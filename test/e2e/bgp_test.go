@@ -66,6 +66,9 @@ func TestARouterSendsToEveryNode(t *testing.T) {
 	}
 	pods := waitReady(t, ns, "app=site", 3)
 	paths(3)
+	for _, name := range []string{"session_up", "announced_routes", "session_drops_total"} {
+		prints(t, "\ntripod_bgp_"+name+`{peer="switch"} `, "get", "--raw", "/api/v1/nodes/"+cluster.Host(1)+"/proxy/metrics")
+	}
 	from := route{outside(), "http://" + net.JoinHostPort(addr, "80")}
 	settle(t, []route{from}, pods) // each pod is reached through its own host alone
 
