@@ -153,16 +153,32 @@ func TestBadInput(t *testing.T) {
 		})
 		refuse(t, "controld join "+token(t, "peer"), "already", "controld reset")
 		// and leaves, for the tests that follow
+		testExecAfterPeerReset(t)
 		in(t, spare, "noded reset --yes")
 		if got := kubectl(t, "get", "node", cluster.Host(spare), "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`); got == "True" {
 			t.Errorf("after the reset: got Ready=%s, want the Node not to be Ready, so that the host can join again at once", got)
 		}
 		kubectl(t, "delete", "node", cluster.Host(spare))
-		in(t, 1, "controld member remove "+cluster.Host(spare))
-		in(t, spare, "controld reset --yes")
 		untouched(t)
 	})
 	whole(t)
+}
+
+// testExecAfterPeerReset removes the peer of the spare host, which stays a node. On cgroup v1, systemd must not empty
+// a cgroup hierarchy of the running containers when it unloads controld's unit.
+func testExecAfterPeerReset(t *testing.T) {
+	ns := namespace(t)
+	in(t, spare, "cp /srv/images/client.tar /var/lib/noded/images/")
+	defer in(t, spare, "rm /var/lib/noded/images/client.tar")
+	manifest(t, ns, `{apiVersion: v1, kind: Pod, metadata: {name: shell, labels: {app: shell}}, spec: {nodeName: `+cluster.Host(spare)+`,
+  terminationGracePeriodSeconds: 0, containers: [{name: main, image: "tripod.local/client:1", command: [sleep, "1000"]}]}}`)
+	waitReady(t, ns, "app=shell", 1)
+	in(t, 1, "controld member remove "+cluster.Host(spare))
+	in(t, spare, "controld reset --yes; systemctl daemon-reload")
+	if got := kubectl(t, "-n", ns, "exec", "shell", "--", "echo", "hello"); got != "hello\n" {
+		t.Errorf("kubectl exec after controld reset: got %q, want hello", got)
+	}
+	kubectl(t, "-n", ns, "delete", "pod", "shell")
 }
 
 // testDiskFull: a store on a disk that is too small is not started; one whose disk
