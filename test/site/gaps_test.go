@@ -52,8 +52,16 @@ func (s site) loaded(what string, f func()) {
 	maps, prefix, acknowledged := s.api().CoreV1().ConfigMaps("default"), fmt.Sprint("w", time.Now().Unix(), "-"), 0
 	var writes, requests time.Duration
 	names := make([]time.Duration, 4)
+	var written []period
+	down := make([][]period, 3)
+	for i := range down {
+		peer, err := s.Client(s.Addr(i + 1))
+		s.must(err)
+		wg.Go(func() { down[i] = outages(ctx, peer) })
+	}
 	wg.Go(func() {
 		writes = gap(ctx, func(ctx context.Context) error {
+			began := time.Now()
 			_, err := maps.Create(ctx, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(prefix, acknowledged)}}, metav1.CreateOptions{})
 			if err != nil && !apierrors.IsAlreadyExists(err) { // the latter: a try of unknown outcome had come through
 				if k, _ := s.Client(""); k != nil { // the address may have moved
@@ -62,6 +70,7 @@ func (s site) loaded(what string, f func()) {
 				return err
 			}
 			acknowledged++
+			written = append(written, period{began, time.Now()})
 			return nil
 		})
 	})
@@ -83,6 +92,7 @@ func (s site) loaded(what string, f func()) {
 	if len(there) != acknowledged || acknowledged == 0 {
 		s.Errorf("of %d acknowledged writes %d are there", acknowledged, len(there))
 	}
+	s.checkHandovers(down, written)
 	// Not a measure of speed: something that was away for so long was not handed over.
 	if worst := max(writes, requests, slices.Max(names)); worst > 30*time.Second {
 		s.Errorf("a gap of %s", worst)
