@@ -16,32 +16,54 @@ const nextSuffix = "+next"
 // upgradeLimitPerHost limits an upgrade or a rollback, which handles one host after the other.
 const upgradeLimitPerHost = 5 * time.Minute
 
+// nothingToRollBack is part of the error of `controld upgrade back` after a rollback has finished.
+const nothingToRollBack = "there is no upgrade to go back from"
+
 // upgrade upgrades the cluster. The bundle is added each time, because a restore may have rolled the supply back.
 func (r *Runner) upgrade(ctx context.Context, _ schedule.Step) error {
-	return r.runUpgradeCommand(ctx, "controld supply add /srv/chaos/upgrade.tar; controld upgrade", true)
+	if err := r.runUpgradeCommand(ctx, "controld supply add /srv/chaos/upgrade.tar; controld upgrade"); err != nil {
+		return err
+	}
+	return r.checkVersions(ctx, true)
 }
 
 func (r *Runner) rollBack(ctx context.Context, _ schedule.Step) error {
-	return r.runUpgradeCommand(ctx, "controld upgrade back", false)
+	if err := r.runUpgradeCommand(ctx, "controld upgrade back"); err != nil {
+		return err
+	}
+	return r.checkVersions(ctx, false)
 }
 
-// runUpgradeCommand runs a script, on one peer after the other, until it succeeds. Then every host must have the wanted version.
-func (r *Runner) runUpgradeCommand(ctx context.Context, script string, wantNext bool) error {
-	peer := 0
+// runUpgradeCommand runs a script, on one peer after the other, until it succeeds.
+func (r *Runner) runUpgradeCommand(ctx context.Context, script string) error {
+	attempts := 0
 	return testbed.RetryCommandFor(ctx, time.Duration(r.bed.Hosts())*upgradeLimitPerHost, func(ctx context.Context) error {
-		peer = peer%r.bed.Peers + 1
-		if err := r.bed.Shell(ctx, peer, script); err != nil {
-			return err
+		err := r.bed.Shell(ctx, attempts%r.bed.Peers+1, script)
+		attempts++
+		// The command only watches. The cluster may have finished the rollback after an accident ended an earlier attempt.
+		if err != nil && attempts > 1 && strings.Contains(err.Error(), nothingToRollBack) {
+			return nil
 		}
-		for _, host := range r.bed.AllHosts() {
-			version, err := r.bed.In(ctx, host, "dpkg-query", "--show", "--showformat=${Version}", "noded")
+		return err
+	})
+}
+
+// checkVersions returns an error unless every daemon's package has the wanted version. It waits for hosts that are off.
+func (r *Runner) checkVersions(ctx context.Context, wantNext bool) error {
+	for _, host := range r.bed.AllHosts() {
+		for _, daemon := range r.bed.Daemons(host) {
+			var version string
+			err := testbed.Retry(ctx, func(ctx context.Context) (err error) {
+				version, err = r.bed.Sh(ctx, host, "dpkg-query --show --showformat='${Version}' "+daemon)
+				return err
+			})
 			if err != nil {
 				return err
 			}
 			if strings.HasSuffix(version, nextSuffix) != wantNext {
-				return fmt.Errorf("%w: %q succeeded, but host %d has noded %s", testbed.ErrFinal, script, host, version)
+				return fmt.Errorf("the upgrade or rollback succeeded, but host %d has %s %s", host, daemon, version)
 			}
 		}
-		return nil
-	})
+	}
+	return nil
 }

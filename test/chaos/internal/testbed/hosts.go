@@ -107,13 +107,18 @@ func (b *Testbed) AwaitPeers(ctx context.Context) error {
 	})
 }
 
+// Daemons returns the product's daemons that run on a host.
+func (b *Testbed) Daemons(host int) []string {
+	if host > b.Peers {
+		return []string{"noded"}
+	}
+	return []string{"controld", "noded"}
+}
+
 // Healthy returns an error unless `controld status` exits 0 on every peer, and `noded status` on every host.
 func (b *Testbed) Healthy(ctx context.Context) error {
 	for _, host := range b.AllHosts() {
-		for _, daemon := range []string{"controld", "noded"} {
-			if daemon == "controld" && host > b.Peers {
-				continue
-			}
+		for _, daemon := range b.Daemons(host) {
 			code, output, err := b.ExitCode(ctx, host, "timeout 30 "+daemon+" status")
 			if err != nil {
 				return err

@@ -35,6 +35,9 @@ type Testbed struct {
 	API     kubernetes.Interface   // through the virtual IP
 	PeerAPI []kubernetes.Interface // through each peer's own address
 
+	// Sh runs a script on a host and returns its standard output. It is the Fleet's method, except in unit tests.
+	Sh func(ctx context.Context, host int, script string) (string, error)
+
 	kubeconfig string
 }
 
@@ -51,6 +54,7 @@ func FromEnv(topology schedule.Topology) (*Testbed, error) {
 		Topology:   topology,
 		kubeconfig: filepath.Join(os.Getenv("TRIPOD_STATE"), "kubeconfig"),
 	}
+	b.Sh = b.Fleet.Sh
 	var err error
 	if b.API, err = b.client(b.VIP()); err != nil {
 		return nil, err
