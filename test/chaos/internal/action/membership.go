@@ -10,20 +10,22 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
 )
 
+// stayingPeer returns a peer that remains a member while the step's host is removed.
+func (r *Runner) stayingPeer(step schedule.Step) int { return step.Host%r.bed.Peers + 1 }
+
 // removeMember removes a peer from the cluster and erases its state. addMember joins it again as a new member.
 func (r *Runner) removeMember(ctx context.Context, step schedule.Step) error {
 	if err := r.bed.AwaitPeers(ctx); err != nil {
 		return err
 	}
-	other := step.Host%r.bed.Peers + 1
-	if err := r.bed.RetryShell(ctx, other, "controld member remove "+r.bed.Host(step.Host)); err != nil {
+	if err := r.bed.RetryShell(ctx, r.stayingPeer(step), "controld member remove "+r.bed.Host(step.Host)); err != nil {
 		return err
 	}
 	return r.bed.RetryShell(ctx, step.Host, "controld reset --yes")
 }
 
 func (r *Runner) addMember(ctx context.Context, step schedule.Step) error {
-	if err := r.bed.Join(ctx, step.Host, "controld"); err != nil {
+	if err := r.bed.Join(ctx, step.Host, "controld", r.stayingPeer(step)); err != nil {
 		return err
 	}
 	return r.bed.AwaitPeers(ctx)
@@ -38,11 +40,11 @@ func (r *Runner) moveMemberToWorker(ctx context.Context, step schedule.Step) err
 	if err := r.bed.Install(ctx, worker, "controld"); err != nil {
 		return err
 	}
-	return r.replaceMember(ctx, step.Host%r.bed.Peers+1, step.Host, worker)
+	return r.replaceMember(ctx, r.stayingPeer(step), step.Host, worker)
 }
 
 func (r *Runner) moveMemberBack(ctx context.Context, step schedule.Step) error {
-	if err := r.replaceMember(ctx, step.Host%r.bed.Peers+1, r.bed.Peers+1, step.Host); err != nil {
+	if err := r.replaceMember(ctx, r.stayingPeer(step), r.bed.Peers+1, step.Host); err != nil {
 		return err
 	}
 	return r.bed.AwaitPeers(ctx)
@@ -51,7 +53,8 @@ func (r *Runner) moveMemberBack(ctx context.Context, step schedule.Step) error {
 // replaceMember runs `controld member replace` on a peer that stays, joins the new host meanwhile, and resets the old one.
 func (r *Runner) replaceMember(ctx context.Context, staying, oldHost, newHost int) error {
 	joined := make(chan error, 1)
-	go func() { joined <- r.bed.Join(ctx, newHost, "controld") }()
+	// A join asks one peer until it is complete, so that must not be the peer that is being removed.
+	go func() { joined <- r.bed.Join(ctx, newHost, "controld", staying) }()
 	err := r.bed.RetryShell(ctx, staying, "controld member replace "+r.bed.Host(oldHost)+" --with "+r.bed.Host(newHost))
 	if err := errors.Join(err, <-joined); err != nil {
 		return err
@@ -77,5 +80,5 @@ func (r *Runner) resetNode(ctx context.Context, step schedule.Step) error {
 }
 
 func (r *Runner) joinNode(ctx context.Context, step schedule.Step) error {
-	return r.bed.Join(ctx, step.Host, "noded")
+	return r.bed.Join(ctx, step.Host, "noded", r.bed.AllHosts()[:r.bed.Peers]...)
 }

@@ -33,7 +33,7 @@ func (b *Testbed) addHost(ctx context.Context, host int) error {
 		if err := b.Install(ctx, host, "controld"); err != nil {
 			return err
 		}
-		if err := b.Join(ctx, host, "controld"); err != nil {
+		if err := b.Join(ctx, host, "controld", 1); err != nil {
 			return err
 		}
 	}
@@ -43,7 +43,7 @@ func (b *Testbed) addHost(ctx context.Context, host int) error {
 	if err := b.Shell(ctx, host, "cp -u /srv/images/*.tar /var/lib/noded/images/"); err != nil {
 		return err
 	}
-	return b.Join(ctx, host, "noded")
+	return b.Join(ctx, host, "noded", 1)
 }
 
 // Install installs controld or noded on a host that lacks it, with the configuration of host 1.
@@ -56,17 +56,17 @@ func (b *Testbed) Install(ctx context.Context, host int, daemon string) error {
 	return b.Shell(ctx, host, fmt.Sprintf(installScript, daemon, file, content))
 }
 
-// Join joins a host's controld or noded to the cluster, unless it has joined. Each attempt asks the next peer for a token.
-func (b *Testbed) Join(ctx context.Context, host int, daemon string) error {
+// Join joins a host's controld or noded to the cluster, unless it has joined. Each attempt goes through the next of the
+// given peers.
+func (b *Testbed) Join(ctx context.Context, host int, daemon string, peers ...int) error {
 	role := map[string]string{"controld": "peer", "noded": "node"}[daemon]
 	if b.Shell(ctx, host, "systemctl is-enabled -q "+daemon) == nil {
 		return nil
 	}
-	peer := 0
+	attempts := 0
 	return RetryCommand(ctx, func(ctx context.Context) error {
-		if peer = peer%b.Peers + 1; peer == host && role == "peer" {
-			peer = peer%b.Peers + 1
-		}
+		peer := peers[attempts%len(peers)]
+		attempts++
 		token, err := b.Sh(ctx, peer, "timeout 30 controld token -o token --role "+role)
 		if err != nil {
 			return err
