@@ -2,12 +2,16 @@ package action
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/observe"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // stayingPeer returns a peer that remains a member while the step's host is removed.
@@ -18,7 +22,7 @@ func (r *Runner) removeMember(ctx context.Context, step schedule.Step) error {
 	if err := r.bed.AwaitPeers(ctx); err != nil {
 		return err
 	}
-	if err := r.bed.RetryShell(ctx, r.stayingPeer(step), "controld member remove "+r.bed.Host(step.Host)); err != nil {
+	if err := r.runRemoval(ctx, r.stayingPeer(step), step.Host, "controld member remove "+r.bed.Host(step.Host)); err != nil {
 		return err
 	}
 	return r.bed.RetryShell(ctx, step.Host, "controld reset --yes")
@@ -55,11 +59,34 @@ func (r *Runner) replaceMember(ctx context.Context, staying, oldHost, newHost in
 	joined := make(chan error, 1)
 	// A join asks one peer until it is complete, so that must not be the peer that is being removed.
 	go func() { joined <- r.bed.Join(ctx, newHost, "controld", staying) }()
-	err := r.bed.RetryShell(ctx, staying, "controld member replace "+r.bed.Host(oldHost)+" --with "+r.bed.Host(newHost))
+	err := r.runRemoval(ctx, staying, oldHost, "controld member replace "+r.bed.Host(oldHost)+" --with "+r.bed.Host(newHost))
 	if err := errors.Join(err, <-joined); err != nil {
 		return err
 	}
 	return r.bed.RetryShell(ctx, oldHost, "controld reset --yes")
+}
+
+// runRemoval runs a command that removes the member oldHost. No accident hits a peer meanwhile, so nothing excuses a
+// command that removes the member and then fails.
+func (r *Runner) runRemoval(ctx context.Context, staying, oldHost int, command string) error {
+	return testbed.RetryCommand(ctx, func(ctx context.Context) error {
+		err := r.bed.Shell(ctx, staying, command)
+		if err != nil && r.isRemoved(ctx, staying, oldHost) {
+			return fmt.Errorf("%w, because the command failed although it removed the member: %w", testbed.ErrFinal, err)
+		}
+		return err
+	})
+}
+
+// isRemoved reports whether a peer answers with a list of members that lacks the host.
+func (r *Runner) isRemoved(ctx context.Context, peer, host int) bool {
+	type member struct{ Name string }
+	var members []member
+	out, err := r.bed.Sh(ctx, peer, "timeout 20 controld member list -o json")
+	if err != nil || json.Unmarshal([]byte(out), &members) != nil {
+		return false
+	}
+	return len(members) > 0 && !slices.Contains(members, member{r.bed.Host(host)})
 }
 
 // resetNode removes a node as docs/operating.md describes. Its volumes stay on the host.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 func TestReplaceMember_JoinsThroughThePeerThatStays(t *testing.T) {
@@ -19,5 +20,25 @@ func TestReplaceMember_JoinsThroughThePeerThatStays(t *testing.T) {
 	})
 	if err := r.replaceMember(t.Context(), 2, 1, 4); err != nil || got != 2 {
 		t.Errorf("got a token of host %d and error %v, want one of host 2", got, err)
+	}
+}
+
+func TestReplaceMember_DoesNotRepeatAFailureThatRemovedTheMember(t *testing.T) {
+	for members, want := range map[string]string{
+		`[{"name": "fh1"}, {"name": "fh2"}]`: "",
+		`[{"name": "fh2"}]`:                  "although it removed the member",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			attempts := 0
+			r := fakeRunner(func(_ int, script string) (string, error) {
+				if strings.Contains(script, "member replace") {
+					if attempts++; attempts == 1 {
+						return "", errors.New("exit status 1")
+					}
+				}
+				return members, nil
+			})
+			expectError(t, members, r.replaceMember(t.Context(), 2, 1, 4), want)
+		})
 	}
 }
