@@ -25,7 +25,7 @@ func (r *Runner) removeMember(ctx context.Context, step schedule.Step) error {
 	if err := r.runRemoval(ctx, r.stayingPeer(step), step.Host, "controld member remove "+r.bed.Host(step.Host)); err != nil {
 		return err
 	}
-	return r.bed.RetryShell(ctx, step.Host, "controld reset --yes")
+	return r.reset(ctx, step.Host, "controld")
 }
 
 func (r *Runner) addMember(ctx context.Context, step schedule.Step) error {
@@ -63,7 +63,7 @@ func (r *Runner) replaceMember(ctx context.Context, staying, oldHost, newHost in
 	if err := errors.Join(err, <-joined); err != nil {
 		return err
 	}
-	return r.bed.RetryShell(ctx, oldHost, "controld reset --yes")
+	return r.reset(ctx, oldHost, "controld")
 }
 
 // runRemoval runs a command that removes the member oldHost. No accident hits a peer meanwhile, so nothing excuses a
@@ -89,12 +89,22 @@ func (r *Runner) isRemoved(ctx context.Context, peer, host int) bool {
 	return len(members) > 0 && !slices.Contains(members, member{r.bed.Host(host)})
 }
 
+// reset erases the state of a host's controld or noded. That needs no other host, so only a recent accident on this
+// one excuses a failure.
+func (r *Runner) reset(ctx context.Context, host int, daemon string) error {
+	ctx = testbed.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
+		r.recorder.With(func(h *history.History) { found = h.Impaired(host, began.Add(-recoveryMargin), time.Now()) })
+		return found
+	})
+	return r.bed.RetryShell(ctx, host, daemon+" reset --yes")
+}
+
 // resetNode removes a node as docs/operating.md describes. Its volumes stay on the host.
 func (r *Runner) resetNode(ctx context.Context, step schedule.Step) error {
 	if err := r.drain(ctx, step); err != nil {
 		return err
 	}
-	if err := r.bed.RetryShell(ctx, step.Host, "noded reset --yes"); err != nil {
+	if err := r.reset(ctx, step.Host, "noded"); err != nil {
 		return err
 	}
 	node := r.bed.Host(step.Host)

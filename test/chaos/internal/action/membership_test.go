@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
 func TestReplaceMember_JoinsThroughThePeerThatStays(t *testing.T) {
@@ -39,6 +42,24 @@ func TestReplaceMember_DoesNotRepeatAFailureThatRemovedTheMember(t *testing.T) {
 				return members, nil
 			})
 			expectError(t, members, r.replaceMember(t.Context(), 2, 1, 4), want)
+		})
+	}
+}
+
+func TestReset_IsRepeatedOnlyAfterAnAccidentOnItsHost(t *testing.T) {
+	for impaired, want := range map[int]string{4: "", 3: "device is busy"} {
+		synctest.Test(t, func(t *testing.T) {
+			attempts := 0
+			r := fakeRunner(func(int, string) (string, error) {
+				if attempts++; attempts == 1 {
+					return "", errors.New("device is busy")
+				}
+				return "", nil
+			})
+			r.recorder.With(func(h *history.History) {
+				h.Steps = []history.Step{{Interval: history.Since(time.Now()), Hosts: []int{impaired}, Disruptive: true}}
+			})
+			expectError(t, "an accident on "+r.bed.Host(impaired), r.reset(t.Context(), 4, "noded"), want)
 		})
 	}
 }

@@ -23,7 +23,7 @@ func lastingLeftovers(h *history.History) (found []Violation) {
 				break
 			}
 			var resources []history.Resource
-			if !impaired(h, host, samples[max(i-1, 0)].Began, sample.Ended) {
+			if !h.Impaired(host, samples[max(i-1, 0)].Began, sample.Ended) {
 				resources = orphans(sample, h.APISamples[next])
 			}
 			for _, r := range orphaned.observe(sample.Ended, resources) {
@@ -50,8 +50,4 @@ func currentLeftovers(h *history.History) (found []Violation) {
 
 func orphans(sample history.HostSample, api history.APISample) []history.Resource {
 	return slices.DeleteFunc(slices.Clone(sample.Resources), func(r history.Resource) bool { return slices.Contains(api.Owners, r.Owner) })
-}
-
-func impaired(h *history.History, host int, began, ended time.Time) bool {
-	return slices.ContainsFunc(h.Steps, func(s history.Step) bool { return slices.Contains(s.Hosts, host) && s.Overlaps(began, ended) })
 }

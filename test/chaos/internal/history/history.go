@@ -3,6 +3,7 @@
 package history
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -38,6 +39,11 @@ type History struct {
 	Probes      map[string][]Probe   // by target
 	Statuses    []Status
 	ARPSamples  map[string][]ARPSample // by address
+}
+
+// Impaired reports whether an accident was active on a host at some time from began to ended.
+func (h *History) Impaired(host int, began, ended time.Time) bool {
+	return slices.ContainsFunc(h.Steps, func(s Step) bool { return slices.Contains(s.Hosts, host) && s.Overlaps(began, ended) })
 }
 
 // Step is a step of the schedule as it ran. Ended is zero until it has been healed.
