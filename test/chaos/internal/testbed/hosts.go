@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 )
 
 // StateDir is controld's state directory. On a testbed it is a file system of its own, which an action may fill.
@@ -20,6 +21,8 @@ cat >%[2]s <<'END'
 // Extend adds the other hosts to the cluster that test/fleet/up.sh has made of the first three, and connects all to the
 // second segment.
 func (b *Testbed) Extend(ctx context.Context) error {
+	// No step has run yet, so nothing excuses a join that fails.
+	ctx = WithDisturbanceCheck(ctx, func(time.Time) bool { return false })
 	for host := 4; host <= b.Hosts(); host++ {
 		if err := b.addHost(ctx, host); err != nil {
 			return err
@@ -49,7 +52,7 @@ func (b *Testbed) addHost(ctx context.Context, host int) error {
 // Install installs controld or noded on a host that lacks it, with the configuration of host 1.
 func (b *Testbed) Install(ctx context.Context, host int, daemon string) error {
 	file := fmt.Sprintf("/etc/%[1]s/%[1]s.yaml", daemon)
-	content, err := b.In(ctx, 1, "cat", file)
+	content, err := b.Sh(ctx, 1, "cat "+file)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,31 @@
+package testbed
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+)
+
+func TestExtend_DoesNotRepeatAFailedJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		joins := 0
+		b := &Testbed{Topology: schedule.Topology{Peers: 3, Workers: 1}}
+		b.Sh = func(_ context.Context, _ int, script string) (string, error) {
+			switch {
+			case strings.HasPrefix(script, "noded join"):
+				joins++
+				return "", errors.New("refused")
+			case strings.Contains(script, "is-enabled"):
+				return "", errors.New("disabled")
+			}
+			return "output", nil
+		}
+		if err := b.Extend(t.Context()); err == nil || joins != 1 {
+			t.Errorf("got %d joins and error %v, want one join and its error", joins, err)
+		}
+	})
+}
