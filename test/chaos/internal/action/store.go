@@ -2,6 +2,8 @@ package action
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
@@ -44,7 +46,7 @@ func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
 	r.recorder.With(func(h *history.History) {
 		h.Restores = append(h.Restores, history.Restore{Interval: history.Interval{Began: time.Now()}, Snapshot: r.latestSnapshot.taken})
 	})
-	if err := r.bed.RetryShell(ctx, r.latestSnapshot.host, "controld snapshot restore --yes "+snapshotPath); err != nil {
+	if err := testbed.RetryCommand(ctx, r.runRestoreCommand); err != nil {
 		return err
 	}
 	r.recorder.With(func(h *history.History) { h.Restores[len(h.Restores)-1].Ended = time.Now() })
@@ -53,6 +55,16 @@ func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
 	}
 	// The snapshot may have the cordon of a drain that has ended since.
 	return workload.UncordonAll(ctx, r.bed)
+}
+
+// runRestoreCommand allows another attempt only if the command says that it changed nothing, as it may during an
+// election. No accident hits a peer during a restore, and a second restore would hide what the first one did.
+func (r *Runner) runRestoreCommand(ctx context.Context) error {
+	err := r.bed.Shell(ctx, r.latestSnapshot.host, "controld snapshot restore --yes "+snapshotPath)
+	if err != nil && !strings.Contains(err.Error(), "nothing was changed") {
+		return fmt.Errorf("%w, because the restore may have changed the cluster: %w", testbed.ErrFinal, err)
+	}
+	return err
 }
 
 func (r *Runner) rotateCertificates(ctx context.Context, step schedule.Step) error {
