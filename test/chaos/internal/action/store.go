@@ -37,10 +37,7 @@ func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
 		return err
 	}
 	// After the restore, a write that an earlier accident has lost would pass for rolled back.
-	err := testbed.Retry(ctx, func(ctx context.Context) error {
-		return workload.AuditWrites(ctx, r.bed, r.recorder, r.latestSnapshot.host)
-	})
-	if err != nil {
+	if err := r.auditWrites(ctx, r.latestSnapshot.host); err != nil {
 		return err
 	}
 	r.recorder.With(func(h *history.History) {
@@ -53,8 +50,19 @@ func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
 	if err := r.bed.AwaitPeers(ctx); err != nil {
 		return err
 	}
+	r.recorder.With(func(h *history.History) { h.Restores[len(h.Restores)-1].Followed = time.Now() })
+	// The next restore may come before the observers' next audits.
+	for peer := 1; peer <= r.bed.Peers; peer++ {
+		if err := r.auditWrites(ctx, peer); err != nil {
+			return err
+		}
+	}
 	// The snapshot may have the cordon of a drain that has ended since.
 	return workload.UncordonAll(ctx, r.bed)
+}
+
+func (r *Runner) auditWrites(ctx context.Context, peer int) error {
+	return testbed.Retry(ctx, func(ctx context.Context) error { return workload.AuditWrites(ctx, r.bed, r.recorder, peer) })
 }
 
 // runRestoreCommand allows another attempt only if the command says that it changed nothing, as it may during an

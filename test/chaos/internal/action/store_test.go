@@ -9,6 +9,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
 )
 
@@ -37,4 +38,20 @@ func TestRestore_IsRepeatedOnlyIfItChangedNothing(t *testing.T) {
 			expectError(t, failure, restoreRunner(errors.New(failure)).restore(t.Context(), schedule.Step{}), want)
 		})
 	}
+}
+
+func TestRestore_AuditsEveryPeerAfterItHasFollowed(t *testing.T) {
+	r := restoreRunner(nil)
+	expectError(t, "restore", r.restore(t.Context(), schedule.Step{}), "")
+	r.recorder.With(func(h *history.History) {
+		got, followed := 0, h.Restores[0].Followed
+		for _, audit := range h.WriteAudits {
+			if !audit.Began.Before(followed) {
+				got++
+			}
+		}
+		if followed.IsZero() || got != 3 {
+			t.Errorf("got %d audits after %v, want 3 after the peers have followed", got, followed)
+		}
+	})
 }

@@ -30,6 +30,7 @@ var invariants = []struct {
 	always, settled checker
 }{
 	{name: "acknowledged-writes", always: lostWrites},
+	{name: "complete-restore", always: incompleteRestores},
 	{name: "fsynced-records", always: lostRecords},
 	{name: "single-writer", always: interleavedWriters},
 	{name: "volume-growth", settled: ungrownVolumes},

@@ -58,7 +58,8 @@ type Step struct {
 // Restore is a restore command. Ended is zero while it runs.
 type Restore struct {
 	Interval
-	Snapshot Interval // when the restored snapshot was taken
+	Snapshot Interval  // when the restored snapshot was taken
+	Followed time.Time // when every peer was seen to be a voter of the restored cluster; zero until then
 }
 
 // Deletion is a request to delete the objects with a key.

@@ -1,0 +1,60 @@
+package check
+
+import (
+	"slices"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
+
+// incompleteRestores compares the audits between a restore and the next one with the writes that the snapshot must and
+// must not have. It reports each restore once.
+func incompleteRestores(h *history.History) (found []Violation) {
+	for i, restore := range h.Restores {
+		if restore.Followed.IsZero() {
+			continue
+		}
+		kept, undone := splitWrites(h.Writes, restore, h.Restores[:i])
+		for _, audit := range h.WriteAudits {
+			if audit.Began.Before(restore.Followed) || i+1 < len(h.Restores) && !audit.Ended.Before(h.Restores[i+1].Began) {
+				continue
+			}
+			if differences := compareAudit(audit, restore, kept, undone); len(differences) > 0 {
+				found = append(found, differences...)
+				break
+			}
+		}
+	}
+	return found
+}
+
+// splitWrites returns the writes that a restore must keep, and those that it must undo. A write that overlaps the
+// snapshot or the restore is in neither list, and one that an earlier restore may have undone need not be kept.
+func splitWrites(writes []history.Write, restore history.Restore, earlier []history.Restore) (kept, undone []history.Write) {
+	for _, write := range writes {
+		mayBeUndone := slices.ContainsFunc(earlier, func(r history.Restore) bool {
+			return write.Overlaps(r.Snapshot.Began, r.Ended)
+		})
+		switch {
+		case write.Ended.Before(restore.Snapshot.Began) && !mayBeUndone:
+			kept = append(kept, write)
+		case write.Began.After(restore.Snapshot.Ended) && write.Ended.Before(restore.Began):
+			undone = append(undone, write)
+		}
+	}
+	return kept, undone
+}
+
+// compareAudit reports the first write of kept that the audit lacks, and the first of undone that it has.
+func compareAudit(audit history.WriteAudit, restore history.Restore, kept, undone []history.Write) (found []Violation) {
+	present := make(map[int]bool, len(audit.Numbers))
+	for _, number := range audit.Numbers {
+		present[number] = true
+	}
+	if i := slices.IndexFunc(kept, func(w history.Write) bool { return !present[w.Number] }); i >= 0 {
+		found = append(found, violation(audit.Ended, "write %d is older than the snapshot, and is missing after the restore at %s", kept[i].Number, clock(restore.Began)))
+	}
+	if i := slices.IndexFunc(undone, func(w history.Write) bool { return present[w.Number] }); i >= 0 {
+		found = append(found, violation(audit.Ended, "write %d is newer than the snapshot, and still exists after the restore at %s", undone[i].Number, clock(restore.Began)))
+	}
+	return found
+}

@@ -1,0 +1,43 @@
+package check
+
+import (
+	"testing"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
+)
+
+func TestCompleteRestore_NeedsExactlyTheWritesOfTheSnapshot(t *testing.T) {
+	restores := []history.Restore{
+		{Snapshot: during(100, 102), Interval: during(200, 210), Followed: at(215)},
+		{Snapshot: during(300, 302), Interval: during(400, 410), Followed: at(415)},
+		{Snapshot: during(300, 302), Interval: during(500, 510)},
+	}
+	for _, c := range []struct {
+		name    string
+		write   history.Interval
+		audit   int
+		present bool
+		want    string
+	}{
+		{"an older write is kept", during(50, 51), 220, true, ""},
+		{"an older write is missing", during(50, 51), 220, false, "is missing"},
+		{"a newer write is gone", during(150, 151), 220, false, ""},
+		{"a newer write is kept", during(150, 151), 220, true, "still exists"},
+		{"a write during the snapshot is kept", during(101, 103), 220, true, ""},
+		{"a write during the snapshot is gone", during(99, 101), 220, false, ""},
+		{"a write that ended during the restore is kept", during(199, 209), 220, true, ""},
+		{"a write after the restore is kept", during(216, 217), 220, true, ""},
+		{"a peer has not followed yet", during(150, 151), 211, true, ""},
+		{"no peer has followed yet", during(450, 451), 520, true, ""},
+		{"the first restore has undone a write", during(150, 151), 420, false, ""},
+		{"the second restore loses a write", during(250, 251), 420, false, "is missing"},
+		{"the second restore keeps a write", during(350, 351), 420, true, "still exists"},
+	} {
+		audit := history.WriteAudit{Interval: during(c.audit, c.audit+1)}
+		if c.present {
+			audit.Numbers = []int{7}
+		}
+		h := &history.History{Restores: restores, Writes: []history.Write{{Interval: c.write, Number: 7}}, WriteAudits: []history.WriteAudit{audit, audit}}
+		expect(t, c.name, Always(h), "complete-restore", c.want)
+	}
+}
