@@ -41,3 +41,25 @@ func TestCompleteRestore_NeedsExactlyTheWritesOfTheSnapshot(t *testing.T) {
 		expect(t, c.name, Always(h), "complete-restore", c.want)
 	}
 }
+
+func TestNoUnrequestedDeletion_IgnoresARequestThatARestoreUndid(t *testing.T) {
+	for name, c := range map[string]struct {
+		requested, lastSeen int
+		want                string
+	}{
+		"undone":              {150, 220, "Node/a"},
+		"not seen again":      {150, 140, ""},
+		"before the snapshot": {90, 220, ""},
+		"after the restore":   {230, 220, ""},
+	} {
+		h := &history.History{
+			Restores:  []history.Restore{{Snapshot: during(100, 102), Interval: during(200, 210), Followed: at(215)}},
+			Deletions: []history.Deletion{{At: at(c.requested), Key: "Node/a"}},
+			APISamples: []history.APISample{
+				{Interval: during(c.lastSeen, c.lastSeen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(10)}}},
+				{Interval: during(300, 301)},
+			},
+		}
+		expect(t, name, Always(h), "no-unrequested-deletion", c.want)
+	}
+}
