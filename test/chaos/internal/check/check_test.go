@@ -155,7 +155,8 @@ func TestNoLeftovers_DetectsAResourceWithoutAnOwner(t *testing.T) {
 		{"owned", "pod", 240, nil, "", ""},
 		{"briefly orphaned", "gone", 60, nil, "", "mount of gone"},
 		{"orphaned for long", "gone", 240, nil, "mount of gone", "mount of gone"},
-		{"on an impaired host", "gone", 240, []int{1}, "", "mount of gone"},
+		{"on an impaired host", "gone", 220, []int{1}, "", "mount of gone"},
+		{"three minutes in total around an accident", "gone", 240, []int{1}, "mount of gone", "mount of gone"},
 		{"another host is impaired", "gone", 240, []int{2}, "mount of gone", "mount of gone"},
 	} {
 		h := &history.History{HostSamples: map[int][]history.HostSample{}, Steps: []history.Step{{Interval: during(100, 110), Hosts: c.impaired}}}

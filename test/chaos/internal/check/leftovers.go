@@ -13,22 +13,33 @@ const leftoverLimit = 3 * time.Minute
 // maxHostSampleGap covers the pause between two samples of a host and the timeout of one.
 const maxHostSampleGap = 150 * time.Second
 
-// lastingLeftovers finds resources that had no owner in the API for leftoverLimit.
+// lastingLeftovers finds resources that had no owner in the API for leftoverLimit. An accident on the host, or a gap in
+// its samples, pauses the count. Restarting it would hide a leak until the next power cut removes it.
 func lastingLeftovers(h *history.History) (found []Violation) {
 	for host, samples := range h.HostSamples {
-		orphaned := streaks[history.Resource]{limit: leftoverLimit, maxGap: maxHostSampleGap}
+		var ages map[history.Resource]time.Duration // of the orphans in the previous sample
 		for i, sample := range samples {
 			next := slices.IndexFunc(h.APISamples, func(api history.APISample) bool { return api.Began.After(sample.Ended) })
 			if next < 0 {
 				break
 			}
-			var resources []history.Resource
-			if !h.Impaired(host, samples[max(i-1, 0)].Began, sample.Ended) {
-				resources = orphans(sample, h.APISamples[next])
+			previous := samples[max(i-1, 0)]
+			elapsed := sample.Ended.Sub(previous.Ended)
+			if elapsed > maxHostSampleGap || h.Impaired(host, previous.Began, sample.Ended) {
+				elapsed = 0
 			}
-			for _, r := range orphaned.observe(sample.Ended, resources) {
-				found = append(found, violation(sample.Ended, "host %d has had a %s of %s for %v, which the API does not know", host, r.Kind, r.Owner, leftoverLimit))
+			newAges := map[history.Resource]time.Duration{}
+			for _, r := range orphans(sample, h.APISamples[next]) {
+				age, known := ages[r]
+				if known {
+					age += elapsed
+				}
+				if age >= leftoverLimit && ages[r] < leftoverLimit {
+					found = append(found, violation(sample.Ended, "host %d has had a %s of %s for %v, which the API does not know", host, r.Kind, r.Owner, leftoverLimit))
+				}
+				newAges[r] = age
 			}
+			ages = newAges
 		}
 	}
 	return found

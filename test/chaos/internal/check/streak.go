@@ -1,9 +1,6 @@
 package check
 
-import (
-	"cmp"
-	"time"
-)
+import "time"
 
 // maxSampleGap is the longest time between two samples across which a condition counts as uninterrupted.
 const maxSampleGap = 45 * time.Second
@@ -11,7 +8,6 @@ const maxSampleGap = 45 * time.Second
 // streaks finds conditions that hold in every sample for at least limit.
 type streaks[K comparable] struct {
 	limit    time.Duration
-	maxGap   time.Duration // maxSampleGap if zero
 	previous time.Time
 	since    map[K]time.Time
 }
@@ -21,7 +17,7 @@ func (s *streaks[K]) observe(at time.Time, conditions []K) (reached []K) {
 	since := map[K]time.Time{}
 	for _, condition := range conditions {
 		began, ok := s.since[condition]
-		if !ok || at.Sub(s.previous) > cmp.Or(s.maxGap, maxSampleGap) {
+		if !ok || at.Sub(s.previous) > maxSampleGap {
 			began = at
 		}
 		since[condition] = began
