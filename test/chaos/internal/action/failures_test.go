@@ -46,3 +46,15 @@ func TestDisturbed_NeedsAnotherRecentDisruptiveStep(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckPreemption_WaitsForATerminatingUrgentPod(t *testing.T) {
+	for _, node := range []string{"a", "b"} {
+		err := checkPreemption([]corev1.Pod{
+			{ObjectMeta: metav1.ObjectMeta{Name: "urgent", DeletionTimestamp: &metav1.Time{}}, Spec: corev1.PodSpec{NodeName: node}},
+			{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "filler"}}, Spec: corev1.PodSpec{NodeName: "a"}},
+		})
+		if err == nil || errors.Is(err, testbed.ErrFinal) {
+			t.Errorf("node %s: got %v, want an error that is retried", node, err)
+		}
+	}
+}

@@ -71,6 +71,10 @@ func checkPreemption(pods []corev1.Pod) error {
 	if i < 0 {
 		return errors.New("pod urgent is not scheduled")
 	}
+	// The pod of an earlier step proves nothing, and a filler pod may rightly have taken its place.
+	if pods[i].DeletionTimestamp != nil {
+		return errors.New("an earlier pod urgent is still terminating")
+	}
 	for _, p := range pods {
 		finished := p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
 		if p.Labels["app"] == "filler" && p.Spec.NodeName == pods[i].Spec.NodeName && p.DeletionTimestamp == nil && !finished {
