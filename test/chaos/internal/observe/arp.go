@@ -27,7 +27,7 @@ var (
 func (o *Observer) sampleARP(bridge, address string) error {
 	began := time.Now()
 	var responders []string
-	err := o.bed.OnSwitch(func() (err error) {
+	err := o.bed.Inside(o.bed.Switch(), func() (err error) {
 		responders, err = askARP(bridge, net.ParseIP(address).To4())
 		return err
 	})

@@ -4,17 +4,14 @@ package testbed
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/vishvananda/netns"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -78,34 +75,6 @@ func (b *Testbed) client(address string) (kubernetes.Interface, error) {
 	// With HTTP/1.1 a timeout closes the connection. HTTP/2 would go on using one to a host that has lost power.
 	config.NextProtos = []string{"http/1.1"}
 	return kubernetes.NewForConfig(config)
-}
-
-// OnSwitch runs f in the network namespace of the switch. Sockets that f opens stay in that namespace.
-func (b *Testbed) OnSwitch(f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // The thread is never unlocked, so it ends with this goroutine.
-		handle, err := netns.GetFromName(b.Prefix + "sw")
-		if err == nil {
-			err = errors.Join(netns.Set(handle), handle.Close())
-		}
-		if err != nil {
-			done <- fmt.Errorf("enter the network namespace of the switch: %w", err)
-			return
-		}
-		done <- f()
-	}()
-	return <-done
-}
-
-// Dial opens a connection from the switch.
-func (b *Testbed) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	err = b.OnSwitch(func() (err error) {
-		// A fallback would dial from another thread, outside the namespace.
-		conn, err = (&net.Dialer{Timeout: 3 * time.Second, FallbackDelay: -1}).DialContext(ctx, network, address)
-		return err
-	})
-	return conn, err
 }
 
 // Shell runs a script on a host. The error contains the script's output.
