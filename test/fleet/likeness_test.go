@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// What programs see of a host is what a freshly installed Debian 12 shows them. docs/development.md lists what differs.
+// What programs see of a host is what a freshly installed Debian 12 shows them. docs/test-fleet.md lists what differs.
 func TestHostsAreLikeRealOnes(t *testing.T) {
 	f, ctx := scratch(t)
 	if err := f.Up(ctx, 1); err != nil {
