@@ -33,9 +33,10 @@ func TestMetrics_ReleasedNamesAreServed(t *testing.T) {
 		t.Fatal("got no metric names from the recorded file, want some")
 	}
 
-	// One pod is scheduled and one fits no node, so that the scheduler has a series of each kind.
+	// Some metrics have no series until a pod was scheduled, a pod fitted no node, and a name was looked up.
 	ns := namespace(t)
-	kubectl(t, "-n", ns, "run", "fits", "--image=tripod.local/web:1")
+	kubectl(t, "-n", ns, "run", "fits", "--image=tripod.local/client:1", `--overrides={"spec": {"terminationGracePeriodSeconds": 0}}`,
+		"--command", "--", "sh", "-c", "while :; do nslookup kubernetes.default.svc.cluster.local; sleep 5; done")
 	kubectl(t, "-n", ns, "run", "pending", "--image=tripod.local/web:1", `--overrides={"spec": {"nodeSelector": {"no": "node"}}}`)
 
 	eventually(t, 2*time.Minute, "the daemons serve every released metric", func() error {
