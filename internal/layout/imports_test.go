@@ -172,7 +172,7 @@ func checkImports(tr tree) ([]string, error) {
 		say := func(imp, why string) { bad = append(bad, fmt.Sprintf("%s imports %s: %s", f.name, imp, why)) }
 		i := slices.IndexFunc(rooms, func(r room) bool { return within(f.dir, r.pkgs) })
 		if i < 0 {
-			bad = append(bad, fmt.Sprintf("%s: the package is in no room: say in rooms what it may import", f.name))
+			bad = append(bad, fmt.Sprintf("%s: the package is in no room: add its allowed imports to rooms in imports_test.go", f.name))
 			continue
 		}
 		r := rooms[i]
