@@ -216,8 +216,9 @@ func (n *Node) TransferLeadership(ctx context.Context, to PeerID) error {
 }
 
 func (n *Node) change(ctx context.Context, op memberOp) error {
-	return n.atLeader(ctx, func(ctx context.Context, who leader) error {
-		if who.self {
+	forwarded := false
+	err := n.atLeader(ctx, func(ctx context.Context, who leader) error {
+		if forwarded = !who.self; who.self {
 			return n.changeHere(ctx, op)
 		}
 		b, err := json.Marshal(op)
@@ -227,6 +228,24 @@ func (n *Node) change(ctx context.Context, op memberOp) error {
 		_, err = n.rpc.call(ctx, who.id, classControl, rpcMember, b)
 		return err
 	})
+	if err == nil && forwarded && op.visibleTo(n.id) {
+		// The caller expects Members to show its change. The change is committed even if this peer cannot catch up.
+		if err := n.ReadIndex(ctx); err != nil {
+			n.log.Warn("the membership change is committed, but this peer has not applied it yet", "op", op.Op, "error", err)
+		}
+	}
+	return err
+}
+
+// visibleTo reports whether the operation writes log entries that the given peer receives.
+func (op memberOp) visibleTo(id PeerID) bool {
+	switch op.Op {
+	case "transfer", "may-remove":
+		return false
+	case "remove":
+		return op.Member.ID != id
+	}
+	return true
 }
 
 // changeHere runs a change at the leader, one at a time.

@@ -172,6 +172,44 @@ func TestRemove(t *testing.T) {
 	}
 }
 
+// The leader commits a change without the follower that asked for it, if that follower is slow.
+func TestMembershipChange_SlowFollowerListsItOnReturn(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(c *cluster, f, other *peer) error{
+		"remove": func(c *cluster, f, other *peer) error { return f.Remove(c.ctx(), other.id) },
+		"add": func(c *cluster, f, _ *peer) error {
+			return f.AddNonvoter(c.ctx(), Member{ID: 99, Name: "new", PeerAddr: freeAddr(c.t)})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 4, withStallLog)
+			c.sameState()
+			l, followers := c.leader(), c.followers()
+			f := followers[0]
+			release := f.log0(t).stall()
+			defer release()
+			before := len(l.Members())
+			listed, failed := make(chan int, 1), make(chan error, 1)
+			go func() {
+				failed <- change(c, f, followers[1])
+				listed <- len(f.Members())
+			}()
+			c.until("the leader has finished the change", func() bool { return len(l.Members()) != before && len(l.changing) == 0 })
+			// The leader's answer to this call follows its answer to the change.
+			if _, err := f.askStatus(c.ctx(), l.id); err != nil {
+				t.Fatal(err)
+			}
+			release()
+			if err := <-failed; err != nil {
+				t.Fatal(err)
+			}
+			if got, want := <-listed, len(l.Members()); got != want {
+				t.Errorf("the follower lists %d members when the call returns, want %d", got, want)
+			}
+		})
+	}
+}
+
 func TestRemoveOfTheLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)

@@ -32,16 +32,16 @@ func Replace(ctx context.Context, a Members, old, with string, out io.Writer) er
 		if err != nil {
 			return err
 		}
-		switch {
-		case step.done:
-			fmt.Fprintf(out, "%s has the place of %s\n", with, old)
-			return nil
-		case step.remove != "":
+		if step.remove != "" {
 			fmt.Fprintf(out, "%s votes and has caught up; removing %s\n", with, old)
 			if err := a.RemovePeer(ctx, step.remove); err != nil {
 				return err
 			}
-			continue
+		}
+		// The status is not read again after a removal: this peer may lag behind it, or be the one that was removed.
+		if step.done || step.remove != "" {
+			fmt.Fprintf(out, "%s has the place of %s\n", with, old)
+			return nil
 		}
 		if step.waits != said {
 			said = step.waits

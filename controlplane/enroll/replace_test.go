@@ -84,3 +84,12 @@ func TestReplaceGoesOnUntilItIsDone(t *testing.T) {
 		t.Errorf("interrupted: %v", err)
 	}
 }
+
+func TestReplace_StatusStillListsTheRemovedPeer(t *testing.T) {
+	p1, p2, p3, p4 := voter("p1"), voter("p2"), voter("p3"), voter("p4")
+	s := &staged{looks: [][]peer.PeerStatus{{p1, p2, p3, p4}, {p1, p2, p3, p4}, {p1, p2, p4}}}
+	var out strings.Builder
+	if err := Replace(t.Context(), s, "p3", "p4", &out); err != nil || len(s.removed) != 1 {
+		t.Errorf("got the error %v and the removals %v, want no error and one removal", err, s.removed)
+	}
+}
