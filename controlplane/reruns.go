@@ -29,11 +29,11 @@ func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig s
 	}
 }
 
-// keepFinishedPods keeps pods that were unscheduled in the snapshot, and have finished since, from running again.
+// keepFinishedPods keeps pods that were unfinished in the snapshot, and have finished since, from running again.
 func keepFinishedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
 	kept, err := restorestate.KeepFinishedPods(ctx, restored, replaced, encryptionConfig)
 	if len(kept) > 0 {
-		_, _ = fmt.Fprint(out, "Some pods do not run again:\n", nameList("Unscheduled in the snapshot and finished since", kept))
+		_, _ = fmt.Fprint(out, "Some pods do not run again:\n", nameList("Unfinished in the snapshot and finished since", kept))
 	}
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked and may run again, such as %s\n", firstError(err))

@@ -32,6 +32,20 @@ func podFields(restartPolicy, node, phase string) string {
 	return fmt.Sprintf(`"spec":{"restartPolicy":%q,"nodeName":%q},"status":{"phase":%q}`, restartPolicy, node, phase)
 }
 
+// phaseAndNode describes the pod shop/p.
+func phaseAndNode(t *testing.T, s *store.Store) string {
+	t.Helper()
+	found, err := s.Range(&pb.RangeRequest{Key: []byte("/registry/pods/shop/p")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pod := &corev1.Pod{}
+	if _, _, err := scheme.Codecs.UniversalDeserializer().Decode(found.Kvs[0].Value, nil, pod); err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprint(pod.Status.Phase, " on ", pod.Spec.NodeName)
+}
+
 func TestRestore_UnscheduledPodHasRunSince(t *testing.T) {
 	for name, c := range map[string]struct{ restartPolicy, uid, node, phase, want string }{
 		"it has succeeded":         {"Never", "u", "n1", "Succeeded", "Succeeded on n1"},
@@ -46,17 +60,26 @@ func TestRestore_UnscheduledPodHasRunSince(t *testing.T) {
 		putObject(t, restored, "Pod", "p", "u", podFields(c.restartPolicy, "", "Pending"))
 		putObject(t, replaced, "Pod", "p", c.uid, podFields(c.restartPolicy, c.node, c.phase))
 		AmendRestoredState(t.Context(), restored, replaced, "", io.Discard)
-
-		found, err := restored.Range(&pb.RangeRequest{Key: []byte("/registry/pods/shop/p")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		pod := &corev1.Pod{}
-		if _, _, err := scheme.Codecs.UniversalDeserializer().Decode(found.Kvs[0].Value, nil, pod); err != nil {
-			t.Fatal(err)
-		}
-		if got := fmt.Sprint(pod.Status.Phase, " on ", pod.Spec.NodeName); got != c.want {
+		if got := phaseAndNode(t, restored); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// The node's own record of the pod is gone if the node was reset in between.
+func TestRestore_ScheduledPodHasFinishedSince(t *testing.T) {
+	for _, c := range []struct{ restartPolicy, inSnapshot, latest, want string }{
+		{"Never", "Pending", "Succeeded", "Succeeded on n1"},
+		{"OnFailure", "Running", "Succeeded", "Succeeded on n1"},
+		{"Never", "Pending", "Running", "Pending on n1"},
+		{"Always", "Running", "Failed", "Running on n1"},
+	} {
+		restored, replaced := store.New(store.Options{}), store.New(store.Options{})
+		putObject(t, restored, "Pod", "p", "u", podFields(c.restartPolicy, "n1", c.inSnapshot))
+		putObject(t, replaced, "Pod", "p", "u", podFields(c.restartPolicy, "n1", c.latest))
+		AmendRestoredState(t.Context(), restored, replaced, "", io.Discard)
+		if got := phaseAndNode(t, restored); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig str
 		each(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
 			pod := &corev1.Pod{}
 			err := c.decode(ctx, podResource, kv, pod)
-			if err == nil && awaitsSingleRun(pod) {
+			if err == nil && awaitsCompletion(pod) && pod.Spec.NodeName == "" {
 				found.Pods = append(found.Pods, pod.Namespace+"/"+pod.Name)
 			}
 			return err
@@ -70,9 +70,9 @@ func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig str
 	return found, err
 }
 
-// KeepFinishedPods gives each pod that has no node in restored, and has finished in replaced, its node and its final
-// status, so that it is not scheduled again. It returns their names as NAMESPACE/NAME. The pod keeps the finalizers of the
-// snapshot, so a Job, whose counts were rolled back too, counts it once.
+// KeepFinishedPods gives each pod that is unfinished in restored, and has finished in replaced, its node and its final
+// status, so that it does not run again, even on a node that was reset meanwhile. It returns their names as
+// NAMESPACE/NAME. The pod keeps the finalizers of the snapshot, so a Job, whose counts were rolled back too, counts it once.
 //
 // A pod that still runs is left alone. Binding it would bypass the scheduler, whose decisions on the pod's PVCs, devices
 // and share of the node were rolled back.
@@ -88,7 +88,7 @@ func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encr
 	var kept []string
 	err := each(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
 		pod, latest := &corev1.Pod{}, &corev1.Pod{}
-		if err := c.decode(ctx, podResource, kv, pod); err != nil || !awaitsSingleRun(pod) {
+		if err := c.decode(ctx, podResource, kv, pod); err != nil || !awaitsCompletion(pod) {
 			return err
 		}
 		if !c.get(ctx, replaced, podResource, string(kv.Key), latest) || latest.UID != pod.UID || latest.Spec.NodeName == "" || !podFinished(latest) {
@@ -108,10 +108,10 @@ func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encr
 	return kept, err
 }
 
-// awaitsSingleRun reports whether a pod runs to completion and is still to be scheduled.
-func awaitsSingleRun(pod *corev1.Pod) bool {
+// awaitsCompletion reports whether a pod runs to completion and has not finished.
+func awaitsCompletion(pod *corev1.Pod) bool {
 	completes := pod.Spec.RestartPolicy == corev1.RestartPolicyNever || pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure
-	return completes && pod.Spec.NodeName == "" && pod.DeletionTimestamp == nil && !podFinished(pod)
+	return completes && pod.DeletionTimestamp == nil && !podFinished(pod)
 }
 
 func podFinished(pod *corev1.Pod) bool {
