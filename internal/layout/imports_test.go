@@ -139,6 +139,7 @@ var rooms = []room{
 	{pkgs: []string{"internal/records"}, own: []string{"store"}, never: everythingOfK8s, why: "it is JSON in the store, whoever's"},
 	{pkgs: []string{"internal/rtnetlink"}, test: []string{"dataplane/nettest"}, why: "it listens to the kernel and knows nothing of the product"},
 	{pkgs: []string{"packaging"}, test: []string{"supply/apt"}, why: "its tests sign a bundle for setup"},
+	{pkgs: []string{"packaging/internal/manual"}, only: []string{"github.com/yuin/goldmark/..."}, why: "the manual's generator needs only a Markdown library"},
 	{pkgs: []string{"internal/..."}, why: "nothing of the product"},
 	{pkgs: []string{"test/figure"}, only: nothing, why: "the form of benchmarks' results, for every package's benchmarks"},
 	{pkgs: []string{"test/fleet", "test/guest"}, why: "tools that know nothing of the product"},
