@@ -99,6 +99,8 @@ func (p *page) text(n ast.Node) string {
 			if n.SoftLineBreak() || n.HardLineBreak() {
 				b.WriteByte(' ')
 			}
+		case *ast.RawHTML:
+			b.Write(htmlComment.ReplaceAll(n.Segments.Value(p.source), nil))
 		case *ast.AutoLink:
 			b.Write(n.Label(p.source))
 		case *ast.FencedCodeBlock, *ast.CodeBlock:
