@@ -1,7 +1,11 @@
 package packaging
 
 import (
+	"bytes"
+	"fmt"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -9,44 +13,153 @@ import (
 	"testing"
 )
 
-var onHost = regexp.MustCompile(`/usr/share/doc/[a-zA-Z0-9/._-]*[a-zA-Z0-9_-]`)
+// releasedPages are the pages that release 0.1.0~991 installed in the docs directory of each daemon.
+// The configuration files of both earlier releases point to some of them.
+var releasedPages = strings.Fields(`api backup certificates claims conformance development devices etcd-api failover
+	loadbalancers moving-from-etcd networks noded operating packing pods policies scale scheduling speed store supply
+	troubleshooting usage volumes`)
 
-// What configuration files and manual pages tell to read is installed with them.
-func TestPackagesBringThePagesThatTheyName(t *testing.T) {
-	for _, daemon := range []string{"controld", "noded"} {
-		b, err := os.ReadFile("deb/" + daemon + ".install")
-		if err != nil {
-			t.Fatal(err)
-		}
-		installed := map[string]bool{}
-		for _, line := range strings.Split(strings.TrimSpace(string(b)), "\n") {
-			from, to, ok := strings.Cut(line, " ")
-			files, err := filepath.Glob(filepath.Join("..", from))
-			if !ok || err != nil || len(files) == 0 {
-				t.Errorf("%s.install: %q installs nothing (%v)", daemon, line, err)
+// movedSubjects maps a page that a released file points to, to the page that has that subject now.
+var movedSubjects = map[string]string{
+	"operating.md": "api.md",
+	"devices.md":   "cpu-management.md",
+	"supply.md":    "supply-garbage-collection.md",
+}
+
+var documentationPath = regexp.MustCompile(`/usr/share/doc/[a-zA-Z0-9/._-]*[a-zA-Z0-9_-]`)
+
+// Each package is checked alone, because a host may have only one of them.
+func TestInstalledManual_InEachPackage(t *testing.T) {
+	debs := buildPackages(t)
+	architecture := strings.TrimSpace(mustRun(t, exec.Command("dpkg", "--print-architecture")))
+	owners := map[string]string{}
+	for _, name := range []string{"controld", "noded", "kubectl", "tripod-pack"} {
+		root := t.TempDir()
+		mustRun(t, exec.Command("dpkg-deb", "--extract", filepath.Join(debs, name+"_1_"+architecture+".deb"), root))
+		host := os.DirFS(root)
+		t.Run(name+"/NoDeadLink", func(t *testing.T) {
+			for _, problem := range deadLinks(t, host, "usr/share/doc/"+name) {
+				t.Error(problem)
 			}
-			for dir := path.Join("/", to); dir != "/"; dir = path.Dir(dir) {
-				installed[dir] = true
-			}
-			for _, f := range files {
-				installed[path.Join("/", to, path.Base(f))] = true
-			}
-		}
-		named := 0
-		for _, says := range []string{"deb/" + daemon + ".yaml", "man/" + daemon + ".8"} {
-			b, err := os.ReadFile(says)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, page := range onHost.FindAllString(strings.ReplaceAll(string(b), `\-`, "-"), -1) {
-				named++
-				if !installed[page] {
-					t.Errorf("%s names %s, which the package does not install", says, page)
+		})
+		t.Run(name+"/NoFileOfAnotherPackage", func(t *testing.T) {
+			for _, file := range filesIn(t, host, ".") {
+				if other, ok := owners[file]; ok {
+					t.Errorf("/%s: got it in %s and %s, want it in one package", file, other, name)
 				}
+				owners[file] = name
+			}
+		})
+		switch name {
+		case "tripod-pack":
+			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkNamedPaths(t, host, "man/tripod-pack.1") })
+		case "controld", "noded":
+			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkNamedPaths(t, host, "deb/"+name+".yaml", "man/"+name+".8") })
+			t.Run(name+"/Complete", func(t *testing.T) { checkComplete(t, host, "usr/share/doc/"+name) })
+			t.Run(name+"/ReleasedPathsStillWork", func(t *testing.T) { checkReleasedPaths(t, host, "usr/share/doc/"+name) })
+		}
+	}
+}
+
+// buildPackages runs build-debs on this source tree and returns the directory of the packages.
+// Scripts stand in for the binaries and for the build steps that need them, so nothing large is compiled.
+func buildPackages(t *testing.T) string {
+	t.Helper()
+	tree := t.TempDir()
+	source, err := filepath.Abs("..")
+	must(t, err)
+	entries, err := os.ReadDir(source)
+	must(t, err)
+	for _, entry := range entries {
+		if name := entry.Name(); name != "packaging" && name != ".tripod" && name != ".git" {
+			must(t, os.Symlink(filepath.Join(source, name), filepath.Join(tree, name)))
+		}
+	}
+	must(t, os.CopyFS(filepath.Join(tree, "packaging"), os.DirFS(".")))
+	for _, name := range []string{
+		"packaging/signing-key", "packaging/third-party-notices", ".tripod/tripod-archive-keyring.gpg", ".tripod/images/pause.tar",
+		".tripod/bin/controld", ".tripod/bin/noded", ".tripod/bin/kubectl", ".tripod/bin/tripod-pack",
+	} {
+		file := filepath.Join(tree, name)
+		must(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		must(t, os.WriteFile(file, []byte("#!/bin/sh\necho stub\n"), 0o755))
+	}
+	debs := filepath.Join(tree, ".tripod/deb")
+	mustRun(t, exec.Command(filepath.Join(tree, "packaging/build-debs"), "1", filepath.Join(tree, ".tripod/bin"), debs))
+	return debs
+}
+
+func mustRun(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: got %v, want success:\n%s", cmd, err, out)
+	}
+	return string(out)
+}
+
+func filesIn(t *testing.T, fsys fs.FS, dir string) []string {
+	t.Helper()
+	var files []string
+	err := fs.WalkDir(fsys, dir, func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			files = append(files, name)
+		}
+		return err
+	})
+	must(t, err)
+	return files
+}
+
+func mustRead(t *testing.T, fsys fs.FS, name string) []byte {
+	t.Helper()
+	content, err := fs.ReadFile(fsys, name)
+	if err != nil {
+		t.Fatalf("got %v, want the file %s", err, name)
+	}
+	return content
+}
+
+// checkNamedPaths checks the paths below /usr/share/doc that the given files of this directory name.
+func checkNamedPaths(t *testing.T, host fs.FS, files ...string) {
+	for _, file := range files {
+		text := strings.ReplaceAll(string(mustRead(t, os.DirFS("."), file)), `\-`, "-")
+		paths := documentationPath.FindAllString(text, -1)
+		if len(paths) == 0 {
+			t.Errorf("%s: got no path below /usr/share/doc, want the location of the manual", file)
+		}
+		for _, named := range paths {
+			if _, err := fs.Stat(host, named[1:]); err != nil {
+				t.Errorf("%s names %s: got %v, want it installed", file, named, err)
 			}
 		}
-		if named == 0 {
-			t.Errorf("neither the configuration nor the manual page of %s says where the manual is", daemon)
+	}
+}
+
+// checkComplete checks that dir has every file of the manual unchanged, and every page as HTML too.
+func checkComplete(t *testing.T, host fs.FS, dir string) {
+	source := os.DirFS("..")
+	for _, root := range []string{"README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs", "examples"} {
+		for _, name := range filesIn(t, source, root) {
+			if got, want := mustRead(t, host, path.Join(dir, name)), mustRead(t, source, name); !bytes.Equal(got, want) {
+				t.Errorf("%s: got %d bytes that differ from the source, want the source's %d bytes", name, len(got), len(want))
+			}
+			if page, ok := strings.CutSuffix(name, ".md"); name == "docs/README.md" {
+				mustRead(t, host, path.Join(dir, "html/index.html"))
+			} else if ok {
+				mustRead(t, host, path.Join(dir, "html", page+".html"))
+			}
+		}
+	}
+}
+
+func checkReleasedPaths(t *testing.T, host fs.FS, dir string) {
+	for _, page := range releasedPages {
+		mustRead(t, host, fmt.Sprintf("%s/docs/%s.md", dir, page))
+	}
+	for from, to := range movedSubjects {
+		if !bytes.Contains(mustRead(t, host, path.Join(dir, "docs", from)), []byte("]("+to)) {
+			t.Errorf("%s: got no link to %s, want one, because a released file points here for that subject", from, to)
 		}
 	}
 }
