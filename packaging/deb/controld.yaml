@@ -130,7 +130,8 @@
 # The supply, packages and images, is on every peer in /var/lib/controld/supply, which may be
 # a disk of its own. It takes supplyLimit at most, and leaves 2 GiB of the disk. What is
 # superseded and has been unused for supplyKeep is collected (0s: never). See
-# /usr/share/doc/controld/docs/supply.md.
+# /usr/share/doc/controld/docs/supply.md and
+# /usr/share/doc/controld/docs/supply-garbage-collection.md.
 #supplyLimit: 100Gi
 #supplyKeep: 720h
 

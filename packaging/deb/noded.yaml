@@ -86,7 +86,8 @@
 #  idsPerPod: 65536
 
 # static gives containers of Guaranteed pods that ask for whole CPUs some of their own
-# (docs/devices.md). It needs reservedSystemCPUs, for example "0-1", or cpu in systemReserved.
+# (/usr/share/doc/noded/docs/cpu-management.md). It needs reservedSystemCPUs, for example
+# "0-1", or cpu in systemReserved.
 # Options, each "true" or "false": full-pcpus-only, strict-cpu-reservation,
 # distribute-cpus-across-numa, prefer-align-cpus-by-uncorecache.
 #cpuManagerPolicy: none
