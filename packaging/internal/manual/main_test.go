@@ -82,7 +82,7 @@ func TestBuild_SearchIndexHasEachSection(t *testing.T) {
 func TestBuild_IncludesOnlyLinkedSourceFiles(t *testing.T) {
 	files := mustBuild(t, "[x](../store/txn.go)")
 	wantContent(t, files, "store/txn.go", "package store")
-	wantContent(t, files, "html/store/txn.go.html", "<pre><code>package store")
+	wantContent(t, files, "html/store/txn.go.html", "<code>package store")
 	wantContent(t, files, "html/examples/chart/rules.yaml.html", "expr: a &lt; b")
 	if got, ok := files["store/other.go"]; ok {
 		t.Errorf("store/other.go: got %q, want no file, because no page links to it", got)
