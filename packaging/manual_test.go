@@ -80,9 +80,7 @@ func buildPackages(t *testing.T) string {
 		"packaging/signing-key", "packaging/third-party-notices", ".tripod/tripod-archive-keyring.gpg", ".tripod/images/pause.tar",
 		".tripod/bin/controld", ".tripod/bin/noded", ".tripod/bin/kubectl", ".tripod/bin/tripod-pack",
 	} {
-		file := filepath.Join(tree, name)
-		must(t, os.MkdirAll(filepath.Dir(file), 0o755))
-		must(t, os.WriteFile(file, []byte("#!/bin/sh\necho stub\n"), 0o755))
+		writeFile(t, filepath.Join(tree, name), "#!/bin/sh\necho stub\n")
 	}
 	debs := filepath.Join(tree, ".tripod/deb")
 	mustRun(t, exec.Command(filepath.Join(tree, "packaging/build-debs"), "1", filepath.Join(tree, ".tripod/bin"), debs))
