@@ -34,13 +34,20 @@ func init() {
 	var all []map[string]any
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
-		var flags []map[string]string
+		c.InitDefaultVersionFlag()
+		var flags []map[string]any
 		add := func(f *pflag.Flag) {
-			flags = append(flags, map[string]string{"Name": f.Name, "Shorthand": f.Shorthand, "Type": f.Value.Type(), "Default": f.DefValue})
+			placeholder, help := pflag.UnquoteUsage(f)
+			if f.NoOptDefVal != "" {
+				placeholder, help = "", f.Usage
+			}
+			flags = append(flags, map[string]any{"Name": f.Name, "Shorthand": f.Shorthand, "Type": f.Value.Type(), "Default": f.DefValue,
+				"Placeholder": placeholder, "Help": help, "Hidden": f.Hidden, "Inherited": c.LocalFlags().Lookup(f.Name) == nil})
 		}
 		c.LocalFlags().VisitAll(add)
 		c.InheritedFlags().VisitAll(add)
-		described := map[string]any{"Path": c.CommandPath(), "Aliases": c.Aliases, "Flags": flags}
+		described := map[string]any{"Path": c.CommandPath(), "Aliases": c.Aliases, "Flags": flags,
+			"Usage": c.UseLine(), "Short": c.Short, "Long": c.Long, "Example": c.Example, "Hidden": c.Hidden}
 		if c.RunE != nil {
 			pc := reflect.ValueOf(c.RunE).Pointer()
 			described["File"], described["Line"] = goruntime.FuncForPC(pc).FileLine(pc)
@@ -68,9 +75,21 @@ type program struct {
 type command struct {
 	Path    string
 	Aliases []string
-	Flags   []struct{ Name, Shorthand, Type, Default string }
+	Flags   []commandFlag
 	File    string // File and Line are where its RunE function begins.
 	Line    int
+
+	Usage, Short, Long, Example string // the parts of its help text
+	Hidden                      bool
+}
+
+// A commandFlag is what describeSource prints about a flag.
+type commandFlag struct {
+	Name, Shorthand, Type, Default string
+	Placeholder                    string // what the help shows for the flag's value; empty if it needs none
+	Help                           string
+	Hidden                         bool
+	Inherited                      bool // defined by a parent command
 }
 
 // buildPrograms links the programs on its first call, and returns them by name.

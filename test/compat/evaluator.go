@@ -18,14 +18,19 @@ type binding map[types.Object]ast.Expr
 // A function is a declared function or a function literal that initializes a variable.
 type function struct {
 	parameters []types.Object
+	variadic   bool
 	body       *ast.BlockStmt
 }
 
-// bind pairs the function's parameters with the arguments of a call.
+// bind pairs the function's parameters with the arguments of a call. A variadic parameter is bound to a literal
+// without a type, which holds the remaining arguments.
 func (f function) bind(call *ast.CallExpr) binding {
 	b := binding{}
 	for i, argument := range call.Args[:min(len(call.Args), len(f.parameters))] {
 		b[f.parameters[i]] = argument
+	}
+	if last := len(f.parameters) - 1; f.variadic && !call.Ellipsis.IsValid() && last >= 0 && last <= len(call.Args) {
+		b[f.parameters[last]] = &ast.CompositeLit{Elts: call.Args[last:]}
 	}
 	return b
 }
@@ -36,6 +41,7 @@ func (p *sourcePackage) functions() map[types.Object]function {
 	add := func(name *ast.Ident, t *ast.FuncType, body *ast.BlockStmt) {
 		f := function{body: body}
 		for _, field := range t.Params.List {
+			_, f.variadic = field.Type.(*ast.Ellipsis)
 			for _, parameter := range field.Names {
 				f.parameters = append(f.parameters, p.info.Defs[parameter])
 			}
@@ -113,9 +119,22 @@ func newEvaluator(p *sourcePackage) *evaluator {
 }
 
 // values returns the combinations of values that the expressions take together. A nil expression is "".
-func (e *evaluator) values(exprs ...ast.Expr) [][]string { return e.valuesWith(binding{}, exprs) }
+func (e *evaluator) values(exprs ...ast.Expr) [][]string {
+	var all [][]string
+	for _, s := range e.solve(binding{}, exprs...) {
+		all = append(all, s.texts)
+	}
+	return all
+}
 
-func (e *evaluator) valuesWith(bound binding, exprs []ast.Expr) [][]string {
+// A solution is one combination of values, with the binding that gives it.
+type solution struct {
+	texts []string
+	bound binding
+}
+
+// solve returns the combinations of values that the expressions take in each extension of a binding.
+func (e *evaluator) solve(bound binding, exprs ...ast.Expr) []solution {
 	texts := make([]string, len(exprs))
 	for i, x := range exprs {
 		if x == nil {
@@ -125,15 +144,15 @@ func (e *evaluator) valuesWith(bound binding, exprs []ast.Expr) [][]string {
 		if texts[i], unbound = e.text(x, bound); unbound == nil {
 			continue
 		}
-		var all [][]string
+		var all []solution
 		for _, alternative := range e.bindings[unbound] {
 			extended := maps.Clone(alternative)
 			maps.Copy(extended, bound)
-			all = append(all, e.valuesWith(extended, exprs)...)
+			all = append(all, e.solve(extended, exprs...)...)
 		}
 		return all
 	}
-	return [][]string{texts}
+	return []solution{{texts, bound}}
 }
 
 // text returns the value of x, or a variable that must be bound first.

@@ -7,11 +7,6 @@ import (
 	"strings"
 )
 
-const (
-	prometheusPackage = "github.com/prometheus/client_golang/prometheus"
-	metricModel       = "github.com/prometheus/client_model/go"
-)
-
 // routes lists the patterns that the daemons register, by top-level folder.
 func routes(tree *sourceTree, _ features) (features, error) {
 	packages, err := tree.typeCheck(func(p *sourcePackage) bool { return p.Name != "main" && slices.Contains(p.Imports, "net/http") })
@@ -62,51 +57,4 @@ func routePatterns(p *sourcePackage) []string {
 		}
 	})
 	return patterns
-}
-
-// metricNames lists the metrics that this module defines, by the first word of their names.
-func metricNames(tree *sourceTree, _ features) (features, error) {
-	packages, err := tree.typeCheck(func(p *sourcePackage) bool {
-		return slices.Contains(p.Imports, prometheusPackage) || slices.Contains(p.Imports, metricModel)
-	})
-	if err != nil {
-		return nil, err
-	}
-	out := features{}
-	for _, p := range packages {
-		for _, name := range definedMetrics(p) {
-			prefix, _, _ := strings.Cut(name, "_")
-			out.add(prefix, "%s", name)
-		}
-	}
-	return out, nil
-}
-
-// definedMetrics returns the names in a package's Prometheus options, descriptors and metric families.
-func definedMetrics(p *sourcePackage) []string {
-	e := newEvaluator(p)
-	var names []string
-	add := func(parts ...ast.Expr) {
-		for _, v := range e.values(parts...) {
-			names = append(names, strings.Join(slices.DeleteFunc(v, func(part string) bool { return part == "" }), "_"))
-		}
-	}
-	p.inspect(func(n ast.Node) {
-		switch n := n.(type) {
-		case *ast.CallExpr:
-			if p.calleeName(n) == prometheusPackage+".NewDesc" {
-				add(n.Args[0])
-			}
-		case *ast.CompositeLit:
-			switch t := p.info.TypeOf(n).String(); {
-			case strings.HasPrefix(t, prometheusPackage+".") && strings.HasSuffix(t, "Opts") && p.fieldValue(n, "Name") != nil:
-				add(p.fieldValue(n, "Namespace"), p.fieldValue(n, "Subsystem"), p.fieldValue(n, "Name"))
-			case t == metricModel+".MetricFamily":
-				if pointer, ok := p.fieldValue(n, "Name").(*ast.CallExpr); ok && len(pointer.Args) == 1 { // new(name)
-					add(pointer.Args[0])
-				}
-			}
-		}
-	})
-	return names
 }

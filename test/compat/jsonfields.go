@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// configurationKeys lists the keys of the two configuration files, from the types that they are decoded into.
-func configurationKeys(tree *sourceTree, _ features) (features, error) {
-	out := features{}
+// configurationTypes returns the types that the two configuration files are decoded into, by file name.
+func configurationTypes(tree *sourceTree) (map[string]types.Type, error) {
+	out := map[string]types.Type{}
 	for file, path := range map[string]string{"controld.yaml": "controlplane/peer", "noded.yaml": "nodeagent/config"} {
 		p, err := tree.importer.Import(module + path)
 		if err != nil {
@@ -23,7 +23,20 @@ func configurationKeys(tree *sourceTree, _ features) (features, error) {
 		if config == nil {
 			return nil, fmt.Errorf("%s has no type Config", path)
 		}
-		addJSONFields(out, file, "", config.Type(), nil)
+		out[file] = config.Type()
+	}
+	return out, nil
+}
+
+// configurationKeys lists the keys of the two configuration files.
+func configurationKeys(tree *sourceTree, _ features) (features, error) {
+	configs, err := configurationTypes(tree)
+	if err != nil {
+		return nil, err
+	}
+	out := features{}
+	for file, config := range configs {
+		addJSONFields(out, file, config)
 	}
 	return out, nil
 }
@@ -49,7 +62,7 @@ func jsonOutput(tree *sourceTree, _ features) (features, error) {
 				case *ast.FuncLit, *ast.FuncDecl:
 					if at := tree.fset.Position(n.Pos()); at.Line == c.Line && c.File == p.ImportPath+"/"+filepath.Base(at.Filename) {
 						for _, t := range encodedTypes(p, functions, n, nil) {
-							addJSONFields(out, c.Path, "", t, nil)
+							addJSONFields(out, c.Path, t)
 						}
 					}
 				}
@@ -91,11 +104,16 @@ func encodedTypes(p *sourcePackage, functions map[types.Object]function, body as
 	return found
 }
 
-// addJSONFields adds a line such as ".peers[].name string" for each value that encoding/json makes of t, which is at
-// path. enclosing has the types on the way to it.
-func addJSONFields(out features, section, path string, t types.Type, enclosing []types.Type) {
+// addJSONFields adds a line such as ".peers[].name string" for each value that encoding/json makes of t.
+func addJSONFields(out features, section string, t types.Type) {
+	visitJSONFields(func(path, kind string, _ types.Type) { out.add(section, "%s %s", cmp.Or(path, "."), kind) }, "", t, nil)
+}
+
+// visitJSONFields calls visit with the path, JSON kind and Go type of each value that encoding/json makes of t, which
+// is at path. enclosing has the types on the way to it.
+func visitJSONFields(visit func(path, kind string, t types.Type), path string, t types.Type, enclosing []types.Type) {
 	t = dereference(t)
-	leaf := func(kind string) { out.add(section, "%s %s", cmp.Or(path, "."), kind) }
+	leaf := func(kind string) { visit(path, kind, t) }
 	if slices.ContainsFunc(enclosing, func(e types.Type) bool { return types.Identical(e, t) }) {
 		leaf("recursive")
 		return
@@ -118,20 +136,20 @@ func addJSONFields(out features, section, path string, t types.Type, enclosing [
 			_, isStruct := dereference(f.Type()).Underlying().(*types.Struct)
 			switch {
 			case f.Embedded() && isStruct && key == "":
-				addJSONFields(out, section, path, f.Type(), enclosing)
+				visitJSONFields(visit, path, f.Type(), enclosing)
 			case f.Exported() && key != "-":
-				addJSONFields(out, section, path+"."+cmp.Or(key, f.Name()), f.Type(), enclosing)
+				visitJSONFields(visit, path+"."+cmp.Or(key, f.Name()), f.Type(), enclosing)
 			}
 		}
 	case *types.Map:
-		addJSONFields(out, section, path+".*", u.Elem(), enclosing)
+		visitJSONFields(visit, path+".*", u.Elem(), enclosing)
 	case *types.Array:
-		addJSONFields(out, section, path+"[]", u.Elem(), enclosing)
+		visitJSONFields(visit, path+"[]", u.Elem(), enclosing)
 	case *types.Slice:
 		if types.Identical(u.Elem(), types.Typ[types.Byte]) {
 			leaf("base64")
 		} else {
-			addJSONFields(out, section, path+"[]", u.Elem(), enclosing)
+			visitJSONFields(visit, path+"[]", u.Elem(), enclosing)
 		}
 	case *types.Basic:
 		if u.Info()&types.IsNumeric != 0 {

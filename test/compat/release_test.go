@@ -1,11 +1,36 @@
 package main
 
 import (
+	"log"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
+
+// loadCurrentTree loads this checkout once, so that all tests share its linked programs.
+var loadCurrentTree func() (*sourceTree, error)
+
+func TestMain(m *testing.M) {
+	scratch, err := os.MkdirTemp("", "compat")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(scratch)
+	loadCurrentTree = sync.OnceValues(func() (*sourceTree, error) { return loadTree("../..", scratch) })
+	m.Run()
+}
+
+func currentTree(t *testing.T) *sourceTree {
+	t.Helper()
+	tree, err := loadCurrentTree()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dependOnSource(t, tree)
+	return tree
+}
 
 // TestReleases_EveryFeatureIsStillOffered compares the current source with each release in testdata.
 func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
@@ -13,11 +38,7 @@ func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
 	if err != nil || len(releases) == 0 {
 		t.Fatalf("got %d releases in testdata (%v), want at least one", len(releases), err)
 	}
-	tree, err := loadTree("../..", t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	dependOnSource(t, tree)
+	tree := currentTree(t)
 	for _, release := range releases {
 		for _, s := range surfaces {
 			t.Run(release.Name()+"/"+s.name, func(t *testing.T) {

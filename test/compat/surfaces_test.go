@@ -85,7 +85,7 @@ type embedded struct{ Name string }
 type text struct{ Inner int }
 func (text) MarshalText() ([]byte, error) { return nil, nil }`, "'", "`"))
 	found := features{}
-	addJSONFields(found, "T", "", p.Scope().Lookup("T").Type(), nil)
+	addJSONFields(found, "T", p.Scope().Lookup("T").Type())
 	want := []string{".ByName.* string", ".Bytes base64", ".Children[] recursive", ".List[].On bool", ".Name string", ".renamed number"}
 	if got := texts(found.sorted()); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
