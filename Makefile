@@ -88,6 +88,10 @@ down: ## remove the hosts and everything that up made on this machine
 	@rm -rf $(T)/kubeconfig $(T)/etcd
 	@echo "down: the fleet is gone"
 
+.PHONY: docs
+docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, benchmark tables and charts
+	@go test -vet=off -timeout 60m ./test/figure/chart ./test/compat -run '^TestManual_' -update
+
 vet: ## go vet
 	@.ci/gotest vet go vet ./...
 
