@@ -60,7 +60,7 @@ func commandReference(commands []command) string {
 	for _, c := range commands {
 		fmt.Fprintf(&b, "\n## %s\n\n```text\n%s\n```\n\n%s\n", c.Path, c.Usage, helpParagraphs(cmp.Or(c.Long, c.Short+".")))
 		for _, alias := range c.Aliases {
-			fmt.Fprintf(&b, "\nAlias: `%s %s`\n", c.Path[:strings.LastIndex(c.Path, " ")], alias)
+			fmt.Fprintf(&b, "\nAlias: `%s`\n", alias)
 		}
 		// A flag that the command inherits from a parent other than the root is listed here as well.
 		own := slices.DeleteFunc(slices.Clone(c.Flags), func(f commandFlag) bool {
@@ -129,7 +129,7 @@ func TestCommandReference_ShowsWhatTheHelpShows(t *testing.T) {
 		"| [d add](#d-add) | Add a file |":                           1,
 		"| `--config string` | `/etc/d.yaml` | configuration file |": 1,
 		"Adds a file.\n\n```text\nModes:\n  a  one\n```":             1,
-		"Alias: `d put`":                  1,
+		"Alias: `put`":                    1,
 		"| `-y`, `--yes` |  | do not ask": 1,
 		"```sh\nd add a\nd add b\n```":    1,
 		"internal":                        0,
