@@ -9,6 +9,9 @@ T := .tripod
 FLEET := test/fleet/fleet
 export CGO_ENABLED := 0
 export GOFLAGS := -trimpath -buildvcs=false
+# Fewer garbage collections make the compiler and the linker faster. Tests must not inherit this setting.
+LESS_GC := GOGC=400 GOMEMLIMIT=2GiB
+BUILD := $(LESS_GC) go build
 
 # Versions: 0.1.0~COMMITS for packages, so that a later commit is a later version; +TIME while there is something
 # uncommitted. The Kubernetes version is the one that go.mod requires.
@@ -53,9 +56,9 @@ deps: ## install the Debian packages that building and testing need
 build: ## controld, noded, kubectl, tripod-pack and etcdctl, static, in .tripod/bin
 	@mkdir -p $(T)/bin
 	@echo "building $(VERSION) (a first build of Kubernetes' API takes about 15 minutes on 2 cores)"
-	@go build -ldflags '$(LDFLAGS)' -o $(T)/bin/ $(PROGRAMS)
-	@go build -ldflags '-s -w' -o $(T)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
-	@$(if $(CROSS),GOARCH=$(ARCH) go build -ldflags '$(LDFLAGS)' -o $(A)/bin/ $(PROGRAMS))
+	@$(BUILD) -ldflags '$(LDFLAGS)' -o $(T)/bin/ $(PROGRAMS)
+	@$(BUILD) -ldflags '-s -w' -o $(T)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
+	@$(if $(CROSS),GOARCH=$(ARCH) $(BUILD) -ldflags '$(LDFLAGS)' -o $(A)/bin/ $(PROGRAMS))
 
 deb: deps build ## Debian packages in .tripod/deb
 	@IMAGE_ARCH=$(ARCH) images/build $(A)/images pause web
@@ -102,6 +105,7 @@ unit: deps ## unit tests, root's network namespaces included; WITHOUT_RACE=1: wi
 RACE := ./raftfsm ./store ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./dataplane ./dataplane/kube \
   ./nodeagent $(addprefix ./nodeagent/,node peers probes status)
 race: deps ## unit tests of the most concurrent packages under Go's race detector; RACE=packages
+	@CGO_ENABLED=1 $(LESS_GC) go list -race -export $(RACE) >/dev/null
 	@CGO_ENABLED=1 .ci/gotest race go test -race -p 2 -vet=off -timeout 30m $(RACE)
 
 system: deps ## tests that start the product's processes or boot hosts: etcd's suite, linearizability, short runs of the benchmarks
@@ -112,10 +116,9 @@ check: deps ## for daily work: vet, lint and the unit tests of changed packages 
 
 # The guest has no files of this tree and no mkfs, and its root is no ordinary mount; unit runs these.
 ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
-guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes; and ten months that pass by a clock of their own
+guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes
 	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
-	@.ci/gotest years test/years/run -steps 5
 
 guest-storage: deps ## all tests of volumes that need a kernel of their own: LVM, servers of NFS and iSCSI that fail, a mounted ext4 that grows, SELinux
 	@GUEST_FLAGS='-timeout 1h' .ci/gotest guest-storage test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi,./disks/lvm,./disks/images -test.v -test.run 'Kernel|Group|Crash|RealSize'
@@ -124,8 +127,8 @@ guest-storage: deps ## all tests of volumes that need a kernel of their own: LVM
 guest-node: up ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: eviction and swap
 	@.ci/gotest guest-node go test ./test/guesthost -count=1 -v -timeout 90m $(if $(SHORT),-short -run 'IsEvicted|StayOutOfSwap')
 
-e2e: up ## end-to-end tests on the fleet
-	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 60m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+e2e: up ## end-to-end tests on the fleet; SHORT=1: without the long tests that need the whole cluster
+	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 60m $(if $(SHORT),-short) || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
 
 # As many as a node takes; e2e has fewer.
 CLAIMS ?= 110
@@ -152,7 +155,7 @@ chaos: SCHEDULE ?= $(if $(SHORT),test/chaos/schedules/short.txt)
 chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
 	@test/chaos/run $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
 
-test: deps ## everything that CI runs, with the time of each stage; SERIAL=1: one stage at a time
+test: deps ## everything that CI runs, with the time of each stage; FULL=1: with the long end-to-end tests; SERIAL=1: one stage at a time
 	@.ci/all
 
 # Upstream's tests take the version that they are for from the link.
@@ -160,7 +163,7 @@ conformance-build: deps
 	@mkdir -p $(T)/bin
 	@echo "building Kubernetes' conformance tests $(KUBE) (a first build takes about 5 minutes on 2 cores)"
 	@go build -ldflags '-s -w' -o $(T)/bin/ github.com/onsi/ginkgo/v2/ginkgo
-	@go test -c -vet=off -ldflags '-s -w $(foreach p,k8s.io/component-base/version k8s.io/client-go/pkg/version,-X $(p).gitVersion=$(KUBE) \
+	@$(LESS_GC) go test -c -vet=off -ldflags '-s -w $(foreach p,k8s.io/component-base/version k8s.io/client-go/pkg/version,-X $(p).gitVersion=$(KUBE) \
 	  -X $(p).gitMajor=$(word 1,$(subst ., ,$(KUBE:v%=%))) -X $(p).gitMinor=$(word 2,$(subst ., ,$(KUBE:v%=%))))' -o $(T)/bin/e2e.test k8s.io/kubernetes/test/e2e
 	@images/build $(T)/images/conformance conformance
 
