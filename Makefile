@@ -127,8 +127,8 @@ guest-storage: deps ## all tests of volumes that need a kernel of their own: LVM
 guest-node: up ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: eviction and swap
 	@.ci/gotest guest-node go test ./test/guesthost -count=1 -v -timeout 90m $(if $(SHORT),-short -run 'IsEvicted|StayOutOfSwap')
 
-e2e: up ## end-to-end tests on the fleet; SHORT=1: without the long tests that need the whole cluster
-	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 60m $(if $(SHORT),-short) || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+e2e: up ## end-to-end tests on the fleet
+	@.ci/gotest e2e go test -p 1 ./test/e2e/... ./test/benchnode -count=1 -v -timeout 60m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
 
 # As many as a node takes; e2e has fewer.
 CLAIMS ?= 110
@@ -143,7 +143,7 @@ runtimes: up ## a host goes from Debian's containerd to 1.7 and 2 under its pods
 
 # A step takes about 10 s; STEPS=5 for a short run.
 years: repo images ## a cluster lives for eleven years by a clock that is set on, with no hand on it; STEPS=67 DAYS=60
-	@test/years/run -steps $(or $(STEPS),67) -days $(or $(DAYS),60)
+	@.ci/gotest years test/years/run -steps $(or $(STEPS),67) -days $(or $(DAYS),60)
 
 upgrade: repo images ## three hosts of each release, upgraded to this tree host by host under writes; on a fleet of its own; RELEASE=commit
 	@test/upgrade/run
@@ -155,7 +155,7 @@ chaos: SCHEDULE ?= $(if $(SHORT),test/chaos/schedules/short.txt)
 chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
 	@test/chaos/run $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
 
-test: deps ## everything that CI runs, with the time of each stage; FULL=1: with the long end-to-end tests; SERIAL=1: one stage at a time
+test: deps ## everything that CI runs, with the time of each stage; SERIAL=1: one stage at a time
 	@.ci/all
 
 # Upstream's tests take the version that they are for from the link.

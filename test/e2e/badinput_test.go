@@ -80,7 +80,6 @@ func wrong(line string) string {
 // TestBadInput: each mistake gets an error that says what and what to do next,
 // nothing is left half made, and the same host then joins as if nothing had been.
 func TestBadInput(t *testing.T) {
-	long(t)
 	whole(t)
 	bootSpare(t)
 	t.Run("wrong token", func(t *testing.T) {

@@ -144,7 +144,6 @@ func knock(t *testing.T, addr string) (refused func() int) {
 // TestAllAtOnce: every peer is restarted at the same time, and then every host
 // loses power at the same time. Nothing is lost and all comes back by itself.
 func TestAllAtOnce(t *testing.T) {
-	long(t)
 	each := func(t *testing.T, what string, f func(i int) error) {
 		t.Helper()
 		errs := make(chan error, hosts)

@@ -106,7 +106,6 @@ func nodeReady(c kubernetes.Interface, name string) (corev1.ConditionStatus, *co
 // are waited for. The Service leaves its pods out, they are replaced elsewhere, and
 // once the network is back nothing of the old pods is left.
 func TestHostCutFromNetwork(t *testing.T) {
-	long(t)
 	whole(t)
 	ns, _, pods := startSite(t)
 	victim := leader(t)

@@ -258,7 +258,6 @@ func TestNoPacketBeforeItsPolicies(t *testing.T) {
 // TestPoliciesThatChange: while 300 policies come, change and go, and every noded starts anew, no forbidden connection is
 // made and no allowed one is lost.
 func TestPoliciesThatChange(t *testing.T) {
-	long(t)
 	whole(t)
 	w := newTown(t)
 	w.onlyFriends()

@@ -119,7 +119,6 @@ func wantAttachmentsInvalidated(t *testing.T, out string) {
 // TestRecoverOnAPeerThatWasCutOff: controld recover on a peer whose cable was pulled, then
 // the cable back. Nothing that the majority acknowledged is gone, and one command ends it.
 func TestRecoverOnAPeerThatWasCutOff(t *testing.T) {
-	long(t)
 	whole(t)
 	ns := namespace(t)
 	ctx := context.Background()
@@ -171,7 +170,6 @@ func TestRecoverOnAPeerThatWasCutOff(t *testing.T) {
 // identity put back by hand kubectl works through the virtual address; with the recovery key
 // alone the whole cluster comes back, and the application answers again.
 func TestEveryHostIsLost(t *testing.T) {
-	long(t)
 	whole(t)
 	ctx := context.Background()
 	key := recoveryKey(t)

@@ -141,7 +141,6 @@ func hollow(t *testing.T, c kubernetes.Interface) {
 // TestSchedulerLoss: the peer that schedules is killed in the middle of 5000 pods, which fill their nodes exactly. Its
 // successor places the rest: none is lost, none is placed twice, no node gets more than it takes.
 func TestSchedulerLoss(t *testing.T) {
-	long(t)
 	whole(t)
 	ns, c := namespace(t), client(t, "")
 	seen := watchPlacements(t, c, ns)

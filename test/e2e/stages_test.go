@@ -228,14 +228,6 @@ func parallel(t *testing.T) {
 	enter(t, stageSteady)
 }
 
-// long marks a test that needs the whole cluster for 45 seconds or more. The short suite leaves it out.
-func long(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("this long test runs in `make e2e` and `make test FULL=1`")
-	}
-}
-
 var hostLocks [spare + 1]sync.Mutex
 
 // reserveHost enters stageOneHost and waits until no other test disturbs host i. The host is reserved until the test
