@@ -28,7 +28,7 @@ var (
 // Reruns names, as NAMESPACE/NAME, the objects in a snapshot whose work may have been done since and may be done again
 // after a restore.
 type Reruns struct {
-	// Pods run to completion and have no node yet. A pod that has one is safe: its node knows whether it has run.
+	// Pods run to completion and have no node yet. A node records its pods' results until it is reset.
 	Pods []string
 	// Jobs are unfinished, and create again the pods that they created after the snapshot.
 	Jobs []string
