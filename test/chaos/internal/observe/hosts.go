@@ -12,9 +12,12 @@ import (
 //go:embed resources.sh
 var resourcesScript string
 
+//go:embed owned_rules.sed
+var ruleFilter string
+
 func (o *Observer) sampleHost(ctx context.Context, host int) error {
 	began := time.Now()
-	out, err := o.bed.Sh(ctx, host, resourcesScript)
+	out, err := o.bed.Sh(ctx, host, "rule_filter=$(cat <<'END'\n"+ruleFilter+"END\n)\n"+resourcesScript)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,10 @@
 package observe
 
 import (
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,5 +32,22 @@ func TestStatusDue_IsFrequentInALongOutage(t *testing.T) {
 		if got := statusDue(h, ago(c.lastStatus), now); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
+	}
+}
+
+func TestRuleFilter_KeepsOnlyAddressesThatNeedAnObject(t *testing.T) {
+	sed := exec.CommandContext(t.Context(), "sed", "-E", ruleFilter)
+	sed.Stdin = strings.NewReader(`
+		ip saddr 10.244.1.0/24 ip daddr != 10.244.1.1 masquerade
+		elements = { 10.244.1.3 . 162930950 timeout 3h expires 2h31m54s732ms,
+			     10.244.1.4 . 312242884 timeout 3h expires 2h37m56s720ms }
+		elements = { 10.96.0.7 . tcp . 80 . 10.244.1.10 . 8080 : 0x09b61d06 }`)
+	out, err := sed.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := regexp.MustCompile(`10(\.\d+){3}`).FindAllString(string(out), -1)
+	if want := []string{"10.96.0.7", "10.244.1.10"}; !slices.Equal(got, want) {
+		t.Errorf("got the addresses %v, want %v", got, want)
 	}
 }

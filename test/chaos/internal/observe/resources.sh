@@ -1,6 +1,6 @@
 #!/bin/sh
 # Prints a line "OWNER KIND" for everything on this host that belongs to a pod, a PersistentVolume or a Service. It asks
-# the kernel and the file system, never noded or containerd.
+# the kernel and the file system, never noded or containerd. The caller sets rule_filter to owned_rules.sed.
 set -eu
 uid='[0-9a-f]{8}[-_][0-9a-f]{4}[-_][0-9a-f]{4}[-_][0-9a-f]{4}[-_][0-9a-f]{12}'
 # report KIND PATTERN: every match of PATTERN in the standard input is an owner.
@@ -24,5 +24,4 @@ for namespace in /run/netns/*; do
   nsenter --net="$namespace" ip -4 -o address show 2>/dev/null || true
 done | grep -oE 'inet [0-9.]+' | report 'network namespace' '10\.244\.[0-9.]+'
 echo "$addresses" | grep -oE 'inet [0-9.]+' | report address "$balancer"
-# Networks, and the first address of each node's pod network, belong to the node.
-echo "$rules" | sed -E 's,[0-9.]+/[0-9]+,,g; s,10\.244\.[0-9]+\.[01]\b,,g' | report rule "10\.(96|244)\.[0-9]+\.[0-9]+|$balancer"
+echo "$rules" | sed -E "$rule_filter" | report rule "10\.(96|244)\.[0-9]+\.[0-9]+|$balancer"
