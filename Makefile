@@ -151,8 +151,9 @@ upgrade: repo images ## three hosts of each release, upgraded to this tree host 
 site: bundle ## bare hosts and a bundle, on a fleet of their own: supply, applications, upgrades; EARLIER=commit; SHORT=1: without kills and reboots
 	@test/site/run $(if $(SHORT),-short)
 
-chaos: SCHEDULE ?= $(if $(SHORT),test/chaos/schedules/short.txt)
+chaos: SCHEDULE ?= $(if $(filter-out 0,$(SHORT)),test/chaos/schedules/short.txt)
 chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
+	$(if $(and $(SCHEDULE),$(TIME)$(SEED)$(PEERS)$(WORKERS)),$(error a schedule file sets the time, seed and hosts: use either SCHEDULE or SHORT, or TIME, SEED, PEERS and WORKERS))
 	@test/chaos/run $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
 
 test: deps ## everything that CI runs, with the time of each stage; SERIAL=1: one stage at a time

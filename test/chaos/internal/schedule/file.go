@@ -71,7 +71,7 @@ func parseStep(fields []string) (step Step, err error) {
 	step.Action = fields[2]
 	if fields[3] != emptyField {
 		if step.Host, err = strconv.Atoi(fields[3]); err != nil {
-			return step, fmt.Errorf("host: %w", err)
+			return step, fmt.Errorf("the host is %q; give its number, such as 1", fields[3])
 		}
 	}
 	if fields[4] != emptyField {

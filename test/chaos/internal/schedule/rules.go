@@ -19,7 +19,7 @@ func Conflict(t Topology, active []Step, next Step) error {
 	for _, step := range active {
 		for _, resource := range locksOf(t, step) {
 			if needs(t, next, resource) {
-				return fmt.Errorf("%s holds %s", step, resource)
+				return fmt.Errorf("%s holds %s; start this step after that one ends", step, resource)
 			}
 		}
 	}

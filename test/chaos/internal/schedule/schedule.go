@@ -69,7 +69,7 @@ func (s Schedule) Validate() error {
 	}
 	for i, step := range s.Steps {
 		if err := checkNext(s.Topology, s.Steps[:i], step); err != nil {
-			return fmt.Errorf("step %d (%s): %w", i+1, step, err)
+			return fmt.Errorf("step %d, at %v (%s): %w", i+1, step.Start, step, err)
 		}
 	}
 	return nil
