@@ -12,7 +12,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: tripod-ingress}
 rules:
-# Secrets of all namespaces: any Ingress may name one for its certificate.
+# Traefik reads Secrets in all namespaces, because any Ingress can refer to one for its certificate.
 - {apiGroups: [""], resources: [services, secrets, nodes], verbs: [list, watch]}
 - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
 - {apiGroups: [networking.k8s.io], resources: [ingresses, ingressclasses], verbs: [list, watch]}

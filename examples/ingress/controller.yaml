@@ -42,7 +42,7 @@ spec:
         - {name: health, containerPort: 8080}
         readinessProbe:
           httpGet: {path: /ping, port: health}
-          initialDelaySeconds: 5 # it answers before it has read the Ingresses
+          initialDelaySeconds: 5 # Traefik reports ready before it has read the Ingresses
           timeoutSeconds: 5
         livenessProbe:
           httpGet: {path: /ping, port: health}
@@ -79,7 +79,7 @@ kind: Service
 metadata: {name: ingress}
 spec:
   type: LoadBalancer
-  externalTrafficPolicy: Local # clients keep their address
+  externalTrafficPolicy: Local # preserves the client's source IP
   ipFamilyPolicy: PreferDualStack
   selector: {app.kubernetes.io/name: ingress}
   ports:

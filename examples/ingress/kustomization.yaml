@@ -2,11 +2,11 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: tripod-ingress
 resources: [access.yaml, controller.yaml]
-# Its name has the hash of its text, so another text makes other pods.
+# The ConfigMap's name includes a hash of its content, so a change to it replaces the pods.
 configMapGenerator:
 - name: traefik
   files: [traefik.yaml]
-# examples/build makes this version.
+# examples/build compiles this version of Traefik.
 images:
 - name: traefik
   newName: tripod.local/traefik

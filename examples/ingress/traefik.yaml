@@ -15,8 +15,8 @@ entryPoints:
 ping: {entryPoint: health}
 providers:
   kubernetesIngress:
-    # /shop is no prefix of /shopping, as Kubernetes defines it.
+    # Match prefixes by path element, as Kubernetes specifies: /shop does not match /shopping.
     strictPrefixMatching: true
-    # A Service without ready pods is 503, not 404.
+    # Respond with 503 instead of 404 when a Service has no ready pods.
     allowEmptyServices: true
     ingressEndpoint: {publishedService: tripod-ingress/ingress}

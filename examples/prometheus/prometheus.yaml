@@ -8,7 +8,7 @@ alerting:
   alertmanagers:
   - static_configs:
     - targets: {{ toJson .Values.alertmanagers }}
-    # The site's own ConfigMap, which no version of the package touches.
+    # These files come from a ConfigMap that the operator creates. Package upgrades do not change it.
     file_sd_configs:
     - files: [/etc/alertmanagers/*.yaml]
       refresh_interval: 1m
@@ -24,7 +24,8 @@ scrape_configs:
   {{- template "identity" }}
   http_sd_configs: [{url: "http://127.0.0.1:9091/peers", refresh_interval: 30s}]
   metric_relabel_configs:
-  # More than half of a peer's series. Their sums and counts stay, and the buckets of apiserver_request_duration_seconds.
+  # These histogram buckets are more than half of a peer's series. Their sums and counts are kept, and so are the
+  # buckets of apiserver_request_duration_seconds.
   - source_labels: [__name__]
     regex: (etcd_request|apiserver_(request_sli|request_body|response|watch))_.*_bucket
     action: drop

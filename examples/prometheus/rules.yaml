@@ -1,76 +1,80 @@
-# What to alert on in a Tripod cluster. For any Prometheus that scrapes the peers' 6443 as the job "apiserver", and the
-# nodes' 10250 as the job "kubelet" with the labels node and metrics_path.
-# "summary" is what an alert means, "description" the next step. Critical: now. Warning: within the day.
+# Alert rules for a Tripod cluster. They work with any Prometheus that scrapes port 6443 of the peers (control-plane
+# nodes) as the job "apiserver", and port 10250 of all nodes as the job "kubelet" with the labels node and metrics_path.
+# "summary" says what an alert means, and "description" gives the next step.
+# Act on a critical alert immediately, and on a warning within a day.
 groups:
 - name: tripod-peers
   rules:
-  # A peer that is down leaves the Service "kubernetes", and so is no target any more: it is missed, for an hour.
+  # A peer that is down is removed from the Service "kubernetes" and stops being a scrape target.
+  # The rule therefore compares the current targets with those of the last hour.
   - alert: TripodPeerDown
     expr: group by (instance) (last_over_time(up{job="apiserver"}[1h])) unless on (instance) up{job="apiserver"} == 1
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: Peer {{ $labels.instance }} does not answer.
-      description: Run `systemctl status controld` there, and `controld status` on another peer. Of a peer that was removed, this ends within an hour.
-  # This one lasts as long as one of three is away.
+      summary: Peer {{ $labels.instance }} is not responding.
+      description: Run `systemctl status controld` on that peer, and `controld status` on another one. If you removed the peer, this alert resolves within an hour.
+  # Unlike TripodPeerDown, this alert keeps firing for as long as one of three or five peers is down.
   - alert: TripodPeerMissing
     expr: count(up{job="apiserver"} == 1) % 2 == 0
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: An even number of peers answers, so one is missing. Of two, each is needed.
-      description: "`controld status` says which one is away. Bring it back, or `controld member remove` it and join another host."
+      summary: An even number of peers is responding, so one is missing. With two left, another failure loses the quorum.
+      description: "`controld status` shows which peer is unreachable. Restart it, or remove it with `controld member remove` and join another host."
   - alert: TripodNotScraped
     expr: absent(up{job="apiserver"}) or absent(up{job="kubelet"})
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: Prometheus finds no target of the job {{ $labels.job }}, so its alerts are silent.
-      description: Run `controld status`. If all is well there, the logs of the pod of Prometheus say what the API answers it.
+      summary: Prometheus has no targets for the job {{ $labels.job }}, so the alerts for that job cannot fire.
+      description: Run `controld status`. If the cluster is healthy, look for API errors in the logs of the Prometheus pod.
   - alert: TripodNoLeader
     expr: tripod_raft_has_leader == 0
     for: 15s
     labels: {severity: critical}
     annotations:
-      summary: Peer {{ $labels.instance }} knows no leader, and writes wait.
-      description: A majority of the peers must be up and reach each other on port 2380. Run `controld status` on each.
+      summary: Peer {{ $labels.instance }} has no Raft leader, so its writes are blocked.
+      description: A quorum of the peers must be running and able to reach each other on port 2380. Run `controld status` on each peer.
   - alert: TripodPeerDoesNotVote
     expr: tripod_raft_voter == 0
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: Peer {{ $labels.instance }} counts in no majority.
-      description: "`controld status` there shows whether it catches up. If it does not, run `controld join` there again."
+      summary: Peer {{ $labels.instance }} is not a voting member and does not count towards the quorum.
+      description: "`controld status` on that peer shows whether it is catching up. If it is not, run `controld join` on it again."
   - alert: TripodLeaderChangesOften
     expr: max(increase(tripod_raft_leader_changes_total[1h])) >= 3
     labels: {severity: warning}
     annotations:
       summary: The leader has changed three times or more within an hour.
-      description: Unless peers were restarted or upgraded, a disk, a network or a processor is too slow. See `journalctl -u controld -p warning` on the peers.
+      description: Unless peers were restarted or upgraded, a disk, the network or a CPU is too slow. See `journalctl -u controld -p warning` on the peers.
   - alert: TripodDiskStalled
     expr: tripod_raft_disk_stalled == 1
     labels: {severity: critical}
     annotations:
-      summary: A call to the disk hangs on peer {{ $labels.instance }}. After 2 s others lead, after 30 s controld ends.
-      description: See `journalctl -k` there, and what else uses the disk of /var/lib/controld.
+      summary: Disk I/O is stalled on peer {{ $labels.instance }}. After 2 s another peer becomes leader, and after 30 s controld exits.
+      description: Run `journalctl -k` on that peer, and check what else uses the disk that holds /var/lib/controld.
   - alert: TripodDiskNearlyFull
     expr: tripod_raft_disk_free_bytes < 2 * 2^30
     labels: {severity: critical}
     annotations:
-      summary: Peer {{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left. Below 1 GiB it takes no snapshots, below 96 MiB no writes.
-      description: Free some space on the disk of /var/lib/controld there.
-  # The whole store, keys of etcd's clients too: what etcd_mvcc_db_total_size_in_bytes tells on 2379.
+      summary: Peer {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space. It stops taking snapshots below 1 GiB, and refuses writes below 96 MiB.
+      description: Free some space on that peer's disk that holds /var/lib/controld.
+  # This metric covers the whole store, including the keys of etcd clients. It equals etcd_mvcc_db_total_size_in_bytes
+  # on port 2379.
   - alert: TripodStoreNearlyFull
     expr: max(apiserver_storage_size_bytes{job="apiserver"}) > 3.6 * 2^30
     labels: {severity: critical}
     annotations:
-      summary: The store holds {{ $value | humanize1024 }}B. At 4 GiB only deletions pass.
-      description: Delete what is not needed, first `kubectl delete events -A --all`, and stop what makes too many objects. The history goes within ten minutes.
+      summary: The store holds {{ $value | humanize1024 }}B. At 4 GiB it accepts only deletions.
+      description: Delete unneeded objects, starting with `kubectl delete events -A --all`, and stop any client that creates too many. Old revisions are compacted within ten minutes.
 
 - name: tripod-snapshots
   rules:
-  # Each peer fills its own directory. Other places are filled by whoever leads, so there the newest of all peers counts.
-  # A peer tells of no success before its first since it started: then failures tell.
+  # Each peer writes snapshots to its own directory. Only the leader writes to other destinations, so for those the rule
+  # uses the latest success of any peer. After a restart, a peer has no success metric until its first snapshot
+  # succeeds, and the rule counts its failures instead.
   - alert: TripodSnapshotsFail
     expr: |
       time() - controld_snapshot_last_success_timestamp_seconds{place="directory"} > 2 * 3600
@@ -79,14 +83,14 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: No new snapshots reach the place "{{ $labels.place }}"{{ with $labels.instance }} from peer {{ . }}{{ end }}.
-      description: "`controld status` on the peers has the cause, such as a full disk, credentials, or a host key that changed."
+      summary: No new snapshots are reaching the destination "{{ $labels.place }}"{{ with $labels.instance }} from peer {{ . }}{{ end }}.
+      description: "`controld status` on the peers shows the cause, such as a full disk, wrong credentials or a changed host key."
   - alert: TripodSnapshotUnreadable
     expr: controld_snapshot_check_success == 0
     labels: {severity: warning}
     annotations:
-      summary: Peer {{ $labels.instance }} could not read back the newest snapshot at the place "{{ $labels.place }}".
-      description: "`controld status` there says why. Take one with `controld snapshot save`, and try it with `controld snapshot verify`."
+      summary: Peer {{ $labels.instance }} could not read back the newest snapshot from the destination "{{ $labels.place }}".
+      description: "`controld status` on that peer shows the cause. Take a new snapshot with `controld snapshot save`, and check it with `controld snapshot verify`."
 
 - name: tripod-leader
   rules:
@@ -95,15 +99,15 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: The controller {{ $labels.controller }} fails, and what it cares for waits.
-      description: "`controld status` on the leader has its last error."
+      summary: The controller {{ $labels.controller }} is failing, so its objects are not being reconciled.
+      description: "`controld status` on the leader shows the controller's last error."
   - alert: TripodPodsFitNowhere
     expr: max(scheduler_pending_pods{queue="unschedulable"} and on (instance) tripod_raft_is_leader == 1) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "Pods fit on no node: {{ $value }}."
-      description: Find them with `kubectl get pods -A --field-selector status.phase=Pending`. `controld why pod NAMESPACE/NAME` on the leader says what each lacks.
+      summary: "Number of unschedulable pods: {{ $value }}."
+      description: Find them with `kubectl get pods -A --field-selector status.phase=Pending`. `controld why pod NAMESPACE/NAME` on the leader explains why a pod cannot be scheduled.
 
 - name: tripod-supply
   rules:
@@ -113,22 +117,22 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: Peer {{ $labels.instance }} has room for {{ $value | humanize1024 }}B more of packages and images. The next bundle may not fit.
-      description: "`controld supply` shows what is there, and `controld supply remove` takes something out. Or free some of the disk, or raise supplyLimit in controld.yaml."
-  # A peer lacks what was just added, until it has fetched it.
+      description: "`controld supply` lists the stored packages and images, and `controld supply remove` deletes them. You can also free disk space, or raise supplyLimit in controld.yaml."
+  # A peer needs some time to download newly added packages and images.
   - alert: TripodSupplyIncomplete
     expr: controld_supply_items_lacking > 0
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: Peer {{ $labels.instance }} lacks {{ $value }} of the supply's packages and images.
-      description: "`controld status` there says whether it has no room. If no peer has them, as after a restore, `controld supply add` them again."
+      summary: Peer {{ $labels.instance }} is missing {{ $value }} of the supply's packages and images.
+      description: "`controld status` on that peer shows whether it is out of space. If no peer has them, for example after a restore, add them again with `controld supply add`."
   - alert: TripodUpgradeStopped
     expr: max(controld_upgrade_stopped) == 1
     for: 1m
     labels: {severity: warning}
     annotations:
-      summary: An upgrade has stopped, and waits for an operator.
-      description: "`controld upgrade status` says where and why. `controld upgrade` goes on, `controld upgrade back` undoes it."
+      summary: An upgrade has stopped and is waiting for an operator.
+      description: "`controld upgrade status` shows the host and the reason. `controld upgrade` resumes the upgrade, and `controld upgrade back` rolls it back."
 
 - name: tripod-nodes
   rules:
@@ -137,25 +141,25 @@ groups:
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: Node {{ $labels.node }} does not answer.
-      description: Run `systemctl status noded` and `noded status` there. A host that is gone for good needs `kubectl delete node`.
+      summary: Node {{ $labels.node }} is not responding.
+      description: Run `systemctl status noded` and `noded status` on that node. If the host is permanently gone, remove it with `kubectl delete node`.
   - alert: TripodNodeUnderPressure
     expr: noded_pressure == 1
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: Node {{ $labels.node }} has {{ $labels.condition }}. Pods are evicted, and new ones stay away.
-      description: "`noded status` there names what runs short. Free some of it."
+      summary: Node {{ $labels.node }} has {{ $labels.condition }}. Pods may be evicted, and new pods are scheduled elsewhere.
+      description: "`noded status` on that node shows which resource is low. Free some of that resource."
   - alert: TripodNodeHangs
     expr: noded_sync_age_seconds > 60
     labels: {severity: critical}
     annotations:
-      summary: noded hangs on {{ $labels.node }}.
-      description: See `journalctl -u noded -p warning` there, then `systemctl restart noded`. Pods live on.
+      summary: noded is stuck on node {{ $labels.node }}.
+      description: Read `journalctl -u noded -p warning` on that node, then run `systemctl restart noded`. Pods keep running during the restart.
   - alert: TripodServiceRulesFail
     expr: tripod_dataplane_services{state="Error"} > 0
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: Node {{ $labels.node }} cannot write the rules for {{ $value }} of the Services' ports.
-      description: "`noded status` and `journalctl -u noded -p warning` there say what the kernel refuses."
+      summary: Node {{ $labels.node }} cannot program the rules for {{ $value }} Service ports.
+      description: "`noded status` and `journalctl -u noded -p warning` on that node show the kernel's error."

@@ -1,8 +1,8 @@
-# promtool test rules rules_test.yaml; examples/build runs it. A sample is a minute.
+# Tests of rules.yaml. examples/build runs them with `promtool test rules rules_test.yaml`. Samples are one minute apart.
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
-- name: a cluster at rest is silent, also with what a former leader still tells
+- name: a healthy cluster fires no alert, even with stale metrics from a former leader
   interval: 1m
   input_series:
   - {series: 'up{job="apiserver", instance="a"}', values: 1x180}
@@ -38,7 +38,7 @@ tests:
   promql_expr_test:
   - {expr: &firing 'group without (alertstate, severity) (ALERTS{alertstate="firing"})', eval_time: 180m, exp_samples: []}
 
-- name: a peer that leaves the Service is missed, and one that only fails is too
+- name: a peer is reported as down when its scrape fails and when its target disappears
   interval: 1m
   input_series:
   - {series: 'up{job="apiserver", instance="a"}', values: 1x180}
@@ -51,7 +51,7 @@ tests:
   - {expr: *firing, eval_time: 21m, exp_samples: [{labels: '{alertname="TripodPeerDown", instance="c"}', value: 1}]}
   - {expr: *firing, eval_time: 180m, exp_samples: [{labels: '{alertname="TripodPeerMissing"}', value: 1}]}
 
-- name: no targets are no good news
+- name: a job without targets fires an alert
   interval: 1m
   promql_expr_test:
   - expr: *firing
@@ -60,7 +60,7 @@ tests:
     - {labels: '{alertname="TripodNotScraped", job="apiserver"}', value: 1}
     - {labels: '{alertname="TripodNotScraped", job="kubelet"}', value: 1}
 
-- name: snapshots that stop, and those that fail from the start
+- name: snapshots fire an alert when they stop and when they never succeeded
   interval: 1m
   input_series:
   - {series: 'up{job="apiserver", instance="a"}', values: 1x130}
@@ -76,14 +76,14 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a, place: directory}
       exp_annotations:
-        summary: No new snapshots reach the place "directory" from peer a.
-        description: &next "`controld status` on the peers has the cause, such as a full disk, credentials, or a host key that changed."
+        summary: No new snapshots are reaching the destination "directory" from peer a.
+        description: &next "`controld status` on the peers shows the cause, such as a full disk, wrong credentials or a changed host key."
     - exp_labels: {severity: warning, instance: b, place: directory}
-      exp_annotations: {summary: No new snapshots reach the place "directory" from peer b., description: *next}
+      exp_annotations: {summary: No new snapshots are reaching the destination "directory" from peer b., description: *next}
     - exp_labels: {severity: warning, place: s3}
-      exp_annotations: {summary: No new snapshots reach the place "s3"., description: *next}
+      exp_annotations: {summary: No new snapshots are reaching the destination "s3"., description: *next}
 
-- name: every other trouble is told, after its time
+- name: every other alert fires after its delay
   interval: 1m
   input_series:
   - {series: 'up{job="apiserver", instance="a"}', values: 1x30}

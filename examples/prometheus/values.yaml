@@ -1,16 +1,16 @@
-# examples/build sets it to the image that it made.
+# The Prometheus image. examples/build sets this value to the image that it built.
 image: ""
 
-# Where alerts go, each as HOST:PORT, by HTTP.
+# The Alertmanagers that receive alerts over HTTP, each as HOST:PORT.
 alertmanagers: []
 
-# Labels of every alert that is sent, which tell this cluster from others: {cluster: plant-3}
+# Labels that are added to every alert to identify this cluster, for example {cluster: plant-3}.
 externalLabels: {}
 
-# What is older than time is deleted, and the oldest beyond size. Keep size a quarter below the claim.
+# Old data is deleted when either limit is reached. Keep size at most three quarters of the size of the PVC.
 retention: {time: 15d, size: 3GB}
 
-# An empty class is the default StorageClass.
+# The size and StorageClass of the PVC. An empty class selects the default StorageClass.
 claim: {size: 4Gi, class: ""}
 
 resources:

@@ -25,7 +25,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Rele
 subjects:
 - {kind: ServiceAccount, name: prometheus, namespace: {{ .Release.Namespace }}}
 ---
-# Prometheus asks nobody for a name, and knows what the API tells only those who have the right.
+# Prometheus has no authentication, and holds metrics that the API serves only to authorized users.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: prometheus, namespace: {{ .Release.Namespace }}}

@@ -24,13 +24,13 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: prometheus, namespace: {{ .Release.Namespace }}}
 spec:
-  strategy: {type: Recreate} # its data is for one at a time
+  strategy: {type: Recreate} # only one Prometheus process can open the data directory
   selector:
     matchLabels: {app.kubernetes.io/name: prometheus}
   template:
     metadata:
       labels: {app.kubernetes.io/name: prometheus}
-      # It reads both files when it starts, so another text makes another pod.
+      # Prometheus reads both files at startup, so a change to either must replace the pod.
       annotations: {checksum/config: {{ print $config $rules | sha256sum | quote }}}
     spec:
       serviceAccountName: prometheus
@@ -41,7 +41,7 @@ spec:
         fsGroup: 65534
         seccompProfile: {type: RuntimeDefault}
       initContainers:
-      - name: targets # tells Prometheus where peers and nodes are
+      - name: targets # discovers the peers and nodes for Prometheus
         restartPolicy: Always
         image: {{ required "image: name the one that examples/build makes in the values" .Values.image | quote }}
         command: [targets]
