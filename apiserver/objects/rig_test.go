@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -165,6 +166,24 @@ func watching(ctx context.Context, t *testing.T, s kstorage.Interface, key strin
 	}
 	t.Cleanup(w.Stop)
 	return w
+}
+
+// upstreamBarrier returns a function that waits until upstream's watch cache has sent the resource's latest write to
+// its watchers. The cache follows the store asynchronously. While it is behind, it serves older lists for resource
+// version 0, and its backlog can overflow the buffer of a new watcher, which it then closes.
+func (r *rig) upstreamBarrier(cache kstorage.Interface) func() {
+	seen := fmt.Sprint(r.store.Revision())
+	w := watching(r.t.Context(), r.t, cache, root, kstorage.ListOptions{Recursive: true, Predicate: kstorage.Everything, ResourceVersion: seen})
+	return func() {
+		r.t.Helper()
+		for latest := fmt.Sprint(r.store.Revision()); seen != latest; {
+			event, err := next(w)
+			if err != nil {
+				r.t.Fatalf("waiting for revision %s in upstream's watch cache: %v", latest, err)
+			}
+			seen = event[strings.LastIndex(event, " ")+1:]
+		}
+	}
 }
 
 var errEnded = errors.New("the watch has ended")

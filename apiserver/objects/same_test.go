@@ -152,11 +152,13 @@ func TestAnswersAreUpstreams(t *testing.T) {
 			scope := scopeOf(scheme, codecs, kind)
 			write("a", "odd", true)
 			ours, theirs := front{scope, r.ours(), r}, front{scope, r.upstream(), r}
+			waitForUpstream := r.upstreamBarrier(theirs.storage)
 			first := write("b", "even", false) // as an earlier version wrote it
 			write("c", "odd", true)
 			write("d", "even", true)
 			write("c", "even", true)
 			r.remove("here/d")
+			waitForUpstream()
 			var page struct{ Metadata metav1.ListMeta }
 			if err := json.Unmarshal(theirs.ask(t.Context(), "limit=1", 0, nil).Body.Bytes(), &page); err != nil || page.Metadata.Continue == "" {
 				t.Fatalf("the first page has no continuation: %v", err)
@@ -231,6 +233,7 @@ func TestSelectorsAreUpstreams(t *testing.T) {
 	for seed := range uint64(5) {
 		r, chance := podRig(t), rand.New(rand.NewPCG(seed, 0))
 		ours, theirs := r.ours(), r.upstream()
+		waitForUpstream := r.upstreamBarrier(theirs)
 		type view struct{ key, label, field string }
 		views := []view{
 			{root, "", ""}, {root + "/n0", "", ""}, {root, "app=0", ""}, {root, "app,app notin (1)", "metadata.name!=p1"},
@@ -248,11 +251,13 @@ func TestSelectorsAreUpstreams(t *testing.T) {
 			} else {
 				r.putPod(namespace, name, strings.TrimPrefix(fmt.Sprint(chance.IntN(3)), "0"), map[string]string{"app": fmt.Sprint(chance.IntN(3))})
 			}
+			waitForUpstream()
 		}
 		// Each view selects one of these, at which its watches are known to be through.
 		r.putPod("n0", "last", "", map[string]string{"app": "0"})
 		r.putPod("n1", "last", "1", nil)
 		r.putPod("n1", "last", "2", nil)
+		waitForUpstream()
 		for i, v := range views {
 			o := selecting(v.label, v.field, 0)
 			for o.Predicate.Limit = 2; ; {
