@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -104,7 +105,9 @@ func (h *host) calls(what string) int {
 }
 
 func (h *host) Status(context.Context, *runtimeapi.StatusRequest) (*runtimeapi.StatusResponse, error) {
-	return &h.abilities, nil
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return proto.CloneOf(&h.abilities), nil
 }
 
 func (h *host) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxRequest) (*runtimeapi.ListPodSandboxResponse, error) {
@@ -113,7 +116,7 @@ func (h *host) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxReq
 	out := &runtimeapi.ListPodSandboxResponse{}
 	for _, b := range h.boxes {
 		if r.GetFilter() == nil || b.Labels[ktypes.KubernetesPodUIDLabel] == r.GetFilter().GetLabelSelector()[ktypes.KubernetesPodUIDLabel] {
-			out.Items = append(out.Items, b)
+			out.Items = append(out.Items, proto.CloneOf(b))
 		}
 	}
 	return out, nil
@@ -145,7 +148,8 @@ func (h *host) ContainerStatus(_ context.Context, r *runtimeapi.ContainerStatusR
 	if c == nil {
 		return nil, status.Error(codes.NotFound, r.ContainerId)
 	}
-	return &runtimeapi.ContainerStatusResponse{Status: c}, nil
+	// gRPC encodes the response after the lock is released, so it must not share state with the fake runtime.
+	return &runtimeapi.ContainerStatusResponse{Status: proto.CloneOf(c)}, nil
 }
 
 func (h *host) ContainerStats(_ context.Context, r *runtimeapi.ContainerStatsRequest) (*runtimeapi.ContainerStatsResponse, error) {
