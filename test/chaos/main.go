@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/signal"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -17,8 +18,8 @@ import (
 )
 
 var (
-	length    = flag.Duration("time", 10*time.Minute, "length of the generated schedule")
-	seed      = flag.Uint64("seed", 0, "seed of the generated schedule; 0 picks one")
+	length    = flag.String("time", "10m", "`length` of the generated schedule, with a unit")
+	seed      = flag.String("seed", "0", "seed of the generated schedule, a decimal `number`; 0 picks one")
 	peers     = flag.Int("peers", 3, "number of hosts that run controld and noded: 3 or 5")
 	workers   = flag.Int("workers", 1, "number of hosts that run only noded")
 	replay    = flag.String("replay", "", "run the schedule in this `file` instead of a generated one")
@@ -60,16 +61,25 @@ func chooseSchedule() (schedule.Schedule, error) {
 		}
 		return s, nil
 	}
-	topology := schedule.Topology{Peers: *peers, Workers: *workers}
+	return generateSchedule(*seed, *length, schedule.Topology{Peers: *peers, Workers: *workers})
+}
+
+// generateSchedule generates a schedule from the values of the -seed and -time flags.
+func generateSchedule(seedText, lengthText string, topology schedule.Topology) (schedule.Schedule, error) {
 	if err := topology.Validate(); err != nil {
 		return schedule.Schedule{}, err
 	}
-	if *length <= 0 || *length > 12*time.Hour {
-		return schedule.Schedule{}, fmt.Errorf("the time must be positive and at most 12h, got %v", *length)
+	duration, err := time.ParseDuration(lengthText)
+	if err != nil || duration <= 0 || duration > 12*time.Hour {
+		return schedule.Schedule{}, fmt.Errorf("the time must be positive, at most 12h and have a unit, such as 30m; got %q", lengthText)
 	}
-	if *seed == 0 {
-		*seed = 1 + rand.Uint64N(1e6)
+	number, err := strconv.ParseUint(seedText, 10, 64)
+	if err != nil {
+		return schedule.Schedule{}, fmt.Errorf("the seed must be a whole decimal number, such as 7; got %q", seedText)
 	}
-	s := schedule.Generate(*seed, topology, *length)
+	if number == 0 {
+		number = 1 + rand.Uint64N(1e6)
+	}
+	s := schedule.Generate(number, topology, duration)
 	return s, s.Validate()
 }

@@ -32,6 +32,7 @@ func (s Schedule) Format() string {
 func Parse(text string) (Schedule, error) {
 	text = strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(text)
 	var s Schedule
+	var stepLines []int
 	hasHeader := false
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
@@ -45,6 +46,7 @@ func Parse(text string) (Schedule, error) {
 				return Schedule{}, fmt.Errorf("line %d: %w", i+1, err)
 			}
 			s.Steps = append(s.Steps, step)
+			stepLines = append(stepLines, i+1)
 			continue
 		}
 		if _, err := fmt.Sscanf(strings.Join(fields, " "), headerFormat, &s.Seed, &s.Topology.Peers, &s.Topology.Workers); err != nil {
@@ -55,7 +57,7 @@ func Parse(text string) (Schedule, error) {
 	if !hasHeader {
 		return Schedule{}, errors.New("the schedule is empty")
 	}
-	return s, s.Validate()
+	return s, s.validate(func(i int) string { return fmt.Sprintf("line %d", stepLines[i]) })
 }
 
 func parseStep(fields []string) (step Step, err error) {

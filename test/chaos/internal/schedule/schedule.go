@@ -61,6 +61,11 @@ type Schedule struct {
 
 // Validate returns the first reason why the schedule is not legal.
 func (s Schedule) Validate() error {
+	return s.validate(func(i int) string { return fmt.Sprintf("step %d, at %v", i+1, s.Steps[i].Start) })
+}
+
+// validate is Validate with a function that describes the position of the step with index i in an error.
+func (s Schedule) validate(position func(i int) string) error {
 	if err := s.Topology.Validate(); err != nil {
 		return err
 	}
@@ -69,7 +74,7 @@ func (s Schedule) Validate() error {
 	}
 	for i, step := range s.Steps {
 		if err := checkNext(s.Topology, s.Steps[:i], step); err != nil {
-			return fmt.Errorf("step %d, at %v (%s): %w", i+1, step.Start, step, err)
+			return fmt.Errorf("%s (%s): %w", position(i), step, err)
 		}
 	}
 	return nil

@@ -89,6 +89,7 @@ func TestParse_AppliesTheRules(t *testing.T) {
 		{"no duration", three + "0s 0s kill 1 noded", "must be positive"},
 		{"steps out of order", three + "9s 1s kill 1 noded;0s 1s kill 1 noded", "sort the steps"},
 		{"a missing field", three + "0s 9s blackout", "line 2: got 3 fields"},
+		{"an illegal step after a comment", three + "# comment\n\n0s 9s reboot 1 -", "line 4 (reboot on host 1): unknown action"},
 		{"no header", "0s 9s blackout - -", "line 1: want a header"},
 		{"no steps", three, "no steps"},
 		{"four peers", "seed 1 peers 4 workers 0;0s 9s blackout - -", "3 or 5"},
