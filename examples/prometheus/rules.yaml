@@ -60,7 +60,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: Peer {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space. It stops taking snapshots below 1 GiB, and refuses writes below 96 MiB.
-      description: Free some space on that peer's disk that holds /var/lib/controld.
+      description: On that peer, free some space on the disk that holds /var/lib/controld.
   # This metric covers the whole store, including the keys of etcd clients. It equals etcd_mvcc_db_total_size_in_bytes
   # on port 2379.
   - alert: TripodStoreNearlyFull
