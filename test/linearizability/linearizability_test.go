@@ -1,6 +1,7 @@
 package linearizability
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -20,7 +21,7 @@ import (
 
 var (
 	longFor  = flag.Duration("time", 0, "how long TestLong goes on (make linearizability TIME=30m)")
-	seedFlag = flag.Uint64("seed", 0, "seed of the first history; 0 takes the time of day")
+	seedFlag = flag.Uint64("seed", 0, "seed of the first history; 0 takes the time of day in TestLong, and a fixed seed in TestLinearizability")
 	only     = flag.String("faults", "", "comma-separated kinds of faults to inject; all when empty")
 	loadFlag = flag.String("load", "", "the kind of traffic; each in turn when empty")
 	keepIn   = flag.String("keep", "", "directory for what violations were found in; a temporary one when empty")
@@ -177,10 +178,13 @@ func check(ctx context.Context, t *testing.T, p plan, s *totals) {
 	}
 }
 
+// With this seed, a member loses its directory right after a member was replaced.
+const replaceThenLoseSeed = 1798459324136
+
 // Two histories with a few faults each are sound.
 func TestLinearizability(t *testing.T) {
 	s := &totals{faults: map[string]int{}}
-	seed := firstSeed()
+	seed := cmp.Or(*seedFlag, replaceThenLoseSeed)
 	for i := range uint64(2) {
 		p := newPlan(t, seed+i)
 		p.count = 4

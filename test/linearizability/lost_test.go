@@ -33,6 +33,19 @@ func (m *member) dir() string { return m.dirs[len(m.dirs)-1] }
 
 const raftDir = "member"
 
+// awaitRaftDir waits until the member has a Raft directory to lose. A member that has just replaced another one creates
+// it only after it has reached the cluster.
+func (m *member) awaitRaftDir(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 90*time.Second)
+	defer cancel()
+	return poll(ctx, func(context.Context) error {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		_, err := os.Stat(filepath.Join(m.dir(), raftDir))
+		return err
+	})
+}
+
 // putAway takes the raft directory of a member that does not run away; it is read at the end. Called with m.mu held.
 func (m *member) putAway() (to string, err error) {
 	to = fmt.Sprintf("%s.lost-%d", m.dir(), len(m.dirs))
@@ -47,6 +60,9 @@ func (m *member) putAway() (to string, err error) {
 func (c *cluster) lose(ctx context.Context, r *rand.Rand, m *member, older bool) error {
 	c.reconf.Lock() // one at a time, and none while members change
 	defer c.reconf.Unlock()
+	if err := m.awaitRaftDir(ctx); err != nil {
+		return err
+	}
 	gone, run := between(r, 0, time.Second), between(r, 300*time.Millisecond, 2*time.Second)
 	unmarked := !older && r.IntN(2) == 0
 	err := func() error {
@@ -98,6 +114,11 @@ func (c *cluster) loseTwo(ctx context.Context, r *rand.Rand) error {
 	defer c.reconf.Unlock()
 	stays := r.IntN(members)
 	two := slices.Delete(slices.Clone(c.slots[:]), stays, stays+1)
+	for _, m := range two {
+		if err := m.awaitRaftDir(ctx); err != nil {
+			return err
+		}
+	}
 	for _, m := range two {
 		m.mu.Lock()
 	}
