@@ -91,7 +91,7 @@ down: ## remove the hosts and everything that up made on this machine
 	@rm -rf $(T)/kubeconfig $(T)/etcd
 	@echo "down: the fleet is gone"
 
-.PHONY: docs
+.PHONY: docs docs-test
 docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, benchmark tables and charts
 	@go test -vet=off -timeout 60m ./test/figure/chart ./test/compat -run '^TestManual_' -update
 
@@ -150,6 +150,9 @@ upgrade: repo images ## three hosts of each release, upgraded to this tree host 
 
 site: bundle ## bare hosts and a bundle, on a fleet of their own: supply, applications, upgrades; EARLIER=commit; SHORT=1: without kills and reboots
 	@test/site/run $(if $(SHORT),-short)
+
+docs-test: bundle ## run the commands of the quick start, installation, backup and upgrade pages on fleets; removes the fleet of `make up`
+	@test/site/run pages
 
 chaos: SCHEDULE ?= $(if $(filter-out 0,$(SHORT)),test/chaos/schedules/short.txt)
 chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes

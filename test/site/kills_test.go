@@ -136,12 +136,7 @@ func systemUpdates(s site) {
 	s.each([]int{2, 4}, "apt-get update -qq; %s --allow-downgrades libsite=1", install)
 	s.begin(1, "--system")
 	for _, host := range []int{2, 4} {
-		s.await(s.Host(host)+" reboots", func() error {
-			if _, err := s.firstProcess(host); err == nil {
-				return errors.New("it is on")
-			}
-			return nil
-		})
+		s.awaitPowerOff(host)
 		s.stage(1, upgrade.Reboot, upgrade.Node)
 		if host == 4 {
 			s.killLeader()
@@ -157,4 +152,15 @@ func systemUpdates(s site) {
 	s.each([]int{2, 4}, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
 	s.on(3, "dpkg-query -W -f '${Version}' shop | grep -x 1")
 	s.well()
+}
+
+// awaitPowerOff waits for a host to reboot. A fleet host then stays off until the test starts it.
+func (s site) awaitPowerOff(host int) {
+	s.Helper()
+	s.await(s.Host(host)+" reboots", func() error {
+		if _, err := s.firstProcess(host); err == nil {
+			return errors.New("the host is still running")
+		}
+		return nil
+	})
 }

@@ -32,6 +32,7 @@ func TestASite(t *testing.T) {
 	s.step("an upgrade under load", underLoad)
 	now := s.versions()[0]
 	s.step("application packages are for peers only", applicationsArePrivate)
+	s.step("the backup page's snapshot commands", func(s site) { takeSnapshotFromPage(s) })
 	s.step("a changed byte is refused", changedBytes)
 	s.step("an image is pushed", pushed)
 	s.step("a version that does not start", func(s site) { doesNotStart(s, now) })

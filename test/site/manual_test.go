@@ -1,0 +1,177 @@
+package site
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/test/fleet"
+)
+
+// TestPages_InstallBackUpAndUpgrade runs every command of three pages on four bare hosts.
+func TestPages_InstallBackUpAndUpgrade(t *testing.T) {
+	s := newSite(t)
+	defer func() {
+		if !t.Failed() && os.Getenv("KEEP") == "" {
+			s.fleet("down") // The quick start boots another fleet.
+		}
+	}()
+	s.step("installation", followInstallationPage)
+	s.step("backup and restore", followBackupPage)
+	s.step("upgrade and rollback", followUpgradePage)
+}
+
+// TestPages_QuickStart runs every command of the quick start. It uses and then removes the fleet of `make up`.
+func TestPages_QuickStart(t *testing.T) {
+	page := readPage(t, "quick-start.md")
+	down := page.next(t, "make down")
+	defer runInSourceTree(t, down, 0)
+	runInSourceTree(t, page.next(t, "make up"), 0)
+	list := page.next(t, "k get")
+	list.script = page.next(t, "k()").script + "\n" + list.script
+	if out := runInSourceTree(t, list, 0); strings.Count(out, " Ready ") != 3 || strings.Count(out, " Running ") != 3 {
+		t.Errorf("got\n%s\nwant three Ready nodes and three Running pods", out)
+	}
+	for _, keyword := range []string{"curl", "noded status", "kill"} {
+		runInSourceTree(t, page.next(t, keyword), 0)
+	}
+	if out := runInSourceTree(t, page.next(t, "controld status"), 2); !strings.Contains(out, "unreachable") {
+		t.Errorf("got\n%s\nwant an unreachable peer", out)
+	}
+	runInSourceTree(t, page.next(t, "start"), 0)
+	page.requireAllRan(t)
+}
+
+// runInSourceTree runs a block on this machine, without the variables that select this package's fleet.
+func runInSourceTree(t *testing.T, b commandBlock, wantExitCode int) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "bash", "-euc", b.script)
+	cmd.Dir = fleet.Top()
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), regexp.MustCompile(`^(FLEET_|MAKE|TRIPOD_STATE=)`).MatchString)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != wantExitCode {
+		t.Fatalf("%s: got %v, want exit code %d\n%s", b.script, err, wantExitCode, out)
+	}
+	compareWithPage(t, b, string(out))
+	return string(out)
+}
+
+func compareWithPage(t *testing.T, b commandBlock, output string) {
+	t.Helper()
+	if missing := b.missingLines(output); len(missing) > 0 {
+		t.Errorf("%s: got\n%s\nwant these lines, which the page shows:\n%s", b.script, output, strings.Join(missing, "\n"))
+	}
+}
+
+// runBlock runs a block in /root of each host in turn, with the fleet's addresses. It returns the last output.
+func (s site) runBlock(b commandBlock, hosts ...int) (output string) {
+	s.Helper()
+	b = b.with("192.0.2.", s.Net+".", "amd64", s.on(hosts[0], "dpkg --print-architecture"))
+	for _, host := range hosts {
+		output = s.on(host, "cd /root\n%s", b.script)
+		compareWithPage(s.T, b, output)
+	}
+	return output
+}
+
+// findInOutput returns the first match of pattern, for a value that the reader copies from one step to the next.
+func (s site) findInOutput(output, pattern string) string {
+	s.Helper()
+	found := regexp.MustCompile(pattern).FindString(output)
+	if found == "" {
+		s.Fatalf("got\n%s\nwant a match of %s", output, pattern)
+	}
+	return found
+}
+
+func followInstallationPage(s site) {
+	page := readPage(s.T, "air-gapped-installation.md")
+	next := func(keyword string) commandBlock { return page.next(s.T, keyword) }
+	bundle := s.findInOutput(runInSourceTree(s.T, next("make bundle"), 0), `tripod-\S+\.tar`)
+	s.fleet("up", 4)
+	s.on(1, "mv %s /root", s.carry(1, "../"+bundle))
+	for _, keyword := range []string{"hostname", "dpkg -s", "df "} {
+		s.runBlock(next(keyword), 1, 2, 3, 4)
+	}
+	for _, keyword := range []string{"tar -xf", "apt-get install", "controld init", "supply add"} {
+		s.runBlock(next(keyword), 1)
+	}
+	printed := s.runBlock(next("controld token"), 1)
+	withToken := func(b commandBlock, role string) commandBlock {
+		token := `tripod1\.` + role + `\.\S+`
+		return b.with(s.findInOutput(b.script, token), s.findInOutput(printed, token))
+	}
+	s.each([]int{2, 3, 4}, "%s", s.findInOutput(printed, `curl .*`))
+	s.runBlock(next("apt-get install"), 2, 3)
+	s.runBlock(withToken(next("controld join"), "peer"), 2, 3)
+	s.runBlock(next("apt-get install"), 4)
+	s.each([]int{1, 2, 3, 4}, nodeSettings)
+	s.runBlock(withToken(next("noded join"), "node"), 1, 2, 3, 4)
+	s.findInOutput(s.runBlock(next("controld status"), 2), "exit code 0")
+	for _, keyword := range []string{"create deployment", "curl", "kubectl delete"} {
+		s.runBlock(next(keyword), 3)
+	}
+	page.requireAllRan(s.T)
+}
+
+// takeSnapshotFromPage runs the commands of the backup page that do not disturb the cluster, and returns the page.
+func takeSnapshotFromPage(s site) manualPage {
+	page := readPage(s.T, "backup.md")
+	s.runBlock(page.next(s.T, "snapshot save"), 2)
+	s.runBlock(page.next(s.T, "snapshot verify"), 2)
+	return page
+}
+
+func followBackupPage(s site) {
+	s.on(2, "kubectl create configmap before-snapshot")
+	page := takeSnapshotFromPage(s)
+	s.on(2, "controld snapshot save; kubectl delete configmap before-snapshot; kubectl create configmap after-snapshot")
+	name := s.findInOutput(s.runBlock(page.next(s.T, "snapshot list"), 2), `manual-\S+\.db`)
+
+	s.refused(2, page.next(s.T, "snapshot restore").with("SNAPSHOT", name).script, "nothing was changed")
+	s.on(2, "kubectl get configmap after-snapshot")
+	s.runBlock(page.next(s.T, "restore --yes").with("SNAPSHOT", name), 2)
+	s.well()
+	s.runBlock(page.next(s.T, "controld status"), 2)
+	s.on(1, "kubectl get configmap before-snapshot")
+	s.refused(1, "kubectl get configmap after-snapshot", "NotFound")
+
+	s.on(2, "cd /root; touch s3-access s3-secret backup-key")
+	s.runBlock(page.next(s.T, "install -o"), 2)
+	s.on(2, "runuser -u controld cat /etc/controld/s3-secret")
+	page.requireAllRan(s.T)
+}
+
+func followUpgradePage(s site) {
+	page := readPage(s.T, "upgrade.md")
+	next := func(keyword string) commandBlock { return page.next(s.T, keyword) }
+	installed := s.versions()[0]
+	s.runBlock(next("supply add").with("tripod-VERSION-amd64.tar", s.carry(1, "later.tar")), 1)
+	s.runBlock(next("upgrade --check"), 1)
+	s.allHave(installed)
+	s.runBlock(next("controld upgrade"), 1)
+	s.allHave(installed + "+later")
+	s.runBlock(next("upgrade back"), 1)
+	s.allHave(installed)
+
+	// The worker has version 1 of a system package, and the supply has version 2.
+	s.on(1, "install -D -t /etc/controld/keyrings %s", s.carry(1, "site-key.gpg"))
+	s.supply(1, "shop.tar")
+	s.on(4, "apt-get update -qq; %s libsite=1", install)
+	script, result := next("--system").script, make(chan error, 1)
+	go func() {
+		_, err := s.try(1, nil, "%s", script)
+		result <- err
+	}()
+	s.awaitPowerOff(4)
+	s.fleet("start", 4)
+	s.must(<-result)
+	s.on(4, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
+
+	s.runBlock(next("kubectl annotate").with("NODE", s.Host(4)), 1)
+	s.well()
+	page.requireAllRan(s.T)
+}
