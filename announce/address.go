@@ -13,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
-// ErrNoNetwork is wrapped by Interface's error where no interface has a network with the address.
+// ErrNoNetwork is wrapped by the error of Interface if no interface is on a subnet that contains the address.
 var ErrNoNetwork = errors.New("no interface of this host has a network that contains the address")
 
 // Interface finds the link whose network contains addr, as Host.Interface does. The error names the
@@ -32,15 +32,16 @@ func netlinkAddr(addr netip.Addr) *netlink.Addr {
 	bits := addr.BitLen()
 	a := &netlink.Addr{IPNet: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(bits, bits)}}
 	if addr.Is6() {
-		// The former holder may still have it for a moment. A route of its own would outlive the address.
+		// Skip duplicate address detection, because the previous holder may still have the address for a moment. Add no
+		// prefix route, because it would outlive the address.
 		a.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
 	}
 	return a
 }
 
-// longestLifetime tells the addresses of Put from leased ones, which are renewed long before so little is left. IPv6 has
-// no labels for that, and whether an address is deprecated differs between the builds that may have put it.
-const longestLifetime = time.Minute
+// maxLifetime distinguishes addresses added by Put from DHCP leases, which are renewed long before so little time
+// remains. IPv6 has no address labels, and releases of Tripod differ in whether they mark the address deprecated.
+const maxLifetime = time.Minute
 
 // Put adds addr to an interface, or renews it there. The kernel removes it after lifetime, which counts in whole
 // seconds and is a minute at most, unless it is renewed.
@@ -48,8 +49,8 @@ func Put(link netlink.Link, addr netip.Addr, lifetime time.Duration) error {
 	a := netlinkAddr(addr)
 	a.ValidLft, a.PreferedLft = int(lifetime/time.Second), int(lifetime/time.Second)
 	if addr.Unmap().Is6() {
-		// Deprecated: it answers, and is not chosen as the source of this host's connections, nor for masquerading
-		// (RFC 6724 section 5, rule 3). IPv4 chooses the address that has the network anyway.
+		// A deprecated address accepts traffic but is not selected as the source for outgoing connections or
+		// masquerading (RFC 6724 section 5, rule 3). IPv4 prefers the subnet's primary address anyway.
 		a.PreferedLft = 0
 	}
 	if err := netlink.AddrReplace(link, a); err != nil {
@@ -58,7 +59,7 @@ func Put(link netlink.Link, addr netip.Addr, lifetime time.Duration) error {
 	return nil
 }
 
-// Remove takes addr from an interface, and tells whether it was there.
+// Remove removes addr from an interface and reports whether it was present.
 func Remove(link netlink.Link, addr netip.Addr) (had bool, err error) {
 	err = netlink.AddrDel(link, netlinkAddr(addr))
 	if errors.Is(err, unix.EADDRNOTAVAIL) {
@@ -70,8 +71,8 @@ func Remove(link netlink.Link, addr netip.Addr) (had bool, err error) {
 	return true, nil
 }
 
-// Has tells whether addr is on an interface by Put, and whether it is this host's own: there by somebody else.
-// A nil link stands for all.
+// Has reports whether addr is on an interface because Put added it (put) or because it is part of the host's own
+// configuration (own). A nil link checks all interfaces.
 func Has(link netlink.Link, addr netip.Addr) (put, own bool, err error) {
 	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(link, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -87,7 +88,7 @@ func Has(link netlink.Link, addr netip.Addr) (put, own bool, err error) {
 		}
 		if wasPut(*a.IPNet, a.ValidLft, a.Flags) {
 			put = true
-		} else { // it has a network, lives for ever, or came by DHCP
+		} else { // It has a subnet prefix, is permanent, or is a DHCP lease.
 			own = true
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// arp is how IPv4 speaks of addresses (RFC 826, RFC 5227).
-var arp = dialect{name: "ARP", etherType: unix.ETH_P_ARP, tell: arpAnnouncement, ask: arpProbe, read: readARP}
+// arp announces and probes IPv4 addresses (RFC 826, RFC 5227).
+var arp = protocol{name: "ARP", etherType: unix.ETH_P_ARP, buildAnnouncement: arpAnnouncement, buildProbe: arpProbe, parse: readARP}
 
-// arpAnnouncement is a request in which sender and target address are the announced one (RFC 5227 section 3).
+// arpAnnouncement builds a gratuitous ARP request, whose sender and target are both a (RFC 5227 section 3).
 func arpAnnouncement(a netip.Addr, mac net.HardwareAddr) frame {
 	f := arpProbe(a, mac)
 	copy(f.packet[14:], a.AsSlice())

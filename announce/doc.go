@@ -1,11 +1,11 @@
-// Package announce has an address on an interface of this host, and tells the machines of the segment where it is.
+// Package announce assigns virtual IPs to an interface of this host and announces them on the L2 network by ARP or NDP.
 //
-// The address is added with a short kernel lifetime that is renewed (IFA_CACHEINFO, rtnetlink(7)): a holder that hangs
-// or is killed loses it when the lifetime ends, without anybody's help, so that it cannot keep clients. Who gives it up
-// in order removes it at once.
+// An address is added with a short kernel lifetime and renewed periodically (IFA_CACHEINFO, rtnetlink(7)). If the
+// holder hangs or is killed, the kernel removes the address when the lifetime expires, so the host stops attracting
+// clients. An orderly release removes it immediately.
 //
-// Holder has one address for as long as its caller says: the control plane's virtual address. Put, Remove and a Wire are
-// what it is made of, for who has many. Both families behave alike; arp.go and ndp.go have their packets.
+// Holder holds a single address, the control plane's virtual IP. Callers with many addresses use its building blocks:
+// Put, Remove and Conn. Both IP families behave alike; arp.go and ndp.go have the packet formats.
 //
-// It needs CAP_NET_ADMIN for the address and CAP_NET_RAW for the announcements.
+// The package needs CAP_NET_ADMIN to add addresses and CAP_NET_RAW to announce them.
 package announce

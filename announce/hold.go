@@ -13,24 +13,24 @@ import (
 
 const (
 	// Lifetime is how long the address outlives a holder that stopped renewing.
-	Lifetime = 3 * time.Second
-	renewal  = time.Second
+	Lifetime      = 3 * time.Second
+	renewInterval = time.Second
 	// announcements are repeated, as a switch or a neighbour may lose one.
-	announceTimes = 5
-	announceEvery = 200 * time.Millisecond
-	// Neighbours that missed all of the first ones learn it by a slow repeat.
-	reannounce = 30 * time.Second
+	announceCount    = 5
+	announceInterval = 200 * time.Millisecond
+	// A slow periodic announcement reaches neighbours that missed the initial ones.
+	reannounceInterval = 30 * time.Second
 
-	untold = "virtual address not announced; neighbours may go on talking to its former holder until their caches expire"
+	announceFailedMessage = "cannot announce the virtual IP; neighbours may keep sending to its previous holder until their caches expire"
 )
 
-// Holder holds the virtual address. It is made by New and used by one goroutine.
+// Holder holds a virtual IP. It is not safe for concurrent use.
 type Holder struct {
 	addr netip.Addr
 	log  *slog.Logger
 }
 
-// New makes a holder of addr. It touches nothing.
+// New returns a Holder for addr. It does not change the host.
 func New(addr netip.Addr, log *slog.Logger) *Holder {
 	return &Holder{addr: addr.Unmap(), log: log.With("vip", addr.String())}
 }
@@ -46,38 +46,38 @@ func (h *Holder) Hold(ctx context.Context) error {
 	if err := h.renew(link); err != nil {
 		return err
 	}
-	// If this process is paused, the address expires and another peer takes it. That peer is then no intruder.
+	// If this process is paused, the address expires and another peer takes it over. That is not an address conflict.
 	renewed := time.Now()
 	expired := func() bool { return time.Since(renewed) > Lifetime }
-	wire, words, err := about(link, h.addr)
+	conn, received, err := watchAddr(link, h.addr)
 	announces := err == nil
-	tell, ask := time.NewTimer(0), time.NewTimer(Lifetime+renewal) // a former holder has let go by then
+	announceTimer, probeTimer := time.NewTimer(0), time.NewTimer(Lifetime+renewInterval) // A previous holder has lost the address by then.
 	if err != nil {
-		h.log.Warn(untold, "error", err)
-		tell.Stop()
-		ask.Stop()
+		h.log.Warn(announceFailedMessage, "error", err)
+		announceTimer.Stop()
+		probeTimer.Stop()
 	} else {
-		defer wire.Close()
+		defer conn.Close()
 	}
-	defer func() { _ = h.release(link) }() // at once, before what is above; it logs its failure
-	h.log.Info("virtual address taken", "interface", link.Attrs().Name)
-	said, asked, named := 0, false, map[string]bool{}
+	defer func() { _ = h.release(link) }() // Runs before the slow Close above, and logs its own errors.
+	h.log.Info("virtual IP acquired", "interface", link.Attrs().Name)
+	sent, probed, reportedMACs := 0, false, map[string]bool{}
 	linked := time.Now() // when the interface last had a link
-	for renew := time.Tick(renewal); ; {
+	for renew := time.Tick(renewInterval); ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-renew:
 			if expired() {
-				h.log.Warn("the virtual address expired while this process was paused; it is taken again if this peer still leads")
-				select { // the time to learn of a new leader
+				h.log.Warn("the virtual IP expired while this process was paused; acquiring it again if this peer is still the leader")
+				select { // Allow time to learn of a new leader.
 				case <-ctx.Done():
 					return nil
-				case <-time.After(renewal):
+				case <-time.After(renewInterval):
 				}
-				if said, asked = 0, false; announces {
-					tell.Reset(0)
-					ask.Reset(Lifetime + renewal)
+				if sent, probed = 0, false; announces {
+					announceTimer.Reset(0)
+					probeTimer.Reset(Lifetime + renewInterval)
 				}
 			}
 			if err := h.renew(link); err != nil {
@@ -87,33 +87,33 @@ func (h *Holder) Hold(ctx context.Context) error {
 			if HasLink(link) {
 				linked = time.Now()
 			} else if time.Since(linked) >= Lifetime {
-				return fmt.Errorf("virtual address %s: interface %s has no link: check its cable and its switch port", h.addr, link.Attrs().Name)
+				return fmt.Errorf("virtual IP %s: interface %s has no link: check its cable and its switch port", h.addr, link.Attrs().Name)
 			}
-		case <-tell.C:
+		case <-announceTimer.C:
 			if expired() {
 				continue
 			}
-			if err := wire.Tell(h.addr); err != nil {
-				h.log.Warn(untold, "error", err)
+			if err := conn.Tell(h.addr); err != nil {
+				h.log.Warn(announceFailedMessage, "error", err)
 			}
-			next := announceEvery
-			if said++; said >= announceTimes {
-				next = reannounce
+			next := announceInterval
+			if sent++; sent >= announceCount {
+				next = reannounceInterval
 			}
-			tell.Reset(next)
-		case <-ask.C:
+			announceTimer.Reset(next)
+		case <-probeTimer.C:
 			if expired() {
 				continue
 			}
-			if err := wire.Ask(h.addr); err != nil {
-				h.log.Warn("cannot look whether another machine has the virtual address", "error", err)
+			if err := conn.Ask(h.addr); err != nil {
+				h.log.Warn("cannot probe for a conflict on the virtual IP", "error", err)
 			}
-			asked = true
-			ask.Reset(reannounce)
-		case w := <-words:
-			if other := w.From.String(); asked && !expired() && !w.Asks && !named[other] {
-				named[other] = true
-				h.log.Error("another machine has the virtual address as well, and gets a part of its clients: find it by its Ethernet address and take the address from it", "ethernet", other, "interface", link.Attrs().Name)
+			probed = true
+			probeTimer.Reset(reannounceInterval)
+		case w := <-received:
+			if other := w.From.String(); probed && !expired() && !w.Asks && !reportedMACs[other] {
+				reportedMACs[other] = true
+				h.log.Error("another machine also has the virtual IP and receives some of its traffic: find that machine by its MAC address and remove the IP from it", "ethernet", other, "interface", link.Attrs().Name)
 			}
 		}
 	}
@@ -122,18 +122,18 @@ func (h *Holder) Hold(ctx context.Context) error {
 // AwaitLink returns when the interface for the address has a link, or with ctx's error. It also returns at once if there
 // is no such interface, which Hold reports.
 func (h *Holder) AwaitLink(ctx context.Context) error {
-	for said := false; ; said = true {
+	for logged := false; ; logged = true {
 		link, err := Interface(h.addr)
 		if err != nil || Running(link) {
 			return nil //nolint:nilerr // Hold reports it
 		}
-		if !said {
-			h.log.Error("the virtual address is unreachable until its interface has a link", "interface", link.Attrs().Name)
+		if !logged {
+			h.log.Error("the virtual IP is unreachable until its interface has a link", "interface", link.Attrs().Name)
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(renewal):
+		case <-time.After(renewInterval):
 		}
 	}
 }
@@ -150,29 +150,29 @@ func (h *Holder) Release() error {
 
 func (h *Holder) renew(link netlink.Link) error {
 	if err := Put(link, h.addr, Lifetime); err != nil {
-		return fmt.Errorf("virtual address: %w (the service needs CAP_NET_ADMIN: `controld init --vip` grants it in a drop-in)", err)
+		return fmt.Errorf("virtual IP: %w (the service needs CAP_NET_ADMIN: `controld init --vip` grants it in a drop-in)", err)
 	}
 	return nil
 }
 
 func (h *Holder) release(link netlink.Link) error {
-	put, own, failed := Has(link, h.addr)
+	put, own, resetErr := Has(link, h.addr)
 	if put && !own {
-		failed = reset(h.addr)
+		resetErr = resetConnections(h.addr)
 	}
 	had, err := Remove(link, h.addr)
 	if err != nil {
-		h.log.Error("virtual address not released; the kernel drops it when its lifetime ends", "error", err, "lifetime", Lifetime)
+		h.log.Error("cannot release the virtual IP; the kernel removes it when its lifetime expires", "error", err, "lifetime", Lifetime)
 		return err
 	}
-	if !own { // those who came again at once, or were there when its lifetime ended
-		failed = errors.Join(failed, resetIfGone(h.addr))
+	if !own { // Also reset clients that reconnected immediately, or were connected when the address expired.
+		resetErr = errors.Join(resetErr, resetIfGone(h.addr))
 	}
-	if failed != nil {
-		h.log.Warn("clients of the virtual address are not told that it leaves, and wait until they notice", "error", failed)
+	if resetErr != nil {
+		h.log.Warn("cannot reset connections to the released virtual IP; clients wait until they time out", "error", resetErr)
 	}
 	if had {
-		h.log.Info("virtual address released", "interface", link.Attrs().Name)
+		h.log.Info("virtual IP released", "interface", link.Attrs().Name)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 
 func TestHold_FailsWithoutALink(t *testing.T) {
 	t.Parallel()
-	wire(t, func(_, other netns.NsHandle) {
+	withVethPair(t, func(_, other netns.NsHandle) {
 		there, err := netlink.NewHandleAt(other)
 		must(t, err)
 		defer there.Close()

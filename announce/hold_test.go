@@ -18,9 +18,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// wire makes two network namespaces with a veth between them, and runs f in the
-// first; neighbours sees the second.
-func wire(t *testing.T, f func(self, other netns.NsHandle)) {
+// withVethPair creates two network namespaces joined by a veth pair and runs f in the first.
+func withVethPair(t *testing.T, f func(self, other netns.NsHandle)) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Fatal("this test makes network namespaces: run it as root")
@@ -66,12 +65,12 @@ func wire(t *testing.T, f func(self, other netns.NsHandle)) {
 	f(self, other)
 }
 
-// each runs f on a wire of its own with an address of each family.
-func each(t *testing.T, v4, v6 string, f func(t *testing.T, addr string, self, other netns.NsHandle)) {
+// forEachFamily runs f once per IP family, each time with a new veth pair.
+func forEachFamily(t *testing.T, v4, v6 string, f func(t *testing.T, addr string, self, other netns.NsHandle)) {
 	for _, addr := range []string{v4, v6} {
 		t.Run(addr, func(t *testing.T) {
 			t.Parallel()
-			wire(t, func(self, other netns.NsHandle) { f(t, addr, self, other) })
+			withVethPair(t, func(self, other netns.NsHandle) { f(t, addr, self, other) })
 		})
 	}
 }
@@ -83,7 +82,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func has(t *testing.T, h *netlink.Handle, link, addr string) bool {
+func linkHasAddr(t *testing.T, h *netlink.Handle, link, addr string) bool {
 	t.Helper()
 	l, err := h.LinkByName(link)
 	if err != nil {
@@ -101,12 +100,11 @@ func has(t *testing.T, h *netlink.Handle, link, addr string) bool {
 	return false
 }
 
-// TestHoldMovesTheNeighbourEntry: while held, the address is there and the
-// neighbour that knew another owner learns the new one; afterwards it is gone.
-func TestHoldMovesTheNeighbourEntry(t *testing.T) {
+// Hold adds the address and updates a neighbour's stale cache entry. The address is gone when Hold returns.
+func TestHold_UpdatesNeighbourCache(t *testing.T) {
 	for _, addr := range []string{"192.0.2.10", "2001:db8::10"} {
 		t.Run(addr, func(t *testing.T) {
-			wire(t, func(self, other netns.NsHandle) {
+			withVethPair(t, func(self, other netns.NsHandle) {
 				here, err := netlink.NewHandleAt(self)
 				if err != nil {
 					t.Fatal(err)
@@ -140,7 +138,7 @@ func TestHoldMovesTheNeighbourEntry(t *testing.T) {
 					done <- New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(io.Discard, nil))).Hold(ctx)
 				}()
 				<-ready
-				poll.Until(t, 20*time.Second, "the address is held", func() bool { return has(t, here, "a", addr) })
+				poll.Until(t, 20*time.Second, "the address is held", func() bool { return linkHasAddr(t, here, "a", addr) })
 				poll.Until(t, 20*time.Second, "the neighbour knows the new holder", func() bool {
 					ns, err := there.NeighList(b.Attrs().Index, netlink.FAMILY_ALL)
 					if err != nil {
@@ -157,7 +155,7 @@ func TestHoldMovesTheNeighbourEntry(t *testing.T) {
 				if err := <-done; err != nil {
 					t.Fatal(err)
 				}
-				if has(t, here, "a", addr) {
+				if linkHasAddr(t, here, "a", addr) {
 					t.Fatal("the address is still held after Hold returned")
 				}
 			})
@@ -165,10 +163,10 @@ func TestHoldMovesTheNeighbourEntry(t *testing.T) {
 	}
 }
 
-// TestAHolderThatHangsLosesTheAddress: nobody renews, the kernel removes it.
-func TestAHolderThatHangsLosesTheAddress(t *testing.T) {
+// The kernel removes an address that a hung holder does not renew.
+func TestHolder_AddressExpiresWithoutRenewal(t *testing.T) {
 	t.Parallel()
-	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
+	forEachFamily(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		h := New(netip.MustParseAddr(addr), slog.New(slog.NewTextHandler(io.Discard, nil)))
 		link, err := Interface(h.addr)
 		if err != nil {
@@ -181,21 +179,21 @@ func TestAHolderThatHangsLosesTheAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !has(t, here, "a", addr) {
-			t.Fatal("not added")
+		if !linkHasAddr(t, here, "a", addr) {
+			t.Fatal("the address was not added")
 		}
-		poll.Until(t, 20*time.Second, "the kernel dropped it", func() bool { return !has(t, here, "a", addr) })
+		poll.Until(t, 20*time.Second, "the address expires", func() bool { return !linkHasAddr(t, here, "a", addr) })
 	})
 }
 
-func TestInterfaceNamesWhatTheHostHas(t *testing.T) {
-	wire(t, func(self, other netns.NsHandle) {
+func TestInterface_MatchesSubnet(t *testing.T) {
+	withVethPair(t, func(self, other netns.NsHandle) {
 		if _, err := Interface(netip.MustParseAddr("198.51.100.1")); err == nil {
-			t.Fatal("found an interface")
+			t.Fatal("got an interface for an address outside the host's subnets, want an error")
 		}
 		l, err := Interface(netip.MustParseAddr("192.0.2.77"))
 		if err != nil || l.Attrs().Name != "a" {
-			t.Fatalf("%v %v", l, err)
+			t.Fatalf("Interface = %v, %v; want link a", l, err)
 		}
 	})
 }

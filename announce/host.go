@@ -122,7 +122,7 @@ func (h *Host) Interface(addr netip.Addr) (netlink.Link, error) {
 // wasPut reports whether an address of an interface looks like one that Put added.
 func wasPut(a net.IPNet, validSeconds, flags int) bool {
 	ones, bits := a.Mask.Size()
-	brief := time.Duration(validSeconds)*time.Second <= longestLifetime
+	brief := time.Duration(validSeconds)*time.Second <= maxLifetime
 	return ones == bits && brief && (a.IP.To4() != nil || flags&unix.IFA_F_NODAD != 0)
 }
 

@@ -9,22 +9,23 @@ import (
 )
 
 const (
-	ipv6Header                  = 40
+	ipv6HeaderLen               = 40
 	solicitation, advertisement = 135, 136
-	// onLink is the hop limit of all neighbour discovery: no router has passed such a packet on.
-	onLink = 255
+	// ndpHopLimit is the hop limit of all NDP packets. It proves that no router forwarded the packet.
+	ndpHopLimit = 255
 )
 
-// ndp is how IPv6 speaks of addresses (RFC 4861, RFC 4862). The packets are made whole here: the kernel would send none
-// without a source, and none at all while it checks the link-local address of an interface that has just come up.
-var ndp = dialect{name: "neighbour discovery", etherType: unix.ETH_P_IPV6, tell: ndpAdvertisement, ask: ndpProbe, read: readNDP,
-	filter: []unix.SockFilter{ // of all IPv6, the two messages alone
+// ndp announces and probes IPv6 addresses (RFC 4861, RFC 4862). The packets are built here, IP header included: the
+// kernel would not send one without a source address, nor any during duplicate address detection on an interface that
+// just came up.
+var ndp = protocol{name: "neighbour discovery", etherType: unix.ETH_P_IPV6, buildAnnouncement: ndpAdvertisement, buildProbe: ndpProbe, parse: readNDP,
+	filter: []unix.SockFilter{ // Accept only neighbour solicitations and advertisements.
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: 6},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: unix.IPPROTO_ICMPV6, Jf: 4},
-		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: ipv6Header},
+		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: ipv6HeaderLen},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: solicitation, Jt: 1},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: advertisement, Jf: 1},
-		{Code: unix.BPF_RET, K: longest},
+		{Code: unix.BPF_RET, K: snapLen},
 		{Code: unix.BPF_RET},
 	}}
 
@@ -35,7 +36,7 @@ func ndpAdvertisement(a netip.Addr, mac net.HardwareAddr) frame {
 	copy(m[8:], a.AsSlice())
 	m[24], m[25] = 2, 1 // target link-layer address, in units of 8 bytes
 	copy(m[26:], mac)
-	return multicast(a, netip.IPv6LinkLocalAllNodes().As16(), m)
+	return multicastFrame(a, netip.IPv6LinkLocalAllNodes().As16(), m)
 }
 
 // ndpProbe is the solicitation of duplicate address detection (RFC 4862 section 5.4.2).
@@ -43,12 +44,12 @@ func ndpProbe(a netip.Addr, _ net.HardwareAddr) frame {
 	m, b := make([]byte, 24), a.As16()
 	m[0] = solicitation
 	copy(m[8:], b[:])
-	return multicast(netip.IPv6Unspecified(), [16]byte{0xff, 2, 11: 1, 0xff, b[13], b[14], b[15]}, m)
+	return multicastFrame(netip.IPv6Unspecified(), [16]byte{0xff, 2, 11: 1, 0xff, b[13], b[14], b[15]}, m)
 }
 
-// multicast wraps an ICMPv6 message of even length for a group (RFC 8200 section 8.1, RFC 2464 section 7).
-func multicast(from netip.Addr, group [16]byte, message []byte) frame {
-	p := append([]byte{6 << 4, 5: byte(len(message)), unix.IPPROTO_ICMPV6, onLink}, from.AsSlice()...)
+// multicastFrame wraps an ICMPv6 message of even length for a group (RFC 8200 section 8.1, RFC 2464 section 7).
+func multicastFrame(from netip.Addr, group [16]byte, message []byte) frame {
+	p := append([]byte{6 << 4, 5: byte(len(message)), unix.IPPROTO_ICMPV6, ndpHopLimit}, from.AsSlice()...)
 	p = append(append(p, group[:]...), message...)
 	sum := uint32(len(message) + unix.IPPROTO_ICMPV6)
 	for i := 8; i < len(p); i += 2 {
@@ -57,17 +58,17 @@ func multicast(from netip.Addr, group [16]byte, message []byte) frame {
 	for sum > 0xffff {
 		sum = sum&0xffff + sum>>16
 	}
-	binary.BigEndian.PutUint16(p[ipv6Header+2:], ^uint16(sum))
+	binary.BigEndian.PutUint16(p[ipv6HeaderLen+2:], ^uint16(sum))
 	return frame{to: [8]byte{0x33, 0x33, group[12], group[13], group[14], group[15]}, packet: p}
 }
 
 func readNDP(p []byte) Word {
-	if len(p) < ipv6Header+24 || p[7] != onLink {
+	if len(p) < ipv6HeaderLen+24 || p[7] != ndpHopLimit {
 		return Word{}
 	}
-	source, target := netip.AddrFrom16([16]byte(p[8:])), netip.AddrFrom16([16]byte(p[ipv6Header+8:]))
+	source, target := netip.AddrFrom16([16]byte(p[8:])), netip.AddrFrom16([16]byte(p[ipv6HeaderLen+8:]))
 	switch {
-	case p[ipv6Header] == advertisement:
+	case p[ipv6HeaderLen] == advertisement:
 		return Word{Addr: target}
 	case source.IsUnspecified():
 		return Word{Addr: target, Asks: true}

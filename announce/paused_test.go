@@ -15,22 +15,22 @@ import (
 // pausingLog stops the holder right after it has taken the address, for longer than the address lives. It ends the
 // holder's term when the holder next logs anything.
 type pausingLog struct {
-	lines
+	logBuffer
 	endTerm context.CancelFunc
 }
 
 func (l *pausingLog) Write(p []byte) (int, error) {
-	if strings.Contains(string(p), "virtual address taken") {
-		<-time.After(Lifetime + renewal)
+	if strings.Contains(string(p), "virtual IP acquired") {
+		<-time.After(Lifetime + renewInterval)
 	} else {
 		l.endTerm()
 	}
-	return l.lines.Write(p)
+	return l.logBuffer.Write(p)
 }
 
 func TestHold_PausedWhileAnotherPeerTookOver(t *testing.T) {
 	t.Parallel()
-	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, _ netns.NsHandle) {
+	forEachFamily(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, _ netns.NsHandle) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		log := &pausingLog{endTerm: cancel}

@@ -10,52 +10,51 @@ import (
 )
 
 const (
-	// probeTimes and probeEvery are those of RFC 5227 section 1.1. The wait after the last
-	// probe is probeEvery too, where the RFC has two seconds.
-	probeTimes = 3
-	probeEvery = time.Second
+	// probeCount and probeInterval follow RFC 5227 section 1.1, except that the wait after the last probe is also
+	// probeInterval instead of two seconds.
+	probeCount    = 3
+	probeInterval = time.Second
 )
 
-// Probe asks the network whether another machine has an address, and returns the Ethernet
-// address of that one; nil when nobody answers, which takes a few seconds. A host that drops
-// everything else answers this as well.
+// Probe checks by ARP or NDP whether another machine uses addr, and returns that machine's MAC address. It returns nil
+// after a few seconds without a reply. Even a host whose firewall drops all other traffic replies.
 func Probe(ctx context.Context, addr netip.Addr) (net.HardwareAddr, error) {
 	addr = addr.Unmap()
 	link, err := Interface(addr)
 	if err != nil {
 		return nil, err
 	}
-	wire, words, err := about(link, addr)
+	conn, received, err := watchAddr(link, addr)
 	if err != nil {
 		return nil, err
 	}
-	defer wire.Close()
-	for range probeTimes {
-		if err := wire.Ask(addr); err != nil {
+	defer conn.Close()
+	for range probeCount {
+		if err := conn.Ask(addr); err != nil {
 			return nil, err
 		}
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case w := <-words: // it has the address, or is about to take it
+		case w := <-received: // The sender has the address or is about to take it.
 			return w.From, nil
-		case <-time.After(probeEvery):
+		case <-time.After(probeInterval):
 		}
 	}
 	return nil, nil
 }
 
-// about opens a Wire that delivers what is said of one address.
-func about(link netlink.Link, addr netip.Addr) (*Wire, <-chan Word, error) {
-	words := make(chan Word, 4)
-	wire, err := Open(link, addr, func(w Word) {
+// watchAddr opens a Conn and returns a channel of the advertisements for addr.
+func watchAddr(link netlink.Link, addr netip.Addr) (*Wire, <-chan Word, error) {
+	received := make(chan Word, 4)
+	conn, err := Open(link, addr, func(w Word) {
 		if w.Addr != addr {
 			return
 		}
 		select {
-		case words <- w:
+		case received <- w:
 		default:
 		}
 	})
-	return wire, words, err
+	return conn, received, err
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// A machine that has the address is found, though it listens on no port at all; a free
-// address is free, and the probe leaves nothing in the neighbours' tables.
-func TestProbeFindsWhoHasAnAddress(t *testing.T) {
+// Probe finds a machine that listens on no port, reports an unused address as free, and adds no entry to the
+// neighbours' caches.
+func TestProbe_FindsOwner(t *testing.T) {
 	t.Parallel()
-	wire(t, func(self, other netns.NsHandle) {
+	withVethPair(t, func(self, other netns.NsHandle) {
 		there, err := netlink.NewHandleAt(other)
 		if err != nil {
 			t.Fatal(err)
@@ -35,7 +35,7 @@ func TestProbeFindsWhoHasAnAddress(t *testing.T) {
 				t.Fatalf("%s: %v", addr, err)
 			}
 			if taken && owner.String() != b.Attrs().HardwareAddr.String() || !taken && owner != nil {
-				t.Errorf("%s: %v answers", addr, owner)
+				t.Errorf("Probe(%s) = %v, want the other machine's MAC: %v", addr, owner, taken)
 			}
 		}
 		ns, err := there.NeighList(b.Attrs().Index, netlink.FAMILY_V4)
@@ -44,37 +44,37 @@ func TestProbeFindsWhoHasAnAddress(t *testing.T) {
 		}
 		for _, n := range ns {
 			if n.IP.Equal(netip.MustParseAddr("192.0.2.50").AsSlice()) {
-				t.Errorf("the neighbour believes that %v is at %v", n.IP, n.HardwareAddr)
+				t.Errorf("got neighbour entry %v at %v, want none", n.IP, n.HardwareAddr)
 			}
 		}
 		if _, err := Probe(context.Background(), netip.MustParseAddr("198.51.100.1")); err == nil {
-			t.Error("an address of another network is probed")
+			t.Error("probing an address of another subnet succeeded, want an error")
 		}
 	})
 }
 
-// lines is a log that a test reads while it is written.
-type lines struct {
+// logBuffer is a log that a test can read while it is being written.
+type logBuffer struct {
 	mu sync.Mutex
 	b  strings.Builder
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
 }
 
-// Who holds the address says so when another machine has it too, by its Ethernet address.
-func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
+// The holder logs the MAC address of another machine that uses its address.
+func TestHold_LogsAddressConflict(t *testing.T) {
 	t.Parallel()
-	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, other netns.NsHandle) {
+	forEachFamily(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		there, err := netlink.NewHandleAt(other)
 		if err != nil {
 			t.Fatal(err)
@@ -85,7 +85,7 @@ func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		var log lines
+		var log logBuffer
 		done := make(chan error, 1)
 		go func() {
 			runtime.LockOSThread()
@@ -95,7 +95,7 @@ func TestAHolderNamesWhoElseHasTheAddress(t *testing.T) {
 			}
 			done <- err
 		}()
-		poll.Until(t, 20*time.Second, "the other machine is named", func() bool { return strings.Contains(log.String(), b.Attrs().HardwareAddr.String()) })
+		poll.Until(t, 20*time.Second, "the other machine's MAC address is logged", func() bool { return strings.Contains(log.String(), b.Attrs().HardwareAddr.String()) })
 		cancel()
 		if err := <-done; err != nil {
 			t.Fatal(err)

@@ -14,24 +14,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A client that only waits, for a watch's next event or for a process to accept it, sends nothing that the next holder
-// could refuse.
-func TestClientsAreToldWhenTheAddressLeaves(t *testing.T) {
-	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
+// A client that waits for a watch event, or to be accepted, sends nothing that the next holder could answer with a
+// reset.
+func TestRelease_ResetsConnections(t *testing.T) {
+	forEachFamily(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		virtual, own := netip.MustParseAddr(addr), addr[:len(addr)-1]
 		link, err := Interface(virtual)
 		must(t, err)
 		must(t, Put(link, virtual, time.Minute))
-		// Of both families, which Go would not choose where loopback is down.
-		both := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
+		// Force a dual-stack listener, which Go does not create while loopback is down.
+		dualStack := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
 			return raw.Control(func(fd uintptr) { must(t, unix.SetsockoptInt(int(fd), unix.SOL_IPV6, unix.IPV6_V6ONLY, 0)) })
 		}}
-		ofAll, err := both.Listen(t.Context(), "tcp6", ":6443")
+		wildcardListener, err := dualStack.Listen(t.Context(), "tcp6", ":6443")
 		must(t, err)
-		defer ofAll.Close()
-		ofOne, err := net.Listen("tcp", net.JoinHostPort(addr, "6444"))
+		defer wildcardListener.Close()
+		vipListener, err := net.Listen("tcp", net.JoinHostPort(addr, "6444"))
 		must(t, err)
-		defer ofOne.Close()
+		defer vipListener.Close()
 		dial := func(host, port string) net.Conn {
 			must(t, netns.Set(other))
 			c, err := net.DialTimeout("tcp", net.JoinHostPort(host, port), 20*time.Second)
@@ -41,7 +41,7 @@ func TestClientsAreToldWhenTheAddressLeaves(t *testing.T) {
 			return c
 		}
 		accept := func() net.Conn {
-			c, err := ofAll.Accept()
+			c, err := wildcardListener.Accept()
 			must(t, err)
 			t.Cleanup(func() { c.Close() })
 			return c
@@ -53,21 +53,21 @@ func TestClientsAreToldWhenTheAddressLeaves(t *testing.T) {
 		must(t, New(virtual, slog.New(slog.DiscardHandler)).Release())
 		for name, c := range map[string]net.Conn{"that is served": served, "that waits to be accepted": waiting} {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
-				t.Errorf("a client %s: %v", name, err)
+				t.Errorf("client %s: got %v, want ECONNRESET", name, err)
 			}
 		}
 		_, err = directEnd.Write([]byte{1})
 		must(t, err)
 		if _, err := direct.Read(make([]byte, 1)); err != nil {
-			t.Errorf("a client of the host's own address: %v", err)
+			t.Errorf("client of the host's own address: got %v, want no error", err)
 		}
 	})
 }
 
-// So is one that was reset, and came again before the address had left.
-func TestClientsAreToldWhenTheAddressHasLeft(t *testing.T) {
+// Release also resets a client that reconnected between the first reset and the removal of the address.
+func TestRelease_ResetsAfterAddressRemoved(t *testing.T) {
 	t.Parallel()
-	each(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
+	forEachFamily(t, "192.0.2.10", "2001:db8::10", func(t *testing.T, addr string, self, other netns.NsHandle) {
 		virtual := netip.MustParseAddr(addr)
 		link, err := Interface(virtual)
 		must(t, err)
@@ -94,7 +94,7 @@ func TestClientsAreToldWhenTheAddressHasLeft(t *testing.T) {
 		must(t, err)
 		holder := New(virtual, slog.New(slog.DiscardHandler))
 
-		// Not while another interface has it, as behind a balancer whose servers answer directly.
+		// Connections are kept while another interface has the address, as with direct server return.
 		lo, err := netlink.LinkByName("lo")
 		must(t, err)
 		others := &netlink.Addr{IPNet: netlink.NewIPNet(virtual.AsSlice())}
@@ -108,7 +108,7 @@ func TestClientsAreToldWhenTheAddressHasLeft(t *testing.T) {
 		must(t, holder.Release())
 		for i, c := range clients {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
-				t.Fatalf("client %d: %v", i, err)
+				t.Fatalf("client %d: got %v, want ECONNRESET", i, err)
 			}
 		}
 	})

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dialer opens connections as a peering wants them.
+// dialer returns a dialer with the peering's source address and socket options.
 func (p Peering) dialer() *net.Dialer {
-	d := &net.Dialer{Timeout: answerWithin, KeepAlive: -1, Control: func(_, _ string, raw syscall.RawConn) (err error) {
-		closed := raw.Control(func(fd uintptr) { err = p.prepare(int(fd)) })
+	d := &net.Dialer{Timeout: ioTimeout, KeepAlive: -1, Control: func(_, _ string, raw syscall.RawConn) (err error) {
+		closed := raw.Control(func(fd uintptr) { err = p.setSocketOptions(int(fd)) })
 		return cmp.Or(closed, err)
 	}}
 	if p.Source.IsValid() {
@@ -21,17 +21,17 @@ func (p Peering) dialer() *net.Dialer {
 	return d
 }
 
-func (p Peering) prepare(fd int) error {
-	const networkControl = 0xc0 // CS6 (RFC 4594): switches let it go first on a full link
+func (p Peering) setSocketOptions(fd int) error {
+	const networkControl = 0xc0 // DSCP CS6 (RFC 4594), which switches prioritize on a congested link
 	hops := 1
-	if p.Multihop || p.internal() {
+	if p.Multihop || p.isIBGP() {
 		hops = 255
 	}
 	key := unix.TCPMD5Sig{Addr: unix.SockaddrStorage{Family: unix.AF_INET}}
-	level, limit, class, at := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS, 2 // in a sockaddr, after the port
+	level, limit, class, addrOffset := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS, 2 // The address follows the port in a sockaddr.
 	if p.Router.Addr().Is6() {
 		key.Addr.Family = unix.AF_INET6
-		level, limit, class, at = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS, 6 // and the flow label
+		level, limit, class, addrOffset = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS, 6 // IPv6 also has the flow label there.
 	}
 	if err := cmp.Or(unix.SetsockoptInt(fd, level, limit, hops), unix.SetsockoptInt(fd, level, class, networkControl)); err != nil {
 		return fmt.Errorf("set hop limit and class: %w", err)
@@ -40,9 +40,9 @@ func (p Peering) prepare(fd int) error {
 		return nil
 	}
 	if len(p.Password) > len(key.Key) {
-		return fmt.Errorf("TCP MD5 takes %d bytes at most: choose a shorter password", len(key.Key))
+		return fmt.Errorf("a TCP MD5 password has at most %d bytes: choose a shorter password", len(key.Key))
 	}
-	copy(key.Addr.Data[at:], p.Router.Addr().AsSlice())
+	copy(key.Addr.Data[addrOffset:], p.Router.Addr().AsSlice())
 	key.Keylen = uint16(copy(key.Key[:], p.Password))
 	if err := unix.SetsockoptTCPMD5Sig(fd, unix.IPPROTO_TCP, unix.TCP_MD5SIG, &key); err != nil {
 		return fmt.Errorf("set the password (the kernel needs CONFIG_TCP_MD5SIG): %w", err)

@@ -1,12 +1,13 @@
-// Package bgp tells a router by BGP-4 (RFC 4271) which addresses are reached through this host.
+// Package bgp is an advertise-only BGP-4 speaker (RFC 4271) for host routes.
 //
-// A Session connects and never listens, announces and never learns: what the router sends of routes is skipped unread.
-// So there is no routing table, and nothing runs where there is no Session. Messages are osrg/gobgp's.
+// A Session only dials out and never listens. It discards the routes that the router sends without parsing them, so
+// there is no routing table, and nothing runs without a Session. Messages are encoded by osrg/gobgp.
 //
-// It speaks of IPv4 and IPv6 over either (RFC 4760), with AS numbers of four bytes (RFC 6793), communities (RFC 1997,
-// RFC 8092), route refresh (RFC 2918) and TCP MD5 (RFC 2385). By graceful restart (RFC 4724) the router keeps the routes
-// when the connection is closed, as the kernel does for a process that ends, and not when the hold time runs out, as it
-// does for a host that dies.
+// It supports IPv4 and IPv6 routes over either transport (RFC 4760), four-byte AS numbers (RFC 6793), communities (RFC
+// 1997, RFC 8092), route refresh (RFC 2918) and TCP MD5 (RFC 2385). With graceful restart (RFC 4724), the router keeps
+// the routes if the connection is closed, as when the process exits. It drops them if the hold timer expires, as when
+// the host dies.
 //
-// session.go connects again and again; exchange.go is one connection; messages.go is what is said; dial.go the socket.
+// session.go has the reconnect loop, connection.go the state machine of one connection, messages.go the messages, and
+// dial.go the socket options.
 package bgp

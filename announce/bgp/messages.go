@@ -14,11 +14,11 @@ import (
 	gobgp "github.com/osrg/gobgp/v3/pkg/packet/bgp"
 )
 
-// terms are what holds on one connection: what is offered first, then what both have agreed on.
-type terms struct {
+// sessionParams holds the parameters of one connection: first the local offer, then the negotiated result.
+type sessionParams struct {
 	Peering
-	hops map[gobgp.RouteFamily]netip.Addr // this host's address, for the families that are spoken of
-	wide bool                             // the router knows AS numbers of four bytes
+	nextHops    map[gobgp.RouteFamily]netip.Addr // this host's next hop for each advertised address family
+	fourByteASN bool                             // the router supports four-byte AS numbers
 }
 
 func familyOf(a netip.Addr) gobgp.RouteFamily {
@@ -28,69 +28,69 @@ func familyOf(a netip.Addr) gobgp.RouteFamily {
 	return gobgp.RF_IPv4_UC
 }
 
-func (t *terms) offer(local netip.Addr) {
-	t.hops = map[gobgp.RouteFamily]netip.Addr{familyOf(local): local}
+func (t *sessionParams) offer(local netip.Addr) {
+	t.nextHops = map[gobgp.RouteFamily]netip.Addr{familyOf(local): local}
 	if t.OtherHop.IsValid() {
 		hop := t.OtherHop
 		if !t.Multihop {
 			hop = otherHop(local, hop, interfaceAddrs())
 		}
-		t.hops[familyOf(hop)] = hop
+		t.nextHops[familyOf(hop)] = hop
 	}
 }
 
-// narrow is an AS number where there is room for two bytes.
-func narrow(asn uint32) uint16 {
+// twoByteASN returns the value for a two-byte AS field: AS_TRANS if asn does not fit.
+func twoByteASN(asn uint32) uint16 {
 	if asn > math.MaxUint16 {
 		return gobgp.AS_TRANS
 	}
 	return uint16(asn)
 }
 
-func (t *terms) open(restarted bool) *gobgp.BGPMessage {
-	var can []gobgp.ParameterCapabilityInterface
-	var kept []*gobgp.CapGracefulRestartTuple
-	for _, f := range slices.Sorted(maps.Keys(t.hops)) {
-		can = append(can, gobgp.NewCapMultiProtocol(f))
-		kept = append(kept, gobgp.NewCapGracefulRestartTuple(f, true)) // the kernel forwards without this process
+func (t *sessionParams) openMessage(restarted bool) *gobgp.BGPMessage {
+	var capabilities []gobgp.ParameterCapabilityInterface
+	var preserved []*gobgp.CapGracefulRestartTuple
+	for _, f := range slices.Sorted(maps.Keys(t.nextHops)) {
+		capabilities = append(capabilities, gobgp.NewCapMultiProtocol(f))
+		preserved = append(preserved, gobgp.NewCapGracefulRestartTuple(f, true)) // The kernel keeps forwarding during a restart.
 	}
-	// Without RFC 8538's flag: by that a router would keep the routes of a dead host too.
-	can = append(can, gobgp.NewCapGracefulRestart(restarted, false, uint16(RestartTime/time.Second), kept),
+	// The notification flag of RFC 8538 is off, because it would make the router keep the routes of a dead host too.
+	capabilities = append(capabilities, gobgp.NewCapGracefulRestart(restarted, false, uint16(RestartTime/time.Second), preserved),
 		gobgp.NewCapRouteRefresh(), gobgp.NewCapFourOctetASNumber(t.LocalASN))
-	return gobgp.NewBGPOpenMessage(narrow(t.LocalASN), uint16(t.Hold/time.Second), t.ID.String(),
-		[]gobgp.OptionParameterInterface{gobgp.NewOptionParameterCapability(can)})
+	return gobgp.NewBGPOpenMessage(twoByteASN(t.LocalASN), uint16(t.Hold/time.Second), t.ID.String(),
+		[]gobgp.OptionParameterInterface{gobgp.NewOptionParameterCapability(capabilities)})
 }
 
-// agree keeps of the offer what the router has too.
-func (t *terms) agree(m *gobgp.BGPOpen) error {
+// negotiate validates the router's OPEN and reduces the offer to what both sides support.
+func (t *sessionParams) negotiate(m *gobgp.BGPOpen) error {
 	if _, err := gobgp.ValidateOpenMsg(m, t.PeerASN, t.LocalASN, t.ID.AsSlice()); err != nil {
 		return err
 	}
 	t.Hold = min(t.Hold, time.Duration(m.HoldTime)*time.Second)
-	takes := map[gobgp.RouteFamily]bool{}
+	supported := map[gobgp.RouteFamily]bool{}
 	for _, o := range m.OptParams {
-		can, ok := o.(*gobgp.OptionParameterCapability)
+		capabilities, ok := o.(*gobgp.OptionParameterCapability)
 		if !ok {
 			continue
 		}
-		for _, c := range can.Capability {
+		for _, c := range capabilities.Capability {
 			switch c := c.(type) {
 			case *gobgp.CapMultiProtocol:
-				takes[c.CapValue] = true
+				supported[c.CapValue] = true
 			case *gobgp.CapFourOctetASNumber:
-				t.wide = true
+				t.fourByteASN = true
 			}
 		}
 	}
-	if len(takes) == 0 { // BGP as it was before there were families
-		takes[gobgp.RF_IPv4_UC] = true
+	if len(supported) == 0 { // A router without multiprotocol extensions supports only IPv4.
+		supported[gobgp.RF_IPv4_UC] = true
 	}
-	maps.DeleteFunc(t.hops, func(f gobgp.RouteFamily, _ netip.Addr) bool { return !takes[f] })
+	maps.DeleteFunc(t.nextHops, func(f gobgp.RouteFamily, _ netip.Addr) bool { return !supported[f] })
 	return nil
 }
 
-func (t *terms) endOfRoutes() (out []*gobgp.BGPMessage) {
-	for f := range t.hops {
+func (t *sessionParams) endOfRIB() (out []*gobgp.BGPMessage) {
+	for f := range t.nextHops {
 		out = append(out, gobgp.NewEndOfRib(f))
 	}
 	return out
@@ -98,37 +98,37 @@ func (t *terms) endOfRoutes() (out []*gobgp.BGPMessage) {
 
 type attributes = []gobgp.PathAttributeInterface
 
-func (t *terms) update(a netip.Addr, r Route) *gobgp.BGPMessage {
-	all := slices.Concat(attributes{gobgp.NewPathAttributeOrigin(gobgp.BGP_ORIGIN_ATTR_TYPE_IGP)}, t.path(r), communities(r))
-	var reached []*gobgp.IPAddrPrefix
-	if hop := t.hops[familyOf(a)].String(); a.Is4() {
-		all, reached = append(all, gobgp.NewPathAttributeNextHop(hop)), prefix4(a)
+func (t *sessionParams) updateMessage(a netip.Addr, r Route) *gobgp.BGPMessage {
+	all := slices.Concat(attributes{gobgp.NewPathAttributeOrigin(gobgp.BGP_ORIGIN_ATTR_TYPE_IGP)}, t.pathAttributes(r), communities(r))
+	var nlri []*gobgp.IPAddrPrefix
+	if hop := t.nextHops[familyOf(a)].String(); a.Is4() {
+		all, nlri = append(all, gobgp.NewPathAttributeNextHop(hop)), prefix4(a)
 	} else {
 		all = append(all, gobgp.NewPathAttributeMpReachNLRI(hop, prefix6(a)))
 	}
 	slices.SortFunc(all, func(a, b gobgp.PathAttributeInterface) int { return cmp.Compare(a.GetType(), b.GetType()) })
-	return gobgp.NewBGPUpdateMessage(nil, all, reached)
+	return gobgp.NewBGPUpdateMessage(nil, all, nlri)
 }
 
-// path is what a router compares routes by. One that stands by has a higher metric within an AS, and a longer path
-// between two, where metrics do not count if each node has an AS of its own.
-func (t *terms) path(r Route) attributes {
-	worse := 0
+// pathAttributes returns the attributes for best-path selection. A standby route has a higher MED in iBGP. In eBGP it
+// has a longer AS path instead, because MEDs are not compared if each node has its own AS.
+func (t *sessionParams) pathAttributes(r Route) attributes {
+	penalty := 0
 	if r.Standby {
-		worse = 1
+		penalty = 1
 	}
-	if t.internal() {
-		return attributes{gobgp.NewPathAttributeAsPath(nil), gobgp.NewPathAttributeMultiExitDisc(uint32(worse)),
+	if t.isIBGP() {
+		return attributes{gobgp.NewPathAttributeAsPath(nil), gobgp.NewPathAttributeMultiExitDisc(uint32(penalty)),
 			gobgp.NewPathAttributeLocalPref(*cmp.Or(r.Preference, new(uint32(100))))}
 	}
-	wide := gobgp.NewAs4PathParam(gobgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint32{t.LocalASN}, 1+worse))
-	if t.wide {
-		return attributes{gobgp.NewPathAttributeAsPath([]gobgp.AsPathParamInterface{wide})}
+	as4Path := gobgp.NewAs4PathParam(gobgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint32{t.LocalASN}, 1+penalty))
+	if t.fourByteASN {
+		return attributes{gobgp.NewPathAttributeAsPath([]gobgp.AsPathParamInterface{as4Path})}
 	}
-	old := gobgp.NewAsPathParam(gobgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint16{narrow(t.LocalASN)}, 1+worse))
-	out := attributes{gobgp.NewPathAttributeAsPath([]gobgp.AsPathParamInterface{old})}
+	as2Path := gobgp.NewAsPathParam(gobgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint16{twoByteASN(t.LocalASN)}, 1+penalty))
+	out := attributes{gobgp.NewPathAttributeAsPath([]gobgp.AsPathParamInterface{as2Path})}
 	if t.LocalASN > math.MaxUint16 {
-		out = append(out, gobgp.NewPathAttributeAs4Path([]*gobgp.As4PathParam{wide}))
+		out = append(out, gobgp.NewPathAttributeAs4Path([]*gobgp.As4PathParam{as4Path}))
 	}
 	return out
 }
@@ -168,22 +168,22 @@ func prefix6(a netip.Addr) []gobgp.AddrPrefixInterface {
 	return []gobgp.AddrPrefixInterface{gobgp.NewIPv6AddrPrefix(128, a.String())}
 }
 
-// read reads the next message. An update comes empty.
-func read(r io.Reader) (body gobgp.BGPBody, err error) {
+// readMessage reads the next message. An UPDATE is not parsed and is returned empty.
+func readMessage(r io.Reader) (body gobgp.BGPBody, err error) {
 	b := make([]byte, gobgp.BGP_HEADER_LENGTH)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return nil, lost(err)
+		return nil, connectionLostError(err)
 	}
 	var h gobgp.BGPHeader
 	if bytes.Count(b[:16], []byte{0xff}) != 16 {
-		return nil, gobgp.NewMessageError(gobgp.BGP_ERROR_MESSAGE_HEADER_ERROR, gobgp.BGP_ERROR_SUB_CONNECTION_NOT_SYNCHRONIZED, nil, "what answers does not speak BGP: see to address and port")
+		return nil, gobgp.NewMessageError(gobgp.BGP_ERROR_MESSAGE_HEADER_ERROR, gobgp.BGP_ERROR_SUB_CONNECTION_NOT_SYNCHRONIZED, nil, "the remote end does not speak BGP: check the address and port")
 	}
 	if h.DecodeFromBytes(b) != nil || h.Len > gobgp.BGP_MAX_MESSAGE_LENGTH {
-		return nil, gobgp.NewMessageError(gobgp.BGP_ERROR_MESSAGE_HEADER_ERROR, gobgp.BGP_ERROR_SUB_BAD_MESSAGE_LENGTH, b[16:18], "the router sent a message of a length that BGP has not")
+		return nil, gobgp.NewMessageError(gobgp.BGP_ERROR_MESSAGE_HEADER_ERROR, gobgp.BGP_ERROR_SUB_BAD_MESSAGE_LENGTH, b[16:18], "the router sent a message with an invalid length")
 	}
 	b = make([]byte, h.Len-gobgp.BGP_HEADER_LENGTH)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return nil, lost(err)
+		return nil, connectionLostError(err)
 	}
 	if h.Type == gobgp.BGP_MSG_UPDATE {
 		return &gobgp.BGPUpdate{}, nil
@@ -191,7 +191,7 @@ func read(r io.Reader) (body gobgp.BGPBody, err error) {
 	if h.Type == gobgp.BGP_MSG_OPEN {
 		return parseOpen(b)
 	}
-	defer func() { // a length that the library trusts shall cost a session, and not the node's daemon
+	defer func() { // The library may panic on a bad length field. That must end the session, not noded.
 		if p := recover(); p != nil {
 			err = fmt.Errorf("read the router's message: %v", p)
 		}

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// What goes well is tested with a real router, in announce/services. This is what no such router sends.
-func TestWhatIsNoBGPEndsTheSessionAlone(t *testing.T) {
+// This test covers input that no real router sends. announce/services tests working sessions against BIRD.
+func TestReadMessage_InvalidInput(t *testing.T) {
 	marker := strings.Repeat("\xff", 16)
 	for in, want := range map[string]string{
 		"SSH-2.0-OpenSSH_9.2p1\r\n": "does not speak BGP",
@@ -14,16 +14,16 @@ func TestWhatIsNoBGPEndsTheSessionAlone(t *testing.T) {
 		marker + "\xff\xff\x02":     "length",
 		marker + "\x00\x13\x09":     "unknown message type",
 		marker + "\x00\x14\x01\x04": "read the router's message",
-		marker + "\x00\x20\x01":     "the connection ended",
-		marker + "\x00\x13\x04":     "out of turn",
-		marker + "\x00\x14\x02\xff": "out of turn",
+		marker + "\x00\x20\x01":     "the connection was lost",
+		marker + "\x00\x13\x04":     "unexpected message",
+		marker + "\x00\x14\x02\xff": "unexpected message",
 	} {
-		body, err := read(strings.NewReader(in))
+		body, err := readMessage(strings.NewReader(in))
 		if err == nil {
-			err = (&exchange{}).take(body)
+			err = (&connection{}).handle(body)
 		}
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %q", in, err, want)
+			t.Errorf("input %q: got error %v, want %q", in, err, want)
 		}
 	}
 }

@@ -11,36 +11,37 @@ import (
 // RestartTime is how long a router is asked to keep the routes of a connection that was closed.
 const RestartTime = 20 * time.Second
 
-// Peering is all that a session is opened with.
+// Peering holds the settings of a BGP session.
 type Peering struct {
 	Router   netip.AddrPort `json:"router"`
-	Source   netip.Addr     `json:"source"` // invalid: the kernel chooses
+	Source   netip.Addr     `json:"source"` // if invalid, the kernel selects the source address
 	PeerASN  uint32         `json:"peerASN"`
 	LocalASN uint32         `json:"localASN"`
-	ID       netip.Addr     `json:"id"` // of this host, in the form of an IPv4 address
-	// OtherHop is this host's address of the family that Router is not of; invalid: that family is not announced.
-	// Without Multihop, an address of the session's interface takes its place if it is on another interface.
+	ID       netip.Addr     `json:"id"` // this host's router ID, as an IPv4 address
+	// OtherHop is the next hop for routes of the IP family that Router does not have. If it is invalid, that family is
+	// not advertised. Without Multihop, a next hop on another interface is replaced by an address of the session's
+	// interface.
 	OtherHop netip.Addr    `json:"otherHop"`
 	Hold     time.Duration `json:"hold"` // in whole seconds, 3 or more
 	Multihop bool          `json:"multihop"`
-	Password string        `json:"password"` // empty: none
+	Password string        `json:"password"` // TCP MD5 password; optional
 }
 
-func (p Peering) internal() bool { return p.PeerASN == p.LocalASN }
+func (p Peering) isIBGP() bool { return p.PeerASN == p.LocalASN }
 
-// Route is how an address is announced.
+// Route holds the attributes with which an address is advertised.
 type Route struct {
 	Communities []Community `json:"communities,omitempty"`
-	// Preference is for routers of the same AS; nil: 100.
+	// Preference is the LOCAL_PREF sent to iBGP routers. The default is 100.
 	Preference *uint32 `json:"preference,omitempty"`
-	// Standby makes the route worse than one without it, so that it is used only when that is gone.
+	// Standby makes the route less preferred, so that the router uses it only if it has no regular route.
 	Standby bool `json:"standby,omitempty"`
 }
 
-// Routes are routes to single addresses.
+// Routes holds host routes (/32 or /128) by address.
 type Routes map[netip.Addr]Route
 
-// Community is two numbers of 16 bits, or three of 32: a large one.
+// Community is a standard BGP community (two 16-bit numbers) or a large community (three 32-bit numbers).
 type Community []uint32
 
 // ParseCommunity reads "64512:100" or "4200000000:1:2".
@@ -51,19 +52,19 @@ func ParseCommunity(s string) (Community, error) {
 	for _, p := range parts {
 		n, err := strconv.ParseUint(p, 10, bits)
 		if err != nil || !ok {
-			return nil, fmt.Errorf("%q is no community: write two numbers of 16 bits (64512:100), or three of 32", s)
+			return nil, fmt.Errorf("%q is not a BGP community: write two 16-bit numbers (64512:100) or three 32-bit numbers", s)
 		}
 		c = append(c, uint32(n))
 	}
 	return c, nil
 }
 
-// State is how a session is.
+// State is the status of a session.
 type State struct {
 	Established bool      `json:"established"`
 	Since       time.Time `json:"since"`  // when Established changed
-	Routes      int       `json:"routes"` // that the router was given
-	Drops       int       `json:"drops"`  // how often it has ended
-	// Problem is why it is not established, or why the router lacks routes.
+	Routes      int       `json:"routes"` // number of routes advertised to the router
+	Drops       int       `json:"drops"`  // number of times the established session went down
+	// Problem explains why the session is down, or why some routes are not advertised.
 	Problem string `json:"problem,omitempty"`
 }

@@ -24,22 +24,22 @@ func TestOpen_CapabilitiesAfterAnUnreadableOneCount(t *testing.T) {
 		"RFC 9072":          "\xff\xff\x00\x1d\x02\x00\x1a" + capabilities,
 		"RFC 9072 and long": "\xff\xff\x01\x1e\x02\x01\x1b\xf0\xff" + strings.Repeat("x", 255) + capabilities,
 	} {
-		x := terms{Peering: Peering{PeerASN: 64500, LocalASN: 64512, Hold: time.Minute, Multihop: true,
+		x := sessionParams{Peering: Peering{PeerASN: 64500, LocalASN: 64512, Hold: time.Minute, Multihop: true,
 			ID: netip.MustParseAddr("192.0.2.2"), OtherHop: netip.MustParseAddr("2001:db8::2")}}
 		x.offer(x.ID)
-		body, err := read(openWith(parameters))
+		body, err := readMessage(openWith(parameters))
 		if err == nil {
-			err = x.agree(body.(*gobgp.BGPOpen))
+			err = x.negotiate(body.(*gobgp.BGPOpen))
 		}
-		if err != nil || !x.wide || len(x.hops) != 2 {
-			t.Errorf("%s: got four-byte AS %v, next hops %v, error %v; want four-byte AS and both families", name, x.wide, x.hops, err)
+		if err != nil || !x.fourByteASN || len(x.nextHops) != 2 {
+			t.Errorf("%s: got four-byte AS %v, next hops %v, error %v; want four-byte AS and both families", name, x.fourByteASN, x.nextHops, err)
 		}
 	}
 }
 
 func TestOpen_WrongLengthsAreRefused(t *testing.T) {
 	for _, parameters := range []string{"\x05\x02", "\x01\x02", "\x04\x02\x02\x41\x04", "\x05\x02\x03\x41\x01\x00", "\xff\xff\x00\x09\x02", "\xff\xff\x00\x02\x02\x00"} {
-		if body, err := read(openWith(parameters)); err == nil {
+		if body, err := readMessage(openWith(parameters)); err == nil {
 			t.Errorf("%q: got %+v, want an error", parameters, body)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package pool is what control plane and nodes say to each other about the addresses of load balancers: the ranges that
-// they come from, and how a Service shows which ones it was given.
+// Package pool defines the LoadBalancer address ranges and the annotations that the control plane and the nodes share,
+// including the record of the addresses allocated to a Service.
 package pool
 
 import (
@@ -13,45 +13,45 @@ import (
 const Group = "network.tripod.dev"
 
 const (
-	// GivenKey has, on a Service, the addresses that this control plane gave it, each as ADDRESS@POOL[/WAY], with
-	// commas between them. Nodes announce those and no others, so that somebody else's load balancer is left alone.
+	// GivenKey is the Service annotation that lists the addresses allocated by this control plane, as comma-separated
+	// ADDRESS@POOL[/WAY] entries. Nodes announce only these, so other load balancer implementations are not disturbed.
 	GivenKey = Group + "/given"
-	// AddressesKey has the addresses that a Service asks for, with commas between them; of more than one family, or in
-	// place of spec.loadBalancerIP.
+	// AddressesKey is the annotation with which a Service requests specific addresses, separated by commas. Unlike
+	// spec.loadBalancerIP, it can name both IP families.
 	AddressesKey = Group + "/addresses"
-	// PoolKey has the pool that a Service asks for.
+	// PoolKey is the annotation with which a Service requests an AddressPool.
 	PoolKey = Group + "/pool"
-	// ShareKey allows Services that have the same value there to have one address, with other ports each.
+	// ShareKey is the annotation that lets Services with the same value share an address, on different ports.
 	ShareKey = Group + "/share"
 )
 
 // Passwords is the Secret in kube-system that has the passwords of BGPPeers. Nodes may read it.
 const Passwords = "bgp-passwords"
 
-// Way is how an address is announced.
+// Way is the announcement mode of an address: L2, BGP or both.
 type Way string
 
-// The ways.
+// The announcement modes.
 const (
 	Segment Way = "" // by ARP or neighbour discovery, from one node
 	BGP     Way = "bgp"
 	Both    Way = "both"
 )
 
-// OnSegment tells whether the neighbours are told.
+// OnSegment reports whether the address is announced on the L2 network, by ARP or NDP.
 func (w Way) OnSegment() bool { return w == Segment || w == Both }
 
-// Routed tells whether routers are.
+// Routed reports whether the address is advertised by BGP.
 func (w Way) Routed() bool { return w == BGP || w == Both }
 
-// Given is an address that a Service was given, and the pool that it came from.
+// Allocation is an address allocated to a Service, with its pool and announcement mode.
 type Given struct {
 	Addr netip.Addr
 	Pool string
 	Way  Way
 }
 
-// WriteGiven is the value of GivenKey.
+// FormatAllocations returns the value of the GivenKey annotation.
 func WriteGiven(all []Given) string {
 	out := make([]string, len(all))
 	for i, g := range all {
@@ -63,7 +63,7 @@ func WriteGiven(all []Given) string {
 	return strings.Join(out, ",")
 }
 
-// ReadGiven reads the value of GivenKey; what is no address is left out.
+// ParseAllocations parses the value of the GivenKey annotation, skipping invalid entries.
 func ReadGiven(s string) []Given {
 	var out []Given
 	for item := range strings.SplitSeq(s, ",") {
@@ -76,7 +76,7 @@ func ReadGiven(s string) []Given {
 	return out
 }
 
-// Range is the addresses from First to Last, of one family.
+// Range is an inclusive range of addresses of one IP family.
 type Range struct{ First, Last netip.Addr }
 
 // MarshalText writes the range as ParseRange reads it.
@@ -86,7 +86,7 @@ func (r Range) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 func (r *Range) UnmarshalJSON(b []byte) error {
 	var s string
 	if err := json.Unmarshal(b, &s); err != nil {
-		return fmt.Errorf("%s is no range of addresses: write it in quotes", b)
+		return fmt.Errorf("%s is not an address range: write it in quotes", b)
 	}
 	v, err := ParseRange(s)
 	if err != nil {
@@ -108,10 +108,10 @@ func (r Range) Contains(a netip.Addr) bool {
 	return a.BitLen() == r.First.BitLen() && r.First.Compare(a) <= 0 && a.Compare(r.Last) <= 0
 }
 
-// Without is what is left of the range outside a network: none, one or two ranges.
+// Without returns the parts of the range that lie outside network: zero, one or two ranges.
 func (r Range) Without(network netip.Prefix) (left []Range) {
-	from, to := network.Masked().Addr(), last(network)
-	if to.Less(r.First) || r.Last.Less(from) { // also where the families differ
+	from, to := network.Masked().Addr(), lastAddr(network)
+	if to.Less(r.First) || r.Last.Less(from) { // This is also true if the IP families differ.
 		return []Range{r}
 	}
 	if r.First.Less(from) {
@@ -127,15 +127,15 @@ func (r Range) Without(network netip.Prefix) (left []Range) {
 func ParseRange(s string) (Range, error) {
 	s = strings.TrimSpace(s)
 	bad := func(why string) (Range, error) {
-		return Range{}, fmt.Errorf("%q is no range of addresses: %s (write 192.0.2.100-192.0.2.120, 192.0.2.128/28 or 192.0.2.7)", s, why)
+		return Range{}, fmt.Errorf("%q is not an address range: %s (write 192.0.2.100-192.0.2.120, 192.0.2.128/28 or 192.0.2.7)", s, why)
 	}
 	var r Range
 	if strings.Contains(s, "/") {
 		p, err := netip.ParsePrefix(s)
 		if err != nil || p.Addr().Is4In6() {
-			return bad("it is no network")
+			return bad("invalid CIDR")
 		}
-		r = Range{p.Masked().Addr(), last(p)}
+		r = Range{p.Masked().Addr(), lastAddr(p)}
 	} else {
 		from, to, both := strings.Cut(s, "-")
 		if !both {
@@ -145,26 +145,26 @@ func ParseRange(s string) (Range, error) {
 		r.First, err1 = netip.ParseAddr(strings.TrimSpace(from))
 		r.Last, err2 = netip.ParseAddr(strings.TrimSpace(to))
 		if err1 != nil || err2 != nil || r.First.Zone() != "" || r.Last.Zone() != "" {
-			return bad("an address of it cannot be read")
+			return bad("invalid IP address")
 		}
 		r.First, r.Last = r.First.Unmap(), r.Last.Unmap()
 	}
 	switch {
 	case r.First.BitLen() != r.Last.BitLen():
-		return bad("its ends are of two families")
+		return bad("it mixes IPv4 and IPv6")
 	case r.Last.Less(r.First):
 		return bad("it ends before it begins")
 	}
 	for _, a := range []netip.Addr{r.First, r.Last} {
 		if a.IsUnspecified() || a.IsLoopback() || a.IsMulticast() || a.IsLinkLocalUnicast() || a == netip.AddrFrom4([4]byte{255, 255, 255, 255}) {
-			return bad(a.String() + " is no address that a machine can have for others")
+			return bad(a.String() + " is not a routable unicast address")
 		}
 	}
 	return r, nil
 }
 
-// last is the last address of a network.
-func last(p netip.Prefix) netip.Addr {
+// lastAddr is the last address of a network.
+func lastAddr(p netip.Prefix) netip.Addr {
 	b := p.Masked().Addr().AsSlice()
 	for i := p.Bits(); i < len(b)*8; i++ {
 		b[i/8] |= 0x80 >> (i % 8)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestRangesAsPeopleWriteThem(t *testing.T) {
+func TestParseRange(t *testing.T) {
 	for in, want := range map[string]string{
 		"192.0.2.100-192.0.2.120":     "192.0.2.100-192.0.2.120",
 		" 192.0.2.100 - 192.0.2.120 ": "192.0.2.100-192.0.2.120",
@@ -21,7 +21,7 @@ func TestRangesAsPeopleWriteThem(t *testing.T) {
 	} {
 		r, err := ParseRange(in)
 		if err != nil || r.String() != want {
-			t.Errorf("%q: %v, %v, want %s", in, r, err, want)
+			t.Errorf("ParseRange(%q) = %v, %v; want %s", in, r, err, want)
 		}
 		var again Range
 		if b, err := json.Marshal(r); err != nil || json.Unmarshal(b, &again) != nil || again != r {
@@ -29,18 +29,18 @@ func TestRangesAsPeopleWriteThem(t *testing.T) {
 		}
 	}
 	for in, why := range map[string]string{
-		"":                        "cannot be read",
+		"":                        "invalid IP address",
 		"192.0.2.120-192.0.2.100": "ends before",
-		"192.0.2.1-2001:db8::1":   "two families",
-		"192.0.2.100-120":         "cannot be read",
-		"192.0.2.0/33":            "no network",
-		"127.0.0.1":               "no address that a machine",
-		"224.0.0.1-224.0.0.9":     "no address that a machine",
-		"fe80::1%eth0":            "cannot be read",
-		"0.0.0.0/0":               "no address that a machine",
+		"192.0.2.1-2001:db8::1":   "mixes IPv4 and IPv6",
+		"192.0.2.100-120":         "invalid IP address",
+		"192.0.2.0/33":            "invalid CIDR",
+		"127.0.0.1":               "not a routable unicast address",
+		"224.0.0.1-224.0.0.9":     "not a routable unicast address",
+		"fe80::1%eth0":            "invalid IP address",
+		"0.0.0.0/0":               "not a routable unicast address",
 	} {
 		if r, err := ParseRange(in); err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("%q: %v, %v, want an error with %q", in, r, err, why)
+			t.Errorf("ParseRange(%q) = %v, %v; want an error with %q", in, r, err, why)
 		}
 	}
 }
@@ -52,20 +52,20 @@ func TestRangeContains(t *testing.T) {
 	}
 	for a, want := range map[string]bool{"192.0.2.99": false, "192.0.2.100": true, "192.0.2.120": true, "192.0.2.121": false, "2001:db8::1": false} {
 		if r.Contains(netip.MustParseAddr(a)) != want {
-			t.Errorf("%s: %v", a, !want)
+			t.Errorf("Contains(%s) = %v, want %v", a, !want, want)
 		}
 	}
 }
 
-func TestGivenAddressesAreReadAsWritten(t *testing.T) {
+func TestAllocations_RoundTrip(t *testing.T) {
 	all := []Given{{netip.MustParseAddr("192.0.2.7"), "office", Segment}, {netip.MustParseAddr("2001:db8::7"), "office-6", BGP}}
 	if got := ReadGiven(WriteGiven(all)); !reflect.DeepEqual(got, all) {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want %v", got, all)
 	}
 	if got := ReadGiven("nonsense, 192.0.2.7@a ,,"); len(got) != 1 || got[0].Pool != "a" {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want only the entry of pool a", got)
 	}
 	if got := ReadGiven(""); got != nil {
-		t.Errorf("%v", got)
+		t.Errorf("empty annotation: got %v, want nil", got)
 	}
 }

@@ -13,19 +13,22 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// machine is a node as far as it decides.
-type machine struct {
+// nodeInfo holds the properties of a Node that determine which node owns an address.
+type nodeInfo struct {
 	name string
-	// excluded: never, says an operator. leaving: only if nobody else can.
-	alive, excluded, leaving bool
-	ready                    bool          // by the control plane's word alone
-	addrs                    [2]netip.Addr // its first InternalIP of each family
-	// report is nil if the node publishes none. Only a Keeper sets it: routes do not depend on a segment.
+	// An excluded node has the exclude-from-external-load-balancers label and is never chosen. A draining node is
+	// cordoned or being deleted, and is chosen only as a last resort.
+	alive, excluded, draining bool
+	ready                     bool          // the Node's Ready condition, ignoring the failure detector
+	addrs                     [2]netip.Addr // its first InternalIP of each family
+	// report is nil if the node publishes none. Only L2Announcer sets it, because BGP routes do not depend on L2
+	// reachability.
 	report *pool.NodeReport
 }
 
-// handicap is 0 for a node that can serve an address on the segment, by its report, and higher the less it can.
-func (m machine) handicap(a netip.Addr) (h int) {
+// penalty is 0 if the node's report says that it can serve the address on the L2 network, and higher for less suitable
+// nodes.
+func (m nodeInfo) penalty(a netip.Addr) (h int) {
 	if m.report != nil && !m.report.Serving {
 		h++
 	}
@@ -35,35 +38,35 @@ func (m machine) handicap(a netip.Addr) (h int) {
 	return h
 }
 
-// at is the node's own address in the family of another; invalid: it has none.
-func (m machine) at(like netip.Addr) netip.Addr { return m.addrs[family(like)] }
+// internalIP returns the node's InternalIP in the IP family of like, or an invalid address if it has none.
+func (m nodeInfo) internalIP(like netip.Addr) netip.Addr { return m.addrs[familyIndex(like)] }
 
-// rank is lower for nodes that are to have an address sooner. One without the family comes last and not never, so that
-// somebody says why the address is nowhere.
-func (m machine) rank(a netip.Addr) (r int) {
-	if m.leaving {
+// rank orders the nodes for an address; lower is better. A node without the IP family ranks last but remains eligible,
+// so that some node reports why the address cannot be announced.
+func (m nodeInfo) rank(a netip.Addr) (r int) {
+	if m.draining {
 		r++
 	}
-	if !m.at(a).IsValid() {
+	if !m.internalIP(a).IsValid() {
 		r += 2
 	}
 	return r
 }
 
-// see is how a node is. It lives if the control plane says so and nobody who hears it knows better.
-func see(n *corev1.Node, heard bool) machine {
+// newNodeInfo summarizes a Node. The node is alive if it is Ready and the failure detector considers it reachable.
+func newNodeInfo(n *corev1.Node, reachable bool) nodeInfo {
 	_, excluded := n.Labels[corev1.LabelNodeExcludeBalancers]
-	m := machine{name: n.Name, ready: ready(n), alive: heard && ready(n), excluded: excluded, leaving: n.Spec.Unschedulable || n.DeletionTimestamp != nil}
+	m := nodeInfo{name: n.Name, ready: ready(n), alive: reachable && ready(n), excluded: excluded, draining: n.Spec.Unschedulable || n.DeletionTimestamp != nil}
 	for _, a := range n.Status.Addresses {
 		ip, err := netip.ParseAddr(a.Address)
-		if ip = ip.Unmap(); err == nil && a.Type == corev1.NodeInternalIP && !m.at(ip).IsValid() {
-			m.addrs[family(ip)] = ip
+		if ip = ip.Unmap(); err == nil && a.Type == corev1.NodeInternalIP && !m.internalIP(ip).IsValid() {
+			m.addrs[familyIndex(ip)] = ip
 		}
 	}
 	return m
 }
 
-// ready is a node that its control plane hears, and that says to be well.
+// ready reports whether the Node's Ready condition is true.
 func ready(n *corev1.Node) bool {
 	for _, c := range n.Status.Conditions {
 		if c.Type == corev1.NodeReady {
@@ -73,42 +76,43 @@ func ready(n *corev1.Node) bool {
 	return false
 }
 
-// claim is an address that some node is to have.
-type claim struct {
-	addr  netip.Addr
-	given pool.Given
-	// sticky: a client is to stay with its pod, which each node remembers for itself.
+// serviceAddress is a LoadBalancer IP that some node must announce.
+type serviceAddress struct {
+	addr       netip.Addr
+	allocation pool.Given
+	// sticky is true for ClientIP session affinity, which each node tracks separately.
 	sticky bool
-	// near: only a node with endpoints can take connections. There are none where nobody has any.
-	near bool
-	on   map[string]bool // nodes with endpoints
-	svc  *corev1.Service // one of those that have the address
+	// localPolicy is true for externalTrafficPolicy Local: only nodes with endpoints are eligible, and there may be
+	// none.
+	localPolicy   bool
+	endpointNodes map[string]bool // nodes with endpoints
+	svc           *corev1.Service // one of the Services that share the address
 }
 
-// choose says which node has an address. known is false where nobody can have it now who may: it stays where it is then.
-// It is pure, and the same on all nodes.
+// chooseOwner returns the node that owns an address. known is false if no eligible node is available; the address then
+// stays where it is. The function is pure and gives the same result on all nodes.
 //
-// Nodes of earlier releases ignore reports. So the first choice ignores them too, and only if that node reports that it
-// cannot serve the address does it go to the best of the nodes that publish reports. If none can serve it, one is chosen
-// all the same, and says why.
-func choose(c claim, nodes []machine) (name string, known bool) {
+// Nodes of earlier releases ignore reports, so the first choice ignores them too. Only if that node reports that it
+// cannot serve the address does it go to the best node that publishes a report. If no node can serve it, one is still
+// chosen and reports the reason.
+func chooseOwner(c serviceAddress, nodes []nodeInfo) (name string, known bool) {
 	var first, fittest candidate
-	allowed, at := false, place(c.addr)
+	allowed, addrHash := false, hashAddr(c.addr)
 	for i := range nodes {
 		n := &nodes[i]
 		if n.excluded {
 			continue
 		}
 		allowed = true
-		if !n.alive || c.near && !c.on[n.name] {
+		if !n.alive || c.localPolicy && !c.endpointNodes[n.name] {
 			continue
 		}
-		x := candidate{node: n, rank: n.rank(c.addr), score: score(n.name, at)}
+		x := candidate{node: n, rank: n.rank(c.addr), score: score(n.name, addrHash)}
 		if x.beats(first) {
 			first = x
 		}
 		if n.report != nil {
-			if x.handicap = n.handicap(c.addr); x.beats(fittest) {
+			if x.penalty = n.penalty(c.addr); x.beats(fittest) {
 				fittest = x
 			}
 		}
@@ -122,30 +126,30 @@ func choose(c claim, nodes []machine) (name string, known bool) {
 	return fittest.node.name, true
 }
 
-// candidate is a node with its standing for one address.
+// candidate is a node with its sort keys for one address.
 type candidate struct {
-	node           *machine
-	handicap, rank int
-	score          uint64
+	node          *nodeInfo
+	penalty, rank int
+	score         uint64
 }
 
 func (a candidate) beats(b candidate) bool {
-	return b.node == nil || cmp.Or(a.handicap-b.handicap, a.rank-b.rank, cmp.Compare(b.score, a.score), cmp.Compare(a.node.name, b.node.name)) < 0
+	return b.node == nil || cmp.Or(a.penalty-b.penalty, a.rank-b.rank, cmp.Compare(b.score, a.score), cmp.Compare(a.node.name, b.node.name)) < 0
 }
 
-// place and score are the hash of an address and a node (rendezvous hashing). Each node computes it for all of them
-// whenever one changes, so it is a quick one: FNV-1a, and the last step of splitmix64.
-func place(a netip.Addr) uint64 {
+// hashAddr and score implement rendezvous hashing. Every change recomputes the hash for all addresses and nodes, so it
+// is a cheap one: FNV-1a and the finalizer of splitmix64.
+func hashAddr(a netip.Addr) uint64 {
 	b := a.As16()
 	return mix(binary.BigEndian.Uint64(b[:8]) ^ mix(binary.BigEndian.Uint64(b[8:])))
 }
 
-func score(name string, at uint64) uint64 {
+func score(name string, addrHash uint64) uint64 {
 	v := uint64(14695981039346656037)
 	for i := range len(name) {
 		v = (v ^ uint64(name[i])) * 1099511628211
 	}
-	return mix(v ^ at)
+	return mix(v ^ addrHash)
 }
 
 func mix(v uint64) uint64 {
@@ -154,29 +158,29 @@ func mix(v uint64) uint64 {
 	return v ^ v>>31
 }
 
-// claims lists the addresses of Services that the control plane gave, each once.
-func claims(services []*corev1.Service, slicesOf func(*corev1.Service) []*discoveryv1.EndpointSlice) map[netip.Addr]claim {
-	out := map[netip.Addr]claim{}
+// allocatedAddresses returns the LoadBalancer IPs that the control plane allocated to the Services.
+func allocatedAddresses(services []*corev1.Service, slicesOf func(*corev1.Service) []*discoveryv1.EndpointSlice) map[netip.Addr]serviceAddress {
+	out := map[netip.Addr]serviceAddress{}
 	for _, s := range services {
 		if s.Spec.Type != corev1.ServiceTypeLoadBalancer {
 			continue
 		}
-		given := map[netip.Addr]pool.Given{}
+		allocation := map[netip.Addr]pool.Given{}
 		for _, g := range pool.ReadGiven(s.Annotations[pool.GivenKey]) {
-			given[g.Addr] = g
+			allocation[g.Addr] = g
 		}
-		near := s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+		localPolicy := s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 		for _, in := range s.Status.LoadBalancer.Ingress {
 			a, err := netip.ParseAddr(in.IP)
-			if a = a.Unmap(); err != nil || given[a].Addr != a {
+			if a = a.Unmap(); err != nil || allocation[a].Addr != a {
 				continue
 			}
-			var on map[string]bool
-			if near {
-				on = withEndpoints(slicesOf(s), a)
+			var endpointNodes map[string]bool
+			if localPolicy {
+				endpointNodes = nodesWithEndpoints(slicesOf(s), a)
 			}
-			c := claim{addr: a, given: given[a], near: near, on: on, svc: s}
-			have, shared := out[a] // so by Services of the same pods; the first by name speaks for all
+			c := serviceAddress{addr: a, allocation: allocation[a], localPolicy: localPolicy, endpointNodes: endpointNodes, svc: s}
+			have, shared := out[a] // Services that share it have the same pods, so the first by name represents all.
 			if shared && have.svc.Namespace+"/"+have.svc.Name < s.Namespace+"/"+s.Name {
 				c = have
 			}
@@ -187,17 +191,17 @@ func claims(services []*corev1.Service, slicesOf func(*corev1.Service) []*discov
 	return out
 }
 
-// names tells whether a Service has an address, by whoever's word.
-func names(s *corev1.Service, addr netip.Addr) bool {
+// hasIngressIP reports whether a LoadBalancer Service has addr in its status, regardless of who allocated it.
+func hasIngressIP(s *corev1.Service, addr netip.Addr) bool {
 	return s.Spec.Type == corev1.ServiceTypeLoadBalancer && slices.ContainsFunc(s.Status.LoadBalancer.Ingress, func(in corev1.LoadBalancerIngress) bool {
 		a, err := netip.ParseAddr(in.IP)
 		return err == nil && a.Unmap() == addr
 	})
 }
 
-// withEndpoints are the nodes that have ready endpoints of an address's family; where there are none, those whose
-// endpoints serve while they end, as the Service rules have it.
-func withEndpoints(all []*discoveryv1.EndpointSlice, like netip.Addr) map[string]bool {
+// nodesWithEndpoints returns the nodes with ready endpoints in the IP family of like. If there are none, it falls back
+// to serving, terminating endpoints, as the Service rules do.
+func nodesWithEndpoints(all []*discoveryv1.EndpointSlice, like netip.Addr) map[string]bool {
 	ready, serving := map[string]bool{}, map[string]bool{}
 	for _, s := range all {
 		if (s.AddressType == discoveryv1.AddressTypeIPv6) != like.Is6() {

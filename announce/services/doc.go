@@ -1,18 +1,19 @@
-// Package services draws the traffic of Services of type LoadBalancer to this node: a Keeper has addresses and tells the
-// segment, a Speaker tells routers.
+// Package services announces the IPs of LoadBalancer Services from this node: L2Announcer by ARP and NDP, Speaker by
+// BGP.
 //
-// Every node finds out by itself which one has an address (choose.go), from what all of them see: of the nodes that may
-// have it, the one with the highest hash of node and address. So there is no vote, each node has its share, and an
-// address moves only if its node does not stay, or one comes that has a higher hash. Each node publishes which networks it
-// has a link to and whether it can serve (reporter.go), and is passed over for the addresses that it cannot. An address
-// that no other node had is probed before it is taken (probe.go).
+// Every node computes the owner of an address independently from the same API objects (choose.go): the eligible node
+// with the highest hash of node and address wins. No election is needed, the addresses spread over the nodes, and an
+// address moves only if its owner leaves or a node with a higher hash joins. Each node publishes its connected subnets
+// and whether it can serve (reporter.go), and is skipped for addresses that it cannot serve. An address that no other
+// node held is probed for conflicts before it is acquired (probe.go).
 //
-// The kernel ends what nobody renews: a node that hangs loses its addresses after Lifetime, before the control plane has
-// given the node up and others have taken them. noded itself may be away for less than that: it leaves them when it
-// ends, and the next one finds them. While the control plane is away, everything stays.
+// The kernel removes addresses that are not renewed. A hung node therefore loses its addresses after Lifetime, before
+// the control plane marks it NotReady and other nodes take over. noded may be down for less than Lifetime: it leaves
+// the addresses in place on exit, and the next process adopts them. A control plane outage does not move addresses.
 //
-// A routed address is on no interface, and all nodes that are as fit as the chosen one announce it (routes.go). A node
-// without a router has one watch for all that, on BGPPeers, and no timer.
+// A BGP-advertised address is on no interface, and every node that ranks as high as the owner advertises it
+// (routes.go). On a node without a router, BGP costs one watch on BGPPeers and no timer.
 //
-// Only what the control plane gave is announced (pool.GivenKey); others' load balancers see to theirs.
+// Only addresses in the allocation annotation (pool.GivenKey) are announced. Those of other load balancer
+// implementations are left alone.
 package services

@@ -5,21 +5,21 @@ import "testing"
 // The node sends its gratuitous ARP as soon as the address probe ends. The forwarding rule must
 // exist by then, or the node resets the connections that began at the previous holder.
 func TestKeeper_ForwardsOpenConnectionsAsSoonAsAProbeEnds(t *testing.T) {
-	h := segment(t, 1)[0]
+	h := newL2Network(t, 1)[0]
 	first, second := byPreference(web)
-	k := h.stepped(t, second, nil, balancer("web", nil), "a", "b")
-	k.pass(t, 0) // less than trustAfter, so the move needs a probe
+	k := h.manualAnnouncer(t, second, nil, loadBalancer("web", nil), "a", "b")
+	k.advance(t, 0) // less than trustAfter, so the move needs a probe
 	cordoned := node(first)
 	cordoned.Spec.Unschedulable = true
 	must(t, k.cfg.Nodes.Informer().GetStore().Update(cordoned))
-	if k.pass(t, 0); h.has(t, web) > 0 {
+	if k.advance(t, 0); h.lifetimeOf(t, web) > 0 {
 		t.Fatal("got the address at once, want a probe first")
 	}
-	if k.pass(t, (probeTimes+1)*probeEvery); h.has(t, web) == 0 {
+	if k.advance(t, (probeCount+1)*probeInterval); h.lifetimeOf(t, web) == 0 {
 		t.Fatal("got no address after the probe, want it taken")
 	}
 	var forwards bool
-	h.inside(t, func() error { forwards = k.astray.exist(); return nil })
+	h.inNetns(t, func() error { forwards = k.handoverRules.exist(); return nil })
 	if !forwards {
 		t.Errorf("got no table %s, want it before the address is announced", handoverTable)
 	}

@@ -26,19 +26,19 @@ func reportChanged(a, b *corev1.Node) bool {
 type nodeReports struct {
 	parsed map[*corev1.Node]*pool.NodeReport // by the cache's object, which changes with every update
 
-	byMAC     map[string]*machine
-	byIP      map[netip.Addr]*machine // by InternalIP
-	owners    map[netip.Addr]string   // the nodes whose hosts have an address as their own
-	conflicts map[netip.Addr]bool     // addresses that a Ready node found in use outside the cluster
+	byMAC     map[string]*nodeInfo
+	byIP      map[netip.Addr]*nodeInfo // by InternalIP
+	owners    map[netip.Addr]string    // the nodes whose hosts have an address as their own
+	conflicts map[netip.Addr]bool      // addresses that a Ready node found in use outside the cluster
 }
 
-// update gives each machine the report of the node at the same index, and indexes them.
-func (r *nodeReports) update(nodes []*corev1.Node, machines []machine) {
+// update attaches the report of nodes[i] to infos[i] and rebuilds the indexes.
+func (r *nodeReports) update(nodes []*corev1.Node, infos []nodeInfo) {
 	was := r.parsed
-	*r = nodeReports{parsed: make(map[*corev1.Node]*pool.NodeReport, len(nodes)), byMAC: map[string]*machine{}, byIP: map[netip.Addr]*machine{},
+	*r = nodeReports{parsed: make(map[*corev1.Node]*pool.NodeReport, len(nodes)), byMAC: map[string]*nodeInfo{}, byIP: map[netip.Addr]*nodeInfo{},
 		owners: map[netip.Addr]string{}, conflicts: map[netip.Addr]bool{}}
 	for i, n := range nodes {
-		m := &machines[i]
+		m := &infos[i]
 		report, ok := was[n]
 		if !ok {
 			report = pool.ReadNodeReport(n.Annotations[pool.NodeReportKey], n.Status.DeclaredFeatures, n.Status.NodeInfo.BootID)

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// An address is free when probeTimes probes in a row, probeEvery apart, got no answer. RFC 5227 waits seconds between
-	// them, for hosts that all start at once on a slow network.
-	probeTimes = 3
-	probeEvery = 200 * time.Millisecond
+	// An address is free when probeCount consecutive probes, probeInterval apart, get no reply. RFC 5227 waits seconds
+	// between probes, for hosts that all start at once on a slow network.
+	probeCount    = 3
+	probeInterval = 200 * time.Millisecond
 	// reprobeAfter is the pause in probing after a machine outside the cluster has answered.
 	reprobeAfter = 2 * time.Second
 	// trustAfter is how long another node must have been chosen for an address without reporting a conflict, before this
 	// one takes over without a probe.
 	trustAfter = 2 * time.Second
-	// recheckEvery is how often the holder of an address asks whether another machine has begun to use it.
-	recheckEvery = 30 * time.Second
+	// conflictCheckInterval is how often the holder of an address probes whether another machine has begun to use it.
+	conflictCheckInterval = 30 * time.Second
 )
 
 // conflict is a machine outside the cluster that uses an address.
@@ -45,11 +45,11 @@ func (c conflict) describe(a netip.Addr) string {
 		c.mac, a, pool.AddressesKey)
 }
 
-// probe asks the segment whether an address is free before this node takes it.
+// probe is a running ARP or NDP check that an address is free, before this node acquires it.
 type probe struct {
-	link netlink.Link
-	svc  *corev1.Service
-	from string // the node that had the address before
+	link          netlink.Link
+	svc           *corev1.Service
+	previousOwner string // the node that had the address before
 
 	unanswered int
 	next       time.Time
@@ -74,36 +74,37 @@ func (p *prober) observe(a netip.Addr, elsewhere, disputed bool, now time.Time) 
 }
 
 // needed returns the running or a new probe for an address, or nil if it may be taken now.
-func (p *prober) needed(c claim, link netlink.Link, from string, now time.Time) *probe {
+func (p *prober) needed(c serviceAddress, link netlink.Link, previousOwner string, now time.Time) *probe {
 	x := p.active[c.addr]
 	if at, ok := p.trusted[c.addr]; ok && !now.Before(at) {
 		return nil
 	}
 	delete(p.trusted, c.addr) // only the probe can tell now
 	if x == nil || x.link.Attrs().Index != link.Attrs().Index {
-		x = &probe{link: link, from: from}
+		x = &probe{link: link, previousOwner: previousOwner}
 	}
 	x.svc = c.svc
 	return x
 }
 
-// runProbes sends the probes that are due and takes the addresses that are free. It returns when to go on, at next or before.
+// runProbes sends the probes that are due and acquires the free addresses. It returns the next deadline, no later than
+// next.
 func (k *Keeper) runProbes(now, next time.Time) time.Time {
 	for a, p := range k.probes.active {
 		switch {
 		case now.Before(p.next):
-		case p.unanswered < probeTimes:
-			_ = k.speak(p.link, a, (*announce.Wire).Ask) // as if nobody answered
-			p.unanswered, p.next = p.unanswered+1, now.Add(probeEvery)
-		case !announce.HasLink(p.link): // nobody has heard the probes
+		case p.unanswered < probeCount:
+			_ = k.send(p.link, a, (*announce.Wire).Ask) // A failed send counts as no reply.
+			p.unanswered, p.next = p.unanswered+1, now.Add(probeInterval)
+		case !announce.HasLink(p.link): // Without a link, no machine received the probes.
 			delete(k.probes.active, a)
-			k.wake.ring()
+			k.wake.notify()
 			continue
 		default:
-			k.wake.ring()
-			if p.err = k.take(a, p.link, p.svc, p.from, now); p.err == nil {
-				// work announces the address next, before the following decision could add the rule.
-				k.handOver(context.Background(), k.nodes)
+			k.wake.notify()
+			if p.err = k.assign(a, p.link, p.svc, p.previousOwner, now); p.err == nil {
+				// runTimers announces the address next, before the following reconcile could add the rule.
+				k.syncHandoverRules(context.Background(), k.nodes)
 				delete(k.probes.active, a)
 				continue
 			}
@@ -114,20 +115,20 @@ func (k *Keeper) runProbes(now, next time.Time) time.Time {
 	return next
 }
 
-// answered handles a machine's answer to a probe.
-func (k *Keeper) answered(p *probe, w announce.Word, now time.Time) {
-	node, _ := k.nodeAt(p.link, w.From)
+// onProbeReply handles a machine's answer to a probe.
+func (k *Keeper) onProbeReply(p *probe, w announce.Word, now time.Time) {
+	node, _ := k.nodeByMAC(p.link, w.From)
 	switch {
 	case node.name == "":
 		if !p.conflict.same(w.From, now) {
-			k.wake.ring()
+			k.wake.notify()
 		}
 		p.unanswered, p.next = 0, now.Add(reprobeAfter)
-		p.conflict = conflict{w.From.String(), now.Add(reprobeAfter + recheckEvery)}
-	case k.cfg.Isolated(): // it has taken over from this node, and is better connected
+		p.conflict = conflict{w.From.String(), now.Add(reprobeAfter + conflictCheckInterval)}
+	case k.cfg.Isolated(): // That node has taken over from this one and is better connected.
 		p.unanswered = 0
-	case !p.conflict.active(now): // it hands the address over
-		p.unanswered, p.next = probeTimes, now
+	case !p.conflict.active(now): // That node is handing the address over.
+		p.unanswered, p.next = probeCount, now
 	}
 }
 

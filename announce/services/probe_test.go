@@ -19,65 +19,65 @@ func TestKeeper_LeavesAddressThatAnotherMachineUses(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	hosts := segment(t, 2)
+	hosts := newL2Network(t, 2)
 	h, other := hosts[0], hosts[1]
 	other.sh(t, "ip address add "+web+"/32 dev eth0; ip address add "+web6+"/128 dev eth0 nodad")
-	api := fake.NewClientset(reportingNode("a"), balancer("web", dual))
-	h.keepAndReport(t, "a", api)
+	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", dualStack))
+	h.startWithReporter(t, "a", api)
 	mac := other.link.Attrs().HardwareAddr.String()
 	awaitReport(t, api, "a", "both conflicts", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 2 })
 	for _, addr := range []string{web, web6} {
 		poll.Until(t, time.Minute, "the status names the machine", func() bool { return h.reportsProblem(mac + " uses " + addr) })
-		if got := h.has(t, addr); got > 0 {
+		if got := h.lifetimeOf(t, addr); got > 0 {
 			t.Errorf("%s: got lifetime %v, want the address left alone", addr, got)
 		}
 	}
 	other.sh(t, "ip address del "+web+"/32 dev eth0")
-	poll.Until(t, time.Minute, "the node takes the address that is free now", func() bool { return h.has(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node takes the address that is free now", func() bool { return h.lifetimeOf(t, web) > 0 })
 	awaitReport(t, api, "a", "one conflict", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 1 })
 }
 
 func TestKeeper_ReportsMachineThatBeginsToUseAnAddress(t *testing.T) {
-	hosts := segment(t, 2)
-	k := hosts[0].stepped(t, "a", nil, balancer("web", nil), "a")
-	k.pass(t, renewal)
+	hosts := newL2Network(t, 2)
+	k := hosts[0].manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
+	k.advance(t, renewInterval)
 	hosts[1].sh(t, "ip address add "+web+"/32 dev eth0")
 	poll.Until(t, time.Minute, "the status names the machine", func() bool {
-		k.pass(t, recheckEvery)
-		for len(k.words) > 0 {
-			k.heard(<-k.words, k.now)
+		k.advance(t, conflictCheckInterval)
+		for len(k.received) > 0 {
+			k.onAdvertisement(<-k.received, k.now)
 		}
 		return k.Healthy() != nil
 	})
 }
 
 func TestKeeper_FailoverWaitsForNoProbe(t *testing.T) {
-	h := segment(t, 1)[0]
+	h := newL2Network(t, 1)[0]
 	first, second := byPreference(web)
 	dead := false
-	k := h.stepped(t, second, func(n string) bool { return n != first || !dead }, balancer("web", nil), "a", "b", "c")
+	k := h.manualAnnouncer(t, second, func(n string) bool { return n != first || !dead }, loadBalancer("web", nil), "a", "b", "c")
 	c := node("c")
 	c.Spec.Unschedulable = true
 	must(t, k.cfg.Nodes.Informer().GetStore().Update(c))
-	k.pass(t, renewal)
+	k.advance(t, renewInterval)
 	dead = true
-	if k.pass(t, 0); h.has(t, web) == 0 {
+	if k.advance(t, 0); h.lifetimeOf(t, web) == 0 {
 		t.Error("got no address after the first decision, want it taken at once")
 	}
 }
 
 func TestKeeper_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
-	h := segment(t, 1)[0]
-	k := h.stepped(t, "a", nil, balancer("web", dual), "a")
+	h := newL2Network(t, 1)[0]
+	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", dualStack), "a")
 	var hung atomic.Bool
 	k.state.write = func(file string, state any) error {
 		<-t.Context().Done()
 		hung.Store(true)
 		return writeState(file, state)
 	}
-	k.pass(t, 2*Lifetime)
-	if h.has(t, web) == 0 || h.has(t, web6) == 0 || hung.Load() {
-		t.Errorf("got lifetimes %v and %v, want both addresses before the disk answers", h.has(t, web), h.has(t, web6))
+	k.advance(t, 2*Lifetime)
+	if h.lifetimeOf(t, web) == 0 || h.lifetimeOf(t, web6) == 0 || hung.Load() {
+		t.Errorf("got lifetimes %v and %v, want both addresses before the disk answers", h.lifetimeOf(t, web), h.lifetimeOf(t, web6))
 	}
 }
 
@@ -86,17 +86,17 @@ func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	hosts := segment(t, 2)
+	hosts := newL2Network(t, 2)
 	var isolated atomic.Bool
 	changed := make(chan struct{}, 1)
-	hosts[0].change = func(c *Config) { c.Isolated, c.Changed = isolated.Load, changed }
-	hosts[0].keep(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), balancer("web", nil)))
-	poll.Until(t, time.Minute, "the node has the address", func() bool { return hosts[0].has(t, web) > 0 })
-	hosts[0].deaf.Store(true)
+	hosts[0].configure = func(c *Config) { c.Isolated, c.Changed = isolated.Load, changed }
+	hosts[0].startAnnouncer(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), loadBalancer("web", nil)))
+	poll.Until(t, time.Minute, "the node has the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+	hosts[0].apiUnreachable.Store(true)
 	isolated.Store(true)
 	changed <- struct{}{}
-	hosts[1].inside(t, func() error { return announce.Put(hosts[1].link, netip.MustParseAddr(web), time.Minute) })
-	poll.Until(t, time.Minute, "the node gives way while the stand-in still has the address", func() bool { return hosts[0].has(t, web) == 0 && hosts[1].has(t, web) > 0 })
+	hosts[1].inNetns(t, func() error { return announce.Put(hosts[1].link, netip.MustParseAddr(web), time.Minute) })
+	poll.Until(t, time.Minute, "the node gives way while the stand-in still has the address", func() bool { return hosts[0].lifetimeOf(t, web) == 0 && hosts[1].lifetimeOf(t, web) > 0 })
 }
 
 // The address is on a second network, where the nodes do not ping each other, and the cluster network of one node fails.
@@ -104,25 +104,25 @@ func TestKeeper_OneHolderWhileClusterNetworkIsPartitioned(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	hosts := segment(t, 2)
+	hosts := newL2Network(t, 2)
 	first, second := byPreference(web)
 	a, b, c := reportingNode("a"), reportingNode("b"), reportingNode("c")
 	a.Status.Addresses[0].Address, b.Status.Addresses[0].Address, c.Spec.Unschedulable = "10.0.0.1", "10.0.0.2", true
 	a.Status.Addresses, b.Status.Addresses = a.Status.Addresses[:1], b.Status.Addresses[:1]
-	api := fake.NewClientset(a, b, c, balancer("web", nil))
+	api := fake.NewClientset(a, b, c, loadBalancer("web", nil))
 	var cut atomic.Bool
 	changed := []chan struct{}{make(chan struct{}, 1), make(chan struct{}, 1)}
-	hosts[0].change = func(c *Config) { c.Changed, c.Isolated = changed[0], cut.Load }
-	hosts[1].change = func(c *Config) {
+	hosts[0].configure = func(c *Config) { c.Changed, c.Isolated = changed[0], cut.Load }
+	hosts[1].configure = func(c *Config) {
 		c.Changed, c.Alive = changed[1], func(n string) bool { return n != first || !cut.Load() }
 	}
-	hosts[0].keepAndReport(t, first, api)
-	hosts[1].keepAndReport(t, second, api)
+	hosts[0].startWithReporter(t, first, api)
+	hosts[1].startWithReporter(t, second, api)
 	for holder := range 3 {
 		holder %= 2
 		cut.Store(holder == 1)
 		changed[0] <- struct{}{}
 		changed[1] <- struct{}{}
-		poll.Until(t, time.Minute, "one node has the address", func() bool { return hosts[holder].has(t, web) > 0 && hosts[1-holder].has(t, web) == 0 })
+		poll.Until(t, time.Minute, "one node has the address", func() bool { return hosts[holder].lifetimeOf(t, web) > 0 && hosts[1-holder].lifetimeOf(t, web) == 0 })
 	}
 }

@@ -32,12 +32,12 @@ const (
 	maxReportItems = 512
 )
 
-// localStatus is the Keeper's part of the node's report.
+// localStatus is the L2Announcer's part of the node's report.
 type localStatus struct {
-	changed bell
+	changed trigger
 
 	mu        sync.Mutex
-	known     bool // the Keeper has started
+	known     bool // the L2Announcer has started
 	serving   bool
 	conflicts map[netip.Addr]string // replaced, never changed
 }
@@ -46,7 +46,7 @@ func (s *localStatus) setServing(serving bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.known, s.serving = true, serving
-	s.changed.ring()
+	s.changed.notify()
 }
 
 func (s *localStatus) isServing() bool {
@@ -60,11 +60,11 @@ func (s *localStatus) setConflicts(conflicts map[netip.Addr]string) {
 	defer s.mu.Unlock()
 	if !maps.Equal(s.conflicts, conflicts) {
 		s.conflicts = conflicts
-		s.changed.ring()
+		s.changed.notify()
 	}
 }
 
-// fill copies the status into a report, and returns false if the Keeper has not started yet.
+// fill copies the status into a report, and returns false if the L2Announcer has not started yet.
 func (s *localStatus) fill(r *pool.NodeReport) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,7 +84,7 @@ type ReporterConfig struct {
 // Reporter keeps the pool.NodeReport on this node's Node up to date. Run and Watch are each called once.
 type Reporter struct {
 	cfg  ReporterConfig
-	wake bell
+	wake trigger
 	host announce.HostWatcher
 }
 
@@ -94,13 +94,13 @@ func NewReporter(cfg ReporterConfig) *Reporter {
 }
 
 // Watch follows the host's interfaces and addresses until ctx ends.
-func (r *Reporter) Watch(ctx context.Context) { r.host.Watch(ctx, r.wake.ring) }
+func (r *Reporter) Watch(ctx context.Context) { r.host.Watch(ctx, r.wake.notify) }
 
 // Run publishes the report until ctx ends. The report stays then, so that a restart of noded moves no address.
 func (r *Reporter) Run(ctx context.Context) error {
 	cluster := r.cfg.Keeper.cfg.Cluster
 	informer := cluster.Nodes.Informer()
-	reg, err := informer.AddEventHandler(r.wake.on(func(before, after any) bool {
+	reg, err := informer.AddEventHandler(r.wake.handler(func(before, after any) bool {
 		n, ok := after.(*corev1.Node)
 		old, existed := before.(*corev1.Node)
 		return ok && n.Name == cluster.NodeName && (!existed || reportChanged(old, n))
@@ -125,7 +125,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 			if !failed && ctx.Err() == nil {
 				cluster.Logger.Warn("cannot publish which load balancer addresses this node can serve; retrying", "err", err)
 			}
-			r.wake.ring()
+			r.wake.notify()
 		}
 		failed = err != nil
 		wait := minReportPause

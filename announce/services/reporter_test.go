@@ -29,10 +29,10 @@ func reportingNode(name string) *corev1.Node {
 	return n
 }
 
-// keepAndReport runs a Keeper and its Reporter on the host until the test ends.
-func (h *host) keepAndReport(t *testing.T, name string, api *fake.Clientset) {
-	h.keep(t, name, filepath.Join(t.TempDir(), name), api)
-	r := NewReporter(ReporterConfig{Keeper: h.keeper, Nodes: api.CoreV1().Nodes(), Ignore: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}})
+// startWithReporter runs an L2Announcer and its Reporter on the host until the test ends.
+func (h *host) startWithReporter(t *testing.T, name string, api *fake.Clientset) {
+	h.startAnnouncer(t, name, filepath.Join(t.TempDir(), name), api)
+	r := NewReporter(ReporterConfig{Keeper: h.announcer, Nodes: api.CoreV1().Nodes(), Ignore: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}})
 	var running sync.WaitGroup
 	for _, part := range []func(context.Context) error{r.Run, func(ctx context.Context) error { r.Watch(ctx); return nil }} {
 		running.Go(func() {
@@ -58,7 +58,7 @@ func awaitReport(t *testing.T, api *fake.Clientset, name, what string, ok func(*
 
 // byPreference returns nodes a and b, first the one that has an address when both can serve it.
 func byPreference(addr string) (first, second string) {
-	if name, _ := choose(claim{addr: netip.MustParseAddr(addr)}, []machine{{name: "a", alive: true}, {name: "b", alive: true}}); name == "a" {
+	if name, _ := chooseOwner(serviceAddress{addr: netip.MustParseAddr(addr)}, []nodeInfo{{name: "a", alive: true}, {name: "b", alive: true}}); name == "a" {
 		return "a", "b"
 	}
 	return "b", "a"
@@ -77,7 +77,7 @@ func setCable(t *testing.T, index int, plugged bool) {
 }
 
 func (h *host) reportsProblem(want string) bool {
-	err := h.keeper.Healthy()
+	err := h.announcer.Healthy()
 	return err != nil && strings.Contains(err.Error(), want)
 }
 
@@ -86,13 +86,13 @@ func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	hosts := segment(t, 2)
+	hosts := newL2Network(t, 2)
 	first, second := byPreference(web)
-	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), balancer("web", nil))
-	hosts[0].keepAndReport(t, first, api)
-	hosts[1].keepAndReport(t, second, api)
+	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), loadBalancer("web", nil))
+	hosts[0].startWithReporter(t, first, api)
+	hosts[1].startWithReporter(t, second, api)
 	only := func(i int) func() bool {
-		return func() bool { return hosts[i].has(t, web) > 0 && hosts[1-i].has(t, web) == 0 }
+		return func() bool { return hosts[i].lifetimeOf(t, web) > 0 && hosts[1-i].lifetimeOf(t, web) == 0 }
 	}
 	poll.Until(t, time.Minute, "the first choice has the address", only(0))
 	setCable(t, 0, false)
@@ -102,19 +102,19 @@ func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 }
 
 func TestKeeper_ReportsLostLinkOfHeldAddress(t *testing.T) {
-	h := segment(t, 1)[0]
-	k := h.stepped(t, "a", nil, balancer("web", nil), "a")
-	k.pass(t, renewal)
+	h := newL2Network(t, 1)[0]
+	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
+	k.advance(t, renewInterval)
 	for _, plugged := range []bool{false, true} {
 		setCable(t, 0, plugged)
 		poll.Until(t, time.Minute, "the kernel has noticed", func() bool {
 			l, err := h.net.LinkByName("eth0")
 			return err == nil && announce.Running(l) == plugged
 		})
-		k.pass(t, renewal)
-		k.pass(t, renewal)
-		if err := k.Healthy(); (err == nil) != plugged || h.has(t, web) == 0 {
-			t.Errorf("cable plugged %v: got problem %v and lifetime %v; want the address kept, and a problem only without a link", plugged, err, h.has(t, web))
+		k.advance(t, renewInterval)
+		k.advance(t, renewInterval)
+		if err := k.Healthy(); (err == nil) != plugged || h.lifetimeOf(t, web) == 0 {
+			t.Errorf("cable plugged %v: got problem %v and lifetime %v; want the address kept, and a problem only without a link", plugged, err, h.lifetimeOf(t, web))
 		}
 	}
 }
@@ -123,25 +123,25 @@ func TestKeeper_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	hosts := segment(t, 2)
+	hosts := newL2Network(t, 2)
 	first, second := byPreference(web)
-	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), balancer("web", nil))
+	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), loadBalancer("web", nil))
 	var serves atomic.Bool
-	hosts[0].change = func(c *Config) { c.Serves = serves.Load }
-	hosts[0].keepAndReport(t, first, api)
-	hosts[1].keepAndReport(t, second, api)
-	poll.Until(t, time.Minute, "only the serving node has the address", func() bool { return hosts[1].has(t, web) > 0 && hosts[0].has(t, web) == 0 })
+	hosts[0].configure = func(c *Config) { c.Serves = serves.Load }
+	hosts[0].startWithReporter(t, first, api)
+	hosts[1].startWithReporter(t, second, api)
+	poll.Until(t, time.Minute, "only the serving node has the address", func() bool { return hosts[1].lifetimeOf(t, web) > 0 && hosts[0].lifetimeOf(t, web) == 0 })
 	serves.Store(true)
-	poll.Until(t, time.Minute, "only the first choice has the address", func() bool { return hosts[0].has(t, web) > 0 && hosts[1].has(t, web) == 0 })
+	poll.Until(t, time.Minute, "only the first choice has the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 && hosts[1].lifetimeOf(t, web) == 0 })
 }
 
 func TestKeeper_OnlyNodeTakesNothingBeforeItServes(t *testing.T) {
-	h := segment(t, 1)[0]
-	k := h.stepped(t, "a", nil, balancer("web", nil), "a")
+	h := newL2Network(t, 1)[0]
+	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
 	for _, serves := range []bool{false, true} {
 		k.cfg.Serves = func() bool { return serves }
-		k.pass(t, renewal)
-		if got := h.has(t, web) > 0; got != serves {
+		k.advance(t, renewInterval)
+		if got := h.lifetimeOf(t, web) > 0; got != serves {
 			t.Errorf("serving %v: has the address: got %v, want %[1]v", serves, got)
 		}
 	}
@@ -151,11 +151,11 @@ func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	h := segment(t, 1)[0]
+	h := newL2Network(t, 1)[0]
 	h.sh(t, "ip link add kube-ipvs0 type bridge; ip address add 192.0.2.101/32 dev kube-ipvs0; ip link add pods type bridge; ip address add 10.244.1.1/24 dev pods")
-	api := fake.NewClientset(reportingNode("a"), balancer("web", dual))
-	h.keepAndReport(t, "a", api)
-	poll.Until(t, time.Minute, "the node has the Service's addresses", func() bool { return h.has(t, web) > 0 && h.has(t, web6) > 0 })
+	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", dualStack))
+	h.startWithReporter(t, "a", api)
+	poll.Until(t, time.Minute, "the node has the Service's addresses", func() bool { return h.lifetimeOf(t, web) > 0 && h.lifetimeOf(t, web6) > 0 })
 	h.sh(t, "ip link add eth1 type veth peer name far; ip address add 198.51.100.13/24 dev eth1")
 	r := awaitReport(t, api, "a", "the new address", func(r *pool.NodeReport) bool { return r.Owns(netip.MustParseAddr("198.51.100.13")) })
 	got := fmt.Sprint(r.Addresses, r.Networks, r.Down)
@@ -167,18 +167,18 @@ func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
 // Nodes of an earlier release choose without reports. No address may end up on two nodes, or on none that could serve it.
 func TestChoose_AgreesWithNodesThatIgnoreReports(t *testing.T) {
 	network := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
-	old, mixed := machines(5), machines(5)
+	old, mixed := aliveNodes(5), aliveNodes(5)
 	mixed[0].report = &pool.NodeReport{Serving: true, Networks: []netip.Prefix{netip.MustParsePrefix("192.0.0.0/8")}, Down: network}
 	mixed[1].report = &pool.NodeReport{Networks: network}
 	mixed[2].report = &pool.NodeReport{Serving: true, Networks: network}
-	mixed[2].leaving, old[2].leaving = true, true
+	mixed[2].draining, old[2].draining = true, true
 	for i := range 100 {
-		c := claim{addr: address(i)}
-		want, _ := choose(c, old)
+		c := serviceAddress{addr: address(i)}
+		want, _ := chooseOwner(c, old)
 		if want == "n0" || want == "n1" {
 			want = "n2"
 		}
-		if got, _ := choose(c, mixed); got != want {
+		if got, _ := chooseOwner(c, mixed); got != want {
 			t.Errorf("%s: got %s, want %s", c.addr, got, want)
 		}
 	}

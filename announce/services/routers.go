@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// router is a BGPPeer. The API has checked it, and filled in its defaults.
+// router is a BGPPeer object, already validated and defaulted by the API server.
 type router struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
@@ -41,25 +41,25 @@ func (r *router) selects(n *corev1.Node) bool {
 	return n != nil && r.nodes.Matches(labels.Set(n.Labels))
 }
 
-// takes tells whether the router is told of an address of a pool.
-func (r *router) takes(a netip.Addr, p *addressPool) bool {
-	f := [2]corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol}[family(a)]
+// acceptsAddress reports whether an address of a pool is advertised to this router.
+func (r *router) acceptsAddress(a netip.Addr, p *addressPool) bool {
+	f := [2]corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol}[familyIndex(a)]
 	return (len(r.Spec.IPFamilies) == 0 || slices.Contains(r.Spec.IPFamilies, f)) && (len(p.Spec.BGP.Peers) == 0 || slices.Contains(p.Spec.BGP.Peers, r.Name))
 }
 
-// peering is how a node speaks to the router, but for the password.
-func (r *router) peering(self machine) bgp.Peering {
+// peering returns a node's session settings for this router, without the password.
+func (r *router) peering(self nodeInfo) bgp.Peering {
 	id := self.addrs[0]
-	if !id.IsValid() { // any number will do (RFC 6286); some routers want it to look like a host's address
+	if !id.IsValid() { // Any number is a valid router ID (RFC 6286), but some routers require a unicast address.
 		v := score(self.name, 0)
 		id = netip.AddrFrom4([4]byte{1 + byte(v>>24)%126, byte(v >> 16), byte(v >> 8), byte(v)})
 	}
 	s := r.Spec
 	return bgp.Peering{Router: netip.AddrPortFrom(s.Address, s.Port), Source: s.SourceAddress, PeerASN: s.PeerASN, LocalASN: s.LocalASN,
-		ID: id, OtherHop: self.addrs[1-family(s.Address)], Hold: time.Duration(s.HoldTimeSeconds) * time.Second, Multihop: s.Multihop}
+		ID: id, OtherHop: self.addrs[1-familyIndex(s.Address)], Hold: time.Duration(s.HoldTimeSeconds) * time.Second, Multihop: s.Multihop}
 }
 
-// addressPool is an AddressPool, as far as it is about routes.
+// addressPool holds the fields of an AddressPool that affect BGP routes.
 type addressPool struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
@@ -75,13 +75,13 @@ type addressPool struct {
 	ranges []pool.Range
 }
 
-func (p *addressPool) has(a netip.Addr) bool {
+func (p *addressPool) contains(a netip.Addr) bool {
 	return slices.ContainsFunc(p.ranges, func(r pool.Range) bool { return r.Contains(a) })
 }
 
 func (p *addressPool) complete() error {
 	for _, s := range p.Spec.Addresses {
-		if r, err := pool.ParseRange(s); err == nil { // the pool's status tells of the others
+		if r, err := pool.ParseRange(s); err == nil { // The pool's status reports invalid ranges.
 			p.ranges = append(p.ranges, r)
 		}
 	}
@@ -96,14 +96,14 @@ func (p *addressPool) complete() error {
 	return nil
 }
 
-// secret has the routers' passwords.
+// secret is the Secret with the BGP passwords.
 type secret struct {
 	Data map[string][]byte `json:"data"`
 }
 
 func (s *secret) complete() error {
 	for key, b := range s.Data {
-		s.Data[key] = bytes.TrimRight(b, "\r\n") // of the file that it was made from
+		s.Data[key] = bytes.TrimRight(b, "\r\n") // A Secret created from a file often ends with a newline.
 	}
 	return nil
 }

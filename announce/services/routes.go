@@ -15,18 +15,18 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// told is what a router hears from this node.
-type told struct {
+// peerPlan holds the session settings and routes for one router.
+type peerPlan struct {
 	UID     types.UID   `json:"uid"` // of the BGPPeer
 	Peering bgp.Peering `json:"peering"`
 	Routes  bgp.Routes  `json:"routes"`
 }
 
-// speech is all that routers hear from this node, by the names of their BGPPeers.
-type speech map[string]told
+// routePlan holds everything that this node advertises, by BGPPeer name.
+type routePlan map[string]peerPlan
 
-// addresses are those that any router is told of.
-func (s speech) addresses() map[netip.Addr]bool {
+// addresses returns the addresses that are advertised to at least one router.
+func (s routePlan) addresses() map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	for _, t := range s {
 		for a := range t.Routes {
@@ -36,104 +36,105 @@ func (s speech) addresses() map[netip.Addr]bool {
 	return out
 }
 
-// fault is what is wrong with a BGPPeer before there is a session to tell of it.
-type fault struct {
-	peer         string
-	uid          types.UID
-	reason, what string
+// peerError is a configuration problem of a BGPPeer that is found before a session starts.
+type peerError struct {
+	peer            string
+	uid             types.UID
+	reason, message string
 }
 
 const noPassword = "NoPassword"
 
-func (f fault) Error() string { return "BGPPeer " + f.peer + " " + f.what }
+func (f peerError) Error() string { return "BGPPeer " + f.peer + " " + f.message }
 
-// site is all that decides about routes.
-type site struct {
-	self      *corev1.Node // nil: the cluster has it not
+// clusterSnapshot holds all inputs of a routePlan.
+type clusterSnapshot struct {
+	self      *corev1.Node // nil if this node's Node does not exist
 	nodes     []*corev1.Node
 	services  []*corev1.Service
-	overdue   map[netip.Addr]*corev1.Service // addresses whose mark has not come back
-	claims    map[netip.Addr]claim
+	overdue   map[netip.Addr]*corev1.Service // addresses whose allocation annotation was not restored in time
+	addresses map[netip.Addr]serviceAddress
 	routers   map[string]*router
 	pools     map[string]*addressPool
 	passwords map[string][]byte
 }
 
-// plan says what this node tells which router, and why some are told nothing. It is pure; was is the plan before.
-func (s site) plan(was speech) (speech, []fault) {
-	out := speech{}
-	var faults []fault
+// plan computes the routes for each router and the errors of misconfigured BGPPeers. It is pure.
+func (s clusterSnapshot) plan(previous routePlan) (routePlan, []peerError) {
+	out := routePlan{}
+	var peerErrors []peerError
 	first := map[netip.AddrPort]string{}
 	for _, name := range slices.Sorted(maps.Keys(s.routers)) {
 		r := s.routers[name]
 		if !r.selects(s.self) {
 			continue
 		}
-		p := r.peering(see(s.self, true))
-		if other, ok := first[p.Router]; ok { // each session would end the other
-			faults = append(faults, fault{name, r.UID, "SameRouter", "is left out: " + other + " is the same router; give them other nodes"})
+		p := r.peering(newNodeInfo(s.self, true))
+		if other, ok := first[p.Router]; ok { // Two sessions with one router would keep closing each other.
+			peerErrors = append(peerErrors, peerError{name, r.UID, "SameRouter", "is ignored: " + other + " is the same router; make them select different nodes"})
 			continue
 		}
 		first[p.Router] = name
 		if key := r.Spec.PasswordKey; key != "" {
 			if len(s.passwords[key]) == 0 {
-				faults = append(faults, fault{name, r.UID, noPassword, fmt.Sprintf("has no password: put it at key %s of Secret %s/%s", key, metav1.NamespaceSystem, pool.Passwords)})
+				peerErrors = append(peerErrors, peerError{name, r.UID, noPassword, fmt.Sprintf("has no password: put it at key %s of Secret %s/%s", key, metav1.NamespaceSystem, pool.Passwords)})
 			}
-			// A Secret that is deleted and made anew ends no session.
-			if p.Password = cmp.Or(string(s.passwords[key]), was[name].Peering.Password); p.Password == "" {
+			// Fall back to the previous password, so that recreating the Secret does not close the session.
+			if p.Password = cmp.Or(string(s.passwords[key]), previous[name].Peering.Password); p.Password == "" {
 				continue
 			}
 		}
-		out[name] = told{r.UID, p, s.routes(r, was[name].Routes)}
+		out[name] = peerPlan{r.UID, p, s.routes(r, previous[name].Routes)}
 	}
-	return out, faults
+	return out, peerErrors
 }
 
-// routes are those for one router.
-func (s site) routes(r *router, was bgp.Routes) bgp.Routes {
-	out, speakers, self := bgp.Routes{}, speakerCache{}, see(s.self, true)
-	for a, c := range s.claims {
-		p := s.routedBy(c.given)
-		if p == nil || !r.takes(a, p) {
+// routes computes the routes for one router.
+func (s clusterSnapshot) routes(r *router, previous bgp.Routes) bgp.Routes {
+	out, speakers, self := bgp.Routes{}, speakerCache{}, newNodeInfo(s.self, true)
+	for a, c := range s.addresses {
+		p := s.bgpPoolFor(c.allocation)
+		if p == nil || !r.acceptsAddress(a, p) {
 			continue
 		}
-		if draws, first := attracts(c, self, speakers.of(s, a, p)); draws {
+		if advertise, first := shouldAdvertise(c, self, speakers.of(s, a, p)); advertise {
 			route := p.route
 			route.Standby = c.sticky && !first
 			out[a] = route
 		}
 	}
-	for a, route := range was { // of a Service that was replaced without the mark, which the control plane puts back
-		if s.withoutMark(a) != nil && s.overdue[a] == nil {
+	for a, route := range previous { // Keep the routes of a replaced Service while the control plane restores its annotation.
+		if s.unannotatedService(a) != nil && s.overdue[a] == nil {
 			out[a] = route
 		}
 	}
 	return out
 }
 
-// withoutMark is a Service that has an address which no mark names; nil: there is none.
-func (s site) withoutMark(a netip.Addr) *corev1.Service {
-	if _, ok := s.claims[a]; ok {
+// unannotatedService returns a Service that has the address in its status although no allocation annotation lists it,
+// or nil.
+func (s clusterSnapshot) unannotatedService(a netip.Addr) *corev1.Service {
+	if _, ok := s.addresses[a]; ok {
 		return nil
 	}
 	for _, svc := range s.services {
-		if names(svc, a) {
+		if hasIngressIP(svc, a) {
 			return svc
 		}
 	}
 	return nil
 }
 
-// routedBy is the pool that says who hears of an address, and with which communities; nil: nobody does. The mark alone
-// does not count, since the Service's owner can write it.
-func (s site) routedBy(g pool.Given) *addressPool {
+// bgpPoolFor returns the pool that determines the routers and communities for an address, or nil if the address must
+// not be advertised. The annotation alone is not trusted, because the Service's owner can write it.
+func (s clusterSnapshot) bgpPoolFor(g pool.Given) *addressPool {
 	p := s.pools[g.Pool]
 	if p == nil || !g.Way.Routed() || !slices.Contains(p.Spec.Announce, "BGP") {
 		return nil
 	}
-	if !p.has(g.Addr) { // it has shrunk, unless the address is another's
+	if !p.contains(g.Addr) { // The pool may have shrunk. That is allowed unless the address is in another pool.
 		for _, other := range s.pools {
-			if other.has(g.Addr) {
+			if other.contains(g.Addr) {
 				return nil
 			}
 		}
@@ -141,33 +142,33 @@ func (s site) routedBy(g pool.Given) *addressPool {
 	return p
 }
 
-// isFirstFor reports whether no Ready node with a name before this node's has the router too.
-func (s site) isFirstFor(r *router) bool {
+// isFirstFor reports whether this node sorts before all other Ready nodes that peer with the router.
+func (s clusterSnapshot) isFirstFor(r *router) bool {
 	return !slices.ContainsFunc(s.nodes, func(n *corev1.Node) bool { return n.Name < s.self.Name && ready(n) && r.selects(n) })
 }
 
-// speakerCache keeps the results of site.speakers, which are the same for a pool's addresses of one family.
-type speakerCache map[poolFamily][]machine
+// speakerCache caches clusterSnapshot.speakers, whose result depends only on the pool and the IP family.
+type speakerCache map[poolFamily][]nodeInfo
 
 type poolFamily struct {
 	pool   string
 	family int
 }
 
-func (c speakerCache) of(s site, a netip.Addr, p *addressPool) []machine {
-	k := poolFamily{p.Name, family(a)}
+func (c speakerCache) of(s clusterSnapshot, a netip.Addr, p *addressPool) []nodeInfo {
+	k := poolFamily{p.Name, familyIndex(a)}
 	if c[k] == nil {
 		c[k] = s.speakers(a, p)
 	}
 	return c[k]
 }
 
-// speakers are the nodes that have a router for such an address.
-func (s site) speakers(a netip.Addr, p *addressPool) (out []machine) {
+// speakers returns the nodes that peer with a router that accepts the address.
+func (s clusterSnapshot) speakers(a netip.Addr, p *addressPool) (out []nodeInfo) {
 	for _, n := range s.nodes {
 		for _, r := range s.routers {
-			if r.takes(a, p) && r.selects(n) {
-				out = append(out, see(n, true))
+			if r.acceptsAddress(a, p) && r.selects(n) {
+				out = append(out, newNodeInfo(n, true))
 				break
 			}
 		}
@@ -175,14 +176,15 @@ func (s site) speakers(a netip.Addr, p *addressPool) (out []machine) {
 	return out
 }
 
-// attracts says whether a node draws an address's traffic: all do that are as fit for it as the first choice.
-func attracts(c claim, self machine, nodes []machine) (draws, first bool) {
-	if self.excluded || c.near && !c.on[self.name] {
+// shouldAdvertise reports whether a node advertises an address, and whether it is the owner. Every node that ranks as
+// high as the owner advertises it.
+func shouldAdvertise(c serviceAddress, self nodeInfo, nodes []nodeInfo) (advertise, first bool) {
+	if self.excluded || c.localPolicy && !c.endpointNodes[self.name] {
 		return false, false
 	}
-	name, _ := choose(c, nodes)
-	i := slices.IndexFunc(nodes, func(m machine) bool { return m.name == name })
-	if i < 0 { // none is Ready, which says more of the control plane than of them
+	name, _ := chooseOwner(c, nodes)
+	i := slices.IndexFunc(nodes, func(m nodeInfo) bool { return m.name == name })
+	if i < 0 { // No node is Ready, which more likely indicates a control plane problem.
 		return true, true
 	}
 	return self.alive && self.rank(c.addr) == nodes[i].rank(c.addr), name == self.name

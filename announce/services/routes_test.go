@@ -13,46 +13,48 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// twoNodes is a site with a router for both, and a routed Service.
-func twoNodes() site {
+// twoNodes returns a snapshot with two nodes, one router for both, and a Service with BGP addresses.
+func twoNodes() clusterSnapshot {
 	rack := &addressPool{}
 	rack.Spec.Announce = []string{"BGP"}
-	return site{nodes: []*corev1.Node{node("a"), node("b")}, services: []*corev1.Service{balancer("web", routed)},
+	return clusterSnapshot{nodes: []*corev1.Node{node("a"), node("b")}, services: []*corev1.Service{loadBalancer("web", withBGPAddresses)},
 		routers: map[string]*router{"top": {ObjectMeta: metav1.ObjectMeta{Name: "top"}, nodes: labels.Everything()}}, pools: map[string]*addressPool{"rack": rack}}
 }
 
-func TestWhoAnnouncesARoute(t *testing.T) {
+func TestPlan_AdvertisingNodes(t *testing.T) {
 	podOnA := func(*corev1.Service) []*discoveryv1.EndpointSlice {
 		return []*discoveryv1.EndpointSlice{{Endpoints: []discoveryv1.Endpoint{{NodeName: new("a")}, {NodeName: new("b"), Conditions: discoveryv1.EndpointConditions{Ready: new(false)}}}}}
 	}
-	local := func(s site) { s.services[0].Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal }
-	drain := func(s site) { s.nodes[0].Spec.Unschedulable = true }
+	local := func(s clusterSnapshot) {
+		s.services[0].Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+	}
+	drain := func(s clusterSnapshot) { s.nodes[0].Spec.Unschedulable = true }
 	for name, x := range map[string]struct {
-		change func(site)
+		change func(clusterSnapshot)
 		want   string
 	}{
-		"all":                           {func(site) {}, "ab"},
-		"one is drained":                {drain, "b"},
-		"both are":                      {func(s site) { drain(s); s.nodes[1].Spec.Unschedulable = true }, "ab"},
-		"one is not Ready":              {func(s site) { s.nodes[0].Status.Conditions = nil }, "b"},
-		"neither is":                    {func(s site) { s.nodes[0].Status.Conditions, s.nodes[1].Status.Conditions = nil, nil }, "ab"},
-		"one is excluded":               {func(s site) { s.nodes[0].Labels = labels.Set{corev1.LabelNodeExcludeBalancers: ""} }, "b"},
-		"one lacks the family":          {func(s site) { s.nodes[0].Status.Addresses = s.nodes[0].Status.Addresses[1:] }, "b"},
-		"policy Local":                  {local, "a"},
-		"policy Local, drained":         {func(s site) { local(s); drain(s) }, "a"},
-		"a pool for others":             {func(s site) { s.pools["rack"].Spec.BGP.Peers = []string{"other"} }, ""},
-		"the pool is gone":              {func(s site) { clear(s.pools) }, ""},
-		"a router for IPv6":             {func(s site) { s.routers["top"].Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol} }, ""},
-		"of the segment":                {func(s site) { s.services[0].Annotations[pool.GivenKey] = routed4 + "@rack" }, ""},
-		"of both":                       {func(s site) { s.services[0].Annotations[pool.GivenKey] = routed4 + "@rack/both" }, "ab"},
-		"replaced without its mark":     {func(s site) { s.services[0].Annotations = nil }, "ab"},
-		"no load balancer any more":     {func(s site) { s.services[0].Spec.Type = corev1.ServiceTypeClusterIP }, ""},
-		"marked by its owner as routed": {func(s site) { s.pools["rack"].Spec.Announce = []string{"Segment"} }, ""},
-		"marked by its owner as of this pool": {func(s site) {
+		"all":                             {func(clusterSnapshot) {}, "ab"},
+		"one is drained":                  {drain, "b"},
+		"both are drained":                {func(s clusterSnapshot) { drain(s); s.nodes[1].Spec.Unschedulable = true }, "ab"},
+		"one is not Ready":                {func(s clusterSnapshot) { s.nodes[0].Status.Conditions = nil }, "b"},
+		"neither is Ready":                {func(s clusterSnapshot) { s.nodes[0].Status.Conditions, s.nodes[1].Status.Conditions = nil, nil }, "ab"},
+		"one is excluded":                 {func(s clusterSnapshot) { s.nodes[0].Labels = labels.Set{corev1.LabelNodeExcludeBalancers: ""} }, "b"},
+		"one lacks the family":            {func(s clusterSnapshot) { s.nodes[0].Status.Addresses = s.nodes[0].Status.Addresses[1:] }, "b"},
+		"policy Local":                    {local, "a"},
+		"policy Local, drained":           {func(s clusterSnapshot) { local(s); drain(s) }, "a"},
+		"pool limited to other routers":   {func(s clusterSnapshot) { s.pools["rack"].Spec.BGP.Peers = []string{"other"} }, ""},
+		"the pool is gone":                {func(s clusterSnapshot) { clear(s.pools) }, ""},
+		"a router for IPv6":               {func(s clusterSnapshot) { s.routers["top"].Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol} }, ""},
+		"L2 only":                         {func(s clusterSnapshot) { s.services[0].Annotations[pool.GivenKey] = routed4 + "@rack" }, ""},
+		"L2 and BGP":                      {func(s clusterSnapshot) { s.services[0].Annotations[pool.GivenKey] = routed4 + "@rack/both" }, "ab"},
+		"replaced without the annotation": {func(s clusterSnapshot) { s.services[0].Annotations = nil }, "ab"},
+		"no load balancer any more":       {func(s clusterSnapshot) { s.services[0].Spec.Type = corev1.ServiceTypeClusterIP }, ""},
+		"annotation forged to claim BGP":  {func(s clusterSnapshot) { s.pools["rack"].Spec.Announce = []string{"Segment"} }, ""},
+		"annotation forged to claim this pool": {func(s clusterSnapshot) {
 			a := netip.MustParseAddr(routed4)
 			s.pools["office"] = &addressPool{ranges: []pool.Range{{First: a, Last: a}}}
 		}, ""},
-		"the only one with a router is drained": {func(s site) {
+		"the only one with a router is drained": {func(s clusterSnapshot) {
 			drain(s)
 			s.nodes[0].Labels = labels.Set{"rack": "one"}
 			s.routers["top"].nodes = labels.SelectorFromSet(s.nodes[0].Labels)
@@ -60,40 +62,40 @@ func TestWhoAnnouncesARoute(t *testing.T) {
 	} {
 		s, a, got := twoNodes(), netip.MustParseAddr(routed4), ""
 		x.change(s)
-		s.claims = claims(s.services, podOnA)
+		s.addresses = allocatedAddresses(s.services, podOnA)
 		for _, s.self = range s.nodes {
-			said, faults := s.plan(speech{"top": {Routes: bgp.Routes{a: {}}}})
+			plan, faults := s.plan(routePlan{"top": {Routes: bgp.Routes{a: {}}}})
 			if len(faults) > 0 {
 				t.Fatal(faults)
 			}
-			if said.addresses()[a] {
+			if plan.addresses()[a] {
 				got += s.self.Name
 			}
 		}
 		if got != x.want {
-			t.Errorf("%s: %q, want %q", name, got, x.want)
+			t.Errorf("%s: got nodes %q, want %q", name, got, x.want)
 		}
 	}
 }
 
-func TestAMissingPasswordOpensNoSessionAndEndsNone(t *testing.T) {
+func TestPlan_MissingPassword(t *testing.T) {
 	s := twoNodes()
 	s.self, s.routers["top"].Spec.PasswordKey = s.nodes[0], "top"
-	if said, err := s.plan(nil); len(said) > 0 || err == nil {
-		t.Errorf("%v, %v", said, err)
+	if plan, err := s.plan(nil); len(plan) > 0 || err == nil {
+		t.Errorf("got %v, %v; want no session and an error", plan, err)
 	}
-	if said, err := s.plan(speech{"top": {Peering: bgp.Peering{Password: "sesame"}}}); said["top"].Peering.Password != "sesame" || err == nil {
-		t.Errorf("%v, %v", said, err)
+	if plan, err := s.plan(routePlan{"top": {Peering: bgp.Peering{Password: "sesame"}}}); plan["top"].Peering.Password != "sesame" || err == nil {
+		t.Errorf("got %v, %v; want the previous password and an error", plan, err)
 	}
 }
 
-func TestARoutedAddressIsOnNoInterface(t *testing.T) {
-	h := segment(t, 1)[0]
-	h.stepped(t, "a", nil, balancer("web", func(s *corev1.Service) {
-		dual(s)
+func TestL2Announcer_SkipsBGPOnlyAddress(t *testing.T) {
+	h := newL2Network(t, 1)[0]
+	h.manualAnnouncer(t, "a", nil, loadBalancer("web", func(s *corev1.Service) {
+		dualStack(s)
 		s.Annotations[pool.GivenKey] = web + "@rack/bgp," + web6 + "@office/both"
-	}), "a").pass(t, renewal)
-	if h.has(t, web) > 0 || h.has(t, web6) == 0 {
-		t.Errorf("routed: %v; announced in both ways: %v", h.has(t, web), h.has(t, web6))
+	}), "a").advance(t, renewInterval)
+	if h.lifetimeOf(t, web) > 0 || h.lifetimeOf(t, web6) == 0 {
+		t.Errorf("got lifetimes %v (BGP only) and %v (L2 and BGP), want only the second address held", h.lifetimeOf(t, web), h.lifetimeOf(t, web6))
 	}
 }

@@ -21,74 +21,75 @@ import (
 )
 
 const (
-	// lookAgain is how soon a Speaker looks whether the Service rules are there.
-	lookAgain = 250 * time.Millisecond
-	// recheck is how often it looks whether its own are, while it has routers.
-	recheck = 30 * time.Second
+	// servingPollInterval is how often to check whether the Service rules have been written.
+	servingPollInterval = 250 * time.Millisecond
+	// resyncInterval is how often a Speaker with routers verifies its own nftables rules.
+	resyncInterval = 30 * time.Second
 )
 
-// SpeakerConfig is what a Speaker needs.
+// SpeakerConfig configures a Speaker.
 type SpeakerConfig struct {
 	Cluster
-	// Client reads BGPPeers; where one is this node's, also AddressPools and the passwords.
+	// Client reads BGPPeers and, if one selects this node, AddressPools and the password Secret.
 	Client dynamic.Interface
-	// Serves says whether the kernel has the Service rules: a host that has just started draws no traffic before.
+	// Serves reports whether the kernel has the Service rules. A freshly booted host advertises nothing until then.
 	Serves func() bool
-	// HostStops says, when Run ends, whether the host goes down too.
+	// HostStops is called when Run returns and reports whether the host is shutting down.
 	HostStops func() bool
-	// StateFile has sessions and routes for the next process, with the passwords.
+	// StateFile stores the sessions and routes, including passwords, across restarts.
 	StateFile string
 	Dial      bgp.Dial // may be nil
 }
 
-// Speaker tells this node's routers of the addresses that it takes connections for. It is made by NewSpeaker; Run is
-// called once.
+// Speaker advertises the LoadBalancer IPs that this node serves to its BGP routers. Create it with NewSpeaker and call
+// Run once.
 type Speaker struct {
 	cfg  SpeakerConfig
-	wake bell
+	wake trigger
 
-	// These are Run's own.
-	routers source[router, *router]
-	pools   source[addressPool, *addressPool]
-	secrets source[secret, *secret]
-	rules   tables
-	serves  bool
-	faults  []fault
-	ends    map[netip.Addr]time.Time // of routes whose Service has lost its mark
-	reports map[netip.Addr]bool      // addresses for which this node writes the Service's events
-	state   stateWriter
+	// Only Run's goroutine uses these fields.
+	routers    lazyInformer[router, *router]
+	pools      lazyInformer[addressPool, *addressPool]
+	secrets    lazyInformer[secret, *secret]
+	rules      tables
+	serves     bool
+	peerErrors []peerError
+	withdrawAt map[netip.Addr]time.Time // deadlines for routes whose Service lost its allocation annotation
+	reports    map[netip.Addr]bool      // addresses for which this node writes the Service's events
+	state      stateWriter
 
-	mu       sync.Mutex // Run alone writes these
-	said     speech
-	sessions map[string]*bgp.Session
-	problem  error
+	mu         sync.Mutex // guards the fields below, which only Run writes
+	advertised routePlan
+	sessions   map[string]*bgp.Session
+	problem    error
 }
 
-// NewSpeaker makes a Speaker. It touches nothing.
+// NewSpeaker returns a Speaker. It does not change the host.
 func NewSpeaker(cfg SpeakerConfig) *Speaker {
-	wake, ours := make(bell, 1), schema.GroupVersion{Group: pool.Group, Version: "v1"}
-	return &Speaker{cfg: cfg, wake: wake, rules: tables{name: deadEndTable},
+	wake, groupVersion := make(trigger, 1), schema.GroupVersion{Group: pool.Group, Version: "v1"}
+	return &Speaker{cfg: cfg, wake: wake, rules: tables{name: rejectTable},
 		state: stateWriter{file: cfg.StateFile, failed: func(err error) {
-			cfg.Logger.Warn("routes may be wrong after a restart of noded, until the control plane answers", "err", err)
+			cfg.Logger.Warn("cannot save the BGP state; after a restart of noded, routes may be wrong until the control plane is reachable", "err", err)
 		}},
-		routers: source[router, *router]{client: cfg.Client, wake: wake, resource: ours.WithResource("bgppeers")},
-		pools:   source[addressPool, *addressPool]{client: cfg.Client, wake: wake, resource: ours.WithResource("addresspools")},
-		secrets: source[secret, *secret]{client: cfg.Client, wake: wake, resource: corev1.SchemeGroupVersion.WithResource("secrets"),
+		routers: lazyInformer[router, *router]{client: cfg.Client, wake: wake, resource: groupVersion.WithResource("bgppeers")},
+		pools:   lazyInformer[addressPool, *addressPool]{client: cfg.Client, wake: wake, resource: groupVersion.WithResource("addresspools")},
+		secrets: lazyInformer[secret, *secret]{client: cfg.Client, wake: wake, resource: corev1.SchemeGroupVersion.WithResource("secrets"),
 			namespace: metav1.NamespaceSystem, name: pool.Passwords},
 	}
 }
 
-// Run speaks until ctx ends. Routers keep the routes then, for the next process, unless the host stops.
+// Run advertises routes until ctx is done. The routers then keep the routes for the next process, unless the host is
+// shutting down.
 func (s *Speaker) Run(ctx context.Context) error {
-	known, stop, err := s.cfg.follow(ctx, s.wake)
+	known, stop, err := s.cfg.watch(ctx, s.wake)
 	if err != nil {
 		return err
 	}
 	defer stop()
 	defer s.rules.close()
-	defer s.end()
+	defer s.closeSessions()
 	s.adopt()
-	var again <-chan time.Time
+	var requeue <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -96,17 +97,17 @@ func (s *Speaker) Run(ctx context.Context) error {
 		case <-known:
 			known = nil
 		case <-s.wake:
-		case <-again:
+		case <-requeue:
 		}
 		if known != nil {
 			continue
 		}
-		pause, problem := s.decide(ctx, time.Now())
-		if again = nil; pause > 0 {
-			again = time.After(pause)
+		requeueAfter, problem := s.reconcile(ctx, time.Now())
+		if requeue = nil; requeueAfter > 0 {
+			requeue = time.After(requeueAfter)
 		}
 		if problem != nil && s.problem == nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn("routers are not told all that they should be", "err", problem)
+			s.cfg.Logger.Warn("some BGP routes are not advertised as configured", "err", problem)
 		}
 		s.mu.Lock()
 		s.problem = problem
@@ -114,87 +115,88 @@ func (s *Speaker) Run(ctx context.Context) error {
 	}
 }
 
-// look reads the site, as far as this node needs it. While it is not known, routers hear what they heard.
-func (s *Speaker) look(ctx context.Context) (at site, known bool, err error) {
-	if at.routers, known, err = s.routers.read(ctx, true); !known {
-		return at, false, nil // no fault: the control plane may be of a release without BGPPeers
+// snapshot reads the objects that this node needs. While known is false, the advertised routes stay unchanged.
+func (s *Speaker) snapshot(ctx context.Context) (snap clusterSnapshot, known bool, err error) {
+	if snap.routers, known, err = s.routers.read(ctx, true); !known {
+		return snap, false, nil // This is not an error: an older control plane has no BGPPeers.
 	}
-	at.self, _ = s.cfg.Nodes.Lister().Get(s.cfg.NodeName) // one that is gone has no routers
-	speaks, signs := false, false
-	for _, r := range at.routers {
-		if r.selects(at.self) {
-			speaks, signs = true, signs || r.Spec.PasswordKey != ""
+	snap.self, _ = s.cfg.Nodes.Lister().Get(s.cfg.NodeName) // A deleted Node has no routers.
+	hasRouter, needsPassword := false, false
+	for _, r := range snap.routers {
+		if r.selects(snap.self) {
+			hasRouter, needsPassword = true, needsPassword || r.Spec.PasswordKey != ""
 		}
 	}
-	pools, poolsKnown, poolsErr := s.pools.read(ctx, speaks)
-	secrets, secretsKnown, secretsErr := s.secrets.read(ctx, signs)
+	pools, poolsKnown, poolsErr := s.pools.read(ctx, hasRouter)
+	secrets, secretsKnown, secretsErr := s.secrets.read(ctx, needsPassword)
 	if found := secrets[pool.Passwords]; found != nil {
-		at.passwords = found.Data
+		snap.passwords = found.Data
 	}
-	if speaks {
-		at.nodes, _ = s.cfg.Nodes.Lister().List(labels.Everything()) // a cache has no errors
-		at.services, _ = s.cfg.Services.Lister().List(labels.Everything())
-		at.pools, at.claims = pools, claims(at.services, s.cfg.slicesOf())
+	if hasRouter {
+		snap.nodes, _ = s.cfg.Nodes.Lister().List(labels.Everything()) // Listing a cache cannot fail.
+		snap.services, _ = s.cfg.Services.Lister().List(labels.Everything())
+		snap.pools, snap.addresses = pools, allocatedAddresses(snap.services, s.cfg.slicesOf())
 	}
-	return at, poolsKnown && secretsKnown, errors.Join(err, poolsErr, secretsErr)
+	return snap, poolsKnown && secretsKnown, errors.Join(err, poolsErr, secretsErr)
 }
 
-// decide has routers hear what they should. It is to be called again after pause, if that is not 0.
-func (s *Speaker) decide(ctx context.Context, now time.Time) (pause time.Duration, problem error) {
-	at, known, unread := s.look(ctx)
+// reconcile updates the sessions and routes. If requeueAfter is not 0, it must be called again after that time.
+func (s *Speaker) reconcile(ctx context.Context, now time.Time) (requeueAfter time.Duration, problem error) {
+	snap, known, readErr := s.snapshot(ctx)
 	if !known {
-		return 0, unread
+		return 0, readErr
 	}
-	at.overdue, pause = s.awaitMarks(at, now)
-	next, faults := at.plan(s.said)
-	if problem = errors.Join(unread, s.reportFaults(at, faults)); len(next) == 0 && len(s.said) == 0 {
+	snap.overdue, requeueAfter = s.checkAnnotationDeadlines(snap, now)
+	next, peerErrors := snap.plan(s.advertised)
+	if problem = errors.Join(readErr, s.reportPeerErrors(snap, peerErrors)); len(next) == 0 && len(s.advertised) == 0 {
 		return 0, problem
 	}
 	if s.serves = s.serves || s.cfg.Serves(); !s.serves {
-		return lookAgain, problem
+		return servingPollInterval, problem
 	}
-	had, has := s.said.addresses(), next.addresses()
-	if err := s.rules.apply(ctx, deadEnd(has)); err != nil {
-		problem = errors.Join(problem, fmt.Errorf("packets to other ports of routed addresses go back to the router: %w", err))
+	had, has := s.advertised.addresses(), next.addresses()
+	if err := s.rules.apply(ctx, rejectRules(has)); err != nil {
+		problem = errors.Join(problem, fmt.Errorf("cannot write the reject rules, so packets to unused ports of BGP addresses loop back to the router: %w", err))
 	}
-	if !reflect.DeepEqual(next, s.said) {
-		s.speak(next, false)
+	if !reflect.DeepEqual(next, s.advertised) {
+		s.applyPlan(next, false)
 		s.state.save(next)
 	}
-	s.reportRoutes(at, had, has)
-	return pause, problem
+	s.reportRoutes(snap, had, has)
+	return requeueAfter, problem
 }
 
-// awaitMarks says which routes have been without their mark for too long, and how soon to look again. The control plane
-// puts none back for an address that is in no pool: it takes that for another load balancer's.
-func (s *Speaker) awaitMarks(at site, now time.Time) (overdue map[netip.Addr]*corev1.Service, pause time.Duration) {
-	overdue, pause = map[netip.Addr]*corev1.Service{}, recheck
-	ends := map[netip.Addr]time.Time{}
-	for a := range s.said.addresses() {
-		svc := at.withoutMark(a)
+// checkAnnotationDeadlines returns the routes whose allocation annotation has been missing for too long, and when to
+// check again. The control plane does not restore the annotation for an address outside all pools, which it attributes
+// to another load balancer.
+func (s *Speaker) checkAnnotationDeadlines(snap clusterSnapshot, now time.Time) (overdue map[netip.Addr]*corev1.Service, requeueAfter time.Duration) {
+	overdue, requeueAfter = map[netip.Addr]*corev1.Service{}, resyncInterval
+	withdrawAt := map[netip.Addr]time.Time{}
+	for a := range s.advertised.addresses() {
+		svc := snap.unannotatedService(a)
 		if svc == nil {
 			continue
 		}
-		ends[a] = cmp.Or(s.ends[a], now.Add(unmarked))
-		if left := ends[a].Sub(now); left > 0 {
-			pause = min(pause, left)
+		withdrawAt[a] = cmp.Or(s.withdrawAt[a], now.Add(annotationGrace))
+		if left := withdrawAt[a].Sub(now); left > 0 {
+			requeueAfter = min(requeueAfter, left)
 		} else {
 			overdue[a] = svc
 		}
 	}
-	s.ends = ends
-	return overdue, pause
+	s.withdrawAt = withdrawAt
+	return overdue, requeueAfter
 }
 
-// speak has the sessions of a speech, and no others.
-func (s *Speaker) speak(next speech, restarted bool) {
+// applyPlan starts, updates and closes sessions to match a plan.
+func (s *Speaker) applyPlan(next routePlan, restarted bool) {
 	sessions := map[string]*bgp.Session{}
 	for name, session := range s.sessions {
-		switch was, now := s.said[name].Peering, next[name].Peering; {
-		case was == now && s.said[name].UID == next[name].UID:
+		switch was, now := s.advertised[name].Peering, next[name].Peering; {
+		case was == now && s.advertised[name].UID == next[name].UID:
 			session.Set(next[name].Routes)
 			sessions[name] = session
-		case was.Router == now.Router && was.Source == now.Source: // the routes wait for the new session
+		case was.Router == now.Router && was.Source == now.Source: // The router keeps the routes for the new session.
 			session.Leave()
 		default:
 			session.Withdraw()
@@ -208,20 +210,21 @@ func (s *Speaker) speak(next speech, restarted bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.said, s.sessions = next, sessions
+	s.advertised, s.sessions = next, sessions
 }
 
-// adopt says again what an earlier process said, if the kernel still has the rules of that time: not after a reboot.
+// adopt advertises the previous process's routes again if its nftables rules still exist, which they do not after a
+// reboot.
 func (s *Speaker) adopt() {
-	was, err := readState[speech](s.cfg.StateFile)
+	was, err := readState[routePlan](s.cfg.StateFile)
 	if err != nil {
-		s.cfg.Logger.Warn("routers hear nothing until the control plane answers", "err", err)
+		s.cfg.Logger.Warn("cannot read the saved BGP state; no routes are advertised until the control plane is reachable", "err", err)
 	} else if len(was) > 0 && s.rules.exist() {
-		s.speak(was, true)
+		s.applyPlan(was, true)
 	}
 }
 
-func (s *Speaker) end() {
+func (s *Speaker) closeSessions() {
 	end := (*bgp.Session).Leave
 	if len(s.sessions) > 0 && s.cfg.HostStops() {
 		end = (*bgp.Session).Withdraw

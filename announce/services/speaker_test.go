@@ -29,71 +29,71 @@ const (
 	plainNeighbour = "local as 64500; neighbor 192.0.2.%d as 64512; "
 )
 
-func TestARouterSpreadsConnectionsOverTheNodes(t *testing.T) {
+func TestSpeaker_ECMP(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	for name, x := range map[string]struct{ peer, neighbour, shows string }{
-		"between two AS, over IPv4": {"address: 192.0.2.3, peerASN: 4200000000, localASN: 4200000001, passwordKey: top",
+		"eBGP over IPv4": {"address: 192.0.2.3, peerASN: 4200000000, localASN: 4200000001, passwordKey: top",
 			`local as 4200000000; neighbor 192.0.2.%d as 4200000001; password "sesame";`, "as_path: 4200000001\n"},
-		"within one, over IPv6": {`address: "2001:db8::3", peerASN: 64512, localASN: 64512, passwordKey: top`,
+		"iBGP over IPv6": {`address: "2001:db8::3", peerASN: 64512, localASN: 64512, passwordKey: top`,
 			`local as 64512; neighbor 2001:db8::%d as 64512; password "sesame";`, "local_pref: 150"},
-		"an old router that looks at hop limits": {"address: 192.0.2.3, peerASN: 64500, localASN: 64512, multihop: true",
+		"two-byte ASNs and TTL security": {"address: 192.0.2.3, peerASN: 64500, localASN: 64512, multihop: true",
 			plainNeighbour + "enable as4 off; ttl security on;", "as_path: 64512\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRack(t, x.peer+", holdTimeSeconds: 90", x.neighbour+channels)
-			a, _ := r.speak("a", true)
-			r.speak("b", true)
-			r.reaches("ab")
-			r.tells(" announces " + routed4)
+			r := newBGPFixture(t, x.peer+", holdTimeSeconds: 90", x.neighbour+channels)
+			a, _ := r.startSpeaker("a", true)
+			r.startSpeaker("b", true)
+			r.awaitRoutes("ab")
+			r.awaitEvent(" announces " + routed4)
 			for _, addr := range []string{routed4, routed6} {
 				r.bird.Shows(t, "show route all for "+addr, x.shows, "(64512,100)", "(4200000000, 1, 2)")
 				for _, network := range []string{"tcp", "udp"} {
-					if _, err := r.ask(network, addr, "22"); !errors.Is(err, unix.ECONNREFUSED) {
-						t.Errorf("another port of %s by %s: %v", addr, network, err)
+					if _, err := r.request(network, addr, "22"); !errors.Is(err, unix.ECONNREFUSED) {
+						t.Errorf("unused port of %s over %s: got %v, want ECONNREFUSED", addr, network, err)
 					}
 				}
 			}
 			r.patch(`{"spec":{"sessionAffinity":"ClientIP"}}`)
-			poll.Until(t, time.Minute, "one node has the clients", func() bool { return len(r.hops(routed4)) == 1 && len(r.hops(routed6)) == 1 })
+			poll.Until(t, time.Minute, "each address has a single next hop", func() bool { return len(r.nextHops(routed4)) == 1 && len(r.nextHops(routed6)) == 1 })
 			r.bird.Shows(t, "show route for "+routed4, "[a ", "[b ")
 			r.patch(`{"spec":{"sessionAffinity":"None"}}`)
-			r.reaches("ab")
+			r.awaitRoutes("ab")
 
 			_, err := r.api.CoreV1().Nodes().Patch(t.Context(), "b", types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`), metav1.PatchOptions{})
 			must(t, err)
-			r.reaches("a")
+			r.awaitRoutes("a")
 			if s := a.Sessions(); a.Healthy() != nil || len(s) != 1 || !s[0].Established || s[0].Routes != 2 || s[0].Drops != 0 {
-				t.Errorf("%+v, %v", s, a.Healthy())
+				t.Errorf("got %+v, %v; want one healthy session with 2 routes and no drops", s, a.Healthy())
 			}
-			must(t, r.custom.Resource(a.routers.resource).Delete(t.Context(), "top", metav1.DeleteOptions{}))
+			must(t, r.dynamicClient.Resource(a.routers.resource).Delete(t.Context(), "top", metav1.DeleteOptions{}))
 			r.bird.Shows(t, "show protocols a", "Peer de-configured")
-			r.reaches("")
+			r.awaitRoutes("")
 		})
 	}
 }
 
-// Also while there is no control plane to ask.
-func TestRoutesOutliveNodedAndNotTheHost(t *testing.T) {
+// Routes survive a restart of noded, even without a control plane. They are withdrawn when the host shuts down.
+func TestSpeaker_GracefulRestartAndShutdown(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	r := newRack(t, plainPeer+"90, passwordKey: top", plainNeighbour+`password "sesame";`+channels)
-	_, stop := r.speak("a", true)
-	r.reaches("a")
+	r := newBGPFixture(t, plainPeer+"90, passwordKey: top", plainNeighbour+`password "sesame";`+channels)
+	_, stop := r.startSpeaker("a", true)
+	r.awaitRoutes("a")
 	changes := make(chan netlink.RouteUpdate, 100)
 	must(t, netlink.RouteSubscribeAt(r.router.ns, changes, t.Context().Done()))
 	stop()
-	const waits = "graceful restart active"
-	r.bird.Shows(t, "show protocols all a", waits)
-	r.reaches("a")
-	_, stop = r.speak("a", false)
-	poll.Until(t, time.Minute, "the router has heard all again", func() bool {
-		says := r.bird.Ask("show protocols all a")
-		return strings.Contains(says, "Established") && !strings.Contains(says, waits)
+	const restartActive = "graceful restart active"
+	r.bird.Shows(t, "show protocols all a", restartActive)
+	r.awaitRoutes("a")
+	_, stop = r.startSpeaker("a", false)
+	poll.Until(t, time.Minute, "the graceful restart completes", func() bool {
+		output := r.bird.Ask("show protocols all a")
+		return strings.Contains(output, "Established") && !strings.Contains(output, restartActive)
 	})
-	r.reaches("a")
+	r.awaitRoutes("a")
 	for len(changes) > 0 {
 		if c := <-changes; c.Type == unix.RTM_DELROUTE {
 			t.Errorf("the router lost %v", c.Route)
@@ -103,63 +103,63 @@ func TestRoutesOutliveNodedAndNotTheHost(t *testing.T) {
 	r.hostStops.Store(true)
 	stop()
 	r.bird.Shows(t, "show protocols a", "Peer de-configured")
-	r.reaches("")
-	r.nodes["a"].inside(t, func() error { return removeTables(deadEndTable) }) // as after a reboot
-	s, stop := r.speak("a", false)
+	r.awaitRoutes("")
+	r.nodes["a"].inNetns(t, func() error { return removeTables(rejectTable) }) // as after a reboot
+	s, stop := r.startSpeaker("a", false)
 	if stop(); len(s.Sessions()) > 0 {
-		t.Error("a host without Service rules draws traffic")
+		t.Error("got a session on a host without Service rules, want none")
 	}
 }
 
-func TestASilentHostLosesItsRoutesByTheHoldTime(t *testing.T) {
+func TestSpeaker_HoldTimerExpires(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	r := newRack(t, plainPeer+"3", plainNeighbour+channels)
-	r.speak("a", true)
-	r.speak("b", true)
-	r.reaches("ab")
+	r := newBGPFixture(t, plainPeer+"3", plainNeighbour+channels)
+	r.startSpeaker("a", true)
+	r.startSpeaker("b", true)
+	r.awaitRoutes("ab")
 	cable, err := netlink.LinkByName("port0")
 	must(t, err)
 	must(t, netlink.LinkSetNoMaster(cable))
 	cut := time.Now()
-	poll.Until(t, time.Minute, "its routes are gone", func() bool { return r.hops(routed4) == "b" })
+	poll.Until(t, time.Minute, "the routes through node a are gone", func() bool { return r.nextHops(routed4) == "b" })
 	t.Logf("gone %v after the cut", time.Since(cut).Round(10*time.Millisecond))
 	r.bird.Shows(t, "show protocols a", "Hold timer expired")
-	r.tells("SessionDown node a: the router has fallen silent")
+	r.awaitEvent("SessionDown node a: the hold timer expired")
 	must(t, netlink.LinkSetMasterByIndex(cable, cable.Attrs().MasterIndex))
-	r.reaches("ab")
+	r.awaitRoutes("ab")
 }
 
-func TestWhatARouterDoesNotTakeIsTold(t *testing.T) {
+func TestSpeaker_ReportsRouterMismatch(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	for want, neighbour := range map[string]string{
-		"expected 64500, received 64501": "local as 64501; neighbor 192.0.2.%d as 64512;" + channels,
-		"bad peer as":                    "local as 64500; neighbor 192.0.2.%d as 64513;" + channels,
-		"one family are not announced":   plainNeighbour + "ipv4 { import all; export none; };",
+		"expected 64500, received 64501":  "local as 64501; neighbor 192.0.2.%d as 64512;" + channels,
+		"bad peer as":                     "local as 64500; neighbor 192.0.2.%d as 64513;" + channels,
+		"one IP family are not announced": plainNeighbour + "ipv4 { import all; export none; };",
 	} {
 		t.Run(want, func(t *testing.T) {
-			r := newRack(t, plainPeer+"90", neighbour)
-			s, _ := r.speak("a", true)
-			r.tells(want)
+			r := newBGPFixture(t, plainPeer+"90", neighbour)
+			s, _ := r.startSpeaker("a", true)
+			r.awaitEvent(want)
 			if s.Healthy() == nil {
-				t.Error("it says to be well")
+				t.Error("Healthy = nil, want an error")
 			}
 		})
 	}
 }
 
-func TestANodeWithoutARouterReadsNothingElse(t *testing.T) {
+func TestSpeaker_NoRouterWatchesOnlyBGPPeers(t *testing.T) {
 	custom := dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
 		object(t, "{apiVersion: network.tripod.dev/v1, kind: BGPPeer, metadata: {name: top}, spec: {passwordKey: top, nodeSelector: {matchLabels: {rack: two}}}}"))
 	c := cluster(informers.NewSharedInformerFactory(fake.NewClientset(), 0), "a")
 	must(t, c.Nodes.Informer().GetStore().Add(node("a")))
 	s := NewSpeaker(SpeakerConfig{Cluster: c, Client: custom})
-	poll.Until(t, time.Minute, "it knows the routers", func() bool { _, known, _ := s.look(t.Context()); return known })
-	if pause, err := s.decide(t.Context(), time.Now()); pause != 0 || err != nil {
-		t.Errorf("it looks again after %v: %v", pause, err)
+	poll.Until(t, time.Minute, "the BGPPeer cache has synced", func() bool { _, known, _ := s.snapshot(t.Context()); return known })
+	if requeueAfter, err := s.reconcile(t.Context(), time.Now()); requeueAfter != 0 || err != nil {
+		t.Errorf("reconcile = %v, %v; want no requeue and no error", requeueAfter, err)
 	}
 	for _, a := range custom.Actions() {
 		if a.GetResource() != s.routers.resource {
@@ -168,10 +168,10 @@ func TestANodeWithoutARouterReadsNothingElse(t *testing.T) {
 	}
 }
 
-// unanswered is a Speaker on node a whose router never answers, and the events since the last look at them. It does not
-// run: the test has it decide.
-func unanswered(t *testing.T, peer string) (s *Speaker, events func() string) {
-	const ours = "{apiVersion: network.tripod.dev/v1, kind: "
+// newOfflineSpeaker returns a Speaker on node a whose router never responds, and a function that drains its events. The
+// Speaker does not run; the test calls reconcile.
+func newOfflineSpeaker(t *testing.T, peer string) (s *Speaker, events func() string) {
+	const header = "{apiVersion: network.tripod.dev/v1, kind: "
 	c, recorder := cluster(informers.NewSharedInformerFactory(fake.NewClientset(), 0), "a"), record.NewFakeRecorder(100)
 	c.Events = recorder
 	must(t, c.Nodes.Informer().GetStore().Add(node("a")))
@@ -181,11 +181,11 @@ func unanswered(t *testing.T, peer string) (s *Speaker, events func() string) {
 			return nil, ctx.Err()
 		},
 		Client: dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
-			object(t, ours+"BGPPeer, metadata: {name: top}, spec: {"+peer+"}}"),
-			object(t, ours+"AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.1], announce: [BGP]}}"),
+			object(t, header+"BGPPeer, metadata: {name: top}, spec: {"+peer+"}}"),
+			object(t, header+"AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.1], announce: [BGP]}}"),
 			object(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: another}}"))})
-	t.Cleanup(func() { s.end(); s.rules.close() })
-	poll.Until(t, time.Minute, "it knows the site", func() bool { _, known, _ := s.look(t.Context()); return known })
+	t.Cleanup(func() { s.closeSessions(); s.rules.close() })
+	poll.Until(t, time.Minute, "the caches have synced", func() bool { _, known, _ := s.snapshot(t.Context()); return known })
 	return s, func() (all string) {
 		for len(recorder.Events) > 0 {
 			all += <-recorder.Events + "\n"
@@ -194,48 +194,48 @@ func unanswered(t *testing.T, peer string) (s *Speaker, events func() string) {
 	}
 }
 
-func TestAMissingSecretIsToldOnce(t *testing.T) {
-	s, events := unanswered(t, plainPeer+"90, passwordKey: top")
+func TestSpeaker_MissingSecretReportedOnce(t *testing.T) {
+	s, events := newOfflineSpeaker(t, plainPeer+"90, passwordKey: top")
 	for range 2 {
-		if _, err := s.decide(t.Context(), time.Now()); err == nil {
-			t.Error("it has no problem")
+		if _, err := s.reconcile(t.Context(), time.Now()); err == nil {
+			t.Error("reconcile succeeded, want an error")
 		}
 	}
 	if got := events(); got != "Warning NoPassword node a: BGPPeer top has no password: put it at key top of Secret kube-system/bgp-passwords\n" {
-		t.Errorf("events: %s", got)
+		t.Errorf("got events %q, want one NoPassword warning", got)
 	}
 }
 
-func TestARouteGoesWhoseMarkDoesNotComeBack(t *testing.T) {
-	h, start := segment(t, 1)[0], time.Now()
-	s, events := unanswered(t, plainPeer+"90")
+func TestSpeaker_WithdrawsAfterAnnotationGrace(t *testing.T) {
+	h, start := newL2Network(t, 1)[0], time.Now()
+	s, events := newOfflineSpeaker(t, plainPeer+"90")
 	for i, step := range []struct {
-		at, pause time.Duration
-		marked    bool
-		routes    int
+		at, requeueAfter time.Duration
+		annotated        bool
+		routes           int
 	}{
-		{0, recheck, true, 2},
-		{0, unmarked, false, 2},
-		{time.Second, recheck, true, 2},
-		{unmarked, unmarked, false, 2}, // the time begins anew
-		{2*unmarked - time.Second, time.Second, false, 2},
-		{2 * unmarked, recheck, false, 0},
-		{3 * unmarked, recheck, false, 0},
+		{0, resyncInterval, true, 2},
+		{0, annotationGrace, false, 2},
+		{time.Second, resyncInterval, true, 2},
+		{annotationGrace, annotationGrace, false, 2}, // The grace period restarts.
+		{2*annotationGrace - time.Second, time.Second, false, 2},
+		{2 * annotationGrace, resyncInterval, false, 0},
+		{3 * annotationGrace, resyncInterval, false, 0},
 	} {
-		svc := balancer("web", routed)
-		if !step.marked {
+		svc := loadBalancer("web", withBGPAddresses)
+		if !step.annotated {
 			svc.Annotations = nil
 		}
 		must(t, s.cfg.Services.Informer().GetStore().Update(svc))
-		h.inside(t, func() error {
-			pause, err := s.decide(t.Context(), start.Add(step.at))
-			if routes := s.said["top"].Routes; pause != step.pause || len(routes) != step.routes {
-				t.Errorf("step %d: %v, and it looks again after %v", i, routes, pause)
+		h.inNetns(t, func() error {
+			requeueAfter, err := s.reconcile(t.Context(), start.Add(step.at))
+			if routes := s.advertised["top"].Routes; requeueAfter != step.requeueAfter || len(routes) != step.routes {
+				t.Errorf("step %d: got routes %v and requeue after %v, want %d routes and %v", i, routes, requeueAfter, step.routes, step.requeueAfter)
 			}
 			return err
 		})
 	}
-	if got := events(); strings.Count(got, "Warning Withdrawn node a announces "+routed4) != 1 {
-		t.Errorf("events: %s", got)
+	if got := events(); strings.Count(got, "Warning Withdrawn node a stopped announcing "+routed4) != 1 {
+		t.Errorf("got events %q, want one Withdrawn warning", got)
 	}
 }

@@ -16,15 +16,15 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// keep writes down what is here, for the next process.
-func (k *Keeper) keep() {
+// saveState publishes the held addresses and stores them for the next process.
+func (k *Keeper) saveState() {
 	all := slices.SortedFunc(maps.Keys(k.held), netip.Addr.Compare)
 	k.mu.Lock()
-	k.have = all
+	k.heldAddrs = all
 	k.mu.Unlock()
 	state := map[netip.Addr]string{}
 	for a, h := range k.held {
-		state[a] = h.from
+		state[a] = h.previousOwner
 	}
 	k.state.save(state)
 }
@@ -74,11 +74,11 @@ func (w *stateWriter) flush() {
 // wait returns when the last state has been written.
 func (w *stateWriter) wait() { w.writing.Wait() }
 
-// adopt finds the addresses that an earlier process left here and the kernel still has. Others have the rest by now.
+// adopt takes over the addresses of the previous process that have not expired. Other nodes hold the rest by now.
 func (k *Keeper) adopt() {
 	all, err := readState[map[netip.Addr]string](k.cfg.StateFile)
 	if err != nil {
-		k.log.Warn("which load balancers' addresses were here is not known", "err", err)
+		k.log.Warn("cannot read which load balancer addresses this node held before the restart", "err", err)
 	}
 	now := time.Now()
 	for a, from := range all {
@@ -89,14 +89,14 @@ func (k *Keeper) adopt() {
 		if had, own, err := announce.Has(link, a); err != nil || !had || own {
 			continue
 		}
-		k.held[a] = &holding{link: link, from: from, told: tellTimes, renew: now, until: now.Add(Lifetime), asked: now}
+		k.held[a] = &heldAddress{link: link, previousOwner: from, announcementsSent: announceCount, renewAt: now, expiresAt: now.Add(Lifetime), probedAt: now}
 		k.probes.trusted[a] = now
-		_, _ = k.wire(link, a) // to hear rivals; its failure is told when there is something to say
+		_, _ = k.connFor(link, a) // Listen for conflicts. The next announcement reports a failure.
 	}
-	k.keep()
+	k.saveState()
 }
 
-// writeState writes a file for the next process, which root alone may read.
+// writeState atomically writes a state file that only root can read.
 func writeState(file string, state any) error {
 	b, err := json.Marshal(state)
 	if err != nil {
@@ -105,7 +105,7 @@ func writeState(file string, state any) error {
 	return atomicfile.Write(file, bytes.NewReader(b), 0o600)
 }
 
-// readState reads it; one that is not there is empty.
+// readState reads a state file. A missing file yields the zero value.
 func readState[T any](file string) (all T, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,7 +117,7 @@ func readState[T any](file string) (all T, err error) {
 	return all, err
 }
 
-// Reset takes from this host what a Keeper and a Speaker that do not run any more left on it.
+// Reset removes the addresses and rules that a stopped L2Announcer and Speaker left on this host.
 func Reset(stateFile string) error {
 	all, err := readState[map[netip.Addr]string](stateFile)
 	errs := []error{err}
@@ -131,5 +131,5 @@ func Reset(stateFile string) error {
 			errs = append(errs, err)
 		}
 	}
-	return errors.Join(append(errs, removeTables(handoverTable), removeTables(deadEndTable))...)
+	return errors.Join(append(errs, removeTables(handoverTable), removeTables(rejectTable))...)
 }

@@ -12,21 +12,21 @@ import (
 
 var families = [2]netrules.Family{netrules.IPv4, netrules.IPv6}
 
-// family is the place of an address's family in families.
-func family(a netip.Addr) int {
+// familyIndex returns the index of an address's IP family in families.
+func familyIndex(a netip.Addr) int {
 	if a.Is6() {
 		return 1
 	}
 	return 0
 }
 
-// tables are one table of nf_tables for each family, which is there while it has something to do.
+// tables manages one nftables table per IP family. A table exists only while it has chains.
 type tables struct {
 	name string
 	open [2]*netrules.Table
 }
 
-// apply makes the kernel have this content, in the order of families.
+// apply writes the content, which is indexed like families.
 func (t *tables) apply(ctx context.Context, content [2]netrules.Content) error {
 	var errs []error
 	for i, c := range content {
@@ -38,7 +38,7 @@ func (t *tables) apply(ctx context.Context, content [2]netrules.Content) error {
 		}
 		if len(c.Chains) == 0 {
 			err = t.open[i].Delete()
-		} else if _, err = t.open[i].Intact(); err == nil { // one that somebody removed is written whole
+		} else if _, err = t.open[i].Intact(); err == nil { // Intact makes Apply rewrite a table that was removed externally.
 			err = t.open[i].Apply(ctx, c)
 		}
 		errs = append(errs, err)
@@ -46,7 +46,7 @@ func (t *tables) apply(ctx context.Context, content [2]netrules.Content) error {
 	return errors.Join(errs...)
 }
 
-// exist tells whether the kernel has one of them, whoever wrote it.
+// exist reports whether the kernel has either table, even if another process wrote it.
 func (t *tables) exist() bool {
 	return slices.ContainsFunc(families[:], func(f netrules.Family) bool {
 		table, err := netrules.OpenTable(f, t.name)
@@ -54,8 +54,8 @@ func (t *tables) exist() bool {
 			return false
 		}
 		defer table.Close()
-		there, err := table.Exists()
-		return there && err == nil
+		exists, err := table.Exists()
+		return exists && err == nil
 	})
 }
 

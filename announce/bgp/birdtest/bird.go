@@ -1,4 +1,5 @@
-// Package birdtest runs BIRD, a router that is not ours, for tests. packaging/build-deps unpacks it.
+// Package birdtest runs the BIRD routing daemon as an independent BGP router for tests. packaging/build-deps unpacks
+// it.
 package birdtest
 
 import (
@@ -14,11 +15,12 @@ import (
 	"time"
 )
 
-// programs is where packaging/build-deps has them: an installed package would start a router on the machine.
-var programs = cmp.Or(os.Getenv("TRIPOD_CACHE"), "/var/cache/tripod") + "/bird2/usr/sbin/"
+// binDir is where packaging/build-deps unpacks BIRD. Installing the package instead would start a router on the
+// machine.
+var binDir = cmp.Or(os.Getenv("TRIPOD_CACHE"), "/var/cache/tripod") + "/bird2/usr/sbin/"
 
-// common gives the kernel every equal path that BGP has learned.
-const common = `
+// baseConfig exports all routes learned by BGP to the kernel, merging equal-cost paths (ECMP).
+const baseConfig = `
 log stderr all;
 router id 203.0.113.254;
 protocol device {}
@@ -27,26 +29,27 @@ protocol kernel { merge paths on; ipv6 { export where source = RTS_BGP; }; }
 template bgp node { passive; direct; error wait time 1, 1; }
 `
 
-// Router is a BIRD that runs until its test ends.
+// Router is a BIRD process that runs until its test ends.
 type Router struct{ socket string }
 
-// Start runs a router whose protocols are made `from node`, in a network namespace of the test's, given by its file.
+// Start runs BIRD in the network namespace at the given path. protocols is BIRD configuration whose BGP protocols use
+// the template `from node`.
 func Start(t testing.TB, namespace, protocols string) *Router {
 	t.Helper()
-	if _, err := os.Stat(programs + "bird"); err != nil {
+	if _, err := os.Stat(binDir + "bird"); err != nil {
 		t.Fatalf("%v: run packaging/build-deps", err)
 	}
-	dir, err := os.MkdirTemp("", "bird") // short enough for a socket's name
+	dir, err := os.MkdirTemp("", "bird") // t.TempDir may be too long for a socket path.
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	r, file := &Router{filepath.Join(dir, "socket")}, filepath.Join(dir, "bird.conf")
-	if err := os.WriteFile(file, []byte(common+protocols), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(baseConfig+protocols), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// The shell ends it when its input is closed, also by a test that is killed.
-	cmd := exec.Command("nsenter", "--net="+namespace, "sh", "-c", `"$@" & read -r _; kill $!; wait`, "sh", programs+"bird", "-f", "-c", file, "-s", r.socket)
+	// The shell stops BIRD when its stdin closes, which also happens if the test is killed.
+	cmd := exec.Command("nsenter", "--net="+namespace, "sh", "-c", `"$@" & read -r _; kill $!; wait`, "sh", binDir+"bird", "-f", "-c", file, "-s", r.socket)
 	var log bytes.Buffer
 	cmd.Stderr = &log
 	input, err := cmd.StdinPipe()
@@ -66,16 +69,16 @@ func Start(t testing.TB, namespace, protocols string) *Router {
 	return r
 }
 
-// Ask returns what the router says to a command, or why it says nothing.
+// Ask returns the output of a birdcl command, followed by the error if it failed.
 func (r *Router) Ask(command string) string {
-	out, err := exec.Command(programs+"birdcl", "-s", r.socket, command).CombinedOutput()
+	out, err := exec.Command(binDir+"birdcl", "-s", r.socket, command).CombinedOutput()
 	if err != nil {
 		return fmt.Sprintf("%s(%v)", out, err)
 	}
 	return string(out)
 }
 
-// Shows waits until the answer to a command has all these words.
+// Shows waits until the output of a birdcl command contains all the given strings.
 func (r *Router) Shows(t testing.TB, command string, words ...string) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {

@@ -34,23 +34,23 @@ import (
 
 const routed4, routed6 = "198.51.100.7", "2001:db8:7::7"
 
-// routed gives a Service an address of each family, of the pool "rack".
-func routed(s *corev1.Service) {
+// withBGPAddresses allocates one address per IP family to a Service, from the BGP pool "rack".
+func withBGPAddresses(s *corev1.Service) {
 	s.Annotations[pool.GivenKey] = routed4 + "@rack/bgp," + routed6 + "@rack/bgp"
 	s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: routed4}, {IP: routed6}}
 }
 
-// rack is nodes a and b, and a router that is their client too.
-type rack struct {
+// bgpFixture has the nodes a and b and a BIRD router, which also acts as their client.
+type bgpFixture struct {
 	*testing.T
-	nodes     map[string]*host
-	router    *host
-	bird      *birdtest.Router
-	api       *fake.Clientset
-	custom    *dynamicfake.FakeDynamicClient
-	events    *record.FakeRecorder
-	dir       string
-	hostStops atomic.Bool
+	nodes         map[string]*host
+	router        *host
+	bird          *birdtest.Router
+	api           *fake.Clientset
+	dynamicClient *dynamicfake.FakeDynamicClient
+	events        *record.FakeRecorder
+	dir           string
+	hostStops     atomic.Bool
 }
 
 func object(t *testing.T, text string) *unstructured.Unstructured {
@@ -59,21 +59,22 @@ func object(t *testing.T, text string) *unstructured.Unstructured {
 	return u
 }
 
-// newRack takes the spec of the BGPPeer, and what BIRD has for each node, with %d for the end of the node's address.
-func newRack(t *testing.T, peer, neighbour string) *rack {
-	hosts := segment(t, 3)
-	const ours = "{apiVersion: network.tripod.dev/v1, kind: "
-	r := &rack{T: t, nodes: map[string]*host{"a": hosts[0], "b": hosts[1]}, router: hosts[2], dir: t.TempDir(), events: record.NewFakeRecorder(1000),
-		api: fake.NewClientset(node("a"), node("b"), balancer("web", routed)),
-		custom: dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
-			object(t, ours+"BGPPeer, metadata: {name: top}, spec: {port: 179, "+peer+"}}"),
-			object(t, ours+`AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.0/24, "2001:db8:7::/64"], announce: [BGP], bgp: {localPreference: 150, communities: ["64512:100", "4200000000:1:2"]}}}`),
-			object(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: bgp-passwords}, data: {top: c2VzYW1lCg==}}"))} // sesame
+// newBGPFixture takes the BGPPeer's spec and BIRD's configuration for each node, in which %d is the last part of the
+// node's address.
+func newBGPFixture(t *testing.T, peer, neighbour string) *bgpFixture {
+	hosts := newL2Network(t, 3)
+	const header = "{apiVersion: network.tripod.dev/v1, kind: "
+	r := &bgpFixture{T: t, nodes: map[string]*host{"a": hosts[0], "b": hosts[1]}, router: hosts[2], dir: t.TempDir(), events: record.NewFakeRecorder(1000),
+		api: fake.NewClientset(node("a"), node("b"), loadBalancer("web", withBGPAddresses)),
+		dynamicClient: dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
+			object(t, header+"BGPPeer, metadata: {name: top}, spec: {port: 179, "+peer+"}}"),
+			object(t, header+`AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.0/24, "2001:db8:7::/64"], announce: [BGP], bgp: {localPreference: 150, communities: ["64512:100", "4200000000:1:2"]}}}`),
+			object(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: bgp-passwords}, data: {top: c2VzYW1lCg==}}"))} // The password is "sesame".
 	r.router.sh(t, "sysctl net.ipv4.fib_multipath_hash_policy=1 net.ipv6.fib_multipath_hash_policy=1")
 	protocols := ""
 	for i, name := range []string{"a", "b"} {
 		protocols += fmt.Sprintf("protocol bgp %s from node { "+neighbour+" }\n", name, i+1)
-		// Redirects, which a client beyond the router does not get, would use up its share of ICMP.
+		// Disable redirects, which would use up the ICMP rate limit. A real client behind the router gets none.
 		hosts[i].sh(t, fmt.Sprintf(`sysctl net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
 			sysctl net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0
 			ip route add default via 192.0.2.3; ip route add default via 2001:db8::3
@@ -81,7 +82,7 @@ func newRack(t *testing.T, peer, neighbour string) *rack {
 			ip6tables -t nat -A PREROUTING -p tcp --dport 80 -j DNAT --to 2001:db8::%[1]d`, i+1))
 		for _, network := range []string{"tcp4", "tcp6"} {
 			var l net.Listener
-			hosts[i].inside(t, func() (err error) { l, err = net.Listen(network, ":80"); return err })
+			hosts[i].inNetns(t, func() (err error) { l, err = net.Listen(network, ":80"); return err })
 			t.Cleanup(func() { l.Close() })
 			go func() {
 				for c, err := l.Accept(); err == nil; c, err = l.Accept() {
@@ -95,8 +96,8 @@ func newRack(t *testing.T, peer, neighbour string) *rack {
 	return r
 }
 
-// speak runs a Speaker on a node until stop is called, with a control plane or without.
-func (r *rack) speak(name string, controlPlane bool) (s *Speaker, stop func()) {
+// startSpeaker runs a Speaker on a node until stop is called. Its caches sync only if controlPlane is true.
+func (r *bgpFixture) startSpeaker(name string, controlPlane bool) (s *Speaker, stop func()) {
 	ctx, cancel := context.WithCancel(r.Context())
 	f := informers.NewSharedInformerFactory(r.api, 0)
 	c := cluster(f, name)
@@ -104,7 +105,7 @@ func (r *rack) speak(name string, controlPlane bool) (s *Speaker, stop func()) {
 	if controlPlane {
 		f.Start(ctx.Done())
 	}
-	s = NewSpeaker(SpeakerConfig{Cluster: c, Client: r.custom, Serves: func() bool { return true }, HostStops: r.hostStops.Load,
+	s = NewSpeaker(SpeakerConfig{Cluster: c, Client: r.dynamicClient, Serves: func() bool { return true }, HostStops: r.hostStops.Load,
 		StateFile: filepath.Join(r.dir, name), Dial: r.nodes[name].dial})
 	done := make(chan error)
 	go func() { done <- r.nodes[name].do(func() error { return s.Run(ctx) }) }()
@@ -113,8 +114,8 @@ func (r *rack) speak(name string, controlPlane bool) (s *Speaker, stop func()) {
 	return s, stop
 }
 
-// hops are the nodes that the router's kernel sends an address to, such as "ab".
-func (r *rack) hops(addr string) string {
+// nextHops returns the names of the nodes to which the router's kernel routes an address, such as "ab".
+func (r *bgpFixture) nextHops(addr string) string {
 	routes, err := rtnetlink.List(func() ([]netlink.Route, error) { return r.router.net.RouteList(nil, netlink.FAMILY_ALL) })
 	must(r.T, err)
 	var out []byte
@@ -129,11 +130,11 @@ func (r *rack) hops(addr string) string {
 	return string(out)
 }
 
-// ask connects from the router, and returns who answers.
-func (r *rack) ask(network, addr, port string) (string, error) {
+// request connects from the router and returns the name of the node that responds.
+func (r *bgpFixture) request(network, addr, port string) (string, error) {
 	d := &net.Dialer{Timeout: 20 * time.Second}
 	if network == "tcp" {
-		d.LocalAddr = &net.TCPAddr{} // a port before the route is chosen
+		d.LocalAddr = &net.TCPAddr{} // Bind first, so that the ECMP hash includes the source port.
 	}
 	c, err := r.router.dial(d, r.Context(), network, net.JoinHostPort(addr, port))
 	if err != nil {
@@ -148,23 +149,23 @@ func (r *rack) ask(network, addr, port string) (string, error) {
 	return string(b), err
 }
 
-// reaches waits until both addresses are routed to these nodes and no others, and each has answered.
-func (r *rack) reaches(nodes string) {
+// awaitRoutes waits until both addresses are routed to exactly these nodes and each node has responded.
+func (r *bgpFixture) awaitRoutes(nodes string) {
 	r.Helper()
 	for _, addr := range []string{routed4, routed6} {
-		poll.Until(r.T, time.Minute, addr+" is routed to "+nodes, func() bool { return r.hops(addr) == nodes })
+		poll.Until(r.T, time.Minute, addr+" is routed to "+nodes, func() bool { return r.nextHops(addr) == nodes })
 		for _, n := range nodes {
-			poll.Until(r.T, time.Minute, string(n)+" answers at "+addr, func() bool { who, _ := r.ask("tcp", addr, "80"); return who == string(n) })
+			poll.Until(r.T, time.Minute, string(n)+" answers at "+addr, func() bool { who, _ := r.request("tcp", addr, "80"); return who == string(n) })
 		}
 	}
 }
 
-func (r *rack) patch(service string) {
+func (r *bgpFixture) patch(service string) {
 	_, err := r.api.CoreV1().Services("default").Patch(r.Context(), "web", types.MergePatchType, []byte(service), metav1.PatchOptions{})
 	must(r.T, err)
 }
 
-func (r *rack) tells(what string) {
+func (r *bgpFixture) awaitEvent(what string) {
 	r.Helper()
 	poll.Until(r.T, time.Minute, "an event says "+what, func() bool { return len(r.events.Events) > 0 && strings.Contains(<-r.events.Events, what) })
 }

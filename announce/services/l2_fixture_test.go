@@ -29,19 +29,19 @@ import (
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
-// host is a machine of the segment, in a network namespace.
+// host is a simulated machine in its own network namespace.
 type host struct {
 	ns   netns.NsHandle
 	net  *netlink.Handle
 	link netlink.Link
-	// deaf: the control plane does not reach the host. keeper is what runs there.
-	deaf   atomic.Bool
-	keeper *Keeper
-	change func(*Config) // if any, before it is made
+	// apiUnreachable simulates the loss of the control plane. announcer is the L2Announcer that runs on the host.
+	apiUnreachable atomic.Bool
+	announcer      *Keeper
+	configure      func(*Config) // optionally adjusts the announcer's Config
 }
 
-// segment makes machines with one wire between them all: 192.0.2.1 and 2001:db8::1, and so on.
-func segment(t *testing.T, n int) []*host {
+// newL2Network creates n hosts on one bridge, numbered from 192.0.2.1 and 2001:db8::1.
+func newL2Network(t *testing.T, n int) []*host {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
@@ -81,7 +81,7 @@ func segment(t *testing.T, n int) []*host {
 		check(err)
 		a.Flags = unix.IFA_F_NODAD
 		check(h.net.AddrAdd(h.link, a))
-		h.inside(t, func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0o644) })
+		h.inNetns(t, func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/accept_dad", []byte("0"), 0o644) })
 		check(h.net.LinkSetUp(h.link))
 		t.Cleanup(func() { _ = netlink.LinkDel(l); h.net.Close(); h.ns.Close() })
 		// The kernel brings each device up on its own, up to a second later, and drops frames until then.
@@ -97,8 +97,8 @@ func isUp(link netlink.Link, err error) bool {
 	return err == nil && link.Attrs().OperState == netlink.OperUp
 }
 
-// has tells how long the host has an address by its kernel, the second that has begun included; 0: it has it not.
-func (h *host) has(t *testing.T, addr string) time.Duration {
+// lifetimeOf returns the remaining lifetime of an address, rounded up to seconds, or 0 if the host does not have it.
+func (h *host) lifetimeOf(t *testing.T, addr string) time.Duration {
 	t.Helper()
 	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return h.net.AddrList(h.link, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -112,8 +112,8 @@ func (h *host) has(t *testing.T, addr string) time.Duration {
 	return 0
 }
 
-// believes is the Ethernet address at which the host looks for another.
-func (h *host) believes(t *testing.T, addr string) string {
+// cachedMAC returns the MAC address for addr in the host's neighbour cache.
+func (h *host) cachedMAC(t *testing.T, addr string) string {
 	t.Helper()
 	all, err := h.net.NeighList(h.link.Attrs().Index, netlink.FAMILY_ALL)
 	if err != nil {
@@ -127,8 +127,8 @@ func (h *host) believes(t *testing.T, addr string) string {
 	return ""
 }
 
-// keep runs a Keeper on the host until stop is called. Its informers are filled if api is not nil.
-func (h *host) keep(t *testing.T, name, state string, api *fake.Clientset) (stop func()) {
+// startAnnouncer runs an L2Announcer on the host until stop is called. Its caches sync only if api is not nil.
+func (h *host) startAnnouncer(t *testing.T, name, state string, api *fake.Clientset) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	client := api
@@ -136,9 +136,9 @@ func (h *host) keep(t *testing.T, name, state string, api *fake.Clientset) (stop
 		client = fake.NewClientset()
 	}
 	f := informers.NewSharedInformerFactory(client, 0)
-	cfg := Config{Cluster: cluster(f, name), Heard: func() bool { return !h.deaf.Load() }, StateFile: state}
-	if h.change != nil {
-		h.change(&cfg)
+	cfg := Config{Cluster: cluster(f, name), Heard: func() bool { return !h.apiUnreachable.Load() }, StateFile: state}
+	if h.configure != nil {
+		h.configure(&cfg)
 	}
 	k := New(cfg)
 	if api != nil {
@@ -154,7 +154,7 @@ func (h *host) keep(t *testing.T, name, state string, api *fake.Clientset) (stop
 		done <- k.Run(ctx)
 	}()
 	stopped := false
-	h.keeper = k
+	h.announcer = k
 	stop = func() {
 		if stopped {
 			return
@@ -169,7 +169,7 @@ func (h *host) keep(t *testing.T, name, state string, api *fake.Clientset) (stop
 	return stop
 }
 
-// node is a or b, which are the first and the second of a segment.
+// node returns a Ready Node. The names a, b and so on get the addresses of the hosts of newL2Network, in order.
 func node(name string) *corev1.Node {
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
 		{Type: corev1.NodeInternalIP, Address: fmt.Sprintf("192.0.2.%d", name[0]-'a'+1)},
@@ -179,15 +179,15 @@ func node(name string) *corev1.Node {
 
 const web, web6 = "192.0.2.100", "2001:db8::100"
 
-// inside runs f in a host's network namespace.
-func (h *host) inside(t *testing.T, f func() error) {
+// inNetns runs f in a host's network namespace.
+func (h *host) inNetns(t *testing.T, f func() error) {
 	t.Helper()
 	must(t, h.do(f))
 }
 
 func (h *host) sh(t *testing.T, script string) {
 	t.Helper()
-	h.inside(t, func() error {
+	h.inNetns(t, func() error {
 		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -195,7 +195,7 @@ func (h *host) sh(t *testing.T, script string) {
 	})
 }
 
-// do runs f in the host's network namespace, for any goroutine.
+// do runs f in the host's network namespace. Any goroutine may call it.
 func (h *host) do(f func() error) error {
 	done := make(chan error)
 	go func() {
@@ -221,32 +221,32 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// dual gives a Service an address of each family.
-func dual(s *corev1.Service) {
+// dualStack adds an IPv6 address to a Service.
+func dualStack(s *corev1.Service) {
 	s.Annotations[pool.GivenKey] += "," + web6 + "@office"
 	s.Status.LoadBalancer.Ingress = append(s.Status.LoadBalancer.Ingress, corev1.LoadBalancerIngress{IP: web6})
 }
 
-// inBoth runs a test about each address of a dual Service.
-func inBoth(t *testing.T, f func(t *testing.T, web string)) {
+// forEachFamily runs a subtest for each address of a dual-stack Service.
+func forEachFamily(t *testing.T, f func(t *testing.T, web string)) {
 	t.Run("IPv4", func(t *testing.T) { f(t, web) })
 	t.Run("IPv6", func(t *testing.T) { f(t, web6) })
 }
 
-// mislead has the host look for an address where it is not.
-func (h *host) mislead(t *testing.T, addr string) {
+// setStaleNeighbour puts a wrong MAC address for addr into the host's neighbour cache.
+func (h *host) setStaleNeighbour(t *testing.T, addr string) {
 	t.Helper()
 	must(t, h.net.NeighSet(&netlink.Neigh{LinkIndex: h.link.Attrs().Index, State: netlink.NUD_STALE, IP: net.ParseIP(addr), HardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 9}}))
 }
 
-// stepped is a Keeper whose caches and clock are the test's.
-type stepped struct {
+// manualAnnouncer is an L2Announcer whose caches and clock the test controls.
+type manualAnnouncer struct {
 	*Keeper
 	host *host
 	now  time.Time
 }
 
-func (h *host) stepped(t *testing.T, name string, alive func(string) bool, svc *corev1.Service, nodes ...string) *stepped {
+func (h *host) manualAnnouncer(t *testing.T, name string, alive func(string) bool, svc *corev1.Service, nodes ...string) *manualAnnouncer {
 	c := cluster(informers.NewSharedInformerFactory(fake.NewClientset(), 0), name)
 	must(t, c.Services.Informer().GetStore().Add(svc))
 	for _, n := range nodes {
@@ -254,16 +254,16 @@ func (h *host) stepped(t *testing.T, name string, alive func(string) bool, svc *
 	}
 	k := New(Config{Cluster: c, Alive: alive, StateFile: filepath.Join(t.TempDir(), name)})
 	t.Cleanup(k.close)
-	return &stepped{k, h, time.Now()}
+	return &manualAnnouncer{k, h, time.Now()}
 }
 
-// pass has it decide, and do all that is due within a time.
-func (s *stepped) pass(t *testing.T, d time.Duration) {
+// advance reconciles once, then advances the clock by d and runs the timers that become due.
+func (s *manualAnnouncer) advance(t *testing.T, d time.Duration) {
 	t.Helper()
-	s.host.inside(t, func() error {
-		s.decide(t.Context(), s.now)
+	s.host.inNetns(t, func() error {
+		s.reconcile(t.Context(), s.now)
 		for end := s.now.Add(d); s.now.Before(end); {
-			s.now = earlier(end, s.work(s.now))
+			s.now = earlier(end, s.runTimers(s.now))
 		}
 		return nil
 	})

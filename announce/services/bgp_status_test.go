@@ -15,20 +15,20 @@ func TestSpeaker_OneNodeMakesTheEvents(t *testing.T) {
 	for _, name := range []string{"c", "d", "e"} {
 		at.nodes = append(at.nodes, node(name))
 	}
-	at.claims = claims(at.services, nil)
+	at.addresses = allocatedAddresses(at.services, nil)
 	for _, at.self = range at.nodes {
 		s := NewSpeaker(SpeakerConfig{Cluster: Cluster{NodeName: at.self.Name, Events: events}})
 		said, _ := at.plan(nil)
 		s.reportRoutes(at, nil, said.addresses())
 		s.reportRoutes(at, said.addresses(), said.addresses())
 		s.reportRoutes(at, said.addresses(), map[netip.Addr]bool{})
-		_ = s.reportFaults(at, []fault{{peer: "top", reason: noPassword}})
+		_ = s.reportPeerErrors(at, []peerError{{peer: "top", reason: noPassword}})
 	}
 	got := map[string]int{}
 	for len(events.Events) > 0 {
 		got[strings.Fields(<-events.Events)[1]]++
 	}
 	if want := map[string]int{"Announced": 2, "Withdrawn": 2, noPassword: 1}; !maps.Equal(got, want) {
-		t.Errorf("got events %v from %d nodes for %v, want %v", got, len(at.nodes), slices.Collect(maps.Keys(at.claims)), want)
+		t.Errorf("got events %v from %d nodes for %v, want %v", got, len(at.nodes), slices.Collect(maps.Keys(at.addresses)), want)
 	}
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-func TestAWireHearsAgainAfterItsInterfaceWasDown(t *testing.T) {
-	each(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, _, _ netns.NsHandle) {
+func TestConn_ReceivesAfterLinkFlap(t *testing.T) {
+	forEachFamily(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, _, _ netns.NsHandle) {
 		a := netip.MustParseAddr(addr)
 		link, err := Interface(a)
 		must(t, err)
 		must(t, netlink.LinkSetDown(link))
-		w, words, err := about(link, a)
+		w, received, err := watchAddr(link, a)
 		must(t, err)
 		defer w.Close()
 		must(t, netlink.LinkSetUp(link))
-		poll.Until(t, 20*time.Second, "the other machine is heard", func() bool { return w.Ask(a) == nil && len(words) > 0 })
+		poll.Until(t, 20*time.Second, "a probe reply arrives", func() bool { return w.Ask(a) == nil && len(received) > 0 })
 	})
 }

@@ -16,15 +16,15 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// source is objects of the API that are watched only while they are needed. It serves one goroutine.
-type source[T any, P interface {
+// lazyInformer watches a resource only while it is needed. It is not safe for concurrent use.
+type lazyInformer[T any, P interface {
 	*T
 	complete() error
 }] struct {
 	client          dynamic.Interface
 	resource        schema.GroupVersionResource
-	namespace, name string // empty: all
-	wake            bell
+	namespace, name string // empty selects all
+	wake            trigger
 
 	informer cache.SharedIndexInformer
 	stop     func()
@@ -32,9 +32,9 @@ type source[T any, P interface {
 	last     map[string]P
 }
 
-// read returns the objects by name; known is false until they have come. One that cannot be read stays as it was, and is
-// named by the error.
-func (s *source[T, P]) read(ctx context.Context, needed bool) (all map[string]P, known bool, err error) {
+// read returns the objects by name. known is false until the informer has synced. An invalid object keeps its last
+// valid version and is reported in the error.
+func (s *lazyInformer[T, P]) read(ctx context.Context, needed bool) (all map[string]P, known bool, err error) {
 	if !needed {
 		if s.informer != nil {
 			s.stop()
@@ -57,7 +57,7 @@ func (s *source[T, P]) read(ctx context.Context, needed bool) (all map[string]P,
 		u, v := o.(*unstructured.Unstructured), P(new(T))
 		b, err := u.MarshalJSON()
 		if err = cmp.Or(err, json.Unmarshal(b, v), v.complete()); err != nil {
-			errs = append(errs, fmt.Errorf("mend %s %s: %w", u.GetKind(), u.GetName(), err))
+			errs = append(errs, fmt.Errorf("fix %s %s: %w", u.GetKind(), u.GetName(), err))
 			v = s.last[u.GetName()]
 		}
 		if v != nil {
@@ -68,18 +68,18 @@ func (s *source[T, P]) read(ctx context.Context, needed bool) (all map[string]P,
 	return all, true, errors.Join(errs...)
 }
 
-func (s *source[T, P]) watch(ctx context.Context) {
+func (s *lazyInformer[T, P]) watch(ctx context.Context) {
 	ctx, s.stop = context.WithCancel(ctx)
 	informer := dynamicinformer.NewFilteredDynamicInformer(s.client, s.resource, s.namespace, 0, nil, func(o *metav1.ListOptions) {
-		if s.name != "" { // a node may read no other
+		if s.name != "" { // A node is authorized to read only this object.
 			o.FieldSelector = "metadata.name=" + s.name
 		}
 	}).Informer()
-	// Neither fails before the informer runs.
-	_, _ = informer.AddEventHandler(s.wake.on(func(_, _ any) bool { return true }))
+	// These two calls cannot fail before the informer runs.
+	_, _ = informer.AddEventHandler(s.wake.handler(func(_, _ any) bool { return true }))
 	_ = informer.SetWatchErrorHandler(func(_ *cache.Reflector, err error) {
 		s.failure.Store(&err)
-		s.wake.ring()
+		s.wake.notify()
 	})
 	s.informer = informer
 	s.failure.Store(nil)
@@ -87,7 +87,7 @@ func (s *source[T, P]) watch(ctx context.Context) {
 	go func() {
 		select {
 		case <-informer.HasSyncedChecker().Done():
-			s.wake.ring()
+			s.wake.notify()
 		case <-ctx.Done():
 		}
 	}()
