@@ -1,19 +1,20 @@
-// Package alive tells which hosts of the cluster answer, within two seconds.
+// Package alive is a node failure detector that notices a dead host within two seconds.
 //
-// The control plane gives a host up after 40 s, and needs a majority of its peers for that. Here each host finds out by
-// itself, so that it can stop sending connections to a host that has lost its power. What counts is whether a host's
-// kernel answers a ping: a host whose noded restarts is alive.
+// The control plane needs 40 s and a quorum to mark a node NotReady. With this package each host finds out
+// independently, so that it can stop sending connections to a host that lost power. The test is whether the host's
+// kernel answers pings, so a host stays alive while its noded restarts.
 //
-// A host does not ping all others. It looks after the next few in an order that all share; in a small cluster these are
-// all. When one of them no longer answers, or answers again, it says "look at this one" to everybody, and everybody
-// looks for themselves. So nobody has to be believed: the worst that a false word does is a few pings. The word is a
-// ping too, with the address in its payload: what lets pings through needs no other port.
+// Each host monitors only its next few successors on a ring that all hosts compute alike; in a small cluster these are
+// all hosts. When a monitored host stops or resumes answering, the monitor sends a hint to all hosts, and each pings
+// that host itself. Hints therefore need no trust: a false one costs a few pings. A hint is a ping with the address in
+// its payload, so firewalls need no extra port.
 //
-// Who has never answered is not judged: a firewall may drop pings. Where one begins to, the host's kernel still says
-// something at its noded's port, and it is not judged either until it answers again. Who was silent for so long that it
-// may have been switched off counts again when its noded can be reached too: until then its pods do not run, and the API
-// does not know yet.
+// A host that has stopped answering is called silent. A host that never answered is never marked silent, because a
+// firewall may drop pings. If a firewall starts to drop them later, the host still accepts or refuses TCP connections
+// to noded's port, and is likewise exempt until it answers pings again. A host that was silent long enough to have
+// rebooted recovers only once its noded is reachable: until then its pods are not running, and the API does not show
+// that yet.
 //
-// table.go decides, without clock or socket; socket.go pings; state.go remembers the dead over a restart; watch.go
-// puts them together.
+// table.go is the state machine, without clock or socket. socket.go sends the pings, state.go stores the dead nodes
+// across restarts, and watch.go connects them.
 package alive

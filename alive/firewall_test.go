@@ -23,8 +23,8 @@ func TestIsolated_OwnFirewallDropsOutgoingPackets(t *testing.T) {
 		isolated bool
 	}{"all packets": {"", true}, "only pings": {"ip protocol icmp", false}} {
 		t.Run(name, func(t *testing.T) {
-			lives(t, one)
-			lives(t, two)
+			addHost(t, one)
+			addHost(t, two)
 			w, err := New(Config{Self: one})
 			if err != nil {
 				t.Fatal(err)
@@ -38,7 +38,7 @@ func TestIsolated_OwnFirewallDropsOutgoingPackets(t *testing.T) {
 			judgedByPings := func() bool {
 				w.mu.Lock()
 				defer w.mu.Unlock()
-				return w.table.hosts[two].heard
+				return w.table.hosts[two].everReplied
 			}
 			poll.Until(t, 30*time.Second, "the other host answers", judgedByPings)
 

@@ -6,7 +6,7 @@ package alive
 func (w *Watch) Isolated() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.table.lonely.IsZero()
+	return !w.table.noRepliesSince.IsZero()
 }
 
 // Returning reports whether a node's host answers pings again but does not count as alive yet.
@@ -14,5 +14,5 @@ func (w *Watch) Returning(node string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	h := w.table.hosts[w.addrs[node]]
-	return h != nil && !h.back.IsZero()
+	return h != nil && !h.returnedAt.IsZero()
 }

@@ -19,14 +19,14 @@ func TestWatch_IsolatedUntilAReturningHostCounts(t *testing.T) {
 		answers, isolated, returning bool
 	}{
 		{"before the partition", time.Second, true, false, false},
-		{"during it", 2 * blink, false, true, false},
+		{"during it", 2 * maxBriefOutage, false, true, false},
 		{"just after it", time.Second, true, true, true},
-		{"when the host has settled", settles, true, false, false},
+		{"when the host has settled", podStatusDelay, true, false, false},
 	} {
-		for end := now.Add(step.lasts); now.Before(end); now = now.Add(every) {
+		for end := now.Add(step.lasts); now.Before(end); now = now.Add(pingInterval) {
 			if w.table.round(now); step.answers {
-				w.table.answered(two, now)
-				w.table.spoke(two, true, now)
+				w.table.onReply(two, now)
+				w.table.onDialResponse(two, true, now)
 			}
 		}
 		if isolated, returning := w.Isolated(), w.Returning("two"); isolated != step.isolated || returning != step.returning {

@@ -17,15 +17,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// word begins the payload of a ping that asks to look at a host; its address follows, in 16 bytes. A program that
-// pings for other reasons does not begin so by chance.
-var word = []byte("tripod: look at ")
+// hintPrefix starts the payload of a ping that asks the receiver to check a host, whose 16-byte address follows. Other
+// programs' pings do not start with it by chance.
+var hintPrefix = []byte("tripod: look at ")
 
 const (
-	header = 8 // of an ICMP echo
-	// buffer holds the answers that come while this process has no processor, and the pings that wait in the kernel for a
-	// dead host's Ethernet address: for 3 s.
-	buffer = 4 << 20
+	echoHeaderLen = 8 // length of an ICMP echo header
+	// socketBufferSize has room for the replies that arrive while this process gets no CPU, and for the pings that the
+	// kernel queues for 3 s while it resolves a dead host's MAC address.
+	socketBufferSize = 4 << 20
 )
 
 // socket sends and receives pings of one family. It never blocks.
@@ -33,14 +33,14 @@ type socket struct {
 	conn        *net.IPConn
 	raw         syscall.RawConn
 	v6          bool
-	echo, reply byte // types of ICMP
+	echo, reply byte // ICMP message types
 	id          uint16
 	seq         uint16
 	buf         [512]byte
 }
 
-// open makes the socket at this host's address.
-func open(self netip.Addr) (*socket, error) {
+// openSocket opens a raw ICMP socket bound to this host's address.
+func openSocket(self netip.Addr) (*socket, error) {
 	s, network := &socket{echo: 8, reply: 0}, "ip4:icmp"
 	if self.Is6() {
 		s, network = &socket{v6: true, echo: 128, reply: 129}, "ip6:ipv6-icmp"
@@ -50,14 +50,14 @@ func open(self netip.Addr) (*socket, error) {
 		return nil, fmt.Errorf("open a socket for pings at %s: %w", self, err)
 	}
 	s.conn, s.id = c, uint16(rand.Uint32())
-	if err := s.prepare(); err != nil {
+	if err := s.configure(); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("prepare the socket for pings: %w", err)
 	}
 	return s, nil
 }
 
-func (s *socket) prepare() error {
+func (s *socket) configure() error {
 	raw, err := s.conn.SyscallConn()
 	if err != nil {
 		return err
@@ -65,9 +65,9 @@ func (s *socket) prepare() error {
 	s.raw = raw
 	var skip bpf.Instruction = bpf.LoadMemShift{Off: 0} // X: the length of the IP header
 	if s.v6 {
-		skip = bpf.LoadConstant{Dst: bpf.RegX} // which such a socket does not see
+		skip = bpf.LoadConstant{Dst: bpf.RegX} // A raw IPv6 socket does not receive the IP header.
 	}
-	// The kernel gives every such socket all ICMP of the host: a flood of others' pings must not push out the answers.
+	// A raw socket receives all ICMP traffic of the host. Filter it, so that a ping flood cannot crowd out the replies.
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		skip,
 		bpf.LoadIndirect{Off: 0, Size: 1},
@@ -75,25 +75,25 @@ func (s *socket) prepare() error {
 		bpf.LoadIndirect{Off: 4, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(s.id), SkipTrue: 3, SkipFalse: 4},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(s.echo), SkipFalse: 3},
-		bpf.LoadIndirect{Off: header, Size: 4},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(word), SkipFalse: 1},
+		bpf.LoadIndirect{Off: echoHeaderLen, Size: 4},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(hintPrefix), SkipFalse: 1},
 		bpf.RetConstant{Val: 0xffff},
 		bpf.RetConstant{Val: 0},
 	})
 	if err != nil {
 		return err
 	}
-	if err := ipv4.NewPacketConn(s.conn).SetBPF(filter); err != nil { // an option of any socket
+	if err := ipv4.NewPacketConn(s.conn).SetBPF(filter); err != nil { // SetBPF also works on an IPv6 socket.
 		return err
 	}
-	for _, o := range []struct{ force, ask int }{{unix.SO_RCVBUFFORCE, unix.SO_RCVBUF}, {unix.SO_SNDBUFFORCE, unix.SO_SNDBUF}} {
-		var set error
+	for _, o := range []struct{ force, limited int }{{unix.SO_RCVBUFFORCE, unix.SO_RCVBUF}, {unix.SO_SNDBUFFORCE, unix.SO_SNDBUF}} {
+		var setErr error
 		err := raw.Control(func(fd uintptr) {
-			if set = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, o.force, buffer); errors.Is(set, unix.EPERM) { // what the host allows, then
-				set = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, o.ask, buffer)
+			if setErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, o.force, socketBufferSize); errors.Is(setErr, unix.EPERM) { // Fall back to the host's limit.
+				setErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, o.limited, socketBufferSize)
 			}
 		})
-		if err := errors.Join(err, set); err != nil {
+		if err := errors.Join(err, setErr); err != nil {
 			return err
 		}
 	}
@@ -102,24 +102,24 @@ func (s *socket) prepare() error {
 
 func (s *socket) close() { s.conn.Close() }
 
-// ping asks each of the hosts whether it lives. unasked are those for whom this host itself had no room or no leave to
-// send, with the kernel's error: their silence means nothing.
-func (s *socket) ping(hosts []netip.Addr) (unasked map[netip.Addr]error, err error) {
+// ping sends an echo request to each host. unsent has the kernel's error for each ping that a full buffer or the local
+// firewall stopped. These must not count as missed replies.
+func (s *socket) ping(hosts []netip.Addr) (unsent map[netip.Addr]error, err error) {
 	s.seq++
 	return s.send(hosts, []byte("tripod"))
 }
 
-// tell asks all the hosts to look at one. What cannot be sent is lost, as a packet on its way may be.
-func (s *socket) tell(hosts []netip.Addr, about netip.Addr) error {
+// sendHint asks hosts to check the host about. A hint that cannot be sent is dropped like any lost packet.
+func (s *socket) sendHint(hosts []netip.Addr, about netip.Addr) error {
 	a := about.As16()
-	_, err := s.send(hosts, append(bytes.Clone(word), a[:]...))
+	_, err := s.send(hosts, append(bytes.Clone(hintPrefix), a[:]...))
 	return err
 }
 
 func (s *socket) send(hosts []netip.Addr, data []byte) (unsent map[netip.Addr]error, err error) {
 	m := icmp.Message{Type: ipv4.ICMPTypeEcho, Body: &icmp.Echo{ID: int(s.id), Seq: int(s.seq), Data: data}}
 	if s.v6 {
-		m.Type = ipv6.ICMPTypeEchoRequest // its checksum is the kernel's to make
+		m.Type = ipv6.ICMPTypeEchoRequest // The kernel computes the ICMPv6 checksum.
 	}
 	packet, err := m.Marshal(nil)
 	if err != nil {
@@ -128,9 +128,9 @@ func (s *socket) send(hosts []netip.Addr, data []byte) (unsent map[netip.Addr]er
 	unsent = map[netip.Addr]error{}
 	err = s.raw.Control(func(fd uintptr) {
 		for _, a := range hosts {
-			// A blocking write would wait for the neighbour that is dead.
+			// A blocking write would wait for address resolution of a dead neighbour.
 			switch err := unix.Sendto(int(fd), packet, unix.MSG_DONTWAIT, sockaddr(a)); err {
-			case unix.EAGAIN, unix.ENOBUFS, unix.ENOMEM, unix.EPERM: // no room; a firewall, or no room in its table
+			case unix.EAGAIN, unix.ENOBUFS, unix.ENOMEM, unix.EPERM: // EPERM comes from a firewall rule or a full conntrack table.
 				unsent[a] = err
 			}
 		}
@@ -145,8 +145,8 @@ func sockaddr(a netip.Addr) unix.Sockaddr {
 	return &unix.SockaddrInet6{Addr: a.As16()}
 }
 
-// receive hands over all that has come since the last call.
-func (s *socket) receive(answered func(from netip.Addr), look func(from, at netip.Addr)) error {
+// receive calls the handlers for all replies and hints that arrived since the last call.
+func (s *socket) receive(onReply func(from netip.Addr), onHint func(from, at netip.Addr)) error {
 	return s.raw.Control(func(fd uintptr) {
 		for {
 			n, from, err := unix.Recvfrom(int(fd), s.buf[:], unix.MSG_DONTWAIT)
@@ -154,7 +154,7 @@ func (s *socket) receive(answered func(from netip.Addr), look func(from, at neti
 				continue
 			}
 			if err != nil {
-				return // nothing more
+				return // The socket is drained.
 			}
 			var a netip.Addr
 			ihl := 0
@@ -164,13 +164,13 @@ func (s *socket) receive(answered func(from netip.Addr), look func(from, at neti
 			case *unix.SockaddrInet6:
 				a = netip.AddrFrom16(sender.Addr)
 			}
-			if !a.IsValid() || n < ihl+header {
+			if !a.IsValid() || n < ihl+echoHeaderLen {
 				continue
 			}
-			if data := s.buf[ihl+header : n]; s.buf[ihl] == s.reply {
-				answered(a)
-			} else if rest, ok := bytes.CutPrefix(data, word); ok && len(rest) == 16 {
-				look(a, netip.AddrFrom16([16]byte(rest)).Unmap())
+			if data := s.buf[ihl+echoHeaderLen : n]; s.buf[ihl] == s.reply {
+				onReply(a)
+			} else if rest, ok := bytes.CutPrefix(data, hintPrefix); ok && len(rest) == 16 {
+				onHint(a, netip.AddrFrom16([16]byte(rest)).Unmap())
 			}
 		}
 	})

@@ -12,8 +12,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// recall reads which nodes were dead to the process before this one.
-func (w *Watch) recall() (nodes []string) {
+// loadState returns the nodes that the previous process considered dead.
+func (w *Watch) loadState() (nodes []string) {
 	if w.cfg.StateFile == "" {
 		return nil
 	}
@@ -25,31 +25,32 @@ func (w *Watch) recall() (nodes []string) {
 		err = json.Unmarshal(b, &nodes)
 	}
 	if err != nil {
-		w.log.Warn("which hosts were silent before is not known: those that are dead still count until the API gives them up", "err", err)
+		w.log.Warn("cannot read the saved list of dead nodes; they are treated as alive until the control plane marks them NotReady", "err", err)
 		return nil
 	}
 	return nodes
 }
 
-// keep writes them down until ctx ends, apart from the rounds: a disk may take its time.
-func (w *Watch) keep(ctx context.Context) {
+// saveLoop stores the list of dead nodes until ctx is done. It has its own goroutine, so that a slow disk does not
+// delay pings.
+func (w *Watch) saveLoop(ctx context.Context) {
 	if w.cfg.StateFile == "" {
 		return
 	}
-	for have := w.recall(); ; {
+	for saved := w.loadState(); ; {
 		select {
 		case <-ctx.Done():
 		case <-w.save:
 		}
-		if now := w.dead(); !slices.Equal(now, have) {
-			b, err := json.Marshal(now)
+		if current := w.deadNodes(); !slices.Equal(current, saved) {
+			b, err := json.Marshal(current)
 			if err == nil {
 				err = atomicfile.Write(w.cfg.StateFile, bytes.NewReader(b), 0o600)
 			}
 			if err != nil {
-				w.log.Warn("hosts that are dead will count when noded restarts, until the API gives them up", "err", err)
+				w.log.Warn("cannot save the list of dead nodes; after a restart of noded they are treated as alive until the control plane marks them NotReady", "err", err)
 			}
-			have = now
+			saved = current
 		}
 		if ctx.Err() != nil {
 			return
@@ -57,7 +58,7 @@ func (w *Watch) keep(ctx context.Context) {
 	}
 }
 
-// dead lists the nodes that are not alive, by name.
-func (w *Watch) dead() []string {
+// deadNodes lists the nodes that are not alive, by name.
+func (w *Watch) deadNodes() []string {
 	return slices.DeleteFunc(w.Silent(), w.Alive)
 }

@@ -9,79 +9,80 @@ import (
 )
 
 const (
-	// every is the time between two rounds.
-	every = 150 * time.Millisecond
-	// doubted is after how many unanswered pings the others are told to look, silent after how many a host is silent.
-	// Whoever was told needs one less, and so nobody more than 1.5 s from the end of a host.
-	doubted, silent = 3, 5
-	// looks is how many rounds a host is pinged after others gave word of it.
-	looks = silent + 3
-	// again is how often a host is pinged that others look after, while it is silent or has never answered.
-	again = time.Minute
-	// alone is after which time nobody's answer is nobody's life: before, it may be this host that is cut off.
-	alone = 10 * time.Second
-	// greeted is how many of those are pinged in one round.
-	greeted = 100
-	// blink is the longest silence that cannot have been a restart of the host.
-	blink = 3 * time.Second
-	// settles is the time from a noded that can be reached to its pods' states in the API.
-	settles = 5 * time.Second
-	// mute is how long a host that answers pings is given for its noded: a firewall may hide that.
-	mute = time.Minute
+	// pingInterval is the time between two rounds of pings.
+	pingInterval = 150 * time.Millisecond
+	// After suspectThreshold missed pings a hint is sent, and after silentThreshold the host is marked silent. A
+	// receiver of a hint needs one miss less, so every host detects a failure within 1.5 s.
+	suspectThreshold, silentThreshold = 3, 5
+	// roundsPerHint is the number of rounds for which a host is pinged after a hint.
+	roundsPerHint = silentThreshold + 3
+	// recheckInterval is how often an unmonitored host is pinged while it is silent or has never answered.
+	recheckInterval = time.Minute
+	// isolationGrace is how long this host assumes that it is itself partitioned when no host answers. After that the
+	// others count as dead.
+	isolationGrace = 10 * time.Second
+	// maxRechecksPerRound limits how many rechecks of unmonitored hosts start in one round.
+	maxRechecksPerRound = 100
+	// maxBriefOutage is the longest outage that is too short to be a reboot.
+	maxBriefOutage = 3 * time.Second
+	// podStatusDelay is the time that a reachable noded needs to update its pods' status in the API.
+	podStatusDelay = 5 * time.Second
+	// nodedTimeout is how long to wait for noded on a host that answers pings again. A firewall may block noded's port.
+	nodedTimeout = time.Minute
 )
 
-// host is what is known of another host.
+// host is the detector's state for another host.
 type host struct {
-	addr  netip.Addr
-	mine  bool // to look after all the time
-	heard bool // has answered once
-	asked int  // pings since its last answer
-	looks int  // rounds left, by others' word
-	tell  int  // how often the others are still to be told
+	addr           netip.Addr
+	monitored      bool // this host pings it in every round
+	everReplied    bool // it has answered at least one ping
+	missedPings    int  // pings since its last answer
+	hintRoundsLeft int  // remaining rounds in which to ping it after a hint
+	hintsToSend    int  // remaining hints to send about it
 
 	blocked int // pings since its last answer that this host's own firewall dropped
 
-	since time.Time // of its silence; zero: it is not silent
-	next  time.Time // when it is pinged without anybody's word, where others look after it
+	silentSince time.Time // zero if the host is not silent
+	recheckAt   time.Time // when to ping an unmonitored host without a hint
 
-	// Of a host that answers again after a silence that may have been a restart.
-	back   time.Time // the first answer; zero: none
-	spoken time.Time // when its noded could be reached
+	// These fields track the recovery from an outage that may have been a reboot.
+	returnedAt  time.Time // time of the first reply, or zero
+	nodedSeenAt time.Time // when its noded became reachable
 }
 
-// table is what is known of all of them.
+// table is the detector's state for all other hosts.
 type table struct {
 	self   netip.Addr
-	reach  int // how many hosts each looks after
+	fanout int // number of hosts that each host monitors
 	hosts  map[netip.Addr]*host
 	sorted []*host
 
-	lonely time.Time // since when nobody answers; zero: somebody does, or nobody ever did
-	cut    bool      // so it may be this host that is cut off
+	noRepliesSince   time.Time // zero if some host answers, or none ever did
+	maybePartitioned bool      // true during isolationGrace
 }
 
-// turn is what is to be done after a round.
-type turn struct {
-	ping    []netip.Addr
-	tell    []netip.Addr // everybody is to look at these
-	dial    []netip.Addr // does anything answer at their noded's port?
-	changed []netip.Addr // silent now, or no longer
-	cut     bool         // whether this host may be cut off changed
+// roundActions lists the work that results from a round.
+type roundActions struct {
+	ping             []netip.Addr
+	hint             []netip.Addr // hosts to send hints about
+	dial             []netip.Addr // hosts whose noded port must be dialed
+	changed          []netip.Addr // hosts that became silent or recovered
+	partitionChanged bool         // whether table.maybePartitioned changed
 }
 
-func newTable(self netip.Addr, reach int) *table {
-	return &table{self: self, reach: reach, hosts: map[netip.Addr]*host{}}
+func newTable(self netip.Addr, fanout int) *table {
+	return &table{self: self, fanout: fanout, hosts: map[netip.Addr]*host{}}
 }
 
-// set says which other hosts there are.
-func (t *table) set(addrs []netip.Addr) {
-	there := map[netip.Addr]bool{}
+// setHosts replaces the list of hosts and selects those to monitor.
+func (t *table) setHosts(addrs []netip.Addr) {
+	present := map[netip.Addr]bool{}
 	ring := []netip.Addr{t.self}
 	for _, a := range addrs {
-		if a == t.self || there[a] {
+		if a == t.self || present[a] {
 			continue
 		}
-		there[a] = true
+		present[a] = true
 		ring = append(ring, a)
 		if t.hosts[a] == nil {
 			t.hosts[a] = &host{addr: a}
@@ -89,195 +90,197 @@ func (t *table) set(addrs []netip.Addr) {
 	}
 	t.sorted = t.sorted[:0]
 	for a, h := range t.hosts {
-		if !there[a] {
+		if !present[a] {
 			delete(t.hosts, a)
 			continue
 		}
-		h.mine = false
+		h.monitored = false
 		t.sorted = append(t.sorted, h)
 	}
 	slices.SortFunc(t.sorted, func(a, b *host) int { return a.addr.Compare(b.addr) })
-	// Neighbours on the ring are not those of a rack, which may lose its power as one.
-	slices.SortFunc(ring, func(a, b netip.Addr) int { return cmp.Or(cmp.Compare(place(a), place(b)), a.Compare(b)) })
+	// Order the ring by hash, so that a host's monitors are not all in its rack, which may lose power as a whole.
+	slices.SortFunc(ring, func(a, b netip.Addr) int { return cmp.Or(cmp.Compare(ringPosition(a), ringPosition(b)), a.Compare(b)) })
 	me := slices.Index(ring, t.self)
-	for i := 1; i <= min(t.reach, len(ring)-1); i++ {
-		t.hosts[ring[(me+i)%len(ring)]].mine = true
+	for i := 1; i <= min(t.fanout, len(ring)-1); i++ {
+		t.hosts[ring[(me+i)%len(ring)]].monitored = true
 	}
 }
 
-// place is where a host stands on the ring.
-func place(a netip.Addr) uint64 {
+// ringPosition returns a host's position on the hash ring.
+func ringPosition(a netip.Addr) uint64 {
 	h := fnv.New64a()
 	b := a.As16()
 	_, _ = h.Write(b[:])
-	v := h.Sum64() // of addresses that differ in their last bits, so do these
+	v := h.Sum64() // Adjacent addresses have similar FNV hashes, so mix the bits.
 	v = (v ^ v>>32) * 0x9e3779b97f4a7c15
 	return v ^ v>>29
 }
 
-// answered takes in that a host answered a ping, and tells whether it counts again.
-func (t *table) answered(a netip.Addr, now time.Time) bool {
+// onReply records a ping reply and reports whether the host is no longer silent.
+func (t *table) onReply(a netip.Addr, now time.Time) bool {
 	h := t.hosts[a]
 	if h == nil {
 		return false
 	}
-	if h.mine && (h.asked > doubted || !h.since.IsZero() && h.back.IsZero()) {
-		h.tell = 2
+	if h.monitored && (h.missedPings > suspectThreshold || !h.silentSince.IsZero() && h.returnedAt.IsZero()) {
+		h.hintsToSend = 2
 	}
-	h.heard, h.asked, h.blocked = true, 0, 0
-	if h.since.IsZero() || !h.back.IsZero() {
+	h.everReplied, h.missedPings, h.blocked = true, 0, 0
+	if h.silentSince.IsZero() || !h.returnedAt.IsZero() {
 		return false
 	}
-	if now.Sub(h.since) <= blink {
-		h.since = time.Time{}
+	if now.Sub(h.silentSince) <= maxBriefOutage {
+		h.silentSince = time.Time{}
 		return true
 	}
-	h.back = now
+	h.returnedAt = now
 	return false
 }
 
-// unasked takes in that the last ping to a host did not leave this one.
-func (t *table) unasked(a netip.Addr) {
-	if h := t.hosts[a]; h != nil && h.asked > 0 {
-		h.asked--
+// onSendFailure records that the last ping to a host was not sent.
+func (t *table) onSendFailure(a netip.Addr) {
+	if h := t.hosts[a]; h != nil && h.missedPings > 0 {
+		h.missedPings--
 	}
 }
 
-// blocked records that this host's firewall dropped the last ping to a host. That does not make the other host silent,
-// but this host is isolated if it can reach nobody.
-func (t *table) blocked(a netip.Addr) {
+// onBlocked records that the local firewall dropped the last ping to a host. That does not make the other host silent,
+// but this host is isolated if it can reach no host.
+func (t *table) onBlocked(a netip.Addr) {
 	if h := t.hosts[a]; h != nil {
 		h.blocked++
 	}
 }
 
-// spoke takes in what a host's kernel said at its noded's port: that noded is there, or that it is not. It tells whether
-// that changes who is silent.
-func (t *table) spoke(a netip.Addr, noded bool, now time.Time) bool {
+// onDialResponse records that a host accepted (noded is true) or refused a connection to noded's port. It reports
+// whether the host is no longer silent.
+func (t *table) onDialResponse(a netip.Addr, noded bool, now time.Time) bool {
 	h := t.hosts[a]
 	switch {
 	case h == nil:
 		return false
-	case !h.back.IsZero():
-		if noded && h.spoken.IsZero() {
-			h.spoken = now
+	case !h.returnedAt.IsZero():
+		if noded && h.nodedSeenAt.IsZero() {
+			h.nodedSeenAt = now
 		}
 		return false
-	case !h.heard || h.asked < doubted && h.blocked < doubted: // it answers pings again
+	case !h.everReplied || h.missedPings < suspectThreshold && h.blocked < suspectThreshold: // The host answers pings again.
 		return false
 	}
-	return t.unjudge(h)
+	return t.exempt(h)
 }
 
-// unjudge is for a host that lives without answering pings: something drops them. It is not judged before it answers
-// again. It tells whether the host was silent.
-func (t *table) unjudge(h *host) bool {
-	was := !h.since.IsZero()
-	*h = host{addr: h.addr, mine: h.mine}
+// exempt resets a host that is up although its pings are dropped. It cannot become silent until it has answered a ping
+// again. exempt reports whether the host was silent.
+func (t *table) exempt(h *host) bool {
+	was := !h.silentSince.IsZero()
+	*h = host{addr: h.addr, monitored: h.monitored}
 	return was
 }
 
-// restore takes in that a host was dead to the process before this one. It may be back since: then it counts at once.
+// restore marks a host that the previous process considered dead. If it has recovered since, its first reply clears the
+// mark.
 func (t *table) restore(a netip.Addr, now time.Time) {
-	if h := t.hosts[a]; h != nil && !h.heard {
-		h.heard, h.since = true, now
-		t.lonely = now.Add(-alone) // that it was not this host which was cut off had been found out
+	if h := t.hosts[a]; h != nil && !h.everReplied {
+		h.everReplied, h.silentSince = true, now
+		t.noRepliesSince = now.Add(-isolationGrace) // The previous process already waited for isolationGrace.
 	}
 }
 
-// look takes in somebody's word that a host is worth a look.
-func (t *table) look(a netip.Addr) {
+// onHint schedules pings to a host that another host sent a hint about.
+func (t *table) onHint(a netip.Addr) {
 	if h := t.hosts[a]; h != nil {
-		h.looks = looks
+		h.hintRoundsLeft = roundsPerHint
 	}
 }
 
-// reported takes in that a host's noded told the API something at a time. Who does so while silent lives. It tells
-// whether that changes anything.
-func (t *table) reported(a netip.Addr, at time.Time) bool {
+// onHeartbeat records that a host's noded wrote to the API at a given time, which proves that a silent host is up. It
+// reports whether the host is no longer silent.
+func (t *table) onHeartbeat(a netip.Addr, at time.Time) bool {
 	h := t.hosts[a]
-	if h == nil || h.since.IsZero() || at.Sub(h.since) < settles {
+	if h == nil || h.silentSince.IsZero() || at.Sub(h.silentSince) < podStatusDelay {
 		return false
 	}
-	if !h.back.IsZero() { // as good as if it could be reached
-		if h.spoken.IsZero() && at.After(h.back) {
-			h.spoken = at
+	if !h.returnedAt.IsZero() { // A heartbeat counts like a successful dial.
+		if h.nodedSeenAt.IsZero() && at.After(h.returnedAt) {
+			h.nodedSeenAt = at
 		}
 		return false
 	}
-	return t.unjudge(h)
+	return t.exempt(h)
 }
 
-// silent tells whether a host is to be left alone.
-func (t *table) silent(a netip.Addr) bool {
+// isSilent reports whether a host is marked as not answering.
+func (t *table) isSilent(a netip.Addr) bool {
 	h := t.hosts[a]
-	return h != nil && !h.since.IsZero()
+	return h != nil && !h.silentSince.IsZero()
 }
 
-// dead tells whether a host is silent and it is not this one that is cut off.
-func (t *table) dead(a netip.Addr) bool { return t.silent(a) && !t.cut }
+// isDead reports whether a host is silent and this host does not suspect a partition of its own.
+func (t *table) isDead(a netip.Addr) bool { return t.isSilent(a) && !t.maybePartitioned }
 
-// listen finds out whether this host may be cut off, and tells whether that changed.
-func (t *table) listen(now time.Time) bool {
+// updatePartitioned recomputes maybePartitioned and reports whether it changed.
+func (t *table) updatePartitioned(now time.Time) bool {
 	asked, answer := 0, 0
 	for _, h := range t.sorted {
-		if h.mine && h.heard {
+		if h.monitored && h.everReplied {
 			asked++
-			if h.since.IsZero() && h.blocked < silent {
+			if h.silentSince.IsZero() && h.blocked < silentThreshold {
 				answer++
 			}
 		}
 	}
 	switch {
 	case asked == 0 || answer > 0:
-		t.lonely = time.Time{}
-	case t.lonely.IsZero():
-		t.lonely = now
+		t.noRepliesSince = time.Time{}
+	case t.noRepliesSince.IsZero():
+		t.noRepliesSince = now
 	}
-	was := t.cut
-	t.cut = !t.lonely.IsZero() && now.Sub(t.lonely) < alone
-	return t.cut != was
+	was := t.maybePartitioned
+	t.maybePartitioned = !t.noRepliesSince.IsZero() && now.Sub(t.noRepliesSince) < isolationGrace
+	return t.maybePartitioned != was
 }
 
-// round judges by the answers so far, and says whom to ping next. An answer may take until the next round.
-func (t *table) round(now time.Time) turn {
-	var do turn
-	greetings := 0
+// round evaluates the replies so far and returns the next actions. A reply is on time if it arrives before the next
+// round.
+func (t *table) round(now time.Time) roundActions {
+	var actions roundActions
+	rechecks := 0
 	for _, h := range t.sorted {
-		lost := h.asked >= silent || h.asked == silent-1 && h.looks > 0
+		lost := h.missedPings >= silentThreshold || h.missedPings == silentThreshold-1 && h.hintRoundsLeft > 0
 		if lost {
-			h.back, h.spoken = time.Time{}, time.Time{}
+			h.returnedAt, h.nodedSeenAt = time.Time{}, time.Time{}
 		}
-		returned := !h.back.IsZero() && (!h.spoken.IsZero() && now.Sub(h.spoken) >= settles || now.Sub(h.back) >= mute)
+		returned := !h.returnedAt.IsZero() && (!h.nodedSeenAt.IsZero() && now.Sub(h.nodedSeenAt) >= podStatusDelay || now.Sub(h.returnedAt) >= nodedTimeout)
 		switch {
-		case lost && h.heard && h.since.IsZero():
-			h.since, h.next = now, now.Add(again)
-			do.changed = append(do.changed, h.addr)
+		case lost && h.everReplied && h.silentSince.IsZero():
+			h.silentSince, h.recheckAt = now, now.Add(recheckInterval)
+			actions.changed = append(actions.changed, h.addr)
 		case returned:
-			h.since, h.back, h.spoken = time.Time{}, time.Time{}, time.Time{}
-			do.changed = append(do.changed, h.addr)
-		case !h.back.IsZero() && h.spoken.IsZero(), h.back.IsZero() && h.heard && h.asked == doubted:
-			do.dial = append(do.dial, h.addr)
-		case h.heard && h.since.IsZero() && h.blocked%silent == doubted: // The firewall may drop only pings.
-			do.dial = append(do.dial, h.addr)
+			h.silentSince, h.returnedAt, h.nodedSeenAt = time.Time{}, time.Time{}, time.Time{}
+			actions.changed = append(actions.changed, h.addr)
+		case !h.returnedAt.IsZero() && h.nodedSeenAt.IsZero(), h.returnedAt.IsZero() && h.everReplied && h.missedPings == suspectThreshold:
+			actions.dial = append(actions.dial, h.addr)
+		case h.everReplied && h.silentSince.IsZero() && h.blocked%silentThreshold == suspectThreshold: // The firewall may drop only pings.
+			actions.dial = append(actions.dial, h.addr)
 		}
-		if h.mine && h.heard && (h.asked == doubted || h.asked == silent) {
-			h.tell = 1
+		if h.monitored && h.everReplied && (h.missedPings == suspectThreshold || h.missedPings == silentThreshold) {
+			h.hintsToSend = 1
 		}
-		if h.tell > 0 {
-			h.tell--
-			do.tell = append(do.tell, h.addr)
+		if h.hintsToSend > 0 {
+			h.hintsToSend--
+			actions.hint = append(actions.hint, h.addr)
 		}
-		if !h.mine && (!h.heard || !h.since.IsZero()) && greetings < greeted && !now.Before(h.next) {
-			greetings++
-			h.looks, h.next = max(h.looks, doubted), now.Add(again)
+		if !h.monitored && (!h.everReplied || !h.silentSince.IsZero()) && rechecks < maxRechecksPerRound && !now.Before(h.recheckAt) {
+			rechecks++
+			h.hintRoundsLeft, h.recheckAt = max(h.hintRoundsLeft, suspectThreshold), now.Add(recheckInterval)
 		}
-		if h.mine || h.looks > 0 || !h.back.IsZero() {
-			h.looks = max(0, h.looks-1)
-			h.asked++
-			do.ping = append(do.ping, h.addr)
+		if h.monitored || h.hintRoundsLeft > 0 || !h.returnedAt.IsZero() {
+			h.hintRoundsLeft = max(0, h.hintRoundsLeft-1)
+			h.missedPings++
+			actions.ping = append(actions.ping, h.addr)
 		}
 	}
-	do.cut = t.listen(now)
-	return do
+	actions.partitionChanged = t.updatePartitioned(now)
+	return actions
 }

@@ -15,35 +15,36 @@ import (
 	"time"
 )
 
-// reach is how many hosts each looks after. Only when all that look after one die with it does nobody notice.
-const reach = 24
+// defaultFanout is the number of hosts that each host monitors. A failure goes unnoticed only if all monitors of a host
+// fail with it.
+const defaultFanout = 24
 
-// retry is the pause after the socket failed: the address may not be there yet.
-const retry = 5 * time.Second
+// socketRetryDelay is the wait after a socket error. The host's address may not be configured yet.
+const socketRetryDelay = 5 * time.Second
 
-// Config is what New needs. Self is required.
+// Config configures a Watch. Self is required.
 type Config struct {
-	Self netip.Addr // this host's address, at which the others know it
-	Port int        // of the node API of every host; 0: 10250
-	// StateFile has the nodes that are not alive, for the next process: it has never heard their hosts, and would give
-	// back what was taken over from them. Empty: none.
+	Self netip.Addr // the address at which other hosts reach this one
+	Port int        // port of the node API on every host; default 10250
+	// StateFile optionally stores the dead nodes across restarts. Without it, a new process would treat them as alive,
+	// because they never answered it, and would undo failovers.
 	StateFile string
 	Logger    *slog.Logger // default: slog.Default()
 }
 
-// Watch knows which hosts are silent. Its methods may be called from any goroutine.
+// Watch is the failure detector. It is safe for concurrent use.
 type Watch struct {
 	cfg Config
 	log *slog.Logger
 
-	mu     sync.Mutex
-	table  *table
-	names  map[netip.Addr]string
-	addrs  map[string]netip.Addr
-	dialed map[netip.Addr]bool // dials under way
-	notify []func()
-	before []string // nodes that were dead to the process before this one; nil once Set was called
-	save   chan struct{}
+	mu             sync.Mutex
+	table          *table
+	names          map[netip.Addr]string
+	addrs          map[string]netip.Addr
+	dialing        map[netip.Addr]bool // dials under way
+	listeners      []func()
+	previouslyDead []string // nodes that the previous process considered dead; nil after Set
+	save           chan struct{}
 }
 
 // New checks the configuration; nothing is sent before Run.
@@ -57,12 +58,12 @@ func New(cfg Config) (*Watch, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	w := &Watch{cfg: cfg, log: cfg.Logger, table: newTable(cfg.Self, reach), dialed: map[netip.Addr]bool{}, save: make(chan struct{}, 1)}
-	w.before = w.recall()
+	w := &Watch{cfg: cfg, log: cfg.Logger, table: newTable(cfg.Self, defaultFanout), dialing: map[netip.Addr]bool{}, save: make(chan struct{}, 1)}
+	w.previouslyDead = w.loadState()
 	return w, nil
 }
 
-// Set says which nodes there are, all of them, with their addresses.
+// Set replaces the complete list of nodes and their addresses.
 func (w *Watch) Set(nodes map[string]netip.Addr) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -77,21 +78,21 @@ func (w *Watch) Set(nodes map[string]netip.Addr) {
 			list = append(list, a)
 		}
 	}
-	w.table.set(list)
+	w.table.setHosts(list)
 	now := time.Now()
-	for _, name := range w.before {
+	for _, name := range w.previouslyDead {
 		w.table.restore(nodes[name], now)
 	}
-	w.before = nil
+	w.previouslyDead = nil
 }
 
-// Silent lists the nodes whose hosts do not answer, though they did, by name.
+// Silent returns the sorted names of the nodes that have stopped answering pings.
 func (w *Watch) Silent() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := slices.Clone(w.before)
-	for name, a := range w.addrs { // an address may be that of several: a host that joined by another name
-		if w.table.silent(a) {
+	out := slices.Clone(w.previouslyDead)
+	for name, a := range w.addrs { // Several Nodes share an address if a host rejoined under another name.
+		if w.table.isSilent(a) {
 			out = append(out, name)
 		}
 	}
@@ -99,63 +100,64 @@ func (w *Watch) Silent() []string {
 	return out
 }
 
-// Alive tells whether a node may be at work: its host answers, or never did, or it is this one that may be cut off. What
-// only one node may have is taken over by this.
+// Alive reports whether a node may be running: it answers pings, it never did, or this host may itself be partitioned.
+// Use it to decide the failover of resources that only one node may hold.
 func (w *Watch) Alive(node string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.table.dead(w.addrs[node]) && !slices.Contains(w.before, node)
+	return !w.table.isDead(w.addrs[node]) && !slices.Contains(w.previouslyDead, node)
 }
 
-// Notify has f called each time that Silent or Alive may have changed. It must not block.
+// Notify registers f to be called whenever Silent or Alive may have changed. f must not block.
 func (w *Watch) Notify(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.notify = append(w.notify, f)
+	w.listeners = append(w.listeners, f)
 }
 
-// Reported takes in that a node's noded told the API something at a time: a silent host that does so lives.
+// Reported records that a node's noded wrote to the API at a given time, which proves that a silent node is up.
 func (w *Watch) Reported(node string, at time.Time) {
 	w.mu.Lock()
-	changed := w.table.reported(w.addrs[node], at)
+	changed := w.table.onHeartbeat(w.addrs[node], at)
 	w.mu.Unlock()
 	if changed {
-		w.log.Info("host answers no pings and reports to the API all the same: its pods get connections again", "node", node)
-		w.changed()
+		w.log.Info("node does not answer pings but still reports to the API; sending connections to its pods again", "node", node)
+		w.notifyChanged()
 	}
 }
 
-// Run looks after the others until ctx ends. Where it cannot, a node does without: only the API's word counts then.
+// Run monitors the other hosts until ctx is done. It retries after socket errors; meanwhile only the API's node status
+// applies.
 func (w *Watch) Run(ctx context.Context) error {
 	var dials sync.WaitGroup
 	defer dials.Wait()
-	dials.Go(func() { w.keep(ctx) })
-	said := ""
+	dials.Go(func() { w.saveLoop(ctx) })
+	lastLogged := ""
 	for {
-		err := w.watch(ctx, &dials)
+		err := w.pingLoop(ctx, &dials)
 		if err == nil {
 			return nil
 		}
-		if err.Error() != said {
-			said = err.Error()
-			w.log.Warn("other hosts are not watched, will try again: Services leave a host that dies when the API says so", "err", err)
+		if err.Error() != lastLogged {
+			lastLogged = err.Error()
+			w.log.Warn("cannot ping other nodes; retrying. Until then, Services avoid a dead node only once it is NotReady", "err", err)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(retry):
+		case <-time.After(socketRetryDelay):
 		}
 	}
 }
 
-// watch makes rounds until ctx ends, or the socket fails.
-func (w *Watch) watch(ctx context.Context, dials *sync.WaitGroup) error {
-	s, err := open(w.cfg.Self)
+// pingLoop runs rounds until ctx is done or the socket fails.
+func (w *Watch) pingLoop(ctx context.Context, dials *sync.WaitGroup) error {
+	s, err := openSocket(w.cfg.Self)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	t := time.NewTimer(every)
+	t := time.NewTimer(pingInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -166,7 +168,7 @@ func (w *Watch) watch(ctx context.Context, dials *sync.WaitGroup) error {
 		if err := w.round(ctx, s, dials); err != nil {
 			return err
 		}
-		t.Reset(every) // and no ticker: an answer always has this long
+		t.Reset(pingInterval) // Unlike a ticker, this always gives replies a full interval.
 	}
 }
 
@@ -175,86 +177,87 @@ func (w *Watch) round(ctx context.Context, s *socket, dials *sync.WaitGroup) err
 	now := time.Now()
 	var changed []netip.Addr
 	err := s.receive(func(from netip.Addr) {
-		if w.table.answered(from, now) {
+		if w.table.onReply(from, now) {
 			changed = append(changed, from)
 		}
 	}, func(from, at netip.Addr) {
 		if w.names[from] != "" {
-			w.table.look(at)
+			w.table.onHint(at)
 		}
 	})
-	do := w.table.round(now)
-	changed = append(changed, do.changed...)
-	w.say(changed)
+	actions := w.table.round(now)
+	changed = append(changed, actions.changed...)
+	w.logChanges(changed)
 	var all []netip.Addr
-	if len(do.tell) > 0 && len(w.names) > reach { // else everybody looks after all
+	if len(actions.hint) > 0 && len(w.names) > defaultFanout { // In a smaller cluster, every host already monitors all others.
 		all = slices.Collect(maps.Keys(w.names))
 	}
-	for _, a := range do.dial {
-		if !w.dialed[a] {
-			w.dialed[a] = true
+	for _, a := range actions.dial {
+		if !w.dialing[a] {
+			w.dialing[a] = true
 			dials.Go(func() { w.dial(ctx, a) })
 		}
 	}
 	w.mu.Unlock()
 
-	unasked, wrong := s.ping(do.ping)
-	if err := errors.Join(err, wrong); err != nil {
+	unsent, pingErr := s.ping(actions.ping)
+	if err := errors.Join(err, pingErr); err != nil {
 		return err
 	}
-	if len(unasked) > 0 {
+	if len(unsent) > 0 {
 		w.mu.Lock()
-		for a, why := range unasked {
-			w.table.unasked(a)
+		for a, why := range unsent {
+			w.table.onSendFailure(a)
 			if errors.Is(why, syscall.EPERM) {
-				w.table.blocked(a)
+				w.table.onBlocked(a)
 			}
 		}
 		w.mu.Unlock()
 	}
-	for _, a := range do.tell {
-		if err := s.tell(all, a); err != nil {
+	for _, a := range actions.hint {
+		if err := s.sendHint(all, a); err != nil {
 			return err
 		}
 	}
-	if len(changed) > 0 || do.cut {
-		w.changed()
+	if len(changed) > 0 || actions.partitionChanged {
+		w.notifyChanged()
 	}
 	return nil
 }
 
-// say logs which hosts fell silent and which are back: one line each, however many a switch took along.
-func (w *Watch) say(changed []netip.Addr) {
+// logChanges logs one line for all hosts that became silent and one for all that recovered, since a switch failure
+// affects many.
+func (w *Watch) logChanges(changed []netip.Addr) {
 	var gone, back []string
 	for _, a := range changed {
-		if w.table.silent(a) {
+		if w.table.isSilent(a) {
 			gone = append(gone, w.names[a])
 		} else {
 			back = append(back, w.names[a])
 		}
 	}
 	if len(gone) > 0 {
-		w.log.Warn("hosts do not answer: their pods get no new connections from here while there are others", "nodes", strings.Join(gone, " "))
+		w.log.Warn("nodes do not answer pings; new connections avoid their pods while other endpoints exist", "nodes", strings.Join(gone, " "))
 	}
 	if len(back) > 0 {
-		w.log.Info("hosts answer again", "nodes", strings.Join(back, " "))
+		w.log.Info("nodes answer pings again", "nodes", strings.Join(back, " "))
 	}
 }
 
-func (w *Watch) changed() {
+func (w *Watch) notifyChanged() {
 	select {
 	case w.save <- struct{}{}:
 	default:
 	}
 	w.mu.Lock()
-	list := slices.Clone(w.notify)
+	list := slices.Clone(w.listeners)
 	w.mu.Unlock()
 	for _, f := range list {
 		f()
 	}
 }
 
-// dial finds out whether a host's noded can be reached, or at least its kernel, which refuses the connection then.
+// dial connects to a host's noded port. A refused connection still proves that the kernel is up.
 func (w *Watch) dial(ctx context.Context, a netip.Addr) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -263,12 +266,12 @@ func (w *Watch) dial(ctx context.Context, a netip.Addr) {
 		c.Close()
 	}
 	w.mu.Lock()
-	delete(w.dialed, a)
-	changed := (err == nil || errors.Is(err, syscall.ECONNREFUSED)) && w.table.spoke(a, err == nil, time.Now())
+	delete(w.dialing, a)
+	changed := (err == nil || errors.Is(err, syscall.ECONNREFUSED)) && w.table.onDialResponse(a, err == nil, time.Now())
 	name := w.names[a]
 	w.mu.Unlock()
 	if changed {
-		w.log.Info("host answers no pings and lives all the same: its pods get connections again", "node", name)
-		w.changed()
+		w.log.Info("node does not answer pings but responds on TCP; sending connections to its pods again", "node", name)
+		w.notifyChanged()
 	}
 }

@@ -25,8 +25,8 @@ var (
 	one, two, three = netip.MustParseAddr("10.9.0.1"), netip.MustParseAddr("10.9.0.2"), netip.MustParseAddr("10.9.0.3")
 )
 
-// lives gives the kernel of this namespace an address to answer at; the returned function takes it away.
-func lives(t *testing.T, a netip.Addr) (ends func()) {
+// addHost simulates a running host by adding its address to loopback. The returned function removes it.
+func addHost(t *testing.T, a netip.Addr) (powerOff func()) {
 	t.Helper()
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
@@ -36,16 +36,16 @@ func lives(t *testing.T, a netip.Addr) (ends func()) {
 	if err := netlink.AddrAdd(lo, addr); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(time.Minute); ; runtime.Gosched() { // the route to an address of IPv6 comes a moment after it
+	for end := time.Now().Add(time.Minute); ; runtime.Gosched() { // The local route of an IPv6 address appears slightly later.
 		if r, err := netlink.RouteGet(a.AsSlice()); err == nil && r[0].Type == syscall.RTN_LOCAL {
 			break
 		}
 		if time.Now().After(end) {
-			t.Fatalf("%s does not become this host's own", a)
+			t.Fatalf("timed out waiting for the local route of %s", a)
 		}
 	}
 	gone := false
-	ends = func() {
+	powerOff = func() {
 		if !gone {
 			gone = true
 			if err := netlink.AddrDel(lo, addr); err != nil {
@@ -53,14 +53,14 @@ func lives(t *testing.T, a netip.Addr) (ends func()) {
 			}
 		}
 	}
-	t.Cleanup(ends)
-	return ends
+	t.Cleanup(powerOff)
+	return powerOff
 }
 
-func TestAHostWithoutPowerIsSilent(t *testing.T) {
-	lives(t, one)
-	lives(t, two)
-	ends := lives(t, three)
+func TestWatch_PowerLossAndRecovery(t *testing.T) {
+	addHost(t, one)
+	addHost(t, two)
+	powerOff := addHost(t, three)
 	changed := make(chan struct{}, 10)
 	w, err := New(Config{Self: one})
 	if err != nil {
@@ -80,18 +80,18 @@ func TestAHostWithoutPowerIsSilent(t *testing.T) {
 		case err := <-done:
 			t.Fatal(err)
 		case <-time.After(time.Minute):
-			t.Fatalf("%s: no word of it", why)
+			t.Fatalf("%s: timed out waiting for a notification", why)
 		}
 	}
-	heard := func() bool {
+	replied := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		return w.table.hosts[two].heard && w.table.hosts[three].heard
+		return w.table.hosts[two].everReplied && w.table.hosts[three].everReplied
 	}
-	poll.Until(t, time.Minute, "a ping is answered", heard, poll.Every(every))
-	ends()
+	poll.Until(t, time.Minute, "a ping is answered", replied, poll.Every(pingInterval))
+	powerOff()
 	next("power lost", "three")
-	lives(t, three)
+	addHost(t, three)
 	l, err := net.Listen("tcp", netip.AddrPortFrom(three, 10250).String())
 	if err != nil {
 		t.Fatal(err)
@@ -100,54 +100,54 @@ func TestAHostWithoutPowerIsSilent(t *testing.T) {
 	next("power back")
 }
 
-func TestWordOfAHostReachesTheOthers(t *testing.T) {
-	t.Run("IPv4", func(t *testing.T) { wordReaches(t, one, two, three) })
+func TestSocket_HintDelivery(t *testing.T) {
+	t.Run("IPv4", func(t *testing.T) { testHintDelivery(t, one, two, three) })
 	t.Run("IPv6", func(t *testing.T) {
-		wordReaches(t, netip.MustParseAddr("fd00:9::1"), netip.MustParseAddr("fd00:9::2"), netip.MustParseAddr("fd00:9::3"))
+		testHintDelivery(t, netip.MustParseAddr("fd00:9::1"), netip.MustParseAddr("fd00:9::2"), netip.MustParseAddr("fd00:9::3"))
 	})
 }
 
-func wordReaches(t *testing.T, one, two, three netip.Addr) {
+func testHintDelivery(t *testing.T, one, two, three netip.Addr) {
 	t.Helper()
-	lives(t, one)
-	lives(t, two)
-	a, err := open(one)
+	addHost(t, one)
+	addHost(t, two)
+	a, err := openSocket(one)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer a.close()
-	b, err := open(two)
+	b, err := openSocket(two)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer b.close()
-	if err := a.tell([]netip.Addr{two}, three); err != nil {
+	if err := a.sendHint([]netip.Addr{two}, three); err != nil {
 		t.Fatal(err)
 	}
-	// Over the loopback a packet is there when it is sent.
+	// Loopback delivers packets synchronously.
 	var got [][2]netip.Addr
-	if err := b.receive(func(from netip.Addr) { t.Errorf("an answer of %s to no question", from) },
+	if err := b.receive(func(from netip.Addr) { t.Errorf("got an unexpected reply from %s", from) },
 		func(from, at netip.Addr) { got = append(got, [2]netip.Addr{from, at}) }); err != nil {
 		t.Fatal(err)
 	}
 	if want := [][2]netip.Addr{{one, three}}; !slices.Equal(got, want) {
-		t.Errorf("word that came: %v, want %v", got, want)
+		t.Errorf("got hints %v, want %v", got, want)
 	}
-	if unasked, err := a.ping([]netip.Addr{two}); err != nil || len(unasked) > 0 {
-		t.Fatal(unasked, err)
+	if unsent, err := a.ping([]netip.Addr{two}); err != nil || len(unsent) > 0 {
+		t.Fatal(unsent, err)
 	}
 	answers := 0
-	if err := a.receive(func(netip.Addr) { answers++ }, func(netip.Addr, netip.Addr) { t.Error("a ping taken for word of a host") }); err != nil {
+	if err := a.receive(func(netip.Addr) { answers++ }, func(netip.Addr, netip.Addr) { t.Error("got an unexpected hint") }); err != nil {
 		t.Fatal(err)
 	}
-	if answers != 2 { // of the ping, and of the word
+	if answers != 2 { // one for the ping and one for the hint
 		t.Errorf("%d answers, want 2", answers)
 	}
 }
 
-// A rack that dies leaves pings behind that wait for its hosts' Ethernet addresses, until this host may send no more.
-// Those that it cannot ask are not silent for that.
-func TestADeadRackDoesNotSilenceTheLiving(t *testing.T) {
+// Pings to a dead rack wait for ARP until the send buffer is full. Hosts that cannot be pinged as a result must not
+// become silent.
+func TestWatch_FullSendBuffer(t *testing.T) {
 	cable := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "rack0"}, PeerName: "rack1"}
 	if err := netlink.LinkAdd(cable); err != nil {
 		t.Fatal(err)
@@ -167,8 +167,8 @@ func TestADeadRackDoesNotSilenceTheLiving(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	lives(t, one)
-	lives(t, two)
+	addHost(t, one)
+	addHost(t, two)
 	w, err := New(Config{Self: one})
 	if err != nil {
 		t.Fatal(err)
@@ -179,37 +179,37 @@ func TestADeadRackDoesNotSilenceTheLiving(t *testing.T) {
 		nodes[a.String()] = a
 	}
 	w.Set(nodes)
-	s, err := open(one)
+	s, err := openSocket(one)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
-	if err := s.conn.SetWriteBuffer(100 << 10); err != nil { // what many kernels allow at most, for a smaller rack
+	if err := s.conn.SetWriteBuffer(100 << 10); err != nil { // Many kernels limit the buffer; this size is scaled to a small rack.
 		t.Fatal(err)
 	}
-	w.table.answered(two, time.Now())
+	w.table.onReply(two, time.Now())
 	var dials sync.WaitGroup
 	t.Cleanup(dials.Wait)
-	// Rounds as Run makes them, but without a pause: over the loopback an answer is there at once, if there is one.
-	for range 3 * silent {
+	// Run the rounds without a delay, because loopback replies arrive immediately.
+	for range 3 * silentThreshold {
 		for _, h := range w.table.sorted {
-			h.looks = looks // word of the whole rack came
+			h.hintRoundsLeft = roundsPerHint // Simulate hints about the whole rack.
 		}
 		if err := w.round(t.Context(), s, &dials); err != nil {
 			t.Fatal(err)
 		}
 		if got := w.Silent(); len(got) > 0 {
-			t.Fatalf("%q are silent", got)
+			t.Fatalf("got silent nodes %q, want none", got)
 		}
 	}
 }
 
-// A firewall that begins to drop pings, or most of them, ends nobody.
-func TestWhoDropsPingsLives(t *testing.T) {
-	lives(t, one)
-	lives(t, two)
-	lives(t, three)
-	l, err := net.Listen("tcp", netip.AddrPortFrom(three, 10250).String()) // and at two its noded is away
+// A firewall that starts to drop all or most pings makes no host silent.
+func TestWatch_FirewallDropsPings(t *testing.T) {
+	addHost(t, one)
+	addHost(t, two)
+	addHost(t, three)
+	l, err := net.Listen("tcp", netip.AddrPortFrom(three, 10250).String()) // noded runs on host three but not on host two.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,12 +220,12 @@ func TestWhoDropsPingsLives(t *testing.T) {
 	}
 	w.Set(map[string]netip.Addr{"two": two, "three": three})
 	go func() { _ = w.Run(t.Context()) }()
-	heard := func() int {
+	replied := func() int {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		n := 0
 		for _, h := range w.table.hosts {
-			if h.heard {
+			if h.everReplied {
 				n++
 			}
 		}
@@ -233,7 +233,7 @@ func TestWhoDropsPingsLives(t *testing.T) {
 	}
 	wait := func(what string, want int) {
 		t.Helper()
-		poll.UntilEqual(t, 30*time.Second, what+": the number of hosts that answer pings", want, heard, poll.Every(every/10))
+		poll.UntilEqual(t, 30*time.Second, what+": the number of hosts that answer pings", want, replied, poll.Every(pingInterval/10))
 	}
 	const ignore = "/proc/sys/net/ipv4/icmp_echo_ignore_all"
 	t.Cleanup(func() { _ = os.WriteFile(ignore, []byte("0"), 0o644) })
@@ -243,7 +243,7 @@ func TestWhoDropsPingsLives(t *testing.T) {
 	}
 	wait("without pings", 0)
 	if got := w.Silent(); len(got) > 0 {
-		t.Errorf("%q are silent", got)
+		t.Errorf("got silent nodes %q, want none", got)
 	}
 	if err := os.WriteFile(ignore, []byte("0"), 0o644); err != nil {
 		t.Fatal(err)
@@ -251,10 +251,10 @@ func TestWhoDropsPingsLives(t *testing.T) {
 	wait("with pings again", 2)
 }
 
-// noded may restart while a host is dead. It knows that one as dead from the start, and who is back since, at once.
-func TestARestartForgetsNoDeadHost(t *testing.T) {
-	lives(t, one)
-	lives(t, two)
+// After a restart, noded immediately knows the dead hosts, and notices those that have recovered.
+func TestWatch_RestoresDeadNodesAfterRestart(t *testing.T) {
+	addHost(t, one)
+	addHost(t, two)
 	file := filepath.Join(t.TempDir(), "hosts.json")
 	start := func() *Watch {
 		w, err := New(Config{Self: one, StateFile: file})
@@ -286,33 +286,33 @@ func TestARestartForgetsNoDeadHost(t *testing.T) {
 	w := start()
 	w.Set(nodes)
 	for _, a := range []netip.Addr{two, three} {
-		w.table.answered(a, time.Now())
+		w.table.onReply(a, time.Now())
 	}
 	run(w, "three")
 	w = start()
 	for _, when := range []string{"before the nodes are known", "when they are"} {
 		if got := w.Silent(); !slices.Equal(got, []string{"three"}) || w.Alive("three") || !w.Alive("two") {
-			t.Fatalf("after a restart, %s, %q are silent; three lives: %v, two: %v", when, got, w.Alive("three"), w.Alive("two"))
+			t.Fatalf("after a restart, %s: silent %q, Alive(three) %v, Alive(two) %v; want only three dead", when, got, w.Alive("three"), w.Alive("two"))
 		}
 		w.Set(nodes)
 	}
-	lives(t, three)
+	addHost(t, three)
 	run(w)
 	if w = start(); len(w.Silent()) > 0 {
-		t.Errorf("%q are silent still", w.Silent())
+		t.Errorf("got silent nodes %q, want none", w.Silent())
 	}
 }
 
-// A host that joined by another name leaves a Node behind that has its address.
-func TestNodesOfOneAddressAreSilentTogether(t *testing.T) {
+// A host that rejoined under another name leaves a stale Node with the same address.
+func TestWatch_NodesSharingAnAddress(t *testing.T) {
 	w, err := New(Config{Self: one})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.Set(map[string]netip.Addr{"old": two, "new": two})
 	now := time.Now()
-	w.table.answered(two, now)
-	for range 2 * silent {
+	w.table.onReply(two, now)
+	for range 2 * silentThreshold {
 		w.table.round(now)
 	}
 	if got := w.Silent(); !slices.Equal(got, []string{"new", "old"}) {
