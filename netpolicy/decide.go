@@ -7,34 +7,35 @@ import (
 	"slices"
 )
 
-// DNS are the ports at which a pod always reaches its own node. The node answers the cluster's names itself, so a policy
-// that allows the pods of a name server, as it would elsewhere, finds none.
+// DNS lists the ports on which a pod can always reach its own node. The node itself serves cluster DNS, so the usual
+// policy that allows traffic to DNS pods would select nothing.
 var DNS = []Ports{{UDP, 53, 53}, {TCP, 53, 53}}
 
-// Conn is a connection as its ends see it: after a Service's address was translated.
+// Conn is a connection after Service address translation.
 type Conn struct {
 	From, To netip.Addr
 	Protocol uint8
-	Port     uint16 // of To
+	Port     uint16 // destination port
 	ToNode   bool   // To is an address of this node itself
 }
 
-// Ruling is a rule that had a word on a connection.
+// Ruling identifies a rule that affected the verdict on a connection.
 type Ruling struct {
 	Policy   string
 	Tier     Tier
 	Priority int32
-	Number   int // among the policy's rules of that direction, from 1
+	Number   int // 1-based index among the policy's rules of that direction
 	Rule
 }
 
-// Verdict is what is said of a connection at one of its ends.
+// Verdict is the result of evaluating policies at one end of a connection.
 type Verdict struct {
-	Pod string // namespace/name; "": the end is no pod of this node, and nothing is said
-	// Before are the rules that passed the connection on, and those with a Flaw that might have accepted it.
+	Pod string // namespace/name; empty if this end is not a local pod and was not evaluated
+	// Before lists the matching Pass rules, and the rules with a Flaw that might otherwise have accepted the
+	// connection.
 	Before []Ruling
-	By     *Ruling // nil: no rule decides
-	// Isolated are the policies for which it is forbidden: they isolate the pod, and none allows it.
+	By     *Ruling // the deciding rule, or nil
+	// Isolated lists the policies that isolate the pod, if the connection is denied because none of them allows it.
 	Isolated []string
 }
 
@@ -43,30 +44,30 @@ func (v Verdict) Allowed() bool {
 	return len(v.Isolated) == 0 && (v.By == nil || v.By.Action == Accept)
 }
 
-// Decision is what a State says of a connection.
+// Decision holds the verdicts for both ends of a connection.
 type Decision struct {
 	Egress, Ingress Verdict
-	None            bool // the cluster has no policy, and so has not told of its pods
+	None            bool // the cluster has no policy, so the State lists no pods
 }
 
-// Allowed says whether the connection is made, as far as this node has a word in it.
+// Allowed reports whether this node allows the connection.
 func (d Decision) Allowed() bool { return d.Egress.Allowed() && d.Ingress.Allowed() }
 
-// Decide says which rule decides a connection. Those that the node makes to its own pods are never asked about: they are
-// allowed.
+// Decide evaluates the policies for a connection. It does not apply to connections from the node to its own pods, which
+// are always allowed.
 func (s *State) Decide(c Conn) Decision {
 	if c.From == c.To { // a pod may always reach itself
 		return Decision{}
 	}
 	return Decision{
 		None:    !s.Any,
-		Egress:  s.judge(c, c.From, c.To, func(p *Pod) []string { return p.Egress }, func(p *Policy) []Rule { return p.Egress }),
-		Ingress: s.judge(c, c.To, c.From, func(p *Pod) []string { return p.Ingress }, func(p *Policy) []Rule { return p.Ingress }),
+		Egress:  s.evaluate(c, c.From, c.To, func(p *Pod) []string { return p.Egress }, func(p *Policy) []Rule { return p.Egress }),
+		Ingress: s.evaluate(c, c.To, c.From, func(p *Pod) []string { return p.Ingress }, func(p *Policy) []Rule { return p.Ingress }),
 	}
 }
 
-func (s *State) judge(c Conn, pod, peer netip.Addr, isolated func(*Pod) []string, rules func(*Policy) []Rule) (v Verdict) {
-	p := s.podAt(pod)
+func (s *State) evaluate(c Conn, pod, peer netip.Addr, isolated func(*Pod) []string, rules func(*Policy) []Rule) (v Verdict) {
+	p := s.podByIP(pod)
 	if p == nil {
 		return v
 	}
@@ -75,7 +76,7 @@ func (s *State) judge(c Conn, pod, peer netip.Addr, isolated func(*Pod) []string
 		for name, policy := range s.Of(tier, names) {
 			for i, r := range rules(policy) {
 				ruling := Ruling{name, tier, policy.Priority, i + 1, r}
-				switch matches := s.peer(r, peer) && s.port(r, c); {
+				switch matches := s.matchesPeer(r, peer) && s.matchesPort(r, c); {
 				case matches && r.Action == Pass:
 					v.Before = append(v.Before, ruling)
 					return false
@@ -90,9 +91,9 @@ func (s *State) judge(c Conn, pod, peer netip.Addr, isolated func(*Pod) []string
 		return false
 	}
 	switch {
-	case c.ToNode && s.port(Rule{Ports: DNS}, c):
+	case c.ToNode && s.matchesPort(Rule{Ports: DNS}, c):
 	case decides(Admin, p.Cluster), decides(Namespaced, isolated(p)):
-	case len(isolated(p)) > 0 && !c.ToNode: // no NetworkPolicy keeps a pod from its node
+	case len(isolated(p)) > 0 && !c.ToNode: // A NetworkPolicy never blocks traffic from a pod to its own node.
 		v.Isolated = isolated(p)
 	default:
 		decides(Baseline, p.Cluster)
@@ -100,7 +101,7 @@ func (s *State) judge(c Conn, pod, peer netip.Addr, isolated func(*Pod) []string
 	return v
 }
 
-// Of goes through those of the policies named that are of a tier.
+// Of iterates over the named policies that belong to a tier.
 func (s *State) Of(tier Tier, names []string) iter.Seq2[string, *Policy] {
 	return func(yield func(string, *Policy) bool) {
 		for _, name := range names {
@@ -111,7 +112,7 @@ func (s *State) Of(tier Tier, names []string) iter.Seq2[string, *Policy] {
 	}
 }
 
-func (s *State) podAt(a netip.Addr) *Pod {
+func (s *State) podByIP(a netip.Addr) *Pod {
 	for _, uid := range slices.Sorted(maps.Keys(s.Pods)) {
 		if p := s.Pods[uid]; slices.Contains(p.Addrs, a) {
 			return p
@@ -120,12 +121,12 @@ func (s *State) podAt(a netip.Addr) *Pod {
 	return nil
 }
 
-func (s *State) peer(r Rule, peer netip.Addr) bool {
+func (s *State) matchesPeer(r Rule, peer netip.Addr) bool {
 	return r.Anyone || s.Sets[r.Peers].Has(Member{Addr: peer}) ||
 		slices.ContainsFunc(r.Blocks, func(b Block) bool { return b.Contains(peer) })
 }
 
-func (s *State) port(r Rule, c Conn) bool {
+func (s *State) matchesPort(r Rule, c Conn) bool {
 	return r.AnyPort ||
 		slices.ContainsFunc(r.Ports, func(p Ports) bool {
 			return p.Protocol == c.Protocol && (p.First == 0 || p.First <= c.Port && c.Port <= p.Last)

@@ -1,10 +1,10 @@
-// Package netpolicy says which connections of a node's pods are allowed.
+// Package netpolicy is the model of NetworkPolicy and ClusterNetworkPolicy enforcement on a node.
 //
-// A State is all that a node must know: its own pods with the policies that are about them, those policies, and the sets of
-// addresses that their rules refer to. It has no Kubernetes types; package netpolicy/kube makes it from the API's objects,
-// netpolicy/feed brings it to the nodes, netpolicy/rules turns it into rules of the kernel, and netpolicy/guard keeps
-// these and holds pods back until theirs are there.
+// A State holds everything that a node needs: its pods, the policies that select them, and the address sets that their
+// rules refer to. It uses no Kubernetes types. netpolicy/kube computes it from API objects, netpolicy/feed streams it
+// to the nodes, and netpolicy/rules compiles it to nftables rules. netpolicy/guard maintains those rules and delays
+// each pod's start until they are in place.
 //
-// Decide is the meaning of a State, in plain code: the kernel's rules are tested against it, and `noded why connection`
-// prints what it says.
+// State.Decide is the reference implementation. The nftables rules are tested against it, and `noded why connection`
+// prints its result.
 package netpolicy

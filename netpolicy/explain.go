@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Explain says in lines for a person how the Decision on a connection came about.
+// Explain returns human-readable lines that give the reasons for the Decision.
 func (d Decision) Explain(c Conn) []string {
 	switch {
 	case c.From == c.To:
@@ -14,7 +14,7 @@ func (d Decision) Explain(c Conn) []string {
 	case d.None && d.Egress.Pod == "" && d.Ingress.Pod == "":
 		return []string{"allowed, the cluster has no network policy"}
 	case c.ToNode:
-		return d.Egress.explain("egress", c.From, "no policy keeps it from this port of its own node")
+		return d.Egress.explain("egress", c.From, "no policy blocks this port of the pod's own node")
 	}
 	const otherwise = "no policy isolates it"
 	return append(d.Egress.explain("egress", c.From, otherwise), d.Ingress.explain("ingress", c.To, otherwise)...)
@@ -22,30 +22,30 @@ func (d Decision) Explain(c Conn) []string {
 
 func (v Verdict) explain(direction string, at netip.Addr, otherwise string) (lines []string) {
 	if v.Pod == "" {
-		return []string{fmt.Sprintf("%s of %s: not this node's to say; if it is another node's pod, ask there too", direction, at)}
+		return []string{fmt.Sprintf("%s of %s: not evaluated on this node; if the address is a pod on another node, run this command there too", direction, at)}
 	}
-	say := func(what string) { lines = append(lines, direction+" of "+v.Pod+": "+what) }
+	addLine := func(what string) { lines = append(lines, direction+" of "+v.Pod+": "+what) }
 	for _, r := range v.Before {
 		if r.Action == Pass {
-			say("passed to the next tier by " + r.spell(direction))
+			addLine("passed to the next tier by " + r.describe(direction))
 		} else {
-			say("not decided by " + r.spell(direction))
+			addLine("not decided by " + r.describe(direction))
 		}
 	}
 	switch {
 	case len(v.Isolated) > 0:
-		say("forbidden, it is isolated by NetworkPolicy " + strings.Join(v.Isolated, ", ") + ", and no rule allows this")
+		addLine("forbidden, it is isolated by NetworkPolicy " + strings.Join(v.Isolated, ", ") + ", and no rule allows this")
 	case v.By == nil:
-		say("allowed, " + otherwise)
+		addLine("allowed, " + otherwise)
 	case v.Allowed():
-		say("allowed by " + v.By.spell(direction))
+		addLine("allowed by " + v.By.describe(direction))
 	default:
-		say("forbidden by " + v.By.spell(direction))
+		addLine("forbidden by " + v.By.describe(direction))
 	}
 	return lines
 }
 
-func (r Ruling) spell(direction string) string {
+func (r Ruling) describe(direction string) string {
 	s := "NetworkPolicy " + r.Policy
 	if r.Tier != Namespaced {
 		s = fmt.Sprintf("ClusterNetworkPolicy %s (tier %s, priority %d)", r.Policy, r.Tier, r.Priority)

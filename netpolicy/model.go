@@ -27,39 +27,40 @@ func ProtocolName(p uint8) string {
 	return strconv.Itoa(int(p))
 }
 
-// State is what concerns the pods of one node. What its maps hold is immutable: a change puts another pointer there.
+// State is the policy state for the pods of one node. The map values are immutable: a change replaces the pointer.
 type State struct {
-	// Any says whether the cluster has a policy at all. Without one there are no Pods here, and none needs a record.
+	// Any is true if the cluster has at least one policy. Otherwise Pods is empty, and pods start without an entry.
 	Any      bool               `json:"any"`
 	Pods     map[string]*Pod    `json:"pods,omitempty"`     // by UID
-	Policies map[string]*Policy `json:"policies,omitempty"` // by namespace/name; those of the cluster by name
-	Sets     map[string]*Set    `json:"sets,omitempty"`     // by names that mean nothing here
+	Policies map[string]*Policy `json:"policies,omitempty"` // by namespace/name; ClusterNetworkPolicies by name
+	Sets     map[string]*Set    `json:"sets,omitempty"`     // by opaque name
 }
 
 // Pod is a pod of the node.
 type Pod struct {
 	Name  string       `json:"name"` // namespace/name
 	Addrs []netip.Addr `json:"addrs,omitempty"`
-	// Ingress and Egress are the policies that isolate the pod in a direction, sorted; without one all may pass.
+	// Ingress and Egress are the sorted names of the policies that isolate the pod in that direction. If empty, the pod
+	// is not isolated.
 	Ingress []string `json:"ingress,omitempty"`
 	Egress  []string `json:"egress,omitempty"`
-	// Cluster are the policies of the cluster whose subject the pod is, in the order in which they are asked.
+	// Cluster lists the ClusterNetworkPolicies that select the pod, in evaluation order.
 	Cluster []string `json:"cluster,omitempty"`
 }
 
-// Guarded says whether any policy is about the pod.
+// Guarded reports whether any policy selects the pod.
 func (p *Pod) Guarded() bool { return len(p.Ingress)+len(p.Egress)+len(p.Cluster) > 0 }
 
-// Equal says whether two records say the same.
+// Equal reports whether all fields are equal.
 func (p *Pod) Equal(o *Pod) bool {
 	return p.Name == o.Name && slices.Equal(p.Addrs, o.Addrs) && slices.Equal(p.Ingress, o.Ingress) && slices.Equal(p.Egress, o.Egress) &&
 		slices.Equal(p.Cluster, o.Cluster)
 }
 
-// Tier says when a policy is asked.
+// Tier is the stage in which a policy is evaluated.
 type Tier string
 
-// The tiers, in their order.
+// The tiers, in evaluation order.
 const (
 	Admin      Tier = "Admin"
 	Namespaced Tier = "" // NetworkPolicies
@@ -73,40 +74,40 @@ type Action string
 const (
 	Accept Action = ""
 	Deny   Action = "Deny"
-	Pass   Action = "Pass" // to the next tier
+	Pass   Action = "Pass" // skips to the next tier
 )
 
-// Policy is the rules of one policy, in their order.
+// Policy holds the rules of one policy, in evaluation order.
 type Policy struct {
 	Tier     Tier   `json:"tier,omitempty"`
-	Priority int32  `json:"priority,omitempty"` // for people: Pod.Cluster has the order
+	Priority int32  `json:"priority,omitempty"` // for display only; Pod.Cluster defines the order
 	Ingress  []Rule `json:"ingress,omitempty"`
 	Egress   []Rule `json:"egress,omitempty"`
 }
 
-// Rule matches connections with some peers at some ports.
+// Rule matches connections by peer and port.
 type Rule struct {
 	Name   string `json:"name,omitempty"`
 	Action Action `json:"action,omitempty"`
-	Flaw   string `json:"flaw,omitempty"` // why the rule is not what its author wrote, and what it does instead
+	Flaw   string `json:"flaw,omitempty"` // why the rule cannot be enforced as written, and what it does instead
 
-	Anyone bool    `json:"anyone,omitempty"` // whatever the peer; else it is in one of:
-	Peers  string  `json:"peers,omitempty"`  // a set of addresses
+	Anyone bool    `json:"anyone,omitempty"` // matches every peer; otherwise Peers or Blocks must match
+	Peers  string  `json:"peers,omitempty"`  // name of an address set
 	Blocks []Block `json:"blocks,omitempty"`
 
-	AnyPort bool    `json:"anyPort,omitempty"` // whatever the protocol and port; else it is among:
+	AnyPort bool    `json:"anyPort,omitempty"` // matches every protocol and port; otherwise Ports or Named must match
 	Ports   []Ports `json:"ports,omitempty"`
-	// Named are sets of addresses with the port that has a certain name there.
+	// Named lists the sets that resolve named ports. Their members have an address, a protocol and a port.
 	Named []string `json:"named,omitempty"`
 }
 
-// Block is a range of addresses without some parts.
+// Block is a CIDR with exceptions, like an ipBlock.
 type Block struct {
 	CIDR   netip.Prefix   `json:"cidr"`
 	Except []netip.Prefix `json:"except,omitempty"`
 }
 
-// Ports are the ports from First to Last of a protocol. Without First they are all.
+// Ports is an inclusive port range of a protocol. If First is 0, it matches all ports.
 type Ports struct {
 	Protocol uint8  `json:"protocol"`
 	First    uint16 `json:"first,omitempty"`
@@ -118,7 +119,7 @@ func (b Block) Contains(a netip.Addr) bool {
 	return b.CIDR.Contains(a) && !slices.ContainsFunc(b.Except, func(e netip.Prefix) bool { return e.Contains(a) })
 }
 
-// String is the block as a person writes it.
+// String formats the block for display.
 func (b Block) String() string {
 	if len(b.Except) == 0 {
 		return b.CIDR.String()

@@ -5,20 +5,20 @@ import (
 	"slices"
 )
 
-// Range is the addresses from First to Last.
+// Range is an inclusive range of addresses.
 type Range struct{ First, Last netip.Addr }
 
-// Ranges are the addresses of blocks, in order and without touching each other; of the family that four says.
-func Ranges(blocks []Block, four bool) []Range {
+// Ranges converts the IPv4 or IPv6 blocks to sorted ranges that neither overlap nor adjoin.
+func Ranges(blocks []Block, ipv4 bool) []Range {
 	var all []Range
 	for _, b := range blocks {
-		if b.CIDR.Addr().Is4() != four {
+		if b.CIDR.Addr().Is4() != ipv4 {
 			continue
 		}
-		rest := []Range{span(b.CIDR)}
+		rest := []Range{prefixRange(b.CIDR)}
 		for _, e := range b.Except {
-			if e.Addr().Is4() == four {
-				rest = without(rest, span(e))
+			if e.Addr().Is4() == ipv4 {
+				rest = subtractRange(rest, prefixRange(e))
 			}
 		}
 		all = append(all, rest...)
@@ -40,7 +40,7 @@ func Ranges(blocks []Block, four bool) []Range {
 	return out
 }
 
-func without(rs []Range, e Range) []Range {
+func subtractRange(rs []Range, e Range) []Range {
 	var out []Range
 	for _, r := range rs {
 		if e.Last.Less(r.First) || r.Last.Less(e.First) {
@@ -57,7 +57,7 @@ func without(rs []Range, e Range) []Range {
 	return out
 }
 
-func span(p netip.Prefix) Range {
+func prefixRange(p netip.Prefix) Range {
 	b := p.Masked().Addr().AsSlice()
 	for i := p.Bits(); i < len(b)*8; i++ {
 		b[i/8] |= 0x80 >> (i % 8)

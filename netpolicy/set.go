@@ -12,7 +12,7 @@ import (
 // Member is an element of a Set.
 type Member struct {
 	Addr     netip.Addr
-	Protocol uint8 // 0: an address alone
+	Protocol uint8 // 0 for an address without a port
 	Port     uint16
 }
 
@@ -24,14 +24,14 @@ func (m Member) String() string {
 	return netip.AddrPortFrom(m.Addr, m.Port).String() + "/" + strconv.Itoa(int(m.Protocol))
 }
 
-// MarshalText is String.
+// MarshalText returns the same form as String.
 func (m Member) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
 // UnmarshalText reads String's form.
 func (m *Member) UnmarshalText(b []byte) error {
-	at, proto, ported := strings.Cut(string(b), "/")
+	at, proto, hasPort := strings.Cut(string(b), "/")
 	var err error
-	if !ported {
+	if !hasPort {
 		m.Addr, err = netip.ParseAddr(at)
 		return err
 	}
@@ -51,16 +51,16 @@ func (m Member) compare(o Member) int {
 	return int(m.Protocol)<<16 + int(m.Port) - int(o.Protocol)<<16 - int(o.Port)
 }
 
-// runLength is how many members a run has when it is cut. It grows to twice that.
+// runLength is the size of the pieces into which a run is split once it exceeds twice this size.
 const runLength = 64
 
 // Set is a set of addresses, or of addresses with protocol and port. It is immutable; nil is empty.
 //
-// Its members are in order, in runs. The next version of a Set shares the runs that did not change, so that neither making
-// it nor finding the difference looks at their members.
+// The members are sorted and stored in chunks called runs. A new version of a Set shares the unchanged runs, so neither
+// building it nor diffing it visits their members.
 type Set struct{ runs [][]Member }
 
-// SetChange is what enters and leaves a set. A set that is not there before is empty.
+// SetChange lists the members added to and removed from a set. A set that did not exist starts empty.
 type SetChange struct {
 	Add    []Member `json:"add,omitempty"`
 	Remove []Member `json:"remove,omitempty"`
@@ -69,44 +69,44 @@ type SetChange struct {
 // NewSet makes a Set.
 func NewSet(members ...Member) *Set { return (*Set)(nil).After(SetChange{Add: members}) }
 
-func (s *Set) all() [][]Member {
+func (s *Set) allRuns() [][]Member {
 	if s == nil {
 		return nil
 	}
 	return s.runs
 }
 
-// Members lists them in order.
-func (s *Set) Members() []Member { return slices.Concat(s.all()...) }
+// Members returns the members in sorted order.
+func (s *Set) Members() []Member { return slices.Concat(s.allRuns()...) }
 
 // Has says whether m is a member.
 func (s *Set) Has(m Member) bool {
-	runs := s.all()
+	runs := s.allRuns()
 	i, _ := slices.BinarySearchFunc(runs, m, func(run []Member, m Member) int { return run[len(run)-1].compare(m) })
-	return i < len(runs) && among(runs[i], m)
+	return i < len(runs) && sortedContains(runs[i], m)
 }
 
-func among(sorted []Member, m Member) bool {
+func sortedContains(sorted []Member, m Member) bool {
 	_, ok := slices.BinarySearchFunc(sorted, m, Member.compare)
 	return ok
 }
 
-// After returns the Set that a change leads to. What is both removed and added is in it.
+// After returns a new Set with the change applied. A member that is both removed and added is kept.
 func (s *Set) After(c SetChange) *Set {
 	add, remove := slices.SortedFunc(slices.Values(c.Add), Member.compare), slices.SortedFunc(slices.Values(c.Remove), Member.compare)
-	runs := s.all()
+	runs := s.allRuns()
 	if len(runs) == 0 {
 		runs = [][]Member{nil}
 	}
 	out := &Set{runs: make([][]Member, 0, len(runs))}
 	for i, run := range runs {
-		a, r := len(add), len(remove) // how many of them belong to this run
+		a, r := len(add), len(remove) // number of additions and removals that fall into this run
 		if i+1 < len(runs) {
 			a, _ = slices.BinarySearchFunc(add, runs[i+1][0], Member.compare)
 			r, _ = slices.BinarySearchFunc(remove, runs[i+1][0], Member.compare)
 		}
 		if a+r > 0 {
-			run = append(slices.DeleteFunc(slices.Clone(run), func(m Member) bool { return among(remove[:r], m) }), add[:a]...)
+			run = append(slices.DeleteFunc(slices.Clone(run), func(m Member) bool { return sortedContains(remove[:r], m) }), add[:a]...)
 			slices.SortFunc(run, Member.compare)
 			run, add, remove = slices.Compact(run), add[a:], remove[r:]
 		}
@@ -119,10 +119,10 @@ func (s *Set) After(c SetChange) *Set {
 	return out
 }
 
-// Since is what leads from was to s.
+// Since returns the change that turns was into s.
 func (s *Set) Since(was *Set) (c SetChange) {
-	olds, news := was.all(), s.all()
-	var old, now []Member // what is left of a run of each
+	olds, news := was.allRuns(), s.allRuns()
+	var old, now []Member // the unprocessed rest of each set's current run
 	for {
 		if len(old) == 0 && len(olds) > 0 {
 			old, olds = olds[0], olds[1:]

@@ -14,7 +14,7 @@ func member(n int) Member {
 	return Member{Addr: netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)})}
 }
 
-func TestEveryVersionOfASetIsWhatAMapWouldBe(t *testing.T) {
+func TestSet_MatchesMapModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 14))
 	some := func() (out []Member) {
 		first := r.IntN(1000)
@@ -39,27 +39,27 @@ func TestEveryVersionOfASetIsWhatAMapWouldBe(t *testing.T) {
 		sets, plain = append(sets, s), append(plain, want)
 		for n := range 1600 {
 			if m := member(n); s.Has(m) != want[m] {
-				t.Fatalf("version %d has %s: %v", i, m, s.Has(m))
+				t.Fatalf("version %d: Has(%s) = %v, want %v", i, m, s.Has(m), want[m])
 			}
 		}
 		for _, k := range []int{0, i, r.IntN(i + 1)} {
 			if d := s.Since(sets[k]); !slices.Equal(d.Add, without(want, plain[k])) || !slices.Equal(d.Remove, without(plain[k], want)) {
-				t.Fatalf("from version %d to %d: %+v", k, i+1, d)
+				t.Fatalf("wrong diff from version %d to %d: %+v", k, i+1, d)
 			}
 		}
 	}
 }
 
-func TestAnEmptySetIsStillThereAfterJSON(t *testing.T) {
+func TestSet_EmptyJSONRoundTrip(t *testing.T) {
 	var read State
 	b, err := json.Marshal(State{Sets: map[string]*Set{"none": NewSet()}})
 	if err := errors.Join(err, json.Unmarshal(b, &read)); err != nil || read.Sets["none"] == nil {
-		t.Errorf("%s: %v", b, err)
+		t.Errorf("got JSON %s, error %v; want the empty set preserved", b, err)
 	}
 }
 
-// BenchmarkTellAThousandNodes: a pod came, and every node has policies that allow 30,000 pods.
-func BenchmarkTellAThousandNodes(b *testing.B) {
+// BenchmarkDiffFor1000Nodes adds one pod to a set of 30,000 that every node's policies refer to.
+func BenchmarkDiffFor1000Nodes(b *testing.B) {
 	var all []Member
 	for n := range 30000 {
 		all = append(all, member(2*n))

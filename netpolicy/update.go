@@ -5,28 +5,28 @@ import (
 	"reflect"
 )
 
-// Update leads from one State to the next. A nil value says that something is gone.
+// Update is the delta between two States. A nil map value deletes the entry.
 type Update struct {
-	Whole    bool                  `json:"whole,omitempty"` // what was before is forgotten
+	Whole    bool                  `json:"whole,omitempty"` // the update replaces the entire previous State
 	Any      bool                  `json:"any"`
 	Pods     map[string]*Pod       `json:"pods,omitempty"`
 	Policies map[string]*Policy    `json:"policies,omitempty"`
 	Sets     map[string]*SetChange `json:"sets,omitempty"`
 }
 
-// Empty says whether the update changes nothing of a State whose Any is any.
+// Empty reports whether the update is a no-op for a State whose Any field has the given value.
 func (u *Update) Empty(any bool) bool {
 	return !u.Whole && u.Any == any && len(u.Pods)+len(u.Policies)+len(u.Sets) == 0
 }
 
-// Diff is what leads from was to now; from nil it is Whole.
+// Diff returns the update that turns was into now. If was is nil, the update has Whole set.
 func Diff(was, now *State) *Update {
 	u := &Update{Any: now.Any, Whole: was == nil}
 	if was == nil {
 		was = &State{}
 	}
-	u.Pods = differ(was.Pods, now.Pods, (*Pod).Equal)
-	u.Policies = differ(was.Policies, now.Policies, func(a, b *Policy) bool { return reflect.DeepEqual(a, b) })
+	u.Pods = diffMap(was.Pods, now.Pods, (*Pod).Equal)
+	u.Policies = diffMap(was.Policies, now.Policies, func(a, b *Policy) bool { return reflect.DeepEqual(a, b) })
 	u.Sets = map[string]*SetChange{}
 	for name, s := range now.Sets {
 		old := was.Sets[name]
@@ -47,7 +47,7 @@ func Diff(was, now *State) *Update {
 	return u
 }
 
-func differ[T any](was, now map[string]*T, equal func(a, b *T) bool) map[string]*T {
+func diffMap[T any](was, now map[string]*T, equal func(a, b *T) bool) map[string]*T {
 	out := map[string]*T{}
 	for k, v := range now {
 		if old := was[k]; old != v && (old == nil || !equal(old, v)) {
@@ -62,7 +62,7 @@ func differ[T any](was, now map[string]*T, equal func(a, b *T) bool) map[string]
 	return out
 }
 
-// After returns the State that an update leads to; s, which may be nil, stays as it is.
+// After returns a new State with the update applied. s may be nil and is not modified.
 func (s *State) After(u *Update) *State {
 	out := &State{Any: u.Any, Pods: map[string]*Pod{}, Policies: map[string]*Policy{}, Sets: map[string]*Set{}}
 	if s != nil && !u.Whole {
@@ -70,8 +70,8 @@ func (s *State) After(u *Update) *State {
 		maps.Copy(out.Policies, s.Policies)
 		maps.Copy(out.Sets, s.Sets)
 	}
-	patch(out.Pods, u.Pods)
-	patch(out.Policies, u.Policies)
+	patchMap(out.Pods, u.Pods)
+	patchMap(out.Policies, u.Policies)
 	for name, c := range u.Sets {
 		if c == nil {
 			delete(out.Sets, name)
@@ -82,7 +82,7 @@ func (s *State) After(u *Update) *State {
 	return out
 }
 
-func patch[T any](into, with map[string]*T) {
+func patchMap[T any](into, with map[string]*T) {
 	for k, v := range with {
 		if v == nil {
 			delete(into, k)

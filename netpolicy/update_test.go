@@ -28,10 +28,10 @@ func randomState(r *rand.Rand) *State {
 	return s
 }
 
-// Whoever hears all updates knows what who heard the newest State whole knows, after JSON too.
-func TestUpdatesLeadToTheState(t *testing.T) {
+// Applying all updates yields the latest State, also after a JSON round trip.
+func TestDiff_RoundTrip(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 14))
-	var told, before *State
+	var got, before *State
 	for range 500 {
 		now := randomState(r)
 		b, err := json.Marshal(Diff(before, now))
@@ -42,11 +42,11 @@ func TestUpdatesLeadToTheState(t *testing.T) {
 		if err := json.Unmarshal(b, u); err != nil {
 			t.Fatal(err)
 		}
-		told = told.After(u)
-		if !reflect.DeepEqual(told, now) {
-			t.Fatalf("after %s\ntold %+v\nwant %+v", b, told, now)
+		got = got.After(u)
+		if !reflect.DeepEqual(got, now) {
+			t.Fatalf("after %s\ngot  %+v\nwant %+v", b, got, now)
 		}
-		if !Diff(told, now).Empty(now.Any) {
+		if !Diff(got, now).Empty(now.Any) {
 			t.Fatal("there is a difference between equal states")
 		}
 		before = now
@@ -64,7 +64,7 @@ func TestUpdatesLeadToTheState(t *testing.T) {
 	}
 }
 
-func TestRangesAreTheAddressesOfTheirBlocks(t *testing.T) {
+func TestRanges_MatchBlocks(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 14))
 	prefix := func() netip.Prefix {
 		return netip.PrefixFrom(netip.AddrFrom4([4]byte{255, 255, 255, byte(r.IntN(256))}), 24+r.IntN(9)).Masked()
@@ -91,7 +91,7 @@ func TestRangesAreTheAddressesOfTheirBlocks(t *testing.T) {
 				}
 			}
 			if want != (got == 1) || got > 1 {
-				t.Fatalf("%v: %s is in %d of %v", blocks, a, got, ranges)
+				t.Fatalf("%v: %s is in %d of %v, want contained once: %v", blocks, a, got, ranges, want)
 			}
 		}
 	}

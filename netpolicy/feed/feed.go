@@ -1,10 +1,11 @@
-// Package feed brings every node what it must know of the cluster's policies, and nothing else.
+// Package feed streams network policy state from the control plane to the nodes. Each node receives only what affects
+// its pods.
 //
-// A node keeps one request open, which any peer answers: first with the whole State of its pods, then with what changes,
-// each as a netpolicy.Update in JSON. A blank line now and then says that the peer is there. After a new connection the
-// node has the State whole again and compares.
+// A node keeps one HTTP request open to any peer. The response is a stream of netpolicy.Update values in JSON: first
+// the full State, then deltas. Blank lines are heartbeats. After a reconnect, the node receives the full State again
+// and compares it with its own.
 //
-// A peer says nothing before it has caught up with the cluster, so that it takes away nothing newer that another one told.
+// A peer sends nothing until it has caught up with the cluster, so it never overwrites newer state from another peer.
 package feed
 
 import (
@@ -19,16 +20,16 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// Path is where a peer answers, behind the API's authentication and authorization.
+// Path is the URL path of the stream. It is subject to API authentication and authorization.
 const Path = "/tripod/v1/policies"
 
 const (
-	gather  = 20 * time.Millisecond // a change is told at once, those on its heels together
-	beat    = 15 * time.Second
-	silence = 4 * beat // after which a peer is given up
+	batchInterval     = 20 * time.Millisecond // minimum time between updates; the first change is sent immediately
+	heartbeatInterval = 15 * time.Second
+	idleTimeout       = 4 * heartbeatInterval // a node disconnects after this long without data
 )
 
-// Source knows what each node must know.
+// Source provides each node's State and signals when it may have changed.
 type Source interface {
 	Watch(node string) (wake <-chan struct{}, stop func())
 	State(node string) *netpolicy.State
@@ -37,18 +38,18 @@ type Source interface {
 // Server answers the nodes' requests.
 type Server struct {
 	Source Source
-	// Node names the node that asks; an error says why it is none.
+	// Node returns the name of the requesting node, or an error if the client is not a node.
 	Node func(*http.Request) (string, error)
-	// Current returns when Source knows all that the cluster had decided at the call.
+	// Current blocks until Source reflects all writes committed before the call.
 	Current func(context.Context) error
-	// Done is closed when requests are to end.
+	// Done is closed to end all streams.
 	Done <-chan struct{}
 }
 
-// ServeHTTP tells one node until it, or the Server, goes.
+// ServeHTTP streams updates to one node until it disconnects or Done is closed.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet {
-		http.Error(w, "only GET is answered here", http.StatusMethodNotAllowed)
+		http.Error(w, "only GET is allowed", http.StatusMethodNotAllowed)
 		return
 	}
 	node, err := s.Node(r)
@@ -57,7 +58,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := s.Current(r.Context()); err != nil {
-		http.Error(w, "this peer may not know the newest network policies: "+err.Error(), http.StatusServiceUnavailable)
+		http.Error(w, "this peer's network policies may be out of date: "+err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	wake, stop := s.Source.Watch(node)
@@ -70,10 +71,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return out.Flush() == nil
 	}
-	tick := time.NewTicker(beat)
+	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
-	var told *netpolicy.State
-	var looked time.Time
+	var sent *netpolicy.State
+	var lastRead time.Time
 	for {
 		select {
 		case <-s.Done:
@@ -86,29 +87,29 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 		case _, ok := <-wake:
 			if !ok {
-				return // the node asks by another connection
+				return // The node has opened a newer connection.
 			}
-			time.Sleep(gather - time.Since(looked))
-			looked = time.Now()
-			now := s.Source.State(node)
-			u := netpolicy.Diff(told, now)
-			if told != nil && u.Empty(told.Any) {
+			time.Sleep(batchInterval - time.Since(lastRead))
+			lastRead = time.Now()
+			current := s.Source.State(node)
+			u := netpolicy.Diff(sent, current)
+			if sent != nil && u.Empty(sent.Any) {
 				continue
 			}
 			b, err := json.Marshal(u)
 			if err != nil || !write(b) {
 				return
 			}
-			told = now
+			sent = current
 		}
 	}
 }
 
-// Follow reads what a peer tells until the connection ends. open makes it; the error says how it ended.
-func Follow(ctx context.Context, open func(context.Context) (io.ReadCloser, error), hear func(*netpolicy.Update)) error {
+// Follow connects with open and calls onUpdate for each update. It returns the error that ended the stream.
+func Follow(ctx context.Context, open func(context.Context) (io.ReadCloser, error), onUpdate func(*netpolicy.Update)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(silence, func() { cancel(fmt.Errorf("nothing heard for %s", silence)) })
+	watchdog := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("no data received for %s", idleTimeout)) })
 	defer watchdog.Stop()
 	body, err := open(ctx)
 	if err != nil {
@@ -117,7 +118,7 @@ func Follow(ctx context.Context, open func(context.Context) (io.ReadCloser, erro
 	defer body.Close()
 	stop := context.AfterFunc(ctx, func() { body.Close() })
 	defer stop()
-	d := json.NewDecoder(reader{body, func() { watchdog.Reset(silence) }})
+	d := json.NewDecoder(activityReader{body, func() { watchdog.Reset(idleTimeout) }})
 	for {
 		u := &netpolicy.Update{}
 		if err := d.Decode(u); err != nil {
@@ -125,24 +126,24 @@ func Follow(ctx context.Context, open func(context.Context) (io.ReadCloser, erro
 				err = cause
 			}
 			if errors.Is(err, io.EOF) {
-				err = errors.New("the peer ended the connection")
+				err = errors.New("the peer closed the connection")
 			}
-			return fmt.Errorf("hear of network policies: %w", err)
+			return fmt.Errorf("receive network policies: %w", err)
 		}
-		hear(u)
+		onUpdate(u)
 	}
 }
 
-// reader calls alive whenever something comes.
-type reader struct {
+// activityReader calls onData after each read that returns data.
+type activityReader struct {
 	io.Reader
-	alive func()
+	onData func()
 }
 
-func (r reader) Read(b []byte) (int, error) {
+func (r activityReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if n > 0 {
-		r.alive()
+		r.onData()
 	}
 	return n, err
 }

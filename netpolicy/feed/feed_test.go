@@ -12,19 +12,19 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// source has one State for all nodes.
-type source struct {
+// fakeSource serves the same State to all nodes.
+type fakeSource struct {
 	mu    sync.Mutex
 	state *netpolicy.State
 	wake  chan struct{}
 }
 
-func (s *source) Watch(string) (<-chan struct{}, func()) {
+func (s *fakeSource) Watch(string) (<-chan struct{}, func()) {
 	s.wake <- struct{}{}
 	return s.wake, func() {}
 }
 
-func (s *source) State(node string) *netpolicy.State {
+func (s *fakeSource) State(node string) *netpolicy.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := *s.state
@@ -32,8 +32,8 @@ func (s *source) State(node string) *netpolicy.State {
 	return &out
 }
 
-func TestANodeHearsItsStateAndThenChanges(t *testing.T) {
-	src := &source{state: &netpolicy.State{}, wake: make(chan struct{}, 1)}
+func TestFeed_FullStateThenDeltas(t *testing.T) {
+	src := &fakeSource{state: &netpolicy.State{}, wake: make(chan struct{}, 1)}
 	done := make(chan struct{})
 	lags := make(chan error, 1)
 	lags <- errors.New("no leader")
@@ -64,26 +64,26 @@ func TestANodeHearsItsStateAndThenChanges(t *testing.T) {
 		}
 	}
 	if err := Follow(t.Context(), open(""), nil); err == nil || err.Error() != "403 Forbidden" {
-		t.Errorf("who is no node hears %v", err)
+		t.Errorf("client that is not a node: got %v, want 403", err)
 	}
 	if err := Follow(t.Context(), open("a"), nil); err == nil || err.Error() != "503 Service Unavailable" {
-		t.Errorf("a peer that lags tells %v", err)
+		t.Errorf("lagging peer: got %v, want 503", err)
 	}
-	heard := make(chan *netpolicy.Update)
+	updates := make(chan *netpolicy.Update)
 	ended := make(chan error)
-	go func() { ended <- Follow(t.Context(), open("a"), func(u *netpolicy.Update) { heard <- u }) }()
-	if u := <-heard; !u.Whole || u.Any || u.Pods["uid"].Name != "test/on-a" {
-		t.Errorf("first %+v", u)
+	go func() { ended <- Follow(t.Context(), open("a"), func(u *netpolicy.Update) { updates <- u }) }()
+	if u := <-updates; !u.Whole || u.Any || u.Pods["uid"].Name != "test/on-a" {
+		t.Errorf("first update: got %+v, want the full state", u)
 	}
 	src.mu.Lock()
 	src.state.Any = true
 	src.mu.Unlock()
 	src.wake <- struct{}{}
-	if u := <-heard; u.Whole || !u.Any || len(u.Pods) != 0 {
-		t.Errorf("then %+v", u)
+	if u := <-updates; u.Whole || !u.Any || len(u.Pods) != 0 {
+		t.Errorf("second update: got %+v, want a delta that only sets Any", u)
 	}
 	close(done)
 	if err := <-ended; err == nil {
-		t.Error("the end is no error")
+		t.Error("Follow returned nil after the server stopped, want an error")
 	}
 }

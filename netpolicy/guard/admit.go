@@ -10,103 +10,105 @@ import (
 	"time"
 )
 
-// admitAfter is how long Admit waits before it tells why.
-const admitAfter = 20 * time.Second
+// admitTimeout is how long Admit waits before it returns an error.
+const admitTimeout = 20 * time.Second
 
-// Admit returns when the kernel has the rules of a pod with these addresses, or an error that says what they wait for.
+// Admit blocks until the kernel has the rules for a pod with these addresses. On timeout, the error explains what is
+// missing.
 func (g *Guard) Admit(ctx context.Context, uid string, addrs []netip.Addr) error {
-	late := time.NewTimer(admitAfter)
-	defer late.Stop()
-	early := time.NewTimer(firstWord - time.Since(g.began))
-	defer early.Stop()
+	timeout := time.NewTimer(admitTimeout)
+	defer timeout.Stop()
+	initialSync := time.NewTimer(initialSyncTimeout - time.Since(g.startedAt))
+	defer initialSync.Stop()
 	g.mu.Lock()
 	if !slices.Equal(g.addrs[uid], addrs) {
-		for other, has := range g.addrs { // of a pod that ended while nobody looked
+		for other, has := range g.addrs { // Drop any pod that had these addresses and terminated unnoticed.
 			if other != uid && slices.ContainsFunc(has, func(a netip.Addr) bool { return slices.Contains(addrs, a) }) {
 				delete(g.addrs, other)
-				delete(g.kept, other)
+				delete(g.deletedPods, other)
 			}
 		}
 		g.addrs[uid] = slices.Clone(addrs)
-		delete(g.passed, uid)
-		if g.told != nil && g.told.Any {
-			g.change()
+		delete(g.admitted, uid)
+		if g.state != nil && g.state.Any {
+			g.markDirty()
 		}
 	}
 	need := uint64(0)
 	for {
-		why := g.waits(uid, &need)
+		why := g.waitReason(uid, &need)
 		if why == nil {
-			g.passed[uid] = true
+			g.admitted[uid] = true
 			g.mu.Unlock()
 			return nil
 		}
-		moved := g.moved
+		changed := g.changed
 		g.mu.Unlock()
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-late.C:
-			return fmt.Errorf("the pod's network policies are not in force yet: %w", why)
-		case <-early.C:
-		case <-moved:
+		case <-timeout.C:
+			return fmt.Errorf("the pod's network policies are not enforced yet: %w", why)
+		case <-initialSync.C:
+		case <-changed:
 		}
 		g.mu.Lock()
 	}
 }
 
-// waits says what a pod waits for; need is the change that the kernel must have. g.mu is held.
-func (g *Guard) waits(uid string, need *uint64) error {
+// waitReason returns why a pod cannot start yet, or nil. need records the generation that must be applied first. The
+// caller holds g.mu.
+func (g *Guard) waitReason(uid string, need *uint64) error {
 	switch {
-	case g.passed[uid], g.cfg.Off, g.cfg.Leave() != "":
+	case g.admitted[uid], g.cfg.Off, g.cfg.Leave() != "":
 		return nil
-	case !g.heard && g.deaf == nil && time.Since(g.began) < firstWord:
-		// What is on disk may be older than the policies: a peer that answers has the first word.
-		return errors.New("the cluster has not told them yet")
-	case g.told == nil && g.denied:
-		return fmt.Errorf("this node may not read them: %w", g.deaf)
-	case g.told == nil: // a node that has never heard of policies
-		// Containers start again without any peer, and so did they before nodes knew policies. A peer that is there, and has
-		// not answered yet, is waited for.
-		if g.older || g.deaf != nil && time.Since(g.began) >= firstWord {
+	case !g.synced && g.feedErr == nil && time.Since(g.startedAt) < initialSyncTimeout:
+		// The saved state may be stale, so give a peer time to send the current one.
+		return errors.New("waiting for the policies from the control plane")
+	case g.state == nil && g.denied:
+		return fmt.Errorf("this node is not authorized to read them: %w", g.feedErr)
+	case g.state == nil: // This node has never received any policy state.
+		// Containers must be able to restart without a reachable peer, as in releases without policy support. Wait only
+		// for a peer that is reachable and has not responded yet.
+		if g.peerTooOld || g.feedErr != nil && time.Since(g.startedAt) >= initialSyncTimeout {
 			return nil
 		}
-		return errors.New("the cluster has not told them yet")
-	case !g.told.Any:
+		return errors.New("waiting for the policies from the control plane")
+	case !g.state.Any:
 		return nil
-	case g.told.Pods[uid] == nil:
-		if g.older {
+	case g.state.Pods[uid] == nil:
+		if g.peerTooOld {
 			return nil
 		}
-		return errors.Join(errors.New("the cluster has not told yet which they are"), g.deaf)
+		return errors.Join(errors.New("the control plane has not sent this pod's policies yet"), g.feedErr)
 	}
 	if *need == 0 {
-		*need = g.wanted
+		*need = g.generation
 	}
-	if g.made < *need {
-		// The kernel refuses other pods' rules: that is no reason to hold back one that has none.
-		if p := g.told.Pods[uid]; g.err != nil && !p.Guarded() {
+	if g.appliedGeneration < *need {
+		// A failure to write other pods' rules must not delay a pod that no policy selects.
+		if p := g.state.Pods[uid]; g.applyErr != nil && !p.Guarded() {
 			return nil
 		}
-		return errors.Join(errors.New("the kernel does not have their rules"), g.err)
+		return errors.Join(errors.New("their nftables rules have not been written"), g.applyErr)
 	}
 	return nil
 }
 
-// Forget takes that no process of a pod is left.
+// Forget drops a pod's state. Call it once all of the pod's processes have exited.
 func (g *Guard) Forget(uid string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	_, known := g.addrs[uid]
 	delete(g.addrs, uid)
-	delete(g.passed, uid)
-	delete(g.kept, uid)
-	if known && g.told != nil && g.told.Any {
-		g.change()
+	delete(g.admitted, uid)
+	delete(g.deletedPods, uid)
+	if known && g.state != nil && g.state.Any {
+		g.markDirty()
 	}
 }
 
-// Pods are those whose addresses are known.
+// Pods returns the UIDs of the pods whose addresses are known.
 func (g *Guard) Pods() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -12,46 +12,46 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// saveEvery is for what no pod's isolation depends on.
-const saveEvery = 10 * time.Second
+// saveInterval is how often changes that affect no pod's isolation are saved.
+const saveInterval = 10 * time.Second
 
-// load reads what an earlier process knew.
+// load reads the State that the previous process saved.
 func (g *Guard) load() {
 	b, err := os.ReadFile(g.cfg.File)
 	if err == nil {
 		st := &netpolicy.State{}
 		if err = json.Unmarshal(b, st); err == nil {
-			g.told, g.saved = st, st.Pods
+			g.state, g.savedPods = st, st.Pods
 			for uid, p := range st.Pods {
 				if len(p.Addrs) > 0 {
 					g.addrs[uid] = p.Addrs
 				}
 			}
-			g.change()
+			g.markDirty()
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		g.cfg.Log.Warn("what was known of network policies cannot be read; the cluster will tell it anew", "err", err)
+		g.cfg.Log.Warn("the saved network policy state cannot be read; waiting for the control plane to send it again", "err", err)
 	}
 }
 
-// keep puts what is known on disk, if it is not there.
-func (g *Guard) keep() {
+// saveIfChanged saves the current State unless it is already on disk.
+func (g *Guard) saveIfChanged() {
 	g.mu.Lock()
-	st, turn := g.current(), g.wanted
+	st, generation := g.current(), g.generation
 	g.mu.Unlock()
-	if st != nil && turn != g.turn {
-		g.save(st, turn)
+	if st != nil && generation != g.savedGeneration {
+		g.save(st, generation)
 	}
 }
 
-func (g *Guard) save(st *netpolicy.State, turn uint64) {
+func (g *Guard) save(st *netpolicy.State, generation uint64) {
 	b, err := json.Marshal(st)
 	if err == nil {
 		err = atomicfile.Write(g.cfg.File, bytes.NewReader(b), 0o600)
 	}
 	if err != nil {
-		g.cfg.Log.Warn("what is known of network policies is not on disk: after a reboot pods wait for the cluster", "err", err)
+		g.cfg.Log.Warn("cannot save the network policy state; after a reboot, pods will wait for the control plane", "err", err)
 	}
-	g.saved, g.savedAt, g.turn = st.Pods, time.Now(), turn
+	g.savedPods, g.savedAt, g.savedGeneration = st.Pods, time.Now(), generation
 }

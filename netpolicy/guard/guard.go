@@ -1,10 +1,11 @@
-// Package guard keeps a node's pods to the cluster's policies.
+// Package guard enforces network policies on a node.
 //
-// It hears what the cluster says (Update), which addresses pods have (Admit) and who is gone (Forget), and writes the rules
-// of package netpolicy/rules. No container of a pod starts before Admit returns: the kernel has its rules by then.
+// Its inputs are the policy state from the control plane (Update), pod addresses (Admit) and pod termination (Forget).
+// It writes the rules that package netpolicy/rules compiles. No container starts before Admit returns, when the kernel
+// has the pod's rules.
 //
-// Rules outlive the process. What was known is on disk, so that pods start by it after a reboot with no peer in reach.
-// A pod that the cluster has forgotten stays isolated until its last process has ended.
+// The rules outlive the process. The last state is saved on disk, so that pods can start after a reboot with no
+// reachable peer. A pod that was deleted from the API stays isolated until its last process exits.
 package guard
 
 import (
@@ -21,70 +22,71 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// firstWord is how long pods wait, after a start, for a peer that is silent.
-const firstWord = 10 * time.Second
+// initialSyncTimeout is how long after startup pods wait for the first update from a peer.
+const initialSyncTimeout = 10 * time.Second
 
-// Config is what New needs.
+// Config configures a Guard.
 type Config struct {
 	File string // where the last State is kept
-	// Bridge is the link that joins the node's pods; "": none does.
+	// Bridge is the name of the pod bridge, or empty if there is none.
 	Bridge string
-	// Leave says who else makes the pods' network, and so enforces policies; "": nobody. It must return at once.
+	// Leave returns the name of the third-party CNI to which enforcement is left, or "" for the built-in network. It
+	// must not block.
 	Leave func() string
-	// Off has the Guard remove its rules, forget what it knew, and hold no pod back.
+	// Off disables enforcement: the Guard removes its rules and saved state, and admits every pod.
 	Off bool
 	// WaitForTunnelSources keeps the rules of an earlier process until SetTunnelSources was called, for at most 10 s.
 	WaitForTunnelSources bool
-	// Warn takes why policies that isolate pods of this node do not hold, or may not; nil: nobody wants to know.
+	// Warn is called with the reason when policies that isolate local pods may not be enforced. It is optional.
 	Warn func(why string)
 	Log  *slog.Logger
 }
 
-// Guard is what the package documentation says. Its methods may be called at any time.
+// Guard enforces network policies for the pods of one node. It is safe for concurrent use.
 type Guard struct {
-	cfg    Config
-	tables []*table
-	began  time.Time
+	cfg       Config
+	tables    []*table
+	startedAt time.Time
 
-	mu     sync.Mutex
-	told   *netpolicy.State        // by the cluster, or the disk; nil: nothing was ever known
-	heard  bool                    // the cluster has spoken since the start
-	deaf   error                   // why the cluster does not tell; nil: it does
-	since  time.Time               // of deaf
-	older  bool                    // because the peer is of a release that knows no policies
-	denied bool                    // because the peer denies this node access
-	addrs  map[string][]netip.Addr // by UID, as the runtime says
-	kept   map[string]keeping      // of addrs, which the cluster has forgotten
-	passed map[string]bool         // pods whose rules were there once
-	wanted uint64                  // counts changes
-	made   uint64                  // the change that the kernel has
-	err    error                   // why it has not the last one
-	moved  chan struct{}           // closed and replaced when something above changes
-	kick   chan struct{}
+	mu                sync.Mutex
+	state             *netpolicy.State        // from the control plane or the disk; nil if none was ever received
+	synced            bool                    // an update has arrived since startup
+	feedErr           error                   // why no updates arrive; nil while the feed works
+	feedErrSince      time.Time               // when the feed started failing
+	peerTooOld        bool                    // the peer's release has no policy support
+	denied            bool                    // the peer denies this node access
+	addrs             map[string][]netip.Addr // pod IPs from the runtime, by UID
+	deletedPods       map[string]deletedPod   // pods in addrs that were deleted from the API
+	admitted          map[string]bool         // pods that Admit has already let start
+	generation        uint64                  // incremented on every change
+	appliedGeneration uint64                  // the generation that the kernel has
+	applyErr          error                   // the error of the last rule write
+	changed           chan struct{}           // closed and replaced when a field above changes
+	kick              chan struct{}
 
 	tunnels tunnelSources
 
-	// Of Run's goroutine.
-	saved   map[string]*netpolicy.Pod
-	savedAt time.Time
-	turn    uint64 // that is on disk
-	left    bool   // the rules are somebody else's
-	old     bool   // the kernel has rules of an earlier process
-	flaw    string // at the last look
-	warned  string
-	warnAt  time.Time
+	// Only Run's goroutine uses these fields.
+	savedPods       map[string]*netpolicy.Pod
+	savedAt         time.Time
+	savedGeneration uint64 // the generation that is on disk
+	delegated       bool   // enforcement is left to a third-party CNI
+	inheritedRules  bool   // the kernel has rules of an earlier process
+	lastProblem     string // the problem found by the last periodic check
+	lastWarning     string
+	warnedAt        time.Time
 }
 
-// New reads what was known before. It opens its sockets in the network namespace of the calling thread.
+// New loads the saved state. It opens its sockets in the network namespace of the calling thread.
 func New(cfg Config) (*Guard, error) {
-	g := &Guard{cfg: cfg, began: time.Now(), addrs: map[string][]netip.Addr{}, kept: map[string]keeping{}, passed: map[string]bool{}, moved: make(chan struct{}), kick: make(chan struct{}, 1)}
+	g := &Guard{cfg: cfg, startedAt: time.Now(), addrs: map[string][]netip.Addr{}, deletedPods: map[string]deletedPod{}, admitted: map[string]bool{}, changed: make(chan struct{}), kick: make(chan struct{}, 1)}
 	if g.cfg.Leave == nil {
 		g.cfg.Leave = func() string { return "" }
 	}
 	if g.cfg.Warn == nil {
 		g.cfg.Warn = func(string) {}
 	}
-	if _, err := os.Stat("/proc/net/if_inet6"); err != nil { // the kernel has no IPv6: no pod has an address of its link
+	if _, err := os.Stat("/proc/net/if_inet6"); err != nil { // Without IPv6 in the kernel, pods have no link-local addresses to filter.
 		g.cfg.Bridge = ""
 	}
 	if !cfg.Off {
@@ -95,27 +97,27 @@ func New(cfg Config) (*Guard, error) {
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("network policies: %w", err), g.close())
 		}
-		there, err := t.Exists()
+		exists, err := t.Exists()
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("network policies: %w", err), t.Close(), g.close())
 		}
-		g.tables = append(g.tables, &table{plan: rules.Planner{Family: f, Bridge: g.cfg.Bridge}, t: t, there: there})
-		g.old = g.old || there
+		g.tables = append(g.tables, &table{planner: rules.Planner{Family: f, Bridge: g.cfg.Bridge}, t: t, exists: exists})
+		g.inheritedRules = g.inheritedRules || exists
 	}
 	return g, nil
 }
 
-// change notes that the rules may have to be others. g.mu is held.
-func (g *Guard) change() {
-	g.wanted++
-	g.move()
+// markDirty starts a new generation and wakes Run to rewrite the rules. The caller holds g.mu.
+func (g *Guard) markDirty() {
+	g.generation++
+	g.wakeWaiters()
 	select {
 	case g.kick <- struct{}{}:
 	default:
 	}
 }
 
-func (g *Guard) move() {
-	close(g.moved)
-	g.moved = make(chan struct{})
+func (g *Guard) wakeWaiters() {
+	close(g.changed)
+	g.changed = make(chan struct{})
 }

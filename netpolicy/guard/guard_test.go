@@ -25,37 +25,37 @@ import (
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
-// buffer is a log that a test may read while it is written.
-type buffer struct {
+// logBuffer is a log that a test may read while it is written.
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (b *buffer) Write(p []byte) (int, error) {
+func (b *logBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.Write(p)
 }
 
-func (b *buffer) String() string {
+func (b *logBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.String()
 }
 
-// life is one process's Guard.
-type life struct {
+// runningGuard is a Guard for one simulated run of noded.
+type runningGuard struct {
 	*Guard
-	log    *buffer
+	log    *logBuffer
 	warned chan string
 	stop   func()
 }
 
-func start(t *testing.T, file string, leave func() string) *life {
+func start(t *testing.T, file string, otherCNI func() string) *runningGuard {
 	t.Helper()
-	l := &life{log: &buffer{}, warned: make(chan string, 10)}
+	l := &runningGuard{log: &logBuffer{}, warned: make(chan string, 10)}
 	var err error
-	if l.Guard, err = New(Config{File: file, Bridge: "cni0", Leave: leave, Warn: func(why string) { l.warned <- why }, Log: slog.New(slog.NewTextHandler(l.log, nil))}); err != nil {
+	if l.Guard, err = New(Config{File: file, Bridge: "cni0", Leave: otherCNI, Warn: func(why string) { l.warned <- why }, Log: slog.New(slog.NewTextHandler(l.log, nil))}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -76,8 +76,8 @@ func start(t *testing.T, file string, leave func() string) *life {
 	return l
 }
 
-// denied is the cluster's word that a default deny isolates a pod.
-func denied(uid string) *netpolicy.Update {
+// defaultDeny returns an update in which a default-deny policy isolates a pod.
+func defaultDeny(uid string) *netpolicy.Update {
 	return &netpolicy.Update{Any: true, Policies: map[string]*netpolicy.Policy{"test/deny": {}},
 		Pods: map[string]*netpolicy.Pod{uid: {Name: "test/" + uid, Ingress: []string{"test/deny"}}}}
 }
@@ -91,21 +91,21 @@ func hasRules(t *testing.T) bool {
 		t.Fatal(err)
 	}
 	defer tb.Close()
-	there, err := tb.Exists()
+	exists, err := tb.Exists()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return there
+	return exists
 }
 
-func admit(t *testing.T, l *life, uid string, a []netip.Addr) {
+func admit(t *testing.T, l *runningGuard, uid string, a []netip.Addr) {
 	t.Helper()
 	if err := l.Admit(t.Context(), uid, a); err != nil {
 		t.Fatalf("pod %s: %v", uid, err)
 	}
 }
 
-func TestAPodStartsWhenItsRulesAreThere(t *testing.T) {
+func TestAdmit_WaitsForRules(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -116,14 +116,14 @@ func TestAPodStartsWhenItsRulesAreThere(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "policies.json")
 	l := start(t, file, nil)
 
-	// A cluster without policies has no records, and no rules.
+	// Without policies, the State lists no pods and no rules are written.
 	l.Update(&netpolicy.Update{Whole: true})
 	admit(t, l, "a", addrs(s.A))
 	if hasRules(t) {
 		t.Error("there are rules without a policy")
 	}
 
-	// With one, a pod waits for its record.
+	// Once a policy exists, a pod waits until the State lists it.
 	l.Update(&netpolicy.Update{Any: true, Pods: map[string]*netpolicy.Pod{"a": {Name: "test/a"}}})
 	admitted := make(chan error, 1)
 	go func() { admitted <- l.Admit(t.Context(), "b", addrs(s.B)) }()
@@ -134,51 +134,51 @@ func TestAPodStartsWhenItsRulesAreThere(t *testing.T) {
 	})
 	select {
 	case err := <-admitted:
-		t.Fatalf("admitted before the cluster spoke of it: %v", err)
+		t.Fatalf("Admit returned %v before the State listed the pod, want it to block", err)
 	default:
 	}
-	l.Update(denied("b"))
+	l.Update(defaultDeny("b"))
 	if err := <-admitted; err != nil {
 		t.Fatal(err)
 	}
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Fail != "timeout" {
-		t.Errorf("b is isolated and was asked: %+v", a)
+		t.Errorf("connection to isolated pod b: got %+v, want a timeout", a)
 	}
 	if a := s.A.Ask("tcp", "["+s.B.IP6+"]:80"); a.Fail != "timeout" {
-		t.Errorf("b is isolated and was asked at an address that the cluster does not know: %+v", a)
+		t.Errorf("connection to an unlisted address of isolated pod b: got %+v, want a timeout", a)
 	}
 	if a := s.B.Ask("tcp", s.A.IP+":80"); a.Who != "a" {
-		t.Errorf("a is not isolated: %+v", a)
+		t.Errorf("connection to unisolated pod a: got %+v, want a response", a)
 	}
 
-	// The cluster forgets it, by force: it stays isolated until its last process has ended.
+	// A force-deleted pod stays isolated until its last process exits.
 	l.Update(&netpolicy.Update{Any: true, Pods: map[string]*netpolicy.Pod{"b": nil}, Policies: map[string]*netpolicy.Policy{"test/deny": nil}})
 	admit(t, l, "a", addrs(s.A))
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Fail != "timeout" {
-		t.Errorf("b still runs and is not isolated any more: %+v", a)
+		t.Errorf("connection to force-deleted pod b: got %+v, want a timeout", a)
 	}
 	l.Forget("b")
 	poll.Until(t, time.Minute, "the rules to go", func() bool { return !hasRules(t) })
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Who != "b" {
-		t.Errorf("the address is another pod's now: %+v", a)
+		t.Errorf("connection to the released address: got %+v, want a response", a)
 	}
 }
 
-func TestRulesOutliveTheProcessAndAreKnownAfterAReboot(t *testing.T) {
+func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	file := filepath.Join(t.TempDir(), "policies.json")
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 	l := start(t, file, nil)
-	l.Update(denied("a"))
+	l.Update(defaultDeny("a"))
 	admit(t, l, "a", a)
 	l.stop()
 	if !hasRules(t) {
-		t.Fatal("the rules ended with the process")
+		t.Fatal("the rules were removed on exit, want them kept")
 	}
 
-	// A reboot: the kernel is empty, and no peer answers.
+	// Simulate a reboot: the kernel has no rules and no peer is reachable.
 	if err := Remove(); err != nil {
 		t.Fatal(err)
 	}
@@ -189,10 +189,10 @@ func TestRulesOutliveTheProcessAndAreKnownAfterAReboot(t *testing.T) {
 		t.Error("the pod started without its rules")
 	}
 	if v := l.Decide(netpolicy.Conn{From: netip.MustParseAddr("10.0.0.1"), To: netip.MustParseAddr("10.244.1.9"), Protocol: netpolicy.TCP, Port: 80}); v.Allowed() {
-		t.Errorf("%+v", v)
+		t.Errorf("got %+v, want the connection denied", v)
 	}
 
-	// Somebody loads another rule set.
+	// Another program flushes the ruleset.
 	c, err := nftables.New()
 	if err != nil {
 		t.Fatal(err)
@@ -204,81 +204,81 @@ func TestRulesOutliveTheProcessAndAreKnownAfterAReboot(t *testing.T) {
 	poll.Until(t, time.Minute, "the rules to come back", func() bool { return hasRules(t) })
 }
 
-func TestNodesOfAnOlderClusterGoOnAndSaySo(t *testing.T) {
+func TestGuard_OlderControlPlane(t *testing.T) {
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.Deaf(errors.New("the server could not find the requested resource"), true)
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	if s := l.Status(); s.Problem != "" || !strings.Contains(s.Note, "upgrade controld") {
-		t.Errorf("%+v", s)
+		t.Errorf("got status %+v, want only a note to upgrade controld", s)
 	}
 }
 
-func TestPoliciesAreLeftToWhoMakesTheNetwork(t *testing.T) {
+func TestGuard_DefersToThirdPartyCNI(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	var mu sync.Mutex
 	other := ""
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), func() string { mu.Lock(); defer mu.Unlock(); return other })
-	l.Update(denied("a"))
+	l.Update(defaultDeny("a"))
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	mu.Lock()
 	other = "10-calico.conflist"
 	mu.Unlock()
 	poll.Until(t, time.Minute, "the rules to go", func() bool { return !hasRules(t) })
 	if s := l.Status(); !strings.Contains(s.Note, "10-calico.conflist") {
-		t.Errorf("%+v", s)
+		t.Errorf("got status %+v, want a note that names the CNI", s)
 	}
 	if why := <-l.warned; !strings.Contains(why, "10-calico.conflist") {
-		t.Errorf("told %q", why)
+		t.Errorf("got warning %q, want it to name the CNI", why)
 	}
 }
 
-// A node that never heard of policies may be new, and the peer about to answer; or no peer may be there, as often before
-// nodes knew policies.
-func TestANewNodeWaitsForThePeerThatItReaches(t *testing.T) {
+// On a node without policy state, pods wait for a reachable peer to respond. If no peer is reachable they start, as in
+// releases without policy support.
+func TestAdmit_NewNodeWaitsForReachablePeer(t *testing.T) {
 	g, err := New(Config{File: filepath.Join(t.TempDir(), "policies.json"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer g.close()
-	g.began = time.Now().Add(-time.Hour)
+	g.startedAt = time.Now().Add(-time.Hour)
 	waits := func() error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		return g.waits("a", new(uint64))
+		return g.waitReason("a", new(uint64))
 	}
 	if waits() == nil {
 		t.Error("a pod starts before the peer has answered")
 	}
 	g.Deaf(errors.New("connection refused"), false)
 	if err := waits(); err != nil {
-		t.Errorf("a pod waits for peers that are away: %v", err)
+		t.Errorf("with no reachable peer: got %v, want the pod admitted", err)
 	}
 }
 
-func TestADamagedFileIsToldAndReplaced(t *testing.T) {
+func TestGuard_CorruptStateFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "policies.json")
 	if err := os.WriteFile(file, []byte(`{"any": tr`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	l := start(t, file, nil)
 	if !strings.Contains(l.log.String(), "cannot be read") {
-		t.Errorf("log: %s", l.log)
+		t.Errorf("got log %q, want a warning about the unreadable file", l.log)
 	}
-	l.Update(denied("a"))
+	l.Update(defaultDeny("a"))
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	l.stop()
-	if l = start(t, file, nil); l.now() == nil {
-		t.Error("nothing is known after a restart")
+	if l = start(t, file, nil); l.snapshot() == nil {
+		t.Error("got no state after a restart, want the rewritten file loaded")
 	}
 }
 
-func TestAPodThatNoPolicyIsolatesStartsWhereTheKernelRefusesRules(t *testing.T) {
+func TestAdmit_UnisolatedPodDespiteRuleError(t *testing.T) {
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
-	u := denied("isolated")
+	u := defaultDeny("isolated")
 	u.Pods["free"] = &netpolicy.Pod{Name: "test/free"}
-	// An element of another form than its set's: what this kernel refuses, as another one refuses what it does not know.
+	// An element of the wrong type makes the kernel reject the rules, as a kernel that lacks a feature would.
 	u.Policies["test/deny"] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Anyone: true, Named: []string{"odd"}}}}
 	u.Sets = map[string]*netpolicy.SetChange{"odd": {Add: []netpolicy.Member{{Addr: netip.MustParseAddr("10.244.1.9")}}}}
 	l.Update(u)
@@ -288,20 +288,20 @@ func TestAPodThatNoPolicyIsolatesStartsWhereTheKernelRefusesRules(t *testing.T) 
 	go func() {
 		waiting <- l.Admit(ctx, "isolated", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	}()
-	poll.Until(t, time.Minute, "the kernel to refuse", func() bool { return strings.Contains(l.Status().Problem, "not in force") })
+	poll.Until(t, time.Minute, "the kernel to refuse", func() bool { return strings.Contains(l.Status().Problem, "are not enforced: ") })
 	if err := l.Admit(ctx, "free", []netip.Addr{netip.MustParseAddr("10.244.1.3")}); err != nil {
-		t.Errorf("no policy is about it, and it does not start: %v", err)
+		t.Errorf("Admit of a pod that no policy selects: got %v, want nil", err)
 	}
 	select {
 	case err := <-waiting:
-		t.Errorf("the isolated pod waits no more: %v", err)
+		t.Errorf("Admit of the isolated pod returned %v, want it to block", err)
 	default:
 	}
 }
 
-// A pod that was deleted by force, or that another peer has not heard of yet, has its last process still: what was allowed
-// goes on, also where no other pod of the node has the same policies.
-func TestAPodThatIsForgottenKeepsWhatItMay(t *testing.T) {
+// A running pod may vanish from the State after a force deletion, or because another peer does not know it yet. Its
+// policies still apply, even if no other local pod has them.
+func TestGuard_DeletedPodKeepsPolicies(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -309,23 +309,23 @@ func TestAPodThatIsForgottenKeepsWhatItMay(t *testing.T) {
 	s.B.Serve("tcp", 80)
 	s.B.Serve("tcp", 81)
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
-	u := denied("b")
+	u := defaultDeny("b")
 	u.Policies["test/deny"] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Peers: "a", Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}}}
 	u.Sets = map[string]*netpolicy.SetChange{"a": {Add: []netpolicy.Member{{Addr: addrs(s.A)[0]}}}}
 	l.Update(u)
 	admit(t, l, "b", addrs(s.B))
 	l.Update(&netpolicy.Update{Whole: true, Any: true, Pods: map[string]*netpolicy.Pod{"c": {Name: "test/c"}}})
-	admit(t, l, "c", addrs(s.C)) // the kernel has the change now
+	admit(t, l, "c", addrs(s.C)) // The kernel now has the update.
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Who != "b" {
-		t.Errorf("what was allowed: %+v", a)
+		t.Errorf("allowed port: got %+v, want a response from b", a)
 	}
 	if a := s.A.Ask("tcp", s.B.IP+":81"); a.Fail != "timeout" {
-		t.Errorf("what was not: %+v", a)
+		t.Errorf("denied port: got %+v, want a timeout", a)
 	}
 }
 
-// The first policy of the cluster came while the host was down. What is on disk knows of none.
-func TestAfterARestartAPeerThatIsThereHasTheFirstWord(t *testing.T) {
+// The cluster's first policy was created while the host was down, so the saved state has none.
+func TestAdmit_PrefersPeerOverSavedState(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -340,27 +340,28 @@ func TestAfterARestartAPeerThatIsThereHasTheFirstWord(t *testing.T) {
 	l = start(t, file, nil)
 	admitted := make(chan error, 1)
 	go func() { admitted <- l.Admit(t.Context(), "a", a) }()
-	poll.Until(t, time.Minute, "pod a to ask", func() bool {
+	poll.Until(t, time.Minute, "pod a to call Admit", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.addrs["a"] != nil
 	})
-	l.Update(denied("a"))
+	l.Update(defaultDeny("a"))
 	if err := <-admitted; err != nil {
 		t.Fatal(err)
 	}
 	if !hasRules(t) {
-		t.Error("the pod started by what was known before the restart")
+		t.Error("the pod was admitted with the stale saved state")
 	}
 	l.stop()
 
 	l = start(t, file, nil)
 	l.Deaf(errors.New("connection refused"), false)
-	admit(t, l, "a", a) // by what is on disk: nobody has a newer word
+	admit(t, l, "a", a) // With no reachable peer, the saved state applies.
 }
 
-// A cluster gains IPv6: a is older than that, b has both families, and the cluster has heard of only one of b's addresses.
-func TestAPodStartsWhenRulesKnowAllItsAddresses(t *testing.T) {
+// During a conversion to dual-stack, pod a has only IPv4. Pod b has both families, but the API lists only one of its
+// addresses.
+func TestAdmit_CoversAllPodAddresses(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -369,7 +370,7 @@ func TestAPodStartsWhenRulesKnowAllItsAddresses(t *testing.T) {
 		h.Serve("tcp", 80)
 	}
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
-	u := denied("b")
+	u := defaultDeny("b")
 	u.Pods["b"].Addrs = addrs(s.B)
 	u.Pods["a"], u.Pods["c"] = &netpolicy.Pod{Name: "test/a"}, &netpolicy.Pod{Name: "test/c"}
 	l.Update(u)
@@ -383,18 +384,18 @@ func TestAPodStartsWhenRulesKnowAllItsAddresses(t *testing.T) {
 	}{{s.A, s.B.IP, "timeout"}, {s.C, s.B.IP6, "timeout"}, {s.B, s.A.IP, ""}, {s.B, s.C.IP6, ""}} {
 		wg.Go(func() {
 			if a := x.from.Ask("tcp", net.JoinHostPort(x.to, "80")); a.Fail != x.fail {
-				t.Errorf("%s asking %s: %+v", x.from.Name, x.to, a)
+				t.Errorf("%s to %s: got %+v, want failure %q", x.from.Name, x.to, a, x.fail)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-func TestSwitchedOffNothingIsLeftAndNobodyWaits(t *testing.T) {
+func TestGuard_Disabled(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "policies.json")
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 	l := start(t, file, nil)
-	l.Update(denied("a"))
+	l.Update(defaultDeny("a"))
 	admit(t, l, "a", a)
 	l.stop()
 	g, err := New(Config{File: file, Off: true, Log: slog.New(slog.DiscardHandler)})
@@ -407,12 +408,12 @@ func TestSwitchedOffNothingIsLeftAndNobodyWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(file); err == nil || hasRules(t) || !strings.Contains(g.Status().Note, "network.policies") {
-		t.Errorf("file: %v, rules: %v, %+v", err, hasRules(t), g.Status())
+		t.Errorf("got stat error %v, rules %v, status %+v; want no file, no rules and a note", err, hasRules(t), g.Status())
 	}
 }
 
 // A reload of nftables.service brings back whatever was in the kernel when the operator saved the rule set.
-func TestASavedCopyOfRulesThatAreOverIsRemoved(t *testing.T) {
+func TestGuard_RemovesRestoredStaleTable(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}

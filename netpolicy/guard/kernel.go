@@ -14,38 +14,38 @@ import (
 )
 
 const (
-	lookEvery = 2 * time.Second // how long rules that somebody removed may stay away
-	retryMost = 10 * time.Second
+	driftCheckInterval = 2 * time.Second // how often to check for externally removed rules
+	maxRetryDelay      = 10 * time.Second
 )
 
 type table struct {
-	plan  rules.Planner
-	t     *netrules.Table
-	there bool
+	planner rules.Planner
+	t       *netrules.Table
+	exists  bool
 }
 
-// Run keeps the rules until ctx ends, and leaves them as they are then.
+// Run maintains the rules until ctx is done, and leaves them in place on exit.
 func (g *Guard) Run(ctx context.Context) error {
 	defer g.close()
 	if g.cfg.Off {
-		g.resign(ctx)
+		g.disable(ctx)
 		<-ctx.Done()
 		return nil
 	}
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+	driftCheck := time.NewTicker(driftCheckInterval)
+	defer driftCheck.Stop()
 	wait := 100 * time.Millisecond
 	var retry <-chan time.Time
 	for {
 		write := true
 		select {
 		case <-ctx.Done():
-			g.keep()
+			g.saveIfChanged()
 			return nil
 		case <-g.kick:
 		case <-retry:
-		case <-look.C:
-			write = g.lost()
+		case <-driftCheck.C:
+			write = g.checkDrift()
 		}
 		if !write {
 			continue
@@ -53,86 +53,87 @@ func (g *Guard) Run(ctx context.Context) error {
 		retry = nil
 		if err := g.sync(ctx); err != nil && ctx.Err() == nil {
 			retry = time.After(wait)
-			wait = min(2*wait, retryMost)
+			wait = min(2*wait, maxRetryDelay)
 		} else {
 			wait = 100 * time.Millisecond
 		}
 	}
 }
 
-// lost looks whether the rules are to be written again: somebody removed them or brought old ones back, or the pods'
-// network is another's now.
-func (g *Guard) lost() bool {
+// checkDrift reports whether the rules must be rewritten: they were removed, stale ones were restored, or the CNI
+// changed. It also issues warnings and saves the state.
+func (g *Guard) checkDrift() bool {
 	g.warn()
-	lost := g.left != (g.cfg.Leave() != "")
+	drifted := g.delegated != (g.cfg.Leave() != "")
 	for _, t := range g.tables {
 		if ok, err := t.t.Intact(); err == nil && !ok {
-			g.cfg.Log.Warn("somebody removed the rules of network policies; they are written again")
-			lost = true
+			g.cfg.Log.Warn("the network policy rules were removed by another program; restoring them")
+			drifted = true
 		}
-		if !t.there { // a saved rule set that is loaded may have one, about pods that had these addresses then
-			t.there, _ = t.t.Exists() // the next look asks again
-			lost = lost || t.there
+		if !t.exists { // Loading a saved ruleset may restore a table with rules for earlier pods at these addresses.
+			t.exists, _ = t.t.Exists() // On error, the next check retries.
+			drifted = drifted || t.exists
 		}
 	}
-	if time.Since(g.savedAt) >= saveEvery {
-		g.keep()
+	if time.Since(g.savedAt) >= saveInterval {
+		g.saveIfChanged()
 	}
-	return lost || g.old
+	return drifted || g.inheritedRules
 }
 
-// sync writes what is wanted.
+// sync writes the rules for the current State.
 func (g *Guard) sync(ctx context.Context) error {
 	g.mu.Lock()
-	st, turn := g.current(), g.wanted
-	heard := g.heard && (g.tunnels.known || !g.cfg.WaitForTunnelSources)
+	st, generation := g.current(), g.generation
+	synced := g.synced && (g.tunnels.known || !g.cfg.WaitForTunnelSources)
 	g.mu.Unlock()
-	// What an earlier process wrote is newer than what it left on disk: it stays until the cluster has spoken.
-	if st == nil || g.old && !heard && time.Since(g.began) < firstWord {
+	// The previous process's rules may be newer than its saved state, so keep them until the first update arrives.
+	if st == nil || g.inheritedRules && !synced && time.Since(g.startedAt) < initialSyncTimeout {
 		return nil
 	}
-	g.old, g.left = false, g.cfg.Leave() != ""
-	if g.left {
+	g.inheritedRules, g.delegated = false, g.cfg.Leave() != ""
+	if g.delegated {
 		st = &netpolicy.State{}
 	}
 	var errs []error
 	for _, t := range g.tables {
 		errs = append(errs, t.write(ctx, st))
 	}
-	// Before a pod starts: noded may end at once, and the next one must know whom these addresses belong to.
-	if !g.left && !maps.EqualFunc(g.saved, st.Pods, (*netpolicy.Pod).Equal) {
-		g.save(st, turn)
+	// Save before a pod starts. If noded exits right after, the next process must know which pod has these addresses.
+	if !g.delegated && !maps.EqualFunc(g.savedPods, st.Pods, (*netpolicy.Pod).Equal) {
+		g.save(st, generation)
 	}
 	err := errors.Join(errs...)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err != nil && (g.err == nil || g.err.Error() != err.Error()) && ctx.Err() == nil {
-		g.cfg.Log.Error("network policies are not in force", "err", err)
+	if err != nil && (g.applyErr == nil || g.applyErr.Error() != err.Error()) && ctx.Err() == nil {
+		g.cfg.Log.Error("network policies are not enforced", "err", err)
 	}
-	g.err = err
+	g.applyErr = err
 	if err == nil {
-		g.made = turn
+		g.appliedGeneration = generation
 	}
-	g.move()
+	g.wakeWaiters()
 	return err
 }
 
 func (t *table) write(ctx context.Context, st *netpolicy.State) error {
-	c := t.plan.Plan(st)
+	c := t.planner.Plan(st)
 	if len(c.Chains) > 0 {
-		t.there = true
+		t.exists = true
 		return t.t.Apply(ctx, c)
 	}
-	if !t.there {
+	if !t.exists {
 		return nil
 	}
 	err := t.t.Delete()
-	t.there = err != nil
+	t.exists = err != nil
 	return err
 }
 
-// resign removes what an earlier process left. The file would be out of date when policies are switched on again.
-func (g *Guard) resign(ctx context.Context) {
+// disable removes the previous process's rules and its state file, which would be stale when policies are enabled
+// again.
+func (g *Guard) disable(ctx context.Context) {
 	err := os.Remove(g.cfg.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
@@ -141,7 +142,7 @@ func (g *Guard) resign(ctx context.Context) {
 		err = errors.Join(err, t.write(ctx, &netpolicy.State{}))
 	}
 	if err != nil {
-		g.cfg.Log.Error("network policies are switched off, and their rules may still hold: `systemctl restart noded` tries again", "err", err)
+		g.cfg.Log.Error("network policies are disabled, but their rules may still be active: run `systemctl restart noded` to retry the removal", "err", err)
 	}
 }
 
@@ -153,7 +154,7 @@ func (g *Guard) close() error {
 	return errors.Join(errs...)
 }
 
-// Remove takes away all rules of policies, where noded is to leave a host.
+// Remove deletes all network policy rules. It is used when noded is removed from a host.
 func Remove() error {
 	var errs []error
 	for _, f := range []netrules.Family{netrules.IPv4, netrules.IPv6} {

@@ -9,41 +9,42 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// keeping is a pod that the cluster has forgotten, and the last State that had it: its policies may be gone by now.
-type keeping struct {
-	pod *netpolicy.Pod
-	in  *netpolicy.State
+// deletedPod is a running pod that was deleted from the API, with the last State that contained it. Later States may
+// lack its policies.
+type deletedPod struct {
+	pod       *netpolicy.Pod
+	lastState *netpolicy.State
 }
 
-// Update takes the cluster's word.
+// Update applies an update from the control plane.
 func (g *Guard) Update(u *netpolicy.Update) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	was := g.told
-	g.told, g.heard, g.deaf, g.older, g.denied = g.told.After(u), true, nil, false, false
-	if !g.told.Any {
-		clear(g.kept)
-	} else if was != nil {
+	previous := g.state
+	g.state, g.synced, g.feedErr, g.peerTooOld, g.denied = g.state.After(u), true, nil, false, false
+	if !g.state.Any {
+		clear(g.deletedPods)
+	} else if previous != nil {
 		for uid := range g.addrs {
-			if g.told.Pods[uid] != nil {
-				delete(g.kept, uid)
-			} else if p := was.Pods[uid]; p != nil {
-				g.kept[uid] = keeping{p, was}
+			if g.state.Pods[uid] != nil {
+				delete(g.deletedPods, uid)
+			} else if p := previous.Pods[uid]; p != nil {
+				g.deletedPods[uid] = deletedPod{p, previous}
 			}
 		}
 	}
-	g.change()
+	g.markDirty()
 }
 
-// Deaf takes why the cluster says nothing. older: its peer is of a release that knows no policies.
-func (g *Guard) Deaf(err error, older bool) {
+// Disconnected records why no updates arrive. peerTooOld means that the peer's release has no policy support.
+func (g *Guard) Deaf(err error, peerTooOld bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.deaf == nil {
-		g.since = time.Now()
+	if g.feedErr == nil {
+		g.feedErrSince = time.Now()
 	}
-	g.deaf, g.older, g.denied = err, older, g.denied && !older
-	g.move()
+	g.feedErr, g.peerTooOld, g.denied = err, peerTooOld, g.denied && !peerTooOld
+	g.wakeWaiters()
 }
 
 // Denied records that a peer that serves policies refuses to send them to this node. New pods still reach the node
@@ -52,22 +53,22 @@ func (g *Guard) Denied(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.denied {
-		g.since = time.Now()
+		g.feedErrSince = time.Now()
 	}
-	g.deaf, g.older, g.denied = err, false, true
-	g.move()
+	g.feedErr, g.peerTooOld, g.denied = err, false, true
+	g.wakeWaiters()
 }
 
-// current is the State to enforce: with the addresses that the runtime told. g.mu is held.
+// current returns the State to enforce, with the pod addresses reported by the runtime. The caller holds g.mu.
 func (g *Guard) current() *netpolicy.State {
-	if g.told == nil {
+	if g.state == nil {
 		return nil
 	}
-	st := *g.told
-	st.Pods = maps.Clone(g.told.Pods)
-	if len(g.kept) > 0 {
-		st.Policies, st.Sets = maps.Clone(g.told.Policies), maps.Clone(g.told.Sets)
-		for uid, k := range g.kept {
+	st := *g.state
+	st.Pods = maps.Clone(g.state.Pods)
+	if len(g.deletedPods) > 0 {
+		st.Policies, st.Sets = maps.Clone(g.state.Policies), maps.Clone(g.state.Sets)
+		for uid, k := range g.deletedPods {
 			st.Pods[uid] = k.pod
 			k.restore(&st)
 		}
@@ -81,7 +82,7 @@ func (g *Guard) current() *netpolicy.State {
 	}
 	for uid, p := range st.Pods {
 		addrs, ok := g.addrs[uid]
-		if !ok { // of an earlier pod, maybe
+		if !ok { // Its addresses may be stale and belong to another pod by now.
 			addrs = slices.DeleteFunc(slices.Clone(p.Addrs), func(a netip.Addr) bool { return taken[a] })
 		}
 		if !slices.Equal(addrs, p.Addrs) {
@@ -93,17 +94,17 @@ func (g *Guard) current() *netpolicy.State {
 	return &st
 }
 
-// restore gives a State the pod's policies that it has no more, with their sets.
-func (k keeping) restore(st *netpolicy.State) {
+// restore adds the pod's policies and their sets to st if they are missing.
+func (k deletedPod) restore(st *netpolicy.State) {
 	for _, name := range slices.Concat(k.pod.Ingress, k.pod.Egress, k.pod.Cluster) {
-		p := k.in.Policies[name]
+		p := k.lastState.Policies[name]
 		if st.Policies[name] != nil || p == nil {
 			continue
 		}
 		st.Policies[name] = p
 		for _, r := range slices.Concat(p.Ingress, p.Egress) {
 			for _, set := range append([]string{r.Peers}, r.Named...) {
-				if s := k.in.Sets[set]; s != nil && st.Sets[set] == nil {
+				if s := k.lastState.Sets[set]; s != nil && st.Sets[set] == nil {
 					st.Sets[set] = s
 				}
 			}
@@ -111,9 +112,9 @@ func (k keeping) restore(st *netpolicy.State) {
 	}
 }
 
-// Decide says what the policies say of a connection of this node's pods; nil where nothing is known.
+// Decide evaluates the policies for a connection of a local pod. It returns nil if no state has been received.
 func (g *Guard) Decide(c netpolicy.Conn) *netpolicy.Decision {
-	st := g.now()
+	st := g.snapshot()
 	if st == nil {
 		return nil
 	}
@@ -121,7 +122,7 @@ func (g *Guard) Decide(c netpolicy.Conn) *netpolicy.Decision {
 	return &d
 }
 
-func (g *Guard) now() *netpolicy.State {
+func (g *Guard) snapshot() *netpolicy.State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.current()

@@ -9,83 +9,83 @@ import (
 )
 
 const (
-	silence   = time.Minute // of the cluster, before it is a problem
-	warnEvery = time.Hour   // as long as the cluster keeps events
+	feedOutageGrace = time.Minute // how long the feed may be down before Status reports it
+	warnInterval    = time.Hour   // matches the retention time of events
 )
 
-// Status is how the policies of this node are.
+// Status describes policy enforcement on this node.
 type Status struct {
-	Pods     int    `json:"pods"`           // that policies are about
-	Policies int    `json:"policies"`       // that are about them
-	Note     string `json:"note,omitempty"` // what an operator should know, and is no fault of the node
+	Pods     int    `json:"pods"`           // number of pods that a policy selects
+	Policies int    `json:"policies"`       // number of policies that select those pods
+	Note     string `json:"note,omitempty"` // information for the operator that is not a node problem
 	Problem  string `json:"problem,omitempty"`
 }
 
-// Status looks at what is in force.
+// Status returns the current state of enforcement.
 func (g *Guard) Status() Status {
 	if g.cfg.Off {
 		return Status{Note: "noded enforces no network policies: network.policies is none in noded.yaml"}
 	}
 	var s Status
-	var four, six bool // the families of guarded pods
+	var hasIPv4, hasIPv6 bool // the IP families of the pods that a policy selects
 	g.mu.Lock()
 	if st := g.current(); st != nil {
 		for _, p := range st.Pods {
 			if p.Guarded() {
 				s.Pods++
-				four = four || slices.ContainsFunc(p.Addrs, netip.Addr.Is4)
-				six = six || slices.ContainsFunc(p.Addrs, netip.Addr.Is6)
+				hasIPv4 = hasIPv4 || slices.ContainsFunc(p.Addrs, netip.Addr.Is4)
+				hasIPv6 = hasIPv6 || slices.ContainsFunc(p.Addrs, netip.Addr.Is6)
 			}
 		}
 		s.Policies = len(st.Policies)
 	}
-	err, deaf, since, older, denied := g.err, g.deaf, g.since, g.older, g.denied
+	err, feedErr, since, peerTooOld, denied := g.applyErr, g.feedErr, g.feedErrSince, g.peerTooOld, g.denied
 	g.mu.Unlock()
-	left := g.cfg.Leave()
+	otherCNI := g.cfg.Leave()
 	switch {
-	case left != "":
+	case otherCNI != "":
 		if s.Pods > 0 {
-			s.Note = "noded leaves network policies to who makes the pods' network (" + left + "): see whether that enforces them"
+			s.Note = "noded leaves network policies to the third-party CNI (" + otherCNI + "): check that it enforces them"
 		}
 	case err != nil:
-		s.Problem = "network policies are not in force: " + err.Error()
-	case four && !bridged("iptables"):
-		s.Problem = "network policies do not hold between pods of this node: the kernel does not show bridged packets to its rules: `modprobe br_netfilter`"
-	case six && !bridged("ip6tables"):
-		s.Problem = "network policies do not hold for IPv6 between pods of this node: `modprobe br_netfilter; sysctl net.bridge.bridge-nf-call-ip6tables=1`"
+		s.Problem = "network policies are not enforced: " + err.Error()
+	case hasIPv4 && !bridgeNetfilterEnabled("iptables"):
+		s.Problem = "network policies are not enforced between pods of this node, because bridged packets bypass netfilter: run `modprobe br_netfilter`"
+	case hasIPv6 && !bridgeNetfilterEnabled("ip6tables"):
+		s.Problem = "network policies are not enforced for IPv6 between pods of this node: run `modprobe br_netfilter; sysctl net.bridge.bridge-nf-call-ip6tables=1`"
 	case denied:
-		s.Problem = "this node may not read network policies, so changes to them are not enforced and new pods may have to wait: " + deaf.Error()
-	case older:
-		s.Note = "new network policies are not heard of, nor enforced: the API's peer is of an older release: upgrade controld"
-	case deaf != nil && s.Pods > 0 && time.Since(since) > silence:
-		s.Problem = "network policies stay as they were: " + deaf.Error()
-	case s.Pods > 0 && g.cfg.Bridge != "" && !bridged("ip6tables"):
-		s.Note = "network policies do not hold for the IPv6 addresses that pods of this node have on their link: `sysctl net.bridge.bridge-nf-call-ip6tables=1`"
+		s.Problem = "this node may not read network policies, so changes to them are not enforced and new pods may have to wait: " + feedErr.Error()
+	case peerTooOld:
+		s.Note = "new network policies are not received or enforced, because the peer runs an older release: upgrade controld"
+	case feedErr != nil && s.Pods > 0 && time.Since(since) > feedOutageGrace:
+		s.Problem = "network policy updates are not arriving, so the last known policies apply: " + feedErr.Error()
+	case s.Pods > 0 && g.cfg.Bridge != "" && !bridgeNetfilterEnabled("ip6tables"):
+		s.Note = "network policies are not enforced for the link-local IPv6 addresses of this node's pods: run `sysctl net.bridge.bridge-nf-call-ip6tables=1`"
 	}
 	return s
 }
 
-// warn tells what lasts from one look to the next, and again as long as it does.
+// warn calls Config.Warn for a problem that two consecutive checks found, and repeats it every warnInterval.
 func (g *Guard) warn() {
 	g.mu.Lock()
-	none := g.told == nil || !g.told.Any
+	none := g.state == nil || !g.state.Any
 	g.mu.Unlock()
-	was := g.flaw
-	if g.flaw = ""; !none {
+	was := g.lastProblem
+	if g.lastProblem = ""; !none {
 		if s := g.Status(); s.Pods > 0 {
-			g.flaw = s.Problem + s.Note
+			g.lastProblem = s.Problem + s.Note
 		}
 	}
-	if g.flaw == "" || g.flaw != was || g.flaw == g.warned && time.Since(g.warnAt) < warnEvery {
+	if g.lastProblem == "" || g.lastProblem != was || g.lastProblem == g.lastWarning && time.Since(g.warnedAt) < warnInterval {
 		return
 	}
-	g.warned, g.warnAt = g.flaw, time.Now()
-	g.cfg.Warn(g.flaw)
+	g.lastWarning, g.warnedAt = g.lastProblem, time.Now()
+	g.cfg.Warn(g.lastProblem)
 }
 
-// bridged says whether packets within a bridge are shown to the rules of a family: of iptables or ip6tables, as the
-// kernel's setting calls them.
-func bridged(family string) bool {
+// bridgeNetfilterEnabled reports whether bridged packets pass through netfilter. family is "iptables" or "ip6tables",
+// as in the sysctl's name.
+func bridgeNetfilterEnabled(family string) bool {
 	b, err := os.ReadFile("/proc/sys/net/bridge/bridge-nf-call-" + family)
 	return err == nil && strings.TrimSpace(string(b)) == "1"
 }

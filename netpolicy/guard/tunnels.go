@@ -24,7 +24,7 @@ func (g *Guard) SetTunnelSources(byNode map[netip.Addr]netip.Addr) {
 	defer g.mu.Unlock()
 	if !g.tunnels.known || !maps.Equal(g.tunnels.byNode, byNode) {
 		g.tunnels = tunnelSources{known: true, byNode: byNode}
-		g.change()
+		g.markDirty()
 	}
 }
 

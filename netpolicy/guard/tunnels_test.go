@@ -16,7 +16,7 @@ func ingressFrom(cidr string, except ...string) *netpolicy.Update {
 	for _, e := range except {
 		block.Except = append(block.Except, netip.MustParsePrefix(e))
 	}
-	u := denied("b")
+	u := defaultDeny("b")
 	u.Policies["test/deny"].Ingress = []netpolicy.Rule{{AnyPort: true, Blocks: []netpolicy.Block{block}}}
 	return u
 }
@@ -25,7 +25,7 @@ func TestTunnelSources_FollowTheNodeAddressInBlocks(t *testing.T) {
 	node, tunnel, pod := netip.MustParseAddr("192.0.2.12"), netip.MustParseAddr("10.244.2.0"), netip.MustParseAddr("10.244.1.2")
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.SetTunnelSources(map[netip.Addr]netip.Addr{node: tunnel})
-	l.Update(denied("b"))
+	l.Update(defaultDeny("b"))
 	admit(t, l, "b", []netip.Addr{pod})
 	for _, tc := range []struct {
 		name   string
@@ -61,7 +61,7 @@ func TestTunnelSources_ReachTheKernel(t *testing.T) {
 	poll.Until(t, time.Minute, "the new rules", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.made == l.wanted
+		return l.appliedGeneration == l.generation
 	})
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Fail != "" {
 		t.Errorf("got %+v, want a connection", a)

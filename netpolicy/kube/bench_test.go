@@ -13,37 +13,37 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// crowd is a cluster of so many pods, 100 on each node and in each namespace, and policies of the first namespace, each for
-// all its pods.
-func crowd(pods, policies int) *Index {
+// largeIndex returns an Index with 100 pods per node and namespace. Each policy selects all pods of the first
+// namespace.
+func largeIndex(pods, policies int) *Index {
 	all := make([]*v1.Pod, pods)
 	for i := range all {
-		all[i] = crowdPod(i, "web")
+		all[i] = benchPod(i, "web")
 	}
 	x := NewIndex(func() []*v1.Pod { return all })
 	for i := range policies {
-		x.SetPolicy(crowdPolicy(i, 0))
+		x.SetPolicy(benchPolicy(i, 0))
 	}
 	return x
 }
 
-func crowdPod(i int, app string) *v1.Pod {
+func benchPod(i int, app string) *v1.Pod {
 	p := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: fmt.Sprint("ns", i/100), Name: fmt.Sprint("pod", i), UID: types.UID(fmt.Sprint(i)), Labels: map[string]string{"app": app, "pod": fmt.Sprint(i % 100)}}}
 	p.Spec.NodeName = fmt.Sprint("node", i/100)
 	p.Status.PodIPs = []v1.PodIP{{IP: fmt.Sprintf("10.%d.%d.%d", i/40000, i/200%200, i%200+1)}}
 	return p
 }
 
-func crowdPolicy(i, version int) *networkingv1.NetworkPolicy {
+func benchPolicy(i, version int) *networkingv1.NetworkPolicy {
 	return &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "ns0", Name: fmt.Sprint("p", i)}, Spec: networkingv1.NetworkPolicySpec{
 		PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress},
 		Ingress:     []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{{NamespaceSelector: &metav1.LabelSelector{}, PodSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"pod": fmt.Sprint(i % 100), "version": fmt.Sprint(version)}}}}}}}}
 }
 
-// BenchmarkPodWithoutPolicies is what a cluster pays that has none.
+// BenchmarkPodWithoutPolicies measures the cost of a pod update in a cluster without policies.
 func BenchmarkPodWithoutPolicies(b *testing.B) {
-	x := crowd(1000, 0)
-	p := crowdPod(1, "web")
+	x := largeIndex(1000, 0)
+	p := benchPod(1, "web")
 	for b.Loop() {
 		x.SetPod(p)
 	}
@@ -51,20 +51,21 @@ func BenchmarkPodWithoutPolicies(b *testing.B) {
 
 func BenchmarkFirstOf1000Policies(b *testing.B) {
 	for b.Loop() {
-		crowd(10000, 1000)
+		largeIndex(10000, 1000)
 	}
 }
 
-// BenchmarkChangeAmong1000Policies: one policy changes, and the node with the pods that all policies isolate is told.
+// BenchmarkChangeAmong1000Policies changes one policy and computes the update for the node whose pods all policies
+// select.
 func BenchmarkChangeAmong1000Policies(b *testing.B) {
-	x := crowd(10000, 1000)
+	x := largeIndex(10000, 1000)
 	_, stop := x.Watch("node0")
 	defer stop()
 	was := x.State("node0")
 	bytes, i := 0, 0
 	for b.Loop() {
 		i++
-		x.SetPolicy(crowdPolicy(i%1000, i))
+		x.SetPolicy(benchPolicy(i%1000, i))
 		now := x.State("node0")
 		u, err := json.Marshal(netpolicy.Diff(was, now))
 		if err != nil {
@@ -76,10 +77,10 @@ func BenchmarkChangeAmong1000Policies(b *testing.B) {
 }
 
 func BenchmarkPodAmong1000Policies(b *testing.B) {
-	x := crowd(10000, 1000)
+	x := largeIndex(10000, 1000)
 	i := 0
 	for b.Loop() {
 		i++
-		x.SetPod(crowdPod(5000+i%100, fmt.Sprint(i)))
+		x.SetPod(benchPod(5000+i%100, fmt.Sprint(i)))
 	}
 }

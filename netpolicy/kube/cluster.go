@@ -25,16 +25,16 @@ var (
 	}
 )
 
-// Flaws says what of a ClusterNetworkPolicy is not enforced as it is written, and what happens instead.
+// Flaws describes each part of a ClusterNetworkPolicy that cannot be enforced as written, and what happens instead.
 func Flaws(u *unstructured.Unstructured) []string {
 	_, flaws := translateCluster(u)
 	return flaws
 }
 
-// translateCluster reads a ClusterNetworkPolicy. Its definition may be anybody's, and newer than this program: nothing is
-// taken as checked.
+// translateCluster converts a ClusterNetworkPolicy. It validates every field, because the CRD may be third-party or
+// newer than this program.
 func translateCluster(u *unstructured.Unstructured) (p *policy, flaws []string) {
-	p = &policy{name: u.GetName(), rules: &netpolicy.Policy{}, sets: map[string]*finder{}}
+	p = &policy{name: u.GetName(), rules: &netpolicy.Policy{}, sets: map[string]*setQuery{}}
 	var o v1alpha2.ClusterNetworkPolicy
 	err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &o)
 	if err == nil {
@@ -46,23 +46,23 @@ func translateCluster(u *unstructured.Unstructured) (p *policy, flaws []string) 
 	}
 	if err != nil {
 		p.subject = selector{pods: labels.Nothing()}
-		return p, []string{"the policy is about no pod: " + err.Error()}
+		return p, []string{"the policy selects no pods: " + err.Error()}
 	}
 	p.rules.Tier, p.rules.Priority = tier, o.Spec.Priority
-	add := func(to *[]netpolicy.Rule, direction string, written v1alpha2.ClusterNetworkPolicyEgressRule, served []selector) {
-		r, err := p.clusterRule(written, served)
+	add := func(to *[]netpolicy.Rule, direction string, spec v1alpha2.ClusterNetworkPolicyEgressRule, portOwners []selector) {
+		r, err := p.clusterRule(spec, portOwners)
 		if err != nil {
-			r = failClosed(written, err)
+			r = failClosed(spec, err)
 			flaws = append(flaws, fmt.Sprintf("%s rule %d %s", direction, len(*to)+1, r.Flaw))
 		}
 		*to = append(*to, r)
 	}
-	for _, r := range o.Spec.Ingress { // a rule of egress can say all that one of ingress can
-		like := v1alpha2.ClusterNetworkPolicyEgressRule{Name: r.Name, Action: r.Action, Protocols: r.Protocols}
+	for _, r := range o.Spec.Ingress { // An egress rule can express everything that an ingress rule can.
+		asEgress := v1alpha2.ClusterNetworkPolicyEgressRule{Name: r.Name, Action: r.Action, Protocols: r.Protocols}
 		for _, peer := range r.From {
-			like.To = append(like.To, v1alpha2.ClusterNetworkPolicyEgressPeer{Namespaces: peer.Namespaces, Pods: peer.Pods})
+			asEgress.To = append(asEgress.To, v1alpha2.ClusterNetworkPolicyEgressPeer{Namespaces: peer.Namespaces, Pods: peer.Pods})
 		}
-		add(&p.rules.Ingress, "ingress", like, []selector{p.subject})
+		add(&p.rules.Ingress, "ingress", asEgress, []selector{p.subject})
 	}
 	for _, r := range o.Spec.Egress {
 		add(&p.rules.Egress, "egress", r, nil)
@@ -70,7 +70,8 @@ func translateCluster(u *unstructured.Unstructured) (p *policy, flaws []string) 
 	return p, flaws
 }
 
-// failClosed is what the API prescribes, at ClusterNetworkPolicyEgressPeer, for a rule that is not understood.
+// failClosed returns the replacement for an unsupported rule, as the documentation of ClusterNetworkPolicyEgressPeer
+// prescribes.
 func failClosed(r v1alpha2.ClusterNetworkPolicyEgressRule, why error) netpolicy.Rule {
 	if r.Action == v1alpha2.ClusterNetworkPolicyRuleActionAccept {
 		return netpolicy.Rule{Name: r.Name, Flaw: "accepts nothing: " + why.Error()}
@@ -78,28 +79,29 @@ func failClosed(r v1alpha2.ClusterNetworkPolicyEgressRule, why error) netpolicy.
 	return netpolicy.Rule{Name: r.Name, Action: netpolicy.Deny, Anyone: true, AnyPort: true, Flaw: "denies everything: " + why.Error()}
 }
 
-// clusterRule reads one rule. served are the pods whose ports it is about; nil: the peers.
-func (p *policy) clusterRule(written v1alpha2.ClusterNetworkPolicyEgressRule, served []selector) (netpolicy.Rule, error) {
-	action, ok := actions[written.Action]
-	r := netpolicy.Rule{Name: written.Name, Action: action, AnyPort: len(written.Protocols) == 0}
+// clusterRule converts one rule. portOwners selects the pods on which named ports are resolved; nil means the rule's
+// peers.
+func (p *policy) clusterRule(spec v1alpha2.ClusterNetworkPolicyEgressRule, portOwners []selector) (netpolicy.Rule, error) {
+	action, ok := actions[spec.Action]
+	r := netpolicy.Rule{Name: spec.Name, Action: action, AnyPort: len(spec.Protocols) == 0}
 	if !ok {
-		return r, fmt.Errorf("action %q is none of Accept, Deny and Pass", written.Action)
+		return r, fmt.Errorf("action %q is not Accept, Deny or Pass", spec.Action)
 	}
-	peers, blocks, err := clusterPeers(written.To)
+	peers, blocks, err := clusterPeers(spec.To)
 	if err != nil {
 		return r, err
 	}
 	if r.Blocks = blocks; len(peers.selectors)+len(peers.nodes) > 0 {
-		r.Peers = p.refer(peers)
+		r.Peers = p.addSet(peers)
 	}
-	if len(blocks) > 0 { // a block may have any pod in it
-		served = []selector{anyPod}
-	} else if served == nil {
-		served = peers.selectors
+	if len(blocks) > 0 { // A CIDR may contain any pod.
+		portOwners = []selector{anyPod}
+	} else if portOwners == nil {
+		portOwners = peers.selectors
 	}
-	for _, proto := range written.Protocols {
+	for _, proto := range spec.Protocols {
 		if name := proto.DestinationNamedPort; name != "" {
-			r.Named = append(r.Named, p.refer(&finder{selectors: served, port: name}))
+			r.Named = append(r.Named, p.addSet(&setQuery{selectors: portOwners, port: name}))
 			continue
 		}
 		ports, err := clusterPorts(proto)
@@ -111,8 +113,8 @@ func (p *policy) clusterRule(written v1alpha2.ClusterNetworkPolicyEgressRule, se
 	return r, nil
 }
 
-func clusterPeers(peers []v1alpha2.ClusterNetworkPolicyEgressPeer) (f *finder, blocks []netpolicy.Block, err error) {
-	f = &finder{}
+func clusterPeers(peers []v1alpha2.ClusterNetworkPolicyEgressPeer) (f *setQuery, blocks []netpolicy.Block, err error) {
+	f = &setQuery{}
 	for _, peer := range peers {
 		switch {
 		case len(peer.DomainNames) > 0:
@@ -173,7 +175,7 @@ func clusterPorts(p v1alpha2.ClusterNetworkPolicyProtocol) (out netpolicy.Ports,
 		first, last = port.Range.Start, port.Range.End
 	}
 	if first < 1 || last < first || last > 65535 {
-		return out, fmt.Errorf("ports %d to %d are no part of 1 to 65535", first, last)
+		return out, fmt.Errorf("ports %d to %d are not a valid range within 1 to 65535", first, last)
 	}
 	out.First, out.Last = uint16(first), uint16(last)
 	return out, nil

@@ -19,7 +19,7 @@ func object(t *testing.T, text string) *unstructured.Unstructured {
 	return u
 }
 
-// clusterPolicy is about the namespace shop.
+// clusterPolicy returns a ClusterNetworkPolicy whose subject is the namespace shop.
 func clusterPolicy(t *testing.T, name, spec string) *unstructured.Unstructured {
 	return object(t, `{apiVersion: policy.networking.k8s.io/v1alpha2, kind: ClusterNetworkPolicy, metadata: {name: `+name+`}, spec: {subject: {namespaces: {matchLabels: {team: shop}}}, `+spec+`}}`)
 }
@@ -30,19 +30,19 @@ const (
 	denyIngress = `ingress: [{action: Deny, ` + fromAll + `}]`
 )
 
-// Beside them a NetworkPolicy lets anybody reach port 1 of shop/db, and no other.
-func TestClusterPoliciesMeanWhatTheAPIDocuments(t *testing.T) {
+// In every case, a NetworkPolicy also allows ingress to shop/db on port 1 only.
+func TestClusterNetworkPolicy_Semantics(t *testing.T) {
 	for name, x := range map[string]struct {
 		specs  []string
 		flaws  int
 		expect string
 	}{
-		"Admin is before NetworkPolicies, and the first rule counts": {[]string{`tier: Admin, ingress: [{action: Accept, ` + fromProbe + `}, {action: Deny, ` + fromAll + `}]`}, 0, `
+		"Admin precedes NetworkPolicies and the first match wins": {[]string{`tier: Admin, ingress: [{action: Accept, ` + fromProbe + `}, {action: Deny, ` + fromAll + `}]`}, 0, `
 			watch/probe shop/db:2/6   yes
 			watch/web   shop/db:1/6   no
 			192.0.2.1   shop/web:1/6  yes
 			shop/web    watch/web:1/6 yes`},
-		"Baseline is for pods that none isolates": {[]string{`tier: Baseline, ingress: [{action: Accept, ` + fromProbe + `}, {action: Deny, ` + fromAll + `}]`}, 0, `
+		"Baseline applies only to unisolated pods": {[]string{`tier: Baseline, ingress: [{action: Accept, ` + fromProbe + `}, {action: Deny, ` + fromAll + `}]`}, 0, `
 			watch/probe shop/db:2/6  no
 			watch/web   shop/db:1/6  yes
 			watch/probe shop/web:1/6 yes
@@ -59,13 +59,13 @@ func TestClusterPoliciesMeanWhatTheAPIDocuments(t *testing.T) {
 			shop/web watch/web:10/132 yes
 			shop/web watch/web:53/17  no
 			shop/web watch/web:53/6   yes`},
-		"networks have pods in them": {[]string{`tier: Admin, egress: [{action: Deny, to: [{networks: [10.0.0.0/30, "::/0"]}]}]`}, 0, `
+		"networks match pod IPs": {[]string{`tier: Admin, egress: [{action: Deny, to: [{networks: [10.0.0.0/30, "::/0"]}]}]`}, 0, `
 			shop/web watch/web:1/6   no
 			shop/web watch/probe:1/6 yes`},
-		"an Accept that is not understood matches nothing": {[]string{`tier: Admin, egress: [{action: Accept, to: [{namespaces: {}}, {domainNames: [example.com]}]}, {action: Deny, to: [{networks: [10.0.0.0/8]}]}]`}, 1, `
+		"unsupported Accept matches nothing": {[]string{`tier: Admin, egress: [{action: Accept, to: [{namespaces: {}}, {domainNames: [example.com]}]}, {action: Deny, to: [{networks: [10.0.0.0/8]}]}]`}, 1, `
 			shop/web watch/web:1/6 no
 			shop/web 192.0.2.1:1/6 yes`},
-		"any other denies everything": {[]string{`tier: Admin, egress: [{action: Pass, to: [{serviceAccounts: {}}]}], ingress: [{action: Deny, ` + fromProbe + `, protocols: [{icmp: {}}]}]`}, 2, `
+		"unsupported Pass or Deny denies everything": {[]string{`tier: Admin, egress: [{action: Pass, to: [{serviceAccounts: {}}]}], ingress: [{action: Deny, ` + fromProbe + `, protocols: [{icmp: {}}]}]`}, 2, `
 			shop/web  192.0.2.1:1/6 no
 			192.0.2.1 shop/web:1/6  no`},
 		"a tier that is not known": {[]string{`tier: Other, ` + denyIngress}, 1, `watch/web shop/web:1/6 yes`},
@@ -80,13 +80,13 @@ func TestClusterPoliciesMeanWhatTheAPIDocuments(t *testing.T) {
 			}
 			c.policy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, ingress: [{ports: [{port: 1}]}]}}`)
 			if c.expect(x.expect); len(flaws) != x.flaws {
-				t.Errorf("flaws: %q", flaws)
+				t.Errorf("got flaws %q, want %d", flaws, x.flaws)
 			}
 		})
 	}
 }
 
-func TestClusterPoliciesFollowNodesAndNamespaces(t *testing.T) {
+func TestClusterNetworkPolicy_NodeAndNamespaceChanges(t *testing.T) {
 	c := newCluster(t)
 	node := func(name, role string) {
 		c.SetNode(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"role": role}}, Status: v1.NodeStatus{Addresses: []v1.NodeAddress{{Address: name}, {Address: "192.0.2.1"}}}})
@@ -94,7 +94,7 @@ func TestClusterPoliciesFollowNodesAndNamespaces(t *testing.T) {
 	node("old", "peer")
 	c.SetClusterPolicy(clusterPolicy(t, "c", `tier: Admin, egress: [{action: Deny, to: [{nodes: {matchLabels: {role: peer}}}]}]`))
 	c.expect("shop/web 192.0.2.1:1/6 no\nshop/web shop/db:1/6 yes\nwatch/web 192.0.2.1:1/6 yes")
-	node("new", "peer") // has the address before the other one is gone
+	node("new", "peer") // The new Node gets the address before the old Node is deleted.
 	c.DeleteNode("old")
 	c.expect("shop/web 192.0.2.1:1/6 no")
 

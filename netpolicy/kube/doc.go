@@ -1,8 +1,8 @@
-// Package kube makes of Kubernetes' objects what netpolicy.State says of a node's pods.
+// Package kube computes each node's netpolicy.State from Kubernetes objects.
 //
-// An Index hears of every Namespace, Node, Pod, NetworkPolicy and ClusterNetworkPolicy and answers for each node. It keeps
-// the addresses that a rule's selectors find, so that a pod that changes costs a look at the selectors, and wakes the nodes
-// alone that have a pod which it concerns. While the cluster has no policy it keeps no pod. A Follower fills it from the API.
+// An Index receives every Namespace, Node, Pod, NetworkPolicy and ClusterNetworkPolicy. It caches the addresses that
+// each rule's selectors match, so a pod change costs one pass over the selectors and wakes only the affected nodes. It
+// stores no pods while the cluster has no policy. A Follower fills an Index from the API.
 //
-// Pods on their host's network are no peers and are not isolated: their traffic is their node's.
+// hostNetwork pods are neither selected as peers nor isolated: their traffic counts as their node's.
 package kube

@@ -17,38 +17,39 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// Follower is an Index that the API fills.
+// Follower is an Index that informers keep up to date.
 type Follower struct {
 	*Index
 	marks   Marks
 	cluster *ClusterPolicies
-	watches []*watched
+	watches []*watchedResource
 
-	checking sync.Mutex
-	checked  time.Time // the Index has all that was decided before
+	checkMu   sync.Mutex
+	checkedAt time.Time // the Index reflects all writes committed before this time
 }
 
-// watched is a resource that an informer tells of.
-type watched struct {
+// watchedResource tracks the progress of one informer.
+type watchedResource struct {
 	resource schema.GroupResource
 	synced   cache.InformerSynced
 	progress
 }
 
-// Follow makes a Follower over informers that the caller starts afterwards. ClusterNetworkPolicies come by Run.
+// Follow returns a Follower whose informers the caller must start afterwards. ClusterNetworkPolicies are watched by
+// Run.
 func Follow(shared informers.SharedInformerFactory, custom dynamic.Interface, marks Marks) (*Follower, error) {
 	core := shared.Core().V1()
 	pods := core.Pods().Lister()
 	f := &Follower{marks: marks, Index: NewIndex(func() []*v1.Pod {
-		all, _ := pods.List(labels.Everything()) // a cache has no errors
+		all, _ := pods.List(labels.Everything()) // Listing a cache cannot fail.
 		return all
 	})}
 	f.cluster = NewClusterPolicies(custom, f.SetClusterPolicy, f.DeleteClusterPolicy)
 	err := errors.Join(
-		on(f, networkingv1.Resource("networkpolicies"), shared.Networking().V1().NetworkPolicies().Informer(), f.SetPolicy, func(o *networkingv1.NetworkPolicy) { f.DeletePolicy(o.Namespace, o.Name) }),
-		on(f, v1.Resource("namespaces"), core.Namespaces().Informer(), f.SetNamespace, func(o *v1.Namespace) { f.DeleteNamespace(o.Name) }),
-		on(f, v1.Resource("nodes"), core.Nodes().Informer(), f.SetNode, func(o *v1.Node) { f.DeleteNode(o.Name) }),
-		on(f, v1.Resource("pods"), core.Pods().Informer(), f.SetPod, f.DeletePod),
+		addHandlers(f, networkingv1.Resource("networkpolicies"), shared.Networking().V1().NetworkPolicies().Informer(), f.SetPolicy, func(o *networkingv1.NetworkPolicy) { f.DeletePolicy(o.Namespace, o.Name) }),
+		addHandlers(f, v1.Resource("namespaces"), core.Namespaces().Informer(), f.SetNamespace, func(o *v1.Namespace) { f.DeleteNamespace(o.Name) }),
+		addHandlers(f, v1.Resource("nodes"), core.Nodes().Informer(), f.SetNode, func(o *v1.Node) { f.DeleteNode(o.Name) }),
+		addHandlers(f, v1.Resource("pods"), core.Pods().Informer(), f.SetPod, f.DeletePod),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("watch network policies: %w", err)
@@ -56,28 +57,28 @@ func Follow(shared informers.SharedInformerFactory, custom dynamic.Interface, ma
 	return f, nil
 }
 
-// Run follows ClusterNetworkPolicies until ctx ends.
+// Run watches ClusterNetworkPolicies until ctx is done.
 func (f *Follower) Run(ctx context.Context) { f.cluster.Run(ctx) }
 
-func on[T metav1.Object](f *Follower, resource schema.GroupResource, informer cache.SharedIndexInformer, set, gone func(T)) error {
-	w := &watched{resource: resource}
-	take := func(by func(T), o any, more int) {
-		by(o.(T))
-		w.took(o.(T).GetResourceVersion(), more)
+func addHandlers[T metav1.Object](f *Follower, resource schema.GroupResource, informer cache.SharedIndexInformer, onUpdate, onDelete func(T)) error {
+	w := &watchedResource{resource: resource}
+	dispatch := func(handler func(T), o any, delta int) {
+		handler(o.(T))
+		w.observe(o.(T).GetResourceVersion(), delta)
 	}
 	h, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: func(o any) { take(set, o, 1) },
+		AddFunc: func(o any) { dispatch(onUpdate, o, 1) },
 		UpdateFunc: func(was, o any) {
-			if old, ok := was.(*v1.Pod); ok && old.UID != o.(T).GetUID() { // deleted and made again while the watch was broken
+			if old, ok := was.(*v1.Pod); ok && old.UID != o.(T).GetUID() { // The pod was deleted and recreated while the watch was down.
 				f.DeletePod(old)
 			}
-			take(set, o, 0)
+			dispatch(onUpdate, o, 0)
 		},
 		DeleteFunc: func(o any) {
 			if d, ok := o.(cache.DeletedFinalStateUnknown); ok {
 				o = d.Obj
 			}
-			take(gone, o, -1)
+			dispatch(onDelete, o, -1)
 		},
 	})
 	if err != nil {

@@ -19,23 +19,23 @@ import (
 
 import clienttesting "k8s.io/client-go/testing"
 
-func TestAPeerIsCurrentWhenItHasWhatTheStoreHas(t *testing.T) {
+func TestFollower_CurrentWaitsForStore(t *testing.T) {
 	client, events := fake.NewSimpleClientset(), watch.NewFake()
 	client.PrependWatchReactor("networkpolicies", clienttesting.DefaultWatchReactor(events, nil))
 	shared := informers.NewSharedInformerFactory(client, 0)
 	var stored Mark
-	var away error
+	var storeErr error
 	f, err := Follow(shared, nil, func(_ context.Context, r schema.GroupResource, _ string) (Mark, error) {
 		if r.Resource == "networkpolicies" {
-			return stored, away
+			return stored, storeErr
 		}
-		return Mark{Revision: stored.Revision}, away
+		return Mark{Revision: stored.Revision}, storeErr
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	shared.Start(t.Context().Done())
-	ended, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, x := range []struct {
 		event         watch.EventType
@@ -46,30 +46,30 @@ func TestAPeerIsCurrentWhenItHasWhatTheStoreHas(t *testing.T) {
 		{watch.Added, "b", "15", Mark{Revision: 19, Count: 2, Newest: 15}},
 		{watch.Modified, "b", "25", Mark{Revision: 29, Count: 2, Newest: 25}},
 		{watch.Deleted, "a", "35", Mark{Revision: 39, Count: 1, Newest: 25}},
-		{watch.Added, "c", "55", Mark{Revision: 49, Count: 1, Newest: 45}}, // it is ahead of the mark
+		{watch.Added, "c", "55", Mark{Revision: 49, Count: 1, Newest: 45}}, // The watch is ahead of the watermark.
 	} {
-		if stored = x.stored; f.Current(ended) == nil {
-			t.Errorf("current before %+v", x)
+		if stored = x.stored; f.Current(cancelled) == nil {
+			t.Errorf("Current succeeded before event %+v, want an error", x)
 		}
 		events.Action(x.event, &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: x.name, ResourceVersion: x.version}})
 		if err := f.Current(t.Context()); err != nil {
 			t.Errorf("after %+v: %v", x, err)
 		}
 	}
-	if away = errors.New("no leader"); !errors.Is(f.Current(t.Context()), away) {
-		t.Error("current without a majority")
+	if storeErr = errors.New("no leader"); !errors.Is(f.Current(t.Context()), storeErr) {
+		t.Error("Current did not return the store's error without a quorum")
 	}
 }
 
-func TestClusterPoliciesAreFollowedInTheVersionThatIsServed(t *testing.T) {
+func TestClusterPolicies_WatchesServedVersion(t *testing.T) {
 	alpha, beta := clusterPolicy(t, "c", "tier: Admin"), clusterPolicy(t, "c", "tier: Admin")
 	beta.SetAPIVersion(ClusterResource.Group + "/v1beta1")
 	client := dynamicfake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
 		Definitions: "CustomResourceDefinitionList", ClusterResource.WithVersion("v1alpha2"): "ClusterNetworkPolicyList", ClusterResource.WithVersion("v1beta1"): "ClusterNetworkPolicyList",
 	}, alpha, beta)
-	events, heard := watch.NewFake(), make(chan string, 10)
+	events, received := watch.NewFake(), make(chan string, 10)
 	client.PrependWatchReactor(Definitions.Resource, clienttesting.DefaultWatchReactor(events, nil))
-	go NewClusterPolicies(client, func(u *unstructured.Unstructured) { heard <- u.GroupVersionKind().Version }, func(string) { heard <- "gone" }).Run(t.Context())
+	go NewClusterPolicies(client, func(u *unstructured.Unstructured) { received <- u.GroupVersionKind().Version }, func(string) { received <- "gone" }).Run(t.Context())
 	last := ""
 	for _, x := range []struct {
 		event watch.EventType
@@ -79,10 +79,10 @@ func TestClusterPoliciesAreFollowedInTheVersionThatIsServed(t *testing.T) {
 		events.Action(x.event, object(t, fmt.Sprintf(`{kind: CustomResourceDefinition, metadata: {name: %s}, status: {conditions: [{type: Established, status: "True"}]},
   spec: {versions: [{name: v1beta1, served: true}, {name: v1alpha2, served: %v}]}}`, ClusterResource, x.alpha)))
 		for was := last; last == was; {
-			last = <-heard
+			last = <-received
 		}
 		if last != x.want {
-			t.Fatalf("%+v: heard %s", x, last)
+			t.Fatalf("case %+v: got %s", x, last)
 		}
 	}
 }

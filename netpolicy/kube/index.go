@@ -12,42 +12,42 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Index knows what policies select. It is safe for concurrent use.
+// Index tracks which pods and addresses the policies select. It is safe for concurrent use.
 type Index struct {
-	// all lists the pods of the cluster, for the moment of its first policy.
-	all func() []*v1.Pod
+	// listPods lists all pods. It is called when the first policy is created.
+	listPods func() []*v1.Pod
 
-	mu                  sync.Mutex
-	namespaces          map[string]labels.Set
-	nodes               map[string]*v1.Node
-	watchers            map[string]*watcher // by node
-	policies            shelves[policy]     // by namespace and name; without one nothing below is kept
-	onNode, inNamespace shelves[pod]        // and by UID
-	sets, filled        map[string]*set
+	mu                          sync.Mutex
+	namespaces                  map[string]labels.Set
+	nodes                       map[string]*v1.Node
+	watchers                    map[string]*watcher // by node
+	policies                    nestedMap[policy]   // by namespace and name; if empty, so are the fields below
+	podsByNode, podsByNamespace nestedMap[pod]      // by node or namespace, then by UID
+	sets, populatedSets         map[string]*set
 }
 
-// shelves have things by two keys. No shelf is empty.
-type shelves[T any] map[string]map[string]*T
+// nestedMap is a map with two levels of keys. It contains no empty inner map.
+type nestedMap[T any] map[string]map[string]*T
 
-// put puts a thing in its place; nil takes it away.
-func (s shelves[T]) put(shelf, key string, v *T) {
+// put stores v, or deletes the entry if v is nil.
+func (s nestedMap[T]) put(outer, key string, v *T) {
 	switch {
 	case v == nil:
-		if delete(s[shelf], key); len(s[shelf]) == 0 {
-			delete(s, shelf)
+		if delete(s[outer], key); len(s[outer]) == 0 {
+			delete(s, outer)
 		}
-	case s[shelf] == nil:
-		s[shelf] = map[string]*T{key: v}
+	case s[outer] == nil:
+		s[outer] = map[string]*T{key: v}
 	default:
-		s[shelf][key] = v
+		s[outer][key] = v
 	}
 }
 
-// NewIndex makes an empty Index. all lists the cluster's pods, as far as the caller told or will tell of them.
-func NewIndex(all func() []*v1.Pod) *Index {
+// NewIndex returns an empty Index. listPods must return only pods that the caller has passed or will pass to SetPod.
+func NewIndex(listPods func() []*v1.Pod) *Index {
 	return &Index{
-		all: all, namespaces: map[string]labels.Set{}, nodes: map[string]*v1.Node{}, watchers: map[string]*watcher{}, policies: shelves[policy]{},
-		onNode: shelves[pod]{}, inNamespace: shelves[pod]{}, sets: map[string]*set{}, filled: map[string]*set{},
+		listPods: listPods, namespaces: map[string]labels.Set{}, nodes: map[string]*v1.Node{}, watchers: map[string]*watcher{}, policies: nestedMap[policy]{},
+		podsByNode: nestedMap[pod]{}, podsByNamespace: nestedMap[pod]{}, sets: map[string]*set{}, populatedSets: map[string]*set{},
 	}
 }
 
@@ -58,68 +58,68 @@ func (x *Index) Any() bool {
 	return len(x.policies) > 0
 }
 
-// SetPolicy takes a policy's newest version.
+// SetPolicy adds or updates a NetworkPolicy.
 func (x *Index) SetPolicy(np *networkingv1.NetworkPolicy) {
 	x.putPolicy(np.Namespace, np.Name, translate(np))
 }
 
-// DeletePolicy forgets a policy.
+// DeletePolicy removes a NetworkPolicy.
 func (x *Index) DeletePolicy(namespace, name string) { x.putPolicy(namespace, name, nil) }
 
-// SetClusterPolicy takes a ClusterNetworkPolicy's newest version.
+// SetClusterPolicy adds or updates a ClusterNetworkPolicy.
 func (x *Index) SetClusterPolicy(u *unstructured.Unstructured) {
 	p, _ := translateCluster(u)
 	x.putPolicy(clusterWide, u.GetName(), p)
 }
 
-// DeleteClusterPolicy forgets a ClusterNetworkPolicy.
+// DeleteClusterPolicy removes a ClusterNetworkPolicy.
 func (x *Index) DeleteClusterPolicy(name string) { x.putPolicy(clusterWide, name, nil) }
 
-func (x *Index) putPolicy(namespace, name string, now *policy) {
+func (x *Index) putPolicy(namespace, name string, updated *policy) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	was, first := x.policies[namespace][name], len(x.policies) == 0
-	x.policies.put(namespace, name, now)
-	if now != nil {
-		x.hold(now)
-		x.concerns(now)
+	old, first := x.policies[namespace][name], len(x.policies) == 0
+	x.policies.put(namespace, name, updated)
+	if updated != nil {
+		x.retainSets(updated)
+		x.invalidateSubjects(updated)
 	}
-	if was != nil {
-		x.release(was)
-		x.concerns(was)
+	if old != nil {
+		x.releaseSets(old)
+		x.invalidateSubjects(old)
 	}
 	switch {
 	case len(x.policies) == 0:
-		clear(x.onNode)
-		clear(x.inNamespace)
+		clear(x.podsByNode)
+		clear(x.podsByNamespace)
 	case first:
-		for _, o := range x.all() {
+		for _, o := range x.listPods() {
 			x.putPod(o, podOf(o))
 		}
 	default:
 		return
 	}
 	for node := range x.watchers { // State.Any has changed
-		x.touch(node)
+		x.notify(node)
 	}
 }
 
-// concerns has the pods that a policy selects judged anew.
-func (x *Index) concerns(pol *policy) {
+// invalidateSubjects marks the pods that a policy selects for recomputation and wakes their nodes.
+func (x *Index) invalidateSubjects(pol *policy) {
 	for p := range x.candidates(pol.subject) {
 		if pol.subject.pods.Matches(p.labels) {
 			p.record = nil
-			x.touch(p.node)
+			x.notify(p.node)
 		}
 	}
 }
 
-// candidates are the pods of the namespaces that selectors look into, each with its namespace's labels.
+// candidates iterates over the pods in the namespaces that the selectors match, with each namespace's labels.
 func (x *Index) candidates(selectors ...selector) iter.Seq2[*pod, labels.Set] {
 	return func(yield func(*pod, labels.Set) bool) {
-		for name, pods := range x.inNamespace {
+		for name, pods := range x.podsByNamespace {
 			nsLabels := x.namespaces[name]
-			if !slices.ContainsFunc(selectors, func(s selector) bool { return s.looksInto(name, nsLabels) }) {
+			if !slices.ContainsFunc(selectors, func(s selector) bool { return s.matchesNamespace(name, nsLabels) }) {
 				continue
 			}
 			for _, p := range pods {
@@ -131,7 +131,7 @@ func (x *Index) candidates(selectors ...selector) iter.Seq2[*pod, labels.Set] {
 	}
 }
 
-// SetPod takes a pod's newest version.
+// SetPod adds or updates a pod.
 func (x *Index) SetPod(o *v1.Pod) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -140,38 +140,38 @@ func (x *Index) SetPod(o *v1.Pod) {
 	}
 }
 
-// DeletePod forgets a pod.
+// DeletePod removes a pod.
 func (x *Index) DeletePod(o *v1.Pod) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.putPod(o, nil)
 }
 
-func (x *Index) putPod(o *v1.Pod, now *pod) {
-	was := x.onNode[o.Spec.NodeName][string(o.UID)]
-	if was == now || was != nil && now != nil && maps.Equal(was.labels, now.labels) && slices.Equal(was.addrs, now.addrs) { // the rest of a pod never changes
+func (x *Index) putPod(o *v1.Pod, updated *pod) {
+	old := x.podsByNode[o.Spec.NodeName][string(o.UID)]
+	if old == updated || old != nil && updated != nil && maps.Equal(old.labels, updated.labels) && slices.Equal(old.addrs, updated.addrs) { // The other relevant fields are immutable.
 		return
 	}
-	x.onNode.put(o.Spec.NodeName, string(o.UID), now)
-	x.inNamespace.put(o.Namespace, string(o.UID), now)
-	x.touch(o.Spec.NodeName)
+	x.podsByNode.put(o.Spec.NodeName, string(o.UID), updated)
+	x.podsByNamespace.put(o.Namespace, string(o.UID), updated)
+	x.notify(o.Spec.NodeName)
 	nsLabels := x.namespaces[o.Namespace]
-	for _, s := range x.filled {
-		x.replace(s, s.members(was, nsLabels), s.members(now, nsLabels))
+	for _, s := range x.populatedSets {
+		x.replaceMembers(s, s.podMembers(old, nsLabels), s.podMembers(updated, nsLabels))
 	}
 }
 
-// SetNamespace takes a namespace's newest labels.
+// SetNamespace adds a namespace or updates its labels.
 func (x *Index) SetNamespace(o *v1.Namespace) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if was, ok := x.namespaces[o.Name]; !ok || !maps.Equal(was, o.Labels) {
+	if old, ok := x.namespaces[o.Name]; !ok || !maps.Equal(old, o.Labels) {
 		x.relabel(o.Name, o.Labels)
 		x.namespaces[o.Name] = o.Labels
 	}
 }
 
-// DeleteNamespace forgets a namespace.
+// DeleteNamespace removes a namespace.
 func (x *Index) DeleteNamespace(name string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -179,38 +179,38 @@ func (x *Index) DeleteNamespace(name string) {
 	delete(x.namespaces, name)
 }
 
-func (x *Index) relabel(namespace string, now labels.Set) {
-	was := x.namespaces[namespace]
-	for _, p := range x.inNamespace[namespace] {
+func (x *Index) relabel(namespace string, updated labels.Set) {
+	old := x.namespaces[namespace]
+	for _, p := range x.podsByNamespace[namespace] {
 		p.record = nil
-		x.touch(p.node)
-		for _, s := range x.filled {
-			x.replace(s, s.members(p, was), s.members(p, now))
+		x.notify(p.node)
+		for _, s := range x.populatedSets {
+			x.replaceMembers(s, s.podMembers(p, old), s.podMembers(p, updated))
 		}
 	}
 }
 
-// SetNode takes a node's newest version, and keeps it.
+// SetNode adds or updates a node. The Index retains the object.
 func (x *Index) SetNode(o *v1.Node) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.readdress(x.nodes[o.Name], o)
+	x.updateNodeMembers(x.nodes[o.Name], o)
 	x.nodes[o.Name] = o
 }
 
-// DeleteNode forgets a node.
+// DeleteNode removes a node.
 func (x *Index) DeleteNode(name string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.readdress(x.nodes[name], nil)
+	x.updateNodeMembers(x.nodes[name], nil)
 	delete(x.nodes, name)
 }
 
-func (x *Index) readdress(was, now *v1.Node) {
-	if len(x.policies[clusterWide]) == 0 { // no other selects nodes
+func (x *Index) updateNodeMembers(old, updated *v1.Node) {
+	if len(x.policies[clusterWide]) == 0 { // Only ClusterNetworkPolicies select nodes.
 		return
 	}
-	for _, s := range x.filled {
-		x.replace(s, s.addresses(was), s.addresses(now))
+	for _, s := range x.populatedSets {
+		x.replaceMembers(s, s.nodeMembers(old), s.nodeMembers(updated))
 	}
 }

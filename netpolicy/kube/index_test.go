@@ -60,8 +60,8 @@ func (c *cluster) policy(text string) *networkingv1.NetworkPolicy {
 	return np
 }
 
-// passes says whether both nodes let a connection pass. to is a pod or an address, with port and protocol.
-func (c *cluster) passes(from, to string) bool {
+// allowed reports whether both nodes allow a connection. to is a pod or an address, with port and protocol.
+func (c *cluster) allowed(from, to string) bool {
 	c.t.Helper()
 	addr := func(s string) netip.Addr {
 		if p := c.pods[s]; p != nil {
@@ -83,25 +83,25 @@ func (c *cluster) expect(lines string) {
 	c.t.Helper()
 	for line := range strings.Lines(lines) {
 		f := strings.Fields(line)
-		if len(f) == 3 && c.passes(f[0], f[1]) != (f[2] == "yes") {
+		if len(f) == 3 && c.allowed(f[0], f[1]) != (f[2] == "yes") {
 			c.t.Errorf("%s to %s: want %s", f[0], f[1], f[2])
 		}
 	}
 }
 
-func TestANodeIsToldOfAStaticPodByTheUIDThatItKnows(t *testing.T) {
+func TestIndex_MirrorPodUsesStaticPodUID(t *testing.T) {
 	c := newCluster(t)
 	uid := staticpod.UID("shop", "web", nil)
-	for _, name := range []string{"shop/web", "shop/db"} { // the second only says so
+	for _, name := range []string{"shop/web", "shop/db"} { // The second pod's annotation is forged.
 		c.pods[name].Annotations = map[string]string{v1.MirrorPodAnnotationKey: uid}
 	}
 	c.policy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress]}}`)
 	if web, db := c.State("node-10.0.0.1").Pods, c.State("node-10.0.0.2").Pods; web[uid] == nil || db["shop/db"] == nil {
-		t.Errorf("got %v and %v", web, db)
+		t.Errorf("got %v and %v, want web under its static pod UID and db under its API UID", web, db)
 	}
 }
 
-func TestPoliciesMeanWhatTheAPIDocuments(t *testing.T) {
+func TestNetworkPolicy_Semantics(t *testing.T) {
 	for name, x := range map[string]struct{ policy, expect string }{
 		"default deny of ingress": {`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress]}}`, `
 			shop/web  shop/db:1/6    no
@@ -137,12 +137,12 @@ func TestPoliciesMeanWhatTheAPIDocuments(t *testing.T) {
 			shop/web 192.0.2.1:150/6    no
 			shop/web 192.0.2.1:9/132    yes
 			shop/web 192.0.2.200:150/17 no`},
-		"blocks as the API took them before it was strict": {`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Egress], egress: [{to: [{ipBlock: {cidr: 010.1.0.0/16, except: [010.1.002.0/24]}}, {ipBlock: {cidr: "::ffff:192.0.2.0/120"}}]}]}}`, `
+		"CIDRs from before strict validation": {`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Egress], egress: [{to: [{ipBlock: {cidr: 010.1.0.0/16, except: [010.1.002.0/24]}}, {ipBlock: {cidr: "::ffff:192.0.2.0/120"}}]}]}}`, `
 			shop/web 10.1.1.1:1/6  yes
 			shop/web 10.1.2.1:1/6  no
 			shop/web 10.2.1.1:1/6  no
 			shop/web 192.0.2.9:1/6 yes`},
-		"a selector that cannot be read beside an empty one": {`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress], ingress: [{from: [{podSelector: {}}], ports: [{port: 1}]}, {from: [{podSelector: {matchLabels: {app: "not/valid"}}}], ports: [{port: 2}]}]}}`, `
+		"invalid selector and empty selector": {`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress], ingress: [{from: [{podSelector: {}}], ports: [{port: 1}]}, {from: [{podSelector: {matchLabels: {app: "not/valid"}}}], ports: [{port: 2}]}]}}`, `
 			shop/web shop/db:1/6 yes
 			shop/web shop/db:2/6 no`},
 		"ports by name": {`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress, Egress], ingress: [{ports: [{port: sql}]}], egress: [{ports: [{port: dns, protocol: UDP}]}]}}`, `
@@ -160,7 +160,7 @@ func TestPoliciesMeanWhatTheAPIDocuments(t *testing.T) {
 	}
 }
 
-func TestPoliciesFollowLabelsAndPods(t *testing.T) {
+func TestIndex_LabelAndPodChanges(t *testing.T) {
 	c := newCluster(t)
 	c.policy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress], ingress: [{from: [{namespaceSelector: {matchLabels: {team: ops}}, podSelector: {matchLabels: {app: probe}}}]}]}}`)
 	wake, stop := c.Watch("node-10.0.0.2")
@@ -173,7 +173,7 @@ func TestPoliciesFollowLabelsAndPods(t *testing.T) {
 		select {
 		case <-wake:
 		default:
-			t.Errorf("%s: the node is not told", what)
+			t.Errorf("%s: the node was not notified", what)
 		}
 		c.expect(expect)
 	}
@@ -185,24 +185,24 @@ func TestPoliciesFollowLabelsAndPods(t *testing.T) {
 		c.SetNamespace(&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{"team": "ops"}}})
 		c.pod("shop/probe", "10.0.0.5", "app=probe")
 	})
-	step("a pod that ended: its address may be another's", "10.0.0.5 shop/db:1/6 no", func() {
+	step("a pod terminates", "10.0.0.5 shop/db:1/6 no", func() {
 		p := c.pods["shop/probe"].DeepCopy()
 		p.Status.Phase = v1.PodSucceeded
 		c.SetPod(p)
 	})
 	select {
 	case <-wake:
-		t.Error("told without a reason")
+		t.Error("got a notification without a change, want none")
 	default:
 	}
 	c.pod("watch/far", "10.0.0.9", "app=nobody")
 	select {
 	case <-wake:
-		t.Error("the node is told of a pod that is none of its business")
+		t.Error("got a notification for an unrelated pod, want none")
 	default:
 	}
-	step("the policy's end", "shop/web shop/db:1/6 yes", func() { c.DeletePolicy("shop", "p") })
-	if st := c.State("node-10.0.0.2"); st.Any || len(st.Pods)+len(c.onNode)+len(c.inNamespace)+len(c.filled)+len(c.sets) != 0 {
-		t.Errorf("something is kept without a policy: %+v", st)
+	step("the policy is deleted", "shop/web shop/db:1/6 yes", func() { c.DeletePolicy("shop", "p") })
+	if st := c.State("node-10.0.0.2"); st.Any || len(st.Pods)+len(c.podsByNode)+len(c.podsByNamespace)+len(c.populatedSets)+len(c.sets) != 0 {
+		t.Errorf("got state %+v, want an empty state and Index without policies", st)
 	}
 }

@@ -12,32 +12,33 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// pod is what matters of a Pod.
+// pod holds the fields of a Pod that policies depend on.
 type pod struct {
 	uid, namespace, name, node string
 	labels                     labels.Set
 	addrs                      []netip.Addr
 	ports                      map[string][]netpolicy.Ports // by name
 
-	record   *netpolicy.Pod // what its node is told; nil: to be made anew
-	policies []*policy      // that record names
+	record   *netpolicy.Pod // the entry sent to the pod's node; nil if it must be recomputed
+	policies []*policy      // the policies listed in record
 }
 
-// podOf is nil for a pod that policies are not about: on its host's network, without a node, or ended.
+// podOf converts a Pod. It returns nil if policies do not apply: the pod uses hostNetwork, is unscheduled or has
+// terminated.
 func podOf(o *v1.Pod) *pod {
 	if o.Spec.HostNetwork || o.Spec.NodeName == "" || o.Status.Phase == v1.PodSucceeded || o.Status.Phase == v1.PodFailed {
 		return nil
 	}
 	p := &pod{uid: string(o.UID), namespace: o.Namespace, name: o.Name, node: o.Spec.NodeName, labels: o.Labels}
 	if uid := o.Annotations[v1.MirrorPodAnnotationKey]; staticpod.Is(uid, o.Namespace, o.Name) {
-		p.uid = uid // by which its node knows it
+		p.uid = uid // The node knows a static pod by this UID, not by the mirror pod's.
 	}
 	for _, ip := range o.Status.PodIPs {
 		if a, err := netip.ParseAddr(ip.IP); err == nil {
 			p.addrs = append(p.addrs, a.Unmap())
 		}
 	}
-	named := func(c *v1.Container) {
+	addNamedPorts := func(c *v1.Container) {
 		for _, port := range c.Ports {
 			if port.Name != "" {
 				if p.ports == nil {
@@ -49,18 +50,18 @@ func podOf(o *v1.Pod) *pod {
 		}
 	}
 	for i := range o.Spec.Containers {
-		named(&o.Spec.Containers[i])
+		addNamedPorts(&o.Spec.Containers[i])
 	}
 	for i := range o.Spec.InitContainers {
 		if c := &o.Spec.InitContainers[i]; c.RestartPolicy != nil && *c.RestartPolicy == v1.ContainerRestartPolicyAlways {
-			named(c)
+			addNamedPorts(c)
 		}
 	}
 	return p
 }
 
-// judge finds which of these policies are about the pod.
-func (p *pod) judge(nsLabels labels.Set, among ...map[string]*policy) {
+// matchPolicies rebuilds the pod's record from the policies that select it.
+func (p *pod) matchPolicies(nsLabels labels.Set, among ...map[string]*policy) {
 	p.record, p.policies = &netpolicy.Pod{Name: p.namespace + "/" + p.name, Addrs: p.addrs}, nil
 	for _, policies := range among {
 		for _, pol := range policies {

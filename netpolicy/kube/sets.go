@@ -6,94 +6,96 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// set is a set of addresses that rules refer to. It is filled when a node first needs it, and kept up to date from then on.
+// set is an address set that rules refer to. It is populated when a node first needs it, and then updated
+// incrementally.
 type set struct {
-	*finder
-	uses     int             // policies
-	watchers map[string]bool // the nodes whose States have it
+	*setQuery
+	policyRefs int             // number of policies that refer to the set
+	watchers   map[string]bool // the nodes whose States contain the set
 
-	holders map[netpolicy.Member]int // how many add each member: an address may be another pod's before the first is known to be gone
-	told    *netpolicy.Set
-	changed map[netpolicy.Member]struct{} // in which holders differs from told
+	memberRefs map[netpolicy.Member]int // counted, because an IP may be reused before the old pod's deletion arrives
+	published  *netpolicy.Set
+	changed    map[netpolicy.Member]struct{} // members added or removed since published was built
 }
 
-// hold begins to keep a policy's sets, or goes on.
-func (x *Index) hold(p *policy) {
+// retainSets takes a reference on each of a policy's sets, creating it if necessary.
+func (x *Index) retainSets(p *policy) {
 	for name, f := range p.sets {
 		if x.sets[name] == nil {
-			x.sets[name] = &set{finder: f, watchers: map[string]bool{}}
+			x.sets[name] = &set{setQuery: f, watchers: map[string]bool{}}
 		}
-		x.sets[name].uses++
+		x.sets[name].policyRefs++
 	}
 }
 
-func (x *Index) release(p *policy) {
+func (x *Index) releaseSets(p *policy) {
 	for name := range p.sets {
-		if x.sets[name].uses--; x.sets[name].uses == 0 {
+		if x.sets[name].policyRefs--; x.sets[name].policyRefs == 0 {
 			delete(x.sets, name)
-			delete(x.filled, name)
+			delete(x.populatedSets, name)
 		}
 	}
 }
 
-// members is a set as it is now.
-func (x *Index) members(name string) *netpolicy.Set {
+// currentSet returns an up-to-date immutable version of a set.
+func (x *Index) currentSet(name string) *netpolicy.Set {
 	s := x.sets[name]
-	if s.told == nil {
-		x.fill(s)
-		x.filled[name] = s
+	if s.published == nil {
+		x.populate(s)
+		x.populatedSets[name] = s
 	}
 	if len(s.changed) > 0 {
 		var c netpolicy.SetChange
 		for m := range s.changed {
-			if s.holders[m] > 0 {
+			if s.memberRefs[m] > 0 {
 				c.Add = append(c.Add, m)
 			} else {
 				c.Remove = append(c.Remove, m)
 			}
 		}
-		s.told, s.changed = s.told.After(c), nil
+		s.published, s.changed = s.published.After(c), nil
 	}
-	return s.told
+	return s.published
 }
 
-func (x *Index) fill(s *set) {
+func (x *Index) populate(s *set) {
 	var all []netpolicy.Member
 	for p, nsLabels := range x.candidates(s.selectors...) {
-		all = append(all, s.members(p, nsLabels)...)
+		all = append(all, s.podMembers(p, nsLabels)...)
 	}
 	for _, n := range x.nodes {
-		all = append(all, s.addresses(n)...)
+		all = append(all, s.nodeMembers(n)...)
 	}
-	s.told, s.holders = netpolicy.NewSet(all...), make(map[netpolicy.Member]int, len(all))
+	s.published, s.memberRefs = netpolicy.NewSet(all...), make(map[netpolicy.Member]int, len(all))
 	for _, m := range all {
-		s.holders[m]++
+		s.memberRefs[m]++
 	}
 }
 
-// replace takes what a pod or node added to a set, and what it adds now.
-func (x *Index) replace(s *set, was, now []netpolicy.Member) {
-	if slices.Equal(was, now) {
+// replaceMembers replaces the members that one pod or node contributes to a set.
+func (x *Index) replaceMembers(s *set, old, updated []netpolicy.Member) {
+	if slices.Equal(old, updated) {
 		return
 	}
-	for _, m := range now {
-		if s.holders[m]++; s.holders[m] == 1 {
-			s.flip(m)
+	for _, m := range updated {
+		if s.memberRefs[m]++; s.memberRefs[m] == 1 {
+			s.toggleChanged(m)
 		}
 	}
-	for _, m := range was {
-		if s.holders[m]--; s.holders[m] == 0 {
-			delete(s.holders, m)
-			s.flip(m)
+	for _, m := range old {
+		if s.memberRefs[m]--; s.memberRefs[m] == 0 {
+			delete(s.memberRefs, m)
+			s.toggleChanged(m)
 		}
 	}
 	for node := range s.watchers {
-		x.touch(node)
+		x.notify(node)
 	}
 }
 
-// flip notes that a member came or went. One that did both leaves no trace, however long no node asks.
-func (s *set) flip(m netpolicy.Member) {
+// toggleChanged records that a member was added or removed. The two cancel out, so the map stays small even if no node
+// reads the set.
+func (s *set) toggleChanged(m netpolicy.Member) {
 	if _, ok := s.changed[m]; ok {
 		delete(s.changed, m)
 		return

@@ -2,20 +2,20 @@ package kube
 
 import "github.com/tripod-cluster/tripod/netpolicy"
 
-// watcher is a node that is told what changes.
+// watcher is a node's subscription to changes.
 type watcher struct {
-	wake chan struct{}
-	uses map[string]bool // sets
+	wake     chan struct{}
+	setNames map[string]bool // names of the sets in the node's State
 }
 
-// Watch returns a channel that has a value whenever State may say something else for the node. stop ends it.
+// Watch returns a channel that signals whenever the node's State may have changed. stop cancels the subscription.
 func (x *Index) Watch(node string) (wake <-chan struct{}, stop func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	w := &watcher{wake: make(chan struct{}, 1), uses: map[string]bool{}}
-	if was := x.watchers[node]; was != nil { // a node that came back before its old connection was given up
+	w := &watcher{wake: make(chan struct{}, 1), setNames: map[string]bool{}}
+	if was := x.watchers[node]; was != nil { // The node reconnected before its old connection timed out.
 		close(was.wake)
-		w.uses = was.uses
+		w.setNames = was.setNames
 	}
 	x.watchers[node] = w
 	w.wake <- struct{}{}
@@ -23,14 +23,14 @@ func (x *Index) Watch(node string) (wake <-chan struct{}, stop func()) {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		if x.watchers[node] == w {
-			x.use(node, w, nil)
+			x.subscribeToSets(node, w, nil)
 			delete(x.watchers, node)
 		}
 	}
 }
 
-// touch wakes a node.
-func (x *Index) touch(node string) {
+// notify wakes a node's watcher, if it has one.
+func (x *Index) notify(node string) {
 	if w := x.watchers[node]; w != nil {
 		select {
 		case w.wake <- struct{}{}:
@@ -39,34 +39,34 @@ func (x *Index) touch(node string) {
 	}
 }
 
-// use notes the sets that a node's State refers to.
-func (x *Index) use(node string, w *watcher, sets map[string]*netpolicy.Set) {
-	for name := range w.uses {
+// subscribeToSets records which sets a node's State refers to.
+func (x *Index) subscribeToSets(node string, w *watcher, sets map[string]*netpolicy.Set) {
+	for name := range w.setNames {
 		if sets[name] == nil {
-			delete(w.uses, name)
+			delete(w.setNames, name)
 			if s := x.sets[name]; s != nil {
 				delete(s.watchers, node)
 			}
 		}
 	}
 	for name := range sets {
-		w.uses[name] = true
+		w.setNames[name] = true
 		x.sets[name].watchers[node] = true
 	}
 }
 
-// State is what a node must know.
+// State returns the current policy state for a node.
 func (x *Index) State(node string) *netpolicy.State {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	st := &netpolicy.State{Any: len(x.policies) > 0, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{}, Sets: map[string]*netpolicy.Set{}}
-	for _, p := range x.onNode[node] {
+	for _, p := range x.podsByNode[node] {
 		nsLabels, known := x.namespaces[p.namespace]
 		if !known && len(x.policies[clusterWide]) > 0 {
-			continue // which of them are about it depends on its namespace's labels: it waits
+			continue // The pod waits until its namespace's labels are known, because they determine its policies.
 		}
 		if p.record == nil {
-			p.judge(nsLabels, x.policies[clusterWide], x.policies[p.namespace])
+			p.matchPolicies(nsLabels, x.policies[clusterWide], x.policies[p.namespace])
 		}
 		for _, pol := range p.policies {
 			if _, ok := st.Policies[pol.name]; ok {
@@ -74,13 +74,13 @@ func (x *Index) State(node string) *netpolicy.State {
 			}
 			st.Policies[pol.name] = pol.rules
 			for set := range pol.sets {
-				st.Sets[set] = x.members(set)
+				st.Sets[set] = x.currentSet(set)
 			}
 		}
 		st.Pods[p.uid] = p.record
 	}
 	if w := x.watchers[node]; w != nil {
-		x.use(node, w, st.Sets)
+		x.subscribeToSets(node, w, st.Sets)
 	}
 	return st
 }

@@ -14,18 +14,18 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// policy is a NetworkPolicy or a ClusterNetworkPolicy, read.
+// policy is a parsed NetworkPolicy or ClusterNetworkPolicy.
 type policy struct {
 	name, namespace string // name is its key in a State
 	subject         selector
-	ingress, egress bool // what it isolates
+	ingress, egress bool // the directions in which it isolates pods
 	rules           *netpolicy.Policy
-	sets            map[string]*finder // that its rules refer to
+	sets            map[string]*setQuery // the sets that its rules refer to
 }
 
-// translate reads a policy. What cannot be read of it allows nothing: the API refuses such objects.
+// translate converts a NetworkPolicy. Invalid parts, which the API server normally rejects, allow nothing.
 func translate(np *networkingv1.NetworkPolicy) *policy {
-	p := &policy{name: np.Namespace + "/" + np.Name, namespace: np.Namespace, subject: selector{namespace: np.Namespace, pods: selectorOf(&np.Spec.PodSelector)}, rules: &netpolicy.Policy{}, sets: map[string]*finder{}}
+	p := &policy{name: np.Namespace + "/" + np.Name, namespace: np.Namespace, subject: selector{namespace: np.Namespace, pods: selectorOf(&np.Spec.PodSelector)}, rules: &netpolicy.Policy{}, sets: map[string]*setQuery{}}
 	p.ingress = len(np.Spec.PolicyTypes) == 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeIngress)
 	p.egress = len(np.Spec.PolicyTypes) == 0 && len(np.Spec.Egress) > 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeEgress)
 	if p.ingress {
@@ -41,8 +41,8 @@ func translate(np *networkingv1.NetworkPolicy) *policy {
 	return p
 }
 
-// rule reads one rule. served are the pods whose ports it is about; nil: the peers.
-func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort, served []selector) netpolicy.Rule {
+// rule converts one rule. portOwners selects the pods on which named ports are resolved; nil means the rule's peers.
+func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort, portOwners []selector) netpolicy.Rule {
 	r := netpolicy.Rule{Anyone: len(peers) == 0, AnyPort: len(ports) == 0}
 	var found []selector
 	for _, peer := range peers {
@@ -62,13 +62,13 @@ func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networking
 		found = append(found, s)
 	}
 	if len(found) > 0 {
-		r.Peers = p.refer(&finder{selectors: found})
+		r.Peers = p.addSet(&setQuery{selectors: found})
 	}
-	if served == nil && len(r.Blocks) == 0 { // a block may have any pod in it
-		served = found
+	if portOwners == nil && len(r.Blocks) == 0 { // An ipBlock may contain any pod.
+		portOwners = found
 	}
-	if served == nil {
-		served = []selector{anyPod}
+	if portOwners == nil {
+		portOwners = []selector{anyPod}
 	}
 	for _, port := range ports {
 		proto := protocolOf(port.Protocol)
@@ -76,7 +76,7 @@ func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networking
 		case port.Port == nil:
 			r.Ports = append(r.Ports, netpolicy.Ports{Protocol: proto})
 		case port.Port.StrVal != "":
-			r.Named = append(r.Named, p.refer(&finder{selectors: served, protocol: proto, port: port.Port.StrVal}))
+			r.Named = append(r.Named, p.addSet(&setQuery{selectors: portOwners, protocol: proto, port: port.Port.StrVal}))
 		default:
 			first := uint16(port.Port.IntVal)
 			last := first
@@ -89,8 +89,8 @@ func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networking
 	return r
 }
 
-// refer notes that a rule needs a set, and returns its name.
-func (p *policy) refer(f *finder) string {
+// addSet records that a rule needs a set, and returns the set's name.
+func (p *policy) addSet(f *setQuery) string {
 	name := f.name()
 	p.sets[name] = f
 	return name
@@ -118,8 +118,8 @@ func blockOf(b *networkingv1.IPBlock) (out netpolicy.Block, err error) {
 	return out, nil
 }
 
-// prefixOf reads a block as the API's validation does: policies of before it was strict may have leading zeros, and IPv4
-// written as IPv6.
+// prefixOf parses a CIDR as leniently as API validation does. Policies from before strict validation may have leading
+// zeros or IPv4-mapped IPv6 addresses.
 func prefixOf(s string) (netip.Prefix, error) {
 	_, n, err := netutils.ParseCIDRSloppy(s)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// isolate is a State in which the policies named isolate hosts; what they allow is in policies.
+// isolate returns a State in which the named policies isolate each host for ingress or egress.
 func isolate(policies map[string]*netpolicy.Policy, ingress, egress map[*nettest.Host][]string) *netpolicy.State {
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: policies, Sets: map[string]*netpolicy.Set{}}
 	pod := func(h *nettest.Host) *netpolicy.Pod {
@@ -37,71 +37,72 @@ func isolate(policies map[string]*netpolicy.Policy, ingress, egress map[*nettest
 
 var denyAll = netpolicy.Rule{Action: netpolicy.Deny, Anyone: true, AnyPort: true}
 
-// subject is a State in which a policy of the cluster has rules for a host's egress.
-func subject(h *nettest.Host, egress ...netpolicy.Rule) *netpolicy.State {
+// adminEgressState returns a State in which an Admin policy applies egress rules to a host.
+func adminEgressState(h *nettest.Host, egress ...netpolicy.Rule) *netpolicy.State {
 	st := isolate(map[string]*netpolicy.Policy{"c": {Tier: netpolicy.Admin, Egress: egress}}, map[*nettest.Host][]string{h: nil}, nil)
 	st.Pods[h.Name].Cluster = []string{"c"}
 	return st
 }
 
-// expect asks beside the test, which so waits once for all that is dropped. The next apply waits for the answer.
-func (s *site) expect(from *nettest.Host, to string, pass bool) {
-	s.asked.Go(func() {
+// expect checks a connection in the background, so that the timeouts of dropped connections overlap. The next apply
+// waits for the result.
+func (s *fixture) expect(from *nettest.Host, to string, pass bool) {
+	s.pending.Go(func() {
 		if a := from.Ask("tcp", to); (a.Fail == "") != pass {
-			s.t.Errorf("%s asking %s: %q from %q, want it to pass: %v", from.Name, to, a.Fail, a.Who, pass)
+			s.t.Errorf("%s to %s: got failure %q, responder %q; want allowed: %v", from.Name, to, a.Fail, a.Who, pass)
 		}
 	})
 }
 
-func TestAConnectionIsCutByANewPolicyAndGoesOnWithoutIt(t *testing.T) {
+func TestRules_ApplyToOpenConnections(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	deny := map[string]*netpolicy.Policy{"test/deny": {}}
 	for name, st := range map[string]*netpolicy.State{
-		"ingress of who answers": isolate(deny, map[*nettest.Host][]string{s.B: {"test/deny"}}, nil),
-		"egress of who asked":    isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}),
+		"server ingress": isolate(deny, map[*nettest.Host][]string{s.B: {"test/deny"}}, nil),
+		"client egress":  isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}),
 	} {
 		for _, proto := range []string{"tcp", "udp"} {
 			c := s.A.Open(proto, s.B.IP+":80")
 			if a := c.Say(); a.Who != "b" {
-				t.Fatalf("%s: %s before: %+v", name, proto, a)
+				t.Fatalf("%s: %s before the policy: got %+v, want a response from b", name, proto, a)
 			}
 			s.apply(st)
 			if a := c.Say(); a.Fail != "timeout" {
-				t.Errorf("%s: %s goes on: %+v", name, proto, a)
+				t.Errorf("%s: %s with the policy: got %+v, want a timeout", name, proto, a)
 			}
 			s.apply(&netpolicy.State{})
 			if a := c.Say(); a.Who != "b" {
-				t.Errorf("%s: %s without the policy: %+v", name, proto, a)
+				t.Errorf("%s: %s after removing the policy: got %+v, want a response from b", name, proto, a)
 			}
 		}
 	}
 }
 
-func TestRepliesPassAndTheNodeReachesItsPods(t *testing.T) {
+func TestRules_AllowRepliesAndNodeTraffic(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	policies := map[string]*netpolicy.Policy{
 		"test/deny":  {},
 		"test/b-may": {Ingress: []netpolicy.Rule{{Blocks: []netpolicy.Block{{CIDR: netip.PrefixFrom(addr(s.B.IP), 32)}}, AnyPort: true}}},
 	}
 	s.apply(isolate(policies, map[*nettest.Host][]string{s.A: {"test/b-may", "test/deny"}}, map[*nettest.Host][]string{s.A: {"test/deny"}}))
-	s.expect(s.B, s.A.IP+":80", true) // though a may ask nobody
+	s.expect(s.B, s.A.IP+":80", true) // Replies pass although all egress of a is denied.
 	s.expect(s.A, s.B.IP+":80", false)
 	s.expect(s.C, s.A.IP+":80", false)
 	s.expect(s.Far, s.A.IP+":80", false)
-	s.expect(s.Node, s.A.IP+":80", true) // probes
+	s.expect(s.Node, s.A.IP+":80", true) // The node's probes pass.
 	s.Node.Serve("tcp", 90)
 	s.expect(s.A, nettest.NodeIP+":90", true)
-	s.expect(s.C, s.B.IP+":80", true) // no policy is about them
+	s.expect(s.C, s.B.IP+":80", true) // No policy selects these pods.
 }
 
-// A policy is about who answers, not about the Service's address; and a pod may always reach itself.
-func TestServicesAreJudgedByTheirEndpoints(t *testing.T) {
+// Policies apply to the endpoint's address, not the Service's. A pod can always reach itself.
+func TestRules_MatchServiceEndpoints(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -111,7 +112,7 @@ func TestServicesAreJudgedByTheirEndpoints(t *testing.T) {
 	}
 	for _, mode := range running {
 		t.Run(mode, func(t *testing.T) {
-			s := newSite(t)
+			s := newFixture(t)
 			b, err := modes.Open(modes.Options{Mode: mode, Scheduler: "rr", Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(nettest.ClusterCIDR)}})
 			if err != nil {
 				t.Fatal(err)
@@ -139,31 +140,31 @@ func TestServicesAreJudgedByTheirEndpoints(t *testing.T) {
 			s.expect(s.A, "10.96.0.3:8000", false)
 			s.expect(s.C, "10.96.0.1:8000", true)
 			s.expect(s.B, "10.96.0.1:8000", false)
-			s.expect(s.A, "10.96.0.1:8000", true)              // itself
-			s.expect(s.Node, "10.96.0.1:8000", true)           // the node
-			s.expect(s.Client, nettest.NodeIP+":30001", false) // by a node port
+			s.expect(s.A, "10.96.0.1:8000", true)              // hairpin
+			s.expect(s.Node, "10.96.0.1:8000", true)           // from the node
+			s.expect(s.Client, nettest.NodeIP+":30001", false) // through a NodePort
 			s.expect(s.Client, nettest.NodeIP+":30002", true)
 
-			// Where a Service's address is the node's, as with IPVS, it is not the node that is asked.
+			// IPVS assigns Service addresses to the node, but traffic to them must not count as traffic to the node.
 			s.Node.Serve("tcp", 53)
-			s.apply(subject(s.A, to(s.B), denyAll))
+			s.apply(adminEgressState(s.A, to(s.B), denyAll))
 			s.expect(s.A, "10.96.0.2:8000", true)
 			s.expect(s.A, "10.96.0.3:8000", false)
 			s.expect(s.A, nettest.NodeIP+":80", false)
 			s.expect(s.A, nettest.NodeIP+":53", true)
 			s.expect(s.Node, s.A.IP+":80", true)
-			s.asked.Wait()
+			s.pending.Wait()
 		})
 	}
 }
 
-func TestManyPoliciesAllowWhatEachAllows(t *testing.T) {
+func TestRules_PoliciesAreAdditive(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	st := isolate(map[string]*netpolicy.Policy{}, map[*nettest.Host][]string{s.B: nil}, nil)
-	may := func(n int, h *nettest.Host) {
+	allow := func(n int, h *nettest.Host) {
 		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{fmt.Sprint("peers", n): {Add: []netpolicy.Member{{Addr: addr(h.IP)}}}}})
 		s.apply(st)
 	}
@@ -176,28 +177,28 @@ func TestManyPoliciesAllowWhatEachAllows(t *testing.T) {
 	}
 	s.apply(st)
 	s.expect(s.A, s.B.IP+":80", false)
-	may(42, s.A)
+	allow(42, s.A)
 	s.expect(s.A, s.B.IP+":80", true)
 	s.expect(s.A, s.B.IP+":81", false)
 	s.expect(s.C, s.B.IP+":80", false)
-	may(43, s.C)
+	allow(43, s.C)
 	s.expect(s.C, s.B.IP+":80", false)
 	s.expect(s.C, s.B.IP+":81", true)
-	may(44, s.A)
-	for _, n := range []int{42, 44} { // it may while any of them says so
+	allow(44, s.A)
+	for _, n := range []int{42, 44} { // Pod a is allowed as long as any set contains it.
 		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{fmt.Sprint("peers", n): {Remove: []netpolicy.Member{{Addr: addr(s.A.IP)}}}}})
 		s.apply(st)
 		s.expect(s.A, s.B.IP+":80", n == 42)
 	}
 	if c := (&Planner{Family: netrules.IPv4}).Plan(st); len(c.Chains) != 3 || len(c.Chains["pods/ingress-"+digest(strings.Join(st.Pods[s.B.Name].Ingress, " "))].Rules) > 4 {
-		t.Errorf("a packet passes %d chains, %+v", len(c.Chains), c.Chains)
+		t.Errorf("got %d chains, want 3 with at most 4 rules for the pod: %+v", len(c.Chains), c.Chains)
 	}
 }
 
-func TestWithoutAnIsolatedPodThereAreNoRules(t *testing.T) {
+func TestPlan_EmptyWithoutIsolatedPods(t *testing.T) {
 	p := Planner{Family: netrules.IPv4}
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{"a": {Name: "test/a", Addrs: []netip.Addr{addr("10.244.1.2")}}}, Policies: map[string]*netpolicy.Policy{"test/p": {}}}
 	if c := p.Plan(st); len(c.Chains)+len(c.Sets) != 0 {
-		t.Errorf("%+v", c)
+		t.Errorf("got %+v, want an empty table", c)
 	}
 }

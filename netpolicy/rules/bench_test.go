@@ -9,8 +9,8 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// crowd is a node of 100 pods, each isolated by all of n policies, which allow ten pods each.
-func crowd(n int) *netpolicy.State {
+// largeState returns a State with 100 pods, each isolated by all n policies. Each policy allows ten peers.
+func largeState(n int) *netpolicy.State {
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{}, Sets: map[string]*netpolicy.Set{}}
 	var names []string
 	for i := range n {
@@ -30,7 +30,7 @@ func crowd(n int) *netpolicy.State {
 }
 
 func BenchmarkWrite1000Policies(b *testing.B) {
-	st := crowd(1000)
+	st := largeState(1000)
 	for b.Loop() {
 		t, err := netrules.OpenTable(netrules.IPv4, Name)
 		if err != nil {
@@ -42,27 +42,27 @@ func BenchmarkWrite1000Policies(b *testing.B) {
 		}
 		t.Close()
 	}
-	clear1000(b)
+	deleteTable(b)
 }
 
-func BenchmarkChangeAmong1000Policies(b *testing.B) { change(b, crowd(1000), newPeer) }
+func BenchmarkChangeAmong1000Policies(b *testing.B) { benchmarkUpdates(b, largeState(1000), newPeer) }
 
 func BenchmarkChangeAmong30000Pods(b *testing.B) {
 	var all []netpolicy.Member
 	for i := range 30000 {
 		all = append(all, netpolicy.Member{Addr: netip.AddrFrom4([4]byte{10, 247, byte(i >> 8), byte(i)})})
 	}
-	st := crowd(1)
+	st := largeState(1)
 	st.Sets["test/p0000"] = netpolicy.NewSet(all...)
-	change(b, st, newPeer)
+	benchmarkUpdates(b, st, newPeer)
 }
 
 func newPeer(i int) *netpolicy.Update {
 	return &netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{"test/p0000": {Add: []netpolicy.Member{{Addr: netip.AddrFrom4([4]byte{10, 246, byte(i >> 8), byte(i)})}}}}}
 }
 
-// change writes one update after the other.
-func change(b *testing.B, st *netpolicy.State, next func(int) *netpolicy.Update) {
+// benchmarkUpdates applies one update per iteration.
+func benchmarkUpdates(b *testing.B, st *netpolicy.State, next func(int) *netpolicy.Update) {
 	t, err := netrules.OpenTable(netrules.IPv4, Name)
 	if err != nil {
 		b.Fatal(err)
@@ -80,10 +80,10 @@ func change(b *testing.B, st *netpolicy.State, next func(int) *netpolicy.Update)
 			b.Fatal(err)
 		}
 	}
-	clear1000(b)
+	deleteTable(b)
 }
 
-func clear1000(b *testing.B) {
+func deleteTable(b *testing.B) {
 	t, err := netrules.OpenTable(netrules.IPv4, Name)
 	if err != nil {
 		b.Fatal(err)
@@ -96,7 +96,7 @@ func clear1000(b *testing.B) {
 
 // BenchmarkPolicyAmong1000: each pod has ten policies of its own, each for its own ports, and one of them changes.
 func BenchmarkPolicyAmong1000(b *testing.B) {
-	st := crowd(1000)
+	st := largeState(1000)
 	at := func(name string, port int) *netpolicy.Policy {
 		n := uint16(port)
 		return &netpolicy.Policy{Ingress: []netpolicy.Rule{{Peers: name, Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: n, Last: n}, {Protocol: netpolicy.UDP, First: n, Last: n}}}}}
@@ -108,7 +108,7 @@ func BenchmarkPolicyAmong1000(b *testing.B) {
 			st.Policies[name] = at(name, 1+k)
 		}
 	}
-	change(b, st, func(i int) *netpolicy.Update {
+	benchmarkUpdates(b, st, func(i int) *netpolicy.Update {
 		return &netpolicy.Update{Any: true, Policies: map[string]*netpolicy.Policy{"test/p0000": at("test/p0000", 100+i%2)}}
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 var verbs = map[netpolicy.Action]netrules.Verb{netpolicy.Accept: netrules.Accept, netpolicy.Deny: netrules.Drop, netpolicy.Pass: netrules.Return}
 
-// rule ends with a verdict. What is dropped is counted.
+// rule builds a rule with a verdict. Drop rules get a counter.
 func rule(comment string, v netrules.Verb, matches ...netrules.Match) netrules.TableRule {
 	if v == netrules.Drop {
 		matches = append(matches, netrules.Count())
@@ -20,58 +20,59 @@ func rule(comment string, v netrules.Verb, matches ...netrules.Match) netrules.T
 	return netrules.TableRule{Matches: append(matches, netrules.Verdict(v, "")), Comment: comment}
 }
 
-// chain is what was made of some policies. It serves until one of them changes.
+// chain caches the rules compiled from a list of policies, until one of the policies changes.
 type chain struct {
-	of    []*netpolicy.Policy
-	rules []netrules.TableRule
-	sets  map[string]*netrules.Set // that they look into
+	inputs []*netpolicy.Policy
+	rules  []netrules.TableRule
+	sets   map[string]*netrules.Set // the sets that the rules refer to
 }
 
-// chain has a chain in the table whose rules depend on these policies alone, and returns its name.
-func (b *builder) chain(kind string, policies []string, rules func() []netrules.TableRule) string {
+// addChain adds a chain whose rules depend only on the given policies, and returns its name.
+func (b *builder) addChain(kind string, policies []string, rules func() []netrules.TableRule) string {
 	name := kind + "-" + digest(strings.Join(policies, " "))
 	if _, ok := b.c.Chains[name]; ok {
 		return name
 	}
-	of := make([]*netpolicy.Policy, len(policies))
+	inputs := make([]*netpolicy.Policy, len(policies))
 	for i, policy := range policies {
-		of[i] = b.s.Policies[policy]
+		inputs[i] = b.s.Policies[policy]
 	}
 	c := b.p.chains[name]
-	if c == nil || !slices.Equal(c.of, of) {
+	if c == nil || !slices.Equal(c.inputs, inputs) {
 		b.sets = map[string]*netrules.Set{}
-		c = &chain{of, rules(), b.sets}
+		c = &chain{inputs, rules(), b.sets}
 	}
 	b.p.chains[name], b.c.Chains[name] = c, netrules.TableChain{Rules: c.rules}
 	maps.Copy(b.c.Sets, c.sets)
 	return name
 }
 
-// pod makes the chain for all pods with the policies of this one; "" where they have nothing to say of a direction.
-func (b *builder) pod(d direction, pod *netpolicy.Pod) string {
-	admin, isolated, baseline := b.tier(d, netpolicy.Admin, pod.Cluster), d.isolated(pod), []netrules.TableRule(nil)
-	final := len(isolated) > 0 && !d.toNode
-	if !final {
-		baseline = b.tier(d, netpolicy.Baseline, pod.Cluster)
+// podChain adds the chain shared by all pods with this pod's policies. It returns "" if they do not restrict the
+// direction.
+func (b *builder) podChain(d direction, pod *netpolicy.Pod) string {
+	admin, isolated, baseline := b.tierChain(d, netpolicy.Admin, pod.Cluster), d.isolated(pod), []netrules.TableRule(nil)
+	defaultDeny := len(isolated) > 0 && !d.toNode
+	if !defaultDeny {
+		baseline = b.tierChain(d, netpolicy.Baseline, pod.Cluster)
 	}
-	if !final && len(admin)+len(baseline) == 0 {
+	if !defaultDeny && len(admin)+len(baseline) == 0 {
 		return ""
 	}
-	return b.chain("pods/"+d.name, slices.Concat(pod.Cluster, isolated), func() []netrules.TableRule {
+	return b.addChain("pods/"+d.name, slices.Concat(pod.Cluster, isolated), func() []netrules.TableRule {
 		rules := append([]netrules.TableRule{rule("a pod reaches itself", netrules.Accept, netrules.FlowEndsIn(b.p.Family, "self"))}, admin...)
-		for _, a := range b.allowed(d, isolated) {
-			rules = append(rules, b.rules(d, a, netrules.Accept)...)
+		for _, a := range b.groupByPorts(d, isolated) {
+			rules = append(rules, b.groupRules(d, a, netrules.Accept)...)
 		}
-		if final {
+		if defaultDeny {
 			rules = append(rules, rule("no policy allows it", netrules.Drop))
 		}
 		return append(rules, baseline...)
 	})
 }
 
-// tier makes a chain of the cluster's policies of one tier, from which Pass returns, and gives the rule that jumps to it;
-// none where they have no rules.
-func (b *builder) tier(d direction, tier netpolicy.Tier, policies []string) []netrules.TableRule {
+// tierChain adds a chain for the ClusterNetworkPolicies of one tier, in which Pass is a return. It returns the rule
+// that jumps there, or nil if the policies have no rules.
+func (b *builder) tierChain(d direction, tier netpolicy.Tier, policies []string) []netrules.TableRule {
 	var names []string
 	for name, p := range b.s.Of(tier, policies) {
 		if len(d.rules(p)) > 0 {
@@ -81,13 +82,13 @@ func (b *builder) tier(d direction, tier netpolicy.Tier, policies []string) []ne
 	if len(names) == 0 {
 		return nil
 	}
-	chain := b.chain(strings.ToLower(string(tier))+"/"+d.name, names, func() []netrules.TableRule {
+	chain := b.addChain(strings.ToLower(string(tier))+"/"+d.name, names, func() []netrules.TableRule {
 		rules := []netrules.TableRule{rule("of no connection: no Deny would match it", netrules.Drop, netrules.Untracked())}
 		for _, name := range names {
 			for i, r := range d.rules(b.s.Policies[name]) {
-				g := &group{ports: r, by: fmt.Sprintf("%s, rule %d", name, i+1)}
+				g := &peerGroup{ports: r, comment: fmt.Sprintf("%s, rule %d", name, i+1)}
 				g.add(r)
-				rules = append(rules, b.rules(d, g, verbs[r.Action])...)
+				rules = append(rules, b.groupRules(d, g, verbs[r.Action])...)
 			}
 		}
 		return rules
@@ -95,26 +96,26 @@ func (b *builder) tier(d direction, tier netpolicy.Tier, policies []string) []ne
 	return []netrules.TableRule{{Matches: []netrules.Match{netrules.Verdict(netrules.Jump, chain)}}}
 }
 
-// rules give a verdict on the connections of a group.
-func (b *builder) rules(d direction, g *group, v netrules.Verb) (out []netrules.TableRule) {
-	for _, peer := range b.peers(d, g) {
-		for _, port := range b.ports(g.ports) {
-			out = append(out, rule(g.by, v, slices.Concat(port, peer)...))
+// groupRules returns the rules that apply a verdict to a group's connections.
+func (b *builder) groupRules(d direction, g *peerGroup, v netrules.Verb) (out []netrules.TableRule) {
+	for _, peer := range b.peerMatches(d, g) {
+		for _, port := range b.portMatches(g.ports) {
+			out = append(out, rule(g.comment, v, slices.Concat(port, peer)...))
 		}
 	}
 	return out
 }
 
-// group is peers at the same ports.
-type group struct {
-	ports  netpolicy.Rule // of which only those count
-	by     string         // the policies, for a person who lists the rules
-	anyone bool
-	peers  []string // sets
-	blocks []netpolicy.Block
+// peerGroup merges the peers of rules that have the same ports.
+type peerGroup struct {
+	ports   netpolicy.Rule // only the port fields are used
+	comment string         // the policy names, shown by `nft list`
+	anyone  bool
+	peers   []string // set names
+	blocks  []netpolicy.Block
 }
 
-func (g *group) add(r netpolicy.Rule) {
+func (g *peerGroup) add(r netpolicy.Rule) {
 	g.anyone = g.anyone || r.Anyone
 	g.blocks = append(g.blocks, r.Blocks...)
 	if r.Peers != "" {
@@ -122,9 +123,9 @@ func (g *group) add(r netpolicy.Rule) {
 	}
 }
 
-// allowed gathers the rules of policies by their ports.
-func (b *builder) allowed(d direction, policies []string) []*group {
-	found := map[string]*group{}
+// groupByPorts merges the policies' rules into one group per distinct port list.
+func (b *builder) groupByPorts(d direction, policies []string) []*peerGroup {
+	found := map[string]*peerGroup{}
 	for _, policy := range policies {
 		pol := b.s.Policies[policy]
 		if pol == nil {
@@ -137,15 +138,15 @@ func (b *builder) allowed(d direction, policies []string) []*group {
 			}
 			a := found[key]
 			if a == nil {
-				a = &group{ports: r, by: policy}
+				a = &peerGroup{ports: r, comment: policy}
 				found[key] = a
-			} else if !strings.HasSuffix(a.by, policy) && len(a.by) < netrules.MaxComment {
-				a.by += ", " + policy
+			} else if !strings.HasSuffix(a.comment, policy) && len(a.comment) < netrules.MaxComment {
+				a.comment += ", " + policy
 			}
 			a.add(r)
 		}
 	}
-	out := make([]*group, 0, len(found))
+	out := make([]*peerGroup, 0, len(found))
 	for _, key := range slices.Sorted(maps.Keys(found)) {
 		a := found[key]
 		slices.Sort(a.peers)
@@ -155,30 +156,30 @@ func (b *builder) allowed(d direction, policies []string) []*group {
 	return out
 }
 
-// peers are the ways in which a connection's other end can match.
-func (b *builder) peers(d direction, a *group) (out [][]netrules.Match) {
+// peerMatches returns the alternative matches for a connection's remote end.
+func (b *builder) peerMatches(d direction, a *peerGroup) (out [][]netrules.Match) {
 	if a.anyone {
 		return [][]netrules.Match{nil}
 	}
 	var sets []string
-	if len(a.peers) > lookups {
-		sets = append(sets, b.union(a.peers, b.p.address()))
+	if len(a.peers) > maxSetLookups {
+		sets = append(sets, b.addUnion(a.peers, b.p.addrType()))
 	} else {
 		for _, p := range a.peers {
-			sets = append(sets, b.union([]string{p}, b.p.address()))
+			sets = append(sets, b.addUnion([]string{p}, b.p.addrType()))
 		}
 	}
-	if set := b.blocks(a.blocks); set != "" {
+	if set := b.addRangeSet(a.blocks); set != "" {
 		sets = append(sets, set)
 	}
 	for _, set := range sets {
-		out = append(out, []netrules.Match{netrules.FlowSourceIn(b.p.Family, d.peer, set)})
+		out = append(out, []netrules.Match{netrules.FlowSourceIn(b.p.Family, d.peerSide, set)})
 	}
 	return out
 }
 
-// ports are the ways in which protocol and port can match.
-func (b *builder) ports(r netpolicy.Rule) (out [][]netrules.Match) {
+// portMatches returns the alternative matches for protocol and port.
+func (b *builder) portMatches(r netpolicy.Rule) (out [][]netrules.Match) {
 	if r.AnyPort {
 		return [][]netrules.Match{nil}
 	}
@@ -190,8 +191,8 @@ func (b *builder) ports(r netpolicy.Rule) (out [][]netrules.Match) {
 		out = append(out, m)
 	}
 	for _, n := range r.Named {
-		set := b.union([]string{n}, b.p.address(), netrules.TypeProtocol, netrules.TypePort)
-		for _, proto := range []uint8{netpolicy.TCP, netpolicy.UDP, netpolicy.SCTP} { // nft reads no port back without
+		set := b.addUnion([]string{n}, b.p.addrType(), netrules.TypeProtocol, netrules.TypePort)
+		for _, proto := range []uint8{netpolicy.TCP, netpolicy.UDP, netpolicy.SCTP} { // nft cannot reload a port match that has no protocol.
 			out = append(out, []netrules.Match{netrules.FlowProtocol(proto), netrules.ServedAtIn(b.p.Family, set)})
 		}
 	}

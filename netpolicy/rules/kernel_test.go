@@ -21,18 +21,18 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// site is a stage whose node has the rules of a State.
-type site struct {
+// fixture is a test network whose node has the rules of a State.
+type fixture struct {
 	*nettest.Stage
-	t      *testing.T
-	tables map[*Planner]*netrules.Table
-	asked  *sync.WaitGroup // by expect
+	t       *testing.T
+	tables  map[*Planner]*netrules.Table
+	pending *sync.WaitGroup // connection checks running in the background
 }
 
-func newSite(t *testing.T) *site {
-	s := &site{Stage: nettest.NewStage(t), t: t, tables: map[*Planner]*netrules.Table{}, asked: &sync.WaitGroup{}}
+func newFixture(t *testing.T) *fixture {
+	s := &fixture{Stage: nettest.NewStage(t), t: t, tables: map[*Planner]*netrules.Table{}, pending: &sync.WaitGroup{}}
 	if b, err := os.ReadFile("/proc/sys/net/bridge/bridge-nf-call-iptables"); err != nil || strings.TrimSpace(string(b)) != "1" {
-		t.Fatalf("packets between pods of one bridge pass no rules on this machine: %q, %v", b, err)
+		t.Fatalf("bridge-nf-call-iptables is %q (%v), want 1", b, err)
 	}
 	s.Client.IP6, s.Node.IP6 = "fd00:30::9", nettest.NodeIP6
 	for _, p := range s.hosts() {
@@ -50,7 +50,7 @@ func newSite(t *testing.T) *site {
 		}
 		s.tables[&Planner{Family: f, Bridge: "cni0"}] = table
 		t.Cleanup(func() {
-			s.asked.Wait()
+			s.pending.Wait()
 			if err := errors.Join(table.Delete(), table.Close()); err != nil {
 				t.Error(err)
 			}
@@ -59,9 +59,9 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) apply(st *netpolicy.State) {
+func (s *fixture) apply(st *netpolicy.State) {
 	s.t.Helper()
-	s.asked.Wait()
+	s.pending.Wait()
 	for plan, table := range s.tables {
 		if err := table.Apply(context.Background(), plan.Plan(st)); err != nil {
 			s.t.Fatal(err)
@@ -69,8 +69,9 @@ func (s *site) apply(st *netpolicy.State) {
 	}
 }
 
-// await returns when a host is answered. An address of the link, which routing of IPv6 needs too, takes a moment.
-func (s *site) await(from *nettest.Host, to string) nettest.Answer {
+// await retries until a connection succeeds. Link-local addresses, which IPv6 routing needs, take a moment to become
+// usable.
+func (s *fixture) await(from *nettest.Host, to string) nettest.Answer {
 	s.t.Helper()
 	var a nettest.Answer
 	poll.UntilEqual(s.t, time.Minute, "the error of "+from.Name+" connecting to "+to, "", func() string {
@@ -80,12 +81,12 @@ func (s *site) await(from *nettest.Host, to string) nettest.Answer {
 	return a
 }
 
-func (s *site) hosts() []*nettest.Host {
+func (s *fixture) hosts() []*nettest.Host {
 	return []*nettest.Host{s.A, s.B, s.C, s.Far, s.Client, s.Node}
 }
 
-// addrs are those of a host; of a pod those that the State knows.
-func (s *site) addrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
+// addrs returns a host's addresses. For a pod it returns those in the State.
+func (s *fixture) addrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
 	if p := st.Pods[h.Name]; p != nil {
 		return p.Addrs
 	}
@@ -95,10 +96,10 @@ func (s *site) addrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
 	return []netip.Addr{addr(h.IP), addr(h.IP6)}
 }
 
-// conns are the connections that one host can make to another, in the families that both have.
-func (s *site) conns(st *netpolicy.State, from, to *nettest.Host) (out []netpolicy.Conn) {
+// conns returns the test connections between two hosts, in the IP families that both have.
+func (s *fixture) conns(st *netpolicy.State, from, to *nettest.Host) (out []netpolicy.Conn) {
 	for _, src := range s.addrs(st, from) {
-		if from == s.Far { // its pod's address is a second one of the machine
+		if from == s.Far { // The remote pod's address is a secondary one, so it is not the source.
 			src = addr(nettest.RemoteIP)
 		}
 		for _, dst := range s.addrs(st, to) {
@@ -112,9 +113,9 @@ func (s *site) conns(st *netpolicy.State, from, to *nettest.Host) (out []netpoli
 	return out
 }
 
-// compare asks every pod and machine from every other one, and fails where the kernel does not do what Decide says. It
-// counts in seen what decided.
-func (s *site) compare(st *netpolicy.State, seen map[string]int) {
+// compare connects between all pairs of hosts and fails if the kernel disagrees with Decide. It counts the kinds of
+// outcome in seen.
+func (s *fixture) compare(st *netpolicy.State, seen map[string]int) {
 	for _, from := range s.hosts() {
 		for _, to := range s.hosts() {
 			if from == to || from == s.Node || st.Pods[from.Name] == nil && st.Pods[to.Name] == nil {
@@ -131,34 +132,34 @@ func (s *site) compare(st *netpolicy.State, seen map[string]int) {
 						seen[fmt.Sprintf("%q %q", r.Tier, r.Action)]++
 					}
 				}
-				s.asked.Go(func() {
+				s.pending.Go(func() {
 					if a := from.Ask(netpolicy.ProtocolName(c.Protocol), netip.AddrPortFrom(c.To, c.Port).String()); d.Allowed() != (a.Fail == "") {
-						s.t.Errorf("%+v: the kernel says %q, the model %+v", c, a.Fail, d)
+						s.t.Errorf("%+v: got failure %q from the kernel, want %+v", c, a.Fail, d)
 					}
 				})
 			}
 		}
 	}
-	s.asked.Wait()
+	s.pending.Wait()
 }
 
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
 
-// random makes a State of the stage's pods.
-func (s *site) random(r *rand.Rand) *netpolicy.State {
+// randomState returns a random State for the fixture's pods.
+func (s *fixture) randomState(r *rand.Rand) *netpolicy.State {
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{}, Sets: map[string]*netpolicy.Set{}}
-	some := func() bool { return r.IntN(2) == 0 }
+	coinFlip := func() bool { return r.IntN(2) == 0 }
 	for i := range 4 {
 		var members, named []netpolicy.Member
-		if some() {
+		if coinFlip() {
 			members = append(members, netpolicy.Member{Addr: addr(nettest.RemoteIP)})
 		}
 		for _, h := range s.hosts() {
 			for _, a := range s.addrs(st, h) {
-				if some() {
+				if coinFlip() {
 					members = append(members, netpolicy.Member{Addr: a})
 				}
-				if some() {
+				if coinFlip() {
 					named = append(named, netpolicy.Member{Addr: a, Protocol: netpolicy.TCP, Port: uint16(80 + r.IntN(2))})
 				}
 			}
@@ -176,8 +177,8 @@ func (s *site) random(r *rand.Rand) *netpolicy.State {
 		for range r.IntN(2 + len(actions)) {
 			rule := netpolicy.Rule{Action: actions[r.IntN(len(actions))], Anyone: r.IntN(4) == 0, AnyPort: r.IntN(3) == 0}
 			if !rule.Anyone {
-				if some() {
-					rule.Peers = fmt.Sprint("peers", r.IntN(5)) // one of them is missing
+				if coinFlip() {
+					rule.Peers = fmt.Sprint("peers", r.IntN(5)) // The set peers4 does not exist.
 				}
 				for _, b := range blocks {
 					if r.IntN(4) == 0 {
@@ -208,7 +209,7 @@ func (s *site) random(r *rand.Rand) *netpolicy.State {
 	var cluster []string
 	for i, tier := range []netpolicy.Tier{netpolicy.Admin, netpolicy.Admin, netpolicy.Baseline, netpolicy.Baseline} {
 		all := []netpolicy.Action{netpolicy.Accept, netpolicy.Deny, netpolicy.Pass}
-		cluster = append(cluster, fmt.Sprint("c", 9-i)) // their order is not that of their names
+		cluster = append(cluster, fmt.Sprint("c", 9-i)) // Make the evaluation order differ from name order.
 		st.Policies[cluster[i]] = &netpolicy.Policy{Tier: tier, Ingress: rules(all...), Egress: rules(all...)}
 	}
 	choose := func(of []string, oneIn int) []string {
@@ -224,16 +225,16 @@ func (s *site) random(r *rand.Rand) *netpolicy.State {
 
 var seeds = flag.Uint64("seeds", 10, "how many random States the kernel is compared with")
 
-// The kernel decides as Decide does, whatever the rules and the pods' families, and whatever they were before.
-func TestTheKernelDecidesAsTheModel(t *testing.T) {
+// The kernel agrees with Decide for random rules and IP families, regardless of the previous rules.
+func TestRules_KernelMatchesModel(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	s.await(s.Client, "["+s.A.IP6+"]:80")
 	seen := map[string]int{}
 	for seed := range *seeds {
-		st := s.random(rand.New(rand.NewPCG(seed, 14)))
+		st := s.randomState(rand.New(rand.NewPCG(seed, 14)))
 		s.apply(st)
 		if s.compare(st, seen); t.Failed() {
 			t.Fatalf("with seed %d", seed)
@@ -241,14 +242,14 @@ func TestTheKernelDecidesAsTheModel(t *testing.T) {
 	}
 	t.Log(seen)
 	if outcomes, rulings := 2*2*2, 3+1+3; len(seen) != outcomes+rulings {
-		t.Error("the rules are too much alike to show everything")
+		t.Error("the random rules did not cover every kind of outcome")
 	}
 }
 
-// What a Planner remembers makes no difference, whichever part of a State changes.
-func TestAPlanIsTheSameAfterAnyOther(t *testing.T) {
-	s, r := newSite(t), rand.New(rand.NewPCG(1, 14))
-	spell := func(c netrules.Content) string {
+// A Planner's caches must not affect the result, whichever part of the State changes.
+func TestPlan_IncrementalEqualsFresh(t *testing.T) {
+	s, r := newFixture(t), rand.New(rand.NewPCG(1, 14))
+	format := func(c netrules.Content) string {
 		all := map[string]any{}
 		for name, set := range c.Sets {
 			all["set "+name] = set.Elements
@@ -258,18 +259,18 @@ func TestAPlanIsTheSameAfterAnyOther(t *testing.T) {
 		}
 		return fmt.Sprintf("%q", all)
 	}
-	st, old := s.random(r), &Planner{Family: netrules.IPv6}
+	st, old := s.randomState(r), &Planner{Family: netrules.IPv6}
 	for i := range 500 {
-		u := netpolicy.Diff(st, s.random(r))
-		u.Pods, u.Policies, u.Sets = few(r, u.Pods), few(r, u.Policies), few(r, u.Sets)
+		u := netpolicy.Diff(st, s.randomState(r))
+		u.Pods, u.Policies, u.Sets = randomSubset(r, u.Pods), randomSubset(r, u.Policies), randomSubset(r, u.Sets)
 		st = st.After(u)
-		if got, want := spell(old.Plan(st)), spell((&Planner{Family: netrules.IPv6}).Plan(st)); got != want {
+		if got, want := format(old.Plan(st)), format((&Planner{Family: netrules.IPv6}).Plan(st)); got != want {
 			t.Fatalf("after %d changes\n%s\nwant\n%s", i, got, want)
 		}
 	}
 }
 
-func few[T any](r *rand.Rand, of map[string]T) map[string]T {
+func randomSubset[T any](r *rand.Rand, of map[string]T) map[string]T {
 	for _, key := range slices.Sorted(maps.Keys(of)) {
 		if r.IntN(10) > 0 {
 			delete(of, key)

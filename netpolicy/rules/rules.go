@@ -1,16 +1,16 @@
-// Package rules turns a netpolicy.State into rules of the kernel: one table of nf_tables for each IP family, which is
-// there only while a pod of the node is isolated.
+// Package rules compiles a netpolicy.State to nftables rules. There is one table per IP family, which exists only while
+// a local pod is isolated.
 //
-// Maps lead from the address of an isolated pod to a chain for all pods with the same policies. It has what these allow,
-// by ports, with sets of peers. So a pod that comes or goes elsewhere changes an element, and a packet costs about as much
-// under a thousand policies as under ten.
+// Verdict maps lead from an isolated pod's address to a chain shared by all pods with the same policies. The chain
+// groups the allowed traffic by port and looks peers up in sets. Adding or removing a remote pod therefore changes one
+// set element, and a packet costs about the same with a thousand policies as with ten.
 //
-// Rules read the connection that a packet belongs to, not the packet: who asked, and who answers after Services were
-// translated. So replies pass with what they answer, and a connection that a new policy forbids is cut in both directions
-// with its next packet.
+// Rules match the packet's conntrack entry instead of its headers: the client, and the server after Service
+// translation. Replies of allowed connections therefore pass, and a connection that a new policy forbids is blocked in
+// both directions from its next packet.
 //
-// The cluster's policies are a chain for each tier, before and behind those rules. They alone keep a pod from its own node;
-// what the node asks of its pods is never judged.
+// ClusterNetworkPolicies get one chain per tier: Admin before the NetworkPolicy rules and Baseline after them. Only
+// they can block traffic from a pod to its own node. Traffic from the node to its pods is always allowed.
 package rules
 
 import (
@@ -22,25 +22,26 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// Name is the table's.
+// Name is the name of the nftables table.
 const Name = "tripod_policy"
 
 const (
-	// priority is behind iptables' filter table: what others refuse is not judged again.
-	priority = 10
-	// behindIPVS is where what is for a Service, whose address is the node's then, has been taken out of the node's input.
-	behindIPVS = 110
-	// lookups are how many sets of peers are looked into one by one. More are one set for the pod: it has all their
-	// elements again.
-	lookups = 8
+	// hookPriority runs after iptables' filter table, so that packets dropped there are not evaluated.
+	hookPriority = 10
+	// priorityAfterIPVS runs after IPVS has taken Service traffic, which is addressed to the node, out of the input
+	// hook.
+	priorityAfterIPVS = 110
+	// maxSetLookups is the number of peer sets that are checked one by one. More are merged into one set, which
+	// duplicates their elements.
+	maxSetLookups = 8
 )
 
-// direction is what differs between a pod's egress, its ingress, and its egress to its own node.
+// direction describes one kind of filtered traffic: a pod's egress, its ingress, or its egress to its own node.
 type direction struct {
-	name     string             // of the map
-	end      netrules.Direction // of the connection, whose source is the pod
-	peer     netrules.Direction // whose source is the peer
-	dst      bool               // the pod is the packet's destination, if that is of no connection
+	name     string             // name of the verdict map
+	podSide  netrules.Direction // the conntrack direction whose source is the pod
+	peerSide netrules.Direction // the conntrack direction whose source is the peer
+	dst      bool               // for untracked packets, whether the pod is the destination
 	toNode   bool
 	isolated func(*netpolicy.Pod) []string
 	rules    func(*netpolicy.Policy) []netpolicy.Rule
@@ -54,10 +55,10 @@ var directions = func() []direction {
 	return []direction{egress, ingress, node}
 }()
 
-// Planner plans for one Table, and remembers what it made.
+// Planner computes the content of one Table, and caches chains and sets between calls.
 type Planner struct {
 	Family netrules.Family
-	Bridge string // that joins the node's pods; "": none does
+	Bridge string // name of the pod bridge, or empty if there is none
 
 	planned *netpolicy.State
 	content netrules.Content
@@ -65,42 +66,43 @@ type Planner struct {
 	chains  map[string]*chain
 }
 
-func (p *Planner) mine(a netip.Addr) bool { return a.Is4() == (p.Family == netrules.IPv4) }
+func (p *Planner) inFamily(a netip.Addr) bool { return a.Is4() == (p.Family == netrules.IPv4) }
 
-func (p *Planner) address() netrules.Datatype {
+func (p *Planner) addrType() netrules.Datatype {
 	if p.Family == netrules.IPv4 {
 		return netrules.TypeIPv4
 	}
 	return netrules.TypeIPv6
 }
 
-// Plan is what the table must hold. It is empty where no policy is about a pod. The next Plan changes its sets.
+// Plan returns the table's desired content, which is empty if no policy selects a pod. The next call modifies the
+// returned sets.
 func (p *Planner) Plan(s *netpolicy.State) netrules.Content {
 	if was := p.planned; was == nil || !maps.Equal(was.Policies, s.Policies) || !maps.EqualFunc(was.Pods, s.Pods, (*netpolicy.Pod).Equal) {
 		p.content = p.build(s)
 	}
 	p.planned = s
 	for _, u := range p.unions {
-		p.follow(u, s)
+		p.syncUnion(u, s)
 	}
 	return p.content
 }
 
-// build makes all but the members of sets.
+// build compiles everything except the members of the address sets.
 func (p *Planner) build(s *netpolicy.State) netrules.Content {
 	if p.planned == nil {
 		p.unions, p.chains = map[string]*union{}, map[string]*chain{}
 	}
 	b := &builder{p: p, s: s, c: netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}}
-	self := &netrules.Set{Key: []netrules.Datatype{p.address(), p.address()}, Elements: map[string]string{}}
+	self := &netrules.Set{Key: []netrules.Datatype{p.addrType(), p.addrType()}, Elements: map[string]string{}}
 	for _, d := range directions {
-		pods := &netrules.Set{Key: []netrules.Datatype{p.address()}, Verdicts: true, Elements: map[string]string{}}
+		pods := &netrules.Set{Key: []netrules.Datatype{p.addrType()}, Verdicts: true, Elements: map[string]string{}}
 		for _, pod := range s.Pods {
 			for _, a := range pod.Addrs {
-				if !p.mine(a) {
+				if !p.inFamily(a) {
 					continue
 				}
-				if chain := b.pod(d, pod); chain != "" {
+				if chain := b.podChain(d, pod); chain != "" {
 					key := string(a.AsSlice())
 					pods.Elements[key], self.Elements[key+key] = chain, ""
 				}
@@ -108,12 +110,12 @@ func (p *Planner) build(s *netpolicy.State) netrules.Content {
 		}
 		if len(pods.Elements) > 0 {
 			b.c.Sets[d.name], b.c.Sets["self"] = pods, self
-			b.enter(d)
+			b.addEntryChains(d)
 		}
 	}
 	maps.DeleteFunc(p.unions, func(name string, _ *union) bool { return b.c.Sets[name] == nil })
 	maps.DeleteFunc(p.chains, func(name string, _ *chain) bool { return b.c.Chains[name].Rules == nil })
-	b.link()
+	b.blockLinkLocal()
 	return b.c
 }
 
@@ -121,31 +123,32 @@ type builder struct {
 	p    *Planner
 	s    *netpolicy.State
 	c    netrules.Content
-	sets map[string]*netrules.Set // of the chain that is being made
+	sets map[string]*netrules.Set // the sets of the chain being built
 }
 
-// hook makes a chain that the kernel calls. Each direction has its own: what one accepts comes to the other.
-func (b *builder) hook(name string, hook uint32, rules ...netrules.TableRule) {
-	h := &netrules.Hook{Type: "filter", Hook: hook, Priority: priority}
+// addBaseChain adds a chain on a netfilter hook. Each direction has its own, so a packet that one accepts still
+// traverses the other.
+func (b *builder) addBaseChain(name string, hook uint32, rules ...netrules.TableRule) {
+	h := &netrules.Hook{Type: "filter", Hook: hook, Priority: hookPriority}
 	if hook == netrules.HookInput {
-		h.Priority = behindIPVS
+		h.Priority = priorityAfterIPVS
 	}
-	if b.p.Family == netrules.IPv6 { // rules of IPv4 never see ARP
+	if b.p.Family == netrules.IPv6 { // IPv4 needs no such rule, because ARP bypasses these hooks.
 		rules = slices.Insert(rules, 0, rule("neighbours find each other", netrules.Accept, netrules.NeighbourDiscovery()))
 	}
 	b.c.Chains[name] = netrules.TableChain{Hook: h, Rules: rules}
 }
 
-// enter leads the packets of a direction to its map.
-func (b *builder) enter(d direction) {
-	tracked := netrules.TableRule{Matches: []netrules.Match{netrules.FlowSourceMap(b.p.Family, d.end, d.name)}}
+// addEntryChains adds the base chains that send a direction's packets to its verdict map.
+func (b *builder) addEntryChains(d direction) {
+	tracked := netrules.TableRule{Matches: []netrules.Match{netrules.FlowSourceMap(b.p.Family, d.podSide, d.name)}}
 	if d.toNode {
-		names := b.rules(d, &group{ports: netpolicy.Rule{Ports: netpolicy.DNS}, anyone: true, by: "the cluster's DNS"}, netrules.Accept)
-		b.hook("input-"+d.name, netrules.HookInput, append(names, tracked)...)
+		dnsRules := b.groupRules(d, &peerGroup{ports: netpolicy.Rule{Ports: netpolicy.DNS}, anyone: true, comment: "the cluster's DNS"}, netrules.Accept)
+		b.addBaseChain("input-"+d.name, netrules.HookInput, append(dnsRules, tracked)...)
 		return
 	}
 	untracked := netrules.TableRule{Matches: []netrules.Match{netrules.Untracked(), netrules.AddrMap(b.p.Family, d.dst, d.name)}}
-	b.hook("forward-"+d.name, netrules.HookForward, tracked, untracked)
-	// Services by IPVS send on what they translated as if this host had made it.
-	b.hook("output-"+d.name, netrules.HookOutput, rule("the node reaches its pods", netrules.Accept, netrules.FromThisHost()), tracked, untracked)
+	b.addBaseChain("forward-"+d.name, netrules.HookForward, tracked, untracked)
+	// IPVS sends translated packets through the output hook, like locally generated ones.
+	b.addBaseChain("output-"+d.name, netrules.HookOutput, rule("the node reaches its pods", netrules.Accept, netrules.FromThisHost()), tracked, untracked)
 }

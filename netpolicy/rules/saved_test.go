@@ -10,14 +10,15 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// An operator's firewall may be what `nft list ruleset` printed. One line that nft does not read back fails all of it.
-func TestNftLoadsWhatItPrinted(t *testing.T) {
+// Operators save their firewall with `nft list ruleset`. A single line that nft cannot parse makes the whole file fail
+// to load.
+func TestRules_NftSaveAndRestore(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	for seed := range uint64(10) {
-		st := s.random(rand.New(rand.NewPCG(seed, 14)))
+		st := s.randomState(rand.New(rand.NewPCG(seed, 14)))
 		long := "test/" + strings.Repeat("long", 50)
 		st.Policies[long] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Anyone: true, Named: []string{"named0"}}}}
 		st.Pods[s.A.Name].Ingress = []string{long}

@@ -11,44 +11,44 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// union is a set of the kernel with the members of one or more of the State's. It follows them by element.
+// union is an nftables set with the members of one or more State sets. It is updated element by element.
 type union struct {
-	names []string
-	of    []*netpolicy.Set // the versions whose members it has
-	set   *netrules.Set
+	names    []string
+	versions []*netpolicy.Set // the versions of the State sets that it currently reflects
+	set      *netrules.Set
 }
 
-// union makes one, and returns its name in the kernel. A set that the State lacks is empty.
-func (b *builder) union(names []string, key ...netrules.Datatype) string {
+// addUnion adds the union of the named sets and returns its nftables name. A set that the State lacks counts as empty.
+func (b *builder) addUnion(names []string, key ...netrules.Datatype) string {
 	name := "set-" + digest(strings.Join(names, "\n"))
 	u := b.p.unions[name]
 	if u == nil {
-		u = &union{names: names, of: make([]*netpolicy.Set, len(names)), set: &netrules.Set{Key: key, Elements: map[string]string{}}}
+		u = &union{names: names, versions: make([]*netpolicy.Set, len(names)), set: &netrules.Set{Key: key, Elements: map[string]string{}}}
 	}
 	b.p.unions[name], b.sets[name] = u, u.set
 	return name
 }
 
-// follow brings a union up to a State.
-func (p *Planner) follow(u *union, s *netpolicy.State) {
+// syncUnion updates a union's elements to match a State.
+func (p *Planner) syncUnion(u *union, s *netpolicy.State) {
 	for i, name := range u.names {
 		now := s.Sets[name]
-		if now == u.of[i] {
+		if now == u.versions[i] {
 			continue
 		}
-		change := now.Since(u.of[i])
-		u.of[i] = now
+		change := now.Since(u.versions[i])
+		u.versions[i] = now
 		for _, m := range change.Add {
-			p.put(u, m, true)
+			p.setElement(u, m, true)
 		}
 		for _, m := range change.Remove {
-			p.put(u, m, slices.ContainsFunc(u.of, func(other *netpolicy.Set) bool { return other.Has(m) }))
+			p.setElement(u, m, slices.ContainsFunc(u.versions, func(other *netpolicy.Set) bool { return other.Has(m) }))
 		}
 	}
 }
 
-func (p *Planner) put(u *union, m netpolicy.Member, in bool) {
-	if !p.mine(m.Addr) {
+func (p *Planner) setElement(u *union, m netpolicy.Member, in bool) {
+	if !p.inFamily(m.Addr) {
 		return
 	}
 	key := m.Addr.AsSlice()
@@ -58,15 +58,15 @@ func (p *Planner) put(u *union, m netpolicy.Member, in bool) {
 	u.set.Put(string(key), in)
 }
 
-// blocks makes a set of ranges, named by what is in it: it never changes.
-func (b *builder) blocks(blocks []netpolicy.Block) string {
+// addRangeSet adds an interval set for the blocks. It is named by a hash of its content, so it never changes.
+func (b *builder) addRangeSet(blocks []netpolicy.Block) string {
 	ranges := netpolicy.Ranges(blocks, b.p.Family == netrules.IPv4)
 	if len(ranges) == 0 {
 		return ""
 	}
 	name := "range-" + digest(fmt.Sprint(ranges))
 	if b.sets[name] == nil {
-		set := &netrules.Set{Key: []netrules.Datatype{b.p.address()}, Interval: true, Elements: map[string]string{}}
+		set := &netrules.Set{Key: []netrules.Datatype{b.p.addrType()}, Interval: true, Elements: map[string]string{}}
 		for _, r := range ranges {
 			set.Elements[string(r.First.AsSlice())] = string(r.Last.AsSlice())
 		}

@@ -13,20 +13,20 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// mirror has the objects of a resource without namespaces, and tells what changes. Unlike an informer it outlives its watch.
-// It is a cache.ReflectorStore for one Reflector at a time.
-type mirror struct {
-	set     func(*unstructured.Unstructured)
-	gone    func(name string)
-	objects sync.Map // by name
+// objectCache caches a cluster-scoped resource and reports changes. Unlike an informer, it keeps its content when the
+// watch is replaced. It is a cache.ReflectorStore for one Reflector at a time.
+type objectCache struct {
+	onUpdate func(*unstructured.Unstructured)
+	onDelete func(name string)
+	objects  sync.Map // by name
 	progress
 }
 
-// follow fills the mirror until stop, which waits for the end and may be called again.
-func (m *mirror) follow(ctx context.Context, client dynamic.Interface, resource schema.GroupVersionResource, fields string) (stop func()) {
+// startWatch fills the cache until stop is called. stop waits for the watch to end and is idempotent.
+func (m *objectCache) startWatch(ctx context.Context, client dynamic.Interface, resource schema.GroupVersionResource, fields string) (stop func()) {
 	source := cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (apiruntime.Object, error) {
-			if o.FieldSelector = fields; o.ResourceVersion == "0" { // any version may be older than what the mirror has
+			if o.FieldSelector = fields; o.ResourceVersion == "0" { // "0" could return data older than the cache.
 				o.ResourceVersion = ""
 			}
 			return client.Resource(resource).List(ctx, o)
@@ -46,56 +46,56 @@ func (m *mirror) follow(ctx context.Context, client dynamic.Interface, resource 
 	}
 }
 
-func (m *mirror) get(name string) *unstructured.Unstructured {
+func (m *objectCache) get(name string) *unstructured.Unstructured {
 	o, _ := m.objects.Load(name)
 	u, _ := o.(*unstructured.Unstructured)
 	return u
 }
 
-func (m *mirror) put(u *unstructured.Unstructured) (more int) {
+func (m *objectCache) put(u *unstructured.Unstructured) (delta int) {
 	if _, known := m.objects.Swap(u.GetName(), u); !known {
-		more = 1
+		delta = 1
 	}
-	m.set(u)
-	return more
+	m.onUpdate(u)
+	return delta
 }
 
-func (m *mirror) drop(name string) (more int) {
+func (m *objectCache) drop(name string) (delta int) {
 	if _, known := m.objects.LoadAndDelete(name); known {
-		more = -1
+		delta = -1
 	}
-	m.gone(name)
-	return more
+	m.onDelete(name)
+	return delta
 }
 
-func (m *mirror) Add(o any) error { return m.Update(o) }
+func (m *objectCache) Add(o any) error { return m.Update(o) }
 
-func (m *mirror) Update(o any) error {
+func (m *objectCache) Update(o any) error {
 	u := o.(*unstructured.Unstructured)
-	m.took(u.GetResourceVersion(), m.put(u))
+	m.observe(u.GetResourceVersion(), m.put(u))
 	return nil
 }
 
-func (m *mirror) Delete(o any) error {
+func (m *objectCache) Delete(o any) error {
 	u := o.(*unstructured.Unstructured)
-	m.took(u.GetResourceVersion(), m.drop(u.GetName()))
+	m.observe(u.GetResourceVersion(), m.drop(u.GetName()))
 	return nil
 }
 
-func (m *mirror) Replace(all []any, version string) error {
-	more, listed := 0, map[any]bool{}
+func (m *objectCache) Replace(all []any, version string) error {
+	delta, listed := 0, map[any]bool{}
 	for _, o := range all {
 		u := o.(*unstructured.Unstructured)
 		listed[u.GetName()] = true
-		more += m.put(u)
+		delta += m.put(u)
 	}
 	for name := range m.objects.Range {
 		if !listed[name] {
-			more += m.drop(name.(string))
+			delta += m.drop(name.(string))
 		}
 	}
-	m.took(version, more)
+	m.observe(version, delta)
 	return nil
 }
 
-func (m *mirror) Resync() error { return nil }
+func (m *objectCache) Resync() error { return nil }

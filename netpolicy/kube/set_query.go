@@ -11,23 +11,22 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// finder finds the pods whose addresses are in a set: those that one of the selectors selects, and that have the port
-// where one is named.
-type finder struct {
+// setQuery defines an address set: the pods that match one of the selectors and, if port is set, have that named port.
+type setQuery struct {
 	selectors []selector
-	nodes     []labels.Selector // whose addresses are in it too
-	protocol  uint8             // of a named port; 0: any
+	nodes     []labels.Selector // selects nodes whose addresses are also members
+	protocol  uint8             // protocol of the named port; 0 matches any
 	port      string
 }
 
-// name is the same for finders that find the same.
-func (f *finder) name() string {
+// name returns a canonical name, so that equivalent queries share a set.
+func (f *setQuery) name() string {
 	keys := make([]string, len(f.selectors))
 	for i, s := range f.selectors {
 		keys[i] = s.key()
 	}
 	for _, s := range f.nodes {
-		keys = append(keys, "nodes: "+spell(s))
+		keys = append(keys, "nodes: "+selectorString(s))
 	}
 	slices.Sort(keys)
 	of := "pods " + strings.Join(slices.Compact(keys), " or ")
@@ -39,16 +38,16 @@ func (f *finder) name() string {
 
 // selector selects pods.
 type selector struct {
-	namespace  string          // the only one, if namespaces is nil
-	namespaces labels.Selector // by their labels
+	namespace  string          // the only namespace to match if namespaces is nil
+	namespaces labels.Selector // matches namespace labels
 	pods       labels.Selector
 }
 
 // anyPod selects all pods of the cluster.
 var anyPod = selector{namespaces: labels.Everything(), pods: labels.Everything()}
 
-// looksInto says whether pods of a namespace may be selected.
-func (s selector) looksInto(namespace string, nsLabels labels.Set) bool {
+// matchesNamespace reports whether the selector can match pods of a namespace.
+func (s selector) matchesNamespace(namespace string, nsLabels labels.Set) bool {
 	if s.namespaces == nil {
 		return s.namespace == namespace
 	}
@@ -56,26 +55,26 @@ func (s selector) looksInto(namespace string, nsLabels labels.Set) bool {
 }
 
 func (s selector) selects(p *pod, nsLabels labels.Set) bool {
-	return s.looksInto(p.namespace, nsLabels) && s.pods.Matches(p.labels)
+	return s.matchesNamespace(p.namespace, nsLabels) && s.pods.Matches(p.labels)
 }
 
 func (s selector) key() string {
 	if s.namespaces == nil {
-		return "in " + s.namespace + ": " + spell(s.pods)
+		return "in " + s.namespace + ": " + selectorString(s.pods)
 	}
-	return "where " + spell(s.namespaces) + ": " + spell(s.pods)
+	return "where " + selectorString(s.namespaces) + ": " + selectorString(s.pods)
 }
 
-// spell tells the selector that selects nothing from the one that selects all: both are "" to String.
-func spell(s labels.Selector) string {
+// selectorString distinguishes labels.Nothing from labels.Everything, for both of which String returns "".
+func selectorString(s labels.Selector) string {
 	if _, selectable := s.Requirements(); !selectable {
 		return "nothing"
 	}
 	return s.String()
 }
 
-// members are what a pod adds to a set.
-func (f *finder) members(p *pod, namespace labels.Set) (out []netpolicy.Member) {
+// podMembers returns the members that a pod contributes to the set.
+func (f *setQuery) podMembers(p *pod, namespace labels.Set) (out []netpolicy.Member) {
 	if p == nil || len(p.addrs) == 0 || f.port != "" && len(p.ports[f.port]) == 0 {
 		return nil
 	}
@@ -96,13 +95,13 @@ func (f *finder) members(p *pod, namespace labels.Set) (out []netpolicy.Member) 
 	return out
 }
 
-// addresses are what a node adds to a set.
-func (f *finder) addresses(n *v1.Node) (out []netpolicy.Member) {
+// nodeMembers returns the members that a node contributes to the set.
+func (f *setQuery) nodeMembers(n *v1.Node) (out []netpolicy.Member) {
 	if n == nil || !slices.ContainsFunc(f.nodes, func(s labels.Selector) bool { return s.Matches(labels.Set(n.Labels)) }) {
 		return nil
 	}
 	for _, at := range n.Status.Addresses {
-		if a, err := netip.ParseAddr(at.Address); err == nil { // others are names
+		if a, err := netip.ParseAddr(at.Address); err == nil { // Skip host names.
 			out = append(out, netpolicy.Member{Addr: a.Unmap().WithZone("")})
 		}
 	}

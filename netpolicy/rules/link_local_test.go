@@ -13,11 +13,11 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-func TestAddressesOfTheLinkAreNoWayAroundPolicies(t *testing.T) {
+func TestRules_BlockLinkLocalBypass(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	bridge, err := netlink.LinkByName("cni0")
 	if err == nil {
 		err = netlink.AddrAdd(bridge, &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP("fe80::1"), Mask: net.CIDRMask(64, 128)}, Flags: unix.IFA_F_NODAD})
@@ -28,23 +28,23 @@ func TestAddressesOfTheLinkAreNoWayAroundPolicies(t *testing.T) {
 	s.Node.ServeAt("tcp", "", 90)
 	s.B.ServeAt("tcp", "", 90)
 	const node = "[fe80::1%eth0]:90"
-	ofLink := func(h *nettest.Host) string {
+	linkLocalAddr := func(h *nettest.Host) string {
 		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 			if a := s.await(h, node).Saw.Addr(); a.IsLinkLocalUnicast() {
 				return netip.AddrPortFrom(a.WithZone("eth0"), 90).String()
 			}
 		}
-		t.Fatalf("%s gets no address of its link", h.Name)
+		t.Fatalf("timed out waiting for the link-local address of %s", h.Name)
 		return ""
 	}
-	ofLink(s.A)
-	b := ofLink(s.B)
+	linkLocalAddr(s.A)
+	b := linkLocalAddr(s.B)
 	deny := map[string]*netpolicy.Policy{"test/deny": {}}
 	dual := isolate(deny, map[*nettest.Host][]string{s.A: nil, s.B: {"test/deny"}}, nil)
 	for _, h := range []*nettest.Host{s.A, s.B} {
 		dual.Pods[h.Name].Addrs = append(dual.Pods[h.Name].Addrs, addr(h.IP6))
 	}
-	for st, reachesNode := range map[*netpolicy.State]bool{dual: true, isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}): true, subject(s.A, denyAll): false} {
+	for st, reachesNode := range map[*netpolicy.State]bool{dual: true, isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}): true, adminEgressState(s.A, denyAll): false} {
 		s.apply(st)
 		s.expect(s.A, s.B.IP+":80", false)
 		s.expect(s.A, "["+s.B.IP6+"]:80", false)
@@ -56,12 +56,12 @@ func TestAddressesOfTheLinkAreNoWayAroundPolicies(t *testing.T) {
 	}
 }
 
-// Nobody has talked before the rules are there, so nobody knows a neighbour.
-func TestIsolatedPodsFindTheirNeighbours(t *testing.T) {
+// No traffic flows before the rules are written, so all neighbour caches are empty.
+func TestRules_AllowNeighbourDiscovery(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	web := []netpolicy.Rule{{Anyone: true, Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}}
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{"test/web": {Ingress: web, Egress: web}}}
 	for _, h := range []*nettest.Host{s.A, s.B, s.C} {

@@ -1,0 +1,93 @@
+package kube
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/wait"
+)
+
+// catchUpTimeout limits Follower.Current. It is shorter than a starting node's wait for its first update.
+const catchUpTimeout = 8 * time.Second
+
+// Mark is a watermark for a resource: a summary of its objects in the store, at a revision no older than the request.
+type Mark struct {
+	Revision int64
+	Count    int   // number of objects
+	Newest   int64 // revision of the most recently written object
+}
+
+// Marks reads from the store the Mark of a whole resource, or of one object if name is not empty.
+type Marks func(ctx context.Context, resource schema.GroupResource, name string) (Mark, error)
+
+// progress tracks how far the events of one watch have been processed.
+type progress struct {
+	mu       sync.Mutex
+	count    int
+	revision int64
+}
+
+// observe records an event that changed the object count by delta.
+func (p *progress) observe(version string, delta int) {
+	revision, _ := strconv.ParseInt(version, 10, 64) // In this API server, resource versions are store revisions.
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.count, p.revision = p.count+delta, max(p.revision, revision)
+}
+
+// reached reports whether all events up to a watermark were processed. An idle watch never reaches the store's
+// revision. But after the newest object's event only deletions can be missing, and the count reveals those.
+func (p *progress) reached(m Mark) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.revision >= m.Revision || p.revision >= m.Newest && p.count == m.Count
+}
+
+// Current blocks until the Index reflects all writes committed before the call. On timeout, the error names the lagging
+// resource.
+func (f *Follower) Current(ctx context.Context) error {
+	calledAt := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	f.checkMu.Lock() // The holder started earlier, so it also times out earlier.
+	defer f.checkMu.Unlock()
+	if f.checkedAt.After(calledAt) { // Share one check, because all nodes of a failed peer reconnect at once.
+		return nil
+	}
+	began := time.Now()
+	if err := f.check(ctx); err != nil {
+		return err
+	}
+	f.checkedAt = began
+	return nil
+}
+
+func (f *Follower) check(ctx context.Context) error {
+	if err := f.await(ctx, Definitions.GroupResource(), ClusterResource.String(), f.cluster.crd.reached); err != nil {
+		return err
+	}
+	if err := f.await(ctx, ClusterResource, "", f.cluster.reached); err != nil {
+		return err
+	}
+	for _, w := range f.watches { // NetworkPolicies come first. Without any policy, the other resources do not matter.
+		if err := f.await(ctx, w.resource, "", func(m Mark) bool { return w.synced() && w.reached(m) }); err != nil || !f.Any() {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *Follower) await(ctx context.Context, resource schema.GroupResource, name string, reached func(Mark) bool) error {
+	m, err := f.marks(ctx, resource, name)
+	if err != nil {
+		return fmt.Errorf("read the revision of %s from the store: %w", resource, err)
+	}
+	if err := wait.PollUntilContextCancel(ctx, 5*time.Millisecond, true, func(context.Context) (bool, error) { return reached(m), nil }); err != nil {
+		return fmt.Errorf("the cached %s are older than revision %d: %w", resource, m.Revision, err)
+	}
+	return nil
+}
