@@ -6,46 +6,47 @@ import (
 	"slices"
 )
 
-// Choose returns the networks of a new cluster whose peers have addresses of the family first: what is asked for, and the
-// defaults for the rest. It has the other family too where both says so, or where ranges of both are asked for.
-func Choose(first Family, both bool, asked Networks) (Networks, error) {
-	both = both || len(asked.Pods) == 2 || len(asked.Services) == 2
-	for _, r := range []Ranges{asked.Pods, asked.Services} {
-		if len(r) > 0 && FamilyOf(r[0].Addr()) != first && (len(r) == 2 || !both) {
-			return Networks{}, fmt.Errorf("the peers reach each other by %s, and so that is the cluster's first family, but %s begins with %s: name a range of %[1]s first, or give an address of %[3]s with --advertise", first, r, first.Other())
+// Choose returns the CIDRs of a new cluster whose peers use the IP family primary: the requested ones, and defaults for
+// the rest. The cluster is dual-stack if dualStack is true or CIDRs of both families are requested.
+func Choose(primary Family, dualStack bool, requested Networks) (Networks, error) {
+	dualStack = dualStack || len(requested.Pods) == 2 || len(requested.Services) == 2
+	for _, r := range []Ranges{requested.Pods, requested.Services} {
+		if len(r) > 0 && FamilyOf(r[0].Addr()) != primary && (len(r) == 2 || !dualStack) {
+			return Networks{}, fmt.Errorf("the peers use %s, which makes it the cluster's primary IP family, but %s begins with %s: list the CIDR for %[1]s first, or pass an %[3]s address to --advertise", primary, r, primary.Other())
 		}
 	}
-	n := Default(first)
-	if both {
-		n = Default(first, first.Other())
+	n := Default(primary)
+	if dualStack {
+		n = Default(primary, primary.Other())
 	}
-	n = n.With(asked)
+	n = n.With(requested)
 	return n, n.check()
 }
 
-// Gain returns n with a family: the ranges that are asked for, or the defaults. Where n has those already, it is n.
-func (n Networks) Gain(f Family, asked Networks) (Networks, error) {
-	if asked.Has(f.Other()) {
-		return n, fmt.Errorf("give only the ranges of %s, which is to be added", f)
+// AddFamily returns n with the requested or default CIDRs of an IP family added. If n already has them, it is returned
+// unchanged.
+func (n Networks) Gain(f Family, requested Networks) (Networks, error) {
+	if requested.Has(f.Other()) {
+		return n, fmt.Errorf("specify only CIDRs of %s, the IP family being added", f)
 	}
 	if n.Has(f) {
-		if !n.With(asked).Equal(n) {
-			return n, fmt.Errorf("the cluster has %s already (%s), and its ranges cannot change; more addresses for Services are a ServiceCIDR object", f, n)
+		if !n.With(requested).Equal(n) {
+			return n, fmt.Errorf("the cluster already has %s (%s), and its CIDRs cannot change; to add Service addresses, create a ServiceCIDR object", f, n)
 		}
 		return n, nil
 	}
-	more := Default(f).With(asked)
+	more := Default(f).With(requested)
 	if err := more.check(); err != nil {
 		return n, err
 	}
 	return Networks{slices.Concat(n.Pods, more.Pods), slices.Concat(n.Services, more.Services)}, nil
 }
 
-// check refuses ranges with which the API would not start, or nodes would get no block.
+// check rejects CIDRs with which the API server would not start or nodes would get no pod CIDR.
 func (n Networks) check() error {
 	for _, p := range n.All() {
 		if !p.Addr().IsGlobalUnicast() {
-			return fmt.Errorf("%s is not a range of addresses that hosts route: choose a private one, as in %s", p, Default(FamilyOf(p.Addr())))
+			return fmt.Errorf("%s is not a routable unicast range: choose a private range, as in %s", p, Default(FamilyOf(p.Addr())))
 		}
 	}
 	for i, pods := range n.Pods {
@@ -54,11 +55,11 @@ func (n Networks) check() error {
 		case pods.Bits() > block:
 			return fmt.Errorf("the cluster CIDR %s is too small: each node takes a /%d of it", pods, block)
 		case pods.Bits() < block-16:
-			return fmt.Errorf("the cluster CIDR %s is too large: a /%d has room for 65536 nodes, and is the most", pods, block-16)
+			return fmt.Errorf("the cluster CIDR %s is too large: the maximum is a /%d, which has room for 65536 nodes", pods, block-16)
 		case services.Addr().BitLen()-services.Bits() < 3:
-			return fmt.Errorf("the service CIDR %s is too small: Kubernetes wants 8 addresses at least", services)
+			return fmt.Errorf("the service CIDR %s is too small: Kubernetes requires at least 8 addresses", services)
 		case services.Addr().Is6() && services.Bits() < 64:
-			return fmt.Errorf("the service CIDR %s is too large: Kubernetes takes a /64 at most", services)
+			return fmt.Errorf("the service CIDR %s is too large: Kubernetes allows a /64 at most", services)
 		case pods.Overlaps(services):
 			return fmt.Errorf("the service CIDR %s and the cluster CIDR %s overlap", services, pods)
 		}
@@ -66,7 +67,7 @@ func (n Networks) check() error {
 	return nil
 }
 
-// Apart refuses ranges that overlap one that something else has, which what names.
+// CheckOverlap returns an error if any CIDR overlaps used. what describes used in the error.
 func (n Networks) Apart(what string, used netip.Prefix) error {
 	for _, p := range n.All() {
 		if p.Overlaps(used) {
@@ -76,5 +77,5 @@ func (n Networks) Apart(what string, used netip.Prefix) error {
 	return nil
 }
 
-// Gained are the ranges of the second family; none where there is only one.
+// Secondary returns the CIDRs of the secondary IP family, which are empty in a single-stack cluster.
 func (n Networks) Gained() Networks { return Networks{n.Pods[1:], n.Services[1:]} }

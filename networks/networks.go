@@ -1,7 +1,7 @@
-// Package networks is the address ranges of a cluster: those of its pods and of its Services, of one family or both.
+// Package networks represents the pod and Service CIDRs of a single-stack or dual-stack cluster.
 //
-// `controld init` sets them, the sealed document in the store has them, and nodes ask any peer at Path. They only grow:
-// a cluster of one family may gain the other one, and what it has stays.
+// `controld init` sets them, the sealed cluster document in the store records them, and nodes fetch them from any peer
+// at Path. A single-stack cluster can add the other IP family, but existing CIDRs never change.
 package networks
 
 import (
@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// Path is where the API of every peer answers a GET of a node with Networks as JSON.
+// Path is the URL path at which every peer serves Networks as JSON to nodes.
 const Path = "/tripod/v1/networks"
 
 // Family is IPv4 or IPv6, spelt as Kubernetes does.
@@ -24,7 +24,7 @@ const (
 	IPv6 Family = "IPv6"
 )
 
-// FamilyOf is an address's.
+// FamilyOf returns the IP family of an address.
 func FamilyOf(a netip.Addr) Family {
 	if a.Unmap().Is4() {
 		return IPv4
@@ -32,17 +32,17 @@ func FamilyOf(a netip.Addr) Family {
 	return IPv6
 }
 
-// ParseFamily reads a family's name in any case.
+// ParseFamily parses the name of an IP family, ignoring case.
 func ParseFamily(s string) (Family, error) {
 	for _, f := range []Family{IPv4, IPv6} {
 		if strings.EqualFold(strings.TrimSpace(s), string(f)) {
 			return f, nil
 		}
 	}
-	return "", fmt.Errorf("%q is no family of addresses: write ipv4 or ipv6", s)
+	return "", fmt.Errorf("%q is not an IP family: write ipv4 or ipv6", s)
 }
 
-// Other is the family that f is not.
+// Other returns the opposite IP family.
 func (f Family) Other() Family {
 	if f == IPv4 {
 		return IPv6
@@ -50,19 +50,19 @@ func (f Family) Other() Family {
 	return IPv4
 }
 
-// Ranges are at most one range of each family, the cluster's first family first.
+// Ranges holds at most one CIDR per IP family, with the primary family first.
 type Ranges []netip.Prefix
 
-// ParseRanges reads one range, or two with a comma between them. Empty text is none.
+// ParseRanges parses one CIDR or two separated by a comma. An empty string yields nil.
 func ParseRanges(s string) (Ranges, error) {
 	if strings.TrimSpace(s) == "" {
 		return nil, nil
 	}
 	var out Ranges
-	for word := range strings.SplitSeq(s, ",") {
-		p, err := netip.ParsePrefix(strings.TrimSpace(word))
+	for item := range strings.SplitSeq(s, ",") {
+		p, err := netip.ParsePrefix(strings.TrimSpace(item))
 		if err != nil || p.Addr().Is4In6() {
-			return nil, fmt.Errorf("%q is not an address range such as %s or %s", word, Default(IPv4).Pods, Default(IPv6).Pods)
+			return nil, fmt.Errorf("%q is not an address range such as %s or %s", item, Default(IPv4).Pods, Default(IPv6).Pods)
 		}
 		if f := FamilyOf(p.Addr()); out.Of(f).IsValid() {
 			return nil, fmt.Errorf("%q has two ranges of %s: give one of each family at most", s, f)
@@ -72,16 +72,16 @@ func ParseRanges(s string) (Ranges, error) {
 	return out, nil
 }
 
-// String is what ParseRanges reads.
+// String returns the form that ParseRanges accepts.
 func (r Ranges) String() string {
-	words := make([]string, len(r))
+	items := make([]string, len(r))
 	for i, p := range r {
-		words[i] = p.String()
+		items[i] = p.String()
 	}
-	return strings.Join(words, ",")
+	return strings.Join(items, ",")
 }
 
-// Of is the range of a family; invalid where there is none.
+// Of returns the CIDR of an IP family, or an invalid prefix if there is none.
 func (r Ranges) Of(f Family) netip.Prefix {
 	for _, p := range r {
 		if FamilyOf(p.Addr()) == f {
@@ -91,16 +91,16 @@ func (r Ranges) Of(f Family) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// Contains tells whether an address lies in one of them.
+// Contains reports whether one of the CIDRs contains the address.
 func (r Ranges) Contains(a netip.Addr) bool { return r.Of(FamilyOf(a)).Contains(a.Unmap()) }
 
-// Networks are a cluster's. Treat the slices as immutable.
+// Networks holds a cluster's pod and Service CIDRs. Treat the slices as immutable.
 type Networks struct {
 	Pods     Ranges `json:"pods"`
 	Services Ranges `json:"services"`
 }
 
-// Default is what a cluster of these families has where nobody says otherwise.
+// Default returns the default CIDRs for the given IP families.
 func Default(families ...Family) Networks {
 	var n Networks
 	for _, f := range families {
@@ -113,7 +113,7 @@ func Default(families ...Family) Networks {
 	return n
 }
 
-// Parse reads both as ParseRanges does.
+// Parse parses the pod and Service CIDRs with ParseRanges.
 func Parse(pods, services string) (n Networks, err error) {
 	if n.Services, err = ParseRanges(services); err != nil {
 		return n, fmt.Errorf("service CIDR: %w", err)
@@ -124,10 +124,10 @@ func Parse(pods, services string) (n Networks, err error) {
 	return n, nil
 }
 
-// Whole says by an error that there is no network of pods, or none of Services. First wants whole Networks.
+// CheckComplete returns an error if the pod or Service CIDR is missing. First requires complete Networks.
 func (n Networks) Whole() error {
 	if len(n.Pods) == 0 || len(n.Services) == 0 || slices.Contains(n.All(), netip.Prefix{}) {
-		return errors.New("the network of pods or that of Services is missing")
+		return errors.New("the pod CIDR or the service CIDR is missing")
 	}
 	return nil
 }
@@ -137,24 +137,25 @@ func (n Networks) String() string { return fmt.Sprintf("pods %s, services %s", n
 // All lists every range.
 func (n Networks) All() []netip.Prefix { return slices.Concat(n.Pods, n.Services) }
 
-// First is the family of the peers' addresses, of the cluster's DNS, and of a Service that asks for none.
+// First returns the primary IP family, which the peers and cluster DNS use and which is the default for Services.
 func (n Networks) First() Family { return FamilyOf(n.Services[0].Addr()) }
 
-// Has tells whether there is a range of a family.
+// Has reports whether n has a CIDR of an IP family.
 func (n Networks) Has(f Family) bool { return n.Pods.Of(f).IsValid() || n.Services.Of(f).IsValid() }
 
-// Equal tells whether o are the same, in the same order.
+// Equal reports whether o has the same CIDRs in the same order.
 func (n Networks) Equal(o Networks) bool {
 	return slices.Equal(n.Pods, o.Pods) && slices.Equal(n.Services, o.Services)
 }
 
-// Extends tells whether n are what o are after they have gained a family.
+// Extends reports whether n is o with a secondary IP family added.
 func (n Networks) Extends(o Networks) bool {
 	return len(n.Pods) == 2 && len(n.Services) == 2 && Networks{n.Pods[:1], n.Services[:1]}.Equal(o)
 }
 
-// With returns n with each range replaced by that of its family in own. Ranges of other families are left out.
-func (n Networks) With(own Networks) Networks {
+// With returns n with each CIDR replaced by the override of the same IP family. Overrides of families that n lacks are
+// ignored.
+func (n Networks) With(overrides Networks) Networks {
 	replace := func(base, by Ranges) Ranges {
 		out := slices.Clone(base)
 		for i, p := range out {
@@ -164,10 +165,10 @@ func (n Networks) With(own Networks) Networks {
 		}
 		return out
 	}
-	return Networks{replace(n.Pods, own.Pods), replace(n.Services, own.Services)}
+	return Networks{replace(n.Pods, overrides.Pods), replace(n.Services, overrides.Services)}
 }
 
-// BlockBits is the length of the prefix that each node takes of a network of pods.
+// BlockBits returns the prefix length of each node's pod CIDR within a cluster CIDR.
 func BlockBits(pods netip.Prefix) int {
 	if pods.Addr().Is4() {
 		return 24
@@ -175,8 +176,8 @@ func BlockBits(pods netip.Prefix) int {
 	return 64
 }
 
-// DNS is where the cluster's names are answered: the tenth address of the first network of Services, where operators
-// expect it. Invalid: it has none.
+// DNS returns the cluster DNS address, by convention the tenth address of the primary service CIDR. It is invalid if
+// the CIDR is too small.
 func DNS(services netip.Prefix) netip.Addr {
 	a := services.Masked().Addr()
 	for range 10 {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// outcome is what an operator gets for two flags: the networks, or the refusal.
+// outcome parses the two flag values, applies f, and returns the resulting CIDRs or the error as text.
 func outcome(pods, services string, f func(Networks) (Networks, error)) string {
 	n, err := Parse(pods, services)
 	if err == nil {
@@ -22,11 +22,11 @@ func outcome(pods, services string, f func(Networks) (Networks, error)) string {
 func expect(t *testing.T, of any, got, want string) {
 	t.Helper()
 	if why, refused := strings.CutPrefix(want, "refused: "); got != want && (!refused || !strings.HasPrefix(got, "refused: ") || !strings.Contains(got, why)) {
-		t.Errorf("%v: %s", of, got)
+		t.Errorf("%v: got %q, want %q", of, got, want)
 	}
 }
 
-func TestTheNetworksOfANewCluster(t *testing.T) {
+func TestChoose(t *testing.T) {
 	for _, c := range []struct {
 		first                Family
 		both                 bool
@@ -47,13 +47,13 @@ func TestTheNetworksOfANewCluster(t *testing.T) {
 		{IPv4, false, "", "10.96.0.0/30", "refused: 8 addresses"},
 		{IPv6, false, "fd00::/40", "", "refused: too large"},
 		{IPv6, false, "", "fd00::/48", "refused: a /64 at most"},
-		{IPv6, false, "fe80::/56", "", "refused: hosts route"},
+		{IPv6, false, "fe80::/56", "", "refused: not a routable unicast range"},
 	} {
 		expect(t, c, outcome(c.pods, c.services, func(n Networks) (Networks, error) { return Choose(c.first, c.both, n) }), c.want)
 	}
 }
 
-func TestNetworksOnlyGrow(t *testing.T) {
+func TestAddFamily(t *testing.T) {
 	one, both := Default(IPv4), Default(IPv4, IPv6)
 	for _, c := range []struct {
 		from                 Networks
@@ -64,24 +64,24 @@ func TestNetworksOnlyGrow(t *testing.T) {
 		{both, "", "", both.String()},
 		{both, "fd00:10:244::/48", "", both.String()},
 		{both, "fd01::/56", "", "refused: cannot change"},
-		{one, "10.1.0.0/16,fd01::/56", "", "refused: only the ranges of IPv6"},
+		{one, "10.1.0.0/16,fd01::/56", "", "refused: only CIDRs of IPv6"},
 		{one, "fd01::/80", "", "refused: too small"},
 	} {
 		expect(t, c, outcome(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.Gain(IPv6, n) }), c.want)
 	}
 	if !both.Extends(one) || one.Extends(both) || both.Extends(both) || both.Extends(Default(IPv6)) {
-		t.Error("only a second family behind the same first one extends networks")
+		t.Error("want Extends true only if a secondary family was added to the same primary one")
 	}
 }
 
-func TestWhatNodesAreTold(t *testing.T) {
+func TestNetworks_JSONAndDNSAddress(t *testing.T) {
 	b, err := json.Marshal(Default(IPv4, IPv6))
 	if want := `{"pods":["10.244.0.0/16","fd00:10:244::/48"],"services":["10.96.0.0/16","fd00:10:96::/112"]}`; err != nil || string(b) != want {
-		t.Errorf("%s, %v", b, err)
+		t.Errorf("got %s, %v; want %s", b, err, want)
 	}
 	for services, want := range map[string]string{"172.20.255.8/16": "172.20.0.10", "fd00:10:96::/112": "fd00:10:96::a", "10.96.0.0/29": "invalid IP"} {
 		if got := DNS(netip.MustParsePrefix(services)); got.String() != want {
-			t.Errorf("the DNS of %s is at %s", services, got)
+			t.Errorf("DNS(%s) = %s, want %s", services, got, want)
 		}
 	}
 }
