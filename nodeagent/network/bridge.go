@@ -10,39 +10,39 @@ import (
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
-// bridgeLocal is what the host asks for pods' hardware addresses from. The kernel's own link-local address comes only
-// some time after the first pod.
-var bridgeLocal = netip.MustParsePrefix("fe80::1/64")
+// bridgeLinkLocal is the source of the host's neighbour solicitations to pods. The kernel's own link-local address
+// appears only some time after the first pod starts.
+var bridgeLinkLocal = netip.MustParsePrefix("fe80::1/64")
 
-// applyBridge has the pods' bridge ready before the first pod, where they have IPv6. The CNI plugin would give it an
-// address that is of no use for a second or two, while duplicates are looked for; and a host without an address of one
-// family needs this one to send from.
+// applyBridge sets up the pod bridge before the first IPv6 pod. An address added by the CNI plugin would be unusable
+// for a second or two during duplicate address detection. A host that lacks an IP family also needs the bridge's
+// address as its source address.
 func applyBridge(p plan) error {
 	block := prefixIn(ipv6, p.blocks)
 	if !block.IsValid() {
 		return nil
 	}
-	// Without a hardware address of its own, a bridge takes one of the pods that come and go.
+	// Without a fixed MAC address, a bridge uses that of a port, which changes as pods come and go.
 	l, err := makeBridge(cniBridge, tunnelMAC(gateway(block)), true)
 	if err != nil {
 		return err
 	}
-	// Neighbour discovery is multicast: it must not depend on a pod that asks who listens, and then ends.
+	// Disable snooping, so that neighbour discovery does not depend on a pod that acts as MLD querier and then exits.
 	if b, ok := l.(*netlink.Bridge); ok && b.MulticastSnooping != nil && *b.MulticastSnooping {
-		only := netlink.NewLinkAttrs()
-		only.Name = b.Name // with the index too it is a renaming, which kernel 6.1 refuses while a link is up
-		if err := netlink.BridgeSetMcastSnoop(&netlink.Bridge{LinkAttrs: only}, false); err != nil {
+		attrs := netlink.NewLinkAttrs()
+		attrs.Name = b.Name // Passing the index as well means a rename, which kernel 6.1 rejects while the link is up.
+		if err := netlink.BridgeSetMcastSnoop(&netlink.Bridge{LinkAttrs: attrs}, false); err != nil {
 			return fmt.Errorf("switch multicast snooping of %s off: %w", cniBridge, err)
 		}
 	}
-	want := []netlink.Addr{address(bridgeLocal)}
+	want := []netlink.Addr{address(bridgeLinkLocal)}
 	for _, b := range p.blocks {
 		want = append(want, address(netip.PrefixFrom(gateway(b), b.Bits())))
 	}
 	return onlyAddresses(l, want)
 }
 
-// removeIdleBridge removes the pods' bridge unless a pod is on it: its routes would be in another network's way.
+// removeIdleBridge removes the pod bridge if no pod is attached, because its routes would conflict with another CNI.
 func removeIdleBridge() error {
 	links, err := rtnetlink.List(netlink.LinkList)
 	if err != nil {

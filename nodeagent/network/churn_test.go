@@ -11,18 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The kernel marks a listing during which something changed as interrupted. Pods' links come and go all the time.
-func TestPodsThatComeAndGoDoNotDisturbTheNetwork(t *testing.T) {
+// The kernel marks a netlink dump as interrupted if something changes during it, and pod interfaces change all the
+// time.
+func TestSync_DuringLinkChurn(t *testing.T) {
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
-	cable := func(n int) *netlink.Veth {
+	veth := func(n int) *netlink.Veth {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name = fmt.Sprintf("veth%d", n)
 		return &netlink.Veth{LinkAttrs: attrs, PeerName: fmt.Sprintf("vpeer%d", n)}
 	}
-	a.do(func() error { // as many pods as make a listing take several messages
+	a.do(func() error { // Add enough interfaces for a dump to span several messages.
 		for n := range 60 {
-			if err := netlink.LinkAdd(cable(100 + n)); err != nil {
+			if err := netlink.LinkAdd(veth(100 + n)); err != nil {
 				return err
 			}
 			if err := up(fmt.Sprintf("veth%d", 100+n), fmt.Sprintf("10.9.%d.1/24", n)); err != nil {
@@ -37,20 +38,20 @@ func TestPodsThatComeAndGoDoNotDisturbTheNetwork(t *testing.T) {
 		runtime.LockOSThread()
 		err := unix.Setns(a.fd, unix.CLONE_NEWNET)
 		for !stop.Load() && err == nil {
-			if err = netlink.LinkAdd(cable(1)); err == nil {
-				err = netlink.LinkDel(cable(1))
+			if err = netlink.LinkAdd(veth(1)); err == nil {
+				err = netlink.LinkDel(veth(1))
 			}
 		}
 		ended <- err
 	}()
 	err := a.try(func() error {
-		for n := range 50 { // the part of a turn that listens to the kernel
+		for n := range 50 { // Repeat the part of Sync that reads netlink dumps.
 			ups, _, err := a.net.uplinks()
 			if err == nil {
 				err = errors.Join(a.net.routeServices(ups), applyRoutes(plan{}))
 			}
 			if err != nil {
-				return fmt.Errorf("turn %d: %w", n, err)
+				return fmt.Errorf("sync %d: %w", n, err)
 			}
 		}
 		return nil

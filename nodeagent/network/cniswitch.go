@@ -92,14 +92,14 @@ func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (
 		if err := n.beginSwitch(); err != nil {
 			return nil, err
 		}
-		n.log.Info("built-in pod network stands aside", "for", foreign)
+		n.log.Info("built-in pod network disabled in favour of another CNI", "for", foreign)
 		err = removeIfExists(filepath.Join(n.cfg.CNIConfDir, cniFile))
 	}
 	if foreign == "" {
 		err = errors.Join(err, fmt.Errorf("pod network: network.mode is none and %s holds no CNI configuration: install a network, or set network.mode to auto", n.cfg.CNIConfDir))
 	}
 	old, others := n.splitByNetwork(foreign)
-	ready := foreign != "" && (len(others) > 0 || broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()) == "")
+	ready := foreign != "" && (len(others) > 0 || diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.searched()) == "")
 	if ready && len(others) == 0 && len(old) > 0 && n.hasFile(switchMarker) && awaitsFelix(n.cfg.CNIConfDir, foreign) {
 		ready = false
 		hints = append(hints, fmt.Sprintf("the switch to %s waits until Calico's Felix has started and written %s: check the calico-node pod on this node", foreign, calicoMTUFile))
@@ -183,7 +183,7 @@ func strandedAdvice(old []sandbox) string {
 
 // splitByNetwork returns the running sandboxes that have addresses of the built-in network, and the others.
 func (n *Network) splitByNetwork(foreign string) (builtIn, others []sandbox) {
-	conf, _ := readConfig(filepath.Join(n.cfg.CNIConfDir, foreign)) // an unreadable one has no name, and broken reports it
+	conf, _ := readConfig(filepath.Join(n.cfg.CNIConfDir, foreign)) // an unreadable one has no name, and diagnoseCNI reports it
 	for _, s := range n.runningSandboxes() {
 		if s.NetworkName == cniName || s.NetworkName != conf.Name && n.leased(s) {
 			builtIn = append(builtIn, s)
@@ -235,7 +235,7 @@ func (n *Network) leased(s sandbox) bool {
 func (n *Network) reserve(s sandbox) error {
 	for _, ip := range s.attachment().ips {
 		path := n.leasePath(ip)
-		if b, err := os.ReadFile(path); err == nil && string(b) != withheld {
+		if b, err := os.ReadFile(path); err == nil && string(b) != placeholderLease {
 			continue
 		}
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(s.lease()), 0o600)); err != nil {
@@ -293,7 +293,7 @@ func (n *Network) cniFingerprint(ctx context.Context) string {
 		}
 	}
 	if foreign, _, _ := foreignConfig(n.cfg.CNIConfDir); foreign != "" {
-		fmt.Fprintln(&b, broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()), awaitsFelix(n.cfg.CNIConfDir, foreign))
+		fmt.Fprintln(&b, diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.searched()), awaitsFelix(n.cfg.CNIConfDir, foreign))
 	}
 	if n.change.leftovers || n.hasFile(switchMarker) {
 		for _, s := range n.sandboxes(podUIDArg) {

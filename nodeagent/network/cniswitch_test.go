@@ -45,19 +45,19 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	}
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
-	subnetEnv, standard := filepath.Join(t.TempDir(), "subnet.env"), needs["flannel"]
-	needs["flannel"] = subnetEnv
-	t.Cleanup(func() { needs["flannel"] = standard })
+	subnetEnv, standard := filepath.Join(t.TempDir(), "subnet.env"), requiredFiles["flannel"]
+	requiredFiles["flannel"] = subnetEnv
+	t.Cleanup(func() { requiredFiles["flannel"] = standard })
 	withPort := a.addPod(8088)
 	s.hosts[1].pod.serve(":8080")
 
 	// Flannel's init containers have run. The runtime uses its configuration before noded has seen it.
 	writeFile(t, filepath.Join(a.bin, "flannel"), "")
-	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), ofFlannel)
+	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), flannelConfig)
 	a.expectAdmission("switching")
 
 	// Its daemon does not start: running pods are not harmed, and stay under noded's policies.
-	a.hinted("flannel does not run here", "default route")
+	a.expectHint("flannel does not run here", "default route")
 	a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
 	if a.net.SandboxOutdated(a.pod.id()) || a.net.Other() != "" {
 		t.Errorf("got outdated %v and other network %q, want neither", a.net.SandboxOutdated(a.pod.id()), a.net.Other())
@@ -73,7 +73,7 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	}
 	a.net = nil
 	a.restart(only4)
-	a.hinted("switching to 10-flannel.conflist")
+	a.expectHint("switching to 10-flannel.conflist")
 	if !a.net.SandboxOutdated(a.pod.id()) || !a.net.SandboxOutdated(withPort.id()) {
 		t.Error("got a sandbox of the built-in network that stays, want all recreated")
 	}
@@ -81,7 +81,7 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	a.sync()
 	a.expectAdmission("switching")
 	a.end(cniName, withPort)
-	a.hinted()
+	a.expectHint()
 	a.expectAdmission("")
 	left := a.sh("iptables-save; ip link; ip route; ls %s %s %s/%s", a.conf, a.results, a.leases, cniName)
 	for _, word := range []string{"8088", cniBridge, "10.244.1.", "10.244.2.", "10-tripod", a.pod.id()} {
@@ -100,15 +100,15 @@ func TestSwitch_ToCalicoWaitsForFelix(t *testing.T) {
 	}
 	s := newSite(t, VXLANAuto)
 	a, state := s.hosts[0], t.TempDir()
-	nodename, mtu := needs["calico"], calicoMTUFile
-	needs["calico"], calicoMTUFile = filepath.Join(state, "nodename"), filepath.Join(state, "mtu")
-	t.Cleanup(func() { needs["calico"], calicoMTUFile = nodename, mtu })
+	nodename, mtu := requiredFiles["calico"], calicoMTUFile
+	requiredFiles["calico"], calicoMTUFile = filepath.Join(state, "nodename"), filepath.Join(state, "mtu")
+	t.Cleanup(func() { requiredFiles["calico"], calicoMTUFile = nodename, mtu })
 	s.hosts[1].pod.serve(":8080")
 
 	// calico-node has registered the node, which it does before it starts Felix.
 	writeFile(t, filepath.Join(a.bin, "calico"), "")
 	writeFile(t, filepath.Join(a.conf, "10-calico.conflist"), `{"name": "k8s-pod-network", "plugins": [{"type": "calico"}]}`)
-	writeFile(t, needs["calico"], "a")
+	writeFile(t, requiredFiles["calico"], "a")
 	a.sync()
 	if hints := strings.Join(a.net.Hints(), "\n"); a.net.SandboxOutdated(a.pod.id()) || !strings.Contains(hints, "Felix") {
 		t.Fatalf("got outdated %v and the hints %q, want the pod left running and a hint about Felix", a.net.SandboxOutdated(a.pod.id()), hints)
@@ -141,14 +141,14 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 		}
 	}
 	for cause, files := range map[string]map[string]string{
-		"plugin bridge": {"100-crio-bridge.conf": ofAnOperator},
-		"delegates":     {"00-multus.conf": overFlannel},
-		"first file":    {"00-multus.conf": overOurs, "10-addon.conf": `{"name": "addon", "type": "addon"}`},
+		"plugin bridge": {"100-crio-bridge.conf": customBridgeConfig},
+		"delegates":     {"00-multus.conf": multusOverFlannel},
+		"first file":    {"00-multus.conf": multusOverBuiltIn, "10-addon.conf": `{"name": "addon", "type": "addon"}`},
 	} {
 		for name, text := range files {
 			writeFile(t, filepath.Join(a.conf, name), text)
 		}
-		a.hinted(cause, "remove that file", "kubectl drain")
+		a.expectHint(cause, "remove that file", "kubectl drain")
 		a.expectAdmission("switching")
 		a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
 		if a.net.SandboxOutdated(a.pod.id()) {
@@ -157,20 +157,20 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 		for name := range files {
 			removeFile(t, filepath.Join(a.conf, name))
 		}
-		a.hinted()
+		a.expectHint()
 		a.expectAdmission("")
 	}
 
 	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), "{}")
-	a.hinted("names no plugin")
+	a.expectHint("names no plugin")
 	if a.net.SandboxOutdated(a.pod.id()) {
 		t.Error("got a pod restarted on a configuration without a plugin, want it left running")
 	}
 
 	// The operator wants the configuration, and drains the node.
-	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), ofAnOperator)
+	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), customBridgeConfig)
 	a.end(cniName, a.pod)
-	a.hinted()
+	a.expectHint()
 	a.expectAdmission("")
 }
 
@@ -208,7 +208,7 @@ func TestSwitch_FreesTheVXLANPortAtOnce(t *testing.T) {
 		return
 	}
 	a := newSite(t, VXLANAlways).hosts[0]
-	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), ofFlannel)
+	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), flannelConfig)
 	a.sync()
 	a.sh("ip link add flannel.1 up type vxlan id 1 dstport 8472 dev eth0 nolearning")
 }
@@ -219,8 +219,8 @@ func TestSwitch_OfAnEarlierReleaseOnlyReportsOldPods(t *testing.T) {
 	}
 	a := newSite(t, VXLANAuto).hosts[0]
 	removeFile(t, filepath.Join(a.conf, cniFile))
-	writeFile(t, filepath.Join(a.conf, "10-other.conf"), ofAnOperator)
-	a.hinted("built-in network", "delete them")
+	writeFile(t, filepath.Join(a.conf, "10-other.conf"), customBridgeConfig)
+	a.expectHint("built-in network", "delete them")
 	a.expectAdmission("")
 	if a.net.SandboxOutdated(a.pod.id()) {
 		t.Error("got a pod restarted by an upgrade, want it left running")
@@ -242,13 +242,13 @@ func TestSwitch_BackKeepsPodsThatFitAndRefusesUntilTheOthersAreGone(t *testing.T
 	removeFile(t, filepath.Join(a.conf, cniFile))
 	removeFile(t, filepath.Join(a.leases, cniName, "last_reserved_ip.0"))
 
-	a.hinted("k8s-pod-network", "kubectl delete pod")
+	a.expectHint("k8s-pod-network", "kubectl delete pod")
 	a.expectAdmission("kubectl delete pod")
 	if a.net.SandboxOutdated(routed.id()) {
 		t.Error("got a pod restarted because a file is missing, want it left to the operator")
 	}
 	a.end("k8s-pod-network", routed)
-	a.hinted()
+	a.expectHint()
 	a.expectAdmission("")
 	if got := a.addPod().ip[ipv4]; got == a.pod.ip[ipv4] {
 		t.Errorf("got %s for a new pod, want an address that no running pod has", got)
@@ -295,7 +295,7 @@ func TestReset_KeepsABridgeThatAnotherNetworkUses(t *testing.T) {
 	}
 	a := newSite(t, VXLANAuto).hosts[0]
 	other := filepath.Join(a.conf, "10-other.conf")
-	writeFile(t, other, ofAnOperator)
+	writeFile(t, other, customBridgeConfig)
 	a.do(func() error { return Reset(a.conf) })
 	if _, err := os.Stat(other); err != nil || !strings.Contains(a.sh("ip link"), "master "+cniBridge) {
 		t.Errorf("got %v and links %s, want the other network's file and bridge", err, a.sh("ip link"))

@@ -11,31 +11,31 @@ import (
 	coreinformers "k8s.io/client-go/informers/core/v1"
 )
 
-// Mode says who makes the pod network.
+// Mode selects between the built-in pod network and a third-party CNI.
 type Mode string
 
 // The modes.
 const (
 	ModeAuto Mode = "auto" // built in, unless the operator has a CNI configuration of their own
-	ModeNone Mode = "none" // somebody else, always
+	ModeNone Mode = "none" // always a third-party CNI
 )
 
-// Config is what New needs. Zero values take the default named.
+// Config configures a Network. Zero values take the stated defaults.
 type Config struct {
 	NodeName  string
-	NodeIPs   []netip.Addr // on interfaces of this host: at most one of a family, the primary first
+	NodeIPs   []netip.Addr // addresses of this host, at most one per IP family, the primary first
 	Mode      Mode         // default auto
 	VXLAN     VXLANMode    // default auto
 	VXLANPort int          // UDP, default 8472; the same on every node
-	MTU       int          // of pods, default from the interface that has the node's address
+	MTU       int          // pod MTU; the default derives from the interface with the node's address
 
-	// Networks are at most one of a family, the cluster's primary family first.
-	PodCIDRs     []netip.Prefix // default, for each family, of Node.spec.podCIDRs
-	ClusterCIDRs []netip.Prefix // required: pods have these families, and keep their addresses within them
+	// Each list has at most one CIDR per IP family, the primary family first.
+	PodCIDRs     []netip.Prefix // defaults to Node.spec.podCIDRs, per family
+	ClusterCIDRs []netip.Prefix // required; determines the pods' IP families, and traffic within is not masqueraded
 	ServiceCIDRs []netip.Prefix // required
-	DNS          netip.Addr     // at which this node answers the cluster's names; invalid: it does not
+	DNS          netip.Addr     // where this node serves cluster DNS; invalid if it does not
 
-	APIPort int // of the cluster's API, which pods reach on the hosts that have it; 0: not known
+	APIPort int // API server port, which pods may reach on this host; 0 if unknown
 
 	CNIConfDir string   // default /etc/cni/net.d
 	CNIBinDirs []string // default /usr/lib/cni, /opt/cni/bin
@@ -94,14 +94,14 @@ func (c Config) check() error {
 	}
 	var ips []netip.Prefix
 	for _, a := range c.NodeIPs {
-		ips = append(ips, alone(a))
+		ips = append(ips, hostPrefix(a))
 	}
-	if !oneEach(ips) {
-		return fmt.Errorf("the node's addresses %v are not at most one of each family: correct nodeIP in the configuration", c.NodeIPs)
+	if !onePerFamily(ips) {
+		return fmt.Errorf("the node's addresses %v must be valid, with at most one per IP family: correct nodeIP in the configuration", c.NodeIPs)
 	}
 	for _, list := range [][]netip.Prefix{c.PodCIDRs, c.ClusterCIDRs, c.ServiceCIDRs} {
-		if !oneEach(list) {
-			return fmt.Errorf("the networks %v are not at most one of each family: correct the configuration", list)
+		if !onePerFamily(list) {
+			return fmt.Errorf("the CIDRs %v must be valid, with at most one per IP family: correct the configuration", list)
 		}
 	}
 	switch c.Mode {
@@ -117,8 +117,8 @@ func (c Config) check() error {
 	return nil
 }
 
-// withoutIPv6 says why pods on this host can have no IPv6; "" if they can.
-func (c Config) withoutIPv6() string {
+// whyNoIPv6 returns why pods on this host cannot use IPv6, or "" if they can.
+func (c Config) whyNoIPv6() string {
 	if _, err := os.Stat(ipv6Conf); err != nil {
 		return "this kernel has no IPv6: boot it without ipv6.disable=1"
 	}

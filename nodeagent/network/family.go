@@ -24,7 +24,7 @@ func familyOf(a netip.Addr) family {
 	return ipv6
 }
 
-// addrIn is the first address of a family; invalid where there is none.
+// addrIn returns the first address of an IP family, or an invalid address.
 func addrIn(f family, list []netip.Addr) netip.Addr {
 	for _, a := range list {
 		if a.IsValid() && familyOf(a) == f {
@@ -34,7 +34,7 @@ func addrIn(f family, list []netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// prefixIn is the first network of a family; invalid where there is none.
+// prefixIn returns the first prefix of an IP family, or an invalid prefix.
 func prefixIn(f family, list []netip.Prefix) netip.Prefix {
 	for _, p := range list {
 		if p.IsValid() && familyOf(p.Addr()) == f {
@@ -44,13 +44,13 @@ func prefixIn(f family, list []netip.Prefix) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// oneEach tells whether all are valid, and no two of one family.
-func oneEach(list []netip.Prefix) bool {
+// onePerFamily reports whether all prefixes are valid and of distinct IP families.
+func onePerFamily(list []netip.Prefix) bool {
 	if slices.ContainsFunc(list, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }) {
 		return false
 	}
 	return len(list) < 2 || len(list) == 2 && list[0].Addr().Is4() != list[1].Addr().Is4()
 }
 
-// alone is the network of one address.
-func alone(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
+// hostPrefix returns the /32 or /128 prefix of an address.
+func hostPrefix(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }

@@ -65,7 +65,7 @@ func (f *firewall) apply(ctx context.Context, p plan) error {
 	if err != nil {
 		f.close()
 	} else if missing {
-		f.forgetBareFlows(block, p.direct)
+		f.flushUnmasqueradedFlows(block, p.direct)
 	}
 	return errors.Join(err, f.accept("FORWARD", forwardChain,
 		netrules.Rule{Src: f.cluster, Comment: "tripod: from pods"},
@@ -112,7 +112,7 @@ func (f *firewall) acceptInput(dns netip.Addr, api int) error {
 	var rules []netrules.Rule
 	if dns.IsValid() && familyOf(dns) == f.family {
 		for _, proto := range []uint8{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
-			rules = append(rules, netrules.Rule{Dst: alone(dns), Proto: proto, DPort: 53, Comment: "tripod: cluster DNS"})
+			rules = append(rules, netrules.Rule{Dst: hostPrefix(dns), Proto: proto, DPort: 53, Comment: "tripod: cluster DNS"})
 		}
 	}
 	if api != 0 {

@@ -14,8 +14,8 @@ import (
 	"github.com/google/nftables/expr"
 )
 
-// Rules as other programs leave them.
-func TestPodsPassTheFirewallsOfOthers(t *testing.T) {
+// The rulesets reproduce what other programs install.
+func TestFirewall_CoexistsWithForeignRules(t *testing.T) {
 	for name, rules := range map[string]string{
 		"iptables-persistent": `
 			-A INPUT -m state --state RELATED,ESTABLISHED -j ACCEPT
@@ -53,30 +53,30 @@ func TestPodsPassTheFirewallsOfOthers(t *testing.T) {
 				if _, err := os.Stat("/proc/net/ip6_tables_names"); err != nil && variant == "legacy" {
 					t.Skip("this kernel has no legacy iptables loaded")
 				}
-				s := kind{pods: both, hosts: both}.site(t)
+				s := siteConfig{pods: dualStack, hosts: dualStack}.site(t)
 				a, b := s.hosts[0], s.hosts[1]
-				b.do(removeRules) // there they come before noded's own
+				b.do(removeRules) // On host b, the foreign rules are written before noded's.
 				for _, h := range s.hosts {
-					for _, f := range both {
-						// Hosts of IPv6 must find each other.
-						h.sh("%s-%s-restore -w -n <<-E\n*filter\n-A INPUT -i eth0 -p 58 -j ACCEPT%s\nCOMMIT\nE", tool[f], variant, rules)
+					for _, f := range dualStack {
+						// Allow ICMPv6 for neighbour discovery between the hosts.
+						h.sh("%s-%s-restore -w -n <<-E\n*filter\n-A INPUT -i eth0 -p 58 -j ACCEPT%s\nCOMMIT\nE", iptablesCommand[f], variant, rules)
 					}
 					h.sync()
 				}
 				b.pod.serve(":8080")
 				b.serve(dnsIP + ":53")
 				b.pod.expect(dnsIP+":53", b.pod.ip[ipv4])
-				b.serve(":6443") // the API's Service leads pods to the hosts' own addresses
-				near := b.addPod()
-				for _, f := range both {
-					for _, p := range []*pod{a.pod, near} {
-						p.expect(at(b.pod.ip[f], 8080), p.ip[f])
-						p.expect(at(b.ip[f], 6443), p.ip[f])
+				b.serve(":6443") // The kubernetes Service sends pods to the hosts' own addresses.
+				localPod := b.addPod()
+				for _, f := range dualStack {
+					for _, p := range []*pod{a.pod, localPod} {
+						p.expect(joinHostPort(b.pod.ip[f], 8080), p.ip[f])
+						p.expect(joinHostPort(b.ip[f], 6443), p.ip[f])
 					}
 				}
 				counted := func() string { return a.sh("iptables-%s -w -v -S %s", variant, forwardChain) }
 				if a.sync(); strings.Contains(strings.Split(counted(), "\n")[1], "-c 0 0") {
-					t.Errorf("a turn without change wrote rules:\n%s", counted())
+					t.Errorf("a sync without changes rewrote the rules:\n%s", counted())
 				}
 				a.do(removeRules)
 				if left := a.sh("iptables-%s-save; ip6tables-%[1]s-save", variant); strings.Contains(left, "TRIPOD") {
@@ -87,54 +87,54 @@ func TestPodsPassTheFirewallsOfOthers(t *testing.T) {
 	}
 }
 
-func TestRulesThatOthersFlushOrComeBeforeAreMissed(t *testing.T) {
-	s := kind{pods: both, hosts: both}.site(t)
+func TestFirewall_RestoresFlushedOrShadowedRules(t *testing.T) {
+	s := siteConfig{pods: dualStack, hosts: dualStack}.site(t)
 	a := s.hosts[0]
 	lost := func() (is bool) {
 		a.do(func() error { is = slices.ContainsFunc(a.net.firewalls, (*firewall).lost); return nil })
 		return is
 	}
-	mended := func(what string) {
+	expectRestored := func(what string) {
 		t.Helper()
 		if !lost() {
-			t.Errorf("%s: nothing is missed", what)
+			t.Errorf("%s: the change was not detected", what)
 		}
 		if a.sync(); lost() {
-			t.Errorf("%s: not mended", what)
+			t.Errorf("%s: the rules were not restored", what)
 		}
 	}
 	for _, line := range []string{"iptables -F FORWARD", "ip6tables -F " + inputChain, "ip6tables -I FORWARD -j DROP", "iptables -A FORWARD -p tcp --dport 25 -j REJECT"} {
 		a.sh("%s", line)
-		mended(line)
+		expectRestored(line)
 	}
 	s.out.serve(":25")
-	if _, err := a.pod.ask(at(hostIP(ipv4, outside), 25)); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("what the operator refuses by a later rule: %v", err)
+	if _, err := a.pod.observedSource(joinHostPort(hostIP(ipv4, outside), 25)); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("port rejected by the operator's later rule: got %v, want ECONNREFUSED", err)
 	}
 	s.out.serve(":8080")
 	for what, flush := range map[string]func(*nftables.Conn){
-		"nft flush ruleset": (*nftables.Conn).FlushRuleset, // Debian's nftables.service begins with it
+		"nft flush ruleset": (*nftables.Conn).FlushRuleset, // Debian's nftables.service runs this first.
 		"nft flush table": func(c *nftables.Conn) {
 			c.FlushTable(&nftables.Table{Family: nftables.TableFamilyIPv6, Name: natTable})
 		},
 	} {
 		a.do(func() error { c := &nftables.Conn{}; flush(c); return c.Flush() })
-		mended(what)
-		for _, f := range both {
-			a.pod.expect(at(hostIP(f, outside), 8080), a.ip[f])
+		expectRestored(what)
+		for _, f := range dualStack {
+			a.pod.expect(joinHostPort(hostIP(f, outside), 8080), a.ip[f])
 		}
 	}
 }
 
-// A flow keeps what its first datagram got, for as long as more come.
-func TestDatagramsThatBeganWithoutMasqueradingGetIt(t *testing.T) {
-	s := kind{pods: both, hosts: both}.site(t)
+// A UDP flow keeps the NAT decision of its first datagram for as long as it is active.
+func TestFirewall_FlushesUnmasqueradedUDPFlows(t *testing.T) {
+	s := siteConfig{pods: dualStack, hosts: dualStack}.site(t)
 	a := s.hosts[0]
 	a.sh("nft 'flush ruleset; table inet theirs { chain c { type filter hook input priority 0; ct state established accept; }; }'")
-	flow := func(to *space, ip string) (send func() (source string)) {
+	flow := func(to *netNS, ip string) (send func() (source string)) {
 		var l net.PacketConn
 		var c net.Conn
-		to.do(func() (err error) { l, err = net.ListenPacket("udp", at(ip, 0)); return err })
+		to.do(func() (err error) { l, err = net.ListenPacket("udp", joinHostPort(ip, 0)); return err })
 		a.pod.do(func() (err error) { c, err = net.Dial("udp", l.LocalAddr().String()); return err })
 		t.Cleanup(func() { l.Close(); c.Close() })
 		return func() string {
@@ -148,17 +148,17 @@ func TestDatagramsThatBeganWithoutMasqueradingGetIt(t *testing.T) {
 		}
 	}
 	leaving := map[family]func() string{}
-	for _, f := range both {
-		s.out.sh("ip route add %s via %s", a.block(f), a.ip[f]) // whatever its rp_filter is
+	for _, f := range dualStack {
+		s.out.sh("ip route add %s via %s", a.block(f), a.ip[f]) // Add a return route, in case rp_filter is on.
 		leaving[f] = flow(s.out, hostIP(f, outside))
-		for _, send := range []func() string{leaving[f], flow(a.space, a.ip[f]), flow(s.hosts[1].space, s.hosts[1].ip[f]), flow(s.hosts[1].pod.space, s.hosts[1].pod.ip[f])} {
+		for _, send := range []func() string{leaving[f], flow(a.netNS, a.ip[f]), flow(s.hosts[1].netNS, s.hosts[1].ip[f]), flow(s.hosts[1].pod.netNS, s.hosts[1].pod.ip[f])} {
 			if got := send(); got != a.pod.ip[f] {
-				t.Fatalf("without rules a datagram came from %s", got)
+				t.Fatalf("without rules: got source %s, want the pod's IP", got)
 			}
 		}
 	}
 	a.sync()
-	for _, f := range both {
+	for _, f := range dualStack {
 		if left := a.sh("conntrack -L -p udp -s %s 2>/dev/null", a.pod.ip[f]); strings.Count(left, "\n") != 3 {
 			t.Errorf("want the flows to nodes and to a pod, have:\n%s", left)
 		}
@@ -168,7 +168,7 @@ func TestDatagramsThatBeganWithoutMasqueradingGetIt(t *testing.T) {
 	}
 }
 
-func TestRulesOfTheFirstReleaseAreTakenOver(t *testing.T) {
+func TestFirewall_UpgradesFirstReleaseRules(t *testing.T) {
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
 	a.iptables("-P", "FORWARD", "DROP")
@@ -185,7 +185,7 @@ func TestRulesOfTheFirstReleaseAreTakenOver(t *testing.T) {
 		c.AddRule(&nftables.Rule{Table: tab, Chain: ch, Exprs: []expr.Any{&expr.Masq{FullyRandom: true}}})
 		return c.Flush()
 	})
-	talk := a.pod.talk(s.out, hostIP(ipv4, outside))
+	talk := a.pod.openEcho(s.out, hostIP(ipv4, outside))
 	a.restart(only4)
 	talk()
 	if got := a.run("iptables", "-S"); got != want {

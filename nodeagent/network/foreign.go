@@ -11,24 +11,25 @@ import (
 	"strings"
 )
 
-// cniNetwork is what of a CNI configuration tells whose it is: a list of plugins, or (.conf) one.
+// cniNetwork holds the fields that identify the owner of a CNI configuration: a plugin list, or a single plugin in a
+// .conf file.
 type cniNetwork struct {
 	Name    string
 	Plugins []cniPlugin
 	cniPlugin
-	// NerdctlID and Args are in what nerdctl and podman write.
+	// NerdctlID and Args identify files written by nerdctl and podman.
 	NerdctlID json.RawMessage `json:"nerdctlID"`
 	Args      map[string]json.RawMessage
 }
 
 type cniPlugin struct {
 	Type, Bridge string
-	// ClusterNetwork and Delegates are of plugins that lead to another network, such as Multus.
+	// ClusterNetwork and Delegates are set by meta-plugins that delegate to another network, such as Multus.
 	ClusterNetwork string
 	Delegates      []cniNetwork
 }
 
-func (n cniNetwork) all() []cniPlugin {
+func (n cniNetwork) allPlugins() []cniPlugin {
 	if len(n.Plugins) == 0 {
 		return []cniPlugin{n.cniPlugin}
 	}
@@ -42,31 +43,31 @@ var (
 	hostLevelPlugins = []string{"bridge", "ptp", "macvlan", "ipvlan", "vlan", "host-device", "dummy", "tap", "sriov"}
 )
 
-// ofPrograms tells whether a configuration serves a program's own containers, or has only auxiliary plugins: it is no
-// choice of a network for pods.
-func (n cniNetwork) ofPrograms(file string) bool {
+// isNonPodNetwork reports whether a configuration belongs to podman or nerdctl, or has only auxiliary plugins. Such a
+// file does not replace the built-in network.
+func (n cniNetwork) isNonPodNetwork(file string) bool {
 	if strings.HasPrefix(file, "87-podman") || strings.HasPrefix(file, "nerdctl-") || n.NerdctlID != nil || n.Args["podman_labels"] != nil {
 		return true
 	}
-	plugins := n.all()
+	plugins := n.allPlugins()
 	return slices.ContainsFunc(plugins, func(p cniPlugin) bool {
 		return strings.HasPrefix(p.Bridge, "cni-podman") || strings.HasPrefix(p.Bridge, "nerdctl")
 	}) || !slices.ContainsFunc(plugins, func(p cniPlugin) bool { return !slices.Contains(auxiliaryPlugins, p.Type) })
 }
 
-// leadsToOurs tells whether a configuration adds to our network and does not replace it. It may delegate to ours, or be
+// extendsBuiltIn tells whether a configuration adds to our network and does not replace it. It may delegate to ours, or be
 // a copy of it, such as a backup or the file that Istio and Cilium write to chain their plugin.
-func (n cniNetwork) leadsToOurs() bool {
-	return slices.ContainsFunc(n.all(), func(p cniPlugin) bool {
+func (n cniNetwork) extendsBuiltIn() bool {
+	return slices.ContainsFunc(n.allPlugins(), func(p cniPlugin) bool {
 		return filepath.Base(p.ClusterNetwork) == cniFile || p.ClusterNetwork == cniName ||
 			n.Name == cniName && p.Bridge == cniBridge ||
 			slices.ContainsFunc(p.Delegates, func(d cniNetwork) bool { return d.Name == cniName })
 	})
 }
 
-// foreignConfig finds the CNI configuration by which somebody else makes the pods' network; foreign "": there is none.
-// before is a program's own file that a runtime takes instead of ours all the same: it takes the first by name.
-func foreignConfig(dir string) (foreign, before string, err error) {
+// foreignConfig returns the file name of a third-party pod network, or "" if there is none. shadowing is a non-pod
+// configuration that sorts before ours, which the runtime would therefore use.
+func foreignConfig(dir string) (foreign, shadowing string, err error) {
 	entries, err := os.ReadDir(dir) // sorted, as the runtime does it
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", "", nil
@@ -79,22 +80,22 @@ func foreignConfig(dir string) (foreign, before string, err error) {
 			continue
 		}
 		if to, err := os.Readlink(filepath.Join(dir, e.Name())); err == nil && filepath.Base(to) == cniFile {
-			continue // ours by another name, which keeps an add-on from writing its own
+			continue // A symlink to our file keeps an add-on from writing its own.
 		}
-		// What cannot be read counts: somebody is about to write it.
+		// An unreadable file counts as foreign, because it may be in the middle of being written.
 		n, err := readConfig(filepath.Join(dir, e.Name()))
 		switch {
-		case err == nil && n.leadsToOurs():
-		case err == nil && n.all()[0].Type == "" && e.Name() > cniFile: // other JSON, which the runtime never gets to
-		case err == nil && n.ofPrograms(e.Name()):
-			if before == "" && e.Name() < cniFile {
-				before = e.Name()
+		case err == nil && n.extendsBuiltIn():
+		case err == nil && n.allPlugins()[0].Type == "" && e.Name() > cniFile: // Unrelated JSON that sorts after our file is never used.
+		case err == nil && n.isNonPodNetwork(e.Name()):
+			if shadowing == "" && e.Name() < cniFile {
+				shadowing = e.Name()
 			}
 		default:
-			return e.Name(), before, nil
+			return e.Name(), shadowing, nil
 		}
 	}
-	return "", before, nil
+	return "", shadowing, nil
 }
 
 // whyNoRestart returns why running pods must not be moved to a foreign configuration without the operator, or "".
@@ -102,9 +103,9 @@ func foreignConfig(dir string) (foreign, before string, err error) {
 func whyNoRestart(dir, foreign string) string {
 	n, err := readConfig(filepath.Join(dir, foreign))
 	if err != nil {
-		return "" // broken reports it, and no pod is moved to a broken configuration
+		return "" // diagnoseCNI reports it, and no pod is moved to a broken configuration.
 	}
-	for _, p := range n.all() {
+	for _, p := range n.allPlugins() {
 		if slices.Contains(hostLevelPlugins, p.Type) {
 			return fmt.Sprintf("its plugin %s does not by itself connect the nodes", p.Type)
 		}

@@ -6,53 +6,53 @@ import (
 	"testing"
 )
 
-// Files as their programs write them.
+// These are CNI configurations as the respective programs write them.
 const (
-	ofNerdctl = `{"cniVersion": "1.0.0", "name": "bridge", "nerdctlID": "17f29b073143d8cd97b5bbe492bdeffec1c5fee55cc1fe2112c8b9335f8b6121",
+	nerdctlConfig = `{"cniVersion": "1.0.0", "name": "bridge", "nerdctlID": "17f29b073143d8cd97b5bbe492bdeffec1c5fee55cc1fe2112c8b9335f8b6121",
 	 "nerdctlLabels": {"nerdctl/default-network": "true"}, "plugins": [
 	 {"type": "bridge", "bridge": "nerdctl0", "isGateway": true, "ipMasq": true, "hairpinMode": true,
 	  "ipam": {"ranges": [[{"gateway": "10.4.0.1", "subnet": "10.4.0.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}], "type": "host-local"}},
 	 {"type": "portmap", "capabilities": {"portMappings": true}}, {"type": "firewall", "ingressPolicy": "same-bridge"}, {"type": "tuning"}]}`
-	ofPodman = `{"args": {"podman_labels": {}}, "cniVersion": "0.4.0", "name": "shop", "plugins": [
+	podmanConfig = `{"args": {"podman_labels": {}}, "cniVersion": "0.4.0", "name": "shop", "plugins": [
 	 {"type": "bridge", "bridge": "cni-podman1", "isGateway": true, "ipMasq": true, "hairpinMode": true,
 	  "ipam": {"type": "host-local", "routes": [{"dst": "0.0.0.0/0"}], "ranges": [[{"subnet": "10.89.0.0/24", "gateway": "10.89.0.1"}]]}},
 	 {"type": "portmap", "capabilities": {"portMappings": true}}, {"type": "firewall"}, {"type": "tuning"}]}`
-	ofNobody  = `{"cniVersion": "0.3.1", "name": "lo", "type": "loopback"}`
-	ofFlannel = `{"name": "cbr0", "cniVersion": "0.3.1", "plugins": [{"type": "flannel", "delegate": {"hairpinMode": true, "isDefaultGateway": true}},
+	loopbackConfig = `{"cniVersion": "0.3.1", "name": "lo", "type": "loopback"}`
+	flannelConfig  = `{"name": "cbr0", "cniVersion": "0.3.1", "plugins": [{"type": "flannel", "delegate": {"hairpinMode": true, "isDefaultGateway": true}},
 	 {"type": "portmap", "capabilities": {"portMappings": true}}]}`
-	overOurs = `{"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus", "kubeconfig": "/etc/cni/net.d/multus.d/multus.kubeconfig",
+	multusOverBuiltIn = `{"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus", "kubeconfig": "/etc/cni/net.d/multus.d/multus.kubeconfig",
 	 "delegates": [{"cniVersion": "0.4.0", "name": "tripod", "plugins": [{"type": "bridge", "bridge": "cni0"}]}]}`
-	overFile     = `{"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus-shim", "clusterNetwork": "/host/etc/cni/net.d/10-tripod.conflist"}`
-	overFlannel  = `{"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus", "delegates": [` + ofFlannel + `]}`
-	ofAnOperator = `{"cniVersion": "0.3.1", "name": "bridge", "type": "bridge", "bridge": "cnio0", "ipam": {"type": "host-local", "subnet": "10.200.0.0/24"}}`
+	multusOverBuiltInFile = `{"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus-shim", "clusterNetwork": "/host/etc/cni/net.d/10-tripod.conflist"}`
+	multusOverFlannel     = `{"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus", "delegates": [` + flannelConfig + `]}`
+	customBridgeConfig    = `{"cniVersion": "0.3.1", "name": "bridge", "type": "bridge", "bridge": "cnio0", "ipam": {"type": "host-local", "subnet": "10.200.0.0/24"}}`
 )
 
-func TestOnlyANetworkForPodsIsAChoiceAgainstOurs(t *testing.T) {
+func TestForeignConfig_DetectsOnlyPodNetworks(t *testing.T) {
 	for _, tc := range []struct {
 		file, text string
-		foreign    bool // a choice of the operator's
+		foreign    bool // the file replaces the built-in network
 	}{
 		{cniFile, `{}`, false},
-		{"nerdctl-bridge.conflist", ofNerdctl, false},
-		{"nerdctl-shop.conflist", ofNerdctl, false},
-		{"renamed.conflist", ofNerdctl, false},
-		{"87-podman-bridge.conflist", ofPodman, false},
-		{"shop.conflist", ofPodman, false},
-		{"99-loopback.conf", ofNobody, false},
+		{"nerdctl-bridge.conflist", nerdctlConfig, false},
+		{"nerdctl-shop.conflist", nerdctlConfig, false},
+		{"renamed.conflist", nerdctlConfig, false},
+		{"87-podman-bridge.conflist", podmanConfig, false},
+		{"shop.conflist", podmanConfig, false},
+		{"99-loopback.conf", loopbackConfig, false},
 		{"YYY-istio-cni.conf", `{"cniVersion": "0.3.1", "name": "istio-cni", "type": "istio-cni"}`, false},
 		{"02-istio-cni.conflist", `{"name": "tripod", "plugins": [{"type": "bridge", "bridge": "cni0"}, {"type": "istio-cni"}]}`, false},
 		{"backup.conflist", `{"name": "tripod", "plugins": [{"type": "bridge", "bridge": "cni0"}, {"type": "portmap"}]}`, false},
 		{"kubeconfig.json", `{"apiVersion": "v1", "kind": "Config"}`, false},
-		{"00-multus.conf", overOurs, false},
-		{"00-multus.conf", overFile, false},
-		{"00-multus.conf", overFlannel, true},
-		{"10-flannel.conflist", ofFlannel, true},
-		{"10-weave.conflist", ofFlannel, true}, // after ours by name: taken as soon as ours is gone
-		{"10-bridge.conf", ofAnOperator, true},
+		{"00-multus.conf", multusOverBuiltIn, false},
+		{"00-multus.conf", multusOverBuiltInFile, false},
+		{"00-multus.conf", multusOverFlannel, true},
+		{"10-flannel.conflist", flannelConfig, true},
+		{"10-weave.conflist", flannelConfig, true}, // sorts after ours, and is used once ours is removed
+		{"10-bridge.conf", customBridgeConfig, true},
 		{"05-cilium.conflist", ``, true}, // being written
 		{"README", `x`, false},
 		{".10-tripod.conflist.123", `{}`, false},
-		{"10-flannel.conflist.cilium_bak", ofFlannel, false},
+		{"10-flannel.conflist.cilium_bak", flannelConfig, false},
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, tc.file), []byte(tc.text), 0o600); err != nil {
@@ -62,18 +62,18 @@ func TestOnlyANetworkForPodsIsAChoiceAgainstOurs(t *testing.T) {
 		if tc.foreign {
 			want = tc.file
 		}
-		if got, before, err := foreignConfig(dir); err != nil || got != want || before != "" {
-			t.Errorf("%s with %.60s…: found %q, %q, %v; want %q", tc.file, tc.text, got, before, err, want)
+		if got, shadowing, err := foreignConfig(dir); err != nil || got != want || shadowing != "" {
+			t.Errorf("%s with %.60s…: found %q, %q, %v; want %q", tc.file, tc.text, got, shadowing, err, want)
 		}
 	}
 	dir := t.TempDir()
 	if err := os.Symlink(cniFile, filepath.Join(dir, "10-kuberouter.conflist")); err != nil {
 		t.Fatal(err)
 	}
-	if got, before, err := foreignConfig(dir); got+before != "" || err != nil {
-		t.Errorf("a link to ours: %q, %q, %v", got, before, err)
+	if got, shadowing, err := foreignConfig(dir); got+shadowing != "" || err != nil {
+		t.Errorf("symlink to our file: got %q, %q, %v; want nothing", got, shadowing, err)
 	}
-	if got, before, err := foreignConfig(filepath.Join(t.TempDir(), "none")); got+before != "" || err != nil {
-		t.Errorf("no directory: %q, %q, %v", got, before, err)
+	if got, shadowing, err := foreignConfig(filepath.Join(t.TempDir(), "none")); got+shadowing != "" || err != nil {
+		t.Errorf("missing directory: got %q, %q, %v; want nothing", got, shadowing, err)
 	}
 }

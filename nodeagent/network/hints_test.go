@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// hinted fails unless there is one hint with each of these words, or for none no hint.
-func (h *host) hinted(words ...string) {
+// expectHint syncs and checks that there is exactly one hint with all the given strings, or no hint if none are given.
+func (h *host) expectHint(words ...string) {
 	h.t.Helper()
 	h.sync()
 	got := h.net.Hints()
@@ -27,11 +27,11 @@ func (h *host) hinted(words ...string) {
 	}
 }
 
-func TestWhatAnEarlierNetworkLeftIsSaid(t *testing.T) {
+func TestHints_PreviousCNILeftovers(t *testing.T) {
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
-	a.hinted()
-	// flannel's device and route outlive it until the next boot.
+	a.expectHint()
+	// flannel's device and route remain after its removal, until the next boot.
 	a.do(func() error {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name = "flannel.1"
@@ -51,7 +51,7 @@ func TestWhatAnEarlierNetworkLeftIsSaid(t *testing.T) {
 		}
 		return netlink.RouteReplace(&netlink.Route{Dst: dst, LinkIndex: l.Attrs().Index, Gw: dst.IP, Flags: int(netlink.FLAG_ONLINK)})
 	})
-	a.hinted("10.244.2.0/24", "to flannel.1", "ip route get 10.244.2.1")
+	a.expectHint("10.244.2.0/24", "to flannel.1", "ip route get 10.244.2.1")
 	a.do(func() error {
 		l, err := netlink.LinkByName("flannel.1")
 		if err != nil {
@@ -59,44 +59,44 @@ func TestWhatAnEarlierNetworkLeftIsSaid(t *testing.T) {
 		}
 		return netlink.LinkDel(l)
 	})
-	a.hinted()
+	a.expectHint()
 
-	// Its configuration does, too: `kubeadm reset` leaves it.
+	// Its CNI configuration remains too, even after `kubeadm reset`.
 	left := filepath.Join(a.conf, "10-flannel.conflist")
-	if err := os.WriteFile(left, []byte(ofFlannel), 0o600); err != nil {
+	if err := os.WriteFile(left, []byte(flannelConfig), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a.hinted(left, "flannel is in none of", "remove it")
+	a.expectHint(left, "flannel is in none of", "remove it")
 	if err := os.WriteFile(filepath.Join(a.bin, "flannel"), []byte("#!/bin/true\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	a.hinted(left, "flannel does not run here")
+	a.expectHint(left, "flannel does not run here")
 	if err := os.WriteFile(left, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a.hinted(left, "mend it")
+	a.expectHint(left, "fix the file")
 	if err := os.Remove(left); err != nil {
 		t.Fatal(err)
 	}
-	a.hinted()
+	a.expectHint()
 
-	// A program's own network is no choice of one for pods, but the runtime takes the first file by name.
+	// A non-pod configuration does not replace the built-in network, but the runtime uses the first file by name.
 	first := filepath.Join(a.conf, "00-loopback.conf")
-	if err := os.WriteFile(first, []byte(ofNobody), 0o600); err != nil {
+	if err := os.WriteFile(first, []byte(loopbackConfig), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a.hinted("00-loopback.conf", "rename it")
+	a.expectHint("00-loopback.conf", "rename it")
 	if _, err := os.Stat(filepath.Join(a.conf, cniFile)); err != nil {
 		t.Error(err)
 	}
 	if err := os.Rename(first, filepath.Join(a.conf, "90-00-loopback.conf")); err != nil {
 		t.Fatal(err)
 	}
-	a.hinted()
+	a.expectHint()
 }
 
-// others makes a table as firewalld, or an operator's nftables.conf, has it.
-func others(t *testing.T, name, forward string, policy nftables.ChainPolicy, rules ...[]expr.Any) {
+// addForeignTable creates a table like that of firewalld or an operator's nftables.conf.
+func addForeignTable(t *testing.T, name, forward string, policy nftables.ChainPolicy, rules ...[]expr.Any) {
 	t.Helper()
 	c, err := nftables.New()
 	if err != nil {
@@ -119,7 +119,7 @@ func others(t *testing.T, name, forward string, policy nftables.ChainPolicy, rul
 	})
 }
 
-func TestFirewallsThatRefusePodsAreSaid(t *testing.T) {
+func TestHints_FirewallBlocksPods(t *testing.T) {
 	pods := netip.MustParsePrefix("10.244.0.0/16")
 	established := []expr.Any{
 		&expr.Ct{Register: 1, Key: expr.CtKeySTATE},
@@ -128,7 +128,7 @@ func TestFirewallsThatRefusePodsAreSaid(t *testing.T) {
 		&expr.Verdict{Kind: expr.VerdictAccept},
 	}
 	reject := []expr.Any{&expr.Reject{Type: 2, Code: 3}} // icmpx admin-prohibited
-	// nft compares whole bytes: 10.244.0.0/16 are two.
+	// nft matches 10.244.0.0/16 by comparing two bytes.
 	fromPods := []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{2}},
@@ -140,7 +140,7 @@ func TestFirewallsThatRefusePodsAreSaid(t *testing.T) {
 		name, table, chain string
 		policy             nftables.ChainPolicy
 		rules              [][]expr.Any
-		says               string
+		want               string
 	}{
 		{"firewalld", "firewalld", "filter_FORWARD", nftables.ChainPolicyAccept, [][]expr.Any{established, reject}, "firewall-cmd --permanent --zone=trusted --add-source=10.244.0.0/16"},
 		{"firewalld that trusts pods", "firewalld", "filter_FORWARD", nftables.ChainPolicyAccept, [][]expr.Any{established, fromPods, reject}, ""},
@@ -149,14 +149,14 @@ func TestFirewallsThatRefusePodsAreSaid(t *testing.T) {
 		{"nothing refused", "filter", "forward", nftables.ChainPolicyAccept, [][]expr.Any{established}, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			others(t, tc.table, tc.chain, tc.policy, tc.rules...)
+			addForeignTable(t, tc.table, tc.chain, tc.policy, tc.rules...)
 			c, err := nftables.New()
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := refusing(c, pods)
-			if err != nil || len(got) > 1 || (len(got) == 0) != (tc.says == "") || len(got) == 1 && !strings.Contains(got[0], tc.says) {
-				t.Errorf("said %q, %v; want %q", got, err, tc.says)
+			got, err := firewallHints(c, pods)
+			if err != nil || len(got) > 1 || (len(got) == 0) != (tc.want == "") || len(got) == 1 && !strings.Contains(got[0], tc.want) {
+				t.Errorf("got hints %q, %v; want %q", got, err, tc.want)
 			}
 		})
 	}

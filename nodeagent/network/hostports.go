@@ -19,12 +19,12 @@ import (
 	"github.com/coreos/go-iptables/iptables"
 )
 
-// hostPortChain has a rule for each sandbox with host ports, whose comment names it.
+// hostPortChain has one rule per sandbox with host ports. The rule's comment contains the sandbox ID.
 const hostPortChain = "CNI-HOSTPORT-DNAT"
 
-// mendHostPorts has the plugin portmap write the rules of running pods again where they are gone: the runtime asks it
-// once in a pod's life, and each reload of firewalld or nftables.service flushes them. It returns hints.
-func (n *Network) mendHostPorts(ctx context.Context) (hints []string) {
+// restoreHostPorts reruns the portmap plugin for running pods whose rules are missing, and returns hints for failures.
+// The runtime runs the plugin only once per pod, and every reload of firewalld or nftables.service flushes the rules.
+func (n *Network) restoreHostPorts(ctx context.Context) (hints []string) {
 	rules := map[family]func() (string, error){}
 	for _, f := range families {
 		rules[f] = sync.OnceValues(func() (string, error) { return hostPortRules(f) })
@@ -40,28 +40,28 @@ func (n *Network) mendHostPorts(ctx context.Context) (hints []string) {
 		if a := s.attachment(); a.link != nil && slices.ContainsFunc(a.ips, lacks) {
 			n.mended[s.ContainerID] = s
 			if err := n.portmap(ctx, "ADD", s); err != nil {
-				hints = append(hints, fmt.Sprintf("somebody has removed the host ports of the pod at %s, and they are not back: %v: delete the pod to have it made anew", a.ips[0], err))
+				hints = append(hints, fmt.Sprintf("the hostPort rules of the pod at %s were removed and cannot be restored: %v: delete the pod so that it is recreated", a.ips[0], err))
 			}
 		}
 	}
 	return hints
 }
 
-// dropHostPorts removes what was mended for sandboxes that are gone. One may have lacked its rules because the runtime
-// was just taking it down, and these would keep the next pod from its port.
+// dropHostPorts removes the restored rules of sandboxes that no longer exist. Rules may have been restored while the
+// runtime was tearing a sandbox down, and would block the port for the next pod.
 func (n *Network) dropHostPorts(ctx context.Context) {
 	maps.DeleteFunc(n.mended, func(_ string, s sandbox) bool {
 		return s.attachment().link == nil && n.portmap(ctx, "DEL", s) == nil
 	})
 }
 
-// hostPortRules asks the program that portmap writes with, be it the legacy one or not.
+// hostPortRules lists the chain with the same iptables binary that portmap uses, whether legacy or nft.
 func hostPortRules(f family) (string, error) {
 	ipt, err := iptables.New(iptables.IPFamily(map[family]iptables.Protocol{ipv4: iptables.ProtocolIPv4, ipv6: iptables.ProtocolIPv6}[f]), iptables.Timeout(10))
 	if err != nil {
 		return "", err
 	}
-	if is, err := ipt.ChainExists("nat", hostPortChain); !is {
+	if exists, err := ipt.ChainExists("nat", hostPortChain); !exists {
 		return "", err
 	}
 	rules, err := ipt.List("nat", hostPortChain)
@@ -77,7 +77,7 @@ func (n *Network) portmap(ctx context.Context, command string, s sandbox) error 
 	conf := portmapConfig()
 	maps.Copy(conf, map[string]any{"cniVersion": cniVersion, "name": s.NetworkName,
 		"runtimeConfig": map[string]any{"portMappings": s.CapabilityArgs.PortMappings}})
-	if command == "ADD" { // DEL needs none, and would refuse that of another network's CNI version
+	if command == "ADD" { // DEL needs no result, and would reject one with another network's CNI version.
 		conf["prevResult"] = s.Result
 	}
 	in, err := json.Marshal(conf)

@@ -30,7 +30,7 @@ func TestADropPolicyInForwardDoesNotStopPods(t *testing.T) {
 	s.hosts[0].pod.expect("10.244.2.2:8080", "10.244.1.2")
 	// What an operator refuses stays refused: our rules come last.
 	s.hosts[0].iptables("-I", "FORWARD", "-p", "tcp", "--dport", "8080", "-j", "REJECT")
-	if src, err := s.hosts[0].pod.ask("10.244.2.2:8080"); err == nil {
+	if src, err := s.hosts[0].pod.observedSource("10.244.2.2:8080"); err == nil {
 		t.Errorf("a refused connection was made, seen as %s", src)
 	}
 }
@@ -66,7 +66,7 @@ func TestTheDNSAddressIsThePodsOwnNode(t *testing.T) {
 	// An operator's own server elsewhere: the address is the Services' again.
 	a.net.cfg.DNS, a.net.cfg.APIPort = netip.Addr{}, 0
 	a.sync()
-	if src, err := a.ask(dnsIP + ":53"); !errors.Is(err, syscall.EHOSTUNREACH) {
+	if src, err := a.observedSource(dnsIP + ":53"); !errors.Is(err, syscall.EHOSTUNREACH) {
 		t.Errorf("the address is left: seen as %q, %v", src, err)
 	}
 	a.do(func() error {
@@ -151,7 +151,7 @@ func TestWhatIsBrokenIsRepairedAndWhatIsGoneIsRemoved(t *testing.T) {
 }
 
 func TestAnUnchangedTurnWritesNothing(t *testing.T) {
-	s := kind{pods: both, hosts: both, vxlan: VXLANAlways}.site(t)
+	s := siteConfig{pods: dualStack, hosts: dualStack, vxlan: VXLANAlways}.site(t)
 	a := s.hosts[0]
 	a.do(func() error {
 		ch, done := make(chan netlink.RouteUpdate, 16), make(chan struct{})
@@ -260,7 +260,7 @@ func TestARestartWithoutTheAPIKeepsTheNodeReady(t *testing.T) {
 }
 
 func TestResetLeavesNothing(t *testing.T) {
-	s := kind{pods: both, hosts: both, vxlan: VXLANAlways}.site(t)
+	s := siteConfig{pods: dualStack, hosts: dualStack, vxlan: VXLANAlways}.site(t)
 	a := s.hosts[0]
 	a.do(func() error { return Reset(a.conf) })
 	a.do(func() error { return Reset(a.conf) }) // of nothing

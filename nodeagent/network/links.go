@@ -40,7 +40,7 @@ func findUplink(ip netip.Addr) (uplink, error) {
 		}
 		return up, err
 	}
-	return uplink{}, fmt.Errorf("no interface of this host has the node's address %s: give it back or, if nodeIP is set in the configuration, correct that; without nodeIP, noded takes up a new address by itself", ip)
+	return uplink{}, fmt.Errorf("no interface of this host has the node's address %s: restore the address, or correct nodeIP if it is set in the configuration; without nodeIP, noded adopts a new address automatically", ip)
 }
 
 // segment is the network around an address of a link. DHCPv6 gives addresses without one: routers tell it, as a route.
@@ -120,7 +120,7 @@ func makeBridge(name string, mac net.HardwareAddr, v6 bool) (netlink.Link, error
 // setUp has a link of ours be up, and with v6 fit for IPv6.
 func setUp(l netlink.Link, v6 bool) error {
 	if v6 {
-		if _, err := new(sysctl.Keeper).Keep(linkSettings(l.Attrs().Name)...); err != nil {
+		if _, err := new(sysctl.Keeper).Keep(linkSysctls(l.Attrs().Name)...); err != nil {
 			return err
 		}
 	}

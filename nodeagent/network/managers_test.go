@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// systemd-networkd and NetworkManager are told by files of the package to leave our links alone.
-func TestManagersOfTheHostsLinksLeaveOursAlone(t *testing.T) {
+// The Debian package ships files that mark our interfaces as unmanaged for systemd-networkd and NetworkManager.
+func TestPackaging_MarksLinksUnmanaged(t *testing.T) {
 	for file, key := range map[string]string{"05-tripod.network": "Unmanaged=yes", "tripod.conf": "unmanaged-devices+="} {
 		b, err := os.ReadFile("../../packaging/network/" + file)
 		if err != nil {
@@ -15,7 +15,7 @@ func TestManagersOfTheHostsLinksLeaveOursAlone(t *testing.T) {
 		}
 		for _, want := range []string{key, cniBridge, serviceBridge, dnsBridge, tunnelName, "kube-ipvs0"} {
 			if !strings.Contains(string(b), want) {
-				t.Errorf("%s does not speak of %s", file, want)
+				t.Errorf("%s does not contain %s", file, want)
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 func sendDatagram(t *testing.T, from, to *pod, size int) {
 	t.Helper()
 	var server net.PacketConn
-	to.do(func() (err error) { server, err = net.ListenPacket("udp", at(to.ip[ipv4], 0)); return err })
+	to.do(func() (err error) { server, err = net.ListenPacket("udp", joinHostPort(to.ip[ipv4], 0)); return err })
 	defer func() { _ = server.Close() }()
 	from.do(func() error {
 		c, err := net.Dial("udp", server.LocalAddr().String())
@@ -37,7 +37,7 @@ func TestMTU_FollowsTheTunnelUnderRunningPods(t *testing.T) {
 	a := s.hosts[0]
 	var sources map[netip.Addr]netip.Addr
 	a.net.cfg.OnTunnelSources = func(m map[netip.Addr]netip.Addr) { sources = m }
-	established := s.hosts[1].pod.talk(a.pod.space, a.pod.ip[ipv4])
+	established := s.hosts[1].pod.openEcho(a.pod.netNS, a.pod.ip[ipv4])
 	far := a.node()
 	far.Name, far.Spec.PodCIDR, far.Spec.PodCIDRs = "far", "10.244.9.0/24", nil
 	far.Status.Addresses[0].Address = "203.0.113.9"
@@ -52,7 +52,7 @@ func TestMTU_FollowsTheTunnelUnderRunningPods(t *testing.T) {
 		if err := step.change(far); err != nil {
 			t.Fatal(err)
 		}
-		a.hinted()
+		a.expectHint()
 		if got := a.pod.sh("ip link show eth0"); !strings.Contains(got, step.mtu) {
 			t.Errorf("got %s, want %s", got, step.mtu)
 		}

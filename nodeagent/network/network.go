@@ -72,7 +72,7 @@ func New(cfg Config) (*Network, error) {
 	}
 	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{}, mended: map[string]sandbox{},
 		ready: errors.New("pod network: not set up yet")}
-	if why := cfg.withoutIPv6(); why != "" && n.has(ipv6) {
+	if why := cfg.whyNoIPv6(); why != "" && n.has(ipv6) {
 		if n.primary() == ipv6 {
 			return nil, fmt.Errorf("pod network: the cluster's pods have IPv6, and %s", why)
 		}
@@ -151,10 +151,10 @@ func (n *Network) Run(ctx context.Context) error {
 
 	tick := time.NewTicker(resyncEvery)
 	defer tick.Stop()
-	look := time.NewTicker(settingsEvery)
+	look := time.NewTicker(sysctlInterval)
 	defer look.Stop()
 	backoff := time.Second
-	n.lookAtResults()
+	n.scanResults()
 	var retry <-chan time.Time
 	var cni string
 	for {
@@ -162,10 +162,10 @@ func (n *Network) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-look.C:
-			_ = n.keepSettings() // the next turn has the error
+			_ = n.syncSysctls() // the next turn has the error
 			n.dropHostPorts(ctx)
 			if len(n.badResults) > 0 {
-				n.lookAtResults()
+				n.scanResults()
 			}
 			was := cni
 			cni = n.cniFingerprint(ctx)
@@ -184,7 +184,7 @@ func (n *Network) Run(ctx context.Context) error {
 			default:
 			}
 		case <-tick.C:
-			n.lookAtResults()
+			n.scanResults()
 		case <-retry:
 		}
 		retry = nil
@@ -211,7 +211,7 @@ func (n *Network) setReady(err error) {
 	}
 	if err != nil && was == nil && time.Since(n.bad) < patience {
 		n.mu.Unlock()
-		n.log.Debug("pod network: a turn failed, it is repeated", "err", err)
+		n.log.Debug("pod network: sync failed; retrying", "err", err)
 		return
 	}
 	n.ready = err
@@ -255,7 +255,7 @@ func (n *Network) listen(ctx context.Context) {
 		Began: func() { said = false; n.Kick() },
 		Failed: func(err error) {
 			if !said {
-				n.log.Warn("pod network: no word of changes from netlink, repairs come each minute", "err", err)
+				n.log.Warn("pod network: cannot subscribe to netlink changes; resyncing once a minute instead", "err", err)
 			}
 			said = true
 		},

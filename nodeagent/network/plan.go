@@ -148,10 +148,10 @@ func (p *plan) reach(o node, block netip.Prefix, up uplink, mode VXLANMode) erro
 		p.direct = append(p.direct, ip)
 	case mode == VXLANNever:
 		if !ip.IsValid() || !up.ip.IsValid() {
-			return errors.New("it or this node has no address of that family, and network.vxlan is never: give both one, or set it to auto")
+			return errors.New("that node or this one has no address of that IP family, and network.vxlan is never: give both nodes such an address, or set network.vxlan to auto")
 		}
 	case familyOf(end) != familyOf(p.underlay.ip):
-		return fmt.Errorf("it takes VXLAN at %s, this node at %s: give every host an address of the cluster's first family", end, p.underlay.ip)
+		return fmt.Errorf("its VXLAN endpoint is %s, but this node's is %s: give every host an address of the cluster's primary IP family", end, p.underlay.ip)
 	case p.tunnelMTU < minMTU[f]:
 		return fmt.Errorf("VXLAN over %s leaves an MTU of %d, and IPv6 needs %d: raise the MTU of that link", p.underlay.name, p.tunnelMTU, minMTU[f])
 	default:

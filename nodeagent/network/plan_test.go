@@ -87,7 +87,7 @@ func TestPlanOfTwoFamilies(t *testing.T) {
 		{"their order does not matter", "2001:db8::1 192.0.2.1", "192.0.2.2 2001:db8::2", VXLANAlways, 1500, "[tripod.vxlan tripod.vxlan] 1450 1450", ""},
 		{"over IPv6", "2001:db8::1", "2001:db8::2", VXLANAuto, 1500, "[tripod.vxlan eth0] 1430 1430", ""},
 		{"no tunnel allowed", "192.0.2.1", "192.0.2.2", VXLANNever, 1500, "[eth0] 1500 1450", "network.vxlan is never"},
-		{"no family in common", "192.0.2.1", "2001:db8::2", VXLANAuto, 1500, "[] 1500 1450", "first family"},
+		{"no family in common", "192.0.2.1", "2001:db8::2", VXLANAuto, 1500, "[] 1500 1450", "primary IP family"},
 		{"no room for IPv6", "192.0.2.1", "192.0.2.2", VXLANAlways, 1280, "[tripod.vxlan] 1280 1230", "raise the MTU"},
 	} {
 		self, ups := mk("a", tc.own, "10.244.0.0/24 fd00:244::/64"), uplinks{}

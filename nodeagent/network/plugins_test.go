@@ -37,7 +37,7 @@ func TestPlugins_AreLinkedWhereTheRuntimeSearches(t *testing.T) {
 
 	// A new host: the runtime searches the add-ons' directory, which does not exist yet.
 	a.runtimeSearches(addOns, a.conf)
-	a.hinted()
+	a.expectHint()
 	if got := missingPlugins([]string{addOns}); got != nil {
 		t.Errorf("got missing plugins %v, want none", got)
 	}
@@ -50,12 +50,12 @@ func TestPlugins_AreLinkedWhereTheRuntimeSearches(t *testing.T) {
 	if err := os.Symlink("/gone/tuning", filepath.Join(a.bin, "tuning")); err != nil { // an operator's
 		t.Fatal(err)
 	}
-	a.hinted()
+	a.expectHint()
 	if got := missing([]string{a.bin}, "flannel"); got != nil {
 		t.Errorf("got missing plugins %v, want none", got)
 	}
 	removeFile(t, filepath.Join(addOns, "flannel"))
-	a.hinted()
+	a.expectHint()
 	if err := RemovePluginLinks([]string{addOns}); err != nil {
 		t.Fatal(err)
 	}

@@ -9,19 +9,19 @@ import (
 	"path/filepath"
 )
 
-// resultsDir is where the runtime's CNI library keeps what the plugins answered for each pod.
+// resultsDir is where the runtime's CNI library caches the plugin results for each pod.
 const resultsDir = "/var/lib/cni/results"
 
-// cleanResults removes results that say nothing: a power cut, or a full disk, leaves them empty or cut off, and then no
-// sandbox with such a one can be taken down. Without it, it can. The library writes them in place, so one that is bad
-// for the first time may be under way: seen has the bad ones of the last look, and the new one is returned.
+// cleanResults removes cached CNI results that a power cut or a full disk left empty or truncated, because they block
+// the teardown of their sandbox. The library writes in place, so a file is removed only if it is corrupt in two
+// consecutive scans. seen is the bad set that the previous call returned.
 func cleanResults(dir string, seen map[string]bool) (bad map[string]bool, removed int, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, nil
 	}
 	if err != nil {
-		return seen, 0, fmt.Errorf("look for emptied CNI results: %w", err)
+		return seen, 0, fmt.Errorf("scan for corrupt CNI results: %w", err)
 	}
 	bad = map[string]bool{}
 	var errs []error
@@ -36,7 +36,7 @@ func cleanResults(dir string, seen map[string]bool) (bad map[string]bool, remove
 			continue
 		}
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, fmt.Errorf("remove an emptied CNI result: %w", err))
+			errs = append(errs, fmt.Errorf("remove a corrupt CNI result: %w", err))
 			continue
 		}
 		removed++
@@ -44,14 +44,14 @@ func cleanResults(dir string, seen map[string]bool) (bad map[string]bool, remove
 	return bad, removed, errors.Join(errs...)
 }
 
-// lookAtResults is a turn of cleanResults.
-func (n *Network) lookAtResults() {
+// scanResults runs cleanResults once and logs the outcome.
+func (n *Network) scanResults() {
 	bad, removed, err := cleanResults(n.cfg.resultsDir, n.badResults)
 	n.badResults = bad
 	if err != nil {
-		n.log.Warn("pods whose CNI result is empty cannot be taken down", "err", err)
+		n.log.Warn("cannot remove corrupt CNI results; their pods cannot be torn down", "err", err)
 	}
 	if removed > 0 {
-		n.log.Warn("emptied CNI results removed, their pods can be taken down now: a power cut or a full disk leaves them", "files", removed, "dir", n.cfg.resultsDir)
+		n.log.Warn("removed corrupt CNI results left by a power cut or a full disk; their pods can now be torn down", "files", removed, "dir", n.cfg.resultsDir)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEmptiedCNIResultsAreRemoved(t *testing.T) {
+func TestCleanResults_RemovesCorruptFiles(t *testing.T) {
 	dir := t.TempDir()
 	good := `{"kind":"cniCacheV1","containerId":"a","networkName":"tripod","result":{"cniVersion":"0.4.0"}}`
 	files := map[string]string{"tripod-a-eth0": good, "tripod-b-eth0": "", "cni-loopback-b-lo": "\x00\x00\x00\x00", "tripod-c-eth0": good[:40]}
@@ -21,17 +21,17 @@ func TestEmptiedCNIResultsAreRemoved(t *testing.T) {
 	}
 	seen, removed, err := cleanResults(dir, nil)
 	if err != nil || removed != 0 || len(seen) != 3 {
-		t.Fatalf("the first look: %v, %d removed, %v", seen, removed, err)
+		t.Fatalf("first scan: got corrupt files %v, %d removed, error %v; want 3 corrupt, 0 removed", seen, removed, err)
 	}
-	write("tripod-c-eth0", good) // it was being written
-	write("tripod-d-eth0", "")   // it is being written now
+	write("tripod-c-eth0", good) // This write has now completed.
+	write("tripod-d-eth0", "")   // This write is still in progress.
 	seen, removed, err = cleanResults(dir, seen)
 	if err != nil || removed != 2 || len(seen) != 1 {
-		t.Errorf("the second look: %v, %d removed, %v", seen, removed, err)
+		t.Errorf("second scan: got corrupt files %v, %d removed, error %v; want 1 corrupt, 2 removed", seen, removed, err)
 	}
 	for name, want := range map[string]bool{"tripod-a-eth0": true, "tripod-b-eth0": false, "cni-loopback-b-lo": false, "tripod-c-eth0": true, "tripod-d-eth0": true} {
 		if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("stat %s: got error %v, want exists: %v", name, err, want)
 		}
 	}
 	if _, _, err := cleanResults(filepath.Join(dir, "none"), nil); err != nil {

@@ -23,7 +23,7 @@ func listRoutes(family int, filter *netlink.Route, mask uint64) ([]netlink.Route
 	return list, nil
 }
 
-// ourRoutes lists the routes that are ours, of both families.
+// ourRoutes lists the IPv4 and IPv6 routes that have RouteProtocol.
 func ourRoutes() (toPods, toServices []netlink.Route, err error) {
 	list, err := listRoutes(netlink.FAMILY_ALL, &netlink.Route{Protocol: RouteProtocol}, netlink.RT_FILTER_PROTOCOL)
 	services := indexes{}.of(serviceBridge)
@@ -37,7 +37,7 @@ func ourRoutes() (toPods, toServices []netlink.Route, err error) {
 	return toPods, toServices, err
 }
 
-// applyRoutes makes the routes of the plan, and removes our others to pods.
+// applyRoutes adds the planned routes and removes our stale routes to pods.
 func applyRoutes(p plan) error {
 	have, _, err := ourRoutes()
 	if err != nil {
@@ -46,8 +46,8 @@ func applyRoutes(p plan) error {
 	return changeRoutes(have, p.routes)
 }
 
-// changeRoutes turns routes of ours into the wanted ones. A route to the same place that is not ours stays: the
-// operator knows better.
+// changeRoutes reconciles our existing routes with the desired ones. A foreign route to the same destination is kept,
+// because the operator's configuration takes precedence.
 func changeRoutes(have []netlink.Route, routes []route) error {
 	links := indexes{}
 	want := map[netip.Prefix]*netlink.Route{}
@@ -73,7 +73,7 @@ func changeRoutes(have []netlink.Route, routes []route) error {
 		case w.LinkIndex == h.LinkIndex && w.Gw.Equal(h.Gw) && w.Src.Equal(h.Src):
 			delete(want, dst)
 		default:
-			ours[dst] = true // replaced below, without a moment without a route
+			ours[dst] = true // The route is replaced atomically below.
 		}
 	}
 	for _, r := range routes {

@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// sandbox is what the runtime's CNI library has noted of a pod's network (a file of the kind cniCacheV1). CRI does not
-// tell it, and what the bridge has learnt is the pods' own word.
+// sandbox is a pod's entry in the cache of the runtime's CNI library (kind cniCacheV1). CRI does not expose this data,
+// and pods can spoof what the bridge learns.
 type sandbox struct {
 	ContainerID, NetworkName string
 	CNIArgs                  [][2]string
@@ -41,21 +41,21 @@ func (n *Network) runningSandboxes() []sandbox {
 	return slices.DeleteFunc(n.sandboxes(podUIDArg), func(s sandbox) bool { return s.attachment().link == nil })
 }
 
-// sandboxes reads those whose files have a word in them. Some may be of before a reboot.
-func (n *Network) sandboxes(word string) (out []sandbox) {
-	files, _ := filepath.Glob(filepath.Join(n.cfg.resultsDir, "*-eth0")) // the pattern is sound
+// sandboxes reads the cache entries whose files contain substr. Some may date from before a reboot.
+func (n *Network) sandboxes(substr string) (out []sandbox) {
+	files, _ := filepath.Glob(filepath.Join(n.cfg.resultsDir, "*-eth0")) // The pattern is valid.
 	for _, file := range files {
 		s := sandbox{file: file}
-		if b, err := os.ReadFile(file); err == nil && bytes.Contains(b, []byte(word)) && json.Unmarshal(b, &s) == nil {
+		if b, err := os.ReadFile(file); err == nil && bytes.Contains(b, []byte(substr)) && json.Unmarshal(b, &s) == nil {
 			out = append(out, s)
 		}
 	}
 	return out
 }
 
-// attachment is where a sandbox is on this host.
+// attachment describes how a sandbox is connected to this host.
 type attachment struct {
-	link      netlink.Link // the host's end; nil: the sandbox is no more
+	link      netlink.Link // the host end of the veth pair; nil if the sandbox is gone
 	namespace string
 	ips       []netip.Addr
 }
@@ -81,7 +81,7 @@ func (s sandbox) attachment() (a attachment) {
 	return a
 }
 
-// LinkOf finds the host's end of a pod's link; nil without one. Any goroutine may call it.
+// LinkOf returns the host end of a pod's veth pair, or nil. It is safe for concurrent use.
 func (n *Network) LinkOf(pod types.UID) netlink.Link {
 	for _, s := range n.sandboxes(string(pod)) {
 		if l := s.attachment().link; l != nil && slices.Contains(s.CNIArgs, [2]string{podUIDArg, string(pod)}) {

@@ -11,13 +11,13 @@ import (
 
 const (
 	serviceBridge = "tripod0"
-	// dnsBridge has the address of the cluster's DNS. Calico takes the first address that it finds for the node's,
+	// dnsBridge has the cluster DNS address. Calico autodetects the first address that it finds as the node IP,
 	// whatever its scope, but skips interfaces whose names begin with cni.
 	dnsBridge = "cni-tripod-dns"
 )
 
-// SetServiceRanges names the ranges of the cluster's ServiceCIDR objects, which are routed like Config.ServiceCIDRs.
-// Until it is called, those of an earlier process stay. Any goroutine may call it, at any time.
+// SetServiceRanges sets the CIDRs of the cluster's ServiceCIDR objects, which are routed like Config.ServiceCIDRs.
+// Until the first call, the previous process's routes are kept. It is safe for concurrent use.
 func (n *Network) SetServiceRanges(ranges []netip.Prefix) {
 	ranges = slices.Clone(ranges)
 	if was := n.ranges.Swap(&ranges); was == nil || !slices.Equal(*was, ranges) {
@@ -25,10 +25,9 @@ func (n *Network) SetServiceRanges(ranges []netip.Prefix) {
 	}
 }
 
-// routeServices makes ClusterIPs routable on the host, and the DNS address the host's own. The bridge has no port: a
-// packet for an address that no Service has ends there with "host unreachable"
-// instead of leaving by the default route. A bridge and not a dummy, because
-// every kernel that runs pods has bridges.
+// routeServices makes ClusterIPs routable on the host and assigns the DNS address. The routes lead to a bridge without
+// ports, so a packet for an unused ClusterIP fails with "host unreachable" instead of following the default route. The
+// device is a bridge rather than a dummy because every kernel that runs pods supports bridges.
 func (n *Network) routeServices(ups uplinks) error {
 	l, err := makeBridge(serviceBridge, nil, n.has(ipv6))
 	if err != nil {
@@ -37,7 +36,8 @@ func (n *Network) routeServices(ups uplinks) error {
 	if err := n.holdDNSAddress(); err != nil {
 		return err
 	}
-	// Earlier releases had the DNS address here. Before the routes: with a link's last address, the kernel removes its routes.
+	// Earlier releases had the DNS address on this link. Remove it before adding routes, because the kernel deletes a
+	// link's routes with its last address.
 	if err := onlyAddresses(l, nil); err != nil {
 		return err
 	}
@@ -46,8 +46,8 @@ func (n *Network) routeServices(ups uplinks) error {
 		return err
 	}
 	ranges := slices.Clone(n.cfg.ServiceCIDRs)
-	if told := n.ranges.Load(); told != nil {
-		ranges = append(ranges, *told...)
+	if fromAPI := n.ranges.Load(); fromAPI != nil {
+		ranges = append(ranges, *fromAPI...)
 	} else {
 		for _, h := range have {
 			dst, _ := prefixOf(h.Dst)
@@ -59,7 +59,7 @@ func (n *Network) routeServices(ups uplinks) error {
 		f := familyOf(pods.Addr())
 		src := ups[f].ip
 		if !src.IsValid() {
-			if src, err = addressAmong(pods); err != nil {
+			if src, err = hostAddressIn(pods); err != nil {
 				return err
 			}
 		}
@@ -81,13 +81,13 @@ func (n *Network) holdDNSAddress() error {
 	if err != nil {
 		return err
 	}
-	return onlyAddresses(l, []netlink.Addr{neverSource(n.cfg.DNS)})
+	return onlyAddresses(l, []netlink.Addr{nonSourceAddr(n.cfg.DNS)})
 }
 
-// neverSource is an address that the kernel does not choose to send from: IPv6 takes the scope from the address itself,
-// but shuns one that is no longer preferred (RFC 6724, rule 3).
-func neverSource(ip netip.Addr) netlink.Addr {
-	a := address(alone(ip))
+// nonSourceAddr returns an address that the kernel does not select as a source. IPv4 uses host scope. IPv6 derives the
+// scope from the address, so it is marked deprecated instead (RFC 6724, rule 3).
+func nonSourceAddr(ip netip.Addr) netlink.Addr {
+	a := address(hostPrefix(ip))
 	if ip.Is4() {
 		a.Scope = unix.RT_SCOPE_HOST
 	} else {
@@ -96,8 +96,9 @@ func neverSource(ip netip.Addr) netlink.Addr {
 	return a
 }
 
-// addressAmong finds an address that the host has among pods, whoever made their network; invalid: none yet.
-func addressAmong(pods netip.Prefix) (netip.Addr, error) {
+// hostAddressIn returns an address of this host within the cluster CIDR, whichever CNI added it. The result is invalid
+// if there is none yet.
+func hostAddressIn(pods netip.Prefix) (netip.Addr, error) {
 	addrs, err := addresses(nil)
 	for _, a := range addrs {
 		if p, ok := prefixOf(a.IPNet); ok && pods.Contains(p.Addr()) && usable(a) {

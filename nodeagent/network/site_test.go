@@ -31,26 +31,26 @@ import (
 
 const (
 	dnsIP     = "10.96.0.10"
-	pluginDir = "/usr/lib/cni" // of the package containernetworking-plugins
-	outside   = 100            // the number of the machine that is no node
+	pluginDir = "/usr/lib/cni" // installed by the package containernetworking-plugins
+	outside   = 100            // host number of the machine outside the cluster
 )
 
 var (
-	only4, only6   = []family{ipv4}, []family{ipv6}
-	both, sixFirst = []family{ipv4, ipv6}, []family{ipv6, ipv4}
+	only4, only6                  = []family{ipv4}, []family{ipv6}
+	dualStack, dualStackIPv6First = []family{ipv4, ipv6}, []family{ipv6, ipv4}
 
-	podNet     = map[family]string{ipv4: "10.244.0.0/16", ipv6: "fd00:244::/56"}
-	serviceNet = map[family]string{ipv4: "10.96.0.0/16", ipv6: "fd00:96::/112"}
-	tool       = map[family]string{ipv4: "iptables", ipv6: "ip6tables"}
+	podNet          = map[family]string{ipv4: "10.244.0.0/16", ipv6: "fd00:244::/56"}
+	serviceNet      = map[family]string{ipv4: "10.96.0.0/16", ipv6: "fd00:96::/112"}
+	iptablesCommand = map[family]string{ipv4: "iptables", ipv6: "ip6tables"}
 )
 
-func numbered(f family, i int, v4, v6 string) string {
+func formatForFamily(f family, i int, v4, v6 string) string {
 	return fmt.Sprintf(map[family]string{ipv4: v4, ipv6: v6}[f], i)
 }
 
-func hostIP(f family, i int) string    { return numbered(f, i, "192.0.2.%d", "2001:db8::%d") }
-func serviceIP(f family, i int) string { return numbered(f, i, "10.96.0.%d", "fd00:96::%d") }
-func at(ip string, port int) string    { return net.JoinHostPort(ip, strconv.Itoa(port)) }
+func hostIP(f family, i int) string           { return formatForFamily(f, i, "192.0.2.%d", "2001:db8::%d") }
+func serviceIP(f family, i int) string        { return formatForFamily(f, i, "10.96.0.%d", "fd00:96::%d") }
+func joinHostPort(ip string, port int) string { return net.JoinHostPort(ip, strconv.Itoa(port)) }
 
 func prefixes(fs []family, of map[family]string) (out []netip.Prefix) {
 	for _, f := range fs {
@@ -59,18 +59,18 @@ func prefixes(fs []family, of map[family]string) (out []netip.Prefix) {
 	return out
 }
 
-// kind is a kind of site: the families of its pods and of its hosts.
-type kind struct {
+// siteConfig sets the IP families of a test site's pods and hosts.
+type siteConfig struct {
 	pods, hosts []family
 	vxlan       VXLANMode
-	prepare     func(*host) // before noded's first turn; may be nil
+	prepare     func(*host) // optional; runs before the first sync
 }
 
 // site is two nodes and an outside host on one segment, without a default route.
 type site struct {
-	kind
-	sw    *space
-	out   *space // knows nothing of pods
+	siteConfig
+	sw    *netNS
+	out   *netNS // an external host without routes to pods
 	hosts []*host
 	nodes coreinformers.NodeInformer
 	store cache.Store
@@ -78,7 +78,7 @@ type site struct {
 
 // host is a node with one pod.
 type host struct {
-	*space
+	*netNS
 	site            *site
 	number          int
 	name            string
@@ -92,14 +92,14 @@ type host struct {
 
 func newSite(t *testing.T, mode VXLANMode) *site {
 	t.Helper()
-	return kind{pods: only4, hosts: only4, vxlan: mode}.site(t)
+	return siteConfig{pods: only4, hosts: only4, vxlan: mode}.site(t)
 }
 
-func (k kind) site(t *testing.T) *site {
+func (k siteConfig) site(t *testing.T) *site {
 	t.Helper()
-	s := &site{kind: k, sw: newSpace(t), out: newSpace(t)}
+	s := &site{siteConfig: k, sw: newNetNS(t), out: newNetNS(t)}
 	s.sw.sh("ip link add br0 up type bridge mcast_snooping 0")
-	s.plug(s.out, outside)
+	s.attach(s.out, outside)
 	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
 	s.nodes = inf.Core().V1().Nodes()
 	s.store = s.nodes.Informer().GetStore()
@@ -107,8 +107,8 @@ func (k kind) site(t *testing.T) *site {
 	inf.Start(t.Context().Done())
 	poll.Until(t, time.Minute, "the cache", s.nodes.Informer().HasSynced)
 	for i := 1; i <= 2; i++ {
-		h := &host{space: newSpace(t), site: s, number: i, name: fmt.Sprintf("n%d", i), conf: t.TempDir(), bin: t.TempDir(), leases: t.TempDir(), results: t.TempDir()}
-		h.ip = s.plug(h.space, i)
+		h := &host{netNS: newNetNS(t), site: s, number: i, name: fmt.Sprintf("n%d", i), conf: t.TempDir(), bin: t.TempDir(), leases: t.TempDir(), results: t.TempDir()}
+		h.ip = s.attach(h.netNS, i)
 		for _, p := range []string{"bridge", "host-local", "portmap", "loopback"} {
 			if err := os.Symlink(filepath.Join(pluginDir, p), filepath.Join(h.bin, p)); err != nil {
 				t.Fatal(err)
@@ -117,7 +117,7 @@ func (k kind) site(t *testing.T) *site {
 		if k.prepare != nil {
 			k.prepare(h)
 		}
-		h.assign(k.pods)
+		h.assignPodCIDRs(k.pods)
 		s.hosts = append(s.hosts, h)
 	}
 	for _, h := range s.hosts {
@@ -127,11 +127,11 @@ func (k kind) site(t *testing.T) *site {
 	return s
 }
 
-// plug puts a machine on the segment, and returns its addresses.
-func (s *site) plug(m *space, i int) map[family]string {
+// attach connects a namespace to the switch and returns its addresses.
+func (s *site) attach(m *netNS, i int) map[family]string {
 	s.sw.sh("ip link add p%d up master br0 type veth peer name eth0 netns %s", i, m.path())
 	ips, line := map[family]string{}, "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_dad; ip link set eth0 up"
-	for _, f := range s.kind.hosts {
+	for _, f := range s.siteConfig.hosts {
 		ips[f] = hostIP(f, i)
 		line += "; ip address add dev eth0 " + ips[f] + map[family]string{ipv4: "/24", ipv6: "/64 nodad"}[f]
 	}
@@ -140,7 +140,7 @@ func (s *site) plug(m *space, i int) map[family]string {
 }
 
 func (h *host) block(f family) netip.Prefix {
-	return netip.MustParsePrefix(numbered(f, h.number, "10.244.%d.0/24", "fd00:244:0:%d::/64"))
+	return netip.MustParsePrefix(formatForFamily(f, h.number, "10.244.%d.0/24", "fd00:244:0:%d::/64"))
 }
 
 func (h *host) node() *v1.Node {
@@ -149,14 +149,14 @@ func (h *host) node() *v1.Node {
 		n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, h.block(f).String())
 	}
 	n.Spec.PodCIDR = n.Spec.PodCIDRs[0]
-	for _, f := range h.site.kind.hosts {
+	for _, f := range h.site.siteConfig.hosts {
 		n.Status.Addresses = append(n.Status.Addresses, v1.NodeAddress{Type: v1.NodeInternalIP, Address: h.ip[f]})
 	}
 	return n
 }
 
-// assign gives the Node its blocks of these families.
-func (h *host) assign(blocks []family) {
+// assignPodCIDRs gives the Node a pod CIDR for each of the IP families.
+func (h *host) assignPodCIDRs(blocks []family) {
 	h.t.Helper()
 	h.blocks = blocks
 	if err := h.site.store.Update(h.node()); err != nil {
@@ -164,7 +164,7 @@ func (h *host) assign(blocks []family) {
 	}
 }
 
-// restart is a new noded in a cluster of these families, and its first turn.
+// restart simulates a restart of noded with the given cluster IP families, and syncs once.
 func (h *host) restart(cluster []family) {
 	h.t.Helper()
 	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan,
@@ -188,9 +188,9 @@ func (h *host) sync() {
 	h.do(func() error { return h.net.Sync(context.Background()) })
 }
 
-// pod has its network of the real CNI plugins.
+// pod is a network namespace set up by the real CNI plugins.
 type pod struct {
-	*space
+	*netNS
 	ip     map[family]string
 	ports  []any
 	result json.RawMessage
@@ -198,10 +198,10 @@ type pod struct {
 
 func (p *pod) id() string { return fmt.Sprintf("pod%06d", p.fd) }
 
-// addPod makes a pod whose port 8080 is at these ports of the host.
+// addPod creates a pod and maps the given host ports to its port 8080.
 func (h *host) addPod(hostPorts ...int) *pod {
 	h.t.Helper()
-	p := &pod{space: newSpace(h.t), ip: map[family]string{}}
+	p := &pod{netNS: newNetNS(h.t), ip: map[family]string{}}
 	for _, port := range hostPorts {
 		p.ports = append(p.ports, map[string]any{"hostPort": port, "containerPort": 8080, "protocol": "tcp"})
 	}
@@ -260,16 +260,16 @@ func (h *host) cni(command string, p *pod) error {
 	return errors.Join(err, os.WriteFile(file, b, 0o600))
 }
 
-// talk connects to another namespace at its address. Each call of the result sends full packets both ways.
-func (s *space) talk(to *space, ip string) func() {
+// openEcho connects to an echo server in another namespace. Each call of the result sends full-size packets both ways.
+func (s *netNS) openEcho(to *netNS, ip string) func() {
 	s.t.Helper()
 	var l net.Listener
 	var c net.Conn
-	to.do(func() (err error) { l, err = net.Listen("tcp", at(ip, 0)); return err })
+	to.do(func() (err error) { l, err = net.Listen("tcp", joinHostPort(ip, 0)); return err })
 	s.t.Cleanup(func() { l.Close() })
 	go func() {
 		if c, err := l.Accept(); err == nil {
-			_, _ = io.Copy(c, c) // the other side misses what is lost
+			_, _ = io.Copy(c, c) // The client detects any failure.
 			c.Close()
 		}
 	}()

@@ -83,7 +83,7 @@ func applyTunnel(p plan, port int) error {
 	v6 := false
 	for _, b := range p.blocks {
 		if f := familyOf(b.Addr()); p.tunnelMTU >= minMTU[f] {
-			addrs, v6 = append(addrs, address(alone(tunnelAddress(b)))), v6 || f == ipv6
+			addrs, v6 = append(addrs, address(hostPrefix(tunnelAddress(b)))), v6 || f == ipv6
 		}
 	}
 	if err := setUp(l, v6); err != nil {
@@ -119,7 +119,7 @@ func applyNeighbours(l netlink.Link, peers []tunnelPeer) error {
 				continue
 			}
 			if h.State&(netlink.NUD_NOARP|netlink.NUD_PERMANENT) == netlink.NUD_NOARP || len(h.HardwareAddr) == 0 {
-				continue // multicast and unresolved: the kernel's own
+				continue // The kernel manages multicast and unresolved entries.
 			}
 			if h.Family == unix.AF_BRIDGE {
 				h.Flags = netlink.NTF_SELF

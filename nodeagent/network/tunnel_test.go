@@ -7,15 +7,15 @@ import (
 
 // In a routed fabric, a node's address is on its loopback interface and other interfaces carry the traffic.
 func TestTunnel_FollowsRoutesOverOtherInterfaces(t *testing.T) {
-	s := kind{pods: only4, hosts: only4, prepare: func(h *host) {
-		h.ip[ipv4] = numbered(ipv4, h.number, "198.51.100.%d", "")
+	s := siteConfig{pods: only4, hosts: only4, prepare: func(h *host) {
+		h.ip[ipv4] = formatForFamily(ipv4, h.number, "198.51.100.%d", "")
 		h.sh("ip address add %s/32 dev lo; ip link set eth0 mtu 1400; ip route add 198.51.100.0/24 via %s", h.ip[ipv4], hostIP(ipv4, 3-h.number))
 	}}.site(t)
 	a, b := s.hosts[0], s.hosts[1]
 	if got := a.pod.sh("ip link show eth0"); !strings.Contains(got, "mtu 1350") {
 		t.Fatalf("got %s, want MTU 1350", got)
 	}
-	a.pod.talk(b.pod.space, b.pod.ip[ipv4])()
+	a.pod.openEcho(b.pod.netNS, b.pod.ip[ipv4])()
 }
 
 func TestTunnel_StaysOnTheUplinkWhileThatHasARoute(t *testing.T) {
@@ -41,9 +41,9 @@ func TestHints_NameNodesThatCannotBeReached(t *testing.T) {
 	if err := s.store.Add(registering); err != nil {
 		t.Fatal(err)
 	}
-	s.hosts[0].hinted()
+	s.hosts[0].expectHint()
 	if err := s.store.Add(twin); err != nil {
 		t.Fatal(err)
 	}
-	s.hosts[0].hinted("node twin overlaps")
+	s.hosts[0].expectHint("node twin overlaps")
 }

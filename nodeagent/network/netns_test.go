@@ -21,15 +21,15 @@ import (
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
-// space is a network namespace without a name.
-type space struct {
+// netNS is an anonymous network namespace.
+type netNS struct {
 	t  *testing.T
 	fd int
 }
 
-func newSpace(t *testing.T) *space {
+func newNetNS(t *testing.T) *netNS {
 	t.Helper()
-	s := &space{t: t, fd: -1}
+	s := &netNS{t: t, fd: -1}
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // and never unlocked: the thread ends with its namespace
@@ -54,7 +54,7 @@ func newSpace(t *testing.T) *space {
 }
 
 // try runs f in the namespace.
-func (s *space) try(f func() error) error {
+func (s *netNS) try(f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
@@ -67,7 +67,7 @@ func (s *space) try(f func() error) error {
 	return <-done
 }
 
-func (s *space) do(f func() error) {
+func (s *netNS) do(f func() error) {
 	s.t.Helper()
 	if err := s.try(f); err != nil {
 		s.t.Fatal(err)
@@ -100,7 +100,7 @@ func routeVia(dst, gw string) error {
 }
 
 // serve answers every connection with the address it came from.
-func (s *space) serve(addr string) {
+func (s *netNS) serve(addr string) {
 	s.t.Helper()
 	s.do(func() error {
 		l, err := net.Listen("tcp", addr)
@@ -122,10 +122,10 @@ func (s *space) serve(addr string) {
 	})
 }
 
-// ask connects to addr and returns which source the other side saw.
-func (s *space) ask(addr string) (src string, err error) {
+// observedSource connects to addr and returns the source address that the server saw.
+func (s *netNS) observedSource(addr string) (src string, err error) {
 	err = s.try(func() error {
-		// Resolved here already: a dial of a literal stays on this thread.
+		// Dialing an IP literal stays on this thread, and so in this namespace.
 		d := net.Dialer{Timeout: 30 * time.Second, FallbackDelay: -1}
 		c, err := d.Dial("tcp", addr)
 		if err != nil {
@@ -142,16 +142,16 @@ func (s *space) ask(addr string) (src string, err error) {
 	return src, err
 }
 
-func (s *space) expect(addr, src string) {
+func (s *netNS) expect(addr, src string) {
 	s.t.Helper()
-	got, err := s.ask(addr)
+	got, err := s.observedSource(addr)
 	if err != nil || got != src {
-		s.t.Errorf("asked %s: seen as %q, %v; want %q", addr, got, err, src)
+		s.t.Errorf("connection to %s: got source %q, %v; want %q", addr, got, err, src)
 	}
 }
 
 // run runs a program in the namespace, and returns what it printed.
-func (s *space) run(args ...string) (out string) {
+func (s *netNS) run(args ...string) (out string) {
 	s.t.Helper()
 	s.do(func() error {
 		b, err := exec.Command(args[0], args[1:]...).CombinedOutput()
@@ -163,16 +163,16 @@ func (s *space) run(args ...string) (out string) {
 	return out
 }
 
-// sh is run for a command line.
-func (s *space) sh(format string, a ...any) string {
+// sh runs a shell command line in the namespace.
+func (s *netNS) sh(format string, a ...any) string {
 	s.t.Helper()
 	return s.run("sh", "-ec", fmt.Sprintf(format, a...))
 }
 
-func (s *space) iptables(args ...string) {
+func (s *netNS) iptables(args ...string) {
 	s.t.Helper()
 	s.run(append([]string{"iptables", "-w"}, args...)...)
 }
 
-// path is what other processes know the namespace by.
-func (s *space) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), s.fd) }
+// path returns the path by which other processes can enter the namespace.
+func (s *netNS) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), s.fd) }

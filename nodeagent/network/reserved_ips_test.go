@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestWithholdingTakesNoLeaseOfAPod(t *testing.T) {
+func TestWithhold_KeepsPodLeases(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "10.0.0.2"), []byte("container\r\neth0"), 0o600); err != nil {
 		t.Fatal(err)
@@ -17,7 +17,7 @@ func TestWithholdingTakesNoLeaseOfAPod(t *testing.T) {
 	}{{[]string{"10.0.0.2", "10.0.0.3", "fd00::3"}, 3}, {nil, 1}} {
 		err := withhold(dir, c.addrs)
 		if leases, _ := os.ReadDir(dir); err != nil || len(leases) != c.leases || leases[0].Name() != "10.0.0.2" {
-			t.Errorf("for %v: %v, %v", c.addrs, leases, err)
+			t.Errorf("withhold(%v): got leases %v, %v; want %d including the pod's", c.addrs, leases, err, c.leases)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-func setting(t *testing.T, name string) string {
+func readSysctl(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile("/proc/sys/" + strings.ReplaceAll(name, ".", "/"))
 	if err != nil {
@@ -24,8 +24,8 @@ func setting(t *testing.T, name string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// running runs a network in the namespace of the test process, whose bridge uplink has the node's address.
-func running(t *testing.T) {
+// startNetwork runs a Network in the test process's namespace, with the node's address on a bridge named uplink.
+func startNetwork(t *testing.T) {
 	t.Helper()
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = "uplink"
@@ -36,7 +36,7 @@ func running(t *testing.T) {
 		t.Fatal(err)
 	}
 	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
-	n, err := New(Config{NodeName: "n1", NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ClusterCIDRs: prefixes(both, podNet), ServiceCIDRs: prefixes(both, serviceNet),
+	n, err := New(Config{NodeName: "n1", NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ClusterCIDRs: prefixes(dualStack, podNet), ServiceCIDRs: prefixes(dualStack, serviceNet),
 		CNIConfDir: t.TempDir(), resultsDir: t.TempDir(), Nodes: inf.Core().V1().Nodes()})
 	if err != nil {
 		t.Fatal(err)
@@ -59,21 +59,21 @@ func running(t *testing.T) {
 	})
 }
 
-func TestKernelSettingsStayWhoeverResetsThem(t *testing.T) {
-	running(t)
+func TestSysctls_RestoredAfterReset(t *testing.T) {
+	startNetwork(t)
 	want := map[string]string{
 		"net.ipv4.ip_forward":                 "1",
 		"net.ipv6.conf.all.forwarding":        "1",
 		"net.ipv6.conf.uplink.accept_ra":      "2",
 		"net.bridge.bridge-nf-call-ip6tables": "1",
-		// kube-proxy's: a client that has closed its sending side may wait for the answer.
+		// These are kube-proxy's values, which let a half-closed connection wait for the response.
 		"net.netfilter.nf_conntrack_tcp_timeout_close_wait":  "3600",
 		"net.netfilter.nf_conntrack_tcp_timeout_established": "86400",
 	}
 	for name, value := range want {
-		poll.Until(t, time.Minute, name+" to be "+value, func() bool { return setting(t, name) == value })
+		poll.Until(t, time.Minute, name+" to be "+value, func() bool { return readSysctl(t, name) == value })
 	}
-	// As `sysctl --system` does with a hardening guide's file.
+	// Reset the values, as `sysctl --system` does with a hardening configuration.
 	for name, value := range map[string]string{"net.ipv4.ip_forward": "0", "net.ipv6.conf.uplink.accept_ra": "1", "net.bridge.bridge-nf-call-ip6tables": "0",
 		"net.netfilter.nf_conntrack_tcp_timeout_close_wait": "60"} {
 		if err := os.WriteFile("/proc/sys/"+strings.ReplaceAll(name, ".", "/"), []byte(value), 0o644); err != nil {
@@ -81,26 +81,26 @@ func TestKernelSettingsStayWhoeverResetsThem(t *testing.T) {
 		}
 	}
 	for name, value := range want {
-		poll.Until(t, time.Minute, name+" to be "+value+" again", func() bool { return setting(t, name) == value })
+		poll.Until(t, time.Minute, name+" to be "+value+" again", func() bool { return readSysctl(t, name) == value })
 	}
 }
 
-func TestRulesSeeLinkLocalTrafficInAClusterOfIPv4(t *testing.T) {
+func TestSysctls_IPv6BridgeFilterInIPv4Cluster(t *testing.T) {
 	const file = "/proc/sys/net/bridge/bridge-nf-call-ip6tables"
-	a := kind{pods: only4, hosts: only4, prepare: func(h *host) { h.sh("echo 0 >%s", file) }}.site(t).hosts[0]
+	a := siteConfig{pods: only4, hosts: only4, prepare: func(h *host) { h.sh("echo 0 >%s", file) }}.site(t).hosts[0]
 	if got := a.run("cat", file); got != "1\n" {
-		t.Errorf("%s is %q", file, got)
+		t.Errorf("%s is %q, want 1", file, got)
 	}
 }
 
-func TestTheTableOfConnectionsGrowsWithTheProcessors(t *testing.T) {
+func TestSysctls_ConntrackScalesWithCPUs(t *testing.T) {
 	for cpus, entries := range map[int]string{1: "131072", 8: "262144", 256: "1048576"} {
 		got := map[string]string{}
-		for _, s := range settings(cpus) {
+		for _, s := range baseSysctls(cpus) {
 			got[s.Name] = s.Value
 		}
 		if got["net.netfilter.nf_conntrack_max"] != entries {
-			t.Errorf("%d processors: %v", cpus, got)
+			t.Errorf("%d CPUs: got %v, want nf_conntrack_max %s", cpus, got, entries)
 		}
 	}
 }

@@ -15,20 +15,20 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Sync makes one turn: observe, plan, apply. It returns what is missing for pods
-// to be given addresses, or what could not be applied.
+// Sync reconciles the pod network once: it observes, plans and applies. The error says why pods cannot get addresses,
+// or what could not be applied.
 func (n *Network) Sync(ctx context.Context) error {
 	ups, hints, err := n.uplinks()
 	if err != nil {
 		return fmt.Errorf("pod network: %w", err)
 	}
-	errs := []error{n.keepSettings()}
+	errs := []error{n.syncSysctls()}
 	for _, f := range n.firewalls {
 		errs = append(errs, f.acceptInput(n.cfg.DNS, n.cfg.APIPort))
 	}
 	hints = append(hints, n.syncPlugins(ctx)...)
-	foreign, before, err := foreignConfig(n.cfg.CNIConfDir)
-	if err != nil { // it is unknown whose network this is, so none is built or removed
+	foreign, shadowing, err := foreignConfig(n.cfg.CNIConfDir)
+	if err != nil { // It is unknown which CNI is in use, so nothing is built or removed.
 		return errors.Join(append(errs, err, n.routeServices(ups))...)
 	}
 	var p plan
@@ -41,16 +41,16 @@ func (n *Network) Sync(ctx context.Context) error {
 			errs = append(errs, err)
 			more, err = n.takeOver(p)
 		}
-		more = append(more, n.mendHostPorts(ctx)...)
+		more = append(more, n.restoreHostPorts(ctx)...)
 	}
-	errs = append(errs, err, n.routeServices(ups)) // after the bridge, whose address may be their source
+	errs = append(errs, err, n.routeServices(ups)) // The bridge's address may be the routes' source, so it must exist first.
 	if err = errors.Join(errs...); err == nil && len(p.blocks) > 0 {
 		if err = n.configure(p); err == nil {
 			more = append(more, n.alignMTU(p.podMTU)...)
 		}
 	}
 	n.releaseEnded(ctx)
-	n.setHints(slices.Concat(n.lacks, hints, more, n.look(foreign, before, p)))
+	n.setHints(slices.Concat(n.lacks, hints, more, n.collectHints(foreign, shadowing, p)))
 	return err
 }
 
@@ -71,7 +71,8 @@ func (n *Network) configure(p plan) error {
 	return err
 }
 
-// uplinks finds the node's addresses on the host. It goes on without the second one, and says so in a hint.
+// uplinks finds the interfaces with the node's addresses. A missing secondary address yields a hint instead of an
+// error.
 func (n *Network) uplinks() (ups uplinks, hints []string, err error) {
 	ups = uplinks{}
 	first := node{ips: n.cfg.NodeIPs}.tunnelEnd(n.primary())
@@ -82,13 +83,13 @@ func (n *Network) uplinks() (ups uplinks, hints []string, err error) {
 		case ip == first:
 			return nil, nil, err
 		case n.has(familyOf(ip)):
-			hints = append(hints, "other nodes reach this one's pods in one family only: "+err.Error())
+			hints = append(hints, "other nodes reach this node's pods over only one IP family: "+err.Error())
 		}
 	}
 	return ups, hints, nil
 }
 
-// build makes the built-in network. The plan is empty where too little is known for one.
+// build sets up the built-in network. The plan is empty if the node list or the pod CIDR is not known yet.
 func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
 	var plugins error
 	if m := missingPlugins(n.plugins.searched()); len(m) > 0 {
@@ -97,7 +98,7 @@ func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
 	}
 	if !n.cfg.Nodes.Informer().HasSynced() {
 		if n.configured() {
-			return plan{}, plugins // what an earlier process set up holds until the API tells more
+			return plan{}, plugins // Keep the previous process's setup until the cache has synced.
 		}
 		return plan{}, errors.Join(plugins, errors.New("pod network: waiting for the list of nodes from the API"))
 	}
@@ -117,30 +118,30 @@ func (n *Network) planOnHost(self node, ups uplinks, others []node) plan {
 		ups[familyOf(up.ip)] = up
 		p, problems = makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
 	}
-	n.say(problems)
+	n.logProblems(problems)
 	p.problems = problems
 	return p
 }
 
-// look finds what of others is in the way.
-func (n *Network) look(foreign, before string, p plan) []string {
-	hints := append(unreachable(p.problems), misrouted(p)...)
-	if before != "" {
-		hints = append(hints, fmt.Sprintf("new pods get no address that others reach: the runtime takes the first file by name in %s, and %s is a program's own network: rename it to 90-%s", n.cfg.CNIConfDir, before, before))
+// collectHints finds foreign routes, CNI configurations and firewalls that break the pod network.
+func (n *Network) collectHints(foreign, shadowing string, p plan) []string {
+	hints := append(unreachableHints(p.problems), misroutedHints(p)...)
+	if shadowing != "" {
+		hints = append(hints, fmt.Sprintf("new pods get unreachable addresses: the runtime uses the first file by name in %s, and %s is not a pod network: rename it to 90-%s", n.cfg.CNIConfDir, shadowing, shadowing))
 	}
 	if foreign != "" {
-		if why := broken(n.cfg.CNIConfDir, foreign, n.plugins.searched()); why != "" {
+		if why := diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.searched()); why != "" {
 			hints = append(hints, why)
 		} else if why := calicoWithoutRoute(n.cfg.CNIConfDir, foreign); why != "" && n.has(ipv4) {
 			hints = append(hints, why)
 		}
 	} else if c, err := nftables.New(); err == nil {
 		for _, pods := range n.cfg.ClusterCIDRs {
-			closed, err := refusing(c, pods)
+			blocking, err := firewallHints(c, pods)
 			if err != nil {
-				n.log.Debug("pod network: others' rules not read", "err", err)
+				n.log.Debug("pod network: cannot read other programs' nftables rules", "err", err)
 			}
-			hints = append(hints, closed...)
+			hints = append(hints, blocking...)
 		}
 	}
 	return hints
@@ -155,15 +156,15 @@ func (n *Network) apply(ctx context.Context, p plan) error {
 	return errors.Join(errs...)
 }
 
-// say logs each problem once, and again after it was gone.
-func (n *Network) say(problems []error) {
+// logProblems logs each problem when it first appears or reappears.
+func (n *Network) logProblems(problems []error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := map[string]bool{}
 	for _, p := range problems {
 		now[p.Error()] = true
 		if !n.said[p.Error()] {
-			n.log.Warn("pod network: a node is left out", "err", p)
+			n.log.Warn("pod network: cannot route to a node's pods", "err", p)
 		}
 	}
 	n.said = now
@@ -189,7 +190,7 @@ func (n *Network) nodes() (self node, others []node, err error) {
 			self.blocks = append(self.blocks, b)
 		}
 	}
-	if !prefixIn(n.primary(), self.blocks).IsValid() { // the second may come at any time
+	if !prefixIn(n.primary(), self.blocks).IsValid() { // The secondary pod CIDR may be assigned later.
 		return self, nil, fmt.Errorf("pod network: node %s has no pod CIDR yet: the cluster's leader assigns it after registration; see `controld status` on a peer if it does not", n.cfg.NodeName)
 	}
 	return self, others, nil
