@@ -1,8 +1,8 @@
-// Package bandwidth holds pods of the built-in network to the rates of their annotations.
+// Package bandwidth enforces the ingress and egress bandwidth annotations of pods on the built-in network.
 //
-// A limit is a token bucket on the host's end of the pod's link, where the pod cannot remove it. What the pod sends is
-// led through an ifb device for that, since only what leaves a link can be queued. Both links carry the pod's UID in
-// their alias: that is all the state there is. Why not the CNI plugin: docs/decisions/0022.
+// A limit is a token bucket filter on the host end of the pod's veth pair, where the pod cannot remove it. The pod's
+// egress is redirected through an ifb device, because only traffic leaving a link can be queued. The only state is the
+// pod's UID in the alias of both links. docs/decisions/0022 explains why the CNI bandwidth plugin is not used.
 package bandwidth
 
 import (
@@ -19,13 +19,13 @@ const (
 	egressAnnotation  = "kubernetes.io/egress-bandwidth"
 )
 
-// The range that runtimes accept.
-var least, most = resource.MustParse("1k"), resource.MustParse("1P")
+// minRate and maxRate are the limits that container runtimes accept.
+var minRate, maxRate = resource.MustParse("1k"), resource.MustParse("1P")
 
-// limits are bytes a second to and from a pod; 0: none.
+// limits holds a pod's ingress and egress rates in bytes per second. 0 means unlimited.
 type limits struct{ in, out uint64 }
 
-// Check says what is wrong with a pod's annotations.
+// Check validates a pod's bandwidth annotations.
 func Check(pod *v1.Pod) error {
 	_, err := limitsOf(pod)
 	return err
@@ -45,13 +45,14 @@ func rateOf(pod *v1.Pod, annotation string) (uint64, error) {
 	if !ok {
 		return 0, nil
 	}
-	if plausible.MatchString(text) {
-		if q, err := resource.ParseQuantity(text); err == nil && q.Cmp(least) >= 0 && q.Cmp(most) <= 0 {
+	if ratePattern.MatchString(text) {
+		if q, err := resource.ParseQuantity(text); err == nil && q.Cmp(minRate) >= 0 && q.Cmp(maxRate) <= 0 {
 			return uint64(q.Value()) / 8, nil
 		}
 	}
-	return 0, fmt.Errorf("annotation %s is %.40q: make it bits a second from 1k to 1P, such as 10M", annotation, text)
+	return 0, fmt.Errorf("annotation %s is %.40q: set it to a rate from 1k to 1P bits per second, such as 10M", annotation, text)
 }
 
-// plausible keeps out numbers such as 1e999999999, which take minutes to compare: the API does not look at annotations.
-var plausible = regexp.MustCompile(`^[+0-9.]{1,32}([a-zA-Z]{0,2}|[eE][+-]?[0-9]{1,2})$`)
+// ratePattern rejects numbers such as 1e999999999, which take minutes to compare. The API server does not validate
+// annotations.
+var ratePattern = regexp.MustCompile(`^[+0-9.]{1,32}([a-zA-Z]{0,2}|[eE][+-]?[0-9]{1,2})$`)

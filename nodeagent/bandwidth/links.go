@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	aliasPrefix  = "bandwidth of pod "
-	detourPrefix = "tripodb"
+	aliasPrefix = "bandwidth of pod "
+	ifbPrefix   = "tripodb"
 )
 
 func listLinks() ([]netlink.Link, error) {
@@ -26,7 +26,7 @@ func listLinks() ([]netlink.Link, error) {
 	return links, nil
 }
 
-func mark(l netlink.Link, pod types.UID) error {
+func setPodAlias(l netlink.Link, pod types.UID) error {
 	if alias := aliasPrefix + string(pod); l.Attrs().Alias != alias {
 		if err := netlink.LinkSetAlias(l, alias); err != nil {
 			return fmt.Errorf("set the alias of %s: %w", l.Attrs().Name, err)
@@ -35,15 +35,15 @@ func mark(l netlink.Link, pod types.UID) error {
 	return nil
 }
 
-// detourName is that of the ifb device for what a pod sends, in the 15 bytes that a link's name may have.
-func detourName(pod types.UID) string {
+// ifbName returns the name of the ifb device for a pod's egress, within the 15-byte limit for link names.
+func ifbName(pod types.UID) string {
 	sum := sha256.Sum256([]byte(pod))
-	return fmt.Sprintf("%s%x", detourPrefix, sum[:4])
+	return fmt.Sprintf("%s%x", ifbPrefix, sum[:4])
 }
 
-func makeDetour(pod types.UID, mtu int) (netlink.Link, error) {
+func ensureIFB(pod types.UID, mtu int) (netlink.Link, error) {
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU = detourName(pod), mtu
+	attrs.Name, attrs.MTU = ifbName(pod), mtu
 	err := netlink.LinkAdd(&netlink.Ifb{LinkAttrs: attrs})
 	var l netlink.Link
 	if err == nil || errors.Is(err, unix.EEXIST) {
@@ -53,15 +53,15 @@ func makeDetour(pod types.UID, mtu int) (netlink.Link, error) {
 		err = unix.EEXIST
 	}
 	if err == nil {
-		err = errors.Join(mark(l, pod), netlink.LinkSetUp(l))
+		err = errors.Join(setPodAlias(l, pod), netlink.LinkSetUp(l))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make the device %s for what it sends: %w: the kernel needs the module ifb", attrs.Name, err)
+		return nil, fmt.Errorf("create the device %s for the pod's egress: %w: the kernel needs the module ifb", attrs.Name, err)
 	}
 	return l, nil
 }
 
-func removeDetour(name string) error {
+func removeIFB(name string) error {
 	l, err := netlink.LinkByName(name)
 	if err == nil && l.Type() == "ifb" {
 		err = netlink.LinkDel(l)
@@ -72,12 +72,12 @@ func removeDetour(name string) error {
 	return nil
 }
 
-// Reset removes the devices of all pods, which must be gone.
+// Reset removes all pods' ifb devices. The pods must already be stopped.
 func Reset() error {
 	links, err := listLinks()
 	for _, l := range links {
-		if name := l.Attrs().Name; strings.HasPrefix(name, detourPrefix) {
-			err = errors.Join(err, removeDetour(name))
+		if name := l.Attrs().Name; strings.HasPrefix(name, ifbPrefix) {
+			err = errors.Join(err, removeIFB(name))
 		}
 	}
 	return err

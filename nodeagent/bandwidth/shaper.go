@@ -17,24 +17,24 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
 
-// Config is what New needs.
+// Config configures a Shaper.
 type Config struct {
-	Link  func(types.UID) netlink.Link // the host's end of a pod's link; nil without one
-	Other func() string                // who else makes the pods' network; "": nobody
-	Warn  func(*v1.Pod, string)        // is told once why a pod runs without what it asks for
+	Link  func(types.UID) netlink.Link // returns the host end of a pod's veth pair, or nil
+	Other func() string                // returns the third-party CNI in use, or ""
+	Warn  func(*v1.Pod, string)        // called once with the reason why a pod's limits are not applied
 }
 
-// Shaper is the part of pods that limits their traffic. It keeps none from running.
+// Shaper is the pod lifecycle hook that applies bandwidth limits. A failure never prevents a pod from running.
 type Shaper struct {
 	cfg Config
 
 	mu   sync.Mutex
-	pods map[types.UID]*shaped // those that have asked for limits
+	pods map[types.UID]*podState // pods that have requested limits
 }
 
-type shaped struct {
-	sync.Mutex        // a refresh runs beside the starts of containers
-	said       string // what it was last warned of
+type podState struct {
+	sync.Mutex         // Refresh runs concurrently with container starts
+	lastWarning string // suppresses repeated warnings
 }
 
 var _ interface {
@@ -43,24 +43,24 @@ var _ interface {
 	parts.Refresher
 } = (*Shaper)(nil)
 
-// New takes over what an earlier process has made.
+// New returns a Shaper that adopts the links shaped by a previous process.
 func New(cfg Config) (*Shaper, error) {
 	links, err := listLinks()
 	if err != nil {
 		return nil, err
 	}
-	s := &Shaper{cfg: cfg, pods: map[types.UID]*shaped{}}
+	s := &Shaper{cfg: cfg, pods: map[types.UID]*podState{}}
 	for _, l := range links {
 		if uid, ok := strings.CutPrefix(l.Attrs().Alias, aliasPrefix); ok {
-			s.pods[types.UID(uid)] = &shaped{}
+			s.pods[types.UID(uid)] = &podState{}
 		}
 	}
 	return s, nil
 }
 
-// Admit implements parts.Doorkeeper: limits hold before the first container.
+// Admit applies the pod's limits before its first container starts.
 func (s *Shaper) Admit(_ context.Context, pod *v1.Pod, _ []string) error {
-	s.keep(pod, true)
+	s.sync(pod, true)
 	return nil
 }
 
@@ -74,61 +74,61 @@ func (s *Shaper) Refreshable(pod *v1.Pod) bool {
 
 // Refresh implements parts.Refresher: annotations change while a pod runs.
 func (s *Shaper) Refresh(_ context.Context, pod *v1.Pod) error {
-	s.keep(pod, false)
+	s.sync(pod, false)
 	return nil
 }
 
-// keep has the kernel hold the pod's limits, or says why not. sandbox: the pod is known to have one.
-func (s *Shaper) keep(pod *v1.Pod, sandbox bool) {
+// sync applies the pod's limits and warns on failure. hasSandbox is true if the pod is known to have a sandbox.
+func (s *Shaper) sync(pod *v1.Pod, hasSandbox bool) {
 	if !s.Refreshable(pod) {
 		return
 	}
 	s.mu.Lock()
-	p := cmp.Or(s.pods[pod.UID], &shaped{})
+	p := cmp.Or(s.pods[pod.UID], &podState{})
 	s.pods[pod.UID] = p
 	s.mu.Unlock()
 	p.Lock()
 	defer p.Unlock()
-	switch err := s.apply(pod, sandbox); {
+	switch err := s.apply(pod, hasSandbox); {
 	case err == nil:
-		p.said = ""
-	case err.Error() != p.said:
-		p.said = err.Error()
-		s.cfg.Warn(pod, p.said)
+		p.lastWarning = ""
+	case err.Error() != p.lastWarning:
+		p.lastWarning = err.Error()
+		s.cfg.Warn(pod, p.lastWarning)
 	}
 }
 
-func (s *Shaper) apply(pod *v1.Pod, sandbox bool) error {
+func (s *Shaper) apply(pod *v1.Pod, hasSandbox bool) error {
 	want, err := limitsOf(pod)
 	if other := s.cfg.Other(); other != "" {
 		if want == (limits{}) {
 			return nil
 		}
-		return fmt.Errorf("that is left to the network of %s, which may not do it", other)
+		return fmt.Errorf("bandwidth limits are left to the third-party CNI (%s), which may not enforce them", other)
 	}
 	link := s.cfg.Link(pod.UID)
 	switch {
-	case link == nil && sandbox:
-		return errors.New("no CNI result of the runtime names its link: delete the pod to have it made anew")
+	case link == nil && hasSandbox:
+		return errors.New("the pod's interface is not in the runtime's CNI results: delete the pod so that it is recreated")
 	case link == nil:
 		return nil
 	case err != nil:
-		return fmt.Errorf("%w; until then its limits stay as they were", err)
+		return fmt.Errorf("%w; until then the previous limits apply", err)
 	}
 	return shape(link, pod.UID, want)
 }
 
-// Prepare implements parts.Part: there is no link yet.
+// Prepare implements parts.Part. It does nothing, because the pod has no interface yet.
 func (*Shaper) Prepare(context.Context, *v1.Pod) error { return nil }
 
-// Container implements parts.Part: containers get nothing.
+// Container implements parts.Part. Containers need no changes.
 func (*Shaper) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.Gets, error) {
 	return parts.Gets{}, nil
 }
 
-// Release implements parts.Part. The pod's own link goes with its sandbox.
+// Release implements parts.Part. It removes the ifb device; the veth pair is deleted with the sandbox.
 func (s *Shaper) Release(_ context.Context, pod types.UID) error {
-	if err := removeDetour(detourName(pod)); err != nil {
+	if err := removeIFB(ifbName(pod)); err != nil {
 		return err
 	}
 	s.mu.Lock()

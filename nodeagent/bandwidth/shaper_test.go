@@ -29,18 +29,18 @@ func annotated(in, out string) *v1.Pod {
 	return &v1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "uid-1", Annotations: a}}
 }
 
-func TestRatesAreBitsASecond(t *testing.T) {
+func TestLimitsOf_ParsesBitsPerSecond(t *testing.T) {
 	for text, want := range map[string]uint64{"1k": 125, "10M": 1250000, "1Mi": 131072, "0.8G": 1e8, "8e6": 1e6, "1P": 125e12,
 		"999": 0, "10m": 0, "-1M": 0, "2P": 0, "10Mbit": 0, "10MB": 0, " ": 0, "1e999999999": 0} {
 		got, err := limitsOf(annotated("", text))
 		if got != (limits{out: want}) || strings.Contains(fmt.Sprint(err), egressAnnotation) != (want == 0) {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("%q: got %v, %v; want %d bytes per second (0 means an error)", text, got, err, want)
 		}
 	}
 }
 
-// rig is a pod, with the test's namespace as its host.
-type rig struct {
+// fixture is a pod whose host is the test's network namespace.
+type fixture struct {
 	*Shaper
 	t         *testing.T
 	host, pod net.Conn
@@ -48,14 +48,14 @@ type rig struct {
 	warned    []string
 }
 
-func (r *rig) must(err error) {
+func (r *fixture) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func named(name string) netlink.LinkAttrs {
+func linkAttrs(name string) netlink.LinkAttrs {
 	a := netlink.NewLinkAttrs()
 	a.Name = name
 	return a
@@ -69,8 +69,8 @@ func up(name string, last byte) error {
 	return errors.Join(netlink.AddrAdd(l, &netlink.Addr{IPNet: &net.IPNet{IP: net.IP{192, 0, 2, last}, Mask: net.CIDRMask(24, 32)}}), netlink.LinkSetUp(l))
 }
 
-func newRig(t *testing.T) *rig {
-	r := &rig{t: t}
+func newFixture(t *testing.T) *fixture {
+	r := &fixture{t: t}
 	l, err := net.Listen("tcp4", ":8080")
 	r.must(err)
 	defer l.Close()
@@ -87,7 +87,7 @@ func newRig(t *testing.T) *rig {
 		done <- err
 	}()
 	r.must(<-done)
-	bridge, veth := &netlink.Bridge{LinkAttrs: named("cni0")}, &netlink.Veth{LinkAttrs: named("veth1"), PeerName: "eth0", PeerNamespace: netlink.NsPid(<-thread)}
+	bridge, veth := &netlink.Bridge{LinkAttrs: linkAttrs("cni0")}, &netlink.Veth{LinkAttrs: linkAttrs("veth1"), PeerName: "eth0", PeerNamespace: netlink.NsPid(<-thread)}
 	r.must(errors.Join(netlink.LinkAdd(bridge), netlink.LinkAdd(veth), netlink.LinkSetMaster(veth, bridge), netlink.LinkSetUp(veth), up("cni0", 1)))
 	close(thread)
 	r.must(<-done)
@@ -97,114 +97,114 @@ func newRig(t *testing.T) *rig {
 		r.must(errors.Join(netlink.LinkDel(veth), netlink.LinkDel(bridge), r.host.Close(), r.pod.Close(), Reset()))
 	})
 	link := func(pod types.UID) netlink.Link {
-		l, _ := netlink.LinkByName(strings.Replace(string(pod), "uid-", "veth", 1)) // nil then
+		l, _ := netlink.LinkByName(strings.Replace(string(pod), "uid-", "veth", 1)) // l is nil on error.
 		return l
 	}
 	r.start(Config{Link: link, Other: func() string { return r.other }, Warn: func(_ *v1.Pod, why string) { r.warned = append(r.warned, why) }})
 	return r
 }
 
-func (r *rig) start(cfg Config) {
+func (r *fixture) start(cfg Config) {
 	var err error
 	r.Shaper, err = New(cfg)
 	r.must(err)
 }
 
-func (r *rig) send(from, to net.Conn, size int) time.Duration {
+func (r *fixture) send(from, to net.Conn, size int) time.Duration {
 	r.t.Helper()
 	began := time.Now()
 	r.must(to.SetReadDeadline(began.Add(time.Minute)))
-	go func() { _, _ = from.Write(make([]byte, size)) }() // the reader misses it
+	go func() { _, _ = from.Write(make([]byte, size)) }() // The reader detects any failure.
 	_, err := io.CopyN(io.Discard, to, int64(size))
 	r.must(err)
 	return time.Since(began)
 }
 
-// held: 50 kB take 0.3 s at 1M, after the burst. A busy machine only adds to that.
-func (r *rig) held(from, to net.Conn) {
+// expectLimited checks that 50 kB take at least 0.3 s, as they do at 1 Mbit/s after the burst. Load only adds time.
+func (r *fixture) expectLimited(from, to net.Conn) {
 	r.t.Helper()
 	if took := r.send(from, to, 50000); took < 290*time.Millisecond {
-		r.t.Errorf("50 kB from %s in %s", from.LocalAddr(), took)
+		r.t.Errorf("50 kB from %s took %s, want at least 290ms", from.LocalAddr(), took)
 	}
 }
 
-// free: at 1M this would not arrive before the deadline.
-func (r *rig) free(from, to net.Conn) {
+// expectUnlimited sends more data than could arrive before the deadline at 1 Mbit/s.
+func (r *fixture) expectUnlimited(from, to net.Conn) {
 	r.t.Helper()
 	r.send(from, to, 10<<20)
 }
 
-func (r *rig) said(what string) {
+func (r *fixture) expectWarning(what string) {
 	r.t.Helper()
 	if len(r.warned) != min(len(what), 1) || !strings.Contains(fmt.Sprint(r.warned), what) {
-		r.t.Errorf("warned of %q, want %q", r.warned, what)
+		r.t.Errorf("got warnings %q, want %q", r.warned, what)
 	}
 	r.warned = nil
 }
 
-func (r *rig) nothingLeft() {
+func (r *fixture) expectNoIFB() {
 	r.t.Helper()
-	if _, err := netlink.LinkByName(detourName("uid-1")); err == nil {
-		r.t.Error("the pod's device is left")
+	if _, err := netlink.LinkByName(ifbName("uid-1")); err == nil {
+		r.t.Error("the pod's ifb device still exists")
 	}
 }
 
-func TestLimitsFollowTheAnnotations(t *testing.T) {
-	r := newRig(t)
+func TestShaper_FollowsAnnotations(t *testing.T) {
+	r := newFixture(t)
 	r.must(r.Admit(t.Context(), annotated("1M", ""), nil))
-	r.held(r.host, r.pod)
-	r.free(r.pod, r.host)
+	r.expectLimited(r.host, r.pod)
+	r.expectUnlimited(r.pod, r.host)
 	r.must(r.Refresh(t.Context(), annotated("1P", "1M")))
-	r.free(r.host, r.pod)
-	r.held(r.pod, r.host)
+	r.expectUnlimited(r.host, r.pod)
+	r.expectLimited(r.pod, r.host)
 
-	r.must(Reset()) // somebody removes the device
+	r.must(Reset()) // Simulate the external removal of the ifb device.
 	r.must(r.Refresh(t.Context(), annotated("1k", "1M")))
 	r.send(r.host, r.pod, 1500)
 	r.must(r.Refresh(t.Context(), annotated("1M", "1M")))
 	for range 2 {
 		r.must(r.Refresh(t.Context(), annotated("1M", "fast")))
 	}
-	r.said(`"fast"`)
-	r.held(r.pod, r.host)
+	r.expectWarning(`"fast"`)
+	r.expectLimited(r.pod, r.host)
 
-	r.start(r.cfg) // they were removed while noded was away
+	r.start(r.cfg) // The annotations were removed while noded was down.
 	r.must(r.Refresh(t.Context(), annotated("", "")))
-	r.free(r.host, r.pod)
-	r.free(r.pod, r.host)
-	r.nothingLeft()
-	r.said("")
+	r.expectUnlimited(r.host, r.pod)
+	r.expectUnlimited(r.pod, r.host)
+	r.expectNoIFB()
+	r.expectWarning("")
 }
 
-func TestAPodThatWentMeanwhileLeavesNothing(t *testing.T) {
-	r := newRig(t)
+func TestShaper_ReleaseAfterRestart(t *testing.T) {
+	r := newFixture(t)
 	r.must(r.Admit(t.Context(), annotated("", "1M"), nil))
 	r.start(r.cfg)
 	if got := r.Pods(); !slices.Equal(got, []types.UID{"uid-1"}) {
-		t.Errorf("pods: %v", got)
+		t.Errorf("Pods = %v, want uid-1", got)
 	}
 	r.must(errors.Join(r.Release(t.Context(), "uid-1"), r.Release(t.Context(), "never-limited")))
-	r.nothingLeft()
+	r.expectNoIFB()
 }
 
-func TestAPodRunsWithoutWhatTheHostCannotDo(t *testing.T) {
-	r := newRig(t)
+func TestShaper_FailureOnlyWarns(t *testing.T) {
+	r := newFixture(t)
 	r.other = "10-calico.conflist"
 	r.must(r.Admit(t.Context(), annotated("1M", "1M"), nil))
-	r.said(r.other)
-	r.free(r.host, r.pod)
+	r.expectWarning(r.other)
+	r.expectUnlimited(r.host, r.pod)
 
 	r.other = ""
-	taken := &netlink.Bridge{LinkAttrs: named(detourName("uid-1"))} // so that there can be no ifb
+	taken := &netlink.Bridge{LinkAttrs: linkAttrs(ifbName("uid-1"))} // Occupy the name, so that creating the ifb fails.
 	r.must(netlink.LinkAdd(taken))
 	r.must(r.Admit(t.Context(), annotated("1M", "1M"), nil))
-	r.said("module ifb")
-	r.held(r.host, r.pod)
-	r.free(r.pod, r.host)
+	r.expectWarning("module ifb")
+	r.expectLimited(r.host, r.pod)
+	r.expectUnlimited(r.pod, r.host)
 	r.must(errors.Join(r.Release(t.Context(), "uid-1"), netlink.LinkDel(taken)))
 
 	unknown := annotated("1M", "")
 	unknown.UID = "uid-2"
 	r.must(r.Admit(t.Context(), unknown, nil))
-	r.said("names its link")
+	r.expectWarning("not in the runtime's CNI results")
 }
