@@ -10,83 +10,84 @@ import (
 	"github.com/miekg/dns"
 )
 
-// plainFor is how long a name server is taken for one without EDNS: somebody may replace it.
-const plainFor = time.Hour
+// noEDNSTTL is how long a server is assumed not to support EDNS. It expires because the server may be replaced.
+const noEDNSTTL = time.Hour
 
-// dialects remembers which name servers know EDNS (RFC 6891). The zero value knows none.
-type dialects struct {
-	mu    sync.Mutex
-	knows map[string]bool      // it has answered a question with EDNS
-	plain map[string]time.Time // until when it is asked without
+// ednsTracker records which upstream servers support EDNS (RFC 6891). The zero value is ready to use.
+type ednsTracker struct {
+	mu            sync.Mutex
+	supported     map[string]bool      // servers that have responded with EDNS
+	disabledUntil map[string]time.Time // servers to query without EDNS, and until when
 }
 
-func (d *dialects) isPlain(server string) bool {
+func (d *ednsTracker) isDisabled(server string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return time.Now().Before(d.plain[server])
+	return time.Now().Before(d.disabledUntil[server])
 }
 
-func (d *dialects) learn(server string, edns bool) {
+func (d *ednsTracker) record(server string, edns bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.knows == nil {
-		d.knows, d.plain = map[string]bool{}, map[string]time.Time{}
+	if d.supported == nil {
+		d.supported, d.disabledUntil = map[string]bool{}, map[string]time.Time{}
 	}
 	if edns {
-		d.knows[server] = true
+		d.supported[server] = true
 	} else {
-		d.plain[server] = time.Now().Add(plainFor)
+		d.disabledUntil[server] = time.Now().Add(noEDNSTTL)
 	}
 }
 
-// mayBePlain tells whether silence may mean that the server, or a firewall before it, drops questions with EDNS.
-func (d *dialects) mayBePlain(server string, err error) bool {
+// mayDropEDNS reports whether err is a timeout that could mean that the server or a firewall drops EDNS queries.
+func (d *ednsTracker) mayDropEDNS(server string, err error) bool {
 	var timeout net.Error
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return errors.As(err, &timeout) && timeout.Timeout() && !d.knows[server]
+	return errors.As(err, &timeout) && timeout.Timeout() && !d.supported[server]
 }
 
-// ask asks one server, without EDNS if it says that it does not know it. m has EDNS and is not changed.
-func (d *dialects) ask(ctx context.Context, m *dns.Msg, server string) (*dns.Msg, error) {
-	if d.isPlain(server) {
-		return exchange(ctx, without(m), server)
+// query queries one server, and retries without EDNS if the server rejects it. m has an EDNS record and is not
+// modified.
+func (d *ednsTracker) query(ctx context.Context, m *dns.Msg, server string) (*dns.Msg, error) {
+	if d.isDisabled(server) {
+		return exchange(ctx, stripEDNS(m), server)
 	}
 	r, err := exchange(ctx, m, server)
 	if err != nil {
 		return nil, err
 	}
-	if refuses(r) {
-		if plain, err := d.askPlain(ctx, m, server); err == nil {
+	if rejectsFormat(r) {
+		if plain, err := d.queryWithoutEDNS(ctx, m, server); err == nil {
 			return plain, nil
 		}
 	} else if r.IsEdns0() != nil {
-		d.learn(server, true)
+		d.record(server, true)
 	}
 	return r, nil
 }
 
-var errStillRefused = errors.New("it refuses the question without EDNS too")
+var errStillRefused = errors.New("the server also rejects the query without EDNS")
 
-// askPlain asks a server without EDNS, and remembers that this is what it needed.
-func (d *dialects) askPlain(ctx context.Context, m *dns.Msg, server string) (*dns.Msg, error) {
-	r, err := exchange(ctx, without(m), server)
-	if err == nil && refuses(r) {
+// queryWithoutEDNS queries a server without EDNS and, on success, records that the server needs that.
+func (d *ednsTracker) queryWithoutEDNS(ctx context.Context, m *dns.Msg, server string) (*dns.Msg, error) {
+	r, err := exchange(ctx, stripEDNS(m), server)
+	if err == nil && rejectsFormat(r) {
 		err = errStillRefused
 	}
 	if err != nil {
 		return nil, err
 	}
-	d.learn(server, false)
+	d.record(server, false)
 	return r, nil
 }
 
-func refuses(m *dns.Msg) bool {
+func rejectsFormat(m *dns.Msg) bool {
 	return m.Rcode == dns.RcodeFormatError || m.Rcode == dns.RcodeNotImplemented
 }
 
-// without is a question's copy that has no EDNS.
-func without(m *dns.Msg) *dns.Msg {
+// stripEDNS returns a copy of a query without its EDNS record.
+func stripEDNS(m *dns.Msg) *dns.Msg {
 	c := m.Copy()
 	c.Extra = nil
 	return c

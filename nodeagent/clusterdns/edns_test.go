@@ -9,16 +9,15 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Name servers that were made before EDNS, and firewalls before others, refuse its record or leave the question without
-// an answer (RFC 6891 section 7).
-func TestNameServersWithoutEDNSAreAskedInTheirOwnWay(t *testing.T) {
+// Old DNS servers and some firewalls reject or drop queries with an EDNS record (RFC 6891 section 7).
+func TestForward_FallsBackWithoutEDNS(t *testing.T) {
 	own(t, here)
 	for _, old := range []struct {
 		name, addr string
 		refuse     func(w dns.ResponseWriter, req *dns.Msg)
 	}{
 		{"FORMERR", "192.0.2.61", func(w dns.ResponseWriter, req *dns.Msg) {
-			m := &dns.Msg{MsgHdr: dns.MsgHdr{Id: req.Id, Response: true, Rcode: dns.RcodeFormatError}} // without the question
+			m := &dns.Msg{MsgHdr: dns.MsgHdr{Id: req.Id, Response: true, Rcode: dns.RcodeFormatError}} // The response has no question section.
 			_ = w.WriteMsg(m)
 		}},
 		{"NOTIMP", "192.0.2.62", func(w dns.ResponseWriter, req *dns.Msg) {
@@ -46,11 +45,11 @@ func TestNameServersWithoutEDNSAreAskedInTheirOwnWay(t *testing.T) {
 			}
 			for _, name := range []string{"one.example.com.", "two.example.com.", "three.example.com."} {
 				if got := line(ask(t, "tcp", name, dns.TypeA)); got != "NOERROR 192.0.2.80" {
-					t.Errorf("%s: %s", name, got)
+					t.Errorf("%s: got %s, want NOERROR 192.0.2.80", name, got)
 				}
 			}
 			if n := refused.Load(); n != 1 {
-				t.Errorf("it was asked %d times in a way that it does not know", n)
+				t.Errorf("got %d EDNS queries, want 1", n)
 			}
 		})
 	}

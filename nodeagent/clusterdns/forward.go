@@ -24,7 +24,7 @@ const (
 var (
 	errNoServer = errors.New("the host has no name server")
 	errOutage   = errors.New("the host's name servers do not respond")
-	errBusy     = errors.New("too many questions wait for the host's name servers")
+	errBusy     = errors.New("too many queries are waiting for the host's name servers")
 )
 
 // forwarder asks the host's name servers.
@@ -34,7 +34,7 @@ type forwarder struct {
 	cache   cache
 	waiting chan struct{}
 	first   atomic.Int64 // the server that answered last
-	speaks  dialects
+	speaks  ednsTracker
 	outage  outage
 	log     *slog.Logger
 
@@ -126,20 +126,20 @@ func (f *forwarder) query(ctx context.Context, out *dns.Msg, servers []string) (
 			return m.Copy()
 		}
 		if e == nil {
-			e = fmt.Errorf("%s says %s", servers[n], dns.RcodeToString[m.Rcode])
-		} else if f.speaks.mayBePlain(servers[n], e) {
+			e = fmt.Errorf("%s returned %s", servers[n], dns.RcodeToString[m.Rcode])
+		} else if f.speaks.mayDropEDNS(servers[n], e) {
 			silent = append(silent, n)
 		}
 		err = errors.Join(err, e)
 		return nil
 	}
 	for i := range servers {
-		if m := try((first+i)%len(servers), f.speaks.ask); m != nil {
+		if m := try((first+i)%len(servers), f.speaks.query); m != nil {
 			return m, nil
 		}
 	}
 	for _, n := range silent {
-		if m := try(n, f.speaks.askPlain); m != nil {
+		if m := try(n, f.speaks.queryWithoutEDNS); m != nil {
 			return m, nil
 		}
 	}

@@ -33,7 +33,7 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 		err = fmt.Errorf("cluster DNS: %w", err)
 		if was := *s.problem.Load(); was == nil || was.Error() != err.Error() {
-			s.log.Warn("names are not answered", "err", err)
+			s.log.Warn("cannot serve cluster DNS", "err", err)
 		}
 		s.fail(err)
 		select {
@@ -47,7 +47,7 @@ func (s *Server) Run(ctx context.Context) error {
 func (s *Server) serve(ctx context.Context) error {
 	udp, tcp, err := s.listen(ctx)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%w: another name server has this port on every address of the host: find it with `ss -lnp sport = :53`, and have it listen on the host's own addresses alone", err)
+		return fmt.Errorf("%w: another DNS server listens on this port on all addresses: find it with `ss -lnp sport = :53`, and bind it to the host's own addresses only", err)
 	}
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (s *Server) answerOn(ctx context.Context, udp net.PacketConn, tcp net.Liste
 	}
 	started.Wait()
 	s.fail(nil)
-	s.log.Info("cluster DNS answers", "address", tcp.Addr().String(), "domain", s.cfg.Domain)
+	s.log.Info("cluster DNS is listening", "address", tcp.Addr().String(), "domain", s.cfg.Domain)
 	var err error
 	left := len(servers)
 	select {

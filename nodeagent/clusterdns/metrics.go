@@ -23,14 +23,14 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer, z *Zone) (*metrics, error) {
 	m := &metrics{
 		answers: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "noded_dns_answers_total", Help: "Answers to names, by who knew them (cluster, upstream, cache, none) and response code."}, []string{"from", "code"}),
+			Name: "noded_dns_answers_total", Help: "DNS responses, by source (cluster, upstream, cache, none) and response code."}, []string{"from", "code"}),
 		upstream: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "noded_dns_upstream_seconds", Help: "Time that the host's name servers took, failures included.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}),
+			Name: "noded_dns_upstream_seconds", Help: "Duration of queries to the host's DNS servers, including failed ones.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}),
 	}
 	if reg == nil {
 		return m, nil
 	}
-	services := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "noded_dns_services", Help: "Services that have names."}, func() float64 { return float64(z.len()) })
+	services := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "noded_dns_services", Help: "Number of Services with DNS records."}, func() float64 { return float64(z.len()) })
 	return m, errors.Join(reg.Register(m.answers), reg.Register(m.upstream), reg.Register(services))
 }
 

@@ -24,7 +24,7 @@ func TestForward_RemembersAndReportsSilentServers(t *testing.T) {
 	})
 	r := run(t, nil)
 	fill(r.Server, 1)
-	r.forward.speaks.learn("192.0.2.71:53", true) // saves the retry without EDNS
+	r.forward.speaks.record("192.0.2.71:53", true) // saves the retry without EDNS
 	if err := os.WriteFile(r.conf, []byte("nameserver 192.0.2.71\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func (s *Server) load() {
 		err = json.Unmarshal(b, &list)
 	}
 	if err != nil {
-		s.log.Warn("cluster DNS: last known names not read; they come with the list of Services", "file", s.cfg.StateFile, "err", err)
+		s.log.Warn("cluster DNS: cannot read the saved records; waiting for the list of Services", "file", s.cfg.StateFile, "err", err)
 		return
 	}
 	s.loaded = map[[2]string]bool{}
@@ -63,7 +63,7 @@ func (s *Server) keep(ctx context.Context) {
 			err = pki.WriteFile(s.cfg.StateFile, b, 0o600)
 		}
 		if err != nil {
-			s.log.Warn("cluster DNS: names not kept for the next start", "err", fmt.Errorf("write %s: %w", s.cfg.StateFile, err))
+			s.log.Warn("cluster DNS: cannot save the records for the next start", "err", fmt.Errorf("write %s: %w", s.cfg.StateFile, err))
 			continue
 		}
 		s.written = changes
