@@ -6,88 +6,95 @@ import (
 	"time"
 )
 
-// Volume is a volume as its pool has it.
+// Volume describes a volume in a pool.
 type Volume struct {
 	Name    string
 	Size    int64  // in bytes
-	FSType  string // empty: raw blocks
+	FSType  string // empty for a raw block volume
 	From    Source
 	Created time.Time
 	Owner   Owner
-	// Blank says that nothing was written to the volume since it was made, empty. A pool that cannot prove it says false.
+	// Blank is true if the volume was created empty and has never been written to. A pool that cannot prove this
+	// reports false.
 	Blank bool
 }
 
-// Owner is for whom a volume was made, as far as that was told.
+// Owner identifies the cluster and the PVC that a volume was created for. Either field may be empty.
 type Owner struct {
-	Cluster string `json:"cluster,omitempty"` // the UID of its namespace kube-system
+	Cluster string `json:"cluster,omitempty"` // the UID of the cluster's kube-system namespace
 	Claim   string `json:"claim,omitempty"`   // NAMESPACE/NAME
 }
 
-// Source is what a volume was copied from: a snapshot or a volume of its pool, or nothing.
+// Source names the snapshot or volume in the same pool that a volume was copied from. It is zero for a volume that was
+// created empty.
 type Source struct {
 	Snapshot string `json:"snapshot,omitempty"`
 	Volume   string `json:"volume,omitempty"`
 }
 
-// Wish is what a new volume shall be.
+// VolumeSpec describes a volume to be created.
 type Wish struct {
 	Name   string
-	Size   int64 // at least; 0: as small as possible
-	Limit  int64 // at most; 0: no limit
+	Size   int64 // minimum size in bytes; 0 means as small as possible
+	Limit  int64 // maximum size in bytes; 0 means no limit
 	FSType string
 	From   Source
 	Owner  Owner
 }
 
-// Snapshot is a volume as it was at a moment.
+// Snapshot describes a point-in-time copy of a volume.
 type Snapshot struct {
 	Name    string
 	Volume  string
 	Size    int64
-	FSType  string // empty: raw blocks
+	FSType  string // empty for a raw block volume
 	Created time.Time
 }
 
-// Backend keeps the volumes of a pool. All of it may be asked at once, and again after a
-// crash or a lost answer: what is there as it is wished is well, and so is the absence of
-// what shall go. Errors have codes (CodeOf); Aborted says that something is under way, and
-// to ask again.
+// Backend stores the volumes of one pool. Its methods are safe for concurrent use and idempotent, so they can be
+// retried after a crash or a lost response: creating a volume that already matches the spec succeeds, and so does
+// deleting a missing one. Errors carry a code (see CodeOf). Aborted means that an operation is in progress and the
+// caller should retry.
 type Backend interface {
-	// Pool says how the pool is, at this moment.
+	// Pool returns the current status of the pool.
 	Pool(context.Context) Pool
-	// Keep puts right what a crash or others left behind. It is asked at the start, and every minute or so.
+	// Keep performs maintenance: it repairs what a crash or another program left behind. It is called at startup and
+	// about once a minute.
 	Keep(context.Context) error
 
 	Volumes() ([]Volume, error)
 	Volume(name string) (Volume, error)
 	Create(context.Context, Wish) (Volume, error)
-	// Delete refuses a volume that is in use.
+	// Delete deletes a volume. It fails if the volume is in use.
 	Delete(ctx context.Context, name string) error
-	// DeleteUntouched refuses one too that may have been written to since it was made, with AlreadyExists.
+	// DeleteUntouched is like Delete, but fails with AlreadyExists if the volume may have been written to since its
+	// creation.
 	DeleteUntouched(ctx context.Context, name string) error
-	// Grow gives a volume, also one that is in use, at least size bytes and at most limit, if that is not 0.
+	// Grow expands a volume, which may be in use, to at least size bytes and at most limit bytes. A limit of 0 means no
+	// limit.
 	Grow(ctx context.Context, name string, size, limit int64) (Volume, error)
 
 	Snapshots() ([]Snapshot, error)
 	Snapshot(name string) (Snapshot, error)
+	// Snap creates a snapshot of a volume.
 	Snap(ctx context.Context, name, volume string) (Snapshot, error)
+	// Unsnap deletes a snapshot.
 	Unsnap(ctx context.Context, name string) error
 
-	// Open gives the block device of a volume.
+	// Open returns the block device of a volume.
 	Open(ctx context.Context, name string) (Device, error)
-	// Release has a device that was held last no longer than it is open or mounted.
+	// Release undoes Device.Hold, so that the device exists only while it is open or mounted.
 	Release(ctx context.Context, name string) error
 }
 
-// Device is the block device of a volume. It lasts as long as it is open here or mounted.
+// Device is the block device of a volume. It exists at least while it is open or mounted.
 type Device interface {
 	io.Closer
 	io.ReaderAt
-	Name() string // its path
+	Name() string // the device path
 	Number() (major, minor uint32, err error)
-	// Hold has the device last without being open or mounted, until the volume is released.
+	// Hold(true) keeps the device attached while it is neither open nor mounted, until Backend.Release is called.
 	Hold(bool) error
-	// Grow makes the device as big as the volume is now.
+	// Grow resizes the device to the current size of the volume.
 	Grow() error
 }

@@ -2,7 +2,7 @@ package disks
 
 import "fmt"
 
-// Bytes is a size as people write it.
+// Bytes formats a size in binary units, such as "1.5 GiB".
 func Bytes(n int64) string {
 	for i, u := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		one := int64(1) << (40 - 10*i)

@@ -1,20 +1,20 @@
-// Package disks is storage on demand from the hosts' own disks: what a pool and a
-// volume are, and the names by which nodes and control plane speak of them.
+// Package disks defines the types and the node API of the built-in CSI driver, which provisions local PersistentVolumes
+// on the hosts' disks.
 //
-// An operator gives a host pools: directories, or volume groups of LVM. noded serves
-// them as a CSI driver, so that a node mounts a volume of its own disk as it does any
-// other (disks/driver). A Backend is one way to keep the volumes of a pool
-// (disks/images, disks/lvm); disks/pools opens them by what the configuration says.
+// An operator configures storage pools on a host: directories or LVM volume groups. noded serves them as a CSI driver,
+// so a node mounts a local volume like any other CSI volume (disks/driver). A Backend stores the volumes of one pool
+// (disks/images, disks/lvm), and disks/pools creates the backends from the configuration.
 //
-// The control plane makes and deletes volumes through the node's API, under Path:
+// The control plane creates and deletes volumes through the node API, under Path:
 //
 //	GET  /disks/pools    Pools as JSON
-//	GET  /disks/volumes  Volumes as JSON, of the pools that work
-//	POST /disks/METHOD   a CSI request as JSON (protojson), METHOD one of Methods, or
-//	                     DeleteUntouched; the answer is CSI's, or, with an HTTP status
-//	                     from 400 on, an Error
+//	GET  /disks/volumes  Volumes as JSON, from the healthy pools
+//	POST /disks/METHOD   a CSI request as JSON (protojson)
 //
-// The package knows neither CSI's types nor Kubernetes'.
+// METHOD is one of Methods, or DeleteUntouched. The response is the CSI response, or an Error if the HTTP status is 400
+// or higher.
+//
+// The package depends on neither CSI nor Kubernetes types.
 package disks
 
 import (
@@ -28,7 +28,7 @@ const (
 	// Driver is the name of the CSI driver, of the provisioner in a StorageClass, and of
 	// the CSIDriver object.
 	Driver = "disks.tripod.dev"
-	// TopologyKey has as its value the name of the node that a volume is on.
+	// TopologyKey is the topology key whose value is the name of a volume's node.
 	TopologyKey = Driver + "/node"
 	// DefaultPool is the pool that every node has unless its configuration says otherwise.
 	DefaultPool = "default"
@@ -38,8 +38,8 @@ const (
 	// ParameterFSType is the parameter of a StorageClass that names the file system: one of FileSystems.
 	ParameterFSType = "csi.storage.k8s.io/fstype"
 
-	// ParameterCluster, ParameterNamespace and ParameterClaim tell a new volume's Owner. The last two are
-	// external-provisioner's.
+	// ParameterCluster, ParameterNamespace and ParameterClaim set the Owner of a new volume. The last two are the keys
+	// that external-provisioner uses.
 	ParameterCluster   = Driver + "/cluster"
 	ParameterNamespace = "csi.storage.k8s.io/pvc/namespace"
 	ParameterClaim     = "csi.storage.k8s.io/pvc/name"
@@ -47,63 +47,63 @@ const (
 	// OvercommitHint ends the messages that say that a volume does not fit.
 	OvercommitHint = "each volume reserves its whole size, unless its directory pool has an overcommitRatio in noded.yaml"
 
-	// Path is where the node's API serves all this.
+	// Path is the URL prefix of this API on the node's server.
 	Path = "/disks/"
 )
 
-// Methods are those of CSI's controller service that the node's API takes.
+// Methods lists the CSI controller methods that the node API accepts.
 var Methods = []string{"CreateVolume", "DeleteVolume", "ControllerExpandVolume", "CreateSnapshot", "DeleteSnapshot",
 	"ListSnapshots", "GetCapacity", "ValidateVolumeCapabilities"}
 
-// DeleteUntouched is a method beside CSI's, with the request and answer of DeleteVolume. It refuses, as AlreadyExists, a
-// volume that may have been written to since it was made.
+// DeleteUntouched is an additional method with the request and response of DeleteVolume. It fails with AlreadyExists if
+// the volume may have been written to since its creation.
 const DeleteUntouched = "DeleteUntouchedVolume"
 
-// FileSystems are those that a volume can have, the one that it gets unasked first.
+// FileSystems lists the supported file systems. The first is the default.
 var FileSystems = []string{"ext4", "xfs", "btrfs"}
 
-// Pools is the answer to GET /disks/pools.
+// Pools is the response to GET /disks/pools.
 type Pools struct {
 	Pools []Pool `json:"pools"`
 }
 
-// Volumes is the answer to GET /disks/volumes.
+// Volumes is the response to GET /disks/volumes.
 type Volumes struct {
 	Volumes []Listed `json:"volumes"`
 }
 
-// Listed is a volume as the control plane hears of it.
+// VolumeInfo describes a volume to the control plane.
 type Listed struct {
 	Handle  string    `json:"handle"`
 	Size    int64     `json:"size"`
-	FSType  string    `json:"fsType,omitempty"` // empty: raw blocks
+	FSType  string    `json:"fsType,omitempty"` // empty for a raw block volume
 	Created time.Time `json:"created"`
 	Owner   Owner     `json:"owner"`
 	Blank   bool      `json:"blank,omitempty"`
 }
 
-// Method is how the volumes of a pool are kept, and their sizes enforced.
+// Method is the type of backend that stores a pool's volumes and enforces their sizes.
 type Method string
 
-// The methods. None: the pool does not work, and its message says why.
+// The backend types. None means that the pool is unavailable, and Pool.Message gives the reason.
 const (
 	None  Method = ""
 	Image Method = "image" // files on loop devices
 	LVM   Method = "lvm"   // logical volumes
 )
 
-// Pool is how one pool of a host is. Sizes are in bytes.
+// Pool is the status of one pool on a host. Sizes are in bytes.
 type Pool struct {
 	Name      string   `json:"name"`
 	Method    Method   `json:"method"`
 	Where     string   `json:"where,omitempty"` // the directory or volume group
-	Capacity  int64    `json:"capacity"`        // of all volumes together, if nothing else were there
-	Free      int64    `json:"free"`            // for new volumes and for growth
-	Largest   int64    `json:"largest"`         // that one new volume can be
+	Capacity  int64    `json:"capacity"`        // the sizes of all volumes plus Free
+	Free      int64    `json:"free"`            // available for new volumes and expansion
+	Largest   int64    `json:"largest"`         // the maximum size of one new volume
 	Volumes   int      `json:"volumes"`
-	Snapshots bool     `json:"snapshots"`         // also of volumes in use
-	FSTypes   []string `json:"fsTypes,omitempty"` // that volumes can have here
-	Message   string   `json:"message,omitempty"` // what is wrong with the pool; empty: all is well
+	Snapshots bool     `json:"snapshots"`         // whether volumes can be snapshotted while in use
+	FSTypes   []string `json:"fsTypes,omitempty"` // the file systems that this host can create
+	Message   string   `json:"message,omitempty"` // the pool's problem; empty if it is healthy
 	Limits    string   `json:"limits,omitempty"`  // what the pool cannot do, and why
 
 	SnapshotCount int `json:"snapshotCount,omitempty"`
@@ -116,22 +116,22 @@ var (
 	volumeName = regexp.MustCompile(`^[A-Za-z0-9_][-A-Za-z0-9_.]{0,119}$`)
 )
 
-// CheckPool refuses what cannot be the name of a pool: it is part of the name of a StorageClass.
+// CheckPool validates a pool name, which becomes part of a StorageClass name.
 func CheckPool(name string) error {
 	if !poolName.MatchString(name) {
-		return fmt.Errorf("%q is no name of a pool: use lower case letters, digits and -, at most 63", name)
+		return fmt.Errorf("invalid pool name %q: use at most 63 lower case letters, digits and -", name)
 	}
 	return nil
 }
 
-// Handle is the name of a volume or snapshot in the cluster, by its pool and its name there.
+// Handle returns the CSI ID of a volume or snapshot, in the form POOL/NAME.
 func Handle(pool, name string) string { return pool + "/" + name }
 
-// ParseHandle takes a handle apart.
+// ParseHandle splits a handle into its pool and name.
 func ParseHandle(h string) (pool, name string, err error) {
 	pool, name, _ = strings.Cut(h, "/")
 	if CheckPool(pool) != nil || !volumeName.MatchString(name) {
-		return "", "", fmt.Errorf("%q is no volume of %s: it has the form POOL/NAME", h, Driver)
+		return "", "", fmt.Errorf("invalid volume handle %q for %s: it must have the form POOL/NAME", h, Driver)
 	}
 	return pool, name, nil
 }

@@ -5,31 +5,31 @@ import (
 	"fmt"
 )
 
-// Code is the kind of an error, by the name that gRPC has for it.
+// Code classifies an error. Its values are the names of gRPC status codes.
 type Code string
 
-// The kinds of errors that have a meaning to who asked; all others are Internal.
+// The codes that callers act on. All other errors are Internal.
 const (
 	InvalidArgument    Code = "InvalidArgument"
 	NotFound           Code = "NotFound"
-	AlreadyExists      Code = "AlreadyExists"      // with other properties
-	ResourceExhausted  Code = "ResourceExhausted"  // no room
-	FailedPrecondition Code = "FailedPrecondition" // as long as something on the host stays as it is
-	Aborted            Code = "Aborted"            // under way: ask again
-	OutOfRange         Code = "OutOfRange"         // of sizes
+	AlreadyExists      Code = "AlreadyExists"      // exists with different properties
+	ResourceExhausted  Code = "ResourceExhausted"  // not enough space
+	FailedPrecondition Code = "FailedPrecondition" // fails until something on the host changes
+	Aborted            Code = "Aborted"            // an operation is in progress; retry
+	OutOfRange         Code = "OutOfRange"         // unsupported size
 	Unimplemented      Code = "Unimplemented"
 	Unavailable        Code = "Unavailable"
 	Internal           Code = "Internal"
 )
 
-// Error is the answer to a request that failed.
+// Error is the response to a failed request.
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
 	err     error
 }
 
-// Errorf makes an error of that kind; the rest is as for fmt.Errorf.
+// Errorf returns an error with the given code, formatted as by fmt.Errorf.
 func Errorf(c Code, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	return &Error{Code: c, Message: err.Error(), err: err}
@@ -39,7 +39,7 @@ func (e *Error) Error() string { return e.Message }
 
 func (e *Error) Unwrap() error { return e.err }
 
-// CodeOf is the kind of an error. What an error says that wraps one with a code is for people.
+// CodeOf returns the code of the first Error in err's chain, or Internal if there is none.
 func CodeOf(err error) Code {
 	var e *Error
 	if errors.As(err, &e) {

@@ -6,8 +6,8 @@ func RoundUp(size int64) int64 {
 	return max(size, (size+mib-1)/mib*mib) // the sum overflows for an absurd size
 }
 
-// Fit gives the size of a volume that was asked for with these bounds: a multiple of unit, and
-// where the limit (0: none) leaves no room for one, of 4096.
+// Fit returns the size of a volume for a requested capacity range. It rounds up to a multiple of unit, or of 4096 if
+// that would exceed limit. A limit of 0 means no limit.
 func Fit(size, limit, smallest, unit int64) (int64, error) {
 	got := max(size, smallest, 1)
 	for _, u := range []int64{unit, 4096} {
@@ -16,7 +16,7 @@ func Fit(size, limit, smallest, unit int64) (int64, error) {
 		}
 	}
 	if size <= limit && smallest > limit {
-		return 0, Errorf(OutOfRange, "a volume with that file system has at least %s", Bytes(smallest))
+		return 0, Errorf(OutOfRange, "a volume with this file system needs at least %s", Bytes(smallest))
 	}
-	return 0, Errorf(OutOfRange, "a volume of %d bytes and at most %d is none of whole blocks of 4096", size, limit)
+	return 0, Errorf(OutOfRange, "the capacity range from %d to %d bytes contains no multiple of the block size 4096", size, limit)
 }

@@ -4,7 +4,7 @@ import "testing"
 
 const mib = 1 << 20
 
-func TestSizesAreRoundedUpButNotBeyondTheLimit(t *testing.T) {
+func TestFit_RoundsUpWithinLimit(t *testing.T) {
 	for _, c := range []struct {
 		size, limit, smallest, want int64
 		code                        Code
@@ -15,7 +15,7 @@ func TestSizesAreRoundedUpButNotBeyondTheLimit(t *testing.T) {
 	} {
 		got, err := Fit(c.size, c.limit, c.smallest, mib)
 		if got != c.want || err != nil && CodeOf(err) != c.code || err == nil && c.code != "" {
-			t.Errorf("%+v: %d, %v", c, got, err)
+			t.Errorf("%+v: got %d, %v, want %d and code %q", c, got, err, c.want, c.code)
 		}
 	}
 }

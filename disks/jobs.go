@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// patience is how long an answer waits for a job.
-const patience = 5 * time.Second
+// jobWait is how long a request waits for its job to finish.
+const jobWait = 5 * time.Second
 
-// Jobs are what takes longer than anybody waits for an answer: it goes on, and who asks again
-// hears when it is done. Its zero value has none.
+// Jobs runs operations that may outlast the request that started them. A job continues in the background, and a retry
+// of the request collects its result. The zero value is ready to use.
 type Jobs struct {
 	mu  sync.Mutex
 	all map[string]*job
@@ -19,15 +19,15 @@ type Jobs struct {
 
 type job struct {
 	cancel context.CancelCauseFunc
-	ended  chan struct{}
+	done   chan struct{}
 	err    error
 }
 
-// Run does f, and returns when it has ended, or Aborted when nobody would wait any longer.
-// What is the participle of it.
-func (j *Jobs) Run(ctx context.Context, what, kind, name string, f func(context.Context) error) error {
-	own, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	n := &job{cancel: cancel, ended: make(chan struct{})}
+// Run starts f and returns its result, or Aborted if f is still running after jobWait or when ctx is cancelled. action
+// describes the job in that error, as a past participle such as "copied".
+func (j *Jobs) Run(ctx context.Context, action, kind, name string, f func(context.Context) error) error {
+	jobCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	n := &job{cancel: cancel, done: make(chan struct{})}
 	j.mu.Lock()
 	if j.all == nil {
 		j.all = map[string]*job{}
@@ -35,20 +35,20 @@ func (j *Jobs) Run(ctx context.Context, what, kind, name string, f func(context.
 	j.all[kind+"/"+name] = n
 	j.mu.Unlock()
 	go func() {
-		defer close(n.ended)
+		defer close(n.done)
 		defer cancel(nil)
-		n.err = f(own)
+		n.err = f(jobCtx)
 	}()
 	select {
-	case <-n.ended:
+	case <-n.done:
 		return j.Outcome(kind, name)
 	case <-ctx.Done():
-	case <-time.After(patience):
+	case <-time.After(jobWait):
 	}
-	return Errorf(Aborted, "%s is being %s: ask again", name, what)
+	return Errorf(Aborted, "%s is being %s: retry later", name, action)
 }
 
-// Outcome is the error of a job that has ended, told once.
+// Outcome returns the error of a finished job and forgets the job. It returns nil for a running or unknown job.
 func (j *Jobs) Outcome(kind, name string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -57,7 +57,7 @@ func (j *Jobs) Outcome(kind, name string) error {
 		return nil
 	}
 	select {
-	case <-n.ended:
+	case <-n.done:
 		delete(j.all, kind+"/"+name)
 		return n.err
 	default:
@@ -65,14 +65,14 @@ func (j *Jobs) Outcome(kind, name string) error {
 	}
 }
 
-// End ends a job and waits for it.
+// End cancels a job and waits for it to return.
 func (j *Jobs) End(kind, name string) {
 	j.mu.Lock()
 	n := j.all[kind+"/"+name]
 	delete(j.all, kind+"/"+name)
 	j.mu.Unlock()
 	if n != nil {
-		n.cancel(errors.New("it is to be deleted"))
-		<-n.ended
+		n.cancel(errors.New("cancelled by a delete request"))
+		<-n.done
 	}
 }

@@ -1,5 +1,5 @@
-// Package disktest gives tests a disk of their own: a file with a file system, mounted in the
-// test's mount namespace (nodeagent/mounts/mountstest makes one).
+// Package disktest provides scratch file systems for tests. Each is an image file that is mounted in the test's mount
+// namespace (see nodeagent/mounts/mountstest).
 package disktest
 
 import (
@@ -15,19 +15,19 @@ import (
 	"github.com/tripod-cluster/tripod/disks/loop"
 )
 
-// Disk gives the directory on which a new disk of that size is mounted.
+// Disk mounts a new file system of the given type and size and returns its mount point.
 func Disk(t testing.TB, fs string, size int64) string {
 	t.Helper()
-	return made(t, fs, size, func(path string) error { return filesystem.Make(context.Background(), fs, path, true) })
+	return mountNew(t, fs, size, func(path string) error { return filesystem.Make(context.Background(), fs, path, true) })
 }
 
-// Seconds gives one with an ext4 as small or old disks have it: its files' times are whole seconds.
+// Seconds is like Disk for an ext4 file system with one-second timestamps, as small or old disks have.
 func Seconds(t testing.TB, size int64) string {
 	t.Helper()
-	return made(t, "ext4", size, func(path string) error { return exec.Command("mkfs.ext4", "-q", "-F", "-I", "128", path).Run() })
+	return mountNew(t, "ext4", size, func(path string) error { return exec.Command("mkfs.ext4", "-q", "-F", "-I", "128", path).Run() })
 }
 
-func made(t testing.TB, fs string, size int64, mkfs func(path string) error) string {
+func mountNew(t testing.TB, fs string, size int64, mkfs func(path string) error) string {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -44,13 +44,13 @@ func made(t testing.TB, fs string, size int64, mkfs func(path string) error) str
 	dev, err := loop.Attach(context.Background(), f, func(*loop.Device) error { return nil })
 	must(err)
 	defer dev.Close()
-	on := filepath.Join(dir, "mounted")
-	must(os.Mkdir(on, 0o700))
-	must(unix.Mount(dev.Name(), on, fs, 0, filesystem.Options(fs)))
+	mountPoint := filepath.Join(dir, "mounted")
+	must(os.Mkdir(mountPoint, 0o700))
+	must(unix.Mount(dev.Name(), mountPoint, fs, 0, filesystem.Options(fs)))
 	t.Cleanup(func() {
-		if err := unix.Unmount(on, 0); err != nil {
-			t.Errorf("unmount the test's disk: %v, %v", err, unix.Unmount(on, unix.MNT_DETACH))
+		if err := unix.Unmount(mountPoint, 0); err != nil {
+			t.Errorf("unmount the test's disk: %v, %v", err, unix.Unmount(mountPoint, unix.MNT_DETACH))
 		}
 	})
-	return on
+	return mountPoint
 }

@@ -17,16 +17,16 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// method is one of disks.Methods, from JSON to JSON.
-type method func(context.Context, []byte) ([]byte, error)
+// jsonMethod implements one of disks.Methods with a JSON request and a JSON response.
+type jsonMethod func(context.Context, []byte) ([]byte, error)
 
-func over[Q, S any, Req interface {
+func wrapJSON[Q, S any, Req interface {
 	*Q
 	proto.Message
 }, Res interface {
 	*S
 	proto.Message
-}](call func(context.Context, Req) (Res, error)) method {
+}](call func(context.Context, Req) (Res, error)) jsonMethod {
 	return func(ctx context.Context, body []byte) ([]byte, error) {
 		req := Req(new(Q))
 		if err := protojson.Unmarshal(body, req); err != nil {
@@ -40,50 +40,50 @@ func over[Q, S any, Req interface {
 	}
 }
 
-func (d *Driver) methods() map[string]method {
-	return map[string]method{
-		"CreateVolume": over(d.CreateVolume), "DeleteVolume": over(d.DeleteVolume), "ControllerExpandVolume": over(d.ControllerExpandVolume),
-		"CreateSnapshot": over(d.CreateSnapshot), "DeleteSnapshot": over(d.DeleteSnapshot), "ListSnapshots": over(d.ListSnapshots),
-		"GetCapacity": over(d.GetCapacity), "ValidateVolumeCapabilities": over(d.ValidateVolumeCapabilities),
-		disks.DeleteUntouched: over(d.deleteUntouched),
+func (d *Driver) methods() map[string]jsonMethod {
+	return map[string]jsonMethod{
+		"CreateVolume": wrapJSON(d.CreateVolume), "DeleteVolume": wrapJSON(d.DeleteVolume), "ControllerExpandVolume": wrapJSON(d.ControllerExpandVolume),
+		"CreateSnapshot": wrapJSON(d.CreateSnapshot), "DeleteSnapshot": wrapJSON(d.DeleteSnapshot), "ListSnapshots": wrapJSON(d.ListSnapshots),
+		"GetCapacity": wrapJSON(d.GetCapacity), "ValidateVolumeCapabilities": wrapJSON(d.ValidateVolumeCapabilities),
+		disks.DeleteUntouched: wrapJSON(d.deleteUntouched),
 	}
 }
 
-// answers is how long a pool may take to say how it is: its disk may hang.
-const answers = 5 * time.Second
+// poolStatusTimeout limits how long a pool may take to report its status, because its disk may hang.
+const poolStatusTimeout = 5 * time.Second
 
-// Pools says how the pools are, in the order of their names.
+// Pools returns the status of every pool, sorted by name.
 func (d *Driver) Pools(ctx context.Context) disks.Pools {
-	names := d.names()
+	names := d.poolNames()
 	all := make([]chan disks.Pool, len(names))
 	for i, name := range names {
 		all[i] = make(chan disks.Pool, 1)
 		go func() { all[i] <- d.cfg.Pools[name].Pool(ctx) }()
 	}
 	out := disks.Pools{Pools: make([]disks.Pool, len(names))}
-	late, cancel := context.WithTimeout(context.Background(), answers)
+	deadline, cancel := context.WithTimeout(context.Background(), poolStatusTimeout)
 	defer cancel()
 	for i, name := range names {
 		select {
 		case out.Pools[i] = <-all[i]:
-		case <-late.Done():
+		case <-deadline.Done():
 			select {
-			case out.Pools[i] = <-all[i]: // it answered while another pool used up the time
+			case out.Pools[i] = <-all[i]: // this pool responded while another pool used up the timeout
 			default:
-				out.Pools[i] = disks.Pool{Name: name, Message: fmt.Sprintf("pool %s: its disk has not answered for %v", name, answers)}
+				out.Pools[i] = disks.Pool{Name: name, Message: fmt.Sprintf("pool %s: the disk has not responded for %v", name, poolStatusTimeout)}
 			}
 		}
 	}
 	return out
 }
 
-// Volumes lists the volumes of the pools that work, in the order of their handles. Nobody may take
-// one for gone that is missing here.
+// Volumes lists the volumes of all healthy pools, sorted by handle. Callers must not conclude that an unlisted volume
+// was deleted.
 func (d *Driver) Volumes() (out disks.Volumes) {
-	for _, pool := range d.names() {
+	for _, pool := range d.poolNames() {
 		all, err := d.cfg.Pools[pool].Volumes()
 		if err != nil {
-			continue // the pool itself says what is wrong with it
+			continue // the pool's status reports the error
 		}
 		for _, v := range all {
 			out.Volumes = append(out.Volumes, disks.Listed{Handle: disks.Handle(pool, v.Name), Size: v.Size, FSType: v.FSType, Created: v.Created, Owner: v.Owner, Blank: v.Blank})
@@ -93,8 +93,8 @@ func (d *Driver) Volumes() (out disks.Volumes) {
 	return out
 }
 
-// Handler serves what package disks says is under disks.Path. Who may ask is the business of
-// the server that it is part of.
+// Handler serves the API under disks.Path, which package disks documents. The enclosing server is responsible for
+// authorization.
 func (d *Driver) Handler() http.Handler {
 	m := http.NewServeMux()
 	m.HandleFunc("GET "+disks.Path+"pools", func(w http.ResponseWriter, r *http.Request) {
@@ -109,7 +109,7 @@ func (d *Driver) Handler() http.Handler {
 	m.HandleFunc("POST "+disks.Path+"{method}", func(w http.ResponseWriter, r *http.Request) {
 		call, ok := methods[r.PathValue("method")]
 		if !ok {
-			reply(w, nil, disks.Errorf(disks.Unimplemented, "%s is none of %s", r.URL.Path, strings.Join(disks.Methods, ", ")))
+			reply(w, nil, disks.Errorf(disks.Unimplemented, "unknown method %s: use one of %s", r.URL.Path, strings.Join(disks.Methods, ", ")))
 			return
 		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
@@ -123,7 +123,7 @@ func (d *Driver) Handler() http.Handler {
 	return m
 }
 
-var statuses = map[disks.Code]int{
+var httpStatuses = map[disks.Code]int{
 	disks.InvalidArgument: http.StatusBadRequest, disks.OutOfRange: http.StatusBadRequest, disks.NotFound: http.StatusNotFound,
 	disks.AlreadyExists: http.StatusConflict, disks.Aborted: http.StatusConflict, disks.FailedPrecondition: http.StatusConflict,
 	disks.ResourceExhausted: http.StatusInsufficientStorage, disks.Unimplemented: http.StatusNotImplemented, disks.Unavailable: http.StatusServiceUnavailable,
@@ -138,10 +138,10 @@ func reply(w http.ResponseWriter, body []byte, err error) {
 		if errors.As(err, &e) {
 			out.Code = e.Code
 		}
-		code = statuses[out.Code]
-		body, _ = json.Marshal(out) // of two texts
+		code = httpStatuses[out.Code]
+		body, _ = json.Marshal(out) // encoding two strings cannot fail
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(body) // who asked may have gone
+	_, _ = w.Write(body) // the client may have disconnected
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks/filesystem"
 )
 
-// ControllerGetCapabilities says what can be done with volumes.
+// ControllerGetCapabilities returns the controller operations that the driver supports.
 func (d *Driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
 	res := &csi.ControllerGetCapabilitiesResponse{}
 	for _, t := range []csi.ControllerServiceCapability_RPC_Type{
@@ -29,13 +29,13 @@ func (d *Driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCa
 	return res, nil
 }
 
-// shape is what the capabilities of a request ask for.
-type shape struct {
+// accessType is the volume mode and file system that a request's capabilities specify.
+type accessType struct {
 	raw bool
-	fs  string // empty: any
+	fs  string // empty if any file system is acceptable
 }
 
-func shapeOf(caps []*csi.VolumeCapability) (s shape, err error) {
+func accessTypeOf(caps []*csi.VolumeCapability) (s accessType, err error) {
 	if len(caps) == 0 {
 		return s, disks.Errorf(disks.InvalidArgument, "the volume's capabilities are missing")
 	}
@@ -46,30 +46,30 @@ func shapeOf(caps []*csi.VolumeCapability) (s shape, err error) {
 		case csi.VolumeCapability_AccessMode_UNKNOWN:
 			return s, disks.Errorf(disks.InvalidArgument, "the access mode is missing")
 		default:
-			return s, disks.Errorf(disks.InvalidArgument, "access mode %s: a volume on a host's own disk is for pods of that host", m)
+			return s, disks.Errorf(disks.InvalidArgument, "access mode %s is not supported: a local volume can be used only by pods on its node", m)
 		}
 		raw := c.GetBlock() != nil
 		if !raw && c.GetMount() == nil {
-			return s, disks.Errorf(disks.InvalidArgument, "the access type is missing: a file system or raw blocks")
+			return s, disks.Errorf(disks.InvalidArgument, "the access type is missing: specify mount or block")
 		}
 		fs := c.GetMount().GetFsType()
 		if i > 0 && (raw != s.raw || fs != "" && s.fs != "" && fs != s.fs) {
-			return s, disks.Errorf(disks.InvalidArgument, "a volume has one file system, or raw blocks")
+			return s, disks.Errorf(disks.InvalidArgument, "the volume capabilities conflict: specify either one file system or block access")
 		}
-		s = shape{raw: raw, fs: cmp.Or(fs, s.fs)}
+		s = accessType{raw: raw, fs: cmp.Or(fs, s.fs)}
 	}
 	return s, nil
 }
 
-// parameters reads a StorageClass's.
-func parameters(p map[string]string) (pool, fs string, err error) {
+// parseParameters validates StorageClass parameters and returns the pool and file system that they select.
+func parseParameters(p map[string]string) (pool, fs string, err error) {
 	for k, v := range p {
 		switch {
 		case k == disks.ParameterPool:
 			pool = v
 		case k == disks.ParameterFSType, k == "fstype":
 			fs = v
-		case k == disks.ParameterCluster, strings.HasPrefix(k, "csi.storage.k8s.io/"): // for whom it is
+		case k == disks.ParameterCluster, strings.HasPrefix(k, "csi.storage.k8s.io/"): // these identify the owner
 		default:
 			return "", "", disks.Errorf(disks.InvalidArgument, "parameter %q is not one of %s, %s", k, disks.ParameterPool, disks.ParameterFSType)
 		}
@@ -77,16 +77,16 @@ func parameters(p map[string]string) (pool, fs string, err error) {
 	return pool, fs, nil
 }
 
-func sizes(r *csi.CapacityRange) (size, limit int64, err error) {
+func parseCapacityRange(r *csi.CapacityRange) (size, limit int64, err error) {
 	size, limit = r.GetRequiredBytes(), r.GetLimitBytes()
 	if size < 0 || limit < 0 || limit > 0 && size > limit {
-		return 0, 0, disks.Errorf(disks.OutOfRange, "there is no size from %d to %d bytes", size, limit)
+		return 0, 0, disks.Errorf(disks.OutOfRange, "invalid capacity range from %d to %d bytes", size, limit)
 	}
 	return size, limit, nil
 }
 
-// here says whether a topology has this node.
-func (d *Driver) here(t []*csi.Topology) bool {
+// inTopology reports whether the topology list is empty or includes this node.
+func (d *Driver) inTopology(t []*csi.Topology) bool {
 	return len(t) == 0 || slices.ContainsFunc(t, func(t *csi.Topology) bool { return t.GetSegments()[disks.TopologyKey] == d.cfg.Node })
 }
 
@@ -94,49 +94,49 @@ func (d *Driver) topology() *csi.Topology {
 	return &csi.Topology{Segments: map[string]string{disks.TopologyKey: d.cfg.Node}}
 }
 
-// CreateVolume makes a volume, with its file system.
+// CreateVolume creates a volume and its file system.
 func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
-	w := disks.Wish{}
+	spec := disks.Wish{}
 	var err error
-	if w.Name, err = own(r.GetName()); err != nil {
+	if spec.Name, err = sanitizeName(r.GetName()); err != nil {
 		return nil, err
 	}
-	want, err := shapeOf(r.GetVolumeCapabilities())
+	want, err := accessTypeOf(r.GetVolumeCapabilities())
 	if err != nil {
 		return nil, err
 	}
-	pool, fs, err := parameters(r.GetParameters())
+	pool, fs, err := parseParameters(r.GetParameters())
 	if err != nil {
 		return nil, err
 	}
-	w.Owner.Cluster = r.GetParameters()[disks.ParameterCluster]
+	spec.Owner.Cluster = r.GetParameters()[disks.ParameterCluster]
 	if claim := r.GetParameters()[disks.ParameterClaim]; claim != "" {
-		w.Owner.Claim = r.GetParameters()[disks.ParameterNamespace] + "/" + claim
+		spec.Owner.Claim = r.GetParameters()[disks.ParameterNamespace] + "/" + claim
 	}
 	if len(r.GetMutableParameters()) > 0 {
-		return nil, disks.Errorf(disks.InvalidArgument, "volumes of %s have no parameters that can change", disks.Driver)
+		return nil, disks.Errorf(disks.InvalidArgument, "volumes of %s have no mutable parameters", disks.Driver)
 	}
-	if w.Size, w.Limit, err = sizes(r.GetCapacityRange()); err != nil {
+	if spec.Size, spec.Limit, err = parseCapacityRange(r.GetCapacityRange()); err != nil {
 		return nil, err
 	}
-	if !d.here(r.GetAccessibilityRequirements().GetRequisite()) {
-		return nil, disks.Errorf(disks.ResourceExhausted, "node %s is none of those that are asked for", d.cfg.Node)
+	if !d.inTopology(r.GetAccessibilityRequirements().GetRequisite()) {
+		return nil, disks.Errorf(disks.ResourceExhausted, "node %s is not in the requisite topology", d.cfg.Node)
 	}
 	src := r.GetVolumeContentSource()
 	from := cmp.Or(src.GetSnapshot().GetSnapshotId(), src.GetVolume().GetVolumeId())
 	if src != nil {
-		in, name, err := disks.ParseHandle(from)
+		sourcePool, name, err := disks.ParseHandle(from)
 		if err != nil {
 			return nil, disks.Errorf(disks.NotFound, "copy %s: %w", from, err)
 		}
-		if pool != "" && pool != in {
-			return nil, disks.Errorf(disks.InvalidArgument, "%s is in another pool than %s: a copy is in the pool of what it is a copy of", from, pool)
+		if pool != "" && pool != sourcePool {
+			return nil, disks.Errorf(disks.InvalidArgument, "source %s is not in pool %s: a copy must be in the same pool as its source", from, pool)
 		}
-		pool = in
+		pool = sourcePool
 		if src.GetSnapshot() != nil {
-			w.From.Snapshot = name
+			spec.From.Snapshot = name
 		} else {
-			w.From.Volume = name
+			spec.From.Volume = name
 		}
 	}
 	b, err := d.pool(pool)
@@ -144,11 +144,11 @@ func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (
 		return nil, err
 	}
 	if !want.raw {
-		if w.FSType, err = fsType(b, w, cmp.Or(want.fs, fs)); err != nil {
+		if spec.FSType, err = fsType(b, spec, cmp.Or(want.fs, fs)); err != nil {
 			return nil, err
 		}
 	}
-	v, err := b.Create(ctx, w)
+	v, err := b.Create(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -156,27 +156,27 @@ func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (
 		AccessibleTopology: []*csi.Topology{d.topology()}}}, nil
 }
 
-// fsType is the file system of a volume to be: the one that is asked for, or that of what it is
-// copied from, or what it has since it was asked for first, or the one that suits this host.
-func fsType(b disks.Backend, w disks.Wish, asked string) (string, error) {
-	if asked != "" {
-		return asked, filesystem.Usable(asked)
+// fsType chooses the file system of a new volume. In order of preference, it is the requested one, the one that an
+// earlier attempt created, the source's, or this host's default.
+func fsType(b disks.Backend, spec disks.Wish, requested string) (string, error) {
+	if requested != "" {
+		return requested, filesystem.Usable(requested)
 	}
-	if v, err := b.Volume(w.Name); err == nil && v.FSType != "" {
+	if v, err := b.Volume(spec.Name); err == nil && v.FSType != "" {
 		return v.FSType, nil
 	}
-	if w.From.Volume != "" {
-		v, err := b.Volume(w.From.Volume)
+	if spec.From.Volume != "" {
+		v, err := b.Volume(spec.From.Volume)
 		return v.FSType, err
 	}
-	if w.From.Snapshot != "" {
-		s, err := b.Snapshot(w.From.Snapshot)
+	if spec.From.Snapshot != "" {
+		s, err := b.Snapshot(spec.From.Snapshot)
 		return s.FSType, err
 	}
-	return filesystem.Default(w.Size), nil
+	return filesystem.Default(spec.Size), nil
 }
 
-// DeleteVolume deletes a volume. One that could never have been is gone as well.
+// DeleteVolume deletes a volume. A malformed volume ID counts as already deleted.
 func (d *Driver) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
 	return d.delete(ctx, r, disks.Backend.Delete)
 }
@@ -185,33 +185,33 @@ func (d *Driver) deleteUntouched(ctx context.Context, r *csi.DeleteVolumeRequest
 	return d.delete(ctx, r, disks.Backend.DeleteUntouched)
 }
 
-func (d *Driver) delete(ctx context.Context, r *csi.DeleteVolumeRequest, how func(disks.Backend, context.Context, string) error) (*csi.DeleteVolumeResponse, error) {
-	b, name, err := d.of(r.GetVolumeId())
+func (d *Driver) delete(ctx context.Context, r *csi.DeleteVolumeRequest, deleteFunc func(disks.Backend, context.Context, string) error) (*csi.DeleteVolumeResponse, error) {
+	b, name, err := d.resolveHandle(r.GetVolumeId())
 	if disks.CodeOf(err) == disks.NotFound {
 		return &csi.DeleteVolumeResponse{}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &csi.DeleteVolumeResponse{}, how(b, ctx, name)
+	return &csi.DeleteVolumeResponse{}, deleteFunc(b, ctx, name)
 }
 
-// ControllerExpandVolume gives a volume more room; its file system grows on the node, by NodeExpandVolume.
+// ControllerExpandVolume expands a volume. NodeExpandVolume then resizes its file system.
 func (d *Driver) ControllerExpandVolume(ctx context.Context, r *csi.ControllerExpandVolumeRequest) (*csi.ControllerExpandVolumeResponse, error) {
-	b, name, err := d.of(r.GetVolumeId())
+	b, name, err := d.resolveHandle(r.GetVolumeId())
 	if err != nil {
 		return nil, err
 	}
 	if r.GetCapacityRange() == nil {
 		return nil, disks.Errorf(disks.InvalidArgument, "the new size is missing")
 	}
-	size, limit, err := sizes(r.GetCapacityRange())
+	size, limit, err := parseCapacityRange(r.GetCapacityRange())
 	if err != nil {
 		return nil, err
 	}
 	v, err := b.Grow(ctx, name, size, limit)
 	if disks.CodeOf(err) == disks.NotFound {
-		err = d.lost(ctx, b, r.GetVolumeId())
+		err = d.missingVolumeError(ctx, b, r.GetVolumeId())
 	}
 	if err != nil {
 		return nil, err
@@ -219,9 +219,9 @@ func (d *Driver) ControllerExpandVolume(ctx context.Context, r *csi.ControllerEx
 	return &csi.ControllerExpandVolumeResponse{CapacityBytes: v.Size, NodeExpansionRequired: v.FSType != ""}, nil
 }
 
-// ValidateVolumeCapabilities says whether a volume can be used so.
+// ValidateVolumeCapabilities reports whether a volume supports the given capabilities.
 func (d *Driver) ValidateVolumeCapabilities(_ context.Context, r *csi.ValidateVolumeCapabilitiesRequest) (*csi.ValidateVolumeCapabilitiesResponse, error) {
-	b, name, err := d.of(r.GetVolumeId())
+	b, name, err := d.resolveHandle(r.GetVolumeId())
 	if err != nil {
 		return nil, err
 	}
@@ -232,9 +232,9 @@ func (d *Driver) ValidateVolumeCapabilities(_ context.Context, r *csi.ValidateVo
 	if err != nil {
 		return nil, err
 	}
-	want, err := shapeOf(r.GetVolumeCapabilities())
+	want, err := accessTypeOf(r.GetVolumeCapabilities())
 	if err == nil && (want.raw != (v.FSType == "") || want.fs != "" && want.fs != v.FSType) {
-		err = disks.Errorf(disks.InvalidArgument, "the volume has %s", contents(v.FSType))
+		err = disks.Errorf(disks.InvalidArgument, "the volume has %s", describeContents(v.FSType))
 	}
 	if err != nil {
 		return &csi.ValidateVolumeCapabilitiesResponse{Message: err.Error()}, nil
@@ -243,24 +243,24 @@ func (d *Driver) ValidateVolumeCapabilities(_ context.Context, r *csi.ValidateVo
 		VolumeContext: r.GetVolumeContext(), VolumeCapabilities: r.GetVolumeCapabilities(), Parameters: r.GetParameters()}}, nil
 }
 
-func contents(fs string) string {
+func describeContents(fs string) string {
 	if fs == "" {
 		return "raw blocks"
 	}
 	return "the file system " + fs
 }
 
-// GetCapacity says how much room there is for new volumes.
+// GetCapacity returns the space that is available for new volumes.
 func (d *Driver) GetCapacity(ctx context.Context, r *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
-	pool, fs, err := parameters(r.GetParameters())
+	pool, fs, err := parseParameters(r.GetParameters())
 	if err != nil {
 		return nil, err
 	}
-	if t := r.GetAccessibleTopology(); t != nil && !d.here([]*csi.Topology{t}) {
+	if t := r.GetAccessibleTopology(); t != nil && !d.inTopology([]*csi.Topology{t}) {
 		return &csi.GetCapacityResponse{}, nil
 	}
 	if len(r.GetVolumeCapabilities()) > 0 {
-		want, err := shapeOf(r.GetVolumeCapabilities())
+		want, err := accessTypeOf(r.GetVolumeCapabilities())
 		if err != nil {
 			return nil, err
 		}
@@ -277,32 +277,33 @@ func (d *Driver) GetCapacity(ctx context.Context, r *csi.GetCapacityRequest) (*c
 	return &csi.GetCapacityResponse{AvailableCapacity: p.Free, MaximumVolumeSize: wrapperspb.Int64(p.Largest), MinimumVolumeSize: wrapperspb.Int64(filesystem.Smallest(fs))}, nil
 }
 
-// page cuts a list of handles, which are in order, as CSI does: from behind the token, at most so many.
-func page(handles []string, token string, most int32) (from, to int, next string, err error) {
+// page implements CSI pagination over sorted handles. It returns the bounds of at most maxEntries entries after token,
+// and the next token.
+func page(handles []string, token string, maxEntries int32) (from, to int, next string, err error) {
 	if token != "" {
 		if _, _, err := disks.ParseHandle(token); err != nil {
-			return 0, 0, "", disks.Errorf(disks.Aborted, "%q is no token of this list: begin anew", token)
+			return 0, 0, "", disks.Errorf(disks.Aborted, "invalid starting token %q: restart the listing", token)
 		}
-		var there bool
-		if from, there = slices.BinarySearch(handles, token); there {
+		var found bool
+		if from, found = slices.BinarySearch(handles, token); found {
 			from++
 		}
 	}
-	if most < 0 {
-		return 0, 0, "", disks.Errorf(disks.InvalidArgument, "there are no lists of %d entries", most)
+	if maxEntries < 0 {
+		return 0, 0, "", disks.Errorf(disks.InvalidArgument, "invalid max_entries %d: it must not be negative", maxEntries)
 	}
 	to = len(handles)
-	if most > 0 && to-from > int(most) {
-		to = from + int(most)
+	if maxEntries > 0 && to-from > int(maxEntries) {
+		to = from + int(maxEntries)
 		next = handles[to-1]
 	}
 	return from, to, next, nil
 }
 
-// ListVolumes lists the volumes of all pools; while one does not work, there is no list.
+// ListVolumes lists the volumes of all pools. It fails if any pool is unavailable.
 func (d *Driver) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
 	all := map[string]disks.Volume{}
-	for _, pool := range d.names() {
+	for _, pool := range d.poolNames() {
 		vs, err := d.cfg.Pools[pool].Volumes()
 		if err != nil {
 			return nil, err
@@ -311,7 +312,7 @@ func (d *Driver) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (*csi
 			all[disks.Handle(pool, v.Name)] = v
 		}
 	}
-	handles := sorted(all)
+	handles := sortedKeys(all)
 	from, to, next, err := page(handles, r.GetStartingToken(), r.GetMaxEntries())
 	if err != nil {
 		return nil, err
@@ -323,24 +324,24 @@ func (d *Driver) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (*csi
 	return res, nil
 }
 
-// CreateSnapshot makes a snapshot.
+// CreateSnapshot creates a snapshot of a volume.
 func (d *Driver) CreateSnapshot(ctx context.Context, r *csi.CreateSnapshotRequest) (*csi.CreateSnapshotResponse, error) {
-	name, err := own(r.GetName())
+	name, err := sanitizeName(r.GetName())
 	if err != nil {
 		return nil, err
 	}
-	b, volume, err := d.of(r.GetSourceVolumeId())
+	b, volume, err := d.resolveHandle(r.GetSourceVolumeId())
 	if err != nil {
 		return nil, err
 	}
 	pool, _, _ := disks.ParseHandle(r.GetSourceVolumeId())
 	for k := range r.GetParameters() {
 		if !strings.HasPrefix(k, "csi.storage.k8s.io/") {
-			return nil, disks.Errorf(disks.InvalidArgument, "parameter %q: snapshots of %s have none", k, disks.Driver)
+			return nil, disks.Errorf(disks.InvalidArgument, "unknown parameter %q: snapshots of %s take no parameters", k, disks.Driver)
 		}
 	}
-	// A name is one for all pools.
-	for _, other := range d.names() {
+	// Snapshot names are unique across all pools.
+	for _, other := range d.poolNames() {
 		if other == pool {
 			continue
 		}
@@ -350,7 +351,7 @@ func (d *Driver) CreateSnapshot(ctx context.Context, r *csi.CreateSnapshotReques
 	}
 	s, err := b.Snap(ctx, name, volume)
 	if disks.CodeOf(err) == disks.NotFound {
-		err = d.lost(ctx, b, r.GetSourceVolumeId())
+		err = d.missingVolumeError(ctx, b, r.GetSourceVolumeId())
 	}
 	if err != nil {
 		return nil, err
@@ -362,9 +363,9 @@ func snapshot(pool string, s disks.Snapshot) *csi.Snapshot {
 	return &csi.Snapshot{SnapshotId: disks.Handle(pool, s.Name), SourceVolumeId: disks.Handle(pool, s.Volume), SizeBytes: s.Size, CreationTime: timestamppb.New(s.Created), ReadyToUse: true}
 }
 
-// GetSnapshot is one snapshot.
+// GetSnapshot returns the snapshot with the given ID.
 func (d *Driver) GetSnapshot(_ context.Context, r *csi.GetSnapshotRequest) (*csi.GetSnapshotResponse, error) {
-	b, name, err := d.of(r.GetSnapshotId())
+	b, name, err := d.resolveHandle(r.GetSnapshotId())
 	if err != nil {
 		return nil, err
 	}
@@ -378,7 +379,7 @@ func (d *Driver) GetSnapshot(_ context.Context, r *csi.GetSnapshotRequest) (*csi
 
 // DeleteSnapshot deletes a snapshot.
 func (d *Driver) DeleteSnapshot(ctx context.Context, r *csi.DeleteSnapshotRequest) (*csi.DeleteSnapshotResponse, error) {
-	b, name, err := d.of(r.GetSnapshotId())
+	b, name, err := d.resolveHandle(r.GetSnapshotId())
 	if disks.CodeOf(err) == disks.NotFound {
 		return &csi.DeleteSnapshotResponse{}, nil
 	}
@@ -391,19 +392,19 @@ func (d *Driver) DeleteSnapshot(ctx context.Context, r *csi.DeleteSnapshotReques
 // ListSnapshots lists the snapshots of all pools, as ListVolumes does.
 func (d *Driver) ListSnapshots(_ context.Context, r *csi.ListSnapshotsRequest) (*csi.ListSnapshotsResponse, error) {
 	all := map[string]*csi.Snapshot{}
-	for _, pool := range d.names() {
+	for _, pool := range d.poolNames() {
 		list, err := d.cfg.Pools[pool].Snapshots()
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range list {
 			got := snapshot(pool, s)
-			if id, of := r.GetSnapshotId(), r.GetSourceVolumeId(); (id == "" || id == got.SnapshotId) && (of == "" || of == got.SourceVolumeId) {
+			if id, sourceID := r.GetSnapshotId(), r.GetSourceVolumeId(); (id == "" || id == got.SnapshotId) && (sourceID == "" || sourceID == got.SourceVolumeId) {
 				all[got.SnapshotId] = got
 			}
 		}
 	}
-	handles := sorted(all)
+	handles := sortedKeys(all)
 	from, to, next, err := page(handles, r.GetStartingToken(), r.GetMaxEntries())
 	if err != nil {
 		return nil, err

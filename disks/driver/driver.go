@@ -1,8 +1,8 @@
-// Package driver serves the pools of a host as a CSI driver, disks.Driver: over a socket
-// for the node, and as JSON for the control plane, through the node's API.
+// Package driver implements the built-in CSI driver for local volumes (disks.Driver). It serves the node agent over a
+// gRPC socket, and the control plane as JSON through the node API.
 //
-// It keeps nothing in memory that counts: what is staged and published is in the mount
-// table, what there is, in the pools. So any call may be the first after a crash.
+// The driver keeps no essential state in memory. The mount table shows what is staged and published, and the pools show
+// which volumes exist, so any call may be the first one after a crash.
 package driver
 
 import (
@@ -29,33 +29,33 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// Socket is where the driver is served, as drivers of others are.
+// Socket is the path of the driver's gRPC socket, in the same directory as those of third-party drivers.
 const Socket = "/var/lib/kubelet/plugins/" + disks.Driver + "/csi.sock"
 
-// Config is what a driver is made of.
+// Config configures a Driver.
 type Config struct {
-	Node    string // its name in the cluster
+	Node    string // the name of the Node
 	Version string
 	Pools   map[string]disks.Backend
 	Log     *slog.Logger
 }
 
-// Driver is all three of CSI's services.
+// Driver implements the CSI identity, controller and node services.
 type Driver struct {
 	csi.UnimplementedIdentityServer
 	csi.UnimplementedControllerServer
 	csi.UnimplementedNodeServer
-	cfg  Config
-	busy disks.Busy // volumes that are staged or published
+	cfg   Config
+	locks disks.Busy // serializes staging and publishing per volume
 
 	mu      sync.Mutex
-	missing map[string]miss // by handle
+	missing map[string]missingVolume // by handle
 }
 
-// New makes a driver.
+// New returns a driver for the configured pools.
 func New(c Config) *Driver { return &Driver{cfg: c} }
 
-// Listen makes the socket, for root alone, in a directory that may be missing.
+// Listen creates a Unix socket that only root can use, and its directory if necessary.
 func Listen(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return nil, fmt.Errorf("socket of %s: %w", disks.Driver, err)
@@ -74,9 +74,9 @@ func Listen(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// Run serves the driver until ctx ends. Calls under way are ended with it.
+// Run serves the driver until ctx is cancelled, which also cancels the calls in progress.
 func (d *Driver) Run(ctx context.Context, l net.Listener) error {
-	s := grpc.NewServer(grpc.UnaryInterceptor(d.answer))
+	s := grpc.NewServer(grpc.UnaryInterceptor(d.errorInterceptor))
 	csi.RegisterIdentityServer(s, d)
 	csi.RegisterControllerServer(s, d)
 	csi.RegisterNodeServer(s, d)
@@ -88,17 +88,17 @@ func (d *Driver) Run(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
-func (d *Driver) answer(ctx context.Context, req any, call *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+func (d *Driver) errorInterceptor(ctx context.Context, req any, call *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	res, err := next(ctx, req)
 	if err == nil {
 		return res, nil
 	}
 	d.cfg.Log.Debug("CSI call failed", "call", call.FullMethod, "err", err)
-	return nil, status.Error(code(err), err.Error())
+	return nil, status.Error(grpcCode(err), err.Error())
 }
 
-// code is an error's for gRPC.
-func code(err error) codes.Code {
+// grpcCode returns the gRPC status code for an error.
+func grpcCode(err error) codes.Code {
 	if s, ok := status.FromError(err); ok { // such as Unimplemented
 		return s.Code()
 	}
@@ -110,7 +110,7 @@ func code(err error) codes.Code {
 	return codes.Internal
 }
 
-// pool gives a pool by its name; CSI has the empty one for "any".
+// pool returns the pool with the given name. An empty name selects the default pool.
 func (d *Driver) pool(name string) (disks.Backend, error) {
 	if name == "" {
 		name = disks.DefaultPool
@@ -121,15 +121,15 @@ func (d *Driver) pool(name string) (disks.Backend, error) {
 	if len(d.cfg.Pools) == 0 {
 		return nil, disks.Errorf(disks.FailedPrecondition, "node %s has no pools: storage.pools in noded.yaml is empty", d.cfg.Node)
 	}
-	return nil, disks.Errorf(disks.FailedPrecondition, "node %s has no pool %s, but %s: see storage.pools in noded.yaml", d.cfg.Node, name, strings.Join(d.names(), ", "))
+	return nil, disks.Errorf(disks.FailedPrecondition, "node %s has no pool %s (its pools: %s): see storage.pools in noded.yaml", d.cfg.Node, name, strings.Join(d.poolNames(), ", "))
 }
 
-func (d *Driver) names() []string { return sorted(d.cfg.Pools) }
+func (d *Driver) poolNames() []string { return sortedKeys(d.cfg.Pools) }
 
-func sorted[T any](m map[string]T) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[T any](m map[string]T) []string { return slices.Sorted(maps.Keys(m)) }
 
-// of gives the pool and the name there of a volume or snapshot.
-func (d *Driver) of(handle string) (disks.Backend, string, error) {
+// resolveHandle returns the pool of a volume or snapshot handle, and the name within that pool.
+func (d *Driver) resolveHandle(handle string) (disks.Backend, string, error) {
 	if handle == "" {
 		return nil, "", disks.Errorf(disks.InvalidArgument, "the id is missing")
 	}
@@ -141,8 +141,8 @@ func (d *Driver) of(handle string) (disks.Backend, string, error) {
 	return b, name, err
 }
 
-// own is the name in a pool of what CSI calls so: any text is allowed there.
-func own(name string) (string, error) {
+// sanitizeName converts a CSI name, which may be any string, to a name that is valid in a pool.
+func sanitizeName(name string) (string, error) {
 	if name == "" {
 		return "", disks.Errorf(disks.InvalidArgument, "the name is missing")
 	}
@@ -153,12 +153,12 @@ func own(name string) (string, error) {
 	return "named-" + hex.EncodeToString(sum[:16]), nil
 }
 
-// GetPluginInfo says who this is.
+// GetPluginInfo returns the driver's name and version.
 func (d *Driver) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.GetPluginInfoResponse, error) {
 	return &csi.GetPluginInfoResponse{Name: disks.Driver, VendorVersion: d.cfg.Version}, nil
 }
 
-// GetPluginCapabilities says what the driver is able to.
+// GetPluginCapabilities returns the optional features that the driver supports.
 func (d *Driver) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
 	service := func(t csi.PluginCapability_Service_Type) *csi.PluginCapability {
 		return &csi.PluginCapability{Type: &csi.PluginCapability_Service_{Service: &csi.PluginCapability_Service{Type: t}}}
@@ -169,7 +169,7 @@ func (d *Driver) GetPluginCapabilities(context.Context, *csi.GetPluginCapabiliti
 	}}, nil
 }
 
-// Probe is answered: a pool that does not work says so itself.
+// Probe always succeeds. An unhealthy pool reports the problem in its own status.
 func (d *Driver) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, error) {
 	return &csi.ProbeResponse{}, nil
 }

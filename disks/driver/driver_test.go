@@ -22,8 +22,8 @@ import (
 	"github.com/tripod-cluster/tripod/disks/images"
 )
 
-// fresh is a driver without a past, as after a crash.
-func fresh(dir string) *Driver {
+// newDriver returns a driver with no in-memory state, as after a crash.
+func newDriver(dir string) *Driver {
 	log := slog.New(slog.DiscardHandler)
 	pool := images.New(images.Config{Name: disks.DefaultPool, Dir: dir, MakeDir: true, Known: func(string) error { return nil }, Spare: func(int64) int64 { return 0 }, Log: log})
 	return New(Config{Node: "n1", Pools: map[string]disks.Backend{disks.DefaultPool: pool}, Log: log})
@@ -47,16 +47,16 @@ func create(t *testing.T, d *Driver, name, fs string) *csi.Volume {
 	return r.Volume
 }
 
-// stage stages and publishes a volume, each step as often as somebody may who crashes in between.
+// stage stages and publishes a volume. It repeats each call on a new driver, as a retry after a crash would.
 func stage(t *testing.T, dir, id, fs, staging, target string, readOnly bool) {
 	t.Helper()
 	for range 2 {
-		if _, err := fresh(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: capability(fs)}); err != nil {
+		if _, err := newDriver(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: capability(fs)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range 2 {
-		if _, err := fresh(dir).NodePublishVolume(t.Context(), &csi.NodePublishVolumeRequest{VolumeId: id, StagingTargetPath: staging, TargetPath: target, VolumeCapability: capability(fs), Readonly: readOnly}); err != nil {
+		if _, err := newDriver(dir).NodePublishVolume(t.Context(), &csi.NodePublishVolumeRequest{VolumeId: id, StagingTargetPath: staging, TargetPath: target, VolumeCapability: capability(fs), Readonly: readOnly}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -65,36 +65,36 @@ func stage(t *testing.T, dir, id, fs, staging, target string, readOnly bool) {
 func unstage(t *testing.T, dir, id, staging, target string) {
 	t.Helper()
 	for range 2 {
-		if _, err := fresh(dir).NodeUnpublishVolume(t.Context(), &csi.NodeUnpublishVolumeRequest{VolumeId: id, TargetPath: target}); err != nil {
+		if _, err := newDriver(dir).NodeUnpublishVolume(t.Context(), &csi.NodeUnpublishVolumeRequest{VolumeId: id, TargetPath: target}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range 2 {
-		if _, err := fresh(dir).NodeUnstageVolume(t.Context(), &csi.NodeUnstageVolumeRequest{VolumeId: id, StagingTargetPath: staging}); err != nil {
+		if _, err := newDriver(dir).NodeUnstageVolume(t.Context(), &csi.NodeUnstageVolumeRequest{VolumeId: id, StagingTargetPath: staging}); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func TestAVolumeComesAndGoesWhoeverAsksAndHoweverOften(t *testing.T) {
+func TestVolumeLifecycle_IdempotentAcrossRestarts(t *testing.T) {
 	for _, fs := range append([]string{""}, disks.FileSystems...) {
 		t.Run("fs="+fs, func(t *testing.T) {
 			dir, at := t.TempDir(), t.TempDir()
-			// The way to what the node's agent names may be a link.
+			// The paths from the node agent may contain symlinks.
 			if err := errors.Join(os.Mkdir(filepath.Join(at, "real"), 0o700), os.Symlink("real", filepath.Join(at, "link"))); err != nil {
 				t.Fatal(err)
 			}
 			staging, target := filepath.Join(at, "link", "staging"), filepath.Join(at, "link", "pod", "mount")
-			v := create(t, fresh(dir), "v", fs)
+			v := create(t, newDriver(dir), "v", fs)
 			stage(t, dir, v.VolumeId, fs, staging, target, false)
-			file := target // a device
+			file := target // the device node of a raw block volume
 			if fs != "" {
 				file = filepath.Join(target, "f")
 				if left, err := os.ReadDir(target); err != nil || len(left) > 0 && fs != "btrfs" {
-					t.Fatalf("a new volume has %v, %v", left, err)
+					t.Fatalf("got entries %v, %v, want an empty volume", left, err)
 				}
 			} else if i, err := os.Stat(target); err != nil || i.Mode()&os.ModeDevice == 0 {
-				t.Fatalf("%v, %v", i, err)
+				t.Fatalf("got %v, %v, want a device node", i, err)
 			}
 			f, err := os.OpenFile(file, os.O_RDWR|os.O_CREATE, 0o600)
 			if err != nil {
@@ -106,13 +106,13 @@ func TestAVolumeComesAndGoesWhoeverAsksAndHoweverOften(t *testing.T) {
 			if err := errors.Join(f.Sync(), f.Close()); err != nil {
 				t.Fatal(err)
 			}
-			stats, err := fresh(dir).NodeGetVolumeStats(t.Context(), &csi.NodeGetVolumeStatsRequest{VolumeId: v.VolumeId, VolumePath: target})
+			stats, err := newDriver(dir).NodeGetVolumeStats(t.Context(), &csi.NodeGetVolumeStatsRequest{VolumeId: v.VolumeId, VolumePath: target})
 			if err != nil || stats.Usage[0].Total > v.CapacityBytes || stats.Usage[0].Total < v.CapacityBytes/2 {
-				t.Fatalf("%v, %v", stats, err)
+				t.Fatalf("got stats %v, %v, want a total between half and all of the capacity", stats, err)
 			}
 			unstage(t, dir, v.VolumeId, staging, target)
 			if _, err := os.Lstat(target); !errors.Is(err, os.ErrNotExist) {
-				t.Fatalf("the pod's directory is left: %v", err)
+				t.Fatalf("target path after unpublishing: got %v, want it removed", err)
 			}
 
 			stage(t, dir, v.VolumeId, fs, staging, target, true)
@@ -122,15 +122,15 @@ func TestAVolumeComesAndGoesWhoeverAsksAndHoweverOften(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := io.ReadFull(f, b); err != nil || string(b) != "kept" {
-				t.Fatalf("%q, %v", b, err)
+				t.Fatalf("got %q, %v, want the data written before unstaging", b, err)
 			}
 			f.Close()
 			if err := os.WriteFile(filepath.Join(target, "g"), nil, 0o600); fs != "" && !errors.Is(err, unix.EROFS) {
-				t.Fatalf("written to a volume that is published read-only: %v", err)
+				t.Fatalf("write to a read-only volume: got %v, want EROFS", err)
 			}
 			unstage(t, dir, v.VolumeId, staging, target)
 			for range 2 {
-				if _, err := fresh(dir).DeleteVolume(t.Context(), &csi.DeleteVolumeRequest{VolumeId: v.VolumeId}); err != nil {
+				if _, err := newDriver(dir).DeleteVolume(t.Context(), &csi.DeleteVolumeRequest{VolumeId: v.VolumeId}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -138,10 +138,10 @@ func TestAVolumeComesAndGoesWhoeverAsksAndHoweverOften(t *testing.T) {
 	}
 }
 
-// The first blocks of a disk are what breaks first, and a new file system would finish the rest.
-func TestADamagedVolumeIsNotMadeAnew(t *testing.T) {
+// Reformatting a volume with a damaged superblock would destroy the data that is still recoverable.
+func TestNodeStage_DoesNotReformatDamagedVolume(t *testing.T) {
 	dir := t.TempDir()
-	v := create(t, fresh(dir), "v", "ext4")
+	v := create(t, newDriver(dir), "v", "ext4")
 	disk := filepath.Join(dir, "volumes", "v", "disk")
 	f, err := os.OpenFile(disk, os.O_RDWR, 0)
 	if err != nil {
@@ -151,23 +151,23 @@ func TestADamagedVolumeIsNotMadeAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Close()
-	was, err := os.ReadFile(disk)
+	before, err := os.ReadFile(disk)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = fresh(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: filepath.Join(t.TempDir(), "s"), VolumeCapability: capability("ext4")})
+	_, err = newDriver(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: filepath.Join(t.TempDir(), "s"), VolumeCapability: capability("ext4")})
 	if err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Fatal(err)
 	}
-	if is, err := os.ReadFile(disk); err != nil || !bytes.Equal(was, is) {
-		t.Fatalf("the disk was written to: %v", err)
+	if after, err := os.ReadFile(disk); err != nil || !bytes.Equal(before, after) {
+		t.Fatalf("got a modified image (error %v), want it unchanged", err)
 	}
 }
 
-func TestManyVolumesAtOnce(t *testing.T) {
+func TestVolumeLifecycle_Concurrent(t *testing.T) {
 	const n = 40
 	dir, at := t.TempDir(), t.TempDir()
-	d := fresh(dir)
+	d := newDriver(dir)
 	for _, step := range []func(i int, name, id, staging, target string) error{
 		func(_ int, name, _, _, _ string) error {
 			_, err := d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{capability("ext4")}})
@@ -210,15 +210,15 @@ func TestManyVolumesAtOnce(t *testing.T) {
 	}
 	left, err := os.ReadDir(filepath.Join(dir, "volumes"))
 	if err != nil || len(left) > 0 {
-		t.Fatalf("%d are left, %v", len(left), err)
+		t.Fatalf("got %d remaining volumes, %v, want none", len(left), err)
 	}
 }
 
-func TestTheControlPlaneAsksInJSON(t *testing.T) {
-	d := fresh(t.TempDir())
+func TestHandler_JSONAPI(t *testing.T) {
+	d := newDriver(t.TempDir())
 	s := httptest.NewServer(d.Handler())
 	defer s.Close()
-	ask := func(method, body string) (int, string) {
+	post := func(method, body string) (int, string) {
 		t.Helper()
 		r, err := http.Post(s.URL+disks.Path+method, "application/json", strings.NewReader(body))
 		if err != nil {
@@ -235,10 +235,10 @@ func TestTheControlPlaneAsksInJSON(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	code, body := ask("CreateVolume", string(req))
+	code, body := post("CreateVolume", string(req))
 	var made csi.CreateVolumeResponse
 	if err := protojson.Unmarshal([]byte(body), &made); code != 200 || err != nil || made.Volume.VolumeId != "default/pvc-1" || made.Volume.AccessibleTopology[0].Segments[disks.TopologyKey] != "n1" {
-		t.Fatalf("%d %s %v", code, body, err)
+		t.Fatalf("CreateVolume: got %d %s %v, want 200 and default/pvc-1 on n1", code, body, err)
 	}
 	for _, c := range []struct {
 		method, body, want string
@@ -252,15 +252,15 @@ func TestTheControlPlaneAsksInJSON(t *testing.T) {
 		{"ControllerExpandVolume", `{"volumeId":"default/pvc-9","capacityRange":{"requiredBytes":"1"}}`, "NotFound", 404},
 		{"NodeStageVolume", `{}`, "Unimplemented", 501},
 	} {
-		code, body := ask(c.method, c.body)
+		code, body := post(c.method, c.body)
 		var e disks.Error
 		if err := json.Unmarshal([]byte(body), &e); err != nil || code != c.code || string(e.Code) != c.want || e.Message == "" {
-			t.Errorf("%s %s: %d %s", c.method, c.body, code, body)
+			t.Errorf("%s %s: got %d %s, want %d %s", c.method, c.body, code, body, c.code, c.want)
 		}
 	}
 	for _, m := range disks.Methods {
-		if code, body := ask(m, "{}"); code == 501 {
-			t.Errorf("%s: %s", m, body)
+		if code, body := post(m, "{}"); code == 501 {
+			t.Errorf("%s: got %s, want the method to be implemented", m, body)
 		}
 	}
 	var volumes disks.Volumes
@@ -276,21 +276,21 @@ func TestTheControlPlaneAsksInJSON(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	whose := strings.Replace(string(req), `"pool"`, `"disks.tripod.dev/cluster":"here", "csi.storage.k8s.io/pvc/namespace":"default", "csi.storage.k8s.io/pvc/name":"db", "pool"`, 1)
-	if code, body := ask("CreateVolume", strings.Replace(whose, "pvc-1", "pvc-0", 1)); code != 200 {
-		t.Fatalf("%d %s", code, body)
+	withOwner := strings.Replace(string(req), `"pool"`, `"disks.tripod.dev/cluster":"here", "csi.storage.k8s.io/pvc/namespace":"default", "csi.storage.k8s.io/pvc/name":"db", "pool"`, 1)
+	if code, body := post("CreateVolume", strings.Replace(withOwner, "pvc-1", "pvc-0", 1)); code != 200 {
+		t.Fatalf("CreateVolume: got %d %s, want 200", code, body)
 	}
 	list()
 	if v := volumes.Volumes; len(v) != 2 || v[0].Handle != "default/pvc-0" || !v[0].Blank || v[0].Owner != (disks.Owner{Cluster: "here", Claim: "default/db"}) || v[1].Handle != "default/pvc-1" {
-		t.Fatalf("%+v", v)
+		t.Fatalf("got %+v, want a blank pvc-0 with its owner, then pvc-1", v)
 	}
 	for range 2 {
-		if code, body := ask(disks.DeleteUntouched, `{"volumeId":"default/pvc-0"}`); code != 200 {
-			t.Fatalf("%d %s", code, body)
+		if code, body := post(disks.DeleteUntouched, `{"volumeId":"default/pvc-0"}`); code != 200 {
+			t.Fatalf("DeleteUntouched: got %d %s, want 200", code, body)
 		}
 	}
 	if list(); len(volumes.Volumes) != 1 {
-		t.Fatalf("%+v", volumes)
+		t.Fatalf("got %+v, want one volume", volumes)
 	}
 	r, err := http.Get(s.URL + disks.Path + "pools")
 	if err != nil {
@@ -299,14 +299,14 @@ func TestTheControlPlaneAsksInJSON(t *testing.T) {
 	defer r.Body.Close()
 	var pools disks.Pools
 	if err := json.NewDecoder(r.Body).Decode(&pools); err != nil || len(pools.Pools) != 1 || pools.Pools[0].Volumes != 1 || pools.Pools[0].Method != disks.Image || pools.Pools[0].Free <= 0 {
-		t.Fatalf("%+v %v", pools, err)
+		t.Fatalf("got %+v, %v, want one image pool with one volume and free space", pools, err)
 	}
 }
 
-func TestMountOptionsAreThoseOfMount(t *testing.T) {
+func TestMountOptions_SplitsFlagsAndData(t *testing.T) {
 	flags, data, err := mountOptions([]string{"ro,noatime", "rw", "discard", "data=ordered"}, "nouuid")
 	if flags != unix.MS_NOATIME || data != "data=ordered,nouuid" || err != nil {
-		t.Errorf("%x %q %v", flags, data, err)
+		t.Errorf("got flags %x, data %q, %v, want MS_NOATIME and data=ordered,nouuid", flags, data, err)
 	}
 	if _, _, err := mountOptions([]string{"bind"}, ""); disks.CodeOf(err) != disks.InvalidArgument {
 		t.Error(err)

@@ -17,7 +17,7 @@ import (
 )
 
 func TestPublish_SingleWriterBelowASharedBindMount(t *testing.T) {
-	top, d := t.TempDir(), fresh(t.TempDir())
+	top, d := t.TempDir(), newDriver(t.TempDir())
 	data, kubelet := filepath.Join(top, "data"), filepath.Join(top, "kubelet")
 	if err := errors.Join(os.Mkdir(data, 0o700), os.Mkdir(kubelet, 0o700), unix.Mount(data, data, "", unix.MS_BIND, ""),
 		unix.Mount("", data, "", unix.MS_SHARED, ""), unix.Mount(data, kubelet, "", unix.MS_BIND, "")); err != nil {
@@ -46,7 +46,7 @@ func TestPublish_SingleWriterBelowASharedBindMount(t *testing.T) {
 }
 
 func TestStage_WhileProgramsAreStarted(t *testing.T) {
-	d, at := fresh(t.TempDir()), t.TempDir()
+	d, at := newDriver(t.TempDir()), t.TempDir()
 	create(t, d, "v", "ext4")
 	v := disks.Volume{Name: "v", FSType: "ext4", Size: 16 * mib}
 	dev, err := d.cfg.Pools[disks.DefaultPool].Open(t.Context(), v.Name)
@@ -63,7 +63,7 @@ func TestStage_WhileProgramsAreStarted(t *testing.T) {
 		})
 	}
 	for i := range 100 {
-		_, err := ready(ctx, v, dev)
+		_, err := prepareFileSystem(ctx, v, dev)
 		if err == nil {
 			err = unix.Mount(dev.Name(), at, "ext4", unix.MS_RDONLY, "")
 		}
@@ -125,7 +125,7 @@ func (p inspectOnly) Volume(name string) (disks.Volume, error) {
 func TestVolumeStats_UseInspectWhereTheBackendHasIt(t *testing.T) {
 	for _, fs := range []string{"", "ext4"} {
 		dir, at := t.TempDir(), t.TempDir()
-		d, staging, target := fresh(dir), filepath.Join(at, "staging"), filepath.Join(at, "pod")
+		d, staging, target := newDriver(dir), filepath.Join(at, "staging"), filepath.Join(at, "pod")
 		v := create(t, d, "v", fs)
 		stage(t, dir, v.VolumeId, fs, staging, target, false)
 		d.cfg.Pools[disks.DefaultPool] = inspectOnly{d.cfg.Pools[disks.DefaultPool], t}

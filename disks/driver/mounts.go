@@ -15,8 +15,8 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// top is what is mounted on path, above all else that is; nil: nothing.
-func top(path string) (*mountinfo.Info, error) {
+// topMount returns the topmost mount on path, or nil if path is not a mount point.
+func topMount(path string) (*mountinfo.Info, error) {
 	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -35,30 +35,30 @@ func top(path string) (*mountinfo.Info, error) {
 	return all[len(all)-1], nil
 }
 
-// shows says whether the volume's file system or its device is what is mounted.
-func shows(on *mountinfo.Info, dev disks.Device) (bool, error) {
-	if on == nil {
+// isMountOf reports whether a mount is of the file system on dev, or of the device node itself.
+func isMountOf(mount *mountinfo.Info, dev disks.Device) (bool, error) {
+	if mount == nil {
 		return false, nil
 	}
 	major, minor, err := dev.Number()
 	if err != nil {
 		return false, err
 	}
-	// btrfs has numbers of its own, but names its device.
-	if on.Major == int(major) && on.Minor == int(minor) || on.Source == dev.Name() && on.FSType == "btrfs" {
+	// btrfs reports an anonymous device number, so compare the mount source.
+	if mount.Major == int(major) && mount.Minor == int(minor) || mount.Source == dev.Name() && mount.FSType == "btrfs" {
 		return true, nil
 	}
 	var st unix.Stat_t
-	if on.FSType != "devtmpfs" && on.FSType != "tmpfs" { // where there are devices
+	if mount.FSType != "devtmpfs" && mount.FSType != "tmpfs" { // only these file systems hold device nodes
 		return false, nil
 	}
-	err = unix.Stat(on.Mountpoint, &st)
+	err = unix.Stat(mount.Mountpoint, &st)
 	return err == nil && st.Mode&unix.S_IFMT == unix.S_IFBLK && st.Rdev == unix.Mkdev(major, minor), err
 }
 
-// elsewhere is where a volume is mounted, but for where it is staged; empty: nowhere.
-func elsewhere(dev disks.Device, staged string) (string, error) {
-	own, err := top(staged)
+// otherMountPoint returns a mount point of the volume other than its staging path, or "" if there is none.
+func otherMountPoint(dev disks.Device, staged string) (string, error) {
+	stagingMount, err := topMount(staged)
 	if err != nil {
 		return "", err
 	}
@@ -67,10 +67,10 @@ func elsewhere(dev disks.Device, staged string) (string, error) {
 		return "", fmt.Errorf("read the mount table: %w", err)
 	}
 	for _, m := range all {
-		if own != nil && sameEntry(m.Mountpoint, own.Mountpoint) {
+		if stagingMount != nil && sameEntry(m.Mountpoint, stagingMount.Mountpoint) {
 			continue
 		}
-		if is, err := shows(m, dev); err == nil && is { // what cannot be looked at is none of ours
+		if is, err := isMountOf(m, dev); err == nil && is { // a mount that cannot be inspected is not one of this driver's
 			return m.Mountpoint, nil
 		}
 	}
@@ -92,8 +92,8 @@ func readOnly(on *mountinfo.Info) bool {
 	return slices.Contains(strings.Split(on.Options, ","), "ro")
 }
 
-// mountpoint makes what a volume is mounted on: a directory, or a file for a device.
-func mountpoint(at string, dir bool) error {
+// createMountPoint creates a directory, or an empty file for a block device.
+func createMountPoint(at string, dir bool) error {
 	if dir {
 		return os.MkdirAll(at, 0o750)
 	}
@@ -107,7 +107,7 @@ func mountpoint(at string, dir bool) error {
 	return f.Close()
 }
 
-// bind has what is at from be seen at to as well, or undoes it.
+// bind creates a bind mount, optionally read-only. It leaves nothing mounted if it fails.
 func bind(from, to string, ro bool) error {
 	if err := unix.Mount(from, to, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("bind %s to %s: %w", from, to, err)
@@ -115,7 +115,7 @@ func bind(from, to string, ro bool) error {
 	if !ro {
 		return nil
 	}
-	// A bind mount is made with the flags of the other one, which stay when they are repeated.
+	// A bind mount inherits the flags of its source, and a remount keeps only those that it repeats.
 	var st unix.Statfs_t
 	err := unix.Statfs(to, &st)
 	if err == nil {
@@ -128,10 +128,10 @@ func bind(from, to string, ro bool) error {
 	return nil
 }
 
-// unmount takes off all that is mounted on path.
+// unmount removes all mounts that are stacked on path.
 func unmount(path string) error {
 	for {
-		on, err := top(path)
+		on, err := topMount(path)
 		if on == nil {
 			return err
 		}
@@ -142,33 +142,33 @@ func unmount(path string) error {
 }
 
 var (
-	set = map[string]uintptr{"ro": unix.MS_RDONLY, "nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC, "sync": unix.MS_SYNCHRONOUS,
+	setFlags = map[string]uintptr{"ro": unix.MS_RDONLY, "nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC, "sync": unix.MS_SYNCHRONOUS,
 		"dirsync": unix.MS_DIRSYNC, "noatime": unix.MS_NOATIME, "nodiratime": unix.MS_NODIRATIME, "relatime": unix.MS_RELATIME, "strictatime": unix.MS_STRICTATIME, "lazytime": unix.MS_LAZYTIME,
 		"nosymfollow": unix.MS_NOSYMFOLLOW, "iversion": unix.MS_I_VERSION, "silent": unix.MS_SILENT,
 		"user": unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC, "users": unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC,
 		"owner": unix.MS_NOSUID | unix.MS_NODEV, "group": unix.MS_NOSUID | unix.MS_NODEV}
-	clear = map[string]uintptr{"rw": unix.MS_RDONLY, "suid": unix.MS_NOSUID, "dev": unix.MS_NODEV, "exec": unix.MS_NOEXEC, "async": unix.MS_SYNCHRONOUS,
+	clearFlags = map[string]uintptr{"rw": unix.MS_RDONLY, "suid": unix.MS_NOSUID, "dev": unix.MS_NODEV, "exec": unix.MS_NOEXEC, "async": unix.MS_SYNCHRONOUS,
 		"atime": unix.MS_NOATIME, "diratime": unix.MS_NODIRATIME, "norelatime": unix.MS_RELATIME, "nostrictatime": unix.MS_STRICTATIME, "nolazytime": unix.MS_LAZYTIME, "defaults": 0,
 		"symfollow": unix.MS_NOSYMFOLLOW, "noiversion": unix.MS_I_VERSION, "loud": unix.MS_SILENT}
-	// fstabOnly are options that mount(8) keeps from the kernel, which would refuse them.
+	// fstabOnly lists options that mount(8) does not pass to the kernel, which would reject them.
 	fstabOnly = []string{"auto", "noauto", "nofail", "_netdev", "nouser", "nousers", "noowner", "nogroup"}
 )
 
-// mountOptions reads options as in mount(8): what is for the kernel, and what is for the file system.
+// mountOptions splits mount(8) options into mount flags and file system data.
 func mountOptions(options []string, always string) (flags uintptr, data string, err error) {
 	var rest []string
 	for _, o := range strings.Split(strings.Join(append(slices.Clone(options), always), ","), ",") {
 		o = strings.TrimSpace(o)
-		f, on := set[o]
-		c, off := clear[o]
+		f, on := setFlags[o]
+		c, off := clearFlags[o]
 		switch {
 		case on:
 			flags |= f
 		case off:
 			flags &^= c
-		case o == "discard": // it would give away blocks that are reserved for the volume
+		case o == "discard": // ignored, because it would free blocks that are reserved for the volume
 		case o == "bind", o == "rbind", o == "remount", o == "loop", strings.HasPrefix(strings.ToLower(o), "x-mount."):
-			return 0, "", disks.Errorf(disks.InvalidArgument, "mount option %q has no meaning for a volume of %s", o, disks.Driver)
+			return 0, "", disks.Errorf(disks.InvalidArgument, "mount option %q is not supported for volumes of %s", o, disks.Driver)
 		case slices.Contains(fstabOnly, o), strings.HasPrefix(o, "comment="), strings.HasPrefix(strings.ToLower(o), "x-"):
 		case o != "" && !slices.Contains(rest, o):
 			rest = append(rest, o)

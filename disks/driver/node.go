@@ -17,12 +17,12 @@ import (
 	"github.com/tripod-cluster/tripod/disks/filesystem"
 )
 
-// NodeGetInfo says which volumes are this node's.
+// NodeGetInfo returns the node's ID and topology.
 func (d *Driver) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
 	return &csi.NodeGetInfoResponse{NodeId: d.cfg.Node, AccessibleTopology: d.topology()}, nil
 }
 
-// NodeGetCapabilities says what can be done on the node.
+// NodeGetCapabilities returns the node operations that the driver supports.
 func (d *Driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
 	res := &csi.NodeGetCapabilitiesResponse{}
 	for _, t := range []csi.NodeServiceCapability_RPC_Type{
@@ -34,17 +34,18 @@ func (d *Driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRe
 	return res, nil
 }
 
-// use opens the volume of a call that uses it in that shape, and keeps others from it until done.
-// What the call lacks is told first. What is the participle of what is to be done.
-func (d *Driver) use(ctx context.Context, what, handle string, c *csi.VolumeCapability, missing error) (v disks.Volume, dev disks.Device, done func(), err error) {
+// lockAndOpen checks a volume against the capability, locks it and opens its device until done is called. argErr is the
+// result of the caller's own argument validation and takes precedence over other errors. action is passed to
+// disks.NameLocks.Take.
+func (d *Driver) lockAndOpen(ctx context.Context, action, handle string, c *csi.VolumeCapability, argErr error) (v disks.Volume, dev disks.Device, done func(), err error) {
 	fail := func(err error) (disks.Volume, disks.Device, func(), error) { return disks.Volume{}, nil, nil, err }
-	if missing != nil {
-		return fail(missing)
+	if argErr != nil {
+		return fail(argErr)
 	}
 	if c == nil {
 		return fail(disks.Errorf(disks.InvalidArgument, "the volume's capability is missing"))
 	}
-	want, err := shapeOf([]*csi.VolumeCapability{c})
+	want, err := accessTypeOf([]*csi.VolumeCapability{c})
 	if err != nil {
 		return fail(err)
 	}
@@ -52,32 +53,32 @@ func (d *Driver) use(ctx context.Context, what, handle string, c *csi.VolumeCapa
 	if err != nil {
 		return fail(err)
 	}
-	if want.raw != (v.FSType == "") { // whatever file system the node's agent thinks of, the volume has its own
-		return fail(disks.Errorf(disks.InvalidArgument, "volume %s has %s", handle, contents(v.FSType)))
+	if want.raw != (v.FSType == "") { // the requested file system type is ignored, because the volume is already formatted
+		return fail(disks.Errorf(disks.InvalidArgument, "volume %s has %s", handle, describeContents(v.FSType)))
 	}
-	free, err := d.busy.Take(ctx, what, "", handle)
+	unlock, err := d.locks.Take(ctx, action, "", handle)
 	if err != nil {
 		return fail(err)
 	}
 	if dev, err = b.Open(ctx, v.Name); err != nil {
-		free()
+		unlock()
 		return fail(err)
 	}
-	return v, dev, func() { dev.Close(); free() }, nil
+	return v, dev, func() { dev.Close(); unlock() }, nil
 }
 
-// absolute refuses a path that is missing or depends on where noded was started.
-func absolute(what, path string) error {
+// requireAbsolute rejects an empty or relative path.
+func requireAbsolute(what, path string) error {
 	if !filepath.IsAbs(path) {
 		return disks.Errorf(disks.InvalidArgument, "the %s path %q is not absolute", what, path)
 	}
 	return nil
 }
 
-// NodeStageVolume mounts a volume for all pods of the node, or has its device last.
+// NodeStageVolume mounts a volume for all pods on the node. For a raw block volume it keeps the device attached.
 func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequest) (*csi.NodeStageVolumeResponse, error) {
 	at := r.GetStagingTargetPath()
-	v, dev, done, err := d.use(ctx, "staged", r.GetVolumeId(), r.GetVolumeCapability(), absolute("staging", at))
+	v, dev, done, err := d.lockAndOpen(ctx, "staged", r.GetVolumeId(), r.GetVolumeCapability(), requireAbsolute("staging", at))
 	if err != nil {
 		return nil, err
 	}
@@ -85,13 +86,13 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 	if v.FSType == "" {
 		return &csi.NodeStageVolumeResponse{}, dev.Hold(true)
 	}
-	on, err := top(at)
+	mount, err := topMount(at)
 	if err != nil {
 		return nil, err
 	}
-	if on != nil {
-		if is, err := shows(on, dev); !is || err != nil {
-			return nil, errors.Join(err, disks.Errorf(disks.FailedPrecondition, "%s has %s mounted already, not volume %s on %s: unmount it", at, on.Source, r.GetVolumeId(), dev.Name()))
+	if mount != nil {
+		if is, err := isMountOf(mount, dev); !is || err != nil {
+			return nil, errors.Join(err, disks.Errorf(disks.FailedPrecondition, "%s has %s mounted already, not volume %s on %s: unmount it", at, mount.Source, r.GetVolumeId(), dev.Name()))
 		}
 		return &csi.NodeStageVolumeResponse{}, nil
 	}
@@ -102,16 +103,16 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 	if err := os.MkdirAll(at, 0o750); err != nil {
 		return nil, fmt.Errorf("stage %s: %w", r.GetVolumeId(), err)
 	}
-	grown, err := ready(ctx, v, dev)
+	grown, err := prepareFileSystem(ctx, v, dev)
 	if err != nil {
 		return nil, fmt.Errorf("volume %s: %w", r.GetVolumeId(), err)
 	}
 	if err := unix.Mount(dev.Name(), at, v.FSType, flags, data); err != nil {
-		return nil, fmt.Errorf("mount volume %s (%s, options %q): %w; the kernel's log says more: `journalctl -k`", r.GetVolumeId(), v.FSType, data, err)
+		return nil, fmt.Errorf("mount volume %s (%s, options %q): %w; see the kernel log: `journalctl -k`", r.GetVolumeId(), v.FSType, data, err)
 	}
-	// Programs that want an empty directory for their data, databases above all, take it for one.
+	// Remove lost+found, because many programs, especially databases, require an empty data directory.
 	if err := os.Remove(filepath.Join(at, "lost+found")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		d.cfg.Log.Debug("lost+found stays", "volume", r.GetVolumeId(), "err", err) // something is in it, or the volume is read-only
+		d.cfg.Log.Debug("cannot remove lost+found", "volume", r.GetVolumeId(), "err", err) // it is not empty, or the volume is read-only
 	}
 	if grown {
 		if err := filesystem.Grow(v.FSType, at, dev, v.Size); err != nil {
@@ -121,24 +122,24 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 	return &csi.NodeStageVolumeResponse{}, nil
 }
 
-// ready has the file system on the device in a state to be mounted, and says whether the device
-// has grown beyond it. One that is mounted, here or in a container that is about to end, is left alone.
-func ready(ctx context.Context, v disks.Volume, dev disks.Device) (grown bool, err error) {
-	if busy, err := claimed(dev.Name()); busy || err != nil {
+// prepareFileSystem checks and repairs the file system before a mount, and reports whether it must then be expanded to
+// fill the device. It skips a file system that is still mounted, on the host or in a terminating container.
+func prepareFileSystem(ctx context.Context, v disks.Volume, dev disks.Device) (grown bool, err error) {
+	if busy, err := heldExclusively(dev.Name()); busy || err != nil {
 		return false, err
 	}
 	is, err := filesystem.Look(dev)
 	if err != nil {
 		return false, err
 	}
-	if is.FSType != v.FSType { // it was made with one: to make another would cost what can still be saved
-		return false, disks.Errorf(disks.Internal, "there is no %s on %s any more: its first blocks are damaged; look at it while no pod has the volume", v.FSType, dev.Name())
+	if is.FSType != v.FSType { // reformatting would destroy data that may still be recoverable
+		return false, disks.Errorf(disks.Internal, "no %s file system found on %s: its superblock is damaged; inspect it while no pod uses the volume", v.FSType, dev.Name())
 	}
 	return filesystem.CanGrow(v.FSType) == nil && is.Size < v.Size, is.Mend(ctx, dev.Name(), v.Size)
 }
 
-// claimed reports whether a block device is mounted or otherwise held exclusively.
-func claimed(device string) (bool, error) {
+// heldExclusively reports whether a block device is mounted or otherwise held exclusively.
+func heldExclusively(device string) (bool, error) {
 	// A child that is forked while the device is open keeps the exclusive claim until its exec, and the
 	// mount that follows would fail with EBUSY.
 	syscall.ForkLock.RLock()
@@ -153,24 +154,24 @@ func claimed(device string) (bool, error) {
 	return false, f.Close()
 }
 
-// NodeUnstageVolume takes a volume off the node; its device goes with the last that has it mounted.
+// NodeUnstageVolume unmounts a volume from its staging path. The device is detached when its last mount is gone.
 func (d *Driver) NodeUnstageVolume(ctx context.Context, r *csi.NodeUnstageVolumeRequest) (*csi.NodeUnstageVolumeResponse, error) {
-	b, name, err := d.of(r.GetVolumeId())
+	b, name, err := d.resolveHandle(r.GetVolumeId())
 	if disks.CodeOf(err) == disks.InvalidArgument {
 		return nil, err
 	}
-	if err := absolute("staging", r.GetStagingTargetPath()); err != nil {
+	if err := requireAbsolute("staging", r.GetStagingTargetPath()); err != nil {
 		return nil, err
 	}
-	free, err := d.busy.Take(ctx, "unstaged", "", r.GetVolumeId())
+	unlock, err := d.locks.Take(ctx, "unstaged", "", r.GetVolumeId())
 	if err != nil {
 		return nil, err
 	}
-	defer free()
-	if b != nil { // else its pool is no more, or it is none of ours
+	defer unlock()
+	if b != nil { // nil if the pool is no longer configured or the ID is not from this driver
 		err := b.Release(ctx, name)
-		if disks.CodeOf(err) == disks.FailedPrecondition { // the pool's disk is away: that holds up no pod's end
-			d.cfg.Log.Warn("the device of a volume may stay until the next boot", "volume", r.GetVolumeId(), "err", err)
+		if disks.CodeOf(err) == disks.FailedPrecondition { // an unavailable disk must not block pod termination
+			d.cfg.Log.Warn("cannot release the device of a volume; it may stay attached until the next boot", "volume", r.GetVolumeId(), "err", err)
 		} else if err != nil {
 			return nil, err
 		}
@@ -178,10 +179,10 @@ func (d *Driver) NodeUnstageVolume(ctx context.Context, r *csi.NodeUnstageVolume
 	return &csi.NodeUnstageVolumeResponse{}, unmount(r.GetStagingTargetPath())
 }
 
-// NodePublishVolume gives a pod the staged volume.
+// NodePublishVolume bind-mounts a staged volume at a pod's target path.
 func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	at := r.GetTargetPath()
-	v, dev, done, err := d.use(ctx, "published", r.GetVolumeId(), r.GetVolumeCapability(), errors.Join(absolute("target", at), absolute("staging", r.GetStagingTargetPath())))
+	v, dev, done, err := d.lockAndOpen(ctx, "published", r.GetVolumeId(), r.GetVolumeCapability(), errors.Join(requireAbsolute("target", at), requireAbsolute("staging", r.GetStagingTargetPath())))
 	if err != nil {
 		return nil, err
 	}
@@ -189,35 +190,35 @@ func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 	from := dev.Name()
 	if v.FSType != "" {
 		from = r.GetStagingTargetPath()
-		on, err := top(from)
+		mount, err := topMount(from)
 		if err != nil {
 			return nil, err
 		}
-		if is, err := shows(on, dev); !is || err != nil {
+		if is, err := isMountOf(mount, dev); !is || err != nil {
 			return nil, errors.Join(err, disks.Errorf(disks.FailedPrecondition, "volume %s is not staged on %s", r.GetVolumeId(), from))
 		}
 	}
-	on, err := top(at)
+	mount, err := topMount(at)
 	if err != nil {
 		return nil, err
 	}
-	if on != nil {
-		is, err := shows(on, dev)
-		if !is || readOnly(on) != r.GetReadonly() {
+	if mount != nil {
+		is, err := isMountOf(mount, dev)
+		if !is || readOnly(mount) != r.GetReadonly() {
 			err = errors.Join(err, disks.Errorf(disks.AlreadyExists, "%s has something else mounted, or volume %s in another mode: unpublish it", at, r.GetVolumeId()))
 		}
 		return &csi.NodePublishVolumeResponse{}, err
 	}
 	if r.GetVolumeCapability().GetAccessMode().GetMode() == csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
-		other, err := elsewhere(dev, r.GetStagingTargetPath())
+		other, err := otherMountPoint(dev, r.GetStagingTargetPath())
 		if err == nil && other != "" {
-			err = disks.Errorf(disks.FailedPrecondition, "volume %s is for one pod at a time, and is published on %s", r.GetVolumeId(), other)
+			err = disks.Errorf(disks.FailedPrecondition, "volume %s allows only one pod at a time and is already published on %s", r.GetVolumeId(), other)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	if err := mountpoint(at, v.FSType != ""); err != nil {
+	if err := createMountPoint(at, v.FSType != ""); err != nil {
 		return nil, err
 	}
 	if err := bind(from, at, r.GetReadonly()); err != nil {
@@ -226,13 +227,13 @@ func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 	return &csi.NodePublishVolumeResponse{}, nil
 }
 
-// NodeUnpublishVolume takes a volume from a pod.
+// NodeUnpublishVolume unmounts and removes a pod's target path.
 func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolumeRequest) (*csi.NodeUnpublishVolumeResponse, error) {
-	if _, _, err := d.of(r.GetVolumeId()); disks.CodeOf(err) == disks.InvalidArgument {
+	if _, _, err := d.resolveHandle(r.GetVolumeId()); disks.CodeOf(err) == disks.InvalidArgument {
 		return nil, err
 	}
 	at := r.GetTargetPath()
-	if err := absolute("target", at); err != nil {
+	if err := requireAbsolute("target", at); err != nil {
 		return nil, err
 	}
 	if err := unmount(at); err != nil {
@@ -244,12 +245,12 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 	return &csi.NodeUnpublishVolumeResponse{}, nil
 }
 
-// at finds what a volume's call speaks of by a path: NotFound where the volume is not mounted there.
-func (d *Driver) at(ctx context.Context, handle, path string) (v disks.Volume, dev disks.Device, err error) {
+// openMountedAt opens a volume that is mounted on path. It fails with NotFound if the volume is not mounted there.
+func (d *Driver) openMountedAt(ctx context.Context, handle, path string) (v disks.Volume, dev disks.Device, err error) {
 	if path == "" {
 		return v, nil, disks.Errorf(disks.InvalidArgument, "the volume's path is missing")
 	}
-	b, name, err := d.of(handle)
+	b, name, err := d.resolveHandle(handle)
 	if err == nil {
 		v, err = b.Volume(name)
 	}
@@ -260,29 +261,29 @@ func (d *Driver) at(ctx context.Context, handle, path string) (v disks.Volume, d
 	if !filepath.IsAbs(path) {
 		return v, nil, missing
 	}
-	on, err := top(path)
-	if on == nil {
+	mount, err := topMount(path)
+	if mount == nil {
 		return v, nil, errors.Join(err, missing)
 	}
 	if dev, err = b.Open(ctx, name); err != nil {
 		return v, nil, err
 	}
-	if is, err := shows(on, dev); !is || err != nil {
+	if is, err := isMountOf(mount, dev); !is || err != nil {
 		dev.Close()
 		return v, nil, errors.Join(err, missing)
 	}
 	return v, dev, nil
 }
 
-// NodeExpandVolume has a volume's file system take up the room that the volume got.
+// NodeExpandVolume resizes the device and the file system of a volume that has been expanded.
 func (d *Driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRequest) (*csi.NodeExpandVolumeResponse, error) {
-	v, dev, err := d.at(ctx, r.GetVolumeId(), r.GetVolumePath())
+	v, dev, err := d.openMountedAt(ctx, r.GetVolumeId(), r.GetVolumePath())
 	if err != nil {
 		return nil, err
 	}
 	defer dev.Close()
-	if size, _, err := sizes(r.GetCapacityRange()); err != nil || size > v.Size {
-		return nil, errors.Join(err, disks.Errorf(disks.OutOfRange, "volume %s has %s, not %s: its pool has to grow it first", r.GetVolumeId(), disks.Bytes(v.Size), disks.Bytes(size)))
+	if size, _, err := parseCapacityRange(r.GetCapacityRange()); err != nil || size > v.Size {
+		return nil, errors.Join(err, disks.Errorf(disks.OutOfRange, "volume %s has %s, not %s: it must be expanded in its pool first", r.GetVolumeId(), disks.Bytes(v.Size), disks.Bytes(size)))
 	}
 	if err := dev.Grow(); err != nil {
 		return nil, err
@@ -303,7 +304,7 @@ type inspector interface {
 // inspect is a shortcut for usage readings, which are frequent. ok is true if the volume's backend has
 // the shortcut and the volume is mounted on path; size is then that of its device.
 func (d *Driver) inspect(handle, path string) (raw bool, size int64, ok bool) {
-	b, name, err := d.of(handle)
+	b, name, err := d.resolveHandle(handle)
 	cheap, has := b.(inspector)
 	if err != nil || !has || !filepath.IsAbs(path) {
 		return false, 0, false
@@ -313,9 +314,9 @@ func (d *Driver) inspect(handle, path string) (raw bool, size int64, ok bool) {
 		return false, 0, false
 	}
 	defer dev.Close()
-	on, _ := top(path) // nil on an error, which the slow path reports
+	mount, _ := topMount(path) // nil on an error, which the slow path reports
 	seeker, seeks := dev.(io.Seeker)
-	if is, err := shows(on, dev); !is || err != nil || !seeks {
+	if is, err := isMountOf(mount, dev); !is || err != nil || !seeks {
 		return false, 0, false
 	}
 	info, err := os.Stat(path)
@@ -326,11 +327,11 @@ func (d *Driver) inspect(handle, path string) (raw bool, size int64, ok bool) {
 	return !info.IsDir(), size, err == nil
 }
 
-// NodeGetVolumeStats says how full a volume is.
+// NodeGetVolumeStats returns the capacity and usage of a volume.
 func (d *Driver) NodeGetVolumeStats(ctx context.Context, r *csi.NodeGetVolumeStatsRequest) (*csi.NodeGetVolumeStatsResponse, error) {
 	raw, size, ok := d.inspect(r.GetVolumeId(), r.GetVolumePath())
 	if !ok {
-		v, dev, err := d.at(ctx, r.GetVolumeId(), r.GetVolumePath())
+		v, dev, err := d.openMountedAt(ctx, r.GetVolumeId(), r.GetVolumePath())
 		if err != nil {
 			return nil, err
 		}
@@ -342,7 +343,7 @@ func (d *Driver) NodeGetVolumeStats(ctx context.Context, r *csi.NodeGetVolumeSta
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(r.GetVolumePath(), &st); err != nil {
-		return nil, fmt.Errorf("ask volume %s for its usage: %w", r.GetVolumeId(), err)
+		return nil, fmt.Errorf("get the usage of volume %s: %w", r.GetVolumeId(), err)
 	}
 	bytes := &csi.VolumeUsage{Unit: csi.VolumeUsage_BYTES, Total: int64(st.Blocks) * st.Bsize, Available: int64(st.Bavail) * st.Bsize, Used: int64(st.Blocks-st.Bfree) * st.Bsize}
 	inodes := &csi.VolumeUsage{Unit: csi.VolumeUsage_INODES, Total: int64(st.Files), Available: int64(st.Ffree), Used: int64(st.Files - st.Ffree)}

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { mountstest.Main(m) }
 
 const mib = 1 << 20
 
-// serve runs a driver whose only pool is in dir, and gives its socket.
+// serve runs a driver with a single pool in dir and returns it with its socket path.
 func serve(t *testing.T, dir string) (*Driver, string) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
@@ -41,9 +41,9 @@ func serve(t *testing.T, dir string) (*Driver, string) {
 	return d, socket
 }
 
-// Kubernetes' own tests of CSI drivers, of which one skips what a driver does not claim.
+// TestSanity runs the upstream csi-sanity suite, which skips capabilities that the driver does not advertise.
 func TestSanity(t *testing.T) {
-	_, socket := serve(t, disktest.Disk(t, "xfs", 4096*mib)) // with snapshots of volumes in use
+	_, socket := serve(t, disktest.Disk(t, "xfs", 4096*mib)) // xfs supports snapshots of volumes in use
 	c := sanity.NewTestConfig()
 	c.Address = "unix://" + socket
 	c.TargetPath, c.StagingPath = filepath.Join(t.TempDir(), "target"), filepath.Join(t.TempDir(), "staging")

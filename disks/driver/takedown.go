@@ -14,15 +14,14 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// staged is where a node stages this driver's volumes, as kubelet names it.
-const staged = "/var/lib/kubelet/plugins/kubernetes.io/csi/" + disks.Driver
+// stagingRoot is the directory where this driver's volumes are staged, following kubelet's layout.
+const stagingRoot = "/var/lib/kubelet/plugins/kubernetes.io/csi/" + disks.Driver
 
-// TakeDown unmounts all volumes that are staged on this host, wherever they are mounted, for a
-// host whose pods have ended and whose noded has stopped.
-func TakeDown() error { return takeDown(staged) }
+// TakeDown removes every mount of every volume that is staged on this host. The pods and noded must already be stopped.
+func TakeDown() error { return takeDown(stagingRoot) }
 
-func takeDown(staged string) error {
-	real, err := filepath.EvalSymlinks(staged)
+func takeDown(stagingRoot string) error {
+	real, err := filepath.EvalSymlinks(stagingRoot)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -48,7 +47,7 @@ func takeDown(staged string) error {
 		if !ours[disk{m.Major, m.Minor, m.Source}] {
 			continue
 		}
-		// With one may go another that shows the same.
+		// Mount propagation may have removed this mount together with an earlier one.
 		if err := unix.Unmount(m.Mountpoint, unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 			errs = append(errs, fmt.Errorf("unmount %s: %w", m.Mountpoint, err))
 		}

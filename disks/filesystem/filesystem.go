@@ -1,5 +1,5 @@
-// Package filesystem makes, checks and grows the file systems of volumes. Those of
-// FileSystems that the host has the tools for are at hand; growing needs none.
+// Package filesystem formats, checks and resizes the file systems of local volumes. It supports those of
+// disks.FileSystems whose tools are installed on the host. Online resizing needs no tools.
 package filesystem
 
 import (
@@ -15,34 +15,34 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
-// kind is what there is to know of one file system.
-type kind struct {
-	smallest int64 // that is of use: with a journal, and able to grow
-	mkfs     hosttool.Tool
-	// options are mkfs's for a disk whose blocks shall stay reserved. Blocks and sectors of 4096
-	// bytes fit every disk, also after a move to another one.
+// fsProperties describes how to create and mount one type of file system.
+type fsProperties struct {
+	minSize int64 // minimum size in bytes that allows a journal and expansion
+	mkfs    hosttool.Tool
+	// options are the mkfs options, chosen so that the disk's blocks stay reserved. Blocks and sectors of 4096 bytes
+	// work on every disk, so the volume can be moved to another one.
 	options []string
-	mount   string // options that it always has
+	mount   string // mount options that always apply
 }
 
-var kinds = map[string]kind{
-	// Nobody but the pod writes to the volume, so that nothing is kept for root.
-	"ext4": {smallest: 16 << 20, mkfs: hosttool.Tool{Name: "mkfs.ext4", Package: "e2fsprogs"}, options: []string{"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro"}},
-	// A copy has the UUID of what it is a copy of, and is mounted beside it.
-	"xfs":   {smallest: 300 << 20, mkfs: hosttool.Tool{Name: "mkfs.xfs", Package: "xfsprogs"}, options: []string{"-q", "-f", "-K", "-s", "size=4096"}, mount: "nouuid"},
-	"btrfs": {smallest: 256 << 20, mkfs: hosttool.Tool{Name: "mkfs.btrfs", Package: "btrfs-progs"}, options: []string{"-q", "-f", "-K"}},
+var supported = map[string]fsProperties{
+	// Only the pod writes to the volume, so no blocks are reserved for root.
+	"ext4": {minSize: 16 << 20, mkfs: hosttool.Tool{Name: "mkfs.ext4", Package: "e2fsprogs"}, options: []string{"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro"}},
+	// nouuid allows mounting a clone together with its source, which has the same UUID.
+	"xfs":   {minSize: 300 << 20, mkfs: hosttool.Tool{Name: "mkfs.xfs", Package: "xfsprogs"}, options: []string{"-q", "-f", "-K", "-s", "size=4096"}, mount: "nouuid"},
+	"btrfs": {minSize: 256 << 20, mkfs: hosttool.Tool{Name: "mkfs.btrfs", Package: "btrfs-progs"}, options: []string{"-q", "-f", "-K"}},
 }
 
-// Types are the file systems that this host can make.
+// Types returns the file systems that this host can create.
 func Types() []string {
 	return slices.DeleteFunc(slices.Clone(disks.FileSystems), func(t string) bool { return Usable(t) != nil })
 }
 
-// Usable says whether this host can make the file system, and else what it lacks.
+// Usable returns an error if the file system is unsupported or its mkfs is not installed.
 func Usable(fs string) error {
-	k, ok := kinds[fs]
+	k, ok := supported[fs]
 	if !ok {
-		return disks.Errorf(disks.InvalidArgument, "file system %q: a volume can have %s", fs, strings.Join(disks.FileSystems, ", "))
+		return disks.Errorf(disks.InvalidArgument, "file system %q is not supported: use one of %s", fs, strings.Join(disks.FileSystems, ", "))
 	}
 	if err := k.mkfs.Find(); err != nil {
 		return disks.Errorf(disks.FailedPrecondition, "file system %s: %w", fs, err)
@@ -50,8 +50,8 @@ func Usable(fs string) error {
 	return nil
 }
 
-// Default is the file system of a volume for which nobody names one: the first that this
-// host can grow while it is mounted. That is ext4, but for containers that lack the right.
+// Default returns the file system for a volume that specifies none: the first one that this host can resize online.
+// That is ext4, except in containers without CAP_SYS_RESOURCE.
 func Default(size int64) string {
 	for _, fs := range Types() {
 		if CanGrow(fs) == nil && Smallest(fs) <= size {
@@ -61,15 +61,15 @@ func Default(size int64) string {
 	return disks.FileSystems[0]
 }
 
-// Smallest is the size of the smallest volume with that file system.
-func Smallest(fs string) int64 { return kinds[fs].smallest }
+// Smallest returns the minimum size in bytes of a volume with the given file system.
+func Smallest(fs string) int64 { return supported[fs].minSize }
 
-// Make makes a file system in a file or on a device. That it reads as zeros saves to write them.
+// Make formats a file or device. Set zeros if it already reads as zeros, so that mkfs can skip zeroing.
 func Make(ctx context.Context, fs, path string, zeros bool) error {
 	if err := Usable(fs); err != nil {
 		return err
 	}
-	k := kinds[fs]
+	k := supported[fs]
 	options := slices.Clone(k.options)
 	if zeros && fs == "ext4" {
 		options = append(options, "-E", "nodiscard,assume_storage_prezeroed=1")
@@ -80,24 +80,24 @@ func Make(ctx context.Context, fs, path string, zeros bool) error {
 	return err
 }
 
-// Settled refuses a copy whose btrfs has a log to replay: the log is lost to one that gets another
-// identity, and the file system with it. A power cut leaves such a log until the next mount.
+// CheckLogReplayed rejects a btrfs copy that has a log to replay. Changing the UUID would invalidate the log and so
+// destroy the file system. A power failure leaves such a log until the next mount.
 func Settled(fs string, r io.ReaderAt) error {
 	if fs != "btrfs" {
 		return nil
 	}
 	b := make([]byte, 8)
 	if _, err := r.ReadAt(b, 64<<10+0x60); err != nil { // log_root of btrfs_super_block
-		return fmt.Errorf("read the file system's first blocks: %w", err)
+		return fmt.Errorf("read the superblock: %w", err)
 	}
 	if binary.LittleEndian.Uint64(b) != 0 {
-		return disks.Errorf(disks.FailedPrecondition, "its btrfs has to be mounted before it can be copied, as after a power cut: start a pod that uses it")
+		return disks.Errorf(disks.FailedPrecondition, "the btrfs log must be replayed before the volume can be copied, for example after a power failure: start a pod that uses the volume")
 	}
 	return nil
 }
 
-// Part makes a copy another file system than the one it was copied from, where the kernel
-// would take the two for one.
+// AssignNewUUID gives a btrfs copy its own UUID, because the kernel would otherwise treat it and its source as one file
+// system. It does nothing for other types.
 func Part(ctx context.Context, fs, path string) error {
 	if fs != "btrfs" {
 		return nil
@@ -106,25 +106,25 @@ func Part(ctx context.Context, fs, path string) error {
 	return err
 }
 
-// Mend has a file system that was looked at fit for being mounted: without faults, and as big
-// as its device, where it could not grow while it is mounted. The device must not be.
+// Repair prepares an unmounted file system for mounting. It fixes recorded errors, and resizes the file system to fill
+// its device if that is not possible online.
 func (s State) Mend(ctx context.Context, dev string, size int64) error {
 	grow := s.Size/ext4Block < size/ext4Block && CanGrow(s.FSType) != nil
-	if s.FSType != "ext4" || !s.Faults && !grow { // the others mend themselves when they are mounted
+	if s.FSType != "ext4" || !s.Faults && !grow { // xfs and btrfs recover when they are mounted
 		return nil
 	}
-	how := "-p"
+	fsckFlags := "-p"
 	if grow {
-		how = "-fp" // resize2fs insists
+		fsckFlags = "-fp" // resize2fs requires a forced check
 	}
 	var err error
-	_, err = hosttool.Tool{Name: "e2fsck", Package: "e2fsprogs", Leave: true}.Run(ctx, how, dev)
+	_, err = hosttool.Tool{Name: "e2fsck", Package: "e2fsprogs", Leave: true}.Run(ctx, fsckFlags, dev)
 	switch code := hosttool.Code(err); {
-	case code == 0, code > 0 && code&^3 == 0: // 1 and 2: mended
+	case code == 0, code > 0 && code&^3 == 0: // exit codes 1 and 2 mean that errors were corrected
 	case code < 0:
 		return fmt.Errorf("check the file system: %w", err)
 	default:
-		return disks.Errorf(disks.Internal, "the file system has faults that are not mended without being asked; `e2fsck %s` does so while no pod has the volume: %w", dev, err)
+		return disks.Errorf(disks.Internal, "the file system has errors that cannot be repaired automatically; run `e2fsck %s` while no pod uses the volume: %w", dev, err)
 	}
 	if !grow {
 		return nil
@@ -133,22 +133,23 @@ func (s State) Mend(ctx context.Context, dev string, size int64) error {
 	return err
 }
 
-// Options are those with which a file system is always mounted.
-func Options(fs string) string { return kinds[fs].mount }
+// Options returns the mount options that always apply to a file system.
+func Options(fs string) string { return supported[fs].mount }
 
-// State is what the first blocks of a disk say.
+// State is the information in a file system's superblock.
 type State struct {
-	FSType string // empty: none that a volume can have
-	Size   int64  // in bytes, that the file system uses
-	// Faults says that it was found to have some. What a power cut leaves is none: the journal is for that.
+	FSType string // empty if no supported file system was found
+	Size   int64  // size of the file system in bytes
+	// Faults is true if the superblock records errors. An unclean shutdown does not count, because the journal covers
+	// it.
 	Faults bool
 }
 
-// Look reads the state of a file, or of a device that is not mounted.
+// ReadState reads the superblock of an image file or an unmounted device.
 func Look(r io.ReaderAt) (s State, err error) {
 	b := make([]byte, 68<<10)
 	if n, err := r.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
-		return s, fmt.Errorf("read the file system's first blocks: %w", err)
+		return s, fmt.Errorf("read the superblock: %w", err)
 	} else if n < len(b) {
 		return s, nil
 	}
@@ -156,7 +157,7 @@ func Look(r io.ReaderAt) (s State, err error) {
 	switch ext, bt := b[1024:], b[64<<10:]; {
 	case le.Uint16(ext[0x38:]) == 0xef53:
 		blocks := uint64(le.Uint32(ext[4:]))
-		if le.Uint32(ext[0x60:])&0x80 != 0 { // the feature 64bit
+		if le.Uint32(ext[0x60:])&0x80 != 0 { // the 64bit feature
 			blocks |= uint64(le.Uint32(ext[0x150:])) << 32
 		}
 		const valid = 1

@@ -12,36 +12,37 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// The kernel's requests to grow a mounted file system: include/uapi/linux of btrfs.h,
-// fs/ext4/ext4.h, fs/xfs/libxfs/xfs_fs.h.
+// The ioctls that resize a mounted file system, from the kernel's include/uapi/linux/btrfs.h, fs/ext4/ext4.h and
+// fs/xfs/libxfs/xfs_fs.h.
 const (
 	ext4Resize  = 0x40086610 // uint64, blocks
 	btrfsResize = 0x50009403 // 4096 bytes: int64, then text
 	xfsGeometry = 0x80705864 // 112 bytes
-	xfsGrow     = 0x4010586e // uint64 blocks, uint32 most percent for inodes
+	xfsGrow     = 0x4010586e // uint64 blocks, uint32 maximum percentage for inodes
 )
 
-const ext4Block = 4096 // as Make has it
+const ext4Block = 4096 // the block size that Make uses
 
-// CanGrow says whether this process may grow a mounted file system, and else why not.
+// CanGrow returns an error if this process is not allowed to resize the file system while it is mounted.
 func CanGrow(fs string) error {
 	if fs != "ext4" {
-		return nil // root may
+		return nil // being root is sufficient
 	}
 	h := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var c [2]unix.CapUserData
 	if err := unix.Capget(&h, &c[0]); err != nil || c[0].Effective&(1<<unix.CAP_SYS_RESOURCE) == 0 {
-		return disks.Errorf(disks.FailedPrecondition, "noded lacks the capability CAP_SYS_RESOURCE, without which the kernel grows no ext4 that is mounted: it grows when it is mounted next, with the next pod")
+		return disks.Errorf(disks.FailedPrecondition, "noded lacks CAP_SYS_RESOURCE, which is required to resize a mounted ext4 file system: it will be resized when it is mounted for the next pod")
 	}
 	return nil
 }
 
-// Grow has the file system that is mounted on dir fill its device dev of size bytes, also while
-// it is written to. One that does already stays as it is, and needs no right to grow.
+// Grow resizes the file system that is mounted on dir to fill dev, which has size bytes. The file system may be in use.
+// If it already fills the device, Grow succeeds without any capability.
 func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 	if err := CanGrow(fs); err != nil {
-		// It may have grown when it was mounted. The kernel keeps the first blocks of a mounted ext4 where this reads them.
-		if is, lerr := Look(dev); lerr == nil && is.FSType == fs && is.Size/ext4Block >= size/ext4Block {
+		// The file system may have been resized just before it was mounted. The kernel caches the superblock of a
+		// mounted ext4 in the device's page cache, so this read is current.
+		if state, lerr := Look(dev); lerr == nil && state.FSType == fs && state.Size/ext4Block >= size/ext4Block {
 			return nil
 		}
 		return err
@@ -51,7 +52,7 @@ func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 		return fmt.Errorf("grow the file system: %w", err)
 	}
 	defer d.Close()
-	ask := func(request uint, arg []byte) error {
+	ioctl := func(request uint, arg []byte) error {
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, d.Fd(), uintptr(request), uintptr(unsafe.Pointer(&arg[0]))); errno != 0 {
 			return errno
 		}
@@ -60,14 +61,14 @@ func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 	ne := binary.NativeEndian
 	switch fs {
 	case "ext4":
-		err = ask(ext4Resize, ne.AppendUint64(nil, uint64(size/ext4Block)))
+		err = ioctl(ext4Resize, ne.AppendUint64(nil, uint64(size/ext4Block)))
 	case "btrfs":
 		arg := make([]byte, 4096)
 		copy(arg[8:], "max")
-		err = ask(btrfsResize, arg)
+		err = ioctl(btrfsResize, arg)
 	case "xfs":
 		geo := make([]byte, 112)
-		if err = ask(xfsGeometry, geo); err != nil {
+		if err = ioctl(xfsGeometry, geo); err != nil {
 			break
 		}
 		blocks := uint64(size) / uint64(ne.Uint32(geo))
@@ -77,9 +78,9 @@ func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 		arg := make([]byte, 16)
 		ne.PutUint64(arg, blocks)
 		ne.PutUint32(arg[8:], ne.Uint32(geo[28:]))
-		err = ask(xfsGrow, arg)
+		err = ioctl(xfsGrow, arg)
 	default:
-		return disks.Errorf(disks.InvalidArgument, "file system %q does not grow", fs)
+		return disks.Errorf(disks.InvalidArgument, "file system %q cannot be resized", fs)
 	}
 	if err != nil {
 		return fmt.Errorf("grow the %s on %s to %d bytes: %w", fs, dir, size, err)

@@ -17,34 +17,33 @@ import (
 	"github.com/tripod-cluster/tripod/disks/loop"
 )
 
-// Where the disk's file system can share blocks between files, a copy's contents are fixed at once, also
-// of a volume in use: what had been written by then is in it, as after a power cut. It then gets
-// blocks of its own (unshare.go). Elsewhere
-// it is copied, which may take longer than anybody waits for an answer: it goes on, and who
-// asks again gets it when it is done. Meanwhile nobody may write to what is copied.
+// If the pool's file system supports reflinks, a copy captures its source instantly, even while the source is in use,
+// and is crash-consistent. The copy then gets its own blocks (unshare.go). Without reflinks the data is copied, which
+// may outlast the request. The copy then continues in the background, and a retry returns the result. The source must
+// not be written to in the meantime.
 
-// copyOf makes a volume of a snapshot or of another volume.
-func (p *Pool) copyOf(ctx context.Context, w disks.Wish, m meta, done func()) (disks.Volume, error) {
-	kind, from := "volumes", w.From.Volume
-	if w.From.Snapshot != "" {
-		kind, from = "snapshots", w.From.Snapshot
+// createFromSource creates a volume from a snapshot or another volume.
+func (p *Pool) createFromSource(ctx context.Context, spec disks.Wish, m meta, done func()) (disks.Volume, error) {
+	kind, from := "volumes", spec.From.Volume
+	if spec.From.Snapshot != "" {
+		kind, from = "snapshots", spec.From.Snapshot
 	}
 	src, size, err := p.read(kind, from)
 	switch {
 	case err != nil:
-	case src.FSType != w.FSType:
-		err = disks.Errorf(disks.InvalidArgument, "%s has %s, and so has a copy of it, not %s", from, contents(src.FSType), contents(w.FSType))
-	case w.Limit > 0 && size > w.Limit:
-		err = disks.Errorf(disks.OutOfRange, "%s has %s, and a copy of it is no smaller", from, disks.Bytes(size))
+	case src.FSType != spec.FSType:
+		err = disks.Errorf(disks.InvalidArgument, "source %s has %s, so its copy cannot have %s", from, describeContents(src.FSType), describeContents(spec.FSType))
+	case spec.Limit > 0 && size > spec.Limit:
+		err = disks.Errorf(disks.OutOfRange, "source %s has %s, and its copy cannot be smaller", from, disks.Bytes(size))
 	default:
-		size, err = disks.Fit(max(size, w.Size), w.Limit, 0, unit)
+		size, err = disks.Fit(max(size, spec.Size), spec.Limit, 0, sizeUnit)
 	}
 	if err != nil {
 		done()
 		return disks.Volume{}, err
 	}
 	m = p.inherit(m, src)
-	return m.volume(w.Name, size), p.copy(ctx, kind, from, "volumes", w.Name, m, size, done)
+	return m.volume(spec.Name, size), p.copy(ctx, kind, from, "volumes", spec.Name, m, size, done)
 }
 
 // inherit gives a copy the properties of its source. Only a copy of a sparse file may be sparse:
@@ -54,83 +53,83 @@ func (p *Pool) inherit(m, src meta) meta {
 	return m
 }
 
-func contents(fs string) string {
+func describeContents(fs string) string {
 	if fs == "" {
 		return "raw blocks"
 	}
 	return "the file system " + fs
 }
 
-// copy makes a volume or snapshot of another. It calls done when it is over, which may be later.
+// copy copies a volume or snapshot. It calls done when the copy has finished, which may be after it returns.
 func (p *Pool) copy(ctx context.Context, kind, from, to, name string, m meta, size int64, done func()) error {
 	f, err := os.Open(p.path(kind, from, "disk"))
 	if err != nil {
 		done()
 		return fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
-	part := func(ctx context.Context, dst *os.File) error {
-		if err := filesystem.Settled(m.FSType, dst); err != nil || to == "snapshots" { // nobody mounts one
+	assignUUID := func(ctx context.Context, dst *os.File) error {
+		if err := filesystem.Settled(m.FSType, dst); err != nil || to == "snapshots" { // snapshots are never mounted, so they need no new UUID
 			return err
 		}
 		return filesystem.Part(ctx, m.FSType, dst.Name())
 	}
-	reason := p.clones()
-	end := func() { f.Close(); done() }
-	if reason == nil {
+	reflinkErr := p.checkReflink()
+	cleanup := func() { f.Close(); done() }
+	if reflinkErr == nil {
 		if err := flush(f); err != nil {
-			end()
-			return fmt.Errorf("pool %s: write out what %s has in memory: %w", p.cfg.Name, from, err)
+			cleanup()
+			return fmt.Errorf("pool %s: flush %s: %w", p.cfg.Name, from, err)
 		}
-		share := func(dst *os.File) error { return p.share(dst, f, size, m.Sparse) }
+		reflink := func(dst *os.File) error { return p.reflink(dst, f, size, m.Sparse) }
 		if to == "snapshots" || m.Sparse {
-			defer end()
-			return p.put(ctx, to, name, m, share, part)
+			defer cleanup()
+			return p.createImage(ctx, to, name, m, reflink, assignUUID)
 		}
-		// A volume cannot be rewritten once a pod may write to it.
+		// Unshare the blocks now, because a volume cannot be rewritten once a pod may write to it.
 		return p.jobs.Run(ctx, "copied", to, name, func(ctx context.Context) error {
-			defer end()
-			return p.put(ctx, to, name, m, share, func(ctx context.Context, dst *os.File) error {
+			defer cleanup()
+			return p.createImage(ctx, to, name, m, reflink, func(ctx context.Context, dst *os.File) error {
 				if err := unshare(ctx, dst); err != nil {
 					return err
 				}
-				return part(ctx, dst)
+				return assignUUID(ctx, dst)
 			})
 		})
 	}
-	wanted := context.Background() // ends when a pod wants the source
+	sourceCtx := context.Background() // cancelled when a pod needs the source
 	if kind == "volumes" {
-		free, err := p.busy.Take(ctx, "copied", kind, from)
+		unlock, err := p.locks.Take(ctx, "copied", kind, from)
 		if err != nil {
-			end()
+			cleanup()
 			return err
 		}
 		var unregister func()
-		wanted, unregister = p.sources.register(from)
-		was := end
-		end = func() { unregister(); free(); was() }
+		sourceCtx, unregister = p.sources.register(from)
+		previous := cleanup
+		cleanup = func() { unregister(); unlock(); previous() }
 		d, err := loop.Find(f)
 		if d != nil {
 			d.Close()
-			err = disks.Errorf(disks.FailedPrecondition, "volume %s is in use, and cannot be copied meanwhile: %w; stop its pods", from, reason)
+			err = disks.Errorf(disks.FailedPrecondition, "volume %s cannot be copied while it is in use: %w; stop its pods", from, reflinkErr)
 		}
 		if err != nil {
-			end()
+			cleanup()
 			return err
 		}
 	}
 	return p.jobs.Run(ctx, "copied", to, name, func(ctx context.Context) error {
-		defer end()
+		defer cleanup()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		defer context.AfterFunc(wanted, cancel)()
-		err := p.put(ctx, to, name, m, func(dst *os.File) error { return p.growForCopy(dst, f, size, m.Sparse) }, func(ctx context.Context, dst *os.File) error {
-			if err := errors.Join(transfer(ctx, dst, f), wanted.Err()); err != nil {
+		defer context.AfterFunc(sourceCtx, cancel)()
+		err := p.createImage(ctx, to, name, m, func(dst *os.File) error { return p.growForCopy(dst, f, size, m.Sparse) }, func(ctx context.Context, dst *os.File) error {
+			if err := errors.Join(copyData(ctx, dst, f), sourceCtx.Err()); err != nil {
 				return err
 			}
-			return part(ctx, dst)
+			return assignUUID(ctx, dst)
 		})
-		if err != nil && wanted.Err() != nil {
-			return disks.Errorf(disks.FailedPrecondition, "the copy of volume %s was cancelled because a pod started to use the volume: %w; keep its pods stopped until the copy is ready", from, reason)
+		if err != nil && sourceCtx.Err() != nil {
+			return disks.Errorf(disks.FailedPrecondition, "the copy of volume %s was cancelled because a pod started to use the volume: %w; keep its pods stopped until the copy is ready", from, reflinkErr)
 		}
 		return err
 	})
@@ -143,19 +142,19 @@ func (p *Pool) growForCopy(dst, src *os.File, size int64, sparse bool) error {
 		if err := unix.Fstat(int(src.Fd()), &st); err != nil {
 			return fmt.Errorf("stat %s: %w", src.Name(), err)
 		}
-		if err := p.has(st.Blocks*512, false); err != nil {
+		if err := p.checkSpace(st.Blocks*512, false); err != nil {
 			return err
 		}
 	}
 	return p.grow(dst, 0, size, sparse)
 }
 
-// share has dst begin with the blocks of src. When either is written to, it needs blocks of its
-// own: there is room for them, and it is kept (see usage).
-func (p *Pool) share(dst, src *os.File, size int64, sparse bool) error {
-	p.room.Lock()
-	defer p.room.Unlock()
-	if err := p.has(size, sparse); err != nil {
+// reflink makes dst share the blocks of src. A write to either file needs new blocks, so the pool must have space for
+// them and counts that space as taken (see usage).
+func (p *Pool) reflink(dst, src *os.File, size int64, sparse bool) error {
+	p.spaceMu.Lock()
+	defer p.spaceMu.Unlock()
+	if err := p.checkSpace(size, sparse); err != nil {
 		return err
 	}
 	thaw, err := freeze(src)
@@ -164,7 +163,7 @@ func (p *Pool) share(dst, src *os.File, size int64, sparse bool) error {
 	}
 	err = unix.IoctlFileClone(int(dst.Fd()), int(src.Fd()))
 	if err := errors.Join(err, thaw()); err != nil {
-		return fmt.Errorf("share the blocks of %s: %w", src.Name(), err)
+		return fmt.Errorf("reflink %s: %w", src.Name(), err)
 	}
 	return p.extend(dst, 0, size, sparse)
 }
@@ -175,11 +174,11 @@ const (
 	fiThaw   = 0xc0045878
 )
 
-// freeze holds up those who write to a btrfs in the file, if it is mounted here, until thaw. What it
-// has in its log is in its trees then: a copy gets an identity of its own, and its log none.
+// freeze blocks writes to the btrfs in the image file, if it is mounted on this host, until thaw is called. Freezing
+// commits the btrfs log, which would not be valid under the new UUID of a copy.
 func freeze(f *os.File) (thaw func() error, err error) {
 	none := func() error { return nil }
-	dir, err := mounted(f, "btrfs")
+	dir, err := openMountRoot(f, "btrfs")
 	if dir == nil {
 		return none, err
 	}
@@ -190,27 +189,27 @@ func freeze(f *os.File) (thaw func() error, err error) {
 	return func() error {
 		defer dir.Close()
 		if err := unix.IoctlSetPointerInt(int(dir.Fd()), fiThaw, 0); err != nil {
-			return fmt.Errorf("thaw %s, which `fsfreeze -u` does too: %w", dir.Name(), err)
+			return fmt.Errorf("thaw %s (run `fsfreeze -u` to do it manually): %w", dir.Name(), err)
 		}
 		return nil
 	}, nil
 }
 
-// thawOnce thaws what a crash left frozen. Who asks for copies waits for it.
+// thawOnce thaws file systems that a crash left frozen. Copy operations wait until it has finished.
 func (p *Pool) thawOnce() (err error) {
 	p.thaw.Do(func() {
-		p.room.Lock()
-		defer p.room.Unlock()
+		p.spaceMu.Lock()
+		defer p.spaceMu.Unlock()
 		files, _ := filepath.Glob(p.path("volumes", "*", "disk"))
 		for _, name := range files {
 			f, e := os.Open(name)
 			if e != nil {
-				continue // deleted since
+				continue // deleted concurrently
 			}
-			dir, e := mounted(f, "btrfs")
+			dir, e := openMountRoot(f, "btrfs")
 			if dir != nil {
 				if e = unix.IoctlSetPointerInt(int(dir.Fd()), fiThaw, 0); errors.Is(e, unix.EINVAL) {
-					e = nil // it is not frozen
+					e = nil // the file system is not frozen
 				}
 				dir.Close()
 			}
@@ -221,8 +220,8 @@ func (p *Pool) thawOnce() (err error) {
 	return err
 }
 
-// transfer copies what is written in src to dst, which reads as zeros.
-func transfer(ctx context.Context, dst, src *os.File) error {
+// copyData copies the data extents of src to dst, which must read as zeros.
+func copyData(ctx context.Context, dst, src *os.File) error {
 	const step = 64 << 20
 	for at := int64(0); ; {
 		from, err := unix.Seek(int(src.Fd()), at, unix.SEEK_DATA)
@@ -255,9 +254,9 @@ func transfer(ctx context.Context, dst, src *os.File) error {
 	}
 }
 
-// flush has the file system in the file, if it is mounted here, write out what it has in memory.
+// flush writes the cached data of the image file's mounted file system, or of its loop device, to the file.
 func flush(f *os.File) error {
-	dir, err := mounted(f, "")
+	dir, err := openMountRoot(f, "")
 	if err != nil {
 		return err
 	}
@@ -273,9 +272,9 @@ func flush(f *os.File) error {
 	return d.Sync()
 }
 
-// mounted opens the root of the file system in the file; nil: it is not mounted here, or another one
-// than was asked for.
-func mounted(f *os.File, fs string) (*os.File, error) {
+// openMountRoot opens the root directory of the file system in the image file. It returns nil if the file system is not
+// mounted on this host, or if fs is set and the type differs.
+func openMountRoot(f *os.File, fs string) (*os.File, error) {
 	d, err := loop.Find(f)
 	if d == nil {
 		return nil, err
@@ -288,7 +287,7 @@ func mounted(f *os.File, fs string) (*os.File, error) {
 	return os.Open(on[0].Mountpoint)
 }
 
-// mountOf is a directory on which the device is mounted; empty: none.
+// mountOf returns a mount point of the device, or "" if it is not mounted.
 func mountOf(d *loop.Device) (string, error) {
 	on, err := mountsOf(d)
 	if len(on) == 0 {
@@ -303,7 +302,7 @@ func mountsOf(d *loop.Device) ([]*mountinfo.Info, error) {
 		return nil, err
 	}
 	on, err := mountinfo.GetMounts(func(i *mountinfo.Info) (skip, stop bool) {
-		is := i.Major == int(major) && i.Minor == int(minor) || i.Source == d.Name() // btrfs has numbers of its own
+		is := i.Major == int(major) && i.Minor == int(minor) || i.Source == d.Name() // btrfs reports an anonymous device number
 		return !is, is
 	})
 	if err != nil {
@@ -312,7 +311,7 @@ func mountsOf(d *loop.Device) ([]*mountinfo.Info, error) {
 	return on, nil
 }
 
-// Snapshots are all that the pool has.
+// Snapshots lists the pool's snapshots.
 func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
 	err = p.list("snapshots", func(name string, m meta, size int64) { out = append(out, m.snapshot(name, size)) })
 	return out, err
@@ -322,20 +321,20 @@ func (m meta) snapshot(name string, size int64) disks.Snapshot {
 	return disks.Snapshot{Name: name, Volume: m.From.Volume, Size: size, FSType: m.FSType, Created: m.Created}
 }
 
-// Snapshot is one of them.
+// Snapshot returns the snapshot with the given name.
 func (p *Pool) Snapshot(name string) (disks.Snapshot, error) {
-	in, err := p.enter()
+	lock, err := p.lockDir()
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
-	defer in.done()
+	defer lock.unlock()
 	m, size, err := p.read("snapshots", name)
 	return m.snapshot(name, size), err
 }
 
-// Snap makes a snapshot.
+// Snap creates a snapshot of a volume.
 func (p *Pool) Snap(ctx context.Context, name, volume string) (disks.Snapshot, error) {
-	done, err := p.begin(ctx, "made", "snapshots", name)
+	done, err := p.begin(ctx, "created", "snapshots", name)
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
@@ -355,7 +354,7 @@ func (p *Pool) Snap(ctx context.Context, name, volume string) (disks.Snapshot, e
 		done()
 		return disks.Snapshot{}, err
 	}
-	m := meta{Format: format, FSType: src.FSType, From: disks.Source{Volume: volume}, Created: time.Now().UTC().Truncate(time.Second)}
+	m := meta{Format: formatVersion, FSType: src.FSType, From: disks.Source{Volume: volume}, Created: time.Now().UTC().Truncate(time.Second)}
 	m = p.inherit(m, src)
 	if err := p.copy(ctx, "volumes", volume, "snapshots", name, m, size, done); err != nil {
 		return m.snapshot(name, size), err
@@ -364,7 +363,7 @@ func (p *Pool) Snap(ctx context.Context, name, volume string) (disks.Snapshot, e
 	return m.snapshot(name, size), nil
 }
 
-// Unsnap deletes a snapshot. Volumes that were made of it stay.
+// Unsnap deletes a snapshot. Volumes that were restored from it are not affected.
 func (p *Pool) Unsnap(ctx context.Context, name string) error {
 	p.jobs.End("snapshots", name)
 	p.jobs.End(unshareJob, name)

@@ -1,16 +1,14 @@
-// Package images keeps the volumes of a pool as files in a directory, each with a file
-// system in it, on a loop device while it is used. So a volume has its real size on every
-// file system of the host: its blocks are reserved when it is made, and when it is full,
-// it alone is.
+// Package images is the storage backend for directory pools. Each volume is an image file that is attached to a loop
+// device while it is in use. This enforces the volume's size on any host file system: its blocks are reserved at
+// creation, and a full volume affects no other.
 //
-//	pool.json                 which pool this is
-//	volumes/NAME/disk         the volume's blocks
-//	volumes/NAME/volume.json  what it was made as
-//	snapshots/NAME/…          the same of snapshots
-//	.new-…, .gone-…           what is being made or deleted; left by a crash, Keep removes it
+//	pool.json                 the pool's ID
+//	volumes/NAME/disk         the image file
+//	volumes/NAME/volume.json  the volume's metadata
+//	snapshots/NAME/…          the same files for a snapshot
+//	.new-…, .gone-…           being created or deleted; Keep removes those left by a crash
 //
-// A volume appears and disappears by the rename of its directory, so that a power cut
-// leaves it whole or not there at all.
+// A volume is created and deleted by renaming its directory, so a power failure leaves it either complete or absent.
 package images
 
 import (
@@ -33,16 +31,17 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// Config is what a pool is made of.
+// Config configures a Pool.
 type Config struct {
 	Name string
 	Dir  string
-	// MakeDir says that the directory is made when it is missing. Else that is an error: its disk may not be mounted.
+	// MakeDir creates the directory if it is missing. Otherwise a missing directory is an error, because its disk may
+	// not be mounted.
 	MakeDir bool
-	// Known says whether the pool that was found in the directory is the one that it shall be;
-	// an empty id asks whether there may be a new one.
+	// Known returns an error unless id, the pool ID found in the directory, is the expected one. With an empty id it
+	// checks whether a new pool may be initialized.
 	Known func(id string) error
-	// Spare is how much of the file system's size is left to others.
+	// Spare returns how many bytes of a file system of the given size must stay free for other users.
 	Spare func(size int64) int64
 	Log   *slog.Logger
 	// OvercommitRatio, if above 1, makes new volumes sparse files, and lets their sizes add up to that many
@@ -50,48 +49,48 @@ type Config struct {
 	OvercommitRatio int
 }
 
-// Pool is a disks.Backend.
+// Pool implements disks.Backend with image files in a directory.
 type Pool struct {
-	cfg  Config
-	room sync.Mutex // from the look at what is free until it is taken
-	busy disks.Busy // volumes and snapshots that something is done with
-	make chan struct{}
-	jobs disks.Jobs
-	thaw sync.Once // what a crash left frozen
+	cfg       Config
+	spaceMu   sync.Mutex // held from the free-space check until the space is allocated
+	locks     disks.Busy // serializes operations per volume and snapshot
+	mkfsSlots chan struct{}
+	jobs      disks.Jobs
+	thaw      sync.Once // thaws file systems that a crash left frozen
 
 	sources   sourceCopies
 	unsharing unsharer
 
-	mu    sync.Mutex
-	as    string // the id of the pool that was looked at
-	able  error  // whether it can keep volumes
-	clone error  // whether it can copy what is used
+	mu         sync.Mutex
+	probedID   string // the ID of the pool that was last probed
+	probeErr   error  // why the disk cannot store volumes, or nil
+	reflinkErr error  // why the disk does not support reflinks, or nil
 }
 
 var _ disks.Backend = (*Pool)(nil)
 
-// New makes a pool of a directory, which may be missing as yet.
+// New returns a pool for a directory, which need not exist yet.
 func New(c Config) *Pool {
-	return &Pool{cfg: c, make: make(chan struct{}, 8), unsharing: unsharer{slot: make(chan struct{}, 1)}}
+	return &Pool{cfg: c, mkfsSlots: make(chan struct{}, 8), unsharing: unsharer{slot: make(chan struct{}, 1)}}
 }
 
-const format = 1
+const formatVersion = 1
 
-type identity struct {
+type poolIdentity struct {
 	Format int    `json:"format"`
 	ID     string `json:"id"`
 }
 
-// in holds the pool's directory while something is done in it. While it is held, nobody removes
-// leftovers.
-type in struct{ lock *os.File }
+// dirLock is a shared lock on the pool's directory. Keep does not remove temporary files while an operation holds one.
+type dirLock struct{ lock *os.File }
 
-func (i in) done() { i.lock.Close() }
+func (i dirLock) unlock() { i.lock.Close() }
 
-// enter makes sure that the directory is the pool, and not the place where its disk shall be mounted.
-func (p *Pool) enter() (in, error) {
-	fail := func(err error) (in, error) {
-		return in{}, disks.Errorf(disks.FailedPrecondition, "pool %s: %w", p.cfg.Name, err)
+// lockDir takes a shared lock on the directory and verifies that it holds this pool, rather than being the empty mount
+// point of the pool's disk.
+func (p *Pool) lockDir() (dirLock, error) {
+	fail := func(err error) (dirLock, error) {
+		return dirLock{}, disks.Errorf(disks.FailedPrecondition, "pool %s: %w", p.cfg.Name, err)
 	}
 	if p.cfg.MakeDir {
 		if err := os.MkdirAll(p.cfg.Dir, 0o700); err != nil {
@@ -100,7 +99,7 @@ func (p *Pool) enter() (in, error) {
 	}
 	dir, err := os.Open(p.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		if p.cfg.Known("") != nil { // there was a pool, and an empty directory would not be it
+		if p.cfg.Known("") != nil { // the pool existed before, so creating an empty directory would not help
 			return fail(fmt.Errorf("%s is missing: mount its disk", p.cfg.Dir))
 		}
 		return fail(fmt.Errorf("%s is missing: mount its disk, or make the directory", p.cfg.Dir))
@@ -112,7 +111,7 @@ func (p *Pool) enter() (in, error) {
 		dir.Close()
 		return fail(fmt.Errorf("lock %s: %w", p.cfg.Dir, err))
 	}
-	id, err := p.identify(dir)
+	id, err := p.readOrCreateID(dir)
 	if err == nil {
 		err = p.cfg.Known(id)
 	}
@@ -123,10 +122,10 @@ func (p *Pool) enter() (in, error) {
 		dir.Close()
 		return fail(err)
 	}
-	return in{dir}, nil
+	return dirLock{dir}, nil
 }
 
-func (p *Pool) identify(dir *os.File) (string, error) {
+func (p *Pool) readOrCreateID(dir *os.File) (string, error) {
 	path := p.path("pool.json")
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -136,45 +135,45 @@ func (p *Pool) identify(dir *os.File) (string, error) {
 		if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
 			return "", fmt.Errorf("lock %s: %w", p.cfg.Dir, err)
 		}
-		defer func() { _ = unix.Flock(int(dir.Fd()), unix.LOCK_SH) }()  // less than what it has: not refused
-		if b, err = os.ReadFile(path); errors.Is(err, fs.ErrNotExist) { // two may have come at once
-			b, _ = json.Marshal(identity{Format: format, ID: rand.Text()})
+		defer func() { _ = unix.Flock(int(dir.Fd()), unix.LOCK_SH) }()  // downgrading the lock cannot fail
+		if b, err = os.ReadFile(path); errors.Is(err, fs.ErrNotExist) { // another caller may have created the file in the meantime
+			b, _ = json.Marshal(poolIdentity{Format: formatVersion, ID: rand.Text()})
 			err = atomicfile.Write(path, strings.NewReader(string(b)+"\n"), 0o600)
 		}
 	}
 	if err != nil {
 		return "", err
 	}
-	var i identity
+	var i poolIdentity
 	if err := json.Unmarshal(b, &i); err != nil || i.ID == "" {
 		return "", fmt.Errorf("%s is damaged: %w", path, errors.Join(err, errors.New("it has no id")))
 	}
-	if i.Format > format {
-		return "", fmt.Errorf("%s was made by a newer noded (format %d)", p.cfg.Dir, i.Format)
+	if i.Format > formatVersion {
+		return "", fmt.Errorf("%s was created by a newer noded (format %d)", p.cfg.Dir, i.Format)
 	}
 	return i.ID, nil
 }
 
-// probe tries, once for each disk, what volumes need of it.
+// probe tests whether the disk supports the features that volumes need. A successful result is cached per pool ID.
 func (p *Pool) probe(id string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.as == id && p.able == nil {
+	if p.probedID == id && p.probeErr == nil {
 		return nil
 	}
-	p.able, p.clone = p.try()
-	p.as = id
-	return p.able
+	p.probeErr, p.reflinkErr = p.testFeatures()
+	p.probedID = id
+	return p.probeErr
 }
 
-// clones says whether files can share blocks here, and else why not.
-func (p *Pool) clones() error {
+// checkReflink returns an error if the pool's file system does not support reflinks.
+func (p *Pool) checkReflink() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.clone
+	return p.reflinkErr
 }
 
-func (p *Pool) try() (able, clone error) {
+func (p *Pool) testFeatures() (probeErr, reflinkErr error) {
 	if err := loop.Available(); err != nil {
 		return err, nil
 	}
@@ -185,7 +184,7 @@ func (p *Pool) try() (able, clone error) {
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(p.cfg.Dir, &st); err != nil {
-		return fmt.Errorf("ask the file system of %s: %w", p.cfg.Dir, err), nil
+		return fmt.Errorf("statfs %s: %w", p.cfg.Dir, err), nil
 	}
 	if st.Type == unix.TMPFS_MAGIC || st.Type == unix.RAMFS_MAGIC {
 		return fmt.Errorf("%s is in memory: volumes would not survive a reboot", p.cfg.Dir), nil
@@ -212,26 +211,27 @@ func (p *Pool) path(parts ...string) string {
 	return filepath.Join(append([]string{p.cfg.Dir}, parts...)...)
 }
 
-// begin takes a name and enters the pool.
-func (p *Pool) begin(ctx context.Context, what, kind, name string) (done func(), err error) {
-	free, err := p.busy.Take(ctx, what, kind, name)
+// begin locks a volume or snapshot name and the pool's directory.
+func (p *Pool) begin(ctx context.Context, action, kind, name string) (done func(), err error) {
+	free, err := p.locks.Take(ctx, action, kind, name)
 	if err != nil {
 		return nil, err
 	}
-	in, err := p.enter()
+	lock, err := p.lockDir()
 	if err != nil {
 		free()
 		return nil, err
 	}
-	return func() { in.done(); free() }, nil
+	return func() { lock.unlock(); free() }, nil
 }
 
-// turn waits for one of a few places: many tools at once take longer than one after the other.
-func (p *Pool) turn(ctx context.Context) (end func(), err error) {
+// acquireMkfsSlot limits the number of concurrent mkfs processes, because running many at once is slower than queueing
+// them.
+func (p *Pool) acquireMkfsSlot(ctx context.Context) (end func(), err error) {
 	select {
-	case p.make <- struct{}{}:
-		return func() { <-p.make }, nil
+	case p.mkfsSlots <- struct{}{}:
+		return func() { <-p.mkfsSlots }, nil
 	case <-ctx.Done():
-		return nil, disks.Errorf(disks.Aborted, "pool %s: %d volumes are being made: %w", p.cfg.Name, cap(p.make), context.Cause(ctx))
+		return nil, disks.Errorf(disks.Aborted, "pool %s: %d volumes are already being created: %w", p.cfg.Name, cap(p.mkfsSlots), context.Cause(ctx))
 	}
 }

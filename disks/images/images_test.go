@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { mountstest.Main(m) }
 
 const mib = 1 << 20
 
-func pool(t *testing.T, dir string) *Pool {
+func newPool(t *testing.T, dir string) *Pool {
 	t.Helper()
 	return New(Config{Name: "default", Dir: dir, MakeDir: true, Known: func(string) error { return nil }, Spare: func(int64) int64 { return 0 }, Log: slog.New(slog.DiscardHandler)})
 }
@@ -40,20 +40,20 @@ func must[T any](t *testing.T) func(T, error) T {
 	}
 }
 
-// patient asks again while something is under way.
-func patient[T any](t *testing.T) func(func() (T, error)) T {
-	return func(ask func() (T, error)) T {
+// retryAborted repeats a call while it fails with Aborted.
+func retryAborted[T any](t *testing.T) func(func() (T, error)) T {
+	return func(call func() (T, error)) T {
 		t.Helper()
 		for {
-			if v, err := ask(); disks.CodeOf(err) != disks.Aborted || t.Context().Err() != nil {
+			if v, err := call(); disks.CodeOf(err) != disks.Aborted || t.Context().Err() != nil {
 				return must[T](t)(v, err)
 			}
 		}
 	}
 }
 
-// mount gives the directory on which the volume is mounted, and what takes it off.
-func mount(t *testing.T, p *Pool, name string) (dir string, end func()) {
+// mount mounts a volume and returns the mount point and a function that unmounts it.
+func mount(t *testing.T, p *Pool, name string) (dir string, unmount func()) {
 	t.Helper()
 	v := must[disks.Volume](t)(p.Volume(name))
 	d := must[disks.Device](t)(p.Open(t.Context(), name))
@@ -66,7 +66,7 @@ func mount(t *testing.T, p *Pool, name string) (dir string, end func()) {
 		t.Fatal(err)
 	}
 	gone := false
-	end = func() {
+	unmount = func() {
 		if !gone {
 			gone = true
 			if err := unix.Unmount(dir, 0); err != nil {
@@ -74,11 +74,11 @@ func mount(t *testing.T, p *Pool, name string) (dir string, end func()) {
 			}
 		}
 	}
-	t.Cleanup(end)
-	return dir, end
+	t.Cleanup(unmount)
+	return dir, unmount
 }
 
-func used(t *testing.T, dir string) int64 {
+func usedBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
@@ -87,16 +87,16 @@ func used(t *testing.T, dir string) int64 {
 	return int64(st.Blocks-st.Bavail) * st.Bsize
 }
 
-func TestAVolumeHasItsRealSizeAndGrowsWhileItIsWrittenTo(t *testing.T) {
+func TestVolume_RealSizeAndOnlineExpansion(t *testing.T) {
 	for _, fs := range disks.FileSystems {
 		t.Run(fs, func(t *testing.T) {
 			size := max(filesystem.Smallest(fs), 64*mib)
-			p := pool(t, disktest.Disk(t, "ext4", 3*size)) // also where there is no disk but memory, as in the guest
+			p := newPool(t, disktest.Disk(t, "ext4", 3*size)) // the QEMU guest has only tmpfs, which pools reject
 			v := must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: size, FSType: fs}))
 			if v.Size != size {
-				t.Fatalf("%d bytes", v.Size)
+				t.Fatalf("got %d bytes, want %d", v.Size, size)
 			}
-			dir, end := mount(t, p, "v")
+			dir, unmount := mount(t, p, "v")
 			fill := func(name string) (n int64) {
 				f := must[*os.File](t)(os.Create(filepath.Join(dir, name)))
 				defer f.Close()
@@ -112,22 +112,22 @@ func TestAVolumeHasItsRealSizeAndGrowsWhileItIsWrittenTo(t *testing.T) {
 				}
 			}
 			if n := fill("a"); n > size || n < size/4 {
-				t.Fatalf("%d MiB went into a volume of %d", n/mib, size/mib)
+				t.Fatalf("allocated %d MiB, want between a quarter and all of %d MiB", n/mib, size/mib)
 			}
 			v = must[disks.Volume](t)(p.Grow(t.Context(), "v", 2*size, 0))
 			if v.Size != 2*size {
-				t.Fatalf("grown to %d bytes", v.Size)
+				t.Fatalf("got %d bytes after Grow, want %d", v.Size, 2*size)
 			}
 			grow := func() error {
 				d := must[disks.Device](t)(p.Open(t.Context(), "v"))
 				defer d.Close()
 				return filesystem.Grow(fs, dir, d, v.Size)
 			}
-			if err := filesystem.CanGrow(fs); err != nil { // a container without the right to
+			if err := filesystem.CanGrow(fs); err != nil { // in a container without CAP_SYS_RESOURCE
 				if got := grow(); disks.CodeOf(got) != disks.FailedPrecondition {
 					t.Fatal(got)
 				}
-				end()
+				unmount()
 				dir, _ = mount(t, p, "v")
 			}
 			for range 2 {
@@ -136,22 +136,22 @@ func TestAVolumeHasItsRealSizeAndGrowsWhileItIsWrittenTo(t *testing.T) {
 				}
 			}
 			if n := fill("b"); n < size*3/4 {
-				t.Fatalf("%d MiB more after growing by %d", n/mib, size/mib)
+				t.Fatalf("allocated %d MiB more, want at least three quarters of the added %d MiB", n/mib, size/mib)
 			}
 		})
 	}
 }
 
-func TestAVolumeIsWholeWhenItIsAskedForAgain(t *testing.T) {
-	p := pool(t, t.TempDir())
+func TestCreateAndDelete_Idempotent(t *testing.T) {
+	p := newPool(t, t.TempDir())
 	w := disks.Wish{Name: "v", Size: 16 * mib, FSType: "ext4"}
 	a := must[disks.Volume](t)(p.Create(t.Context(), w))
 	if b := must[disks.Volume](t)(p.Create(t.Context(), w)); a != b {
-		t.Fatalf("%+v, then %+v", a, b)
+		t.Fatalf("got %+v and then %+v, want the same volume", a, b)
 	}
 	for _, other := range []disks.Wish{{Name: "v", Size: 32 * mib, FSType: "ext4"}, {Name: "v", Size: mib, Limit: 8 * mib, FSType: "ext4"}, {Name: "v", Size: 16 * mib}} {
 		if _, err := p.Create(t.Context(), other); disks.CodeOf(err) != disks.AlreadyExists {
-			t.Errorf("%+v: %v", other, err)
+			t.Errorf("%+v: got %v, want AlreadyExists", other, err)
 		}
 	}
 	for range 2 {
@@ -164,18 +164,18 @@ func TestAVolumeIsWholeWhenItIsAskedForAgain(t *testing.T) {
 	}
 }
 
-// The disk of the host has others on it, who need room too.
-func TestAPoolFillsNeitherItsDiskNorWhatIsKeptForOthers(t *testing.T) {
+// Other users of the host's disk need free space too.
+func TestCreate_RespectsHostReserve(t *testing.T) {
 	dir := disktest.Disk(t, "ext4", 256*mib)
-	p := pool(t, dir)
+	p := newPool(t, dir)
 	p.cfg.Spare = func(size int64) int64 { return 64 * mib }
 	before := p.Pool(t.Context())
 	if before.Free > 192*mib || before.Free < 150*mib || before.Largest != before.Free || before.Message != "" {
-		t.Fatalf("%+v", before)
+		t.Fatalf("got %+v, want a healthy pool with 150 to 192 MiB free", before)
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, 10)
-	for i := range errs { // room for 9 or fewer
+	for i := range errs { // at most 9 fit
 		wg.Go(func() { _, errs[i] = p.Create(t.Context(), disks.Wish{Name: fmt.Sprint("v", i), Size: 20 * mib}) })
 	}
 	wg.Wait()
@@ -183,27 +183,27 @@ func TestAPoolFillsNeitherItsDiskNorWhatIsKeptForOthers(t *testing.T) {
 	for _, err := range errs {
 		if err == nil {
 			made++
-		} else if disks.CodeOf(err) != disks.ResourceExhausted || !strings.Contains(err.Error(), "left, 20 MiB are asked for") {
+		} else if disks.CodeOf(err) != disks.ResourceExhausted || !strings.Contains(err.Error(), "left, but 20 MiB were requested") {
 			t.Error(err)
 		}
 	}
 	after := p.Pool(t.Context())
 	if made != int(before.Free/(20*mib)) || after.Free >= 20*mib || after.Volumes != made || after.Capacity > before.Capacity+mib {
-		t.Fatalf("%d volumes: %+v", made, after)
+		t.Fatalf("got %d volumes and %+v, want as many as fit into the pool", made, after)
 	}
 	if _, err := p.Grow(t.Context(), must[[]disks.Volume](t)(p.Volumes())[0].Name, 60*mib, 0); disks.CodeOf(err) != disks.ResourceExhausted {
 		t.Fatal(err)
 	}
-	if n := used(t, dir); n > (256-64)*mib {
-		t.Fatalf("%d MiB of the disk are used", n/mib)
+	if n := usedBytes(t, dir); n > (256-64)*mib {
+		t.Fatalf("got %d MiB used on the disk, want at most 192", n/mib)
 	}
 }
 
-// What is deleted in a volume, or written as zeros, stays reserved: others may fill the disk meanwhile.
-func TestVolumesKeepTheirBlocks(t *testing.T) {
-	p := pool(t, t.TempDir())
+// Blocks that are discarded or zeroed in a volume must be reserved again, before another user fills the disk.
+func TestMaintenance_ReservesDiscardedBlocks(t *testing.T) {
+	p := newPool(t, t.TempDir())
 	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 64 * mib, FSType: "ext4"}))
-	dir, end := mount(t, p, "v")
+	dir, unmount := mount(t, p, "v")
 	if err := os.WriteFile(filepath.Join(dir, "f"), bytes.Repeat([]byte{1}, 32*mib), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -221,8 +221,8 @@ func TestVolumesKeepTheirBlocks(t *testing.T) {
 		}
 	})
 	d.Close()
-	end()
-	held := func() int64 {
+	unmount()
+	allocated := func() int64 {
 		var st unix.Stat_t
 		if err := unix.Stat(p.path("volumes", "v", "disk"), &st); err != nil {
 			t.Fatal(err)
@@ -237,14 +237,14 @@ func TestVolumesKeepTheirBlocks(t *testing.T) {
 	if err := p.Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if n := held(); n < 64*mib {
-		t.Errorf("%d MiB of 64 are held", n/mib)
+	if n := allocated(); n < 64*mib {
+		t.Errorf("got %d MiB allocated, want 64", n/mib)
 	}
 }
 
-// The directory may have had a folder of that name before it became a pool.
-func TestFilesOfOthersStaySparse(t *testing.T) {
-	p := pool(t, t.TempDir())
+// The directory may have had a volumes subdirectory before it became a pool.
+func TestMaintenance_LeavesForeignFilesSparse(t *testing.T) {
+	p := newPool(t, t.TempDir())
 	if err := os.MkdirAll(p.path("volumes", "machine"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -258,29 +258,29 @@ func TestFilesOfOthersStaySparse(t *testing.T) {
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks*512 >= mib {
-		t.Errorf("%d bytes were reserved for it, %v", st.Blocks*512, err)
+		t.Errorf("got %d allocated bytes, %v, want the file to stay sparse", st.Blocks*512, err)
 	}
 }
 
-func TestAVolumeInUseIsNotDeleted(t *testing.T) {
-	p := pool(t, t.TempDir())
+func TestDelete_RejectsVolumeInUse(t *testing.T) {
+	p := newPool(t, t.TempDir())
 	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", FSType: "ext4"}))
-	_, end := mount(t, p, "v")
+	_, unmount := mount(t, p, "v")
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := p.Delete(ctx, "v"); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "/dev/loop") {
 		t.Fatal(err)
 	}
-	end()
+	unmount()
 	if err := p.Delete(t.Context(), "v"); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A crash may come between any two steps; what it leaves is removed, and nothing else.
-func TestLeftoversGoAndOthersStay(t *testing.T) {
+// A crash can happen between any two steps. Keep must remove the temporary files and nothing else.
+func TestMaintenance_RemovesOnlyTemporaryFiles(t *testing.T) {
 	dir := t.TempDir()
-	p := pool(t, dir)
+	p := newPool(t, dir)
 	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v"}))
 	for _, d := range []string{".new-1", ".gone-2"} {
 		if err := os.Mkdir(filepath.Join(dir, d), 0o700); err != nil {
@@ -292,7 +292,7 @@ func TestLeftoversGoAndOthersStay(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := pool(t, dir).Keep(t.Context()); err != nil {
+	if err := newPool(t, dir).Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	entries := must[[]os.DirEntry](t)(os.ReadDir(dir))
@@ -306,29 +306,29 @@ func TestLeftoversGoAndOthersStay(t *testing.T) {
 	must[disks.Volume](t)(p.Volume("v"))
 }
 
-func TestWhatIsBeingMadeIsNoLeftover(t *testing.T) {
+func TestMaintenance_KeepsCreationInProgress(t *testing.T) {
 	dir := t.TempDir()
-	p := pool(t, dir)
-	in := must[in](t)(p.enter())
+	p := newPool(t, dir)
+	lock := must[dirLock](t)(p.lockDir())
 	if err := os.Mkdir(filepath.Join(dir, ".new-1"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := pool(t, dir).Keep(t.Context()); err != nil {
+	if err := newPool(t, dir).Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, ".new-1")); err != nil {
 		t.Fatal(err)
 	}
-	in.done()
+	lock.unlock()
 }
 
-// An empty directory may be the place where the disk is mounted as a rule.
-func TestAPoolWhoseDiskIsNotThereTouchesNothing(t *testing.T) {
+// An empty directory may be the mount point of a disk that is not mounted.
+func TestPool_DiskNotMounted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	p := pool(t, dir)
+	p := newPool(t, dir)
 	p.cfg.MakeDir = false
 	if m := p.Pool(t.Context()); m.Method != disks.None || !strings.Contains(m.Message, "mount its disk") {
-		t.Fatalf("%+v", m)
+		t.Fatalf("got %+v, want an unavailable pool with advice to mount its disk", m)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -351,10 +351,10 @@ func TestAPoolWhoseDiskIsNotThereTouchesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := p.Delete(t.Context(), "v"); disks.CodeOf(err) != disks.FailedPrecondition {
-		t.Fatalf("a volume that is not there is taken as deleted: %v", err)
+		t.Fatalf("Delete without the disk: got %v, want FailedPrecondition", err)
 	}
 	if left := must[[]os.DirEntry](t)(os.ReadDir(dir)); len(left) > 0 {
-		t.Fatalf("%v was made in the place of the disk", left)
+		t.Fatalf("got %v in the mount point, want it empty", left)
 	}
 	if err := errors.Join(os.Remove(dir), os.Rename(dir+".off", dir)); err != nil {
 		t.Fatal(err)
@@ -362,31 +362,31 @@ func TestAPoolWhoseDiskIsNotThereTouchesNothing(t *testing.T) {
 	must[disks.Volume](t)(p.Volume("v"))
 }
 
-// A state directory may be moved while pods run, against the manual.
-func TestAVolumeThatWasMovedUnderItsPodsIsNotMountedTwice(t *testing.T) {
+// An operator may move the state directory while pods run, although the manual forbids it.
+func TestOpen_RejectsImageMovedWhileMounted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "disks")
-	must[disks.Volume](t)(pool(t, dir).Create(t.Context(), disks.Wish{Name: "moved", FSType: "ext4"}))
-	_, end := mount(t, pool(t, dir), "moved")
+	must[disks.Volume](t)(newPool(t, dir).Create(t.Context(), disks.Wish{Name: "moved", FSType: "ext4"}))
+	_, unmount := mount(t, newPool(t, dir), "moved")
 	if err := os.CopyFS(dir+".new", os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(os.RemoveAll(dir), os.Symlink(dir+".new", dir)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := pool(t, dir).Open(t.Context(), "moved"); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "moved or deleted") {
+	if _, err := newPool(t, dir).Open(t.Context(), "moved"); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "moved or deleted") {
 		t.Fatal(err)
 	}
-	end()
-	mount(t, pool(t, dir), "moved")
+	unmount()
+	mount(t, newPool(t, dir), "moved")
 }
 
 func TestSnapshotsAndClones(t *testing.T) {
 	for _, host := range []string{"ext4", "xfs", "btrfs"} {
 		for _, fs := range disks.FileSystems {
 			t.Run(fs+" on "+host, func(t *testing.T) {
-				p := pool(t, disktest.Disk(t, host, 2500*mib))
+				p := newPool(t, disktest.Disk(t, host, 2500*mib))
 				must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", FSType: fs}))
-				dir, end := mount(t, p, "v")
+				dir, unmount := mount(t, p, "v")
 				write := func(s string) {
 					t.Helper()
 					if err := os.WriteFile(filepath.Join(dir, "f"), []byte(s), 0o600); err != nil {
@@ -396,42 +396,42 @@ func TestSnapshotsAndClones(t *testing.T) {
 				write("one")
 				if host == "ext4" {
 					if _, err := p.Snap(t.Context(), "s", "v"); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "reflink") {
-						t.Fatalf("a volume is copied while it is written to: %v", err)
+						t.Fatalf("snapshot of a mounted volume: got %v, want FailedPrecondition that mentions reflink", err)
 					}
-					end()
+					unmount()
 				}
 				before := p.Pool(t.Context())
 				snap := func() disks.Snapshot {
-					return patient[disks.Snapshot](t)(func() (disks.Snapshot, error) { return p.Snap(t.Context(), "s", "v") })
+					return retryAborted[disks.Snapshot](t)(func() (disks.Snapshot, error) { return p.Snap(t.Context(), "s", "v") })
 				}
 				s := snap()
 				if again := snap(); again != s || s.Volume != "v" {
-					t.Fatalf("%+v, then %+v", s, again)
+					t.Fatalf("got %+v and then %+v, want the same snapshot of v", s, again)
 				}
-				// Whatever is written to the volume now, there is room for it.
+				// The snapshot must reserve its size, so that the whole volume can still be overwritten.
 				if after := p.Pool(t.Context()); before.Free-after.Free < s.Size*9/10 {
-					t.Errorf("a snapshot of %d MiB took %d MiB of what is free", s.Size/mib, (before.Free-after.Free)/mib)
+					t.Errorf("a snapshot of %d MiB reserved %d MiB, want at least 90%%", s.Size/mib, (before.Free-after.Free)/mib)
 				}
 				if host != "ext4" {
 					write("two")
 				}
 				big := s.Size + 64*mib
-				patient[disks.Volume](t)(func() (disks.Volume, error) {
+				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
 					return p.Create(t.Context(), disks.Wish{Name: "copy", Size: big, FSType: fs, From: disks.Source{Snapshot: "s"}})
 				})
 				if err := p.Unsnap(t.Context(), "s"); err != nil {
 					t.Fatal(err)
 				}
-				copied, off := mount(t, p, "copy") // beside the one that it is a copy of
+				copied, unmountCopy := mount(t, p, "copy") // while its source may still be mounted
 				if b := must[[]byte](t)(os.ReadFile(filepath.Join(copied, "f"))); string(b) != "one" {
-					t.Fatalf("%q", b)
+					t.Fatalf("got %q, want the content at the time of the snapshot", b)
 				}
 				d := must[disks.Device](t)(p.Open(t.Context(), "copy"))
 				if err := errors.Join(filesystem.Grow(fs, copied, d, big), d.Close()); err != nil {
 					t.Fatal(err)
 				}
-				off()
-				end()
+				unmountCopy()
+				unmount()
 				for _, v := range []string{"v", "copy"} {
 					if err := p.Delete(t.Context(), v); err != nil {
 						t.Fatal(err)

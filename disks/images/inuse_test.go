@@ -12,19 +12,19 @@ import (
 	"github.com/tripod-cluster/tripod/disks/disktest"
 )
 
-// A database flushes all the time, also between the moment at which a volume's memory is written out and that of the
-// copy. What it had flushed before it was asked for is in the copy.
-func TestACopyOfAVolumeInUseHasWhatWasFlushed(t *testing.T) {
+// A database calls fsync continuously, including between the pool's flush and the reflink. The clone must contain
+// everything that was synced before it was requested.
+func TestClone_InUseVolumeKeepsSyncedData(t *testing.T) {
 	for _, fs := range disks.FileSystems {
 		t.Run(fs, func(t *testing.T) {
-			p := pool(t, disktest.Disk(t, "xfs", 1500*mib))
+			p := newPool(t, disktest.Disk(t, "xfs", 1500*mib))
 			must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", FSType: fs}))
 			dir, end := mount(t, p, "v")
 			defer end()
 			f := must[*os.File](t)(os.Create(filepath.Join(dir, "f")))
 			defer f.Close()
 			var flushed atomic.Uint64
-			stop, some := make(chan struct{}), make(chan struct{})
+			stop, firstSync := make(chan struct{}), make(chan struct{})
 			var wg sync.WaitGroup
 			wg.Go(func() {
 				for n := uint64(1); ; n++ {
@@ -37,7 +37,7 @@ func TestACopyOfAVolumeInUseHasWhatWasFlushed(t *testing.T) {
 					}
 					flushed.Store(n)
 					if n == 1 {
-						close(some)
+						close(firstSync)
 					}
 					select {
 					case <-stop:
@@ -48,17 +48,17 @@ func TestACopyOfAVolumeInUseHasWhatWasFlushed(t *testing.T) {
 			})
 			defer wg.Wait()
 			defer close(stop)
-			<-some
+			<-firstSync
 			for _, name := range []string{"a", "b"} {
 				least := flushed.Load()
-				patient[disks.Volume](t)(func() (disks.Volume, error) {
+				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
 					return p.Create(t.Context(), disks.Wish{Name: name, FSType: fs, From: disks.Source{Volume: "v"}})
 				})
-				copied, off := mount(t, p, name)
+				copied, unmountCopy := mount(t, p, name)
 				if b := must[[]byte](t)(os.ReadFile(filepath.Join(copied, "f"))); len(b) != 8 || binary.BigEndian.Uint64(b) < least {
-					t.Errorf("copy %s has %x, where %d was flushed", name, b, least)
+					t.Errorf("clone %s: got counter %x, want at least the synced value %d", name, b, least)
 				}
-				off()
+				unmountCopy()
 			}
 		})
 	}

@@ -60,7 +60,7 @@ func overwriteFile(path string, b byte) error {
 // waitForUnshare returns when no snapshot of the pool is being rewritten.
 func waitForUnshare(t *testing.T, p *Pool, snapshot string) {
 	t.Helper()
-	patient[disks.Snapshot](t)(func() (disks.Snapshot, error) {
+	retryAborted[disks.Snapshot](t)(func() (disks.Snapshot, error) {
 		if _, running := p.unsharing.pending.Load(snapshot); running {
 			return disks.Snapshot{}, disks.Errorf(disks.Aborted, "still running")
 		}
@@ -72,7 +72,7 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 	for _, host := range []string{"xfs", "btrfs"} {
 		t.Run(host, func(t *testing.T) {
 			disk := disktest.Disk(t, host, 500*mib)
-			p := pool(t, disk)
+			p := newPool(t, disk)
 			must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 40 * mib, FSType: "ext4"}))
 			source, _ := mount(t, p, "v")
 			if err := overwriteFile(filepath.Join(source, "f"), 1); err != nil {
@@ -81,7 +81,7 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 			must[disks.Snapshot](t)(p.Snap(t.Context(), "s", "v"))
 			waitForUnshare(t, p, "s")
 			copyOf := func(name string, from disks.Source) string {
-				patient[disks.Volume](t)(func() (disks.Volume, error) {
+				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
 					return p.Create(t.Context(), disks.Wish{Name: name, FSType: "ext4", From: from})
 				})
 				dir, _ := mount(t, p, name)
@@ -105,8 +105,8 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 }
 
 // Earlier versions left snapshots sharing the blocks of their source.
-func TestKeep_UnsharesExistingSnapshots(t *testing.T) {
-	p := pool(t, disktest.Disk(t, "xfs", 400*mib))
+func TestMaintenance_UnsharesExistingSnapshots(t *testing.T) {
+	p := newPool(t, disktest.Disk(t, "xfs", 400*mib))
 	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
 	source, snapshot := p.path("volumes", "v", "disk"), p.path("snapshots", "s", "disk")
 	if err := errors.Join(overwriteFile(source, 1), os.Mkdir(filepath.Dir(snapshot), 0o700),
@@ -125,7 +125,7 @@ func TestKeep_UnsharesExistingSnapshots(t *testing.T) {
 }
 
 func TestPool_ReportsLostReservationOnAFullDisk(t *testing.T) {
-	p := pool(t, disktest.Disk(t, "ext4", 64*mib))
+	p := newPool(t, disktest.Disk(t, "ext4", 64*mib))
 	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
 	f := must[*os.File](t)(os.OpenFile(p.path("volumes", "v", "disk"), os.O_RDWR, 0))
 	if err := errors.Join(unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 8*mib), f.Close()); err != nil { // as fstrim does
@@ -146,17 +146,17 @@ func TestPool_ReportsLostReservationOnAFullDisk(t *testing.T) {
 
 func TestOvercommit_SparseVolumesUpToTheRatio(t *testing.T) {
 	disk := disktest.Disk(t, "ext4", 256*mib)
-	reserving := pool(t, disk)
+	reserving := newPool(t, disk)
 	must[disks.Volume](t)(reserving.Create(t.Context(), disks.Wish{Name: "old", Size: 32 * mib}))
 	if _, err := reserving.Create(t.Context(), disks.Wish{Name: "v", Size: 500 * mib}); disks.CodeOf(err) != disks.ResourceExhausted || !strings.Contains(err.Error(), "overcommitRatio") {
 		t.Fatalf("by default: got %v, want a refusal that names overcommitRatio", err)
 	}
-	p := pool(t, disk)
+	p := newPool(t, disk)
 	p.cfg.OvercommitRatio = 10
-	before := used(t, disk)
+	before := usedBytes(t, disk)
 	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 500 * mib, FSType: "ext4"}))
 	must[disks.Volume](t)(p.Grow(t.Context(), "v", 600*mib, 0))
-	patient[disks.Snapshot](t)(func() (disks.Snapshot, error) { return p.Snap(t.Context(), "s", "v") })
+	retryAborted[disks.Snapshot](t)(func() (disks.Snapshot, error) { return p.Snap(t.Context(), "s", "v") })
 	if _, err := p.Create(t.Context(), disks.Wish{Name: "beyond", Size: 1000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
 		t.Errorf("beyond the ratio: got %v, want a refusal", err)
 	}
@@ -164,7 +164,7 @@ func TestOvercommit_SparseVolumesUpToTheRatio(t *testing.T) {
 		if err := p.Keep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := used(t, disk) - before; got > 32*mib {
+		if got := usedBytes(t, disk) - before; got > 32*mib {
 			t.Errorf("the sparse files take %d MiB, want only what mkfs wrote", got/mib)
 		}
 		if _, got, err := p.Reserved(); err != nil || got != 32*mib {
@@ -189,13 +189,13 @@ func cloneFile(t *testing.T, from, to string) {
 	}
 }
 
-func TestKeep_RewritesASnapshotOnceAndOnlyWithSpareSpace(t *testing.T) {
+func TestMaintenance_UnsharesOnceAndOnlyWithFreeSpace(t *testing.T) {
 	disk := disktest.Disk(t, "xfs", 400*mib)
-	p := pool(t, disk)
+	p := newPool(t, disk)
 	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
 	source, snapshot := p.path("volumes", "v", "disk"), p.path("snapshots", "s", "disk")
 	if err := errors.Join(overwriteFile(source, 1), os.Mkdir(filepath.Dir(snapshot), 0o700),
-		writeMeta(filepath.Dir(snapshot), meta{Format: format, From: disks.Source{Volume: "v"}})); err != nil {
+		writeMeta(filepath.Dir(snapshot), meta{Format: formatVersion, From: disks.Source{Volume: "v"}})); err != nil {
 		t.Fatal(err)
 	}
 	cloneFile(t, source, snapshot)

@@ -17,7 +17,7 @@ func (p *Pool) sectorSize(ctx context.Context, name string, m meta, f *os.File) 
 	if m.FSType != "" || m.SectorSize != 0 {
 		return m.SectorSize, nil
 	}
-	d, err := loop.Find(f) // it is in use since before sizes were recorded
+	d, err := loop.Find(f) // the volume may have been attached by a version that recorded no sector size
 	if err != nil {
 		return 0, err
 	}
@@ -37,7 +37,7 @@ func (p *Pool) sectorSize(ctx context.Context, name string, m meta, f *os.File) 
 	return m.SectorSize, nil
 }
 
-// scratchDevice returns a device as the kernel makes it for a file of this pool that was never copied.
+// scratchDevice attaches a temporary file in the pool, to learn the sector size of a file without shared blocks.
 func (p *Pool) scratchDevice(ctx context.Context) (*loop.Device, error) {
 	f, err := os.CreateTemp(p.cfg.Dir, ".new-try-*")
 	if err != nil {
@@ -47,8 +47,8 @@ func (p *Pool) scratchDevice(ctx context.Context) (*loop.Device, error) {
 		_ = os.Remove(f.Name()) // Keep removes it otherwise
 		_ = f.Close()
 	}()
-	overwrite(f)
-	if err := f.Truncate(unit); err != nil {
+	disableCopyOnWrite(f)
+	if err := f.Truncate(sizeUnit); err != nil {
 		return nil, fmt.Errorf("size %s: %w", f.Name(), err)
 	}
 	return loop.Attach(ctx, f, func(*loop.Device) error { return nil })

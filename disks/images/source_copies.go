@@ -12,8 +12,8 @@ type sourceCopies struct {
 	cancels map[string]context.CancelFunc
 }
 
-// register returns a context that ends when the volume is wanted. The caller holds the volume's name
-// until it has called unregister, so there is one copy of a volume at a time.
+// register returns a context that is cancelled when a pod needs the volume. The caller holds the volume's lock until it
+// has called unregister, so only one copy of a volume runs at a time.
 func (s *sourceCopies) register(volume string) (wanted context.Context, unregister func()) {
 	wanted, cancel := context.WithCancel(context.Background())
 	s.mu.Lock()
@@ -30,7 +30,7 @@ func (s *sourceCopies) register(volume string) (wanted context.Context, unregist
 	}
 }
 
-// cancel ends the copy of the volume, if there is one. It does not wait.
+// cancel cancels the running copy of the volume, if any, without waiting for it.
 func (s *sourceCopies) cancel(volume string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -76,8 +76,8 @@ func sharedBytes(path string) (sum int64, err error) {
 	return sum, err
 }
 
-// unshare gives a file that nobody else writes to blocks of its own. Its contents are the same at every
-// moment, also after a crash.
+// unshare replaces the shared blocks of a file with private ones. Nothing else may write to the file. Its content never
+// changes, even after a crash.
 func unshare(ctx context.Context, f *os.File) error {
 	const step = 8 << 20
 	fd := int(f.Fd())
@@ -142,13 +142,13 @@ type unsharer struct {
 // unshareSnapshot starts to rewrite a snapshot, if it needs that, and waits a few seconds for the end.
 // The snapshot is usable meanwhile. After a failure or a restart, Keep starts again.
 func (p *Pool) unshareSnapshot(ctx context.Context, name string) {
-	if m, _, err := p.read("snapshots", name); err != nil || m.Sparse || m.Unshared || p.clones() != nil {
+	if m, _, err := p.read("snapshots", name); err != nil || m.Sparse || m.Unshared || p.checkReflink() != nil {
 		return
 	}
 	if _, running := p.unsharing.pending.LoadOrStore(name, true); running {
 		return
 	}
-	// Run's error says only that the job goes on: the job logs its own.
+	// Run's error only means that the job is still running. The job logs its own errors.
 	_ = p.jobs.Run(ctx, "copied", unshareJob, name, func(ctx context.Context) error {
 		defer p.unsharing.pending.Delete(name)
 		select {
@@ -164,8 +164,8 @@ func (p *Pool) unshareSnapshot(ctx context.Context, name string) {
 	})
 }
 
-// rewriteSnapshot gives a snapshot blocks of its own, once. What it shares later, it shares with the host's own
-// snapshots or through deduplication, and undoing that again and again would fill the disk.
+// rewriteSnapshot unshares a snapshot's blocks, only once. Later sharing comes from the host's own snapshots or from
+// deduplication, and undoing that repeatedly would fill the disk.
 func (p *Pool) rewriteSnapshot(ctx context.Context, name string) error {
 	dir := p.path("snapshots", name)
 	m, err := readMeta(dir)

@@ -20,10 +20,10 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// meta is volume.json, of volumes and snapshots. The size is that of the file beside it.
+// meta is the content of volume.json, for volumes and snapshots. The size is taken from the image file.
 type meta struct {
 	Format  int          `json:"format"`
-	FSType  string       `json:"fsType,omitempty"` // empty: raw blocks
+	FSType  string       `json:"fsType,omitempty"` // empty for a raw block volume
 	From    disks.Source `json:"from"`
 	Created time.Time    `json:"created"`
 	Owner   disks.Owner  `json:"owner,omitzero"`
@@ -33,16 +33,16 @@ type meta struct {
 	SectorSize int `json:"sectorSize,omitempty"`
 	// Unshared is set on a snapshot once it has been rewritten to blocks of its own.
 	Unshared bool `json:"unshared,omitempty"`
-	// Written is the time of the disk's last change that it was given when it became a volume, in nanoseconds: unwritten, as
-	// its file system keeps it. Whoever writes to it later, by a device or by hand, changes that time, and has it on the
-	// host's disk with what he flushes.
+	// Written is the modification time that the image file was given at creation, in nanoseconds: initialModTime, as
+	// the host's file system stores it. Any later write, through a loop device or directly, changes the file's time,
+	// and the change is flushed together with the data.
 	Written   int64 `json:"written,omitempty"`
-	untouched bool  // it is that time still
+	untouched bool  // the file's modification time still equals Written
 }
 
-// unwritten is long past, so that no clock gives it to a disk that was written to: not one that is set back, and not that
-// of a file system which counts whole seconds. Tools that take files' times away set them to 0 or 1.
-var unwritten = time.Unix(500_000_000, 0)
+// initialModTime is so far in the past that a write cannot produce it, even if the clock is set back or the file system
+// stores whole seconds. It is not 0 or 1, because tools that strip timestamps use those.
+var initialModTime = time.Unix(500_000_000, 0)
 
 func readMeta(dir string) (m meta, err error) {
 	path := filepath.Join(dir, "volume.json")
@@ -53,8 +53,8 @@ func readMeta(dir string) (m meta, err error) {
 	if err := json.Unmarshal(b, &m); err != nil {
 		return m, fmt.Errorf("%s is damaged: %w", path, err)
 	}
-	if m.Format > format {
-		return m, fmt.Errorf("%s was made by a newer noded (format %d)", path, m.Format)
+	if m.Format > formatVersion {
+		return m, fmt.Errorf("%s was created by a newer noded (format %d)", path, m.Format)
 	}
 	return m, nil
 }
@@ -68,14 +68,14 @@ func writeMeta(dir string, m meta) error {
 	return atomicfile.Write(filepath.Join(dir, "volume.json"), strings.NewReader(string(b)+"\n"), 0o600)
 }
 
-// read gives what is in a directory of volumes or snapshots; NotFound: nothing.
+// read returns the metadata and size of a volume or snapshot. It fails with NotFound if there is none.
 func (p *Pool) read(kind, name string) (m meta, size int64, err error) {
 	i, err := os.Stat(p.path(kind, name, "disk"))
 	if err == nil {
 		m, err = readMeta(p.path(kind, name))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return m, 0, disks.Errorf(disks.NotFound, "pool %s has no %s of the name %s", p.cfg.Name, strings.TrimSuffix(kind, "s"), name)
+		return m, 0, disks.Errorf(disks.NotFound, "pool %s has no %s named %s", p.cfg.Name, strings.TrimSuffix(kind, "s"), name)
 	}
 	if err != nil {
 		return m, 0, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
@@ -85,11 +85,11 @@ func (p *Pool) read(kind, name string) (m meta, size int64, err error) {
 }
 
 func (p *Pool) list(kind string, add func(name string, m meta, size int64)) error {
-	in, err := p.enter()
+	dir, err := p.lockDir()
 	if err != nil {
 		return err
 	}
-	defer in.done()
+	defer dir.unlock()
 	entries, err := os.ReadDir(p.path(kind))
 	if err != nil {
 		return fmt.Errorf("pool %s: %w", p.cfg.Name, err)
@@ -97,7 +97,7 @@ func (p *Pool) list(kind string, add func(name string, m meta, size int64)) erro
 	for _, e := range entries {
 		m, size, err := p.read(kind, e.Name())
 		if disks.CodeOf(err) == disks.NotFound {
-			continue // deleted since, or not ours
+			continue // deleted concurrently, or not created by this pool
 		}
 		if err != nil {
 			return err
@@ -107,19 +107,19 @@ func (p *Pool) list(kind string, add func(name string, m meta, size int64)) erro
 	return nil
 }
 
-// Volumes are all that the pool has.
+// Volumes lists the pool's volumes.
 func (p *Pool) Volumes() (out []disks.Volume, err error) {
 	err = p.list("volumes", func(name string, m meta, size int64) { out = append(out, m.volume(name, size)) })
 	return out, err
 }
 
-// Volume is one of them.
+// Volume returns the volume with the given name.
 func (p *Pool) Volume(name string) (disks.Volume, error) {
-	in, err := p.enter()
+	dir, err := p.lockDir()
 	if err != nil {
 		return disks.Volume{}, err
 	}
-	defer in.done()
+	defer dir.unlock()
 	m, size, err := p.read("volumes", name)
 	return m.volume(name, size), err
 }
@@ -128,51 +128,51 @@ func (m meta) volume(name string, size int64) disks.Volume {
 	return disks.Volume{Name: name, Size: size, FSType: m.FSType, From: m.From, Created: m.Created, Owner: m.Owner, Blank: m.untouched && m.From == (disks.Source{})}
 }
 
-// Create makes a volume.
-func (p *Pool) Create(ctx context.Context, w disks.Wish) (disks.Volume, error) {
-	done, err := p.begin(ctx, "made", "volumes", w.Name)
+// Create creates a volume.
+func (p *Pool) Create(ctx context.Context, spec disks.Wish) (disks.Volume, error) {
+	done, err := p.begin(ctx, "created", "volumes", spec.Name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
-	if err := p.jobs.Outcome("volumes", w.Name); err != nil {
+	if err := p.jobs.Outcome("volumes", spec.Name); err != nil {
 		done()
 		return disks.Volume{}, err
 	}
-	if m, size, err := p.read("volumes", w.Name); disks.CodeOf(err) != disks.NotFound || err == nil {
+	if m, size, err := p.read("volumes", spec.Name); disks.CodeOf(err) != disks.NotFound || err == nil {
 		defer done()
-		if err == nil && (size < w.Size || w.Limit > 0 && size > w.Limit || m.FSType != w.FSType || m.From != w.From) {
-			err = disks.Errorf(disks.AlreadyExists, "pool %s has a volume %s of %s that is not what is asked for", p.cfg.Name, w.Name, disks.Bytes(size))
+		if err == nil && (size < spec.Size || spec.Limit > 0 && size > spec.Limit || m.FSType != spec.FSType || m.From != spec.From) {
+			err = disks.Errorf(disks.AlreadyExists, "pool %s already has a volume %s of %s that does not match the request", p.cfg.Name, spec.Name, disks.Bytes(size))
 		}
-		return m.volume(w.Name, size), err
+		return m.volume(spec.Name, size), err
 	}
-	m := meta{Format: format, FSType: w.FSType, From: w.From, Owner: w.Owner, Created: time.Now().UTC().Truncate(time.Second)}
-	if w.From == (disks.Source{}) {
+	m := meta{Format: formatVersion, FSType: spec.FSType, From: spec.From, Owner: spec.Owner, Created: time.Now().UTC().Truncate(time.Second)}
+	if spec.From == (disks.Source{}) {
 		defer done()
 		m.untouched, m.Sparse = true, p.overcommits()
-		size, err := disks.Fit(w.Size, w.Limit, filesystem.Smallest(w.FSType), unit)
+		size, err := disks.Fit(spec.Size, spec.Limit, filesystem.Smallest(spec.FSType), sizeUnit)
 		if err != nil {
 			return disks.Volume{}, err
 		}
-		err = p.put(ctx, "volumes", w.Name, m, func(f *os.File) error { return p.grow(f, 0, size, m.Sparse) }, func(ctx context.Context, f *os.File) error {
-			if w.FSType == "" {
+		err = p.createImage(ctx, "volumes", spec.Name, m, func(f *os.File) error { return p.grow(f, 0, size, m.Sparse) }, func(ctx context.Context, f *os.File) error {
+			if spec.FSType == "" {
 				return nil
 			}
-			end, err := p.turn(ctx)
+			end, err := p.acquireMkfsSlot(ctx)
 			if err != nil {
 				return err
 			}
 			defer end()
-			return filesystem.Make(ctx, w.FSType, f.Name(), true)
+			return filesystem.Make(ctx, spec.FSType, f.Name(), true)
 		})
-		return m.volume(w.Name, size), err
+		return m.volume(spec.Name, size), err
 	}
-	return p.copyOf(ctx, w, m, done)
+	return p.createFromSource(ctx, spec, m, done)
 }
 
-// put makes a volume or snapshot: take gets it its blocks, and fill fills them. It is there at once
-// and whole, or not.
-func (p *Pool) put(ctx context.Context, kind, name string, m meta, take func(*os.File) error, fill func(context.Context, *os.File) error) (err error) {
-	if err := p.writable(); err != nil {
+// createImage creates a volume or snapshot atomically. allocate provides the image file's blocks, and fill writes its
+// content.
+func (p *Pool) createImage(ctx context.Context, kind, name string, m meta, allocate func(*os.File) error, fill func(context.Context, *os.File) error) (err error) {
+	if err := p.checkWritable(); err != nil {
 		return err
 	}
 	tmp, err := os.MkdirTemp(p.cfg.Dir, ".new-")
@@ -181,7 +181,7 @@ func (p *Pool) put(ctx context.Context, kind, name string, m meta, take func(*os
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, p.discard(tmp))
+			err = errors.Join(err, p.removeImageDir(tmp))
 		}
 	}()
 	f, err := os.OpenFile(filepath.Join(tmp, "disk"), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
@@ -189,17 +189,17 @@ func (p *Pool) put(ctx context.Context, kind, name string, m meta, take func(*os
 		return fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	defer f.Close()
-	overwrite(f)
-	if err := take(f); err != nil {
+	disableCopyOnWrite(f)
+	if err := allocate(f); err != nil {
 		return err
 	}
 	if err := fill(ctx, f); err != nil {
-		return fmt.Errorf("pool %s: make %s: %w", p.cfg.Name, name, err)
+		return fmt.Errorf("pool %s: create %s: %w", p.cfg.Name, name, err)
 	}
-	if ctx.Err() != nil { // who asked has gone, perhaps to delete it
-		return disks.Errorf(disks.Aborted, "make %s: %w", name, context.Cause(ctx))
+	if ctx.Err() != nil { // the caller has given up and may be about to delete the volume
+		return disks.Errorf(disks.Aborted, "create %s: %w", name, context.Cause(ctx))
 	}
-	err = os.Chtimes(f.Name(), time.Time{}, unwritten)
+	err = os.Chtimes(f.Name(), time.Time{}, initialModTime)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -216,14 +216,14 @@ func (p *Pool) put(ctx context.Context, kind, name string, m meta, take func(*os
 		err = atomicfile.Rename(tmp, p.path(kind, name))
 	}
 	if err != nil {
-		return fmt.Errorf("pool %s: make %s: %w", p.cfg.Name, name, err)
+		return fmt.Errorf("pool %s: create %s: %w", p.cfg.Name, name, err)
 	}
 	return nil
 }
 
-// overwrite has a file system that writes elsewhere what is changed write it in place: else blocks
-// that are reserved are of no use. Other file systems do so, and know no such flag.
-func overwrite(f *os.File) {
+// disableCopyOnWrite makes a copy-on-write file system overwrite the file in place, because reserved blocks would
+// otherwise be useless. Other file systems do not support the flag, so errors are ignored.
+func disableCopyOnWrite(f *os.File) {
 	const noCopy = 0x00800000 // FS_NOCOW_FL
 	if flags, err := unix.IoctlGetInt(int(f.Fd()), unix.FS_IOC_GETFLAGS); err == nil {
 		_ = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, flags|noCopy)
@@ -232,17 +232,17 @@ func overwrite(f *os.File) {
 
 // grow extends the file to that size, if the pool has the space, and reserves its blocks unless it is sparse.
 func (p *Pool) grow(f *os.File, from, to int64, sparse bool) error {
-	p.room.Lock()
-	defer p.room.Unlock()
-	if err := p.has(to-from, sparse); err != nil {
+	p.spaceMu.Lock()
+	defer p.spaceMu.Unlock()
+	if err := p.checkSpace(to-from, sparse); err != nil {
 		return err
 	}
 	return p.extend(f, from, to, sparse)
 }
 
-// has says whether there is room for so many bytes.
-func (p *Pool) has(size int64, sparse bool) error {
-	s, err := p.look()
+// checkSpace returns an error unless the pool has size bytes free.
+func (p *Pool) checkSpace(size int64, sparse bool) error {
+	s, err := p.computeSpace()
 	free := s.free
 	if !sparse {
 		free = s.reservable
@@ -254,11 +254,11 @@ func (p *Pool) has(size int64, sparse bool) error {
 	if sparse && p.overcommits() {
 		why = fmt.Sprintf("its overcommitRatio in noded.yaml is %d", p.cfg.OvercommitRatio)
 	}
-	return disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, %s are asked for; %s of its disk are kept for the host; %s",
-		p.cfg.Name, disks.Bytes(free), disks.Bytes(size), disks.Bytes(s.kept), why)
+	return disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested; %s of its disk are reserved for the host; %s",
+		p.cfg.Name, disks.Bytes(free), disks.Bytes(size), disks.Bytes(s.hostReserve), why)
 }
 
-// extend leaves the file as it was when there are no blocks.
+// extend grows the file. If the allocation fails, it restores the previous size.
 func (p *Pool) extend(f *os.File, from, to int64, sparse bool) (err error) {
 	if sparse {
 		err = f.Truncate(to)
@@ -275,14 +275,14 @@ func (p *Pool) extend(f *os.File, from, to int64, sparse bool) (err error) {
 	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
 		return disks.Errorf(disks.ResourceExhausted, "pool %s: reserve %s: %w", p.cfg.Name, disks.Bytes(to-from), err)
 	case errors.Is(err, unix.EFBIG):
-		return disks.Errorf(disks.OutOfRange, "pool %s: its file system has no files of %s: %w", p.cfg.Name, disks.Bytes(to), err)
+		return disks.Errorf(disks.OutOfRange, "pool %s: its file system does not support files of %s: %w", p.cfg.Name, disks.Bytes(to), err)
 	}
 	return fmt.Errorf("pool %s: reserve %s: %w", p.cfg.Name, disks.Bytes(to-from), err)
 }
 
-// hold takes a volume's name and opens its disk, until done; a nil disk: there is no such volume.
-func (p *Pool) hold(ctx context.Context, what, name string) (f *os.File, done func(), err error) {
-	end, err := p.begin(ctx, what, "volumes", name)
+// lockAndOpen locks a volume and opens its image file until done is called. f is nil if the volume does not exist.
+func (p *Pool) lockAndOpen(ctx context.Context, action, name string) (f *os.File, done func(), err error) {
+	end, err := p.begin(ctx, action, "volumes", name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -297,26 +297,27 @@ func (p *Pool) hold(ctx context.Context, what, name string) (f *os.File, done fu
 	return f, func() { f.Close(); end() }, nil
 }
 
-// Delete deletes a volume that nobody uses.
+// Delete deletes a volume that is not in use.
 func (p *Pool) Delete(ctx context.Context, name string) error {
 	return p.delete(ctx, name, func() error { return nil })
 }
 
-// DeleteUntouched deletes a volume that nobody uses, and that nobody has written to since it was made.
+// DeleteUntouched deletes a volume that is not in use and has not been written to since its creation.
 func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
 	return p.delete(ctx, name, func() error {
 		m, _, err := p.read("volumes", name)
 		if err == nil && !m.untouched {
-			err = disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was made", name)
+			err = disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", name)
 		}
 		return err
 	})
 }
 
-// delete asks refuse at once, and again when nobody can write to the volume by a device any more.
-func (p *Pool) delete(ctx context.Context, name string, refuse func() error) error {
-	p.jobs.End("volumes", name) // a copy that is no more wanted
-	f, done, err := p.hold(ctx, "deleted", name)
+// delete deletes a volume if precondition succeeds. It checks precondition at the start, and again once no loop device
+// can write to the volume.
+func (p *Pool) delete(ctx context.Context, name string, precondition func() error) error {
+	p.jobs.End("volumes", name) // cancel a copy that is still creating the volume
+	f, done, err := p.lockAndOpen(ctx, "deleted", name)
 	if err != nil {
 		return err
 	}
@@ -324,11 +325,11 @@ func (p *Pool) delete(ctx context.Context, name string, refuse func() error) err
 	if f == nil {
 		return nil
 	}
-	if err := refuse(); err != nil {
+	if err := precondition(); err != nil {
 		return err
 	}
 	// The kernel frees a device shortly after it was unmounted.
-	for patience := time.After(2 * time.Second); ; {
+	for timeout := time.After(2 * time.Second); ; {
 		d, err := loop.Find(f)
 		if err != nil {
 			return err
@@ -340,12 +341,12 @@ func (p *Pool) delete(ctx context.Context, name string, refuse func() error) err
 		select {
 		case <-time.After(20 * time.Millisecond):
 			continue
-		case <-patience:
+		case <-timeout:
 		case <-ctx.Done():
 		}
 		return disks.Errorf(disks.FailedPrecondition, "volume %s is in use: %s", name, describeUse("/sys/block", d.Name()))
 	}
-	if err := refuse(); err != nil {
+	if err := precondition(); err != nil {
 		return err
 	}
 	return p.remove("volumes", name)
@@ -361,17 +362,17 @@ func describeUse(sysBlock, device string) string {
 		holders[0].Name(), device, device)
 }
 
-// remove takes a volume or snapshot out of sight at once, and then frees its blocks.
+// remove atomically renames a volume or snapshot out of the pool and then frees its blocks.
 func (p *Pool) remove(kind, name string) error {
 	tmp := p.path(".gone-" + rand.Text())
 	if err := atomicfile.Rename(p.path(kind, name), tmp); err != nil {
 		return fmt.Errorf("pool %s: delete %s: %w", p.cfg.Name, name, err)
 	}
-	return p.discard(tmp)
+	return p.removeImageDir(tmp)
 }
 
-// discard removes a directory of volume or snapshot: the files that it can have, and nothing else.
-func (p *Pool) discard(dir string) error {
+// removeImageDir removes the directory of a volume or snapshot. It deletes only the files that this package creates.
+func (p *Pool) removeImageDir(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, ".volume.json.*"))
 	for _, f := range append(names, filepath.Join(dir, "volume.json"), filepath.Join(dir, "disk"), dir) {
 		if e := os.Remove(f); !errors.Is(e, fs.ErrNotExist) {
@@ -384,24 +385,24 @@ func (p *Pool) discard(dir string) error {
 	return nil
 }
 
-// Grow gives a volume more blocks, and its device, if it has one.
+// Grow expands a volume and, if it is attached, its loop device.
 func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.Volume, error) {
-	done, err := p.begin(ctx, "changed", "volumes", name)
+	done, err := p.begin(ctx, "expanded", "volumes", name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
 	defer done()
-	m, was, err := p.read("volumes", name)
+	m, oldSize, err := p.read("volumes", name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
-	if was >= size {
-		if limit > 0 && was > limit {
-			return disks.Volume{}, disks.Errorf(disks.OutOfRange, "volume %s has %s, and volumes do not shrink", name, disks.Bytes(was))
+	if oldSize >= size {
+		if limit > 0 && oldSize > limit {
+			return disks.Volume{}, disks.Errorf(disks.OutOfRange, "volume %s has %s, and volumes do not shrink", name, disks.Bytes(oldSize))
 		}
-		return m.volume(name, was), nil
+		return m.volume(name, oldSize), nil
 	}
-	if size, err = disks.Fit(size, limit, 0, unit); err != nil {
+	if size, err = disks.Fit(size, limit, 0, sizeUnit); err != nil {
 		return disks.Volume{}, err
 	}
 	f, err := os.OpenFile(p.path("volumes", name, "disk"), os.O_RDWR, 0)
@@ -409,7 +410,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 		return disks.Volume{}, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	defer f.Close()
-	if err := p.grow(f, was, size, m.Sparse); err != nil {
+	if err := p.grow(f, oldSize, size, m.Sparse); err != nil {
 		return disks.Volume{}, err
 	}
 	if err := f.Sync(); err != nil {
@@ -428,7 +429,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 	return m.volume(name, size), nil
 }
 
-// Open gives the volume's loop device.
+// Open returns the volume's loop device, attaching one if necessary.
 func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 	p.sources.cancel(name)
 	done, err := p.begin(ctx, "opened", "volumes", name)
@@ -445,33 +446,33 @@ func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 		return nil, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	defer f.Close()
-	if err := p.refill(f, m); err != nil {
-		p.cfg.Log.Warn("a volume has not all of its blocks reserved: it may fail when the host's disk is full", "volume", name, "err", err)
+	if err := p.reserveHoles(f, m); err != nil {
+		p.cfg.Log.Warn("cannot reserve all blocks of a volume; writes to it may fail when the host's disk is full", "volume", name, "err", err)
 	}
 	sectorSize, err := p.sectorSize(ctx, name, m, f)
 	if err != nil {
 		return nil, fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err)
 	}
-	d, err := loop.AttachWithSectorSize(ctx, f, sectorSize, strayed)
+	d, err := loop.AttachWithSectorSize(ctx, f, sectorSize, rejectStaleMount)
 	if err != nil {
 		return nil, fmt.Errorf("volume %s: %w", disks.Handle(p.cfg.Name, name), err)
 	}
 	return d, nil
 }
 
-// strayed refuses a volume that is still mounted from a file that it had before its pool was
-// moved: what pods write there is not in the file that is here now.
-func strayed(d *loop.Device) error {
+// rejectStaleMount returns an error if the volume is still mounted from the image file that it had before its pool was
+// moved. Writes to that mount do not reach the current file.
+func rejectStaleMount(d *loop.Device) error {
 	on, err := mountOf(d)
-	if err != nil || on == "" { // another host's, or of nobody
+	if err != nil || on == "" { // the device is unused, or belongs to another host that shares this kernel
 		return err
 	}
-	return disks.Errorf(disks.FailedPrecondition, "it is mounted on %s from a file that was moved or deleted since: what was written there is on %s alone; copy what you need, and unmount it", on, d.Name())
+	return disks.Errorf(disks.FailedPrecondition, "the volume is mounted on %s from an image file that has been moved or deleted: data written there exists only on %s; copy what you need and unmount it", on, d.Name())
 }
 
-// Release has the volume's loop device go with its last user.
+// Release lets the kernel detach the volume's loop device when its last user closes it.
 func (p *Pool) Release(ctx context.Context, name string) error {
-	f, done, err := p.hold(ctx, "released", name)
+	f, done, err := p.lockAndOpen(ctx, "released", name)
 	if err != nil {
 		return err
 	}
@@ -487,8 +488,8 @@ func (p *Pool) Release(ctx context.Context, name string) error {
 	return d.Hold(false)
 }
 
-// refill reserves blocks that the file gave back: the kernel frees some where only zeros are.
-func (p *Pool) refill(f *os.File, m meta) error {
+// reserveHoles reallocates blocks that the file has lost. The kernel may free blocks that hold only zeros.
+func (p *Pool) reserveHoles(f *os.File, m meta) error {
 	if m.Sparse {
 		return nil
 	}
@@ -499,35 +500,35 @@ func (p *Pool) refill(f *os.File, m meta) error {
 	return reserve(f, 0, st.Size)
 }
 
-// Keep removes what a crash left half made or half deleted, and reserves what volumes gave back.
+// Keep removes volumes that a crash left partly created or deleted, and reallocates blocks that volumes have lost.
 func (p *Pool) Keep(ctx context.Context) error {
-	in, err := p.enter()
+	dir, err := p.lockDir()
 	if err != nil {
 		return err
 	}
-	defer in.done()
+	defer dir.unlock()
 	errs := []error{p.thawOnce()}
-	// Alone in the pool, nothing is half done.
-	if err := unix.Flock(int(in.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
+	// The exclusive lock proves that no operation is in progress.
+	if err := unix.Flock(int(dir.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
 		left, _ := filepath.Glob(p.path(".new-*"))
 		gone, _ := filepath.Glob(p.path(".gone-*"))
 		for _, f := range append(left, gone...) {
-			if os.Remove(f) != nil { // no file, and no empty directory
-				errs = append(errs, p.discard(f))
+			if os.Remove(f) != nil { // a non-empty directory
+				errs = append(errs, p.removeImageDir(f))
 			}
 		}
-		errs = append(errs, unix.Flock(int(in.lock.Fd()), unix.LOCK_SH))
+		errs = append(errs, unix.Flock(int(dir.lock.Fd()), unix.LOCK_SH))
 	}
 	files, err := filepath.Glob(p.path("volumes", "*", "disk"))
 	errs = append(errs, err)
 	for _, name := range files {
 		m, _, err := p.read("volumes", filepath.Base(filepath.Dir(name)))
 		if err != nil && disks.CodeOf(err) == disks.NotFound {
-			continue // deleted since, or somebody else's, who may want it sparse
+			continue // deleted concurrently, or another program's file, which may be sparse on purpose
 		}
 		f, err := os.OpenFile(name, os.O_RDWR, 0)
 		if err == nil {
-			err = errors.Join(p.refill(f, m), f.Close())
+			err = errors.Join(p.reserveHoles(f, m), f.Close())
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, fmt.Errorf("reserve the blocks of %s: %w", name, err))

@@ -1,16 +1,15 @@
-// Package loop makes block devices of files by the kernel's loop driver.
+// Package loop attaches files to Linux loop devices.
 //
-// Loop devices belong to the kernel, not to a mount namespace or a container: others on
-// the machine may have files of the same path. So a device is known by the device and
-// inode numbers of its file. A file never gets a second device, through which two file
-// systems would write past each other.
+// Loop devices are global to the kernel, so other mount namespaces and containers may have attached files with the same
+// path. A device is therefore identified by the device and inode numbers of its backing file. A file never gets a
+// second device, because two mounts would corrupt its file system.
 //
-// A device lives as long as somebody has it open or mounted, and then goes by itself: a
-// crash leaves none behind. Hold makes one stay without a user.
+// The kernel detaches a device once it is neither open nor mounted, so a crash leaves none behind. Hold keeps an unused
+// device attached.
 //
-// A device gives back blocks of its file that are trimmed. It could be kept from that by its
-// limits in sysfs, but newer kernels then keep the next file from it too, until the next boot:
-// whoever reserved the blocks reserves them again.
+// A discard on the device frees blocks of the backing file. The limits in sysfs can disable that, but newer kernels
+// then keep it disabled for the device's next file too, until a reboot. Callers that reserve blocks must therefore
+// reserve them again.
 package loop
 
 import (
@@ -28,20 +27,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Device is an open loop device, not always for writing. Close it when it is mounted, or
-// needed no more.
+// Device is an open loop device, which may be open read-only. Close it once it is mounted or no longer needed.
 type Device struct {
 	*os.File // /dev/loopN
 	info     unix.LoopInfo64
 }
 
-// Control is the device by which others are asked for.
+// Control is the control device that allocates loop devices.
 const Control = "/dev/loop-control"
 
-// attaching holds back the process's own attempts: each asks for the first free device.
-var attaching sync.Mutex
+// attachMu serializes attach calls in this process, because concurrent calls would all be offered the same free device.
+var attachMu sync.Mutex
 
-// Available says whether there can be loop devices on this host, and else why not.
+// Available returns an error if this host does not support loop devices.
 func Available() error {
 	f, err := os.OpenFile(Control, os.O_RDWR, 0)
 	if err != nil {
@@ -50,71 +48,71 @@ func Available() error {
 	return f.Close()
 }
 
-// known are the devices that files had when they were last looked for: a guess, for others may
-// have taken them since.
-var known sync.Map // of key to path
+// deviceCache holds the last known device of each file. An entry is only a hint, because the device may have been
+// reused.
+var deviceCache sync.Map // fileID to device path
 
-type key struct{ dev, inode uint64 }
+type fileID struct{ dev, inode uint64 }
 
-func keyOf(i fs.FileInfo) (k key) {
+func fileIDOf(i fs.FileInfo) (k fileID) {
 	if st, ok := i.Sys().(*syscall.Stat_t); ok {
-		k = key{st.Dev, st.Ino}
+		k = fileID{st.Dev, st.Ino}
 	}
 	return k
 }
 
-// guess looks at the device that the file had.
-func guess(i fs.FileInfo) *Device {
-	path, ok := known.Load(keyOf(i))
+// openCached opens the file's cached device. It returns nil if there is none or the entry is stale.
+func openCached(i fs.FileInfo) *Device {
+	path, ok := deviceCache.Load(fileIDOf(i))
 	if !ok {
 		return nil
 	}
 	if dev, err := os.Open(path.(string)); err == nil {
-		if d, err := status(dev); err == nil && d.Of(i) {
+		if d, err := newDevice(dev); err == nil && d.Of(i) {
 			return d
 		}
 		dev.Close()
 	}
-	known.Delete(keyOf(i))
+	deviceCache.Delete(fileIDOf(i))
 	return nil
 }
 
-// Attach gives the device of the file, which it makes if there is none, and if refuse has
-// nothing against any other device of Namesakes. The file must be open for writing, by the
-// name that it has.
-func Attach(ctx context.Context, f *os.File, refuse func(*Device) error) (*Device, error) {
-	return AttachWithSectorSize(ctx, f, 0, refuse)
+// Attach returns the file's loop device, attaching one if there is none. Before it attaches, it calls checkOther for
+// each device that FindByPathSuffix returns, and fails if that fails. The file must be open for writing under its
+// current name.
+func Attach(ctx context.Context, f *os.File, checkOther func(*Device) error) (*Device, error) {
+	return AttachWithSectorSize(ctx, f, 0, checkOther)
 }
 
 // AttachWithSectorSize is Attach for a device whose logical sectors have that many bytes. With 0 the
 // kernel chooses, by the file's alignment for direct I/O. A device that exists already keeps its size.
-func AttachWithSectorSize(ctx context.Context, f *os.File, sectorSize int, refuse func(*Device) error) (*Device, error) {
+func AttachWithSectorSize(ctx context.Context, f *os.File, sectorSize int, checkOther func(*Device) error) (*Device, error) {
 	i, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
-	if d := guess(i); d != nil {
+	if d := openCached(i); d != nil {
 		return d, nil
 	}
 
-	attaching.Lock()
-	defer attaching.Unlock()
-	// Another noded may be about to do the same.
+	attachMu.Lock()
+	defer attachMu.Unlock()
+	// Another noded process may be attaching the same file.
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
-	defer func() { _ = unix.Flock(int(f.Fd()), unix.LOCK_UN) }() // it goes with the file, too
-	if d, err := own(f, i, refuse); d != nil || err != nil {
+	defer func() { _ = unix.Flock(int(f.Fd()), unix.LOCK_UN) }() // closing the file also releases the lock
+	if d, err := scanForDevice(f, i, checkOther); d != nil || err != nil {
 		return d, err
 	}
 	ctl, err := os.OpenFile(Control, os.O_RDWR, 0)
 	if err != nil {
-		return nil, fmt.Errorf("ask for a loop device: %w", err)
+		return nil, fmt.Errorf("allocate a loop device: %w", err)
 	}
 	defer ctl.Close()
 	for {
-		d, err := claim(ctl, f, sectorSize)
-		// Between the answer and the claim another program may have taken the device.
+		d, err := attachFreeDevice(ctl, f, sectorSize)
+		// Another program may have taken the free device before it was configured.
 		if !errors.Is(err, unix.EBUSY) {
 			return d, err
 		}
@@ -124,113 +122,113 @@ func AttachWithSectorSize(ctx context.Context, f *os.File, sectorSize int, refus
 	}
 }
 
-func claim(ctl, f *os.File, sectorSize int) (*Device, error) {
+func attachFreeDevice(ctl, f *os.File, sectorSize int) (*Device, error) {
 	n, err := unix.IoctlRetInt(int(ctl.Fd()), unix.LOOP_CTL_GET_FREE)
 	if err != nil {
-		return nil, fmt.Errorf("ask for a loop device: %w", err)
+		return nil, fmt.Errorf("allocate a loop device: %w", err)
 	}
 	dev, err := os.OpenFile("/dev/loop"+strconv.Itoa(n), os.O_RDWR, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open the free loop device: %w", err)
 	}
-	// Through direct I/O the file's data is cached once, not twice, and a flush of the device is one of the disk.
-	// Where the file system has none, the kernel takes the other way.
-	// A given sector size may be too small for direct I/O. Older kernels can then fall back only if the file was
-	// opened without O_DIRECT; the device's flag alone selects direct I/O where it works.
+	// With direct I/O the data is cached only once, and flushing the device flushes the disk. If the file system does
+	// not support it, the kernel falls back to buffered I/O. A given sector size may be too small for direct I/O. Older
+	// kernels can then fall back only if the file was opened without O_DIRECT; the device's flag alone selects direct
+	// I/O where it works.
 	flags := os.O_RDWR | unix.O_DIRECT
 	if sectorSize != 0 {
 		flags = os.O_RDWR
 	}
-	back, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), flags, 0)
+	backing, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), flags, 0)
 	if err != nil {
-		back = f
+		backing = f
 	} else {
-		defer back.Close()
+		defer backing.Close()
 	}
-	c := unix.LoopConfig{Fd: uint32(back.Fd()), Size: uint32(sectorSize), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
+	c := unix.LoopConfig{Fd: uint32(backing.Fd()), Size: uint32(sectorSize), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
 	err = unix.IoctlLoopConfigure(int(dev.Fd()), &c)
-	if errors.Is(err, unix.EINVAL) && back != f {
+	if errors.Is(err, unix.EINVAL) && backing != f {
 		c.Fd, c.Info.Flags = uint32(f.Fd()), unix.LO_FLAGS_AUTOCLEAR
 		err = unix.IoctlLoopConfigure(int(dev.Fd()), &c)
 	}
 	if err != nil {
 		dev.Close()
-		return nil, fmt.Errorf("make %s of %s: %w", dev.Name(), f.Name(), err)
+		return nil, fmt.Errorf("attach %s to %s: %w", dev.Name(), f.Name(), err)
 	}
-	d, err := status(dev)
+	d, err := newDevice(dev)
 	if err != nil {
 		dev.Close()
 		return nil, err
 	}
-	known.Store(key{d.info.Device, d.info.Inode}, dev.Name())
+	deviceCache.Store(fileID{d.info.Device, d.info.Inode}, dev.Name())
 	return d, nil
 }
 
-func status(dev *os.File) (*Device, error) {
+func newDevice(dev *os.File) (*Device, error) {
 	info, err := unix.IoctlLoopGetStatus64(int(dev.Fd()))
 	if err != nil {
-		return nil, fmt.Errorf("ask %s for its file: %w", dev.Name(), err)
+		return nil, fmt.Errorf("get the status of %s: %w", dev.Name(), err)
 	}
 	return &Device{File: dev, info: *info}, nil
 }
 
-// Find gives the device of the file; nil: it has none.
+// Find returns the file's loop device, or nil if it has none.
 func Find(f *os.File) (*Device, error) {
 	i, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
-	if d := guess(i); d != nil {
+	if d := openCached(i); d != nil {
 		return d, nil
 	}
-	return own(f, i, func(*Device) error { return nil })
+	return scanForDevice(f, i, func(*Device) error { return nil })
 }
 
-func own(f *os.File, i fs.FileInfo, refuse func(*Device) error) (own *Device, err error) {
+func scanForDevice(f *os.File, i fs.FileInfo, checkOther func(*Device) error) (match *Device, err error) {
 	all, err := Namesakes(f)
 	if err != nil {
 		return nil, err
 	}
 	for _, d := range all {
 		if d.Of(i) {
-			own = d
+			match = d
 			continue
 		}
-		err = errors.Join(err, refuse(d))
+		err = errors.Join(err, checkOther(d))
 		d.Close()
 	}
-	if own != nil {
-		known.Store(keyOf(i), own.Name())
-		return own, nil
+	if match != nil {
+		deviceCache.Store(fileIDOf(i), match.Name())
+		return match, nil
 	}
 	return nil, err
 }
 
-// Namesakes gives the devices of all files whose paths end as that of f does, in two names:
-// its own, that of one that it took the place of, and those of other hosts on this kernel.
+// FindByPathSuffix returns the devices whose backing file has the same last two path elements as f. They include the
+// device of f, that of a file that f replaced, and those of other hosts that share this kernel.
 func Namesakes(f *os.File) (out []*Device, err error) {
-	end := "/" + filepath.Join(filepath.Base(filepath.Dir(f.Name())), filepath.Base(f.Name()))
+	suffix := "/" + filepath.Join(filepath.Base(filepath.Dir(f.Name())), filepath.Base(f.Name()))
 	used, err := filepath.Glob("/sys/block/loop*/loop/backing_file") // a free device has no such file
 	if err != nil {
 		return nil, err
 	}
-	for _, says := range used {
-		path, err := os.ReadFile(says)
-		if err != nil || !strings.HasSuffix(strings.TrimSuffix(strings.TrimSpace(string(path)), " (deleted)"), end) {
-			continue // gone since, or of somebody else
+	for _, attribute := range used {
+		path, err := os.ReadFile(attribute)
+		if err != nil || !strings.HasSuffix(strings.TrimSuffix(strings.TrimSpace(string(path)), " (deleted)"), suffix) {
+			continue // detached concurrently, or an unrelated file
 		}
-		// Not for writing: udev would look at the device anew.
-		dev, err := os.Open("/dev/" + filepath.Base(filepath.Dir(filepath.Dir(says))))
+		// Open read-only, because udev rescans a device that was open for writing.
+		dev, err := os.Open("/dev/" + filepath.Base(filepath.Dir(filepath.Dir(attribute))))
 		if err == nil {
-			// As long as the device is open here, it stays what it is.
+			// The backing file cannot change while the device is open.
 			var d *Device
-			if d, err = status(dev); err == nil {
+			if d, err = newDevice(dev); err == nil {
 				out = append(out, d)
 				continue
 			}
 			dev.Close()
 		}
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENXIO) { // gone since
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENXIO) { // these errors mean that the device was detached concurrently
 			for _, d := range out {
 				d.Close()
 			}
@@ -240,12 +238,12 @@ func Namesakes(f *os.File) (out []*Device, err error) {
 	return out, nil
 }
 
-// Of says whether the device is that of the file.
+// Of reports whether file is the device's backing file.
 func (d *Device) Of(file fs.FileInfo) bool {
-	return keyOf(file) == key{d.info.Device, d.info.Inode}
+	return fileIDOf(file) == fileID{d.info.Device, d.info.Inode}
 }
 
-// Number is the device's own, as the mount table has it.
+// Number returns the major and minor device numbers, as shown in the mount table.
 func (d *Device) Number() (major, minor uint32, err error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(d.Fd()), &st); err != nil {
@@ -263,7 +261,7 @@ func (d *Device) SectorSize() (int, error) {
 	return int(size), nil
 }
 
-// Hold has the device stay, or not stay any more, when nobody has it open.
+// Hold sets whether the device stays attached after its last user closes it.
 func (d *Device) Hold(stay bool) error {
 	info, err := unix.IoctlLoopGetStatus64(int(d.Fd()))
 	if err == nil {
@@ -274,12 +272,12 @@ func (d *Device) Hold(stay bool) error {
 		err = unix.IoctlLoopSetStatus64(int(d.Fd()), info)
 	}
 	if err != nil {
-		return fmt.Errorf("have %s stay or go: %w", d.Name(), err)
+		return fmt.Errorf("change the autoclear flag of %s: %w", d.Name(), err)
 	}
 	return nil
 }
 
-// Grow gives the device the size that its file has now.
+// Grow resizes the device to the current size of its backing file.
 func (d *Device) Grow() error {
 	if err := unix.IoctlSetInt(int(d.Fd()), unix.LOOP_SET_CAPACITY, 0); err != nil {
 		return fmt.Errorf("grow %s: %w", d.Name(), err)

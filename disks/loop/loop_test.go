@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func file(t *testing.T, path string, size int64) *os.File {
+func createFile(t *testing.T, path string, size int64) *os.File {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -21,11 +21,11 @@ func file(t *testing.T, path string, size int64) *os.File {
 	return f
 }
 
-func any(*Device) error { return nil }
+func acceptAny(*Device) error { return nil }
 
 func attach(t *testing.T, f *os.File) *Device {
 	t.Helper()
-	d, err := Attach(t.Context(), f, any)
+	d, err := Attach(t.Context(), f, acceptAny)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,8 +41,8 @@ func size(t *testing.T, d *Device) int64 {
 	return n
 }
 
-// gone waits for the kernel to take the file off its device, which it does behind the last close.
-func gone(t *testing.T, f *os.File) {
+// waitDetached waits for the kernel to detach the file, which happens asynchronously after the last close.
+func waitDetached(t *testing.T, f *os.File) {
 	t.Helper()
 	for t.Context().Err() == nil {
 		d, err := Find(f)
@@ -56,8 +56,8 @@ func gone(t *testing.T, f *os.File) {
 	}
 }
 
-func TestAFileHasOneDeviceWhoeverAsks(t *testing.T) {
-	f := file(t, filepath.Join(t.TempDir(), "a"), 4<<20)
+func TestAttach_ConcurrentCallsShareDevice(t *testing.T) {
+	f := createFile(t, filepath.Join(t.TempDir(), "a"), 4<<20)
 	names := make([]string, 16)
 	var wg sync.WaitGroup
 	first := attach(t, f)
@@ -69,7 +69,7 @@ func TestAFileHasOneDeviceWhoeverAsks(t *testing.T) {
 				return
 			}
 			defer own.Close()
-			d, err := Attach(t.Context(), own, any)
+			d, err := Attach(t.Context(), own, acceptAny)
 			if err != nil {
 				t.Error(err)
 				return
@@ -81,54 +81,54 @@ func TestAFileHasOneDeviceWhoeverAsks(t *testing.T) {
 	wg.Wait()
 	for _, n := range names {
 		if n != first.Name() {
-			t.Errorf("the file is on %s and on %s", first.Name(), n)
+			t.Errorf("got devices %s and %s, want one device for the file", first.Name(), n)
 		}
 	}
 	first.Close()
-	gone(t, f)
+	waitDetached(t, f)
 }
 
-// Two hosts of a fleet have files of one path on one kernel; so has a host whose disk was moved.
-func TestFilesOfOneNameAreToldApart(t *testing.T) {
-	in := func() string {
-		dir := filepath.Join(t.TempDir(), "namesake") // tests of other packages have devices of v/disk meanwhile
+// Files with the same path occur when fleet hosts share a kernel, and when a host's disk was moved.
+func TestAttach_DistinguishesFilesWithSameName(t *testing.T) {
+	newPath := func() string {
+		dir := filepath.Join(t.TempDir(), "namesake") // not v/disk, which concurrent tests of other packages attach
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		return filepath.Join(dir, "disk")
 	}
-	a, b := file(t, in(), 1<<20), file(t, in(), 2<<20)
+	a, b := createFile(t, newPath(), 1<<20), createFile(t, newPath(), 2<<20)
 	da, db := attach(t, a), attach(t, b)
 	defer da.Close()
 	defer db.Close()
 	if da.Name() == db.Name() || size(t, da) != 1<<20 || size(t, db) != 2<<20 {
-		t.Fatalf("%s of %d bytes, %s of %d", da.Name(), size(t, da), db.Name(), size(t, db))
+		t.Fatalf("got %s of %d bytes and %s of %d, want separate devices of 1 and 2 MiB", da.Name(), size(t, da), db.Name(), size(t, db))
 	}
 	both, err := Namesakes(a)
 	if err != nil || len(both) != 2 {
-		t.Fatalf("%d of the name, %v", len(both), err)
+		t.Fatalf("got %d devices, %v, want 2", len(both), err)
 	}
 	for _, d := range both {
 		d.Close()
 	}
-	// Under its own inode a deleted file is still the device's.
+	// The device stays attached to the inode of a deleted file.
 	if err := os.Remove(a.Name()); err != nil {
 		t.Fatal(err)
 	}
-	again := file(t, a.Name(), 1<<20)
+	again := createFile(t, a.Name(), 1<<20)
 	if d, err := Find(again); d != nil || err != nil {
-		t.Fatalf("a new file has the device of the deleted one: %v %v", d, err)
+		t.Fatalf("recreated file: got device %v, %v, want none", d, err)
 	}
 	if both, err := Namesakes(again); err != nil || len(both) != 2 {
-		t.Fatalf("%d of the name, %v", len(both), err)
+		t.Fatalf("got %d devices, %v, want 2", len(both), err)
 	} else {
 		both[0].Close()
 		both[1].Close()
 	}
 }
 
-func TestADeviceStaysOnlyWhenItIsKept(t *testing.T) {
-	f := file(t, filepath.Join(t.TempDir(), "kept"), 1<<20)
+func TestHold_KeepsDeviceAttached(t *testing.T) {
+	f := createFile(t, filepath.Join(t.TempDir(), "kept"), 1<<20)
 	d := attach(t, f)
 	if err := d.Hold(true); err != nil {
 		t.Fatal(err)
@@ -136,17 +136,17 @@ func TestADeviceStaysOnlyWhenItIsKept(t *testing.T) {
 	d.Close()
 	again, err := Find(f)
 	if err != nil || again == nil {
-		t.Fatalf("it did not stay: %v", err)
+		t.Fatalf("got no device (error %v), want the held device to stay attached", err)
 	}
 	if err := again.Hold(false); err != nil {
 		t.Fatal(err)
 	}
 	again.Close()
-	gone(t, f)
+	waitDetached(t, f)
 }
 
-func TestADeviceGrowsWithItsFile(t *testing.T) {
-	f := file(t, filepath.Join(t.TempDir(), "grows"), 1<<20)
+func TestGrow_MatchesFileSize(t *testing.T) {
+	f := createFile(t, filepath.Join(t.TempDir(), "grows"), 1<<20)
 	d := attach(t, f)
 	defer d.Close()
 	if err := f.Truncate(3 << 20); err != nil {
@@ -156,7 +156,7 @@ func TestADeviceGrowsWithItsFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := size(t, d); n != 3<<20 {
-		t.Fatalf("%d bytes", n)
+		t.Fatalf("got %d bytes, want 3 MiB", n)
 	}
 	if _, err := d.WriteAt(bytes.Repeat([]byte{7}, 4096), 3<<20-4096); err != nil {
 		t.Fatal(err)
@@ -166,6 +166,6 @@ func TestADeviceGrowsWithItsFile(t *testing.T) {
 	}
 	got := make([]byte, 1)
 	if _, err := f.ReadAt(got, 3<<20-1); err != nil || got[0] != 7 {
-		t.Fatalf("%v %v", got, err)
+		t.Fatalf("last byte of the file: got %v, %v, want 7", got, err)
 	}
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// device is an open logical volume. LVM keeps it, whoever has it open.
+// device is an open logical volume. It stays active after it is closed.
 type device struct{ *os.File }
 
-// Open gives the volume's device.
+// Open returns the volume's block device.
 func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
-	free, err := p.busy.Take(ctx, "opened", "", volume+name)
+	unlock, err := p.locks.Take(ctx, "opened", "", volumePrefix+name)
 	if err != nil {
 		return nil, err
 	}
-	defer free()
-	if err := p.touch(ctx, volume+name); err != nil {
+	defer unlock()
+	if err := p.markUsed(ctx, volumePrefix+name); err != nil {
 		return nil, err
 	}
-	d, err := p.device(ctx, volume+name)
+	d, err := p.openDevice(ctx, volumePrefix+name)
 	if err != nil {
 		return nil, err
 	}
@@ -35,15 +35,15 @@ func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 // Inspect opens the device of an active volume read-only. It runs no LVM command, and unlike a
 // device that was open for writing, this one is not probed by udev when it is closed.
 func (p *Pool) Inspect(name string) (disks.Device, error) {
-	f, err := os.Open("/dev/" + p.path(volume+name))
+	f, err := os.Open("/dev/" + p.path(volumePrefix+name))
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	return &device{f}, nil
 }
 
-// touch notes, before a volume is opened for the first time, that it may have been written to.
-func (p *Pool) touch(ctx context.Context, name string) error {
+// markUsed removes the untouched tag before a volume is first opened, because it may be written to from then on.
+func (p *Pool) markUsed(ctx context.Context, name string) error {
 	if _, ok := p.used.Load(name); ok {
 		return nil
 	}
@@ -51,8 +51,8 @@ func (p *Pool) touch(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if v.fresh {
-		if _, err := p.lvm(ctx, "lvchange", "--deltag", fresh, p.path(name)); err != nil {
+	if v.untouched {
+		if _, err := p.lvm(ctx, "lvchange", "--deltag", tagUntouched, p.path(name)); err != nil {
 			return err
 		}
 	}
@@ -60,10 +60,10 @@ func (p *Pool) touch(ctx context.Context, name string) error {
 	return nil
 }
 
-func (p *Pool) device(ctx context.Context, name string) (*device, error) {
+func (p *Pool) openDevice(ctx context.Context, name string) (*device, error) {
 	path := "/dev/" + p.path(name)
 	f, err := p.open(path)
-	if errors.Is(err, fs.ErrNotExist) { // a boot activates volumes only where it is set up to; copies are never active by themselves
+	if errors.Is(err, fs.ErrNotExist) { // activation at boot depends on the host's configuration, and LVM snapshots are never activated automatically
 		if _, err := p.lvm(ctx, "lvchange", "-ay", "-K", p.path(name)); err != nil {
 			return nil, err
 		}
@@ -75,16 +75,16 @@ func (p *Pool) device(ctx context.Context, name string) (*device, error) {
 	return &device{f}, nil
 }
 
-// Release has nothing to do.
+// Release does nothing, because logical volumes stay active.
 func (*Pool) Release(context.Context, string) error { return nil }
 
-// Hold has nothing to do.
+// Hold does nothing, because logical volumes stay active.
 func (*device) Hold(bool) error { return nil }
 
-// Grow has nothing to do: LVM did.
+// Grow does nothing, because lvextend has already resized the device.
 func (*device) Grow() error { return nil }
 
-// Number is the device's own, as the mount table has it.
+// Number returns the major and minor device numbers, as shown in the mount table.
 func (d *device) Number() (major, minor uint32, err error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(d.Fd()), &st); err != nil {

@@ -1,10 +1,9 @@
-// Package lvm keeps the volumes of a pool as logical volumes of an LVM volume group: beside
-// others in it, which it leaves alone. Ours have a tag, and names that begin with vol- or snap-.
-// One that is being made has a tag more, so that a crash leaves nothing that is taken for a
-// volume.
+// Package lvm is the storage backend for LVM pools. Each volume is a logical volume that has this driver's tag and a
+// name that starts with vol- or snap-. Other logical volumes in the group are left alone. An additional tag marks a
+// volume until its creation is complete, so that a crash leaves nothing that could be mistaken for a volume.
 //
-// Where the operator names a thin pool, volumes are in it, and have snapshots. All together
-// they are promised no more than the thin pool has.
+// If the operator configures a thin pool, volumes are created in it and support snapshots. The thin pool is never
+// overcommitted.
 package lvm
 
 import (
@@ -26,36 +25,37 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
-// Config is what a pool is made of.
+// Config configures a Pool.
 type Config struct {
 	Name  string
-	Host  string // this one: the group is for it alone
+	Host  string // the name of this host, which must be the group's only user
 	Group string // the volume group
-	Thin  string // a thin pool in it; empty: none
+	Thin  string // an optional thin pool in the group
 }
 
 // reportTimeout bounds vgs and lvs, which hang while any disk that LVM scans does.
 const reportTimeout = 30 * time.Second
 
-// Pool is a disks.Backend.
+// Pool implements disks.Backend with the logical volumes of a volume group.
 type Pool struct {
-	cfg  Config
-	busy disks.Busy
-	jobs disks.Jobs
-	room sync.Mutex // from the look at what is free until it is taken
-	used sync.Map   // names of volumes that are known not to be fresh
-	run  func(ctx context.Context, args ...string) (string, error)
-	open func(path string) (*os.File, error)
+	cfg     Config
+	locks   disks.Busy
+	jobs    disks.Jobs
+	spaceMu sync.Mutex // held from the free-space check until the space is allocated
+	used    sync.Map   // names of volumes whose untouched tag is known to be removed
+	run     func(ctx context.Context, args ...string) (string, error)
+	open    func(path string) (*os.File, error)
 	// siblings are the Thin values of the host's other pools in this volume group.
 	siblings []string
 }
 
 var _ disks.Backend = (*Pool)(nil)
 
-// New makes a pool of a volume group, which may be missing as yet.
+// New returns a pool for a volume group, which need not exist yet.
 func New(c Config) *Pool {
 	run := func(ctx context.Context, args ...string) (string, error) {
-		// What LVM has begun, it shall end: metadata of all volumes of the group. A report can be killed.
+		// Never kill a command that changes the metadata, which all volumes of the group share. Reports can be killed
+		// safely.
 		return hosttool.Tool{Name: "lvm", Package: "lvm2", Leave: args[0] != "vgs" && args[0] != "lvs"}.Run(ctx, args...)
 	}
 	return &Pool{cfg: c, run: run, open: func(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) }}
@@ -66,31 +66,31 @@ func New(c Config) *Pool {
 func (p *Pool) ShareGroup(thin string) { p.siblings = append(p.siblings, thin) }
 
 const (
-	own      = disks.Driver // the tag of all that is ours
-	unready  = own + "/making"
-	fresh    = own + "/untouched" // until it is opened for the first time
-	tagFS    = own + "/fs="
-	fromVol  = own + "/volume="
-	fromSnap = own + "/snapshot="
-	tagHost  = own + "/host=" // of the group
-	tagOwner = own + "/cluster="
-	tagClaim = own + "/claim="
-	volume   = "vol-"
-	snap     = "snap-"
+	tagManaged        = disks.Driver // marks every logical volume of this driver
+	tagIncomplete     = tagManaged + "/making"
+	tagUntouched      = tagManaged + "/untouched" // removed when the volume is first opened
+	tagFS             = tagManaged + "/fs="
+	tagSourceVolume   = tagManaged + "/volume="
+	tagSourceSnapshot = tagManaged + "/snapshot="
+	tagHost           = tagManaged + "/host=" // set on the volume group
+	tagOwner          = tagManaged + "/cluster="
+	tagClaim          = tagManaged + "/claim="
+	volumePrefix      = "vol-"
+	snapshotPrefix    = "snap-"
 )
 
-// lv is a logical volume of ours.
-type lv struct {
-	name    string // with its prefix
-	size    int64
-	fs      string
-	from    disks.Source
-	created time.Time
-	owner   disks.Owner
-	unready bool
-	fresh   bool
-	others  bool // of another pool in the group: in another thin pool, or in none
-	foreign bool // of a pool that was named to ShareGroup
+// logicalVolume is a logical volume that this driver manages.
+type logicalVolume struct {
+	name        string // including the prefix
+	size        int64
+	fs          string
+	from        disks.Source
+	created     time.Time
+	owner       disks.Owner
+	incomplete  bool
+	untouched   bool
+	otherPool   bool // its thin pool, or lack of one, differs from this pool's
+	siblingPool bool // belongs to a pool that was passed to ShareGroup
 }
 
 func (p *Pool) lvm(ctx context.Context, args ...string) (string, error) {
@@ -101,7 +101,7 @@ func (p *Pool) lvm(ctx context.Context, args ...string) (string, error) {
 	return out, nil
 }
 
-// report reads rows of one kind of what lvs or vgs says.
+// report runs lvs or vgs and returns the rows of one section of the JSON report.
 func (p *Pool) report(ctx context.Context, command, kind, columns string) ([]map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -113,25 +113,25 @@ func (p *Pool) report(ctx context.Context, command, kind, columns string) ([]map
 		Report []map[string][]map[string]string `json:"report"`
 	}
 	if err := json.Unmarshal([]byte(out), &r); err != nil || len(r.Report) != 1 {
-		return nil, fmt.Errorf("pool %s: lvm %s says what is not understood: %w", p.cfg.Name, command, errors.Join(err, errors.New(out)))
+		return nil, fmt.Errorf("pool %s: cannot parse the output of lvm %s: %w", p.cfg.Name, command, errors.Join(err, errors.New(out)))
 	}
 	return r.Report[0][kind], nil
 }
 
-func number(s string) int64 {
-	n, _ := strconv.ParseInt(s, 10, 64) // of --units b
+func parseBytes(s string) int64 {
+	n, _ := strconv.ParseInt(s, 10, 64) // a plain number because of --units b
 	return n
 }
 
-// state is the group at a moment.
-type state struct {
-	lvs              []lv
-	all, free, units int64
-	marked           bool // as this host's
-	dirty            bool // new blocks of the thin pool have what was in them before
+// groupState is the state of the volume group at one point in time.
+type groupState struct {
+	lvs                        []logicalVolume
+	capacity, free, extentSize int64
+	hostTagged                 bool // the group has this host's tag
+	zeroingDisabled            bool // the thin pool does not zero newly allocated blocks
 }
 
-func (p *Pool) look(ctx context.Context) (s state, err error) {
+func (p *Pool) readState(ctx context.Context) (s groupState, err error) {
 	groups, err := p.report(ctx, "vgs", "vg", "vg_size,vg_free,vg_extent_size,vg_tags")
 	if err != nil {
 		return s, err
@@ -142,12 +142,12 @@ func (p *Pool) look(ctx context.Context) (s state, err error) {
 	for _, t := range strings.Split(groups[0]["vg_tags"], ",") {
 		host, ok := strings.CutPrefix(t, tagHost)
 		if ok && host != p.cfg.Host {
-			return s, disks.Errorf(disks.FailedPrecondition, "pool %s: volume group %s is that of host %s, and two hosts that write to one destroy it: give each disks of its own. "+
-				"If this host has them for good, `vgchange --deltag %s %s` says so", p.cfg.Name, p.cfg.Group, host, t, p.cfg.Group)
+			return s, disks.Errorf(disks.FailedPrecondition, "pool %s: volume group %s belongs to host %s, and writes from two hosts would destroy it: give each host its own disks. "+
+				"If the disks have moved to this host permanently, run `vgchange --deltag %s %s`", p.cfg.Name, p.cfg.Group, host, t, p.cfg.Group)
 		}
-		s.marked = s.marked || ok
+		s.hostTagged = s.hostTagged || ok
 	}
-	s.free, s.units = number(groups[0]["vg_free"]), number(groups[0]["vg_extent_size"])
+	s.free, s.extentSize = parseBytes(groups[0]["vg_free"]), parseBytes(groups[0]["vg_extent_size"])
 	rows, err := p.report(ctx, "lvs", "lv", "lv_name,lv_size,lv_tags,lv_time,pool_lv,lv_attr")
 	if err != nil {
 		return s, err
@@ -156,42 +156,42 @@ func (p *Pool) look(ctx context.Context) (s state, err error) {
 	var taken int64
 	for _, r := range rows {
 		if r["lv_name"] == p.cfg.Thin && p.cfg.Thin != "" {
-			thin, s.free = true, number(r["lv_size"])
-			s.dirty = len(r["lv_attr"]) > 7 && r["lv_attr"][7] != 'z' // lvs(8): the eighth is for zeroing
+			thin, s.free = true, parseBytes(r["lv_size"])
+			s.zeroingDisabled = len(r["lv_attr"]) > 7 && r["lv_attr"][7] != 'z' // lvs(8): the eighth attribute is zeroing
 		}
 		if r["pool_lv"] != "" && r["pool_lv"] == p.cfg.Thin {
-			taken += number(r["lv_size"]) // of others too
+			taken += parseBytes(r["lv_size"]) // including volumes of other programs
 		}
-		v := lv{name: r["lv_name"], size: number(r["lv_size"])}
-		inThin := strings.HasPrefix(r["lv_attr"], "V") // lvs(8): the first is the type
-		v.others = inThin != (p.cfg.Thin != "") || inThin && r["pool_lv"] != p.cfg.Thin
-		v.foreign = v.others && slices.Contains(p.siblings, r["pool_lv"])
+		v := logicalVolume{name: r["lv_name"], size: parseBytes(r["lv_size"])}
+		inThin := strings.HasPrefix(r["lv_attr"], "V") // lvs(8): the first attribute is the volume type
+		v.otherPool = inThin != (p.cfg.Thin != "") || inThin && r["pool_lv"] != p.cfg.Thin
+		v.siblingPool = v.otherPool && slices.Contains(p.siblings, r["pool_lv"])
 		ours := false
 		for _, t := range strings.Split(r["lv_tags"], ",") {
 			switch {
-			case t == own:
+			case t == tagManaged:
 				ours = true
-			case t == unready:
-				v.unready = true
-			case t == fresh:
-				v.fresh = true
+			case t == tagIncomplete:
+				v.incomplete = true
+			case t == tagUntouched:
+				v.untouched = true
 			case strings.HasPrefix(t, tagFS):
 				v.fs = strings.TrimPrefix(t, tagFS)
 			case strings.HasPrefix(t, tagOwner):
 				v.owner.Cluster = strings.TrimPrefix(t, tagOwner)
 			case strings.HasPrefix(t, tagClaim):
 				v.owner.Claim = strings.TrimPrefix(t, tagClaim)
-			case strings.HasPrefix(t, fromVol):
-				v.from.Volume = strings.TrimPrefix(t, fromVol)
-			case strings.HasPrefix(t, fromSnap):
-				v.from.Snapshot = strings.TrimPrefix(t, fromSnap)
+			case strings.HasPrefix(t, tagSourceVolume):
+				v.from.Volume = strings.TrimPrefix(t, tagSourceVolume)
+			case strings.HasPrefix(t, tagSourceSnapshot):
+				v.from.Snapshot = strings.TrimPrefix(t, tagSourceSnapshot)
 			}
 		}
 		v.created, _ = time.Parse("2006-01-02 15:04:05 -0700", r["lv_time"])
-		if ours && (strings.HasPrefix(v.name, volume) || strings.HasPrefix(v.name, snap)) {
+		if ours && (strings.HasPrefix(v.name, volumePrefix) || strings.HasPrefix(v.name, snapshotPrefix)) {
 			s.lvs = append(s.lvs, v)
-			if !v.foreign {
-				s.all += v.size
+			if !v.siblingPool {
+				s.capacity += v.size
 			}
 		}
 	}
@@ -201,84 +201,85 @@ func (p *Pool) look(ctx context.Context) (s state, err error) {
 	if p.cfg.Thin != "" {
 		s.free = max(s.free-taken, 0)
 	}
-	s.free = s.free / s.units * s.units
-	s.all += s.free
+	s.free = s.free / s.extentSize * s.extentSize
+	s.capacity += s.free
 	return s, nil
 }
 
-func (s state) find(name string) (lv, bool) {
+func (s groupState) find(name string) (logicalVolume, bool) {
 	for _, v := range s.lvs {
 		if v.name == name {
 			return v, true
 		}
 	}
-	return lv{}, false
+	return logicalVolume{}, false
 }
 
-func (v lv) volume() disks.Volume {
-	return disks.Volume{Name: strings.TrimPrefix(v.name, volume), Size: v.size, FSType: v.fs, From: v.from, Created: v.created, Owner: v.owner}
+func (v logicalVolume) toVolume() disks.Volume {
+	return disks.Volume{Name: strings.TrimPrefix(v.name, volumePrefix), Size: v.size, FSType: v.fs, From: v.from, Created: v.created, Owner: v.owner}
 }
 
-func (v lv) snapshot() disks.Snapshot {
-	return disks.Snapshot{Name: strings.TrimPrefix(v.name, snap), Volume: v.from.Volume, Size: v.size, FSType: v.fs, Created: v.created}
+func (v logicalVolume) toSnapshot() disks.Snapshot {
+	return disks.Snapshot{Name: strings.TrimPrefix(v.name, snapshotPrefix), Volume: v.from.Volume, Size: v.size, FSType: v.fs, Created: v.created}
 }
 
-// Pool says how the pool is.
+// Pool returns the pool's status.
 func (p *Pool) Pool(ctx context.Context) disks.Pool {
 	out := disks.Pool{Name: p.cfg.Name, Where: "the volume group " + p.cfg.Group, Snapshots: p.cfg.Thin != ""}
-	s, err := p.look(ctx)
+	s, err := p.readState(ctx)
 	if err != nil {
 		out.Message = err.Error()
 		return out
 	}
 	for _, v := range s.lvs {
 		switch {
-		case v.foreign:
-		case strings.HasPrefix(v.name, volume):
+		case v.siblingPool:
+		case strings.HasPrefix(v.name, volumePrefix):
 			out.Volumes++
 		default:
 			out.SnapshotCount++
 		}
 	}
-	out.Method, out.FSTypes, out.Capacity, out.Free, out.Largest = disks.LVM, filesystem.Types(), s.all, s.free, s.free
+	out.Method, out.FSTypes, out.Capacity, out.Free, out.Largest = disks.LVM, filesystem.Types(), s.capacity, s.free, s.free
 	if !out.Snapshots {
 		out.Limits = "no snapshots: they need a thin pool"
 	}
 	return out
 }
 
-// mark has the group be this host's, before anything is made in it. Two hosts that do so at once both see it then.
-func (p *Pool) mark(ctx context.Context) error {
-	s, err := p.look(ctx)
-	if err != nil || s.marked || p.cfg.Host == "" {
+// tagGroup tags the volume group with this host's name before anything is created in it. If two hosts do so at once,
+// each then sees the other's tag.
+func (p *Pool) tagGroup(ctx context.Context) error {
+	s, err := p.readState(ctx)
+	if err != nil || s.hostTagged || p.cfg.Host == "" {
 		return err
 	}
 	_, err = p.lvm(ctx, "vgchange", "--addtag", tagHost+p.cfg.Host, p.cfg.Group)
 	return err
 }
 
-// Keep removes what a crash left half made.
+// Keep removes volumes whose creation was interrupted by a crash.
 func (p *Pool) Keep(ctx context.Context) error {
-	if err := p.mark(ctx); err != nil {
+	if err := p.tagGroup(ctx); err != nil {
 		return err
 	}
-	s, err := p.look(ctx)
+	s, err := p.readState(ctx)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, v := range s.lvs {
-		if !v.unready || v.others { // the other pool knows whether it is being made
+		if !v.incomplete || v.otherPool { // only the owning pool knows whether the creation is still in progress
 			continue
 		}
-		free, err := p.busy.Take(ctx, "removed", "", v.name)
+		free, err := p.locks.Take(ctx, "removed", "", v.name)
 		if err != nil {
-			continue // it is being made
+			continue // the creation is still in progress
 		}
-		// It may have been finished since the look.
-		if now, err := p.look(ctx); err != nil {
+		// The creation may have finished since the state was read.
+		if now, err := p.readState(ctx); err != nil {
 			errs = append(errs, err)
-		} else if v, ok := now.find(v.name); ok && v.unready {
+		} else if v, ok := now.find(v.name); ok && v.incomplete {
 			errs = append(errs, p.remove(ctx, v.name))
 		}
 		free()
@@ -293,39 +294,39 @@ func (p *Pool) remove(ctx context.Context, name string) error {
 	return err
 }
 
-// Volumes are all that the pool has.
+// Volumes lists the pool's volumes.
 func (p *Pool) Volumes() (out []disks.Volume, err error) {
-	s, err := p.look(context.Background())
+	s, err := p.readState(context.Background())
 	for _, v := range s.lvs {
-		if !v.unready && !v.foreign && strings.HasPrefix(v.name, volume) {
-			out = append(out, v.volume())
+		if !v.incomplete && !v.siblingPool && strings.HasPrefix(v.name, volumePrefix) {
+			out = append(out, v.toVolume())
 		}
 	}
 	return out, err
 }
 
-// Volume is one of them.
+// Volume returns the volume with the given name.
 func (p *Pool) Volume(name string) (disks.Volume, error) {
-	v, err := p.get(context.Background(), volume+name)
-	return v.volume(), err
+	v, err := p.get(context.Background(), volumePrefix+name)
+	return v.toVolume(), err
 }
 
-func (p *Pool) get(ctx context.Context, name string) (lv, error) {
-	s, err := p.look(ctx)
+func (p *Pool) get(ctx context.Context, name string) (logicalVolume, error) {
+	s, err := p.readState(ctx)
 	if err != nil {
-		return lv{}, err
+		return logicalVolume{}, err
 	}
 	v, ok := s.find(name)
-	if !ok || v.unready {
-		return lv{}, disks.Errorf(disks.NotFound, "pool %s has no %s", p.cfg.Name, name)
+	if !ok || v.incomplete {
+		return logicalVolume{}, disks.Errorf(disks.NotFound, "pool %s has no %s", p.cfg.Name, name)
 	}
 	return v, nil
 }
 
-// Create makes a volume.
-func (p *Pool) Create(ctx context.Context, w disks.Wish) (disks.Volume, error) {
-	name := volume + w.Name
-	free, err := p.busy.Take(ctx, "made", "", name)
+// Create creates a volume.
+func (p *Pool) Create(ctx context.Context, spec disks.Wish) (disks.Volume, error) {
+	name := volumePrefix + spec.Name
+	free, err := p.locks.Take(ctx, "created", "", name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
@@ -333,60 +334,60 @@ func (p *Pool) Create(ctx context.Context, w disks.Wish) (disks.Volume, error) {
 		free()
 		return disks.Volume{}, err
 	}
-	v, args, err := p.plan(ctx, name, w)
+	v, args, err := p.plan(ctx, name, spec)
 	if err != nil || args == nil {
 		free()
-		return v.volume(), err
+		return v.toVolume(), err
 	}
-	return v.volume(), p.jobs.Run(ctx, "made", "", name, func(ctx context.Context) error {
+	return v.toVolume(), p.jobs.Run(ctx, "created", "", name, func(ctx context.Context) error {
 		defer free()
-		return p.make(ctx, v, args)
+		return p.createLV(ctx, v, args)
 	})
 }
 
-// plan gives the volume that there shall be, and the arguments of lvcreate; none: it is there.
-func (p *Pool) plan(ctx context.Context, name string, w disks.Wish) (lv, []string, error) {
-	s, err := p.look(ctx)
+// plan returns the volume to create and the lvcreate arguments. The arguments are nil if the volume already exists.
+func (p *Pool) plan(ctx context.Context, name string, spec disks.Wish) (logicalVolume, []string, error) {
+	s, err := p.readState(ctx)
 	if err != nil {
-		return lv{}, nil, err
+		return logicalVolume{}, nil, err
 	}
-	if v, ok := s.find(name); ok && !v.unready {
-		if v.size < w.Size || w.Limit > 0 && v.size > w.Limit || v.fs != w.FSType || v.from != w.From {
-			return v, nil, disks.Errorf(disks.AlreadyExists, "pool %s has a volume %s of %s that is not what is asked for", p.cfg.Name, w.Name, disks.Bytes(v.size))
+	if v, ok := s.find(name); ok && !v.incomplete {
+		if v.size < spec.Size || spec.Limit > 0 && v.size > spec.Limit || v.fs != spec.FSType || v.from != spec.From {
+			return v, nil, disks.Errorf(disks.AlreadyExists, "pool %s already has a volume %s of %s that does not match the request", p.cfg.Name, spec.Name, disks.Bytes(v.size))
 		}
 		return v, nil, nil
 	} else if ok {
 		if err := p.remove(ctx, name); err != nil {
-			return lv{}, nil, err
+			return logicalVolume{}, nil, err
 		}
 	}
-	if s.dirty {
-		return lv{}, nil, disks.Errorf(disks.FailedPrecondition, "pool %s: new volumes would show what deleted ones had: `lvchange --zero y %s` has the thin pool clear its blocks", p.cfg.Name, p.path(p.cfg.Thin))
+	if s.zeroingDisabled {
+		return logicalVolume{}, nil, disks.Errorf(disks.FailedPrecondition, "pool %s: new volumes would expose the data of deleted ones: run `lvchange --zero y %s` to make the thin pool zero its blocks", p.cfg.Name, p.path(p.cfg.Thin))
 	}
-	least, from := filesystem.Smallest(w.FSType), ""
-	if w.From != (disks.Source{}) {
-		if from = volume + w.From.Volume; w.From.Snapshot != "" {
-			from = snap + w.From.Snapshot
+	minSize, from := filesystem.Smallest(spec.FSType), ""
+	if spec.From != (disks.Source{}) {
+		if from = volumePrefix + spec.From.Volume; spec.From.Snapshot != "" {
+			from = snapshotPrefix + spec.From.Snapshot
 		}
 		src, err := p.get(ctx, from)
 		switch {
 		case err != nil:
-			return lv{}, nil, err
+			return logicalVolume{}, nil, err
 		case p.cfg.Thin == "":
-			return lv{}, nil, disks.Errorf(disks.Unimplemented, "pool %s has no copies of volumes: they need a thin pool", p.cfg.Name)
-		case src.fs != w.FSType:
-			return lv{}, nil, disks.Errorf(disks.InvalidArgument, "a copy has the file system of what it is a copy of: %q, not %q", src.fs, w.FSType)
+			return logicalVolume{}, nil, disks.Errorf(disks.Unimplemented, "pool %s does not support snapshots or clones: they need a thin pool", p.cfg.Name)
+		case src.fs != spec.FSType:
+			return logicalVolume{}, nil, disks.Errorf(disks.InvalidArgument, "a copy must have the same file system as its source: %q, not %q", src.fs, spec.FSType)
 		}
-		least = src.size
+		minSize = src.size
 	}
-	size, err := disks.Fit(w.Size, w.Limit, least, s.units)
-	if err != nil || size%s.units != 0 {
-		return lv{}, nil, errors.Join(err, disks.Errorf(disks.OutOfRange, "volumes of pool %s are multiples of %s", p.cfg.Name, disks.Bytes(s.units)))
+	size, err := disks.Fit(spec.Size, spec.Limit, minSize, s.extentSize)
+	if err != nil || size%s.extentSize != 0 {
+		return logicalVolume{}, nil, errors.Join(err, disks.Errorf(disks.OutOfRange, "volumes of pool %s are multiples of %s", p.cfg.Name, disks.Bytes(s.extentSize)))
 	}
 	if size > s.free {
-		return lv{}, nil, disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, %s are asked for", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(size))
+		return logicalVolume{}, nil, disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(size))
 	}
-	v := lv{name: name, size: size, fs: w.FSType, from: w.From, owner: w.Owner, created: time.Now().UTC()}
+	v := logicalVolume{name: name, size: size, fs: spec.FSType, from: spec.From, owner: spec.Owner, created: time.Now().UTC()}
 	switch {
 	case from != "":
 		return v, []string{"-s", "-kn", p.path(from)}, nil
@@ -396,9 +397,9 @@ func (p *Pool) plan(ctx context.Context, name string, w disks.Wish) (lv, []strin
 	return v, []string{"-W", "y", "-L", strconv.FormatInt(size, 10) + "b", p.cfg.Group}, nil
 }
 
-func (v lv) tags() []string {
-	out := []string{"--addtag", own, "--addtag", unready, "--addtag", fresh}
-	for tag, value := range map[string]string{tagFS: v.fs, fromVol: v.from.Volume, fromSnap: v.from.Snapshot, tagOwner: v.owner.Cluster, tagClaim: v.owner.Claim} {
+func (v logicalVolume) tags() []string {
+	out := []string{"--addtag", tagManaged, "--addtag", tagIncomplete, "--addtag", tagUntouched}
+	for tag, value := range map[string]string{tagFS: v.fs, tagSourceVolume: v.from.Volume, tagSourceSnapshot: v.from.Snapshot, tagOwner: v.owner.Cluster, tagClaim: v.owner.Claim} {
 		if value != "" {
 			out = append(out, "--addtag", tag+value)
 		}
@@ -406,8 +407,8 @@ func (v lv) tags() []string {
 	return out
 }
 
-func (p *Pool) make(ctx context.Context, v lv, args []string) (err error) {
-	p.used.Delete(v.name) // another one had the name
+func (p *Pool) createLV(ctx context.Context, v logicalVolume, args []string) (err error) {
+	p.used.Delete(v.name) // a deleted volume may have had the same name
 	if err := p.allocate(ctx, v, args); err != nil {
 		return err
 	}
@@ -417,8 +418,8 @@ func (p *Pool) make(ctx context.Context, v lv, args []string) (err error) {
 		}
 	}()
 	if v.from != (disks.Source{}) {
-		if strings.HasPrefix(v.name, volume) {
-			d, err := p.device(ctx, v.name)
+		if strings.HasPrefix(v.name, volumePrefix) {
+			d, err := p.openDevice(ctx, v.name)
 			if err == nil {
 				err = errors.Join(filesystem.Part(ctx, v.fs, d.Name()), d.Close())
 			}
@@ -426,23 +427,23 @@ func (p *Pool) make(ctx context.Context, v lv, args []string) (err error) {
 				return err
 			}
 		}
-	} else if err := p.fill(ctx, v); err != nil {
+	} else if err := p.initialize(ctx, v); err != nil {
 		return err
 	}
-	_, err = p.lvm(ctx, "lvchange", "--deltag", unready, p.path(v.name))
+	_, err = p.lvm(ctx, "lvchange", "--deltag", tagIncomplete, p.path(v.name))
 	return err
 }
 
-// allocate makes the logical volume, if there still is room for it: a thin pool would promise more than it has.
-func (p *Pool) allocate(ctx context.Context, v lv, args []string) error {
-	p.room.Lock()
-	defer p.room.Unlock()
-	if err := p.mark(ctx); err != nil {
+// allocate creates the logical volume. It checks the free space again, because LVM would overcommit a thin pool.
+func (p *Pool) allocate(ctx context.Context, v logicalVolume, args []string) error {
+	p.spaceMu.Lock()
+	defer p.spaceMu.Unlock()
+	if err := p.tagGroup(ctx); err != nil {
 		return err
 	}
-	s, err := p.look(ctx)
+	s, err := p.readState(ctx)
 	if err == nil && v.size > s.free {
-		err = disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, %s are asked for", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(v.size))
+		err = disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(v.size))
 	}
 	if err != nil {
 		return err
@@ -456,9 +457,9 @@ func (p *Pool) allocate(ctx context.Context, v lv, args []string) error {
 	return nil
 }
 
-// fill makes the file system, or has raw blocks read as zeros: others' data may be on them.
-func (p *Pool) fill(ctx context.Context, v lv) error {
-	d, err := p.device(ctx, v.name)
+// initialize formats the volume, or zeroes a raw block volume, whose extents may hold old data.
+func (p *Pool) initialize(ctx context.Context, v logicalVolume) error {
+	d, err := p.openDevice(ctx, v.name)
 	if err != nil {
 		return err
 	}
@@ -478,8 +479,8 @@ func (p *Pool) fill(ctx context.Context, v lv) error {
 	return nil
 }
 
-func (p *Pool) extend(ctx context.Context, v lv) error {
-	now, err := p.look(ctx)
+func (p *Pool) extend(ctx context.Context, v logicalVolume) error {
+	now, err := p.readState(ctx)
 	if err != nil {
 		return err
 	}
@@ -490,114 +491,116 @@ func (p *Pool) extend(ctx context.Context, v lv) error {
 	return err
 }
 
-// Delete deletes a volume that nobody uses.
+// Delete deletes a volume that is not in use.
 func (p *Pool) Delete(ctx context.Context, name string) error {
-	return p.delete(ctx, volume+name, false)
+	return p.delete(ctx, volumePrefix+name, false)
 }
 
-// DeleteUntouched deletes a volume that was never opened here. What a person writes to it past noded is not seen.
+// DeleteUntouched deletes a volume that noded has never opened. It cannot detect writes that bypassed noded.
 func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
-	return p.delete(ctx, volume+name, true)
+	return p.delete(ctx, volumePrefix+name, true)
 }
 
-// Unsnap deletes a snapshot. Volumes that were made of it stay.
-func (p *Pool) Unsnap(ctx context.Context, name string) error { return p.delete(ctx, snap+name, false) }
+// Unsnap deletes a snapshot. Volumes that were restored from it are not affected.
+func (p *Pool) Unsnap(ctx context.Context, name string) error {
+	return p.delete(ctx, snapshotPrefix+name, false)
+}
 
 func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 	p.jobs.End("", name)
-	free, err := p.busy.Take(ctx, "deleted", "", name)
+	free, err := p.locks.Take(ctx, "deleted", "", name)
 	if err != nil {
 		return err
 	}
 	defer free()
-	s, err := p.look(ctx)
+	s, err := p.readState(ctx)
 	if err != nil {
 		return err
 	}
 	v, ok := s.find(name)
-	if !ok || v.foreign {
+	if !ok || v.siblingPool {
 		return nil
 	}
-	if untouched && !v.fresh && !v.unready {
-		return disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was made", strings.TrimPrefix(name, volume))
+	if untouched && !v.untouched && !v.incomplete {
+		return disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", strings.TrimPrefix(name, volumePrefix))
 	}
 	if err := p.remove(ctx, name); err != nil {
-		return disks.Errorf(disks.FailedPrecondition, "%s is not deleted: %w", name, err)
+		return disks.Errorf(disks.FailedPrecondition, "cannot delete %s: %w", name, err)
 	}
 	return nil
 }
 
-// Grow gives a volume more room.
+// Grow expands a volume.
 func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.Volume, error) {
-	free, err := p.busy.Take(ctx, "changed", "", volume+name)
+	free, err := p.locks.Take(ctx, "expanded", "", volumePrefix+name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
 	defer free()
-	p.room.Lock()
-	defer p.room.Unlock()
-	s, err := p.look(ctx)
+	p.spaceMu.Lock()
+	defer p.spaceMu.Unlock()
+	s, err := p.readState(ctx)
 	if err != nil {
 		return disks.Volume{}, err
 	}
-	v, ok := s.find(volume + name)
-	if !ok || v.unready {
+	v, ok := s.find(volumePrefix + name)
+	if !ok || v.incomplete {
 		return disks.Volume{}, disks.Errorf(disks.NotFound, "pool %s has no volume %s", p.cfg.Name, name)
 	}
 	if limit > 0 && v.size > limit {
-		return v.volume(), disks.Errorf(disks.OutOfRange, "volume %s has %s, and volumes do not shrink", name, disks.Bytes(v.size))
+		return v.toVolume(), disks.Errorf(disks.OutOfRange, "volume %s has %s, and volumes do not shrink", name, disks.Bytes(v.size))
 	}
 	if v.size >= size {
-		return v.volume(), nil
+		return v.toVolume(), nil
 	}
-	want, err := disks.Fit(size, limit, 0, s.units)
-	if err != nil || want%s.units != 0 {
-		return v.volume(), errors.Join(err, disks.Errorf(disks.OutOfRange, "volumes of pool %s are multiples of %s", p.cfg.Name, disks.Bytes(s.units)))
+	want, err := disks.Fit(size, limit, 0, s.extentSize)
+	if err != nil || want%s.extentSize != 0 {
+		return v.toVolume(), errors.Join(err, disks.Errorf(disks.OutOfRange, "volumes of pool %s are multiples of %s", p.cfg.Name, disks.Bytes(s.extentSize)))
 	}
 	if want-v.size > s.free {
-		return v.volume(), disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, %s are asked for", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(want-v.size))
+		return v.toVolume(), disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(want-v.size))
 	}
 	v.size = want
-	return v.volume(), p.extend(ctx, v)
+	return v.toVolume(), p.extend(ctx, v)
 }
 
-// Snapshots are all that the pool has.
+// Snapshots lists the pool's snapshots.
 func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
-	s, err := p.look(context.Background())
+	s, err := p.readState(context.Background())
 	for _, v := range s.lvs {
-		if !v.unready && !v.foreign && strings.HasPrefix(v.name, snap) {
-			out = append(out, v.snapshot())
+		if !v.incomplete && !v.siblingPool && strings.HasPrefix(v.name, snapshotPrefix) {
+			out = append(out, v.toSnapshot())
 		}
 	}
 	return out, err
 }
 
-// Snapshot is one of them.
+// Snapshot returns the snapshot with the given name.
 func (p *Pool) Snapshot(name string) (disks.Snapshot, error) {
-	v, err := p.get(context.Background(), snap+name)
-	return v.snapshot(), err
+	v, err := p.get(context.Background(), snapshotPrefix+name)
+	return v.toSnapshot(), err
 }
 
-// Snap makes a snapshot. LVM has the file system write out what it has in memory.
-func (p *Pool) Snap(ctx context.Context, name, of string) (disks.Snapshot, error) {
-	free, err := p.busy.Take(ctx, "made", "", snap+name)
+// Snap creates a snapshot. LVM flushes the file system first.
+func (p *Pool) Snap(ctx context.Context, name, source string) (disks.Snapshot, error) {
+	free, err := p.locks.Take(ctx, "created", "", snapshotPrefix+name)
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
 	defer free()
-	if v, err := p.get(ctx, snap+name); err == nil {
-		if v.from.Volume != of {
+	if v, err := p.get(ctx, snapshotPrefix+name); err == nil {
+		if v.from.Volume != source {
 			err = disks.Errorf(disks.AlreadyExists, "pool %s has a snapshot %s of another volume, %s", p.cfg.Name, name, v.from.Volume)
 		}
-		return v.snapshot(), err
+		return v.toSnapshot(), err
 	}
-	src, err := p.get(ctx, volume+of)
+	src, err := p.get(ctx, volumePrefix+source)
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
-	v, args, err := p.plan(ctx, snap+name, disks.Wish{Name: name, FSType: src.fs, From: disks.Source{Volume: of}})
+	v, args, err := p.plan(ctx, snapshotPrefix+name, disks.Wish{Name: name, FSType: src.fs, From: disks.Source{Volume: source}})
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
-	return v.snapshot(), p.make(ctx, v, args)
+	return v.toSnapshot(), p.createLV(ctx, v, args)
 }

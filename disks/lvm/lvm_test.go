@@ -22,16 +22,16 @@ import (
 
 const mib = 1 << 20
 
-// group gives a volume group of 1 GiB with a thin pool of half of it: a real one where the kernel has device
-// mapper, as the guest of test/guest does, and elsewhere one that speaks as lvm2 2.03.16 was recorded to.
-func group(t *testing.T) (thick, thin *Pool) {
+// newPools returns a thick and a thin pool in a 1 GiB volume group, half of which is the thin pool. The group is real
+// if the kernel has device-mapper, as in test/guest. Otherwise it is a fake based on recorded output of lvm2 2.03.16.
+func newPools(t *testing.T) (thick, thin *Pool) {
 	t.Helper()
 	if f, err := os.OpenFile("/dev/mapper/control", os.O_RDWR, 0); err == nil {
 		f.Close()
-		real(t)
+		createRealGroup(t)
 		return New(Config{Name: "thick", Group: "tripodtest"}), New(Config{Name: "thin", Group: "tripodtest", Thin: "thin"})
 	}
-	r := &recorded{dir: t.TempDir(), free: 508 * mib, lvs: []map[string]string{{"lv_name": "thin", "lv_size": strconv.Itoa(512 * mib), "lv_tags": "", "lv_time": "2026-12-20 15:41:08 +0000", "pool_lv": "", "lv_attr": "twi-aotz--"}}}
+	r := &fakeLVM{dir: t.TempDir(), free: 508 * mib, lvs: []map[string]string{{"lv_name": "thin", "lv_size": strconv.Itoa(512 * mib), "lv_tags": "", "lv_time": "2026-12-20 15:41:08 +0000", "pool_lv": "", "lv_attr": "twi-aotz--"}}}
 	thick, thin = New(Config{Name: "thick", Group: "tripodtest"}), New(Config{Name: "thin", Group: "tripodtest", Thin: "thin"})
 	for _, p := range []*Pool{thick, thin} {
 		p.run, p.open = r.run, r.open
@@ -39,7 +39,7 @@ func group(t *testing.T) (thick, thin *Pool) {
 	return thick, thin
 }
 
-func real(t *testing.T) {
+func createRealGroup(t *testing.T) {
 	t.Helper()
 	f, err := os.Create(filepath.Join(t.TempDir(), "disk"))
 	if err == nil {
@@ -54,7 +54,7 @@ func real(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { d.Close() })
-	// Where no udev runs, LVM makes the devices' names itself.
+	// Without udev, LVM must create the device nodes itself.
 	etc := t.TempDir()
 	t.Setenv("LVM_SYSTEM_DIR", etc)
 	if err := os.WriteFile(filepath.Join(etc, "lvm.conf"), []byte("activation { udev_sync = 0 udev_rules = 0 }\n"), 0o600); err != nil {
@@ -71,15 +71,15 @@ func real(t *testing.T) {
 	lvm("lvcreate", "-y", "--type", "thin-pool", "-L", "512m", "-n", "thin", "tripodtest")
 }
 
-// recorded is a volume group in the words of the real one.
-type recorded struct {
+// fakeLVM simulates a volume group with the output of the real lvm command.
+type fakeLVM struct {
 	dir  string
 	free int64
 	lvs  []map[string]string
 	tags []string
 }
 
-func (r *recorded) run(_ context.Context, args ...string) (string, error) {
+func (r *fakeLVM) run(_ context.Context, args ...string) (string, error) {
 	failed := func(code int, format string, a ...any) (string, error) {
 		return "", &hosttool.Failed{Name: "lvm", Code: code, Output: "  " + fmt.Sprintf(format, a...)}
 	}
@@ -154,7 +154,7 @@ func (r *recorded) run(_ context.Context, args ...string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("  Logical volume %q created.\n", v["lv_name"]), errors.Join(f.Truncate(number(v["lv_size"])), f.Close())
+		return fmt.Sprintf("  Logical volume %q created.\n", v["lv_name"]), errors.Join(f.Truncate(parseBytes(v["lv_size"])), f.Close())
 	case "lvchange", "lvextend", "lvremove":
 		i := find(last)
 		if i < 0 {
@@ -166,17 +166,17 @@ func (r *recorded) run(_ context.Context, args ...string) (string, error) {
 			v["lv_tags"] = strings.Join(slices.DeleteFunc(strings.Split(v["lv_tags"], ","), func(s string) bool { return s == value("--deltag") }), ",")
 		case "lvextend":
 			n := bytes(value("-L"))
-			if n == number(v["lv_size"]) {
+			if n == parseBytes(v["lv_size"]) {
 				return failed(5, "New size (%d extents) matches existing size (%d extents).", n>>22, n>>22)
 			}
 			if v["pool_lv"] == "" {
-				r.free -= n - number(v["lv_size"])
+				r.free -= n - parseBytes(v["lv_size"])
 			}
 			v["lv_size"] = strconv.FormatInt(n, 10)
 			return "", os.Truncate(filepath.Join(r.dir, v["lv_name"]), n)
 		case "lvremove":
 			if v["pool_lv"] == "" {
-				r.free += number(v["lv_size"])
+				r.free += parseBytes(v["lv_size"])
 			}
 			r.lvs = slices.Delete(r.lvs, i, i+1)
 			return "", os.Remove(filepath.Join(r.dir, v["lv_name"]))
@@ -186,7 +186,7 @@ func (r *recorded) run(_ context.Context, args ...string) (string, error) {
 	panic(strings.Join(args, " "))
 }
 
-func (r *recorded) open(path string) (*os.File, error) {
+func (r *fakeLVM) open(path string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(r.dir, filepath.Base(path)), os.O_RDWR, 0)
 }
 
@@ -200,7 +200,7 @@ func must[T any](t *testing.T) func(T, error) T {
 	}
 }
 
-// create asks again while the volume is being made.
+// create creates a volume, retrying while the creation is in progress.
 func create(t *testing.T, p *Pool, w disks.Wish) disks.Volume {
 	t.Helper()
 	for {
@@ -211,18 +211,18 @@ func create(t *testing.T, p *Pool, w disks.Wish) disks.Volume {
 	}
 }
 
-func TestVolumesOfAGroup(t *testing.T) {
-	thick, thin := group(t)
+func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
+	thick, thin := newPools(t)
 	for _, p := range []*Pool{thick, thin} {
 		t.Run(p.cfg.Name, func(t *testing.T) {
 			before := p.Pool(t.Context())
 			if before.Message != "" || before.Method != disks.LVM || before.Free < 256*mib || before.Volumes != 0 {
-				t.Fatalf("%+v", before)
+				t.Fatalf("got %+v, want a healthy, empty pool with at least 256 MiB free", before)
 			}
 			w := disks.Wish{Name: "pvc-1", Size: 62 * mib, FSType: "ext4"}
 			v := create(t, p, w)
 			if again := create(t, p, w); v.Size != 64*mib || again.Size != v.Size || again.FSType != "ext4" {
-				t.Fatalf("%+v, then %+v", v, again)
+				t.Fatalf("got %+v and then %+v, want the same ext4 volume of 64 MiB", v, again)
 			}
 			w.FSType = ""
 			if _, err := p.Create(t.Context(), w); disks.CodeOf(err) != disks.AlreadyExists {
@@ -234,26 +234,26 @@ func TestVolumesOfAGroup(t *testing.T) {
 			}
 			for range 2 {
 				if v := must[disks.Volume](t)(p.Grow(t.Context(), "pvc-1", 100*mib, 0)); v.Size != 100*mib {
-					t.Fatalf("%+v", v)
+					t.Fatalf("got %+v, want 100 MiB", v)
 				}
 			}
 			d := must[disks.Device](t)(p.Open(t.Context(), "pvc-1"))
 			if b := make([]byte, 2); true {
 				if _, err := d.ReadAt(b, 1024+0x38); err != nil || b[0] != 0x53 || b[1] != 0xef {
-					t.Fatalf("no ext4: %x, %v", b, err)
+					t.Fatalf("got %x, %v, want the ext4 magic number", b, err)
 				}
 			}
 			d.Close()
 			if p.cfg.Thin != "" {
 				s := must[disks.Snapshot](t)(p.Snap(t.Context(), "s", "pvc-1"))
 				if s.Volume != "pvc-1" || s.Size != 100*mib || len(must[[]disks.Snapshot](t)(p.Snapshots())) != 1 {
-					t.Fatalf("%+v", s)
+					t.Fatalf("got %+v, want a single snapshot of pvc-1 with 100 MiB", s)
 				}
 				c := create(t, p, disks.Wish{Name: "copy", Size: 120 * mib, FSType: "ext4", From: disks.Source{Snapshot: "s"}})
 				if c.Size != 120*mib || must[disks.Volume](t)(p.Volume("copy")).From.Snapshot != "s" {
-					t.Fatalf("%+v", c)
+					t.Fatalf("got %+v, want 120 MiB restored from snapshot s", c)
 				}
-				// No more is promised than there is: 324 of 512 MiB are.
+				// The thin pool must not be overcommitted. 324 of its 512 MiB are allocated so far.
 				create(t, p, disks.Wish{Name: "last", Size: 100 * mib})
 				if _, err := p.Snap(t.Context(), "s2", "pvc-1"); disks.CodeOf(err) != disks.ResourceExhausted {
 					t.Fatal(err)
@@ -270,15 +270,15 @@ func TestVolumesOfAGroup(t *testing.T) {
 				}
 			}
 			if after := p.Pool(t.Context()); after.Free != before.Free || after.Volumes != 0 {
-				t.Fatalf("%+v, then %+v", before, after)
+				t.Fatalf("got %+v before and %+v after, want all space freed", before, after)
 			}
 		})
 	}
 }
 
-func TestWhatACrashLeftHalfMadeIsNoVolume(t *testing.T) {
-	p, _ := group(t)
-	v := lv{name: volume + "half", size: 16 * mib}
+func TestMaintenance_RemovesIncompleteVolumeAfterCrash(t *testing.T) {
+	p, _ := newPools(t)
+	v := logicalVolume{name: volumePrefix + "half", size: 16 * mib}
 	if err := p.allocate(t.Context(), v, []string{"-L", "16777216b", p.cfg.Group}); err != nil {
 		t.Fatal(err)
 	}
@@ -288,15 +288,15 @@ func TestWhatACrashLeftHalfMadeIsNoVolume(t *testing.T) {
 	if err := p.Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if s := must[state](t)(p.look(t.Context())); len(s.lvs) != 0 {
-		t.Fatalf("%+v", s.lvs)
+	if s := must[groupState](t)(p.readState(t.Context())); len(s.lvs) != 0 {
+		t.Fatalf("got %+v, want no logical volumes", s.lvs)
 	}
 }
 
-// Each of two pools in one group finds what the other one is making.
-func TestAPoolLeavesAloneWhatAnotherOneIsMaking(t *testing.T) {
-	thick, thin := group(t)
-	v := lv{name: volume + "v", size: 16 * mib}
+// Two pools in one volume group see each other's incomplete volumes.
+func TestMaintenance_KeepsIncompleteVolumeOfOtherPool(t *testing.T) {
+	thick, thin := newPools(t)
+	v := logicalVolume{name: volumePrefix + "v", size: 16 * mib}
 	for p, args := range map[*Pool][]string{thick: {"-L", "16777216b", "tripodtest"}, thin: {"-V", "16777216b", "--thinpool", "thin", "tripodtest"}} {
 		if err := p.allocate(t.Context(), v, args); err != nil {
 			t.Fatal(err)
@@ -305,8 +305,8 @@ func TestAPoolLeavesAloneWhatAnotherOneIsMaking(t *testing.T) {
 		if err := other.Keep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if s := must[state](t)(p.look(t.Context())); len(s.lvs) != 1 {
-			t.Fatalf("pool %s removed what pool %s was making", other.cfg.Name, p.cfg.Name)
+		if s := must[groupState](t)(p.readState(t.Context())); len(s.lvs) != 1 {
+			t.Fatalf("pool %s removed a volume that pool %s was still creating", other.cfg.Name, p.cfg.Name)
 		}
 		if err := p.Keep(t.Context()); err != nil {
 			t.Fatal(err)
@@ -314,17 +314,17 @@ func TestAPoolLeavesAloneWhatAnotherOneIsMaking(t *testing.T) {
 	}
 }
 
-// A thin pool that was promised twice fails all of its volumes when it is full. So nothing else may be promised between
-// the look at what is free and the growth.
-func TestRoomIsHeldUntilAVolumeHasGrown(t *testing.T) {
-	_, p := group(t)
+// All volumes of an overcommitted thin pool fail when it fills up, so no other allocation may happen between the
+// free-space check and lvextend.
+func TestGrow_HoldsSpaceLock(t *testing.T) {
+	_, p := newPools(t)
 	run, grown := p.run, 0
 	p.run = func(ctx context.Context, args ...string) (string, error) {
 		if args[0] == "lvextend" {
 			grown++
-			if p.room.TryLock() {
-				p.room.Unlock()
-				t.Errorf("others may take the room: %q", args)
+			if p.spaceMu.TryLock() {
+				p.spaceMu.Unlock()
+				t.Errorf("%q ran without the space lock", args)
 			}
 		}
 		return run(ctx, args...)
@@ -338,13 +338,13 @@ func TestRoomIsHeldUntilAVolumeHasGrown(t *testing.T) {
 		}
 	}
 	if grown != 2 {
-		t.Errorf("%d volumes have grown", grown)
+		t.Errorf("got %d lvextend calls, want 2", grown)
 	}
 }
 
-// Whoever reads a new volume would find in it what deleted ones had.
-func TestAThinPoolThatClearsNoBlocksGetsNoVolumes(t *testing.T) {
-	_, p := group(t)
+// Without zeroing, a new volume would expose the data of deleted ones.
+func TestCreate_RejectsThinPoolWithoutZeroing(t *testing.T) {
+	_, p := newPools(t)
 	run := p.run
 	p.run = func(ctx context.Context, args ...string) (string, error) {
 		out, err := run(ctx, args...)
@@ -355,9 +355,9 @@ func TestAThinPoolThatClearsNoBlocksGetsNoVolumes(t *testing.T) {
 	}
 }
 
-// A disk that two hosts see, as on a storage network, would be destroyed by both writing to its group.
-func TestAGroupIsOneHosts(t *testing.T) {
-	_, first := group(t)
+// Two hosts can see the same disk, for example on a SAN, and would destroy the volume group by both writing to it.
+func TestVolumeGroup_ExclusiveToOneHost(t *testing.T) {
+	_, first := newPools(t)
 	first.cfg.Host = "n1"
 	second := New(Config{Name: "thin", Host: "n2", Group: first.cfg.Group, Thin: first.cfg.Thin})
 	second.run, second.open = first.run, first.open
@@ -365,14 +365,14 @@ func TestAGroupIsOneHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	create(t, first, disks.Wish{Name: "v", Size: 16 * mib, FSType: "ext4"})
-	if p := second.Pool(t.Context()); p.Method != disks.None || !strings.Contains(p.Message, "is that of host n1") {
-		t.Errorf("%+v", p)
+	if p := second.Pool(t.Context()); p.Method != disks.None || !strings.Contains(p.Message, "belongs to host n1") {
+		t.Errorf("got %+v, want an unavailable pool that names host n1", p)
 	}
 	if _, err := second.Create(t.Context(), disks.Wish{Name: "w", Size: 16 * mib, FSType: "ext4"}); disks.CodeOf(err) != disks.FailedPrecondition {
 		t.Error(err)
 	}
-	if err := second.Delete(t.Context(), "v"); err == nil || !strings.Contains(err.Error(), "is that of host n1") {
-		t.Errorf("deleting the other host's volume: got %v, want an error with \"is that of host n1\"", err)
+	if err := second.Delete(t.Context(), "v"); err == nil || !strings.Contains(err.Error(), "belongs to host n1") {
+		t.Errorf("deleting the other host's volume: got %v, want an error with \"belongs to host n1\"", err)
 	}
 	if _, err := first.run(t.Context(), "vgchange", "--deltag", tagHost+"n1", first.cfg.Group); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 
 // A volume that both pools listed would get a second PersistentVolume, whose deletion destroys it.
 func TestSharedGroup_PoolNeitherListsNorDeletesTheOthersVolumes(t *testing.T) {
-	thick, thin := group(t)
+	thick, thin := newPools(t)
 	thick.ShareGroup(thin.cfg.Thin)
 	thin.ShareGroup("")
 	for _, p := range []*Pool{thick, thin} {
@@ -42,7 +42,7 @@ func TestReports_HaveADeadline(t *testing.T) {
 }
 
 func TestInspect_OpensReadOnlyWithoutLVMCommands(t *testing.T) {
-	p, _ := group(t)
+	p, _ := newPools(t)
 	create(t, p, disks.Wish{Name: "v", Size: 16 * mib, FSType: "ext4"})
 	p.run = func(_ context.Context, args ...string) (string, error) {
 		t.Errorf("got the command %q, want none", args)

@@ -1,4 +1,4 @@
-// Package pools opens the pools of a host as its configuration names them, and looks after them.
+// Package pools creates the storage backends for a host's configured pools and runs their periodic maintenance.
 package pools
 
 import (
@@ -23,41 +23,42 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// Spec is what an operator says of a pool.
+// Spec is the configuration of one pool.
 type Spec struct {
 	Name      string
-	Directory string // empty: Folder in the state directory
-	// Group is a volume group of LVM in place of a directory: GROUP, or GROUP/POOL for a thin pool in it.
+	Directory string // defaults to Folder in the state directory
+	// Group selects an LVM volume group instead of a directory. It is GROUP, or GROUP/POOL for a thin pool.
 	Group string
 	// OvercommitRatio is as in images.Config; it is for a directory only.
 	OvercommitRatio int
 }
 
 const (
-	// Folder holds a pool without a directory, in the state directory.
+	// Folder is the subdirectory of the state directory that holds a pool with no configured directory.
 	Folder = "disks"
-	// Record is the file in the state directory that says which pool was in which directory.
+	// Record is the file in the state directory that stores the ID of each directory pool.
 	Record = "pools.json"
 )
 
-// Config is what pools are opened with.
+// Config holds the arguments of Open.
 type Config struct {
 	Host     string // the node's name
 	Pools    []Spec
 	StateDir string
-	// Spare is how much room must be left on a file system of that size which others need too.
+	// Spare returns how many bytes must stay free on a file system of the given size that a pool shares with other
+	// users.
 	Spare func(size int64) int64
-	// Others are directories of those who do, beside the state directory.
+	// Others lists the directories of those users, in addition to the state directory.
 	Others []string
 	Log    *slog.Logger
 }
 
-// Open makes the pools' backends, by name. It looks at no disk: a pool whose disk is away
-// says so when it is asked for something, and works when the disk is back.
+// Open returns the backends by pool name. It does not access any disk: a pool whose disk is unavailable returns errors,
+// and recovers when the disk is back.
 func Open(c Config) map[string]disks.Backend {
-	r := &record{path: filepath.Join(c.StateDir, Record)}
+	r := &idStore{path: filepath.Join(c.StateDir, Record)}
 	out := map[string]disks.Backend{}
-	var before []place
+	var before []poolDir
 	for _, s := range c.Pools {
 		if s.Group != "" {
 			group, thin, _ := strings.Cut(s.Group, "/")
@@ -70,35 +71,35 @@ func Open(c Config) map[string]disks.Backend {
 			out[s.Name] = pool
 			continue
 		}
-		dir, own := s.Directory, s.Directory == ""
-		if own {
+		dir, isDefault := s.Directory, s.Directory == ""
+		if isDefault {
 			dir = filepath.Join(c.StateDir, Folder)
 		}
 		others := slices.Clone(before)
-		before = append(before, place{s.Name, dir})
-		out[s.Name] = images.New(images.Config{Name: s.Name, Dir: dir, MakeDir: own, OvercommitRatio: s.OvercommitRatio, Log: c.Log,
+		before = append(before, poolDir{s.Name, dir})
+		out[s.Name] = images.New(images.Config{Name: s.Name, Dir: dir, MakeDir: isDefault, OvercommitRatio: s.OvercommitRatio, Log: c.Log,
 			Known: func(id string) error {
-				if err := apart(dir, others); err != nil {
+				if err := checkDistinct(dir, others); err != nil {
 					return err
 				}
 				return r.check(s.Name, dir, id)
 			},
 			Spare: func(size int64) int64 {
-				if shared(dir, append(slices.Clone(c.Others), c.StateDir)) {
+				if sharesFileSystem(dir, append(slices.Clone(c.Others), c.StateDir)) {
 					return c.Spare(size)
 				}
-				return size / 100 // a disk of its own is full, too, when there is no room for what the file system notes
+				return size / 100 // even a dedicated disk needs space for file system metadata
 			}})
 	}
 	return out
 }
 
-// place is the directory of a pool.
-type place struct{ pool, dir string }
+// poolDir is the name and directory of a pool.
+type poolDir struct{ pool, dir string }
 
-// apart refuses a directory that is another pool's too: both would promise the same room. A link or
-// a mount may lead there, also later.
-func apart(dir string, others []place) error {
+// checkDistinct rejects a directory that another pool also uses, because both would promise the same space. A symlink
+// or a mount can cause this at any time.
+func checkDistinct(dir string, others []poolDir) error {
 	own, err := os.Stat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -108,14 +109,14 @@ func apart(dir string, others []place) error {
 	}
 	for _, o := range others {
 		if i, err := os.Stat(o.dir); err == nil && os.SameFile(own, i) {
-			return fmt.Errorf("%s is the directory of pool %s as well, %s: give each a directory of its own by storage.pools in noded.yaml", dir, o.pool, o.dir)
+			return fmt.Errorf("%s is also the directory of pool %s (%s): give each pool its own directory under storage.pools in noded.yaml", dir, o.pool, o.dir)
 		}
 	}
 	return nil
 }
 
-// shared says whether a directory is on the disk of others.
-func shared(dir string, others []string) bool {
+// sharesFileSystem reports whether dir is on the same file system as any of the other directories.
+func sharesFileSystem(dir string, others []string) bool {
 	var a, b syscall.Stat_t
 	if syscall.Stat(dir, &a) != nil {
 		return true
@@ -123,15 +124,14 @@ func shared(dir string, others []string) bool {
 	return slices.ContainsFunc(others, func(o string) bool { return syscall.Stat(o, &b) == nil && a.Dev == b.Dev })
 }
 
-// record remembers which pool is in which directory, so that an empty directory in which the
-// disk is not mounted, or another disk, is not taken for it.
-type record struct {
+// idStore persists the ID of each pool, so that an empty mount point or a different disk is not mistaken for the pool.
+type idStore struct {
 	path string
 	mu   sync.Mutex
-	ids  map[string]string // by name of the pool
+	ids  map[string]string // by pool name
 }
 
-func (r *record) check(pool, dir, id string) error {
+func (r *idStore) check(pool, dir, id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ids == nil {
@@ -147,14 +147,14 @@ func (r *record) check(pool, dir, id string) error {
 		}
 		r.ids = ids
 	}
-	was := r.ids[pool]
+	recorded := r.ids[pool]
 	switch {
-	case id == was, was == "" && id == "":
+	case id == recorded, recorded == "" && id == "":
 		return nil
-	case was != "" && id == "":
-		return fmt.Errorf("%s is not what it was: mount its disk there, or, if the pool shall begin anew, delete its line in %s and restart noded", dir, r.path)
-	case was != "":
-		return fmt.Errorf("%s has the disk of another pool: mount the right one, or, if this shall be it, delete the pool's line in %s and restart noded", dir, r.path)
+	case recorded != "" && id == "":
+		return fmt.Errorf("%s no longer contains the pool: mount its disk there, or, to start with an empty pool, delete its line in %s and restart noded", dir, r.path)
+	case recorded != "":
+		return fmt.Errorf("%s contains another pool: mount the correct disk, or, to use this one, delete the pool's line in %s and restart noded", dir, r.path)
 	}
 	ids := maps.Clone(r.ids)
 	ids[pool] = id
@@ -169,9 +169,9 @@ func (r *record) check(pool, dir, id string) error {
 	return nil
 }
 
-// Keep looks after the pools until ctx ends: at once, and each minute.
+// RunMaintenance calls Keep on every pool, immediately and then once a minute, until ctx is cancelled.
 func Keep(ctx context.Context, all map[string]disks.Backend, log *slog.Logger) {
-	said := map[string]string{}
+	lastError := map[string]string{}
 	for t := time.NewTicker(time.Minute); ; {
 		for name, b := range all {
 			err := b.Keep(ctx)
@@ -179,16 +179,16 @@ func Keep(ctx context.Context, all map[string]disks.Backend, log *slog.Logger) {
 				t.Stop()
 				return
 			}
-			now := ""
+			message := ""
 			if err != nil {
-				now = err.Error()
+				message = err.Error()
 			}
-			if now != said[name] && now != "" {
-				log.Warn("a pool of volumes has a problem", "pool", name, "err", err)
-			} else if now != said[name] {
-				log.Info("a pool of volumes is well again", "pool", name)
+			if message != lastError[name] && message != "" {
+				log.Warn("storage pool maintenance failed", "pool", name, "err", err)
+			} else if message != lastError[name] {
+				log.Info("storage pool recovered", "pool", name)
 			}
-			said[name] = now
+			lastError[name] = message
 		}
 		select {
 		case <-ctx.Done():

@@ -15,54 +15,54 @@ func open(state string, specs ...Spec) map[string]disks.Backend {
 	return Open(Config{Pools: specs, StateDir: state, Spare: func(int64) int64 { return 1 << 30 }, Log: slog.New(slog.DiscardHandler)})
 }
 
-func TestAnotherDiskInThePlaceOfAPoolIsNoticed(t *testing.T) {
+func TestOpen_DetectsWrongDisk(t *testing.T) {
 	state, data := t.TempDir(), filepath.Join(t.TempDir(), "data")
 	spec := Spec{Name: "fast", Directory: data}
-	ask := func() string { return open(state, spec)["fast"].Pool(t.Context()).Message }
-	if m := ask(); !strings.Contains(m, "mount its disk, or make the directory") {
+	poolMessage := func() string { return open(state, spec)["fast"].Pool(t.Context()).Message }
+	if m := poolMessage(); !strings.Contains(m, "mount its disk, or make the directory") {
 		t.Fatal(m)
 	}
 	if err := os.Mkdir(data, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if m := ask(); m != "" {
+	if m := poolMessage(); m != "" {
 		t.Fatal(m)
 	}
 	if err := errors.Join(os.Rename(data, data+".off"), os.Mkdir(data, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if m := ask(); !strings.Contains(m, "is not what it was") || !strings.Contains(m, Record) {
+		if m := poolMessage(); !strings.Contains(m, "no longer contains the pool") || !strings.Contains(m, Record) {
 			t.Fatal(m)
 		}
 	}
-	do := func(err error) {
+	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	do(os.RemoveAll(data))
-	if m := ask(); !strings.Contains(m, "is missing: mount its disk") || strings.Contains(m, "make the directory") {
-		t.Fatal(m) // an empty one would not be the pool
+	must(os.RemoveAll(data))
+	if m := poolMessage(); !strings.Contains(m, "is missing: mount its disk") || strings.Contains(m, "make the directory") {
+		t.Fatal(m) // creating an empty directory would not restore the pool
 	}
-	do(os.Mkdir(data, 0o700))
-	// The disk of another pool, which is known by its own name.
+	must(os.Mkdir(data, 0o700))
+	// Initialize a different pool, with its own ID, in the directory.
 	if m := open(t.TempDir(), spec)["fast"].Pool(t.Context()).Message; m != "" {
 		t.Fatal(m)
 	}
-	if m := ask(); !strings.Contains(m, "another pool") {
+	if m := poolMessage(); !strings.Contains(m, "another pool") {
 		t.Fatal(m)
 	}
 	if err := errors.Join(os.RemoveAll(data), os.Rename(data+".off", data)); err != nil {
 		t.Fatal(err)
 	}
-	if m := ask(); m != "" {
+	if m := poolMessage(); m != "" {
 		t.Fatal(m)
 	}
 }
 
-func TestTheStateDirectoryMayMove(t *testing.T) {
+func TestOpen_StateDirectoryMoved(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "noded")
 	if err := os.Mkdir(state, 0o700); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestTheStateDirectoryMayMove(t *testing.T) {
 	}
 	b := open(state, spec)[disks.DefaultPool]
 	if p := b.Pool(t.Context()); p.Volumes != 1 || p.Message != "" {
-		t.Fatalf("%+v", p)
+		t.Fatalf("got %+v, want a healthy pool with one volume", p)
 	}
 	if err := b.Delete(t.Context(), "v"); err != nil {
 		t.Fatal(err)

@@ -52,7 +52,7 @@ type reservation struct {
 
 	mu      sync.Mutex
 	started time.Time     // when the last measurement began
-	running chan struct{} // closed when it ends; nil: none is running
+	running chan struct{} // closed when the measurement finishes; nil if none is running
 	device  uint64
 	bytes   int64
 }

@@ -14,15 +14,14 @@ import (
 )
 
 const (
-	unit = 1 << 20 // volumes are multiples of it
-	// ext4Most is the size of the biggest file on ext4, with its blocks of 4096 bytes.
-	ext4Most = 16<<40 - unit
+	sizeUnit = 1 << 20 // volume sizes are multiples of this
+	// ext4MaxFileSize is the largest file size on ext4 with 4096-byte blocks.
+	ext4MaxFileSize = 16<<40 - sizeUnit
 	// lowSpace is the least free space at which an overcommitted pool reports no problem.
 	lowSpace = 64 << 20
 )
 
-// reserve takes blocks of the disk for that part of the file, which grows if need be. What is
-// written there stays.
+// reserve allocates disk blocks for a range of the file, extending the file if necessary. Existing data is preserved.
 func reserve(f *os.File, from, to int64) error {
 	for {
 		err := unix.Fallocate(int(f.Fd()), 0, from, to-from)
@@ -32,40 +31,40 @@ func reserve(f *os.File, from, to int64) error {
 	}
 }
 
-// space is what the pool has and owes.
+// space is the pool's usage and free space, in bytes.
 type space struct {
 	usage
 	free, largest int64 // for new volumes
 	reservable    int64 // for volumes that are not sparse; less than free in an overcommitted pool
-	left          int64 // on the file system
-	kept          int64 // for others on the same disk
+	diskAvailable int64 // available on the file system
+	hostReserve   int64 // kept free for other users of the disk
 }
 
 func (p *Pool) statfs() (st unix.Statfs_t, err error) {
 	if err := unix.Statfs(p.cfg.Dir, &st); err != nil {
-		return st, fmt.Errorf("pool %s: ask the file system of %s: %w", p.cfg.Name, p.cfg.Dir, err)
+		return st, fmt.Errorf("pool %s: statfs %s: %w", p.cfg.Name, p.cfg.Dir, err)
 	}
 	return st, nil
 }
 
-// writable refuses a disk that the kernel or somebody has made read-only since it was tried. Volumes
-// can still be read, and pods can end.
-func (p *Pool) writable() error {
+// checkWritable returns an error if the disk has become read-only since it was probed. Volumes can then still be read,
+// and pods can terminate.
+func (p *Pool) checkWritable() error {
 	st, err := p.statfs()
 	if err == nil && st.Flags&unix.ST_RDONLY != 0 {
-		err = disks.Errorf(disks.FailedPrecondition, "pool %s: the file system of %s is read-only, as the kernel makes one whose disk fails: see `journalctl -k`", p.cfg.Name, p.cfg.Dir)
+		err = disks.Errorf(disks.FailedPrecondition, "pool %s: the file system of %s is read-only, possibly because of disk errors: see `journalctl -k`", p.cfg.Name, p.cfg.Dir)
 	}
 	return err
 }
 
 func (p *Pool) overcommits() bool { return p.cfg.OvercommitRatio > 1 }
 
-// usage is what the files of a pool take and have been promised, in bytes.
+// usage is the space that a pool's files occupy and have been promised, in bytes.
 type usage struct {
-	sizes int64 // of all files
-	// reserved is what the files that are not sparse hold, and owed what they lack: holes, and blocks
-	// that they share, which need new ones when they are written to.
-	reserved, owed int64
+	sizes int64 // the sum of all file sizes
+	// reserved is the space that non-sparse files occupy. shortfall is the space that they still need: holes, and
+	// shared blocks, which are reallocated when they are written to.
+	reserved, shortfall int64
 	// sparseSizes are the sizes of the sparse files, and sparseHeld the blocks that are theirs alone.
 	sparseSizes, sparseHeld int64
 	volumes, snapshots      int
@@ -83,7 +82,7 @@ func (p *Pool) measure(withShared bool) (u usage, err error) {
 			return usage{}, err
 		}
 		for _, name := range files {
-			if err := u.add(kind, name, withShared); err != nil && !errors.Is(err, os.ErrNotExist) { // deleted since, or not ours
+			if err := u.add(kind, name, withShared); err != nil && !errors.Is(err, os.ErrNotExist) { // deleted concurrently, or not created by this pool
 				return usage{}, fmt.Errorf("pool %s: %s: %w", p.cfg.Name, name, err)
 			}
 		}
@@ -91,7 +90,7 @@ func (p *Pool) measure(withShared bool) (u usage, err error) {
 	return u, nil
 }
 
-// add counts one file. An empty kind stands for one that is being made.
+// add counts one file. An empty kind stands for a file that is still being created.
 func (u *usage) add(kind, name string, withShared bool) error {
 	var f unix.Stat_t
 	if err := unix.Stat(name, &f); err != nil {
@@ -117,7 +116,7 @@ func (u *usage) add(kind, name string, withShared bool) error {
 	if m.Sparse {
 		u.sparseSizes, u.sparseHeld = u.sparseSizes+f.Size, u.sparseHeld+held
 	} else {
-		u.reserved, u.owed = u.reserved+held, u.owed+f.Size-held
+		u.reserved, u.shortfall = u.reserved+held, u.shortfall+f.Size-held
 	}
 	switch kind {
 	case "volumes":
@@ -139,57 +138,57 @@ func (p *Pool) Reserved() (device uint64, bytes int64, err error) {
 	return st.Dev, u.reserved, err
 }
 
-// look counts what is free for volumes: not what is kept for others on the same disk, and not
-// what volumes have been promised and do not hold.
-func (p *Pool) look() (space, error) {
+// computeSpace calculates the free space for volumes. It excludes the space kept for other users of the disk and the
+// space that is promised to volumes but not yet allocated.
+func (p *Pool) computeSpace() (space, error) {
 	st, err := p.statfs()
 	if err != nil {
 		return space{}, err
 	}
-	u, err := p.measure(p.clones() == nil)
+	u, err := p.measure(p.checkReflink() == nil)
 	if err != nil {
 		return space{}, err
 	}
-	s := space{usage: u, left: int64(st.Bavail) * st.Bsize, kept: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
-	usable := max(s.left-u.owed-s.kept, 0)
-	s.reservable = max(usable-(u.sparseSizes-u.sparseHeld), 0) / unit * unit
+	s := space{usage: u, diskAvailable: int64(st.Bavail) * st.Bsize, hostReserve: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
+	usable := max(s.diskAvailable-u.shortfall-s.hostReserve, 0)
+	s.reservable = max(usable-(u.sparseSizes-u.sparseHeld), 0) / sizeUnit * sizeUnit
 	s.free = s.reservable
 	if ratio := int64(p.cfg.OvercommitRatio); p.overcommits() {
-		s.reservable = usable / unit * unit
-		s.free = max(min(ratio*(usable+u.sparseHeld)-u.sparseSizes, ratio*usable), 0) / unit * unit
+		s.reservable = usable / sizeUnit * sizeUnit
+		s.free = max(min(ratio*(usable+u.sparseHeld)-u.sparseSizes, ratio*usable), 0) / sizeUnit * sizeUnit
 	}
 	s.largest = s.free
 	if st.Type == unix.EXT4_SUPER_MAGIC {
-		s.largest = min(s.largest, ext4Most)
+		s.largest = min(s.largest, ext4MaxFileSize)
 	}
 	return s, nil
 }
 
-// problem says why writes to volumes that are not full can fail, or "".
-func (p *Pool) problem(s space) string {
+// spaceWarning explains why writes to volumes that are not full can fail. It returns "" if they cannot.
+func (p *Pool) spaceWarning(s space) string {
 	switch unwritten := s.sparseSizes - s.sparseHeld; {
-	case s.owed > s.left:
+	case s.shortfall > s.diskAvailable:
 		return fmt.Sprintf("pool %s: its volumes lack %s of their reserved blocks, as after fstrim or a snapshot, and the disk of %s has only %s free: "+
-			"writes in volumes can fail; free space on that disk", p.cfg.Name, disks.Bytes(s.owed), p.cfg.Dir, disks.Bytes(s.left))
-	case s.left-s.owed < min(unwritten, max(s.kept, lowSpace)):
+			"writes in volumes can fail; free space on that disk", p.cfg.Name, disks.Bytes(s.shortfall), p.cfg.Dir, disks.Bytes(s.diskAvailable))
+	case s.diskAvailable-s.shortfall < min(unwritten, max(s.hostReserve, lowSpace)):
 		return fmt.Sprintf("pool %s is overcommitted and the disk of %s has only %s free: writes in its volumes fail when the disk is full; free space on that disk",
-			p.cfg.Name, p.cfg.Dir, disks.Bytes(s.left-s.owed))
+			p.cfg.Name, p.cfg.Dir, disks.Bytes(s.diskAvailable-s.shortfall))
 	}
 	return ""
 }
 
-// Pool says how the pool is.
+// Pool returns the pool's status.
 func (p *Pool) Pool(context.Context) disks.Pool {
 	out := disks.Pool{Name: p.cfg.Name, Where: p.cfg.Dir}
-	in, err := p.enter()
+	lock, err := p.lockDir()
 	if err != nil {
 		out.Message = err.Error()
 		return out
 	}
-	defer in.done()
-	s, err := p.look()
+	defer lock.unlock()
+	s, err := p.computeSpace()
 	if err == nil {
-		err = p.writable()
+		err = p.checkWritable()
 	}
 	if err != nil {
 		out.Message = err.Error()
@@ -197,11 +196,11 @@ func (p *Pool) Pool(context.Context) disks.Pool {
 	}
 	out.Method, out.FSTypes, out.Volumes = disks.Image, filesystem.Types(), s.volumes
 	out.Capacity, out.Free, out.Largest = s.sizes+s.free, s.free, s.largest
-	out.SnapshotCount, out.Message = s.snapshots, p.problem(s)
+	out.SnapshotCount, out.Message = s.snapshots, p.spaceWarning(s)
 	if p.overcommits() {
 		out.OvercommitRatio = p.cfg.OvercommitRatio
 	}
-	if err := p.clones(); err != nil {
+	if err := p.checkReflink(); err != nil {
 		out.Limits = "no snapshots of volumes in use: " + err.Error()
 	} else {
 		out.Snapshots = true

@@ -11,10 +11,10 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// unprivileged takes from this test what the kernel wants of who grows a mounted ext4, as containers lack it.
-func unprivileged(t *testing.T) {
+// dropSysResource drops CAP_SYS_RESOURCE, which an online ext4 resize needs and which containers usually lack.
+func dropSysResource(t *testing.T) {
 	t.Helper()
-	runtime.LockOSThread() // for good: the thread ends with the test
+	runtime.LockOSThread() // never unlocked, so the thread exits with the test
 	h := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var c [2]unix.CapUserData
 	if err := unix.Capget(&h, &c[0]); err != nil {
@@ -26,9 +26,9 @@ func unprivileged(t *testing.T) {
 	}
 }
 
-func TestAVolumeThatGrewWhenItWasMountedNeedsNoRightToGrow(t *testing.T) {
-	unprivileged(t)
-	d, staging := fresh(t.TempDir()), filepath.Join(t.TempDir(), "staging")
+func TestNodeExpand_OfflineWithoutSysResource(t *testing.T) {
+	dropSysResource(t)
+	d, staging := newDriver(t.TempDir()), filepath.Join(t.TempDir(), "staging")
 	v := create(t, d, "v", "ext4")
 	stage := func() {
 		t.Helper()
@@ -52,7 +52,7 @@ func TestAVolumeThatGrewWhenItWasMountedNeedsNoRightToGrow(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := expand(); disks.CodeOf(err) != disks.FailedPrecondition {
-		t.Fatalf("a mounted one: %v", err)
+		t.Fatalf("online expansion: got %v, want FailedPrecondition", err)
 	}
 	unstage()
 	stage()

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTwoPoolsAreNotInOneDirectory(t *testing.T) {
+func TestOpen_RejectsSharedDirectory(t *testing.T) {
 	state, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(filepath.Join(state, Folder), link); err != nil {
 		t.Fatal(err)
@@ -17,16 +17,16 @@ func TestTwoPoolsAreNotInOneDirectory(t *testing.T) {
 		all := Open(Config{Pools: specs, StateDir: state, Spare: func(int64) int64 { return 0 }, Log: slog.New(slog.DiscardHandler)})
 		return func(name string) string { return all[name].Pool(t.Context()).Message }
 	}
-	says := open(Spec{Name: "default"}, Spec{Name: "a", Directory: filepath.Join(state, Folder)}, Spec{Name: "b", Directory: link})
-	if got := says("default"); got != "" {
+	poolMessage := open(Spec{Name: "default"}, Spec{Name: "a", Directory: filepath.Join(state, Folder)}, Spec{Name: "b", Directory: link})
+	if got := poolMessage("default"); got != "" {
 		t.Error(got)
 	}
 	for _, name := range []string{"a", "b"} {
-		if got := says(name); !strings.Contains(got, "is the directory of pool default as well") {
-			t.Errorf("pool %s: %q", name, got)
+		if got := poolMessage(name); !strings.Contains(got, "is also the directory of pool default") {
+			t.Errorf("pool %s: got %q, want a conflict with pool default", name, got)
 		}
 	}
-	// One that has another name since is there still.
+	// A pool that was renamed can keep its directory.
 	if got := open(Spec{Name: "b", Directory: link})("b"); got != "" {
 		t.Error(got)
 	}

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-func TestANameIsWaitedForButNotForLong(t *testing.T) {
+func TestNameLocks_WaitAndTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Busy
-		free, err := b.Take(t.Context(), "made", "volumes", "v")
+		free, err := b.Take(t.Context(), "created", "volumes", "v")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if other, err := b.Take(t.Context(), "made", "snapshots", "v"); err != nil {
+		if other, err := b.Take(t.Context(), "created", "snapshots", "v"); err != nil {
 			t.Fatal(err)
 		} else {
 			other()
 		}
-		if _, err := b.Take(t.Context(), "opened", "volumes", "v"); CodeOf(err) != Aborted || err.Error() != "v is being made: ask again" {
+		if _, err := b.Take(t.Context(), "opened", "volumes", "v"); CodeOf(err) != Aborted || err.Error() != "v is being created: retry later" {
 			t.Fatal(err)
 		}
 		go func() { time.Sleep(time.Second); free() }()
