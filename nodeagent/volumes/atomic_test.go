@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// What cannot be written, as on a full disk, is told in the same words at each try.
-func TestAFaultThatLastsReadsTheSame(t *testing.T) {
+// A persistent write failure, such as a full disk, must produce the same message on every attempt.
+func TestWriteAtomically_StableErrorMessage(t *testing.T) {
 	dir := t.TempDir()
-	long := strings.Repeat("x", 300) // longer than a file's name may be
+	long := strings.Repeat("x", 300) // exceeds NAME_MAX
 	files := map[string]file{}
 	for _, c := range "abcdefgh" {
 		files[string(c)+long] = file{mode: 0o644}
@@ -22,6 +22,6 @@ func TestAFaultThatLastsReadsTheSame(t *testing.T) {
 	}
 	gone := filepath.Join(dir, "gone")
 	if err := writeAtomically(gone, files, nil, nil); err == nil || !strings.HasSuffix(err.Error(), gone+": no such file or directory") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error that names the missing directory", err)
 	}
 }

@@ -20,7 +20,7 @@ func (m *Manager) SupplementalGroups(pod *v1.Pod, groups []int64) []int64 {
 		if !claimed(v) {
 			continue
 		}
-		b, ok := m.everNoted(pod.UID, v.Name)
+		b, ok := m.readCheckpoint(pod.UID, v.Name)
 		if !ok {
 			continue
 		}

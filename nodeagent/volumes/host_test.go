@@ -18,8 +18,8 @@ func TestMain(m *testing.M) { mountstest.Main(m) }
 
 func noVariables(string) (string, bool) { return "", false }
 
-// disk mounts a file system at dir, as the host's operator does, with a file in it.
-func disk(t *testing.T, dir string) {
+// mountHostDisk mounts a file system with one file on dir, as an operator would.
+func mountHostDisk(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -38,9 +38,8 @@ func write(t *testing.T, path string) {
 	}
 }
 
-// volumesOfTheHost are the ways in which a pod reaches a directory of the host
-// through a mount that noded makes.
-var volumesOfTheHost = map[string]func(t *testing.T, r *rig, dir string) *v1.Pod{
+// hostVolumeCases lists the ways in which noded bind-mounts a host directory for a pod.
+var hostVolumeCases = map[string]func(t *testing.T, r *rig, dir string) *v1.Pod{
 	"local PersistentVolume": func(t *testing.T, r *rig, dir string) *v1.Pod {
 		r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: dir}})
 		return pod(claimVolume("c"))
@@ -64,7 +63,7 @@ var volumesOfTheHost = map[string]func(t *testing.T, r *rig, dir string) *v1.Pod
 	},
 }
 
-// start does what the start of a pod's container does, and returns where the runtime finds its volume.
+// start sets up the volumes as for a container start, and returns the host path of the container's only mount.
 func (r *rig) start(t *testing.T, p *v1.Pod) string {
 	t.Helper()
 	if err := r.Prepare(context.Background(), p); err != nil {
@@ -72,29 +71,29 @@ func (r *rig) start(t *testing.T, p *v1.Pod) string {
 	}
 	ms, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], noVariables)
 	if err != nil || len(ms) != 1 {
-		t.Fatalf("%v, %v", ms, err)
+		t.Fatalf("got mounts %v, %v, want exactly one", ms, err)
 	}
 	return ms[0].HostPath
 }
 
-// However the state directory is reached, the end of a pod deletes nothing of the
-// host's directories that it had, nor of the file systems mounted below them.
-func TestTheHostsFilesOutliveAPodWhereverTheStateDirectoryIs(t *testing.T) {
+// Whatever the path of the state directory looks like, releasing a pod must not delete files in its host volumes or in
+// file systems mounted below them.
+func TestRelease_PreservesHostFiles(t *testing.T) {
 	for name, state := range map[string]func(top string) (root string, err error){
 		"plain": func(top string) (string, error) { return top + "/pods", nil },
 		"a link": func(top string) (string, error) {
-			return top + "/link", errorsOf(os.Mkdir(top+"/big", 0o755), os.Symlink("big", top+"/link"))
+			return top + "/link", firstError(os.Mkdir(top+"/big", 0o755), os.Symlink("big", top+"/link"))
 		},
 		"below a link": func(top string) (string, error) {
-			return top + "/link/noded/pods", errorsOf(os.Mkdir(top+"/big", 0o755), os.Symlink(top+"/big", top+"/link"))
+			return top + "/link/noded/pods", firstError(os.Mkdir(top+"/big", 0o755), os.Symlink(top+"/big", top+"/link"))
 		},
-		"blank":             func(top string) (string, error) { return top + "/a disk/pods", nil },
-		"tab and newline":   func(top string) (string, error) { return top + "/a\tb\nc/pods", nil },
-		"backslash":         func(top string) (string, error) { return top + `/a\040b\/pods`, nil },
-		"not in its form":   func(top string) (string, error) { return top + "//x/../pods/", os.Mkdir(top+"/x", 0o755) },
-		"a disk of its own": func(top string) (string, error) { return top + "/own/pods", mountAt(top + "/own") },
+		"space":                func(top string) (string, error) { return top + "/a disk/pods", nil },
+		"tab and newline":      func(top string) (string, error) { return top + "/a\tb\nc/pods", nil },
+		"backslash":            func(top string) (string, error) { return top + `/a\040b\/pods`, nil },
+		"unclean path":         func(top string) (string, error) { return top + "//x/../pods/", os.Mkdir(top+"/x", 0o755) },
+		"separate file system": func(top string) (string, error) { return top + "/own/pods", mountAt(top + "/own") },
 	} {
-		for kind, volume := range volumesOfTheHost {
+		for kind, volume := range hostVolumeCases {
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				top := t.TempDir()
 				root, err := state(top)
@@ -109,7 +108,7 @@ func TestTheHostsFilesOutliveAPodWhereverTheStateDirectoryIs(t *testing.T) {
 					t.Fatal(err)
 				}
 				write(t, data+"/precious")
-				disk(t, data+"/db")
+				mountHostDisk(t, data+"/db")
 				p := volume(t, r, data)
 				for range 3 { // restarts of the container, and of noded
 					if at := r.start(t, p); read(t, at+"/precious") != "x" || read(t, at+"/db/precious") != "x" {
@@ -117,13 +116,13 @@ func TestTheHostsFilesOutliveAPodWhereverTheStateDirectoryIs(t *testing.T) {
 					}
 				}
 				if got := must(mounts.Below(r.PodDir(p.UID))); len(got) > 4 {
-					t.Errorf("each start mounts again: %q", got)
+					t.Errorf("got mounts %q, want at most 4 after repeated starts", got)
 				}
 				if err := r.Release(context.Background(), p.UID); err != nil {
 					t.Fatal(err)
 				}
 				if _, err := os.Lstat(r.PodDir(p.UID)); !os.IsNotExist(err) {
-					t.Errorf("the pod's directory is left: %v", err)
+					t.Errorf("pod directory: got %v, want it removed", err)
 				}
 				for _, f := range []string{"/precious", "/db/precious"} {
 					if _, err := os.Stat(data + f); err != nil {
@@ -135,7 +134,7 @@ func TestTheHostsFilesOutliveAPodWhereverTheStateDirectoryIs(t *testing.T) {
 	}
 }
 
-func errorsOf(errs ...error) error {
+func firstError(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -151,9 +150,9 @@ func mountAt(dir string) error {
 	return unix.Mount("tmpfs", dir, "tmpfs", 0, "")
 }
 
-// What the host's operator mounts while a pod runs, below its volume or right on it, stays mounted when the pod ends.
-func TestAPodsEndUnmountsNothingOfTheHosts(t *testing.T) {
-	for kind, volume := range volumesOfTheHost {
+// File systems that an operator mounts on or below a running pod's volume must stay mounted when the pod is released.
+func TestRelease_PreservesHostMounts(t *testing.T) {
+	for kind, volume := range hostVolumeCases {
 		for _, sub := range []string{"/db", ""} {
 			t.Run(kind+sub, func(t *testing.T) {
 				r := newRig(t)
@@ -163,8 +162,8 @@ func TestAPodsEndUnmountsNothingOfTheHosts(t *testing.T) {
 				}
 				p := volume(t, r, data)
 				r.start(t, p)
-				disk(t, data+sub)
-				// A restart of the container makes its mounts anew.
+				mountHostDisk(t, data+sub)
+				// A container restart recreates its mounts.
 				r.start(t, p)
 				read(t, data+sub+"/precious")
 				if err := r.Release(context.Background(), p.UID); err != nil {
@@ -176,12 +175,12 @@ func TestAPodsEndUnmountsNothingOfTheHosts(t *testing.T) {
 	}
 }
 
-// Version 1 of noded left its bind mounts shared with what they are of.
-func TestMountsOfAnEarlierNodedEndWithoutTheHosts(t *testing.T) {
+// Version 1 of noded left its bind mounts in the same peer group as their source.
+func TestRelease_SharedMountsFromOlderNoded(t *testing.T) {
 	r := newRig(t)
 	data := t.TempDir()
-	disk(t, data+"/db")
-	t.Cleanup(func() { // a second mount on a shared one comes up on what that is of, too, and stays
+	mountHostDisk(t, data+"/db")
+	t.Cleanup(func() { // the second bind mount propagates to the source and remains there
 		for unix.Unmount(data, unix.MNT_DETACH) == nil {
 		}
 	})
@@ -190,7 +189,7 @@ func TestMountsOfAnEarlierNodedEndWithoutTheHosts(t *testing.T) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // one more each time where it did not find its own
+	for range 2 { // version 1 added a mount whenever it failed to find its earlier one
 		if err := unix.Mount(data, dir, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 			t.Fatal(err)
 		}
@@ -200,14 +199,14 @@ func TestMountsOfAnEarlierNodedEndWithoutTheHosts(t *testing.T) {
 	}
 	read(t, data+"/db/precious")
 	if _, err := os.Lstat(r.PodDir(p.UID)); !os.IsNotExist(err) {
-		t.Errorf("the pod's directory is left: %v", err)
+		t.Errorf("pod directory: got %v, want it removed", err)
 	}
 }
 
-// mountPropagation as Kubernetes has it: what the host mounts later reaches a volume, and what a container mounts in a
-// Bidirectional one reaches the host.
-func TestMountsReachAVolumeAndComeBackFromIt(t *testing.T) {
-	for kind, volume := range volumesOfTheHost {
+// As in Kubernetes, later host mounts propagate into a volume, and a container's mounts propagate to the host only with
+// Bidirectional.
+func TestMounts_Propagation(t *testing.T) {
+	for kind, volume := range hostVolumeCases {
 		t.Run(kind, func(t *testing.T) {
 			r := newRig(t)
 			data := t.TempDir() + "/data"
@@ -216,27 +215,27 @@ func TestMountsReachAVolumeAndComeBackFromIt(t *testing.T) {
 			}
 			p := volume(t, r, data)
 			both := v1.MountPropagationBidirectional
-			for _, back := range []bool{false, true} {
-				if back {
+			for _, bidirectional := range []bool{false, true} {
+				if bidirectional {
 					p = p.DeepCopy()
 					p.UID = "uid-2"
 					p.Spec.Containers[0].VolumeMounts[0].MountPropagation = &both
 				}
 				at := r.start(t, p)
-				disk(t, data+"/later")
+				mountHostDisk(t, data+"/later")
 				if read(t, at+"/later/precious") != "x" {
 					t.Error("the host's new mount is not in the volume")
 				}
 				if err := unix.Unmount(data+"/later", 0); err != nil {
 					t.Fatal(err)
 				}
-				disk(t, at+"/from-the-pod")
+				mountHostDisk(t, at+"/from-the-pod")
 				_, err := os.Stat(data + "/from-the-pod/precious")
-				if back && err != nil {
-					t.Error("what the container mounted is not on the host")
+				if bidirectional && err != nil {
+					t.Error("the container's mount did not propagate to the host")
 				}
-				if !back && kind != "local PersistentVolume, Bidirectional" && err == nil {
-					t.Error("a volume that is not Bidirectional hands mounts to the host")
+				if !bidirectional && kind != "local PersistentVolume, Bidirectional" && err == nil {
+					t.Error("a mount propagated to the host without Bidirectional")
 				}
 				if err := unix.Unmount(at+"/from-the-pod", 0); err != nil {
 					t.Fatal(err)

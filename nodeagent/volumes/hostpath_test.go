@@ -15,8 +15,9 @@ func hostPathVolume(path string, kind v1.HostPathType) v1.Volume {
 	return v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{HostPath: &v1.HostPathVolumeSource{Path: path, Type: &kind}}}
 }
 
-// Who is not root gets into what the API promises to make with modes 0755 and 0644, though noded itself has a strict umask.
-func TestWhatIsMadeForPodsHasTheModesOfTheAPI(t *testing.T) {
+// The API promises modes 0755 and 0644 for created paths. Non-root containers depend on that despite noded's strict
+// umask.
+func TestHostPath_CreatedModesIgnoreUmask(t *testing.T) {
 	defer unix.Umask(unix.Umask(0o077))
 	for kind, want := range map[v1.HostPathType]os.FileMode{v1.HostPathDirectoryOrCreate: 0o755, v1.HostPathFileOrCreate: 0o644, v1.HostPathUnset: 0o755} {
 		r, top := newRig(t), t.TempDir()
@@ -27,15 +28,15 @@ func TestWhatIsMadeForPodsHasTheModesOfTheAPI(t *testing.T) {
 		r.start(t, pod(hostPathVolume(path, kind)))
 		for p := path; p != top; p = p[:strings.LastIndex(p, "/")] {
 			if fi, err := os.Stat(p); err != nil || fi.Mode().Perm() != want {
-				t.Errorf("%q: %s: %v, %v", kind, p, fi.Mode(), err)
+				t.Errorf("%q: %s: got %v, %v, want %v", kind, p, fi.Mode(), err, want)
 			}
 		}
 	}
 }
 
-// A socket that has gone by the time a container restarts is waited for: the runtime would make a directory in its place,
-// and the socket's owner could not begin again.
-func TestASocketThatIsGoneIsWaitedFor(t *testing.T) {
+// A container restart must wait for a missing socket. Otherwise the runtime would create a directory in its place, and
+// the socket's server could not start again.
+func TestHostPath_MissingSocket(t *testing.T) {
 	r, path := newRig(t), t.TempDir()+"/s"
 	l, err := net.Listen("unix", path)
 	if err != nil {
@@ -47,9 +48,9 @@ func TestASocketThatIsGoneIsWaitedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], noVariables); err == nil || !strings.Contains(err.Error(), path+" is not a socket file") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a failed hostPath type check", err)
 	}
 	if _, err := os.Lstat(path); !os.IsNotExist(err) {
-		t.Errorf("something was made in its place: %v", err)
+		t.Errorf("got %v, want nothing created at the socket's path", err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// kindOf returns who makes the volume be there; nil: nobody of this node.
+// kindOf returns the plugin that handles the volume, or nil if this node does not support its type.
 func (m *Manager) kindOf(v *kind.Volume) kind.Kind {
 	for _, k := range m.kinds {
 		if k.Is(v) {
@@ -21,8 +21,8 @@ func (m *Manager) kindOf(v *kind.Volume) kind.Kind {
 	return nil
 }
 
-// told is what kinds are told of a volume of a pod, but for where its claim leads.
-func (m *Manager) told(pod *v1.Pod, v *v1.Volume) *kind.Volume {
+// describeVolume returns the description of a pod's volume that plugins receive, without its PV and PVC.
+func (m *Manager) describeVolume(pod *v1.Pod, v *v1.Volume) *kind.Volume {
 	out := &kind.Volume{Pod: pod, Name: v.Name, Dir: m.volumeDir(pod.UID, v.Name), Warn: func(reason, message string) { m.warn(pod, reason, message) }}
 	if m.Note != nil {
 		out.Note = func(reason, message string) {
@@ -40,19 +40,19 @@ func (m *Manager) told(pod *v1.Pod, v *v1.Volume) *kind.Volume {
 	return out
 }
 
-// refreshKind lets a volume's kind look after it, if it is one that does.
+// refreshKind refreshes a volume if its plugin is a kind.Refresher.
 func (m *Manager) refreshKind(ctx context.Context, pod *v1.Pod, v *v1.Volume) error {
-	vol := m.told(pod, v)
+	vol := m.describeVolume(pod, v)
 	if claimed(v) {
 		if !m.anyRefresher() {
 			return nil
 		}
-		old, ok := m.noted(pod.UID, v.Name)
+		old, ok := m.savedBinding(pod.UID, v.Name)
 		if !ok {
-			return nil // not there yet, or of a kind that needs no looking after
+			return nil // the volume is not mounted yet, or its type needs no refresh
 		}
 		fresh, err := m.bound(ctx, pod, v)
-		// The API may be down, or the claim gone or replaced by another of its name: what the pod has, it keeps.
+		// Keep the saved binding if the API server is down, or the PVC was deleted or recreated under the same name.
 		if err != nil || fresh.Claim.UID != old.Claim.UID || fresh.PV.Name != old.PV.Name {
 			fresh = old
 		}
@@ -66,7 +66,7 @@ func (m *Manager) refreshKind(ctx context.Context, pod *v1.Pod, v *v1.Volume) er
 		return err
 	}
 	if claimed(v) {
-		return m.note(pod.UID, v.Name, bond{PV: vol.PV, Claim: vol.Claim})
+		return m.saveBinding(pod.UID, v.Name, binding{PV: vol.PV, Claim: vol.Claim})
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (m *Manager) anyRefresher() bool {
 	return false
 }
 
-// releaseKinds takes down what a pod has of every kind.
+// releaseKinds tears down a pod's volumes in every plugin.
 func (m *Manager) releaseKinds(ctx context.Context, uid types.UID) error {
 	var errs []error
 	for _, k := range m.kinds {
@@ -91,8 +91,8 @@ func (m *Manager) releaseKinds(ctx context.Context, uid types.UID) error {
 	return errors.Join(errs...)
 }
 
-// fits says whether containers of the pod use a volume as what it is.
-func fits(v *kind.Volume) error {
+// checkVolumeMode verifies that the pod's containers use a volume according to its volumeMode.
+func checkVolumeMode(v *kind.Volume) error {
 	mounted, device := uses(v.Pod, v.Name)
 	switch {
 	case v.Block() && mounted:

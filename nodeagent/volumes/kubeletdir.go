@@ -69,7 +69,7 @@ func (d kubeletDir) create(podDir string) error {
 	return os.WriteFile(d.path(ownerMarker), nil, 0o600)
 }
 
-// add shows the volume that is at place, unless it is shown already.
+// add bind-mounts or links the volume at place into the directory, unless it is already there.
 func (d kubeletDir) add(plugin, name string, place kind.Place) error {
 	if place.Block {
 		link := d.path("volumeDevices", plugin, name)
@@ -93,7 +93,7 @@ func (d kubeletDir) add(plugin, name string, place kind.Place) error {
 		if sameFile(place.Path, target) {
 			return nil
 		}
-		// It is from before a reboot, or from before stateDir was moved.
+		// The entry is stale: it predates a reboot or a move of stateDir.
 		if err = mounts.Remove(target); err == nil {
 			err = os.Mkdir(target, 0o750)
 		}
@@ -164,14 +164,14 @@ func (m *Manager) kubeletDirs() []types.UID {
 	return out
 }
 
-// addToKubeletDir shows a volume that was prepared at place in the pod's kubeletDir.
+// addToKubeletDir exposes a volume that was prepared at place in the pod's kubeletDir.
 func (m *Manager) addToKubeletDir(ctx context.Context, pod *v1.Pod, v *v1.Volume, place kind.Place) error {
 	dir, plugin, name := m.kubeletDir(pod.UID), strings.TrimPrefix(m.Plugin(pod, v), "kubernetes.io/"), v.Name
 	// Kubelet has no directory for hostPath and image volumes, and CSI volumes are there already.
 	if !dir.owned() || plugin == "host-path" || plugin == "image" || plugin == "unknown" || strings.HasPrefix(plugin, "csi:") {
 		return nil
 	}
-	if b, ok := m.everNoted(pod.UID, v.Name); ok {
+	if b, ok := m.readCheckpoint(pod.UID, v.Name); ok {
 		name = b.PV.Name
 	}
 	return whileWanted(ctx, func() error { return dir.add(pluginPrefix+plugin, name, place) })

@@ -138,7 +138,7 @@ func TestKubeletDir_PodWithoutVolumesAndBlockVolume(t *testing.T) {
 		t.Errorf("got %v, want a directory for a pod without volumes", err)
 	}
 	r.claim(t, "c", v1.PersistentVolumeSource{ISCSI: &v1.ISCSIPersistentVolumeSource{}})
-	r.changed(t, func(s *v1.PersistentVolumeSpec) { s.VolumeMode = new(v1.PersistentVolumeBlock) })
+	r.updatePV(t, func(s *v1.PersistentVolumeSpec) { s.VolumeMode = new(v1.PersistentVolumeBlock) })
 	p.Spec.Volumes, p.Spec.Containers[0].VolumeDevices = []v1.Volume{claimVolume("c")}, []v1.VolumeDevice{{Name: "v", DevicePath: "/dev/v"}}
 	check(t, r.Prepare(t.Context(), p))
 	if got, err := os.Readlink(filepath.Join(r.KubeletPods, string(p.UID), "volumeDevices/kubernetes.io~iscsi/pv-c")); got != "/dev/sdx" {

@@ -9,8 +9,9 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// As in a tmpfs of any host, users of a volume in memory cannot remove one another's files; nor in a subPath made there.
-func TestAVolumeInMemoryIsSticky(t *testing.T) {
+// Like any tmpfs, a memory-backed volume and its subPaths have the sticky bit, so users cannot delete each other's
+// files.
+func TestEmptyDir_MemoryHasStickyBit(t *testing.T) {
 	r := newRig(t)
 	group := int64(123)
 	p := pod(v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{Medium: v1.StorageMediumMemory}}})

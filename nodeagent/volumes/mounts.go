@@ -112,7 +112,7 @@ func whileWanted(ctx context.Context, f func() error) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("the volume does not answer: %w", ctx.Err())
+		return fmt.Errorf("the volume does not respond: %w", ctx.Err())
 	}
 }
 
@@ -130,7 +130,7 @@ func (m *Manager) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, l
 		}
 		place, err := m.prepare(ctx, pod, c, vol)
 		if err == nil && !place.Block {
-			err = fmt.Errorf("%s is no block device", place.Path)
+			err = fmt.Errorf("%s is not a block device", place.Path)
 		}
 		if err != nil {
 			return parts.Gets{}, fmt.Errorf("volume %q: %w", vd.Name, err)

@@ -16,8 +16,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// within returns which of the mounts at paths is the innermost that has path below it, and where in it; -1: none.
-func within(paths []string, at string) (outer int, rel string) {
+// enclosingMount returns the index of the innermost mount path that contains at, and at relative to it. The index is -1
+// if there is none.
+func enclosingMount(paths []string, at string) (outer int, rel string) {
 	outer = -1
 	for i, p := range paths {
 		if r, ok := strings.CutPrefix(at, strings.TrimSuffix(p, "/")+"/"); ok && r != "" && (outer < 0 || len(p) > len(paths[outer])) {
@@ -27,7 +28,8 @@ func within(paths []string, at string) (outer int, rel string) {
 	return outer, rel
 }
 
-// mountPaths are where a container has its volume mounts, in their order, and then what noded itself mounts.
+// mountPaths returns the paths of a container's volume mounts in order, followed by those of the mounts that noded
+// adds.
 func mountPaths(c *v1.Container) []string {
 	var out []string
 	for _, vm := range c.VolumeMounts {
@@ -36,13 +38,14 @@ func mountPaths(c *v1.Container) []string {
 	return append(out, path.Clean("/"+c.TerminationMessagePath), "/etc/hosts")
 }
 
-// nested returns where in a volume, as a whole, other mounts of the pod's containers are.
-func nested(pod *v1.Pod, volume string) []string {
+// nestedMountPoints returns the relative paths inside a volume at which the pod's containers have other mounts. It
+// ignores subPath mounts of the volume.
+func nestedMountPoints(pod *v1.Pod, volume string) []string {
 	var out []string
 	for _, c := range pods.Containers(pod) {
 		all := mountPaths(&c)
 		for _, p := range all {
-			if i, rel := within(all, p); i >= 0 && i < len(c.VolumeMounts) && c.VolumeMounts[i].Name == volume && !partial(&c.VolumeMounts[i]) && !slices.Contains(out, rel) {
+			if i, rel := enclosingMount(all, p); i >= 0 && i < len(c.VolumeMounts) && c.VolumeMounts[i].Name == volume && !hasSubPath(&c.VolumeMounts[i]) && !slices.Contains(out, rel) {
 				out = append(out, rel)
 			}
 		}
@@ -50,42 +53,44 @@ func nested(pod *v1.Pod, volume string) []string {
 	return out
 }
 
-func partial(vm *v1.VolumeMount) bool { return vm.SubPath != "" || vm.SubPathExpr != "" }
+func hasSubPath(vm *v1.VolumeMount) bool { return vm.SubPath != "" || vm.SubPathExpr != "" }
 
-// MakeMountPoints makes, in volumes of the pod that the container cannot write to, what its other mounts are mounted on:
-// a runtime makes that only where it may write. all is what the container gets: what Mounts returned for it, and more.
+// MakeMountPoints creates the mount points for mounts that are nested in a container's read-only volumes, where the
+// runtime cannot create them. all is the container's complete list of mounts, starting with the result of Mounts.
 //
-// The host's directories, claims and images are left alone: there, a mount point has to be there already.
+// hostPath, PVC and image volumes are not modified, so mount points in them must already exist.
 func (m *Manager) MakeMountPoints(pod *v1.Pod, c *v1.Container, all []*runtimeapi.Mount) error {
 	paths := make([]string, len(all))
 	for i, mt := range all {
 		paths[i] = path.Clean(mt.ContainerPath)
 	}
 	for _, inner := range all {
-		i, rel := within(paths, path.Clean(inner.ContainerPath))
+		i, rel := enclosingMount(paths, path.Clean(inner.ContainerPath))
 		if i < 0 || i >= len(c.VolumeMounts) || !all[i].Readonly {
 			continue
 		}
 		vm := &c.VolumeMounts[i]
 		vol := volumeOf(pod, vm.Name)
-		// A part of a volume that shows API objects is of one version, and goes with it.
-		if vol == nil || vol.EmptyDir == nil && (!mirrors(vol) || partial(vm)) {
+		// Skip a subPath of a volume that projects API objects, because it refers to one version of the content and is
+		// removed with it.
+		if vol == nil || vol.EmptyDir == nil && (!mirrors(vol) || hasSubPath(vm)) {
 			continue
 		}
 		fi, err := os.Stat(inner.HostPath)
 		if err == nil {
-			err = mountPoint(all[i].HostPath, rel, fi.IsDir(), mirrors(vol), fsGroup(pod))
+			err = createMountPoint(all[i].HostPath, rel, fi.IsDir(), mirrors(vol), fsGroup(pod))
 		}
 		if err != nil {
-			return fmt.Errorf("make %s in volume %q, to mount %s on: %w", rel, vm.Name, inner.ContainerPath, err)
+			return fmt.Errorf("create mount point %s in volume %q for %s: %w", rel, vm.Name, inner.ContainerPath, err)
 		}
 	}
 	return nil
 }
 
-// mountPoint makes the directory or file rel in the volume at root. What is mounted in a volume that shows API objects
-// wins over the file of its name, which is a link that follows the versions, as no mount does.
-func mountPoint(root, rel string, dir, links bool, group *int64) error {
+// createMountPoint creates the directory or file rel in the volume at root. If links is set, as for volumes that
+// project API objects, it replaces a symlink of that name, because a mount cannot follow the symlink to new versions of
+// the content.
+func createMountPoint(root, rel string, dir, links bool, group *int64) error {
 	parent, err := podfiles.OpenBeneath(root, path.Dir(rel), group)
 	if err != nil {
 		return err
@@ -111,7 +116,7 @@ func mountPoint(root, rel string, dir, links bool, group *int64) error {
 		}
 	}
 	if errors.Is(err, unix.EEXIST) {
-		return nil // another container's start was faster
+		return nil // another container's start created it first
 	}
 	if err != nil {
 		return err

@@ -15,9 +15,9 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// container mounts what the pod's first container is to have, below a root of its own and in a runtime's manner: the outer
-// ones first, none writable that is not to be, and what there is nothing to mount on is made. It returns the root.
-func (r *rig) container(t *testing.T, p *v1.Pod, own ...*runtimeapi.Mount) (string, error) {
+// mountLikeRuntime applies the mounts of the pod's first container below a new root, which it returns. Like a container
+// runtime, it mounts parents first, honors read-only flags and tries to create missing mount points.
+func (r *rig) mountLikeRuntime(t *testing.T, p *v1.Pod, extra ...*runtimeapi.Mount) (string, error) {
 	t.Helper()
 	c := &p.Spec.Containers[0]
 	if err := r.Prepare(context.Background(), p); err != nil {
@@ -27,7 +27,7 @@ func (r *rig) container(t *testing.T, p *v1.Pod, own ...*runtimeapi.Mount) (stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	all = append(all, own...)
+	all = append(all, extra...)
 	if err := r.MakeMountPoints(p, c, all); err != nil {
 		return "", err
 	}
@@ -70,8 +70,8 @@ func (r *rig) container(t *testing.T, p *v1.Pod, own ...*runtimeapi.Mount) (stri
 	return root, nil
 }
 
-// One volume can be mounted below another whatever kind the outer one is of, and stays there when that changes.
-func TestAVolumeIsMountedBelowAnother(t *testing.T) {
+// A volume can be mounted inside a read-only volume, and stays mounted when the outer volume's content changes.
+func TestMakeMountPoints_NestedVolumes(t *testing.T) {
 	key := []v1.KeyToPath{{Key: "a", Path: "a"}, {Key: "a", Path: "deep/er/a"}}
 	named := v1.LocalObjectReference{Name: "o"}
 	label := []v1.DownwardAPIVolumeFile{{Path: "a", FieldRef: &v1.ObjectFieldSelector{FieldPath: "metadata.labels['a']"}}, {Path: "deep/er/a", FieldRef: &v1.ObjectFieldSelector{FieldPath: "metadata.labels['a']"}}}
@@ -98,7 +98,7 @@ func TestAVolumeIsMountedBelowAnother(t *testing.T) {
 				ms := p.Spec.Containers[0].VolumeMounts
 				ms[0].ReadOnly = true
 				ms[1].MountPath, ms[1].SubPath = "/o/"+where, sub
-				root, err := r.container(t, p)
+				root, err := r.mountLikeRuntime(t, p)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -106,7 +106,7 @@ func TestAVolumeIsMountedBelowAnother(t *testing.T) {
 				if sub == "" {
 					inner += "/precious"
 				}
-				for _, value := range []string{"1", "2", "3"} { // each change makes a new version, and removes the last
+				for _, value := range []string{"1", "2", "3"} { // each update writes a new version and removes the previous one
 					set(value)
 					p.Labels["a"] = value
 					if err := r.Refresh(context.Background(), p); err != nil {
@@ -117,40 +117,40 @@ func TestAVolumeIsMountedBelowAnother(t *testing.T) {
 					}
 					for _, f := range []string{"/o/a", "/o/deep/er/a"} {
 						if outer.EmptyDir == nil && !strings.HasPrefix(f+"/", "/o/"+where+"/") && read(t, root+f) != value {
-							t.Errorf("%s: %q, want %q", f, read(t, root+f), value)
+							t.Errorf("%s: got %q, want %q", f, read(t, root+f), value)
 						}
 					}
 				}
-				if _, err := r.container(t, p); err != nil { // the next start
+				if _, err := r.mountLikeRuntime(t, p); err != nil { // a container restart
 					t.Fatal(err)
 				}
 				if read(t, inner) != "x" || read(t, data+"/precious") != "x" {
-					t.Error("a restart took the inner volume from where it was")
+					t.Error("the inner volume disappeared after a restart")
 				}
 			})
 		}
 	}
 }
 
-// What noded itself mounts into containers has its place in such a volume too.
-func TestNodedsOwnMountsBelowAVolume(t *testing.T) {
+// The mounts that noded adds, such as /etc/hosts, also get mount points in a read-only volume.
+func TestMakeMountPoints_EtcHostsInsideVolume(t *testing.T) {
 	r := newRig(t)
 	r.objects.cms["cm"] = map[string]string{"passwd": "root"}
 	p := pod(configMap("cm"))
 	p.Spec.Containers[0].VolumeMounts[0].MountPath = "/etc"
 	hosts := t.TempDir() + "/hosts"
 	write(t, hosts)
-	root, err := r.container(t, p, &runtimeapi.Mount{ContainerPath: "/etc/hosts", HostPath: hosts})
+	root, err := r.mountLikeRuntime(t, p, &runtimeapi.Mount{ContainerPath: "/etc/hosts", HostPath: hosts})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if read(t, root+"/etc/hosts") != "x" || read(t, root+"/etc/passwd") != "root" {
-		t.Error("not both are there")
+		t.Error("want both /etc/hosts and the ConfigMap's /etc/passwd in the container")
 	}
 }
 
-// Who writes to an emptyDir in one container cannot lead noded out of it for another.
-func TestMountPointsStayInTheVolume(t *testing.T) {
+// A symlink that one container creates in an emptyDir must not make noded create a mount point outside the volume.
+func TestMakeMountPoints_RejectsSymlinkEscape(t *testing.T) {
 	r, outside := newRig(t), t.TempDir()
 	p := pod(v1.Volume{Name: "o", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{}}}, v1.Volume{Name: "i", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{}}})
 	ms := p.Spec.Containers[0].VolumeMounts
@@ -161,10 +161,10 @@ func TestMountPointsStayInTheVolume(t *testing.T) {
 	if err := os.Symlink(outside, r.volumeDir(p.UID, "o")+"/out"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.container(t, p); !errors.Is(err, unix.EXDEV) {
+	if _, err := r.mountLikeRuntime(t, p); !errors.Is(err, unix.EXDEV) {
 		t.Errorf("a mount point behind a link that leaves the volume: got %v, want %v", err, unix.EXDEV)
 	}
 	if _, err := os.Lstat(outside + "/i"); !os.IsNotExist(err) {
-		t.Errorf("made outside of the volume: %v", err)
+		t.Errorf("got %v, want nothing created outside the volume", err)
 	}
 }

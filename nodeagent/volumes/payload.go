@@ -171,7 +171,7 @@ func (p *builder) downward(items []v1.DownwardAPIVolumeFile) error {
 func (p *builder) token(s *v1.ServiceAccountTokenProjection) error {
 	if p.m.Alone != nil && p.m.Alone(p.pod) {
 		if p.made { // which may have one that is still good
-			return errors.New("no peer answers that could give a token")
+			return errors.New("cannot request a token: no peer is reachable")
 		}
 		return nil // nearly every pod has one, and few use it: it comes when a peer does
 	}

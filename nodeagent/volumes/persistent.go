@@ -21,11 +21,11 @@ func claimed(v *v1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Eph
 // persistent makes the PersistentVolume of a claim be there for the pod. Once it is
 // there, the API is not asked again.
 func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume) (kind.Place, error) {
-	b, known := m.noted(vol.Pod.UID, v.Name)
+	b, known := m.savedBinding(vol.Pod.UID, v.Name)
 	if !known {
 		var err error
 		if b, err = m.bound(ctx, vol.Pod, v); err == nil {
-			err = m.belongs(ctx, vol.Pod, b.PV)
+			err = m.checkNodeAffinity(ctx, vol.Pod, b.PV)
 		}
 		if err != nil {
 			// An earlier noded kept no notes, and what its pods have stays.
@@ -36,7 +36,7 @@ func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume
 		}
 	}
 	vol.PV, vol.Claim = b.PV, b.Claim
-	if err := fits(vol); err != nil {
+	if err := checkVolumeMode(vol); err != nil {
 		return kind.Place{}, err
 	}
 	k := m.kindOf(vol)
@@ -49,7 +49,7 @@ func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume
 	}
 	place.ReadOnly = place.ReadOnly || vol.ReadOnly
 	if !known {
-		err = m.note(vol.Pod.UID, v.Name, b)
+		err = m.saveBinding(vol.Pod.UID, v.Name, b)
 	}
 	return place, err
 }
@@ -57,7 +57,7 @@ func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume
 // bound returns the PersistentVolume behind a pod's volume. That both sides name
 // each other is checked here too: a claim that was made anew under its old name
 // must not reach the data of the old one.
-func (m *Manager) bound(ctx context.Context, pod *v1.Pod, v *v1.Volume) (bond, error) {
+func (m *Manager) bound(ctx context.Context, pod *v1.Pod, v *v1.Volume) (binding, error) {
 	var name string
 	if v.PersistentVolumeClaim != nil {
 		name = v.PersistentVolumeClaim.ClaimName
@@ -66,30 +66,30 @@ func (m *Manager) bound(ctx context.Context, pod *v1.Pod, v *v1.Volume) (bond, e
 	}
 	claim, err := m.settled(ctx, pod.Namespace, name)
 	if err != nil {
-		return bond{}, fmt.Errorf("get claim %s: %w", name, err)
+		return binding{}, fmt.Errorf("get PVC %s: %w", name, err)
 	}
 	if v.Ephemeral != nil {
 		if err := ephemeral.VolumeIsForPod(pod, claim); err != nil {
-			return bond{}, err
+			return binding{}, err
 		}
 	}
 	if claim.Status.Phase == v1.ClaimLost {
-		return bond{}, fmt.Errorf("claim %s has lost its PersistentVolume %s: `kubectl describe pvc -n %s %s` says how", name, claim.Spec.VolumeName, pod.Namespace, name)
+		return binding{}, fmt.Errorf("PVC %s has lost its PersistentVolume %s: see `kubectl describe pvc -n %s %s`", name, claim.Spec.VolumeName, pod.Namespace, name)
 	}
 	if claim.Status.Phase != v1.ClaimBound || claim.Spec.VolumeName == "" {
-		return bond{}, fmt.Errorf("claim %s is not bound to a volume yet", name)
+		return binding{}, fmt.Errorf("PVC %s is not bound to a volume yet", name)
 	}
 	pv, err := m.client.CoreV1().PersistentVolumes().Get(ctx, claim.Spec.VolumeName, metav1.GetOptions{})
 	if err != nil {
-		return bond{}, fmt.Errorf("get volume of claim %s: %w", name, err)
+		return binding{}, fmt.Errorf("get the PersistentVolume of PVC %s: %w", name, err)
 	}
 	if pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != claim.UID {
-		return bond{}, fmt.Errorf("PersistentVolume %s is bound to another claim than %s", pv.Name, name)
+		return binding{}, fmt.Errorf("PersistentVolume %s is bound to a PVC other than %s", pv.Name, name)
 	}
-	if pv, err = successor(pv); err != nil {
-		return bond{}, err
+	if pv, err = translateToCSI(pv); err != nil {
+		return binding{}, err
 	}
-	return bond{PV: pv, Claim: claim}, nil
+	return binding{PV: pv, Claim: claim}, nil
 }
 
 // settled returns a claim. A pod is sent here as soon as its claim and the volume name each other, and the claim's status

@@ -130,9 +130,9 @@ func TestPersistentVolumeThatCannotBeMountedSaysWhy(t *testing.T) {
 		"not bound": {v1.PersistentVolumeSource{}, func(c *v1.PersistentVolumeClaim, _ *v1.PersistentVolume) { c.Status.Phase = v1.ClaimPending },
 			"not bound"},
 		"lost": {v1.PersistentVolumeSource{}, func(c *v1.PersistentVolumeClaim, _ *v1.PersistentVolume) { c.Status.Phase = v1.ClaimLost },
-			"claim c has lost its PersistentVolume pv-c"},
+			"PVC c has lost its PersistentVolume pv-c"},
 		"another's": {v1.PersistentVolumeSource{}, func(_ *v1.PersistentVolumeClaim, pv *v1.PersistentVolume) { pv.Spec.ClaimRef.UID = "old" },
-			"another claim"},
+			"bound to a PVC other than c"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)

@@ -2,7 +2,7 @@ package volumes
 
 import v1 "k8s.io/api/core/v1"
 
-// Plugin is who makes a volume of a pod be there, by the name that kubelet's metrics have for it.
+// Plugin returns the name of a volume's plugin as it appears in kubelet's metrics.
 func (m *Manager) Plugin(pod *v1.Pod, v *v1.Volume) string {
 	name := "unknown"
 	switch {
@@ -27,7 +27,7 @@ func (m *Manager) Plugin(pod *v1.Pod, v *v1.Volume) string {
 	case v.CSI != nil:
 		name = "csi:" + v.CSI.Driver
 	case claimed(v):
-		if b, ok := m.everNoted(pod.UID, v.Name); ok {
+		if b, ok := m.readCheckpoint(pod.UID, v.Name); ok {
 			name = pluginOf(b.PV)
 		}
 	}

@@ -17,7 +17,7 @@ func (m *Manager) MountRestrictions(pod *v1.Pod, c *v1.Container) map[string][]s
 		if v := volumeOf(pod, vm.Name); v == nil || !claimed(v) {
 			continue
 		}
-		if b, ok := m.everNoted(pod.UID, vm.Name); ok {
+		if b, ok := m.readCheckpoint(pod.UID, vm.Name); ok {
 			if flags := mounts.Restrictions(kind.MountOptions(b.PV)); len(flags) > 0 {
 				out[path.Clean("/"+vm.MountPath)] = flags
 			}

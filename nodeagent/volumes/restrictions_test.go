@@ -19,7 +19,7 @@ func TestMountRestrictions_ReadAsMountDoes(t *testing.T) {
 	} {
 		r := newRig(t)
 		r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: t.TempDir()}})
-		r.changed(t, func(s *v1.PersistentVolumeSpec) { s.MountOptions = strings.Fields(options) })
+		r.updatePV(t, func(s *v1.PersistentVolumeSpec) { s.MountOptions = strings.Fields(options) })
 		p := pod(claimVolume("c"))
 		check(t, r.Prepare(t.Context(), p))
 		if got := fmt.Sprint(r.MountRestrictions(p, &p.Spec.Containers[0])); got != want {

@@ -16,28 +16,28 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/env"
 )
 
-// warned collects what is told of pods.
-func (r *rig) warned() *[]string {
+// recordWarnings collects the Warning events of pods.
+func (r *rig) recordWarnings() *[]string {
 	out := &[]string{}
 	r.Warn = func(p *v1.Pod, reason, message string) { *out = append(*out, string(p.UID)+" "+reason+": "+message) }
 	return out
 }
 
-func inGroup(uid string, group int64, v v1.Volume) *v1.Pod {
+func podWithFSGroup(uid string, group int64, v v1.Volume) *v1.Pod {
 	p := pod(v)
 	p.UID = types.UID("uid-" + uid)
 	p.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: &group}
 	return p
 }
 
-// A volume's files belong to the group of the pod that mounted it first, for as long as any pod has it.
-func TestASecondPodTakesNoFilesFromTheFirst(t *testing.T) {
+// A volume keeps the fsGroup of the first pod that mounted it for as long as any pod uses it.
+func TestFSGroup_SharedVolumeKeepsFirstGroup(t *testing.T) {
 	for name, path := range map[string]func(data, link string) string{
 		"same path": func(data, _ string) string { return data }, "over a link": func(_, link string) string { return link },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			told := r.warned()
+			events := r.recordWarnings()
 			data := t.TempDir()
 			link := t.TempDir() + "/link"
 			write(t, data+"/f")
@@ -53,17 +53,17 @@ func TestASecondPodTakesNoFilesFromTheFirst(t *testing.T) {
 				}
 				return int(st.Gid)
 			}
-			first, second, third := inGroup("1", 1001, claimVolume("c")), inGroup("2", 1002, claimVolume("d")), inGroup("3", 1003, claimVolume("c"))
+			first, second, third := podWithFSGroup("1", 1001, claimVolume("c")), podWithFSGroup("2", 1002, claimVolume("d")), podWithFSGroup("3", 1003, claimVolume("c"))
 			for _, p := range []*v1.Pod{first, second} {
 				if err := r.Prepare(context.Background(), p); err != nil {
 					t.Fatal(err)
 				}
 				if group() != 1001 {
-					t.Errorf("after pod %s: group %d", p.UID, group())
+					t.Errorf("after pod %s: got group %d, want 1001", p.UID, group())
 				}
 			}
-			if want := []string{`uid-2 AlreadyMountedVolume: The requested fsGroup is 1002, but the volume v has GID 1001, which another pod uses. The volume may not be shareable.`}; !slices.Equal(*told, want) {
-				t.Errorf("told: %q", *told)
+			if want := []string{`uid-2 AlreadyMountedVolume: The requested fsGroup is 1002, but the volume v has GID 1001, which another pod uses. The volume may not be shareable.`}; !slices.Equal(*events, want) {
+				t.Errorf("got events %q, want %q", *events, want)
 			}
 			for _, p := range []*v1.Pod{first, second} {
 				if err := r.Release(context.Background(), p.UID); err != nil {
@@ -71,14 +71,14 @@ func TestASecondPodTakesNoFilesFromTheFirst(t *testing.T) {
 				}
 			}
 			if err := r.Prepare(context.Background(), third); err != nil || group() != 1003 {
-				t.Errorf("when nobody has it any more: group %d, %v", group(), err)
+				t.Errorf("after both pods were released: got group %d, %v, want 1003", group(), err)
 			}
 		})
 	}
 }
 
-// What was mounted or made for a pod and is gone, by whoever's hand, is there again for the next start of a container.
-func TestAVolumeThatWentIsThereForTheNextStart(t *testing.T) {
+// A volume that was unmounted or deleted externally is set up again at the next container start.
+func TestMounts_RestoresRemovedVolume(t *testing.T) {
 	r := newRig(t)
 	data := t.TempDir()
 	write(t, data+"/precious")
@@ -88,15 +88,15 @@ func TestAVolumeThatWentIsThereForTheNextStart(t *testing.T) {
 	if err := unix.Unmount(at, 0); err != nil {
 		t.Fatal(err)
 	}
-	again := func() string {
+	restart := func() string {
 		ms, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], noVariables)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return ms[0].HostPath
 	}
-	if read(t, again()+"/precious") != "x" {
-		t.Error("the container would write below the mount point")
+	if read(t, restart()+"/precious") != "x" {
+		t.Error("the volume was not mounted again")
 	}
 	r.objects.cms["cm"] = map[string]string{"a": "1"}
 	for kind, v := range map[string]v1.Volume{"configMap": configMap("cm"), "emptyDir": {Name: "v", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{}}}} {
@@ -105,14 +105,14 @@ func TestAVolumeThatWentIsThereForTheNextStart(t *testing.T) {
 		if err := os.RemoveAll(r.start(t, p)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := os.Stat(again()); err != nil {
+		if _, err := os.Stat(restart()); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// A volume in memory is no bigger than what the pod may use of it, and than the node has for pods.
-func TestMemoryVolumesAreBoundedByThePod(t *testing.T) {
+// The size of a memory-backed volume is capped by the pod's memory limit and the node's allocatable memory.
+func TestEmptyDir_MemorySizeLimit(t *testing.T) {
 	for _, c := range []struct{ limit, pod, node, want string }{
 		{"", "", "64Mi", "64Mi"}, {"", "16Mi", "64Mi", "16Mi"}, {"8Mi", "16Mi", "64Mi", "8Mi"}, {"32Mi", "16Mi", "64Mi", "16Mi"}, {"8Mi", "", "", "8Mi"},
 	} {
@@ -137,15 +137,15 @@ func TestMemoryVolumesAreBoundedByThePod(t *testing.T) {
 		}
 		want := resource.MustParse(c.want)
 		if got := int64(st.Blocks) * st.Bsize; got != want.Value() {
-			t.Errorf("%+v: %d", c, got)
+			t.Errorf("%+v: got %d bytes, want %s", c, got, c.want)
 		}
 	}
 }
 
-// A volume that takes long says so: a file system that does not answer keeps its pod waiting without an error.
-func TestAVolumeThatTakesLongSaysSo(t *testing.T) {
+// A slow mount must produce events, because a hung file system keeps its pod waiting without an error.
+func TestPrepare_WarnsAboutSlowMount(t *testing.T) {
 	r := newRig(t)
-	told := r.warned()
+	events := r.recordWarnings()
 	synctest.Test(t, func(t *testing.T) {
 		r.facts = func(*v1.Pod) env.Facts { time.Sleep(150 * time.Second); return env.Facts{Objects: r.objects} }
 		r.objects.cms["cm"] = map[string]string{}
@@ -154,13 +154,13 @@ func TestAVolumeThatTakesLongSaysSo(t *testing.T) {
 		}
 		synctest.Wait()
 	})
-	if want := []string{`uid-1 FailedMount: volume "v" is still not there after 1m0s`, `uid-1 FailedMount: volume "v" is still not there after 2m0s`}; !slices.Equal(*told, want) {
-		t.Errorf("told: %q", *told)
+	if want := []string{`uid-1 FailedMount: volume "v" is still not mounted after 1m0s`, `uid-1 FailedMount: volume "v" is still not mounted after 2m0s`}; !slices.Equal(*events, want) {
+		t.Errorf("got events %q, want %q", *events, want)
 	}
 }
 
-// Images that pods have mounted are kept, however the state directory is named.
-func TestUsedImagesAreFoundWhateverTheDirectoryIsCalled(t *testing.T) {
+// Mounted images must be reported as used even if the state directory's path contains glob characters.
+func TestUsedImages_RootWithGlobCharacters(t *testing.T) {
 	r := newRig(t)
 	r.root = t.TempDir() + "/a[b]*"
 	if err := os.MkdirAll(r.root+"/uid-1/images", 0o755); err != nil {
@@ -170,12 +170,12 @@ func TestUsedImagesAreFoundWhateverTheDirectoryIsCalled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.UsedImages(); !slices.Equal(got, []string{"sha256:1"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want sha256:1", got)
 	}
 }
 
-// Files change hands whatever their names are, and nothing does that a link leads to.
-func TestFilesOfAnyNameGoToTheGroup(t *testing.T) {
+// The fsGroup applies to files with any name, and never to the targets of symlinks.
+func TestFSGroup_UnusualNamesAndSymlinks(t *testing.T) {
 	data, outside := t.TempDir(), t.TempDir()
 	write(t, outside+"/f")
 	for _, d := range []string{"B\xfccher", "new\nline", ".hidden", "a b"} {
@@ -189,14 +189,14 @@ func TestFilesOfAnyNameGoToTheGroup(t *testing.T) {
 	}
 	r := newRig(t)
 	r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: data}})
-	if err := r.Prepare(context.Background(), inGroup("1", 1001, claimVolume("c"))); err != nil {
+	if err := r.Prepare(context.Background(), podWithFSGroup("1", 1001, claimVolume("c"))); err != nil {
 		t.Fatal(err)
 	}
 	want := func(path string, gid uint32, mode uint32) {
 		t.Helper()
 		var st unix.Stat_t
 		if err := unix.Stat(path, &st); err != nil || st.Gid != gid || st.Mode&0o7777 != mode {
-			t.Errorf("%q: group %d, mode %o, %v", path, st.Gid, st.Mode, err)
+			t.Errorf("%q: got group %d, mode %o, %v, want group %d, mode %o", path, st.Gid, st.Mode, err, gid, mode)
 		}
 	}
 	want(data+"/B\xfccher", 1001, 0o2770)

@@ -11,19 +11,18 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// ErrNotMeasured is the error for volumes that have no size of their own: directories
-// of the host, images, and devices.
+// ErrNotMeasured is returned for volumes that have no usage of their own: hostPath, image and raw block volumes.
 var ErrNotMeasured = errors.New("volumes of this kind are not measured")
 
-// Space tells how full a volume of a pod is. What lies in a directory on the host's
-// disk is counted, up to most bytes unless that is 0.
-func (m *Manager) Space(ctx context.Context, pod *v1.Pod, v *v1.Volume, most int64) (kind.Space, error) {
+// Space returns the capacity and usage of a pod's volume. For a plain directory it adds up the files, and stops after
+// maxBytes unless that is 0.
+func (m *Manager) Space(ctx context.Context, pod *v1.Pod, v *v1.Volume, maxBytes int64) (kind.Space, error) {
 	if v.HostPath != nil || v.Image != nil {
 		return kind.Space{}, ErrNotMeasured
 	}
-	vol := m.told(pod, v)
+	vol := m.describeVolume(pod, v)
 	if claimed(v) {
-		if b, ok := m.noted(pod.UID, v.Name); ok {
+		if b, ok := m.savedBinding(pod.UID, v.Name); ok {
 			vol.PV, vol.Claim = b.PV, b.Claim
 		}
 	}
@@ -41,7 +40,7 @@ func (m *Manager) Space(ctx context.Context, pod *v1.Pod, v *v1.Volume, most int
 	if err != nil || mounted {
 		return s, err
 	}
-	t, err := usage.Count(ctx, vol.Dir, most)
+	t, err := usage.Count(ctx, vol.Dir, maxBytes)
 	s.Used, s.InodesUsed = t.Bytes, t.Inodes
 	return s, err
 }

@@ -49,7 +49,7 @@ func TestRefresh_KeepsThePersistentVolumeThatIsMounted(t *testing.T) {
 	claim.Spec.VolumeName = "pv-other"
 	must(r.client.CoreV1().PersistentVolumeClaims("ns").Update(ctx, claim, metav1.UpdateOptions{}))
 	check(t, r.Refresh(ctx, p))
-	if got, _ := r.noted(p.UID, "v"); got.PV.Name != "pv-c" {
+	if got, _ := r.savedBinding(p.UID, "v"); got.PV.Name != "pv-c" {
 		t.Errorf("got %s for the next start of a container, want pv-c", got.PV.Name)
 	}
 }

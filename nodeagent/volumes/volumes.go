@@ -71,7 +71,7 @@ type Manager struct {
 // downward API fields and object volumes are read from. kinds are further ones; the
 // first that says it is a volume's has it.
 func New(root string, client kubernetes.Interface, images Images, facts func(*v1.Pod) env.Facts, log *slog.Logger, kinds ...kind.Kind) *Manager {
-	m := &Manager{root: root, client: client, images: images, facts: facts, log: log, tokens: tokens.New(client), certificates: newCertificates(client), operations: newOperations()}
+	m := &Manager{root: root, client: client, images: images, facts: facts, log: log, tokens: tokens.New(client), certificates: newCertificates(client), operations: newOperationsHistogram()}
 	owners := &podfiles.Owners{Roots: []string{root}}
 	m.kinds = append([]kind.Kind{
 		emptydir.Kind{Allocatable: func(p *v1.Pod) v1.ResourceList { return m.facts(p).Allocatable }},
@@ -154,7 +154,7 @@ func (m *Manager) overdue(pod *v1.Pod, volume string) (done func()) {
 			case <-stop:
 				return
 			case <-t.C:
-				m.warn(pod, "FailedMount", fmt.Sprintf("volume %q is still not there after %s", volume, time.Since(began).Round(warnEvery)))
+				m.warn(pod, "FailedMount", fmt.Sprintf("volume %q is still not mounted after %s", volume, time.Since(began).Round(warnEvery)))
 			}
 		}
 	})
@@ -171,7 +171,7 @@ func (m *Manager) warn(pod *v1.Pod, reason, message string) {
 func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *v1.Volume) (kind.Place, error) {
 	defer m.overdue(pod, v.Name)()
 	dir := m.volumeDir(pod.UID, v.Name)
-	vol := m.told(pod, v)
+	vol := m.describeVolume(pod, v)
 	vol.Container = c
 	switch {
 	case mirrors(v):
@@ -184,7 +184,7 @@ func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *
 	if k := m.kindOf(vol); k != nil {
 		return k.Mount(ctx, vol)
 	}
-	return kind.Place{}, errors.New("this kind of volume is not supported by this node: use emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, nfs, iscsi, or a claim")
+	return kind.Place{}, errors.New("this kind of volume is not supported by this node: use emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, nfs, iscsi, or a PVC")
 }
 
 // mirrors says whether the volume shows API objects as files.
@@ -218,7 +218,7 @@ func (m *Manager) Refreshable(pod *v1.Pod) bool {
 		if claimed(&v) {
 			return m.anyRefresher()
 		}
-		_, ok := m.kindOf(m.told(pod, &v)).(kind.Refresher)
+		_, ok := m.kindOf(m.describeVolume(pod, &v)).(kind.Refresher)
 		return ok || mirrors(&v)
 	})
 }
@@ -229,7 +229,7 @@ func (m *Manager) mirror(ctx context.Context, pod *v1.Pod, v *v1.Volume) error {
 	files, err := m.payload(ctx, pod, v)
 	if err != nil {
 		if made(dir) && !isDefinite(err) {
-			m.log.Warn("volume keeps its old content", "pod", pod.Namespace+"/"+pod.Name, "volume", v.Name, "err", err)
+			m.log.Warn("cannot refresh a volume; it keeps its old content", "pod", pod.Namespace+"/"+pod.Name, "volume", v.Name, "err", err)
 			return nil
 		}
 		return err
@@ -245,7 +245,7 @@ func (m *Manager) mirror(ctx context.Context, pod *v1.Pod, v *v1.Volume) error {
 			return err
 		}
 	}
-	return writeAtomically(dir, files, nested(pod, v.Name), fsGroup(pod))
+	return writeAtomically(dir, files, nestedMountPoints(pod, v.Name), fsGroup(pod))
 }
 
 func made(dir string) bool {

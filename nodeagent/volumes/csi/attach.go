@@ -17,63 +17,65 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// attachment is what the cluster knows of the volume being attached to this node.
+// attachment holds whether a volume must be attached to this node, and the metadata of its VolumeAttachment.
 type attachment struct {
 	needed   bool
 	metadata map[string]string
 }
 
 const (
-	attachFirst = 50 * time.Millisecond
-	attachMost  = 2 * time.Second
-	// attachPatience is how long one look at a volume waits for its attachment. The
-	// next one goes on waiting; in between the pod is told for what.
-	attachPatience = 20 * time.Second
+	attachInitialBackoff = 50 * time.Millisecond
+	attachMaxBackoff     = 2 * time.Second
+	// attachTimeout is how long one Mount call waits for the attachment. The pod then gets an event with the reason,
+	// and the next call continues to wait.
+	attachTimeout = 20 * time.Second
 )
 
-// attachmentName is what the VolumeAttachment is called that the cluster's controller makes.
+// attachmentName returns the name of the VolumeAttachment that the attach/detach controller creates.
 func attachmentName(handle, driver, node string) string {
 	return fmt.Sprintf("csi-%x", sha256.Sum256([]byte(handle+driver+node)))
 }
 
-// unique is the name of a volume in a Node's status.
-func unique(key string) v1.UniqueVolumeName { return v1.UniqueVolumeName("kubernetes.io/csi/" + key) }
+// uniqueVolumeName returns the name of a volume in a Node's status.
+func uniqueVolumeName(key string) v1.UniqueVolumeName {
+	return v1.UniqueVolumeName("kubernetes.io/csi/" + key)
+}
 
 func sorted(names map[v1.UniqueVolumeName]bool) []v1.UniqueVolumeName {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// attached waits until the volume is attached to this node, where its driver attaches.
+// waitForAttach waits until the volume is attached to this node, if its driver requires attachment.
 //
-// Two sides look at the same Node's status before they act: the controller takes a volume
-// out of volumesAttached before it detaches, and does not where it is in volumesInUse.
-// So here it is in volumesInUse first, and only if it is in volumesAttached then, it is
-// mounted. A volume that the node merely waits for is not in volumesInUse: after a restore
-// the controller takes that list for what the node may have mounted.
-func (m *Volumes) attached(ctx context.Context, v volume, about *storagev1.CSIDriver) (attachment, error) {
-	if !attaches(v, about) {
+// The node and the controller synchronize through the Node's status. The controller removes a volume from
+// volumesAttached before it detaches it, and never detaches one that is in volumesInUse. The node therefore adds the
+// volume to volumesInUse first, and mounts it only if it is then still in volumesAttached. A volume that the node is
+// merely waiting for is not in volumesInUse, because after a restore the controller assumes that everything in that
+// list may be mounted.
+func (m *Volumes) waitForAttach(ctx context.Context, v volume, csiDriver *storagev1.CSIDriver) (attachment, error) {
+	if !requiresAttach(v, csiDriver) {
 		return attachment{}, nil
 	}
 	m.mu.Lock()
 	var since time.Time
-	if w := m.wanted[v.key()]; w != nil { // the pod may have ended meanwhile
+	if w := m.desired[v.key()]; w != nil { // nil if the pod has terminated
 		if w.since.IsZero() {
 			w.since = time.Now()
 		}
 		since = w.since
 	}
 	m.mu.Unlock()
-	patience, cancel := context.WithTimeoutCause(ctx, attachPatience, errors.New("it may take longer"))
+	waitCtx, cancel := context.WithTimeoutCause(ctx, attachTimeout, errors.New("timed out waiting for the attachment"))
 	defer cancel()
-	for pause := attachFirst; ; pause = min(pause*3/2, attachMost) {
-		at, err := m.attachedNow(patience, v)
+	for pause := attachInitialBackoff; ; pause = min(pause*3/2, attachMaxBackoff) {
+		at, err := m.checkAttachment(waitCtx, v)
 		if err == nil {
 			return at, nil
 		}
 		select {
-		case <-patience.Done():
-			if errors.Is(err, errFull) && time.Since(since) > fullPatience {
-				err = m.unfit(ctx, v, about, err)
+		case <-waitCtx.Done():
+			if errors.Is(err, errAttachLimit) && time.Since(since) > attachLimitTimeout {
+				err = m.failOnAttachLimit(ctx, v, csiDriver, err)
 			}
 			return attachment{}, err
 		case <-time.After(pause):
@@ -81,52 +83,52 @@ func (m *Volumes) attached(ctx context.Context, v volume, about *storagev1.CSIDr
 	}
 }
 
-// errFull is the error of a driver that can attach no more volumes to this node.
-var errFull = errors.New("node has reached its volume attachment limit")
+// errAttachLimit means that the driver cannot attach any more volumes to this node.
+var errAttachLimit = errors.New("node has reached its volume attachment limit")
 
 const (
-	// fullPatience is how long a pod waits for a volume to leave a full node, as with kubelet.
-	fullPatience = 2 * time.Minute
-	countSoon    = 10 * time.Second
+	// attachLimitTimeout is how long a pod waits for a free attachment slot, as in kubelet.
+	attachLimitTimeout = 2 * time.Minute
+	limitUpdateTimeout = 10 * time.Second
 )
 
-// unfit has the pod of a volume for which there is no place fail with err, if its driver tells
-// again and again how many there are: the scheduler is to know it by then, and not to send the
-// next pod here.
-func (m *Volumes) unfit(ctx context.Context, v volume, about *storagev1.CSIDriver, err error) error {
-	if about == nil || about.Spec.NodeAllocatableUpdatePeriodSeconds == nil {
+// failOnAttachLimit turns err into an error that fails the pod, if the driver updates its volume limit periodically. It
+// publishes the current limit first, so that the scheduler does not place the replacement pod on this node.
+func (m *Volumes) failOnAttachLimit(ctx context.Context, v volume, csiDriver *storagev1.CSIDriver, err error) error {
+	if csiDriver == nil || csiDriver.Spec.NodeAllocatableUpdatePeriodSeconds == nil {
 		return err
 	}
-	soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), countSoon) // the pod may have ended, and waits for this
+	updateCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limitUpdateTimeout) // keep this short, because a terminating pod waits for it
 	defer cancel()
-	if cerr := m.cfg.Drivers.CountNow(soon, v.driver); cerr != nil {
+	if cerr := m.cfg.Drivers.CountNow(updateCtx, v.driver); cerr != nil {
 		return errors.Join(err, cerr)
 	}
 	return &kind.Unfit{Reason: "VolumeAttachmentLimitExceeded", Err: err}
 }
 
-// attaches says whether the volume must be attached to be mounted; a driver of which
-// nothing is known attaches.
-func attaches(v volume, about *storagev1.CSIDriver) bool {
-	return v.PV != nil && (about == nil || about.Spec.AttachRequired == nil || *about.Spec.AttachRequired)
+// requiresAttach reports whether the volume must be attached before it is mounted. A driver without a CSIDriver object
+// requires attachment.
+func requiresAttach(v volume, csiDriver *storagev1.CSIDriver) bool {
+	return v.PV != nil && (csiDriver == nil || csiDriver.Spec.AttachRequired == nil || *csiDriver.Spec.AttachRequired)
 }
 
-// detachable lets the cluster take back the attachment of a volume that is mounted: its driver is said to need none now.
-func (m *Volumes) detachable(v volume) error {
+// allowDetach removes a mounted volume from InUse after its CSIDriver has stopped requiring attachment, so that the
+// controller can delete the VolumeAttachment.
+func (m *Volumes) allowDetach(v volume) error {
 	if v.PV == nil {
 		return nil
 	}
-	dir := m.stagingRecord(v)
+	dir := m.stagingRecordDir(v)
 	r, err := readRecord(dir)
-	if err != nil || r == nil || r[attachable] == "" {
+	if err != nil || r == nil || r[keyAttachable] == "" {
 		return err
 	}
-	delete(r, attachable)
+	delete(r, keyAttachable)
 	if err := r.write(dir); err != nil {
 		return err
 	}
 	m.mu.Lock()
-	if w := m.wanted[v.key()]; w != nil {
+	if w := m.desired[v.key()]; w != nil {
 		w.attached = false
 	}
 	m.mu.Unlock()
@@ -136,7 +138,7 @@ func (m *Volumes) detachable(v volume) error {
 	return nil
 }
 
-func (m *Volumes) attachedNow(ctx context.Context, v volume) (attachment, error) {
+func (m *Volumes) checkAttachment(ctx context.Context, v volume) (attachment, error) {
 	name := attachmentName(v.handle, v.driver, m.cfg.Node)
 	va, err := m.cfg.Client.StorageV1().VolumeAttachments().Get(ctx, name, metav1.GetOptions{})
 	switch {
@@ -147,31 +149,31 @@ func (m *Volumes) attachedNow(ctx context.Context, v volume) (attachment, error)
 	case va.Status.AttachError != nil && !va.Status.Attached:
 		err := fmt.Errorf("WaitForAttach: %s", va.Status.AttachError.Message)
 		if c := va.Status.AttachError.ErrorCode; c != nil && codes.Code(*c) == codes.ResourceExhausted {
-			err = fmt.Errorf("%w: %w", errFull, err)
+			err = fmt.Errorf("%w: %w", errAttachLimit, err)
 		}
 		return attachment{}, err
 	case !va.Status.Attached:
-		return attachment{}, fmt.Errorf("WaitForAttach: volume %v is not attached for volume attachment %v: see whether the external-attacher of driver %s runs", v.handle, name, v.driver)
+		return attachment{}, fmt.Errorf("WaitForAttach: volume %v is not attached for volume attachment %v: check that the external-attacher of driver %s is running", v.handle, name, v.driver)
 	}
-	if err := m.inVolumesAttached(ctx, v); err != nil {
+	if err := m.checkVolumesAttached(ctx, v); err != nil {
 		return attachment{}, err
 	}
 	if m.markInUse(v) {
-		if err := m.inVolumesAttached(ctx, v); err != nil {
+		if err := m.checkVolumesAttached(ctx, v); err != nil {
 			return attachment{}, err
 		}
 	}
 	return attachment{needed: true, metadata: va.Status.AttachmentMetadata}, nil
 }
 
-// inVolumesAttached reports the volumes in use, and returns an error unless the Node then has v in volumesAttached.
-func (m *Volumes) inVolumesAttached(ctx context.Context, v volume) error {
+// checkVolumesAttached reports the volumes in use, and returns an error unless the Node then has v in volumesAttached.
+func (m *Volumes) checkVolumesAttached(ctx context.Context, v volume) error {
 	node, err := m.cfg.Tell(ctx)
 	if err != nil {
-		return fmt.Errorf("tell that volume %s is in use: %w", v.name, err)
+		return fmt.Errorf("report volume %s as in use: %w", v.name, err)
 	}
-	if !slices.ContainsFunc(node.Status.VolumesAttached, func(a v1.AttachedVolume) bool { return a.Name == unique(v.key()) }) {
-		return fmt.Errorf("WaitForAttach: volume %s is attached, and node %s not yet told so", v.name, node.Name)
+	if !slices.ContainsFunc(node.Status.VolumesAttached, func(a v1.AttachedVolume) bool { return a.Name == uniqueVolumeName(v.key()) }) {
+		return fmt.Errorf("WaitForAttach: volume %s is attached, but not yet listed in the status of node %s", v.name, node.Name)
 	}
 	return nil
 }
@@ -180,7 +182,7 @@ func (m *Volumes) inVolumesAttached(ctx context.Context, v volume) error {
 func (m *Volumes) markInUse(v volume) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	w := m.wanted[v.key()]
+	w := m.desired[v.key()]
 	if w != nil {
 		w.attached = true
 	}

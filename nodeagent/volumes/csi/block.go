@@ -15,17 +15,17 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
-// Devices have other paths than file systems, all below volumeDevices: what the driver
-// publishes is a file, and a pod's directory is not the place for it.
+// Raw block volumes use separate paths under volumeDevices. The driver publishes a device file, which is kept outside
+// the pod's directory.
 //
-//	plugins/kubernetes.io/csi/volumeDevices/publish/NAME/UID     published to a pod
-//	plugins/kubernetes.io/csi/volumeDevices/staging/NAME         staged for all pods of the node
-//	plugins/kubernetes.io/csi/volumeDevices/NAME/data            the record of that
-//	pods/UID/volumeDevices/kubernetes.io~csi/NAME                the record of what the pod has
-const devices = "volumeDevices"
+//	plugins/kubernetes.io/csi/volumeDevices/publish/NAME/UID     a pod's target path
+//	plugins/kubernetes.io/csi/volumeDevices/staging/NAME         the staging path
+//	plugins/kubernetes.io/csi/volumeDevices/NAME/data            the staging record
+//	pods/UID/volumeDevices/kubernetes.io~csi/NAME                the pod's record
+const volumeDevicesDir = "volumeDevices"
 
 func (m *Volumes) deviceDir(parts ...string) string {
-	return filepath.Join(append([]string{m.pluginDir(), devices}, parts...)...)
+	return filepath.Join(append([]string{m.pluginDir(), volumeDevicesDir}, parts...)...)
 }
 
 func (m *Volumes) deviceStaging(name string) string { return m.deviceDir("staging", escape(name)) }
@@ -36,7 +36,7 @@ func (m *Volumes) devicePublished(name string, uid types.UID) string {
 	return m.deviceDir("publish", escape(name), string(uid))
 }
 
-// removePodDevice removes where a device was published to a pod, and the record in dir.
+// removePodDevice removes the target path of an unpublished block volume, and the pod's record in dir.
 func (m *Volumes) removePodDevice(dir, target string) error {
 	if mounted, err := mounts.Is(target); err != nil {
 		return err
@@ -46,20 +46,20 @@ func (m *Volumes) removePodDevice(dir, target string) error {
 	if err := remove(target); err != nil {
 		return err
 	}
-	// Other pods may have theirs beside it.
+	// The parent directory may still hold the targets of other pods.
 	if err := os.Remove(filepath.Dir(target)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) {
 		return err
 	}
 	return remove(filepath.Join(dir, "."+recordFile), filepath.Join(dir, recordFile), dir)
 }
 
-// removeDevice removes what was noted of a device that has left the node.
+// removeDevice removes the staging path and the record of an unstaged block volume.
 func (m *Volumes) removeDevice(name string) error {
 	data := m.deviceData(name)
 	return remove(m.deviceStaging(name), filepath.Join(data, "."+recordFile), filepath.Join(data, recordFile), data, filepath.Dir(data))
 }
 
-// removeLeftovers removes what drivers leave where they had staged a device: files of their own.
+// removeLeftovers removes files that a driver left in the staging path of a block volume.
 func removeLeftovers(target string) error {
 	if at, err := mounts.Below(target); err != nil {
 		return err
@@ -69,15 +69,15 @@ func removeLeftovers(target string) error {
 	return os.RemoveAll(target)
 }
 
-// deviceSize is how many bytes a device has. The device itself is not asked: it may not answer.
+// deviceSize returns the size of a block device in bytes. It reads sysfs, because the device itself may hang.
 func deviceSize(path string) (int64, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {
-		return 0, fmt.Errorf("see how big %s is: %w", path, err)
+		return 0, fmt.Errorf("get the size of %s: %w", path, err)
 	}
 	b, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/size", unix.Major(st.Rdev), unix.Minor(st.Rdev)))
 	if err != nil {
-		return 0, fmt.Errorf("see how big %s is: %w", path, err)
+		return 0, fmt.Errorf("get the size of %s: %w", path, err)
 	}
 	sectors, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
 	return sectors * 512, err

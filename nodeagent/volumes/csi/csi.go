@@ -1,16 +1,15 @@
-// Package csi mounts volumes of CSI drivers.
+// Package csi is the volume plugin that stages and publishes CSI volumes for pods.
 //
-// What a driver is asked for is noted on the host before, in the files and at the paths
-// that kubelet has for it, and forgotten when the driver has taken it back. So whoever of
-// noded, the driver and the host dies in the middle of a call, the next look finds what may
-// be there, and asks again: drivers answer to a call that came before as to the first one.
+// Each request to a driver is first recorded on disk, with kubelet's file format and paths, and the record is removed
+// after the driver has undone the request. If noded, the driver or the host crashes during a call, the next sync finds
+// the record and repeats the call, which is safe because CSI calls are idempotent.
 //
-//	pods/UID/volumes/kubernetes.io~csi/NAME/mount          published to a pod
-//	plugins/kubernetes.io/csi/DRIVER/HASH/globalmount      staged for all pods of the node
+//	pods/UID/volumes/kubernetes.io~csi/NAME/mount          a pod's target path
+//	plugins/kubernetes.io/csi/DRIVER/HASH/globalmount      the staging path
 //
-// with vol_data.json beside each; block.go has the paths of devices. One lock for each
-// volume keeps its calls apart. A call that is under way is never taken back: who waits for
-// it may leave, the next one waits until it has ended.
+// The record, vol_data.json, is next to each of these paths. block.go lists the paths of raw block volumes. A lock per
+// volume serializes its calls. A call in progress is never cancelled: its caller may stop waiting, but the next call
+// waits until it has finished.
 package csi
 
 import (
@@ -37,68 +36,67 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Config of Volumes.
+// Config configures Volumes.
 type Config struct {
-	// Root is where drivers look: /var/lib/kubelet. Pods of theirs mount directories below it.
+	// Root is kubelet's root directory, /var/lib/kubelet. Driver pods mount directories below it.
 	Root   string
-	Node   string // its name
+	Node   string // the name of the Node
 	Client kubernetes.Interface
-	// Drivers are those that registered. Where there are none to come, as when the host leaves its
-	// cluster, it is nil: what is mounted is taken off without them. The rest may be nil then.
+	// Drivers holds the registered drivers. It is nil if no driver will register, for example when the host leaves its
+	// cluster. Volumes are then unmounted directly, and the remaining fields may be nil.
 	Drivers *csi.Drivers
-	// Describe returns the CSIDriver object of a driver, nil where there is none.
+	// Describe returns a driver's CSIDriver object, or nil if it has none.
 	Describe func(ctx context.Context, driver string) (*storagev1.CSIDriver, error)
-	// Tell has the node's status say which volumes are in use, as InUse has them, and returns the
-	// Node as the API has it then.
+	// Tell writes the result of InUse to the Node's status.volumesInUse and returns the updated Node.
 	Tell func(context.Context) (*v1.Node, error)
-	// Changed says that InUse has become shorter, which need not be told at once.
+	// Changed is called when a volume is removed from InUse. The status update may be deferred.
 	Changed func()
-	// Own gives the files at path, where the pod has the volume, to the pod's fsGroup; nil: podfiles.ApplyFSGroup.
+	// Own applies the pod's fsGroup to the volume's files at path. It defaults to podfiles.ApplyFSGroup.
 	Own func(v *kind.Volume, path string) error
 	// Token returns a token of the pod's service account.
 	Token func(ctx context.Context, pod *v1.Pod, audience string, seconds *int64) (authenticationv1.TokenRequestStatus, error)
-	// Timeout is what a driver has for one call; 0: csi.Timeout.
+	// Timeout limits each call to a driver. It defaults to csi.Timeout.
 	Timeout time.Duration
 	Log     *slog.Logger
 }
 
-// Volumes is the kind of volume that CSI drivers make.
+// Volumes implements kind.Kind for CSI volumes.
 type Volumes struct {
 	cfg Config
 
-	mu      sync.Mutex
-	locks   map[string]*lock // by volume.key
-	wanted  map[string]*want // by volume.key
-	trials  map[string]bool  // targets that this process made for a call that has not succeeded yet
-	bare    map[string]bool  // targets of calls that succeeded and mounted nothing there
-	orphans chan struct{}
+	mu           sync.Mutex
+	locks        map[string]*volumeLock    // by volume.key
+	desired      map[string]*desiredVolume // by volume.key
+	newTargets   map[string]bool           // targets that this process first recorded and whose call has not yet succeeded
+	mountless    map[string]bool           // targets where the driver succeeded without creating a mount
+	retryUnstage chan struct{}
 }
 
-// New makes the kind.
+// New returns the CSI volume plugin.
 func New(cfg Config) *Volumes {
 	cfg.Timeout = cmp.Or(cfg.Timeout, csi.Timeout)
 	if cfg.Own == nil {
 		cfg.Own = podfiles.ApplyFSGroup
 	}
-	return &Volumes{cfg: cfg, locks: map[string]*lock{}, wanted: map[string]*want{}, trials: map[string]bool{}, bare: map[string]bool{},
-		orphans: make(chan struct{}, 1)}
+	return &Volumes{cfg: cfg, locks: map[string]*volumeLock{}, desired: map[string]*desiredVolume{}, newTargets: map[string]bool{}, mountless: map[string]bool{},
+		retryUnstage: make(chan struct{}, 1)}
 }
 
-// Is says whether a CSI driver has the volume.
+// Is reports whether v is a CSI volume.
 func (m *Volumes) Is(v *kind.Volume) bool {
 	return v.PV != nil && v.PV.Spec.CSI != nil || v.Source != nil && v.Source.CSI != nil
 }
 
-// volume is what a driver is asked for.
+// volume is a pod's volume together with its CSI identifiers.
 type volume struct {
 	*kind.Volume
 	driver, handle string
-	name           string // of the directory: the PersistentVolume's, or the one in the pod
+	name           string // the directory name: the PersistentVolume's name, or an inline volume's name in the pod
 	block          bool
-	label          string // SELinux's, with which it is mounted; empty: without
+	label          string // the SELinux mount label, if any
 }
 
-func of(v *kind.Volume) volume {
+func newVolume(v *kind.Volume) volume {
 	if v.PV == nil {
 		return volume{Volume: v, driver: v.Source.CSI.Driver, name: v.Name,
 			handle: fmt.Sprintf("csi-%x", sha256.Sum256([]byte(string(v.Pod.UID)+v.Name)))}
@@ -107,50 +105,50 @@ func of(v *kind.Volume) volume {
 		block: v.PV.Spec.VolumeMode != nil && *v.PV.Spec.VolumeMode == v1.PersistentVolumeBlock}
 }
 
-// key names a volume of a driver on this node.
+// key identifies a CSI volume on this node.
 func key(driver, handle string) string { return driver + "^" + handle }
 
 func (v volume) key() string { return key(v.driver, v.handle) }
 
-// Mount has the driver stage and publish the volume, unless it is there.
+// Mount stages and publishes the volume, unless it is already published.
 func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Place, error) {
-	v := of(kv)
-	place := m.place(v)
-	if there, err := m.answered(v); err != nil || there {
-		m.want(v)
+	v := newVolume(kv)
+	place := m.location(v)
+	if published, err := m.isPublished(v); err != nil || published {
+		m.addDesired(v)
 		return place, err
 	}
 	if _, err := m.cfg.Drivers.Get(v.driver); err != nil {
 		return place, err
 	}
-	about, err := m.cfg.Describe(ctx, v.driver)
+	csiDriver, err := m.cfg.Describe(ctx, v.driver)
 	if err != nil {
 		return place, fmt.Errorf("CSIDriver %s: %w", v.driver, err)
 	}
-	if err := lives(about, v); err != nil {
+	if err := checkLifecycleMode(csiDriver, v); err != nil {
 		return place, err
 	}
-	if v.label, err = seLinuxLabel(about, v); err != nil {
+	if v.label, err = seLinuxLabel(csiDriver, v); err != nil {
 		return place, err
 	}
-	m.want(v)
-	attached, err := m.attached(ctx, v, about)
+	m.addDesired(v)
+	attached, err := m.waitForAttach(ctx, v, csiDriver)
 	if err != nil {
 		return place, err
 	}
-	return place, m.inTurn(ctx, v.key(), func(ctx context.Context) error {
-		if there, err := m.answered(v); err != nil || there {
+	return place, m.withVolumeLock(ctx, v.key(), func(ctx context.Context) error {
+		if published, err := m.isPublished(v); err != nil || published {
 			return err
 		}
-		if err := m.alone(v); err != nil {
+		if err := m.checkReadWriteOncePod(v); err != nil {
 			return err
 		}
 		for _, step := range []func(context.Context, *csi.Driver, *storagev1.CSIDriver, volume, attachment) error{m.stage, m.publish} {
-			d, err := m.cfg.Drivers.Get(v.driver) // it may have registered anew since the last step
+			d, err := m.cfg.Drivers.Get(v.driver) // the driver may have registered again since the previous step
 			if err != nil {
 				return err
 			}
-			if err := step(ctx, d, about, v, attached); err != nil {
+			if err := step(ctx, d, csiDriver, v, attached); err != nil {
 				return err
 			}
 		}
@@ -158,134 +156,134 @@ func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Place, error
 	})
 }
 
-// lives checks that the driver has volumes that live as long as this one.
-func lives(about *storagev1.CSIDriver, v volume) error {
+// checkLifecycleMode verifies that the driver supports the volume's lifecycle mode, Persistent or Ephemeral.
+func checkLifecycleMode(csiDriver *storagev1.CSIDriver, v volume) error {
 	mode := storagev1.VolumeLifecyclePersistent
 	if v.PV == nil {
 		mode = storagev1.VolumeLifecycleEphemeral
 	}
-	if about == nil {
+	if csiDriver == nil {
 		if v.PV == nil {
 			return fmt.Errorf("volume mode %q not supported by driver %s (no CSIDriver object)", mode, v.driver)
 		}
 		return nil
 	}
-	for _, m := range about.Spec.VolumeLifecycleModes {
+	for _, m := range csiDriver.Spec.VolumeLifecycleModes {
 		if m == mode {
 			return nil
 		}
 	}
-	return fmt.Errorf("volume mode %q not supported by driver %s (only supports %q)", mode, v.driver, about.Spec.VolumeLifecycleModes)
+	return fmt.Errorf("volume mode %q not supported by driver %s (only supports %q)", mode, v.driver, csiDriver.Spec.VolumeLifecycleModes)
 }
 
-// alone refuses a volume for one pod that another pod of this node has.
-func (m *Volumes) alone(v volume) error {
+// checkReadWriteOncePod rejects a ReadWriteOncePod volume that another pod on this node uses.
+func (m *Volumes) checkReadWriteOncePod(v volume) error {
 	if v.PV == nil || len(v.PV.Spec.AccessModes) != 1 || v.PV.Spec.AccessModes[0] != v1.ReadWriteOncePod {
 		return nil
 	}
-	all, err := m.all()
+	all, err := m.allPodVolumes()
 	if err != nil {
 		return err
 	}
-	for uid, have := range all {
-		if uid != v.Pod.UID && slices.ContainsFunc(have, func(h held) bool { return h.key() == v.key() }) {
+	for uid, volumes := range all {
+		if uid != v.Pod.UID && slices.ContainsFunc(volumes, func(h podVolume) bool { return h.key() == v.key() }) {
 			return errors.New("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
 		}
 	}
 	return nil
 }
 
-// want is a volume that pods are to have: it stays staged, and in use, until they are released.
-type want struct {
+// desiredVolume is a volume that pods need. It stays staged and in use until they are all released.
+type desiredVolume struct {
 	pods     map[types.UID]bool
-	attached bool      // or it must be, to be mounted
-	since    time.Time // that is waited for
+	attached bool      // whether InUse reports the volume
+	since    time.Time // when the wait for the attachment began
 }
 
-// want notes that a pod is to have the volume.
-func (m *Volumes) want(v volume) {
+// addDesired records that a pod needs the volume.
+func (m *Volumes) addDesired(v volume) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.wanted[v.key()] == nil {
-		m.wanted[v.key()] = &want{pods: map[types.UID]bool{}}
+	if m.desired[v.key()] == nil {
+		m.desired[v.key()] = &desiredVolume{pods: map[types.UID]bool{}}
 	}
-	m.wanted[v.key()].pods[v.Pod.UID] = true
+	m.desired[v.key()].pods[v.Pod.UID] = true
 }
 
-// errEnded is the error of a pod that ended before its volume was there.
-var errEnded = errors.New("the pod ended meanwhile")
+// errPodTerminated means that the pod terminated before its volume was mounted.
+var errPodTerminated = errors.New("the pod terminated before the volume was mounted")
 
-// wants says whether the pod is to have the volume still. m.mu is held.
-func (m *Volumes) wants(v volume) bool {
-	w := m.wanted[v.key()]
+// isDesired reports whether the pod still needs the volume. The caller must hold m.mu.
+func (m *Volumes) isDesired(v volume) bool {
+	w := m.desired[v.key()]
 	return w != nil && w.pods[v.Pod.UID]
 }
 
-// unwant notes that a pod is to have no volume any more.
-func (m *Volumes) unwant(uid types.UID) {
+// removeDesired records that a pod no longer needs any volume.
+func (m *Volumes) removeDesired(uid types.UID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for k, w := range m.wanted {
+	for k, w := range m.desired {
 		if delete(w.pods, uid); len(w.pods) == 0 {
-			delete(m.wanted, k)
+			delete(m.desired, k)
 		}
 	}
 }
 
-// lock keeps the calls for one volume apart. It is there while somebody holds it or waits.
-type lock struct {
+// volumeLock serializes the calls for one volume. It exists only while it is held or waited for.
+type volumeLock struct {
 	held  chan struct{}
 	users int
 }
 
-// inTurn runs f when no other call for the volume is under way. When ctx ends before f, it
-// returns, and f ends in its own time.
-func (m *Volumes) inTurn(ctx context.Context, key string, f func(context.Context) error) error {
+// withVolumeLock runs f while holding the volume's lock. If ctx is cancelled first, it returns and f continues in the
+// background.
+func (m *Volumes) withVolumeLock(ctx context.Context, key string, f func(context.Context) error) error {
 	m.mu.Lock()
-	turn := m.locks[key]
-	if turn == nil {
-		turn = &lock{held: make(chan struct{}, 1)}
-		m.locks[key] = turn
+	l := m.locks[key]
+	if l == nil {
+		l = &volumeLock{held: make(chan struct{}, 1)}
+		m.locks[key] = l
 	}
-	turn.users++
+	l.users++
 	m.mu.Unlock()
-	leave := func() {
+	unref := func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if turn.users--; turn.users == 0 {
+		if l.users--; l.users == 0 {
 			delete(m.locks, key)
 		}
 	}
 	select {
-	case turn.held <- struct{}{}:
+	case l.held <- struct{}{}:
 	case <-ctx.Done():
-		leave()
-		return fmt.Errorf("another call for the volume is under way at its driver: %w", context.Cause(ctx))
+		unref()
+		return fmt.Errorf("another CSI call for the volume is in progress: %w", context.Cause(ctx))
 	}
 	done := make(chan error, 1)
 	go func() {
-		defer leave()
-		defer func() { <-turn.held }()
+		defer unref()
+		defer func() { <-l.held }()
 		done <- f(context.WithoutCancel(ctx))
 	}()
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("the driver has not answered yet: %w", context.Cause(ctx))
+		return fmt.Errorf("the driver has not responded yet: %w", context.Cause(ctx))
 	}
 }
 
-// Release has the drivers take back what a pod has of them, and what no other pod of this node
-// needs. That the driver cannot take a volume off the node does not keep the pod: Run sees to it.
+// Release unpublishes a pod's volumes and unstages those that no other pod on this node needs. A failure to unstage
+// does not block the pod's termination, because Run retries it.
 func (m *Volumes) Release(ctx context.Context, uid types.UID) error {
-	m.unwant(uid) // a call that is under way for the pod is the last one
-	have, err := m.ofPod(uid)
+	m.removeDesired(uid) // no further mount call starts for this pod
+	volumes, err := m.podVolumes(uid)
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for _, h := range have {
+	for _, h := range volumes {
 		errs = append(errs, m.unpublish(ctx, h))
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -294,11 +292,11 @@ func (m *Volumes) Release(ctx context.Context, uid types.UID) error {
 	if err := m.removePod(uid); err != nil {
 		return err
 	}
-	soon, cancel := context.WithTimeout(ctx, unstageSoon)
+	waitCtx, cancel := context.WithTimeout(ctx, unstageWait)
 	defer cancel()
-	if !m.unstageUnused(soon) {
+	if !m.unstageUnused(waitCtx) {
 		select {
-		case m.orphans <- struct{}{}:
+		case m.retryUnstage <- struct{}{}:
 		default:
 		}
 	}
@@ -306,28 +304,27 @@ func (m *Volumes) Release(ctx context.Context, uid types.UID) error {
 }
 
 const (
-	// unstageSoon is how long a pod's end waits for its volumes to leave the node. What
-	// takes longer goes on behind it.
-	unstageSoon  = 10 * time.Second
-	unstageFirst = time.Second
-	unstageMost  = 2 * time.Minute
+	// unstageWait is how long a terminating pod waits for its volumes to be unstaged. After that, unstaging continues
+	// in the background.
+	unstageWait           = 10 * time.Second
+	unstageInitialBackoff = time.Second
+	unstageMaxBackoff     = 2 * time.Minute
 )
 
-// Run takes volumes off the node that no pod has any more and that could not be taken off
-// when the last one ended, until ctx ends.
+// Run retries unstaging the volumes that no pod uses, until ctx is cancelled.
 func (m *Volumes) Run(ctx context.Context) {
-	pause := unstageFirst
+	pause := unstageInitialBackoff
 	for {
-		next := unstageMost
+		next := unstageMaxBackoff
 		if m.unstageUnused(ctx) {
-			pause = unstageFirst
+			pause = unstageInitialBackoff
 		} else {
-			next, pause = pause, min(2*pause, unstageMost)
+			next, pause = pause, min(2*pause, unstageMaxBackoff)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.orphans:
+		case <-m.retryUnstage:
 		case <-time.After(next):
 		}
 	}

@@ -15,98 +15,98 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
-// Pods of a node share what is staged there, and the last one takes it along.
-func TestPodsShareAVolume(t *testing.T) {
-	r := newRig(t)
+// Pods on a node share one staged volume, which is unstaged after the last pod.
+func TestMount_PodsShareStagedVolume(t *testing.T) {
+	r := newFixture(t)
 	a, b := r.volume("a", "v"), r.volume("b", "v")
 	r.write(r.mount(a).Path + "/file")
 	if got, err := os.ReadFile(r.mount(b).Path + "/file"); err != nil || string(got) != "precious" {
-		t.Errorf("the other pod reads %q, %v", got, err)
+		t.Errorf("second pod: got %q, %v, want the first pod's data", got, err)
 	}
-	r.mount(a) // the next start of a container
+	r.mount(a) // a container restart
 	if s, p := r.calls("NodeStageVolume", "v"), r.calls("NodePublishVolume", "v"); s != 1 || p != 2 {
-		t.Errorf("staged %d times, published %d times to two pods", s, p)
+		t.Errorf("got %d stage and %d publish calls, want 1 and 2", s, p)
 	}
 	r.release("a")
 	if r.calls("NodeUnstageVolume", "v") != 0 {
-		t.Error("taken off the node under the other pod")
+		t.Error("the volume was unstaged while another pod used it")
 	}
 	r.release("b")
-	r.nothingLeft()
-	r.kept("v")
+	r.expectCleanedUp()
+	r.expectDataIntact("v")
 }
 
-// A driver may do without staging.
-func TestWithoutStaging(t *testing.T) {
-	r := newRig(t, without(spec.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME))
+// Staging is an optional driver capability.
+func TestMount_DriverWithoutStaging(t *testing.T) {
+	r := newFixture(t, withoutCapability(spec.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME))
 	v := r.volume("a", "v")
 	r.write(r.mount(v).Path + "/file")
 	r.release("a")
-	r.nothingLeft()
-	r.kept("v")
+	r.expectCleanedUp()
+	r.expectDataIntact("v")
 	if r.calls("NodeStageVolume", "v")+r.calls("NodeUnstageVolume", "v") > 0 {
-		t.Error("it was asked to stage")
+		t.Error("got stage or unstage calls, want none")
 	}
 }
 
-// Pods keep their volumes while noded and the driver restart, and a container that starts then needs no driver.
-func TestRestartsAreNotNoticed(t *testing.T) {
-	r := newRig(t)
+// Volumes stay mounted while noded and the driver restart, and a container restart does not need the driver.
+func TestMount_SurvivesRestarts(t *testing.T) {
+	r := newFixture(t)
 	v := r.volume("a", "v")
 	at := r.mount(v).Path
 	r.write(at + "/file")
 	r.restart()
-	r.kill()
+	r.killDriver()
 	if place, err := r.Mount(t.Context(), v); err != nil || place.Path != at {
-		t.Fatalf("%+v, %v", place, err)
+		t.Fatalf("got %+v, %v, want the existing mount", place, err)
 	}
 	r.start()
 	if n := r.calls("NodePublishVolume", "v"); n != 1 {
-		t.Errorf("published %d times", n)
+		t.Errorf("got %d publish calls, want 1", n)
 	}
 	r.restart()
 	if !r.unstageUnused(t.Context()) || r.calls("NodeUnstageVolume", "v") > 0 {
-		t.Error("a volume that a pod has was taken off the node after a restart")
+		t.Error("a volume in use was unstaged after a restart")
 	}
 	r.release("a")
-	r.nothingLeft()
-	r.kept("v")
+	r.expectCleanedUp()
+	r.expectDataIntact("v")
 }
 
-// Whatever goes wrong in the middle of a call, with the driver or with noded: no volume is
-// mounted twice, none is left behind, none goes from under a pod, and no file is lost.
-func TestNothingIsLostInTheMiddle(t *testing.T) {
+// If the driver or noded fails during any call, no volume may be mounted twice, leaked or removed from a running pod,
+// and no data may be lost.
+func TestLifecycle_RecoversFromFailedCalls(t *testing.T) {
 	faults := []string{"die-first", "die-after", "Internal", "+Internal", "DeadlineExceeded", "+DeadlineExceeded", "Unavailable", "+Aborted", "late"}
 	for _, method := range []string{"NodeStageVolume", "NodePublishVolume", "NodeUnpublishVolume", "NodeUnstageVolume"} {
 		for _, fault := range faults {
 			for _, restart := range []bool{false, true} {
 				name := method + "/" + fault
 				if restart {
-					name += "/noded too"
+					name += "/noded restarts"
 				}
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
-					inTheMiddle(t, method, fault, restart)
+					testCallFailure(t, method, fault, restart)
 				})
 			}
 		}
 	}
 }
 
-func inTheMiddle(t *testing.T, method, fault string, restart bool) {
+func testCallFailure(t *testing.T, method, fault string, restart bool) {
 	var options []option
 	if fault == "late" {
-		options = append(options, timeout(time.Second))
+		options = append(options, withTimeout(time.Second))
 	}
-	r := newRig(t, options...)
+	r := newFixture(t, options...)
 	v, other := r.volume("a", "v"), r.volume("b", "v")
 	if err := r.driver.Fail(method, csidriverFault(fault)); err != nil {
 		t.Fatal(err)
 	}
-	wrong := func(err error) {
+	recoverFrom := func(err error) {
 		t.Helper()
 		if err == nil && method != "NodeUnstageVolume" {
-			t.Error("nothing went wrong")
+			t.Error("got no error, want the injected failure")
 		}
 		if strings.HasPrefix(fault, "die") {
 			r.start()
@@ -117,88 +117,88 @@ func inTheMiddle(t *testing.T, method, fault string, restart bool) {
 	}
 	if strings.HasSuffix(method, "StageVolume") || method == "NodePublishVolume" {
 		_, err := r.Mount(t.Context(), v)
-		wrong(err)
+		recoverFrom(err)
 	}
 	r.write(r.mount(v).Path + "/file")
 	r.mount(other)
-	for _, p := range []string{r.target(of(v)), r.target(of(other)), r.stagingTarget(of(v))} {
+	for _, p := range []string{r.target(newVolume(v)), r.target(newVolume(other)), r.stagingTarget(newVolume(v))} {
 		if at, err := mounts.Below(p); err != nil || len(at) != 1 {
-			t.Errorf("%d mounts at %s, %v", len(at), p, err)
+			t.Errorf("got %d mounts at %s, %v, want 1", len(at), p, err)
 		}
 	}
 	if method == "NodeUnpublishVolume" {
-		wrong(r.Release(t.Context(), "a"))
+		recoverFrom(r.Release(t.Context(), "a"))
 	}
 	r.release("a")
-	if at, err := mounts.Is(r.target(of(other))); err != nil || !at {
+	if at, err := mounts.Is(r.target(newVolume(other))); err != nil || !at {
 		t.Error("the other pod lost its volume")
 	}
 	if method == "NodeUnstageVolume" {
-		wrong(r.Release(t.Context(), "b"))
+		recoverFrom(r.Release(t.Context(), "b"))
 	}
 	r.release("b")
-	r.nothingLeft()
-	r.kept("v")
+	r.expectCleanedUp()
+	r.expectDataIntact("v")
 }
 
-// A pod that never got its volume leaves nothing either, and a driver that refused is not
-// asked to take back what it never gave.
-func TestGivenUp(t *testing.T) {
+// A pod whose volume could not be staged leaves nothing behind. NodeUnstageVolume is called only if staging had an
+// effect.
+func TestRelease_AfterFailedStage(t *testing.T) {
 	for _, fault := range []string{"InvalidArgument", "+DeadlineExceeded", "+Internal"} {
 		t.Run(fault, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			v := r.volume("a", "v")
 			if err := r.driver.Fail("NodeStageVolume", csidriverFault(fault)); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := r.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), driver) {
-				t.Fatalf("the error does not name the driver: %v", err)
+				t.Fatalf("got %v, want an error that names the driver", err)
 			}
 			r.release("a")
-			r.nothingLeft()
+			r.expectCleanedUp()
 			if n := r.calls("NodeUnstageVolume", "v"); n > 0 != strings.HasPrefix(fault, "+") {
-				t.Errorf("asked to take it off %d times", n)
+				t.Errorf("got %d unstage calls, want some only if staging had an effect", n)
 			}
 		})
 	}
 }
 
-// A pod whose driver is not there waits with an error that says for whom, and what to look at.
-func TestDriverThatIsNotThere(t *testing.T) {
-	r := newRig(t)
+// The error for an unregistered driver names the driver and says what to check.
+func TestMount_DriverNotRegistered(t *testing.T) {
+	r := newFixture(t)
 	v := r.volume("a", "v", func(pv *v1.PersistentVolume) { pv.Spec.CSI.Driver = "other.example.com" })
 	_, err := r.Mount(t.Context(), v)
-	if err == nil || !strings.Contains(err.Error(), "driver name other.example.com not found in the list of registered CSI drivers: see") {
+	if err == nil || !strings.Contains(err.Error(), "driver name other.example.com not found in the list of registered CSI drivers: check") {
 		t.Error(err)
 	}
 	r.release("a")
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
-// A driver that has not taken a volume off the node may have done half of it: the next pod has it staged anew.
-func TestStagedAnewAfterItWasHalfTakenOff(t *testing.T) {
+// A failed unstage may have been partly done, so the volume is staged again for the next pod.
+func TestMount_RestagesAfterFailedUnstage(t *testing.T) {
 	for _, fault := range []string{"DeadlineExceeded", "InvalidArgument", "+DeadlineExceeded"} {
 		t.Run(fault, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			r.write(r.mount(r.volume("a", "v")).Path + "/file")
 			if err := r.driver.Fail("NodeUnstageVolume", csidriverFault(fault)); err != nil {
 				t.Fatal(err)
 			}
 			r.release("a")
 			r.mount(r.volume("b", "v"))
-			if off, on := r.calls("NodeUnstageVolume", "v"), r.calls("NodeStageVolume", "v"); off != 1 || on != 2 {
-				t.Errorf("taken off %d times, staged %d times", off, on)
+			if unstages, stages := r.calls("NodeUnstageVolume", "v"), r.calls("NodeStageVolume", "v"); unstages != 1 || stages != 2 {
+				t.Errorf("got %d unstage and %d stage calls, want 1 and 2", unstages, stages)
 			}
 			r.release("b")
-			r.nothingLeft()
-			r.kept("v")
+			r.expectCleanedUp()
+			r.expectDataIntact("v")
 		})
 	}
 }
 
-// A full disk keeps no volume on the node.
-func TestAVolumeLeavesAFullDisk(t *testing.T) {
-	r := newRig(t)
+// A full disk must not prevent unstaging.
+func TestRelease_DiskFull(t *testing.T) {
+	r := newFixture(t)
 	dir := filepath.Join(r.root, "plugins/kubernetes.io/csi")
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		t.Fatal(err)
@@ -208,15 +208,15 @@ func TestAVolumeLeavesAFullDisk(t *testing.T) {
 	}
 	r.write(r.mount(r.volume("a", "v")).Path + "/file")
 	if err := os.WriteFile(dir+"/full", make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
-		t.Fatalf("the disk is not full: %v", err)
+		t.Fatalf("filling the disk: got %v, want ENOSPC", err)
 	}
 	r.release("a")
-	if off := r.calls("NodeUnstageVolume", "v"); off != 1 {
-		t.Errorf("it was taken off %d times", off)
+	if unstages := r.calls("NodeUnstageVolume", "v"); unstages != 1 {
+		t.Errorf("got %d unstage calls, want 1", unstages)
 	}
 	if err := errors.Join(os.Remove(dir+"/full"), unix.Unmount(dir, 0)); err != nil {
-		t.Fatal(err) // something of the volume is still mounted below it
+		t.Fatal(err) // the volume is still mounted below dir
 	}
-	r.nothingLeft()
-	r.kept("v")
+	r.expectCleanedUp()
+	r.expectDataIntact("v")
 }

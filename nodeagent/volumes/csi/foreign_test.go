@@ -9,25 +9,25 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
-// A kubelet may run on the host, or have left its volumes mounted: its pods are none that noded has to end.
-func TestVolumesOfAnotherNodeAgentAreLeftAlone(t *testing.T) {
-	r := newRig(t)
+// A kubelet may be running on the host, or may have left volumes mounted. noded must not tear them down.
+func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
+	r := newFixture(t)
 	v := r.volume("a", "v")
 	at := r.mount(v).Path
 	r.write(at + "/file")
-	records := map[string][]byte{filepath.Join(r.podRecord(of(v)), recordFile): nil, filepath.Join(r.stagingRecord(of(v)), recordFile): nil}
+	records := map[string][]byte{filepath.Join(r.podRecordDir(newVolume(v)), recordFile): nil, filepath.Join(r.stagingRecordDir(newVolume(v)), recordFile): nil}
 	for path := range records {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		records[path] = b
-		var kubelets map[string]string
-		if err := json.Unmarshal(b, &kubelets); err != nil {
+		var kubeletRecord map[string]string
+		if err := json.Unmarshal(b, &kubeletRecord); err != nil {
 			t.Fatal(err)
 		}
-		delete(kubelets, done)
-		if b, err = json.Marshal(kubelets); err != nil {
+		delete(kubeletRecord, keyDone)
+		if b, err = json.Marshal(kubeletRecord); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.WriteFile(path, b, 0o600); err != nil {
@@ -36,17 +36,17 @@ func TestVolumesOfAnotherNodeAgentAreLeftAlone(t *testing.T) {
 	}
 	r.restart()
 	if pods := r.Pods(); len(pods) > 0 {
-		t.Errorf("noded takes pods for its own: %v", pods)
+		t.Errorf("got pods %v, want none", pods)
 	}
 	r.release("a")
 	if !r.unstageUnused(t.Context()) {
-		t.Error("noded goes on trying")
+		t.Error("unstageUnused reported remaining work, want none")
 	}
 	if n := r.calls("NodeUnpublishVolume", "v") + r.calls("NodeUnstageVolume", "v"); n > 0 {
-		t.Errorf("the driver was asked %d times to take the volume back", n)
+		t.Errorf("got %d unpublish and unstage calls, want none", n)
 	}
 	if is, err := mounts.Is(at); err != nil || !is {
-		t.Errorf("still mounted: %t, %v", is, err)
+		t.Errorf("got mounted %t, %v, want true", is, err)
 	}
 	for path, b := range records {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
@@ -55,6 +55,6 @@ func TestVolumesOfAnotherNodeAgentAreLeftAlone(t *testing.T) {
 	}
 	r.restart()
 	r.release("a")
-	r.nothingLeft()
-	r.kept("v")
+	r.expectCleanedUp()
+	r.expectDataIntact("v")
 }

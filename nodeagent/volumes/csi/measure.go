@@ -10,34 +10,34 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Measure tells how full a volume is that the pod has. Of a driver that does not know, the
-// file system that it mounted is asked.
+// Measure returns the usage of a published volume. If the driver does not support NodeGetVolumeStats, it queries the
+// mounted file system.
 func (m *Volumes) Measure(ctx context.Context, kv *kind.Volume) (kind.Space, error) {
-	v := of(kv)
-	switch there, err := m.answered(v); {
+	v := newVolume(kv)
+	switch published, err := m.isPublished(v); {
 	case err != nil:
 		return kind.Space{}, err
-	case !there:
+	case !published:
 		return kind.Space{}, fmt.Errorf("volume %s is not published to the pod", v.Name)
 	}
 	d, err := m.cfg.Drivers.Get(v.driver)
 	if err != nil {
 		return kind.Space{}, err
 	}
-	knows, err := d.Can(ctx, spec.NodeServiceCapability_RPC_GET_VOLUME_STATS)
+	hasStats, err := d.Can(ctx, spec.NodeServiceCapability_RPC_GET_VOLUME_STATS)
 	if err != nil {
 		return kind.Space{}, err
 	}
 	switch {
-	case !knows && v.block:
+	case !hasStats && v.block:
 		size, err := deviceSize(m.target(v))
 		return kind.Space{Capacity: size}, err
-	case !knows:
+	case !hasStats:
 		return usage.Space(ctx, m.target(v))
 	}
 	r, err := d.NodeGetVolumeStats(ctx, &spec.NodeGetVolumeStatsRequest{VolumeId: v.handle, VolumePath: m.target(v)})
 	if err != nil {
-		return kind.Space{}, fmt.Errorf("CSI driver %s: how full volume %s is: %w", v.driver, v.handle, err)
+		return kind.Space{}, fmt.Errorf("CSI driver %s: get the usage of volume %s: %w", v.driver, v.handle, err)
 	}
 	var s kind.Space
 	for _, u := range r.GetUsage() {

@@ -10,34 +10,34 @@ import (
 
 var _ kind.Measurer = (*Volumes)(nil)
 
-func TestHowFullAVolumeIs(t *testing.T) {
-	for name, options := range map[string][]option{"the driver knows": nil, "it does not": {without(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS)}} {
+func TestMeasure_FileSystemVolume(t *testing.T) {
+	for name, options := range map[string][]option{"with GET_VOLUME_STATS": nil, "without GET_VOLUME_STATS": {withoutCapability(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS)}} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, options...)
+			r := newFixture(t, options...)
 			v := r.volume("a", "v")
 			if s, err := r.Measure(t.Context(), v); err == nil {
-				t.Errorf("before the pod has it: %+v", s)
+				t.Errorf("before Mount: got %+v, want an error", s)
 			}
 			r.mount(v)
 			s, err := r.Measure(t.Context(), v)
 			if err != nil || s.Capacity == 0 || s.Used > s.Capacity || s.Available > s.Capacity {
-				t.Errorf("%+v, %v", s, err)
+				t.Errorf("got %+v, %v, want usage within a non-zero capacity", s, err)
 			}
 			if asked := r.calls("NodeGetVolumeStats", "v"); asked != 1 && options == nil || asked != 0 && options != nil {
-				t.Errorf("the driver was asked %d times", asked)
+				t.Errorf("got %d NodeGetVolumeStats calls, want 1 with the capability and 0 without", asked)
 			}
 			r.release("a")
 		})
 	}
 }
 
-// A device has a size, whatever else is not known of it, and not that of the file system with its name.
-func TestHowBigADeviceIs(t *testing.T) {
-	r := newRig(t, without(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS))
-	v := r.volume("a", "v", device)
+// The capacity of a block volume is the size of the device, not that of the file system that holds its device node.
+func TestMeasure_RawBlockVolume(t *testing.T) {
+	r := newFixture(t, withoutCapability(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS))
+	v := r.volume("a", "v", blockMode)
 	r.mount(v)
 	if s, err := r.Measure(t.Context(), v); err != nil || s != (kind.Space{Capacity: 1 << 20}) {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("got %+v, %v, want only a capacity of 1 MiB", s, err)
 	}
 	r.release("a")
 }

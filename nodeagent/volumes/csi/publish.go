@@ -20,7 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// target is where the driver publishes the volume to the pod.
+// target returns the path at which the driver publishes the volume for the pod.
 func (m *Volumes) target(v volume) string {
 	if v.block {
 		return m.devicePublished(v.name, v.Pod.UID)
@@ -28,7 +28,7 @@ func (m *Volumes) target(v volume) string {
 	return filepath.Join(m.podDir(v.Pod.UID), "volumes", "kubernetes.io~csi", escape(v.name), "mount")
 }
 
-func (m *Volumes) place(v volume) kind.Place {
+func (m *Volumes) location(v volume) kind.Place {
 	return kind.Place{Path: m.target(v), Block: v.block, ReadOnly: v.readOnly(), Relabel: !v.block && !v.readOnly() && v.label == ""}
 }
 
@@ -39,43 +39,42 @@ func (v volume) readOnly() bool {
 	return v.ReadOnly
 }
 
-// podRecord is the directory with the record of what is published at a pod's target.
-func (m *Volumes) podRecord(v volume) string {
+// podRecordDir returns the directory that holds the pod's record of the volume.
+func (m *Volumes) podRecordDir(v volume) string {
 	if v.block {
-		return filepath.Join(m.podDir(v.Pod.UID), devices, "kubernetes.io~csi", escape(v.name))
+		return filepath.Join(m.podDir(v.Pod.UID), volumeDevicesDir, "kubernetes.io~csi", escape(v.name))
 	}
 	return filepath.Dir(m.target(v))
 }
 
-// answered says whether the driver has published the volume to the pod, and nothing
-// remains to be done.
-func (m *Volumes) answered(v volume) (bool, error) {
-	r, err := readRecord(m.podRecord(v))
-	return err == nil && r[done] != "" && m.standing(m.target(v)), err
+// isPublished reports whether the volume is published to the pod and its setup is complete.
+func (m *Volumes) isPublished(v volume) (bool, error) {
+	r, err := readRecord(m.podRecordDir(v))
+	return err == nil && r[keyDone] != "" && m.stillMounted(m.target(v)), err
 }
 
-// publish has the driver show the volume to the pod.
-func (m *Volumes) publish(ctx context.Context, d *csi.Driver, about *storagev1.CSIDriver, v volume, at attachment) error {
-	dir, target := m.podRecord(v), m.target(v)
+// publish calls NodePublishVolume, and then applies the fsGroup and any pending expansion.
+func (m *Volumes) publish(ctx context.Context, d *csi.Driver, csiDriver *storagev1.CSIDriver, v volume, at attachment) error {
+	dir, target := m.podRecordDir(v), m.target(v)
 	old, err := readRecord(dir)
 	if err != nil {
 		return err
 	}
-	timed, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
+	callCtx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
-	req, err := m.request(timed, d, about, v, at)
+	req, err := m.publishRequest(callCtx, d, csiDriver, v, at)
 	if err != nil {
 		return err
 	}
-	r := record{specVolID: v.name, volumeHandle: v.handle, driverName: v.driver, nodeName: m.cfg.Node,
-		lifecycle: string(storagev1.VolumeLifecyclePersistent), attachmentID: attachmentName(v.handle, v.driver, m.cfg.Node)}
+	r := record{keySpecVolID: v.name, keyVolumeHandle: v.handle, keyDriverName: v.driver, keyNodeName: m.cfg.Node,
+		keyLifecycleMode: string(storagev1.VolumeLifecyclePersistent), keyAttachmentID: attachmentName(v.handle, v.driver, m.cfg.Node)}
 	if v.label != "" {
-		r[seLinux] = v.label
+		r[keySELinuxContext] = v.label
 	}
 	if v.PV == nil {
-		r[lifecycle] = string(storagev1.VolumeLifecycleEphemeral)
+		r[keyLifecycleMode] = string(storagev1.VolumeLifecycleEphemeral)
 	}
-	if err := m.begin(v, dir, target, r, old); err != nil {
+	if err := m.recordIntent(v, dir, target, r, old); err != nil {
 		return err
 	}
 	if v.block {
@@ -83,25 +82,25 @@ func (m *Volumes) publish(ctx context.Context, d *csi.Driver, about *storagev1.C
 			return err
 		}
 	}
-	if _, err := d.NodePublishVolume(timed, req); err != nil {
-		if m.failed(target, err) {
+	if _, err := d.NodePublishVolume(callCtx, req); err != nil {
+		if m.failedCleanly(target, err) {
 			err = errors.Join(err, m.forgetPublished(v.block, dir, target))
 		}
 		return fmt.Errorf("driver %s: %w", v.driver, err)
 	}
-	if group := req.VolumeCapability.GetMount().GetVolumeMountGroup(); group == "" && m.owns(about, v) {
+	if group := req.VolumeCapability.GetMount().GetVolumeMountGroup(); group == "" && m.shouldApplyFSGroup(csiDriver, v) {
 		if err := m.cfg.Own(v.Volume, target); err != nil {
 			return fmt.Errorf("applyFSGroup failed for vol %s: %w", v.handle, err)
 		}
 	}
-	if err := m.grow(ctx, d, v); err != nil {
+	if err := m.expandIfNeeded(ctx, d, v); err != nil {
 		return err
 	}
-	return m.succeeded(dir, target, r)
+	return m.recordSuccess(dir, target, r)
 }
 
-// request is what the driver is asked for to publish the volume to the pod.
-func (m *Volumes) request(ctx context.Context, d *csi.Driver, about *storagev1.CSIDriver, v volume, at attachment) (*spec.NodePublishVolumeRequest, error) {
+// publishRequest builds the NodePublishVolume request for the volume.
+func (m *Volumes) publishRequest(ctx context.Context, d *csi.Driver, csiDriver *storagev1.CSIDriver, v volume, at attachment) (*spec.NodePublishVolumeRequest, error) {
 	req := &spec.NodePublishVolumeRequest{VolumeId: v.handle, PublishContext: at.metadata, TargetPath: m.target(v), Readonly: v.readOnly(), VolumeContext: map[string]string{}}
 	var err error
 	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
@@ -127,10 +126,10 @@ func (m *Volumes) request(ctx context.Context, d *csi.Driver, about *storagev1.C
 	if req.Secrets, err = m.secret(ctx, ref, "nodePublishSecretRef"); err != nil {
 		return nil, err
 	}
-	if about == nil {
+	if csiDriver == nil {
 		return req, nil
 	}
-	if about.Spec.PodInfoOnMount != nil && *about.Spec.PodInfoOnMount {
+	if csiDriver.Spec.PodInfoOnMount != nil && *csiDriver.Spec.PodInfoOnMount {
 		maps.Copy(req.VolumeContext, map[string]string{
 			"csi.storage.k8s.io/pod.name":            v.Pod.Name,
 			"csi.storage.k8s.io/pod.namespace":       v.Pod.Namespace,
@@ -139,13 +138,13 @@ func (m *Volumes) request(ctx context.Context, d *csi.Driver, about *storagev1.C
 			"csi.storage.k8s.io/ephemeral":           strconv.FormatBool(v.PV == nil),
 		})
 	}
-	if len(about.Spec.TokenRequests) > 0 && !v.block {
-		tokens, err := m.tokens(ctx, v.Pod, about.Spec.TokenRequests)
+	if len(csiDriver.Spec.TokenRequests) > 0 && !v.block {
+		tokens, err := m.tokens(ctx, v.Pod, csiDriver.Spec.TokenRequests)
 		if err != nil {
 			return nil, err
 		}
 		to := req.VolumeContext
-		if about.Spec.ServiceAccountTokenInSecrets != nil && *about.Spec.ServiceAccountTokenInSecrets {
+		if csiDriver.Spec.ServiceAccountTokenInSecrets != nil && *csiDriver.Spec.ServiceAccountTokenInSecrets {
 			if req.Secrets == nil {
 				req.Secrets = map[string]string{}
 			}
@@ -156,7 +155,7 @@ func (m *Volumes) request(ctx context.Context, d *csi.Driver, about *storagev1.C
 	return req, nil
 }
 
-// tokens are those of the pod's service account that the driver asks for, by audience.
+// tokens returns the service account tokens that the driver requests, as JSON keyed by audience.
 func (m *Volumes) tokens(ctx context.Context, pod *v1.Pod, requests []storagev1.TokenRequest) (string, error) {
 	out := map[string]authenticationv1.TokenRequestStatus{}
 	for _, r := range requests {
@@ -170,14 +169,14 @@ func (m *Volumes) tokens(ctx context.Context, pod *v1.Pod, requests []storagev1.
 	return string(b), err
 }
 
-// owns says whether the node gives the files to the pod's fsGroup, by the driver's policy.
-func (m *Volumes) owns(about *storagev1.CSIDriver, v volume) bool {
+// shouldApplyFSGroup reports whether the driver's fsGroupPolicy requires the node to apply the pod's fsGroup.
+func (m *Volumes) shouldApplyFSGroup(csiDriver *storagev1.CSIDriver, v volume) bool {
 	if v.block || v.readOnly() || v.Pod.Spec.SecurityContext == nil || v.Pod.Spec.SecurityContext.FSGroup == nil {
 		return false
 	}
 	policy := storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy
-	if about != nil && about.Spec.FSGroupPolicy != nil {
-		policy = *about.Spec.FSGroupPolicy
+	if csiDriver != nil && csiDriver.Spec.FSGroupPolicy != nil {
+		policy = *csiDriver.Spec.FSGroupPolicy
 	}
 	switch policy {
 	case storagev1.NoneFSGroupPolicy:
@@ -191,37 +190,37 @@ func (m *Volumes) owns(about *storagev1.CSIDriver, v volume) bool {
 	return v.PV.Spec.CSI.FSType != "" && (slices.Contains(v.PV.Spec.AccessModes, v1.ReadWriteOnce) || slices.Contains(v.PV.Spec.AccessModes, v1.ReadWriteOncePod))
 }
 
-// unpublish has the driver take back what a pod has.
-func (m *Volumes) unpublish(ctx context.Context, h held) error {
+// unpublish calls NodeUnpublishVolume and removes the pod's record of the volume.
+func (m *Volumes) unpublish(ctx context.Context, h podVolume) error {
 	if h.record == nil {
 		return m.forgetPublished(h.block, h.dir, h.target)
 	}
-	return m.inTurn(ctx, h.key(), func(ctx context.Context) error {
+	return m.withVolumeLock(ctx, h.key(), func(ctx context.Context) error {
 		if m.cfg.Drivers == nil {
 			return errors.Join(mounts.Unmount(ctx, h.target, m.cfg.Timeout), m.forgetPublished(h.block, h.dir, h.target))
 		}
-		d, err := m.cfg.Drivers.Get(h.record[driverName])
+		d, err := m.cfg.Drivers.Get(h.record[keyDriverName])
 		if err != nil {
 			return err
 		}
 		if r, err := readRecord(h.dir); err != nil || r == nil { // an earlier call has finished meanwhile
 			return err
 		}
-		// If the pod starts again, after a shutdown that was called off, it has to wait for this call and publish again.
-		// A disk that is too full for this record must not keep the volume here.
+		// Mark the record as incomplete, so that a pod that restarts after a cancelled shutdown waits for this call and
+		// publishes again. Continue even if the disk is too full to write the record.
 		unfinished := maps.Clone(h.record)
-		unfinished[done] = ""
-		noted := unfinished.write(h.dir)
+		unfinished[keyDone] = ""
+		recordErr := unfinished.write(h.dir)
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 		defer cancel()
-		if _, err := d.NodeUnpublishVolume(ctx, &spec.NodeUnpublishVolumeRequest{VolumeId: h.record[volumeHandle], TargetPath: h.target}); err != nil {
-			return errors.Join(fmt.Errorf("UnmountVolume.TearDown failed for volume %q: driver %s: %w", h.record[specVolID], d.Name(), err), noted)
+		if _, err := d.NodeUnpublishVolume(ctx, &spec.NodeUnpublishVolumeRequest{VolumeId: h.record[keyVolumeHandle], TargetPath: h.target}); err != nil {
+			return errors.Join(fmt.Errorf("UnmountVolume.TearDown failed for volume %q: driver %s: %w", h.record[keySpecVolID], d.Name(), err), recordErr)
 		}
 		return m.forgetPublished(h.block, h.dir, h.target)
 	})
 }
 
-// forgetPublished removes what was noted of a volume that a pod has not any more.
+// forgetPublished removes the target path and the record of an unpublished volume.
 func (m *Volumes) forgetPublished(block bool, dir, target string) error {
 	m.forget(target)
 	if !block {

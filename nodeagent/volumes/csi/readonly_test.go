@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Where another node agent was, its directory may be on a disk that is read-only now. Pods that have nothing there end.
-func TestPodsEndBesideAReadOnlyDirectoryOfDrivers(t *testing.T) {
+// A former kubelet's directory may be on a disk that is now read-only. Pods without CSI volumes must still terminate.
+func TestRelease_ReadOnlyKubeletDirectory(t *testing.T) {
 	root := t.TempDir()
 	if err := unix.Mount("tmpfs", root, "tmpfs", 0, ""); err != nil {
 		t.Fatal(err)

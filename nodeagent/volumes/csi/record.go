@@ -18,37 +18,37 @@ import (
 
 const recordFile = "vol_data.json"
 
-// record is what kubelet notes of a volume beside where it is mounted, with keys of its
-// own and two of ours.
+// record is the content of vol_data.json, which is stored next to a volume's mount point. It has kubelet's keys and
+// some that noded adds.
 type record map[string]string
 
 const (
-	volumeHandle = "volumeHandle"
-	driverName   = "driverName"
-	specVolID    = "specVolID"
-	nodeName     = "nodeName"
-	attachmentID = "attachmentID"
-	lifecycle    = "volumeLifecycleMode"
-	seLinux      = "seLinuxMountContext"
+	keyVolumeHandle   = "volumeHandle"
+	keyDriverName     = "driverName"
+	keySpecVolID      = "specVolID"
+	keyNodeName       = "nodeName"
+	keyAttachmentID   = "attachmentID"
+	keyLifecycleMode  = "volumeLifecycleMode"
+	keySELinuxContext = "seLinuxMountContext"
 
-	// done is set when the driver has answered, and nothing remains to be done. Until then it is
-	// there and empty: by that noded knows its own records.
-	done = "done"
-	// attachable is set for a volume that must be attached to this node to be mounted.
-	attachable = "attachable"
+	// keyDone is non-empty once the operation is complete. Before that it is present but empty, so its presence
+	// identifies the records that noded wrote.
+	keyDone = "done"
+	// keyAttachable is set for a volume that must be attached to this node before it is mounted.
+	keyAttachable = "attachable"
 )
 
-func (r record) key() string { return key(r[driverName], r[volumeHandle]) }
+func (r record) key() string { return key(r[keyDriverName], r[keyVolumeHandle]) }
 
-// foreign says whether another node agent noted it, which may run on this host still, or have
-// left it there. What it speaks of is not noded's to take down.
+// foreign reports whether another node agent, such as a current or former kubelet on this host, wrote the record. noded
+// must not tear down such a volume.
 func (r record) foreign() bool {
-	_, own := r[done]
+	_, own := r[keyDone]
 	return r != nil && !own
 }
 
-// readRecord returns what is noted in dir; nil where nothing is. A power cut may have left
-// a file without content: nothing was asked of the driver then that outlived it.
+// readRecord returns the record in dir, or nil if there is none. A file left empty by a power failure counts as none,
+// because no mount survives the reboot.
 func readRecord(dir string) (record, error) {
 	b, err := os.ReadFile(filepath.Join(dir, recordFile))
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
@@ -58,33 +58,33 @@ func readRecord(dir string) (record, error) {
 		return nil, err
 	}
 	var r record
-	if json.Unmarshal(b, &r) != nil || r[driverName] == "" || r[volumeHandle] == "" {
+	if json.Unmarshal(b, &r) != nil || r[keyDriverName] == "" || r[keyVolumeHandle] == "" {
 		return nil, nil
 	}
 	return r, nil
 }
 
-// write notes r in dir. Readers see the old content or the new one. It is not flushed: what
-// it speaks of does not outlive the host either.
+// write atomically replaces the record in dir. It does not fsync, because the mounts that the record describes do not
+// survive a reboot either.
 func (r record) write(dir string) error {
-	r[done] += "" // be there
+	r[keyDone] += "" // ensure that the key is present
 	b, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
 	tmp := filepath.Join(dir, "."+recordFile)
 	if err := os.WriteFile(tmp, append(b, '\n'), 0o600); err != nil {
-		_ = os.Remove(tmp) // the half of it that a full disk took
-		return fmt.Errorf("note what the driver is asked for: %w", err)
+		_ = os.Remove(tmp) // a full disk may have left a partial file
+		return fmt.Errorf("write the CSI volume record: %w", err)
 	}
 	return os.Rename(tmp, filepath.Join(dir, recordFile))
 }
 
-// makeDirs makes path and what is above it, below root, for root alone whatever the umask is.
+// makeDirs creates path and its parents with no access for other users.
 func makeDirs(path string) error { return os.MkdirAll(path, 0o750) }
 
-// removeTarget removes where a driver had mounted something, with the note beside it. The
-// driver should have removed the target itself. What is in it is never deleted.
+// removeTarget removes an unmounted target path and the record next to it. The driver should already have removed the
+// target. Files inside it are never deleted.
 func removeTarget(target string) error {
 	if mounted, err := mounts.Is(target); err != nil {
 		return err
@@ -95,7 +95,7 @@ func removeTarget(target string) error {
 	return remove(target, filepath.Join(dir, "."+recordFile), filepath.Join(dir, recordFile), dir)
 }
 
-// remove removes files and empty directories, of which some may be gone.
+// remove removes files and empty directories, ignoring those that do not exist.
 func remove(paths ...string) error {
 	for _, p := range paths {
 		if err := os.Remove(p); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -105,8 +105,8 @@ func remove(paths ...string) error {
 	return nil
 }
 
-// below returns the paths of what is in a directory; what is not there has nothing.
-func below(dir string) ([]string, error) {
+// listDir returns the paths of a directory's entries. A missing directory counts as empty.
+func listDir(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTDIR) {
 		return nil, err
@@ -118,28 +118,28 @@ func below(dir string) ([]string, error) {
 	return out, nil
 }
 
-// held is a volume that a pod has, or may have.
-type held struct {
-	record        // nil where a power cut came before it was on disk
-	dir    string // of the record
+// podVolume is a volume that is, or may be, published to a pod.
+type podVolume struct {
+	record        // nil if a power failure occurred before it reached the disk
+	dir    string // the directory of the record
 	target string
 	block  bool
 }
 
-// ofPod returns what a pod has of drivers.
-func (m *Volumes) ofPod(uid types.UID) ([]held, error) {
-	var out []held
+// podVolumes returns the CSI volumes that are recorded for a pod.
+func (m *Volumes) podVolumes(uid types.UID) ([]podVolume, error) {
+	var out []podVolume
 	for _, block := range []bool{false, true} {
 		kind := "volumes"
 		if block {
-			kind = devices
+			kind = volumeDevicesDir
 		}
-		dirs, err := below(filepath.Join(m.podDir(uid), kind, "kubernetes.io~csi"))
+		dirs, err := listDir(filepath.Join(m.podDir(uid), kind, "kubernetes.io~csi"))
 		if err != nil {
 			return nil, err
 		}
 		for _, dir := range dirs {
-			h := held{dir: dir, target: filepath.Join(dir, "mount"), block: block}
+			h := podVolume{dir: dir, target: filepath.Join(dir, "mount"), block: block}
 			if block {
 				h.target = m.devicePublished(filepath.Base(dir), uid)
 			}
@@ -154,40 +154,41 @@ func (m *Volumes) ofPod(uid types.UID) ([]held, error) {
 	return out, nil
 }
 
-// all returns what the pods of this node have, by their UIDs. Where it fails, any volume may be in use.
-func (m *Volumes) all() (map[types.UID][]held, error) {
-	pods, err := below(filepath.Join(m.cfg.Root, "pods"))
+// allPodVolumes returns the CSI volumes of all pods on this node, by pod UID. After an error, callers must assume that
+// any volume may be in use.
+func (m *Volumes) allPodVolumes() (map[types.UID][]podVolume, error) {
+	pods, err := listDir(filepath.Join(m.cfg.Root, "pods"))
 	if err != nil {
 		return nil, err
 	}
-	out := map[types.UID][]held{}
+	out := map[types.UID][]podVolume{}
 	for _, p := range pods {
 		uid := types.UID(filepath.Base(p))
-		have, err := m.ofPod(uid)
+		volumes, err := m.podVolumes(uid)
 		if err != nil {
 			return nil, err
 		}
-		if len(have) > 0 {
-			out[uid] = have
+		if len(volumes) > 0 {
+			out[uid] = volumes
 		}
 	}
 	return out, nil
 }
 
-// Pods are those that have something of a driver.
+// Pods returns the pods that have CSI volumes on this node.
 func (m *Volumes) Pods() []types.UID {
-	all, err := m.all()
+	all, err := m.allPodVolumes()
 	if err != nil {
-		m.cfg.Log.Warn("volumes of CSI drivers that pods have are not known", "err", err)
+		m.cfg.Log.Warn("cannot list the CSI volumes of pods", "err", err)
 	}
 	return slices.Sorted(maps.Keys(all))
 }
 
-// removePod removes the directories of a pod that has no volumes any more. Whatever else is
-// there is somebody else's.
+// removePod removes the empty directories of a pod whose volumes are unpublished. Any other content belongs to another
+// program and is kept.
 func (m *Volumes) removePod(uid types.UID) error {
 	dir := m.podDir(uid)
-	// Most pods have nothing here. On a read-only disk, to remove what is not there is an error too.
+	// Most pods have no directory here. Check first, because removing a missing path fails on a read-only file system.
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
 		return nil
 	}

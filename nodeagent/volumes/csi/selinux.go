@@ -9,11 +9,10 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 )
 
-// seLinuxLabel is the label with which a volume is mounted, so that its files need not be
-// given it one by one. It is empty where the host has no SELinux, the driver does not mount
-// so, or the pod asks for no label of its own or for the other way.
-func seLinuxLabel(about *storagev1.CSIDriver, v volume) (string, error) {
-	if v.block || about == nil || about.Spec.SELinuxMount == nil || !*about.Spec.SELinuxMount || !selinux.GetEnabled() {
+// seLinuxLabel returns the label to mount a volume with, which avoids relabeling each file. It is empty if SELinux is
+// disabled, the driver does not set seLinuxMount, or the pod sets no level or requests recursive relabeling.
+func seLinuxLabel(csiDriver *storagev1.CSIDriver, v volume) (string, error) {
+	if v.block || csiDriver == nil || csiDriver.Spec.SELinuxMount == nil || !*csiDriver.Spec.SELinuxMount || !selinux.GetEnabled() {
 		return "", nil
 	}
 	sc := v.Pod.Spec.SecurityContext
@@ -30,18 +29,19 @@ func seLinuxLabel(about *storagev1.CSIDriver, v volume) (string, error) {
 			args = append(args, k+":"+s)
 		}
 	}
-	_, files, err := label.InitLabels(args)
+	_, fileLabel, err := label.InitLabels(args)
 	if err != nil {
 		return "", fmt.Errorf("SELinux label for volume %s: %w", v.name, err)
 	}
-	return files, nil
+	return fileLabel, nil
 }
 
-// seLinuxOptions are those of the containers that mount the volume; nil: none, or not the same.
+// seLinuxOptions returns the SELinux options of the containers that mount the volume. It returns nil if any has none or
+// they differ.
 func seLinuxOptions(pod *v1.Pod, volume string) *v1.SELinuxOptions {
-	var all *v1.SELinuxOptions
+	var podOptions *v1.SELinuxOptions
 	if pod.Spec.SecurityContext != nil {
-		all = pod.Spec.SecurityContext.SELinuxOptions
+		podOptions = pod.Spec.SecurityContext.SELinuxOptions
 	}
 	var out *v1.SELinuxOptions
 	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
@@ -50,7 +50,7 @@ func seLinuxOptions(pod *v1.Pod, volume string) *v1.SELinuxOptions {
 				if m.Name != volume {
 					continue
 				}
-				o := all
+				o := podOptions
 				if c.SecurityContext != nil && c.SecurityContext.SELinuxOptions != nil {
 					o = c.SecurityContext.SELinuxOptions
 				}
@@ -64,5 +64,5 @@ func seLinuxOptions(pod *v1.Pod, volume string) *v1.SELinuxOptions {
 	return out
 }
 
-// mountOption is how a file system is mounted with a label.
-func mountOption(label string) string { return fmt.Sprintf("context=%q", label) }
+// contextMountOption returns the mount option that applies an SELinux label.
+func contextMountOption(label string) string { return fmt.Sprintf("context=%q", label) }

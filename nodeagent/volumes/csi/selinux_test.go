@@ -12,8 +12,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 )
 
-// enforce has the kernel take a policy in which everything is allowed and containers' files have a type of their own.
-func enforce(t *testing.T) {
+// loadPolicy loads a minimal SELinux policy that allows everything and defines a type for container files.
+func loadPolicy(t *testing.T) {
 	t.Helper()
 	sids := strings.Fields(`kernel security unlabeled fs file file_labels init any_socket port netif netmsg node igmp_packet icmp_socket tcp_socket
 		sysctl_modprobe sysctl sysctl_fs sysctl_kernel sysctl_net sysctl_net_unix sysctl_vm sysctl_dev kmod policy scmp_packet devnull`)
@@ -62,22 +62,22 @@ user u roles { r } level s0 range s0 - s0:c0.c3;
 	}
 }
 
-// TestVolumesAreMountedWithTheLabelOfTheirPod, where the host has SELinux: make guest-storage runs it there too.
-func TestVolumesAreMountedWithTheLabelOfTheirPod(t *testing.T) {
+// The label is expected only on a host with SELinux. `make guest-storage` also runs this test on one.
+func TestSELinux_MountsWithTheLabelOfThePod(t *testing.T) {
 	_, err := os.Stat("/sys/fs/selinux")
-	has := err == nil && os.Getenv("TRIPOD_GUEST") != ""
-	if has {
-		enforce(t)
+	hasSELinux := err == nil && os.Getenv("TRIPOD_GUEST") != ""
+	if hasSELinux {
+		loadPolicy(t)
 	}
 	yes := true
-	r := newRig(t, about(func(s *storagev1.CSIDriverSpec) { s.SELinuxMount = &yes }))
-	v := of(r.volume("a", "one"))
+	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.SELinuxMount = &yes }))
+	v := newVolume(r.volume("a", "one"))
 	v.PV.Spec.MountOptions = []string{"noatime"}
 	v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{SELinuxOptions: &v1.SELinuxOptions{Level: "s0:c1,c2"}}
 	v.Pod.Spec.Containers = []v1.Container{{Name: "c", VolumeMounts: []v1.VolumeMount{{Name: "data"}}}}
 	options := func() []string {
 		t.Helper()
-		if v.label, err = seLinuxLabel(r.about, v); err != nil {
+		if v.label, err = seLinuxLabel(r.csiDriver, v); err != nil {
 			t.Fatal(err)
 		}
 		d, err := r.drivers.Get(driver)
@@ -91,14 +91,14 @@ func TestVolumesAreMountedWithTheLabelOfTheirPod(t *testing.T) {
 		return c.GetMount().MountFlags
 	}
 	want := []string{"noatime"}
-	if has {
+	if hasSELinux {
 		want = append(want, `context="u:object_r:container_file_t:s0:c1,c2"`)
 	}
 	got := options()
 	if !slices.Equal(got, want) {
-		t.Fatalf("mounted with %q, not %q", got, want)
+		t.Fatalf("got mount options %q, want %q", got, want)
 	}
-	if has { // and that is what a mount takes
+	if hasSELinux { // check that the kernel accepts these options
 		dir := t.TempDir()
 		if out, err := exec.Command("mount", "-t", "tmpfs", "-o", strings.Join(got, ","), "tmpfs", dir).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -107,7 +107,7 @@ func TestVolumesAreMountedWithTheLabelOfTheirPod(t *testing.T) {
 		b := make([]byte, 100)
 		n, err := unix.Getxattr(dir, "security.selinux", b)
 		if err != nil || strings.TrimRight(string(b[:n]), "\x00") != "u:object_r:container_file_t:s0:c1,c2" {
-			t.Errorf("files have the label %q, %v", b[:max(n, 0)], err)
+			t.Errorf("got file label %q, %v, want the pod's label", b[:max(n, 0)], err)
 		}
 	}
 	no, recursive := false, v1.SELinuxChangePolicyRecursive
@@ -115,13 +115,15 @@ func TestVolumesAreMountedWithTheLabelOfTheirPod(t *testing.T) {
 		what   string
 		change func()
 	}{
-		{"a driver that does not mount so", func() { r.about.Spec.SELinuxMount = &no }},
-		{"a pod whose files are labelled one by one", func() { r.about.Spec.SELinuxMount, v.Pod.Spec.SecurityContext.SELinuxChangePolicy = &yes, &recursive }},
+		{"driver without seLinuxMount", func() { r.csiDriver.Spec.SELinuxMount = &no }},
+		{"pod with recursive relabeling", func() {
+			r.csiDriver.Spec.SELinuxMount, v.Pod.Spec.SecurityContext.SELinuxChangePolicy = &yes, &recursive
+		}},
 		{"a pod without a label", func() { v.Pod.Spec.SecurityContext = nil }},
 	} {
 		c.change()
 		if got := options(); !slices.Equal(got, []string{"noatime"}) {
-			t.Errorf("%s: mounted with %q", c.what, got)
+			t.Errorf("%s: got mount options %q, want only noatime", c.what, got)
 		}
 	}
 }

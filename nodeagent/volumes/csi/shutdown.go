@@ -15,14 +15,14 @@ var syncTool = hosttool.Tool{Name: "sync", Package: "coreutils", Leave: true}
 
 // Flush implements kind.Stager. A block volume needs none: the kernel flushes it when its last user closes it.
 func (m *Volumes) Flush(ctx context.Context, uid types.UID) error {
-	have, err := m.ofPod(uid)
+	have, err := m.podVolumes(uid)
 	errs := []error{err}
 	for _, h := range have {
-		if h.block || !m.standing(h.target) {
+		if h.block || !m.stillMounted(h.target) {
 			continue
 		}
 		if _, err := syncTool.Run(ctx, "--file-system", "--", h.target); err != nil {
-			errs = append(errs, fmt.Errorf("flush volume %s: %w", h.record[specVolID], err))
+			errs = append(errs, fmt.Errorf("flush volume %s: %w", h.record[keySpecVolID], err))
 		}
 	}
 	return errors.Join(errs...)

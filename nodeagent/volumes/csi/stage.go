@@ -19,11 +19,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
-// plain is set in the record of a volume whose driver stages nothing.
-const plain = "plain"
+// keyNoStaging is set in the record of a volume whose driver does not support staging.
+const keyNoStaging = "plain"
 
-// stagingTarget is where the driver stages the volume for all pods of the node. The
-// record is in the directory above.
+// stagingTarget returns the path at which the driver stages the volume for all pods on the node.
 func (m *Volumes) stagingTarget(v volume) string {
 	if v.block {
 		return m.deviceStaging(v.name)
@@ -35,28 +34,28 @@ func (m *Volumes) pluginDir() string {
 	return filepath.Join(m.cfg.Root, "plugins", "kubernetes.io", "csi")
 }
 
-// stagingRecord is the directory of the record of what is staged at a target.
-func (m *Volumes) stagingRecord(v volume) string {
+// stagingRecordDir returns the directory that holds the volume's staging record.
+func (m *Volumes) stagingRecordDir(v volume) string {
 	if v.block {
 		return m.deviceData(v.name)
 	}
 	return filepath.Dir(m.stagingTarget(v))
 }
 
-// stage has the driver make the volume ready on this node, unless it has, or does no such
-// thing. In either case it is noted that the node has the volume.
-func (m *Volumes) stage(ctx context.Context, d *csi.Driver, about *storagev1.CSIDriver, v volume, at attachment) error {
+// stage calls NodeStageVolume, unless the volume is already staged or the driver does not support staging. In every
+// case it leaves a staging record.
+func (m *Volumes) stage(ctx context.Context, d *csi.Driver, csiDriver *storagev1.CSIDriver, v volume, at attachment) error {
 	if v.PV == nil {
-		return nil // one pod's alone
+		return nil // inline volumes are not staged
 	}
-	dir, target := m.stagingRecord(v), m.stagingTarget(v)
+	dir, target := m.stagingRecordDir(v), m.stagingTarget(v)
 	old, err := readRecord(dir)
 	if err != nil {
 		return err
 	}
-	if old[done] != "" && (old[plain] != "" || m.standing(target)) {
-		if old[seLinux] != v.label && !v.block {
-			return fmt.Errorf("conflicting SELinux labels of volume %s: %q, and %q of a pod that has it", v.name, v.label, old[seLinux])
+	if old[keyDone] != "" && (old[keyNoStaging] != "" || m.stillMounted(target)) {
+		if old[keySELinuxContext] != v.label && !v.block {
+			return fmt.Errorf("conflicting SELinux labels of volume %s: %q is requested, but another pod uses it with %q", v.name, v.label, old[keySELinuxContext])
 		}
 		return nil
 	}
@@ -66,16 +65,16 @@ func (m *Volumes) stage(ctx context.Context, d *csi.Driver, about *storagev1.CSI
 	if err != nil {
 		return err
 	}
-	r := record{volumeHandle: v.handle, driverName: v.driver, specVolID: v.name}
+	r := record{keyVolumeHandle: v.handle, keyDriverName: v.driver, keySpecVolID: v.name}
 	if at.needed {
-		r[attachable] = "true"
+		r[keyAttachable] = "true"
 	}
 	if v.label != "" {
-		r[seLinux] = v.label
+		r[keySELinuxContext] = v.label
 	}
 	if !stages {
-		r[plain], r[done] = "true", "true"
-		return m.begin(v, dir, target, r, r) // there is nothing that could fail
+		r[keyNoStaging], r[keyDone] = "true", "true"
+		return m.recordIntent(v, dir, target, r, r) // no driver call follows
 	}
 	req := &spec.NodeStageVolumeRequest{VolumeId: v.handle, PublishContext: at.metadata, StagingTargetPath: target, VolumeContext: v.PV.Spec.CSI.VolumeAttributes}
 	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
@@ -84,82 +83,83 @@ func (m *Volumes) stage(ctx context.Context, d *csi.Driver, about *storagev1.CSI
 	if req.Secrets, err = m.secret(ctx, v.PV.Spec.CSI.NodeStageSecretRef, "nodeStageSecretRef"); err != nil {
 		return err
 	}
-	if err := m.begin(v, dir, target, r, old); err != nil {
+	if err := m.recordIntent(v, dir, target, r, old); err != nil {
 		return err
 	}
 	if err := makeDirs(target); err != nil {
 		return err
 	}
 	if _, err := d.NodeStageVolume(ctx, req); err != nil {
-		if m.failed(target, err) {
+		if m.failedCleanly(target, err) {
 			err = errors.Join(err, m.forgetStaging(v.block, v.name, target))
 		}
 		return fmt.Errorf("MountDevice: driver %s: %w", v.driver, err)
 	}
-	return m.succeeded(dir, target, r)
+	return m.recordSuccess(dir, target, r)
 }
 
-// begin notes what the driver is about to be asked for at a target. old is what was noted. A
-// pod's end comes before, and nothing is asked, or after, and finds the note.
-func (m *Volumes) begin(v volume, dir, target string, r, old record) error {
+// recordIntent writes the record before a call to the driver. old is the previous record, if any. A concurrent Release
+// either comes first and prevents the call, or comes later and finds the record.
+func (m *Volumes) recordIntent(v volume, dir, target string, r, old record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.wants(v) {
-		return errEnded
+	if !m.isDesired(v) {
+		return errPodTerminated
 	}
 	if err := makeDirs(dir); err != nil {
 		return err
 	}
 	if old == nil {
-		m.trials[target] = true
+		m.newTargets[target] = true
 	}
 	return r.write(dir)
 }
 
-// failed says whether nothing of a call for a target that failed with err can be there: it
-// has ended, and so had all that were made before.
-func (m *Volumes) failed(target string, err error) bool {
+// failedCleanly reports whether a failed call left nothing at the target, which is assumed if the error is final and
+// this process created the record.
+func (m *Volumes) failedCleanly(target string, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	trial := m.trials[target]
-	return trial && csi.Ended(err)
+	isNew := m.newTargets[target]
+	return isNew && csi.Ended(err)
 }
 
-// succeeded notes that the driver has done what it was asked for.
-func (m *Volumes) succeeded(dir, target string, r record) error {
+// recordSuccess marks the record as complete after a successful call.
+func (m *Volumes) recordSuccess(dir, target string, r record) error {
 	mounted, err := mounts.Is(target)
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
-	delete(m.trials, target)
-	m.bare[target] = !mounted
+	delete(m.newTargets, target)
+	m.mountless[target] = !mounted
 	m.mu.Unlock()
-	r[done] = "true"
+	r[keyDone] = "true"
 	return r.write(dir)
 }
 
-// standing says whether what a driver made at a target is still there.
-func (m *Volumes) standing(target string) bool {
+// stillMounted reports whether the driver's mount at target still exists. It is always true if the driver created no
+// mount.
+func (m *Volumes) stillMounted(target string) bool {
 	m.mu.Lock()
-	bare := m.bare[target]
+	mountless := m.mountless[target]
 	m.mu.Unlock()
-	if bare {
+	if mountless {
 		return true
 	}
 	mounted, err := mounts.Is(target)
 	return mounted && err == nil
 }
 
-// forget drops what this process knows of a target.
+// forget drops the in-memory state of a target.
 func (m *Volumes) forget(target string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.trials, target)
-	delete(m.bare, target)
+	delete(m.newTargets, target)
+	delete(m.mountless, target)
 }
 
-// forgetStaging removes what was noted of a staged volume that is not there any more.
+// forgetStaging removes the staging path and the record of an unstaged volume.
 func (m *Volumes) forgetStaging(block bool, name, target string) error {
 	m.forget(target)
 	if block {
@@ -168,7 +168,7 @@ func (m *Volumes) forgetStaging(block bool, name, target string) error {
 	return removeTarget(target)
 }
 
-// capability says how the volume is to be used.
+// capability builds the CSI VolumeCapability for the volume.
 func (m *Volumes) capability(ctx context.Context, d *csi.Driver, v volume) (*spec.VolumeCapability, error) {
 	mode, fsType := v1.ReadWriteOnce, ""
 	var options []string
@@ -192,15 +192,15 @@ func (m *Volumes) capability(ctx context.Context, d *csi.Driver, v volume) (*spe
 		return c, nil
 	}
 	if v.label != "" {
-		options = append(slices.Clone(options), mountOption(v.label))
+		options = append(slices.Clone(options), contextMountOption(v.label))
 	}
 	mount := &spec.VolumeCapability_MountVolume{FsType: fsType, MountFlags: options}
 	if sc := v.Pod.Spec.SecurityContext; sc != nil && sc.FSGroup != nil {
-		gives, err := d.Can(ctx, spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP)
+		appliesGroup, err := d.Can(ctx, spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP)
 		if err != nil {
 			return nil, err
 		}
-		if gives {
+		if appliesGroup {
 			mount.VolumeMountGroup = strconv.FormatInt(*sc.FSGroup, 10)
 		}
 	}
@@ -208,7 +208,7 @@ func (m *Volumes) capability(ctx context.Context, d *csi.Driver, v volume) (*spe
 	return c, nil
 }
 
-// secret reads what a driver needs to get at a volume. It is never logged.
+// secret reads the credentials that a driver needs for a volume. They must never be logged.
 func (m *Volumes) secret(ctx context.Context, ref *v1.SecretReference, field string) (map[string]string, error) {
 	if ref == nil {
 		return nil, nil
@@ -224,37 +224,37 @@ func (m *Volumes) secret(ctx context.Context, ref *v1.SecretReference, field str
 	return out, nil
 }
 
-// stagedAt is a volume that the node has, with the directory of its record.
-type stagedAt struct {
+// stagedVolume is a staging record together with its directory and staging path.
+type stagedVolume struct {
 	record
 	dir    string
 	target string
 	block  bool
 }
 
-// allStaged returns the volumes that the node has, or may have.
-func (m *Volumes) allStaged() ([]stagedAt, error) {
-	var out []stagedAt
+// allStaged returns the volumes that are, or may be, staged on this node.
+func (m *Volumes) allStaged() ([]stagedVolume, error) {
+	var out []stagedVolume
 	add := func(dir, target string, block bool) error {
 		r, err := readRecord(dir)
 		if err == nil && r != nil && !r.foreign() {
-			out = append(out, stagedAt{r, dir, target, block})
+			out = append(out, stagedVolume{r, dir, target, block})
 		}
 		return err
 	}
-	drivers, err := below(m.pluginDir())
+	drivers, err := listDir(m.pluginDir())
 	if err != nil {
 		return nil, err
 	}
 	for _, driver := range drivers {
-		dirs, err := below(driver)
+		dirs, err := listDir(driver)
 		if err != nil {
 			return nil, err
 		}
 		for _, dir := range dirs {
 			name := filepath.Base(dir)
 			switch {
-			case filepath.Base(driver) != devices:
+			case filepath.Base(driver) != volumeDevicesDir:
 				err = add(dir, filepath.Join(dir, "globalmount"), false)
 			case name != "publish" && name != "staging":
 				err = add(m.deviceData(name), m.deviceStaging(name), true)
@@ -267,14 +267,14 @@ func (m *Volumes) allStaged() ([]stagedAt, error) {
 	return out, nil
 }
 
-// InUse names the attached volumes that this node has mounted, may have, or is about to
-// mount, as a Node's status has them: nobody detaches them until they have left it.
+// InUse returns the value of the Node's status.volumesInUse: the attached volumes that are mounted, may be mounted or
+// are about to be. The controller does not detach them.
 func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 	names := map[v1.UniqueVolumeName]bool{}
-	m.mu.Lock() // first: what is wanted no more by now has been noted on the host, or never will be
-	for k, w := range m.wanted {
+	m.mu.Lock() // read memory before disk: a volume that is no longer desired already has its record or never will
+	for k, w := range m.desired {
 		if w.attached {
-			names[unique(k)] = true
+			names[uniqueVolumeName(k)] = true
 		}
 	}
 	m.mu.Unlock()
@@ -283,24 +283,23 @@ func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 		return nil, err
 	}
 	for _, s := range all {
-		if s.record[attachable] != "" {
-			names[unique(s.key())] = true
+		if s.record[keyAttachable] != "" {
+			names[uniqueVolumeName(s.key())] = true
 		}
 	}
 	return sorted(names), nil
 }
 
-// unstageUnused takes off the node what no pod has or is to have, and says whether nothing
-// of that is left.
+// unstageUnused unstages the volumes that no pod uses or needs. It reports whether all of them were unstaged.
 func (m *Volumes) unstageUnused(ctx context.Context) bool {
 	all, err := m.allStaged()
 	if err != nil {
-		m.cfg.Log.Warn("volumes that no pod needs are not looked for", "err", err)
+		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
 		return false
 	}
-	used, err := m.users()
+	used, err := m.usedVolumes()
 	if err != nil {
-		m.cfg.Log.Warn("volumes that no pod needs are not looked for", "err", err)
+		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
 		return false
 	}
 	ok := true
@@ -308,9 +307,10 @@ func (m *Volumes) unstageUnused(ctx context.Context) bool {
 		if used[s.key()] {
 			continue
 		}
-		err := m.inTurn(ctx, s.key(), func(ctx context.Context) error {
-			// A pod may have come while this waited, or another call may have taken it off.
-			used, err := m.users()
+		err := m.withVolumeLock(ctx, s.key(), func(ctx context.Context) error {
+			// While this call waited for the lock, a pod may have started to use the volume, or another call may have
+			// unstaged it.
+			used, err := m.usedVolumes()
 			if err != nil || used[s.key()] {
 				return err
 			}
@@ -322,36 +322,36 @@ func (m *Volumes) unstageUnused(ctx context.Context) bool {
 		if err != nil {
 			ok = false
 			if ctx.Err() == nil {
-				m.cfg.Log.Warn("volume that no pod needs is still on this node, will try again", "driver", s.record[driverName], "volume", s.record[volumeHandle], "err", err)
+				m.cfg.Log.Warn("cannot unstage an unused CSI volume; will retry", "driver", s.record[keyDriverName], "volume", s.record[keyVolumeHandle], "err", err)
 			}
 		}
 	}
 	return ok
 }
 
-// users are the keys of volumes that pods have, may have, or are to have.
-func (m *Volumes) users() (map[string]bool, error) {
-	all, err := m.all()
+// usedVolumes returns the keys of the volumes that pods use, may use or are waiting for.
+func (m *Volumes) usedVolumes() (map[string]bool, error) {
+	all, err := m.allPodVolumes()
 	if err != nil {
 		return nil, err
 	}
 	out := map[string]bool{}
-	for _, have := range all {
-		for _, h := range have {
+	for _, volumes := range all {
+		for _, h := range volumes {
 			out[h.key()] = true
 		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for k := range m.wanted {
+	for k := range m.desired {
 		out[k] = true
 	}
 	return out, nil
 }
 
-// onlyStaged returns an error while the volume's file system is mounted anywhere but at its staging target. The driver's
+// checkNoOtherMounts returns an error while the volume's file system is mounted anywhere but at its staging target. The driver's
 // unmount would not flush it then, and the driver may disconnect the device next.
-func (m *Volumes) onlyStaged(s stagedAt) error {
+func (m *Volumes) checkNoOtherMounts(s stagedVolume) error {
 	others, err := mounts.References(s.target)
 	if err != nil {
 		return err
@@ -359,7 +359,7 @@ func (m *Volumes) onlyStaged(s stagedAt) error {
 	// Below a bind mount the staging mount shows under two paths, and both go with one unmount.
 	own := strings.TrimPrefix(s.target, m.pluginDir())
 	if others = slices.DeleteFunc(others, func(at string) bool { return strings.Contains(at, own) }); len(others) > 0 {
-		return fmt.Errorf("volume %s is still mounted at %s: unmount it there", s.record[specVolID], strings.Join(others, ", "))
+		return fmt.Errorf("volume %s is still mounted at %s: unmount it there", s.record[keySpecVolID], strings.Join(others, ", "))
 	}
 	return nil
 }
@@ -368,7 +368,7 @@ func (m *Volumes) onlyStaged(s stagedAt) error {
 // elsewhere. No other node can get such a volume.
 func (m *Volumes) BlockedUnstages() (out []string) {
 	all, err := m.allStaged()
-	used, usedErr := m.users()
+	used, usedErr := m.usedVolumes()
 	if err != nil || usedErr != nil { // Run logs these errors.
 		return nil
 	}
@@ -376,8 +376,8 @@ func (m *Volumes) BlockedUnstages() (out []string) {
 		if used[s.key()] {
 			continue
 		}
-		if err := m.onlyStaged(s); err != nil {
-			if now, usedErr := m.users(); usedErr == nil && !now[s.key()] { // The mount may be that of a new pod.
+		if err := m.checkNoOtherMounts(s); err != nil {
+			if now, usedErr := m.usedVolumes(); usedErr == nil && !now[s.key()] { // The mount may be that of a new pod.
 				out = append(out, "a volume that no pod uses cannot be unstaged: "+err.Error())
 			}
 		}
@@ -385,27 +385,27 @@ func (m *Volumes) BlockedUnstages() (out []string) {
 	return out
 }
 
-func (m *Volumes) unstage(ctx context.Context, s stagedAt) error {
+func (m *Volumes) unstage(ctx context.Context, s stagedVolume) error {
 	if m.cfg.Drivers == nil {
 		if err := mounts.Unmount(ctx, s.target, m.cfg.Timeout); err != nil {
 			return err
 		}
-	} else if s.record[plain] == "" {
-		d, err := m.cfg.Drivers.Get(s.record[driverName])
+	} else if s.record[keyNoStaging] == "" {
+		d, err := m.cfg.Drivers.Get(s.record[keyDriverName])
 		if err != nil {
 			return err
 		}
-		if err := m.onlyStaged(s); err != nil {
+		if err := m.checkNoOtherMounts(s); err != nil {
 			return err
 		}
-		// Whatever comes of it, a pod that wants the volume now has it staged anew. A disk that is too full for this
-		// note must not keep the volume here.
-		s.record[done] = ""
-		noted := s.write(s.dir)
+		// Mark the record as incomplete, so that the next pod stages the volume again whatever the result is. Continue
+		// even if the disk is too full to write the record.
+		s.record[keyDone] = ""
+		recordErr := s.write(s.dir)
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 		defer cancel()
-		if _, err := d.NodeUnstageVolume(ctx, &spec.NodeUnstageVolumeRequest{VolumeId: s.record[volumeHandle], StagingTargetPath: s.target}); err != nil {
-			return errors.Join(fmt.Errorf("UnmountDevice: driver %s: %w", d.Name(), err), noted)
+		if _, err := d.NodeUnstageVolume(ctx, &spec.NodeUnstageVolumeRequest{VolumeId: s.record[keyVolumeHandle], StagingTargetPath: s.target}); err != nil {
+			return errors.Join(fmt.Errorf("UnmountDevice: driver %s: %w", d.Name(), err), recordErr)
 		}
 	}
 	if s.block {
@@ -413,10 +413,10 @@ func (m *Volumes) unstage(ctx context.Context, s stagedAt) error {
 			return err
 		}
 	}
-	if err := m.forgetStaging(s.block, s.record[specVolID], s.target); err != nil {
+	if err := m.forgetStaging(s.block, s.record[keySpecVolID], s.target); err != nil {
 		return err
 	}
-	if s.record[attachable] != "" && m.cfg.Changed != nil {
+	if s.record[keyAttachable] != "" && m.cfg.Changed != nil {
 		m.cfg.Changed()
 	}
 	return nil

@@ -22,7 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-func (r *rig) check(err error) {
+func (r *fixture) check(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
@@ -31,7 +31,7 @@ func (r *rig) check(err error) {
 
 // onExt4 puts a volume of the test driver on a file system of its own, and returns the image file. Nothing is written
 // back to the image during a test unless someone flushes the file system.
-func (r *rig) onExt4(name string) (image string) {
+func (r *fixture) onExt4(name string) (image string) {
 	r.t.Helper()
 	image = filepath.Join(r.t.TempDir(), "image")
 	r.check(errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 8<<20)))
@@ -45,7 +45,7 @@ func (r *rig) onExt4(name string) (image string) {
 }
 
 // manager returns a volume manager with k as its CSI kind, and a pod that mounts v with a subPath.
-func (r *rig) manager(k kind.Kind, v *kind.Volume) (*volumes.Manager, *v1.Pod) {
+func (r *fixture) manager(k kind.Kind, v *kind.Volume) (*volumes.Manager, *v1.Pod) {
 	r.t.Helper()
 	v.PV.Spec.ClaimRef = &v1.ObjectReference{UID: "claim"}
 	r.check(r.client.Tracker().Add(v.PV))
@@ -59,7 +59,7 @@ func (r *rig) manager(k kind.Kind, v *kind.Volume) (*volumes.Manager, *v1.Pod) {
 }
 
 // startContainer returns the host path of the pod's only mount.
-func (r *rig) startContainer(m *volumes.Manager, pod *v1.Pod) string {
+func (r *fixture) startContainer(m *volumes.Manager, pod *v1.Pod) string {
 	r.t.Helper()
 	r.check(m.Prepare(r.t.Context(), pod))
 	got, err := m.Mounts(r.t.Context(), pod, &pod.Spec.Containers[0], nil)
@@ -79,7 +79,7 @@ func (s *releaseSpy) Release(ctx context.Context, uid types.UID) error {
 }
 
 func TestRelease_SubPathIsUnmountedBeforeTheDriverIsCalled(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	spy := &releaseSpy{Volumes: r.Volumes}
 	m, pod := r.manager(spy, r.volume("a", "v"))
 	subPath := r.startContainer(m, pod)
@@ -92,11 +92,11 @@ func TestRelease_SubPathIsUnmountedBeforeTheDriverIsCalled(t *testing.T) {
 	if got := r.calls("NodeUnstageVolume", "v"); got != 1 {
 		t.Errorf("got %d calls of NodeUnstageVolume, want 1", got)
 	}
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
 func TestUnstage_RefusedWhileTheDeviceIsMountedElsewhere(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	// The kubelet directory is a bind mount, so that every mount in it shows twice.
 	twin := t.TempDir()
 	r.check(unix.Mount(r.root, twin, "", unix.MS_BIND, ""))
@@ -118,11 +118,11 @@ func TestUnstage_RefusedWhileTheDeviceIsMountedElsewhere(t *testing.T) {
 		t.Errorf("got %d calls of NodeUnstageVolume while %s is mounted, want 0", got, other)
 	}
 	r.check(unix.Unmount(other, 0))
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
 func TestUnmountStorage_UnstagesAndPrepareMountsAgain(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	m, pod := r.manager(r.Volumes, r.volume("a", "v"))
 	r.write(r.startContainer(m, pod) + "/file")
 	r.check(m.UnmountStorage(t.Context(), pod.UID))
@@ -133,11 +133,11 @@ func TestUnmountStorage_UnstagesAndPrepareMountsAgain(t *testing.T) {
 		t.Errorf("got %q, %v after the shutdown was called off, want the pod's file", got, err)
 	}
 	r.check(m.Release(t.Context(), pod.UID))
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
 func TestUnmountStorage_FlushesWithoutTheDriver(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	v := r.volume("a", "v")
 	image := r.onExt4("v")
 	m, pod := r.manager(r.Volumes, v)
@@ -152,9 +152,9 @@ func TestUnmountStorage_FlushesWithoutTheDriver(t *testing.T) {
 }
 
 func TestFSGroup_AppliedForEachPod(t *testing.T) {
-	r := newRig(t, without(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP))
+	r := newFixture(t, withoutCapability(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP))
 	cfg := r.cfg
-	cfg.Own = nil // as noded has it
+	cfg.Own = nil // use the default, as noded does
 	r.Volumes = New(cfg)
 	first := r.volume("a", "v")
 	r.write(r.mount(first).Path + "/file")

@@ -1,6 +1,5 @@
-// Package device is PersistentVolumes of kind local whose path is a block device: with
-// volumeMode Block, containers get the device itself, else its file system, which is
-// made when the device is empty.
+// Package device is the volume plugin for local PersistentVolumes whose path is a block device. With volumeMode Block,
+// containers get the device itself. Otherwise they get its file system, which is created if the device is empty.
 package device
 
 import (
@@ -20,9 +19,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Kind is kind.Kind for block devices of the host.
+// Kind implements kind.Kind for the host's block devices.
 type Kind struct {
-	Owners *podfiles.Owners // give files to pods' groups
+	Owners *podfiles.Owners // applies the pod's fsGroup
 	Client kubernetes.Interface
 }
 
@@ -31,29 +30,30 @@ func (k Kind) Is(v *kind.Volume) bool {
 	if v.PV == nil || v.PV.Spec.Local == nil {
 		return false
 	}
-	is, err := blockdevice.Is(v.PV.Spec.Local.Path)
-	return v.Block() || err == nil && is
+	isDevice, err := blockdevice.Is(v.PV.Spec.Local.Path)
+	return v.Block() || err == nil && isDevice
 }
 
 // Mount implements kind.Kind.
 func (k Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
-	// The path is often a link of /dev/disk, and the runtime makes no device of a link.
+	// The path is often a symlink in /dev/disk, which the container runtime does not accept as a device.
 	device, err := filepath.EvalSymlinks(v.PV.Spec.Local.Path)
 	if err != nil {
 		return kind.Place{}, err
 	}
 	if v.Block() {
-		is, err := blockdevice.Is(device)
-		if err == nil && !is {
-			err = fmt.Errorf("%s is no block device, and the volume has volumeMode Block", v.PV.Spec.Local.Path)
+		isDevice, err := blockdevice.Is(device)
+		if err == nil && !isDevice {
+			err = fmt.Errorf("%s is not a block device, but the volume has volumeMode Block", v.PV.Spec.Local.Path)
 		}
 		return kind.Place{Path: device, Block: true, ReadOnly: v.ReadOnly}, err
 	}
 	place := kind.Place{Path: v.Dir, ReadOnly: v.ReadOnly}
-	if there, err := mounts.Is(v.Dir); err != nil || there {
+	if mounted, err := mounts.Is(v.Dir); err != nil || mounted {
 		return place, err
 	}
-	// Never read-only as a whole: pods that share it would have to agree. Containers have it as their pod says.
+	// Mount the file system writable, because all pods that use it share its read-only flag. A pod's readOnly setting
+	// is applied to its container mounts.
 	spec := blockdevice.Spec{Device: device, Options: kind.MountOptions(v.PV)}
 	if t := v.PV.Spec.Local.FSType; t != nil {
 		spec.Type = *t
@@ -64,14 +64,14 @@ func (k Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
 	})
 }
 
-// Release implements kind.Kind. Whatever is mounted in a pod's directory is taken off with that.
+// Release implements kind.Kind. It does nothing, because the mount is removed with the pod's directory.
 func (k Kind) Release(context.Context, types.UID) error { return nil }
 
 // Pods implements kind.Kind.
 func (k Kind) Pods() []types.UID { return nil }
 
-// Refresh implements kind.Refresher. Whoever enlarged the device has said so in the volume and its claim: the file
-// system grows while it is used.
+// Refresh implements kind.Refresher. It resizes the file system online when the PersistentVolume and the PVC show that
+// the device has been enlarged.
 func (k Kind) Refresh(ctx context.Context, v *kind.Volume) error {
 	to, due := kind.Due(v.PV, v.Claim)
 	if !due || v.ReadOnly {
@@ -90,7 +90,7 @@ func (k Kind) Refresh(ctx context.Context, v *kind.Volume) error {
 	return v.HasGrown(ctx, k.Client, to)
 }
 
-// Measure implements kind.Measurer. Of a device, its size is known.
+// Measure implements kind.Measurer. For a raw block volume it returns only the capacity.
 func (k Kind) Measure(ctx context.Context, v *kind.Volume) (kind.Space, error) {
 	if !v.Block() {
 		return usage.Space(ctx, v.Dir)

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { mountstest.Main(m) }
 
-func TestADeviceOfTheHostAsAVolume(t *testing.T) {
+func TestMount_BlockAndFilesystemModes(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
 		t.Fatal(err)
@@ -44,38 +44,38 @@ func TestADeviceOfTheHostAsAVolume(t *testing.T) {
 	k := Kind{Owners: &podfiles.Owners{Roots: []string{dir}}}
 	group := int64(4242)
 	block := v1.PersistentVolumeBlock
-	of := func(pod, path string, mode *v1.PersistentVolumeMode) *kind.Volume {
+	volumeFor := func(pod, path string, mode *v1.PersistentVolumeMode) *kind.Volume {
 		return &kind.Volume{Pod: &v1.Pod{ObjectMeta: metav1.ObjectMeta{Name: pod, UID: types.UID(pod)}, Spec: v1.PodSpec{SecurityContext: &v1.PodSecurityContext{FSGroup: &group}}}, Name: "v", Dir: filepath.Join(dir, pod, "v"),
 			PV: &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{VolumeMode: mode, PersistentVolumeSource: v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: path}}}}}
 	}
-	if k.Is(of("a", dir, nil)) || !k.Is(of("a", dir, &block)) || !k.Is(of("a", dir+"/by-id", nil)) {
-		t.Error("directories with files, and they alone, are another's")
+	if k.Is(volumeFor("a", dir, nil)) || !k.Is(volumeFor("a", dir, &block)) || !k.Is(volumeFor("a", dir+"/by-id", nil)) {
+		t.Error("Is must accept every local volume except a directory with volumeMode Filesystem")
 	}
-	raw := of("a", dir+"/by-id", &block)
+	raw := volumeFor("a", dir+"/by-id", &block)
 	if p, err := k.Mount(t.Context(), raw); err != nil || p != (kind.Place{Path: dev, Block: true}) {
-		t.Errorf("as a device: %+v, %v", p, err)
+		t.Errorf("Block mode: got %+v, %v, want the resolved device path", p, err)
 	}
 	if s, err := k.Measure(t.Context(), raw); err != nil || s.Capacity != 32<<20 {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("got %+v, %v, want a capacity of 32 MiB", s, err)
 	}
-	if _, err := k.Mount(t.Context(), of("a", dir, &block)); err == nil || !strings.Contains(err.Error(), "is no block device") {
-		t.Errorf("a directory with volumeMode Block: got %v, want an error with \"is no block device\"", err)
+	if _, err := k.Mount(t.Context(), volumeFor("a", dir, &block)); err == nil || !strings.Contains(err.Error(), "is not a block device") {
+		t.Errorf("a directory with volumeMode Block: got %v, want an error with \"is not a block device\"", err)
 	}
 	for _, pod := range []string{"a", "b", "a"} {
-		v := of(pod, dir+"/by-id", nil)
+		v := volumeFor(pod, dir+"/by-id", nil)
 		if p, err := k.Mount(t.Context(), v); err != nil || p != (kind.Place{Path: v.Dir}) {
-			t.Fatalf("with files: %+v, %v", p, err)
+			t.Fatalf("Filesystem mode: got %+v, %v, want the pod's volume directory", p, err)
 		}
 	}
 	if err := os.WriteFile(dir+"/a/v/f", []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if b, err := os.ReadFile(dir + "/b/v/f"); string(b) != "x" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("second pod: got %q, %v, want the first pod's data", b, err)
 	}
 	var st unix.Stat_t
 	if err := unix.Stat(dir+"/b/v", &st); err != nil || st.Gid != 4242 {
-		t.Errorf("group %d, %v", st.Gid, err)
+		t.Errorf("got group %d, %v, want 4242", st.Gid, err)
 	}
 	for _, pod := range []string{"a", "b"} {
 		if err := mounts.Remove(filepath.Join(dir, pod)); err != nil {

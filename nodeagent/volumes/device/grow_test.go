@@ -19,15 +19,15 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/local"
 )
 
-// Whoever makes a disk of the host bigger says so in the volume and the claim: the file system grows under its pod, and
-// the claim no longer waits.
-func TestAVolumeGrowsWithItsDevice(t *testing.T) {
+// After an operator enlarges the device and updates the PersistentVolume and the PVC, the file system is resized online
+// and the PVC's expansion completes.
+func TestRefresh_ExpandsLocalVolume(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	host := func(args ...string) string {
+	run := func(args ...string) string {
 		t.Helper()
 		out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
 		if err != nil {
@@ -36,12 +36,12 @@ func TestAVolumeGrowsWithItsDevice(t *testing.T) {
 		return strings.TrimSpace(string(out))
 	}
 	disk := filepath.Join(dir, "disk")
-	host("truncate", "-s", "320M", disk)
-	dev := host("losetup", "--find", "--show", disk)
+	run("truncate", "-s", "320M", disk)
+	dev := run("losetup", "--find", "--show", disk)
 	t.Cleanup(func() { _ = exec.Command("losetup", "--detach", dev).Run() })
 
 	storage := func(s string) v1.ResourceList { return v1.ResourceList{v1.ResourceStorage: resource.MustParse(s)} }
-	xfs := "xfs" // the kernel lets who makes ext4 bigger have CAP_SYS_RESOURCE
+	xfs := "xfs" // resizing ext4 online would need CAP_SYS_RESOURCE
 	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c"}, Status: v1.PersistentVolumeClaimStatus{
 		Capacity: storage("320Mi"), AllocatedResources: storage("400Mi"),
 		AllocatedResourceStatuses: map[v1.ResourceName]v1.ClaimResourceStatus{v1.ResourceStorage: v1.PersistentVolumeClaimNodeResizePending}}}
@@ -58,15 +58,15 @@ func TestAVolumeGrowsWithItsDevice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	host("truncate", "-s", "400M", disk)
-	host("losetup", "--set-capacity", dev)
+	run("truncate", "-s", "400M", disk)
+	run("losetup", "--set-capacity", dev)
 	if err := k.Refresh(t.Context(), v); err != nil {
 		t.Fatal(err)
 	}
 	if after, err := k.Measure(t.Context(), v); err != nil || after.Capacity < before.Capacity+20<<20 {
-		t.Errorf("%d bytes, and after it grew %d: %v", before.Capacity, after.Capacity, err)
+		t.Errorf("got %d bytes before and %d after (error %v), want at least 20 MiB more", before.Capacity, after.Capacity, err)
 	}
-	told := func() string {
+	pvcStatus := func() string {
 		c, err := client.CoreV1().PersistentVolumeClaims("ns").Get(t.Context(), "c", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -74,11 +74,11 @@ func TestAVolumeGrowsWithItsDevice(t *testing.T) {
 		q := c.Status.Capacity[v1.ResourceStorage]
 		return q.String() + string(c.Status.AllocatedResourceStatuses[v1.ResourceStorage])
 	}
-	if got := told(); got != "400Mi" {
-		t.Errorf("the claim says %q", got)
+	if got := pvcStatus(); got != "400Mi" {
+		t.Errorf("got PVC status %q, want 400Mi", got)
 	}
 
-	// A directory is as big as the disk below; only the claim is to be told.
+	// A directory needs no resize, so only its PVC is updated.
 	if v.Claim, err = client.CoreV1().PersistentVolumeClaims("ns").UpdateStatus(t.Context(), claim, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -86,8 +86,8 @@ func TestAVolumeGrowsWithItsDevice(t *testing.T) {
 	if err := (local.Kind{Owners: owners, Client: client}).Refresh(t.Context(), v); err != nil {
 		t.Fatal(err)
 	}
-	if got := told(); got != "400Mi" {
-		t.Errorf("the claim of a directory says %q", got)
+	if got := pvcStatus(); got != "400Mi" {
+		t.Errorf("directory volume: got PVC status %q, want 400Mi", got)
 	}
 	if _, err := os.Stat(v.Dir); err != nil {
 		t.Error(err)

@@ -1,5 +1,4 @@
-// Package emptydir has volumes that begin empty and end with their pod, on the disk of
-// the pods' directory, in memory or in huge pages.
+// Package emptydir is the volume plugin for emptyDir volumes, backed by disk, memory or huge pages.
 package emptydir
 
 import (
@@ -17,27 +16,27 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Kind is volumes of emptyDir.
+// Kind implements kind.Kind for emptyDir volumes.
 type Kind struct {
-	Allocatable func(*v1.Pod) v1.ResourceList // what the node has for pods
+	Allocatable func(*v1.Pod) v1.ResourceList // returns the node's allocatable resources
 }
 
-// Is says whether the volume is one.
+// Is reports whether v is an emptyDir volume.
 func (Kind) Is(v *kind.Volume) bool { return v.Source != nil && v.Source.EmptyDir != nil }
 
-// Mount makes the directory, unless it is there.
+// Mount creates the volume if it does not exist.
 func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
-	return kind.Place{Path: v.Dir, Relabel: true}, k.make(v)
+	return kind.Place{Path: v.Dir, Relabel: true}, k.setUp(v)
 }
 
-// Release has nothing to do: the pod's directory goes as a whole.
+// Release does nothing, because the volume is removed with the pod's directory.
 func (Kind) Release(context.Context, types.UID) error { return nil }
 
-// Pods are none, likewise.
+// Pods returns nil, because this plugin keeps nothing outside the pod's directory.
 func (Kind) Pods() []types.UID { return nil }
 
-// memory is the most that a volume in memory can take, in bytes; 0: not known.
-func (k Kind) memory(pod *v1.Pod) int64 {
+// memoryLimit returns the maximum size in bytes of a memory-backed volume, or 0 if it is unknown.
+func (k Kind) memoryLimit(pod *v1.Pod) int64 {
 	q := k.Allocatable(pod)[v1.ResourceMemory]
 	size := q.Value()
 	if l := cri.PodLimits(pod).MemoryBytes; l > 0 && (size == 0 || l < size) {
@@ -46,7 +45,7 @@ func (k Kind) memory(pod *v1.Pod) int64 {
 	return size
 }
 
-func (k Kind) make(v *kind.Volume) error {
+func (k Kind) setUp(v *kind.Volume) error {
 	dir, src := v.Dir, v.Source.EmptyDir
 	_, err := os.Stat(dir)
 	fresh := errors.Is(err, os.ErrNotExist)
@@ -56,8 +55,8 @@ func (k Kind) make(v *kind.Volume) error {
 	}
 	switch {
 	case src.Medium == v1.StorageMediumMemory:
-		mode |= fs.ModeSticky // as the kernel makes a tmpfs, and so kubelet
-		size := k.memory(v.Pod)
+		mode |= fs.ModeSticky // the kernel's default for tmpfs, which kubelet keeps
+		size := k.memoryLimit(v.Pod)
 		if l := src.SizeLimit; l != nil && l.Value() > 0 && (size == 0 || l.Value() < size) {
 			size = l.Value()
 		}
@@ -69,7 +68,7 @@ func (k Kind) make(v *kind.Volume) error {
 		if err := mounts.Memory(dir, size); err != nil {
 			return err
 		}
-	case hugePages(src.Medium):
+	case isHugePages(src.Medium):
 		mounted, err := mounts.Is(dir)
 		if err != nil {
 			return err
@@ -84,7 +83,7 @@ func (k Kind) make(v *kind.Volume) error {
 	if !fresh {
 		return nil
 	}
-	if err := os.Chmod(dir, mode); err != nil { // mkdir's mode went through the umask
+	if err := os.Chmod(dir, mode); err != nil { // the umask has reduced the mode of mkdir
 		return err
 	}
 	if g := v.FSGroup(); g != nil {

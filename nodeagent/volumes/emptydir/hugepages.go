@@ -14,16 +14,16 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// hugePages says whether the medium is one of huge pages.
-func hugePages(medium v1.StorageMedium) bool {
+// isHugePages reports whether the medium is HugePages or HugePages-SIZE.
+func isHugePages(medium v1.StorageMedium) bool {
 	return medium == v1.StorageMediumHugePages || strings.HasPrefix(string(medium), string(v1.StorageMediumHugePagesPrefix))
 }
 
-// pageSize is that of a volume of huge pages, in bytes. The pod has to ask for pages of
-// it: with the medium HugePages, of one size.
+// pageSize returns the page size in bytes of a huge page volume. The pod must request pages of that size. If the medium
+// names no size, the pod must request exactly one.
 func pageSize(pod *v1.Pod, medium v1.StorageMedium) (int64, error) {
-	var asked []int64
-	note := func(l v1.ResourceList) error {
+	var requested []int64
+	collect := func(l v1.ResourceList) error {
 		for name := range l {
 			s, huge := strings.CutPrefix(string(name), v1.ResourceHugePagesPrefix)
 			if !huge {
@@ -33,19 +33,19 @@ func pageSize(pod *v1.Pod, medium v1.StorageMedium) (int64, error) {
 			if err != nil {
 				return fmt.Errorf("size of %s: %w", name, err)
 			}
-			if !slices.Contains(asked, size.Value()) {
-				asked = append(asked, size.Value())
+			if !slices.Contains(requested, size.Value()) {
+				requested = append(requested, size.Value())
 			}
 		}
 		return nil
 	}
 	if pod.Spec.Resources != nil {
-		if err := note(pod.Spec.Resources.Requests); err != nil {
+		if err := collect(pod.Spec.Resources.Requests); err != nil {
 			return 0, err
 		}
 	}
 	for _, c := range pods.Containers(pod) {
-		if err := note(c.Resources.Requests); err != nil {
+		if err := collect(c.Resources.Requests); err != nil {
 			return 0, err
 		}
 	}
@@ -54,21 +54,21 @@ func pageSize(pod *v1.Pod, medium v1.StorageMedium) (int64, error) {
 		if err != nil {
 			return 0, fmt.Errorf("emptyDir medium %q: %w", medium, err)
 		}
-		if !slices.Contains(asked, size.Value()) {
-			return 0, fmt.Errorf("emptyDir medium %s, and no container asks for hugepages-%s", medium, s)
+		if !slices.Contains(requested, size.Value()) {
+			return 0, fmt.Errorf("emptyDir has medium %s, but no container requests hugepages-%s", medium, s)
 		}
 		return size.Value(), nil
 	}
-	switch len(asked) {
+	switch len(requested) {
 	case 0:
-		return 0, fmt.Errorf("emptyDir medium %s, and no container asks for huge pages", medium)
+		return 0, fmt.Errorf("emptyDir has medium %s, but no container requests huge pages", medium)
 	case 1:
-		return asked[0], nil
+		return requested[0], nil
 	}
 	return 0, fmt.Errorf("emptyDir medium %s can't be used when containers ask for huge pages of several sizes: name the size, as in HugePages-2Mi", medium)
 }
 
-// ensureHugePages mounts a file system of huge pages on dir, unless one is there.
+// ensureHugePages mounts hugetlbfs on dir, unless dir is already a mount point.
 func ensureHugePages(dir string, pod *v1.Pod, medium v1.StorageMedium) error {
 	mounted, err := mounts.Is(dir)
 	if err != nil || mounted {

@@ -1,5 +1,5 @@
-// Package hostpath has volumes that are what lies at a path of the host: a directory,
-// a file, a socket or a device, in a pod's own spec or a PersistentVolume.
+// Package hostpath is the volume plugin for hostPath volumes, inline or as PersistentVolumes. The path can be a
+// directory, a file, a socket or a device.
 package hostpath
 
 import (
@@ -15,38 +15,37 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Kind is volumes of hostPath.
+// Kind implements kind.Kind for hostPath volumes.
 type Kind struct{}
 
-// Is says whether the volume is one.
+// Is reports whether v is a hostPath volume.
 func (Kind) Is(v *kind.Volume) bool {
 	return v.Source != nil && v.Source.HostPath != nil || v.PV != nil && v.PV.Spec.HostPath != nil && !v.Block()
 }
 
-// Mount looks that the path is what the volume says. A PersistentVolume is bound to the
-// pod's directory, where it has its mount options.
+// Mount checks the type of the path. A PersistentVolume is bind-mounted into the pod's directory, so that its mount
+// options apply.
 func (Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
 	if v.Source != nil {
-		return kind.Place{Path: v.Source.HostPath.Path}, check(v.Source.HostPath)
+		return kind.Place{Path: v.Source.HostPath.Path}, checkType(v.Source.HostPath)
 	}
 	return podfiles.Show(v, func() error {
-		if err := check(v.PV.Spec.HostPath); err != nil {
+		if err := checkType(v.PV.Spec.HostPath); err != nil {
 			return err
 		}
 		return podfiles.Bind(v, v.PV.Spec.HostPath.Path)
 	})
 }
 
-// Release has nothing to do: what is bound to a pod's directory goes with that.
+// Release does nothing, because the bind mount is removed with the pod's directory.
 func (Kind) Release(context.Context, types.UID) error { return nil }
 
-// Pods are none, likewise.
+// Pods returns nil, because this plugin keeps nothing outside the pod's directory.
 func (Kind) Pods() []types.UID { return nil }
 
-// check checks that a directory or file of the host is what the volume says, and
-// makes it where the volume says so. It is asked before each start of a container:
-// the runtime would make a directory of what has gone since.
-func check(src *v1.HostPathVolumeSource) error {
+// checkType verifies that the path has the volume's type, and creates it for the OrCreate types. It runs before every
+// container start, because the runtime would create a directory in place of a path that has disappeared.
+func checkType(src *v1.HostPathVolumeSource) error {
 	kind := v1.HostPathUnset
 	if src.Type != nil {
 		kind = *src.Type

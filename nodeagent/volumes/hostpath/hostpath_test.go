@@ -9,7 +9,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestTypes(t *testing.T) {
+func TestCheckType_AllHostPathTypes(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "f")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -27,7 +27,7 @@ func TestTypes(t *testing.T) {
 		{v1.HostPathFileOrCreate, dir + "/made-file", true}, {v1.HostPathFileOrCreate, dir, false},
 		{v1.HostPathSocket, file, false}, {v1.HostPathCharDev, "/dev/null", true}, {v1.HostPathCharDev, file, false}, {v1.HostPathBlockDev, "/dev/null", false},
 	} {
-		err := check(&v1.HostPathVolumeSource{Path: c.path, Type: &c.kind})
+		err := checkType(&v1.HostPathVolumeSource{Path: c.path, Type: &c.kind})
 		if (err == nil) != c.ok || err != nil && !strings.Contains(err.Error(), c.path+" is not a ") {
 			t.Errorf("%s as %q: got %v, want it accepted: %t", c.path, c.kind, err, c.ok)
 		}

@@ -1,10 +1,8 @@
-// Package iscsi is the volumes on disks of iSCSI targets, reached by the host's own
-// open-iscsi.
+// Package iscsi is the volume plugin for iSCSI volumes. It uses the host's open-iscsi.
 //
-// Whoever asks for a volume is noted below the pod's directory before its target is
-// logged in to. So what a crash left is found, the last pod that leaves a disk has
-// this host forget it, and the last one that leaves a target logs out of it, if
-// noded logged in.
+// Each volume is checkpointed in its pod's directory before the login, so that it can be cleaned up after a crash. If
+// noded created the session, it removes a LUN's devices when the last pod releases the LUN, and logs out when the last
+// pod releases the target.
 package iscsi
 
 import (
@@ -28,42 +26,42 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Secret reads a Secret with the names and passwords of CHAP.
+// Secret reads a Secret that holds CHAP credentials.
 type Secret func(ctx context.Context, namespace, name string) (map[string][]byte, error)
 
-// Kind is kind.Kind for iSCSI.
+// Kind implements kind.Kind for iSCSI volumes.
 type Kind struct {
-	// Cluster is set before first use, and may be left empty where nothing is mounted.
+	// Cluster must be set before the first use. It may be empty if Mount is never called.
 	Cluster Cluster
 
-	root    string // the pods' directories
-	secret  Secret
-	owners  *podfiles.Owners
-	host    host
-	targets sync.Map // of chan struct{}, by name: one pod's end must not take a target from the next
-	wait    struct{ attach, unmount, logout, release, word time.Duration }
+	root        string // the parent of the pod directories
+	secret      Secret
+	owners      *podfiles.Owners
+	host        initiator
+	targetLocks sync.Map // IQN to chan struct{}; keeps one pod's logout from racing with another pod's login
+	timeouts    struct{ attach, unmount, logout, release, cancelGrace time.Duration }
 }
 
-// New makes the kind for volumes below root/UID. secret may be nil where nothing is mounted.
+// New returns the plugin for volumes below root/UID. secret may be nil if Mount is never called.
 func New(root string, secret Secret) *Kind {
-	k := &Kind{root: root, secret: secret, owners: &podfiles.Owners{Roots: []string{root}}, host: host{sys: "/sys", dev: "/dev", db: "/var/lib/iscsi/nodes", oldDB: "/etc/iscsi/nodes"}}
-	k.wait.attach = time.Minute       // for a target to answer and its disk to appear
-	k.wait.unmount = 30 * time.Second // for a disk to take what is not written yet
-	k.wait.logout = 30 * time.Second
-	k.wait.release = time.Minute  // for all that; then it goes on, and the pod's events say why it is still there
-	k.wait.word = 2 * time.Second // for who is stopped to say what it waited for
+	k := &Kind{root: root, secret: secret, owners: &podfiles.Owners{Roots: []string{root}}, host: initiator{sys: "/sys", dev: "/dev", db: "/var/lib/iscsi/nodes", oldDB: "/etc/iscsi/nodes"}}
+	k.timeouts.attach = time.Minute       // for the target to respond and the LUN to appear
+	k.timeouts.unmount = 30 * time.Second // for pending writes to reach the disk
+	k.timeouts.logout = 30 * time.Second
+	k.timeouts.release = time.Minute         // for the whole release, which then continues in the background with a pod event
+	k.timeouts.cancelGrace = 2 * time.Second // for a cancelled operation to return its own error
 	return k
 }
 
-// disk is one of a target's.
+// disk identifies a LUN of a target.
 type disk struct {
 	IQN       string   `json:"iqn"`
-	Portals   []string `json:"portals"` // ADDRESS:PORT, ways to the same target
+	Portals   []string `json:"portals"` // ADDRESS:PORT of each portal of the target
 	Interface string   `json:"interface"`
 	LUN       int32    `json:"lun"`
 }
 
-// source is a volume's, of the pod or of a claim.
+// source returns the iSCSI source of an inline volume or a PersistentVolume, or nil for other volume types.
 func source(v *kind.Volume) *v1.ISCSIPersistentVolumeSource {
 	switch {
 	case v.PV != nil:
@@ -103,17 +101,17 @@ func (k *Kind) Is(v *kind.Volume) bool { return source(v) != nil }
 func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
 	src := source(v)
 	place := kind.Place{Path: v.Dir, Block: v.Block(), ReadOnly: v.ReadOnly || src.ReadOnly}
-	if there, err := mounts.Is(v.Dir); err != nil || there {
+	if mounted, err := mounts.Is(v.Dir); err != nil || mounted {
 		return place, err
 	}
 	if src.InitiatorName != nil && *src.InitiatorName != "" {
-		return place, errors.New("an initiatorName of a volume's own is not supported by this node: set the host's in /etc/iscsi/initiatorname.iscsi, and leave it out here")
+		return place, errors.New("a per-volume initiatorName is not supported by this node: set it in /etc/iscsi/initiatorname.iscsi on the host and remove it from the volume")
 	}
-	within, cancel := context.WithTimeout(ctx, k.wait.attach)
+	timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.attach)
 	defer cancel()
-	device, err := k.attach(within, v, src)
+	device, err := k.attach(timeoutCtx, v, src)
 	if err != nil {
-		return place, fmt.Errorf("disk %d of iSCSI target %s: %w", src.Lun, src.IQN, err)
+		return place, fmt.Errorf("LUN %d of iSCSI target %s: %w", src.Lun, src.IQN, err)
 	}
 	if place.Block {
 		place.Path = device
@@ -132,64 +130,64 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
 	})
 }
 
-// alone calls f while nobody else logs in to a target or out of it. Nobody waits longer than ctx lives. f may go on: in
-// the kernel, where a disk does not answer, or with a login. Whoever comes next waits for its end.
-func (k *Kind) alone(ctx context.Context, iqn string, f func() error) error {
-	at, _ := k.targets.LoadOrStore(iqn, make(chan struct{}, 1))
-	turn := at.(chan struct{})
+// withTargetLock runs f while holding the target's lock, which serializes logins and logouts. It stops waiting when ctx
+// is cancelled. f may then still be blocked on an unresponsive disk or a login, and keeps the lock until it returns.
+func (k *Kind) withTargetLock(ctx context.Context, iqn string, f func() error) error {
+	at, _ := k.targetLocks.LoadOrStore(iqn, make(chan struct{}, 1))
+	lock := at.(chan struct{})
 	select {
-	case turn <- struct{}{}:
+	case lock <- struct{}{}:
 	case <-ctx.Done():
-		return fmt.Errorf("others of this host have waited for the target since before: %w", ctx.Err())
+		return fmt.Errorf("an earlier operation on this host is still waiting for the target: %w", ctx.Err())
 	}
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
-		defer func() { <-turn }()
-		ended <- f()
+		defer func() { <-lock }()
+		done <- f()
 	}()
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
 	select {
-	case err := <-ended: // it knows best what it waited for
+	case err := <-done: // prefer the more specific error of f
 		return err
-	case <-time.After(k.wait.word):
-		return fmt.Errorf("the target does not answer: %w", ctx.Err())
+	case <-time.After(k.timeouts.cancelGrace):
+		return fmt.Errorf("the target does not respond: %w", ctx.Err())
 	}
 }
 
-// attach logs in to the target, unless that is so, and returns the disk's device.
+// attach logs in to the target if necessary and returns the LUN's device path.
 func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersistentVolumeSource) (device string, err error) {
 	d := diskOf(src)
-	if strings.Contains(d.IQN, "/") { // open-iscsi has a directory of each target's name
-		return "", errors.New("there is a / in this name, and in no target's")
+	if strings.Contains(d.IQN, "/") { // open-iscsi uses the IQN as a directory name
+		return "", errors.New("invalid IQN: it must not contain /")
 	}
-	file, name := k.noteFile(v.Pod.UID, v.Name), claim(v, d)
-	var n note
+	file, name := k.checkpointFile(v.Pod.UID, v.Name), uniqueVolumeName(v, d)
+	var n checkpoint
 	var known bool
-	err = k.alone(ctx, d.IQN, func() error {
-		if ctx.Err() != nil { // the pod may have ended meanwhile
+	err = k.withTargetLock(ctx, d.IQN, func() error {
+		if ctx.Err() != nil { // the pod may have terminated while waiting for the lock
 			return ctx.Err()
 		}
 		sessions, err := k.host.sessions(d.IQN)
 		if err == nil {
-			_, err = d.atPortals(ctx, sessions) // before the record, which would keep the other target's session
+			_, err = d.atPortals(ctx, sessions) // check before the checkpoint is written, which would keep the other target's session open
 		}
 		if err == nil {
-			n, known, err = k.note(file, d, len(sessions) > 0)
+			n, known, err = k.saveCheckpoint(file, d, len(sessions) > 0)
 		}
 		return err
 	})
-	if err == nil && name != "" && n.Granted != boot() {
+	if err == nil && name != "" && n.Granted != bootID() {
 		err = k.acquire(ctx, file, n, name)
 	}
 	if err != nil {
 		return "", err
 	}
 	found := make(chan string, 1)
-	err = k.alone(ctx, d.IQN, func() error {
+	err = k.withTargetLock(ctx, d.IQN, func() error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -197,7 +195,7 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 		if err != nil {
 			return err
 		}
-		// For a pod that has the disk, one way to it is enough: what became of the others is multipathd's to see.
+		// One path is enough for a pod that already has the disk. multipathd monitors the others.
 		if len(sessions) == 0 || n.Made && !known && len(sessions) < len(d.Portals) {
 			settings, err := k.credentials(ctx, v, src)
 			if err != nil {
@@ -207,7 +205,7 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 				return err
 			}
 		}
-		device, err := k.host.device(ctx, sessions, d)
+		device, err := k.host.waitForDevice(ctx, sessions, d)
 		found <- device
 		return err
 	})
@@ -217,16 +215,17 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 	return <-found, nil
 }
 
-// longest is how long a setting of open-iscsi may be. It leaves out longer ones, and logs in without.
-const longest = 255
+// maxSettingLength is the maximum length of an open-iscsi setting. open-iscsi ignores a longer value and logs in
+// without it.
+const maxSettingLength = 255
 
-// credentials are the settings of open-iscsi for CHAP, by name.
+// credentials returns the open-iscsi CHAP settings for the volume.
 func (k *Kind) credentials(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersistentVolumeSource) (map[string]string, error) {
-	if !src.SessionCHAPAuth { // chapAuthDiscovery is for a discovery, which is not needed here
+	if !src.SessionCHAPAuth { // chapAuthDiscovery is ignored, because this plugin performs no discovery
 		return nil, nil
 	}
 	if src.SecretRef == nil {
-		return nil, errors.New("chapAuthSession is set, and no secretRef")
+		return nil, errors.New("chapAuthSession is set, but secretRef is missing")
 	}
 	namespace := src.SecretRef.Namespace
 	if namespace == "" {
@@ -237,14 +236,14 @@ func (k *Kind) credentials(ctx context.Context, v *kind.Volume, src *v1.ISCSIPer
 		return nil, fmt.Errorf("get secret %s/%s for CHAP: %w", namespace, src.SecretRef.Name, err)
 	}
 	out := map[string]string{"node.session.auth.authmethod": "CHAP"}
-	for _, key := range keys {
-		value := strings.TrimRight(string(secret[key]), "\r\n") // files end with one
+	for _, key := range chapKeys {
+		value := strings.TrimRight(string(secret[key]), "\r\n") // values that come from files often end in a newline
 		switch {
 		case value == "":
 		case strings.ContainsAny(value, "\r\n"):
 			return nil, fmt.Errorf("secret %s/%s: %s has a line break in it", namespace, src.SecretRef.Name, key)
-		case len(value) > longest:
-			return nil, fmt.Errorf("secret %s/%s: %s has %d characters, of which open-iscsi takes %d at most", namespace, src.SecretRef.Name, key, len(value), longest)
+		case len(value) > maxSettingLength:
+			return nil, fmt.Errorf("secret %s/%s: %s has %d characters, but open-iscsi accepts at most %d", namespace, src.SecretRef.Name, key, len(value), maxSettingLength)
 		default:
 			out[key] = value
 		}
@@ -258,42 +257,42 @@ func (k *Kind) credentials(ctx context.Context, v *kind.Volume, src *v1.ISCSIPer
 // Release implements kind.Kind.
 func (k *Kind) Release(ctx context.Context, uid types.UID) error {
 	var errs []error
-	for _, file := range k.files(uid) {
-		n, err := read(file)
+	for _, file := range k.checkpointFiles(uid) {
+		n, err := readCheckpoint(file)
 		if err == nil {
 			err = k.unmount(ctx, uid, strings.TrimSuffix(filepath.Base(file), ".json"))
 		}
 		if err == nil {
-			within, cancel := context.WithTimeout(ctx, k.wait.release)
-			err = k.alone(within, n.Disk.IQN, func() error { return k.release(ctx, file, n) })
+			timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.release)
+			err = k.withTargetLock(timeoutCtx, n.Disk.IQN, func() error { return k.release(ctx, file, n) })
 			cancel()
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("give back disk %d of iSCSI target %s: %w", n.Disk.LUN, n.Disk.IQN, err))
+			errs = append(errs, fmt.Errorf("release LUN %d of iSCSI target %s: %w", n.Disk.LUN, n.Disk.IQN, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (k *Kind) release(ctx context.Context, file string, n note) error {
-	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) { // an earlier try has ended since
+func (k *Kind) release(ctx context.Context, file string, n checkpoint) error {
+	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) { // an earlier attempt has finished in the meantime
 		return nil
 	}
-	ofTarget, ofDisk := 0, 0
-	for _, o := range k.notes(n.Disk.IQN) {
-		ofTarget++
+	targetUsers, lunUsers := 0, 0
+	for _, o := range k.targetCheckpoints(n.Disk.IQN) {
+		targetUsers++
 		if o.Disk.LUN == n.Disk.LUN {
-			ofDisk++
+			lunUsers++
 		}
 	}
-	if n.Made && ofDisk == 1 {
+	if n.Made && lunUsers == 1 {
 		sessions, err := k.host.sessions(n.Disk.IQN)
 		if err == nil {
-			err = k.host.forget(ctx, sessions, n.Disk)
+			err = k.host.deleteDevices(ctx, sessions, n.Disk)
 		}
-		if err == nil && ofTarget == 1 {
-			within, cancel := context.WithTimeout(ctx, k.wait.logout)
-			err = k.host.logout(within, n.Disk.IQN, sessions)
+		if err == nil && targetUsers == 1 {
+			timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.logout)
+			err = k.host.logout(timeoutCtx, n.Disk.IQN, sessions)
 			cancel()
 		}
 		if err != nil {
@@ -309,8 +308,8 @@ func (k *Kind) release(ctx context.Context, file string, n note) error {
 	return nil
 }
 
-// unmount takes off a volume, and what containers have of it by a subPath. A disk that does not answer is left to
-// itself for now: that it is in use keeps it here.
+// unmount unmounts a volume and its subPath mounts. A timeout is not an error here, because release keeps the session
+// while the device is busy.
 func (k *Kind) unmount(ctx context.Context, uid types.UID, volume string) error {
 	dir := filepath.Join(k.root, string(uid))
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
@@ -323,7 +322,7 @@ func (k *Kind) unmount(ctx context.Context, uid types.UID, volume string) error 
 	for _, m := range slices.Backward(below) {
 		rel := strings.TrimPrefix(m.Mountpoint, dir+"/")
 		if rel == "volumes/"+volume || rel == "volumes/"+volume+".new" || strings.HasPrefix(rel, "subpaths/"+volume+"/") {
-			if err := mounts.Unmount(ctx, m.Mountpoint, k.wait.unmount); err != nil && !errors.Is(err, mounts.ErrLate) {
+			if err := mounts.Unmount(ctx, m.Mountpoint, k.timeouts.unmount); err != nil && !errors.Is(err, mounts.ErrLate) {
 				return err
 			}
 		}
@@ -334,7 +333,7 @@ func (k *Kind) unmount(ctx context.Context, uid types.UID, volume string) error 
 // Pods implements kind.Kind.
 func (k *Kind) Pods() []types.UID {
 	var out []types.UID
-	for _, f := range k.files("*") {
+	for _, f := range k.checkpointFiles("*") {
 		if uid := types.UID(filepath.Base(filepath.Dir(filepath.Dir(f)))); !slices.Contains(out, uid) {
 			out = append(out, uid)
 		}

@@ -17,8 +17,8 @@ func sessionPortals(session string) []string {
 	connections, _ := filepath.Glob(session + "/device/connection*/iscsi_connection/connection*")
 	for _, c := range connections {
 		for _, prefix := range []string{"persistent_", ""} {
-			if address := attribute(c, prefix+"address"); address != "" {
-				out = append(out, net.JoinHostPort(address, attribute(c, prefix+"port")))
+			if address := readAttribute(c, prefix+"address"); address != "" {
+				out = append(out, net.JoinHostPort(address, readAttribute(c, prefix+"port")))
 			}
 		}
 	}
@@ -43,9 +43,9 @@ func samePortal(ctx context.Context, a, b string) bool {
 	})
 }
 
-// atPortals returns those of the sessions that are at one of the disk's portals. It is an error if there are sessions and
-// none is: IQNs are not unique, since appliances come with the same default name, so such a session may lead to another
-// appliance's disk. A second login is no way out: were it the same target, the host would have each disk twice.
+// atPortals returns the sessions that use one of the disk's portals. It fails if there are sessions but none matches.
+// IQNs are not unique, because appliances ship with the same default name, so such a session may lead to another
+// appliance's disk. A second login is unsafe too: if the target is the same, the host would see each disk twice.
 func (d disk) atPortals(ctx context.Context, sessions []string) ([]string, error) {
 	var matching, others []string
 	for _, s := range sessions {

@@ -17,73 +17,75 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
-// ours are the settings of records that noded makes: nothing is logged in to at boot, before the pods' own time, only
-// the disks of volumes are looked for, and a portal that does not answer is given up after half a minute.
-var ours = map[string]string{"node.startup": "manual", "node.session.scan": "manual", "node.session.initial_login_retry_max": "2"}
+// defaultSettings apply to the node records that noded creates. They disable login at boot and automatic LUN scans, and
+// give up on an unresponsive portal after 30 seconds.
+var defaultSettings = map[string]string{"node.startup": "manual", "node.session.scan": "manual", "node.session.initial_login_retry_max": "2"}
 
-// mark is in the records that noded writes to. open-iscsi reads over it, and leaves it out when it writes them itself:
-// then they are somebody else's.
-const mark = "# noded"
+// ownerMarker identifies the node records that noded has written. open-iscsi ignores it and drops it when it rewrites a
+// record, which then no longer belongs to noded.
+const ownerMarker = "# noded"
 
-// static is in records that `-o new` made, and not in those of a discovery; open is in those without a password.
+// staticLine appears in records that were created with `-o new` rather than by discovery. noAuthLine appears in records
+// without a password.
 const (
-	static = "\nnode.discovery_type = static\n"
-	open   = "\nnode.session.auth.authmethod = None\n"
+	staticLine = "\nnode.discovery_type = static\n"
+	noAuthLine = "\nnode.session.auth.authmethod = None\n"
 )
 
-// keys are the settings that Secrets have.
-var keys = []string{"node.session.auth.username", "node.session.auth.password", "node.session.auth.username_in", "node.session.auth.password_in"}
+// chapKeys lists the settings that are read from a CHAP Secret.
+var chapKeys = []string{"node.session.auth.username", "node.session.auth.password", "node.session.auth.username_in", "node.session.auth.password_in"}
 
-// prepare sees that there is open-iscsi's record of a portal, with the settings in it. iscsiadm takes them as
-// arguments alone, which every process of the host can read.
+// prepareRecord ensures that open-iscsi has a node record for the portal with the given settings. It edits the file
+// directly, because iscsiadm accepts settings only as arguments, which every process on the host can read.
 //
-// A record that was there before is used as it is. If the volume has a password, it is put into one that has none, as
-// those of a discovery, until the last pod leaves the target.
-func (h host) prepare(ctx context.Context, d disk, portal string, settings map[string]string) error {
-	file, text, err := h.file(d, portal)
-	made := errors.Is(err, fs.ErrNotExist) || strings.Contains(text, mark) && strings.Contains(text, static)
-	if err == nil && !made { // an upgrade of open-iscsi may have left the file in a directory that it no longer reads
-		made = hosttool.Code(iscsiadm(ctx, d.record(portal, "-o", "show")...)) == notFound
+// An existing record is reused. If it has no password, as after a discovery, the volume's password is added to it until
+// the last pod releases the target.
+func (h initiator) prepareRecord(ctx context.Context, d disk, portal string, settings map[string]string) error {
+	file, text, err := h.findRecord(d, portal)
+	create := errors.Is(err, fs.ErrNotExist) || strings.Contains(text, ownerMarker) && strings.Contains(text, staticLine)
+	if err == nil && !create { // an upgrade of open-iscsi may have left the file in a directory that it no longer reads
+		create = hosttool.Code(iscsiadm(ctx, d.nodeArgs(portal, "-o", "show")...)) == exitNotFound
 	}
-	if made { // anew, for a password that changed
-		if err := iscsiadm(ctx, d.record(portal, "-o", "new")...); err != nil {
+	if create { // recreate the record, because the password may have changed
+		if err := iscsiadm(ctx, d.nodeArgs(portal, "-o", "new")...); err != nil {
 			return err
 		}
-		file, text, err = h.file(d, portal)
+		file, text, err = h.findRecord(d, portal)
 	}
 	all := maps.Clone(settings)
 	switch {
 	case err != nil:
 		return err
-	case made:
-		all = maps.Clone(ours)
+	case create:
+		all = maps.Clone(defaultSettings)
 		maps.Copy(all, settings)
-	case strings.Contains(text, mark):
-		text = without(text)
+	case strings.Contains(text, ownerMarker):
+		text = stripCredentials(text)
 	case len(settings) == 0:
 		return nil
-	case !strings.Contains(text, open):
-		return fmt.Errorf("this host has a password for the target that is not the volume's; where nobody needs it, `iscsiadm -m node -T %s -o delete` lets noded make its own record", d.IQN)
+	case !strings.Contains(text, noAuthLine):
+		return fmt.Errorf("this host already has its own CHAP password for the target; if it is not needed, run `iscsiadm -m node -T %s -o delete` so that noded can create its own record", d.IQN)
 	}
-	return h.write(d.IQN, file, merge(text, all))
+	return h.writeRecord(d.IQN, file, mergeSettings(text, all))
 }
 
-// write takes another name outside of the records first: iscsiadm takes whatever is there for one.
-func (h host) write(iqn, file, text string) error {
+// writeRecord replaces a node record atomically. The temporary file is outside the database directory, because iscsiadm
+// treats every file in there as a record.
+func (h initiator) writeRecord(iqn, file, text string) error {
 	db, _, _ := strings.Cut(file, "/"+iqn+"/")
-	beside := filepath.Join(filepath.Dir(db), ".noded-"+iqn)
-	if err := atomicfile.Write(beside, strings.NewReader(text), 0o600); err != nil {
+	tmp := filepath.Join(filepath.Dir(db), ".noded-"+iqn)
+	if err := atomicfile.Write(tmp, strings.NewReader(text), 0o600); err != nil {
 		return err
 	}
-	return atomicfile.Rename(beside, file)
+	return atomicfile.Rename(tmp, file)
 }
 
-// clear removes the records of a target that noded made, and what it wrote into others.
-func (h host) clear(iqn string) error {
-	return errors.Join(h.clearIn(h.db, iqn), h.clearIn(h.oldDB, iqn))
+// removeRecords deletes the target's records that noded created, and removes noded's settings from the others.
+func (h initiator) removeRecords(iqn string) error {
+	return errors.Join(h.removeRecordsIn(h.db, iqn), h.removeRecordsIn(h.oldDB, iqn))
 }
 
-func (h host) clearIn(db, iqn string) error {
+func (h initiator) removeRecordsIn(db, iqn string) error {
 	dir := filepath.Join(db, iqn)
 	err := filepath.WalkDir(dir, func(file string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
@@ -92,14 +94,14 @@ func (h host) clearIn(db, iqn string) error {
 		b, err := os.ReadFile(file)
 		text := string(b)
 		switch {
-		case err != nil || !strings.Contains(text, mark):
+		case err != nil || !strings.Contains(text, ownerMarker):
 			return err
-		case strings.Contains(text, static):
+		case strings.Contains(text, staticLine):
 			err = os.Remove(file)
-			_ = os.Remove(filepath.Dir(file)) // if that was all
+			_ = os.Remove(filepath.Dir(file)) // succeeds only if the directory is now empty
 			return err
 		}
-		return h.write(iqn, file, without(text))
+		return h.writeRecord(iqn, file, stripCredentials(text))
 	})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove noded's records of the target from %s: %w", dir, err)
@@ -107,8 +109,9 @@ func (h host) clearIn(db, iqn string) error {
 	return nil
 }
 
-// file finds open-iscsi's record of a portal, and reads it. If both directories have one, it is the newer one.
-func (h host) file(d disk, portal string) (path, text string, err error) {
+// findRecord returns the path and text of the node record for a portal. If both databases have one, it returns the
+// newer.
+func (h initiator) findRecord(d disk, portal string) (path, text string, err error) {
 	address, port, err := net.SplitHostPort(portal)
 	if err != nil {
 		return "", "", err
@@ -119,7 +122,7 @@ func (h host) file(d disk, portal string) (path, text string, err error) {
 		dir := filepath.Join(db, d.IQN)
 		err := filepath.WalkDir(dir, func(p string, e fs.DirEntry, err error) error {
 			rel, _ := filepath.Rel(dir, p)
-			// ADDRESS,PORT or ADDRESS,PORT,GROUP/INTERFACE, as open-iscsi's version has it.
+			// The layout is ADDRESS,PORT or ADDRESS,PORT,GROUP/INTERFACE, depending on the version of open-iscsi.
 			if err != nil || !e.Type().IsRegular() || rel != at && (!strings.HasPrefix(rel, at+",") || e.Name() != d.Interface) {
 				return err
 			}
@@ -140,24 +143,24 @@ func (h host) file(d disk, portal string) (path, text string, err error) {
 	return path, string(b), err
 }
 
-// merge puts settings into a record's text, in place of those that are there, and marks it.
-func merge(record string, settings map[string]string) string {
-	set := []string{mark}
+// mergeSettings adds or replaces settings in a record's text and adds ownerMarker.
+func mergeSettings(record string, settings map[string]string) string {
+	set := []string{ownerMarker}
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		set = append(set, name+" = "+settings[name])
 	}
-	return edit(record, set, func(name string) bool { _, there := settings[name]; return there })
+	return editRecord(record, set, func(name string) bool { _, ok := settings[name]; return ok })
 }
 
-// without takes out of a record what merge put into one without a password.
-func without(record string) string {
-	return edit(record, []string{strings.TrimSpace(open)}, func(name string) bool {
-		return name == mark || name == "node.session.auth.authmethod" || slices.Contains(keys, name)
+// stripCredentials undoes mergeSettings for a record that originally had no password.
+func stripCredentials(record string) string {
+	return editRecord(record, []string{strings.TrimSpace(noAuthLine)}, func(name string) bool {
+		return name == ownerMarker || name == "node.session.auth.authmethod" || slices.Contains(chapKeys, name)
 	})
 }
 
-// edit adds lines at a record's end, and drops others by their names.
-func edit(record string, add []string, drop func(name string) bool) string {
+// editRecord appends lines to a record and removes the settings for which drop returns true.
+func editRecord(record string, add []string, drop func(name string) bool) string {
 	var out []string
 	for line := range strings.Lines(record) {
 		line = strings.TrimRight(line, "\r\n")

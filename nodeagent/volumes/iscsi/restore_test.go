@@ -83,7 +83,7 @@ func (n *testNode) expectRefused(when string) {
 		err := n.write(ctx)
 		n.refused = nil
 		cancel()
-		if err == nil || !strings.Contains(err.Error(), "has not given it to this node") {
+		if err == nil || !strings.Contains(err.Error(), "is not attached to this node yet") {
 			n.t.Errorf("%s: node %s got %v, want to wait for the disk", when, n.name, err)
 		}
 		n.cluster.Settle(n.t)
@@ -105,17 +105,17 @@ func startCluster(t *testing.T, objects ...apiruntime.Object) *runtimetest.Clust
 
 // A pod moves from node a to node b after a snapshot. The snapshot is restored while b is cut off and keeps writing.
 func TestKernelPodsAfterRestore_NeverTwoWriters(t *testing.T) {
-	first := serve(t, right)
+	first := startKernelTarget(t, validSecret)
 	if first == nil {
 		return
 	}
 	ctx := t.Context()
 	second := New(t.TempDir(), first.secret)
-	second.wait = first.wait
+	second.timeouts = first.timeouts
 	pv := &v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "v"}, Spec: v1.PersistentVolumeSpec{
 		AccessModes:            []v1.PersistentVolumeAccessMode{v1.ReadWriteOnce},
 		ClaimRef:               &v1.ObjectReference{Namespace: "ns", Name: "c", UID: "claim"},
-		PersistentVolumeSource: v1.PersistentVolumeSource{ISCSI: source(volume(first, "", chap(1)))},
+		PersistentVolumeSource: v1.PersistentVolumeSource{ISCSI: source(volume(first, "", chapSource(1)))},
 	}}
 	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c", UID: "claim"},
 		Spec: v1.PersistentVolumeClaimSpec{VolumeName: "v"}, Status: v1.PersistentVolumeClaimStatus{Phase: v1.ClaimBound}}
@@ -170,7 +170,7 @@ func TestKernelPodsAfterRestore_NeverTwoWriters(t *testing.T) {
 	if want := "abbba"; string(got) != want {
 		t.Errorf("got writers %q, %v, want %q", got, err, want)
 	}
-	if a.stop(); len(left()) != 0 {
-		t.Errorf("got %q left on the host, want nothing", left())
+	if a.stop(); len(hostLeftovers()) != 0 {
+		t.Errorf("got %q left on the host, want nothing", hostLeftovers())
 	}
 }

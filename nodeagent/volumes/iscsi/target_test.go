@@ -23,9 +23,9 @@ const (
 	password = "only-for-the-target"
 )
 
-// serve makes an iSCSI target of the kernel with two empty disks behind two portals, which asks for CHAP, and runs
-// open-iscsi's daemon. There is one in the guest alone: test/guest/storage runs these tests for sure, elsewhere it returns nil.
-func serve(t *testing.T, secret map[string][]byte) *Kind {
+// startKernelTarget creates a kernel iSCSI target with CHAP, two empty LUNs and two portals, and starts iscsid. This
+// works only in the QEMU guest, where test/guest/storage runs these tests. Elsewhere it returns nil.
+func startKernelTarget(t *testing.T, secret map[string][]byte) *Kind {
 	t.Helper()
 	if os.Getenv("TRIPOD_GUEST") == "" {
 		return nil
@@ -65,41 +65,41 @@ func serve(t *testing.T, secret map[string][]byte) *Kind {
 		ok(os.Mkdir(group+"/np/127.0.0.2:3260", 0o755))
 		write(group+"/enable", "1")
 		ok(os.MkdirAll("/run/lock/iscsi", 0o755))
-		write("/etc/passwd", "root:x:0:0:root:/:/bin/sh\n") // whom iscsid serves
+		write("/etc/passwd", "root:x:0:0:root:/:/bin/sh\n") // iscsid looks up its client's user name
 		write("/etc/iscsi/initiatorname.iscsi", "InitiatorName=iqn.2026-01.example:"+user+"\n")
 	}
-	var said bytes.Buffer
+	var output bytes.Buffer
 	daemon := exec.Command("iscsid", "-f")
-	daemon.Stdout, daemon.Stderr = &said, &said
+	daemon.Stdout, daemon.Stderr = &output, &output
 	ok(daemon.Start())
 	t.Cleanup(func() {
 		_ = daemon.Process.Kill()
 		_ = daemon.Wait()
-		if strings.Contains(said.String(), password) {
+		if strings.Contains(output.String(), password) {
 			t.Error("the password is in a log")
 		}
 		if t.Failed() {
-			t.Logf("iscsid: %s", &said)
+			t.Logf("iscsid: %s", &output)
 		}
 	})
 	k := New(t.TempDir(), func(_ context.Context, namespace, name string) (map[string][]byte, error) {
 		if namespace != "ns" || name != "chap" {
-			t.Errorf("secret %s/%s", namespace, name)
+			t.Errorf("got secret %s/%s, want ns/chap", namespace, name)
 		}
 		return secret, nil
 	})
-	k.wait.attach, k.wait.unmount, k.wait.logout, k.wait.release = 10*time.Minute, 10*time.Minute, 10*time.Minute, 20*time.Minute // an emulated processor on a busy machine
+	k.timeouts.attach, k.timeouts.unmount, k.timeouts.logout, k.timeouts.release = 10*time.Minute, 10*time.Minute, 10*time.Minute, 20*time.Minute // an emulated CPU on a busy machine is slow
 	return k
 }
 
-func chap(lun int32) *v1.ISCSIVolumeSource {
+func chapSource(lun int32) *v1.ISCSIVolumeSource {
 	return &v1.ISCSIVolumeSource{TargetPortal: "127.0.0.1", IQN: iqn, Lun: lun, SessionCHAPAuth: true, SecretRef: &v1.LocalObjectReference{Name: "chap"}}
 }
 
-var right = map[string][]byte{"node.session.auth.username": []byte(user), "node.session.auth.password": []byte(password)}
+var validSecret = map[string][]byte{"node.session.auth.username": []byte(user), "node.session.auth.password": []byte(password)}
 
-// left is what a target has left on this host.
-func left() (out []string) {
+// hostLeftovers returns the sessions, node records and devices that exist on this host.
+func hostLeftovers() (out []string) {
 	for _, p := range []string{"/sys/class/iscsi_session/*", "/etc/iscsi/nodes/*/*", "/sys/block/sd*", "/sys/block/dm-*"} {
 		found, _ := filepath.Glob(p)
 		out = append(out, found...)
@@ -107,14 +107,14 @@ func left() (out []string) {
 	return out
 }
 
-func TestKernelPodsHaveDisksOfATarget(t *testing.T) {
-	k := serve(t, right)
+func TestKernelPods_MountLUNs(t *testing.T) {
+	k := startKernelTarget(t, validSecret)
 	if k == nil {
 		return
 	}
 	group := int64(4242)
 	for i, uid := range []types.UID{"a", "b", "b"} { // b's container starts twice
-		v := volume(k, uid, chap(int32(min(i, 1))))
+		v := volume(k, uid, chapSource(int32(min(i, 1))))
 		v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: &group}
 		place, err := k.Mount(t.Context(), v)
 		if err != nil {
@@ -122,17 +122,17 @@ func TestKernelPodsHaveDisksOfATarget(t *testing.T) {
 		}
 		name := place.Path + "/" + string(uid)
 		if b, _ := os.ReadFile(name); i == 2 && string(b) != "x" {
-			t.Errorf("%q", b)
+			t.Errorf("got %q, want the data from before the restart", b)
 		}
 		if err := os.WriteFile(name, []byte("x"), 0o644); err != nil {
 			t.Error(err)
 		}
 		var st unix.Stat_t
 		if err := unix.Stat(name, &st); err != nil || st.Gid != 4242 {
-			t.Errorf("%s has the group %d, %v", name, st.Gid, err)
+			t.Errorf("%s: got group %d, %v, want 4242", name, st.Gid, err)
 		}
 		if disks, _ := filepath.Glob("/sys/block/sd*"); len(disks) != min(i, 1)+1 {
-			t.Errorf("disks of pods, and they alone, are this host's: %q", disks)
+			t.Errorf("got disks %q, want only those that pods use", disks)
 		}
 	}
 	records, _ := filepath.Glob("/etc/iscsi/nodes/*/*")
@@ -140,29 +140,29 @@ func TestKernelPodsHaveDisksOfATarget(t *testing.T) {
 		fi, err := os.Stat(r)
 		b, _ := os.ReadFile(r)
 		if err != nil || fi.Mode().Perm() != 0o600 || !strings.Contains(string(b), password) {
-			t.Errorf("%s: %v, %v", r, fi.Mode(), err)
+			t.Errorf("%s: got mode %v, %v, want 0600 and the password in the record", r, fi.Mode(), err)
 		}
 	}
 	if len(records) != 1 {
-		t.Errorf("records %q", records)
+		t.Errorf("got records %q, want one", records)
 	}
-	again := New(k.root, nil) // noded was killed
-	again.wait = k.wait
-	if _, err := again.Mount(t.Context(), volume(k, "a", chap(0))); err != nil {
+	restarted := New(k.root, nil) // noded was killed
+	restarted.timeouts = k.timeouts
+	if _, err := restarted.Mount(t.Context(), volume(k, "a", chapSource(0))); err != nil {
 		t.Error(err)
 	}
 	for i, uid := range []types.UID{"a", "b"} {
 		if disks, _ := filepath.Glob("/sys/block/sd*"); len(disks) != 2-i {
-			t.Errorf("before %s's end: %q", uid, disks)
+			t.Errorf("before releasing pod %s: got disks %q, want one per remaining pod", uid, disks)
 		}
-		if err := again.Release(t.Context(), uid); err != nil {
+		if err := restarted.Release(t.Context(), uid); err != nil {
 			t.Error(err)
 		}
 	}
-	if l := left(); len(l) != 0 || len(again.Pods()) != 0 {
-		t.Errorf("left: %q, of pods %q", l, again.Pods())
+	if l := hostLeftovers(); len(l) != 0 || len(restarted.Pods()) != 0 {
+		t.Errorf("got leftovers %q and pods %q, want none", l, restarted.Pods())
 	}
-	// What was written is there for the next one, which has it as a device.
+	// The next pod uses the LUN as a raw block volume and sees the file system.
 	block := v1.PersistentVolumeBlock
 	v := volume(k, "c", nil)
 	v.Source, v.PV = nil, &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{VolumeMode: &block, PersistentVolumeSource: v1.PersistentVolumeSource{
@@ -177,31 +177,31 @@ func TestKernelPodsHaveDisksOfATarget(t *testing.T) {
 	}
 	b := make([]byte, 2)
 	if _, err := f.ReadAt(b, 1024+0x38); err != nil || b[0] != 0x53 || b[1] != 0xef {
-		t.Errorf("no ext4: %x, %v", b, err)
+		t.Errorf("got %x, %v, want the ext4 magic number", b, err)
 	}
 	f.Close()
-	if err := k.Release(t.Context(), "c"); err != nil || len(left()) != 0 {
-		t.Errorf("left: %q, %v", left(), err)
+	if err := k.Release(t.Context(), "c"); err != nil || len(hostLeftovers()) != 0 {
+		t.Errorf("got leftovers %q, %v, want none", hostLeftovers(), err)
 	}
 }
 
-func TestKernelATargetThatRefusesThePassword(t *testing.T) {
-	k := serve(t, map[string][]byte{"node.session.auth.username": []byte(user), "node.session.auth.password": []byte("not-" + password)})
+func TestKernelTarget_WrongPassword(t *testing.T) {
+	k := startKernelTarget(t, map[string][]byte{"node.session.auth.username": []byte(user), "node.session.auth.password": []byte("not-" + password)})
 	if k == nil {
 		return
 	}
-	_, err := k.Mount(t.Context(), volume(k, "a", chap(0)))
+	_, err := k.Mount(t.Context(), volume(k, "a", chapSource(0)))
 	if err == nil || !strings.Contains(err.Error(), "authorization") || strings.Contains(err.Error(), password) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an authorization error without the password", err)
 	}
-	if err := k.Release(t.Context(), "a"); err != nil || len(left()) != 0 {
-		t.Errorf("left: %q, %v", left(), err)
+	if err := k.Release(t.Context(), "a"); err != nil || len(hostLeftovers()) != 0 {
+		t.Errorf("got leftovers %q, %v, want none", hostLeftovers(), err)
 	}
 }
 
-// The first thing that people do with a target leaves records without a password.
-func TestKernelATargetThatWasDiscovered(t *testing.T) {
-	k := serve(t, right)
+// Operators usually run a discovery first, which leaves node records without a password.
+func TestKernelTarget_AfterDiscovery(t *testing.T) {
+	k := startKernelTarget(t, validSecret)
 	if k == nil {
 		return
 	}
@@ -209,41 +209,41 @@ func TestKernelATargetThatWasDiscovered(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	defer func() { _ = exec.Command("iscsiadm", "-m", "node", "-o", "delete").Run() }()
-	before := left()
+	before := hostLeftovers()
 	if len(before) != 2 {
-		t.Fatalf("found %q", before)
+		t.Fatalf("got discovered records %q, want 2", before)
 	}
-	if _, err := k.Mount(t.Context(), volume(k, "a", chap(0))); err != nil {
+	if _, err := k.Mount(t.Context(), volume(k, "a", chapSource(0))); err != nil {
 		t.Fatal(err)
 	}
-	if err := k.Release(t.Context(), "a"); err != nil || !slices.Equal(left(), before) {
-		t.Errorf("left: %q, %v", left(), err)
+	if err := k.Release(t.Context(), "a"); err != nil || !slices.Equal(hostLeftovers(), before) {
+		t.Errorf("got %q, %v, want only the discovered records", hostLeftovers(), err)
 	}
 	for _, r := range before {
 		if b, err := os.ReadFile(r + "/default"); err != nil || strings.Contains(string(b), password) {
-			t.Errorf("%s: %v", r, err)
+			t.Errorf("%s: got error %v, want a readable record without the password", r, err)
 		}
 	}
 }
 
-// Where one target answers at two addresses, multipathd makes one disk of what the kernel has twice.
-func TestKernelADiskWithTwoWays(t *testing.T) {
-	k := serve(t, right)
+// With two portals the kernel sees a LUN twice, and multipathd combines the paths into one device.
+func TestKernelTarget_Multipath(t *testing.T) {
+	k := startKernelTarget(t, validSecret)
 	if k == nil {
 		return
 	}
-	src := chap(1)
+	src := chapSource(1)
 	src.Portals = []string{"127.0.0.2"}
 	v := volume(k, "a", src)
 	if _, err := k.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), "multipath-tools") {
-		t.Errorf("without multipathd: %v", err)
+		t.Errorf("without multipathd: got %v, want advice to install multipath-tools", err)
 	}
 	sessions, _ := k.host.sessions(iqn)
-	ways := k.host.ways(sessions, "1")
-	if len(ways) != 2 {
-		t.Fatalf("ways to the disk: %q", ways)
+	paths := k.host.lunPaths(sessions, "1")
+	if len(paths) != 2 {
+		t.Fatalf("got paths %q, want 2", paths)
 	}
-	table := "0 131072 multipath 0 0 1 1 round-robin 0 2 1 " + attribute(ways[0], "dev") + " 1 " + attribute(ways[1], "dev") + " 1"
+	table := "0 131072 multipath 0 0 1 1 round-robin 0 2 1 " + readAttribute(paths[0], "dev") + " 1 " + readAttribute(paths[1], "dev") + " 1"
 	if out, err := exec.Command("dmsetup", "create", "--noudevsync", "--noudevrules", "--uuid", "mpath-test", "--table", table, "mpatha").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -252,9 +252,9 @@ func TestKernelADiskWithTwoWays(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := exec.Command("dmsetup", "info", "--columns", "--noheadings", "--options", "open", "mpatha").CombinedOutput(); strings.TrimSpace(string(b)) != "1" {
-		t.Errorf("the volume at %s is not on what multipathd made: %s, %v", place.Path, b, err)
+		t.Errorf("volume at %s: got open count %s, %v for the multipath device, want 1", place.Path, b, err)
 	}
-	if err := k.Release(t.Context(), "a"); err != nil || len(left()) != 0 {
-		t.Errorf("left: %q, %v", left(), err)
+	if err := k.Release(t.Context(), "a"); err != nil || len(hostLeftovers()) != 0 {
+		t.Errorf("got leftovers %q, %v, want none", hostLeftovers(), err)
 	}
 }

@@ -1,5 +1,5 @@
-// Package kind says what a kind of volume is: NFS, a CSI driver's, a directory
-// of the host and so on, each a package of its own beside this one.
+// Package kind defines the interface of volume plugins. Each plugin, such as NFS, CSI or hostPath, is a sibling
+// package.
 package kind
 
 import (
@@ -12,27 +12,27 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// Volume is one volume of one pod. Either Source or PV says what it is.
+// Volume is one volume of one pod. Exactly one of Source and PV is set.
 type Volume struct {
 	Pod    *v1.Pod
-	Name   string               // in the pod
-	Source *v1.VolumeSource     // of the pod's own spec; nil for a claim's
-	PV     *v1.PersistentVolume // that the claim is bound to; nil for the pod's own
+	Name   string               // the volume's name in the pod spec
+	Source *v1.VolumeSource     // the inline source; nil for a PVC
+	PV     *v1.PersistentVolume // the volume that the PVC is bound to; nil for an inline volume
 	Claim  *v1.PersistentVolumeClaim
-	// ReadOnly is set where the pod may not write to its claim.
+	// ReadOnly is true if the pod references the PVC as read-only.
 	ReadOnly bool
-	// Dir is the pod's own directory for the volume. It may not be there yet. It is
-	// removed after the kind's Release, and nothing that is mounted there with it.
+	// Dir is the pod's directory for the volume, which may not exist yet. It is removed after the plugin's Release,
+	// without deleting the content of anything mounted there.
 	Dir string
-	// Container is the one that is to start; nil while the pod is prepared, before any does.
+	// Container is the container that is about to start. It is nil while the pod is being prepared.
 	Container *v1.Container
-	// Warn tells of the volume in an event of the pod.
+	// Warn records a Warning event on the pod.
 	Warn func(reason, message string)
-	// Note tells of the volume, where all is well, in an event of the pod and one of its claim; nil: nobody is told.
+	// Note records a Normal event on the pod and on its PVC. It may be nil.
 	Note func(reason, message string)
 }
 
-// FSGroup is the group that the pod wants volumes to belong to; nil: it does not say.
+// FSGroup returns the pod's fsGroup, or nil if it is not set.
 func (v *Volume) FSGroup() *int64 {
 	if v.Pod.Spec.SecurityContext == nil {
 		return nil
@@ -40,51 +40,50 @@ func (v *Volume) FSGroup() *int64 {
 	return v.Pod.Spec.SecurityContext.FSGroup
 }
 
-// Block says whether the volume is a device, and not files.
+// Block reports whether the volume has volumeMode Block.
 func (v *Volume) Block() bool {
 	return v.PV != nil && v.PV.Spec.VolumeMode != nil && *v.PV.Spec.VolumeMode == v1.PersistentVolumeBlock
 }
 
-// Bidirectional says whether what containers mount in the volume is to reach the host.
+// Bidirectional reports whether any container mounts the volume with Bidirectional propagation.
 func (v *Volume) Bidirectional() bool {
 	return slices.ContainsFunc(pods.Containers(v.Pod), func(c v1.Container) bool {
 		return slices.ContainsFunc(c.VolumeMounts, func(vm v1.VolumeMount) bool { return vm.Name == v.Name && Bidirectional(&vm) })
 	})
 }
 
-// Bidirectional says it of one container's mount.
+// Bidirectional reports whether a volume mount has Bidirectional propagation.
 func Bidirectional(vm *v1.VolumeMount) bool {
 	return vm.MountPropagation != nil && *vm.MountPropagation == v1.MountPropagationBidirectional
 }
 
-// Place is where a volume is on the host, and how containers get it.
+// Location is a volume's path on the host and how it is mounted into containers.
 type Place struct {
-	Path     string // a directory, a file, or with Block a device
+	Path     string // a directory, a file or, if Block is set, a device
 	Block    bool
 	ReadOnly bool
-	// Relabel is set where the files are this pod's alone, so that the runtime may
-	// give them the pod's SELinux label.
+	// Relabel is true if only this pod uses the files, so that the runtime may give them the pod's SELinux label.
 	Relabel bool
 }
 
-// Kind makes volumes of one kind be there, and takes them down. What it must know
-// to take one down is on the host: the process may have been another.
+// Kind is a volume plugin: it sets up and tears down volumes of one type. It must keep the state needed for teardown on
+// the host, because noded may restart in between.
 type Kind interface {
-	// Is says whether the volume is of this kind.
+	// Is reports whether this plugin handles the volume.
 	Is(*Volume) bool
-	// Mount makes the volume be there, and is called again before each start of a
-	// container: it goes on from what is there.
+	// Mount sets up the volume. It is called again before every container start, so it must be idempotent and resume a
+	// partial setup.
 	Mount(context.Context, *Volume) (Place, error)
-	// Release takes down what a pod has of this kind. No process of the pod is left.
-	// Pods that have nothing are asked for too, also by `noded reset`, where the node
-	// agent does not run, and the API may not be asked.
+	// Release tears down a pod's volumes of this type after all its processes have exited. It is also called for pods
+	// without such volumes, and by `noded reset`, where the node agent is not running and the API server must not be
+	// used.
 	Release(context.Context, types.UID) error
-	// Pods are those that have something of this kind, as the host alone tells.
+	// Pods returns the pods that have volumes of this type, using only state on the host.
 	Pods() []types.UID
 }
 
-// Refresher is a Kind that looks after volumes while they are used: new content,
-// another size. It is asked every minute or so.
+// Refresher is a Kind that updates volumes while they are in use, for example their content or size. Refresh is called
+// about once a minute.
 type Refresher interface {
 	Refresh(context.Context, *Volume) error
 }

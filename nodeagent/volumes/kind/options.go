@@ -7,8 +7,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// MountOptions are the options with which a PersistentVolume is to be mounted. The
-// annotation is older than the field, still valid, and wins as with kubelet.
+// MountOptions returns the mount options of a PersistentVolume. As in kubelet, the legacy annotation takes precedence
+// over the field.
 func MountOptions(pv *v1.PersistentVolume) []string {
 	options := pv.Spec.MountOptions
 	if a, set := pv.Annotations[v1.MountOptionAnnotation]; set {

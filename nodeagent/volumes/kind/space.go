@@ -2,14 +2,14 @@ package kind
 
 import "context"
 
-// Space is how full a volume is: bytes and inodes, 0 for what is not known.
+// Space is the capacity and usage of a volume, in bytes and inodes. Unknown values are 0.
 type Space struct {
 	Capacity, Available, Used      int64
 	Inodes, InodesFree, InodesUsed int64
 }
 
-// Measurer is a Kind that can tell how full its volumes are. Of others, the file system at the volume's Dir
-// is asked. It is asked every minute or so, beside everything else.
+// Measurer is a Kind that reports the usage of its volumes. For other plugins, the file system at Volume.Dir is
+// queried. Measure is called about once a minute, concurrently with the other methods.
 type Measurer interface {
 	Measure(context.Context, *Volume) (Space, error)
 }

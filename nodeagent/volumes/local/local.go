@@ -1,4 +1,4 @@
-// Package local has PersistentVolumes that are directories of the host's own disks.
+// Package local is the volume plugin for local PersistentVolumes whose path is a directory.
 package local
 
 import (
@@ -14,16 +14,16 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Kind is volumes of local.
+// Kind implements kind.Kind for local directories.
 type Kind struct {
-	Owners *podfiles.Owners // give their files to pods' groups
+	Owners *podfiles.Owners // applies the pod's fsGroup
 	Client kubernetes.Interface
 }
 
-// Is says whether the volume is one.
+// Is reports whether v is a local PersistentVolume with volumeMode Filesystem.
 func (Kind) Is(v *kind.Volume) bool { return v.PV != nil && v.PV.Spec.Local != nil && !v.Block() }
 
-// Mount binds the directory to the pod's, unless it is there.
+// Mount bind-mounts the directory into the pod's directory, unless it is already mounted.
 func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
 	return podfiles.Show(v, func() error {
 		path, err := filepath.EvalSymlinks(v.PV.Spec.Local.Path)
@@ -41,7 +41,7 @@ func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
 	})
 }
 
-// Refresh tells the claim that its volume has grown: whoever enlarged the disk below has made the directory bigger.
+// Refresh marks a pending expansion as complete. A directory grows with its file system, so there is nothing to resize.
 func (k Kind) Refresh(ctx context.Context, v *kind.Volume) error {
 	to, due := kind.Due(v.PV, v.Claim)
 	if !due || v.ReadOnly {
@@ -50,8 +50,8 @@ func (k Kind) Refresh(ctx context.Context, v *kind.Volume) error {
 	return v.HasGrown(ctx, k.Client, to)
 }
 
-// Release has nothing to do: what is bound to a pod's directory goes with that.
+// Release does nothing, because the bind mount is removed with the pod's directory.
 func (Kind) Release(context.Context, types.UID) error { return nil }
 
-// Pods are none, likewise.
+// Pods returns nil, because this plugin keeps nothing outside the pod's directory.
 func (Kind) Pods() []types.UID { return nil }

@@ -1,9 +1,7 @@
-// Package nfs is the volumes of NFS servers, mounted for each pod by the host's own
-// mount.nfs.
+// Package nfs is the volume plugin for NFS volumes. It mounts them per pod with the host's mount.nfs.
 //
-// A server that does not answer stops whoever looks at a file of it. So nothing here
-// does: what is mounted is read from the kernel's table, and mounting and unmounting
-// are left to programs, which end or are left behind.
+// Any access to a file on an unresponsive server blocks, so this package never touches mounted files. It reads the
+// kernel's mount table, and mounts and unmounts in child processes, which can be abandoned if they hang.
 package nfs
 
 import (
@@ -29,22 +27,22 @@ import (
 )
 
 const (
-	mountWait   = time.Minute      // for the server to answer; the pod's next try is soon after
-	unmountWait = 30 * time.Second // for the server to take what is not written yet
+	mountTimeout   = time.Minute      // for the server to respond; the pod retries soon afterwards
+	unmountTimeout = 30 * time.Second // for pending writes to reach the server
 )
 
-// Kind is kind.Kind for NFS.
+// Kind implements kind.Kind for NFS volumes.
 type Kind struct {
-	root string // the pods' directories
-	log  *slog.Logger
-	warn sync.Map // of func(reason, message string) by types.UID: events of pods that this process mounted something for
-	wait struct{ mount, unmount time.Duration }
+	root     string // the parent of the pod directories
+	log      *slog.Logger
+	warn     sync.Map // pod UID to its kind.Volume.Warn function, for pods whose volumes this process mounted
+	timeouts struct{ mount, unmount time.Duration }
 }
 
-// New makes the kind for volumes below root/UID.
+// New returns the plugin for volumes below root/UID.
 func New(root string, log *slog.Logger) *Kind {
 	k := &Kind{root: root, log: log}
-	k.wait.mount, k.wait.unmount = mountWait, unmountWait
+	k.timeouts.mount, k.timeouts.unmount = mountTimeout, unmountTimeout
 	return k
 }
 
@@ -61,13 +59,12 @@ func source(v *kind.Volume) *v1.NFSVolumeSource {
 // Is implements kind.Kind.
 func (k *Kind) Is(v *kind.Volume) bool { return source(v) != nil }
 
-// Mount implements kind.Kind. Whose the files are is the server's matter: fsGroup
-// changes nothing there, as Kubernetes has it for NFS.
+// Mount implements kind.Kind. As in Kubernetes, fsGroup is not applied, because the server controls file ownership.
 func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
 	src := source(v)
 	place := kind.Place{Path: v.Dir, ReadOnly: v.ReadOnly || src.ReadOnly}
 	k.warn.Store(v.Pod.UID, v.Warn)
-	if there, err := mounts.Is(v.Dir); err != nil || there {
+	if isMounted, err := mounts.Is(v.Dir); err != nil || isMounted {
 		return place, err
 	}
 	if err := (hosttool.Tool{Name: "mount.nfs", Package: "nfs-common"}).Find(); err != nil {
@@ -77,27 +74,27 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
 		return place, err
 	}
 	args := []string{"-t", "nfs"}
-	if o := options(v, place.ReadOnly); len(o) > 0 {
+	if o := mountOptions(v, place.ReadOnly); len(o) > 0 {
 		args = append(args, "-o", strings.Join(o, ","))
 	}
 	from := export(src)
-	within, cancel := context.WithTimeout(ctx, k.wait.mount)
+	timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.mount)
 	defer cancel()
-	_, err := hosttool.Tool{Name: "mount", Package: "mount"}.Run(within, append(args, "--", from, v.Dir)...)
-	switch there, terr := mounts.Is(v.Dir); {
+	_, err := hosttool.Tool{Name: "mount", Package: "mount"}.Run(timeoutCtx, append(args, "--", from, v.Dir)...)
+	switch isMounted, terr := mounts.Is(v.Dir); {
 	case terr != nil:
 		return place, errors.Join(err, terr)
-	case there:
+	case isMounted:
 		return place, nil
 	case err == nil:
-		return place, fmt.Errorf("mount.nfs says that it mounted %s, and has not", from)
-	case ctx.Err() == nil && within.Err() != nil:
-		return place, fmt.Errorf("the NFS server of %s has not answered for %s: is it up, and does a firewall let port 2049 through?", from, k.wait.mount)
+		return place, fmt.Errorf("mount.nfs reported success but did not mount %s", from)
+	case ctx.Err() == nil && timeoutCtx.Err() != nil:
+		return place, fmt.Errorf("the NFS server of %s has not answered for %s: is it up, and does a firewall let port 2049 through?", from, k.timeouts.mount)
 	}
 	return place, fmt.Errorf("mount %s: %w", from, err)
 }
 
-// export is what mount.nfs calls a server's directory.
+// export formats a volume source as SERVER:PATH for mount.nfs.
 func export(src *v1.NFSVolumeSource) string {
 	if a, err := netip.ParseAddr(src.Server); err == nil && a.Is6() {
 		return "[" + src.Server + "]:" + src.Path
@@ -105,9 +102,9 @@ func export(src *v1.NFSVolumeSource) string {
 	return src.Server + ":" + src.Path
 }
 
-// options are those of the volume. With bg, mount.nfs would say that all is well and
-// go on trying, and the pod begin without its volume.
-func options(v *kind.Volume, readOnly bool) []string {
+// mountOptions returns the volume's mount options without bg. With bg, mount.nfs would report success while it is still
+// retrying, and the pod would start without its volume.
+func mountOptions(v *kind.Volume, readOnly bool) []string {
 	var out []string
 	if v.PV != nil {
 		out = kind.MountOptions(v.PV)
@@ -120,20 +117,21 @@ func options(v *kind.Volume, readOnly bool) []string {
 
 // Release implements kind.Kind.
 func (k *Kind) Release(ctx context.Context, uid types.UID) error {
-	// Twice, where a mount that came too late for its try is below the one of the next try.
+	// Repeat until nothing is mounted, because an attempt that timed out may have left a mount underneath that of the
+	// next attempt.
 	for {
-		all, err := k.mounted(string(uid))
+		all, err := k.nfsMounts(string(uid))
 		if err != nil || len(all) == 0 {
 			k.warn.Delete(uid)
 			return err
 		}
 		for _, m := range slices.Backward(all) {
-			err := mounts.Unmount(ctx, m.Mountpoint, k.wait.unmount)
+			err := mounts.Unmount(ctx, m.Mountpoint, k.timeouts.unmount)
 			if err != nil && !errors.Is(err, mounts.ErrLate) {
-				err = k.whole(ctx, uid, m)
+				err = k.unmountOuter(ctx, uid, m)
 			}
 			if errors.Is(err, mounts.ErrLate) {
-				k.late(uid, m.Source)
+				k.warnUnmountTimeout(uid, m.Source)
 				err = nil
 			}
 			if err != nil {
@@ -143,8 +141,9 @@ func (k *Kind) Release(ctx context.Context, uid types.UID) error {
 	}
 }
 
-// whole takes off a volume with an export that its server shows in it, to which the way leads through the server.
-func (k *Kind) whole(ctx context.Context, uid types.UID, inner *mountinfo.Info) error {
+// unmountOuter unmounts the volume that contains a nested export. The nested mount cannot be unmounted directly while
+// the server is down, because resolving its path needs the server.
+func (k *Kind) unmountOuter(ctx context.Context, uid types.UID, inner *mountinfo.Info) error {
 	all, err := mounts.Table(filepath.Join(k.root, string(uid)))
 	if err != nil {
 		return err
@@ -152,18 +151,18 @@ func (k *Kind) whole(ctx context.Context, uid types.UID, inner *mountinfo.Info) 
 	outer := slices.IndexFunc(all, func(m *mountinfo.Info) bool {
 		return strings.HasPrefix(m.FSType, "nfs") && strings.HasPrefix(inner.Mountpoint+"/", m.Mountpoint+"/")
 	})
-	if outer < 0 { // it has gone meanwhile
+	if outer < 0 { // already unmounted
 		return nil
 	}
-	if err := mounts.Unmount(ctx, all[outer].Mountpoint, k.wait.unmount); err != nil {
+	if err := mounts.Unmount(ctx, all[outer].Mountpoint, k.timeouts.unmount); err != nil {
 		return err
 	}
 	return mounts.ErrLate
 }
 
-func (k *Kind) late(uid types.UID, from string) {
-	message := fmt.Sprintf("The NFS server of %s does not answer. The volume was taken off nevertheless; what the pod had not written yet is written when the server is back, unless this host ends before that.", from)
-	k.log.Warn("volume of a pod that ended taken off without its server", "uid", uid, "from", from)
+func (k *Kind) warnUnmountTimeout(uid types.UID, from string) {
+	message := fmt.Sprintf("The NFS server of %s does not respond. The volume was unmounted anyway. The pod's pending writes will be sent when the server is back, unless this host shuts down first.", from)
+	k.log.Warn("unmounted the NFS volume of a terminated pod while its server was not responding", "uid", uid, "from", from)
 	if warn, ok := k.warn.Load(uid); ok && warn.(func(string, string)) != nil {
 		warn.(func(string, string))("FailedUnMount", message)
 	}
@@ -175,7 +174,7 @@ func (k *Kind) Pods() []types.UID {
 	if err != nil {
 		return nil
 	}
-	all, _ := k.mounted("")
+	all, _ := k.nfsMounts("")
 	var out []types.UID
 	for _, m := range all {
 		uid, _, _ := strings.Cut(strings.TrimPrefix(m.Mountpoint, root+"/"), "/")
@@ -186,10 +185,9 @@ func (k *Kind) Pods() []types.UID {
 	return out
 }
 
-// mounted returns the mounts of NFS in the directory of a pod, or with "" of all. What
-// has another mount on it is left out: that may be one of the host's, which the volume
-// manager knows to leave where it is.
-func (k *Kind) mounted(uid string) ([]*mountinfo.Info, error) {
+// nfsMounts returns the NFS mounts in a pod's directory, or those of all pods if uid is empty. It omits mounts that
+// have child mounts, because a child may belong to the host, and the volume manager knows how to preserve it.
+func (k *Kind) nfsMounts(uid string) ([]*mountinfo.Info, error) {
 	all, err := mounts.Table(filepath.Join(k.root, uid))
 	var out []*mountinfo.Info
 	for _, m := range all {

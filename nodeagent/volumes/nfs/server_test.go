@@ -22,11 +22,11 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
-// server is the kernel's NFS server, on addresses that a test can take from it. There is one
-// in the guest alone: test/guest/storage runs these tests for sure, elsewhere they are nil.
+// server is the kernel's NFS server on an address that a test can remove. It exists only in the QEMU guest, where
+// test/guest/storage runs these tests. Elsewhere serve returns nil.
 type server struct {
 	t   *testing.T
-	dir string // with a directory for each export
+	dir string // holds one directory per export
 }
 
 func serve(t *testing.T, exports map[string]string) *server {
@@ -41,7 +41,7 @@ func serve(t *testing.T, exports map[string]string) *server {
 	for _, name := range slices.Sorted(maps.Keys(exports)) {
 		options := exports[name]
 		s.ok(os.Mkdir(s.path(name), 0o755))
-		if strings.Contains(name, "/") { // a file system in an export is shown in it
+		if strings.Contains(name, "/") { // a nested export is a separate file system
 			s.ok(unix.Mount("tmpfs", s.path(name), "tmpfs", 0, ""))
 		}
 		s.ok(os.WriteFile(s.path(name)+"/f", []byte(name), 0o644))
@@ -54,9 +54,9 @@ func serve(t *testing.T, exports map[string]string) *server {
 	}
 	if err := unix.Mount("nfsd", "/proc/fs/nfsd", "nfsd", 0, ""); !errors.Is(err, unix.EBUSY) {
 		s.ok(err)
-		s.run("rpc.mountd", "--no-nfs-version", "3") // which would need a portmapper
+		s.run("rpc.mountd", "--no-nfs-version", "3") // NFSv3 would need a portmapper
 	}
-	s.address()
+	s.addAddress()
 	s.run("exportfs", "-ra")
 	s.run("rpc.nfsd", "--no-nfs-version", "3", "--grace-time", "10", "4")
 	return s
@@ -78,43 +78,43 @@ func (s *server) run(program string, args ...string) {
 	}
 }
 
-// silence has the server's address lead into the void until the function that it returns
-// is called, as when its host has lost its power.
-func (s *server) silence() (back func()) {
+// disconnect drops all traffic to the server, as if it had lost power, until reconnect is called.
+func (s *server) disconnect() (reconnect func()) {
 	lo, err := netlink.LinkByName("lo")
 	s.ok(err)
-	s.ok(netlink.AddrDel(lo, addressOfServer))
-	return func() { s.ok(netlink.AddrAdd(lo, addressOfServer)) }
+	s.ok(netlink.AddrDel(lo, serverAddress))
+	return func() { s.ok(netlink.AddrAdd(lo, serverAddress)) }
 }
 
-// addressOfServer is on the loopback device, and its network, without it, where nobody listens.
-var addressOfServer = &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 1), Mask: net.CIDRMask(32, 32)}}
+// serverAddress is on the loopback device. Its subnet is routed to a dummy device, so packets are dropped while the
+// address is removed.
+var serverAddress = &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 1), Mask: net.CIDRMask(32, 32)}}
 
-func (s *server) address() {
-	void := &netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Name: "void"}}
-	s.ok(netlink.LinkAdd(void))
-	s.t.Cleanup(func() { _ = netlink.LinkDel(void) })
-	s.ok(netlink.LinkSetUp(void))
-	s.ok(netlink.AddrAdd(void, &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 2), Mask: net.CIDRMask(24, 32)}}))
+func (s *server) addAddress() {
+	dummy := &netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Name: "void"}}
+	s.ok(netlink.LinkAdd(dummy))
+	s.t.Cleanup(func() { _ = netlink.LinkDel(dummy) })
+	s.ok(netlink.LinkSetUp(dummy))
+	s.ok(netlink.AddrAdd(dummy, &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 2), Mask: net.CIDRMask(24, 32)}}))
 	lo, err := netlink.LinkByName("lo")
 	s.ok(err)
-	s.ok(netlink.AddrAdd(lo, addressOfServer))
-	s.t.Cleanup(func() { _ = netlink.AddrDel(lo, addressOfServer) })
+	s.ok(netlink.AddrAdd(lo, serverAddress))
+	s.t.Cleanup(func() { _ = netlink.AddrDel(lo, serverAddress) })
 }
 
 func (s *server) source(export string) *v1.NFSVolumeSource {
 	return &v1.NFSVolumeSource{Server: "192.0.2.1", Path: s.path(export)}
 }
 
-func TestKernelPodsShareAnExport(t *testing.T) {
+func TestKernelPods_ShareExport(t *testing.T) {
 	s := serve(t, map[string]string{"data": "rw,fsid=1,no_root_squash", "squashed": "rw,fsid=2,root_squash"})
 	if s == nil {
 		return
 	}
-	s.ok(os.Chmod(s.path("squashed"), 0o700)) // for its owner, whom no root of a client is
+	s.ok(os.Chmod(s.path("squashed"), 0o700)) // inaccessible to a client's squashed root
 	s.ok(os.Chown(s.path("squashed"), 1000, 1000))
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
-	k.wait.mount = 10 * time.Minute // an emulated processor on a busy machine
+	k.timeouts.mount = 10 * time.Minute // an emulated CPU on a busy machine is slow
 	group := int64(4242)
 	for i, uid := range []types.UID{"a", "b", "b"} { // b's container starts twice
 		v := volume(k.root, uid, s.source("data"))
@@ -126,10 +126,10 @@ func TestKernelPodsShareAnExport(t *testing.T) {
 		t.Logf("mounted for %s after %s", uid, time.Since(began).Round(time.Millisecond))
 		b, err := os.ReadFile(place.Path + "/f")
 		if err != nil || string(b) != "data" {
-			t.Errorf("mount %d: %q, %v", i, b, err)
+			t.Errorf("mount %d: got %q, %v, want the exported file", i, b, err)
 		}
 		if err := os.WriteFile(place.Path+"/"+string(uid), nil, 0o644); errors.Is(err, unix.EROFS) != v.ReadOnly {
-			t.Errorf("pod %s writes: %v", uid, err)
+			t.Errorf("write by pod %s: got %v, want EROFS only if the volume is read-only", uid, err)
 		}
 		w := volume(k.root, uid, s.source("squashed"))
 		w.Dir += "-squashed"
@@ -138,31 +138,31 @@ func TestKernelPodsShareAnExport(t *testing.T) {
 	}
 	var st unix.Stat_t
 	if err := unix.Stat(s.path("data"), &st); err != nil || st.Gid != 0 {
-		t.Errorf("the files were given to the pod's group: %d, %v", st.Gid, err)
+		t.Errorf("got group %d, %v, want 0, because fsGroup does not apply to NFS", st.Gid, err)
 	}
-	if all, err := k.mounted(""); len(all) != 4 || err != nil {
-		t.Errorf("%d mounts for two volumes of two pods: %v", len(all), err)
+	if all, err := k.nfsMounts(""); len(all) != 4 || err != nil {
+		t.Errorf("got %d mounts, %v, want 4", len(all), err)
 	}
 	s.ok(k.Release(t.Context(), "a"))
 	if got := k.Pods(); len(got) != 1 || got[0] != "b" {
-		t.Errorf("after a's end, pods with volumes: %q", got)
+		t.Errorf("got pods %q after releasing a, want only b", got)
 	}
 	s.ok(k.Release(t.Context(), "b"))
 	if len(k.Pods()) != 0 {
-		t.Error("a volume is left")
+		t.Error("a volume is still mounted after both pods were released")
 	}
 	if _, err := os.Stat(s.path("data") + "/a"); err != nil {
 		t.Error(err)
 	}
 }
 
-// toUnmount is long enough for umount to begin on an emulated processor of a busy machine.
-const toUnmount = 15 * time.Second
+// guestUnmountTimeout is long enough for umount to start on an emulated CPU of a busy machine.
+const guestUnmountTimeout = 15 * time.Second
 
-// writes names the file that a process of a pod writes to, and does not close.
-const writes = "TRIPOD_TEST_WRITES"
+// writerEnv makes the test binary act as a pod's process, which writes to the named file and keeps it open.
+const writerEnv = "TRIPOD_TEST_WRITES"
 
-func write(path string) {
+func writeAndKeepOpen(path string) {
 	f, err := os.Create(path)
 	if err == nil {
 		_, err = f.WriteString("written when the server is back")
@@ -174,87 +174,86 @@ func write(path string) {
 	time.Sleep(time.Hour)
 }
 
-// A server that has gone holds neither a new pod's preparation nor an old one's end for longer than their limits,
-// and what was not written yet is written when it is back.
-func TestKernelServerThatDoesNotAnswer(t *testing.T) {
+// An unreachable server must not block a mount or a release beyond its timeout, and pending writes must reach the
+// server when it returns.
+func TestKernelServer_Unreachable(t *testing.T) {
 	s := serve(t, map[string]string{"data": "rw,fsid=1,no_root_squash"})
 	if s == nil {
 		return
 	}
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
-	k.wait.mount, k.wait.unmount = 10*time.Minute, toUnmount
-	told := ""
+	k.timeouts.mount, k.timeouts.unmount = 10*time.Minute, guestUnmountTimeout
+	event := ""
 	v := volume(k.root, "old", s.source("data"))
-	v.Warn = func(reason, message string) { told = reason + ": " + message }
+	v.Warn = func(reason, message string) { event = reason + ": " + message }
 	place, err := k.Mount(t.Context(), v)
 	s.ok(err)
 	t.Log("mounted")
 	writer := exec.Command("/proc/self/exe")
-	writer.Env = append(os.Environ(), writes+"="+place.Path+"/late")
+	writer.Env = append(os.Environ(), writerEnv+"="+place.Path+"/late")
 	out, err := writer.StdoutPipe()
 	s.ok(err)
 	s.ok(writer.Start())
-	_, err = out.Read(make([]byte, 1)) // what it wrote is in this host's memory
+	_, err = out.Read(make([]byte, 1)) // the data is now in the client's page cache
 	s.ok(err)
-	back := s.silence()
-	t.Log("the server is silent")
-	k.wait.mount = 2 * time.Second
+	reconnect := s.disconnect()
+	t.Log("the server is disconnected")
+	k.timeouts.mount = 2 * time.Second
 	began := time.Now()
 	if _, err := k.Mount(t.Context(), volume(k.root, "new", s.source("data"))); err == nil || !strings.Contains(err.Error(), "192.0.2.1") {
-		t.Errorf("a mount from a server that has gone: %v", err)
+		t.Errorf("got %v, want an error that names the unreachable server", err)
 	}
-	t.Log("a new pod gave up")
+	t.Log("the new pod's mount timed out")
 	if _, err := k.Mount(t.Context(), v); err != nil {
-		t.Errorf("what is mounted needs no server: %v", err)
+		t.Errorf("already mounted volume: got %v, want nil", err)
 	}
 	s.ok(writer.Process.Kill())
 	s.ok(k.Release(t.Context(), "old"))
 	if there, err := mounts.Is(v.Dir); there || err != nil {
-		t.Errorf("still mounted: %v, %v", there, err)
+		t.Errorf("got mounted %v, %v, want false", there, err)
 	}
-	t.Logf("told %q after %s", told, time.Since(began))
+	t.Logf("got event %q after %s", event, time.Since(began))
 	if err := mounts.Remove(filepath.Join(k.root, "old")); err != nil {
 		t.Error(err)
 	}
-	t.Log("nothing is left")
-	back()
+	t.Log("the pod directory is removed")
+	reconnect()
 	poll.Until(t, 3*time.Minute, "the pod's last write reaches the server", func() bool {
 		b, _ := os.ReadFile(s.path("data") + "/late")
 		return strings.HasPrefix(string(b), "written")
 	}, poll.Every(100*time.Millisecond))
 }
 
-// The client mounts what is mounted in an export by itself, when somebody goes there. The way to it leads through the
-// server.
-func TestKernelAnExportInAnExport(t *testing.T) {
+// The client mounts a nested export automatically on first access. Resolving its path requires the server.
+func TestKernelServer_NestedExport(t *testing.T) {
 	s := serve(t, map[string]string{"data": "rw,fsid=1,no_root_squash", "data/inner": "rw,fsid=2,no_root_squash,nohide"})
 	if s == nil {
 		return
 	}
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
-	k.wait.mount, k.wait.unmount = 10*time.Minute, 10*time.Minute
+	k.timeouts.mount, k.timeouts.unmount = 10*time.Minute, 10*time.Minute
 	for _, uid := range []types.UID{"a", "b"} {
 		v := volume(k.root, uid, nil)
 		v.Source, v.PV = nil, &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{PersistentVolumeSource: v1.PersistentVolumeSource{NFS: s.source("data")},
-			MountOptions: []string{"noac"}}} // the client knows by heart for a minute only, and here for no time
+			MountOptions: []string{"noac"}}} // disable the attribute cache, which would hide the outage for a minute
 		place, err := k.Mount(t.Context(), v)
 		s.ok(err)
 		if b, err := os.ReadFile(place.Path + "/inner/f"); string(b) != "data/inner" {
-			t.Fatalf("%q, %v", b, err)
+			t.Fatalf("got %q, %v, want the nested export's file", b, err)
 		}
 	}
 	s.ok(k.Release(t.Context(), "a"))
-	defer s.silence()()
-	k.wait.unmount = toUnmount
+	defer s.disconnect()()
+	k.timeouts.unmount = guestUnmountTimeout
 	released := make(chan error, 1)
 	go func() { released <- k.Release(t.Context(), "b") }()
 	select {
 	case err := <-released:
 		s.ok(err)
-	case <-time.After(10 * toUnmount):
-		t.Error("a pod's end waits for the server")
+	case <-time.After(10 * guestUnmountTimeout):
+		t.Error("Release is blocked on the unreachable server")
 	}
 	if len(k.Pods()) != 0 {
-		t.Errorf("left: %q", k.Pods())
+		t.Errorf("got pods %q, want none", k.Pods())
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// record is what open-iscsi 2.1.8 writes for `-o new`, shortened.
-const record = `# BEGIN RECORD 2.1.8
+// sampleRecord is a shortened node record as open-iscsi 2.1.8 writes it for `-o new`.
+const sampleRecord = `# BEGIN RECORD 2.1.8
 node.name = iqn.2026-01.example:disks
 node.tpgt = -1
 node.startup = manual
@@ -29,9 +29,9 @@ node.conn[0].address = 192.0.2.9
 # END RECORD
 `
 
-// target has an iscsiadm that does with files what the real one has the kernel do, and notes how it is called. Nobody
-// answers at 192.0.2.8. Where there is a pipe "slow", a login waits for it.
-func target(t *testing.T) (k *Kind, calls func() string) {
+// newFakeTarget returns a plugin whose iscsiadm is a script that simulates sysfs with files and logs its calls. The
+// portal 192.0.2.8 is unreachable. If the FIFO "slow" exists, a login blocks on it.
+func newFakeTarget(t *testing.T) (k *Kind, calls func() string) {
 	t.Helper()
 	top := t.TempDir()
 	script := `#!/bin/sh
@@ -59,14 +59,14 @@ connection=$1/device/connection1:0/iscsi_connection/connection1:0
 mkdir -p $connection; echo "${3%:*}" >$connection/persistent_address; echo "${3##*:}" >$connection/persistent_port
 [ ! -e $top/slow ] || echo >$top/ended
 `
-	for name, text := range map[string]string{"iscsiadm": script, "iscsid": daemon, "record": record, "sdx": "", "calls": ""} {
+	for name, text := range map[string]string{"iscsiadm": script, "iscsid": daemon, "record": sampleRecord, "sdx": "", "calls": ""} {
 		if err := os.WriteFile(filepath.Join(top, name), []byte(text), 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
 	t.Setenv("PATH", top+":"+os.Getenv("PATH"))
-	k = New(top+"/pods", func(context.Context, string, string) (map[string][]byte, error) { return right, nil })
-	k.host = host{sys: top + "/sys", dev: top, db: top + "/db", oldDB: top + "/etc/nodes"}
+	k = New(top+"/pods", func(context.Context, string, string) (map[string][]byte, error) { return validSecret, nil })
+	k.host = initiator{sys: top + "/sys", dev: top, db: top + "/db", oldDB: top + "/etc/nodes"}
 	return k, func() string {
 		b, _ := os.ReadFile(top + "/calls")
 		_ = os.WriteFile(top+"/calls", nil, 0o600)
@@ -74,8 +74,8 @@ mkdir -p $connection; echo "${3%:*}" >$connection/persistent_address; echo "${3#
 	}
 }
 
-// there is what a target has on the host of target's iscsiadm.
-func there(k *Kind) (out []string) {
+// fakeLeftovers returns the sessions and node records that exist in the fake.
+func fakeLeftovers(k *Kind) (out []string) {
 	for _, p := range []string{"/class/iscsi_session/*", "/../db/*/*"} {
 		found, _ := filepath.Glob(k.host.sys + p)
 		out = append(out, found...)
@@ -87,7 +87,7 @@ func attach(t *testing.T, k *Kind, uid types.UID, src *v1.ISCSIVolumeSource) {
 	t.Helper()
 	v := volume(k, uid, src)
 	if dev, err := k.attach(t.Context(), v, source(v)); err != nil || dev != k.host.dev+"/sdx" {
-		t.Fatalf("%s, %v", dev, err)
+		t.Fatalf("got device %s, %v, want sdx", dev, err)
 	}
 }
 
@@ -98,84 +98,84 @@ func release(t *testing.T, k *Kind, uid types.UID) {
 	}
 }
 
-func at(portal string) *v1.ISCSIVolumeSource {
+func sourceAt(portal string) *v1.ISCSIVolumeSource {
 	return &v1.ISCSIVolumeSource{TargetPortal: portal, IQN: iqn, Lun: 3, SessionCHAPAuth: true, SecretRef: &v1.LocalObjectReference{Name: "chap"}}
 }
 
-func TestATargetIsLoggedInToAsLongAsPodsUseIt(t *testing.T) {
-	k, calls := target(t)
-	src := at("192.0.2.8")
+func TestSession_LastsUntilLastPod(t *testing.T) {
+	k, calls := newFakeTarget(t)
+	src := sourceAt("192.0.2.8")
 	src.Portals = []string{"192.0.2.9:3260"}
 	attach(t, k, "a", src)
 	got := calls()
 	if !strings.Contains(got, "-T "+iqn+" -p 192.0.2.9:3260 -I default --login\n") || strings.Contains(got, password) {
-		t.Errorf("called by %s", got)
+		t.Errorf("got iscsiadm calls %s, want a login without the password in its arguments", got)
 	}
 	files, _ := filepath.Glob(k.host.db + "/*/*9,3260")
 	text, err := os.ReadFile(files[0])
 	if err != nil || !strings.Contains(string(text), "node.session.auth.password = "+password+"\n") || !strings.Contains(string(text), "node.session.scan = manual\n") {
-		t.Errorf("%v: %s", err, text)
+		t.Errorf("got error %v and record %s, want the password and manual scanning", err, text)
 	}
 	if fi, err := os.Stat(files[0]); err != nil || fi.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", fi, err)
+		t.Errorf("got %v, %v, want mode 0600", fi, err)
 	}
 	if attach(t, k, "b", src); !strings.Contains(calls(), "192.0.2.8:3260 -I default --login\n") {
-		t.Error("the second pod does not try the portal that was down")
+		t.Error("the second pod did not retry the unreachable portal")
 	}
 	if attach(t, k, "b", src); calls() != "" {
-		t.Error("a container's start logs in again")
+		t.Error("a container restart called iscsiadm, want no calls")
 	}
-	again := New(k.root, nil) // noded was restarted
-	again.host = k.host
-	if release(t, again, "a"); calls() != "" || len(again.Pods()) != 1 {
-		t.Error("b's disk was taken away")
+	restarted := New(k.root, nil) // noded was restarted
+	restarted.host = k.host
+	if release(t, restarted, "a"); calls() != "" || len(restarted.Pods()) != 1 {
+		t.Error("releasing pod a affected the disk of pod b")
 	}
-	again.wait.logout = time.Millisecond // on a busy host iscsid takes longer than anybody waits
-	if err := again.Release(t.Context(), "b"); err == nil || len(again.Pods()) != 1 {
-		t.Errorf("a target that may still be logged in to is forgotten: %v", err)
+	restarted.timeouts.logout = time.Millisecond // simulate a logout that times out on a busy host
+	if err := restarted.Release(t.Context(), "b"); err == nil || len(restarted.Pods()) != 1 {
+		t.Errorf("after a logout timeout: got %v, want an error and the checkpoint kept", err)
 	}
-	again.wait = k.wait
-	if release(t, again, "b"); len(there(k)) != 0 || len(again.Pods()) != 0 {
-		t.Errorf("the last pod left %q", there(k))
+	restarted.timeouts = k.timeouts
+	if release(t, restarted, "b"); len(fakeLeftovers(k)) != 0 || len(restarted.Pods()) != 0 {
+		t.Errorf("got leftovers %q after the last pod, want none", fakeLeftovers(k))
 	}
 }
 
-// A session of the host's operator is the operator's.
-func TestASessionOfTheHostStays(t *testing.T) {
-	k, calls := target(t)
+// noded must not change a session that the operator created.
+func TestRelease_KeepsOperatorSession(t *testing.T) {
+	k, calls := newFakeTarget(t)
 	if err := iscsiadm(t.Context(), "-m", "node", "-T", iqn, "-p", "192.0.2.9:3260", "--login"); err != nil {
 		t.Fatal(err)
 	}
 	calls()
-	src := at("192.0.2.9")
+	src := sourceAt("192.0.2.9")
 	src.Portals = []string{"192.0.2.10"}
 	attach(t, k, "a", src)
 	if release(t, k, "a"); calls() != "" {
-		t.Error("it was touched")
+		t.Error("got iscsiadm calls, want none")
 	}
 }
 
-// Volumes may name the same target by further addresses. The session that they share ends with the last of them,
-// whichever made it.
-func TestVolumesThatNameATargetByOtherPortals(t *testing.T) {
-	k, _ := target(t)
-	attach(t, k, "a", at("192.0.2.9"))
-	other := at("192.0.2.8") // where nobody answers
+// Volumes may list different portals of one target. They share a session, which is closed with the last volume,
+// whichever one opened it.
+func TestSession_SharedAcrossPortalLists(t *testing.T) {
+	k, _ := newFakeTarget(t)
+	attach(t, k, "a", sourceAt("192.0.2.9"))
+	other := sourceAt("192.0.2.8") // unreachable
 	other.Portals, other.ISCSIInterface = []string{"192.0.2.9"}, "storage"
 	attach(t, k, "b", other)
 	if s, _ := filepath.Glob(k.host.sys + "/class/iscsi_session/*"); len(s) != 1 {
-		t.Errorf("the host has the disk by %q", s)
+		t.Errorf("got sessions %q, want one", s)
 	}
 	release(t, k, "a")
-	if release(t, k, "b"); len(there(k)) != 0 {
-		t.Errorf("left: %q", there(k))
+	if release(t, k, "b"); len(fakeLeftovers(k)) != 0 {
+		t.Errorf("got leftovers %q, want none", fakeLeftovers(k))
 	}
 }
 
-// Others of the host may use disks of a target that noded logged in to: a driver of its maker, for one.
-func TestASessionStaysWhileOthersHaveDisksOfIt(t *testing.T) {
-	k, _ := target(t)
-	attach(t, k, "a", at("192.0.2.9"))
+// Other programs on the host, such as the vendor's CSI driver, may use LUNs through a session that noded opened.
+func TestRelease_KeepsSessionWithBusyLUN(t *testing.T) {
+	k, _ := newFakeTarget(t)
+	attach(t, k, "a", sourceAt("192.0.2.9"))
 	file := t.TempDir() + "/disk"
 	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.Truncate(file, 1<<20)); err != nil {
 		t.Fatal(err)
@@ -186,26 +186,26 @@ func TestASessionStaysWhileOthersHaveDisksOfIt(t *testing.T) {
 	}
 	disk := strings.TrimSpace(string(out))
 	defer func() { _ = exec.Command("losetup", "--detach", disk).Run() }()
-	mounted, err := unix.Open(disk, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0) // as a mount has it
+	mounted, err := unix.Open(disk, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0) // a mount also opens the device exclusively
 	if err == nil {
 		err = errors.Join(os.Symlink(disk, k.host.dev+"/sdy"), os.MkdirAll(k.host.sys+"/class/iscsi_session/session9/device/target2:0:0/2:0:0:4/block/sdy", 0o755))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if release(t, k, "a"); len(there(k)) == 0 {
-		t.Error("somebody's disk was taken away")
+	if release(t, k, "a"); len(fakeLeftovers(k)) == 0 {
+		t.Error("the session was closed while another program used one of its LUNs")
 	}
-	attach(t, k, "b", at("192.0.2.9"))
+	attach(t, k, "b", sourceAt("192.0.2.9"))
 	_ = unix.Close(mounted)
 	if release(t, k, "b"); len(k.Pods()) != 0 {
-		t.Errorf("left: %q", k.Pods())
+		t.Errorf("got pods %q, want none", k.Pods())
 	}
 }
 
-// iscsid goes on with a login when the pod that wanted it has gone.
-func TestALoginThatOutlivesItsPodIsLoggedOut(t *testing.T) {
-	k, _ := target(t)
+// iscsid completes a login even if the pod that needed it has terminated.
+func TestRelease_LoginFinishesAfterPodTerminates(t *testing.T) {
+	k, _ := newFakeTarget(t)
 	top := k.host.dev
 	for _, pipe := range []string{"slow", "began", "ended"} {
 		if err := unix.Mkfifo(filepath.Join(top, pipe), 0o600); err != nil {
@@ -217,44 +217,44 @@ func TestALoginThatOutlivesItsPodIsLoggedOut(t *testing.T) {
 		_, _ = os.ReadFile(top + "/began")
 		cancel()
 	}()
-	v := volume(k, "a", at("192.0.2.9"))
+	v := volume(k, "a", sourceAt("192.0.2.9"))
 	if _, err := k.attach(ctx, v, source(v)); err == nil {
-		t.Fatal("a pod that has gone has a disk")
+		t.Fatal("got no error, want attach to fail for a terminated pod")
 	}
-	all := k.wait.release
-	k.wait.release = 10 * time.Millisecond
+	all := k.timeouts.release
+	k.timeouts.release = 10 * time.Millisecond
 	if err := k.Release(t.Context(), "a"); err == nil {
-		t.Error("the target is given back while iscsid logs in to it")
+		t.Error("got no error, want Release to fail while the login is in progress")
 	}
-	k.wait.release = all
+	k.timeouts.release = all
 	if err := os.WriteFile(top+"/slow", []byte("\n"), 0); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.ReadFile(top + "/ended"); err != nil {
 		t.Fatal(err)
 	}
-	if release(t, k, "a"); len(there(k)) != 0 {
-		t.Errorf("left: %q", there(k))
+	if release(t, k, "a"); len(fakeLeftovers(k)) != 0 {
+		t.Errorf("got leftovers %q, want none", fakeLeftovers(k))
 	}
 }
 
-// Whoever asks for a disk where the target does not answer waits for minutes.
-func TestNewDisksAreAskedForWhereTheTargetAnswers(t *testing.T) {
-	k, _ := target(t)
-	src := at("192.0.2.9")
+// Scanning a failed session would block for minutes.
+func TestAttach_SkipsFailedSessions(t *testing.T) {
+	k, _ := newFakeTarget(t)
+	src := sourceAt("192.0.2.9")
 	src.Portals = []string{"192.0.2.10"}
 	sessions := k.host.sys + "/class/iscsi_session/"
 	for name, state := range map[string]string{"session9": "FAILED", "session10": "LOGGED_IN"} {
-		hba, shown := k.host.sys+"/class/scsi_host/host"+name, k.host.sys+"/devices/host"+name+"/"+name
-		err := errors.Join(os.MkdirAll(hba, 0o755), os.MkdirAll(shown, 0o755), os.MkdirAll(sessions+name, 0o755), os.Symlink(shown, sessions+name+"/device"),
+		hba, deviceDir := k.host.sys+"/class/scsi_host/host"+name, k.host.sys+"/devices/host"+name+"/"+name
+		err := errors.Join(os.MkdirAll(hba, 0o755), os.MkdirAll(deviceDir, 0o755), os.MkdirAll(sessions+name, 0o755), os.Symlink(deviceDir, sessions+name+"/device"),
 			os.WriteFile(sessions+name+"/targetname", []byte(iqn+"\n"), 0o600), os.WriteFile(sessions+name+"/state", []byte(state+"\n"), 0o600))
-		connection := shown + "/connection1:0/iscsi_connection/connection1:0"
+		connection := deviceDir + "/connection1:0/iscsi_connection/connection1:0"
 		err = errors.Join(err, os.MkdirAll(connection, 0o755), os.WriteFile(connection+"/persistent_port", []byte("3260\n"), 0o600),
 			os.WriteFile(connection+"/persistent_address", []byte("192.0.2."+strings.TrimPrefix(name, "session")+"\n"), 0o600))
 		if state == "FAILED" {
-			err = errors.Join(err, unix.Mkfifo(hba+"/scan", 0o600)) // whose writer waits for ever
+			err = errors.Join(err, unix.Mkfifo(hba+"/scan", 0o600)) // a write to this FIFO blocks forever
 		} else {
-			err = errors.Join(err, os.MkdirAll(shown+"/target2:0:0/2:0:0:3/block/sdx", 0o755))
+			err = errors.Join(err, os.MkdirAll(deviceDir+"/target2:0:0/2:0:0:3/block/sdx", 0o755))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -264,27 +264,27 @@ func TestNewDisksAreAskedForWhereTheTargetAnswers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if dev, err := k.attach(ctx, v, source(v)); err != nil || dev != k.host.dev+"/sdx" {
-		t.Fatalf("%s, %v", dev, err)
+		t.Fatalf("got device %s, %v, want sdx", dev, err)
 	}
 }
 
-// iscsiadm reads the records of all targets, and stumbles over one that another call removes.
-func TestRecordsChangeMeanwhile(t *testing.T) {
-	k, _ := target(t)
-	fails := func() {
+// iscsiadm reads the records of all targets, and fails if a concurrent call removes one.
+func TestIscsiadm_RetriesDatabaseError(t *testing.T) {
+	k, _ := newFakeTarget(t)
+	failOnce := func() {
 		if err := os.WriteFile(k.host.dev+"/fails", nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	fails()
-	attach(t, k, "a", at("192.0.2.9"))
-	fails()
+	failOnce()
+	attach(t, k, "a", sourceAt("192.0.2.9"))
+	failOnce()
 	release(t, k, "a")
 }
 
-func TestWhatADiscoveryFoundIsUsedAndStays(t *testing.T) {
-	k, _ := target(t)
-	found := strings.Replace(strings.Replace(record, "= static", "= send_targets", 1), "tpgt = -1", "tpgt = 1", 1)
+func TestAttach_ReusesAndRestoresDiscoveredRecord(t *testing.T) {
+	k, _ := newFakeTarget(t)
+	found := strings.Replace(strings.Replace(sampleRecord, "= static", "= send_targets", 1), "tpgt = -1", "tpgt = 1", 1)
 	file := filepath.Join(k.host.db, iqn, "192.0.2.9,3260,1", "default")
 	write := func(text string) {
 		t.Helper()
@@ -293,65 +293,65 @@ func TestWhatADiscoveryFoundIsUsedAndStays(t *testing.T) {
 		}
 	}
 	write(found)
-	for range 2 { // the second time noded was killed in between
-		attach(t, k, "a", at("192.0.2.9"))
+	for range 2 { // the second round follows a crash without cleanup
+		attach(t, k, "a", sourceAt("192.0.2.9"))
 		if b, _ := os.ReadFile(file); strings.Count(string(b), "password = "+password+"\n") != 1 {
-			t.Errorf("the record has no password: %s", b)
+			t.Errorf("got record %s, want the password exactly once", b)
 		}
-		if err := os.RemoveAll(k.host.sys); err != nil { // the host was off
+		if err := os.RemoveAll(k.host.sys); err != nil { // a reboot drops the sessions
 			t.Fatal(err)
 		}
 	}
 	release(t, k, "a")
 	lines := func(s string) []string { return slices.Sorted(strings.Lines(s)) }
 	if b, err := os.ReadFile(file); !slices.Equal(lines(string(b)), lines(found)) {
-		t.Errorf("it was\n%sand is\n%s%v", found, b, err)
+		t.Errorf("got record\n%s(error %v), want\n%s", b, err, found)
 	}
 	write(strings.Replace(found, "= None\n", "= CHAP\nnode.session.auth.password = the operator's\n", 1))
-	v := volume(k, "b", at("192.0.2.9"))
+	v := volume(k, "b", sourceAt("192.0.2.9"))
 	if _, err := k.attach(t.Context(), v, source(v)); err == nil || !strings.Contains(err.Error(), "iscsiadm -m node -T "+iqn+" -o delete") {
-		t.Errorf("the password of somebody else: %v", err)
+		t.Errorf("record with the operator's password: got %v, want advice to delete it", err)
 	}
 }
 
-func TestPasswordsAsPeopleSaveThem(t *testing.T) {
-	k, _ := target(t)
+func TestCredentials_TrimsAndValidatesPassword(t *testing.T) {
+	k, _ := newFakeTarget(t)
 	for text, want := range map[string]string{"a = b\r\n": "a = b", "a\nb": "", "\n": "", strings.Repeat("x", 256): ""} {
 		k.secret = func(context.Context, string, string) (map[string][]byte, error) {
 			return map[string][]byte{"node.session.auth.username": []byte(user + "\n"), "node.session.auth.password": []byte(text)}, nil
 		}
-		v := volume(k, "a", at("192.0.2.9"))
+		v := volume(k, "a", sourceAt("192.0.2.9"))
 		got, err := k.credentials(t.Context(), v, source(v))
 		if got["node.session.auth.password"] != want || (err == nil) != (want != "") || err != nil && !strings.Contains(err.Error(), "secret ns/chap") {
-			t.Errorf("%q: %q, %v", text, got, err)
+			t.Errorf("%q: got %q, %v, want password %q", text, got, err, want)
 		}
 	}
 }
 
-func TestPodsAreFoundWhateverTheirDirectoryIsCalled(t *testing.T) {
-	k, _ := target(t)
+func TestRelease_RootWithGlobCharacters(t *testing.T) {
+	k, _ := newFakeTarget(t)
 	k.root = k.host.dev + "/disk[1]/pods"
-	attach(t, k, "a", at("192.0.2.9"))
-	if release(t, k, "a"); len(there(k)) != 0 {
-		t.Errorf("left: %q", there(k))
+	attach(t, k, "a", sourceAt("192.0.2.9"))
+	if release(t, k, "a"); len(fakeLeftovers(k)) != 0 {
+		t.Errorf("got leftovers %q, want none", fakeLeftovers(k))
 	}
 }
 
-// The API lets names pass that lead out of open-iscsi's directory.
-func TestANameIsNoPath(t *testing.T) {
-	k, calls := target(t)
-	src := at("192.0.2.9")
+// API validation accepts IQNs that would escape open-iscsi's directory.
+func TestAttach_RejectsSlashInIQN(t *testing.T) {
+	k, calls := newFakeTarget(t)
+	src := sourceAt("192.0.2.9")
 	src.IQN = "iqn.2026-01.example:/../.."
 	v := volume(k, "a", src)
 	if _, err := k.attach(t.Context(), v, source(v)); err == nil || calls() != "" || len(k.Pods()) != 0 {
-		t.Errorf("%v, pods %q", err, k.Pods())
+		t.Errorf("got %v and pods %q, want an error, no pods and no iscsiadm calls", err, k.Pods())
 	}
 }
 
-// udev looks at a disk that was unmounted, and keeps it open for a moment. dmsetup waits for that if it is told to.
-func TestUdevKeepsNoDisk(t *testing.T) {
-	k, _ := target(t)
-	attach(t, k, "a", at("192.0.2.9"))
+// udev briefly opens a disk after it is unmounted, so dmsetup needs --retry.
+func TestRelease_RetriesMultipathRemoval(t *testing.T) {
+	k, _ := newFakeTarget(t)
+	attach(t, k, "a", sourceAt("192.0.2.9"))
 	m := k.host.sys + "/class/iscsi_session/session9/device/target2:0:0/2:0:0:3/block/sdx/holders/dm-0/dm/"
 	script := `#!/bin/sh
 case "$*" in "remove --retry -- mpatha") echo gone >` + k.host.dev + `/removed ;; *) echo "device-mapper: remove ioctl on mpatha failed: Device or resource busy" >&2; exit 1 ;; esac
@@ -362,53 +362,53 @@ case "$*" in "remove --retry -- mpatha") echo gone >` + k.host.dev + `/removed ;
 	}
 	release(t, k, "a")
 	if _, err := os.Stat(k.host.dev + "/removed"); err != nil {
-		t.Error("multipathd's disk is left")
+		t.Error("the multipath device was not removed")
 	}
 }
 
-// Every node reaches a target, and a file system that two have mounted is destroyed.
-func TestADiskThatIsOneNodesIsWaitedFor(t *testing.T) {
-	k, calls := target(t)
-	v := volume(k, "a", at("192.0.2.9"))
+// Every node can reach the target, and mounting a file system on two nodes destroys it.
+func TestAttach_ReadWriteOnceWaitsForAttachment(t *testing.T) {
+	k, calls := newFakeTarget(t)
+	v := volume(k, "a", sourceAt("192.0.2.9"))
 	v.PV = &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{AccessModes: []v1.PersistentVolumeAccessMode{v1.ReadWriteOnce},
 		PersistentVolumeSource: v1.PersistentVolumeSource{ISCSI: source(v)}}}
 	v.Source = nil
 	name := v1.UniqueVolumeName("kubernetes.io/csi/iscsi.tripod.dev^iqn.2026-01.example:disks:3")
-	asked, free, changed := 0, false, 0
+	reports, attached, changed := 0, false, 0
 	var reported []v1.UniqueVolumeName
 	k.Cluster = Cluster{Changed: func() { changed++ }, Tell: func(context.Context) (*v1.Node, error) {
-		asked++
-		if reported = k.InUse(); !free && len(reported) > 0 || calls() != "" {
-			t.Errorf("before it is attached: in use %q", reported)
+		reports++
+		if reported = k.InUse(); !attached && len(reported) > 0 || calls() != "" {
+			t.Errorf("before the attachment: got %q in use, want nothing in use and no iscsiadm calls", reported)
 		}
 		n := &v1.Node{}
-		if free {
+		if attached {
 			n.Status.VolumesAttached = []v1.AttachedVolume{{Name: name}}
 		}
 		return n, nil
 	}}
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if _, err := k.attach(ctx, v, source(v)); err == nil || !strings.Contains(err.Error(), "another one may still have it") {
-		t.Errorf("another node has it: %v", err)
+	if _, err := k.attach(ctx, v, source(v)); err == nil || !strings.Contains(err.Error(), "another node may still have it") {
+		t.Errorf("got %v, want an error that mentions another node", err)
 	}
-	free = true
+	attached = true
 	if _, err := k.attach(t.Context(), v, source(v)); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(reported, []v1.UniqueVolumeName{name}) {
 		t.Errorf("the last report before the login has %q in use, want %s", reported, name)
 	}
-	asked = 0
-	if _, err := k.attach(t.Context(), v, source(v)); err != nil || asked != 0 {
-		t.Errorf("a container's start needs the API: %v", err)
+	reports = 0
+	if _, err := k.attach(t.Context(), v, source(v)); err != nil || reports != 0 {
+		t.Errorf("container restart: got %v, want success without API requests", err)
 	}
 	if release(t, k, "a"); len(k.InUse()) != 0 || changed != 1 {
-		t.Errorf("in use %q, told %d times", k.InUse(), changed)
+		t.Errorf("got %q in use and %d Changed calls, want none and 1", k.InUse(), changed)
 	}
 	v.PV.Spec.AccessModes = []v1.PersistentVolumeAccessMode{v1.ReadOnlyMany}
-	if _, err := k.attach(t.Context(), v, source(v)); err != nil || asked != 0 {
-		t.Errorf("a disk that is for all: %v", err)
+	if _, err := k.attach(t.Context(), v, source(v)); err != nil || reports != 0 {
+		t.Errorf("ReadOnlyMany: got %v, want success without API requests", err)
 	}
 	release(t, k, "a")
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Each round has a name of its own, so that one which is there before and after a look was there all the time.
-func TestNoNameLeadsNowhereWhileAnObjectChanges(t *testing.T) {
+// Each update uses a new file name, so a symlink that exists before and after a failed Stat was dangling during it.
+func TestWriteAtomically_NoDanglingSymlinks(t *testing.T) {
 	dir := t.TempDir()
 	done := make(chan struct{})
 	var reader sync.WaitGroup
@@ -32,7 +32,7 @@ func TestNoNameLeadsNowhereWhileAnObjectChanges(t *testing.T) {
 					continue
 				}
 				if _, err := os.Lstat(path); err == nil {
-					t.Errorf("%s leads nowhere", d.Name())
+					t.Errorf("%s is a dangling symlink", d.Name())
 					return
 				}
 			}

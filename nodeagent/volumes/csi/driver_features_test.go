@@ -18,19 +18,20 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-func (r *rig) published() *spec.NodePublishVolumeRequest {
+func (r *fixture) lastPublishRequest() *spec.NodePublishVolumeRequest {
 	r.t.Helper()
 	p, ok := r.driver.Last("NodePublishVolume").(*spec.NodePublishVolumeRequest)
 	if !ok {
-		r.t.Fatal("nothing was published")
+		r.t.Fatal("got no NodePublishVolume call, want one")
 	}
 	return p
 }
 
-// An inline volume lives as long as its pod; the driver hears of the pod what its CSIDriver asks for.
-func TestInlineVolume(t *testing.T) {
+// An inline volume lives as long as its pod. The driver receives the pod information and tokens that its CSIDriver
+// requests.
+func TestMount_InlineVolume(t *testing.T) {
 	yes := true
-	r := newRig(t, about(func(s *storagev1.CSIDriverSpec) {
+	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) {
 		s.PodInfoOnMount, s.ServiceAccountTokenInSecrets = &yes, &yes
 		s.TokenRequests = []storagev1.TokenRequest{{Audience: "vault"}}
 	}))
@@ -40,128 +41,128 @@ func TestInlineVolume(t *testing.T) {
 	v := &kind.Volume{Pod: podOf("a"), Name: "data", Source: &v1.VolumeSource{CSI: &v1.CSIVolumeSource{Driver: driver, ReadOnly: &yes,
 		VolumeAttributes: map[string]string{"x": "y"}, NodePublishSecretRef: &v1.LocalObjectReference{Name: "s"}}}}
 	place := r.mount(v)
-	got := r.published()
+	got := r.lastPublishRequest()
 	if want := map[string]string{"x": "y", "csi.storage.k8s.io/pod.name": "pod-a", "csi.storage.k8s.io/pod.namespace": "ns", "csi.storage.k8s.io/pod.uid": "a",
 		"csi.storage.k8s.io/serviceAccount.name": "default", "csi.storage.k8s.io/ephemeral": "true"}; !maps.Equal(got.VolumeContext, want) {
-		t.Errorf("told %v", got.VolumeContext)
+		t.Errorf("got volume context %v, want %v", got.VolumeContext, want)
 	}
 	if want := map[string]string{"key": "open", "csi.storage.k8s.io/serviceAccount.tokens": `{"vault":{"token":"token for vault","expirationTimestamp":null}}`}; !maps.Equal(got.Secrets, want) {
-		t.Errorf("secrets %v", got.Secrets)
+		t.Errorf("got secrets %v, want %v", got.Secrets, want)
 	}
 	if !got.Readonly || !place.ReadOnly || got.StagingTargetPath != "" {
-		t.Errorf("%+v, published as %v", place, got)
+		t.Errorf("got %+v and request %v, want a read-only volume without staging", place, got)
 	}
 	if len(v.Source.CSI.VolumeAttributes) != 1 {
-		t.Error("the pod was changed")
+		t.Error("Mount modified the pod's volume attributes")
 	}
 	r.release("a")
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
-func TestLifecycleModes(t *testing.T) {
-	r := newRig(t, about(func(s *storagev1.CSIDriverSpec) {
+func TestMount_UnsupportedLifecycleMode(t *testing.T) {
+	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) {
 		s.VolumeLifecycleModes = []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecyclePersistent}
 	}))
 	v := &kind.Volume{Pod: podOf("a"), Name: "data", Source: &v1.VolumeSource{CSI: &v1.CSIVolumeSource{Driver: driver}}}
 	if _, err := r.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), `volume mode "Ephemeral" not supported by driver csi.example.com (only supports ["Persistent"])`) {
 		t.Error(err)
 	}
-	r.about = nil
+	r.csiDriver = nil
 	if _, err := r.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), "no CSIDriver object") {
 		t.Error(err)
 	}
 }
 
-// Who gives the files to the pod's group: the driver if it can, else the node as the driver's policy says.
-func TestGroup(t *testing.T) {
+// The driver applies the fsGroup if it has VOLUME_MOUNT_GROUP. Otherwise the node does, according to the fsGroupPolicy.
+func TestMount_FSGroupPolicy(t *testing.T) {
 	policy := func(p storagev1.FSGroupPolicy) option {
-		return about(func(s *storagev1.CSIDriverSpec) { s.FSGroupPolicy = &p })
+		return withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.FSGroupPolicy = &p })
 	}
 	fsType := func(pv *v1.PersistentVolume) { pv.Spec.CSI.FSType = "ext4" }
 	many := func(pv *v1.PersistentVolume) { pv.Spec.AccessModes = []v1.PersistentVolumeAccessMode{v1.ReadWriteMany} }
-	byNode := without(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP)
+	byNode := withoutCapability(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP)
 	for name, c := range map[string]struct {
 		options []option
 		pv      []func(*v1.PersistentVolume)
 		driver  string
 		node    bool
 	}{
-		"the driver":                {nil, nil, "2000", false},
+		"applied by the driver":     {nil, nil, "2000", false},
 		"File":                      {[]option{byNode, policy(storagev1.FileFSGroupPolicy)}, nil, "", true},
 		"None":                      {[]option{byNode, policy(storagev1.NoneFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType}, "", false},
-		"with type":                 {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType}, "", true},
-		"with type, but not given":  {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, nil, "", false},
-		"with type, for many nodes": {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType, many}, "", false},
+		"fsType set":                {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType}, "", true},
+		"fsType not set":            {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, nil, "", false},
+		"fsType set, ReadWriteMany": {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType, many}, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, c.options...)
+			r := newFixture(t, c.options...)
 			v, group := r.volume("a", "v", c.pv...), int64(2000)
 			v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: &group}
 			place := r.mount(v)
-			if got := r.published().VolumeCapability.GetMount().VolumeMountGroup; got != c.driver {
-				t.Errorf("the driver is to give it to %q", got)
+			if got := r.lastPublishRequest().VolumeCapability.GetMount().VolumeMountGroup; got != c.driver {
+				t.Errorf("got volume mount group %q, want %q", got, c.driver)
 			}
-			if _, owned := r.owned.Load(place.Path); owned != c.node {
-				t.Errorf("the node gave it to the group: %v", owned)
+			if _, owned := r.fsGroupApplied.Load(place.Path); owned != c.node {
+				t.Errorf("fsGroup applied by the node: got %t, want %t", owned, c.node)
 			}
 		})
 	}
 }
 
-func TestDevice(t *testing.T) {
-	r := newRig(t)
-	a, b := r.volume("a", "v", device), r.volume("b", "v", device)
+func TestMount_RawBlockVolume(t *testing.T) {
+	r := newFixture(t)
+	a, b := r.volume("a", "v", blockMode), r.volume("b", "v", blockMode)
 	place := r.mount(a)
 	if place.Path == r.mount(b).Path || !place.Block {
-		t.Errorf("%+v", place)
+		t.Errorf("got %+v, want a separate block device path for each pod", place)
 	}
 	r.restart()
 	r.mount(a)
 	if n := r.calls("NodePublishVolume", "v"); n != 2 {
-		t.Errorf("published %d times to two pods", n)
+		t.Errorf("got %d publish calls, want 2", n)
 	}
 	r.release("a")
 	if r.calls("NodeUnstageVolume", "v") != 0 {
-		t.Error("taken off the node under the other pod")
+		t.Error("the volume was unstaged while another pod used it")
 	}
 	r.release("b")
-	r.nothingLeft()
+	r.expectCleanedUp()
 	if r.calls("NodeUnstageVolume", "v") != 1 {
-		t.Error("not taken off the node")
+		t.Error("the volume was not unstaged exactly once after the last pod")
 	}
 }
 
-// Drivers keep files where they staged a device, and leave some behind.
-func TestDriverLeavesFilesWhereADeviceWas(t *testing.T) {
-	r := newRig(t)
-	v := r.volume("a", "v", device)
+// Some drivers leave files in the staging path of a block volume.
+func TestRelease_RemovesFilesInBlockStagingPath(t *testing.T) {
+	r := newFixture(t)
+	v := r.volume("a", "v", blockMode)
 	r.mount(v)
-	r.write(r.stagingTarget(of(v)) + "/image-meta.json")
+	r.write(r.stagingTarget(newVolume(v)) + "/image-meta.json")
 	r.release("a")
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
-func TestOnePodAlone(t *testing.T) {
-	alone := func(pv *v1.PersistentVolume) {
+func TestMount_ReadWriteOncePod(t *testing.T) {
+	singlePod := func(pv *v1.PersistentVolume) {
 		pv.Spec.AccessModes = []v1.PersistentVolumeAccessMode{v1.ReadWriteOncePod}
 	}
-	r := newRig(t)
-	a, b := r.volume("a", "v", alone), r.volume("b", "v", alone)
+	r := newFixture(t)
+	a, b := r.volume("a", "v", singlePod), r.volume("b", "v", singlePod)
 	r.mount(a)
-	if m := r.published().VolumeCapability.AccessMode.Mode; m != spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
-		t.Errorf("published as %s", m)
+	if m := r.lastPublishRequest().VolumeCapability.AccessMode.Mode; m != spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
+		t.Errorf("got access mode %s, want SINGLE_NODE_SINGLE_WRITER", m)
 	}
 	if _, err := r.Mount(t.Context(), b); err == nil || !strings.Contains(err.Error(), "ReadWriteOncePod access mode and is already in use by another pod") {
-		t.Errorf("a second pod: %v", err)
+		t.Errorf("second pod: got %v, want a ReadWriteOncePod error", err)
 	}
 	r.release("a")
 	r.mount(b)
 }
 
-// A driver that wants to hear of the pod again does, and what the pod has stays when that fails.
-func TestPublishedAgain(t *testing.T) {
+// With requiresRepublish, Refresh publishes the volume again, and a failure leaves it mounted.
+func TestRefresh_RequiresRepublish(t *testing.T) {
 	yes := true
-	r := newRig(t, about(func(s *storagev1.CSIDriverSpec) { s.RequiresRepublish = &yes }))
+	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.RequiresRepublish = &yes }))
 	v := r.volume("a", "v")
 	r.write(r.mount(v).Path + "/file")
 	if err := r.Refresh(t.Context(), v); err != nil {
@@ -171,18 +172,18 @@ func TestPublishedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.Refresh(t.Context(), v); err == nil {
-		t.Error("nothing went wrong")
+		t.Error("got no error, want the injected failure")
 	}
-	if there, err := r.answered(of(v)); !there || err != nil || r.calls("NodePublishVolume", "v") != 3 {
-		t.Errorf("the pod has it: %v, %v; published %d times", there, err, r.calls("NodePublishVolume", "v"))
+	if there, err := r.isPublished(newVolume(v)); !there || err != nil || r.calls("NodePublishVolume", "v") != 3 {
+		t.Errorf("got published %v, %v after %d calls, want true after 3", there, err, r.calls("NodePublishVolume", "v"))
 	}
 	r.release("a")
-	r.nothingLeft()
-	r.kept("v")
+	r.expectCleanedUp()
+	r.expectDataIntact("v")
 }
 
-// attach does what the controller and the driver's attacher do.
-func (r *rig) attach(volume string, attached bool) {
+// attach creates the VolumeAttachment, in place of the controller and the external-attacher.
+func (r *fixture) attach(volume string, attached bool) {
 	r.t.Helper()
 	ctx := context.Background()
 	va := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: attachmentName(volume, driver, "n1")},
@@ -192,11 +193,11 @@ func (r *rig) attach(volume string, attached bool) {
 	}
 }
 
-// listAttached has the Node's status list a volume as attached.
-func (r *rig) listAttached(name v1.UniqueVolumeName) {
+// listAttached adds a volume to the Node's status.volumesAttached.
+func (r *fixture) listAttached(name v1.UniqueVolumeName) {
 	r.t.Helper()
-	r.status.Lock()
-	defer r.status.Unlock()
+	r.statusMu.Lock()
+	defer r.statusMu.Unlock()
 	n := r.node()
 	n.Status.VolumesAttached = []v1.AttachedVolume{{Name: name}}
 	if _, err := r.client.CoreV1().Nodes().UpdateStatus(context.Background(), n, metav1.UpdateOptions{}); err != nil {
@@ -204,7 +205,7 @@ func (r *rig) listAttached(name v1.UniqueVolumeName) {
 	}
 }
 
-func (r *rig) node() *v1.Node {
+func (r *fixture) node() *v1.Node {
 	n, err := r.client.CoreV1().Nodes().Get(context.Background(), "n1", metav1.GetOptions{})
 	if err != nil {
 		r.t.Fatal(err)
@@ -212,21 +213,21 @@ func (r *rig) node() *v1.Node {
 	return n
 }
 
-// A volume that must be attached is in use before it is mounted, and until it has left the node.
-func TestAttached(t *testing.T) {
-	r := newRig(t, about(func(s *storagev1.CSIDriverSpec) { s.AttachRequired = nil }))
+// An attachable volume is in volumesInUse from before it is mounted until it is unstaged.
+func TestMount_WaitsForAttachment(t *testing.T) {
+	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.AttachRequired = nil }))
 	v := r.volume("a", "v")
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := r.Mount(short, v); err == nil || !strings.Contains(err.Error(), "GET error for volume attachment") {
-		t.Errorf("without an attachment: %v", err)
+		t.Errorf("without a VolumeAttachment: got %v, want a GET error", err)
 	}
 	r.attach("v", true)
 	const name = v1.UniqueVolumeName("kubernetes.io/csi/csi.example.com^v")
 	short, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := r.Mount(short, v); err == nil || r.calls("NodeStageVolume", "v") > 0 {
-		t.Error("mounted before the controller said that it is attached")
+		t.Error("the volume was staged before it was in volumesAttached")
 	}
 	if got := r.node().Status.VolumesInUse; len(got) > 0 {
 		t.Errorf("volumesInUse is %v while the node only waits for the volume, want none", got)
@@ -236,23 +237,23 @@ func TestAttached(t *testing.T) {
 	if got := r.node().Status.VolumesInUse; !slices.Contains(got, name) {
 		t.Errorf("volumesInUse is %v after the mount, want %s", got, name)
 	}
-	if got := r.published().PublishContext; got["lun"] != "7" {
-		t.Errorf("published with %v", got)
+	if got := r.lastPublishRequest().PublishContext; got["lun"] != "7" {
+		t.Errorf("got publish context %v, want lun 7", got)
 	}
 	r.restart()
 	if in, err := r.InUse(); err != nil || !slices.Equal(in, []v1.UniqueVolumeName{name}) {
-		t.Errorf("after a restart in use are %v, %v", in, err)
+		t.Errorf("InUse after a restart: got %v, %v, want the mounted volume", in, err)
 	}
 	r.release("a")
 	if in, err := r.InUse(); err != nil || len(in) > 0 {
-		t.Errorf("in use are still %v, %v", in, err)
+		t.Errorf("InUse after Release: got %v, %v, want none", in, err)
 	}
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
-// A driver that was attaching, and is said to do without, has its volumes' attachments taken back while pods use them.
-func TestAttachedNoMore(t *testing.T) {
-	r := newRig(t, about(func(s *storagev1.CSIDriverSpec) { s.AttachRequired = nil }))
+// When a CSIDriver stops requiring attachment, its mounted volumes leave volumesInUse so that they can be detached.
+func TestRefresh_AttachNoLongerRequired(t *testing.T) {
+	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.AttachRequired = nil }))
 	v := r.volume("a", "v")
 	r.attach("v", true)
 	r.listAttached("kubernetes.io/csi/csi.example.com^v")
@@ -265,34 +266,34 @@ func TestAttachedNoMore(t *testing.T) {
 		return len(in)
 	}
 	if err := r.Refresh(t.Context(), v); err != nil || inUse() != 1 {
-		t.Errorf("while the driver attaches, %d are in use, %v", inUse(), err)
+		t.Errorf("with attachRequired: got %d in use, %v, want 1", inUse(), err)
 	}
 	no := false
-	r.about.Spec.AttachRequired = &no
+	r.csiDriver.Spec.AttachRequired = &no
 	if err := r.Refresh(t.Context(), v); err != nil || inUse() != 0 {
-		t.Errorf("when it does not, %d are in use, %v", inUse(), err)
+		t.Errorf("without attachRequired: got %d in use, %v, want 0", inUse(), err)
 	}
 	r.release("a")
-	r.nothingLeft()
+	r.expectCleanedUp()
 }
 
-// Where no more volumes can be attached, the cluster hears of it, and the pod fails in the end.
-func TestNodeIsFull(t *testing.T) {
-	every := int64(60)
+// When the attachment limit is reached, the CSINode is updated and the pod eventually fails.
+func TestMount_AttachLimitReached(t *testing.T) {
+	updatePeriod := int64(60)
 	for name, c := range map[string]struct {
-		every *int64
-		waits time.Duration
-		code  codes.Code
-		unfit bool
+		updatePeriod *int64
+		waited       time.Duration
+		code         codes.Code
+		unfit        bool
 	}{
-		"full":                           {&every, 3 * time.Minute, codes.ResourceExhausted, true},
-		"full since a moment":            {&every, 0, codes.ResourceExhausted, false},
-		"another fault":                  {&every, 3 * time.Minute, codes.Internal, false},
-		"the driver does not count anew": {nil, 3 * time.Minute, codes.ResourceExhausted, false},
+		"limit reached":             {&updatePeriod, 3 * time.Minute, codes.ResourceExhausted, true},
+		"limit reached recently":    {&updatePeriod, 0, codes.ResourceExhausted, false},
+		"other error":               {&updatePeriod, 3 * time.Minute, codes.Internal, false},
+		"no periodic limit updates": {nil, 3 * time.Minute, codes.ResourceExhausted, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, about(func(s *storagev1.CSIDriverSpec) {
-				s.AttachRequired, s.NodeAllocatableUpdatePeriodSeconds = nil, c.every
+			r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) {
+				s.AttachRequired, s.NodeAllocatableUpdatePeriodSeconds = nil, c.updatePeriod
 			}))
 			v := r.volume("a", "v")
 			code := int32(c.code)
@@ -302,24 +303,24 @@ func TestNodeIsFull(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.driver.Fit(3)
-			r.want(of(v))
-			r.wanted[of(v).key()].since = time.Now().Add(-c.waits)
+			r.addDesired(newVolume(v))
+			r.desired[newVolume(v).key()].since = time.Now().Add(-c.waited)
 			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
 			_, err := r.Mount(short, v)
 			var unfit *kind.Unfit
 			if err == nil || !strings.Contains(err.Error(), "no slot") || errors.As(err, &unfit) != c.unfit {
-				t.Errorf("%T %v", err, err)
+				t.Errorf("got %T %v, want the attach error (fails the pod: %t)", err, err, c.unfit)
 			}
 			n, err := r.client.StorageV1().CSINodes().Get(t.Context(), "n1", metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
 			if a := n.Spec.Drivers[0].Allocatable; (a != nil && *a.Count == 3) != c.unfit {
-				t.Errorf("the cluster is told that %v volumes fit", a)
+				t.Errorf("got allocatable %v, want it updated to 3: %t", a, c.unfit)
 			}
 			r.release("a")
-			r.nothingLeft()
+			r.expectCleanedUp()
 		})
 	}
 }

@@ -17,27 +17,27 @@ func storage(s string) v1.ResourceList {
 	return v1.ResourceList{v1.ResourceStorage: resource.MustParse(s)}
 }
 
-func TestWhoseTurnItIs(t *testing.T) {
+func TestPendingExpansion_ByPVCStatus(t *testing.T) {
 	const pending, progress = v1.PersistentVolumeClaimNodeResizePending, v1.PersistentVolumeClaimNodeResizeInProgress
 	for _, c := range []struct {
-		name      string
-		volume    string
-		claim     string
-		allocated string
-		state     v1.ClaimResourceStatus
-		had       string
-		mode      v1.PersistentVolumeAccessMode
-		want      string
+		name         string
+		volume       string
+		claim        string
+		allocated    string
+		state        v1.ClaimResourceStatus
+		recordedSize string
+		mode         v1.PersistentVolumeAccessMode
+		want         string
 	}{
-		{"as big as it is to be", "1Gi", "1Gi", "", "", "1Gi", v1.ReadWriteOnce, ""},
-		{"grown at its place", "2Gi", "1Gi", "2Gi", pending, "1Gi", v1.ReadWriteOnce, "2Gi true"},
-		{"the node died in the middle", "2Gi", "1Gi", "2Gi", progress, "1Gi", v1.ReadWriteOnce, "2Gi true"},
-		{"still growing at its place", "1Gi", "1Gi", "2Gi", v1.PersistentVolumeClaimControllerResizeInProgress, "1Gi", v1.ReadWriteOnce, ""},
-		{"given up", "2Gi", "1Gi", "2Gi", v1.PersistentVolumeClaimNodeResizeInfeasible, "1Gi", v1.ReadWriteOnce, ""},
-		{"by an older resizer", "2Gi", "1Gi", "", "", "1Gi", v1.ReadWriteOnce, "2Gi true"},
-		{"another node was first", "2Gi", "2Gi", "2Gi", "", "1Gi", v1.ReadWriteMany, "2Gi false"},
-		{"for one node, and done", "2Gi", "2Gi", "2Gi", "", "1Gi", v1.ReadWriteOnce, ""},
-		{"for many, size not known", "2Gi", "2Gi", "2Gi", "", "", v1.ReadWriteMany, ""},
+		{"no expansion requested", "1Gi", "1Gi", "", "", "1Gi", v1.ReadWriteOnce, ""},
+		{"controller expansion finished", "2Gi", "1Gi", "2Gi", pending, "1Gi", v1.ReadWriteOnce, "2Gi true"},
+		{"node expansion interrupted", "2Gi", "1Gi", "2Gi", progress, "1Gi", v1.ReadWriteOnce, "2Gi true"},
+		{"controller expansion in progress", "1Gi", "1Gi", "2Gi", v1.PersistentVolumeClaimControllerResizeInProgress, "1Gi", v1.ReadWriteOnce, ""},
+		{"infeasible", "2Gi", "1Gi", "2Gi", v1.PersistentVolumeClaimNodeResizeInfeasible, "1Gi", v1.ReadWriteOnce, ""},
+		{"older resizer without status", "2Gi", "1Gi", "", "", "1Gi", v1.ReadWriteOnce, "2Gi true"},
+		{"ReadWriteMany, expanded by another node", "2Gi", "2Gi", "2Gi", "", "1Gi", v1.ReadWriteMany, "2Gi false"},
+		{"ReadWriteOnce, already expanded", "2Gi", "2Gi", "2Gi", "", "1Gi", v1.ReadWriteOnce, ""},
+		{"ReadWriteMany, no recorded size", "2Gi", "2Gi", "2Gi", "", "", v1.ReadWriteMany, ""},
 	} {
 		pv := &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{Capacity: storage(c.volume)}}
 		claim := &v1.PersistentVolumeClaim{Spec: v1.PersistentVolumeClaimSpec{AccessModes: []v1.PersistentVolumeAccessMode{c.mode}}, Status: v1.PersistentVolumeClaimStatus{Capacity: storage(c.claim)}}
@@ -48,17 +48,17 @@ func TestWhoseTurnItIs(t *testing.T) {
 			claim.Status.AllocatedResourceStatuses = map[v1.ResourceName]v1.ClaimResourceStatus{v1.ResourceStorage: c.state}
 		}
 		got := ""
-		if g, ok := grows(pv, claim, c.had); ok {
-			got = fmt.Sprint(g.to.String(), " ", g.tell)
+		if g, ok := pendingExpansion(pv, claim, c.recordedSize); ok {
+			got = fmt.Sprint(g.to.String(), " ", g.updatePVC)
 		}
 		if got != c.want {
-			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-// growing is a volume of a pod whose place has grown, with its claim in the API.
-func (r *rig) growing() *kind.Volume {
+// expandingVolume returns a mounted volume whose controller expansion has finished, and creates its PVC.
+func (r *fixture) expandingVolume() *kind.Volume {
 	r.t.Helper()
 	v := r.volume("a", "v")
 	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c"}, Status: v1.PersistentVolumeClaimStatus{Capacity: storage("1Mi")}}
@@ -81,7 +81,7 @@ func (r *rig) growing() *kind.Volume {
 	return v
 }
 
-func (r *rig) claim() string {
+func (r *fixture) pvcStatus() string {
 	r.t.Helper()
 	c, err := r.client.CoreV1().PersistentVolumeClaims("ns").Get(r.t.Context(), "c", metav1.GetOptions{})
 	if err != nil {
@@ -95,33 +95,33 @@ func (r *rig) claim() string {
 	return strings.Join(out, " ")
 }
 
-// A volume grows while its pod uses it.
-func TestGrowsWhileItIsUsed(t *testing.T) {
-	r := newRig(t)
-	v := r.growing()
-	var told []string
-	v.Note = func(reason, message string) { told = append(told, reason+": "+message) }
+// A volume is expanded while its pod uses it.
+func TestRefresh_ExpandsOnline(t *testing.T) {
+	r := newFixture(t)
+	v := r.expandingVolume()
+	var events []string
+	v.Note = func(reason, message string) { events = append(events, reason+": "+message) }
 	for range 2 {
 		if err := r.Refresh(t.Context(), v); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := r.claim(); got != "2Mi  Other" {
-		t.Errorf("the claim says %q", got)
+	if got := r.pvcStatus(); got != "2Mi  Other" {
+		t.Errorf("got PVC status %q, want 2Mi and only the condition Other", got)
 	}
-	if want := `FileSystemResizeSuccessful: MountVolume.NodeExpandVolume succeeded for volume "pv-v" n1`; len(told) != 1 || told[0] != want {
-		t.Errorf("told %q, want %q", told, want)
+	if want := `FileSystemResizeSuccessful: MountVolume.NodeExpandVolume succeeded for volume "pv-v" n1`; len(events) != 1 || events[0] != want {
+		t.Errorf("got events %q, want %q", events, want)
 	}
 	if n := r.calls("NodeExpandVolume", "v"); n != 1 {
-		t.Errorf("the driver was asked %d times", n)
+		t.Errorf("got %d NodeExpandVolume calls, want 1", n)
 	}
-	if e := r.driver.Last("NodeExpandVolume").(*spec.NodeExpandVolumeRequest); e.VolumePath != r.target(of(v)) || e.StagingTargetPath != r.stagingTarget(of(v)) || e.CapacityRange.RequiredBytes != 2<<20 {
-		t.Errorf("asked for %v", e)
+	if e := r.driver.Last("NodeExpandVolume").(*spec.NodeExpandVolumeRequest); e.VolumePath != r.target(newVolume(v)) || e.StagingTargetPath != r.stagingTarget(newVolume(v)) || e.CapacityRange.RequiredBytes != 2<<20 {
+		t.Errorf("got request %v, want the volume's paths and 2 MiB", e)
 	}
 }
 
-// The claim says why its volume does not grow; what may still come about is tried again.
-func TestDoesNotGrow(t *testing.T) {
+// The PVC reports why an expansion failed, and transient failures are retried.
+func TestRefresh_ExpansionFails(t *testing.T) {
 	for fault, want := range map[string]string{
 		"OutOfRange":         "1Mi NodeResizeInfeasible FileSystemResizePending Other NodeResizeError, 1 calls",
 		"FailedPrecondition": "1Mi NodeResizeInProgress FileSystemResizePending Other NodeResizeError, 1 calls",
@@ -129,20 +129,20 @@ func TestDoesNotGrow(t *testing.T) {
 		"+DeadlineExceeded":  "2Mi  Other, 2 calls",
 	} {
 		t.Run(fault, func(t *testing.T) {
-			r := newRig(t)
-			v := r.growing()
+			r := newFixture(t)
+			v := r.expandingVolume()
 			if err := r.driver.Fail("NodeExpandVolume", csidriverFault(fault)); err != nil {
 				t.Fatal(err)
 			}
 			first := r.Refresh(t.Context(), v)
 			if (first == nil) != (fault == "FailedPrecondition") {
-				t.Errorf("the first time: %v", first)
+				t.Errorf("first Refresh: got %v, want nil only for FailedPrecondition", first)
 			}
 			if err := r.Refresh(t.Context(), v); err != nil {
-				t.Errorf("the second time: %v", err)
+				t.Errorf("second Refresh: got %v, want nil", err)
 			}
-			if got := fmt.Sprintf("%s, %d calls", r.claim(), r.calls("NodeExpandVolume", "v")); got != want {
-				t.Errorf("the claim says %q, want %q", got, want)
+			if got := fmt.Sprintf("%s, %d calls", r.pvcStatus(), r.calls("NodeExpandVolume", "v")); got != want {
+				t.Errorf("got PVC status %q, want %q", got, want)
 			}
 		})
 	}

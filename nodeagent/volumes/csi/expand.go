@@ -17,74 +17,75 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// nothingOnNodes is set on a claim whose volume grows without its nodes.
-const nothingOnNodes = "volume.kubernetes.io/node-expansion-not-required"
+// noNodeExpansionAnnotation marks a PVC whose volume needs no expansion on the node.
+const noNodeExpansionAnnotation = "volume.kubernetes.io/node-expansion-not-required"
 
-// size is what a volume had on this node when the driver last made it as big as it is.
-const size = "size"
+// keySize is the record key for the volume's size after its last expansion on this node.
+const keySize = "size"
 
-// growth is what remains to be done on this node of a volume's growth.
-type growth struct {
+// expansion is a pending expansion of a volume on this node.
+type expansion struct {
 	to resource.Quantity
-	// tell says that the claim is to be told; else another node has done it.
-	tell bool
+	// updatePVC is true if this node must update the PVC's status, and false if another node already has.
+	updatePVC bool
 }
 
-// grows compares a claim with its volume. had is the volume's size on this node, as noted.
-func grows(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim, had string) (growth, bool) {
-	to, told := pv.Spec.Capacity[v1.ResourceStorage], claim.Status.Capacity[v1.ResourceStorage]
+// pendingExpansion reports whether the volume must be expanded on this node. recordedSize is the size in its staging
+// record.
+func pendingExpansion(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim, recordedSize string) (expansion, bool) {
+	to, reported := pv.Spec.Capacity[v1.ResourceStorage], claim.Status.Capacity[v1.ResourceStorage]
 	state := claim.Status.AllocatedResourceStatuses[v1.ResourceStorage]
-	if told.Cmp(to) >= 0 && state == "" {
-		// Other nodes may have a volume for several at its old size.
-		old, err := resource.ParseQuantity(had)
-		_, none := claim.Annotations[nothingOnNodes]
-		return growth{to: to}, err == nil && old.Cmp(to) < 0 && !none && slices.Contains(claim.Spec.AccessModes, v1.ReadWriteMany)
+	if reported.Cmp(to) >= 0 && state == "" {
+		// Another node may have completed the expansion of a ReadWriteMany volume that still has its old size on this
+		// node.
+		old, err := resource.ParseQuantity(recordedSize)
+		_, none := claim.Annotations[noNodeExpansionAnnotation]
+		return expansion{to: to}, err == nil && old.Cmp(to) < 0 && !none && slices.Contains(claim.Spec.AccessModes, v1.ReadWriteMany)
 	}
 	to, due := kind.Due(pv, claim)
-	return growth{to, true}, due
+	return expansion{to, true}, due
 }
 
-// grow has the driver make the volume on this node as big as it has become, and tells the claim. The
-// volume is published to the pod.
-func (m *Volumes) grow(ctx context.Context, d *csi.Driver, v volume) error {
+// expandIfNeeded performs a pending expansion and updates the PVC's status. The volume must be published to the pod.
+func (m *Volumes) expandIfNeeded(ctx context.Context, d *csi.Driver, v volume) error {
 	if v.PV == nil || v.Claim == nil || v.readOnly() {
 		return nil
 	}
-	dir := m.stagingRecord(v)
+	dir := m.stagingRecordDir(v)
 	r, err := readRecord(dir)
 	if err != nil || r == nil {
 		return err
 	}
-	g, needed := grows(v.PV, v.Claim, r[size])
+	g, needed := pendingExpansion(v.PV, v.Claim, r[keySize])
 	if !needed {
 		now := v.PV.Spec.Capacity[v1.ResourceStorage]
-		if told := v.Claim.Status.Capacity[v1.ResourceStorage]; r[size] == "" && told.Cmp(now) >= 0 {
-			r[size] = now.String()
+		if reported := v.Claim.Status.Capacity[v1.ResourceStorage]; r[keySize] == "" && reported.Cmp(now) >= 0 {
+			r[keySize] = now.String()
 			return r.write(dir)
 		}
 		return nil
 	}
-	if r[refused] == g.to.String() {
+	if r[keyRefusedSize] == g.to.String() {
 		return nil
 	}
-	if g.tell {
+	if g.updatePVC {
 		next := v.Claim.DeepCopy()
 		if next.Status.AllocatedResourceStatuses[v1.ResourceStorage] == v1.PersistentVolumeClaimNodeResizePending {
 			next.Status.AllocatedResourceStatuses[v1.ResourceStorage] = v1.PersistentVolumeClaimNodeResizeInProgress
-			if err := m.tellClaim(ctx, v, next); err != nil {
+			if err := m.patchPVCStatus(ctx, v, next); err != nil {
 				return err
 			}
 		}
 	}
 	if err := m.expand(ctx, d, v, g.to); err != nil {
-		return m.notGrown(ctx, v, r, g, err)
+		return m.handleExpandError(ctx, v, r, g, err)
 	}
-	r[size] = g.to.String()
-	delete(r, refused)
+	r[keySize] = g.to.String()
+	delete(r, keyRefusedSize)
 	if err := r.write(dir); err != nil {
 		return err
 	}
-	if !g.tell {
+	if !g.updatePVC {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
@@ -92,15 +93,15 @@ func (m *Volumes) grow(ctx context.Context, d *csi.Driver, v volume) error {
 	return v.HasGrown(ctx, m.cfg.Client, g.to)
 }
 
-// refused is the size that a driver would not make a volume while it is used.
-const refused = "refusedSize"
+// keyRefusedSize is the record key for a size to which the driver refused to expand the volume online.
+const keyRefusedSize = "refusedSize"
 
 func (m *Volumes) expand(ctx context.Context, d *csi.Driver, v volume, to resource.Quantity) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
 	can, err := d.Can(ctx, spec.NodeServiceCapability_RPC_EXPAND_VOLUME)
 	if err != nil || !can {
-		return err // whoever enlarged it has done all that there is to do
+		return err // without this capability, the controller's expansion is sufficient
 	}
 	req := &spec.NodeExpandVolumeRequest{VolumeId: v.handle, VolumePath: m.target(v), CapacityRange: &spec.CapacityRange{RequiredBytes: to.Value()}}
 	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
@@ -120,12 +121,12 @@ func (m *Volumes) expand(ctx context.Context, d *csi.Driver, v volume, to resour
 	return err
 }
 
-// notGrown tells the claim why its volume has not grown on the node. A driver that does not do it
-// while the volume is used is asked again when it is mounted anew, and no pod waits for it.
-func (m *Volumes) notGrown(ctx context.Context, v volume, r record, g growth, err error) error {
-	fault := fmt.Errorf("NodeExpandVolume failed for volume %q: driver %s: %w", v.name, v.driver, err)
-	if !csi.Ended(err) || !g.tell {
-		return fault
+// handleExpandError reports a failed expansion in the PVC's status. If the driver refuses online expansion, the pod is
+// not blocked, and the call is repeated when the volume is next staged.
+func (m *Volumes) handleExpandError(ctx context.Context, v volume, r record, g expansion, err error) error {
+	expandErr := fmt.Errorf("NodeExpandVolume failed for volume %q: driver %s: %w", v.name, v.driver, err)
+	if !csi.Ended(err) || !g.updatePVC {
+		return expandErr
 	}
 	next := v.Claim.DeepCopy()
 	switch status.Code(err) {
@@ -139,19 +140,19 @@ func (m *Volumes) notGrown(ctx context.Context, v volume, r record, g growth, er
 		return c.Type == v1.PersistentVolumeClaimNodeResizeError
 	}), v1.PersistentVolumeClaimCondition{Type: v1.PersistentVolumeClaimNodeResizeError, Status: v1.ConditionTrue, LastTransitionTime: metav1.Now(),
 		Message: fmt.Sprintf("failed to expand pvc with %v", err)})
-	told := m.tellClaim(ctx, v, next)
+	patchErr := m.patchPVCStatus(ctx, v, next)
 	if status.Code(err) != codes.FailedPrecondition {
-		return errors.Join(fault, told)
+		return errors.Join(expandErr, patchErr)
 	}
-	r[refused] = g.to.String()
+	r[keyRefusedSize] = g.to.String()
 	if v.Warn != nil {
-		v.Warn("VolumeResizeFailed", fault.Error())
+		v.Warn("VolumeResizeFailed", expandErr.Error())
 	}
-	return errors.Join(told, r.write(m.stagingRecord(v)))
+	return errors.Join(patchErr, r.write(m.stagingRecordDir(v)))
 }
 
-// tellClaim brings the status of the volume's claim to next's, unless it changed meanwhile.
-func (m *Volumes) tellClaim(ctx context.Context, v volume, next *v1.PersistentVolumeClaim) error {
+// patchPVCStatus sets the PVC's status to that of next. It fails if the PVC has changed concurrently.
+func (m *Volumes) patchPVCStatus(ctx context.Context, v volume, next *v1.PersistentVolumeClaim) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
 	return v.Tell(ctx, m.cfg.Client, next)

@@ -14,27 +14,27 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// Due says whether it is the node's turn to make a claim's volume bigger, and how big. Whoever made its place
-// bigger has said so in the volume, and in the claim's status.
+// NodeExpansionPending returns the target size and whether the node must now expand the PVC's volume. The resizer that
+// enlarged the underlying storage signals this in the PersistentVolume and in the PVC's status.
 func Due(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim) (resource.Quantity, bool) {
 	if pv == nil || claim == nil {
 		return resource.Quantity{}, false
 	}
-	to, told := pv.Spec.Capacity[v1.ResourceStorage], claim.Status.Capacity[v1.ResourceStorage]
-	allocated, modern := claim.Status.AllocatedResources[v1.ResourceStorage]
+	to, reported := pv.Spec.Capacity[v1.ResourceStorage], claim.Status.Capacity[v1.ResourceStorage]
+	allocated, hasAllocated := claim.Status.AllocatedResources[v1.ResourceStorage]
 	switch claim.Status.AllocatedResourceStatuses[v1.ResourceStorage] {
 	case v1.PersistentVolumeClaimNodeResizePending, v1.PersistentVolumeClaimNodeResizeInProgress:
-		if modern {
+		if hasAllocated {
 			to = allocated
 		}
 		return to, true
-	case "": // by a resizer that does not tell how far it is
-		return to, !modern && told.Cmp(to) < 0
+	case "": // older resizers do not set a resize status
+		return to, !hasAllocated && reported.Cmp(to) < 0
 	}
-	return to, false // not the nodes' turn, or given up
+	return to, false // the controller has not finished, or the expansion is infeasible
 }
 
-// Grown is a claim whose volume has become as big as to.
+// ExpandedPVC returns a copy of the PVC whose status shows a completed expansion to the given size.
 func Grown(claim *v1.PersistentVolumeClaim, to resource.Quantity) *v1.PersistentVolumeClaim {
 	next := claim.DeepCopy()
 	if next.Status.Capacity == nil {
@@ -52,8 +52,8 @@ func Grown(claim *v1.PersistentVolumeClaim, to resource.Quantity) *v1.Persistent
 	return next
 }
 
-// HasGrown tells that the volume has become as big as to: by the claim's status, and by events in kubelet's words, for
-// which people and programs look.
+// MarkExpanded reports a completed expansion in the PVC's status and in events. The events use kubelet's wording,
+// because users and tools search for it.
 func (v *Volume) HasGrown(ctx context.Context, client kubernetes.Interface, to resource.Quantity) error {
 	if err := v.Tell(ctx, client, Grown(v.Claim, to)); err != nil {
 		return err
@@ -64,7 +64,7 @@ func (v *Volume) HasGrown(ctx context.Context, client kubernetes.Interface, to r
 	return nil
 }
 
-// Tell brings the status of the volume's claim to next's, unless it changed meanwhile.
+// PatchPVCStatus sets the PVC's status to that of next. It fails if the PVC has changed concurrently.
 func (v *Volume) Tell(ctx context.Context, client kubernetes.Interface, next *v1.PersistentVolumeClaim) error {
 	a, err := json.Marshal(v.Claim)
 	if err != nil {
@@ -88,7 +88,7 @@ func (v *Volume) Tell(ctx context.Context, client kubernetes.Interface, next *v1
 	}
 	got, err := client.CoreV1().PersistentVolumeClaims(next.Namespace).Patch(ctx, next.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
 	if err != nil {
-		return fmt.Errorf("tell claim %s/%s how its volume grows: %w", next.Namespace, next.Name, err)
+		return fmt.Errorf("update the resize status of PVC %s/%s: %w", next.Namespace, next.Name, err)
 	}
 	v.Claim = got
 	return nil

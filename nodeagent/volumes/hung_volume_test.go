@@ -14,31 +14,31 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// silent is a volume whose server has gone.
-type silent struct {
-	shares
+// hungNFS is a volume plugin whose file system never responds.
+type hungNFS struct {
+	fakeNFS
 	at string
 }
 
-func (s *silent) Mount(context.Context, *kind.Volume) (kind.Place, error) {
+func (s *hungNFS) Mount(context.Context, *kind.Volume) (kind.Place, error) {
 	return kind.Place{Path: s.at}, nil
 }
 
-// A pod that waits for a part of a volume whose server has gone can end.
-func TestASilentVolumeKeepsNoPodFromEnding(t *testing.T) {
+// A pod must be able to terminate while its subPath setup is blocked on an unresponsive server.
+func TestSubPath_CancelOnHungVolume(t *testing.T) {
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer fuse.Close() // ends whoever still waits
-	s := &silent{at: t.TempDir()}
+	defer fuse.Close() // unblocks pending requests
+	s := &hungNFS{at: t.TempDir()}
 	if err := unix.Mount("silent", s.at, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse.Fd())); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(s.at, unix.MNT_DETACH) })
 	r := newRig(t)
 	r.kinds = append(r.kinds, s)
-	p := pod(v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{NFS: &ofNFS}})
+	p := pod(v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{NFS: &nfsSource}})
 	p.Spec.Containers[0].VolumeMounts[0].SubPath = "sub"
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()

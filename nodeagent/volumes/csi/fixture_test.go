@@ -34,46 +34,46 @@ func TestMain(m *testing.M) { mountstest.Main(m) }
 
 const driver = "csi.example.com"
 
-// rig is a node with a driver that runs in this process and mounts for real.
-type rig struct {
+// fixture is a node with an in-process CSI driver that creates real mounts.
+type fixture struct {
 	*Volumes
-	t       *testing.T
-	client  *fake.Clientset
-	drivers *csi.Drivers
-	disk    string
-	root    string
-	driver  *csidriver.Driver
-	about   *storagev1.CSIDriver
-	kill    func()        // the driver, as a power cut of it alone
-	ended   chan struct{} // is closed when the driver that was started last has gone
-	timeout time.Duration // for a call
-	owned   sync.Map
-	status  sync.Mutex // of the Node: the client that is none does not notice when one writer overtakes another
+	t              *testing.T
+	client         *fake.Clientset
+	drivers        *csi.Drivers
+	disk           string
+	root           string
+	driver         *csidriver.Driver
+	csiDriver      *storagev1.CSIDriver
+	killDriver     func()        // stops the driver abruptly
+	ended          chan struct{} // closed when the most recently started driver has exited
+	callTimeout    time.Duration // for each driver call
+	fsGroupApplied sync.Map
+	statusMu       sync.Mutex // serializes Node status updates, because the fake client detects no conflicts
 }
 
-type option func(*rig, *csidriver.Config)
+type option func(*fixture, *csidriver.Config)
 
-func without(c ...spec.NodeServiceCapability_RPC_Type) option {
-	return func(_ *rig, cfg *csidriver.Config) { cfg.Without = c }
+func withoutCapability(c ...spec.NodeServiceCapability_RPC_Type) option {
+	return func(_ *fixture, cfg *csidriver.Config) { cfg.Without = c }
 }
 
-func about(change func(*storagev1.CSIDriverSpec)) option {
-	return func(r *rig, _ *csidriver.Config) { change(&r.about.Spec) }
+func withCSIDriver(change func(*storagev1.CSIDriverSpec)) option {
+	return func(r *fixture, _ *csidriver.Config) { change(&r.csiDriver.Spec) }
 }
 
-func newRig(t *testing.T, options ...option) *rig {
+func newFixture(t *testing.T, options ...option) *fixture {
 	t.Helper()
 	no, file := false, storagev1.FileFSGroupPolicy
-	top, err := os.MkdirTemp("", "csi") // a socket's path is short
+	top, err := os.MkdirTemp("", "csi") // t.TempDir could exceed the length limit of socket paths
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.Remove(top) })
-	r := &rig{t: t, disk: top + "/disk", root: top + "/kubelet",
-		about: &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driver}, Spec: storagev1.CSIDriverSpec{AttachRequired: &no, FSGroupPolicy: &file,
+	r := &fixture{t: t, disk: top + "/disk", root: top + "/kubelet",
+		csiDriver: &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driver}, Spec: storagev1.CSIDriverSpec{AttachRequired: &no, FSGroupPolicy: &file,
 			VolumeLifecycleModes: []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecyclePersistent, storagev1.VolumeLifecycleEphemeral}}},
 		client: fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-1"}})}
-	cfg := csidriver.Config{Name: driver, Node: "n1", Dir: r.disk, Die: func() { r.kill() }}
+	cfg := csidriver.Config{Name: driver, Node: "n1", Dir: r.disk, Die: func() { r.killDriver() }}
 	for _, o := range options {
 		o(r, &cfg)
 	}
@@ -83,7 +83,7 @@ func newRig(t *testing.T, options ...option) *rig {
 	t.Cleanup(func() {
 		r.unmountAll()
 		for _, v := range r.driver.Violations() {
-			t.Error("what CSI forbids: ", v)
+			t.Error("CSI specification violation: ", v)
 		}
 	})
 	r.start()
@@ -91,8 +91,8 @@ func newRig(t *testing.T, options ...option) *rig {
 	return r
 }
 
-// unmountAll is for tests that failed, or end with volumes mounted.
-func (r *rig) unmountAll() {
+// unmountAll cleans up after tests that fail or finish with mounted volumes.
+func (r *fixture) unmountAll() {
 	for _, dir := range []string{r.root, r.disk} {
 		if err := mounts.Remove(dir); err != nil {
 			r.t.Error(err)
@@ -100,12 +100,12 @@ func (r *rig) unmountAll() {
 	}
 }
 
-func (r *rig) socket() string { return filepath.Join(r.root, "plugins", driver, "csi.sock") }
+func (r *fixture) socket() string { return filepath.Join(r.root, "plugins", driver, "csi.sock") }
 
 // start runs the driver until it is killed.
-func (r *rig) start() {
+func (r *fixture) start() {
 	if r.ended != nil {
-		<-r.ended // it removes its socket, which by then would be the next one's
+		<-r.ended // otherwise the old driver could remove the new driver's socket
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -116,34 +116,34 @@ func (r *rig) start() {
 			r.t.Error(err)
 		}
 	}()
-	r.kill = cancel
+	r.killDriver = cancel
 	r.t.Cleanup(func() { cancel(); <-ended })
 	poll.Until(r.t, 20*time.Second, "the driver serves", func() bool { _, err := os.Stat(r.socket()); return err == nil })
 }
 
-// restart is a new noded: of the old one is left what is on the disk.
-func (r *rig) restart() {
+// restart simulates a noded restart, which keeps only the state on disk.
+func (r *fixture) restart() {
 	r.t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	r.drivers = csi.New("n1", r.client, log)
 	poll.Until(r.t, 20*time.Second, "the driver registers", func() bool { return r.register() == nil })
 	r.Volumes = New(Config{Root: r.root, Node: "n1", Client: r.client, Drivers: r.drivers, Log: log,
-		Describe: func(context.Context, string) (*storagev1.CSIDriver, error) { return r.about, nil },
-		Tell:     r.tell, Timeout: r.timeout,
-		Own: func(_ *kind.Volume, path string) error { r.owned.Store(path, true); return nil },
+		Describe: func(context.Context, string) (*storagev1.CSIDriver, error) { return r.csiDriver, nil },
+		Tell:     r.reportInUse, Timeout: r.callTimeout,
+		Own: func(_ *kind.Volume, path string) error { r.fsGroupApplied.Store(path, true); return nil },
 		Token: func(_ context.Context, _ *v1.Pod, audience string, _ *int64) (authenticationv1.TokenRequestStatus, error) {
 			return authenticationv1.TokenRequestStatus{Token: "token for " + audience}, nil
 		},
 	})
 }
 
-func (r *rig) register() error {
+func (r *fixture) register() error {
 	return r.drivers.Register(r.t.Context(), plugins.Plugin{Type: "CSIPlugin", Name: driver, Endpoint: r.socket(), Versions: []string{"1.0.0"}})
 }
 
-func (r *rig) tell(ctx context.Context) (*v1.Node, error) {
-	r.status.Lock()
-	defer r.status.Unlock()
+func (r *fixture) reportInUse(ctx context.Context) (*v1.Node, error) {
+	r.statusMu.Lock()
+	defer r.statusMu.Unlock()
 	n, err := r.client.CoreV1().Nodes().Get(ctx, "n1", metav1.GetOptions{})
 	if err != nil {
 		return nil, err
@@ -154,8 +154,8 @@ func (r *rig) tell(ctx context.Context) (*v1.Node, error) {
 	return r.client.CoreV1().Nodes().UpdateStatus(ctx, n, metav1.UpdateOptions{})
 }
 
-// volume makes one at the driver and returns it as a pod's.
-func (r *rig) volume(pod, name string, change ...func(*v1.PersistentVolume)) *kind.Volume {
+// volume creates a volume in the driver and returns it as a volume of the pod.
+func (r *fixture) volume(pod, name string, change ...func(*v1.PersistentVolume)) *kind.Volume {
 	r.t.Helper()
 	pv := &v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv-" + name}, Spec: v1.PersistentVolumeSpec{
 		Capacity: v1.ResourceList{v1.ResourceStorage: resource.MustParse("1Mi")}, AccessModes: []v1.PersistentVolumeAccessMode{v1.ReadWriteOnce},
@@ -173,7 +173,7 @@ func isBlock(pv *v1.PersistentVolume) bool {
 	return pv.Spec.VolumeMode != nil && *pv.Spec.VolumeMode == v1.PersistentVolumeBlock
 }
 
-func device(pv *v1.PersistentVolume) {
+func blockMode(pv *v1.PersistentVolume) {
 	block := v1.PersistentVolumeBlock
 	pv.Spec.VolumeMode = &block
 }
@@ -182,8 +182,8 @@ func podOf(uid string) *v1.Pod {
 	return &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "pod-" + uid, UID: types.UID(uid)}, Spec: v1.PodSpec{NodeName: "n1", ServiceAccountName: "default"}}
 }
 
-// mount mounts the volume, however often it takes, as the worker of a pod does.
-func (r *rig) mount(v *kind.Volume) kind.Place {
+// mount calls Mount with retries, as a pod worker does.
+func (r *fixture) mount(v *kind.Volume) kind.Place {
 	r.t.Helper()
 	var place kind.Place
 	var err error
@@ -196,7 +196,7 @@ func (r *rig) mount(v *kind.Volume) kind.Place {
 	return place
 }
 
-func (r *rig) release(pod string) {
+func (r *fixture) release(pod string) {
 	r.t.Helper()
 	var err error
 	for range 5 {
@@ -207,8 +207,8 @@ func (r *rig) release(pod string) {
 	r.t.Fatal(err)
 }
 
-// left is what there is below the directory of volumes, and mounted there.
-func (r *rig) left() []string {
+// leftovers returns the volume files and mounts that remain below the root directory.
+func (r *fixture) leftovers() []string {
 	r.t.Helper()
 	var out []string
 	for _, top := range []string{"pods", "plugins/kubernetes.io"} {
@@ -229,21 +229,21 @@ func (r *rig) left() []string {
 	return append(out, at...)
 }
 
-func (r *rig) nothingLeft() {
+func (r *fixture) expectCleanedUp() {
 	r.t.Helper()
-	poll.Until(r.t, 20*time.Second, "nothing is left", func() bool { return r.unstageUnused(r.t.Context()) && len(r.left()) == 0 })
-	if l := r.left(); len(l) > 0 {
-		r.t.Errorf("left behind: %v", l)
+	poll.Until(r.t, 20*time.Second, "all volume files and mounts are removed", func() bool { return r.unstageUnused(r.t.Context()) && len(r.leftovers()) == 0 })
+	if l := r.leftovers(); len(l) > 0 {
+		r.t.Errorf("got leftovers %v, want none", l)
 	}
-	poll.Until(r.t, 20*time.Second, "nothing is remembered", func() bool {
+	poll.Until(r.t, 20*time.Second, "the in-memory state is empty", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return len(r.locks)+len(r.wanted)+len(r.trials)+len(r.bare) == 0
+		return len(r.locks)+len(r.desired)+len(r.newTargets)+len(r.mountless) == 0
 	})
 }
 
 // calls counts the calls of a method for a volume.
-func (r *rig) calls(method, volume string) int {
+func (r *fixture) calls(method, volume string) int {
 	n := 0
 	for _, c := range r.driver.Calls() {
 		if c == method+" "+volume {
@@ -253,21 +253,23 @@ func (r *rig) calls(method, volume string) int {
 	return n
 }
 
-func (r *rig) write(path string) {
+func (r *fixture) write(path string) {
 	r.t.Helper()
 	if err := os.WriteFile(path, []byte("precious"), 0o644); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *rig) kept(volume string) {
+func (r *fixture) expectDataIntact(volume string) {
 	r.t.Helper()
 	if b, err := os.ReadFile(filepath.Join(r.disk, "volumes", volume, "data", "file")); err != nil || string(b) != "precious" {
-		r.t.Errorf("the file on volume %s: %q, %v", volume, b, err)
+		r.t.Errorf("file on volume %s: got %q, %v, want the written data", volume, b, err)
 	}
 }
 
 func csidriverFault(s string) csidriver.Fault { return csidriver.Fault(s) }
 
-// timeout is for drivers that answer only to who has left.
-func timeout(d time.Duration) option { return func(r *rig, _ *csidriver.Config) { r.timeout = d } }
+// withTimeout shortens the call timeout, for drivers that respond only after it has expired.
+func withTimeout(d time.Duration) option {
+	return func(r *fixture, _ *csidriver.Config) { r.callTimeout = d }
+}
