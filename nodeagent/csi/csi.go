@@ -1,5 +1,5 @@
-// Package csi knows the CSI drivers of this node: those that registered (package
-// plugins), how to call them, and what the cluster is told of them.
+// Package csi is the registry of this node's CSI drivers. It accepts registrations from package plugins, provides a
+// gRPC client for each driver, and maintains the node's CSINode object.
 package csi
 
 import (
@@ -18,124 +18,123 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
-// Timeout is what a driver has for one call, as with kubelet. After it the call may still be
-// under way there.
+// Timeout limits one call to a driver, as in kubelet. The driver may still be working on a call that has timed out.
 const Timeout = 2 * time.Minute
 
-// Drivers are the CSI drivers of this node, by name. It is a plugins.Handler.
+// Drivers holds this node's registered CSI drivers by name. It implements plugins.Handler.
 type Drivers struct {
-	log  *slog.Logger
-	told *cluster
+	log      *slog.Logger
+	nodeInfo *nodeInfoManager
 
-	mu   sync.Mutex
-	have map[string][]*Driver // by name: who registered it, the one that is called last
+	mu         sync.Mutex
+	registered map[string][]*Driver // the registrations of each driver; the last one is active
 }
 
-// New makes the list for a node's name.
+// New returns an empty registry for the named node.
 func New(node string, client kubernetes.Interface, log *slog.Logger) *Drivers {
-	return &Drivers{log: log, told: newCluster(node, client, log), have: map[string][]*Driver{}}
+	return &Drivers{log: log, nodeInfo: newNodeInfoManager(node, client, log), registered: map[string][]*Driver{}}
 }
 
-// Run keeps what the cluster is told of the drivers until ctx ends.
-func (d *Drivers) Run(ctx context.Context) { d.told.run(ctx) }
+// Run keeps the Node and the CSINode up to date until ctx is cancelled.
+func (d *Drivers) Run(ctx context.Context) { d.nodeInfo.run(ctx) }
 
-// ErrNotRegistered is the error of a driver that has not registered on this node, or not yet.
+// ErrNotRegistered means that a driver is not registered on this node.
 var ErrNotRegistered = errors.New("not found in the list of registered CSI drivers")
 
-// Get returns the driver of a name.
+// Get returns the active registration of the named driver.
 func (d *Drivers) Get(name string) (*Driver, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if all := d.have[name]; len(all) > 0 {
+	if all := d.registered[name]; len(all) > 0 {
 		return all[len(all)-1], nil
 	}
-	return nil, fmt.Errorf("driver name %s %w: see whether its pod on this node runs, and what the node-driver-registrar in it logs", name, ErrNotRegistered)
+	return nil, fmt.Errorf("driver name %s %w: check that its pod is running on this node, and see the log of its node-driver-registrar", name, ErrNotRegistered)
 }
 
-// Register takes a driver in when it says how it knows this node.
+// Register adds a driver after it has returned valid node information.
 func (d *Drivers) Register(ctx context.Context, p plugins.Plugin) error {
-	v, err := best(p)
+	v, err := highestVersion(p)
 	if err != nil {
 		return err
 	}
 	if p.Name == "" {
 		return fmt.Errorf("the CSI driver at %s has no name", p.Endpoint)
 	}
-	new, err := dial(p, v)
+	driver, err := dial(p, v)
 	if err != nil {
 		return err
 	}
-	asked, cancel := context.WithTimeout(ctx, Timeout)
+	callCtx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	info, err := new.nodeInfo(asked)
+	info, err := driver.nodeInfo(callCtx)
 	if err == nil {
-		err = d.told.fits(ctx, p.Name, info)
+		err = d.nodeInfo.checkTopology(ctx, p.Name, info)
 	}
 	if err != nil {
-		new.close()
+		driver.close()
 		return fmt.Errorf("CSI driver %s: %w", p.Name, err)
 	}
-	d.take(new, info)
-	d.told.now(ctx)
+	d.add(driver, info)
+	d.nodeInfo.syncNow(ctx)
 	return nil
 }
 
-// take has a driver called from now on.
-func (d *Drivers) take(new *Driver, info nodeInfo) {
-	p := new.plugin
+// add stores a registration, replacing any earlier one from the same socket.
+func (d *Drivers) add(driver *Driver, info nodeInfo) {
+	p := driver.plugin
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	all := slices.DeleteFunc(slices.Clone(d.have[p.Name]), func(old *Driver) bool {
+	all := slices.DeleteFunc(slices.Clone(d.registered[p.Name]), func(old *Driver) bool {
 		if old.plugin.Socket == p.Socket {
 			old.close()
 			return true
 		}
 		return false
 	})
-	// Of several the newest version is called, and of one version who came last: that is
-	// how a driver is replaced while its volumes are used.
-	i, _ := slices.BinarySearchFunc(all, new, func(a, b *Driver) int {
+	// The highest version is active, and among equal versions the latest registration. This allows a driver to be
+	// upgraded while its volumes are in use.
+	i, _ := slices.BinarySearchFunc(all, driver, func(a, b *Driver) int {
 		if a.version.GreaterThan(b.version) {
 			return 1
 		}
 		return -1
 	})
-	d.have[p.Name] = slices.Insert(all, i, new)
-	d.told.set(p.Name, info)
+	d.registered[p.Name] = slices.Insert(all, i, driver)
+	d.nodeInfo.set(p.Name, info)
 }
 
-// Unregister forgets a driver whose registration socket has gone.
+// Unregister removes a driver whose registration socket was deleted.
 func (d *Drivers) Unregister(_ context.Context, p plugins.Plugin) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	all := slices.DeleteFunc(slices.Clone(d.have[p.Name]), func(old *Driver) bool {
+	all := slices.DeleteFunc(slices.Clone(d.registered[p.Name]), func(old *Driver) bool {
 		if old.plugin.Socket == p.Socket {
 			old.close()
 			return true
 		}
 		return false
 	})
-	d.have[p.Name] = all
+	d.registered[p.Name] = all
 	if len(all) == 0 {
-		delete(d.have, p.Name)
-		d.told.remove(p.Name)
+		delete(d.registered, p.Name)
+		d.nodeInfo.remove(p.Name)
 	}
 }
 
-// best is the newest version of CSI that the driver and this node speak.
-func best(p plugins.Plugin) (*version.Version, error) {
-	var best *version.Version
+// highestVersion returns the highest CSI version that both the driver and this node support.
+func highestVersion(p plugins.Plugin) (*version.Version, error) {
+	var highest *version.Version
 	for _, s := range p.Versions {
 		v, err := version.ParseGeneric(s)
 		if err != nil {
-			return nil, fmt.Errorf("CSI driver %s says that it speaks version %q: %w", p.Name, s, err)
+			return nil, fmt.Errorf("CSI driver %s reports the invalid version %q: %w", p.Name, s, err)
 		}
-		if v.Major() == 1 && (best == nil || v.GreaterThan(best)) {
-			best = v
+		if v.Major() == 1 && (highest == nil || v.GreaterThan(highest)) {
+			highest = v
 		}
 	}
-	if best == nil {
-		return nil, fmt.Errorf("CSI driver %s speaks versions [%s], and this node 1.x", p.Name, strings.Join(p.Versions, " "))
+	if highest == nil {
+		return nil, fmt.Errorf("CSI driver %s supports versions [%s], but this node requires 1.x", p.Name, strings.Join(p.Versions, " "))
 	}
-	return best, nil
+	return highest, nil
 }

@@ -26,24 +26,24 @@ import (
 	"github.com/tripod-cluster/tripod/test/csidriver"
 )
 
-// node is one whose drivers register through sockets below a directory.
-type node struct {
+// testNode runs the plugin registry and the driver registry against a fake API server.
+type testNode struct {
 	*Drivers
 	t      *testing.T
 	client *fake.Clientset
 	dir    string
-	stop   func() // noded
+	stop   func() // stops both registries
 }
 
-func newNode(t *testing.T) *node {
+func newTestNode(t *testing.T) *testNode {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "csi") // a socket's path is short
+	dir, err := os.MkdirTemp("", "csi") // t.TempDir could exceed the length limit of socket paths
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	n := &node{t: t, dir: dir, client: fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-1", Labels: map[string]string{"zone": "a"}}})}
-	// As the API: of a driver that is there only the number of volumes changes.
+	n := &testNode{t: t, dir: dir, client: fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-1", Labels: map[string]string{"zone": "a"}}})}
+	// As in the real API server, only the volume limit of an existing driver entry is mutable.
 	n.client.PrependReactor("update", "csinodes", func(a ktesting.Action) (bool, runtime.Object, error) {
 		for _, next := range a.(ktesting.UpdateAction).GetObject().(*storagev1.CSINode).Spec.Drivers {
 			for _, old := range n.csiNode().Spec.Drivers {
@@ -58,8 +58,8 @@ func newNode(t *testing.T) *node {
 	return n
 }
 
-// start runs a noded's part of this; an earlier one has ended.
-func (n *node) start() {
+// start starts both registries, as noded does. Earlier ones must have been stopped.
+func (n *testNode) start() {
 	log := slog.New(slog.DiscardHandler)
 	n.Drivers = New("n1", n.client, log)
 	r := plugins.New(filepath.Join(n.dir, "plugins_registry"), map[string]plugins.Handler{"CSIPlugin": n.Drivers}, log)
@@ -77,9 +77,9 @@ func (n *node) start() {
 	n.t.Cleanup(n.stop)
 }
 
-// driver runs one until the function that it returns is called. Its registration socket is
-// below the directory of such, at a path of its own.
-func (n *node) driver(cfg csidriver.Config, at string) (d *csidriver.Driver, stop func()) {
+// startDriver runs a driver until stop is called. at is the path of its registration socket within the registry
+// directory.
+func (n *testNode) startDriver(cfg csidriver.Config, at string) (d *csidriver.Driver, stop func()) {
 	n.t.Helper()
 	cfg.Dir = filepath.Join(n.dir, "disk", strings.ReplaceAll(at, "/", "-"))
 	d, err := csidriver.New(cfg)
@@ -99,7 +99,7 @@ func (n *node) driver(cfg csidriver.Config, at string) (d *csidriver.Driver, sto
 	return d, stop
 }
 
-func (n *node) csiNode() *storagev1.CSINode {
+func (n *testNode) csiNode() *storagev1.CSINode {
 	c, err := n.client.Tracker().Get(storagev1.SchemeGroupVersion.WithResource("csinodes"), "", "n1")
 	if err != nil {
 		return &storagev1.CSINode{}
@@ -107,30 +107,30 @@ func (n *node) csiNode() *storagev1.CSINode {
 	return c.(*storagev1.CSINode)
 }
 
-// told is what the cluster knows of the drivers: NAME ID KEYS MOST, and of the node's labels and annotation.
-func (n *node) told() string {
+// apiState formats the CSINode's drivers as NAME ID KEYS LIMIT, followed by the Node's labels and node ID annotation.
+func (n *testNode) apiState() string {
 	var out []string
 	for _, d := range n.csiNode().Spec.Drivers {
-		most := int32(0)
+		limit := int32(0)
 		if d.Allocatable != nil {
-			most = *d.Allocatable.Count
+			limit = *d.Allocatable.Count
 		}
-		out = append(out, fmt.Sprint(d.Name, " ", d.NodeID, " ", d.TopologyKeys, " ", most))
+		out = append(out, fmt.Sprint(d.Name, " ", d.NodeID, " ", d.TopologyKeys, " ", limit))
 	}
 	o, err := n.client.CoreV1().Nodes().Get(context.Background(), "n1", metav1.GetOptions{})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	return strings.Join(out, ", ") + "; " + fmt.Sprint(o.Labels) + "; " + o.Annotations[idsAnnotation]
+	return strings.Join(out, ", ") + "; " + fmt.Sprint(o.Labels) + "; " + o.Annotations[nodeIDAnnotation]
 }
 
-func (n *node) eventually(want string) {
+func (n *testNode) eventually(want string) {
 	n.t.Helper()
-	poll.UntilEqual(n.t, 20*time.Second, "the drivers, labels and annotation in the API", want, n.told)
+	poll.UntilEqual(n.t, 20*time.Second, "the drivers, labels and annotation in the API", want, n.apiState)
 }
 
-// called waits until a driver can be.
-func (n *node) called(driver string) {
+// waitRegistered waits until Get returns the driver.
+func (n *testNode) waitRegistered(driver string) {
 	n.t.Helper()
 	poll.UntilNoError(n.t, 20*time.Second, "the driver is registered", func() error {
 		_, err := n.Get(driver)
@@ -138,34 +138,34 @@ func (n *node) called(driver string) {
 	})
 }
 
-// answer is what the driver was told of its registration.
-func (n *node) answer(d *csidriver.Driver) *registration.RegistrationStatus {
+// registrationStatus waits for the registration status that the driver receives.
+func (n *testNode) registrationStatus(d *csidriver.Driver) *registration.RegistrationStatus {
 	n.t.Helper()
 	poll.Until(n.t, 20*time.Second, "the driver gets its registration status", func() bool { return d.Registered() != nil })
 	return d.Registered()
 }
 
-func TestDriversComeAndGo(t *testing.T) {
-	n := newNode(t)
+func TestDrivers_RegisterAndUnregister(t *testing.T) {
+	n := newTestNode(t)
 	n.eventually("; map[zone:a]; ")
-	_, stop := n.driver(csidriver.Config{Name: "one", Node: "n1", Most: 7}, "one-reg.sock")
+	_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 7}, "one-reg.sock")
 	n.eventually(`one n1 [one/node] 7; map[one/node:n1 zone:a]; {"one":"n1"}`)
-	n.called("one")
-	n.driver(csidriver.Config{Name: "two", Node: "n1"}, "in/a/folder/reg.sock")
+	n.waitRegistered("one")
+	n.startDriver(csidriver.Config{Name: "two", Node: "n1"}, "in/a/folder/reg.sock")
 	n.eventually(`one n1 [one/node] 7, two n1 [two/node] 0; map[one/node:n1 two/node:n1 zone:a]; {"one":"n1","two":"n1"}`)
 	stop()
 	n.eventually(`two n1 [two/node] 0; map[one/node:n1 two/node:n1 zone:a]; {"two":"n1"}`)
 	if _, err := n.Get("one"); !errors.Is(err, ErrNotRegistered) {
-		t.Errorf("a driver that has gone: %v", err)
+		t.Errorf("stopped driver: got %v, want ErrNotRegistered", err)
 	}
 }
 
-// A driver that comes back is another one, at another place, for which the node has another name.
-func TestDriverComesBackChanged(t *testing.T) {
-	n := newNode(t)
-	_, stop := n.driver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
+// A driver that restarts on the same socket path may report different node information.
+func TestRegister_RestartWithNewLimit(t *testing.T) {
+	n := newTestNode(t)
+	_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
 	n.eventually(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
-	// Its socket stays, as when it is killed.
+	// Leave the old socket behind, as a killed driver does.
 	if err := os.Rename(filepath.Join(n.dir, "plugins_registry/reg.sock"), filepath.Join(n.dir, "kept")); err != nil {
 		t.Fatal(err)
 	}
@@ -173,99 +173,99 @@ func TestDriverComesBackChanged(t *testing.T) {
 	if err := os.Rename(filepath.Join(n.dir, "kept"), filepath.Join(n.dir, "plugins_registry/reg.sock")); err != nil {
 		t.Fatal(err)
 	}
-	d, _ := n.driver(csidriver.Config{Name: "one", Node: "n1", Most: 3}, "reg.sock")
+	d, _ := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 3}, "reg.sock")
 	n.eventually(`one n1 [one/node] 3; map[one/node:n1 zone:a]; {"one":"n1"}`)
-	if s := n.answer(d); !s.PluginRegistered {
-		t.Errorf("the driver was told %v", s)
+	if s := n.registrationStatus(d); !s.PluginRegistered {
+		t.Errorf("got status %v, want registered", s)
 	}
 }
 
-// A noded that starts finds the drivers that are there, and the cluster is told nothing in between.
-func TestDriversOutliveNoded(t *testing.T) {
-	n := newNode(t)
-	n.driver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
-	const told = `one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`
-	n.eventually(told)
+// A restarted noded finds the running drivers without writing to the API server.
+func TestDrivers_SurviveNodedRestart(t *testing.T) {
+	n := newTestNode(t)
+	n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
+	const want = `one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`
+	n.eventually(want)
 	n.stop()
 	n.client.ClearActions()
 	n.start()
-	n.called("one")
-	n.eventually(told)
+	n.waitRegistered("one")
+	n.eventually(want)
 	for _, a := range n.client.Actions() {
 		if a.GetVerb() != "get" {
-			t.Errorf("%s %s", a.GetVerb(), a.GetResource().Resource)
+			t.Errorf("got request %s %s, want only reads", a.GetVerb(), a.GetResource().Resource)
 		}
 	}
 }
 
-// Two pods of a driver while it is replaced: the one that came last is called, and its end leaves the other.
-func TestDriverIsReplaced(t *testing.T) {
-	n := newNode(t)
-	n.driver(csidriver.Config{Name: "one", Node: "n1", Most: 1}, "a.sock")
+// While two pods of a driver overlap, the later one is active. When it stops, the earlier one is active again.
+func TestRegister_LatestRegistrationIsActive(t *testing.T) {
+	n := newTestNode(t)
+	n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 1}, "a.sock")
 	n.eventually(`one n1 [one/node] 1; map[one/node:n1 zone:a]; {"one":"n1"}`)
-	_, stop := n.driver(csidriver.Config{Name: "one", Node: "n1", Most: 2}, "b.sock")
+	_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 2}, "b.sock")
 	n.eventually(`one n1 [one/node] 2; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	at := func() string { d, err := n.Get("one"); return fmt.Sprint(filepath.Base(d.plugin.Endpoint), err) }
-	is := func(want string) {
+	expectActive := func(want string) {
 		t.Helper()
-		poll.UntilEqual(t, 20*time.Second, "the socket that is called", want, at)
+		poll.UntilEqual(t, 20*time.Second, "the active driver's socket", want, at)
 	}
-	is("b.sock<nil>")
+	expectActive("b.sock<nil>")
 	stop()
-	is("a.sock<nil>")
+	expectActive("a.sock<nil>")
 }
 
-// What a driver says that cannot be is refused, and it is told so.
-func TestRefusals(t *testing.T) {
+// A driver with invalid node information is rejected and receives the reason.
+func TestRegister_RejectsInvalidNodeInfo(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg  csidriver.Config
 		want string
 	}{
-		"no name for the node": {csidriver.Config{Name: "one"}, "it has no name for this node"},
-		"another place":        {csidriver.Config{Name: "one", Node: "n2"}, `driver one reported "one/node":"n2" but existing label is "one/node":"n1"`},
+		"empty node ID":     {csidriver.Config{Name: "one"}, "NodeGetInfo returned an empty node ID"},
+		"topology conflict": {csidriver.Config{Name: "one", Node: "n2"}, `driver one reported "one/node":"n2" but existing label is "one/node":"n1"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t)
+			n := newTestNode(t)
 			if c.cfg.Node == "n2" {
-				_, stop := n.driver(csidriver.Config{Name: "one", Node: "n1"}, "first.sock")
+				_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "first.sock")
 				n.eventually(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
 				stop()
 				n.eventually(`; map[one/node:n1 zone:a]; `)
 			}
-			d, _ := n.driver(c.cfg, "reg.sock")
-			if s := n.answer(d); s.PluginRegistered || !strings.Contains(s.Error, c.want) {
-				t.Errorf("the driver was told %v", s)
+			d, _ := n.startDriver(c.cfg, "reg.sock")
+			if s := n.registrationStatus(d); s.PluginRegistered || !strings.Contains(s.Error, c.want) {
+				t.Errorf("got status %v, want a rejection with %q", s, c.want)
 			}
 			if _, err := n.Get("one"); !errors.Is(err, ErrNotRegistered) {
-				t.Errorf("it is called: %v", err)
+				t.Errorf("got %v, want ErrNotRegistered", err)
 			}
 		})
 	}
 }
 
-func TestVersions(t *testing.T) {
+func TestHighestVersion_RequiresMajorOne(t *testing.T) {
 	for _, c := range []struct {
 		versions []string
 		want     string
 	}{
-		{[]string{"1.0.0"}, "1.0.0"}, {[]string{"0.3.0", "1.2.0", "1.11.0", "2.0.0"}, "1.11.0"}, {nil, "speaks versions []"}, {[]string{"0.3.0"}, "speaks versions [0.3.0]"}, {[]string{"x"}, `version "x"`},
+		{[]string{"1.0.0"}, "1.0.0"}, {[]string{"0.3.0", "1.2.0", "1.11.0", "2.0.0"}, "1.11.0"}, {nil, "supports versions []"}, {[]string{"0.3.0"}, "supports versions [0.3.0]"}, {[]string{"x"}, `version "x"`},
 	} {
-		v, err := best(plugins.Plugin{Name: "one", Versions: c.versions})
+		v, err := highestVersion(plugins.Plugin{Name: "one", Versions: c.versions})
 		if got := fmt.Sprint(v, err); !strings.Contains(got, c.want) {
-			t.Errorf("%v: %s", c.versions, got)
+			t.Errorf("%v: got %s, want %s", c.versions, got, c.want)
 		}
 	}
 }
 
-// A Node that was made anew has a CSINode of its own, or it would end with the earlier one.
-func TestNodeMadeAnew(t *testing.T) {
-	n := newNode(t)
-	n.driver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
+// A recreated Node needs a new CSINode, because the old one is garbage collected with the old Node.
+func TestCSINode_RecreatedWithNode(t *testing.T) {
+	n := newTestNode(t)
+	n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
 	n.eventually(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	if err := n.client.Tracker().Update(v1.SchemeGroupVersion.WithResource("nodes"), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-2"}}, ""); err != nil {
 		t.Fatal(err)
 	}
-	n.Drivers.told.wake()
+	n.Drivers.nodeInfo.wake()
 	n.eventually(`one n1 [one/node] 0; map[one/node:n1]; {"one":"n1"}`)
 	poll.Until(t, 20*time.Second, "the CSINode has the driver and is owned by the new Node", func() bool {
 		o := n.csiNode().OwnerReferences
@@ -273,18 +273,18 @@ func TestNodeMadeAnew(t *testing.T) {
 	})
 }
 
-func TestEnded(t *testing.T) {
+func TestIsFinalError_NonGRPCError(t *testing.T) {
 	if Ended(errors.New("before the call")) || Ended(fs.ErrNotExist) {
-		t.Error("an error of no answer says nothing of the calls before")
+		t.Error("an error without a gRPC status counts as final, want not final")
 	}
 }
 
-// The number of volumes that fit may change while a driver runs.
-func TestDriversAreCountedAgain(t *testing.T) {
-	n := newNode(t)
-	d, _ := n.driver(csidriver.Config{Name: "one", Node: "n1", Most: 7}, "reg.sock")
+// A driver's volume limit may change while it runs.
+func TestUpdateVolumeLimit_UpdatesCSINode(t *testing.T) {
+	n := newTestNode(t)
+	d, _ := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 7}, "reg.sock")
 	n.eventually(`one n1 [one/node] 7; map[one/node:n1 zone:a]; {"one":"n1"}`)
-	n.called("one")
+	n.waitRegistered("one")
 	d.Fit(5)
 	if err := n.CountNow(t.Context(), "one"); err != nil {
 		t.Fatal(err)
@@ -292,28 +292,28 @@ func TestDriversAreCountedAgain(t *testing.T) {
 	n.eventually(`one n1 [one/node] 5; map[one/node:n1 zone:a]; {"one":"n1"}`)
 }
 
-// A node may be moved to another zone by its label: the driver that saw it elsewhere keeps nobody from registering.
-func TestOneCollisionIsOneDriversOwn(t *testing.T) {
-	n := newNode(t)
-	n.driver(csidriver.Config{Name: "one", Node: "n1"}, "one.sock")
+// Relabeling a node can conflict with one driver's topology. Other drivers must still be able to register.
+func TestRegister_OtherDriverHasTopologyConflict(t *testing.T) {
+	n := newTestNode(t)
+	n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "one.sock")
 	n.eventually(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
-	n.called("one")
+	n.waitRegistered("one")
 	if err := n.client.Tracker().Update(v1.SchemeGroupVersion.WithResource("nodes"), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-1", Labels: map[string]string{"one/node": "n7"}}}, ""); err != nil {
 		t.Fatal(err)
 	}
-	d, _ := n.driver(csidriver.Config{Name: "two", Node: "n1"}, "two.sock")
-	if s := n.answer(d); !s.PluginRegistered {
-		t.Errorf("the other driver was told %v", s)
+	d, _ := n.startDriver(csidriver.Config{Name: "two", Node: "n1"}, "two.sock")
+	if s := n.registrationStatus(d); !s.PluginRegistered {
+		t.Errorf("second driver: got status %v, want registered", s)
 	}
 	n.eventually(`one n1 [one/node] 0, two n1 [two/node] 0; map[one/node:n7 two/node:n1]; {"one":"n1","two":"n1"}`)
 }
 
-// A driver that goes while it is asked how many volumes fit has gone.
-func TestDriverGoesWhileItIsCounted(t *testing.T) {
-	n := newNode(t)
-	d, _ := n.driver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
+// A volume limit update must not re-add a driver that unregistered during the call.
+func TestUpdateVolumeLimit_DriverUnregisters(t *testing.T) {
+	n := newTestNode(t)
+	d, _ := n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
 	n.eventually(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
-	n.called("one")
+	n.waitRegistered("one")
 	if err := d.Fail("NodeGetInfo", csidriver.Slow); err != nil {
 		t.Fatal(err)
 	}
@@ -332,10 +332,10 @@ func TestDriverGoesWhileItIsCounted(t *testing.T) {
 	if err := d.Answer("NodeGetInfo"); err != nil {
 		t.Fatal(err)
 	}
-	t.Log("the count ended with", <-counted) // as it may: its driver has gone
-	n.Drivers.told.wake()
+	t.Log("the update returned", <-counted) // an error is acceptable, because the driver is gone
+	n.Drivers.nodeInfo.wake()
 	n.eventually(`; map[one/node:n1 zone:a]; `)
-	if len(n.Drivers.told.want) > 0 {
-		t.Errorf("the cluster will be told of %v", n.Drivers.told.want)
+	if len(n.Drivers.nodeInfo.desired) > 0 {
+		t.Errorf("got desired drivers %v, want none", n.Drivers.nodeInfo.desired)
 	}
 }

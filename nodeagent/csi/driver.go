@@ -16,82 +16,82 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
-// Driver is one registered CSI driver. Its calls are those of CSI's node service.
+// Driver is a client for the node service of one registered CSI driver.
 type Driver struct {
 	csi.NodeClient
 	plugin  plugins.Plugin
 	version *version.Version
 	conn    *grpc.ClientConn
 
-	mu   sync.Mutex
-	can  []csi.NodeServiceCapability_RPC_Type
-	told bool // what it can
+	mu           sync.Mutex
+	capabilities []csi.NodeServiceCapability_RPC_Type
+	fetched      bool // whether capabilities has been fetched
 
-	calls  sync.Mutex
-	under  int  // way
-	closed bool // to be, when none is
+	callsMu  sync.Mutex
+	inFlight int  // the number of calls in progress
+	closed   bool // close conn when inFlight reaches 0
 }
 
 func dial(p plugins.Plugin, v *version.Version) (*Driver, error) {
 	d := &Driver{plugin: p, version: v}
 	var err error
-	if d.conn, err = plugins.Dial(p.Endpoint, grpc.WithUnaryInterceptor(d.call)); err != nil {
+	if d.conn, err = plugins.Dial(p.Endpoint, grpc.WithUnaryInterceptor(d.trackCall)); err != nil {
 		return nil, err
 	}
 	d.NodeClient = csi.NewNodeClient(d.conn)
 	return d, nil
 }
 
-// call counts the calls that are under way.
-func (d *Driver) call(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
-	d.calls.Lock()
-	d.under++
-	d.calls.Unlock()
+// trackCall is the gRPC interceptor that counts the calls in progress.
+func (d *Driver) trackCall(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
+	d.callsMu.Lock()
+	d.inFlight++
+	d.callsMu.Unlock()
 	defer func() {
-		d.calls.Lock()
-		defer d.calls.Unlock()
-		if d.under--; d.under == 0 && d.closed {
+		d.callsMu.Lock()
+		defer d.callsMu.Unlock()
+		if d.inFlight--; d.inFlight == 0 && d.closed {
 			_ = d.conn.Close()
 		}
 	}()
 	return invoke(ctx, method, req, reply, conn, o...)
 }
 
-// close ends the connection when the calls that are under way have ended: a driver may leave a
-// file system half made when it is told that nobody waits for it.
+// close closes the connection once all calls in progress have finished. Cancelling a call could make the driver leave a
+// partly formatted file system.
 func (d *Driver) close() {
-	d.calls.Lock()
-	defer d.calls.Unlock()
-	if d.closed = true; d.under == 0 {
+	d.callsMu.Lock()
+	defer d.callsMu.Unlock()
+	if d.closed = true; d.inFlight == 0 {
 		_ = d.conn.Close()
 	}
 }
 
-// Name is what the driver is known by in the cluster.
+// Name returns the driver's name, as used in CSIDriver objects and PersistentVolumes.
 func (d *Driver) Name() string { return d.plugin.Name }
 
-// Can says whether the driver has a capability. It is asked once for each registration.
+// Can reports whether the driver has a node capability. The capabilities are fetched once per registration.
 func (d *Driver) Can(ctx context.Context, c csi.NodeServiceCapability_RPC_Type) (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.told {
+	if !d.fetched {
 		r, err := d.NodeGetCapabilities(ctx, &csi.NodeGetCapabilitiesRequest{})
 		if err != nil {
-			return false, fmt.Errorf("ask CSI driver %s what it can: %w", d.Name(), err)
+			return false, fmt.Errorf("get the capabilities of CSI driver %s: %w", d.Name(), err)
 		}
-		d.can = nil
+		d.capabilities = nil
 		for _, c := range r.GetCapabilities() {
-			d.can = append(d.can, c.GetRpc().GetType())
+			d.capabilities = append(d.capabilities, c.GetRpc().GetType())
 		}
-		d.told = true
+		d.fetched = true
 	}
-	return slices.Contains(d.can, c), nil
+	return slices.Contains(d.capabilities, c), nil
 }
 
-// AccessMode is the mode of a PersistentVolume in CSI's words. Only some drivers tell one
-// writer on a node from several.
+// AccessMode converts a PersistentVolume access mode to a CSI access mode. Only some drivers distinguish one writer on
+// a node from several.
 func (d *Driver) AccessMode(ctx context.Context, mode v1.PersistentVolumeAccessMode) (*csi.VolumeCapability_AccessMode, error) {
-	several, err := d.Can(ctx, csi.NodeServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER)
+	multiWriter, err := d.Can(ctx, csi.NodeServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER)
 	if err != nil {
 		return nil, err
 	}
@@ -101,9 +101,9 @@ func (d *Driver) AccessMode(ctx context.Context, mode v1.PersistentVolumeAccessM
 		m = csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
 	case mode == v1.ReadWriteMany:
 		m = csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER
-	case mode == v1.ReadWriteOnce && several:
+	case mode == v1.ReadWriteOnce && multiWriter:
 		m = csi.VolumeCapability_AccessMode_SINGLE_NODE_MULTI_WRITER
-	case mode == v1.ReadWriteOncePod && several:
+	case mode == v1.ReadWriteOncePod && multiWriter:
 		m = csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER
 	case mode == v1.ReadWriteOnce, mode == v1.ReadWriteOncePod:
 		m = csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER
@@ -111,26 +111,26 @@ func (d *Driver) AccessMode(ctx context.Context, mode v1.PersistentVolumeAccessM
 	return &csi.VolumeCapability_AccessMode{Mode: m}, nil
 }
 
-// nodeInfo is how a driver knows this node.
+// nodeInfo is a driver's response to NodeGetInfo.
 type nodeInfo struct {
-	id       string
-	most     int64 // volumes; 0: no limit
-	topology map[string]string
+	id         string
+	maxVolumes int64 // 0 means no limit
+	topology   map[string]string
 }
 
 func (d *Driver) nodeInfo(ctx context.Context) (nodeInfo, error) {
 	r, err := d.NodeGetInfo(ctx, &csi.NodeGetInfoRequest{})
 	if err != nil {
-		return nodeInfo{}, fmt.Errorf("ask it how it knows this node: %w", err)
+		return nodeInfo{}, fmt.Errorf("NodeGetInfo failed: %w", err)
 	}
 	if r.GetNodeId() == "" {
-		return nodeInfo{}, fmt.Errorf("it has no name for this node")
+		return nodeInfo{}, fmt.Errorf("NodeGetInfo returned an empty node ID")
 	}
 	return nodeInfo{r.GetNodeId(), max(r.GetMaxVolumesPerNode(), 0), r.GetAccessibleTopology().GetSegments()}, nil
 }
 
-// Ended says whether a call that returned err has ended at the driver too. After a timeout, or when
-// the connection broke, what was asked for may still come about.
+// IsFinalError reports whether err proves that the driver has finished the call. After a timeout or a broken
+// connection, the operation may still succeed.
 func Ended(err error) bool {
 	st, ok := status.FromError(err)
 	if !ok {
