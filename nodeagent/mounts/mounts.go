@@ -1,11 +1,9 @@
-// Package mounts tells what is mounted where on this host, and removes
-// directories without reaching what is mounted below them.
+// Package mounts queries the host's mount table, creates bind mounts, and removes directories without deleting the
+// content of mounts below them.
 //
-// Two things are easy to get wrong with bind mounts. The kernel's mount table has
-// paths resolved and a blank written as \040, so a path as somebody configured it
-// may not be found there. And where systemd runs, mounts are shared: what is
-// unmounted below a bind mount of a directory is unmounted below the directory
-// too. Who removes here, does so in a view of the mounts that is its own.
+// It handles two pitfalls of bind mounts. First, the mount table has resolved paths and escapes a space as \040, so a
+// configured path may not appear in it literally. Second, systemd makes mounts shared, so an unmount below a bind mount
+// propagates to its source. Remove therefore works in a private mount namespace.
 package mounts
 
 import (
@@ -23,9 +21,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Is says whether something is mounted on path, to which symbolic links may lead. On
-// what does not exist, nothing is. What is mounted is not asked: the answer of a
-// network's file system may never come.
+// Is reports whether path is a mount point. Symlinks in its parent directories are resolved, and a missing path is not
+// a mount point. It does not access the mounted file system, because a network file system may hang.
 func Is(path string) (bool, error) {
 	real, err := resolve(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -41,8 +38,8 @@ func Is(path string) (bool, error) {
 	return len(infos) > 0, nil
 }
 
-// Below returns the mount points at and below path in the kernel's order, what is
-// mounted on another mount after it. One with several mounts on it is there as often.
+// Below returns the mount points at and below path in mount table order, parents first. A path with stacked mounts
+// appears once per mount.
 func Below(path string) ([]string, error) {
 	infos, err := Table(path)
 	if err != nil {
@@ -55,7 +52,7 @@ func Below(path string) ([]string, error) {
 	return out, nil
 }
 
-// Table returns the kernel's table of what is mounted at and below path, in its order.
+// Table returns the mount table entries at and below path, in the kernel's order.
 func Table(path string) ([]*mountinfo.Info, error) {
 	real, err := resolve(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,7 +68,7 @@ func Table(path string) ([]*mountinfo.Info, error) {
 	return infos, nil
 }
 
-// Views returns where else the directory path can be seen: the mount points that show just it.
+// BindMountsOf returns the other mount points whose root is the directory path.
 func Views(path string) ([]string, error) {
 	real, err := filepath.Abs(path)
 	if err == nil {
@@ -84,23 +81,23 @@ func Views(path string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the mount table: %w", err)
 	}
-	on, rel := (*mountinfo.Info)(nil), ""
-	for _, m := range infos { // of mounts on one another, the last one is seen
+	containing, rel := (*mountinfo.Info)(nil), ""
+	for _, m := range infos { // of stacked mounts, the last one is visible
 		r, ok := strings.CutPrefix(real, strings.TrimSuffix(m.Mountpoint, "/"))
-		if ok && (r == "" || r[0] == '/') && (on == nil || len(m.Mountpoint) >= len(on.Mountpoint)) {
-			on, rel = m, r
+		if ok && (r == "" || r[0] == '/') && (containing == nil || len(m.Mountpoint) >= len(containing.Mountpoint)) {
+			containing, rel = m, r
 		}
 	}
 	var out []string
 	for _, m := range infos {
-		if on != nil && m.Major == on.Major && m.Minor == on.Minor && filepath.Clean(m.Root) == filepath.Join(on.Root, rel) && m.Mountpoint != real {
+		if containing != nil && m.Major == containing.Major && m.Minor == containing.Minor && filepath.Clean(m.Root) == filepath.Join(containing.Root, rel) && m.Mountpoint != real {
 			out = append(out, m.Mountpoint)
 		}
 	}
 	return out, nil
 }
 
-// resolve follows the links on the way to path, but not path itself.
+// resolve makes path absolute and resolves symlinks in all but its last element.
 func resolve(path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -113,9 +110,8 @@ func resolve(path string) (string, error) {
 	return filepath.Join(dir, filepath.Base(path)), nil
 }
 
-// Remove removes path and what lies in it on its own file system. What is mounted
-// at or below it is taken off there and keeps its content; nothing is unmounted
-// anywhere else. It needs root. What is not there is no error.
+// Remove recursively deletes path without crossing into other mounts. Mounts at or below path are detached and keep
+// their content, and the unmounts do not propagate. It requires root. A missing path is not an error.
 func Remove(path string) error {
 	real, err := resolve(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -124,35 +120,34 @@ func Remove(path string) error {
 	if err != nil {
 		return err
 	}
-	// The directory above as its file system has it: what is mounted below is out of sight.
+	// Clone the parent's mount without submounts, so that RemoveAll cannot see their content.
 	dir, name := filepath.Split(real)
 	fd, err := unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
-		return fmt.Errorf("remove %s: open %s without what is mounted there: %w", path, dir, err)
+		return fmt.Errorf("remove %s: open %s without its submounts: %w", path, dir, err)
 	}
 	defer unix.Close(fd)
-	bare := "/proc/self/fd/" + strconv.Itoa(fd) + "/"
-	err = os.RemoveAll(bare + name)
-	if errors.Is(err, unix.EBUSY) { // a mount point, by this path or by another one that leads here
-		bare = ""
-		err = onThreadThatEnds(func() error {
-			if err := withoutMounts(fd); err != nil {
-				return fmt.Errorf("remove %s: own view of the mounts: %w", path, err)
+	clonePath := "/proc/self/fd/" + strconv.Itoa(fd) + "/"
+	err = os.RemoveAll(clonePath + name)
+	if errors.Is(err, unix.EBUSY) { // the tree contains a mount point, possibly mounted through another path
+		clonePath = ""
+		err = onDisposableThread(func() error {
+			if err := enterEmptyNamespace(fd); err != nil {
+				return fmt.Errorf("remove %s: enter a private mount namespace: %w", path, err)
 			}
 			return os.RemoveAll(name)
 		})
 	}
 	if pe := (*fs.PathError)(nil); errors.As(err, &pe) {
-		pe.Path = dir + strings.TrimPrefix(pe.Path, bare)
+		pe.Path = dir + strings.TrimPrefix(pe.Path, clonePath)
 	}
 	return err
 }
 
-// withoutMounts gives this thread a view in which nothing is mounted, and the
-// directory dir to work in. The kernel removes what is no mount point in the view of
-// who removes it, takes what is mounted there off in every other view, and does not
-// pass that on to what the mount is shared with.
-func withoutMounts(dir int) error {
+// enterEmptyNamespace moves this thread into a mount namespace without mounts and changes its working directory to dir.
+// The kernel allows removing a path that is not a mount point in the caller's namespace. It then detaches the mounts on
+// that path in all other namespaces, without propagation.
+func enterEmptyNamespace(dir int) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return err
 	}
@@ -164,10 +159,10 @@ func withoutMounts(dir int) error {
 		return err
 	}
 	err = unix.Unmount("/", unix.MNT_DETACH)
-	if errors.Is(err, unix.EINVAL) { // a host that runs from its initial ramdisk, whose root stays: all that is on it goes
+	if errors.Is(err, unix.EINVAL) { // an initramfs root cannot be unmounted, so unmount everything on it
 		err = nil
 		for _, m := range slices.Backward(infos) {
-			// With one mount goes what is on it: those are not found any more.
+			// Detaching a mount also detaches its children, which are then no longer found.
 			if e := unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); m.Mountpoint != "/" && !errors.Is(e, unix.EINVAL) && !errors.Is(e, unix.ENOENT) {
 				err = errors.Join(err, e)
 			}
@@ -176,16 +171,15 @@ func withoutMounts(dir int) error {
 	return errors.Join(err, unix.Fchdir(dir))
 }
 
-// onThreadThatEnds runs f on a thread that ends after it, with all that f changed
-// of it. The process's first thread never does: it would keep its view of the mounts,
-// and every disk in it busy, for as long as the process runs.
-func onThreadThatEnds(f func() error) error {
+// onDisposableThread runs f on an OS thread that exits afterwards, which discards the thread state that f changed. It
+// avoids the main thread, which never exits and would keep its mount namespace, and every disk mounted in it, busy.
+func onDisposableThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
 		if unix.Gettid() == unix.Getpid() {
 			defer runtime.UnlockOSThread()
-			done <- onThreadThatEnds(f) // it cannot come here again meanwhile
+			done <- onDisposableThread(f) // the main thread is locked, so this call gets another thread
 			return
 		}
 		done <- f()

@@ -11,50 +11,49 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
-// ErrLate is the error of Unmount where the file system did not answer in time.
-var ErrLate = errors.New("it did not answer in time")
+// ErrUnmountTimeout is returned by Unmount if the file system did not respond in time.
+var ErrLate = errors.New("the file system did not respond in time")
 
-// umount writes what is left to be written, after the mount has left the table: it is not to be killed then.
+// umount must not be killed, because it flushes pending writes after the mount has left the mount table.
 var umount = hosttool.Tool{Name: "umount", Package: "mount", Leave: true}
 
-// Unmount takes off the file system of a network or a device that is mounted last on
-// path, a path as the mount table has it. The file system has as long as wait to write
-// what is not written yet. If it has not done that by then, it is taken off
-// nevertheless and goes on by itself, and the error is ErrLate.
+// Unmount unmounts the topmost network or block file system on path, which must be spelled as in the mount table. If
+// pending writes take longer than wait, the mount is detached anyway, the writes continue in the background, and the
+// error is ErrUnmountTimeout.
 //
-// It is for a file system that nobody else has: the last one to leave it waits in the
-// kernel for its server, and that shall be none of this process's threads.
+// Use it for the last mount of a file system. That unmount waits in the kernel for the server, so it runs in a child
+// process rather than on a thread of this process.
 func Unmount(ctx context.Context, path string, wait time.Duration) error {
-	before, err := stacked(path)
+	before, err := countMounts(path)
 	if err != nil || before == 0 {
 		return err
 	}
-	// Without --internal-only NFS's own umount asks the server first, without --no-canonicalize the path is looked at.
+	// --internal-only skips umount.nfs, which contacts the server first. --no-canonicalize avoids accessing the path.
 	args := []string{"--internal-only", "--no-canonicalize", path}
-	within, cancel := context.WithTimeout(ctx, wait)
+	timeoutCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	_, first := umount.Run(within, args...)
-	if first == nil {
+	_, firstErr := umount.Run(timeoutCtx, args...)
+	if firstErr == nil {
 		return nil
 	}
-	var second error
-	if now, err := stacked(path); err != nil || now >= before {
-		// Never --force: that throws away what is on its way to the server.
-		within, cancel := context.WithTimeout(context.WithoutCancel(ctx), wait)
+	var lazyErr error
+	if now, err := countMounts(path); err != nil || now >= before {
+		// Never use --force, which discards pending writes.
+		timeoutCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), wait)
 		defer cancel()
-		_, second = umount.Run(within, append([]string{"--lazy"}, args...)...)
+		_, lazyErr = umount.Run(timeoutCtx, append([]string{"--lazy"}, args...)...)
 	}
-	if now, err := stacked(path); err != nil || now >= before {
-		return fmt.Errorf("unmount %s: %w", path, errors.Join(first, second, err))
+	if now, err := countMounts(path); err != nil || now >= before {
+		return fmt.Errorf("unmount %s: %w", path, errors.Join(firstErr, lazyErr, err))
 	}
-	if hosttool.Code(first) > 0 {
-		return nil // somebody had a file open there
+	if hosttool.Code(firstErr) > 0 {
+		return nil // the first attempt failed because a file was open, not because of a timeout
 	}
 	return ErrLate
 }
 
-// stacked is how many mounts there are on path, which is not looked at.
-func stacked(path string) (int, error) {
+// countMounts returns the number of mounts stacked on path, without accessing path.
+func countMounts(path string) (int, error) {
 	infos, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != path, false })
 	if err != nil {
 		return 0, fmt.Errorf("read the mount table: %w", err)
