@@ -15,8 +15,8 @@ import (
 
 func TestMain(m *testing.M) { mountstest.Main(m) }
 
-// disk makes a device of a file of zeros, of which it also returns the path.
-func disk(t *testing.T) (device, file string) {
+// newLoopDevice attaches a zeroed file to a loop device and returns both paths.
+func newLoopDevice(t *testing.T) (device, file string) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil { // this machine's disk may be slow
@@ -56,13 +56,13 @@ func mountOn(t *testing.T, s Spec) (string, error) {
 	return dir, err
 }
 
-func TestAnEmptyDiskGetsAFileSystemOnce(t *testing.T) {
-	dev, _ := disk(t)
+func TestMount_FormatsEmptyDeviceOnce(t *testing.T) {
+	dev, _ := newLoopDevice(t)
 	if ok, err := Is(dev); !ok || err != nil {
-		t.Errorf("%s is no device: %v", dev, err)
+		t.Errorf("Is(%s): got false, %v, want true", dev, err)
 	}
 	if _, err := mountOn(t, Spec{Device: dev, ReadOnly: true}); err == nil || !strings.Contains(err.Error(), "read-only") {
-		t.Errorf("an empty disk, read-only: %v", err)
+		t.Errorf("empty read-only device: got %v, want an error that mentions read-only", err)
 	}
 	first, err := mountOn(t, Spec{Device: dev})
 	if err != nil {
@@ -71,7 +71,7 @@ func TestAnEmptyDiskGetsAFileSystemOnce(t *testing.T) {
 	if err := os.WriteFile(first+"/f", []byte("x"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	second, err := mountOn(t, Spec{Device: dev, Type: "ext4"}) // while another pod has it
+	second, err := mountOn(t, Spec{Device: dev, Type: "ext4"}) // while another pod has it mounted
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestAnEmptyDiskGetsAFileSystemOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := os.ReadFile(second + "/f"); string(b) != "x" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("got %q, %v, want the data from the first mount", b, err)
 	}
 	if err := unix.Unmount(second, 0); err != nil {
 		t.Fatal(err)
@@ -94,14 +94,14 @@ func TestAnEmptyDiskGetsAFileSystemOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := os.ReadFile(third + "/f"); string(b) != "x" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("got %q, %v, want the data from the first mount", b, err)
 	}
 	if err := os.WriteFile(third+"/g", nil, 0o644); err == nil {
-		t.Error("written to what is read-only")
+		t.Error("got no error, want a write to the read-only mount to fail")
 	}
 }
 
-// flush writes to the file what the device has in memory.
+// flush writes the device's cached data to its backing file.
 func flush(t *testing.T, dev string) {
 	t.Helper()
 	f, err := os.Open(dev)
@@ -113,16 +113,16 @@ func flush(t *testing.T, dev string) {
 	}
 }
 
-// Whatever somebody had on a disk outlives being named as a volume.
-func TestADiskWithSomethingOnItIsLeftAsItIs(t *testing.T) {
+// Existing data must survive when its device is specified as a volume by mistake.
+func TestMount_PreservesExistingData(t *testing.T) {
 	for name, c := range map[string]struct{ fill, want string }{
-		"another file system":   {"mkfs.ext2 -q $0", "ext2"},
-		"partitions":            {`printf '\0\0\0\0\203\0\0\0\0\010\0\0\0\040\0\0' | dd of=$0 bs=1 seek=446 conv=notrunc status=none; printf '\125\252' | dd of=$0 bs=1 seek=510 conv=notrunc status=none`, "partition table"},
-		"swap":                  {"mkswap -q $0", "swap"},
-		"a database of its own": {"printf hello | dd of=$0 bs=1 seek=5000 conv=notrunc status=none", "data of an unknown kind"},
+		"another file system": {"mkfs.ext2 -q $0", "ext2"},
+		"partitions":          {`printf '\0\0\0\0\203\0\0\0\0\010\0\0\0\040\0\0' | dd of=$0 bs=1 seek=446 conv=notrunc status=none; printf '\125\252' | dd of=$0 bs=1 seek=510 conv=notrunc status=none`, "partition table"},
+		"swap":                {"mkswap -q $0", "swap"},
+		"unknown raw data":    {"printf hello | dd of=$0 bs=1 seek=5000 conv=notrunc status=none", "data of an unknown kind"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dev, file := disk(t)
+			dev, file := newLoopDevice(t)
 			if out, err := exec.Command("sh", "-c", c.fill, dev).CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
@@ -132,19 +132,19 @@ func TestADiskWithSomethingOnItIsLeftAsItIs(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := mountOn(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("got %v, want a word on %s", err, c.want)
+				t.Errorf("got %v, want an error that mentions %s", err, c.want)
 			}
 			flush(t, dev)
 			if after, _ := os.ReadFile(file); string(after) != string(before) {
-				t.Error("the disk is another one now")
+				t.Error("the device's content changed")
 			}
 		})
 	}
 }
 
-// blkid says the same of a disk that cannot be read as of an empty one.
-func TestADiskThatCannotBeReadIsNotEmpty(t *testing.T) {
-	dev, file := disk(t)
+// blkid returns the same result for an unreadable device as for an empty one.
+func TestMount_DoesNotFormatUnreadableDevice(t *testing.T) {
+	dev, file := newLoopDevice(t)
 	if err := os.Truncate(file, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -153,9 +153,9 @@ func TestADiskThatCannotBeReadIsNotEmpty(t *testing.T) {
 	}
 }
 
-func TestAnEmptyDiskInUseIsLeftAlone(t *testing.T) {
-	dev, _ := disk(t)
-	fd, err := unix.Open(dev, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0) // as a volume group that is being made
+func TestMount_DoesNotFormatBusyDevice(t *testing.T) {
+	dev, _ := newLoopDevice(t)
+	fd, err := unix.Open(dev, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0) // as vgcreate does
 	if err != nil {
 		t.Fatal(err)
 	}

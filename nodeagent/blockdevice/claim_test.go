@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-func TestUnclaimed_ForkedChildrenKeepNoClaim(t *testing.T) {
-	device, _ := disk(t)
+func TestCheckNotInUse_ForkedChildrenKeepNoClaim(t *testing.T) {
+	device, _ := newLoopDevice(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -23,7 +23,7 @@ func TestUnclaimed_ForkedChildrenKeepNoClaim(t *testing.T) {
 	})
 	busy := 0
 	for ctx.Err() == nil {
-		if unclaimed(device) != nil {
+		if checkNotInUse(device) != nil {
 			busy++
 		}
 	}
@@ -35,7 +35,7 @@ func TestUnclaimed_ForkedChildrenKeepNoClaim(t *testing.T) {
 
 // With nofail, mount(8) exits with 0 when the device has disappeared.
 func TestMount_SuccessWithoutAMountIsAnError(t *testing.T) {
-	device, _ := disk(t)
+	device, _ := newLoopDevice(t)
 	bin := t.TempDir()
 	if err := os.WriteFile(bin+"/mount", []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestMount_SuccessWithoutAMountIsAnError(t *testing.T) {
 
 func TestMount_ReadOnlyOptionNeverFormats(t *testing.T) {
 	for _, option := range []string{"ro", "noatime,ro"} {
-		device, _ := disk(t)
+		device, _ := newLoopDevice(t)
 		_, err := mountOn(t, Spec{Device: device, Options: []string{option}})
 		if content, cerr := Content(t.Context(), device); err == nil || content != "" || cerr != nil {
 			t.Errorf("%s: got error %v and content %q (%v), want an error and an empty device", option, err, content, cerr)

@@ -7,13 +7,13 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
-// Grow makes the file system that is mounted from the device on dir as big as the device has become.
+// Grow resizes the file system that is mounted on dir to fill its device.
 func Grow(ctx context.Context, device, dir string) error {
-	there, err := Content(ctx, device)
+	fsType, err := Content(ctx, device)
 	if err != nil {
 		return err
 	}
-	switch there {
+	switch fsType {
 	case "ext4", "ext3", "ext2":
 		_, err = hosttool.Tool{Name: "resize2fs", Package: "e2fsprogs"}.Run(ctx, device)
 	case "xfs":
@@ -21,10 +21,10 @@ func Grow(ctx context.Context, device, dir string) error {
 	case "btrfs":
 		_, err = hosttool.Tool{Name: "btrfs", Package: "btrfs-progs"}.Run(ctx, "filesystem", "resize", "max", dir)
 	default:
-		err = fmt.Errorf("noded cannot make %s bigger", there)
+		err = fmt.Errorf("noded cannot resize %s", fsType)
 	}
 	if err != nil {
-		return fmt.Errorf("make the file system on %s as big as the device: %w", device, err)
+		return fmt.Errorf("resize the file system on %s: %w", device, err)
 	}
 	return nil
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
-// Whoever is to have the files has them before the pod does, and a crash in between is no end to that.
-func TestAVolumeIsThereWhenItsFilesHaveTheirOwner(t *testing.T) {
-	dev, _ := disk(t)
+// The volume appears only after its ownership is set, and an interrupted attempt is resumed.
+func TestMountWithOwnership_ResumesAfterFailure(t *testing.T) {
+	dev, _ := newLoopDevice(t)
 	top := t.TempDir()
 	t.Cleanup(func() { _ = mounts.Remove(top) })
 	dir := filepath.Join(top, "volumes", "v")
@@ -22,32 +22,32 @@ func TestAVolumeIsThereWhenItsFilesHaveTheirOwner(t *testing.T) {
 	err := Show(t.Context(), Spec{Device: dev}, dir, func(path string) error {
 		return errors.Join(stopped, os.WriteFile(path+"/f", nil, 0o600))
 	})
-	if there, merr := mounts.Is(dir); !errors.Is(err, stopped) || there || merr != nil {
-		t.Fatalf("there: %v, %v, %v", there, err, merr)
+	if isMounted, merr := mounts.Is(dir); !errors.Is(err, stopped) || isMounted || merr != nil {
+		t.Fatalf("got mounted %v and errors %v, %v, want no mount and the injected error", isMounted, err, merr)
 	}
 	if err := Show(t.Context(), Spec{Device: dev}, dir, func(path string) error { return os.Chmod(path+"/f", 0o640) }); err != nil {
 		t.Fatal(err)
 	}
 	if fi, err := os.Stat(dir + "/f"); err != nil || fi.Mode() != 0o640 {
-		t.Errorf("%v, %v", fi, err)
+		t.Errorf("got %v, %v, want mode 0640", fi, err)
 	}
 	if all, err := mounts.Below(top); len(all) != 1 || err != nil {
-		t.Errorf("mounted: %q, %v", all, err)
+		t.Errorf("got mounts %q, %v, want one", all, err)
 	}
 }
 
-func TestPodsShareADiskAsItIsMounted(t *testing.T) {
-	dev, _ := disk(t)
+func TestMount_ReaderSharesWritableMount(t *testing.T) {
+	dev, _ := newLoopDevice(t)
 	if _, err := mountOn(t, Spec{Device: dev}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := mountOn(t, Spec{Device: dev, ReadOnly: true}); err != nil {
-		t.Errorf("who only reads, beside who writes: %v", err)
+		t.Errorf("read-only mount of a writable file system: got %v, want nil", err)
 	}
 }
 
-func TestADiskThatIsReadIsNotWrittenTo(t *testing.T) {
-	dev, _ := disk(t)
+func TestMount_RejectsWriterOnReadOnlyMount(t *testing.T) {
+	dev, _ := newLoopDevice(t)
 	dir, err := mountOn(t, Spec{Device: dev})
 	if err == nil {
 		err = unix.Unmount(dir, 0)
@@ -59,6 +59,6 @@ func TestADiskThatIsReadIsNotWrittenTo(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := mountOn(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), "mounted read-only on this host") {
-		t.Errorf("who writes, beside who only reads: %v", err)
+		t.Errorf("writable mount of a read-only file system: got %v, want a read-only error", err)
 	}
 }
