@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OpenBeneath opens sub below root without leaving root, making directories
-// that are missing.
+// OpenBeneath opens sub below root and creates missing directories. Path resolution cannot escape root.
 func OpenBeneath(root, sub string, group *int64) (int, error) {
 	rootFD, err := unix.Open(root, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -33,23 +32,23 @@ func OpenBeneath(root, sub string, group *int64) (int, error) {
 	if !errors.Is(err, unix.ENOENT) {
 		return -1, fmt.Errorf("subPath %q: %w", sub, err)
 	}
-	made := "."
+	created := "."
 	for _, part := range strings.Split(sub, "/") {
-		parent, err := open(made)
+		parent, err := open(created)
 		if err != nil {
 			return -1, fmt.Errorf("subPath %q: %w", sub, err)
 		}
 		err = unix.Mkdirat(parent, part, 0o755)
 		if err == nil {
-			err = likeVolume(rootFD, parent, part, group)
+			err = inheritVolumeMode(rootFD, parent, part, group)
 		} else if errors.Is(err, unix.EEXIST) {
 			err = nil
 		}
 		unix.Close(parent)
 		if err != nil {
-			return -1, fmt.Errorf("make %s of subPath %q: %w", part, sub, err)
+			return -1, fmt.Errorf("create %s of subPath %q: %w", part, sub, err)
 		}
-		made = filepath.Join(made, part)
+		created = filepath.Join(created, part)
 	}
 	fd, err = open(sub)
 	if err != nil {
@@ -58,9 +57,9 @@ func OpenBeneath(root, sub string, group *int64) (int, error) {
 	return fd, nil
 }
 
-// likeVolume gives a directory just made the volume's own mode and group, so
-// that who may write to the volume may write there.
-func likeVolume(rootFD, parent int, name string, group *int64) error {
+// inheritVolumeMode gives a new directory the volume's mode and group, so that anyone who can write to the volume can
+// write to it.
+func inheritVolumeMode(rootFD, parent int, name string, group *int64) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(rootFD, &st); err != nil {
 		return err
@@ -68,9 +67,8 @@ func likeVolume(rootFD, parent int, name string, group *int64) error {
 	return Settle(parent, name, st.Mode&0o7777, group)
 }
 
-// Settle gives a directory that was just made its mode and group. Who may write to the volume may have put
-// something else in its place since: a link is not followed. A file server that takes root for nobody decides on groups
-// itself.
+// SetModeAndGroup sets the mode and group of a new directory. It does not follow symlinks, because a container may have
+// replaced the directory with one. It ignores EPERM from chown, which NFS servers return when they squash root.
 func Settle(parent int, name string, mode uint32, group *int64) error {
 	fd, err := unix.Openat(parent, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {

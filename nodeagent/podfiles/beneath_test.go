@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Who may write to a volume can put a link where noded has just made a directory.
-func TestNoLinkInAVolumeLeadsToTheModeOfAFileOfTheHost(t *testing.T) {
+// A container can replace a directory that noded has just created with a symlink.
+func TestInheritVolumeMode_DoesNotFollowSymlink(t *testing.T) {
 	volume, host := t.TempDir(), t.TempDir()+"/secret"
 	if err := os.Chmod(volume, 0o777); err != nil {
 		t.Fatal(err)
@@ -25,10 +25,10 @@ func TestNoLinkInAVolumeLeadsToTheModeOfAFileOfTheHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(root)
-	if err := likeVolume(root, root, "made", nil); !errors.Is(err, unix.ENOTDIR) {
+	if err := inheritVolumeMode(root, root, "made", nil); !errors.Is(err, unix.ENOTDIR) {
 		t.Errorf("a link in place of the directory: got %v, want %v", err, unix.ENOTDIR)
 	}
 	if fi, err := os.Stat(host); err != nil || fi.Mode().Perm() != 0o700 {
-		t.Errorf("mode of what the link leads to: %v, %v", fi.Mode(), err)
+		t.Errorf("symlink target: got mode %v, %v, want 0700", fi.Mode(), err)
 	}
 }

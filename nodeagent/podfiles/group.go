@@ -17,44 +17,42 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Owners gives the files of volumes that outlive pods to the fsGroup of the pod that
-// uses them. It is safe for concurrent use.
+// FSGroupApplier applies a pod's fsGroup to persistent volumes that several pods may share. It is safe for concurrent
+// use.
 type Owners struct {
-	// Roots are directories that have, for each pod, one of its UID's name, where the
-	// pod's volumes are mounted.
+	// Roots lists the directories below which volumes are mounted, in one subdirectory per pod UID.
 	Roots []string
 
-	taken sync.Map // of *sync.Mutex, by path: volumes that are being given to a pod
+	locks sync.Map // volume path to *sync.Mutex
 }
 
-// Take gives the files of the volume at path, a directory, to the pod's fsGroup, unless
-// the pod only reads it, or another pod has it mounted, which would lose its access. Then
-// it calls mount, which mounts the volume below one of Roots; until that returns, no
-// other pod takes it.
+// ApplyAndMount applies the pod's fsGroup to the directory path, and then calls mount, which must mount the volume
+// below one of Roots. It leaves the group unchanged if the volume is read-only, or if another pod has it mounted and
+// would lose access. The volume stays locked until mount returns.
 func (o *Owners) Take(v *kind.Volume, path string, mount func() error) error {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		return err
 	}
-	mu, _ := o.taken.LoadOrStore(path, &sync.Mutex{})
+	mu, _ := o.locks.LoadOrStore(path, &sync.Mutex{})
 	mu.(*sync.Mutex).Lock()
 	defer mu.(*sync.Mutex).Unlock()
-	if err := o.own(v, path); err != nil {
+	if err := o.applyUnlessShared(v, path); err != nil {
 		return err
 	}
 	return mount()
 }
 
-func (o *Owners) own(v *kind.Volume, path string) error {
+func (o *Owners) applyUnlessShared(v *kind.Volume, path string) error {
 	group := v.FSGroup()
 	if group == nil || v.ReadOnly {
 		return nil
 	}
-	views, err := mounts.Views(path)
+	mountPoints, err := mounts.Views(path)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(views, func(at string) bool { return o.ofAnother(string(v.Pod.UID), at) }) {
+	if !slices.ContainsFunc(mountPoints, func(at string) bool { return o.belongsToOtherPod(string(v.Pod.UID), at) }) {
 		return ApplyFSGroup(v, path)
 	}
 	var st unix.Stat_t
@@ -67,11 +65,11 @@ func (o *Owners) own(v *kind.Volume, path string) error {
 	return nil
 }
 
-// ofAnother says whether a mount point is another pod's than uid's.
-func (o *Owners) ofAnother(uid, at string) bool {
+// belongsToOtherPod reports whether a mount point is in the directory of a pod other than uid.
+func (o *Owners) belongsToOtherPod(uid, at string) bool {
 	return slices.ContainsFunc(o.Roots, func(root string) bool {
 		root, err := filepath.EvalSymlinks(root)
-		if err != nil { // no pod has anything there
+		if err != nil { // a missing root holds no pods
 			return false
 		}
 		rel, ok := strings.CutPrefix(at, root+"/")
@@ -79,8 +77,8 @@ func (o *Owners) ofAnother(uid, at string) bool {
 	})
 }
 
-// ApplyFSGroup gives the volume's files, which are at path, to the pod's fsGroup as Give does, whether or not other pods
-// use them. Files that refuse the change are reported in an event.
+// ApplyFSGroup applies the pod's fsGroup to the volume at path as SetVolumeOwnership does, even if other pods use the
+// volume. Files that cannot be changed are reported in an event.
 func ApplyFSGroup(v *kind.Volume, path string) error {
 	var w groupWalk
 	err := w.run(path, v.Pod.Spec.SecurityContext)
@@ -90,17 +88,16 @@ func ApplyFSGroup(v *kind.Volume, path string) error {
 	return err
 }
 
-// Give gives the files below root to a pod's fsGroup, unless the pod asks to leave
-// them when the topmost directory has that group already. As with kubelet, a file that
-// refuses the change is skipped: NFS servers squash root by default, and a volume may
-// hold read-only directories.
+// SetVolumeOwnership applies a pod's fsGroup to the files below root, honoring fsGroupChangePolicy. As in kubelet,
+// files that cannot be changed are skipped, because NFS servers squash root by default and a volume may hold read-only
+// directories.
 func Give(root string, sc *v1.PodSecurityContext) error { return new(groupWalk).run(root, sc) }
 
-// groupWalk is one change of a volume's group.
+// groupWalk holds the state of one recursive group change.
 type groupWalk struct {
 	group   int
 	refused int   // how many files were skipped
-	example error // why the first one was
+	example error // the error of the first skipped file
 }
 
 func (w *groupWalk) run(root string, sc *v1.PodSecurityContext) error {
@@ -125,8 +122,8 @@ func (w *groupWalk) run(root string, sc *v1.PodSecurityContext) error {
 	return w.change(r, ".")
 }
 
-// change changes a file, or a directory after all that is in it. The volume's root thus comes last, and
-// OnRootMismatch finishes a walk that was interrupted.
+// change applies the group to a file, or to a directory after its content. The volume's root thus comes last, so
+// OnRootMismatch repeats an interrupted walk.
 func (w *groupWalk) change(r *os.Root, name string) error {
 	info, err := r.Lstat(name)
 	if err != nil {
@@ -142,13 +139,14 @@ func (w *groupWalk) change(r *os.Root, name string) error {
 	if err := w.tolerate(r.Lchown(name, -1, w.group)); err != nil || info.Mode()&fs.ModeSymlink != 0 {
 		return err
 	}
-	if err := r.Chmod(name, mode); !refusal(err) && !errors.Is(err, fs.ErrNotExist) { // a refusal was counted above
+	if err := r.Chmod(name, mode); !isRefusal(err) && !errors.Is(err, fs.ErrNotExist) { // a refusal was counted above
 		return err
 	}
 	return nil
 }
 
-// changeEntries changes what is in a directory. Who else writes there cannot lead out of it by a link.
+// changeEntries applies the group to a directory's entries. os.Root prevents a concurrent writer from redirecting the
+// walk with a symlink.
 func (w *groupWalk) changeEntries(parent *os.Root, name string) error {
 	r, err := parent.OpenRoot(name)
 	if err != nil {
@@ -175,7 +173,7 @@ func (w *groupWalk) changeEntries(parent *os.Root, name string) error {
 // failing disk, end the walk, which is then tried again.
 func (w *groupWalk) tolerate(err error) error {
 	switch {
-	case refusal(err):
+	case isRefusal(err):
 		if w.refused++; w.example == nil {
 			w.example = err
 		}
@@ -186,8 +184,8 @@ func (w *groupWalk) tolerate(err error) error {
 	return err
 }
 
-// refusal reports whether a file system does not allow a change, so that trying again is of no use. NFSv4 answers EINVAL
+// isRefusal reports whether a file system does not allow a change, so that trying again is of no use. NFSv4 answers EINVAL
 // for a group that the server does not know.
-func refusal(err error) bool {
+func isRefusal(err error) bool {
 	return slices.ContainsFunc([]error{fs.ErrPermission, errors.ErrUnsupported, unix.EROFS, unix.EINVAL, unix.EDQUOT}, func(e error) bool { return errors.Is(err, e) })
 }

@@ -45,7 +45,7 @@ func TestApplyFSGroup_ChownIsRefused(t *testing.T) {
 	}
 }
 
-func TestGive_OnRootMismatchFinishesAnInterruptedWalk(t *testing.T) {
+func TestSetVolumeOwnership_OnRootMismatchResumesWalk(t *testing.T) {
 	dir := t.TempDir()
 	deep := filepath.Join(append([]string{dir}, slices.Repeat([]string{"d"}, 100)...)...)
 	if err := errors.Join(os.MkdirAll(deep, 0o700), os.WriteFile(deep+"/file", nil, 0o400)); err != nil {

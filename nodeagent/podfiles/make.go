@@ -1,9 +1,7 @@
-// Package podfiles makes files and directories that containers see, and gives them to
-// a pod's group.
+// Package podfiles creates files and directories for containers and applies a pod's fsGroup to volumes.
 //
-// noded has a strict umask, so modes are set and not left to it. Who may write to a
-// volume may put a link in the place of anything: what lies in one is walked by
-// descriptors that do not leave it.
+// Modes are set explicitly, because noded has a strict umask. A container can replace any path in a writable volume
+// with a symlink, so volumes are traversed through file descriptors that cannot escape them.
 package podfiles
 
 import (
@@ -13,21 +11,21 @@ import (
 	"path/filepath"
 )
 
-// MakeDir makes a directory for pods, and what is missing above it, with mode 0755
-// whatever this process's umask is: a daemon's own is too strict for others.
+// MakeDir creates a directory and its missing parents with mode 0755. It overrides noded's umask, which is too strict
+// for pods.
 func MakeDir(path string) error {
 	if fi, err := os.Stat(path); err == nil && fi.IsDir() {
 		return nil
 	}
-	if above := filepath.Dir(path); above != path {
-		if err := MakeDir(above); err != nil {
+	if parent := filepath.Dir(path); parent != path {
+		if err := MakeDir(parent); err != nil {
 			return err
 		}
 	}
 	err := os.Mkdir(path, 0o755)
 	if errors.Is(err, fs.ErrExist) {
 		if fi, serr := os.Stat(path); serr == nil && fi.IsDir() {
-			return nil // somebody else was faster
+			return nil // created concurrently
 		}
 	}
 	if err != nil {
@@ -36,7 +34,7 @@ func MakeDir(path string) error {
 	return os.Chmod(path, 0o755)
 }
 
-// MakeFile makes an empty file for pods, with mode 0644, unless it is there.
+// MakeFile creates an empty file with mode 0644, unless the path exists.
 func MakeFile(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, fs.ErrExist) {

@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A file server takes root for nobody, unless told otherwise. Nobody may give what it made to no group, and a pod's part
-// of the volume is made all the same, for whoever may write to the volume.
-func TestAPartOfAVolumeWhereRootIsNobody(t *testing.T) {
+// NFS servers squash root by default, so chown fails. A subPath must still be created with the volume's mode.
+func TestOpenBeneath_RootSquash(t *testing.T) {
 	volume := t.TempDir()
 	for dir, mode := range map[string]os.FileMode{filepath.Dir(volume): 0o755, volume: 0o777} {
 		if err := os.Chmod(dir, mode); err != nil {
@@ -20,7 +19,7 @@ func TestAPartOfAVolumeWhereRootIsNobody(t *testing.T) {
 	}
 	group, made := int64(4242), make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // it ends with this goroutine, and so does whom the kernel takes it for
+		runtime.LockOSThread() // the thread and its fsuid are discarded with this goroutine
 		err := unix.Setfsuid(65534)
 		if err == nil {
 			var fd int
@@ -34,6 +33,6 @@ func TestAPartOfAVolumeWhereRootIsNobody(t *testing.T) {
 		t.Error(err)
 	}
 	if fi, err := os.Stat(volume + "/a/b"); err != nil || fi.Mode().Perm() != 0o777 {
-		t.Errorf("%v, %v", fi, err)
+		t.Errorf("got %v, %v, want mode 0777", fi, err)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// Show calls mount, which mounts a PersistentVolume on the pod's directory for it, unless
-// something is mounted there, and says how containers get it.
+// EnsureMounted calls mount, which must mount a PersistentVolume on v.Dir, unless v.Dir is already a mount point. It
+// returns the volume's location.
 func Show(v *kind.Volume, mount func() error) (kind.Place, error) {
 	mounted, err := mounts.Is(v.Dir)
 	if err == nil && !mounted {
@@ -19,12 +19,12 @@ func Show(v *kind.Volume, mount func() error) (kind.Place, error) {
 	if err != nil {
 		return kind.Place{}, err
 	}
-	// By its mount options it may be read-only: runc 1.2 clears what is not said to it.
+	// The mount options may have made the volume read-only. Report that, because runc 1.2 clears flags that are not
+	// passed to it.
 	return kind.Place{Path: v.Dir, ReadOnly: mounts.ReadOnly(v.Dir)}, nil
 }
 
-// Bind mounts the directory or file at path on the pod's directory for a
-// PersistentVolume, as the pod's mountPropagation and the volume's mountOptions say.
+// Bind bind-mounts path on v.Dir, applying the pod's mountPropagation and the PersistentVolume's mountOptions.
 func Bind(v *kind.Volume, path string) error {
 	if err := os.MkdirAll(v.Dir, 0o750); err != nil {
 		return err
