@@ -13,29 +13,29 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// remote are the types of file systems behind which there is a server, or another program.
-var remote = []string{"nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "fuse", "glusterfs", "lustre", "afs"}
+// remoteFSTypes lists the file system types that depend on a server or another process, and so may hang.
+var remoteFSTypes = []string{"nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "fuse", "glusterfs", "lustre", "afs"}
 
-// Space is how full the file system is that is mounted on path. One that does not
-// answer is waited for by another program, which ends with ctx.
+// Space returns the capacity and usage of the file system that is mounted on path. It queries a remote file system in a
+// child process, which is killed when ctx is cancelled.
 func Space(ctx context.Context, path string) (kind.Space, error) {
 	typ, err := fsType(path)
 	if err != nil {
 		return kind.Space{}, err
 	}
 	var size, blocks, free, available, inodes, inodesFree int64
-	if slices.Contains(remote, typ) {
+	if slices.Contains(remoteFSTypes, typ) {
 		out, err := hosttool.Tool{Name: "stat", Package: "coreutils"}.Run(ctx, "--file-system", "--format=%S %b %f %a %c %d", path)
 		if err == nil {
 			_, err = fmt.Sscan(out, &size, &blocks, &free, &available, &inodes, &inodesFree)
 		}
 		if err != nil {
-			return kind.Space{}, fmt.Errorf("see how full %s is: %w", path, err)
+			return kind.Space{}, fmt.Errorf("get the file system usage of %s: %w", path, err)
 		}
 	} else {
 		var st unix.Statfs_t
 		if err := unix.Statfs(path, &st); err != nil {
-			return kind.Space{}, fmt.Errorf("see how full %s is: %w", path, err)
+			return kind.Space{}, fmt.Errorf("get the file system usage of %s: %w", path, err)
 		}
 		size, blocks, free, available, inodes, inodesFree = st.Frsize, int64(st.Blocks), int64(st.Bfree), int64(st.Bavail), int64(st.Files), int64(st.Ffree)
 	}
@@ -45,12 +45,12 @@ func Space(ctx context.Context, path string) (kind.Space, error) {
 	}, nil
 }
 
-// fsType is the type of the file system that is mounted last on path; "" where none is.
+// fsType returns the type of the topmost mount on path, or "" if path is not a mount point.
 func fsType(path string) (string, error) {
 	all, err := mounts.Table(path)
 	typ := ""
 	for _, m := range all {
-		if len(m.Mountpoint) <= len(path) { // not what is mounted in it
+		if len(m.Mountpoint) <= len(path) { // skip submounts
 			typ, _, _ = strings.Cut(m.FSType, ".")
 		}
 	}

@@ -1,6 +1,5 @@
-// Package usage measures how much lies in directories, and how full file systems are,
-// without being felt: a directory may have millions of files, and a file system a
-// server that does not answer.
+// Package usage measures the disk usage of directories and file systems. It throttles itself, because a directory may
+// hold millions of files, and it does not hang on an unresponsive file server.
 package usage
 
 import (
@@ -14,62 +13,62 @@ import (
 )
 
 const (
-	stride  = 4096 // files that are counted without a rest
-	rests   = 4    // times as long as it worked a count rests, so that it never takes more than a fifth of a processor
-	deepest = 5000 // directories within one another; each holds a descriptor while those in it are counted
+	batchSize   = 4096 // the number of files that are counted between pauses
+	pauseFactor = 4    // a pause lasts this many times as long as its batch, which limits a walk to 20% of one CPU
+	maxDepth    = 5000 // limits open file descriptors, of which each directory level holds one
 )
 
-// Tree is what a directory holds, itself included.
+// Tree is the disk usage of a directory, including the directory itself.
 type Tree struct {
-	Bytes  int64 // on the disk, holes left out
+	Bytes  int64 // allocated bytes, excluding holes
 	Inodes int64
 }
 
-// Count counts what lies in dir on its own file system. Over most bytes it ends early,
-// unless most is 0. What changes meanwhile is counted as it is met, and links lead nowhere.
-func Count(ctx context.Context, dir string, most int64) (Tree, error) {
-	c := counter{ctx: ctx, most: float64(most), began: time.Now()}
+// Count returns the disk usage of dir, without following symlinks or crossing into other file systems. It stops once
+// the total exceeds maxBytes, unless that is 0. The result is approximate if files change during the walk.
+func Count(ctx context.Context, dir string, maxBytes int64) (Tree, error) {
+	c := counter{ctx: ctx, maxBytes: float64(maxBytes), batchStart: time.Now()}
 	var st unix.Stat_t
 	if err := unix.Lstat(dir, &st); err != nil {
 		return Tree{}, &os.PathError{Op: "lstat", Path: dir, Err: err}
 	}
 	c.dev = st.Dev
 	c.add(&st)
-	err := c.dir(unix.AT_FDCWD, dir, 0)
-	if errors.Is(err, errEnough) {
+	err := c.countDir(unix.AT_FDCWD, dir, 0)
+	if errors.Is(err, errLimitExceeded) {
 		err = nil
 	}
 	return Tree{int64(c.bytes), int64(c.inodes + 0.5)}, err
 }
 
-var errEnough = errors.New("more than what was asked for")
+var errLimitExceeded = errors.New("size limit exceeded")
 
 type counter struct {
 	ctx           context.Context
 	dev           uint64
-	most          float64
+	maxBytes      float64
 	bytes, inodes float64
 	n             int
-	began         time.Time // of this stride
+	batchStart    time.Time // when the current batch began
 }
 
-// add counts one name of a file. With n names, each is an nth of it: all are in the
-// tree, since nobody can link to a file from another mount, and none has to be remembered.
+// add counts one directory entry. Each of a file's n hard links counts as 1/n of the file, so visited inodes need not
+// be tracked. All links are inside the tree, because hard links cannot cross mounts.
 func (c *counter) add(st *unix.Stat_t) {
-	names := 1.0
+	links := 1.0
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR && st.Nlink > 1 {
-		names = float64(st.Nlink)
+		links = float64(st.Nlink)
 	}
-	c.bytes += float64(st.Blocks*512) / names
-	c.inodes += 1 / names
+	c.bytes += float64(st.Blocks*512) / links
+	c.inodes += 1 / links
 }
 
-func (c *counter) dir(parent int, name string, depth int) error {
-	if depth > deepest {
+func (c *counter) countDir(parent int, name string, depth int) error {
+	if depth > maxDepth {
 		return nil
 	}
 	fd, err := unix.Openat(parent, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if gone(err) {
+	if isGone(err) {
 		return nil
 	}
 	if err != nil {
@@ -80,11 +79,11 @@ func (c *counter) dir(parent int, name string, depth int) error {
 	for {
 		names, err := f.Readdirnames(256)
 		for _, n := range names {
-			if err := c.entry(fd, n, depth); err != nil {
+			if err := c.countEntry(fd, n, depth); err != nil {
 				return err
 			}
 		}
-		if errors.Is(err, io.EOF) || gone(err) {
+		if errors.Is(err, io.EOF) || isGone(err) {
 			return nil
 		}
 		if err != nil {
@@ -93,46 +92,46 @@ func (c *counter) dir(parent int, name string, depth int) error {
 	}
 }
 
-func (c *counter) entry(dir int, name string, depth int) error {
+func (c *counter) countEntry(dir int, name string, depth int) error {
 	var st unix.Stat_t
 	err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT)
-	if gone(err) {
+	if isGone(err) {
 		return nil
 	}
 	if err != nil {
 		return &os.PathError{Op: "stat", Path: name, Err: err}
 	}
 	if st.Dev != c.dev {
-		return nil // something is mounted there
+		return nil // a mount point
 	}
 	c.add(&st)
-	if c.most > 0 && c.bytes > c.most {
-		return errEnough
+	if c.maxBytes > 0 && c.bytes > c.maxBytes {
+		return errLimitExceeded
 	}
-	if c.n++; c.n%stride == 0 {
-		if err := c.rest(); err != nil {
+	if c.n++; c.n%batchSize == 0 {
+		if err := c.throttle(); err != nil {
 			return err
 		}
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		return c.dir(dir, name, depth+1)
+		return c.countDir(dir, name, depth+1)
 	}
 	return nil
 }
 
-func (c *counter) rest() error {
-	t := time.NewTimer(rests * time.Since(c.began))
+func (c *counter) throttle() error {
+	t := time.NewTimer(pauseFactor * time.Since(c.batchStart))
 	defer t.Stop()
 	select {
 	case <-c.ctx.Done():
 		return c.ctx.Err()
 	case <-t.C:
-		c.began = time.Now()
+		c.batchStart = time.Now()
 		return nil
 	}
 }
 
-// gone says whether a file went, or became another one, since its name was read.
-func gone(err error) bool {
+// isGone reports whether err means that a file was deleted or replaced after its name was read.
+func isGone(err error) bool {
 	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP)
 }
