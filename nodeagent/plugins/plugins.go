@@ -1,6 +1,6 @@
-// Package plugins takes in programs that add to what this node can do for pods: CSI
-// drivers, device plugins, drivers of resource claims. Such a program puts a socket
-// below a directory and answers there who it is, by Kubernetes' plugin registration API.
+// Package plugins implements kubelet plugin registration for CSI drivers, device plugins and DRA drivers. A plugin
+// creates a socket in the registry directory and identifies itself on it through the Kubernetes plugin registration
+// API.
 package plugins
 
 import (
@@ -17,104 +17,101 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// Plugin is one registration of a program.
+// Plugin describes one plugin registration.
 type Plugin struct {
-	Type     string // one of k8s.io/kubelet/pkg/apis/pluginregistration/v1's
+	Type     string // a plugin type from k8s.io/kubelet/pkg/apis/pluginregistration/v1
 	Name     string
-	Endpoint string // the socket on which it serves
+	Endpoint string // the socket of the plugin's own service
 	Versions []string
-	// Socket is where it said so; empty for a part of this process.
+	// Socket is the path of the registration socket. It is empty for a built-in plugin.
 	Socket string
 }
 
 func (p Plugin) String() string { return p.Type + " " + p.Name + " at " + p.Endpoint }
 
-// Handler takes plugins of one type. Its methods are called for different sockets at the
-// same time, and for one socket one after the other.
+// Handler handles the plugins of one type. Calls are concurrent for different sockets and sequential for each socket.
 type Handler interface {
-	// Register takes a plugin in. One that registers again from its socket, as after a
-	// restart, takes the place of what was registered from there. An error is told to
-	// the plugin, and it is tried again later.
+	// Register adds a plugin, replacing any earlier registration from the same socket, such as one from before the
+	// plugin restarted. An error is reported to the plugin, and the registration is retried.
 	Register(context.Context, Plugin) error
-	// Unregister forgets one whose socket has gone.
+	// Unregister removes a plugin whose socket was deleted.
 	Unregister(context.Context, Plugin)
 }
 
 const (
-	lookEvery  = 10 * time.Second // in case that the kernel did not tell of a change
-	firstPause = 500 * time.Millisecond
-	mostPause  = 2 * time.Minute
+	rescanInterval = 10 * time.Second // in case an inotify event was missed
+	initialBackoff = 500 * time.Millisecond
+	maxBackoff     = 2 * time.Minute
 )
 
-// Registry follows the sockets below a directory.
+// Registry watches a directory tree for registration sockets.
 type Registry struct {
 	dir      string
 	handlers map[string]Handler
 	log      *slog.Logger
 
-	mu  sync.Mutex
-	own []Plugin
+	mu      sync.Mutex
+	builtin []Plugin
 
-	// For Run's goroutine alone.
-	sockets map[string]*socket
-	leaving map[string]chan struct{} // sockets that have gone; closed when their handler knows it
+	// Only Run's goroutine accesses these fields.
+	sockets       map[string]*socketWorker
+	unregistering map[string]chan struct{} // deleted sockets; each channel is closed once the plugin is unregistered
 }
 
-// New makes a Registry of the sockets below dir, which may not be there yet, with who
-// takes plugins of each type.
+// New returns a Registry that watches dir, which need not exist yet. handlers is keyed by plugin type.
 func New(dir string, handlers map[string]Handler, log *slog.Logger) *Registry {
-	r := &Registry{dir: dir, handlers: map[string]Handler{}, log: log, sockets: map[string]*socket{}, leaving: map[string]chan struct{}{}}
+	r := &Registry{dir: dir, handlers: map[string]Handler{}, log: log, sockets: map[string]*socketWorker{}, unregistering: map[string]chan struct{}{}}
 	maps.Copy(r.handlers, handlers)
 	return r
 }
 
-// Handle has h take the plugins of one more type. It is called before Run.
+// Handle sets the handler for a plugin type. Call it before Run.
 func (r *Registry) Handle(kind string, h Handler) { r.handlers[kind] = h }
 
-// Own takes in a plugin that is part of this process and serves at its endpoint for as
-// long as the process runs. It is called before Run.
+// AddBuiltin adds a plugin that runs inside this process and serves its endpoint until the process exits. Call it
+// before Run.
 func (r *Registry) Own(p Plugin) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.own = append(r.own, p)
+	r.builtin = append(r.builtin, p)
 }
 
-// Run takes plugins in and lets them go until ctx ends. Those that are there then stay
-// registered: the next process finds them.
+// Run registers and unregisters plugins until ctx is cancelled. It does not unregister them on exit, because the next
+// process finds them again.
 func (r *Registry) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	r.mu.Lock()
-	for _, p := range r.own {
-		wg.Go(func() { r.takeOwn(ctx, p) })
+	for _, p := range r.builtin {
+		wg.Go(func() { r.registerBuiltin(ctx, p) })
 	}
 	r.mu.Unlock()
 
 	w, err := fsnotify.NewWatcher()
 	if err != nil { // inotify instances are a limited, shared resource
-		r.log.Warn("plugins are noticed late: their directory is looked at from time to time only", "dir", r.dir, "err", err)
+		r.log.Warn("cannot watch the plugin directory; falling back to polling, which detects plugins later", "dir", r.dir, "err", err)
 		w = &fsnotify.Watcher{}
 	} else {
 		defer w.Close()
 	}
-	t := time.NewTicker(lookEvery)
+	t := time.NewTicker(rescanInterval)
 	defer t.Stop()
 	for {
-		r.look(ctx, &wg, w)
+		r.scan(ctx, &wg, w)
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
 		case <-w.Events:
-		case err := <-w.Errors: // an overflow, mostly
-			r.log.Debug("plugins are looked for again", "dir", r.dir, "err", err)
+		case err := <-w.Errors: // usually a queue overflow
+			r.log.Debug("plugin directory watch failed; rescanning", "dir", r.dir, "err", err)
 		}
 	}
 }
 
-// look compares the sockets that are there with those that are followed.
-func (r *Registry) look(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Watcher) {
-	found, dirs := map[string]identity{}, []string{}
+// scan starts a worker for each new socket in the directory, and notifies the workers of recreated and deleted sockets.
+func (r *Registry) scan(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Watcher) {
+	found, dirs := map[string]socketID{}, []string{}
 	if err := os.MkdirAll(r.dir, 0o750); err != nil {
 		r.log.Warn("plugins cannot register", "err", err)
 		return
@@ -122,7 +119,7 @@ func (r *Registry) look(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 	err := filepath.WalkDir(r.dir, func(path string, d os.DirEntry, err error) error {
 		switch {
 		case err != nil:
-			return nil // gone meanwhile
+			return nil // deleted concurrently
 		case path != r.dir && strings.HasPrefix(d.Name(), "."):
 			if d.IsDir() {
 				return filepath.SkipDir
@@ -133,76 +130,76 @@ func (r *Registry) look(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 			return nil
 		}
 		if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeSocket != 0 {
-			found[path] = identify(info)
+			found[path] = socketIDOf(info)
 		}
 		return nil
 	})
 	if err != nil {
-		r.log.Warn("plugins not looked for", "dir", r.dir, "err", err)
+		r.log.Warn("cannot scan the plugin directory", "dir", r.dir, "err", err)
 		return
 	}
-	more := false
+	addedWatch := false
 	if w.Events != nil {
 		watched := w.WatchList()
 		for _, d := range dirs {
-			more = !slices.Contains(watched, d) && w.Add(d) == nil || more
+			addedWatch = !slices.Contains(watched, d) && w.Add(d) == nil || addedWatch
 		}
 	}
-	for path, done := range r.leaving {
+	for path, done := range r.unregistering {
 		select {
 		case <-done:
-			delete(r.leaving, path)
+			delete(r.unregistering, path)
 		default:
 		}
 	}
 	for path, s := range r.sockets {
 		if _, ok := found[path]; !ok {
-			close(s.seen)
+			close(s.created)
 			delete(r.sockets, path)
-			r.leaving[path] = s.done
+			r.unregistering[path] = s.done
 		}
 	}
 	for path, id := range found {
 		s := r.sockets[path]
 		if s == nil {
-			s = &socket{r: r, path: path, seen: make(chan struct{}, 1), done: make(chan struct{})}
+			s = &socketWorker{r: r, path: path, created: make(chan struct{}, 1), done: make(chan struct{})}
 			r.sockets[path] = s
-			before := r.leaving[path]
+			previous := r.unregistering[path]
 			wg.Go(func() {
 				defer close(s.done)
-				if before != nil {
-					<-before // else the end of the last one could take this one's registration with it
+				if previous != nil {
+					<-previous // otherwise the previous worker could unregister the new plugin
 				}
-				s.follow(ctx)
+				s.run(ctx)
 			})
 		}
 		if s.id != id {
 			s.id = id
 			select {
-			case s.seen <- struct{}{}:
-			default: // it has not even seen the last one
+			case s.created <- struct{}{}:
+			default: // a notification is already pending
 			}
 		}
 	}
-	if more {
-		r.look(ctx, wg, w) // what came before the watch
+	if addedWatch {
+		r.scan(ctx, wg, w) // find sockets that were created before the new watches
 	}
 }
 
-// identity tells a socket from one that was made anew under its name.
-type identity struct {
-	inode uint64
-	made  time.Time
+// socketID distinguishes a socket from one that was recreated at the same path.
+type socketID struct {
+	inode   uint64
+	modTime time.Time
 }
 
-func (r *Registry) takeOwn(ctx context.Context, p Plugin) {
+func (r *Registry) registerBuiltin(ctx context.Context, p Plugin) {
 	h := r.handlers[p.Type]
-	for pause := firstPause; ; pause = min(2*pause, mostPause) {
+	for pause := initialBackoff; ; pause = min(2*pause, maxBackoff) {
 		err := h.Register(ctx, p)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		r.log.Warn("plugin of this process not registered, will try again", "plugin", p.String(), "err", err)
+		r.log.Warn("cannot register a built-in plugin; will retry", "plugin", p.String(), "err", err)
 		select {
 		case <-ctx.Done():
 			return

@@ -12,38 +12,38 @@ import (
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 )
 
-type plugin struct {
+type fakePlugin struct {
 	registration.UnimplementedRegistrationServer
 }
 
-func (plugin) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
+func (fakePlugin) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
 	return &registration.PluginInfo{Type: "T", Name: "p"}, nil
 }
 
-func (plugin) NotifyRegistrationStatus(context.Context, *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
+func (fakePlugin) NotifyRegistrationStatus(context.Context, *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
 	return &registration.RegistrationStatusResponse{}, nil
 }
 
-// slow is a handler that takes its time to forget.
-type slow chan string
+// slowHandler reports its calls on a channel and delays Unregister.
+type slowHandler chan string
 
-func (s slow) Register(context.Context, Plugin) error { s <- "registered"; return nil }
+func (s slowHandler) Register(context.Context, Plugin) error { s <- "registered"; return nil }
 
-func (s slow) Unregister(context.Context, Plugin) {
-	s <- "leaves"
+func (s slowHandler) Unregister(context.Context, Plugin) {
+	s <- "unregistering"
 	time.Sleep(200 * time.Millisecond)
-	s <- "left"
+	s <- "unregistered"
 }
 
-func TestAPluginThatIsBackAtOnceStaysRegistered(t *testing.T) {
-	dir, h := t.TempDir(), make(slow, 10)
+func TestRegistry_QuickPluginRestart(t *testing.T) {
+	dir, h := t.TempDir(), make(slowHandler, 10)
 	serve := func() *grpc.Server {
 		l, err := net.Listen("unix", filepath.Join(dir, "s"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		s := grpc.NewServer()
-		registration.RegisterRegistrationServer(s, plugin{})
+		registration.RegisterRegistrationServer(s, fakePlugin{})
 		go func() { _ = s.Serve(l) }()
 		return s
 	}
@@ -52,10 +52,10 @@ func TestAPluginThatIsBackAtOnceStaysRegistered(t *testing.T) {
 		select {
 		case got := <-h:
 			if got != want {
-				t.Fatalf("%s, want %s", got, want)
+				t.Fatalf("got %s, want %s", got, want)
 			}
 		case <-time.After(time.Minute):
-			t.Fatalf("not %s", want)
+			t.Fatalf("timed out waiting for %s", want)
 		}
 	}
 	r := New(dir, nil, slog.New(slog.DiscardHandler))
@@ -64,9 +64,9 @@ func TestAPluginThatIsBackAtOnceStaysRegistered(t *testing.T) {
 	go func() { defer close(done); r.Run(t.Context()) }()
 	next("registered")
 	first.Stop()
-	next("leaves")
+	next("unregistering")
 	second := serve()
 	t.Cleanup(func() { <-done; second.Stop() })
-	next("left")
+	next("unregistered")
 	next("registered")
 }

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// reconnect is for sockets of this host: to try costs nothing.
+// reconnect uses a short backoff, because connecting to a local socket is cheap.
 var reconnect = grpc.ConnectParams{
 	Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 	MinConnectTimeout: 5 * time.Second,

@@ -15,85 +15,84 @@ import (
 )
 
 const (
-	askTimeout  = 10 * time.Second // who it is; a driver that just started may be slow
-	tellTimeout = 5 * time.Second  // how its registration went
+	getInfoTimeout = 10 * time.Second // for GetInfo; a driver that has just started may be slow
+	notifyTimeout  = 5 * time.Second  // for NotifyRegistrationStatus
 )
 
-// socket is one at which a plugin registers.
-type socket struct {
+// socketWorker handles the registrations on one socket path.
+type socketWorker struct {
 	r    *Registry
 	path string
-	id   identity // of the one seen last; for Run's goroutine alone
+	id   socketID // the socket last seen at path; only Run's goroutine accesses it
 
-	// seen says that there is a new one under the name. It is closed when there is none.
-	seen chan struct{}
-	done chan struct{} // closed when it is followed no more
+	// created signals a new socket at path. It is closed when the socket is deleted.
+	created chan struct{}
+	done    chan struct{} // closed when the worker has stopped
 }
 
-func identify(info os.FileInfo) identity {
-	id := identity{made: info.ModTime()}
+func socketIDOf(info os.FileInfo) socketID {
+	id := socketID{modTime: info.ModTime()}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		id.inode = st.Ino
 	}
 	return id
 }
 
-// follow registers what answers at the socket, each time that it is made anew, until
-// it has gone.
-func (s *socket) follow(ctx context.Context) {
-	var have *Plugin
-	var again <-chan time.Time
-	pause := firstPause
+// run registers the plugin each time the socket is created, and unregisters it when the socket is deleted.
+func (s *socketWorker) run(ctx context.Context) {
+	var registered *Plugin
+	var retry <-chan time.Time
+	pause := initialBackoff
 	for {
 		select {
 		case <-ctx.Done():
-			return // whoever is registered stays so for the next process
-		case _, there := <-s.seen:
-			if !there {
-				if have != nil {
-					s.r.log.Info("plugin has gone", "plugin", have.String())
-					s.r.handlers[have.Type].Unregister(ctx, *have)
+			return // the plugin stays registered for the next process
+		case _, exists := <-s.created:
+			if !exists {
+				if registered != nil {
+					s.r.log.Info("plugin socket removed; unregistering the plugin", "plugin", registered.String())
+					s.r.handlers[registered.Type].Unregister(ctx, *registered)
 				}
 				return
 			}
-			pause = firstPause
-		case <-again:
+			pause = initialBackoff
+		case <-retry:
 		}
-		again = nil
-		now, err := s.register(ctx)
-		if now != nil {
-			if have != nil && (have.Type != now.Type || have.Name != now.Name) {
-				s.r.handlers[have.Type].Unregister(ctx, *have)
+		retry = nil
+		plugin, err := s.register(ctx)
+		if plugin != nil {
+			if registered != nil && (registered.Type != plugin.Type || registered.Name != plugin.Name) {
+				s.r.handlers[registered.Type].Unregister(ctx, *registered)
 			}
-			have = now
+			registered = plugin
 		}
 		if err == nil {
-			pause = firstPause
-			s.r.log.Info("plugin registered", "plugin", now.String())
+			pause = initialBackoff
+			s.r.log.Info("plugin registered", "plugin", plugin.String())
 			continue
 		}
 		if ctx.Err() == nil {
-			s.r.log.Warn("plugin not registered, will try again", "socket", s.path, "after", pause, "err", err)
+			s.r.log.Warn("cannot register a plugin; will retry", "socket", s.path, "after", pause, "err", err)
 		}
-		again = time.After(pause)
-		pause = min(2*pause, mostPause)
+		retry = time.After(pause)
+		pause = min(2*pause, maxBackoff)
 	}
 }
 
-// register asks who is there, hands it to who takes such plugins, and tells it how that
-// went. What it returns is registered, also when telling that failed.
-func (s *socket) register(ctx context.Context) (*Plugin, error) {
+// register calls GetInfo, passes the plugin to its handler and reports the result to the plugin. A non-nil Plugin is
+// registered even if reporting the result failed.
+func (s *socketWorker) register(ctx context.Context) (*Plugin, error) {
 	conn, err := Dial(s.path)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
 	c := registration.NewRegistrationClient(conn)
-	asked, cancel := context.WithTimeout(ctx, askTimeout)
-	info, err := c.GetInfo(asked, &registration.InfoRequest{})
+	infoCtx, cancel := context.WithTimeout(ctx, getInfoTimeout)
+	info, err := c.GetInfo(infoCtx, &registration.InfoRequest{})
 	cancel()
 	if err != nil {
-		return nil, fmt.Errorf("ask who is there: %w", err)
+		return nil, fmt.Errorf("get the plugin's info: %w", err)
 	}
 	p := &Plugin{Type: info.Type, Name: info.Name, Endpoint: info.Endpoint, Versions: info.SupportedVersions, Socket: s.path}
 	if p.Endpoint == "" {
@@ -101,7 +100,7 @@ func (s *socket) register(ctx context.Context) (*Plugin, error) {
 	}
 	h := s.r.handlers[p.Type]
 	if h == nil {
-		err = fmt.Errorf("plugins of type %q are not for this node", p.Type)
+		err = fmt.Errorf("plugin type %q is not supported by this node", p.Type)
 	} else {
 		err = h.Register(ctx, *p)
 	}
@@ -109,24 +108,24 @@ func (s *socket) register(ctx context.Context) (*Plugin, error) {
 	if err != nil {
 		p, status.Error = nil, err.Error()
 	}
-	told, cancel := context.WithTimeout(ctx, tellTimeout)
+	notifyCtx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
-	if _, terr := c.NotifyRegistrationStatus(told, status); terr != nil {
-		err = errors.Join(err, fmt.Errorf("tell it how its registration went: %w", terr))
+	if _, terr := c.NotifyRegistrationStatus(notifyCtx, status); terr != nil {
+		err = errors.Join(err, fmt.Errorf("notify the plugin of its registration status: %w", terr))
 	}
 	return p, err
 }
 
-// Dial makes a connection to a plugin's socket, which is used when the first call needs
-// it. After the plugin's death it is there again within a second of the plugin.
-func Dial(path string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
+// Dial returns a client connection that connects to a plugin's socket on first use. It reconnects within a second of a
+// plugin restart.
+func Dial(path string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	conn, err := grpc.NewClient("passthrough:///"+path, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithAuthority("localhost"), // some servers refuse a path there
+		grpc.WithAuthority("localhost"), // some servers reject a path as the authority
 		grpc.WithConnectParams(reconnect),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", path)
-		})}, more...)...)
+		})}, options...)...)
 	if err != nil {
 		return nil, fmt.Errorf("plugin at %s: %w", path, err)
 	}
