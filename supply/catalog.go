@@ -10,26 +10,26 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// Keys of the store.
+// Keys in the replicated store.
 const (
-	// Dir has all of them.
+	// Dir is the prefix of all supply keys.
 	Dir        = "/tripod/supply/"
-	itemsDir   = Dir + "items/"  // an Item, by its name
-	changedKey = Dir + "changed" // written with every change of items
-	idleKey    = Dir + "idle"    // an Idle for each item that has one
+	itemsDir   = Dir + "items/"  // one Item per name
+	changedKey = Dir + "changed" // rewritten whenever an item changes
+	idleKey    = Dir + "idle"    // a map from item name to Idle counter
 	// idleClusterKey holds the ID of the cluster that wrote idleKey. A restore makes a new ID.
 	idleClusterKey = Dir + "idle-cluster"
 )
 
 // Item is a package or an image.
 type Item struct {
-	// Name is NAME_VERSION_ARCHITECTURE of a package, and an oci.Name of an image.
+	// Name is NAME_VERSION_ARCHITECTURE for a package, and the normalized reference (oci.Name) for an image.
 	Name string `json:"name"`
-	// Root is the package's file, or the image's manifest.
+	// Root is the digest of the package file or of the image's top-level manifest.
 	Root digest.Digest `json:"root"`
-	// Blobs are all that it consists of, with their sizes.
+	// Blobs maps the digest of each of the item's blobs to its size in bytes.
 	Blobs map[digest.Digest]int64 `json:"blobs"`
-	// Control is what a package says of itself. An image has none.
+	// Control holds a package's Debian control fields. It is empty for an image.
 	Control apt.Paragraph `json:"control,omitempty"`
 	// Serial orders items by when they were added.
 	Serial int64 `json:"serial,omitempty"`
@@ -45,10 +45,10 @@ const applicationField = "Tripod-Application"
 // IsApplication reports whether the item is an application package. Such a package may contain Secrets.
 func (i Item) IsApplication() bool { return i.Control.Get(applicationField) != "" }
 
-// IsPackage tells it from an image.
+// IsPackage reports whether the item is a Debian package rather than an image.
 func (i Item) IsPackage() bool { return i.Control != "" }
 
-// Size is that of all its blobs.
+// Size returns the total size of the item's blobs in bytes.
 func (i Item) Size() int64 { return sum(i.Blobs) }
 
 func sum(blobs map[digest.Digest]int64) (n int64) {
@@ -58,14 +58,14 @@ func sum(blobs map[digest.Digest]int64) (n int64) {
 	return n
 }
 
-// Package are the parts of a package's name.
+// Package splits the Name of a package item into its components.
 func (i Item) Package() (name, version, architecture string) {
 	name, rest, _ := strings.Cut(i.Name, "_")
 	version, architecture, _ = strings.Cut(rest, "_")
 	return name, version, architecture
 }
 
-// byDigest is the name of an image that is its own, whatever becomes of its tag.
+// digestReference returns the image's REPOSITORY@DIGEST reference, which stays valid when its tag moves.
 func (i Item) byDigest() string { return oci.Repository(i.Name) + "@" + i.Root.String() }
 
 func (i Item) validate() error {
@@ -85,20 +85,20 @@ func (i Item) validate() error {
 		return fmt.Errorf("package %s is not identified by a SHA-256 digest", i.Name)
 	}
 	if _, ok := i.Blobs[i.Root]; !ok || name != i.Name || strings.Contains(name, "@") && name != i.byDigest() {
-		return fmt.Errorf("%s is not what its name says", i.Name)
+		return fmt.Errorf("item %s does not match its name", i.Name)
 	}
 	return nil
 }
 
-// Catalog is the items at one time. It is never changed.
+// Catalog is an immutable snapshot of the supply's items.
 type Catalog struct {
 	Items map[string]Item
 	Blobs map[digest.Digest]int64
-	// Packages and Images count them.
+	// Packages and Images are the number of items of each kind.
 	Packages, Images int
 
 	revision   int64
-	manifests  map[string]bool // REPOSITORY@DIGEST, for each part of an image
+	manifests  map[string]bool // REPOSITORY@DIGEST for every image blob
 	imageBlobs map[digest.Digest]bool
 }
 
@@ -125,7 +125,8 @@ func newCatalog(items map[string]Item, revision int64) *Catalog {
 // IsImageBlob reports whether a blob is part of an image, as opposed to a package.
 func (c *Catalog) IsImageBlob(d digest.Digest) bool { return c.imageBlobs[d] }
 
-// Resolve is the manifest that an oci.Name stands for: by its digest that of one platform, too.
+// Resolve returns the manifest digest for a normalized image reference. A digest reference may also select a platform
+// manifest within an index.
 func (c *Catalog) Resolve(name string) (digest.Digest, bool) {
 	if _, d, ok := strings.Cut(name, "@"); ok {
 		return digest.Digest(d), c.manifests[name]
@@ -134,7 +135,7 @@ func (c *Catalog) Resolve(name string) (digest.Digest, bool) {
 	return i.Root, ok && !i.IsPackage()
 }
 
-// Newest is the highest version of a package.
+// Newest returns the highest version of a package, or "" if the catalog has none.
 func (c *Catalog) Newest(pkg string) (newest string) {
 	for _, i := range c.Items {
 		if name, version, _ := i.Package(); i.IsPackage() && name == pkg && (newest == "" || apt.Compare(version, newest) > 0) {
@@ -144,7 +145,7 @@ func (c *Catalog) Newest(pkg string) (newest string) {
 	return newest
 }
 
-// with is what must be written for the catalog to have items, by name.
+// planAdd returns the records, by name, that must be written to add items to the catalog.
 func (c *Catalog) with(items []Item) (map[string]Item, error) {
 	changes := map[string]Item{}
 	lookup := func(name string) (Item, bool) {
@@ -162,13 +163,13 @@ func (c *Catalog) with(items []Item) (map[string]Item, error) {
 		i.Kept = old.Kept // a pin follows its name
 		switch {
 		case known && old.Root != i.Root && i.IsPackage():
-			return nil, fmt.Errorf("the supply has %s with other bytes, and apt would not tell them apart: give this one another version, or `controld supply remove %[1]s`", i.Name)
-		case known && old.Root != i.Root: // pods may run by the digest that the tag had
+			return nil, fmt.Errorf("the supply already has %s with different content, and apt cannot distinguish the two: give the new package another version, or run `controld supply remove %[1]s`", i.Name)
+		case known && old.Root != i.Root: // the tag moves, but pods may still use its previous digest
 			old.Subject, old.Name = old.subject(), old.byDigest()
 			untagged, _ := lookup(old.Name)
 			old.Kept = untagged.Kept
 			changes[old.Name] = old
-		case known: // of an index, more platforms may come later
+		case known: // more platforms of an index may be added later
 			all := map[digest.Digest]int64{}
 			for _, blobs := range []map[digest.Digest]int64{old.Blobs, i.Blobs} {
 				for d, size := range blobs {

@@ -14,13 +14,13 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Client asks the Handler of a Keeper.
+// Client calls the HTTP API that Replicator.Handler serves.
 type Client struct {
 	HTTP *http.Client
-	URL  string // without a path
+	URL  string // base URL, without a path
 }
 
-// Content is that of a blob.
+// Content is the byte stream of a blob.
 type Content = io.ReadCloser
 
 func (c Client) do(ctx context.Context, method, path string, body io.Reader) (io.ReadCloser, error) {
@@ -41,7 +41,7 @@ func (c Client) do(ctx context.Context, method, path string, body io.Reader) (io
 	defer resp.Body.Close()
 	why, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
 	if resp.StatusCode == http.StatusNotFound && (path == "offer" || path == "shelf") {
-		return nil, errors.New("its version has no supply: upgrade it")
+		return nil, errors.New("the peer's version does not support the supply: upgrade it")
 	}
 	return nil, errors.New(string(bytes.TrimSpace(why)))
 }
@@ -59,27 +59,28 @@ func (c Client) call(ctx context.Context, method, path string, in, out any) erro
 	return json.NewDecoder(body).Decode(&out)
 }
 
-// Status is that of the whole supply.
+// Status returns the status of the supply across all peers.
 func (c Client) Status(ctx context.Context) (s Status, err error) {
 	err = c.call(ctx, http.MethodGet, "status", nil, &s)
 	return s, err
 }
 
-// Shelf is how the peer's own is.
+// BlobStoreStatus returns the status of the peer's own blob store.
 func (c Client) Shelf(ctx context.Context) (s ShelfStatus, err error) {
 	err = c.call(ctx, http.MethodGet, "shelf", nil, &s)
 	return s, err
 }
 
-// Blob reads one that the peer has.
+// Blob downloads a blob from the peer's blob store.
 func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
 	return c.do(ctx, http.MethodGet, "blobs/"+d.String(), nil)
 }
 
-// Give sends those blobs that the peer lacks, if it has room for all of them. It keeps them for an hour, for Add.
+// PushBlobs uploads the blobs that the peer is missing, provided that it has space for all of them. The peer retains
+// them for an hour, within which the caller must call Add.
 func (c Client) Give(ctx context.Context, blobs map[digest.Digest]int64, open func(digest.Digest) (Content, error)) error {
 	sent := map[digest.Digest]int{}
-	for { // each offer begins that hour anew
+	for { // each offer restarts the retention period
 		var lacks map[digest.Digest]int64
 		if err := c.call(ctx, http.MethodPost, "offer", blobs, &lacks); err != nil || len(lacks) == 0 {
 			return err
@@ -87,13 +88,13 @@ func (c Client) Give(ctx context.Context, blobs map[digest.Digest]int64, open fu
 		offered := time.Now()
 		for d := range lacks {
 			if sent[d]++; sent[d] > 2 {
-				return fmt.Errorf("it does not keep %s", d)
+				return fmt.Errorf("the peer is still missing blob %s after two uploads", d)
 			}
 			content, err := open(d)
 			if err != nil {
 				return fmt.Errorf("%s: %w", d, err)
 			}
-			body, err := c.do(ctx, http.MethodPut, "blobs/"+d.String(), content) // which closes it
+			body, err := c.do(ctx, http.MethodPut, "blobs/"+d.String(), content) // the request closes content
 			if err != nil {
 				return err
 			}
@@ -104,18 +105,18 @@ func (c Client) Give(ctx context.Context, blobs map[digest.Digest]int64, open fu
 	}
 }
 
-// Add is Keeper.Add.
+// Add calls Replicator.Add on the peer.
 func (c Client) Add(ctx context.Context, items []Item) error {
 	return c.call(ctx, http.MethodPost, "add", items, nil)
 }
 
-// Remove is Keeper.Remove.
+// Remove calls Replicator.Remove on the peer.
 func (c Client) Remove(ctx context.Context, names []string) (gone []string, err error) {
 	err = c.call(ctx, http.MethodPost, "remove", names, &gone)
 	return gone, err
 }
 
-// SetKept is Keeper.SetKept.
+// SetKept calls Replicator.SetKept on the peer.
 func (c Client) SetKept(ctx context.Context, kept bool, names []string) (changed []string, err error) {
 	err = c.call(ctx, http.MethodPost, "keep", keepRequest{Names: names, Kept: kept}, &changed)
 	return changed, err

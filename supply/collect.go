@@ -12,7 +12,8 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// called are the items that an operator means by a name: an image as pods call it, a package with or without the rest.
+// match returns the items that match a name given by an operator: an image reference as written in a pod, or a package
+// name with optional version and architecture.
 func (c *Catalog) called(name string) (found []Item) {
 	image, _ := oci.Name(name)
 	for _, i := range c.Items {
@@ -28,18 +29,19 @@ func (c *Catalog) find(names []string) (all []Item, err error) {
 	for _, name := range names {
 		found := c.called(name)
 		if len(found) == 0 {
-			return nil, fmt.Errorf("the supply has no %s: `controld supply` lists what it has", name)
+			return nil, fmt.Errorf("%s is not in the supply: `controld supply` lists its contents", name)
 		}
 		all = append(all, found...)
 	}
 	return all, nil
 }
 
-// Idle is what the leader remembers of an item. Hours are counted, not read from a clock that may jump.
+// Idle is the garbage collector's state for one item. It counts hours instead of storing a timestamp, because the clock
+// may jump.
 type Idle struct {
-	Serial int64 `json:"serial"`          // of the item: one that is added again begins anew
-	Used   bool  `json:"used,omitempty"`  // it was seen to be needed
-	Hours  int   `json:"hours,omitempty"` // for so long it has been of no use
+	Serial int64 `json:"serial"`          // the item's Serial; adding the item again resets the counter
+	Used   bool  `json:"used,omitempty"`  // the item has been seen in use
+	Hours  int   `json:"hours,omitempty"` // consecutive idle hours
 }
 
 // anHourOn advances the idle counters by one hour, and returns the items to remove. An item is idle when nobody needs it
@@ -79,7 +81,8 @@ func anHourOn(c *Catalog, was map[string]Idle, needs Needs, keep int) (is map[st
 	return is, slices.Sorted(maps.Keys(expired))
 }
 
-// Collect is the leader's: each hour it takes out what has been of no use for Keep. It returns when ctx ends.
+// Collect runs garbage collection every hour until ctx is canceled, removing items that have been idle for longer than
+// Keep. Only the leader runs it.
 func (k *Keeper) Collect(ctx context.Context) error {
 	for {
 		select {
@@ -88,7 +91,7 @@ func (k *Keeper) Collect(ctx context.Context) error {
 		case <-time.After(time.Hour):
 		}
 		if err := k.collect(ctx); err != nil && ctx.Err() == nil {
-			k.Log.Warn("the supply is not collected this hour", "err", err)
+			k.Log.Warn("supply garbage collection failed; retrying in an hour", "err", err)
 		}
 	}
 }
@@ -137,7 +140,7 @@ func (k *Keeper) collect(ctx context.Context) error {
 		return err
 	}
 	for _, name := range gone {
-		k.Log.Info("taken out of the supply: nobody has needed it for supplyKeep", "item", name)
+		k.Log.Info("removed an item from the supply because it was unused for longer than supplyKeep", "item", name)
 	}
 	if maps.Equal(was, is) && !unrecorded {
 		return nil

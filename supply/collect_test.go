@@ -9,7 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Sweep has a shelf follow the catalog before and after a change.
+// Sweep syncs the blob store with the catalog before and after calling change.
 func Sweep(ctx context.Context, k *Keeper, change func()) {
 	was, _ := k.follow(ctx, &Catalog{})
 	change()
@@ -41,12 +41,12 @@ func TestWhatIsOfNoUseIsCollected(t *testing.T) {
 		idle, gone = anHourOn(newCatalog(items, 1), idle, needs, 10)
 		for _, name := range gone {
 			if delete(items, name); hour < 10 {
-				t.Errorf("%s goes after %d hours", name, hour)
+				t.Errorf("%s was collected after %d hours, want at least 10", name, hour)
 			}
 		}
 	}
 	want := []string{"noded_10_amd64", "noded_1_arm64", "noded_9_amd64", "r.example/done:2", "r.example/runs:1", "r.example/runs:3", "r.example/waits:1", "r.example/yearly:1", "r.example/yearly:2"}
 	if left := slices.Sorted(maps.Keys(items)); !slices.Equal(left, want) {
-		t.Errorf("left: %v", left)
+		t.Errorf("got remaining items %v, want %v", left, want)
 	}
 }

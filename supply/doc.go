@@ -1,11 +1,13 @@
-// Package supply is what a site runs on, packages and images, as its peers keep it.
+// Package supply is the replicated storage behind the built-in OCI registry and apt repository.
 //
-// The Catalog, in the store, says what there is: Items, each made of blobs that are known by their digests. Every peer
-// has every blob on its Shelf, a directory. A Keeper holds the two together:
+// The Catalog, which lives in the replicated store, lists the Items (images and packages). Each item consists of
+// content-addressed blobs. Every peer keeps all blobs in a local directory, its BlobStore. A Replicator keeps the two
+// consistent:
 //
-//   - an item enters the catalog when a majority of the peers has its blobs on disk; the others fetch them afterwards
-//   - a blob leaves a shelf when no item has it and nobody is adding one that does
-//   - the leader takes items out that have been of no use for long (collect.go)
+//   - An item enters the catalog once a quorum of peers has its blobs on disk. The other peers fetch them later.
+//   - A blob is deleted when no item references it and no such item is being added.
+//   - The leader garbage-collects items that have been unused for a long time (collect.go).
 //
-// It is served by supply/registry to containerd, and by supply/repository to apt. Nothing here knows Kubernetes.
+// supply/registry serves the images to containerd, and supply/repository serves the packages to apt. None of these
+// packages depends on Kubernetes.
 package supply

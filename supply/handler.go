@@ -12,10 +12,10 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Path is where a Keeper is asked by other peers, and by the commands of its own host.
+// Path is the URL prefix of the supply API, which other peers and the local CLI call.
 const Path = "/tripod/v1/supply/"
 
-// Handler serves what a Client asks.
+// Handler returns the HTTP handler of the API that Client calls.
 func (k *Keeper) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+Path+"status", answer(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))
@@ -37,7 +37,7 @@ func (k *Keeper) Handler() http.Handler {
 		}
 	})
 	mux.HandleFunc("GET "+Path+"blobs/{digest}", func(w http.ResponseWriter, r *http.Request) {
-		b, err := k.Shelf.Open(digest.Digest(r.PathValue("digest"))) // not k.Open: two that lack it would ask each other
+		b, err := k.Shelf.Open(digest.Digest(r.PathValue("digest"))) // with k.Open, two peers that both miss the blob would wait for each other
 		if err != nil {
 			http.Error(w, err.Error(), Code(err))
 			return
@@ -52,7 +52,7 @@ type keepRequest struct {
 	Kept  bool     `json:"kept"`
 }
 
-// Code is HTTP's for an error of this package.
+// Code returns the HTTP status code for an error from this package.
 func Code(err error) int {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -78,11 +78,12 @@ func answer[Q any](f func(context.Context, Q) (any, error)) http.HandlerFunc {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(v) // who went away needs no answer
+		_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 	}
 }
 
-// Serve answers with a blob or the ranges of it that are asked for, as long as the request's context lasts, and closes it.
+// Serve writes a blob, or the requested ranges of it, and closes the blob. It stops when the request's context is
+// canceled.
 func Serve(w http.ResponseWriter, r *http.Request, b *Blob) {
 	defer b.Close()
 	w.Header().Set("Content-Type", "application/octet-stream")

@@ -18,23 +18,24 @@ import (
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
-// Peer is another one, as a Keeper sees it.
+// Peer is another control-plane node with which a Replicator exchanges blobs.
 type Peer struct {
 	Name  string
 	Voter bool
 	Client
 }
 
-// Keeper is one peer's part of the supply. It is safe for concurrent use.
+// Replicator runs the supply on one peer: it updates the catalog and keeps the local blob store (Shelf) in sync with
+// it. It is safe for concurrent use.
 type Keeper struct {
 	Name    string
 	Shelf   *Shelf
 	Records records.Store
-	// Others are the peers beside this one, and whether this one votes.
+	// Others returns the other peers, and whether this peer is a Raft voter.
 	Others func() (peers []Peer, voter bool)
-	// Needs tells what is in use now.
+	// Needs returns the images and packages that are currently in use.
 	Needs func(context.Context) (Needs, error)
-	// Keep is how long what is of no use stays; 0: for ever.
+	// Keep is how long unused items are retained. Zero disables garbage collection.
 	Keep time.Duration
 	// ClusterID returns the ID of the cluster, which changes when a snapshot is restored. It may be nil.
 	ClusterID func() uint64
@@ -46,7 +47,7 @@ type Keeper struct {
 	catalog  *Catalog
 }
 
-// Catalog is that which this peer knows.
+// Catalog returns the catalog from the local store, which may be stale.
 func (k *Keeper) Catalog() (*Catalog, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -81,8 +82,8 @@ func (k *Keeper) CaughtUp() bool { return k.caughtUp.Load() }
 // errNotLoaded is returned while the store of a peer that has just started may still be empty or far behind.
 var errNotLoaded = errors.New("this peer has not caught up with the cluster since it started: see `controld status`")
 
-// Fresh is the Catalog with all that was added anywhere; without a majority, which hosts must not need to start their
-// pods, it is that which this peer knows. It fails if the peer has not caught up once since it started.
+// Fresh returns the catalog including all committed changes. Without a quorum it falls back to the local catalog, so
+// that nodes can still start pods. It fails if the peer has never caught up since it started.
 func (k *Keeper) Fresh(ctx context.Context) (*Catalog, error) {
 	if k.catchUp(ctx, time.Second) != nil && !k.caughtUp.Load() {
 		return nil, errNotLoaded
@@ -90,10 +91,11 @@ func (k *Keeper) Fresh(ctx context.Context) (*Catalog, error) {
 	return k.Catalog()
 }
 
-// storeWithin bounds what waits for a majority of the store.
+// storeTimeout bounds store operations that need a quorum.
 const storeWithin = 20 * time.Second
 
-// change writes what decide makes of the newest catalog: items by name, nil for one that goes.
+// updateCatalog writes the changes that decide computes from the latest catalog, and retries on conflict. A nil item
+// deletes its name.
 func (k *Keeper) change(ctx context.Context, decide func(*Catalog) (map[string]*Item, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
@@ -121,10 +123,11 @@ func (k *Keeper) change(ctx context.Context, decide func(*Catalog) (map[string]*
 	}
 }
 
-// atOnce is how many items enter the catalog by one write.
+// addBatchSize is the maximum number of items added to the catalog in one write.
 const atOnce = 500
 
-// Add takes items whose blobs are on this peer's shelf. They are there when a majority has these too.
+// Add adds items whose blobs are already in the local blob store. It replicates the blobs to a quorum before it updates
+// the catalog.
 func (k *Keeper) Add(ctx context.Context, items ...Item) error {
 	c, err := k.Fresh(ctx)
 	if err != nil {
@@ -137,7 +140,7 @@ func (k *Keeper) Add(ctx context.Context, items ...Item) error {
 	for _, i := range items {
 		for d, size := range i.Blobs {
 			if has, ok := k.Shelf.Await(d); !ok || has != size {
-				return fmt.Errorf("%s: its part %s: %w", i.Name, d, fs.ErrNotExist)
+				return fmt.Errorf("%s: blob %s: %w", i.Name, d, fs.ErrNotExist)
 			}
 			blobs[d] = size
 		}
@@ -162,7 +165,7 @@ func (k *Keeper) Add(ctx context.Context, items ...Item) error {
 	return nil
 }
 
-// spread gives blobs to the others until a majority has all of them.
+// replicate pushes blobs to the other voters until a quorum has all of them.
 func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) error {
 	peers, voter := k.Others()
 	peers = slices.DeleteFunc(peers, func(p Peer) bool { return !p.Voter })
@@ -195,13 +198,13 @@ func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) erro
 		}
 	}
 	if have < majority {
-		return fmt.Errorf("nothing is added, since no majority of the peers has taken it: %w", errors.Join(errs...))
+		return fmt.Errorf("nothing was added, because replication to a quorum of peers failed: %w", errors.Join(errs...))
 	}
 	return nil
 }
 
-// Remove takes items out by their names, unless one is needed, and says which. The attachments of an image and the children
-// of an index are removed with it.
+// Remove removes the named items and returns their full names. It removes nothing if any of them is in use or pinned.
+// The attachments of an image and the children of an index are removed with it.
 func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeWithin)
 	defer cancel()
@@ -210,7 +213,7 @@ func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, er
 		needs, err = k.Needs(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("nothing is removed, since it is not known what is in use: %w", err)
+		return nil, fmt.Errorf("nothing is removed: cannot determine which items are in use: %w", err)
 	}
 	err = k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
 		found, err := c.find(names)
@@ -261,7 +264,7 @@ func (k *Keeper) SetKept(ctx context.Context, kept bool, names ...string) (chang
 	return changed, nil
 }
 
-// Open opens a blob. One of the catalog that this peer lacks is fetched first.
+// Open opens a blob. If the blob is in the catalog but missing locally, Open first fetches it from another peer.
 func (k *Keeper) Open(ctx context.Context, d digest.Digest) (*Blob, error) {
 	if b, err := k.Shelf.Open(d); !errors.Is(err, fs.ErrNotExist) {
 		return b, err
@@ -279,14 +282,15 @@ func (k *Keeper) Open(ctx context.Context, d digest.Digest) (*Blob, error) {
 	return k.Shelf.Open(d)
 }
 
-// fetch gets a blob from any peer. It goes on for those who come later when the one who asked first has left.
+// fetch downloads a blob from any other peer. Concurrent callers share one download, which continues even if the first
+// caller cancels.
 func (k *Keeper) fetch(ctx context.Context, d digest.Digest, size int64) error {
 	done := k.fetches.DoChan(d.String(), func() (any, error) {
 		if err := k.Shelf.Fits(size); err != nil {
 			return nil, err
 		}
 		peers, _ := k.Others()
-		errs := []error{fmt.Errorf("no peer gives %s (%w)", d, fs.ErrNotExist)}
+		errs := []error{fmt.Errorf("cannot fetch blob %s from any peer (%w)", d, fs.ErrNotExist)}
 		for _, p := range peers {
 			body, err := p.Blob(context.WithoutCancel(ctx), d)
 			if err == nil {
@@ -307,7 +311,7 @@ func (k *Keeper) fetch(ctx context.Context, d digest.Digest, size int64) error {
 	}
 }
 
-// Run has the shelf follow the catalog until ctx ends.
+// Run keeps the local blob store in sync with the catalog until ctx is canceled.
 func (k *Keeper) Run(ctx context.Context) error {
 	changed := k.Records.Changes(ctx, Dir)
 	was := &Catalog{}
@@ -318,7 +322,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			pause = time.Second
 		} else {
 			if ctx.Err() == nil && pause > 10*time.Second {
-				k.Log.Warn("this peer lacks something of the supply, and tries again", "err", err)
+				k.Log.Warn("cannot sync this peer's supply blobs; retrying", "err", err)
 			}
 			again, pause = pause, min(2*pause, time.Minute)
 		}
@@ -332,9 +336,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// follow returns the catalog by which it has swept last.
+// syncBlobs deletes unreferenced blobs and fetches missing ones. It returns the catalog that the latest sweep used.
 func (k *Keeper) follow(ctx context.Context, was *Catalog) (*Catalog, error) {
-	if err := k.catchUp(ctx, storeWithin); err != nil { // a peer that lags would throw away what it is about to need
+	if err := k.catchUp(ctx, storeWithin); err != nil { // with a stale catalog, the sweep would delete blobs of new items
 		return was, err
 	}
 	c, err := k.Catalog()

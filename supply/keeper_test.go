@@ -33,24 +33,24 @@ func TestAnItemIsThereWhenAMajorityHasIt(t *testing.T) {
 	p[1].Off.Store(true)
 	p[2].Off.Store(true)
 	if err := p[0].Add(t.Context(), item); err == nil || !strings.Contains(err.Error(), "peer p2") {
-		t.Fatalf("with one peer of three: %v", err)
+		t.Fatalf("Add with one of three peers: got %v, want an error that names peer p2", err)
 	}
 	if c, _ := p[0].Catalog(); len(c.Items) != 0 {
-		t.Fatalf("it has %v", c.Items)
+		t.Fatalf("got items %v, want none", c.Items)
 	}
 	p[1].Off.Store(false)
 	Must(t, p[0].Add(t.Context(), item))
 	if s := p[2].Own(); len(p[1].Own().Lacks) != 0 || len(s.Lacks) != 1 || s.Problem() == nil {
-		t.Fatalf("the second has %+v, the third %+v", p[1].Own(), s)
+		t.Fatalf("got p1 %+v and p2 %+v, want only p2 to miss the item", p[1].Own(), s)
 	}
 	p[1].Off.Store(true)
 	if p[0].Spares(t.Context(), "p0") == nil || p[0].Spares(t.Context(), "p1") != nil {
-		t.Error("the only one that answers with it may go, or one that does not may not")
+		t.Error("want removal refused for the only reachable holder p0, and allowed for the unreachable p1")
 	}
 	p[1].Off.Store(false)
 	p[0].Off.Store(true)
 	run(t, p[2])
-	poll.Until(t, time.Minute, "the third has it from the second", func() bool { return len(p[2].Own().Lacks) == 0 })
+	poll.Until(t, time.Minute, "p2 has fetched the item from p1", func() bool { return len(p[2].Own().Lacks) == 0 })
 }
 
 func TestASpoiltBlobIsNotGivenWholeAndComesAgain(t *testing.T) {
@@ -66,17 +66,17 @@ func TestASpoiltBlobIsNotGivenWholeAndComesAgain(t *testing.T) {
 	}
 	Must(t, os.WriteFile(file, []byte("lAyer"), 0o600))
 	if text, err := read(); text != "" || !errors.Is(err, supply.ErrChanged) {
-		t.Fatalf("%q, %v", text, err)
+		t.Fatalf("corrupt blob: got %q, %v; want no data and a digest mismatch", text, err)
 	}
 	for range 2 {
 		if text, err := read(); text != "layer" || err != nil {
-			t.Fatalf("%q, %v", text, err)
+			t.Fatalf("got %q, %v; want the refetched layer", text, err)
 		}
 		Must(t, os.Remove(file))
 	}
 	run(t, p[0])
-	for range 2 { // the second time, when it has nothing else to do
-		poll.Until(t, time.Minute, "it has it again unasked", func() bool { return has(p[0], image.Layer.Digest) })
+	for range 2 { // in the second round, Run is idle when the blob is damaged
+		poll.Until(t, time.Minute, "Run has refetched the blob", func() bool { return has(p[0], image.Layer.Digest) })
 		Must(t, os.Truncate(file, 1))
 	}
 }
@@ -86,16 +86,16 @@ func TestAShelfIsBounded(t *testing.T) {
 	put := func(b []byte) error { return p.Shelf.Put(digest.FromBytes(b), bytes.NewReader(b)) }
 	Must(t, put(make([]byte, 600)))
 	if err := put(make([]byte, 500)); !errors.Is(err, supply.ErrFull) || !strings.Contains(err.Error(), "supplyLimit") {
-		t.Errorf("beyond the limit: %v", err)
+		t.Errorf("Put above the limit: got %v, want ErrFull that mentions supplyLimit", err)
 	}
 	for _, d := range []digest.Digest{digest.FromString("other"), "sha256:../../x", ""} {
 		if err := p.Shelf.Put(d, strings.NewReader("text")); !errors.Is(err, supply.ErrChanged) {
-			t.Errorf("as %q: %v", d, err)
+			t.Errorf("Put with digest %q: got %v, want a digest mismatch", d, err)
 		}
 	}
 	left, err := os.ReadDir(filepath.Join(p.Dir, "uploads"))
 	if used, room := p.Shelf.Space(); used != 600 || room != 400 || len(left) != 0 || err != nil {
-		t.Errorf("%d used, room for %d, left %v (%v)", used, room, left, err)
+		t.Errorf("got %d used, %d free, uploads %v (%v); want 600, 400 and none", used, room, left, err)
 	}
 }
 
@@ -111,22 +111,22 @@ func TestWhatAPodRunsStaysWhenItsTagMovesOn(t *testing.T) {
 	c, err := p.Catalog()
 	Must(t, err)
 	if now, _ := c.Resolve(name); now != second.Root.Digest {
-		t.Errorf("the tag is %s", now)
+		t.Errorf("the tag resolves to %s, want the second image", now)
 	}
 	if _, ok := c.Resolve(old); !ok {
-		t.Error("the first is gone")
+		t.Error("the first image no longer resolves by digest")
 	}
 	if _, err := p.Remove(t.Context(), "a", old); err == nil || !strings.Contains(err.Error(), "needed by pod x") {
-		t.Fatalf("removed: %v", err)
+		t.Fatalf("Remove: got %v, want an error that names the pod", err)
 	}
-	awaited := []byte("of a push that is under way")
+	awaited := []byte("blob of a push in progress")
 	Must(t, p.Shelf.Put(digest.FromBytes(awaited), bytes.NewReader(awaited)))
 	supply.Sweep(t.Context(), p.Keeper, func() {
 		_, err := p.Remove(t.Context(), "a")
 		Must(t, err)
 	})
 	if has(p, second.Layer.Digest) || !has(p, first.Layer.Digest) || !has(p, digest.FromBytes(awaited)) {
-		t.Errorf("it has the second: %v, the first: %v", has(p, second.Layer.Digest), has(p, first.Layer.Digest))
+		t.Errorf("second layer stored: %v, first layer stored: %v; want only the first layer and the pending blob", has(p, second.Layer.Digest), has(p, first.Layer.Digest))
 	}
 }
 
@@ -139,7 +139,7 @@ func TestAVersionOfAPackageHasOneContent(t *testing.T) {
 	}
 	Must(t, add("one"))
 	Must(t, add("one"))
-	if err := add("two"); err == nil || !strings.Contains(err.Error(), "shop_1_all with other bytes") {
+	if err := add("two"); err == nil || !strings.Contains(err.Error(), "shop_1_all with different content") {
 		t.Error(err)
 	}
 }

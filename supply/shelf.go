@@ -18,38 +18,39 @@ import (
 )
 
 const (
-	// Reserve is left free on a shelf's disk: the store may be there too.
+	// Reserve is the number of bytes left free on the blob store's disk, which may also hold the cluster's store.
 	Reserve = 2 << 30
-	// patience is how long a blob waits for its item, and an upload for its next byte.
+	// pendingTTL is how long an unreferenced blob or an idle upload is retained.
 	patience = time.Hour
-	// startupGrace is how long a blob that is found at the start stays without an item. The cluster may have been restored
-	// from the wrong snapshot, and no snapshot could bring the blobs back.
+	// startupGrace is how long unreferenced blobs found at startup are retained. The cluster may have been restored
+	// from the wrong snapshot, and snapshots do not contain blobs.
 	startupGrace = 24 * time.Hour
 )
 
-// Errors of a Shelf.
+// Errors returned by a BlobStore.
 var (
-	ErrFull    = errors.New("no room")
-	ErrChanged = errors.New("its bytes are not those of its digest")
+	ErrFull    = errors.New("not enough space")
+	ErrChanged = errors.New("content does not match its digest")
 )
 
-// Shelf is the blobs of one peer: files that are named by their digests, and whole. It is safe for concurrent use.
+// BlobStore is a peer's content-addressed storage: a directory of complete blobs named by digest. It is safe for
+// concurrent use.
 type Shelf struct {
 	dir   string
 	limit int64
-	lost  chan struct{} // has a value when a blob has gone
+	lost  chan struct{} // signaled when a blob is removed or lost
 
 	mu      sync.Mutex
 	sizes   map[digest.Digest]int64
-	used    int64                       // by these, and by uploads
-	awaited map[digest.Digest]time.Time // somebody has shown that an item will have them
-	held    map[digest.Digest]int       // by so many who are adding one
+	used    int64                       // bytes in blobs and unfinished uploads
+	awaited map[digest.Digest]time.Time // start of the pendingTTL of blobs that an item is expected to reference
+	held    map[digest.Digest]int       // number of running Add calls that use each blob
 	pushed  map[digest.Digest]bool      // uploaded through the registry
 	uploads map[string]*Upload
 }
 
-// OpenShelf opens that in a directory, which is made with the first blob. It takes no more than limit bytes. With
-// an error it has what could be read.
+// OpenBlobStore opens the blob store in dir, which is created on first write. The store holds at most limit bytes. Even
+// on error it returns a usable store with the blobs that could be read.
 func OpenShelf(dir string, limit int64) (*Shelf, error) {
 	s := &Shelf{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, awaited: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, pushed: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
 	var errs []error
@@ -75,7 +76,7 @@ func (s *Shelf) path(d digest.Digest) string {
 	return filepath.Join(s.blobDir(d.Algorithm()), d.Encoded())
 }
 
-// Has tells a blob's size, as the disk has it now.
+// Has checks that a blob is on disk and returns its size.
 func (s *Shelf) Has(d digest.Digest) (int64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +96,8 @@ func (s *Shelf) has(d digest.Digest) (int64, bool) {
 	return size, err == nil
 }
 
-// Await is Has for one who will add an item with the blob: it stays for that.
+// Retain is like Has, but also protects the blob from deletion for an hour, so that the caller can add an item that
+// references it.
 func (s *Shelf) Await(d digest.Digest) (int64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,7 +124,7 @@ func (s *Shelf) IsPushed(d digest.Digest) bool {
 	return s.pushed[d]
 }
 
-// hold keeps blobs for as long as it takes, until release is called.
+// hold protects blobs from deletion until release is called.
 func (s *Shelf) hold(blobs map[digest.Digest]int64) (release func()) {
 	count := func(n int) {
 		s.mu.Lock()
@@ -138,11 +140,11 @@ func (s *Shelf) hold(blobs map[digest.Digest]int64) (release func()) {
 }
 
 func (s *Shelf) drop(d digest.Digest) {
-	_ = os.Remove(s.path(d)) // what stays is found at the next start
+	_ = os.Remove(s.path(d)) // a leftover file is found at the next startup
 	s.forget(d)
 }
 
-// forget has a blob be fetched again, and leaves its file until then.
+// forget marks a blob as missing so that it is fetched again. Its file stays until then.
 func (s *Shelf) forget(d digest.Digest) {
 	s.used -= s.sizes[d]
 	delete(s.sizes, d)
@@ -154,7 +156,7 @@ func (s *Shelf) forget(d digest.Digest) {
 	}
 }
 
-// Put takes a blob, which is on the disk when it returns.
+// Put verifies a blob and stores it durably.
 func (s *Shelf) Put(d digest.Digest, r io.Reader) error {
 	u, err := s.Begin()
 	if err != nil {
@@ -167,7 +169,7 @@ func (s *Shelf) Put(d digest.Digest, r io.Reader) error {
 	return u.Finish(d)
 }
 
-// Space says how many bytes the shelf has, and how many more it takes.
+// Space returns the number of bytes used and still available.
 func (s *Shelf) Space() (used, room int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,12 +186,12 @@ func (s *Shelf) room() int64 {
 
 func (s *Shelf) full(more int64) error {
 	if s.used+more > s.limit {
-		return fmt.Errorf("%w: the supply has %d MiB, is to take %d more, and may have %d: `controld supply remove` something, or raise supplyLimit in controld.yaml", ErrFull, s.used>>20, more>>20+1, s.limit>>20)
+		return fmt.Errorf("%w: the supply uses %d MiB and needs %d MiB more, but is limited to %d MiB: remove items with `controld supply remove`, or raise supplyLimit in controld.yaml", ErrFull, s.used>>20, more>>20+1, s.limit>>20)
 	}
-	return fmt.Errorf("%w: less than %d GiB would be free on the disk of %s: make room there, or `controld supply remove` something", ErrFull, Reserve>>30, s.dir)
+	return fmt.Errorf("%w: less than %d GiB would be free on the disk of %s: free up space there, or remove items with `controld supply remove`", ErrFull, Reserve>>30, s.dir)
 }
 
-// Fits says why so many more bytes do not.
+// Fits returns an error that wraps ErrFull if the given number of additional bytes does not fit.
 func (s *Shelf) Fits(more int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,7 +211,8 @@ func (s *Shelf) take(n int64) error {
 	return nil
 }
 
-// sweep removes what the catalog is without and nobody waits for. was is the catalog of the sweep before.
+// sweep cancels idle uploads and deletes blobs that are not in the current catalog, held or pending. previous holds the
+// catalog's blobs at the last sweep.
 func (s *Shelf) sweep(was, is map[digest.Digest]int64) {
 	s.mu.Lock()
 	var stale []*Upload
@@ -234,8 +237,8 @@ func (s *Shelf) sweep(was, is map[digest.Digest]int64) {
 	}
 }
 
-// Blob is one that is being read. Read from its beginning to its end, it is held against its digest: the last bytes of
-// one that the disk has spoilt are not given, and the shelf drops it.
+// Blob is an open blob. A sequential read from start to end verifies the digest. If the blob is corrupt, the final read
+// fails without returning data and the blob is deleted.
 type Blob struct {
 	file  *os.File
 	shelf *Shelf
@@ -247,7 +250,7 @@ type Blob struct {
 	hashed int64
 }
 
-// Open opens a blob; fs.ErrNotExist where it is not there.
+// Open opens a blob. It returns fs.ErrNotExist if the blob is missing.
 func (s *Shelf) Open(d digest.Digest) (*Blob, error) {
 	size, ok := s.Has(d)
 	if !ok {
@@ -260,7 +263,7 @@ func (s *Shelf) Open(d digest.Digest) (*Blob, error) {
 	return &Blob{file: f, shelf: s, want: d, size: size, hash: d.Algorithm().Digester()}, nil
 }
 
-// Size is that of the whole.
+// Size returns the total size of the blob in bytes.
 func (b *Blob) Size() int64 { return b.size }
 
 // Close implements io.Closer.
@@ -276,7 +279,7 @@ func (b *Blob) Read(p []byte) (int, error) {
 	n, err := b.file.Read(p)
 	spoilt, unread := false, err != nil && !errors.Is(err, io.EOF)
 	if b.at == b.hashed && n > 0 {
-		_, _ = b.hash.Hash().Write(p[:n]) // a hash takes all
+		_, _ = b.hash.Hash().Write(p[:n]) // writing to a hash never fails
 		b.hashed += int64(n)
 		spoilt = b.hashed == b.size && b.hash.Digest() != b.want
 	}
@@ -286,7 +289,7 @@ func (b *Blob) Read(p []byte) (int, error) {
 	}
 	b.shelf.mu.Lock()
 	defer b.shelf.mu.Unlock()
-	if unread { // the disk may be well again, and this the only copy
+	if unread { // keep the file: the error may be transient, and this may be the only copy
 		b.shelf.forget(b.want)
 		return 0, err
 	}
@@ -294,7 +297,7 @@ func (b *Blob) Read(p []byte) (int, error) {
 	return 0, fmt.Errorf("%s: %w", b.file.Name(), ErrChanged)
 }
 
-// commit gives a flushed upload its name.
+// commit renames a synced upload to the path of its digest.
 func (s *Shelf) commit(u *Upload, d digest.Digest) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,42 +16,43 @@ type Status struct {
 	Peers []ShelfStatus `json:"peers"`
 }
 
-// ItemStatus is one package or image.
+// ItemStatus is the status of one package or image.
 type ItemStatus struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"` // package, image
 	Size int64  `json:"size"`
-	// NeededBy is one of those who need it.
+	// NeededBy names one user of the item, such as a pod or host.
 	NeededBy string `json:"neededBy,omitempty"`
 	// Kept reports that an operator has pinned it.
 	Kept bool `json:"kept,omitempty"`
-	// HoursLeft is when it is collected, unless somebody needs it before; 0: it is not.
+	// HoursLeft is the time until the item is garbage-collected if it stays unused. Zero means that no collection is
+	// pending.
 	HoursLeft int `json:"hoursLeft,omitempty"`
 }
 
-// ShelfStatus is what one peer has.
+// BlobStoreStatus is the status of one peer's blob store. Used and Room are the used and available bytes.
 type ShelfStatus struct {
 	Name string `json:"name"`
 	Used int64  `json:"used"`
 	Room int64  `json:"room"`
-	// Lacks are the items of which it has not all.
+	// Lacks lists the items for which the peer is missing blobs.
 	Lacks []string `json:"lacks,omitempty"`
-	// Error says why nothing of this is known.
+	// Error explains why the status is unavailable.
 	Error string `json:"error,omitempty"`
 }
 
-// Problem says what an operator should look at; nil: nothing.
+// Problem returns a warning for the operator if the peer is missing items, and nil otherwise.
 func (s ShelfStatus) Problem() error {
 	switch {
 	case len(s.Lacks) == 0:
 		return nil
 	case s.Room < 1<<30:
-		return fmt.Errorf("peer %s lacks %d items of the supply, such as %s, and has room for %d MiB: make room there, or `controld supply remove` something", s.Name, len(s.Lacks), s.Lacks[0], s.Room>>20)
+		return fmt.Errorf("peer %s lacks %d items of the supply, such as %s, and has only %d MiB available: free up space there, or remove items with `controld supply remove`", s.Name, len(s.Lacks), s.Lacks[0], s.Room>>20)
 	}
-	return fmt.Errorf("peer %s lacks %d items of the supply, such as %s: it fetches them from the others; if none has them, as after a restore, `controld supply add` them again", s.Name, len(s.Lacks), s.Lacks[0])
+	return fmt.Errorf("peer %s lacks %d items of the supply, such as %s, and is fetching them from other peers; if no peer has them, for example after a restore, add them again with `controld supply add`", s.Name, len(s.Lacks), s.Lacks[0])
 }
 
-// Own is how this peer's shelf is.
+// LocalStatus returns the status of this peer's blob store.
 func (k *Keeper) Own() ShelfStatus {
 	s := ShelfStatus{Name: k.Name}
 	if !k.caughtUp.Load() && k.catchUp(context.Background(), 250*time.Millisecond) != nil {
@@ -75,8 +76,8 @@ func (k *Keeper) Own() ShelfStatus {
 	return s
 }
 
-// Spares says why the supply cannot do without a peer: it has an item that none of the others has yet. One that does not
-// answer is of no use to it.
+// CheckPeerRemoval returns an error if peer holds the only reachable copy of an item. Unreachable peers do not count as
+// holders.
 func (k *Keeper) Spares(ctx context.Context, peer string) error {
 	if c, err := k.Fresh(ctx); err != nil || len(c.Items) == 0 {
 		return err
@@ -85,13 +86,13 @@ func (k *Keeper) Spares(ctx context.Context, peer string) error {
 	for _, i := range s.Items {
 		holders := slices.DeleteFunc(slices.Clone(s.Peers), func(p ShelfStatus) bool { return p.Error != "" || slices.Contains(p.Lacks, i.Name) })
 		if len(holders) == 1 && holders[0].Name == peer {
-			return fmt.Errorf("of the peers that answer, only %s has %s: wait until `controld supply` shows that another one lacks nothing", peer, i.Name)
+			return fmt.Errorf("among the reachable peers, only %s has %s: wait until `controld supply` shows that another peer has all items", peer, i.Name)
 		}
 	}
 	return err
 }
 
-// Status asks all peers.
+// Status lists all items and queries every peer for the status of its blob store.
 func (k *Keeper) Status(ctx context.Context) (Status, error) {
 	c, err := k.Fresh(ctx)
 	if err != nil {
@@ -110,7 +111,7 @@ func (k *Keeper) Status(ctx context.Context) (Status, error) {
 			}
 		})
 	}
-	needs, _ := k.Needs(ctx) // the list is of use without
+	needs, _ := k.Needs(ctx) // the list is still useful without NeededBy
 	needed := c.neededBy(newGraph(c.Items), needs)
 	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {

@@ -15,10 +15,10 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// mostUploads bounds what clients that begin and never end can hold.
+// maxUploads limits the number of unfinished uploads that clients can leave behind.
 const mostUploads = 1000
 
-// Upload is a blob that comes in pieces. One caller at a time has it: from Begin or Resume until Pause, Finish or Cancel.
+// Upload is a chunked blob upload. One caller owns it at a time, from Begin or Resume until Pause, Finish or Cancel.
 type Upload struct {
 	ID string
 
@@ -26,23 +26,23 @@ type Upload struct {
 	path  string
 	hash  digest.Digester
 
-	// Under the shelf's lock:
+	// The following fields are guarded by store.mu.
 	size   int64
 	heard  time.Time
 	paused bool
 }
 
-// Begin starts one.
+// Begin starts a new upload.
 func (s *Shelf) Begin() (*Upload, error) {
 	if err := os.MkdirAll(s.uploadDir(), 0o700); err != nil {
-		return nil, fmt.Errorf("make the supply's directory: %w", err)
+		return nil, fmt.Errorf("create the supply's upload directory: %w", err)
 	}
 	u := &Upload{ID: rand.Text(), shelf: s, hash: digest.SHA256.Digester(), heard: time.Now()}
 	u.path = filepath.Join(s.uploadDir(), u.ID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.uploads) >= mostUploads {
-		return nil, fmt.Errorf("%w: %d uploads are unfinished; they end after an hour", ErrFull, mostUploads)
+		return nil, fmt.Errorf("%w: %d uploads are unfinished; they expire after an hour", ErrFull, mostUploads)
 	}
 	if err := os.WriteFile(u.path, nil, 0o600); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (s *Shelf) Begin() (*Upload, error) {
 	return u, nil
 }
 
-// Resume returns one that is paused; nil: there is none.
+// Resume returns the paused upload with the given ID, or nil if there is none.
 func (s *Shelf) Resume(id string) *Upload {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,21 +63,21 @@ func (s *Shelf) Resume(id string) *Upload {
 	return u
 }
 
-// Pause leaves it to the next request.
+// Pause releases the upload so that a later request can resume it.
 func (u *Upload) Pause() {
 	u.shelf.mu.Lock()
 	defer u.shelf.mu.Unlock()
 	u.paused = true
 }
 
-// Size is how much it has.
+// Size returns the number of bytes received so far.
 func (u *Upload) Size() int64 {
 	u.shelf.mu.Lock()
 	defer u.shelf.mu.Unlock()
 	return u.size
 }
 
-// Append adds what r gives. What came before an error of r stays.
+// Append appends the content of r. If reading fails, the bytes read before the error are kept.
 func (u *Upload) Append(r io.Reader) error {
 	f, err := os.OpenFile(u.path, os.O_WRONLY, 0)
 	if err != nil {
@@ -98,7 +98,7 @@ func (u *Upload) Append(r io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-// appender adds to an upload that has its file open.
+// appender is an io.Writer that appends to an upload's open file.
 type appender struct {
 	*Upload
 	f *os.File
@@ -120,7 +120,7 @@ func (u *Upload) write(f *os.File, piece []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil && s.uploads[u.ID] == nil {
-		err = errors.New("the upload was given up after an hour without a byte")
+		err = errors.New("the upload expired after an hour of inactivity")
 	}
 	if err != nil {
 		s.used -= n
@@ -131,7 +131,7 @@ func (u *Upload) write(f *os.File, piece []byte) error {
 	return err
 }
 
-// Finish makes it the blob d, if it is that.
+// Finish verifies the upload against d and stores it as a blob.
 func (u *Upload) Finish(d digest.Digest) error {
 	if err := oci.Valid(d); err != nil {
 		return fmt.Errorf("%w: %w", ErrChanged, err)
@@ -160,13 +160,13 @@ func (u *Upload) digest(a digest.Algorithm) (digest.Digest, error) {
 	return d, errors.Join(err, f.Close())
 }
 
-// Cancel removes it, unless it is finished.
+// Cancel discards the upload. It does nothing after a successful Finish.
 func (u *Upload) Cancel() {
 	s := u.shelf
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.uploads[u.ID] != nil {
-		_ = os.Remove(u.path) // what stays goes at the next start
+		_ = os.Remove(u.path) // a leftover file is removed at the next startup
 		s.used -= u.size
 		delete(s.uploads, u.ID)
 	}

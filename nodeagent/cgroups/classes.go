@@ -9,21 +9,20 @@ import (
 	"strings"
 )
 
-// Classes are the limits of the cgroups above the pods' own.
+// Classes holds the limits of the QoS-level cgroups, which are the parents of the pod cgroups.
 type Classes struct {
-	All       Limits // of all pods of the node together
-	Burstable Limits // of those that may take more than they ask for
-	// Those that ask for nothing always have the least.
+	All       Limits // the kubepods cgroup, which contains all pods
+	Burstable Limits // the cgroup of all Burstable pods
+	// The BestEffort cgroup always has the minimum CPU weight.
 }
 
-// EnsureClasses gives the classes their limits where the kernel has others, so that it
-// may be called again and again. Pods that take more memory than all of them together
-// shall have are not made to give it back, which would kill some: their limit waits,
-// with an error, until they take less. It has one caller at a time.
+// EnsureClasses reconciles the QoS-level cgroups. It writes only when the kernel's values differ, so it can be called
+// periodically. A memory limit below the current usage would cause OOM kills, so it is deferred, with an error, until
+// usage drops. EnsureClasses must not be called concurrently.
 func (m *Manager) EnsureClasses(c Classes) error {
 	errs := []error{m.keepWhole()}
 	for _, bytes := range []*int64{&c.All.MemoryBytes, &c.All.MemoryMin, &c.All.MemoryLow, &c.All.SwapBytes, &c.Burstable.MemoryLow, &c.Burstable.SwapBytes} {
-		*bytes &^= int64(os.Getpagesize() - 1) // as the kernel rounds it
+		*bytes &^= int64(os.Getpagesize() - 1) // the kernel rounds down to whole pages
 	}
 	for _, g := range []struct {
 		path string
@@ -33,7 +32,7 @@ func (m *Manager) EnsureClasses(c Classes) error {
 			continue
 		}
 		if used, err := m.workingSet(m.place(g.path)); err == nil && !m.bounds(g.path, g.l) && used >= g.l.MemoryBytes {
-			errs = append(errs, fmt.Errorf("pods use %d MiB of memory and shall have %d: not limited until they use less; see capacity and systemReserved in noded.yaml", used>>20, g.l.MemoryBytes>>20))
+			errs = append(errs, fmt.Errorf("pods use %d MiB of memory, so their total limit of %d MiB is not enforced until usage drops; see capacity and systemReserved in noded.yaml", used>>20, g.l.MemoryBytes>>20))
 			if g.l.MemoryBytes = 0; m.weighs(g.path, g.l) {
 				continue
 			}
@@ -45,7 +44,7 @@ func (m *Manager) EnsureClasses(c Classes) error {
 	return errors.Join(errs...)
 }
 
-// weighs says whether the kernel has all that a class shall have but for its limit of memory.
+// otherLimitsMatch reports whether a QoS cgroup has all desired settings other than the memory limit.
 func (m *Manager) weighs(p string, l Limits) bool {
 	if l.Pids > 0 && (m.v2 || m.v1["pids"] != "") && !m.is(p, "pids", "pids.max", uint64(l.Pids)) {
 		return false
@@ -57,7 +56,7 @@ func (m *Manager) weighs(p string, l Limits) bool {
 		m.is(p, "", "memory.min", uint64(l.MemoryMin)) && m.is(p, "", "memory.low", uint64(l.MemoryLow))
 }
 
-// bounds says whether the kernel holds a class to its limit of memory, if it has one.
+// memoryLimitMatches reports whether a QoS cgroup has the desired memory limit, or none is desired.
 func (m *Manager) bounds(p string, l Limits) bool {
 	file := "memory.limit_in_bytes"
 	if m.v2 {

@@ -11,7 +11,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// ownTree is a Manager over the kernel's cgroups, below one of the test's own.
+// newKernelManager returns a Manager for real cgroups, rooted in a cgroup that is private to the test.
 func ownTree(t *testing.T) *Manager {
 	t.Helper()
 	m, err := New(Cgroupfs)
@@ -46,8 +46,7 @@ func ownTree(t *testing.T) *Manager {
 	return m
 }
 
-// held is what the kernel has of a class: its weight, in the scale of its version,
-// and the limit of memory.
+// weightAndMemoryLimit returns a cgroup's CPU shares (v1) or weight (v2), and its memory limit.
 func held(t *testing.T, m *Manager, class string) string {
 	t.Helper()
 	weight, memory := filepath.Join(m.v1["cpu"], class, "cpu.shares"), filepath.Join(m.v1["memory"], class, "memory.limit_in_bytes")
@@ -57,8 +56,8 @@ func held(t *testing.T, m *Manager, class string) string {
 	return strings.TrimSpace(file(t, weight)) + " " + strings.TrimSpace(file(t, memory))
 }
 
-// TestBestEffortPodsDoNotOutweighOthers: the classes weigh in the kernel what their
-// pods ask for, also where an earlier noded or somebody else gave them other weights.
+// The CPU weights of the QoS cgroups follow the pods' requests, even if an older noded or another program set different
+// weights.
 func TestBestEffortPodsDoNotOutweighOthers(t *testing.T) {
 	m := ownTree(t)
 	for _, qos := range []v1.PodQOSClass{v1.PodQOSGuaranteed, v1.PodQOSBurstable, v1.PodQOSBestEffort} {
@@ -94,7 +93,7 @@ func TestBestEffortPodsDoNotOutweighOthers(t *testing.T) {
 	check(4096, 3000, "1073741824")
 }
 
-// TestSwapIsGivenAndTakenBack: on cgroup v2 the classes follow the setting both ways; v1 always shuns swap.
+// On cgroup v2 the swap limit can be raised and lowered. On v1 swappiness is always 0.
 func TestSwapIsGivenAndTakenBack(t *testing.T) {
 	m := ownTree(t)
 	for _, swap := range []int64{0, 1 << 30, 0} {
@@ -113,7 +112,7 @@ func TestSwapIsGivenAndTakenBack(t *testing.T) {
 	}
 }
 
-// TestPodsThatTakeTooMuchAreNotKilled when they are first limited together.
+// Setting the total memory limit for the first time must not OOM-kill pods that already exceed it.
 func TestPodsThatTakeTooMuchAreNotKilled(t *testing.T) {
 	root := t.TempDir()
 	m := &Manager{driver: Cgroupfs, v2: true, root: root}
@@ -121,26 +120,26 @@ func TestPodsThatTakeTooMuchAreNotKilled(t *testing.T) {
 	put(t, root+"/kubepods/memory.stat", "inactive_file 0\n")
 	c := Classes{All: Limits{CPUShares: 4096, MemoryBytes: 4096000}}
 	if err := m.EnsureClasses(c); err == nil || !strings.Contains(err.Error(), "systemReserved") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error that mentions systemReserved", err)
 	}
 	if got := file(t, root+"/kubepods/memory.max"); got != "max" {
-		t.Errorf("limited to %s", got)
+		t.Errorf("got memory.max %s, want max", got)
 	}
 	put(t, root+"/kubepods/memory.current", "4000000")
 	if err := m.EnsureClasses(c); err != nil {
 		t.Error(err)
 	}
-	put(t, root+"/kubepods/memory.current", "4096000") // full, and limited already
+	put(t, root+"/kubepods/memory.current", "4096000") // usage reaches the limit that is already set
 	c.All.CPUShares = 2048
 	if err := m.EnsureClasses(c); err != nil {
 		t.Error(err)
 	}
 	if got := file(t, root+"/kubepods/memory.max"); got != "4096000" {
-		t.Errorf("limited to %s", got)
+		t.Errorf("got memory.max %s, want 4096000", got)
 	}
 }
 
-// TestClassesOfSystemd are slices, whose properties systemd keeps.
+// With the systemd driver, the QoS cgroups are slices and their limits are unit properties.
 func TestClassesOfSystemd(t *testing.T) {
 	u := &fakeUnits{started: map[string]map[string]any{}}
 	m := &Manager{driver: Systemd, v2: true, root: t.TempDir(), units: u}
@@ -154,6 +153,6 @@ func TestClassesOfSystemd(t *testing.T) {
 		}
 	}
 	if p := u.started["kubepods.slice"]; p["MemoryMax"] != uint64(1<<30) || p["MemorySwapMax"] != uint64(0) {
-		t.Errorf("all pods: %v", p)
+		t.Errorf("kubepods.slice: got %v, want 1 GiB of memory and no swap", p)
 	}
 }

@@ -10,50 +10,51 @@ import (
 	"time"
 )
 
-// Figures are what the kernel has counted of a cgroup and those below it, in the same terms for v1 and v2. Memory is in
-// bytes. What a kernel does not count is zero, and so is a limit that is none.
+// Figures holds the resource usage statistics of a cgroup and its descendants, in the same units for v1 and v2. Memory
+// is in bytes. Counters that the kernel lacks and limits that are not set are zero.
 type Figures struct {
 	At time.Time
 
 	CPU                         time.Duration
-	Memory, WorkingSet          uint64 // the latter without files that nobody reads
+	Memory, WorkingSet          uint64 // WorkingSet excludes inactive file pages
 	RSS, Cache, Mapped          uint64
 	Faults, MajorFaults         uint64
 	MemoryLimit                 uint64
 	Swap                        uint64
-	SwapLimit                   *uint64   // nil: none
-	CPUPressure, MemoryPressure *Pressure // nil where the kernel has none
+	SwapLimit                   *uint64   // nil if unlimited
+	CPUPressure, MemoryPressure *Pressure // nil if the kernel has no PSI
 
-	// Of a whole reading alone.
+	// The remaining fields are set only by a full Read.
 	User, System, Throttled   time.Duration
 	Periods, ThrottledPeriods uint64
-	Shares, Quota, Period     uint64 // as Limits has them
+	Shares, Quota, Period     uint64 // in the units of Limits
 	Peak, Reserved            uint64
 	LimitHits, OOMKills       uint64
 	Threads, ThreadLimit      uint64
-	Processes                 []int // in this very cgroup
+	Processes                 []int // PIDs in this cgroup, excluding descendants
 	Disks                     []DiskFigures
 	IOPressure                *Pressure
 }
 
-// Pressure is how long some of the processes, and all of them, had to wait for a resource:
-// https://docs.kernel.org/accounting/psi.html
+// Pressure is the pressure stall information (PSI) for one resource. See https://docs.kernel.org/accounting/psi.html.
 type Pressure struct{ Some, Full Stall }
 
-// Stall is the time waited, and its share of the last 10, 60 and 300 seconds in percent.
+// Stall is the total stall time, and the percentage of time stalled over the last 10, 60 and 300 seconds.
 type Stall struct {
 	Total                time.Duration
 	Avg10, Avg60, Avg300 float64
 }
 
-// DiskFigures are what was read from and written to one block device.
+// DiskFigures holds the I/O statistics for one block device.
 type DiskFigures struct {
 	Device                                 string // MAJOR:MINOR
 	Reads, Writes, ReadBytes, WrittenBytes uint64
 }
 
-// Read reads the processors and memory of a cgroup, or the whole of it. The error for one that is not there is
-// os.ErrNotExist.
+// Read returns a cgroup's CPU and memory usage, or all statistics if full is set. The error wraps os.ErrNotExist if the
+// cgroup does not exist.
+//
+// docs/decisions/0032-cgroups-library.md explains why Read does not use opencontainers/cgroups.
 func (t Tree) Read(group string, whole bool) (Figures, error) {
 	f := Figures{At: time.Now()}
 	unified := t.files(t.Unified, group)
@@ -68,20 +69,20 @@ func (t Tree) Read(group string, whole bool) (Figures, error) {
 		memory = t.files(t.V1["memory"], group)
 		f.readV1(func(controller string) groupFiles { return t.files(t.V1[controller], group) }, whole)
 	}
-	// Last, so that a cgroup which went meanwhile is not one whose counters fell to nothing.
+	// Check for existence last, so that a cgroup removed during the read is not reported with zero counters.
 	if _, err := os.Stat(filepath.Join(string(memory), "memory.stat")); err != nil {
 		return Figures{}, fmt.Errorf("read cgroup %s: %w", group, err)
 	}
 	return f, nil
 }
 
-// Made is about when a cgroup was made; zero for one that is not there.
+// CreationTime returns the approximate creation time of a cgroup, or zero if it does not exist.
 func (t Tree) Made(group string) time.Time {
 	root := t.Unified
 	if t.V1 != nil {
 		root = t.V1["memory"]
 	}
-	// The directory's own time moves when a cgroup is made in it.
+	// The directory's own mtime changes whenever a child cgroup is created.
 	st, err := os.Stat(filepath.Join(root, group, "cgroup.procs"))
 	if err != nil {
 		return time.Time{}
@@ -89,7 +90,7 @@ func (t Tree) Made(group string) time.Time {
 	return st.ModTime()
 }
 
-// readV2 goes by https://docs.kernel.org/admin-guide/cgroup-v2.html.
+// readV2 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v2.html.
 func (f *Figures) readV2(g groupFiles, whole bool) {
 	cpu, mem := g.table("cpu.stat"), g.table("memory.stat")
 	micro := func(key string) time.Duration { return time.Duration(cpu[key]) * time.Microsecond }
@@ -128,7 +129,7 @@ func (f *Figures) readV2(g groupFiles, whole bool) {
 // userTick is USER_HZ, which is 100 on every architecture that Linux exports it for.
 const userTick = time.Second / 100
 
-// readV1 goes by https://docs.kernel.org/admin-guide/cgroup-v1/.
+// readV1 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v1/.
 func (f *Figures) readV1(of func(controller string) groupFiles, whole bool) {
 	account, memory := of("cpuacct"), of("memory")
 	mem := memory.table("memory.stat")
@@ -152,7 +153,7 @@ func (f *Figures) readV1(of func(controller string) groupFiles, whole bool) {
 	f.Peak, f.Reserved = memory.number("memory.max_usage_in_bytes"), memory.number("memory.soft_limit_in_bytes")
 	f.LimitHits, f.OOMKills = memory.number("memory.failcnt"), memory.table("memory.oom_control")["oom_kill"]
 	f.Threads, f.ThreadLimit, f.Processes = pids.number("pids.current"), pids.number("pids.max"), members(string(memory))
-	// Lines are "MAJOR:MINOR Read 12", so a table has them by both words.
+	// Lines have the form "MAJOR:MINOR Read 12", so the keys consist of the device and the operation.
 	times, size := of("blkio").table("blkio.throttle.io_serviced_recursive"), of("blkio").table("blkio.throttle.io_service_bytes_recursive")
 	for key, reads := range times {
 		if d, ok := strings.CutSuffix(key, " Read"); ok {
@@ -162,8 +163,8 @@ func (f *Figures) readV1(of func(controller string) groupFiles, whole bool) {
 	slices.SortFunc(f.Disks, func(a, b DiskFigures) int { return strings.Compare(a.Device, b.Device) })
 }
 
-// groupFiles is the directory of a cgroup in one hierarchy; empty where the host has no such hierarchy. Kernels differ in
-// which files they have: one that cannot be read is empty.
+// cgroupDir is a cgroup's directory in one hierarchy, or "" if that hierarchy is not mounted. Its methods treat
+// unreadable files as empty, because the set of files depends on the kernel.
 type groupFiles string
 
 func (Tree) files(root, group string) groupFiles {
@@ -181,7 +182,8 @@ func (g groupFiles) text(file string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// limit reads a number, and is false for all ways to say that there is none: "max", -1, and v1's greatest number of pages.
+// limit reads a numeric file. It returns false for every spelling of unlimited: "max", -1 and the maximum value of
+// cgroup v1.
 func (g groupFiles) limit(file string) (uint64, bool) {
 	n, err := strconv.ParseUint(g.text(file), 10, 64)
 	if err != nil || n >= 1<<62 {
@@ -195,7 +197,7 @@ func (g groupFiles) number(file string) uint64 {
 	return n
 }
 
-// table reads lines that end in a number.
+// keyValues parses a file whose lines consist of a key and a number.
 func (g groupFiles) table(file string) map[string]uint64 {
 	out := map[string]uint64{}
 	for l := range strings.SplitSeq(g.text(file), "\n") {
@@ -208,7 +210,7 @@ func (g groupFiles) table(file string) map[string]uint64 {
 
 func (g groupFiles) pressure(file string) *Pressure { return ParsePressure(g.text(file)) }
 
-// ParsePressure reads a file of pressure, of a cgroup or of /proc/pressure; nil for an empty one.
+// ParsePressure parses a PSI file from a cgroup or /proc/pressure. It returns nil for empty input.
 func ParsePressure(text string) *Pressure {
 	if text == "" {
 		return nil
@@ -228,7 +230,7 @@ func ParsePressure(text string) *Pressure {
 	return &p
 }
 
-// assignments reads a line "NAME KEY=VALUE KEY=VALUE…".
+// parseNestedKeys parses a line of the form "NAME KEY=VALUE KEY=VALUE…".
 func assignments(line string) (name string, of map[string]string) {
 	name, rest, _ := strings.Cut(line, " ")
 	of = map[string]string{}
@@ -239,7 +241,7 @@ func assignments(line string) (name string, of map[string]string) {
 	return name, of
 }
 
-// figure is 0 for what is no number.
+// uintOrZero parses a decimal number and returns 0 if s is not one.
 func figure(s string) uint64 {
 	n, _ := strconv.ParseUint(s, 10, 64)
 	return n

@@ -74,15 +74,15 @@ func TestBothVersionsGiveTheSameFigures(t *testing.T) {
 			t.Errorf("%s: %v\n got %+v\nwant %+v", name, err, got, want)
 		}
 		if _, err := tree.Read("/gone", false); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: a cgroup that is not there: %v", name, err)
+			t.Errorf("%s: missing cgroup: got %v, want os.ErrNotExist", name, err)
 		}
 	}
 	if got, err := two.Read("/", false); err != nil || got.Memory != 8000 || got.WorkingSet != 6000 || got.SwapLimit != nil {
-		t.Errorf("the root of v2: %+v, %v", got, err)
+		t.Errorf("v2 root: got %+v, %v; want memory 8000, working set 6000 and no swap limit", got, err)
 	}
 	one.Unified = ""
 	if got, err := one.Read("/g", true); err != nil || got.CPUPressure != nil {
-		t.Errorf("v1 alone has pressure %v, %v", got.CPUPressure, err)
+		t.Errorf("v1 without a unified hierarchy: got pressure %v, %v; want nil", got.CPUPressure, err)
 	}
 }
 
@@ -94,10 +94,10 @@ func TestThisKernelCountsThisProcess(t *testing.T) {
 	tree := m.Tree()
 	own, err := tree.Read(tree.Process("/proc/self"), true)
 	if err != nil || own.WorkingSet == 0 || own.RSS == 0 || len(own.Processes) == 0 {
-		t.Errorf("its cgroup: %+v, %v", own, err)
+		t.Errorf("own cgroup: got %+v, %v; want memory usage and processes", own, err)
 	}
 	if all, err := tree.Read("/", false); err != nil || all.CPU == 0 || all.WorkingSet == 0 {
-		t.Errorf("the root: %+v, %v", all, err)
+		t.Errorf("root cgroup: got %+v, %v; want CPU and memory usage", all, err)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestContainersAreWhereContainerdPutsThem(t *testing.T) {
 	} {
 		tree := Tree{Driver: driver}
 		if got := tree.Container(tree.Pod("a-b", v1.PodQOSBurstable), "c1"); got != want {
-			t.Errorf("%s: %s", driver, got)
+			t.Errorf("%s: got %s, want %s", driver, got, want)
 		}
 	}
 }

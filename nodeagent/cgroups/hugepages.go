@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// HugePages returns the sizes of huge pages that this kernel has, in bytes, whether
-// or not there are pages of them.
+// HugePages returns the huge page sizes that the kernel supports, in bytes, whether or not any pages are allocated.
 func HugePages() []int64 {
 	entries, _ := os.ReadDir("/sys/kernel/mm/hugepages")
 	var out []int64

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Errors name each hierarchy: in another order they would read as a new fault.
+// Errors list every hierarchy. In an unstable order, a repeated error would look like a new one.
 func TestHierarchiesHaveAnOrder(t *testing.T) {
 	m := &Manager{v1: map[string]string{}}
 	for _, c := range []string{"pids", "cpu", "memory", "blkio", "devices", "freezer"} {
@@ -18,7 +18,7 @@ func TestHierarchiesHaveAnOrder(t *testing.T) {
 	}
 	for range 20 {
 		if got := m.roots(); len(got) != 6 || !slices.IsSorted(got) {
-			t.Fatalf("got %q", got)
+			t.Fatalf("got %q, want six sorted paths", got)
 		}
 	}
 }

@@ -15,12 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dieWithin is how long killed processes are given to be gone.
+// killTimeout is how long to wait for killed processes to exit.
 const dieWithin = 2 * time.Second
 
-// removeTrees removes the trees of one cgroup, of which no process is to live any
-// more. What does is killed: a runtime that gave a container up may have left its
-// first process behind, and nobody else would end it.
+// removeTrees removes a cgroup and its descendants from each hierarchy, killing any remaining processes. A runtime that
+// abandons a container may leave its init process behind, and nothing else would terminate it.
 func removeTrees(trees []string) error {
 	killed := map[int]string{}
 	for until := time.Now().Add(dieWithin); ; time.Sleep(10 * time.Millisecond) {
@@ -45,23 +44,23 @@ func removeTrees(trees []string) error {
 			if len(killed) == 0 {
 				return err
 			}
-			return fmt.Errorf("%s does not end though killed: it waits in the kernel, mostly for a disk or a file server that does not answer", list(killed))
+			return fmt.Errorf("%s did not exit after SIGKILL: it is blocked in the kernel, usually on an unresponsive disk or file server", list(killed))
 		}
 	}
 }
 
-// killIn kills the processes in a tree of cgroups and notes their names.
+// killProcesses kills all processes in a cgroup and its descendants, and records their names in killed.
 func killIn(tree string, killed map[int]string) {
 	_ = filepath.WalkDir(tree, func(dir string, e fs.DirEntry, err error) error {
 		if err != nil || !e.IsDir() {
-			return nil // gone meanwhile
+			return nil // the cgroup may have been removed concurrently
 		}
 		for _, pid := range members(dir) {
 			fd, err := unix.PidfdOpen(pid, 0)
 			if err != nil {
 				continue
 			}
-			// The number may have become another process's before it was opened.
+			// Check again, because the PID may have been reused before the pidfd was opened.
 			if slices.Contains(members(dir), pid) && unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0) == nil && killed[pid] == "" {
 				name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 				killed[pid] = fmt.Sprintf("%s (process %d)", strings.TrimSpace(string(name)), pid)
@@ -72,7 +71,7 @@ func killIn(tree string, killed map[int]string) {
 	})
 }
 
-// members are the processes in a cgroup that this one can see.
+// cgroupPIDs returns the processes in a cgroup that are visible in this PID namespace, except PID 1.
 func members(dir string) (pids []int) {
 	b, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	for _, f := range strings.Fields(string(b)) {

@@ -10,8 +10,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// TestProcessLeftBehindDoesNotKeepThePod: a process that the runtime left in the
-// pod's cgroup ends with it, wherever in the tree it is.
+// Remove kills a process that the runtime left behind, even in a child cgroup.
 func TestProcessLeftBehindDoesNotKeepThePod(t *testing.T) {
 	m := ownTree(t)
 	if err := m.Ensure("u", v1.PodQOSBestEffort, Limits{}); err != nil {
@@ -41,9 +40,9 @@ func TestProcessLeftBehindDoesNotKeepThePod(t *testing.T) {
 		}
 	}
 	if err := <-ended; err == nil {
-		t.Error("the process ended by itself")
+		t.Error("the process exited normally, want it killed")
 	}
 	if pods := m.Pods(); len(pods) != 0 {
-		t.Errorf("left: %v", pods)
+		t.Errorf("got pod cgroups %v, want none", pods)
 	}
 }

@@ -3,18 +3,18 @@ package cgroups
 import "path/filepath"
 
 const (
-	swapFile       = "memory.swap.max"   // of v2; absent where the kernel does not count swap by cgroup
-	swappinessFile = "memory.swappiness" // of v1
+	swapFile       = "memory.swap.max"   // cgroup v2; absent without swap accounting
+	swappinessFile = "memory.swappiness" // cgroup v1
 )
 
-// LimitsSwap says whether this host can hold a cgroup to an amount of swap.
+// LimitsSwap reports whether this host supports swap limits per cgroup.
 func LimitsSwap() bool {
-	below, _ := filepath.Glob("/sys/fs/cgroup/*/" + swapFile) // the root has none; the pattern is right
+	below, _ := filepath.Glob("/sys/fs/cgroup/*/" + swapFile) // the root cgroup lacks the file; Glob fails only on a malformed pattern
 	return Unified() && len(below) > 0
 }
 
-// shunSwap does what cgroup v1 can: the group, and those made in it from now on, swap only when the whole host has
-// nothing else left to take back.
+// minimizeSwappiness sets swappiness to 0 on cgroup v1. The cgroup and its future children then swap only when the host
+// has nothing else to reclaim.
 func (m *Manager) shunSwap(p string) error {
 	if dir := filepath.Join(m.v1["memory"], m.place(p)); exists(dir, swappinessFile) {
 		return write(dir, swappinessFile, "0")
@@ -22,7 +22,7 @@ func (m *Manager) shunSwap(p string) error {
 	return nil
 }
 
-// swaps says whether the kernel lets a class swap as it shall, or has no say in that.
+// swapMatches reports whether a QoS cgroup has the desired swap setting, or the kernel does not support the setting.
 func (m *Manager) swaps(p string, l Limits) bool {
 	root, file, want := m.root, swapFile, uint64(l.SwapBytes)
 	if !m.v2 {

@@ -92,7 +92,7 @@ func (u dbusUnits) call(slice string, f func(context.Context, *systemd.Conn) err
 	defer cancel()
 	c, err := systemd.NewWithContext(ctx)
 	if err != nil {
-		return fmt.Errorf("reach systemd: %w", err)
+		return fmt.Errorf("connect to systemd: %w", err)
 	}
 	defer c.Close()
 	return f(ctx, c)
@@ -124,7 +124,7 @@ func (u dbusUnits) start(name string, props []systemd.Property) error {
 		select {
 		case r := <-done:
 			if r != "done" {
-				return fmt.Errorf("start %s: systemd says %s", name, r)
+				return fmt.Errorf("start %s: systemd job result is %s", name, r)
 			}
 		case <-ctx.Done():
 			return fmt.Errorf("start %s: %w", name, ctx.Err())

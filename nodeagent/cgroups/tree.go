@@ -10,16 +10,17 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Tree is where a host has its cgroups, for who reads them. A cgroup is named by its path below the mount point of a
-// hierarchy, which is the same in all of them.
+// Tree locates a host's cgroups for reading statistics. A cgroup is identified by its path relative to the mount point,
+// which is the same in every hierarchy.
 type Tree struct {
 	Driver Driver
-	// Unified is the mount point of the v2 tree. Beside v1 it has no controllers, but counts pressure; it may be empty then.
+	// Unified is the cgroup v2 mount point. On a hybrid host it provides PSI but no controllers, and on a pure v1 host
+	// it is "".
 	Unified string
 	V1      map[string]string // controller to mount point; nil on cgroup v2
 }
 
-// Tree returns where this host has its cgroups.
+// Tree returns the cgroup layout of this host.
 func (m *Manager) Tree() Tree {
 	if m.v2 {
 		return Tree{Driver: m.driver, Unified: m.root}
@@ -27,19 +28,19 @@ func (m *Manager) Tree() Tree {
 	return Tree{Driver: m.driver, Unified: m.v1[hybrid], V1: m.v1}
 }
 
-// Classes names the cgroup of all pods, and then those of the classes below it.
+// Classes returns the paths of the kubepods, Burstable and BestEffort cgroups, in that order.
 func (t Tree) Classes() []string {
 	m := Manager{driver: t.Driver}
 	return []string{m.place("/kubepods"), m.place("/kubepods/burstable"), m.place("/kubepods/besteffort")}
 }
 
-// Pod names the cgroup of a pod.
+// Pod returns the path of a pod's cgroup.
 func (t Tree) Pod(uid types.UID, qos v1.PodQOSClass) string {
 	m := Manager{driver: t.Driver}
 	return m.dir(uid, qos)
 }
 
-// Container names the cgroup that containerd makes for a container or sandbox in that of its pod.
+// Container returns the path of the cgroup that containerd creates for a container or sandbox under the pod's cgroup.
 func (t Tree) Container(pod, id string) string {
 	if t.Driver == Systemd {
 		id = "cri-containerd-" + id + ".scope"
@@ -47,7 +48,7 @@ func (t Tree) Container(pod, id string) string {
 	return path.Join(pod, id)
 }
 
-// Process names the cgroup of the process that has this directory in /proc; nothing where it is not known.
+// Process returns the cgroup path of the process whose /proc directory is dir, or "" if it is unknown.
 func (t Tree) Process(dir string) string {
 	b, _ := os.ReadFile(filepath.Join(dir, "cgroup"))
 	for l := range strings.Lines(string(b)) {

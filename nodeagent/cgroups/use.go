@@ -15,10 +15,10 @@ func (m *Manager) Tasks(uid types.UID, qos v1.PodQOSClass) (int64, error) {
 	return m.tasks(m.dir(uid, qos))
 }
 
-// AllTasks is Tasks of all pods together.
+// AllTasks returns the number of processes and threads in all pods.
 func (m *Manager) AllTasks() (int64, error) { return m.tasks(m.place("/kubepods")) }
 
-// AllWorkingSet is WorkingSet of all pods together.
+// AllWorkingSet returns the total memory working set of all pods in bytes.
 func (m *Manager) AllWorkingSet() (int64, error) { return m.workingSet(m.place("/kubepods")) }
 
 func (m *Manager) tasks(dir string) (int64, error) {

@@ -11,11 +11,11 @@ import (
 
 const oomGroupFile = "memory.oom.group"
 
-// keepWhole sees to it that containers end as a whole when their memory is full. The runtime tells the kernel so, and
-// systemd takes it back at each daemon-reload, as when any package is installed. systemd's own word for it, OOMPolicy=kill,
-// would also end a container for what happens in a cgroup below its own.
+// restoreOOMGroup sets memory.oom.group on container cgroups, so that an OOM kill terminates the whole container. The
+// runtime sets it, but systemd clears it on every daemon-reload, for example during a package installation. systemd's
+// own OOMPolicy=kill is unsuitable, because it also kills a container for an OOM event in a child cgroup.
 //
-// A reload takes it from all, so one container is witness for the others, and at rest this reads one file.
+// A reload affects all containers, so in the steady state only one sample container is checked.
 func (m *Manager) keepWhole() error {
 	if m.driver != Systemd || !m.v2 || groupFiles(m.witness).text(oomGroupFile) == "1" {
 		return nil
@@ -23,18 +23,18 @@ func (m *Manager) keepWhole() error {
 	var errs []error
 	witness, mended := "", false
 	for _, class := range m.Tree().Classes() {
-		scopes, _ := filepath.Glob(filepath.Join(m.root, m.Tree().Container(class+"/*-pod*.slice", "*"))) // the pattern is right
+		scopes, _ := filepath.Glob(filepath.Join(m.root, m.Tree().Container(class+"/*-pod*.slice", "*"))) // fails only on a malformed pattern
 		for _, dir := range scopes {
 			if witness = dir; groupFiles(dir).text(oomGroupFile) != "0" {
 				continue
 			}
 			mended = true
-			if err := write(dir, oomGroupFile, "1"); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ENODEV) { // else it has ended
+			if err := write(dir, oomGroupFile, "1"); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ENODEV) { // these two errors mean that the container has exited
 				errs = append(errs, fmt.Errorf("cgroup %s: %w", dir, err))
 			}
 		}
 	}
-	if m.witness = witness; mended { // systemd may be in the middle of it
+	if m.witness = witness; mended { // the reload may still be running, so check all containers again next time
 		m.witness = ""
 	}
 	return errors.Join(errs...)

@@ -15,7 +15,7 @@ func TestContainersEndWholeAfterAReloadOfSystemd(t *testing.T) {
 		pod := m.root + m.Tree().Pod("u-1", qos)
 		pods, containers = append(pods, pod), append(containers, m.Tree().Container(pod, "c"))
 	}
-	// The last but one is the rest of a reload that a look fell into.
+	// The fourth and fifth steps simulate one reload with a reconcile in the middle of it.
 	for _, reloaded := range [][]string{append(pods, containers...), nil, nil, containers[2:], containers[:2], nil} {
 		for _, dir := range reloaded {
 			put(t, filepath.Join(dir, oomGroupFile), "0\n")
@@ -26,7 +26,7 @@ func TestContainersEndWholeAfterAReloadOfSystemd(t *testing.T) {
 		for want, dirs := range map[string][]string{"0": pods, "1": containers} {
 			for _, dir := range dirs {
 				if got := strings.TrimSpace(file(t, filepath.Join(dir, oomGroupFile))); got != want {
-					t.Errorf("after a reload of %d groups %s has %s", len(reloaded), dir, got)
+					t.Errorf("after a reload of %d cgroups: %s: got %s, want %s", len(reloaded), dir, got, want)
 				}
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// tarOf makes an archive of files, given as name and content by turns.
+// tarOf builds a tar archive from alternating file names and contents.
 func tarOf(t *testing.T, files ...string) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -56,8 +56,8 @@ func zstded(t *testing.T, b []byte) []byte {
 	return w.EncodeAll(b, nil)
 }
 
-// standIn puts a ctr into the PATH that keeps the tar it is given, prints what
-// containerd 2 prints, and notes its arguments.
+// fakeCtr installs a fake ctr in PATH that saves the imported tar, records its arguments and prints the output of
+// containerd 2.
 func standIn(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -106,17 +106,17 @@ func TestArchivesAsPeopleSaveThem(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !archive(file) {
-					t.Error("it is not taken for an archive")
+					t.Error("the file name is not recognized as an archive")
 				}
 				names, err := ctrImport(context.Background(), p)
 				if err != nil || !slices.Equal(names, tc.names) {
-					t.Fatalf("%v, %v", names, err)
+					t.Fatalf("got %v, %v; want %v", names, err, tc.names)
 				}
 				if got, err := os.ReadFile(filepath.Join(ctr, "got")); err != nil || !bytes.Equal(got, tc.tar) {
 					t.Errorf("containerd got %d bytes of %d, %v", len(got), len(tc.tar), err)
 				}
 				if calls, _ := os.ReadFile(filepath.Join(ctr, "calls")); !strings.Contains(string(calls), tc.tag) {
-					t.Errorf("calls of ctr: %s", calls)
+					t.Errorf("got ctr calls %s, want %q", calls, tc.tag)
 				}
 			})
 		}
@@ -139,7 +139,7 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 		"no archive":          {[]byte(strings.Repeat("hello ", 1000)), "not a tar archive"},
 		"an archive of files": {tarOf(t, "etc/passwd", "x"), "holds no images"},
 		"xz":                  {[]byte("\xfd7zXZ\x00 and more"), "gzip or zstd"},
-		"a name for nobody":   {tarOf(t, "manifest.json", `[{"RepoTags":["Web:1"]}]`), `"Web:1"`},
+		"invalid reference":   {tarOf(t, "manifest.json", `[{"RepoTags":["Web:1"]}]`), `"Web:1"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctr := standIn(t)
@@ -149,7 +149,7 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 			}
 			names, err := ctrImport(context.Background(), p)
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("%v, %v", names, err)
+				t.Errorf("got %v, %v; want an error with %q", names, err, tc.want)
 			}
 			if _, err := os.Stat(filepath.Join(ctr, "calls")); err == nil {
 				t.Error("containerd was asked to import it")
@@ -158,8 +158,8 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 	}
 }
 
-// A record of an older noded is not believed: it could not read compressed
-// archives, and knew no names with containerd 2.
+// Import records of an older noded are not trusted, because it could not read compressed archives and found no image
+// names with containerd 2.
 func TestRecordsOfAnOlderNodedAreLookedAtAgain(t *testing.T) {
 	for name, old := range map[string]record{"an error": {Error: "invalid tar header"}, "no names": {}} {
 		t.Run(name, func(t *testing.T) {

@@ -19,25 +19,24 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// credential is one that a pull secret has for a registry, or for a part of it.
+// credential is a login for a registry or for a path prefix within it.
 type credential struct {
 	auth   *runtimeapi.AuthConfig
 	secret secretRef
-	server string // as matched: HOST[:PORT][/PATH]
+	server string // normalized to HOST[:PORT][/PATH]
 
-	provider string // who gave it, if no secret did; secret is then a ServiceAccount, or empty for the node's own
+	provider string // the source, if not a pull secret; secret then identifies a ServiceAccount, or is empty for node credentials
 }
 
-// secretRef says which secret had a credential, and which one that was.
+// secretRef identifies a pull secret and the credential that it contained.
 type secretRef struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	UID       string `json:"uid"`
-	Hash      string `json:"hash"` // of the credential
+	Hash      string `json:"hash"` // SHA-256 of the credential
 }
 
-// dockerHub are the names of Docker's own registry, which is also what an image
-// without a registry means. The first is that of references.
+// dockerHub lists the host names of Docker Hub, the default registry. Normalized references use the first.
 var dockerHub = []string{"docker.io", "index.docker.io", "registry-1.docker.io"}
 
 type dockerAuth struct {
@@ -46,7 +45,7 @@ type dockerAuth struct {
 	Auth     string `json:"auth"`
 }
 
-// login is the user and the password: those in auth, where there is one.
+// login returns the user name and password. The auth field takes precedence.
 func (a dockerAuth) login() (user, password string, err error) {
 	field := strings.TrimRight(strings.TrimSpace(a.Auth), "=")
 	if field == "" {
@@ -63,8 +62,8 @@ func (a dockerAuth) login() (user, password string, err error) {
 	return user, password, nil
 }
 
-// credentials are those in pull secrets for an image, the most specific first. What
-// cannot be read of the secrets is in err, beside the others.
+// credentials returns the credentials in secrets that match an image, most specific first. Malformed secrets are
+// reported in err, and the valid credentials are still returned.
 func credentials(secrets []*v1.Secret, image string) (found []credential, err error) {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
@@ -73,7 +72,7 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 	var errs []error
 	for _, s := range secrets {
 		source := "pull secret " + s.Namespace + "/" + s.Name
-		if s.Namespace == "" { // none of the API
+		if s.Namespace == "" { // a local file, not an API object
 			source = "the node's file " + s.Name
 		}
 		bad := func(format string, args ...any) {
@@ -95,8 +94,8 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 				continue
 			}
 			sum := sha256.Sum256([]byte(user + ":" + password))
-			// No server address: containerd would compare it with the host that it
-			// asks, and a mirror, or a server written without https://, is another.
+			// ServerAddress stays empty. containerd would drop the credential if it differed from the host being
+			// contacted, as it does for a mirror or a server written without https://.
 			found = append(found, credential{auth: &runtimeapi.AuthConfig{Username: user, Password: password},
 				secret: secretRef{s.Namespace, s.Name, string(s.UID), hex.EncodeToString(sum[:])}, server: where})
 		}
@@ -105,7 +104,7 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 	return found, errors.Join(errs...)
 }
 
-// serversOf reads a pull secret of either kind.
+// parsePullSecret returns the logins of a .dockerconfigjson or .dockercfg secret by server.
 func serversOf(s *v1.Secret) (map[string]dockerAuth, error) {
 	var config struct {
 		Auths map[string]dockerAuth `json:"auths"`
@@ -115,15 +114,15 @@ func serversOf(s *v1.Secret) (map[string]dockerAuth, error) {
 		key, into = v1.DockerConfigKey, &config.Auths
 	}
 	if len(s.Data[key]) == 0 {
-		return nil, fmt.Errorf("it has neither %s nor %s: make it with `kubectl create secret docker-registry`", v1.DockerConfigJsonKey, v1.DockerConfigKey)
+		return nil, fmt.Errorf("the secret has neither %s nor %s: create it with `kubectl create secret docker-registry`", v1.DockerConfigJsonKey, v1.DockerConfigKey)
 	}
-	if json.Unmarshal(bytes.TrimPrefix(s.Data[key], []byte("\ufeff")), into) != nil { // whose error may quote a secret
-		return nil, fmt.Errorf("%s is not a configuration of docker's", key)
+	if json.Unmarshal(bytes.TrimPrefix(s.Data[key], []byte("\ufeff")), into) != nil { // the JSON error is dropped because it may quote a password
+		return nil, fmt.Errorf("%s is not a valid Docker configuration", key)
 	}
 	return config.Auths, nil
 }
 
-// serverOf brings a server as secrets spell it to HOST[:PORT][/PATH].
+// normalizeServer converts a server key from a pull secret to HOST[:PORT][/PATH].
 func serverOf(s string) string {
 	s = strings.TrimSpace(s)
 	s = strings.TrimPrefix(strings.TrimPrefix(s, "https://"), "http://")
@@ -141,11 +140,11 @@ func serverOf(s string) string {
 	return strings.TrimRight(host+"/"+rest, "/")
 }
 
-// covers says whether a server's credentials are for an image: its host may have
-// wildcards, each within one part of the name, and its path begins the image's.
+// serverMatches reports whether a server's credentials apply to an image. Wildcards in the server's host match within
+// one DNS label, and its path must be a prefix of the image's path.
 func covers(server, host, image string) bool {
 	pattern, prefix, _ := strings.Cut(server, "/")
-	if pattern == dockerHub[0] && slices.Contains(dockerHub, host) { // serverOf has replaced the other names in server
+	if pattern == dockerHub[0] && slices.Contains(dockerHub, host) { // normalizeServer has already replaced Docker Hub aliases in server
 		host = pattern
 	}
 	pattern, port := splitPort(pattern)
@@ -162,7 +161,7 @@ func covers(server, host, image string) bool {
 	return true
 }
 
-// splitPort takes the port, if there is one, and the brackets of IPv6 off a host.
+// splitPort splits off the optional port and strips IPv6 brackets.
 func splitPort(s string) (host, port string) {
 	if h, p, err := net.SplitHostPort(s); err == nil {
 		return h, p

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// pullSecret is a secret as kubectl makes it, with servers and users by turns.
+// pullSecret builds a secret in kubectl's format from alternating servers and user names.
 func pullSecret(name string, servers ...string) *v1.Secret {
 	var auths []string
 	for i := 0; i < len(servers); i += 2 {
@@ -54,12 +54,12 @@ func TestPullSecretsReachTheirRegistryOnly(t *testing.T) {
 	} {
 		got, err := credentials([]*v1.Secret{pullSecret("s", c.server, "u")}, c.image)
 		if err != nil || len(got) > 1 || (len(got) == 1) != c.want {
-			t.Errorf("%s for %s: %v, %v", c.server, c.image, got, err)
+			t.Errorf("server %s, image %s: got %v, %v; want match = %t", c.server, c.image, got, err, c.want)
 			continue
 		}
-		// containerd drops credentials whose server is not, letter by letter, the host that it asks.
+		// containerd drops credentials whose server address is not exactly the host that it contacts.
 		if c.want && (got[0].auth.Username != "u" || got[0].auth.Password != "p" || got[0].auth.ServerAddress != "") {
-			t.Errorf("%s for %s: %v", c.server, c.image, got[0].auth)
+			t.Errorf("server %s, image %s: got %v, want u:p without a server address", c.server, c.image, got[0].auth)
 		}
 	}
 }
@@ -75,27 +75,27 @@ func TestTheMostSpecificCredentialIsTriedFirst(t *testing.T) {
 		users = append(users, c.auth.Username)
 	}
 	if s := strings.Join(users, " "); s != "image team all any" {
-		t.Errorf("tried %s", s)
+		t.Errorf("got order %s, want image team all any", s)
 	}
 }
 
 func TestPullSecretsAsPeopleWriteThem(t *testing.T) {
 	for name, c := range map[string]struct{ key, data, want string }{
-		"user and password":       {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"username":"u","password":"a:b"}}}`, ""},
-		"auth alone":              {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dTphOmI="}}}`, ""},
-		"auth without its end":    {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dTphOmI"}}}`, ""},
-		"auth with a line's end":  {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dTphOmI=\r\n"}}}`, ""},
-		"the old kind":            {v1.DockerConfigKey, `{"r.example":{"auth":"dTphOmI="}}`, ""},
-		"auth that is no base64":  {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"u:p"}}}`, "pull secret ns/s: server r.example: auth is not in base64"},
-		"auth without a password": {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dQ=="}}}`, "USER:PASSWORD"},
-		"something else":          {v1.DockerConfigJsonKey, `["hunter2"]`, "not a configuration of docker's"},
-		"another secret":          {"password", `hunter2`, "neither .dockerconfigjson nor .dockercfg"},
+		"user and password":            {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"username":"u","password":"a:b"}}}`, ""},
+		"auth alone":                   {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dTphOmI="}}}`, ""},
+		"auth without padding":         {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dTphOmI"}}}`, ""},
+		"auth with a trailing newline": {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dTphOmI=\r\n"}}}`, ""},
+		"legacy .dockercfg":            {v1.DockerConfigKey, `{"r.example":{"auth":"dTphOmI="}}`, ""},
+		"auth with invalid base64":     {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"u:p"}}}`, "pull secret ns/s: server r.example: auth is not in base64"},
+		"auth without a password":      {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dQ=="}}}`, "USER:PASSWORD"},
+		"wrong JSON type":              {v1.DockerConfigJsonKey, `["hunter2"]`, "not a valid Docker configuration"},
+		"not a pull secret":            {"password", `hunter2`, "neither .dockerconfigjson nor .dockercfg"},
 	} {
 		s := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "s"}, Data: map[string][]byte{c.key: []byte(c.data)}}
 		got, err := credentials([]*v1.Secret{s}, "r.example/x")
 		switch {
 		case c.want == "" && (err != nil || len(got) != 1 || got[0].auth.Username != "u" || got[0].auth.Password != "a:b"):
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("%s: got %v, %v; want user u with password a:b", name, got, err)
 		case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2")):
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}

@@ -18,8 +18,8 @@ func (s *store) RemoveImage(_ context.Context, i *runtimeapi.ImageSpec) error {
 	return nil
 }
 
-// An archive's image is in the runtime before the archive's names are known, and one that was pulled before its
-// container is made: neither is garbage, however full the disk is.
+// An imported image reaches the runtime before its names are recorded, and a pulled image before its container is
+// created. Neither may be collected, however full the disk is.
 func TestAnImageThatHasJustComeIsNoGarbage(t *testing.T) {
 	svc := &store{have: map[string]bool{"old": true}}
 	c := Collector{Images: svc, usage: func(string) (uint64, uint64, error) { return 100, 99, nil }}
@@ -32,7 +32,7 @@ func TestAnImageThatHasJustComeIsNoGarbage(t *testing.T) {
 			t.Errorf("images left: %q, want %q", got, want)
 		}
 	}
-	collect("old") // nothing is known of its age
+	collect("old") // its age is unknown on the first run
 	svc.have["new"] = true
 	collect("new")
 	collect()

@@ -82,7 +82,7 @@ func (im *Importer) Run(ctx context.Context) {
 	im.importing.Store(true)
 	im.load()
 	if err := os.MkdirAll(im.Dirs[len(im.Dirs)-1], 0o755); err != nil {
-		im.Log.Error("image directory cannot be made", "err", err)
+		im.Log.Error("cannot create the image directory", "err", err)
 	}
 	w := watch(ctx, im.Dirs, im.Log)
 	next := time.NewTimer(rescan)
@@ -291,7 +291,7 @@ func (im *Importer) wait(path string, fi os.FileInfo, err error) {
 	if w.why != err.Error() {
 		im.Log.Warn("image archive not imported, will try again", "path", path, "err", err)
 		if !runtimeDown(err) {
-			im.failed(path, fmt.Errorf("noded tries again: %w", err))
+			im.failed(path, fmt.Errorf("noded will retry: %w", err))
 		}
 	}
 	im.waits[path] = waiting{fi.Size(), fi.ModTime(), pause, time.Now().Add(pause), err.Error()}
@@ -321,7 +321,7 @@ func (im *Importer) pin(ctx context.Context, path string, r *record) bool {
 		id, err := im.Pin(ctx, n)
 		if err != nil {
 			if !im.said[path] && ctx.Err() == nil {
-				im.Log.Warn("pods that pin an imported image by its digest do not find it, will try again", "path", path, "err", err)
+				im.Log.Warn("cannot add the digest reference of an imported image, so pods cannot use it by digest; retrying", "path", path, "err", err)
 				im.said[path] = true
 			}
 			return false
@@ -401,7 +401,7 @@ func ctrImport(ctx context.Context, path string) ([]string, error) {
 	}
 	for from, to := range s.tags {
 		if err := ctr(ctx, nil, "images", "tag", "--force", from, to); err != nil {
-			return nil, fmt.Errorf("import %s: name the image as pods do: %w", path, err)
+			return nil, fmt.Errorf("import %s: tag the image with its normalized name: %w", path, err)
 		}
 	}
 	return s.known(), nil

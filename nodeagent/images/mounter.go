@@ -71,7 +71,7 @@ func (m *Mounter) Find(ctx context.Context, image string) (RootFS, error) {
 	}
 	_ = json.Unmarshal([]byte(st.Info["info"]), &info) // another runtime's is of another form
 	if info.ChainID == "" {
-		return RootFS{}, fmt.Errorf("the runtime does not tell the layers of image %q: volumes of images need containerd", image)
+		return RootFS{}, fmt.Errorf("the runtime does not report the layers of image %q: image volumes require containerd", image)
 	}
 	list, err := m.plugins.Plugins(ctx, &introspectionapi.PluginsRequest{Filters: []string{"type==io.containerd.snapshotter.v1"}})
 	if err != nil {

@@ -15,25 +15,22 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Pinner gives images the names by which those ask for them who pin an image,
-// NAME@DIGEST. The runtime does so for what it pulls, and not for what an archive
-// brought. It is containerd's.
+// Pinner adds NAME@DIGEST references to images in containerd, for pods that pin an image by digest. containerd adds
+// them to pulled images, but not to imported ones.
 type Pinner struct {
 	images imagesapi.ImagesClient
 	svc    internalapi.ImageManagerService
 }
 
-// NewPinner makes a Pinner for the images that svc names; conn leads to the containerd
-// that has them.
+// NewPinner returns a Pinner. svc and conn must be connected to the same containerd.
 func NewPinner(svc internalapi.ImageManagerService, conn grpc.ClientConnInterface) *Pinner {
 	return &Pinner{images: imagesapi.NewImagesClient(conn), svc: svc}
 }
 
-// known bounds how long the runtime takes to hear of a new name.
+// criSyncTimeout bounds the wait for a new reference to become visible through CRI.
 const known = 10 * time.Second
 
-// Pin names the image with that name by its digest too, and returns its ID when the
-// runtime knows it by both names.
+// Pin adds a digest reference to the named image. It returns the image ID once CRI resolves both references.
 func (p *Pinner) Pin(ctx context.Context, name string) (id string, err error) {
 	ctx, cancel := call(ctx)
 	defer cancel()
@@ -46,10 +43,10 @@ func (p *Pinner) Pin(ctx context.Context, name string) (id string, err error) {
 		return "", fmt.Errorf("image %s: %w", name, err)
 	}
 	pinned := reference.TrimNamed(named).String() + "@" + got.Image.GetTarget().GetDigest()
-	// Labels stay with the name that they are of: the runtime adds its own.
+	// Labels belong to the original reference and are not copied. The runtime adds its own.
 	_, err = p.images.Create(ctx, &imagesapi.CreateImageRequest{Image: &imagesapi.Image{Name: pinned, Target: got.Image.Target}})
 	if err != nil && status.Code(err) != codes.AlreadyExists {
-		return "", fmt.Errorf("name image %s by its digest: %w", name, err)
+		return "", fmt.Errorf("add a digest reference to image %s: %w", name, err)
 	}
 	for _, n := range []string{name, pinned} {
 		if id, err = p.await(ctx, n); err != nil {
@@ -59,8 +56,8 @@ func (p *Pinner) Pin(ctx context.Context, name string) (id string, err error) {
 	return id, nil
 }
 
-// await returns the ID of an image as soon as CRI, which hears of images by events,
-// has it by that name.
+// waitForImage polls until CRI resolves name, and returns the image ID. containerd's CRI plugin learns of images
+// asynchronously, through events.
 func (p *Pinner) await(ctx context.Context, name string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, known)
 	defer cancel()
@@ -73,7 +70,7 @@ func (p *Pinner) await(ctx context.Context, name string) (string, error) {
 		}
 		select {
 		case <-ctx.Done():
-			return "", fmt.Errorf("containerd has image %s, and its CRI does not show it: %w", name, cmp.Or(err, ctx.Err()))
+			return "", fmt.Errorf("image %s exists in containerd but is not visible through CRI: %w", name, cmp.Or(err, ctx.Err()))
 		case <-tick.C:
 		}
 	}

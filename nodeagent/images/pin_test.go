@@ -18,8 +18,7 @@ import (
 
 const sum = "sha256:000000000000000000000000000000000000000000000000000000000000000a"
 
-// names are containerd's images; its CRI hears of one when it is asked for it the
-// second time.
+// fakeImageService is a fake containerd whose CRI reports an image only from the second query on.
 type names struct {
 	internalapi.ImageManagerService
 	imagesapi.ImagesClient
@@ -60,7 +59,7 @@ func TestImportedImagesAreFoundByTheirDigest(t *testing.T) {
 		for range 2 {
 			id, err := p.Pin(context.Background(), name)
 			if err != nil || id != "id of "+sum || n.asked[name] < 2 {
-				t.Fatalf("%s: %q, %v", name, id, err)
+				t.Fatalf("%s: got %q, %v; want the image ID after CRI reports it", name, id, err)
 			}
 		}
 		if got := n.have[pinned]; got == nil || got.Target.Digest != sum || name != pinned && len(got.Labels) > 0 {
@@ -69,12 +68,11 @@ func TestImportedImagesAreFoundByTheirDigest(t *testing.T) {
 	}
 	n := &names{}
 	if _, err := (&Pinner{images: n, svc: n}).Pin(context.Background(), "r.example/gone:1"); err == nil {
-		t.Error("an image that is not there was pinned")
+		t.Error("Pin succeeded for a missing image, want an error")
 	}
 }
 
-// Images that an older noded imported get their digests when it is upgraded, and
-// are not imported again.
+// After an upgrade, images imported by an older noded get digest references without being imported again.
 func TestImagesOfAnOlderNodedArePinned(t *testing.T) {
 	r := newRig(t)
 	p := r.write(t, "a.tar", "good")
@@ -85,13 +83,13 @@ func TestImagesOfAnOlderNodedArePinned(t *testing.T) {
 	r.store.have["a.tar"] = true
 	r.state = map[string]record{p: {Size: fi.Size(), MTime: fi.ModTime(), Names: []string{"a.tar"}, Reader: 1}}
 	r.save()
-	fail := errors.New("containerd is away")
+	fail := errors.New("containerd is down")
 	pins := 0
 	r.Pin = func(_ context.Context, name string) (string, error) { pins++; return "id of " + name, fail }
 	r.run(t)
 	r.nothing(t)
 	if r.Holds("id of a.tar") || pins != 1 {
-		t.Errorf("pinned %d times", pins)
+		t.Errorf("got %d Pin calls, want 1 and no recorded image ID", pins)
 	}
 	again := newRig(t)
 	again.Dirs, again.StateFile, again.store, again.Images, again.Pin = r.Dirs, r.StateFile, r.store, r.store, r.Pin
@@ -99,11 +97,11 @@ func TestImagesOfAnOlderNodedArePinned(t *testing.T) {
 	again.run(t)
 	again.nothing(t)
 	if !again.Holds("id of a.tar") || again.Holds("") || pins != 2 {
-		t.Errorf("pinned %d times", pins)
+		t.Errorf("got %d Pin calls, want 2 and a recorded image ID", pins)
 	}
 	again.consider(context.Background(), p, true)
 	if pins != 2 {
-		t.Error("pinned again")
+		t.Error("Pin was called again for a pinned image")
 	}
 }
 
@@ -117,9 +115,9 @@ func TestNewImagesArePinnedBeforePodsAreToldOfThem(t *testing.T) {
 	select {
 	case pinned := <-told:
 		if !pinned {
-			t.Error("pods were told first")
+			t.Error("Imported was called before the image was pinned")
 		}
 	case <-time.After(time.Minute):
-		t.Error("pods were not told")
+		t.Error("Imported was not called")
 	}
 }

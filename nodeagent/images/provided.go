@@ -16,10 +16,12 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
 )
 
-// accountRef is the name under which a ServiceAccount stands among the secrets that opened an image. No secret can have it.
+// accountRef returns the name that represents a ServiceAccount in a pull record. It is not a valid Secret name, so the
+// two cannot collide.
 func accountRef(name string) string { return "serviceaccount:" + name }
 
-// filed are the credentials for an image in the node's file of logins. It is read at each pull, so that an edit counts.
+// fileCredentials returns the credentials for an image from the node's Docker configuration file. The file is read on
+// every pull, so edits apply immediately.
 func (p *Puller) filed(image string) ([]credential, error) {
 	b, err := os.ReadFile(p.Logins)
 	if errors.Is(err, os.ErrNotExist) {
@@ -36,12 +38,12 @@ func (p *Puller) filed(image string) ([]credential, error) {
 	return found, err
 }
 
-// provided are the credentials that the node has for an image, in its file and from its providers, the most specific first.
-// What failed of these is in err, beside the others.
+// nodeCredentials returns the credentials for an image from the node's file and credential providers, most specific
+// first. Failed sources are reported in err, and the other credentials are still returned.
 func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (found []credential, err error) {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
-		return nil, nil // credentials tells
+		return nil, nil // the function credentials reports the invalid reference
 	}
 	matches := func(server string) bool {
 		return covers(serverOf(server), reference.Domain(named), reference.Path(named))

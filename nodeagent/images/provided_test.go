@@ -17,7 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
 )
 
-// provider notes each request, and has the user "u" for all but the token of a stranger.
+// providerScript is a credential provider that logs each request and returns the user "u", except for the
+// ServiceAccount "stranger".
 const provider = `#!/bin/sh
 request=$(cat)
 echo "$request" >>"$NOTES"
@@ -26,7 +27,8 @@ case $request in *token-of-stranger*) echo "not for you" >&2; exit 3 ;; esac
 echo '{"apiVersion": "credentialprovider.kubelet.k8s.io/v1", "kind": "CredentialProviderResponse", "cacheKeyType": "Registry", "auth": {"*.example": {"username": "u", "password": "p"}}}'
 `
 
-// provided is a Puller with that provider, configured with more, and the requests so far.
+// pullerWithProvider returns a Puller that uses providerScript, and a function that lists the provider's requests so
+// far.
 func provided(t *testing.T, more string) (*Puller, func() []string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -52,10 +54,10 @@ func TestAProviderLogsTheNodeIn(t *testing.T) {
 	p, asked := provided(t, "")
 	got := ensure(p, private, "") + " " + ensure(p, "r.example/team/y:1", "") + " " + ensure(p, "r.example/others/z:1", "")
 	if got != "pulled pulled ErrImagePull" || len(asked()) != 1 || !strings.Contains(asked()[0], `"image":"r.example/team/x"`) {
-		t.Errorf("%s; it was asked %v", got, asked())
+		t.Errorf("got %s with provider requests %v, want two pulls, one failure and one request", got, asked())
 	}
 	if p.Providers = nil; ensure(p, private, v1.PullNever) != "" {
-		t.Error("the image is not there for all")
+		t.Error("an image pulled with node credentials is not available to all pods")
 	}
 }
 
@@ -68,16 +70,16 @@ func TestAProviderThatHangsHoldsUpOnlyWhoNeedsIt(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	gaveUp := make(chan error)
 	go func() { _, err := p.Providers[0].Ask(ctx, "r.example/team/hangs", nil); gaveUp <- err }()
-	w, err := os.OpenFile(pipe, os.O_WRONLY, 0) // once the provider reads
+	w, err := os.OpenFile(pipe, os.O_WRONLY, 0) // blocks until the provider opens the pipe
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
 	if got := ensure(p, "r.example/team/hangs:1", "", pullSecret("s", "r.example", "u")) + " " + ensure(p, private, ""); got != "pulled pulled" || len(asked()) != 2 {
-		t.Errorf("a pod with a secret, and one of another image: %s; it was asked %v", got, asked())
+		t.Errorf("got %s with provider requests %v, want two pulls and two requests", got, asked())
 	}
 	if cancel(); !errors.Is(<-gaveUp, context.Canceled) {
-		t.Error("a pod that is deleted waits for the answer")
+		t.Error("the provider call did not return context.Canceled after cancellation")
 	}
 }
 
@@ -89,7 +91,7 @@ func TestANodesFileOfLogins(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := p.Ensure(t.Context(), private, "", Secrets{}, nil, nil); (err == nil) != (c[1] == "") || err != nil && !strings.Contains(err.Error(), c[1]) {
-			t.Errorf("%s: %v", c[0], err)
+			t.Errorf("%s: got %v, want %q", c[0], err, c[1])
 		}
 	}
 }
@@ -110,12 +112,12 @@ func TestWhatAProviderOpensForAnAccountIsNotForOthers(t *testing.T) {
 		}
 	}
 	if len(asked()) != 3 || !strings.Contains(asked()[0], "token-of-owner-for-registry") {
-		t.Errorf("it was asked %v", asked())
+		t.Errorf("got provider requests %v, want three, starting with the owner's token", asked())
 	}
 	var journal strings.Builder
 	p.Pulled.log = slog.New(slog.NewTextHandler(&journal, nil))
 	if _, err := p.Ensure(t.Context(), private, "", as("stranger", nil), nil, nil); err == nil || !strings.Contains(err.Error(), "credential provider login: exit status 3") ||
 		strings.Contains(err.Error(), "not for you") || !strings.Contains(journal.String(), "not for you") {
-		t.Errorf("the pod is told %v, the journal %s", err, &journal)
+		t.Errorf("got error %v and log %s, want the provider's stderr only in the log", err, &journal)
 	}
 }

@@ -143,7 +143,7 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 	}
 	p.Pulled.succeeded(image, id, by)
 	if err != nil || st.GetImage() == nil {
-		return Outcome{}, fmt.Errorf("%w: image %q is not there after its pull: %w", ErrInspect, image, errors.Join(err))
+		return Outcome{}, fmt.Errorf("%w: image %q is missing after the pull: %w", ErrInspect, image, errors.Join(err))
 	}
 	return Outcome{Image: st.Image}, nil
 }
@@ -173,7 +173,7 @@ func (p *Puller) pull(ctx context.Context, spec *runtimeapi.ImageSpec, sandbox *
 	case perr == nil:
 		return id, nil, nil
 	case err == nil && strings.Contains(perr.Error(), "dial tcp"): // containerd tells of the last that it asked, and not of the peers
-		return "", nil, fmt.Errorf("%w; nor is it of the supply: `controld supply add` it on a peer", perr)
+		return "", nil, fmt.Errorf("%w; the image is not in the supply either: add it with `controld supply add` on a peer", perr)
 	case err == nil:
 		return "", nil, perr
 	}

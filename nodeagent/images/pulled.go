@@ -19,49 +19,48 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// Pulled remembers who may use the images that were pulled to this node: an image
-// that one pod's secret opened is not there for every pod that knows its name. A pod
-// may use it whose secret is one of those that pulled it, or holds the same
-// credential; other pods pull it with what they have. Images that nobody pulled here,
-// from archives or from before noded kept records, are for all, and so are those that
-// came without a credential. It is what kubelet does by default.
+// PullRecords records which credentials pulled each image, so that a pod cannot use a cached private image just by
+// knowing its name. A pod may use the image if it has a secret that pulled it, or one with the same credential. Other
+// pods must pull the image with their own credentials.
+//
+// All pods may use images that were pulled anonymously, imported from archives, or present before noded kept records.
+// This matches the kubelet's default policy.
 type Pulled struct {
 	path string
 	log  *slog.Logger
 
 	mu sync.Mutex
 	pulledFile
-	under map[string]int // pulls in progress, by the image as asked for
-	turn  int            // counts the listings of Prune
+	under map[string]int // number of running pulls by requested reference
+	turn  int            // incremented each time Prune lists the images
 }
 
-// pulledFile is what is on disk.
+// pullRecordsFile is the on-disk format of PullRecords.
 type pulledFile struct {
-	Images map[string]*pulledImage `json:"images"` // by the runtime's ID
-	// Pulling are images whose pull began. One that is there after noded died over
-	// its pull is not taken for an image that nobody pulled.
+	Images map[string]*pulledImage `json:"images"` // keyed by image ID
+	// Pulling lists the images whose pull has started. If noded crashes during a pull, this prevents the image from
+	// being treated as preloaded.
 	Pulling []string `json:"pulling,omitempty"`
-	// Lost says that the records could not be read, and Prune has not yet noted the images that are there.
+	// Lost means that the records were unreadable and Prune has not yet recorded the existing images.
 	Lost bool `json:"lost,omitempty"`
 }
 
 type pulledImage struct {
-	turn int // of Pulled, when it was pulled last
-	// Repositories have their own access rules, though the image be the same.
+	turn int // PullRecords.generation at the last pull
+	// Repositories holds a separate access rule for each repository that the image was pulled from.
 	Repositories map[string]access `json:"repositories"`
 }
 
-// access says who may use an image by a repository's name.
+// access lists who may use an image under one repository name.
 type access struct {
 	Everyone bool        `json:"everyone,omitempty"`
 	Secrets  []secretRef `json:"secrets,omitempty"`
 }
 
-// mostSecrets is how many secrets with the same credential are remembered.
+// maxSecrets limits how many secrets with the same credential are recorded.
 const mostSecrets = 100
 
-// OpenPulled reads the records in the file at path, which is made when an image is
-// pulled.
+// OpenPullRecords loads the records from path. The file is created on the first pull.
 func OpenPulled(path string, log *slog.Logger) *Pulled {
 	p := &Pulled{path: path, log: log, under: map[string]int{}}
 	b, err := os.ReadFile(path)
@@ -69,7 +68,7 @@ func OpenPulled(path string, log *slog.Logger) *Pulled {
 		err = json.Unmarshal(b, &p.pulledFile)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		log.Error("record of pulled images not readable: pods pull those that are there once more, unless an archive has them", "path", path, "err", err)
+		log.Error("cannot read the image pull records; pods must pull cached images again, except those imported from archives", "path", path, "err", err)
 		p.pulledFile = pulledFile{Lost: true}
 	}
 	if p.Images == nil {
@@ -78,7 +77,7 @@ func OpenPulled(path string, log *slog.Logger) *Pulled {
 	return p
 }
 
-// repository is an image's name without tag and digest.
+// repository returns an image reference without its tag and digest.
 func repository(image string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
@@ -87,9 +86,9 @@ func repository(image string) string {
 	return named.Name()
 }
 
-// allows says whether a pod with those credentials may use the image with that ID,
-// which is there, by the name image. Secrets that are away count as they were when the
-// image was pulled: a container starts again without the API.
+// allows reports whether a pod with the given credentials may use the cached image id under the reference image.
+// Secrets that are currently unavailable are assumed to be unchanged since the pull, so that containers can restart
+// without the API server.
 func (p *Pulled) allows(image, id string, with []credential, away []types.NamespacedName) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,7 +100,7 @@ func (p *Pulled) allows(image, id string, with []credential, away []types.Namesp
 		if p.under[image] > 0 {
 			return false
 		}
-		// It came by a pull whose end nobody saw: who may use it must show that.
+		// The pull was interrupted before its result was recorded, so every pod must prove its access.
 		p.Images[id] = &pulledImage{turn: p.turn, Repositories: map[string]access{}}
 		return false
 	}
@@ -132,7 +131,7 @@ func (p *Pulled) allows(image, id string, with []credential, away []types.Namesp
 	})
 }
 
-// begin notes a pull before it begins.
+// begin durably records a pull before it starts.
 func (p *Pulled) begin(image string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -148,7 +147,7 @@ func (p *Pulled) begin(image string) error {
 	return nil
 }
 
-// failed notes that a pull ended without the image.
+// failed records that a pull has failed.
 func (p *Pulled) failed(image string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,8 +155,7 @@ func (p *Pulled) failed(image string) {
 	p.warn(p.save())
 }
 
-// succeeded notes who may use an image that was pulled: the secret's pods, or with
-// nil everyone.
+// succeeded records a successful pull and grants access to pods that have the secret, or to all pods if secret is nil.
 func (p *Pulled) succeeded(image, id string, by *secretRef) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,10 +184,10 @@ func (p *Pulled) done(image string) {
 	}
 }
 
-// Prune forgets images that the runtime does not have any more.
+// Prune deletes the records of images that are no longer in the runtime.
 func (p *Pulled) Prune(ctx context.Context, svc internalapi.ImageManagerService) error {
 	p.mu.Lock()
-	p.turn++ // what is pulled from now on may be missing in the list
+	p.turn++ // images pulled from now on may be missing from the list
 	now := p.turn
 	p.mu.Unlock()
 	list, err := svc.ListImages(ctx, nil)
@@ -218,7 +216,7 @@ func (p *Pulled) Prune(ctx context.Context, svc internalapi.ImageManagerService)
 
 func (p *Pulled) warn(err error) {
 	if err != nil {
-		p.log.Warn("record of pulled images not written, pods may have to pull again", "err", err)
+		p.log.Warn("cannot write the image pull records; pods may have to pull again", "err", err)
 	}
 }
 
@@ -228,7 +226,7 @@ func (p *Pulled) save() error {
 		err = atomicfile.Write(p.path, bytes.NewReader(b), 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("record of pulled images: %w", err)
+		return fmt.Errorf("write the image pull records: %w", err)
 	}
 	return nil
 }

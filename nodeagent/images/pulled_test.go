@@ -16,8 +16,8 @@ import (
 
 const private = "r.example/team/x:1"
 
-// ensure asks for an image for a pod that has secrets, and returns how it went: "" is
-// present, "pulled", or the reason that kubectl shows.
+// ensure requests an image with the given pull secrets. It returns "" if the cached image was used, "pulled", or the
+// failure reason that kubectl shows.
 func ensure(p *Puller, image string, policy v1.PullPolicy, secrets ...*v1.Secret) string {
 	return ensureWith(p, image, policy, Secrets{Read: secrets})
 }
@@ -53,10 +53,10 @@ func TestAnImageIsForThoseWhoMayPullIt(t *testing.T) {
 	expect("another secret with the same credential", "", ensure(p, private, "", same))
 	expect("no secret", "ErrImagePull", ensure(p, private, ""))
 	expect("no secret, never pulled", "ErrImageNeverPull", ensure(p, private, v1.PullNever))
-	expect("a secret that does not open it", "ErrImagePull", ensure(p, private, "", other))
+	expect("a secret with the wrong credential", "ErrImagePull", ensure(p, private, "", other))
 	expect("the first pod with Never", "", ensure(p, private, v1.PullNever, mine))
 
-	// noded starts anew, and the registry is away.
+	// noded restarts while the registry is unreachable.
 	s.fail = errors.New("no route")
 	p.Pulled = OpenPulled(p.Pulled.path, slog.New(slog.DiscardHandler))
 	expect("the same secret, after a restart", "", ensure(p, private, "", mine))
@@ -67,21 +67,21 @@ func TestAnImageIsForThoseWhoMayPullIt(t *testing.T) {
 	away := func(namespace, name string) string {
 		return ensureWith(p, private, "", Secrets{Away: []types.NamespacedName{{Namespace: namespace, Name: name}}})
 	}
-	expect("the same secret, while the API is away too", "", away(changed.Namespace, "mine"))
-	expect("another one then", "ErrImagePull", away(changed.Namespace, "other"))
-	expect("one of that name elsewhere then", "ErrImagePull", away("elsewhere", "mine"))
+	expect("the same secret, API server unreachable", "", away(changed.Namespace, "mine"))
+	expect("another secret, API server unreachable", "ErrImagePull", away(changed.Namespace, "other"))
+	expect("the same name in another namespace, API server unreachable", "ErrImagePull", away("elsewhere", "mine"))
 	s.fail = nil
 
 	s.user = ""
-	expect("whoever, when the registry has opened it", "pulled", ensure(p, private, ""))
-	expect("everyone from then on", "", ensure(p, private, "", other))
+	expect("no secret, after the image became public", "pulled", ensure(p, private, ""))
+	expect("any secret, after an anonymous pull", "", ensure(p, private, "", other))
 }
 
 func TestImagesThatNobodyPulledAreForAll(t *testing.T) {
 	s := &store{have: map[string]bool{private: true}, fail: errors.New("no route")}
 	p := s.puller(t)
 	if got := ensure(p, private, ""); got != "" {
-		t.Errorf("an image that was there before: %s", got)
+		t.Errorf("preloaded image: got %s, want the cached image", got)
 	}
 	s = &store{have: map[string]bool{}, user: "u"}
 	p = s.puller(t)
@@ -90,11 +90,11 @@ func TestImagesThatNobodyPulledAreForAll(t *testing.T) {
 	}
 	p.Imported = func(id string) bool { return id == "sha256:"+private }
 	if got := ensure(p, private, ""); got != "" {
-		t.Errorf("an image of an archive that a pod pulled too: %s", got)
+		t.Errorf("image that was both imported and pulled: got %s, want the cached image", got)
 	}
 }
 
-// dying is a runtime that has pulled when noded dies.
+// crashAfterPull simulates a crash of noded right after the runtime has pulled an image.
 type dying struct{ *store }
 
 func (d dying) PullImage(ctx context.Context, i *runtimeapi.ImageSpec, a *runtimeapi.AuthConfig, c *runtimeapi.PodSandboxConfig) (string, error) {
@@ -114,13 +114,13 @@ func TestAPullThatNodedDidNotSeeEndOpensNothing(t *testing.T) {
 	}()
 	p.Images, p.Pulled = s, OpenPulled(p.Pulled.path, slog.New(slog.DiscardHandler))
 	if !s.have[private] {
-		t.Fatal("it was not pulled")
+		t.Fatal("the image was not pulled")
 	}
 	if got := ensure(p, private, ""); got != "ErrImagePull" {
-		t.Errorf("no secret: %q", got)
+		t.Errorf("without a secret: got %q, want ErrImagePull", got)
 	}
 	if got := ensure(p, private, "", pullSecret("s", "r.example", "u")); got != "pulled" {
-		t.Errorf("the secret: %q", got)
+		t.Errorf("with the secret: got %q, want pulled", got)
 	}
 }
 
@@ -135,14 +135,14 @@ func TestRecordsOfPulls(t *testing.T) {
 		t.Fatal(err)
 	}
 	if fi, err := os.Stat(p.Pulled.path); err != nil || fi.Mode().Perm() != 0o600 || strings.Contains(string(b), `"u"`) {
-		t.Errorf("%v, %v: %s", fi, err, b)
+		t.Errorf("got %v, %v, content %s; want mode 0600 and no user name", fi, err, b)
 	}
 	if err := p.Pulled.Prune(context.Background(), s); err != nil || len(p.Pulled.Images) != 1 {
-		t.Errorf("of an image that is there: %v, %v", p.Pulled.Images, err)
+		t.Errorf("Prune with the image present: got %v, %v; want one record", p.Pulled.Images, err)
 	}
 	delete(s.have, private)
 	if err := p.Pulled.Prune(context.Background(), s); err != nil || len(p.Pulled.Images) != 0 {
-		t.Errorf("of an image that is gone: %v, %v", p.Pulled.Images, err)
+		t.Errorf("Prune with the image removed: got %v, %v; want no records", p.Pulled.Images, err)
 	}
 	bad := filepath.Join(t.TempDir(), "bad.json")
 	if err := os.WriteFile(bad, []byte("{"), 0o600); err != nil {
@@ -151,7 +151,7 @@ func TestRecordsOfPulls(t *testing.T) {
 	p.Pulled, s.have[private], s.fail = OpenPulled(bad, slog.New(slog.DiscardHandler)), true, errors.New("no route")
 	for range 2 {
 		if got := ensure(p, private, ""); got != "ErrImagePull" {
-			t.Errorf("without readable records: %q", got)
+			t.Errorf("unreadable records: got %q, want ErrImagePull", got)
 		}
 		if err := p.Pulled.Prune(context.Background(), s); err != nil {
 			t.Fatal(err)
@@ -159,7 +159,7 @@ func TestRecordsOfPulls(t *testing.T) {
 		p.Pulled = OpenPulled(bad, slog.New(slog.DiscardHandler))
 	}
 	if s.have["later:1"] = true; ensure(p, "later:1", "") != "" {
-		t.Error("an image that somebody brought afterwards is not for all")
+		t.Error("an image loaded after the records were rebuilt is not available to all pods")
 	}
 }
 
@@ -173,7 +173,7 @@ func TestAFailedPullSaysWithWhatItWasTried(t *testing.T) {
 	}
 	for _, want := range []string{"with pull secret one: 401", "pull secret team/bad: server r.example: auth is not in base64"} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%v does not say %q", err, want)
+			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
 }

@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// A full disk or a busy host is no fault of the archive: it is imported when that has
-// passed, and its user hears of it once.
+// A transient failure, such as a full disk, is reported once, and the import is retried until it succeeds.
 func TestAnArchiveOutlastsAFullDisk(t *testing.T) {
 	r := newRig(t)
 	p := r.write(t, "a.tar", "good")
@@ -31,8 +30,8 @@ func TestAnArchiveOutlastsAFullDisk(t *testing.T) {
 			r.consider(context.Background(), p, false)
 			time.Sleep(rescan)
 		}
-		if len(told) != 1 || !strings.Contains(told[0], "noded tries again: ctr import: write: no space left") || tries < 5 || tries > 15 {
-			t.Errorf("%d tries, told %q", tries, told)
+		if len(told) != 1 || !strings.Contains(told[0], "noded will retry: ctr import: write: no space left") || tries < 5 || tries > 15 {
+			t.Errorf("got %d attempts and reports %q, want 5 to 15 attempts and one report", tries, told)
 		}
 		full = false
 		for range int(longestWait/rescan) + 1 {
@@ -40,7 +39,7 @@ func TestAnArchiveOutlastsAFullDisk(t *testing.T) {
 			time.Sleep(rescan)
 		}
 		if !r.Names()["a.tar"] {
-			t.Error("not imported when there was room")
+			t.Error("the archive was not imported after space became available")
 		}
 	})
 }

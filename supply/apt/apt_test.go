@@ -21,7 +21,7 @@ func TestVersionsAreOrderedAsByDpkg(t *testing.T) {
 	for range 300 {
 		a, b := version(), version()
 		if relation := []string{"lt", "eq", "gt"}[Compare(a, b)+1]; exec.Command("dpkg", "--compare-versions", a, relation, b).Run() != nil {
-			t.Errorf("dpkg denies %s %s %s", a, relation, b)
+			t.Errorf("Compare reports %s %s %s, but dpkg disagrees", a, relation, b)
 		}
 	}
 }
@@ -38,23 +38,23 @@ func TestASecretMakesOneKeyAndOneSignature(t *testing.T) {
 	}
 	public, signed := sign("secret")
 	if again, signedAgain := sign("secret"); !bytes.Equal(public, again) || !bytes.Equal(signed, signedAgain) {
-		t.Error("a second time they differ")
+		t.Error("the same secret produced a different key or signature")
 	}
-	// Hosts keep the key: it must be the same with every version of the library.
+	// Hosts store the public key, so it must not change with the version of the OpenPGP library.
 	if k, _ := NewKey("a name", []byte("secret")); k.Fingerprint() != "6610BC5ADC87FB578D80F1CD80EA77F1C449737C" {
-		t.Errorf("the key is %s", k.Fingerprint())
+		t.Errorf("got fingerprint %s, want the pinned one", k.Fingerprint())
 	}
 	var ring Keyring
 	if err := ring.Add(public); err != nil {
 		t.Fatal(err)
 	}
 	if text, _, err := ring.Open(signed); err != nil || len(Files(text)) != 1 || Files(text)[0] != (File{"Packages", 1, "ab"}) {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("got %q, %v; want a Release file that lists Packages", text, err)
 	}
-	if _, _, err := ring.Open(bytes.Replace(signed, []byte(" ab "), []byte(" ac "), 1)); err == nil || !strings.Contains(err.Error(), "its signature does not hold") {
-		t.Errorf("a changed text: got %v, want an error with \"its signature does not hold\"", err)
+	if _, _, err := ring.Open(bytes.Replace(signed, []byte(" ab "), []byte(" ac "), 1)); err == nil || !strings.Contains(err.Error(), "signature verification failed") {
+		t.Errorf("a changed text: got %v, want an error with \"signature verification failed\"", err)
 	}
 	if _, other := sign("other"); !errors.Is(func() error { _, _, err := ring.Open(other); return err }(), ErrUnknownKey) {
-		t.Error("a stranger's passes")
+		t.Error("a signature by an untrusted key did not return ErrUnknownKey")
 	}
 }

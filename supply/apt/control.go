@@ -1,5 +1,5 @@
-// Package apt has the formats of Debian's repositories: paragraphs of fields, versions, indexes and their signatures.
-// The source is Debian's Policy, chapter 5, and https://wiki.debian.org/DebianRepository/Format.
+// Package apt implements the Debian repository formats: control paragraphs, versions, package indexes and their
+// signatures. See Debian Policy, chapter 5, and https://wiki.debian.org/DebianRepository/Format.
 package apt
 
 import (
@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// Paragraph is the fields of one package or Release, as text without an empty line.
+// Paragraph is a Debian control paragraph: the fields of one package or Release file, as text without empty lines.
 type Paragraph string
 
-// Paragraphs reads a file of them.
+// Paragraphs iterates over the paragraphs of a control file, such as a Packages index.
 func Paragraphs(r io.Reader) iter.Seq2[Paragraph, error] {
 	return func(yield func(Paragraph, error) bool) {
 		lines := bufio.NewScanner(r)
@@ -37,7 +37,7 @@ func Paragraphs(r io.Reader) iter.Seq2[Paragraph, error] {
 	}
 }
 
-// lines yields each line with the name of the field that it is of, in lower case.
+// lines yields each line together with the lower-case name of the field that it belongs to.
 func (p Paragraph) lines() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		name := ""
@@ -52,7 +52,7 @@ func (p Paragraph) lines() iter.Seq2[string, string] {
 	}
 }
 
-// Get is the value of a field, with all its lines.
+// Get returns the value of a field, including continuation lines.
 func (p Paragraph) Get(field string) string {
 	var all strings.Builder
 	field = strings.ToLower(field)
@@ -65,7 +65,8 @@ func (p Paragraph) Get(field string) string {
 	return strings.TrimSpace(value)
 }
 
-// Own is what a package says of itself, without what a repository says of its file.
+// WithoutIndexFields returns the package's control fields without those that a repository index adds, such as the file
+// name and checksums.
 func (p Paragraph) Own() Paragraph {
 	var out strings.Builder
 	for name, line := range p.lines() {
@@ -82,11 +83,11 @@ var (
 	validArchitecture = regexp.MustCompile(`^[a-z0-9-]+$`)
 )
 
-// ID is NAME_VERSION_ARCHITECTURE, of which a repository has one file.
+// ID returns NAME_VERSION_ARCHITECTURE, which identifies a package file within a repository.
 func (p Paragraph) ID() (string, error) {
 	name, version, architecture := p.Get("Package"), p.Get("Version"), p.Get("Architecture")
 	if !validName.MatchString(name) || !validVersion.MatchString(version) || !validArchitecture.MatchString(architecture) {
-		return "", fmt.Errorf("%q, %q and %q are no name, version and architecture of a Debian package", name, version, architecture)
+		return "", fmt.Errorf("invalid Debian package name %q, version %q or architecture %q", name, version, architecture)
 	}
 	return name + "_" + version + "_" + architecture, nil
 }

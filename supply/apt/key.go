@@ -15,11 +15,11 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp/packet"
 )
 
-// Epoch is when every key here was made, by its own word: to gpgv a key or signature of the future is none, and the clocks
-// of hosts may be wrong.
+// Epoch is the fixed creation time of all keys and signatures. gpgv rejects those dated in the future, and host clocks
+// may be wrong.
 var Epoch = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Key signs repositories. The same text gets the same signature.
+// Key is an OpenPGP key for signing repositories. Its signatures are deterministic.
 type Key struct{ entity *openpgp.Entity }
 
 func settings() *packet.Config {
@@ -27,7 +27,8 @@ func settings() *packet.Config {
 		NonDeterministicSignaturesViaNotation: new(false)}
 }
 
-// stream gives the same bytes at each read, so that a key does not depend on how the library asks for them.
+// seedReader returns the same bytes on every read, so that the derived key does not depend on how often the library
+// reads.
 type stream [sha256.Size]byte
 
 func (s stream) Read(p []byte) (int, error) {
@@ -37,29 +38,29 @@ func (s stream) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// NewKey is the Ed25519 key that belongs to a secret.
+// NewKey deterministically derives an Ed25519 key from a secret.
 func NewKey(name string, secret []byte) (Key, error) {
 	c := settings()
 	c.Rand = stream(sha256.Sum256(append([]byte("tripod apt key\x00"), secret...)))
 	e, err := openpgp.NewEntity(name, "", "", c)
 	if err != nil {
-		return Key{}, fmt.Errorf("make a key: %w", err)
+		return Key{}, fmt.Errorf("generate the signing key: %w", err)
 	}
-	e.Subkeys = nil // nothing is encrypted
+	e.Subkeys = nil // no encryption subkey is needed
 	return Key{e}, nil
 }
 
-// Public is the key for a keyring. A keyring of several is one after the other.
+// Public returns the public key in binary keyring format. Keys can be concatenated into one keyring.
 func (k Key) Public() ([]byte, error) {
 	var b bytes.Buffer
 	err := k.entity.Serialize(&b)
 	return b.Bytes(), err
 }
 
-// Fingerprint is as gpg shows it.
+// Fingerprint returns the key's fingerprint in upper-case hex, as gpg prints it.
 func (k Key) Fingerprint() string { return fmt.Sprintf("%X", k.entity.PrimaryKey.Fingerprint) }
 
-// Sign makes InRelease of Release.
+// Sign clearsigns a Release file and returns the InRelease file.
 func (k Key) Sign(release []byte) ([]byte, error) {
 	var b bytes.Buffer
 	w, err := clearsign.Encode(&b, k.entity.PrivateKey, settings())

@@ -15,14 +15,14 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp/packet"
 )
 
-// Keyring has the keys that are trusted.
+// Keyring is a set of trusted OpenPGP public keys.
 type Keyring struct{ keys openpgp.EntityList }
 
-// Add takes the keys of a file, binary or in ASCII.
+// Add adds the keys of a binary or ASCII-armored key file.
 func (k *Keyring) Add(file []byte) error {
 	keys, err := openpgp.ReadKeyRing(unarmored(file))
 	if err != nil {
-		return fmt.Errorf("it has no public key of OpenPGP: %w", err)
+		return fmt.Errorf("no OpenPGP public key found: %w", err)
 	}
 	k.keys = append(k.keys, keys...)
 	return nil
@@ -37,20 +37,20 @@ func unarmored(b []byte) io.Reader {
 
 var strong = []crypto.Hash{crypto.SHA256, crypto.SHA384, crypto.SHA512}
 
-// ErrUnknownKey says that a signature is of nobody in the keyring.
-var ErrUnknownKey = errors.New("it is signed by no key that is trusted here")
+// ErrUnknownKey means that the signing key is not in the keyring.
+var ErrUnknownKey = errors.New("not signed by a trusted key")
 
-// Open returns the text of InRelease, and who signed it.
+// Open verifies an InRelease file and returns its text and signer.
 func (k *Keyring) Open(inRelease []byte) (text Paragraph, signer string, err error) {
 	block, _ := clearsign.Decode(inRelease)
 	if block == nil {
-		return "", "", errors.New("it is no signed text")
+		return "", "", errors.New("not an OpenPGP clearsigned message")
 	}
 	signer, err = k.check(block.Bytes, block.ArmoredSignature.Body)
 	return Paragraph(block.Plaintext), signer, err
 }
 
-// Check returns who signed Release, by Release.gpg.
+// Check verifies a Release file against its detached signature (Release.gpg) and returns the signer.
 func (k *Keyring) Check(release, signature []byte) (signer string, err error) {
 	return k.check(release, unarmored(signature))
 }
@@ -58,10 +58,10 @@ func (k *Keyring) Check(release, signature []byte) (signer string, err error) {
 func (k *Keyring) check(text []byte, signature io.Reader) (string, error) {
 	signatures, err := io.ReadAll(signature)
 	if err != nil {
-		return "", fmt.Errorf("its signature is damaged: %w", err)
+		return "", fmt.Errorf("malformed signature: %w", err)
 	}
 	now := time.Now()
-	for packets := packet.NewReader(bytes.NewReader(signatures)); ; { // this host's clock may be behind
+	for packets := packet.NewReader(bytes.NewReader(signatures)); ; { // accept signatures dated in the future, because this host's clock may be behind
 		p, err := packets.Next()
 		if err != nil {
 			break
@@ -75,7 +75,7 @@ func (k *Keyring) check(text []byte, signature io.Reader) (string, error) {
 	case errors.Is(err, pgperrors.ErrUnknownIssuer):
 		return "", ErrUnknownKey
 	case err != nil:
-		return "", fmt.Errorf("its signature does not hold: %w", err)
+		return "", fmt.Errorf("signature verification failed: %w", err)
 	}
 	return fmt.Sprintf("%s (%X)", e.PrimaryIdentity().Name, e.PrimaryKey.Fingerprint), nil
 }

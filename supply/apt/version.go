@@ -11,7 +11,7 @@ func Compare(a, b string) int {
 	return cmp.Or(comparePart(x[0], y[0]), comparePart(x[1], y[1]), comparePart(x[2], y[2]))
 }
 
-// parts are epoch, upstream's version and revision.
+// splitVersion returns the epoch, upstream version and Debian revision.
 func parts(v string) (p [3]string) {
 	if epoch, rest, ok := strings.Cut(v, ":"); ok {
 		p[0], v = epoch, rest
@@ -41,7 +41,8 @@ func comparePart(a, b string) int {
 	return 0
 }
 
-// weight orders by the first character: a tilde, then the end or a digit, letters, all others.
+// charOrder returns the sort key of the first character. A tilde sorts first, then the end of the string or a digit,
+// then letters, then all other characters.
 func weight(s string) int {
 	switch {
 	case s == "" || s[0] >= '0' && s[0] <= '9':

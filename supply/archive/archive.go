@@ -1,5 +1,5 @@
-// Package archive shows a directory or a tar file, compressed or not, as files that can be read again and again, without
-// unpacking them.
+// Package archive provides random access to the files of a directory or an optionally compressed tar archive, without
+// extracting them.
 package archive
 
 import (
@@ -22,36 +22,37 @@ import (
 	_ "crypto/sha256" // for digests
 )
 
-// mostFiles is more than a mirror of Debian has for one architecture, and less than a host.
+// maxFiles is large enough for a single-architecture Debian mirror, and small enough to reject a host's whole file
+// system.
 const mostFiles = 100_000
 
-// File is the content of one.
+// File provides random access to the content of a file.
 type File struct {
 	io.ReaderAt
 	Size int64
 }
 
-// Bytes is a File in memory.
+// Bytes returns a File backed by b.
 func Bytes(b []byte) File { return File{bytes.NewReader(b), int64(len(b))} }
 
-// Reader reads it from its beginning.
+// Reader returns a new reader positioned at the start of the file.
 func (f File) Reader() *io.SectionReader { return io.NewSectionReader(f, 0, f.Size) }
 
-// Digest reads it whole.
+// Digest reads the whole file and returns its SHA-256 digest.
 func (f File) Digest() (digest.Digest, error) { return digest.FromReader(f.Reader()) }
 
-// Small is its content, if that has no more than limit bytes.
+// ReadAll returns the file's content, or an error if it is larger than limit bytes.
 func (f File) Small(limit int64) ([]byte, error) {
 	if f.Size > limit {
-		return nil, fmt.Errorf("it has more than %d MiB", limit>>20)
+		return nil, fmt.Errorf("the file is larger than %d MiB", limit>>20)
 	}
 	return io.ReadAll(f.Reader())
 }
 
-// Tree has files by their paths, which have no leading slash or dot.
+// Tree maps relative paths, without a leading "/" or "./", to files.
 type Tree map[string]File
 
-// Opened is what must stay open while Files are read. The zero value is ready.
+// Opened owns the file descriptors behind the Files that its methods return. The zero value is ready to use.
 type Opened struct {
 	// Reserve is how many bytes Spool and Tar leave free in the temporary directory.
 	Reserve int64
@@ -62,21 +63,21 @@ type Opened struct {
 	spooled int64
 }
 
-// Close ends all Files that came of o.
+// Close closes all Files that were opened through o.
 func (o *Opened) Close() {
 	for _, f := range o.files {
-		_ = f.Close() // nothing that was written is wanted
+		_ = f.Close() // only temporary files were written
 	}
 }
 
-// File opens one on a disk.
+// File opens a regular file on disk.
 func (o *Opened) File(name string) (File, error) {
 	fi, err := os.Stat(name)
 	if err != nil {
 		return File{}, err
 	}
 	if !fi.Mode().IsRegular() {
-		return File{}, fmt.Errorf("%s is no file, nor a link to one", name)
+		return File{}, fmt.Errorf("%s is not a regular file or a link to one", name)
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -86,12 +87,12 @@ func (o *Opened) File(name string) (File, error) {
 	return File{f, fi.Size()}, nil
 }
 
-// hidden is what desktops leave on a stick beside the files.
+// isIgnored reports whether a name is a hidden file or metadata that operating systems leave on removable media.
 func hidden(name string) bool {
 	return strings.HasPrefix(name, ".") || name == "lost+found" || name == "System Volume Information" || name == "__MACOSX"
 }
 
-// Dir is the files below a directory.
+// Dir opens all regular files under a directory, recursively.
 func (o *Opened) Dir(dir string) (Tree, error) {
 	t := Tree{}
 	return t, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
@@ -101,7 +102,7 @@ func (o *Opened) Dir(dir string) (Tree, error) {
 		case name != "." && hidden(e.Name()) && e.IsDir():
 			return fs.SkipDir
 		case len(t) >= mostFiles:
-			return fmt.Errorf("it has more than %d files", mostFiles)
+			return fmt.Errorf("the directory contains more than %d files", mostFiles)
 		}
 		if fi, err := os.Stat(filepath.Join(dir, name)); err == nil && fi.Mode().IsRegular() && !hidden(e.Name()) {
 			t[name], err = o.File(filepath.Join(dir, name))
@@ -111,10 +112,10 @@ func (o *Opened) Dir(dir string) (Tree, error) {
 	})
 }
 
-// Decompressed reads a file of gzip, zstd or bzip2 as what it was; nil: it is none of these.
+// Decompressed returns a reader that decompresses a gzip, zstd or bzip2 file. It returns nil for any other format.
 func Decompressed(f File) (io.Reader, error) {
 	magic := make([]byte, 4)
-	_, _ = f.ReadAt(magic, 0) // a shorter one is none
+	_, _ = f.ReadAt(magic, 0) // a shorter file matches no magic number
 	switch {
 	case bytes.HasPrefix(magic, []byte{0x1f, 0x8b}):
 		return gzip.NewReader(f.Reader())
@@ -126,9 +127,9 @@ func Decompressed(f File) (io.Reader, error) {
 	return nil, nil
 }
 
-var errNotTar = errors.New("it is no tar file, or one that is damaged or cut off: copy it again")
+var errNotTar = errors.New("not a tar archive, or damaged or cut off: copy it again")
 
-// Tar is the files of an archive.
+// Tar returns the files of a tar archive. A compressed archive is first decompressed into a temporary file.
 func (o *Opened) Tar(f File) (Tree, error) {
 	plain, err := Decompressed(f)
 	if err == nil && plain != nil {
@@ -138,7 +139,7 @@ func (o *Opened) Tar(f File) (Tree, error) {
 		return nil, err
 	}
 	if err != nil {
-		return nil, fmt.Errorf("decompress it: %w", err)
+		return nil, fmt.Errorf("decompress the archive: %w", err)
 	}
 	t, links, at := Tree{}, map[string]string{}, f.Reader()
 	for r := tar.NewReader(at); ; {
@@ -156,7 +157,7 @@ func (o *Opened) Tar(f File) (Tree, error) {
 			t[name] = File{io.NewSectionReader(f, offset, h.Size), h.Size}
 		case h.Typeflag == tar.TypeLink:
 			links[name] = clean(h.Linkname)
-		case h.Typeflag == tar.TypeSymlink: // as docker save writes a layer that it has twice
+		case h.Typeflag == tar.TypeSymlink: // docker save writes duplicate layers as symlinks
 			links[name] = clean(path.Join(path.Dir(name), h.Linkname))
 		}
 	}

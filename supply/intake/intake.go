@@ -1,8 +1,8 @@
-// Package intake reads what an operator brings to the supply, and believes only what a trusted key has signed.
+// Package intake reads packages and image archives for import into the supply and verifies their signatures.
 //
-// A signed Release names files by their hashes: indexes, which name packages by theirs, and archives of images. So a file
-// is known by its bytes, wherever it lies and whatever it is called: a bundle, a part of Debian's mirror, and
-// /var/lib/apt/lists beside downloaded packages are all read alike.
+// A signed Release file lists the hashes of image archives and package indexes, and the indexes list the hashes of
+// packages. Files are therefore identified by content, not by path. This lets the same code read a bundle, a partial
+// Debian mirror, or /var/lib/apt/lists together with downloaded packages.
 package intake
 
 import (
@@ -27,12 +27,14 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// Delivery is what has been read and checked. Set Keys and Unsigned, Read each path, and Close it in the end.
+// Batch accumulates verified items for import. Set Keys and Unsigned, call Read for each path, and call Close when
+// done.
 type Delivery struct {
 	Keys apt.Keyring
-	// Unsigned takes files that no signature covers. It excuses none that a signature names otherwise.
+	// Unsigned accepts files that no signature covers. A file that differs from its signed hash is still rejected.
 	Unsigned bool
-	// Codename is that of the hosts' Debian. The supply is one repository, in which the packages of another would be upgrades.
+	// Codename is the hosts' Debian release. The supply is a single repository, so apt would treat packages from
+	// another release as upgrades.
 	Codename string
 
 	Items   []supply.Item
@@ -40,10 +42,11 @@ type Delivery struct {
 	Signers []string
 
 	archive.Opened
-	doubts []error // why a file may be without a signature that counts
+	doubts []error // problems that may explain why a file has no trusted signature
 }
 
-// Trust adds the keys in files, and in the files of directories. One that cannot be read is named when a key is missed.
+// Trust adds the keys from the given key files and directories. Unreadable key files are reported only if Read finds an
+// unsigned file.
 func (d *Delivery) Trust(paths ...string) {
 	for _, p := range paths {
 		files := []string{p}
@@ -67,13 +70,13 @@ func (d *Delivery) Trust(paths ...string) {
 	}
 }
 
-// Read takes a directory, an archive of one, a package or an archive of images.
+// Read verifies and adds a directory, a tar archive of a directory, a package or an image archive.
 func (d *Delivery) Read(ctx context.Context, name string) error {
 	had := len(d.Items)
 	d.Reserve = cmp.Or(d.Reserve, supply.Reserve) // the temporary directory is usually on the store's disk
 	err := d.read(ctx, name)
 	if err == nil && len(d.Items) == had {
-		err = errors.New("it has no package and no archive of images")
+		err = errors.New("no packages or image archives found")
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -108,7 +111,7 @@ func (d *Delivery) read(ctx context.Context, name string) error {
 	return d.images(t)
 }
 
-var errUnsigned = errors.New("no signature covers it: bring it in a bundle, or vouch for it with --unsigned")
+var errUnsigned = errors.New("not covered by a trusted signature: add it as part of a bundle, or accept it with --unsigned")
 
 func isPackage(name string) bool { return strings.EqualFold(path.Ext(name), ".deb") }
 
@@ -136,7 +139,7 @@ func (d *Delivery) tree(ctx context.Context, t archive.Tree) error {
 		control, vouched := word.files[digests[name]]
 		switch {
 		case !vouched && word.names[plainName(name)]:
-			err = errors.New("its bytes are not those that were signed: it is damaged, or was changed")
+			err = errors.New("content does not match the signed checksum: the file is damaged or was modified")
 		case !vouched && !d.Unsigned:
 			err = errUnsigned
 		case isPackage(name):
@@ -165,7 +168,7 @@ func (d *Delivery) add(i supply.Item, parts map[digest.Digest]archive.File) {
 	d.Items = append(d.Items, i)
 }
 
-// pack takes a package, which is asked itself where no index tells of it.
+// addPackage adds a package. If no index provided its control fields, they are read from the package file.
 func (d *Delivery) pack(ctx context.Context, f archive.File, sum digest.Digest, control apt.Paragraph) (err error) {
 	if control == "" {
 		if control, err = Control(ctx, f); err != nil {
@@ -179,7 +182,7 @@ func (d *Delivery) pack(ctx context.Context, f archive.File, sum digest.Digest, 
 	return err
 }
 
-// Control is what a package says of itself. One that dpkg could not unpack is refused.
+// Control returns the control fields of a .deb file. It fails if dpkg-deb cannot unpack the file.
 func Control(ctx context.Context, deb archive.File) (apt.Paragraph, error) {
 	var control, why bytes.Buffer
 	for _, args := range [][]string{{"--fsys-tarfile"}, {"--field"}} {
@@ -188,7 +191,7 @@ func Control(ctx context.Context, deb archive.File) (apt.Paragraph, error) {
 			c.Stdout = &control
 		}
 		if err := c.Run(); err != nil {
-			return "", fmt.Errorf("it is no Debian package, or a damaged one: %w: %s", err, bytes.TrimSpace(why.Bytes()))
+			return "", fmt.Errorf("not a valid Debian package: %w: %s", err, bytes.TrimSpace(why.Bytes()))
 		}
 	}
 	return apt.Paragraph(control.String()), nil
@@ -200,7 +203,7 @@ func (d *Delivery) archive(f archive.File) error {
 		return err
 	}
 	if !oci.IsArchive(t) {
-		return errors.New("it is no archive of images; if it is a bundle, name it by itself")
+		return errors.New("not an image archive; if it is a bundle, pass it as a separate argument")
 	}
 	return d.images(t)
 }

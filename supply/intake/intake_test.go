@@ -31,7 +31,7 @@ func signed(t *testing.T, secret string, all ...apt.File) []byte {
 	return b
 }
 
-// read is the names of what a path has, with the key of "trusted".
+// readItemNames reads path, trusting the key derived from the secret "trusted", and returns the sorted item names.
 func read(t *testing.T, path string, unsigned bool) (string, error) {
 	key, err := apt.NewKey("maker", []byte("trusted"))
 	Must(t, err)
@@ -47,7 +47,7 @@ func read(t *testing.T, path string, unsigned bool) (string, error) {
 	for _, i := range d.Items {
 		for sum := range i.Blobs {
 			if is, err := d.Blobs[sum].Digest(); is != sum {
-				t.Errorf("%s has %s for %s (%v)", i.Name, is, sum, err)
+				t.Errorf("%s: got blob digest %s, want %s (%v)", i.Name, is, sum, err)
 			}
 		}
 		names = append(names, i.Name)
@@ -84,7 +84,7 @@ func TestABundleIsTakenOnlyAsItWasSigned(t *testing.T) {
 	whole := files{"b/shop_1.0_all.deb": deb, "b/images/shop.tar": image, "b/Packages": index, "b/InRelease": signed(t, "trusted", all...), "b/._shop_1.0_all.deb": {0}}
 	for _, path := range []string{Dir(t, whole), file(t, "b.tar", Tar(t, whole)), file(t, "B.TGZ", zipped(t, Tar(t, whole)))} {
 		if got, err := read(t, path, false); got != "example.com/shop:1 shop_1.0_all" {
-			t.Errorf("%s: %q, %v", path, got, err)
+			t.Errorf("%s: got %q, %v; want the image and the package", path, got, err)
 		}
 	}
 	for _, c := range []struct {
@@ -93,15 +93,15 @@ func TestABundleIsTakenOnlyAsItWasSigned(t *testing.T) {
 		want      string
 		excusable bool
 	}{
-		{"b/shop_1.0_all.deb", flipped(deb), "shop_1.0_all.deb: its bytes are not those that were signed", false},
-		{"b/images/shop.tar", flipped(image), "images/shop.tar: its bytes are not those that were signed", false},
-		{"b/Packages", flipped(index), "Packages: its bytes are not those that were signed", false},
-		{"b/InRelease", flipped(whole["b/InRelease"]), "InRelease: its signature does not hold", false},
-		{"b/shop_1.0_all.deb", nil, "lacks b/shop_1.0_all.deb", false},
-		{"b/images/shop.tar", nil, "lacks b/images/shop.tar", false},
-		{"b/InRelease", signed(t, "stranger", all...), "no key that is trusted here", true},
-		{"b/InRelease", nil, "no signature covers it", true},
-		{"stray.deb", stray, "stray.deb: no signature covers it", true},
+		{"b/shop_1.0_all.deb", flipped(deb), "shop_1.0_all.deb: content does not match the signed checksum", false},
+		{"b/images/shop.tar", flipped(image), "images/shop.tar: content does not match the signed checksum", false},
+		{"b/Packages", flipped(index), "Packages: content does not match the signed checksum", false},
+		{"b/InRelease", flipped(whole["b/InRelease"]), "InRelease: signature verification failed", false},
+		{"b/shop_1.0_all.deb", nil, "missing b/shop_1.0_all.deb", false},
+		{"b/images/shop.tar", nil, "missing b/images/shop.tar", false},
+		{"b/InRelease", signed(t, "stranger", all...), "not signed by a trusted key", true},
+		{"b/InRelease", nil, "not covered by a trusted signature", true},
+		{"stray.deb", stray, "stray.deb: not covered by a trusted signature", true},
 	} {
 		changed := maps.Clone(whole)
 		if changed[c.name] = c.b; c.b == nil {
@@ -135,15 +135,15 @@ func TestPackagesOfDebianComeWithItsLists(t *testing.T) {
 			"lists/other_InRelease": signed(t, "stranger")},
 	} {
 		if got, err := read(t, Dir(t, tree), false); got != "libx_1:2.0-1_all" {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: got %q, %v; want the package libx", name, got, err)
 		}
 		for file := range tree {
 			if isPackage(file) {
 				tree[file] = flipped(deb)
 			}
 		}
-		if _, err := read(t, Dir(t, tree), true); err == nil || !strings.Contains(err.Error(), "2.0-1_all.deb: its bytes are not") {
-			t.Errorf("%s, changed: %v", name, err)
+		if _, err := read(t, Dir(t, tree), true); err == nil || !strings.Contains(err.Error(), "2.0-1_all.deb: content does not match") {
+			t.Errorf("%s with a modified package: got %v, want a checksum error", name, err)
 		}
 	}
 }
@@ -157,7 +157,7 @@ func TestPackagesOfAnotherDebianAreRefused(t *testing.T) {
 		release, err := key.Sign(append([]byte(fields), apt.Release("Debian", apt.Epoch, listed("main/Packages", index))...))
 		Must(t, err)
 		if _, err := read(t, Dir(t, files{"InRelease": release, "main/Packages": index, "libx_2_all.deb": deb}), false); taken != (err == nil) || !taken && !strings.Contains(err.Error(), "would replace") {
-			t.Errorf("%s: %v", fields, err)
+			t.Errorf("%s: got %v, want accepted = %t", fields, err, taken)
 		}
 	}
 }
@@ -171,21 +171,21 @@ func TestArchivesOfImagesAreHeldAgainstTheirDigests(t *testing.T) {
 	for layer, tree := range map[string]files{"blobs/sha256/" + image.Layer.Digest.Encoded(): image.Layout(t, "shop:1"), "x/layer.tar": saved([]byte("layer")), config: saved(zipped(t, []byte("layer")))} {
 		path := file(t, "shop.tar", Tar(t, tree))
 		if got, err := read(t, path, true); got != "docker.io/library/shop:1" {
-			t.Errorf("%s: %q, %v", layer, got, err)
+			t.Errorf("%s: got %q, %v; want the image shop:1", layer, got, err)
 		}
 		if _, err := read(t, path, false); !errors.Is(err, errUnsigned) {
 			t.Errorf("%s without a signature: got %v, want %v", layer, err, errUnsigned)
 		}
 		tree[layer] = bytes.ToUpper(tree[layer])
 		if _, err := read(t, file(t, "shop.tar", Tar(t, tree)), true); err == nil || !strings.Contains(err.Error(), "shop:1") {
-			t.Errorf("%s changed: %v", layer, err)
+			t.Errorf("modified %s: got %v, want an error that names the image", layer, err)
 		}
 	}
 	if _, err := read(t, file(t, "shop.tar", Tar(t, image.Layout(t, "latest"))), true); err == nil || !strings.Contains(err.Error(), "no image with a name") {
-		t.Errorf("with a tag alone: %v", err)
+		t.Errorf("tag without a repository: got %v, want an error about the missing name", err)
 	}
 	deb, _ := Deb(t, "shop", "1")
-	if _, err := read(t, file(t, "shop.deb", deb[:len(deb)-20]), true); err == nil || !strings.Contains(err.Error(), "no Debian package, or a damaged one") {
-		t.Errorf("a truncated package: got %v, want an error with \"no Debian package, or a damaged one\"", err)
+	if _, err := read(t, file(t, "shop.deb", deb[:len(deb)-20]), true); err == nil || !strings.Contains(err.Error(), "not a valid Debian package") {
+		t.Errorf("a truncated package: got %v, want an error with \"not a valid Debian package\"", err)
 	}
 }

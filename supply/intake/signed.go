@@ -20,16 +20,16 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// largestRelease is some times Debian's.
+// maxReleaseSize is several times the size of Debian's Release file.
 const largestRelease = 8 << 20
 
-// word is what trusted keys have signed, of the files that are there.
+// signedFiles records which of the input files are covered by a trusted signature.
 type word struct {
-	files map[digest.Digest]apt.Paragraph // "": an archive
-	names map[string]bool                 // by plainName, whatever their bytes
+	files map[digest.Digest]apt.Paragraph // control fields by digest; empty for an image archive
+	names map[string]bool                 // the canonicalName of each signed file, to detect modified content
 }
 
-// plainName is that of a file without its directory, and of a package without the epoch that apt's cache adds.
+// canonicalName returns a file's base name without the epoch that apt's cache adds to package file names.
 func plainName(name string) string {
 	name = path.Base(name)
 	if plain, err := url.PathUnescape(name); err == nil {
@@ -43,7 +43,8 @@ func plainName(name string) string {
 
 func sha256(hex string) digest.Digest { return digest.NewDigestFromEncoded(digest.SHA256, hex) }
 
-// signed follows each signature in t to the files that it names.
+// verifySignatures verifies every Release file in t and returns the files that they cover, directly or through an
+// index.
 func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]digest.Digest) (word, error) {
 	w := word{map[digest.Digest]apt.Paragraph{}, map[string]bool{}}
 	wanted, called := map[digest.Digest]bool{}, map[string]bool{}
@@ -52,16 +53,16 @@ func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]
 	}
 	names := slices.Sorted(maps.Keys(t))
 	indexes := map[digest.Digest]bool{}
-	whole := map[string]bool{} // flat repositories, as bundles are: nothing of them may be missing
+	whole := map[string]bool{} // files of flat repositories such as bundles, which must be complete
 	for _, name := range names {
 		release, err := d.release(t, name)
 		if errors.Is(err, apt.ErrUnknownKey) {
-			d.doubts = append(d.doubts, fmt.Errorf("%s: %w: if you trust its maker, put their key into /etc/controld/keyrings", name, err))
+			d.doubts = append(d.doubts, fmt.Errorf("%s: %w: if you trust the publisher, put their key into /etc/controld/keyrings", name, err))
 		} else if err != nil {
 			return w, fmt.Errorf("%s: %w", name, err)
 		}
 		if code, _, _ := strings.Cut(release.Get("Codename"), "-"); release.Get("NotAutomatic") == "yes" || strings.HasPrefix(release.Get("Origin"), "Debian") && code != d.Codename {
-			d.doubts = append(d.doubts, fmt.Errorf("%s: its packages are of %s, and would replace those of %s on every host", name, release.Get("Codename"), d.Codename))
+			d.doubts = append(d.doubts, fmt.Errorf("%s: its packages are for %s and would replace the %s packages on every host", name, release.Get("Codename"), d.Codename))
 			continue
 		}
 		files := apt.Files(release)
@@ -87,7 +88,7 @@ func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]
 		}
 		index, err := d.index(ctx, name, t[name], indexes)
 		if err == nil && index == nil && whole[name] {
-			err = errors.New("its bytes are not those that were signed: it is damaged, or was changed")
+			err = errors.New("content does not match the signed checksum: the file is damaged or was modified")
 		}
 		if err != nil {
 			return w, fmt.Errorf("%s: %w", name, err)
@@ -114,10 +115,10 @@ func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]
 }
 
 func lacks(name string) error {
-	return fmt.Errorf("it lacks %s, which was signed with the rest: copy it again", name)
+	return fmt.Errorf("missing %s, which the signature lists: copy the bundle again", name)
 }
 
-// release is the text of a file if that is a signed Release; "": it is none.
+// verifyRelease verifies a signed Release or InRelease file and returns its text. It returns "" for any other file.
 func (d *Delivery) release(t archive.Tree, name string) (text apt.Paragraph, err error) {
 	detached, isDetached := t[name+".gpg"]
 	if !strings.HasSuffix(name, "InRelease") && (!strings.HasSuffix(name, "Release") || !isDetached) {
@@ -146,7 +147,8 @@ func (d *Delivery) release(t archive.Tree, name string) (text apt.Paragraph, err
 	return text, nil
 }
 
-// index reads a file if it is a signed index, as it is or decompressed; nil: it is none.
+// openIndex returns the decompressed content of a Packages index if its compressed or decompressed digest is signed,
+// and nil otherwise.
 func (d *Delivery) index(ctx context.Context, name string, f archive.File, signed map[digest.Digest]bool) (io.Reader, error) {
 	sum, err := f.Digest()
 	if err != nil {
@@ -154,7 +156,7 @@ func (d *Delivery) index(ctx context.Context, name string, f archive.File, signe
 	}
 	is := signed[sum]
 	if ext := path.Ext(name); slices.Contains([]string{".gz", ".xz", ".lz4", ".zst", ".bz2"}, ext) && (is || ext == ".lz4" || ext == ".gz") {
-		// apt keeps its lists compressed in a way of its own.
+		// apt recompresses the lists that it downloads, so only their decompressed digest is signed.
 		if f, err = d.decompress(ctx, f, ext); err != nil && is {
 			return nil, err
 		} else if err == nil {
@@ -168,7 +170,7 @@ func (d *Delivery) index(ctx context.Context, name string, f archive.File, signe
 	return f.Reader(), nil
 }
 
-// decompress has apt do it, which knows all of its ways, by the end of a file's name.
+// decompress runs apt-helper, which supports all of apt's compression formats and selects one by file extension.
 func (d *Delivery) decompress(ctx context.Context, f archive.File, ext string) (archive.File, error) {
 	dir, err := os.MkdirTemp("", "tripod-")
 	if err != nil {
@@ -186,12 +188,12 @@ func (d *Delivery) decompress(ctx context.Context, f archive.File, ext string) (
 		err = c.Start()
 	}
 	if err != nil {
-		return f, fmt.Errorf("decompress it: %w", err)
+		return f, fmt.Errorf("decompress the index: %w", err)
 	}
 	plain, err := d.Spool(io.LimitReader(out, 1<<30))
-	_ = out.Close() // ends one that has more to say
+	_ = out.Close() // stops apt-helper if its output exceeds the limit
 	if err := errors.Join(err, c.Wait()); err != nil {
-		return f, fmt.Errorf("decompress it: %w", err)
+		return f, fmt.Errorf("decompress the index: %w", err)
 	}
 	return plain, nil
 }

@@ -14,14 +14,15 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// Image is one of an archive. Each part is what its digest says.
+// Image is an image read from an archive. Root is its top-level manifest, and Parts holds its blobs, each verified
+// against its digest.
 type Image struct {
 	Name  string
 	Root  digest.Digest
 	Parts map[digest.Digest]archive.File
 }
 
-// IsArchive tells whether files are an image layout, or what docker save writes.
+// IsArchive reports whether t is an OCI image layout or a docker save archive.
 func IsArchive(t archive.Tree) bool {
 	_, layout := t[v1.ImageLayoutFile]
 	_, saved := t["manifest.json"]
@@ -46,7 +47,7 @@ func Read(t archive.Tree) (images []Image, err error) {
 func readJSON(t archive.Tree, name string, v any) error {
 	f, ok := t[name]
 	if !ok {
-		return fmt.Errorf("it lacks %s", name)
+		return fmt.Errorf("missing %s", name)
 	}
 	b, err := f.Small(LargestManifest)
 	if err == nil {
@@ -58,13 +59,13 @@ func readJSON(t archive.Tree, name string, v any) error {
 	return nil
 }
 
-// layout implements Blobs.
+// layout implements Blobs for an OCI image layout, verifying each blob on first use.
 type layout struct {
 	files   archive.Tree
 	checked map[digest.Digest]archive.File
 }
 
-var errChanged = errors.New("its bytes are not those of its digest: the archive is damaged, or was changed")
+var errChanged = errors.New("content does not match its digest: the archive is damaged or was modified")
 
 func (l layout) Size(d digest.Digest) (int64, error) {
 	if f, ok := l.checked[d]; ok {

@@ -1,5 +1,4 @@
-// Package oci has the formats of container images: their names, manifests and archives. The source is the Open Container
-// Initiative's image specification 1.1.
+// Package oci parses container image references, manifests and archives, following the OCI image specification 1.1.
 package oci
 
 import (
@@ -17,10 +16,10 @@ import (
 	_ "crypto/sha512"
 )
 
-// LargestManifest is what every registry is to take.
+// LargestManifest is the maximum manifest size in bytes. It is the size that every registry is expected to accept.
 const LargestManifest = 4 << 20
 
-// Manifest is that of an image, or an index of such.
+// Manifest is an image manifest or an image index.
 type Manifest struct {
 	SchemaVersion int             `json:"schemaVersion"`
 	MediaType     string          `json:"mediaType,omitempty"`
@@ -29,10 +28,10 @@ type Manifest struct {
 	Manifests     []v1.Descriptor `json:"manifests,omitempty"`
 }
 
-// Parse reads a manifest, and gives it the media type that it may lack.
+// Parse decodes a manifest or index, and infers its media type if that is missing.
 func Parse(b []byte) (m Manifest, err error) {
 	if json.Unmarshal(b, &m) != nil || m.SchemaVersion != 2 || m.Config == nil && m.Manifests == nil {
-		return m, errors.New("it is no manifest or index of schema 2")
+		return m, errors.New("not a schema 2 manifest or index")
 	}
 	if m.Config != nil {
 		m.MediaType = cmp.Or(m.MediaType, v1.MediaTypeImageManifest)
@@ -41,33 +40,36 @@ func Parse(b []byte) (m Manifest, err error) {
 	return m, nil
 }
 
-// Valid refuses a digest that is neither SHA-256 nor SHA-512, and so one that could be a path.
+// Valid returns an error unless d is a well-formed SHA-256 or SHA-512 digest. A valid digest is safe to use in a file
+// path.
 func Valid(d digest.Digest) error {
 	if d.Validate() != nil || d.Algorithm() != digest.SHA256 && d.Algorithm() != digest.SHA512 {
-		return fmt.Errorf("%.80q is no digest of the form sha256:HEX or sha512:HEX", string(d))
+		return fmt.Errorf("%.80q is not a digest of the form sha256:HEX or sha512:HEX", string(d))
 	}
 	return nil
 }
 
-// Blobs is where the parts of images are. For one that is not there the error is fs.ErrNotExist.
+// Blobs is a source of image blobs. Its methods return fs.ErrNotExist for a missing blob.
 type Blobs interface {
 	Size(digest.Digest) (int64, error)
 	Manifest(digest.Digest) ([]byte, error)
 }
 
-// Name is an image's name as containerd asks for it: REGISTRY/PATH:TAG, or REGISTRY/PATH@DIGEST where it has a digest.
+// Name normalizes an image reference as containerd does: to REGISTRY/PATH@DIGEST if it has a digest, and otherwise to
+// REGISTRY/PATH:TAG.
 func Name(image string) (string, error) {
 	named, err := reference.ParseDockerRef(image)
 	if err != nil {
-		return "", fmt.Errorf("%.200q is no name of an image: %w", image, err)
+		return "", fmt.Errorf("invalid image reference %.200q: %w", image, err)
 	}
 	return named.String(), nil
 }
 
-// Local is the registry of images that are pushed without one.
+// Local is the registry host given to images whose push path does not include one.
 const Local = "tripod.local"
 
-// Pushed is the name of what was pushed to a peer with this path: that begins with its registry, or is below Local.
+// Pushed returns the repository name for a push to path. A path that does not start with a registry host is placed
+// under Local.
 func Pushed(path string) string {
 	if first, _, more := strings.Cut(path, "/"); more && strings.Contains(first, ".") {
 		return path
@@ -75,7 +77,7 @@ func Pushed(path string) string {
 	return Local + "/" + path
 }
 
-// Repository is a Name without its tag or digest.
+// Repository returns an image reference without its tag or digest.
 func Repository(name string) string {
 	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil {

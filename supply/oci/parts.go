@@ -82,9 +82,9 @@ func (w *walker) walk(d digest.Digest, depth int) error {
 		case errors.Is(err, fs.ErrNotExist) && len(l.URLs) > 0: // a foreign layer, which is served elsewhere
 			continue
 		case err != nil:
-			return fmt.Errorf("its part %s: %w", l.Digest, err)
+			return fmt.Errorf("blob %s: %w", l.Digest, err)
 		case size != l.Size:
-			return fmt.Errorf("its part %s has %d bytes, not %d", l.Digest, size, l.Size)
+			return fmt.Errorf("blob %s has %d bytes, not %d", l.Digest, size, l.Size)
 		}
 		own[l.Digest] = size
 	}

@@ -62,13 +62,13 @@ func (s saved) image(t archive.Tree) (Image, error) {
 		return image, fmt.Errorf("%s: %w", s.Config, errChanged)
 	}
 	if len(config.RootFS.DiffIDs) != len(s.Layers) {
-		return image, errors.New("it has other layers than its configuration says")
+		return image, errors.New("the number of layers does not match the image configuration")
 	}
 	m := Manifest{SchemaVersion: 2, MediaType: v1.MediaTypeImageManifest, Config: &own}
 	for i, name := range s.Layers {
 		f, ok := t[name]
 		if !ok {
-			return image, fmt.Errorf("it lacks %s", name)
+			return image, fmt.Errorf("missing %s", name)
 		}
 		layer, err := part(f, v1.MediaTypeImageLayer)
 		if err == nil && layer.Digest != config.RootFS.DiffIDs[i] {
@@ -88,7 +88,7 @@ func (s saved) image(t archive.Tree) (Image, error) {
 	return image, err
 }
 
-// compressed is the media type of a layer that is want when it is decompressed.
+// compressedLayerType verifies that a layer decompresses to the digest want, and returns its media type.
 func compressed(f archive.File, want digest.Digest) (string, error) {
 	plain, err := archive.Decompressed(f)
 	if plain == nil || err != nil {

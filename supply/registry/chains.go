@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// worthRelaying is the size from which a blob takes longer than one more connection.
+	// minRelaySize is the blob size above which the transfer takes longer than an extra connection.
 	worthRelaying = 4 << 20
-	// together is how long after a node another one counts as pulling at the same time.
+	// chainWindow is the longest gap between two pulls that still count as concurrent.
 	together = 30 * time.Second
-	// longestChain bounds how many wait for the slowest link among them.
+	// maxChainLength limits how many nodes one slow link can delay.
 	longestChain = 32
 )
 
-// chains send nodes that want one blob at the same time each to the one before it, which hands on what it gets as it
-// comes (supply/relay). So every link carries the blob once in each direction, however many pull it.
+// relayChains redirects each node that pulls a blob concurrently to the previous such node, which streams the blob
+// while still downloading it (supply/relay). Each link thus carries the blob once per direction, however many nodes
+// pull it.
 type chains struct {
 	mu  sync.Mutex
 	all map[digest.Digest]chain
@@ -30,8 +31,8 @@ type chain struct {
 	last   time.Time
 }
 
-// next is the relay that a node is to ask; "": the peer gives it the blob. That it does for one that asks again, whose relay
-// has failed it.
+// next appends a node's relay URL to the blob's chain and returns the URL to redirect the node to, or "" if the peer
+// should serve the blob itself. A node that asks twice is served directly, because its upstream relay has failed.
 func (c *chains) next(d digest.Digest, relay string) (before string) {
 	if relay == "" {
 		return ""

@@ -66,7 +66,7 @@ func (s *Server) tags(q request) error {
 		}
 	}
 	if !known {
-		return refuse(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no image of %s", q.repository)
+		return refuse(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no images in repository %s", q.repository)
 	}
 	reply(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": page(q.w, q.Request, tags)})
 	return nil

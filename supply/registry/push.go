@@ -27,7 +27,7 @@ func (q request) standing(u *supply.Upload) {
 	q.w.Header().Set("Range", fmt.Sprintf("0-%d", max(u.Size()-1, 0)))
 }
 
-// upload takes a blob, at once or in pieces. It stays on this peer until a manifest names it.
+// upload handles monolithic and chunked blob uploads. The blob is not replicated until a manifest references it.
 func (s *Server) upload(q request) (err error) {
 	shelf, query := s.Keeper.Shelf, q.URL.Query()
 	var u *supply.Upload
@@ -49,7 +49,7 @@ func (s *Server) upload(q request) (err error) {
 			return err
 		}
 	} else if u = shelf.Resume(q.last); u == nil {
-		return refuse(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN", "this peer has no such upload: begin it again")
+		return refuse(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN", "this peer has no such upload: restart the upload")
 	}
 	defer u.Pause()
 	switch q.Method {
@@ -64,7 +64,7 @@ func (s *Server) upload(q request) (err error) {
 	}
 	if from, _, ok := strings.Cut(strings.TrimPrefix(q.Header.Get("Content-Range"), "bytes "), "-"); ok && from != strconv.FormatInt(u.Size(), 10) {
 		q.standing(u)
-		return refuse(http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID", "the upload has %d bytes, and this piece begins at %.20s", u.Size(), from)
+		return refuse(http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID", "the upload has %d bytes, but this chunk starts at %.20s", u.Size(), from)
 	}
 	if err := u.Append(q.Body); err != nil {
 		if errors.Is(err, supply.ErrFull) {
@@ -87,7 +87,8 @@ func (s *Server) upload(q request) (err error) {
 	return nil
 }
 
-// pendingManifest adds a manifest that is not stored yet to the blobs of the shelf, so that a refused one leaves nothing behind.
+// pendingManifest overlays a manifest that is not stored yet on the stored blobs, so that a rejected manifest leaves
+// nothing behind.
 type pendingManifest struct {
 	shelf
 	digest  digest.Digest
@@ -101,14 +102,14 @@ func (p pendingManifest) Manifest(d digest.Digest) ([]byte, error) {
 	return p.shelf.Manifest(d)
 }
 
-// putManifest makes an image of what was uploaded. It answers when a majority has it.
+// putManifest adds an image made of previously uploaded blobs. It responds once a quorum of peers has the image.
 func (s *Server) putManifest(q request) error {
 	b, err := io.ReadAll(io.LimitReader(q.Body, oci.LargestManifest+1))
 	if err != nil {
 		return err
 	}
 	if len(b) > oci.LargestManifest {
-		return refuse(http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", "a manifest has %d MiB at most", oci.LargestManifest>>20)
+		return refuse(http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", "the manifest exceeds the limit of %d MiB", oci.LargestManifest>>20)
 	}
 	i := supply.Item{Name: q.name(), Root: digest.FromBytes(b)}
 	if _, err := oci.Name(i.Name); err != nil {

@@ -1,9 +1,10 @@
-// Package registry serves the supply's images by the OCI distribution specification 1.1: pull, push, tags, referrers.
+// Package registry is the built-in OCI registry. It serves the supply's images according to the distribution
+// specification 1.1: pull, push, tags and referrers.
 //
-// It stands in for every registry. An image keeps the name that it has in the world: containerd says whose mirror it asks
-// (?ns=docker.io), and others put that before the path (/v2/docker.io/library/nginx). A path without a registry is below
-// oci.Local. Who may ask is decided before this package, by the path alone, so ?ns= cannot redirect a write. The blobs of
-// packages share the shelf with those of images, and are never served here.
+// It acts as a mirror of every registry, so images keep their original names. containerd passes the upstream registry
+// as a parameter (?ns=docker.io), and other clients prefix the path with it (/v2/docker.io/library/nginx). A path
+// without a registry belongs to oci.Local. The caller authorizes requests by path alone, so ?ns= is not allowed to
+// redirect a write. Package blobs share the blob store with image blobs, but are never served here.
 package registry
 
 import (
@@ -26,24 +27,25 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// Path is where it answers.
+// Path is the URL prefix of the registry API.
 const Path = "/v2/"
 
 // Server is the registry of one peer.
 type Server struct {
 	Keeper *supply.Keeper
-	// Port is that of the peers.
+	// Port is the port on which peers serve the registry.
 	Port int
-	// Relay is where the node that asks will give blobs to others, as a URL that a digest follows; "": it is no such node.
+	// Relay returns the URL prefix at which the requesting node relays blobs by digest, or "" if the client is not a
+	// relaying node.
 	Relay func(*http.Request) string
-	// User names who asks, for the journal.
+	// User returns the name of the requesting user, for logging.
 	User func(*http.Request) string
 	Log  *slog.Logger
 
 	chains chains
 }
 
-// refusal is an error in the specification's words.
+// apiError is an error with an HTTP status and an error code from the distribution specification.
 type refusal struct {
 	status int
 	code   string
@@ -54,13 +56,13 @@ func refuse(status int, code, format string, args ...any) error {
 	return refusal{status, code, fmt.Errorf(format, args...)}
 }
 
-// request is one about a repository.
+// request is a parsed request for one repository.
 type request struct {
 	*http.Request
 	w          http.ResponseWriter
-	path       string // of the repository, as it was asked for
+	path       string // the repository as written in the URL
 	repository string
-	last       string // digest, tag or upload
+	last       string // digest, tag or upload ID
 }
 
 var route = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags|referrers)/([^/]*)$`)
@@ -83,7 +85,7 @@ func reply(w http.ResponseWriter, status int, v any) { replyAs(w, status, "appli
 func replyAs(w http.ResponseWriter, status int, mediaType string, v any) {
 	w.Header().Set("Content-Type", mediaType)
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // who went away needs no answer
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
@@ -96,7 +98,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
 	case reads && r.URL.Path == Path+"_catalog":
 		return s.catalog(w, r)
 	case m == nil:
-		return refuse(http.StatusNotFound, "UNSUPPORTED", "this registry has nothing at %s", r.URL.Path)
+		return refuse(http.StatusNotFound, "UNSUPPORTED", "unknown registry endpoint %s", r.URL.Path)
 	}
 	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), last: m[3]}
 	if !reads && q.repository != oci.Pushed(q.path) {
@@ -124,10 +126,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
 	case kind == "tags" && reads && q.last == "list":
 		return s.tags(q)
 	}
-	return refuse(http.StatusMethodNotAllowed, "UNSUPPORTED", "this registry does not take %s there; `controld supply remove` removes images", r.Method)
+	return refuse(http.StatusMethodNotAllowed, "UNSUPPORTED", "method %s is not supported on this endpoint; use `controld supply remove` to remove images", r.Method)
 }
 
-// repository is the one that a path means. Pods may name an image as it was pushed, by the address of a peer.
+// repository returns the full repository name for a URL path and ?ns= value. A peer's own address does not count as an
+// upstream registry, so pods can use the reference that an image was pushed with.
 func (s *Server) repository(path, mirrored string) string {
 	if at, err := netip.ParseAddrPort(mirrored); mirrored == "" || err == nil && int(at.Port()) == s.Port {
 		return oci.Pushed(path)
@@ -142,13 +145,13 @@ func (q request) name() string {
 	return q.repository + ":" + q.last
 }
 
-// exposes reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other blob
-// on the shelf may be an application package with Secrets, even one that the catalog does not list at the moment.
+// exposes reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other
+// stored blob may be an application package with Secrets, even one that the catalog does not currently list.
 func (s *Server) exposes(c *supply.Catalog, d digest.Digest) bool {
 	return c.IsImageBlob(d) || s.Keeper.Shelf.IsPushed(d)
 }
 
-// shelf implements oci.Blobs for the blobs that the registry exposes.
+// exposedBlobs implements oci.Blobs for the blobs that the registry exposes.
 type shelf struct {
 	open func(digest.Digest) (*supply.Blob, error)
 }
@@ -203,7 +206,7 @@ func (s *Server) manifest(q request) error {
 	h.Set("Content-Type", m.MediaType)
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	h.Set("Docker-Content-Digest", d.String())
-	_, _ = q.w.Write(b) // who went away needs no answer
+	_, _ = q.w.Write(b) // fails only if the client has disconnected
 	return nil
 }
 
@@ -219,7 +222,7 @@ func (s *Server) blob(q request) error {
 		}
 	}
 	size, listed := c.Blobs[d], c.IsImageBlob(d)
-	if q.Method == http.MethodHead && !listed && s.exposes(c, d) { // one who pushes will not send it again
+	if q.Method == http.MethodHead && !listed && s.exposes(c, d) { // retain the blob, because a pushing client will now skip its upload
 		s.Keeper.Shelf.Await(d)
 	}
 	relayable := listed && d.Algorithm() == digest.SHA256 // nodes relay no other digests

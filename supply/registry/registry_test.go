@@ -61,7 +61,7 @@ func TestWhatIsPushedToOnePeerIsPulledFromAny(t *testing.T) {
 		_, err = oras.Copy(t.Context(), from, "1", at(first, path), "1", oras.DefaultCopyOptions)
 		Must(t, err)
 		if got, err := oras.Copy(t.Context(), at(last, path), "1", memory.New(), "1", oras.DefaultCopyOptions); got.Digest != index.Digest {
-			t.Errorf("%s: %v, %v", path, got, err)
+			t.Errorf("%s: got %v, %v; want the pushed index", path, got, err)
 		}
 	}
 	for path, want := range map[string]int{
@@ -71,7 +71,7 @@ func TestWhatIsPushedToOnePeerIsPulledFromAny(t *testing.T) {
 		"other/manifests/" + image.Root.Digest.String(): 404, "other/tags/list": 404, "team/shop/blobs/sha256:..": 404, "Team/manifests/1": 400,
 	} {
 		if resp, text := ask(t, "GET", last+Path+path, ""); resp.StatusCode != want {
-			t.Errorf("%s: %s %s", path, resp.Status, text)
+			t.Errorf("%s: got %s %s, want %d", path, resp.Status, text, want)
 		}
 	}
 }
@@ -95,11 +95,11 @@ func TestAnUploadInPieces(t *testing.T) {
 		{"POST", url + Path + "a/blobs/uploads/?digest=" + d, strings.Repeat("x", 1<<20), "", 507},
 	} {
 		if resp, text := ask(t, c.method, c.url, c.body, "Content-Range", c.at); resp.StatusCode != c.want {
-			t.Errorf("%s %s: %s %s", c.method, c.url, resp.Status, text)
+			t.Errorf("%s %s: got %s %s, want %d", c.method, c.url, resp.Status, text, c.want)
 		}
 	}
 	if c, _ := p.Catalog(); len(c.Items) != 0 {
-		t.Errorf("it has %v", c.Items)
+		t.Errorf("got items %v, want none", c.Items)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestNodesThatPullAtOnceAreAChain(t *testing.T) {
 	for _, c := range [][2]string{{"https://a/", ""}, {"https://b/", "https://a/"}, {"", ""}, {"https://c/", "https://b/"}, {"https://c/", ""}, {"https://d/", "https://c/"}} {
 		resp, text := ask(t, "GET", url+image.Layer.Digest.String(), "", "Relay", c[0])
 		if to := strings.TrimSuffix(resp.Header.Get("Location"), image.Layer.Digest.String()); to != c[1] || to == "" && len(text) != worthRelaying {
-			t.Errorf("%q is sent to %q, and gets %d bytes", c[0], to, len(text))
+			t.Errorf("node %q: got redirect %q and %d bytes, want redirect %q (or the whole blob if empty)", c[0], to, len(text), c[1])
 		}
 	}
 }

@@ -16,21 +16,23 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// MirrorsFile is read by containerd at each pull from a registry that has no such file of its own.
+// MirrorsFile is containerd's default hosts.toml. containerd reads it on every pull from a registry that has no
+// hosts.toml of its own.
 const MirrorsFile = "/etc/containerd/certs.d/_default/hosts.toml"
 
 const mark = "# Written by noded."
 
-// Mirrors has containerd ask the peers before any registry.
+// Mirrors configures the peers as containerd's mirrors for all registries.
 type Mirrors struct {
 	File string
-	// CA and Client are the node's files; the latter has certificate and key.
+	// CA is the path of the CA certificate, and Client the path of the node's client certificate and key.
 	CA, Client string
-	// Runtime is containerd's version, as a Node has it.
+	// Runtime is the container runtime version in the format of the Node status, such as containerd://1.7.2.
 	Runtime string
 }
 
-// Nearest orders peers: that of this host, those of its networks, the others. Among equals each node has its own order.
+// Nearest sorts peers by proximity: the peer on this host, then peers on its subnets, then the rest. Ties are broken
+// differently on each node to spread the load.
 func Nearest(peers []string, own []netip.Prefix, node string) []string {
 	distance := func(peer string) int {
 		at, _ := netip.ParseAddrPort(peer)
@@ -48,7 +50,8 @@ func Nearest(peers []string, own []netip.Prefix, node string) []string {
 	})
 }
 
-// Set writes the file, and without peers removes it. One that somebody else wrote stays.
+// Set writes the mirror configuration, or removes it if there are no peers. It never modifies a file that noded did not
+// write.
 func (m Mirrors) Set(peers []string) error {
 	old, err := os.ReadFile(m.File)
 	switch absent := errors.Is(err, fs.ErrNotExist); {
@@ -59,14 +62,16 @@ func (m Mirrors) Set(peers []string) error {
 	case err != nil && !absent:
 		return err
 	case !absent && !bytes.HasPrefix(old, []byte(mark)):
-		return fmt.Errorf("containerd does not ask the supply for images, since %s is not noded's: give its mirrors directories by their registries' names, and remove it", m.File)
+		return fmt.Errorf("containerd does not pull from the supply, because %s was not written by noded: move its mirrors into per-registry directories and remove the file", m.File)
 	}
 	text, form := []byte(mark+" To keep a file of your own, remove this line.\n"), "[host.%q]\ncapabilities = %s\nca = %q\nclient = %q\n"
-	// containerd 1 takes no brackets in the head of a table, and containerd 2 takes nothing but heads.
+	// containerd 1 rejects the brackets of an IPv6 address in a TOML table header, and containerd 2 accepts only table
+	// headers.
 	if strings.HasPrefix(peers[0], "[") && (strings.Contains(m.Runtime, "//1.") || strings.Contains(m.Runtime, "//v1.")) {
 		text, form = append(text, "[host]\n"...), "%q = {capabilities = %s, ca = %q, client = %q}\n"
 	}
-	// The first once more, spelt otherwise: asked again, a peer gives a blob itself that a relay has failed to.
+	// List the first peer again under an equivalent URL. If a relay fails, containerd retries there, and the peer then
+	// serves the blob directly.
 	for _, p := range append(slices.Clone(peers), peers[0]+"/v2") {
 		text = fmt.Appendf(text, form, "https://"+p, `["pull", "resolve"]`, m.CA, m.Client)
 	}

@@ -1,5 +1,6 @@
-// Package relay is a node's part in the supply of images: it has containerd ask the peers, and hands a blob that
-// containerd is fetching on to the next node as it comes, so that many pulls at once cost a peer's link one.
+// Package relay implements node-to-node distribution of image blobs. It configures the peers as containerd's registry
+// mirrors, and streams a blob to the next node while containerd is still downloading it, so that a peer sends the blob
+// only once for many concurrent pulls.
 package relay
 
 import (
@@ -16,28 +17,29 @@ import (
 	"time"
 )
 
-// Path is where a node gives blobs: a digest follows.
+// Path is the URL prefix at which a node serves blobs by digest.
 const Path = "/supply/"
 
 const (
-	// silence is how long a blob may not grow here before the rest comes from a peer.
+	// stallTimeout is how long the local download may stall before the rest of the blob is fetched from a peer.
 	silence = 3 * time.Second
 	look    = 5 * time.Millisecond
 )
 
-// Server gives the supply's blobs, and none that this node has from elsewhere.
+// Server relays blobs to other nodes. It serves only blobs that are in the supply, never other content of the node.
 type Server struct {
-	// Content is the directory of containerd's content store. It is read as files: containerd's API shows no byte of a blob
-	// before the last. Where they are not as expected, everything comes from a peer.
+	// Content returns the directory of containerd's content store. The files are read directly, because containerd's
+	// API exposes only complete blobs. If the directory layout is unexpected, the whole blob is fetched from a peer.
 	Content func() string
-	// Peer asks a peer's registry, at URL.
+	// Peer is the HTTP client for the peer registry at URL.
 	Peer *http.Client
 	URL  string
 }
 
 var validDigest = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// ask asks a peer for a blob from an offset on. With a range, and one that has an end, it sends nobody on.
+// requestBlob requests a blob from a peer, starting at offset from. The closed byte range prevents the peer from
+// redirecting to another relay.
 func (s Server) ask(ctx context.Context, method, digest string, from, size int64) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, s.URL+"/v2/relay/blobs/"+digest, nil)
 	if err != nil {
@@ -50,7 +52,7 @@ func (s Server) ask(ctx context.Context, method, digest string, from, size int64
 	}
 	resp, err := s.Peer.Do(req)
 	if err == nil && resp.StatusCode != want {
-		return nil, errors.Join(fmt.Errorf("a peer says %s", resp.Status), resp.Body.Close())
+		return nil, errors.Join(fmt.Errorf("the peer responded with %s", resp.Status), resp.Body.Close())
 	}
 	return resp, err
 }
@@ -63,7 +65,7 @@ func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	head, err := s.ask(ctx, http.MethodHead, digest, 0, 0)
 	if err != nil {
-		http.Error(w, "the supply does not have it: "+err.Error(), http.StatusNotFound)
+		http.Error(w, "blob not found in the supply: "+err.Error(), http.StatusNotFound)
 		return
 	}
 	head.Body.Close()
@@ -74,7 +76,7 @@ func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil && sent < size {
 		var rest *http.Response
 		if rest, err = s.ask(ctx, http.MethodGet, digest, sent, size); err == nil {
-			_, _ = io.Copy(w, rest.Body) // who gets less than was announced asks again
+			_, _ = io.Copy(w, rest.Body) // the client retries after a short response
 			rest.Body.Close()
 		}
 	}
@@ -83,7 +85,7 @@ func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// follow copies what containerd has of a blob and what it gets, until that stops.
+// tailBlob copies a blob from containerd's content store as it grows, until it is complete or stalls.
 func follow(ctx context.Context, w io.Writer, content, digest string, size int64) (sent int64, err error) {
 	var f *os.File
 	defer func() { f.Close() }()
@@ -109,7 +111,8 @@ func follow(ctx context.Context, w io.Writer, content, digest string, size int64
 	return sent, nil
 }
 
-// find opens a blob, whole or on its way. containerd gives the latter the name of the former when it is done.
+// openBlob opens a complete or partially downloaded blob. containerd renames the partial file on completion, so the
+// descriptor stays valid.
 func find(content, digest string) *os.File {
 	if f, err := os.Open(filepath.Join(content, "blobs", strings.Replace(digest, ":", "/", 1))); err == nil {
 		return f

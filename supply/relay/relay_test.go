@@ -21,7 +21,7 @@ func must(t *testing.T, err error) {
 }
 
 func TestABlobIsHandedOnAsItComesAndTheRestIsThePeers(t *testing.T) {
-	const piece = 1 << 16 // more than a server keeps back
+	const piece = 1 << 16 // larger than the HTTP server's write buffer
 	supplied, private, content := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64), t.TempDir()
 	peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, supplied) {
@@ -43,7 +43,7 @@ func TestABlobIsHandedOnAsItComesAndTheRestIsThePeers(t *testing.T) {
 
 	resp, err := http.Get(node.URL + Path + private)
 	if must(t, err); resp.StatusCode != http.StatusNotFound {
-		t.Errorf("what is not the supply's: %s", resp.Status)
+		t.Errorf("blob outside the supply: got %s, want 404", resp.Status)
 	}
 	resp.Body.Close()
 	resp, err = http.Get(node.URL + Path + supplied)
@@ -56,24 +56,24 @@ func TestABlobIsHandedOnAsItComesAndTheRestIsThePeers(t *testing.T) {
 	must(t, err)
 	b, err := io.ReadAll(resp.Body)
 	if must(t, err); string(b) != strings.Repeat("1", piece)+strings.Repeat("2", piece)+strings.Repeat("p", piece) {
-		t.Errorf("got %q", slices.Compact(b))
+		t.Errorf("got chunks %q, want \"12p\"", slices.Compact(b))
 	}
 }
 
 func TestContainerdAsksTheNearestAndAnOperatorsFileStays(t *testing.T) {
 	peers := Nearest([]string{"10.1.0.1:6443", "10.0.0.1:6443", "10.0.0.2:6443"}, []netip.Prefix{netip.MustParsePrefix("10.0.0.2/24")}, "n")
 	if !slices.Equal(peers, []string{"10.0.0.2:6443", "10.0.0.1:6443", "10.1.0.1:6443"}) {
-		t.Errorf("in the order %v", peers)
+		t.Errorf("got order %v, want this host, its subnet, then the rest", peers)
 	}
 	m := Mirrors{File: filepath.Join(t.TempDir(), "_default/hosts.toml")}
 	must(t, m.Set(peers))
 	must(t, m.Set(nil))
 	if _, err := os.Stat(m.File); err == nil {
-		t.Error("it stays without peers")
+		t.Error("the file still exists after Set without peers")
 	}
 	must(t, os.WriteFile(m.File, []byte("mine"), 0o600))
 	must(t, m.Set(nil))
 	if b, _ := os.ReadFile(m.File); m.Set(peers) == nil || string(b) != "mine" {
-		t.Errorf("it is %q", b)
+		t.Errorf("got content %q, want the operator's file unchanged and an error from Set", b)
 	}
 }

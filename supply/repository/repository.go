@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/supply/apt"
 )
 
-// Server answers below a path that has been taken off.
+// Server is the HTTP handler of the apt repository. The caller must strip the URL prefix.
 type Server struct {
 	Keeper *supply.Keeper
 	Key    func() (apt.Key, error)
@@ -24,7 +24,7 @@ type Server struct {
 
 func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		http.Error(w, "packages come by `controld supply add`", http.StatusMethodNotAllowed)
+		http.Error(w, "the repository is read-only: add packages with `controld supply add`", http.StatusMethodNotAllowed)
 		return
 	}
 	if err := s.serve(w, r, strings.TrimPrefix(r.URL.Path, "./")); err != nil {
@@ -58,7 +58,7 @@ func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Content-Length", fmt.Sprint(len(text)))
-	_, _ = w.Write(text) // who went away needs no answer
+	_, _ = w.Write(text) // fails only if the client has disconnected
 	return nil
 }
 
@@ -76,7 +76,7 @@ func (s Server) isPackage(c *supply.Catalog, d digest.Digest) bool {
 	return false
 }
 
-// packages is the index. It is the same on every peer.
+// packages returns the Packages index, which is identical on every peer.
 func (s Server) packages(c *supply.Catalog) (index []byte) {
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
 		if i := c.Items[name]; s.offers(i) {
@@ -87,8 +87,8 @@ func (s Server) packages(c *supply.Catalog) (index []byte) {
 	return index
 }
 
-// release has always the same date: apt throws away one that is older than what it has, or newer than its host's clock.
-// That it is the present one, the connection vouches for.
+// release returns the signed InRelease file. Its date is constant, because apt discards a file that is older than its
+// cached copy or newer than the host's clock. The authenticated connection guarantees freshness instead.
 func (s Server) release(index []byte) ([]byte, error) {
 	key, err := s.Key()
 	if err != nil {

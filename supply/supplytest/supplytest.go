@@ -1,4 +1,4 @@
-// Package supplytest has peers of a supply, images and packages for tests.
+// Package supplytest provides in-process supply peers, images and packages for tests.
 package supplytest
 
 import (
@@ -27,7 +27,7 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// Must ends a test at an error.
+// Must fails the test immediately if err is not nil.
 func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -35,16 +35,16 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Peer is a Keeper with a directory and a server of its own.
+// Peer is a Replicator with its own blob directory and HTTP server.
 type Peer struct {
 	*supply.Keeper
 	Client supply.Client
 	Dir    string
-	// Off makes it answer nothing.
+	// Off simulates an unreachable peer by aborting every request.
 	Off atomic.Bool
 }
 
-// Peers share one store, and need nothing.
+// Peers starts n peers that share one store and report no items in use. limit is the size of each blob store in bytes.
 func Peers(t testing.TB, n int, limit int64) []*Peer {
 	s := store.New(store.Options{})
 	shared := records.Store{Local: s, Proposer: store.NewLocal(s)}
@@ -76,13 +76,13 @@ func Peers(t testing.TB, n int, limit int64) []*Peer {
 	return all
 }
 
-// Image is one of a single layer.
+// Image is a single-layer test image.
 type Image struct {
 	Root, Layer, Config v1.Descriptor
 	Blobs               map[digest.Digest][]byte
 }
 
-// NewImage has these bytes as its layer.
+// NewImage returns an image with the given layer content.
 func NewImage(t testing.TB, layer []byte) Image {
 	i := Image{Blobs: map[digest.Digest][]byte{}}
 	blob := func(mediaType string, b []byte) v1.Descriptor {
@@ -95,14 +95,14 @@ func NewImage(t testing.TB, layer []byte) Image {
 	return i
 }
 
-// JSON encodes.
+// JSON returns the JSON encoding of v.
 func JSON(t testing.TB, v any) []byte {
 	b, err := json.Marshal(v)
 	Must(t, err)
 	return b
 }
 
-// Layout is the files of an archive that has it by a name.
+// Layout returns the files of an OCI image layout that contains the image under name.
 func (i Image) Layout(t testing.TB, name string) map[string][]byte {
 	i.Root.Annotations = map[string]string{v1.AnnotationRefName: name}
 	files := map[string][]byte{"oci-layout": []byte("{}"), "index.json": JSON(t, oci.Manifest{SchemaVersion: 2, Manifests: []v1.Descriptor{i.Root}})}
@@ -112,7 +112,7 @@ func (i Image) Layout(t testing.TB, name string) map[string][]byte {
 	return files
 }
 
-// Item puts its blobs on a peer's shelf.
+// Item stores the image's blobs on a peer and returns the item to add.
 func (i Image) Item(t testing.TB, on *Peer, name string) supply.Item {
 	item := supply.Item{Name: name, Root: i.Root.Digest, Blobs: map[digest.Digest]int64{}}
 	for d, b := range i.Blobs {
@@ -122,7 +122,7 @@ func (i Image) Item(t testing.TB, on *Peer, name string) supply.Item {
 	return item
 }
 
-// Tar is an archive of files.
+// Tar returns a tar archive that contains files.
 func Tar(t testing.TB, files map[string][]byte) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -135,7 +135,7 @@ func Tar(t testing.TB, files map[string][]byte) []byte {
 	return b.Bytes()
 }
 
-// Dir is a new directory of files.
+// Dir writes files to a new temporary directory and returns its path.
 func Dir(t testing.TB, files map[string][]byte) string {
 	dir := t.TempDir()
 	for name, b := range files {
@@ -145,7 +145,7 @@ func Dir(t testing.TB, files map[string][]byte) string {
 	return dir
 }
 
-// Deb is a package by dpkg-deb, and what it says of itself.
+// Deb builds a package with dpkg-deb and returns it with its control file.
 func Deb(t testing.TB, name, version string) (deb []byte, control string) {
 	control = fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: for a test\n", name, version)
 	dir, file := Dir(t, map[string][]byte{"DEBIAN/control": []byte(control)}), filepath.Join(t.TempDir(), "p.deb")
