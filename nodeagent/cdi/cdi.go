@@ -1,10 +1,9 @@
-// Package cdi brings devices that are named by the Container Device Interface into
-// containers, whatever the runtime.
+// Package cdi injects Container Device Interface (CDI) devices into containers, including on runtimes without CDI
+// support.
 //
-// Drivers describe such devices in files (github.com/cncf-tags/container-device-interface,
-// SPEC.md), and a runtime that knows CDI is given their names. One that does not would drop
-// the names in silence. For it, this package reads the files and says the same in CRI's own
-// terms; what CRI has no terms for is refused.
+// Drivers describe devices in spec files (SPEC.md in github.com/cncf-tags/container-device-interface). A runtime that
+// supports CDI only needs the device names. Other runtimes silently ignore the names, so for them this package loads
+// the specs with the CDI library and translates their edits to CRI. Edits that CRI cannot express are rejected.
 package cdi
 
 import (
@@ -15,29 +14,30 @@ import (
 	"strings"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	cdiapi "tags.cncf.io/container-device-interface/pkg/cdi"
 
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
 
-// Remedy is what an operator does about all that CRI cannot say.
+// Remedy is the advice for operators when a device needs an edit that CRI cannot express.
 const Remedy = "that needs a runtime that does CDI: containerd 2, or 1.7.2 and newer with enable_cdi = true"
 
-// Dirs are where drivers put their files. A later one has precedence.
+// Dirs returns the CDI spec directories in order of increasing precedence.
 func Dirs() []string { return []string{"/etc/cdi", "/var/run/cdi"} }
 
-// Gets is what a container gets, its CDI devices included.
+// ContainerEdits holds a container's mounts, devices and other additions, including those of its CDI devices.
 type Gets struct {
 	parts.Gets
-	// Without are the options of mounts that the container will not have. They restrict, and
-	// the devices work without.
+	// Without lists the mount options that were dropped because CRI cannot express them. They are only restrictions, so
+	// the devices still work.
 	Without []string
 
 	env    []*runtimeapi.KeyValue
 	groups []int64
 }
 
-// Apply returns what a container gets, so that the runtime understands it. Finish must
-// follow. A container without CDI devices costs nothing.
+// Apply resolves the CDI devices of a container into a form that the runtime supports. The caller must call Finish on
+// the result. Apply does no I/O for a container without CDI devices.
 func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets, error) {
 	g := Gets{Gets: named(in)}
 	if len(g.CDI) == 0 {
@@ -45,39 +45,41 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets,
 	}
 	does, err := doesCDI(ctx, rt)
 	if err != nil {
-		return Gets{}, fmt.Errorf("ask the runtime whether it does CDI: %w", err)
+		return Gets{}, fmt.Errorf("check whether the runtime supports CDI: %w", err)
 	}
 	if does {
 		return g, nil
 	}
 	names := g.CDI
 	g.CDI, g.Mounts, g.Devices = nil, slices.Clone(g.Mounts), slices.Clone(g.Devices)
-	files, seen := read(dirs), map[string]bool{}
+	specs, seen := loadSpecs(dirs), map[string]bool{}
 	for _, name := range names {
-		d, err := files.find(name)
+		d, err := specs.find(name)
 		if err != nil {
 			return Gets{}, err
 		}
-		if !seen[d.path] {
-			seen[d.path] = true
-			err = g.edit(d.common)
+		spec := d.GetSpec()
+		if !seen[spec.GetPath()] {
+			seen[spec.GetPath()] = true
+			err = g.edit(&spec.ContainerEdits) // shared by all devices of the spec
 		}
 		if err == nil {
-			err = g.edit(d.own)
+			err = g.edit(&d.ContainerEdits)
 		}
 		if err != nil {
-			return Gets{}, fmt.Errorf("CDI device %s of %s: %w", name, d.path, err)
+			return Gets{}, fmt.Errorf("CDI device %s of %s: %w", name, spec.GetPath(), err)
 		}
 	}
 	return g, nil
 }
 
-// named returns in with all its CDI devices in one list, each once. Older device plugins name them in annotations.
+// mergeDeviceNames returns a copy of in with all CDI device names in one deduplicated list. Older device plugins pass
+// the names in annotations.
 func named(in parts.Gets) parts.Gets {
 	all := slices.Clone(in.CDI)
 	in.CDI, in.Annotations = nil, maps.Clone(in.Annotations)
 	for _, key := range slices.Sorted(maps.Keys(in.Annotations)) {
-		if strings.HasPrefix(key, "cdi.k8s.io/") {
+		if strings.HasPrefix(key, cdiapi.AnnotationPrefix) {
 			all = append(all, strings.Split(in.Annotations[key], ",")...)
 			delete(in.Annotations, key)
 		}
@@ -90,8 +92,8 @@ func named(in parts.Gets) parts.Gets {
 	return in
 }
 
-// Finish adds to a container's configuration what parts.Gets has no place for: groups, and
-// variables that go before the pod's own, as they do where the runtime does CDI.
+// Finish adds the supplemental groups and environment variables of the CDI devices to a container's configuration. The
+// variables override the pod's, as they do with native CDI support.
 func (g Gets) Finish(cfg *runtimeapi.ContainerConfig) {
 	for _, e := range g.env {
 		cfg.Envs = append(slices.DeleteFunc(cfg.Envs, func(o *runtimeapi.KeyValue) bool { return o.Key == e.Key }), e)

@@ -15,12 +15,12 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
 
-// containerd does not answer if it has no version.
+// fakeRuntime is a fake containerd. An empty version makes it unreachable.
 type containerd struct{ version, config string }
 
 func (c containerd) Version(context.Context, string) (*runtimeapi.VersionResponse, error) {
 	if c.version == "" {
-		return nil, errors.New("away")
+		return nil, errors.New("unreachable")
 	}
 	return &runtimeapi.VersionResponse{RuntimeName: "containerd", RuntimeVersion: c.version}, nil
 }
@@ -34,7 +34,7 @@ func (c containerd) Status(_ context.Context, verbose bool) (*runtimeapi.StatusR
 
 var bookworm = containerd{"1.6.20~ds1", "{}"}
 
-// host returns the directories etc and run, with these files.
+// writeSpecDirs writes files to a temporary directory and returns its spec directories, etc and run.
 func host(t *testing.T, files map[string]string) []string {
 	top := t.TempDir()
 	for name, text := range files {
@@ -46,7 +46,7 @@ func host(t *testing.T, files map[string]string) []string {
 	return []string{filepath.Join(top, "etc"), filepath.Join(top, "run")}
 }
 
-// one is a file with the device v.com/c=d.
+// specWith returns a spec that defines the device v.com/c=d with the given edits.
 func one(edits string) string {
 	return "{cdiVersion: 1.1.0, kind: v.com/c, devices: [{name: d, containerEdits: {" + edits + "}}]}"
 }
@@ -67,20 +67,21 @@ func TestOnlyARuntimeThatDoesCDIIsGivenNames(t *testing.T) {
 	} {
 		g, err := Apply(t.Context(), rt, dirs, parts.Gets{CDI: []string{"v.com/c=d"}})
 		if err != nil || (len(g.CDI) == 1) != does || (len(g.env) == 1) == does {
-			t.Errorf("%v: names %q, variables %v, %v", rt, g.CDI, g.env, err)
+			t.Errorf("%v: got names %q, variables %v, %v; want native CDI = %t", rt, g.CDI, g.env, err, does)
 		}
 	}
 	if _, err := Apply(t.Context(), containerd{}, dirs, parts.Gets{CDI: []string{"v.com/c=d"}}); err == nil {
-		t.Error("a container goes on while it is not known who brings its device")
+		t.Error("Apply succeeded with an unreachable runtime, want an error")
 	}
 	if _, err := Apply(t.Context(), containerd{}, dirs, parts.Gets{}); err != nil {
-		t.Errorf("the runtime is asked for a container without devices: %v", err)
+		t.Errorf("container without devices: got %v, want no call to the runtime", err)
 	}
 }
 
 func TestDevicesAreSaidInTheTermsOfCRI(t *testing.T) {
 	dirs := host(t, map[string]string{
 		"etc/older.yaml":  one("env: [OLD=1]"),
+		"etc/null.yaml":   one("hooks: [null]"),
 		"etc/broken.json": "{",
 		"run/a.json.tmp":  one("env: [HALF=1]"),
 		"run/a.yaml": `
@@ -123,26 +124,26 @@ devices:
 func TestNoContainerRunsWithoutWhatItsDeviceNeeds(t *testing.T) {
 	file := func(edits string) map[string]string { return map[string]string{"run/a.yaml": one(edits)} }
 	for words, files := range map[string]map[string]string{
-		"a hook (/h); " + Remedy:   file("hooks: [{hookName: createContainer, path: /h}]"),
-		"netDevices":               file("netDevices: [{hostInterfaceName: a, name: b}]"),
-		"intelRdt":                 file("intelRdt: {closID: a}"),
-		"of the type tmpfs":        file("mounts: [{hostPath: tmpfs, containerPath: /m, type: tmpfs}]"),
-		"the option idmap":         file("mounts: [{hostPath: /tmp, containerPath: /m, options: [idmap]}]"),
-		"/m: stat /not/there":      file("mounts: [{hostPath: /not/there, containerPath: /m}]"),
-		"lacks hostPath":           file("mounts: [{containerPath: /m}]"),
-		"/not/there: no such file": file("deviceNodes: [{path: /not/there}]"),
-		"by numbers":               file("deviceNodes: [{path: /not/there, type: c, major: 1, minor: 3}]"),
-		"other numbers":            file("deviceNodes: [{path: /dev/null, major: 1, minor: 5}]"),
-		"another type":             file("deviceNodes: [{path: /dev/null, type: b}]"),
-		"another mode or owner":    file("deviceNodes: [{path: /dev/null, uid: 1000}]"),
-		"neither a character":      file("deviceNodes: [{path: /tmp}]"),
-		`permissions "none"`:       file("deviceNodes: [{path: /dev/null, permissions: none}]"),
-		"empty entry":              file("deviceNodes: [null]"),
-		"NAME=VALUE":               file("env: [A]"),
-		`unknown field "future"`:   file("future: 1"),
-		"9.0.0":                    {"run/a.yaml": strings.Replace(one("env: [A=1]"), "1.1.0", "9.0.0", 1)},
-		"remove one":               {"run/a.yaml": one("env: [A=1]"), "run/b.yaml": one("env: [A=2]")},
-		"the driver's log":         nil,
+		"a hook (/h); " + Remedy:       file("hooks: [{hookName: createContainer, path: /h}]"),
+		"netDevices":                   file("netDevices: [{hostInterfaceName: a, name: b}]"),
+		"intelRdt":                     file("intelRdt: {closID: a}"),
+		"of type tmpfs":                file("mounts: [{hostPath: tmpfs, containerPath: /m, type: tmpfs}]"),
+		"the option idmap":             file("mounts: [{hostPath: /tmp, containerPath: /m, options: [idmap]}]"),
+		"/m: stat /not/there":          file("mounts: [{hostPath: /not/there, containerPath: /m}]"),
+		"empty host path":              file("mounts: [{containerPath: /m}]"),
+		"/not/there: no such file":     file("deviceNodes: [{path: /not/there}]"),
+		"by major and minor number":    file("deviceNodes: [{path: /not/there, type: c, major: 1, minor: 3}]"),
+		"device number":                file("deviceNodes: [{path: /dev/null, major: 1, minor: 5}]"),
+		"different type":               file("deviceNodes: [{path: /dev/null, type: b}]"),
+		"different mode or owner":      file("deviceNodes: [{path: /dev/null, uid: 1000}]"),
+		"neither a character":          file("deviceNodes: [{path: /tmp}]"),
+		`permissions "none"`:           file("deviceNodes: [{path: /dev/null, permissions: none}]"),
+		"empty entry":                  file("deviceNodes: [null]"),
+		"invalid environment variable": file("env: [A]"),
+		`unknown field "future"`:       file("future: 1"),
+		"9.0.0":                        {"run/a.yaml": strings.Replace(one("env: [A=1]"), "1.1.0", "9.0.0", 1)},
+		"remove one":                   {"run/a.yaml": one("env: [A=1]"), "run/b.yaml": one("env: [A=2]")},
+		"the driver's log":             nil,
 	} {
 		_, err := Apply(t.Context(), bookworm, host(t, files), parts.Gets{CDI: []string{"v.com/c=d"}})
 		if err == nil || !strings.Contains(err.Error(), words) || !strings.Contains(err.Error(), "v.com/c=d") {

@@ -2,7 +2,6 @@ package cdi
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,12 +13,12 @@ import (
 	specs "tags.cncf.io/container-device-interface/specs-go"
 )
 
-// beyond is the error for what CRI cannot say.
+// unsupportedError returns the error for an edit that CRI cannot express.
 func beyond(format string, args ...any) error {
-	return fmt.Errorf("it has %s; %s", fmt.Sprintf(format, args...), Remedy)
+	return fmt.Errorf("the spec requests %s; %s", fmt.Sprintf(format, args...), Remedy)
 }
 
-// edit adds what a file asks for. What is at the same path or name already gives way.
+// addEdits translates validated CDI edits to CRI. They replace existing entries with the same path or name.
 func (g *Gets) edit(e *specs.ContainerEdits) error {
 	switch {
 	case len(e.Hooks) > 0:
@@ -30,10 +29,7 @@ func (g *Gets) edit(e *specs.ContainerEdits) error {
 		return beyond("intelRdt")
 	}
 	for _, v := range e.Env {
-		name, value, ok := strings.Cut(v, "=")
-		if !ok || name == "" {
-			return errors.New("a variable of it is not NAME=VALUE")
-		}
+		name, value, _ := strings.Cut(v, "=")
 		g.env = append(g.env, &runtimeapi.KeyValue{Key: name, Value: []byte(value)})
 	}
 	for _, n := range e.DeviceNodes {
@@ -52,7 +48,7 @@ func (g *Gets) edit(e *specs.ContainerEdits) error {
 		g.Without = slices.Compact(slices.Sorted(slices.Values(append(g.Without, without...))))
 	}
 	for _, gid := range e.AdditionalGIDs {
-		if gid != 0 { // says the specification
+		if gid != 0 { // the CDI specification says to ignore GID 0
 			g.groups = append(g.groups, int64(gid))
 		}
 	}
@@ -61,21 +57,15 @@ func (g *Gets) edit(e *specs.ContainerEdits) error {
 
 func samePath(a, b string) bool { return filepath.Join("/", a) == filepath.Join("/", b) }
 
-// deviceOf says a device node in CRI's terms, where it is a copy of one of the host.
+// criDevice translates a device node. CRI can only replicate a device node that exists on the host.
 func deviceOf(n *specs.DeviceNode) (*runtimeapi.Device, error) {
 	d := &runtimeapi.Device{ContainerPath: n.Path, HostPath: cmp.Or(n.HostPath, n.Path), Permissions: cmp.Or(n.Permissions, "rwm")}
-	if n.Path == "" {
-		return nil, errors.New("a device node of it has no path")
-	}
-	if strings.Trim(d.Permissions, "rwm") != "" {
-		return nil, beyond("the permissions %q for %s", n.Permissions, n.Path)
-	}
 	var st unix.Stat_t
 	if err := unix.Stat(d.HostPath, &st); err != nil {
 		if n.Major != 0 {
-			return nil, beyond("a device node by numbers that the host does not have as %s", d.HostPath)
+			return nil, beyond("a device node by major and minor number that does not exist on the host at %s", d.HostPath)
 		}
-		return nil, fmt.Errorf("its device node %s: %w", d.HostPath, err)
+		return nil, fmt.Errorf("device node %s: %w", d.HostPath, err)
 	}
 	kind := map[uint32]string{unix.S_IFCHR: "c", unix.S_IFBLK: "b"}[st.Mode&unix.S_IFMT]
 	switch {
@@ -83,23 +73,20 @@ func deviceOf(n *specs.DeviceNode) (*runtimeapi.Device, error) {
 		return nil, beyond("%s as a device node, which is neither a character nor a block device", d.HostPath)
 	case n.Type != "" && strings.Replace(n.Type, "u", "c", 1) != kind,
 		n.Major != 0 && (n.Major != int64(unix.Major(st.Rdev)) || n.Minor != int64(unix.Minor(st.Rdev))):
-		return nil, beyond("another type or other numbers for %s than the host's %s", n.Path, d.HostPath)
+		return nil, beyond("a different type or device number for %s than the host's %s", n.Path, d.HostPath)
 	case n.FileMode != nil && uint32(n.FileMode.Perm()) != st.Mode&0o777, n.UID != nil && *n.UID != st.Uid, n.GID != nil && *n.GID != st.Gid:
-		return nil, beyond("another mode or owner for %s than the host's %s", n.Path, d.HostPath)
+		return nil, beyond("a different mode or owner for %s than the host's %s", n.Path, d.HostPath)
 	}
 	return d, nil
 }
 
-// mountOf says a mount in CRI's terms, which has binds alone, and returns the options that are left out.
+// criMount translates a mount and returns the options that it had to drop. CRI supports only bind mounts.
 func mountOf(asked *specs.Mount) (m *runtimeapi.Mount, without []string, err error) {
-	if asked.HostPath == "" || asked.ContainerPath == "" {
-		return nil, nil, errors.New("a mount of it lacks hostPath or containerPath")
-	}
 	if asked.Type != "" && asked.Type != "bind" && !slices.Contains(asked.Options, "bind") && !slices.Contains(asked.Options, "rbind") {
-		return nil, nil, beyond("a mount of the type %s at %s", asked.Type, asked.ContainerPath)
+		return nil, nil, beyond("a mount of type %s at %s", asked.Type, asked.ContainerPath)
 	}
-	if _, err := os.Stat(asked.HostPath); err != nil { // the runtime would make an empty directory
-		return nil, nil, fmt.Errorf("its mount at %s: %w", asked.ContainerPath, err)
+	if _, err := os.Stat(asked.HostPath); err != nil { // the runtime would create an empty directory instead of failing
+		return nil, nil, fmt.Errorf("mount at %s: %w", asked.ContainerPath, err)
 	}
 	m = &runtimeapi.Mount{HostPath: asked.HostPath, ContainerPath: asked.ContainerPath}
 	for _, o := range asked.Options {
