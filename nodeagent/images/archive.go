@@ -3,10 +3,6 @@ package images
 import (
 	"archive/tar"
 	"bufio"
-	"bytes"
-	"compress/bzip2"
-	"compress/gzip"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,16 +10,20 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/distribution/reference"
-	"github.com/klauspost/compress/zstd"
+	"github.com/tripod-cluster/tripod/internal/imagearchive"
 )
 
-// errCut says that an archive ends too early: its copy broke off, or still goes on.
-var errCut = errors.New("the archive is cut off: copy it again")
+// maxZstdWindow accepts archives compressed with zstd --long=31.
+const maxZstdWindow = 1 << 31
 
-// archive tells by its name whether a file is an image archive. What is in it is
-// told by its content: see open.
-func archive(name string) bool {
+// maxIndexSize limits how many bytes of index.json or manifest.json are read.
+const maxIndexSize = 8 << 20
+
+// errTruncated means that copying the archive was interrupted or is still in progress.
+var errTruncated = errors.New("the archive is cut off: copy it again")
+
+// isArchiveName reports whether a file name looks like an image archive. The compression is detected from the content.
+func isArchiveName(name string) bool {
 	if strings.HasPrefix(name, ".") {
 		return false
 	}
@@ -32,8 +32,7 @@ func archive(name string) bool {
 		func(s string) bool { return strings.HasSuffix(name, s) })
 }
 
-// openArchive returns the tar in a file, whatever it is compressed by; plain tells
-// that it is not compressed.
+// openArchive returns the decompressed tar stream of a file. plain reports that the file is not compressed.
 func openArchive(path string) (r io.ReadCloser, plain bool, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -44,193 +43,92 @@ func openArchive(path string) (r io.ReadCloser, plain bool, err error) {
 			f.Close()
 		}
 	}()
-	var head [6]byte
-	n, err := io.ReadFull(f, head[:])
-	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
-		return nil, false, err
-	}
-	if n == 0 {
+	if info, err := f.Stat(); err == nil && info.Size() == 0 {
 		return nil, false, errors.New("the file is empty: copy it again")
 	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
+	compression, err := imagearchive.DetectCompression(f)
+	if err != nil {
 		return nil, false, err
 	}
-	in := bufio.NewReaderSize(f, 1<<20)
-	switch {
-	case bytes.HasPrefix(head[:], []byte{0x1f, 0x8b}):
-		z, err := gzip.NewReader(in)
-		if err != nil {
-			return nil, false, cut(fmt.Errorf("gzip: %w", err))
-		}
-		return stream{z, func() { f.Close() }}, false, nil
-	case bytes.HasPrefix(head[:], []byte{0x28, 0xb5, 0x2f, 0xfd}):
-		z, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(1<<31))
-		if err != nil {
-			return nil, false, fmt.Errorf("zstd: %w", err)
-		}
-		return stream{z, func() { z.Close(); f.Close() }}, false, nil
-	case bytes.HasPrefix(head[:], []byte("BZh")):
-		return stream{bzip2.NewReader(in), func() { f.Close() }}, false, nil
-	case bytes.HasPrefix(head[:], []byte{0xfd, '7', 'z', 'X', 'Z', 0}):
-		return nil, false, errors.New("archives compressed by xz are not read: use gzip or zstd, or none (`unxz FILE`)")
+	if compression == imagearchive.Uncompressed {
+		return f, true, nil
 	}
-	return f, true, nil
+	content, err := compression.NewReader(bufio.NewReaderSize(f, 1<<20), maxZstdWindow)
+	if err != nil {
+		return nil, false, wrapTruncated(err)
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{content, f}, false, nil
 }
 
-type stream struct {
-	io.Reader
-	close func()
-}
-
-func (s stream) Close() error { s.close(); return nil }
-
-// cut words the errors of an end that came too early.
-func cut(err error) error {
+// wrapTruncated adds errTruncated to an error that was caused by a premature end of file.
+func wrapTruncated(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w (%w)", errCut, err)
+		return fmt.Errorf("%w (%w)", errTruncated, err)
 	}
 	return err
 }
 
-// saved is what an archive says of its images.
-type saved struct {
-	// names are as the runtime's import gives them.
-	names []string
-	// tags are names that pods use for those, where the runtime would not find
-	// them: `nginx:1.27` is docker.io/library/nginx:1.27 to it.
-	tags map[string]string
-}
-
-// known are the names by which pods find the images, without an order.
-func (s saved) known() []string {
-	out := make([]string, 0, len(s.names))
-	for _, n := range s.names {
-		if t := s.tags[n]; t != "" {
-			n = t
-		}
-		if !slices.Contains(out, n) {
-			out = append(out, n)
-		}
-	}
-	return out
-}
-
-const (
-	indexFile    = "index.json"    // of an OCI layout
-	manifestFile = "manifest.json" // of docker
-	// mostJSON bounds those two.
-	mostJSON = 8 << 20
-)
-
-// readArchive reads an archive to its end, and the names of its images from it:
-// what tools print about an import differs between their versions.
-func readArchive(path string) (saved, error) {
+// readImageNames returns the distinct image names in an archive. They are not taken from the output of ctr, because that
+// differs between versions. The archive is streamed to its end, which detects truncation without using disk space.
+func readImageNames(path string) ([]imagearchive.Name, error) {
 	r, _, err := openArchive(path)
 	if err != nil {
-		return saved{}, err
+		return nil, err
 	}
 	defer r.Close()
+	files, err := readIndexFiles(r)
+	if err != nil {
+		return nil, wrapTruncated(err)
+	}
+	images, err := imagearchive.Parse(func(name string) ([]byte, error) { return files[name], nil })
+	if err != nil {
+		return nil, err
+	}
+	var names []imagearchive.Name
+	for _, image := range images {
+		for _, name := range image.Names {
+			if !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	// Next to qualified names, a single word may be a mere tag. Tagging it as docker.io/library/WORD:latest could replace
+	// an unrelated image on the node.
+	if slices.ContainsFunc(names, imagearchive.Name.IsQualified) {
+		names = slices.DeleteFunc(names, func(n imagearchive.Name) bool { return !n.IsQualified() })
+	}
+	return names, nil
+}
+
+// readIndexFiles reads a tar stream to its end and returns the files that list its images.
+func readIndexFiles(r io.Reader) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	members := 0
-	for t := tar.NewReader(r); ; members++ {
-		h, err := t.Next()
+	entries := tar.NewReader(r)
+	for first := true; ; first = false {
+		header, err := entries.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil && members == 0 && errors.Is(err, tar.ErrHeader) {
-			return saved{}, errors.New("this is not a tar archive: save images with `docker save`, `podman save` or `skopeo copy`")
+		if first && errors.Is(err, tar.ErrHeader) {
+			return nil, errors.New("this is not a tar archive: save images with `docker save`, `podman save` or `skopeo copy`")
 		}
 		if err != nil {
-			return saved{}, cut(fmt.Errorf("read the archive: %w", err))
+			return nil, fmt.Errorf("read the archive: %w", err)
 		}
-		name := strings.TrimPrefix(h.Name, "./")
-		if name != indexFile && name != manifestFile {
+		name := strings.TrimPrefix(header.Name, "./")
+		if name != imagearchive.OCIIndex && name != imagearchive.DockerManifest {
 			continue
 		}
-		if files[name], err = io.ReadAll(io.LimitReader(t, mostJSON)); err != nil {
-			return saved{}, cut(fmt.Errorf("read %s of the archive: %w", name, err))
+		if files[name], err = io.ReadAll(io.LimitReader(entries, maxIndexSize)); err != nil {
+			return nil, fmt.Errorf("read %s of the archive: %w", name, err)
 		}
 	}
-	// What a decompressor has not read yet holds its checksum.
+	// A decompressor verifies its checksum only at the end of the stream.
 	if _, err := io.Copy(io.Discard, r); err != nil {
-		return saved{}, cut(fmt.Errorf("read the archive: %w", err))
+		return nil, fmt.Errorf("read the archive: %w", err)
 	}
-	switch {
-	case files[indexFile] != nil:
-		return fromIndex(files[indexFile])
-	case files[manifestFile] != nil:
-		return fromManifest(files[manifestFile])
-	}
-	return saved{}, errors.New("the archive holds no images (neither index.json nor manifest.json): save them with `docker save`, `podman save` or `skopeo copy`, or copy it again if it was cut off")
-}
-
-// fromIndex reads the names of an OCI layout, as containerd does.
-func fromIndex(b []byte) (saved, error) {
-	var index struct {
-		Manifests []struct {
-			Annotations map[string]string `json:"annotations"`
-		} `json:"manifests"`
-	}
-	if err := json.Unmarshal(b, &index); err != nil {
-		return saved{}, fmt.Errorf("read %s of the archive: %w", indexFile, err)
-	}
-	s := saved{tags: map[string]string{}}
-	bare := ""
-	for _, m := range index.Manifests {
-		name := m.Annotations["io.containerd.image.name"]
-		if name == "" {
-			name = m.Annotations["org.opencontainers.image.ref.name"]
-		}
-		if name == "" {
-			continue
-		}
-		if !strings.ContainsAny(name, "/:@") {
-			bare = name // a tag alone
-			continue
-		}
-		full, err := reference.ParseDockerRef(name)
-		if err != nil {
-			return saved{}, fmt.Errorf("the archive names an image %q, which no pod can ask for: %w", name, err)
-		}
-		if !slices.Contains(s.names, name) {
-			s.names = append(s.names, name)
-		}
-		if full.String() != name {
-			s.tags[name] = full.String()
-		}
-	}
-	if len(s.names) > 0 {
-		return s, nil
-	}
-	if bare != "" {
-		return saved{}, fmt.Errorf("the archive has only the tag %q for its image, and no name by which pods could ask for it: save it with one, as in `skopeo copy … oci-archive:FILE:NAME:TAG`", bare)
-	}
-	return saved{}, errNoNames
-}
-
-// errNoNames is of an archive that was saved by an image's ID.
-var errNoNames = errors.New("the archive has no names for its images, so no pod could ask for them: save them by name, as in `docker save NAME:TAG`, not by ID")
-
-// fromManifest reads the names of an archive of docker's.
-func fromManifest(b []byte) (saved, error) {
-	var list []struct{ RepoTags []string }
-	if err := json.Unmarshal(b, &list); err != nil {
-		return saved{}, fmt.Errorf("read %s of the archive: %w", manifestFile, err)
-	}
-	var s saved
-	for _, m := range list {
-		for _, tag := range m.RepoTags {
-			full, err := reference.ParseDockerRef(tag)
-			if err != nil {
-				return saved{}, fmt.Errorf("the archive names an image %q, which no pod can ask for: %w", tag, err)
-			}
-			if !slices.Contains(s.names, full.String()) {
-				s.names = append(s.names, full.String())
-			}
-		}
-	}
-	if len(s.names) == 0 {
-		return saved{}, errNoNames
-	}
-	return s, nil
+	return files, nil
 }

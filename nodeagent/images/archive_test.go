@@ -87,6 +87,7 @@ func TestArchivesAsPeopleSaveThem(t *testing.T) {
 		"manifest.json", `[{"RepoTags":["web:1"]}]`, "oci-layout", "{}")
 	podman := tarOf(t, "manifest.json", `[{"RepoTags":["localhost/web:1"]}]`, "0000.tar", big)
 	skopeo := tarOf(t, layer, big, "./index.json", `{"manifests":[{"annotations":{"org.opencontainers.image.ref.name":"web:1"}}]}`)
+	mixed := tarOf(t, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"stable"}},{"annotations":{"io.containerd.image.name":"r.example/web:1"}}]}`)
 	for name, tc := range map[string]struct {
 		tar   []byte
 		names []string
@@ -94,6 +95,7 @@ func TestArchivesAsPeopleSaveThem(t *testing.T) {
 	}{
 		"docker save":        {docker, []string{"docker.io/library/web:1", "registry.example:5000/team/web:1"}, ""},
 		"docker save, 25":    {docker25, []string{"docker.io/library/web:1"}, ""},
+		"extra bare name":    {mixed, []string{"r.example/web:1"}, ""},
 		"podman save":        {podman, []string{"localhost/web:1"}, ""},
 		"skopeo oci-archive": {skopeo, []string{"docker.io/library/web:1"}, "images tag --force web:1 docker.io/library/web:1"},
 	} {
@@ -105,7 +107,7 @@ func TestArchivesAsPeopleSaveThem(t *testing.T) {
 				if err := os.WriteFile(p, content, 0o644); err != nil {
 					t.Fatal(err)
 				}
-				if !archive(file) {
+				if !isArchiveName(file) {
 					t.Error("the file name is not recognized as an archive")
 				}
 				names, err := ctrImport(context.Background(), p)

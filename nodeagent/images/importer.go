@@ -204,7 +204,7 @@ func (im *Importer) scan(ctx context.Context, settled bool) {
 // settled: nothing says that its writer is done, so it must be old enough.
 func (im *Importer) consider(ctx context.Context, path string, settled bool) {
 	fi, err := os.Stat(path)
-	if ctx.Err() != nil || err != nil || !fi.Mode().IsRegular() || !archive(filepath.Base(path)) {
+	if ctx.Err() != nil || err != nil || !fi.Mode().IsRegular() || !isArchiveName(filepath.Base(path)) {
 		return
 	}
 	im.busy.Lock()
@@ -379,7 +379,7 @@ func (im *Importer) save() {
 // ctrImport imports with containerd's own tool, which ships with every version
 // of it. Not every version takes compressed archives: it gets the tar itself.
 func ctrImport(ctx context.Context, path string) ([]string, error) {
-	s, err := readArchive(path)
+	names, err := readImageNames(path)
 	if err != nil {
 		if !errors.As(err, new(*fs.PathError)) { // the disk's
 			err = badArchive{err}
@@ -399,12 +399,19 @@ func ctrImport(ctx context.Context, path string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("import %s: %w", path, err)
 	}
-	for from, to := range s.tags {
-		if err := ctr(ctx, nil, "images", "tag", "--force", from, to); err != nil {
+	var normalized []string
+	for _, name := range names {
+		if !slices.Contains(normalized, name.Normalized) {
+			normalized = append(normalized, name.Normalized)
+		}
+		if name.Imported == name.Normalized {
+			continue
+		}
+		if err := ctr(ctx, nil, "images", "tag", "--force", name.Imported, name.Normalized); err != nil {
 			return nil, fmt.Errorf("import %s: tag the image with its normalized name: %w", path, err)
 		}
 	}
-	return s.known(), nil
+	return normalized, nil
 }
 
 func ctr(ctx context.Context, in io.Reader, args ...string) error {

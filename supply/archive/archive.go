@@ -5,8 +5,6 @@ package archive
 import (
 	"archive/tar"
 	"bytes"
-	"compress/bzip2"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -16,8 +14,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/klauspost/compress/zstd"
 	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/internal/imagearchive"
 
 	_ "crypto/sha256" // for digests
 )
@@ -25,6 +24,9 @@ import (
 // maxFiles is large enough for a single-architecture Debian mirror, and small enough to reject a host's whole file
 // system.
 const mostFiles = 100_000
+
+// maxZstdWindow limits the memory that a zstd stream can demand before any signature has been verified.
+const maxZstdWindow = 512 << 20
 
 // File provides random access to the content of a file.
 type File struct {
@@ -114,17 +116,11 @@ func (o *Opened) Dir(dir string) (Tree, error) {
 
 // Decompressed returns a reader that decompresses a gzip, zstd or bzip2 file. It returns nil for any other format.
 func Decompressed(f File) (io.Reader, error) {
-	magic := make([]byte, 4)
-	_, _ = f.ReadAt(magic, 0) // a shorter file matches no magic number
-	switch {
-	case bytes.HasPrefix(magic, []byte{0x1f, 0x8b}):
-		return gzip.NewReader(f.Reader())
-	case bytes.Equal(magic, []byte{0x28, 0xb5, 0x2f, 0xfd}):
-		return zstd.NewReader(f.Reader(), zstd.WithDecoderConcurrency(1))
-	case bytes.HasPrefix(magic, []byte("BZh")):
-		return bzip2.NewReader(f.Reader()), nil
+	compression, err := imagearchive.DetectCompression(f)
+	if err != nil || compression == imagearchive.Uncompressed || compression == imagearchive.XZ {
+		return nil, err
 	}
-	return nil, nil
+	return compression.NewReader(f.Reader(), maxZstdWindow)
 }
 
 var errNotTar = errors.New("not a tar archive, or damaged or cut off: copy it again")

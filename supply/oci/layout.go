@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/tripod-cluster/tripod/internal/imagearchive"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
@@ -25,23 +25,38 @@ type Image struct {
 // IsArchive reports whether t is an OCI image layout or a docker save archive.
 func IsArchive(t archive.Tree) bool {
 	_, layout := t[v1.ImageLayoutFile]
-	_, saved := t["manifest.json"]
+	_, saved := t[imagearchive.DockerManifest]
 	return layout || saved
 }
 
-var errNameless = errors.New("it has no image with a name: save it by the name that pods ask for, such as example.com/app:1")
-
-// Read returns the images of an archive, once for each name.
+// Read verifies and returns the images of an archive, once for each name.
 func Read(t archive.Tree) (images []Image, err error) {
-	if _, ok := t[v1.ImageIndexFile]; ok {
-		images, err = readLayout(t)
-	} else {
-		images, err = readSaved(t)
+	entries, err := imagearchive.Parse(func(name string) ([]byte, error) {
+		if f, ok := t[name]; ok {
+			return f.Small(LargestManifest)
+		}
+		return nil, nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && len(images) == 0 {
-		err = errNameless
+	l := layout{t, map[digest.Digest]archive.File{}}
+	for _, entry := range entries {
+		var image Image
+		if name := entry.Names[0].Normalized; entry.Docker == nil {
+			image, err = l.image(name, entry.Manifest)
+		} else if image, err = convertDockerImage(t, entry.Docker); err != nil {
+			err = fmt.Errorf("image %s: %w", name, err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range entry.Names {
+			image.Name = name.Normalized
+			images = append(images, image)
+		}
 	}
-	return images, err
+	return images, nil
 }
 
 func readJSON(t archive.Tree, name string, v any) error {
@@ -87,33 +102,6 @@ func (l layout) Manifest(d digest.Digest) ([]byte, error) {
 		return nil, err
 	}
 	return l.checked[d].Small(LargestManifest)
-}
-
-func readLayout(t archive.Tree) (images []Image, err error) {
-	var index v1.Index
-	if err := readJSON(t, v1.ImageIndexFile, &index); err != nil {
-		return nil, err
-	}
-	l := layout{t, map[digest.Digest]archive.File{}}
-	for _, m := range index.Manifests {
-		given := m.Annotations["io.containerd.image.name"]
-		if ref := m.Annotations[v1.AnnotationRefName]; given == "" && strings.ContainsAny(ref, ":/") { // else it is a tag alone
-			given = ref
-		}
-		if given == "" {
-			continue
-		}
-		name, err := Name(given)
-		if err != nil {
-			return nil, err
-		}
-		image, err := l.image(name, m.Digest)
-		if err != nil {
-			return nil, err
-		}
-		images = append(images, image)
-	}
-	return images, nil
 }
 
 // image verifies and returns the image with the given root manifest.

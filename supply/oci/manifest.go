@@ -12,6 +12,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/tripod-cluster/tripod/internal/imagearchive"
+
 	_ "crypto/sha256" // for digests
 	_ "crypto/sha512"
 )
@@ -58,11 +60,7 @@ type Blobs interface {
 // Name normalizes an image reference as containerd does: to REGISTRY/PATH@DIGEST if it has a digest, and otherwise to
 // REGISTRY/PATH:TAG.
 func Name(image string) (string, error) {
-	named, err := reference.ParseDockerRef(image)
-	if err != nil {
-		return "", fmt.Errorf("invalid image reference %.200q: %w", image, err)
-	}
-	return named.String(), nil
+	return imagearchive.Normalize(image)
 }
 
 // Local is the registry host given to images whose push path does not include one.

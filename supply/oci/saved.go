@@ -1,7 +1,6 @@
 package oci
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,39 +10,12 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/tripod-cluster/tripod/internal/imagearchive"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// saved is an image as docker save wrote it before Docker 25, and podman save does. It has no manifest.
-type saved struct {
-	Config           string
-	RepoTags, Layers []string
-}
-
-func readSaved(t archive.Tree) (images []Image, err error) {
-	var all []saved
-	if err := readJSON(t, "manifest.json", &all); err != nil {
-		return nil, err
-	}
-	for _, s := range all {
-		if len(s.RepoTags) == 0 {
-			continue
-		}
-		image, err := s.image(t)
-		if err != nil {
-			return nil, fmt.Errorf("image %s: %w", s.RepoTags[0], err)
-		}
-		for _, tag := range s.RepoTags {
-			if image.Name, err = Name(tag); err != nil {
-				return nil, err
-			}
-			images = append(images, image)
-		}
-	}
-	return images, nil
-}
-
-func (s saved) image(t archive.Tree) (Image, error) {
+// convertDockerImage verifies an image in docker save format and generates an OCI manifest for it.
+func convertDockerImage(t archive.Tree, s *imagearchive.DockerImage) (Image, error) {
 	image := Image{Parts: map[digest.Digest]archive.File{}}
 	part := func(f archive.File, mediaType string) (v1.Descriptor, error) {
 		d, err := f.Digest()
@@ -97,7 +69,9 @@ func compressed(f archive.File, want digest.Digest) (string, error) {
 	if is, _ := digest.FromReader(plain); is != want {
 		return "", errChanged
 	}
-	first := []byte{0}
-	_, err = f.ReadAt(first, 0)
-	return cmp.Or(map[byte]string{0x28: v1.MediaTypeImageLayerZstd}[first[0]], v1.MediaTypeImageLayerGzip), err
+	compression, err := imagearchive.DetectCompression(f)
+	if compression == imagearchive.Zstd {
+		return v1.MediaTypeImageLayerZstd, nil
+	}
+	return v1.MediaTypeImageLayerGzip, err
 }

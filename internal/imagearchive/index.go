@@ -1,0 +1,159 @@
+// Package imagearchive parses container image archives: OCI image layouts and the output of docker save.
+//
+// It detects an archive's compression and determines its images and their names. The node's importer and the supply
+// both use it. It does not verify blobs: containerd does that on a
+// node, and supply/oci does it for the supply.
+package imagearchive
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/distribution/reference"
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	_ "crypto/sha256" // registers the digest algorithms that references may use
+	_ "crypto/sha512"
+)
+
+// The files that list an archive's images. OCIIndex takes precedence, because Docker 25 and later write both.
+const (
+	OCIIndex       = v1.ImageIndexFile
+	DockerManifest = "manifest.json"
+)
+
+const containerdNameAnnotation = "io.containerd.image.name"
+
+var errNoNames = errors.New("the archive has no names for its images, so pods cannot refer to them: save them by name, as in `docker save NAME:TAG`, not by ID")
+
+// Name is one name of an image in an archive.
+type Name struct {
+	// Imported is the name under which containerd imports the image. containerd does not normalize the names in an OCI
+	// layout.
+	Imported string
+	// Normalized is the name that CRI looks up for a pod, such as docker.io/library/nginx:1.27 for nginx:1.27.
+	Normalized string
+}
+
+// IsQualified reports whether the archive gives more than a single word, such as "nginx", for the name.
+func (n Name) IsQualified() bool { return isQualified(n.Imported) }
+
+// Image is an entry of an archive's index. It has at least one name.
+type Image struct {
+	Names []Name
+	// Manifest is the unvalidated digest of the top-level manifest in an OCI layout.
+	Manifest digest.Digest
+	// Docker is set instead of Manifest in a docker save archive.
+	Docker *DockerImage
+}
+
+// DockerImage holds the paths of an image's files in the format of podman save, and of docker save before Docker 25.
+// That format has no image manifest.
+type DockerImage struct {
+	Config string
+	Layers []string
+}
+
+// Parse returns the named images of an archive, and fails if there are none. readFile returns the content of a file in
+// the archive, or nil if the file does not exist.
+func Parse(readFile func(name string) ([]byte, error)) ([]Image, error) {
+	for _, format := range []struct {
+		file  string
+		parse func([]byte) ([]Image, error)
+	}{{OCIIndex, parseOCIIndex}, {DockerManifest, parseDockerManifest}} {
+		content, err := readFile(format.file)
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", format.file, err)
+		}
+		if content != nil {
+			return format.parse(content)
+		}
+	}
+	return nil, errors.New("the archive holds no images (neither index.json nor manifest.json): save them with `docker save`, `podman save` or `skopeo copy`, or copy it again if it was cut off")
+}
+
+// Normalize returns the fully qualified form of an image reference.
+func Normalize(image string) (string, error) {
+	named, err := reference.ParseDockerRef(image)
+	if err != nil {
+		return "", fmt.Errorf("invalid image reference %.200q: %w", image, err)
+	}
+	return named.String(), nil
+}
+
+func parseOCIIndex(content []byte) ([]Image, error) {
+	var index struct {
+		Manifests []struct {
+			Digest      digest.Digest
+			Annotations map[string]string
+		}
+	}
+	if err := json.Unmarshal(content, &index); err != nil {
+		return nil, fmt.Errorf("parse %s: %w", OCIIndex, err)
+	}
+	var images []Image
+	bareTag := ""
+	for _, m := range index.Manifests {
+		name := m.Annotations[containerdNameAnnotation]
+		if ref := m.Annotations[v1.AnnotationRefName]; name == "" && ref != "" {
+			if !isQualified(ref) {
+				bareTag = ref
+				continue
+			}
+			name = ref
+		}
+		if name == "" {
+			continue
+		}
+		normalized, err := Normalize(name)
+		if err != nil {
+			if isQualified(name) {
+				return nil, err
+			}
+			bareTag = name // such as "RC1", which is valid as a tag but not as a repository
+			continue
+		}
+		images = append(images, Image{Names: []Name{{name, normalized}}, Manifest: m.Digest})
+	}
+	switch {
+	case len(images) > 0:
+		return images, nil
+	case bareTag != "":
+		return nil, fmt.Errorf("the archive has no image with a name, only the tag %.200q: save it with a full name, as in `skopeo copy … oci-archive:FILE:NAME:TAG`", bareTag)
+	}
+	return nil, errNoNames
+}
+
+// isQualified reports whether name has a registry, path, tag or digest separator, and so cannot be a bare tag.
+func isQualified(name string) bool { return strings.ContainsAny(name, "/:") }
+
+func parseDockerManifest(content []byte) ([]Image, error) {
+	var entries []struct {
+		DockerImage
+		RepoTags []string
+	}
+	if err := json.Unmarshal(content, &entries); err != nil {
+		return nil, fmt.Errorf("parse %s: %w", DockerManifest, err)
+	}
+	var images []Image
+	for _, entry := range entries {
+		image := Image{Docker: &entry.DockerImage}
+		for _, tag := range entry.RepoTags {
+			normalized, err := Normalize(tag)
+			if err != nil {
+				return nil, err
+			}
+			image.Names = append(image.Names, Name{normalized, normalized})
+		}
+		if len(image.Names) > 0 {
+			images = append(images, image)
+		}
+	}
+	if len(images) == 0 {
+		return nil, errNoNames
+	}
+	return images, nil
+}
