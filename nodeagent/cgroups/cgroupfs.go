@@ -1,12 +1,17 @@
 package cgroups
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	libcgroups "github.com/opencontainers/cgroups"
+	"github.com/opencontainers/cgroups/fs"
+	"github.com/opencontainers/cgroups/fs2"
 )
 
 const (
@@ -27,7 +32,16 @@ func WeightFromShares(shares uint64) uint64 {
 	return 1 + ((shares-minShares)*9999)/(maxShares-minShares)
 }
 
+// orUnlimited converts a limit to the library's convention, in which -1 removes a limit and 0 leaves it unchanged.
+func orUnlimited(limit int64) int64 {
+	if limit > 0 {
+		return limit
+	}
+	return -1
+}
+
 func (m *Manager) ensureV1(p string, l Limits) error {
+	paths := map[string]string{}
 	for _, c := range []string{"cpu", "memory", "pids"} {
 		root := m.v1[c]
 		if root == "" {
@@ -40,43 +54,24 @@ func (m *Manager) ensureV1(p string, l Limits) error {
 				return err
 			}
 		}
+		paths[c] = dir
 	}
-	shares := l.CPUShares
-	if shares < minShares {
-		shares = minShares
+	r := &libcgroups.Resources{SkipDevices: true, CpuShares: min(max(l.CPUShares, minShares), maxShares), Memory: orUnlimited(l.MemoryBytes)}
+	if exists(paths["cpu"], "cpu.cfs_quota_us") { // absent on kernels without CFS bandwidth control
+		r.CpuQuota, r.CpuPeriod = orUnlimited(l.CPUQuota), cmp.Or(l.CPUPeriod, defaultQuota)
 	}
-	period := l.CPUPeriod
-	if period == 0 {
-		period = defaultQuota
+	if paths["pids"] != "" {
+		r.PidsLimit = new(orUnlimited(l.Pids))
 	}
-	quota, memory, pids := int64(-1), int64(-1), "max"
-	if l.CPUQuota > 0 {
-		quota = l.CPUQuota
-	}
-	if l.MemoryBytes > 0 {
-		memory = l.MemoryBytes
-	}
-	if l.Pids > 0 {
-		pids = strconv.FormatInt(l.Pids, 10)
-	}
-	cpu := filepath.Join(m.v1["cpu"], p)
-	if err := write(cpu, "cpu.shares", strconv.FormatUint(shares, 10)); err != nil {
+	manager, err := fs.NewManager(&libcgroups.Cgroup{Resources: r}, paths)
+	if err != nil {
 		return err
 	}
-	// A kernel without bandwidth control has no such files.
-	if _, err := os.Stat(filepath.Join(cpu, "cpu.cfs_quota_us")); err == nil {
-		if err := write(cpu, "cpu.cfs_period_us", strconv.FormatUint(period, 10)); err != nil {
-			return err
-		}
-		if err := write(cpu, "cpu.cfs_quota_us", strconv.FormatInt(quota, 10)); err != nil {
-			return err
-		}
-	}
-	if err := write(filepath.Join(m.v1["memory"], p), "memory.limit_in_bytes", strconv.FormatInt(memory, 10)); err != nil {
+	// The library stops at the first error and sets memory first. The kernel rejects a memory limit below the current
+	// usage, which must not hold back the CPU settings.
+	if err := manager.Set(r); err != nil {
+		_ = new(fs.CpuGroup).Set(paths["cpu"], r) // the first error is the one to report
 		return err
-	}
-	if root := m.v1["pids"]; root != "" {
-		return write(filepath.Join(root, p), "pids.max", pids)
 	}
 	return nil
 }
@@ -95,36 +90,31 @@ func (m *Manager) ensureV2(p string, l Limits) error {
 	if err := enableControllers(dir); err != nil {
 		return err
 	}
-	period := l.CPUPeriod
-	if period == 0 {
-		period = defaultQuota
-	}
-	quota, memory, pids := "max", "max", "max"
-	if l.CPUQuota > 0 {
-		quota = strconv.FormatInt(l.CPUQuota, 10)
+	// Memory is set through Unified. The typed fields cannot reset memory.low to 0, and they lift the swap limit whenever
+	// memory is unlimited.
+	memory := map[string]string{
+		"memory.max": "max",
+		"memory.min": strconv.FormatInt(l.MemoryMin, 10),
+		"memory.low": strconv.FormatInt(l.MemoryLow, 10),
 	}
 	if l.MemoryBytes > 0 {
-		memory = strconv.FormatInt(l.MemoryBytes, 10)
-	}
-	if l.Pids > 0 {
-		pids = strconv.FormatInt(l.Pids, 10)
-	}
-	for _, f := range [][2]string{
-		{"cpu.weight", strconv.FormatUint(WeightFromShares(l.CPUShares), 10)},
-		{"cpu.max", quota + " " + strconv.FormatUint(period, 10)},
-		{"memory.max", memory},
-		{"memory.min", strconv.FormatInt(l.MemoryMin, 10)},
-		{"memory.low", strconv.FormatInt(l.MemoryLow, 10)},
-		{"pids.max", pids},
-	} {
-		if err := write(dir, f[0], f[1]); err != nil {
-			return err
-		}
+		memory["memory.max"] = strconv.FormatInt(l.MemoryBytes, 10)
 	}
 	if exists(dir, swapFile) {
-		return write(dir, swapFile, strconv.FormatInt(l.SwapBytes, 10))
+		memory[swapFile] = strconv.FormatInt(l.SwapBytes, 10)
 	}
-	return nil
+	manager, err := fs2.NewManager(&libcgroups.Cgroup{}, dir)
+	if err != nil {
+		return err
+	}
+	return manager.Set(&libcgroups.Resources{
+		SkipDevices: true,
+		CpuWeight:   WeightFromShares(l.CPUShares),
+		CpuQuota:    orUnlimited(l.CPUQuota),
+		CpuPeriod:   cmp.Or(l.CPUPeriod, defaultQuota),
+		PidsLimit:   new(orUnlimited(l.Pids)),
+		Unified:     memory,
+	})
 }
 
 func exists(dir, file string) bool {
@@ -175,7 +165,7 @@ func contains(list []string, s string) bool {
 }
 
 func write(dir, file, value string) error {
-	if err := os.WriteFile(filepath.Join(dir, file), []byte(value), 0o644); err != nil {
+	if err := libcgroups.WriteFile(dir, file, value); err != nil {
 		return fmt.Errorf("set %s to %s: %w", file, value, err)
 	}
 	return nil

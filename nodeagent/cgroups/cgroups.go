@@ -4,6 +4,9 @@
 // (or the slice names systemd wants for the same tree), which the runtime is
 // given as the sandbox's parent. Cgroup v1 (and hybrid) and v2 are both known,
 // each with the cgroupfs and the systemd driver.
+//
+// docs/decisions/0032-cgroups-library.md explains which parts use
+// github.com/opencontainers/cgroups.
 package cgroups
 
 import (
@@ -14,9 +17,9 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/opencontainers/cgroups/fscommon"
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -90,7 +93,7 @@ type Manager struct {
 	v1     map[string]string // controller to mount point
 	units  unitManager
 
-	witness string // for keepWhole: the directory of a container's cgroup
+	oomGroupSample string // the container cgroup that restoreOOMGroup checks first
 }
 
 // New makes a Manager for this host with the given driver.
@@ -252,27 +255,15 @@ func (m *Manager) workingSet(dir string) (int64, error) {
 		root, usage, inactive = m.v1["memory"], "memory.usage_in_bytes", "total_inactive_file"
 	}
 	dir = filepath.Join(root, dir)
-	b, err := os.ReadFile(filepath.Join(dir, usage))
+	used, err := fscommon.GetCgroupParamUint(dir, usage)
 	if err != nil {
 		return 0, err
 	}
-	n, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
+	reclaimable, err := fscommon.GetValueByKey(dir, "memory.stat", inactive)
 	if err != nil {
 		return 0, err
 	}
-	if b, err = os.ReadFile(filepath.Join(dir, "memory.stat")); err != nil {
-		return 0, err
-	}
-	for _, l := range strings.Split(string(b), "\n") {
-		if v, ok := strings.CutPrefix(l, inactive+" "); ok {
-			files, err := strconv.ParseInt(v, 10, 64)
-			if err != nil {
-				return 0, err
-			}
-			n -= files
-		}
-	}
-	return max(n, 0), nil
+	return int64(used - min(used, reclaimable)), nil
 }
 
 // Remove removes the pod's cgroup in every hierarchy, with the cgroups and the

@@ -22,7 +22,7 @@ func file(t *testing.T, p string) string {
 	return string(b)
 }
 
-func put(t *testing.T, p, s string) {
+func put(t testing.TB, p, s string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(p), 0o755); err != nil {
 		t.Fatal(err)
@@ -76,6 +76,7 @@ func TestV2LimitsAndControllers(t *testing.T) {
 	root := t.TempDir()
 	put(t, root+"/cgroup.controllers", "cpu memory pids")
 	put(t, root+"/cgroup.subtree_control", "")
+	fakeV2Cgroups(t, root, "kubepods/burstable/podu")
 	m := &Manager{driver: Cgroupfs, v2: true, root: root}
 	if err := m.Ensure("u", v1.PodQOSBurstable, Limits{CPUShares: 1024, CPUQuota: 50000, CPUPeriod: 100000, MemoryBytes: 1 << 20}); err != nil {
 		t.Fatal(err)
@@ -133,6 +134,7 @@ func TestCgroupsAreOpen(t *testing.T) {
 	root := t.TempDir()
 	two := &Manager{driver: Cgroupfs, v2: true, root: root}
 	one := &Manager{driver: Cgroupfs, v1: map[string]string{"cpu": root, "memory": root}}
+	fakeV2Cgroups(t, root, "kubepods/podu")
 	for _, m := range []*Manager{two, one} {
 		if err := errors.Join(os.MkdirAll(root+"/kubepods", 0o700), os.Chmod(root+"/kubepods", 0o700), m.Ensure("u", v1.PodQOSGuaranteed, Limits{})); err != nil {
 			t.Fatal(err)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
+
+	"github.com/opencontainers/cgroups/fscommon"
 )
 
 // Classes holds the limits of the QoS-level cgroups, which are the parents of the pod cgroups.
@@ -70,6 +70,6 @@ func (m *Manager) is(p, controller, file string, want uint64) bool {
 	if !m.v2 {
 		root = m.v1[controller]
 	}
-	b, err := os.ReadFile(filepath.Join(root, m.place(p), file))
-	return err == nil && strings.TrimSpace(string(b)) == strconv.FormatUint(want, 10)
+	got, err := fscommon.GetCgroupParamUint(filepath.Join(root, m.place(p)), file)
+	return err == nil && got == want
 }

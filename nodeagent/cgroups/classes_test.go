@@ -116,6 +116,7 @@ func TestSwapIsGivenAndTakenBack(t *testing.T) {
 func TestPodsThatTakeTooMuchAreNotKilled(t *testing.T) {
 	root := t.TempDir()
 	m := &Manager{driver: Cgroupfs, v2: true, root: root}
+	fakeV2Cgroups(t, root, "kubepods", "kubepods/burstable", "kubepods/besteffort")
 	put(t, root+"/kubepods/memory.current", "5000000")
 	put(t, root+"/kubepods/memory.stat", "inactive_file 0\n")
 	c := Classes{All: Limits{CPUShares: 4096, MemoryBytes: 4096000}}

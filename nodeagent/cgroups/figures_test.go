@@ -13,7 +13,8 @@ import (
 
 const waited = "some avg10=1.50 avg60=0.25 avg300=0.00 total=2000000\nfull avg10=0.50 avg60=0.00 avg300=0.00 total=1000\n"
 
-func TestBothVersionsGiveTheSameFigures(t *testing.T) {
+// writeStatsFixture writes equivalent v1 and v2 statistics for the cgroup /g and returns their root directory.
+func writeStatsFixture(t testing.TB) string {
 	root := t.TempDir()
 	for name, text := range map[string]string{
 		"two/g/cpu.stat":            "usage_usec 3000000\nuser_usec 2000000\nsystem_usec 1000000\nnr_periods 40\nnr_throttled 4\nthrottled_usec 500\n",
@@ -59,6 +60,11 @@ func TestBothVersionsGiveTheSameFigures(t *testing.T) {
 	} {
 		put(t, filepath.Join(root, name), text)
 	}
+	return root
+}
+
+func TestBothVersionsGiveTheSameFigures(t *testing.T) {
+	root := writeStatsFixture(t)
 	two, one := Tree{Unified: root + "/two"}, Tree{Unified: root + "/two", V1: map[string]string{}}
 	for _, c := range []string{"cpu", "cpuacct", "memory", "pids", "blkio"} {
 		one.V1[c] = filepath.Join(root, c)

@@ -1,11 +1,9 @@
 package cgroups
 
 import (
-	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 
+	"github.com/opencontainers/cgroups/fscommon"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -26,9 +24,5 @@ func (m *Manager) tasks(dir string) (int64, error) {
 	if !m.v2 {
 		root = m.v1["pids"]
 	}
-	b, err := os.ReadFile(filepath.Join(root, dir, "pids.current"))
-	if err != nil {
-		return 0, err
-	}
-	return strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
+	return fscommon.GetCgroupParamInt(filepath.Join(root, dir), "pids.current")
 }

@@ -17,7 +17,7 @@ const oomGroupFile = "memory.oom.group"
 //
 // A reload affects all containers, so in the steady state only one sample container is checked.
 func (m *Manager) keepWhole() error {
-	if m.driver != Systemd || !m.v2 || groupFiles(m.witness).text(oomGroupFile) == "1" {
+	if m.driver != Systemd || !m.v2 || groupFiles(m.oomGroupSample).text(oomGroupFile) == "1" {
 		return nil
 	}
 	var errs []error
@@ -34,8 +34,8 @@ func (m *Manager) keepWhole() error {
 			}
 		}
 	}
-	if m.witness = witness; mended { // the reload may still be running, so check all containers again next time
-		m.witness = ""
+	if m.oomGroupSample = witness; mended { // the reload may still be running, so check all containers again next time
+		m.oomGroupSample = ""
 	}
 	return errors.Join(errs...)
 }
