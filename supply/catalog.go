@@ -49,9 +49,9 @@ func (i Item) IsApplication() bool { return i.Control.Get(applicationField) != "
 func (i Item) IsPackage() bool { return i.Control != "" }
 
 // Size returns the total size of the item's blobs in bytes.
-func (i Item) Size() int64 { return sum(i.Blobs) }
+func (i Item) Size() int64 { return totalSize(i.Blobs) }
 
-func sum(blobs map[digest.Digest]int64) (n int64) {
+func totalSize(blobs map[digest.Digest]int64) (n int64) {
 	for _, size := range blobs {
 		n += size
 	}
@@ -66,7 +66,7 @@ func (i Item) Package() (name, version, architecture string) {
 }
 
 // digestReference returns the image's REPOSITORY@DIGEST reference, which stays valid when its tag moves.
-func (i Item) byDigest() string { return oci.Repository(i.Name) + "@" + i.Root.String() }
+func (i Item) digestReference() string { return oci.Repository(i.Name) + "@" + i.Root.String() }
 
 func (i Item) validate() error {
 	name, err := oci.Name(i.Name)
@@ -84,7 +84,7 @@ func (i Item) validate() error {
 	if i.IsPackage() && (oci.Valid(i.Root) != nil || i.Root.Algorithm() != digest.SHA256) {
 		return fmt.Errorf("package %s is not identified by a SHA-256 digest", i.Name)
 	}
-	if _, ok := i.Blobs[i.Root]; !ok || name != i.Name || strings.Contains(name, "@") && name != i.byDigest() {
+	if _, ok := i.Blobs[i.Root]; !ok || name != i.Name || strings.Contains(name, "@") && name != i.digestReference() {
 		return fmt.Errorf("item %s does not match its name", i.Name)
 	}
 	return nil
@@ -146,7 +146,7 @@ func (c *Catalog) Newest(pkg string) (newest string) {
 }
 
 // planAdd returns the records, by name, that must be written to add items to the catalog.
-func (c *Catalog) with(items []Item) (map[string]Item, error) {
+func (c *Catalog) planAdd(items []Item) (map[string]Item, error) {
 	changes := map[string]Item{}
 	lookup := func(name string) (Item, bool) {
 		i, ok := changes[name]
@@ -165,7 +165,7 @@ func (c *Catalog) with(items []Item) (map[string]Item, error) {
 		case known && old.Root != i.Root && i.IsPackage():
 			return nil, fmt.Errorf("the supply already has %s with different content, and apt cannot distinguish the two: give the new package another version, or run `controld supply remove %[1]s`", i.Name)
 		case known && old.Root != i.Root: // the tag moves, but pods may still use its previous digest
-			old.Subject, old.Name = old.subject(), old.byDigest()
+			old.Subject, old.Name = old.subject(), old.digestReference()
 			untagged, _ := lookup(old.Name)
 			old.Kept = untagged.Kept
 			changes[old.Name] = old

@@ -29,8 +29,8 @@ func (c Client) do(ctx context.Context, method, path string, body io.Reader) (io
 		return nil, err
 	}
 	resp, err := c.HTTP.Do(req)
-	if failed := (*url.Error)(nil); errors.As(err, &failed) {
-		return nil, failed.Err
+	if urlErr := (*url.Error)(nil); errors.As(err, &urlErr) {
+		return nil, urlErr.Err
 	}
 	if err != nil {
 		return nil, err
@@ -39,11 +39,11 @@ func (c Client) do(ctx context.Context, method, path string, body io.Reader) (io
 		return resp.Body, nil
 	}
 	defer resp.Body.Close()
-	why, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
+	message, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
 	if resp.StatusCode == http.StatusNotFound && (path == "offer" || path == "shelf") {
 		return nil, errors.New("the peer's version does not support the supply: upgrade it")
 	}
-	return nil, errors.New(string(bytes.TrimSpace(why)))
+	return nil, errors.New(string(bytes.TrimSpace(message)))
 }
 
 func (c Client) call(ctx context.Context, method, path string, in, out any) error {
@@ -81,12 +81,12 @@ func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
 func (c Client) Give(ctx context.Context, blobs map[digest.Digest]int64, open func(digest.Digest) (Content, error)) error {
 	sent := map[digest.Digest]int{}
 	for { // each offer restarts the retention period
-		var lacks map[digest.Digest]int64
-		if err := c.call(ctx, http.MethodPost, "offer", blobs, &lacks); err != nil || len(lacks) == 0 {
+		var missing map[digest.Digest]int64
+		if err := c.call(ctx, http.MethodPost, "offer", blobs, &missing); err != nil || len(missing) == 0 {
 			return err
 		}
 		offered := time.Now()
-		for d := range lacks {
+		for d := range missing {
 			if sent[d]++; sent[d] > 2 {
 				return fmt.Errorf("the peer is still missing blob %s after two uploads", d)
 			}
@@ -98,7 +98,7 @@ func (c Client) Give(ctx context.Context, blobs map[digest.Digest]int64, open fu
 			if err != nil {
 				return err
 			}
-			if body.Close(); time.Since(offered) > patience/10 {
+			if body.Close(); time.Since(offered) > pendingTTL/10 {
 				break
 			}
 		}

@@ -14,7 +14,7 @@ import (
 
 // match returns the items that match a name given by an operator: an image reference as written in a pod, or a package
 // name with optional version and architecture.
-func (c *Catalog) called(name string) (found []Item) {
+func (c *Catalog) match(name string) (found []Item) {
 	image, _ := oci.Name(name)
 	for _, i := range c.Items {
 		if i.Name == strings.TrimSuffix(name, ".deb") || i.Name == image || i.IsPackage() && strings.HasPrefix(i.Name, name+"_") {
@@ -27,7 +27,7 @@ func (c *Catalog) called(name string) (found []Item) {
 // find returns the items that an operator means by names. It fails if a name matches nothing.
 func (c *Catalog) find(names []string) (all []Item, err error) {
 	for _, name := range names {
-		found := c.called(name)
+		found := c.match(name)
 		if len(found) == 0 {
 			return nil, fmt.Errorf("%s is not in the supply: `controld supply` lists its contents", name)
 		}
@@ -44,10 +44,10 @@ type Idle struct {
 	Hours  int   `json:"hours,omitempty"` // consecutive idle hours
 }
 
-// anHourOn advances the idle counters by one hour, and returns the items to remove. An item is idle when nobody needs it
+// advanceIdleCounters advances the idle counters by one hour, and returns the items to remove. An item is idle when nobody needs it
 // and a newer one supersedes it. It is removed after more than keep idle hours. Attachments and the children of an index
 // are removed with the last image that they belong to.
-func anHourOn(c *Catalog, was map[string]Idle, needs Needs, keep int) (is map[string]Idle, gone []string) {
+func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep int) (next map[string]Idle, removed []string) {
 	g := newGraph(c.Items)
 	needed := c.neededBy(g, needs)
 	retained := maps.Clone(needed)
@@ -56,10 +56,10 @@ func anHourOn(c *Catalog, was map[string]Idle, needs Needs, keep int) (is map[st
 	}
 	g.inherit(retained)
 
-	is = map[string]Idle{}
+	next = map[string]Idle{}
 	expired := map[string]bool{}
 	for name, i := range c.Items {
-		idle := was[name]
+		idle := previous[name]
 		if idle.Serial != i.Serial {
 			idle = Idle{Serial: i.Serial}
 		}
@@ -71,14 +71,14 @@ func anHourOn(c *Catalog, was map[string]Idle, needs Needs, keep int) (is map[st
 		default:
 			idle.Hours++
 		}
-		is[name] = idle
+		next[name] = idle
 		if idle.Hours > keep && len(g.owners[name]) == 0 {
 			expired[name] = true
 		}
 	}
 	g.cascade(expired, retained)
-	maps.DeleteFunc(is, func(name string, _ Idle) bool { return expired[name] })
-	return is, slices.Sorted(maps.Keys(expired))
+	maps.DeleteFunc(next, func(name string, _ Idle) bool { return expired[name] })
+	return next, slices.Sorted(maps.Keys(expired))
 }
 
 // Collect runs garbage collection every hour until ctx is canceled, removing items that have been idle for longer than
@@ -112,7 +112,7 @@ func (k *Keeper) idleCounters() (idle map[string]Idle, version records.Version, 
 }
 
 func (k *Keeper) collect(ctx context.Context) error {
-	if err := k.catchUp(ctx, storeWithin); err != nil {
+	if err := k.catchUp(ctx, storeTimeout); err != nil {
 		return fmt.Errorf("read the supply's catalog: %w", err)
 	}
 	if c, err := k.Catalog(); err != nil || len(c.Items) == 0 || k.Keep == 0 {
@@ -122,16 +122,16 @@ func (k *Keeper) collect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var is map[string]Idle
-	was, version, unrecorded, err := k.idleCounters()
+	var next map[string]Idle
+	previous, version, unrecorded, err := k.idleCounters()
 	if err != nil {
 		return err
 	}
-	var gone []string
-	err = k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
+	var removed []string
+	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
 		changes := map[string]*Item{}
-		is, gone = anHourOn(c, was, needs, int(k.Keep/time.Hour))
-		for _, name := range gone {
+		next, removed = advanceIdleCounters(c, previous, needs, int(k.Keep/time.Hour))
+		for _, name := range removed {
 			changes[name] = nil
 		}
 		return changes, nil
@@ -139,13 +139,13 @@ func (k *Keeper) collect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range gone {
+	for _, name := range removed {
 		k.Log.Info("removed an item from the supply because it was unused for longer than supplyKeep", "item", name)
 	}
-	if maps.Equal(was, is) && !unrecorded {
+	if maps.Equal(previous, next) && !unrecorded {
 		return nil
 	}
-	values := map[string]any{idleKey: is}
+	values := map[string]any{idleKey: next}
 	if unrecorded {
 		values[idleClusterKey] = k.ClusterID()
 	}

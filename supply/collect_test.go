@@ -11,12 +11,12 @@ import (
 
 // Sweep syncs the blob store with the catalog before and after calling change.
 func Sweep(ctx context.Context, k *Keeper, change func()) {
-	was, _ := k.follow(ctx, &Catalog{})
+	previous, _ := k.syncBlobs(ctx, &Catalog{})
 	change()
-	_, _ = k.follow(ctx, was)
+	_, _ = k.syncBlobs(ctx, previous)
 }
 
-func TestWhatIsOfNoUseIsCollected(t *testing.T) {
+func TestCollect_RemovesIdleSupersededItems(t *testing.T) {
 	items := map[string]Item{}
 	for serial, name := range []string{"noded_10_amd64", "noded_9_amd64", "noded_8_amd64", "noded_1_arm64",
 		"r.example/runs:1", "r.example/runs:2", "r.example/runs:3", "r.example/waits:1", "r.example/done:1", "r.example/done:2", "r.example/yearly:1", "r.example/yearly:2"} {
@@ -38,7 +38,7 @@ func TestWhatIsOfNoUseIsCollected(t *testing.T) {
 			needs.Image("r.example/yearly:1", "a pod")
 		}
 		var gone []string
-		idle, gone = anHourOn(newCatalog(items, 1), idle, needs, 10)
+		idle, gone = advanceIdleCounters(newCatalog(items, 1), idle, needs, 10)
 		for _, name := range gone {
 			if delete(items, name); hour < 10 {
 				t.Errorf("%s was collected after %d hours, want at least 10", name, hour)

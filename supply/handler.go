@@ -18,18 +18,18 @@ const Path = "/tripod/v1/supply/"
 // Handler returns the HTTP handler of the API that Client calls.
 func (k *Keeper) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+Path+"status", answer(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))
-	mux.HandleFunc("GET "+Path+"shelf", answer(func(context.Context, struct{}) (any, error) { return k.Own(), nil }))
-	mux.HandleFunc("POST "+Path+"add", answer(func(ctx context.Context, items []Item) (any, error) { return nil, k.Add(ctx, items...) }))
-	mux.HandleFunc("POST "+Path+"remove", answer(func(ctx context.Context, names []string) (any, error) { return k.Remove(ctx, names...) }))
-	mux.HandleFunc("POST "+Path+"keep", answer(func(ctx context.Context, q keepRequest) (any, error) { return k.SetKept(ctx, q.Kept, q.Names...) }))
-	mux.HandleFunc("POST "+Path+"offer", answer(func(_ context.Context, blobs map[digest.Digest]int64) (any, error) {
+	mux.HandleFunc("GET "+Path+"status", jsonHandler(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))
+	mux.HandleFunc("GET "+Path+"shelf", jsonHandler(func(context.Context, struct{}) (any, error) { return k.Own(), nil }))
+	mux.HandleFunc("POST "+Path+"add", jsonHandler(func(ctx context.Context, items []Item) (any, error) { return nil, k.Add(ctx, items...) }))
+	mux.HandleFunc("POST "+Path+"remove", jsonHandler(func(ctx context.Context, names []string) (any, error) { return k.Remove(ctx, names...) }))
+	mux.HandleFunc("POST "+Path+"keep", jsonHandler(func(ctx context.Context, q keepRequest) (any, error) { return k.SetKept(ctx, q.Kept, q.Names...) }))
+	mux.HandleFunc("POST "+Path+"offer", jsonHandler(func(_ context.Context, blobs map[digest.Digest]int64) (any, error) {
 		for d := range blobs {
 			if _, ok := k.Shelf.Await(d); ok {
 				delete(blobs, d)
 			}
 		}
-		return blobs, k.Shelf.Fits(sum(blobs))
+		return blobs, k.Shelf.Fits(totalSize(blobs))
 	}))
 	mux.HandleFunc("PUT "+Path+"blobs/{digest}", func(w http.ResponseWriter, r *http.Request) {
 		if err := k.Shelf.Put(digest.Digest(r.PathValue("digest")), r.Body); err != nil {
@@ -65,7 +65,7 @@ func Code(err error) int {
 	return http.StatusServiceUnavailable
 }
 
-func answer[Q any](f func(context.Context, Q) (any, error)) http.HandlerFunc {
+func jsonHandler[Q any](f func(context.Context, Q) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var q Q
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 256<<20)).Decode(&q); err != nil && !errors.Is(err, io.EOF) {
@@ -87,16 +87,16 @@ func answer[Q any](f func(context.Context, Q) (any, error)) http.HandlerFunc {
 func Serve(w http.ResponseWriter, r *http.Request, b *Blob) {
 	defer b.Close()
 	w.Header().Set("Content-Type", "application/octet-stream")
-	http.ServeContent(w, r, "", time.Time{}, until{b, r.Context().Err})
+	http.ServeContent(w, r, "", time.Time{}, cancelableBlob{b, r.Context().Err})
 }
 
-type until struct {
+type cancelableBlob struct {
 	*Blob
-	ended func() error
+	ctxErr func() error
 }
 
-func (u until) Read(p []byte) (int, error) {
-	if err := u.ended(); err != nil {
+func (u cancelableBlob) Read(p []byte) (int, error) {
+	if err := u.ctxErr(); err != nil {
 		return 0, err
 	}
 	return u.Blob.Read(p)

@@ -87,7 +87,7 @@ func TestPin_ProtectsAnImageAndItsReferrers(t *testing.T) {
 	}
 	c, err := k.Catalog()
 	must(t, err)
-	if changes, err := c.with([]Item{one}); err != nil || !changes[one.Name].Kept {
+	if changes, err := c.planAdd([]Item{one}); err != nil || !changes[one.Name].Kept {
 		t.Errorf("added again: got %+v, %v, want it still pinned", changes, err)
 	}
 	_, err = k.SetKept(t.Context(), false, one.Name)

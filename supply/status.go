@@ -116,14 +116,14 @@ func (k *Keeper) Status(ctx context.Context) (Status, error) {
 	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
 		i := c.Items[name]
-		of := ItemStatus{Name: name, Kind: "image", Size: i.Size(), NeededBy: needed[name], Kept: i.Kept}
+		item := ItemStatus{Name: name, Kind: "image", Size: i.Size(), NeededBy: needed[name], Kept: i.Kept}
 		if i.IsPackage() {
-			of.Kind = "package"
+			item.Kind = "package"
 		}
-		if was := idle[name]; was.Hours > 0 && was.Serial == i.Serial && of.NeededBy == "" && k.Keep > 0 {
-			of.HoursLeft = max(1, int(k.Keep/time.Hour)-was.Hours)
+		if counter := idle[name]; counter.Hours > 0 && counter.Serial == i.Serial && item.NeededBy == "" && k.Keep > 0 {
+			item.HoursLeft = max(1, int(k.Keep/time.Hour)-counter.Hours)
 		}
-		s.Items = append(s.Items, of)
+		s.Items = append(s.Items, item)
 	}
 	wg.Wait()
 	s.Peers = append(s.Peers, k.Own())

@@ -16,20 +16,20 @@ import (
 )
 
 // maxUploads limits the number of unfinished uploads that clients can leave behind.
-const mostUploads = 1000
+const maxUploads = 1000
 
 // Upload is a chunked blob upload. One caller owns it at a time, from Begin or Resume until Pause, Finish or Cancel.
 type Upload struct {
 	ID string
 
-	shelf *Shelf
+	store *Shelf
 	path  string
 	hash  digest.Digester
 
 	// The following fields are guarded by store.mu.
-	size   int64
-	heard  time.Time
-	paused bool
+	size       int64
+	lastActive time.Time
+	paused     bool
 }
 
 // Begin starts a new upload.
@@ -37,12 +37,12 @@ func (s *Shelf) Begin() (*Upload, error) {
 	if err := os.MkdirAll(s.uploadDir(), 0o700); err != nil {
 		return nil, fmt.Errorf("create the supply's upload directory: %w", err)
 	}
-	u := &Upload{ID: rand.Text(), shelf: s, hash: digest.SHA256.Digester(), heard: time.Now()}
+	u := &Upload{ID: rand.Text(), store: s, hash: digest.SHA256.Digester(), lastActive: time.Now()}
 	u.path = filepath.Join(s.uploadDir(), u.ID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.uploads) >= mostUploads {
-		return nil, fmt.Errorf("%w: %d uploads are unfinished; they expire after an hour", ErrFull, mostUploads)
+	if len(s.uploads) >= maxUploads {
+		return nil, fmt.Errorf("%w: %d uploads are unfinished; they expire after an hour", ErrFull, maxUploads)
 	}
 	if err := os.WriteFile(u.path, nil, 0o600); err != nil {
 		return nil, err
@@ -59,21 +59,21 @@ func (s *Shelf) Resume(id string) *Upload {
 	if u == nil || !u.paused {
 		return nil
 	}
-	u.paused, u.heard = false, time.Now()
+	u.paused, u.lastActive = false, time.Now()
 	return u
 }
 
 // Pause releases the upload so that a later request can resume it.
 func (u *Upload) Pause() {
-	u.shelf.mu.Lock()
-	defer u.shelf.mu.Unlock()
+	u.store.mu.Lock()
+	defer u.store.mu.Unlock()
 	u.paused = true
 }
 
 // Size returns the number of bytes received so far.
 func (u *Upload) Size() int64 {
-	u.shelf.mu.Lock()
-	defer u.shelf.mu.Unlock()
+	u.store.mu.Lock()
+	defer u.store.mu.Unlock()
 	return u.size
 }
 
@@ -84,11 +84,11 @@ func (u *Upload) Append(r io.Reader) error {
 		return err
 	}
 	w := steady.Writer(appender{u, f}, f.Sync)
-	for piece := make([]byte, 256<<10); err == nil; {
+	for chunk := make([]byte, 256<<10); err == nil; {
 		var n int
-		if n, err = r.Read(piece); n > 0 {
-			if _, failed := w.Write(piece[:n]); failed != nil {
-				err = failed
+		if n, err = r.Read(chunk); n > 0 {
+			if _, writeErr := w.Write(chunk[:n]); writeErr != nil {
+				err = writeErr
 			}
 		}
 	}
@@ -104,19 +104,19 @@ type appender struct {
 	f *os.File
 }
 
-func (a appender) Write(piece []byte) (int, error) {
-	if err := a.write(a.f, piece); err != nil {
+func (a appender) Write(chunk []byte) (int, error) {
+	if err := a.write(a.f, chunk); err != nil {
 		return 0, err
 	}
-	return len(piece), nil
+	return len(chunk), nil
 }
 
-func (u *Upload) write(f *os.File, piece []byte) error {
-	s, n := u.shelf, int64(len(piece))
-	if err := s.take(n); err != nil {
+func (u *Upload) write(f *os.File, chunk []byte) error {
+	s, n := u.store, int64(len(chunk))
+	if err := s.reserve(n); err != nil {
 		return err
 	}
-	_, err := f.WriteAt(piece, u.Size())
+	_, err := f.WriteAt(chunk, u.Size())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil && s.uploads[u.ID] == nil {
@@ -126,8 +126,8 @@ func (u *Upload) write(f *os.File, piece []byte) error {
 		s.used -= n
 		return errors.Join(err, f.Truncate(u.size))
 	}
-	u.size, u.heard = u.size+n, time.Now()
-	_, err = u.hash.Hash().Write(piece)
+	u.size, u.lastActive = u.size+n, time.Now()
+	_, err = u.hash.Hash().Write(chunk)
 	return err
 }
 
@@ -143,7 +143,7 @@ func (u *Upload) Finish(d digest.Digest) error {
 	if got != d {
 		return fmt.Errorf("%s: %w", d, ErrChanged)
 	}
-	return u.shelf.commit(u, d)
+	return u.store.commit(u, d)
 }
 
 // digest returns the digest of the upload. A client names the algorithm only at the end, so any but SHA-256 takes a second
@@ -162,7 +162,7 @@ func (u *Upload) digest(a digest.Algorithm) (digest.Digest, error) {
 
 // Cancel discards the upload. It does nothing after a successful Finish.
 func (u *Upload) Cancel() {
-	s := u.shelf
+	s := u.store
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.uploads[u.ID] != nil {

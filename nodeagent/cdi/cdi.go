@@ -39,15 +39,15 @@ type Gets struct {
 // Apply resolves the CDI devices of a container into a form that the runtime supports. The caller must call Finish on
 // the result. Apply does no I/O for a container without CDI devices.
 func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets, error) {
-	g := Gets{Gets: named(in)}
+	g := Gets{Gets: mergeDeviceNames(in)}
 	if len(g.CDI) == 0 {
 		return g, nil
 	}
-	does, err := doesCDI(ctx, rt)
+	supported, err := supportsCDI(ctx, rt)
 	if err != nil {
 		return Gets{}, fmt.Errorf("check whether the runtime supports CDI: %w", err)
 	}
-	if does {
+	if supported {
 		return g, nil
 	}
 	names := g.CDI
@@ -61,10 +61,10 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets,
 		spec := d.GetSpec()
 		if !seen[spec.GetPath()] {
 			seen[spec.GetPath()] = true
-			err = g.edit(&spec.ContainerEdits) // shared by all devices of the spec
+			err = g.addEdits(&spec.ContainerEdits) // shared by all devices of the spec
 		}
 		if err == nil {
-			err = g.edit(&d.ContainerEdits)
+			err = g.addEdits(&d.ContainerEdits)
 		}
 		if err != nil {
 			return Gets{}, fmt.Errorf("CDI device %s of %s: %w", name, spec.GetPath(), err)
@@ -75,7 +75,7 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets,
 
 // mergeDeviceNames returns a copy of in with all CDI device names in one deduplicated list. Older device plugins pass
 // the names in annotations.
-func named(in parts.Gets) parts.Gets {
+func mergeDeviceNames(in parts.Gets) parts.Gets {
 	all := slices.Clone(in.CDI)
 	in.CDI, in.Annotations = nil, maps.Clone(in.Annotations)
 	for _, key := range slices.Sorted(maps.Keys(in.Annotations)) {

@@ -16,26 +16,26 @@ import (
 )
 
 // fakeRuntime is a fake containerd. An empty version makes it unreachable.
-type containerd struct{ version, config string }
+type fakeRuntime struct{ version, config string }
 
-func (c containerd) Version(context.Context, string) (*runtimeapi.VersionResponse, error) {
+func (c fakeRuntime) Version(context.Context, string) (*runtimeapi.VersionResponse, error) {
 	if c.version == "" {
 		return nil, errors.New("unreachable")
 	}
 	return &runtimeapi.VersionResponse{RuntimeName: "containerd", RuntimeVersion: c.version}, nil
 }
 
-func (c containerd) Status(_ context.Context, verbose bool) (*runtimeapi.StatusResponse, error) {
+func (c fakeRuntime) Status(_ context.Context, verbose bool) (*runtimeapi.StatusResponse, error) {
 	if !verbose {
 		return &runtimeapi.StatusResponse{}, nil
 	}
 	return &runtimeapi.StatusResponse{Info: map[string]string{"config": c.config}}, nil
 }
 
-var bookworm = containerd{"1.6.20~ds1", "{}"}
+var bookworm = fakeRuntime{"1.6.20~ds1", "{}"}
 
 // writeSpecDirs writes files to a temporary directory and returns its spec directories, etc and run.
-func host(t *testing.T, files map[string]string) []string {
+func writeSpecDirs(t *testing.T, files map[string]string) []string {
 	top := t.TempDir()
 	for name, text := range files {
 		path := filepath.Join(top, name)
@@ -47,13 +47,13 @@ func host(t *testing.T, files map[string]string) []string {
 }
 
 // specWith returns a spec that defines the device v.com/c=d with the given edits.
-func one(edits string) string {
+func specWith(edits string) string {
 	return "{cdiVersion: 1.1.0, kind: v.com/c, devices: [{name: d, containerEdits: {" + edits + "}}]}"
 }
 
-func TestOnlyARuntimeThatDoesCDIIsGivenNames(t *testing.T) {
-	dirs := host(t, map[string]string{"etc/a.yaml": one("env: [A=1]")})
-	for rt, does := range map[containerd]bool{
+func TestApply_DetectsNativeSupport(t *testing.T) {
+	dirs := writeSpecDirs(t, map[string]string{"etc/a.yaml": specWith("env: [A=1]")})
+	for rt, native := range map[fakeRuntime]bool{
 		bookworm:                              false,
 		{"v1.7.1", `{"enableCDI":true}`}:      false,
 		{"1.7.24~ds1", `{"enableCDI":false}`}: false,
@@ -66,24 +66,24 @@ func TestOnlyARuntimeThatDoesCDIIsGivenNames(t *testing.T) {
 		{"unknown", `{"enableCDI":true}`}:     false,
 	} {
 		g, err := Apply(t.Context(), rt, dirs, parts.Gets{CDI: []string{"v.com/c=d"}})
-		if err != nil || (len(g.CDI) == 1) != does || (len(g.env) == 1) == does {
-			t.Errorf("%v: got names %q, variables %v, %v; want native CDI = %t", rt, g.CDI, g.env, err, does)
+		if err != nil || (len(g.CDI) == 1) != native || (len(g.env) == 1) == native {
+			t.Errorf("%v: got names %q, variables %v, %v; want native CDI = %t", rt, g.CDI, g.env, err, native)
 		}
 	}
-	if _, err := Apply(t.Context(), containerd{}, dirs, parts.Gets{CDI: []string{"v.com/c=d"}}); err == nil {
+	if _, err := Apply(t.Context(), fakeRuntime{}, dirs, parts.Gets{CDI: []string{"v.com/c=d"}}); err == nil {
 		t.Error("Apply succeeded with an unreachable runtime, want an error")
 	}
-	if _, err := Apply(t.Context(), containerd{}, dirs, parts.Gets{}); err != nil {
+	if _, err := Apply(t.Context(), fakeRuntime{}, dirs, parts.Gets{}); err != nil {
 		t.Errorf("container without devices: got %v, want no call to the runtime", err)
 	}
 }
 
-func TestDevicesAreSaidInTheTermsOfCRI(t *testing.T) {
-	dirs := host(t, map[string]string{
-		"etc/older.yaml":  one("env: [OLD=1]"),
-		"etc/null.yaml":   one("hooks: [null]"),
+func TestApply_TranslatesToCRI(t *testing.T) {
+	dirs := writeSpecDirs(t, map[string]string{
+		"etc/older.yaml":  specWith("env: [OLD=1]"),
+		"etc/null.yaml":   specWith("hooks: [null]"),
 		"etc/broken.json": "{",
-		"run/a.json.tmp":  one("env: [HALF=1]"),
+		"run/a.json.tmp":  specWith("env: [HALF=1]"),
 		"run/a.yaml": `
 cdiVersion: 0.7.0
 kind: v.com/c
@@ -121,9 +121,9 @@ devices:
 	}
 }
 
-func TestNoContainerRunsWithoutWhatItsDeviceNeeds(t *testing.T) {
-	file := func(edits string) map[string]string { return map[string]string{"run/a.yaml": one(edits)} }
-	for words, files := range map[string]map[string]string{
+func TestApply_RejectsUnusableDevices(t *testing.T) {
+	file := func(edits string) map[string]string { return map[string]string{"run/a.yaml": specWith(edits)} }
+	for want, files := range map[string]map[string]string{
 		"a hook (/h); " + Remedy:       file("hooks: [{hookName: createContainer, path: /h}]"),
 		"netDevices":                   file("netDevices: [{hostInterfaceName: a, name: b}]"),
 		"intelRdt":                     file("intelRdt: {closID: a}"),
@@ -141,13 +141,13 @@ func TestNoContainerRunsWithoutWhatItsDeviceNeeds(t *testing.T) {
 		"empty entry":                  file("deviceNodes: [null]"),
 		"invalid environment variable": file("env: [A]"),
 		`unknown field "future"`:       file("future: 1"),
-		"9.0.0":                        {"run/a.yaml": strings.Replace(one("env: [A=1]"), "1.1.0", "9.0.0", 1)},
-		"remove one":                   {"run/a.yaml": one("env: [A=1]"), "run/b.yaml": one("env: [A=2]")},
+		"9.0.0":                        {"run/a.yaml": strings.Replace(specWith("env: [A=1]"), "1.1.0", "9.0.0", 1)},
+		"remove one":                   {"run/a.yaml": specWith("env: [A=1]"), "run/b.yaml": specWith("env: [A=2]")},
 		"the driver's log":             nil,
 	} {
-		_, err := Apply(t.Context(), bookworm, host(t, files), parts.Gets{CDI: []string{"v.com/c=d"}})
-		if err == nil || !strings.Contains(err.Error(), words) || !strings.Contains(err.Error(), "v.com/c=d") {
-			t.Errorf("got %v, want %q", err, words)
+		_, err := Apply(t.Context(), bookworm, writeSpecDirs(t, files), parts.Gets{CDI: []string{"v.com/c=d"}})
+		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "v.com/c=d") {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }

@@ -16,14 +16,14 @@ type Runtime interface {
 
 // supportsCDI reports whether the runtime is known to inject the CDI devices in a container's configuration. The result
 // is not cached, because containerd can be upgraded or reconfigured while noded runs.
-func doesCDI(ctx context.Context, rt Runtime) (bool, error) {
-	told, err := rt.Version(ctx, "v1")
+func supportsCDI(ctx context.Context, rt Runtime) (bool, error) {
+	info, err := rt.Version(ctx, "v1")
 	if err != nil {
 		return false, err
 	}
 	// containerd 1.7.0 and 1.7.1 have the enable_cdi setting but ignore the CRI field.
-	v, unread := version.ParseGeneric(told.RuntimeVersion)
-	if told.RuntimeName != "containerd" || unread != nil || v.LessThan(version.MustParseGeneric("1.7.2")) {
+	v, parseErr := version.ParseGeneric(info.RuntimeVersion)
+	if info.RuntimeName != "containerd" || parseErr != nil || v.LessThan(version.MustParseGeneric("1.7.2")) {
 		return false, nil
 	}
 	st, err := rt.Status(ctx, true)

@@ -236,7 +236,7 @@ func (m *Manager) ensure(p string, l Limits) error {
 	if err != nil || m.v2 {
 		return err
 	}
-	return m.shunSwap(p)
+	return m.minimizeSwappiness(p)
 }
 
 // WorkingSet returns the bytes of memory in the pod's cgroup that the kernel

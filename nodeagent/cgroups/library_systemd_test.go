@@ -1,3 +1,7 @@
+//go:build dbusdaemon
+
+// This file has a build tag because it needs dbus-daemon, which no other test requires.
+
 package cgroups
 
 import (

@@ -57,7 +57,7 @@ func startProcessInPod(t *testing.T, m *Manager) string {
 }
 
 func TestEnsure_UpdatesRunningPod(t *testing.T) {
-	m := ownTree(t)
+	m := newKernelManager(t)
 	dir := startProcessInPod(t, m)
 	libcgroups.TestMode = false
 	defer func() { libcgroups.TestMode = true }()
@@ -68,14 +68,14 @@ func TestEnsure_UpdatesRunningPod(t *testing.T) {
 		if int64(got.Quota) != want.CPUQuota || int64(got.MemoryLimit) != want.MemoryBytes || int64(got.ThreadLimit) != want.Pids {
 			t.Errorf("got %+v, want the limits %+v", got, want)
 		}
-		if pids := members(dir + "/container"); len(pids) != 1 {
+		if pids := cgroupPIDs(dir + "/container"); len(pids) != 1 {
 			t.Errorf("got processes %v, want one", pids)
 		}
 	}
 }
 
 func TestLibrary_RemoveWaitsOnBusyCgroup(t *testing.T) {
-	dir := startProcessInPod(t, ownTree(t))
+	dir := startProcessInPod(t, newKernelManager(t))
 	start := time.Now()
 	if err := libcgroups.RemovePath(dir); !errors.Is(err, unix.EBUSY) || time.Since(start) < time.Second {
 		t.Errorf("got %v after %v, want EBUSY after at least a second", err, time.Since(start))

@@ -46,7 +46,7 @@ func gzipped(t *testing.T, b []byte) []byte {
 	return out.Bytes()
 }
 
-func zstded(t *testing.T, b []byte) []byte {
+func zstdCompressed(t *testing.T, b []byte) []byte {
 	t.Helper()
 	w, err := zstd.NewWriter(nil)
 	if err != nil {
@@ -58,7 +58,7 @@ func zstded(t *testing.T, b []byte) []byte {
 
 // fakeCtr installs a fake ctr in PATH that saves the imported tar, records its arguments and prints the output of
 // containerd 2.
-func standIn(t *testing.T) (dir string) {
+func fakeCtr(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	script := `#!/bin/sh
@@ -80,7 +80,7 @@ fi
 
 const layer = "blobs/sha256/0000"
 
-func TestArchivesAsPeopleSaveThem(t *testing.T) {
+func TestImport_ArchiveFormats(t *testing.T) {
 	big := strings.Repeat("layer ", 100_000)
 	docker := tarOf(t, "0000/layer.tar", big, "manifest.json", `[{"Config":"c.json","RepoTags":["web:1","registry.example:5000/team/web:1"],"Layers":["0000/layer.tar"]}]`)
 	docker25 := tarOf(t, layer, big, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"docker.io/library/web:1","org.opencontainers.image.ref.name":"1"}}]}`,
@@ -99,10 +99,10 @@ func TestArchivesAsPeopleSaveThem(t *testing.T) {
 		"podman save":        {podman, []string{"localhost/web:1"}, ""},
 		"skopeo oci-archive": {skopeo, []string{"docker.io/library/web:1"}, "images tag --force web:1 docker.io/library/web:1"},
 	} {
-		for file, content := range map[string][]byte{"a.tar": tc.tar, "b.tar.gz": gzipped(t, tc.tar), "c.tgz": gzipped(t, tc.tar), "d.tar.zst": zstded(t, tc.tar),
-			"My Images (1).TAR.GZ": gzipped(t, tc.tar), "really zstd.tar": zstded(t, tc.tar), "blank at the end.tar ": tc.tar} {
+		for file, content := range map[string][]byte{"a.tar": tc.tar, "b.tar.gz": gzipped(t, tc.tar), "c.tgz": gzipped(t, tc.tar), "d.tar.zst": zstdCompressed(t, tc.tar),
+			"My Images (1).TAR.GZ": gzipped(t, tc.tar), "really zstd.tar": zstdCompressed(t, tc.tar), "blank at the end.tar ": tc.tar} {
 			t.Run(name+" "+file, func(t *testing.T) {
-				ctr := standIn(t)
+				ctr := fakeCtr(t)
 				p := filepath.Join(t.TempDir(), file)
 				if err := os.WriteFile(p, content, 0o644); err != nil {
 					t.Fatal(err)
@@ -125,7 +125,7 @@ func TestArchivesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
+func TestImport_InvalidArchives(t *testing.T) {
 	good := tarOf(t, "manifest.json", `[{"RepoTags":["web:1"]}]`, "0000.tar", strings.Repeat("layer ", 100_000))
 	for name, tc := range map[string]struct {
 		content []byte
@@ -136,7 +136,7 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 		"a tag alone":         {tarOf(t, "index.json", `{"manifests":[{"annotations":{"org.opencontainers.image.ref.name":"latest"}}]}`), `only the tag "latest"`},
 		"half copied":         {good[:len(good)/2], "cut off"},
 		"half copied, gzip":   {gzipped(t, good)[:1000], "cut off"},
-		"half copied, zstd":   {zstded(t, good)[:100], "cut off"},
+		"half copied, zstd":   {zstdCompressed(t, good)[:100], "cut off"},
 		"empty":               {nil, "empty"},
 		"no archive":          {[]byte(strings.Repeat("hello ", 1000)), "not a tar archive"},
 		"an archive of files": {tarOf(t, "etc/passwd", "x"), "holds no images"},
@@ -144,7 +144,7 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 		"invalid reference":   {tarOf(t, "manifest.json", `[{"RepoTags":["Web:1"]}]`), `"Web:1"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctr := standIn(t)
+			ctr := fakeCtr(t)
 			p := filepath.Join(t.TempDir(), "a.tar")
 			if err := os.WriteFile(p, tc.content, 0o644); err != nil {
 				t.Fatal(err)
@@ -162,7 +162,7 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 
 // Import records of an older noded are not trusted, because it could not read compressed archives and found no image
 // names with containerd 2.
-func TestRecordsOfAnOlderNodedAreLookedAtAgain(t *testing.T) {
+func TestImporter_RetriesLegacyRecords(t *testing.T) {
 	for name, old := range map[string]record{"an error": {Error: "invalid tar header"}, "no names": {}} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)

@@ -75,29 +75,29 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 		if s.Namespace == "" { // a local file, not an API object
 			source = "the node's file " + s.Name
 		}
-		bad := func(format string, args ...any) {
+		addError := func(format string, args ...any) {
 			errs = append(errs, fmt.Errorf("%s: "+format, append([]any{source}, args...)...))
 		}
-		servers, err := serversOf(s)
+		servers, err := parsePullSecret(s)
 		if err != nil {
-			bad("%w", err)
+			addError("%w", err)
 			continue
 		}
 		for server, a := range servers {
-			where := serverOf(server)
-			if !covers(where, reference.Domain(named), reference.Path(named)) {
+			normalized := normalizeServer(server)
+			if !serverMatches(normalized, reference.Domain(named), reference.Path(named)) {
 				continue
 			}
 			user, password, err := a.login()
 			if err != nil {
-				bad("server %s: %w", server, err)
+				addError("server %s: %w", server, err)
 				continue
 			}
 			sum := sha256.Sum256([]byte(user + ":" + password))
 			// ServerAddress stays empty. containerd would drop the credential if it differed from the host being
 			// contacted, as it does for a mirror or a server written without https://.
 			found = append(found, credential{auth: &runtimeapi.AuthConfig{Username: user, Password: password},
-				secret: secretRef{s.Namespace, s.Name, string(s.UID), hex.EncodeToString(sum[:])}, server: where})
+				secret: secretRef{s.Namespace, s.Name, string(s.UID), hex.EncodeToString(sum[:])}, server: normalized})
 		}
 	}
 	slices.SortStableFunc(found, func(a, b credential) int { return cmp.Compare(b.server, a.server) })
@@ -105,7 +105,7 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 }
 
 // parsePullSecret returns the logins of a .dockerconfigjson or .dockercfg secret by server.
-func serversOf(s *v1.Secret) (map[string]dockerAuth, error) {
+func parsePullSecret(s *v1.Secret) (map[string]dockerAuth, error) {
 	var config struct {
 		Auths map[string]dockerAuth `json:"auths"`
 	}
@@ -123,7 +123,7 @@ func serversOf(s *v1.Secret) (map[string]dockerAuth, error) {
 }
 
 // normalizeServer converts a server key from a pull secret to HOST[:PORT][/PATH].
-func serverOf(s string) string {
+func normalizeServer(s string) string {
 	s = strings.TrimSpace(s)
 	s = strings.TrimPrefix(strings.TrimPrefix(s, "https://"), "http://")
 	host, rest, _ := strings.Cut(s, "/")
@@ -142,15 +142,15 @@ func serverOf(s string) string {
 
 // serverMatches reports whether a server's credentials apply to an image. Wildcards in the server's host match within
 // one DNS label, and its path must be a prefix of the image's path.
-func covers(server, host, image string) bool {
+func serverMatches(server, host, image string) bool {
 	pattern, prefix, _ := strings.Cut(server, "/")
 	if pattern == dockerHub[0] && slices.Contains(dockerHub, host) { // normalizeServer has already replaced Docker Hub aliases in server
 		host = pattern
 	}
 	pattern, port := splitPort(pattern)
-	host, asked := splitPort(host)
+	host, imagePort := splitPort(host)
 	want, have := strings.Split(pattern, "."), strings.Split(host, ".")
-	if port != asked || len(want) != len(have) || !strings.HasPrefix(image, prefix) {
+	if port != imagePort || len(want) != len(have) || !strings.HasPrefix(image, prefix) {
 		return false
 	}
 	for i := range want {

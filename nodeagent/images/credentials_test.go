@@ -21,7 +21,7 @@ func pullSecret(name string, servers ...string) *v1.Secret {
 		Data: map[string][]byte{v1.DockerConfigJsonKey: []byte(`{"auths":{` + strings.Join(auths, ",") + `}}`)}}
 }
 
-func TestPullSecretsReachTheirRegistryOnly(t *testing.T) {
+func TestCredentials_RegistryMatching(t *testing.T) {
 	for _, c := range []struct {
 		server, image string
 		want          bool
@@ -64,7 +64,7 @@ func TestPullSecretsReachTheirRegistryOnly(t *testing.T) {
 	}
 }
 
-func TestTheMostSpecificCredentialIsTriedFirst(t *testing.T) {
+func TestCredentials_MostSpecificFirst(t *testing.T) {
 	s := pullSecret("s", "registry.example", "all", "registry.example/team/x", "image", "registry.example/team", "team", "*.example", "any")
 	got, err := credentials([]*v1.Secret{s}, "registry.example/team/x:1")
 	if err != nil {
@@ -79,7 +79,7 @@ func TestTheMostSpecificCredentialIsTriedFirst(t *testing.T) {
 	}
 }
 
-func TestPullSecretsAsPeopleWriteThem(t *testing.T) {
+func TestCredentials_SecretFormats(t *testing.T) {
 	for name, c := range map[string]struct{ key, data, want string }{
 		"user and password":            {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"username":"u","password":"a:b"}}}`, ""},
 		"auth alone":                   {v1.DockerConfigJsonKey, `{"auths":{"r.example":{"auth":"dTphOmI="}}}`, ""},

@@ -20,7 +20,7 @@ func (s *store) RemoveImage(_ context.Context, i *runtimeapi.ImageSpec) error {
 
 // An imported image reaches the runtime before its names are recorded, and a pulled image before its container is
 // created. Neither may be collected, however full the disk is.
-func TestAnImageThatHasJustComeIsNoGarbage(t *testing.T) {
+func TestCollector_KeepsNewImages(t *testing.T) {
 	svc := &store{have: map[string]bool{"old": true}}
 	c := Collector{Images: svc, usage: func(string) (uint64, uint64, error) { return 100, 99, nil }}
 	collect := func(want ...string) {
@@ -38,7 +38,7 @@ func TestAnImageThatHasJustComeIsNoGarbage(t *testing.T) {
 	collect()
 }
 
-func TestPodsImagesAreFoundByTheirNamesInTheRuntime(t *testing.T) {
+func TestNameOf_NormalizesReferences(t *testing.T) {
 	const digest = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 	for image, want := range map[string]string{
 		"nginx":                         "docker.io/library/nginx:latest",

@@ -28,7 +28,7 @@ func NewPinner(svc internalapi.ImageManagerService, conn grpc.ClientConnInterfac
 }
 
 // criSyncTimeout bounds the wait for a new reference to become visible through CRI.
-const known = 10 * time.Second
+const criSyncTimeout = 10 * time.Second
 
 // Pin adds a digest reference to the named image. It returns the image ID once CRI resolves both references.
 func (p *Pinner) Pin(ctx context.Context, name string) (id string, err error) {
@@ -49,7 +49,7 @@ func (p *Pinner) Pin(ctx context.Context, name string) (id string, err error) {
 		return "", fmt.Errorf("add a digest reference to image %s: %w", name, err)
 	}
 	for _, n := range []string{name, pinned} {
-		if id, err = p.await(ctx, n); err != nil {
+		if id, err = p.waitForImage(ctx, n); err != nil {
 			return "", err
 		}
 	}
@@ -58,8 +58,8 @@ func (p *Pinner) Pin(ctx context.Context, name string) (id string, err error) {
 
 // waitForImage polls until CRI resolves name, and returns the image ID. containerd's CRI plugin learns of images
 // asynchronously, through events.
-func (p *Pinner) await(ctx context.Context, name string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, known)
+func (p *Pinner) waitForImage(ctx context.Context, name string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, criSyncTimeout)
 	defer cancel()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()

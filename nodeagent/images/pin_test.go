@@ -16,24 +16,24 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-const sum = "sha256:000000000000000000000000000000000000000000000000000000000000000a"
+const testDigest = "sha256:000000000000000000000000000000000000000000000000000000000000000a"
 
 // fakeImageService is a fake containerd whose CRI reports an image only from the second query on.
-type names struct {
+type fakeImageService struct {
 	internalapi.ImageManagerService
 	imagesapi.ImagesClient
-	have  map[string]*imagesapi.Image
-	asked map[string]int
+	have    map[string]*imagesapi.Image
+	queries map[string]int
 }
 
-func (n *names) Get(_ context.Context, r *imagesapi.GetImageRequest, _ ...grpc.CallOption) (*imagesapi.GetImageResponse, error) {
+func (n *fakeImageService) Get(_ context.Context, r *imagesapi.GetImageRequest, _ ...grpc.CallOption) (*imagesapi.GetImageResponse, error) {
 	if n.have[r.Name] == nil {
 		return nil, status.Error(codes.NotFound, r.Name)
 	}
 	return &imagesapi.GetImageResponse{Image: n.have[r.Name]}, nil
 }
 
-func (n *names) Create(_ context.Context, r *imagesapi.CreateImageRequest, _ ...grpc.CallOption) (*imagesapi.CreateImageResponse, error) {
+func (n *fakeImageService) Create(_ context.Context, r *imagesapi.CreateImageRequest, _ ...grpc.CallOption) (*imagesapi.CreateImageResponse, error) {
 	if n.have[r.Image.Name] != nil {
 		return nil, status.Error(codes.AlreadyExists, r.Image.Name)
 	}
@@ -41,39 +41,39 @@ func (n *names) Create(_ context.Context, r *imagesapi.CreateImageRequest, _ ...
 	return &imagesapi.CreateImageResponse{Image: r.Image}, nil
 }
 
-func (n *names) ImageStatus(_ context.Context, i *runtimeapi.ImageSpec, _ bool) (*runtimeapi.ImageStatusResponse, error) {
-	if n.asked[i.Image]++; n.have[i.Image] == nil || n.asked[i.Image] < 2 {
+func (n *fakeImageService) ImageStatus(_ context.Context, i *runtimeapi.ImageSpec, _ bool) (*runtimeapi.ImageStatusResponse, error) {
+	if n.queries[i.Image]++; n.have[i.Image] == nil || n.queries[i.Image] < 2 {
 		return &runtimeapi.ImageStatusResponse{}, nil
 	}
 	return &runtimeapi.ImageStatusResponse{Image: &runtimeapi.Image{Id: "id of " + n.have[i.Image].Target.Digest}}, nil
 }
 
-func TestImportedImagesAreFoundByTheirDigest(t *testing.T) {
+func TestPinner_AddsDigestReference(t *testing.T) {
 	for name, pinned := range map[string]string{
-		"r.example:5000/team/web:1":    "r.example:5000/team/web@" + sum,
-		"docker.io/library/web:latest": "docker.io/library/web@" + sum,
-		"r.example/web@" + sum:         "r.example/web@" + sum,
+		"r.example:5000/team/web:1":    "r.example:5000/team/web@" + testDigest,
+		"docker.io/library/web:latest": "docker.io/library/web@" + testDigest,
+		"r.example/web@" + testDigest:  "r.example/web@" + testDigest,
 	} {
-		n := &names{have: map[string]*imagesapi.Image{name: {Name: name, Labels: map[string]string{"containerd.io/gc.expire": "soon"}, Target: &types.Descriptor{Digest: sum}}}, asked: map[string]int{}}
+		n := &fakeImageService{have: map[string]*imagesapi.Image{name: {Name: name, Labels: map[string]string{"containerd.io/gc.expire": "soon"}, Target: &types.Descriptor{Digest: testDigest}}}, queries: map[string]int{}}
 		p := &Pinner{images: n, svc: n}
 		for range 2 {
 			id, err := p.Pin(context.Background(), name)
-			if err != nil || id != "id of "+sum || n.asked[name] < 2 {
+			if err != nil || id != "id of "+testDigest || n.queries[name] < 2 {
 				t.Fatalf("%s: got %q, %v; want the image ID after CRI reports it", name, id, err)
 			}
 		}
-		if got := n.have[pinned]; got == nil || got.Target.Digest != sum || name != pinned && len(got.Labels) > 0 {
+		if got := n.have[pinned]; got == nil || got.Target.Digest != testDigest || name != pinned && len(got.Labels) > 0 {
 			t.Errorf("%s is not known as %s: %v", name, pinned, n.have)
 		}
 	}
-	n := &names{}
+	n := &fakeImageService{}
 	if _, err := (&Pinner{images: n, svc: n}).Pin(context.Background(), "r.example/gone:1"); err == nil {
 		t.Error("Pin succeeded for a missing image, want an error")
 	}
 }
 
 // After an upgrade, images imported by an older noded get digest references without being imported again.
-func TestImagesOfAnOlderNodedArePinned(t *testing.T) {
+func TestImporter_PinsImagesAfterUpgrade(t *testing.T) {
 	r := newRig(t)
 	p := r.write(t, "a.tar", "good")
 	fi, err := os.Stat(p)
@@ -91,29 +91,29 @@ func TestImagesOfAnOlderNodedArePinned(t *testing.T) {
 	if r.Holds("id of a.tar") || pins != 1 {
 		t.Errorf("got %d Pin calls, want 1 and no recorded image ID", pins)
 	}
-	again := newRig(t)
-	again.Dirs, again.StateFile, again.store, again.Images, again.Pin = r.Dirs, r.StateFile, r.store, r.store, r.Pin
+	restarted := newRig(t)
+	restarted.Dirs, restarted.StateFile, restarted.store, restarted.Images, restarted.Pin = r.Dirs, r.StateFile, r.store, r.store, r.Pin
 	fail = nil
-	again.run(t)
-	again.nothing(t)
-	if !again.Holds("id of a.tar") || again.Holds("") || pins != 2 {
+	restarted.run(t)
+	restarted.nothing(t)
+	if !restarted.Holds("id of a.tar") || restarted.Holds("") || pins != 2 {
 		t.Errorf("got %d Pin calls, want 2 and a recorded image ID", pins)
 	}
-	again.consider(context.Background(), p, true)
+	restarted.consider(context.Background(), p, true)
 	if pins != 2 {
 		t.Error("Pin was called again for a pinned image")
 	}
 }
 
-func TestNewImagesArePinnedBeforePodsAreToldOfThem(t *testing.T) {
+func TestImporter_PinsBeforeNotifying(t *testing.T) {
 	r := newRig(t)
-	told := make(chan bool, 1)
+	imported := make(chan bool, 1)
 	r.Pin = func(_ context.Context, name string) (string, error) { return "id of " + name, nil }
-	r.Imported = func(string, []string) { told <- r.Holds("id of a.tar") }
+	r.Imported = func(string, []string) { imported <- r.Holds("id of a.tar") }
 	old(t, r.write(t, "a.tar", "good"))
 	r.run(t)
 	select {
-	case pinned := <-told:
+	case pinned := <-imported:
 		if !pinned {
 			t.Error("Imported was called before the image was pinned")
 		}

@@ -99,7 +99,7 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 		}
 	}
 	// A provider may take a minute to fail: it is asked when nothing else will do.
-	nodes := sync.OnceValues(func() ([]credential, error) { return p.provided(ctx, image, secrets) })
+	nodes := sync.OnceValues(func() ([]credential, error) { return p.nodeCredentials(ctx, image, secrets) })
 	if st.GetImage() != nil && policy != v1.PullAlways {
 		more, failed := nodes()
 		var away []types.NamespacedName

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestVersionsAreOrderedAsByDpkg(t *testing.T) {
+func TestCompare_MatchesDpkg(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	version := func() string {
 		v := []string{"", "", "1:", "0:"}[r.IntN(4)] + "1"
@@ -26,7 +26,7 @@ func TestVersionsAreOrderedAsByDpkg(t *testing.T) {
 	}
 }
 
-func TestASecretMakesOneKeyAndOneSignature(t *testing.T) {
+func TestKey_DeterministicAndVerifiable(t *testing.T) {
 	sign := func(secret string) (public, signed []byte) {
 		k, err := NewKey("a name", []byte(secret))
 		public, publicErr := k.Public()

@@ -22,16 +22,16 @@ var Epoch = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 // Key is an OpenPGP key for signing repositories. Its signatures are deterministic.
 type Key struct{ entity *openpgp.Entity }
 
-func settings() *packet.Config {
+func pgpConfig() *packet.Config {
 	return &packet.Config{Algorithm: packet.PubKeyAlgoEdDSA, DefaultHash: crypto.SHA512, Time: func() time.Time { return Epoch },
 		NonDeterministicSignaturesViaNotation: new(false)}
 }
 
 // seedReader returns the same bytes on every read, so that the derived key does not depend on how often the library
 // reads.
-type stream [sha256.Size]byte
+type seedReader [sha256.Size]byte
 
-func (s stream) Read(p []byte) (int, error) {
+func (s seedReader) Read(p []byte) (int, error) {
 	for i := range p {
 		p[i] = s[i%len(s)]
 	}
@@ -40,8 +40,8 @@ func (s stream) Read(p []byte) (int, error) {
 
 // NewKey deterministically derives an Ed25519 key from a secret.
 func NewKey(name string, secret []byte) (Key, error) {
-	c := settings()
-	c.Rand = stream(sha256.Sum256(append([]byte("tripod apt key\x00"), secret...)))
+	c := pgpConfig()
+	c.Rand = seedReader(sha256.Sum256(append([]byte("tripod apt key\x00"), secret...)))
 	e, err := openpgp.NewEntity(name, "", "", c)
 	if err != nil {
 		return Key{}, fmt.Errorf("generate the signing key: %w", err)
@@ -63,7 +63,7 @@ func (k Key) Fingerprint() string { return fmt.Sprintf("%X", k.entity.PrimaryKey
 // Sign clearsigns a Release file and returns the InRelease file.
 func (k Key) Sign(release []byte) ([]byte, error) {
 	var b bytes.Buffer
-	w, err := clearsign.Encode(&b, k.entity.PrivateKey, settings())
+	w, err := clearsign.Encode(&b, k.entity.PrivateKey, pgpConfig())
 	if err != nil {
 		return nil, fmt.Errorf("sign: %w", err)
 	}

@@ -35,7 +35,7 @@ func unarmored(b []byte) io.Reader {
 	return bytes.NewReader(b)
 }
 
-var strong = []crypto.Hash{crypto.SHA256, crypto.SHA384, crypto.SHA512}
+var acceptedHashes = []crypto.Hash{crypto.SHA256, crypto.SHA384, crypto.SHA512}
 
 // ErrUnknownKey means that the signing key is not in the keyring.
 var ErrUnknownKey = errors.New("not signed by a trusted key")
@@ -70,7 +70,7 @@ func (k *Keyring) check(text []byte, signature io.Reader) (string, error) {
 			now = s.CreationTime
 		}
 	}
-	e, err := openpgp.CheckDetachedSignatureAndHash(k.keys, bytes.NewReader(text), bytes.NewReader(signatures), strong, &packet.Config{Time: func() time.Time { return now }})
+	e, err := openpgp.CheckDetachedSignatureAndHash(k.keys, bytes.NewReader(text), bytes.NewReader(signatures), acceptedHashes, &packet.Config{Time: func() time.Time { return now }})
 	switch {
 	case errors.Is(err, pgperrors.ErrUnknownIssuer):
 		return "", ErrUnknownKey

@@ -7,12 +7,12 @@ import (
 
 // Compare orders two versions as dpkg does (Policy, 5.6.12).
 func Compare(a, b string) int {
-	x, y := parts(a), parts(b)
+	x, y := splitVersion(a), splitVersion(b)
 	return cmp.Or(comparePart(x[0], y[0]), comparePart(x[1], y[1]), comparePart(x[2], y[2]))
 }
 
 // splitVersion returns the epoch, upstream version and Debian revision.
-func parts(v string) (p [3]string) {
+func splitVersion(v string) (p [3]string) {
 	if epoch, rest, ok := strings.Cut(v, ":"); ok {
 		p[0], v = epoch, rest
 	}
@@ -25,15 +25,15 @@ func parts(v string) (p [3]string) {
 
 func comparePart(a, b string) int {
 	for a != "" || b != "" {
-		for weight(a) != 0 || weight(b) != 0 {
-			if c := cmp.Compare(weight(a), weight(b)); c != 0 {
+		for charOrder(a) != 0 || charOrder(b) != 0 {
+			if c := cmp.Compare(charOrder(a), charOrder(b)); c != 0 {
 				return c
 			}
 			a, b = a[1:], b[1:]
 		}
 		var x, y string
-		x, a = number(a)
-		y, b = number(b)
+		x, a = cutNumber(a)
+		y, b = cutNumber(b)
 		if c := cmp.Or(cmp.Compare(len(x), len(y)), cmp.Compare(x, y)); c != 0 {
 			return c
 		}
@@ -43,7 +43,7 @@ func comparePart(a, b string) int {
 
 // charOrder returns the sort key of the first character. A tilde sorts first, then the end of the string or a digit,
 // then letters, then all other characters.
-func weight(s string) int {
+func charOrder(s string) int {
 	switch {
 	case s == "" || s[0] >= '0' && s[0] <= '9':
 		return 0
@@ -55,7 +55,7 @@ func weight(s string) int {
 	return int(s[0]) + 256
 }
 
-func number(s string) (digits, rest string) {
+func cutNumber(s string) (digits, rest string) {
 	rest = strings.TrimLeft(s, "0123456789")
 	return strings.TrimLeft(s[:len(s)-len(rest)], "0"), rest
 }

@@ -23,7 +23,7 @@ import (
 
 // maxFiles is large enough for a single-architecture Debian mirror, and small enough to reject a host's whole file
 // system.
-const mostFiles = 100_000
+const maxFiles = 100_000
 
 // maxZstdWindow limits the memory that a zstd stream can demand before any signature has been verified.
 const maxZstdWindow = 512 << 20
@@ -90,7 +90,7 @@ func (o *Opened) File(name string) (File, error) {
 }
 
 // isIgnored reports whether a name is a hidden file or metadata that operating systems leave on removable media.
-func hidden(name string) bool {
+func isIgnored(name string) bool {
 	return strings.HasPrefix(name, ".") || name == "lost+found" || name == "System Volume Information" || name == "__MACOSX"
 }
 
@@ -101,12 +101,12 @@ func (o *Opened) Dir(dir string) (Tree, error) {
 		switch {
 		case err != nil:
 			return err
-		case name != "." && hidden(e.Name()) && e.IsDir():
+		case name != "." && isIgnored(e.Name()) && e.IsDir():
 			return fs.SkipDir
-		case len(t) >= mostFiles:
-			return fmt.Errorf("the directory contains more than %d files", mostFiles)
+		case len(t) >= maxFiles:
+			return fmt.Errorf("the directory contains more than %d files", maxFiles)
 		}
-		if fi, err := os.Stat(filepath.Join(dir, name)); err == nil && fi.Mode().IsRegular() && !hidden(e.Name()) {
+		if fi, err := os.Stat(filepath.Join(dir, name)); err == nil && fi.Mode().IsRegular() && !isIgnored(e.Name()) {
 			t[name], err = o.File(filepath.Join(dir, name))
 			return err
 		}
@@ -137,18 +137,18 @@ func (o *Opened) Tar(f File) (Tree, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decompress the archive: %w", err)
 	}
-	t, links, at := Tree{}, map[string]string{}, f.Reader()
-	for r := tar.NewReader(at); ; {
+	t, links, section := Tree{}, map[string]string{}, f.Reader()
+	for r := tar.NewReader(section); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil || len(t)+len(links) >= mostFiles {
+		if err != nil || len(t)+len(links) >= maxFiles {
 			return nil, errNotTar
 		}
 		name := clean(h.Name)
-		switch offset, _ := at.Seek(0, io.SeekCurrent); {
-		case hidden(path.Base(name)):
+		switch offset, _ := section.Seek(0, io.SeekCurrent); {
+		case isIgnored(path.Base(name)):
 		case h.Typeflag == tar.TypeReg:
 			t[name] = File{io.NewSectionReader(f, offset, h.Size), h.Size}
 		case h.Typeflag == tar.TypeLink:

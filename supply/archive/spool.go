@@ -88,7 +88,7 @@ func (o *Opened) spoolTar(r io.Reader) (File, error) {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil || n >= 2*mostFiles { // directories count here too
+		if err != nil || n >= 2*maxFiles { // directories count here too
 			return File{}, errNotTar
 		}
 		if err := s.fits(h.Size); err != nil {

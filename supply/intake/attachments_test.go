@@ -29,7 +29,7 @@ func TestRead_LayoutWithSignaturesAndReferrers(t *testing.T) {
 		Manifests: []v1.Descriptor{root, sbom, add(v1.Manifest{ArtifactType: "signature"}, signatureTag), add(v1.Manifest{ArtifactType: "unrelated"}, "")}})
 
 	want := []string{"example.com/app:1", "example.com/app:" + signatureTag, "example.com/app@" + sbom.Digest.String()}
-	if got, err := read(t, st.Dir(t, layout), true); !slices.Equal(strings.Fields(got), want) {
+	if got, err := readItemNames(t, st.Dir(t, layout), true); !slices.Equal(strings.Fields(got), want) {
 		t.Errorf("got %s (%v), want %s", got, err, want)
 	}
 }

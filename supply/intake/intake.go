@@ -42,7 +42,7 @@ type Delivery struct {
 	Signers []string
 
 	archive.Opened
-	doubts []error // problems that may explain why a file has no trusted signature
+	signatureHints []error // problems that may explain why a file has no trusted signature
 }
 
 // Trust adds the keys from the given key files and directories. Unreadable key files are reported only if Read finds an
@@ -64,7 +64,7 @@ func (d *Delivery) Trust(paths ...string) {
 				err = d.Keys.Add(b)
 			}
 			if err != nil && !errors.Is(err, os.ErrNotExist) {
-				d.doubts = append(d.doubts, fmt.Errorf("%s: %w", file, err))
+				d.signatureHints = append(d.signatureHints, fmt.Errorf("%s: %w", file, err))
 			}
 		}
 	}
@@ -72,10 +72,10 @@ func (d *Delivery) Trust(paths ...string) {
 
 // Read verifies and adds a directory, a tar archive of a directory, a package or an image archive.
 func (d *Delivery) Read(ctx context.Context, name string) error {
-	had := len(d.Items)
+	countBefore := len(d.Items)
 	d.Reserve = cmp.Or(d.Reserve, supply.Reserve) // the temporary directory is usually on the store's disk
 	err := d.read(ctx, name)
-	if err == nil && len(d.Items) == had {
+	if err == nil && len(d.Items) == countBefore {
 		err = errors.New("no packages or image archives found")
 	}
 	if err != nil {
@@ -104,11 +104,11 @@ func (d *Delivery) read(ctx context.Context, name string) error {
 	case err != nil:
 		return err
 	case !oci.IsArchive(t):
-		return d.tree(ctx, t)
+		return d.addTree(ctx, t)
 	case !d.Unsigned:
 		return errUnsigned
 	}
-	return d.images(t)
+	return d.addImages(t)
 }
 
 var errUnsigned = errors.New("not covered by a trusted signature: add it as part of a bundle, or accept it with --unsigned")
@@ -120,7 +120,7 @@ func isArchive(name string) bool {
 	return slices.ContainsFunc([]string{".tar", ".tar.gz", ".tgz", ".tar.zst", ".tar.bz2"}, func(ext string) bool { return strings.HasSuffix(name, ext) })
 }
 
-func (d *Delivery) tree(ctx context.Context, t archive.Tree) error {
+func (d *Delivery) addTree(ctx context.Context, t archive.Tree) error {
 	digests := map[string]digest.Digest{}
 	for name, f := range t {
 		if isPackage(name) || isArchive(name) {
@@ -130,29 +130,29 @@ func (d *Delivery) tree(ctx context.Context, t archive.Tree) error {
 			}
 		}
 	}
-	word, err := d.signed(ctx, t, digests)
+	trusted, err := d.verifySignatures(ctx, t, digests)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(digests)) {
-		control, vouched := word.files[digests[name]]
+		control, isSigned := trusted.files[digests[name]]
 		switch {
-		case !vouched && word.names[plainName(name)]:
+		case !isSigned && trusted.names[canonicalName(name)]:
 			err = errors.New("content does not match the signed checksum: the file is damaged or was modified")
-		case !vouched && !d.Unsigned:
+		case !isSigned && !d.Unsigned:
 			err = errUnsigned
 		case isPackage(name):
-			err = d.pack(ctx, t[name], digests[name], control)
+			err = d.addPackage(ctx, t[name], digests[name], control)
 		default:
-			err = d.archive(t[name])
+			err = d.addImageArchive(t[name])
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))
 		}
 	}
 	if errors.Is(errors.Join(errs...), errUnsigned) {
-		errs = slices.Concat(d.doubts, errs)
+		errs = slices.Concat(d.signatureHints, errs)
 	}
 	return errors.Join(errs[:min(len(errs), 10)]...)
 }
@@ -169,7 +169,7 @@ func (d *Delivery) add(i supply.Item, parts map[digest.Digest]archive.File) {
 }
 
 // addPackage adds a package. If no index provided its control fields, they are read from the package file.
-func (d *Delivery) pack(ctx context.Context, f archive.File, sum digest.Digest, control apt.Paragraph) (err error) {
+func (d *Delivery) addPackage(ctx context.Context, f archive.File, sum digest.Digest, control apt.Paragraph) (err error) {
 	if control == "" {
 		if control, err = Control(ctx, f); err != nil {
 			return err
@@ -184,20 +184,20 @@ func (d *Delivery) pack(ctx context.Context, f archive.File, sum digest.Digest, 
 
 // Control returns the control fields of a .deb file. It fails if dpkg-deb cannot unpack the file.
 func Control(ctx context.Context, deb archive.File) (apt.Paragraph, error) {
-	var control, why bytes.Buffer
+	var control, stderr bytes.Buffer
 	for _, args := range [][]string{{"--fsys-tarfile"}, {"--field"}} {
 		c := exec.CommandContext(ctx, "dpkg-deb", append(args, "/dev/stdin")...)
-		if c.Stdin, c.Stderr = deb.Reader(), &why; args[0] == "--field" {
+		if c.Stdin, c.Stderr = deb.Reader(), &stderr; args[0] == "--field" {
 			c.Stdout = &control
 		}
 		if err := c.Run(); err != nil {
-			return "", fmt.Errorf("not a valid Debian package: %w: %s", err, bytes.TrimSpace(why.Bytes()))
+			return "", fmt.Errorf("not a valid Debian package: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
 		}
 	}
 	return apt.Paragraph(control.String()), nil
 }
 
-func (d *Delivery) archive(f archive.File) error {
+func (d *Delivery) addImageArchive(f archive.File) error {
 	t, err := d.Tar(f)
 	if err != nil {
 		return err
@@ -205,10 +205,10 @@ func (d *Delivery) archive(f archive.File) error {
 	if !oci.IsArchive(t) {
 		return errors.New("not an image archive; if it is a bundle, pass it as a separate argument")
 	}
-	return d.images(t)
+	return d.addImages(t)
 }
 
-func (d *Delivery) images(t archive.Tree) error {
+func (d *Delivery) addImages(t archive.Tree) error {
 	images, err := oci.Read(t)
 	if err != nil {
 		return err

@@ -76,24 +76,24 @@ func readJSON(t archive.Tree, name string, v any) error {
 
 // layout implements Blobs for an OCI image layout, verifying each blob on first use.
 type layout struct {
-	files   archive.Tree
-	checked map[digest.Digest]archive.File
+	files    archive.Tree
+	verified map[digest.Digest]archive.File
 }
 
-var errChanged = errors.New("content does not match its digest: the archive is damaged or was modified")
+var errDigestMismatch = errors.New("content does not match its digest: the archive is damaged or was modified")
 
 func (l layout) Size(d digest.Digest) (int64, error) {
-	if f, ok := l.checked[d]; ok {
+	if f, ok := l.verified[d]; ok {
 		return f.Size, nil
 	}
 	f, ok := l.files["blobs/"+d.Algorithm().String()+"/"+d.Encoded()]
 	if !ok {
 		return 0, fs.ErrNotExist
 	}
-	if is, err := d.Algorithm().FromReader(f.Reader()); is != d {
-		return 0, cmp.Or(err, errChanged)
+	if got, err := d.Algorithm().FromReader(f.Reader()); got != d {
+		return 0, cmp.Or(err, errDigestMismatch)
 	}
-	l.checked[d] = f
+	l.verified[d] = f
 	return f.Size, nil
 }
 
@@ -101,7 +101,7 @@ func (l layout) Manifest(d digest.Digest) ([]byte, error) {
 	if _, err := l.Size(d); err != nil {
 		return nil, err
 	}
-	return l.checked[d].Small(LargestManifest)
+	return l.verified[d].Small(LargestManifest)
 }
 
 // image verifies and returns the image with the given root manifest.
@@ -112,7 +112,7 @@ func (l layout) image(name string, root digest.Digest) (Image, error) {
 	}
 	image := Image{Name: name, Root: root, Parts: map[digest.Digest]archive.File{}}
 	for d := range parts {
-		image.Parts[d] = l.checked[d]
+		image.Parts[d] = l.verified[d]
 	}
 	return image, nil
 }

@@ -16,7 +16,7 @@ import (
 // expect makes a request and checks its status.
 func expect(t *testing.T, want int, method, url, body string) (http.Header, string) {
 	t.Helper()
-	resp, text := ask(t, method, url, body)
+	resp, text := doRequest(t, method, url, body)
 	if resp.StatusCode != want {
 		t.Errorf("%s %s: got %s %.200s, want %d", method, url, resp.Status, text, want)
 	}

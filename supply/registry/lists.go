@@ -66,7 +66,7 @@ func (s *Server) tags(q request) error {
 		}
 	}
 	if !known {
-		return refuse(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no images in repository %s", q.repository)
+		return apiErrorf(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no images in repository %s", q.repository)
 	}
 	reply(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": page(q.w, q.Request, tags)})
 	return nil
@@ -74,9 +74,9 @@ func (s *Server) tags(q request) error {
 
 // referrers lists the manifests of a repository that have the given subject. The subject itself need not exist.
 func (s *Server) referrers(q request) error {
-	subject := digest.Digest(q.last)
+	subject := digest.Digest(q.reference)
 	if err := oci.Valid(subject); err != nil {
-		return refuse(http.StatusBadRequest, "DIGEST_INVALID", "%w", err)
+		return apiErrorf(http.StatusBadRequest, "DIGEST_INVALID", "%w", err)
 	}
 	c, err := s.Keeper.Fresh(q.Context())
 	if err != nil {
@@ -94,10 +94,10 @@ func (s *Server) referrers(q request) error {
 			linkNext(q.w, q.Request, last)
 			break
 		}
-		manifest, err := s.shelf(q.Context(), c).Manifest(d)
+		manifest, err := s.exposedBlobs(q.Context(), c).Manifest(d)
 		if err != nil {
 			// Not 404, which tells a client that the registry has no referrers API.
-			return refuse(http.StatusServiceUnavailable, "MANIFEST_UNKNOWN", "read referrer %s: %w", d, err)
+			return apiErrorf(http.StatusServiceUnavailable, "MANIFEST_UNKNOWN", "read referrer %s: %w", d, err)
 		}
 		read, last = read+len(manifest), d.String()
 		if of, entry := oci.Referrer(manifest); of == subject && (artifactType == "" || entry.ArtifactType == artifactType) {

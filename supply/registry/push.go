@@ -16,40 +16,40 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-func (q request) created(kind string, d digest.Digest) {
+func (q request) replyCreated(kind string, d digest.Digest) {
 	q.w.Header().Set("Location", Path+q.path+"/"+kind+"/"+d.String())
 	q.w.Header().Set("Docker-Content-Digest", d.String())
 	q.w.WriteHeader(http.StatusCreated)
 }
 
-func (q request) standing(u *supply.Upload) {
+func (q request) setUploadHeaders(u *supply.Upload) {
 	q.w.Header().Set("Location", Path+q.path+"/blobs/uploads/"+u.ID)
 	q.w.Header().Set("Range", fmt.Sprintf("0-%d", max(u.Size()-1, 0)))
 }
 
 // upload handles monolithic and chunked blob uploads. The blob is not replicated until a manifest references it.
 func (s *Server) upload(q request) (err error) {
-	shelf, query := s.Keeper.Shelf, q.URL.Query()
+	blobStore, query := s.Keeper.Shelf, q.URL.Query()
 	var u *supply.Upload
-	if q.Method == http.MethodPost && q.last == "" {
+	if q.Method == http.MethodPost && q.reference == "" {
 		if d := digest.Digest(query.Get("mount")); d != "" {
 			c, err := s.Keeper.Catalog()
 			if err != nil {
 				return err
 			}
 			if s.exposes(c, d) {
-				if _, ok := shelf.Await(d); ok {
-					shelf.MarkPushed(d)
-					q.created("blobs", d)
+				if _, ok := blobStore.Await(d); ok {
+					blobStore.MarkPushed(d)
+					q.replyCreated("blobs", d)
 					return nil
 				}
 			}
 		}
-		if u, err = shelf.Begin(); err != nil {
+		if u, err = blobStore.Begin(); err != nil {
 			return err
 		}
-	} else if u = shelf.Resume(q.last); u == nil {
-		return refuse(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN", "this peer has no such upload: restart the upload")
+	} else if u = blobStore.Resume(q.reference); u == nil {
+		return apiErrorf(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN", "this peer has no such upload: restart the upload")
 	}
 	defer u.Pause()
 	switch q.Method {
@@ -58,13 +58,13 @@ func (s *Server) upload(q request) (err error) {
 		q.w.WriteHeader(http.StatusNoContent)
 		return nil
 	case http.MethodGet, http.MethodHead:
-		q.standing(u)
+		q.setUploadHeaders(u)
 		q.w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
 	if from, _, ok := strings.Cut(strings.TrimPrefix(q.Header.Get("Content-Range"), "bytes "), "-"); ok && from != strconv.FormatInt(u.Size(), 10) {
-		q.standing(u)
-		return refuse(http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID", "the upload has %d bytes, but this chunk starts at %.20s", u.Size(), from)
+		q.setUploadHeaders(u)
+		return apiErrorf(http.StatusRequestedRangeNotSatisfiable, "BLOB_UPLOAD_INVALID", "the upload has %d bytes, but this chunk starts at %.20s", u.Size(), from)
 	}
 	if err := u.Append(q.Body); err != nil {
 		if errors.Is(err, supply.ErrFull) {
@@ -74,7 +74,7 @@ func (s *Server) upload(q request) (err error) {
 	}
 	d := digest.Digest(query.Get("digest"))
 	if d == "" && q.Method != http.MethodPut {
-		q.standing(u)
+		q.setUploadHeaders(u)
 		q.w.WriteHeader(http.StatusAccepted)
 		return nil
 	}
@@ -82,15 +82,15 @@ func (s *Server) upload(q request) (err error) {
 	if err := u.Finish(d); err != nil {
 		return err
 	}
-	shelf.MarkPushed(d)
-	q.created("blobs", d)
+	blobStore.MarkPushed(d)
+	q.replyCreated("blobs", d)
 	return nil
 }
 
 // pendingManifest overlays a manifest that is not stored yet on the stored blobs, so that a rejected manifest leaves
 // nothing behind.
 type pendingManifest struct {
-	shelf
+	exposedBlobs
 	digest  digest.Digest
 	content []byte
 }
@@ -99,7 +99,7 @@ func (p pendingManifest) Manifest(d digest.Digest) ([]byte, error) {
 	if d == p.digest {
 		return p.content, nil
 	}
-	return p.shelf.Manifest(d)
+	return p.exposedBlobs.Manifest(d)
 }
 
 // putManifest adds an image made of previously uploaded blobs. It responds once a quorum of peers has the image.
@@ -109,15 +109,15 @@ func (s *Server) putManifest(q request) error {
 		return err
 	}
 	if len(b) > oci.LargestManifest {
-		return refuse(http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", "the manifest exceeds the limit of %d MiB", oci.LargestManifest>>20)
+		return apiErrorf(http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", "the manifest exceeds the limit of %d MiB", oci.LargestManifest>>20)
 	}
 	i := supply.Item{Name: q.name(), Root: digest.FromBytes(b)}
 	if _, err := oci.Name(i.Name); err != nil {
-		return refuse(http.StatusBadRequest, "NAME_INVALID", "%w", err)
+		return apiErrorf(http.StatusBadRequest, "NAME_INVALID", "%w", err)
 	}
 	claimed := digest.Digest(q.URL.Query().Get("digest")) // chooses the algorithm for a tag
-	if strings.Contains(q.last, ":") {
-		claimed = digest.Digest(q.last)
+	if strings.Contains(q.reference, ":") {
+		claimed = digest.Digest(q.reference)
 	}
 	if claimed != "" {
 		if oci.Valid(claimed) != nil || claimed.Algorithm().FromBytes(b) != claimed {
@@ -129,10 +129,10 @@ func (s *Server) putManifest(q request) error {
 	if err != nil {
 		return err
 	}
-	if i.Blobs, err = oci.Parts(pendingManifest{s.shelf(q.Context(), c), i.Root, b}, i.Root); errors.Is(err, fs.ErrNotExist) {
-		return refuse(http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN", "%s: %w", i.Name, err)
+	if i.Blobs, err = oci.Parts(pendingManifest{s.exposedBlobs(q.Context(), c), i.Root, b}, i.Root); errors.Is(err, fs.ErrNotExist) {
+		return apiErrorf(http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN", "%s: %w", i.Name, err)
 	} else if err != nil {
-		return refuse(http.StatusBadRequest, "MANIFEST_INVALID", "%s: %w", i.Name, err)
+		return apiErrorf(http.StatusBadRequest, "MANIFEST_INVALID", "%s: %w", i.Name, err)
 	}
 	if err := s.Keeper.Shelf.Put(i.Root, bytes.NewReader(b)); err != nil {
 		return err
@@ -145,6 +145,6 @@ func (s *Server) putManifest(q request) error {
 		q.w.Header().Set("OCI-Subject", i.Subject.String())
 	}
 	s.Log.Info("an image was pushed", "image", i.Name, "digest", i.Root, "by", s.User(q.Request))
-	q.created("manifests", i.Root)
+	q.replyCreated("manifests", i.Root)
 	return nil
 }

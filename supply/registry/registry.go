@@ -42,18 +42,18 @@ type Server struct {
 	User func(*http.Request) string
 	Log  *slog.Logger
 
-	chains chains
+	chains relayChains
 }
 
 // apiError is an error with an HTTP status and an error code from the distribution specification.
-type refusal struct {
+type apiError struct {
 	status int
 	code   string
 	error
 }
 
-func refuse(status int, code, format string, args ...any) error {
-	return refusal{status, code, fmt.Errorf(format, args...)}
+func apiErrorf(status int, code, format string, args ...any) error {
+	return apiError{status, code, fmt.Errorf(format, args...)}
 }
 
 // request is a parsed request for one repository.
@@ -62,7 +62,7 @@ type request struct {
 	w          http.ResponseWriter
 	path       string // the repository as written in the URL
 	repository string
-	last       string // digest, tag or upload ID
+	reference  string // digest, tag or upload ID
 }
 
 var route = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags|referrers)/([^/]*)$`)
@@ -73,11 +73,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		return
 	}
-	why := refusal{supply.Code(err), "DENIED", err}
-	if !errors.As(err, &why) && errors.Is(err, supply.ErrChanged) {
-		why.code = "DIGEST_INVALID"
+	apiErr := apiError{supply.Code(err), "DENIED", err}
+	if !errors.As(err, &apiErr) && errors.Is(err, supply.ErrChanged) {
+		apiErr.code = "DIGEST_INVALID"
 	}
-	reply(w, why.status, map[string]any{"errors": []any{map[string]string{"code": why.code, "message": why.Error()}}})
+	reply(w, apiErr.status, map[string]any{"errors": []any{map[string]string{"code": apiErr.code, "message": apiErr.Error()}}})
 }
 
 func reply(w http.ResponseWriter, status int, v any) { replyAs(w, status, "application/json", v) }
@@ -89,60 +89,60 @@ func replyAs(w http.ResponseWriter, status int, mediaType string, v any) {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	m := route.FindStringSubmatch(r.URL.Path)
 	switch {
-	case reads && r.URL.Path == Path:
+	case isRead && r.URL.Path == Path:
 		reply(w, http.StatusOK, struct{}{})
 		return nil
-	case reads && r.URL.Path == Path+"_catalog":
+	case isRead && r.URL.Path == Path+"_catalog":
 		return s.catalog(w, r)
 	case m == nil:
-		return refuse(http.StatusNotFound, "UNSUPPORTED", "unknown registry endpoint %s", r.URL.Path)
+		return apiErrorf(http.StatusNotFound, "UNSUPPORTED", "unknown registry endpoint %s", r.URL.Path)
 	}
-	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), last: m[3]}
-	if !reads && q.repository != oci.Pushed(q.path) {
-		return refuse(http.StatusBadRequest, "UNSUPPORTED", "?ns= is accepted only on reads: put the registry into the path, as in %s%s", Path, q.repository)
+	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), reference: m[3]}
+	if !isRead && q.repository != oci.Pushed(q.path) {
+		return apiErrorf(http.StatusBadRequest, "UNSUPPORTED", "?ns= is accepted only on reads: put the registry into the path, as in %s%s", Path, q.repository)
 	}
 	name, err := oci.Name(q.repository + ":x")
 	if err != nil {
-		return refuse(http.StatusBadRequest, "NAME_INVALID", "%w", err)
+		return apiErrorf(http.StatusBadRequest, "NAME_INVALID", "%w", err)
 	}
 	q.repository = oci.Repository(name)
 	switch kind := m[2]; {
 	case kind == "blobs/uploads":
 		return s.upload(q)
-	case kind == "blobs" && q.last == "uploads":
-		q.last = ""
+	case kind == "blobs" && q.reference == "uploads":
+		q.reference = ""
 		return s.upload(q)
-	case kind == "referrers" && reads:
+	case kind == "referrers" && isRead:
 		return s.referrers(q)
-	case kind == "blobs" && reads:
+	case kind == "blobs" && isRead:
 		return s.blob(q)
-	case kind == "manifests" && reads:
+	case kind == "manifests" && isRead:
 		return s.manifest(q)
 	case kind == "manifests" && r.Method == http.MethodPut:
 		return s.putManifest(q)
-	case kind == "tags" && reads && q.last == "list":
+	case kind == "tags" && isRead && q.reference == "list":
 		return s.tags(q)
 	}
-	return refuse(http.StatusMethodNotAllowed, "UNSUPPORTED", "method %s is not supported on this endpoint; use `controld supply remove` to remove images", r.Method)
+	return apiErrorf(http.StatusMethodNotAllowed, "UNSUPPORTED", "method %s is not supported on this endpoint; use `controld supply remove` to remove images", r.Method)
 }
 
 // repository returns the full repository name for a URL path and ?ns= value. A peer's own address does not count as an
 // upstream registry, so pods can use the reference that an image was pushed with.
-func (s *Server) repository(path, mirrored string) string {
-	if at, err := netip.ParseAddrPort(mirrored); mirrored == "" || err == nil && int(at.Port()) == s.Port {
+func (s *Server) repository(path, upstream string) string {
+	if addr, err := netip.ParseAddrPort(upstream); upstream == "" || err == nil && int(addr.Port()) == s.Port {
 		return oci.Pushed(path)
 	}
-	return mirrored + "/" + path
+	return upstream + "/" + path
 }
 
 func (q request) name() string {
-	if strings.Contains(q.last, ":") {
-		return q.repository + "@" + q.last
+	if strings.Contains(q.reference, ":") {
+		return q.repository + "@" + q.reference
 	}
-	return q.repository + ":" + q.last
+	return q.repository + ":" + q.reference
 }
 
 // exposes reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other
@@ -152,12 +152,12 @@ func (s *Server) exposes(c *supply.Catalog, d digest.Digest) bool {
 }
 
 // exposedBlobs implements oci.Blobs for the blobs that the registry exposes.
-type shelf struct {
+type exposedBlobs struct {
 	open func(digest.Digest) (*supply.Blob, error)
 }
 
-func (s *Server) shelf(ctx context.Context, c *supply.Catalog) shelf {
-	return shelf{func(d digest.Digest) (*supply.Blob, error) {
+func (s *Server) exposedBlobs(ctx context.Context, c *supply.Catalog) exposedBlobs {
+	return exposedBlobs{func(d digest.Digest) (*supply.Blob, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
@@ -168,7 +168,7 @@ func (s *Server) shelf(ctx context.Context, c *supply.Catalog) shelf {
 	}}
 }
 
-func (s shelf) Size(d digest.Digest) (int64, error) {
+func (s exposedBlobs) Size(d digest.Digest) (int64, error) {
 	b, err := s.open(d)
 	if err != nil {
 		return 0, err
@@ -176,7 +176,7 @@ func (s shelf) Size(d digest.Digest) (int64, error) {
 	return b.Size(), b.Close()
 }
 
-func (s shelf) Manifest(d digest.Digest) ([]byte, error) {
+func (s exposedBlobs) Manifest(d digest.Digest) ([]byte, error) {
 	b, err := s.open(d)
 	if err != nil {
 		return nil, err
@@ -192,15 +192,15 @@ func (s *Server) manifest(q request) error {
 	}
 	d, ok := c.Resolve(q.name())
 	if !ok {
-		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.name())
+		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.name())
 	}
-	b, err := s.shelf(q.Context(), c).Manifest(d)
+	b, err := s.exposedBlobs(q.Context(), c).Manifest(d)
 	if err != nil {
 		return err
 	}
 	m, err := oci.Parse(b)
 	if err != nil {
-		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.name(), err)
+		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.name(), err)
 	}
 	h := q.w.Header()
 	h.Set("Content-Type", m.MediaType)
@@ -211,7 +211,7 @@ func (s *Server) manifest(q request) error {
 }
 
 func (s *Server) blob(q request) error {
-	d := digest.Digest(q.last)
+	d := digest.Digest(q.reference)
 	c, err := s.Keeper.Catalog()
 	if err != nil {
 		return err
@@ -226,15 +226,15 @@ func (s *Server) blob(q request) error {
 		s.Keeper.Shelf.Await(d)
 	}
 	relayable := listed && d.Algorithm() == digest.SHA256 // nodes relay no other digests
-	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= worthRelaying {
+	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= minRelaySize {
 		if to := s.chains.next(d, s.Relay(q.Request)); to != "" {
 			http.Redirect(q.w, q.Request, to+d.String(), http.StatusTemporaryRedirect)
 			return nil
 		}
 	}
-	b, err := s.shelf(q.Context(), c).open(d)
+	b, err := s.exposedBlobs(q.Context(), c).open(d)
 	if errors.Is(err, fs.ErrNotExist) {
-		return refuse(http.StatusNotFound, "BLOB_UNKNOWN", "%.80s: %w", q.last, err)
+		return apiErrorf(http.StatusNotFound, "BLOB_UNKNOWN", "%.80s: %w", q.reference, err)
 	}
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ func serve(t *testing.T, p *Peer) string {
 	return s.URL
 }
 
-func ask(t *testing.T, method, url, body string, header ...string) (*http.Response, string) {
+func doRequest(t *testing.T, method, url, body string, header ...string) (*http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	Must(t, err)
@@ -41,7 +41,7 @@ func ask(t *testing.T, method, url, body string, header ...string) (*http.Respon
 	return resp, string(b)
 }
 
-func TestWhatIsPushedToOnePeerIsPulledFromAny(t *testing.T) {
+func TestPush_PullFromAnotherPeer(t *testing.T) {
 	peers, image, from := Peers(t, 3, 1<<20), NewImage(t, []byte("layer")), memory.New()
 	for _, d := range []v1.Descriptor{image.Layer, image.Config, image.Root} {
 		Must(t, from.Push(t.Context(), d, bytes.NewReader(image.Blobs[d.Digest])))
@@ -70,17 +70,17 @@ func TestWhatIsPushedToOnePeerIsPulledFromAny(t *testing.T) {
 		"library/shop/manifests/1?ns=quay.io": 404, "team/shop/manifests/1?ns=192.0.2.10:5000": 404, "team/shop/manifests/2": 404, "team/shop/manifests/" + image.Config.Digest.String(): 404,
 		"other/manifests/" + image.Root.Digest.String(): 404, "other/tags/list": 404, "team/shop/blobs/sha256:..": 404, "Team/manifests/1": 400,
 	} {
-		if resp, text := ask(t, "GET", last+Path+path, ""); resp.StatusCode != want {
+		if resp, text := doRequest(t, "GET", last+Path+path, ""); resp.StatusCode != want {
 			t.Errorf("%s: got %s %s, want %d", path, resp.Status, text, want)
 		}
 	}
 }
 
-func TestAnUploadInPieces(t *testing.T) {
+func TestUpload_Chunked(t *testing.T) {
 	p := Peers(t, 1, 1<<20)[0]
 	url, d := serve(t, p), digest.FromString("one two").String()
 	begin := func() string {
-		resp, _ := ask(t, "POST", url+Path+"a/blobs/uploads/", "")
+		resp, _ := doRequest(t, "POST", url+Path+"a/blobs/uploads/", "")
 		return url + resp.Header.Get("Location")
 	}
 	good, bad := begin(), begin()
@@ -94,7 +94,7 @@ func TestAnUploadInPieces(t *testing.T) {
 		{"PUT", url + Path + "a/manifests/1", string(NewImage(t, nil).Blobs[NewImage(t, nil).Root.Digest]), "", 400}, {"DELETE", url + Path + "a/manifests/1", "", "", 405},
 		{"POST", url + Path + "a/blobs/uploads/?digest=" + d, strings.Repeat("x", 1<<20), "", 507},
 	} {
-		if resp, text := ask(t, c.method, c.url, c.body, "Content-Range", c.at); resp.StatusCode != c.want {
+		if resp, text := doRequest(t, c.method, c.url, c.body, "Content-Range", c.at); resp.StatusCode != c.want {
 			t.Errorf("%s %s: got %s %s, want %d", c.method, c.url, resp.Status, text, c.want)
 		}
 	}
@@ -103,13 +103,13 @@ func TestAnUploadInPieces(t *testing.T) {
 	}
 }
 
-func TestNodesThatPullAtOnceAreAChain(t *testing.T) {
-	p, image := Peers(t, 1, 1<<30)[0], NewImage(t, make([]byte, worthRelaying))
+func TestPull_ConcurrentNodesFormRelayChain(t *testing.T) {
+	p, image := Peers(t, 1, 1<<30)[0], NewImage(t, make([]byte, minRelaySize))
 	Must(t, p.Add(t.Context(), image.Item(t, p, "r.example/a:1")))
 	url := serve(t, p) + Path + "a/blobs/"
 	for _, c := range [][2]string{{"https://a/", ""}, {"https://b/", "https://a/"}, {"", ""}, {"https://c/", "https://b/"}, {"https://c/", ""}, {"https://d/", "https://c/"}} {
-		resp, text := ask(t, "GET", url+image.Layer.Digest.String(), "", "Relay", c[0])
-		if to := strings.TrimSuffix(resp.Header.Get("Location"), image.Layer.Digest.String()); to != c[1] || to == "" && len(text) != worthRelaying {
+		resp, text := doRequest(t, "GET", url+image.Layer.Digest.String(), "", "Relay", c[0])
+		if to := strings.TrimSuffix(resp.Header.Get("Location"), image.Layer.Digest.String()); to != c[1] || to == "" && len(text) != minRelaySize {
 			t.Errorf("node %q: got redirect %q and %d bytes, want redirect %q (or the whole blob if empty)", c[0], to, len(text), c[1])
 		}
 	}

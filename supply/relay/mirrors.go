@@ -20,7 +20,7 @@ import (
 // hosts.toml of its own.
 const MirrorsFile = "/etc/containerd/certs.d/_default/hosts.toml"
 
-const mark = "# Written by noded."
+const managedMarker = "# Written by noded."
 
 // Mirrors configures the peers as containerd's mirrors for all registries.
 type Mirrors struct {
@@ -33,13 +33,13 @@ type Mirrors struct {
 
 // Nearest sorts peers by proximity: the peer on this host, then peers on its subnets, then the rest. Ties are broken
 // differently on each node to spread the load.
-func Nearest(peers []string, own []netip.Prefix, node string) []string {
+func Nearest(peers []string, localNetworks []netip.Prefix, node string) []string {
 	distance := func(peer string) int {
-		at, _ := netip.ParseAddrPort(peer)
+		addr, _ := netip.ParseAddrPort(peer)
 		switch {
-		case slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Addr() == at.Addr() }):
+		case slices.ContainsFunc(localNetworks, func(p netip.Prefix) bool { return p.Addr() == addr.Addr() }):
 			return 0
-		case slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(at.Addr()) }):
+		case slices.ContainsFunc(localNetworks, func(p netip.Prefix) bool { return p.Contains(addr.Addr()) }):
 			return 1
 		}
 		return 2
@@ -55,25 +55,25 @@ func Nearest(peers []string, own []netip.Prefix, node string) []string {
 func (m Mirrors) Set(peers []string) error {
 	old, err := os.ReadFile(m.File)
 	switch absent := errors.Is(err, fs.ErrNotExist); {
-	case len(peers) == 0 && bytes.HasPrefix(old, []byte(mark)):
+	case len(peers) == 0 && bytes.HasPrefix(old, []byte(managedMarker)):
 		return os.Remove(m.File)
 	case len(peers) == 0:
 		return nil
 	case err != nil && !absent:
 		return err
-	case !absent && !bytes.HasPrefix(old, []byte(mark)):
+	case !absent && !bytes.HasPrefix(old, []byte(managedMarker)):
 		return fmt.Errorf("containerd does not pull from the supply, because %s was not written by noded: move its mirrors into per-registry directories and remove the file", m.File)
 	}
-	text, form := []byte(mark+" To keep a file of your own, remove this line.\n"), "[host.%q]\ncapabilities = %s\nca = %q\nclient = %q\n"
+	text, format := []byte(managedMarker+" To keep a file of your own, remove this line.\n"), "[host.%q]\ncapabilities = %s\nca = %q\nclient = %q\n"
 	// containerd 1 rejects the brackets of an IPv6 address in a TOML table header, and containerd 2 accepts only table
 	// headers.
 	if strings.HasPrefix(peers[0], "[") && (strings.Contains(m.Runtime, "//1.") || strings.Contains(m.Runtime, "//v1.")) {
-		text, form = append(text, "[host]\n"...), "%q = {capabilities = %s, ca = %q, client = %q}\n"
+		text, format = append(text, "[host]\n"...), "%q = {capabilities = %s, ca = %q, client = %q}\n"
 	}
 	// List the first peer again under an equivalent URL. If a relay fails, containerd retries there, and the peer then
 	// serves the blob directly.
 	for _, p := range append(slices.Clone(peers), peers[0]+"/v2") {
-		text = fmt.Appendf(text, form, "https://"+p, `["pull", "resolve"]`, m.CA, m.Client)
+		text = fmt.Appendf(text, format, "https://"+p, `["pull", "resolve"]`, m.CA, m.Client)
 	}
 	if bytes.Equal(old, text) {
 		return nil

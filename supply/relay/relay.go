@@ -22,8 +22,8 @@ const Path = "/supply/"
 
 const (
 	// stallTimeout is how long the local download may stall before the rest of the blob is fetched from a peer.
-	silence = 3 * time.Second
-	look    = 5 * time.Millisecond
+	stallTimeout = 3 * time.Second
+	pollInterval = 5 * time.Millisecond
 )
 
 // Server relays blobs to other nodes. It serves only blobs that are in the supply, never other content of the node.
@@ -40,7 +40,7 @@ var validDigest = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // requestBlob requests a blob from a peer, starting at offset from. The closed byte range prevents the peer from
 // redirecting to another relay.
-func (s Server) ask(ctx context.Context, method, digest string, from, size int64) (*http.Response, error) {
+func (s Server) requestBlob(ctx context.Context, method, digest string, from, size int64) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, s.URL+"/v2/relay/blobs/"+digest, nil)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	head, err := s.ask(ctx, http.MethodHead, digest, 0, 0)
+	head, err := s.requestBlob(ctx, http.MethodHead, digest, 0, 0)
 	if err != nil {
 		http.Error(w, "blob not found in the supply: "+err.Error(), http.StatusNotFound)
 		return
@@ -72,10 +72,10 @@ func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	size := head.ContentLength
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.FormatInt(size, 10))
-	sent, err := follow(ctx, w, s.Content(), digest, size)
+	sent, err := tailBlob(ctx, w, s.Content(), digest, size)
 	if err == nil && sent < size {
 		var rest *http.Response
-		if rest, err = s.ask(ctx, http.MethodGet, digest, sent, size); err == nil {
+		if rest, err = s.requestBlob(ctx, http.MethodGet, digest, sent, size); err == nil {
 			_, _ = io.Copy(w, rest.Body) // the client retries after a short response
 			rest.Body.Close()
 		}
@@ -86,12 +86,12 @@ func (s Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // tailBlob copies a blob from containerd's content store as it grows, until it is complete or stalls.
-func follow(ctx context.Context, w io.Writer, content, digest string, size int64) (sent int64, err error) {
+func tailBlob(ctx context.Context, w io.Writer, content, digest string, size int64) (sent int64, err error) {
 	var f *os.File
 	defer func() { f.Close() }()
-	for grown := time.Now(); sent < size && time.Since(grown) < silence; {
+	for lastProgress := time.Now(); sent < size && time.Since(lastProgress) < stallTimeout; {
 		if f == nil {
-			f = find(content, digest)
+			f = openBlob(content, digest)
 		}
 		if f != nil {
 			n, err := io.Copy(w, io.NewSectionReader(f, sent, size-sent))
@@ -99,13 +99,13 @@ func follow(ctx context.Context, w io.Writer, content, digest string, size int64
 				return sent, err
 			}
 			if n > 0 {
-				grown = time.Now()
+				lastProgress = time.Now()
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return sent, ctx.Err()
-		case <-time.After(look):
+		case <-time.After(pollInterval):
 		}
 	}
 	return sent, nil
@@ -113,7 +113,7 @@ func follow(ctx context.Context, w io.Writer, content, digest string, size int64
 
 // openBlob opens a complete or partially downloaded blob. containerd renames the partial file on completion, so the
 // descriptor stays valid.
-func find(content, digest string) *os.File {
+func openBlob(content, digest string) *os.File {
 	if f, err := os.Open(filepath.Join(content, "blobs", strings.Replace(digest, ":", "/", 1))); err == nil {
 		return f
 	}

@@ -20,15 +20,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestABlobIsHandedOnAsItComesAndTheRestIsThePeers(t *testing.T) {
-	const piece = 1 << 16 // larger than the HTTP server's write buffer
+func TestServer_StalledBlobFallsBackToPeer(t *testing.T) {
+	const chunk = 1 << 16 // larger than the HTTP server's write buffer
 	supplied, private, content := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64), t.TempDir()
 	peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, supplied) {
 			http.NotFound(w, r)
 			return
 		}
-		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(strings.Repeat("p", 3*piece)))
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(strings.Repeat("p", 3*chunk)))
 	}))
 	defer peer.Close()
 	node := httptest.NewServer(Server{Content: func() string { return content }, Peer: peer.Client(), URL: peer.URL})
@@ -39,7 +39,7 @@ func TestABlobIsHandedOnAsItComesAndTheRestIsThePeers(t *testing.T) {
 	}
 	write("blobs/"+strings.Replace(private, ":", "/", 1), "pulled with a secret")
 	write("ingest/1/ref", "k8s.io/4/layer-"+supplied)
-	write("ingest/1/data", strings.Repeat("1", piece))
+	write("ingest/1/data", strings.Repeat("1", chunk))
 
 	resp, err := http.Get(node.URL + Path + private)
 	if must(t, err); resp.StatusCode != http.StatusNotFound {
@@ -52,15 +52,15 @@ func TestABlobIsHandedOnAsItComesAndTheRestIsThePeers(t *testing.T) {
 	f, err := os.OpenFile(filepath.Join(content, "ingest/1/data"), os.O_WRONLY|os.O_APPEND, 0)
 	must(t, err)
 	defer f.Close()
-	_, err = f.WriteString(strings.Repeat("2", piece))
+	_, err = f.WriteString(strings.Repeat("2", chunk))
 	must(t, err)
 	b, err := io.ReadAll(resp.Body)
-	if must(t, err); string(b) != strings.Repeat("1", piece)+strings.Repeat("2", piece)+strings.Repeat("p", piece) {
+	if must(t, err); string(b) != strings.Repeat("1", chunk)+strings.Repeat("2", chunk)+strings.Repeat("p", chunk) {
 		t.Errorf("got chunks %q, want \"12p\"", slices.Compact(b))
 	}
 }
 
-func TestContainerdAsksTheNearestAndAnOperatorsFileStays(t *testing.T) {
+func TestMirrors_OrderAndUnmanagedFile(t *testing.T) {
 	peers := Nearest([]string{"10.1.0.1:6443", "10.0.0.1:6443", "10.0.0.2:6443"}, []netip.Prefix{netip.MustParsePrefix("10.0.0.2/24")}, "n")
 	if !slices.Equal(peers, []string{"10.0.0.2:6443", "10.0.0.1:6443", "10.1.0.1:6443"}) {
 		t.Errorf("got order %v, want this host, its subnet, then the rest", peers)

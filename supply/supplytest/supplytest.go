@@ -51,9 +51,9 @@ func Peers(t testing.TB, n int, limit int64) []*Peer {
 	all := make([]*Peer, n)
 	for i := range all {
 		p := &Peer{Dir: t.TempDir()}
-		shelf, err := supply.OpenShelf(p.Dir, limit)
+		blobStore, err := supply.OpenShelf(p.Dir, limit)
 		Must(t, err)
-		p.Keeper = &supply.Keeper{Name: fmt.Sprint("p", i), Shelf: shelf, Records: shared, Log: slog.New(slog.DiscardHandler),
+		p.Keeper = &supply.Keeper{Name: fmt.Sprint("p", i), Shelf: blobStore, Records: shared, Log: slog.New(slog.DiscardHandler),
 			Needs: func(context.Context) (supply.Needs, error) { return nil, nil },
 			Others: func() (others []supply.Peer, voter bool) {
 				for _, o := range all {
@@ -113,10 +113,10 @@ func (i Image) Layout(t testing.TB, name string) map[string][]byte {
 }
 
 // Item stores the image's blobs on a peer and returns the item to add.
-func (i Image) Item(t testing.TB, on *Peer, name string) supply.Item {
+func (i Image) Item(t testing.TB, peer *Peer, name string) supply.Item {
 	item := supply.Item{Name: name, Root: i.Root.Digest, Blobs: map[digest.Digest]int64{}}
 	for d, b := range i.Blobs {
-		Must(t, on.Shelf.Put(d, bytes.NewReader(b)))
+		Must(t, peer.Shelf.Put(d, bytes.NewReader(b)))
 		item.Blobs[d] = int64(len(b))
 	}
 	return item

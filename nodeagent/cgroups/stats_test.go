@@ -11,7 +11,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-const waited = "some avg10=1.50 avg60=0.25 avg300=0.00 total=2000000\nfull avg10=0.50 avg60=0.00 avg300=0.00 total=1000\n"
+const samplePSI = "some avg10=1.50 avg60=0.25 avg300=0.00 total=2000000\nfull avg10=0.50 avg60=0.00 avg300=0.00 total=1000\n"
 
 // writeStatsFixture writes equivalent v1 and v2 statistics for the cgroup /g and returns their root directory.
 func writeStatsFixture(t testing.TB) string {
@@ -32,9 +32,9 @@ func writeStatsFixture(t testing.TB) string {
 		"two/g/pids.max":            "max\n",
 		"two/g/cgroup.procs":        "41\n42\n",
 		"two/g/io.stat":             "7:0 \n8:0 rbytes=4096 wbytes=8192 rios=1 wios=2 dbytes=0 dios=0\n",
-		"two/g/cpu.pressure":        waited,
-		"two/g/memory.pressure":     waited,
-		"two/g/io.pressure":         waited,
+		"two/g/cpu.pressure":        samplePSI,
+		"two/g/memory.pressure":     samplePSI,
+		"two/g/io.pressure":         samplePSI,
 
 		"cpuacct/g/cpuacct.usage":                           "3000000000\n",
 		"cpuacct/g/cpuacct.stat":                            "user 200\nsystem 100\n",
@@ -63,18 +63,18 @@ func writeStatsFixture(t testing.TB) string {
 	return root
 }
 
-func TestBothVersionsGiveTheSameFigures(t *testing.T) {
+func TestRead_SameStatsOnV1AndV2(t *testing.T) {
 	root := writeStatsFixture(t)
-	two, one := Tree{Unified: root + "/two"}, Tree{Unified: root + "/two", V1: map[string]string{}}
+	treeV2, treeV1 := Tree{Unified: root + "/two"}, Tree{Unified: root + "/two", V1: map[string]string{}}
 	for _, c := range []string{"cpu", "cpuacct", "memory", "pids", "blkio"} {
-		one.V1[c] = filepath.Join(root, c)
+		treeV1.V1[c] = filepath.Join(root, c)
 	}
 	pressure := &Pressure{Some: Stall{2 * time.Second, 1.5, 0.25, 0}, Full: Stall{time.Millisecond, 0.5, 0, 0}}
 	want := Figures{CPU: 3 * time.Second, User: 2 * time.Second, System: time.Second, Throttled: 500 * time.Microsecond, Periods: 40, ThrottledPeriods: 4,
 		Shares: 262144, Quota: 50000, Period: 100000, Memory: 9000, WorkingSet: 7000, RSS: 5000, Cache: 3000, Mapped: 700, Faults: 11, MajorFaults: 2,
 		MemoryLimit: 20000, Peak: 9500, LimitHits: 6, OOMKills: 1, Swap: 100, SwapLimit: new(uint64(4000)), Threads: 7, Processes: []int{41, 42},
 		Disks: []DiskFigures{{"8:0", 1, 2, 4096, 8192}}, CPUPressure: pressure, MemoryPressure: pressure, IOPressure: pressure}
-	for name, tree := range map[string]Tree{"v1": one, "v2": two} {
+	for name, tree := range map[string]Tree{"v1": treeV1, "v2": treeV2} {
 		got, err := tree.Read("/g", true)
 		if got.At = (time.Time{}); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %v\n got %+v\nwant %+v", name, err, got, want)
@@ -83,16 +83,16 @@ func TestBothVersionsGiveTheSameFigures(t *testing.T) {
 			t.Errorf("%s: missing cgroup: got %v, want os.ErrNotExist", name, err)
 		}
 	}
-	if got, err := two.Read("/", false); err != nil || got.Memory != 8000 || got.WorkingSet != 6000 || got.SwapLimit != nil {
+	if got, err := treeV2.Read("/", false); err != nil || got.Memory != 8000 || got.WorkingSet != 6000 || got.SwapLimit != nil {
 		t.Errorf("v2 root: got %+v, %v; want memory 8000, working set 6000 and no swap limit", got, err)
 	}
-	one.Unified = ""
-	if got, err := one.Read("/g", true); err != nil || got.CPUPressure != nil {
+	treeV1.Unified = ""
+	if got, err := treeV1.Read("/g", true); err != nil || got.CPUPressure != nil {
 		t.Errorf("v1 without a unified hierarchy: got pressure %v, %v; want nil", got.CPUPressure, err)
 	}
 }
 
-func TestThisKernelCountsThisProcess(t *testing.T) {
+func TestRead_RealCgroups(t *testing.T) {
 	m, err := New(Cgroupfs)
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestThisKernelCountsThisProcess(t *testing.T) {
 	}
 }
 
-func TestContainersAreWhereContainerdPutsThem(t *testing.T) {
+func TestTree_ContainerPath(t *testing.T) {
 	for driver, want := range map[Driver]string{
 		Cgroupfs: "/kubepods/burstable/poda-b/c1",
 		Systemd:  "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-poda_b.slice/cri-containerd-c1.scope",

@@ -92,12 +92,12 @@ func (k *Keeper) Fresh(ctx context.Context) (*Catalog, error) {
 }
 
 // storeTimeout bounds store operations that need a quorum.
-const storeWithin = 20 * time.Second
+const storeTimeout = 20 * time.Second
 
 // updateCatalog writes the changes that decide computes from the latest catalog, and retries on conflict. A nil item
 // deletes its name.
-func (k *Keeper) change(ctx context.Context, decide func(*Catalog) (map[string]*Item, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+func (k *Keeper) updateCatalog(ctx context.Context, decide func(*Catalog) (map[string]*Item, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	for {
 		if err := k.Records.ReadIndex(ctx); err != nil {
@@ -124,7 +124,7 @@ func (k *Keeper) change(ctx context.Context, decide func(*Catalog) (map[string]*
 }
 
 // addBatchSize is the maximum number of items added to the catalog in one write.
-const atOnce = 500
+const addBatchSize = 500
 
 // Add adds items whose blobs are already in the local blob store. It replicates the blobs to a quorum before it updates
 // the catalog.
@@ -133,25 +133,25 @@ func (k *Keeper) Add(ctx context.Context, items ...Item) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.with(items); err != nil {
+	if _, err := c.planAdd(items); err != nil {
 		return err
 	}
 	blobs := map[digest.Digest]int64{}
 	for _, i := range items {
 		for d, size := range i.Blobs {
-			if has, ok := k.Shelf.Await(d); !ok || has != size {
+			if storedSize, ok := k.Shelf.Await(d); !ok || storedSize != size {
 				return fmt.Errorf("%s: blob %s: %w", i.Name, d, fs.ErrNotExist)
 			}
 			blobs[d] = size
 		}
 	}
 	defer k.Shelf.hold(blobs)()
-	if err := k.spread(ctx, blobs); err != nil {
+	if err := k.replicate(ctx, blobs); err != nil {
 		return err
 	}
-	for some := range slices.Chunk(items, atOnce) {
-		err := k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
-			changes, err := c.with(some)
+	for batch := range slices.Chunk(items, addBatchSize) {
+		err := k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
+			changes, err := c.planAdd(batch)
 			out := map[string]*Item{}
 			for name, i := range changes {
 				out[name] = &i
@@ -166,14 +166,14 @@ func (k *Keeper) Add(ctx context.Context, items ...Item) error {
 }
 
 // replicate pushes blobs to the other voters until a quorum has all of them.
-func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) error {
+func (k *Keeper) replicate(ctx context.Context, blobs map[digest.Digest]int64) error {
 	peers, voter := k.Others()
 	peers = slices.DeleteFunc(peers, func(p Peer) bool { return !p.Voter })
-	have := 0
+	replicas := 0
 	if voter {
-		have = 1
+		replicas = 1
 	}
-	majority := (len(peers)+have)/2 + 1
+	quorum := (len(peers)+replicas)/2 + 1
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan error, len(peers))
@@ -188,16 +188,16 @@ func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) erro
 	}
 	var errs []error
 	for range peers {
-		if have >= majority {
+		if replicas >= quorum {
 			break
 		}
 		if err := <-results; err != nil {
 			errs = append(errs, err)
 		} else {
-			have++
+			replicas++
 		}
 	}
-	if have < majority {
+	if replicas < quorum {
 		return fmt.Errorf("nothing was added, because replication to a quorum of peers failed: %w", errors.Join(errs...))
 	}
 	return nil
@@ -206,16 +206,16 @@ func (k *Keeper) spread(ctx context.Context, blobs map[digest.Digest]int64) erro
 // Remove removes the named items and returns their full names. It removes nothing if any of them is in use or pinned.
 // The attachments of an image and the children of an index are removed with it.
 func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	var needs Needs
-	if err = k.catchUp(ctx, storeWithin); err == nil {
+	if err = k.catchUp(ctx, storeTimeout); err == nil {
 		needs, err = k.Needs(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("nothing is removed: cannot determine which items are in use: %w", err)
 	}
-	err = k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
+	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
 		found, err := c.find(names)
 		if err != nil {
 			return nil, err
@@ -226,8 +226,8 @@ func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, er
 			if i.Kept {
 				return nil, fmt.Errorf("nothing is removed: %s is pinned: run `controld supply keep --undo %[1]s` first", i.Name)
 			}
-			if who := needed[i.Name]; who != "" {
-				return nil, fmt.Errorf("nothing is removed: %s is needed by %s", i.Name, who)
+			if user := needed[i.Name]; user != "" {
+				return nil, fmt.Errorf("nothing is removed: %s is needed by %s", i.Name, user)
 			}
 			removed[i.Name] = true
 		}
@@ -248,7 +248,7 @@ func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, er
 // SetKept pins or unpins the items with the given names, and returns their full names. A pinned item is neither collected
 // nor removed.
 func (k *Keeper) SetKept(ctx context.Context, kept bool, names ...string) (changed []string, err error) {
-	err = k.change(ctx, func(c *Catalog) (map[string]*Item, error) {
+	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
 		found, err := c.find(names)
 		changes := map[string]*Item{}
 		for _, i := range found {
@@ -314,42 +314,42 @@ func (k *Keeper) fetch(ctx context.Context, d digest.Digest, size int64) error {
 // Run keeps the local blob store in sync with the catalog until ctx is canceled.
 func (k *Keeper) Run(ctx context.Context) error {
 	changed := k.Records.Changes(ctx, Dir)
-	was := &Catalog{}
-	for pause := time.Second; ; {
-		again := patience / 4
-		is, err := k.follow(ctx, was)
-		if was = is; err == nil {
-			pause = time.Second
+	previous := &Catalog{}
+	for backoff := time.Second; ; {
+		delay := pendingTTL / 4
+		current, err := k.syncBlobs(ctx, previous)
+		if previous = current; err == nil {
+			backoff = time.Second
 		} else {
-			if ctx.Err() == nil && pause > 10*time.Second {
+			if ctx.Err() == nil && backoff > 10*time.Second {
 				k.Log.Warn("cannot sync this peer's supply blobs; retrying", "err", err)
 			}
-			again, pause = pause, min(2*pause, time.Minute)
+			delay, backoff = backoff, min(2*backoff, time.Minute)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
 		case <-k.Shelf.lost:
-		case <-time.After(again):
+		case <-time.After(delay):
 		}
 	}
 }
 
 // syncBlobs deletes unreferenced blobs and fetches missing ones. It returns the catalog that the latest sweep used.
-func (k *Keeper) follow(ctx context.Context, was *Catalog) (*Catalog, error) {
-	if err := k.catchUp(ctx, storeWithin); err != nil { // with a stale catalog, the sweep would delete blobs of new items
-		return was, err
+func (k *Keeper) syncBlobs(ctx context.Context, previous *Catalog) (*Catalog, error) {
+	if err := k.catchUp(ctx, storeTimeout); err != nil { // with a stale catalog, the sweep would delete blobs of new items
+		return previous, err
 	}
 	c, err := k.Catalog()
 	if err != nil {
-		return was, err
+		return previous, err
 	}
-	k.Shelf.sweep(was.Blobs, c.Blobs)
+	k.Shelf.sweep(previous.Blobs, c.Blobs)
 	for _, d := range slices.Sorted(maps.Keys(c.Blobs)) {
 		if _, ok := k.Shelf.Has(d); !ok && ctx.Err() == nil {
-			if failed := k.fetch(ctx, d, c.Blobs[d]); err == nil {
-				err = failed
+			if fetchErr := k.fetch(ctx, d, c.Blobs[d]); err == nil {
+				err = fetchErr
 			}
 		}
 	}

@@ -55,19 +55,19 @@ type DiskFigures struct {
 // cgroup does not exist.
 //
 // docs/decisions/0032-cgroups-library.md explains why Read does not use opencontainers/cgroups.
-func (t Tree) Read(group string, whole bool) (Figures, error) {
+func (t Tree) Read(group string, full bool) (Figures, error) {
 	f := Figures{At: time.Now()}
 	unified := t.files(t.Unified, group)
 	f.CPUPressure, f.MemoryPressure = unified.pressure("cpu.pressure"), unified.pressure("memory.pressure")
-	if whole {
+	if full {
 		f.IOPressure = unified.pressure("io.pressure")
 	}
 	memory := unified
 	if t.V1 == nil {
-		f.readV2(unified, whole)
+		f.readV2(unified, full)
 	} else {
 		memory = t.files(t.V1["memory"], group)
-		f.readV1(func(controller string) groupFiles { return t.files(t.V1[controller], group) }, whole)
+		f.readV1(func(controller string) cgroupDir { return t.files(t.V1[controller], group) }, full)
 	}
 	// Check for existence last, so that a cgroup removed during the read is not reported with zero counters.
 	if _, err := os.Stat(filepath.Join(string(memory), "memory.stat")); err != nil {
@@ -91,8 +91,8 @@ func (t Tree) Made(group string) time.Time {
 }
 
 // readV2 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v2.html.
-func (f *Figures) readV2(g groupFiles, whole bool) {
-	cpu, mem := g.table("cpu.stat"), g.table("memory.stat")
+func (f *Figures) readV2(g cgroupDir, full bool) {
+	cpu, mem := g.keyValues("cpu.stat"), g.keyValues("memory.stat")
 	micro := func(key string) time.Duration { return time.Duration(cpu[key]) * time.Microsecond }
 	f.CPU = micro("usage_usec")
 	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["anon"], mem["file"], mem["file_mapped"], mem["pgfault"], mem["pgmajfault"]
@@ -105,7 +105,7 @@ func (f *Figures) readV2(g groupFiles, whole bool) {
 	if n, ok := g.limit("memory.swap.max"); ok {
 		f.SwapLimit = &n
 	}
-	if !whole {
+	if !full {
 		return
 	}
 	f.User, f.System, f.Throttled = micro("user_usec"), micro("system_usec"), micro("throttled_usec")
@@ -114,14 +114,14 @@ func (f *Figures) readV2(g groupFiles, whole bool) {
 		f.Shares = minShares + (w-1)*(maxShares-minShares)/9999
 	}
 	quota, period, _ := strings.Cut(g.text("cpu.max"), " ")
-	f.Quota, f.Period = figure(quota), figure(period)
-	events := g.table("memory.events")
+	f.Quota, f.Period = uintOrZero(quota), uintOrZero(period)
+	events := g.keyValues("memory.events")
 	f.Peak, f.Reserved, f.LimitHits, f.OOMKills = g.number("memory.peak"), g.number("memory.min"), events["max"], events["oom_kill"]
-	f.Threads, f.ThreadLimit, f.Processes = g.number("pids.current"), g.number("pids.max"), members(string(g))
+	f.Threads, f.ThreadLimit, f.Processes = g.number("pids.current"), g.number("pids.max"), cgroupPIDs(string(g))
 	for l := range strings.Lines(g.text("io.stat")) {
-		device, of := assignments(l)
-		if of["rios"] != "" {
-			f.Disks = append(f.Disks, DiskFigures{device, figure(of["rios"]), figure(of["wios"]), figure(of["rbytes"]), figure(of["wbytes"])})
+		device, values := parseNestedKeys(l)
+		if values["rios"] != "" {
+			f.Disks = append(f.Disks, DiskFigures{device, uintOrZero(values["rios"]), uintOrZero(values["wios"]), uintOrZero(values["rbytes"]), uintOrZero(values["wbytes"])})
 		}
 	}
 }
@@ -130,34 +130,34 @@ func (f *Figures) readV2(g groupFiles, whole bool) {
 const userTick = time.Second / 100
 
 // readV1 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v1/.
-func (f *Figures) readV1(of func(controller string) groupFiles, whole bool) {
-	account, memory := of("cpuacct"), of("memory")
-	mem := memory.table("memory.stat")
-	f.CPU = time.Duration(account.number("cpuacct.usage"))
+func (f *Figures) readV1(dirOf func(controller string) cgroupDir, full bool) {
+	cpuacct, memory := dirOf("cpuacct"), dirOf("memory")
+	mem := memory.keyValues("memory.stat")
+	f.CPU = time.Duration(cpuacct.number("cpuacct.usage"))
 	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["total_rss"], mem["total_cache"], mem["total_mapped_file"], mem["total_pgfault"], mem["total_pgmajfault"]
 	f.Memory = memory.number("memory.usage_in_bytes")
 	f.WorkingSet = f.Memory - min(f.Memory, mem["total_inactive_file"])
 	f.MemoryLimit, f.Swap = memory.number("memory.limit_in_bytes"), mem["total_swap"]
-	if both, ok := memory.limit("memory.memsw.limit_in_bytes"); ok {
-		n := both - min(both, f.MemoryLimit)
+	if memoryAndSwap, ok := memory.limit("memory.memsw.limit_in_bytes"); ok {
+		n := memoryAndSwap - min(memoryAndSwap, f.MemoryLimit)
 		f.SwapLimit = &n
 	}
-	if !whole {
+	if !full {
 		return
 	}
-	cpu, pids := of("cpu"), of("pids")
-	ticks, periods := account.table("cpuacct.stat"), cpu.table("cpu.stat")
+	cpu, pids := dirOf("cpu"), dirOf("pids")
+	ticks, periods := cpuacct.keyValues("cpuacct.stat"), cpu.keyValues("cpu.stat")
 	f.User, f.System = time.Duration(ticks["user"])*userTick, time.Duration(ticks["system"])*userTick
 	f.Periods, f.ThrottledPeriods, f.Throttled = periods["nr_periods"], periods["nr_throttled"], time.Duration(periods["throttled_time"])
 	f.Shares, f.Quota, f.Period = cpu.number("cpu.shares"), cpu.number("cpu.cfs_quota_us"), cpu.number("cpu.cfs_period_us")
 	f.Peak, f.Reserved = memory.number("memory.max_usage_in_bytes"), memory.number("memory.soft_limit_in_bytes")
-	f.LimitHits, f.OOMKills = memory.number("memory.failcnt"), memory.table("memory.oom_control")["oom_kill"]
-	f.Threads, f.ThreadLimit, f.Processes = pids.number("pids.current"), pids.number("pids.max"), members(string(memory))
+	f.LimitHits, f.OOMKills = memory.number("memory.failcnt"), memory.keyValues("memory.oom_control")["oom_kill"]
+	f.Threads, f.ThreadLimit, f.Processes = pids.number("pids.current"), pids.number("pids.max"), cgroupPIDs(string(memory))
 	// Lines have the form "MAJOR:MINOR Read 12", so the keys consist of the device and the operation.
-	times, size := of("blkio").table("blkio.throttle.io_serviced_recursive"), of("blkio").table("blkio.throttle.io_service_bytes_recursive")
-	for key, reads := range times {
+	operations, size := dirOf("blkio").keyValues("blkio.throttle.io_serviced_recursive"), dirOf("blkio").keyValues("blkio.throttle.io_service_bytes_recursive")
+	for key, reads := range operations {
 		if d, ok := strings.CutSuffix(key, " Read"); ok {
-			f.Disks = append(f.Disks, DiskFigures{d, reads, times[d+" Write"], size[key], size[d+" Write"]})
+			f.Disks = append(f.Disks, DiskFigures{d, reads, operations[d+" Write"], size[key], size[d+" Write"]})
 		}
 	}
 	slices.SortFunc(f.Disks, func(a, b DiskFigures) int { return strings.Compare(a.Device, b.Device) })
@@ -165,16 +165,16 @@ func (f *Figures) readV1(of func(controller string) groupFiles, whole bool) {
 
 // cgroupDir is a cgroup's directory in one hierarchy, or "" if that hierarchy is not mounted. Its methods treat
 // unreadable files as empty, because the set of files depends on the kernel.
-type groupFiles string
+type cgroupDir string
 
-func (Tree) files(root, group string) groupFiles {
+func (Tree) files(root, group string) cgroupDir {
 	if root == "" {
 		return ""
 	}
-	return groupFiles(filepath.Join(root, group))
+	return cgroupDir(filepath.Join(root, group))
 }
 
-func (g groupFiles) text(file string) string {
+func (g cgroupDir) text(file string) string {
 	if g == "" {
 		return ""
 	}
@@ -184,7 +184,7 @@ func (g groupFiles) text(file string) string {
 
 // limit reads a numeric file. It returns false for every spelling of unlimited: "max", -1 and the maximum value of
 // cgroup v1.
-func (g groupFiles) limit(file string) (uint64, bool) {
+func (g cgroupDir) limit(file string) (uint64, bool) {
 	n, err := strconv.ParseUint(g.text(file), 10, 64)
 	if err != nil || n >= 1<<62 {
 		return 0, false
@@ -192,23 +192,23 @@ func (g groupFiles) limit(file string) (uint64, bool) {
 	return n, true
 }
 
-func (g groupFiles) number(file string) uint64 {
+func (g cgroupDir) number(file string) uint64 {
 	n, _ := g.limit(file)
 	return n
 }
 
 // keyValues parses a file whose lines consist of a key and a number.
-func (g groupFiles) table(file string) map[string]uint64 {
+func (g cgroupDir) keyValues(file string) map[string]uint64 {
 	out := map[string]uint64{}
 	for l := range strings.SplitSeq(g.text(file), "\n") {
 		if i := strings.LastIndexByte(l, ' '); i > 0 {
-			out[l[:i]] = figure(l[i+1:])
+			out[l[:i]] = uintOrZero(l[i+1:])
 		}
 	}
 	return out
 }
 
-func (g groupFiles) pressure(file string) *Pressure { return ParsePressure(g.text(file)) }
+func (g cgroupDir) pressure(file string) *Pressure { return ParsePressure(g.text(file)) }
 
 // ParsePressure parses a PSI file from a cgroup or /proc/pressure. It returns nil for empty input.
 func ParsePressure(text string) *Pressure {
@@ -217,10 +217,10 @@ func ParsePressure(text string) *Pressure {
 	}
 	var p Pressure
 	for l := range strings.Lines(text) {
-		who, of := assignments(l)
-		share := func(key string) float64 { n, _ := strconv.ParseFloat(of[key], 64); return n }
-		s := Stall{time.Duration(figure(of["total"])) * time.Microsecond, share("avg10"), share("avg60"), share("avg300")}
-		switch who {
+		kind, values := parseNestedKeys(l)
+		share := func(key string) float64 { n, _ := strconv.ParseFloat(values[key], 64); return n }
+		s := Stall{time.Duration(uintOrZero(values["total"])) * time.Microsecond, share("avg10"), share("avg60"), share("avg300")}
+		switch kind {
 		case "some":
 			p.Some = s
 		case "full":
@@ -231,18 +231,18 @@ func ParsePressure(text string) *Pressure {
 }
 
 // parseNestedKeys parses a line of the form "NAME KEY=VALUE KEY=VALUE…".
-func assignments(line string) (name string, of map[string]string) {
+func parseNestedKeys(line string) (name string, values map[string]string) {
 	name, rest, _ := strings.Cut(line, " ")
-	of = map[string]string{}
+	values = map[string]string{}
 	for f := range strings.FieldsSeq(rest) {
 		k, v, _ := strings.Cut(f, "=")
-		of[k] = v
+		values[k] = v
 	}
-	return name, of
+	return name, values
 }
 
 // uintOrZero parses a decimal number and returns 0 if s is not one.
-func figure(s string) uint64 {
+func uintOrZero(s string) uint64 {
 	n, _ := strconv.ParseUint(s, 10, 64)
 	return n
 }

@@ -10,28 +10,28 @@ import (
 )
 
 // A transient failure, such as a full disk, is reported once, and the import is retried until it succeeds.
-func TestAnArchiveOutlastsAFullDisk(t *testing.T) {
+func TestImporter_RetriesAfterFullDisk(t *testing.T) {
 	r := newRig(t)
 	p := r.write(t, "a.tar", "good")
 	old(t, p)
 	synctest.Test(t, func(t *testing.T) {
 		full, tries := true, 0
-		var told []string
-		take := r.Import
+		var reported []string
+		importArchive := r.Import
 		r.Import = func(ctx context.Context, p string) ([]string, error) {
 			if tries++; full {
 				return nil, errors.New("ctr import: write: no space left on device")
 			}
-			return take(ctx, p)
+			return importArchive(ctx, p)
 		}
-		r.Failed = func(_ string, err error) { told = append(told, err.Error()) }
+		r.Failed = func(_ string, err error) { reported = append(reported, err.Error()) }
 		r.load()
 		for range 240 { // two hours of scans
 			r.consider(context.Background(), p, false)
 			time.Sleep(rescan)
 		}
-		if len(told) != 1 || !strings.Contains(told[0], "noded will retry: ctr import: write: no space left") || tries < 5 || tries > 15 {
-			t.Errorf("got %d attempts and reports %q, want 5 to 15 attempts and one report", tries, told)
+		if len(reported) != 1 || !strings.Contains(reported[0], "noded will retry: ctr import: write: no space left") || tries < 5 || tries > 15 {
+			t.Errorf("got %d attempts and reports %q, want 5 to 15 attempts and one report", tries, reported)
 		}
 		full = false
 		for range int(longestWait/rescan) + 1 {

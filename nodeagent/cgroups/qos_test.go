@@ -12,7 +12,7 @@ import (
 )
 
 // newKernelManager returns a Manager for real cgroups, rooted in a cgroup that is private to the test.
-func ownTree(t *testing.T) *Manager {
+func newKernelManager(t *testing.T) *Manager {
 	t.Helper()
 	m, err := New(Cgroupfs)
 	if err != nil {
@@ -47,7 +47,7 @@ func ownTree(t *testing.T) *Manager {
 }
 
 // weightAndMemoryLimit returns a cgroup's CPU shares (v1) or weight (v2), and its memory limit.
-func held(t *testing.T, m *Manager, class string) string {
+func weightAndMemoryLimit(t *testing.T, m *Manager, class string) string {
 	t.Helper()
 	weight, memory := filepath.Join(m.v1["cpu"], class, "cpu.shares"), filepath.Join(m.v1["memory"], class, "memory.limit_in_bytes")
 	if m.v2 {
@@ -58,8 +58,8 @@ func held(t *testing.T, m *Manager, class string) string {
 
 // The CPU weights of the QoS cgroups follow the pods' requests, even if an older noded or another program set different
 // weights.
-func TestBestEffortPodsDoNotOutweighOthers(t *testing.T) {
-	m := ownTree(t)
+func TestEnsureClasses_CPUWeights(t *testing.T) {
+	m := newKernelManager(t)
 	for _, qos := range []v1.PodQOSClass{v1.PodQOSGuaranteed, v1.PodQOSBurstable, v1.PodQOSBestEffort} {
 		if err := m.Ensure("u", qos, Limits{}); err != nil {
 			t.Fatal(err)
@@ -74,7 +74,7 @@ func TestBestEffortPodsDoNotOutweighOthers(t *testing.T) {
 	check := func(all, burstable uint64, memory string) {
 		t.Helper()
 		for class, want := range map[string]string{"kubepods": weight(all) + " " + memory, "kubepods/burstable": weight(burstable) + " ", "kubepods/besteffort": weight(2) + " "} {
-			if got := held(t, m, class); !strings.HasPrefix(got, want) {
+			if got := weightAndMemoryLimit(t, m, class); !strings.HasPrefix(got, want) {
 				t.Errorf("%s has %s, want %s", class, got, want)
 			}
 		}
@@ -94,8 +94,8 @@ func TestBestEffortPodsDoNotOutweighOthers(t *testing.T) {
 }
 
 // On cgroup v2 the swap limit can be raised and lowered. On v1 swappiness is always 0.
-func TestSwapIsGivenAndTakenBack(t *testing.T) {
-	m := ownTree(t)
+func TestEnsureClasses_SwapLimit(t *testing.T) {
+	m := newKernelManager(t)
 	for _, swap := range []int64{0, 1 << 30, 0} {
 		if err := errors.Join(m.EnsureClasses(Classes{All: Limits{SwapBytes: swap + 5}, Burstable: Limits{SwapBytes: swap}}), m.Ensure("u", v1.PodQOSGuaranteed, Limits{})); err != nil {
 			t.Fatal(err)
@@ -113,7 +113,7 @@ func TestSwapIsGivenAndTakenBack(t *testing.T) {
 }
 
 // Setting the total memory limit for the first time must not OOM-kill pods that already exceed it.
-func TestPodsThatTakeTooMuchAreNotKilled(t *testing.T) {
+func TestEnsureClasses_DefersLimitBelowUsage(t *testing.T) {
 	root := t.TempDir()
 	m := &Manager{driver: Cgroupfs, v2: true, root: root}
 	fakeV2Cgroups(t, root, "kubepods", "kubepods/burstable", "kubepods/besteffort")
@@ -141,7 +141,7 @@ func TestPodsThatTakeTooMuchAreNotKilled(t *testing.T) {
 }
 
 // With the systemd driver, the QoS cgroups are slices and their limits are unit properties.
-func TestClassesOfSystemd(t *testing.T) {
+func TestEnsureClasses_SystemdSlices(t *testing.T) {
 	u := &fakeUnits{started: map[string]map[string]any{}}
 	m := &Manager{driver: Systemd, v2: true, root: t.TempDir(), units: u}
 	c := Classes{All: Limits{CPUShares: 4096, MemoryBytes: 1 << 30}, Burstable: Limits{CPUShares: 1536}}

@@ -16,25 +16,25 @@ const oomGroupFile = "memory.oom.group"
 // own OOMPolicy=kill is unsuitable, because it also kills a container for an OOM event in a child cgroup.
 //
 // A reload affects all containers, so in the steady state only one sample container is checked.
-func (m *Manager) keepWhole() error {
-	if m.driver != Systemd || !m.v2 || groupFiles(m.oomGroupSample).text(oomGroupFile) == "1" {
+func (m *Manager) restoreOOMGroup() error {
+	if m.driver != Systemd || !m.v2 || cgroupDir(m.oomGroupSample).text(oomGroupFile) == "1" {
 		return nil
 	}
 	var errs []error
-	witness, mended := "", false
+	sample, restored := "", false
 	for _, class := range m.Tree().Classes() {
 		scopes, _ := filepath.Glob(filepath.Join(m.root, m.Tree().Container(class+"/*-pod*.slice", "*"))) // fails only on a malformed pattern
 		for _, dir := range scopes {
-			if witness = dir; groupFiles(dir).text(oomGroupFile) != "0" {
+			if sample = dir; cgroupDir(dir).text(oomGroupFile) != "0" {
 				continue
 			}
-			mended = true
+			restored = true
 			if err := write(dir, oomGroupFile, "1"); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ENODEV) { // these two errors mean that the container has exited
 				errs = append(errs, fmt.Errorf("cgroup %s: %w", dir, err))
 			}
 		}
 	}
-	if m.oomGroupSample = witness; mended { // the reload may still be running, so check all containers again next time
+	if m.oomGroupSample = sample; restored { // the reload may still be running, so check all containers again next time
 		m.oomGroupSample = ""
 	}
 	return errors.Join(errs...)

@@ -17,7 +17,7 @@ import (
 // convertDockerImage verifies an image in docker save format and generates an OCI manifest for it.
 func convertDockerImage(t archive.Tree, s *imagearchive.DockerImage) (Image, error) {
 	image := Image{Parts: map[digest.Digest]archive.File{}}
-	part := func(f archive.File, mediaType string) (v1.Descriptor, error) {
+	addBlob := func(f archive.File, mediaType string) (v1.Descriptor, error) {
 		d, err := f.Digest()
 		image.Parts[d] = f
 		return v1.Descriptor{MediaType: mediaType, Digest: d, Size: f.Size}, err
@@ -26,25 +26,25 @@ func convertDockerImage(t archive.Tree, s *imagearchive.DockerImage) (Image, err
 	if err := readJSON(t, s.Config, &config); err != nil {
 		return image, err
 	}
-	own, err := part(t[s.Config], v1.MediaTypeImageConfig)
+	configBlob, err := addBlob(t[s.Config], v1.MediaTypeImageConfig)
 	if err != nil {
 		return image, err
 	}
-	if named := digest.NewDigestFromEncoded(digest.SHA256, strings.TrimPrefix(strings.TrimSuffix(path.Base(s.Config), ".json"), "sha256:")); Valid(named) == nil && named != own.Digest {
-		return image, fmt.Errorf("%s: %w", s.Config, errChanged)
+	if named := digest.NewDigestFromEncoded(digest.SHA256, strings.TrimPrefix(strings.TrimSuffix(path.Base(s.Config), ".json"), "sha256:")); Valid(named) == nil && named != configBlob.Digest {
+		return image, fmt.Errorf("%s: %w", s.Config, errDigestMismatch)
 	}
 	if len(config.RootFS.DiffIDs) != len(s.Layers) {
 		return image, errors.New("the number of layers does not match the image configuration")
 	}
-	m := Manifest{SchemaVersion: 2, MediaType: v1.MediaTypeImageManifest, Config: &own}
+	m := Manifest{SchemaVersion: 2, MediaType: v1.MediaTypeImageManifest, Config: &configBlob}
 	for i, name := range s.Layers {
 		f, ok := t[name]
 		if !ok {
 			return image, fmt.Errorf("missing %s", name)
 		}
-		layer, err := part(f, v1.MediaTypeImageLayer)
+		layer, err := addBlob(f, v1.MediaTypeImageLayer)
 		if err == nil && layer.Digest != config.RootFS.DiffIDs[i] {
-			layer.MediaType, err = compressed(f, config.RootFS.DiffIDs[i])
+			layer.MediaType, err = compressedLayerType(f, config.RootFS.DiffIDs[i])
 		}
 		if err != nil {
 			return image, fmt.Errorf("%s: %w", name, err)
@@ -55,19 +55,19 @@ func convertDockerImage(t archive.Tree, s *imagearchive.DockerImage) (Image, err
 	if err != nil {
 		return image, err
 	}
-	root, err := part(archive.Bytes(b), m.MediaType)
+	root, err := addBlob(archive.Bytes(b), m.MediaType)
 	image.Root = root.Digest
 	return image, err
 }
 
 // compressedLayerType verifies that a layer decompresses to the digest want, and returns its media type.
-func compressed(f archive.File, want digest.Digest) (string, error) {
+func compressedLayerType(f archive.File, want digest.Digest) (string, error) {
 	plain, err := archive.Decompressed(f)
 	if plain == nil || err != nil {
-		return "", errChanged
+		return "", errDigestMismatch
 	}
-	if is, _ := digest.FromReader(plain); is != want {
-		return "", errChanged
+	if got, _ := digest.FromReader(plain); got != want {
+		return "", errDigestMismatch
 	}
 	compression, err := imagearchive.DetectCompression(f)
 	if compression == imagearchive.Zstd {

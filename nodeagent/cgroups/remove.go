@@ -16,13 +16,13 @@ import (
 )
 
 // killTimeout is how long to wait for killed processes to exit.
-const dieWithin = 2 * time.Second
+const killTimeout = 2 * time.Second
 
 // removeTrees removes a cgroup and its descendants from each hierarchy, killing any remaining processes. A runtime that
 // abandons a container may leave its init process behind, and nothing else would terminate it.
 func removeTrees(trees []string) error {
 	killed := map[int]string{}
-	for until := time.Now().Add(dieWithin); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(killTimeout); ; time.Sleep(10 * time.Millisecond) {
 		var errs []error
 		for _, t := range trees {
 			errs = append(errs, removeTree(t))
@@ -30,7 +30,7 @@ func removeTrees(trees []string) error {
 		err := errors.Join(errs...)
 		if err == nil {
 			if len(killed) > 0 {
-				slog.Warn("processes that were left in a pod's cgroup were killed", "cgroup", trees[0], "processes", list(killed))
+				slog.Warn("processes that were left in a pod's cgroup were killed", "cgroup", trees[0], "processes", formatProcesses(killed))
 			}
 			return nil
 		}
@@ -38,30 +38,30 @@ func removeTrees(trees []string) error {
 			return err
 		}
 		for _, t := range trees {
-			killIn(t, killed)
+			killProcesses(t, killed)
 		}
-		if time.Now().After(until) {
+		if time.Now().After(deadline) {
 			if len(killed) == 0 {
 				return err
 			}
-			return fmt.Errorf("%s did not exit after SIGKILL: it is blocked in the kernel, usually on an unresponsive disk or file server", list(killed))
+			return fmt.Errorf("%s did not exit after SIGKILL: it is blocked in the kernel, usually on an unresponsive disk or file server", formatProcesses(killed))
 		}
 	}
 }
 
 // killProcesses kills all processes in a cgroup and its descendants, and records their names in killed.
-func killIn(tree string, killed map[int]string) {
+func killProcesses(tree string, killed map[int]string) {
 	_ = filepath.WalkDir(tree, func(dir string, e fs.DirEntry, err error) error {
 		if err != nil || !e.IsDir() {
 			return nil // the cgroup may have been removed concurrently
 		}
-		for _, pid := range members(dir) {
+		for _, pid := range cgroupPIDs(dir) {
 			fd, err := unix.PidfdOpen(pid, 0)
 			if err != nil {
 				continue
 			}
 			// Check again, because the PID may have been reused before the pidfd was opened.
-			if slices.Contains(members(dir), pid) && unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0) == nil && killed[pid] == "" {
+			if slices.Contains(cgroupPIDs(dir), pid) && unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0) == nil && killed[pid] == "" {
 				name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 				killed[pid] = fmt.Sprintf("%s (process %d)", strings.TrimSpace(string(name)), pid)
 			}
@@ -72,7 +72,7 @@ func killIn(tree string, killed map[int]string) {
 }
 
 // cgroupPIDs returns the processes in a cgroup that are visible in this PID namespace, except PID 1.
-func members(dir string) (pids []int) {
+func cgroupPIDs(dir string) (pids []int) {
 	b, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	for _, f := range strings.Fields(string(b)) {
 		if pid, err := strconv.Atoi(f); err == nil && pid > 1 {
@@ -82,7 +82,7 @@ func members(dir string) (pids []int) {
 	return pids
 }
 
-func list(killed map[int]string) string {
+func formatProcesses(killed map[int]string) string {
 	var out []string
 	for _, name := range killed {
 		out = append(out, name)

@@ -30,13 +30,13 @@ type Pulled struct {
 	log  *slog.Logger
 
 	mu sync.Mutex
-	pulledFile
-	under map[string]int // number of running pulls by requested reference
-	turn  int            // incremented each time Prune lists the images
+	pullRecordsFile
+	inFlight   map[string]int // number of running pulls by requested reference
+	generation int            // incremented each time Prune lists the images
 }
 
 // pullRecordsFile is the on-disk format of PullRecords.
-type pulledFile struct {
+type pullRecordsFile struct {
 	Images map[string]*pulledImage `json:"images"` // keyed by image ID
 	// Pulling lists the images whose pull has started. If noded crashes during a pull, this prevents the image from
 	// being treated as preloaded.
@@ -46,7 +46,7 @@ type pulledFile struct {
 }
 
 type pulledImage struct {
-	turn int // PullRecords.generation at the last pull
+	generation int // PullRecords.generation at the last pull
 	// Repositories holds a separate access rule for each repository that the image was pulled from.
 	Repositories map[string]access `json:"repositories"`
 }
@@ -58,18 +58,18 @@ type access struct {
 }
 
 // maxSecrets limits how many secrets with the same credential are recorded.
-const mostSecrets = 100
+const maxSecrets = 100
 
 // OpenPullRecords loads the records from path. The file is created on the first pull.
 func OpenPulled(path string, log *slog.Logger) *Pulled {
-	p := &Pulled{path: path, log: log, under: map[string]int{}}
+	p := &Pulled{path: path, log: log, inFlight: map[string]int{}}
 	b, err := os.ReadFile(path)
 	if err == nil {
-		err = json.Unmarshal(b, &p.pulledFile)
+		err = json.Unmarshal(b, &p.pullRecordsFile)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Error("cannot read the image pull records; pods must pull cached images again, except those imported from archives", "path", path, "err", err)
-		p.pulledFile = pulledFile{Lost: true}
+		p.pullRecordsFile = pullRecordsFile{Lost: true}
 	}
 	if p.Images == nil {
 		p.Images = map[string]*pulledImage{}
@@ -89,7 +89,7 @@ func repository(image string) string {
 // allows reports whether a pod with the given credentials may use the cached image id under the reference image.
 // Secrets that are currently unavailable are assumed to be unchanged since the pull, so that containers can restart
 // without the API server.
-func (p *Pulled) allows(image, id string, with []credential, away []types.NamespacedName) bool {
+func (p *Pulled) allows(image, id string, creds []credential, unavailable []types.NamespacedName) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	im := p.Images[id]
@@ -97,18 +97,18 @@ func (p *Pulled) allows(image, id string, with []credential, away []types.Namesp
 		if !slices.Contains(p.Pulling, image) {
 			return !p.Lost
 		}
-		if p.under[image] > 0 {
+		if p.inFlight[image] > 0 {
 			return false
 		}
 		// The pull was interrupted before its result was recorded, so every pod must prove its access.
-		p.Images[id] = &pulledImage{turn: p.turn, Repositories: map[string]access{}}
+		p.Images[id] = &pulledImage{generation: p.generation, Repositories: map[string]access{}}
 		return false
 	}
 	a, ok := im.Repositories[repository(image)]
 	if !ok || a.Everyone {
 		return ok
 	}
-	for _, c := range with {
+	for _, c := range creds {
 		for i, s := range a.Secrets {
 			sameSecret := s.UID == c.secret.UID && s.Namespace == c.secret.Namespace && s.Name == c.secret.Name
 			if s.Hash != c.secret.Hash && !sameSecret {
@@ -117,7 +117,7 @@ func (p *Pulled) allows(image, id string, with []credential, away []types.Namesp
 			if s != c.secret { // a secret that was changed, or another one with the same credential
 				if sameSecret {
 					a.Secrets[i] = c.secret
-				} else if len(a.Secrets) < mostSecrets && !slices.Contains(a.Secrets, c.secret) {
+				} else if len(a.Secrets) < maxSecrets && !slices.Contains(a.Secrets, c.secret) {
 					a.Secrets = append(a.Secrets, c.secret)
 				}
 				im.Repositories[repository(image)] = a
@@ -127,7 +127,7 @@ func (p *Pulled) allows(image, id string, with []credential, away []types.Namesp
 		}
 	}
 	return slices.ContainsFunc(a.Secrets, func(s secretRef) bool {
-		return slices.Contains(away, types.NamespacedName{Namespace: s.Namespace, Name: s.Name})
+		return slices.Contains(unavailable, types.NamespacedName{Namespace: s.Namespace, Name: s.Name})
 	})
 }
 
@@ -135,7 +135,7 @@ func (p *Pulled) allows(image, id string, with []credential, away []types.Namesp
 func (p *Pulled) begin(image string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.under[image]++
+	p.inFlight[image]++
 	if slices.Contains(p.Pulling, image) {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (p *Pulled) failed(image string) {
 }
 
 // succeeded records a successful pull and grants access to pods that have the secret, or to all pods if secret is nil.
-func (p *Pulled) succeeded(image, id string, by *secretRef) {
+func (p *Pulled) succeeded(image, id string, secret *secretRef) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	im := p.Images[id]
@@ -164,13 +164,15 @@ func (p *Pulled) succeeded(image, id string, by *secretRef) {
 		im = &pulledImage{Repositories: map[string]access{}}
 		p.Images[id] = im
 	}
-	im.turn = p.turn
+	im.generation = p.generation
 	a := im.Repositories[repository(image)]
 	switch {
-	case by == nil:
+	case secret == nil:
 		a = access{Everyone: true}
-	case !a.Everyone && !slices.Contains(a.Secrets, *by):
-		a.Secrets = append(slices.DeleteFunc(a.Secrets, func(s secretRef) bool { return s.UID == by.UID && s.Name == by.Name && s.Namespace == by.Namespace }), *by)
+	case !a.Everyone && !slices.Contains(a.Secrets, *secret):
+		a.Secrets = append(slices.DeleteFunc(a.Secrets, func(s secretRef) bool {
+			return s.UID == secret.UID && s.Name == secret.Name && s.Namespace == secret.Namespace
+		}), *secret)
 	}
 	im.Repositories[repository(image)] = a
 	p.done(image)
@@ -178,8 +180,8 @@ func (p *Pulled) succeeded(image, id string, by *secretRef) {
 }
 
 func (p *Pulled) done(image string) {
-	if p.under[image]--; p.under[image] <= 0 {
-		delete(p.under, image)
+	if p.inFlight[image]--; p.inFlight[image] <= 0 {
+		delete(p.inFlight, image)
 		p.Pulling = slices.DeleteFunc(p.Pulling, func(s string) bool { return s == image })
 	}
 }
@@ -187,25 +189,25 @@ func (p *Pulled) done(image string) {
 // Prune deletes the records of images that are no longer in the runtime.
 func (p *Pulled) Prune(ctx context.Context, svc internalapi.ImageManagerService) error {
 	p.mu.Lock()
-	p.turn++ // images pulled from now on may be missing from the list
-	now := p.turn
+	p.generation++ // images pulled from now on may be missing from the list
+	current := p.generation
 	p.mu.Unlock()
 	list, err := svc.ListImages(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("list images: %w", err)
 	}
-	there := map[string]bool{}
+	present := map[string]bool{}
 	for _, im := range list {
-		there[im.Id] = true
+		present[im.Id] = true
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.Images)
-	maps.DeleteFunc(p.Images, func(id string, im *pulledImage) bool { return !there[id] && im.turn < now })
+	maps.DeleteFunc(p.Images, func(id string, im *pulledImage) bool { return !present[id] && im.generation < current })
 	if len(p.Images) == n && !p.Lost {
 		return nil
 	}
-	for id := range there {
+	for id := range present {
 		if p.Lost && p.Images[id] == nil {
 			p.Images[id] = &pulledImage{Repositories: map[string]access{}}
 		}
@@ -221,7 +223,7 @@ func (p *Pulled) warn(err error) {
 }
 
 func (p *Pulled) save() error {
-	b, err := json.MarshalIndent(p.pulledFile, "", " ")
+	b, err := json.MarshalIndent(p.pullRecordsFile, "", " ")
 	if err == nil {
 		err = atomicfile.Write(p.path, bytes.NewReader(b), 0o600)
 	}

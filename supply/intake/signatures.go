@@ -21,16 +21,16 @@ import (
 )
 
 // maxReleaseSize is several times the size of Debian's Release file.
-const largestRelease = 8 << 20
+const maxReleaseSize = 8 << 20
 
 // signedFiles records which of the input files are covered by a trusted signature.
-type word struct {
+type signedFiles struct {
 	files map[digest.Digest]apt.Paragraph // control fields by digest; empty for an image archive
 	names map[string]bool                 // the canonicalName of each signed file, to detect modified content
 }
 
 // canonicalName returns a file's base name without the epoch that apt's cache adds to package file names.
-func plainName(name string) string {
+func canonicalName(name string) string {
 	name = path.Base(name)
 	if plain, err := url.PathUnescape(name); err == nil {
 		name = plain
@@ -45,40 +45,40 @@ func sha256(hex string) digest.Digest { return digest.NewDigestFromEncoded(diges
 
 // verifySignatures verifies every Release file in t and returns the files that they cover, directly or through an
 // index.
-func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]digest.Digest) (word, error) {
-	w := word{map[digest.Digest]apt.Paragraph{}, map[string]bool{}}
-	wanted, called := map[digest.Digest]bool{}, map[string]bool{}
-	for name, sum := range there {
-		wanted[sum], called[plainName(name)] = true, true
+func (d *Delivery) verifySignatures(ctx context.Context, t archive.Tree, digests map[string]digest.Digest) (signedFiles, error) {
+	w := signedFiles{map[digest.Digest]apt.Paragraph{}, map[string]bool{}}
+	presentDigests, presentNames := map[digest.Digest]bool{}, map[string]bool{}
+	for name, sum := range digests {
+		presentDigests[sum], presentNames[canonicalName(name)] = true, true
 	}
 	names := slices.Sorted(maps.Keys(t))
 	indexes := map[digest.Digest]bool{}
-	whole := map[string]bool{} // files of flat repositories such as bundles, which must be complete
+	required := map[string]bool{} // files of flat repositories such as bundles, which must be complete
 	for _, name := range names {
-		release, err := d.release(t, name)
+		release, err := d.verifyRelease(t, name)
 		if errors.Is(err, apt.ErrUnknownKey) {
-			d.doubts = append(d.doubts, fmt.Errorf("%s: %w: if you trust the publisher, put their key into /etc/controld/keyrings", name, err))
+			d.signatureHints = append(d.signatureHints, fmt.Errorf("%s: %w: if you trust the publisher, put their key into /etc/controld/keyrings", name, err))
 		} else if err != nil {
 			return w, fmt.Errorf("%s: %w", name, err)
 		}
 		if code, _, _ := strings.Cut(release.Get("Codename"), "-"); release.Get("NotAutomatic") == "yes" || strings.HasPrefix(release.Get("Origin"), "Debian") && code != d.Codename {
-			d.doubts = append(d.doubts, fmt.Errorf("%s: its packages are for %s and would replace the %s packages on every host", name, release.Get("Codename"), d.Codename))
+			d.signatureHints = append(d.signatureHints, fmt.Errorf("%s: its packages are for %s and would replace the %s packages on every host", name, release.Get("Codename"), d.Codename))
 			continue
 		}
 		files := apt.Files(release)
 		flat := strings.HasSuffix("/"+name, "/InRelease") && slices.ContainsFunc(files, func(f apt.File) bool { return f.Path == "Packages" })
 		for _, f := range files {
-			at := path.Join(path.Dir(name), f.Path)
+			filePath := path.Join(path.Dir(name), f.Path)
 			if isArchive(f.Path) {
-				w.files[sha256(f.SHA256)], w.names[plainName(f.Path)] = "", true
+				w.files[sha256(f.SHA256)], w.names[canonicalName(f.Path)] = "", true
 			} else {
 				indexes[sha256(f.SHA256)] = true
 			}
 			if flat && (f.Path == "Packages" || isArchive(f.Path)) {
-				if _, ok := t[at]; !ok {
-					return w, lacks(at)
+				if _, ok := t[filePath]; !ok {
+					return w, missingFileError(filePath)
 				}
-				whole[at] = true
+				required[filePath] = true
 			}
 		}
 	}
@@ -86,8 +86,8 @@ func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]
 		if !strings.Contains(path.Base(name), "Packages") || isPackage(name) {
 			continue
 		}
-		index, err := d.index(ctx, name, t[name], indexes)
-		if err == nil && index == nil && whole[name] {
+		index, err := d.openIndex(ctx, name, t[name], indexes)
+		if err == nil && index == nil && required[name] {
 			err = errors.New("content does not match the signed checksum: the file is damaged or was modified")
 		}
 		if err != nil {
@@ -101,37 +101,37 @@ func (d *Delivery) signed(ctx context.Context, t archive.Tree, there map[string]
 				return w, fmt.Errorf("%s: %w", name, err)
 			}
 			file, sum := p.Get("Filename"), sha256(p.Get("SHA256"))
-			if wanted[sum] {
+			if presentDigests[sum] {
 				w.files[sum] = p
 			}
-			if called[plainName(file)] {
-				w.names[plainName(file)] = true
-			} else if whole[name] && !wanted[sum] {
-				return w, lacks(path.Join(path.Dir(name), file))
+			if presentNames[canonicalName(file)] {
+				w.names[canonicalName(file)] = true
+			} else if required[name] && !presentDigests[sum] {
+				return w, missingFileError(path.Join(path.Dir(name), file))
 			}
 		}
 	}
 	return w, nil
 }
 
-func lacks(name string) error {
+func missingFileError(name string) error {
 	return fmt.Errorf("missing %s, which the signature lists: copy the bundle again", name)
 }
 
 // verifyRelease verifies a signed Release or InRelease file and returns its text. It returns "" for any other file.
-func (d *Delivery) release(t archive.Tree, name string) (text apt.Paragraph, err error) {
+func (d *Delivery) verifyRelease(t archive.Tree, name string) (text apt.Paragraph, err error) {
 	detached, isDetached := t[name+".gpg"]
 	if !strings.HasSuffix(name, "InRelease") && (!strings.HasSuffix(name, "Release") || !isDetached) {
 		return "", nil
 	}
-	b, err := t[name].Small(largestRelease)
+	b, err := t[name].Small(maxReleaseSize)
 	if err != nil {
 		return "", err
 	}
 	var signer string
 	if isDetached {
 		var signature []byte
-		if signature, err = detached.Small(largestRelease); err == nil {
+		if signature, err = detached.Small(maxReleaseSize); err == nil {
 			text = apt.Paragraph(b)
 			signer, err = d.Keys.Check(b, signature)
 		}
@@ -149,22 +149,22 @@ func (d *Delivery) release(t archive.Tree, name string) (text apt.Paragraph, err
 
 // openIndex returns the decompressed content of a Packages index if its compressed or decompressed digest is signed,
 // and nil otherwise.
-func (d *Delivery) index(ctx context.Context, name string, f archive.File, signed map[digest.Digest]bool) (io.Reader, error) {
+func (d *Delivery) openIndex(ctx context.Context, name string, f archive.File, signed map[digest.Digest]bool) (io.Reader, error) {
 	sum, err := f.Digest()
 	if err != nil {
 		return nil, err
 	}
-	is := signed[sum]
-	if ext := path.Ext(name); slices.Contains([]string{".gz", ".xz", ".lz4", ".zst", ".bz2"}, ext) && (is || ext == ".lz4" || ext == ".gz") {
+	isSigned := signed[sum]
+	if ext := path.Ext(name); slices.Contains([]string{".gz", ".xz", ".lz4", ".zst", ".bz2"}, ext) && (isSigned || ext == ".lz4" || ext == ".gz") {
 		// apt recompresses the lists that it downloads, so only their decompressed digest is signed.
-		if f, err = d.decompress(ctx, f, ext); err != nil && is {
+		if f, err = d.decompress(ctx, f, ext); err != nil && isSigned {
 			return nil, err
 		} else if err == nil {
 			sum, err = f.Digest()
-			is = is || err == nil && signed[sum]
+			isSigned = isSigned || err == nil && signed[sum]
 		}
 	}
-	if !is {
+	if !isSigned {
 		return nil, nil
 	}
 	return f.Reader(), nil

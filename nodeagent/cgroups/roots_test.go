@@ -8,7 +8,7 @@ import (
 )
 
 // Errors list every hierarchy. In an unstable order, a repeated error would look like a new one.
-func TestHierarchiesHaveAnOrder(t *testing.T) {
+func TestRoots_Sorted(t *testing.T) {
 	m := &Manager{v1: map[string]string{}}
 	for _, c := range []string{"pids", "cpu", "memory", "blkio", "devices", "freezer"} {
 		m.v1[c] = filepath.Join(t.TempDir(), c)

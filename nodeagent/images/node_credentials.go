@@ -22,7 +22,7 @@ func accountRef(name string) string { return "serviceaccount:" + name }
 
 // fileCredentials returns the credentials for an image from the node's Docker configuration file. The file is read on
 // every pull, so edits apply immediately.
-func (p *Puller) filed(image string) ([]credential, error) {
+func (p *Puller) fileCredentials(image string) ([]credential, error) {
 	b, err := os.ReadFile(p.Logins)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -40,15 +40,15 @@ func (p *Puller) filed(image string) ([]credential, error) {
 
 // nodeCredentials returns the credentials for an image from the node's file and credential providers, most specific
 // first. Failed sources are reported in err, and the other credentials are still returned.
-func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (found []credential, err error) {
+func (p *Puller) nodeCredentials(ctx context.Context, image string, secrets Secrets) (found []credential, err error) {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
 		return nil, nil // the function credentials reports the invalid reference
 	}
 	matches := func(server string) bool {
-		return covers(serverOf(server), reference.Domain(named), reference.Path(named))
+		return serverMatches(normalizeServer(server), reference.Domain(named), reference.Path(named))
 	}
-	found, err = p.filed(image)
+	found, err = p.fileCredentials(image)
 	errs := []error{err}
 	for _, provider := range p.Providers {
 		if !slices.ContainsFunc(provider.Patterns(), matches) {
@@ -62,7 +62,7 @@ func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (f
 			errs = append(errs, fmt.Errorf("credential provider %s: %w", provider.Name(), err))
 		}
 		for server, l := range logins.ByServer {
-			c := credential{auth: &runtimeapi.AuthConfig{Username: l.Username, Password: l.Password}, server: serverOf(server), provider: "credential provider " + provider.Name()}
+			c := credential{auth: &runtimeapi.AuthConfig{Username: l.Username, Password: l.Password}, server: normalizeServer(server), provider: "credential provider " + provider.Name()}
 			if sa := logins.For; sa != nil {
 				c.secret = secretRef{Namespace: sa.Namespace, Name: accountRef(sa.Name), UID: string(sa.UID), Hash: accountRef(string(sa.UID))}
 			}

@@ -8,7 +8,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestContainersEndWholeAfterAReloadOfSystemd(t *testing.T) {
+func TestEnsureClasses_RestoresOOMGroupAfterReload(t *testing.T) {
 	m := &Manager{driver: Systemd, v2: true, root: t.TempDir(), units: &fakeUnits{started: map[string]map[string]any{}}}
 	var pods, containers []string
 	for _, qos := range []v1.PodQOSClass{v1.PodQOSGuaranteed, v1.PodQOSBurstable, v1.PodQOSBestEffort} {

@@ -25,9 +25,9 @@ func run(t *testing.T, p *Peer) {
 	t.Cleanup(func() { cancel(); Must(t, <-done) })
 }
 
-func has(p *Peer, d digest.Digest) bool { _, ok := p.Shelf.Has(d); return ok }
+func hasBlob(p *Peer, d digest.Digest) bool { _, ok := p.Shelf.Has(d); return ok }
 
-func TestAnItemIsThereWhenAMajorityHasIt(t *testing.T) {
+func TestAdd_RequiresQuorum(t *testing.T) {
 	p, image := Peers(t, 3, 1<<20), NewImage(t, []byte("layer"))
 	item := image.Item(t, p[0], "example.com/a:1")
 	p[1].Off.Store(true)
@@ -53,7 +53,7 @@ func TestAnItemIsThereWhenAMajorityHasIt(t *testing.T) {
 	poll.Until(t, time.Minute, "p2 has fetched the item from p1", func() bool { return len(p[2].Own().Lacks) == 0 })
 }
 
-func TestASpoiltBlobIsNotGivenWholeAndComesAgain(t *testing.T) {
+func TestOpen_RefetchesCorruptBlob(t *testing.T) {
 	p, image := Peers(t, 2, 1<<20), NewImage(t, []byte("layer"))
 	Must(t, p[0].Add(t.Context(), image.Item(t, p[0], "example.com/a:1")))
 	file := filepath.Join(p[0].Dir, "sha256", image.Layer.Digest.Encoded())
@@ -76,12 +76,12 @@ func TestASpoiltBlobIsNotGivenWholeAndComesAgain(t *testing.T) {
 	}
 	run(t, p[0])
 	for range 2 { // in the second round, Run is idle when the blob is damaged
-		poll.Until(t, time.Minute, "Run has refetched the blob", func() bool { return has(p[0], image.Layer.Digest) })
+		poll.Until(t, time.Minute, "Run has refetched the blob", func() bool { return hasBlob(p[0], image.Layer.Digest) })
 		Must(t, os.Truncate(file, 1))
 	}
 }
 
-func TestAShelfIsBounded(t *testing.T) {
+func TestBlobStore_EnforcesLimitAndDigest(t *testing.T) {
 	p := Peers(t, 1, 1000)[0]
 	put := func(b []byte) error { return p.Shelf.Put(digest.FromBytes(b), bytes.NewReader(b)) }
 	Must(t, put(make([]byte, 600)))
@@ -99,7 +99,7 @@ func TestAShelfIsBounded(t *testing.T) {
 	}
 }
 
-func TestWhatAPodRunsStaysWhenItsTagMovesOn(t *testing.T) {
+func TestAdd_MovedTagKeepsImageInUse(t *testing.T) {
 	p, first, second := Peers(t, 1, 1<<20)[0], NewImage(t, []byte("first")), NewImage(t, []byte("second"))
 	needs := supply.Needs{}
 	p.Needs = func(context.Context) (supply.Needs, error) { return needs, nil }
@@ -119,18 +119,18 @@ func TestWhatAPodRunsStaysWhenItsTagMovesOn(t *testing.T) {
 	if _, err := p.Remove(t.Context(), "a", old); err == nil || !strings.Contains(err.Error(), "needed by pod x") {
 		t.Fatalf("Remove: got %v, want an error that names the pod", err)
 	}
-	awaited := []byte("blob of a push in progress")
-	Must(t, p.Shelf.Put(digest.FromBytes(awaited), bytes.NewReader(awaited)))
+	pending := []byte("blob of a push in progress")
+	Must(t, p.Shelf.Put(digest.FromBytes(pending), bytes.NewReader(pending)))
 	supply.Sweep(t.Context(), p.Keeper, func() {
 		_, err := p.Remove(t.Context(), "a")
 		Must(t, err)
 	})
-	if has(p, second.Layer.Digest) || !has(p, first.Layer.Digest) || !has(p, digest.FromBytes(awaited)) {
-		t.Errorf("second layer stored: %v, first layer stored: %v; want only the first layer and the pending blob", has(p, second.Layer.Digest), has(p, first.Layer.Digest))
+	if hasBlob(p, second.Layer.Digest) || !hasBlob(p, first.Layer.Digest) || !hasBlob(p, digest.FromBytes(pending)) {
+		t.Errorf("second layer stored: %v, first layer stored: %v; want only the first layer and the pending blob", hasBlob(p, second.Layer.Digest), hasBlob(p, first.Layer.Digest))
 	}
 }
 
-func TestAVersionOfAPackageHasOneContent(t *testing.T) {
+func TestAdd_PackageVersionIsImmutable(t *testing.T) {
 	p := Peers(t, 1, 1<<20)[0]
 	add := func(text string) error {
 		d := digest.FromString(text)

@@ -14,7 +14,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-const private = "r.example/team/x:1"
+const privateImage = "r.example/team/x:1"
 
 // ensure requests an image with the given pull secrets. It returns "" if the cached image was used, "pulled", or the
 // failure reason that kubectl shows.
@@ -38,96 +38,96 @@ func ensureWith(p *Puller, image string, policy v1.PullPolicy, secrets Secrets) 
 	return "pulled"
 }
 
-func TestAnImageIsForThoseWhoMayPullIt(t *testing.T) {
+func TestPullRecords_RequireMatchingCredential(t *testing.T) {
 	s := &store{have: map[string]bool{}, user: "u"}
 	p := s.puller(t)
 	mine, same, other := pullSecret("mine", "r.example", "u"), pullSecret("same", "r.example", "u"), pullSecret("other", "r.example", "stranger")
-	expect := func(who, want, got string) {
+	expect := func(desc, want, got string) {
 		t.Helper()
 		if got != want {
-			t.Errorf("%s: %q, want %q", who, got, want)
+			t.Errorf("%s: %q, want %q", desc, got, want)
 		}
 	}
-	expect("the first pod", "pulled", ensure(p, private, "", mine))
-	expect("the same secret", "", ensure(p, private, "", mine))
-	expect("another secret with the same credential", "", ensure(p, private, "", same))
-	expect("no secret", "ErrImagePull", ensure(p, private, ""))
-	expect("no secret, never pulled", "ErrImageNeverPull", ensure(p, private, v1.PullNever))
-	expect("a secret with the wrong credential", "ErrImagePull", ensure(p, private, "", other))
-	expect("the first pod with Never", "", ensure(p, private, v1.PullNever, mine))
+	expect("the first pod", "pulled", ensure(p, privateImage, "", mine))
+	expect("the same secret", "", ensure(p, privateImage, "", mine))
+	expect("another secret with the same credential", "", ensure(p, privateImage, "", same))
+	expect("no secret", "ErrImagePull", ensure(p, privateImage, ""))
+	expect("no secret, never pulled", "ErrImageNeverPull", ensure(p, privateImage, v1.PullNever))
+	expect("a secret with the wrong credential", "ErrImagePull", ensure(p, privateImage, "", other))
+	expect("the first pod with Never", "", ensure(p, privateImage, v1.PullNever, mine))
 
 	// noded restarts while the registry is unreachable.
 	s.fail = errors.New("no route")
 	p.Pulled = OpenPulled(p.Pulled.path, slog.New(slog.DiscardHandler))
-	expect("the same secret, after a restart", "", ensure(p, private, "", mine))
-	expect("the other secret, after a restart", "", ensure(p, private, "", same))
-	expect("no secret, after a restart", "ErrImagePull", ensure(p, private, ""))
+	expect("the same secret, after a restart", "", ensure(p, privateImage, "", mine))
+	expect("the other secret, after a restart", "", ensure(p, privateImage, "", same))
+	expect("no secret, after a restart", "ErrImagePull", ensure(p, privateImage, ""))
 	changed := pullSecret("mine", "r.example", "u2")
-	expect("the same secret with a new password", "", ensure(p, private, "", changed))
-	away := func(namespace, name string) string {
-		return ensureWith(p, private, "", Secrets{Away: []types.NamespacedName{{Namespace: namespace, Name: name}}})
+	expect("the same secret with a new password", "", ensure(p, privateImage, "", changed))
+	ensureOffline := func(namespace, name string) string {
+		return ensureWith(p, privateImage, "", Secrets{Away: []types.NamespacedName{{Namespace: namespace, Name: name}}})
 	}
-	expect("the same secret, API server unreachable", "", away(changed.Namespace, "mine"))
-	expect("another secret, API server unreachable", "ErrImagePull", away(changed.Namespace, "other"))
-	expect("the same name in another namespace, API server unreachable", "ErrImagePull", away("elsewhere", "mine"))
+	expect("the same secret, API server unreachable", "", ensureOffline(changed.Namespace, "mine"))
+	expect("another secret, API server unreachable", "ErrImagePull", ensureOffline(changed.Namespace, "other"))
+	expect("the same name in another namespace, API server unreachable", "ErrImagePull", ensureOffline("elsewhere", "mine"))
 	s.fail = nil
 
 	s.user = ""
-	expect("no secret, after the image became public", "pulled", ensure(p, private, ""))
-	expect("any secret, after an anonymous pull", "", ensure(p, private, "", other))
+	expect("no secret, after the image became public", "pulled", ensure(p, privateImage, ""))
+	expect("any secret, after an anonymous pull", "", ensure(p, privateImage, "", other))
 }
 
-func TestImagesThatNobodyPulledAreForAll(t *testing.T) {
-	s := &store{have: map[string]bool{private: true}, fail: errors.New("no route")}
+func TestPullRecords_PreloadedImagesArePublic(t *testing.T) {
+	s := &store{have: map[string]bool{privateImage: true}, fail: errors.New("no route")}
 	p := s.puller(t)
-	if got := ensure(p, private, ""); got != "" {
+	if got := ensure(p, privateImage, ""); got != "" {
 		t.Errorf("preloaded image: got %s, want the cached image", got)
 	}
 	s = &store{have: map[string]bool{}, user: "u"}
 	p = s.puller(t)
-	if got := ensure(p, private, v1.PullAlways, pullSecret("s", "r.example", "u")); got != "pulled" {
+	if got := ensure(p, privateImage, v1.PullAlways, pullSecret("s", "r.example", "u")); got != "pulled" {
 		t.Fatal(got)
 	}
-	p.Imported = func(id string) bool { return id == "sha256:"+private }
-	if got := ensure(p, private, ""); got != "" {
+	p.Imported = func(id string) bool { return id == "sha256:"+privateImage }
+	if got := ensure(p, privateImage, ""); got != "" {
 		t.Errorf("image that was both imported and pulled: got %s, want the cached image", got)
 	}
 }
 
 // crashAfterPull simulates a crash of noded right after the runtime has pulled an image.
-type dying struct{ *store }
+type crashAfterPull struct{ *store }
 
-func (d dying) PullImage(ctx context.Context, i *runtimeapi.ImageSpec, a *runtimeapi.AuthConfig, c *runtimeapi.PodSandboxConfig) (string, error) {
+func (d crashAfterPull) PullImage(ctx context.Context, i *runtimeapi.ImageSpec, a *runtimeapi.AuthConfig, c *runtimeapi.PodSandboxConfig) (string, error) {
 	if _, err := d.store.PullImage(ctx, i, a, c); err != nil {
 		return "", err
 	}
 	panic("killed")
 }
 
-func TestAPullThatNodedDidNotSeeEndOpensNothing(t *testing.T) {
+func TestPullRecords_InterruptedPullGrantsNoAccess(t *testing.T) {
 	s := &store{have: map[string]bool{}, user: "u"}
 	p := s.puller(t)
 	func() {
 		defer func() { _ = recover() }()
-		p.Images = dying{s}
-		ensure(p, private, "", pullSecret("s", "r.example", "u"))
+		p.Images = crashAfterPull{s}
+		ensure(p, privateImage, "", pullSecret("s", "r.example", "u"))
 	}()
 	p.Images, p.Pulled = s, OpenPulled(p.Pulled.path, slog.New(slog.DiscardHandler))
-	if !s.have[private] {
+	if !s.have[privateImage] {
 		t.Fatal("the image was not pulled")
 	}
-	if got := ensure(p, private, ""); got != "ErrImagePull" {
+	if got := ensure(p, privateImage, ""); got != "ErrImagePull" {
 		t.Errorf("without a secret: got %q, want ErrImagePull", got)
 	}
-	if got := ensure(p, private, "", pullSecret("s", "r.example", "u")); got != "pulled" {
+	if got := ensure(p, privateImage, "", pullSecret("s", "r.example", "u")); got != "pulled" {
 		t.Errorf("with the secret: got %q, want pulled", got)
 	}
 }
 
-func TestRecordsOfPulls(t *testing.T) {
+func TestPullRecords_PruneAndCorruptFile(t *testing.T) {
 	s := &store{have: map[string]bool{}, user: "u"}
 	p := s.puller(t)
-	if got := ensure(p, private, "", pullSecret("s", "r.example", "u")); got != "pulled" {
+	if got := ensure(p, privateImage, "", pullSecret("s", "r.example", "u")); got != "pulled" {
 		t.Fatal(got)
 	}
 	b, err := os.ReadFile(p.Pulled.path)
@@ -140,7 +140,7 @@ func TestRecordsOfPulls(t *testing.T) {
 	if err := p.Pulled.Prune(context.Background(), s); err != nil || len(p.Pulled.Images) != 1 {
 		t.Errorf("Prune with the image present: got %v, %v; want one record", p.Pulled.Images, err)
 	}
-	delete(s.have, private)
+	delete(s.have, privateImage)
 	if err := p.Pulled.Prune(context.Background(), s); err != nil || len(p.Pulled.Images) != 0 {
 		t.Errorf("Prune with the image removed: got %v, %v; want no records", p.Pulled.Images, err)
 	}
@@ -148,9 +148,9 @@ func TestRecordsOfPulls(t *testing.T) {
 	if err := os.WriteFile(bad, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.Pulled, s.have[private], s.fail = OpenPulled(bad, slog.New(slog.DiscardHandler)), true, errors.New("no route")
+	p.Pulled, s.have[privateImage], s.fail = OpenPulled(bad, slog.New(slog.DiscardHandler)), true, errors.New("no route")
 	for range 2 {
-		if got := ensure(p, private, ""); got != "ErrImagePull" {
+		if got := ensure(p, privateImage, ""); got != "ErrImagePull" {
 			t.Errorf("unreadable records: got %q, want ErrImagePull", got)
 		}
 		if err := p.Pulled.Prune(context.Background(), s); err != nil {
@@ -163,11 +163,11 @@ func TestRecordsOfPulls(t *testing.T) {
 	}
 }
 
-func TestAFailedPullSaysWithWhatItWasTried(t *testing.T) {
+func TestPuller_ErrorNamesSecrets(t *testing.T) {
 	s := &store{have: map[string]bool{}, user: "u"}
 	bad := pullSecret("bad", "r.example", "u")
 	bad.Data[v1.DockerConfigJsonKey] = []byte(`{"auths":{"r.example":{"auth":"u:p"}}}`)
-	_, err := s.puller(t).Ensure(context.Background(), private, "", Secrets{Read: []*v1.Secret{pullSecret("one", "r.example", "x"), bad}}, nil, nil)
+	_, err := s.puller(t).Ensure(context.Background(), privateImage, "", Secrets{Read: []*v1.Secret{pullSecret("one", "r.example", "x"), bad}}, nil, nil)
 	if err == nil || strings.Contains(err.Error(), "\n") {
 		t.Fatal(err)
 	}

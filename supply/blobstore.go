@@ -21,7 +21,7 @@ const (
 	// Reserve is the number of bytes left free on the blob store's disk, which may also hold the cluster's store.
 	Reserve = 2 << 30
 	// pendingTTL is how long an unreferenced blob or an idle upload is retained.
-	patience = time.Hour
+	pendingTTL = time.Hour
 	// startupGrace is how long unreferenced blobs found at startup are retained. The cluster may have been restored
 	// from the wrong snapshot, and snapshots do not contain blobs.
 	startupGrace = 24 * time.Hour
@@ -43,7 +43,7 @@ type Shelf struct {
 	mu      sync.Mutex
 	sizes   map[digest.Digest]int64
 	used    int64                       // bytes in blobs and unfinished uploads
-	awaited map[digest.Digest]time.Time // start of the pendingTTL of blobs that an item is expected to reference
+	pending map[digest.Digest]time.Time // start of the pendingTTL of blobs that an item is expected to reference
 	held    map[digest.Digest]int       // number of running Add calls that use each blob
 	pushed  map[digest.Digest]bool      // uploaded through the registry
 	uploads map[string]*Upload
@@ -52,7 +52,7 @@ type Shelf struct {
 // OpenBlobStore opens the blob store in dir, which is created on first write. The store holds at most limit bytes. Even
 // on error it returns a usable store with the blobs that could be read.
 func OpenShelf(dir string, limit int64) (*Shelf, error) {
-	s := &Shelf{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, awaited: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, pushed: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
+	s := &Shelf{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, pending: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, pushed: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
 	var errs []error
 	for _, algorithm := range []digest.Algorithm{digest.SHA256, digest.SHA512} {
 		entries, err := os.ReadDir(s.blobDir(algorithm))
@@ -62,7 +62,7 @@ func OpenShelf(dir string, limit int64) (*Shelf, error) {
 		for _, e := range entries {
 			d := digest.NewDigestFromEncoded(algorithm, e.Name())
 			if fi, err := e.Info(); err == nil && fi.Mode().IsRegular() && oci.Valid(d) == nil {
-				s.sizes[d], s.awaited[d] = fi.Size(), time.Now().Add(startupGrace-patience)
+				s.sizes[d], s.pending[d] = fi.Size(), time.Now().Add(startupGrace-pendingTTL)
 				s.used += fi.Size()
 			}
 		}
@@ -103,7 +103,7 @@ func (s *Shelf) Await(d digest.Digest) (int64, bool) {
 	defer s.mu.Unlock()
 	size, ok := s.has(d)
 	if ok {
-		s.awaited[d] = time.Now()
+		s.pending[d] = time.Now()
 	}
 	return size, ok
 }
@@ -148,7 +148,7 @@ func (s *Shelf) drop(d digest.Digest) {
 func (s *Shelf) forget(d digest.Digest) {
 	s.used -= s.sizes[d]
 	delete(s.sizes, d)
-	delete(s.awaited, d)
+	delete(s.pending, d)
 	delete(s.pushed, d)
 	select {
 	case s.lost <- struct{}{}:
@@ -170,13 +170,13 @@ func (s *Shelf) Put(d digest.Digest, r io.Reader) error {
 }
 
 // Space returns the number of bytes used and still available.
-func (s *Shelf) Space() (used, room int64) {
+func (s *Shelf) Space() (used, available int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.used, s.room()
+	return s.used, s.available()
 }
 
-func (s *Shelf) room() int64 {
+func (s *Shelf) available() int64 {
 	var st unix.Statfs_t
 	if unix.Statfs(s.dir, &st) != nil && unix.Statfs(filepath.Dir(s.dir), &st) != nil {
 		return 0
@@ -184,7 +184,7 @@ func (s *Shelf) room() int64 {
 	return max(0, min(s.limit-s.used, int64(st.Bavail)*st.Bsize-Reserve))
 }
 
-func (s *Shelf) full(more int64) error {
+func (s *Shelf) fullError(more int64) error {
 	if s.used+more > s.limit {
 		return fmt.Errorf("%w: the supply uses %d MiB and needs %d MiB more, but is limited to %d MiB: remove items with `controld supply remove`, or raise supplyLimit in controld.yaml", ErrFull, s.used>>20, more>>20+1, s.limit>>20)
 	}
@@ -195,17 +195,17 @@ func (s *Shelf) full(more int64) error {
 func (s *Shelf) Fits(more int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if more > s.room() {
-		return s.full(more)
+	if more > s.available() {
+		return s.fullError(more)
 	}
 	return nil
 }
 
-func (s *Shelf) take(n int64) error {
+func (s *Shelf) reserve(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n > s.room() {
-		return s.full(n)
+	if n > s.available() {
+		return s.fullError(n)
 	}
 	s.used += n
 	return nil
@@ -213,21 +213,21 @@ func (s *Shelf) take(n int64) error {
 
 // sweep cancels idle uploads and deletes blobs that are not in the current catalog, held or pending. previous holds the
 // catalog's blobs at the last sweep.
-func (s *Shelf) sweep(was, is map[digest.Digest]int64) {
+func (s *Shelf) sweep(previous, current map[digest.Digest]int64) {
 	s.mu.Lock()
 	var stale []*Upload
 	for _, u := range s.uploads {
-		if time.Since(u.heard) > patience {
+		if time.Since(u.lastActive) > pendingTTL {
 			stale = append(stale, u)
 		}
 	}
 	for d := range s.sizes {
-		_, had := was[d]
-		_, has := is[d]
-		switch at, awaited := s.awaited[d]; {
+		_, had := previous[d]
+		_, has := current[d]
+		switch at, pending := s.pending[d]; {
 		case has && !had:
-			delete(s.awaited, d)
-		case !has && s.held[d] == 0 && (!awaited || time.Since(at) > patience):
+			delete(s.pending, d)
+		case !has && s.held[d] == 0 && (!pending || time.Since(at) > pendingTTL):
 			s.drop(d)
 		}
 	}
@@ -241,11 +241,11 @@ func (s *Shelf) sweep(was, is map[digest.Digest]int64) {
 // fails without returning data and the blob is deleted.
 type Blob struct {
 	file  *os.File
-	shelf *Shelf
+	store *Shelf
 	want  digest.Digest
 	size  int64
 
-	at     int64
+	offset int64
 	hash   digest.Digester
 	hashed int64
 }
@@ -260,7 +260,7 @@ func (s *Shelf) Open(d digest.Digest) (*Blob, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Blob{file: f, shelf: s, want: d, size: size, hash: d.Algorithm().Digester()}, nil
+	return &Blob{file: f, store: s, want: d, size: size, hash: d.Algorithm().Digester()}, nil
 }
 
 // Size returns the total size of the blob in bytes.
@@ -271,29 +271,29 @@ func (b *Blob) Close() error { return b.file.Close() }
 
 // Seek implements io.Seeker.
 func (b *Blob) Seek(offset int64, whence int) (_ int64, err error) {
-	b.at, err = b.file.Seek(offset, whence)
-	return b.at, err
+	b.offset, err = b.file.Seek(offset, whence)
+	return b.offset, err
 }
 
 func (b *Blob) Read(p []byte) (int, error) {
 	n, err := b.file.Read(p)
-	spoilt, unread := false, err != nil && !errors.Is(err, io.EOF)
-	if b.at == b.hashed && n > 0 {
+	corrupt, readFailed := false, err != nil && !errors.Is(err, io.EOF)
+	if b.offset == b.hashed && n > 0 {
 		_, _ = b.hash.Hash().Write(p[:n]) // writing to a hash never fails
 		b.hashed += int64(n)
-		spoilt = b.hashed == b.size && b.hash.Digest() != b.want
+		corrupt = b.hashed == b.size && b.hash.Digest() != b.want
 	}
-	b.at += int64(n)
-	if !spoilt && !unread {
+	b.offset += int64(n)
+	if !corrupt && !readFailed {
 		return n, err
 	}
-	b.shelf.mu.Lock()
-	defer b.shelf.mu.Unlock()
-	if unread { // keep the file: the error may be transient, and this may be the only copy
-		b.shelf.forget(b.want)
+	b.store.mu.Lock()
+	defer b.store.mu.Unlock()
+	if readFailed { // keep the file: the error may be transient, and this may be the only copy
+		b.store.forget(b.want)
 		return 0, err
 	}
-	b.shelf.drop(b.want)
+	b.store.drop(b.want)
 	return 0, fmt.Errorf("%s: %w", b.file.Name(), ErrChanged)
 }
 
@@ -309,6 +309,6 @@ func (s *Shelf) commit(u *Upload, d digest.Digest) error {
 	}
 	delete(s.uploads, u.ID)
 	s.used -= s.sizes[d]
-	s.sizes[d], s.awaited[d] = u.size, time.Now()
+	s.sizes[d], s.pending[d] = u.size, time.Now()
 	return nil
 }
