@@ -29,7 +29,7 @@ func (c *Catalog) find(names []string) (all []Item, err error) {
 	for _, name := range names {
 		found := c.match(name)
 		if len(found) == 0 {
-			return nil, fmt.Errorf("%s is not in the supply: `controld supply` lists its contents", name)
+			return nil, fmt.Errorf("the supply has no %s: `controld supply` lists its contents", name)
 		}
 		all = append(all, found...)
 	}

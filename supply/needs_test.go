@@ -24,8 +24,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// newKeeper returns the only peer of a cluster, with these items in its catalog in the given order.
-func newKeeper(t *testing.T, items ...Item) *Keeper {
+// newReplicator returns the only peer of a cluster, with these items in its catalog in the given order.
+func newReplicator(t *testing.T, items ...Item) *Keeper {
 	s := store.New(store.Options{})
 	shelf, err := OpenShelf(t.TempDir(), 1<<20)
 	must(t, err)
@@ -73,7 +73,7 @@ func TestCollection_InstalledApplicationVersion(t *testing.T) {
 func TestPin_ProtectsAnImageAndItsReferrers(t *testing.T) {
 	one, referrer, two := image(app+":1"), untagged("referrer"), image(app+":2")
 	referrer.Subject = one.Root
-	k := newKeeper(t, one, referrer, two)
+	k := newReplicator(t, one, referrer, two)
 	if _, err := k.SetKept(t.Context(), true, one.Name, "absent"); err == nil || !strings.Contains(err.Error(), "has no absent") {
 		t.Errorf("pin an unknown name: got %v, want a refusal", err)
 	}
@@ -99,7 +99,7 @@ func TestPin_ProtectsAnImageAndItsReferrers(t *testing.T) {
 
 func TestCollection_CountsAnewAfterARestore(t *testing.T) {
 	one, two := image(app+":1"), image(app+":2")
-	k, cluster := newKeeper(t, one, two), uint64(1<<63+1)
+	k, cluster := newReplicator(t, one, two), uint64(1<<63+1)
 	k.ClusterID = func() uint64 { return cluster }
 	wantAfter(t, k, 2, one, two)
 	cluster++
@@ -112,7 +112,7 @@ type withoutQuorum struct{ store.Proposer }
 func (withoutQuorum) ReadIndex(context.Context) error { return errors.New("no leader") }
 
 func TestStatus_BeforeTheStoreHasCaughtUp(t *testing.T) {
-	k := newKeeper(t)
+	k := newReplicator(t)
 	healthy := k.Records.Proposer
 	k.Records.Proposer = withoutQuorum{healthy}
 	if s, err := k.Status(t.Context()); err == nil || k.Own().Error == "" || k.Spares(t.Context(), "other") == nil {
