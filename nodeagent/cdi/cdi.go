@@ -58,16 +58,15 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets,
 		if err != nil {
 			return Gets{}, err
 		}
-		spec := d.GetSpec()
-		if !seen[spec.GetPath()] {
-			seen[spec.GetPath()] = true
-			err = g.addEdits(&spec.ContainerEdits) // shared by all devices of the spec
+		if !seen[d.path] {
+			seen[d.path] = true
+			err = g.addEdits(d.sharedEdits)
 		}
 		if err == nil {
-			err = g.addEdits(&d.ContainerEdits)
+			err = g.addEdits(d.edits)
 		}
 		if err != nil {
-			return Gets{}, fmt.Errorf("CDI device %s of %s: %w", name, spec.GetPath(), err)
+			return Gets{}, fmt.Errorf("CDI device %s of %s: %w", name, d.path, err)
 		}
 	}
 	return g, nil

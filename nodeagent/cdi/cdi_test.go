@@ -82,6 +82,7 @@ func TestApply_TranslatesToCRI(t *testing.T) {
 	dirs := writeSpecDirs(t, map[string]string{
 		"etc/older.yaml":  specWith("env: [OLD=1]"),
 		"etc/null.yaml":   specWith("hooks: [null]"),
+		"etc/empty.yaml":  "",
 		"etc/broken.json": "{",
 		"run/a.json.tmp":  specWith("env: [HALF=1]"),
 		"run/a.yaml": `

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	cdiapi "tags.cncf.io/container-device-interface/pkg/cdi"
 	specs "tags.cncf.io/container-device-interface/specs-go"
 )
 
@@ -18,7 +19,7 @@ func unsupportedError(format string, args ...any) error {
 	return fmt.Errorf("the spec requests %s; %s", fmt.Sprintf(format, args...), Remedy)
 }
 
-// addEdits translates validated CDI edits to CRI. They replace existing entries with the same path or name.
+// addEdits validates CDI edits and translates them to CRI. They replace existing entries with the same path or name.
 func (g *Gets) addEdits(e *specs.ContainerEdits) error {
 	switch {
 	case len(e.Hooks) > 0:
@@ -27,6 +28,9 @@ func (g *Gets) addEdits(e *specs.ContainerEdits) error {
 		return unsupportedError("netDevices")
 	case e.IntelRdt != nil:
 		return unsupportedError("intelRdt")
+	}
+	if err := (&cdiapi.ContainerEdits{ContainerEdits: e}).Validate(); err != nil {
+		return err
 	}
 	for _, v := range e.Env {
 		name, value, _ := strings.Cut(v, "=")

@@ -9,22 +9,31 @@ import (
 	"strings"
 
 	cdiapi "tags.cncf.io/container-device-interface/pkg/cdi"
+	specs "tags.cncf.io/container-device-interface/specs-go"
 )
 
-// specSet holds the valid CDI specs of a host.
+// device is the definition of one CDI device.
+type device struct {
+	path         string                // the spec file
+	sharedEdits  *specs.ContainerEdits // applied once for all devices of the spec
+	edits        *specs.ContainerEdits
+	conflictPath string // another spec file in the same directory that defines the device
+}
+
+// specSet holds the CDI devices of a host.
 //
-// The library's Cache is not used, because it loads all files in one call. A single file that makes the library panic
-// (see readSpec) would then make every device on the node unavailable.
+// It uses the library's parser and validators directly, because Cache and ReadSpec (v1.1.0) panic on a null list entry
+// and on a valid one-letter vendor or class name.
 type specSet struct {
 	dirs       []string
-	specs      []*cdiapi.Spec // in order of increasing priority
+	devices    map[string]device // by VENDOR/CLASS=NAME
 	loadErrors []error
 }
 
 // loadSpecs loads the spec files in dirs. An invalid file does not affect the devices of other files.
 func loadSpecs(dirs []string) specSet {
-	set := specSet{dirs: dirs}
-	for priority, dir := range dirs {
+	set := specSet{dirs: dirs, devices: map[string]device{}}
+	for _, dir := range dirs {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			set.loadErrors = append(set.loadErrors, err)
@@ -34,9 +43,7 @@ func loadSpecs(dirs []string) specSet {
 				continue
 			}
 			path := filepath.Join(dir, e.Name())
-			if spec, err := readSpec(path, priority); err == nil {
-				set.specs = append(set.specs, spec)
-			} else if !errors.Is(err, os.ErrNotExist) { // drivers may remove their files at any time
+			if err := set.loadFile(path); err != nil && !errors.Is(err, os.ErrNotExist) { // drivers may remove their files at any time
 				set.loadErrors = append(set.loadErrors, fmt.Errorf("%s: %w", path, err))
 			}
 		}
@@ -44,34 +51,47 @@ func loadSpecs(dirs []string) specSet {
 	return set
 }
 
-// readSpec parses and validates a spec file. The library (v1.1.0) panics on a null list entry, such as
-// "deviceNodes: [null]", which must not crash noded.
-func readSpec(path string, priority int) (spec *cdiapi.Spec, err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("invalid CDI spec; check its lists for an empty entry: %v", r)
+// loadFile adds the devices of one spec file. Their edits are validated only when a container uses them.
+func (s specSet) loadFile(path string) error {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	spec, err := cdiapi.ParseSpec(content)
+	if err != nil {
+		return err
+	}
+	if spec == nil {
+		return errors.New("the spec is empty")
+	}
+	if hasNullEntry(spec.ContainerEdits) || slices.ContainsFunc(spec.Devices, func(d specs.Device) bool { return hasNullEntry(d.ContainerEdits) }) {
+		return errors.New("a list in the spec has an empty entry") // the validators would panic
+	}
+	if err := specs.ValidateVersion(spec); err != nil {
+		return err
+	}
+	for _, entry := range spec.Devices {
+		name := spec.Kind + "=" + entry.Name
+		d := device{path: path, sharedEdits: &spec.ContainerEdits, edits: &entry.ContainerEdits}
+		if other, ok := s.devices[name]; ok && filepath.Dir(other.path) == filepath.Dir(path) {
+			d.conflictPath = other.path
 		}
-	}()
-	return cdiapi.ReadSpec(path, priority)
+		s.devices[name] = d
+	}
+	return nil
 }
 
-// find returns the device VENDOR/CLASS=NAME from the spec with the highest priority.
-func (s specSet) find(name string) (*cdiapi.Device, error) {
-	kind, deviceName, _ := strings.Cut(name, "=")
-	var found *cdiapi.Device
-	for _, spec := range slices.Backward(s.specs) {
-		device := spec.GetDevice(deviceName)
-		if spec.Kind != kind || device == nil {
-			continue
+func hasNullEntry(e specs.ContainerEdits) bool {
+	return slices.Contains(e.Hooks, nil) || slices.Contains(e.DeviceNodes, nil) || slices.Contains(e.Mounts, nil) || slices.Contains(e.NetDevices, nil)
+}
+
+// find returns the device with the fully qualified name VENDOR/CLASS=NAME.
+func (s specSet) find(name string) (*device, error) {
+	if d, ok := s.devices[name]; ok {
+		if d.conflictPath != "" {
+			return nil, fmt.Errorf("CDI device %s is defined in both %s and %s: remove one", name, d.conflictPath, d.path)
 		}
-		if found == nil {
-			found = device
-		} else if other := found.GetSpec(); other.GetPriority() == spec.GetPriority() {
-			return nil, fmt.Errorf("CDI device %s is defined in both %s and %s: remove one", name, spec.GetPath(), other.GetPath())
-		}
-	}
-	if found != nil {
-		return found, nil
+		return &d, nil
 	}
 	dirs := strings.Join(s.dirs, " or ")
 	if len(s.loadErrors) > 0 {
