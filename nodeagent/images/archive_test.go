@@ -14,7 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// tarOf makes an archive of files, given as name and content by turns.
+// tarOf builds a tar archive from alternating file names and contents.
 func tarOf(t *testing.T, files ...string) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -46,7 +46,7 @@ func gzipped(t *testing.T, b []byte) []byte {
 	return out.Bytes()
 }
 
-func zstded(t *testing.T, b []byte) []byte {
+func zstdCompressed(t *testing.T, b []byte) []byte {
 	t.Helper()
 	w, err := zstd.NewWriter(nil)
 	if err != nil {
@@ -56,9 +56,9 @@ func zstded(t *testing.T, b []byte) []byte {
 	return w.EncodeAll(b, nil)
 }
 
-// standIn puts a ctr into the PATH that keeps the tar it is given, prints what
-// containerd 2 prints, and notes its arguments.
-func standIn(t *testing.T) (dir string) {
+// fakeCtr installs a fake ctr in PATH that saves the imported tar, records its arguments and prints the output of
+// containerd 2.
+func fakeCtr(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	script := `#!/bin/sh
@@ -80,13 +80,14 @@ fi
 
 const layer = "blobs/sha256/0000"
 
-func TestArchivesAsPeopleSaveThem(t *testing.T) {
+func TestImport_ArchiveFormats(t *testing.T) {
 	big := strings.Repeat("layer ", 100_000)
 	docker := tarOf(t, "0000/layer.tar", big, "manifest.json", `[{"Config":"c.json","RepoTags":["web:1","registry.example:5000/team/web:1"],"Layers":["0000/layer.tar"]}]`)
 	docker25 := tarOf(t, layer, big, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"docker.io/library/web:1","org.opencontainers.image.ref.name":"1"}}]}`,
 		"manifest.json", `[{"RepoTags":["web:1"]}]`, "oci-layout", "{}")
 	podman := tarOf(t, "manifest.json", `[{"RepoTags":["localhost/web:1"]}]`, "0000.tar", big)
 	skopeo := tarOf(t, layer, big, "./index.json", `{"manifests":[{"annotations":{"org.opencontainers.image.ref.name":"web:1"}}]}`)
+	mixed := tarOf(t, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"stable"}},{"annotations":{"io.containerd.image.name":"r.example/web:1"}}]}`)
 	for name, tc := range map[string]struct {
 		tar   []byte
 		names []string
@@ -94,36 +95,37 @@ func TestArchivesAsPeopleSaveThem(t *testing.T) {
 	}{
 		"docker save":        {docker, []string{"docker.io/library/web:1", "registry.example:5000/team/web:1"}, ""},
 		"docker save, 25":    {docker25, []string{"docker.io/library/web:1"}, ""},
+		"extra bare name":    {mixed, []string{"r.example/web:1"}, ""},
 		"podman save":        {podman, []string{"localhost/web:1"}, ""},
 		"skopeo oci-archive": {skopeo, []string{"docker.io/library/web:1"}, "images tag --force web:1 docker.io/library/web:1"},
 	} {
-		for file, content := range map[string][]byte{"a.tar": tc.tar, "b.tar.gz": gzipped(t, tc.tar), "c.tgz": gzipped(t, tc.tar), "d.tar.zst": zstded(t, tc.tar),
-			"My Images (1).TAR.GZ": gzipped(t, tc.tar), "really zstd.tar": zstded(t, tc.tar), "blank at the end.tar ": tc.tar} {
+		for file, content := range map[string][]byte{"a.tar": tc.tar, "b.tar.gz": gzipped(t, tc.tar), "c.tgz": gzipped(t, tc.tar), "d.tar.zst": zstdCompressed(t, tc.tar),
+			"My Images (1).TAR.GZ": gzipped(t, tc.tar), "really zstd.tar": zstdCompressed(t, tc.tar), "blank at the end.tar ": tc.tar} {
 			t.Run(name+" "+file, func(t *testing.T) {
-				ctr := standIn(t)
+				ctr := fakeCtr(t)
 				p := filepath.Join(t.TempDir(), file)
 				if err := os.WriteFile(p, content, 0o644); err != nil {
 					t.Fatal(err)
 				}
-				if !archive(file) {
-					t.Error("it is not taken for an archive")
+				if !isArchiveName(file) {
+					t.Error("the file name is not recognized as an archive")
 				}
 				names, err := ctrImport(context.Background(), p)
 				if err != nil || !slices.Equal(names, tc.names) {
-					t.Fatalf("%v, %v", names, err)
+					t.Fatalf("got %v, %v; want %v", names, err, tc.names)
 				}
 				if got, err := os.ReadFile(filepath.Join(ctr, "got")); err != nil || !bytes.Equal(got, tc.tar) {
 					t.Errorf("containerd got %d bytes of %d, %v", len(got), len(tc.tar), err)
 				}
 				if calls, _ := os.ReadFile(filepath.Join(ctr, "calls")); !strings.Contains(string(calls), tc.tag) {
-					t.Errorf("calls of ctr: %s", calls)
+					t.Errorf("got ctr calls %s, want %q", calls, tc.tag)
 				}
 			})
 		}
 	}
 }
 
-func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
+func TestImport_InvalidArchives(t *testing.T) {
 	good := tarOf(t, "manifest.json", `[{"RepoTags":["web:1"]}]`, "0000.tar", strings.Repeat("layer ", 100_000))
 	for name, tc := range map[string]struct {
 		content []byte
@@ -134,22 +136,22 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 		"a tag alone":         {tarOf(t, "index.json", `{"manifests":[{"annotations":{"org.opencontainers.image.ref.name":"latest"}}]}`), `only the tag "latest"`},
 		"half copied":         {good[:len(good)/2], "cut off"},
 		"half copied, gzip":   {gzipped(t, good)[:1000], "cut off"},
-		"half copied, zstd":   {zstded(t, good)[:100], "cut off"},
+		"half copied, zstd":   {zstdCompressed(t, good)[:100], "cut off"},
 		"empty":               {nil, "empty"},
 		"no archive":          {[]byte(strings.Repeat("hello ", 1000)), "not a tar archive"},
 		"an archive of files": {tarOf(t, "etc/passwd", "x"), "holds no images"},
 		"xz":                  {[]byte("\xfd7zXZ\x00 and more"), "gzip or zstd"},
-		"a name for nobody":   {tarOf(t, "manifest.json", `[{"RepoTags":["Web:1"]}]`), `"Web:1"`},
+		"invalid reference":   {tarOf(t, "manifest.json", `[{"RepoTags":["Web:1"]}]`), `"Web:1"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctr := standIn(t)
+			ctr := fakeCtr(t)
 			p := filepath.Join(t.TempDir(), "a.tar")
 			if err := os.WriteFile(p, tc.content, 0o644); err != nil {
 				t.Fatal(err)
 			}
 			names, err := ctrImport(context.Background(), p)
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("%v, %v", names, err)
+				t.Errorf("got %v, %v; want an error with %q", names, err, tc.want)
 			}
 			if _, err := os.Stat(filepath.Join(ctr, "calls")); err == nil {
 				t.Error("containerd was asked to import it")
@@ -158,9 +160,9 @@ func TestBadArchivesAreRefusedWithTheReason(t *testing.T) {
 	}
 }
 
-// A record of an older noded is not believed: it could not read compressed
-// archives, and knew no names with containerd 2.
-func TestRecordsOfAnOlderNodedAreLookedAtAgain(t *testing.T) {
+// Import records of an older noded are not trusted, because it could not read compressed archives and found no image
+// names with containerd 2.
+func TestImporter_RetriesLegacyRecords(t *testing.T) {
 	for name, old := range map[string]record{"an error": {Error: "invalid tar header"}, "no names": {}} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)

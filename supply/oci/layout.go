@@ -6,47 +6,63 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/tripod-cluster/tripod/internal/imagearchive"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// Image is one of an archive. Each part is what its digest says.
+// Image is an image read from an archive. Root is its top-level manifest, and Parts holds its blobs, each verified
+// against its digest.
 type Image struct {
 	Name  string
 	Root  digest.Digest
 	Parts map[digest.Digest]archive.File
 }
 
-// IsArchive tells whether files are an image layout, or what docker save writes.
+// IsArchive reports whether t is an OCI image layout or a docker save archive.
 func IsArchive(t archive.Tree) bool {
 	_, layout := t[v1.ImageLayoutFile]
-	_, saved := t["manifest.json"]
+	_, saved := t[imagearchive.DockerManifest]
 	return layout || saved
 }
 
-var errNameless = errors.New("it has no image with a name: save it by the name that pods ask for, such as example.com/app:1")
-
-// Read returns the images of an archive, once for each name.
+// Read verifies and returns the images of an archive, once for each name.
 func Read(t archive.Tree) (images []Image, err error) {
-	if _, ok := t[v1.ImageIndexFile]; ok {
-		images, err = readLayout(t)
-	} else {
-		images, err = readSaved(t)
+	entries, err := imagearchive.Parse(func(name string) ([]byte, error) {
+		if f, ok := t[name]; ok {
+			return f.Small(LargestManifest)
+		}
+		return nil, nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && len(images) == 0 {
-		err = errNameless
+	l := layout{t, map[digest.Digest]archive.File{}}
+	for _, entry := range entries {
+		var image Image
+		if name := entry.Names[0].Normalized; entry.Docker == nil {
+			image, err = l.image(name, entry.Manifest)
+		} else if image, err = convertDockerImage(t, entry.Docker); err != nil {
+			err = fmt.Errorf("image %s: %w", name, err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range entry.Names {
+			image.Name = name.Normalized
+			images = append(images, image)
+		}
 	}
-	return images, err
+	return images, nil
 }
 
 func readJSON(t archive.Tree, name string, v any) error {
 	f, ok := t[name]
 	if !ok {
-		return fmt.Errorf("it lacks %s", name)
+		return fmt.Errorf("missing %s", name)
 	}
 	b, err := f.Small(LargestManifest)
 	if err == nil {
@@ -58,26 +74,26 @@ func readJSON(t archive.Tree, name string, v any) error {
 	return nil
 }
 
-// layout implements Blobs.
+// layout implements Blobs for an OCI image layout, verifying each blob on first use.
 type layout struct {
-	files   archive.Tree
-	checked map[digest.Digest]archive.File
+	files    archive.Tree
+	verified map[digest.Digest]archive.File
 }
 
-var errChanged = errors.New("its bytes are not those of its digest: the archive is damaged, or was changed")
+var errDigestMismatch = errors.New("content does not match its digest: the archive is damaged or was modified")
 
 func (l layout) Size(d digest.Digest) (int64, error) {
-	if f, ok := l.checked[d]; ok {
+	if f, ok := l.verified[d]; ok {
 		return f.Size, nil
 	}
 	f, ok := l.files["blobs/"+d.Algorithm().String()+"/"+d.Encoded()]
 	if !ok {
 		return 0, fs.ErrNotExist
 	}
-	if is, err := d.Algorithm().FromReader(f.Reader()); is != d {
-		return 0, cmp.Or(err, errChanged)
+	if got, err := d.Algorithm().FromReader(f.Reader()); got != d {
+		return 0, cmp.Or(err, errDigestMismatch)
 	}
-	l.checked[d] = f
+	l.verified[d] = f
 	return f.Size, nil
 }
 
@@ -85,34 +101,7 @@ func (l layout) Manifest(d digest.Digest) ([]byte, error) {
 	if _, err := l.Size(d); err != nil {
 		return nil, err
 	}
-	return l.checked[d].Small(LargestManifest)
-}
-
-func readLayout(t archive.Tree) (images []Image, err error) {
-	var index v1.Index
-	if err := readJSON(t, v1.ImageIndexFile, &index); err != nil {
-		return nil, err
-	}
-	l := layout{t, map[digest.Digest]archive.File{}}
-	for _, m := range index.Manifests {
-		given := m.Annotations["io.containerd.image.name"]
-		if ref := m.Annotations[v1.AnnotationRefName]; given == "" && strings.ContainsAny(ref, ":/") { // else it is a tag alone
-			given = ref
-		}
-		if given == "" {
-			continue
-		}
-		name, err := Name(given)
-		if err != nil {
-			return nil, err
-		}
-		image, err := l.image(name, m.Digest)
-		if err != nil {
-			return nil, err
-		}
-		images = append(images, image)
-	}
-	return images, nil
+	return l.verified[d].Small(LargestManifest)
 }
 
 // image verifies and returns the image with the given root manifest.
@@ -123,7 +112,7 @@ func (l layout) image(name string, root digest.Digest) (Image, error) {
 	}
 	image := Image{Name: name, Root: root, Parts: map[digest.Digest]archive.File{}}
 	for d := range parts {
-		image.Parts[d] = l.checked[d]
+		image.Parts[d] = l.verified[d]
 	}
 	return image, nil
 }

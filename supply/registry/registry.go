@@ -1,9 +1,10 @@
-// Package registry serves the supply's images by the OCI distribution specification 1.1: pull, push, tags, referrers.
+// Package registry is the built-in OCI registry. It serves the supply's images according to the distribution
+// specification 1.1: pull, push, tags and referrers.
 //
-// It stands in for every registry. An image keeps the name that it has in the world: containerd says whose mirror it asks
-// (?ns=docker.io), and others put that before the path (/v2/docker.io/library/nginx). A path without a registry is below
-// oci.Local. Who may ask is decided before this package, by the path alone, so ?ns= cannot redirect a write. The blobs of
-// packages share the shelf with those of images, and are never served here.
+// It acts as a mirror of every registry, so images keep their original names. containerd passes the upstream registry
+// as a parameter (?ns=docker.io), and other clients prefix the path with it (/v2/docker.io/library/nginx). A path
+// without a registry belongs to oci.Local. The caller authorizes requests by path alone, so ?ns= is not allowed to
+// redirect a write. Package blobs share the blob store with image blobs, but are never served here.
 package registry
 
 import (
@@ -26,41 +27,42 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// Path is where it answers.
+// Path is the URL prefix of the registry API.
 const Path = "/v2/"
 
 // Server is the registry of one peer.
 type Server struct {
 	Keeper *supply.Keeper
-	// Port is that of the peers.
+	// Port is the port on which peers serve the registry.
 	Port int
-	// Relay is where the node that asks will give blobs to others, as a URL that a digest follows; "": it is no such node.
+	// Relay returns the URL prefix at which the requesting node relays blobs by digest, or "" if the client is not a
+	// relaying node.
 	Relay func(*http.Request) string
-	// User names who asks, for the journal.
+	// User returns the name of the requesting user, for logging.
 	User func(*http.Request) string
 	Log  *slog.Logger
 
-	chains chains
+	chains relayChains
 }
 
-// refusal is an error in the specification's words.
-type refusal struct {
+// apiError is an error with an HTTP status and an error code from the distribution specification.
+type apiError struct {
 	status int
 	code   string
 	error
 }
 
-func refuse(status int, code, format string, args ...any) error {
-	return refusal{status, code, fmt.Errorf(format, args...)}
+func apiErrorf(status int, code, format string, args ...any) error {
+	return apiError{status, code, fmt.Errorf(format, args...)}
 }
 
-// request is one about a repository.
+// request is a parsed request for one repository.
 type request struct {
 	*http.Request
 	w          http.ResponseWriter
-	path       string // of the repository, as it was asked for
+	path       string // the repository as written in the URL
 	repository string
-	last       string // digest, tag or upload
+	reference  string // digest, tag or upload ID
 }
 
 var route = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags|referrers)/([^/]*)$`)
@@ -71,11 +73,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		return
 	}
-	why := refusal{supply.Code(err), "DENIED", err}
-	if !errors.As(err, &why) && errors.Is(err, supply.ErrChanged) {
-		why.code = "DIGEST_INVALID"
+	apiErr := apiError{supply.Code(err), "DENIED", err}
+	if !errors.As(err, &apiErr) && errors.Is(err, supply.ErrChanged) {
+		apiErr.code = "DIGEST_INVALID"
 	}
-	reply(w, why.status, map[string]any{"errors": []any{map[string]string{"code": why.code, "message": why.Error()}}})
+	reply(w, apiErr.status, map[string]any{"errors": []any{map[string]string{"code": apiErr.code, "message": apiErr.Error()}}})
 }
 
 func reply(w http.ResponseWriter, status int, v any) { replyAs(w, status, "application/json", v) }
@@ -83,78 +85,79 @@ func reply(w http.ResponseWriter, status int, v any) { replyAs(w, status, "appli
 func replyAs(w http.ResponseWriter, status int, mediaType string, v any) {
 	w.Header().Set("Content-Type", mediaType)
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // who went away needs no answer
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	m := route.FindStringSubmatch(r.URL.Path)
 	switch {
-	case reads && r.URL.Path == Path:
+	case isRead && r.URL.Path == Path:
 		reply(w, http.StatusOK, struct{}{})
 		return nil
-	case reads && r.URL.Path == Path+"_catalog":
+	case isRead && r.URL.Path == Path+"_catalog":
 		return s.catalog(w, r)
 	case m == nil:
-		return refuse(http.StatusNotFound, "UNSUPPORTED", "this registry has nothing at %s", r.URL.Path)
+		return apiErrorf(http.StatusNotFound, "UNSUPPORTED", "unknown registry endpoint %s", r.URL.Path)
 	}
-	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), last: m[3]}
-	if !reads && q.repository != oci.Pushed(q.path) {
-		return refuse(http.StatusBadRequest, "UNSUPPORTED", "?ns= is accepted only on reads: put the registry into the path, as in %s%s", Path, q.repository)
+	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), reference: m[3]}
+	if !isRead && q.repository != oci.Pushed(q.path) {
+		return apiErrorf(http.StatusBadRequest, "UNSUPPORTED", "?ns= is accepted only on reads: put the registry into the path, as in %s%s", Path, q.repository)
 	}
 	name, err := oci.Name(q.repository + ":x")
 	if err != nil {
-		return refuse(http.StatusBadRequest, "NAME_INVALID", "%w", err)
+		return apiErrorf(http.StatusBadRequest, "NAME_INVALID", "%w", err)
 	}
 	q.repository = oci.Repository(name)
 	switch kind := m[2]; {
 	case kind == "blobs/uploads":
 		return s.upload(q)
-	case kind == "blobs" && q.last == "uploads":
-		q.last = ""
+	case kind == "blobs" && q.reference == "uploads":
+		q.reference = ""
 		return s.upload(q)
-	case kind == "referrers" && reads:
+	case kind == "referrers" && isRead:
 		return s.referrers(q)
-	case kind == "blobs" && reads:
+	case kind == "blobs" && isRead:
 		return s.blob(q)
-	case kind == "manifests" && reads:
+	case kind == "manifests" && isRead:
 		return s.manifest(q)
 	case kind == "manifests" && r.Method == http.MethodPut:
 		return s.putManifest(q)
-	case kind == "tags" && reads && q.last == "list":
+	case kind == "tags" && isRead && q.reference == "list":
 		return s.tags(q)
 	}
-	return refuse(http.StatusMethodNotAllowed, "UNSUPPORTED", "this registry does not take %s there; `controld supply remove` removes images", r.Method)
+	return apiErrorf(http.StatusMethodNotAllowed, "UNSUPPORTED", "method %s is not supported on this endpoint; use `controld supply remove` to remove images", r.Method)
 }
 
-// repository is the one that a path means. Pods may name an image as it was pushed, by the address of a peer.
-func (s *Server) repository(path, mirrored string) string {
-	if at, err := netip.ParseAddrPort(mirrored); mirrored == "" || err == nil && int(at.Port()) == s.Port {
+// repository returns the full repository name for a URL path and ?ns= value. A peer's own address does not count as an
+// upstream registry, so pods can use the reference that an image was pushed with.
+func (s *Server) repository(path, upstream string) string {
+	if addr, err := netip.ParseAddrPort(upstream); upstream == "" || err == nil && int(addr.Port()) == s.Port {
 		return oci.Pushed(path)
 	}
-	return mirrored + "/" + path
+	return upstream + "/" + path
 }
 
 func (q request) name() string {
-	if strings.Contains(q.last, ":") {
-		return q.repository + "@" + q.last
+	if strings.Contains(q.reference, ":") {
+		return q.repository + "@" + q.reference
 	}
-	return q.repository + ":" + q.last
+	return q.repository + ":" + q.reference
 }
 
-// exposes reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other blob
-// on the shelf may be an application package with Secrets, even one that the catalog does not list at the moment.
+// exposes reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other
+// stored blob may be an application package with Secrets, even one that the catalog does not currently list.
 func (s *Server) exposes(c *supply.Catalog, d digest.Digest) bool {
 	return c.IsImageBlob(d) || s.Keeper.Shelf.IsPushed(d)
 }
 
-// shelf implements oci.Blobs for the blobs that the registry exposes.
-type shelf struct {
+// exposedBlobs implements oci.Blobs for the blobs that the registry exposes.
+type exposedBlobs struct {
 	open func(digest.Digest) (*supply.Blob, error)
 }
 
-func (s *Server) shelf(ctx context.Context, c *supply.Catalog) shelf {
-	return shelf{func(d digest.Digest) (*supply.Blob, error) {
+func (s *Server) exposedBlobs(ctx context.Context, c *supply.Catalog) exposedBlobs {
+	return exposedBlobs{func(d digest.Digest) (*supply.Blob, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
@@ -165,7 +168,7 @@ func (s *Server) shelf(ctx context.Context, c *supply.Catalog) shelf {
 	}}
 }
 
-func (s shelf) Size(d digest.Digest) (int64, error) {
+func (s exposedBlobs) Size(d digest.Digest) (int64, error) {
 	b, err := s.open(d)
 	if err != nil {
 		return 0, err
@@ -173,7 +176,7 @@ func (s shelf) Size(d digest.Digest) (int64, error) {
 	return b.Size(), b.Close()
 }
 
-func (s shelf) Manifest(d digest.Digest) ([]byte, error) {
+func (s exposedBlobs) Manifest(d digest.Digest) ([]byte, error) {
 	b, err := s.open(d)
 	if err != nil {
 		return nil, err
@@ -189,26 +192,26 @@ func (s *Server) manifest(q request) error {
 	}
 	d, ok := c.Resolve(q.name())
 	if !ok {
-		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.name())
+		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.name())
 	}
-	b, err := s.shelf(q.Context(), c).Manifest(d)
+	b, err := s.exposedBlobs(q.Context(), c).Manifest(d)
 	if err != nil {
 		return err
 	}
 	m, err := oci.Parse(b)
 	if err != nil {
-		return refuse(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.name(), err)
+		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.name(), err)
 	}
 	h := q.w.Header()
 	h.Set("Content-Type", m.MediaType)
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	h.Set("Docker-Content-Digest", d.String())
-	_, _ = q.w.Write(b) // who went away needs no answer
+	_, _ = q.w.Write(b) // fails only if the client has disconnected
 	return nil
 }
 
 func (s *Server) blob(q request) error {
-	d := digest.Digest(q.last)
+	d := digest.Digest(q.reference)
 	c, err := s.Keeper.Catalog()
 	if err != nil {
 		return err
@@ -219,19 +222,19 @@ func (s *Server) blob(q request) error {
 		}
 	}
 	size, listed := c.Blobs[d], c.IsImageBlob(d)
-	if q.Method == http.MethodHead && !listed && s.exposes(c, d) { // one who pushes will not send it again
+	if q.Method == http.MethodHead && !listed && s.exposes(c, d) { // retain the blob, because a pushing client will now skip its upload
 		s.Keeper.Shelf.Await(d)
 	}
 	relayable := listed && d.Algorithm() == digest.SHA256 // nodes relay no other digests
-	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= worthRelaying {
+	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= minRelaySize {
 		if to := s.chains.next(d, s.Relay(q.Request)); to != "" {
 			http.Redirect(q.w, q.Request, to+d.String(), http.StatusTemporaryRedirect)
 			return nil
 		}
 	}
-	b, err := s.shelf(q.Context(), c).open(d)
+	b, err := s.exposedBlobs(q.Context(), c).open(d)
 	if errors.Is(err, fs.ErrNotExist) {
-		return refuse(http.StatusNotFound, "BLOB_UNKNOWN", "%.80s: %w", q.last, err)
+		return apiErrorf(http.StatusNotFound, "BLOB_UNKNOWN", "%.80s: %w", q.reference, err)
 	}
 	if err != nil {
 		return err

@@ -16,28 +16,30 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// MirrorsFile is read by containerd at each pull from a registry that has no such file of its own.
+// MirrorsFile is containerd's default hosts.toml. containerd reads it on every pull from a registry that has no
+// hosts.toml of its own.
 const MirrorsFile = "/etc/containerd/certs.d/_default/hosts.toml"
 
-const mark = "# Written by noded."
+const managedMarker = "# Written by noded."
 
-// Mirrors has containerd ask the peers before any registry.
+// Mirrors configures the peers as containerd's mirrors for all registries.
 type Mirrors struct {
 	File string
-	// CA and Client are the node's files; the latter has certificate and key.
+	// CA is the path of the CA certificate, and Client the path of the node's client certificate and key.
 	CA, Client string
-	// Runtime is containerd's version, as a Node has it.
+	// Runtime is the container runtime version in the format of the Node status, such as containerd://1.7.2.
 	Runtime string
 }
 
-// Nearest orders peers: that of this host, those of its networks, the others. Among equals each node has its own order.
-func Nearest(peers []string, own []netip.Prefix, node string) []string {
+// Nearest sorts peers by proximity: the peer on this host, then peers on its subnets, then the rest. Ties are broken
+// differently on each node to spread the load.
+func Nearest(peers []string, localNetworks []netip.Prefix, node string) []string {
 	distance := func(peer string) int {
-		at, _ := netip.ParseAddrPort(peer)
+		addr, _ := netip.ParseAddrPort(peer)
 		switch {
-		case slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Addr() == at.Addr() }):
+		case slices.ContainsFunc(localNetworks, func(p netip.Prefix) bool { return p.Addr() == addr.Addr() }):
 			return 0
-		case slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(at.Addr()) }):
+		case slices.ContainsFunc(localNetworks, func(p netip.Prefix) bool { return p.Contains(addr.Addr()) }):
 			return 1
 		}
 		return 2
@@ -48,27 +50,30 @@ func Nearest(peers []string, own []netip.Prefix, node string) []string {
 	})
 }
 
-// Set writes the file, and without peers removes it. One that somebody else wrote stays.
+// Set writes the mirror configuration, or removes it if there are no peers. It never modifies a file that noded did not
+// write.
 func (m Mirrors) Set(peers []string) error {
 	old, err := os.ReadFile(m.File)
 	switch absent := errors.Is(err, fs.ErrNotExist); {
-	case len(peers) == 0 && bytes.HasPrefix(old, []byte(mark)):
+	case len(peers) == 0 && bytes.HasPrefix(old, []byte(managedMarker)):
 		return os.Remove(m.File)
 	case len(peers) == 0:
 		return nil
 	case err != nil && !absent:
 		return err
-	case !absent && !bytes.HasPrefix(old, []byte(mark)):
-		return fmt.Errorf("containerd does not ask the supply for images, since %s is not noded's: give its mirrors directories by their registries' names, and remove it", m.File)
+	case !absent && !bytes.HasPrefix(old, []byte(managedMarker)):
+		return fmt.Errorf("containerd does not pull from the supply, because %s was not written by noded: move its mirrors into per-registry directories and remove the file", m.File)
 	}
-	text, form := []byte(mark+" To keep a file of your own, remove this line.\n"), "[host.%q]\ncapabilities = %s\nca = %q\nclient = %q\n"
-	// containerd 1 takes no brackets in the head of a table, and containerd 2 takes nothing but heads.
+	text, format := []byte(managedMarker+" To keep a file of your own, remove this line.\n"), "[host.%q]\ncapabilities = %s\nca = %q\nclient = %q\n"
+	// containerd 1 rejects the brackets of an IPv6 address in a TOML table header, and containerd 2 accepts only table
+	// headers.
 	if strings.HasPrefix(peers[0], "[") && (strings.Contains(m.Runtime, "//1.") || strings.Contains(m.Runtime, "//v1.")) {
-		text, form = append(text, "[host]\n"...), "%q = {capabilities = %s, ca = %q, client = %q}\n"
+		text, format = append(text, "[host]\n"...), "%q = {capabilities = %s, ca = %q, client = %q}\n"
 	}
-	// The first once more, spelt otherwise: asked again, a peer gives a blob itself that a relay has failed to.
+	// List the first peer again under an equivalent URL. If a relay fails, containerd retries there, and the peer then
+	// serves the blob directly.
 	for _, p := range append(slices.Clone(peers), peers[0]+"/v2") {
-		text = fmt.Appendf(text, form, "https://"+p, `["pull", "resolve"]`, m.CA, m.Client)
+		text = fmt.Appendf(text, format, "https://"+p, `["pull", "resolve"]`, m.CA, m.Client)
 	}
 	if bytes.Equal(old, text) {
 		return nil

@@ -1,11 +1,9 @@
 package cgroups
 
 import (
-	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 
+	"github.com/opencontainers/cgroups/fscommon"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -15,10 +13,10 @@ func (m *Manager) Tasks(uid types.UID, qos v1.PodQOSClass) (int64, error) {
 	return m.tasks(m.dir(uid, qos))
 }
 
-// AllTasks is Tasks of all pods together.
+// AllTasks returns the number of processes and threads in all pods.
 func (m *Manager) AllTasks() (int64, error) { return m.tasks(m.place("/kubepods")) }
 
-// AllWorkingSet is WorkingSet of all pods together.
+// AllWorkingSet returns the total memory working set of all pods in bytes.
 func (m *Manager) AllWorkingSet() (int64, error) { return m.workingSet(m.place("/kubepods")) }
 
 func (m *Manager) tasks(dir string) (int64, error) {
@@ -26,9 +24,5 @@ func (m *Manager) tasks(dir string) (int64, error) {
 	if !m.v2 {
 		root = m.v1["pids"]
 	}
-	b, err := os.ReadFile(filepath.Join(root, dir, "pids.current"))
-	if err != nil {
-		return 0, err
-	}
-	return strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
+	return fscommon.GetCgroupParamInt(filepath.Join(root, dir), "pids.current")
 }

@@ -16,11 +16,13 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
 )
 
-// accountRef is the name under which a ServiceAccount stands among the secrets that opened an image. No secret can have it.
+// accountRef returns the name that represents a ServiceAccount in a pull record. It is not a valid Secret name, so the
+// two cannot collide.
 func accountRef(name string) string { return "serviceaccount:" + name }
 
-// filed are the credentials for an image in the node's file of logins. It is read at each pull, so that an edit counts.
-func (p *Puller) filed(image string) ([]credential, error) {
+// fileCredentials returns the credentials for an image from the node's Docker configuration file. The file is read on
+// every pull, so edits apply immediately.
+func (p *Puller) fileCredentials(image string) ([]credential, error) {
 	b, err := os.ReadFile(p.Logins)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -36,17 +38,17 @@ func (p *Puller) filed(image string) ([]credential, error) {
 	return found, err
 }
 
-// provided are the credentials that the node has for an image, in its file and from its providers, the most specific first.
-// What failed of these is in err, beside the others.
-func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (found []credential, err error) {
+// nodeCredentials returns the credentials for an image from the node's file and credential providers, most specific
+// first. Failed sources are reported in err, and the other credentials are still returned.
+func (p *Puller) nodeCredentials(ctx context.Context, image string, secrets Secrets) (found []credential, err error) {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
-		return nil, nil // credentials tells
+		return nil, nil // the function credentials reports the invalid reference
 	}
 	matches := func(server string) bool {
-		return covers(serverOf(server), reference.Domain(named), reference.Path(named))
+		return serverMatches(normalizeServer(server), reference.Domain(named), reference.Path(named))
 	}
-	found, err = p.filed(image)
+	found, err = p.fileCredentials(image)
 	errs := []error{err}
 	for _, provider := range p.Providers {
 		if !slices.ContainsFunc(provider.Patterns(), matches) {
@@ -60,7 +62,7 @@ func (p *Puller) provided(ctx context.Context, image string, secrets Secrets) (f
 			errs = append(errs, fmt.Errorf("credential provider %s: %w", provider.Name(), err))
 		}
 		for server, l := range logins.ByServer {
-			c := credential{auth: &runtimeapi.AuthConfig{Username: l.Username, Password: l.Password}, server: serverOf(server), provider: "credential provider " + provider.Name()}
+			c := credential{auth: &runtimeapi.AuthConfig{Username: l.Username, Password: l.Password}, server: normalizeServer(server), provider: "credential provider " + provider.Name()}
 			if sa := logins.For; sa != nil {
 				c.secret = secretRef{Namespace: sa.Namespace, Name: accountRef(sa.Name), UID: string(sa.UID), Hash: accountRef(string(sa.UID))}
 			}

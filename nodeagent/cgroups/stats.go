@@ -1,0 +1,248 @@
+package cgroups
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Figures holds the resource usage statistics of a cgroup and its descendants, in the same units for v1 and v2. Memory
+// is in bytes. Counters that the kernel lacks and limits that are not set are zero.
+type Figures struct {
+	At time.Time
+
+	CPU                         time.Duration
+	Memory, WorkingSet          uint64 // WorkingSet excludes inactive file pages
+	RSS, Cache, Mapped          uint64
+	Faults, MajorFaults         uint64
+	MemoryLimit                 uint64
+	Swap                        uint64
+	SwapLimit                   *uint64   // nil if unlimited
+	CPUPressure, MemoryPressure *Pressure // nil if the kernel has no PSI
+
+	// The remaining fields are set only by a full Read.
+	User, System, Throttled   time.Duration
+	Periods, ThrottledPeriods uint64
+	Shares, Quota, Period     uint64 // in the units of Limits
+	Peak, Reserved            uint64
+	LimitHits, OOMKills       uint64
+	Threads, ThreadLimit      uint64
+	Processes                 []int // PIDs in this cgroup, excluding descendants
+	Disks                     []DiskFigures
+	IOPressure                *Pressure
+}
+
+// Pressure is the pressure stall information (PSI) for one resource. See https://docs.kernel.org/accounting/psi.html.
+type Pressure struct{ Some, Full Stall }
+
+// Stall is the total stall time, and the percentage of time stalled over the last 10, 60 and 300 seconds.
+type Stall struct {
+	Total                time.Duration
+	Avg10, Avg60, Avg300 float64
+}
+
+// DiskFigures holds the I/O statistics for one block device.
+type DiskFigures struct {
+	Device                                 string // MAJOR:MINOR
+	Reads, Writes, ReadBytes, WrittenBytes uint64
+}
+
+// Read returns a cgroup's CPU and memory usage, or all statistics if full is set. The error wraps os.ErrNotExist if the
+// cgroup does not exist.
+//
+// docs/decisions/0032-cgroups-library.md explains why Read does not use opencontainers/cgroups.
+func (t Tree) Read(group string, full bool) (Figures, error) {
+	f := Figures{At: time.Now()}
+	unified := t.files(t.Unified, group)
+	f.CPUPressure, f.MemoryPressure = unified.pressure("cpu.pressure"), unified.pressure("memory.pressure")
+	if full {
+		f.IOPressure = unified.pressure("io.pressure")
+	}
+	memory := unified
+	if t.V1 == nil {
+		f.readV2(unified, full)
+	} else {
+		memory = t.files(t.V1["memory"], group)
+		f.readV1(func(controller string) cgroupDir { return t.files(t.V1[controller], group) }, full)
+	}
+	// Check for existence last, so that a cgroup removed during the read is not reported with zero counters.
+	if _, err := os.Stat(filepath.Join(string(memory), "memory.stat")); err != nil {
+		return Figures{}, fmt.Errorf("read cgroup %s: %w", group, err)
+	}
+	return f, nil
+}
+
+// CreationTime returns the approximate creation time of a cgroup, or zero if it does not exist.
+func (t Tree) Made(group string) time.Time {
+	root := t.Unified
+	if t.V1 != nil {
+		root = t.V1["memory"]
+	}
+	// The directory's own mtime changes whenever a child cgroup is created.
+	st, err := os.Stat(filepath.Join(root, group, "cgroup.procs"))
+	if err != nil {
+		return time.Time{}
+	}
+	return st.ModTime()
+}
+
+// readV2 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v2.html.
+func (f *Figures) readV2(g cgroupDir, full bool) {
+	cpu, mem := g.keyValues("cpu.stat"), g.keyValues("memory.stat")
+	micro := func(key string) time.Duration { return time.Duration(cpu[key]) * time.Microsecond }
+	f.CPU = micro("usage_usec")
+	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["anon"], mem["file"], mem["file_mapped"], mem["pgfault"], mem["pgmajfault"]
+	var counted bool
+	if f.Memory, counted = g.limit("memory.current"); !counted { // the root has no such file
+		f.Memory = f.RSS + f.Cache
+	}
+	f.WorkingSet = f.Memory - min(f.Memory, mem["inactive_file"])
+	f.MemoryLimit, f.Swap = g.number("memory.max"), g.number("memory.swap.current")
+	if n, ok := g.limit("memory.swap.max"); ok {
+		f.SwapLimit = &n
+	}
+	if !full {
+		return
+	}
+	f.User, f.System, f.Throttled = micro("user_usec"), micro("system_usec"), micro("throttled_usec")
+	f.Periods, f.ThrottledPeriods = cpu["nr_periods"], cpu["nr_throttled"]
+	if w := g.number("cpu.weight"); w > 0 {
+		f.Shares = minShares + (w-1)*(maxShares-minShares)/9999
+	}
+	quota, period, _ := strings.Cut(g.text("cpu.max"), " ")
+	f.Quota, f.Period = uintOrZero(quota), uintOrZero(period)
+	events := g.keyValues("memory.events")
+	f.Peak, f.Reserved, f.LimitHits, f.OOMKills = g.number("memory.peak"), g.number("memory.min"), events["max"], events["oom_kill"]
+	f.Threads, f.ThreadLimit, f.Processes = g.number("pids.current"), g.number("pids.max"), cgroupPIDs(string(g))
+	for l := range strings.Lines(g.text("io.stat")) {
+		device, values := parseNestedKeys(l)
+		if values["rios"] != "" {
+			f.Disks = append(f.Disks, DiskFigures{device, uintOrZero(values["rios"]), uintOrZero(values["wios"]), uintOrZero(values["rbytes"]), uintOrZero(values["wbytes"])})
+		}
+	}
+}
+
+// userTick is USER_HZ, which is 100 on every architecture that Linux exports it for.
+const userTick = time.Second / 100
+
+// readV1 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v1/.
+func (f *Figures) readV1(dirOf func(controller string) cgroupDir, full bool) {
+	cpuacct, memory := dirOf("cpuacct"), dirOf("memory")
+	mem := memory.keyValues("memory.stat")
+	f.CPU = time.Duration(cpuacct.number("cpuacct.usage"))
+	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["total_rss"], mem["total_cache"], mem["total_mapped_file"], mem["total_pgfault"], mem["total_pgmajfault"]
+	f.Memory = memory.number("memory.usage_in_bytes")
+	f.WorkingSet = f.Memory - min(f.Memory, mem["total_inactive_file"])
+	f.MemoryLimit, f.Swap = memory.number("memory.limit_in_bytes"), mem["total_swap"]
+	if memoryAndSwap, ok := memory.limit("memory.memsw.limit_in_bytes"); ok {
+		n := memoryAndSwap - min(memoryAndSwap, f.MemoryLimit)
+		f.SwapLimit = &n
+	}
+	if !full {
+		return
+	}
+	cpu, pids := dirOf("cpu"), dirOf("pids")
+	ticks, periods := cpuacct.keyValues("cpuacct.stat"), cpu.keyValues("cpu.stat")
+	f.User, f.System = time.Duration(ticks["user"])*userTick, time.Duration(ticks["system"])*userTick
+	f.Periods, f.ThrottledPeriods, f.Throttled = periods["nr_periods"], periods["nr_throttled"], time.Duration(periods["throttled_time"])
+	f.Shares, f.Quota, f.Period = cpu.number("cpu.shares"), cpu.number("cpu.cfs_quota_us"), cpu.number("cpu.cfs_period_us")
+	f.Peak, f.Reserved = memory.number("memory.max_usage_in_bytes"), memory.number("memory.soft_limit_in_bytes")
+	f.LimitHits, f.OOMKills = memory.number("memory.failcnt"), memory.keyValues("memory.oom_control")["oom_kill"]
+	f.Threads, f.ThreadLimit, f.Processes = pids.number("pids.current"), pids.number("pids.max"), cgroupPIDs(string(memory))
+	// Lines have the form "MAJOR:MINOR Read 12", so the keys consist of the device and the operation.
+	operations, size := dirOf("blkio").keyValues("blkio.throttle.io_serviced_recursive"), dirOf("blkio").keyValues("blkio.throttle.io_service_bytes_recursive")
+	for key, reads := range operations {
+		if d, ok := strings.CutSuffix(key, " Read"); ok {
+			f.Disks = append(f.Disks, DiskFigures{d, reads, operations[d+" Write"], size[key], size[d+" Write"]})
+		}
+	}
+	slices.SortFunc(f.Disks, func(a, b DiskFigures) int { return strings.Compare(a.Device, b.Device) })
+}
+
+// cgroupDir is a cgroup's directory in one hierarchy, or "" if that hierarchy is not mounted. Its methods treat
+// unreadable files as empty, because the set of files depends on the kernel.
+type cgroupDir string
+
+func (Tree) files(root, group string) cgroupDir {
+	if root == "" {
+		return ""
+	}
+	return cgroupDir(filepath.Join(root, group))
+}
+
+func (g cgroupDir) text(file string) string {
+	if g == "" {
+		return ""
+	}
+	b, _ := os.ReadFile(string(g) + "/" + file)
+	return strings.TrimSpace(string(b))
+}
+
+// limit reads a numeric file. It returns false for every spelling of unlimited: "max", -1 and the maximum value of
+// cgroup v1.
+func (g cgroupDir) limit(file string) (uint64, bool) {
+	n, err := strconv.ParseUint(g.text(file), 10, 64)
+	if err != nil || n >= 1<<62 {
+		return 0, false
+	}
+	return n, true
+}
+
+func (g cgroupDir) number(file string) uint64 {
+	n, _ := g.limit(file)
+	return n
+}
+
+// keyValues parses a file whose lines consist of a key and a number.
+func (g cgroupDir) keyValues(file string) map[string]uint64 {
+	out := map[string]uint64{}
+	for l := range strings.SplitSeq(g.text(file), "\n") {
+		if i := strings.LastIndexByte(l, ' '); i > 0 {
+			out[l[:i]] = uintOrZero(l[i+1:])
+		}
+	}
+	return out
+}
+
+func (g cgroupDir) pressure(file string) *Pressure { return ParsePressure(g.text(file)) }
+
+// ParsePressure parses a PSI file from a cgroup or /proc/pressure. It returns nil for empty input.
+func ParsePressure(text string) *Pressure {
+	if text == "" {
+		return nil
+	}
+	var p Pressure
+	for l := range strings.Lines(text) {
+		kind, values := parseNestedKeys(l)
+		share := func(key string) float64 { n, _ := strconv.ParseFloat(values[key], 64); return n }
+		s := Stall{time.Duration(uintOrZero(values["total"])) * time.Microsecond, share("avg10"), share("avg60"), share("avg300")}
+		switch kind {
+		case "some":
+			p.Some = s
+		case "full":
+			p.Full = s
+		}
+	}
+	return &p
+}
+
+// parseNestedKeys parses a line of the form "NAME KEY=VALUE KEY=VALUE…".
+func parseNestedKeys(line string) (name string, values map[string]string) {
+	name, rest, _ := strings.Cut(line, " ")
+	values = map[string]string{}
+	for f := range strings.FieldsSeq(rest) {
+		k, v, _ := strings.Cut(f, "=")
+		values[k] = v
+	}
+	return name, values
+}
+
+// uintOrZero parses a decimal number and returns 0 if s is not one.
+func uintOrZero(s string) uint64 {
+	n, _ := strconv.ParseUint(s, 10, 64)
+	return n
+}
