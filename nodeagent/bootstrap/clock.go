@@ -2,18 +2,16 @@ package bootstrap
 
 import "time"
 
-// jumpOver is how far the wall clock may go apart from the monotonic one between
-// two looks before it counts as set.
-const jumpOver = 30 * time.Second
+// jumpThreshold is how far the wall clock may diverge from the monotonic clock between two checks before it counts as a
+// jump.
+const jumpThreshold = 30 * time.Second
 
-// Jumps tells when somebody set the wall clock: it compares it with the
-// monotonic one, which nobody can set. The zero value is ready; it is not safe
-// for concurrent use.
+// ClockJumpDetector detects changes to the wall clock by comparing it with the monotonic clock. The zero value is ready
+// to use. It is not safe for concurrent use.
 type Jumps struct{ wall, mono time.Time }
 
-// Look returns by how much the wall clock, which shows now, was set since the
-// last look; 0 when it was not. A host that slept counts as one whose clock was
-// set forward.
+// Check takes the current wall clock time and returns how far the clock jumped since the last call, or 0. Resuming from
+// suspend counts as a forward jump.
 func (j *Jumps) Look(now time.Time) time.Duration {
 	wall, mono := now.Round(0), time.Now() // Round drops the monotonic reading
 	last := *j
@@ -21,8 +19,8 @@ func (j *Jumps) Look(now time.Time) time.Duration {
 	if last.mono.IsZero() {
 		return 0
 	}
-	if by := wall.Sub(last.wall) - mono.Sub(last.mono); by.Abs() > jumpOver {
-		return by
+	if jump := wall.Sub(last.wall) - mono.Sub(last.mono); jump.Abs() > jumpThreshold {
+		return jump
 	}
 	return 0
 }

@@ -198,7 +198,7 @@ func writeContainerdConfig(path string, conf []byte, isDefault func(path string,
 	case bytes.HasPrefix(old, []byte(configMark)):
 	case len(bytes.TrimSpace(old)) == 0 || isDefault(path, old):
 		if err := pki.WriteFile(path+".tripod-backup", old, 0o644); err != nil {
-			return false, fmt.Errorf("keep containerd's configuration: %w", err)
+			return false, fmt.Errorf("back up containerd's configuration: %w", err)
 		}
 	default:
 		return false, fmt.Errorf("%w: %s", ErrForeignConfig, path)

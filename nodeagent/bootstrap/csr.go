@@ -118,7 +118,7 @@ func request(ctx context.Context, client kubernetes.Interface, r certificateRequ
 		case apierrors.IsNotFound(err):
 			return nil, fmt.Errorf("certificate request %s was deleted before it was signed", obj.Name)
 		case apierrors.IsUnauthorized(err), apierrors.IsForbidden(err):
-			return nil, fmt.Errorf("look at certificate request %s: %w", obj.Name, err)
+			return nil, fmt.Errorf("get certificate request %s: %w", obj.Name, err)
 		}
 	}
 }

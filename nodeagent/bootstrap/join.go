@@ -129,7 +129,7 @@ func Join(ctx context.Context, o Options) error {
 		return errors.New("this host is a node of another cluster: remove it there with `noded reset` first")
 	}
 	if j.orphan != nil && j.orphan.CheckSignatureFrom(j.ca) != nil {
-		return fmt.Errorf("%s cannot be read, and %s may be of another cluster than this token: if it is not, join with --force, else run `noded reset` first", j.paths.CA(), j.paths.ClientCert())
+		return fmt.Errorf("%s cannot be read, and %s may belong to a different cluster than this token: if it is the same cluster, join with --force, otherwise run `noded reset` first", j.paths.CA(), j.paths.ClientCert())
 	}
 	if !resumed {
 		if err := j.enroll(ctx); err != nil {
@@ -137,7 +137,7 @@ func Join(ctx context.Context, o Options) error {
 		}
 	}
 	if err := (Joined{Node: j.NodeName, StateDir: j.Root}).Note(j.Config); err != nil {
-		j.say("it is not noted that this host is a node, so that noded will not tell when %s is not mounted: %s", j.Root, err)
+		j.say("cannot record that this host has joined, so noded will not report when %s is not mounted: %s", j.Root, err)
 	}
 	if err := j.configureContainerd(ctx); err != nil {
 		return err
@@ -182,27 +182,27 @@ func (j *joiner) joined() (bool, error) {
 	}
 	if caErr != nil {
 		j.orphan = pair.Leaf
-		j.say("%s cannot be read; asking the cluster anew", j.paths.CA())
+		j.say("%s cannot be read; fetching it from the cluster again", j.paths.CA())
 		return false, nil
 	}
 	if set, err := peers.Open(j.paths.Peers()); err != nil || len(set.Candidates()) == 0 {
-		j.say("%s has no peer of the cluster; asking the cluster anew", j.paths.Peers())
+		j.say("%s lists no peers; fetching them from the cluster again", j.paths.Peers())
 		return false, nil
 	}
-	j.say("already joined as node %s; seeing to the rest", name)
+	j.say("already joined as node %s; continuing with the remaining steps", name)
 	return true, nil
 }
 
 // stateless refuses to make a node anew of one whose disk may not be mounted: its volumes would be hidden below the new ones.
 func (j *joiner) stateless() error {
 	if j.Force {
-		return reachable(j.Root)
+		return checkReachable(j.Root)
 	}
-	if err := away(j.Root, j.Config); err != nil {
+	if err := misplacedStateError(j.Root, j.Config); err != nil {
 		return err
 	}
 	if j.Unit != "-" && j.Host.ServiceEnabled(j.Unit) { // as join leaves it, and the first release noted nothing else
-		j.say("%s is enabled here, and %s has no node's state. If this host is a node already, a disk is not mounted there: mount it, and run `systemctl restart noded`", j.Unit, j.Root)
+		j.say("%s is enabled on this host, but %s contains no node state. If this host is already a node, a disk is not mounted there: mount it, and run `systemctl restart noded`", j.Unit, j.Root)
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func (j *joiner) preflight(ctx context.Context) error {
 	if j.Unit == "-" || !j.Host.ServiceActive(ctx, j.Unit) {
 		for _, a := range []string{j.APIAddress, j.HealthAddress} {
 			if err := j.Host.PortFree(a); err != nil {
-				return fmt.Errorf("the node's API needs TCP %s: %w: find what has it with `ss -ltnp` and stop it", a, err)
+				return fmt.Errorf("the node's API needs TCP %s: %w: find the process that uses the port with `ss -ltnp` and stop it", a, err)
 			}
 		}
 	}
@@ -312,8 +312,8 @@ func (j *joiner) renew(ctx context.Context, what certificateRequest) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	if name, err := NodeName(own); err != nil || name != j.NodeName || stateOf(own, time.Now()) != valid {
-		return nil, errors.New("this host has no certificate of that node")
+	if name, err := NodeName(own); err != nil || name != j.NodeName || validityAt(own, time.Now()) != certValid {
+		return nil, errors.New("this host has no certificate for that node")
 	}
 	node, err := j.clientset(own)
 	if err != nil {
@@ -353,8 +353,8 @@ func (j *joiner) enroll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if now := time.Now(); stateOf(cert, now) != valid {
-		return fmt.Errorf("the cluster signed a certificate from %s to %s, and here it is %s: the clock of the peer that leads is wrong: set it (`timedatectl`, and see `controld status`) and run the same command again",
+	if now := time.Now(); validityAt(cert, now) != certValid {
+		return fmt.Errorf("the cluster signed a certificate valid from %s to %s, but the local time is %s: the leader's clock is wrong: set it (`timedatectl`, and see `controld status`) and run the same command again",
 			cert.Leaf.NotBefore.Format(time.DateTime), cert.Leaf.NotAfter.Format(time.DateTime), now.UTC().Format(time.DateTime+" MST"))
 	}
 	node, err := j.clientset(cert)
@@ -380,7 +380,7 @@ func (j *joiner) enroll(ctx context.Context) error {
 	caPEM := pki.EncodeCert(j.ca.Raw)
 	if t, err := AskTrust(ctx, node.CoreV1().RESTClient()); err == nil {
 		// In a cluster that replaces its authorities, peers may have certificates of either.
-		if _, err := authorities(t); err == nil {
+		if _, err := parseCABundle(t); err == nil {
 			caPEM = []byte(t.Bundle)
 		}
 	}
@@ -424,7 +424,7 @@ func nameFree(ctx context.Context, c kubernetes.Interface, name, machineID strin
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("see whether the name %s is free: %w", name, err)
+		return fmt.Errorf("check whether the name %s is free: %w", name, err)
 	}
 	if machineID != "" && n.Status.NodeInfo.MachineID == machineID {
 		return nil // this very host, joining again
@@ -438,10 +438,10 @@ func nameFree(ctx context.Context, c kubernetes.Interface, name, machineID strin
 			valid = time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second
 		}
 		if age := now.Sub(lease.Spec.RenewTime.Time); age < valid {
-			alive = fmt.Sprintf("it was heard of %s ago", max(age, 0).Round(time.Second))
+			alive = fmt.Sprintf("its last heartbeat was %s ago", max(age, 0).Round(time.Second))
 		}
 	case err != nil && !apierrors.IsNotFound(err):
-		return fmt.Errorf("see whether node %s is alive: %w", name, err)
+		return fmt.Errorf("check whether node %s is alive: %w", name, err)
 	}
 	if alive == "" {
 		for _, cond := range n.Status.Conditions {
@@ -497,14 +497,14 @@ func (j *joiner) configureContainerd(ctx context.Context) error {
 	}
 	changed, err := writeContainerdConfig(j.ContainerdConfig, conf, j.Host.PackageDefault)
 	if errors.Is(err, ErrForeignConfig) {
-		j.say("leaving %s as it is, since you changed it; see that it has these values:\n%s", j.ContainerdConfig, settingsOf(conf))
+		j.say("leaving %s as it is, since you changed it; make sure that it has these values:\n%s", j.ContainerdConfig, settingsOf(conf))
 	} else if err != nil {
 		return err
 	}
 	if changed {
 		j.say("restarting containerd with noded's configuration")
 		if err := j.Host.Systemctl(ctx, "restart", "containerd.service"); err != nil {
-			return fmt.Errorf("restart containerd: %w: see `journalctl -u containerd`; its configuration before is in %s.tripod-backup", err, j.ContainerdConfig)
+			return fmt.Errorf("restart containerd: %w: see `journalctl -u containerd`; its previous configuration is in %s.tripod-backup", err, j.ContainerdConfig)
 		}
 	}
 	return j.await(ctx, 30*time.Second, "containerd to answer on "+j.CRIEndpoint, func(ctx context.Context) (bool, string, error) {
@@ -531,7 +531,7 @@ func (j *joiner) start(ctx context.Context) error {
 		verbs = [][]string{{"enable", j.Unit}}
 		r, err := j.running(ctx)
 		if err == nil && len(r.Changed) > 0 {
-			j.say("noded runs with another configuration (%s): restarting it; its pods live on", strings.Join(r.Changed, ", "))
+			j.say("noded runs with another configuration (%s): restarting it; its pods keep running", strings.Join(r.Changed, ", "))
 		}
 		if j.fresh || len(r.Changed) > 0 {
 			verbs = append(verbs, []string{"restart", j.Unit})
@@ -562,7 +562,7 @@ func (j *joiner) start(ctx context.Context) error {
 		return false, "registered, no status yet", nil
 	})
 	if err != nil {
-		return fmt.Errorf("%w: see `journalctl -u noded -n 30` and `noded status`; the host is joined, and the same command goes on from here", err)
+		return fmt.Errorf("%w: see `journalctl -u noded -n 30` and `noded status`; the host has joined, so run the same command again to continue", err)
 	}
 	j.say("node %s is Ready", j.NodeName)
 	return nil

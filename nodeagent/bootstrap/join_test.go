@@ -135,7 +135,7 @@ func TestJoinRefusesAndRecovers(t *testing.T) {
 			s.api.offset = 0
 			s.o.Server = s.api.addr()
 		}, []string{"clocks differ by", "timedatectl"}},
-		"the leader's clock ahead": {func(s *site) { s.api.signerAhead = 48 * time.Hour }, func(s *site) { s.api.signerAhead = 0 }, []string{"the peer that leads", "timedatectl"}},
+		"the leader's clock ahead": {func(s *site) { s.api.signerAhead = 48 * time.Hour }, func(s *site) { s.api.signerAhead = 0 }, []string{"the leader's clock", "timedatectl"}},
 		"denied":                   {func(s *site) { s.api.deny = "no more nodes" }, func(s *site) { s.api.deny = "" }, []string{"refused", "no more nodes"}},
 		"name of a living host": {func(s *site) {
 			s.api.node = &v1.Node{Status: v1.NodeStatus{NodeInfo: v1.NodeSystemInfo{MachineID: "m2"}, Addresses: []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: "192.0.2.7"}}}}

@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// The state directory of a node may be on a disk that is not mounted at boot. It is no new host then.
-func TestANodeWhoseStateIsAwayIsNoNewHost(t *testing.T) {
+// A node whose state disk was not mounted at boot must not be treated as a new host.
+func TestJoin_UnmountedStateDir(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		brk    func(t *testing.T, s *site)
-		advice []string // of noded, its status, and of join
+		setup  func(t *testing.T, s *site)
+		advice []string // expected in the errors of noded, noded status and noded join
 	}{
 		"an empty mount point": {func(t *testing.T, s *site) {
 			must(t, os.Mkdir(s.o.Root, 0o700))
@@ -32,28 +32,28 @@ func TestANodeWhoseStateIsAwayIsNoNewHost(t *testing.T) {
 			s.o.Config = t.TempDir()
 			must(t, s.join(t))
 			must(t, os.Rename(s.o.Root, filepath.Join(s.dir, "away")))
-			tc.brk(t, s)
-			there := func() int {
+			tc.setup(t, s)
+			countFiles := func() int {
 				left, err := filepath.Glob(filepath.Join(s.dir, "*", "*"))
 				must(t, err)
 				return len(left)
 			}
-			before := there()
-			for who, err := range map[string]error{"noded": Stateless(s.o.Root, s.o.Config), "join": s.join(t)} {
+			before := countFiles()
+			for command, err := range map[string]error{"noded": Stateless(s.o.Root, s.o.Config), "join": s.join(t)} {
 				if err == nil {
-					t.Fatalf("%s takes it for a new host", who)
+					t.Fatalf("%s: got no error, want one about the missing state", command)
 				}
 				for _, w := range tc.advice {
 					if !strings.Contains(err.Error(), w) {
-						t.Errorf("%s does not say %q: %v", who, w, err)
+						t.Errorf("%s does not say %q: %v", command, w, err)
 					}
 				}
 				if strings.Contains(err.Error(), "run `noded join TOKEN@HOST`") {
-					t.Errorf("%s leads astray: %v", who, err)
+					t.Errorf("%s wrongly suggests a plain join: %v", command, err)
 				}
 			}
-			if there() != before {
-				t.Error("a refused join made something")
+			if countFiles() != before {
+				t.Error("the rejected join created files")
 			}
 			s.o.Force = true
 			if err := s.join(t); (err != nil) != strings.Contains(name, "link") {
@@ -63,20 +63,20 @@ func TestANodeWhoseStateIsAwayIsNoNewHost(t *testing.T) {
 	}
 }
 
-// The first release noted nothing but that noded starts with the host.
-func TestJoinTellsThatADiskMayBeMissing(t *testing.T) {
+// On a host that joined with the first release, the enabled noded unit is the only sign of the join.
+func TestJoin_WarnsOfUnmountedDisk(t *testing.T) {
 	t.Parallel()
 	for _, enabled := range []bool{false, true} {
 		s := newSite(t)
 		s.host.enabled = enabled
 		must(t, s.join(t))
-		if said := strings.Contains(s.out.String(), "a disk is not mounted there"); said != enabled {
+		if warned := strings.Contains(s.out.String(), "a disk is not mounted there"); warned != enabled {
 			t.Errorf("enabled before: %v, said:\n%s", enabled, s.out.String())
 		}
 	}
 }
 
-func TestAHostThatLeftMayJoinAgain(t *testing.T) {
+func TestJoin_AfterLeave(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.o.Config = t.TempDir()

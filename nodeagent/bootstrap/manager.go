@@ -61,7 +61,7 @@ type ManagerConfig struct {
 // there; a serving certificate is asked for by Run.
 func NewManager(c ManagerConfig) (*Manager, error) {
 	m := &Manager{path: c.Path, node: c.Node, signer: certificatesv1.KubeAPIServerClientKubeletSignerName,
-		names: c.Names, ready: c.Ready, change: c.Changed, log: c.Logger, now: time.Now, every: lookEvery}
+		names: c.Names, ready: c.Ready, change: c.Changed, log: c.Logger, now: time.Now, every: checkInterval}
 	if m.issuer = c.Issuer; m.issuer == nil {
 		m.issuer = func() *x509.Certificate { return nil }
 	}
@@ -71,7 +71,7 @@ func NewManager(c ManagerConfig) (*Manager, error) {
 	if c.Names != nil {
 		m.signer = certificatesv1.KubeletServingSignerName
 	}
-	m.seen = fileStamp(c.Path)
+	m.loadedVersion = statVersion(c.Path)
 	pair, err := LoadPair(c.Path)
 	switch {
 	case err == nil:
@@ -82,7 +82,7 @@ func NewManager(c ManagerConfig) (*Manager, error) {
 		}
 		return nil, err
 	case !errors.Is(err, fs.ErrNotExist):
-		m.log.Warn("serving certificate is unreadable, a new one is asked for", "err", err)
+		m.log.Warn("serving certificate is unreadable; requesting a new one", "err", err)
 	}
 	return m, nil
 }

@@ -128,13 +128,13 @@ func TestServingCertificateFollowsTheNodesAddresses(t *testing.T) {
 	if err != nil || c.Leaf.VerifyHostname("192.0.2.1") != nil || c.Leaf.VerifyHostname("n1") != nil {
 		t.Fatalf("certificate for %v %v, %v", c.Leaf.DNSNames, c.Leaf.IPAddresses, err)
 	}
-	if m.due() {
+	if m.needsRenewal() {
 		t.Error("a fresh certificate is due")
 	}
 	mu.Lock()
 	ips = append(ips, netip.MustParseAddr("192.0.2.2"))
 	mu.Unlock()
-	if !m.due() {
+	if !m.needsRenewal() {
 		t.Error("a new address does not make it due")
 	}
 	// A restart finds it again.

@@ -16,16 +16,16 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// ErrUntold says that the peer which was asked is of the first release, which tells no networks.
-var ErrUntold = errors.New("the peer does not tell the cluster's networks")
+// ErrNetworksUnsupported means that the peer runs the first release, which does not serve the cluster's networks.
+var ErrUntold = errors.New("the peer does not serve the cluster's networks")
 
-// AskNetworks asks the cluster for its networks, as a node.
+// AskNetworks fetches the cluster's pod and Service CIDRs with a node's client.
 func AskNetworks(ctx context.Context, c rest.Interface) (networks.Networks, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	b, err := c.Get().AbsPath(networks.Path).DoRaw(ctx)
 	if apierrors.IsForbidden(err) {
-		if first, unknown := PeerIsFirstRelease(ctx, c); unknown == nil && !first {
+		if first, versionErr := PeerIsFirstRelease(ctx, c); versionErr == nil && !first {
 			return networks.Networks{}, fmt.Errorf("ask for the cluster's networks: %w: check the ClusterRole and ClusterRoleBinding tripod:node-networks", err)
 		}
 	}
@@ -35,16 +35,17 @@ func AskNetworks(ctx context.Context, c rest.Interface) (networks.Networks, erro
 	return decodeNetworks("ask for the cluster's networks", b, err)
 }
 
-// Networks holds the cluster's networks as they were told last, for a start while no peer answers.
+// Networks returns the path of the file that caches the cluster's networks, so that noded can start while no peer is
+// reachable.
 func (p Paths) Networks() string { return filepath.Join(p.Root, "networks.json") }
 
-// LoadNetworks reads them. Where the node was never told: fs.ErrNotExist.
+// LoadNetworks reads the cached networks. The error wraps fs.ErrNotExist if they were never saved.
 func (p Paths) LoadNetworks() (networks.Networks, error) {
 	b, err := os.ReadFile(p.Networks())
 	return decodeNetworks("read "+p.Networks(), b, err)
 }
 
-// KeepNetworks writes them.
+// SaveNetworks writes the cluster's networks to the cache file.
 func (p Paths) KeepNetworks(n networks.Networks) error {
 	b, err := json.Marshal(n)
 	if err != nil {

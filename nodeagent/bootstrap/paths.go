@@ -38,7 +38,7 @@ func (p Paths) ServingCert() string { return filepath.Join(p.Root, "pki", "servi
 func (p Paths) Peers() string { return filepath.Join(p.Root, "peers.json") }
 
 // joinAgain is what to do about a file of a joined node that is damaged. Its pods live on.
-const joinAgain = "run `noded join TOKEN@HOST` with a fresh line from `controld token --role node`"
+const joinAgain = "run `noded join TOKEN@HOST` with a new token from `controld token --role node`"
 
 // LoadClient reads the node's own certificate. Where there is none the host has not joined: fs.ErrNotExist.
 func (p Paths) LoadClient() (*tls.Certificate, error) {
@@ -105,7 +105,7 @@ func NodeName(c *tls.Certificate) (string, error) {
 	}
 	n, ok := strings.CutPrefix(c.Leaf.Subject.CommonName, UserPrefix)
 	if !ok || n == "" {
-		return "", fmt.Errorf("client certificate of %q is no node's: run noded join again with --force", c.Leaf.Subject.CommonName)
+		return "", fmt.Errorf("client certificate of %q is not a node certificate: run noded join again with --force", c.Leaf.Subject.CommonName)
 	}
 	return n, nil
 }

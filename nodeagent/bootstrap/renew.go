@@ -12,131 +12,131 @@ import (
 )
 
 const (
-	// lookEvery is how often the certificate, its file and the clock are looked
-	// at. Nothing waits for a time of the wall clock: that may be set meanwhile.
-	lookEvery = 10 * time.Second
+	// checkInterval is how often the certificate, its file and the clock are checked. Polling is used instead of a
+	// timer because the wall clock can jump.
+	checkInterval = 10 * time.Second
 	// requestTimeout bounds one certificate request; after it a new one is made.
 	requestTimeout = 5 * time.Minute
 	minBackoff     = 5 * time.Second
 	maxBackoff     = 5 * time.Minute
-	// sameAgain is the pause after a certificate that is of another time than
-	// this host's clock: the next would be no better.
-	sameAgain = time.Hour
-	// soon is how long a certificate may be waited for that is not valid yet.
-	soon = 24 * time.Hour
+	// clockSkewRetry is the delay after receiving a certificate that this host's clock already considers due for
+	// renewal. An immediate retry would give the same result.
+	clockSkewRetry = time.Hour
+	// maxPendingWait is the longest time to wait for a pending certificate to become valid.
+	maxPendingWait = 24 * time.Hour
 )
 
-// renewal is what Run remembers. Pauses are measured by the monotonic clock.
+// renewal is the state of the Run loop. Delays use the monotonic clock.
 type renewal struct {
-	jumps  Jumps
-	jitter float64
-	asked  time.Time     // when the last request ended
-	pause  time.Duration // until the next one
-	next   *signed       // got, and not valid yet while the one in use is
-	seen   stamp         // of the file as it was last read or written
-	said   time.Time     // when it was last said that the certificate has ended
+	jumps          Jumps
+	jitter         float64
+	lastRequest    time.Time     // when the last request ended
+	retryDelay     time.Duration // delay until the next request
+	pending        *issuedCert   // issued but not yet valid, while the current certificate still is
+	loadedVersion  fileVersion   // the certificate file when it was last read or written
+	expiryLoggedAt time.Time     // when the expiry of the certificate was last logged
 }
 
-// signed is a certificate with the PEM that its file is to hold.
-type signed struct {
+// issuedCert is a certificate with the PEM content for its file.
+type issuedCert struct {
 	*tls.Certificate
 	pem []byte
 }
 
-// state is what a clock says of a certificate.
-type state int
+// validity is the state of a certificate at a given time, ordered from worst to best.
+type validity int
 
 const (
-	ended state = iota
-	notYet
-	valid
+	certExpired validity = iota
+	certNotYetValid
+	certValid
 )
 
-func stateOf(c *tls.Certificate, now time.Time) state {
+func validityAt(c *tls.Certificate, now time.Time) validity {
 	switch {
 	case c == nil || now.After(c.Leaf.NotAfter):
-		return ended
+		return certExpired
 	case now.Before(c.Leaf.NotBefore):
-		return notYet
+		return certNotYetValid
 	}
-	return valid
+	return certValid
 }
 
-// better tells whether to use c in place of cur. A certificate that is valid is
-// never given up for one that is not: the clock that is wrong may be the
-// cluster's or this host's, and both may be set right any minute.
-func better(c, cur *tls.Certificate, now time.Time) bool {
-	a, b := stateOf(c, now), stateOf(cur, now)
+// shouldReplace reports whether to use c instead of cur. A valid certificate is never replaced by an invalid one,
+// because either the cluster's or this host's clock may be wrong and may be corrected at any time.
+func shouldReplace(c, cur *tls.Certificate, now time.Time) bool {
+	a, b := validityAt(c, now), validityAt(cur, now)
 	switch {
 	case cur == nil || a > b:
 		return true
 	case a < b:
 		return false
-	case a == notYet:
+	case a == certNotYetValid:
 		return c.Leaf.NotBefore.Before(cur.Leaf.NotBefore)
-	case a == ended:
+	case a == certExpired:
 		return c.Leaf.NotAfter.After(cur.Leaf.NotAfter)
 	}
 	return true
 }
 
-// renewAt is when a certificate is to be replaced: at 70 to 80 % of its life,
-// not at the same moment on every node.
+// renewAt returns when to renew a certificate: at 70 to 80% of its lifetime, with jitter so that nodes do not renew
+// together.
 func renewAt(notBefore, notAfter time.Time, jitter float64) time.Time {
 	life := notAfter.Sub(notBefore)
 	return notBefore.Add(time.Duration(float64(life) * (0.7 + 0.1*jitter)))
 }
 
-// Run keeps the certificate until ctx ends: renews it in time, and takes up one
-// that `noded join` wrote. client is asked to sign.
+// Run renews the certificate through client before it expires, and reloads it when `noded join` rewrites the file. It
+// returns when ctx is done.
 func (m *Manager) Run(ctx context.Context, client kubernetes.Interface) {
 	m.jitter = rand.Float64()
 	for {
-		m.look(ctx, client)
+		m.reconcile(ctx, client)
 		if !sleep(ctx, m.every) {
 			return
 		}
 	}
 }
 
-// look does what is due now.
-func (m *Manager) look(ctx context.Context, client kubernetes.Interface) {
+// reconcile reloads the certificate and renews it if it is due.
+func (m *Manager) reconcile(ctx context.Context, client kubernetes.Interface) {
 	if by := m.jumps.Look(m.now()); by != 0 {
-		m.log.Info("the clock of this host was set: looking at the certificate again", "signer", m.signer, "by", by.Round(time.Second))
-		m.pause, m.said = 0, time.Time{}
+		m.log.Info("the host's clock jumped; checking the certificate again", "signer", m.signer, "by", by.Round(time.Second))
+		m.retryDelay, m.expiryLoggedAt = 0, time.Time{}
 	}
-	m.reread()
-	m.takeNext()
-	if !m.due() {
-		m.pause = 0
+	m.reload()
+	m.activatePending()
+	if !m.needsRenewal() {
+		m.retryDelay = 0
 		return
 	}
-	if m.pause > 0 && time.Since(m.asked) < m.pause {
+	if m.retryDelay > 0 && time.Since(m.lastRequest) < m.retryDelay {
 		return
 	}
 	err := m.renew(ctx, client)
-	m.asked = time.Now()
+	m.lastRequest = time.Now()
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		m.pause = min(max(2*m.pause, minBackoff), maxBackoff)
+		m.retryDelay = min(max(2*m.retryDelay, minBackoff), maxBackoff)
 		m.Failures.Add(1)
-		m.complain(ctx, err)
-	case m.superseded():
-		m.pause = trustRetry // the peer that leads has not taken up the new authority yet
-	case m.due():
-		m.pause = sameAgain
-		if c, err := m.Certificate(); m.names != nil && err == nil && stateOf(c, m.now()) == notYet {
-			// Perhaps nobody takes it. (A client's was taken just now.)
-			m.pause = maxBackoff
+		m.logRenewalError(ctx, err)
+	case m.issuerChanged():
+		m.retryDelay = trustRetry // the leader has not loaded the new CA yet
+	case m.needsRenewal():
+		m.retryDelay = clockSkewRetry
+		if c, err := m.Certificate(); m.names != nil && err == nil && validityAt(c, m.now()) == certNotYetValid {
+			// Clients may be rejecting this serving certificate, so retry sooner. A client certificate is known to
+			// work, because it authenticated this request.
+			m.retryDelay = maxBackoff
 		}
-		m.log.Warn("the certificate that the cluster has just signed is of another time than this host's clock: one of the clocks is wrong, see `timedatectl` here and on the peers",
-			"signer", m.signer, "now", m.now().UTC().Format(time.RFC3339), "retryIn", m.pause)
+		m.log.Warn("the validity period of the new certificate does not match this host's clock: one of the clocks is wrong, see `timedatectl` here and on the peers",
+			"signer", m.signer, "now", m.now().UTC().Format(time.RFC3339), "retryIn", m.retryDelay)
 	}
 }
 
-// due tells whether a new certificate is needed.
-func (m *Manager) due() bool {
+// needsRenewal reports whether a new certificate is needed.
+func (m *Manager) needsRenewal() bool {
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
@@ -144,17 +144,16 @@ func (m *Manager) due() bool {
 	switch {
 	case cur == nil || !m.covers(cur):
 		return true
-	case stateOf(cur, now) != valid || m.superseded():
+	case validityAt(cur, now) != certValid || m.issuerChanged():
 		return true
-	case m.next != nil && m.next.Leaf.NotBefore.Sub(now) < soon:
+	case m.pending != nil && m.pending.Leaf.NotBefore.Sub(now) < maxPendingWait:
 		return false
 	}
 	return !now.Before(renewAt(cur.Leaf.NotBefore, cur.Leaf.NotAfter, m.jitter))
 }
 
-// superseded tells whether another authority signs now than that which signed the
-// certificate in use.
-func (m *Manager) superseded() bool {
+// issuerChanged reports whether the certificate in use was signed by a CA other than the current signing CA.
+func (m *Manager) issuerChanged() bool {
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
@@ -162,65 +161,63 @@ func (m *Manager) superseded() bool {
 	return cur != nil && ca != nil && cur.Leaf.CheckSignatureFrom(ca) != nil
 }
 
-// complain says why the certificate is not renewed; of one that has ended, once
-// an hour.
-func (m *Manager) complain(ctx context.Context, err error) {
+// logRenewalError logs why renewal failed. For an expired certificate, it logs at most once an hour.
+func (m *Manager) logRenewalError(ctx context.Context, err error) {
 	exp := m.Expiry()
 	if exp.IsZero() || !m.now().After(exp) {
-		m.log.Log(ctx, slog.LevelWarn, "certificate not renewed", "signer", m.signer, "expires", exp, "retryIn", m.pause, "err", err)
+		m.log.Log(ctx, slog.LevelWarn, "certificate not renewed", "signer", m.signer, "expires", exp, "retryIn", m.retryDelay, "err", err)
 		return
 	}
-	if !m.said.IsZero() && time.Since(m.said) < time.Hour {
+	if !m.expiryLoggedAt.IsZero() && time.Since(m.expiryLoggedAt) < time.Hour {
 		return
 	}
-	m.said = time.Now()
-	msg := "the certificate has ended and is not renewed"
+	m.expiryLoggedAt = time.Now()
+	msg := "the certificate has expired and cannot be renewed"
 	if m.names == nil {
-		msg = "the node's certificate has ended, so it can no longer ask for one by itself: if this host's clock is right, run `noded join TOKEN@HOST` with a new line from `controld token --role node`"
+		msg = "the node's certificate has expired, so it cannot be renewed automatically: if this host's clock is right, run `noded join TOKEN@HOST` with a new token from `controld token --role node`"
 	}
 	m.log.Error(msg, "signer", m.signer, "ended", exp, "now", m.now().UTC().Format(time.RFC3339), "err", err)
 }
 
-// reread takes up a certificate that somebody else wrote: `noded join`, after the
-// one in use had ended.
-func (m *Manager) reread() {
-	s := fileStamp(m.path)
-	if s == m.seen || s == (stamp{}) {
+// reload loads a certificate that another process wrote, such as `noded join` after the previous certificate expired.
+func (m *Manager) reload() {
+	s := statVersion(m.path)
+	if s == m.loadedVersion || s == (fileVersion{}) {
 		return
 	}
-	m.seen = s
+	m.loadedVersion = s
 	c, err := LoadPair(m.path)
 	if err != nil {
-		m.log.Warn("the file of the certificate changed and cannot be read; the one before stays in use", "err", err)
+		m.log.Warn("the certificate file changed and cannot be read; keeping the previous certificate", "err", err)
 		return
 	}
 	if n, err := NodeName(c); err != nil || n != m.node {
-		m.log.Warn("the file of the certificate has another node's now; the one before stays in use until noded is restarted", "path", m.path, "node", n)
+		m.log.Warn("the certificate file now belongs to another node; keeping the previous certificate until noded restarts", "path", m.path, "node", n)
 		return
 	}
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
-	if cur != nil && (cur.Leaf.Equal(c.Leaf) || !better(c, cur, m.now())) {
+	if cur != nil && (cur.Leaf.Equal(c.Leaf) || !shouldReplace(c, cur, m.now())) {
 		return
 	}
 	m.use(c)
-	m.log.Info("took up another certificate", "signer", m.signer, "path", m.path, "expires", c.Leaf.NotAfter)
+	m.log.Info("reloaded the certificate", "signer", m.signer, "path", m.path, "expires", c.Leaf.NotAfter)
 }
 
-// takeNext uses the certificate that was not valid yet once it is.
-func (m *Manager) takeNext() {
-	if m.next == nil {
+// activatePending switches to the pending certificate once it is valid.
+func (m *Manager) activatePending() {
+	if m.pending == nil {
 		return
 	}
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
-	if !better(m.next.Certificate, cur, m.now()) {
+	if !shouldReplace(m.pending.Certificate, cur, m.now()) {
 		return
 	}
-	if err := m.keep(m.next); err != nil {
-		m.log.Warn("certificate not kept, will try again", "signer", m.signer, "err", err)
+	if err := m.saveAndUse(m.pending); err != nil {
+		m.log.Warn("cannot save the certificate; retrying", "signer", m.signer, "err", err)
 	}
 }
 
@@ -251,26 +248,26 @@ func (m *Manager) renew(ctx context.Context, client kubernetes.Interface) error 
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
-	if cur != nil && m.covers(cur) && !better(c, cur, m.now()) {
-		if m.next == nil || c.Leaf.NotBefore.Before(m.next.Leaf.NotBefore) {
-			m.next = &signed{c, pair}
+	if cur != nil && m.covers(cur) && !shouldReplace(c, cur, m.now()) {
+		if m.pending == nil || c.Leaf.NotBefore.Before(m.pending.Leaf.NotBefore) {
+			m.pending = &issuedCert{c, pair}
 		}
-		m.log.Warn("the new certificate is not valid by this host's clock, the one before stays in use", "signer", m.signer, "from", c.Leaf.NotBefore, "until", c.Leaf.NotAfter)
+		m.log.Warn("the new certificate is not valid by this host's clock; keeping the previous certificate", "signer", m.signer, "from", c.Leaf.NotBefore, "until", c.Leaf.NotAfter)
 		return nil
 	}
-	if err := m.keep(&signed{c, pair}); err != nil {
+	if err := m.saveAndUse(&issuedCert{c, pair}); err != nil {
 		return err
 	}
 	m.log.Info("certificate renewed", "signer", m.signer, "expires", c.Leaf.NotAfter)
 	return nil
 }
 
-// keep writes the certificate and uses it.
-func (m *Manager) keep(s *signed) error {
+// saveAndUse writes the certificate to disk and starts using it.
+func (m *Manager) saveAndUse(s *issuedCert) error {
 	if err := writePair(m.path, s.pem); err != nil {
 		return err
 	}
-	m.seen = fileStamp(m.path)
+	m.loadedVersion = statVersion(m.path)
 	m.use(s.Certificate)
 	return nil
 }
@@ -279,24 +276,24 @@ func (m *Manager) use(c *tls.Certificate) {
 	m.mu.Lock()
 	m.cur = c
 	m.mu.Unlock()
-	m.next, m.jitter = nil, rand.Float64()
+	m.pending, m.jitter = nil, rand.Float64()
 	if m.change != nil {
 		m.change()
 	}
 }
 
-// stamp tells whether a file was written since; the zero value is no file.
-type stamp struct {
-	at   time.Time
-	size int64
+// fileVersion is used to detect changes to a file. The zero value means that the file does not exist.
+type fileVersion struct {
+	modTime time.Time
+	size    int64
 }
 
-func fileStamp(path string) stamp {
+func statVersion(path string) fileVersion {
 	fi, err := os.Stat(path)
 	if err != nil {
-		return stamp{}
+		return fileVersion{}
 	}
-	return stamp{fi.ModTime(), fi.Size()}
+	return fileVersion{fi.ModTime(), fi.Size()}
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {

@@ -28,41 +28,41 @@ import (
 
 const day = 24 * time.Hour
 
-// clocks is a node and a cluster, each with a clock of its own. It runs in a
-// synctest bubble, where years pass at once; the bubble's time is the true one.
-type clocks struct {
-	mu          sync.Mutex
-	here, there time.Duration // how far the clock of the node and of the signer are ahead
-	refuse      error
-	ca          *pki.Authority
-	client      *fake.Clientset
-	asked       int
-	m           *Manager
+// skewFixture is a node and a signer with separate clocks. It runs in a synctest bubble, whose time counts as the true
+// time.
+type skewFixture struct {
+	mu                       sync.Mutex
+	nodeOffset, signerOffset time.Duration // how far the node's and the signer's clocks are ahead
+	signErr                  error
+	ca                       *pki.Authority
+	client                   *fake.Clientset
+	requestCount             int
+	m                        *Manager
 }
 
-func (c *clocks) set(f func()) {
+func (c *skewFixture) set(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f()
 }
 
-func (c *clocks) requests() int {
+func (c *skewFixture) requests() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.asked
+	return c.requestCount
 }
 
-func (c *clocks) now() time.Time {
+func (c *skewFixture) now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Now().Add(c.here)
+	return time.Now().Add(c.nodeOffset)
 }
 
-// newClocks makes a manager of a certificate that was signed so long ago;
-// serving: of one that is still to be signed.
-func newClocks(t *testing.T, serving bool, age time.Duration) *clocks {
+// newSkewFixture creates a Manager with a client certificate of the given age or, if serving is true, with a serving
+// certificate that is not issued yet.
+func newSkewFixture(t *testing.T, serving bool, age time.Duration) *skewFixture {
 	t.Helper()
-	c := &clocks{client: fake.NewClientset()}
+	c := &skewFixture{client: fake.NewClientset()}
 	var err error
 	if c.ca, err = pki.NewAuthority("tripod-ca", time.Now().Add(-age)); err != nil {
 		t.Fatal(err)
@@ -70,19 +70,19 @@ func newClocks(t *testing.T, serving bool, age time.Duration) *clocks {
 	c.client.PrependReactor("create", "certificatesigningrequests", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.asked++
-		if c.refuse != nil {
-			return true, nil, c.refuse
+		c.requestCount++
+		if c.signErr != nil {
+			return true, nil, c.signErr
 		}
 		csr := a.(clienttesting.CreateAction).GetObject().(*certificatesv1.CertificateSigningRequest).DeepCopy()
-		csr.Name = fmt.Sprintf("csr-%d", c.asked)
+		csr.Name = fmt.Sprintf("csr-%d", c.requestCount)
 		block, _ := pem.Decode(csr.Spec.Request)
 		req, err := x509.ParseCertificateRequest(block.Bytes)
 		if err != nil {
 			return true, nil, err
 		}
-		at := time.Now().Add(c.there)
-		der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(int64(c.asked)), Subject: req.Subject, DNSNames: req.DNSNames, IPAddresses: req.IPAddresses,
+		at := time.Now().Add(c.signerOffset)
+		der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(int64(c.requestCount)), Subject: req.Subject, DNSNames: req.DNSNames, IPAddresses: req.IPAddresses,
 			NotBefore: at.Add(-5 * time.Minute), NotAfter: at.Add(365 * day)}, c.ca.Cert, req.PublicKey, c.ca.Key)
 		if err != nil {
 			return true, nil, err
@@ -110,7 +110,7 @@ func newClocks(t *testing.T, serving bool, age time.Duration) *clocks {
 	return c
 }
 
-func (c *clocks) run(t *testing.T) {
+func (c *skewFixture) run(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -118,9 +118,8 @@ func (c *clocks) run(t *testing.T) {
 	t.Cleanup(func() { cancel(); <-done })
 }
 
-// good fails the test unless the certificate in use is valid at the true time,
-// in memory and on the disk.
-func (c *clocks) good(t *testing.T, when string) {
+// requireValid fails the test unless the certificate, in memory and on disk, is valid at the true time.
+func (c *skewFixture) requireValid(t *testing.T, when string) {
 	t.Helper()
 	pair, err := c.m.Certificate()
 	if err != nil {
@@ -137,15 +136,15 @@ func (c *clocks) good(t *testing.T, when string) {
 	}
 }
 
-func TestACertificateIsRenewedForYears(t *testing.T) {
+func TestManager_RenewsForYears(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClocks(t, false, 0)
+		c := newSkewFixture(t, false, 0)
 		c.m.every = time.Hour
 		c.run(t)
 		for range 40 {
 			time.Sleep(30 * day)
-			c.good(t, "in three years")
+			c.requireValid(t, "in three years")
 		}
 		if n := c.requests(); n < 3 || n > 6 {
 			t.Errorf("%d requests in three years", n)
@@ -153,20 +152,20 @@ func TestACertificateIsRenewedForYears(t *testing.T) {
 	})
 }
 
-// Whoever's clock is set wrong, by however much, and set right again: the node
-// has a good certificate all the time, and floods nobody with requests.
-func TestAClockThatJumpsCostsNoCertificate(t *testing.T) {
+// When either clock jumps by any amount and is later corrected, the node always has a valid certificate and does not
+// flood the signer.
+func TestManager_ClockJump(t *testing.T) {
 	t.Parallel()
 	for _, by := range []time.Duration{2 * time.Hour, 30 * time.Hour, 300 * day, 5 * 365 * day} {
 		for _, sign := range []time.Duration{1, -1} {
-			for name, set := range map[string]func(*clocks, time.Duration){
-				"node":    func(c *clocks, d time.Duration) { c.here = d },
-				"cluster": func(c *clocks, d time.Duration) { c.there = d },
+			for name, set := range map[string]func(*skewFixture, time.Duration){
+				"node":    func(c *skewFixture, d time.Duration) { c.nodeOffset = d },
+				"cluster": func(c *skewFixture, d time.Duration) { c.signerOffset = d },
 			} {
 				for when, age := range map[string]time.Duration{"running, fresh": 0, "running, just renewed": 300 * day, "boot, fresh": 0, "boot, to be renewed": 300 * day} {
 					t.Run(fmt.Sprintf("%s %v, %s", name, sign*by, when), func(t *testing.T) {
 						synctest.Test(t, func(t *testing.T) {
-							c := newClocks(t, false, age)
+							c := newSkewFixture(t, false, age)
 							c.m.every = 30 * time.Second
 							if strings.HasPrefix(when, "boot") {
 								set(c, sign*by)
@@ -177,16 +176,16 @@ func TestAClockThatJumpsCostsNoCertificate(t *testing.T) {
 							c.set(func() { set(c, sign*by) })
 							for range 12 {
 								time.Sleep(time.Hour)
-								c.good(t, "while the clock is wrong")
+								c.requireValid(t, "while the clock is wrong")
 							}
 							if n := c.requests() - before; n > 14 {
 								t.Errorf("%d requests in 12 hours", n)
 							}
 							c.set(func() { set(c, 0) })
 							time.Sleep(time.Minute)
-							c.good(t, "a minute after the clock was set right")
+							c.requireValid(t, "a minute after the clock was set right")
 							time.Sleep(2 * day)
-							c.good(t, "later")
+							c.requireValid(t, "later")
 						})
 					})
 				}
@@ -195,16 +194,16 @@ func TestAClockThatJumpsCostsNoCertificate(t *testing.T) {
 	}
 }
 
-// A host whose clock is behind for good still gets its next certificate in time.
-func TestAClockThatStaysBehind(t *testing.T) {
+// A host whose clock is permanently behind still renews its certificate in time.
+func TestManager_ClockStaysBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClocks(t, false, 0)
-		c.here, c.m.every = -3*time.Hour, time.Hour
+		c := newSkewFixture(t, false, 0)
+		c.nodeOffset, c.m.every = -3*time.Hour, time.Hour
 		c.run(t)
 		for range 40 {
 			time.Sleep(30 * day)
-			c.good(t, "in three years")
+			c.requireValid(t, "in three years")
 		}
 		if n := c.requests(); n > 12 {
 			t.Errorf("%d requests in three years", n)
@@ -212,27 +211,26 @@ func TestAClockThatStaysBehind(t *testing.T) {
 	})
 }
 
-// The cluster's clock was a year ahead when it signed the first serving
-// certificate: a good one comes soon after it was set right.
-func TestAFirstCertificateFromTheFutureIsReplaced(t *testing.T) {
+// The cluster's clock is a year ahead when it signs the first serving certificate. A valid one is issued soon after the
+// clock is corrected.
+func TestManager_ReplacesFutureCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newClocks(t, true, 0)
-		c.there = 365 * day
+		c := newSkewFixture(t, true, 0)
+		c.signerOffset = 365 * day
 		c.run(t)
 		time.Sleep(time.Hour)
-		c.set(func() { c.there = 0 })
-		time.Sleep(maxBackoff + lookEvery)
-		c.good(t, "after the clock was set right")
+		c.set(func() { c.signerOffset = 0 })
+		time.Sleep(maxBackoff + checkInterval)
+		c.requireValid(t, "after the clock was set right")
 	})
 }
 
-// A node whose certificate ended takes up the one that `noded join` writes,
-// without a restart.
-func TestANewCertificateOnTheDiskIsTakenUp(t *testing.T) {
+// A node with an expired certificate reloads the one that `noded join` writes, without a restart.
+func TestManager_ReloadsCertificateFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClocks(t, false, 364*day)
-		c.refuse = errors.New("unauthorized")
+		c := newSkewFixture(t, false, 364*day)
+		c.signErr = errors.New("unauthorized")
 		c.run(t)
 		time.Sleep(2 * day)
 		changed := false
@@ -246,11 +244,11 @@ func TestANewCertificateOnTheDiskIsTakenUp(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		c.good(t, "a minute after it was written")
+		c.requireValid(t, "a minute after it was written")
 		if !changed {
 			t.Error("connections with the old certificate were left open")
 		}
-		// What is no certificate of this node is left alone.
+		// A file that is not a certificate for this node is ignored.
 		if err := os.WriteFile(c.m.path, []byte("garbage"), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -34,7 +34,7 @@ func serverTime(ctx context.Context, server string) (there, here time.Time, err 
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 4096))
 	there, err = http.ParseTime(resp.Header.Get("Date"))
 	if err != nil {
-		return there, here, fmt.Errorf("the answer carries no time: %w", err)
+		return there, here, fmt.Errorf("the response has no valid Date header: %w", err)
 	}
 	return there, began.Add(took / 2), nil
 }

@@ -14,14 +14,14 @@ func TestSwaps(t *testing.T) {
 		head + "/dev/sda5                               partition\t999420\t\t0\t\t-2\n/var/my\\040swap file 1 0 -3\n": {"/dev/sda5", "/var/my swap"},
 		head + "/dev/zram0 partition 1 0 100\n": nil,
 	} {
-		if got := swaps(table); !slices.Equal(got, want) {
+		if got := parseSwaps(table); !slices.Equal(got, want) {
 			t.Errorf("%q: %q, want %q", table, got, want)
 		}
 	}
 }
 
-// TestJoinTellsOfSwap, and goes on: Debian installs with it.
-func TestJoinTellsOfSwap(t *testing.T) {
+// Swap causes a warning but does not stop the join, because Debian enables it by default.
+func TestJoin_WarnsOfSwap(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.host.swaps = []string{"/dev/sda5"}
@@ -29,6 +29,6 @@ func TestJoinTellsOfSwap(t *testing.T) {
 		t.Fatalf("%v\n%s", err, s.out.String())
 	}
 	if out := s.out.String(); !strings.Contains(out, "/dev/sda5") || !strings.Contains(out, SwapAdvice()) || !strings.Contains(swapAdvice(false), "swapoff -a") {
-		t.Errorf("not told:\n%s", out)
+		t.Errorf("output has no swap warning:\n%s", out)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// authoritiesOf makes what peers have that know these generations.
-func authoritiesOf(t *testing.T, all ...pki.Generation) (*pki.Authority, pki.Trust) {
+// newCABundle returns the signing CA and the bundle of a peer that has these CA generations.
+func newCABundle(t *testing.T, all ...pki.Generation) (*pki.Authority, pki.Trust) {
 	t.Helper()
 	d := pki.Dir(t.TempDir())
 	if _, err := d.Adopt(all, time.Now()); err != nil {
@@ -33,8 +33,8 @@ func authoritiesOf(t *testing.T, all ...pki.Generation) (*pki.Authority, pki.Tru
 	return ca, trust
 }
 
-// rotated is a fake cluster with a first authority, and what replaces it.
-func rotated(t *testing.T, f *fakeAPI) (rotate func()) {
+// setUpCARotation gives the fake cluster its first CA and returns a function that rotates it.
+func setUpCARotation(t *testing.T, f *fakeAPI) (rotate func()) {
 	t.Helper()
 	first, err := pki.FirstGeneration(time.Now())
 	if err != nil {
@@ -45,7 +45,7 @@ func rotated(t *testing.T, f *fakeAPI) (rotate func()) {
 		t.Fatal(err)
 	}
 	use := func(all ...pki.Generation) {
-		ca, trust := authoritiesOf(t, all...)
+		ca, trust := newCABundle(t, all...)
 		f.srv.Close()
 		f.mu.Lock()
 		f.ca, f.trust, f.token.CAHash = ca, &trust, trust.Issuer
@@ -56,13 +56,12 @@ func rotated(t *testing.T, f *fakeAPI) (rotate func()) {
 	return func() { use(second, first) }
 }
 
-// The cluster replaces its authority: the node, which knows only the old one, asks,
-// trusts both from then on, after a restart too, and has the new one sign its
-// certificate.
-func TestANodeFollowsTheClustersAuthorities(t *testing.T) {
+// After a CA rotation, a node that knows only the old CA fetches and saves both, and renews its certificate with the
+// new one.
+func TestTrust_FollowsCARotation(t *testing.T) {
 	t.Parallel()
 	f := newFakeAPI(t)
-	rotate := rotated(t, f)
+	rotate := setUpCARotation(t, f)
 	p := Paths{t.TempDir()}
 	if err := pki.WriteFile(p.CA(), f.ca.CertPEM(), 0o600); err != nil {
 		t.Fatal(err)
@@ -78,7 +77,7 @@ func TestANodeFollowsTheClustersAuthorities(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	follow := func() kubernetes.Interface {
+	refresh := func() kubernetes.Interface {
 		t.Helper()
 		set, err := peers.New(f.addr())
 		if err != nil {
@@ -88,41 +87,41 @@ func TestANodeFollowsTheClustersAuthorities(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		told, err := AskTrust(t.Context(), k.CoreV1().RESTClient())
+		bundle, err := AskTrust(t.Context(), k.CoreV1().RESTClient())
 		if err == nil {
-			err = trust.Take(told)
+			err = trust.Take(bundle)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		return k
 	}
-	follow()
-	if m.due() {
-		t.Error("a certificate of the authority that signs is due")
+	refresh()
+	if m.needsRenewal() {
+		t.Error("got renewal due for a certificate from the current CA, want not due")
 	}
 	rotate()
-	k := follow()
-	if !m.due() {
-		t.Fatal("a certificate of the authority before is not due")
+	k := refresh()
+	if !m.needsRenewal() {
+		t.Fatal("got renewal not due for a certificate from the previous CA, want due")
 	}
 	if err := m.renew(context.Background(), k); err != nil {
 		t.Fatal(err)
 	}
-	if c, err := m.Certificate(); err != nil || m.due() || pki.IssuerGeneration(c.Leaf) != 2 {
-		t.Errorf("signed by %v, due %v, %v", c.Leaf.Issuer, m.due(), err)
+	if c, err := m.Certificate(); err != nil || m.needsRenewal() || pki.IssuerGeneration(c.Leaf) != 2 {
+		t.Errorf("signed by %v, due %v, %v", c.Leaf.Issuer, m.needsRenewal(), err)
 	}
 	if _, certs, err := p.LoadCA(); err != nil || len(certs) != 2 {
-		t.Errorf("%d authorities after a restart, %v", len(certs), err)
+		t.Errorf("got %d saved CAs, %v, want 2", len(certs), err)
 	}
 	leaf, err := m.Certificate()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for want, bad := range map[string]pki.Trust{
-		"no PEM certificate found":       {Issuer: pki.HashCA(f.ca.Cert)},
-		"did not send its certificate":   {Bundle: string(f.ca.CertPEM()), Issuer: "x"},
-		"as an authority, which is none": {Bundle: string(pki.EncodeCert(leaf.Leaf.Raw)), Issuer: pki.HashCA(leaf.Leaf)},
+		"no PEM certificate found":     {Issuer: pki.HashCA(f.ca.Cert)},
+		"did not send its certificate": {Bundle: string(f.ca.CertPEM()), Issuer: "x"},
+		"CA bundle is not a CA":        {Bundle: string(pki.EncodeCert(leaf.Leaf.Raw)), Issuer: pki.HashCA(leaf.Leaf)},
 	} {
 		if err := trust.Take(bad); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
@@ -130,12 +129,11 @@ func TestANodeFollowsTheClustersAuthorities(t *testing.T) {
 	}
 }
 
-// A host that was off while the authority was replaced, until its certificate
-// ended, joins again with a token of the new one.
-func TestJoinAfterTheAuthorityWasReplaced(t *testing.T) {
+// A host that was off during a CA rotation, and whose certificate expired, rejoins with a token for the new CA.
+func TestJoin_AfterCARotation(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	rotate := rotated(t, s.api)
+	rotate := setUpCARotation(t, s.api)
 	s.o.Token, s.o.Server = s.api.token, s.api.addr()
 	if err := s.join(t); err != nil {
 		t.Fatal(err)
@@ -150,6 +148,6 @@ func TestJoinAfterTheAuthorityWasReplaced(t *testing.T) {
 	}
 	b, err := os.ReadFile(filepath.Join(s.o.Root, "ca.crt"))
 	if err != nil || strings.Count(string(b), "BEGIN CERTIFICATE") != 2 {
-		t.Errorf("the authorities that it trusts: %s, %v", b, err)
+		t.Errorf("got trusted CAs %s, %v, want 2 certificates", b, err)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// An operator mends noded.yaml and runs the same command again.
-func TestJoinRestartsANodedWithAnotherConfiguration(t *testing.T) {
+// An operator fixes noded.yaml and runs the same join command again.
+func TestJoin_RestartsNodedOnConfigChange(t *testing.T) {
 	s := newSite(t)
 	if err := s.join(t); err != nil {
 		t.Fatal(err)
@@ -28,11 +28,11 @@ func TestJoinRestartsANodedWithAnotherConfiguration(t *testing.T) {
 		changed = nil
 	}
 	if !strings.Contains(s.out.String(), "another configuration (labels)") {
-		t.Errorf("does not say why:\n%s", s.out.String())
+		t.Errorf("output does not explain the restart:\n%s", s.out.String())
 	}
 }
 
-func TestJoinSaysWhyTheNodeIsNotRegistered(t *testing.T) {
+func TestJoin_ReportsRegistrationError(t *testing.T) {
 	s := newSite(t)
 	s.host.onStart = nil
 	s.o.ReadyTimeout = 100 * time.Millisecond
@@ -42,14 +42,14 @@ func TestJoinSaysWhyTheNodeIsNotRegistered(t *testing.T) {
 	}
 }
 
-// After a power cut, or a hand that slipped: the command that the errors name mends it.
-func TestJoinMendsDamagedFiles(t *testing.T) {
+// A power failure or a mistake can damage state files. The join command that the errors suggest repairs them.
+func TestJoin_RepairsDamagedFiles(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(Paths) (string, error){
 		"empty certificate":   func(p Paths) (string, error) { return p.ClientCert(), os.WriteFile(p.ClientCert(), nil, 0o600) },
 		"half a certificate":  func(p Paths) (string, error) { return p.ClientCert(), os.Truncate(p.ClientCert(), 300) },
-		"no authority":        func(p Paths) (string, error) { return p.CA(), os.Remove(p.CA()) },
-		"empty authority":     func(p Paths) (string, error) { return p.CA(), os.WriteFile(p.CA(), nil, 0o600) },
+		"missing CA":          func(p Paths) (string, error) { return p.CA(), os.Remove(p.CA()) },
+		"empty CA":            func(p Paths) (string, error) { return p.CA(), os.WriteFile(p.CA(), nil, 0o600) },
 		"empty list of peers": func(p Paths) (string, error) { return p.Peers(), os.WriteFile(p.Peers(), nil, 0o600) },
 		"no list of peers":    func(p Paths) (string, error) { return p.Peers(), os.Remove(p.Peers()) },
 	} {
@@ -71,7 +71,7 @@ func TestJoinMendsDamagedFiles(t *testing.T) {
 				}
 			}
 			if (client != nil) != (path == p.ClientCert()) || (ca != nil) != (path == p.CA()) {
-				t.Errorf("certificate %v, authority %v", client, ca)
+				t.Errorf("got certificate error %v and CA error %v, want an error only for the damaged file", client, ca)
 			}
 			s.host.ctl = nil
 			if err := s.join(t); err != nil {
@@ -90,7 +90,7 @@ func TestJoinMendsDamagedFiles(t *testing.T) {
 	}
 }
 
-func TestAHostWithoutItsAuthorityIsNotTakenToAnotherCluster(t *testing.T) {
+func TestJoin_MissingCARejectsOtherCluster(t *testing.T) {
 	s, other := newSite(t), newSite(t)
 	if err := s.join(t); err != nil {
 		t.Fatal(err)
