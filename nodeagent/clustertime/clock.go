@@ -1,7 +1,5 @@
-// Package clustertime tells the time by the clock of the API's peers, from the
-// Date of their answers. A host's own clock may be hours off after it booted, and
-// may jump; what a node writes for others to read, and what it reads that others
-// wrote, is better in one time.
+// Package clustertime estimates the control plane's time from the Date header of API responses. A host's clock can be
+// hours off after boot and can jump, so timestamps that a node exchanges with the cluster use this common clock.
 package clustertime
 
 import (
@@ -10,44 +8,44 @@ import (
 	"time"
 )
 
-// Clock is safe for concurrent use. The zero value is ready for use.
+// Clock tracks the peers' time. It is safe for concurrent use, and the zero value is ready to use.
 type Clock struct {
-	mu    sync.Mutex
-	there time.Time // a peer's clock
-	here  time.Time // when it showed that, by this process's clock
+	mu         sync.Mutex
+	peerTime   time.Time // Date of the last response
+	receivedAt time.Time // local time of that response
 }
 
-// Now is the peers' time, to a second or two; this host's until one has answered.
-// Between answers it goes on at the pace of a clock that does not jump.
+// Now returns the peers' time, accurate to a second or two, or the local time before the first response. Between
+// responses it advances with the monotonic clock.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.there.IsZero() {
+	if c.peerTime.IsZero() {
 		return time.Now()
 	}
-	return c.there.Add(time.Since(c.here))
+	return c.peerTime.Add(time.Since(c.receivedAt))
 }
 
-// Watch returns a transport that learns the time from the answers of next.
-func (c *Clock) Watch(next http.RoundTripper) http.RoundTripper { return &watch{c, next} }
+// Watch wraps next in a transport that updates the clock from each response.
+func (c *Clock) Watch(next http.RoundTripper) http.RoundTripper { return &dateTransport{c, next} }
 
-type watch struct {
+type dateTransport struct {
 	clock *Clock
 	next  http.RoundTripper
 }
 
-func (w *watch) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w *dateTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := w.next.RoundTrip(r)
 	if err != nil {
 		return resp, err
 	}
 	if t, perr := http.ParseTime(resp.Header.Get("Date")); perr == nil {
 		w.clock.mu.Lock()
-		w.clock.there, w.clock.here = t, time.Now()
+		w.clock.peerTime, w.clock.receivedAt = t, time.Now()
 		w.clock.mu.Unlock()
 	}
 	return resp, nil
 }
 
 // WrappedRoundTripper lets client-go reach the transport below.
-func (w *watch) WrappedRoundTripper() http.RoundTripper { return w.next }
+func (w *dateTransport) WrappedRoundTripper() http.RoundTripper { return w.next }
