@@ -220,7 +220,7 @@ func Parse(b []byte) (Config, error) {
 	// Case-sensitive, and unknown keys are named with the section they are in.
 	strict, err := kjson.UnmarshalStrict(j, &c)
 	if err != nil {
-		if plain := misfits(j, reflect.TypeFor[Config]()); plain != nil {
+		if plain := checkTypes(j, reflect.TypeFor[Config]()); plain != nil {
 			return Config{}, plain
 		}
 		return Config{}, fmt.Errorf("%s", strings.TrimPrefix(err.Error(), "json: "))
@@ -231,7 +231,7 @@ func Parse(b []byte) (Config, error) {
 	if err := c.validate(); err != nil {
 		return Config{}, err
 	}
-	return c.settle(oneDocument(b)), nil
+	return c.normalize(checkSingleDocument(b)), nil
 }
 
 // YAML is the configuration as a file would have it.
@@ -296,7 +296,7 @@ func (c Config) validate() error {
 	if len(c.Network.CNIBinDirs) == 0 {
 		bad("network.cniBinDirs", "name at least one directory")
 	}
-	c.absolute(bad)
+	c.validatePaths(bad)
 	c.Storage.validate(bad)
 	oneOf("network.policies", c.Network.Policies, "auto", "none")
 	oneOf("network.mode", c.Network.Mode, "auto", "none")
@@ -348,7 +348,7 @@ func (c Config) CapacityList() (v1.ResourceList, error) { return quantities("cap
 
 // ReservedList is SystemReserved, with the CPUs and memory that are reserved by name.
 func (c Config) ReservedList() (v1.ResourceList, error) {
-	return c.reservedByName(quantities("systemReserved", c.SystemReserved))
+	return c.applyExplicitReservations(quantities("systemReserved", c.SystemReserved))
 }
 
 func quantities(key string, m map[string]Value) (v1.ResourceList, error) {

@@ -100,7 +100,7 @@ func TestWrongFilesAreRefusedByTheNameOfTheKey(t *testing.T) {
 		"storage: {pools: [{name: a, directory: b}]}": "begin with /",
 		"storage: {pools: [{name: a, directory: /a}, {name: a, directory: /b}]}":  "two pools",
 		"storage: {pools: [{name: a, directory: /a}, {name: b, directory: /a/}]}": "another pool has its directory",
-		"storage: {pools: [{name: a, directory: /a, volumeGroup: b}]}":            "in one of them",
+		"storage: {pools: [{name: a, directory: /a, volumeGroup: b}]}":            "set only one of them",
 		"storage: {pools: [{name: a, volumeGroup: /dev/b/c}]}":                    "GROUP/POOL",
 		"storage: {pools: [{name: a, overcommitRatio: -1}]}":                      "overcommitRatio -1 is not from 1",
 		"storage: {pools: [{name: a, volumeGroup: b, overcommitRatio: 2}]}":       "is for a directory",

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// absolute refuses paths that lead nowhere. An empty one is the default, but for stateDir, by which the host is known.
-func (c Config) absolute(bad func(key, format string, args ...any)) {
+// validatePaths rejects unusable paths. An empty path selects the default, except for stateDir, which holds the node's
+// identity.
+func (c Config) validatePaths(bad func(key, format string, args ...any)) {
 	if c.StateDir == "" {
 		bad("stateDir", "%q is not an absolute path: begin it with /", "")
 	}

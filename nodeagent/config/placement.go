@@ -15,13 +15,14 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-// MemoryReservation is what is kept from pods on one NUMA node.
+// MemoryReservation is the memory reserved for the system on one NUMA node.
 type MemoryReservation struct {
 	NUMANode int              `json:"numaNode"`
 	Limits   map[string]Value `json:"limits"` // memory, hugepages-SIZE
 }
 
-// Placement is what the keys of kubelet's CPU, memory and topology managers say. Whether it fits the host is not looked at.
+// Placement returns the policy from kubelet's CPU, memory and topology manager settings. It does not check the policy
+// against the host's hardware.
 func (c Config) Placement() (placement.Policy, error) {
 	var p placement.Policy
 	var errs []error
@@ -38,17 +39,17 @@ func (c Config) Placement() (placement.Policy, error) {
 	p.Alignment = placement.Alignment(oneOf("topologyManagerPolicy", c.TopologyManagerPolicy, "none", "best-effort", "restricted", "single-numa-node"))
 	p.PodScope = oneOf("topologyManagerScope", c.TopologyManagerScope, "container", "pod") == 1
 
-	options(bad, "cpuManagerPolicyOptions", c.CPUManagerPolicyOptions, map[string]any{"full-pcpus-only": &p.FullCores, "strict-cpu-reservation": &p.StrictReserve,
+	parseOptions(bad, "cpuManagerPolicyOptions", c.CPUManagerPolicyOptions, map[string]any{"full-pcpus-only": &p.FullCores, "strict-cpu-reservation": &p.StrictReserve,
 		"distribute-cpus-across-numa": &p.SpreadNodes, "prefer-align-cpus-by-uncorecache": &p.AlignCaches})
-	options(bad, "topologyManagerPolicyOptions", c.TopologyManagerPolicyOptions, map[string]any{"prefer-closest-numa-nodes": &p.Closest, "max-allowable-numa-nodes": &p.MaxNodes})
+	parseOptions(bad, "topologyManagerPolicyOptions", c.TopologyManagerPolicyOptions, map[string]any{"prefer-closest-numa-nodes": &p.Closest, "max-allowable-numa-nodes": &p.MaxNodes})
 	if len(c.CPUManagerPolicyOptions) > 0 && !p.StaticCPUs {
-		bad("cpuManagerPolicyOptions", "they need cpuManagerPolicy: static")
+		bad("cpuManagerPolicyOptions", "these options need cpuManagerPolicy: static")
 	}
 	if p.SpreadNodes && p.AlignCaches {
 		bad("cpuManagerPolicyOptions", "distribute-cpus-across-numa and prefer-align-cpus-by-uncorecache exclude each other")
 	}
 	if (len(c.TopologyManagerPolicyOptions) > 0 || p.PodScope) && p.Alignment == placement.None {
-		bad("topologyManagerPolicy", "topologyManagerScope and topologyManagerPolicyOptions need another one than none")
+		bad("topologyManagerPolicy", "topologyManagerScope and topologyManagerPolicyOptions need a policy other than none")
 	}
 
 	var err error
@@ -58,17 +59,17 @@ func (c Config) Placement() (placement.Policy, error) {
 	if p.ReservedMemory, err = c.reservedMemory(); err != nil {
 		errs = append(errs, err)
 	}
-	if reserved, err := c.ReservedList(); err == nil { // else that is told by itself
+	if reserved, err := c.ReservedList(); err == nil { // an error is reported separately
 		p.ReservedCount, p.ReservedBytes = int(reserved.Cpu().Value()), reserved.Memory().Value()
 		if p.StaticCPUs && p.ReservedCount == 0 {
-			bad("cpuManagerPolicy", "static needs a CPU that is no container's own: set reservedSystemCPUs, or cpu in systemReserved")
+			bad("cpuManagerPolicy", "static needs at least one reserved CPU: set reservedSystemCPUs, or cpu in systemReserved")
 		}
 	}
 	return p, errors.Join(errs...)
 }
 
-// options reads kubelet's options, which are text, into the bools and ints that are known by their names.
-func options(bad func(key, format string, args ...any), key string, given map[string]string, known map[string]any) {
+// parseOptions parses kubelet policy options into the *bool and *int values in known.
+func parseOptions(bad func(key, format string, args ...any), key string, given map[string]string, known map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		var err error
 		switch to := known[name].(type) {
@@ -78,7 +79,7 @@ func options(bad func(key, format string, args ...any), key string, given map[st
 			}
 		case *int:
 			if *to, err = strconv.Atoi(given[name]); err != nil || *to < placement.DefaultMaxNodes {
-				bad(key, "%s: %q is not a number from %d on", name, given[name], placement.DefaultMaxNodes)
+				bad(key, "%s: %q is not a number of at least %d", name, given[name], placement.DefaultMaxNodes)
 			}
 		default:
 			bad(key, "%q is not one of %s", name, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
@@ -87,9 +88,9 @@ func options(bad func(key, format string, args ...any), key string, given map[st
 }
 
 func (c Config) reservedCPUs() (cpuset.CPUSet, error) {
-	const most = 8192 // the kernel's NR_CPUS; a range is counted out, whatever its length
+	const maxCPUs = 8192 // the kernel's NR_CPUS; cpuset.Parse would expand a range of any length
 	for _, word := range strings.FieldsFunc(c.ReservedSystemCPUs, func(r rune) bool { return r == ',' || r == '-' }) {
-		if n, err := strconv.Atoi(word); err == nil && n >= most {
+		if n, err := strconv.Atoi(word); err == nil && n >= maxCPUs {
 			return cpuset.New(), fmt.Errorf("reservedSystemCPUs: no host has a CPU %d", n)
 		}
 	}
@@ -104,7 +105,7 @@ func (c Config) reservedMemory() (map[int]placement.Memory, error) {
 	out := map[int]placement.Memory{}
 	for _, r := range c.ReservedMemory {
 		if out[r.NUMANode] != nil || r.NUMANode < 0 {
-			return nil, fmt.Errorf("reservedMemory: numaNode %d is given twice, or is none", r.NUMANode)
+			return nil, fmt.Errorf("reservedMemory: numaNode %d is given twice or is negative", r.NUMANode)
 		}
 		out[r.NUMANode] = placement.Memory{}
 		for _, name := range slices.Sorted(maps.Keys(r.Limits)) {
@@ -121,9 +122,9 @@ func (c Config) reservedMemory() (map[int]placement.Memory, error) {
 	return out, nil
 }
 
-// reservedByName has reservedSystemCPUs and reservedMemory take the place of what systemReserved says of their resources: the
-// scheduler is to count what placement does. What is wrong with them Placement tells.
-func (c Config) reservedByName(l v1.ResourceList, err error) (v1.ResourceList, error) {
+// applyExplicitReservations overrides systemReserved with reservedSystemCPUs and reservedMemory, so that the scheduler
+// and package placement count the same resources. Placement reports errors in these keys.
+func (c Config) applyExplicitReservations(l v1.ResourceList, err error) (v1.ResourceList, error) {
 	if err != nil {
 		return nil, err
 	}

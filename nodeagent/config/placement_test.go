@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-func TestKubeletsKeysOfPlacement(t *testing.T) {
+func TestPlacement_KubeletKeys(t *testing.T) {
 	c, err := Parse([]byte(`
 systemReserved: {cpu: 500m, memory: 1Gi}
 cpuManagerPolicy: static
@@ -38,7 +38,7 @@ topologyManagerPolicyOptions: {prefer-closest-numa-nodes: "true", max-allowable-
 	}
 }
 
-func TestPlacementThatCannotBeIsRefused(t *testing.T) {
+func TestPlacement_RejectsInvalid(t *testing.T) {
 	const static = "cpuManagerPolicy: static\nsystemReserved: {cpu: 100m}\n"
 	for text, want := range map[string]string{
 		"cpuManagerPolicy: dynamic":                                 "not one of none, static",
@@ -51,9 +51,9 @@ func TestPlacementThatCannotBeIsRefused(t *testing.T) {
 		"reservedMemory: [{numaNode: 0}, {numaNode: 0}]":            "twice",
 		"reservedMemory: [{limits: {cpu: 1}}]":                      "is not memory",
 		"reservedMemory: [{limits: {memory: much}}]":                "not a quantity",
-		"topologyManagerScope: pod":                                 "another one than none",
+		"topologyManagerScope: pod":                                 "a policy other than none",
 
-		"topologyManagerPolicy: restricted\n" + `topologyManagerPolicyOptions: {max-allowable-numa-nodes: "2"}`:       "from 8 on",
+		"topologyManagerPolicy: restricted\n" + `topologyManagerPolicyOptions: {max-allowable-numa-nodes: "2"}`:       "of at least 8",
 		static + `cpuManagerPolicyOptions: {distribute-cpus-across-numa: "1", prefer-align-cpus-by-uncorecache: "1"}`: "exclude each other",
 	} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {

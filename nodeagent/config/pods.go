@@ -12,17 +12,17 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/userns"
 )
 
-// MemorySwap says whether pods swap.
+// MemorySwap configures whether pods may use swap.
 type MemorySwap struct {
 	SwapBehavior string `json:"swapBehavior"` // NoSwap, LimitedSwap
 }
 
-// Thresholds is EvictionHard.
+// Thresholds returns the parsed EvictionHard.
 func (c Config) Thresholds() (node.Thresholds, error) {
-	return thresholds("evictionHard", c.EvictionHard)
+	return parseThresholds("evictionHard", c.EvictionHard)
 }
 
-func thresholds(key string, values map[string]Value) (node.Thresholds, error) {
+func parseThresholds(key string, values map[string]Value) (node.Thresholds, error) {
 	m := map[string]string{}
 	for k, v := range values {
 		m[k] = string(v)
@@ -34,15 +34,15 @@ func thresholds(key string, values map[string]Value) (node.Thresholds, error) {
 	return t, nil
 }
 
-// Eviction is what the other keys of eviction say.
+// Eviction returns the parsed eviction settings other than EvictionHard.
 func (c Config) Eviction() (node.Eviction, error) {
-	soft, softErr := thresholds("evictionSoft", c.EvictionSoft)
-	reclaim, reclaimErr := thresholds("evictionMinimumReclaim", c.EvictionMinimumReclaim)
-	lasts, lastsErr := duration("evictionPressureTransitionPeriod", c.EvictionPressureTransitionPeriod)
-	e := node.Eviction{Soft: soft, Reclaim: reclaim, Lasts: max(lasts, time.Second), SoftFor: map[string]time.Duration{}}
-	errs := []error{softErr, reclaimErr, lastsErr}
+	soft, softErr := parseThresholds("evictionSoft", c.EvictionSoft)
+	reclaim, reclaimErr := parseThresholds("evictionMinimumReclaim", c.EvictionMinimumReclaim)
+	transition, transitionErr := parseDuration("evictionPressureTransitionPeriod", c.EvictionPressureTransitionPeriod)
+	e := node.Eviction{Soft: soft, Reclaim: reclaim, Lasts: max(transition, time.Second), SoftFor: map[string]time.Duration{}}
+	errs := []error{softErr, reclaimErr, transitionErr}
 	for _, signal := range slices.Sorted(maps.Keys(c.EvictionSoftGracePeriod)) {
-		d, err := duration("evictionSoftGracePeriod: "+signal, c.EvictionSoftGracePeriod[signal])
+		d, err := parseDuration("evictionSoftGracePeriod: "+signal, c.EvictionSoftGracePeriod[signal])
 		if _, ok := c.EvictionSoft[signal]; !ok {
 			err = fmt.Errorf("evictionSoftGracePeriod: %s has no threshold in evictionSoft", signal)
 		}
@@ -50,18 +50,18 @@ func (c Config) Eviction() (node.Eviction, error) {
 	}
 	for _, signal := range slices.Sorted(maps.Keys(soft)) {
 		if _, ok := e.SoftFor[signal]; !ok {
-			errs = append(errs, fmt.Errorf("evictionSoft: %s has no time in evictionSoftGracePeriod, such as {%s: 1m}", signal, signal))
+			errs = append(errs, fmt.Errorf("evictionSoft: %s has no grace period in evictionSoftGracePeriod, such as {%s: 1m}", signal, signal))
 		}
 	}
 	return e, errors.Join(errs...)
 }
 
-// ShutdownGrace is ShutdownGracePeriod.
+// ShutdownGrace returns the parsed ShutdownGracePeriod.
 func (c Config) ShutdownGrace() (time.Duration, error) {
-	return duration("shutdownGracePeriod", c.ShutdownGracePeriod)
+	return parseDuration("shutdownGracePeriod", c.ShutdownGracePeriod)
 }
 
-// ThrottlingFactor is MemoryThrottlingFactor; 0: none.
+// ThrottlingFactor returns the parsed MemoryThrottlingFactor. Zero disables throttling.
 func (c Config) ThrottlingFactor() (float64, error) {
 	f, err := strconv.ParseFloat(string(c.MemoryThrottlingFactor), 64)
 	if err != nil || !(f >= 0 && f <= 1) {
@@ -70,26 +70,26 @@ func (c Config) ThrottlingFactor() (float64, error) {
 	return f, nil
 }
 
-func duration(key string, v Value) (time.Duration, error) {
+func parseDuration(key string, v Value) (time.Duration, error) {
 	d, err := time.ParseDuration(string(v))
 	if err != nil || d < 0 || d > 24*time.Hour {
-		return 0, fmt.Errorf("%s: %q is not a time such as 90s or 2m, of a day at most", key, v)
+		return 0, fmt.Errorf("%s: %q is not a duration of at most 24h, such as 90s or 2m", key, v)
 	}
 	return d, nil
 }
 
-// fewestPIDs leaves room for the sandbox and for runc's threads.
-const fewestPIDs = 10
+// minPodPIDs leaves room for the sandbox and for runc's threads.
+const minPodPIDs = 10
 
-// validatePods checks the keys that say how pods are kept and ended.
+// validatePods checks the settings for pod limits, eviction and shutdown.
 func (c Config) validatePods(bad func(key, format string, args ...any)) error {
 	if c.EvictionMaxPodGracePeriod < 0 {
-		bad("evictionMaxPodGracePeriod", "%d seconds are less than none", c.EvictionMaxPodGracePeriod)
+		bad("evictionMaxPodGracePeriod", "%d seconds is negative", c.EvictionMaxPodGracePeriod)
 	}
 	if n := c.PodPidsLimit; n < -1 {
-		bad("podPidsLimit", "%d is not a number of processes, or -1 for any", n)
-	} else if n > 0 && n < fewestPIDs {
-		bad("podPidsLimit", "%d is too few, since the runtime's threads count too while a container starts: give %d or more, or -1 for any", n, fewestPIDs)
+		bad("podPidsLimit", "%d is not a number of processes, or -1 for no limit", n)
+	} else if n > 0 && n < minPodPIDs {
+		bad("podPidsLimit", "%d is too few, because the runtime's threads also count while a container starts: give %d or more, or -1 for no limit", n, minPodPIDs)
 	}
 	if n := int64(c.UserNamespaces.IDsPerPod); n < userns.Unit || n%userns.Unit != 0 || n > 1<<31 {
 		bad("userNamespaces.idsPerPod", "%d is not a multiple of %d, up to %d", n, userns.Unit, int64(1<<31))

@@ -11,28 +11,28 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// Storage is what the host has for volumes on demand.
+// Storage configures dynamic provisioning of local volumes.
 type Storage struct {
-	Pools Pools `json:"pools"` // none: no volumes on demand
+	Pools Pools `json:"pools"` // an empty list disables dynamic provisioning
 }
 
-// Pools are the pools of a host.
+// Pools lists the storage pools of a host.
 type Pools []Pool
 
-// Pool is one pool: a StorageClass of the cluster.
+// Pool is a storage pool, which appears in the cluster as a StorageClass.
 type Pool struct {
 	Name string `json:"name"`
-	// Directory holds the volumes. Empty: disks in StateDir.
+	// Directory holds the volumes. The default is the directory "disks" in StateDir.
 	Directory string `json:"directory"`
-	// VolumeGroup is one of LVM, in place of a directory: GROUP, or GROUP/POOL for a thin pool in it.
+	// VolumeGroup is an LVM volume group to use instead of a directory: GROUP, or GROUP/POOL for a thin pool.
 	VolumeGroup string `json:"volumeGroup"`
 	// OvercommitRatio, if above 1, makes a directory's new volumes sparse: their sizes may add up to that
 	// many times its disk space. 0 and 1 reserve each volume's size.
 	OvercommitRatio int `json:"overcommitRatio"`
 }
 
-// UnmarshalJSON takes nothing of the default's pools over into those of the file. A key without
-// a value, as when all entries are commented out, says nothing; no pools are [].
+// UnmarshalJSON replaces the default pools instead of merging with them. A null value, as when all entries are
+// commented out, keeps the default. [] means no pools.
 func (p *Pools) UnmarshalJSON(b []byte) error {
 	if string(b) == "null" {
 		return nil
@@ -48,7 +48,7 @@ func (p *Pools) UnmarshalJSON(b []byte) error {
 
 const maxOvercommitRatio = 1000
 
-var group = regexp.MustCompile(`^[A-Za-z0-9+_.][-A-Za-z0-9+_.]*(/[A-Za-z0-9+_.][-A-Za-z0-9+_.]*)?$`)
+var volumeGroupPattern = regexp.MustCompile(`^[A-Za-z0-9+_.][-A-Za-z0-9+_.]*(/[A-Za-z0-9+_.][-A-Za-z0-9+_.]*)?$`)
 
 func (s Storage) validate(bad func(key, format string, args ...any)) {
 	names, dirs := map[string]bool{}, map[string]bool{}
@@ -67,9 +67,9 @@ func (s Storage) validate(bad func(key, format string, args ...any)) {
 		dir := p.Directory
 		switch {
 		case p.VolumeGroup != "" && dir != "":
-			bad("storage.pools", "pool %s has a directory and a volumeGroup: it is in one of them", p.Name)
+			bad("storage.pools", "pool %s has a directory and a volumeGroup: set only one of them", p.Name)
 		case p.VolumeGroup != "":
-			if dir = p.VolumeGroup; !group.MatchString(dir) {
+			if dir = p.VolumeGroup; !volumeGroupPattern.MatchString(dir) {
 				bad("storage.pools", "pool %s: volumeGroup %q is not GROUP, or GROUP/POOL for a thin pool in it", p.Name, dir)
 			}
 		case dir != "":

@@ -14,7 +14,7 @@ func (c Config) withPlausibleThresholds() (Config, []error) {
 		name   string
 		values *map[string]Value
 	}{{"evictionHard", &c.EvictionHard}, {"evictionSoft", &c.EvictionSoft}, {"evictionMinimumReclaim", &c.EvictionMinimumReclaim}} {
-		parsed, _ := thresholds(key.name, *key.values) // c is valid.
+		parsed, _ := parseThresholds(key.name, *key.values) // c is valid.
 		hard, _ := c.Thresholds()
 		*key.values = maps.Clone(*key.values)
 		for _, signal := range slices.Sorted(maps.Keys(parsed)) {

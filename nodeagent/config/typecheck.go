@@ -15,14 +15,15 @@ import (
 	"go.yaml.in/yaml/v2"
 )
 
-// oneDocument refuses what follows the first YAML document, which nothing reads. An empty one may.
-func oneDocument(b []byte) error {
+// checkSingleDocument rejects content after the first YAML document, which would be ignored. Empty documents are
+// allowed.
+func checkSingleDocument(b []byte) error {
 	d := yaml.NewDecoder(bytes.NewReader(b))
 	for first := true; ; first = false {
 		var content any
 		err := d.Decode(&content)
 		switch {
-		case errors.Is(err, io.EOF), first && err != nil: // which reading it tells better
+		case errors.Is(err, io.EOF), first && err != nil: // the main parser reports this error better
 			return nil
 		case err != nil:
 			return fmt.Errorf("something follows the end of the YAML document: %w", err)
@@ -32,23 +33,23 @@ func oneDocument(b []byte) error {
 	}
 }
 
-// misfits says, in the file's words, which values of a JSON document t cannot hold.
-func misfits(document []byte, t reflect.Type) error {
+// checkTypes reports the values in a JSON document that do not fit the type t, using the configuration file's terms.
+func checkTypes(document []byte, t reflect.Type) error {
 	d := json.NewDecoder(bytes.NewReader(document))
 	d.UseNumber()
 	var v any
 	if err := d.Decode(&v); err != nil {
 		return err
 	}
-	return errors.Join(misfit("", v, t)...)
+	return errors.Join(typeErrors("", v, t)...)
 }
 
-func misfit(key string, v any, t reflect.Type) []error {
+func typeErrors(key string, v any, t reflect.Type) []error {
 	if v == nil { // a key without a value has its default
 		return nil
 	}
 	want := ""
-	var below []error
+	var nested []error
 	switch {
 	case t == reflect.TypeFor[Value]():
 		switch v.(type) {
@@ -63,7 +64,7 @@ func misfit(key string, v any, t reflect.Type) []error {
 		}
 		for i := range t.NumField() {
 			name := t.Field(i).Tag.Get("json")
-			below = append(below, misfit(strings.TrimPrefix(key+"."+name, "."), m[name], t.Field(i).Type)...)
+			nested = append(nested, typeErrors(strings.TrimPrefix(key+"."+name, "."), m[name], t.Field(i).Type)...)
 		}
 	case t.Kind() == reflect.Map:
 		m, ok := v.(map[string]any)
@@ -71,15 +72,15 @@ func misfit(key string, v any, t reflect.Type) []error {
 			want = "a section: lines of KEY: VALUE"
 		}
 		for _, name := range slices.Sorted(maps.Keys(m)) {
-			below = append(below, misfit(key+"."+name, m[name], t.Elem())...)
+			nested = append(nested, typeErrors(key+"."+name, m[name], t.Elem())...)
 		}
 	case t.Kind() == reflect.Slice:
 		l, ok := v.([]any)
 		if !ok {
-			want = "a list: in [ ], or one a line after a dash"
+			want = "a list: in [ ], or one item per line after a dash"
 		}
 		for i, e := range l {
-			below = append(below, misfit(fmt.Sprintf("%s[%d]", key, i), e, t.Elem())...)
+			nested = append(nested, typeErrors(fmt.Sprintf("%s[%d]", key, i), e, t.Elem())...)
 		}
 	case t.Kind() == reflect.String:
 		switch v.(type) {
@@ -103,11 +104,11 @@ func misfit(key string, v any, t reflect.Type) []error {
 		}
 	}
 	if want == "" {
-		return below
+		return nested
 	}
 	if key == "" {
 		key = "the file"
 	}
-	text, _ := json.Marshal(v) // it was JSON
+	text, _ := json.Marshal(v) // cannot fail: v was decoded from JSON
 	return []error{fmt.Errorf("%s: %s should be %s", key, text, want)}
 }

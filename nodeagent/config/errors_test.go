@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// What an operator writes and what the answer names: the key, the value, and what to do.
-func TestAnswersAreInTheWordsOfTheFile(t *testing.T) {
+// Each error names the key, the value and the fix.
+func TestParse_ErrorMessages(t *testing.T) {
 	for text, want := range map[string][]string{
 		"labels: {node-role.kubernetes.io/db: ''}":              {"labels", "kubectl label node NODE node-role.kubernetes.io/db="},
 		"nodeName: n7\nlabels: {node-role.kubernetes.io/x: z}":  {"kubectl label node n7 node-role.kubernetes.io/x=z"},
@@ -39,7 +39,7 @@ func TestAnswersAreInTheWordsOfTheFile(t *testing.T) {
 	} {
 		c, err := Parse([]byte(text))
 		if err = errors.Join(err, c.Doubts); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("%q was accepted, want an error", text)
 			continue
 		}
 		for _, w := range want {
@@ -48,13 +48,13 @@ func TestAnswersAreInTheWordsOfTheFile(t *testing.T) {
 			}
 		}
 		if strings.Contains(err.Error(), "unmarshal") || strings.Contains(err.Error(), "Go ") {
-			t.Errorf("%q is answered in Go's words: %v", text, err)
+			t.Errorf("the error for %q exposes Go internals: %v", text, err)
 		}
 	}
 }
 
-// Files that the first release took.
-func TestFilesGoOnToWork(t *testing.T) {
+// Files that the first release accepted are still accepted.
+func TestParse_AcceptsFirstReleaseFiles(t *testing.T) {
 	for _, text := range []string{
 		"", "# nothing\n", "---\nport: 10251\n", "---\nport: 10251\n...\n", "port: 10251\n---\n# no more\n", "port: 10251\r\nlabels:\r\n  rack: r1\r\n",
 		"\ufeffport: 10251\n", "port:\nlabels:\nnetwork:\nclusterDNS:\nstateDir:\n", "imagesDir: ''\ncriEndpoint: ''\nnetwork: {cniConfDir: ''}",
@@ -67,8 +67,8 @@ func TestFilesGoOnToWork(t *testing.T) {
 	}
 }
 
-// What the first release ran with runs on, without what had no effect there.
-func TestDoubtsStopNoNodeThatRan(t *testing.T) {
+// Settings that had no effect in the first release cause warnings, not errors.
+func TestParse_WarningsAreNotFatal(t *testing.T) {
 	c, err := Parse([]byte(`labels: {node-role.kubernetes.io/db: '', rack: r1}
 taints: ['a=b:NoSchedule', 'a=c:NoSchedule', 'a=b:NoExecute']
 stateDir: srv/noded
@@ -84,6 +84,6 @@ maxPods: 3
 	want.Labels, want.Taints = map[string]string{"rack": "r1"}, []string{"a=b:NoSchedule", "a=b:NoExecute"}
 	want.StateDir, want.ImagesDir, want.Network.CNIConfDir, want.Network.CNIBinDirs = "/srv/noded", "/images", "/net.d", []string{"/a", "/cni/b"}
 	if d := Changed(want, c); len(d) > 0 {
-		t.Errorf("other values of %v: %+v", d, c)
+		t.Errorf("keys %v have unexpected values: %+v", d, c)
 	}
 }

@@ -1,7 +1,7 @@
 package config
 
-// Shown is the configuration as /configz has it. Programs read that as kubelet's, so a key that kubelet has too has
-// kubelet's type, and those of kubelet's that say where things are on the host are added.
+// Configz is the configuration as served at /configz. Clients decode it as a KubeletConfiguration, so shared keys have
+// kubelet's types, and kubelet's keys for host locations are added.
 type Shown struct {
 	Config
 	MemoryThrottlingFactor   float64 `json:"memoryThrottlingFactor,omitempty"`
@@ -10,7 +10,7 @@ type Shown struct {
 	CgroupsPerQOS            bool    `json:"cgroupsPerQOS"`
 }
 
-// Shown is c with what the agent has found out or chosen.
+// Configz returns c with the values that the agent detected or chose at run time.
 func (c Config) Shown(cgroupDriver, podLogsDir string) Shown {
 	c.CgroupDriver = cgroupDriver
 	factor, _ := c.ThrottlingFactor() // it was checked when it was read

@@ -7,7 +7,7 @@ import (
 	kubelet "k8s.io/kubelet/config/v1beta1"
 )
 
-func TestWhatIsShownCanBeReadAsKubeletsConfiguration(t *testing.T) {
+func TestConfigz_DecodesAsKubeletConfiguration(t *testing.T) {
 	c := Default()
 	c.MemoryThrottlingFactor, c.EvictionHard = "0.9", map[string]Value{"memory.available": "1Gi"}
 	b, err := json.Marshal(c.Shown("systemd", "/var/log/pods"))

@@ -1,0 +1,61 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/nodeagent/node"
+)
+
+// normalize removes or corrects settings of a valid configuration that have no effect or a misleading one, and records
+// a warning for each in Doubts.
+func (c Config) normalize(warnings ...error) Config {
+	warn := func(key, format string, args ...any) {
+		warnings = append(warnings, fmt.Errorf(key+": "+format, args...))
+	}
+	makeAbsolute := func(key string, path *string) {
+		if *path != "" && !filepath.IsAbs(*path) {
+			warn(key, "%q is not an absolute path: begin it with /", *path)
+			*path = filepath.Join("/", *path) // systemd starts noded in /
+		}
+	}
+	makeAbsolute("stateDir", &c.StateDir)
+	makeAbsolute("imagesDir", &c.ImagesDir)
+	makeAbsolute("network.cniConfDir", &c.Network.CNIConfDir)
+	c.Network.CNIBinDirs = slices.Clone(c.Network.CNIBinDirs)
+	for i := range c.Network.CNIBinDirs {
+		makeAbsolute("network.cniBinDirs", &c.Network.CNIBinDirs[i])
+	}
+
+	var taints []string
+	seen := map[string]bool{} // key and effect
+	for _, t := range c.Taints {
+		kv, effect, _ := strings.Cut(t, ":")
+		key, _, _ := strings.Cut(kv, "=")
+		if seen[key+":"+effect] {
+			warn("taints", "%s:%s is given twice: a node can have only one taint per key and effect", key, effect)
+			continue
+		}
+		seen[key+":"+effect] = true
+		taints = append(taints, t)
+	}
+	if len(taints) < len(c.Taints) {
+		c.Taints = taints
+	}
+
+	c.Labels = maps.Clone(c.Labels)
+	for _, k := range slices.Sorted(maps.Keys(c.Labels)) {
+		if !node.MayLabel(k) {
+			warn("labels", "a node may not set the label %s on itself: remove it from the file, and after the node has joined, run `kubectl label node %s %s=%s`", k, cmp.Or(c.NodeName, "NODE"), k, c.Labels[k])
+			delete(c.Labels, k)
+		}
+	}
+	c, implausible := c.withPlausibleThresholds()
+	c.Doubts = errors.Join(append(warnings, implausible...)...)
+	return c
+}
