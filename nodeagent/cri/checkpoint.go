@@ -12,17 +12,18 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// CheckpointContainer has the runtime write a container's state to an archive. The container stands still meanwhile, and
-// runs on afterwards, also when ctx ends first.
+// CheckpointContainer asks the runtime to write a container's state to an archive. The container is paused during the
+// call and resumed afterwards, even if ctx is canceled.
 func (c *Client) CheckpointContainer(ctx context.Context, req *runtimeapi.CheckpointContainerRequest) error {
 	_, err := c.rt.CheckpointContainer(ctx, req)
-	if end, ok := ctx.Deadline(); err != nil && (ctx.Err() != nil || ok && time.Until(end) < time.Second) { // the runtime may see the end first
+	if end, ok := ctx.Deadline(); err != nil && (ctx.Err() != nil || ok && time.Until(end) < time.Second) { // the runtime may hit the deadline first
 		err = errors.Join(err, c.Thaw(context.WithoutCancel(ctx), req.ContainerId))
 	}
 	return err
 }
 
-// Thaw lets a container run on. containerd does so within the call that froze it, and so not when that is given up.
+// Thaw resumes a paused container. containerd resumes it as part of the checkpoint call, and so fails to if that call
+// is canceled.
 func (c *Client) Thaw(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, "containerd-namespace", "k8s.io"), callTimeout)
 	defer cancel()
@@ -32,7 +33,7 @@ func (c *Client) Thaw(ctx context.Context, id string) error {
 		_, err = tasks.Resume(ctx, &tasksapi.ResumeTaskRequest{ContainerID: id})
 	}
 	if err != nil {
-		return fmt.Errorf("the container may stand still until `ctr -n k8s.io tasks resume %s`: %w", id, err)
+		return fmt.Errorf("the container may stay paused until you run `ctr -n k8s.io tasks resume %s`: %w", id, err)
 	}
 	return nil
 }

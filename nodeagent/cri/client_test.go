@@ -13,25 +13,25 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-type versionOnly struct {
+type versionServer struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
 }
 
-func (versionOnly) Version(context.Context, *runtimeapi.VersionRequest) (*runtimeapi.VersionResponse, error) {
+func (versionServer) Version(context.Context, *runtimeapi.VersionRequest) (*runtimeapi.VersionResponse, error) {
 	return &runtimeapi.VersionResponse{}, nil
 }
 
-// TestARuntimeThatIsBackIsUsedSoon, however long it was away.
-func TestARuntimeThatIsBackIsUsedSoon(t *testing.T) {
+// The client reconnects quickly, however long the runtime was down.
+func TestClient_ReconnectsQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := bufconn.Listen(1 << 16)
 		srv := grpc.NewServer()
-		runtimeapi.RegisterRuntimeServiceServer(srv, versionOnly{})
+		runtimeapi.RegisterRuntimeServiceServer(srv, versionServer{})
 		go func() { _ = srv.Serve(l) }()
 		defer srv.Stop()
-		back := time.Now().Add(10 * time.Minute)
+		recoveredAt := time.Now().Add(10 * time.Minute)
 		c, err := Dial("/run/x.sock", grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			if time.Now().Before(back) {
+			if time.Now().Before(recoveredAt) {
 				return nil, errors.New("connection refused")
 			}
 			return l.DialContext(ctx)
@@ -44,10 +44,10 @@ func TestARuntimeThatIsBackIsUsedSoon(t *testing.T) {
 			if _, err := c.Version(context.Background(), ""); err == nil {
 				break
 			}
-			time.Sleep(time.Second) // as the sync loop asks
+			time.Sleep(time.Second) // the sync loop's polling interval
 		}
-		if late := time.Since(back); late < 0 || late > 5*time.Second {
-			t.Errorf("used again %s after it was back", late)
+		if late := time.Since(recoveredAt); late < 0 || late > 5*time.Second {
+			t.Errorf("reconnected %s after the runtime recovered, want within 5s", late)
 		}
 	})
 }

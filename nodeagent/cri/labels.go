@@ -201,7 +201,7 @@ func container(c *runtimeapi.Container, st *runtimeapi.ContainerStatus) pods.Con
 		CreatedAt: unixNano(st.CreatedAt), StartedAt: unixNano(st.StartedAt), FinishedAt: unixNano(st.FinishedAt),
 		ExitCode: st.ExitCode, Reason: st.Reason, Message: st.Message,
 		Image: st.GetImage().GetImage(), ImageRef: st.ImageRef, ImageID: st.ImageId,
-		Hash: a[annotationHash], Grace: grace, LogPath: st.LogPath, User: user(st), ReadOnlyBelow: readOnlyBelow(st),
+		Hash: a[annotationHash], Grace: grace, LogPath: st.LogPath, User: containerUser(st), ReadOnlyBelow: recursiveReadOnlyPaths(st),
 	}
 	switch st.State {
 	case runtimeapi.ContainerState_CONTAINER_CREATED:

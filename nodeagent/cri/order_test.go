@@ -6,8 +6,8 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// A clock that was set back does not make an ended instance the newest: that would be started again and again.
-func TestTheNewestIsTheLastAttempt(t *testing.T) {
+// After the clock is set back, an exited container must not sort as the newest, or it would be restarted repeatedly.
+func TestNewestFirst_SortsByAttempt(t *testing.T) {
 	list := []*runtimeapi.Container{
 		{Id: "old", CreatedAt: 900, Metadata: &runtimeapi.ContainerMetadata{Attempt: 1}},
 		{Id: "new", CreatedAt: 100, Metadata: &runtimeapi.ContainerMetadata{Attempt: 2}},

@@ -117,7 +117,7 @@ func ContainerResources(pod *v1.Pod, c *v1.Container, h Host) *runtimeapi.LinuxC
 		out.Unified["pids.max"] = "max" // the pod has the limit; systemd would give the container its DefaultTasksMax
 		h.memoryQoS(out.Unified, QOS(pod), c.Resources.Requests.Memory().Value(), out.MemoryLimitInBytes)
 		if h.LimitsSwap {
-			out.Unified["memory.swap.max"] = strconv.FormatInt(h.swap(pod, c), 10)
+			out.Unified["memory.swap.max"] = strconv.FormatInt(h.swapLimit(pod, c), 10)
 		}
 	}
 	return out
@@ -150,7 +150,7 @@ func (h Host) protected(qos v1.PodQOSClass, request int64) (least, low int64) {
 // PodLimits are those of the function PodLimits, with what this host adds to them.
 func (h Host) PodLimits(pod *v1.Pod) cgroups.Limits {
 	l := PodLimits(pod)
-	l.Pids, l.SwapBytes = h.PodPIDs, h.podSwap(pod)
+	l.Pids, l.SwapBytes = h.PodPIDs, h.podSwapLimit(pod)
 	if h.Protect {
 		requests := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})
 		l.MemoryMin, l.MemoryLow = h.protected(QOS(pod), requests.Memory().Value())

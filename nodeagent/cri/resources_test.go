@@ -11,41 +11,40 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 
-// asking is a container that asks for cpu and memory, and is limited to the same.
-func asking(name, cpu, mem string) v1.Container {
+// containerWith returns a container whose requests and limits are both cpu and mem.
+func containerWith(name, cpu, mem string) v1.Container {
 	return v1.Container{Name: name, Resources: v1.ResourceRequirements{Requests: list(cpu, mem), Limits: list(cpu, mem)}}
 }
 
 func sidecar(name, cpu, mem string) v1.Container {
-	c := asking(name, cpu, mem)
+	c := containerWith(name, cpu, mem)
 	c.RestartPolicy = ptr(v1.ContainerRestartPolicyAlways)
 	return c
 }
 
-// TestAPodHasRoomForAllThatRunsAtATime: no container meets the pod's limit before
-// its own.
-func TestAPodHasRoomForAllThatRunsAtATime(t *testing.T) {
-	unlimited := asking("u", "100m", "10Mi")
+// The pod's limits cover all containers that run concurrently, so no container hits the pod's limit before its own.
+func TestPodLimits_CoverConcurrentContainers(t *testing.T) {
+	unlimited := containerWith("u", "100m", "10Mi")
 	unlimited.Resources.Limits = nil
 	whole := &v1.ResourceRequirements{Requests: list("1", ""), Limits: list("2", "300Mi")}
 	for name, c := range map[string]struct {
 		spec v1.PodSpec
 		want cgroups.Limits
 	}{
-		"main containers": {v1.PodSpec{Containers: []v1.Container{asking("a", "500m", "64Mi"), asking("b", "500m", "64Mi")}},
+		"main containers": {v1.PodSpec{Containers: []v1.Container{containerWith("a", "500m", "64Mi"), containerWith("b", "500m", "64Mi")}},
 			cgroups.Limits{CPUShares: 1024, CPUQuota: 100000, MemoryBytes: 128 << 20}},
-		"an init container, larger than they": {v1.PodSpec{InitContainers: []v1.Container{asking("i", "2", "64Mi")}, Containers: []v1.Container{asking("a", "500m", "64Mi"), asking("b", "500m", "64Mi")}},
+		"init container larger than the main containers": {v1.PodSpec{InitContainers: []v1.Container{containerWith("i", "2", "64Mi")}, Containers: []v1.Container{containerWith("a", "500m", "64Mi"), containerWith("b", "500m", "64Mi")}},
 			cgroups.Limits{CPUShares: 2048, CPUQuota: 200000, MemoryBytes: 128 << 20}},
-		"a sidecar beside a later init container": {v1.PodSpec{InitContainers: []v1.Container{sidecar("s", "1", "100Mi"), asking("i", "1", "100Mi")}, Containers: []v1.Container{asking("a", "100m", "20Mi")}},
+		"a sidecar beside a later init container": {v1.PodSpec{InitContainers: []v1.Container{sidecar("s", "1", "100Mi"), containerWith("i", "1", "100Mi")}, Containers: []v1.Container{containerWith("a", "100m", "20Mi")}},
 			cgroups.Limits{CPUShares: 2048, CPUQuota: 200000, MemoryBytes: 200 << 20}},
-		"a sidecar after an init container": {v1.PodSpec{InitContainers: []v1.Container{asking("i", "1", "100Mi"), sidecar("s", "1", "100Mi")}, Containers: []v1.Container{asking("a", "100m", "20Mi")}},
+		"a sidecar after an init container": {v1.PodSpec{InitContainers: []v1.Container{containerWith("i", "1", "100Mi"), sidecar("s", "1", "100Mi")}, Containers: []v1.Container{containerWith("a", "100m", "20Mi")}},
 			cgroups.Limits{CPUShares: 1126, CPUQuota: 110000, MemoryBytes: 120 << 20}},
-		"one without limits": {v1.PodSpec{Containers: []v1.Container{asking("a", "500m", "64Mi"), unlimited}}, cgroups.Limits{CPUShares: 614}},
+		"one without limits": {v1.PodSpec{Containers: []v1.Container{containerWith("a", "500m", "64Mi"), unlimited}}, cgroups.Limits{CPUShares: 614}},
 		"limits of the pod as a whole": {v1.PodSpec{Resources: whole, Containers: []v1.Container{unlimited}},
 			cgroups.Limits{CPUShares: 1024, CPUQuota: 200000, MemoryBytes: 300 << 20}},
-		"overhead": {v1.PodSpec{Overhead: list("100m", "10Mi"), Containers: []v1.Container{asking("a", "500m", "64Mi")}},
+		"overhead": {v1.PodSpec{Overhead: list("100m", "10Mi"), Containers: []v1.Container{containerWith("a", "500m", "64Mi")}},
 			cgroups.Limits{CPUShares: 614, CPUQuota: 60000, MemoryBytes: 74 << 20}},
-		"overhead of one that asks for nothing": {v1.PodSpec{Overhead: list("100m", "10Mi"), Containers: []v1.Container{{}}}, cgroups.Limits{CPUShares: 2}},
+		"overhead without requests": {v1.PodSpec{Overhead: list("100m", "10Mi"), Containers: []v1.Container{{}}}, cgroups.Limits{CPUShares: 2}},
 	} {
 		c.want.CPUPeriod = quotaPeriod
 		if got := PodLimits(&v1.Pod{Spec: c.spec}); got != c.want {
@@ -54,11 +53,10 @@ func TestAPodHasRoomForAllThatRunsAtATime(t *testing.T) {
 	}
 }
 
-// TestSidecarsOutliveWhatNeedsThem: the kernel takes a sidecar no sooner than the
-// main containers, however little it asks for.
-func TestSidecarsOutliveWhatNeedsThem(t *testing.T) {
+// The OOM killer must not choose a sidecar before the main containers, however small its request.
+func TestOOMScore_Sidecars(t *testing.T) {
 	const gi = 1 << 30
-	p := &v1.Pod{Spec: v1.PodSpec{InitContainers: []v1.Container{asking("i", "", "10Mi"), sidecar("s", "", "10Mi")}, Containers: []v1.Container{asking("a", "", "1Gi"), asking("b", "", "2Gi")}}}
+	p := &v1.Pod{Spec: v1.PodSpec{InitContainers: []v1.Container{containerWith("i", "", "10Mi"), sidecar("s", "", "10Mi")}, Containers: []v1.Container{containerWith("a", "", "1Gi"), containerWith("b", "", "2Gi")}}}
 	check := func(want ...int64) {
 		t.Helper()
 		for i, c := range append(append([]v1.Container{}, p.Spec.InitContainers...), p.Spec.Containers...) {
@@ -69,7 +67,7 @@ func TestSidecarsOutliveWhatNeedsThem(t *testing.T) {
 	}
 	check(999, 900, 900, 800)
 	p.Spec.Resources = &v1.ResourceRequirements{Requests: v1.ResourceList{v1.ResourceMemory: resource.MustParse("7Gi")}}
-	// 4 GiB less 10 MiB that no container asks for, a quarter for each.
+	// The 4 GiB minus 10 MiB that no container requests is split equally among the four.
 	check(900, 801, 801, 701)
 	p.Spec.Resources, p.Spec.Priority = nil, ptr(int32(2000000000))
 	p.Spec.PriorityClassName = "system-cluster-critical"
@@ -78,9 +76,8 @@ func TestSidecarsOutliveWhatNeedsThem(t *testing.T) {
 	check(-997, -997, -997, -997)
 }
 
-// TestContainersGetNoMoreOfTheHost: huge pages only for who asks for them; and on
-// cgroup v2 a container ends as a whole when memory is short.
-func TestContainersGetNoMoreOfTheHost(t *testing.T) {
+// A container gets huge pages only if it requests them. On cgroup v2, an OOM kill applies to the whole container.
+func TestContainerResources_HugePagesAndOOMKill(t *testing.T) {
 	huge := func(s string) v1.ResourceRequirements {
 		return v1.ResourceRequirements{Limits: v1.ResourceList{"hugepages-2Mi": resource.MustParse(s)}}
 	}

@@ -8,8 +8,8 @@ import (
 	internalapi "k8s.io/cri-api/pkg/apis"
 )
 
-// Labels says whether containers get the SELinux labels that they ask for. containerd passes them over, without a word,
-// unless it is set to look at them.
+// SELinuxEnabled reports whether containers get the SELinux labels that they request. containerd silently ignores the
+// labels unless enable_selinux is set.
 func Labels(ctx context.Context, rt internalapi.RuntimeService) bool {
 	if !kernel.GetEnabled() {
 		return false

@@ -8,9 +8,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// swap is how many bytes a container may have in swap, by the rules of KEP-2400: the same part of it as it requests of the
-// host's memory. Who was promised all that it may use has none, and neither has who was promised nothing.
-func (h Host) swap(pod *v1.Pod, c *v1.Container) int64 {
+// swapLimit returns a container's swap limit in bytes, following KEP-2400: its share of swap equals its requested share
+// of the host's memory. A container gets no swap if it has no memory request or its request equals its limit.
+func (h Host) swapLimit(pod *v1.Pod, c *v1.Container) int64 {
 	request := c.Resources.Requests.Memory().Value()
 	if h.Swap == 0 || request > h.Memory || request == c.Resources.Limits.Memory().Value() || QOS(pod) != v1.PodQOSBurstable ||
 		pods.Static(pod) || pod.Spec.Priority != nil && *pod.Spec.Priority >= systemCriticalPriority {
@@ -19,11 +19,12 @@ func (h Host) swap(pod *v1.Pod, c *v1.Container) int64 {
 	return int64(float64(request)/float64(h.Memory)*float64(h.Swap)) &^ int64(os.Getpagesize()-1)
 }
 
-// podSwap is that of all containers of a pod. It also holds those that were started under another setting.
-func (h Host) podSwap(pod *v1.Pod) (sum int64) {
+// podSwapLimit returns the sum of the containers' swap limits. The pod's limit also constrains containers that were
+// started with a different swap setting.
+func (h Host) podSwapLimit(pod *v1.Pod) (sum int64) {
 	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
-			sum += h.swap(pod, &list[i])
+			sum += h.swapLimit(pod, &list[i])
 		}
 	}
 	return sum

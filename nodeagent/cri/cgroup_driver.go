@@ -8,12 +8,13 @@ import (
 	internalapi "k8s.io/cri-api/pkg/apis"
 )
 
-// CgroupDriver returns "systemd" or "cgroupfs", as the runtime's default handler has it; "" if the runtime does not tell.
+// CgroupDriver returns the cgroup driver of the runtime's default handler: "systemd", "cgroupfs", or "" if it is
+// unknown.
 func CgroupDriver(ctx context.Context, rt internalapi.RuntimeService) string {
 	if c, err := rt.RuntimeConfig(ctx); err == nil && c.GetLinux() != nil {
 		return strings.ToLower(c.Linux.CgroupDriver.String())
 	}
-	// containerd before 2.0 tells it in its whole configuration alone.
+	// containerd before 2.0 reports the driver only in the configuration in its verbose status.
 	st, err := rt.Status(ctx, true)
 	var config struct {
 		Containerd struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/userns"
 )
 
-// OwnUsers says whether the pod asks for a user namespace.
+// WantsUserNamespace reports whether the pod sets hostUsers to false.
 func OwnUsers(pod *v1.Pod) bool { return pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers }
 
 func userNamespace(r userns.Range) *runtimeapi.UserNamespace {
@@ -24,14 +24,14 @@ func userNamespace(r userns.Range) *runtimeapi.UserNamespace {
 	return &runtimeapi.UserNamespace{Mode: runtimeapi.NamespaceMode_POD, Uids: ids, Gids: ids}
 }
 
-// SandboxIn puts a sandbox into a user namespace with these IDs.
+// SetSandboxUserNamespace configures the sandbox to run in a user namespace with the ID range r, and returns cfg.
 func SandboxIn(r userns.Range, cfg *runtimeapi.PodSandboxConfig) *runtimeapi.PodSandboxConfig {
 	cfg.Linux.SecurityContext.NamespaceOptions.UsernsOptions = userNamespace(r)
 	return cfg
 }
 
-// ContainerIn puts a container into its sandbox's user namespace, and has the runtime map the IDs of its mounts. Those of
-// images are mapped already.
+// SetContainerUserNamespace configures a container to run in its sandbox's user namespace with ID-mapped mounts. Image
+// volumes are already mapped.
 func ContainerIn(r userns.Range, pod *v1.Pod, c *v1.Container, cfg *runtimeapi.ContainerConfig) {
 	ns := userNamespace(r)
 	if ns == nil {
@@ -49,7 +49,8 @@ func ContainerIn(r userns.Range, pod *v1.Pod, c *v1.Container, cfg *runtimeapi.C
 	}
 }
 
-// Unmappable adds the next step to runc's error about a mount whose IDs the kernel does not map. Others stay as they are.
+// ExplainIDMapError adds advice to runc's error about an unsupported ID-mapped mount. It returns other errors
+// unchanged.
 func Unmappable(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "MOUNT_ATTR_IDMAP") {
 		return err
@@ -58,10 +59,11 @@ func Unmappable(err error) error {
 		"such as ext4, xfs, btrfs and, from Linux 6.3 on, the tmpfs of secrets and tokens; NFS does not", err)
 }
 
-// user is whom a container's first process began as; nil where the runtime does not tell, as containerd before 2.0.
-func user(st *runtimeapi.ContainerStatus) *v1.ContainerUser {
+// containerUser returns the initial user of the container's first process, or nil if the runtime does not report it
+// (containerd before 2.0).
+func containerUser(st *runtimeapi.ContainerStatus) *v1.ContainerUser {
 	u := st.GetUser().GetLinux()
-	// An image may have groups that the API takes for none, and it would refuse all of the pod's status.
+	// An image can have group IDs that the API considers invalid, which would make it reject the whole pod status.
 	if u == nil || slices.Max(append([]int64{u.Gid}, u.SupplementalGroups...)) > math.MaxInt32 {
 		return nil
 	}
