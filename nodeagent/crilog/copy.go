@@ -132,7 +132,7 @@ func (c *copier) run(ctx context.Context) error {
 			return c.entry(pending)
 		}
 		if after == nil {
-			if after, lost, err = next(c.path, c.f); err != nil {
+			if after, lost, err = openNext(c.path, c.f); err != nil {
 				return err
 			}
 		}
@@ -151,7 +151,7 @@ func (c *copier) run(ctx context.Context) error {
 			}
 		case !whole:
 			c.flush()
-			settle(ctx, c.f)
+			waitForWriterClose(ctx, c.f)
 			whole = true
 		default:
 			if err := c.entry(pending); err != nil || after == nil {

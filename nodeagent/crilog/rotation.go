@@ -13,14 +13,16 @@ import (
 )
 
 const (
-	// settleFor is how long a file that the log has left may still be open for writing until it counts as whole.
-	settleFor   = 10 * time.Second
-	settleEvery = 5 * time.Millisecond
+	// writerCloseTimeout is how long to wait for the writer to close a rotated file before treating the file as
+	// complete.
+	writerCloseTimeout = 10 * time.Second
+	writerPollInterval = 5 * time.Millisecond
 )
 
-// next opens the file in which the log at path goes on after f: nil while f is the newest. Rotated files have path and a dot
-// before names that sort by time. lost: f was removed meanwhile, and others after it may have been.
-func next(path string, f *os.File) (n *os.File, lost bool, err error) {
+// openNext opens the file that follows f in the log at path, or returns nil if f is the newest. Rotated files are named
+// path.SUFFIX, with suffixes that sort by time. lost is true if f was deleted, in which case later files may be gone
+// too.
+func openNext(path string, f *os.File) (n *os.File, lost bool, err error) {
 	cur, err := f.Stat()
 	if err != nil {
 		return nil, false, fmt.Errorf("container log: %w", err)
@@ -28,9 +30,9 @@ func next(path string, f *os.File) (n *os.File, lost bool, err error) {
 	for {
 		now, err := os.Stat(path)
 		if err != nil || os.SameFile(cur, now) {
-			return nil, false, nil // between rename and reopen, or removed with its pod: what is open goes on
+			return nil, false, nil // not rotated, not reopened yet, or deleted with the pod: keep reading f
 		}
-		// Looked at after path was seen to be another file: so f is among these, or gone.
+		// path is already known to be a different file, so f is either in this listing or deleted.
 		after, lost, err := rotatedAfter(path, cur)
 		if err != nil {
 			return nil, false, err
@@ -41,7 +43,7 @@ func next(path string, f *os.File) (n *os.File, lost bool, err error) {
 		}
 		n, err := os.Open(name)
 		if errors.Is(err, os.ErrNotExist) {
-			continue // rotated, or removed as the oldest, just now
+			continue // the file was just rotated or pruned
 		}
 		if err != nil {
 			return nil, false, fmt.Errorf("container log: %w", err)
@@ -60,7 +62,7 @@ func next(path string, f *os.File) (n *os.File, lost bool, err error) {
 	}
 }
 
-// rotatedAfter lists the rotated files that are newer than cur, the oldest first: all of them, if cur is not there.
+// rotatedAfter lists the rotated files that are newer than cur, oldest first. If cur was deleted, it lists all of them.
 func rotatedAfter(path string, cur os.FileInfo) (names []string, lost bool, err error) {
 	names, err = filepath.Glob(path + ".*")
 	if err != nil {
@@ -75,18 +77,18 @@ func rotatedAfter(path string, cur os.FileInfo) (names []string, lost bool, err 
 	return names, true, nil
 }
 
-// settle waits until nobody writes to f any more. A runtime goes on for a moment in the file that it has left, or with what a
-// container said last, and then closes it.
-func settle(ctx context.Context, f *os.File) {
-	limit := time.Now().Add(settleFor)
+// waitForWriterClose waits until no process has f open for writing. The runtime keeps writing briefly after a rotation
+// or a container exit.
+func waitForWriterClose(ctx context.Context, f *os.File) {
+	limit := time.Now().Add(writerCloseTimeout)
 	for time.Now().Before(limit) {
-		// A lease to read is given for a file that nobody has open for writing. Some file systems give none.
+		// The kernel grants a read lease only if the file has no writers. Some file systems do not support leases.
 		_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 		if err == nil {
 			_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
 			return
 		}
-		pause := settleEvery
+		pause := writerPollInterval
 		if !errors.Is(err, unix.EAGAIN) {
 			pause, limit = pollEvery, time.Time{}
 		}
