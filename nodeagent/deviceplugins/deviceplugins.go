@@ -1,9 +1,8 @@
-// Package deviceplugins knows the device plugins of this node (k8s.io/kubelet's
-// deviceplugin v1beta1): takes them in, follows their lists of devices, and calls them.
-// Who has which device is not its matter.
+// Package deviceplugins implements the kubelet side of the device plugin API (v1beta1). It registers plugins, watches
+// their device lists and calls them. It does not track which container has which device.
 //
-// What a plugin listed last is kept on disk: the next noded knows before the plugin is back
-// that its resource is one of devices, and starts no container without them.
+// The last device list of each plugin is saved on disk. After a restart, noded therefore knows which resources belong
+// to plugins before they register again, and starts no container without its devices.
 package deviceplugins
 
 import (
@@ -25,21 +24,21 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-// Grace is how long a plugin is expected back, as by kubelet.
+// Grace is how long to wait for a disconnected plugin to register again, as in kubelet.
 const Grace = 5 * time.Minute
 
 var (
-	// ErrAway is the error of a plugin that is not there, and expected back.
-	ErrAway = errors.New("is not registered: see whether its pod on this node runs, and what it logs")
-	// ErrGone is the error of one that is not expected any more.
-	ErrGone = errors.New("has not been registered for minutes: see whether its pod on this node runs, and what it logs")
+	// ErrDisconnected means that the plugin is not connected but is still within its grace period.
+	ErrAway = errors.New("is not registered: check that its pod is running on this node, and read its logs")
+	// ErrGone means that the plugin did not register again within the grace period.
+	ErrGone = errors.New("has not been registered for minutes: check that its pod is running on this node, and read its logs")
 )
 
-// Config of Plugins.
+// Config configures Plugins.
 type Config struct {
-	Dir       string // with the plugins' sockets, and the one that they register at
+	Dir       string // holds the plugins' sockets and the registration socket
 	StateFile string
-	Changed   func() // devices have come, gone, or changed their health
+	Changed   func() // called when devices are added, removed or change health
 	Log       *slog.Logger
 }
 
@@ -49,20 +48,20 @@ type Plugins struct {
 	streams sync.WaitGroup
 
 	mu        sync.Mutex
-	resources map[string]*served
-	connected []*plugin // in the order in which they came
+	resources map[string]*resourceState
+	connected []*plugin // in registration order
 	closed    bool
 }
 
-// served is a resource that a plugin has listed devices of.
-type served struct {
+// resourceState is the state of an extended resource that a plugin provides.
+type resourceState struct {
 	Devices map[string]device `json:"devices"`
-	// Withdrawn: its plugin is gone, and the Node was seen to say that there is none of it. Who says otherwise from
-	// now on is somebody else.
+	// Withdrawn is set once the plugin is gone and the Node was seen with zero capacity. Any later nonzero capacity was
+	// set by another component.
 	Withdrawn bool `json:"withdrawn,omitempty"`
 
-	plugin *plugin   // the one that is called; nil: none is there
-	left   time.Time // since when
+	plugin         *plugin   // the active plugin, or nil
+	disconnectedAt time.Time // when plugin became nil
 }
 
 type device struct {
@@ -70,71 +69,73 @@ type device struct {
 	Nodes   placement.Nodes `json:"nodes,omitempty"`
 }
 
-func (r *served) gone() bool { return r.plugin == nil && (r.Withdrawn || time.Since(r.left) >= Grace) }
+func (r *resourceState) gone() bool {
+	return r.plugin == nil && (r.Withdrawn || time.Since(r.disconnectedAt) >= Grace)
+}
 
-// New reads what an earlier noded knew. Close must follow.
+// New loads the saved device lists. The caller must call Close.
 func New(cfg Config) *Plugins {
-	p := &Plugins{cfg: cfg, resources: map[string]*served{}}
-	var known map[string]served
+	p := &Plugins{cfg: cfg, resources: map[string]*resourceState{}}
+	var known map[string]resourceState
 	b, err := os.ReadFile(cfg.StateFile)
 	if err == nil {
 		err = json.Unmarshal(b, &known)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		cfg.Log.Warn("resources of device plugins are not known until those register", "file", cfg.StateFile, "err", err)
+		cfg.Log.Warn("cannot read the device plugin state; resources are unknown until their plugins register", "file", cfg.StateFile, "err", err)
 	}
 	for name, r := range known {
 		p.resources[name] = &r
-		p.expect(&r)
+		p.startGracePeriod(&r)
 	}
 	return p
 }
 
-// Expect waits for the plugins of those resources that are not known yet, as if they had just left.
+// Expect starts the grace period for each resource that is not known yet, as if its plugin had just disconnected.
 func (p *Plugins) Expect(names []v1.ResourceName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range names {
 		if p.resources[string(name)] == nil {
-			p.resources[string(name)] = &served{}
-			p.expect(p.resources[string(name)])
+			p.resources[string(name)] = &resourceState{}
+			p.startGracePeriod(p.resources[string(name)])
 		}
 	}
 }
 
-// expect begins the wait for a resource's plugin.
-func (p *Plugins) expect(r *served) {
-	r.plugin, r.left = nil, time.Now()
+// startGracePeriod marks the resource's plugin as disconnected and calls Changed if it does not return in time.
+func (p *Plugins) startGracePeriod(r *resourceState) {
+	r.plugin, r.disconnectedAt = nil, time.Now()
 	time.AfterFunc(Grace, func() {
 		p.mu.Lock()
-		news := !p.closed && r.gone()
+		changed := !p.closed && r.gone()
 		p.mu.Unlock()
-		if news {
+		if changed {
 			p.cfg.Changed()
 		}
 	})
 }
 
-// save is called with mu held.
+// save writes the state file. The caller holds mu.
 func (p *Plugins) save() {
 	b, err := json.Marshal(p.resources)
 	if err == nil {
 		err = atomicfile.Write(p.cfg.StateFile, bytes.NewReader(b), 0o600)
 	}
 	if err != nil {
-		p.cfg.Log.Warn("the next noded will not know the resources of device plugins until those register", "err", err)
+		p.cfg.Log.Warn("cannot save the device plugin state; after a restart, resources will be unknown until their plugins register", "err", err)
 	}
 }
 
-// Offer returns what the Node is to say of the plugins' resources, given the capacity that it says now. Devices of a plugin
-// that is away are not allocatable; those of one that is gone are not there.
-func (p *Plugins) Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList) {
+// Offer returns the capacity and allocatable to report for the plugins' resources, given the Node's current capacity.
+// Devices of a disconnected plugin are not allocatable. After the grace period, their capacity is zero too.
+func (p *Plugins) Offer(reported v1.ResourceList) (capacity, allocatable v1.ResourceList) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	capacity, allocatable = v1.ResourceList{}, v1.ResourceList{}
 	for name, r := range p.resources {
 		var all, healthy int
-		switch q, said := told[v1.ResourceName(name)]; {
+		switch q, present := reported[v1.ResourceName(name)]; {
 		case r.plugin != nil:
 			all, healthy = len(r.Devices), len(r.list(true))
 		case !r.gone():
@@ -143,7 +144,7 @@ func (p *Plugins) Offer(told v1.ResourceList) (capacity, allocatable v1.Resource
 			delete(p.resources, name)
 			p.save()
 			continue
-		case !r.Withdrawn && said && q.IsZero():
+		case !r.Withdrawn && present && q.IsZero():
 			r.Withdrawn, r.Devices = true, nil
 			p.save()
 		}
@@ -153,14 +154,14 @@ func (p *Plugins) Offer(told v1.ResourceList) (capacity, allocatable v1.Resource
 	return capacity, allocatable
 }
 
-// Supplies says whether a resource is, or was, that of a device plugin.
+// Supplies reports whether a device plugin provides, or used to provide, the resource.
 func (p *Plugins) Supplies(name v1.ResourceName) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.resources[string(name)] != nil
 }
 
-func (r *served) list(healthy bool) (out []placement.Device) {
+func (r *resourceState) list(healthy bool) (out []placement.Device) {
 	for _, id := range slices.Sorted(maps.Keys(r.Devices)) {
 		if d := r.Devices[id]; d.Healthy == healthy {
 			out = append(out, placement.Device{ID: id, Nodes: d.Nodes})
@@ -169,7 +170,7 @@ func (r *served) list(healthy bool) (out []placement.Device) {
 	return out
 }
 
-// Allocatable are the healthy devices of the plugins that are there, by resource.
+// Allocatable returns the healthy devices of the connected plugins, by resource.
 func (p *Plugins) Allocatable() map[string][]placement.Device {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,7 +183,7 @@ func (p *Plugins) Allocatable() map[string][]placement.Device {
 	return out
 }
 
-// Health is what the plugin said last of a device, for as long as it is expected back.
+// Health returns the last reported health of a device. It becomes unknown when the plugin's grace period expires.
 func (p *Plugins) Health(resource, id string) v1.ResourceHealthStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,7 +200,7 @@ func (p *Plugins) Health(resource, id string) v1.ResourceHealthStatus {
 	return v1.ResourceHealthStatusUnhealthy
 }
 
-// Get returns the plugin of a resource, with the devices that it lists now. Its error is ErrAway or ErrGone.
+// Get returns the plugin of a resource with its current devices. The error wraps ErrDisconnected or ErrGone.
 func (p *Plugins) Get(resource string) (Plugin, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -213,9 +214,9 @@ func (p *Plugins) Get(resource string) (Plugin, error) {
 	}
 }
 
-// settle has the newest plugin of a resource that has listed anything speak for it: two are there while one replaces the
-// other. It says whether that changed anything. mu is held.
-func (p *Plugins) settle(name string) bool {
+// selectActivePlugin activates the newest plugin of the resource that has sent a device list. Two plugins are connected
+// during a rolling update. It reports whether anything changed. The caller holds mu.
+func (p *Plugins) selectActivePlugin(name string) bool {
 	var newest *plugin
 	for _, c := range p.connected {
 		if c.resource == name && c.devices != nil {
@@ -224,23 +225,23 @@ func (p *Plugins) settle(name string) bool {
 	}
 	r := p.resources[name]
 	if newest == nil {
-		if r == nil { // it left before its first list: pods wait for it all the same, and do not start without devices
-			r = &served{}
+		if r == nil { // disconnected before its first list: pods must still wait instead of starting without devices
+			r = &resourceState{}
 			p.resources[name] = r
 		} else if r.plugin == nil {
 			return false
 		}
-		p.expect(r)
+		p.startGracePeriod(r)
 		return true
 	}
 	if r == nil {
-		r = &served{}
+		r = &resourceState{}
 		p.resources[name] = r
 	}
-	back := r.plugin == nil
+	reconnected := r.plugin == nil
 	r.plugin = newest
 	if r.Devices != nil && maps.Equal(r.Devices, newest.devices) {
-		return back
+		return reconnected
 	}
 	r.Devices, r.Withdrawn = newest.devices, false
 	p.save()

@@ -14,36 +14,37 @@ import (
 )
 
 const (
-	callTimeout     = time.Minute // other pods that want something of their own wait meanwhile
+	callTimeout     = time.Minute // a call blocks other pods that need exclusive resources
 	preStartTimeout = api.KubeletPreStartContainerRPCTimeoutInSecs * time.Second
 )
 
-// plugin is one registration.
+// plugin is the connection to one registered plugin.
 type plugin struct {
 	resource string
-	socket   string // that it registered from
+	socket   string // the registration socket
 	conn     *grpc.ClientConn
 	api      api.DevicePluginClient
 	options  *api.DevicePluginOptions
-	devices  map[string]device // nil before its first list; under Plugins.mu
+	devices  map[string]device // nil before the first list; guarded by Plugins.mu
 }
 
-func (c *plugin) hangUp() { _ = c.conn.Close() } // fails only the second time
+func (c *plugin) disconnect() { _ = c.conn.Close() } // fails only if already closed
 
-// Plugin is a device plugin with the devices that it listed at one moment. The error of a call during which it left is ErrAway.
+// Plugin is a device plugin with a snapshot of its devices. If the plugin disconnects during a call, the error wraps
+// ErrDisconnected.
 type Plugin struct {
 	c                  *plugin
 	Healthy, Unhealthy []placement.Device
 }
 
-func (p Plugin) failed(call string, err error) error {
+func (p Plugin) wrapError(call string, err error) error {
 	if code := status.Code(err); code == codes.Unavailable || code == codes.Canceled {
 		return fmt.Errorf("%s: %v: the device plugin of %s %w", call, err, p.c.resource, ErrAway)
 	}
 	return fmt.Errorf("%s of the device plugin of %s: %w", call, p.c.resource, err)
 }
 
-// Stock is what a plan takes the plugin's devices from. It asks the plugin within ctx.
+// Stock returns the plugin's devices as input for placement. ctx bounds the GetPreferredAllocation calls.
 func (p Plugin) Stock(ctx context.Context) placement.Stock {
 	s := placement.Stock{Healthy: p.Healthy, Unhealthy: p.Unhealthy}
 	if !p.c.options.GetPreferredAllocationAvailable {
@@ -55,7 +56,7 @@ func (p Plugin) Stock(ctx context.Context) placement.Stock {
 		got, err := p.c.api.GetPreferredAllocation(ctx, &api.PreferredAllocationRequest{ContainerRequests: []*api.ContainerPreferredAllocationRequest{
 			{AvailableDeviceIDs: available, MustIncludeDeviceIDs: must, AllocationSize: int32(size)}}})
 		if err != nil {
-			return nil, p.failed("GetPreferredAllocation", err)
+			return nil, p.wrapError("GetPreferredAllocation", err)
 		}
 		if len(got.ContainerResponses) == 0 {
 			return nil, nil
@@ -65,24 +66,24 @@ func (p Plugin) Stock(ctx context.Context) placement.Stock {
 	return s
 }
 
-// Allocate tells the plugin that one container gets these devices, and returns what that needs to use them.
+// Allocate allocates the devices to one container and returns the settings that the container needs to use them.
 func (p Plugin) Allocate(ctx context.Context, ids []string) (*api.ContainerAllocateResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	got, err := p.c.api.Allocate(ctx, &api.AllocateRequest{ContainerRequests: []*api.ContainerAllocateRequest{{DevicesIds: ids}}})
 	if err != nil {
-		return nil, p.failed("Allocate", err)
+		return nil, p.wrapError("Allocate", err)
 	}
 	if len(got.ContainerResponses) == 0 {
-		return nil, fmt.Errorf("the device plugin of %s answers Allocate with nothing for the container", p.c.resource)
+		return nil, fmt.Errorf("the device plugin of %s returned no container response from Allocate", p.c.resource)
 	}
 	return got.ContainerResponses[0], nil
 }
 
-// WantsPreStart says whether no container may start without the plugin.
+// WantsPreStart reports whether the plugin requires PreStartContainer before each container start.
 func (p Plugin) WantsPreStart() bool { return p.c.options.PreStartRequired }
 
-// PreStart lets the plugin, if it wants that, make devices ready for a container that is about to start.
+// PreStart calls PreStartContainer for the devices if the plugin requires it.
 func (p Plugin) PreStart(ctx context.Context, ids []string) error {
 	if !p.WantsPreStart() {
 		return nil
@@ -90,7 +91,7 @@ func (p Plugin) PreStart(ctx context.Context, ids []string) error {
 	ctx, cancel := context.WithTimeout(ctx, preStartTimeout)
 	defer cancel()
 	if _, err := p.c.api.PreStartContainer(ctx, &api.PreStartContainerRequest{DevicesIds: ids}); err != nil {
-		return p.failed("PreStartContainer", err)
+		return p.wrapError("PreStartContainer", err)
 	}
 	return nil
 }

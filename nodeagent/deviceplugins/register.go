@@ -20,8 +20,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
-// answerTimeout is what a plugin that has just registered has to begin serving.
-const answerTimeout = 10 * time.Second
+// connectTimeout is how long a newly registered plugin has to start serving.
+const connectTimeout = 10 * time.Second
 
 // RemoveSockets removes the sockets in the plugins' directory, and nothing else.
 func RemoveSockets(dir string) error {
@@ -35,12 +35,12 @@ func RemoveSockets(dir string) error {
 	return errors.Join(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, os.ErrNotExist) })...)
 }
 
-// Serve lets plugins register at kubelet.sock until ctx ends, or that fails.
+// Serve accepts registrations on kubelet.sock until ctx is done or the server fails.
 func (p *Plugins) Serve(ctx context.Context) error {
 	if err := os.MkdirAll(p.cfg.Dir, 0o750); err != nil {
 		return err
 	}
-	// By the loss of its socket a plugin knows that it has to register again.
+	// Removing a plugin's socket signals it to register again.
 	if err := RemoveSockets(p.cfg.Dir); err != nil {
 		return err
 	}
@@ -51,19 +51,19 @@ func (p *Plugins) Serve(ctx context.Context) error {
 	s := grpc.NewServer(grpc.WaitForHandlers(true))
 	defer s.Stop()
 	defer context.AfterFunc(ctx, s.Stop)()
-	api.RegisterRegistrationServer(s, registration{p: p})
+	api.RegisterRegistrationServer(s, registrationServer{p: p})
 	return s.Serve(l)
 }
 
-type registration struct {
+type registrationServer struct {
 	api.UnimplementedRegistrationServer
 	p *Plugins
 }
 
-func (r registration) Register(ctx context.Context, req *api.RegisterRequest) (*api.Empty, error) {
+func (r registrationServer) Register(ctx context.Context, req *api.RegisterRequest) (*api.Empty, error) {
 	dir := filepath.Clean(r.p.cfg.Dir)
 	socket := filepath.Join(dir, req.Endpoint)
-	err := fmt.Errorf("the endpoint %q of the device plugin of %s is no socket in %s", req.Endpoint, req.ResourceName, dir)
+	err := fmt.Errorf("the endpoint %q of the device plugin of %s is not a socket in %s", req.Endpoint, req.ResourceName, dir)
 	if strings.HasPrefix(socket, dir+"/") {
 		err = r.p.Register(ctx, plugins.Plugin{Name: req.ResourceName, Endpoint: socket, Socket: socket, Versions: []string{req.Version}})
 	}
@@ -74,96 +74,96 @@ func (r registration) Register(ctx context.Context, req *api.RegisterRequest) (*
 	return &api.Empty{}, nil
 }
 
-// extended says whether a name is that of an extended resource, of which a quota can speak too.
-func extended(name string) bool {
+// isExtendedResource reports whether name is an extended resource name that is also valid in a ResourceQuota.
+func isExtendedResource(name string) bool {
 	return strings.Contains(name, "/") && !strings.Contains(name, v1.ResourceDefaultNamespacePrefix) && !strings.HasPrefix(name, v1.DefaultResourceRequestsPrefix) &&
 		len(validation.IsQualifiedName(v1.DefaultResourceRequestsPrefix+name)) == 0
 }
 
-// Register takes a plugin in, in the place of one that registered from its socket.
-func (p *Plugins) Register(ctx context.Context, who plugins.Plugin) error {
-	if !slices.Contains(who.Versions, api.Version) {
-		return fmt.Errorf("the device plugin of %s speaks %q, and this node %s", who.Name, who.Versions, api.Version)
+// Register connects to a plugin, replacing any earlier registration from the same socket.
+func (p *Plugins) Register(ctx context.Context, info plugins.Plugin) error {
+	if !slices.Contains(info.Versions, api.Version) {
+		return fmt.Errorf("the device plugin of %s supports API versions %q, but this node requires %s", info.Name, info.Versions, api.Version)
 	}
-	if !extended(who.Name) {
-		return fmt.Errorf("%q is no name of an extended resource, such as example.com/gpu", who.Name)
+	if !isExtendedResource(info.Name) {
+		return fmt.Errorf("%q is not an extended resource name, such as example.com/gpu", info.Name)
 	}
-	conn, err := plugins.Dial(who.Endpoint)
+	conn, err := plugins.Dial(info.Endpoint)
 	if err != nil {
 		return err
 	}
-	c := &plugin{resource: who.Name, socket: who.Socket, conn: conn, api: api.NewDevicePluginClient(conn)}
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	c := &plugin{resource: info.Name, socket: info.Socket, conn: conn, api: api.NewDevicePluginClient(conn)}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if c.options, err = c.api.GetDevicePluginOptions(ctx, &api.Empty{}, grpc.WaitForReady(true)); err != nil {
-		c.hangUp()
-		return fmt.Errorf("failed to get device plugin options of %s at %s: %w", who.Name, who.Endpoint, err)
+		c.disconnect()
+		return fmt.Errorf("failed to get device plugin options of %s at %s: %w", info.Name, info.Endpoint, err)
 	}
-	p.Unregister(ctx, who)
+	p.Unregister(ctx, info)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		c.hangUp()
-		return errors.New("noded ends: register with the next one")
+		c.disconnect()
+		return errors.New("noded is shutting down: register again after it restarts")
 	}
 	p.connected = append(p.connected, c)
-	p.streams.Go(func() { p.follow(c) })
-	p.cfg.Log.Info("device plugin registered", "resource", who.Name, "socket", who.Endpoint)
+	p.streams.Go(func() { p.watchDevices(c) })
+	p.cfg.Log.Info("device plugin registered", "resource", info.Name, "socket", info.Endpoint)
 	return nil
 }
 
-// Unregister lets go of a plugin whose registration socket has gone.
-func (p *Plugins) Unregister(_ context.Context, who plugins.Plugin) {
+// Unregister disconnects a plugin whose registration socket was removed.
+func (p *Plugins) Unregister(_ context.Context, info plugins.Plugin) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.connected {
-		if c.socket == who.Socket && c.resource == who.Name {
-			c.hangUp()
+		if c.socket == info.Socket && c.resource == info.Name {
+			c.disconnect()
 		}
 	}
 }
 
-// Close lets go of all plugins. What is on disk stays as it is, for the next noded.
+// Close disconnects all plugins. It leaves the state file for the next start.
 func (p *Plugins) Close() {
 	p.mu.Lock()
 	p.closed = true
 	for _, c := range p.connected {
-		c.hangUp()
+		c.disconnect()
 	}
 	p.mu.Unlock()
 	p.streams.Wait()
 }
 
-// follow takes a plugin's lists for as long as it sends them. With their end it has left.
-func (p *Plugins) follow(c *plugin) {
+// watchDevices receives a plugin's device lists. The plugin counts as disconnected when the stream ends.
+func (p *Plugins) watchDevices(c *plugin) {
 	stream, err := c.api.ListAndWatch(context.Background(), &api.Empty{})
 	for err == nil {
 		var list *api.ListAndWatchResponse
 		if list, err = stream.Recv(); err == nil {
-			p.change(c, func() { c.devices = devices(list) })
+			p.update(c, func() { c.devices = devicesByID(list) })
 		}
 	}
-	c.hangUp()
-	p.change(c, func() {
+	c.disconnect()
+	p.update(c, func() {
 		p.connected = slices.DeleteFunc(p.connected, func(other *plugin) bool { return other == c })
-		p.cfg.Log.Info("device plugin has left", "resource", c.resource, "err", err)
+		p.cfg.Log.Info("device plugin disconnected", "resource", c.resource, "err", err)
 	})
 }
 
-func (p *Plugins) change(c *plugin, f func()) {
+func (p *Plugins) update(c *plugin, f func()) {
 	p.mu.Lock()
-	news := false
+	changed := false
 	if !p.closed {
 		f()
-		news = p.settle(c.resource)
+		changed = p.selectActivePlugin(c.resource)
 	}
 	p.mu.Unlock()
-	if news {
+	if changed {
 		p.cfg.Changed()
 	}
 }
 
-func devices(list *api.ListAndWatchResponse) map[string]device {
+func devicesByID(list *api.ListAndWatchResponse) map[string]device {
 	out := map[string]device{}
 	for _, d := range list.Devices {
 		var nodes placement.Nodes

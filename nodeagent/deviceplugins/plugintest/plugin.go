@@ -20,10 +20,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
-// Resource is what a Plugin serves.
+// Resource is the extended resource that a Plugin provides.
 const Resource = "example.com/gpu"
 
-// Plugin prefers the last devices that are available.
+// Plugin is a fake device plugin. Its preferred allocation is the last available devices.
 type Plugin struct {
 	api.UnimplementedDevicePluginServer
 	registration.UnimplementedRegistrationServer
@@ -33,12 +33,12 @@ type Plugin struct {
 	options *api.DevicePluginOptions
 	lists   chan []string
 
-	mu    sync.Mutex
-	calls []string
-	fails error
+	mu      sync.Mutex
+	calls   []string
+	callErr error
 }
 
-// Dir is a directory for the test whose name leaves room for that of a socket.
+// Dir returns a temporary directory whose path is short enough for unix sockets.
 func Dir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "dp")
@@ -49,15 +49,15 @@ func Dir(t *testing.T) string {
 	return dir
 }
 
-// Start serves at a socket. With all, it wants to be asked for its preference and before each start.
-func Start(t *testing.T, socket string, all bool, devices ...string) *Plugin {
+// Start serves a plugin on socket. optionalCalls enables GetPreferredAllocation and PreStartContainer.
+func Start(t *testing.T, socket string, optionalCalls bool, devices ...string) *Plugin {
 	t.Helper()
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := grpc.NewServer()
-	p := &Plugin{Socket: socket, Stop: s.Stop, lists: make(chan []string, 10), options: &api.DevicePluginOptions{PreStartRequired: all, GetPreferredAllocationAvailable: all}}
+	p := &Plugin{Socket: socket, Stop: s.Stop, lists: make(chan []string, 10), options: &api.DevicePluginOptions{PreStartRequired: optionalCalls, GetPreferredAllocationAvailable: optionalCalls}}
 	api.RegisterDevicePluginServer(s, p)
 	registration.RegisterRegistrationServer(s, p)
 	go func() { _ = s.Serve(l) }()
@@ -66,7 +66,7 @@ func Start(t *testing.T, socket string, all bool, devices ...string) *Plugin {
 	return p
 }
 
-// Register asks at kubelet.sock in a directory, as soon as that is there.
+// Register waits for kubelet.sock in dir and sends the registration request.
 func Register(ctx context.Context, dir string, req *api.RegisterRequest) error {
 	conn, err := plugins.Dial(filepath.Join(dir, "kubelet.sock"))
 	if err != nil {
@@ -79,7 +79,7 @@ func Register(ctx context.Context, dir string, req *api.RegisterRequest) error {
 	return err
 }
 
-// Who is what the plugin says of itself.
+// Info returns the plugin's registration information.
 func (p *Plugin) Who() plugins.Plugin {
 	return plugins.Plugin{Type: registration.DevicePlugin, Name: Resource, Endpoint: p.Socket, Socket: p.Socket, Versions: []string{api.Version}}
 }
@@ -87,14 +87,14 @@ func (p *Plugin) Who() plugins.Plugin {
 // List sends a list of devices, all on NUMA node 0. One that ends in ! is unhealthy.
 func (p *Plugin) List(devices ...string) { p.lists <- devices }
 
-// Fail has Allocate and PreStartContainer fail, or with nil succeed again.
+// Fail sets the error that Allocate and PreStartContainer return. nil makes them succeed again.
 func (p *Plugin) Fail(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.fails = err
+	p.callErr = err
 }
 
-// Calls returns those of Allocate and PreStartContainer since it was last asked.
+// Calls returns and clears the recorded Allocate and PreStartContainer calls.
 func (p *Plugin) Calls() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,16 +103,16 @@ func (p *Plugin) Calls() string {
 	return out
 }
 
-func (p *Plugin) called(what string, ids []string) error {
+func (p *Plugin) recordCall(what string, ids []string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.calls = append(p.calls, fmt.Sprint(what, ids))
-	return p.fails
+	return p.callErr
 }
 
 func (p *Plugin) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
-	who := p.Who()
-	return &registration.PluginInfo{Type: who.Type, Name: who.Name, SupportedVersions: who.Versions}, nil
+	info := p.Who()
+	return &registration.PluginInfo{Type: info.Type, Name: info.Name, SupportedVersions: info.Versions}, nil
 }
 
 func (p *Plugin) NotifyRegistrationStatus(context.Context, *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
@@ -158,14 +158,14 @@ func (p *Plugin) Allocate(_ context.Context, r *api.AllocateRequest) (*api.Alloc
 		out.Mounts = append(out.Mounts, &api.Mount{HostPath: "/opt/gpu", ContainerPath: "/lib/gpu", ReadOnly: true})
 		out.CdiDevices = append(out.CdiDevices, &api.CDIDevice{Name: Resource + "=" + id})
 	}
-	return &api.AllocateResponse{ContainerResponses: []*api.ContainerAllocateResponse{out}}, p.called("allocate", ids)
+	return &api.AllocateResponse{ContainerResponses: []*api.ContainerAllocateResponse{out}}, p.recordCall("allocate", ids)
 }
 
 func (p *Plugin) PreStartContainer(_ context.Context, r *api.PreStartContainerRequest) (*api.PreStartContainerResponse, error) {
-	return &api.PreStartContainerResponse{}, p.called("prestart", r.DevicesIds)
+	return &api.PreStartContainerResponse{}, p.recordCall("prestart", r.DevicesIds)
 }
 
-// Eventually waits until got returns what is wanted.
+// Eventually waits until got returns want.
 func Eventually[T comparable](t *testing.T, want T, got func() T) {
 	t.Helper()
 	poll.UntilEqual(t, time.Minute, "wait for the expected value", want, got)
