@@ -17,42 +17,42 @@ import (
 // Folder is the name of Config.Dir in a node's state directory.
 const Folder = "resource-claims"
 
-// Config is what Claims needs.
+// Config configures Claims.
 type Config struct {
 	Node   string
 	Client kubernetes.Interface
-	Dir    string // for notes of what drivers were asked; made when it is needed
-	Boot   string // differs after each boot of the host
-	// Changed is told of a pod for which Health may say something else now. It must not block. Optional.
+	Dir    string // holds the claim checkpoints; created on demand
+	Boot   string // the host's boot ID
+	// Changed, if set, is called for a pod whose device health may have changed. It must not block.
 	Changed    func(types.UID)
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // optional
 }
 
-// Claims is the part of pods that gives them the devices of their ResourceClaims.
+// Claims is the parts.Part that gives pods the devices of their ResourceClaims.
 type Claims struct {
-	// Drivers takes plugins of the type DRAPlugin in, and must run.
+	// Drivers handles the registration of DRAPlugin plugins. The caller must run it.
 	Drivers *Drivers
 
-	cfg     Config
-	folder  folder
-	metrics *metrics
+	cfg         Config
+	checkpoints checkpointDir
+	metrics     *metrics
 
 	mu      sync.Mutex
-	records map[types.NamespacedName]*record       // as on disk
-	busy    map[types.NamespacedName]chan struct{} // claims that a pod is at work on; closed when it is done
+	records map[types.NamespacedName]*record       // mirrors the checkpoints on disk
+	locks   map[types.NamespacedName]chan struct{} // per-claim locks; the channel is closed on unlock
 }
 
 var _ parts.Part = (*Claims)(nil)
 
-// New makes Claims of what the last process noted.
+// New creates Claims from the checkpoints in cfg.Dir.
 func New(cfg Config) (*Claims, error) {
 	if cfg.Boot == "" {
-		return nil, errors.New("resource claims: the ID of the host's boot is empty")
+		return nil, errors.New("resource claims: the host's boot ID is empty")
 	}
-	c := &Claims{cfg: cfg, folder: folder(cfg.Dir), busy: map[types.NamespacedName]chan struct{}{}}
+	c := &Claims{cfg: cfg, checkpoints: checkpointDir(cfg.Dir), locks: map[types.NamespacedName]chan struct{}{}}
 	var err error
-	if c.records, err = c.folder.read(cfg.Log); err != nil {
+	if c.records, err = c.checkpoints.read(cfg.Log); err != nil {
 		return nil, err
 	}
 	c.metrics = newMetrics(c, cfg.Registerer)
@@ -60,17 +60,17 @@ func New(cfg Config) (*Claims, error) {
 	return c, nil
 }
 
-// Pods are those that have a claim here.
+// Pods returns the pods that use a ResourceClaim on this node.
 func (c *Claims) Pods() []types.UID {
 	var out []types.UID
-	for _, r := range c.all() {
+	for _, r := range c.allRecords() {
 		out = append(out, r.Pods...)
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-func (c *Claims) all() []*record {
+func (c *Claims) allRecords() []*record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := make([]*record, 0, len(c.records))
@@ -86,9 +86,9 @@ func (c *Claims) get(claim types.NamespacedName) *record {
 	return c.records[claim]
 }
 
-// note keeps a record, on disk first. The caller holds its claim.
-func (c *Claims) note(r *record) error {
-	if err := c.folder.write(r); err != nil {
+// saveRecord stores a record on disk and then in memory. The caller holds the claim's lock.
+func (c *Claims) saveRecord(r *record) error {
+	if err := c.checkpoints.write(r); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -97,9 +97,9 @@ func (c *Claims) note(r *record) error {
 	return nil
 }
 
-// forget drops a record, on disk first. The caller holds its claim.
-func (c *Claims) forget(r *record) error {
-	if err := c.folder.remove(r); err != nil {
+// deleteRecord removes a record from disk and then from memory. The caller holds the claim's lock.
+func (c *Claims) deleteRecord(r *record) error {
+	if err := c.checkpoints.remove(r); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -108,12 +108,11 @@ func (c *Claims) forget(r *record) error {
 	return nil
 }
 
-// hold waits until no other pod is at work on any of the claims, and takes all at once, so
-// that no two pods wait for each other.
-func (c *Claims) hold(ctx context.Context, claims []types.NamespacedName) (release func(), err error) {
+// lockClaims waits until all the claims are free and locks them atomically, so that two pods cannot deadlock.
+func (c *Claims) lockClaims(ctx context.Context, claims []types.NamespacedName) (release func(), err error) {
 	done := make(chan struct{})
 	for {
-		other := c.take(claims, done)
+		other := c.tryLockClaims(claims, done)
 		if other == nil {
 			break
 		}
@@ -127,23 +126,23 @@ func (c *Claims) hold(ctx context.Context, claims []types.NamespacedName) (relea
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, name := range claims {
-			delete(c.busy, name)
+			delete(c.locks, name)
 		}
 		close(done)
 	}, nil
 }
 
-// take marks all claims as busy until done, or returns what to wait for.
-func (c *Claims) take(claims []types.NamespacedName, done chan struct{}) <-chan struct{} {
+// tryLockClaims locks all the claims with the channel done, or returns the channel of a current holder.
+func (c *Claims) tryLockClaims(claims []types.NamespacedName, done chan struct{}) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range claims {
-		if other := c.busy[name]; other != nil {
+		if other := c.locks[name]; other != nil {
 			return other
 		}
 	}
 	for _, name := range claims {
-		c.busy[name] = done
+		c.locks[name] = done
 	}
 	return nil
 }

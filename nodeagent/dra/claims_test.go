@@ -21,9 +21,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
 
-func TestEachContainerGetsWhatItAsksFor(t *testing.T) {
+func TestContainer_GetsRequestedDevices(t *testing.T) {
 	n, p := newNode(t, nil), podWith("p", "all", "unused")
-	a, b := n.driver("a", ""), n.driver("b", "", drabeta.DRAPluginService)
+	a, b := n.startDriver("a", ""), n.startDriver("b", "", drabeta.DRAPluginService)
 	p.Spec.ResourceClaims = append(p.Spec.ResourceClaims, v1.PodResourceClaim{Name: "own", ResourceClaimTemplateName: new("t")},
 		v1.PodResourceClaim{Name: "needless", ResourceClaimTemplateName: new("t")}, v1.PodResourceClaim{Name: "twice", ResourceClaimName: new("all")})
 	p.Status.ResourceClaimStatuses = []v1.PodResourceClaimStatus{{Name: "own", ResourceClaimName: new("p-own")}, {Name: "needless"}}
@@ -35,30 +35,30 @@ func TestEachContainerGetsWhatItAsksFor(t *testing.T) {
 	p.Spec.InitContainers = []v1.Container{using("init", v1.ResourceClaim{Name: "own"}, v1.ResourceClaim{Name: "needless"})}
 	p.Spec.Containers = []v1.Container{using("whole", v1.ResourceClaim{Name: "all"}, v1.ResourceClaim{Name: "twice", Request: "x"}),
 		using("one", v1.ResourceClaim{Name: "all", Request: "x"}), using("alternative", v1.ResourceClaim{Name: "all", Request: "y"}), using("extended"), using("none")}
-	n.claim("all", []*v1.Pod{p}, "x a 1", "y/small b 2")
-	n.claim("unused", []*v1.Pod{p}, "x a 3")
-	n.claim("p-own", []*v1.Pod{p}, "x b 4").OwnerReferences = []metav1.OwnerReference{{UID: p.UID, Controller: new(true)}}
-	n.claim("p-extended", []*v1.Pod{p}, "r0 a 5", "r1 a 6")
+	n.addClaim("all", []*v1.Pod{p}, "x a 1", "y/small b 2")
+	n.addClaim("unused", []*v1.Pod{p}, "x a 3")
+	n.addClaim("p-own", []*v1.Pod{p}, "x b 4").OwnerReferences = []metav1.OwnerReference{{UID: p.UID, Controller: new(true)}}
+	n.addClaim("p-extended", []*v1.Pod{p}, "r0 a 5", "r1 a 6")
 
-	n.prepared(p, "")
-	a.heard("prepare all unused p-extended")
-	b.heard("prepare all p-own")
+	n.expectPrepare(p, "")
+	a.expectCalls("prepare all unused p-extended")
+	b.expectCalls("prepare all p-own")
 	for container, want := range map[string]string{"init": "b/dev=4 a/dev=6", "whole": "a/dev=1 b/dev=2", "one": "a/dev=1", "alternative": "b/dev=2", "extended": "a/dev=5", "none": ""} {
-		n.gets(p, container, want)
-		var told []string
+		n.expectDevices(p, container, want)
+		var reported []string
 		for _, claim := range n.DynamicResources(p, container) {
 			for _, d := range claim.ClaimResources {
-				if told = append(told, d.CdiDevices[0].Name); d.CdiDevices[0].Name != d.DriverName+"/dev="+d.DeviceName || n.claims[claim.ClaimName] == nil {
+				if reported = append(reported, d.CdiDevices[0].Name); d.CdiDevices[0].Name != d.DriverName+"/dev="+d.DeviceName || n.claims[claim.ClaimName] == nil {
 					t.Errorf("container %s has %v", container, claim)
 				}
 			}
 		}
-		if strings.Join(told, " ") != want {
-			t.Errorf("the pod resources API has %q of container %s, want %q", told, container, want)
+		if strings.Join(reported, " ") != want {
+			t.Errorf("the pod resources API has %q of container %s, want %q", reported, container, want)
 		}
 	}
 	families, err := n.gather.Gather()
-	n.is(err, "")
+	n.expectError(err, "")
 	var metrics []string
 	for _, f := range families {
 		for _, m := range f.Metric {
@@ -69,17 +69,17 @@ func TestEachContainerGetsWhatItAsksFor(t *testing.T) {
 		"dra_resource_claims_in_use <any> 4", "dra_resource_claims_in_use a 3", "dra_resource_claims_in_use b 2"}; !slices.Equal(metrics, want) {
 		t.Errorf("metrics %q", metrics)
 	}
-	n.released(p, "")
-	a.heard("unprepare all p-extended unused")
-	b.heard("unprepare all p-own")
-	n.nothingLeft()
+	n.expectRelease(p, "")
+	a.expectCalls("unprepare all p-extended unused")
+	b.expectCalls("unprepare all p-own")
+	n.expectNoState()
 }
 
-// Nothing is asked or noted then, so that the pod can end without the driver.
-func TestAPodWaitsForAClaimThatItMayNotHave(t *testing.T) {
+// No driver is called and no checkpoint is written, so the pod can be deleted without the driver.
+func TestPrepare_UnusableClaim(t *testing.T) {
 	n := newNode(t, nil)
-	a := n.driver("a", "")
-	for words, spoil := range map[string]func(*v1.Pod, *resourceapi.ResourceClaim){
+	a := n.startDriver("a", "")
+	for wantErr, mutate := range map[string]func(*v1.Pod, *resourceapi.ResourceClaim){
 		`"none" not found`: func(p *v1.Pod, _ *resourceapi.ResourceClaim) {
 			p.Spec.ResourceClaims[1].ResourceClaimName = new("none")
 		},
@@ -100,31 +100,31 @@ func TestAPodWaitsForAClaimThatItMayNotHave(t *testing.T) {
 		},
 	} {
 		p := podWith("p", "good", "bad")
-		n.claim("good", []*v1.Pod{p}, "r a 1")
-		spoil(p, n.claim("bad", []*v1.Pod{p}, "r a 2"))
+		n.addClaim("good", []*v1.Pod{p}, "r a 1")
+		mutate(p, n.addClaim("bad", []*v1.Pod{p}, "r a 2"))
 		err := n.Prepare(t.Context(), p)
-		n.is(err, words)
+		n.expectError(err, wantErr)
 		if f := (*parts.Failure)(nil); !errors.As(err, &f) || f.Reason != "FailedPrepareDynamicResources" {
-			t.Errorf("%s: not the event that kubelet has", words)
+			t.Errorf("%s: want a failure with kubelet's event reason", wantErr)
 		}
 		_, err = n.Container(t.Context(), p, &p.Spec.Containers[0], nil)
-		n.is(err, "not prepared")
-		a.heard()
-		n.nothingLeft()
+		n.expectError(err, "not prepared")
+		a.expectCalls()
+		n.expectNoState()
 	}
 }
 
-func TestASharedClaimIsPreparedOnceAndGoesWithItsLastPod(t *testing.T) {
+func TestClaims_SharedClaimLifecycle(t *testing.T) {
 	n := newNode(t, nil)
-	a := n.driver("a", "")
+	a := n.startDriver("a", "")
 	var pods []*v1.Pod
 	for i := range 6 {
 		pods = append(pods, podWith(fmt.Sprint("p", i), []string{"x", "y"}[i%2], []string{"y", "x"}[i%2], "empty"))
 	}
-	n.claim("x", pods, "r a 1")
-	n.claim("y", pods, "r a 2")
-	n.claim("empty", pods)
-	together := func(pods []*v1.Pod, f func(*v1.Pod) error) {
+	n.addClaim("x", pods, "r a 1")
+	n.addClaim("y", pods, "r a 2")
+	n.addClaim("empty", pods)
+	concurrently := func(pods []*v1.Pod, f func(*v1.Pod) error) {
 		var wg sync.WaitGroup
 		for _, p := range pods {
 			wg.Go(func() {
@@ -135,127 +135,127 @@ func TestASharedClaimIsPreparedOnceAndGoesWithItsLastPod(t *testing.T) {
 		}
 		wg.Wait()
 	}
-	together(pods, func(p *v1.Pod) error { return n.Prepare(t.Context(), p) })
+	concurrently(pods, func(p *v1.Pod) error { return n.Prepare(t.Context(), p) })
 	a.mu.Lock()
 	if len(a.calls) != 1 {
 		t.Errorf("calls %q", a.calls)
 	}
 	a.calls = nil
 	a.mu.Unlock()
-	n.prepared(podWith("stranger", "x"), "reserved for")
-	together(pods[1:], func(p *v1.Pod) error { return n.Release(t.Context(), p.UID) })
+	n.expectPrepare(podWith("stranger", "x"), "reserved for")
+	concurrently(pods[1:], func(p *v1.Pod) error { return n.Release(t.Context(), p.UID) })
 	n.restart()
-	a.called().heard()
-	n.gets(pods[0], "c", "a/dev=1 a/dev=2")
-	n.released(pods[0], "")
-	a.heard("unprepare x y")
-	n.nothingLeft()
+	a.waitUntilActive().expectCalls()
+	n.expectDevices(pods[0], "c", "a/dev=1 a/dev=2")
+	n.expectRelease(pods[0], "")
+	a.expectCalls("unprepare x y")
+	n.expectNoState()
 }
 
-func TestOnlyWhatADriverLeftUndoneIsAskedAgain(t *testing.T) {
+func TestClaims_RetriesOnlyFailedClaims(t *testing.T) {
 	n, p := newNode(t, nil), podWith("p", "x", "y", "z")
-	a, b := n.driver("a", ""), n.driver("b", "")
-	n.claim("x", []*v1.Pod{p}, "r a 1", "r b 4")
-	n.claim("y", []*v1.Pod{p}, "r a 2")
-	n.claim("z", []*v1.Pod{p}, "r a 3")
+	a, b := n.startDriver("a", ""), n.startDriver("b", "")
+	n.addClaim("x", []*v1.Pod{p}, "r a 1", "r b 4")
+	n.addClaim("y", []*v1.Pod{p}, "r a 2")
+	n.addClaim("z", []*v1.Pod{p}, "r a 3")
 	a.fail(map[string]string{"y": "too hot", "z": "omit"})
-	n.prepared(p, "driver a failed for ResourceClaim y: too hot\nNodePrepareResources of driver a left ResourceClaim z out")
+	n.expectPrepare(p, "driver a failed for ResourceClaim y: too hot\nNodePrepareResources of driver a left ResourceClaim z out")
 	a.fail(nil)
-	n.prepared(p, "")
-	a.heard("prepare x y z", "prepare y z")
-	b.heard("prepare x")
-	n.gets(p, "c", "a/dev=1 b/dev=4 a/dev=2 a/dev=3")
+	n.expectPrepare(p, "")
+	a.expectCalls("prepare x y z", "prepare y z")
+	b.expectCalls("prepare x")
+	n.expectDevices(p, "c", "a/dev=1 b/dev=4 a/dev=2 a/dev=3")
 
 	a.fail(map[string]string{"x": "busy", "z": "omit"})
-	n.released(p, "driver a failed for ResourceClaim x: busy")
+	n.expectRelease(p, "driver a failed for ResourceClaim x: busy")
 	a.fail(nil)
-	n.released(p, "")
-	a.heard("unprepare x y z", "unprepare x z")
-	b.heard("unprepare x")
-	n.nothingLeft()
+	n.expectRelease(p, "")
+	a.expectCalls("unprepare x y z", "unprepare x z")
+	b.expectCalls("unprepare x")
+	n.expectNoState()
 }
 
-func TestWhatWasAskedIsTakenBackAfterACrash(t *testing.T) {
+func TestRelease_AfterCrashDuringPrepare(t *testing.T) {
 	n, p := newNode(t, nil), podWith("p", "x")
-	a := n.driver("a", "")
-	n.claim("x", []*v1.Pod{p}, "r a 1")
+	a := n.startDriver("a", "")
+	n.addClaim("x", []*v1.Pod{p}, "r a 1")
 	a.fail(map[string]string{"x": "hang"})
 	ended, old := make(chan error), n.Claims
 	go func() { ended <- old.Prepare(t.Context(), p) }()
 	poll.Until(t, time.Minute, "the driver is asked", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return len(a.calls) > 0 })
 	n.restart()
-	n.is(next(t, ended), "Canceled")
+	n.expectError(receive(t, ended), "Canceled")
 	if !slices.Equal(n.Pods(), []types.UID{p.UID}) {
 		t.Fatalf("pods %v", n.Pods())
 	}
-	a.called().fail(nil)
-	n.apiAway(true)
-	n.released(p, "")
-	a.heard("prepare x", "unprepare x")
-	n.nothingLeft()
+	a.waitUntilActive().fail(nil)
+	n.setAPIDown(true)
+	n.expectRelease(p, "")
+	a.expectCalls("prepare x", "unprepare x")
+	n.expectNoState()
 }
 
-func TestADriverThatHangsIsGivenUp(t *testing.T) {
+func TestClaims_DriverTimeout(t *testing.T) {
 	n, p := newNode(t, func(d *Drivers) { d.callTimeout = 20 * time.Millisecond }), podWith("p", "x")
-	n.driver("a", "").fail(map[string]string{"x": "hang"})
-	n.claim("x", []*v1.Pod{p}, "r a 1")
-	n.prepared(p, "NodePrepareResources of driver a")
-	n.released(p, "NodeUnprepareResources of driver a")
+	n.startDriver("a", "").fail(map[string]string{"x": "hang"})
+	n.addClaim("x", []*v1.Pod{p}, "r a 1")
+	n.expectPrepare(p, "NodePrepareResources of driver a")
+	n.expectRelease(p, "NodeUnprepareResources of driver a")
 }
 
-func TestPreparedClaimsNeedNobodyUntilTheHostBoots(t *testing.T) {
+func TestPrepare_CheckpointValidUntilReboot(t *testing.T) {
 	n, p := newNode(t, nil), podWith("p", "x")
-	a := n.driver("a", "")
-	n.claim("x", []*v1.Pod{p}, "r a 1")
-	n.prepared(p, "")
-	a.end()
-	n.apiAway(true)
-	n.is(os.WriteFile(filepath.Join(n.cfg.Dir, "damaged.json"), []byte("{"), 0o600), "")
+	a := n.startDriver("a", "")
+	n.addClaim("x", []*v1.Pod{p}, "r a 1")
+	n.expectPrepare(p, "")
+	a.shutdown()
+	n.setAPIDown(true)
+	n.expectError(os.WriteFile(filepath.Join(n.cfg.Dir, "damaged.json"), []byte("{"), 0o600), "")
 	n.restart()
-	n.prepared(p, "")
-	n.gets(p, "c", "a/dev=1")
+	n.expectPrepare(p, "")
+	n.expectDevices(p, "c", "a/dev=1")
 
 	n.boot = "second"
 	n.restart()
-	n.apiAway(false)
-	n.prepared(p, "not registered")
-	a = n.driver("a", "")
-	n.prepared(p, "")
-	a.heard("prepare x")
-	n.gets(p, "c", "a/dev=1")
+	n.setAPIDown(false)
+	n.expectPrepare(p, "not registered")
+	a = n.startDriver("a", "")
+	n.expectPrepare(p, "")
+	a.expectCalls("prepare x")
+	n.expectDevices(p, "c", "a/dev=1")
 }
 
-// A pod that is deleted by force frees its claim in the cluster before it does on its node.
-func TestAPodWaitsUntilItsForerunnersClaimIsTakenBack(t *testing.T) {
+// Force-deleting a pod frees its ResourceClaim in the API before the node has unprepared it.
+func TestPrepare_WaitsForPreviousPod(t *testing.T) {
 	n, old, p := newNode(t, nil), podWith("old", "x"), podWith("new", "x")
-	a := n.driver("a", "")
-	n.claim("x", []*v1.Pod{old}, "r a 1")
-	n.prepared(old, "")
-	n.claim("x", []*v1.Pod{p}, "r a 1").UID = "another"
-	n.prepared(p, "old ResourceClaim with same name x and different UID uid-x still exists")
-	n.claim("x", []*v1.Pod{p}, "r a 2")
-	n.prepared(p, "has other devices now")
-	n.claim("x", []*v1.Pod{p}, "r a 1")
+	a := n.startDriver("a", "")
+	n.addClaim("x", []*v1.Pod{old}, "r a 1")
+	n.expectPrepare(old, "")
+	n.addClaim("x", []*v1.Pod{p}, "r a 1").UID = "another"
+	n.expectPrepare(p, "old ResourceClaim with same name x and different UID uid-x still exists")
+	n.addClaim("x", []*v1.Pod{p}, "r a 2")
+	n.expectPrepare(p, "is now allocated different devices")
+	n.addClaim("x", []*v1.Pod{p}, "r a 1")
 	a.fail(map[string]string{"x": "busy"})
-	n.released(old, "busy")
+	n.expectRelease(old, "busy")
 	n.restart()
-	a.called().fail(nil)
-	n.prepared(p, "is being taken back")
-	n.released(old, "")
-	n.prepared(p, "")
-	a.heard("prepare x", "unprepare x", "unprepare x", "prepare x")
+	a.waitUntilActive().fail(nil)
+	n.expectPrepare(p, "is being unprepared")
+	n.expectRelease(old, "")
+	n.expectPrepare(p, "")
+	a.expectCalls("prepare x", "unprepare x", "unprepare x", "prepare x")
 }
 
-func TestAClaimThatMayBeHalfTakenBackIsPreparedAnew(t *testing.T) {
+func TestPrepare_AfterPartialUnprepare(t *testing.T) {
 	n, p := newNode(t, nil), podWith("p", "x")
-	a, b := n.driver("a", ""), n.driver("b", "")
-	n.claim("x", []*v1.Pod{p}, "r a 1", "r b 2")
-	n.prepared(p, "")
+	a, b := n.startDriver("a", ""), n.startDriver("b", "")
+	n.addClaim("x", []*v1.Pod{p}, "r a 1", "r b 2")
+	n.expectPrepare(p, "")
 	b.fail(map[string]string{"x": "busy"})
-	n.released(p, "busy")
+	n.expectRelease(p, "busy")
 	b.fail(nil)
-	n.prepared(p, "")
-	a.heard("prepare x", "unprepare x", "prepare x")
-	b.heard("prepare x", "unprepare x", "prepare x")
-	n.gets(p, "c", "a/dev=1 b/dev=2")
+	n.expectPrepare(p, "")
+	a.expectCalls("prepare x", "unprepare x", "prepare x")
+	b.expectCalls("prepare x", "unprepare x", "prepare x")
+	n.expectDevices(p, "c", "a/dev=1 b/dev=2")
 }

@@ -1,15 +1,13 @@
-// Package dra gives pods the devices of their ResourceClaims: the node's side of
-// Kubernetes' dynamic resource allocation.
+// Package dra implements the node side of dynamic resource allocation (DRA), which gives pods the devices of their
+// ResourceClaims.
 //
-// The scheduler has allocated devices to a claim, and reserved the claim for a pod. Before
-// the pod's first container starts, each driver of these devices prepares the claim on this
-// node, and answers with names of the Container Device Interface, which containers get.
-// When the last pod of a claim has ended, the drivers take it back.
+// The scheduler allocates devices to a claim and reserves the claim for a pod. Before the pod's first container starts,
+// each driver prepares the claim on this node and returns Container Device Interface (CDI) device names for the
+// containers. The drivers unprepare the claim after its last pod has terminated.
 //
-// What is asked of a driver is on disk before it is asked (record.go), and drivers may be
-// asked twice: whoever dies in the middle, the next try goes on. What a driver prepared
-// counts until the host boots again, and until then needs neither the API nor the driver.
+// Each claim is checkpointed before a driver is called (record.go), and driver calls are idempotent, so a retry
+// recovers from a crash of either side. A claim stays prepared until the host reboots, and until then needs neither the
+// API nor the driver.
 //
-// It reads ResourceClaims, and deletes this node's ResourceSlices of drivers that have
-// gone (slices.go).
+// The package reads ResourceClaims, and deletes this node's ResourceSlices when their driver is gone (slices.go).
 package dra

@@ -16,28 +16,28 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
-// Drivers are the programs of this node that prepare claims.
+// Drivers tracks the DRA drivers that are registered on this node.
 type Drivers struct {
-	cfg     Config
-	metrics *metrics
-	changed func(driver string, devices []deviceID) // their health
+	cfg            Config
+	metrics        *metrics
+	onHealthChange func(driver string, devices []deviceID) // called when the health of devices changes
 
-	callTimeout time.Duration
-	goneAfter   time.Duration // without an instance that answers, until a driver's ResourceSlices are deleted
-	startWithin time.Duration // the same at this process' start, when those that run register at once
-	again       time.Duration // between tries to hear of health, and at first between those to delete slices
+	callTimeout      time.Duration
+	wipeDelay        time.Duration // how long a driver may be disconnected before its ResourceSlices are deleted
+	startupWipeDelay time.Duration // replaces wipeDelay at startup, when running drivers register immediately
+	retryInterval    time.Duration // between health stream attempts; also the initial backoff for deleting slices
 
-	wake chan struct{} // away has changed
+	wake chan struct{} // signals a change to wipeAt
 	wg   sync.WaitGroup
 
 	mu        sync.Mutex
-	instances []*instance // in the order of their registrations
-	// away are the drivers of which no instance answers, with the time at which their slices are deleted.
-	away  map[string]time.Time
-	ended bool
+	instances []*instance // in registration order
+	// wipeAt maps each driver without a connected instance to the time when its ResourceSlices are deleted.
+	wipeAt  map[string]time.Time
+	stopped bool
 }
 
-// instance is one registration of a driver. There are two while a newer takes an older one's place.
+// instance is one registration of a driver. A driver has two during a rolling update.
 type instance struct {
 	plugin plugins.Plugin
 	conn   *grpc.ClientConn
@@ -46,16 +46,16 @@ type instance struct {
 
 	// Guarded by Drivers.mu.
 	connected bool
-	reports   reports
+	reports   healthReports
 }
 
-func newDrivers(cfg Config, m *metrics, changed func(string, []deviceID)) *Drivers {
-	return &Drivers{cfg: cfg, metrics: m, changed: changed, wake: make(chan struct{}, 1), away: map[string]time.Time{},
-		callTimeout: 45 * time.Second, goneAfter: 30 * time.Second, // kubelet's, which drivers count on
-		startWithin: 5 * time.Second, again: 5 * time.Second}
+func newDrivers(cfg Config, m *metrics, onHealthChange func(string, []deviceID)) *Drivers {
+	return &Drivers{cfg: cfg, metrics: m, onHealthChange: onHealthChange, wake: make(chan struct{}, 1), wipeAt: map[string]time.Time{},
+		callTimeout: 45 * time.Second, wipeDelay: 30 * time.Second, // kubelet's values, which drivers rely on
+		startupWipeDelay: 5 * time.Second, retryInterval: 5 * time.Second}
 }
 
-// Register takes an instance of a driver in.
+// Register adds a driver instance and connects to it.
 func (d *Drivers) Register(_ context.Context, p plugins.Plugin) error {
 	if p.Name == "" {
 		return fmt.Errorf("the DRA driver at %s has no name", p.Endpoint)
@@ -64,8 +64,8 @@ func (d *Drivers) Register(_ context.Context, p plugins.Plugin) error {
 	if !current && !slices.Contains(p.Versions, drabeta.DRAPluginService) {
 		return fmt.Errorf("DRA driver %s serves %q, and this node calls %s or %s: install another version of it", p.Name, p.Versions, drapb.DRAPluginService, drabeta.DRAPluginService)
 	}
-	// A connection that is never idle tells when the driver dies.
-	conn, err := plugins.Dial(p.Endpoint, grpc.WithIdleTimeout(0), grpc.WithUnaryInterceptor(d.metrics.timed(p.Name)))
+	// Disable the idle timeout, so that the connection state shows when the driver dies.
+	conn, err := plugins.Dial(p.Endpoint, grpc.WithIdleTimeout(0), grpc.WithUnaryInterceptor(d.metrics.latencyInterceptor(p.Name)))
 	if err != nil {
 		return err
 	}
@@ -76,32 +76,32 @@ func (d *Drivers) Register(_ context.Context, p plugins.Plugin) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.ended {
+	if d.stopped {
 		in.close()
-		return fmt.Errorf("DRA driver %s: noded ends, and the next one takes it in", p.Name)
+		return fmt.Errorf("DRA driver %s: noded is shutting down and will register the driver after it restarts", p.Name)
 	}
-	d.drop(p.Socket)
+	d.removeInstance(p.Socket)
 	d.instances = append(d.instances, in)
-	d.count(p.Name)
-	d.wg.Go(func() { d.follow(ctx, in) })
-	d.wg.Go(func() { d.hearHealth(ctx, in) })
+	d.updateWipeTime(p.Name)
+	d.wg.Go(func() { d.monitorConnection(ctx, in) })
+	d.wg.Go(func() { d.watchHealth(ctx, in) })
 	return nil
 }
 
-// Unregister forgets an instance.
+// Unregister removes a driver instance.
 func (d *Drivers) Unregister(_ context.Context, p plugins.Plugin) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.drop(p.Socket)
+	d.removeInstance(p.Socket)
 }
 
-// drop forgets who registered from a socket. d.mu is held.
-func (d *Drivers) drop(socket string) {
+// removeInstance removes the instance that registered from socket. The caller holds d.mu.
+func (d *Drivers) removeInstance(socket string) {
 	if i := slices.IndexFunc(d.instances, func(in *instance) bool { return in.plugin.Socket == socket }); i >= 0 {
 		in := d.instances[i]
 		d.instances = slices.Delete(d.instances, i, i+1)
 		in.close()
-		d.count(in.plugin.Name)
+		d.updateWipeTime(in.plugin.Name)
 	}
 }
 
@@ -110,8 +110,8 @@ func (in *instance) close() {
 	_ = in.conn.Close() // fails if it is closed
 }
 
-// follow keeps an instance's connection up, and notes whether it is.
-func (d *Drivers) follow(ctx context.Context, in *instance) {
+// monitorConnection keeps an instance connected and records its connection state.
+func (d *Drivers) monitorConnection(ctx context.Context, in *instance) {
 	for {
 		state := in.conn.GetState()
 		if state == connectivity.Idle {
@@ -120,7 +120,7 @@ func (d *Drivers) follow(ctx context.Context, in *instance) {
 		d.mu.Lock()
 		if up := state == connectivity.Ready; up != in.connected {
 			in.connected = up
-			d.count(in.plugin.Name)
+			d.updateWipeTime(in.plugin.Name)
 		}
 		d.mu.Unlock()
 		if !in.conn.WaitForStateChange(ctx, state) {
@@ -129,17 +129,17 @@ func (d *Drivers) follow(ctx context.Context, in *instance) {
 	}
 }
 
-// answers says whether an instance of a driver does. d.mu is held.
-func (d *Drivers) answers(driver string) bool {
+// isConnected reports whether any instance of the driver is connected. The caller holds d.mu.
+func (d *Drivers) isConnected(driver string) bool {
 	return slices.ContainsFunc(d.instances, func(in *instance) bool { return in.plugin.Name == driver && in.connected })
 }
 
-// count brings away up to date for a driver. d.mu is held.
-func (d *Drivers) count(driver string) {
-	if d.answers(driver) {
-		delete(d.away, driver)
-	} else if _, was := d.away[driver]; !was {
-		d.away[driver] = time.Now().Add(d.goneAfter)
+// updateWipeTime schedules or cancels the deletion of a driver's ResourceSlices. The caller holds d.mu.
+func (d *Drivers) updateWipeTime(driver string) {
+	if d.isConnected(driver) {
+		delete(d.wipeAt, driver)
+	} else if _, scheduled := d.wipeAt[driver]; !scheduled {
+		d.wipeAt[driver] = time.Now().Add(d.wipeDelay)
 	}
 	select {
 	case d.wake <- struct{}{}:
@@ -147,8 +147,8 @@ func (d *Drivers) count(driver string) {
 	}
 }
 
-// pick returns whom to call of a driver: the newest instance that answers, else one that yet may.
-func (d *Drivers) pick(driver string) (*instance, error) {
+// pickInstance returns the driver's newest connected instance, or else one that is still connecting.
+func (d *Drivers) pickInstance(driver string) (*instance, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var untried, dead *instance
@@ -169,20 +169,20 @@ func (d *Drivers) pick(driver string) (*instance, error) {
 	case untried != nil:
 		return untried, nil
 	case dead != nil:
-		return nil, fmt.Errorf("DRA driver %s does not answer at %s: look at its pod on node %s", driver, dead.plugin.Endpoint, d.cfg.Node)
+		return nil, fmt.Errorf("DRA driver %s does not answer at %s: check its pod on node %s", driver, dead.plugin.Endpoint, d.cfg.Node)
 	}
-	return nil, fmt.Errorf("DRA driver %s is not registered: see that its pod runs on node %s", driver, d.cfg.Node)
+	return nil, fmt.Errorf("DRA driver %s is not registered: check that its pod is running on node %s", driver, d.cfg.Node)
 }
 
-// Run deletes the ResourceSlices of drivers that have gone until ctx ends, and then ends all calls to drivers.
+// Run deletes the ResourceSlices of disconnected drivers until ctx is done, and then closes all driver connections.
 func (d *Drivers) Run(ctx context.Context) {
-	d.wg.Go(func() { d.findSlices(ctx) })
+	d.wg.Go(func() { d.findOrphanedSlices(ctx) })
 	d.wipeSlices(ctx)
 	d.mu.Lock()
 	for _, in := range d.instances {
 		in.close()
 	}
-	d.instances, d.ended = nil, true
+	d.instances, d.stopped = nil, true
 	d.mu.Unlock()
 	d.wg.Wait()
 }

@@ -17,96 +17,96 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-func TestADriverOfAnUnknownVersionIsToldSo(t *testing.T) {
-	if why := next(t, newNode(t, nil).start("a", "", "v1alpha4.Node").told); !strings.Contains(why, "this node calls v1.DRAPlugin or v1beta1.DRAPlugin") {
-		t.Errorf("told %q", why)
+func TestRegister_UnsupportedVersion(t *testing.T) {
+	if why := receive(t, newNode(t, nil).start("a", "", "v1alpha4.Node").registrationErrs); !strings.Contains(why, "this node calls v1.DRAPlugin or v1beta1.DRAPlugin") {
+		t.Errorf("got registration error %q, want the supported versions", why)
 	}
 }
 
-func TestTheNewestInstanceThatAnswersIsCalled(t *testing.T) {
+func TestDrivers_UsesNewestConnectedInstance(t *testing.T) {
 	n, p := newNode(t, nil), podWith("p", "x")
-	n.claim("x", []*v1.Pod{p}, "r a 1")
-	old, newer := n.driver("a", "-old"), n.driver("a", "-new")
-	n.prepared(p, "")
-	newer.heard("prepare x")
+	n.addClaim("x", []*v1.Pod{p}, "r a 1")
+	old, newer := n.startDriver("a", "-old"), n.startDriver("a", "-new")
+	n.expectPrepare(p, "")
+	newer.expectCalls("prepare x")
 	newer.server.Stop()
-	old.called()
-	n.released(p, "")
-	old.heard("unprepare x")
-	old.end()
+	old.waitUntilActive()
+	n.expectRelease(p, "")
+	old.expectCalls("unprepare x")
+	old.shutdown()
 	poll.Until(t, time.Minute, "no instance answers", func() bool {
-		_, err := n.Drivers.pick("a")
+		_, err := n.Drivers.pickInstance("a")
 		return err != nil
 	})
-	n.prepared(p, "DRA driver a does not answer at "+newer.socket)
-	n.nothingLeft()
-	n.driver("a", "-new")
-	n.prepared(p, "")
+	n.expectPrepare(p, "DRA driver a does not answer at "+newer.socket)
+	n.expectNoState()
+	n.startDriver("a", "-new")
+	n.expectPrepare(p, "")
 }
 
-func (n *node) wipes(driver string) {
+func (n *testNode) expectWipe(driver string) {
 	n.t.Helper()
-	if got := next(n.t, n.wiped); got != "spec.driver="+driver+",spec.nodeName=n1" {
-		n.t.Errorf("deleted are the slices with %s, want those of %s", got, driver)
+	if got := receive(n.t, n.wiped); got != "spec.driver="+driver+",spec.nodeName=n1" {
+		n.t.Errorf("deleted slices with selector %s, want driver %s", got, driver)
 	}
 }
 
-func TestSlicesGoWithTheirDriver(t *testing.T) {
+func TestWipeSlices_DriverDisconnects(t *testing.T) {
 	const delay = time.Second
-	n := newNode(t, func(d *Drivers) { d.goneAfter, d.again = delay, 10*time.Millisecond })
-	replaced, restarted, ends, dies := n.driver("replaced", "-old"), n.driver("restarted", ""), n.driver("ends", ""), n.driver("dies", "")
-	n.driver("replaced", "-new")
-	replaced.end()
-	restarted.end()
-	n.driver("restarted", "")
+	n := newNode(t, func(d *Drivers) { d.wipeDelay, d.retryInterval = delay, 10*time.Millisecond })
+	replaced, restarted, ends, dies := n.startDriver("replaced", "-old"), n.startDriver("restarted", ""), n.startDriver("ends", ""), n.startDriver("dies", "")
+	n.startDriver("replaced", "-new")
+	replaced.shutdown()
+	restarted.shutdown()
+	n.startDriver("restarted", "")
 	began := time.Now()
-	ends.end()
-	n.wipes("ends") // the others would have come before
+	ends.shutdown()
+	n.expectWipe("ends") // a wrong deletion for the other drivers would have come first
 	if took := time.Since(began); took < delay {
 		t.Errorf("deleted after %s", took)
 	}
-	n.apiAway(true)
+	n.setAPIDown(true)
 	n.api.ClearActions()
 	dies.server.Stop()
-	poll.Until(t, time.Minute, "it is tried in vain", func() bool { return len(n.api.Actions()) > 1 })
-	n.apiAway(false)
-	n.wipes("dies")
+	poll.Until(t, time.Minute, "the failed deletion is retried", func() bool { return len(n.api.Actions()) > 1 })
+	n.setAPIDown(false)
+	n.expectWipe("dies")
 }
 
-func TestAtAStartOnlyDriversThatAreThereKeepTheirSlices(t *testing.T) {
+func TestWipeSlices_AtStartup(t *testing.T) {
 	slice := func(driver string) *resourceapi.ResourceSlice {
 		return &resourceapi.ResourceSlice{ObjectMeta: metav1.ObjectMeta{Name: driver}, Spec: resourceapi.ResourceSliceSpec{Driver: driver, NodeName: new("n1")}}
 	}
-	n := newNode(t, func(d *Drivers) { d.startWithin = time.Hour }, slice("a-stays"), slice("b-went"))
-	a := n.driver("a-stays", "")
-	n.apiAway(true)
-	n.tune = func(d *Drivers) { d.startWithin = 10 * time.Millisecond }
+	n := newNode(t, func(d *Drivers) { d.startupWipeDelay = time.Hour }, slice("a-stays"), slice("b-went"))
+	a := n.startDriver("a-stays", "")
+	n.setAPIDown(true)
+	n.tune = func(d *Drivers) { d.startupWipeDelay = 10 * time.Millisecond }
 	n.restart()
-	a.called()
-	n.apiAway(false)
-	n.wipes("b-went")
+	a.waitUntilActive()
+	n.setAPIDown(false)
+	n.expectWipe("b-went")
 	n.stop()
-	if len(n.wiped) > 0 || len(n.Drivers.away) > 0 && !n.Drivers.away["a-stays"].After(time.Now()) {
-		t.Errorf("more is deleted: %v", n.Drivers.away)
+	if len(n.wiped) > 0 || len(n.Drivers.wipeAt) > 0 && !n.Drivers.wipeAt["a-stays"].After(time.Now()) {
+		t.Errorf("unexpected deletions: %v", n.Drivers.wipeAt)
 	}
 }
 
-func TestPodsHearOfTheirDevicesHealth(t *testing.T) {
+func TestHealth_NotifiesPods(t *testing.T) {
 	for _, version := range []string{healthpb.DRAResourceHealthService, healthalpha.DRAResourceHealthService} {
-		n, p, other := newNode(t, func(d *Drivers) { d.again = 10 * time.Millisecond }), podWith("p", "x"), podWith("other", "y")
-		a := n.driver("a", "", drapb.DRAPluginService, version)
+		n, p, other := newNode(t, func(d *Drivers) { d.retryInterval = 10 * time.Millisecond }), podWith("p", "x"), podWith("other", "y")
+		a := n.startDriver("a", "", drapb.DRAPluginService, version)
 		p.Spec.Containers[0].Resources.Claims[0].Request = "r"
-		n.claim("x", []*v1.Pod{p}, "r a 1", "s a 2")
-		n.claim("y", []*v1.Pod{other}, "r a 3")
-		n.prepared(p, "")
-		n.prepared(other, "")
-		say := func(h healthpb.HealthStatus, message string, seconds int64) {
+		n.addClaim("x", []*v1.Pod{p}, "r a 1", "s a 2")
+		n.addClaim("y", []*v1.Pod{other}, "r a 3")
+		n.expectPrepare(p, "")
+		n.expectPrepare(other, "")
+		sendHealth := func(h healthpb.HealthStatus, message string, seconds int64) {
 			a.health <- &healthpb.DeviceHealth{Device: &healthpb.DeviceIdentifier{PoolName: "pool", DeviceName: "1"}, Health: h, Message: message, HealthCheckTimeoutSeconds: seconds}
 		}
-		becomes := func(want string) {
+		expectHealth := func(want string) {
 			t.Helper()
-			if pod := next(t, n.changes); pod != p.UID {
-				t.Errorf("told of pod %s", pod)
+			if pod := receive(t, n.changes); pod != p.UID {
+				t.Errorf("got a notification for unrelated pod %s", pod)
 			}
 			all := n.Health(p, "c")
 			h := all[0].Resources[0]
@@ -118,21 +118,21 @@ func TestPodsHearOfTheirDevicesHealth(t *testing.T) {
 				t.Fatalf("%s: %s, want %s", version, got, want)
 			}
 		}
-		say(healthpb.HealthStatus_HEALTHY, "", 0)
-		becomes("Healthy")
-		say(healthpb.HealthStatus_HEALTHY, "", 0) // no news
-		say(healthpb.HealthStatus_UNHEALTHY, "too hot", 0)
-		becomes("Unhealthy too hot")
+		sendHealth(healthpb.HealthStatus_HEALTHY, "", 0)
+		expectHealth("Healthy")
+		sendHealth(healthpb.HealthStatus_HEALTHY, "", 0) // unchanged, so no notification
+		sendHealth(healthpb.HealthStatus_UNHEALTHY, "too hot", 0)
+		expectHealth("Unhealthy too hot")
 		a.health <- nil
-		becomes("Unknown")
-		say(healthpb.HealthStatus_HEALTHY, "", 1)
-		becomes("Healthy")
-		becomes("Unknown")
+		expectHealth("Unknown")
+		sendHealth(healthpb.HealthStatus_HEALTHY, "", 1)
+		expectHealth("Healthy")
+		expectHealth("Unknown")
 	}
 }
 
-func TestALongMessageIsCutToWhatTheAPITakes(t *testing.T) {
-	m := reports{}.with([]*healthpb.DeviceHealth{{Message: strings.Repeat("°", 1000)}}, time.Now())[deviceID{}].message
+func TestHealth_TruncatesLongMessage(t *testing.T) {
+	m := healthReports{}.merge([]*healthpb.DeviceHealth{{Message: strings.Repeat("°", 1000)}}, time.Now())[deviceID{}].message
 	if len(m) > v1.ResourceHealthMessageMaxLength || !utf8.ValidString(m) || !strings.HasSuffix(m, "°...") {
 		t.Errorf("%d bytes: %q", len(m), m)
 	}

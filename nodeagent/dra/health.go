@@ -16,37 +16,37 @@ import (
 )
 
 const (
-	reportLasts = 30 * time.Second // unless the driver says how long
-	mostReports = 1 << 14          // of an instance: one that makes names up must not fill the memory
+	defaultReportTTL = 30 * time.Second // used unless the driver sets a timeout
+	maxReports       = 1 << 14          // per instance; bounds memory if a driver invents device names
 )
 
-// deviceID names a device among those of its driver.
+// deviceID identifies a device within its driver.
 type deviceID struct{ pool, name string }
 
-// report is what a driver said of a device's health.
-type report struct {
-	health    v1.ResourceHealthStatus
-	message   string
-	at, until time.Time
+// healthReport is the health of a device as its driver reported it.
+type healthReport struct {
+	health                v1.ResourceHealthStatus
+	message               string
+	receivedAt, expiresAt time.Time
 }
 
-// reports are those that count. A map that others can see is not changed.
-type reports map[deviceID]report
+// healthReports holds the unexpired reports. The map is immutable once shared.
+type healthReports map[deviceID]healthReport
 
-// with returns the reports that count now that a driver has said more.
-func (old reports) with(said []*healthpb.DeviceHealth, now time.Time) reports {
-	next := make(reports, len(old))
+// merge returns a copy with the updates applied and expired reports removed.
+func (old healthReports) merge(updates []*healthpb.DeviceHealth, now time.Time) healthReports {
+	next := make(healthReports, len(old))
 	for id, r := range old {
-		if now.Before(r.until) {
+		if now.Before(r.expiresAt) {
 			next[id] = r
 		}
 	}
-	for _, s := range said {
+	for _, s := range updates {
 		id := deviceID{s.GetDevice().GetPoolName(), s.GetDevice().GetDeviceName()}
-		if _, known := next[id]; !known && len(next) >= mostReports {
+		if _, known := next[id]; !known && len(next) >= maxReports {
 			continue
 		}
-		r := report{health: v1.ResourceHealthStatusUnknown, message: s.GetMessage(), at: now, until: now.Add(reportLasts)}
+		r := healthReport{health: v1.ResourceHealthStatusUnknown, message: s.GetMessage(), receivedAt: now, expiresAt: now.Add(defaultReportTTL)}
 		switch s.GetHealth() {
 		case healthpb.HealthStatus_HEALTHY:
 			r.health = v1.ResourceHealthStatusHealthy
@@ -54,21 +54,21 @@ func (old reports) with(said []*healthpb.DeviceHealth, now time.Time) reports {
 			r.health = v1.ResourceHealthStatusUnhealthy
 		}
 		if seconds := s.GetHealthCheckTimeoutSeconds(); seconds > 0 {
-			r.until = now.Add(time.Duration(min(seconds, 1<<31)) * time.Second)
+			r.expiresAt = now.Add(time.Duration(min(seconds, 1<<31)) * time.Second)
 		}
-		if most := v1.ResourceHealthMessageMaxLength; len(r.message) > most { // the API would refuse the pod's whole status
-			r.message = strings.ToValidUTF8(r.message[:most-3], "") + "..."
+		if maxLen := v1.ResourceHealthMessageMaxLength; len(r.message) > maxLen { // the API would refuse the pod's whole status
+			r.message = strings.ToValidUTF8(r.message[:maxLen-3], "") + "..."
 		}
 		next[id] = r
 	}
 	return next
 }
 
-// differing returns the devices of which next says something else.
-func (old reports) differing(next reports) []deviceID {
+// changedDevices returns the devices whose health or message differs in next.
+func (old healthReports) changedDevices(next healthReports) []deviceID {
 	var out []deviceID
 	for id, r := range next {
-		if was := old[id]; was.health != r.health || was.message != r.message {
+		if prev := old[id]; prev.health != r.health || prev.message != r.message {
 			out = append(out, id)
 		}
 	}
@@ -80,8 +80,8 @@ func (old reports) differing(next reports) []deviceID {
 	return out
 }
 
-// hearHealth listens to what an instance says of its devices, if it offers that, until ctx ends.
-func (d *Drivers) hearHealth(ctx context.Context, in *instance) {
+// watchHealth watches an instance's device health until ctx is done, if the instance supports it.
+func (d *Drivers) watchHealth(ctx context.Context, in *instance) {
 	var client healthpb.DRAResourceHealthClient
 	switch {
 	case slices.Contains(in.plugin.Versions, healthpb.DRAResourceHealthService):
@@ -92,27 +92,27 @@ func (d *Drivers) hearHealth(ctx context.Context, in *instance) {
 		return
 	}
 	for {
-		err := d.hearStream(ctx, in, client)
+		err := d.readHealthStream(ctx, in, client)
 		d.setReports(in, nil)
 		if status.Code(err) == codes.Unimplemented {
 			return
 		}
-		d.cfg.Log.Debug("a DRA driver tells no more of its devices' health", "plugin", in.plugin.String(), "err", err)
+		d.cfg.Log.Debug("the device health stream of a DRA driver closed", "plugin", in.plugin.String(), "err", err)
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(d.again):
+		case <-time.After(d.retryInterval):
 		}
 	}
 }
 
-// hearStream keeps an instance's reports up to date until its stream ends.
-func (d *Drivers) hearStream(ctx context.Context, in *instance, client healthpb.DRAResourceHealthClient) error {
+// readHealthStream keeps an instance's reports up to date until its stream ends.
+func (d *Drivers) readHealthStream(ctx context.Context, in *instance, client healthpb.DRAResourceHealthClient) error {
 	stream, err := client.NodeWatchResources(ctx, &healthpb.NodeWatchResourcesRequest{})
 	if err != nil {
 		return err
 	}
-	heard, ended := make(chan []*healthpb.DeviceHealth), make(chan error)
+	received, ended := make(chan []*healthpb.DeviceHealth), make(chan error)
 	go func() {
 		for {
 			m, err := stream.Recv()
@@ -120,58 +120,58 @@ func (d *Drivers) hearStream(ctx context.Context, in *instance, client healthpb.
 				ended <- err
 				return
 			}
-			heard <- m.GetDevices()
+			received <- m.GetDevices()
 		}
 	}()
-	var have reports
+	var current healthReports
 	for {
 		var stale <-chan time.Time
-		if len(have) > 0 {
-			first := slices.MinFunc(slices.Collect(maps.Values(have)), func(a, b report) int { return a.until.Compare(b.until) })
-			stale = time.After(time.Until(first.until))
+		if len(current) > 0 {
+			first := slices.MinFunc(slices.Collect(maps.Values(current)), func(a, b healthReport) int { return a.expiresAt.Compare(b.expiresAt) })
+			stale = time.After(time.Until(first.expiresAt))
 		}
-		var said []*healthpb.DeviceHealth
+		var updates []*healthpb.DeviceHealth
 		select {
 		case err := <-ended:
 			return err
-		case said = <-heard:
+		case updates = <-received:
 		case <-stale:
 		}
-		have = have.with(said, time.Now())
-		d.setReports(in, have)
+		current = current.merge(updates, time.Now())
+		d.setReports(in, current)
 	}
 }
 
-func (d *Drivers) setReports(in *instance, next reports) {
+func (d *Drivers) setReports(in *instance, next healthReports) {
 	d.mu.Lock()
 	old := in.reports
 	in.reports = next
 	d.mu.Unlock()
-	if ids := old.differing(next); len(ids) > 0 {
-		d.changed(in.plugin.Name, ids)
+	if ids := old.changedDevices(next); len(ids) > 0 {
+		d.onHealthChange(in.plugin.Name, ids)
 	}
 }
 
-// health returns the last word on a device, of any instance of its driver.
-func (d *Drivers) health(driver string, id deviceID) report {
+// health returns the latest report for a device from any instance of its driver.
+func (d *Drivers) health(driver string, id deviceID) healthReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	last := report{health: v1.ResourceHealthStatusUnknown}
+	last := healthReport{health: v1.ResourceHealthStatusUnknown}
 	for _, in := range d.instances {
-		if r, ok := in.reports[id]; ok && in.plugin.Name == driver && r.at.After(last.at) {
+		if r, ok := in.reports[id]; ok && in.plugin.Name == driver && r.receivedAt.After(last.receivedAt) {
 			last = r
 		}
 	}
 	return last
 }
 
-// healthChanged tells of each pod that has one of these devices.
+// healthChanged calls Config.Changed for each pod that uses one of the devices.
 func (c *Claims) healthChanged(driver string, ids []deviceID) {
 	if c.cfg.Changed == nil {
 		return
 	}
 	pods := map[types.UID]bool{}
-	for _, r := range c.all() {
+	for _, r := range c.allRecords() {
 		if slices.ContainsFunc(r.Drivers[driver].Devices, func(d device) bool { return slices.Contains(ids, deviceID{d.Pool, d.Name}) }) {
 			for _, pod := range r.Pods {
 				pods[pod] = true
@@ -183,16 +183,16 @@ func (c *Claims) healthChanged(driver string, ids []deviceID) {
 	}
 }
 
-// Health returns how a container's devices are, for allocatedResourcesStatus in its status:
-// an entry for each of its resources.claims that has devices, always in the same order.
+// Health returns a container's allocatedResourcesStatus: one entry for each of its resources.claims that has devices,
+// in a stable order.
 func (c *Claims) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 	var out []v1.ResourceStatus
-	for _, u := range usesOf(pod, container) {
+	for _, u := range containerClaims(pod, container) {
 		r := c.get(u.claim)
-		if u.as == "" || !r.serves(pod.UID, c.cfg.Boot) {
+		if u.specName == "" || !r.preparedFor(pod.UID, c.cfg.Boot) {
 			continue
 		}
-		s := v1.ResourceStatus{Name: v1.ResourceName(strings.TrimSuffix("claim:"+u.as+"/"+u.request, "/"))}
+		s := v1.ResourceStatus{Name: v1.ResourceName(strings.TrimSuffix("claim:"+u.specName+"/"+u.request, "/"))}
 		for driver, d := range r.devices(u.request) {
 			id := v1.ResourceID(driver + "/" + d.Pool + "/" + d.Name)
 			if len(d.CDI) > 0 {
@@ -203,7 +203,7 @@ func (c *Claims) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 			if last.message != "" {
 				h.Message = &last.message
 			}
-			// The API takes an ID once. Of devices that share one, an unhealthy one counts.
+			// The API requires unique IDs. If devices share an ID, an unhealthy one takes precedence.
 			switch i := slices.IndexFunc(s.Resources, func(o v1.ResourceHealth) bool { return o.ResourceID == id }); {
 			case i < 0:
 				s.Resources = append(s.Resources, h)

@@ -24,7 +24,7 @@ func newMetrics(c *Claims, r prometheus.Registerer) *metrics {
 		claims: c,
 		inUse:  prometheus.NewDesc("dra_resource_claims_in_use", "ResourceClaims that are prepared on this node, by driver; <any> counts each once.", []string{"driver_name"}, nil),
 		operations: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_operations_duration_seconds",
-			Help: "How long it took to prepare all ResourceClaims of a pod, or to take them back.", Buckets: buckets}, []string{"operation_name", "is_error"}),
+			Help: "Time taken to prepare or unprepare all ResourceClaims of a pod.", Buckets: buckets}, []string{"operation_name", "is_error"}),
 		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_grpc_operations_duration_seconds",
 			Help: "How long calls to DRA drivers took.", Buckets: buckets}, []string{"driver_name", "method_name", "grpc_status_code"}),
 	}
@@ -34,12 +34,12 @@ func newMetrics(c *Claims, r prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) operation(name string, began time.Time, err error) {
+func (m *metrics) observeOperation(name string, began time.Time, err error) {
 	m.operations.WithLabelValues(name, strconv.FormatBool(err != nil)).Observe(time.Since(began).Seconds())
 }
 
-// timed measures the calls to a driver.
-func (m *metrics) timed(driver string) grpc.UnaryClientInterceptor {
+// latencyInterceptor records the duration of calls to a driver.
+func (m *metrics) latencyInterceptor(driver string) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		began := time.Now()
 		err := call(ctx, method, req, reply, conn, opts...)
@@ -53,8 +53,8 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) { ch <- m.inUse }
 func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	const anyDriver = "<any>"
 	counts := map[string]int{anyDriver: 0}
-	for _, r := range m.claims.all() {
-		if len(r.waitsFor(m.claims.cfg.Boot)) > 0 {
+	for _, r := range m.claims.allRecords() {
+		if len(r.pendingDrivers(m.claims.cfg.Boot)) > 0 {
 			continue
 		}
 		counts[anyDriver]++

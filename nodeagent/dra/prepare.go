@@ -21,17 +21,17 @@ import (
 // apiTimeout bounds a request to the API.
 const apiTimeout = 30 * time.Second
 
-// Prepare has all claims of the pod prepared, whether a container uses them or not.
+// Prepare prepares all ResourceClaims of the pod, whether or not a container uses them.
 func (c *Claims) Prepare(ctx context.Context, pod *v1.Pod) error {
 	wanted, err := claimsOf(pod)
 	if err == nil {
-		wanted = slices.DeleteFunc(wanted, func(w want) bool { return c.get(w.claim).serves(pod.UID, c.cfg.Boot) })
+		wanted = slices.DeleteFunc(wanted, func(w podClaim) bool { return c.get(w.claim).preparedFor(pod.UID, c.cfg.Boot) })
 		if len(wanted) == 0 {
 			return nil
 		}
 		began := time.Now()
 		err = c.prepare(ctx, pod, wanted)
-		c.metrics.operation("PrepareResources", began, err)
+		c.metrics.observeOperation("PrepareResources", began, err)
 	}
 	if err != nil {
 		return &parts.Failure{Reason: "FailedPrepareDynamicResources", Err: fmt.Errorf("prepare dynamic resources: %w", err)}
@@ -39,18 +39,19 @@ func (c *Claims) Prepare(ctx context.Context, pod *v1.Pod) error {
 	return nil
 }
 
-func (c *Claims) prepare(ctx context.Context, pod *v1.Pod, wanted []want) error {
+func (c *Claims) prepare(ctx context.Context, pod *v1.Pod, wanted []podClaim) error {
 	var names []types.NamespacedName
 	for _, w := range wanted {
 		names = append(names, w.claim)
 	}
-	release, err := c.hold(ctx, names)
+	release, err := c.lockClaims(ctx, names)
 	if err != nil {
 		return err
 	}
 	defer release()
 
-	// Nothing is noted before all is in order: the end of a pod whose driver never was here need not wait for it.
+	// Validate everything before writing checkpoints, so that deleting a pod does not wait for a driver that never ran
+	// on this node.
 	var records []*record
 	batches, drivers := map[string][]*record{}, map[string]*instance{}
 	for _, w := range wanted {
@@ -58,20 +59,20 @@ func (c *Claims) prepare(ctx context.Context, pod *v1.Pod, wanted []want) error 
 		if err != nil {
 			return err
 		}
-		r, err := join(c.get(w.claim), recordOf(claim), pod.UID)
+		r, err := addPod(c.get(w.claim), newRecord(claim), pod.UID)
 		if err != nil {
 			return err
 		}
 		records = append(records, r)
-		for _, name := range r.waitsFor(c.cfg.Boot) {
-			if drivers[name], err = c.Drivers.pick(name); err != nil {
+		for _, name := range r.pendingDrivers(c.cfg.Boot) {
+			if drivers[name], err = c.Drivers.pickInstance(name); err != nil {
 				return err
 			}
 			batches[name] = append(batches[name], r)
 		}
 	}
 	for _, r := range records {
-		if err := c.note(r); err != nil {
+		if err := c.saveRecord(r); err != nil {
 			return err
 		}
 	}
@@ -86,15 +87,15 @@ func (c *Claims) prepare(ctx context.Context, pod *v1.Pod, wanted []want) error 
 	return nil
 }
 
-// fetch returns a claim as it is now, if it is allocated and the pod may have it.
-func (c *Claims) fetch(ctx context.Context, pod *v1.Pod, w want) (*resourceapi.ResourceClaim, error) {
+// fetch reads a claim from the API and checks that it is allocated and reserved for the pod.
+func (c *Claims) fetch(ctx context.Context, pod *v1.Pod, w podClaim) (*resourceapi.ResourceClaim, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	claim, err := c.cfg.Client.ResourceV1().ResourceClaims(w.claim.Namespace).Get(ctx, w.claim.Name, metav1.GetOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("read ResourceClaim %s: %w", w.claim.Name, err)
 	}
-	if w.own {
+	if w.fromTemplate {
 		if err := resourceclaim.IsForPod(pod, claim, false); err != nil {
 			return nil, err
 		}
@@ -104,41 +105,41 @@ func (c *Claims) fetch(ctx context.Context, pod *v1.Pod, w want) (*resourceapi.R
 	}
 	for _, d := range claim.Status.Allocation.Devices.Results {
 		if len(d.SkipNodeOperations) > 0 {
-			return nil, fmt.Errorf("ResourceClaim %s has device %s with skipNodeOperations, which this node does not do: have driver %s publish it without", claim.Name, d.Device, d.Driver)
+			return nil, fmt.Errorf("ResourceClaim %s has device %s with skipNodeOperations, which this node does not support: configure driver %s to publish the device without it", claim.Name, d.Device, d.Driver)
 		}
 	}
 	return claim, nil
 }
 
-// prepareWith asks one driver, and notes each claim that it has prepared, whatever became of the others.
+// prepareWith calls one driver and checkpoints each claim that it prepared, even if others failed.
 func (c *Claims) prepareWith(ctx context.Context, driver *instance, batch []*record) error {
-	// The pod's end does not cut the call short: the one that takes the claim back could overtake it in the driver.
+	// Pod deletion does not cancel the call, because the unprepare call could then overtake it in the driver.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Drivers.callTimeout)
 	defer cancel()
 	name := driver.plugin.Name
-	reply, err := driver.client.NodePrepareResources(ctx, &drapb.NodePrepareResourcesRequest{Claims: asked(batch)})
+	reply, err := driver.client.NodePrepareResources(ctx, &drapb.NodePrepareResourcesRequest{Claims: toProtoClaims(batch)})
 	if err != nil {
 		return fmt.Errorf("NodePrepareResources of driver %s: %w", name, err)
 	}
 	var errs []error
 	for _, r := range batch {
 		result, answered := reply.GetClaims()[string(r.UID)]
-		if err := refusal("NodePrepareResources", name, r, answered, result.GetError()); err != nil {
+		if err := claimError("NodePrepareResources", name, r, answered, result.GetError()); err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		a := answer{Boot: c.cfg.Boot}
+		a := prepareResult{Boot: c.cfg.Boot}
 		for _, d := range result.GetDevices() {
 			a.Devices = append(a.Devices, device{Pool: d.PoolName, Name: d.DeviceName, Share: d.ShareId, Requests: d.RequestNames, CDI: d.CdiDeviceIds})
 		}
 		next := c.get(r.key()).clone()
 		next.Drivers[name] = a
-		errs = append(errs, c.note(next))
+		errs = append(errs, c.saveRecord(next))
 	}
 	return errors.Join(errs...)
 }
 
-func asked(batch []*record) []*drapb.Claim {
+func toProtoClaims(batch []*record) []*drapb.Claim {
 	out := make([]*drapb.Claim, len(batch))
 	for i, r := range batch {
 		out[i] = &drapb.Claim{Namespace: r.Namespace, Name: r.Name, Uid: string(r.UID)}
@@ -146,13 +147,13 @@ func asked(batch []*record) []*drapb.Claim {
 	return out
 }
 
-// refusal is the error in what a driver's reply has, or lacks, of one claim.
-func refusal(method, driver string, r *record, answered bool, complaint string) error {
+// claimError returns an error if a driver's response omits the claim or reports a failure for it.
+func claimError(method, driver string, r *record, answered bool, message string) error {
 	switch {
 	case !answered:
 		return fmt.Errorf("%s of driver %s left ResourceClaim %s out", method, driver, r.Name)
-	case complaint != "":
-		return fmt.Errorf("%s of driver %s failed for ResourceClaim %s: %s", method, driver, r.Name, complaint)
+	case message != "":
+		return fmt.Errorf("%s of driver %s failed for ResourceClaim %s: %s", method, driver, r.Name, message)
 	}
 	return nil
 }

@@ -18,25 +18,25 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// record is a claim that drivers may have prepared on this node. One that others can see
-// is not changed: a clone takes its place.
+// record is the checkpoint of a claim that drivers may have prepared on this node. It is immutable once shared: updates
+// replace it with a clone.
 type record struct {
 	Namespace string    `json:"namespace"`
 	Name      string    `json:"name"`
 	UID       types.UID `json:"uid"`
-	// Allocated tells this allocation of the claim from a later one.
+	// Allocated lists the allocated devices, to distinguish this allocation from a later one.
 	Allocated []string `json:"allocated"`
-	// Pods have the claim. The last one stays until all drivers have taken it back.
+	// Pods lists the pods that use the claim. The last pod stays until all drivers have unprepared it.
 	Pods []types.UID `json:"pods"`
-	// Leaving says that drivers may have been asked to take it back.
+	// Leaving is set if drivers may have been asked to unprepare the claim.
 	Leaving bool `json:"leaving,omitempty"`
-	// Drivers are those that may have something of it, by name.
-	Drivers map[string]answer `json:"drivers"`
+	// Drivers holds the drivers that may have state for the claim, by name.
+	Drivers map[string]prepareResult `json:"drivers"`
 }
 
-// answer is what a driver said of a claim; zero while it has not.
-type answer struct {
-	Boot    string   `json:"boot,omitempty"` // of the host, in which it did
+// prepareResult is a driver's result for a claim. It is zero until the driver has prepared the claim.
+type prepareResult struct {
+	Boot    string   `json:"boot,omitempty"` // the boot ID at the time of preparation
 	Devices []device `json:"devices,omitempty"`
 }
 
@@ -44,15 +44,15 @@ type device struct {
 	Pool     string   `json:"pool"`
 	Name     string   `json:"name"`
 	Share    *string  `json:"share,omitempty"`
-	Requests []string `json:"requests,omitempty"` // of the claim that it is for; none: all
+	Requests []string `json:"requests,omitempty"` // the claim's requests that the device satisfies; empty means all
 	CDI      []string `json:"cdi,omitempty"`
 }
 
-// recordOf is the record of an allocated claim that no pod has yet.
-func recordOf(claim *resourceapi.ResourceClaim) *record {
-	r := &record{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID, Drivers: map[string]answer{}}
+// newRecord returns the record of an allocated claim, without pods.
+func newRecord(claim *resourceapi.ResourceClaim) *record {
+	r := &record{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID, Drivers: map[string]prepareResult{}}
 	for _, d := range claim.Status.Allocation.Devices.Results {
-		r.Drivers[d.Driver] = answer{}
+		r.Drivers[d.Driver] = prepareResult{}
 		id := []string{d.Request, d.Driver, d.Pool, d.Device}
 		if d.ShareID != nil {
 			id = append(id, string(*d.ShareID))
@@ -73,52 +73,52 @@ func (r *record) clone() *record {
 	return &c
 }
 
-// waitsFor returns the drivers that have not prepared the claim in this boot.
-func (r *record) waitsFor(boot string) []string {
+// pendingDrivers returns the drivers that have not prepared the claim in this boot.
+func (r *record) pendingDrivers(boot string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Drivers)), func(name string) bool { return r.Drivers[name].Boot == boot })
 }
 
-// serves says whether containers of the pod can have the claim's devices. r may be nil.
-func (r *record) serves(pod types.UID, boot string) bool {
-	return r != nil && !r.Leaving && slices.Contains(r.Pods, pod) && len(r.waitsFor(boot)) == 0
+// preparedFor reports whether the pod's containers can use the claim's devices. r may be nil.
+func (r *record) preparedFor(pod types.UID, boot string) bool {
+	return r != nil && !r.Leaving && slices.Contains(r.Pods, pod) && len(r.pendingDrivers(boot)) == 0
 }
 
-// join returns the record with which a pod has a claim that is now as in fresh. have is
-// what this node has under the claim's name; nil: nothing.
-func join(have, fresh *record, pod types.UID) (*record, error) {
+// addPod returns the claim's record with pod added. fresh reflects the claim in the API. existing is this node's record
+// of the same name, or nil.
+func addPod(existing, fresh *record, pod types.UID) (*record, error) {
 	switch {
-	case have == nil:
-		have = fresh
-	case have.UID != fresh.UID: // upstream's tests look for these words
-		return nil, fmt.Errorf("old ResourceClaim with same name %s and different UID %s still exists on this node, for pod %s: its drivers must take it back first", have.Name, have.UID, have.Pods[0])
-	case !slices.Equal(have.Allocated, fresh.Allocated):
-		return nil, fmt.Errorf("ResourceClaim %s has other devices now than those that pod %s still has of it: its drivers must take them back first", have.Name, have.Pods[0])
-	case have.Leaving && !slices.Contains(have.Pods, pod):
-		return nil, fmt.Errorf("ResourceClaim %s is being taken back from pod %s", have.Name, have.Pods[0])
-	case have.Leaving: // the pod runs again after all
-		have = fresh
+	case existing == nil:
+		existing = fresh
+	case existing.UID != fresh.UID: // upstream's tests match this message
+		return nil, fmt.Errorf("old ResourceClaim with same name %s and different UID %s still exists on this node, for pod %s: its drivers must unprepare it first", existing.Name, existing.UID, existing.Pods[0])
+	case !slices.Equal(existing.Allocated, fresh.Allocated):
+		return nil, fmt.Errorf("ResourceClaim %s is now allocated different devices than those that pod %s still holds: its drivers must unprepare them first", existing.Name, existing.Pods[0])
+	case existing.Leaving && !slices.Contains(existing.Pods, pod):
+		return nil, fmt.Errorf("ResourceClaim %s is being unprepared for pod %s", existing.Name, existing.Pods[0])
+	case existing.Leaving: // the same pod is starting again
+		existing = fresh
 	}
-	r := have.clone()
+	r := existing.clone()
 	if !slices.Contains(r.Pods, pod) {
 		r.Pods = append(r.Pods, pod)
 	}
 	return r, nil
 }
 
-// folder is the directory that has a file for each record.
-type folder string
+// checkpointDir is a directory with one file per record.
+type checkpointDir string
 
-func (f folder) path(r *record) string { return filepath.Join(string(f), string(r.UID)+".json") }
+func (f checkpointDir) path(r *record) string { return filepath.Join(string(f), string(r.UID)+".json") }
 
-// read returns all records. A damaged one is left out, so that it costs no other pod.
-func (f folder) read(log *slog.Logger) (map[types.NamespacedName]*record, error) {
+// read returns all records. It skips damaged files, so that they do not affect other pods.
+func (f checkpointDir) read(log *slog.Logger) (map[types.NamespacedName]*record, error) {
 	out := map[types.NamespacedName]*record{}
 	entries, err := os.ReadDir(string(f))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("read what is noted of resource claims: %w", err)
+		return nil, fmt.Errorf("read ResourceClaim checkpoints: %w", err)
 	}
 	for _, e := range entries {
-		if filepath.Ext(e.Name()) != ".json" { // half written
+		if filepath.Ext(e.Name()) != ".json" { // an incomplete temporary file
 			continue
 		}
 		path, r := filepath.Join(string(f), e.Name()), &record{}
@@ -127,10 +127,10 @@ func (f folder) read(log *slog.Logger) (map[types.NamespacedName]*record, error)
 			err = json.Unmarshal(b, r)
 		}
 		if err == nil && (len(r.Pods) == 0 || r.Drivers == nil) {
-			err = errors.New("it names no pod, or no drivers")
+			err = errors.New("the checkpoint lists no pods or no drivers")
 		}
 		if err != nil {
-			log.Warn("the note of a resource claim is damaged: unless a pod still has the claim, its driver is not told to take it back; delete the file", "path", path, "err", err)
+			log.Warn("a ResourceClaim checkpoint is damaged: its driver will not unprepare the claim unless a pod still uses it; delete the file", "path", path, "err", err)
 			continue
 		}
 		out[r.key()] = r
@@ -138,7 +138,7 @@ func (f folder) read(log *slog.Logger) (map[types.NamespacedName]*record, error)
 	return out, nil
 }
 
-func (f folder) write(r *record) error {
+func (f checkpointDir) write(r *record) error {
 	b, err := json.Marshal(r)
 	if err == nil {
 		err = os.MkdirAll(string(f), 0o700)
@@ -147,14 +147,14 @@ func (f folder) write(r *record) error {
 		err = atomicfile.Write(f.path(r), bytes.NewReader(b), 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("note ResourceClaim %s: %w", r.Name, err)
+		return fmt.Errorf("checkpoint ResourceClaim %s: %w", r.Name, err)
 	}
 	return nil
 }
 
-// remove returns when the file has gone for good: back after a power cut, it would stand
-// beside that of a later claim of its name.
-func (f folder) remove(r *record) error {
+// remove deletes a record's file durably. If the file reappeared after a power failure, it would conflict with a later
+// claim of the same name.
+func (f checkpointDir) remove(r *record) error {
 	dir, err := os.Open(string(f))
 	if err == nil {
 		defer dir.Close()
@@ -163,7 +163,7 @@ func (f folder) remove(r *record) error {
 		}
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove the note of ResourceClaim %s: %w", r.Name, err)
+		return fmt.Errorf("remove the checkpoint of ResourceClaim %s: %w", r.Name, err)
 	}
 	return nil
 }

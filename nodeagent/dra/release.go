@@ -13,11 +13,10 @@ import (
 	drapb "k8s.io/kubelet/pkg/apis/dra/v1"
 )
 
-// Release takes the pod off its claims, and has the drivers take back those that no other
-// pod has. It needs no API.
+// Release removes the pod from its claims and unprepares those that no other pod uses. It does not call the API server.
 func (c *Claims) Release(ctx context.Context, pod types.UID) error {
 	var names []types.NamespacedName
-	for _, r := range c.all() {
+	for _, r := range c.allRecords() {
 		if slices.Contains(r.Pods, pod) {
 			names = append(names, r.key())
 		}
@@ -25,10 +24,10 @@ func (c *Claims) Release(ctx context.Context, pod types.UID) error {
 	if len(names) == 0 {
 		return nil
 	}
-	slices.SortFunc(names, func(a, b types.NamespacedName) int { return strings.Compare(a.Name, b.Name) }) // the same error each time
+	slices.SortFunc(names, func(a, b types.NamespacedName) int { return strings.Compare(a.Name, b.Name) }) // keeps the error text stable
 	began := time.Now()
 	err := c.release(ctx, pod, names)
-	c.metrics.operation("UnprepareResources", began, err)
+	c.metrics.observeOperation("UnprepareResources", began, err)
 	if err != nil {
 		return fmt.Errorf("unprepare dynamic resources: %w", err)
 	}
@@ -36,7 +35,7 @@ func (c *Claims) Release(ctx context.Context, pod types.UID) error {
 }
 
 func (c *Claims) release(ctx context.Context, pod types.UID, names []types.NamespacedName) error {
-	release, err := c.hold(ctx, names)
+	release, err := c.lockClaims(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -44,7 +43,7 @@ func (c *Claims) release(ctx context.Context, pod types.UID, names []types.Names
 	var errs []error
 	batches := map[string][]*record{}
 	for _, name := range names {
-		r, err := c.leave(c.get(name), pod)
+		r, err := c.removePod(c.get(name), pod)
 		errs = append(errs, err)
 		if r != nil {
 			for driver := range r.Drivers {
@@ -58,51 +57,51 @@ func (c *Claims) release(ctx context.Context, pod types.UID, names []types.Names
 	return errors.Join(errs...)
 }
 
-// leave notes that a pod has a claim no more. It returns the record if drivers are to take it back.
-func (c *Claims) leave(r *record, pod types.UID) (*record, error) {
+// removePod records that a pod no longer uses a claim. It returns the record if the claim must be unprepared.
+func (c *Claims) removePod(r *record, pod types.UID) (*record, error) {
 	if r.Leaving {
 		return r, nil
 	}
 	r = r.clone()
 	if len(r.Pods) > 1 {
 		r.Pods = slices.DeleteFunc(r.Pods, func(p types.UID) bool { return p == pod })
-		return nil, c.note(r)
+		return nil, c.saveRecord(r)
 	}
 	if len(r.Drivers) == 0 {
-		return nil, c.forget(r)
+		return nil, c.deleteRecord(r)
 	}
 	r.Leaving = true
-	if err := c.note(r); err != nil {
+	if err := c.saveRecord(r); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// unprepareWith asks one driver, and notes each claim that it has taken back.
+// unprepareWith calls one driver and updates the checkpoint of each claim that it unprepared.
 func (c *Claims) unprepareWith(ctx context.Context, name string, batch []*record) error {
-	driver, err := c.Drivers.pick(name)
+	driver, err := c.Drivers.pickInstance(name)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Drivers.callTimeout)
 	defer cancel()
-	reply, err := driver.client.NodeUnprepareResources(ctx, &drapb.NodeUnprepareResourcesRequest{Claims: asked(batch)})
+	reply, err := driver.client.NodeUnprepareResources(ctx, &drapb.NodeUnprepareResourcesRequest{Claims: toProtoClaims(batch)})
 	if err != nil {
 		return fmt.Errorf("NodeUnprepareResources of driver %s: %w", name, err)
 	}
 	var errs []error
 	for _, r := range batch {
 		result, answered := reply.GetClaims()[string(r.UID)]
-		if err := refusal("NodeUnprepareResources", name, r, answered, result.GetError()); err != nil {
+		if err := claimError("NodeUnprepareResources", name, r, answered, result.GetError()); err != nil {
 			errs = append(errs, err)
 			continue
 		}
 		next := c.get(r.key()).clone()
 		delete(next.Drivers, name)
 		if len(next.Drivers) == 0 {
-			errs = append(errs, c.forget(next))
+			errs = append(errs, c.deleteRecord(next))
 		} else {
-			errs = append(errs, c.note(next))
+			errs = append(errs, c.saveRecord(next))
 		}
 	}
 	return errors.Join(errs...)

@@ -10,35 +10,35 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 )
 
-// mostPause is the longest between two tries while the API is away.
-const mostPause = time.Minute
+// maxBackoff is the longest delay between retries while the API server is unreachable.
+const maxBackoff = time.Minute
 
-// findSlices marks the drivers that have ResourceSlices for this node and went while no
-// noded ran. Those that are there keep theirs, so that a restart of noded is not noticed.
-func (d *Drivers) findSlices(ctx context.Context) {
+// findOrphanedSlices schedules the deletion of ResourceSlices whose driver stopped while noded was down. Connected
+// drivers keep their slices, so that a restart of noded causes no disruption.
+func (d *Drivers) findOrphanedSlices(ctx context.Context) {
 	ours := metav1.ListOptions{FieldSelector: fields.Set{resourceapi.ResourceSliceSelectorNodeName: d.cfg.Node}.String()}
-	for pause := d.startWithin; ; pause = min(2*pause, mostPause) {
+	for backoff := d.startupWipeDelay; ; backoff = min(2*backoff, maxBackoff) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
-		asked, cancel := context.WithTimeout(ctx, apiTimeout)
-		list, err := d.cfg.Client.ResourceV1().ResourceSlices().List(asked, ours)
+		reqCtx, cancel := context.WithTimeout(ctx, apiTimeout)
+		list, err := d.cfg.Client.ResourceV1().ResourceSlices().List(reqCtx, ours)
 		cancel()
-		if apierrors.IsNotFound(err) { // this API serves none
+		if apierrors.IsNotFound(err) { // the API server does not serve ResourceSlices
 			return
 		}
 		if err != nil {
-			d.cfg.Log.Debug("ResourceSlices of this node not read, will try again", "err", err)
+			d.cfg.Log.Debug("cannot list this node's ResourceSlices; retrying", "err", err)
 			continue
 		}
 		d.mu.Lock()
 		for i := range list.Items {
 			driver := list.Items[i].Spec.Driver
-			if _, known := d.away[driver]; !known {
-				d.away[driver] = time.Now()
-				d.count(driver)
+			if _, known := d.wipeAt[driver]; !known {
+				d.wipeAt[driver] = time.Now()
+				d.updateWipeTime(driver)
 			}
 		}
 		d.mu.Unlock()
@@ -46,12 +46,12 @@ func (d *Drivers) findSlices(ctx context.Context) {
 	}
 }
 
-// wipeSlices deletes the ResourceSlices of each driver that has been away for too long, until
-// ctx ends. With them the scheduler would send pods here that cannot start.
+// wipeSlices deletes the ResourceSlices of drivers that have been disconnected for too long, until ctx is done.
+// Otherwise the scheduler would assign pods that cannot start.
 func (d *Drivers) wipeSlices(ctx context.Context) {
-	pause := d.again
+	backoff := d.retryInterval
 	for ctx.Err() == nil {
-		driver, at := d.firstAway()
+		driver, at := d.nextWipe()
 		if driver == "" || time.Now().Before(at) {
 			var due <-chan time.Time
 			if driver != "" {
@@ -64,35 +64,35 @@ func (d *Drivers) wipeSlices(ctx context.Context) {
 			}
 			continue
 		}
-		asked, cancel := context.WithTimeout(ctx, apiTimeout)
-		err := d.cfg.Client.ResourceV1().ResourceSlices().DeleteCollection(asked, metav1.DeleteOptions{}, metav1.ListOptions{
+		reqCtx, cancel := context.WithTimeout(ctx, apiTimeout)
+		err := d.cfg.Client.ResourceV1().ResourceSlices().DeleteCollection(reqCtx, metav1.DeleteOptions{}, metav1.ListOptions{
 			FieldSelector: fields.Set{resourceapi.ResourceSliceSelectorNodeName: d.cfg.Node, resourceapi.ResourceSliceSelectorDriver: driver}.String()})
 		cancel()
 		failed := err != nil && !apierrors.IsNotFound(err)
 		d.mu.Lock()
-		if d.away[driver].Equal(at) { // else it was back meanwhile
-			delete(d.away, driver)
+		if d.wipeAt[driver].Equal(at) { // otherwise the driver reconnected during the request
+			delete(d.wipeAt, driver)
 			if failed {
-				d.away[driver] = time.Now().Add(pause)
+				d.wipeAt[driver] = time.Now().Add(backoff)
 			}
 		}
 		d.mu.Unlock()
 		switch {
 		case !failed:
-			pause = d.again
-			d.cfg.Log.Info("DRA driver has gone: its ResourceSlices are deleted", "driver", driver)
+			backoff = d.retryInterval
+			d.cfg.Log.Info("deleted the ResourceSlices of a disconnected DRA driver", "driver", driver)
 		case ctx.Err() == nil:
-			pause = min(2*pause, mostPause)
-			d.cfg.Log.Warn("ResourceSlices of a DRA driver that has gone not deleted, will try again", "driver", driver, "err", err)
+			backoff = min(2*backoff, maxBackoff)
+			d.cfg.Log.Warn("cannot delete the ResourceSlices of a disconnected DRA driver; retrying", "driver", driver, "err", err)
 		}
 	}
 }
 
-// firstAway returns the driver whose slices are deleted next, and when; empty: none.
-func (d *Drivers) firstAway() (driver string, at time.Time) {
+// nextWipe returns the driver whose slices are deleted next, and when. driver is empty if there is none.
+func (d *Drivers) nextWipe() (driver string, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for name, t := range d.away {
+	for name, t := range d.wipeAt {
 		if driver == "" || t.Before(at) {
 			driver, at = name, t
 		}

@@ -16,28 +16,28 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
 
-// want is a claim of a pod.
-type want struct {
-	claim types.NamespacedName
-	own   bool // made of a template, so the pod must be its owner
+// podClaim is a pod's reference to a ResourceClaim.
+type podClaim struct {
+	claim        types.NamespacedName
+	fromTemplate bool // the pod must own a claim that was created from a template
 }
 
 // claimsOf returns all claims of a pod, each once.
-func claimsOf(pod *v1.Pod) ([]want, error) {
-	var out []want
-	add := func(name string, own bool) {
+func claimsOf(pod *v1.Pod) ([]podClaim, error) {
+	var out []podClaim
+	add := func(name string, fromTemplate bool) {
 		claim := types.NamespacedName{Namespace: pod.Namespace, Name: name}
-		if !slices.ContainsFunc(out, func(w want) bool { return w.claim == claim }) {
-			out = append(out, want{claim, own})
+		if !slices.ContainsFunc(out, func(w podClaim) bool { return w.claim == claim }) {
+			out = append(out, podClaim{claim, fromTemplate})
 		}
 	}
 	for i := range pod.Spec.ResourceClaims {
-		name, own, err := resourceclaim.Name(pod, &pod.Spec.ResourceClaims[i])
+		name, fromTemplate, err := resourceclaim.Name(pod, &pod.Spec.ResourceClaims[i])
 		if err != nil {
 			return nil, err
 		}
-		if name != nil { // else none is needed
-			add(*name, own)
+		if name != nil { // nil means that no claim is needed
+			add(*name, fromTemplate)
 		}
 	}
 	if e := pod.Status.ExtendedResourceClaimStatus; e != nil {
@@ -46,16 +46,16 @@ func claimsOf(pod *v1.Pod) ([]want, error) {
 	return out, nil
 }
 
-// use is what a container has of a claim.
-type use struct {
-	as      string // the claim's name in the pod; empty for that of extended resources
-	claim   types.NamespacedName
-	request string // empty: all
+// containerClaim is a container's reference to a ResourceClaim.
+type containerClaim struct {
+	specName string // the name in the pod spec; empty for the extended resource claim
+	claim    types.NamespacedName
+	request  string // empty means all requests
 }
 
-// usesOf returns what a container has of the claims that there are.
-func usesOf(pod *v1.Pod, container string) []use {
-	var out []use
+// containerClaims returns a container's references to claims that have been created.
+func containerClaims(pod *v1.Pod, container string) []containerClaim {
+	var out []containerClaim
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		if c.Name != container {
 			continue
@@ -65,23 +65,23 @@ func usesOf(pod *v1.Pod, container string) []use {
 			if i < 0 {
 				continue
 			}
-			// A pod with an error here is not prepared.
+			// The error can be ignored, because Prepare fails for such a pod.
 			if name, _, err := resourceclaim.Name(pod, &pod.Spec.ResourceClaims[i]); err == nil && name != nil {
-				out = append(out, use{ref.Name, types.NamespacedName{Namespace: pod.Namespace, Name: *name}, ref.Request})
+				out = append(out, containerClaim{ref.Name, types.NamespacedName{Namespace: pod.Namespace, Name: *name}, ref.Request})
 			}
 		}
 	}
 	if e := pod.Status.ExtendedResourceClaimStatus; e != nil {
 		for _, m := range e.RequestMappings {
 			if m.ContainerName == container {
-				out = append(out, use{"", types.NamespacedName{Namespace: pod.Namespace, Name: e.ResourceClaimName}, m.RequestName})
+				out = append(out, containerClaim{"", types.NamespacedName{Namespace: pod.Namespace, Name: e.ResourceClaimName}, m.RequestName})
 			}
 		}
 	}
 	return out
 }
 
-// devices are those of a claim for one of its requests, or for all, with their drivers.
+// devices yields the driver name and device for one request of the claim, or for all if request is empty.
 func (r *record) devices(request string) iter.Seq2[string, device] {
 	// A driver may name the alternative that was chosen (request/subrequest); containers name the request.
 	matches := func(name string) bool {
@@ -98,31 +98,31 @@ func (r *record) devices(request string) iter.Seq2[string, device] {
 	}
 }
 
-// Container names the container's devices.
+// Container returns the CDI names of the container's devices.
 func (c *Claims) Container(_ context.Context, pod *v1.Pod, container *v1.Container, _ func(string) (string, bool)) (parts.Gets, error) {
-	var gets parts.Gets
-	for _, u := range usesOf(pod, container.Name) {
+	var edits parts.Gets
+	for _, u := range containerClaims(pod, container.Name) {
 		r := c.get(u.claim)
-		if !r.serves(pod.UID, c.cfg.Boot) {
+		if !r.preparedFor(pod.UID, c.cfg.Boot) {
 			return parts.Gets{}, fmt.Errorf("ResourceClaim %s is not prepared for this pod: delete the pod", u.claim.Name)
 		}
 		for _, d := range r.devices(u.request) {
 			for _, name := range d.CDI {
-				if !slices.Contains(gets.CDI, name) {
-					gets.CDI = append(gets.CDI, name)
+				if !slices.Contains(edits.CDI, name) {
+					edits.CDI = append(edits.CDI, name)
 				}
 			}
 		}
 	}
-	return gets, nil
+	return edits, nil
 }
 
-// DynamicResources returns a container's claims with its devices of each, for the pod resources API.
+// DynamicResources returns a container's claims and devices for the pod resources API.
 func (c *Claims) DynamicResources(pod *v1.Pod, container string) []*podresourcesv1.DynamicResource {
 	var out []*podresourcesv1.DynamicResource
-	for _, u := range usesOf(pod, container) {
+	for _, u := range containerClaims(pod, container) {
 		r := c.get(u.claim)
-		if !r.serves(pod.UID, c.cfg.Boot) {
+		if !r.preparedFor(pod.UID, c.cfg.Boot) {
 			continue
 		}
 		i := slices.IndexFunc(out, func(d *podresourcesv1.DynamicResource) bool { return d.ClaimName == r.Name })

@@ -33,8 +33,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
-// node is a host with its disk and its cluster, and the process that runs on it now.
-type node struct {
+// testNode is a host with a state directory, a fake API server and a running Claims.
+type testNode struct {
 	*Claims
 	t       *testing.T
 	dir     string
@@ -46,23 +46,23 @@ type node struct {
 	wiped   chan string // field selectors
 	stop    func()
 
-	mu     sync.Mutex
-	away   bool // the API
-	claims map[string]*resourceapi.ResourceClaim
+	mu      sync.Mutex
+	apiDown bool // makes all API requests fail
+	claims  map[string]*resourceapi.ResourceClaim
 }
 
-func newNode(t *testing.T, tune func(*Drivers), objects ...runtime.Object) *node {
-	dir, err := os.MkdirTemp("", "dra") // the test's own would be too long for sockets
+func newNode(t *testing.T, tune func(*Drivers), objects ...runtime.Object) *testNode {
+	dir, err := os.MkdirTemp("", "dra") // t.TempDir is too long for socket paths
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{t: t, dir: dir, api: fake.NewClientset(objects...), boot: "first", tune: tune, changes: make(chan types.UID, 100), wiped: make(chan string, 100),
+	n := &testNode{t: t, dir: dir, api: fake.NewClientset(objects...), boot: "first", tune: tune, changes: make(chan types.UID, 100), wiped: make(chan string, 100),
 		claims: map[string]*resourceapi.ResourceClaim{}, stop: func() {}}
 	n.api.PrependReactor("*", "*", func(a ktesting.Action) (bool, runtime.Object, error) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		switch {
-		case n.away:
+		case n.apiDown:
 			return true, nil, errors.New("no peer answers")
 		case a.GetVerb() == "delete-collection":
 			n.wiped <- a.(ktesting.DeleteCollectionAction).GetListRestrictions().Fields.String()
@@ -77,8 +77,8 @@ func newNode(t *testing.T, tune func(*Drivers), objects ...runtime.Object) *node
 	return n
 }
 
-// restart has a new process take the place of the one that runs.
-func (n *node) restart() {
+// restart simulates a restart of noded.
+func (n *testNode) restart() {
 	n.t.Helper()
 	n.stop()
 	log := slog.New(slog.DiscardHandler)
@@ -99,14 +99,14 @@ func (n *node) restart() {
 	n.Claims, n.stop = c, func() { cancel(); wg.Wait() }
 }
 
-func (n *node) apiAway(away bool) {
+func (n *testNode) setAPIDown(apiDown bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.away = away
+	n.apiDown = apiDown
 }
 
-// claim puts one in the API, reserved for pods. A device is "REQUEST DRIVER NAME".
-func (n *node) claim(name string, pods []*v1.Pod, devices ...string) *resourceapi.ResourceClaim {
+// addClaim adds a ResourceClaim that is reserved for pods. Each device is "REQUEST DRIVER NAME".
+func (n *testNode) addClaim(name string, pods []*v1.Pod, devices ...string) *resourceapi.ResourceClaim {
 	c := &resourceapi.ResourceClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: types.UID("uid-" + name)}}
 	c.Status.Allocation = &resourceapi.AllocationResult{}
 	for _, d := range devices {
@@ -122,7 +122,7 @@ func (n *node) claim(name string, pods []*v1.Pod, devices ...string) *resourceap
 	return c
 }
 
-// podWith has a container c that uses all of these claims.
+// podWith returns a pod whose container "c" uses all the claims.
 func podWith(name string, claims ...string) *v1.Pod {
 	p := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: types.UID(name)}, Spec: v1.PodSpec{Containers: []v1.Container{{Name: "c"}}}}
 	for _, c := range claims {
@@ -132,25 +132,25 @@ func podWith(name string, claims ...string) *v1.Pod {
 	return p
 }
 
-// is fails unless err has these words, or is nil where there are none.
-func (n *node) is(err error, words string) {
+// expectError fails unless err contains wantErr. An empty wantErr expects no error.
+func (n *testNode) expectError(err error, wantErr string) {
 	n.t.Helper()
-	if (err == nil) != (words == "") || err != nil && !strings.Contains(err.Error(), words) {
-		n.t.Fatalf("got %v, want %q", err, words)
+	if (err == nil) != (wantErr == "") || err != nil && !strings.Contains(err.Error(), wantErr) {
+		n.t.Fatalf("got %v, want %q", err, wantErr)
 	}
 }
 
-func (n *node) prepared(p *v1.Pod, words string) {
+func (n *testNode) expectPrepare(p *v1.Pod, wantErr string) {
 	n.t.Helper()
-	n.is(n.Prepare(n.t.Context(), p), words)
+	n.expectError(n.Prepare(n.t.Context(), p), wantErr)
 }
 
-func (n *node) released(p *v1.Pod, words string) {
+func (n *testNode) expectRelease(p *v1.Pod, wantErr string) {
 	n.t.Helper()
-	n.is(n.Release(n.t.Context(), p.UID), words)
+	n.expectError(n.Release(n.t.Context(), p.UID), wantErr)
 }
 
-func (n *node) gets(p *v1.Pod, container, want string) {
+func (n *testNode) expectDevices(p *v1.Pod, container, want string) {
 	n.t.Helper()
 	g, err := n.Container(n.t.Context(), p, &v1.Container{Name: container}, nil)
 	if got := strings.Join(g.CDI, " "); err != nil || got != want {
@@ -158,50 +158,50 @@ func (n *node) gets(p *v1.Pod, container, want string) {
 	}
 }
 
-func (n *node) nothingLeft() {
+func (n *testNode) expectNoState() {
 	n.t.Helper()
 	if files, _ := os.ReadDir(n.cfg.Dir); len(files) > 0 || len(n.Pods()) > 0 {
-		n.t.Errorf("left are %v, of pods %v", files, n.Pods())
+		n.t.Errorf("got leftover files %v and pods %v, want none", files, n.Pods())
 	}
 }
 
-func next[T any](t *testing.T, c <-chan T) (v T) {
+func receive[T any](t *testing.T, c <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
 	case <-time.After(time.Minute):
-		t.Fatal("nothing came")
+		t.Fatal("timed out waiting for a value")
 	}
 	return v
 }
 
-// driver is an instance of one. It prepares the devices that the API has for it, as NAME/dev=DEVICE.
-type driver struct {
+// fakeDriver is a DRA driver instance. It prepares its allocated devices as NAME/dev=DEVICE.
+type fakeDriver struct {
 	drapb.UnimplementedDRAPluginServer
 	registration.UnimplementedRegistrationServer
 	healthpb.UnimplementedDRAResourceHealthServer
 
-	n        *node
-	name     string
-	socket   string
-	versions []string
-	server   *grpc.Server
-	told     chan string // how its registration went
-	health   chan *healthpb.DeviceHealth
+	n                *testNode
+	name             string
+	socket           string
+	versions         []string
+	server           *grpc.Server
+	registrationErrs chan string // receives the error text of each registration
+	health           chan *healthpb.DeviceHealth
 
 	mu     sync.Mutex
 	calls  []string
 	faults map[string]string // by claim: "error", "omit", or "hang" until the caller gives up
 }
 
-// start runs an instance of a driver, which serves just these versions; v1 if there are none.
-func (n *node) start(name, instance string, versions ...string) *driver {
+// start runs a driver instance that serves the given API versions, by default v1.
+func (n *testNode) start(name, instance string, versions ...string) *fakeDriver {
 	n.t.Helper()
 	if len(versions) == 0 {
 		versions = []string{drapb.DRAPluginService}
 	}
-	d := &driver{n: n, name: name, socket: filepath.Join(n.dir, "registry", name+instance), versions: versions, server: grpc.NewServer(),
-		told: make(chan string, 100), health: make(chan *healthpb.DeviceHealth, 10)}
+	d := &fakeDriver{n: n, name: name, socket: filepath.Join(n.dir, "registry", name+instance), versions: versions, server: grpc.NewServer(),
+		registrationErrs: make(chan string, 100), health: make(chan *healthpb.DeviceHealth, 10)}
 	registration.RegisterRegistrationServer(d.server, d)
 	for _, v := range versions {
 		switch v {
@@ -215,27 +215,27 @@ func (n *node) start(name, instance string, versions ...string) *driver {
 			healthalpha.RegisterDRAResourceHealthServer(d.server, healthpb.V1ServerWrapper{Server: d})
 		}
 	}
-	n.is(os.MkdirAll(filepath.Dir(d.socket), 0o700), "")
-	unseen := filepath.Join(n.dir, "socket") // until it listens: a registration that fails is tried again late
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: unseen})
-	n.is(err, "")
+	n.expectError(os.MkdirAll(filepath.Dir(d.socket), 0o700), "")
+	tempSocket := filepath.Join(n.dir, "socket") // outside the registry until it listens, because a failed registration is retried slowly
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: tempSocket})
+	n.expectError(err, "")
 	l.SetUnlinkOnClose(false)
-	n.is(os.Rename(unseen, d.socket), "")
+	n.expectError(os.Rename(tempSocket, d.socket), "")
 	go func() { _ = d.server.Serve(l) }()
 	n.t.Cleanup(d.server.Stop)
 	return d
 }
 
-// driver starts one and waits until it is the one that is called.
-func (n *node) driver(name, instance string, versions ...string) *driver {
+// startDriver starts an instance and waits until it is the active one.
+func (n *testNode) startDriver(name, instance string, versions ...string) *fakeDriver {
 	n.t.Helper()
-	return n.start(name, instance, versions...).called()
+	return n.start(name, instance, versions...).waitUntilActive()
 }
 
-func (d *driver) called() *driver {
+func (d *fakeDriver) waitUntilActive() *fakeDriver {
 	d.n.t.Helper()
 	poll.Until(d.n.t, time.Minute, d.socket+" is called", func() bool {
-		in, err := d.n.Drivers.pick(d.name)
+		in, err := d.n.Drivers.pickInstance(d.name)
 		d.n.Drivers.mu.Lock()
 		defer d.n.Drivers.mu.Unlock()
 		return err == nil && in.plugin.Socket == d.socket && in.connected
@@ -243,31 +243,31 @@ func (d *driver) called() *driver {
 	return d
 }
 
-// end ends it as a driver should. One that dies leaves its socket.
-func (d *driver) end() {
+// shutdown stops the driver cleanly and removes its socket, which a crash would leave behind.
+func (d *fakeDriver) shutdown() {
 	d.server.Stop()
-	d.n.is(os.Remove(d.socket), "")
+	d.n.expectError(os.Remove(d.socket), "")
 }
 
-func (d *driver) fail(faults map[string]string) {
+func (d *fakeDriver) fail(faults map[string]string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.faults = faults
 }
 
-// heard fails unless these were the calls since the last time.
-func (d *driver) heard(want ...string) {
+// expectCalls checks and clears the recorded calls.
+func (d *fakeDriver) expectCalls(want ...string) {
 	d.n.t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !slices.Equal(d.calls, want) {
-		d.n.t.Errorf("driver %s heard %q, want %q", d.name, d.calls, want)
+		d.n.t.Errorf("driver %s got calls %q, want %q", d.name, d.calls, want)
 	}
 	d.calls = nil
 }
 
-// hear notes a call, and returns the faults of its claims.
-func (d *driver) hear(ctx context.Context, call string, claims []*drapb.Claim) map[string]string {
+// recordCall records a call and returns the injected faults by claim.
+func (d *fakeDriver) recordCall(ctx context.Context, call string, claims []*drapb.Claim) map[string]string {
 	hang := false
 	d.mu.Lock()
 	for _, c := range claims {
@@ -286,8 +286,8 @@ func (d *driver) hear(ctx context.Context, call string, claims []*drapb.Claim) m
 	return faults
 }
 
-func (d *driver) NodePrepareResources(ctx context.Context, r *drapb.NodePrepareResourcesRequest) (*drapb.NodePrepareResourcesResponse, error) {
-	faults, out := d.hear(ctx, "prepare", r.Claims), map[string]*drapb.NodePrepareResourceResponse{}
+func (d *fakeDriver) NodePrepareResources(ctx context.Context, r *drapb.NodePrepareResourcesRequest) (*drapb.NodePrepareResourcesResponse, error) {
+	faults, out := d.recordCall(ctx, "prepare", r.Claims), map[string]*drapb.NodePrepareResourceResponse{}
 	d.n.mu.Lock()
 	defer d.n.mu.Unlock()
 	for _, c := range r.Claims {
@@ -305,8 +305,8 @@ func (d *driver) NodePrepareResources(ctx context.Context, r *drapb.NodePrepareR
 	return &drapb.NodePrepareResourcesResponse{Claims: out}, ctx.Err()
 }
 
-func (d *driver) NodeUnprepareResources(ctx context.Context, r *drapb.NodeUnprepareResourcesRequest) (*drapb.NodeUnprepareResourcesResponse, error) {
-	faults, out := d.hear(ctx, "unprepare", r.Claims), map[string]*drapb.NodeUnprepareResourceResponse{}
+func (d *fakeDriver) NodeUnprepareResources(ctx context.Context, r *drapb.NodeUnprepareResourcesRequest) (*drapb.NodeUnprepareResourcesResponse, error) {
+	faults, out := d.recordCall(ctx, "unprepare", r.Claims), map[string]*drapb.NodeUnprepareResourceResponse{}
 	for _, c := range r.Claims {
 		if faults[c.Name] != "omit" {
 			out[c.Uid] = &drapb.NodeUnprepareResourceResponse{Error: faults[c.Name]}
@@ -315,7 +315,7 @@ func (d *driver) NodeUnprepareResources(ctx context.Context, r *drapb.NodeUnprep
 	return &drapb.NodeUnprepareResourcesResponse{Claims: out}, ctx.Err()
 }
 
-func (d *driver) NodeWatchResources(_ *healthpb.NodeWatchResourcesRequest, s healthpb.DRAResourceHealth_NodeWatchResourcesServer) error {
+func (d *fakeDriver) NodeWatchResources(_ *healthpb.NodeWatchResourcesRequest, s healthpb.DRAResourceHealth_NodeWatchResourcesServer) error {
 	for {
 		select {
 		case <-s.Context().Done():
@@ -331,11 +331,11 @@ func (d *driver) NodeWatchResources(_ *healthpb.NodeWatchResourcesRequest, s hea
 	}
 }
 
-func (d *driver) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
+func (d *fakeDriver) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
 	return &registration.PluginInfo{Type: registration.DRAPlugin, Name: d.name, SupportedVersions: d.versions}, nil
 }
 
-func (d *driver) NotifyRegistrationStatus(_ context.Context, s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
-	d.told <- s.Error
+func (d *fakeDriver) NotifyRegistrationStatus(_ context.Context, s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
+	d.registrationErrs <- s.Error
 	return &registration.RegistrationStatusResponse{}, nil
 }
