@@ -14,22 +14,22 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// maxFile bounds what is read of a file of variables, in bytes: a pod wrote it.
-const maxFile = 1 << 20
+// maxFileSize limits the size of an environment file in bytes, because a pod controls its content.
+const maxFileSize = 1 << 20
 
-// fromFile returns what a fileKeyRef names: a variable in a file that a container of the pod left in an emptyDir volume.
-// dir has the pod's volumes by their names. Links in the file's path lead nowhere outside the volume.
+// fromFile resolves a fileKeyRef, which names a variable in a file in an emptyDir volume. dir contains the pod's
+// volumes by name. Symlinks cannot escape the volume.
 func fromFile(pod *v1.Pod, dir string, ref *v1.FileKeySelector) (value string, ok bool, err error) {
 	if !slices.ContainsFunc(pod.Spec.Volumes, func(v v1.Volume) bool { return v.Name == ref.VolumeName && v.EmptyDir != nil }) {
-		return "", false, fmt.Errorf("fileKeyRef names volume %q, which is no emptyDir of the pod", ref.VolumeName)
+		return "", false, fmt.Errorf("fileKeyRef names volume %q, which is not an emptyDir of the pod", ref.VolumeName)
 	}
 	optional := ref.Optional != nil && *ref.Optional
-	text, err := readBelow(filepath.Join(dir, ref.VolumeName), ref.Path)
+	text, err := readInRoot(filepath.Join(dir, ref.VolumeName), ref.Path)
 	if errors.Is(err, fs.ErrNotExist) && optional {
 		return "", false, nil
 	}
 	if err == nil {
-		value, ok, err = variable(text, ref.Key)
+		value, ok, err = lookupVariable(text, ref.Key)
 	}
 	if err != nil {
 		return "", false, fmt.Errorf("environment file %s in volume %s: %w", ref.Path, ref.VolumeName, err)
@@ -40,46 +40,46 @@ func fromFile(pod *v1.Pod, dir string, ref *v1.FileKeySelector) (value string, o
 	return value, ok, nil
 }
 
-// readBelow reads a file in dir, whatever is in its place there.
-func readBelow(dir, path string) (string, error) {
+// readInRoot safely reads an untrusted path inside dir. It accepts only regular files.
+func readInRoot(dir, path string) (string, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return "", err
 	}
 	defer root.Close()
-	f, err := root.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for its writer
+	f, err := root.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // opening a FIFO would otherwise block
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() {
-		return "", errors.Join(err, errors.New("this is no regular file"))
+		return "", errors.Join(err, errors.New("not a regular file"))
 	}
-	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	b, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err != nil {
 		return "", err
 	}
-	if len(b) > maxFile {
-		return "", fmt.Errorf("the file is larger than %d bytes", maxFile)
+	if len(b) > maxFileSize {
+		return "", fmt.Errorf("the file is larger than %d bytes", maxFileSize)
 	}
 	return string(b), nil
 }
 
-// variable returns a variable of an environment file: lines NAME='value', with all between the quotes taken as it is, line
-// breaks too, blank lines, and comments that begin with #. As in a shell, a blank after the equals sign ends the value.
-// Only what stands before the variable has to be well formed.
-func variable(text, key string) (value string, ok bool, err error) {
+// lookupVariable returns a variable from an environment file. The file consists of NAME='value' lines, blank lines and
+// # comments. Quoted text is literal and may span lines. As in a shell, a space after the equals sign ends the value.
+// Text after the requested variable is not validated.
+func lookupVariable(text, key string) (value string, ok bool, err error) {
 	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
 	for line := 1; text != ""; {
-		this, rest, _ := strings.Cut(text, "\n")
-		trimmed := strings.TrimLeft(this, " \t")
+		current, rest, _ := strings.Cut(text, "\n")
+		trimmed := strings.TrimLeft(current, " \t")
 		if trimmed == "" || trimmed[0] == '#' {
 			text, line = rest, line+1
 			continue
 		}
 		name, assigned, has := strings.Cut(trimmed, "=")
 		if !has || name == "" || strings.ContainsAny(name, " \t") {
-			return "", false, fmt.Errorf("line %d is no NAME='value'", line)
+			return "", false, fmt.Errorf("line %d is not of the form NAME='value'", line)
 		}
 		if assigned == "" || assigned[0] == ' ' || assigned[0] == '\t' {
 			if name == key {
@@ -91,14 +91,14 @@ func variable(text, key string) (value string, ok bool, err error) {
 		if assigned[0] != '\'' {
 			return "", false, fmt.Errorf("line %d: the value of %s has no single quotes around it", line, name)
 		}
-		// The value may go on over the line's end.
+		// The value may span lines.
 		value, after, closed := strings.Cut(text[strings.Index(text, "='")+2:], "'")
 		if !closed {
 			return "", false, fmt.Errorf("line %d: the quote before the value of %s is not closed", line, name)
 		}
 		tail, rest, _ := strings.Cut(after, "\n")
 		if tail = strings.TrimLeft(tail, " \t"); tail != "" && tail[0] != '#' {
-			return "", false, fmt.Errorf("line %d: there is more after the value of %s", line+strings.Count(value, "\n"), name)
+			return "", false, fmt.Errorf("line %d: unexpected text after the value of %s", line+strings.Count(value, "\n"), name)
 		}
 		if name == key {
 			return value, true, nil

@@ -11,24 +11,24 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestVariableOfAFile(t *testing.T) {
+func TestLookupVariable(t *testing.T) {
 	text := "# comment\n\n  A='1'\nB='two\nlines'  # more\nC=\nD= 'x'\nE='it is # no comment'\nwrong\nF='after'\n"
 	for _, file := range []string{text, "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n")} {
 		for key, want := range map[string]string{"A": "1", "B": "two\nlines", "C": "", "D": "", "E": "it is # no comment"} {
-			if got, ok, err := variable(file, key); got != want || !ok || err != nil {
+			if got, ok, err := lookupVariable(file, key); got != want || !ok || err != nil {
 				t.Errorf("%s: got %q, %v, %v, want %q", key, got, ok, err, want)
 			}
 		}
-		if _, _, err := variable(file, "F"); err == nil || !strings.Contains(err.Error(), "line 9") {
-			t.Errorf("behind a wrong line: %v", err)
+		if _, _, err := lookupVariable(file, "F"); err == nil || !strings.Contains(err.Error(), "line 9") {
+			t.Errorf("got %v, want an error for line 9", err)
 		}
 	}
-	if got, ok, err := variable("A='1'", "B"); got != "" || ok || err != nil {
+	if got, ok, err := lookupVariable("A='1'", "B"); got != "" || ok || err != nil {
 		t.Errorf("a variable that is not there: %q, %v, %v", got, ok, err)
 	}
 	for _, wrong := range []string{"A=1", "A='1", "A='1'2", "='1'", "A ='1'", "A"} {
-		if v, ok, err := variable(wrong, "A"); err == nil {
-			t.Errorf("%s was taken as %q, %v", wrong, v, ok)
+		if v, ok, err := lookupVariable(wrong, "A"); err == nil {
+			t.Errorf("%s was parsed as %q, %v, want an error", wrong, v, ok)
 		}
 	}
 }
@@ -65,8 +65,8 @@ func TestFileKeyRef(t *testing.T) {
 		"no such file":           {v1.FileKeySelector{VolumeName: "data", Path: "x.env", Key: "A"}, "", false, "no such file"},
 		"no such file, optional": {v1.FileKeySelector{VolumeName: "data", Path: "x.env", Key: "A", Optional: &yes}, "", false, ""},
 		"a link out of it":       {v1.FileKeySelector{VolumeName: "data", Path: "outside", Key: "A"}, "", false, "escapes"},
-		"a pipe":                 {v1.FileKeySelector{VolumeName: "data", Path: "pipe", Key: "A"}, "", false, "no regular file"},
-		"another kind of volume": {v1.FileKeySelector{VolumeName: "disk", Path: "etc/passwd", Key: "A"}, "", false, "no emptyDir"},
+		"a pipe":                 {v1.FileKeySelector{VolumeName: "data", Path: "pipe", Key: "A"}, "", false, "not a regular file"},
+		"another kind of volume": {v1.FileKeySelector{VolumeName: "disk", Path: "etc/passwd", Key: "A"}, "", false, "not an emptyDir"},
 	} {
 		container := &v1.Container{Env: []v1.EnvVar{{Name: "V", ValueFrom: &v1.EnvVarSource{FileKeyRef: &c.ref}}}}
 		vars, err := Of(context.Background(), pod, container, Facts{VolumesDir: dir})
