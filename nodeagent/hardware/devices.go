@@ -16,15 +16,15 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-// Container returns what the plugins said that a container needs for its devices, once those are ready for it.
+// Container prepares a container's devices and returns the settings that their plugins specified.
 func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ func(string) (string, bool)) (parts.Gets, error) {
-	// A plugin may have come since the pod was prepared, for a resource that somebody had patched into the Node.
-	if slices.ContainsFunc(p.lacking(pod, p.record(pod.UID), false, true), func(w placement.Want) bool { return w.Container == c.Name && len(w.Devices) > 0 }) {
+	// Since the pod was prepared, a plugin may have registered for a resource that had been patched into the Node.
+	if slices.ContainsFunc(p.unallocated(pod, p.record(pod.UID), false, true), func(w placement.Want) bool { return w.Container == c.Name && len(w.Devices) > 0 }) {
 		if err := p.grant(ctx, pod, false, true); err != nil {
 			return parts.Gets{}, err
 		}
 	}
-	if err := p.renew(ctx, pod.UID); err != nil {
+	if err := p.reallocateAfterReboot(ctx, pod.UID); err != nil {
 		return parts.Gets{}, err
 	}
 	r := p.record(pod.UID)
@@ -33,48 +33,50 @@ func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ fu
 		if a.Container != c.Name {
 			continue
 		}
-		if err := p.preStart(ctx, a, r.ids(a)); err != nil {
+		if err := p.preStart(ctx, a, r.deviceIDs(a)); err != nil {
 			return parts.Gets{}, err
 		}
 		if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(a.Response, &all); err != nil {
-			return parts.Gets{}, fmt.Errorf("what the device plugin of %s answered is not readable: %w: delete the pod", a.Resource, err)
+			return parts.Gets{}, fmt.Errorf("cannot decode the saved Allocate response of the device plugin of %s: %w: delete the pod", a.Resource, err)
 		}
 	}
-	return gets(&all), nil
+	return containerEdits(&all), nil
 }
 
-// renew asks the plugins again for the devices that a pod had before the host's start. Their drivers may be there only when
-// the plugin lists them, their nodes may have other numbers, and what Allocate left in /run for the pod's network is gone.
-func (p *Part) renew(ctx context.Context, uid types.UID) error {
+// reallocateAfterReboot repeats Allocate for the devices that a pod had before a reboot. Their drivers may not be
+// loaded until the plugin lists them, their device numbers may have changed, and files that Allocate left in /run for
+// the pod's network are gone.
+func (p *Part) reallocateAfterReboot(ctx context.Context, uid types.UID) error {
 	r := p.record(uid)
-	if !slices.ContainsFunc(r.Answers, func(a answer) bool { return a.Boot != p.cfg.Boot }) {
+	if !slices.ContainsFunc(r.Answers, func(a allocateResult) bool { return a.Boot != p.cfg.Boot }) {
 		return nil
 	}
-	p.setWaiting(uid, true) // before the look, so that no change is missed
+	p.setWaiting(uid, true) // set before checking, so that no change is missed
 	r.Answers = slices.Clone(r.Answers)
 	for i, a := range r.Answers {
 		plugin, err := p.cfg.Plugins.Get(a.Resource)
 		if err != nil {
-			return waits(err)
+			return retryableError(err)
 		}
-		for _, id := range r.ids(a) {
+		for _, id := range r.deviceIDs(a) {
 			if !slices.Contains(placement.DeviceIDs(plugin.Healthy), id) {
-				return waits(fmt.Errorf("the device plugin of %s does not list the container's device %s as healthy: if it will not be again, delete the pod", a.Resource, id))
+				return retryableError(fmt.Errorf("the device plugin of %s does not list the container's device %s as healthy: if it will not recover, delete the pod", a.Resource, id))
 			}
 		}
-		if r.Answers[i], err = p.ask(ctx, plugin, a.Container, a.Resource, r.ids(a)); err != nil {
-			return waits(err)
+		if r.Answers[i], err = p.callAllocate(ctx, plugin, a.Container, a.Resource, r.deviceIDs(a)); err != nil {
+			return retryableError(err)
 		}
 	}
-	if err := p.keep(uid, r); err != nil {
-		return waits(err)
+	if err := p.save(uid, r); err != nil {
+		return retryableError(err)
 	}
 	p.setWaiting(uid, false)
 	return nil
 }
 
-// preStart returns nil when a container may start with its devices. It restarts without the plugin, unless that wants to be told.
-func (p *Part) preStart(ctx context.Context, a answer, ids []string) error {
+// preStart returns nil if a container may start with its devices. A container can restart while the plugin is
+// disconnected, unless the plugin requires PreStartContainer.
+func (p *Part) preStart(ctx context.Context, a allocateResult, ids []string) error {
 	plugin, err := p.cfg.Plugins.Get(a.Resource)
 	switch {
 	case err == nil:
@@ -85,8 +87,9 @@ func (p *Part) preStart(ctx context.Context, a answer, ids []string) error {
 	return nil
 }
 
-// gets names each path in the container once: plugins repeat what several devices need.
-func gets(r *api.ContainerAllocateResponse) parts.Gets {
+// containerEdits converts an Allocate response. It removes duplicate container paths, because plugins repeat what
+// several devices need.
+func containerEdits(r *api.ContainerAllocateResponse) parts.Gets {
 	out := parts.Gets{Annotations: r.Annotations}
 	for _, name := range slices.Sorted(maps.Keys(r.Envs)) {
 		out.Env = append(out.Env, &runtimeapi.KeyValue{Key: name, Value: []byte(r.Envs[name])})
@@ -109,7 +112,7 @@ func gets(r *api.ContainerAllocateResponse) parts.Gets {
 	return out
 }
 
-// Health is that of a container's devices.
+// Health returns the health of a container's devices.
 func (p *Part) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 	devices := p.Granted(pod.UID, container).Devices
 	var out []v1.ResourceStatus

@@ -15,13 +15,13 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-// reasonWaits is that of the event of a pod that waits here.
-const reasonWaits = "FailedAllocation"
+// reasonFailedAllocation is the event reason for a pod that is waiting for an allocation.
+const reasonFailedAllocation = "FailedAllocation"
 
-// Prepare grants a new pod all that it wants, or nothing. One that has run is offered CPUs and memory that it lacks, as
-// after a change of the policy.
+// Prepare allocates all exclusive resources of a new pod, or none. For a pod that has already run, it tries to add
+// missing CPUs and memory, for example after a policy change.
 func (p *Part) Prepare(ctx context.Context, pod *v1.Pod) error {
-	if err := p.renew(ctx, pod.UID); err != nil {
+	if err := p.reallocateAfterReboot(ctx, pod.UID); err != nil {
 		return err
 	}
 	if !hasRun(pod) {
@@ -29,42 +29,43 @@ func (p *Part) Prepare(ctx context.Context, pod *v1.Pod) error {
 	}
 	if err := p.grant(ctx, pod, true, false); err != nil && ctx.Err() == nil {
 		p.setWaiting(pod.UID, false)
-		p.cfg.Warn(pod, "NotEnforced", "The pod ran before this node's policy or hardware changed, and goes on without CPUs or memory of its own: "+err.Error())
+		p.cfg.Warn(pod, "NotEnforced", "The pod started before this node's policy or hardware changed, and keeps running without exclusive CPUs or memory: "+err.Error())
 	}
 	return ctx.Err()
 }
 
-func (p *Part) setWaiting(uid types.UID, waits bool) {
+func (p *Part) setWaiting(uid types.UID, waiting bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if waits {
+	if waiting {
 		p.waiting[uid] = true
 	} else {
 		delete(p.waiting, uid)
 	}
 }
 
-// grant adds what the pod lacks to its record. Its error is a *parts.Failure or a *parts.Refusal.
+// grant allocates the pod's missing resources and adds them to its record. The error is a *parts.Failure or a
+// *parts.Refusal.
 func (p *Part) grant(ctx context.Context, pod *v1.Pod, cpusAndMemory, devices bool) error {
 	r := p.record(pod.UID)
-	wants := p.lacking(pod, r, cpusAndMemory, devices)
+	wants := p.unallocated(pod, r, cpusAndMemory, devices)
 	if wants == nil {
 		return nil
 	}
 	select {
-	case p.deciding <- struct{}{}:
-		defer func() { <-p.deciding }()
+	case p.allocationLock <- struct{}{}:
+		defer func() { <-p.allocationLock }()
 	case <-ctx.Done():
-		return waits(ctx.Err())
+		return retryableError(ctx.Err())
 	}
-	p.setWaiting(pod.UID, true) // before the look, so that no change is missed
+	p.setWaiting(pod.UID, true) // set before checking, so that no change is missed
 	plugins := map[string]deviceplugins.Plugin{}
 	req := placement.Request{Wants: wants, Stock: map[string]placement.Stock{}}
 	for _, w := range wants {
 		for name := range w.Devices {
 			plugin, err := p.cfg.Plugins.Get(name)
 			if err != nil {
-				return obstacle(err)
+				return admissionError(err)
 			}
 			plugins[name], req.Stock[name] = plugin, plugin.Stock(ctx)
 		}
@@ -75,21 +76,21 @@ func (p *Part) grant(ctx context.Context, pod *v1.Pod, cpusAndMemory, devices bo
 	}
 	answers, err := p.allocate(ctx, grants, plugins)
 	if err != nil {
-		return obstacle(err)
+		return admissionError(err)
 	}
-	if err := p.keep(pod.UID, r.with(grants, answers)); err != nil {
-		return waits(err)
+	if err := p.save(pod.UID, r.merge(grants, answers)); err != nil {
+		return retryableError(err)
 	}
 	p.setWaiting(pod.UID, false)
 	return nil
 }
 
-func waits(err error) error { return &parts.Failure{Reason: reasonWaits, Err: err} }
+func retryableError(err error) error { return &parts.Failure{Reason: reasonFailedAllocation, Err: err} }
 
-// obstacle fails the pod, unless a plugin is away.
-func obstacle(err error) error {
+// admissionError returns an error that rejects the pod, or a retryable one if a plugin is disconnected.
+func admissionError(err error) error {
 	if errors.Is(err, deviceplugins.ErrAway) {
-		return waits(err)
+		return retryableError(err)
 	}
 	o := &parts.Refusal{Reason: placement.ReasonUnexpected, Err: err}
 	if r := (*placement.Refusal)(nil); errors.As(err, &r) {
@@ -98,7 +99,8 @@ func obstacle(err error) error {
 	return o
 }
 
-// plan has a pod wait for what is held by pods that end: the scheduler counts that as free before their last process is gone.
+// plan computes the pod's allocation. The pod waits instead of failing if it needs resources of terminating pods, which
+// the scheduler counts as free before their last process exits.
 func (p *Part) plan(uid types.UID, req placement.Request) ([]placement.Grant, error) {
 	p.mu.Lock()
 	others := maps.Clone(p.records)
@@ -112,7 +114,7 @@ func (p *Part) plan(uid types.UID, req placement.Request) ([]placement.Grant, er
 		return grants, nil
 	}
 	if r := (*placement.Refusal)(nil); !errors.As(err, &r) {
-		return nil, obstacle(err)
+		return nil, admissionError(err)
 	}
 	req.Others = nil
 	for _, pod := range p.cfg.Pods() {
@@ -124,17 +126,17 @@ func (p *Part) plan(uid types.UID, req placement.Request) ([]placement.Grant, er
 		s.Prefer = nil
 		req.Stock[name] = s
 	}
-	if _, later := p.cfg.Host.Plan(req); later != nil {
-		return nil, obstacle(err)
+	if _, laterErr := p.cfg.Host.Plan(req); laterErr != nil {
+		return nil, admissionError(err)
 	}
-	return nil, waits(errors.New("the pod waits for devices, CPUs or memory of pods that are ending"))
+	return nil, retryableError(errors.New("the pod is waiting for devices, CPUs or memory held by terminating pods"))
 }
 
-func (p *Part) allocate(ctx context.Context, grants []placement.Grant, plugins map[string]deviceplugins.Plugin) ([]answer, error) {
-	var out []answer
+func (p *Part) allocate(ctx context.Context, grants []placement.Grant, plugins map[string]deviceplugins.Plugin) ([]allocateResult, error) {
+	var out []allocateResult
 	for _, g := range grants {
 		for _, name := range slices.Sorted(maps.Keys(g.Devices)) {
-			a, err := p.ask(ctx, plugins[name], g.Container, name, placement.DeviceIDs(g.Devices[name]))
+			a, err := p.callAllocate(ctx, plugins[name], g.Container, name, placement.DeviceIDs(g.Devices[name]))
 			if err != nil {
 				return nil, err
 			}
@@ -144,29 +146,29 @@ func (p *Part) allocate(ctx context.Context, grants []placement.Grant, plugins m
 	return out, nil
 }
 
-func (p *Part) ask(ctx context.Context, plugin deviceplugins.Plugin, container, resource string, ids []string) (answer, error) {
+func (p *Part) callAllocate(ctx context.Context, plugin deviceplugins.Plugin, container, resource string, ids []string) (allocateResult, error) {
 	got, err := plugin.Allocate(ctx, ids)
 	if err != nil {
-		return answer{}, err
+		return allocateResult{}, err
 	}
-	a := answer{Container: container, Resource: resource, PreStart: plugin.WantsPreStart(), Boot: p.cfg.Boot}
+	a := allocateResult{Container: container, Resource: resource, PreStart: plugin.WantsPreStart(), Boot: p.cfg.Boot}
 	a.Response, err = proto.Marshal(got)
 	return a, err
 }
 
-// with returns the record with more grants, one for each container, of what it lacked.
-func (r record) with(more []placement.Grant, answers []answer) record {
+// merge returns a copy of the record with new allocations added. more has one entry per container.
+func (r record) merge(more []placement.Grant, answers []allocateResult) record {
 	out := record{Answers: slices.Concat(r.Answers, answers)}
 	for _, g := range more {
-		had := r.of(g.Container)
-		if len(had.CPUs) > 0 {
-			g.CPUs = had.CPUs
+		existing := r.forContainer(g.Container)
+		if len(existing.CPUs) > 0 {
+			g.CPUs = existing.CPUs
 		}
-		if had.Nodes != 0 {
-			g.Nodes, g.Memory = had.Nodes, had.Memory
+		if existing.Nodes != 0 {
+			g.Nodes, g.Memory = existing.Nodes, existing.Memory
 		}
 		devices := map[string][]placement.Device{}
-		maps.Copy(devices, had.Devices)
+		maps.Copy(devices, existing.Devices)
 		maps.Copy(devices, g.Devices)
 		g.Devices = devices
 		out.Grants = append(out.Grants, g)

@@ -1,11 +1,9 @@
-// Package hardware is the part of pods that gives containers devices of device plugins,
-// and CPUs and memory of their own. Package placement decides; this one asks the plugins,
-// keeps what was granted in a file beside the pod's volumes, and says where each
-// container runs.
+// Package hardware assigns device plugin devices, exclusive CPUs and NUMA-pinned memory to containers, like kubelet's
+// device, CPU and memory managers. Package placement computes the allocations. This package calls the plugins,
+// checkpoints the allocations in the pod's directory and provides each container's cpuset.
 //
-// A grant is on disk before a container gets it, and is the pod's until its last process
-// has ended. A pod that has run is never failed here: it waits for its devices, and does
-// without CPUs and memory of its own.
+// An allocation is on disk before a container uses it, and is held until the pod's last process exits. A pod that has
+// already run is never rejected: it waits for its devices, and runs without exclusive CPUs and memory if necessary.
 package hardware
 
 import (
@@ -23,29 +21,29 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-// Config of a Part. New calls none of its functions.
+// Config configures a Part. New does not call its callbacks.
 type Config struct {
-	Dir     string // with a directory for each pod, by its UID
-	Boot    string // differs after each start of the host
+	Dir     string // contains one directory per pod UID
+	Boot    string // the host's boot ID
 	Host    *placement.Host
 	Plugins *deviceplugins.Plugins
 
-	Pods func() []*v1.Pod // that have not ended
+	Pods func() []*v1.Pod // returns the pods that have not terminated
 	Wake func(types.UID)
 	Warn func(pod *v1.Pod, reason, message string)
 	Log  *slog.Logger
 }
 
-// Part is the part.
+// Part is the parts.Part that manages devices, exclusive CPUs and pinned memory.
 type Part struct {
-	cfg      Config
-	deciding chan struct{} // held from the look at what is free until the grant is written
+	cfg            Config
+	allocationLock chan struct{} // held from reading the free resources until the allocation is saved
 
 	mu      sync.Mutex
 	records map[types.UID]record
-	waiting map[types.UID]bool // for a plugin, or for what another pod has
-	marked  map[types.UID]mark // have the file pinnedFile
-	shared  string             // the pool of CPUs
+	waiting map[types.UID]bool     // pods that wait for a plugin or for another pod's resources
+	marked  map[types.UID]pinScope // pods whose directory contains pinnedFile
+	shared  string                 // the shared CPU pool
 }
 
 var _ interface {
@@ -55,11 +53,11 @@ var _ interface {
 	parts.HealthTeller
 } = (*Part)(nil)
 
-// New takes over what earlier nodeds granted, as far as it goes with this host and policy.
+// New restores the checkpointed allocations that are still valid for this host and policy.
 func New(cfg Config) *Part {
-	p := &Part{cfg: cfg, deciding: make(chan struct{}, 1), records: map[types.UID]record{}, waiting: map[types.UID]bool{}, marked: map[types.UID]mark{}}
+	p := &Part{cfg: cfg, allocationLock: make(chan struct{}, 1), records: map[types.UID]record{}, waiting: map[types.UID]bool{}, marked: map[types.UID]pinScope{}}
 	p.load()
-	p.share()
+	p.updateSharedPool()
 	return p
 }
 
@@ -69,11 +67,11 @@ func (p *Part) record(uid types.UID) record {
 	return p.records[uid]
 }
 
-// change changes the records, and wakes all pods if the shared pool is another one then.
-func (p *Part) change(f func()) {
+// updateRecords runs f under the lock and wakes all pods if the shared CPU pool changed.
+func (p *Part) updateRecords(f func()) {
 	p.mu.Lock()
 	f()
-	moved := p.share()
+	moved := p.updateSharedPool()
 	p.mu.Unlock()
 	if moved {
 		for _, pod := range p.cfg.Pods() {
@@ -82,18 +80,18 @@ func (p *Part) change(f func()) {
 	}
 }
 
-// share reckons the shared pool, and says whether it changed. mu is held.
-func (p *Part) share() bool {
+// updateSharedPool recomputes the shared CPU pool and reports whether it changed. The caller holds mu.
+func (p *Part) updateSharedPool() bool {
 	var all []placement.Grant
 	for _, r := range p.records {
 		all = append(all, r.Grants...)
 	}
-	was := p.shared
+	prev := p.shared
 	p.shared = p.cfg.Host.Shared(all).String()
-	return p.shared != was
+	return p.shared != prev
 }
 
-// Release gives back what a pod had.
+// Release frees a pod's allocations.
 func (p *Part) Release(_ context.Context, uid types.UID) error {
 	p.mu.Lock()
 	_, had := p.records[uid]
@@ -103,20 +101,20 @@ func (p *Part) Release(_ context.Context, uid types.UID) error {
 	if err := p.remove(uid, had); err != nil || !had {
 		return err
 	}
-	p.change(func() { delete(p.records, uid) })
+	p.updateRecords(func() { delete(p.records, uid) })
 	p.wake(func(record) bool { return false })
 	return nil
 }
 
-// DevicesChanged wakes the pods that have devices, or wait.
+// DevicesChanged wakes the pods that have devices or are waiting for an allocation.
 func (p *Part) DevicesChanged() { p.wake(func(r record) bool { return len(r.Answers) > 0 }) }
 
-// wake wakes the pods that wait, and some others.
-func (p *Part) wake(too func(record) bool) {
+// wake wakes the waiting pods and those whose record matches.
+func (p *Part) wake(matches func(record) bool) {
 	p.mu.Lock()
 	uids := slices.Collect(maps.Keys(p.waiting))
 	for uid, r := range p.records {
-		if too(r) {
+		if matches(r) {
 			uids = append(uids, uid)
 		}
 	}
@@ -126,19 +124,19 @@ func (p *Part) wake(too func(record) bool) {
 	}
 }
 
-// Pods are those that were granted anything.
+// Pods returns the pods that have an allocation.
 func (p *Part) Pods() []types.UID {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Collect(maps.Keys(p.records))
 }
 
-// Granted is what a container has for itself. It must not be changed.
+// Granted returns a container's exclusive resources. The caller must not modify the result.
 func (p *Part) Granted(uid types.UID, container string) placement.Grant {
-	return p.record(uid).of(container)
+	return p.record(uid).forContainer(container)
 }
 
-// Allocatable is all that can be granted, whether or not it is.
+// Allocatable returns all resources that can be allocated, including those in use.
 func (p *Part) Allocatable() []placement.Grant {
 	h := p.cfg.Host
 	out := []placement.Grant{{CPUs: h.Assignable().List(), Devices: p.cfg.Plugins.Allocatable()}}
@@ -151,13 +149,13 @@ func (p *Part) Allocatable() []placement.Grant {
 	return out
 }
 
-// Offer is that of the device plugins.
-func (p *Part) Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList) {
-	return p.cfg.Plugins.Offer(told)
+// Offer returns the capacity and allocatable of the device plugins' resources.
+func (p *Part) Offer(reported v1.ResourceList) (capacity, allocatable v1.ResourceList) {
+	return p.cfg.Plugins.Offer(reported)
 }
 
-// Offered has the resources' plugins be waited for.
+// Offered starts waiting for the plugins of previously advertised resources.
 func (p *Part) Offered(names []v1.ResourceName) { p.cfg.Plugins.Expect(names) }
 
-// Supplies says whether a resource is that of a device plugin.
+// Supplies reports whether a device plugin provides the resource.
 func (p *Part) Supplies(name v1.ResourceName) bool { return p.cfg.Plugins.Supplies(name) }

@@ -24,10 +24,10 @@ import (
 
 const gpu = plugintest.Resource
 
-var static = placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(0), StaticMemory: true}
+var staticPolicy = placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(0), StaticMemory: true}
 
-// rig is a host with CPUs 0 and 1 on NUMA node 0, 2 and 3 on node 1, and a GiB on each.
-type rig struct {
+// fixture is a host with CPUs 0 and 1 on NUMA node 0, CPUs 2 and 3 on node 1, and 1 GiB of memory on each.
+type fixture struct {
 	*Part
 	t   *testing.T
 	dir string
@@ -38,14 +38,14 @@ type rig struct {
 	warned []string
 }
 
-func newRig(t *testing.T, policy placement.Policy) *rig {
-	r := &rig{t: t, dir: plugintest.Dir(t), woken: map[types.UID]bool{}}
+func newFixture(t *testing.T, policy placement.Policy) *fixture {
+	r := &fixture{t: t, dir: plugintest.Dir(t), woken: map[types.UID]bool{}}
 	r.restart("first", policy)
 	return r
 }
 
-// restart is that of noded, and with another boot that of the host.
-func (r *rig) restart(boot string, policy placement.Policy) {
+// restart simulates a restart of noded, or a reboot if the boot ID changes.
+func (r *fixture) restart(boot string, policy placement.Policy) {
 	if r.Part != nil {
 		r.cfg.Plugins.Close()
 	}
@@ -69,7 +69,7 @@ func (r *rig) restart(boot string, policy placement.Policy) {
 		Warn: func(pod *v1.Pod, reason, _ string) { r.warned = append(r.warned, pod.Name+" "+reason) }})
 }
 
-func (r *rig) plugin(all bool, devices ...string) *plugintest.Plugin {
+func (r *fixture) plugin(all bool, devices ...string) *plugintest.Plugin {
 	p := plugintest.Start(r.t, plugintest.Dir(r.t)+"/p.sock", all, devices...)
 	if err := r.cfg.Plugins.Register(r.t.Context(), p.Who()); err != nil {
 		r.t.Fatal(err)
@@ -78,8 +78,8 @@ func (r *rig) plugin(all bool, devices ...string) *plugintest.Plugin {
 	return p
 }
 
-// wakes does something that is to wake a pod.
-func (r *rig) wakes(pod *v1.Pod, do func()) {
+// expectWake runs do and waits until the pod is woken.
+func (r *fixture) expectWake(pod *v1.Pod, do func()) {
 	r.t.Helper()
 	r.lock.Lock()
 	clear(r.woken)
@@ -88,8 +88,8 @@ func (r *rig) wakes(pod *v1.Pod, do func()) {
 	plugintest.Eventually(r.t, true, func() bool { r.lock.Lock(); defer r.lock.Unlock(); return r.woken[pod.UID] })
 }
 
-// podOf has a container c with limits such as "cpu=1".
-func podOf(name string, limits ...string) *v1.Pod {
+// newPod returns a pod with one container, "c", that has limits such as "cpu=1".
+func newPod(name string, limits ...string) *v1.Pod {
 	l := v1.ResourceList{}
 	for _, s := range limits {
 		k, v, _ := strings.Cut(s, "=")
@@ -99,8 +99,9 @@ func podOf(name string, limits ...string) *v1.Pod {
 		Spec: v1.PodSpec{Containers: []v1.Container{{Name: "c", Resources: v1.ResourceRequirements{Requests: l, Limits: l}}}}}
 }
 
-// prepare wants the outcome "", "waits" or the reason of a refusal. A pod that is prepared runs.
-func (r *rig) prepare(pod *v1.Pod, want string) *v1.Pod {
+// prepare calls Prepare and expects "" (success), "waits" or a rejection reason. On success it marks the pod as
+// running.
+func (r *fixture) prepare(pod *v1.Pod, want string) *v1.Pod {
 	r.t.Helper()
 	err, got := r.Prepare(r.t.Context(), pod), ""
 	var o *parts.Refusal
@@ -121,8 +122,8 @@ func (r *rig) prepare(pod *v1.Pod, want string) *v1.Pod {
 	return pod
 }
 
-// starts wants the container's GPUs, or words of why it does not start.
-func (r *rig) starts(pod *v1.Pod, want string) {
+// expectStart checks the container's GPUs, or a substring of the error that prevents its start.
+func (r *fixture) expectStart(pod *v1.Pod, want string) {
 	r.t.Helper()
 	g, err := r.Container(r.t.Context(), pod, &pod.Spec.Containers[0], nil)
 	got := "none"
@@ -134,24 +135,24 @@ func (r *rig) starts(pod *v1.Pod, want string) {
 	}
 }
 
-func (r *rig) release(pod *v1.Pod) {
+func (r *fixture) release(pod *v1.Pod) {
 	if err := r.Release(r.t.Context(), pod.UID); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *rig) pinned(pod *v1.Pod, cpus, memory string, own bool) {
+func (r *fixture) expectPinning(pod *v1.Pod, cpus, memory string, exclusive bool) {
 	r.t.Helper()
-	if got := r.Pinning(pod, "c"); got != (parts.Pinning{CPUs: cpus, Memory: memory, Exclusive: own}) || r.Exclusive(pod) != own {
+	if got := r.Pinning(pod, "c"); got != (parts.Pinning{CPUs: cpus, Memory: memory, Exclusive: exclusive}) || r.Exclusive(pod) != exclusive {
 		r.t.Errorf("%s: %+v", pod.Name, got)
 	}
 }
 
-func TestAContainerGetsItsDevices(t *testing.T) {
-	r := newRig(t, placement.Policy{})
+func TestContainer_GetsDevices(t *testing.T) {
+	r := newFixture(t, placement.Policy{})
 	plugin := r.plugin(true, "a", "b", "c")
-	pod := podOf("p", gpu+"=2", "example.com/patched=1")
-	pod.Spec.InitContainers = podOf("", gpu+"=1").Spec.Containers
+	pod := newPod("p", gpu+"=2", "example.com/patched=1")
+	pod.Spec.InitContainers = newPod("", gpu+"=1").Spec.Containers
 	pod.Spec.InitContainers[0].Name = "init"
 	r.prepare(pod, "")
 	g, err := r.Container(t.Context(), pod, &pod.Spec.Containers[0], nil)
@@ -166,137 +167,137 @@ func TestAContainerGetsItsDevices(t *testing.T) {
 	if got != "GPUS 1 /opt/gpu /lib/gpu true /dev/a /dev/gpu-a rw [example.com/gpu=c example.com/gpu=a] map[gpus:yes]\n" {
 		t.Error(got)
 	}
-	r.pinned(pod, "", "", false)
+	r.expectPinning(pod, "", "", false)
 
-	r.wakes(pod, func() { plugin.List("a!", "b!", "c") })
+	r.expectWake(pod, func() { plugin.List("a!", "b!", "c") })
 	plugintest.Eventually(t, "c Healthy, a Unhealthy", func() string {
 		h := r.Health(pod, "c")[0].Resources
 		return fmt.Sprintf("%s %s, %s %s", h[0].ResourceID, h[0].Health, h[1].ResourceID, h[1].Health)
 	})
-	r.prepare(podOf("more", gpu+"=1"), placement.ReasonUnexpected)
+	r.prepare(newPod("more", gpu+"=1"), placement.ReasonUnexpected)
 
-	byClaim := podOf("claim", gpu+"=1")
+	byClaim := newPod("claim", gpu+"=1")
 	byClaim.Status.ExtendedResourceClaimStatus = &v1.PodExtendedResourceClaimStatus{RequestMappings: []v1.ContainerExtendedResourceRequest{{ContainerName: "c", ResourceName: gpu}}}
-	r.starts(r.prepare(byClaim, ""), "none")
+	r.expectStart(r.prepare(byClaim, ""), "none")
 }
 
-func TestWhatAPluginRefuses(t *testing.T) {
-	r := newRig(t, static)
+func TestPart_PluginErrors(t *testing.T) {
+	r := newFixture(t, staticPolicy)
 	plugin := r.plugin(true, "a")
 	plugin.Fail(errors.New("on fire"))
-	r.prepare(podOf("refused", gpu+"=1", "cpu=3", "memory=1Mi"), placement.ReasonUnexpected)
+	r.prepare(newPod("refused", gpu+"=1", "cpu=3", "memory=1Mi"), placement.ReasonUnexpected)
 	plugin.Fail(nil)
-	pod := r.prepare(podOf("p", gpu+"=1", "cpu=3", "memory=1Mi"), "")
+	pod := r.prepare(newPod("p", gpu+"=1", "cpu=3", "memory=1Mi"), "")
 	plugin.Fail(errors.New("on fire"))
-	r.starts(pod, "on fire")
-	r.restart("first", static)
-	r.starts(pod, "is not registered")
+	r.expectStart(pod, "on fire")
+	r.restart("first", staticPolicy)
+	r.expectStart(pod, "is not registered")
 }
 
-func TestAPodWaitsForWhatAnEndingOneHas(t *testing.T) {
-	r := newRig(t, placement.Policy{})
+func TestPrepare_WaitsForTerminatingPod(t *testing.T) {
+	r := newFixture(t, placement.Policy{})
 	r.plugin(false, "a")
-	old := r.prepare(podOf("old", gpu+"=1"), "")
+	old := r.prepare(newPod("old", gpu+"=1"), "")
 	r.pods = nil
-	next := r.prepare(podOf("next", gpu+"=1"), "waits")
-	r.wakes(next, func() { r.release(old) })
-	r.starts(r.prepare(next, ""), "a")
+	next := r.prepare(newPod("next", gpu+"=1"), "waits")
+	r.expectWake(next, func() { r.release(old) })
+	r.expectStart(r.prepare(next, ""), "a")
 	if left, err := os.ReadDir(r.dir + "/pods/old"); err != nil || len(left) > 0 || !slices.Equal(r.Pods(), []types.UID{"next"}) {
 		t.Errorf("left: %v, %v, %v", left, err, r.Pods())
 	}
 }
 
-func TestGrantsOutliveNodedAndTheHost(t *testing.T) {
-	r := newRig(t, placement.Policy{})
+func TestPart_AllocationsSurviveRestartAndReboot(t *testing.T) {
+	r := newFixture(t, placement.Policy{})
 	r.plugin(false, "a", "b")
-	pod := r.prepare(podOf("p", gpu+"=1"), "")
+	pod := r.prepare(newPod("p", gpu+"=1"), "")
 
 	r.restart("first", placement.Policy{})
-	r.starts(r.prepare(pod, ""), "a")
+	r.expectStart(r.prepare(pod, ""), "a")
 
 	r.restart("second", placement.Policy{})
-	r.starts(r.prepare(pod, "waits"), "is not registered") // and has no sandbox: a plugin's Allocate may prepare its network
-	next := r.prepare(podOf("next", gpu+"=1"), "waits")
+	r.expectStart(r.prepare(pod, "waits"), "is not registered") // the sandbox waits too, because Allocate may set up its network
+	next := r.prepare(newPod("next", gpu+"=1"), "waits")
 	var plugin *plugintest.Plugin
-	r.wakes(next, func() { plugin = r.plugin(false, "a!", "b") })
-	r.starts(pod, "device a as healthy")
+	r.expectWake(next, func() { plugin = r.plugin(false, "a!", "b") })
+	r.expectStart(pod, "device a as healthy")
 	plugin.List("a", "b")
 	plugintest.Eventually(t, v1.ResourceHealthStatusHealthy, func() v1.ResourceHealthStatus { return r.cfg.Plugins.Health(gpu, "a") })
-	r.starts(r.prepare(pod, ""), "a")
-	r.starts(r.prepare(next, ""), "b")
+	r.expectStart(r.prepare(pod, ""), "a")
+	r.expectStart(r.prepare(next, ""), "b")
 	if got := plugin.Calls(); got != "allocate[a], allocate[b]" {
 		t.Error(got)
 	}
 
 	r.restart("second", placement.Policy{})
-	r.starts(pod, "a")
+	r.expectStart(pod, "a")
 }
 
-func TestAPodWaitsForThePluginOfAnEarlierInstallation(t *testing.T) {
-	r := newRig(t, placement.Policy{})
+func TestPrepare_WaitsForPluginAfterReinstall(t *testing.T) {
+	r := newFixture(t, placement.Policy{})
 	r.Offered([]v1.ResourceName{gpu})
 	if _, allocatable := r.Offer(v1.ResourceList{gpu: resource.MustParse("8")}); len(allocatable) != 1 || !allocatable.Name(gpu, "").IsZero() {
 		t.Errorf("allocatable: %v", allocatable)
 	}
-	pod := r.prepare(podOf("p", gpu+"=1"), "waits")
-	r.wakes(pod, func() { r.plugin(false, "a") })
-	r.starts(r.prepare(pod, ""), "a")
+	pod := r.prepare(newPod("p", gpu+"=1"), "waits")
+	r.expectWake(pod, func() { r.plugin(false, "a") })
+	r.expectStart(r.prepare(pod, ""), "a")
 }
 
-func TestAPluginComesForAResourceThatWasPatchedIn(t *testing.T) {
-	r := newRig(t, static)
-	pod := r.prepare(podOf("p", gpu+"=1", "cpu=1", "memory=1Mi"), "")
-	r.starts(pod, "none")
+func TestContainer_PluginRegistersLate(t *testing.T) {
+	r := newFixture(t, staticPolicy)
+	pod := r.prepare(newPod("p", gpu+"=1", "cpu=1", "memory=1Mi"), "")
+	r.expectStart(pod, "none")
 	r.plugin(false, "a")
-	r.starts(pod, "a")
-	r.pinned(pod, "1", "0", true)
+	r.expectStart(pod, "a")
+	r.expectPinning(pod, "1", "0", true)
 }
 
-func TestWhoGetsCPUsAndMemoryOfItsOwn(t *testing.T) {
-	r := newRig(t, static)
-	burstable := r.prepare(podOf("burstable", "cpu=1"), "")
-	r.pinned(burstable, "0-3", "", false)
-	r.pinned(r.prepare(podOf("part", "cpu=1500m", "memory=600Mi"), ""), "0-3", "0", false)
-	whole := podOf("as a whole", "cpu=1", "memory=1Mi")
+func TestPinning_ExclusiveCPUsAndMemory(t *testing.T) {
+	r := newFixture(t, staticPolicy)
+	burstable := r.prepare(newPod("burstable", "cpu=1"), "")
+	r.expectPinning(burstable, "0-3", "", false)
+	r.expectPinning(r.prepare(newPod("part", "cpu=1500m", "memory=600Mi"), ""), "0-3", "0", false)
+	whole := newPod("as a whole", "cpu=1", "memory=1Mi")
 	whole.Spec.Resources = &whole.Spec.Containers[0].Resources
-	r.pinned(r.prepare(whole, ""), "0-3", "", false)
+	r.expectPinning(r.prepare(whole, ""), "0-3", "", false)
 
-	own := podOf("own", "cpu=2", "memory=600Mi")
-	if !r.Exclusive(own) {
-		t.Error("its control group is made with a quota")
+	exclusive := newPod("own", "cpu=2", "memory=600Mi")
+	if !r.Exclusive(exclusive) {
+		t.Error("got Exclusive false before Prepare, want true so that the cgroup has no CPU quota")
 	}
-	r.wakes(burstable, func() { r.prepare(own, "") })
-	r.restart("first", static)
-	r.pinned(own, "2-3", "1", true)
-	r.pinned(burstable, "0-1", "", false)
-	r.wakes(burstable, func() { r.release(own) })
-	r.pinned(burstable, "0-3", "", false)
+	r.expectWake(burstable, func() { r.prepare(exclusive, "") })
+	r.restart("first", staticPolicy)
+	r.expectPinning(exclusive, "2-3", "1", true)
+	r.expectPinning(burstable, "0-1", "", false)
+	r.expectWake(burstable, func() { r.release(exclusive) })
+	r.expectPinning(burstable, "0-3", "", false)
 }
 
-func TestThePolicyChangesUnderPods(t *testing.T) {
-	r := newRig(t, placement.Policy{})
-	a, b := r.prepare(podOf("a", "cpu=2", "memory=1Mi"), ""), r.prepare(podOf("b", "cpu=2", "memory=1Mi"), "")
-	r.pinned(a, "", "", false)
+func TestPinning_PolicyChange(t *testing.T) {
+	r := newFixture(t, placement.Policy{})
+	a, b := r.prepare(newPod("a", "cpu=2", "memory=1Mi"), ""), r.prepare(newPod("b", "cpu=2", "memory=1Mi"), "")
+	r.expectPinning(a, "", "", false)
 
-	r.restart("first", static)
-	r.pinned(r.prepare(a, ""), "2-3", "0", true)
-	r.pinned(r.prepare(b, ""), "0-1", "", false)
+	r.restart("first", staticPolicy)
+	r.expectPinning(r.prepare(a, ""), "2-3", "0", true)
+	r.expectPinning(r.prepare(b, ""), "0-1", "", false)
 	if !slices.Equal(r.warned, []string{"b NotEnforced"}) {
 		t.Errorf("events: %q", r.warned)
 	}
 
 	r.restart("first", placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(3)})
-	r.pinned(r.prepare(a, ""), "0-1", "0-1", true)
+	r.expectPinning(r.prepare(a, ""), "0-1", "0-1", true)
 
 	r.restart("first", placement.Policy{})
-	r.pinned(r.prepare(a, ""), "0-3", "0-1", false)
-	r.pinned(r.prepare(podOf("new", "cpu=1", "memory=1Mi"), ""), "", "", false)
+	r.expectPinning(r.prepare(a, ""), "0-3", "0-1", false)
+	r.expectPinning(r.prepare(newPod("new", "cpu=1", "memory=1Mi"), ""), "", "", false)
 
 	r.restart("first", placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(3)})
-	r.pinned(a, "0-3", "0-1", false)
+	r.expectPinning(a, "0-3", "0-1", false)
 }
 
-func TestWhatIsAContainersOwnIsNotResized(t *testing.T) {
+func TestResizable_RejectsExclusiveResources(t *testing.T) {
 	cpus := placement.Policy{StaticCPUs: true, ReservedCount: 1}
 	for _, c := range []struct {
 		policy   placement.Policy
@@ -307,11 +308,11 @@ func TestWhatIsAContainersOwnIsNotResized(t *testing.T) {
 		{cpus, "cpu=500m memory=1Mi", "cpu=1 memory=1Mi", false},
 		{cpus, "cpu=500m memory=1Mi", "cpu=1500m memory=1Mi", true},
 		{cpus, "cpu=1 memory=1Mi", "cpu=1 memory=2Mi", true},
-		{static, "cpu=1 memory=1Mi", "cpu=1 memory=2Mi", false},
-		{static, "cpu=1", "cpu=2", true},
+		{staticPolicy, "cpu=1 memory=1Mi", "cpu=1 memory=2Mi", false},
+		{staticPolicy, "cpu=1", "cpu=2", true},
 		{placement.Policy{}, "cpu=1 memory=1Mi", "cpu=2 memory=2Mi", true},
 	} {
-		if err := newRig(t, c.policy).Resizable(podOf("p", strings.Fields(c.to)...), podOf("p", strings.Fields(c.from)...)); (err == nil) != c.ok {
+		if err := newFixture(t, c.policy).Resizable(newPod("p", strings.Fields(c.to)...), newPod("p", strings.Fields(c.from)...)); (err == nil) != c.ok {
 			t.Errorf("%s to %s: %v", c.from, c.to, err)
 		}
 	}

@@ -14,41 +14,42 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-// mark says to what a pod's containers may be pinned.
-type mark string
+// pinScope records which resources a pod's containers may be pinned to.
+type pinScope string
 
 const (
-	toCPUs   mark = "cpus"
-	toMemory mark = "cpus and memory"
+	pinCPUs          pinScope = "cpus"
+	pinCPUsAndMemory pinScope = "cpus and memory"
 )
 
-// Pinning is what a container was granted, and else what is there for all. It is empty where no policy pins, or ever
-// pinned this pod. Memory is named only for a pod that has or had some of its own: NUMA nodes come online while containers
-// run, those of GPUs for one.
+// Pinning returns a container's cpuset: its exclusive resources, or else the shared pool. It is empty if no current or
+// earlier policy pinned the pod. Memory nodes are set only for a pod that has or had pinned memory, because NUMA nodes,
+// such as those of GPUs, can come online while containers run.
 func (p *Part) Pinning(pod *v1.Pod, container string) parts.Pinning {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	g := p.records[pod.UID].of(container)
-	switch was := p.marked[pod.UID]; {
-	case g.Nodes != 0 && was != toMemory:
-		p.mark(pod.UID, toMemory)
-	case was == "" && p.cfg.Host.Pins():
-		p.mark(pod.UID, toCPUs)
-	case was == "":
+	g := p.records[pod.UID].forContainer(container)
+	switch prev := p.marked[pod.UID]; {
+	case g.Nodes != 0 && prev != pinCPUsAndMemory:
+		p.markPinned(pod.UID, pinCPUsAndMemory)
+	case prev == "" && p.cfg.Host.Pins():
+		p.markPinned(pod.UID, pinCPUs)
+	case prev == "":
 		return parts.Pinning{}
 	}
 	pin := parts.Pinning{CPUs: p.shared}
 	if len(g.CPUs) > 0 {
 		pin.CPUs, pin.Exclusive = cpuset.New(g.CPUs...).String(), true
 	}
-	if p.marked[pod.UID] == toMemory {
+	if p.marked[pod.UID] == pinCPUsAndMemory {
 		pin.Memory = cmp.Or(g.Nodes, p.cfg.Host.MemoryNodes()).String()
 	}
 	return pin
 }
 
-// mark does not wait for the disk: no container outlives a power cut. mu is held.
-func (p *Part) mark(uid types.UID, m mark) {
+// markPinned writes the pod's pinnedFile. It does not fsync, because no container survives a power failure. The caller
+// holds mu.
+func (p *Part) markPinned(uid types.UID, m pinScope) {
 	p.marked[uid] = m
 	path := p.file(uid, pinnedFile)
 	err := os.MkdirAll(filepath.Dir(path), 0o750)
@@ -56,14 +57,14 @@ func (p *Part) mark(uid types.UID, m mark) {
 		err = os.WriteFile(path, []byte(m), 0o600)
 	}
 	if err != nil {
-		p.cfg.Log.Warn("a pod's containers would stay pinned if the policies were switched off", "uid", uid, "err", err)
+		p.cfg.Log.Warn("cannot record that a pod is pinned; its containers would stay pinned if the policies were disabled", "uid", uid, "err", err)
 	}
 }
 
-// Exclusive says whether a container of the pod has CPUs of its own, or will before it starts.
+// Exclusive reports whether a container of the pod has exclusive CPUs, or will get them before it starts.
 func (p *Part) Exclusive(pod *v1.Pod) bool {
 	if !p.cfg.Host.StaticCPUs {
 		return false
 	}
-	return p.record(pod.UID).hasCPUs() || !hasRun(pod) && slices.ContainsFunc(p.wants(pod), func(w placement.Want) bool { return w.CPUs > 0 })
+	return p.record(pod.UID).hasCPUs() || !hasRun(pod) && slices.ContainsFunc(p.containerRequests(pod), func(w placement.Want) bool { return w.CPUs > 0 })
 }

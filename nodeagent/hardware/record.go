@@ -19,35 +19,35 @@ import (
 // Files in a pod's directory.
 const (
 	recordFile = "hardware.json"
-	// pinnedFile holds a mark: a noded without such a policy sets the pod's containers free.
+	// pinnedFile contains a pinScope, so that noded can unpin the pod's containers after the policy is disabled.
 	pinnedFile = "pinned"
 )
 
-// record is what a pod was granted. One that is in Part.records is replaced, never changed.
+// record is the checkpoint of a pod's allocations. Values in Part.records are replaced, never modified.
 type record struct {
 	Grants  []placement.Grant `json:"grants"` // in the order in which the containers start
-	Answers []answer          `json:"answers,omitempty"`
+	Answers []allocateResult  `json:"answers,omitempty"`
 }
 
-// answer is what a plugin said to Allocate for one container. It is asked once in each boot of the host.
-type answer struct {
+// allocateResult is a plugin's Allocate response for one container. Allocate is called once per boot.
+type allocateResult struct {
 	Container string `json:"container"`
 	Resource  string `json:"resource"`
 	Response  []byte `json:"response"` // a ContainerAllocateResponse in protobuf's wire format
 	PreStart  bool   `json:"preStart,omitempty"`
-	Boot      string `json:"boot"` // in which it was asked
+	Boot      string `json:"boot"` // the boot ID at the time of the call
 }
 
-func (r record) of(container string) placement.Grant {
+func (r record) forContainer(container string) placement.Grant {
 	if i := slices.IndexFunc(r.Grants, func(g placement.Grant) bool { return g.Container == container }); i >= 0 {
 		return r.Grants[i]
 	}
 	return placement.Grant{}
 }
 
-// ids are the devices that an answer is about.
-func (r record) ids(a answer) []string {
-	return placement.DeviceIDs(r.of(a.Container).Devices[a.Resource])
+// deviceIDs returns the devices that the result applies to.
+func (r record) deviceIDs(a allocateResult) []string {
+	return placement.DeviceIDs(r.forContainer(a.Container).Devices[a.Resource])
 }
 
 func (r record) hasCPUs() bool {
@@ -65,20 +65,20 @@ func (p *Part) file(uid types.UID, name string) string {
 func (p *Part) load() {
 	entries, err := os.ReadDir(p.cfg.Dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		p.cfg.Log.Warn("what pods have of devices, CPUs and memory is not known", "err", err)
+		p.cfg.Log.Warn("cannot read the pods' device, CPU and memory allocations", "err", err)
 	}
 	for _, e := range entries {
 		if uid := types.UID(e.Name()); e.IsDir() {
-			if err := p.takeOver(uid); err != nil {
-				p.cfg.Log.Warn("what a pod has of devices, CPUs and memory is not taken over, and may be given to another: delete the pod", "uid", uid, "err", err)
+			if err := p.restore(uid); err != nil {
+				p.cfg.Log.Warn("cannot restore a pod's device, CPU and memory allocations, so they may be given to another pod: delete the pod", "uid", uid, "err", err)
 			}
 		}
 	}
 }
 
-func (p *Part) takeOver(uid types.UID) error {
+func (p *Part) restore(uid types.UID) error {
 	if b, err := os.ReadFile(p.file(uid, pinnedFile)); err == nil {
-		p.marked[uid] = cmp.Or(mark(b), toCPUs)
+		p.marked[uid] = cmp.Or(pinScope(b), pinCPUs)
 	}
 	b, err := os.ReadFile(p.file(uid, recordFile))
 	if errors.Is(err, os.ErrNotExist) {
@@ -91,14 +91,14 @@ func (p *Part) takeOver(uid types.UID) error {
 	if err != nil {
 		return err
 	}
-	var all bool
-	r.Grants, all = p.cfg.Host.Keep(r.Grants)
+	var keptAll bool
+	r.Grants, keptAll = p.cfg.Host.Keep(r.Grants)
 	p.records[uid] = r
-	if all {
+	if keptAll {
 		return nil
 	}
-	p.cfg.Log.Info("a pod loses CPUs or memory of its own: the policy or the host is another one", "uid", uid)
-	return p.write(uid, r) // or it would have them again under the former policy, and another pod too
+	p.cfg.Log.Info("a pod lost its exclusive CPUs or memory because the policy or the hardware changed", "uid", uid)
+	return p.write(uid, r) // otherwise, reverting the policy would restore resources that another pod has by then
 }
 
 func (p *Part) write(uid types.UID, r record) error {
@@ -111,31 +111,31 @@ func (p *Part) write(uid types.UID, r record) error {
 		err = atomicfile.Write(path, bytes.NewReader(b), 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("note what the pod is granted: %w", err)
+		return fmt.Errorf("save the pod's allocations: %w", err)
 	}
 	return nil
 }
 
-// keep makes a record the pod's.
-func (p *Part) keep(uid types.UID, r record) error {
+// save stores the pod's record on disk and then in memory.
+func (p *Part) save(uid types.UID, r record) error {
 	if err := p.write(uid, r); err != nil {
 		return err
 	}
-	p.change(func() { p.records[uid] = r })
+	p.updateRecords(func() { p.records[uid] = r })
 	return nil
 }
 
-// remove removes a pod's files. A record is emptied on disk first: one that a power cut brought back would name what
-// another pod has by then. A full disk does not keep a pod from ending.
+// remove deletes a pod's files. It first writes an empty record durably, because a record that reappeared after a power
+// failure would list resources of another pod. A full disk does not block the pod's termination.
 func (p *Part) remove(uid types.UID, recorded bool) error {
 	if recorded {
 		if err := p.write(uid, record{}); err != nil {
-			p.cfg.Log.Warn("a pod's grants are removed without waiting for the disk", "uid", uid, "err", err)
+			p.cfg.Log.Warn("cannot clear a pod's allocations durably; removing them without fsync", "uid", uid, "err", err)
 		}
 	}
 	for _, name := range []string{recordFile, pinnedFile} {
 		if err := os.Remove(p.file(uid, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("give back what the pod was granted: %w", err)
+			return fmt.Errorf("release the pod's allocations: %w", err)
 		}
 	}
 	return nil
