@@ -8,16 +8,15 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// DeclaredFeatures are those that a node must declare for the API and the scheduler to
-// let pods use them, in their order. Resizing containers that are not init containers
-// needs none. TripodNodeReport tells other nodes that this noded keeps its report for
-// load balancers up to date (announce/pool).
+// DeclaredFeatures returns the sorted features that a node must declare before the API server and the scheduler let
+// pods use them. Resizing regular containers needs no declaration. TripodNodeReport signals to other nodes that this
+// noded keeps its load balancer report up to date (announce/pool).
 func DeclaredFeatures() []string {
 	return []string{"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits", "TripodNodeReport"}
 }
 
-// abilities fills in what the runtime says that it can.
-func abilities(st *runtimeapi.StatusResponse, s *v1.NodeStatus) {
+// setRuntimeFeatures copies the runtime's features and handlers into the node status.
+func setRuntimeFeatures(st *runtimeapi.StatusResponse, s *v1.NodeStatus) {
 	groups := st.GetFeatures().GetSupplementalGroupsPolicy()
 	s.Features = &v1.NodeFeatures{SupplementalGroupsPolicy: &groups}
 	s.RuntimeHandlers = nil

@@ -8,7 +8,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-func TestTheNodeTellsWhatItsRuntimeCan(t *testing.T) {
+func TestSetRuntimeFeatures(t *testing.T) {
 	for name, c := range map[string]struct {
 		st   *runtimeapi.StatusResponse
 		want string
@@ -19,7 +19,7 @@ func TestTheNodeTellsWhatItsRuntimeCan(t *testing.T) {
 			`{"runtimeHandlers":[{"name":"","features":{"recursiveReadOnlyMounts":false,"userNamespaces":false}},{"name":"runc","features":{"recursiveReadOnlyMounts":true,"userNamespaces":true}}],"features":{"supplementalGroupsPolicy":true}}`},
 	} {
 		s := &v1.NodeStatus{RuntimeHandlers: []v1.NodeRuntimeHandler{{Name: "former"}}}
-		abilities(c.st, s)
+		setRuntimeFeatures(c.st, s)
 		b, err := json.Marshal(struct {
 			Handlers []v1.NodeRuntimeHandler `json:"runtimeHandlers,omitempty"`
 			Features *v1.NodeFeatures        `json:"features,omitempty"`

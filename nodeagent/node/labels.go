@@ -6,8 +6,8 @@ import (
 	kubeletapis "k8s.io/kubelet/pkg/apis"
 )
 
-// MayLabel tells whether a node may put the label on itself: of Kubernetes' own,
-// the API (its admission plugin NodeRestriction) lets it have a few.
+// MayLabel reports whether a node may set the label on itself. The NodeRestriction admission plugin allows only a few
+// kubernetes.io and k8s.io labels.
 func MayLabel(key string) bool {
 	domain, _, ok := strings.Cut(key, "/")
 	if !ok {

@@ -42,7 +42,7 @@ func (m *Manager) renewLease(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			m.cfg.Log.Warn("lease of the node not renewed, will try again", "node", m.cfg.Name, "err", err)
+			m.cfg.Log.Warn("cannot renew the node's Lease; retrying", "node", m.cfg.Name, "err", err)
 			next, l = renewRetry, nil // read it anew
 		}
 		if recovered := m.heartbeat.record(err); recovered {
@@ -128,7 +128,7 @@ func (m *Manager) HeartbeatProblem() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if age := time.Since(h.succeeded); h.err != nil && age > leaseSeconds*time.Second {
-		return fmt.Errorf("the node's Lease has not been renewed for %s, so the cluster takes this node for unreachable; check the network and `controld status` on a peer: %w", age.Round(time.Second), h.err)
+		return fmt.Errorf("the node's Lease has not been renewed for %s, so the cluster considers this node unreachable; check the network and `controld status` on a peer: %w", age.Round(time.Second), h.err)
 	}
 	return nil
 }

@@ -14,13 +14,13 @@ import (
 	ktesting "k8s.io/client-go/testing"
 )
 
-func TestTheLeaseIsRenewedHalfAsOftenWhereTheControlPlaneIsPatient(t *testing.T) {
+func TestLease_IntervalFollowsGracePeriod(t *testing.T) {
 	for _, c := range []struct {
-		grace string
-		lose  int // renewals in a row
-		want  time.Duration
+		grace    string
+		failures int // consecutive renewals that fail
+		want     time.Duration
 	}{
-		{"", 0, 10 * time.Second}, // a control plane that does not say
+		{"", 0, 10 * time.Second}, // the control plane publishes no grace period
 		{"15s", 0, 10 * time.Second},
 		{"40s", 0, 20 * time.Second},
 		{"1h0m0s", 0, 20 * time.Second},
@@ -30,11 +30,11 @@ func TestTheLeaseIsRenewedHalfAsOftenWhereTheControlPlaneIsPatient(t *testing.T)
 			api := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", Annotations: map[string]string{attachedByController: "true", lostAfterAnnotation: c.grace},
 				Labels: map[string]string{v1.LabelHostname: "n1"}}})
 			var mu sync.Mutex
-			last, longest, lose := time.Now(), time.Duration(0), c.lose
+			last, longest, failures := time.Now(), time.Duration(0), c.failures
 			api.PrependReactor("update", "leases", func(ktesting.Action) (bool, runtime.Object, error) {
 				mu.Lock()
 				defer mu.Unlock()
-				if lose--; lose >= 0 {
+				if failures--; failures >= 0 {
 					return true, nil, errors.New("lost")
 				}
 				last, longest = time.Now(), max(longest, time.Since(last))
@@ -45,13 +45,13 @@ func TestTheLeaseIsRenewedHalfAsOftenWhereTheControlPlaneIsPatient(t *testing.T)
 			mu.Lock()
 			defer mu.Unlock()
 			if longest != c.want {
-				t.Errorf("grace %q, %d lost: silent for %v, want %v", c.grace, c.lose, longest, c.want)
+				t.Errorf("grace %q, %d failures: got a longest gap of %v, want %v", c.grace, c.failures, longest, c.want)
 			}
 		})
 	}
 }
 
-func TestANodeOfAnEarlierNodedAsksHowLongItMayBeSilent(t *testing.T) {
+func TestRegister_AddsGracePeriodAnnotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := fake.NewClientset()
 		m := manager(t, api, &runtimeFake{}, func() error { return nil })
@@ -61,6 +61,6 @@ func TestANodeOfAnEarlierNodedAsksHowLongItMayBeSilent(t *testing.T) {
 			t.Fatal(err)
 		}
 		run(t, m)
-		eventually(t, m, api, "asking", func(n *v1.Node) bool { _, asks := n.Annotations[lostAfterAnnotation]; return asks })
+		eventually(t, m, api, "asking", func(n *v1.Node) bool { _, ok := n.Annotations[lostAfterAnnotation]; return ok })
 	})
 }

@@ -5,9 +5,9 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-var pressureMetric = prometheus.NewDesc("noded_pressure", "1 while the node tells the cluster that this resource runs short.", []string{"condition"}, nil)
+var pressureMetric = prometheus.NewDesc("noded_pressure", "1 while the node reports this pressure condition.", []string{"condition"}, nil)
 
-// Metrics shows what the cluster was told to run short on this node.
+// Metrics returns a collector for the pressure conditions in the Node's status.
 func (m *Manager) Metrics() prometheus.Collector { return pressureMetrics{m} }
 
 type pressureMetrics struct{ m *Manager }
@@ -20,9 +20,9 @@ func (c pressureMetrics) Collect(ch chan<- prometheus.Metric) {
 	n := c.m.Node()
 	for _, p := range pressures {
 		value := 0.0
-		if told := condition(&n.Status, p.of); told != nil && told.Status == v1.ConditionTrue {
+		if reported := condition(&n.Status, p.condType); reported != nil && reported.Status == v1.ConditionTrue {
 			value = 1
 		}
-		ch <- prometheus.MustNewConstMetric(pressureMetric, prometheus.GaugeValue, value, string(p.of))
+		ch <- prometheus.MustNewConstMetric(pressureMetric, prometheus.GaugeValue, value, string(p.condType))
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
-func TestAFullDiskIsAMetric(t *testing.T) {
+func TestMetrics_DiskPressure(t *testing.T) {
 	m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 	m.Told(&v1.Node{Status: v1.NodeStatus{Conditions: []v1.NodeCondition{{Type: v1.NodeDiskPressure, Status: v1.ConditionTrue}, {Type: v1.NodeMemoryPressure, Status: v1.ConditionFalse}}}})
-	want := `# HELP noded_pressure 1 while the node tells the cluster that this resource runs short.
+	want := `# HELP noded_pressure 1 while the node reports this pressure condition.
 # TYPE noded_pressure gauge
 noded_pressure{condition="DiskPressure"} 1
 noded_pressure{condition="MemoryPressure"} 0

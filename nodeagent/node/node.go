@@ -90,7 +90,7 @@ type Manager struct {
 	kick   chan struct{}
 
 	short   map[v1.NodeConditionType]map[shortageID]time.Time // since when
-	pressed map[v1.NodeConditionType]pressureAt
+	pressed map[v1.NodeConditionType]pressureObservation
 
 	heartbeat heartbeat
 
@@ -116,7 +116,7 @@ func New(cfg Config) (*Manager, error) {
 	maps.Copy(c, cfg.Capacity)
 	delete(c, PID)
 	return &Manager{cfg: cfg, capacity: c, kick: make(chan struct{}, 1), fine: time.Now(), statfs: unix.Statfs,
-		short: map[v1.NodeConditionType]map[shortageID]time.Time{}, pressed: map[v1.NodeConditionType]pressureAt{}}, nil
+		short: map[v1.NodeConditionType]map[shortageID]time.Time{}, pressed: map[v1.NodeConditionType]pressureObservation{}}, nil
 }
 
 // Capacity of the node, with overrides. It must not be changed.
@@ -140,7 +140,7 @@ func (m *Manager) Allocatable() v1.ResourceList {
 	for name, signal := range map[v1.ResourceName]string{v1.ResourceMemory: memoryAvailable, v1.ResourceEphemeralStorage: "nodefs" + bytesAvailable} {
 		if all, ok := m.capacity[name]; ok {
 			forPods := out[name]
-			kept := m.cfg.EvictionHard.forTotal(signal, uint64(forPods.Value())).of(uint64(all.Value()))
+			kept := m.cfg.EvictionHard.forTotal(signal, uint64(forPods.Value())).absolute(uint64(all.Value()))
 			out[name] = less(forPods, *resource.NewQuantity(int64(kept), resource.BinarySI))
 		}
 	}
@@ -222,7 +222,7 @@ func (m *Manager) Run(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		if err := m.update(ctx); err != nil && ctx.Err() == nil {
-			m.cfg.Log.Warn("node status not told, will try again", "node", m.cfg.Name, "err", err)
+			m.cfg.Log.Warn("cannot update the node status; retrying", "node", m.cfg.Name, "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -298,7 +298,7 @@ func (m *Manager) enter(ctx context.Context) error {
 			}
 		}
 		got = cur
-		m.offered(cur)
+		m.restoreDeviceResources(cur)
 		if grace, asks := cur.Annotations[lostAfterAnnotation]; !asks || len(missing) > 0 || cur.Annotations[attachedByController] != "true" {
 			patch, merr := json.Marshal(map[string]any{"metadata": map[string]any{"labels": missing, "annotations": map[string]string{attachedByController: "true", lostAfterAnnotation: grace}}})
 			if merr != nil {
@@ -345,14 +345,14 @@ func (m *Manager) tell(ctx context.Context, base, want *v1.Node) error {
 	defer m.volumes.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if in, err := m.inUse(); err == nil { // since the status was made there may be more; where it is not known, the last word stays
+	if in, err := m.volumesInUse(); err == nil { // since the status was made there may be more; where it is not known, the last word stays
 		want.Status.VolumesInUse = in
 	}
-	a, err := json.Marshal(ours(base))
+	a, err := json.Marshal(statusPatchFields(base))
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(ours(want))
+	b, err := json.Marshal(statusPatchFields(want))
 	if err != nil {
 		return err
 	}
@@ -408,5 +408,5 @@ func same(a, b *v1.Node) bool {
 		}
 	}
 	return apiequality.Semantic.DeepEqual(x, y) && reflect.DeepEqual(a.Labels, b.Labels) &&
-		a.Annotations[offerAnnotation] == b.Annotations[offerAnnotation]
+		a.Annotations[deviceResourcesAnnotation] == b.Annotations[deviceResourcesAnnotation]
 }

@@ -8,11 +8,11 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// pressure is a condition that tells of a resource that runs short.
+// pressure holds the reasons and messages of a node pressure condition.
 type pressure struct {
-	of            v1.NodeConditionType
-	short, enough string // reasons
-	loud, calm    string // messages
+	condType                  v1.NodeConditionType
+	trueReason, falseReason   string
+	trueMessage, falseMessage string
 }
 
 var pressures = []pressure{
@@ -22,46 +22,49 @@ var pressures = []pressure{
 }
 
 func pressureOf(t v1.NodeConditionType) pressure {
-	return pressures[slices.IndexFunc(pressures, func(p pressure) bool { return p.of == t })]
+	return pressures[slices.IndexFunc(pressures, func(p pressure) bool { return p.condType == t })]
 }
 
-// pressureAt is when a resource was last short, and what was said of it.
-type pressureAt struct {
-	at  time.Time
-	why string
+// pressureObservation is the time and message of the last shortage of a resource.
+type pressureObservation struct {
+	at      time.Time
+	message string
 }
 
-func (m *Manager) pressureLasts() time.Duration { return cmp.Or(m.cfg.Eviction.Lasts, 5*time.Minute) }
+func (m *Manager) transitionPeriod() time.Duration {
+	return cmp.Or(m.cfg.Eviction.Lasts, 5*time.Minute)
+}
 
-// underPressure returns what to tell of a condition, given what was told (nil: nothing yet); "": there is none.
-func (m *Manager) underPressure(of v1.NodeConditionType, told *v1.NodeCondition) string {
-	m.Shortages(of)
+// pressureMessage returns the message for a pressure condition, or "" if there is no pressure. reported is the
+// condition in the Node's status, or nil.
+func (m *Manager) pressureMessage(condType v1.NodeConditionType, reported *v1.NodeCondition) string {
+	m.Shortages(condType)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	last, known := m.pressed[of]
-	if !known && told != nil {
-		if told.Status == v1.ConditionTrue { // by an earlier noded
-			last = pressureAt{time.Now(), told.Message}
+	last, known := m.pressed[condType]
+	if !known && reported != nil {
+		if reported.Status == v1.ConditionTrue { // reported before noded restarted
+			last = pressureObservation{time.Now(), reported.Message}
 		}
-		m.pressed[of] = last
+		m.pressed[condType] = last
 	}
-	if !m.presses(last) {
+	if !m.inTransitionPeriod(last) {
 		return ""
 	}
-	return last.why
+	return last.message
 }
 
-func (m *Manager) presses(p pressureAt) bool {
-	return !p.at.IsZero() && time.Since(p.at) < m.pressureLasts()
+func (m *Manager) inTransitionPeriod(p pressureObservation) bool {
+	return !p.at.IsZero() && time.Since(p.at) < m.transitionPeriod()
 }
 
-// Pressed are the conditions of pressure that hold, whether the cluster has heard of them or not.
+// ActivePressures returns the pressure conditions that currently apply, even if they are not reported yet.
 func (m *Manager) Pressed() (out []v1.NodeConditionType) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range pressures {
-		if m.presses(m.pressed[p.of]) {
-			out = append(out, p.of)
+		if m.inTransitionPeriod(m.pressed[p.condType]) {
+			out = append(out, p.condType)
 		}
 	}
 	return out

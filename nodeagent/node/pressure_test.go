@@ -12,8 +12,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
-// short says what is short, and of a soft threshold whose time is not over that it waits.
-func short(m *Manager, of v1.NodeConditionType) string {
+// describeShortages lists the shortages, and adds "waits" for a soft threshold within its grace period.
+func describeShortages(m *Manager, of v1.NodeConditionType) string {
 	list, _ := m.Shortages(of)
 	var out []string
 	for _, s := range list {
@@ -25,15 +25,15 @@ func short(m *Manager, of v1.NodeConditionType) string {
 	return strings.Join(out, ", ")
 }
 
-// diskWith gives the node a disk with so many percent free.
-func diskWith(m *Manager, left uint64) {
+// setFreeDiskPercent fakes a disk with the given percentage free.
+func setFreeDiskPercent(m *Manager, left uint64) {
 	m.statfs = func(_ string, st *unix.Statfs_t) error {
 		*st = unix.Statfs_t{Blocks: 100, Bavail: left, Bsize: 4096}
 		return nil
 	}
 }
 
-func TestASoftThresholdHasItsTimeAndAShortageEndsAboveItsThreshold(t *testing.T) {
+func TestShortages_GracePeriodAndMinimumReclaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 		const signal = "nodefs.available"
@@ -46,39 +46,39 @@ func TestASoftThresholdHasItsTimeAndAShortageEndsAboveItsThreshold(t *testing.T)
 			{31, ""}, {29, soft + ", waits"}, {40, ""}, {29, soft + ", waits"}, {29, soft + ", waits"}, {29, soft},
 			{9, hard + ", " + soft}, {14, hard + ", " + soft}, {15, soft}, {34, soft}, {35, ""}, {31, ""},
 		} {
-			diskWith(m, c.left)
-			if got := short(m, v1.NodeDiskPressure); got != c.want {
-				t.Errorf("look %d, %d%% free: %q, want %q", i, c.left, got, c.want)
+			setFreeDiskPercent(m, c.left)
+			if got := describeShortages(m, v1.NodeDiskPressure); got != c.want {
+				t.Errorf("step %d, %d%% free: got %q, want %q", i, c.left, got, c.want)
 			}
 			time.Sleep(30 * time.Second)
 		}
 	})
 }
 
-func TestPodsRunShortOfWhatIsTheirsThoughTheHostHasMore(t *testing.T) {
+func TestShortages_AllocatableExhausted(t *testing.T) {
 	m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 	m.cfg.Capacity[PID] = resource.MustParse("1200")
 	m.cfg.Reserved = v1.ResourceList{v1.ResourceMemory: resource.MustParse("3Gi"), PID: resource.MustParse("200")}
 	memory, pids := int64(924<<20), int64(950)
 	m.cfg.PodsMemory = func() (int64, error) { return memory, nil }
 	m.cfg.PodsPIDs = func() (int64, error) { return pids, nil }
-	if got := short(m, v1.NodeMemoryPressure) + short(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) > 0 {
+	if got := describeShortages(m, v1.NodeMemoryPressure) + describeShortages(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) > 0 {
 		t.Errorf("at the thresholds: %s %v", got, m.Pressed())
 	}
 	memory, pids = memory+1, pids+1
-	if got := short(m, v1.NodeMemoryPressure); got != "less than 100Mi of the memory for pods is free" {
+	if got := describeShortages(m, v1.NodeMemoryPressure); got != "less than 100Mi of the memory for pods is free" {
 		t.Errorf("memory: %q", got)
 	}
-	if got := short(m, v1.NodePIDPressure); got != "less than 5% of the pids for pods is free" {
+	if got := describeShortages(m, v1.NodePIDPressure); got != "less than 5% of the pids for pods is free" {
 		t.Errorf("processes: %q", got)
 	}
 	memory, pids = 0, 0
-	if got := short(m, v1.NodeMemoryPressure) + short(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) != 2 {
-		t.Errorf("a moment after: %q, pressed %v", got, m.Pressed())
+	if got := describeShortages(m, v1.NodeMemoryPressure) + describeShortages(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) != 2 {
+		t.Errorf("just after recovery: got shortages %q and conditions %v, want none and 2", got, m.Pressed())
 	}
 }
 
-// TestDiskPressure looks at space and inodes of both file systems, and says which.
+// Disk pressure covers space and inodes on both file systems, and the message names the cause.
 func TestDiskPressure(t *testing.T) {
 	m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 	m.imageDirs = []string{"/images"}
@@ -99,7 +99,7 @@ func TestDiskPressure(t *testing.T) {
 			st.Blocks, st.Files, st.Bsize = 100, 100, 4096
 			return nil
 		}
-		if got := short(m, v1.NodeDiskPressure); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := describeShortages(m, v1.NodeDiskPressure); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("state %+v, images %+v: %q, want %q", c.state, c.images, got, c.want)
 		}
 	}
@@ -107,55 +107,54 @@ func TestDiskPressure(t *testing.T) {
 		*st = unix.Statfs_t{Blocks: 100, Bavail: 50, Bsize: 4096}
 		return nil
 	}
-	if got := short(m, v1.NodeDiskPressure); got != "" {
+	if got := describeShortages(m, v1.NodeDiskPressure); got != "" {
 		t.Errorf("a file system without a number of inodes: %s", got)
 	}
 }
 
-// TestPressureDoesNotFlap: it is told at once, and taken back when it has been over
-// for five minutes; also by the next noded.
-func TestPressureDoesNotFlap(t *testing.T) {
+// Pressure is reported immediately and cleared five minutes after the shortage, even if noded restarts.
+func TestPressure_DoesNotFlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
-		told := &v1.NodeCondition{Type: v1.NodeDiskPressure, Status: v1.ConditionFalse}
-		tell := func(now string) string {
+		reported := &v1.NodeCondition{Type: v1.NodeDiskPressure, Status: v1.ConditionFalse}
+		report := func(now string) string {
 			left := uint64(50)
 			if now != "" {
 				left = 1
 			}
-			diskWith(m, left)
-			why := m.underPressure(told.Type, told)
-			told.Status, told.Message = v1.ConditionFalse, why
+			setFreeDiskPercent(m, left)
+			why := m.pressureMessage(reported.Type, reported)
+			reported.Status, reported.Message = v1.ConditionFalse, why
 			if why == "" {
 				return ""
 			}
-			told.Status = v1.ConditionTrue
+			reported.Status = v1.ConditionTrue
 			return "short"
 		}
-		if got := tell(""); got != "" {
+		if got := report(""); got != "" {
 			t.Errorf("at first: %q", got)
 		}
 		for range 3 {
-			if got := tell("short"); got != "short" {
+			if got := report("short"); got != "short" {
 				t.Errorf("when it is short: %q", got)
 			}
 			time.Sleep(4 * time.Minute)
-			if got := tell(""); got != "short" {
+			if got := report(""); got != "short" {
 				t.Errorf("four minutes after: %q", got)
 			}
 		}
 		m = manager(t, fake.NewClientset(), &runtimeFake{}, nil)
-		if got := tell(""); got != "short" {
-			t.Errorf("to the next noded: %q", got)
+		if got := report(""); got != "short" {
+			t.Errorf("after a restart: got %q, want short", got)
 		}
 		time.Sleep(5 * time.Minute)
-		if got := tell(""); got != "" {
+		if got := report(""); got != "" {
 			t.Errorf("five minutes after: %q", got)
 		}
 	})
 }
 
-func TestHugePagesAreNotOfferedTwice(t *testing.T) {
+func TestAllocatable_SubtractsHugePages(t *testing.T) {
 	m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 	m.capacity = v1.ResourceList{v1.ResourceMemory: resource.MustParse("8Gi"), "hugepages-2Mi": resource.MustParse("1Gi"), "hugepages-1Gi": resource.MustParse("2Gi")}
 	m.cfg.Reserved = v1.ResourceList{v1.ResourceMemory: resource.MustParse("1Gi")}
@@ -173,7 +172,7 @@ func TestHugePagesAreNotOfferedTwice(t *testing.T) {
 	}
 }
 
-func TestPressuresSayWhatIsFree(t *testing.T) {
+func TestPressures_ReportsFreeAmounts(t *testing.T) {
 	m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 	m.imageDirs = []string{"/images", "/images/more"}
 	m.statfs = func(dir string, st *unix.Statfs_t) error {

@@ -9,42 +9,39 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// readyGrace is how long a node that was ready may fail before that is told: its
-// pods leave their Services then, though all of them may run well. The runtime may be
-// about to be restarted by an upgrade. kubelet gives it as long.
+// readyGrace is how long a Ready node may fail its checks before it reports NotReady, as in kubelet. NotReady removes
+// its pods from their Services even if they are healthy, and the runtime may only be restarting for an upgrade.
 const readyGrace = 30 * time.Second
 
-// Closed has the node told at once not to be ready, for this reason; nil takes that back.
-func (m *Manager) Closed(why error) {
+// SetNotReady makes the node report NotReady immediately with the given reason. nil clears the override.
+func (m *Manager) Closed(reason error) {
 	m.mu.Lock()
-	m.closed = why
+	m.closed = reason
 	m.mu.Unlock()
 	m.Kick()
 }
 
-// readiness is why to say that pods cannot run on this host, given why they cannot
-// now. For a while that is nothing if the node was told to be ready, also by an earlier
-// noded; not over a reboot, which ends the pods.
-func (m *Manager) readiness(told *v1.NodeCondition, booted bool, now error) error {
+// readiness returns the error to report in the Ready condition, given the current check result. It suppresses the error
+// for readyGrace if the node was Ready, even across a restart of noded, but not after a reboot, which stops all pods.
+func (m *Manager) readiness(reported *v1.NodeCondition, booted bool, checkErr error) error {
 	m.mu.Lock()
 	closed := m.closed
 	m.mu.Unlock()
 	if closed != nil {
 		return closed
 	}
-	if now == nil {
+	if checkErr == nil {
 		m.fine = time.Now()
 		return nil
 	}
-	if !booted && told != nil && told.Status == v1.ConditionTrue && time.Since(m.fine) < readyGrace {
+	if !booted && reported != nil && reported.Status == v1.ConditionTrue && time.Since(m.fine) < readyGrace {
 		return nil
 	}
-	return now
+	return checkErr
 }
 
-// ready says why pods cannot run on this host now; st or err is what the runtime
-// says of itself.
-func (m *Manager) ready(st *runtimeapi.StatusResponse, err error) error {
+// checkReady returns why pods cannot run on this host, or nil. st and err are the result of the runtime's Status call.
+func (m *Manager) checkReady(st *runtimeapi.StatusResponse, err error) error {
 	var errs []error
 	if m.cfg.Health != nil {
 		errs = append(errs, m.cfg.Health())

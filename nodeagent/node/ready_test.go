@@ -14,7 +14,7 @@ import (
 	ktesting "k8s.io/client-go/testing"
 )
 
-// readyFor returns how long the node goes on to be told ready, at most d.
+// readyFor returns how long the Node stays Ready, up to d.
 func readyFor(t *testing.T, c *fake.Clientset, d time.Duration) time.Duration {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(time.Second) {
@@ -28,9 +28,9 @@ func readyFor(t *testing.T, c *fake.Clientset, d time.Duration) time.Duration {
 	}
 }
 
-// TestARestartOfTheRuntimeIsNoState: what answers again within half a minute takes no
-// pod out of its Services, whatever part it is; what lasts is told.
-func TestARestartOfTheRuntimeIsNoState(t *testing.T) {
+// A runtime or network outage of under 30 seconds leaves the node Ready, so its pods stay in their Services. A longer
+// outage is reported.
+func TestReadiness_ToleratesShortOutage(t *testing.T) {
 	for _, part := range []string{"refuses", "hangs", "network"} {
 		synctest.Test(t, func(t *testing.T) {
 			c, rt := fake.NewClientset(), &runtimeFake{}
@@ -59,20 +59,20 @@ func TestARestartOfTheRuntimeIsNoState(t *testing.T) {
 				}
 				fail(nil)
 				if d := readyFor(t, c, time.Minute); d < time.Minute {
-					t.Errorf("%s: not ready %s after it was mended", part, d)
+					t.Errorf("%s: not ready %s after recovery", part, d)
 				}
 			}
 			fail(errors.New("connection refused"))
 			if d := readyFor(t, c, 2*time.Minute); d < 20*time.Second || d > 51*time.Second {
-				t.Errorf("%s for good: told after %s", part, d)
+				t.Errorf("%s permanently: got NotReady after %s, want 20s to 51s", part, d)
 			}
 		})
 	}
 }
 
-// TestNodedRestartsWithTheRuntime, as by one upgrade of both: the node is ready all
-// the time. After a reboot it is not, since its pods are gone.
-func TestNodedRestartsWithTheRuntime(t *testing.T) {
+// The node stays Ready when noded and the runtime restart together, as in an upgrade. After a reboot it does not,
+// because its pods are gone.
+func TestReadiness_NodedAndRuntimeRestart(t *testing.T) {
 	for boot, want := range map[string]time.Duration{line("/proc/sys/kernel/random/boot_id"): 10 * time.Second, "another": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			c := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Status: v1.NodeStatus{NodeInfo: v1.NodeSystemInfo{BootID: boot},
@@ -86,8 +86,8 @@ func TestNodedRestartsWithTheRuntime(t *testing.T) {
 	}
 }
 
-// TestANodeDeletedWhileItsStatusIsTold is registered again as soon as any other.
-func TestANodeDeletedWhileItsStatusIsTold(t *testing.T) {
+// A Node that is deleted during a status update is registered again without extra delay.
+func TestDeleted_DuringStatusUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}})
 		m := manager(t, c, &runtimeFake{}, nil)

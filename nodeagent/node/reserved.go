@@ -10,19 +10,19 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// CheckReserved refuses, as kubelet does, to keep more from pods than this host has. A Manager takes it: such a node has
-// nothing for pods that ask for something, and runs those that do not. It changes nothing.
+// CheckReserved returns an error if a reservation exceeds the host's capacity, as kubelet does. It has no side effects.
+// A Manager accepts such a configuration: the node then runs only pods that do not request the resource.
 func CheckReserved(cfg Config) error {
 	c, err := measure(existingParent(cfg.RootDir), cfg.MaxPods)
 	if err != nil {
 		return fmt.Errorf("capacity of this host: %w", err)
 	}
-	c[PID] = *resource.NewQuantity(mostPIDs(), resource.DecimalSI)
+	c[PID] = *resource.NewQuantity(kernelTaskLimit(), resource.DecimalSI)
 	maps.Copy(c, cfg.Capacity)
-	return reservable(c, cfg.Reserved)
+	return validateReserved(c, cfg.Reserved)
 }
 
-func reservable(capacity, reserved v1.ResourceList) error {
+func validateReserved(capacity, reserved v1.ResourceList) error {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(reserved)) {
 		r, c := reserved[name], capacity[name]

@@ -11,14 +11,14 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-func TestMoreThanThereIsCannotBeReserved(t *testing.T) {
+func TestCheckReserved_ExceedsCapacity(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "not", "there", "yet")
 	cfg := Config{RootDir: root, MaxPods: 10, Capacity: v1.ResourceList{v1.ResourceMemory: resource.MustParse("2Gi")}}
 	if err := CheckReserved(cfg); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(root); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("to look makes directories: %v", err)
+		t.Errorf("got %v, want the root directory not to be created", err)
 	}
 	for reserved, refused := range map[string]bool{"64Mi": false, "2Gi": false, "64Gi": true} {
 		cfg.Reserved = v1.ResourceList{v1.ResourceMemory: resource.MustParse(reserved)}
@@ -30,7 +30,7 @@ func TestMoreThanThereIsCannotBeReserved(t *testing.T) {
 			t.Errorf("does not name both: %v", err)
 		}
 		if _, err := New(cfg); err != nil {
-			t.Errorf("a node that ran so does not start: %v", err)
+			t.Errorf("New: got %v, want the reservation to be accepted", err)
 		}
 	}
 	cfg.Reserved = v1.ResourceList{v1.ResourceEphemeralStorage: resource.MustParse("1Ei"), v1.ResourceCPU: resource.MustParse("100k")}

@@ -13,13 +13,13 @@ type Shortage struct {
 	Threshold uint64
 	Soft      bool
 	Since     time.Time
-	// Due says that something must be done: the threshold is hard, or its time is over.
+	// Due is true if eviction must start: the threshold is hard, or its grace period has passed.
 	Due bool
 
 	text string // the threshold as it was configured
 }
 
-// String says what is short, in words that do not change while it is.
+// String describes the shortage. The text stays the same while the shortage lasts.
 func (s Shortage) String() string {
 	switch {
 	case s.Resource == Inodes:
@@ -37,15 +37,15 @@ type shortageID struct {
 	pods, soft  bool
 }
 
-// Shortages measures what one of the conditions of pressure is about, and returns what is short, hard thresholds first.
-// room is how far the reading that is nearest to a threshold is above it. It is safe for concurrent use.
-func (m *Manager) Shortages(of v1.NodeConditionType) (short []Shortage, room uint64) {
-	readings := m.read(of)
+// Shortages measures the signals of a pressure condition and returns the crossed thresholds, hard ones first. headroom
+// is the smallest margin of any reading above its threshold. It is safe for concurrent use.
+func (m *Manager) Shortages(condType v1.NodeConditionType) (short []Shortage, headroom uint64) {
+	readings := m.readSignals(condType)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, was, e := time.Now(), m.short[of], m.cfg.Eviction
-	is := map[shortageID]time.Time{}
-	room = ^uint64(0)
+	now, previous, e := time.Now(), m.short[condType], m.cfg.Eviction
+	current := map[shortageID]time.Time{}
+	headroom = ^uint64(0)
 	for _, soft := range []bool{false, true} {
 		for _, r := range readings {
 			h := m.cfg.EvictionHard.forTotal(r.Signal, r.All)
@@ -55,31 +55,31 @@ func (m *Manager) Shortages(of v1.NodeConditionType) (short []Shortage, room uin
 			if soft && h.amount > r.All {
 				continue // It could never be met; see CheckThresholds.
 			}
-			threshold := h.of(r.All)
+			threshold := h.absolute(r.All)
 			id := shortageID{r.Signal, r.Dir, r.Pods, soft}
-			since, goesOn := was[id]
+			since, ongoing := previous[id]
 			enough := threshold
-			if goesOn {
-				if more := e.Reclaim[r.Signal].of(r.All); threshold+more <= r.All {
+			if ongoing {
+				if more := e.Reclaim[r.Signal].absolute(r.All); threshold+more <= r.All {
 					enough += more
 				}
 			} else {
 				since = now
 			}
-			room = min(room, r.Left-min(r.Left, threshold))
+			headroom = min(headroom, r.Left-min(r.Left, threshold))
 			if r.Left < enough {
-				is[id] = since
+				current[id] = since
 				short = append(short, Shortage{Reading: r, Threshold: threshold, Soft: soft, Since: since, Due: !soft || now.Sub(since) >= e.SoftFor[r.Signal], text: h.text})
 			}
 		}
 	}
-	m.short[of] = is
+	m.short[condType] = current
 	if len(short) > 0 {
-		// Who asked may end it before the status is looked at.
-		m.pressed[of] = pressureAt{now, pressureOf(of).loud + ": " + short[0].String()}
-		if len(was) == 0 {
+		// Record the pressure now, because the caller may relieve it before the next status update.
+		m.pressed[condType] = pressureObservation{now, pressureOf(condType).trueMessage + ": " + short[0].String()}
+		if len(previous) == 0 {
 			m.Kick()
 		}
 	}
-	return short, room
+	return short, headroom
 }

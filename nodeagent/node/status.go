@@ -75,7 +75,7 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 		}
 	}
 	s.Capacity, s.Allocatable = capacity, allocatable
-	m.offer(n)
+	m.setDeviceResources(n)
 	s.DaemonEndpoints.KubeletEndpoint.Port = m.cfg.DaemonPort
 	s.Addresses = nil
 	for _, ip := range m.cfg.IPs() {
@@ -83,10 +83,10 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 	}
 	s.Addresses = append(s.Addresses, v1.NodeAddress{Type: v1.NodeHostName, Address: hostname(m.cfg.Name)})
 	s.DeclaredFeatures = DeclaredFeatures()
-	if in, err := m.inUse(); err == nil {
+	if in, err := m.volumesInUse(); err == nil {
 		s.VolumesInUse = in
 	} else {
-		m.cfg.Log.Warn("the node's status says of volumes in use what it said before", "err", err)
+		m.cfg.Log.Warn("cannot list the volumes in use; the node status keeps the previous list", "err", err)
 	}
 	booted := s.NodeInfo.BootID != line("/proc/sys/kernel/random/boot_id") // since it was last told
 	m.info(s)
@@ -94,10 +94,10 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 	defer cancel()
 	st, err := m.cfg.Runtime.Status(ctx, false)
 	if err == nil { // else there is nothing to learn from it, and what was told of it stays
-		abilities(st, s)
+		setRuntimeFeatures(st, s)
 		m.runtime(ctx, s)
 	}
-	m.conditions(s, m.readiness(condition(s, v1.NodeReady), booted, m.ready(st, err)))
+	m.conditions(s, m.readiness(condition(s, v1.NodeReady), booted, m.checkReady(st, err)))
 }
 
 func hostname(fallback string) string {
@@ -195,10 +195,10 @@ func (m *Manager) conditions(s *v1.NodeStatus, unready error) {
 		}
 	}
 	for _, p := range pressures {
-		if why := m.underPressure(p.of, condition(s, p.of)); why != "" {
-			set(p.of, true, p.short, why)
+		if why := m.pressureMessage(p.condType, condition(s, p.condType)); why != "" {
+			set(p.condType, true, p.trueReason, why)
 		} else {
-			set(p.of, false, p.enough, p.calm)
+			set(p.condType, false, p.falseReason, p.falseMessage)
 		}
 	}
 	if unready != nil {

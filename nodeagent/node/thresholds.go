@@ -11,19 +11,18 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Kubelet's names for what may run short.
+// Kubelet's eviction signals.
 const (
 	memoryAvailable = "memory.available"
 	pidAvailable    = "pid.available"
-	bytesAvailable  = ".available"  // after nodefs or imagefs
-	inodesFree      = ".inodesFree" // likewise
+	bytesAvailable  = ".available"  // suffix for nodefs or imagefs
+	inodesFree      = ".inodesFree" // suffix for nodefs or imagefs
 )
 
-// Thresholds is what must be left of resources, by kubelet's signals. Where one says
-// nothing, its default holds.
+// Thresholds maps eviction signals to the amount that must stay available. A missing signal uses its default.
 type Thresholds map[string]Threshold
 
-// Threshold is an amount, or a part of what there is.
+// Threshold is an absolute amount or a percentage of capacity.
 type Threshold struct {
 	percent float64
 	amount  uint64
@@ -40,21 +39,21 @@ var defaultThresholds = Thresholds{
 	pidAvailable:         {percent: 5, text: "5%"},
 }
 
-// Eviction says when the node is short of something, beyond its hard thresholds. Its zero value adds nothing.
+// Eviction holds the eviction settings other than the hard thresholds. The zero value is valid.
 type Eviction struct {
-	Soft    Thresholds               // no defaults
-	SoftFor map[string]time.Duration // how long less than Soft may be left, by signal
-	Reclaim Thresholds               // how much more than a threshold must be left for a shortage to be over; no defaults
-	// Lasts is how long a resource must have been there again before that is told: the taints that follow would come and
-	// go otherwise. 0: five minutes.
+	Soft    Thresholds               // soft thresholds; no defaults
+	SoftFor map[string]time.Duration // grace period of each soft threshold
+	Reclaim Thresholds               // minimum reclaim above a threshold that resolves a shortage; no defaults
+	// Lasts is the pressure transition period: how long a shortage must be over before its condition clears, so that
+	// taints do not flap. Zero means five minutes.
 	Lasts time.Duration
 	// VolumeSpace returns the bytes of a directory's file system that are reserved for persistent volumes. No
 	// eviction frees them, so percentages refer to the rest. nil: none.
 	VolumeSpace func(dir string) uint64
 }
 
-// ParseThresholds reads them as kubelet's evictionHard: a quantity, or a percentage.
-// 0, and as there 100%, is none.
+// ParseThresholds parses quantities or percentages, as in kubelet's evictionHard. As in kubelet, 0 and 100% disable a
+// threshold.
 func ParseThresholds(m map[string]string) (Thresholds, error) {
 	out := Thresholds{}
 	for name, s := range m {
@@ -82,8 +81,10 @@ func ParseThresholds(m map[string]string) (Thresholds, error) {
 	return out, nil
 }
 
-// of is the threshold where there is all of a resource.
-func (h Threshold) of(all uint64) uint64 { return max(h.amount, uint64(float64(all)*h.percent/100)) }
+// absolute returns the threshold as an amount, given the resource's capacity.
+func (h Threshold) absolute(capacity uint64) uint64 {
+	return max(h.amount, uint64(float64(capacity)*h.percent/100))
+}
 
 func (t Thresholds) get(signal string) Threshold {
 	if own, ok := t[signal]; ok {
@@ -92,5 +93,7 @@ func (t Thresholds) get(signal string) Threshold {
 	return defaultThresholds[signal]
 }
 
-// Left is how much must be left of what there is all of, by a signal's threshold.
-func (t Thresholds) Left(signal string, all uint64) uint64 { return t.forTotal(signal, all).of(all) }
+// Left returns the amount that must stay available for a signal, given the resource's capacity.
+func (t Thresholds) Left(signal string, capacity uint64) uint64 {
+	return t.forTotal(signal, capacity).absolute(capacity)
+}

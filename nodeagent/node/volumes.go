@@ -10,17 +10,16 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// attachedByController on a Node says that it waits for the cluster to attach its volumes.
+// attachedByController is the Node annotation that lets the attach/detach controller manage the node's volumes.
 const attachedByController = "volumes.kubernetes.io/controller-managed-attach-detach"
 
-// TellVolumes has the node's status in the API say which volumes are in use now, and
-// returns the Node as the API has it then.
+// ReportVolumesInUse patches volumesInUse in the Node's status and returns the updated Node.
 func (m *Manager) TellVolumes(ctx context.Context) (*v1.Node, error) {
-	m.volumes.Lock() // who asks later has more to tell, and must not be overtaken
+	m.volumes.Lock() // prevents an older list from overwriting a newer one
 	defer m.volumes.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	in, err := m.inUse()
+	in, err := m.volumesInUse()
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +35,7 @@ func (m *Manager) TellVolumes(ctx context.Context) (*v1.Node, error) {
 	return got, nil
 }
 
-func (m *Manager) inUse() ([]v1.UniqueVolumeName, error) {
+func (m *Manager) volumesInUse() ([]v1.UniqueVolumeName, error) {
 	if m.cfg.VolumesInUse == nil {
 		return nil, nil
 	}

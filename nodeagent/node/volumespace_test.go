@@ -13,8 +13,8 @@ func TestDiskPressure_PercentagesExcludeSpaceReservedForVolumes(t *testing.T) {
 	m.imageDirs = []string{"/images"}
 	m.cfg.Eviction.VolumeSpace = func(string) uint64 { return 80 * 4096 } // of 100 blocks
 	for free, want := range map[uint64]bool{8: false, 1: true} {
-		diskWith(m, free)
-		if got := short(m, v1.NodeDiskPressure); (got != "") != want {
+		setFreeDiskPercent(m, free)
+		if got := describeShortages(m, v1.NodeDiskPressure); (got != "") != want {
 			t.Errorf("%d of the 20 unreserved blocks are free: got the shortage %q, want one: %t", free, got, want)
 		}
 	}

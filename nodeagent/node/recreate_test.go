@@ -18,11 +18,11 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-// `kubectl delete node` while noded runs: what the operator had set on it is
-// there again, and the control plane is told which addresses its pods have.
-func TestADeletedNodeIsBackAsItWas(t *testing.T) { synctest.Test(t, testADeletedNodeIsBackAsItWas) }
+// After `kubectl delete node` while noded runs, the operator's settings are restored and the previous pod CIDR is
+// requested.
+func TestDeleted_RestoresNode(t *testing.T) { synctest.Test(t, testDeletedRestoresNode) }
 
-func testADeletedNodeIsBackAsItWas(t *testing.T) {
+func testDeletedRestoresNode(t *testing.T) {
 	before := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "1", Labels: map[string]string{"disk": "ssd", "node-role.kubernetes.io/db": "", "topology.kubernetes.io/zone": "a"}},
 		Spec: v1.NodeSpec{PodCIDR: "10.244.3.0/24", Unschedulable: true, Taints: []v1.Taint{{Key: "operator", Effect: v1.TaintEffectNoSchedule},
 			{Key: v1.TaintNodeUnschedulable, Effect: v1.TaintEffectNoSchedule}}}}
@@ -42,19 +42,19 @@ func testADeletedNodeIsBackAsItWas(t *testing.T) {
 		t.Errorf("labels: %v", n.Labels)
 	}
 	if _, ok := n.Labels["node-role.kubernetes.io/db"]; ok {
-		t.Error("a label that nodes may not put on themselves: the API would refuse the node")
+		t.Error("got a restricted label, for which the API would reject the Node")
 	}
-	if n.Annotations[beforeAnnotation] != "10.244.3.0/24" || n.Spec.PodCIDR != "" {
+	if n.Annotations[previousPodCIDRAnnotation] != "10.244.3.0/24" || n.Spec.PodCIDR != "" {
 		t.Errorf("annotations %v, block %q", n.Annotations, n.Spec.PodCIDR)
 	}
 }
 
-// The API may be away for a moment just then, as after a snapshot was restored that lacks the node.
-func TestADeletedNodeIsBackThoughTheFirstTryFails(t *testing.T) {
-	synctest.Test(t, testADeletedNodeIsBackThoughTheFirstTryFails)
+// The API may be briefly unavailable, for example after restoring a snapshot that lacks the Node.
+func TestDeleted_RetriesAfterError(t *testing.T) {
+	synctest.Test(t, testDeletedRetriesAfterError)
 }
 
-func testADeletedNodeIsBackThoughTheFirstTryFails(t *testing.T) {
+func testDeletedRetriesAfterError(t *testing.T) {
 	c := fake.NewClientset()
 	m := manager(t, c, &runtimeFake{}, nil)
 	run(t, m)
@@ -69,18 +69,19 @@ func testADeletedNodeIsBackThoughTheFirstTryFails(t *testing.T) {
 	m.Deleted()
 	eventually(t, m, c, "back", func(*v1.Node) bool { return true })
 	if tries.Load() < 2 {
-		t.Error("no try failed")
+		t.Error("got no retry, want one after the injected failure")
 	}
 }
 
-// A restart: the watch tells of the node before it is registered. What the API refuses then is told as it is.
-func TestANodeThatIsThereWasNotDeleted(t *testing.T) {
-	synctest.Test(t, testANodeThatIsThereWasNotDeleted)
+// After a restart, the watch delivers the Node before registration. An API error must not then be reported as a
+// deletion.
+func TestRegister_ExistingNodeIsNotRecreated(t *testing.T) {
+	synctest.Test(t, testExistingNodeIsNotRecreated)
 }
 
-func testANodeThatIsThereWasNotDeleted(t *testing.T) {
-	there := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "1"}}
-	c := fake.NewClientset(there)
+func testExistingNodeIsNotRecreated(t *testing.T) {
+	existing := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "1"}}
+	c := fake.NewClientset(existing)
 	refusal := apierrors.NewForbidden(v1.Resource("nodes"), "n1", errors.New("not allowed to set the following labels: x"))
 	var refusing atomic.Bool
 	refusing.Store(true)
@@ -88,14 +89,14 @@ func testANodeThatIsThereWasNotDeleted(t *testing.T) {
 	c.PrependReactor("create", "nodes", refuse)
 	c.PrependReactor("patch", "nodes", refuse)
 	m := manager(t, c, &runtimeFake{}, nil)
-	var said bytes.Buffer
-	m.cfg.Log = slog.New(slog.NewTextHandler(&said, nil))
-	m.Told(there)
+	var logs bytes.Buffer
+	m.cfg.Log = slog.New(slog.NewTextHandler(&logs, nil))
+	m.Told(existing)
 	if err := m.register(t.Context()); err == nil || m.Absent() == nil || !strings.Contains(m.Absent().Error(), "following labels: x") {
 		t.Errorf("%v; %v", err, m.Absent())
 	}
-	if strings.Contains(said.String(), "deleted") {
-		t.Errorf("nobody deleted it: %s", said.String())
+	if strings.Contains(logs.String(), "deleted") {
+		t.Errorf("the log wrongly reports a deletion: %s", logs.String())
 	}
 	refusing.Store(false)
 	if err := m.register(t.Context()); err != nil || m.Absent() != nil {

@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
-func TestDevicesAreOfferedBesideWhatOthersPatchedIn(t *testing.T) {
+func TestStatus_KeepsPatchedResources(t *testing.T) {
 	q := resource.MustParse
 	m := manager(t, fake.NewClientset(), &runtimeFake{}, func() error { return nil })
 	m.cfg.Offer = func(v1.ResourceList) (capacity, allocatable v1.ResourceList) {
@@ -28,28 +28,28 @@ func TestDevicesAreOfferedBesideWhatOthersPatchedIn(t *testing.T) {
 	}
 }
 
-func TestAHostThatIsInstalledAnewKnowsWhatWasAPlugins(t *testing.T) {
+func TestRegister_RestoresDeviceResources(t *testing.T) {
 	client := fake.NewClientset()
-	var has v1.ResourceList
-	var told []v1.ResourceName
+	var advertised v1.ResourceList
+	var restored []v1.ResourceName
 	start := func() *v1.Node {
 		t.Helper()
 		m := manager(t, client, &runtimeFake{}, func() error { return nil })
-		m.cfg.Offer = func(v1.ResourceList) (capacity, allocatable v1.ResourceList) { return has, has }
-		m.cfg.Offered, told = func(names []v1.ResourceName) { told = names }, nil
+		m.cfg.Offer = func(v1.ResourceList) (capacity, allocatable v1.ResourceList) { return advertised, advertised }
+		m.cfg.Offered, restored = func(names []v1.ResourceName) { restored = names }, nil
 		if err := errors.Join(m.register(t.Context()), m.update(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		return m.Node()
 	}
 	start()
-	has = v1.ResourceList{"b/nic": resource.MustParse("1"), "a/gpu": resource.MustParse("8")}
+	advertised = v1.ResourceList{"b/nic": resource.MustParse("1"), "a/gpu": resource.MustParse("8")}
 	start()
-	has = nil
-	if n := start(); fmt.Sprint(told) != "[a/gpu b/nic]" || len(n.Annotations) != 2 {
-		t.Errorf("it is told of %v, and the Node's annotations are %v", told, n.Annotations)
+	advertised = nil
+	if n := start(); fmt.Sprint(restored) != "[a/gpu b/nic]" || len(n.Annotations) != 2 {
+		t.Errorf("got restored resources %v and annotations %v, want [a/gpu b/nic] and 2 annotations", restored, n.Annotations)
 	}
-	if start(); told != nil {
-		t.Errorf("what is offered no more: %v", told)
+	if start(); restored != nil {
+		t.Errorf("got restored resources %v, want none", restored)
 	}
 }

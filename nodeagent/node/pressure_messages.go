@@ -8,8 +8,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// Pressures says what runs short on this node, as the cluster was told it, and what is free now: one text for each
-// condition that is True.
+// Pressures returns one message for each pressure condition that is True in the Node's status, with the amount that is
+// free now.
 func (m *Manager) Pressures() []string {
 	m.mu.Lock()
 	n := m.node
@@ -19,15 +19,15 @@ func (m *Manager) Pressures() []string {
 	}
 	var out []string
 	for _, p := range pressures {
-		if c := condition(&n.Status, p.of); c != nil && c.Status == v1.ConditionTrue {
-			out = append(out, fmt.Sprintf("%s: %s; now free: %s: new pods wait until there has been enough for %s", p.of, c.Message, cmp.Or(free(m.read(p.of)), "not known"), m.pressureLasts()))
+		if c := condition(&n.Status, p.condType); c != nil && c.Status == v1.ConditionTrue {
+			out = append(out, fmt.Sprintf("%s: %s; now free: %s: new pods wait until the pressure has been gone for %s", p.condType, c.Message, cmp.Or(describeFree(m.readSignals(p.condType)), "not known"), m.transitionPeriod()))
 		}
 	}
 	return out
 }
 
-// free puts readings into words; a file system that several directories are on is named once.
-func free(readings []Reading) string {
+// describeFree formats readings. A file system that holds several directories is listed once.
+func describeFree(readings []Reading) string {
 	var out []string
 	seen := map[string]bool{}
 	for i, r := range readings {
