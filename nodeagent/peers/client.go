@@ -162,7 +162,7 @@ func (c *Client) check(ctx context.Context, cur string) {
 		if other == cur || c.ready(ctx, other) != nil {
 			continue
 		}
-		c.log.Warn("leaving an API peer that cannot serve", "peer", cur, "err", err)
+		c.log.Warn("switching away from an API peer that is not ready", "peer", cur, "err", err)
 		c.set.Leave(cur)
 		c.transport.CloseIdleConnections()
 		return
@@ -194,7 +194,7 @@ func (c *Client) ready(ctx context.Context, peer string) error {
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
 	if resp.StatusCode != http.StatusOK {
-		return errors.New("/readyz says " + resp.Status)
+		return errors.New("/readyz returned " + resp.Status)
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func open(path string, seeds []string) (*Set, error) {
 			return nil, fmt.Errorf("read the list of API peers: %w", err)
 		default:
 			if err := json.Unmarshal(b, &f); err != nil {
-				return nil, fmt.Errorf("read the list of API peers %s: %w: run `noded join TOKEN@HOST` with a fresh line from `controld token --role node`", path, err)
+				return nil, fmt.Errorf("read the list of API peers %s: %w: run `noded join TOKEN@HOST` with a new token from `controld token --role node`", path, err)
 			}
 		}
 	}
@@ -209,7 +209,7 @@ func (s *Set) save() error {
 		return err
 	}
 	if err := pki.WriteFile(s.path, append(b, '\n'), 0o600); err != nil {
-		return fmt.Errorf("keep the list of API peers: %w", err)
+		return fmt.Errorf("save the list of API peers: %w", err)
 	}
 	return nil
 }
