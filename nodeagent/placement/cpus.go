@@ -8,7 +8,7 @@ import (
 	"k8s.io/utils/cpuset"
 )
 
-func ids(cpus []CPU) cpuset.CPUSet {
+func toCPUSet(cpus []CPU) cpuset.CPUSet {
 	out := make([]int, len(cpus))
 	for i, c := range cpus {
 		out[i] = c.ID
@@ -24,29 +24,29 @@ func cpusOf(grants []Grant) cpuset.CPUSet {
 	return cpuset.New(out...)
 }
 
-func among(cpus []CPU, set cpuset.CPUSet) []CPU {
-	in, _ := split(cpus, func(c CPU) bool { return set.Contains(c.ID) })
+func filterCPUs(cpus []CPU, set cpuset.CPUSet) []CPU {
+	in, _ := partition(cpus, func(c CPU) bool { return set.Contains(c.ID) })
 	return in
 }
 
-// openCPUs are those that init containers of the pod have left behind, and those that nobody has.
-func (p *plan) openCPUs() (left, free []CPU) {
-	own := cpusOf(p.own)
-	left = among(p.cpus, own.Difference(cpusOf(p.staying())))
-	free = among(p.cpus, p.Assignable().Difference(own).Difference(cpusOf(slices.Concat(p.Others...))))
+// availableCPUs returns the CPUs that can be reused from the pod's init containers, and the unallocated CPUs.
+func (p *planner) availableCPUs() (reusable, free []CPU) {
+	own := cpusOf(p.granted)
+	reusable = filterCPUs(p.cpus, own.Difference(cpusOf(p.runningGrants())))
+	free = filterCPUs(p.cpus, p.Assignable().Difference(own).Difference(cpusOf(slices.Concat(p.Others...))))
 	if p.FullCores {
 		free = p.wholeCores(free)
 	}
-	return left, free
+	return reusable, free
 }
 
-// wholeCores are those of some CPUs whose siblings are among them too.
+// wholeCores returns the CPUs whose SMT siblings are all in cpus too.
 func (h *Host) wholeCores(cpus []CPU) []CPU {
 	have := map[int]int{}
 	for _, c := range cpus {
 		have[c.Core]++
 	}
-	whole, _ := split(cpus, func(c CPU) bool { return have[c.Core] == h.coreSize[c.Core] })
+	whole, _ := partition(cpus, func(c CPU) bool { return have[c.Core] == h.coreSize[c.Core] })
 	return whole
 }
 
@@ -59,38 +59,40 @@ func countOn(cpus []CPU, set Nodes) (n int) {
 	return n
 }
 
-func (p *plan) needCPUs(n int) []need {
+func (p *planner) cpuConstraints(n int) []constraint {
 	if n == 0 {
 		return nil
 	}
-	left, free := p.openCPUs()
-	return []need{{
-		what:  "cpu",
-		fits:  func(set Nodes) bool { return countOn(left, set) == len(left) && len(left)+countOn(free, set) >= n },
-		least: p.best(func(set Nodes) bool { return countOn(p.cpus, set) >= n }).size(),
+	reusable, free := p.availableCPUs()
+	return []constraint{{
+		resource: "cpu",
+		fits: func(set Nodes) bool {
+			return countOn(reusable, set) == len(reusable) && len(reusable)+countOn(free, set) >= n
+		},
+		minNodes: p.bestNodeSet(func(set Nodes) bool { return countOn(p.cpus, set) >= n }).size(),
 	}}
 }
 
-func (p *plan) takeCPUs(n int, near Nodes) ([]int, error) {
-	left, free := p.openCPUs()
-	switch open := len(left) + len(free); {
+func (p *planner) takeCPUs(n int, affinity Nodes) ([]int, error) {
+	reusable, free := p.availableCPUs()
+	switch available := len(reusable) + len(free); {
 	case p.FullCores && n%p.threads != 0:
-		return nil, refuse(ReasonSMT, "SMT Alignment Error: this node gives whole cores of %d CPUs, and it asks for %d: ask for a multiple of %[1]d", p.threads, n)
-	case p.FullCores && n > open:
-		return nil, refuse(ReasonSMT, "SMT Alignment Error: it asks for %d CPUs, and whole cores that are free have %d", n, open)
-	case n > open:
-		return nil, refuse(ReasonUnexpected, "it asks for %d CPUs of its own, and %d are free", n, open)
+		return nil, admissionErrorf(ReasonSMT, "SMT Alignment Error: this node allocates whole cores of %d CPUs, and the request is %d: request a multiple of %[1]d", p.threads, n)
+	case p.FullCores && n > available:
+		return nil, admissionErrorf(ReasonSMT, "SMT Alignment Error: requested %d CPUs, but only %d are free in whole cores", n, available)
+	case n > available:
+		return nil, admissionErrorf(ReasonUnexpected, "requested %d exclusive CPUs, but only %d are free", n, available)
 	}
-	nearby, far := split(free, func(c CPU) bool { return near.has(c.Node) })
+	nearby, far := partition(free, func(c CPU) bool { return affinity.has(c.Node) })
 	var got []CPU
-	// What was left behind comes first, or the pod would hold more than the scheduler counts.
-	for _, from := range [][]CPU{left, nearby, far} {
-		got = append(got, p.choose(from, min(n-len(got), len(from)))...)
+	// Reuse the init containers' CPUs first, or the pod would hold more than the scheduler counts.
+	for _, from := range [][]CPU{reusable, nearby, far} {
+		got = append(got, p.selectCPUs(from, min(n-len(got), len(from)))...)
 	}
-	return ids(got).List(), nil
+	return toCPUSet(got).List(), nil
 }
 
-func (h *Host) choose(from []CPU, n int) []CPU {
+func (h *Host) selectCPUs(from []CPU, n int) []CPU {
 	if h.SpreadNodes {
 		if got := h.spread(from, n); got != nil {
 			return got
@@ -99,18 +101,18 @@ func (h *Host) choose(from []CPU, n int) []CPU {
 	return h.pack(from, n, h.levels())
 }
 
-// level says which group of a kind a CPU is in.
-type level func(CPU) int
+// topologyLevel maps a CPU to its NUMA node, socket, cache or core.
+type topologyLevel func(CPU) int
 
 func byNode(c CPU) int   { return c.Node }
 func bySocket(c CPU) int { return c.Socket }
 func byCache(c CPU) int  { return c.Cache }
 func byCore(c CPU) int   { return c.Core }
 
-// levels are the kinds of groups that CPUs are kept together in, the widest first.
-func (h *Host) levels() []level {
-	out := []level{byNode, bySocket}
-	if len(groups(h.cpus, byNode)) > len(groups(h.cpus, bySocket)) {
+// levels returns the topology levels for packing CPUs, widest first.
+func (h *Host) levels() []topologyLevel {
+	out := []topologyLevel{byNode, bySocket}
+	if len(groupBy(h.cpus, byNode)) > len(groupBy(h.cpus, bySocket)) {
 		slices.Reverse(out)
 	}
 	if h.AlignCaches {
@@ -119,8 +121,8 @@ func (h *Host) levels() []level {
 	return append(out, byCore)
 }
 
-// groups returns the biggest first, and of equal ones that with the lowest number.
-func groups(cpus []CPU, by level) [][]CPU {
+// groupBy groups CPUs by a topology level, largest group first and then by lowest ID.
+func groupBy(cpus []CPU, by topologyLevel) [][]CPU {
 	m := map[int][]CPU{}
 	for _, c := range cpus {
 		m[by(c)] = append(m[by(c)], c)
@@ -128,25 +130,26 @@ func groups(cpus []CPU, by level) [][]CPU {
 	return slices.SortedFunc(maps.Values(m), func(a, b []CPU) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(by(a[0]), by(b[0]))) })
 }
 
-// pack takes n of some CPUs, which are enough, from as few groups as can be at each level. What fits into one group goes to
-// the fullest, so that empty ones stay for who needs them, unless it gets whole cores only elsewhere.
-func (h *Host) pack(from []CPU, n int, levels []level) []CPU {
+// pack selects n CPUs from as few groups as possible at each level. from must have at least n CPUs. A request that fits
+// in one group goes to the fullest such group, which keeps empty groups for larger requests, unless only another group
+// has enough whole cores.
+func (h *Host) pack(from []CPU, n int, levels []topologyLevel) []CPU {
 	if n == 0 || len(levels) == 0 {
 		return from[:n:n]
 	}
 	var got []CPU
-	all := groups(from, levels[0])
+	all := groupBy(from, levels[0])
 	for ; len(all[0]) < n; all = all[1:] {
 		got = append(got, all[0]...)
 		n -= len(all[0])
 	}
 	lacking := func(g []CPU) int { return max(n-n%h.threads-len(h.wholeCores(g)), 0) }
-	enough, _ := split(all, func(g []CPU) bool { return len(g) >= n })
+	enough, _ := partition(all, func(g []CPU) bool { return len(g) >= n })
 	best := slices.MinFunc(enough, func(a, b []CPU) int { return cmp.Or(cmp.Compare(lacking(a), lacking(b)), cmp.Compare(len(a), len(b))) })
 	return append(got, h.pack(best, n, levels[1:])...)
 }
 
-// spread takes n CPUs in equal parts from as few NUMA nodes as can give them; nil: none can.
+// spread distributes n CPUs evenly across as few NUMA nodes as possible. It returns nil if that is impossible.
 func (h *Host) spread(from []CPU, n int) []CPU {
 	unit := 1
 	if h.FullCores {
@@ -155,7 +158,7 @@ func (h *Host) spread(from []CPU, n int) []CPU {
 	if n%unit != 0 {
 		return nil
 	}
-	nodes, units := groups(from, byNode), n/unit
+	nodes, units := groupBy(from, byNode), n/unit
 	for k := 1; k <= len(nodes); k++ {
 		var got []CPU
 		for i, cpus := range nodes[:k] {

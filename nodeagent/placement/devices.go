@@ -4,20 +4,20 @@ import (
 	"slices"
 )
 
-// Device is one of a device plugin's.
+// Device is a device of a device plugin.
 type Device struct {
 	ID    string `json:"id"`
-	Nodes Nodes  `json:"nodes,omitempty"` // that it is attached to; 0: it is as near to all
+	Nodes Nodes  `json:"nodes,omitempty"` // NUMA affinity; 0 means none
 }
 
-// Stock is the devices of one resource, whoever has them.
+// DeviceInventory lists all devices of one resource, allocated or not.
 type Stock struct {
 	Healthy, Unhealthy []Device
-	// Prefer, which may be nil, says which size of the available ones go together best, with those that must be among them.
+	// Prefer, if set, returns the plugin's preferred size devices from available, including those in must.
 	Prefer func(available, must []string, size int) ([]string, error)
 }
 
-// DeviceIDs are those of some devices.
+// DeviceIDs returns the IDs of the devices.
 func DeviceIDs(devices []Device) []string {
 	var out []string
 	for _, d := range devices {
@@ -36,54 +36,57 @@ func devicesOf(grants []Grant, resource string) map[string]bool {
 	return out
 }
 
-// openDevices are those that init containers of the pod have left behind, and those that nobody has.
-func (p *plan) openDevices(resource string) (left, free []Device) {
-	others, own, staying := devicesOf(slices.Concat(p.Others...), resource), devicesOf(p.own, resource), devicesOf(p.staying(), resource)
-	open, _ := split(p.Stock[resource].Healthy, func(d Device) bool { return !others[d.ID] && !staying[d.ID] })
-	return split(open, func(d Device) bool { return own[d.ID] })
+// availableDevices returns the healthy devices that can be reused from the pod's init containers, and the unallocated
+// ones.
+func (p *planner) availableDevices(resource string) (reusable, free []Device) {
+	others, own, running := devicesOf(slices.Concat(p.Others...), resource), devicesOf(p.granted, resource), devicesOf(p.runningGrants(), resource)
+	unused, _ := partition(p.Stock[resource].Healthy, func(d Device) bool { return !others[d.ID] && !running[d.ID] })
+	return partition(unused, func(d Device) bool { return own[d.ID] })
 }
 
-// at returns those of some devices that are near to a set of nodes, and the rest.
-func (h *Host) at(devices []Device, set Nodes) (nearby, far []Device) {
-	return split(devices, func(d Device) bool { return set == 0 || d.Nodes&h.nodes == 0 || d.Nodes&set != 0 })
+// splitByAffinity separates the devices that are local to a set of NUMA nodes from the rest.
+func (h *Host) splitByAffinity(devices []Device, set Nodes) (nearby, far []Device) {
+	return partition(devices, func(d Device) bool { return set == 0 || d.Nodes&h.nodes == 0 || d.Nodes&set != 0 })
 }
 
-func (p *plan) needDevices(resource string, n int) []need {
+func (p *planner) deviceConstraints(resource string, n int) []constraint {
 	all := slices.Concat(p.Stock[resource].Healthy, p.Stock[resource].Unhealthy)
 	if !slices.ContainsFunc(all, func(d Device) bool { return d.Nodes&p.nodes != 0 }) {
 		return nil
 	}
 	count := func(devices []Device, set Nodes) int {
-		nearby, _ := p.at(devices, set)
+		nearby, _ := p.splitByAffinity(devices, set)
 		return len(nearby)
 	}
-	left, free := p.openDevices(resource)
-	return []need{{
-		what:  resource,
-		fits:  func(set Nodes) bool { return count(left, set) == len(left) && len(left)+count(free, set) >= n },
-		least: p.best(func(set Nodes) bool { return count(all, set) >= n }).size(),
+	reusable, free := p.availableDevices(resource)
+	return []constraint{{
+		resource: resource,
+		fits: func(set Nodes) bool {
+			return count(reusable, set) == len(reusable) && len(reusable)+count(free, set) >= n
+		},
+		minNodes: p.bestNodeSet(func(set Nodes) bool { return count(all, set) >= n }).size(),
 	}}
 }
 
-func (p *plan) takeDevices(resource string, n int, near Nodes) ([]Device, error) {
-	got, free := p.openDevices(resource)
+func (p *planner) takeDevices(resource string, n int, affinity Nodes) ([]Device, error) {
+	got, free := p.availableDevices(resource)
 	if len(got) >= n {
 		return got[:n], nil
 	}
-	if open := len(got) + len(free); open < n {
-		return nil, refuse(ReasonUnexpected, "it asks for %d of %s, and %d are free and healthy", n, resource, open)
+	if unused := len(got) + len(free); unused < n {
+		return nil, admissionErrorf(ReasonUnexpected, "requested %d of %s, but only %d are free and healthy", n, resource, unused)
 	}
-	from, far := p.at(free, near)
+	from, far := p.splitByAffinity(free, affinity)
 	if len(got)+len(from) < n {
 		got, from = append(got, from...), far
 	}
 	if prefer := p.Stock[resource].Prefer; prefer != nil {
-		wish, err := prefer(DeviceIDs(slices.Concat(got, from)), DeviceIDs(got), n)
+		preferredIDs, err := prefer(DeviceIDs(slices.Concat(got, from)), DeviceIDs(got), n)
 		if err != nil {
 			return nil, err
 		}
-		wished, rest := split(from, func(d Device) bool { return slices.Contains(wish, d.ID) })
-		from = append(wished, rest...)
+		preferred, rest := partition(from, func(d Device) bool { return slices.Contains(preferredIDs, d.ID) })
+		from = append(preferred, rest...)
 	}
 	return append(got, from[:n-len(got)]...), nil
 }

@@ -1,9 +1,8 @@
-// Package placement decides which CPUs, which NUMA nodes' memory and which devices the
-// containers of a pod get for themselves: what kubelet's CPU, memory and topology
-// managers do.
+// Package placement computes NUMA-aware allocations of exclusive CPUs, memory and devices, like the policies of
+// kubelet's CPU, memory and topology managers.
 //
-// A Host is a Topology under a Policy, and never changes. Its Plan is a function of what
-// a pod wants and what other pods have; nothing here remembers anything.
+// The package keeps no state. A Host is an immutable combination of a Topology and a Policy, and Host.Plan depends only
+// on a pod's requests and the other pods' allocations.
 package placement
 
 import (
@@ -17,75 +16,75 @@ import (
 	"k8s.io/utils/cpuset"
 )
 
-// Alignment is how close to each other a container's CPUs, memory and devices must be.
+// Alignment is the topology manager policy: how strictly a container's CPUs, memory and devices must share NUMA nodes.
 type Alignment int
 
 // kubelet's topology policies.
 const (
 	None       Alignment = iota
-	BestEffort           // on as few NUMA nodes as are to be had
-	Restricted           // on as few as an empty host would need, or refused
-	SingleNode           // on one, or refused
+	BestEffort           // use as few NUMA nodes as currently possible
+	Restricted           // use as few as an empty host would need, or reject the pod
+	SingleNode           // use one NUMA node, or reject the pod
 )
 
-// Policy is what an operator decides. The zero value places devices alone.
+// Policy holds the CPU, memory and topology manager settings. The zero value allocates only devices.
 type Policy struct {
 	StaticCPUs    bool
-	ReservedCPUs  cpuset.CPUSet // never a container's own
-	ReservedCount int           // so many of them, where they are not named
+	ReservedCPUs  cpuset.CPUSet // never allocated exclusively
+	ReservedCount int           // number of CPUs to reserve if ReservedCPUs is empty
 	FullCores     bool          // no core is divided among containers
-	StrictReserve bool          // the shared pool is without the reserved CPUs
+	StrictReserve bool          // exclude the reserved CPUs from the shared pool
 	SpreadNodes   bool          // CPUs that need several NUMA nodes are spread evenly
-	AlignCaches   bool          // CPUs share as few last-level caches as can be
+	AlignCaches   bool          // use as few last-level caches as possible
 
 	StaticMemory   bool
 	ReservedMemory map[int]Memory // by NUMA node
-	ReservedBytes  int64          // where that is empty: taken from all nodes alike
+	ReservedBytes  int64          // split evenly across NUMA nodes if ReservedMemory is empty
 
 	Alignment Alignment
 	PodScope  bool // a pod's containers are aligned together
-	Closest   bool // of equally many NUMA nodes, those nearest to each other
-	MaxNodes  int  // a host with more is refused; 0: DefaultMaxNodes
+	Closest   bool // among sets of equal size, prefer the closest NUMA nodes
+	MaxNodes  int  // maximum number of NUMA nodes on the host; 0 means DefaultMaxNodes
 }
 
-// Pins says whether containers are kept to CPUs or memory at all.
+// Pins reports whether the policy pins containers to CPUs or memory.
 func (p Policy) Pins() bool { return p.StaticCPUs || p.StaticMemory }
 
-// Used says whether anything needs the topology.
+// Used reports whether the policy needs the host's topology.
 func (p Policy) Used() bool {
 	return p.Pins() || p.Alignment != None || !p.ReservedCPUs.IsEmpty() || len(p.ReservedMemory) > 0
 }
 
 const (
-	// DefaultMaxNodes is kubelet's.
+	// DefaultMaxNodes is kubelet's default for max-allowable-numa-nodes.
 	DefaultMaxNodes = 8
-	// mostNodes keeps the sets of NUMA nodes, all of which may be tried, at 65535.
-	mostNodes = 16
+	// maxSupportedNodes limits the exhaustive search to 65535 sets of NUMA nodes.
+	maxSupportedNodes = 16
 )
 
-// Host is a Topology under a Policy.
+// Host is a Topology with a Policy applied. It is immutable.
 type Host struct {
 	Policy
 	cpus     []CPU
 	all      cpuset.CPUSet
 	reserved cpuset.CPUSet
 	coreSize map[int]int // threads, by core
-	threads  int         // of the biggest core
+	threads  int         // threads of the largest core
 
 	nodes      Nodes
 	withMemory Nodes
-	memory     map[int]Memory // for pods, by node
-	choices    []Nodes        // every set of nodes, the better ones first
+	memory     map[int]Memory // allocatable memory by NUMA node
+	nodeSets   []Nodes        // all sets of NUMA nodes, in order of preference
 }
 
-// New refuses a policy that does not fit the host, in the words of noded.yaml.
+// New returns a Host. If the policy does not fit the topology, the error names the key in noded.yaml.
 func New(t Topology, p Policy) (*Host, error) {
 	h := &Host{Policy: p, cpus: t.CPUs, coreSize: map[int]int{}, threads: 1, memory: map[int]Memory{}}
 	for _, c := range t.CPUs {
 		h.coreSize[c.Core]++
 		h.threads = max(h.threads, h.coreSize[c.Core])
 	}
-	h.all = ids(t.CPUs)
+	h.all = toCPUSet(t.CPUs)
 	for _, n := range t.Nodes {
 		h.nodes |= NodesOf(n.ID)
 		if len(n.Memory) > 0 {
@@ -93,7 +92,7 @@ func New(t Topology, p Policy) (*Host, error) {
 			h.memory[n.ID] = maps.Clone(n.Memory)
 		}
 	}
-	if err := errors.Join(h.reserveCPUs(), h.reserveMemory(), h.listChoices(t.Nodes)); err != nil {
+	if err := errors.Join(h.reserveCPUs(), h.reserveMemory(), h.enumerateNodeSets(t.Nodes)); err != nil {
 		return nil, err
 	}
 	return h, nil
@@ -103,23 +102,23 @@ func (h *Host) reserveCPUs() error {
 	h.reserved = h.ReservedCPUs
 	switch {
 	case !h.reserved.IsSubsetOf(h.all):
-		return fmt.Errorf("reservedSystemCPUs: this host has no CPU %s: name some of %s", h.reserved.Difference(h.all), h.all)
+		return fmt.Errorf("reservedSystemCPUs: this host has no CPU %s: choose from %s", h.reserved.Difference(h.all), h.all)
 	case !h.StaticCPUs || !h.reserved.IsEmpty():
 	case h.ReservedCount > len(h.cpus):
 		return fmt.Errorf("systemReserved: cpu: %d is more than the %d that this host has", h.ReservedCount, len(h.cpus))
 	default:
-		h.reserved = ids(h.pack(h.cpus, h.ReservedCount, h.levels()))
+		h.reserved = toCPUSet(h.pack(h.cpus, h.ReservedCount, h.levels()))
 	}
 	return nil
 }
 
 func (h *Host) reserveMemory() error {
 	if h.StaticMemory && h.withMemory == 0 {
-		return errors.New("memoryManagerPolicy: this kernel tells of no NUMA node with memory: set it to None")
+		return errors.New("memoryManagerPolicy: this kernel reports no NUMA node with memory: set it to None")
 	}
 	for _, id := range slices.Sorted(maps.Keys(h.ReservedMemory)) {
 		if !h.withMemory.has(id) {
-			return fmt.Errorf("reservedMemory: this host has no memory on NUMA node %d: name some of %s", id, h.withMemory)
+			return fmt.Errorf("reservedMemory: this host has no memory on NUMA node %d: choose from %s", id, h.withMemory)
 		}
 		for name, bytes := range h.ReservedMemory[id] {
 			if bytes > h.memory[id][name] {
@@ -136,41 +135,41 @@ func (h *Host) reserveMemory() error {
 	return nil
 }
 
-func (h *Host) listChoices(nodes []Node) error {
-	switch most := cmp.Or(h.MaxNodes, DefaultMaxNodes); {
+func (h *Host) enumerateNodeSets(nodes []Node) error {
+	switch limit := cmp.Or(h.MaxNodes, DefaultMaxNodes); {
 	case h.Alignment == None && !h.StaticMemory:
 		return nil
-	case len(nodes) > mostNodes:
-		return fmt.Errorf("topologyManagerPolicy, memoryManagerPolicy: this host has %d NUMA nodes with CPUs or memory, and noded places on %d at most: switch both off", len(nodes), mostNodes)
-	case h.Alignment != None && len(nodes) > most:
-		return fmt.Errorf("topologyManagerPolicy: this host has %d NUMA nodes, more than %d: raise max-allowable-numa-nodes in topologyManagerPolicyOptions", len(nodes), most)
+	case len(nodes) > maxSupportedNodes:
+		return fmt.Errorf("topologyManagerPolicy, memoryManagerPolicy: this host has %d NUMA nodes with CPUs or memory, and noded supports at most %d: disable both policies", len(nodes), maxSupportedNodes)
+	case h.Alignment != None && len(nodes) > limit:
+		return fmt.Errorf("topologyManagerPolicy: this host has %d NUMA nodes, more than %d: raise max-allowable-numa-nodes in topologyManagerPolicyOptions", len(nodes), limit)
 	}
-	apart := map[Nodes]int{}
+	distance := map[Nodes]int{}
 	for set := h.nodes; set != 0; set = (set - 1) & h.nodes {
-		h.choices = append(h.choices, set)
+		h.nodeSets = append(h.nodeSets, set)
 		for _, n := range nodes {
 			if h.Closest && set.has(n.ID) {
 				for _, other := range set.IDs() {
-					apart[set] += n.Distance[other]
+					distance[set] += n.Distance[other]
 				}
 			}
 		}
 	}
-	slices.SortFunc(h.choices, func(a, b Nodes) int {
-		return cmp.Or(cmp.Compare(a.size(), b.size()), cmp.Compare(apart[a], apart[b]), cmp.Compare(a, b))
+	slices.SortFunc(h.nodeSets, func(a, b Nodes) int {
+		return cmp.Or(cmp.Compare(a.size(), b.size()), cmp.Compare(distance[a], distance[b]), cmp.Compare(a, b))
 	})
 	return nil
 }
 
-// best is the best set of nodes that will do; 0: none does.
-func (h *Host) best(does func(Nodes) bool) Nodes {
-	if i := slices.IndexFunc(h.choices, does); i >= 0 {
-		return h.choices[i]
+// bestNodeSet returns the most preferred set of NUMA nodes that fits, or 0.
+func (h *Host) bestNodeSet(fits func(Nodes) bool) Nodes {
+	if i := slices.IndexFunc(h.nodeSets, fits); i >= 0 {
+		return h.nodeSets[i]
 	}
 	return 0
 }
 
-// Assignable are the CPUs that can be a container's own.
+// Assignable returns the CPUs that can be allocated exclusively.
 func (h *Host) Assignable() cpuset.CPUSet {
 	if !h.StaticCPUs {
 		return cpuset.New()
@@ -178,19 +177,19 @@ func (h *Host) Assignable() cpuset.CPUSet {
 	return h.all.Difference(h.reserved)
 }
 
-// Shared are the CPUs of containers that have none of their own, beside those grants.
+// Shared returns the shared CPU pool that remains after the given allocations.
 func (h *Host) Shared(grants []Grant) cpuset.CPUSet {
 	pool := h.all.Difference(cpusOf(grants))
-	if rest := pool.Difference(h.reserved); h.StrictReserve && !rest.IsEmpty() { // they have to run somewhere
+	if rest := pool.Difference(h.reserved); h.StrictReserve && !rest.IsEmpty() { // the shared pool must never be empty
 		return rest
 	}
 	return pool
 }
 
-// MemoryNodes are the NUMA nodes that have memory.
+// MemoryNodes returns the NUMA nodes that have memory.
 func (h *Host) MemoryNodes() Nodes { return h.withMemory }
 
-// MemoryOn is what all pods together can be granted on some nodes.
+// MemoryOn returns the total allocatable memory of the NUMA nodes.
 func (h *Host) MemoryOn(nodes Nodes) Memory {
 	out := Memory{}
 	for _, id := range nodes.IDs() {
@@ -199,8 +198,8 @@ func (h *Host) MemoryOn(nodes Nodes) Memory {
 	return out
 }
 
-// Keep returns a pod's grants without the CPUs, and without the memory, if this policy on
-// this host could not have granted them. It says whether all was kept.
+// Revalidate returns a pod's allocations without the CPUs or the memory that this host and policy could not have
+// granted. It reports whether everything was kept.
 func (h *Host) Keep(pod []Grant) ([]Grant, bool) {
 	cpus := cpusOf(pod).IsSubsetOf(h.Assignable())
 	memory := !slices.ContainsFunc(pod, func(g Grant) bool { return g.Nodes != 0 && (!h.StaticMemory || g.Nodes&^h.withMemory != 0) })

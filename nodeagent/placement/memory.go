@@ -6,8 +6,8 @@ func (m Memory) add(more Memory) {
 	}
 }
 
-// holds says whether m has room for want beside used.
-func (m Memory) holds(want, used Memory) bool {
+// hasRoom reports whether m can hold want in addition to used.
+func (m Memory) hasRoom(want, used Memory) bool {
 	for name, bytes := range want {
 		if used[name]+bytes > m[name] {
 			return false
@@ -16,57 +16,58 @@ func (m Memory) holds(want, used Memory) bool {
 	return true
 }
 
-// memoryFits returns what says whether memory can be granted on a set of nodes. The kernel takes a container's memory from
-// any of its nodes, so a promise holds only while the sets that are in use are the same or have no node in common.
-func (p *plan) memoryFits(want Memory) func(Nodes) bool {
+// memoryFits returns a function that reports whether want can be allocated on a set of NUMA nodes. The kernel takes a
+// container's memory from any node in its set, so the guarantee holds only if the sets in use are identical or
+// disjoint.
+func (p *planner) memoryFits(want Memory) func(Nodes) bool {
 	used := map[Nodes]Memory{}
-	count := func(pod []Grant, with func(Grant) bool) {
+	count := func(pod []Grant, include func(Grant) bool) {
 		on := map[Nodes][]Want{}
 		for _, g := range pod {
 			if used[g.Nodes] == nil {
 				used[g.Nodes] = Memory{}
 			}
-			if with(g) {
+			if include(g) {
 				on[g.Nodes] = append(on[g.Nodes], Want{Ends: g.Ends, Memory: g.Memory})
 			}
 		}
 		for set, wants := range on {
-			used[set].add(peak(wants).Memory)
+			used[set].add(peakRequest(wants).Memory)
 		}
 	}
 	for _, pod := range p.Others {
 		count(pod, func(Grant) bool { return true })
 	}
-	count(p.own, func(g Grant) bool { return !g.Ends })
+	count(p.granted, func(g Grant) bool { return !g.Ends })
 	return func(set Nodes) bool {
 		for other := range used {
 			if other != set && other&set != 0 {
 				return false
 			}
 		}
-		return set&^p.withMemory == 0 && p.MemoryOn(set).holds(want, used[set])
+		return set&^p.withMemory == 0 && p.MemoryOn(set).hasRoom(want, used[set])
 	}
 }
 
-func (p *plan) needMemory(want Memory) []need {
+func (p *planner) memoryConstraints(want Memory) []constraint {
 	if len(want) == 0 {
 		return nil
 	}
 	fits := p.memoryFits(want)
-	if p.best(fits) == 0 {
-		return nil // no matter of alignment: takeMemory says so
+	if p.bestNodeSet(fits) == 0 {
+		return nil // not an alignment problem; takeMemory reports the error
 	}
-	return []need{{what: "memory", fits: fits, least: p.best(func(set Nodes) bool { return p.MemoryOn(set).holds(want, nil) }).size()}}
+	return []constraint{{resource: "memory", fits: fits, minNodes: p.bestNodeSet(func(set Nodes) bool { return p.MemoryOn(set).hasRoom(want, nil) }).size()}}
 }
 
-func (p *plan) takeMemory(want Memory, near Nodes) (Nodes, error) {
+func (p *planner) takeMemory(want Memory, affinity Nodes) (Nodes, error) {
 	fits := p.memoryFits(want)
-	set := p.best(func(set Nodes) bool { return near&^set == 0 && fits(set) })
+	set := p.bestNodeSet(func(set Nodes) bool { return affinity&^set == 0 && fits(set) })
 	if set == 0 && p.Alignment <= BestEffort {
-		set = p.best(fits)
+		set = p.bestNodeSet(fits)
 	}
 	if set == 0 {
-		return 0, refuse(ReasonUnexpected, "no NUMA node, and no group of them, has these bytes free: %v", want)
+		return 0, admissionErrorf(ReasonUnexpected, "no NUMA node or group of nodes has enough free memory for %v", want)
 	}
 	return set, nil
 }

@@ -6,29 +6,29 @@ import (
 	"slices"
 )
 
-// Want is what one container is to have for itself.
+// ContainerRequest is the exclusive resources that one container requests.
 type Want struct {
 	Container string
-	Ends      bool // before the next one starts, which may have the same: an init container, but no sidecar
+	Ends      bool // true for a non-sidecar init container, whose resources later containers can reuse
 	CPUs      int
 	Memory    Memory
 	Devices   map[string]int // by resource
 }
 
-// Grant is what one container has for itself. It is kept on disk in this form.
+// Grant is the exclusive resources allocated to one container. It is also the on-disk format.
 type Grant struct {
 	Container string              `json:"container"`
 	Ends      bool                `json:"ends,omitempty"`
 	CPUs      []int               `json:"cpus,omitempty"`
-	Nodes     Nodes               `json:"nodes,omitempty"` // that Memory is on
+	Nodes     Nodes               `json:"nodes,omitempty"` // the NUMA nodes that provide Memory
 	Memory    Memory              `json:"memory,omitempty"`
 	Devices   map[string][]Device `json:"devices,omitempty"` // by resource
 }
 
-// Request is all that a plan looks at.
+// Request is the input of Plan.
 type Request struct {
 	Wants  []Want           // in the order in which the containers start
-	Others [][]Grant        // of each other pod, in that order
+	Others [][]Grant        // the allocations of every other pod, each in start order
 	Stock  map[string]Stock // by resource
 }
 
@@ -39,7 +39,7 @@ const (
 	ReasonUnexpected = "UnexpectedAdmissionError"
 )
 
-// Refusal is why a pod has no place.
+// AdmissionError explains why a pod's resources cannot be allocated.
 type Refusal struct {
 	Reason string
 	Err    error
@@ -48,133 +48,135 @@ type Refusal struct {
 func (r *Refusal) Error() string { return r.Err.Error() }
 func (r *Refusal) Unwrap() error { return r.Err }
 
-func refuse(reason, format string, args ...any) error {
+func admissionErrorf(reason, format string, args ...any) error {
 	return &Refusal{reason, fmt.Errorf(format, args...)}
 }
 
-// Plan returns a Grant for each Want. Its error is a *Refusal, or that of a Stock's Prefer.
+// Plan returns a Grant for each ContainerRequest. The error is an *AdmissionError or comes from DeviceInventory.Prefer.
 func (h *Host) Plan(r Request) ([]Grant, error) {
-	p := &plan{Host: h, Request: r}
-	var near Nodes
+	p := &planner{Host: h, Request: r}
+	var affinity Nodes
 	var err error
 	if h.PodScope {
-		if near, err = p.align(peak(r.Wants), "the pod"); err != nil {
+		if affinity, err = p.align(peakRequest(r.Wants), "the pod"); err != nil {
 			return nil, err
 		}
 	}
 	for _, w := range r.Wants {
 		if !h.PodScope {
-			if near, err = p.align(w, "container "+w.Container); err != nil {
+			if affinity, err = p.align(w, "container "+w.Container); err != nil {
 				return nil, err
 			}
 		}
-		g, err := p.grant(w, near)
+		g, err := p.grant(w, affinity)
 		if err != nil {
 			return nil, fmt.Errorf("container %s: %w", w.Container, err)
 		}
-		p.own = append(p.own, g)
+		p.granted = append(p.granted, g)
 	}
-	return p.own, nil
+	return p.granted, nil
 }
 
-// plan is a Plan under way.
-type plan struct {
+// planner holds the state of one Plan call.
+type planner struct {
 	*Host
 	Request
-	own []Grant // of the containers before the one that is looked at
+	granted []Grant // allocations of the pod's earlier containers
 }
 
-func (p *plan) grant(w Want, near Nodes) (g Grant, err error) {
+func (p *planner) grant(w Want, affinity Nodes) (g Grant, err error) {
 	g = Grant{Container: w.Container, Ends: w.Ends}
 	for _, name := range slices.Sorted(maps.Keys(w.Devices)) {
 		if g.Devices == nil {
 			g.Devices = map[string][]Device{}
 		}
-		if g.Devices[name], err = p.takeDevices(name, w.Devices[name], near); err != nil {
+		if g.Devices[name], err = p.takeDevices(name, w.Devices[name], affinity); err != nil {
 			return g, err
 		}
 	}
 	if w.CPUs > 0 {
-		if g.CPUs, err = p.takeCPUs(w.CPUs, near); err != nil {
+		if g.CPUs, err = p.takeCPUs(w.CPUs, affinity); err != nil {
 			return g, err
 		}
 	}
 	if len(w.Memory) > 0 {
 		g.Memory = w.Memory
-		g.Nodes, err = p.takeMemory(w.Memory, near)
+		g.Nodes, err = p.takeMemory(w.Memory, affinity)
 	}
 	return g, err
 }
 
-// need is what one resource asks of the NUMA nodes that a container is placed on.
-type need struct {
-	what  string
-	fits  func(Nodes) bool // now
-	least int              // so many would do on an empty host
+// constraint is one resource's requirement on a container's NUMA nodes.
+type constraint struct {
+	resource string
+	fits     func(Nodes) bool // given the current allocations
+	minNodes int              // number of NUMA nodes needed on an empty host
 }
 
-// align returns the NUMA nodes to take from; 0: any. As with kubelet, nodes are as few as can be only if they are so for
-// each resource by itself.
-func (p *plan) align(w Want, who string) (Nodes, error) {
+// align returns the NUMA nodes to allocate from, or 0 for any. As in kubelet, a set counts as minimal only if it is
+// minimal for each resource individually.
+func (p *planner) align(w Want, subject string) (Nodes, error) {
 	if p.Alignment == None {
 		return 0, nil
 	}
-	needs := slices.Concat(p.needCPUs(w.CPUs), p.needMemory(w.Memory))
+	constraints := slices.Concat(p.cpuConstraints(w.CPUs), p.memoryConstraints(w.Memory))
 	for _, name := range slices.Sorted(maps.Keys(w.Devices)) {
-		needs = append(needs, p.needDevices(name, w.Devices[name])...)
+		constraints = append(constraints, p.deviceConstraints(name, w.Devices[name])...)
 	}
-	if len(needs) == 0 {
+	if len(constraints) == 0 {
 		return 0, nil
 	}
-	fits := func(set Nodes) bool { return !slices.ContainsFunc(needs, func(n need) bool { return !n.fits(set) }) }
-	fewest := p.best(func(set Nodes) bool {
-		return (p.Alignment != SingleNode || set.size() == 1) && !slices.ContainsFunc(needs, func(n need) bool { return n.least != set.size() }) && fits(set)
+	fits := func(set Nodes) bool {
+		return !slices.ContainsFunc(constraints, func(n constraint) bool { return !n.fits(set) })
+	}
+	fewest := p.bestNodeSet(func(set Nodes) bool {
+		return (p.Alignment != SingleNode || set.size() == 1) && !slices.ContainsFunc(constraints, func(n constraint) bool { return n.minNodes != set.size() }) && fits(set)
 	})
 	switch {
 	case fewest != 0:
 		return fewest, nil
 	case p.Alignment == BestEffort:
-		return p.best(fits), nil
+		return p.bestNodeSet(fits), nil
 	}
 	var what []string
-	for _, n := range needs {
-		what = append(what, n.what)
+	for _, n := range constraints {
+		what = append(what, n.resource)
 	}
-	return 0, refuse(ReasonTopology, "Resources cannot be allocated with Topology locality: what %s asks for of %v is not free on NUMA nodes that topologyManagerPolicy allows together", who, what)
+	return 0, admissionErrorf(ReasonTopology, "Resources cannot be allocated with Topology locality: the request of %s for %v does not fit on any set of NUMA nodes that topologyManagerPolicy allows", subject, what)
 }
 
-// peak is the most that containers have at a time, of each resource.
-func peak(wants []Want) Want {
-	most, staying := Want{Memory: Memory{}, Devices: map[string]int{}}, Want{Memory: Memory{}, Devices: map[string]int{}}
+// peakRequest returns the maximum of each resource that the containers need at the same time.
+func peakRequest(wants []Want) Want {
+	maximum, running := Want{Memory: Memory{}, Devices: map[string]int{}}, Want{Memory: Memory{}, Devices: map[string]int{}}
 	for _, w := range wants {
-		most.CPUs = max(most.CPUs, staying.CPUs+w.CPUs)
+		maximum.CPUs = max(maximum.CPUs, running.CPUs+w.CPUs)
 		for name, n := range w.Memory {
-			most.Memory[name] = max(most.Memory[name], staying.Memory[name]+n)
+			maximum.Memory[name] = max(maximum.Memory[name], running.Memory[name]+n)
 		}
 		for name, n := range w.Devices {
-			most.Devices[name] = max(most.Devices[name], staying.Devices[name]+n)
+			maximum.Devices[name] = max(maximum.Devices[name], running.Devices[name]+n)
 		}
 		if w.Ends {
 			continue
 		}
-		staying.CPUs += w.CPUs
-		staying.Memory.add(w.Memory)
+		running.CPUs += w.CPUs
+		running.Memory.add(w.Memory)
 		for name, n := range w.Devices {
-			staying.Devices[name] += n
+			running.Devices[name] += n
 		}
 	}
-	return most
+	return maximum
 }
 
-// staying are the grants of the pod's containers that run beside the one that is looked at.
-func (p *plan) staying() []Grant {
-	return slices.DeleteFunc(slices.Clone(p.own), func(g Grant) bool { return g.Ends })
+// runningGrants returns the allocations of the earlier containers that keep running alongside the current one.
+func (p *planner) runningGrants() []Grant {
+	return slices.DeleteFunc(slices.Clone(p.granted), func(g Grant) bool { return g.Ends })
 }
 
-// split returns those of some things that are in, and the rest.
-func split[T any](all []T, in func(T) bool) (yes, no []T) {
+// partition separates the elements that match from the rest.
+func partition[T any](all []T, matches func(T) bool) (yes, no []T) {
 	for _, x := range all {
-		if in(x) {
+		if matches(x) {
 			yes = append(yes, x)
 		} else {
 			no = append(no, x)

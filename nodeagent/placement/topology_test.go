@@ -10,8 +10,8 @@ import (
 	"testing/fstest"
 )
 
-// sysfs has two sockets with a core of two threads each, CPU 3 switched off, and a NUMA node that has nothing.
-func sysfs() fstest.MapFS {
+// fakeSysfs has two sockets with one two-thread core each. CPU 3 is offline, and one NUMA node is empty.
+func fakeSysfs() fstest.MapFS {
 	files := fstest.MapFS{}
 	put := func(text, name string, args ...any) {
 		files["devices/system/"+fmt.Sprintf(name, args...)] = &fstest.MapFile{Data: []byte(text + "\n")}
@@ -34,8 +34,8 @@ func sysfs() fstest.MapFS {
 	return files
 }
 
-func TestTheTopologyIsRead(t *testing.T) {
-	got, err := Read(sysfs())
+func TestRead_FakeSysfs(t *testing.T) {
+	got, err := Read(fakeSysfs())
 	want := Topology{
 		CPUs: []CPU{{ID: 0}, {ID: 1, Core: 1, Socket: 1, Cache: 1, Node: 2}, {ID: 2, Cache: 2}},
 		Nodes: []Node{
@@ -47,14 +47,14 @@ func TestTheTopologyIsRead(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 
-	broken := sysfs()
+	broken := fakeSysfs()
 	delete(broken, "devices/system/cpu/cpu1/topology/thread_siblings_list")
 	if _, err := Read(broken); err == nil || !strings.Contains(err.Error(), "cpu1/topology") {
 		t.Errorf("without a file: %v", err)
 	}
 }
 
-func TestThisHostIsRead(t *testing.T) {
+func TestRead_HostSysfs(t *testing.T) {
 	if got, err := Read(os.DirFS("/sys")); err != nil || len(got.CPUs) < runtime.NumCPU() || len(got.Nodes) == 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
