@@ -20,16 +20,16 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 )
 
-func TestWhatContainersHaveIsTold(t *testing.T) {
+func TestServe_ReportsContainerResources(t *testing.T) {
 	always := v1.ContainerRestartPolicyAlways
 	pod := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "p", UID: "u"}, Spec: v1.PodSpec{
 		InitContainers: []v1.Container{{Name: "init"}, {Name: "side", RestartPolicy: &always}}, Containers: []v1.Container{{Name: "main"}}}}
 	grants := map[string]placement.Grant{"u main": {CPUs: []int{2, 3}, Nodes: placement.NodesOf(1), Memory: placement.Memory{"memory": 7},
 		Devices: map[string][]placement.Device{"a/b": {{ID: "x", Nodes: placement.NodesOf(1)}, {ID: "y"}}}}}
-	const has = `cpu_ids: [2, 3] memory {memory_type: "memory" size: 7 topology {nodes {ID: 1}}}
+	const wantResources = `cpu_ids: [2, 3] memory {memory_type: "memory" size: 7 topology {nodes {ID: 1}}}
 		devices {resource_name: "a/b" device_ids: "x" topology {nodes {ID: 1}}} devices {resource_name: "a/b" device_ids: "y"}`
-	const told = `pod_resources {name: "p" namespace: "ns" containers {name: "side" dynamic_resources {claim_name: "side"}}
-		containers {name: "main" dynamic_resources {claim_name: "main"} ` + has + `}}`
+	const wantPod = `pod_resources {name: "p" namespace: "ns" containers {name: "side" dynamic_resources {claim_name: "side"}}
+		containers {name: "main" dynamic_resources {claim_name: "main"} ` + wantResources + `}}`
 
 	cfg := Config{Socket: plugintest.Dir(t) + "/new/kubelet.sock", Pods: func() []*v1.Pod { return []*v1.Pod{pod} },
 		Granted:     func(uid types.UID, c string) placement.Grant { return grants[string(uid)+" "+c] },
@@ -48,7 +48,7 @@ func TestWhatContainersHaveIsTold(t *testing.T) {
 	}
 	defer conn.Close()
 	c := podresourcesv1.NewPodResourcesListerClient(conn)
-	is := func(text string) func(proto.Message, error) {
+	expect := func(text string) func(proto.Message, error) {
 		return func(got proto.Message, err error) {
 			t.Helper()
 			want := got.ProtoReflect().New().Interface()
@@ -60,9 +60,9 @@ func TestWhatContainersHaveIsTold(t *testing.T) {
 			}
 		}
 	}
-	is(told)(c.List(ctx, &podresourcesv1.ListPodResourcesRequest{}))
-	is(told)(c.Get(ctx, &podresourcesv1.GetPodResourcesRequest{PodNamespace: "ns", PodName: "p"}))
-	is(has)(c.GetAllocatableResources(ctx, &podresourcesv1.AllocatableResourcesRequest{}))
+	expect(wantPod)(c.List(ctx, &podresourcesv1.ListPodResourcesRequest{}))
+	expect(wantPod)(c.Get(ctx, &podresourcesv1.GetPodResourcesRequest{PodNamespace: "ns", PodName: "p"}))
+	expect(wantResources)(c.GetAllocatableResources(ctx, &podresourcesv1.AllocatableResourcesRequest{}))
 	if _, err := c.Get(ctx, &podresourcesv1.GetPodResourcesRequest{PodNamespace: "other", PodName: "p"}); err == nil || !strings.HasSuffix(err.Error(), "pod p in namespace other not found") {
 		t.Errorf("a pod that is not there: %v", err)
 	}
