@@ -1,5 +1,5 @@
-// Package providers asks credential providers for the logins of registries: programs of the host, by kubelet's protocol
-// (credentialprovider.kubelet.k8s.io) and its file CredentialProviderConfig.
+// Package providers runs kubelet image credential provider plugins, which are executables that return registry
+// credentials. It implements credentialprovider.kubelet.k8s.io and reads CredentialProviderConfig files.
 package providers
 
 import (
@@ -15,10 +15,11 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// versions of the protocol. Their messages are the same, but that only the first knows tokens.
-var versions = []string{"credentialprovider.kubelet.k8s.io/v1", "credentialprovider.kubelet.k8s.io/v1beta1", "credentialprovider.kubelet.k8s.io/v1alpha1"}
+// apiVersions are the supported protocol versions. They differ only in that the first supports ServiceAccount tokens.
+var apiVersions = []string{"credentialprovider.kubelet.k8s.io/v1", "credentialprovider.kubelet.k8s.io/v1beta1", "credentialprovider.kubelet.k8s.io/v1alpha1"}
 
-// Load reads a file of providers, or a directory of such files, whose programs are in bin. Without a path there are none.
+// Load reads a CredentialProviderConfig file, or a directory of them. bin is the directory of the executables. An empty
+// path returns no providers.
 func Load(path, bin string) ([]*Provider, error) {
 	if path == "" {
 		return nil, nil
@@ -46,8 +47,8 @@ func Load(path, bin string) ([]*Provider, error) {
 			return nil, fmt.Errorf("%s: its kind is %q, not CredentialProviderConfig", file, c.Kind)
 		}
 		for _, spec := range c.Providers {
-			p := &Provider{spec: spec, program: filepath.Join(bin, spec.Name), answers: map[question]answer{}}
-			err := p.check()
+			p := &Provider{spec: spec, program: filepath.Join(bin, spec.Name), cache: map[cacheKey]cacheEntry{}}
+			err := p.validate()
 			if slices.ContainsFunc(out, func(o *Provider) bool { return o.spec.Name == spec.Name }) {
 				err = errors.New("it is named twice")
 			}
@@ -63,20 +64,20 @@ func Load(path, bin string) ([]*Provider, error) {
 	return out, nil
 }
 
-func (p *Provider) check() error {
+func (p *Provider) validate() error {
 	s, t := p.spec, p.spec.TokenAttributes
 	switch {
 	case s.Name == "" || s.Name != filepath.Base(s.Name):
-		return errors.New("name must be that of a file in imageCredentialProviderBinDir")
-	case !slices.Contains(versions, s.APIVersion):
-		return fmt.Errorf("apiVersion must be %s", versions[0])
+		return errors.New("name must be the name of a file in imageCredentialProviderBinDir")
+	case !slices.Contains(apiVersions, s.APIVersion):
+		return fmt.Errorf("apiVersion must be %s", apiVersions[0])
 	case len(s.MatchImages) == 0:
 		return errors.New("matchImages names no registry")
 	case s.DefaultCacheDuration == nil || s.DefaultCacheDuration.Duration < 0:
-		return errors.New("defaultCacheDuration must be a time such as 10m, or 0s")
+		return errors.New("defaultCacheDuration must be a duration such as 10m, or 0s")
 	case t == nil:
-	case s.APIVersion != versions[0]:
-		return fmt.Errorf("tokenAttributes need the apiVersion %s", versions[0])
+	case s.APIVersion != apiVersions[0]:
+		return fmt.Errorf("tokenAttributes need the apiVersion %s", apiVersions[0])
 	case t.ServiceAccountTokenAudience == "" || t.RequireServiceAccount == nil ||
 		t.CacheType != config.TokenServiceAccountTokenCacheType && t.CacheType != config.ServiceAccountServiceAccountTokenCacheType:
 		return errors.New("tokenAttributes need serviceAccountTokenAudience, requireServiceAccount, and the cacheType Token or ServiceAccount")

@@ -22,62 +22,62 @@ import (
 	protocol "k8s.io/kubelet/pkg/apis/credentialprovider/v1"
 )
 
-const answerWithin = time.Minute
+const execTimeout = time.Minute
 
-// Provider is one program. It is safe for concurrent use.
+// Provider is one credential provider plugin. It is safe for concurrent use.
 type Provider struct {
 	spec    config.CredentialProvider
 	program string
 
-	flights singleflight.Group // a hundred pods of one image ask once
+	flights singleflight.Group // concurrent requests for one image run the plugin once
 
-	mu      sync.Mutex
-	answers map[question]answer
+	mu    sync.Mutex
+	cache map[cacheKey]cacheEntry
 }
 
-// question is what an answer holds for.
-type question struct {
-	scope protocol.PluginCacheKeyType
-	of    string // image or registry
-	who   string
+// cacheKey identifies the scope in which cached credentials are valid.
+type cacheKey struct {
+	scope    protocol.PluginCacheKeyType
+	target   string // image or registry
+	identity string
 }
 
-type answer struct {
-	logins map[string]protocol.AuthConfig
-	until  time.Time
+type cacheEntry struct {
+	logins    map[string]protocol.AuthConfig
+	expiresAt time.Time
 }
 
-// Account gives a pod's ServiceAccount and a token of it for an audience; nil where the pod has none.
+// Account returns a pod's ServiceAccount and a token for the audience. The ServiceAccount is nil if the pod has none.
 type Account func(ctx context.Context, audience string) (*v1.ServiceAccount, string, error)
 
-// Logins are what a provider has for an image.
+// Logins holds the registry credentials that a provider returned for an image.
 type Logins struct {
 	ByServer map[string]protocol.AuthConfig
-	// For is the account that they are for; nil: they are the node's, for every pod.
+	// For is the ServiceAccount that owns the credentials. nil means node credentials, which any pod may use.
 	For *v1.ServiceAccount
 }
 
-// Failure is the end of a program that did not answer.
+// Failure is the error for a plugin that exited unsuccessfully or timed out.
 type Failure struct {
 	err error
-	// Said is the beginning of its standard error, for the journal.
+	// Said is the beginning of the plugin's standard error, for logging.
 	Said string
 }
 
-func (f *Failure) Error() string { return f.err.Error() + "; the node's journal has what it said" }
+func (f *Failure) Error() string { return f.err.Error() + "; the node's journal has its error output" }
 func (f *Failure) Unwrap() error { return f.err }
 
-// Name is that of the program.
+// Name returns the name of the plugin's executable.
 func (p *Provider) Name() string { return p.spec.Name }
 
-// Patterns are the registries that it is for.
+// Patterns returns the provider's matchImages patterns.
 func (p *Provider) Patterns() []string { return p.spec.MatchImages }
 
-// Ask returns the logins for an image, which is given as REGISTRY/PATH.
+// Credentials returns the credentials for an image, which is given as REGISTRY/PATH.
 func (p *Provider) Ask(ctx context.Context, image string, account Account) (Logins, error) {
 	req := protocol.CredentialProviderRequest{TypeMeta: metav1.TypeMeta{APIVersion: p.spec.APIVersion, Kind: "CredentialProviderRequest"}, Image: image}
 	var out Logins
-	who := ""
+	identity := ""
 	if t := p.spec.TokenAttributes; t != nil {
 		var err error
 		if out.For, req.ServiceAccountToken, err = account(ctx, t.ServiceAccountTokenAudience); err != nil {
@@ -87,60 +87,60 @@ func (p *Provider) Ask(ctx context.Context, image string, account Account) (Logi
 			return Logins{}, nil
 		}
 		if out.For != nil {
-			if req.ServiceAccountAnnotations, err = annotations(out.For, t); err != nil {
+			if req.ServiceAccountAnnotations, err = accountAnnotations(out.For, t); err != nil {
 				return Logins{}, err
 			}
-			if who = fmt.Sprintf("%s %q", out.For.UID, req.ServiceAccountAnnotations); t.CacheType == config.TokenServiceAccountTokenCacheType {
-				who += req.ServiceAccountToken
+			if identity = fmt.Sprintf("%s %q", out.For.UID, req.ServiceAccountAnnotations); t.CacheType == config.TokenServiceAccountTokenCacheType {
+				identity += req.ServiceAccountToken
 			}
 		}
 	}
 	registry, _, _ := strings.Cut(image, "/")
-	questions := []question{{protocol.ImagePluginCacheKeyType, image, who}, {protocol.RegistryPluginCacheKeyType, registry, who}, {protocol.GlobalPluginCacheKeyType, "", who}}
-	// One run answers all who wait with the same question, also by its failure, and outlives the pod that asked first.
-	flight := p.flights.DoChan(image+" "+who, func() (any, error) { return p.answer(context.WithoutCancel(ctx), questions, req) })
+	keys := []cacheKey{{protocol.ImagePluginCacheKeyType, image, identity}, {protocol.RegistryPluginCacheKeyType, registry, identity}, {protocol.GlobalPluginCacheKeyType, "", identity}}
+	// Concurrent identical requests share one execution, including its error. It continues if the first caller cancels.
+	flight := p.flights.DoChan(image+" "+identity, func() (any, error) { return p.getOrFetch(context.WithoutCancel(ctx), keys, req) })
 	select {
 	case r := <-flight:
-		out.ByServer = r.Val.(answer).logins
+		out.ByServer = r.Val.(cacheEntry).logins
 		return out, r.Err
 	case <-ctx.Done():
 		return Logins{}, ctx.Err()
 	}
 }
 
-// answer is one that holds for any of the questions, kept or new.
-func (p *Provider) answer(ctx context.Context, questions []question, req protocol.CredentialProviderRequest) (answer, error) {
-	if a, ok := p.kept(questions); ok {
+// getOrFetch returns the cached entry for any of the keys, or runs the plugin and caches its response.
+func (p *Provider) getOrFetch(ctx context.Context, keys []cacheKey, req protocol.CredentialProviderRequest) (cacheEntry, error) {
+	if a, ok := p.cached(keys); ok {
 		return a, nil
 	}
 	resp, err := p.run(ctx, req)
 	if err != nil {
-		return answer{}, err
+		return cacheEntry{}, err
 	}
-	i := slices.IndexFunc(questions, func(q question) bool { return q.scope == resp.CacheKeyType })
+	i := slices.IndexFunc(keys, func(q cacheKey) bool { return q.scope == resp.CacheKeyType })
 	if i < 0 {
-		return answer{}, fmt.Errorf("its cacheKeyType %q is none of Image, Registry, Global", resp.CacheKeyType)
+		return cacheEntry{}, fmt.Errorf("the response's cacheKeyType %q is not Image, Registry or Global", resp.CacheKeyType)
 	}
-	a := answer{resp.Auth, time.Now().Add(cmp.Or(resp.CacheDuration, p.spec.DefaultCacheDuration).Duration)}
+	a := cacheEntry{resp.Auth, time.Now().Add(cmp.Or(resp.CacheDuration, p.spec.DefaultCacheDuration).Duration)}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.answers[questions[i]] = a
+	p.cache[keys[i]] = a
 	return a, nil
 }
 
-func (p *Provider) kept(questions []question) (answer, bool) {
+func (p *Provider) cached(keys []cacheKey) (cacheEntry, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.answers, func(_ question, a answer) bool { return !time.Now().Before(a.until) })
-	for _, q := range questions {
-		if a, ok := p.answers[q]; ok {
+	maps.DeleteFunc(p.cache, func(_ cacheKey, a cacheEntry) bool { return !time.Now().Before(a.expiresAt) })
+	for _, q := range keys {
+		if a, ok := p.cache[q]; ok {
 			return a, true
 		}
 	}
-	return answer{}, false
+	return cacheEntry{}, false
 }
 
-func annotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttributes) (map[string]string, error) {
+func accountAnnotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttributes) (map[string]string, error) {
 	out := map[string]string{}
 	for _, key := range slices.Concat(t.RequiredServiceAccountAnnotationKeys, t.OptionalServiceAccountAnnotationKeys) {
 		if value, ok := sa.Annotations[key]; ok {
@@ -152,13 +152,14 @@ func annotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttributes)
 	return out, nil
 }
 
-// run asks the program. Errors go to pods' events, which others than the host's admin read, and so have nothing of what it printed.
+// run executes the plugin. Error messages omit its output, because they appear in pod events, which users other than
+// the host's administrator can read.
 func (p *Provider) run(ctx context.Context, req protocol.CredentialProviderRequest) (resp protocol.CredentialProviderResponse, err error) {
 	in, err := json.Marshal(req)
 	if err != nil {
 		return resp, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, execTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, p.program, p.spec.Args...)
 	c.Stdin, c.Env, c.WaitDelay = bytes.NewReader(in), os.Environ(), time.Second
@@ -173,7 +174,7 @@ func (p *Provider) run(ctx context.Context, req protocol.CredentialProviderReque
 		return resp, err
 	}
 	if json.Unmarshal(out, &resp) != nil || resp.Kind != "CredentialProviderResponse" || resp.APIVersion != req.APIVersion {
-		return resp, fmt.Errorf("its answer is no CredentialProviderResponse of %s", req.APIVersion)
+		return resp, fmt.Errorf("the output is not a CredentialProviderResponse of %s", req.APIVersion)
 	}
 	return resp, nil
 }
