@@ -85,7 +85,7 @@ func (a *authenticator) certificate(chain []*x509.Certificate) (*user, error) {
 		return nil, fmt.Errorf("client certificate of %q: %w", chain[0].Subject.CommonName, err)
 	}
 	if chain[0].Subject.CommonName == "" {
-		return nil, errors.New("client certificate names nobody")
+		return nil, errors.New("client certificate has no common name")
 	}
 	return &user{Name: chain[0].Subject.CommonName, Groups: append(append([]string{}, chain[0].Subject.Organization...), "system:authenticated")}, nil
 }
@@ -99,7 +99,7 @@ func (a *authenticator) token(ctx context.Context, t, remoteAddr string) (*user,
 		return u, nil
 	}
 	if _, ok := a.refused.get(key); ok {
-		return nil, errors.New("bearer token refused (remembered)")
+		return nil, errors.New("bearer token refused (cached result)")
 	}
 	u, err, _ := a.pending.Do(string(key[:]), func() (any, error) {
 		release, err := a.limiter.acquire(remoteAddr)

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	// Checkpoints is the directory of their archives in noded's state directory.
+	// Checkpoints is the directory for container checkpoint archives in noded's state directory.
 	Checkpoints = "checkpoints"
-	// leastCheckpoint is the seconds that a checkpoint has where the caller names no more, as with kubelet.
-	leastCheckpoint = 120
-	// unfinished begins the name of the directory in which an archive is written; the container's ID follows.
-	unfinished = ".unfinished-"
+	// minCheckpointSeconds is the default and minimum timeout of a checkpoint, as in kubelet.
+	minCheckpointSeconds = 120
+	// workDirPrefix, followed by the container ID, names the directory of a checkpoint in progress.
+	workDirPrefix = ".unfinished-"
 )
 
 // checkpoint writes a running container's memory and files to an archive on the host. Its status codes are kubelet's.
@@ -49,7 +49,7 @@ func (s *Server) checkpoint(w http.ResponseWriter, r *http.Request) {
 	}
 	path, err := s.writeCheckpoint(r, seconds)
 	if err != nil {
-		s.log.Warn("node API: no checkpoint", "pod", p.Namespace+"/"+p.Name, "container", name, "err", err)
+		s.log.Warn("node API: checkpoint failed", "pod", p.Namespace+"/"+p.Name, "container", name, "err", err)
 		writeError(w, fail(http.StatusInternalServerError, "checkpointing of %s/%s/%s failed (%w)", p.Namespace, p.Name, name, err))
 		return
 	}
@@ -59,9 +59,9 @@ func (s *Server) checkpoint(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) writeCheckpoint(r *http.Request, seconds int64) (string, error) {
 	if seconds < 0 {
-		return "", fmt.Errorf("a timeout of %d seconds is less than none", seconds)
+		return "", fmt.Errorf("the timeout of %d seconds is negative", seconds)
 	}
-	// One at a time: containerd has one working directory for all of a container's.
+	// Serialize checkpoints, because containerd uses one working directory for all checkpoints of a container.
 	select {
 	case s.checkpointing <- struct{}{}:
 		defer func() { <-s.checkpointing }()
@@ -73,21 +73,21 @@ func (s *Server) writeCheckpoint(r *http.Request, seconds int64) (string, error)
 		return "", err
 	}
 	dir := filepath.Join(s.cfg.StateDir, Checkpoints)
-	work, err := workDir(dir, c.Id)
+	work, err := makeWorkDir(dir, c.Id)
 	if err != nil {
 		return "", err
 	}
 	defer os.RemoveAll(work)
-	path, err := freeName(filepath.Join(dir, "checkpoint-"+p.Name+"_"+p.Namespace+"-"+r.PathValue("container")), time.Now())
+	path, err := uniqueArchivePath(filepath.Join(dir, "checkpoint-"+p.Name+"_"+p.Namespace+"-"+r.PathValue("container")), time.Now())
 	if err != nil {
 		return "", err
 	}
-	// A caller who hangs up ends nothing: the container is frozen by then.
-	req := &runtimeapi.CheckpointContainerRequest{ContainerId: c.Id, Location: filepath.Join(work, "archive.tar"), Timeout: max(seconds, leastCheckpoint)}
+	// A client disconnect does not cancel the call, because the container is already frozen.
+	req := &runtimeapi.CheckpointContainerRequest{ContainerId: c.Id, Location: filepath.Join(work, "archive.tar"), Timeout: max(seconds, minCheckpointSeconds)}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), time.Duration(req.Timeout)*time.Second)
 	defer cancel()
 	if err := s.cfg.Pods.Runtime().CheckpointContainer(ctx, req); err != nil {
-		return "", noCheckpoint(err)
+		return "", explainCheckpointError(err)
 	}
 	if err := os.Chmod(req.Location, 0o600); err != nil {
 		return "", err
@@ -103,53 +103,53 @@ func (s *Server) writeCheckpoint(r *http.Request, seconds int64) (string, error)
 	return path, atomicfile.Rename(req.Location, path)
 }
 
-// workDir makes a directory in dir that root alone reads, since an archive has all secrets of its container. It removes
-// those that a crash left.
-func workDir(dir, container string) (string, error) {
+// makeWorkDir creates a directory in dir that only root can read, because an archive contains the container's secrets.
+// It removes work directories left by a crash.
+func makeWorkDir(dir, container string) (string, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), unfinished) {
+		if strings.HasPrefix(e.Name(), workDirPrefix) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
 	if err != nil {
 		return "", err
 	}
-	work := filepath.Join(dir, unfinished+container)
+	work := filepath.Join(dir, workDirPrefix+container)
 	return work, os.Mkdir(work, 0o700)
 }
 
-// finishCheckpoints lets the containers run on that an earlier noded left frozen, and removes what it had written of them.
-func (s *Server) finishCheckpoints(ctx context.Context) {
+// cleanUpCheckpoints resumes containers that a previous noded left frozen, and removes their partial archives.
+func (s *Server) cleanUpCheckpoints(ctx context.Context) {
 	s.checkpointing <- struct{}{}
 	defer func() { <-s.checkpointing }()
 	dir := filepath.Join(s.cfg.StateDir, Checkpoints)
-	entries, _ := os.ReadDir(dir) // most nodes have none
+	entries, _ := os.ReadDir(dir) // most nodes do not have this directory
 	for _, e := range entries {
-		id, left := strings.CutPrefix(e.Name(), unfinished)
-		if !left {
+		id, isWorkDir := strings.CutPrefix(e.Name(), workDirPrefix)
+		if !isWorkDir {
 			continue
 		}
 		var err error
-		if rt, can := s.cfg.Pods.Runtime().(thawer); can {
+		if rt, ok := s.cfg.Pods.Runtime().(thawer); ok {
 			err = rt.Thaw(ctx, id)
 		}
-		s.log.Warn("a checkpoint was cut off by noded's end", "container", id, "err", errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name()))))
+		s.log.Warn("a checkpoint was interrupted when noded stopped", "container", id, "err", errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name()))))
 	}
 }
 
-// thawer is a runtime that lets a frozen container run on.
+// thawer is a runtime that can resume a frozen container.
 type thawer interface {
 	Thaw(ctx context.Context, id string) error
 }
 
-// freeName ends a path with the time, or with the next second that no earlier archive has.
-func freeName(begin string, at time.Time) (string, error) {
+// uniqueArchivePath appends a timestamp to prefix, advancing it by one second until the path is unused.
+func uniqueArchivePath(prefix string, at time.Time) (string, error) {
 	for ; ; at = at.Add(time.Second) {
-		path := begin + "-" + at.Format(time.RFC3339) + ".tar"
+		path := prefix + "-" + at.Format(time.RFC3339) + ".tar"
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			return path, nil
 		} else if err != nil {
@@ -158,15 +158,15 @@ func freeName(begin string, at time.Time) (string, error) {
 	}
 }
 
-// noCheckpoint adds the next step to the runtime's error.
-func noCheckpoint(err error) error {
+// explainCheckpointError adds advice to the runtime's error.
+func explainCheckpointError(err error) error {
 	text := strings.ToLower(err.Error())
 	switch code := status.Code(err); {
 	case code == codes.Unimplemented:
-		return errors.New("this node's runtime makes no checkpoints: they need containerd 2.0 or newer, and criu")
+		return errors.New("this node's runtime does not support checkpoints: they need containerd 2.0 or newer, and criu")
 	case code == codes.DeadlineExceeded:
-		return fmt.Errorf("%w: give it more seconds with ?timeout=", err)
-	case strings.Contains(text, "criu binary not found"): // containerd may look only once
+		return fmt.Errorf("%w: allow more seconds with ?timeout=", err)
+	case strings.Contains(text, "criu binary not found"): // containerd may cache the failed lookup
 		return fmt.Errorf("%w: on the host, `apt-get install criu` and `systemctl restart containerd`", err)
 	}
 	return err

@@ -22,15 +22,15 @@ func (f *fakeRuntime) CheckpointContainer(ctx context.Context, r *runtimeapi.Che
 	return f.checkpoint(ctx, r)
 }
 
-// dump is a runtime that does not care who reads its archive.
-func dump(_ context.Context, r *runtimeapi.CheckpointContainerRequest) error {
+// writeReadableArchive fakes a runtime that writes a world-readable archive.
+func writeReadableArchive(_ context.Context, r *runtimeapi.CheckpointContainerRequest) error {
 	b, err := json.Marshal([]any{r.ContainerId, r.Timeout})
 	return errors.Join(err, os.WriteFile(r.Location, b, 0o644))
 }
 
-func TestACheckpointIsAnArchiveForRootAlone(t *testing.T) {
+func TestCheckpoint_WritesRootOnlyArchive(t *testing.T) {
 	n := newNode(t)
-	n.rt.checkpoint, n.allowed["examiner/create/checkpoint"] = dump, true
+	n.rt.checkpoint, n.allowed["examiner/create/checkpoint"] = writeReadableArchive, true
 	dir := filepath.Join(n.srv.cfg.StateDir, Checkpoints)
 	if code, body := n.do(n.apiserver(), http.MethodPost, "/checkpoint/default/web/main"); code != http.StatusForbidden {
 		t.Errorf("with nodes/proxy alone: %d %s", code, body)
@@ -57,17 +57,17 @@ func TestACheckpointIsAnArchiveForRootAlone(t *testing.T) {
 	}
 }
 
-func TestACheckpointThatFailsSaysWhyAndLeavesNothing(t *testing.T) {
+func TestCheckpoint_ErrorsLeaveNoFiles(t *testing.T) {
 	for name, c := range map[string]struct {
-		path string
-		err  error
-		code int
-		says string
+		path     string
+		err      error
+		code     int
+		wantBody string
 	}{
 		"no pod":           {"default/other/main", nil, 404, `pod "other" not found`},
 		"no container":     {"default/web/other", nil, 404, `container "other" does not exist`},
 		"no number":        {"default/web/main?timeout=1m", nil, 404, "a number of seconds"},
-		"negative timeout": {"default/web/main?timeout=-1", nil, 500, "less than none"},
+		"negative timeout": {"default/web/main?timeout=-1", nil, 500, "is negative"},
 		"not running":      {"default/web/slow", nil, 500, "checkpointing of default/web/slow failed"},
 		"containerd 1":     {"default/web/main", status.Error(codes.Unimplemented, "unknown method"), 500, "containerd 2.0 or newer"},
 		"no criu":          {"default/web/main", status.Error(codes.Unknown, "criu binary not found in shim path"), 500, "apt-get install criu"},
@@ -76,12 +76,12 @@ func TestACheckpointThatFailsSaysWhyAndLeavesNothing(t *testing.T) {
 		n := newNode(t)
 		n.allowed["apiserver/create/checkpoint"] = true
 		n.rt.checkpoint = func(ctx context.Context, r *runtimeapi.CheckpointContainerRequest) error {
-			if err := dump(ctx, r); err != nil {
+			if err := writeReadableArchive(ctx, r); err != nil {
 				return err
 			}
 			return c.err
 		}
-		if code, body := n.do(n.apiserver(), http.MethodPost, "/checkpoint/"+c.path); code != c.code || !strings.Contains(body, c.says) {
+		if code, body := n.do(n.apiserver(), http.MethodPost, "/checkpoint/"+c.path); code != c.code || !strings.Contains(body, c.wantBody) {
 			t.Errorf("%s: %d %s", name, code, body)
 		}
 		if left, _ := os.ReadDir(filepath.Join(n.srv.cfg.StateDir, Checkpoints)); len(left) > 0 {
@@ -90,14 +90,14 @@ func TestACheckpointThatFailsSaysWhyAndLeavesNothing(t *testing.T) {
 	}
 }
 
-// containerd would leave the container frozen.
-func TestACallerWhoHangsUpEndsNoCheckpoint(t *testing.T) {
+// If the call were canceled, containerd would leave the container frozen.
+func TestCheckpoint_SurvivesClientDisconnect(t *testing.T) {
 	n := newNode(t)
-	ctx, hangUp := context.WithCancel(t.Context())
-	defer hangUp()
+	ctx, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
 	n.rt.checkpoint = func(ctx context.Context, r *runtimeapi.CheckpointContainerRequest) error {
-		hangUp()
-		return errors.Join(ctx.Err(), dump(ctx, r))
+		disconnect()
+		return errors.Join(ctx.Err(), writeReadableArchive(ctx, r))
 	}
 	w := httptest.NewRecorder()
 	n.srv.mux.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/checkpoint/default/web/main", nil))
@@ -106,29 +106,29 @@ func TestACallerWhoHangsUpEndsNoCheckpoint(t *testing.T) {
 	}
 }
 
-// thawing is a runtime that notes which containers it lets run on.
-type thawing struct {
+// thawRecorder is a runtime that records which containers it resumes.
+type thawRecorder struct {
 	Pods
 	*fakeRuntime
 	thawed []string
 }
 
-func (r *thawing) Runtime() internalapi.RuntimeService { return r }
+func (r *thawRecorder) Runtime() internalapi.RuntimeService { return r }
 
-func (r *thawing) Thaw(_ context.Context, id string) error {
+func (r *thawRecorder) Thaw(_ context.Context, id string) error {
 	r.thawed = append(r.thawed, id)
 	return nil
 }
 
-func TestTheNextNodedThawsWhatACheckpointFroze(t *testing.T) {
+func TestCheckpoint_ThawsAfterRestart(t *testing.T) {
 	n := newNode(t)
 	dir := filepath.Join(t.TempDir(), Checkpoints)
-	if _, err := workDir(dir, "c2"); err != nil {
+	if _, err := makeWorkDir(dir, "c2"); err != nil {
 		t.Fatal(err)
 	}
-	rt := &thawing{fakeRuntime: n.rt}
+	rt := &thawRecorder{fakeRuntime: n.rt}
 	next := &Server{cfg: Config{StateDir: filepath.Dir(dir), Pods: rt}, log: n.srv.log, checkpointing: make(chan struct{}, 1)}
-	next.finishCheckpoints(t.Context())
+	next.cleanUpCheckpoints(t.Context())
 	if left, err := os.ReadDir(dir); len(rt.thawed) != 1 || rt.thawed[0] != "c2" || len(left) > 0 {
 		t.Errorf("thawed %v; left are %v, %v", rt.thawed, left, err)
 	}

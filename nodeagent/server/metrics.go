@@ -50,7 +50,7 @@ func (s *Server) summary(w http.ResponseWriter, r *http.Request) {
 	if v := r.FormValue("only_cpu_and_memory"); v != "" {
 		var err error
 		if brief, err = strconv.ParseBool(v); err != nil {
-			http.Error(w, "only_cpu_and_memory is "+strconv.Quote(v)+": say true or false", http.StatusBadRequest)
+			http.Error(w, "only_cpu_and_memory is "+strconv.Quote(v)+": use true or false", http.StatusBadRequest)
 			return
 		}
 	}
@@ -67,9 +67,9 @@ func (s *Server) measure(r *http.Request, want stats.Want) (*stats.Node, error) 
 	switch {
 	case r.Context().Err() != nil: // the caller has gone
 	case err != nil:
-		s.log.Warn("node API: the node is not measured", "err", err)
+		s.log.Warn("node API: cannot collect node statistics", "err", err)
 	case n.Lack != nil:
-		s.log.Warn("node API: a part of the node is not measured", "err", n.Lack)
+		s.log.Warn("node API: node statistics are incomplete", "err", n.Lack)
 	}
 	return n, err
 }

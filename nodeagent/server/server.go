@@ -151,7 +151,7 @@ func (s *Server) Handler() http.Handler {
 		ok, reason, err := s.az.allowed(r.Context(), user, r)
 		switch {
 		case err != nil:
-			s.log.Error("node API: authorization could not be asked", "user", user.Name, "path", r.URL.Path, "err", err)
+			s.log.Error("node API: authorization check failed", "user", user.Name, "path", r.URL.Path, "err", err)
 			http.Error(w, "authorization error: "+err.Error(), http.StatusInternalServerError)
 			return
 		case !ok:
@@ -181,7 +181,7 @@ func (s *Server) Listen() (net.Listener, error) {
 // Run serves l until ctx ends, then closes every connection: streams end with
 // the server, containers do not.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
-	s.finishCheckpoints(ctx)
+	s.cleanUpCheckpoints(ctx)
 	srv := &http.Server{
 		Handler:           s.Handler(),
 		ReadHeaderTimeout: 30 * time.Second,

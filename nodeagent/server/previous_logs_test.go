@@ -9,13 +9,13 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Logs are of the run that the container's status names, as `kubectl describe pod` shows it.
-func TestLogsAreOfTheRunThatTheStatusNames(t *testing.T) {
+// Logs come from the container instance that the pod status refers to, as shown by `kubectl describe pod`.
+func TestContainerLogs_MatchPodStatus(t *testing.T) {
 	const exited, running, created = runtimeapi.ContainerState_CONTAINER_EXITED, runtimeapi.ContainerState_CONTAINER_RUNNING, runtimeapi.ContainerState_CONTAINER_CREATED
-	ended := func(id string) v1.ContainerState {
+	terminated := func(id string) v1.ContainerState {
 		return v1.ContainerState{Terminated: &v1.ContainerStateTerminated{ContainerID: "containerd://" + id}}
 	}
-	waits := func(reason string) v1.ContainerState {
+	waiting := func(reason string) v1.ContainerState {
 		return v1.ContainerState{Waiting: &v1.ContainerStateWaiting{Reason: reason}}
 	}
 	runs := v1.ContainerState{Running: &v1.ContainerStateRunning{}}
@@ -25,15 +25,15 @@ func TestLogsAreOfTheRunThatTheStatusNames(t *testing.T) {
 		now, last      v1.ContainerState
 		logs, previous string
 	}{
-		"runs for the first time":           {[]runtimeapi.ContainerState{running}, runs, v1.ContainerState{}, "r0", none},
-		"runs again":                        {[]runtimeapi.ContainerState{exited, running}, runs, ended("r0"), "r1", "r0"},
-		"crashed once, waits":               {[]runtimeapi.ContainerState{exited}, waits("CrashLoopBackOff"), ended("r0"), "r0", "r0"},
-		"crashed twice, waits":              {[]runtimeapi.ContainerState{exited, exited}, waits("CrashLoopBackOff"), ended("r1"), "r1", "r1"},
-		"ended for good":                    {[]runtimeapi.ContainerState{exited}, ended("r0"), v1.ContainerState{}, "r0", none},
-		"ended for good the second time":    {[]runtimeapi.ContainerState{exited, exited}, ended("r1"), ended("r0"), "r1", "r0"},
-		"crashed, and cannot start again":   {[]runtimeapi.ContainerState{exited, created}, waits("RunContainerError"), ended("r0"), "r0", "r0"},
-		"never started":                     {[]runtimeapi.ContainerState{created}, waits("RunContainerError"), v1.ContainerState{}, starts, none},
-		"the last run is not kept any more": {[]runtimeapi.ContainerState{running}, runs, ended("gone"), "r0", none},
+		"runs for the first time":         {[]runtimeapi.ContainerState{running}, runs, v1.ContainerState{}, "r0", none},
+		"runs again":                      {[]runtimeapi.ContainerState{exited, running}, runs, terminated("r0"), "r1", "r0"},
+		"crashed once, waits":             {[]runtimeapi.ContainerState{exited}, waiting("CrashLoopBackOff"), terminated("r0"), "r0", "r0"},
+		"crashed twice, waits":            {[]runtimeapi.ContainerState{exited, exited}, waiting("CrashLoopBackOff"), terminated("r1"), "r1", "r1"},
+		"terminated":                      {[]runtimeapi.ContainerState{exited}, terminated("r0"), v1.ContainerState{}, "r0", none},
+		"terminated after a restart":      {[]runtimeapi.ContainerState{exited, exited}, terminated("r1"), terminated("r0"), "r1", "r0"},
+		"crashed, and cannot start again": {[]runtimeapi.ContainerState{exited, created}, waiting("RunContainerError"), terminated("r0"), "r0", "r0"},
+		"never started":                   {[]runtimeapi.ContainerState{created}, waiting("RunContainerError"), v1.ContainerState{}, starts, none},
+		"previous instance was removed":   {[]runtimeapi.ContainerState{running}, runs, terminated("gone"), "r0", none},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)
@@ -43,7 +43,7 @@ func TestLogsAreOfTheRunThatTheStatusNames(t *testing.T) {
 				id := "r" + string(rune('0'+i))
 				n.container(id, "c", state, int64(i+1), id)
 				if state == created {
-					n.rt.logs[id] = n.dir + "/none" // a container's log begins with its process
+					n.rt.logs[id] = n.dir + "/none" // the log file does not exist until the container starts
 				}
 			}
 			for query, want := range map[string]string{"": c.logs, "?previous=true": c.previous} {
