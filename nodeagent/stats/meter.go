@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// runtimeWait is how long a measurement waits for the runtime; Prometheus gives a scrape ten seconds.
-	runtimeWait = 5 * time.Second
-	// runtimeGroup is where systemd runs the distribution's containerd.
-	runtimeGroup = "/system.slice/containerd.service"
+	// runtimeTimeout is how long a measurement waits for the runtime; Prometheus gives a scrape ten seconds.
+	runtimeTimeout = 5 * time.Second
+	// runtimeCgroup is where systemd runs the distribution's containerd.
+	runtimeCgroup = "/system.slice/containerd.service"
 )
 
-// Runtime is what a Meter asks the container runtime.
+// Runtime is the part of the CRI that a Meter uses.
 type Runtime interface {
 	ListPodSandbox(context.Context, *runtimeapi.PodSandboxFilter) ([]*runtimeapi.PodSandbox, error)
 	ContainerStats(ctx context.Context, id string) (*runtimeapi.ContainerStats, error)
@@ -34,33 +34,34 @@ type Meter struct {
 	Node         string
 	Tree         cgroups.Tree
 	Runtime      Runtime
-	Root         string // has /proc, /sys and /etc; empty: /
+	Root         string // contains /proc, /sys and /etc; the default is /
 	StateDir     string
-	LogsDir      string // of pods
+	LogsDir      string // the pod log directory
 	SandboxImage string
 
-	Pods      func() []*v1.Pod // with the status that the node knows
+	Pods      func() []*v1.Pod // returns the pods with their locally known status
 	Volumes   func(*v1.Pod) []statsapi.VolumeStats
 	HostsFile func(*v1.Pod) string
 
-	rates rates
+	rates rateTracker
 }
 
-// Measure fails where the node's own cgroup cannot be read, or ctx ends. What else is missing is in the Node's Lack.
+// Measure collects the node's statistics. It fails only if the root cgroup cannot be read or ctx is done. Other errors
+// are returned in Node.Lack.
 func (m *Meter) Measure(ctx context.Context, want Want) (*Node, error) {
-	if want.Rates && !m.rates.warm() {
-		first, _, err := m.groups(ctx, false)
+	if want.Rates && !m.rates.hasBaseline() {
+		first, _, err := m.readCgroups(ctx, false)
 		if err != nil {
 			return nil, err
 		}
 		m.rates.fill(first)
 		select {
-		case <-time.After(shortest):
+		case <-time.After(minRateWindow):
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
-	n, pods, err := m.groups(ctx, want.Whole)
+	n, pods, err := m.readCgroups(ctx, want.Whole)
 	if err != nil {
 		return nil, err
 	}
@@ -68,38 +69,38 @@ func (m *Meter) Measure(ctx context.Context, want Want) (*Node, error) {
 		m.rates.fill(n)
 	}
 	if want.Whole {
-		m.complete(ctx, n, pods)
+		m.addNetworkAndStorage(ctx, n, pods)
 	}
 	return n, nil
 }
 
-// groups reads the cgroups. The pods are those of the Node's, in their order.
-func (m *Meter) groups(ctx context.Context, whole bool) (*Node, []*v1.Pod, error) {
-	ctx, cancel := context.WithTimeout(ctx, runtimeWait)
+// readCgroups reads all cgroups. The returned pods correspond to Node.Pods by index.
+func (m *Meter) readCgroups(ctx context.Context, full bool) (*Node, []*v1.Pod, error) {
+	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
-	h := host(m.Root)
-	root, err := m.group("/", h.booted(), whole)
+	h := hostFS(m.Root)
+	root, err := m.readCgroup("/", h.bootTime(), full)
 	if err != nil {
 		return nil, nil, err
 	}
-	n := &Node{Name: m.Node, Group: root, Machine: h.machine(whole), Whole: whole}
+	n := &Node{Name: m.Node, Group: root, Machine: h.machine(full), Whole: full}
 	n.MemoryLimit, n.Swap, n.SwapLimit = n.Machine.Memory, n.Machine.Swap-min(n.Machine.Swap, n.Machine.SwapFree), &n.Machine.Swap
-	if n.CPUPressure == nil { // cgroup v1 alone, or a kernel before 5.9
-		of := func(resource string) *cgroups.Pressure {
-			return cgroups.ParsePressure(h.text("/proc/pressure/" + resource))
+	if n.CPUPressure == nil { // pure cgroup v1, or a kernel before 5.9
+		readPressure := func(resource string) *cgroups.Pressure {
+			return cgroups.ParsePressure(h.readFile("/proc/pressure/" + resource))
 		}
-		n.CPUPressure, n.MemoryPressure, n.IOPressure = of("cpu"), of("memory"), of("io")
+		n.CPUPressure, n.MemoryPressure, n.IOPressure = readPressure("cpu"), readPressure("memory"), readPressure("io")
 	}
-	for _, s := range [][2]string{{statsapi.SystemContainerKubelet, m.Tree.Process(h.path("/proc/self"))}, {statsapi.SystemContainerRuntime, runtimeGroup}} {
+	for _, s := range [][2]string{{statsapi.SystemContainerKubelet, m.Tree.Process(h.path("/proc/self"))}, {statsapi.SystemContainerRuntime, runtimeCgroup}} {
 		if s[1] == "" || s[1] == "/" {
 			continue // not run by systemd: it has no cgroup of its own
 		}
-		if g, err := m.group(s[1], m.Tree.Made(s[1]), whole); err == nil {
+		if g, err := m.readCgroup(s[1], m.Tree.Made(s[1]), full); err == nil {
 			n.Services = append(n.Services, Container{Name: s[0], Group: g})
 		}
 	}
 	for _, path := range m.Tree.Classes() {
-		if g, err := m.group(path, m.Tree.Made(path), whole); err == nil {
+		if g, err := m.readCgroup(path, m.Tree.Made(path), full); err == nil {
 			n.Classes = append(n.Classes, g)
 		}
 	}
@@ -111,24 +112,24 @@ func (m *Meter) groups(ctx context.Context, whole bool) (*Node, []*v1.Pod, error
 	})
 	var pods []*v1.Pod
 	for _, pod := range all {
-		if p, ok := m.pod(ctx, pod, whole); ok {
+		if p, ok := m.readPod(ctx, pod, full); ok {
 			n.Pods, pods = append(n.Pods, p), append(pods, pod)
 		}
 	}
 	return n, pods, nil
 }
 
-func (m *Meter) group(path string, started time.Time, whole bool) (Group, error) {
-	f, err := m.Tree.Read(path, whole)
+func (m *Meter) readCgroup(path string, started time.Time, full bool) (Group, error) {
+	f, err := m.Tree.Read(path, full)
 	return Group{Path: path, Started: started, Figures: f}, err
 }
 
-// pod is false for one that has not begun, or has ended.
-func (m *Meter) pod(ctx context.Context, pod *v1.Pod, whole bool) (Pod, bool) {
+// readPod reads a pod's cgroups. It returns false if the pod has not started or has terminated.
+func (m *Meter) readPod(ctx context.Context, pod *v1.Pod, full bool) (Pod, bool) {
 	if pod.Status.StartTime == nil {
 		return Pod{}, false
 	}
-	g, err := m.group(m.Tree.Pod(pod.UID, cri.QOS(pod)), pod.Status.StartTime.Time, whole)
+	g, err := m.readCgroup(m.Tree.Pod(pod.UID, cri.QOS(pod)), pod.Status.StartTime.Time, full)
 	if err != nil {
 		return Pod{}, false
 	}
@@ -138,17 +139,17 @@ func (m *Meter) pod(ctx context.Context, pod *v1.Pod, whole bool) (Pod, bool) {
 		if s.State.Running == nil || id == "" {
 			continue
 		}
-		g, err := m.group(m.Tree.Container(p.Path, id), s.State.Running.StartedAt.Time, whole)
-		if err == nil || m.ask(ctx, id, &g.Figures) {
+		g, err := m.readCgroup(m.Tree.Container(p.Path, id), s.State.Running.StartedAt.Time, full)
+		if err == nil || m.readFromRuntime(ctx, id, &g.Figures) {
 			p.Containers = append(p.Containers, Container{Name: s.Name, ID: id, Image: s.Image, Group: g})
 		}
 	}
 	return p, true
 }
 
-// ask has the runtime measure a container that has no cgroup on the host, as one in a virtual machine. It is false for one
-// that has ended.
-func (m *Meter) ask(ctx context.Context, id string, f *cgroups.Figures) bool {
+// readFromRuntime gets CRI statistics for a container without a cgroup on the host, such as one in a VM. It returns
+// false if the container has exited.
+func (m *Meter) readFromRuntime(ctx context.Context, id string, f *cgroups.Figures) bool {
 	s, err := m.Runtime.ContainerStats(ctx, id)
 	mem := s.GetMemory()
 	if err != nil || mem.GetWorkingSetBytes() == nil {

@@ -1,9 +1,9 @@
-// Package stats measures what a node, its pods and their containers use, and tells it in the forms that clients of a
-// kubelet read: /stats/summary, /metrics/resource, /metrics/cadvisor.
+// Package stats collects the resource usage of a node, its pods and their containers for kubelet's endpoints
+// /stats/summary, /metrics/resource and /metrics/cadvisor.
 //
-// Nothing is measured while nobody asks. A Meter makes a Node, of the files of cgroups and /proc; the forms are pure
-// functions of that. The runtime is asked for what it alone knows, sandboxes and what lies in its snapshots, so processors
-// and memory are told while it does not answer.
+// Statistics are collected only on request. A Meter builds a Node from cgroup and /proc files, and each output format
+// is a pure function of that Node. The runtime is queried only for what it alone knows, such as sandboxes and snapshot
+// sizes, so CPU and memory usage is available while it is down.
 package stats
 
 import (
@@ -14,28 +14,28 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 
-// Want is what to measure beside the counters of processors and memory.
+// Options selects what to measure in addition to the CPU and memory counters.
 type Want struct {
-	Rates bool // how busy processors are now; takes a second when nobody has asked for a minute
-	Whole bool // everything else
+	Rates bool // current CPU usage rates; adds a second if there is no sample from the last minute
+	Whole bool // all other statistics
 }
 
-// Node is one measurement. What was not wanted, or could not be had, is zero.
+// Node is one measurement of the node. Fields that were not requested or are unavailable are zero.
 type Node struct {
 	Name string
 	Group
 	Machine  Machine
 	Whole    bool
-	Services []Container // noded and the runtime, by the names of kubelet's system containers
-	Classes  []Group     // of all pods, and then of their classes; none before the first pod
+	Services []Container // noded and the runtime, named like kubelet's system containers
+	Classes  []Group     // the cgroup of all pods, then the QoS cgroups; empty before the first pod
 	Pods     []Pod       // the newest first
 	Links    []Link
-	State    *FileSystem // of noded's directory
-	Images   *FileSystem // used is what images take
-	Lack     error       // why a part is missing
+	State    *FileSystem // the file system of the state directory
+	Images   *FileSystem // Used counts only images
+	Lack     error       // why the measurement is incomplete, or nil
 }
 
-// Group is a cgroup.
+// Group holds the statistics of a cgroup.
 type Group struct {
 	Path    string
 	Started time.Time
@@ -43,18 +43,18 @@ type Group struct {
 	NanoCores uint64
 }
 
-// Pod is one that has a cgroup.
+// Pod holds the statistics of a pod that has a cgroup.
 type Pod struct {
 	Ref statsapi.PodReference
 	Group
 	Sandbox    *Container
-	Containers []Container // that run
+	Containers []Container // running containers only
 	Links      []Link
 	Volumes    []statsapi.VolumeStats
 	Ephemeral  *FileSystem
 }
 
-// Container is one that runs.
+// Container holds the statistics of a running container.
 type Container struct {
 	Name, ID, Image string
 	Group
@@ -67,10 +67,10 @@ type Link struct {
 	Received, Sent Traffic
 }
 
-// Traffic is what passed a link in one direction.
+// Traffic holds an interface's counters for one direction.
 type Traffic struct{ Bytes, Packets, Errors, Dropped uint64 }
 
-// FileSystem is the size of one, with what somebody has on it.
+// FileSystem holds the size of a file system and the usage of one consumer, such as a container.
 type FileSystem struct {
 	Device              string
 	At                  time.Time
@@ -79,19 +79,19 @@ type FileSystem struct {
 	Used, InodesUsed    uint64
 }
 
-// Machine is the host.
+// Machine describes the host's hardware and limits.
 type Machine struct {
 	Memory, Swap, SwapFree uint64 // bytes
 
-	// Of a whole measurement alone.
+	// The remaining fields are set only with Options.Whole.
 	BootID, ID, UUID           string
 	Processors, Cores, Sockets int
 	Tasks, TaskLimit           int64
-	Disks                      map[string]string // MAJOR:MINOR of those that cgroups have used, to their files in /dev
+	Disks                      map[string]string // /dev paths of the disks that cgroups have used, by MAJOR:MINOR
 }
 
-// with is the file system with another's use of it.
-func (f *FileSystem) with(bytes, inodes uint64) *FileSystem {
+// withUsage returns a copy of f with the given usage, or nil if f is nil.
+func (f *FileSystem) withUsage(bytes, inodes uint64) *FileSystem {
 	if f == nil {
 		return nil
 	}
@@ -100,8 +100,8 @@ func (f *FileSystem) with(bytes, inodes uint64) *FileSystem {
 	return &out
 }
 
-// groups are all cgroups of the measurement.
-func (n *Node) groups(yield func(*Group) bool) {
+// allCgroups yields all cgroups of the measurement.
+func (n *Node) allCgroups(yield func(*Group) bool) {
 	all := []*Group{&n.Group}
 	for i := range n.Services {
 		all = append(all, &n.Services[i].Group)

@@ -5,62 +5,62 @@ import (
 	"time"
 )
 
-// A rate is taken over at least shortest, which holds some periods of a CPU limit, and over at most longest: what was
-// before is not now.
+// Bounds on the window of a CPU usage rate. The minimum covers several CFS periods, and the maximum keeps the rate
+// current.
 const (
-	shortest = time.Second
-	longest  = time.Minute
+	minRateWindow = time.Second
+	maxRateWindow = time.Minute
 )
 
-// rates has the counters of processors as they were when they were asked for before. Its zero value has none.
-type rates struct {
+// rateTracker computes CPU usage rates from earlier samples. The zero value is ready to use.
+type rateTracker struct {
 	mu           sync.Mutex
-	older, newer mark
+	older, newer cpuSnapshot
 }
 
-type mark struct {
+type cpuSnapshot struct {
 	at     time.Time
-	groups map[string]counted
+	groups map[string]cpuSample
 }
 
-type counted struct {
+type cpuSample struct {
 	at  time.Time
 	cpu time.Duration
 }
 
-// base is the newest mark that gives a rate at now.
-func (r *rates) base(now time.Time) (mark, bool) {
-	for _, m := range []mark{r.newer, r.older} {
-		if age := now.Sub(m.at); age >= shortest && age <= longest {
+// baseline returns the newest snapshot whose age is a valid rate window.
+func (r *rateTracker) baseline(now time.Time) (cpuSnapshot, bool) {
+	for _, m := range []cpuSnapshot{r.newer, r.older} {
+		if age := now.Sub(m.at); age >= minRateWindow && age <= maxRateWindow {
 			return m, true
 		}
 	}
-	return mark{}, false
+	return cpuSnapshot{}, false
 }
 
-// warm says whether a measurement that begins now will have rates.
-func (r *rates) warm() bool {
+// hasBaseline reports whether a measurement that starts now can compute rates.
+func (r *rateTracker) hasBaseline() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	m, ok := r.base(time.Now())
-	return ok && time.Since(m.at) < longest-runtimeWait
+	m, ok := r.baseline(time.Now())
+	return ok && time.Since(m.at) < maxRateWindow-runtimeTimeout
 }
 
-// fill gives n its rates, and remembers its counters. A cgroup that is new has that of its life.
-func (r *rates) fill(n *Node) {
+// fill sets the rates in n and saves its counters. A new cgroup gets the average over its lifetime.
+func (r *rateTracker) fill(n *Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	base, _ := r.base(n.At)
-	now := mark{at: n.At, groups: map[string]counted{}}
-	for g := range n.groups {
-		was, ok := base.groups[g.Path]
-		if !ok || was.cpu > g.CPU {
-			was = counted{at: g.Started}
+	base, _ := r.baseline(n.At)
+	now := cpuSnapshot{at: n.At, groups: map[string]cpuSample{}}
+	for g := range n.allCgroups {
+		prev, ok := base.groups[g.Path]
+		if !ok || prev.cpu > g.CPU {
+			prev = cpuSample{at: g.Started}
 		}
-		g.NanoCores = uint64(float64(g.CPU-was.cpu) / max(g.At.Sub(was.at), shortest).Seconds())
-		now.groups[g.Path] = counted{g.At, g.CPU}
+		g.NanoCores = uint64(float64(g.CPU-prev.cpu) / max(g.At.Sub(prev.at), minRateWindow).Seconds())
+		now.groups[g.Path] = cpuSample{g.At, g.CPU}
 	}
-	if now.at.Sub(r.newer.at) >= shortest {
+	if now.at.Sub(r.newer.at) >= minRateWindow {
 		r.older, r.newer = r.newer, now
 	}
 }

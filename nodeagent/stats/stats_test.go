@@ -25,27 +25,27 @@ import (
 )
 
 const (
-	podPath  = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-podu1.slice"
-	mainPath = podPath + "/cri-containerd-c1.scope"
-	boxPath  = podPath + "/cri-containerd-s1.scope"
+	podPath     = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-podu1.slice"
+	mainPath    = podPath + "/cri-containerd-c1.scope"
+	sandboxPath = podPath + "/cri-containerd-s1.scope"
 )
 
-// rig is a host of files on cgroup v2, with the pod shop/web, and its runtime.
-type rig struct {
+// fixture is a fake cgroup v2 host and runtime with the pod shop/web.
+type fixture struct {
 	*Meter
-	t     *testing.T
-	pods  []*v1.Pod
-	down  error
-	calls int
+	t          *testing.T
+	pods       []*v1.Pod
+	runtimeErr error
+	calls      int
 }
 
-func (r *rig) ListPodSandbox(context.Context, *runtimeapi.PodSandboxFilter) ([]*runtimeapi.PodSandbox, error) {
+func (r *fixture) ListPodSandbox(context.Context, *runtimeapi.PodSandboxFilter) ([]*runtimeapi.PodSandbox, error) {
 	r.calls++
-	return []*runtimeapi.PodSandbox{{Id: "s1", Labels: map[string]string{ktypes.KubernetesPodUIDLabel: "u1"}}}, r.down
+	return []*runtimeapi.PodSandbox{{Id: "s1", Labels: map[string]string{ktypes.KubernetesPodUIDLabel: "u1"}}}, r.runtimeErr
 }
 
 // ContainerStats knows a container "guest", which has no cgroup on the host.
-func (r *rig) ContainerStats(_ context.Context, id string) (*runtimeapi.ContainerStats, error) {
+func (r *fixture) ContainerStats(_ context.Context, id string) (*runtimeapi.ContainerStats, error) {
 	r.calls++
 	if id != "guest" {
 		return &runtimeapi.ContainerStats{}, nil
@@ -53,21 +53,21 @@ func (r *rig) ContainerStats(_ context.Context, id string) (*runtimeapi.Containe
 	return &runtimeapi.ContainerStats{Memory: &runtimeapi.MemoryUsage{WorkingSetBytes: &runtimeapi.UInt64Value{Value: 77}}}, nil
 }
 
-func (r *rig) ListContainerStats(context.Context, *runtimeapi.ContainerStatsFilter) ([]*runtimeapi.ContainerStats, error) {
+func (r *fixture) ListContainerStats(context.Context, *runtimeapi.ContainerStatsFilter) ([]*runtimeapi.ContainerStats, error) {
 	r.calls++
 	return []*runtimeapi.ContainerStats{{Attributes: &runtimeapi.ContainerAttributes{Id: "c1"}, WritableLayer: r.used(1 << 30)}}, nil
 }
 
-func (r *rig) ImageFsInfo(context.Context) (*runtimeapi.ImageFsInfoResponse, error) {
+func (r *fixture) ImageFsInfo(context.Context) (*runtimeapi.ImageFsInfoResponse, error) {
 	r.calls++
 	return &runtimeapi.ImageFsInfoResponse{ImageFilesystems: []*runtimeapi.FilesystemUsage{r.used(12345)}}, nil
 }
 
-func (r *rig) used(bytes uint64) *runtimeapi.FilesystemUsage {
+func (r *fixture) used(bytes uint64) *runtimeapi.FilesystemUsage {
 	return &runtimeapi.FilesystemUsage{FsId: &runtimeapi.FilesystemIdentifier{Mountpoint: r.Root}, UsedBytes: &runtimeapi.UInt64Value{Value: bytes}}
 }
 
-func (r *rig) put(name, text string) {
+func (r *fixture) writeFile(name, text string) {
 	r.t.Helper()
 	p := filepath.Join(r.Root, name)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(p), 0o755), os.WriteFile(p, []byte(text), 0o644)); err != nil {
@@ -75,17 +75,17 @@ func (r *rig) put(name, text string) {
 	}
 }
 
-func (r *rig) cpu(group string, used time.Duration) {
-	r.put("cg"+group+"/cpu.stat", fmt.Sprintf("usage_usec %d\nnr_periods 40\nnr_throttled 4\n", used.Microseconds()))
+func (r *fixture) setCPUUsage(addCgroup string, used time.Duration) {
+	r.writeFile("cg"+addCgroup+"/cpu.stat", fmt.Sprintf("usage_usec %d\nnr_periods 40\nnr_throttled 4\n", used.Microseconds()))
 }
 
-func (r *rig) group(path string, memory int) {
-	r.cpu(path, 2*time.Second)
-	r.put("cg"+path+"/memory.current", fmt.Sprint(memory+1000))
-	r.put("cg"+path+"/memory.stat", "anon 500\nfile 1000\ninactive_file 1000\n")
+func (r *fixture) addCgroup(path string, memory int) {
+	r.setCPUUsage(path, 2*time.Second)
+	r.writeFile("cg"+path+"/memory.current", fmt.Sprint(memory+1000))
+	r.writeFile("cg"+path+"/memory.stat", "anon 500\nfile 1000\ninactive_file 1000\n")
 }
 
-func (r *rig) measure(want Want) *Node {
+func (r *fixture) measure(want Want) *Node {
 	r.t.Helper()
 	n, err := r.Measure(r.t.Context(), want)
 	if err != nil {
@@ -94,11 +94,11 @@ func (r *rig) measure(want Want) *Node {
 	return n
 }
 
-func running(name, id string) v1.ContainerStatus {
+func runningStatus(name, id string) v1.ContainerStatus {
 	return v1.ContainerStatus{Name: name, ContainerID: "containerd://" + id, Image: "web:1", State: v1.ContainerState{Running: &v1.ContainerStateRunning{StartedAt: metav1.Now()}}}
 }
 
-func web(uid types.UID, containers ...v1.ContainerStatus) *v1.Pod {
+func webPod(uid types.UID, containers ...v1.ContainerStatus) *v1.Pod {
 	return &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: uid, CreationTimestamp: metav1.Now()},
 		Spec: v1.PodSpec{Volumes: []v1.Volume{
 			{Name: "disk", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{}}},
@@ -107,17 +107,17 @@ func web(uid types.UID, containers ...v1.ContainerStatus) *v1.Pod {
 		Status: v1.PodStatus{QOSClass: v1.PodQOSBurstable, StartTime: new(metav1.Now()), ContainerStatuses: containers}}
 }
 
-func newRig(t *testing.T) *rig {
+func newFixture(t *testing.T) *fixture {
 	root := t.TempDir()
-	r := &rig{t: t, pods: []*v1.Pod{web("u1", running("main", "c1")), web("ended")}}
+	r := &fixture{t: t, pods: []*v1.Pod{webPod("u1", runningStatus("main", "c1")), webPod("ended")}}
 	r.Meter = &Meter{Node: "n1", Tree: cgroups.Tree{Driver: cgroups.Systemd, Unified: root + "/cg"}, Runtime: r, Root: root, StateDir: root, LogsDir: root + "/logs", SandboxImage: "pause:1",
 		Pods: func() []*v1.Pod { return r.pods }, HostsFile: func(*v1.Pod) string { return root + "/none" },
 		Volumes: func(*v1.Pod) []statsapi.VolumeStats {
 			used := statsapi.FsStats{UsedBytes: new(uint64(2 << 30)), InodesUsed: new(uint64(1))}
 			return []statsapi.VolumeStats{{Name: "disk", FsStats: used}, {Name: "memory", FsStats: used}}
 		}}
-	for path, memory := range map[string]int{"/": 500_000, "/kubepods.slice": 9000, "/system.slice/noded.service": 30, runtimeGroup: 40, podPath: 8000, mainPath: 6000, boxPath: 100} {
-		r.group(path, memory)
+	for path, memory := range map[string]int{"/": 500_000, "/kubepods.slice": 9000, "/system.slice/noded.service": 30, runtimeCgroup: 40, podPath: 8000, mainPath: 6000, sandboxPath: 100} {
+		r.addCgroup(path, memory)
 	}
 	links := func(name string) string {
 		return "Inter-| Receive | Transmit\n face |bytes packets\n    lo: 1 1 0 0 0 0 0 0 1 1 0 0 0 0 0 0\nveth1: 1 1 0 0 0 0 0 0 1 1 0 0 0 0 0 0\n  " + name + ": 100 10 1 2 0 0 0 0 200 20 3 4 0 0 0 0\n"
@@ -131,7 +131,7 @@ func newRig(t *testing.T) *rig {
 		"sys/devices/system/cpu/cpu0/topology/physical_package_id": "0\n", "sys/devices/system/cpu/cpu1/topology/physical_package_id": "0\n",
 
 		"logs/shop_web_u1/main/0.log":        strings.Repeat("x", 100_000),
-		"cg" + boxPath + "/cgroup.procs":     "50\n",
+		"cg" + sandboxPath + "/cgroup.procs": "50\n",
 		"cg" + mainPath + "/cgroup.procs":    "51\n52\n",
 		"cg" + mainPath + "/cpu.max":         "50000 100000\n",
 		"cg" + mainPath + "/memory.max":      "10000\n",
@@ -140,15 +140,15 @@ func newRig(t *testing.T) *rig {
 		"cg" + mainPath + "/io.stat":         "8:0 rbytes=4096 wbytes=8192 rios=1 wios=2\n",
 		"cg" + mainPath + "/io.pressure":     "some avg10=1.00 avg60=0 avg300=0 total=3000000\nfull avg10=0 avg60=0 avg300=0 total=1000000\n",
 	} {
-		r.put(name, text)
+		r.writeFile(name, text)
 	}
 	return r
 }
 
-// has checks series, each its name and the values of its labels that are not empty; -1 for one that is not to be there.
-func has(t *testing.T, families []*dto.MetricFamily, want map[string]float64) {
+// expectSeries checks series, keyed by name and non-empty label values. -1 means that the series must be absent.
+func expectSeries(t *testing.T, families []*dto.MetricFamily, want map[string]float64) {
 	t.Helper()
-	// Gatherers makes the checks of a registry, which the page does without.
+	// Gatherers runs the registry checks that metricSet skips.
 	families, err := prometheus.Gatherers{prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return families, nil })}.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -166,14 +166,14 @@ func has(t *testing.T, families []*dto.MetricFamily, want map[string]float64) {
 		}
 	}
 	for key, v := range want {
-		if is, ok := got[key]; ok != (v >= 0) || ok && is != v {
-			t.Errorf("%s is %v (there: %v), want %v", key, is, ok, v)
+		if value, ok := got[key]; ok != (v >= 0) || ok && value != v {
+			t.Errorf("%s: got %v (present: %v), want %v", key, value, ok, v)
 		}
 	}
 }
 
 func TestSummary(t *testing.T) {
-	s := Summary(newRig(t).measure(Want{Whole: true}))
+	s := Summary(newFixture(t).measure(Want{Whole: true}))
 	if len(s.Pods) != 1 || len(s.Pods[0].Containers) != 1 {
 		t.Fatalf("pods: %+v", s.Pods)
 	}
@@ -185,7 +185,7 @@ func TestSummary(t *testing.T) {
 	if !slices.Equal(system, []string{"kubelet 30", "runtime 40", "pods 9000"}) {
 		t.Errorf("system containers: %v", system)
 	}
-	for what, is := range map[string][2]uint64{
+	for what, value := range map[string][2]uint64{
 		"the node's start":            {uint64(n.StartTime.Unix()), 900000000},
 		"the node's available memory": {*n.Memory.AvailableBytes, 1024000 - 500_000},
 		"the node's swap":             {*n.Swap.SwapUsageBytes, 2048},
@@ -197,16 +197,16 @@ func TestSummary(t *testing.T) {
 		"images":                      {*n.Runtime.ImageFs.UsedBytes, 12345},
 		"the pod's memory":            {*p.Memory.WorkingSetBytes, 8000},
 		"the pod's processes":         {*p.ProcessStats.ProcessCount, 3},
-		"what the pod sent":           {*p.Network.TxBytes, 200},
+		"pod bytes sent":              {*p.Network.TxBytes, 200},
 		"GiB of ephemeral storage":    {*p.EphemeralStorage.UsedBytes >> 30, 3},
-		"the container's time":        {*c.CPU.UsageCoreNanoSeconds, 2e9},
-		"what is left of its limit":   {*c.Memory.AvailableBytes, 4000},
-		"its wait for disks":          {c.IO.PSI.Full.Total, 1000000},
-		"its layer":                   {*c.Rootfs.UsedBytes, 1 << 30},
-		"files of its logs":           {*c.Logs.InodesUsed, 2},
+		"container CPU time":          {*c.CPU.UsageCoreNanoSeconds, 2e9},
+		"container available memory":  {*c.Memory.AvailableBytes, 4000},
+		"container I/O pressure":      {c.IO.PSI.Full.Total, 1000000},
+		"container writable layer":    {*c.Rootfs.UsedBytes, 1 << 30},
+		"container log inodes":        {*c.Logs.InodesUsed, 2},
 	} {
-		if is[0] != is[1] {
-			t.Errorf("%s: %d, want %d", what, is[0], is[1])
+		if value[0] != value[1] {
+			t.Errorf("%s: %d, want %d", what, value[0], value[1])
 		}
 	}
 	if logs := *c.Logs.UsedBytes; logs == 0 || *p.EphemeralStorage.UsedBytes < 3<<30+logs {
@@ -217,9 +217,9 @@ func TestSummary(t *testing.T) {
 	}
 }
 
-func TestRatesAreOfNow(t *testing.T) {
+func TestMeasure_CurrentCPURates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		expect := func(when string, takes time.Duration, want uint64) {
 			t.Helper()
 			began := time.Now()
@@ -227,68 +227,68 @@ func TestRatesAreOfNow(t *testing.T) {
 				t.Errorf("%s: %d nanocores after %s, want %d after %s", when, got, time.Since(began), want, takes)
 			}
 		}
-		time.AfterFunc(time.Second/2, func() { r.cpu(mainPath, 2250*time.Millisecond) })
+		time.AfterFunc(time.Second/2, func() { r.setCPUUsage(mainPath, 2250*time.Millisecond) })
 		expect("first", time.Second, 250e6)
 		expect("at once again", 0, 250e6)
 		time.Sleep(10 * time.Second)
-		r.cpu(mainPath, 7250*time.Millisecond)
+		r.setCPUUsage(mainPath, 7250*time.Millisecond)
 		expect("ten seconds later", 0, 500e6)
 
-		r.pods[0] = web("u1", running("main", "c2"))
-		r.group(podPath+"/cri-containerd-c2.scope", 1)
+		r.pods[0] = webPod("u1", runningStatus("main", "c2"))
+		r.addCgroup(podPath+"/cri-containerd-c2.scope", 1)
 		time.Sleep(20 * time.Second)
 		expect("a new container", 0, 100e6)
-		r.cpu(podPath+"/cri-containerd-c2.scope", time.Hour)
+		r.setCPUUsage(podPath+"/cri-containerd-c2.scope", time.Hour)
 		time.Sleep(time.Hour)
 		expect("idle after a busy hour", time.Second, 0)
 	})
 }
 
-func TestResourceNeedsNoRuntime(t *testing.T) {
-	r := newRig(t)
-	older := web("u0", running("main", "c0"))
+func TestResource_DoesNotCallRuntime(t *testing.T) {
+	r := newFixture(t)
+	older := webPod("u0", runningStatus("main", "c0"))
 	older.CreationTimestamp = metav1.NewTime(time.Now().Add(-time.Hour))
 	r.pods = append([]*v1.Pod{older}, r.pods...)
 	path := strings.Replace(podPath, "u1", "u0", 1)
-	r.group(path, 1)
-	r.group(path+"/cri-containerd-c0.scope", 1)
-	has(t, Resource(r.measure(Want{})), map[string]float64{
+	r.addCgroup(path, 1)
+	r.addCgroup(path+"/cri-containerd-c0.scope", 1)
+	expectSeries(t, Resource(r.measure(Want{})), map[string]float64{
 		"resource_scrape_error": 0, "node_cpu_usage_seconds_total": 2, "node_memory_working_set_bytes": 500_000, "node_swap_usage_bytes": 2048,
 		"pod_memory_working_set_bytes shop web": 8000, "container_memory_working_set_bytes main shop web": 6000, "container_swap_limit_bytes main shop web": 0,
 	})
 	if r.calls != 0 {
 		t.Errorf("the runtime was called %d times", r.calls)
 	}
-	has(t, Resource(nil), map[string]float64{"resource_scrape_error": 1})
+	expectSeries(t, Resource(nil), map[string]float64{"resource_scrape_error": 1})
 }
 
-func TestTheRuntimeMeasuresWhatHasNoCgroup(t *testing.T) {
-	r := newRig(t)
-	r.pods = []*v1.Pod{web("u1", running("virtual", "guest"), running("over", "gone"))}
-	has(t, Resource(r.measure(Want{})), map[string]float64{"container_memory_working_set_bytes virtual shop web": 77, "container_memory_working_set_bytes over shop web": -1})
+func TestMeasure_FallsBackToRuntime(t *testing.T) {
+	r := newFixture(t)
+	r.pods = []*v1.Pod{webPod("u1", runningStatus("virtual", "guest"), runningStatus("over", "gone"))}
+	expectSeries(t, Resource(r.measure(Want{})), map[string]float64{"container_memory_working_set_bytes virtual shop web": 77, "container_memory_working_set_bytes over shop web": -1})
 }
 
 func TestCAdvisor(t *testing.T) {
-	r := newRig(t)
-	const main, box = mainPath + " web:1 c1 shop web", boxPath + " pause:1"
-	has(t, CAdvisor(r.measure(Want{Whole: true})), map[string]float64{
+	r := newFixture(t)
+	const main, sandbox = mainPath + " web:1 c1 shop web", sandboxPath + " pause:1"
+	expectSeries(t, CAdvisor(r.measure(Want{Whole: true})), map[string]float64{
 		"container_scrape_error": 0, "machine_cpu_cores": 2, "machine_cpu_physical_cores": 1, "machine_memory_bytes": 1024000,
-		"container_cpu_usage_seconds_total main total " + main:                   2,
-		"container_cpu_cfs_throttled_periods_total main " + main:                 4,
-		"container_cpu_cfs_throttled_periods_total " + podPath + " shop web":     -1,
-		"container_spec_cpu_quota main " + main:                                  50000,
-		"container_memory_working_set_bytes main " + main:                        6000,
-		"container_memory_working_set_bytes " + podPath + " shop web":            8000,
-		"container_memory_working_set_bytes /":                                   500_000,
-		"container_oom_events_total main " + main:                                1,
-		"container_processes main " + main:                                       2,
-		"container_pressure_io_waiting_seconds_total main " + main:               3,
-		"container_fs_writes_bytes_total main /dev/sda " + main:                  8192,
-		"container_network_receive_bytes_total / enp1s0":                         100,
-		"container_network_receive_bytes_total " + box + " eth0 s1 shop web":     100,
-		"container_network_transmit_packets_total " + box + " eth0 s1 shop web":  20,
-		"container_network_transmit_packets_total " + box + " veth1 s1 shop web": -1,
+		"container_cpu_usage_seconds_total main total " + main:                       2,
+		"container_cpu_cfs_throttled_periods_total main " + main:                     4,
+		"container_cpu_cfs_throttled_periods_total " + podPath + " shop web":         -1,
+		"container_spec_cpu_quota main " + main:                                      50000,
+		"container_memory_working_set_bytes main " + main:                            6000,
+		"container_memory_working_set_bytes " + podPath + " shop web":                8000,
+		"container_memory_working_set_bytes /":                                       500_000,
+		"container_oom_events_total main " + main:                                    1,
+		"container_processes main " + main:                                           2,
+		"container_pressure_io_waiting_seconds_total main " + main:                   3,
+		"container_fs_writes_bytes_total main /dev/sda " + main:                      8192,
+		"container_network_receive_bytes_total / enp1s0":                             100,
+		"container_network_receive_bytes_total " + sandbox + " eth0 s1 shop web":     100,
+		"container_network_transmit_packets_total " + sandbox + " eth0 s1 shop web":  20,
+		"container_network_transmit_packets_total " + sandbox + " veth1 s1 shop web": -1,
 	})
-	r.down = errors.New("no answer")
-	has(t, CAdvisor(r.measure(Want{Whole: true})), map[string]float64{"container_scrape_error": 1, "container_memory_working_set_bytes main " + main: 6000})
+	r.runtimeErr = errors.New("no answer")
+	expectSeries(t, CAdvisor(r.measure(Want{Whole: true})), map[string]float64{"container_scrape_error": 1, "container_memory_working_set_bytes main " + main: 6000})
 }

@@ -7,31 +7,31 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 
-// Summary is n in the form of /stats/summary. Clients follow the pointers of processors and memory without a look, so
-// all that kubelet sets are set.
+// Summary converts n to the /stats/summary format. Clients dereference the CPU and memory pointers without nil checks,
+// so it sets every one that kubelet sets.
 func Summary(n *Node) *statsapi.Summary {
-	all := container(Container{Group: n.Group})
+	all := containerStats(Container{Group: n.Group})
 	out := &statsapi.Summary{Pods: []statsapi.PodStats{}, Node: statsapi.NodeStats{
 		NodeName: n.Name, StartTime: all.StartTime, CPU: all.CPU, Memory: all.Memory, Swap: all.Swap,
 	}}
 	for _, s := range n.Services {
-		out.Node.SystemContainers = append(out.Node.SystemContainers, container(s))
+		out.Node.SystemContainers = append(out.Node.SystemContainers, containerStats(s))
 	}
 	if len(n.Classes) > 0 {
-		out.Node.SystemContainers = append(out.Node.SystemContainers, container(Container{Name: statsapi.SystemContainerPods, Group: n.Classes[0]}))
+		out.Node.SystemContainers = append(out.Node.SystemContainers, containerStats(Container{Name: statsapi.SystemContainerPods, Group: n.Classes[0]}))
 	}
 	if n.Whole {
-		out.Node.IO, out.Node.Network, out.Node.Fs = all.IO, network(n.Group, n.Links), space(n.State)
-		out.Node.Runtime = &statsapi.RuntimeStats{ImageFs: space(n.Images), ContainerFs: space(n.Images)}
+		out.Node.IO, out.Node.Network, out.Node.Fs = all.IO, networkStats(n.Group, n.Links), fsStats(n.State)
+		out.Node.Runtime = &statsapi.RuntimeStats{ImageFs: fsStats(n.Images), ContainerFs: fsStats(n.Images)}
 		out.Node.Rlimit = &statsapi.RlimitStats{Time: metav1.NewTime(n.At), MaxPID: &n.Machine.TaskLimit, NumOfRunningProcesses: &n.Machine.Tasks}
 	}
 	for _, p := range n.Pods {
-		all := container(Container{Group: p.Group})
+		all := containerStats(Container{Group: p.Group})
 		s := statsapi.PodStats{PodRef: p.Ref, StartTime: all.StartTime, CPU: all.CPU, Memory: all.Memory, Swap: all.Swap, IO: all.IO,
-			Containers: []statsapi.ContainerStats{}, Network: network(p.Group, p.Links), VolumeStats: p.Volumes, EphemeralStorage: space(p.Ephemeral)}
+			Containers: []statsapi.ContainerStats{}, Network: networkStats(p.Group, p.Links), VolumeStats: p.Volumes, EphemeralStorage: fsStats(p.Ephemeral)}
 		var processes uint64
 		for _, c := range p.Containers {
-			s.Containers = append(s.Containers, container(c))
+			s.Containers = append(s.Containers, containerStats(c))
 			processes += uint64(len(c.Processes))
 		}
 		if p.Sandbox != nil {
@@ -45,12 +45,12 @@ func Summary(n *Node) *statsapi.Summary {
 	return out
 }
 
-func container(c Container) statsapi.ContainerStats {
+func containerStats(c Container) statsapi.ContainerStats {
 	at := metav1.NewTime(c.At)
-	s := statsapi.ContainerStats{Name: c.Name, StartTime: metav1.NewTime(c.Started), Rootfs: space(c.Layer), Logs: space(c.Logs),
-		CPU: &statsapi.CPUStats{Time: at, UsageNanoCores: &c.NanoCores, UsageCoreNanoSeconds: new(uint64(c.CPU)), PSI: psi(c.CPUPressure)},
+	s := statsapi.ContainerStats{Name: c.Name, StartTime: metav1.NewTime(c.Started), Rootfs: fsStats(c.Layer), Logs: fsStats(c.Logs),
+		CPU: &statsapi.CPUStats{Time: at, UsageNanoCores: &c.NanoCores, UsageCoreNanoSeconds: new(uint64(c.CPU)), PSI: psiStats(c.CPUPressure)},
 		Memory: &statsapi.MemoryStats{Time: at, UsageBytes: &c.Memory, WorkingSetBytes: &c.WorkingSet, RSSBytes: &c.RSS,
-			PageFaults: &c.Faults, MajorPageFaults: &c.MajorFaults, PSI: psi(c.MemoryPressure)},
+			PageFaults: &c.Faults, MajorPageFaults: &c.MajorFaults, PSI: psiStats(c.MemoryPressure)},
 		Swap: &statsapi.SwapStats{Time: at, SwapUsageBytes: &c.Swap},
 	}
 	if c.MemoryLimit > 0 {
@@ -60,30 +60,30 @@ func container(c Container) statsapi.ContainerStats {
 		s.Swap.SwapAvailableBytes = new(*l - min(*l, c.Swap))
 	}
 	if c.IOPressure != nil {
-		s.IO = &statsapi.IOStats{Time: at, PSI: psi(c.IOPressure)}
+		s.IO = &statsapi.IOStats{Time: at, PSI: psiStats(c.IOPressure)}
 	}
 	return s
 }
 
-func psi(p *cgroups.Pressure) *statsapi.PSIStats {
+func psiStats(p *cgroups.Pressure) *statsapi.PSIStats {
 	if p == nil {
 		return nil
 	}
-	// The API's comment says nanoseconds; kubelet sends the kernel's number as it is, and clients go by that.
+	// The API documents nanoseconds, but kubelet sends the kernel's microseconds, and clients rely on that.
 	data := func(s cgroups.Stall) statsapi.PSIData {
 		return statsapi.PSIData{Total: uint64(s.Total.Microseconds()), Avg10: s.Avg10, Avg60: s.Avg60, Avg300: s.Avg300}
 	}
 	return &statsapi.PSIStats{Some: data(p.Some), Full: data(p.Full)}
 }
 
-func network(g Group, links []Link) *statsapi.NetworkStats {
+func networkStats(g Group, links []Link) *statsapi.NetworkStats {
 	if len(links) == 0 {
 		return nil
 	}
 	out := &statsapi.NetworkStats{Time: metav1.NewTime(g.At)}
 	for _, l := range links {
 		s := statsapi.InterfaceStats{Name: l.Name, RxBytes: &l.Received.Bytes, RxErrors: &l.Received.Errors, TxBytes: &l.Sent.Bytes, TxErrors: &l.Sent.Errors}
-		if l.Name == "eth0" { // the default one, by the API's definition
+		if l.Name == "eth0" { // the API defines eth0 as the default interface
 			out.InterfaceStats = s
 		}
 		out.Interfaces = append(out.Interfaces, s)
@@ -91,7 +91,7 @@ func network(g Group, links []Link) *statsapi.NetworkStats {
 	return out
 }
 
-func space(f *FileSystem) *statsapi.FsStats {
+func fsStats(f *FileSystem) *statsapi.FsStats {
 	if f == nil {
 		return nil
 	}

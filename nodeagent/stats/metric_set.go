@@ -8,8 +8,9 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// page gathers series. A measurement has each of its thousands once, so it needs none of a registry's checks.
-type page struct {
+// metricSet collects metric families. It skips a Prometheus registry's checks, because the thousands of series in a
+// measurement are unique by construction.
+type metricSet struct {
 	families []*dto.MetricFamily
 	byName   map[string]*dto.MetricFamily
 }
@@ -17,7 +18,7 @@ type page struct {
 // labels are sorted by name.
 type labels []*dto.LabelPair
 
-// with returns l and more, which is names and values in turn.
+// with returns a copy of l with more labels, given as alternating names and values.
 func (l labels) with(more ...string) labels {
 	out := slices.Grow(slices.Clone(l), len(more)/2)
 	for i := 0; i < len(more); i += 2 {
@@ -27,8 +28,8 @@ func (l labels) with(more ...string) labels {
 	return out
 }
 
-// add adds a series: a counter if its name says so, else a gauge.
-func (p *page) add(name, help string, l labels, v float64) *dto.Metric {
+// add adds a series. Its name determines whether it is a counter or a gauge.
+func (p *metricSet) add(name, help string, l labels, v float64) *dto.Metric {
 	f := p.byName[name]
 	if f == nil {
 		f = &dto.MetricFamily{Name: new(name), Help: new(help), Type: dto.MetricType_GAUGE.Enum()}
@@ -50,14 +51,14 @@ func (p *page) add(name, help string, l labels, v float64) *dto.Metric {
 	return m
 }
 
-func (p *page) sorted() []*dto.MetricFamily {
+func (p *metricSet) sorted() []*dto.MetricFamily {
 	slices.SortFunc(p.families, func(a, b *dto.MetricFamily) int { return strings.Compare(*a.Name, *b.Name) })
 	return p.families
 }
 
-func epoch(t time.Time) float64 { return float64(t.UnixMilli()) / 1e3 }
+func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1e3 }
 
-func flag(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
