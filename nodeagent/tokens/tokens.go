@@ -1,5 +1,4 @@
-// Package tokens asks for ServiceAccount tokens that are bound to pods, and keeps them
-// until they need renewal.
+// Package tokens requests and caches pod-bound ServiceAccount tokens.
 package tokens
 
 import (
@@ -16,14 +15,14 @@ import (
 )
 
 const (
-	// A token is renewed when four fifths of its life, or a day, have passed.
+	// A token is renewed after 80% of its lifetime or one day, whichever is first.
 	renewAfterPercent = 80
 	maxTokenAge       = 24 * time.Hour
-	// backTolerance is how far the clock may be put back before tokens are renewed.
-	backTolerance = 30 * time.Second
+	// backwardJumpTolerance is how far the clock may jump backward before tokens are renewed.
+	backwardJumpTolerance = 30 * time.Second
 )
 
-type key struct {
+type cacheKey struct {
 	pod      types.UID
 	audience string
 	seconds  int64
@@ -34,41 +33,40 @@ type token struct {
 	issued, expires time.Time // by this host's clock
 }
 
-// stale tells whether to renew it. The cluster's clock may have been set meanwhile: put on, the token ends early; put back,
-// the API refuses it as one of the future.
-func (t token) stale(now time.Time) bool {
+// needsRenewal reports whether to renew the token. It allows for a jump of the cluster's clock: after a forward jump
+// the token expires early, and after a backward jump the API rejects it as not yet valid.
+func (t token) needsRenewal(now time.Time) bool {
 	life := t.expires.Sub(t.issued)
-	return now.After(t.issued.Add(life*renewAfterPercent/100)) || now.Sub(t.issued) > maxTokenAge || now.Before(t.issued.Add(-backTolerance))
+	return now.After(t.issued.Add(life*renewAfterPercent/100)) || now.Sub(t.issued) > maxTokenAge || now.Before(t.issued.Add(-backwardJumpTolerance))
 }
 
-// Source has the tokens of one node's pods. It is safe for concurrent use.
+// Source caches the tokens of one node's pods. It is safe for concurrent use.
 type Source struct {
-	// Now is the clock by which tokens age. It is set before first use.
+	// Now is the clock for token ages. It must not be changed after first use.
 	Now func() time.Time
 
 	client kubernetes.Interface
 	mu     sync.Mutex
-	have   map[key]token
+	cache  map[cacheKey]token
 }
 
-// New makes a Source that asks the API as the node does.
+// New returns a Source that requests tokens with the node's client.
 func New(c kubernetes.Interface) *Source {
-	return &Source{client: c, Now: time.Now, have: map[key]token{}}
+	return &Source{client: c, Now: time.Now, cache: map[cacheKey]token{}}
 }
 
-// Get returns a token of the pod's service account for an audience, empty: the API's
-// own, that was asked for to live for so many seconds; 0: an hour. One that is still
-// good is returned when the API does not answer.
+// Get returns a token for the pod's ServiceAccount. An empty audience means the API server's. seconds is the requested
+// lifetime, and 0 means one hour. If renewal fails, Get returns the cached token until it expires.
 func (t *Source) Get(ctx context.Context, pod *v1.Pod, audience string, seconds int64) (authenticationv1.TokenRequestStatus, error) {
 	if seconds == 0 {
 		seconds = 3600
 	}
-	k := key{pod.UID, audience, seconds}
+	k := cacheKey{pod.UID, audience, seconds}
 	t.mu.Lock()
-	cur, ok := t.have[k]
+	cur, ok := t.cache[k]
 	t.mu.Unlock()
 	now := t.Now()
-	if ok && !cur.stale(now) {
+	if ok && !cur.needsRenewal(now) {
 		return cur.status, nil
 	}
 	account := pod.Spec.ServiceAccountName
@@ -89,25 +87,25 @@ func (t *Source) Get(ctx context.Context, pod *v1.Pod, audience string, seconds 
 		}
 		return authenticationv1.TokenRequestStatus{}, fmt.Errorf("token of service account %s/%s: %w", pod.Namespace, account, err)
 	}
-	// How long it lives is taken from the answer, and when it ends is not: that is by the API's clock, of which this host's
-	// may be far off.
+	// Use the lifetime from the response, not its expiry time, because this host's clock may differ greatly from the
+	// API server's.
 	if r.Spec.ExpirationSeconds != nil {
 		seconds = *r.Spec.ExpirationSeconds
 	}
 	n := token{status: r.Status, issued: now, expires: now.Add(time.Duration(seconds) * time.Second)}
 	t.mu.Lock()
-	t.have[k] = n
+	t.cache[k] = n
 	t.mu.Unlock()
 	return n.status, nil
 }
 
-// Drop forgets the tokens of a pod.
+// Drop removes a pod's tokens from the cache.
 func (t *Source) Drop(uid types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for k := range t.have {
+	for k := range t.cache {
 		if k.pod == uid {
-			delete(t.have, k)
+			delete(t.cache, k)
 		}
 	}
 }
