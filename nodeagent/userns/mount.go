@@ -10,20 +10,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mount calls mount, which mounts on dir something that is made of the files below source, so that they have the pod's
-// IDs there. It is for overlays, of which only the layers can be mapped: the runtime maps other mounts itself.
+// Mount calls mount, which must mount on dir a file system built from the files under source, with source ID-mapped to
+// the pod's range. It is needed for overlays, where only the layers can be mapped. The runtime maps other mounts
+// itself.
 func (r Range) Mount(source, dir string, mount func() error) error {
 	if r == (Range{}) {
 		return mount()
 	}
-	ns, err := r.namespace()
+	ns, err := r.newNamespace()
 	if err != nil {
 		return fmt.Errorf("make a user namespace: %w", err)
 	}
 	defer ns.Close()
-	// The mapped source covers the real one where nobody else sees it, and no crash leaves it.
-	var made int
-	if err := apart(func() error {
+	// Mount the mapped source over the real one in a private mount namespace, so that no other process sees it and a
+	// crash cannot leak it.
+	var mountFD int
+	if err := inPrivateMountNamespace(func() error {
 		mapped, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err != nil {
 			return err
@@ -38,17 +40,18 @@ func (r Range) Mount(source, dir string, mount func() error) error {
 		if err := mount(); err != nil {
 			return err
 		}
-		made, err = unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+		mountFD, err = unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		return err
 	}); err != nil {
 		return err
 	}
-	defer unix.Close(made)
-	return unix.MoveMount(made, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS)
+	defer unix.Close(mountFD)
+	return unix.MoveMount(mountFD, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS)
 }
 
-// namespace opens a new user namespace with these IDs. Only a process can make one: cat lives until its input is closed.
-func (r Range) namespace() (*os.File, error) {
+// newNamespace opens a new user namespace with this range. Creating one needs a child process, so it runs cat, which
+// exits when its input is closed.
+func (r Range) newNamespace() (*os.File, error) {
 	ids := []syscall.SysProcIDMap{{HostID: int(r.First), Size: int(r.Count)}}
 	cat := exec.Command("cat")
 	cat.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER, UidMappings: ids, GidMappings: ids}
@@ -59,19 +62,19 @@ func (r Range) namespace() (*os.File, error) {
 	if err := cat.Start(); err != nil {
 		return nil, err
 	}
-	defer func() { _, _ = in.Close(), cat.Wait() }() // it has nothing to tell
+	defer func() { _, _ = in.Close(), cat.Wait() }() // the exit status is irrelevant
 	return os.Open(fmt.Sprintf("/proc/%d/ns/user", cat.Process.Pid))
 }
 
-// apart calls f in a copy of the mounts, which ends with it.
-func apart(f func() error) error {
+// inPrivateMountNamespace calls f in a temporary copy of the mount namespace.
+func inPrivateMountNamespace(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // the thread ends with this goroutine
+		runtime.LockOSThread() // the thread exits with this goroutine
 
-		if unix.Gettid() == unix.Getpid() { // but for the first one, whose mounts /proc/self shows
+		if unix.Gettid() == unix.Getpid() { // avoid the main thread, which never exits and whose mounts /proc/self shows
 			defer runtime.UnlockOSThread()
-			done <- apart(f)
+			done <- inPrivateMountNamespace(f)
 			return
 		}
 		err := unix.Unshare(unix.CLONE_NEWNS)
