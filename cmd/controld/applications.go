@@ -24,14 +24,14 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// appliedWithin is how long an installation waits: a webhook that it brings has to start before its objects pass. The time
-// that hooks take is not counted, since each has its own timeout.
-const appliedWithin = 2 * time.Minute
+// applyTimeout is how long an installation waits. An application's own webhook may have to start before its other
+// objects are admitted. Time spent in hooks does not count, because each hook has its own timeout.
+const applyTimeout = 2 * time.Minute
 
 // applicationsAPI calls /v1/applications on the admin socket.
 type applicationsAPI func(ctx context.Context, method string, query url.Values) ([]applications.Status, error)
 
-func askApplications(ctx context.Context, method string, query url.Values) (all []applications.Status, err error) {
+func callApplicationsAPI(ctx context.Context, method string, query url.Values) (all []applications.Status, err error) {
 	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, method, "/v1/applications?"+query.Encode(), nil, &all)
 	return all, err
 }
@@ -40,37 +40,56 @@ func applicationsCommand(f *flags) *cobra.Command {
 	var output string
 	var noHooks bool
 	c := &cobra.Command{
-		Use: "applications", Short: "Show what the cluster runs from the peers' directories of manifests", Args: cobra.NoArgs,
+		Use:   "applications",
+		Short: "List applications and their state",
+		Long: `List the applications that the cluster deploys from the peers' manifest
+directories, with their state and the peers on which each is installed.`,
+		Example: `  controld applications
+  controld applications -o json`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			all, err := askApplications(c.Context(), http.MethodGet, nil)
+			all, err := callApplicationsAPI(c.Context(), http.MethodGet, nil)
 			if err != nil {
 				return err
 			}
 			return printer(c, output, all, func(w io.Writer) error { return printApplications(w, all) })
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	c.AddCommand(&cobra.Command{
-		Use: "install NAME DIRECTORY", Short: "Add an application's images to the supply, and apply its manifests; its package runs this", Args: cobra.ExactArgs(2),
+		Use:   "install NAME DIRECTORY",
+		Short: "Install an application from a directory",
+		Long: `Add the image archives in DIRECTORY/images to the supply, apply
+DIRECTORY/manifests.yaml, and wait until it is applied. An application package
+runs this command when it is installed.`,
+		Example: "  controld applications install shop /usr/share/tripod/applications/shop",
+		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			file, err := applicationFile(f, args[0])
 			if err != nil {
 				return err
 			}
-			return installApplication(c.Context(), askApplications, c.OutOrStdout(), args[0], args[1], file)
+			return installApplication(c.Context(), callApplicationsAPI, c.OutOrStdout(), args[0], args[1], file)
 		},
 	})
 	remove := &cobra.Command{
-		Use: "remove NAME", Short: "Take an application out of this peer's directory; its package runs this", Args: cobra.ExactArgs(1),
+		Use:   "remove NAME",
+		Short: "Remove an application from this peer",
+		Long: `Remove the application's manifests from this peer. When no peer has them any
+more, the cluster deletes the application's objects, except for namespaces, PVCs
+and CRDs. An application package runs this command when it is removed.`,
+		Example: `  controld applications remove shop
+  controld applications remove shop --no-hooks`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			file, err := applicationFile(f, args[0])
 			if err != nil {
 				return err
 			}
-			return removeApplication(c.Context(), askApplications, c.OutOrStdout(), args[0], file, noHooks)
+			return removeApplication(c.Context(), callApplicationsAPI, c.OutOrStdout(), args[0], file, noHooks)
 		},
 	}
-	remove.Flags().BoolVar(&noHooks, "no-hooks", false, "do not run the delete hooks of its chart")
+	remove.Flags().BoolVar(&noHooks, "no-hooks", false, "skip the delete hooks of the application's Helm chart")
 	c.AddCommand(remove)
 	return c
 }
@@ -94,22 +113,24 @@ func applicationFile(f *flags, name string) (string, error) {
 	return filepath.Join(cfg.ApplicationsDir(), name+".yaml"), errors.Join(err, applications.ValidName(name))
 }
 
-// installed is the first line of a file that a package has put there.
-const installed = "# Put here by `controld applications install`, and replaced by the next.\n"
+// installedMarker is the first line of a manifest file that `controld applications install` wrote.
+const installedMarker = "# Put here by `controld applications install`, and replaced by the next.\n"
 
-// notByHand refuses to replace or remove what an operator has written.
-func notByHand(file string) error {
+// checkInstalledByPackage fails for a file without installedMarker, so that an operator's own file is never replaced or
+// removed.
+func checkInstalledByPackage(file string) error {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil && !bytes.HasPrefix(b, []byte(installed)) {
-		return fmt.Errorf("%s is of no package, and stays: give it another name, or remove it yourself", file)
+	if err == nil && !bytes.HasPrefix(b, []byte(installedMarker)) {
+		return fmt.Errorf("%s was not installed by a package and is left unchanged: rename or remove it yourself", file)
 	}
 	return err
 }
 
-// installApplication takes manifests.yaml and the archives in images/ of a directory, the images first.
+// installApplication adds the archives in dir/images to the supply, copies dir/manifests.yaml to file, and waits until
+// the manifests are applied.
 func installApplication(ctx context.Context, api applicationsAPI, out io.Writer, name, dir, file string) error {
 	text, err := os.ReadFile(filepath.Join(dir, "manifests.yaml"))
 	if err != nil {
@@ -118,22 +139,22 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 	if calledByPackage(name) && applications.VersionOf(text) == "" { // An earlier tripod-pack made the package.
 		text = applications.WithVersion(text, dpkgField(ctx, name, "Version"))
 	}
-	if err := notByHand(file); err != nil {
+	if err := checkInstalledByPackage(file); err != nil {
 		return err
 	}
 	if _, err := api(ctx, http.MethodGet, nil); err != nil {
-		return fmt.Errorf("an application is installed on a peer that serves: %w", err)
+		return fmt.Errorf("applications can only be installed on a peer that is serving: %w", err)
 	}
 	if images, _ := filepath.Glob(filepath.Join(dir, "images", "*.tar")); len(images) > 0 {
-		if err := addSupply(ctx, out, true, images...); err != nil { // apt has checked the package
+		if err := addSupply(ctx, out, true, images...); err != nil { // apt has verified the package's signature
 			return err
 		}
 	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
-	// The state directory is closed to all but controld.
-	if err := atomicfile.Write(file, io.MultiReader(strings.NewReader(installed), bytes.NewReader(text)), 0o644); err != nil {
+	// Mode 0644 is safe, because only controld can enter the state directory.
+	if err := atomicfile.Write(file, io.MultiReader(strings.NewReader(installedMarker), bytes.NewReader(text)), 0o644); err != nil {
 		return err
 	}
 	s, err := awaitApplication(ctx, api, out, name, url.Values{"install": {name}})
@@ -151,12 +172,12 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 }
 
 func removeApplication(ctx context.Context, api applicationsAPI, out io.Writer, name, file string, noHooks bool) error {
-	// None of these is a failure: its package must be able to go.
+	// None of the early returns below is an error, because dpkg must be able to remove the package.
 	if calledByPackage(name) && controldIsBeingRemoved(ctx) {
-		fmt.Fprintf(out, "application %s keeps running, because its package is removed together with controld; to end it, run `controld applications remove %[1]s` on a peer\n", name)
+		fmt.Fprintf(out, "application %s keeps running, because its package is removed together with controld; to delete it, run `controld applications remove %[1]s` on a peer\n", name)
 		return nil
 	}
-	if err := notByHand(file); err != nil {
+	if err := checkInstalledByPackage(file); err != nil {
 		fmt.Fprintln(out, err)
 		return nil
 	}
@@ -166,7 +187,7 @@ func removeApplication(ctx context.Context, api applicationsAPI, out io.Writer, 
 		return err
 	}
 	if apiErr != nil {
-		fmt.Fprintf(out, "the cluster hears that %s is removed when this host serves as its peer: %v\n", name, apiErr)
+		fmt.Fprintf(out, "application %s will be removed from the cluster when this peer is serving again: %v\n", name, apiErr)
 		return nil
 	}
 	if !slices.ContainsFunc(all, func(a applications.Status) bool { return a.Name == name }) {
@@ -185,9 +206,9 @@ func removeApplication(ctx context.Context, api applicationsAPI, out io.Writer, 
 		return nil
 	case err != nil:
 	case s.Name != "":
-		fmt.Fprintf(out, "application %s runs on, since it is in the directory of %s\n", name, strings.Join(s.Peers, ", "))
+		fmt.Fprintf(out, "application %s keeps running, because it is still in the applications directory of %s\n", name, strings.Join(s.Peers, ", "))
 	default:
-		fmt.Fprintf(out, "application %s is gone; its namespaces, claims and definitions of resources stay\n", name)
+		fmt.Fprintf(out, "application %s is removed; its namespaces, PVCs and CRDs are kept\n", name)
 	}
 	return err
 }
@@ -195,7 +216,7 @@ func removeApplication(ctx context.Context, api applicationsAPI, out io.Writer, 
 // awaitApplication posts a query, and returns when the application is applied, is gone (with a zero Status), or has failed.
 func awaitApplication(ctx context.Context, api applicationsAPI, out io.Writer, name string, query url.Values) (s applications.Status, err error) {
 	warned, waitingFor := false, ""
-	for end, method := time.Now().Add(appliedWithin), http.MethodPost; ; {
+	for end, method := time.Now().Add(applyTimeout), http.MethodPost; ; {
 		var all []applications.Status
 		if all, err = api(ctx, method, query); err == nil {
 			i := slices.IndexFunc(all, func(a applications.Status) bool { return a.Name == name })
@@ -206,7 +227,7 @@ func awaitApplication(ctx context.Context, api applicationsAPI, out io.Writer, n
 				return s, nil
 			}
 			if s.Waiting != "" && s.State != applications.Failing {
-				if end = time.Now().Add(appliedWithin); s.Waiting != waitingFor {
+				if end = time.Now().Add(applyTimeout); s.Waiting != waitingFor {
 					fmt.Fprintln(out, s.Waiting)
 				}
 				waitingFor = s.Waiting
@@ -218,10 +239,10 @@ func awaitApplication(ctx context.Context, api applicationsAPI, out io.Writer, n
 		}
 		if !warned && s.State != applications.Applying && s.State != applications.Removing {
 			warned = true
-			fmt.Fprintf(out, "%v\nthis may pass, as when something has to start first: waiting up to %s\n", err, appliedWithin)
+			fmt.Fprintf(out, "%v\nthis may be temporary, for example while a webhook starts: waiting up to %s\n", err, applyTimeout)
 		}
 		if time.Now().After(end) || ctx.Err() != nil {
-			return s, fmt.Errorf("%w\nthe cluster goes on trying: see `controld applications`", err)
+			return s, fmt.Errorf("%w\nthe cluster keeps retrying: see `controld applications`", err)
 		}
 		time.Sleep(200 * time.Millisecond)
 	}

@@ -44,7 +44,7 @@ func answering(s applications.Status) applicationsAPI {
 func TestRemoveApplication_KeepsItWhenControldIsRemoved(t *testing.T) {
 	for selection, wantRemoved := range map[string]bool{"install": true, "hold": true, "deinstall": false, "purge": false} {
 		asMaintainerScript(t, selection)
-		file, posted := writeTestFile(t, t.TempDir()+"/shop.yaml", installed), false
+		file, posted := writeTestFile(t, t.TempDir()+"/shop.yaml", installedMarker), false
 		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
 			if posted = posted || method == http.MethodPost; posted {
 				return nil, nil
@@ -88,7 +88,7 @@ func TestInstallApplication_PackageOfEarlierRelease(t *testing.T) {
 
 func TestInstallApplication_WaitsForHookAndReportsItsFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, failsAt := t.TempDir(), time.Now().Add(2*appliedWithin)
+		dir, failsAt := t.TempDir(), time.Now().Add(2*applyTimeout)
 		writeTestFile(t, dir+"/manifests.yaml", "---\n")
 		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
 			if time.Now().Before(failsAt) {

@@ -16,7 +16,12 @@ import (
 func certificatesCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
-		Use: "certificates", Short: "Show every authority and certificate, its end, and who renews it", Args: cobra.NoArgs,
+		Use:   "certificates",
+		Short: "List CAs and certificates with their expiry dates",
+		Long: `List the cluster's certificate authorities (CAs) and the certificates of all
+peers and nodes, with their expiry dates and the component that renews each.`,
+		Example: "  controld certificates",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			all, err := peer.NewAdmin(peer.AdminSocket).Certificates(c.Context())
 			if err != nil {
@@ -33,15 +38,22 @@ func certificatesCommand() *cobra.Command {
 			return fmt.Errorf("-o %s is not known (known: json)", output)
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	c.AddCommand(rotateCommand(), retireCommand())
 	return c
 }
 
 func rotateCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "rotate", Short: "Replace the certificate authorities; nothing stops for it", Args: cobra.NoArgs,
-		Long: "rotate makes the next generation of the cluster's certificate authorities and of the key\nof ServiceAccount tokens. Peers and nodes take it up by themselves; what the authorities\nof before have signed stays good until they are retired. It happens by itself two years\nbefore the authorities end.",
+		Use:   "rotate",
+		Short: "Rotate the CAs without downtime",
+		Long: `Create a new generation of the cluster's CAs and of the ServiceAccount signing
+key. Peers and nodes renew their certificates automatically. Certificates from
+the old CAs stay valid until those CAs are retired.
+
+The cluster also rotates its CAs automatically, two years before they expire.`,
+		Example: "  controld certificates rotate",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			a := peer.NewAdmin(peer.AdminSocket)
 			if err := a.RotateAuthorities(c.Context()); err != nil {
@@ -51,7 +63,7 @@ func rotateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "Generation %d of the authorities issues from now on. Peers and nodes renew by themselves,\nwithin an hour; `controld certificates` shows how far they are. Other copies of kubeconfigs\nwork on until their certificates end.\n", all.Authorities[0].Generation)
+			_, err = fmt.Fprintf(c.OutOrStdout(), "CA generation %d now issues all certificates. Peers and nodes renew theirs automatically\nwithin an hour; `controld certificates` shows the progress. Existing copies of kubeconfigs\nkeep working until their certificates expire.\n", all.Authorities[0].Generation)
 			return err
 		},
 	}
@@ -60,20 +72,28 @@ func rotateCommand() *cobra.Command {
 func retireCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "retire", Short: "Stop trusting the authorities of before the last rotation", Args: cobra.NoArgs,
-		Long: "retire ends the trust in all authorities but the newest, for instance since a key has leaked.\nIt refuses while a peer or a node has a certificate of theirs. Without it they are retired\nby themselves when everything that they have signed has ended, after 13 months.",
+		Use:   "retire",
+		Short: "Stop trusting the CAs from before the last rotation",
+		Long: `Stop trusting all CAs except the newest generation, for example after a key has
+leaked. The command fails while a peer or node still uses a certificate from an
+old CA.
+
+Old CAs are also retired automatically after 13 months, when all their
+certificates have expired.`,
+		Example: "  controld certificates retire --yes",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if !yes {
-				return errors.New("kubeconfigs and tokens in Secrets that were made before the last rotation stop working: make new ones, then run this with --yes")
+				return errors.New("kubeconfigs and token Secrets that were created before the last rotation will stop working: create new ones, then run this with --yes")
 			}
 			if err := peer.NewAdmin(peer.AdminSocket).RetireAuthorities(c.Context()); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintln(c.OutOrStdout(), "Only the newest authorities are trusted now.")
+			_, err := fmt.Fprintln(c.OutOrStdout(), "Only the newest CAs are trusted now.")
 			return err
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do it")
+	c.Flags().BoolVar(&yes, "yes", false, "confirm that credentials from before the last rotation stop working")
 	return c
 }
 
@@ -82,9 +102,9 @@ func printCertificates(out io.Writer, all peer.AllCertificates) error {
 	date := func(d time.Time) string { return d.UTC().Format(time.DateOnly) }
 	fmt.Fprintln(t, "OF\tCERTIFICATE\tENDS\tSIGNED BY\tRENEWED BY")
 	for i, a := range all.Authorities {
-		by := "controld, two years before it ends"
+		by := "controld, two years before it expires"
 		if i > 0 {
-			by = "nobody: replaced, and retired when nothing needs it"
+			by = "not renewed: replaced, and retired once unused"
 		}
 		fmt.Fprintf(t, "cluster\tauthorities, generation %d\t%s\tthemselves\t%s\n", a.Generation, date(a.Ends), by)
 	}
@@ -104,7 +124,7 @@ func printCertificates(out io.Writer, all peer.AllCertificates) error {
 		return err
 	}
 	if all.NodesError != "" {
-		return fmt.Errorf("nodes not asked: %s", all.NodesError)
+		return fmt.Errorf("cannot list the certificates of nodes: %s", all.NodesError)
 	}
 	return nil
 }

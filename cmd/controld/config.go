@@ -10,7 +10,13 @@ import (
 func configCommand(f *flags) *cobra.Command {
 	var defaults, check bool
 	c := &cobra.Command{
-		Use: "config", Short: "Print the configuration file over the defaults: what the next start takes up", Args: cobra.NoArgs,
+		Use:   "config",
+		Short: "Print or validate the configuration",
+		Long: `Print the configuration file merged with the defaults. controld uses these
+values at its next start.`,
+		Example: `  controld config
+  controld config --check`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg := peer.Default()
 			if !defaults {
@@ -30,7 +36,7 @@ func configCommand(f *flags) *cobra.Command {
 			return err
 		},
 	}
-	c.Flags().BoolVar(&defaults, "defaults", false, "print the defaults, not what the file changes")
-	c.Flags().BoolVar(&check, "check", false, "print nothing, and fail if controld could not use the file")
+	c.Flags().BoolVar(&defaults, "defaults", false, "print the built-in defaults and ignore the file")
+	c.Flags().BoolVar(&check, "check", false, "only validate the file: print nothing, and fail if it is invalid")
 	return c
 }

@@ -21,8 +21,19 @@ func initCommand(f *flags) *cobra.Command {
 	var name, advertise string
 	var dual bool
 	c := &cobra.Command{
-		Use: "init", Short: "Start a new cluster on this host", Args: cobra.NoArgs,
-		Long: "init makes the certificate authorities of a new cluster, starts controld as its first\npeer, writes an admin kubeconfig, and prints the recovery key and how other hosts join. If it is interrupted\nor fails, run it again.",
+		Use:   "init",
+		Short: "Create a new cluster on this host",
+		Long: `Create the CAs of a new cluster, start controld as its first peer, and write an
+admin kubeconfig. Then print the recovery key and the join commands for other
+hosts.
+
+If the command fails or is interrupted, run it again.`,
+		Example: `  # Create a cluster with a virtual IP for the API
+  controld init --vip 192.0.2.10
+
+  # Create a cluster with IPv4 and IPv6
+  controld init --dual-stack`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -34,9 +45,9 @@ func initCommand(f *flags) *cobra.Command {
 			if err := enroll.Init(ctx, enroll.InitOptions{Config: cfg, Name: name, Advertise: advertise, Cluster: cl, DualStack: dual, Out: out}); err != nil {
 				return err
 			}
-			fmt.Fprintf(out, "The cluster serves. Try:\n\n  export KUBECONFIG=%s\n  kubectl get nodes\n\n", peer.AdminKubeconfig)
+			fmt.Fprintf(out, "The cluster is ready. Try:\n\n  export KUBECONFIG=%s\n  kubectl get nodes\n\n", peer.AdminKubeconfig)
 			if err := newRecoveryKey(ctx, out); err != nil { // the cluster is there: nothing to run init again for
-				fmt.Fprintf(out, "No recovery key was made (%v): run `controld recovery-key`.\n\n", err)
+				fmt.Fprintf(out, "No recovery key was created (%v): run `controld recovery-key`.\n\n", err)
 			}
 			return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, 0)
 		},
@@ -44,11 +55,11 @@ func initCommand(f *flags) *cobra.Command {
 	fl := c.Flags()
 	fl.StringVar(&name, "name", "", "name of this peer (default: the host name in lower case)")
 	fl.StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: chosen from the routes)")
-	fl.StringVar(&cl.VIP, "vip", "", "virtual address of the API, a free address of this network, held by the leader")
-	fl.StringVar(&cl.ServiceCIDR, "service-cidr", "", "network of Service addresses, or one of each family with a comma "+defaultOf(bothFamilies.Services))
-	fl.StringVar(&cl.ClusterCIDR, "cluster-cidr", "", "network of pod addresses, likewise; each node takes a /24 or a /64 of it "+defaultOf(bothFamilies.Pods))
-	fl.BoolVar(&dual, "dual-stack", false, "IPv4 and IPv6 (default: the family of this host's address)")
-	fl.StringVar(&cl.NodePortRange, "node-ports", cl.NodePortRange, "range of node ports")
+	fl.StringVar(&cl.VIP, "vip", "", "virtual IP of the API: an unused address on this host's network, held by the leader")
+	fl.StringVar(&cl.ServiceCIDR, "service-cidr", "", "Service CIDR; for dual-stack, one per IP family, separated by a comma "+defaultCIDRHelp(dualStackDefaults.Services))
+	fl.StringVar(&cl.ClusterCIDR, "cluster-cidr", "", "pod CIDR, of which each node gets a /24 or /64; for dual-stack, one per IP family, separated by a comma "+defaultCIDRHelp(dualStackDefaults.Pods))
+	fl.BoolVar(&dual, "dual-stack", false, "enable both IPv4 and IPv6 (default: only the IP family of this host's address)")
+	fl.StringVar(&cl.NodePortRange, "node-ports", cl.NodePortRange, "port range for NodePort Services")
 	return c
 }
 
@@ -56,8 +67,15 @@ func joinCommand(f *flags) *cobra.Command {
 	var name, advertise string
 	var reset bool
 	c := &cobra.Command{
-		Use: "join TOKEN@HOST", Short: "Make this host one more peer of a cluster", Args: cobra.ExactArgs(1),
-		Long: "join takes the line that `controld token` prints on a peer, receives the cluster's\nauthorities, starts controld, and returns when the new peer votes and serves. If it is\ninterrupted or fails, run it again.",
+		Use:   "join TOKEN@HOST",
+		Short: "Join this host to a cluster as a control-plane peer",
+		Long: "Fetch the cluster's CAs, start controld, and wait until the new peer is a voting\n" +
+			"member and serves the API. To get TOKEN@HOST, run `controld token --role peer`\n" +
+			"on an existing peer.\n\n" +
+			"If the command fails or is interrupted, run it again.",
+		Example: `  # Use the token that controld token printed
+  controld join tripod1.peer.ID.SECRET.HASH@192.0.2.11`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -83,8 +101,8 @@ func joinCommand(f *flags) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&name, "name", "", "name of this peer (default: the host name in lower case)")
-	c.Flags().StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: the one towards HOST)")
-	c.Flags().BoolVar(&reset, "reset", false, "first make this host forget the cluster that it belongs to, as `controld reset --yes`")
+	c.Flags().StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: the source address of the route to HOST)")
+	c.Flags().BoolVar(&reset, "reset", false, "first delete this host's data of its current cluster, like 'controld reset --yes'")
 	return c
 }
 
@@ -92,7 +110,14 @@ func tokenCommand() *cobra.Command {
 	var role, output string
 	var ttl time.Duration
 	c := &cobra.Command{
-		Use: "token", Short: "Print how another host joins", Args: cobra.NoArgs,
+		Use:   "token",
+		Short: "Create a join token and print the join command",
+		Long: `Create join tokens, and print the commands that join a host as a peer or as a
+node. If the supply has packages, also print the command that configures apt on
+a new host. Keep tokens secret.`,
+		Example: `  controld token
+  controld token --role node --ttl 1h -o token`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			roles := []pki.Role{pki.RolePeer, pki.RoleNode}
 			if role != "" {
@@ -104,7 +129,7 @@ func tokenCommand() *cobra.Command {
 			case "apt":
 				t, err := peer.NewAdmin(peer.AdminSocket).Token(c.Context(), peer.TokenRequest{Role: pki.RoleNode, TTL: ttl})
 				if err == nil && t.Apt == "" {
-					err = errors.New("the supply has no packages: `controld supply add` a bundle")
+					err = errors.New("the supply has no packages: add a bundle with `controld supply add`")
 				}
 				if err == nil {
 					_, err = fmt.Fprintln(c.OutOrStdout(), t.Apt)
@@ -124,9 +149,9 @@ func tokenCommand() *cobra.Command {
 			return fmt.Errorf("-o %s is not known (known: token, apt)", output)
 		},
 	}
-	c.Flags().StringVar(&role, "role", "", "peer or node (default: one line for each)")
-	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is good for")
-	c.Flags().StringVarP(&output, "output", "o", "", "token: only TOKEN@HOST; apt: only the line that sets apt up")
+	c.Flags().StringVar(&role, "role", "", "role of the joining host: peer or node (default: print a join command for each)")
+	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is valid")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: token (only TOKEN@HOST; needs --role) or apt (only the apt setup command)")
 	return c
 }
 
@@ -141,15 +166,15 @@ func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl
 		}
 	}
 	if apt := tokens[last].Apt; apt != "" {
-		_, _ = fmt.Fprintf(out, "To have a new host's apt know the peers, run on it:\n\n  %s\n\n", apt) // the next write reports a failure
+		_, _ = fmt.Fprintf(out, "To install packages from the peers on a new host, run this on it:\n\n  %s\n\n", apt) // the next write reports a failure
 	}
 	for i, r := range roles {
 		t := tokens[i]
-		program, what := "noded", "To make a host a node, run on it"
+		program, what := "noded", "To join a host as a node, run this on it"
 		if r == pki.RolePeer {
-			program, what = "controld", "To make a host a peer of the control plane, run on it"
+			program, what = "controld", "To join a host as a control-plane peer, run this on it"
 		}
-		if _, err := fmt.Fprintf(out, "%s, until %s:\n\n  %s join %s@%s\n\n", what, t.Expires.Local().Format("2006-01-02 15:04"), program, t.Word, t.Host); err != nil {
+		if _, err := fmt.Fprintf(out, "%s (valid until %s):\n\n  %s join %s@%s\n\n", what, t.Expires.Local().Format("2006-01-02 15:04"), program, t.Word, t.Host); err != nil {
 			return err
 		}
 	}

@@ -12,8 +12,15 @@ func followCommand(f *flags) *cobra.Command {
 	var yes bool
 	var cluster string
 	c := &cobra.Command{
-		Use: "follow", Short: "Give up this peer's cluster for one of the same origin", Args: cobra.NoArgs,
-		Long: "follow ends it that two clusters of one origin live, after a restore or a recovery that the\nold cluster did not agree to. It is run on each peer of the cluster that is given up: the\npeer puts its state aside, which keeps it, and becomes one of the other cluster. `controld\nstatus` shows both.",
+		Use:   "follow",
+		Short: "Resolve a split brain by joining the other cluster",
+		Long: "Resolve a split brain, in which two copies of a cluster are running. This can\n" +
+			"happen after a restore or recovery that the old cluster did not agree to.\n" +
+			"`controld status` shows both clusters.\n\n" +
+			"Run this command on each peer of the cluster that you want to abandon. The peer\n" +
+			"sets its data aside, without deleting it, and joins the other cluster.",
+		Example: "  controld follow --yes",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -24,7 +31,7 @@ func followCommand(f *flags) *cobra.Command {
 			return enroll.Follow(ctx, enroll.FollowOptions{Config: cfg, ClusterID: cluster, Yes: yes, Out: c.OutOrStdout()})
 		},
 	}
-	c.Flags().StringVar(&cluster, "cluster", "", "ID of the cluster to follow, where there is more than one")
-	c.Flags().BoolVar(&yes, "yes", false, "really give up this peer's cluster")
+	c.Flags().StringVar(&cluster, "cluster", "", "ID of the cluster to join, if there is more than one")
+	c.Flags().BoolVar(&yes, "yes", false, "confirm that this peer leaves its current cluster")
 	return c
 }

@@ -19,11 +19,17 @@ import (
 )
 
 func kubeconfigCommand(f *flags) *cobra.Command {
-	var user, life, output, renew string
+	var user, lifetime, output, renew string
 	var groups []string
 	c := &cobra.Command{
-		Use: "kubeconfig", Short: "Write a kubeconfig, for the admin or for a user with groups", Args: cobra.NoArgs,
-		Long: "kubeconfig writes one with a new certificate, signed on this peer. Without --user it is the\nadmin's. What a user may do, RBAC says: bind roles to the user or to the groups.",
+		Use:   "kubeconfig",
+		Short: "Create or renew a kubeconfig",
+		Long: `Create a kubeconfig with a new client certificate, signed on this peer. Without
+--user, it is for the cluster administrator. To grant permissions to another
+user, bind RBAC roles to the user or to its groups.`,
+		Example: `  controld kubeconfig --user alice --group dev --lifetime 90d -o alice.kubeconfig
+  controld kubeconfig --renew alice.kubeconfig`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -35,7 +41,7 @@ func kubeconfigCommand(f *flags) *cobra.Command {
 			}
 			if renew != "" {
 				if user != "" || output != "" || len(groups) > 0 || c.Flags().Changed("lifetime") {
-					return errors.New("--renew keeps user, groups and lifetime of the file: give it alone")
+					return errors.New("--renew keeps the file's user, groups and lifetime: do not combine it with other flags")
 				}
 				return renewKubeconfig(c, p, renew)
 			}
@@ -45,7 +51,7 @@ func kubeconfigCommand(f *flags) *cobra.Command {
 				}
 				user, groups = "admin", []string{"system:masters"}
 			}
-			valid, err := parseLifetime(life)
+			valid, err := parseLifetime(lifetime)
 			if err != nil {
 				return fmt.Errorf("--lifetime: %w", err)
 			}
@@ -60,15 +66,15 @@ func kubeconfigCommand(f *flags) *cobra.Command {
 			return writeKubeconfig(output, k)
 		},
 	}
-	c.Flags().StringVar(&user, "user", "", "name of the user (default: admin, of the group system:masters)")
-	c.Flags().StringArrayVar(&groups, "group", nil, "a group of the user, or several with commas; may be given several times")
-	c.Flags().StringVar(&life, "lifetime", "365d", "how long it is valid, as 90d or 12h, at most 365d")
-	c.Flags().StringVarP(&output, "output", "o", "", "new file to write, readable by its owner alone (default: standard output)")
-	c.Flags().StringVar(&renew, "renew", "", "kubeconfig in which to renew, in place, the certificates of this cluster that are due")
+	c.Flags().StringVar(&user, "user", "", "user name (default: admin, in the group system:masters)")
+	c.Flags().StringArrayVar(&groups, "group", nil, "group of the user, or a comma-separated list of groups (repeatable)")
+	c.Flags().StringVar(&lifetime, "lifetime", "365d", "validity of the certificate, such as 90d or 12h; at most 365d")
+	c.Flags().StringVarP(&output, "output", "o", "", "file to create, with mode 0600 (default: standard output)")
+	c.Flags().StringVar(&renew, "renew", "", "renew this cluster's certificates in the given kubeconfig, in place, if they are due")
 	return c
 }
 
-// splitGroups takes lists apart. A name with an equals sign is one of LDAP, whose commas are its own.
+// splitGroups splits comma-separated lists. A value with an equals sign is an LDAP distinguished name and is not split.
 func splitGroups(given []string) (groups []string) {
 	for _, g := range given {
 		if strings.Contains(g, "=") {
@@ -82,7 +88,7 @@ func splitGroups(given []string) (groups []string) {
 	return groups
 }
 
-// writeKubeconfig writes a new file, in a directory that exists.
+// writeKubeconfig creates the file at path. It fails if the file exists or its directory does not.
 func writeKubeconfig(path string, k []byte) error {
 	if _, err := os.Lstat(path); err == nil {
 		return fmt.Errorf("%s exists, and could hold other clusters too: name another file, or renew the certificates in it with --renew", path)
@@ -119,17 +125,17 @@ func renewKubeconfig(c *cobra.Command, p *kubeconfig.Peer, path string) error {
 	return err
 }
 
-// kubeconfigWorry is about the admin's, which a timer renews.
-func kubeconfigWorry(now time.Time) error {
+// adminKubeconfigWarning returns an error if the admin kubeconfig, which a timer should renew, expires within 30 days.
+func adminKubeconfigWarning(now time.Time) error {
 	b, err := os.ReadFile(peer.AdminKubeconfig)
 	if err != nil {
-		return nil //nolint:nilerr // moved away by who needs none here, or not ours to read
+		return nil //nolint:nilerr // the operator removed the file, or this user cannot read it
 	}
-	ends, err := kubeconfig.Ends(b)
-	if err != nil || ends.IsZero() || ends.Sub(now) > 30*24*time.Hour {
-		return nil //nolint:nilerr // the operator's own file
+	expiry, err := kubeconfig.Ends(b)
+	if err != nil || expiry.IsZero() || expiry.Sub(now) > 30*24*time.Hour {
+		return nil //nolint:nilerr // the operator may have replaced the file
 	}
-	return fmt.Errorf("the certificate in %s ends on %s and was not renewed: see `journalctl -u controld-kubeconfig`, or run `controld kubeconfig --renew %s`", peer.AdminKubeconfig, ends.Format(time.DateOnly), peer.AdminKubeconfig)
+	return fmt.Errorf("the certificate in %s expires on %s and was not renewed: see `journalctl -u controld-kubeconfig`, or run `controld kubeconfig --renew %s`", peer.AdminKubeconfig, expiry.Format(time.DateOnly), peer.AdminKubeconfig)
 }
 
 // parseLifetime reads a duration that may be given in days.
@@ -142,5 +148,5 @@ func parseLifetime(s string) (time.Duration, error) {
 	} else if d, err := time.ParseDuration(s); err == nil && d > 0 {
 		return d, nil
 	}
-	return 0, fmt.Errorf("%q is no duration: write it as 90d or 12h", s)
+	return 0, fmt.Errorf("%q is not a valid duration: use a value such as 90d or 12h", s)
 }

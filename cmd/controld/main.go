@@ -44,12 +44,19 @@ func (f *flags) load() (peer.Config, error) {
 func root() *cobra.Command {
 	f := &flags{}
 	c := &cobra.Command{
-		Use:           "controld",
-		Short:         "One peer of a Tripod control plane",
-		Long:          "controld is one of the peers that hold a Tripod cluster: API server, store, scheduler\nand controllers in one process. `controld init` starts a cluster on this host,\n`controld join TOKEN@HOST` makes this host one more peer, `controld status` shows it.",
-		SilenceErrors: true, SilenceUsage: true,
+		Use:   "controld",
+		Short: "Run and manage a Tripod control-plane peer",
+		Long: "controld runs the Kubernetes API server, store, scheduler and controllers in one\n" +
+			"process. A host that runs it is a control-plane node, called a peer.\n\n" +
+			"Create a cluster with `controld init`, add peers with `controld join`, and check\n" +
+			"the cluster with `controld status`.",
+		Example: `  controld init --vip 192.0.2.10
+  controld status`,
+		SilenceErrors: true,
+		SilenceUsage:  true,
 	}
 	c.PersistentFlags().StringVar(&f.config, "config", peer.DefaultConfigPath, "configuration file")
+	addVersionFlag(c)
 	c.AddCommand(initCommand(f), joinCommand(f), tokenCommand(), kubeconfigCommand(f), certificatesCommand(), statusCommand(f), whyCommand(), memberCommand(), networksCommand(), supplyCommand(), upgradeCommand(), applicationsCommand(f), upkeepCommand(), snapshotCommand(f), recoverCommand(f), followCommand(f), recoveryKeyCommand(), resetCommand(f), configCommand(f), runCommand(f), schedulerCommand(), versionCommand())
 	usage.Explain(c)
 	return c
@@ -57,7 +64,10 @@ func root() *cobra.Command {
 
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
+		Use:     "version",
+		Short:   "Print the version",
+		Example: "  controld version",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintln(c.OutOrStdout(), version)
 			return err

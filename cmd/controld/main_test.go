@@ -8,13 +8,14 @@ import (
 	"testing"
 )
 
-func TestWhatIsMistypedIsRefused(t *testing.T) {
+func TestCommandLine_RejectsTypos(t *testing.T) {
 	for line, want := range map[string]string{
 		"snapshot sav /mnt/x.db": `unknown command "sav" for "controld snapshot"`,
 		"member remov host3":     `unknown command "remov" for "controld member"`,
 		"peer remov host3":       "unknown command",
 		"certificates rotat":     "Usage: controld certificates",
 		"join":                   "Usage: controld join TOKEN@HOST",
+		"statsu":                 `unknown command "statsu" for "controld"`,
 		"snapshot verify":        "Usage: controld snapshot verify SNAPSHOT",
 		"status --oops":          "Usage: controld status",
 	} {
@@ -22,12 +23,12 @@ func TestWhatIsMistypedIsRefused(t *testing.T) {
 		c.SetOut(io.Discard)
 		c.SetArgs(strings.Fields(line))
 		if err := c.Execute(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", line, err, want)
+			t.Errorf("%s: got %v, want %q", line, err, want)
 		}
 	}
 }
 
-func TestConfigSaysWhetherTheFileCanBeUsed(t *testing.T) {
+func TestConfig_PrintsAndValidatesFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "controld.yaml")
 	for text, want := range map[string]struct{ printed, fails string }{
 		"apiPort: 7443\n": {"apiPort: 7443", ""},
@@ -43,10 +44,10 @@ func TestConfigSaysWhetherTheFileCanBeUsed(t *testing.T) {
 			c.SetArgs(append(args, "--config", path))
 			err := c.Execute()
 			if (err == nil) != (want.fails == "") || err != nil && !strings.Contains(err.Error(), want.fails) {
-				t.Errorf("%s %v: %v, want %q", text, args, err, want.fails)
+				t.Errorf("%s %v: got %v, want %q", text, args, err, want.fails)
 			}
 			if printed := out.String(); len(args) == 1 && !strings.Contains(printed, want.printed) || len(args) > 1 && printed != "" {
-				t.Errorf("%s %v printed %q", text, args, printed)
+				t.Errorf("%s %v: got output %q, want %q, or nothing with --check", text, args, printed, want.printed)
 			}
 		}
 	}

@@ -16,10 +16,19 @@ import (
 )
 
 func memberCommand() *cobra.Command {
-	c := &cobra.Command{Use: "member", Aliases: []string{"peer"}, Short: "List and change the peers of the cluster"}
+	c := &cobra.Command{
+		Use:   "member",
+		Short: "Manage the control-plane peers",
+		Example: `  controld member list
+  controld member remove host3`,
+		Aliases: []string{"peer"},
+	}
 	var output string
 	list := &cobra.Command{
-		Use: "list", Short: "List the peers", Args: cobra.NoArgs,
+		Use:     "list",
+		Short:   "List the peers",
+		Example: "  controld member list",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			st, err := peer.NewAdmin(peer.AdminSocket).Status(c.Context())
 			if err != nil {
@@ -28,19 +37,27 @@ func memberCommand() *cobra.Command {
 			return printer(c, output, st.Peers, func(w io.Writer) error { return printPeers(w, st.Peers) })
 		},
 	}
-	list.Flags().StringVarP(&output, "output", "o", "", "json")
+	list.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	c.AddCommand(list, &cobra.Command{
-		Use: "remove NAME|ID", Short: "Remove a peer for good", Args: cobra.ExactArgs(1),
+		Use:   "remove NAME|ID",
+		Short: "Remove a peer permanently",
+		Long: "Remove a peer from the cluster permanently. Run this command on a remaining\n" +
+			"peer, and then run `controld reset --yes` on the removed host.",
+		Example: "  controld member remove host3",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := peer.NewAdmin(peer.AdminSocket).RemovePeer(c.Context(), args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "%s is removed; `controld reset --yes` on that host clears it\n", args[0])
+			_, err := fmt.Fprintf(c.OutOrStdout(), "%s is removed; run `controld reset --yes` on that host to delete its data\n", args[0])
 			return err
 		},
 	}, replaceCommand(), &cobra.Command{
-		Use: "step-down", Short: "Hand the leadership to another peer", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return peer.NewAdmin(peer.AdminSocket).StepDown(c.Context()) },
+		Use:     "step-down",
+		Short:   "Transfer leadership to another peer",
+		Example: "  controld member step-down",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return peer.NewAdmin(peer.AdminSocket).StepDown(c.Context()) },
 	})
 	return c
 }
@@ -72,15 +89,22 @@ func replaceCommand() *cobra.Command {
 	var with string
 	var wait time.Duration
 	c := &cobra.Command{
-		Use: "replace OLD --with NEW", Short: "Exchange one peer for another", Args: cobra.ExactArgs(1),
-		Long: "replace waits until the peer NEW has joined, votes and has caught up, and then removes the\npeer OLD for good. It refuses when the peers that stay would be too few to go on. If it is\ninterrupted, run it again: it goes on from where the cluster is. OLD and NEW are names, or IDs.",
+		Use:   "replace OLD --with NEW",
+		Short: "Replace one peer with another",
+		Long: `Wait until the peer NEW has joined, caught up and become a voting member, and
+then remove the peer OLD permanently. OLD and NEW are names or IDs. The command
+fails if the remaining peers would have no quorum.
+
+If the command is interrupted, run it again to resume.`,
+		Example: "  controld member replace host3 --with host4",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
 			defer cancel()
 			return enroll.Replace(ctx, peer.NewAdmin(peer.AdminSocket), args[0], with, c.OutOrStdout())
 		},
 	}
-	c.Flags().StringVar(&with, "with", "", "the peer that takes its place")
+	c.Flags().StringVar(&with, "with", "", "name or ID of the new peer")
 	c.Flags().DurationVar(&wait, "wait", 15*time.Minute, "how long to wait for the new peer")
 	if err := c.MarkFlagRequired("with"); err != nil {
 		panic(err) // the flag is there
@@ -91,8 +115,15 @@ func replaceCommand() *cobra.Command {
 func resetCommand(f *flags) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "reset", Short: "Make this host forget its cluster", Args: cobra.NoArgs,
-		Long: "reset stops controld on this host and deletes its copy of the cluster's data and\ncertificates. Its snapshots and audit log stay, and the manifests of its applications are\nmoved aside. Remove the peer from the cluster first (`controld member remove` on another\npeer), unless the cluster is to go altogether.",
+		Use:   "reset",
+		Short: "Stop controld and delete this host's cluster data",
+		Long: "Stop controld and delete this host's copy of the cluster's data and\n" +
+			"certificates. Snapshots and the audit log are kept, and application manifests\n" +
+			"are moved aside.\n\n" +
+			"Unless you are deleting the whole cluster, first run `controld member remove` on\n" +
+			"another peer.",
+		Example: "  controld reset --yes",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if !yes {
 				return errors.New("this deletes the cluster's data on this host: run it with --yes")
@@ -107,6 +138,6 @@ func resetCommand(f *flags) *cobra.Command {
 			return upkeep.RemovePeerPassword()
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "really delete")
+	c.Flags().BoolVar(&yes, "yes", false, "confirm that the cluster's data on this host is deleted")
 	return c
 }

@@ -17,7 +17,12 @@ import (
 func networksCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
-		Use: "networks", Short: "Show the networks of pods and Services, and each node's part", Args: cobra.NoArgs,
+		Use:   "networks",
+		Short: "Show the pod and Service CIDRs",
+		Long: `Show the cluster's pod and Service CIDRs, and the addresses and pod CIDRs of
+each node.`,
+		Example: "  controld networks",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			s, err := peer.NewAdmin(peer.AdminSocket).Networks(c.Context())
 			if err != nil {
@@ -26,7 +31,7 @@ func networksCommand() *cobra.Command {
 			return printer(c, output, s, func(w io.Writer) error { return printNetworks(w, s) })
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	c.AddCommand(addFamilyCommand())
 	return c
 }
@@ -48,8 +53,17 @@ func addFamilyCommand() *cobra.Command {
 	var pods, services string
 	var wait time.Duration
 	c := &cobra.Command{
-		Use: "add ipv6|ipv4", Short: "Give the cluster its second family of addresses, for good", Args: cobra.ExactArgs(1),
-		Long: "add makes a cluster of one family dual-stack while it serves. The peers start again one after\nthe other, each noded does too; pods and Services go on with the addresses that they have.\nIt cannot be undone. If it is interrupted the cluster goes on by itself; run it again to watch.",
+		Use:   "add ipv6|ipv4",
+		Short: "Convert the cluster to dual-stack",
+		Long: `Add the second IP family to a running single-stack cluster. The peers restart
+one at a time, and every noded restarts too. Existing pods and Services keep
+their addresses. This cannot be undone.
+
+If the command is interrupted, the conversion continues. Run it again to watch
+the progress.`,
+		Example: `  controld networks add ipv6
+  controld networks add ipv6 --cluster-cidr fd00:20:244::/48 --service-cidr fd00:20:96::/112`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			var q peer.FamilyRequest
 			if q.Family, err = networks.ParseFamily(args[0]); err != nil {
@@ -68,35 +82,36 @@ func addFamilyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(c.OutOrStdout(), "The cluster has %s. A pod has it from its next start, a Service by its ipFamilyPolicy.\n\n", q.Family)
+			fmt.Fprintf(c.OutOrStdout(), "The cluster has %s now. Pods get an address in it when they next start, and Services according to their ipFamilyPolicy.\n\n", q.Family)
 			return printNetworks(c.OutOrStdout(), s)
 		},
 	}
-	c.Flags().StringVar(&pods, "cluster-cidr", "", "network of pod addresses "+defaultOf(bothFamilies.Pods))
-	c.Flags().StringVar(&services, "service-cidr", "", "network of Service addresses "+defaultOf(bothFamilies.Services))
+	c.Flags().StringVar(&pods, "cluster-cidr", "", "pod CIDR of the new IP family "+defaultCIDRHelp(dualStackDefaults.Pods))
+	c.Flags().StringVar(&services, "service-cidr", "", "Service CIDR of the new IP family "+defaultCIDRHelp(dualStackDefaults.Services))
 	c.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to wait for peers and nodes")
 	return c
 }
 
-var bothFamilies = networks.Default(networks.IPv4, networks.IPv6)
+var dualStackDefaults = networks.Default(networks.IPv4, networks.IPv6)
 
-func defaultOf(r networks.Ranges) string { return fmt.Sprintf("(default %s or %s)", r[0], r[1]) }
+func defaultCIDRHelp(r networks.Ranges) string { return fmt.Sprintf("(default %s or %s)", r[0], r[1]) }
 
-// awaitNetworks waits until all have the cluster's networks, and says for whom. The peer of this host is away meanwhile.
+// awaitNetworks waits until every peer and node uses the cluster's CIDRs, and prints which host it is waiting for. It
+// tolerates errors, because the local peer restarts meanwhile.
 func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer) (peer.NetworksStatus, error) {
-	whom := "this peer"
+	pending := "this peer"
 	for {
 		s, err := admin.Networks(ctx)
 		if err == nil && len(s.Waiting) == 0 {
 			return s, nil
 		}
-		if err == nil && s.Waiting[0] != whom {
-			whom = s.Waiting[0]
-			fmt.Fprintf(out, "waiting for %s\n", whom)
+		if err == nil && s.Waiting[0] != pending {
+			pending = s.Waiting[0]
+			fmt.Fprintf(out, "waiting for %s\n", pending)
 		}
 		select {
 		case <-ctx.Done():
-			return s, fmt.Errorf("the family is added, but %s does not have it yet: the cluster goes on by itself while all peers run; see `controld status`, `controld networks`, and the journal of a peer that waits", whom)
+			return s, fmt.Errorf("the IP family was added, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", pending)
 		case <-time.After(time.Second):
 		}
 	}

@@ -13,8 +13,20 @@ func recoverCommand(f *flags) *cobra.Command {
 	var accept bool
 	var rev *enroll.Revision
 	c := &cobra.Command{
-		Use: "recover", Short: "Begin a new cluster with what this peer holds", Args: cobra.NoArgs,
-		Long: "recover is for a cluster that has lost a majority of its peers for good. It says what this\npeer holds and what may be lost, and with --accept-data-loss makes this peer the first of a\nnew cluster that holds it. Run it on one peer only: the one that holds most.",
+		Use:   "recover",
+		Short: "Recover from a permanent loss of quorum",
+		Long: `Show which data this peer has and which writes may be lost. With
+--accept-data-loss, create a new cluster from this data, with this host as its
+first peer.
+
+Use it only if the cluster has lost its quorum permanently, and only on one
+peer: the one with the most recent data.`,
+		Example: `  # Show what would be recovered
+  controld recover
+
+  # Create the new cluster
+  controld recover --accept-data-loss`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -26,6 +38,6 @@ func recoverCommand(f *flags) *cobra.Command {
 		},
 	}
 	rev = revisionFlags(c)
-	c.Flags().BoolVar(&accept, "accept-data-loss", false, "begin the new cluster; writes that this peer never got are lost")
+	c.Flags().BoolVar(&accept, "accept-data-loss", false, "create the new cluster; writes that this peer never received are lost")
 	return c
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// defaultBump is far above the revisions that are written between two snapshots.
-const defaultBump = 1_000_000_000
+// defaultRevisionBump is far more than the number of revisions that a cluster writes between two snapshots.
+const defaultRevisionBump = 1_000_000_000
 
-// revisionFlags are how the revision goes on in a new cluster.
+// revisionFlags adds the flags that set the store revision of a restored or recovered cluster.
 func revisionFlags(c *cobra.Command) *enroll.Revision {
 	r := &enroll.Revision{}
-	c.Flags().Int64Var(&r.Bump, "bump-revision", defaultBump, "raise the revision by this much, so that no client sees it go back")
-	c.Flags().BoolVar(&r.MarkCompacted, "mark-compacted", true, "forget the history before the new revision, so that caches of clients start anew")
+	c.Flags().Int64Var(&r.Bump, "bump-revision", defaultRevisionBump, "increase the store revision by this amount, so that clients never see it decrease")
+	c.Flags().BoolVar(&r.MarkCompacted, "mark-compacted", true, "mark earlier revisions as compacted, so that clients rebuild their caches")
 	return r
 }
 
@@ -27,8 +27,19 @@ func restoreCommand(f *flags) *cobra.Command {
 	var place enroll.Place
 	var rev *enroll.Revision
 	c := &cobra.Command{
-		Use: "restore SNAPSHOT", Short: "Replace the cluster by one that holds a snapshot", Args: cobra.ExactArgs(1),
-		Long: "restore makes this host's peer the first of a new cluster that holds the snapshot, with\nthe certificates of the present one, and returns when it serves. Its leader tells the other\npeers; they put their state aside and follow. It is run on one peer only. The snapshot is\nchecked before anything is touched.\n" + whichSnapshot,
+		Use:   "restore SNAPSHOT",
+		Short: "Restore the cluster from a snapshot",
+		Long: "Replace the cluster with a new one that has the snapshot's data and the current\n" +
+			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
+			"other peers set their data aside and rejoin automatically, so run the command on\n" +
+			"one peer only. The snapshot is verified before anything is changed.\n\n" +
+			whichSnapshot,
+		Example: `  # Restore on an existing peer
+  controld snapshot restore /mnt/backup/cluster.db --yes
+
+  # Restore on a new host after all peers are lost
+  controld snapshot restore /mnt/backup/cluster.db --recovery-key recovery.key --yes`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -56,12 +67,12 @@ func restoreCommand(f *flags) *cobra.Command {
 		},
 	}
 	rev = revisionFlags(c)
-	c.Flags().BoolVar(&skip, "skip-hash-check", false, "take a file without a checksum, or with a wrong one")
-	c.Flags().BoolVar(&yes, "yes", false, "really replace the cluster")
-	c.Flags().BoolVar(&alone, "alone", false, "for a drill on a spare host: no other peer, node or machine hears of it")
-	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the cluster's recovery key, - for standard input: makes a host that is no peer one of the cluster in the snapshot")
+	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
+	c.Flags().BoolVar(&yes, "yes", false, "confirm that the cluster is replaced")
+	c.Flags().BoolVar(&alone, "alone", false, "test the restore on a spare host, without contacting other peers, nodes or backup destinations")
+	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed on a host that is not a peer")
 	c.Flags().StringVar(&name, "name", "", "name of this peer, with --recovery-key (default: the host name in lower case)")
-	c.Flags().StringVar(&place.Advertise, "advertise", "", "address at which other hosts reach this one (default: as before, or chosen from the routes)")
-	c.Flags().StringVar(&place.VIP, "vip", "", "another virtual address than the cluster had, or none")
+	c.Flags().StringVar(&place.Advertise, "advertise", "", "address at which other hosts reach this one (default: the previous address, or chosen from the routes)")
+	c.Flags().StringVar(&place.VIP, "vip", "", "new virtual IP, or 'none' (default: keep the cluster's virtual IP)")
 	return c
 }

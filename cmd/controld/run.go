@@ -17,7 +17,13 @@ import (
 
 func runCommand(f *flags) *cobra.Command {
 	return &cobra.Command{
-		Use: "run", Short: "Run the peer (systemd does)", Args: cobra.NoArgs, Hidden: true,
+		Use:   "run",
+		Short: "Run the control-plane daemon",
+		Long: `Run the control-plane daemon in the foreground. controld.service runs this
+command.`,
+		Example: "  controld run",
+		Args:    cobra.NoArgs,
+		Hidden:  true,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := peer.LoadConfig(f.config)
 			if err != nil {

@@ -14,8 +14,13 @@ import (
 func schedulerCommand() *cobra.Command {
 	var kubeconfig, file, metrics string
 	c := &cobra.Command{
-		Use: "scheduler", Short: "Run a second scheduler", Args: cobra.NoArgs,
-		Long: "scheduler runs the scheduler alone, against the API that the kubeconfig names: for pods whose\nschedulerName is one of the profiles of the scheduler configuration. Several with one\nleaderElection.resourceName elect one of them by a Lease.",
+		Use:   "scheduler",
+		Short: "Run an additional scheduler",
+		Long: `Run a standalone scheduler for the pods whose schedulerName matches a profile in
+the scheduler configuration. Instances with the same leaderElection.resourceName
+elect a leader through a Lease.`,
+		Example: "  controld scheduler --scheduler-config batch.yaml --kubeconfig scheduler.kubeconfig",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := profile.LoadFile(file)
 			if err != nil {
@@ -30,9 +35,9 @@ func schedulerCommand() *cobra.Command {
 			return standalone.Run(c.Context(), standalone.Options{Kubeconfig: kubeconfig, Profiles: cfg, MetricsAddress: metrics, Log: journal.New(slog.LevelInfo)})
 		},
 	}
-	c.Flags().StringVar(&kubeconfig, "kubeconfig", "", "how to reach the API")
+	c.Flags().StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig file (default: clientConnection.kubeconfig of the scheduler configuration)")
 	c.Flags().StringVar(&file, "scheduler-config", "", "KubeSchedulerConfiguration file")
-	c.Flags().StringVar(&metrics, "metrics-address", "", "ADDRESS:PORT that serves /metrics, and profiles, without authentication (default: none)")
+	c.Flags().StringVar(&metrics, "metrics-address", "", "ADDRESS:PORT on which to serve /metrics and pprof profiles, without authentication (default: disabled)")
 	if err := c.MarkFlagRequired("scheduler-config"); err != nil {
 		panic(err) // the flag is defined above
 	}

@@ -24,8 +24,13 @@ const fetchFor = 30 * time.Minute
 
 func snapshotCommand(f *flags) *cobra.Command {
 	c := &cobra.Command{
-		Use: "snapshot", Short: "Save, list, verify and restore snapshots of the store",
-		Long: "A snapshot holds all objects of the cluster with their history. It is a file in the\nform of an etcd server's database: etcdutl reads it, an etcd server restores it, and\nthose of etcd servers from 3.4 on can be restored here.",
+		Use:   "snapshot",
+		Short: "Save, list, verify and restore snapshots",
+		Long: `A snapshot is a backup of all cluster objects and their history. It uses etcd's
+database format, so etcdutl can read it and etcd can restore it. controld can
+also restore snapshots from etcd 3.4 and later.`,
+		Example: `  controld snapshot save
+  controld snapshot list`,
 	}
 	c.AddCommand(saveCommand(f), listCommand(f), inspectCommand(f), verifyCommand(f), restoreCommand(f))
 	return c
@@ -48,8 +53,16 @@ func saveCommand(f *flags) *cobra.Command {
 	var output string
 	var allowStale bool
 	c := &cobra.Command{
-		Use: "save [FILE]", Short: "Take a snapshot now", Args: cobra.MaximumNArgs(1),
-		Long: "save takes a snapshot of the cluster, into FILE, or into the configured directory, where it\nstays until it is deleted by hand. It fails if this host's peer cannot catch up with the\ncluster; --allow-stale then saves what the peer has.",
+		Use:   "save [FILE]",
+		Short: "Take a snapshot now",
+		Long: `Save a snapshot to FILE or to the configured snapshot directory. Manual
+snapshots are never deleted automatically.
+
+The command fails if this peer cannot catch up with the cluster. Use
+--allow-stale to save the peer's data anyway.`,
+		Example: `  controld snapshot save
+  controld snapshot save /mnt/backup/cluster.db`,
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -94,7 +107,7 @@ func saveCommand(f *flags) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	c.Flags().BoolVar(&allowStale, "allow-stale", false, "without a quorum, save what this peer has, which may lack recent writes")
 	return c
 }
@@ -137,8 +150,14 @@ func whose(cluster, own string) string {
 func listCommand(f *flags) *cobra.Command {
 	var output string
 	c := &cobra.Command{
-		Use: "list", Short: "List the snapshots here and on other machines", Args: cobra.NoArgs,
-		Long: "list shows the snapshots on this host and on the configured other machines, and of which\ncluster each is: a restore, a recovery and `controld init` begin another one. The schedule\ndeletes its own cluster's alone.",
+		Use:   "list",
+		Short: "List local and remote snapshots",
+		Long: "List the snapshots on this host and at the configured S3 and SSH destinations,\n" +
+			"with the ID of the cluster that took each. A restore, a recovery and\n" +
+			"`controld init` each create a new cluster ID. Automatic retention deletes only\n" +
+			"snapshots of the current cluster.",
+		Example: "  controld snapshot list",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -181,7 +200,7 @@ func listCommand(f *flags) *cobra.Command {
 			return errors.Join(err, failed)
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	return c
 }
 
@@ -198,8 +217,13 @@ func inspectCommand(f *flags) *cobra.Command {
 	var output string
 	var skip bool
 	c := &cobra.Command{
-		Use: "inspect SNAPSHOT", Short: "Check a snapshot and say what is in it", Args: cobra.ExactArgs(1),
-		Long: "inspect reads the whole snapshot, checks it as a restore does, and says what it holds.\n" + whichSnapshot,
+		Use:   "inspect SNAPSHOT",
+		Short: "Check a snapshot's integrity and show its metadata",
+		Long: "Read the whole snapshot, run the same checks as a restore, and print its\n" +
+			"revision, size and origin.\n\n" +
+			whichSnapshot,
+		Example: "  controld snapshot inspect /mnt/backup/cluster.db",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -217,8 +241,8 @@ func inspectCommand(f *flags) *cobra.Command {
 			return printer(c, output, info, func(w io.Writer) error { return printInfo(w, info) })
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
-	c.Flags().BoolVar(&skip, "skip-hash-check", false, "take a file without a checksum, or with a wrong one")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
 }
 

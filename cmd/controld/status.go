@@ -45,15 +45,27 @@ func exitCode(err error) int {
 func statusCommand(f *flags) *cobra.Command {
 	var output string
 	c := &cobra.Command{
-		Use: "status", Short: "Show the peers, the leader, the nodes", Args: cobra.NoArgs,
-		Long: "status shows the cluster as this host's peer sees it.\n\nExit codes: 0 all is well; 1 the command failed; 2 something needs a look; 3 this peer\nruns but does not serve; 4 controld does not run on this host.",
+		Use:   "status",
+		Short: "Show the health of the cluster",
+		Long: `Show the peers, leader, nodes and snapshots as this peer sees them, and report
+any problems.
+
+Exit codes:
+  0  the cluster is healthy
+  1  the command failed
+  2  a problem needs attention
+  3  this peer is running but not serving
+  4  controld is not running on this host`,
+		Example: `  controld status
+  controld status -o json`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			st, err := peer.NewAdmin(peer.AdminSocket).Status(c.Context())
 			if errors.Is(err, peer.ErrNotRunning) && enroll.Stopping(c.Context()) {
-				return codeError{errors.New("controld is not running on this host: it is still stopping; `systemctl status controld` shows when it has ended"), exitNotRunning}
+				return codeError{errors.New("controld is not running on this host: it is still stopping; `systemctl status controld` shows when it has stopped"), exitNotRunning}
 			}
 			if errors.Is(err, peer.ErrNotRunning) {
-				return codeError{stopped(f.load, func() string { return enroll.LastError(c.Context()) }), exitNotRunning}
+				return codeError{notRunningError(f.load, func() string { return enroll.LastError(c.Context()) }), exitNotRunning}
 			}
 			if err != nil {
 				return err
@@ -72,8 +84,8 @@ func statusCommand(f *flags) *cobra.Command {
 				return err
 			}
 			if !st.Ready {
-				why := fmt.Errorf("this peer does not serve: it waits for %s", st.Waiting)
-				return codeError{errors.Join(slices.Concat([]error{why}, problems(st), restoreWorries(st))...), exitNotReady}
+				why := fmt.Errorf("this peer is not serving: waiting for %s", st.Waiting)
+				return codeError{errors.Join(slices.Concat([]error{why}, problems(st), splitBrainWarnings(st))...), exitNotReady}
 			}
 			if w := worries(st); len(w) > 0 {
 				return codeError{errors.Join(w...), exitDegraded}
@@ -81,7 +93,7 @@ func statusCommand(f *flags) *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	return c
 }
 
@@ -101,22 +113,22 @@ func worries(st peer.Status) []error {
 	w := problems(st)
 	add := func(f string, a ...any) { w = append(w, fmt.Errorf(f, a...)) }
 	if st.Leader == "" {
-		add("no leader is known: writes wait; a majority of the peers must be up and reach each other")
+		add("no leader is known, so writes are blocked: a quorum of the peers must be running and able to reach each other")
 	}
 	for _, p := range st.Peers {
 		switch {
 		case p.Expected && !p.Reachable:
-			add("peer %s (%s) of the cluster that was replaced has not come back: start controld there; where its data or certificates are lost, run `controld join --reset`; if it is gone for good, run `controld member remove %s` here", p.Name, p.Address, p.Name)
+			add("peer %s (%s) has not rejoined since the cluster was replaced: start controld there; if its data or certificates are lost, run `controld join --reset`; if it is permanently gone, run `controld member remove %s` here", p.Name, p.Address, p.Name)
 		case !p.Reachable:
 			add("peer %s (%s) does not answer: see `systemctl status controld` there", p.Name, p.Address)
 		case p.DiskFull:
-			add("the disk of peer %s (%s) is full, with %d MiB left: free some space below /var/lib/controld there, or it falls behind", p.Name, p.Address, p.DiskFree>>20)
+			add("the disk of peer %s (%s) is full, with %d MiB left: free some space under /var/lib/controld there, or the peer will fall behind", p.Name, p.Address, p.DiskFree>>20)
 		case p.Behind != "":
-			add("peer %s (%s) returned without its newest data (%s): it votes again when the leader has brought it up to date; if it stays so, `controld member remove %s` here and `controld join --reset` there", p.Name, p.Address, p.Behind, p.Name)
+			add("peer %s (%s) returned without its newest data (%s): it votes again once it has caught up with the leader; if this persists, run `controld member remove %s` here and `controld join --reset` there", p.Name, p.Address, p.Behind, p.Name)
 		case !p.Voter:
-			add("peer %s (%s) does not vote yet: run `controld join` there again if it stays so", p.Name, p.Address)
+			add("peer %s (%s) does not vote yet: if this persists, run `controld join` there again", p.Name, p.Address)
 		case p.Lag > maxLag:
-			add("peer %s (%s) is %d entries behind: if that does not fall, check its disk and `journalctl -u controld` there", p.Name, p.Address, p.Lag)
+			add("peer %s (%s) is %d entries behind: if the lag does not shrink, check its disk and `journalctl -u controld` there", p.Name, p.Address, p.Lag)
 		}
 	}
 	for _, n := range st.Nodes {
@@ -127,11 +139,11 @@ func worries(st peer.Status) []error {
 			add("node %s has no valid serving certificate, so kubectl logs and exec fail there: see `kubectl get csr` and the leader's journal", n.Name)
 		}
 		for _, what := range slices.Sorted(maps.Keys(n.Short)) {
-			add("node %s has %s (%s): it takes no new pods that mind, and may evict some: see `noded status` there", n.Name, what, n.Short[what])
+			add("node %s has %s (%s): it rejects new pods that do not tolerate this, and may evict pods: see `noded status` there", n.Name, what, n.Short[what])
 		}
 	}
 	if st.NodesError != "" {
-		add("nodes not listed: %s", st.NodesError)
+		add("cannot list nodes: %s", st.NodesError)
 	}
 	for _, d := range st.Duties {
 		if !d.Healthy {
@@ -146,7 +158,7 @@ func worries(st peer.Status) []error {
 			w = append(w, err)
 		}
 	}
-	w = append(w, restoreWorries(st)...)
+	w = append(w, splitBrainWarnings(st)...)
 	if st.Supply != nil {
 		for _, why := range st.Supply.Worries {
 			add("%s", why)
@@ -155,7 +167,7 @@ func worries(st peer.Status) []error {
 	if st.Encryption != nil && st.Encryption.Problem != "" {
 		add("%s", st.Encryption.Problem)
 	}
-	return append(w, certificateWorries(st, time.Now())...)
+	return append(w, certificateWarnings(st, time.Now())...)
 }
 
 func printStatus(out io.Writer, st peer.Status) error {
@@ -186,7 +198,7 @@ func printStatus(out io.Writer, st peer.Status) error {
 	}
 	printRestores(out, st)
 	if st.Ready { // else it may not have the document yet that says so
-		printRecovery(out, st.Authorities)
+		printRecoveryKeyHint(out, st.Authorities)
 	}
 	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(t, "\nNODE\tADDRESS\tREADY\tREASON")

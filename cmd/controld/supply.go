@@ -18,10 +18,11 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// keyrings have the keys whose word the supply takes: Tripod's makers', the site's own, and those that this host's apt trusts.
+// keyrings holds the signing keys that `supply add` trusts: Tripod's release key, the site's own keys, and those that
+// this host's apt trusts.
 var keyrings = []string{"/usr/share/keyrings/tripod-archive-keyring.gpg", "/etc/controld/keyrings", "/etc/apt/trusted.gpg.d"}
 
-// supplyClient fails where no peer runs here.
+// supplyClient returns a client for the local peer's supply. It fails if controld is not running on this host.
 func supplyClient(ctx context.Context) (supply.Client, error) {
 	admin := peer.NewAdmin(peer.AdminSocket)
 	return supply.Client{HTTP: admin.HTTP(), URL: "http://controld"}, admin.Call(ctx, "GET", supply.Path+"shelf", nil, nil)
@@ -30,7 +31,13 @@ func supplyClient(ctx context.Context) (supply.Client, error) {
 func supplyCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
-		Use: "supply", Short: "Show the packages and images that the peers serve", Args: cobra.NoArgs,
+		Use:   "supply",
+		Short: "List the contents of the built-in registry and apt repository",
+		Long: `List the images and packages in the supply, which is the container registry and
+apt repository that the peers serve. Also show what uses each item, and the disk
+space of each peer.`,
+		Example: "  controld supply",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			client, err := supplyClient(c.Context())
 			if err != nil {
@@ -43,9 +50,15 @@ func supplyCommand() *cobra.Command {
 			return printer(c, output, s, func(w io.Writer) error { return printSupply(w, s) })
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	c.AddCommand(supplyAddCommand(), supplyKeepCommand(), &cobra.Command{
-		Use: "remove NAME...", Short: "Take packages or images out that nobody needs", Args: cobra.MinimumNArgs(1),
+		Use:   "remove NAME...",
+		Short: "Remove unused packages or images",
+		Long: `Remove images, or packages given as NAME or NAME_VERSION, from the supply. Items
+that are in use or pinned cannot be removed.`,
+		Example: `  controld supply remove registry.example.com/shop/web:1.0
+  controld supply remove shop_1.0`,
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			client, err := supplyClient(c.Context())
 			if err != nil {
@@ -64,8 +77,14 @@ func supplyCommand() *cobra.Command {
 func supplyKeepCommand() *cobra.Command {
 	var undo bool
 	c := &cobra.Command{
-		Use: "keep NAME...", Short: "Pin packages or images, so that they are never collected", Args: cobra.MinimumNArgs(1),
-		Long: "keep pins images, named as `controld supply` lists them or as pods do, and packages, named as NAME\n(every version that the supply has now) or NAME_VERSION. Signatures stay with a pinned image.",
+		Use:   "keep NAME...",
+		Short: "Pin packages or images to prevent their garbage collection",
+		Long: "Pin images or packages in the supply. Name an image as `controld supply` lists\n" +
+			"it or as a pod refers to it. Name a package as NAME_VERSION, or as NAME for all\n" +
+			"versions that the supply has now. A pinned image keeps its signatures.",
+		Example: `  controld supply keep registry.example.com/shop/web:1.0
+  controld supply keep --undo shop_1.0`,
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			client, err := supplyClient(c.Context())
 			if err != nil {
@@ -93,7 +112,7 @@ func printSupply(w io.Writer, s supply.Status) error {
 	fmt.Fprintln(t, "KIND\tNAME\tSIZE\tNEEDED BY")
 	for _, i := range s.Items {
 		if i.HoursLeft > 0 {
-			i.NeededBy = fmt.Sprintf("nobody; goes in %d h", i.HoursLeft)
+			i.NeededBy = fmt.Sprintf("nobody; deleted in %d h", i.HoursLeft)
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, mebibytes(i.Size), i.NeededBy)
 	}
@@ -111,19 +130,30 @@ func printSupply(w io.Writer, s supply.Status) error {
 func supplyAddCommand() *cobra.Command {
 	var unsigned bool
 	c := &cobra.Command{
-		Use: "add FILE|DIRECTORY...", Short: "Check packages and images, and give them to the peers", Args: cobra.MinimumNArgs(1),
-		Long: "add takes a bundle, packed or unpacked, or a directory with packages and the signed lists that name\nthem. Nothing is added unless every file is as it was signed. It returns when a majority of the\npeers has everything. If it is interrupted, run it again.",
+		Use:   "add FILE|DIRECTORY...",
+		Short: "Verify packages and images and add them to the supply",
+		Long: `Add a bundle, packed or unpacked, or a directory with packages and their signed
+apt indexes. Nothing is added unless every file matches its signature. The
+command returns when a quorum of the peers has stored everything.
+
+If the command is interrupted, run it again.`,
+		Example: `  # Add a signed bundle
+  controld supply add site.tar
+
+  # Add an archive from docker save
+  controld supply add --unsigned web.tar`,
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return addSupply(c.Context(), c.OutOrStdout(), unsigned, args...)
 		},
 	}
-	c.Flags().BoolVar(&unsigned, "unsigned", false, "also take packages and archives of images that no signature covers")
+	c.Flags().BoolVar(&unsigned, "unsigned", false, "also accept packages and image archives that are not signed")
 	return c
 }
 
-// codename is that of this host's Debian.
+// codename returns this host's Debian release codename, or "" if it is unknown.
 func codename() string {
-	b, _ := os.ReadFile("/etc/os-release") // without, none is
+	b, _ := os.ReadFile("/etc/os-release") // a missing file yields ""
 	_, rest, _ := strings.Cut(string(b), "VERSION_CODENAME=")
 	name, _, _ := strings.Cut(rest, "\n")
 	return strings.Trim(name, `"`)
@@ -140,11 +170,11 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 	if own, err := client.Shelf(ctx); err == nil && own.Error == "" {
 		d.Limit = 2*(own.Used+own.Room) + 1<<30 // a compressed bundle may hold compressed archives, and both are expanded
 	}
-	// Reading a large one heeds no context, and there is nothing to clean up.
+	// Exit directly on an interrupt: reading a large bundle ignores the context, and there is nothing to clean up.
 	defer context.AfterFunc(ctx, func() { os.Exit(130) })()
 	for _, path := range paths {
 		if err := d.Read(ctx, path); err != nil {
-			return fmt.Errorf("nothing is added: %w", err)
+			return fmt.Errorf("nothing was added: %w", err)
 		}
 	}
 	for _, s := range d.Signers {
@@ -162,14 +192,14 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 		all += size
 	}
 	if err := client.Give(ctx, sizes, func(sum digest.Digest) (supply.Content, error) { return io.NopCloser(d.Blobs[sum].Reader()), nil }); err != nil {
-		return fmt.Errorf("nothing is added: %w", err)
+		return fmt.Errorf("nothing was added: %w", err)
 	}
 	if err := client.Add(ctx, d.Items); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "a majority of the peers has it: %d packages, %d images, %s\n", packages, len(d.Items)-packages, mebibytes(all))
+	fmt.Fprintf(out, "stored on a quorum of the peers: %d packages, %d images, %s\n", packages, len(d.Items)-packages, mebibytes(all))
 	if packages > 0 && !upkeep.AwaitApt(ctx) { // apt-get update may be the next command
-		fmt.Fprintln(out, "this host's apt does not know the peers yet: see `journalctl -u controld-upkeep`; after a bundle's setup, restart controld")
+		fmt.Fprintln(out, "apt on this host is not configured for the supply yet: see `journalctl -u controld-upkeep`; if you ran a bundle's setup script, restart controld")
 	}
 	return nil
 }

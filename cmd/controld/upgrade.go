@@ -20,13 +20,14 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-func askUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) {
+func getUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) {
 	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, (*upgrade.Sent)(&p))
 	return p, err
 }
 
-// tellUpgrade begins one, or says a word about one, and watches what comes of it.
-func tellUpgrade(c *cobra.Command, path string, request any) error {
+// postAndWatchUpgrade starts, resumes, pauses, cancels or rolls back an upgrade, depending on path, and then prints its
+// progress.
+func postAndWatchUpgrade(c *cobra.Command, path string, request any) error {
 	var p upgrade.Progress
 	if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, (*upgrade.Sent)(&p)); err != nil {
 		return err
@@ -38,46 +39,80 @@ func upgradeCommand() *cobra.Command {
 	var q upgrade.Request
 	var noReboot bool
 	c := &cobra.Command{
-		Use: "upgrade", Short: "Take every host to the newest packages of the supply", Args: cobra.NoArgs,
-		Long: "upgrade looks whether it will work, takes a snapshot, and goes peer by peer, then node by node.\nIt stops at the first trouble. The cluster does it: this command only watches, and when it is run\nagain, it goes on with the upgrade that is under way.",
+		Use:   "upgrade",
+		Short: "Upgrade all hosts to the newest packages in the supply",
+		Long: `Run a preflight check, take a snapshot, and upgrade one host at a time: first
+the peers, then the nodes. The upgrade stops at the first failure.
+
+The cluster performs the upgrade, and this command shows its progress. Run the
+command again to resume an unfinished upgrade.`,
+		Example: `  # Run only the preflight check
+  controld upgrade --check
+
+  # Upgrade Tripod
+  controld upgrade
+
+  # Install operating system updates on all hosts except one node
+  controld upgrade --system --skip host4`,
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			p, err := askUpgrade(c.Context(), "")
+			p, err := getUpgrade(c.Context(), "")
 			switch {
 			case err != nil:
 				return err
 			case p.Open() && c.Flags().NFlag() > 0 && !sameRequest(c, q, p.Request):
-				return errors.New("another upgrade is under way: `controld upgrade` goes on with it; see `controld upgrade status`")
+				return errors.New("another upgrade is in progress: run `controld upgrade` without flags to resume it; see `controld upgrade status`")
 			case p.Open():
-				return tellUpgrade(c, "/resume?"+url.Values{"skip": q.Skip}.Encode(), nil)
+				return postAndWatchUpgrade(c, "/resume?"+url.Values{"skip": q.Skip}.Encode(), nil)
 			}
 			q.Reboot = q.System && !noReboot
 			if !c.Flags().Changed("drain") {
 				q.Drain = q.Reboot
 			}
-			return tellUpgrade(c, "", q)
+			return postAndWatchUpgrade(c, "", q)
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&q.To, "to", "", "version of the packages (default: the highest in the supply)")
-	f.BoolVar(&q.Check, "check", false, "only look whether it would work")
-	f.BoolVar(&q.Drain, "drain", false, "cordon each node and evict its pods before its turn (default: where hosts are rebooted)")
-	f.BoolVar(&q.System, "system", false, "upgrade the hosts' other packages instead, and reboot each host that gets any")
-	f.BoolVar(&noReboot, "no-reboot", false, "with --system: reboot none")
-	f.StringSliceVar(&q.Skip, "skip", nil, "nodes that are left as they are")
+	f.StringVar(&q.To, "to", "", "package version to install (default: the highest in the supply)")
+	f.BoolVar(&q.Check, "check", false, "run only the preflight check")
+	f.BoolVar(&q.Drain, "drain", false, "cordon and drain each node before it is upgraded (default: only if hosts are rebooted)")
+	f.BoolVar(&q.System, "system", false, "upgrade the operating system packages instead of Tripod, and reboot each host that changes")
+	f.BoolVar(&noReboot, "no-reboot", false, "with --system, do not reboot hosts")
+	f.StringSliceVar(&q.Skip, "skip", nil, "comma-separated names of nodes to leave unchanged")
 	c.AddCommand(upgradeStatusCommand())
-	for word, short := range map[string]string{
-		"back":   "Take the hosts back to the packages that they had before the last upgrade",
-		"pause":  "Stop when the host whose turn it is has had it",
-		"cancel": "End an upgrade that has stopped, and leave the hosts as they are",
+	for _, sub := range []*cobra.Command{
+		{
+			Use:   "back",
+			Short: "Roll back the last upgrade",
+			Long: `Reinstall the package versions that the hosts had before the last upgrade,
+starting with the host that was upgraded last.`,
+			Example: "  controld upgrade back",
+		},
+		{
+			Use:   "pause",
+			Short: "Pause the upgrade after the current host",
+			Long: "Pause the upgrade when the current host has finished. Run `controld upgrade` to\n" +
+				"resume.",
+			Example: "  controld upgrade pause",
+		},
+		{
+			Use:   "cancel",
+			Short: "Cancel a stopped upgrade without rolling back",
+			Long: `Cancel an upgrade that is paused or has failed. Every host keeps the packages
+that it has now.`,
+			Example: "  controld upgrade cancel",
+		},
 	} {
-		sub := &cobra.Command{Use: word, Short: short, Args: cobra.NoArgs, RunE: func(c *cobra.Command, _ []string) error {
-			err := tellUpgrade(c, "/"+word+"?"+url.Values{"skip": q.Skip}.Encode(), nil)
-			if word == "pause" && errors.Is(err, errStopped) {
+		action := sub.Name()
+		sub.Args = cobra.NoArgs
+		sub.RunE = func(c *cobra.Command, _ []string) error {
+			err := postAndWatchUpgrade(c, "/"+action+"?"+url.Values{"skip": q.Skip}.Encode(), nil)
+			if action == "pause" && errors.Is(err, errStopped) {
 				return nil
 			}
 			return err
-		}}
-		if word == "back" {
+		}
+		if action == "back" {
 			sub.Flags().AddFlag(f.Lookup("skip"))
 		}
 		c.AddCommand(sub)
@@ -85,22 +120,25 @@ func upgradeCommand() *cobra.Command {
 	return c
 }
 
-// sameRequest tells whether the flags that were given are those of the upgrade that is under way.
-func sameRequest(c *cobra.Command, q, runs upgrade.Request) bool {
-	for flag, same := range map[string]bool{"to": q.To == runs.To, "check": q.Check == runs.Check, "drain": q.Drain == runs.Drain, "no-reboot": !runs.Reboot} {
+// sameRequest reports whether the given flags match those of the upgrade in progress.
+func sameRequest(c *cobra.Command, q, running upgrade.Request) bool {
+	for flag, same := range map[string]bool{"to": q.To == running.To, "check": q.Check == running.Check, "drain": q.Drain == running.Drain, "no-reboot": !running.Reboot} {
 		if c.Flags().Changed(flag) && !same {
 			return false
 		}
 	}
-	return q.System == runs.System || !c.Flags().Changed("system")
+	return q.System == running.System || !c.Flags().Changed("system")
 }
 
 func upgradeStatusCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
-		Use: "status", Short: "Show how far the last upgrade is", Args: cobra.NoArgs,
+		Use:     "status",
+		Short:   "Show the progress of the last upgrade",
+		Example: "  controld upgrade status",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			p, err := askUpgrade(c.Context(), "")
+			p, err := getUpgrade(c.Context(), "")
 			if err != nil {
 				return err
 			}
@@ -109,50 +147,51 @@ func upgradeStatusCommand() *cobra.Command {
 					_, err := fmt.Fprintln(w, "there has been no upgrade")
 					return err
 				}
-				fmt.Fprintln(w, stageOf(p.Plan))
+				fmt.Fprintln(w, describeStage(p.Plan))
 				for _, why := range p.Waits {
 					fmt.Fprintln(w, "  "+why)
 				}
-				return outcome(w, p.Plan)
+				return printOutcome(w, p.Plan)
 			})
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	return c
 }
 
-// goal says where a plan leads.
-func goal(p upgrade.Plan) string {
+// describeTarget names the packages that a plan installs.
+func describeTarget(p upgrade.Plan) string {
 	switch {
 	case p.Back:
 		return "the earlier packages"
 	case p.System:
-		return "the system's updates"
+		return "the system updates"
 	}
 	return p.To
 }
 
-func stageOf(p upgrade.Plan) string {
+func describeStage(p upgrade.Plan) string {
 	h, _ := p.Current()
-	turn := fmt.Sprintf("[%d/%d] %s: ", p.At+1, len(p.Hosts), h)
+	prefix := fmt.Sprintf("[%d/%d] %s: ", p.At+1, len(p.Hosts), h)
 	if p.Held && p.Runs() {
-		return turn + "waiting until the other peers are healthy"
+		return prefix + "waiting until the other peers are healthy"
 	}
 	return map[upgrade.Stage]string{
-		upgrade.Look:     "looking whether every host can take " + goal(p),
+		upgrade.Look:     "running the preflight check for " + describeTarget(p),
 		upgrade.Snapshot: "taking a snapshot",
-		upgrade.Drain:    turn + "draining",
-		upgrade.Install:  turn + "installing " + goal(p),
-		upgrade.Reboot:   turn + "rebooting",
-		upgrade.Settle:   turn + "waiting until the cluster is well",
+		upgrade.Drain:    prefix + "draining",
+		upgrade.Install:  prefix + "installing " + describeTarget(p),
+		upgrade.Reboot:   prefix + "rebooting",
+		upgrade.Settle:   prefix + "waiting until the cluster is healthy",
 		upgrade.Done:     "done",
 	}[p.Stage]
 }
 
-// watchUpgrade prints each stage until the plan ends or stops. The peer of this host is away for some of that.
+// watchUpgrade prints each stage until the upgrade finishes or stops. It tolerates errors, because the local peer
+// restarts during the upgrade.
 func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error {
-	began, said, told := time.Now(), "", time.Now()
-	noted := map[string]bool{} // a warning is of use while the upgrade runs, not only at its end
+	began, lastStage, lastPrinted := time.Now(), "", time.Now()
+	noted := map[string]bool{} // notes are printed as they appear, not only at the end
 	for id := strings.TrimSuffix(p.ID, "-back"); p.Runs(); {
 		for _, n := range p.Notes {
 			if !noted[n] {
@@ -160,36 +199,36 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 				fmt.Fprintf(out, "note: %s\n", n)
 			}
 		}
-		if now := stageOf(p.Plan); now != said {
-			said, told = now, time.Now()
+		if now := describeStage(p.Plan); now != lastStage {
+			lastStage, lastPrinted = now, time.Now()
 			fmt.Fprintf(out, "%4.0fs %s\n", time.Since(began).Seconds(), now)
-		} else if time.Since(told) > 30*time.Second && len(p.Waits) > 0 {
-			told = time.Now()
+		} else if time.Since(lastPrinted) > 30*time.Second && len(p.Waits) > 0 {
+			lastPrinted = time.Now()
 			fmt.Fprintf(out, "%4.0fs   %s\n", time.Since(began).Seconds(), p.Waits[0])
 		}
 		select {
 		case <-ctx.Done():
-			return errors.New("the upgrade goes on by itself: `controld upgrade` watches it again, `controld upgrade pause` stops it")
+			return errors.New("the upgrade continues in the background: `controld upgrade` watches it again, `controld upgrade pause` stops it")
 		case <-time.After(200 * time.Millisecond):
 		}
-		if now, err := askUpgrade(ctx, p.ID); err != nil {
-			p.Waits = []string{err.Error()}
+		if now, err := getUpgrade(ctx, p.ID); err != nil {
+			p.Waits = []string{"waiting for controld on this host to respond: " + err.Error()}
 		} else if strings.HasPrefix(now.ID, id) {
 			p = now
 		} else if now.Runs() && p.Stage != upgrade.Look {
-			return errors.New("it has ended, and somebody has begun another upgrade: see `controld upgrade status`")
+			return errors.New("this upgrade has ended, and another one has started: see `controld upgrade status`")
 		}
 	}
 	p.Notes = slices.DeleteFunc(p.Notes, func(n string) bool { return noted[n] })
-	return outcome(out, p.Plan)
+	return printOutcome(out, p.Plan)
 }
 
 var errStopped = errors.New("the upgrade has stopped")
 
-// outcome says how a plan has ended, if it has.
-func outcome(out io.Writer, p upgrade.Plan) error {
+// printOutcome prints the result of an upgrade. It returns an error if the upgrade stopped before completion.
+func printOutcome(out io.Writer, p upgrade.Plan) error {
 	if p.Snapshot != "" && !p.Back {
-		fmt.Fprintf(out, "the snapshot from before is %s\n", p.Snapshot)
+		fmt.Fprintf(out, "the pre-upgrade snapshot is %s\n", p.Snapshot)
 	}
 	for _, n := range p.Notes {
 		fmt.Fprintf(out, "note: %s\n", n)
@@ -198,19 +237,19 @@ func outcome(out io.Writer, p upgrade.Plan) error {
 	switch {
 	case p.Runs():
 	case p.Stopped != nil && p.Stage == upgrade.Look:
-		return codeError{fmt.Errorf("nothing has been changed, since this would stop it:%s", why), exitDegraded}
+		return codeError{fmt.Errorf("the preflight check failed, and nothing has been changed:%s", why), exitDegraded}
 	case p.Stopped != nil:
-		return codeError{fmt.Errorf("%w after %d of %d turns; the hosts behind are untouched:%s\n`controld upgrade` tries again, `controld upgrade back` undoes it", errStopped, p.At, len(p.Hosts), why), exitDegraded}
+		return codeError{fmt.Errorf("%w after %d of %d steps; the remaining hosts are unchanged:%s\n`controld upgrade` retries, `controld upgrade back` rolls back", errStopped, p.At, len(p.Hosts), why), exitDegraded}
 	case slices.Contains(p.Notes, upgrade.CancelledNote):
 	case len(p.Hosts) == 0:
-		fmt.Fprintf(out, "nothing to do: the hosts have %s\n", goal(p))
+		fmt.Fprintf(out, "nothing to do: the hosts have %s\n", describeTarget(p))
 	case p.Check:
 		for _, h := range p.Hosts {
 			fmt.Fprintf(out, "%s would change %s\n", h, strings.Join(slices.Sorted(maps.Keys(h.Before)), " "))
 		}
-		fmt.Fprintln(out, "nothing is known that would stop it")
+		fmt.Fprintln(out, "the preflight check passed")
 	case p.At >= len(p.Hosts):
-		fmt.Fprintf(out, "the hosts have %s\n", goal(p))
+		fmt.Fprintf(out, "the hosts have %s\n", describeTarget(p))
 		if len(p.Skip) > 0 {
 			fmt.Fprintf(out, "skipped: %s\n", strings.Join(p.Skip, ", "))
 		}
@@ -220,12 +259,17 @@ func outcome(out io.Writer, p upgrade.Plan) error {
 
 func upkeepCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "upkeep", Short: "Set apt up and install as the cluster wishes; controld-upkeep.service runs it", Args: cobra.NoArgs,
+		Use:   "upkeep",
+		Short: "Run this host's pending package tasks",
+		Long: `Configure apt for the supply, and run the upgrade task that the cluster has
+assigned to this host. controld-upkeep.service runs this command automatically.`,
+		Example: "  controld upkeep",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return upkeep.Agent{Place: upkeep.Place{Daemon: "controld"}, Log: journal.New(nil), Serves: func(ctx context.Context) error {
 				s, err := peer.NewAdmin(peer.AdminSocket).Status(ctx)
 				if err == nil && !s.Ready {
-					err = errors.New("it waits for " + s.Waiting)
+					err = errors.New("it is waiting for " + s.Waiting)
 				}
 				return err
 			}}.Run(c.Context())

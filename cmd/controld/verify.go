@@ -21,8 +21,21 @@ func verifyCommand(f *flags) *cobra.Command {
 	var output, keyFile string
 	var skip bool
 	c := &cobra.Command{
-		Use: "verify SNAPSHOT", Short: "Say whether a snapshot would bring the cluster back", Args: cobra.ExactArgs(1),
-		Long: "verify reads the whole snapshot, checks it as a restore does, and says what is in it: the\nobjects by kind, whether those that are encrypted at rest can be read with the keys of this\nhost, and whether the sealed document with the cluster's authorities is there and who can\nopen it. It changes nothing. controld does the same by itself once a week for the newest\nsnapshot at each place: see `controld status`.\n" + whichSnapshot + "\n\nExit codes: 0 all of it can be used; 1 it is damaged or empty, or the command failed; 2 some objects\ncannot be read, or the recovery key does not fit.",
+		Use:   "verify SNAPSHOT",
+		Short: "Check that a snapshot can restore the cluster",
+		Long: "Read the whole snapshot, run the same checks as a restore, and count the objects\n" +
+			"by kind. Report whether this host's keys can read the objects that are encrypted\n" +
+			"at rest. Also report whether the snapshot has the sealed document, an encrypted\n" +
+			"copy of the cluster's CAs, and which keys decrypt it.\n\n" +
+			"The command changes nothing. controld also verifies the newest snapshot at each\n" +
+			"location once a week, and `controld status` shows the result.\n\n" +
+			whichSnapshot + "\n\n" +
+			"Exit codes:\n" +
+			"  0  the snapshot is fully usable\n" +
+			"  1  the snapshot is damaged or empty, or the command failed\n" +
+			"  2  some objects cannot be read, or the recovery key does not match",
+		Example: "  controld snapshot verify /mnt/backup/cluster.db --recovery-key recovery.key",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -52,18 +65,18 @@ func verifyCommand(f *flags) *cobra.Command {
 			}
 			switch {
 			case key != nil && !r.Document.Found:
-				return codeError{fmt.Errorf("there is nothing in the snapshot that the recovery key could open"), exitDegraded}
+				return codeError{fmt.Errorf("the snapshot has no sealed document for the recovery key to decrypt"), exitDegraded}
 			case key != nil && !r.Document.Opened:
-				return codeError{fmt.Errorf("the sealed document was not opened: %s", r.Document.Error), exitDegraded}
-			case r.Unreadable > 0 && (key == nil || r.Lost > 0): // who restores by the key has what it opens
-				return codeError{fmt.Errorf("%d objects cannot be read with the keys of this host, %d of them neither with those in the sealed document: %s", r.Unreadable, r.Lost, r.Because), exitDegraded}
+				return codeError{fmt.Errorf("cannot decrypt the sealed document: %s", r.Document.Error), exitDegraded}
+			case r.Unreadable > 0 && (key == nil || r.Lost > 0): // a restore with the recovery key also has the sealed encryption keys
+				return codeError{fmt.Errorf("%d objects cannot be read with the keys of this host, and %d of them not with the keys in the sealed document either: %s", r.Unreadable, r.Lost, r.Because), exitDegraded}
 			}
 			return nil
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
-	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the cluster's recovery key, - for standard input: opens the sealed document with it")
-	c.Flags().BoolVar(&skip, "skip-hash-check", false, "take a file without a checksum, or with a wrong one")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; checks that the key decrypts the sealed document")
+	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
 }
 
@@ -72,8 +85,8 @@ func printReport(w io.Writer, r backup.Report) error {
 		return err
 	}
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintf(t, "encrypted at rest\t%d objects; %d of them cannot be read with the keys of this host, %d neither with those in the sealed document\n", r.Encrypted, r.Unreadable, r.Lost)
-	fmt.Fprintf(t, "sealed document\t%s\n", describe(r.Document))
+	fmt.Fprintf(t, "encrypted at rest\t%d objects; %d of them cannot be read with the keys of this host, %d not with the keys in the sealed document either\n", r.Encrypted, r.Unreadable, r.Lost)
+	fmt.Fprintf(t, "sealed document\t%s\n", describeSealedDocument(r.Document))
 	for _, k := range r.Document.Recovery {
 		fmt.Fprintf(t, "opened by\t%s\n", k)
 	}
@@ -84,17 +97,18 @@ func printReport(w io.Writer, r backup.Report) error {
 	return t.Flush()
 }
 
-// describe says what a snapshot's sealed document is good for.
-func describe(d backup.Document) string {
+// describeSealedDocument summarizes a snapshot's sealed document, which holds the CAs and encryption keys in encrypted
+// form.
+func describeSealedDocument(d backup.Document) string {
 	switch {
 	case !d.Found:
 		return "none: to restore on new hosts, a copy of /var/lib/controld/pki is needed"
 	case !d.Opened:
 		return "not opened: " + d.Error
 	}
-	what := []string{fmt.Sprintf("%d generations of authorities", d.Authorities)}
+	what := []string{fmt.Sprintf("%d CA generations", d.Authorities)}
 	if d.Encryption {
-		what = append(what, "the keys of encryption at rest")
+		what = append(what, "the encryption-at-rest keys")
 	}
 	if len(d.Recovery) == 0 {
 		what = append(what, "no recovery key opens it")
@@ -105,22 +119,22 @@ func describe(d backup.Document) string {
 	return strings.Join(what, ", ")
 }
 
-// printSnapshots says how the snapshots at each place are.
+// printSnapshots prints the newest snapshot and the last verification for each backup location.
 func printSnapshots(out io.Writer, places []backup.PlaceStatus) {
 	if len(places) > 0 {
 		fmt.Fprintln(out)
 	}
-	const date = "2006-01-02 15:04 MST" // an hour comes twice a year
+	const date = "2006-01-02 15:04 MST" // with the zone, because one hour repeats when daylight saving time ends
 	for _, p := range places {
 		newest := "none"
 		if !p.Newest.IsZero() {
 			newest = p.Newest.Local().Format(date)
 		}
 		if c := p.Check; c != nil && c.Error == "" {
-			newest += fmt.Sprintf("; one was read back %s: %d keys", c.At.Local().Format(date), c.Keys)
+			newest += fmt.Sprintf("; last verified %s: %d keys", c.At.Local().Format(date), c.Keys)
 		}
 		if p.Others > 0 {
-			newest += fmt.Sprintf("; %d of other clusters are there", p.Others)
+			newest += fmt.Sprintf("; %d snapshots belong to other clusters", p.Others)
 		}
 		fmt.Fprintf(out, "newest snapshot (%s): %s\n", p.Place, newest)
 	}

@@ -16,9 +16,16 @@ import (
 func whyCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
-		Use: "why KIND [NAMESPACE/]NAME", Short: "Say what an object waits for, and who decided it", Args: cobra.ExactArgs(2),
-		Long:    "why asks the controller that owns an object what it waits for, and the scheduler for a pod. KIND\nis deployment, statefulset, job, pvc, service, namespace or pod. A name without a namespace is one of the namespace\ndefault. Both run on the leader: run it there (`controld status` names it).",
-		Example: "  controld why deployment shop/web\n  controld why pvc shop/data-db-0\n  controld why namespace shop",
+		Use:   "why KIND [NAMESPACE/]NAME",
+		Short: "Explain what an object is waiting for",
+		Long: "Ask the object's controller, or the scheduler for a pod, what the object is\n" +
+			"waiting for. KIND is deployment, statefulset, job, pvc, service, namespace or\n" +
+			"pod. NAMESPACE defaults to \"default\".\n\n" +
+			"Run this command on the leader, which `controld status` shows.",
+		Example: `  controld why deployment shop/web
+  controld why pvc shop/data-db-0
+  controld why namespace shop`,
+		Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			namespace, name := "default", args[1]
 			if ns, n, ok := strings.Cut(args[1], "/"); ok {
@@ -42,7 +49,7 @@ func whyCommand() *cobra.Command {
 			return fmt.Errorf("-o %s is not known (known: json)", output)
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	return c
 }
 
@@ -52,10 +59,10 @@ func printWhy(out io.Writer, w peer.Why) error {
 		name = w.Namespace + "/" + name
 	}
 	if len(w.Waits) == 0 {
-		_, err := fmt.Fprintf(out, "%s %s waits for nothing (%s)\n", w.Kind, name, w.By)
+		_, err := fmt.Fprintf(out, "%s %s is not waiting for anything (%s)\n", w.Kind, name, w.By)
 		return err
 	}
-	fmt.Fprintf(out, "%s %s waits, says %s:\n\n", w.Kind, name, w.By)
+	fmt.Fprintf(out, "%s %s is waiting, according to %s:\n\n", w.Kind, name, w.By)
 	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
 	by := len("DECIDED BY")
 	for _, wait := range w.Waits {

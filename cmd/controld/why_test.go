@@ -7,7 +7,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-func TestWhyFitsOnAScreen(t *testing.T) {
+func TestPrintWhy_WrapsLongLines(t *testing.T) {
 	image := "registry.example.com/" + strings.Repeat("long/", 20) + "web:1"
 	var out strings.Builder
 	err := printWhy(&out, peer.Why{Kind: "deployment", Namespace: "apps", Name: "front", By: "controller deployment", Waits: []peer.WhyWait{
@@ -20,7 +20,7 @@ func TestWhyFitsOnAScreen(t *testing.T) {
 	text := out.String()
 	for line := range strings.Lines(text) {
 		if len(line) > 101 && !strings.Contains(line, image) {
-			t.Errorf("%d columns: %s", len(line)-1, line)
+			t.Errorf("got %d columns, want at most 100: %s", len(line)-1, line)
 		}
 	}
 	if strings.Count(text, "kubelet on node host2") != 1 || strings.Count(text, "image") != 20 || !strings.Contains(text, "controller replicaset  1 pod of") || !strings.Contains(text, image) {

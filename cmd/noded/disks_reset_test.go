@@ -12,8 +12,8 @@ import (
 	"github.com/tripod-cluster/tripod/noded"
 )
 
-// Who resets a host to join it again wants its data.
-func TestResetKeepsVolumesUnlessItIsToldToDeleteThem(t *testing.T) {
+// An operator who resets a host in order to rejoin it expects to keep the volume data.
+func TestReset_DeletesVolumesOnlyOnRequest(t *testing.T) {
 	cfg := config.Default()
 	cfg.StateDir = t.TempDir()
 	cfg.EvictionHard = map[string]config.Value{"nodefs.available": "0", "imagefs.available": "0"} // the machine's disk may be full enough
@@ -23,17 +23,17 @@ func TestResetKeepsVolumesUnlessItIsToldToDeleteThem(t *testing.T) {
 	if _, err := pool().Create(t.Context(), disks.Wish{Name: "pvc-1"}); err != nil {
 		t.Fatal(err)
 	}
-	for _, clear := range []bool{false, true} {
+	for _, deleteVolumes := range []bool{false, true} {
 		var out bytes.Buffer
-		if err := noded.ResetStorage(t.Context(), cfg, clear, &out); err != nil {
+		if err := noded.ResetStorage(t.Context(), cfg, deleteVolumes, &out); err != nil {
 			t.Fatal(err)
 		}
 		if left, err := removeState(cfg); err != nil || len(left) > 0 {
-			t.Fatalf("left: %v, %v", left, err)
+			t.Fatalf("got leftover files %v, %v, want none", left, err)
 		}
 		all, err := pool().Volumes()
-		if err != nil || len(all) == 1 == clear || strings.Contains(out.String(), "keeps its 1 volumes") == clear {
-			t.Fatalf("delete: %v: %v, %v, %q", clear, all, err, out.String())
+		if err != nil || len(all) == 1 == deleteVolumes || strings.Contains(out.String(), "keeps its 1 volumes") == deleteVolumes {
+			t.Fatalf("delete=%v: got volumes %v, %v and output %q, want the volume kept and reported only without delete", deleteVolumes, all, err, out.String())
 		}
 	}
 }

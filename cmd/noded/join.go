@@ -22,19 +22,20 @@ func joinCommand(load func() (config.Config, error)) *cobra.Command {
 	var wait time.Duration
 	c := &cobra.Command{
 		Use:   "join TOKEN@HOST[:PORT]",
-		Short: "Makes this host a node of a cluster, and waits until it is Ready",
-		Long: `Makes this host a node of the cluster that HOST, any of its peers, serves.
-"controld token --role node" on a peer prints the argument.
-
-Nothing on the host is changed before the cluster has given the node its
-certificate. Afterwards the same command goes on where an earlier run stopped.
-TOKEN@HOST may be "-": it is then read from standard input.`,
+		Short: "Join this host to a cluster as a node",
+		Long: "Join this host to a cluster and wait until the node is Ready. HOST is any peer.\n" +
+			"To get TOKEN@HOST, run `controld token --role node` on a peer. If the argument\n" +
+			"is \"-\", it is read from standard input.\n\n" +
+			"The host is not changed until the cluster has issued the node's certificate. If\n" +
+			"the command is interrupted, run it again to resume.",
+		Example: `  # Use the token that controld token printed
+  noded join tripod1.node.ID.SECRET.HASH@192.0.2.11`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			line := args[0]
 			if line == "-" {
 				if _, err := fmt.Fscan(cmd.InOrStdin(), &line); err != nil {
-					return fmt.Errorf("read the join line from standard input: %w", err)
+					return fmt.Errorf("read TOKEN@HOST from standard input: %w", err)
 				}
 			}
 			token, server, err := pki.ParseToken(line)
@@ -78,8 +79,8 @@ TOKEN@HOST may be "-": it is then read from standard input.`,
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&name, "node-name", "", "name of the node (default nodeName of the configuration, or the host's name)")
-	f.BoolVar(&force, "force", false, "join again though this host is a node, or though its name seems taken")
+	f.StringVar(&name, "node-name", "", "name of the node (default: nodeName in the configuration, or the host name)")
+	f.BoolVar(&force, "force", false, "join even if this host is already a node or its name appears to be in use")
 	f.BoolVar(&noStart, "no-start", false, "prepare everything, but do not enable and start noded")
 	f.DurationVar(&wait, "wait", 3*time.Minute, "how long to wait for the node to be Ready")
 	return c

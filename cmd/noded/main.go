@@ -40,11 +40,18 @@ func main() {
 
 func command() *cobra.Command {
 	root := &cobra.Command{
-		Use:           "noded",
-		Short:         "Runs the pods of this host as a node of a Tripod cluster",
+		Use:   "noded",
+		Short: "Run and manage a Tripod node",
+		Long: "noded runs this host's pods through containerd. It does the work of kubelet,\n" +
+			"kube-proxy, the CNI plugin and cluster DNS.\n\n" +
+			"Join a cluster with `noded join`, and check the node with `noded status`.",
+		Example:       "  noded status",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
+	root.Version = versionLine()
+	root.SetVersionTemplate("{{.Version}}\n")
+	root.Flags().Bool("version", false, "print the version")
 	path := root.PersistentFlags().String("config", config.Path, "configuration file")
 	// The file at the default path may be missing: every key has a default.
 	load := func() (config.Config, error) { return config.Load(*path, *path == config.Path) }
@@ -54,34 +61,53 @@ func command() *cobra.Command {
 }
 
 func versionCommand() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "Prints the version", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		v := version.Get()
-		fmt.Fprintf(cmd.OutOrStdout(), "noded %s (%s, %s)\n", v.GitVersion, v.GoVersion, v.Platform)
-		return nil
-	}}
+	return &cobra.Command{
+		Use:     "version",
+		Short:   "Print the version",
+		Example: "  noded version",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			fmt.Fprintln(cmd.OutOrStdout(), versionLine())
+			return nil
+		},
+	}
+}
+
+func versionLine() string {
+	v := version.Get()
+	return fmt.Sprintf("noded %s (%s, %s)", v.GitVersion, v.GoVersion, v.Platform)
 }
 
 func configCommand(load func() (config.Config, error)) *cobra.Command {
 	var defaults, check bool
-	c := &cobra.Command{Use: "config", Short: "Prints the configuration file over the defaults: what the next start takes up", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		c, err := config.Default(), error(nil)
-		if !defaults {
-			c, err = load()
-		}
-		if check {
+	c := &cobra.Command{
+		Use:   "config",
+		Short: "Print or validate the configuration",
+		Long: `Print the configuration file merged with the defaults. noded uses these values
+at its next start.`,
+		Example: `  noded config
+  noded config --check`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := config.Default(), error(nil)
+			if !defaults {
+				c, err = load()
+			}
+			if check {
+				return err
+			}
+			if err = errors.Join(err, c.Doubts); err != nil {
+				return err
+			}
+			b, err := c.YAML()
+			if err != nil {
+				return err
+			}
+			_, err = cmd.OutOrStdout().Write(b)
 			return err
-		}
-		if err = errors.Join(err, c.Doubts); err != nil {
-			return err
-		}
-		b, err := c.YAML()
-		if err != nil {
-			return err
-		}
-		_, err = cmd.OutOrStdout().Write(b)
-		return err
-	}}
-	c.Flags().BoolVar(&defaults, "defaults", false, "print the defaults, not what the file changes")
-	c.Flags().BoolVar(&check, "check", false, "print nothing, and fail if noded could not use the file")
+		},
+	}
+	c.Flags().BoolVar(&defaults, "defaults", false, "print the built-in defaults and ignore the file")
+	c.Flags().BoolVar(&check, "check", false, "only validate the file: print nothing, and fail if it is invalid")
 	return c
 }

@@ -16,7 +16,7 @@ func poolRows(all []disks.Pool, row func(k, format string, args ...any)) {
 		case p.Method == disks.None:
 			row("pool "+p.Name, "does not work")
 		case p.Method == disks.LVM:
-			row("pool "+p.Name, "%s free of %s; %s, logical ones of %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), count, p.Where)
+			row("pool "+p.Name, "%s free of %s; %s, LVM logical volumes in %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), count, p.Where)
 		case p.OvercommitRatio > 1:
 			row("pool "+p.Name, "%s free of %s, with overcommitRatio %d; %s, files in %s", disks.Bytes(p.Free), disks.Bytes(p.Capacity), p.OvercommitRatio, count, p.Where)
 		default:

@@ -329,7 +329,7 @@ func TestReloadSwitchesTheServiceModeAndLeavesNothingOfTheOld(t *testing.T) {
 		if os.Getenv("TRIPOD_GUEST") != "" {
 			t.Fatal("the guest's kernel has no IPVS")
 		}
-		n.refuses(modes.IPTables, "{mode: ipvs}", "service mode not changed", "load module ip_vs", "mode=ipvs")
+		n.refuses(modes.IPTables, "{mode: ipvs}", "proxy mode not changed", "load module ip_vs", "mode=ipvs")
 		n.configure("{mode: iptables, masqueradeAll: true}")
 		n.reload(`msg="configuration reloaded"`)
 		n.serves(modes.IPTables)

@@ -38,13 +38,17 @@ func resetCommand(load func() (config.Config, error)) *cobra.Command {
 	var yes, clear bool
 	c := &cobra.Command{
 		Use:   "reset",
-		Short: "Takes this host out of its cluster: stops its pods and removes their volumes, network, rules and certificates",
-		Long: `Takes this host out of its cluster. Pods are stopped (drain the node first:
-kubectl drain NODE), and their volumes, the pod network, the Service rules, the
-certificates and noded's state are removed. Image archives in imagesDir and
-containerd's images stay, and so does what claims hold in the pools of
-storage.pools, unless --delete-volumes is given. The Node object is deleted on a
-peer: kubectl delete node NODE.`,
+		Short: "Stop all pods and remove this host from its cluster",
+		Long: "Stop all pods, and remove their volumes, the pod network, the Service rules, the\n" +
+			"certificates and noded's state. Image archives in imagesDir and containerd's\n" +
+			"images are kept. Local PersistentVolumes in storage.pools are kept unless you\n" +
+			"pass --delete-volumes.\n\n" +
+			"Run `kubectl drain NODE` before the reset, and `kubectl delete node NODE` after\n" +
+			"it.",
+		Example: `  noded reset
+
+  # Also delete all data in local PersistentVolumes
+  noded reset --delete-volumes`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := load()
@@ -57,19 +61,19 @@ peer: kubectl delete node NODE.`,
 			if !yes {
 				what := "This stops every pod on this host and removes its node state."
 				if clear {
-					what += " It deletes the volumes and snapshots of claims on this host, and ALL DATA in them."
+					what += " It deletes the local PersistentVolumes and volume snapshots on this host, and ALL DATA in them."
 				}
-				fmt.Fprint(cmd.OutOrStdout(), what+" Go on? [y/N] ")
+				fmt.Fprint(cmd.OutOrStdout(), what+" Continue? [y/N] ")
 				line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 				if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
-					return errors.New("nothing was changed; --yes goes on without asking")
+					return errors.New("nothing was changed; use --yes to skip the confirmation")
 				}
 			}
 			return reset(cmd.Context(), cfg, clear, cmd.OutOrStdout())
 		},
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	c.Flags().BoolVar(&clear, "delete-volumes", false, "delete the volumes and snapshots of claims on this host too, and all data in them")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	c.Flags().BoolVar(&clear, "delete-volumes", false, "also delete the local PersistentVolumes and volume snapshots on this host, with all their data")
 	return c
 }
 
@@ -99,37 +103,37 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	stopErr := stopPods(ctx, cfg.CRIEndpoint)
 	step("stop pods", stopErr)
 	if err := bootstrap.ReportStopped(ctx, paths); err != nil && !errors.Is(err, os.ErrNotExist) {
-		fmt.Fprintf(out, "the cluster was not told, and notices within a minute that this node has stopped: %v\n", err)
+		fmt.Fprintf(out, "cannot notify the cluster; it will detect within a minute that this node has stopped: %v\n", err)
 	}
 	step("remove volumes", removeVolumes(cfg))
-	step("take down volumes on demand", noded.ResetStorage(ctx, cfg, clear, out))
-	step("give up load balancers' addresses", noded.ResetBalancers(cfg))
-	step("remove the sockets of device plugins", noded.ResetDevices())
-	step("have containerd forget the peers", noded.ResetSupply())
+	step("release local PersistentVolumes", noded.ResetStorage(ctx, cfg, clear, out))
+	step("release LoadBalancer IPs", noded.ResetBalancers(cfg))
+	step("remove device plugin sockets", noded.ResetDevices())
+	step("remove containerd's registry mirror configuration", noded.ResetSupply())
 	step("remove Service rules", cleanRules(ctx, cfg))
 	// Pods that still run keep their isolation, and the runtime needs the CNI configuration and plugins to stop them later.
 	if stopErr == nil {
-		step("remove the rules of network policies", guard.Remove())
-		step("remove the limits of bandwidth", bandwidth.Reset())
+		step("remove NetworkPolicy rules", guard.Remove())
+		step("remove bandwidth limits", bandwidth.Reset())
 		step("remove the pod network", errors.Join(network.Reset(cfg.Network.CNIConfDir), network.RemovePluginLinks(cfg.Network.CNIBinDirs)))
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("the state of the node is kept, since not all could be removed: mend it and run `noded reset` again: %w", err)
+		return fmt.Errorf("the node's state is kept, because some steps failed: fix the cause and run `noded reset` again: %w", err)
 	}
 	step("remove pod logs", removeLogs())
-	step("remove control groups", errors.Join(cgroups.StopSlices(), removeCgroups("/sys/fs/cgroup")))
+	step("remove cgroups", errors.Join(cgroups.StopSlices(), removeCgroups("/sys/fs/cgroup")))
 	left, err := removeState(cfg)
 	step("remove state", err)
 	if err == nil { // else the rest of it says still that this host is a node
-		step("forget the cluster", bootstrap.ForgetJoined(cfg.Dir))
+		step("remove the join record", bootstrap.ForgetJoined(cfg.Dir))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
 	if len(left) > 0 {
-		fmt.Fprintf(out, "left in %s, since noded did not make it: %s\n", cfg.StateDir, strings.Join(left, ", "))
+		fmt.Fprintf(out, "kept in %s, because noded did not create it: %s\n", cfg.StateDir, strings.Join(left, ", "))
 	}
-	fmt.Fprintf(out, "this host is no node any more; on a peer: kubectl delete node %s\n", name)
+	fmt.Fprintf(out, "this host is no longer a node; on a peer, run: kubectl delete node %s\n", name)
 	return nil
 }
 

@@ -9,9 +9,11 @@ import (
 
 func runCommand(load func() (config.Config, error)) *cobra.Command {
 	return &cobra.Command{
-		Use:   "run",
-		Short: "Runs the node agent; systemd's noded.service does",
-		Args:  cobra.NoArgs,
+		Use:     "run",
+		Short:   "Run the node daemon",
+		Long:    "Run the node daemon in the foreground. noded.service runs this command.",
+		Example: "  noded run",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := load()
 			if err != nil {

@@ -23,8 +23,17 @@ func statusCommand(load func() (config.Config, error)) *cobra.Command {
 	var output string
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Shows how this node is; exit status 0 well, 1 with problems, 2 not joined or not running",
-		Args:  cobra.NoArgs,
+		Short: "Show the health of this node",
+		Long: `Show the node's API peer, container runtime, pods, Services and certificates,
+and report any problems.
+
+Exit codes:
+  0  the node is healthy
+  1  the node has problems, or the command failed
+  2  this host has not joined a cluster, or noded is not running`,
+		Example: `  noded status
+  noded status -o json`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "" && output != "json" {
 				return fmt.Errorf("-o %s is not known: use -o json", output)
@@ -56,7 +65,7 @@ func statusCommand(load func() (config.Config, error)) *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "", "json")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	return c
 }
 
@@ -64,7 +73,7 @@ func statusCommand(load func() (config.Config, error)) *cobra.Command {
 func offline(load func() (config.Config, error), cause error) (noded.Status, []string) {
 	s := noded.Status{Version: version.Get().GitVersion, Ready: "Unknown"}
 	if errors.Is(cause, fs.ErrPermission) {
-		return s, []string{"only root may ask noded: use sudo"}
+		return s, []string{"only root may query noded: use sudo"}
 	}
 	cfg, err := load()
 	if err != nil {
@@ -83,7 +92,7 @@ func offline(load func() (config.Config, error), cause error) (noded.Status, []s
 	if serving, err := bootstrap.LoadPair(paths.ServingCert()); err == nil {
 		s.ServingCert = serving.Leaf.NotAfter
 	}
-	return s, []string{"noded does not run: `systemctl enable --now noded`, and see `journalctl -u noded`"}
+	return s, []string{"noded is not running: run `systemctl enable --now noded`, and see `journalctl -u noded`"}
 }
 
 func printStatus(out io.Writer, s noded.Status, problems []string) {
@@ -113,7 +122,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 			row("BGP", "%s", r)
 		}
 		if len(s.Silent) > 0 {
-			row("silent hosts", "%s: their pods get no new connections from here", strings.Join(s.Silent, ", "))
+			row("silent hosts", "%s: this node sends no new connections to their pods", strings.Join(s.Silent, ", "))
 		}
 		if p := s.Policies; p.Pods > 0 {
 			row("network policies", "%d isolate %d pods", p.Policies, p.Pods)
@@ -123,7 +132,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 		}
 	}
 	if len(s.Changed) > 0 && s.Configuration == "" { // else a restart is the last thing to do
-		row("configuration", "the file has other values than noded runs with: %s: `systemctl restart noded`, which no pod notices", strings.Join(s.Changed, ", "))
+		row("configuration", "changed in the file but not yet in effect: %s: run `systemctl restart noded`; pods keep running", strings.Join(s.Changed, ", "))
 	}
 	if s.Joined {
 		row("certificates", "client until %s, serving until %s", noded.Day(s.ClientCert), noded.Day(s.ServingCert))

@@ -13,13 +13,22 @@ import (
 )
 
 func upkeepCommand() *cobra.Command {
-	return &cobra.Command{Use: "upkeep", Short: "Sets apt up and installs as the cluster wishes; noded-upkeep.service runs it", Args: cobra.NoArgs, RunE: func(c *cobra.Command, _ []string) error {
-		return upkeep.Agent{Place: noded.Upkeep, Log: journal.New(nil), Serves: serves}.Run(c.Context())
-	}}
+	return &cobra.Command{
+		Use:   "upkeep",
+		Short: "Run this host's pending package tasks",
+		Long: `Configure apt for the supply, and run the upgrade task that the cluster has
+assigned to this host. noded-upkeep.service runs this command automatically.`,
+		Example: "  noded upkeep",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return upkeep.Agent{Place: noded.Upkeep, Log: journal.New(nil), Serves: checkServing}.Run(c.Context())
+		},
+	}
 }
 
-// serves asks no more of a version than that it can run pods and hears from the cluster.
-func serves(ctx context.Context) error {
+// checkServing is the health check after an upgrade. It requires only that noded can run pods and that the Node is
+// Ready.
+func checkServing(ctx context.Context) error {
 	s, err := noded.Ask(ctx)
 	if err != nil {
 		return err

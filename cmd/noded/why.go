@@ -12,23 +12,31 @@ import (
 )
 
 func whyCommand() *cobra.Command {
-	c := &cobra.Command{Use: "why", Short: "Says why something of this node is as it is"}
+	c := &cobra.Command{
+		Use:     "why",
+		Short:   "Explain this node's network policy decisions",
+		Example: "  noded why connection shop/web shop/db:5432",
+	}
 	c.AddCommand(&cobra.Command{
 		Use:   "connection FROM TO:PORT[/PROTOCOL]",
-		Short: "Says which network policy allows or forbids a connection; exit status 0 allowed, 1 forbidden",
-		Long: `Says which network policy, and which rule of it, allows or forbids a connection
-of this node's pods. FROM and TO are pods of this node as NAMESPACE/NAME, or
-addresses. The protocol is tcp unless udp or sctp is given. Pods with both IP
-families are judged in each, and allowed if both are.`,
-		Example: "  noded why connection shop/web shop/db:5432\n  noded why connection 10.244.3.7 shop/dns:53/udp\n  noded why connection shop/web [fd00:244:3::7]:443",
-		Args:    cobra.ExactArgs(2),
+		Short: "Show which network policy allows or denies a connection",
+		Long: `Show which network policy rule allows or denies a connection to or from a pod on
+this node. FROM and TO are IP addresses, or pods on this node as NAMESPACE/NAME.
+PROTOCOL is tcp (the default), udp or sctp. A connection between dual-stack pods
+counts as allowed only if both IP families allow it.
+
+The exit code is 0 if the connection is allowed, and 1 if it is denied.`,
+		Example: `  noded why connection shop/web shop/db:5432
+  noded why connection 10.244.3.7 shop/dns:53/udp
+  noded why connection shop/web [fd00:244:3::7]:443`,
+		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := noded.AskConnection(cmd.Context(), args[0], args[1])
 			switch {
 			case errors.Is(err, fs.ErrPermission):
-				return errors.New("only root may ask noded: use sudo")
+				return errors.New("only root may query noded: use sudo")
 			case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-				return errors.New("noded does not run on this host: `systemctl start noded`")
+				return errors.New("noded is not running on this host: run `systemctl start noded`")
 			case err != nil:
 				return err
 			}

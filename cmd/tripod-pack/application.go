@@ -18,7 +18,16 @@ func applicationCommand() *cobra.Command {
 	var dir string
 	c := &cobra.Command{
 		Use:   "application --name NAME --version VERSION SOURCE",
-		Short: "Make a Debian package of a Helm chart, a kustomization or plain YAML, and of its images", Args: cobra.ExactArgs(1),
+		Short: "Build a Debian package from manifests and images",
+		Long: `Build NAME_VERSION_all.deb and print its path. SOURCE is a Helm chart, a
+kustomization, or a file or directory of manifests. Installing the package on a
+peer adds its images to the supply and applies its manifests.`,
+		Example: `  # Package manifests and an archive from docker save
+  tripod-pack application --name shop --version 1.0 --image web.tar shop.yaml
+
+  # Package a Helm chart and pull its images
+  tripod-pack application --name shop --version 1.0 --values values.yaml --pull ./chart`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if r.Name == "" || r.Version == "" {
 				return errors.New("a package needs --name and --version")
@@ -26,7 +35,7 @@ func applicationCommand() *cobra.Command {
 			if r.Date, err = pack.Date(); err != nil {
 				return err
 			}
-			r.Source, r.Kubernetes = args[0], kubernetes()
+			r.Source, r.Kubernetes = args[0], kubernetesVersion()
 			r.Notice = func(text string) { fmt.Fprintln(c.ErrOrStderr(), text) }
 			file, err := application.Make(c.Context(), r, cmp.Or(dir, "."))
 			if err == nil {
@@ -36,25 +45,26 @@ func applicationCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&r.Name, "name", "", "of the package and of the application")
+	f.StringVar(&r.Name, "name", "", "name of the package and the application (required)")
 	f.StringVar(&r.ReleaseName, "release-name", "", "the Helm release name of a chart (default: --name)")
 	f.DurationVar(&r.HookTimeout, "hook-timeout", 0, "how long each hook of a chart may run (default 5m)")
-	f.StringVar(&r.Version, "version", "", "of the package, such as 1.0")
-	f.StringVar(&r.Namespace, "namespace", "", "for objects that name none; it is made")
-	f.StringArrayVar(&r.Values, "values", nil, "a file of values for a chart (repeat)")
-	f.StringArrayVar(&r.Set, "set", nil, "KEY=VALUE for a chart (repeat)")
-	f.StringArrayVar(&r.APIVersions, "api-version", nil, "GROUP/VERSION[/KIND] that the site serves beside Tripod's own, for a chart that asks (repeat)")
-	f.StringArrayVar(&r.Images, "image", nil, "an archive of images (repeat)")
-	f.BoolVar(&r.Pull, "pull", false, "fetch the images that no archive has from their registries")
-	f.StringArrayVar(&r.Architectures, "arch", nil, "pull for amd64 or arm64 alone")
-	f.BoolVar(&r.WithoutImages, "without-images", false, "the site has the images that no archive has")
-	f.StringArrayVar(&r.Depends, "depends", nil, "another package that it needs, such as 'db (>= 2)' (repeat)")
-	f.StringVarP(&dir, "output", "o", "", "the directory for the package (default: this one)")
+	f.StringVar(&r.Version, "version", "", "package version, such as 1.0 (required)")
+	f.StringVar(&r.Namespace, "namespace", "", "namespace for objects that specify none; it is created if necessary")
+	f.StringArrayVar(&r.Values, "values", nil, "Helm values file (repeatable)")
+	f.StringArrayVar(&r.Set, "set", nil, "Helm value as KEY=VALUE (repeatable)")
+	f.StringArrayVar(&r.APIVersions, "api-version", nil, "additional GROUP/VERSION[/KIND] for the chart's .Capabilities.APIVersions (repeatable)")
+	f.StringArrayVar(&r.Images, "image", nil, "image archive to include (repeatable)")
+	f.BoolVar(&r.Pull, "pull", false, "pull images that are not in an --image archive from their registries")
+	f.StringArrayVar(&r.Architectures, "arch", nil, "with --pull, the architecture to pull: amd64 or arm64 (default: both)")
+	f.BoolVar(&r.WithoutImages, "without-images", false, "omit images that are not in an --image archive; the cluster must already have them")
+	f.StringArrayVar(&r.Depends, "depends", nil, "Debian package dependency, such as 'db (>= 2)' (repeatable)")
+	f.StringVarP(&dir, "output", "o", "", "directory to write the package to (default: the current directory)")
 	return c
 }
 
-// kubernetes is the version that this program's controld serves: the module of its API is v0.37.2 for 1.37.2.
-func kubernetes() string {
+// kubernetesVersion returns the Kubernetes version of this release. It is derived from the k8s.io/api module, whose
+// v0.37.2 corresponds to 1.37.2.
+func kubernetesVersion() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {
 			if m.Path == "k8s.io/api" {

@@ -12,7 +12,16 @@ import (
 func keyCommand() *cobra.Command {
 	var public string
 	c := &cobra.Command{
-		Use: "key FILE", Short: "Make a secret key in FILE and the public one in FILE.gpg, and print the fingerprint", Args: cobra.ExactArgs(1),
+		Use:   "key FILE",
+		Short: "Create a key pair for signing bundles",
+		Long: `Write a new secret key to FILE and its public key to FILE.gpg, and print the
+fingerprint. Neither file may exist. A peer trusts the public keys in
+/etc/controld/keyrings.`,
+		Example: `  tripod-pack key site.key
+
+  # Export the public key again
+  tripod-pack key --public site.gpg site.key`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			get := pack.MakeKey
 			if public != "" {
@@ -28,7 +37,7 @@ func keyCommand() *cobra.Command {
 			return err
 		},
 	}
-	c.Flags().StringVar(&public, "public", "", "make no key: write the public one of FILE to this file")
+	c.Flags().StringVar(&public, "public", "", "export the public key of the existing key FILE to this file, instead of creating a key")
 	return c
 }
 
@@ -36,10 +45,15 @@ func bundleCommand() *cobra.Command {
 	var keyFile, out string
 	var sbom bool
 	c := &cobra.Command{
-		Use: "bundle --key FILE -o OUT INPUT...", Short: "Make a signed apt repository of packages, archives of images and other files", Args: cobra.MinimumNArgs(1),
+		Use:   "bundle --key FILE -o OUT INPUT...",
+		Short: "Build a signed bundle of packages and images",
+		Long: "Build a signed apt repository from Debian packages, image archives and other\n" +
+			"files. Load it into a cluster with `controld supply add`.",
+		Example: "  tripod-pack bundle --key site.key -o site.tar shop_1.0_all.deb web.tar",
+		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, inputs []string) error {
 			if keyFile == "" || out == "" {
-				return errors.New("a bundle needs --key FILE, which `tripod-pack key FILE` makes, and -o NAME.tar or -o DIRECTORY")
+				return errors.New("a bundle needs --key FILE (create one with `tripod-pack key FILE`), and -o NAME.tar or -o DIRECTORY")
 			}
 			key, err := pack.ReadKey(keyFile)
 			if err != nil {
@@ -69,8 +83,8 @@ func bundleCommand() *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().StringVar(&keyFile, "key", "", "the secret key that signs it")
-	c.Flags().StringVarP(&out, "output", "o", "", "an archive that ends in .tar, or a directory")
-	c.Flags().BoolVar(&sbom, "sbom", false, "add sbom.spdx.json, a list of what it is made of")
+	c.Flags().StringVar(&keyFile, "key", "", "file with the secret signing key (required)")
+	c.Flags().StringVarP(&out, "output", "o", "", "archive (NAME.tar) or directory to write (required)")
+	c.Flags().BoolVar(&sbom, "sbom", false, "add a software bill of materials, sbom.spdx.json")
 	return c
 }

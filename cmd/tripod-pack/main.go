@@ -1,4 +1,4 @@
-// Command tripod-pack makes what is carried to a site: keys, signed bundles, and packages of applications. It needs
+// Command tripod-pack builds signing keys, signed bundles and application packages for air-gapped clusters. It needs
 // neither root nor a cluster.
 package main
 
@@ -19,7 +19,7 @@ var version = "dev"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // the second signal does not wait for anything to be cleaned up
+	context.AfterFunc(ctx, stop) // a second signal exits immediately, without cleanup
 	if err := root().ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "tripod-pack:", err)
 		os.Exit(1)
@@ -27,9 +27,24 @@ func main() {
 }
 
 func root() *cobra.Command {
-	c := &cobra.Command{Use: "tripod-pack", Short: "Make keys, signed bundles and packages of applications for Tripod", SilenceErrors: true, SilenceUsage: true}
+	c := &cobra.Command{
+		Use:   "tripod-pack",
+		Short: "Build signed bundles and application packages",
+		Long: `tripod-pack builds signing keys, application packages and signed bundles for
+air-gapped Tripod clusters. It needs neither root nor a cluster.`,
+		Example: `  tripod-pack key site.key
+  tripod-pack application --name shop --version 1.0 --image web.tar shop.yaml
+  tripod-pack bundle --key site.key -o site.tar shop_1.0_all.deb`,
+		Version:       version,
+		SilenceErrors: true,
+		SilenceUsage:  true,
+	}
+	c.SetVersionTemplate("{{.Version}}\n")
 	c.AddCommand(keyCommand(), bundleCommand(), applicationCommand(), &cobra.Command{
-		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
+		Use:     "version",
+		Short:   "Print the version",
+		Example: "  tripod-pack version",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintln(c.OutOrStdout(), version)
 			return err

@@ -9,7 +9,7 @@ import (
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 )
 
-func TestFromManifestsToABundle(t *testing.T) {
+func TestCommands_ManifestsToBundle(t *testing.T) {
 	t.Chdir(pt.Dir(t, map[string]string{"app.yaml": "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}}"}))
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
 	run := func(line string) (string, error) {
@@ -24,13 +24,13 @@ func TestFromManifestsToABundle(t *testing.T) {
 	pt.Must(t, err)
 	deb, err := run("application --name shop --version 1.0 -o debs app.yaml")
 	pt.Must(t, err)
-	said, err := run("bundle --key k -o site.tar " + deb)
+	output, err := run("bundle --key k -o site.tar " + deb)
 	pt.Must(t, err)
-	if len(fingerprint) != 40 || !strings.HasSuffix(said, fingerprint) {
-		t.Errorf("the key is %q, and the bundle: %s", fingerprint, said)
+	if len(fingerprint) != 40 || !strings.HasSuffix(output, fingerprint) {
+		t.Errorf("got fingerprint %q and output %s, want the same 40 digits in both", fingerprint, output)
 	}
 	if list := pt.Run(t, "tar", "--utc", "-tvf", "site.tar"); !strings.Contains(list, "2023-11-14 22:13 site/shop_1.0_all.deb") {
-		t.Errorf("it has:\n%s", list)
+		t.Errorf("want the package with the date of SOURCE_DATE_EPOCH, got:\n%s", list)
 	}
 	for line, want := range map[string]string{"bundle " + deb: "--key FILE", "bundle --key k -o site.tar.gz " + deb: "not compressed", "application app.yaml": "--name and --version", "key k": "never overwritten"} {
 		_, err := run(line)
@@ -38,14 +38,14 @@ func TestFromManifestsToABundle(t *testing.T) {
 	}
 }
 
-func TestTheManualPageHasEveryCommandAndFlag(t *testing.T) {
+func TestManPage_HasEveryCommandAndFlag(t *testing.T) {
 	page := strings.ReplaceAll(pt.Read(t, "../../packaging/man/tripod-pack.1"), `\-`, "-")
 	for _, c := range root().Commands() {
 		words := []string{"tripod-pack " + c.Name()}
 		c.Flags().VisitAll(func(f *pflag.Flag) { words = append(words, "--"+f.Name) })
 		for _, w := range words {
 			if !strings.Contains(page, w) {
-				t.Errorf("it leaves out %s", w)
+				t.Errorf("the man page does not mention %s", w)
 			}
 		}
 	}

@@ -27,10 +27,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// The node's agent and the driver of the host's own disks, as they meet on a node: a pod gets its
-// volume of the size that it has, another pod finds the data, and nothing is left.
-func TestPodsHaveVolumesOfTheHostsDisks(t *testing.T) {
-	top, err := os.MkdirTemp("", "d") // a socket's path is short
+// This test connects the node agent's CSI client to the local volume driver. A pod gets a volume of the requested size,
+// a second pod finds the data, and no mount is left afterwards.
+func TestPodsHaveVolumes_FromLocalPool(t *testing.T) {
+	top, err := os.MkdirTemp("", "d") // socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,15 +88,15 @@ func TestPodsHaveVolumesOfTheHostsDisks(t *testing.T) {
 						t.Fatal(err)
 					}
 					if _, err := volumes.Mount(t.Context(), v); err != nil {
-						t.Fatalf("at the next start of a container: %v", err)
+						t.Fatalf("second Mount, as on a container restart: %v", err)
 					}
-					use(t, place.Path, mode, uid == "first")
+					fillOrVerify(t, place.Path, mode, uid == "first")
 					if err := volumes.Release(t.Context(), v.Pod.UID); err != nil {
 						t.Fatal(err)
 					}
 				}
 				if at, err := mounts.Below(root); err != nil || len(at) > 0 {
-					t.Errorf("left: %v, %v", at, err)
+					t.Errorf("got mounts %v, %v, want none", at, err)
 				}
 				if _, err := d.DeleteVolume(t.Context(), &spec.DeleteVolumeRequest{VolumeId: made.Volume.VolumeId}); err != nil {
 					t.Error(err)
@@ -106,8 +106,8 @@ func TestPodsHaveVolumesOfTheHostsDisks(t *testing.T) {
 	}
 }
 
-// use writes to a new volume until it is full, or finds what was written.
-func use(t *testing.T, at string, mode v1.PersistentVolumeMode, fresh bool) {
+// fillOrVerify fills a fresh volume and checks its size, or verifies the data on a used one.
+func fillOrVerify(t *testing.T, at string, mode v1.PersistentVolumeMode, fresh bool) {
 	t.Helper()
 	if mode == v1.PersistentVolumeFilesystem {
 		at = filepath.Join(at, "file")
@@ -120,7 +120,7 @@ func use(t *testing.T, at string, mode v1.PersistentVolumeMode, fresh bool) {
 		defer f.Close()
 		b := make([]byte, 1)
 		if _, err := f.Read(b); err != nil || b[0] != 7 {
-			t.Fatalf("read %v, %v", b, err)
+			t.Fatalf("got %v, %v, want [7]", b, err)
 		}
 		return
 	}
@@ -134,11 +134,11 @@ func use(t *testing.T, at string, mode v1.PersistentVolumeMode, fresh bool) {
 	for n := 0; ; n++ {
 		if _, err := f.Write(b); errors.Is(err, unix.ENOSPC) {
 			if n < 16 || n > 32 {
-				t.Errorf("full after %d MiB of 32", n)
+				t.Errorf("got ENOSPC after %d MiB, want it between 16 and 32", n)
 			}
 			return
 		} else if err != nil || n > 64 {
-			t.Fatalf("after %d MiB: %v", n, err)
+			t.Fatalf("after %d MiB: got %v, want ENOSPC", n, err)
 		}
 	}
 }
