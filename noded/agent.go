@@ -12,8 +12,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/shutdown"
 )
 
-// keeping adds to c what the file says about how pods are kept and ended.
-func keeping(cfg config.Config, c nodeagent.Config) nodeagent.Config {
+// withPodSettings copies the eviction, resource and pod source settings from noded.yaml into c.
+func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.EvictionHard, _ = cfg.Thresholds() // checked when the file was read
 	c.Eviction, _ = cfg.Eviction()
 	c.Eviction.VolumeSpace = volumeSpace(cfg)
@@ -24,7 +24,7 @@ func keeping(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.ThrottleMemory, _ = cfg.ThrottlingFactor()
 	c.LimitedSwap = cfg.MemorySwap.SwapBehavior == "LimitedSwap"
 	c.SeccompDefault, c.StaticPods, c.LocalDriver = cfg.SeccompDefault, cfg.StaticPodPath, disks.Driver
-	c.Providers, _ = loadProviders(cfg) // Check tells; pods that need none run
+	c.Providers, _ = loadProviders(cfg) // Check reports the error; pods that need no credential provider still run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
 	return c
 }
@@ -37,7 +37,7 @@ func loadProviders(cfg config.Config) ([]*providers.Provider, error) {
 	return list, nil
 }
 
-// awaitShutdown has pods end in order when the host shuts down.
+// awaitShutdown terminates pods gracefully when the host shuts down.
 func (d *daemon) awaitShutdown(ctx context.Context) {
 	if grace, _ := d.config().ShutdownGrace(); grace > 0 {
 		shutdown.Run(ctx, shutdown.Config{Grace: grace, Close: d.agent.Close, Open: d.agent.Open, Log: d.log})

@@ -26,47 +26,52 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// current is how long what this node knows of the cluster counts as true after the control plane took something from it,
-// such as its heartbeat each 10 s. It is shorter than the control plane waits before it gives the node up.
-// A node whose heartbeats come each 20 s, since the control plane waits 40 s or more, has as much to spare.
-const current, currentIfPatient = 25 * time.Second, 35 * time.Second
+// contactTimeout is how long the node trusts its view of the cluster after its last successful write, such as the
+// heartbeat every 10 s. It is shorter than the time after which the control plane marks the node unreachable.
+// slowContactTimeout gives the same margin when heartbeats are sent every 20 s, which they are if the control plane
+// waits 40 s or more.
+const contactTimeout, slowContactTimeout = 25 * time.Second, 35 * time.Second
 
-// taken remembers when the control plane last took a write of this node. Answers to reads say less: they may be those of
-// a peer that is cut off together with the node.
-type taken struct{ last atomic.Pointer[time.Time] }
+// writeTracker records when the control plane last accepted a write from this node. Reads prove less, because a peer
+// that is partitioned together with the node can still answer them.
+type writeTracker struct{ last atomic.Pointer[time.Time] }
 
-func (t *taken) lately(patient bool) bool {
+func (t *writeTracker) wroteRecently(slowHeartbeat bool) bool {
 	last := t.last.Load()
-	return last != nil && (time.Since(*last) < current || patient && time.Since(*last) < currentIfPatient)
+	return last != nil && (time.Since(*last) < contactTimeout || slowHeartbeat && time.Since(*last) < slowContactTimeout)
 }
 
-// watch returns a transport that sees to it.
-func (t *taken) watch(next http.RoundTripper) http.RoundTripper { return &writes{t, next} }
-
-type writes struct {
-	taken *taken
-	next  http.RoundTripper
+// wrap returns a transport that records successful writes in t.
+func (t *writeTracker) wrap(next http.RoundTripper) http.RoundTripper {
+	return &writeTrackingTransport{t, next}
 }
 
-func (w *writes) RoundTrip(r *http.Request) (*http.Response, error) {
+type writeTrackingTransport struct {
+	tracker *writeTracker
+	next    http.RoundTripper
+}
+
+func (w *writeTrackingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := w.next.RoundTrip(r)
 	if err == nil && r.Method != http.MethodGet && resp.StatusCode < 300 {
 		now := time.Now()
-		w.taken.last.Store(&now)
+		w.tracker.last.Store(&now)
 	}
-	return resp, err //nolint:wrapcheck // client-go looks for its causes by value
+	return resp, err //nolint:wrapcheck // client-go compares errors by value
 }
 
 // WrappedRoundTripper lets client-go reach the transport below.
-func (w *writes) WrappedRoundTripper() http.RoundTripper { return w.next }
+func (w *writeTrackingTransport) WrappedRoundTripper() http.RoundTripper { return w.next }
 
-func announced(cfg config.Config) string { return filepath.Join(cfg.StateDir, "announced.json") }
+func announcerStateFile(cfg config.Config) string {
+	return filepath.Join(cfg.StateDir, "announced.json")
+}
 
-// ResetBalancers takes from a host what load balancers have on it.
-func ResetBalancers(cfg config.Config) error { return services.Reset(announced(cfg)) }
+// ResetBalancers removes this host's LoadBalancer IPs and their state.
+func ResetBalancers(cfg config.Config) error { return services.Reset(announcerStateFile(cfg)) }
 
-// balancers makes the parts that announce the addresses of Services of type LoadBalancer: to the segment, and to routers.
-func (d *daemon) balancers(reg prometheus.Registerer) error {
+// initLoadBalancers creates the L2 announcer and the BGP speaker for Services of type LoadBalancer.
+func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 	d.events = record.NewBroadcaster()
 	changed := make(chan struct{}, 1)
 	d.hosts.Notify(func() {
@@ -79,27 +84,30 @@ func (d *daemon) balancers(reg prometheus.Registerer) error {
 		Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), Nodes: d.nodes.Core().V1().Nodes(),
 		NodeName: d.name, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.name}),
 	}
-	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, StateFile: announced(d.cfg),
-		Isolated: d.hosts.Isolated, Returning: d.hosts.Returning, Serves: settled(d.serves, podStatusDelay),
-		Heard: func() bool { return d.taken.lately(d.agent.Patient()) }})
+	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, StateFile: announcerStateFile(d.cfg),
+		Isolated: d.hosts.Isolated, Returning: d.hosts.Returning, Serves: settled(d.serviceRulesReady, podStatusDelay),
+		Heard: func() bool { return d.apiWrites.wroteRecently(d.agent.Patient()) }})
 	custom, err := dynamic.NewForConfig(d.client.Config("noded/" + version.Get().GitVersion))
 	if err != nil {
 		return fmt.Errorf("make the API client for BGPPeers: %w", err)
 	}
-	d.bgp = services.NewSpeaker(services.SpeakerConfig{Cluster: cluster, Client: custom, Serves: d.serves, HostStops: hostStops,
+	d.bgp = services.NewSpeaker(services.SpeakerConfig{Cluster: cluster, Client: custom, Serves: d.serviceRulesReady, HostStops: hostShuttingDown,
 		StateFile: filepath.Join(d.cfg.StateDir, "bgp.json")})
 	return reg.Register(d.bgp)
 }
 
-// serves tells whether the Service rules were written: the first write has all of them.
-func (d *daemon) serves() bool {
+// serviceRulesReady reports whether the Service rules have been programmed. One programmed Service is enough, because
+// the first sync writes all of them.
+func (d *daemon) serviceRulesReady() bool {
 	return slices.ContainsFunc(d.plane.Status(), func(s dataplane.Status) bool { return s.State == dataplane.Done })
 }
 
-// podStatusDelay is how long the API may still show the pods of before a reboot as ready once the Service rules are written.
+// podStatusDelay is how long after the Service rules are programmed the API may still show pods from before a reboot as
+// ready.
 const podStatusDelay = 5 * time.Second
 
-// settled returns a function that is true once a delay has passed since it first found ready true. It serves one goroutine.
+// settled returns a function that reports true once delay has passed since ready first returned true. The function is
+// not safe for concurrent use.
 func settled(ready func() bool, delay time.Duration) func() bool {
 	var since time.Time
 	return func() bool {
@@ -110,19 +118,20 @@ func settled(ready func() bool, delay time.Duration) func() bool {
 	}
 }
 
-// hostStops tells whether the host is being shut down.
-func hostStops() bool {
+// hostShuttingDown reports whether systemd is shutting the host down.
+func hostShuttingDown() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // it fails for all states but one
+	out, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // exits with an error in every state except "running"
 	return strings.TrimSpace(string(out)) == "stopping"
 }
 
-// runBalancers runs the one for the segment with the node's report, and the events of both, until ctx ends.
+// runBalancers runs the L2 announcer, its Node reporter, and the event broadcaster that it shares with the BGP speaker,
+// until ctx is cancelled.
 func (d *daemon) runBalancers(ctx context.Context) error {
 	d.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: d.kube.CoreV1().Events("")})
 	defer d.events.Shutdown()
-	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, the Node's status has none either
+	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // if this fails, the Node status has no boot ID either
 	reporter := services.NewReporter(services.ReporterConfig{Keeper: d.lb, Nodes: d.kube.CoreV1().Nodes(),
 		BootID: strings.TrimSpace(string(bootID)), Ignore: d.nets.All()})
 	group, ctx := errgroup.WithContext(ctx)

@@ -7,10 +7,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
 )
 
-// shaper makes the part of pods that holds them to their bandwidth annotations.
-func (d *daemon) shaper() (*bandwidth.Shaper, error) {
+// newShaper creates the component that enforces the bandwidth annotations of pods.
+func (d *daemon) newShaper() (*bandwidth.Shaper, error) {
 	return bandwidth.New(bandwidth.Config{Link: d.net.LinkOf, Other: d.net.Other, Warn: func(pod *v1.Pod, why string) {
 		events := d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: d.name})
-		events.Event(pod, v1.EventTypeWarning, "NotEnforced", "This node does not limit the pod's bandwidth as it asks: "+why)
+		events.Event(pod, v1.EventTypeWarning, "NotEnforced", "This node cannot enforce the pod's bandwidth limits: "+why)
 	}})
 }

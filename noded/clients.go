@@ -22,7 +22,7 @@ func newSideClients(base *rest.Config) (c sideClients, err error) {
 		conf := rest.CopyConfig(base)
 		conf.QPS, conf.Burst = qps, 100
 		if *client, err = kubernetes.NewForConfig(conf); err != nil {
-			return c, fmt.Errorf("make the API client: %w", err)
+			return c, fmt.Errorf("create the API client: %w", err)
 		}
 	}
 	return c, nil

@@ -17,31 +17,31 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// Connection is what network policies say of a connection.
+// Connection is the verdict of the network policies on a connection.
 type Connection struct {
 	Allowed bool     `json:"allowed"`
-	Why     []string `json:"why"` // a line for each end that this node has a word for
+	Why     []string `json:"why"` // one explanation for each endpoint that this node can evaluate
 }
 
-// connection answers `noded why connection`. An end is a pod of this node as NAMESPACE/NAME, or an address; to has
-// :PORT and maybe /PROTOCOL behind it.
-func (d *daemon) connection(from, to string) (c Connection, err error) {
+// explainConnection implements `noded why connection`. from and to are IP addresses or local pods as NAMESPACE/NAME. to
+// is followed by :PORT and optionally /PROTOCOL.
+func (d *daemon) explainConnection(from, to string) (c Connection, err error) {
 	conn, to, err := cutPort(to)
 	if err != nil {
 		return c, err
 	}
-	sources, err := d.end(from)
+	sources, err := d.resolveEndpoint(from)
 	if err != nil {
 		return c, err
 	}
-	targets, err := d.end(to)
+	targets, err := d.resolveEndpoint(to)
 	if err != nil {
 		return c, err
 	}
-	dns := conn.Port == 53 && ofThisHost(targets[0])
+	dns := conn.Port == 53 && isLocalAddress(targets[0])
 	more, _ := d.serviceRanges()
 	if !dns && slices.ContainsFunc(append(more, d.nets.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
-		return c, fmt.Errorf("%s is a Service's address, and policies are about the pods behind it: ask with the address and port of one (kubectl get endpointslices)", to)
+		return c, fmt.Errorf("%s is a Service IP, but policies apply to the pods behind it: use the address and port of one of them (kubectl get endpointslices)", to)
 	}
 	st := d.policy.guard.Status()
 	if d.policy.off {
@@ -54,7 +54,7 @@ func (d *daemon) connection(from, to string) (c Connection, err error) {
 			tunnelled = append(tunnelled, fmt.Sprintf("the node at %s reaches this node's pods over VXLAN, from its tunnel address %s", from, tunnel))
 		}
 	}
-	c, err = judge(conn, sources, targets, ofThisHost, d.policy.guard.Decide)
+	c, err = evaluateConnection(conn, sources, targets, isLocalAddress, d.policy.guard.Decide)
 	c.Why = append(c.Why, tunnelled...)
 	if st.Note != "" || st.Problem != "" {
 		c.Why = slices.Insert(c.Why, 0, strings.TrimSpace("network policies: "+st.Note+" "+st.Problem))
@@ -62,34 +62,35 @@ func (d *daemon) connection(from, to string) (c Connection, err error) {
 	return c, err
 }
 
-// judge asks for each family that both ends have. The connection is allowed if it is in all of them: a client takes any.
-func judge(conn netpolicy.Conn, sources, targets []netip.Addr, own func(netip.Addr) bool, decide func(netpolicy.Conn) *netpolicy.Decision) (Connection, error) {
+// evaluateConnection evaluates the policies in each IP family that both endpoints have. The connection is allowed only
+// if every family allows it, because a client may pick either.
+func evaluateConnection(conn netpolicy.Conn, sources, targets []netip.Addr, isLocal func(netip.Addr) bool, decide func(netpolicy.Conn) *netpolicy.Decision) (Connection, error) {
 	c := Connection{Allowed: true}
-	var said [][]string
+	var explanations [][]string
 	for _, family := range []func(netip.Addr) bool{netip.Addr.Is4, netip.Addr.Is6} {
 		from, to := slices.IndexFunc(sources, family), slices.IndexFunc(targets, family)
 		if from < 0 || to < 0 {
 			continue
 		}
-		conn.From, conn.To, conn.ToNode = sources[from], targets[to], own(targets[to])
-		if own(conn.From) {
-			said = append(said, []string{"a node always reaches its own pods; for another node's pod, ask there"})
+		conn.From, conn.To, conn.ToNode = sources[from], targets[to], isLocal(targets[to])
+		if isLocal(conn.From) {
+			explanations = append(explanations, []string{"a node always reaches its own pods; for a pod on another node, run this command there"})
 			continue
 		}
 		d := decide(conn)
 		if d == nil {
-			return Connection{}, errors.New("this node has not heard of network policies yet: see `noded status`")
+			return Connection{}, errors.New("this node has not received the network policies yet: see `noded status`")
 		}
-		c.Allowed, said = c.Allowed && d.Allowed(), append(said, d.Explain(conn))
+		c.Allowed, explanations = c.Allowed && d.Allowed(), append(explanations, d.Explain(conn))
 	}
 	switch {
-	case len(said) == 0:
+	case len(explanations) == 0:
 		return Connection{}, fmt.Errorf("%v and %v have no IP family in common: no connection is possible, whatever the policies", sources, targets)
-	case len(said) == 1 || slices.Equal(said[0], said[1]):
-		c.Why = said[0]
+	case len(explanations) == 1 || slices.Equal(explanations[0], explanations[1]):
+		c.Why = explanations[0]
 	default:
 		for i, family := range []string{"IPv4: ", "IPv6: "} {
-			for _, line := range said[i] {
+			for _, line := range explanations[i] {
 				c.Why = append(c.Why, family+line)
 			}
 		}
@@ -97,19 +98,19 @@ func judge(conn netpolicy.Conn, sources, targets []netip.Addr, own func(netip.Ad
 	return c, nil
 }
 
-func ofThisHost(a netip.Addr) bool {
-	all, _ := net.InterfaceAddrs() // without them it is taken for a stranger's
+func isLocalAddress(a netip.Addr) bool {
+	all, _ := net.InterfaceAddrs() // on error, the address counts as remote
 	return slices.ContainsFunc(all, func(has net.Addr) bool {
 		n, ok := has.(*net.IPNet)
 		return ok && n.IP.Equal(a.AsSlice())
 	})
 }
 
-// cutPort reads protocol and port, and leaves who has them.
+// cutPort parses HOST:PORT[/PROTOCOL]. It returns the port and protocol in conn.
 func cutPort(to string) (conn netpolicy.Conn, host string, err error) {
 	conn.Protocol = netpolicy.TCP
-	to, proto, ported := cutProtocol(to)
-	if ported {
+	to, proto, hasProtocol := cutProtocol(to)
+	if hasProtocol {
 		switch strings.ToLower(proto) {
 		case "tcp":
 		case "udp":
@@ -141,11 +142,11 @@ func cutProtocol(to string) (rest, proto string, ok bool) {
 	return to[:i], to[i+1:], true
 }
 
-// end is the addresses of a pod of this node, or the address that s is.
-func (d *daemon) end(s string) (addrs []netip.Addr, err error) {
+// resolveEndpoint returns the IPs for s, which is an IP address or the name of a local pod.
+func (d *daemon) resolveEndpoint(s string) (addrs []netip.Addr, err error) {
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		if a = a.Unmap(); a.Is6() && a.IsLinkLocalUnicast() {
-			return nil, fmt.Errorf("%s is an address of a link: while policies are about a pod of this node, its pods reach each other at none", a)
+			return nil, fmt.Errorf("%s is a link-local address: while a policy selects any pod on this node, link-local traffic between its pods is blocked", a)
 		}
 		return []netip.Addr{a}, nil
 	}
@@ -166,11 +167,11 @@ func (d *daemon) end(s string) (addrs []netip.Addr, err error) {
 		}
 		return addrs, nil
 	}
-	return nil, fmt.Errorf("pod %s is not on this node: write its address (kubectl get pod -o wide)", s)
+	return nil, fmt.Errorf("pod %s is not on this node: use its IP address (kubectl get pod -o wide)", s)
 }
 
 func (d *daemon) serveConnection(w http.ResponseWriter, r *http.Request) {
-	c, err := d.connection(r.URL.Query().Get("from"), r.URL.Query().Get("to"))
+	c, err := d.explainConnection(r.URL.Query().Get("from"), r.URL.Query().Get("to"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -179,9 +180,9 @@ func (d *daemon) serveConnection(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(c)
 }
 
-// AskConnection asks the noded that runs on this host what decides a connection.
+// AskConnection asks the local noded whether the network policies allow a connection, and why.
 func AskConnection(ctx context.Context, from, to string) (c Connection, err error) {
-	resp, err := ask(ctx, "/connection?"+url.Values{"from": {from}, "to": {to}}.Encode())
+	resp, err := getFromSocket(ctx, "/connection?"+url.Values{"from": {from}, "to": {to}}.Encode())
 	if err != nil {
 		return c, err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-func TestAProtocolIsCutOffAndANameIsNot(t *testing.T) {
+func TestCutProtocol_KeepsPodNames(t *testing.T) {
 	for to, want := range map[string][2]string{
 		"shop/db:5432":     {"shop/db:5432", ""},
 		"shop/db:53/udp":   {"shop/db:53", "udp"},
@@ -20,12 +20,12 @@ func TestAProtocolIsCutOffAndANameIsNot(t *testing.T) {
 		"db:5432":          {"db:5432", ""},
 	} {
 		if rest, proto, _ := cutProtocol(to); rest != want[0] || proto != want[1] {
-			t.Errorf("%s: %q and %q", to, rest, proto)
+			t.Errorf("%s: got %q and %q, want %q", to, rest, proto, want)
 		}
 	}
 }
 
-func TestAConnectionIsJudgedInEachFamilyOfBothEnds(t *testing.T) {
+func TestEvaluateConnection_DualStack(t *testing.T) {
 	at := func(n string) []netip.Addr {
 		return []netip.Addr{netip.MustParseAddr("fd00::" + n), netip.MustParseAddr("10.0.0." + n)}
 	}
@@ -39,7 +39,7 @@ func TestAConnectionIsJudgedInEachFamilyOfBothEnds(t *testing.T) {
 	for _, x := range []struct {
 		from, to []netip.Addr
 		allowed  bool
-		says     string
+		wantLine string
 	}{
 		{web, db, false, `IPv6: egress of shop/web: forbidden by ClusterNetworkPolicy old (tier Admin, priority 7), egress rule 1 "no-six"`},
 		{web, db[1:], true, "egress of shop/web: allowed"},
@@ -48,10 +48,10 @@ func TestAConnectionIsJudgedInEachFamilyOfBothEnds(t *testing.T) {
 		{node, web, true, "a node always"},
 		{web[:1], db[1:], false, "[fd00::2] and [10.0.0.3] have no IP family in common"},
 	} {
-		c, err := judge(netpolicy.Conn{Protocol: netpolicy.TCP, Port: 80}, x.from, x.to, func(a netip.Addr) bool { return slices.Contains(node, a) },
+		c, err := evaluateConnection(netpolicy.Conn{Protocol: netpolicy.TCP, Port: 80}, x.from, x.to, func(a netip.Addr) bool { return slices.Contains(node, a) },
 			func(c netpolicy.Conn) *netpolicy.Decision { return new(st.Decide(c)) })
-		if c.Allowed != x.allowed || !slices.ContainsFunc(append(c.Why, fmt.Sprint(err)), func(l string) bool { return strings.HasPrefix(l, x.says) }) {
-			t.Errorf("%v to %v: %+v, %v", x.from, x.to, c, err)
+		if c.Allowed != x.allowed || !slices.ContainsFunc(append(c.Why, fmt.Sprint(err)), func(l string) bool { return strings.HasPrefix(l, x.wantLine) }) {
+			t.Errorf("%v to %v: got %+v, %v, want allowed=%t and %q", x.from, x.to, c, err, x.allowed, x.wantLine)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestConnection_JudgesANodeByItsTunnelAddress(t *testing.T) {
 			Pods: map[string]*netpolicy.Pod{"u": {Name: "shop/web", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.2")}, Ingress: []string{"shop/hosts"}}},
 			Policies: map[string]*netpolicy.Policy{"shop/hosts": {Ingress: []netpolicy.Rule{
 				{AnyPort: true, Blocks: []netpolicy.Block{{CIDR: netip.MustParsePrefix(block)}}}}}}})
-		c, err := d.connection("198.51.100.12", "10.244.1.2:8080")
+		c, err := d.explainConnection("198.51.100.12", "10.244.1.2:8080")
 		if err != nil || c.Allowed != want || !strings.Contains(strings.Join(c.Why, "\n"), "tunnel address 10.244.2.0") {
 			t.Errorf("ipBlock %s: got %+v, %v, want allowed %v and the tunnel address named", block, c, err, want)
 		}

@@ -28,13 +28,13 @@ import (
 	csivolumes "github.com/tripod-cluster/tripod/nodeagent/volumes/csi"
 )
 
-// driversRoot is where published drivers look for the node's agent, wherever its own state is.
-const driversRoot = "/var/lib/kubelet"
+// kubeletRoot is where third-party drivers expect kubelet's directory, regardless of noded's stateDir.
+const kubeletRoot = "/var/lib/kubelet"
 
-// KubeletPods is where add-ons look for the volumes of pods, wherever noded's own state is.
-const KubeletPods = driversRoot + "/pods"
+// KubeletPods is where add-ons expect pod volumes, regardless of noded's stateDir.
+const KubeletPods = kubeletRoot + "/pods"
 
-// csiDrivers serves the volumes of CSI drivers.
+// csiDrivers registers CSI drivers and mounts their volumes.
 type csiDrivers struct {
 	root    string
 	log     *slog.Logger
@@ -45,8 +45,8 @@ type csiDrivers struct {
 	agent   *nodeagent.Agent                // set before run
 }
 
-// newCSIDrivers makes it for the node's name. Drivers look below root, of which nothing is needed yet. now is the
-// cluster's time.
+// newCSIDrivers creates the CSI support for a node. Drivers register under root, which need not exist yet. now returns
+// the cluster's time.
 func newCSIDrivers(root, node string, api kubernetes.Interface, now func() time.Time, log *slog.Logger) (*csiDrivers, error) {
 	c := &csiDrivers{root: root, log: log, drivers: csi.New(node, api, log), objects: informers.NewSharedInformerFactory(api, 0)}
 	c.objects.Storage().V1().CSIDrivers().Informer()
@@ -54,7 +54,7 @@ func newCSIDrivers(root, node string, api kubernetes.Interface, now func() time.
 	accounts := tokens.New(api)
 	accounts.Now = now
 	c.volumes = csivolumes.New(csivolumes.Config{
-		Root: root, Node: node, Client: api, Drivers: c.drivers, Describe: c.describe, Log: log,
+		Root: root, Node: node, Client: api, Drivers: c.drivers, Describe: c.getCSIDriver, Log: log,
 		Tell:    func(ctx context.Context) (*v1.Node, error) { return c.agent.TellVolumes(ctx) },
 		Changed: func() { c.agent.VolumesChanged() },
 		Token: func(ctx context.Context, pod *v1.Pod, audience string, seconds *int64) (authenticationv1.TokenRequestStatus, error) {
@@ -64,15 +64,15 @@ func newCSIDrivers(root, node string, api kubernetes.Interface, now func() time.
 	return c, nil
 }
 
-// csiLeftovers takes down what is mounted of CSI drivers, of which none runs any more.
-func csiLeftovers(log *slog.Logger) *csivolumes.Volumes {
-	return csivolumes.New(csivolumes.Config{Root: driversRoot, Log: log})
+// csiCleanup returns a volume plugin that unmounts CSI volumes whose drivers are no longer running.
+func csiCleanup(log *slog.Logger) *csivolumes.Volumes {
+	return csivolumes.New(csivolumes.Config{Root: kubeletRoot, Log: log})
 }
 
-// describe returns what the cluster knows of a driver, nil where that is nothing.
-func (c *csiDrivers) describe(ctx context.Context, driver string) (*storagev1.CSIDriver, error) {
+// getCSIDriver returns a driver's CSIDriver object, or nil if there is none.
+func (c *csiDrivers) getCSIDriver(ctx context.Context, driver string) (*storagev1.CSIDriver, error) {
 	all := c.objects.Storage().V1().CSIDrivers()
-	if driver == disks.Driver && !all.Informer().HasSynced() { // this host's own volumes wait for no peer
+	if driver == disks.Driver && !all.Informer().HasSynced() { // local volumes must work while the API is unreachable
 		return &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{AttachRequired: ptr.To(false), FSGroupPolicy: ptr.To(storagev1.FileFSGroupPolicy),
 			VolumeLifecycleModes: []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecyclePersistent}}}, nil
 	}
@@ -86,8 +86,8 @@ func (c *csiDrivers) describe(ctx context.Context, driver string) (*storagev1.CS
 	return d, err
 }
 
-// countEvery is how often a driver is to say how many volumes fit on this node; 0: once.
-func (c *csiDrivers) countEvery(driver string) time.Duration {
+// allocatableUpdatePeriod returns how often to query a driver's volume limit for this node. Zero means only once.
+func (c *csiDrivers) allocatableUpdatePeriod(driver string) time.Duration {
 	d, err := c.objects.Storage().V1().CSIDrivers().Lister().Get(driver)
 	if err != nil || d.Spec.NodeAllocatableUpdatePeriodSeconds == nil {
 		return 0
@@ -105,30 +105,30 @@ func (c *csiDrivers) makeDirs() error {
 	return nil
 }
 
-// run serves until ctx ends.
+// run handles driver registrations and volumes until ctx is cancelled.
 func (c *csiDrivers) run(ctx context.Context) {
 	c.objects.Start(ctx.Done())
 	defer c.objects.Shutdown()
-	if untilDone(ctx, c.log, c.makeDirs) != nil {
+	if retryCSISetup(ctx, c.log, c.makeDirs) != nil {
 		return
 	}
 	var wg sync.WaitGroup
-	count := func(ctx context.Context) { c.drivers.Count(ctx, c.countEvery) }
+	count := func(ctx context.Context) { c.drivers.Count(ctx, c.allocatableUpdatePeriod) }
 	for _, part := range []func(context.Context){c.drivers.Run, c.plugins.Run, c.volumes.Run, count} {
 		wg.Go(func() { part(ctx) })
 	}
 	wg.Wait()
 }
 
-// untilDone calls f until it succeeds or ctx ends. It is for what only volumes of CSI drivers need: where another node
-// agent was, its directory may be a link that leads nowhere any more, or read-only, and all other pods go on.
-func untilDone(ctx context.Context, log *slog.Logger, f func() error) error {
+// retryCSISetup calls f until it succeeds or ctx is cancelled. A former kubelet may have left its directory read-only
+// or as a dangling symlink, and that must not stop pods that use no CSI volumes.
+func retryCSISetup(ctx context.Context, log *slog.Logger, f func() error) error {
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
 		err := f()
 		if err == nil {
 			return nil
 		}
-		log.Warn("no volumes on demand and of CSI drivers on this node, will try again", "err", err)
+		log.Warn("cannot set up local PersistentVolumes and CSI drivers on this node; retrying", "err", err)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

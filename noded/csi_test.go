@@ -16,9 +16,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// Where another node agent was, its directory may be a link that leads nowhere any more. Pods that need nothing there go
-// on with noded, and volumes of CSI drivers are served as soon as there is a place for them.
-func TestNodedRunsWithoutAPlaceForCSIDrivers(t *testing.T) {
+// A former kubelet may have left its directory as a dangling symlink. noded must keep running, and serve CSI volumes as
+// soon as the directory becomes usable.
+func TestCSIDrivers_DanglingKubeletDir(t *testing.T) {
 	top := t.TempDir()
 	root := filepath.Join(top, "kubelet")
 	if err := os.Symlink(filepath.Join(top, "gone", "kubelet"), root); err != nil {
@@ -26,7 +26,7 @@ func TestNodedRunsWithoutAPlaceForCSIDrivers(t *testing.T) {
 	}
 	c, err := newCSIDrivers(root, "n", fake.NewClientset(), time.Now, slog.New(slog.DiscardHandler))
 	if err != nil {
-		t.Fatalf("noded does not start: %v", err)
+		t.Fatalf("newCSIDrivers: got %v, want success", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -37,9 +37,9 @@ func TestNodedRunsWithoutAPlaceForCSIDrivers(t *testing.T) {
 	go func() { disks <- s.run(ctx, socket) }()
 	select {
 	case err := <-disks:
-		t.Fatalf("noded ends: %v", err)
+		t.Fatalf("storage.run returned %v, want it to keep retrying", err)
 	case <-drivers:
-		t.Fatal("noded ends")
+		t.Fatal("csiDrivers.run returned, want it to keep retrying")
 	case <-time.After(200 * time.Millisecond):
 	}
 	if err := os.MkdirAll(filepath.Join(top, "gone", "kubelet"), 0o755); err != nil {

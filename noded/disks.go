@@ -23,14 +23,14 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// storage is what the host has for volumes on demand: its pools, and the CSI driver over them.
+// storage provides local PersistentVolumes. It holds the host's storage pools and the built-in CSI driver.
 type storage struct {
 	pools  map[string]disks.Backend
 	driver *driver.Driver
 	log    *slog.Logger
 }
 
-// openStorage looks at no disk yet.
+// openStorage creates the pools and the driver without accessing any disk.
 func openStorage(cfg config.Config, node string, log *slog.Logger) storage {
 	var specs []pools.Spec
 	for _, p := range cfg.Storage.Pools {
@@ -38,7 +38,7 @@ func openStorage(cfg config.Config, node string, log *slog.Logger) storage {
 	}
 	thresholds, _ := cfg.Thresholds() // checked when the file was read
 	all := pools.Open(pools.Config{Host: node, Pools: specs, StateDir: cfg.StateDir, Others: []string{"/", "/var/lib/containerd", cfg.ImagesDir}, Log: log, Spare: func(size int64) int64 {
-		// Volumes alone must not bring the node under pressure, nor the last image that fits beside them.
+		// Keep enough space free that neither volumes nor one more image pull cause DiskPressure.
 		keep := max(thresholds.Left("nodefs.available", uint64(size)), thresholds.Left("imagefs.available", uint64(size)))
 		return int64(keep) + min(size/20, 10<<30)
 	}})
@@ -50,11 +50,11 @@ func volumeSpace(cfg config.Config) func(dir string) uint64 {
 	return pools.NewReservations(openStorage(cfg, "", slog.Default()).pools).On
 }
 
-// run serves the driver at a socket and looks after the pools until ctx ends.
+// run serves the CSI driver on socket and maintains the pools until ctx is cancelled.
 func (s storage) run(ctx context.Context, socket string) error {
 	go pools.Keep(ctx, s.pools, s.log)
 	var l net.Listener
-	err := untilDone(ctx, s.log, func() (err error) {
+	err := retryCSISetup(ctx, s.log, func() (err error) {
 		l, err = driver.Listen(socket)
 		return err
 	})
@@ -112,8 +112,9 @@ func nodeNameForReset(cfg config.Config) (string, error) {
 	return strings.ToLower(host), nil
 }
 
-// ResetStorage takes down what pods had of the pools, and deletes what is in them if it shall.
-func ResetStorage(ctx context.Context, cfg config.Config, clear bool, out io.Writer) error {
+// ResetStorage unmounts and releases all local volumes. With deleteVolumes, it also deletes the volumes and their
+// snapshots.
+func ResetStorage(ctx context.Context, cfg config.Config, deleteVolumes bool, out io.Writer) error {
 	name, err := nodeNameForReset(cfg)
 	if err != nil {
 		return err
@@ -126,7 +127,7 @@ func ResetStorage(ctx context.Context, cfg config.Config, clear bool, out io.Wri
 	for _, p := range s.driver.Pools(ctx).Pools {
 		b := s.pools[p.Name]
 		if p.Method == disks.None {
-			if clear {
+			if deleteVolumes {
 				errs = append(errs, errors.New(p.Message))
 			}
 			continue
@@ -135,11 +136,11 @@ func ResetStorage(ctx context.Context, cfg config.Config, clear bool, out io.Wri
 		errs = append(errs, err)
 		for _, v := range volumes {
 			errs = append(errs, b.Release(ctx, v.Name))
-			if clear {
+			if deleteVolumes {
 				errs = append(errs, b.Delete(ctx, v.Name))
 			}
 		}
-		if clear {
+		if deleteVolumes {
 			snapshots, err := b.Snapshots()
 			errs = append(errs, err)
 			for _, v := range snapshots {

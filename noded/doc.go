@@ -1,10 +1,10 @@
-// Package noded assembles a node: the agent that runs pods, the pod network, service
-// rules, names, volumes, certificates and the node's API, as parts of one process.
+// Package noded wires the node daemon together: the node agent, pod network, Service proxy, cluster DNS, volumes,
+// certificates and kubelet API, all in one process.
 //
-// Run makes them by the configuration and runs them side by side. None waits for
-// another; each says for itself whether it is well, and Status gathers that. One that
-// ends takes the process with it, and systemd starts it anew: pods live on meanwhile.
+// Run creates the components from the configuration and runs them concurrently. No component waits for another. Each
+// reports its own health, and Status collects the results. If a component exits, the process exits and systemd restarts
+// it; pods keep running meanwhile.
 //
-// What noded's commands do where it does not run, such as to take down what is left of
-// a node, uses the same lists of parts: Leftovers, ResetStorage, PlaneOptions.
+// Commands that work without the daemon, such as `noded reset`, build the same components through
+// VolumeKindsForCleanup, ResetStorage and PlaneOptions.
 package noded

@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/dra"
 )
 
-// resourceClaims makes the part of pods that gives them the devices of their claims. Its
-// drivers register where those of CSI do.
+// resourceClaims creates the Dynamic Resource Allocation (DRA) manager, which prepares the devices of ResourceClaims.
+// DRA drivers use the same plugin registry as CSI drivers.
 func (d *daemon) resourceClaims(reg prometheus.Registerer) (*dra.Claims, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -24,39 +24,41 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/podresources"
 )
 
-// Below driversRoot.
+// These directories are under kubeletRoot.
 const (
 	devicePluginsDir = "device-plugins"
 	podResourcesDir  = "pod-resources"
 )
 
-// devices gives containers devices of device plugins, and CPUs and memory of their own.
+// devices allocates device plugin devices, exclusive CPUs and NUMA memory to containers.
 type devices struct {
 	*hardware.Part
-	plugins *deviceplugins.Plugins
-	told    podresources.Config
-	log     *slog.Logger
+	plugins      *deviceplugins.Plugins
+	podResources podresources.Config
+	log          *slog.Logger
 }
 
-// placer is this host under the configuration's policies. Without any it needs nothing of sysfs.
-func placer(c config.Config) (*placement.Host, error) {
+// newPlacement combines the host's topology with the CPU, memory and topology manager policies. If no policy is
+// enabled, it ignores sysfs errors.
+func newPlacement(c config.Config) (*placement.Host, error) {
 	policy, _ := c.Placement() // checked when the file was read
-	top, err := placement.Read(os.DirFS("/sys"))
+	topology, err := placement.Read(os.DirFS("/sys"))
 	if err != nil && policy.Used() {
 		return nil, err
 	}
-	return placement.New(top, policy)
+	return placement.New(topology, policy)
 }
 
-// placeable says why a noded could not start on this host with the configuration's policies.
-func placeable(c config.Config) error {
-	_, err := placer(c)
+// checkPlacement returns an error if the configured policies would prevent noded from starting on this host.
+func checkPlacement(c config.Config) error {
+	_, err := newPlacement(c)
 	return err
 }
 
-// openDevices makes it, before the agent. claimed tells what containers have by resource claims, and may be nil.
+// openDevices creates the device manager, and must be called before the agent is created. claimed returns a container's
+// DRA resources and may be nil.
 func (d *daemon) openDevices(claimed func(*v1.Pod, string) []*podresourcesv1.DynamicResource) (*devices, error) {
-	host, err := placer(d.cfg)
+	host, err := newPlacement(d.cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +67,7 @@ func (d *daemon) openDevices(claimed func(*v1.Pod, string) []*podresourcesv1.Dyn
 		return nil, fmt.Errorf("devices: %w", err)
 	}
 	v := &devices{log: d.log}
-	v.plugins = deviceplugins.New(deviceplugins.Config{Dir: filepath.Join(driversRoot, devicePluginsDir), StateFile: filepath.Join(d.cfg.StateDir, "device-plugins.json"), Log: d.log,
+	v.plugins = deviceplugins.New(deviceplugins.Config{Dir: filepath.Join(kubeletRoot, devicePluginsDir), StateFile: filepath.Join(d.cfg.StateDir, "device-plugins.json"), Log: d.log,
 		Changed: func() {
 			d.agent.OfferChanged()
 			v.DevicesChanged()
@@ -75,24 +77,25 @@ func (d *daemon) openDevices(claimed func(*v1.Pod, string) []*podresourcesv1.Dyn
 	v.Part = hardware.New(hardware.Config{Dir: filepath.Join(d.cfg.StateDir, "pods"), Boot: strings.TrimSpace(string(boot)), Host: host, Plugins: v.plugins, Log: d.log, Pods: active,
 		Wake: func(uid types.UID) { d.agent.PodChanged(uid) },
 		Warn: func(pod *v1.Pod, reason, message string) { d.agent.Warn(pod, reason, message) }})
-	v.told = podresources.Config{Socket: filepath.Join(driversRoot, podResourcesDir, "kubelet.sock"), Pods: active, Granted: v.Granted, Allocatable: v.Allocatable, DynamicResources: claimed}
+	v.podResources = podresources.Config{Socket: filepath.Join(kubeletRoot, podResourcesDir, "kubelet.sock"), Pods: active, Granted: v.Granted, Allocatable: v.Allocatable, DynamicResources: claimed}
 	return v, nil
 }
 
-// run serves until ctx ends.
+// run serves device plugin registration and the pod resources API until ctx is cancelled.
 func (v *devices) run(ctx context.Context) {
 	defer v.plugins.Close()
 	var wg sync.WaitGroup
 	wg.Go(func() { v.serve(ctx, "device plugins cannot register", v.plugins.Serve) })
-	v.serve(ctx, "the pod resources API is not served", func(ctx context.Context) error { return podresources.Serve(ctx, v.told) })
+	v.serve(ctx, "cannot serve the pod resources API", func(ctx context.Context) error { return podresources.Serve(ctx, v.podResources) })
 	wg.Wait()
 }
 
-// serve tries again and again: where another node agent was, its directory may lead nowhere, and pods without devices go on.
-func (v *devices) serve(ctx context.Context, without string, f func(context.Context) error) {
+// serve runs f and restarts it with backoff. A former kubelet may have left its directory as a dangling symlink, and
+// that must not stop pods that use no devices.
+func (v *devices) serve(ctx context.Context, failureMessage string, f func(context.Context) error) {
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
 		if err := f(ctx); ctx.Err() == nil {
-			v.log.Warn(without+", will try again", "err", err)
+			v.log.Warn(failureMessage+"; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -102,16 +105,16 @@ func (v *devices) serve(ctx context.Context, without string, f func(context.Cont
 	}
 }
 
-// ResetDevices removes the sockets of device plugins and of the pod resources API, and their directories unless plugins left
-// more there. What pods were granted goes with their volumes.
-func ResetDevices() error { return resetDevices(driversRoot) }
+// ResetDevices removes the sockets of device plugins and of the pod resources API, and their directories if they are
+// empty then. The allocations of pods are removed together with their volumes.
+func ResetDevices() error { return resetDevices(kubeletRoot) }
 
 func resetDevices(root string) error {
 	var errs []error
 	for _, name := range []string{devicePluginsDir, podResourcesDir} {
 		dir := filepath.Join(root, name)
 		errs = append(errs, deviceplugins.RemoveSockets(dir))
-		_ = syscall.Rmdir(dir) // what is not empty, a link or a mount is somebody else's
+		_ = syscall.Rmdir(dir) // a non-empty directory, symlink or mount point is not noded's to remove
 	}
 	return errors.Join(errs...)
 }

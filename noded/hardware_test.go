@@ -12,10 +12,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-func TestAResetLeavesOfDevicesWhatIsNotNodeds(t *testing.T) {
+func TestResetDevices_KeepsForeignFiles(t *testing.T) {
 	root := t.TempDir()
 	if err := resetDevices(root); err != nil {
-		t.Errorf("where nothing is: %v", err)
+		t.Errorf("empty directory: got %v, want success", err)
 	}
 	for name, kind := range map[string]uint32{"device-plugins/kubelet.sock": syscall.S_IFSOCK, "device-plugins/theirs": syscall.S_IFREG, "pod-resources/kubelet.sock": syscall.S_IFSOCK} {
 		path := filepath.Join(root, name)
@@ -27,11 +27,11 @@ func TestAResetLeavesOfDevicesWhatIsNotNodeds(t *testing.T) {
 	dirs, _ := filepath.Glob(root + "/*")
 	files, _ := filepath.Glob(root + "/*/*")
 	if left := append(dirs, files...); err != nil || !slices.Equal(left, []string{root + "/device-plugins", root + "/device-plugins/theirs"}) {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("got %v, %v, want only the plugin's own file and its directory", left, err)
 	}
 }
 
-func TestCPUsThatTheHostLacksAreNotReserved(t *testing.T) {
+func TestCheck_RejectsUnknownReservedCPU(t *testing.T) {
 	c := config.Default()
 	c.StateDir, c.ReservedSystemCPUs = t.TempDir(), "8000"
 	if err := Check(c); err == nil || !strings.Contains(err.Error(), "this host has no CPU 8000") {

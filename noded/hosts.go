@@ -13,17 +13,17 @@ import (
 	"github.com/tripod-cluster/tripod/alive"
 )
 
-// watchHosts looks after the other hosts, as the API names them.
+// watchHosts creates the node failure detector and keeps its host list in sync with the Node objects.
 func (d *daemon) watchHosts() (*alive.Watch, error) {
 	w, err := alive.New(alive.Config{Self: d.ip, Port: d.cfg.Port, StateFile: filepath.Join(d.cfg.StateDir, "hosts.json"), Logger: d.log})
 	if err != nil {
 		return nil, err
 	}
 	inf := d.nodes.Core().V1().Nodes().Informer()
-	var learn func()
-	learn = soon(func() {
-		if !inf.HasSynced() { // it is to know all of them
-			learn()
+	var syncHosts func()
+	syncHosts = coalesce(func() {
+		if !inf.HasSynced() { // the detector needs the complete list
+			syncHosts()
 			return
 		}
 		nodes := map[string]netip.Addr{}
@@ -35,31 +35,31 @@ func (d *daemon) watchHosts() (*alive.Watch, error) {
 		w.Set(nodes)
 	})
 	_, err = inf.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(any) { learn() },
-		DeleteFunc: func(any) { learn() },
+		AddFunc:    func(any) { syncHosts() },
+		DeleteFunc: func(any) { syncHosts() },
 		UpdateFunc: func(old, now any) {
 			a, b := old.(*v1.Node), now.(*v1.Node)
 			if internalIP(a) != internalIP(b) {
-				learn()
+				syncHosts()
 			}
 			if at := heartbeat(b); at.After(heartbeat(a)) {
-				w.Reported(b.Name, time.Now().Add(at.Sub(d.clock.Now()))) // by this host's clock
+				w.Reported(b.Name, time.Now().Add(at.Sub(d.clock.Now()))) // converted to the local clock
 			}
 		},
 	})
 	return w, err
 }
 
-// soon returns a function that has f called within a moment, once for all its calls until then: thousands of nodes come
-// one by one when noded starts. f is never called twice at a time.
-func soon(f func()) func() {
+// coalesce returns a trigger that calls f after 100 ms, once for all triggers in that time. At startup the informer
+// delivers thousands of nodes one by one. Calls of f never overlap.
+func coalesce(f func()) func() {
 	var due atomic.Bool
-	var one sync.Mutex
+	var mu sync.Mutex
 	return func() {
 		if due.CompareAndSwap(false, true) {
 			time.AfterFunc(100*time.Millisecond, func() {
-				one.Lock()
-				defer one.Unlock()
+				mu.Lock()
+				defer mu.Unlock()
 				due.Store(false)
 				f()
 			})
@@ -67,7 +67,7 @@ func soon(f func()) func() {
 	}
 }
 
-// internalIP is the address at which other hosts reach a node; its first one is of the cluster's first family.
+// internalIP returns a node's first InternalIP, which is in the cluster's primary IP family.
 func internalIP(n *v1.Node) netip.Addr {
 	for _, a := range n.Status.Addresses {
 		if ip, err := netip.ParseAddr(a.Address); err == nil && a.Type == v1.NodeInternalIP {
@@ -77,10 +77,10 @@ func internalIP(n *v1.Node) netip.Addr {
 	return netip.Addr{}
 }
 
-// heartbeat is when a node's noded last told how it is.
+// heartbeat returns when a node last reported itself Ready, or the zero time if it is not Ready.
 func heartbeat(n *v1.Node) time.Time {
 	for _, c := range n.Status.Conditions {
-		if c.Type == v1.NodeReady && c.Status == v1.ConditionTrue { // Unknown is the control plane's word
+		if c.Type == v1.NodeReady && c.Status == v1.ConditionTrue { // Unknown is written by the control plane, not by the node
 			return c.LastHeartbeatTime.Time
 		}
 	}

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-func TestThousandsOfNodesAreLearntAtOnce(t *testing.T) {
+func TestCoalesce_OneCallPerBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := 0
-		learn := soon(func() { calls++ })
+		trigger := coalesce(func() { calls++ })
 		for range 5000 {
-			learn()
+			trigger()
 		}
 		time.Sleep(time.Second)
-		learn()
+		trigger()
 		time.Sleep(time.Second)
 		if calls != 2 {
-			t.Errorf("called %d times, want once for all and once for who came later", calls)
+			t.Errorf("got %d calls, want 2: one for the burst and one for the later trigger", calls)
 		}
 	})
 }

@@ -21,7 +21,7 @@ const (
 	confirmations = 3
 )
 
-// restartOnChange calls changed every period, and ends with errAgain once it has returned the same description of a
+// restartOnChange calls changed every period, and ends with errRestart once it has returned the same description of a
 // change often enough in a row. changed returns "" while there is none.
 func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what string, changed func() string) error {
 	t := time.NewTicker(period)
@@ -39,8 +39,8 @@ func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what
 		if seen++; last == "" || seen < confirmations {
 			continue
 		}
-		err := d.again(what+" has changed", "now", last)
-		if errors.Is(err, errAgain) {
+		err := d.requestRestart(what+" has changed", "now", last)
+		if errors.Is(err, errRestart) {
 			return err
 		}
 		if seen == confirmations {
@@ -49,13 +49,13 @@ func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what
 	}
 }
 
-// followFirstAddress ends with errAgain when the address that noded detected is no longer the host's address towards
+// followFirstAddress ends with errRestart when the address that noded detected is no longer the host's address towards
 // the API peers. The restart updates the Node, the serving certificate, the routes and the Service rules.
 func (d *daemon) followFirstAddress(ctx context.Context) error {
-	own, _ := beside(d.ip, networks.FamilyOf(d.ip)) // Without the list, the address counts as an ordinary one.
+	own, _ := interfaceAddresses(d.ip, networks.FamilyOf(d.ip)) // Without the list, the address counts as an ordinary one.
 	single := slices.Contains(own, netip.PrefixFrom(d.ip, d.ip.BitLen()))
 	return d.restartOnChange(ctx, addressCheckEvery, "this host's address", func() string {
-		peers := d.set.Candidates()
+		peers := d.apiPeers.Candidates()
 		if next := replacementAddress(d.config(), d.ip, single, peers); next.IsValid() && anyPeerAnswers(ctx, peers) {
 			return next.String()
 		}
@@ -94,7 +94,7 @@ func replacementAddress(c config.Config, current netip.Addr, single bool, peers 
 	}
 	var next netip.Addr
 	for _, source := range sources {
-		here, err := beside(source, f)
+		here, err := interfaceAddresses(source, f)
 		if err != nil || slices.ContainsFunc(here, func(p netip.Prefix) bool { return p.Addr() == current }) {
 			return netip.Addr{}
 		}
@@ -107,7 +107,7 @@ func replacementAddress(c config.Config, current netip.Addr, single bool, peers 
 	return next
 }
 
-// followCapacity ends with errAgain when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
+// followCapacity ends with errRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
 // the cgroups and the Node's status all go by what was measured at the start.
 func (d *daemon) followCapacity(ctx context.Context) error {
 	return d.restartOnChange(ctx, capacityCheckEvery, "this host's capacity", d.agent.CapacityChange)

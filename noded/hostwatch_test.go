@@ -68,7 +68,7 @@ func TestRestartOnChange_NeedsALastingChange(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		err := d.restartOnChange(ctx, time.Second, "something", func() string { checks++; return seen[min(checks, len(seen))-1] })
-		if !errors.Is(err, errAgain) || checks != len(seen) {
+		if !errors.Is(err, errRestart) || checks != len(seen) {
 			t.Errorf("got %v after %d checks, want a restart after %d", err, checks, len(seen))
 		}
 	})
@@ -119,7 +119,7 @@ func TestFollowFirstAddress_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 	}
 	follow := func(when string, want error) {
 		synctest.Test(t, func(t *testing.T) {
-			d := &daemon{cfg: cfg, load: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler), set: set, ip: netip.MustParseAddr("203.0.113.13")}
+			d := &daemon{cfg: cfg, load: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler), apiPeers: set, ip: netip.MustParseAddr("203.0.113.13")}
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
 			if got := d.followFirstAddress(ctx); !errors.Is(got, want) {
@@ -127,7 +127,7 @@ func TestFollowFirstAddress_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 			}
 		})
 	}
-	follow("the peer answers", errAgain)
+	follow("the peer answers", errRestart)
 	if err := api.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -13,23 +13,24 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 )
 
-// errAgain ends noded in order, for systemd to start it again: every part takes the networks and this host's addresses
-// once, and a restart is what no pod notices.
-var errAgain = errors.New("noded starts again")
+// errRestart makes noded exit cleanly so that systemd restarts it. Components read the cluster CIDRs and the node IPs
+// only at startup, and a restart does not affect pods.
+var errRestart = errors.New("noded is restarting")
 
-// knownNetworks are the cluster's as far as this node knows at its start. A node of the first release was never told,
-// and ran with the defaults. One whose note is damaged does not guess: rules for other networks would cut its pods off.
-func knownNetworks(paths bootstrap.Paths, peers []string, ask func() (networks.Networks, error)) (networks.Networks, error) {
-	n, unread := paths.LoadNetworks()
-	if unread == nil {
+// knownNetworks returns the cluster CIDRs at startup, from the saved file or else from a peer. A node from the first
+// release has no file and falls back to the defaults, which it has always used. If the file is damaged, the node does
+// not guess, because rules for the wrong CIDRs would disconnect its pods.
+func knownNetworks(paths bootstrap.Paths, peers []string, fetch func() (networks.Networks, error)) (networks.Networks, error) {
+	n, loadErr := paths.LoadNetworks()
+	if loadErr == nil {
 		return n, nil
 	}
-	n, err := ask()
+	n, err := fetch()
 	if err == nil {
 		return n, nil
 	}
-	if !errors.Is(unread, fs.ErrNotExist) && !errors.Is(err, bootstrap.ErrUntold) {
-		return n, fmt.Errorf("%w; %w: noded starts when a peer answers, or with a copy of that file from another node", unread, err)
+	if !errors.Is(loadErr, fs.ErrNotExist) && !errors.Is(err, bootstrap.ErrUntold) {
+		return n, fmt.Errorf("%w; %w: noded starts when a peer answers, or with a copy of that file from another node", loadErr, err)
 	}
 	family := networks.IPv4
 	for _, p := range peers {
@@ -42,33 +43,34 @@ func knownNetworks(paths bootstrap.Paths, peers []string, ask func() (networks.N
 	return networks.Default(family), nil
 }
 
-// amid names the addresses of this host that lie in the cluster's networks, which a host that joins later may have.
-func amid(n networks.Networks, own []netip.Addr) (problems []string) {
+// addressConflicts describes each host address that is inside the pod or Service CIDRs. This can happen on a host that
+// joins after the CIDRs were chosen.
+func addressConflicts(n networks.Networks, own []netip.Addr) (problems []string) {
 	for _, a := range own {
 		if n.Pods.Contains(a) || n.Services.Contains(a) {
-			problems = append(problems, fmt.Sprintf("this host's address %s lies in the cluster's networks (%s): give it another", a, n))
+			problems = append(problems, fmt.Sprintf("this host's address %s is inside the cluster's CIDRs (%s): change the host's address", a, n))
 		}
 	}
 	return problems
 }
 
-// followNetworks ends with errAgain when the cluster has other networks than this process runs with. It asks at the start,
-// and when a ServiceCIDR changes: that of the API's own does when the cluster gains a family.
-func (d *daemon) followNetworks(ctx context.Context) error {
+// watchNetworks returns errRestart when the cluster CIDRs differ from those that this process uses. It checks at
+// startup and on every ServiceCIDR change, because the default ServiceCIDR changes when an IP family is added.
+func (d *daemon) watchNetworks(ctx context.Context) error {
 	changed, err := d.watchServiceCIDRs(ctx)
 	if err != nil {
 		return err
 	}
 	for pause := time.Second; ; {
 		var retry <-chan time.Time
-		switch err := d.learnNetworks(ctx); {
-		case errors.Is(err, errAgain):
+		switch err := d.refreshNetworks(ctx); {
+		case errors.Is(err, errRestart):
 			return err
 		case err == nil:
 			pause = time.Second
 		default:
 			if ctx.Err() == nil && pause > 10*time.Second && !errors.Is(err, bootstrap.ErrUntold) {
-				d.log.Warn("this node goes on with the networks that it knows", "err", err)
+				d.log.Warn("cannot refresh the cluster CIDRs; using the last known ones", "err", err)
 			}
 			retry, pause = time.After(pause), min(2*pause, time.Minute)
 		}
@@ -81,67 +83,67 @@ func (d *daemon) followNetworks(ctx context.Context) error {
 	}
 }
 
-func (d *daemon) learnNetworks(ctx context.Context) error {
+func (d *daemon) refreshNetworks(ctx context.Context) error {
 	cfg := d.config()
 	paths := bootstrap.Paths{Root: cfg.StateDir}
-	told, err := bootstrap.AskNetworks(ctx, d.kube.CoreV1().RESTClient())
+	fetched, err := bootstrap.AskNetworks(ctx, d.kube.CoreV1().RESTClient())
 	if err != nil {
 		return err
 	}
-	if kept, err := paths.LoadNetworks(); err != nil || !kept.Equal(told) {
-		if err := paths.KeepNetworks(told); err != nil {
+	if saved, err := paths.LoadNetworks(); err != nil || !saved.Equal(fetched) {
+		if err := paths.KeepNetworks(fetched); err != nil {
 			return err
 		}
 	}
-	d.told.Store(&told)
-	if told.With(cfg.Networks()).Equal(d.nets) {
+	d.clusterNets.Store(&fetched)
+	if fetched.With(cfg.Networks()).Equal(d.nets) {
 		return nil
 	}
-	return d.again("the cluster's networks have changed", "networks", told.String())
+	return d.requestRestart("the cluster CIDRs have changed", "networks", fetched.String())
 }
 
-// again returns errAgain, unless the next start would fail for what somebody has left in noded.yaml.
-func (d *daemon) again(why string, args ...any) error {
-	if _, _, err := d.next(); err != nil {
+// requestRestart returns errRestart, or the configuration error if noded.yaml would make the next start fail.
+func (d *daemon) requestRestart(why string, args ...any) error {
+	if _, _, err := d.checkNextStart(); err != nil {
 		return err
 	}
-	d.log.Info(why+": noded starts again, pods live on", args...)
-	return errAgain
+	d.log.Info(why+": restarting noded; pods keep running", args...)
+	return errRestart
 }
 
-// followAddress ends with errAgain when this host has got an address of the cluster's second family, another one, or has
-// lost it: routers give theirs some seconds after a boot, and other nodes send to this one's pods by it.
-func (d *daemon) followAddress(ctx context.Context) error {
+// watchSecondaryIP returns errRestart when the host's address in the secondary IP family appears, changes or
+// disappears. Routers may assign it a few seconds after boot, and other nodes route pod traffic to it.
+func (d *daemon) watchSecondaryIP(ctx context.Context) error {
 	t := time.NewTicker(10 * time.Second)
 	defer t.Stop()
-	second := secondWatch{ips: d.ips}
+	second := secondaryIPTracker{ips: d.ips}
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-t.C:
 		}
-		now, err := secondAddresses(d.config(), d.ip)
+		now, err := secondaryIPs(d.config(), d.ip)
 		if err != nil || !second.outdated(now) {
 			continue
 		}
-		if err := d.again("this host's second address has changed", "addresses", now); errors.Is(err, errAgain) {
+		if err := d.requestRestart("this host's secondary IP has changed", "addresses", now); errors.Is(err, errRestart) {
 			return err
 		}
 	}
 }
 
-// secondWatch compares the addresses that a process runs with to those that its host has of the second family.
-type secondWatch struct {
-	ips     []netip.Addr
-	without int // looks in a row that found none
+// secondaryIPTracker compares the node IPs in use with the host's current addresses in the secondary IP family.
+type secondaryIPTracker struct {
+	ips    []netip.Addr
+	misses int // consecutive checks that found no address
 }
 
-func (w *secondWatch) outdated(now []netip.Addr) bool {
+func (w *secondaryIPTracker) outdated(now []netip.Addr) bool {
 	if len(now) > 0 {
-		w.without = 0
+		w.misses = 0
 		return !slices.Contains(now, w.ips[len(w.ips)-1])
 	}
-	w.without++
-	return len(w.ips) > 1 && w.without >= 3 // a link that is set up anew lacks it for a moment
+	w.misses++
+	return len(w.ips) > 1 && w.misses >= 3 // an interface loses its address briefly while it is reconfigured
 }

@@ -11,33 +11,33 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 )
 
-func TestANodeGuessesItsNetworksOnlyIfItWasNeverTold(t *testing.T) {
+func TestKnownNetworks_DefaultsOnlyWithoutFile(t *testing.T) {
 	paths, peers := bootstrap.Paths{Root: t.TempDir()}, []string{"192.0.2.1:6443"}
-	told := networks.Default(networks.IPv4, networks.IPv6)
-	silent := func() (networks.Networks, error) { return networks.Networks{}, errors.New("no peer") }
-	if n, err := knownNetworks(paths, peers, silent); err != nil || !n.Equal(networks.Default(networks.IPv4)) {
-		t.Errorf("never told: %v, %v", n, err)
+	dualStack := networks.Default(networks.IPv4, networks.IPv6)
+	unreachable := func() (networks.Networks, error) { return networks.Networks{}, errors.New("no peer") }
+	if n, err := knownNetworks(paths, peers, unreachable); err != nil || !n.Equal(networks.Default(networks.IPv4)) {
+		t.Errorf("no file: got %v, %v, want the IPv4 defaults", n, err)
 	}
-	if err := paths.KeepNetworks(told); err != nil {
+	if err := paths.KeepNetworks(dualStack); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := knownNetworks(paths, peers, silent); err != nil || !n.Equal(told) {
-		t.Errorf("told before: %v, %v", n, err)
+	if n, err := knownNetworks(paths, peers, unreachable); err != nil || !n.Equal(dualStack) {
+		t.Errorf("saved file: got %v, %v, want the saved CIDRs", n, err)
 	}
 	if err := os.Truncate(paths.Networks(), 9); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := knownNetworks(paths, peers, silent); !says(err, paths.Networks()) {
-		t.Errorf("a damaged note and no peer: %v", err)
+	if _, err := knownNetworks(paths, peers, unreachable); !errorMatches(err, paths.Networks()) {
+		t.Errorf("damaged file and no peer: got %v, want an error that names the file", err)
 	}
-	if n, err := knownNetworks(paths, peers, func() (networks.Networks, error) { return told, nil }); err != nil || !n.Equal(told) {
-		t.Errorf("a damaged note and a peer: %v, %v", n, err)
+	if n, err := knownNetworks(paths, peers, func() (networks.Networks, error) { return dualStack, nil }); err != nil || !n.Equal(dualStack) {
+		t.Errorf("damaged file and a peer: got %v, %v, want the peer's CIDRs", n, err)
 	}
 }
 
-func TestAHostAmidTheClustersNetworksIsTold(t *testing.T) {
-	got := amid(networks.Default(networks.IPv4, networks.IPv6), []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("fd00:10:244::7")})
+func TestAddressConflicts_HostInPodCIDR(t *testing.T) {
+	got := addressConflicts(networks.Default(networks.IPv4, networks.IPv6), []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("fd00:10:244::7")})
 	if len(got) != 1 || !strings.Contains(got[0], "fd00:10:244::7") {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want one conflict, for fd00:10:244::7", got)
 	}
 }

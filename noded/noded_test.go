@@ -19,64 +19,64 @@ import (
 // TestMain runs the tests in a network namespace of their own.
 func TestMain(m *testing.M) { nettest.Main(m) }
 
-func TestStatusTellsEveryProblem(t *testing.T) {
-	well := Status{Running: true, Joined: true, Ready: "True"}
-	well.ServingCert = well.ServingCert.AddDate(1, 0, 0)
-	if p := well.Problems(time.Time{}); len(p) != 0 {
-		t.Errorf("problems of a well node: %v", p)
+func TestStatus_ListsEveryProblem(t *testing.T) {
+	healthy := Status{Running: true, Joined: true, Ready: "True"}
+	healthy.ServingCert = healthy.ServingCert.AddDate(1, 0, 0)
+	if p := healthy.Problems(time.Time{}); len(p) != 0 {
+		t.Errorf("healthy node: got problems %v, want none", p)
 	}
 	bad := Status{Running: true, Ready: "False (NetworkNotReady: x)", Network: "no route", Proxy: "stuck", DNS: "port taken", RuntimeProblem: "gone", SyncLoop: "hangs"}
 	if p := bad.Problems(time.Time{}); len(p) != 7 {
-		t.Errorf("%d problems: %v", len(p), p)
+		t.Errorf("got %d problems, want 7: %v", len(p), p)
 	}
 }
 
-func TestStatusTellsOfCertificatesThatEnded(t *testing.T) {
+func TestStatus_ExpiredCertificates(t *testing.T) {
 	now := time.Date(2027, 6, 1, 0, 0, 0, 0, time.UTC)
 	s := Status{ClientCert: now.Add(time.Hour), ServingCert: now.Add(time.Hour)}
 	if p := s.certificateProblems(now); len(p) != 0 {
-		t.Errorf("problems with good certificates: %v", p)
+		t.Errorf("valid certificates: got problems %v, want none", p)
 	}
 	p := s.certificateProblems(now.Add(2 * time.Hour))
 	if len(p) != 2 || !strings.Contains(p[0], "noded join TOKEN@HOST") || !strings.Contains(p[0], "timedatectl") {
-		t.Errorf("got %v", p)
+		t.Errorf("got %v, want two problems, with advice to rejoin and to check the clock", p)
 	}
 }
 
-func TestAReloadSwitchesServicesOnlyForWhatConcernsThem(t *testing.T) {
+func TestSameProxyConfig_IgnoresUnusedSettings(t *testing.T) {
 	a := config.Default().Proxy
 	b := a
 	b.Scheduler = "lc"
-	if !samePlane(a, b) {
-		t.Error("nftables has no scheduler, and is written again for it")
+	if !sameProxyConfig(a, b) {
+		t.Error("scheduler changed in nftables mode: got different, want same")
 	}
 	a.Mode, b.Mode = "ipvs", "ipvs"
-	if samePlane(a, b) {
-		t.Error("another scheduler of ipvs is not taken up")
+	if sameProxyConfig(a, b) {
+		t.Error("scheduler changed in ipvs mode: got same, want different")
 	}
 	b = a
 	b.Mode = "iptables"
-	if samePlane(a, b) {
-		t.Error("another mode is not taken up")
+	if sameProxyConfig(a, b) {
+		t.Error("mode changed: got same, want different")
 	}
 	b = a
 	b.NodePortAddresses = []string{"192.0.2.0/24"}
-	if samePlane(a, b) {
-		t.Error("other NodePort addresses are not taken up")
+	if sameProxyConfig(a, b) {
+		t.Error("NodePort addresses changed: got same, want different")
 	}
 }
 
-func TestNodeIPIsTheConfiguredOneOrTheFirstOfTheInterface(t *testing.T) {
+func TestNodeIP_ConfiguredOrDetected(t *testing.T) {
 	c := config.Default()
 	c.NodeIP = "192.0.2.5"
 	if ip, err := nodeIP(c, networks.IPv4, nil); err != nil || ip.String() != "192.0.2.5" {
-		t.Errorf("configured: %v, %v", ip, err)
+		t.Errorf("configured: got %v, %v, want 192.0.2.5", ip, err)
 	}
 	c.NodeIP = ""
 	if _, err := nodeIP(c, networks.IPv4, nil); err == nil || !strings.Contains(err.Error(), "set nodeIP") {
-		t.Errorf("without peers: %v", err)
+		t.Errorf("without peers: got %v, want advice to set nodeIP", err)
 	}
-	// Each of an interface's addresses leads to its first.
+	// The interface's first address is chosen, whichever address the route uses.
 	l := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "uplink"}}
 	if err := netlink.LinkAdd(l); err != nil {
 		t.Fatal(err)
@@ -98,7 +98,7 @@ func TestNodeIPIsTheConfiguredOneOrTheFirstOfTheInterface(t *testing.T) {
 	for _, a := range []struct {
 		prefix    string
 		preferred int
-	}{{"2001:db8::10/128", 0}, {"2001:db8::1/64", 600}, {"2001:db8::2/64", 600}} { // the first as a virtual address is
+	}{{"2001:db8::10/128", 0}, {"2001:db8::1/64", 600}, {"2001:db8::2/64", 600}} { // the first one looks like a virtual IP
 		ad, err := netlink.ParseAddr(a.prefix)
 		if err == nil {
 			ad.Flags, ad.ValidLft, ad.PreferedLft = syscall.IFA_F_NODAD, 600, a.preferred
@@ -108,12 +108,12 @@ func TestNodeIPIsTheConfiguredOneOrTheFirstOfTheInterface(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := beside(netip.MustParseAddr("203.0.113.77"), networks.IPv4); err == nil {
-		t.Error("an address that no interface has was found")
+	if _, err := interfaceAddresses(netip.MustParseAddr("203.0.113.77"), networks.IPv4); err == nil {
+		t.Error("unassigned address: got no error, want one")
 	}
 	v4, v6 := networks.IPv4, networks.IPv6
 	for _, x := range []struct {
-		of        networks.Networks
+		nets      networks.Networks
 		set, want string
 	}{
 		{networks.Default(v4), "", "[192.0.2.1]"},
@@ -124,23 +124,23 @@ func TestNodeIPIsTheConfiguredOneOrTheFirstOfTheInterface(t *testing.T) {
 		{networks.Default(v4, v6), "203.0.113.1", "[203.0.113.1]"},
 	} {
 		c.NodeIP = x.set
-		if got, err := nodeIPs(c, x.of, []string{"192.0.2.10:6443", "[2001:db8::7]:6443"}); err != nil || fmt.Sprint(got) != x.want {
-			t.Errorf("%s, nodeIP %q: %v, %v; want %s", x.of, x.set, got, err, x.want)
+		if got, err := nodeIPs(c, x.nets, []string{"192.0.2.10:6443", "[2001:db8::7]:6443"}); err != nil || fmt.Sprint(got) != x.want {
+			t.Errorf("%s, nodeIP %q: got %v, %v, want %s", x.nets, x.set, got, err, x.want)
 		}
 	}
 }
 
-func TestASecondAddressIsFollowedAlsoWhenItGoes(t *testing.T) {
+func TestSecondaryIPTracker_DetectsChanges(t *testing.T) {
 	first := netip.MustParseAddr("192.0.2.1")
 	has := map[rune][]netip.Addr{'a': {netip.MustParseAddr("2001:db8::a")}, 'b': {netip.MustParseAddr("2001:db8::b")}}
-	// What the host has at the start, and at each look.
-	for looks, want := range map[string]bool{"-----": false, "-a": true, "aa": false, "ab": true, "a--a--": false, "a---": true} {
-		w, got := secondWatch{ips: append([]netip.Addr{first}, has[rune(looks[0])]...)}, false
-		for _, c := range looks[1:] {
+	// Each character is the host's secondary address (- for none): first at startup, then at each check.
+	for history, want := range map[string]bool{"-----": false, "-a": true, "aa": false, "ab": true, "a--a--": false, "a---": true} {
+		w, got := secondaryIPTracker{ips: append([]netip.Addr{first}, has[rune(history[0])]...)}, false
+		for _, c := range history[1:] {
 			got = got || w.outdated(has[c])
 		}
 		if got != want {
-			t.Errorf("%s: starts again: %t", looks, got)
+			t.Errorf("%s: got restart=%t, want %t", history, got, want)
 		}
 	}
 }

@@ -8,13 +8,12 @@ import (
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 )
 
-// calmLineEvery is how often the line of `systemctl status` is made anew while it tells of no problem: for that the
-// configuration is read, and checked against the host.
-const calmLineEvery = 30 * time.Second
+// healthyStatusInterval is how often the `systemctl status` line is refreshed while the node is healthy. Each refresh
+// reads and validates the configuration.
+const healthyStatusInterval = 30 * time.Second
 
-// notify tells systemd when noded is ready (its sync loop turns), how it is, and
-// that it lives. The watchdog hears of the sync loop alone: a restart mends a
-// stuck loop, but neither the API nor the runtime.
+// notify sends readiness, status and watchdog notifications to systemd. Readiness and the watchdog depend only on the
+// sync loop, because a restart fixes a stuck loop but not an unreachable API or container runtime.
 func (d *daemon) notify(ctx context.Context) {
 	interval, err := systemd.SdWatchdogEnabled(false)
 	if err != nil {
@@ -27,7 +26,7 @@ func (d *daemon) notify(ctx context.Context) {
 	t := time.NewTicker(250 * time.Millisecond)
 	defer t.Stop()
 	ready, last := false, ""
-	var calm time.Time // when the line last had no problem
+	var lastHealthy time.Time // when the status last showed no problem
 	for {
 		if err := d.agent.Healthy(); err == nil {
 			if !ready {
@@ -39,12 +38,12 @@ func (d *daemon) notify(ctx context.Context) {
 				_, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog)
 			}
 		} else if ready {
-			d.log.Error("the watchdog is not fed", "err", err)
+			d.log.Error("the sync loop is unhealthy; not notifying the systemd watchdog", "err", err)
 		}
-		if time.Since(calm) >= calmLineEvery {
-			s, well := d.summaryLine()
-			if well {
-				calm = time.Now()
+		if time.Since(lastHealthy) >= healthyStatusInterval {
+			s, healthy := d.summaryLine()
+			if healthy {
+				lastHealthy = time.Now()
 			}
 			if s != last {
 				last = s
@@ -60,13 +59,13 @@ func (d *daemon) notify(ctx context.Context) {
 }
 
 func notifyStopping() {
-	_, _ = systemd.SdNotify(false, systemd.SdNotifyStopping+"\nSTATUS=stopping; pods live on")
+	_, _ = systemd.SdNotify(false, systemd.SdNotifyStopping+"\nSTATUS=stopping; pods keep running")
 }
 
 // summaryLine is what `systemctl status` shows.
-func (d *daemon) summaryLine() (line string, well bool) {
+func (d *daemon) summaryLine() (line string, healthy bool) {
 	s := d.status()
-	line = fmt.Sprintf("node %s, %d pods, API %s, services by %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
+	line = fmt.Sprintf("node %s, %d pods, API %s, proxy mode %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
 	if p := s.Problems(time.Now()); len(p) > 0 {
 		return line + "; " + p[0], false
 	}

@@ -27,37 +27,38 @@ import (
 )
 
 const (
-	// hearAgain is the pause after a connection to the cluster's word on policies ended.
-	hearAgain = time.Second
-	// askOlder is how often a peer that knows no policies is asked again: the next one may.
-	askOlder = 15 * time.Second
-	// retryDenied is the pause after the peer denied access to the policy feed.
-	retryDenied = 3 * time.Second
+	// feedReconnectDelay is the pause after the connection to the policy feed closes.
+	feedReconnectDelay = time.Second
+	// feedUnsupportedDelay is the pause after reaching an older peer without a policy feed. The next peer may have one.
+	feedUnsupportedDelay = 15 * time.Second
+	// feedDeniedDelay is the pause after the peer denied access to the policy feed.
+	feedDeniedDelay = 3 * time.Second
 )
 
-// policies are the network policies, as the part of pods that has them wait for their rules.
+// policies enforces network policies, and delays a pod's containers until the pod's rules are in place.
 type policies struct {
 	guard *guard.Guard
-	off   bool // by the configuration
+	off   bool // network.policies is "none"
 }
 
 var _ parts.Doorkeeper = policies{}
 
-// openPolicies makes it for a node. other says who else makes the pods' network.
-func openPolicies(cfg config.Config, node string, api kubernetes.Interface, other func() string, log *slog.Logger) (policies, error) {
+// openPolicies creates the node's network policy enforcer. otherCNI names the third-party CNI that provides the pod
+// network, if any.
+func openPolicies(cfg config.Config, node string, api kubernetes.Interface, otherCNI func() string, log *slog.Logger) (policies, error) {
 	events := record.NewBroadcaster()
 	events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: api.CoreV1().Events("")})
 	recorder := events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: node})
 	ref := &v1.ObjectReference{Kind: "Node", APIVersion: "v1", Name: node, UID: types.UID(node)}
 	off := cfg.Network.Policies == "none"
-	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Bridge: network.Bridge, Leave: other, Off: off, WaitForTunnelSources: true, Log: log, Warn: func(why string) {
+	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Bridge: network.Bridge, Leave: otherCNI, Off: off, WaitForTunnelSources: true, Log: log, Warn: func(why string) {
 		recorder.Event(ref, v1.EventTypeWarning, "NetworkPoliciesNotEnforced", why)
 	}})
 	return policies{g, off}, err
 }
 
-// hear takes the cluster's word until ctx ends.
-func (p policies) hear(ctx context.Context, c rest.Interface) {
+// watchFeed passes updates from the control plane's policy feed to the enforcer until ctx is cancelled.
+func (p policies) watchFeed(ctx context.Context, c rest.Interface) {
 	if p.off {
 		<-ctx.Done()
 	}
@@ -65,14 +66,14 @@ func (p policies) hear(ctx context.Context, c rest.Interface) {
 		err := feed.Follow(ctx, func(ctx context.Context) (io.ReadCloser, error) {
 			return c.Get().AbsPath(feed.Path).SetHeader("Accept", "application/json").Stream(ctx)
 		}, p.guard.Update)
-		pause := hearAgain
+		pause := feedReconnectDelay
 		switch older := peerLacksPolicies(ctx, c, err); {
 		case older:
 			p.guard.Deaf(err, true)
-			pause = askOlder
+			pause = feedUnsupportedDelay
 		case apierrors.IsForbidden(err):
 			p.guard.Denied(fmt.Errorf("%w: check the ClusterRole and ClusterRoleBinding tripod:node-policies, and any authorization webhook", err))
-			pause = retryDenied
+			pause = feedDeniedDelay
 		default:
 			p.guard.Deaf(err, false)
 		}
@@ -92,7 +93,7 @@ func peerLacksPolicies(ctx context.Context, c rest.Interface, err error) bool {
 	return first
 }
 
-// Admit implements parts.Doorkeeper.
+// Admit waits until the network policies are enforced for the pod's IPs.
 func (p policies) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
 	if pod.Spec.HostNetwork {
 		return nil
@@ -111,7 +112,7 @@ func (p policies) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
 // Prepare implements parts.Part.
 func (policies) Prepare(context.Context, *v1.Pod) error { return nil }
 
-// Container implements parts.Part: containers get nothing.
+// Container implements parts.Part. Network policies add nothing to a container.
 func (policies) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.Gets, error) {
 	return parts.Gets{}, nil
 }

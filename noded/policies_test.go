@@ -74,7 +74,7 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) 
 			defer running.Wait()
 			defer cancel()
 			running.Go(func() { _ = p.guard.Run(ctx) })
-			running.Go(func() { p.hear(ctx, peer.CoreV1().RESTClient()) })
+			running.Go(func() { p.watchFeed(ctx, peer.CoreV1().RESTClient()) })
 			var status string
 			err = wait.PollUntilContextCancel(ctx, time.Millisecond, true, func(context.Context) (bool, error) {
 				s := p.guard.Status()

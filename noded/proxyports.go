@@ -15,17 +15,17 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 )
 
-// proxyPort is one of the ports on which noded answers in kube-proxy's place.
+// proxyPort is one of kube-proxy's HTTP ports, which noded serves for compatibility.
 type proxyPort struct {
 	key, host string
 	handler   http.Handler
 
 	port int
-	srv  *http.Server // nil: not open
+	srv  *http.Server // nil while the port is closed
 }
 
-// serveProxyPorts keeps them open as the configuration says. The node does without one that another program has, and
-// opens it when it is free.
+// serveProxyPorts serves the configured health and status ports. If another program uses a port, noded keeps running
+// and retries until the port is free.
 func (d *daemon) serveProxyPorts(ctx context.Context) {
 	health := &proxyPort{key: "proxy.healthPort", handler: kube.Healthz(d.plane, func() *v1.Node {
 		n, _ := d.nodes.Core().V1().Nodes().Lister().Get(d.name)
@@ -38,25 +38,25 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 	defer health.close()
 	defer status.close()
 	for {
-		var again <-chan time.Time
+		var retry <-chan time.Time
 		cfg := d.config().Proxy
 		if cfg.Mode == modes.None { // the program that replaces kube-proxy may serve its ports
 			cfg.HealthPort, cfg.StatusPort = 0, 0
 		}
 		for p, port := range map[*proxyPort]int{health: cfg.HealthPort, status: cfg.StatusPort} {
-			told := p.port == port
+			alreadyTried := p.port == port
 			err := p.open(port)
 			if err != nil {
-				again = time.After(time.Second)
+				retry = time.After(time.Second)
 			}
-			if err != nil && !told {
-				d.log.Warn("a port is not served until it is free: find who has it with `ss -ltnp`, or set the key to another port or to 0", "key", p.key, "err", err)
+			if err != nil && !alreadyTried {
+				d.log.Warn("cannot listen on a proxy port; retrying: find the program that uses it with `ss -ltnp`, or set the key to another port or to 0", "key", p.key, "err", err)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-again:
+		case <-retry:
 		case <-d.reloaded:
 		}
 	}
@@ -71,7 +71,7 @@ func (s proxySettings) NodePortAddresses() []netip.Prefix {
 	return PlaneOptions(s.d.config(), nil, s.d.log).NodePortAddresses
 }
 
-// open serves on this port and no other; 0 is none.
+// open listens on port and closes any previous port. Port 0 disables the server.
 func (p *proxyPort) open(port int) error {
 	if p.port != port {
 		p.close()

@@ -10,16 +10,16 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// switchTimeout bounds the change of the service mode; traffic flows meanwhile.
+// switchTimeout limits a change of the proxy mode. Traffic keeps flowing during the change.
 const switchTimeout = 2 * time.Minute
 
-// reload takes up what can change while noded runs: the log level and how
-// Services are programmed. A file that cannot be read changes nothing.
+// reload applies the settings that can change at runtime: the log level and the proxy settings. If the file cannot be
+// read, nothing changes.
 func (d *daemon) reload(ctx context.Context) {
 	ctx = journal.Asked(ctx)
 	next, err := d.load()
 	if err != nil {
-		d.log.ErrorContext(ctx, "configuration not reloaded, the one before stays in force", "err", err)
+		d.log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)
 		return
 	}
 	old := d.config()
@@ -27,29 +27,29 @@ func (d *daemon) reload(ctx context.Context) {
 		d.level.Set(level)
 	}
 	if need := config.NeedRestart(old, next); len(need) > 0 {
-		d.log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods live on)", "keys", strings.Join(need, ", "))
+		d.log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))
 	}
-	if samePlane(old.Proxy, next.Proxy) {
+	if sameProxyConfig(old.Proxy, next.Proxy) {
 		d.setProxy(next)
 		d.log.Info("configuration reloaded")
 		return
 	}
 	backend, err := modes.Open(PlaneOptions(next, d.nets.Pods, d.log))
 	if err != nil {
-		d.log.ErrorContext(ctx, "service mode not changed, the one before stays", "mode", next.Proxy.Mode, "err", err)
+		d.log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, switchTimeout)
 	defer cancel()
 	if err := d.plane.SetBackend(ctx, backend); err != nil {
-		d.log.ErrorContext(ctx, "service mode not changed, the one before stays", "mode", next.Proxy.Mode, "err", err)
+		d.log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
 	d.setProxy(next)
 	d.log.Info("configuration reloaded", "proxyMode", next.Proxy.Mode)
 }
 
-// setProxy keeps what was taken up; the rest stays as it is in force.
+// setProxy stores the reloaded proxy settings and log level. All other settings keep their running values.
 func (d *daemon) setProxy(next config.Config) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -66,7 +66,7 @@ func (d *daemon) setProxy(next config.Config) {
 	}
 }
 
-func samePlane(a, b config.Proxy) bool {
+func sameProxyConfig(a, b config.Proxy) bool {
 	return a.Mode == b.Mode && (a.Scheduler == b.Scheduler || a.Mode != modes.IPVS) && a.MasqueradeAll == b.MasqueradeAll &&
 		a.MasqueradeBit == b.MasqueradeBit && (a.LocalhostNodePorts == b.LocalhostNodePorts || a.Mode == modes.IPVS) && strings.Join(a.NodePortAddresses, " ") == strings.Join(b.NodePortAddresses, " ")
 }

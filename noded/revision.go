@@ -39,7 +39,7 @@ func (d *daemon) leaseRenewed(resourceVersion string) {
 	}
 }
 
-// followRevision ends with errAgain when the cluster's revision has gone back.
+// followRevision ends with errRestart when the cluster's revision has gone back.
 func (d *daemon) followRevision(ctx context.Context) error {
 	var watch revisionWatch
 	for {
@@ -50,8 +50,8 @@ func (d *daemon) followRevision(ctx context.Context) error {
 			if !watch.wentBack(written, d.nodes.Core().V1().Nodes().Informer().LastSyncResourceVersion(), d.svcs.Core().V1().Services().Informer().LastSyncResourceVersion()) {
 				continue
 			}
-			err := d.again("the cluster's revision has gone back", "from", watch.highest, "to", written)
-			if errors.Is(err, errAgain) {
+			err := d.requestRestart("the cluster's revision has gone back", "from", watch.highest, "to", written)
+			if errors.Is(err, errRestart) {
 				return err
 			}
 			d.log.Error("the cluster's revision has gone back, and this node sees no changes until noded restarts; correct noded.yaml", "err", err)

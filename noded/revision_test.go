@@ -43,7 +43,7 @@ func TestFollowRevision_RestartsWhenTheRevisionGoesBack(t *testing.T) {
 			synctest.Wait()
 		}
 		cancel()
-		if err := <-ended; !errors.Is(err, errAgain) {
+		if err := <-ended; !errors.Is(err, errRestart) {
 			t.Errorf("got %v, want a restart", err)
 		}
 	})

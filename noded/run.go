@@ -55,8 +55,8 @@ import (
 	"github.com/tripod-cluster/tripod/supply/relay"
 )
 
-// Run runs this host's node until ctx ends or one of its parts fails; containers live on.
-// load reads the configuration anew, for a reload.
+// Run runs the node daemon until ctx is cancelled or a component fails. Containers keep running afterwards. load
+// rereads the configuration for a reload.
 func Run(ctx context.Context, cfg config.Config, load func() (config.Config, error)) error {
 	d, err := newDaemon(cfg, load)
 	if err != nil {
@@ -73,43 +73,43 @@ type daemon struct {
 
 	mu       sync.Mutex
 	cfg      config.Config
-	reloaded chan struct{} // cfg has changed: for the ports of the service rules
+	reloaded chan struct{} // tells serveProxyPorts that cfg has changed
 	// modeChanged tells the watch of Services that proxy.mode has changed.
 	modeChanged chan struct{}
 
-	name    string
-	nets    networks.Networks                 // the cluster's at this process' start, with what the configuration has in their place
-	told    atomic.Pointer[networks.Networks] // the cluster's, once a peer has answered
-	ips     []netip.Addr                      // of this host, one a family at most
-	ip      netip.Addr                        // the first of them
-	set     *peers.Set
-	client  *peers.Client
-	clock   clustertime.Clock
-	kube    kubernetes.Interface
-	side    sideClients
-	trust   *bootstrap.Trust   // the cluster's authorities
-	certs   *bootstrap.Manager // client certificate
-	serving *bootstrap.Manager
-	nodes   informers.SharedInformerFactory
-	api     informers.SharedInformerFactory // the addresses of the API
-	svcs    informers.SharedInformerFactory // Services and EndpointSlices: of pods' environment, service rules and names
-	net     *network.Network
-	hosts   *alive.Watch
-	csi     *csiDrivers
-	claims  *dra.Claims
-	devices *devices
-	agent   *nodeagent.Agent
-	server  *server.Server
-	plane   *dataplane.Dataplane
-	lb      *services.Keeper
-	bgp     *services.Speaker
-	taken   taken
-	events  record.EventBroadcaster
-	dns     *clusterdns.Server // nil: somebody else answers the cluster's names
-	storage storage
-	policy  policies
+	name        string
+	nets        networks.Networks                 // the cluster CIDRs at startup, with overrides from noded.yaml
+	clusterNets atomic.Pointer[networks.Networks] // the cluster CIDRs that a peer last reported; nil until then
+	ips         []netip.Addr                      // the node IPs, at most one per IP family
+	ip          netip.Addr                        // the primary node IP
+	apiPeers    *peers.Set
+	client      *peers.Client
+	clock       clustertime.Clock
+	kube        kubernetes.Interface
+	side        sideClients
+	trust       *bootstrap.Trust   // the cluster's CAs
+	certs       *bootstrap.Manager // client certificate
+	serving     *bootstrap.Manager
+	nodes       informers.SharedInformerFactory
+	api         informers.SharedInformerFactory // the EndpointSlices of the API server
+	svcs        informers.SharedInformerFactory // Services and EndpointSlices, for pod environment variables, the proxy and DNS
+	net         *network.Network
+	hosts       *alive.Watch
+	csi         *csiDrivers
+	claims      *dra.Claims
+	devices     *devices
+	agent       *nodeagent.Agent
+	server      *server.Server
+	plane       *dataplane.Dataplane
+	lb          *services.Keeper
+	bgp         *services.Speaker
+	apiWrites   writeTracker
+	events      record.EventBroadcaster
+	dns         *clusterdns.Server // nil if another server provides cluster DNS
+	storage     storage
+	policy      policies
 
-	supplied supplied
+	supply supplyState
 
 	requests requestMetrics
 	renewals chan string // resource versions of the Lease, for followRevision
@@ -127,17 +127,17 @@ func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, 
 	kubelog.Redirect(d.log.With("from", "client").Handler())
 
 	if err := errors.Join(cfg.Doubts, Check(cfg)); err != nil {
-		d.log.Warn("noded.yaml has what this node does without", "err", err)
+		d.log.Warn("noded.yaml has settings that this node cannot apply", "err", err)
 	}
 
-	if err := d.identity(); err != nil {
+	if err := d.initIdentity(); err != nil {
 		return nil, err
 	}
-	return d, d.parts()
+	return d, d.initComponents()
 }
 
-// identity reads who this node is and makes its client of the cluster.
-func (d *daemon) identity() error {
+// initIdentity loads the node's name, certificates and addresses, and creates its API clients.
+func (d *daemon) initIdentity() error {
 	paths := bootstrap.Paths{Root: d.cfg.StateDir}
 	pair, err := paths.LoadClient()
 	if errors.Is(err, os.ErrNotExist) {
@@ -149,16 +149,16 @@ func (d *daemon) identity() error {
 	if d.name, err = bootstrap.NodeName(pair); err != nil {
 		return err
 	}
-	if err := named(d.cfg, d.name); err != nil {
+	if err := checkNodeName(d.cfg, d.name); err != nil {
 		return err
 	}
 	if err := (bootstrap.Joined{Node: d.name, StateDir: d.cfg.StateDir}).Note(d.cfg.Dir); err != nil {
-		d.log.Warn("it is not noted that this host is a node: noded will not tell when the disk of its state directory is not mounted", "err", err)
+		d.log.Warn("cannot record that this host has joined; noded will not detect an unmounted state directory", "err", err)
 	}
 	if d.trust, err = bootstrap.OpenTrust(paths, d.log); err != nil {
 		return err
 	}
-	if d.set, err = peers.Open(paths.Peers()); err != nil {
+	if d.apiPeers, err = peers.Open(paths.Peers()); err != nil {
 		return err
 	}
 	d.certs, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ClientCert(), Node: d.name, Logger: d.log,
@@ -166,22 +166,22 @@ func (d *daemon) identity() error {
 	if err != nil {
 		return err
 	}
-	d.client = peers.NewClient(peers.ClientConfig{Set: d.set, Roots: d.trust.Roots, Certificate: d.certs.Certificate, Logger: d.log})
+	d.client = peers.NewClient(peers.ClientConfig{Set: d.apiPeers, Roots: d.trust.Roots, Certificate: d.certs.Certificate, Logger: d.log})
 	conf := d.client.Config("noded/" + version.Get().GitVersion)
-	// A pod's start is some seven requests. Those of a hundred shall not wait here: the API
-	// shares itself out by priority and fairness.
+	// Starting a pod takes about seven requests, and a hundred pods should not be throttled on the client. API Priority
+	// and Fairness protects the server.
 	conf.QPS, conf.Burst = 200, 800
 	conf.Wrap(d.clock.Watch)
-	conf.Wrap(d.taken.watch)
+	conf.Wrap(d.apiWrites.wrap)
 	d.requests = newRequestMetrics()
-	conf.Wrap(d.requests.watch)
+	conf.Wrap(d.requests.wrap)
 	if d.kube, err = kubernetes.NewForConfig(conf); err != nil {
-		return fmt.Errorf("make the API client: %w", err)
+		return fmt.Errorf("create the API client: %w", err)
 	}
 	if d.side, err = newSideClients(conf); err != nil {
 		return err
 	}
-	known, err := knownNetworks(paths, d.set.Candidates(), func() (networks.Networks, error) {
+	known, err := knownNetworks(paths, d.apiPeers.Candidates(), func() (networks.Networks, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
 		return bootstrap.AskNetworks(ctx, d.kube.CoreV1().RESTClient())
@@ -190,22 +190,22 @@ func (d *daemon) identity() error {
 		return err
 	}
 	d.nets = known.With(d.cfg.Networks())
-	if d.ips, err = nodeIPs(d.cfg, d.nets, d.set.Candidates()); err != nil {
+	if d.ips, err = nodeIPs(d.cfg, d.nets, d.apiPeers.Candidates()); err != nil {
 		return err
 	}
 	d.ip = d.ips[0]
 	d.serving, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ServingCert(), Node: d.name, Logger: d.log,
 		Names: func() ([]string, []netip.Addr) { return []string{d.name}, d.ips },
-		Ready: d.registered, Issuer: d.trust.Issuer})
+		Ready: d.awaitNodeAddresses, Issuer: d.trust.Issuer})
 	return err
 }
 
-// parts makes everything that run then runs.
-func (d *daemon) parts() error {
+// initComponents creates all components, without starting them.
+func (d *daemon) initComponents() error {
 	cfg := d.cfg
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	reg.MustRegister(d.identityMetrics()...)
+	reg.MustRegister(d.clientMetrics()...)
 
 	d.nodes = informers.NewSharedInformerFactory(d.kube, 0)
 	d.nodes.Networking().V1().ServiceCIDRs().Informer()
@@ -216,19 +216,19 @@ func (d *daemon) parts() error {
 		informers.WithTweakListOptions(func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelServiceName + "=kubernetes" }))
 	slices := d.api.Discovery().V1().EndpointSlices().Informer()
 	if _, err := slices.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: func(o any) { d.learn(o) }, UpdateFunc: func(_, o any) { d.learn(o) }}); err != nil {
+		AddFunc: func(o any) { d.updateAPIPeers(o) }, UpdateFunc: func(_, o any) { d.updateAPIPeers(o) }}); err != nil {
 		return err
 	}
 
 	d.svcs = informers.NewSharedInformerFactoryWithOptions(d.kube, 0, informers.WithTransform(kube.Slim))
-	d.svcs.Core().V1().Services().Informer() // a factory starts the informers that were asked for
+	d.svcs.Core().V1().Services().Informer() // a factory starts only the informers that were requested before Start
 	d.svcs.Discovery().V1().EndpointSlices().Informer()
 
 	var err error
 	d.net, err = network.New(d.connectNetwork(network.Config{
 		NodeName: d.name, NodeIPs: d.ips, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
 		MTU: cfg.Network.MTU, PodCIDRs: cfg.PodCIDRs(), ClusterCIDRs: d.nets.Pods, ServiceCIDRs: d.nets.Services,
-		DNS: cfg.DNSAddress(d.nets), APIPort: apiPort(d.set.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodes.Core().V1().Nodes(), Logger: d.log,
+		DNS: cfg.DNSAddress(d.nets), APIPort: apiPort(d.apiPeers.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodes.Core().V1().Nodes(), Logger: d.log,
 	}))
 	if err != nil {
 		return err
@@ -243,27 +243,27 @@ func (d *daemon) parts() error {
 	reserved, _ := cfg.ReservedList()
 	taints, _ := cfg.TaintList()
 	resolvers := cfg.ClusterDNS
-	if d.dns, err = d.nameServer(reg); err != nil {
+	if d.dns, err = d.newDNSServer(reg); err != nil {
 		return err
 	}
 	if d.dns != nil {
 		resolvers = []string{cfg.DNSAddress(d.nets).String()}
 	}
-	if d.csi, err = newCSIDrivers(driversRoot, d.name, d.kube, d.clock.Now, d.log); err != nil {
+	if d.csi, err = newCSIDrivers(kubeletRoot, d.name, d.kube, d.clock.Now, d.log); err != nil {
 		return err
 	}
 	if d.claims, err = d.resourceClaims(reg); err != nil {
 		return err
 	}
-	shaper, err := d.shaper()
+	shaper, err := d.newShaper()
 	if err != nil {
 		return err
 	}
 	if d.devices, err = d.openDevices(d.claims.DynamicResources); err != nil {
 		return err
 	}
-	kinds, inUse := d.allKinds(cfg)
-	d.agent, err = nodeagent.New(keeping(cfg, nodeagent.Config{
+	kinds, inUse := d.volumeKinds(cfg)
+	d.agent, err = nodeagent.New(withPodSettings(cfg, nodeagent.Config{
 		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
@@ -277,7 +277,7 @@ func (d *daemon) parts() error {
 	d.csi.agent = d.agent
 	d.csi.plugins.Own(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
 	handlers := d.storage.handlers()
-	handlers["GET "+relay.Path] = d.relay()
+	handlers["GET "+relay.Path] = d.blobRelay()
 	d.server, err = server.New(server.Config{
 		NodeName: d.name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.side.accessReviews, TokenClient: d.side.tokenReviews,
 		Certificate: func() (*tls.Certificate, error) { return d.serving.Certificate() }, ClientCAs: d.trust.Roots,
@@ -293,13 +293,13 @@ func (d *daemon) parts() error {
 	}
 	stale, err := modes.Others(PlaneOptions(cfg, d.nets.Pods, d.log))
 	if err != nil {
-		d.log.Warn("rules of the other service mode, if there are any, cannot be looked for", "err", err)
+		d.log.Warn("cannot check for leftover rules of other proxy modes", "err", err)
 	}
 	flows, err := conntrack.New()
 	if err != nil {
 		return fmt.Errorf("service rules: %w", err)
 	}
-	if err := d.balancers(reg); err != nil {
+	if err := d.initLoadBalancers(reg); err != nil {
 		return err
 	}
 	d.plane, err = dataplane.New(dataplane.Config{Backend: backend, Stale: stale, Flows: flows, Logger: d.log, Registerer: reg})
@@ -310,12 +310,12 @@ func (d *daemon) factories() []informers.SharedInformerFactory {
 	return []informers.SharedInformerFactory{d.nodes, d.api, d.svcs}
 }
 
-// nameServer is what answers the cluster's names here; nil: others do, by the configuration.
-func (d *daemon) nameServer(reg prometheus.Registerer) (*clusterdns.Server, error) {
+// newDNSServer creates the node's cluster DNS server. It returns nil if the configuration names other servers.
+func (d *daemon) newDNSServer(reg prometheus.Registerer) (*clusterdns.Server, error) {
 	cfg := d.cfg
 	at := cfg.DNSAddress(d.nets)
 	if !at.IsValid() {
-		sockets.Inherited("") // gives them up
+		sockets.Inherited("") // releases the sockets kept from the previous run
 		return nil, nil
 	}
 	prefix := "dns-" + at.String() + "-"
@@ -324,13 +324,13 @@ func (d *daemon) nameServer(reg prometheus.Registerer) (*clusterdns.Server, erro
 		StateFile: filepath.Join(cfg.StateDir, "dns.json"), Logger: d.log, Registerer: reg,
 		Inherited: sockets.Inherited(prefix), Keep: func(name string, s syscall.Conn) {
 			if err := sockets.Keep(prefix+name, s); err != nil {
-				d.log.Warn("names will be refused while noded restarts", "err", err)
+				d.log.Warn("cannot store the DNS sockets in systemd; DNS queries will be refused while noded restarts", "err", err)
 			}
 		},
 	})
 }
 
-// PlaneOptions are the settings of the service rules.
+// PlaneOptions converts the proxy settings to the options of the Service data plane.
 func PlaneOptions(c config.Config, pods networks.Ranges, log *slog.Logger) modes.Options {
 	o := modes.Options{Mode: c.Proxy.Mode, Scheduler: c.Proxy.Scheduler, MasqueradeAll: c.Proxy.MasqueradeAll, MasqueradeBit: &c.Proxy.MasqueradeBit, LocalhostNodePorts: c.Proxy.LocalhostNodePorts,
 		ClusterCIDRs: pods, Logger: log}
@@ -340,7 +340,7 @@ func PlaneOptions(c config.Config, pods networks.Ranges, log *slog.Logger) modes
 	return o
 }
 
-// slimNode drops what nobody here reads: every node caches all others.
+// slimNode drops the Node fields that noded does not read. This saves memory, because every node caches all Nodes.
 func slimNode(o any) (any, error) {
 	n, ok := o.(*v1.Node)
 	if !ok {
@@ -352,15 +352,15 @@ func slimNode(o any) (any, error) {
 	return n, nil
 }
 
-func (d *daemon) learn(o any) {
+func (d *daemon) updateAPIPeers(o any) {
 	s, ok := o.(*discoveryv1.EndpointSlice)
 	if !ok {
 		return
 	}
-	if err := d.set.Update(peers.FromSlice(s)); err != nil {
-		d.log.Warn("list of API peers not kept", "err", err)
+	if err := d.apiPeers.Update(peers.FromSlice(s)); err != nil {
+		d.log.Warn("cannot save the list of API peers", "err", err)
 	}
-	d.pointAtPeers()
+	d.updateMirrors()
 }
 
 func (d *daemon) config() config.Config {
@@ -369,9 +369,9 @@ func (d *daemon) config() config.Config {
 	return d.cfg
 }
 
-// registered blocks until the Node has the addresses that the serving certificate
-// is to name: the cluster compares them.
-func (d *daemon) registered(ctx context.Context) error {
+// awaitNodeAddresses blocks until the Node status lists the node IPs. The control plane compares them with the
+// addresses in the serving certificate request.
+func (d *daemon) awaitNodeAddresses(ctx context.Context) error {
 	inf := d.nodes.Core().V1().Nodes()
 	if !cache.WaitForCacheSync(ctx.Done(), inf.Informer().HasSynced) {
 		return ctx.Err()
@@ -381,7 +381,7 @@ func (d *daemon) registered(ctx context.Context) error {
 	for {
 		if n, err := inf.Lister().Get(d.name); err == nil {
 			for _, a := range n.Status.Addresses {
-				if a.Address == d.ips[len(d.ips)-1].String() { // they are written together
+				if a.Address == d.ips[len(d.ips)-1].String() { // all addresses are written in one update
 					return nil
 				}
 			}
@@ -394,7 +394,7 @@ func (d *daemon) registered(ctx context.Context) error {
 	}
 }
 
-// run runs every part until ctx ends or one of them fails; containers live on.
+// run runs every component until ctx is cancelled or one of them fails. Containers keep running afterwards.
 func (d *daemon) run(ctx context.Context) error {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
@@ -416,16 +416,16 @@ func (d *daemon) run(ctx context.Context) error {
 	}
 	defer status.Close()
 
-	d.log.Info("noded starts", "node", d.name, "ip", d.ip.String(), "version", version.Get().GitVersion, "peers", strings.Join(d.set.Candidates(), " "))
+	d.log.Info("noded starts", "node", d.name, "ip", d.ip.String(), "version", version.Get().GitVersion, "peers", strings.Join(d.apiPeers.Candidates(), " "))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
-	part := func(name string, f func(context.Context) error) {
+	start := func(name string, f func(context.Context) error) {
 		wg.Go(func() {
 			err := f(ctx)
 			if ctx.Err() == nil {
 				if err == nil {
-					err = errors.New("ended")
+					err = errors.New("exited unexpectedly")
 				}
 				cancel(fmt.Errorf("%s: %w", name, err))
 			}
@@ -438,45 +438,45 @@ func (d *daemon) run(ctx context.Context) error {
 		Nodes: d.nodes.Core().V1().Nodes(), Hosts: d.hosts, Proxy: proxySettings{d}, ProxyChanged: d.modeChanged, Logger: d.log}
 	if d.dns != nil {
 		watch.Names, watch.Own = d.dns, d.config().DNSAddress(d.nets)
-		part("cluster DNS", d.dns.Run)
+		start("cluster DNS", d.dns.Run)
 	}
 	for _, f := range d.factories() {
 		f.Start(ctx.Done())
 	}
-	part("node agent", d.agent.Run)
-	part("the host's shutdown", forever(d.awaitShutdown))
-	part("CSI drivers", forever(d.csi.run))
-	part("drivers of resource claims", forever(d.claims.Drivers.Run))
-	part("device plugins", forever(d.devices.run))
-	part("the cluster's networks", d.followNetworks)
-	part("the cluster's revision", d.followRevision)
-	part("this host's address", d.followFirstAddress)
-	part("this host's capacity", d.followCapacity)
+	start("node agent", d.agent.Run)
+	start("graceful shutdown", forever(d.awaitShutdown))
+	start("CSI drivers", forever(d.csi.run))
+	start("DRA drivers", forever(d.claims.Drivers.Run))
+	start("device plugins", forever(d.devices.run))
+	start("cluster CIDR watch", d.watchNetworks)
+	start("cluster revision watch", d.followRevision)
+	start("node IP watch", d.followFirstAddress)
+	start("node capacity watch", d.followCapacity)
 	if d.nets.Has(d.nets.First().Other()) {
-		part("this host's second address", d.followAddress)
+		start("secondary node IP watch", d.watchSecondaryIP)
 	}
-	part("ranges of Services", d.routeServices)
-	part("pod network", d.net.Run)
-	part("watch on other hosts", d.hosts.Run)
-	part("network policies", d.policy.guard.Run)
-	part("word of network policies", forever(func(ctx context.Context) { d.policy.hear(ctx, d.kube.CoreV1().RESTClient()) }))
-	part("volumes on demand", func(ctx context.Context) error { return d.storage.run(ctx, driver.Socket) })
-	part("node API", func(ctx context.Context) error { return d.server.Run(ctx, api) })
-	part("health", func(ctx context.Context) error { return d.server.RunHealth(ctx, health) })
-	part("status", func(ctx context.Context) error { return d.serveStatus(ctx, status) })
-	part("service rules", d.plane.Run)
-	part("health of service rules", forever(d.serveProxyPorts))
-	part("load balancers' addresses", d.runBalancers)
-	part("BGP", d.bgp.Run)
-	part("services", func(ctx context.Context) error { return kube.Watch(ctx, watch, d.plane) })
-	part("authorities", forever(func(ctx context.Context) { d.trust.Run(ctx, d.kube.CoreV1().RESTClient()) }))
-	part("word of the certificates", forever(d.tellCertificates))
-	part("client certificate", forever(func(ctx context.Context) { d.certs.Run(ctx, d.kube) }))
-	part("serving certificate", forever(func(ctx context.Context) { d.serving.Run(ctx, d.kube) }))
-	part("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, 15*time.Second) }))
-	part("upkeep of packages", forever(d.carryUpkeep))
-	part("systemd", forever(d.notify))
-	part("reload", forever(func(ctx context.Context) {
+	start("ServiceCIDR routes", d.routeServices)
+	start("pod network", d.net.Run)
+	start("node failure detector", d.hosts.Run)
+	start("network policies", d.policy.guard.Run)
+	start("network policy feed", forever(func(ctx context.Context) { d.policy.watchFeed(ctx, d.kube.CoreV1().RESTClient()) }))
+	start("local volumes", func(ctx context.Context) error { return d.storage.run(ctx, driver.Socket) })
+	start("node API", func(ctx context.Context) error { return d.server.Run(ctx, api) })
+	start("health", func(ctx context.Context) error { return d.server.RunHealth(ctx, health) })
+	start("status", func(ctx context.Context) error { return d.serveStatus(ctx, status) })
+	start("service rules", d.plane.Run)
+	start("proxy health ports", forever(d.serveProxyPorts))
+	start("LoadBalancer IP announcer", d.runBalancers)
+	start("BGP", d.bgp.Run)
+	start("services", func(ctx context.Context) error { return kube.Watch(ctx, watch, d.plane) })
+	start("CA bundle", forever(func(ctx context.Context) { d.trust.Run(ctx, d.kube.CoreV1().RESTClient()) }))
+	start("certificate report", forever(d.reportCertificates))
+	start("client certificate", forever(func(ctx context.Context) { d.certs.Run(ctx, d.kube) }))
+	start("serving certificate", forever(func(ctx context.Context) { d.serving.Run(ctx, d.kube) }))
+	start("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, 15*time.Second) }))
+	start("package upgrades", forever(d.runUpkeepRelay))
+	start("systemd", forever(d.notify))
+	start("reload", forever(func(ctx context.Context) {
 		for {
 			select {
 			case <-ctx.Done():
@@ -492,9 +492,9 @@ func (d *daemon) run(ctx context.Context) error {
 	for _, f := range d.factories() {
 		f.Shutdown()
 	}
-	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errAgain) {
+	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errRestart) {
 		return err
 	}
-	d.log.Info("noded ends; pods live on")
+	d.log.Info("noded stopped; pods keep running")
 	return nil
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/tripod-cluster/tripod/networks"
 )
 
-// routeServices keeps telling the pod network the ranges of ServiceCIDRs: an admin may add to the cluster's own.
+// routeServices keeps the pod network's routes in sync with the ServiceCIDR objects, because an administrator can add
+// more ranges.
 func (d *daemon) routeServices(ctx context.Context) error {
 	changed, err := d.watchServiceCIDRs(ctx)
 	if err != nil {
@@ -25,7 +26,7 @@ func (d *daemon) routeServices(ctx context.Context) error {
 	if !cache.WaitForCacheSync(ctx.Done(), d.nodes.Core().V1().Nodes().Informer().HasSynced) {
 		return ctx.Err()
 	}
-	t := time.NewTicker(10 * time.Second) // for hosts that come
+	t := time.NewTicker(10 * time.Second) // rechecks for overlaps with new hosts
 	defer t.Stop()
 	for {
 		ranges, _ := d.serviceRanges()
@@ -39,10 +40,10 @@ func (d *daemon) routeServices(ctx context.Context) error {
 	}
 }
 
-// watchServiceCIDRs returns when they are known. changed has a value after each change.
+// watchServiceCIDRs waits for the ServiceCIDR cache to sync, and returns a channel that signals each change.
 func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}, err error) {
 	c := make(chan struct{}, 1)
-	poke := func(any) {
+	notify := func(any) {
 		select {
 		case c <- struct{}{}:
 		default:
@@ -50,7 +51,7 @@ func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}
 	}
 	cidrs := d.nodes.Networking().V1().ServiceCIDRs().Informer()
 	_, err = cidrs.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: poke, DeleteFunc: poke, UpdateFunc: func(_, o any) { poke(o) }})
+		AddFunc: notify, DeleteFunc: notify, UpdateFunc: func(_, o any) { notify(o) }})
 	if err == nil && !cache.WaitForCacheSync(ctx.Done(), cidrs.HasSynced) {
 		err = ctx.Err()
 	}
@@ -58,59 +59,60 @@ func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}
 }
 
 func (d *daemon) serviceRanges() (ranges []netip.Prefix, refused []string) {
-	cidrs, _ := d.nodes.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // of a cache
-	return routable(cidrs, d.nets.Services, func() []use {
+	cidrs, _ := d.nodes.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // listing a cache cannot fail
+	return routableServiceCIDRs(cidrs, d.nets.Services, func() []usedPrefix {
 		nodes, _ := d.nodes.Core().V1().Nodes().Lister().List(labels.Everything())
-		here, _ := net.InterfaceAddrs() // without them, the peers and nodes stay in reach all the same
-		return uses(d.nets.Pods, here, d.set.Candidates(), nodes)
+		local, _ := net.InterfaceAddrs() // on error, the addresses of peers and nodes are still protected
+		return usedPrefixes(d.nets.Pods, local, d.apiPeers.Candidates(), nodes)
 	})
 }
 
-// use is addresses that this host must reach.
-type use struct {
+// usedPrefix is an address range that this host must be able to reach.
+type usedPrefix struct {
 	prefix netip.Prefix
-	what   string
+	owner  string
 }
 
-func uses(pods networks.Ranges, here []net.Addr, peers []string, nodes []*v1.Node) (out []use) {
+func usedPrefixes(pods networks.Ranges, local []net.Addr, peers []string, nodes []*v1.Node) (out []usedPrefix) {
 	for _, p := range pods {
-		out = append(out, use{p, "the network of pods"})
+		out = append(out, usedPrefix{p, "the network of pods"})
 	}
-	for _, a := range here {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && !p.IsSingleIP() { // in mode ipvs, those are the Services'
-			out = append(out, use{p.Masked(), "a network of this host"})
+	for _, a := range local {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && !p.IsSingleIP() { // in ipvs mode, single addresses are Service IPs
+			out = append(out, usedPrefix{p.Masked(), "a network of this host"})
 		}
 	}
 	for _, p := range peers {
 		if a, err := netip.ParseAddrPort(p); err == nil {
-			out = append(out, use{netip.PrefixFrom(a.Addr(), a.Addr().BitLen()), "a peer"})
+			out = append(out, usedPrefix{netip.PrefixFrom(a.Addr(), a.Addr().BitLen()), "a peer"})
 		}
 	}
 	for _, n := range nodes {
 		for _, at := range n.Status.Addresses {
 			if a, err := netip.ParseAddr(at.Address); err == nil {
-				out = append(out, use{netip.PrefixFrom(a, a.BitLen()), "node " + n.Name})
+				out = append(out, usedPrefix{netip.PrefixFrom(a, a.BitLen()), "node " + n.Name})
 			}
 		}
 	}
 	return out
 }
 
-// routable are the ranges beside the cluster's own that hide nothing. The API takes any, and its route is a dead end: a
-// node that lost its peers to one would never hear that it was deleted.
-func routable(cidrs []*networkingv1.ServiceCIDR, own networks.Ranges, find func() []use) (ranges []netip.Prefix, refused []string) {
-	var used []use
+// routableServiceCIDRs returns the additional Service ranges that overlap no address in use, and a message for each of
+// the others. The API accepts any range, and its route discards traffic. A node that lost its peers to such a route
+// would never learn that the ServiceCIDR was deleted.
+func routableServiceCIDRs(cidrs []*networkingv1.ServiceCIDR, own networks.Ranges, find func() []usedPrefix) (ranges []netip.Prefix, refused []string) {
+	var used []usedPrefix
 	for _, c := range cidrs {
 		for _, s := range c.Spec.CIDRs {
 			p, err := netip.ParsePrefix(s)
 			if err != nil || slices.Contains(own, p) {
 				continue
 			}
-			if used == nil { // most clusters never come here
+			if used == nil { // computed lazily, because most clusters have no additional range
 				used = find()
 			}
-			if i := slices.IndexFunc(used, func(u use) bool { return u.prefix.Overlaps(p) }); i >= 0 {
-				refused = append(refused, fmt.Sprintf("ServiceCIDR %s is not routed: %s overlaps %s, %s: delete it before a Service gets such an address", c.Name, p, used[i].prefix, used[i].what))
+			if i := slices.IndexFunc(used, func(u usedPrefix) bool { return u.prefix.Overlaps(p) }); i >= 0 {
+				refused = append(refused, fmt.Sprintf("ServiceCIDR %s is not routed: %s overlaps %s, %s: delete it before a Service gets such an address", c.Name, p, used[i].prefix, used[i].owner))
 				continue
 			}
 			ranges = append(ranges, p)

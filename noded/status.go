@@ -26,10 +26,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 )
 
-// StatusSocket is where a running noded tells how it is; root alone may ask.
+// StatusSocket is the Unix socket on which noded serves its status. Only root can connect.
 const StatusSocket = "/run/noded/status.sock"
 
-// Status is how a node is. Empty problem fields mean well.
+// Status describes the state and health of a node. An empty problem field means that the component is healthy.
 type Status struct {
 	Running        bool              `json:"running"`
 	Joined         bool              `json:"joined"`
@@ -47,9 +47,9 @@ type Status struct {
 	PodsRunning    int               `json:"podsRunning"`
 	SyncLoop       string            `json:"syncLoopProblem,omitempty"`
 	Network        string            `json:"networkProblem,omitempty"`
-	Others         []string          `json:"othersInTheWay,omitempty"` // what other programs have on the host that stops pods' traffic
+	Others         []string          `json:"othersInTheWay,omitempty"` // conflicts on the host that block pod traffic, such as other programs' rules
 	Runtime        string            `json:"runtime,omitempty"`
-	Swaps          []string          `json:"swaps,omitempty"` // what the host swaps to
+	Swaps          []string          `json:"swaps,omitempty"` // active swap devices and files
 	RuntimeProblem string            `json:"runtimeProblem,omitempty"`
 	ProxyMode      string            `json:"proxyMode,omitempty"`
 	Services       int               `json:"services"`
@@ -57,22 +57,22 @@ type Status struct {
 	Proxy          string            `json:"proxyProblem,omitempty"`
 	DNS            string            `json:"dnsProblem,omitempty"`
 	Supply         string            `json:"supplyProblem,omitempty"`
-	Balancers      []netip.Addr      `json:"loadBalancerAddresses,omitempty"` // those that this node has now
+	Balancers      []netip.Addr      `json:"loadBalancerAddresses,omitempty"` // the LoadBalancer IPs that this node holds
 	Balancing      string            `json:"loadBalancerProblem,omitempty"`
-	Silent         []string          `json:"silentHosts,omitempty"` // nodes whose hosts do not answer this one
+	Silent         []string          `json:"silentHosts,omitempty"` // nodes that do not answer this node's probes
 	Policies       guard.Status      `json:"networkPolicies"`
 	Pools          []disks.Pool      `json:"pools,omitempty"`
-	Missing        []string          `json:"volumesMissing,omitempty"` // that pods wait for, and what to do
-	Pressures      []string          `json:"pressures,omitempty"`      // what runs short, and what is free
+	Missing        []string          `json:"volumesMissing,omitempty"` // missing volumes that pods are waiting for, with advice
+	Pressures      []string          `json:"pressures,omitempty"`      // node pressure conditions, with the free amounts
 	Static         []string          `json:"staticPodProblems,omitempty"`
 	Unstages       []string          `json:"unstageProblems,omitempty"`
 	Archives       []string          `json:"imageArchiveProblems,omitempty"`
-	Alone          int               `json:"podsFromMemory,omitempty"`       // that run by what the node knew last
-	Absent         string            `json:"registrationProblem,omitempty"`  // why the cluster does not have the node
+	Alone          int               `json:"podsFromMemory,omitempty"`       // number of pods running from the local checkpoint
+	Absent         string            `json:"registrationProblem,omitempty"`  // why the Node is not registered
 	Heartbeat      string            `json:"heartbeatProblem,omitempty"`     // why the Lease is not renewed
 	Configuration  string            `json:"configurationProblem,omitempty"` // why the next start could not use the file
-	Doubts         string            `json:"configurationDoubts,omitempty"`  // what the file says and a node cannot have
-	Changed        []string          `json:"configurationChanged,omitempty"` // keys that differ in the file from what runs
+	Doubts         string            `json:"configurationDoubts,omitempty"`  // settings that this node cannot apply
+	Changed        []string          `json:"configurationChanged,omitempty"` // keys whose value in the file is not in effect yet
 	ClientCert     time.Time         `json:"clientCertificateExpires"`
 	ServingCert    time.Time         `json:"servingCertificateExpires"`
 
@@ -80,7 +80,7 @@ type Status struct {
 	Routing string             `json:"bgpProblem,omitempty"`
 }
 
-// Problems says what is not well at now, this host's time.
+// Problems lists the node's problems at the local time now.
 func (s Status) Problems(now time.Time) []string {
 	var out []string
 	for _, p := range []string{s.SyncLoop, s.Heartbeat, s.RuntimeProblem, s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem, s.Supply} {
@@ -92,13 +92,13 @@ func (s Status) Problems(now time.Time) []string {
 		out = append(out, "the node is not registered: "+s.Absent)
 	}
 	if s.Configuration != "" {
-		out = append(out, "noded runs on, but its next start, also after a reboot, will fail: "+s.Configuration)
+		out = append(out, "noded is running, but its next start will fail, also after a reboot: "+s.Configuration)
 	}
 	if s.Doubts != "" {
-		out = append(out, "noded.yaml has what this node does without: "+s.Doubts)
+		out = append(out, "noded.yaml has settings that this node cannot apply: "+s.Doubts)
 	}
 	if s.Alone > 0 {
-		out = append(out, fmt.Sprintf("no peer has answered since noded started: %d pods run as the node knew them last, without Services and tokens", s.Alone))
+		out = append(out, fmt.Sprintf("no peer has answered since noded started: %d pods are running from the local checkpoint, without Services and tokens", s.Alone))
 	}
 	out = append(out, s.Pressures...)
 	out = append(out, s.Static...)
@@ -108,7 +108,7 @@ func (s Status) Problems(now time.Time) []string {
 	out = append(out, s.Missing...)
 	out = append(out, s.Unstages...)
 	if s.Running && s.Ready != "True" {
-		out = append(out, "the cluster has this node's Ready condition at "+s.Ready)
+		out = append(out, "the node's Ready condition is "+s.Ready)
 	}
 	if s.Running && s.ServingCert.IsZero() {
 		out = append(out, "the serving certificate has not been issued: kubectl logs and exec do not work yet; see `kubectl get csr`")
@@ -116,7 +116,7 @@ func (s Status) Problems(now time.Time) []string {
 	return append(out, s.certificateProblems(now)...)
 }
 
-// status looks at every part; it asks nothing over the network.
+// status collects the state of every component, without network requests.
 func (d *daemon) status() Status {
 	text := func(err error) string {
 		if err == nil {
@@ -125,19 +125,19 @@ func (d *daemon) status() Status {
 		return err.Error()
 	}
 	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.name, IP: d.ip.String(), IPs: d.ips, Networks: d.nets,
-		Peer: d.set.Current(), Peers: d.set.Candidates(), Ready: "Unknown",
+		Peer: d.apiPeers.Current(), Peers: d.apiPeers.Candidates(), Ready: "Unknown",
 		SyncLoop: text(d.agent.Healthy()), Network: text(d.net.Ready()), Others: d.net.Hints(), Proxy: text(d.plane.Healthy()), ProxyMode: d.plane.Mode(),
 		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Expiry(), ServingCert: d.serving.Expiry()}
 	_, refused := d.serviceRanges()
-	s.Others = slices.Concat(refused, amid(d.nets, d.ips), s.Others)
-	s.Silent, s.Supply = d.hosts.Silent(), d.supplied.Problem()
+	s.Others = slices.Concat(refused, addressConflicts(d.nets, d.ips), s.Others)
+	s.Silent, s.Supply = d.hosts.Silent(), d.supply.Problem()
 	s.Missing, s.Unstages = d.storage.driver.Missing(), d.csi.volumes.BlockedUnstages()
 	s.Policies = d.policy.guard.Status()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.Absent())
 	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()
 	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.Alone()
-	changed, doubts, err := d.next()
-	s.Changed, s.Doubts, s.Configuration = changed, text(doubts), text(err)
+	changed, warnings, err := d.checkNextStart()
+	s.Changed, s.Doubts, s.Configuration = changed, text(warnings), text(err)
 	s.Balancers, s.Balancing = d.lb.Addresses(), text(d.lb.Healthy())
 	s.Routers, s.Routing = d.bgp.Sessions(), strings.ReplaceAll(text(d.bgp.Healthy()), "\n", "; ")
 	if d.dns != nil {
@@ -172,7 +172,7 @@ func (d *daemon) status() Status {
 
 func listenStatus() (net.Listener, error) {
 	if err := os.MkdirAll("/run/noded", 0o700); err != nil {
-		return nil, fmt.Errorf("make /run/noded: %w", err)
+		return nil, fmt.Errorf("create /run/noded: %w", err)
 	}
 	if err := os.Remove(StatusSocket); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove the old status socket: %w", err)
@@ -210,9 +210,9 @@ func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 	return srv.Serve(l)
 }
 
-// Ask asks the noded that runs on this host.
+// GetStatus returns the status of the noded that runs on this host.
 func Ask(ctx context.Context) (s Status, err error) {
-	resp, err := ask(ctx, "/status")
+	resp, err := getFromSocket(ctx, "/status")
 	if err != nil {
 		return s, err
 	}
@@ -220,8 +220,8 @@ func Ask(ctx context.Context) (s Status, err error) {
 	return s, json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&s)
 }
 
-// ask sends one request to the noded of this host.
-func ask(ctx context.Context, path string) (*http.Response, error) {
+// getFromSocket sends a GET request to the local status socket.
+func getFromSocket(ctx context.Context, path string) (*http.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	t := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", StatusSocket)
@@ -236,22 +236,22 @@ func ask(ctx context.Context, path string) (*http.Response, error) {
 		cancel()
 		return nil, err
 	}
-	resp.Body = body{resp.Body, cancel}
+	resp.Body = cancelOnClose{resp.Body, cancel}
 	return resp, nil
 }
 
-// body ends its request when it is closed.
-type body struct {
+// cancelOnClose is a response body that cancels its request's context when it is closed.
+type cancelOnClose struct {
 	io.ReadCloser
 	cancel context.CancelFunc
 }
 
-func (b body) Close() error {
+func (b cancelOnClose) Close() error {
 	defer b.cancel()
 	return b.ReadCloser.Close()
 }
 
-// Day writes a time for people.
+// FormatTime formats t in UTC for display. The zero time becomes "-".
 func Day(t time.Time) string {
 	if t.IsZero() {
 		return "-"

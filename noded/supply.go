@@ -19,17 +19,17 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// Upkeep is where noded meets its agent.
+// Upkeep locates the files that noded exchanges with its package upgrade agent.
 var Upkeep = upkeep.Place{Daemon: "noded"}
 
-// supplied is what this node knows of the supply's images.
-type supplied struct {
+// supplyState records whether the supply has images, and the last error in configuring containerd for it.
+type supplyState struct {
 	mu            sync.Mutex
 	known, images bool
 	problem       string
 }
 
-func (s *supplied) Problem() string {
+func (s *supplyState) Problem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.problem
@@ -40,12 +40,13 @@ func mirrors(stateDir string) relay.Mirrors {
 	return relay.Mirrors{File: relay.MirrorsFile, CA: paths.CA(), Client: paths.ClientCert()}
 }
 
-// ResetSupply has containerd ask the peers no more.
+// ResetSupply removes the peers from containerd's registry mirror configuration.
 func ResetSupply() error { return mirrors("").Set(nil) }
 
-// pointAtPeers has containerd ask those that serve now, if the supply has images. Until a peer has told, all stays as it is.
-func (d *daemon) pointAtPeers() {
-	s := &d.supplied
+// updateMirrors configures the serving peers as containerd's registry mirrors if the supply has images. It changes
+// nothing until a peer has reported whether there are any.
+func (d *daemon) updateMirrors() {
+	s := &d.supply
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.known {
@@ -54,13 +55,13 @@ func (d *daemon) pointAtPeers() {
 	var all []string
 	if s.images {
 		var own []netip.Prefix
-		addresses, _ := net.InterfaceAddrs() // without, no peer is nearer than another
+		addresses, _ := net.InterfaceAddrs() // on error, no peer is preferred
 		for _, a := range addresses {
 			if p, err := netip.ParsePrefix(a.String()); err == nil {
 				own = append(own, p)
 			}
 		}
-		all = relay.Nearest(d.set.Serving(), own, d.name)
+		all = relay.Nearest(d.apiPeers.Serving(), own, d.name)
 	}
 	s.problem = ""
 	m := mirrors(d.config().StateDir)
@@ -69,19 +70,19 @@ func (d *daemon) pointAtPeers() {
 	}
 	if err := m.Set(all); err != nil {
 		s.problem = err.Error()
-		d.log.Warn("containerd is not told of the peers' images", "err", err)
+		d.log.Warn("cannot configure the peers as containerd's registry mirrors", "err", err)
 	}
 }
 
-// carryUpkeep is this node's Courier.
-func (d *daemon) carryUpkeep(ctx context.Context) {
-	told := func(o any) { // another containerd may want another form
+// runUpkeepRelay relays package tasks and reports between the cluster and this host's upgrade agent.
+func (d *daemon) runUpkeepRelay(ctx context.Context) {
+	onNodeUpdate := func(o any) { // the mirror file's format depends on the containerd version
 		if n, ok := o.(*v1.Node); ok && n.Name == d.name {
-			d.pointAtPeers()
+			d.updateMirrors()
 		}
 	}
-	// It fails when noded stops.
-	_, _ = d.nodes.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: told, UpdateFunc: func(_, o any) { told(o) }})
+	// AddEventHandler fails only while noded is stopping.
+	_, _ = d.nodes.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: onNodeUpdate, UpdateFunc: func(_, o any) { onNodeUpdate(o) }})
 	api := d.kube.CoreV1().RESTClient()
 	upkeep.Courier{Place: Upkeep, Log: d.log,
 		Next: func(ctx context.Context, after string) (w upkeep.Wish, err error) {
@@ -89,10 +90,10 @@ func (d *daemon) carryUpkeep(ctx context.Context) {
 			if err = cmp.Or(err, json.Unmarshal(b, &w)); err != nil {
 				return w, err
 			}
-			d.supplied.mu.Lock()
-			d.supplied.known, d.supplied.images = true, w.Images
-			d.supplied.mu.Unlock()
-			d.pointAtPeers()
+			d.supply.mu.Lock()
+			d.supply.known, d.supply.images = true, w.Images
+			d.supply.mu.Unlock()
+			d.updateMirrors()
 			return w, nil
 		},
 		Tell: func(ctx context.Context, r upkeep.Report) error {
@@ -104,10 +105,10 @@ func (d *daemon) carryUpkeep(ctx context.Context) {
 		}}.Run(ctx)
 }
 
-// relay hands the supply's blobs on to other nodes.
-func (d *daemon) relay() http.Handler {
+// blobRelay returns the handler that serves the supply's image blobs to other nodes.
+func (d *daemon) blobRelay() http.Handler {
 	return relay.Server{Peer: &http.Client{Transport: d.client}, URL: "https://" + peers.ServerName, Content: func() string {
-		for _, dir := range d.agent.ImageDirs() { // a snapshotter's, in containerd's root
+		for _, dir := range d.agent.ImageDirs() { // a snapshotter directory, directly under containerd's root
 			return filepath.Join(filepath.Dir(dir), "io.containerd.content.v1.content")
 		}
 		return ""

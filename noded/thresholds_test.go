@@ -31,10 +31,10 @@ func TestCheck_SenselessEvictionThresholds(t *testing.T) {
 			t.Errorf("%q: a node with this file would not start: %v", text, err)
 			continue
 		}
-		if got := errors.Join(cfg.Doubts, Check(cfg)); !says(got, want) {
+		if got := errors.Join(cfg.Doubts, Check(cfg)); !errorMatches(got, want) {
 			t.Errorf("%q: got %v, want %q", text, got, want)
 		}
-		k := keeping(cfg, nodeagent.Config{})
+		k := withPodSettings(cfg, nodeagent.Config{})
 		m, err := node.New(node.Config{RootDir: cfg.StateDir, EvictionHard: k.EvictionHard, Eviction: k.Eviction})
 		if err != nil {
 			t.Fatal(err)

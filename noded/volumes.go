@@ -15,10 +15,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/nfs"
 )
 
-// kindsOfVolumes are the kinds of volumes beside those that the node agent has itself.
-// Where only what is left of them is taken down, api is nil, and no kind may ask it. The
-// second one has disks that the cluster attaches.
-func kindsOfVolumes(cfg config.Config, api kubernetes.Interface, log *slog.Logger) ([]kind.Kind, *iscsi.Kind) {
+// networkVolumeKinds returns the NFS and iSCSI volume plugins. It also returns the iSCSI plugin separately, because the
+// cluster attaches its disks. For cleanup, api is nil and the plugins must not use it.
+func networkVolumeKinds(cfg config.Config, api kubernetes.Interface, log *slog.Logger) ([]kind.Kind, *iscsi.Kind) {
 	pods := filepath.Join(cfg.StateDir, "pods")
 	disks := iscsi.New(pods, func(ctx context.Context, namespace, name string) (map[string][]byte, error) {
 		s, err := api.CoreV1().Secrets(namespace).Get(ctx, name, metav1.GetOptions{})
@@ -30,10 +29,10 @@ func kindsOfVolumes(cfg config.Config, api kubernetes.Interface, log *slog.Logge
 	return []kind.Kind{nfs.New(pods, log), disks}, disks
 }
 
-// allKinds are the kinds of volumes beside those that the node agent has itself, and the
-// names of those in use that the cluster attaches.
-func (d *daemon) allKinds(cfg config.Config) (kinds []kind.Kind, inUse func() ([]v1.UniqueVolumeName, error)) {
-	kinds, disks := kindsOfVolumes(cfg, d.kube, d.log)
+// volumeKinds returns the volume plugins that are not built into the node agent, and a function that lists the
+// attachable volumes in use.
+func (d *daemon) volumeKinds(cfg config.Config) (kinds []kind.Kind, inUse func() ([]v1.UniqueVolumeName, error)) {
+	kinds, disks := networkVolumeKinds(cfg, d.kube, d.log)
 	disks.Cluster = iscsi.Cluster{
 		Tell:    func(ctx context.Context) (*v1.Node, error) { return d.agent.TellVolumes(ctx) },
 		Changed: func() { d.agent.VolumesChanged() },
@@ -44,8 +43,8 @@ func (d *daemon) allKinds(cfg config.Config) (kinds []kind.Kind, inUse func() ([
 	}
 }
 
-// Leftovers are all kinds that a pod may have something of where noded does not run.
+// VolumeKindsForCleanup returns the volume plugins needed to unmount pod volumes while noded is not running.
 func Leftovers(cfg config.Config, log *slog.Logger) []kind.Kind {
-	kinds, _ := kindsOfVolumes(cfg, nil, log)
-	return append(kinds, csiLeftovers(log))
+	kinds, _ := networkVolumeKinds(cfg, nil, log)
+	return append(kinds, csiCleanup(log))
 }

@@ -11,37 +11,37 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
 
-// Check tells what is wrong on this host with a configuration that is right by itself. A new node is refused for it.
+// Check validates a parsed configuration against this host's resources and features. `noded join` fails on its errors.
 func Check(c config.Config) error { return check(c, nil) }
 
 // check is Check for a host whose runtime keeps its images in imageDirs.
 func check(c config.Config, imageDirs []string) error {
 	capacity, _ := c.CapacityList() // checked when the file was read
 	reserved, _ := c.ReservedList()
-	k := keeping(c, nodeagent.Config{})
+	k := withPodSettings(c, nodeagent.Config{})
 	host := node.Config{RootDir: c.StateDir, MaxPods: c.MaxPods, Capacity: capacity, Reserved: reserved, EvictionHard: k.EvictionHard, Eviction: k.Eviction}
 	err := errors.Join(node.CheckReserved(host), node.CheckThresholds(host, imageDirs))
 	if (k.ProtectMemory || k.ThrottleMemory > 0) && !cgroups.Unified() {
 		err = errors.Join(err, errors.New("memoryReservationPolicy and memoryThrottlingFactor need cgroup v2, and this host has v1"))
 	}
 	if k.LimitedSwap && !cgroups.LimitsSwap() {
-		err = errors.Join(err, errors.New("memorySwap.swapBehavior: LimitedSwap needs cgroup v2 and a kernel that counts swap by cgroup, which this host has not: set NoSwap, or boot it so"))
+		err = errors.Join(err, errors.New("memorySwap.swapBehavior: LimitedSwap needs cgroup v2 with swap accounting, which this host lacks: set NoSwap, or boot the host with both enabled"))
 	}
 	_, unusable := loadProviders(c)
-	return errors.Join(err, unusable, placeable(c))
+	return errors.Join(err, unusable, checkPlacement(c))
 }
 
-// named refuses a configuration of another node than this host joined as.
-func named(c config.Config, name string) error {
+// checkNodeName rejects a configuration whose nodeName differs from the name that this host joined with.
+func checkNodeName(c config.Config, name string) error {
 	if c.NodeName != "" && c.NodeName != name {
 		return fmt.Errorf("nodeName is %s in the configuration, but this host joined as %s: correct the configuration, or run `noded reset` and join again", c.NodeName, name)
 	}
 	return nil
 }
 
-// next looks at what the next start will read: which keys differ from what this noded runs with, what it will do
-// without, and why it could not start.
-func (d *daemon) next() (changed []string, doubts, err error) {
+// checkNextStart reads the configuration file as the next start would. It returns the keys that differ from the running
+// configuration, warnings about settings that cannot be applied, and any error that would prevent the start.
+func (d *daemon) checkNextStart() (changed []string, warnings, err error) {
 	c, err := d.load()
 	if err != nil {
 		return nil, nil, err
@@ -51,8 +51,8 @@ func (d *daemon) next() (changed []string, doubts, err error) {
 		imageDirs = d.agent.ImageDirs()
 	}
 	all := []error{c.Doubts, check(c, imageDirs)}
-	if told := d.told.Load(); told != nil {
-		all = append(all, c.Against(*told)...)
+	if nets := d.clusterNets.Load(); nets != nil {
+		all = append(all, c.Against(*nets)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(named(c, d.name), modes.Usable(c.Proxy.Mode), placeable(c))
+	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(checkNodeName(c, d.name), modes.Usable(c.Proxy.Mode), checkPlacement(c))
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// The file may be changed, and be wrong, long before the host starts again.
-func TestStatusTellsWhatTheNextStartWillMeet(t *testing.T) {
+// The file may become invalid long before the next restart, so the status must report it early.
+func TestCheckNextStart_ChangedFile(t *testing.T) {
 	dir := "stateDir: " + t.TempDir() + "\n"
 	parse := func(text string) (config.Config, error) { return config.Parse([]byte(dir + text)) }
 	running, err := parse("")
@@ -19,34 +19,34 @@ func TestStatusTellsWhatTheNextStartWillMeet(t *testing.T) {
 	}
 	for text, want := range map[string]struct {
 		changed []string
-		doubt   string
+		warning string
 		problem string
 	}{
 		"":                                       {},
 		"maxPods: 20\nproxy: {mode: iptables}\n": {changed: []string{"maxPods", "proxy.mode"}},
 		"proxy: {mode: userspace}\n":             {problem: "proxy.mode"},
-		"systemReserved: {memory: 900Ti}\n":      {changed: []string{"systemReserved"}, doubt: "900Ti"},
+		"systemReserved: {memory: 900Ti}\n":      {changed: []string{"systemReserved"}, warning: "900Ti"},
 		"nodeName: other\n":                      {changed: []string{"nodeName"}, problem: "joined as n1"},
-		"labels: {node-role.kubernetes.io/a: x}": {doubt: "kubectl label node"},
+		"labels: {node-role.kubernetes.io/a: x}": {warning: "kubectl label node"},
 	} {
 		d := &daemon{name: "n1", cfg: running, load: func() (config.Config, error) { return parse(text) }}
-		changed, doubts, err := d.next()
-		if !slices.Equal(changed, want.changed) || !says(doubts, want.doubt) || !says(err, want.problem) {
-			t.Errorf("%q: changed %v, doubts %v, %v", text, changed, doubts, err)
+		changed, warnings, err := d.checkNextStart()
+		if !slices.Equal(changed, want.changed) || !errorMatches(warnings, want.warning) || !errorMatches(err, want.problem) {
+			t.Errorf("%q: got changed %v, warnings %v, error %v, want %+v", text, changed, warnings, err, want)
 		}
 	}
 	s := Status{Running: true, Ready: "True", ServingCert: time.Now().Add(time.Hour), Changed: []string{"maxPods"}}
 	if p := s.Problems(time.Now()); len(p) != 0 {
-		t.Errorf("a change that waits for a restart is no problem: %q", p)
+		t.Errorf("got problems %q, want none for a change that only needs a restart", p)
 	}
 	s.Configuration, s.Absent, s.Pressures = "proxy.mode: x", "forbidden", []string{"DiskPressure: y"}
 	if p := strings.Join(s.Problems(time.Now()), "\n"); strings.Count(p, "\n") != 2 || !strings.Contains(p, "next start") || !strings.Contains(p, "not registered: forbidden") || !strings.Contains(p, "DiskPressure") {
-		t.Errorf("got %q", p)
+		t.Errorf("got %q, want the configuration, registration and pressure problems", p)
 	}
 }
 
-// says is whether err has the text, or is none where there is no text.
-func says(err error, text string) bool {
+// errorMatches reports whether err contains text. An empty text matches only a nil error.
+func errorMatches(err error, text string) bool {
 	if err == nil || text == "" {
 		return err == nil && text == ""
 	}
