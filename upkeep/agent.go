@@ -15,32 +15,32 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// Agent is root's side.
+// Agent runs as root, configures apt, and carries out the package tasks that the cluster assigns to this host.
 type Agent struct {
 	Place
-	// Serves says why the daemon does not.
+	// Serves is the daemon's health check. It returns nil if the daemon is serving.
 	Serves func(context.Context) error
 	Log    *slog.Logger
 }
 
-// job is an Order that has been taken, and how far it has come.
+// job is an accepted Task and its progress, as stored on disk.
 type job struct {
 	Order
-	// Boot is the one in which it was taken.
+	// Boot identifies the boot during which the task was accepted.
 	Boot string `json:"boot"`
-	// Change is set when the packages are here, before the first is touched.
+	// Change is set after the packages are downloaded and before any is installed.
 	Change *change `json:"change,omitempty"`
-	// Failed is set when it is being taken back.
+	// Failed is the installation error. It is set before the rollback starts.
 	Failed string `json:"failed,omitempty"`
 }
 
-// Run goes on with an Order that was begun, takes the Wish that waits, and returns when there is neither.
+// Run resumes any unfinished Task, applies any pending DesiredState, and returns when no work is left.
 func (a Agent) Run(ctx context.Context) error {
-	unix.Umask(0o022) // apt's downloader and controld read here
+	unix.Umask(0o022) // apt's downloader and controld must be able to read these files
 	if err := os.MkdirAll(a.Dir(), 0o755); err != nil {
 		return err
 	}
-	// The other daemon's agent writes the same files of apt.
+	// Lock out the other daemon's agent, which writes the same apt files.
 	lock, err := os.Open(filepath.Dir(a.Dir()))
 	if err != nil {
 		return err
@@ -50,14 +50,14 @@ func (a Agent) Run(ctx context.Context) error {
 		return err
 	}
 	var r Report
-	_ = readJSON(a.file("report.json"), &r) // none yet
+	_ = readJSON(a.file("report.json"), &r) // there is no report before the first run
 	for {
-		if err := a.work(ctx, &r); err != nil {
+		if err := a.runJob(ctx, &r); err != nil {
 			return err
 		}
-		// systemd starts this service while the file is there.
-		taken := a.wishFile() + ".taken"
-		if err := os.Rename(a.wishFile(), taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		// Rename the file, because systemd keeps starting this service while it exists.
+		taken := a.desiredStateFile() + ".taken"
+		if err := os.Rename(a.desiredStateFile(), taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		var w Wish
@@ -68,25 +68,25 @@ func (a Agent) Run(ctx context.Context) error {
 		if err != nil {
 			return errors.Join(fmt.Errorf("%s: %w", taken, err), os.Remove(taken))
 		}
-		if err := a.take(w, &r); err != nil {
+		if err := a.applyDesiredState(w, &r); err != nil {
 			return err
 		}
-		_ = os.Remove(taken) // it goes with a daemon that stops, too
+		_ = os.Remove(taken) // systemd may have removed it already when the daemon stopped
 	}
 }
 
-func (a Agent) take(w Wish, r *Report) error {
+func (a Agent) applyDesiredState(w Wish, r *Report) error {
 	if r.Problem = ""; w.Apt != nil {
 		if err := a.setUpApt(w); err != nil {
-			r.Problem = "apt is not set up for the supply: " + err.Error()
-			a.Log.Error("apt is not set up for the supply", "err", err)
+			r.Problem = "cannot configure apt for the supply: " + err.Error()
+			a.Log.Error("cannot configure apt for the supply", "err", err)
 		}
 	}
 	if !w.Upgrading {
-		a.clear()
+		a.removeDownloads()
 	}
 	if w.Order != nil && w.Order.ID != r.Order {
-		err := a.keepProgram()
+		err := a.pinExecutable()
 		if err == nil {
 			err = writeJSON(a.file("order.json"), job{Order: *w.Order, Boot: bootID()}, 0o600)
 		}
@@ -114,18 +114,19 @@ func (a Agent) setUpApt(w Wish) error {
 }
 
 func (a Agent) report(r *Report) error {
-	r.Installed = installed(Own...)
+	r.Installed = installedVersions(Own...)
 	return writeJSON(a.file("report.json"), r, 0o644)
 }
 
-// clear removes the packages that were fetched.
-func (a Agent) clear() {
-	_, _ = os.RemoveAll(a.file("new")), os.RemoveAll(a.file("old")) // they cost room alone
+// removeDownloads deletes the downloaded packages.
+func (a Agent) removeDownloads() {
+	_, _ = os.RemoveAll(a.file("new")), os.RemoveAll(a.file("old")) // a failure only wastes disk space
 }
 
-// keepProgram has the unit start this very program until the Order is over, whatever is installed meanwhile.
-func (a Agent) keepProgram() error {
-	_ = os.Remove(a.file("program")) // of an order that ended in the middle of its end
+// pinExecutable saves the running binary, so that the unit keeps using it until the Task is finished, whichever version
+// is installed meanwhile.
+func (a Agent) pinExecutable() error {
+	_ = os.Remove(a.file("program")) // left over if the previous task was interrupted during cleanup
 	if self, err := os.Executable(); err == nil && os.Link(self, a.file("program")) == nil {
 		return nil
 	}
@@ -137,7 +138,7 @@ func (a Agent) keepProgram() error {
 }
 
 func bootID() string {
-	// With when the first process began: a host in a container has its machine's boot.
+	// Include the start time of PID 1, because a host in a container shares the machine's boot ID.
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	first, _ := os.ReadFile("/proc/1/stat")
 	const started = 21
@@ -147,8 +148,8 @@ func bootID() string {
 	return string(id)
 }
 
-// work carries out the job on the disk, if there is one. When ctx ends, that stays for the next run.
-func (a Agent) work(ctx context.Context, r *Report) error {
+// runJob carries out the job on disk, if there is one. If ctx is cancelled, the job is left for the next run.
+func (a Agent) runJob(ctx context.Context, r *Report) error {
 	var j job
 	if err := readJSON(a.file("order.json"), &j); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -156,8 +157,8 @@ func (a Agent) work(ctx context.Context, r *Report) error {
 		return errors.Join(err, os.Remove(a.file("order.json")))
 	}
 	if j.ID != r.Order {
-		a.Log.Info("carrying out", "order", j.ID, "act", j.Act, "packages", j.Packages)
-		err := a.act(ctx, &j)
+		a.Log.Info("running a package task", "order", j.ID, "act", j.Act, "packages", j.Packages)
+		err := a.runAction(ctx, &j)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -167,7 +168,7 @@ func (a Agent) work(ctx context.Context, r *Report) error {
 		}
 		if err != nil {
 			r.Failed = err.Error()
-			a.Log.Error("it failed", "order", j.ID, "err", err)
+			a.Log.Error("package task failed", "order", j.ID, "err", err)
 		}
 		if err := a.report(r); err != nil {
 			return err
@@ -178,7 +179,7 @@ func (a Agent) work(ctx context.Context, r *Report) error {
 	return err
 }
 
-func (a Agent) act(ctx context.Context, j *job) (err error) {
+func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 	switch j.Act {
 	case Look:
 		j.Change, err = a.prepare(j.Order)
@@ -195,13 +196,13 @@ func (a Agent) act(ctx context.Context, j *job) (err error) {
 		<-ctx.Done()
 		return nil
 	}
-	return fmt.Errorf("this version of %s does not know what %q is", a.Daemon, j.Act)
+	return fmt.Errorf("this version of %s does not support the action %q", a.Daemon, j.Act)
 }
 
-// install changes the packages, and changes them back if that fails or the daemon does not serve then.
+// install installs the packages, and rolls them back if that fails or the daemon does not become healthy.
 func (a Agent) install(ctx context.Context, j *job) (err error) {
-	again := j.Change != nil
-	if !again {
+	resumed := j.Change != nil
+	if !resumed {
 		if j.Change, err = a.prepare(j.Order); err != nil || len(j.Change.To) == 0 {
 			return err
 		}
@@ -210,27 +211,27 @@ func (a Agent) install(ctx context.Context, j *job) (err error) {
 		}
 	}
 	if j.Failed == "" {
-		if err = a.forward(j.Change, again); err == nil {
+		if err = a.installDownloaded(j.Change, resumed); err == nil {
 			err = a.awaitDaemon(ctx)
 		}
 		if ctx.Err() != nil {
 			return err
 		}
 		if err == nil {
-			a.clear()
+			a.removeDownloads()
 			return nil
 		}
 		j.Failed = err.Error()
-		_ = writeJSON(a.file("order.json"), j, 0o600) // on a full disk, going back may still work
+		_ = writeJSON(a.file("order.json"), j, 0o600) // the rollback may still work on a full disk
 	}
 	if j.OneWay {
 		return fmt.Errorf("%s\nThe host keeps the new packages, because the earlier %s cannot read the new store format: fix the cause and run `controld upgrade` again, or restore the snapshot with the earlier packages", j.Failed, a.Daemon)
 	}
-	if err = a.backward(); err == nil {
+	if err = a.rollBack(); err == nil {
 		err = a.awaitDaemon(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%s\nNor did it work to go back, by the packages in %s: %w", j.Failed, a.file("old"), err)
+		return fmt.Errorf("%s\nThe rollback to the packages in %s also failed: %w", j.Failed, a.file("old"), err)
 	}
-	return fmt.Errorf("%s\nThe host has gone back to what it had, and %s serves", j.Failed, a.Daemon)
+	return fmt.Errorf("%s\nThe host was rolled back to its previous packages, and %s is serving", j.Failed, a.Daemon)
 }

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// AptPath is where every peer serves the repository.
+	// AptPath is the URL path of the apt repository on every peer.
 	AptPath = "/tripod/v1/apt/"
-	// AptUser is the name that goes with Apt.Password.
+	// AptUser is the user name for Apt.Password.
 	AptUser = "apt"
 
-	sourcesFile = "/etc/apt/sources.list.d/tripod-supply.sources"
-	ownDir      = "/etc/apt/tripod-supply"
-	// Keyring has the keys with which the cluster signs.
-	Keyring = ownDir + "/keyring.gpg"
+	sourcesFile  = "/etc/apt/sources.list.d/tripod-supply.sources"
+	aptConfigDir = "/etc/apt/tripod-supply"
+	// Keyring is the file with the public keys that verify the cluster's apt repository.
+	Keyring = aptConfigDir + "/keyring.gpg"
 	// PeerAuthFile holds Apt.PeerPassword. It is a file of its own because noded on the same host rewrites the other files.
 	// apt reads this directory in alphabetical order and takes the first match, so this file wins over tripod-supply.conf.
 	PeerAuthFile = "/etc/apt/auth.conf.d/tripod-peer.conf"
@@ -35,7 +35,7 @@ const (
 	adminKubeconfig = "/etc/controld/admin.kubeconfig"
 )
 
-// Apt is what a host's apt must know.
+// Apt is the configuration that a host's apt needs to use the supply.
 type Apt struct {
 	Peers   []string `json:"peers"` // HOST:PORT
 	CA      []byte   `json:"ca"`
@@ -44,18 +44,20 @@ type Apt struct {
 	Password string `json:"password"`
 	// PeerPassword also gives access to application packages, which may contain Secrets. It is never sent to a node.
 	PeerPassword string `json:"peerPassword,omitempty"`
-	// Version is that of the peers: a new host gets it, and not one that waits in the supply, or has been gone back from.
+	// Version is the version that the peers run. It is pinned, so that a new host does not install a version that is
+	// not rolled out yet or was rolled back.
 	Version string `json:"version,omitempty"`
 }
 
-// files are those that say it, the list of sources last. apt takes the peers in any order, and the next if one fails.
+// files returns apt's configuration files, with the sources list last. apt tries the peers in any order, and fails over
+// to the next.
 func (a Apt) files() []atomicfile.File {
 	const mark = "# Written by Tripod, and again when its peers change.\n"
 	mirrors, conf, auth, peerAuth := mark, mark, mark, mark
 	for _, p := range a.Peers {
 		host, _, _ := net.SplitHostPort(p)
 		mirrors += "https://" + p + AptPath + "\n"
-		conf += fmt.Sprintf("Acquire::https::%[1]s::CaInfo \"%[2]s/ca.crt\";\nAcquire::https::Proxy::%[1]s \"DIRECT\";\n", host, ownDir)
+		conf += fmt.Sprintf("Acquire::https::%[1]s::CaInfo \"%[2]s/ca.crt\";\nAcquire::https::Proxy::%[1]s \"DIRECT\";\n", host, aptConfigDir)
 		login := fmt.Sprintf("machine %s:%s%s login %s password ", host, p[strings.LastIndex(p, ":")+1:], AptPath, AptUser)
 		auth += login + a.Password + "\n"
 		peerAuth += login + a.PeerPassword + "\n"
@@ -64,15 +66,15 @@ func (a Apt) files() []atomicfile.File {
 	if a.Version != "" {
 		pin += fmt.Sprintf("Package: %s\nPin: version %s\nPin-Priority: 995\n", strings.Join(Own, " "), a.Version)
 	}
-	sources := mark + "Types: deb\nURIs: mirror+file:" + ownDir + "/mirrors\nSuites: ./\nSigned-By: " + Keyring + "\n"
+	sources := mark + "Types: deb\nURIs: mirror+file:" + aptConfigDir + "/mirrors\nSuites: ./\nSigned-By: " + Keyring + "\n"
 	var files []atomicfile.File
 	if a.PeerPassword != "" {
 		files = append(files, atomicfile.File{Path: PeerAuthFile, Data: []byte(peerAuth), Mode: 0o600})
 	}
 	return append(files, []atomicfile.File{
-		{Path: ownDir + "/ca.crt", Data: a.CA, Mode: 0o644},
+		{Path: aptConfigDir + "/ca.crt", Data: a.CA, Mode: 0o644},
 		{Path: Keyring, Data: a.Keyring, Mode: 0o644},
-		{Path: ownDir + "/mirrors", Data: []byte(mirrors), Mode: 0o644},
+		{Path: aptConfigDir + "/mirrors", Data: []byte(mirrors), Mode: 0o644},
 		{Path: "/etc/apt/apt.conf.d/60tripod-supply", Data: []byte(conf), Mode: 0o644},
 		{Path: "/etc/apt/auth.conf.d/tripod-supply.conf", Data: []byte(auth), Mode: 0o600},
 		{Path: "/etc/apt/preferences.d/tripod-supply", Data: []byte(pin), Mode: 0o644},
@@ -80,7 +82,7 @@ func (a Apt) files() []atomicfile.File {
 	}...)
 }
 
-// write has the files below root be so.
+// write updates apt's configuration files under root.
 func (a Apt) write(root string) error {
 	// The password of a former peer would hide the valid one after the next CA rotation, or in another cluster.
 	if a.PeerPassword == "" && !isPeer(root) {
@@ -112,7 +114,7 @@ func isPeer(root string) bool {
 	return false
 }
 
-// RemovePeerPassword takes the access to application packages from a host that is no longer a peer.
+// RemovePeerPassword revokes access to application packages on a host that is no longer a peer.
 func RemovePeerPassword() error { return removePeerPassword("") }
 
 func removePeerPassword(root string) error {
@@ -122,11 +124,11 @@ func removePeerPassword(root string) error {
 	return nil
 }
 
-// AwaitApt returns when this peer's apt knows the peers, which its Agent sees to after the first package; false: it does not
-// within some seconds.
+// AwaitApt waits up to 15 seconds for this peer's apt to be configured for the supply, and reports whether it is. The
+// Agent configures apt after the first package is added.
 func AwaitApt(ctx context.Context) bool {
 	for range 150 {
-		if b, _ := os.ReadFile(sourcesFile); bytes.Contains(b, []byte(ownDir)) {
+		if b, _ := os.ReadFile(sourcesFile); bytes.Contains(b, []byte(aptConfigDir)) {
 			if _, err := os.Stat(PeerAuthFile); err == nil { // noded may have written the sources first
 				return true
 			}
@@ -138,7 +140,8 @@ func AwaitApt(ctx context.Context) bool {
 	return false
 }
 
-// Script sets a host up that has nothing of Tripod yet. Cut off on its way, it does nothing.
+// Script returns a shell script that configures apt on a host without Tripod. If its download is truncated, the script
+// does nothing.
 func (a Apt) Script() string {
 	var b strings.Builder
 	b.WriteString("#!/bin/sh\nset -eu\nsetup() {\n[ \"$(id -u)\" = 0 ] || { echo 'this sets up apt: run it as root' >&2; exit 1; }\n")
@@ -146,10 +149,11 @@ func (a Apt) Script() string {
 	for _, f := range a.files() {
 		fmt.Fprintf(&b, "base64 -d <<END | install -D -m %o /dev/stdin %s\n%s\nEND\n", f.Mode, f.Path, base64.StdEncoding.EncodeToString(f.Data))
 	}
-	fmt.Fprintf(&b, "apt-get %s update --error-on=any </dev/null\n", strings.Join(supplyAlone, " "))
-	b.WriteString("echo 'apt knows the peers. Next: apt-get install noded (for a peer: controld), and the line that joins.'\n}\nsetup\n")
+	fmt.Fprintf(&b, "apt-get %s update --error-on=any </dev/null\n", strings.Join(supplyOnlyOptions, " "))
+	b.WriteString("echo 'apt is configured for the supply. Next: apt-get install noded (for a peer: controld), then run the join command.'\n}\nsetup\n")
 	return b.String()
 }
 
-// supplyAlone keeps apt from a host's other sources, which may be out of reach, and leaves their lists.
-var supplyAlone = []string{"-o", "Dir::Etc::SourceList=" + sourcesFile, "-o", "Dir::Etc::SourceParts=-", "-o", "APT::Get::List-Cleanup=false", "-o", "APT::Default-Release="}
+// supplyOnlyOptions makes apt ignore the host's other sources, which may be unreachable, without deleting their package
+// lists.
+var supplyOnlyOptions = []string{"-o", "Dir::Etc::SourceList=" + sourcesFile, "-o", "Dir::Etc::SourceParts=-", "-o", "APT::Get::List-Cleanup=false", "-o", "APT::Default-Release="}

@@ -11,52 +11,55 @@ import (
 )
 
 const (
-	// servesWithin is how long a daemon has after systemd has started it, which waits for a large store to be read.
-	servesWithin = 3 * time.Minute
-	// steadyFor is how long one process of it must have served.
-	steadyFor = 3 * time.Second
-	// hopeless is how many ends of it make it no use to wait.
-	hopeless = 3
+	// healthTimeout is how long a daemon has to become healthy after systemd has started it. systemd's own start
+	// timeout covers the loading of a large store.
+	healthTimeout = 3 * time.Minute
+	// minHealthyTime is how long the daemon must stay healthy without a restart.
+	minHealthyTime = 3 * time.Second
+	// maxRestarts is the number of restarts after which the daemon counts as failed.
+	maxRestarts = 3
 )
 
-func (a Agent) property(name string) int {
-	out, _ := run("systemctl", "show", "--value", "--property="+name, a.Daemon+".service") // 0 says enough
+func (a Agent) unitProperty(name string) int {
+	out, _ := run("systemctl", "show", "--value", "--property="+name, a.Daemon+".service") // an error yields 0, which callers can handle
 	n, _ := strconv.Atoi(strings.TrimSpace(out))
 	return n
 }
 
-// stale tells whether a process runs a program that has been replaced: the package's restart was cut off, or is forbidden.
-func (a Agent) stale(pid int) bool {
-	runs, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
-	is, isErr := os.Stat("/usr/bin/" + a.Daemon)
-	return err == nil && isErr == nil && !os.SameFile(runs, is)
+// runsOldBinary reports whether a process runs a binary that has been replaced. This happens if the package's restart
+// was interrupted or forbidden by policy.
+func (a Agent) runsOldBinary(pid int) bool {
+	running, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
+	onDisk, diskErr := os.Stat("/usr/bin/" + a.Daemon)
+	return err == nil && diskErr == nil && !os.SameFile(running, onDisk)
 }
 
-// awaitDaemon returns when the installed program serves, or with its last words when it does not.
+// awaitDaemon waits until the installed daemon is healthy. Otherwise it returns an error with an excerpt of the
+// journal.
 func (a Agent) awaitDaemon(ctx context.Context) error {
-	if a.stale(a.property("MainPID")) {
-		_, _ = run("systemctl", "restart", a.Daemon+".service") // seen below
+	if a.runsOldBinary(a.unitProperty("MainPID")) {
+		_, _ = run("systemctl", "restart", a.Daemon+".service") // the health check below detects a failure
 	}
-	began, restarts := time.Now(), a.property("NRestarts")
-	var why error
-	for pid, since := 0, began; time.Since(began) < servesWithin && a.property("NRestarts") < restarts+hopeless; {
-		asking, cancel := context.WithTimeout(ctx, 10*time.Second)
-		why = a.Serves(asking)
+	began, restarts := time.Now(), a.unitProperty("NRestarts")
+	var healthErr error
+	for pid, since := 0, began; time.Since(began) < healthTimeout && a.unitProperty("NRestarts") < restarts+maxRestarts; {
+		checkCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		healthErr = a.Serves(checkCtx)
 		cancel()
-		if now := a.property("MainPID"); why != nil || now != pid {
+		if now := a.unitProperty("MainPID"); healthErr != nil || now != pid {
 			pid, since = now, time.Now()
-		} else if time.Since(since) >= steadyFor {
+		} else if time.Since(since) >= minHealthyTime {
 			return nil
 		}
 		if !sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
-	if why == nil {
-		why = errors.New("it ends again and again")
+	if healthErr == nil {
+		healthErr = errors.New("it keeps restarting")
 	}
-	unit, ended := a.Daemon+".service", a.property("NRestarts") > restarts
-	// A crash prints the stacks of all goroutines behind its reason.
-	said, _ := run("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=200000", "--unit="+unit)
-	return fmt.Errorf("%s %s does not serve (%w). From its journal:\n%s", a.Daemon, installed(a.Daemon)[a.Daemon], why, lastWords(said, unit, ended))
+	unit, restarted := a.Daemon+".service", a.unitProperty("NRestarts") > restarts
+	// Read many lines, because a crash prints all goroutine stacks after its cause.
+	journal, _ := run("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=200000", "--unit="+unit)
+	return fmt.Errorf("%s %s is not serving (%w). From its journal:\n%s", a.Daemon, installedVersions(a.Daemon)[a.Daemon], healthErr, journalTail(journal, unit, restarted))
 }

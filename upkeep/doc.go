@@ -1,11 +1,12 @@
-// Package upkeep does on a host what the cluster wishes of its packages: it keeps apt set up for the supply, and carries
-// out this host's part of an upgrade.
+// Package upkeep is the host-side package upgrade agent. It configures apt for the supply, and carries out this host's
+// part of a cluster upgrade.
 //
-// Neither daemon can do that itself: controld is not root, and both are what is being replaced. So each has a Courier that
-// leaves the Wish in a file, for which systemd starts DAEMON-upkeep.service: the Agent, which acts, leaves a Report in a
-// file and ends. The Courier takes that back. The Agent has no connection but apt's.
+// The daemons cannot do this themselves: controld does not run as root, and both daemons are replaced by an upgrade.
+// Each daemon therefore runs a TaskRelay, which writes the DesiredState to a file. systemd then starts
+// DAEMON-upkeep.service, in which the Agent does the work, writes a Report file and exits. The TaskRelay sends the
+// Report to the cluster. The Agent uses the network only through apt.
 //
-// An Order is on the disk from before its first act until its Report is, with the program that began it and with the packages
-// of both ways. So it goes on after a kill or a power cut, and a version that does not start is taken back by the one before,
-// without a peer.
+// A Task stays on disk from before its first step until its Report is written, together with the binary that started it
+// and both the new and the old packages. It therefore resumes after a crash or power failure, and the old binary can
+// roll back a version that does not start, without contacting a peer.
 package upkeep

@@ -16,27 +16,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// change is what an Order comes to on this host.
+// change lists the package versions that a Task changes on this host.
 type change struct {
 	To     Versions `json:"to"`
 	Before Versions `json:"before"`
 	OneWay []string `json:"oneWay,omitempty"`
 }
 
-// run has no context: dpkg is better left to its end.
+// run runs a program, and retries while apt or dpkg is locked. It takes no context, because dpkg should not be
+// interrupted.
 func run(program string, args ...string) (string, error) {
-	for end := time.Now().Add(lockedFor); ; time.Sleep(time.Second) {
+	for end := time.Now().Add(lockTimeout); ; time.Sleep(time.Second) {
 		out, err := runOnce(program, args...)
-		if err == nil || !locked.MatchString(out) || time.Now().After(end) {
+		if err == nil || !lockError.MatchString(out) || time.Now().After(end) {
 			return out, err
 		}
 	}
 }
 
-// lockedFor is how long apt's daily run or an admin is waited for. apt waits for one of its locks only, and dpkg for none.
-const lockedFor = 5 * time.Minute
+// lockTimeout is how long to wait for a lock held by apt's daily job or an administrator. apt itself waits for only one
+// of its locks, and dpkg for none.
+const lockTimeout = 5 * time.Minute
 
-var locked = regexp.MustCompile(`Could not get lock|locked by another process`)
+var lockError = regexp.MustCompile(`Could not get lock|locked by another process`)
 
 func runOnce(program string, args ...string) (string, error) {
 	c := exec.Command(program, args...)
@@ -58,21 +60,21 @@ func tail(text string, n int) string {
 	return strings.Join(lines, "\n")
 }
 
-// keepFiles keeps the configuration files that an operator has changed.
-var keepFiles = []string{"--force-confdef", "--force-confold"}
+// keepConffiles are the dpkg options that keep configuration files which an operator has changed.
+var keepConffiles = []string{"--force-confdef", "--force-confold"}
 
-// apt runs apt-get on the supply alone, with a directory of ours for what it fetches.
+// apt runs apt-get with the supply as its only source, and downloads to dir in the Agent's state directory.
 func (a Agent) apt(dir string, args ...string) (string, error) {
 	if err := os.MkdirAll(filepath.Join(a.file(dir), "partial"), 0o755); err != nil {
 		return "", err
 	}
-	return run("apt-get", slices.Concat(supplyAlone, []string{"-q", "-y", "-o", "Dir::Cache::Archives=" + a.file(dir),
+	return run("apt-get", slices.Concat(supplyOnlyOptions, []string{"-q", "-y", "-o", "Dir::Cache::Archives=" + a.file(dir),
 		"-o", "APT::Install-Recommends=false", "-o", "APT::Keep-Downloaded-Packages=true", "-o", "Dpkg::Use-Pty=false", "-o", "Acquire::Retries=3",
-		"-o", "Dpkg::Options::=" + keepFiles[0], "-o", "Dpkg::Options::=" + keepFiles[1]}, args)...)
+		"-o", "Dpkg::Options::=" + keepConffiles[0], "-o", "Dpkg::Options::=" + keepConffiles[1]}, args)...)
 }
 
-// installing is the arguments of apt-get that bring packages to their versions.
-func installing(to Versions, more ...string) []string {
+// installArgs returns the apt-get arguments that install the given package versions.
+func installArgs(to Versions, more ...string) []string {
 	args := append(more, "--allow-downgrades", "--no-remove", "--only-upgrade", "install", "--")
 	for _, name := range slices.Sorted(maps.Keys(to)) {
 		args = append(args, name+"="+to[name])
@@ -80,9 +82,9 @@ func installing(to Versions, more ...string) []string {
 	return args
 }
 
-// installed are those of the packages that are.
-func installed(names ...string) Versions {
-	out, _ := run("dpkg-query", append([]string{"-W", "-f=${db:Status-Status} ${Package} ${Version}\n", "--"}, names...)...) // it fails for one that is not
+// installedVersions returns the versions of those named packages that are installed.
+func installedVersions(names ...string) Versions {
+	out, _ := run("dpkg-query", append([]string{"-W", "-f=${db:Status-Status} ${Package} ${Version}\n", "--"}, names...)...) // fails if any package is not installed
 	have := Versions{}
 	for line := range strings.Lines(out) {
 		if f := strings.Fields(line); len(f) == 3 && f[0] != "not-installed" && f[0] != "config-files" {
@@ -92,15 +94,15 @@ func installed(names ...string) Versions {
 	return have
 }
 
-var simulated = regexp.MustCompile(`(?m)^Inst (\S+) (?:\[(\S+)\] )?\((\S+) `)
+var simulatedInstall = regexp.MustCompile(`(?m)^Inst (\S+) (?:\[(\S+)\] )?\((\S+) `)
 
-// simulate tells which packages that are installed apt would change, and which others it would add.
+// simulate does a dry run of apt-get, and returns the packages that it would change or newly install.
 func (a Agent) simulate(args ...string) (*change, error) {
 	out, err := a.apt("new", append([]string{"--simulate"}, args...)...)
 	c := &change{To: Versions{}, Before: Versions{}}
-	for _, m := range simulated.FindAllStringSubmatch(out, -1) {
+	for _, m := range simulatedInstall.FindAllStringSubmatch(out, -1) {
 		if m[2] == "" {
-			c.OneWay = append(c.OneWay, m[1]) // a new kernel is booted, whatever becomes of the package that brought it
+			c.OneWay = append(c.OneWay, m[1]) // not undone: a new kernel still boots after its metapackage is rolled back
 		} else {
 			c.Before[m[1]], c.To[m[1]] = m[2], m[3]
 		}
@@ -108,23 +110,24 @@ func (a Agent) simulate(args ...string) (*change, error) {
 	return c, err
 }
 
-// ofTheSystem tells a package from Tripod's own and from applications, whose versions an operator chooses.
-func ofTheSystem(name string) bool {
+// isSystemPackage reports whether a package is neither Tripod's nor an application. The operator chooses the versions
+// of those.
+func isSystemPackage(name string) bool {
 	_, err := os.Stat("/usr/share/tripod/applications/" + name)
 	return err != nil && !slices.Contains(Own, name)
 }
 
-// prepare finds what an Order changes, and fetches the packages for that and for the way back.
+// prepare computes the changes of a Task, and downloads the new packages and the installed versions for rollback.
 func (a Agent) prepare(o Order) (*change, error) {
 	if out, _ := run("dpkg", "--audit"); strings.Contains(out, "The following packages") && !strings.Contains(out, "locked the database") {
-		return nil, fmt.Errorf("dpkg has not finished something earlier: run `dpkg --configure -a` there\n%s", tail(out, 5))
+		return nil, fmt.Errorf("an earlier dpkg run was interrupted: run `dpkg --configure -a` on that host\n%s", tail(out, 5))
 	}
-	// One peer that answers is enough, so what is missing is found by what follows.
+	// The update tolerates unreachable peers, because one is enough. The next steps detect missing packages.
 	if _, err := a.apt("new", "update"); err != nil {
 		return nil, err
 	}
 	want := Versions{}
-	for name, version := range installed(slices.Collect(maps.Keys(o.Packages))...) {
+	for name, version := range installedVersions(slices.Collect(maps.Keys(o.Packages))...) {
 		if to, ok := o.Packages[name]; ok && to != version {
 			want[name] = to
 		}
@@ -134,23 +137,23 @@ func (a Agent) prepare(o Order) (*change, error) {
 		if err != nil {
 			return nil, err
 		}
-		maps.DeleteFunc(newer.To, func(name, _ string) bool { return !ofTheSystem(name) })
+		maps.DeleteFunc(newer.To, func(name, _ string) bool { return !isSystemPackage(name) })
 		maps.Copy(want, newer.To)
 	}
 	if len(want) == 0 {
 		return &change{}, nil
 	}
-	c, err := a.simulate(installing(want)...)
+	c, err := a.simulate(installArgs(want)...)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := a.apt("new", installing(c.To, "--download-only")...); err != nil {
+	if _, err := a.apt("new", installArgs(c.To, "--download-only")...); err != nil {
 		return nil, err
 	}
-	return c, errors.Join(a.wayBack(c), a.room(), a.flush())
+	return c, errors.Join(a.downloadRollback(c), a.checkDiskSpace(), a.flush())
 }
 
-// flush has what was fetched outlast a power cut.
+// flush syncs the downloaded packages to disk, so that they survive a power failure.
 func (a Agent) flush() error {
 	dir, err := os.Open(a.Dir())
 	if err != nil {
@@ -160,18 +163,18 @@ func (a Agent) flush() error {
 	return unix.Syncfs(int(dir.Fd()))
 }
 
-// wayBack fetches the packages as they are now.
-func (a Agent) wayBack(c *change) error {
+// downloadRollback downloads the installed versions of the packages that c changes.
+func (a Agent) downloadRollback(c *change) error {
 	if err := os.RemoveAll(a.file("old")); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Before)) {
-		_, err := a.apt("old", installing(Versions{name: c.Before[name]}, "--download-only", "--reinstall")...)
+		_, err := a.apt("old", installArgs(Versions{name: c.Before[name]}, "--download-only", "--reinstall")...)
 		if files, _ := filepath.Glob(filepath.Join(a.file("old"), strings.Split(name, ":")[0]+"_*.deb")); len(files) > 0 {
 			continue
 		}
 		if slices.Contains(Own, name) {
-			return errors.Join(fmt.Errorf("there would be no way back to %s %s: `controld supply add` the bundle that it came with", name, c.Before[name]), err)
+			return errors.Join(fmt.Errorf("a rollback to %s %s would be impossible: add the bundle with that version using `controld supply add`", name, c.Before[name]), err)
 		}
 		c.OneWay = append(c.OneWay, name)
 		delete(c.Before, name)
@@ -179,13 +182,13 @@ func (a Agent) wayBack(c *change) error {
 	return nil
 }
 
-// room sees to it that the packages can be unpacked beside the old ones.
-func (a Agent) room() error {
+// checkDiskSpace checks that /usr has space to unpack the new packages next to the old ones.
+func (a Agent) checkDiskSpace() error {
 	need := int64(64 << 20)
 	files, _ := filepath.Glob(filepath.Join(a.file("new"), "*.deb"))
 	for _, f := range files {
 		if fi, err := os.Stat(f); err == nil {
-			need += 5 * fi.Size() // programs compress to a fourth
+			need += 5 * fi.Size() // binaries compress to about a quarter of their size
 		}
 	}
 	var st unix.Statfs_t
@@ -193,28 +196,29 @@ func (a Agent) room() error {
 		return err
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < need {
-		return fmt.Errorf("/usr has %d MiB free, and unpacking may take %d: make room there", free>>20, need>>20)
+		return fmt.Errorf("/usr has %d MiB free, and unpacking may need %d MiB: free some space there", free>>20, need>>20)
 	}
 	return nil
 }
 
-// forward installs what prepare has fetched. again: dpkg may have been cut off at it.
-func (a Agent) forward(c *change, again bool) error {
+// installDownloaded installs the packages that prepare downloaded. resumed means that an earlier dpkg run may have been
+// interrupted.
+func (a Agent) installDownloaded(c *change, resumed bool) error {
 	var more []string
-	if again {
-		_, _ = run("dpkg", append(keepFiles, "--configure", "-a")...) // what is half unpacked fails here, and is installed anew
+	if resumed {
+		_, _ = run("dpkg", append(keepConffiles, "--configure", "-a")...) // half-unpacked packages fail here and are reinstalled below
 		more = []string{"--reinstall", "--fix-broken"}
 	}
-	_, err := a.apt("new", installing(c.To, more...)...)
+	_, err := a.apt("new", installArgs(c.To, more...)...)
 	return err
 }
 
-// backward needs no peer: there may be none but the one that does not start.
-func (a Agent) backward() error {
+// rollBack reinstalls the previous packages from local files, because the only peer may be the one that fails to start.
+func (a Agent) rollBack() error {
 	files, _ := filepath.Glob(filepath.Join(a.file("old"), "*.deb"))
 	if len(files) == 0 {
 		return errors.New("the supply has none of the earlier versions")
 	}
-	_, err := run("dpkg", slices.Concat(keepFiles, []string{"--install"}, files)...)
+	_, err := run("dpkg", slices.Concat(keepConffiles, []string{"--install"}, files)...)
 	return err
 }

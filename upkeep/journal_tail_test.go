@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheReasonOfAnEndIsToldWheneverTheJournalIsRead(t *testing.T) {
+func TestJournalTail_CrashLoop(t *testing.T) {
 	const start = `Starting noded.service - Tripod node...
 ` + "level=INFO msg=one\nlevel=INFO msg=two\nlevel=INFO msg=three\nlevel=INFO msg=four\nlevel=INFO msg=five\nlevel=INFO msg=six\n"
 	const end = `noded.service: Main process exited, code=exited, status=2/INVALIDARGUMENT
@@ -25,16 +25,16 @@ Stopped noded.service - Tripod node.
 		run := start + reason + "\n" + more + end
 		for read := range strings.Count(run, "\n") + 1 {
 			journal := run + strings.Join(strings.SplitAfter(run, "\n")[:read], "")
-			if got := lastWords(journal, "noded.service", true); !strings.Contains(got, reason) || !strings.Contains(got, "status=2") {
-				t.Fatalf("%d lines into the next run, %q is told as\n%s", read, reason, got)
+			if got := journalTail(journal, "noded.service", true); !strings.Contains(got, reason) || !strings.Contains(got, "status=2") {
+				t.Fatalf("%d lines into the next run: want %q and the exit status, got\n%s", read, reason, got)
 			}
 		}
 	}
 }
 
-func TestOfADaemonThatRunsTheNewestLinesAreTold(t *testing.T) {
+func TestJournalTail_RunningDaemon(t *testing.T) {
 	journal := "noded: a fault of last week\nnoded.service: Scheduled restart job, restart counter is at 1.\nlevel=WARN msg=\"containerd does not answer\"\n"
-	if got := lastWords(journal, "noded.service", false); !strings.HasSuffix(got, `containerd does not answer"`) {
+	if got := journalTail(journal, "noded.service", false); !strings.HasSuffix(got, `containerd does not answer"`) {
 		t.Error(got)
 	}
 }

@@ -12,15 +12,17 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// Place is where a daemon and its Agent meet.
+// Place locates the files through which a daemon and its Agent communicate.
 type Place struct {
 	Daemon string // controld or noded
-	Root   string // of the file system; "" but in tests
+	Root   string // file system root; empty except in tests
 }
 
-func (p Place) wishFile() string { return filepath.Join(p.Root, "/run", p.Daemon, "upkeep.json") }
+func (p Place) desiredStateFile() string {
+	return filepath.Join(p.Root, "/run", p.Daemon, "upkeep.json")
+}
 
-// Dir is the Agent's own.
+// Dir returns the Agent's state directory.
 func (p Place) Dir() string { return filepath.Join(p.Root, "/var/lib/tripod-upkeep", p.Daemon) }
 
 func (p Place) file(name string) string { return filepath.Join(p.Dir(), name) }
@@ -41,67 +43,69 @@ func writeJSON(path string, v any, mode os.FileMode) error {
 	return atomicfile.Write(path, bytes.NewReader(b), mode)
 }
 
-// Courier is a daemon's side.
+// TaskRelay runs inside a daemon. It passes the DesiredState from the cluster to the Agent, and the Agent's Report
+// back.
 type Courier struct {
 	Place
-	// Next returns the Wish when its Tag is not this one.
+	// Next long-polls for a DesiredState whose Tag differs from after.
 	Next func(ctx context.Context, after string) (Wish, error)
-	// Tell takes a Report to the cluster.
+	// Tell sends a Report to the cluster.
 	Tell func(context.Context, Report) error
 	Log  *slog.Logger
 }
 
-// Run carries wishes and reports until ctx ends. Where nothing is ordered it waits for Next alone.
+// Run relays desired states and reports until ctx is cancelled. It polls the report file only while a task is pending
+// or shortly after a change.
 func (c Courier) Run(ctx context.Context) {
-	wishes := make(chan Wish)
-	go c.hear(ctx, wishes)
-	var wish Wish
-	var told []byte
-	var again <-chan time.Time
+	updates := make(chan Wish)
+	go c.watchDesiredState(ctx, updates)
+	var desired Wish
+	var reported []byte
+	var poll <-chan time.Time
 	var written time.Time
 	for delivered := true; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case wish = <-wishes:
+		case desired = <-updates:
 			delivered = false
-		case <-again:
+		case <-poll:
 		}
 		var err error
 		if !delivered {
-			err, written = writeJSON(c.wishFile(), wish, 0o600), time.Now()
+			err, written = writeJSON(c.desiredStateFile(), desired, 0o600), time.Now()
 			delivered = err == nil
 		}
 		var r Report
-		if b, _ := os.ReadFile(c.file("report.json")); json.Unmarshal(b, &r) == nil && !bytes.Equal(b, told) && err == nil {
+		if b, _ := os.ReadFile(c.file("report.json")); json.Unmarshal(b, &r) == nil && !bytes.Equal(b, reported) && err == nil {
 			if err = c.Tell(ctx, r); err == nil {
-				told = b
+				reported = b
 			}
 		}
-		switch again = nil; {
+		switch poll = nil; {
 		case err != nil:
 			if ctx.Err() == nil && time.Since(written) > time.Minute {
-				c.Log.Warn("the upkeep of this host's packages is held up, and tried again", "err", err)
+				c.Log.Warn("cannot sync the package upgrade state; retrying", "err", err)
 			}
-			again = time.After(2 * time.Second)
-		case wish.Order != nil && wish.Order.ID != r.Order, time.Since(written) < time.Minute:
-			again = time.After(250 * time.Millisecond)
+			poll = time.After(2 * time.Second)
+		case desired.Order != nil && desired.Order.ID != r.Order, time.Since(written) < time.Minute:
+			poll = time.After(250 * time.Millisecond)
 		}
 	}
 }
 
-func (c Courier) hear(ctx context.Context, wishes chan<- Wish) {
+func (c Courier) watchDesiredState(ctx context.Context, updates chan<- Wish) {
 	for tag, pause := "", time.Second; ctx.Err() == nil; {
 		w, err := c.Next(ctx, tag)
-		if err != nil { // no peer, or one of the first release: others tell of that
-			c.Log.Debug("the cluster's wish for this host's packages is not known", "err", err)
+		if err != nil { // no peer is reachable, or it runs the first release; other components report that
+			c.Log.Debug("cannot get this host's desired package state", "err", err)
 			sleep(ctx, pause)
 			pause = min(2*pause, 30*time.Second)
 			continue
 		}
 		if pause = time.Second; w.Tag != tag {
 			select {
-			case wishes <- w:
+			case updates <- w:
 				tag = w.Tag
 			case <-ctx.Done():
 			}
