@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
-const two = "# a comment\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: grün}\n---\n\n--- \n{apiVersion: v1, kind: List, items: [{apiVersion: v1, kind: Secret, metadata: {name: b}}]}\n"
+const twoObjects = "# a comment\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: grün}\n---\n\n--- \n{apiVersion: v1, kind: List, items: [{apiVersion: v1, kind: Secret, metadata: {name: b}}]}\n"
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -21,41 +21,41 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestFilesAsEditorsSaveThem(t *testing.T) {
-	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(two)
+func TestParse_EncodingsAndLineEndings(t *testing.T) {
+	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(twoObjects)
 	must(t, err)
-	for _, text := range []string{two, "\ufeff" + two, strings.ReplaceAll(two, "\n", "\r\n"), wide, strings.TrimSpace(two)} {
+	for _, text := range []string{twoObjects, "\ufeff" + twoObjects, strings.ReplaceAll(twoObjects, "\n", "\r\n"), wide, strings.TrimSpace(twoObjects)} {
 		all, err := Parse([]byte(text))
 		if err != nil || len(all) != 2 || all[0].Object["data"].(map[string]any)["k"] != "grün" || all[1].GetName() != "b" {
-			t.Errorf("%q: %v, %v", text, all, err)
+			t.Errorf("%q: got %v, %v, want objects a and b", text, all, err)
 		}
 	}
-	for _, text := range []string{"text", "[1]", "kind: Pod", "a: b: c", strings.Repeat("apiVersion: v1\nkind: Secret\nmetadata: {name: a}\n", 2), two + "---\n{apiVersion: v1, kind: Pod}"} {
+	for _, text := range []string{"text", "[1]", "kind: Pod", "a: b: c", strings.Repeat("apiVersion: v1\nkind: Secret\nmetadata: {name: a}\n", 2), twoObjects + "---\n{apiVersion: v1, kind: Pod}"} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), "document ") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("%q: got %v, want an error that names the document", text, err)
 		}
 	}
 }
 
-func TestTheLastChangeCountsAndTheLastPeerEndsIt(t *testing.T) {
+func TestManifestWatcher_SeveralPeers(t *testing.T) {
 	api, peers := fake.NewClientset().CoreV1(), map[string]string{"1": "one", "2": "two", "3": "three"}
-	teller := func(id string) *Teller {
+	newWatcher := func(id string) *Teller {
 		return &Teller{Dir: t.TempDir(), ID: id, API: api, Peers: func() map[string]string { return peers }, Log: slog.New(slog.DiscardHandler)}
 	}
-	a, b, c := teller("1"), teller("2"), teller("3")
-	save := func(on *Teller, text string) {
+	a, b, c := newWatcher("1"), newWatcher("2"), newWatcher("3")
+	save := func(watcher *Teller, text string) {
 		t.Helper()
-		if file := filepath.Join(on.Dir, "Shop.YAML"); text == "-" {
+		if file := filepath.Join(watcher.Dir, "Shop.YAML"); text == "-" {
 			must(t, os.Remove(file))
 		} else {
 			must(t, os.WriteFile(file, []byte(text), 0o600))
 		}
-		must(t, on.Tell(t.Context(), ""))
+		must(t, watcher.Tell(t.Context(), ""))
 	}
-	want := func(why, word string) {
+	want := func(step, wantText string) {
 		t.Helper()
-		for _, on := range []*Teller{a, b, c} {
-			must(t, on.Tell(t.Context(), ""))
+		for _, watcher := range []*Teller{a, b, c} {
+			must(t, watcher.Tell(t.Context(), ""))
 		}
 		all, err := List(t.Context(), api)
 		must(t, err)
@@ -63,18 +63,18 @@ func TestTheLastChangeCountsAndTheLastPeerEndsIt(t *testing.T) {
 		if r := all["shop"]; r != nil {
 			text, err = r.Manifests()
 		}
-		if must(t, err); !strings.Contains(string(text), word) || word == "" && len(text) > 0 {
-			t.Fatalf("%s it is %q", why, text)
+		if must(t, err); !strings.Contains(string(text), wantText) || wantText == "" && len(text) > 0 {
+			t.Fatalf("%s: got manifests %q, want %q", step, text, wantText)
 		}
 	}
-	save(a, two)
+	save(a, twoObjects)
 	want("on one peer of three", "grün")
-	save(b, strings.Replace(two, "grün", "blue", 1))
+	save(b, strings.Replace(twoObjects, "grün", "blue", 1))
 	want("changed on another", "blue")
-	for _, mistake := range []string{"", "# nothing\n", two + "---\n{"} {
+	for _, mistake := range []string{"", "# nothing\n", twoObjects + "---\n{"} {
 		save(a, mistake)
 		if want("with a mistake", "blue"); a.Broken()["shop"] == "" {
-			t.Errorf("%q is not told of", mistake)
+			t.Errorf("%q: got no error, want the application reported as broken", mistake)
 		}
 	}
 	save(a, "-")
@@ -85,7 +85,7 @@ func TestTheLastChangeCountsAndTheLastPeerEndsIt(t *testing.T) {
 	}
 	must(t, os.Mkdir(b.Dir, 0o700))
 	want("when that peer is restored on a bare host", "blue")
-	save(b, two)
+	save(b, twoObjects)
 	delete(peers, "2")
 	b = c
 	want("when that peer is lost", "grün")

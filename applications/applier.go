@@ -48,7 +48,8 @@ func (a Applier) Run(ctx context.Context) {
 	}
 }
 
-// controller is the memory of one Run. Losing it costs time only: what must last is in the records.
+// controller holds the in-memory state of one Run. Losing it only costs time, because all durable state is in the
+// records.
 type controller struct {
 	Applier
 	attempts map[string]*attempt
@@ -72,7 +73,7 @@ type attempt struct {
 	waitingSince time.Time
 }
 
-// waited returns for how long reason has been the reason to wait.
+// waited returns how long the attempt has been waiting for this reason.
 func (a *attempt) waited(reason string) time.Duration {
 	if a.waitingFor != reason {
 		a.waitingFor, a.waitingSince = reason, time.Now()
@@ -125,14 +126,14 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 		return err
 	}
 	objects.claims = c.claims(objects, records)
-	for _, r := range append(changes, removals...) { // A renamed application takes over before its old name goes.
+	for _, r := range append(changes, removals...) { // A renamed application adopts its objects before the old name is removed.
 		a := c.attempts[r.Name]
 		result := c.parsed[r.Name].err
 		if result == nil {
 			run := reconciler{objectClient: objects, record: r, content: c.parsed[r.Name].content, attempt: a, records: records, parsed: c.parsed}
 			result = run.reconcile(ctx)
 		}
-		if ctx.Err() != nil { // The end of this leader's term is no problem of the application.
+		if ctx.Err() != nil { // Losing leadership is not a failure of the application.
 			return ctx.Err()
 		}
 		c.report(r, a, result)

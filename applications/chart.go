@@ -164,7 +164,7 @@ func readContent(compressed []byte) (content, error) {
 	if len(compressed) == 0 {
 		return content{chart: &Chart{}}, nil
 	}
-	text, err := decompress(compressed, 4*largest)
+	text, err := decompress(compressed, 4*maxManifestSize)
 	if err != nil {
 		return content{}, err
 	}

@@ -36,7 +36,7 @@ import (
 type testCluster struct {
 	*testing.T
 	kube    *fake.Clientset
-	teller  *Teller
+	watcher *Teller
 	peers   map[string]string
 	changed chan struct{}
 	stop    func() // ends the leader's term
@@ -60,7 +60,7 @@ func inCluster(t *testing.T, test func(c *testCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &testCluster{T: t, kube: fake.NewSimpleClientset(), peers: map[string]string{"1": "one"}, changed: make(chan struct{}, 1), objects: map[string]*unstructured.Unstructured{}}
-		c.teller = c.newTeller("1", t.TempDir())
+		c.watcher = c.newWatcher("1", t.TempDir())
 		lists := map[string]*metav1.APIResourceList{}
 		for resource, kind := range testKinds {
 			gv := kind.GroupVersion().String()
@@ -77,7 +77,7 @@ func inCluster(t *testing.T, test func(c *testCluster)) {
 	})
 }
 
-func (c *testCluster) newTeller(id, dir string) *Teller {
+func (c *testCluster) newWatcher(id, dir string) *Teller {
 	return &Teller{Dir: dir, ID: id, API: c.kube.CoreV1(), Peers: func() map[string]string { return c.peers }, Log: slog.New(slog.DiscardHandler)}
 }
 
@@ -126,7 +126,7 @@ func (c *testCluster) pass(d time.Duration) {
 
 func (c *testCluster) settle() { c.pass(40 * time.Second) }
 
-func (c *testCluster) path(name string) string { return filepath.Join(c.teller.Dir, name) }
+func (c *testCluster) path(name string) string { return filepath.Join(c.watcher.Dir, name) }
 
 // write saves a file with a modification time that no other has.
 func (c *testCluster) write(name string, documents ...string) {
@@ -138,7 +138,7 @@ func (c *testCluster) write(name string, documents ...string) {
 
 func (c *testCluster) sync() {
 	c.Helper()
-	must(c.T, c.teller.Tell(c.Context(), ""))
+	must(c.T, c.watcher.Tell(c.Context(), ""))
 	c.settle()
 }
 
@@ -157,7 +157,7 @@ func (c *testCluster) uninstall(name string) {
 // status returns a zero Status for an application that the cluster does not have.
 func (c *testCluster) status(name string) Status {
 	c.Helper()
-	all, err := c.teller.Status(c.Context())
+	all, err := c.watcher.Status(c.Context())
 	must(c.T, err)
 	if i := slices.IndexFunc(all, func(s Status) bool { return s.Name == name }); i >= 0 {
 		return all[i]

@@ -19,35 +19,37 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// entry is an application in a directory.
+// entry is one application in the applications directory: a file or a subdirectory.
 type entry struct {
 	files []string
 	dirs  []string
 	// modified is the latest modification time of the files, in nanoseconds since 1970.
 	modified int64
-	// stamp is of their names, sizes and times, so that a file which is touched or installed again is applied again.
+	// stamp is a hash of the files' names, sizes and modification times, so a touched or reinstalled file is applied
+	// again.
 	stamp string
-	// rights are modes and owners: who mends these is to be heard too.
-	rights string
-	err    error
+	// permissions lists the files' modes and owners, so that fixing them triggers a new sync.
+	permissions string
+	err         error
 }
 
 func isManifest(name string) bool {
 	return slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name)))
 }
 
-// ValidName refuses a name that no application can have.
+// ValidName returns an error if name is not a valid application name.
 func ValidName(name string) error {
 	if len(validation.IsDNS1123Subdomain(secretPrefix+name)) > 0 {
-		return fmt.Errorf("%q is no name of an application, which has small letters, digits, dots and hyphens", name)
+		return fmt.Errorf("%q is not a valid application name: use lowercase letters, digits, dots and hyphens", name)
 	}
 	return nil
 }
 
-var leftOver = regexp.MustCompile(`(~|\.(bak|old|orig|dpkg-\w+))$`)
+var backupSuffix = regexp.MustCompile(`(~|\.(bak|old|orig|dpkg-\w+))$`)
 
-// look finds the applications of a directory without reading them. What editors and dpkg leave beside a file is none.
-func look(dir string) (map[string]entry, error) {
+// scanDirectory lists the applications in dir without reading their files. It ignores the backup files of editors and
+// dpkg.
+func scanDirectory(dir string) (map[string]entry, error) {
 	names, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
@@ -57,7 +59,7 @@ func look(dir string) (map[string]entry, error) {
 		path, name := filepath.Join(dir, n.Name()), strings.ToLower(n.Name())
 		fi, err := os.Stat(path)
 		switch isDir := err == nil && fi.IsDir(); {
-		case strings.HasPrefix(name, ".") || name == "lost+found" || leftOver.MatchString(name) || !isDir && !isManifest(name) && err == nil:
+		case strings.HasPrefix(name, ".") || name == "lost+found" || backupSuffix.MatchString(name) || !isDir && !isManifest(name) && err == nil:
 			continue
 		case isManifest(name) && !isDir:
 			name = strings.TrimSuffix(name, filepath.Ext(name))
@@ -75,12 +77,12 @@ func (e *entry) add(path string, depth int) error {
 	case err != nil:
 		return err
 	case depth == 0:
-		return fmt.Errorf("%s lies too deep", path)
+		return fmt.Errorf("%s is nested too deeply", path)
 	case fi.Mode().IsRegular() && isManifest(path):
 		e.files = append(e.files, path)
 		e.modified = max(e.modified, fi.ModTime().UnixNano())
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
-			e.rights += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
+			e.permissions += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
 		}
 		e.stamp = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.stamp, path, fi.Size(), " ", fi.ModTime().UnixNano())))
 	case fi.IsDir():
@@ -115,7 +117,7 @@ func explainPermission(err error) error {
 	return err
 }
 
-// read is the entry's objects, compressed.
+// read parses the entry's files and returns their objects as compressed YAML.
 func (e entry) read() ([]byte, error) {
 	var all []*unstructured.Unstructured
 	size, version := int64(0), ""
@@ -123,16 +125,16 @@ func (e entry) read() ([]byte, error) {
 		if fi, err := os.Stat(name); err == nil {
 			size += fi.Size()
 		}
-		if size > largest {
-			return nil, fmt.Errorf("it has more than %d MiB", largest>>20)
+		if size > maxManifestSize {
+			return nil, fmt.Errorf("the manifests are larger than %d MiB", maxManifestSize>>20)
 		}
 		text, err := os.ReadFile(name)
 		if err != nil {
 			return nil, explainPermission(err)
 		}
 		objects, err := Parse(text)
-		if err == nil && len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))) == 0 { // as a full disk or a power cut leaves one
-			err = errors.New("it is empty: remove it to prune what it had")
+		if err == nil && len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))) == 0 { // a full disk or a power failure can leave an empty file
+			err = errors.New("the file is empty: remove it to prune its objects")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
@@ -140,7 +142,7 @@ func (e entry) read() ([]byte, error) {
 		all, version = append(all, objects...), cmp.Or(version, VersionOf(text))
 	}
 	if len(all) == 0 {
-		return nil, errors.New("it has no object: remove it to prune what it had")
+		return nil, errors.New("the application has no objects: remove it to prune its previous objects")
 	}
 	if _, err := chartOf(all); err != nil {
 		return nil, err
@@ -156,7 +158,7 @@ func (e entry) read() ([]byte, error) {
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += fmt.Sprint(name, entries[name].stamp, entries[name].rights, entries[name].err)
+		state += fmt.Sprint(name, entries[name].stamp, entries[name].permissions, entries[name].err)
 	}
 	return state
 }

@@ -65,7 +65,7 @@ func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
 			}
 			return nil
 		})
-		if c.teller.Tell(c.Context(), "") == nil {
+		if c.watcher.Tell(c.Context(), "") == nil {
 			c.Error("got no error, want the failed write")
 		}
 		c.lead()
@@ -91,20 +91,20 @@ func TestDirectory_BlankFileInSubdirectoryPrunesNothing(t *testing.T) {
 func TestDirectory_MissingIsReported(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
-		must(c.T, os.RemoveAll(c.teller.Dir))
-		if c.teller.Tell(c.Context(), "") == nil {
+		must(c.T, os.RemoveAll(c.watcher.Dir))
+		if c.watcher.Tell(c.Context(), "") == nil {
 			c.Error("got no error for a missing directory")
 		}
-		c.wantState(c.teller.Dir, Broken, "no such file")
+		c.wantState(c.watcher.Dir, Broken, "no such file")
 	})
 }
 
 func TestDirectory_UnmountedTwice(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
-		mounted, mountPoint := c.teller.Dir, c.TempDir()
+		mounted, mountPoint := c.watcher.Dir, c.TempDir()
 		for _, dir := range []string{mountPoint, mounted, mountPoint} {
-			c.teller = c.newTeller("1", dir)
+			c.watcher = c.newWatcher("1", dir)
 			c.sync()
 		}
 		c.wantHistory("+ConfigMap/a")
@@ -117,7 +117,7 @@ func TestDirectory_StalledWriterPrunesNothing(t *testing.T) {
 		c.write("shop.yaml", configMap("a", ""), configMap("b", ""), configMap("c", ""))
 		ctx, cancel := context.WithCancel(c.Context())
 		defer cancel()
-		go c.teller.Run(ctx)
+		go c.watcher.Run(ctx)
 		c.settle()
 		c.takeHistory()
 		f, err := os.Create(c.path("shop.yaml"))
@@ -166,7 +166,7 @@ func TestDirectory_RestoreBringsBackRemovedApplication(t *testing.T) {
 		c.takeHistory()
 		c.sync()
 		c.wantHistory("")
-		must(c.T, c.teller.Tell(c.Context(), "shop"))
+		must(c.T, c.watcher.Tell(c.Context(), "shop"))
 		c.settle()
 		c.wantHistory("-ConfigMap/a")
 	})
@@ -177,18 +177,18 @@ func TestDirectory_OldFileDoesNotRollBack(t *testing.T) {
 		t.Run(cause, func(t *testing.T) {
 			inCluster(t, func(c *testCluster) {
 				c.peers["2"] = "two"
-				restore, old, current := c.snapshot(), c.teller, c.newTeller("2", c.TempDir())
+				restore, old, current := c.snapshot(), c.watcher, c.newWatcher("2", c.TempDir())
 				c.install("shop.yaml", configMap("a", "v: '1'"))
-				c.teller = current
+				c.watcher = current
 				c.install("shop.yaml", configMap("a", "v: '2'"), configMap("b", ""))
 				if cause == "restore" {
 					restore()
 					c.sync()
 				} else {
 					c.peers = map[string]string{"2": "two", "3": "one"}
-					old = c.newTeller("3", old.Dir)
+					old = c.newWatcher("3", old.Dir)
 				}
-				c.teller = old
+				c.watcher = old
 				c.sync()
 				c.wantField("ConfigMap/a", "data.v", "2")
 				c.wantHistory("+ConfigMap/a +ConfigMap/b")
@@ -214,7 +214,7 @@ func TestDirectory_FilePutBackAfterFailedChange(t *testing.T) {
 func TestDirectory_MissingManifestsAreReportedBeforeSharedObjects(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
-		c.teller = c.newTeller("1", c.TempDir())
+		c.watcher = c.newWatcher("1", c.TempDir())
 		c.install("store.yaml", configMap("a", ""))
 		c.wantState("shop", Applied, "no peer has its manifests")
 		c.wantState("store", Applied, "is in each of shop, store")
@@ -225,7 +225,7 @@ func TestDirectory_AppliedFileBecomesUnreadable(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		must(c.T, os.Chmod(c.path("shop.yaml"), 0))
-		must(c.T, withoutPermissionOverride(func() error { return c.teller.Tell(c.Context(), "") }))
+		must(c.T, withoutPermissionOverride(func() error { return c.watcher.Tell(c.Context(), "") }))
 		c.wantState("shop", Broken, "let the user controld read it")
 		must(c.T, os.Chmod(c.path("shop.yaml"), 0o600))
 		c.sync()

@@ -1,10 +1,10 @@
-// Package applications makes a cluster run the manifests in a directory on its peers. Each file or subdirectory there is
-// one application. Its objects are applied, and are pruned when they leave it.
+// Package applications is a manifest applier with pruning. Each file or subdirectory in a peer's applications directory
+// is one application. Its objects are applied to the cluster, and pruned when they are removed from the manifests.
 //
-// The peers' directories may differ. On each peer a Teller writes the changes in its own directory to the application's
-// record, which is a Secret in kube-system because manifests may contain Secrets. On the leader the Applier carries out
-// the records. So the last change on any peer counts, an application ends when the last peer that has it removes it, and
-// a peer that is lost, or new and empty, ends none.
+// The peers' directories may differ. On each peer a ManifestWatcher writes local changes to the application's record,
+// which is a Secret in kube-system because manifests may contain Secrets. On the leader the Applier reconciles the
+// records. The last change on any peer wins, and an application is deleted when the last peer that has it removes it.
+// Losing a peer, or adding one with an empty directory, deletes nothing.
 //
 // The Applier treats each change as an operation in Helm's sense: an installation, an upgrade, a rollback or a deletion.
 // It stores its progress in the record, so a new leader continues where the last one stopped. Plain manifests are

@@ -174,7 +174,7 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 			c.stop()
 			c.writeChart("shop.yaml", "1", Chart{Objects: []ChartObject{ordinary("", configMap("main", "")), hookOf(configMap("rbac", ""), "pre-install", 0, hookSucceeded),
 				hookOf(job("a"), "pre-install", 1, hookSucceeded), hookOf(job("b"), "post-install", 0, hookSucceeded)}})
-			must(c.T, c.teller.Tell(c.Context(), ""))
+			must(c.T, c.watcher.Tell(c.Context(), ""))
 			writes := 0
 			c.setIntercept(func(string) error {
 				if writes++; writes >= cut {
@@ -234,10 +234,10 @@ func TestHooks_FailedPreDeleteKeepsApplication(t *testing.T) {
 
 		c.uninstall("shop.yaml")
 		c.finish("bye", "Failed")
-		must(c.T, c.teller.Remove(c.Context(), "shop", false))
+		must(c.T, c.watcher.Remove(c.Context(), "shop", false))
 		c.settle()
 		c.wantHistory("-Job/bye +Job/bye -Job/bye +Job/bye")
-		must(c.T, c.teller.Remove(c.Context(), "shop", true))
+		must(c.T, c.watcher.Remove(c.Context(), "shop", true))
 		c.settle()
 		c.wantHistory("-ConfigMap/v1 -ConfigMap/mode")
 		c.wantState("shop", "", "")
@@ -321,12 +321,12 @@ func TestChart_UpgradesPackageOfFormat1(t *testing.T) {
 	})
 }
 
-func TestTeller_InstallLeavesOtherEntriesAlone(t *testing.T) {
+func TestManifestWatcher_InstallLeavesOtherEntriesAlone(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
 		c.install("notes.yaml", configMap("notes", ""))
 		must(c.T, os.Rename(c.path("notes.yaml"), c.path("notes.yaml~"))) // An editor is saving it.
 		c.write("shop.yaml", configMap("shop", ""))
-		must(c.T, c.teller.Install(c.Context(), "shop"))
+		must(c.T, c.watcher.Install(c.Context(), "shop"))
 		c.settle()
 		c.wantHistory("+ConfigMap/notes +ConfigMap/shop")
 	})

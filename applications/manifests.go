@@ -19,7 +19,7 @@ import (
 	sigsyaml "sigs.k8s.io/yaml"
 )
 
-var errNotAnObject = errors.New("it is no object of Kubernetes")
+var errNotAnObject = errors.New("not a Kubernetes object")
 
 // Parse reads YAML documents or a stream of JSON objects, with or without a byte order mark and with any line endings.
 // A List yields its items. Parse reads all of the input or fails, because an object that it missed would be pruned.

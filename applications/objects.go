@@ -33,7 +33,7 @@ func newObjectClient(a Applier) (*objectClient, error) {
 	known := memory.NewMemCacheClient(a.Kube.Discovery())
 	groups, err := restmapper.GetAPIGroupResources(known)
 	if err != nil {
-		return nil, fmt.Errorf("ask the API for its kinds: %w", err)
+		return nil, fmt.Errorf("discover API resources: %w", err)
 	}
 	c := &objectClient{Applier: a, kinds: restmapper.NewDiscoveryRESTMapper(groups)}
 	if _, _, err := known.ServerGroupsAndResources(); err != nil {

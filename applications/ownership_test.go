@@ -134,7 +134,7 @@ func TestApplier_NamespaceTwiceInOneApplication(t *testing.T) {
 func (c *testCluster) installFormat1(name string, documents ...string) {
 	c.Helper()
 	c.write(name+".yaml", documents...)
-	entries, err := look(c.teller.Dir)
+	entries, err := scanDirectory(c.watcher.Dir)
 	must(c.T, errors.Join(err, os.WriteFile(c.path(".told"), nil, 0o600)))
 	text := strings.Join(documents, "\n---\n")
 	objects, err := Parse([]byte(text))

@@ -26,7 +26,7 @@ const (
 	// changes an existing object that lacks the annotation.
 	Annotation = "tripod.dev/application"
 
-	// recordFormat is the format that this release writes. Format 1 has no number in it.
+	// recordFormat is the record format that this release writes. Records in format 1 have no format field.
 	recordFormat = 2
 	// releaseAnnotation holds the releaseState on the record's Secret. A peer that knows only format 1 drops unknown fields
 	// of the record when it writes it, but keeps annotations, so no hook is repeated during a rolling upgrade.
@@ -34,9 +34,9 @@ const (
 
 	secretType   = "tripod.dev/application"
 	secretPrefix = "application-"
-	// largest is what an application's manifests may have; compressed, they must fit a Secret beside the record.
-	largest           = 16 << 20
-	largestCompressed = 800 << 10
+	// maxManifestSize limits an application's manifests. When compressed, they must also fit in the record's Secret.
+	maxManifestSize   = 16 << 20
+	maxCompressedSize = 800 << 10
 )
 
 // Ref names an object.
@@ -53,19 +53,19 @@ func refOf(o *unstructured.Unstructured) Ref {
 
 func (r Ref) String() string { return r.Kind + " " + path.Join(r.Namespace, r.Name) }
 
-// Record is an application as the cluster has it.
+// Record is the stored state of an application, kept in a Secret.
 type Record struct {
 	Name string `json:"name"`
-	// Stamp is of the manifests that are to be; "": it is being removed.
+	// Stamp identifies the desired manifests. It is empty while the application is being removed.
 	Stamp string `json:"stamp"`
-	// Holders are the peers that have told of it, by their IDs, with the Stamp that each told last.
+	// Holders maps the ID of each peer that has the application to the Stamp that the peer last reported.
 	Holders map[string]string `json:"holders"`
 
-	// Applied is the Stamp that the cluster has whole.
+	// Applied is the last Stamp that was applied completely.
 	Applied string `json:"applied,omitempty"`
-	// Objects are all that may be there for it.
+	// Objects lists every object of the application that may exist in the cluster.
 	Objects []Ref `json:"objects,omitempty"`
-	// Problem is why the last try at the present Stamp failed.
+	// Problem is the error of the last attempt to apply the current Stamp.
 	Problem string `json:"problem,omitempty"`
 
 	// Version is the version of the package that the manifests came from. It is empty for files that an operator wrote,
@@ -73,7 +73,7 @@ type Record struct {
 	Version string `json:"version,omitempty"`
 
 	extension
-	uids      map[Ref]types.UID // of the objects as they were applied
+	uids      map[Ref]types.UID // the UIDs that the objects had when they were applied
 	release   releaseState
 	secret    *v1.Secret
 	manifests []byte // compressed; during a removal they are kept for the delete hooks
@@ -110,12 +110,12 @@ func (r *Record) checkFormat() error {
 // applied reports whether the cluster has everything that the record asks for.
 func (r *Record) applied() bool { return r.Stamp != "" && r.Stamp == r.Applied }
 
-// Manifests are its text.
+// Manifests returns the uncompressed manifests, or nil while the application is being removed.
 func (r Record) Manifests() ([]byte, error) {
 	if r.Stamp == "" {
 		return nil, nil
 	}
-	return decompress(r.manifests, 4*largest)
+	return decompress(r.manifests, 4*maxManifestSize)
 }
 
 func decompress(compressed []byte, limit int64) ([]byte, error) {
@@ -131,15 +131,15 @@ func (r *Record) setManifests(compressed []byte) {
 	r.manifests, r.Version = compressed, VersionOf(header)
 }
 
-// Fits says why a cluster would refuse manifests for their size.
+// Fits returns an error if the manifests are too large to be stored in a record.
 func Fits(text []byte) error {
 	_, err := compress(text)
 	return err
 }
 
 func compress(text []byte) ([]byte, error) {
-	if len(text) > largest {
-		return nil, fmt.Errorf("it has more than %d MiB", largest>>20)
+	if len(text) > maxManifestSize {
+		return nil, fmt.Errorf("the manifests are larger than %d MiB", maxManifestSize>>20)
 	}
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
@@ -147,8 +147,8 @@ func compress(text []byte) ([]byte, error) {
 	if err := errors.Join(err, z.Close()); err != nil {
 		return nil, err
 	}
-	if b.Len() > largestCompressed {
-		return nil, fmt.Errorf("compressed it has %d KiB, and may have %d: divide it", b.Len()>>10, largestCompressed>>10)
+	if b.Len() > maxCompressedSize {
+		return nil, fmt.Errorf("the compressed manifests are %d KiB, and the limit is %d KiB: split the application", b.Len()>>10, maxCompressedSize>>10)
 	}
 	return b.Bytes(), nil
 }
@@ -170,7 +170,7 @@ func List(ctx context.Context, from corev1.SecretsGetter) (map[string]*Record, e
 	return all, nil
 }
 
-// decodeRecord returns nil for a Secret that is no record, such as a copy of one under another name.
+// decodeRecord returns nil for a Secret that is not a record, such as a copy of one under another name.
 func decodeRecord(s *v1.Secret) *Record {
 	r := &Record{secret: s, uids: map[Ref]types.UID{}}
 	name, isRecord := strings.CutPrefix(s.Name, secretPrefix)

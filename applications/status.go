@@ -79,7 +79,7 @@ func (t *Teller) Status(ctx context.Context) ([]Status, error) {
 		}
 		s.Problem = cmp.Or(s.Problem, deferred[name])
 		if s.Problem == "" && r.Stamp != "" && len(s.Peers) == 0 {
-			s.Problem = fmt.Sprintf("it keeps running, but no peer has its manifests: install it again, or end it with `controld applications remove %s`", name)
+			s.Problem = fmt.Sprintf("it keeps running, but no peer has its manifests: install it again, or delete it with `controld applications remove %s`", name)
 		}
 		if i := slices.IndexFunc(r.Objects, func(o Ref) bool { return len(owners[o]) > 1 }); i >= 0 && s.Problem == "" {
 			s.Problem = fmt.Sprintf("%s is in each of %s; where they differ, the one that was applied last counts", r.Objects[i], strings.Join(owners[r.Objects[i]], ", "))

@@ -11,7 +11,7 @@ import (
 
 func TestStatus_ReportsFailedJobs(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
-		c.teller.Jobs = c.kube.BatchV1()
+		c.watcher.Jobs = c.kube.BatchV1()
 		c.install("shop.yaml", job("failed"), job("complete"), job("recreated"), job("deleted"))
 		jobs := c.kube.BatchV1().Jobs("default")
 		for _, j := range []struct {

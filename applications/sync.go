@@ -10,7 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
-// directorySync is one attempt to bring the records in line with a peer's directory. It runs under the Teller's lock.
+// directorySync is one attempt to bring the records in line with a peer's directory. It runs under the watcher's lock.
 type directorySync struct {
 	*Teller
 	syncRequest

@@ -23,7 +23,8 @@ const scanInterval = 3 * time.Second
 
 var errDirectoryChanged = errors.New("the applications directory changed while it was read: try again")
 
-// Teller stores the changes in one peer's directory in the cluster's records. It is safe for concurrent use.
+// ManifestWatcher stores the changes in one peer's applications directory in the cluster's records. It is safe for
+// concurrent use.
 type Teller struct {
 	Dir string
 	// ID is this peer's ID. Peers returns the names of all peers by their IDs.
@@ -82,7 +83,7 @@ func (t *Teller) setWriteTracker(w *writeTracker) {
 
 // scan lists the directory, and marks the entries that have a file that is still being written. The caller holds t.mu.
 func (t *Teller) scan() (map[string]entry, error) {
-	entries, err := look(t.Dir)
+	entries, err := scanDirectory(t.Dir)
 	if t.writes == nil {
 		return entries, err
 	}
@@ -108,7 +109,8 @@ func (t *Teller) Broken() map[string]string {
 	return maps.Clone(t.broken)
 }
 
-// Tell stores the whole directory now. remove names an application that ends if no peer has it, even if this peer never had it.
+// SyncAll stores the whole directory now. remove names an application to delete if no peer has it, even if this peer
+// never had it.
 func (t *Teller) Tell(ctx context.Context, remove string) error {
 	return t.sync(ctx, syncRequest{remove: remove})
 }
@@ -118,8 +120,8 @@ func (t *Teller) Install(ctx context.Context, name string) error {
 	return t.sync(ctx, syncRequest{only: name})
 }
 
-// Remove ends an application now, unless this or another peer has it in its directory. It retries a failed delete hook,
-// or with skipHooks runs no more hooks.
+// Remove deletes an application now, unless this or another peer has it in its directory. It retries a failed delete
+// hook, or with skipHooks runs no more hooks.
 func (t *Teller) Remove(ctx context.Context, name string, skipHooks bool) error {
 	return t.sync(ctx, syncRequest{only: name, remove: name, skipHooks: skipHooks})
 }
