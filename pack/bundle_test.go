@@ -19,7 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/supply/intake"
 )
 
-// future is after every clock.
+// future is a date later than any host's clock.
 var future = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func newKey(t *testing.T) string {
@@ -54,7 +54,7 @@ func inputs(t *testing.T) []string {
 	return []string{pt.Deb(t, "shop", "1:1.0+b1", "Depends: db\n", nil), pt.Deb(t, "db", "2~rc1", "", nil), image + ".gz", pt.File(t, "bin/setup", "#!/bin/sh\n")}
 }
 
-func delivered(t *testing.T, keyFile, bundle string) (names []string, err error) {
+func importBundle(t *testing.T, keyFile, bundle string) (names []string, err error) {
 	t.Helper()
 	var d intake.Delivery
 	defer d.Close()
@@ -66,7 +66,7 @@ func delivered(t *testing.T, keyFile, bundle string) (names []string, err error)
 	return names, err
 }
 
-// download has an apt that knows nothing of this machine's fetch the package shop.
+// download fetches the package shop from a bundle, using an apt that is isolated from this machine's configuration.
 func download(t *testing.T, keyFile, bundle string) error {
 	t.Helper()
 	root := pt.Dir(t, map[string]string{"status": "", "lists/partial/.keep": "", "etc/apt.conf.d/.keep": "", "etc/preferences.d/.keep": "",
@@ -82,11 +82,11 @@ func download(t *testing.T, keyFile, bundle string) error {
 	return nil
 }
 
-func TestAKeyIsSecretAndNeverOverwritten(t *testing.T) {
+func TestMakeKey_PrivateAndNeverOverwritten(t *testing.T) {
 	file := newKey(t)
 	secret, public := pt.Read(t, file), pt.Read(t, file+".gpg")
 	if mode := pt.Run(t, "stat", "-c%a", file); mode != "600\n" {
-		t.Errorf("its mode is %s", mode)
+		t.Errorf("got mode %s, want 600", mode)
 	}
 	key, err := pack.ReadKey(pt.File(t, "mailed", strings.ReplaceAll(secret, "\n", "\r\n")))
 	pt.Must(t, err)
@@ -99,34 +99,34 @@ func TestAKeyIsSecretAndNeverOverwritten(t *testing.T) {
 	}
 	for _, other := range []string{file + ".gpg", pt.File(t, "cut", secret[:len(secret)-3])} {
 		_, err = pack.ReadKey(other)
-		pt.Refused(t, err, other, "no secret key")
+		pt.Refused(t, err, other, "not a valid secret key")
 	}
 }
 
-func TestAptAndTheSupplyTakeABundleByItsKeyAlone(t *testing.T) {
-	key, stranger, dir := newKey(t), newKey(t), t.TempDir()
+func TestBundle_AcceptedOnlyWithSigningKey(t *testing.T) {
+	key, otherKey, dir := newKey(t), newKey(t), t.TempDir()
 	tar, unpacked := filepath.Join(dir, "site-1.tar"), filepath.Join(dir, "site-1")
 	pt.Must(t, bundle(t, key, tar, inputs(t)...))
 	pt.Run(t, "tar", "-C", dir, "-xf", tar)
 	for _, form := range []string{tar, unpacked} {
-		names, err := delivered(t, key, form)
+		names, err := importBundle(t, key, form)
 		if want := []string{"db_2~rc1_all", "example.com/web:1", "shop_1:1.0+b1_all"}; err != nil || !slices.Equal(names, want) {
-			t.Errorf("%s has %q (%v), want %q", form, names, err, want)
+			t.Errorf("%s: got %q (%v), want %q", form, names, err, want)
 		}
 	}
 	pt.Must(t, download(t, key, unpacked))
-	pt.Refused(t, download(t, stranger, unpacked), "NO_PUBKEY")
-	_, err := delivered(t, stranger, tar)
+	pt.Refused(t, download(t, otherKey, unpacked), "NO_PUBKEY")
+	_, err := importBundle(t, otherKey, tar)
 	pt.Refused(t, err, "no key that is trusted")
 
 	signed := pt.Run(t, "gpgv", "--homedir", t.TempDir(), "--keyring", key+".gpg", "--output", "-", filepath.Join(unpacked, "InRelease"))
 	if want := digest.FromString("#!/bin/sh\n").Encoded() + " 10 setup\n"; !strings.Contains(signed, want) {
-		t.Errorf("%q is not in what was signed:\n%s", want, signed)
+		t.Errorf("want %q in the signed text, got:\n%s", want, signed)
 	}
 	pt.Run(t, filepath.Join(unpacked, "setup"))
 }
 
-func TestAChangedByteIsRefusedByName(t *testing.T) {
+func TestBundle_CorruptFileIsRejected(t *testing.T) {
 	key, in := newKey(t), inputs(t)
 	for name, byApt := range map[string]bool{"shop_1.0+b1_all.deb": true, "Packages": true, "InRelease": true, "images/web.tar": false} {
 		dir := t.TempDir()
@@ -134,7 +134,7 @@ func TestAChangedByteIsRefusedByName(t *testing.T) {
 		b := []byte(pt.Read(t, dir, name))
 		b[100] ^= 1
 		pt.Must(t, os.WriteFile(filepath.Join(dir, name), b, 0o644))
-		_, err := delivered(t, key, dir)
+		_, err := importBundle(t, key, dir)
 		pt.Refused(t, err, name)
 		if byApt {
 			pt.Refused(t, download(t, key, dir), strings.Split(name, "+")[0])
@@ -142,7 +142,7 @@ func TestAChangedByteIsRefusedByName(t *testing.T) {
 	}
 }
 
-func TestTheSameInputsGiveTheSameBytes(t *testing.T) {
+func TestBundle_Reproducible(t *testing.T) {
 	key, in := newKey(t), inputs(t)
 	first, second := filepath.Join(t.TempDir(), "b.tar"), filepath.Join(t.TempDir(), "b.tar")
 	pt.Must(t, bundle(t, key, first, in...))
@@ -151,31 +151,31 @@ func TestTheSameInputsGiveTheSameBytes(t *testing.T) {
 	pt.Run(t, "touch", append([]string{"-d", "2001-02-03"}, in...)...)
 	pt.Must(t, bundle(t, key, second, append(in, in[1])...))
 	if pt.Read(t, first) != pt.Read(t, second) {
-		t.Error("they differ")
+		t.Error("the two bundles differ, want identical bytes")
 	}
 }
 
-func TestADirectoryStaysTheSameOne(t *testing.T) {
+func TestBundle_UpdatesDirectoryInPlace(t *testing.T) {
 	key, in, dir := newKey(t), inputs(t), filepath.Join(t.TempDir(), "repo")
 	pt.Must(t, bundle(t, key, dir, in...))
 	inodes := func() string { return pt.Run(t, "stat", "-c%i", dir, filepath.Join(dir, "db_2~rc1_all.deb")) }
 	before := inodes()
 	next := []string{pt.Deb(t, "shop", "1:2", "", nil), in[1]}
 	pt.Must(t, bundle(t, key, dir, next...))
-	if names, err := delivered(t, key, dir); err != nil || !slices.Equal(names, []string{"db_2~rc1_all", "shop_1:2_all"}) || inodes() != before {
-		t.Errorf("it has %q (%v); inodes %q, before %q", names, err, inodes(), before)
+	if names, err := importBundle(t, key, dir); err != nil || !slices.Equal(names, []string{"db_2~rc1_all", "shop_1:2_all"}) || inodes() != before {
+		t.Errorf("got %q (%v) with inodes %q, want the new packages with inodes %q", names, err, inodes(), before)
 	}
 
-	for _, theirs := range []string{"notes.txt", "Packages", "db_2~rc1_all.deb"} {
-		dir := pt.Dir(t, map[string]string{theirs: "mine"})
-		pt.Refused(t, bundle(t, key, dir, next...), theirs, "of no bundle")
-		if list := pt.Run(t, "ls", "-A", dir); list != theirs+"\n" || pt.Read(t, dir, theirs) != "mine" {
-			t.Errorf("the directory was changed: %q", list)
+	for _, foreignFile := range []string{"notes.txt", "Packages", "db_2~rc1_all.deb"} {
+		dir := pt.Dir(t, map[string]string{foreignFile: "mine"})
+		pt.Refused(t, bundle(t, key, dir, next...), foreignFile, "not part of a bundle")
+		if list := pt.Run(t, "ls", "-A", dir); list != foreignFile+"\n" || pt.Read(t, dir, foreignFile) != "mine" {
+			t.Errorf("got files %q, want the directory unchanged", list)
 		}
 	}
 }
 
-func TestBadInputLeavesNoBundle(t *testing.T) {
+func TestBundle_BadInputWritesNothing(t *testing.T) {
 	key, deb := newKey(t), pt.Deb(t, "db", "1", "", map[string]string{"a": "b"})
 	web, _ := pt.Archive(t, "web.tar", "example.com/web:1", "one")
 	other, _ := pt.Archive(t, "other.tar", "example.com/web:1", "another")
@@ -184,9 +184,9 @@ func TestBadInputLeavesNoBundle(t *testing.T) {
 		"is a directory":       {t.TempDir()},
 		"secret key":           {deb, key},
 		"damaged":              {pt.File(t, "cut.deb", pt.Read(t, deb)[:12000])},
-		"no archive of images": {pt.File(t, "chart.tar", string(pt.Tar(t, map[string]string{"a": "b"})))},
+		"not an image archive": {pt.File(t, "chart.tar", string(pt.Tar(t, map[string]string{"a": "b"})))},
 		"leave one out":        {deb, pt.Deb(t, "db", "1", "Depends: more\n", nil)},
-		"another image":        {web, other},
+		"a different image":    {web, other},
 		"rename it":            {deb, pt.File(t, "read\nme", "")},
 		"part of a repository": {deb, pt.File(t, "InRelease", "")},
 		"needs a package":      {pt.File(t, "README", "")},
@@ -194,18 +194,18 @@ func TestBadInputLeavesNoBundle(t *testing.T) {
 		dir := t.TempDir()
 		pt.Refused(t, bundle(t, key, filepath.Join(dir, "b.tar"), in...), want)
 		if left := pt.Run(t, "ls", "-A", dir); left != "" {
-			t.Errorf("%s: it left %s", want, left)
+			t.Errorf("%s: got files %s, want none", want, left)
 		}
 	}
 }
 
-func TestTheSBOMHasPackagesImagesAndModules(t *testing.T) {
+func TestSBOM_ListsPackagesImagesAndModules(t *testing.T) {
 	self, err := os.Executable()
 	pt.Must(t, err)
 	program, dir := pt.Read(t, self), t.TempDir()
-	debians := pt.Deb(t, "libc++", "1:2+b1", "", nil)
+	debianPackage := pt.Deb(t, "libc++", "1:2+b1", "", nil)
 	image, root := pt.Archive(t, "web.tar", "example.com/web:1", program)
-	pt.Must(t, bundle(t, newKey(t), dir, debians, image, pt.Deb(t, "noded", "1", "Source: tripod\n", map[string]string{"usr/bin/noded": program})))
+	pt.Must(t, bundle(t, newKey(t), dir, debianPackage, image, pt.Deb(t, "noded", "1", "Source: tripod\n", map[string]string{"usr/bin/noded": program})))
 	var doc struct {
 		Packages []struct {
 			SPDXID       string
@@ -228,10 +228,10 @@ func TestTheSBOMHasPackagesImagesAndModules(t *testing.T) {
 	}
 	stdlib := " CONTAINS pkg:golang/stdlib@v" + strings.TrimPrefix(strings.Fields(runtime.Version())[0], "go")
 	web := "pkg:oci/web@sha256%3A" + root.Encoded() + "?repository_url=example.com%2Fweb&tag=1"
-	for _, want := range []string{"pkg:deb/debian/libc%2B%2B@1%3A2%2Bb1?arch=all " + digest.FromString(pt.Read(t, debians)).Encoded(),
+	for _, want := range []string{"pkg:deb/debian/libc%2B%2B@1%3A2%2Bb1?arch=all " + digest.FromString(pt.Read(t, debianPackage)).Encoded(),
 		"it DESCRIBES " + web, web + stdlib, "pkg:deb/tripod/noded@1?arch=all" + stdlib} {
 		if !slices.Contains(facts, want) {
-			t.Errorf("%s is not in:\n%s", want, strings.Join(facts, "\n"))
+			t.Errorf("want %s, got:\n%s", want, strings.Join(facts, "\n"))
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// writeDirectory has dir hold files and nothing else. It stays the same directory, since it may be mounted or served, and
-// what did not change is left alone. Nothing is removed or overwritten but what an earlier bundle put there.
+// writeDirectory makes dir contain exactly files. It updates the directory in place, because it may be mounted or
+// served, and does not rewrite unchanged files. It removes or overwrites only files of an earlier bundle.
 func writeDirectory(dir string, files map[string]File) (err error) {
 	if fi, statErr := os.Stat(dir); errors.Is(statErr, fs.ErrNotExist) {
 		if err := mkdir(dir); err != nil {
@@ -23,7 +23,7 @@ func writeDirectory(dir string, files map[string]File) (err error) {
 		}
 		defer func() {
 			if err != nil {
-				_ = os.RemoveAll(dir) // it was made here
+				_ = os.RemoveAll(dir) // this call created it
 			}
 		}()
 	} else if statErr == nil && !fi.IsDir() {
@@ -31,24 +31,24 @@ func writeDirectory(dir string, files map[string]File) (err error) {
 	}
 	var o archive.Opened
 	defer o.Close()
-	there, err := o.Dir(dir)
+	existing, err := o.Dir(dir)
 	if err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
-	earlier, same := bundled(there), map[string]bool{}
-	for _, name := range slices.Sorted(maps.Keys(there)) {
-		if same[name] = equal(there[name], files[name].File); !same[name] && !earlier[name] {
-			return fmt.Errorf("%s has %s, which is of no bundle: name an empty directory, or one that is not there", dir, name)
+	earlier, same := bundleFiles(existing), map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(existing)) {
+		if same[name] = sameContent(existing[name], files[name].File); !same[name] && !earlier[name] {
+			return fmt.Errorf("%s contains %s, which is not part of a bundle: specify an empty or new directory", dir, name)
 		}
 	}
-	for name := range there {
+	for name := range existing {
 		if _, stays := files[name]; !stays {
 			if err := os.Remove(filepath.Join(dir, name)); err != nil {
 				return err
 			}
 		}
 	}
-	// Who sees the new signature finds all that it names.
+	// Write the index and signature last, so that a reader who sees them finds every file that they list.
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(n string) bool { return n == indexFile || n == releaseFile })
 	for _, name := range append(names, indexFile, releaseFile) {
 		f, path := files[name], filepath.Join(dir, name)
@@ -64,7 +64,7 @@ func writeDirectory(dir string, files map[string]File) (err error) {
 	return nil
 }
 
-// mkdir makes one that apt's own user can read, whatever the umask.
+// mkdir creates a directory that apt's sandbox user can read, regardless of the umask.
 func mkdir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
@@ -75,7 +75,7 @@ func mkdir(dir string) error {
 	return os.Chmod(dir, 0o755)
 }
 
-func equal(a, b archive.File) bool {
+func sameContent(a, b archive.File) bool {
 	if b.ReaderAt == nil || a.Size != b.Size {
 		return false
 	}
@@ -84,11 +84,11 @@ func equal(a, b archive.File) bool {
 	return errA == nil && errB == nil && x == y
 }
 
-// bundled are the files that a bundle says are its own, whoever signed it.
-func bundled(t archive.Tree) map[string]bool {
+// bundleFiles returns the files that an existing bundle lists, without verifying its signature.
+func bundleFiles(t archive.Tree) map[string]bool {
 	own := map[string]bool{}
 	if f, ok := t[releaseFile]; ok {
-		text, _ := f.Small(8 << 20) // what cannot be read names nothing
+		text, _ := f.Small(8 << 20) // an unreadable file lists nothing
 		release, _, _ := new(apt.Keyring).Open(text)
 		if release.Get("Origin") != "Tripod" {
 			return own

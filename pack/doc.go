@@ -1,5 +1,5 @@
-// Package pack makes what is carried to a site: keys, and bundles that they sign. A bundle is a flat apt repository whose
-// InRelease also names archives of images and other files; supply/intake reads it.
+// Package pack builds signed bundles for air-gapped installation, and the keys that sign them. A bundle is a flat apt
+// repository whose InRelease also lists image archives and other files; supply/intake reads it.
 //
-// The same inputs give the same bytes: nothing of the clock, the user, the umask or the order of arguments is written.
+// Builds are reproducible: the output does not depend on the clock, the user, the umask or the order of the inputs.
 package pack

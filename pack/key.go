@@ -15,19 +15,19 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// The file of a secret key is one line: the mark, and the secret in hex.
+// A secret key file has one line: secretPrefix, followed by the secret in hex.
 const (
-	secretMark = "TRIPOD-SECRET-KEY-1 "
-	secretSize = 32
-	// keyName is how gpg calls each of these keys. The fingerprint tells them apart.
+	secretPrefix = "TRIPOD-SECRET-KEY-1 "
+	secretSize   = 32
+	// keyName is the OpenPGP user ID of every key. Keys are distinguished by their fingerprints.
 	keyName = "Tripod bundles"
 )
 
-// MakeKey writes a new secret key to file, and the public one to file.gpg. Neither may be there.
+// MakeKey writes a new secret key to file, and its public key to file.gpg. It fails if either exists.
 func MakeKey(file string) (apt.Key, error) {
 	for _, name := range []string{file, file + ".gpg"} {
 		if _, err := os.Lstat(name); err == nil {
-			return apt.Key{}, fmt.Errorf("%s is there already, and a key is never overwritten: name another file", name)
+			return apt.Key{}, fmt.Errorf("%s already exists, and a key is never overwritten: specify another file", name)
 		}
 	}
 	secret := make([]byte, secretSize)
@@ -40,12 +40,12 @@ func MakeKey(file string) (apt.Key, error) {
 	if err != nil {
 		return key, err
 	}
-	_, err = fmt.Fprintf(f, "%s%x\n", secretMark, secret)
+	_, err = fmt.Fprintf(f, "%s%x\n", secretPrefix, secret)
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = WritePublic(key, file+".gpg")
 	}
 	if err != nil {
-		_ = os.Remove(file) // nobody has seen this key
+		_ = os.Remove(file) // safe, because the key has never been used
 	}
 	return key, err
 }
@@ -54,15 +54,15 @@ func MakeKey(file string) (apt.Key, error) {
 func ReadKey(file string) (apt.Key, error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return apt.Key{}, fmt.Errorf("%w: `tripod-pack key FILE` makes one", err)
+		return apt.Key{}, fmt.Errorf("%w: create a key with `tripod-pack key FILE`", err)
 	}
 	if err != nil {
 		return apt.Key{}, err
 	}
-	text, marked := strings.CutPrefix(strings.TrimSpace(string(b)), secretMark)
+	text, marked := strings.CutPrefix(strings.TrimSpace(string(b)), secretPrefix)
 	secret, err := hex.DecodeString(text)
 	if !marked || err != nil || len(secret) != secretSize {
-		return apt.Key{}, fmt.Errorf("%s is no secret key, or a damaged one: name the file that `tripod-pack key FILE` made, not FILE.gpg", file)
+		return apt.Key{}, fmt.Errorf("%s is not a valid secret key: specify the file that `tripod-pack key FILE` created, not FILE.gpg", file)
 	}
 	return apt.NewKey(keyName, secret)
 }
@@ -80,7 +80,7 @@ func WritePublic(key apt.Key, file string) error {
 }
 
 func isSecret(f archive.File) bool {
-	head := make([]byte, len(secretMark))
-	_, _ = f.ReadAt(head, 0) // a shorter one is none
-	return string(head) == secretMark
+	head := make([]byte, len(secretPrefix))
+	_, _ = f.ReadAt(head, 0) // a shorter file fails the comparison
+	return string(head) == secretPrefix
 }

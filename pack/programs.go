@@ -19,10 +19,10 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// module is one of Go that a program was linked of. The standard library is "stdlib".
+// module is a Go module that is linked into a binary. The standard library has the path "stdlib".
 type module struct{ path, version string }
 
-// packageModules are those of the Go programs in a Debian package.
+// packageModules returns the modules of the Go binaries in a Debian package.
 func packageModules(ctx context.Context, deb archive.File) ([]module, error) {
 	files := Stream(func(w io.Writer) error {
 		c := exec.CommandContext(ctx, "dpkg-deb", "--fsys-tarfile", "/dev/stdin")
@@ -33,7 +33,7 @@ func packageModules(ctx context.Context, deb archive.File) ([]module, error) {
 	return modules(files)
 }
 
-// imageModules are those of the Go programs in the layers of the manifest d, or of the manifests of that index.
+// imageModules returns the modules of the Go binaries in an image. d is the digest of a manifest or an index.
 func imageModules(image oci.Image, d digest.Digest) (all []module, err error) {
 	f, ok := image.Parts[d]
 	if !ok { // a platform that the archive leaves out
@@ -71,7 +71,7 @@ func imageModules(image oci.Image, d digest.Digest) (all []module, err error) {
 	return all, nil
 }
 
-// modules asks each program in a tar file what it is made of.
+// modules returns the modules of all Go binaries in a tar stream.
 func modules(files io.Reader) (all []module, err error) {
 	for t := tar.NewReader(files); ; {
 		h, err := t.Next()
@@ -101,12 +101,12 @@ func programModules(program io.Reader) ([]module, error) {
 	}
 	info, err := buildinfo.Read(f)
 	if err != nil {
-		return nil, nil // it is not of Go
+		return nil, nil // not a Go binary
 	}
 	version, _, _ := strings.Cut(info.GoVersion, " ")
 	all := []module{{"stdlib", "v" + strings.TrimPrefix(version, "go")}}
 	for _, m := range info.Deps {
-		if m.Replace != nil && strings.HasPrefix(m.Replace.Version, "v") { // not by a directory
+		if m.Replace != nil && strings.HasPrefix(m.Replace.Version, "v") { // a replacement by a local directory has no version
 			m = m.Replace
 		}
 		all = append(all, module{m.Path, m.Version})

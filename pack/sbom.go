@@ -42,33 +42,34 @@ type (
 
 const spdxDocument = "SPDXRef-DOCUMENT"
 
-// sbom has each thing and each relation once.
+// sbom collects SPDX packages and relationships without duplicates.
 type sbom struct {
 	packages  map[string]spdxPackage
 	relations map[spdxRelation]bool
 }
 
-var notInID = regexp.MustCompile(`[^A-Za-z0-9.]+`)
+var invalidIDChars = regexp.MustCompile(`[^A-Za-z0-9.]+`)
 
-// add returns the identifier of p, which is of its package URL.
-func (s sbom) add(in, kind string, p spdxPackage, purl string, sum digest.Digest) string {
-	p.ID = "SPDXRef-" + notInID.ReplaceAllString(p.Name, "-") + "-" + digest.FromString(purl).Encoded()[:12]
+// add records p and its relationship to parent. It returns p's SPDX ID, which is derived from the package URL.
+func (s sbom) add(parent, kind string, p spdxPackage, purl string, sum digest.Digest) string {
+	p.ID = "SPDXRef-" + invalidIDChars.ReplaceAllString(p.Name, "-") + "-" + digest.FromString(purl).Encoded()[:12]
 	p.Download = "NOASSERTION"
 	p.Refs = []map[string]string{{"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl", "referenceLocator": purl}}
 	if sum != "" {
 		p.Checksums = []map[string]string{{"algorithm": "SHA256", "checksumValue": sum.Encoded()}}
 	}
-	s.packages[p.ID], s.relations[spdxRelation{in, kind, p.ID}] = p, true
+	s.packages[p.ID], s.relations[spdxRelation{parent, kind, p.ID}] = p, true
 	return p.ID
 }
 
-func (s sbom) addModules(in string, modules []module) {
+func (s sbom) addModules(parent string, modules []module) {
 	for _, m := range modules {
-		s.add(in, "CONTAINS", spdxPackage{Name: m.path, Version: m.version, Purpose: "LIBRARY"}, "pkg:golang/"+m.path+"@"+url.QueryEscape(m.version), "")
+		s.add(parent, "CONTAINS", spdxPackage{Name: m.path, Version: m.version, Purpose: "LIBRARY"}, "pkg:golang/"+m.path+"@"+url.QueryEscape(m.version), "")
 	}
 }
 
-// addPackage takes every package for Debian's but those of Tripod and of its applications: no package says whose it is.
+// addPackage records a Debian package. Packages do not state their vendor, so it assumes Debian for all except Tripod's
+// own packages and applications.
 func (s sbom) addPackage(ctx context.Context, file string, m member) error {
 	name, version, source := m.control.Get("Package"), m.control.Get("Version"), m.control.Get("Source")
 	vendor := "debian"
@@ -85,18 +86,19 @@ func (s sbom) addPackage(ctx context.Context, file string, m member) error {
 	return err
 }
 
-// ApplicationField is in the package of an application, and has the version of Kubernetes that it was rendered for.
+// ApplicationField is the control field that marks an application package. It holds the Kubernetes version for which
+// the manifests were rendered.
 const ApplicationField = "Tripod-Application"
 
 func (s sbom) addImage(file string, i oci.Image) error {
 	repository := oci.Repository(i.Name)
 	version := strings.TrimPrefix(i.Name, repository)
-	where := url.Values{"repository_url": {repository}}
+	qualifiers := url.Values{"repository_url": {repository}}
 	if tag, ok := strings.CutPrefix(version, ":"); ok {
-		where.Set("tag", tag)
+		qualifiers.Set("tag", tag)
 	}
 	id := s.add(spdxDocument, "DESCRIBES", spdxPackage{Name: repository, Version: strings.TrimLeft(version, ":@"), File: file, Purpose: "CONTAINER"},
-		fmt.Sprintf("pkg:oci/%s@%s?%s", path.Base(repository), url.QueryEscape(i.Root.String()), where.Encode()), i.Root)
+		fmt.Sprintf("pkg:oci/%s@%s?%s", path.Base(repository), url.QueryEscape(i.Root.String()), qualifiers.Encode()), i.Root)
 	modules, err := imageModules(i, i.Root)
 	s.addModules(id, modules)
 	return err
@@ -133,7 +135,7 @@ func (b *Bundle) AddSBOM(ctx context.Context, name string, date time.Time) error
 		err = b.put(sbomFile, member{File: File{archive.Bytes(append(text, '\n')), 0o644}})
 	}
 	if err != nil {
-		return fmt.Errorf("the list of what it is made of: %w", err)
+		return fmt.Errorf("create the SBOM: %w", err)
 	}
 	return nil
 }

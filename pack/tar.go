@@ -17,26 +17,26 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// File is one that is to be written.
+// File is the content and mode of a file to write.
 type File struct {
 	archive.File
 	Mode fs.FileMode
 }
 
-// Date is the time of all that is written: SOURCE_DATE_EPOCH, or one that never changes.
+// Date returns the timestamp for all output files: SOURCE_DATE_EPOCH if it is set, and otherwise a fixed date.
 func Date() (time.Time, error) {
 	text := os.Getenv("SOURCE_DATE_EPOCH")
 	if text == "" {
 		return apt.Epoch, nil
 	}
-	seconds, err := strconv.ParseUint(text, 10, 33) // what tar has room for
+	seconds, err := strconv.ParseUint(text, 10, 33) // a tar header holds 33 bits
 	if err != nil {
-		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH is %q, which is no number of seconds since 1970", text)
+		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH is %q, which is not a number of seconds since 1970", text)
 	}
 	return time.Unix(int64(seconds), 0).UTC(), nil
 }
 
-// Tar writes files below the directory top, and the directories between, as root's and in the order of their names.
+// Tar writes files and their parent directories under the directory top, owned by root and sorted by name.
 func Tar(w io.Writer, top string, files map[string]File, date time.Time) error {
 	all := map[string]File{top + "/": {}}
 	for name, f := range files {
@@ -48,7 +48,7 @@ func Tar(w io.Writer, top string, files map[string]File, date time.Time) error {
 	t := tar.NewWriter(w)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		f := all[name]
-		// GNU's format, since dpkg does not read that of POSIX for long names.
+		// Use the GNU format, because dpkg cannot read long names in the POSIX format.
 		h := &tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: int64(f.Mode), Size: f.Size, ModTime: date, Uname: "root", Gname: "root", Format: tar.FormatGNU}
 		if f.ReaderAt == nil {
 			h.Typeflag, h.Mode = tar.TypeDir, 0o755
@@ -64,14 +64,14 @@ func Tar(w io.Writer, top string, files map[string]File, date time.Time) error {
 	return t.Close()
 }
 
-// Stream gives what write writes, and its error. Close it.
+// Stream returns a reader for the output and the error of write. The caller must close it.
 func Stream(write func(io.Writer) error) io.ReadCloser {
 	r, w := io.Pipe()
 	go func() { _ = w.CloseWithError(write(w)) }()
 	return r
 }
 
-// Write makes a file of all that write writes, or none.
+// Write atomically creates file from the output of write.
 func Write(file string, mode fs.FileMode, write func(io.Writer) error) error {
 	r := Stream(write)
 	defer r.Close()

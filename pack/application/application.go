@@ -1,4 +1,5 @@
-// Package application makes a Debian package of manifests and images. Installed on a peer, it hands both to controld.
+// Package application builds a Debian package from Kubernetes manifests and images. When the package is installed on a
+// peer, it passes both to controld.
 //
 // A chart or a kustomization is rendered here, so the site needs no tool for them. A chart is rendered both for an
 // installation and for an upgrade, and keeps its hooks; controld chooses among them.
@@ -22,28 +23,28 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// Recipe says what a package is made of.
+// Recipe lists the inputs and options for building an application package.
 type Recipe struct {
 	Name, Version string
-	Depends       []string // as in a control file
+	Depends       []string // in the syntax of a Debian control file
 	// Source is a chart, a kustomization, or a file or directory of manifests.
 	Source    string
-	Namespace string // for the objects that have none; "": they keep none
+	Namespace string // the default for objects without a namespace; may be empty
 
-	// Of a chart alone: files of values, KEY=VALUE, and what the site serves beside Tripod's own APIs.
+	// These apply only to Helm charts: values files, KEY=VALUE overrides, and additional API versions of the cluster.
 	Values, Set, APIVersions []string
 	// ReleaseName is a chart's .Release.Name; "" means Name. HookTimeout limits each of its hooks; 0 means Helm's default.
 	ReleaseName string
 	HookTimeout time.Duration
 
-	Images []string // archives
-	// Pull fetches the images that no archive has, for Architectures. WithoutImages leaves them to the site.
+	Images []string // paths of image archives
+	// Pull fetches images that are not in Images, for Architectures. WithoutImages omits them instead.
 	Pull, WithoutImages bool
 	Architectures       []string
 
 	Kubernetes string // such as 1.37.2
 	Date       time.Time
-	// Notice is told what was left out or changed.
+	// Notice receives warnings, such as about objects that were omitted or changed.
 	Notice func(text string)
 }
 
@@ -58,45 +59,45 @@ var (
 	validName     = regexp.MustCompile(`^` + namePattern + `$`)
 	validVersion  = regexp.MustCompile(`^` + versionPattern + `$`)
 	validRelation = regexp.MustCompile(`^ *(` + namePattern + `) *(?:\( *(<<|<=|=|>=|>>) *(` + versionPattern + `) *\))? *$`)
-	// tripods are the packages whose place apt would give to an application of the same name.
-	tripods = []string{"controld", "noded", "kubectl", "tripod-pack", "tripod-archive-keyring"}
+	// reservedNames are Tripod's own packages, which apt would replace with an application of the same name.
+	reservedNames = []string{"controld", "noded", "kubectl", "tripod-pack", "tripod-archive-keyring"}
 )
 
-// check lets nothing pass that could be more than a word in a control file or a script.
+// check validates the recipe. It rejects any value that could inject text into the control file or a maintainer script.
 func (r Recipe) check() error {
 	switch {
 	case !validName.MatchString(r.Name) || applications.ValidName(r.Name) != nil:
-		return fmt.Errorf("--name %q: a name has two or more small letters, digits, dots and hyphens, and begins and ends with a letter or digit", r.Name)
-	case slices.Contains(tripods, r.Name):
-		return fmt.Errorf("--name %s: that is a package of Tripod's own: take another name", r.Name)
+		return fmt.Errorf("--name %q: a name has two or more lowercase letters, digits, dots and hyphens, and begins and ends with a letter or digit", r.Name)
+	case slices.Contains(reservedNames, r.Name):
+		return fmt.Errorf("--name %s: this name is reserved for a Tripod package: choose another name", r.Name)
 	case !validVersion.MatchString(r.Version):
 		return fmt.Errorf("--version %q: a version begins with a digit, and has letters, digits and . + ~ -, such as 1.0 or 2.1~rc1-3", r.Version)
 	case r.Namespace != "" && len(validation.IsDNS1123Label(r.Namespace)) > 0:
-		return fmt.Errorf("--namespace %q: a namespace has up to 63 small letters, digits and hyphens", r.Namespace)
+		return fmt.Errorf("--namespace %q: a namespace has up to 63 lowercase letters, digits and hyphens", r.Namespace)
 	case r.ReleaseName != "" && chartutil.ValidateReleaseName(r.ReleaseName) != nil:
-		return fmt.Errorf("--release-name %q: a release name has up to 53 small letters, digits, dots and hyphens", r.ReleaseName)
+		return fmt.Errorf("--release-name %q: a release name has up to 53 lowercase letters, digits, dots and hyphens", r.ReleaseName)
 	case r.HookTimeout < 0:
 		return fmt.Errorf("--hook-timeout %s: give a positive duration, such as 20m", r.HookTimeout)
 	case r.Pull && r.WithoutImages:
-		return errors.New("--pull fetches the images that no archive has, and --without-images leaves them out: take one of the two")
+		return errors.New("--pull fetches missing images, and --without-images omits them: use only one of the two")
 	case !r.Pull && len(r.Architectures) > 0:
-		return errors.New("--arch says what --pull fetches; archives are taken whole")
+		return errors.New("--arch needs --pull; image archives are always included in full")
 	}
 	for _, a := range r.Architectures {
 		if !slices.Contains(architectures, a) {
-			return fmt.Errorf("--arch %q: it is %s", a, strings.Join(architectures, " or "))
+			return fmt.Errorf("--arch %q: must be %s", a, strings.Join(architectures, " or "))
 		}
 	}
 	return nil
 }
 
-// depends is the field of the control file, written again from what was understood. It does not have controld unless the
-// user asks: apt would remove the package, and so the application, when controld is removed from one peer.
+// depends parses the dependencies and returns the normalized Depends field. It does not add controld, because apt would
+// then remove the package, and so the application, when controld is removed from one peer.
 func (r Recipe) depends() (string, error) {
 	var all []string
 	for _, given := range r.Depends {
 		for clause := range strings.SplitSeq(given, ",") {
-			var either []string
+			var alternatives []string
 			for relation := range strings.SplitSeq(clause, "|") {
 				m := validRelation.FindStringSubmatch(relation)
 				if m == nil {
@@ -105,9 +106,9 @@ func (r Recipe) depends() (string, error) {
 				if m[2] != "" {
 					m[1] += " (" + m[2] + " " + m[3] + ")"
 				}
-				either = append(either, m[1])
+				alternatives = append(alternatives, m[1])
 			}
-			if clause = strings.Join(either, " | "); !slices.Contains(all, clause) {
+			if clause = strings.Join(alternatives, " | "); !slices.Contains(all, clause) {
 				all = append(all, clause)
 			}
 		}
@@ -115,7 +116,7 @@ func (r Recipe) depends() (string, error) {
 	return strings.Join(all, ", "), nil
 }
 
-// Make writes NAME_VERSION_all.deb into dir, whole or not at all, and returns its path.
+// Make writes NAME_VERSION_all.deb into dir atomically, and returns its path.
 func Make(ctx context.Context, r Recipe, dir string) (string, error) {
 	depends, err := r.depends()
 	if err := errors.Join(r.check(), err); err != nil {
@@ -143,12 +144,12 @@ func Make(ctx context.Context, r Recipe, dir string) (string, error) {
 	mode := os.FileMode(0o644)
 	if slices.ContainsFunc(objects, func(o object) bool { return o.GetKind() == "Secret" }) {
 		mode = 0o600
-		r.notice("the package has Secrets, which anybody who gets it can read: its file is yours alone")
+		r.notice("the package contains Secrets, which anyone who gets it can read: the file has mode 0600")
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	// Debian's files leave out the epoch.
+	// Debian file names omit the epoch.
 	file := filepath.Join(dir, r.Name+"_"+r.Version[strings.Index(r.Version, ":")+1:]+"_all.deb")
 	return file, r.deb(depends, manifests, images).write(&o, file, mode)
 }

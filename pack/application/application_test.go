@@ -25,10 +25,10 @@ func pod(image string) string {
 	return manifest("Pod", "web", "spec: {containers: [{image: '"+image+"'}]}")
 }
 
-// made is a package, as dpkg-deb unpacks it.
-type made struct{ file, root, notices string }
+// builtPackage is a package file, the directory into which dpkg-deb extracted it, and the warnings of its build.
+type builtPackage struct{ file, root, notices string }
 
-func try(t *testing.T, r Recipe) (m made, err error) {
+func tryBuild(t *testing.T, r Recipe) (m builtPackage, err error) {
 	t.Helper()
 	r.Name, r.Version, r.Kubernetes, r.Date = cmp.Or(r.Name, "shop"), cmp.Or(r.Version, "1.0"), "1.37.2", apt.Epoch
 	r.Notice = func(text string) { m.notices += text + "\n" }
@@ -37,23 +37,25 @@ func try(t *testing.T, r Recipe) (m made, err error) {
 		m.root = filepath.Join(t.TempDir(), "root")
 		pt.Run(t, "dpkg-deb", "--raw-extract", m.file, m.root)
 	} else if left := pt.Run(t, "ls", "-A", dir); left != "" {
-		t.Errorf("%v: it left %s", err, left)
+		t.Errorf("after the error %v: got files %s, want none", err, left)
 	}
 	return m, err
 }
 
-func build(t *testing.T, r Recipe) made {
+func build(t *testing.T, r Recipe) builtPackage {
 	t.Helper()
-	m, err := try(t, r)
+	m, err := tryBuild(t, r)
 	pt.Must(t, err)
 	return m
 }
 
-const own = "usr/share/tripod/applications/shop"
+const applicationDir = "usr/share/tripod/applications/shop"
 
-func (m made) manifests(t *testing.T) string { return pt.Read(t, m.root, own, "manifests.yaml") }
+func (m builtPackage) manifests(t *testing.T) string {
+	return pt.Read(t, m.root, applicationDir, "manifests.yaml")
+}
 
-func (m made) has(t *testing.T, want ...string) {
+func (m builtPackage) wantObjects(t *testing.T, want ...string) {
 	t.Helper()
 	objects, err := applications.Parse([]byte(m.manifests(t)))
 	pt.Must(t, err)
@@ -62,55 +64,55 @@ func (m made) has(t *testing.T, want ...string) {
 		got = append(got, o.GetKind()+" "+o.GetNamespace()+"/"+o.GetName())
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("it has %q, want %q", got, want)
+		t.Errorf("got objects %q, want %q", got, want)
 	}
 }
 
-// images are what controld would take of it.
-func (m made) images(t *testing.T) []supply.Item {
+// images returns the images that controld would import from the package.
+func (m builtPackage) images(t *testing.T) []supply.Item {
 	t.Helper()
 	d := intake.Delivery{Unsigned: true}
 	defer d.Close()
-	pt.Must(t, d.Read(t.Context(), filepath.Join(m.root, own, "images")))
+	pt.Must(t, d.Read(t.Context(), filepath.Join(m.root, applicationDir, "images")))
 	return d.Items
 }
 
-func says(t *testing.T, text string, words ...string) {
+func wantContains(t *testing.T, text string, words ...string) {
 	t.Helper()
 	for _, w := range words {
 		if !strings.Contains(text, w) {
-			t.Errorf("%q is not in:\n%s", w, text)
+			t.Errorf("want %q, got:\n%s", w, text)
 		}
 	}
 }
 
-func TestAPackageIsOneForDpkgAndLintian(t *testing.T) {
+func TestMake_PassesDpkgAndLintian(t *testing.T) {
 	image, _ := pt.Archive(t, "my image.tar", "example.com/web:1", "a server")
 	r := Recipe{Version: "2:1.0-1", Source: pt.File(t, "app.yaml", pod("example.com/web:1")+manifest("Secret", "s", "")), Images: []string{image}, Depends: []string{"controld", "db(>=2) |other, cache", "controld"}}
 	m := build(t, r)
 	if got := pt.Run(t, "dpkg-deb", "--field", m.file, "Package", "Version", "Depends"); filepath.Base(m.file) != "shop_1.0-1_all.deb" || got != "Package: shop\nVersion: 2:1.0-1\nDepends: controld, db (>= 2) | other, cache\n" {
-		t.Errorf("%s: %s", m.file, got)
+		t.Errorf("got %s with %s, want a file name without the epoch and normalized fields", m.file, got)
 	}
-	if got := pt.Run(t, "stat", "-c%a", m.file, filepath.Join(m.root, own, "manifests.yaml")); got != "600\n600\n" {
-		t.Errorf("files with a Secret have the modes %q", got)
+	if got := pt.Run(t, "stat", "-c%a", m.file, filepath.Join(m.root, applicationDir, "manifests.yaml")); got != "600\n600\n" {
+		t.Errorf("files with a Secret: got modes %q, want 600", got)
 	}
 	if images := m.images(t); len(images) != 1 || images[0].Name != "example.com/web:1" {
-		t.Errorf("its images: %v", images)
+		t.Errorf("got images %v, want example.com/web:1", images)
 	}
 	if pt.Read(t, m.file) != pt.Read(t, build(t, r).file) {
-		t.Error("a second one differs")
+		t.Error("a second build differs, want identical bytes")
 	}
 	pt.Run(t, "env", "-C", m.root, "md5sum", "-c", "DEBIAN/md5sums")
 	pt.Run(t, "lintian", "--allow-root", "--fail-on", "error", m.file)
 }
 
-func TestAnUpgradeRemovesNothing(t *testing.T) {
+func TestMaintainerScripts_UpgradeRemovesNothing(t *testing.T) {
 	m := build(t, Recipe{Source: pt.File(t, "app.yaml", manifest("ConfigMap", "c", ""))})
 	path := "PATH=" + pt.Dir(t, map[string]string{"bin/controld": "#!/bin/sh\necho \"$@\"\nexit 3\n"}) + "/bin"
 	for call, want := range map[string]string{
-		"postinst configure":     "applications install shop /" + own + "\n",
-		"postinst configure 0.9": "applications install shop /" + own + "\n",
-		"postinst abort-remove":  "applications install shop /" + own + "\n",
+		"postinst configure":     "applications install shop /" + applicationDir + "\n",
+		"postinst configure 0.9": "applications install shop /" + applicationDir + "\n",
+		"postinst abort-remove":  "applications install shop /" + applicationDir + "\n",
 		"prerm remove":           "applications remove shop\n",
 		"prerm upgrade 1.1":      "", "prerm failed-upgrade 0.9": "", "postinst abort-upgrade 1.1": "",
 	} {
@@ -123,21 +125,21 @@ func TestAnUpgradeRemovesNothing(t *testing.T) {
 	}
 }
 
-func TestPlainManifestsGetTheNamespace(t *testing.T) {
+func TestMake_DefaultsNamespace(t *testing.T) {
 	dir := pt.Dir(t, map[string]string{"a.yaml": manifest("ConfigMap", "a", ""), "sub/b.YML": manifest("ConfigMap", "b, namespace: theirs", "") + manifest("ConfigMap", "a", ""),
 		"README.md": "words", ".git/c.yaml": "{"})
-	build(t, Recipe{Source: dir}).has(t, "ConfigMap /a", "ConfigMap theirs/b")
-	build(t, Recipe{Source: dir, Namespace: "ns"}).has(t, "Namespace /ns", "ConfigMap ns/a", "ConfigMap theirs/b")
-	build(t, Recipe{Source: pt.File(t, "a.yaml", manifest("ConfigMap", "a", "")+manifest("Namespace", "ns", "")), Namespace: "ns"}).has(t, "ConfigMap ns/a", "Namespace /ns")
+	build(t, Recipe{Source: dir}).wantObjects(t, "ConfigMap /a", "ConfigMap theirs/b")
+	build(t, Recipe{Source: dir, Namespace: "ns"}).wantObjects(t, "Namespace /ns", "ConfigMap ns/a", "ConfigMap theirs/b")
+	build(t, Recipe{Source: pt.File(t, "a.yaml", manifest("ConfigMap", "a", "")+manifest("Namespace", "ns", "")), Namespace: "ns"}).wantObjects(t, "ConfigMap ns/a", "Namespace /ns")
 }
 
-func TestAKustomizationIsBuilt(t *testing.T) {
+func TestMake_Kustomization(t *testing.T) {
 	dir := pt.Dir(t, map[string]string{"base/kustomization.yaml": "resources: [pod.yaml]", "base/pod.yaml": pod("example.com/web:1"),
 		"site/kustomization.yml": "resources: [../base]\nnamePrefix: site-\nimages: [{name: example.com/web, newTag: '2'}]"})
 	for _, source := range []string{"site", "site/kustomization.yml"} {
 		m := build(t, Recipe{Source: filepath.Join(dir, source), WithoutImages: true})
-		m.has(t, "Pod /site-web")
-		says(t, m.notices, "example.com/web:2 of Pod site-web is not in the package")
+		m.wantObjects(t, "Pod /site-web")
+		wantContains(t, m.notices, "example.com/web:2 of Pod site-web is not in the package")
 	}
 }
 
@@ -145,7 +147,7 @@ func chartOf(name, more string) string {
 	return "apiVersion: v2\nname: " + name + "\nversion: 1.0.0\n" + more
 }
 
-func TestAChartIsRenderedForThisCluster(t *testing.T) {
+func TestMake_HelmChart(t *testing.T) {
 	hook := func(kind, name, events string) string {
 		return manifest(kind, name+", annotations: {helm.sh/hook: '"+events+"', helm.sh/hook-weight: '1'}", "")
 	}
@@ -169,15 +171,15 @@ func TestAChartIsRenderedForThisCluster(t *testing.T) {
 			Values: []string{pt.File(t, "v.yaml", "b: file\nc: file")}, Set: []string{"c=set,cache.enabled=false"}})
 		m.hasChart(t, "crd ws.example.com", "Namespace /ns", "Secret ns/db only for install", "Secret ns/db only for upgrade", "ConfigMap ns/shop",
 			"ConfigMap ns/shop {[pre-install] 1 []}", "Service ns/migrate {[pre-upgrade post-delete] 1 []}", "Pod ns/bye {[pre-delete pre-rollback] 1 []}")
-		says(t, m.manifests(t), "chart file set ns v1.37.2", "is true true true true false false", "file: |\n          a line\n")
-		says(t, m.notices, "Pod test is left out", "Secret db is another each time")
+		wantContains(t, m.manifests(t), "chart file set ns v1.37.2", "is true true true true false false", "file: |\n          a line\n")
+		wantContains(t, m.notices, "Pod test is left out", "Secret db changes each time")
 		if strings.Count(m.notices, "each time") != 1 {
-			t.Errorf("%s%s", m.notices, m.manifests(t))
+			t.Errorf("want one warning about random output, got:\n%s%s", m.notices, m.manifests(t))
 		}
 	}
 }
 
-func TestEveryImageOfAPodTemplateIsAskedFor(t *testing.T) {
+func TestMake_ReportsMissingImages(t *testing.T) {
 	web, sum := pt.Archive(t, "web.tar", "example.com/web:1", "a server")
 	source := pt.File(t, "app.yaml", pod("example.com/web:1@"+sum.String())+`---
 apiVersion: batch/v1
@@ -190,14 +192,14 @@ kind: Rollout
 metadata: {name: theirs}
 spec: {template: {spec: {containers: [{image: "example.com/theirs:1"}, {image: "*:latest"}]}}}
 `)
-	_, err := try(t, Recipe{Source: source, Images: []string{web}})
+	_, err := tryBuild(t, Recipe{Source: source, Images: []string{web}})
 	pt.Refused(t, err, "example.com/init:latest (CronJob nightly)", "example.com/web:2 (", "example.com/data:1 (", "example.com/theirs:1 (Rollout theirs)", "--image", "--pull", "--without-images")
 	if strings.Contains(fmt.Sprint(err), "Pod web") {
-		t.Errorf("an image is not known by its digest: %v", err)
+		t.Errorf("got %v, want the image of Pod web to be found by its digest", err)
 	}
 }
 
-func TestBadInputLeavesNoPackage(t *testing.T) {
+func TestMake_BadInputWritesNothing(t *testing.T) {
 	good := pt.File(t, "app.yaml", manifest("ConfigMap", "c", ""))
 	chart := func(more, template string) string {
 		return pt.Dir(t, map[string]string{"Chart.yaml": chartOf("c", more), "templates/t.yaml": template})
@@ -211,7 +213,7 @@ func TestBadInputLeavesNoPackage(t *testing.T) {
 		"--namespace":           {{Namespace: "a.b"}},
 		"--arch":                {{Architectures: []string{"arm64"}}, {Pull: true, Architectures: []string{"x86_64"}}},
 		"one of the two":        {{Pull: true, WithoutImages: true}},
-		"no Helm chart":         {{Set: []string{"a=b"}}, {ReleaseName: "web"}, {HookTimeout: 1}},
+		"not a Helm chart":      {{Set: []string{"a=b"}}, {ReleaseName: "web"}, {HookTimeout: 1}},
 		"--release-name":        {{ReleaseName: "My_Shop"}},
 		"--hook-timeout":        {{HookTimeout: -1}},
 		"no such file":          {{Source: good + "x"}, {Images: []string{good + "x"}}, {Source: chart("", ""), Values: []string{good + "x"}}},
@@ -220,7 +222,7 @@ func TestBadInputLeavesNoPackage(t *testing.T) {
 		"ConfigMap c twice":     {{Source: pt.File(t, "a.yaml", manifest("ConfigMap", "c", "")+manifest("ConfigMap", "c", "data: {a: b}"))}},
 		"no name of an image":   {{Source: pt.File(t, "a.yaml", pod("${IMAGE}")), WithoutImages: true}},
 		"no tar file":           {{Images: []string{good}}},
-		"another image":         {{Images: []string{one, other}}},
+		"a different image":     {{Images: []string{one, other}}},
 		"gone.yaml":             {{Source: pt.File(t, "kustomization.yaml", "resources: [gone.yaml]")}},
 		"KEY=VALUE":             {{Source: chart("", ""), Set: []string{"a"}}},
 		"give a password":       {{Source: chart("", `{{ required "give a password" .Values.password }}`)}},
@@ -229,13 +231,13 @@ func TestBadInputLeavesNoPackage(t *testing.T) {
 	} {
 		for _, r := range recipes {
 			r.Source = cmp.Or(r.Source, good)
-			_, err := try(t, r)
+			_, err := tryBuild(t, r)
 			pt.Refused(t, err, want)
 		}
 	}
 }
 
-// Whatever the user who runs these tests is logged in to, they know nothing of it.
+// TestMain hides the user's own registry credentials from the tests.
 func TestMain(m *testing.M) {
 	if err := os.Setenv("DOCKER_CONFIG", "/nonexistent"); err != nil {
 		panic(err)

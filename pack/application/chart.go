@@ -50,7 +50,7 @@ func (r Recipe) chart(ctx context.Context, source string) (contents, error) {
 	}
 	for _, o := range install.objects {
 		if !slices.ContainsFunc(again.objects, sameAs(o)) {
-			r.notice("%s is another each time the chart is rendered, so each package replaces its passwords or keys: give them as values", called(o.Object))
+			r.notice("%s changes each time the chart is rendered, so each package replaces its passwords or keys: set them as values", kindAndName(o.Object))
 		}
 	}
 	c := applications.Chart{Release: r.releaseName(), Namespace: cmp.Or(r.Namespace, "default"), CRDs: install.crds, HookTimeout: metav1.Duration{Duration: r.HookTimeout}}
@@ -110,7 +110,7 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 	if err != nil {
 		return out, err
 	}
-	c, err := r.load(source, values)
+	c, err := r.loadChart(source, values)
 	if err != nil {
 		return out, err
 	}
@@ -121,9 +121,9 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 	}
 	kubernetes, err := common.ParseKubeVersion(r.Kubernetes)
 	if err != nil {
-		return out, fmt.Errorf("the version of Kubernetes: %w", err)
+		return out, fmt.Errorf("parse the Kubernetes version: %w", err)
 	}
-	cluster := &common.Capabilities{KubeVersion: *kubernetes, APIVersions: r.served(out.crds), HelmVersion: common.DefaultCapabilities.HelmVersion}
+	cluster := &common.Capabilities{KubeVersion: *kubernetes, APIVersions: r.servedAPIs(out.crds), HelmVersion: common.DefaultCapabilities.HelmVersion}
 	options := common.ReleaseOptions{Name: r.releaseName(), Namespace: cmp.Or(r.Namespace, "default"), Revision: 1, IsInstall: true}
 	if rendering == applications.ForUpgrade {
 		options.Revision, options.IsInstall, options.IsUpgrade = 2, false, true
@@ -190,21 +190,21 @@ func (r Recipe) values() (map[string]any, error) {
 	return all, nil
 }
 
-// load reads a chart with those of its subcharts that values switch on.
-func (r Recipe) load(source string, values map[string]any) (*chart.Chart, error) {
+// loadChart reads a chart and the subcharts that values enable.
+func (r Recipe) loadChart(source string, values map[string]any) (*chart.Chart, error) {
 	c, err := loader.Load(source)
 	if err != nil {
 		return nil, err
 	}
 	if c.Metadata.Type == "library" {
-		return nil, errors.New("it is a library for other charts, and has no objects: name one of those")
+		return nil, errors.New("a library chart has no objects: specify a chart that uses it")
 	}
 	if wants := c.Metadata.KubeVersion; wants != "" && !chartutil.IsCompatibleRange(wants, r.Kubernetes) {
-		return nil, fmt.Errorf("it is for Kubernetes %s, and this is %s: take another version of the chart", wants, r.Kubernetes)
+		return nil, fmt.Errorf("the chart is for Kubernetes %s, but this release has %s: use another version of the chart", wants, r.Kubernetes)
 	}
 	for _, d := range c.Metadata.Dependencies {
 		if !slices.ContainsFunc(c.Dependencies(), func(sub *chart.Chart) bool { return sub.Name() == d.Name }) {
-			return nil, fmt.Errorf("it needs the chart %s, which is not in its charts/: `helm dependency build` fetches it", d.Name)
+			return nil, fmt.Errorf("the dependency %s is missing from charts/: run `helm dependency build`", d.Name)
 		}
 	}
 	return c, chartutil.ProcessDependencies(c, values)
@@ -233,15 +233,15 @@ func (r Recipe) appendHook(all []applications.ChartObject, h *release.Hook) ([]a
 	return all, err
 }
 
-// stable are the versions of Kubernetes' APIs that are served by default. Its clients know older and newer ones too.
-var stable = regexp.MustCompile(`^v[0-9]+$`)
+// stableVersion matches GA API versions, which are served by default. client-go also knows alpha and beta versions.
+var stableVersion = regexp.MustCompile(`^v[0-9]+$`)
 
-// served is what discovery would tell a chart whose definitions of resources are installed.
-func (r Recipe) served(definitions []object) common.VersionSet {
+// servedAPIs returns the API versions and kinds that discovery would list once the chart's CRDs are installed.
+func (r Recipe) servedAPIs(crds []object) common.VersionSet {
 	all := slices.Clone(r.APIVersions)
 	add := func(groupVersion, kind string) { all = append(all, groupVersion, groupVersion+"/"+kind) }
 	for kind, t := range scheme.Scheme.AllKnownTypes() {
-		if _, isObject := t.FieldByName("ObjectMeta"); isObject && stable.MatchString(kind.Version) {
+		if _, isObject := t.FieldByName("ObjectMeta"); isObject && stableVersion.MatchString(kind.Version) {
 			add(kind.GroupVersion().String(), kind.Kind)
 		}
 	}
@@ -254,7 +254,7 @@ func (r Recipe) served(definitions []object) common.VersionSet {
 	for _, version := range []string{"v1alpha2", "v1beta1"} {
 		add("policy.networking.k8s.io/"+version, "ClusterNetworkPolicy")
 	}
-	for _, d := range definitions {
+	for _, d := range crds {
 		group, _, _ := unstructured.NestedString(d.Object, "spec", "group")
 		kind, _, _ := unstructured.NestedString(d.Object, "spec", "names", "kind")
 		versions, _, _ := unstructured.NestedSlice(d.Object, "spec", "versions")

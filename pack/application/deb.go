@@ -25,28 +25,28 @@ type deb struct {
 	date          time.Time
 }
 
-func text(mode fs.FileMode, format string, args ...any) pack.File {
+func textFile(mode fs.FileMode, format string, args ...any) pack.File {
 	return pack.File{File: archive.Bytes(fmt.Appendf(nil, format, args...)), Mode: mode}
 }
 
-// deb lays the package out. Of the user's words it has only those that check and depends have passed.
+// deb lays out the package's files. It interpolates only user input that check and depends have validated.
 func (r Recipe) deb(depends string, manifests []byte, images archive.Tree) deb {
-	own, doc := "usr/share/tripod/applications/"+r.Name, "usr/share/doc/"+r.Name
+	appDir, doc := "usr/share/tripod/applications/"+r.Name, "usr/share/doc/"+r.Name
 	changelog := doc + "/changelog.gz"
 	if strings.Contains(r.Version, "-") {
 		changelog = doc + "/changelog.Debian.gz"
 	}
 	var changes bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&changes, gzip.BestCompression) // the level is one
+	z, _ := gzip.NewWriterLevel(&changes, gzip.BestCompression) // fails only for an invalid level
 	fmt.Fprintf(z, "%s (%s) unstable; urgency=medium\n\n  * Made by tripod-pack.\n\n -- %s  %s\n", r.Name, r.Version, maintainer, r.Date.UTC().Format(time.RFC1123Z))
-	_ = z.Close() // memory takes it
+	_ = z.Close() // writing to memory cannot fail
 	data := map[string]pack.File{
-		own + "/manifests.yaml": {File: archive.Bytes(manifests), Mode: 0o600},
-		changelog:               {File: archive.Bytes(changes.Bytes()), Mode: 0o644},
-		doc + "/copyright":      text(0o644, "Copyright and licences of the manifests and images of %s are those of their\nauthors. tripod-pack has put them together, and adds none of its own.\n", r.Name),
+		appDir + "/manifests.yaml": {File: archive.Bytes(manifests), Mode: 0o600},
+		changelog:                  {File: archive.Bytes(changes.Bytes()), Mode: 0o644},
+		doc + "/copyright":         textFile(0o644, "Copyright and licences of the manifests and images of %s are those of their\nauthors. tripod-pack has put them together, and adds none of its own.\n", r.Name),
 	}
 	for name, f := range images {
-		data[own+"/images/"+name] = pack.File{File: f, Mode: 0o644}
+		data[appDir+"/images/"+name] = pack.File{File: f, Mode: 0o644}
 	}
 	var kibibytes int64
 	for _, f := range data {
@@ -56,7 +56,7 @@ func (r Recipe) deb(depends string, manifests []byte, images archive.Tree) deb {
 		depends = "Depends: " + depends + "\n"
 	}
 	return deb{date: r.Date, data: data, control: map[string]pack.File{
-		"control": text(0o644, `Package: %s
+		"control": textFile(0o644, `Package: %s
 Version: %s
 Architecture: all
 Maintainer: %s
@@ -70,12 +70,12 @@ Description: application for a Tripod cluster
  package has the cluster serve the images and apply the manifests; removed, it
  has the objects pruned.
 `, r.Name, r.Version, maintainer, kibibytes, depends, pack.ApplicationField, r.Kubernetes),
-		"postinst": text(0o755, postinst, r.Name, own),
-		"prerm":    text(0o755, prerm, r.Name),
+		"postinst": textFile(0o755, postinst, r.Name, appDir),
+		"prerm":    textFile(0o755, prerm, r.Name),
 	}}
 }
 
-// postinst takes the package's name and its directory.
+// postinst is a format string whose arguments are the package's name and directory.
 const postinst = `#!/bin/sh
 set -e
 # After a failed removal the package stays installed, so the application must run again.
@@ -96,7 +96,7 @@ if [ "$1" = configure ] || [ "$1" = abort-remove ]; then
 fi
 `
 
-// prerm takes the package's name.
+// prerm is a format string whose argument is the package's name.
 const prerm = `#!/bin/sh
 set -e
 # The application keeps running through an upgrade of its package.
@@ -109,8 +109,8 @@ if [ "$1" = remove ]; then
 fi
 `
 
-// largestMember is what the ten digits of ar's header hold.
-const largestMember = 9_999_999_999
+// maxMemberSize is the largest size that fits the ten digits of an ar header.
+const maxMemberSize = 9_999_999_999
 
 func (d deb) write(o *archive.Opened, file string, mode fs.FileMode) error {
 	var sums string // for dpkg --verify
@@ -121,7 +121,7 @@ func (d deb) write(o *archive.Opened, file string, mode fs.FileMode) error {
 		}
 		sums += fmt.Sprintf("%x  %s\n", h.Sum(nil), name)
 	}
-	d.control["md5sums"] = text(0o644, "%s", sums)
+	d.control["md5sums"] = textFile(0o644, "%s", sums)
 	control, err := d.member(o, d.control)
 	if err != nil {
 		return err
@@ -130,8 +130,8 @@ func (d deb) write(o *archive.Opened, file string, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if data.Size > largestMember {
-		return errors.New("its images are more than the 10 GB that a Debian package holds: put them into the bundle by themselves, and say --without-images")
+	if data.Size > maxMemberSize {
+		return errors.New("the images exceed the 10 GB limit of a Debian package: add them to the bundle separately, and use --without-images")
 	}
 	return pack.Write(file, mode, func(w io.Writer) error {
 		_, err := io.Copy(w, io.MultiReader(strings.NewReader("!<arch>\n"),
@@ -140,7 +140,7 @@ func (d deb) write(o *archive.Opened, file string, mode fs.FileMode) error {
 	})
 }
 
-// member is a compressed tar file, on disk since ar has its size before it.
+// member builds a compressed tar file. It is spooled to disk, because the ar header needs its size first.
 func (d deb) member(o *archive.Opened, files map[string]pack.File) (archive.File, error) {
 	r := pack.Stream(func(w io.Writer) error {
 		z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // most layers are compressed already
@@ -150,7 +150,7 @@ func (d deb) member(o *archive.Opened, files map[string]pack.File) (archive.File
 	return o.Spool(r)
 }
 
-// entry is a file in ar's format, where each begins at an even offset.
+// entry returns f as an ar member, padded so that the next member starts at an even offset.
 func (d deb) entry(name string, f archive.File) io.Reader {
 	header := fmt.Sprintf("%-16s%-12d%-6d%-6d%-8s%-10d`\n", name, d.date.Unix(), 0, 0, "100644", f.Size)
 	return io.MultiReader(strings.NewReader(header), f.Reader(), strings.NewReader("\n"[:f.Size%2]))

@@ -17,8 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// named returns the images of pod templates, each with the first object that asks for it.
-func named(objects []object) (map[string]string, error) {
+// requiredImages maps each image in a pod template to the first object that uses it.
+func requiredImages(objects []object) (map[string]string, error) {
 	all := map[string]string{}
 	for _, o := range slices.Backward(objects) {
 		if o.GetKind() == "CustomResourceDefinition" {
@@ -27,16 +27,17 @@ func named(objects []object) (map[string]string, error) {
 		for _, image := range imagesIn(o.Object) {
 			name, err := oci.Name(image)
 			if err == nil {
-				all[name] = called(o)
-			} else if scheme.Scheme.Recognizes(o.GroupVersionKind()) { // others may have patterns there, as policies do
-				return nil, fmt.Errorf("%s: %w", called(o), err)
+				all[name] = kindAndName(o)
+			} else if scheme.Scheme.Recognizes(o.GroupVersionKind()) { // custom resources, such as policies, may have patterns in this field
+				return nil, fmt.Errorf("%s: %w", kindAndName(o), err)
 			}
 		}
 	}
 	return all, nil
 }
 
-// imagesIn knows a pod's spec by its containers, wherever it lies: custom resources have templates too.
+// imagesIn returns the images of all pod specs in value. It recognizes a pod spec at any depth by its containers field,
+// because custom resources have pod templates too.
 func imagesIn(value any) (images []string) {
 	switch v := value.(type) {
 	case []any:
@@ -63,20 +64,20 @@ func imagesIn(value any) (images []string) {
 	return images
 }
 
-// shelf has the archives of a package by the names of their files, and the images in them by theirs.
-type shelf struct {
+// imageSet holds a package's image archives by file name, and their images by image name.
+type imageSet struct {
 	files  archive.Tree
 	images map[string]oci.Image
 }
 
-func (s shelf) add(o *archive.Opened, f archive.File) error {
+func (s imageSet) add(o *archive.Opened, f archive.File) error {
 	f, images, err := pack.ReadImages(o, f)
 	if err != nil {
 		return err
 	}
 	for _, i := range images {
 		if other, ok := s.images[i.Name]; ok && other.Root != i.Root {
-			return fmt.Errorf("another archive has another image of the name %s: leave one out", i.Name)
+			return fmt.Errorf("another archive has a different image named %s: leave one out", i.Name)
 		}
 		s.images[i.Name] = i
 	}
@@ -87,8 +88,8 @@ func (s shelf) add(o *archive.Opened, f archive.File) error {
 	return err
 }
 
-// has tells whether a pod gets the image that it asks for, by its tag or by its digest.
-func (s shelf) has(name string) bool {
+// has reports whether the set contains the named image, by tag or by digest.
+func (s imageSet) has(name string) bool {
 	_, sum, _ := strings.Cut(name, "@")
 	for _, i := range s.images {
 		if _, isPart := i.Parts[digest.Digest(sum)]; oci.Repository(i.Name) == oci.Repository(name) && (isPart || sum == "" && i.Name == name) {
@@ -100,11 +101,11 @@ func (s shelf) has(name string) bool {
 
 // images returns the archives that go into the package.
 func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object) (archive.Tree, error) {
-	wanted, err := named(objects)
+	wanted, err := requiredImages(objects)
 	if err != nil {
 		return nil, err
 	}
-	s := shelf{archive.Tree{}, map[string]oci.Image{}}
+	s := imageSet{archive.Tree{}, map[string]oci.Image{}}
 	for _, file := range r.Images {
 		f, err := o.File(file)
 		if err == nil {
@@ -114,12 +115,12 @@ func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object)
 			return nil, fmt.Errorf("--image %s: %w", file, err)
 		}
 	}
-	var lacks string
+	var missing string
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		switch {
 		case s.has(name):
 		case r.WithoutImages:
-			r.notice("image %s of %s is not in the package: the site must have it", name, wanted[name])
+			r.notice("image %s of %s is not in the package: the cluster must already have it", name, wanted[name])
 		case r.Pull:
 			r.notice("pulling %s", name)
 			f, err := pull(ctx, o, name, r.Architectures)
@@ -130,10 +131,10 @@ func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object)
 				return nil, fmt.Errorf("pull %s of %s: %w", name, wanted[name], err)
 			}
 		default:
-			lacks += fmt.Sprintf("  %s (%s)\n", name, wanted[name])
+			missing += fmt.Sprintf("  %s (%s)\n", name, wanted[name])
 		}
 	}
-	if lacks == "" {
+	if missing == "" {
 		mentioned := mentionedImages(objects)
 		for _, name := range slices.Sorted(maps.Keys(mentioned)) {
 			if wanted[name] == "" && !s.has(name) {
@@ -143,7 +144,7 @@ func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object)
 		return s.files, nil
 	}
 	if len(s.images) > 0 {
-		lacks += "the archives have: " + strings.Join(slices.Sorted(maps.Keys(s.images)), ", ") + "\n"
+		missing += "the archives have: " + strings.Join(slices.Sorted(maps.Keys(s.images)), ", ") + "\n"
 	}
-	return nil, fmt.Errorf("these images are in no archive:\n%sbring each with --image ARCHIVE, fetch them with --pull, or say --without-images if the site has them already", lacks)
+	return nil, fmt.Errorf("these images are not in any archive:\n%sadd each with --image ARCHIVE, fetch them with --pull, or use --without-images if the cluster already has them", missing)
 }

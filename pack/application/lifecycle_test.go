@@ -16,7 +16,7 @@ import (
 )
 
 // hasChart compares the objects of a package that keeps a chart's lifecycle, and returns the chart.
-func (m made) hasChart(t *testing.T, want ...string) (chart applications.Chart) {
+func (m builtPackage) hasChart(t *testing.T, want ...string) (chart applications.Chart) {
 	t.Helper()
 	documents, err := applications.Parse([]byte(m.manifests(t)))
 	pt.Must(t, err)
@@ -61,17 +61,17 @@ func TestChart_KeepsHooksAndBothRenderings(t *testing.T) {
 }
 
 func TestChart_WithoutLifecycleIsPlain(t *testing.T) {
-	build(t, Recipe{Source: chartWith(t, manifest("ConfigMap", "'{{ .Release.Name }}'", "")), Namespace: "ns"}).has(t, "Namespace /ns", "ConfigMap ns/shop")
+	build(t, Recipe{Source: chartWith(t, manifest("ConfigMap", "'{{ .Release.Name }}'", "")), Namespace: "ns"}).wantObjects(t, "Namespace /ns", "ConfigMap ns/shop")
 }
 
 func TestChart_RefusingUpgradeCanStillBeInstalled(t *testing.T) {
 	m := build(t, Recipe{Source: chartWith(t, `{{ if .Release.IsUpgrade }}{{ fail "give the password" }}{{ end }}`+"\n"+manifest("ConfigMap", "c", ""))})
-	says(t, m.hasChart(t, "ConfigMap /c").UpgradeError, "give the password")
-	says(t, m.notices, "cannot upgrade", "give the password")
+	wantContains(t, m.hasChart(t, "ConfigMap /c").UpgradeError, "give the password")
+	wantContains(t, m.notices, "cannot upgrade", "give the password")
 }
 
 func TestChart_ImagesOfHooksAreRequired(t *testing.T) {
-	_, err := try(t, Recipe{Source: chartWith(t, manifest("Pod", "bye, annotations: {helm.sh/hook: pre-delete}", "spec: {containers: [{image: 'example.com/bye:1'}]}"))})
+	_, err := tryBuild(t, Recipe{Source: chartWith(t, manifest("Pod", "bye, annotations: {helm.sh/hook: pre-delete}", "spec: {containers: [{image: 'example.com/bye:1'}]}"))})
 	pt.Refused(t, err, "example.com/bye:1 (Pod bye)")
 }
 

@@ -17,7 +17,7 @@ func mentionedImages(objects []object) map[string]string {
 	for _, o := range slices.Backward(objects) {
 		// The schema of a CRD has examples, and no part of a Secret may be printed.
 		if o.GetKind() != "CustomResourceDefinition" && o.GetKind() != "Secret" {
-			findMentions("", o.Object, func(name string) { all[name] = called(o) })
+			findMentions("", o.Object, func(name string) { all[name] = kindAndName(o) })
 		}
 	}
 	return all

@@ -25,22 +25,22 @@ import (
 
 type object = *unstructured.Unstructured
 
-func called(o object) string { return o.GetKind() + " " + o.GetName() }
+func kindAndName(o object) string { return o.GetKind() + " " + o.GetName() }
 
-// identity is the same for what is one object in the cluster.
-func (r Recipe) identity(o object) string {
+// objectKey identifies an object in the cluster by its group, kind, namespace and name.
+func (r Recipe) objectKey(o object) string {
 	return fmt.Sprint(o.GroupVersionKind().GroupKind(), " ", cmp.Or(o.GetNamespace(), r.Namespace, "default"), " ", o.GetName())
 }
 
-// contents is what a source yields.
+// contents is the result of reading or rendering a source.
 type contents struct {
-	documents []object // of the package's manifests
+	documents []object // the documents of the package's manifests.yaml
 	objects   []object // every object that can reach the cluster; they differ from documents for a chart with a lifecycle
 }
 
-var errNoObject = errors.New("it has no object: name a chart, a kustomization, or files that end in .yaml, .yml or .json")
+var errNoObject = errors.New("no objects found: specify a chart, a kustomization, or files that end in .yaml, .yml or .json")
 
-// plain returns the contents of a source that is no chart.
+// plain returns the contents of a source that is not a Helm chart.
 func (r Recipe) plain(read []object, err error) (contents, error) {
 	if err != nil {
 		return contents{}, err
@@ -50,31 +50,31 @@ func (r Recipe) plain(read []object, err error) (contents, error) {
 	}
 	for _, o := range read {
 		if events := o.GetAnnotations()[release.HookAnnotation]; events != "" {
-			r.notice("%s is a Helm hook for %s, but is applied as an ordinary object: pack the chart itself to keep its hooks", called(o), events)
+			r.notice("%s is a Helm hook for %s, but is applied as an ordinary object: pack the chart itself to keep its hooks", kindAndName(o), events)
 		}
 	}
 	all, err := r.normalize(read)
 	return contents{documents: all, objects: all}, err
 }
 
-// normalize returns each object once and in its namespace, after the Namespace of --namespace.
+// normalize removes duplicate objects, sets the default namespace, and prepends that Namespace if it is missing.
 func (r Recipe) normalize(read []object) (all []object, err error) {
 	seen, needsNamespace := map[string]object{}, r.Namespace != ""
 	for _, o := range read {
 		if o.GetAPIVersion() == "v1" && o.GetKind() == "Namespace" {
 			needsNamespace = needsNamespace && o.GetName() != r.Namespace
 		} else if o.GetNamespace() == "" && r.Namespace != "" {
-			o.SetNamespace(r.Namespace) // only the cluster knows which kinds have none, and clears it there
+			o.SetNamespace(r.Namespace) // controld clears it for cluster-scoped kinds, which only the cluster knows
 		}
-		if first, twice := seen[r.identity(o)]; twice && !reflect.DeepEqual(first, o) {
-			return nil, fmt.Errorf("it has %s twice, and the two differ: leave one out", called(o))
+		if first, twice := seen[r.objectKey(o)]; twice && !reflect.DeepEqual(first, o) {
+			return nil, fmt.Errorf("the source defines %s twice, with different content: leave one out", kindAndName(o))
 		} else if twice {
 			continue
 		}
-		if kind := o.GroupVersionKind(); scheme.Scheme.Recognizes(kind) && !stable.MatchString(kind.Version) {
-			r.notice("%s is of %s, which Kubernetes %s does not serve, or not by default", called(o), o.GetAPIVersion(), r.Kubernetes)
+		if kind := o.GroupVersionKind(); scheme.Scheme.Recognizes(kind) && !stableVersion.MatchString(kind.Version) {
+			r.notice("%s uses %s, which Kubernetes %s does not serve by default", kindAndName(o), o.GetAPIVersion(), r.Kubernetes)
 		}
-		seen[r.identity(o)], all = o, append(all, o)
+		seen[r.objectKey(o)], all = o, append(all, o)
 	}
 	if needsNamespace {
 		all = slices.Insert(all, 0, &unstructured.Unstructured{Object: map[string]any{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": r.Namespace}}})
@@ -91,22 +91,22 @@ func (r Recipe) read(ctx context.Context) (contents, error) {
 	if !fi.IsDir() {
 		dir = filepath.Dir(r.Source)
 	}
-	// A directory is known by a file in it, which may be named in its place.
-	marked := func(file string) bool {
+	// A marker file such as Chart.yaml determines the type of a directory. The source may name either of them.
+	hasMarker := func(file string) bool {
 		_, err := os.Stat(filepath.Join(dir, file))
 		return err == nil && (fi.IsDir() || fi.Name() == file)
 	}
 	switch {
-	case marked("Chart.yaml"):
+	case hasMarker("Chart.yaml"):
 		return r.chart(ctx, dir)
 	case !fi.IsDir() && (strings.HasSuffix(r.Source, ".tgz") || strings.HasSuffix(r.Source, ".tar.gz")):
 		return r.chart(ctx, r.Source)
 	case len(r.Values)+len(r.Set)+len(r.APIVersions) > 0 || r.ReleaseName != "" || r.HookTimeout != 0:
-		return contents{}, errors.New("it is no Helm chart, and --values, --set, --api-version, --release-name and --hook-timeout are for those")
-	case slices.ContainsFunc(konfig.RecognizedKustomizationFileNames(), marked):
-		return r.plain(kustomization(dir))
+		return contents{}, errors.New("the source is not a Helm chart, so --values, --set, --api-version, --release-name and --hook-timeout do not apply")
+	case slices.ContainsFunc(konfig.RecognizedKustomizationFileNames(), hasMarker):
+		return r.plain(buildKustomization(dir))
 	case fi.IsDir():
-		return r.plain(directory(dir))
+		return r.plain(readDirectory(dir))
 	}
 	text, err := os.ReadFile(r.Source)
 	if err != nil {
@@ -115,7 +115,7 @@ func (r Recipe) read(ctx context.Context) (contents, error) {
 	return r.plain(applications.Parse(text))
 }
 
-func kustomization(dir string) ([]object, error) {
+func buildKustomization(dir string) ([]object, error) {
 	resources, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
 	if err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func kustomization(dir string) ([]object, error) {
 	return applications.Parse(text)
 }
 
-func directory(dir string) (all []object, err error) {
+func readDirectory(dir string) (all []object, err error) {
 	var o archive.Opened
 	defer o.Close()
 	files, err := o.Dir(dir)

@@ -33,10 +33,11 @@ import (
 // architectures are those that Tripod runs on.
 var architectures = []string{"amd64", "arm64"}
 
-// pull makes an archive of an image. Its index stays whole, and so its digest; other platforms' parts are left out.
-func pull(ctx context.Context, o *archive.Opened, name string, only []string) (archive.File, error) {
-	if len(only) == 0 {
-		only = architectures
+// pull downloads an image into an OCI archive. It keeps the index unchanged to preserve the digest, but omits the blobs
+// of other platforms.
+func pull(ctx context.Context, o *archive.Opened, name string, archs []string) (archive.File, error) {
+	if len(archs) == 0 {
+		archs = architectures
 	}
 	from, root, err := resolve(ctx, name)
 	if err != nil {
@@ -51,7 +52,7 @@ func pull(ctx context.Context, o *archive.Opened, name string, only []string) (a
 	if err != nil {
 		return archive.File{}, err
 	}
-	if err := oras.CopyGraph(ctx, from, to, root, oras.CopyGraphOptions{FindSuccessors: partsFor(only)}); err != nil {
+	if err := oras.CopyGraph(ctx, from, to, root, oras.CopyGraphOptions{FindSuccessors: platformFilter(archs)}); err != nil {
 		return archive.File{}, err
 	}
 	var pulled archive.Opened
@@ -75,7 +76,7 @@ func pull(ctx context.Context, o *archive.Opened, name string, only []string) (a
 	return o.Spool(tar)
 }
 
-// resolve finds an image's manifest, as the user whom docker login left in Docker's configuration.
+// resolve looks up an image's manifest, with the credentials that `docker login` stored.
 func resolve(ctx context.Context, name string) (*remote.Repository, v1.Descriptor, error) {
 	from, err := remote.NewRepository(name)
 	if err != nil {
@@ -104,18 +105,19 @@ func onLoopback(registry string) bool {
 	return host == "localhost" || err == nil && address.IsLoopback()
 }
 
-// partsFor follows an index to the manifests for Linux on some architectures.
-func partsFor(only []string) func(context.Context, content.Fetcher, v1.Descriptor) ([]v1.Descriptor, error) {
+// platformFilter returns a successor function that follows an index only to the Linux manifests of the given
+// architectures.
+func platformFilter(archs []string) func(context.Context, content.Fetcher, v1.Descriptor) ([]v1.Descriptor, error) {
 	return func(ctx context.Context, from content.Fetcher, d v1.Descriptor) ([]v1.Descriptor, error) {
 		parts, err := content.Successors(ctx, from, d)
 		if err != nil || len(parts) == 0 {
 			return nil, err
 		}
 		parts = slices.DeleteFunc(parts, func(p v1.Descriptor) bool {
-			return p.Platform != nil && (p.Platform.OS != "linux" || !slices.Contains(only, p.Platform.Architecture))
+			return p.Platform != nil && (p.Platform.OS != "linux" || !slices.Contains(archs, p.Platform.Architecture))
 		})
 		if len(parts) == 0 {
-			return nil, fmt.Errorf("it is not built for Linux on %s", strings.Join(only, " or "))
+			return nil, fmt.Errorf("the image is not built for Linux on %s", strings.Join(archs, " or "))
 		}
 		return parts, nil
 	}

@@ -15,7 +15,7 @@ import (
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 )
 
-// registry serves tags and their parts to the user "me", and returns its address.
+// registry starts a fake registry that serves tags and blobs to the user "me", and returns its address.
 func registry(t *testing.T, blobs pt.Blobs, tags map[string]v1.Descriptor) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		if user, password, _ := q.BasicAuth(); user != "me" || password != "right" {
@@ -44,19 +44,19 @@ func registry(t *testing.T, blobs pt.Blobs, tags map[string]v1.Descriptor) strin
 	return s.Listener.Addr().String()
 }
 
-func TestImagesArePulled(t *testing.T) {
-	blobs, on := pt.Blobs{}, map[string]v1.Descriptor{}
+func TestMake_PullsImages(t *testing.T) {
+	blobs, byArch := pt.Blobs{}, map[string]v1.Descriptor{}
 	for _, a := range []string{"amd64", "arm64", "s390x"} {
 		m := blobs.Image(t, "a program for "+a)
 		m.Platform = &v1.Platform{OS: "linux", Architecture: a}
-		on[a] = m
+		byArch[a] = m
 	}
 	index := func(of ...v1.Descriptor) v1.Descriptor {
 		return blobs.Add(t, v1.MediaTypeImageIndex, map[string]any{"schemaVersion": 2, "mediaType": v1.MediaTypeImageIndex, "manifests": of})
 	}
-	all, changed := index(on["amd64"], on["arm64"], on["s390x"]), blobs.Image(t, "changed")
+	all, changed := index(byArch["amd64"], byArch["arm64"], byArch["s390x"]), blobs.Image(t, "changed")
 	blobs[changed.Digest][5] ^= 1
-	host := registry(t, blobs, map[string]v1.Descriptor{"1": all, "mainframe": index(on["s390x"]), "changed": changed})
+	host := registry(t, blobs, map[string]v1.Descriptor{"1": all, "mainframe": index(byArch["s390x"]), "changed": changed})
 	login := func(password string) {
 		t.Setenv("DOCKER_CONFIG", pt.Dir(t, map[string]string{"config.json": fmt.Sprintf(`{"auths": {%q: {"auth": %q}}}`, host, base64.StdEncoding.EncodeToString([]byte("me:"+password)))}))
 	}
@@ -64,14 +64,14 @@ func TestImagesArePulled(t *testing.T) {
 		return Recipe{Source: pt.File(t, "app.yaml", pod(host+image)), Pull: true, Architectures: only}
 	}
 
-	_, err := try(t, recipe("/web:1"))
+	_, err := tryBuild(t, recipe("/web:1"))
 	pt.Refused(t, err, host+"/web:1 of Pod web", "docker login "+host)
 	login("wrong")
-	_, err = try(t, recipe("/web:1"))
+	_, err = tryBuild(t, recipe("/web:1"))
 	pt.Refused(t, err, "docker login "+host)
 	login("right")
 	for image, want := range map[string]string{"/web:2": "not found", "/web:mainframe": "not built for Linux on amd64 or arm64", "/web:changed": "mismatch"} {
-		_, err = try(t, recipe(image))
+		_, err = tryBuild(t, recipe(image))
 		pt.Refused(t, err, host+image, want)
 	}
 
@@ -79,15 +79,15 @@ func TestImagesArePulled(t *testing.T) {
 		m := build(t, recipe(image, only...))
 		got := m.images(t)[0]
 		if got.Name != host+image || got.Root != all.Digest {
-			t.Errorf("it has %s as %s, want %s as %s", got.Root, got.Name, all.Digest, image)
+			t.Errorf("got %s as %s, want %s as %s", got.Root, got.Name, all.Digest, image)
 		}
 		for a, want := range map[string]bool{"amd64": only == nil, "arm64": true, "s390x": false} {
-			if _, has := got.Blobs[on[a].Digest]; has != want {
-				t.Errorf("%s for %q has %s: %v", image, only, a, has)
+			if _, has := got.Blobs[byArch[a].Digest]; has != want {
+				t.Errorf("%s pulled for %q: contains %s: got %v, want %v", image, only, a, has, want)
 			}
 		}
 		if pt.Read(t, m.file) != pt.Read(t, build(t, recipe(image, only...)).file) {
-			t.Errorf("a second package of %s differs", image)
+			t.Errorf("a second build with %s differs, want identical bytes", image)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// Must ends the test at an error.
+// Must fails the test immediately if err is not nil.
 func Must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -26,7 +26,7 @@ func Must(t *testing.T, err error) {
 	}
 }
 
-// Refused wants an error that says all of words.
+// Refused checks that err is an error that contains all of words.
 func Refused(t *testing.T, err error, words ...string) {
 	t.Helper()
 	for _, w := range words {
@@ -36,7 +36,7 @@ func Refused(t *testing.T, err error, words ...string) {
 	}
 }
 
-// Dir is a new directory with files. Those below a bin/ are executable.
+// Dir creates a temporary directory with the given files. Files under a bin/ directory are executable.
 func Dir(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -51,13 +51,13 @@ func Dir(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// File is a new one.
+// File creates a temporary file and returns its path.
 func File(t *testing.T, name, text string) string {
 	t.Helper()
 	return filepath.Join(Dir(t, map[string]string{name: text}), name)
 }
 
-// Read is the text of a file.
+// Read returns the content of a file.
 func Read(t *testing.T, path ...string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(path...))
@@ -65,7 +65,7 @@ func Read(t *testing.T, path ...string) string {
 	return string(b)
 }
 
-// Run is what a program prints that must succeed.
+// Run runs a program and returns its output. It fails the test if the program fails.
 func Run(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
@@ -75,7 +75,7 @@ func Run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// Deb is a package that dpkg-deb has built, with more fields and with files.
+// Deb builds a Debian package with additional control fields and files, and returns its path.
 func Deb(t *testing.T, name, version, fields string, files map[string]string) string {
 	t.Helper()
 	all := map[string]string{"DEBIAN/control": "Package: " + name + "\nVersion: " + version + "\nArchitecture: all\nMaintainer: A <a@example.com>\n" + fields + "Description: a test\n"}
@@ -87,10 +87,10 @@ func Deb(t *testing.T, name, version, fields string, files map[string]string) st
 	return deb
 }
 
-// Blobs are the parts of images.
+// Blobs holds image blobs by digest.
 type Blobs map[digest.Digest][]byte
 
-// Add takes bytes as they are, and anything else as JSON.
+// Add stores v and returns its descriptor. A byte slice is stored unchanged, and any other value as JSON.
 func (b Blobs) Add(t *testing.T, mediaType string, v any) v1.Descriptor {
 	t.Helper()
 	data, ok := v.([]byte)
@@ -103,7 +103,7 @@ func (b Blobs) Add(t *testing.T, mediaType string, v any) v1.Descriptor {
 	return v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(data), Size: int64(len(data))}
 }
 
-// Image adds one that has the one file /program, and returns its manifest.
+// Image adds an image with the single file /program, and returns the descriptor of its manifest.
 func (b Blobs) Image(t *testing.T, program string) v1.Descriptor {
 	t.Helper()
 	layer := b.Add(t, v1.MediaTypeImageLayer, Tar(t, map[string]string{"program": program}))
@@ -111,7 +111,7 @@ func (b Blobs) Image(t *testing.T, program string) v1.Descriptor {
 	return b.Add(t, v1.MediaTypeImageManifest, map[string]any{"schemaVersion": 2, "mediaType": v1.MediaTypeImageManifest, "config": config, "layers": []any{layer}})
 }
 
-// Tar is an archive of files.
+// Tar returns a tar archive of files.
 func Tar(t *testing.T, files map[string]string) []byte {
 	t.Helper()
 	all := map[string]pack.File{}
@@ -123,7 +123,7 @@ func Tar(t *testing.T, files map[string]string) []byte {
 	return b.Bytes()
 }
 
-// Archive is a new file with one image, and that image's digest.
+// Archive writes an OCI archive with one image, and returns its path and the image's digest.
 func Archive(t *testing.T, file, name, program string) (string, digest.Digest) {
 	t.Helper()
 	blobs := Blobs{}
