@@ -1,116 +1,117 @@
-# /etc/controld/controld.yaml: what an operator decides about this peer. Every key
-# is here with its default. Remove the # before a key to change it, then run
-# `systemctl reload controld` (logLevel) or `systemctl restart controld` (the rest;
-# one peer at a time, and see `controld status` before the next).
-# What the whole cluster agrees on (networks, NodePorts, virtual address) is set by
-# `controld init` and handed to each peer that joins; it is in peer.json. What
-# controld writes itself (identity, certificates, data) is under /var/lib/controld.
+# /etc/controld/controld.yaml configures this peer. Every key is listed with its default.
+# To change a key, remove the # before it. Then run `systemctl reload controld` for
+# logLevel, or `systemctl restart controld` for any other key. Restart one peer at a time,
+# and check `controld status` before the next.
+# Cluster-wide settings (CIDRs, NodePort range, virtual IP) are set by `controld init`,
+# and stored in peer.json on each peer that joins. controld keeps its identity,
+# certificates and data under /var/lib/controld.
 
-# Name of this peer, unique among the peers: a DNS name in lower case. Empty: the
-# host name in lower case. Read by init and join; a peer keeps the name that it
-# joined with.
+# Unique name of this peer, as a lowercase DNS name. If empty, the host name in lower case
+# is used. Only init and join read this key; a peer keeps its name afterwards.
 #name: ""
 
-# Address at which the other peers, nodes and clients reach this host. Empty: init
-# and join choose it, or are told by --advertise. Read by them; a peer keeps it.
+# Address at which other peers, nodes and clients reach this host. If empty, init and join
+# use --advertise or detect it. A peer keeps its address afterwards.
 #advertiseAddress: ""
 
 # Address that the ports below are bound to: 0.0.0.0 for every IPv4 address.
 #listenAddress: 0.0.0.0
 
-# The Kubernetes API, etcd's API (client certificates), and the other peers (mutual
-# TLS). Set them before init or join: other peers and nodes remember them.
+# Ports of the Kubernetes API, the etcd API (client certificates) and peer traffic (mutual
+# TLS). Set them before init or join, because other hosts store them.
 #apiPort: 6443
 #etcdPort: 2379
 #peerPort: 2380
 
-# Everything that must survive: raft log and store, certificates, identity. The
-# service may write below /var/lib/controld alone; another place needs a drop-in for
-# controld.service with ReadWritePaths= and AssertPathExists=.
+# Directory for the Raft log, store, certificates and identity. The service can write only
+# under /var/lib/controld; another directory needs a drop-in for controld.service with
+# ReadWritePaths= and AssertPathExists=.
 #stateDir: /var/lib/controld
 
-# Audit log: who changed what, read Secrets or opened a stream into a pod, without
-# bodies; ten files of 100 MB, 30 days. "none" switches it off.
+# Path of the audit log, or "none" to disable it. It records changes, reads of Secrets and
+# streams into pods, without bodies. Up to ten files of 100 MB are kept for 30 days.
 #auditLog: /var/lib/controld/audit/audit.log
 
-# An audit.k8s.io/v1 Policy in place of the built-in one, and a kubeconfig of a server
-# that gets the events too, in batches.
+# An audit.k8s.io/v1 Policy file that replaces the built-in policy, and the kubeconfig of
+# a webhook that also receives the events, in batches.
 #auditPolicy: ""
 #auditWebhook: ""
 
-# Kubernetes' features by name, and versions of its API (GROUP/VERSION, or api/all,
-# api/ga, api/beta, api/alpha), for example {MutatingAdmissionPolicy: false} and
-# {resource.k8s.io/v1beta1: true}. A name that does not exist is refused. Set these and
-# the files below alike on every peer; files are absolute paths which the user controld
-# may read. See /usr/share/doc/controld/docs/api.md.
+# Kubernetes feature gates and API versions (GROUP/VERSION, api/all, api/ga, api/beta or
+# api/alpha), for example {MutatingAdmissionPolicy: false} and
+# {resource.k8s.io/v1beta1: true}. Unknown names are rejected. Set these keys and the
+# files below identically on every peer. Files need absolute paths and must be readable by
+# the user controld. See /usr/share/doc/controld/docs/api.md.
 #featureGates: {}
 #runtimeConfig: {}
 
-# Encryption at rest: an EncryptionConfiguration, mode 0600 and owned by controld, read
-# again when it changes.
+# EncryptionConfiguration file for encryption at rest. It must have mode 0600 and be owned
+# by controld, and is reloaded when it changes.
 #encryptionConfig: ""
 
-# Who a client is, beside certificates and ServiceAccounts: an AuthenticationConfiguration
-# (OIDC and other issuers of JWTs), read again when it changes, and a kubeconfig of a
-# server that answers TokenReviews.
+# Authentication in addition to certificates and ServiceAccounts: an
+# AuthenticationConfiguration file for OIDC and other JWT issuers, which is reloaded when
+# it changes, and the kubeconfig of a TokenReview webhook.
 #authenticationConfig: ""
 #authenticationWebhook: ""
 
-# What a client may do: an AuthorizationConfiguration, read again when it changes, in
-# place of the authorizers Node and RBAC; it has to name these two.
+# AuthorizationConfiguration file that replaces the default authorizer chain. It must
+# include Node and RBAC, and is reloaded when it changes.
 #authorizationConfig: ""
 
-# Admission plugins beside those that are on by default, and an AdmissionConfiguration.
+# Admission plugins to enable or disable relative to the defaults, and an
+# AdmissionConfiguration file.
 #enableAdmissionPlugins: []
 #disableAdmissionPlugins: []
 #admissionConfig: ""
 
-# Together, how many requests are served at once; priority and fairness divides them.
+# The sum of these values limits concurrent API requests. API Priority and Fairness
+# divides it among clients.
 #maxRequestsInFlight: 400
 #maxMutatingRequestsInFlight: 200
 
-# For how long at least a silent leader is waited for: 750ms to 5s. Raise it where leaders
-# change though no host has failed, as with thousands of nodes on peers of few processors.
-# When one does fail, there is no leader for up to five times as long, and writes wait or fail.
-# Change it on every peer, one after the other: while they differ, a leader that is cut off
-# may keep the virtual address for some seconds beside the next one.
+# Minimum time without contact to the leader before an election: 750ms to 5s. Increase it
+# if the leader changes although no host has failed, for example with thousands of nodes
+# and peers with few CPUs. When the leader does fail, writes wait or fail for up to five
+# times this value. Change it on every peer, one at a time. While the values differ, a
+# partitioned leader may hold the virtual IP for a few seconds at the same time as the new
+# leader.
 #electionTimeout: 750ms
 
-# How long a node may be silent before it counts as unreachable: 2s to 1h. The
-# leader's value counts, so set it alike on every peer.
+# Time without a heartbeat before a node is marked unreachable: 2s to 1h. The leader's
+# value applies, so set the same value on every peer.
 #nodeMonitorGracePeriod: 40s
 
-# How long pods stay bound to a node that is unreachable or not ready when they say
-# nothing else by a toleration: 0s to 24h, in whole seconds. It is written into each pod
-# by the peer that takes its creation, so set it alike on every peer.
+# Default time for which pods tolerate an unreachable or not-ready node: 0s to 24h, in
+# whole seconds. The peer that handles a pod's creation adds the toleration, so set the
+# same value on every peer.
 #podEvictionWait: 5m
 
-# Free addresses of the nodes' segment for Services of type LoadBalancer: ranges, networks
-# and single ones, for example ["192.0.2.100-192.0.2.120"]. They are the AddressPool
-# "default"; others are made with kubectl. The leader's value counts, so set it alike on
-# every peer. See /usr/share/doc/controld/docs/loadbalancers.md.
+# Unused addresses on the nodes' L2 network for Services of type LoadBalancer: ranges,
+# CIDRs or single addresses, for example ["192.0.2.100-192.0.2.120"]. They form the
+# AddressPool "default"; create other pools with kubectl. The leader's value applies, so
+# set the same value on every peer. See /usr/share/doc/controld/docs/loadbalancers.md.
 #loadBalancerAddresses: []
 
-# How many objects a controller handles at once, by its name in `controld status`
-# without "controller/", for example {deployment: 10}. 1 to 1000 each.
+# Number of concurrent workers per controller, 1 to 1000, for example {deployment: 10}.
+# Use the names from `controld status`, without "controller/".
 #workers: {}
 
-# How many requests a second each controller makes at most (0 to 100000; 0: no limit
-# but the API server's priority and fairness), and how many of them at once (0: twice
-# as many).
+# API rate limit of each controller, in requests per second (0 to 100000), and its burst.
+# With a rate of 0, only API Priority and Fairness applies. A burst of 0 means twice the
+# rate.
 #controllerQPS: 0
 #controllerBurst: 0
 
-# The path of a KubeSchedulerConfiguration (kubescheduler.config.k8s.io/v1), as
-# kube-scheduler reads it: profiles, plugins with weights and arguments. The leader's
-# counts, so have the same file on every peer. Empty: the defaults.
+# KubeSchedulerConfiguration file (kubescheduler.config.k8s.io/v1) with profiles and
+# plugin weights and arguments, as for kube-scheduler. If empty, the defaults apply. The
+# leader's file is used, so put the same file on every peer.
 #schedulerConfig: ""
 
-# Snapshots of the store: every peer takes one each snapshotInterval (1m to 744h; 0s:
-# none), with all objects of the cluster in it, and keeps the newest snapshotKeep of them
-# in snapshotDirectory; those of other clusters are left alone. Another directory needs a
-# drop-in for controld.service with ReadWritePaths=. See
-# /usr/share/doc/controld/docs/backup.md.
+# Every peer takes a snapshot of all cluster objects each snapshotInterval (1m to 744h; 0s
+# disables this), and keeps the newest snapshotKeep in snapshotDirectory. Snapshots of
+# other clusters are never deleted. Another directory needs a drop-in for controld.service
+# with ReadWritePaths=. See /usr/share/doc/controld/docs/backup.md.
 #snapshotInterval: 1h
 #snapshotKeep: 24
 #snapshotDirectory: /var/lib/controld/snapshots
@@ -122,15 +123,15 @@
 #  caFile: "", accessKeyFile: /etc/controld/s3-access, secretKeyFile: /etc/controld/s3-secret}
 #snapshotS3: {}
 
-# And to a directory of another host by SFTP, whose host key must be this one. For example:
+# The leader can also copy its snapshots over SFTP. The server must present hostKey. For example:
 # {address: "backup.example.org:22", user: backup, directory: /srv/cluster-a,
 #  keyFile: /etc/controld/backup-key, hostKey: "ssh-ed25519 AAAA..."}
 #snapshotSSH: {}
 
-# The supply, packages and images, is on every peer in /var/lib/controld/supply, which may be
-# a disk of its own. It takes supplyLimit at most, and leaves 2 GiB of the disk. What is
-# superseded and has been unused for supplyKeep is collected (0s: never). See
-# /usr/share/doc/controld/docs/supply.md and
+# The supply (the built-in registry and apt repository) is stored on every peer in
+# /var/lib/controld/supply, which may be a separate disk. It uses at most supplyLimit, and
+# leaves 2 GiB of the disk free. Superseded items are deleted when they have been unused
+# for supplyKeep (0s means never). See /usr/share/doc/controld/docs/supply.md and
 # /usr/share/doc/controld/docs/supply-garbage-collection.md.
 #supplyLimit: 100Gi
 #supplyKeep: 720h

@@ -1,91 +1,91 @@
-# /etc/noded/noded.yaml: what an operator decides about this node. Every key is
-# here with its default. Remove the # before a key to change it, then run
-# `systemctl reload noded` (proxy and logLevel) or `systemctl restart noded` (the
-# rest); neither touches running pods. `noded config` prints the file over
-# the defaults: what the next start takes up. The manual: /usr/share/doc/noded/docs/noded.md.
-# What noded writes itself (certificates, pods, volumes) is under /var/lib/noded.
+# /etc/noded/noded.yaml configures this node. Every key is listed with its default. To
+# change a key, remove the # before it. Then run `systemctl reload noded` for proxy and
+# logLevel, or `systemctl restart noded` for any other key. Pods keep running in both
+# cases. `noded config` prints the values that the next start will use. See
+# /usr/share/doc/noded/docs/noded.md.
+# noded keeps its certificates, pods and volumes under /var/lib/noded.
 
-# Name of the Node. Empty: what the host joined as; at joining, its host name.
+# Name of the Node. If empty, the host joins with its host name and keeps that name.
 #nodeName: ""
 
-# Address by which other nodes reach this one, or one of each family with a comma.
-# Empty: the first addresses of the interface that leads to the API.
+# Address at which other nodes reach this one; for dual-stack, one per IP family,
+# separated by a comma. If empty, noded uses the first addresses of the interface that
+# routes to the API.
 #nodeIP: ""
 
-# Labels of the Node, for example {rack: r1}; values are text: "3" in quotes. A role
-# (node-role.kubernetes.io/db) is set from outside: kubectl label node NAME KEY=.
+# Labels of the Node, for example {rack: r1}. Values are strings, so quote numbers: "3".
+# Set a role label (node-role.kubernetes.io/db) with `kubectl label node NAME KEY=`.
 #labels: {}
 
 # Taints, as KEY=VALUE:EFFECT, set when the node registers for the first time.
 #taints: []
 
-# What the node offers to pods instead of what is measured, for example
+# Overrides for the detected node capacity, for example
 # {cpu: "4", memory: 8Gi, ephemeral-storage: 20Gi, pid: 30000}.
 #capacity: {}
 
-# What is kept from pods for the host itself, in the same form. Of processes, 4096 are
-# unless pid says otherwise.
+# Resources reserved for the host, in the same form. pid defaults to 4096.
 #systemReserved: {}
 
-# What must be left of resources, or the node is under pressure and evicts pods, as
-# kubelet's evictionHard: a percentage or an amount, 0 for none. What is not named keeps
+# Hard eviction thresholds, as in kubelet. Each is a percentage or a quantity that must
+# stay available, and 0 disables it. A signal that is not listed keeps
 # its default: {memory.available: 100Mi, nodefs.available: "10%", nodefs.inodesFree: "5%",
 # imagefs.available: "15%", imagefs.inodesFree: "5%", pid.available: "5%"}.
 #evictionHard: {}
 
-# Thresholds in the same form that end pods only after a time, for example
-# {memory.available: 1Gi} and {memory.available: 2m}; and the most seconds that a pod
-# then has to end.
+# Soft eviction thresholds and their grace periods, for example {memory.available: 1Gi}
+# and {memory.available: 2m}, and the maximum termination grace period of the evicted
+# pods, in seconds.
 #evictionSoft: {}
 #evictionSoftGracePeriod: {}
 #evictionMaxPodGracePeriod: 30
 
-# How much more than a threshold must be left before evictions stop.
+# Amount to reclaim beyond a threshold before evictions stop.
 #evictionMinimumReclaim: {}
 
-# How long there must have been enough before the node takes new pods again.
+# Time without resource pressure before the node accepts new pods again.
 #evictionPressureTransitionPeriod: 5m
 
-# On cgroup v2. TieredReservation keeps the kernel from taking back memory that pods
-# request. A factor above 0 slows a container down at that part of the way from its
-# request to its limit.
+# Memory QoS, which needs cgroup v2. TieredReservation protects the memory that pods
+# request from reclaim. A factor above 0 throttles a container at that fraction of the
+# range from its memory request to its limit.
 #memoryReservationPolicy: None
 #memoryThrottlingFactor: 0
 
-# NoSwap keeps pods out of the host's swap. With LimitedSwap, on cgroup v2, a container of a
-# Burstable pod may have the same part of it as it requests of the memory.
+# NoSwap prevents pods from swapping. With LimitedSwap, which needs cgroup v2, a container
+# of a Burstable pod gets swap in proportion to its memory request.
 #memorySwap:
 #  swapBehavior: NoSwap
 
-# Most processes and threads of one pod. -1: any number.
+# Maximum number of processes and threads per pod. -1 means no limit.
 #podPidsLimit: -1
 
 # Containers without a seccomp profile get the runtime's default one.
 #seccompDefault: false
 
-# How long a shutdown of the host waits for its pods to end. 0s: it does not.
+# How long a host shutdown waits for pods to terminate. 0s disables the wait.
 #shutdownGracePeriod: 2m
 
-# Pods in the files of this directory run without any API. Empty: none.
+# Directory of static pod manifests, which run without the API. Empty disables them.
 #staticPodPath: /etc/noded/pods
 
-# What is kept on the disk for pods to start at power-on while no peer answers: none,
-# withoutSecrets (pods that need a Secret wait), or all.
+# Which pods are saved on disk, so that they start after a reboot while no peer is
+# reachable: none, withoutSecrets (pods that need a Secret wait), or all.
 #rememberPods: withoutSecrets
 
-# Most pods at a time.
+# Maximum number of pods on this node.
 #maxPods: 110
 
-# Sysctls that pods may set beside those that are safe for all: names, or beginnings
-# that end in *, for example [net.core.somaxconn, "kernel.msg*"].
+# Unsafe sysctls that pods may set, as names or as prefixes that end in *, for example
+# [net.core.somaxconn, "kernel.msg*"].
 #allowedUnsafeSysctls: []
 
-# Pods with hostUsers: false, which need containerd 2. Each has so many user and group
-# IDs of the host for itself: a multiple of 65536.
+# Number of host user and group IDs for each pod with hostUsers: false. It must be a
+# multiple of 65536. Such pods need containerd 2.
 #userNamespaces:
 #  idsPerPod: 65536
 
-# static gives containers of Guaranteed pods that ask for whole CPUs some of their own
+# The static policy gives exclusive CPUs to Guaranteed containers that request whole CPUs
 # (/usr/share/doc/noded/docs/cpu-management.md). It needs reservedSystemCPUs, for example
 # "0-1", or cpu in systemReserved.
 # Options, each "true" or "false": full-pcpus-only, strict-cpu-reservation,
@@ -94,38 +94,40 @@
 #cpuManagerPolicyOptions: {}
 #reservedSystemCPUs: ""
 
-# Static sets memory and huge pages of Guaranteed pods aside on NUMA nodes. reservedMemory is
-# kept from pods, for example [{numaNode: 0, limits: {memory: 1Gi}}].
+# The Static policy pins the memory and huge pages of Guaranteed pods to NUMA nodes.
+# reservedMemory is not available to pods, for example
+# [{numaNode: 0, limits: {memory: 1Gi}}].
 #memoryManagerPolicy: None
 #reservedMemory: []
 
-# How near to each other CPUs, memory and devices must be: none, best-effort, restricted or
-# single-numa-node; for each container, or for the pod. Options: prefer-closest-numa-nodes,
-# max-allowable-numa-nodes.
+# NUMA alignment of CPUs, memory and devices: none, best-effort, restricted or
+# single-numa-node. The scope is container or pod. The options are
+# prefer-closest-numa-nodes and max-allowable-numa-nodes.
 #topologyManagerPolicy: none
 #topologyManagerScope: container
 #topologyManagerPolicyOptions: {}
 
-# Name servers of pods with dnsPolicy ClusterFirst. Empty: noded itself, at the
-# tenth address of the Services'; it asks the host's for names outside the cluster.
+# DNS servers for pods with dnsPolicy ClusterFirst. If empty, noded serves DNS at the
+# tenth address of the Service CIDR, and forwards external names to the host's resolvers.
 #clusterDNS: []
 #clusterDomain: cluster.local
 
-# All pods of the cluster, and all Services. Empty: what the cluster says (`controld networks`).
-# A range here takes the place of that of its family, as for a CNI plugin with ranges of its own.
+# Pod and Service CIDRs. If empty, the cluster's values apply (`controld networks`). A
+# CIDR here overrides that of the same IP family, for example for a CNI plugin with its
+# own ranges.
 #clusterCIDR: ""
 #serviceCIDR: ""
 
-# This node's pods, a range for each family. Empty: what the cluster assigns.
+# Pod CIDRs of this node, one per IP family. If empty, the cluster assigns them.
 #podCIDR: ""
 
-# The built-in pod network. Another CNI configuration in cniConfDir wins over it.
+# The built-in pod network. Another CNI configuration in cniConfDir takes precedence.
 #network:
-# auto, or none (somebody else's network, always).
+# auto, or none to always leave the pod network to another CNI plugin.
 #  mode: auto
-# MTU of pods. 0: from the host's interface.
+# MTU of pod interfaces. 0 derives it from the host's interface.
 #  mtu: 0
-# Tunnel: auto (to nodes on other segments), always, never.
+# When to use VXLAN: auto (to nodes on other L2 networks), always or never.
 #  vxlan: auto
 #  vxlanPort: 8472
 #  cniConfDir: /etc/cni/net.d
@@ -135,33 +137,34 @@
 # another program).
 #  policies: auto
 
-# How Services are programmed.
+# The Service proxy, which replaces kube-proxy.
 #proxy:
 # nftables, iptables, ipvs, or none for a CNI that replaces kube-proxy.
 #  mode: nftables
 # Scheduler of ipvs: rr, wrr, lc, sh.
 #  scheduler: rr
-# Give every connection to a Service the node's address.
+# Apply source NAT to all Service traffic.
 #  masqueradeAll: false
 # Bit of the packet mark that asks for masquerading, 0 to 31.
 #  masqueradeBit: 14
 # Ranges of the node's addresses that serve NodePorts. Empty: all.
 #  nodePortAddresses: []
-# NodePorts on 127.0.0.1 too, for what runs on the host itself, such as containerd
-# with a registry in the cluster. IPv4; not in mode ipvs.
+# Also serve NodePorts on 127.0.0.1, for example so that containerd can reach a registry
+# in the cluster. This works only for IPv4, and not in ipvs mode.
 #  localhostNodePorts: true
-# /healthz and /livez for load balancers outside, on all addresses. 0: none.
+# Port of /healthz and /livez for external load balancers, on all addresses. 0 disables
+# it.
 #  healthPort: 10256
-# /proxyMode, on 127.0.0.1. 0: none.
+# Port of /proxyMode, on 127.0.0.1. 0 disables it.
 #  statusPort: 10249
 
-# Pools of this host's own disks, of which claims get volumes: each is the StorageClass
-# `local`, or `local-NAME`, on all hosts that have one of that name. A directory is on a
-# disk that you mounted; an empty one is disks in stateDir, for one pool. volumeGroup is
-# a volume group of LVM in its place, or GROUP/POOL for a thin pool in it. [] is none.
-# A volume reserves its whole size. With an overcommitRatio above 1, new volumes of a
-# directory take space only as they are written, and their sizes may add up to that many
-# times the disk's space: when the disk is full, writes fail in all of them.
+# Storage pools for local PersistentVolumes; [] disables them. Pools with the same name on
+# all hosts form one StorageClass, `local` or `local-NAME`. Set directory to a path on a
+# disk that you mounted. One pool may leave it empty to use stateDir/disks. Alternatively,
+# set volumeGroup to an LVM volume group, or to GROUP/POOL for a thin pool.
+# A volume reserves its whole size. With an overcommitRatio above 1, new volumes in a
+# directory take space only as they are written, and their sizes may add up to that
+# multiple of the disk's space. When the disk is full, writes fail in all of them.
 #storage:
 #  pools:
 #  - name: default
@@ -174,19 +177,19 @@
 # Image archives dropped here are imported.
 #imagesDir: /var/lib/noded/images
 
-# Programs that have the logins of registries: kubelet's CredentialProviderConfig, as
-# a file or a directory of files, and where the programs are.
+# Image credential providers: kubelet's CredentialProviderConfig, as a file or a directory
+# of files, and the directory of the provider binaries.
 #imageCredentialProviderConfig: ""
 #imageCredentialProviderBinDir: /usr/local/bin
 
-# The container runtime. cgroupDriver: auto, cgroupfs or systemd, as containerd's
-# SystemdCgroup says.
+# The container runtime. cgroupDriver is auto, cgroupfs or systemd, and must match
+# containerd's SystemdCgroup setting.
 #criEndpoint: unix:///run/containerd/containerd.sock
 #cgroupDriver: auto
 #sandboxImage: tripod.local/pause:1
 
-# The node's API (logs, exec, metrics; empty address: every address), and health
-# on 127.0.0.1.
+# Address and port of the kubelet API (logs, exec, metrics). An empty address means all
+# addresses. healthPort is served on 127.0.0.1.
 #address: ""
 #port: 10250
 #healthPort: 10248
