@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	// tries is how often one snapshot is copied to a place before the next one's turn; the
-	// pause after the first failure is firstPause, and doubles.
+	// maxUploadAttempts is how often an upload is attempted before waiting for the next snapshot. The delay between
+	// attempts starts at initialBackoff and doubles.
 	tries      = 5
 	firstPause = time.Minute
-	// stalled is how long a copy may take without a byte that goes. How long it takes in
-	// all depends on the line, and does not matter.
+	// stallTimeout is how long a transfer may make no progress. Its total duration depends on the link and is not
+	// limited.
 	stalled = 5 * time.Minute
 )
 
-// errNotOurs ends a copy of a peer that leads no more: the new leader makes its own.
-var errNotOurs = errors.New("another peer leads now")
+// errNotLeader cancels a transfer when this peer loses the leadership. The new leader uploads its own snapshots.
+var errNotOurs = errors.New("another peer is now the leader")
 
-// offer hands a snapshot to those who copy. One that waits for its turn is dropped for it.
+// enqueueUpload queues a snapshot for every destination, replacing any snapshot that is still queued.
 func (s *Schedule) offer(f File) {
 	for _, d := range s.cfg.Destinations {
 		next := s.places[d.Name()].next
@@ -29,11 +29,11 @@ func (s *Schedule) offer(f File) {
 		case <-next:
 		default:
 		}
-		next <- f // there is room: nobody else puts one in
+		next <- f // This never blocks, because there is no other sender.
 	}
 }
 
-// copies copies snapshots to a place until ctx ends.
+// uploadLoop uploads queued snapshots to a destination until ctx ends.
 func (s *Schedule) copies(ctx context.Context, d Destination) {
 	next := s.places[d.Name()].next
 	for {
@@ -46,8 +46,8 @@ func (s *Schedule) copies(ctx context.Context, d Destination) {
 	}
 }
 
-// persist copies one, or a newer one that has come meanwhile, and tries again with growing
-// pauses.
+// uploadWithRetry uploads a snapshot and retries with exponential backoff. A retry uses a newer snapshot if one is
+// queued.
 func (s *Schedule) persist(ctx context.Context, d Destination, f File) {
 	pause := firstPause
 	for try := 1; ; try++ {
@@ -75,13 +75,13 @@ func (s *Schedule) persist(ctx context.Context, d Destination, f File) {
 	}
 }
 
-// copy copies one to a place, and deletes old ones there. Its error is that of the copy.
+// upload copies a snapshot to a destination and prunes old snapshots there. It returns only errors of the copy.
 func (s *Schedule) copy(ctx context.Context, d Destination, f File) error {
 	began := time.Now()
 	cluster := s.cluster()
-	// One that broke off may be what fills the disk there.
+	// Remove interrupted uploads first, because they may be filling the destination's disk.
 	if err := s.watched(ctx, func(ctx context.Context, _ func()) error { return d.Sweep(ctx, cluster, time.Time{}) }); err != nil {
-		s.cfg.Log.Warn("what is left of copies that broke off could not be removed", "place", d.Name(), "error", err)
+		s.cfg.Log.Warn("cannot remove interrupted uploads", "place", d.Name(), "error", err)
 	}
 	err := s.watched(ctx, func(ctx context.Context, moved func()) error {
 		return d.Put(ctx, filepath.Join(s.cfg.Dir, f.Name), moved)
@@ -108,8 +108,8 @@ func (s *Schedule) copy(ctx context.Context, d Destination, f File) error {
 	return nil
 }
 
-// watched runs f, and ends its context when nothing has moved for long or this peer leads
-// no more.
+// withWatchdog runs f and cancels its context if it reports no progress for stallTimeout, or if this peer loses the
+// leadership.
 func (s *Schedule) watched(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -129,7 +129,7 @@ func (s *Schedule) watched(ctx context.Context, f func(ctx context.Context, move
 				case !s.cfg.Uploads():
 					cancel(errNotOurs)
 				case time.Since(last) > stalled:
-					cancel(fmt.Errorf("nothing has moved for %s", stalled))
+					cancel(fmt.Errorf("no progress for %s", stalled))
 				}
 			}
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 )
 
-// copier is a schedule of the cluster one with a snapshot, which copies to d.
+// scheduleWithSnapshot returns a Schedule that uploads to d, and a snapshot that it has saved.
 func copier(t *testing.T, d Destination, keys int) (*Schedule, File) {
 	t.Helper()
 	s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Interval: time.Hour, Keep: 3, Store: sample(t, keys),
@@ -34,8 +34,8 @@ func copier(t *testing.T, d Destination, keys int) (*Schedule, File) {
 	return s, f
 }
 
-// Connections that break in the middle leave one unfinished file at most, and none after
-// the next copy that succeeds, whether the server renames over files or not.
+// Interrupted connections leave at most one partial file, which the next successful upload removes. This holds whether
+// or not the server can rename over an existing file.
 func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	for server, extensions := range map[string][]string{"OpenSSH": {"posix-rename@openssh.com", "hardlink@openssh.com"}, "another": nil} {
 		t.Run(server, func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 				}
 				return out
 			}
-			// What another cluster copies just now, and what the first release left a year ago.
+			// Add another cluster's upload in progress, and a year-old partial file of the first release.
 			theirs, dead := tmpPrefix+FileName(Auto, at(1), 1, other)+".x", tmpPrefix+FileName(Auto, at(1), 1, "")
 			touch(t, cfg.Directory, theirs, dead)
 			if err := os.Chtimes(filepath.Join(cfg.Directory, dead), time.Time{}, time.Now().Add(-year)); err != nil {
@@ -67,14 +67,14 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 			breakAfter.Store(f.Bytes / 2)
 			for range 3 {
 				if err := s.copy(t.Context(), s.cfg.Destinations[0], f); err == nil {
-					t.Fatal("a connection that broke gave no error")
+					t.Fatal("got no error from a broken connection, want an error")
 				}
 				if left := unfinished(); len(left) > 3 {
-					t.Errorf("left behind: %v", left)
+					t.Errorf("got partial files %v, want at most 3", left)
 				}
 			}
 			breakAfter.Store(0)
-			for range 2 { // the second takes the place of the first
+			for range 2 { // The second upload replaces the first.
 				if err := s.copy(t.Context(), s.cfg.Destinations[0], f); err != nil {
 					t.Fatal(err)
 				}
@@ -89,7 +89,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 	}
 }
 
-// Parts that a killed process left in a bucket go with the next copy; those of others stay.
+// The next upload removes the multipart uploads of a killed process, but not those of other clusters or programs.
 func TestKilledUploadsLeaveNothing(t *testing.T) {
 	d := NewS3(s3At(t))
 	s, f := copier(t, d, 10)
@@ -122,17 +122,17 @@ func TestKilledUploadsLeaveNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := left(); !sameNames(got, []string{theirs, "film.mkv"}) {
-		t.Errorf("unfinished: %v", got)
+		t.Errorf("got unfinished uploads %v, want the other cluster's and film.mkv", got)
 	}
 	if err := d.Sweep(t.Context(), one, time.Now().Add(2*deadAfter)); err != nil {
 		t.Fatal(err)
 	}
 	if got := left(); !sameNames(got, []string{"film.mkv"}) {
-		t.Errorf("unfinished two days later: %v", got)
+		t.Errorf("got unfinished uploads %v two days later, want only film.mkv", got)
 	}
 }
 
-// A large snapshot goes to a bucket in parts, and comes back as it was.
+// A large snapshot is uploaded in parts and downloads unchanged.
 func TestLargeUploads(t *testing.T) {
 	d := NewS3(s3At(t))
 	want := make([]byte, 40<<20)
@@ -146,11 +146,11 @@ func TestLargeUploads(t *testing.T) {
 	}
 	var got bytes.Buffer
 	if err := d.Get(t.Context(), filepath.Base(path), &got); err != nil || !bytes.Equal(got.Bytes(), want) || moves.Load() < 10 {
-		t.Errorf("%d bytes came back after %d moves, %v", got.Len(), moves.Load(), err)
+		t.Errorf("got %d bytes, %d progress calls, error %v; want the original 40 MiB and at least 10 calls", got.Len(), moves.Load(), err)
 	}
 }
 
-// hanging is a place where nothing moves, or that fails, and counts what it is asked.
+// failingDestination is a destination whose Put fails or hangs. It records the time of each call.
 type hanging struct {
 	place
 	puts []time.Time
@@ -160,13 +160,13 @@ type hanging struct {
 func (h *hanging) Put(ctx context.Context, _ string, _ func()) error {
 	h.puts = append(h.puts, time.Now())
 	if !h.hang {
-		return errors.New("far away")
+		return errors.New("unreachable")
 	}
 	<-ctx.Done()
 	return context.Cause(ctx)
 }
 
-// A copy that fails is tried again with growing pauses, a few times; one that hangs ends.
+// A failed upload is retried a few times with backoff, and a hanging upload times out.
 func TestRetriesAreBounded(t *testing.T) {
 	for _, hang := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -174,21 +174,21 @@ func TestRetriesAreBounded(t *testing.T) {
 			s, f := copier(t, h, 1)
 			s.persist(t.Context(), h, f)
 			if len(h.puts) != tries {
-				t.Fatalf("hangs %t: tried %d times", hang, len(h.puts))
+				t.Fatalf("hang=%t: got %d attempts, want maxUploadAttempts", hang, len(h.puts))
 			}
 			for i := 2; i < len(h.puts); i++ {
 				if a, b := h.puts[i-1].Sub(h.puts[i-2]), h.puts[i].Sub(h.puts[i-1]); b <= a || b > 20*time.Minute {
-					t.Errorf("hangs %t: after a pause of %s one of %s", hang, a, b)
+					t.Errorf("hang=%t: got delays %s and %s, want them to grow up to 20m", hang, a, b)
 				}
 			}
-			if p := s.Status()[1]; p.Problem() == nil || hang && !strings.Contains(p.Error, "nothing has moved") {
-				t.Errorf("hangs %t: %+v", hang, p)
+			if p := s.Status()[1]; p.Problem() == nil || hang && !strings.Contains(p.Error, "no progress") {
+				t.Errorf("hang=%t: got status %+v, want the upload error", hang, p)
 			}
 		})
 	}
 }
 
-// A peer that leads no more ends its copy, and has nothing to complain of.
+// A peer that loses the leadership cancels its upload and reports no problem.
 func TestTheNewLeaderCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &hanging{place: place{have: map[string]bool{}}, hang: true}
@@ -201,7 +201,7 @@ func TestTheNewLeaderCopies(t *testing.T) {
 		leads = false
 		began := time.Now()
 		if err := <-done; !errors.Is(err, errNotOurs) || time.Since(began) > time.Minute {
-			t.Errorf("%v after %s", err, time.Since(began))
+			t.Errorf("got %v after %s, want errNotLeader within a minute", err, time.Since(began))
 		}
 		if p := s.Status()[1]; p.Problem() != nil {
 			t.Error(p.Problem())

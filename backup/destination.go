@@ -105,7 +105,7 @@ func Fetch(ctx context.Context, ref, dir, tmp string, all []Destination) (path s
 		}
 		into, err := os.MkdirTemp(tmp, tmpPrefix+"*")
 		if err != nil {
-			return "", nil, fmt.Errorf("make a place for the snapshot: %w", err)
+			return "", nil, fmt.Errorf("create a directory for the snapshot: %w", err)
 		}
 		done = func() { os.RemoveAll(into) }
 		if err := forgotten(tmp, into); err != nil {
@@ -119,7 +119,7 @@ func Fetch(ctx context.Context, ref, dir, tmp string, all []Destination) (path s
 		}
 		return path, done, nil
 	}
-	return "", nil, fmt.Errorf("%s is no destination of the configuration (there are: %s)", where, strings.Join(known, ", "))
+	return "", nil, fmt.Errorf("%s is not a configured destination (available: %s)", where, strings.Join(known, ", "))
 }
 
 // forgotten removes what Fetch left below tmp when it was killed: it would take room from
@@ -127,7 +127,7 @@ func Fetch(ctx context.Context, ref, dir, tmp string, all []Destination) (path s
 func forgotten(tmp, fresh string) error {
 	fi, err := os.Stat(fresh)
 	if err != nil {
-		return fmt.Errorf("make a place for the snapshot: %w", err)
+		return fmt.Errorf("create a directory for the snapshot: %w", err)
 	}
 	return directory{path: tmp}.sweep(func(_ string, written time.Time) bool { return fi.ModTime().Sub(written) > deadAfter })
 }
@@ -136,7 +136,7 @@ func forgotten(tmp, fresh string) error {
 func fetch(ctx context.Context, d Destination, name, path string, moved func()) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("make a file for the snapshot: %w", err)
+		return fmt.Errorf("create a file for the snapshot: %w", err)
 	}
 	return errors.Join(d.Get(ctx, name, told{f, moved}), f.Close())
 }
@@ -148,7 +148,7 @@ func secret(what, path string) (string, error) {
 		return "", fmt.Errorf("%s: %w", what, err)
 	}
 	if fi.Mode().Perm()&0o007 != 0 {
-		return "", fmt.Errorf("%s: everybody may read %s: chmod o= it", what, path)
+		return "", fmt.Errorf("%s: %s is world-readable: chmod o= it", what, path)
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {

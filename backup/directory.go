@@ -15,35 +15,33 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// reserve is what stays free on the file system, in bytes, for the store itself.
+// reservedBytes is the disk space that snapshots leave free for the store.
 const reserve = 1 << 30
 
-// deadAfter is how long after its last write an unfinished file is of nobody any more.
+// abandonedAfter is how long after its last write a partial file counts as abandoned.
 const deadAfter = 24 * time.Hour
 
-// directory is where a peer keeps its snapshots. Other peers, of the same cluster or of
-// another one, may keep theirs there as well, over NFS.
+// directory is a peer's snapshot directory. Peers of the same or another cluster may share it over NFS.
 type directory struct {
 	path   string
-	peer   string // tells this peer from others; in the names of unfinished files
+	peer   string // identifies this peer in the names of partial files
 	owners *Owners
 
-	keepAll bool // save deletes nothing to make room
+	keepAll bool // save never deletes snapshots to free space
 }
 
-// list returns the snapshots, newest first, with whose they are.
+// list returns the snapshots, newest first, with their Cluster resolved.
 func (d directory) list() ([]File, error) {
 	all, err := List(d.path)
 	d.owners.ResolveIn(context.Background(), d.path, all)
 	return all, err
 }
 
-// save writes a snapshot of s, makes the directory for it, and returns its name and size.
-// Older snapshots of the schedule of the same cluster make room for it where the disk is
-// full, but for the newest of them.
+// save writes a snapshot of s, creating the directory if needed, and returns its name and size. If the disk is full,
+// save deletes this cluster's scheduled snapshots except the newest.
 func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
-		return File{}, fmt.Errorf("make the directory of the snapshots: %w", err)
+		return File{}, fmt.Errorf("create the snapshot directory: %w", err)
 	}
 	mine := tmpPrefix + d.peer + "-"
 	if err := d.sweep(func(name string, _ time.Time) bool { return strings.HasPrefix(name, mine) }); err != nil {
@@ -72,11 +70,11 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 	return f, nil
 }
 
-// sweep removes the unfinished files, of runs that were cut off, that dead says so of.
+// removePartial removes the partial files for which abandoned returns true.
 func (d directory) sweep(dead func(name string, written time.Time) bool) error {
 	ents, err := os.ReadDir(d.path)
 	if err != nil {
-		return fmt.Errorf("look for unfinished snapshots: %w", err)
+		return fmt.Errorf("list unfinished snapshots: %w", err)
 	}
 	for _, e := range ents {
 		if !strings.HasPrefix(e.Name(), tmpPrefix) {
@@ -93,8 +91,8 @@ func (d directory) sweep(dead func(name string, written time.Time) bool) error {
 	return nil
 }
 
-// makeRoom deletes old snapshots of the schedule of a cluster until need bytes can be
-// written beside the reserve. The newest one stays, and those of other clusters do.
+// ensureSpace deletes the cluster's oldest scheduled snapshots until need bytes plus reservedBytes are free. It keeps
+// the newest one and those of other clusters.
 func (d directory) makeRoom(cluster string, need int64, free func(string) (int64, error)) error {
 	for {
 		have, err := free(d.path)
@@ -110,16 +108,16 @@ func (d directory) makeRoom(cluster string, need int64, free func(string) (int64
 		}
 		old := surplus(of(cluster, all), 1, "")
 		if len(old) == 0 || d.keepAll {
-			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB stay free for the store: free some space, or set snapshotDirectory to another file system%s",
+			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB are reserved for the store: free some space, or set snapshotDirectory to another file system%s",
 				d.path, have>>20, need>>20, int64(reserve)>>20, othersNeed(cluster, all))
 		}
 		if err := os.Remove(filepath.Join(d.path, old[len(old)-1].Name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("make room for a snapshot: %w", err)
+			return fmt.Errorf("free space for a snapshot: %w", err)
 		}
 	}
 }
 
-// othersNeed says what snapshots take that are not deleted by themselves.
+// unprunedUsageHint describes the space used by snapshots that are never deleted automatically.
 func othersNeed(cluster string, all []File) string {
 	n, bytes := 0, int64(0)
 	for _, f := range all {
@@ -130,19 +128,19 @@ func othersNeed(cluster string, all []File) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %d snapshots of other clusters or taken by hand have %d MiB of it: `controld snapshot list` shows them, delete what is not needed", n, bytes>>20)
+	return fmt.Sprintf("; %d snapshots that are manual or from other clusters use %d MiB: list them with `controld snapshot list` and delete those you do not need", n, bytes>>20)
 }
 
 func freeBytes(dir string) (int64, error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
-		return 0, fmt.Errorf("look at the file system of %s: %w", dir, err)
+		return 0, fmt.Errorf("read the free space of %s: %w", dir, err)
 	}
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// prune deletes the snapshots that the schedule of a cluster has taken, beyond the latest
-// keep, but not the one that it took just now, and files that nobody will finish.
+// prune deletes abandoned partial files and all but the latest keep scheduled snapshots of a cluster. It never deletes
+// the snapshot that was just saved.
 func (d directory) prune(cluster string, keep int, just File) error {
 	all, err := d.list()
 	if err != nil {
@@ -153,6 +151,6 @@ func (d directory) prune(cluster string, keep int, just File) error {
 			return fmt.Errorf("delete an old snapshot: %w", err)
 		}
 	}
-	// Whoever wrote them: one clock stamps all files of a file system.
+	// Modification times are comparable across peers, because one clock stamps all files of a file system.
 	return d.sweep(func(_ string, written time.Time) bool { return just.stored.Sub(written) > deadAfter })
 }

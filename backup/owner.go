@@ -14,22 +14,22 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// Owners finds out whose the snapshots are that have no cluster in their names, by what
-// is in them, and remembers it: a snapshot never changes. The zero value is ready.
+// Owners determines the cluster of snapshots whose file names do not include it, by reading their content. It caches
+// the results, because snapshots never change. The zero value is ready to use.
 type Owners struct {
 	mu    sync.Mutex
-	known map[string]string // by place, name and size
+	known map[string]string // cluster by location, file name and size
 }
 
-// lookAtMost is how many files one call looks into: at another machine each takes some
-// requests. The next call goes on.
+// maxReadsPerCall limits how many files one call reads, because each remote file takes several requests. The next call
+// continues with the rest.
 const lookAtMost = 100
 
-// looker reads parts of a snapshot at a place.
+// readAtFunc gives f random access to the named snapshot.
 type looker func(ctx context.Context, name string, f func(r io.ReaderAt, size int64) error) error
 
-// resolve sets the Cluster of files at a place where it is not known, of the oldest first.
-// What cannot be read, or does not say, stays without one.
+// resolve fills in the missing Cluster of files, oldest first. It stays empty for files that are unreadable or name no
+// cluster.
 func (o *Owners) resolve(ctx context.Context, place string, files []File, look looker) {
 	var open []*File
 	for i := range files {
@@ -52,7 +52,7 @@ func (o *Owners) resolve(ctx context.Context, place string, files []File, look l
 				return err
 			})
 			if err != nil && !errors.Is(err, store.ErrDamagedSnapshot) {
-				continue // the place may answer the next time
+				continue // The error may be temporary, so do not cache it.
 			}
 			o.mu.Lock()
 			if o.known == nil {
@@ -65,8 +65,7 @@ func (o *Owners) resolve(ctx context.Context, place string, files []File, look l
 	}
 }
 
-// ResolveIn sets the Cluster snapshots in a directory of this host, as List gives them, where
-// their names do not say it.
+// ResolveIn fills in the missing Cluster of files, which List returned for the local directory dir.
 func (o *Owners) ResolveIn(ctx context.Context, dir string, files []File) {
 	o.resolve(ctx, dir, files, func(_ context.Context, name string, f func(io.ReaderAt, int64) error) error {
 		file, err := os.Open(filepath.Join(dir, name))
@@ -82,13 +81,12 @@ func (o *Owners) ResolveIn(ctx context.Context, dir string, files []File) {
 	})
 }
 
-// ResolveAt sets the Cluster snapshots at d, as its List gives them, where their names do not
-// say it.
+// ResolveAt fills in the missing Cluster of files, which d.List returned.
 func (o *Owners) ResolveAt(ctx context.Context, d Destination, files []File) {
 	o.resolve(ctx, d.Name(), files, d.Look)
 }
 
-// of returns the snapshots of a cluster; none for one without an ID.
+// filterByCluster returns the snapshots of a cluster, or none if cluster is empty.
 func of(cluster string, all []File) []File {
 	return slices.DeleteFunc(slices.Clone(all), func(f File) bool { return cluster == "" || f.Cluster != cluster })
 }

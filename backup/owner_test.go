@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// old writes a snapshot under a name without a cluster, as the first release did, and
-// returns its name.
+// writeLegacySnapshot writes a snapshot whose file name has no cluster ID, as the first release did, and returns the
+// name.
 func old(t *testing.T, dir string, s *store.Store, kind Kind, taken time.Time, cluster uint64) string {
 	t.Helper()
 	sn := s.Snapshot()
@@ -27,7 +27,7 @@ func old(t *testing.T, dir string, s *store.Store, kind Kind, taken time.Time, c
 	return name
 }
 
-// once is a schedule of a cluster that runs once.
+// runScheduleOnce takes one scheduled snapshot for a cluster and uploads it.
 func once(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, places ...Destination) {
 	t.Helper()
 	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: ClusterName(cluster), Interval: time.Hour, Keep: keep, Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
@@ -48,8 +48,8 @@ func once(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, pl
 	}
 }
 
-// A peer whose data is lost does not know its cluster before a leader tells it. It must not
-// call the snapshots that may be needed now those of another.
+// A peer that lost its data does not know its cluster until a leader contacts it. Until then, it must not report
+// snapshots, which may be needed for recovery, as another cluster's.
 func TestSnapshotsAreNoOthersBeforeTheClusterIsKnown(t *testing.T) {
 	dir, cluster := t.TempDir(), uint64(0xa1)
 	s := sample(t, 3)
@@ -63,13 +63,13 @@ func TestSnapshotsAreNoOthersBeforeTheClusterIsKnown(t *testing.T) {
 		id := cluster
 		b.cfg.Origin = func() etcddb.Origin { return etcddb.Origin{Cluster: id} }
 		if st := b.Status()[0]; st.Others != others {
-			t.Errorf("cluster %q: %d of others, want %d", ClusterName(cluster), st.Others, others)
+			t.Errorf("cluster %q: got %d snapshots of other clusters, want %d", ClusterName(cluster), st.Others, others)
 		}
 	}
 }
 
-// A schedule deletes what its own cluster took, and nothing of a cluster that was there
-// before it, that it replaced, or that shares the directory and the other places.
+// A schedule prunes only its own cluster's snapshots. It keeps those of earlier or replaced clusters, and of clusters
+// that share the directory and destinations.
 func TestOthersSnapshotsStay(t *testing.T) {
 	const first, second = 0xa1, 0xb2
 	s3, ssh := NewS3(s3At(t)), NewSSH(sshAt(t))
@@ -82,7 +82,7 @@ func TestOthersSnapshotsStay(t *testing.T) {
 			}
 		}
 	}
-	var theirs []string // of the first cluster, and what says nothing of its own
+	var theirs []string // snapshots that the second cluster must not prune
 	for h := range 3 {
 		f, err := directory{path: dir, owners: &Owners{}}.save(Auto, s, etcddb.Origin{Taken: at(h), Cluster: first})
 		if err != nil {
@@ -97,14 +97,14 @@ func TestOthersSnapshotsStay(t *testing.T) {
 	for _, n := range theirs {
 		put(n)
 	}
-	for h := range 3 { // of the second one, before names had an ID
+	for h := range 3 { // snapshots of the second cluster with legacy names
 		put(old(t, dir, s, Auto, at(10+h), second))
 	}
 
 	once(t, dir, second, 2, s, s3, ssh)
 	check := func(place string, all []File, err error) {
 		t.Helper()
-		// Two stay: the new one, and the newest of those before it.
+		// The new snapshot and the newest legacy snapshot remain.
 		if want := append([]string{FileName(Auto, at(12), 4, "")}, theirs...); err != nil || len(all) != len(want)+1 || !containsAll(names(all), want) {
 			t.Errorf("%s: %v, %v; want one more than %v", place, names(all), err, want)
 		}
@@ -130,7 +130,7 @@ func containsAll(have, want []string) bool {
 	return true
 }
 
-// What cannot be read now is looked at again; what says nothing is not.
+// A file that cannot be opened is read again later. A damaged file is not.
 func TestOwnersAreFoundOut(t *testing.T) {
 	dir := t.TempDir()
 	name := old(t, dir, sample(t, 1), Auto, at(1), 0xa1)
@@ -142,17 +142,17 @@ func TestOwnersAreFoundOut(t *testing.T) {
 	files := []File{{Name: name}, {Name: FileName(Auto, at(2), 1, "")}}
 	o.ResolveIn(t.Context(), dir, files)
 	if files[0].Cluster != "" || files[1].Cluster != "" {
-		t.Errorf("%+v", files)
+		t.Errorf("got %+v, want no cluster for either file", files)
 	}
 	if err := os.Rename(filepath.Join(dir, "away"), filepath.Join(dir, name)); err != nil {
 		t.Fatal(err)
 	}
 	o.ResolveIn(t.Context(), dir, files)
 	if files[0].Cluster != one {
-		t.Errorf("%+v", files)
+		t.Errorf("got %+v, want the cluster of the first file", files)
 	}
 	files[0].Cluster = ""
-	looked := errors.New("looked into again")
+	looked := errors.New("the file was read again, want the cached result")
 	o.resolve(t.Context(), dir, files, func(context.Context, string, func(r io.ReaderAt, size int64) error) error {
 		t.Error(looked)
 		return looked

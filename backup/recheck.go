@@ -12,41 +12,41 @@ import (
 )
 
 const (
-	// recheckAfter is how often the newest snapshot at each place is read back.
+	// recheckInterval is how often the newest snapshot at each location is verified.
 	recheckAfter = 7 * 24 * time.Hour
-	// firstRecheck is how long after the start the first comes: there is other work before.
+	// firstRecheckDelay postpones the first verification, so that it does not compete with startup.
 	firstRecheck = 10 * time.Minute
-	// recheckRetry is how long after one that failed the next comes.
+	// recheckRetry is the delay after a failed verification.
 	recheckRetry = time.Hour
 )
 
-// Check is what came of reading the newest snapshot at a place back, as a restore would.
+// Check is the result of reading back the newest snapshot at a location, as a restore would.
 type Check struct {
 	Name string    `json:"name"`
-	At   time.Time `json:"at"` // by the host's time
+	At   time.Time `json:"at"` // according to the host's clock
 	Keys int64     `json:"keys,omitempty"`
 	// Unreadable is how many objects are encrypted by keys that this peer does not have.
 	Unreadable int64 `json:"unreadable,omitempty"`
-	// Sealed tells whether the authorities of the cluster are in it.
+	// Sealed reports whether the snapshot contains the cluster's encrypted CAs.
 	Sealed bool   `json:"sealed,omitempty"`
 	Error  string `json:"error,omitempty"` // why it could not be read
 }
 
-// problem is what an operator should see to; nil when all is well.
+// problem returns an error if the result needs an operator's attention.
 func (c *Check) problem(place string) error {
 	switch {
 	case c == nil:
 		return nil
 	case c.Error != "":
-		return fmt.Errorf("the newest snapshot (%s) could not be read back, as a restore would: %s", place, c.Error)
+		return fmt.Errorf("the newest snapshot (%s) could not be read back for verification: %s", place, c.Error)
 	case c.Unreadable > 0:
-		return fmt.Errorf("%d objects in the snapshot %s (%s) are encrypted by keys that this host does not have: `controld snapshot verify` says more", c.Unreadable, c.Name, place)
+		return fmt.Errorf("%d objects in the snapshot %s (%s) are encrypted by keys that this host does not have: run `controld snapshot verify` for details", c.Unreadable, c.Name, place)
 	}
 	return nil
 }
 
-// rechecks reads the newest snapshot at each place back, soon after the start and then
-// each week; at other machines where this peer copies to them.
+// recheckLoop verifies the newest snapshot at each location shortly after startup and then weekly. Only the peer that
+// uploads checks the remote destinations.
 func (s *Schedule) rechecks(ctx context.Context) {
 	t := time.NewTicker(lookEvery)
 	defer t.Stop()
@@ -74,8 +74,8 @@ func (s *Schedule) rechecks(ctx context.Context) {
 	}
 }
 
-// recheck reads the newest snapshot at a place when its turn has come: list says what is
-// there, get brings one here.
+// recheck verifies the newest snapshot at a location if a check is due. list returns the snapshots there, and get
+// provides one as a local file.
 func (s *Schedule) recheck(ctx context.Context, place string, list func(context.Context) ([]File, error), get func(ctx context.Context, name string) (string, func(), error)) {
 	s.mu.Lock()
 	p := s.places[place]
@@ -106,7 +106,7 @@ func (s *Schedule) recheck(ctx context.Context, place string, list func(context.
 	}
 	if err != nil && name != "" {
 		if now, lerr := newest(); lerr == nil && now != name {
-			return // it was deleted in its turn meanwhile
+			return // The snapshot was pruned during the check.
 		}
 	}
 	again, good := recheckAfter, 1.0
@@ -126,7 +126,7 @@ func (s *Schedule) recheck(ctx context.Context, place string, list func(context.
 	s.metrics.good.WithLabelValues(place).Set(good)
 }
 
-// read brings one here and reads it.
+// fetchAndVerify fetches the snapshot named in c and fills in the result of verifying it.
 func (s *Schedule) read(ctx context.Context, c Check, get func(ctx context.Context, name string) (string, func(), error)) (Check, error) {
 	path, done, err := get(ctx, c.Name)
 	if err != nil {
@@ -144,23 +144,23 @@ func (s *Schedule) read(ctx context.Context, c Check, get func(ctx context.Conte
 	}()
 	select {
 	case <-ctx.Done():
-		return c, ctx.Err() // the end of the process does not wait for a slow disk
+		return c, ctx.Err() // Shutdown must not wait for a slow disk.
 	case r := <-found:
 		c.Keys, c.Unreadable, c.Sealed = r.Keys, r.Unreadable, r.Document.Found
 		return c, r.error
 	}
 }
 
-// back fetches a snapshot from another machine, where there is room for it.
+// download copies a snapshot from a destination to a temporary file, if there is enough disk space.
 func (s *Schedule) back(ctx context.Context, d Destination, name string) (path string, done func(), err error) {
 	path = filepath.Join(s.cfg.Dir, tmpPrefix+"check-"+s.cfg.Peer+"-"+d.Name())
 	done = func() { os.Remove(path) }
-	done() // of a run that was cut off
+	done() // Remove the file of an interrupted run.
 	err = s.watched(ctx, func(ctx context.Context, moved func()) error {
 		if err := d.Look(ctx, name, func(_ io.ReaderAt, size int64) error {
 			have, err := freeBytes(s.cfg.Dir)
 			if err == nil && have < size+reserve {
-				err = fmt.Errorf("there is no room to fetch it: it has %d MiB, %s has %d MiB free, and %d MiB stay free for the store", size>>20, s.cfg.Dir, have>>20, int64(reserve)>>20)
+				err = fmt.Errorf("not enough space to download the snapshot: it has %d MiB, %s has %d MiB free, and %d MiB are reserved for the store", size>>20, s.cfg.Dir, have>>20, int64(reserve)>>20)
 			}
 			return err
 		}); err != nil {

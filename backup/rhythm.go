@@ -2,17 +2,16 @@ package backup
 
 import "time"
 
-// rhythm says when the next snapshot of the schedule is due. It measures by the clock of
-// the process, which never jumps. The dates of files, which the host's clock gave them,
-// count once: at the start, when nothing else tells how old they are.
+// snapshotTimer decides when the next scheduled snapshot is due. It uses the monotonic clock. The wall-clock dates of
+// files are used only at startup, when nothing else shows their age.
 type rhythm struct {
 	interval time.Duration
-	tried    time.Time       // the last attempt
-	last     time.Time       // when the newest was taken; zero for none
-	known    map[string]bool // what the schedule had taken at the last look, nil before the first
+	tried    time.Time       // time of the last attempt
+	last     time.Time       // time of the newest snapshot; zero if there is none
+	known    map[string]bool // scheduled snapshots at the last call of observe; nil before the first call
 }
 
-// look takes note of the cluster's snapshots in the directory at now; host is the host's time.
+// observe records the cluster's snapshots that are in the directory at now. wallClock is the host's time.
 func (r *rhythm) look(now, host time.Time, own []File) {
 	known := map[string]bool{}
 	for _, f := range own {
@@ -22,9 +21,9 @@ func (r *rhythm) look(now, host time.Time, own []File) {
 		known[f.Name] = true
 		switch {
 		case r.known[f.Name]:
-		case r.known != nil: // since the last look, by a peer that shares the directory
+		case r.known != nil: // A peer that shares the directory took it since the last call.
 			r.last = now
-		case !f.Taken.After(host): // one of the future was dated by a clock that was wrong
+		case !f.Taken.After(host): // A date in the future comes from a wrong clock and is ignored.
 			if at := now.Add(-min(host.Sub(f.Taken), r.interval)); at.After(r.last) {
 				r.last = at
 			}
@@ -36,8 +35,8 @@ func (r *rhythm) look(now, host time.Time, own []File) {
 	r.known = known
 }
 
-// due tells whether one is to be taken at now. After an attempt there is a pause, however
-// it ended.
+// due reports whether a snapshot should be taken at now. Every attempt is followed by a pause, whether or not it
+// succeeded.
 func (r *rhythm) due(now time.Time) bool {
 	if !r.tried.IsZero() && now.Sub(r.tried) < min(retryAfter, r.interval) {
 		return false
@@ -45,7 +44,7 @@ func (r *rhythm) due(now time.Time) bool {
 	return r.last.IsZero() || now.Sub(r.last) >= r.interval
 }
 
-// taken takes note of one that was taken at now.
+// recordSnapshot records that a snapshot was taken at now.
 func (r *rhythm) taken(now time.Time, name string) {
 	r.last = now
 	if r.known != nil {

@@ -15,13 +15,13 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// clocked runs a schedule, each hour, keeps 2, whose host's clock is off by what the
-// test says, beside f. Time is the bubble's.
+// withSkewedSchedule calls f while an hourly schedule runs that keeps 2 snapshots. The host's clock is offset by *skew.
+// It must be called in a synctest bubble.
 func clocked(t *testing.T, dir string, state *store.Store, off *time.Duration, f func(s *Schedule)) {
 	t.Helper()
 	s, err := New(Config{
 		Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: time.Hour, Keep: 2, Store: state,
-		Origin: func() etcddb.Origin { // a cluster writes all the time
+		Origin: func() etcddb.Origin { // A real cluster writes continuously.
 			write := &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("lease"), Value: []byte("renewed")}}
 			if res := state.Apply(write); res.Err != nil {
 				t.Error(res.Err)
@@ -44,7 +44,7 @@ func clocked(t *testing.T, dir string, state *store.Store, off *time.Duration, f
 	}
 }
 
-// taken is how many snapshots a schedule has taken.
+// countSnapshots adds the files in dir to seen and returns how many have been seen in total.
 func taken(t *testing.T, dir string, seen map[string]bool) int {
 	t.Helper()
 	for _, n := range inDirectory(t, dir) {
@@ -53,8 +53,8 @@ func taken(t *testing.T, dir string, seen map[string]bool) int {
 	return len(seen)
 }
 
-// The clock was a year ahead, and is right again: one an hour is taken, the new one stays,
-// and the status says what is wrong with the others until they are gone.
+// After a clock that was a year ahead is corrected, snapshots are taken hourly and the new ones are kept. The status
+// warns about the future-dated snapshots until they are pruned.
 func TestClockWasAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, state, off, seen := t.TempDir(), sample(t, 1), year, map[string]bool{}
@@ -66,14 +66,14 @@ func TestClockWasAhead(t *testing.T) {
 				time.Sleep(time.Minute)
 				synctest.Wait()
 				if got := taken(t, dir, seen); got != before+1+hour {
-					t.Errorf("in hour %d, %d were taken", hour, got-before)
+					t.Errorf("hour %d: got %d new snapshots, want %d", hour, got-before, hour+1)
 				}
 				newest := s.Status()[0].Newest
 				if age := time.Since(newest); age < 0 || age > 2*time.Minute {
-					t.Errorf("in hour %d the newest one is of %s", hour, newest)
+					t.Errorf("hour %d: the newest snapshot is from %s, want the last 2 minutes", hour, newest)
 				}
 				if p := s.Status()[0]; (p.Problem() != nil) != (hour < 1) || p.Late {
-					t.Errorf("in hour %d: %v", hour, p.Problem())
+					t.Errorf("hour %d: got problem %v, want one only in hour 0 and no late snapshot", hour, p.Problem())
 				}
 				time.Sleep(59 * time.Minute)
 				synctest.Wait()
@@ -82,8 +82,7 @@ func TestClockWasAhead(t *testing.T) {
 	})
 }
 
-// A clock that jumps while the schedule runs neither stops it nor hurries it, and nothing
-// is late for it.
+// A clock jump neither stops nor speeds up the schedule, and no snapshot is reported as late.
 func TestClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{year, -year, 3 * time.Hour, -3 * time.Hour, -time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -93,7 +92,7 @@ func TestClockJumps(t *testing.T) {
 					time.Sleep(10 * time.Minute)
 					synctest.Wait()
 					if got := taken(t, dir, seen); got != hour+1 {
-						t.Errorf("jump by %s, hour %d: %d were taken", jump, hour, got)
+						t.Errorf("jump by %s, hour %d: got %d snapshots, want %d", jump, hour, got, hour+1)
 					}
 					if hour == 2 {
 						off = jump
@@ -109,8 +108,8 @@ func TestClockJumps(t *testing.T) {
 	}
 }
 
-// A host that boots in the past, as one without a battery does, takes one; when its clock
-// is right again there is no other before the hour is over.
+// A host without an RTC battery boots with a past date and takes one snapshot. Correcting the clock does not trigger
+// another one before the interval ends.
 func TestBootInThePast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, state, off, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
@@ -122,19 +121,19 @@ func TestBootInThePast(t *testing.T) {
 			time.Sleep(50 * time.Minute)
 			synctest.Wait()
 			if got := taken(t, dir, seen); got != 2 {
-				t.Errorf("%d were taken", got)
+				t.Errorf("got %d snapshots, want 2", got)
 			}
 			time.Sleep(10 * time.Minute)
 			synctest.Wait()
 			if got := taken(t, dir, seen); got != 3 {
-				t.Errorf("%d were taken after an hour", got)
+				t.Errorf("got %d snapshots after an hour, want 3", got)
 			}
 		})
 	})
 }
 
-// Peers that share a directory take turns, whatever their clocks say; a start goes on from
-// what is there.
+// Peers that share a directory count each other's snapshots, regardless of their clocks. After a start, the interval
+// continues from the newest existing snapshot.
 func TestTurns(t *testing.T) {
 	start := time.Now()
 	file := func(rev int64, date time.Time) File {
@@ -144,20 +143,20 @@ func TestTurns(t *testing.T) {
 	mine := file(1, start.Add(-20*time.Minute))
 	r.look(start, start, []File{mine, {Name: "x", Kind: Manual, Taken: start}})
 	if r.due(start.Add(39*time.Minute)) || !r.due(start.Add(40*time.Minute)) {
-		t.Error("the interval does not go on from what was there at the start")
+		t.Error("want the next snapshot due an hour after the one found at startup")
 	}
 	now := start.Add(30 * time.Minute)
 	theirs := file(2, start.Add(-year))
 	r.look(now, now, []File{mine, theirs})
 	if r.due(start.Add(89*time.Minute)) || !r.due(start.Add(90*time.Minute)) {
-		t.Error("another's snapshot does not count")
+		t.Error("want another peer's snapshot to restart the interval")
 	}
 	r.look(now, now, nil)
 	if !r.due(now) {
-		t.Error("all were deleted, and none is due")
+		t.Error("want a snapshot due after all were deleted")
 	}
 	r.tried = now
 	if r.due(now.Add(retryAfter-1)) || !r.due(now.Add(retryAfter)) {
-		t.Error("no pause after an attempt")
+		t.Error("want a pause of retryAfter after an attempt")
 	}
 }

@@ -45,11 +45,11 @@ func (c S3Config) Validate() error {
 	switch {
 	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil:
 		if strings.ContainsAny(c.Endpoint, "@?") { // not quoted: a key may be in it
-			return errors.New("endpoint: it has more than https://HOST:PORT; keys go into accessKeyFile and secretKeyFile")
+			return errors.New("endpoint: only https://HOST:PORT is allowed; put credentials in accessKeyFile and secretKeyFile")
 		}
 		return fmt.Errorf("endpoint: %q is not of the form https://HOST or https://HOST:PORT", c.Endpoint)
 	case c.Bucket == "":
-		return errors.New("bucket: none is given")
+		return errors.New("bucket: a value is required")
 	}
 	return absolute(map[string]string{"accessKeyFile": c.AccessKeyFile, "secretKeyFile": c.SecretKeyFile}, map[string]string{"caFile": c.CAFile})
 }
@@ -65,7 +65,7 @@ func absolute(required, optional map[string]string) error {
 	}
 	for key, path := range required {
 		if path == "" {
-			return fmt.Errorf("%s: none is given", key)
+			return fmt.Errorf("%s: a value is required", key)
 		}
 	}
 	return nil

@@ -119,12 +119,12 @@ func New(c Config) (*Schedule, error) {
 	label := []string{"place"}
 	owners := &Owners{}
 	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peer: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: rhythm{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: PlaceStatus{Place: Local}}}, metrics: metrics{
-		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a place, in Unix time."}, label),
-		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a place."}, label),
-		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "How long storing the last snapshot at a place took."}, label),
-		checked:  prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_check_timestamp_seconds", Help: "When a snapshot was last read back from a place, in Unix time."}, label),
-		good:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_check_success", Help: "Whether the snapshot that was last read back from a place can be restored: 1 or 0."}, label),
-		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "controld_snapshot_failures_total", Help: "Snapshots that could not be stored at a place."}, label),
+		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
+		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
+		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
+		checked:  prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_check_timestamp_seconds", Help: "When a snapshot at a location was last verified, in Unix time."}, label),
+		good:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_check_success", Help: "Whether the last verified snapshot at a location can be restored: 1 or 0."}, label),
+		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "controld_snapshot_failures_total", Help: "Snapshots that could not be stored at a location."}, label),
 	}}
 	for _, d := range c.Destinations {
 		s.places[d.Name()] = &placed{PlaceStatus: PlaceStatus{Place: d.Name()}, next: make(chan File, 1)}
@@ -313,11 +313,11 @@ func (p PlaceStatus) Problem() error {
 	case p.Late && p.Newest.IsZero():
 		return fmt.Errorf("there is no snapshot (%s): see `journalctl -u controld`", p.Place)
 	case p.Late:
-		return fmt.Errorf("the newest snapshot (%s) is of %s: see `journalctl -u controld`", p.Place, p.Newest.Format(time.RFC3339))
+		return fmt.Errorf("the newest snapshot (%s) is from %s: see `journalctl -u controld`", p.Place, p.Newest.Format(time.RFC3339))
 	case p.Check.problem(p.Place) != nil:
 		return p.Check.problem(p.Place)
 	case !p.Ahead.IsZero():
-		return fmt.Errorf("snapshots (%s) are dated up to %s, which is in the future: the clock of this host is behind, or a peer's was ahead when they were taken; see `timedatectl` on each. New ones are taken all the same, and take the place of these", p.Place, p.Ahead.Format(time.RFC3339))
+		return fmt.Errorf("snapshots (%s) are dated up to %s, which is in the future: the clock of this host is behind, or a peer's was ahead when they were taken; check `timedatectl` on each. New snapshots are still taken and will replace these", p.Place, p.Ahead.Format(time.RFC3339))
 	}
 	return nil
 }

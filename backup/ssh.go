@@ -41,15 +41,15 @@ func (c SSHConfig) Validate() error {
 	}
 	switch {
 	case c.Address == "":
-		return errors.New("address: none is given")
+		return errors.New("address: a value is required")
 	case c.User == "":
-		return errors.New("user: none is given")
+		return errors.New("user: a value is required")
 	case !path.IsAbs(c.Directory):
 		return fmt.Errorf("directory: %q is not an absolute path", c.Directory)
 	}
 	if _, _, _, _, err := ssh.ParseAuthorizedKey([]byte(c.HostKey)); err != nil {
 		// Not quoted: it may be a private one.
-		return errors.New("hostKey: it is not a public key such as `ssh-keyscan -t ed25519 HOST` prints behind the host's name")
+		return errors.New("hostKey: not a public key; use what `ssh-keyscan -t ed25519 HOST` prints after the host name")
 	}
 	return absolute(map[string]string{"keyFile": c.KeyFile}, nil)
 }

@@ -13,57 +13,57 @@ import (
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 )
 
-// Checks are what Verify asks of those who know what the values are.
+// Checks holds the callbacks with which Verify interprets encrypted values.
 type Checks struct {
-	// Document is the key of the sealed document, and Open says what can be told of it.
-	// Decrypt, which it may return, reads values by the keys that are in it.
+	// Document is the store key of the sealed document, which holds the cluster's CAs and encryption keys. Open
+	// describes that document, and may return a Decrypt that uses the keys in it.
 	Document string
 	Open     func(document []byte) (d Document, decrypt Decrypt)
-	// Decrypt reads values by the present keys of encryption at rest; nil for none.
+	// Decrypt uses the current encryption-at-rest keys. It is nil if there are none.
 	Decrypt Decrypt
 }
 
-// Decrypt tells whether the value of a key, which begins with encrypted, can be read.
+// Decrypt returns an error if the encrypted value of a key cannot be decrypted.
 type Decrypt func(ctx context.Context, key string, value []byte) error
 
-// encrypted begins the values that Kubernetes' API encrypts at rest.
-const encrypted = "k8s:enc:"
+// encryptedPrefix starts every value that the Kubernetes API server encrypts at rest.
+const encryptedPrefix = "k8s:enc:"
 
-// Document is what a snapshot tells of the sealed document in it.
+// Document describes the sealed document in a snapshot, which holds the cluster's CAs and encryption keys.
 type Document struct {
 	Found bool `json:"found"`
-	// Opened: this peer's authorities, or the recovery key that was given, open it.
+	// Opened is true if this peer's CAs or the given recovery key can decrypt the document.
 	Opened bool `json:"opened"`
-	// Recovery are the public halves of the recovery keys that open it.
+	// Recovery lists the public keys of the recovery keys that can decrypt the document.
 	Recovery []string `json:"recovery,omitempty"`
-	// Authorities and Encryption tell whether it holds authorities, how many generations,
-	// and keys of encryption at rest.
+	// Authorities is the number of CA generations in the document. Encryption is true if it holds encryption-at-rest
+	// keys.
 	Authorities int    `json:"authorities,omitempty"`
 	Encryption  bool   `json:"encryption,omitempty"`
-	Error       string `json:"error,omitempty"` // why it was not opened
+	Error       string `json:"error,omitempty"` // why the document could not be decrypted
 }
 
 // Report is what Verify found. A snapshot that cannot be restored gives an error instead.
 type Report struct {
 	etcddb.Info
-	// Kinds is how many objects there are, by the resource as keys have it.
+	// Kinds counts the objects by the resource name in their keys.
 	Kinds map[string]int64 `json:"kinds"`
-	// Encrypted is how many of them are encrypted at rest. Of those, Unreadable cannot be
-	// read with this peer's present keys, and Lost neither with those of the document.
+	// Encrypted counts the objects that are encrypted at rest. Unreadable counts those that this peer's current keys
+	// cannot decrypt, and Lost those that the document's keys cannot decrypt either.
 	Encrypted  int64 `json:"encrypted"`
 	Unreadable int64 `json:"unreadable"`
 	Lost       int64 `json:"lost"`
-	// Because is why the first of them cannot be read.
+	// Because is the error for the first unreadable object.
 	Because  string   `json:"because,omitempty"`
 	Document Document `json:"document"`
 }
 
-// atOnce is how many keys Verify knows at a time, each in about 40 bytes. Of a snapshot
-// with more, it reads the file several times.
+// maxKeysPerPass is how many keys Verify tracks in memory, at about 40 bytes each. A snapshot with more keys is read in
+// several passes.
 const atOnce = 4 << 20
 
-// Verify reads the whole snapshot in a file, checks it as a restore does, and says what is
-// in it. It keeps no values, and touches nothing.
+// Verify reads a whole snapshot file, checks it as a restore does, and reports its content. It keeps no values in
+// memory and changes nothing.
 func Verify(ctx context.Context, path string, skipHash bool, c Checks) (Report, error) {
 	r, err := verify(ctx, path, skipHash, c, atOnce)
 	if err == nil && r.Keys == 0 {
@@ -109,13 +109,13 @@ func verify(ctx context.Context, path string, skipHash bool, c Checks, atOnce in
 	}
 }
 
-// errTooMany says that a part of the keys is more than may be known at a time.
+// errTooManyKeys means that a shard has more keys than one pass may track.
 var errTooMany = errors.New("too many keys")
 
-// tally counts the objects of a snapshot, a part of the keys at a time.
+// objectCounter counts the objects in a snapshot, one shard of the keys per pass.
 type tally struct {
 	ctx         context.Context
-	keys        []Decrypt // the present ones, those of the document
+	keys        []Decrypt // the current keys, then the keys from the sealed document
 	compacted   int64
 	atOnce      int
 	seed        maphash.Seed
@@ -126,7 +126,7 @@ type tally struct {
 	numbers     map[string]uint16
 }
 
-// state is what is known of the latest version of a key.
+// keyState describes the latest version of a key.
 type state struct {
 	kind                        uint16
 	encrypted, unreadable, lost bool
@@ -174,7 +174,7 @@ func (t *tally) version(kv *mvccpb.KeyValue) error {
 	}
 	key := string(kv.Key)
 	s := state{kind: t.kind(key)}
-	if bytes.HasPrefix(kv.Value, []byte(encrypted)) && strings.HasPrefix(key, registry) {
+	if bytes.HasPrefix(kv.Value, []byte(encryptedPrefix)) && strings.HasPrefix(key, registry) {
 		s.encrypted = true
 		present, sealed := t.decrypt(0, key, kv.Value), error(nil)
 		if present != nil {
@@ -189,7 +189,7 @@ func (t *tally) version(kv *mvccpb.KeyValue) error {
 	return t.ctx.Err()
 }
 
-var errNoKeys = errors.New("no keys of encryption at rest are configured (encryptionConfig)")
+var errNoKeys = errors.New("no encryption-at-rest keys are configured (encryptionConfig)")
 
 func (t *tally) decrypt(which int, key string, value []byte) error {
 	if t.keys[which] == nil {
@@ -198,15 +198,15 @@ func (t *tally) decrypt(which int, key string, value []byte) error {
 	return t.keys[which](t.ctx, key, value)
 }
 
-// registry is where Kubernetes' objects are.
+// registryPrefix is the key prefix of Kubernetes objects.
 const registry = "/registry/"
 
-// kind is the number of the resource that a key is of.
+// kindIndex returns the index in t.kinds of the key's resource.
 func (t *tally) kind(key string) uint16 {
 	name := kindOf(key)
 	n, ok := t.numbers[name]
 	if !ok {
-		if len(t.kinds) > 1<<15 { // keys of others, in a form that we do not know
+		if len(t.kinds) > 1<<15 { // These are keys of other programs, in an unknown format.
 			name = "others"
 			if n, ok = t.numbers[name]; ok {
 				return n
@@ -218,9 +218,8 @@ func (t *tally) kind(key string) uint16 {
 	return n
 }
 
-// kindOf is the resource that a key is of: Kubernetes writes /registry/RESOURCE/… or, for
-// resources that are defined or aggregated, /registry/GROUP/RESOURCE/…, and two of the
-// oldest in forms of their own.
+// kindOf returns the resource of a key. Kubernetes uses /registry/RESOURCE/… for built-in resources and
+// /registry/GROUP/RESOURCE/… for custom and aggregated ones. Nodes, Services and Endpoints have legacy paths.
 func kindOf(key string) string {
 	rest, ok := strings.CutPrefix(key, registry)
 	if !ok {

@@ -21,7 +21,7 @@ import (
 
 const document = "/tripod/cluster"
 
-// kubernetes is a store with a few objects, some of which were deleted and changed.
+// sampleKubernetesStore returns a store with a few objects, some of them deleted or updated.
 func kubernetes(t *testing.T) *store.Store {
 	t.Helper()
 	s := store.New(store.Options{})
@@ -36,10 +36,10 @@ func kubernetes(t *testing.T) *store.Store {
 	drop := func(key string) {
 		apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(key)}})
 	}
-	put("/registry/secrets/default/lost", encrypted+"aescbc:v1:gone:x")
-	put("/registry/secrets/default/old", encrypted+"aescbc:v1:old:x")
-	put("/registry/secrets/default/again", encrypted+"aescbc:v1:gone:x")
-	put("/registry/secrets/default/again", encrypted+"aescbc:v1:new:x")
+	put("/registry/secrets/default/lost", encryptedPrefix+"aescbc:v1:gone:x")
+	put("/registry/secrets/default/old", encryptedPrefix+"aescbc:v1:old:x")
+	put("/registry/secrets/default/again", encryptedPrefix+"aescbc:v1:gone:x")
+	put("/registry/secrets/default/again", encryptedPrefix+"aescbc:v1:new:x")
 	put("/registry/secrets/default/plain", "x")
 	put(document, "an older one")
 	put("/registry/pods/default/a", "x")
@@ -51,7 +51,7 @@ func kubernetes(t *testing.T) *store.Store {
 	put("/registry/minions/n", "x")
 	put("/registry/services/specs/default/s", "x")
 	put("/registry/example.org/widgets/default/w", "x")
-	put("mine", encrypted)
+	put("mine", encryptedPrefix)
 	put(document, "sealed")
 	return s
 }
@@ -65,7 +65,7 @@ func readsBy(key string) Decrypt {
 	}
 }
 
-// What is in a snapshot is told, however few keys may be known at a time.
+// The report is the same for any limit on the keys per pass.
 func TestVerify(t *testing.T) {
 	s := kubernetes(t)
 	f, err := directory{path: t.TempDir(), owners: &Owners{}}.save(Auto, s, etcddb.Origin{Cluster: 0xa1, Taken: at(1)})
@@ -81,7 +81,7 @@ func TestVerify(t *testing.T) {
 	}
 	checks := Checks{Document: document, Decrypt: readsBy("new"), Open: func(b []byte) (Document, Decrypt) {
 		if string(b) != "sealed" {
-			t.Errorf("opened %q", b)
+			t.Errorf("got document %q, want sealed", b)
 		}
 		return Document{Opened: true, Encryption: true}, readsBy("old")
 	}}
@@ -96,14 +96,14 @@ func TestVerify(t *testing.T) {
 		}
 		kinds := map[string]int64{"secrets": 4, "pods": 1, "nodes": 1, "services": 1, "widgets.example.org": 1, "not of Kubernetes": 2}
 		if !maps.Equal(r.Kinds, kinds) || r.Encrypted != 3 || r.Unreadable != 2 || r.Lost != 1 || !strings.Contains(r.Because, "no such key") {
-			t.Errorf("%d keys at once: %+v", atOnce, r)
+			t.Errorf("%d keys per pass: got %+v, want kinds %v, 3 encrypted, 2 unreadable, 1 lost", atOnce, r, kinds)
 		}
 		if r.Keys != want.Keys || r.Revision != want.Revision || r.SHA256 != want.SHA256 || !r.Verified || r.Origin.Cluster != 0xa1 || !r.Document.Found {
-			t.Errorf("%d keys at once: %+v, a restore reads %+v", atOnce, r, want)
+			t.Errorf("%d keys per pass: got %+v, want %+v", atOnce, r, want)
 		}
 	}
 	if r, err := Verify(t.Context(), path, false, Checks{}); err != nil || r.Unreadable != 3 || r.Document.Found {
-		t.Errorf("without keys: %+v, %v", r, err)
+		t.Errorf("without keys: got %+v, %v; want 3 unreadable objects and no document", r, err)
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -114,11 +114,11 @@ func TestVerify(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Verify(t.Context(), path, false, checks); !errors.Is(err, store.ErrDamagedSnapshot) {
-		t.Errorf("a damaged one: %v", err)
+		t.Errorf("damaged snapshot: got %v, want ErrDamagedSnapshot", err)
 	}
 }
 
-// The schedule reads back what it stored, at every place, each week, and says what it found.
+// The schedule verifies the newest snapshot at every location weekly and reports the result.
 func TestSnapshotsAreReadBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -137,20 +137,20 @@ func TestSnapshotsAreReadBack(t *testing.T) {
 		after := func(d time.Duration) []PlaceStatus { time.Sleep(d); synctest.Wait(); return s.Status() }
 		for _, p := range after(11 * time.Minute) {
 			if p.Problem() != nil || p.Check == nil || p.Check.Keys != 10 || testutil.ToFloat64(s.metrics.good.WithLabelValues(p.Place)) != 1 {
-				t.Errorf("%s: %+v, %v", p.Place, p.Check, p.Problem())
+				t.Errorf("%s: got %+v, %v; want a successful check of 10 keys", p.Place, p.Check, p.Problem())
 			}
 		}
 		far.damage = true
 		if p := after(6 * 24 * time.Hour)[1]; p.Problem() != nil {
-			t.Errorf("looked at before its time: %v", p.Problem())
+			t.Errorf("got %v before the next check was due, want no problem", p.Problem())
 		}
 		st := after(2 * 24 * time.Hour)
 		if st[0].Problem() != nil || st[1].Problem() == nil || !strings.Contains(st[1].Problem().Error(), "read back") || testutil.ToFloat64(s.metrics.good.WithLabelValues("s3")) != 0 {
-			t.Errorf("a copy that was damaged there: %v, %v", st[0].Problem(), st[1].Problem())
+			t.Errorf("got problems %v and %v, want one only for the damaged remote copy", st[0].Problem(), st[1].Problem())
 		}
 		far.damage = false
 		if p := after(2 * time.Hour)[1]; p.Problem() != nil {
-			t.Errorf("the next one is good: %v", p.Problem())
+			t.Errorf("got %v after a good snapshot, want no problem", p.Problem())
 		}
 		cancel()
 		if err := <-done; err != nil {
@@ -164,7 +164,7 @@ func TestSnapshotsAreReadBack(t *testing.T) {
 	})
 }
 
-// What a bucket and an SSH host give back is what was sent there.
+// A snapshot downloaded from S3 or SFTP matches the one that was uploaded.
 func TestFetchedBack(t *testing.T) {
 	for _, d := range []Destination{NewS3(s3At(t)), NewSSH(sshAt(t))} {
 		s, f := copier(t, d, 5000)
@@ -176,11 +176,11 @@ func TestFetchedBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := Verify(t.Context(), path, false, Checks{}); err != nil || r.Keys != 5000 || !r.Verified {
-			t.Errorf("%s: %+v, %v", d.Name(), r, err)
+			t.Errorf("%s: got %+v, %v; want 5000 verified keys", d.Name(), r, err)
 		}
 		done()
 		if _, _, err := s.back(t.Context(), d, FileName(Auto, at(1), 1, one)); err == nil {
-			t.Errorf("%s gave one that is not there", d.Name())
+			t.Errorf("%s: downloading a missing snapshot succeeded, want an error", d.Name())
 		}
 		if left := inDirectory(t, s.cfg.Dir); !sameNames(left, []string{f.Name}) {
 			t.Errorf("%s: left behind: %v", d.Name(), left)

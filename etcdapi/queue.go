@@ -105,7 +105,7 @@ func (q *queue) enter(ctx context.Context, lease int64, value []byte) (place, er
 // not stand in the way of the others.
 func (q *queue) leave(ctx context.Context, p place) {
 	if _, err := q.kv.DeleteRange(context.WithoutCancel(ctx), &pb.DeleteRangeRequest{Key: p.key}); err != nil {
-		q.s.log.Debug("a place in a queue is left to its lease", "key", string(p.key), "error", err)
+		q.s.log.Debug("cannot delete a waiter's key; it remains until its lease expires", "key", string(p.key), "error", err)
 	}
 }
 

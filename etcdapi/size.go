@@ -9,9 +9,9 @@ import (
 
 // gRPC would refuse the same answers, but only after it has encoded them.
 var (
-	errLargeRead   = status.Error(codes.ResourceExhausted, "etcdserver: the answer is larger than a message can be: set a limit and read on from the last key, or use RangeStream")
-	errLargeAnswer = status.Error(codes.ResourceExhausted, "etcdserver: the request was applied, but its answer is larger than a message can be: ask for less of what was there before")
-	errLargeEvents = status.Error(codes.ResourceExhausted, "etcdserver: the events of one revision are larger than a message can be: watch with fragments")
+	errLargeRead   = status.Error(codes.ResourceExhausted, "etcdserver: the response exceeds the message size limit: set a limit and continue from the last key, or use RangeStream")
+	errLargeAnswer = status.Error(codes.ResourceExhausted, "etcdserver: the request was applied, but its response exceeds the message size limit: request fewer previous values")
+	errLargeEvents = status.Error(codes.ResourceExhausted, "etcdserver: the events of one revision exceed the message size limit: watch with fragments")
 )
 
 // kvOverhead is more than a key-value, a header or what else is small takes in

@@ -10,29 +10,28 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// recoverCutOff makes a peer that was cut off from the others, which go on and
-// acknowledge a write, the first of a new cluster with what it holds, and plugs the
-// cable in again.
+// recoverPartitioned isolates peer a, lets the other two acknowledge a write, recovers a as the first member of a new
+// cluster, and then heals the partition.
 func recoverCutOff(c *cluster) (a, b, d *peer) {
 	c.t.Helper()
 	a, b, d = c.peers[0], c.peers[1], c.peers[2]
 	a.put(c.t, "before", "1")
 	c.sameState()
 	c.net.isolate(a.id, true, c.peers)
-	c.until("the others have a leader of their own", func() bool { return b.IsLeader() || d.IsLeader() })
+	c.until("the other two peers elect a leader", func() bool { return b.IsLeader() || d.IsLeader() })
 	b.put(c.t, "k", "acknowledged")
-	c.until("both have it", func() bool { return b.get(c.t, "k") != "" && d.get(c.t, "k") != "" })
+	c.until("both peers have applied the write", func() bool { return b.get(c.t, "k") != "" && d.get(c.t, "k") != "" })
 	c.stop(a)
 	o := c.offline(a)
 	c.beginFrom(a, o.Store, o)
 	c.start(a)
-	c.until("the new cluster leads", a.IsLeader)
+	c.until("the new cluster has a leader", a.IsLeader)
 	a.put(c.t, "mine", "1")
 	c.net.isolate(a.id, false, c.peers)
 	return a, b, d
 }
 
-// meet waits until each of the peers knows that another cluster lives.
+// waitForSplitBrain waits until every running peer has detected another cluster.
 func (c *cluster) meet(peers ...*peer) {
 	c.t.Helper()
 	c.until("both clusters know of each other", func() bool {
@@ -45,20 +44,20 @@ func (c *cluster) meet(peers ...*peer) {
 	})
 }
 
-// unharmed fails when a peer has given up its cluster.
+// requireNotReplaced fails the test if one of the peers has given up its cluster.
 func unharmed(t *testing.T, peers ...*peer) {
 	t.Helper()
 	for _, p := range peers {
 		select {
 		case err := <-p.fatal:
-			t.Fatalf("%s ended: %v", p.cfg.Name, err)
+			t.Fatalf("%s stopped with %v, want it to keep running", p.cfg.Name, err)
 		default:
 		}
 	}
 }
 
-// `controld recover` on a peer that was only cut off, then the cable back: the majority
-// that went on all along loses nothing, and the operator has the new cluster follow it.
+// An operator runs `controld recover` on a peer that was only partitioned. When the partition heals, the quorum that
+// kept running loses nothing, and the operator makes the recovered peer follow it.
 func TestALivingMajorityIsNotOverruled(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -66,20 +65,20 @@ func TestALivingMajorityIsNotOverruled(t *testing.T) {
 	c.meet(a, b, d)
 	unharmed(t, a, b, d)
 	if back, looked := a.StepsBack(); !back || !looked {
-		t.Error("the new cluster serves beside the living one")
+		t.Error("the new cluster serves, want it to yield to the original cluster")
 	}
 	if back, _ := b.StepsBack(); back {
-		t.Error("the living cluster steps back")
+		t.Error("the original cluster yields, want it to serve")
 	}
 	if r := a.Rivals()[0]; r.Cluster != b.ClusterID() || r.Replaces || !r.Serves || !r.Takes || r.Address == "" {
-		t.Errorf("the new cluster sees %+v", r)
+		t.Errorf("the new cluster sees %+v, want the serving original cluster", r)
 	}
 	if r := b.Rivals()[0]; r.Cluster != a.ClusterID() || !r.Replaces || r.Peer != a.id || r.Name != "p0" {
-		t.Errorf("the living one sees %+v", r)
+		t.Errorf("the original cluster sees %+v, want the new cluster at p0", r)
 	}
 	old := b.ClusterID()
 	if err := a.Follow(old + 1); !errors.Is(err, ErrNoRival) {
-		t.Errorf("to follow nobody: %v", err)
+		t.Errorf("Follow of an unknown cluster: got %v, want ErrNoConflictingCluster", err)
 	}
 	if err := a.Follow(0); err != nil {
 		t.Fatal(err)
@@ -87,15 +86,15 @@ func TestALivingMajorityIsNotOverruled(t *testing.T) {
 	c.restartReplaced(a)
 	c.allVote(3)
 	if a.ClusterID() != old || a.get(t, "k") != "acknowledged" || a.get(t, "mine") != "" {
-		t.Errorf("cluster %x holds k=%q mine=%q", a.ClusterID(), a.get(t, "k"), a.get(t, "mine"))
+		t.Errorf("got cluster %x with k=%q mine=%q, want the original cluster and only its data", a.ClusterID(), a.get(t, "k"), a.get(t, "mine"))
 	}
 	if aside, err := PutAside(a.cfg.Dir); len(aside) != 2 {
-		t.Errorf("kept: %v, %v", aside, err)
+		t.Errorf("got archived states %v, %v; want 2", aside, err)
 	}
 }
 
-// The operator may also give up the majority, on each of its peers. The first that goes
-// takes the majority with it; the other one holds what the new cluster lacks and stays.
+// The operator can also give up the cluster that has the quorum, one peer at a time. It loses its quorum when the first
+// peer leaves. The second peer still waits for the command, because it has entries that the new cluster lacks.
 func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -105,12 +104,12 @@ func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.restartReplaced(b)
-	c.until("one follows", func() bool { return len(a.Members()) == 2 && b.ClusterID() == a.ClusterID() })
+	c.until("one peer has joined the new cluster", func() bool { return len(a.Members()) == 2 && b.ClusterID() == a.ClusterID() })
 	seen := time.Now()
-	c.until("the last one is asked again", func() bool { r := d.Rivals(); return len(r) > 0 && r[0].Seen.After(seen) })
+	c.until("the last peer is contacted again", func() bool { r := d.Rivals(); return len(r) > 0 && r[0].Seen.After(seen) })
 	unharmed(t, d)
 	if back, _ := a.StepsBack(); back {
-		c.until("nobody has the better right any more", func() bool { back, _ := a.StepsBack(); return !back })
+		c.until("the new cluster stops yielding", func() bool { back, _ := a.StepsBack(); return !back })
 	}
 	if err := d.Follow(0); err != nil {
 		t.Fatal(err)
@@ -118,24 +117,23 @@ func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
 	c.restartReplaced(d)
 	c.allVote(3)
 	if d.get(t, "mine") != "1" || d.get(t, "k") != "" {
-		t.Error("they do not hold the state of the new cluster")
+		t.Error("the last peer has its old data, want the data of the new cluster")
 	}
 }
 
-// Power is back after a stop of the whole site, and one peer was recovered meanwhile: the
-// others boot one by one. One that has nothing more follows by itself, also one whose
-// cluster has no leader; one that has an entry more does not.
+// After a site outage, one peer is recovered and the others boot one at a time. A peer whose log the new cluster
+// contains joins it automatically, even if its own cluster has no leader.
 func TestWhoHasNothingMoreFollows(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]
 	a.put(t, "k", "1")
 	c.sameState()
-	c.stop(d) // holds less
+	c.stop(d) // d misses the next write.
 	a.put(t, "k", "2")
-	c.until("both have it", func() bool { return b.get(t, "k") == "2" })
+	c.until("b has applied the second write", func() bool { return b.get(t, "k") == "2" })
 	c.stop(a)
-	c.stop(b) // holds as much, or more: who led last
+	c.stop(b) // The last leader may have the longer log.
 	oa, ob := c.offline(a), c.offline(b)
 	best, other := a, b
 	if ob.LastTerm > oa.LastTerm || ob.LastTerm == oa.LastTerm && ob.LastIndex > oa.LastIndex {
@@ -145,17 +143,17 @@ func TestWhoHasNothingMoreFollows(t *testing.T) {
 	c.start(best)
 	c.start(other)
 	c.restartReplaced(other)
-	c.until("it votes", func() bool { return len(best.Expected()) == 1 })
+	c.until("the second peer is a voter", func() bool { return len(best.Expected()) == 1 })
 	c.start(d)
 	c.restartReplaced(d)
 	c.allVote(3)
 	if d.get(t, "k") != "2" {
-		t.Error("the state is another one")
+		t.Error("the last peer lacks the second write, want k=2")
 	}
 }
 
-// A snapshot is restored where the cluster could not agree. A peer that comes back alone,
-// with entries that are not in the snapshot, keeps them until an operator decides.
+// A snapshot is restored without the old cluster's agreement. A peer that restarts alone with entries newer than the
+// snapshot keeps them until an operator decides.
 func TestAPeerWithMoreThanTheSnapshotStays(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -172,13 +170,12 @@ func TestAPeerWithMoreThanTheSnapshotStays(t *testing.T) {
 	c.meet(a, b)
 	unharmed(t, b)
 	if back, looked := a.StepsBack(); back || !looked {
-		t.Errorf("it steps back for a peer without a majority: %t, %t", back, looked)
+		t.Errorf("got yields=%t checked=%t, want false and true because the other peer has no quorum", back, looked)
 	}
 }
 
-// A cluster was restored while the old hosts were off, and has served ever since. They are
-// switched on again, all at once, and could go on where they had stopped: they do not, and
-// keep what they have.
+// A cluster was restored while the old hosts were off, and has served since. When the old hosts boot together and form
+// a quorum, they yield to the restored cluster and keep their data.
 func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -191,7 +188,7 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 	o := c.offline(a)
 	c.begin(a, store.New(store.Options{}), o, o.Successor(Contained{Cluster: o.Cluster, Index: 1}, false))
 	c.start(a)
-	c.until("it leads and lives", func() bool { return a.IsLeader() && a.rivals.life.now() > 0 })
+	c.until("the new cluster has a leader and an uptime", func() bool { return a.IsLeader() && a.rivals.life.now() > 0 })
 	a.rivals.life.mu.Lock()
 	a.rivals.life.since = time.Now().Add(-time.Hour)
 	a.rivals.life.mu.Unlock()
@@ -204,9 +201,9 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 	c.net.set(a.id, d.id, false)
 	c.meet(a, b, d)
 	unharmed(t, b, d)
-	roles := func() { // a peer that was just started does not decide when it is first asked
+	roles := func() { // A peer that has just started does not decide on the first request.
 		t.Helper()
-		c.until("the old hosts step back, and the new one serves", func() bool {
+		c.until("the old hosts yield and the new cluster serves", func() bool {
 			for p, want := range map[*peer]bool{a: false, b: true, d: true} {
 				if back, _ := p.StepsBack(); back != want {
 					return false
@@ -216,13 +213,13 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 		})
 	}
 	roles()
-	// The new cluster restarts, and the old hosts do: that changes nothing.
+	// Restarts on either side do not change the decision.
 	c.stop(a)
 	c.stop(b)
 	c.start(b)
 	c.start(a)
 	seen := time.Now()
-	c.until("they have met again", func() bool {
+	c.until("the clusters have detected each other again", func() bool {
 		for _, p := range c.peers {
 			if r := p.Rivals(); len(r) == 0 || r[0].Seen.Before(seen) {
 				return false
@@ -231,27 +228,26 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 		return true
 	})
 	roles()
-	// While it lives the old cluster cannot be told to stay; when it is gone for good, it can.
-	if err := b.Follow(b.ClusterID()); err == nil || !strings.Contains(err.Error(), "lives") {
-		t.Errorf("both clusters are to serve: %v", err)
+	// The old cluster can be told to serve again only after the new cluster is gone.
+	if err := b.Follow(b.ClusterID()); err == nil || !strings.Contains(err.Error(), "is still running") {
+		t.Errorf("Follow of the own cluster: got %v, want an error that the other cluster is still running", err)
 	}
 	c.stop(a)
 	b.rivals.mu.Lock()
 	clear(b.rivals.all)
 	b.rivals.mu.Unlock()
 	if back, _ := b.StepsBack(); !back || len(b.Rivals()) != 1 {
-		t.Errorf("it forgot the other cluster: %+v", b.Rivals())
+		t.Errorf("got conflicting clusters %+v, want the peer to keep yielding to one", b.Rivals())
 	}
 	if err := b.Follow(b.ClusterID()); err != nil {
 		t.Fatal(err)
 	}
 	if back, _ := b.StepsBack(); back {
-		t.Error("it does not serve when it is told to")
+		t.Error("the cluster still yields after Follow, want it to serve")
 	}
 }
 
-// Peers that restart one after the other do not make their cluster a young one; all at once
-// they do.
+// A rolling restart preserves the cluster's uptime. Stopping all peers at once resets it.
 func TestALifetimeOutlivesRestarts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -259,7 +255,7 @@ func TestALifetimeOutlivesRestarts(t *testing.T) {
 	for _, p := range c.peers {
 		c.stop(p)
 		c.start(p)
-		c.until("it has taken over the lifetime", func() bool { return p.rivals.life.now() > time.Hour })
+		c.until("the peer has learned the cluster's uptime", func() bool { return p.rivals.life.now() > time.Hour })
 	}
 	for _, p := range c.peers {
 		c.stop(p)
@@ -267,15 +263,14 @@ func TestALifetimeOutlivesRestarts(t *testing.T) {
 	for _, p := range c.peers {
 		c.start(p)
 	}
-	c.until("the cluster lives", func() bool { return c.peers[0].rivals.life.now() > 0 })
+	c.until("the cluster has an uptime", func() bool { return c.peers[0].rivals.life.now() > 0 })
 	if l := c.peers[0].rivals.life.now(); l > time.Hour {
-		t.Errorf("after a stop of all it has lived for %v", l)
+		t.Errorf("got uptime %v after all peers stopped, want less than an hour", l)
 	}
 }
 
-// A peer's state is lost, and a snapshot from before an earlier restore is restored there:
-// the clusters are siblings. They know of each other, one of them serves, and one command
-// ends it.
+// A peer loses its state and is restored from a snapshot that predates an earlier restore, so two clusters have
+// replaced the same one. They detect each other, only one serves, and one command resolves the conflict.
 func TestSiblingsMeet(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -298,14 +293,14 @@ func TestSiblingsMeet(t *testing.T) {
 	was := &Offline{Cluster: origin, Members: o.Members}
 	c.begin(a, o.Store, was, was.Successor(Contained{Cluster: origin, Index: o.LastIndex}, false))
 	c.start(a)
-	c.until("it leads", a.IsLeader)
+	c.until("the restored peer is the leader", a.IsLeader)
 	c.meet(a, b, d)
 	unharmed(t, b, d)
 	if back, _ := a.StepsBack(); !back {
-		t.Error("both clusters serve")
+		t.Error("both clusters serve, want the smaller one to yield")
 	}
 	if back, _ := b.StepsBack(); back {
-		t.Error("the greater one steps back")
+		t.Error("the larger cluster yields, want it to serve")
 	}
 	if err := a.Follow(0); err != nil {
 		t.Fatal(err)
@@ -313,12 +308,12 @@ func TestSiblingsMeet(t *testing.T) {
 	c.restartReplaced(a)
 	c.allVote(3)
 	if a.get(t, "later") != "1" {
-		t.Error("it does not hold what the others do")
+		t.Error("the peer lacks the larger cluster's write, want later=1")
 	}
 }
 
-// A peer of commit 83773f7 gives itself up to whoever names its cluster: only one that
-// agreed is named to it. What it asks is judged as everybody's claim is.
+// A first-release peer (commit 83773f7) gives up its state whenever a request names its cluster, so it is only sent
+// clusters that agreed. Its own requests are evaluated like any other.
 func TestOldVersionsMeetNewOnes(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	a, b := c.peers[0], c.peers[1]
@@ -326,7 +321,7 @@ func TestOldVersionsMeetNewOnes(t *testing.T) {
 	ctx := c.ctx()
 	ask := func(cl claim) claimAnswer {
 		t.Helper()
-		// Only the old protocol is offered, as by the old version.
+		// Offer only version 1 of the protocol, as the first release does.
 		conn, untrack, err := a.streams.connect(ctx, b.id, b.cfg.AdvertisePeer, protoReplaced)
 		if err != nil {
 			t.Fatal(err)
@@ -341,17 +336,17 @@ func TestOldVersionsMeetNewOnes(t *testing.T) {
 		return answer
 	}
 	if got := ask(claim{side: side{Cluster: 5, Replaced: []uint64{old}}}); got.Code != expectedAlive {
-		t.Errorf("a majority answers %d", got.Code)
+		t.Errorf("with a quorum: got code %d, want expectedAlive", got.Code)
 	}
 	if got := ask(claim{side: side{Cluster: 5, Replaced: []uint64{6}}}); got.Code != helloWrongCluster {
-		t.Errorf("a cluster of another origin is answered %d", got.Code)
+		t.Errorf("unrelated cluster: got code %d, want helloWrongCluster", got.Code)
 	}
 	unharmed(t, b)
 	if err := a.Agree(ctx, 5); err != nil {
 		t.Fatal(err)
 	}
 	if got := ask(claim{side: side{Cluster: 5, Replaced: []uint64{old}}}); got.Code != expectedReplaced {
-		t.Errorf("after the agreement: %d", got.Code)
+		t.Errorf("after the agreement: got code %d, want expectedReplaced", got.Code)
 	}
 	if err := <-b.fatal; !errors.Is(err, ErrReplaced) {
 		t.Error(err)

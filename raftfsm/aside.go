@@ -11,20 +11,20 @@ import (
 	"time"
 )
 
-// Aside is a state that a restore, a recovery or another cluster has replaced. It may
-// be the only copy of what was written last, so this package never deletes one.
+// ArchivedState is Raft state that was replaced by a restore, a recovery or another cluster. It may be the only copy of
+// the last writes, so this package never deletes it.
 type Aside struct {
 	Path  string
 	Bytes int64
 	Since time.Time
 }
 
-// PutAside lists the states that were replaced in a raft directory, the last first. The
-// peer may run.
+// ListArchivedStates lists the replaced states in a Raft directory, newest first. It is safe to call while the peer
+// runs.
 func PutAside(dir string) ([]Aside, error) {
 	found, err := filepath.Glob(filepath.Join(dir, asidePrefix+"*"))
 	if err != nil {
-		return nil, fmt.Errorf("look for replaced states in %s: %w", dir, err)
+		return nil, fmt.Errorf("list the replaced states in %s: %w", dir, err)
 	}
 	var out []Aside
 	for _, p := range found {
@@ -35,10 +35,10 @@ func PutAside(dir string) ([]Aside, error) {
 			a.Bytes, err = size(p)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // an operator deletes it just now
+			continue // An operator is deleting it.
 		}
 		if err != nil {
-			return nil, fmt.Errorf("look at the replaced state %s: %w", p, err)
+			return nil, fmt.Errorf("inspect the replaced state %s: %w", p, err)
 		}
 		out = append(out, a)
 	}
@@ -46,7 +46,7 @@ func PutAside(dir string) ([]Aside, error) {
 	return out, nil
 }
 
-// size is that of the files below dir, in bytes.
+// dirSize returns the total size of the files below dir, in bytes.
 func size(dir string) (n int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -61,7 +61,7 @@ func size(dir string) (n int64, err error) {
 	return n, err
 }
 
-// freeAside is a name that no state in dir has, for that of the cluster old.
+// unusedArchiveName returns an unused name in dir for the archived state of cluster old.
 func freeAside(dir string, old uint64) string {
 	name := asidePrefix + "unknown"
 	if old != 0 {
@@ -74,8 +74,8 @@ func freeAside(dir string, old uint64) string {
 	return free
 }
 
-// dropEmpty removes the directory of a state that was none: all it holds is the empty log
-// directory of whoever opened the raft directory first. It can remove nothing else.
+// removeEmptyArchive removes an archive that contains only the empty log directory, which is created whenever a Raft
+// directory is opened. It never removes data.
 func dropEmpty(aside string) error {
 	ents, err := os.ReadDir(aside)
 	if err != nil || len(ents) != 1 || ents[0].Name() != walDir {

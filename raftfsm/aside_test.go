@@ -9,8 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// The wrong snapshot was restored, so another one is, twice: what was there before the
-// first restore is still there, and so is what came in between.
+// After three restores in a row, the original state and both intermediate states are still on disk.
 func TestEveryReplacedStateIsKept(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
@@ -21,7 +20,7 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 	for _, v := range []string{"wrong", "wrong as well", "right"} {
 		s := store.New(store.Options{})
 		s.Apply(putReq("k", v))
-		c.beginFrom(p, s, first) // each time it is the first cluster that the snapshot names
+		c.beginFrom(p, s, first) // Every snapshot names the first cluster.
 	}
 	aside, err := PutAside(p.cfg.Dir)
 	if err != nil {
@@ -42,18 +41,18 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 		}
 		held[(&peer{store: o.Store}).get(t, "k")] = true
 		if a.Bytes == 0 || a.Since.IsZero() {
-			t.Errorf("%+v", a)
+			t.Errorf("got %+v, want a size and a time", a)
 		}
 	}
 	if len(aside) != 3 || !held["before the mishap"] || !held["wrong"] || !held["wrong as well"] {
-		t.Errorf("kept: %v, in %+v", held, aside)
+		t.Errorf("got values %v in %+v, want all three replaced states", held, aside)
 	}
 	if now := c.offline(p); (&peer{store: now.Store}).get(t, "k") != "right" {
 		t.Error("the last restore did not take effect")
 	}
 }
 
-// A peer that had nothing leaves nothing aside.
+// A restore on a peer without state creates no archive.
 func TestNothingIsNotPutAside(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
@@ -64,13 +63,13 @@ func TestNothingIsNotPutAside(t *testing.T) {
 	}
 	c.beginFrom(p, store.New(store.Options{}), nil)
 	if aside, err := PutAside(p.cfg.Dir); err != nil || len(aside) != 0 {
-		t.Errorf("%+v, %v", aside, err)
+		t.Errorf("got %+v, %v; want no archived state", aside, err)
 	}
 	c.start(p)
-	c.until("it leads", p.IsLeader)
+	c.until("the peer is the leader", p.IsLeader)
 }
 
-// A restore that found too little space, or was killed, leaves nothing that takes the space from then on.
+// The partial files of a restore that ran out of space or was killed are removed at the next start.
 func TestAnUnfinishedStateIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
@@ -83,7 +82,7 @@ func TestAnUnfinishedStateIsRemoved(t *testing.T) {
 	}
 	c.start(p)
 	if exists(next) {
-		t.Error("it is still there")
+		t.Error("the unfinished state still exists, want it removed")
 	}
 	p.put(t, "k", "2")
 }

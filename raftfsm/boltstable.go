@@ -55,9 +55,9 @@ func openBoltStable(files fileSystem, dir string, log *slog.Logger) (*boltStable
 	case err != nil:
 		return nil, fmt.Errorf("read the raft term and vote: %w", err)
 	case !ok || string(want) != string(sum):
-		log.Warn("the file of the raft term and vote is not as it was last written: it is made anew from the sealed copies; after anything but a crash, check the disk", "path", s.path)
+		log.Warn("the raft term and vote file differs from its last write; rebuilding it from the checksummed copies; check the disk unless the host crashed", "path", s.path)
 		if err := os.Remove(s.path); err != nil {
-			return nil, fmt.Errorf("remove %s, to make it anew: %w", s.path, err)
+			return nil, fmt.Errorf("remove %s to rebuild it: %w", s.path, err)
 		}
 	}
 	s.bolt, err = raftboltdb.New(raftboltdb.Options{Path: s.path, BoltOptions: &bbolt.Options{Timeout: time.Second}})
@@ -112,7 +112,7 @@ func (s *boltStable) Set(key, val []byte) error {
 		return s.stableFile.Set(key, val)
 	}
 	if err := s.bolt.Set(key, val); err != nil {
-		s.log.Error("the raft term and vote go on in the sealed file alone until the next start: check the disk", "path", s.path, "error", err)
+		s.log.Error("the raft term and vote are stored only in the checksummed file until the next start: check the disk", "path", s.path, "error", err)
 		s.bolt.Close()
 		s.bolt = nil
 		return s.stableFile.Set(key, val)

@@ -30,7 +30,7 @@ func (l *lessor) checkpoints() {
 		case <-ticker.C:
 		}
 		if err := l.checkpoint(interval); err != nil {
-			l.n.log.Warn("what is left of leases could not be recorded; it is tried again", "error", err)
+			l.n.log.Warn("cannot checkpoint the remaining lease TTLs; retrying", "error", err)
 		}
 	}
 }

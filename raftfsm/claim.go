@@ -15,34 +15,33 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A new cluster claims the peers of the one that it replaced. Who is told so gives itself
-// up only for what cannot hurt: see Node.judge.
+// protoReplaceV2 is the protocol in which a new cluster asks the peers of the cluster that it replaced to join it. A
+// peer complies only if that is safe; see splitBrainResolver.evaluate.
 //
-// The asker sends the hello, then its claim; the answer is a claimAnswer. Both are JSON
-// behind their length (4 bytes, big endian).
+// The client sends the hello and a replaceRequest, and receives a replaceResponse. Both messages are JSON with a 4-byte
+// big-endian length prefix.
 const protoClaim = "tripod-replaced/2"
 
-// protoReplaced is what commit 83773f7 speaks. Behind the hello are the number of clusters
-// that were replaced (4 bytes) and their IDs (8 bytes each, big endian); the answer is one
-// byte. Who is told so in this form by that version gives itself up whatever lives.
+// protoReplaceV1 is the protocol of the first release (commit 83773f7). The hello is followed by the number of replaced
+// clusters (4 bytes) and their IDs (8 bytes each, big endian). The response is one byte. A first-release peer gives up
+// its state if its cluster is listed, even if that cluster is still running.
 const protoReplaced = "tripod-replaced/1"
 
-// maxClaim bounds what is read of a claim, in bytes.
+// maxReplaceMessage is the size limit of a request or response, in bytes.
 const maxClaim = 64 << 10
 
-// side is one of two clusters that meet.
+// clusterInfo describes one of the two clusters in a split brain.
 type side struct {
 	Cluster  uint64   `json:"cluster"`
 	Replaced []uint64 `json:"replaced,omitempty"`
 	Voters   int      `json:"voters"`
-	ages              // see lifetime
-	// Back is the cluster that it steps back for already, or 0.
+	ages              // See uptimeTracker.
+	// YieldsTo is the cluster that this one already yields to, or 0.
 	Back uint64 `json:"back,omitempty"`
 }
 
-// Contained says how much of a cluster's log the state of another one contains: all that
-// was committed up to Index, and where Term is not 0 the whole log of a peer whose last
-// entry has that term and index.
+// Contained says how much of one cluster's log is included in another cluster's state: every committed entry up to
+// Index. If Term is not 0, the state includes the whole log of a peer whose last entry has that term and index.
 type Contained struct {
 	Cluster uint64 `json:"cluster"`
 	Term    uint64 `json:"term,omitempty"`
@@ -58,10 +57,11 @@ type claim struct {
 type claimAnswer struct {
 	side
 	Code byte `json:"code"`
-	// Quorum: a majority of its cluster answers it. Member: the asker is a member there.
+	// Quorum is true if the responder reaches a quorum of its cluster. Member is true if the requester is a member of
+	// that cluster.
 	Quorum bool `json:"quorum,omitempty"`
 	Member bool `json:"member,omitempty"`
-	// Yields: of the two that live, this one does not serve. Only one of them decides it.
+	// Yields is true if the responder's cluster is the one that must not serve. Only the responder decides this.
 	Yields bool `json:"yields,omitempty"`
 }
 
@@ -85,12 +85,11 @@ func (n *Node) claim() claim {
 	return claim{side: n.side(), Agreed: agreed, Contains: contains}
 }
 
-// judge answers a claim. A peer gives its cluster up for another one only when
-//   - its cluster agreed to that: the agreement is in its log, or, where it is cut off
-//     from those who have it, the other cluster says so;
-//   - or no majority of its cluster answers it, and the other cluster contains its log.
+// evaluate decides on a replacement request. A peer gives up its cluster automatically in two cases only:
+//   - Its cluster agreed. The agreement is in the peer's log or, if the peer has no quorum, in the request.
+//   - The peer has no quorum, and the other cluster contains its log.
 //
-// Everything else an operator decides, on the peers that are to give up: see Follow.
+// In all other cases an operator decides, on each peer that is to leave; see Node.Follow.
 func (n *Node) judge(ctx context.Context, from PeerID, c claim) (claimAnswer, error) {
 	a := claimAnswer{side: n.side()}
 	_, a.Member = n.server(from)
@@ -99,7 +98,7 @@ func (n *Node) judge(ctx context.Context, from PeerID, c claim) (claimAnswer, er
 	case own == 0:
 		a.Code = expectedWaits
 		if s, _ := n.part.now(); s == learning || s == behind && c.Back != 0 {
-			return a, fmt.Errorf("peer %v, whose cluster does not serve, seeks new members: this peer has lost its log, and waits for a leader of its own cluster", from)
+			return a, fmt.Errorf("refusing to join peer %v, whose cluster does not serve: this peer lost its log and is waiting for a leader of its own cluster", from)
 		}
 		return a, nil
 	case own == c.Cluster:
@@ -109,9 +108,9 @@ func (n *Node) judge(ctx context.Context, from PeerID, c claim) (claimAnswer, er
 		a.Code = helloWrongCluster
 		return a, nil
 	case n.fsm.isRemoved(from):
-		return a, fmt.Errorf("peer %v, which was removed, says that this cluster was replaced", from)
+		return a, fmt.Errorf("peer %v was removed and cannot replace this cluster", from)
 	}
-	a.Code = expectedReplaced // unless it is said otherwise below
+	a.Code = expectedReplaced // This applies to the early returns below.
 	claimed := slices.Contains(c.Replaced, own)
 	if n.replacedOnce.Load() || claimed && n.agreedTo(c.side) {
 		return a, n.startAnew(c.Cluster)
@@ -127,17 +126,17 @@ func (n *Node) judge(ctx context.Context, from PeerID, c claim) (claimAnswer, er
 	}
 	a.Code = expectedAlive
 	if a.Quorum && a.Back == 0 && c.Back == 0 && !n.rivals.life.settled() && time.Since(n.began) < leaderless {
-		a.Quorum = false // this peer was just started, and does not know yet who has lived for longer: nobody steps back
+		a.Quorum = false // This peer has just started and does not know its cluster's uptime, so neither cluster yields yet.
 		return a, nil
 	}
-	a.side = n.side() // again: while the majority was asked, this peer may have learned how long it has lived
+	a.side = n.side() // This peer may have learned the uptime during the quorum check.
 	a.Yields = stepsBack(a.side, c.side)
 	return a, nil
 }
 
-// knowCluster takes the cluster's ID from the log where no snapshot has it. The entries are
-// applied only when a leader says that they are committed, and a peer that waits for one
-// would pass for a peer without state: whoever expects it would write over its log.
+// loadClusterID reads the cluster ID from the log if no snapshot has it. Log entries are applied only after a leader
+// confirms that they are committed. Until then, the peer would look empty, and a cluster that expects it would
+// overwrite its log.
 func (n *Node) knowCluster() error {
 	if n.fsm.clusterID() != 0 {
 		return nil
@@ -174,14 +173,14 @@ func (n *Node) knowCluster() error {
 	return nil
 }
 
-// related tells whether two clusters have one origin.
+// shareOrigin reports whether one cluster replaced the other, or both descend from the same cluster.
 func related(a, b side) bool {
 	of := append(slices.Clone(a.Replaced), a.Cluster)
 	return slices.ContainsFunc(append(slices.Clone(b.Replaced), b.Cluster), func(id uint64) bool { return slices.Contains(of, id) })
 }
 
-// quorum tells whether a majority of the voters answers, this peer included. A leader is
-// not needed: they may be electing one. Who has lost its log can elect nobody.
+// hasQuorum reports whether a quorum of voters is reachable, counting this peer. No leader is required, because an
+// election may be in progress. A peer that lost its log cannot vote and is not counted.
 func (n *Node) quorum(ctx context.Context) bool {
 	voters, live := 0, 0
 	for _, p := range n.Status(ctx).Peers {
@@ -195,8 +194,7 @@ func (n *Node) quorum(ctx context.Context) bool {
 	return voters > 0 && live > voters/2
 }
 
-// containedIn tells whether a cluster that contains this much holds every entry of the own
-// log that can have been committed.
+// containedIn reports whether the given log ranges cover every local entry that may have been committed.
 func (n *Node) containedIn(all []Contained) (bool, error) {
 	own := n.ClusterID()
 	at := slices.IndexFunc(all, func(c Contained) bool { return c.Cluster == own })
@@ -211,14 +209,14 @@ func (n *Node) containedIn(all []Contained) (bool, error) {
 	if c.Term == 0 || c.Term == term {
 		return last <= c.Index, nil
 	}
-	// The leader of a later term had everything that was committed before.
+	// The leader of a later term has every entry that was committed in earlier terms.
 	return term < c.Term, nil
 }
 
-// tellClaim tells a peer what was replaced, and returns what it says to that.
+// sendReplaceRequest tells a peer which clusters were replaced and returns its response.
 func (s *streams) tellClaim(ctx context.Context, peer PeerID, addr string, c claim) (claimAnswer, error) {
 	fail := func(err error) (claimAnswer, error) {
-		return claimAnswer{}, fmt.Errorf("ask peer %v at %s what it belongs to: %w", peer, addr, err)
+		return claimAnswer{}, fmt.Errorf("ask peer %v at %s for its cluster: %w", peer, addr, err)
 	}
 	conn, untrack, err := s.connect(ctx, peer, addr, protoClaim, protoReplaced)
 	if err != nil {
@@ -227,10 +225,10 @@ func (s *streams) tellClaim(ctx context.Context, peer PeerID, addr string, c cla
 	defer untrack()
 	defer conn.Close()
 	if conn.ConnectionState().NegotiatedProtocol == protoReplaced {
-		// It obeys whoever names its cluster: only one that agreed is named.
+		// A first-release peer complies unconditionally, so list only the clusters that agreed.
 		a, err := s.tellOld(conn, peer, c.Agreed)
 		if err == nil && a.Code == helloWrongCluster {
-			err = errors.New("it belongs to another cluster, and its version of controld cannot tell whether that lives: upgrade it, or run `controld join --reset` there to give that one up")
+			err = errors.New("the peer belongs to another cluster, and its controld version cannot detect a split brain: upgrade it, or run `controld join --reset` there to discard that cluster")
 		}
 		if err != nil {
 			return fail(err)
@@ -250,7 +248,7 @@ func (s *streams) tellClaim(ctx context.Context, peer PeerID, addr string, c cla
 	return a, nil
 }
 
-// tellOld is the older protocol.
+// sendReplaceRequestV1 performs the exchange of protoReplaceV1.
 func (s *streams) tellOld(conn io.ReadWriter, peer PeerID, replaced []uint64) (claimAnswer, error) {
 	b := binary.BigEndian.AppendUint32(s.hello(peer), uint32(len(replaced)))
 	for _, id := range replaced {
@@ -264,7 +262,7 @@ func (s *streams) tellOld(conn io.ReadWriter, peer PeerID, replaced []uint64) (c
 	return claimAnswer{Code: code[0]}, err
 }
 
-// answerClaim answers a connection of either protocol.
+// serveReplaceRequest serves a connection of either protocol version.
 func (s *streams) answerClaim(conn *tls.Conn) error {
 	cluster, from, to, err := readHello(conn)
 	if err != nil {
@@ -278,10 +276,10 @@ func (s *streams) answerClaim(conn *tls.Conn) error {
 		err = readMessage(conn, &c)
 	}
 	if err != nil {
-		return fmt.Errorf("read what peer %v says was replaced: %w", from, err)
+		return fmt.Errorf("read the replacement request of peer %v: %w", from, err)
 	}
 	if len(c.Replaced) > maxReplaced {
-		return fmt.Errorf("peer %v tells of %d clusters that were replaced", from, len(c.Replaced))
+		return fmt.Errorf("peer %v lists too many replaced clusters (%d)", from, len(c.Replaced))
 	}
 	c.Cluster = cluster
 	a := claimAnswer{Code: helloWrongPeer}
@@ -304,7 +302,7 @@ func readReplaced(r io.Reader) ([]uint64, error) {
 	}
 	count := binary.BigEndian.Uint32(head[:])
 	if count > maxReplaced {
-		return nil, fmt.Errorf("%d clusters are more than there can be", count)
+		return nil, fmt.Errorf("too many replaced clusters (%d)", count)
 	}
 	out := make([]uint64, count)
 	return out, binary.Read(r, binary.BigEndian, out)
@@ -326,7 +324,7 @@ func readMessage(r io.Reader, v any) error {
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > maxClaim {
-		return fmt.Errorf("%d bytes are more than a claim has", size)
+		return fmt.Errorf("a message of %d bytes exceeds the size limit", size)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(r, b); err != nil {

@@ -149,7 +149,7 @@ func (c *Config) complete() error {
 	if c.OnFatal == nil {
 		log := c.Logger
 		c.OnFatal = func(err error) {
-			log.Error("this peer cannot go on", "error", err)
+			log.Error("this peer cannot continue", "error", err)
 			os.Exit(1)
 		}
 	}

@@ -75,7 +75,7 @@ func (w *diskWatch) begin(what string) (end func()) {
 			w.stalled.Store(false)
 		}
 		if c.warned {
-			w.log.Warn("the disk answered again", "call", c.what, "took", time.Since(c.began))
+			w.log.Warn("the disk is responding again", "call", c.what, "took", time.Since(c.began))
 		}
 	}
 }
@@ -120,7 +120,7 @@ func (w *diskWatch) check(now time.Time) {
 	}
 	w.mu.Unlock()
 	if dead != nil {
-		w.fatal(fmt.Errorf("the disk did not answer for %v (%s): this peer ends so that the others go on; check the disk and the kernel log, then start it again", w.deadline, dead.what))
+		w.fatal(fmt.Errorf("the disk did not respond for %v (%s): this peer is exiting so that the others can continue; check the disk and the kernel log, then start it again", w.deadline, dead.what))
 	}
 }
 

@@ -205,7 +205,7 @@ func (p *proposer) finish(b *batch, err error) {
 	noSpace := errors.As(err, &re) && re.code == codeNoSpace
 	sure := nothingDone(err)
 	if !sure {
-		p.n.log.Debug("proposals are sent again", "count", len(b.own), "error", err)
+		p.n.log.Debug("resending proposals", "count", len(b.own), "error", err)
 		p.n.metrics.retried.Add(float64(len(b.own)))
 	}
 	p.mu.Lock()
@@ -242,7 +242,7 @@ func (p *proposer) finish(b *batch, err error) {
 func (p *proposer) forwardedHere(from PeerID, body []byte, done respond) {
 	refuse := func(code rpcCode, text string) { done(nil, &rpcError{code, text}) }
 	if !p.n.lead.current().self {
-		refuse(codeNotLeader, "this peer does not lead")
+		refuse(codeNotLeader, "this peer is not the leader")
 		return
 	}
 	full := p.n.room.without()
@@ -259,7 +259,7 @@ func (p *proposer) forwardedHere(from PeerID, body []byte, done respond) {
 	})
 	switch {
 	case errors.Is(err, rpctypes.ErrGRPCNoSpace):
-		refuse(codeNoSpace, "the leader's disk is nearly full, or those of too many peers")
+		refuse(codeNoSpace, "the disk is nearly full on the leader or on too many peers")
 		return
 	case err != nil:
 		refuse(codeNotReady, err.Error())

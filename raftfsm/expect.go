@@ -22,7 +22,7 @@ const maxReplaced = 64
 
 // ErrReplaced means that this peer's cluster was replaced by another one. Its state is
 // put aside when the peer is opened again, and the new cluster's leader adds it.
-var ErrReplaced = errors.New("the cluster of this peer was replaced by a restore on another peer: this peer starts anew and is added to the new cluster")
+var ErrReplaced = errors.New("the cluster of this peer was replaced by a restore on another peer: this peer restarts with empty state and joins the new cluster")
 
 const (
 	expectPause   = 2 * time.Second
@@ -92,7 +92,7 @@ func (n *Node) seekExpected() {
 				defer mu.Unlock()
 				if said[m.ID] != state && !n.stopping() {
 					said[m.ID] = state
-					n.log.Info("a peer of the replaced cluster is expected", "peer", m.ID.String(), "name", m.Name, "address", m.PeerAddr, "state", state)
+					n.log.Info("waiting for a peer of the replaced cluster", "peer", m.ID.String(), "name", m.Name, "address", m.PeerAddr, "state", state)
 				}
 			})
 		}
@@ -111,13 +111,13 @@ func (n *Node) fetch(ctx context.Context, m Member) (string, error) {
 	leads := n.lead.readyTerm() != 0
 	if _, ok := n.server(m.ID); ok {
 		if !leads {
-			return "it catches up", nil
+			return "catching up", nil
 		}
 		err := n.Promote(ctx, m.ID)
 		if err != nil && !errors.Is(err, ErrLagging) {
 			return "", err
 		}
-		return "it catches up", nil
+		return "catching up", nil
 	}
 	a, err := n.streams.tellClaim(ctx, m.ID, m.PeerAddr, n.claim())
 	if err != nil {
@@ -129,21 +129,21 @@ func (n *Node) fetch(ctx context.Context, m Member) (string, error) {
 	switch a.Code {
 	case expectedAlive:
 		n.rivals.met(n, m, a.side, a.Quorum, a.Member, !a.Yields)
-		return fmt.Sprintf("it goes on in cluster %016x, which lives or holds what this one lacks: an operator decides by `controld follow`", a.Cluster), nil
+		return fmt.Sprintf("still in cluster %016x, which is running or has data that this cluster lacks: resolve the split brain with `controld follow`", a.Cluster), nil
 	case expectedReplaced:
-		return "it starts anew", nil
+		return "restarting with empty state", nil
 	case expectedWaits, expectedMember:
 	default:
 		return "", helloError(a.Code)
 	}
 	if !leads {
-		return "the leader adds it", nil
+		return "waiting for the leader to add it", nil
 	}
 	m.Voter = false
 	if err := n.AddNonvoter(ctx, m); err != nil {
 		return "", err
 	}
-	return "it is added", nil
+	return "added", nil
 }
 
 // startAnew notes that this peer gives up its cluster for another one, and ends it. Opened
@@ -163,7 +163,7 @@ func (n *Node) startAnew(by uint64) error {
 	}
 	if err != nil {
 		n.replacedOnce.Store(false)
-		return fmt.Errorf("note that this cluster was replaced: %w", err)
+		return fmt.Errorf("record that this cluster was replaced: %w", err)
 	}
 	n.fatal(ErrReplaced)
 	return nil

@@ -102,7 +102,7 @@ func unseal(b []byte, v any) (version uint64, err error) {
 		var sum uint32
 		_, err := fmt.Sscanf(rest, sealLine, &version, &sum)
 		if err != nil || fmt.Sprintf(sealLine, version, sum) != rest+"\n" || sum != sealSum(line, version) {
-			return 0, fmt.Errorf("%w: its checksum does not fit its content", errDamaged)
+			return 0, fmt.Errorf("%w: checksum mismatch", errDamaged)
 		}
 	}
 	if err := json.Unmarshal(line, v); err != nil {
@@ -149,7 +149,7 @@ func readSealed(path string, v any) (version uint64, stale map[string]error, err
 	}
 	for p, n := range versions {
 		if n < version {
-			stale[p] = fmt.Errorf("it is of version %d, not %d", n, version)
+			stale[p] = fmt.Errorf("the copy has version %d, not %d", n, version)
 		}
 	}
 	switch {
@@ -184,7 +184,7 @@ func (f *sealedFile) load(v any, log *slog.Logger) error {
 	}
 	for p, why := range stale {
 		if errors.Is(why, errDamaged) {
-			log.Error("one of two copies of a file is damaged, and is written anew from the other: check the disk", "path", p, "error", why)
+			log.Error("one of two copies of a file is damaged; restoring it from the other: check the disk", "path", p, "error", why)
 		}
 	}
 	b, err := seal(v, f.version)

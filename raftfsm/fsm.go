@@ -16,7 +16,7 @@ import (
 )
 
 // errStaleTerm is the result of a record that was bound to a raft term that had ended.
-var errStaleTerm = errors.New("the proposer was not the leader any more when the request was put in order")
+var errStaleTerm = errors.New("the proposer was no longer the leader when the request was appended to the log")
 
 // outcome is the result of a record that this peer proposed.
 type outcome struct {
@@ -98,7 +98,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 		if err != nil {
 			// Going on would make this peer differ from the others for good.
-			f.fatal(fmt.Errorf("entry %d of the raft log cannot be applied: %w; if this peer alone fails so, remove it from the cluster, empty its directory and join it again", l.Index, err))
+			f.fatal(fmt.Errorf("entry %d of the raft log cannot be applied: %w; if only this peer is affected, remove it from the cluster, empty its directory and join it again", l.Index, err))
 			<-f.stop
 			break
 		}

@@ -214,7 +214,7 @@ func (l *lessor) expire(id int64, term uint64) {
 		l.n.metrics.leasesExpired.Inc()
 	case errors.Is(err, errStaleTerm), errors.Is(err, rpctypes.ErrGRPCLeaseNotFound), errors.Is(err, ErrStopped):
 	default:
-		l.n.log.Warn("an expired lease could not be revoked; it is tried again", "lease", id, "error", err)
+		l.n.log.Warn("cannot revoke an expired lease; retrying", "lease", id, "error", err)
 	}
 }
 

@@ -9,55 +9,54 @@ import (
 	"time"
 )
 
-// lifetime is for how long a cluster has had a leader. Short times without one do not end
-// it, nor does a restart of its peers one after the other: who comes back takes it
-// over from the others. Clocks of hosts are not compared, which may be wrong.
+// uptimeTracker measures how long the cluster has had a leader, which decides who serves in a split brain. Short
+// periods without a leader do not reset the uptime. Neither does a rolling restart, because a restarted peer learns the
+// uptime from the others. Peers exchange only durations, because their clocks may be wrong.
 //
-// A stop of all peers ends it. Whoever lived when another cluster began, and was only
-// switched off and on again since, has the better right nevertheless: so the life before a
-// short stop is kept on disk, by this host's clock.
+// Stopping all peers resets the uptime. However, a cluster that was running when another one was created should still
+// win after a reboot of all its hosts. The uptime before a short outage is therefore stored on disk, using this host's
+// clock.
 type lifetime struct {
 	mu     sync.Mutex
-	since  time.Time // zero: it does not live
+	since  time.Time // start of the current uptime; zero while the cluster is down
 	led    time.Time // when this peer last knew a leader
-	shared bool      // another peer was asked for its own
-	// through is the begin of a life that went on until now but for short stops, the last
-	// of which began at stopped. Zero without one.
+	shared bool      // another peer has reported its uptime
+	// firstUp is the start of the uptime if short outages are ignored, and outageStart is the start of the last such
+	// outage. Both are zero if there was none.
 	through, stopped time.Time
 
-	// Of the goroutine of run.
+	// After load, only the goroutine of run uses these fields.
 	file  sealedFile
 	wrote time.Time
 }
 
 const (
-	// leaderless is how long a cluster may be without a leader and still live.
+	// maxLeaderless is how long a cluster may lack a leader before its uptime is reset.
 	leaderless = time.Minute
-	// shortStop is how long all of it may be off for what livedBeside says.
+	// maxShortOutage is the longest outage of the whole cluster that effectiveUptime can ignore.
 	shortStop = time.Hour
 
 	livedFile  = "lived.json"
 	livedEvery = time.Minute
 )
 
-// lived is what livedFile holds, by the clock of the host that reads it.
+// uptimeRecord is the content of uptimeFile. Its times come from the local clock.
 type lived struct {
 	Cluster    uint64    `json:"cluster"`
-	Began, Led time.Time // and last had a leader
+	Began, Led time.Time // when the uptime started, and when the cluster last had a leader
 }
 
-// ages is how a lifetime is told to others.
+// uptimeReport is the uptime as it is sent to other peers.
 type ages struct {
-	// Lives is for how long the cluster has had a leader.
+	// Continuous is how long the cluster has had a leader.
 	Lives time.Duration `json:"lives,omitempty"`
-	// Through is the same with short stops, the last of which began Stopped ago.
+	// WithOutages is the uptime if short outages are ignored. LastOutage is the time since the last one began.
 	Through time.Duration `json:"through,omitempty"`
 	Stopped time.Duration `json:"stopped,omitempty"`
 }
 
-// livedBeside is for how long a cluster has lived, to be compared with another one. A short
-// stop does not count if the other one was there before it. One that began while this one was
-// off was begun since that was off.
+// effectiveUptime returns the uptime to compare with that of cluster o. A short outage is ignored if o existed before
+// it. Otherwise o was presumably created because of the outage, so the outage counts.
 func (a ages) livedBeside(o ages) time.Duration {
 	if a.Stopped != 0 && a.Stopped < max(o.Lives, o.Through) {
 		return max(a.Lives, a.Through)
@@ -80,46 +79,45 @@ func (l *lifetime) ages() (a ages) {
 
 func (l *lifetime) now() time.Duration { return l.ages().Lives }
 
-// settled tells whether it is known for how long the cluster has lived before this peer was
-// started.
+// known reports whether this peer has learned how long the cluster was up before the peer started.
 func (l *lifetime) settled() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.shared
 }
 
-// load reads what an earlier run knew. It only helps: an error is no reason not to start.
+// load reads the uptime that an earlier run stored. The value is only a hint, so errors do not prevent a start.
 func (l *lifetime) load(n *Node) {
 	l.file = sealedFile{files: newOSFiles(), path: filepath.Join(n.cfg.Dir, livedFile)}
 	var r lived
 	if _, err := l.file.read(&r); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			n.log.Warn("for how long this cluster has lived before this start cannot be read", "error", err)
+			n.log.Warn("cannot read the stored cluster uptime", "error", err)
 		}
 		return
 	}
 	now := n.cfg.faults.clock()
 	if r.Cluster == 0 || r.Cluster != n.ClusterID() || r.Led.After(now) || r.Began.After(r.Led) {
-		return // another cluster, or the clock was set back
+		return // The record belongs to another cluster, or the clock was set back.
 	}
 	l.through, l.stopped = time.Now().Add(-now.Sub(r.Began)), time.Now().Add(-now.Sub(r.Led))
 }
 
-// keep writes what load reads, now and then.
+// save stores the uptime, at most once per uptimeSaveInterval.
 func (l *lifetime) keep(n *Node) {
 	a, cluster := l.ages(), n.ClusterID()
 	if cluster == 0 || a.Lives == 0 || !l.settled() || !l.wrote.IsZero() && time.Since(l.wrote) < livedEvery {
 		return
 	}
-	defer n.disk.begin("write for how long this cluster has lived")()
+	defer n.disk.begin("write the cluster uptime")()
 	now := n.cfg.faults.clock()
 	if err := l.file.store(lived{Cluster: cluster, Began: now.Add(-max(a.Lives, a.Through)), Led: now}); err != nil {
-		n.log.Debug("for how long this cluster has lived is not on disk", "error", err)
+		n.log.Debug("cannot store the cluster uptime", "error", err)
 	}
 	l.wrote = time.Now()
 }
 
-// run runs for the life of the Node.
+// run updates and saves the uptime until the Node stops.
 func (l *lifetime) run(n *Node) {
 	for {
 		l.look(n)
@@ -163,7 +161,7 @@ func (l *lifetime) look(n *Node) {
 	if !ask {
 		return
 	}
-	// All at once: one that is off takes all the time that there is.
+	// Ask all peers concurrently, because one that is powered off uses up the whole timeout.
 	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -175,7 +173,7 @@ func (l *lifetime) look(n *Node) {
 		wg.Go(func() {
 			st, err := n.askStatus(ctx, m.ID)
 			if err != nil {
-				return // asked again at the next look, unless another one answers
+				return // The next update retries, unless another peer answers.
 			}
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -183,7 +181,7 @@ func (l *lifetime) look(n *Node) {
 			now := time.Now()
 			if began := now.Add(-st.Lives); began.Before(l.since) {
 				l.since = began
-				if began.Before(n.began) { // it lived while this peer was off: no stop of its own counts
+				if began.Before(n.began) { // The cluster was up while this peer was down, so that was no outage.
 					l.through, l.stopped = time.Time{}, time.Time{}
 				}
 			}

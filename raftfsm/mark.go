@@ -13,18 +13,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// mark is what Config.Mark holds: how new the raft directory was at least. A directory that has less was put back from a
-// copy, or lost. It is written at every start, vote and orderly end, and now and then between, always after the directory
-// itself, so that a crash never makes a directory look older than it is; the path of a write does not touch it.
+// watermark is the content of the file Config.Mark: a lower bound on the progress of the Raft directory. A directory
+// below its watermark was lost or restored from a copy.
+//
+// The watermark is written at every start, vote and clean shutdown, and periodically, but never on the write path. It
+// is always written after the directory, so a crash cannot make the directory look stale.
 type mark struct {
 	ID      PeerID `json:"id"`
 	Cluster uint64 `json:"cluster,omitempty"` // 0 until it is known
 	Boot    uint64 `json:"boot"`              // see identity
 	Term    uint64 `json:"term"`
-	// LastTerm and LastIndex are of an entry that is on disk, or in the state.
+	// LastTerm and LastIndex identify an entry that is in the log on disk or has been applied.
 	LastTerm  uint64 `json:"lastTerm"`
 	LastIndex uint64 `json:"lastIndex"`
-	// Others is what this peer knows of each of the others, for them to ask; see part.go.
+	// Others is the known progress of the other peers, which ask for it when they start; see rejoin.go.
 	Others map[PeerID]seen `json:"others,omitempty"`
 }
 
@@ -32,47 +34,47 @@ func (m mark) equal(o mark) bool {
 	return m.ID == o.ID && m.Cluster == o.Cluster && m.Boot == o.Boot && m.Term == o.Term && m.LastTerm == o.LastTerm && m.LastIndex == o.LastIndex && maps.Equal(m.Others, o.Others)
 }
 
-// markEvery is how far the mark may lie behind the log of a peer that then crashes, and whose directory is set back to a
-// moment of that same run.
+// watermarkInterval is how far the watermark may lag behind the log. The lag matters only if the peer crashes and its
+// directory is then rolled back to a point in the same run.
 const markEvery = 10 * time.Second
 
-// held is what a raft directory holds when it is opened.
+// dirState describes a Raft directory at the time it was opened.
 type held struct {
-	id      identity // as it was found
-	cluster uint64   // of its snapshot; 0 without one
+	id      identity // before this run updated it
+	cluster uint64   // 0 if unknown
 	term    uint64
-	// The last entry of its log or snapshot.
+	// lastTerm and lastIndex identify the last entry in the log or snapshot.
 	lastTerm, lastIndex uint64
-	tainted             bool // see part.taint
+	tainted             bool // see raftStorage.markIncomplete
 }
 
 func before(termA, indexA, termB, indexB uint64) bool {
 	return termA < termB || termA == termB && indexA < indexB
 }
 
-// foreign tells whether the mark is of something else than what the directory belongs to.
+// unrelatedTo reports whether the watermark belongs to a different peer or cluster than the directory.
 func (h held) foreign(m mark, self PeerID) bool {
 	return m.ID != self ||
-		m.Cluster != 0 && slices.Contains(h.id.Left, m.Cluster) || // the state was put aside on purpose
-		h.cluster != 0 && h.cluster != m.Cluster // another cluster was begun here
+		m.Cluster != 0 && slices.Contains(h.id.Left, m.Cluster) || // the state was archived on purpose
+		h.cluster != 0 && h.cluster != m.Cluster // a new cluster was created here
 }
 
-// older says in what the directory is older than its mark, or nothing.
+// staleReason explains why the directory is older than its watermark, or returns "" if it is not.
 func (h held) older(m mark) string {
 	switch {
 	case h.lastIndex == 0:
 		return "its raft directory is empty"
 	case h.id.Boot < m.Boot:
-		return "its raft directory is that of an earlier start"
+		return "its raft directory is from an earlier start"
 	case before(h.lastTerm, h.lastIndex, m.LastTerm, m.LastIndex):
-		return fmt.Sprintf("its raft log ends at entry %d, and had entry %d", h.lastIndex, m.LastIndex)
+		return fmt.Sprintf("its raft log ends at entry %d, but previously had entry %d", h.lastIndex, m.LastIndex)
 	case h.term < m.Term:
-		return fmt.Sprintf("its raft term is %d, and was %d", h.term, m.Term)
+		return fmt.Sprintf("its raft term is %d, but was previously %d", h.term, m.Term)
 	}
 	return ""
 }
 
-// marker keeps the mark. Without a path it does nothing.
+// watermarkStore maintains the watermark file. It writes nothing if Config.Mark is empty.
 type marker struct {
 	n    *Node
 	file sealedFile
@@ -83,7 +85,7 @@ type marker struct {
 	failed  bool
 }
 
-// openMarker reads the mark. One that cannot be read is no reason not to start: it only helps to notice.
+// load reads the watermark. It only helps to detect a stale directory, so a read error does not prevent a start.
 func openMarker(n *Node, files fileSystem) *marker {
 	m := &marker{n: n, file: sealedFile{files: files, path: n.cfg.Mark}}
 	if m.file.path == "" {
@@ -92,18 +94,18 @@ func openMarker(n *Node, files fileSystem) *marker {
 	_, err := m.file.read(&m.now)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		m.now = mark{}
-		n.log.Warn("what tells an older raft directory from the newest cannot be read, and is made anew", "path", m.file.path, "error", err)
+		n.log.Warn("cannot read the watermark that detects a stale raft directory; recreating it", "path", m.file.path, "error", err)
 	}
 	return m
 }
 
-// write makes next the mark. A failure is told once. Called with mu held.
+// write stores next as the watermark and logs only the first of consecutive failures. The caller holds mu.
 func (m *marker) write(next mark, log *slog.Logger) {
 	m.written = time.Now()
 	if m.file.path == "" || next.equal(m.now) {
 		return
 	}
-	defer m.n.disk.begin("write the mark of the raft directory")()
+	defer m.n.disk.begin("write the raft watermark")()
 	err := m.file.store(next)
 	if err == nil {
 		m.now = next
@@ -111,12 +113,12 @@ func (m *marker) write(next mark, log *slog.Logger) {
 	if failed := err != nil; failed != m.failed {
 		m.failed = failed
 		if failed {
-			log.Warn("an older raft directory could not be told from the newest after the next start: this file cannot be written", "path", m.file.path, "error", err)
+			log.Warn("cannot write the raft watermark; a stale raft directory may go undetected at the next start", "path", m.file.path, "error", err)
 		}
 	}
 }
 
-// refresh takes up what is on disk now, while this peer takes part.
+// refresh advances the watermark to the current state on disk, if this peer is active.
 func (m *marker) refresh() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -125,11 +127,11 @@ func (m *marker) refresh() {
 	}
 }
 
-// update is refresh with mu held.
+// update writes the current state as the watermark. The caller holds mu.
 func (m *marker) update() {
 	term, index, err := m.n.lastOnDisk()
 	if err != nil || index == 0 {
-		return // cut off just now
+		return // The log was just truncated.
 	}
 	next := mark{ID: m.n.id, Cluster: m.n.ClusterID(), Boot: m.n.boot, Term: m.n.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]seen{}}
 	for _, o := range m.n.Members() {
@@ -140,26 +142,27 @@ func (m *marker) update() {
 	m.write(next, m.n.log)
 }
 
-// others is what an earlier run knew of a peer.
+// storedProgress returns the progress of another peer as recorded in the watermark.
 func (m *marker) others(id PeerID) seen {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.now.Others[id]
 }
 
-// voted notes the term of a vote before it is given.
+// recordVote records the term of a vote before the vote is granted.
 func (m *marker) voted(term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.now.ID != m.n.id || m.now.Boot != m.n.boot {
-		return // without a mark yet: refresh follows
+		return // This run has no watermark yet; refresh will write it.
 	}
 	next := m.now
 	next.Term = max(next.Term, term)
 	m.write(next, m.n.log)
 }
 
-// cutting is called before the end of the log is removed, from entry lo on, and holds the mark until done.
+// beginTruncate is called before the log entries from lo onwards are removed. It locks the watermark until done is
+// called.
 func (m *marker) cutting(lo uint64) (done func()) {
 	m.mu.Lock()
 	if m.now.LastIndex >= lo {
@@ -188,7 +191,7 @@ func (m *marker) run() {
 	}
 }
 
-// lastOnDisk is the last entry that is on this peer's disk, in its log or its state.
+// lastOnDisk returns the last entry that is durable on this peer, in its log or its snapshot.
 func (n *Node) lastOnDisk() (term, index uint64, err error) {
 	last, err := n.logs.LogStore.LastIndex()
 	if err != nil {

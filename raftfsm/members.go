@@ -44,7 +44,7 @@ var (
 	// ErrNotMember means that there is no such member.
 	ErrNotMember = errors.New("no such member")
 	// ErrBootstrapped means that the peer already belongs to a cluster.
-	ErrBootstrapped = errors.New("this peer already belongs to a cluster: to start anew, stop it and empty its raft directory")
+	ErrBootstrapped = errors.New("this peer already belongs to a cluster: to start over, stop it and empty its raft directory")
 	// ErrLagging means that a peer is not near enough to the leader to become a voter; try again.
 	ErrLagging = errors.New("the peer has not caught up")
 	// ErrQuorum means that removing a voter would leave no majority of live ones.
@@ -107,7 +107,7 @@ func (n *Node) BootstrapTogether(ctx context.Context, cluster uint64, founders [
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("bootstrap the cluster: a majority of its %d founders must be up: %w", len(founders), err)
+			return fmt.Errorf("bootstrap the cluster: a quorum of its %d initial members must be up: %w", len(founders), err)
 		case <-n.stop:
 			return ErrStopped
 		case <-time.After(retryAfter):
@@ -223,7 +223,7 @@ func (n *Node) change(ctx context.Context, op memberOp) error {
 		}
 		b, err := json.Marshal(op)
 		if err != nil {
-			return fmt.Errorf("encode the change of members: %w", err)
+			return fmt.Errorf("encode the membership change: %w", err)
 		}
 		_, err = n.rpc.call(ctx, who.id, classControl, rpcMember, b)
 		return err
@@ -278,7 +278,7 @@ func (n *Node) changeHere(ctx context.Context, op memberOp) error {
 	case "readdress":
 		return n.readdressHere(ctx, op.Member)
 	}
-	return fmt.Errorf("unknown change of members %q", op.Op)
+	return fmt.Errorf("unknown membership change %q", op.Op)
 }
 
 func (n *Node) server(id PeerID) (raft.Server, bool) {
@@ -368,7 +368,7 @@ func (n *Node) promoteHere(ctx context.Context, id PeerID) error {
 		return fmt.Errorf("promote peer %v: %w: %v", id, ErrLagging, err)
 	}
 	if st.Apart {
-		return fmt.Errorf("promote peer %v: %w: it has just come, or returned without its log", id, ErrLagging)
+		return fmt.Errorf("promote peer %v: %w: it has just joined, or lost its log", id, ErrLagging)
 	}
 	commit := n.raft.CommitIndex()
 	if lag := commit - min(st.Applied, commit); lag > n.cfg.PromoteLag || st.Term != n.raft.CurrentTerm() {
@@ -395,7 +395,7 @@ func (n *Node) removeHere(ctx context.Context, id PeerID) error {
 		}
 		if id == n.id {
 			if err := n.transferHere(ctx, 0); err != nil {
-				return fmt.Errorf("remove peer %v, which leads: %w", id, err)
+				return fmt.Errorf("remove peer %v, which is the leader: %w", id, err)
 			}
 			return raft.ErrNotLeader // the new leader removes it
 		}
@@ -420,7 +420,7 @@ func (n *Node) farewell(ctx context.Context, id PeerID) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if _, err := n.rpc.call(ctx, id, classControl, rpcSeek, nil); err != nil {
-		n.log.Debug("the removed peer was not told", "peer", id.String(), "error", err)
+		n.log.Debug("cannot notify the removed peer", "peer", id.String(), "error", err)
 	}
 }
 
@@ -531,6 +531,6 @@ func (n *Node) seekLeader() {
 		if err == nil {
 			return
 		}
-		n.log.Warn("the leader could not be told this peer's new address", "leader", st.Leader.String(), "error", err)
+		n.log.Warn("cannot send this peer's new address to the leader", "leader", st.Leader.String(), "error", err)
 	}
 }

@@ -24,11 +24,11 @@ const (
 // off anywhere and starts over.
 func migrate(files fileSystem, dir string, log *slog.Logger) error {
 	if err := migrateStable(files, dir, log); err != nil {
-		return fmt.Errorf("take over the raft term and vote of an older version from %s: %w", filepath.Join(dir, oldStableFile), err)
+		return fmt.Errorf("migrate the raft term and vote of an older version from %s: %w", filepath.Join(dir, oldStableFile), err)
 	}
 	wal := filepath.Join(dir, walDir)
 	if err := migrateSegments(files, wal, log); err != nil {
-		return fmt.Errorf("take over the segments of an older version from %s: %w", filepath.Join(wal, metadb.FileName), err)
+		return fmt.Errorf("migrate the segments of an older version from %s: %w", filepath.Join(wal, metadb.FileName), err)
 	}
 	return nil
 }

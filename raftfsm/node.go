@@ -72,7 +72,7 @@ type Node struct {
 // fatal reports, once, that this peer must end.
 func (n *Node) fatal(err error) {
 	n.dead.Do(func() {
-		n.log.Error("this peer cannot go on", "error", err)
+		n.log.Error("this peer cannot continue", "error", err)
 		go n.cfg.OnFatal(err)
 	})
 }
@@ -233,7 +233,7 @@ func (n *Node) serveLease(ctx context.Context, body []byte) ([]byte, error) {
 func (n *Node) serveMember(ctx context.Context, body []byte) error {
 	var op memberOp
 	if err := json.Unmarshal(body, &op); err != nil {
-		return fmt.Errorf("malformed change of members: %w", err)
+		return fmt.Errorf("malformed membership change: %w", err)
 	}
 	if !n.lead.current().self {
 		return raft.ErrNotLeader
@@ -371,7 +371,7 @@ func (n *Node) shutdown() {
 	select {
 	case err := <-down:
 		if err != nil {
-			n.log.Warn("raft did not shut down in order", "error", err)
+			n.log.Warn("raft did not shut down cleanly", "error", err)
 		}
 	case <-time.After(shutdownFor):
 		n.log.Error("raft did not shut down: a call to the disk hangs; the files stay open until the process ends", "waited", shutdownFor)
@@ -403,7 +403,7 @@ func (n *Node) release() {
 func (n *Node) closeFiles() {
 	for i := len(n.closers) - 1; i >= 0; i-- {
 		if err := n.closers[i](); err != nil {
-			n.log.Warn("a file of the raft directory did not close in order", "error", err)
+			n.log.Warn("cannot close a file in the raft directory", "error", err)
 		}
 	}
 	n.closers = nil

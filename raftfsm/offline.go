@@ -38,7 +38,7 @@ type Offline struct {
 }
 
 // ErrNoState means that a raft directory holds no state of any cluster.
-var ErrNoState = errors.New("there is no state of a cluster")
+var ErrNoState = errors.New("no cluster state found")
 
 // ReadOffline reads the raft directory of a peer that does not run. It mends what a
 // crash left behind, as a start of the peer would, and changes nothing else. Errors:

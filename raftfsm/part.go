@@ -15,53 +15,61 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft counts on the log and the vote of a peer for as long as its ID votes. One that returns with less than it had
-// would help to elect a leader that lacks what was acknowledged, vote twice in a term, and confirm a leader that was
-// deposed. So it takes no part until a leader has taken it in: that one takes the vote of the ID away, which
-// commits by a majority of the others alone, and says in which term that was and how far the log reaches. From then on
-// the peer is to the cluster what a new one is: it follows leaders of that term or later, learns, and is promoted.
-// What it had acknowledged or voted for before counts for nobody, since every majority of the old voters and every one
-// of the new have a peer in common that is not this one: Raft's own reason why members may be changed one at a time.
+// Raft assumes that a voter never loses its log or its vote. A voter that restarts with older state could help to elect
+// a leader that lacks acknowledged writes, vote twice in one term, or confirm a deposed leader.
 //
-// That it has less it learns from its directory being empty; from the mark outside it (mark.go); and from the others, who
-// are asked at each start: they know its newest run that proposed anything, and what it has acknowledged and voted for
-// as leaders, which they keep beside their own mark. A whole host that was set back, while nobody who saw
-// its last run can be reached, cannot be told from one that crashed: remove such a peer and join it anew.
+// Such a peer therefore stays out of elections and quorums until a leader readmits it. The leader demotes it to a
+// learner, commits that change with a quorum of the other voters, and returns its term and log index. From then on the
+// peer is treated like a new one: it follows leaders of that term or later, catches up, and is promoted. Its earlier
+// votes and acknowledgements no longer matter, because every old quorum and every new quorum share a peer other than
+// this one. That is Raft's own argument for single-server membership changes.
+//
+// A peer detects lost state in three ways:
+//   - Its directory is empty.
+//   - Its directory is older than the watermark, which is stored elsewhere (watermark.go).
+//   - Another peer, asked at every start, has seen it further ahead. Each peer knows the latest boot in which this
+//     one proposed anything, and the votes and acknowledgements that it received from this one. It stores them with
+//     its own watermark.
+//
+// If a whole host is rolled back and no peer that saw its last run is reachable, the rollback looks like a crash.
+// Remove such a peer and join it again.
 
 type standing int
 
 const (
-	unsure   standing = iota // the others are being asked: calls wait
-	whole                    // takes part
-	fresh                    // without state: to be bootstrapped or taken in
-	behind                   // has less than it had: to be taken in
-	learning                 // taken in, and not yet as far as the log was then
+	unsure   standing = iota // asking the other peers; incoming RPCs wait
+	whole                    // takes part in elections and quorums
+	fresh                    // has no state; waits to be bootstrapped or admitted
+	behind                   // has lost state; waits to be readmitted
+	learning                 // admitted, but has not reached the index of its admission
 )
 
-// never is a timeout that keeps raft from standing for election.
+// infiniteTimeout keeps Raft from starting an election.
 const never = 100 * 365 * 24 * time.Hour
 
-// errNoPart answers raft's calls.
-var errNoPart = errors.New("this peer returned without its log, or is new: it takes part once a leader has taken it in")
+// errNotAdmitted is the response to Raft RPCs until a leader has admitted this peer.
+var errNoPart = errors.New("this peer is new or lost its log: it is waiting for a leader to admit it")
 
-// part is this peer's part in elections and majorities.
+// rejoiner keeps a new or stale peer out of elections and quorums until a leader has admitted it and it has caught up.
+//
+// The lock order is joinMu, watermarkStore.mu, mu.
 type part struct {
 	n     *Node
-	whole atomic.Bool // fast path
+	whole atomic.Bool // state == stateActive, readable without mu
 
 	mu      sync.Mutex
 	state   standing
-	why     string        // it is behind
-	term    uint64        // while learning: leaders of earlier terms are not followed
-	checked chan struct{} // closed when the state is not unsure any more
-	refused string        // by the leader, told once
-	asked   chan struct{} // closed and replaced when a leader has answered, or has not
+	why     string        // why the peer's state is stale
+	term    uint64        // while catching up, leaders of earlier terms are rejected
+	checked chan struct{} // closed when stateChecking ends
+	refused string        // the last logged admission error
+	asked   chan struct{} // closed and replaced after each admission attempt
 
-	beginning sync.Mutex          // held while this peer is taken in, or founds a cluster
-	leader    chan raft.RPCHeader // one that calls and is to take this peer in
+	beginning sync.Mutex          // held during an admission attempt or a bootstrap
+	leader    chan raft.RPCHeader // a leader that contacted this peer and can admit it
 }
 
-// newPart decides on what the directory holds.
+// setInitialState compares the directory with the watermark. It must be called once, before Raft starts.
 func newPart(n *Node, had held) *part {
 	p := &part{n: n, checked: make(chan struct{}), asked: make(chan struct{}), leader: make(chan raft.RPCHeader, 1)}
 	if had.foreign(n.mark.now, n.id) {
@@ -72,14 +80,14 @@ func newPart(n *Node, had held) *part {
 		why = had.older(n.mark.now)
 	}
 	if why != "" && had.lastIndex > 0 && len(n.mark.now.Others) == 0 {
-		n.log.Error("what this peer had is not all there: it is the only one, and goes on with what is left; check the disk, and compare with the newest snapshot", "why", why)
+		n.log.Error("this peer lost part of its state, but it is the only member and continues with the rest; check the disk, and compare with the newest snapshot", "why", why)
 		why = ""
 	}
 	empty := had.lastIndex == 0
 	switch {
 	case why != "":
 	case had.tainted:
-		why = "its raft directory was found older than it had been, or empty"
+		why = "its raft directory was stale or empty at an earlier start"
 	case empty && n.cfg.Member && len(had.id.Left) == 0:
 		why = "its raft directory is empty"
 	}
@@ -92,7 +100,7 @@ func newPart(n *Node, had held) *part {
 	return p
 }
 
-// become changes the state. Called with mu held, or before anybody else knows p.
+// setState changes the state. The caller holds mu, unless Raft has not started yet.
 func (p *part) become(s standing, why string) {
 	if p.state == unsure && s != unsure {
 		close(p.checked)
@@ -101,14 +109,15 @@ func (p *part) become(s standing, why string) {
 	p.whole.Store(s == whole)
 }
 
-// now is the state, and why the peer is behind if it is.
+// current returns the state and, if the peer lost state, the reason.
 func (p *part) now() (standing, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state, p.why
 }
 
-// timeouts are those of raft in the present state: raft itself would stand for election with an old configuration.
+// timeouts returns the Raft timeouts for the current state. With normal timeouts, a stale peer would start an election
+// with its old configuration.
 func (p *part) timeouts() (heartbeat, election time.Duration) {
 	if s, _ := p.now(); s == whole || s == unsure {
 		return p.n.cfg.HeartbeatTimeout, p.n.cfg.ElectionTimeout
@@ -120,11 +129,12 @@ func (p *part) setTimeouts() {
 	rc := p.n.raft.ReloadableConfig()
 	rc.HeartbeatTimeout, rc.ElectionTimeout = p.timeouts()
 	if err := p.n.raft.ReloadConfig(rc); err != nil {
-		p.n.fatal(fmt.Errorf("change raft's timeouts: %w", err)) // both pairs are valid
+		p.n.fatal(fmt.Errorf("change raft's timeouts: %w", err)) // Unreachable: both pairs of timeouts are valid.
 	}
 }
 
-// enter has this peer take part from now on. Its first vote waits for the mark of this run.
+// activate lets this peer take part in elections and quorums. Its first vote waits until this run's watermark is
+// written.
 func (p *part) enter() {
 	m := p.n.mark
 	m.mu.Lock()
@@ -136,7 +146,7 @@ func (p *part) enter() {
 	p.setTimeouts()
 }
 
-// found makes this peer, which is new, a founder of a cluster; else the error is raft.ErrCantBootstrap.
+// bootstrap makes this peer an initial member of a cluster. It returns raft.ErrCantBootstrap unless the peer is new.
 func (p *part) found(c raft.Configuration) error {
 	p.beginning.Lock()
 	defer p.beginning.Unlock()
@@ -150,7 +160,7 @@ func (p *part) found(c raft.Configuration) error {
 	return nil
 }
 
-// await returns whether this peer takes part, once that is known.
+// waitActive waits for the startup check and then reports whether this peer is active.
 func (p *part) await() bool {
 	if p.whole.Load() {
 		return true
@@ -162,7 +172,7 @@ func (p *part) await() bool {
 	return p.whole.Load()
 }
 
-// takes decides on a call of raft's, and answers it if it is not for raft.
+// filterRPC reports whether an incoming RPC may be passed to Raft. If not, filterRPC has responded to it.
 func (p *part) takes(r raft.RPC) bool {
 	if p.await() {
 		return true
@@ -187,13 +197,14 @@ func (p *part) takes(r raft.RPC) bool {
 		return true
 	}
 	if r.Reader != nil {
-		_, _ = io.Copy(io.Discard, r.Reader) // the connection is used again
+		_, _ = io.Copy(io.Discard, r.Reader) // Drain the body, because the connection is reused.
 	}
 	r.Respond(nil, errNoPart)
 	return false
 }
 
-// follows tells whether a leader's call may pass. One that has not taken this peer in yet is asked to, and its call waits.
+// acceptsLeader reports whether a leader's RPC may pass. If this peer is not admitted yet, the RPC waits while the peer
+// asks that leader for admission.
 func (p *part) follows(from raft.RPCHeader, term uint64) bool {
 	p.mu.Lock()
 	s, asked := p.state, p.asked
@@ -205,7 +216,7 @@ func (p *part) follows(from raft.RPCHeader, term uint64) bool {
 		}
 		select {
 		case <-asked:
-		case <-time.After(2 * time.Second): // less than raft waits for the answer
+		case <-time.After(2 * time.Second): // shorter than Raft's RPC timeout
 		case <-p.n.stop:
 		}
 	}
@@ -214,7 +225,7 @@ func (p *part) follows(from raft.RPCHeader, term uint64) bool {
 	return p.state == whole || p.state == learning && term >= p.term
 }
 
-// run asks the others what they saw of this peer, and then has leaders take it in as long as that is needed.
+// run checks this peer's state with the other peers, and then requests admission from leaders for as long as needed.
 func (p *part) run() {
 	if s, _ := p.now(); s == unsure {
 		if why := p.askOthers(); why != "" {
@@ -230,7 +241,7 @@ func (p *part) run() {
 		}
 	}
 	if s, why := p.now(); s == behind {
-		p.n.log.Error("this peer returned without its newest state: it has no vote until a leader has brought it up to date", "why", why)
+		p.n.log.Error("this peer restarted with stale state: it cannot vote until a leader has brought it up to date", "why", why)
 	}
 	for {
 		select {
@@ -252,26 +263,28 @@ func (p *part) run() {
 	}
 }
 
-// taintPath is a file in the log's directory, which goes wherever that goes: what is beside it has less than this peer had.
+// incompleteMarkerPath returns the file that marks the log as incomplete. It is inside the log directory, so that it
+// moves with the log.
 func taintPath(dir string) string { return filepath.Join(dir, walDir, "behind") }
 
-// taint notes that the log is not to be relied on. What was the right directory all the time and comes back has no such note.
+// markIncomplete records that the log must not be trusted. If the correct directory was only missing and comes back, it
+// has no marker.
 func (n *Node) taint() error {
-	if err := replaceFile(n.files, taintPath(n.cfg.Dir), []byte("see raftfsm/part.go\n")); err != nil {
-		return fmt.Errorf("note that the raft log is older than it was: %w", err)
+	if err := replaceFile(n.files, taintPath(n.cfg.Dir), []byte("see raftfsm/rejoin.go\n")); err != nil {
+		return fmt.Errorf("mark the raft log as incomplete: %w", err)
 	}
 	return nil
 }
 
-// seen is what a peer knows of another one.
+// peerProgress is the progress of a peer, as observed by another peer.
 type seen struct {
-	Boot      uint64 `json:"boot,omitempty"` // its newest run that proposed anything
-	Term      uint64 `json:"term,omitempty"` // the last one in which it voted for the one who tells
+	Boot      uint64 `json:"boot,omitempty"` // the latest boot in which the peer proposed anything
+	Term      uint64 `json:"term,omitempty"` // the last term in which it voted for the observer
 	LastTerm  uint64 `json:"lastTerm,omitempty"`
-	LastIndex uint64 `json:"lastIndex,omitempty"` // the last entry that it acknowledged to the one who tells
+	LastIndex uint64 `json:"lastIndex,omitempty"` // the last entry that it acknowledged to the observer
 }
 
-// merge is the newest of both.
+// merge returns the newest values of s and o.
 func (s seen) merge(o seen) seen {
 	if before(s.LastTerm, s.LastIndex, o.LastTerm, o.LastIndex) {
 		s.LastTerm, s.LastIndex = o.LastTerm, o.LastIndex
@@ -280,20 +293,22 @@ func (s seen) merge(o seen) seen {
 	return s
 }
 
-// older says in what the directory has less than another peer saw, or nothing. boot is this run's.
+// staleReason explains why the directory is behind the observed progress, or returns "" if it is not. boot identifies
+// the current run.
 func (s seen) older(h held, boot uint64) string {
 	switch {
 	case s.Boot > h.id.Boot && s.Boot != boot:
-		return "its raft directory is that of an earlier start, as another peer knows"
+		return "its raft directory is from an earlier start, according to another peer"
 	case before(h.lastTerm, h.lastIndex, s.LastTerm, s.LastIndex):
-		return fmt.Sprintf("its raft log ends at entry %d, and another peer knows that it had entry %d", h.lastIndex, s.LastIndex)
+		return fmt.Sprintf("its raft log ends at entry %d, but another peer saw it acknowledge entry %d", h.lastIndex, s.LastIndex)
 	case s.Term > h.term:
-		return fmt.Sprintf("its raft term is %d, and another peer knows that it voted in term %d", h.term, s.Term)
+		return fmt.Sprintf("its raft term is %d, but another peer saw it vote in term %d", h.term, s.Term)
 	}
 	return ""
 }
 
-// askOthers asks the members what they saw of this one, for no longer than raft waits before it stands for election.
+// checkWithPeers asks the members what progress they observed of this peer, and returns a reason if its state is stale.
+// It takes no longer than Raft waits before an election.
 func (p *part) askOthers() (why string) {
 	ctx, cancel := context.WithTimeout(p.n.ctx, p.n.cfg.HeartbeatTimeout)
 	defer cancel()
@@ -313,7 +328,7 @@ func (p *part) askOthers() (why string) {
 					return
 				}
 				select {
-				case <-time.After(redialAfter): // it may be starting as well
+				case <-time.After(redialAfter): // The other peer may be starting too.
 				case <-ctx.Done():
 					answers <- ""
 					return
@@ -329,16 +344,16 @@ func (p *part) askOthers() (why string) {
 	return why
 }
 
-// takenIn is the answer to rpcTakeIn.
+// admission is the response to rpcTakeIn: the term and index that the admitted peer must reach.
 type takenIn struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
-// askAgain spaces attempts to be taken in.
+// admissionRetry is the delay between admission attempts.
 const askAgain = 200 * time.Millisecond
 
-// askLeader asks a leader that calls to take this peer in; false to try again.
+// requestAdmission asks the leader that sent h to admit this peer. It returns false if the request should be retried.
 func (p *part) askLeader(h raft.RPCHeader) bool {
 	p.beginning.Lock()
 	defer p.beginning.Unlock()
@@ -359,20 +374,20 @@ func (p *part) askLeader(h raft.RPCHeader) bool {
 	}
 	var re *rpcError
 	if errors.As(err, &re) && re.code == codeOther && strings.Contains(re.text, unknownCall) {
-		if s == fresh { // a leader of an older version: what it adds as new is new
+		if s == fresh { // An older leader has no admission RPC. A peer that it adds is assumed to be new.
 			p.enter()
 			return true
 		}
-		err = errors.New("it runs an older version: upgrade it")
+		err = errors.New("the leader runs an older version: upgrade it")
 	}
 	if err != nil {
 		if !tryElsewhere(err) && p.refused != err.Error() && !p.n.stopping() {
 			p.refused = err.Error()
-			p.n.log.Warn("the leader does not take this peer in yet; tried again", "leader", id.String(), "error", err)
+			p.n.log.Warn("the leader has not admitted this peer yet; retrying", "leader", id.String(), "error", err)
 		}
 		return false
 	}
-	if err := p.n.taint(); err != nil { // what is here is not whole before learn is done
+	if err := p.n.taint(); err != nil { // The log is incomplete until catchUp finishes.
 		p.n.fatal(err)
 		return false
 	}
@@ -395,7 +410,7 @@ func (p *part) callAt(ctx context.Context, id PeerID, addr string) ([]byte, erro
 	return r.call(ctx, rpcTakeIn, nil)
 }
 
-// learn ends when this peer has what the cluster had when it was taken in.
+// catchUp waits until this peer reaches the term and index of its admission, and then activates it.
 func (p *part) learn(in takenIn) {
 	for p.n.raft.CommitIndex() < in.Index || p.n.raft.CurrentTerm() < in.Term {
 		select {
@@ -407,15 +422,15 @@ func (p *part) learn(in takenIn) {
 	_, why := p.now()
 	p.enter()
 	if err := p.n.files.Delete(filepath.Split(taintPath(p.n.cfg.Dir))); err != nil {
-		p.n.log.Warn("this peer will be taken in once more at its next start", "error", err)
+		p.n.log.Warn("cannot remove the incomplete-log marker; this peer will need readmission at its next start", "error", err)
 	}
 	if why != "" {
-		p.n.log.Info("this peer is up to date again, and is given its vote back", "index", in.Index)
+		p.n.log.Info("this peer has caught up and will be promoted to voter again", "index", in.Index)
 	}
 }
 
-// takeIn has a peer that returned without its log, or is new, begin as one that learns. It runs at the leader. The
-// answer is of a term in which a majority that does not count on that peer has committed after the call arrived.
+// admitLearner runs on the leader and admits a peer that is new or lost its log as a learner. In the returned term, a
+// quorum without that peer committed an entry after the request arrived.
 func (n *Node) takeIn(ctx context.Context, id PeerID) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.RequestTimeout)
 	defer cancel()
@@ -431,23 +446,23 @@ func (n *Node) takeIn(ctx context.Context, id PeerID) ([]byte, error) {
 	}
 	s, ok := n.server(id)
 	if !ok {
-		return nil, fmt.Errorf("take in peer %v: %w", id, ErrNotMember)
+		return nil, fmt.Errorf("admit peer %v: %w", id, ErrNotMember)
 	}
 	m, _ := n.fsm.member(id)
 	m.ID = id
 	if s.Suffrage == raft.Voter {
-		n.log.Warn("a voter returned without its log: it learns, and votes again when it has caught up", "peer", id.String())
-		m.WantsVote = true // first: whoever leads next promotes it
+		n.log.Warn("a voter lost its log: demoting it to learner until it has caught up", "peer", id.String())
+		m.WantsVote = true // Record this before the demotion, so that any later leader promotes the peer.
 		if err := n.recordMember(ctx, m); err != nil {
-			return nil, fmt.Errorf("take in peer %v: %w", id, err)
+			return nil, fmt.Errorf("admit peer %v: %w", id, err)
 		}
 		if err := n.raftDone(ctx, n.raft.DemoteVoter(s.ID, 0, timeLeft(ctx, n.cfg.RequestTimeout))); err != nil {
-			return nil, fmt.Errorf("take in peer %v: %w", id, err)
+			return nil, fmt.Errorf("admit peer %v: %w", id, err)
 		}
 	}
-	// An entry that commits without that peer; a command, since followers hear of its commit at once.
+	// Commit an entry without that peer. A command is used because followers learn of its commit immediately.
 	if err := n.recordMember(ctx, m); err != nil {
-		return nil, fmt.Errorf("take in peer %v: %w", id, err)
+		return nil, fmt.Errorf("admit peer %v: %w", id, err)
 	}
 	in := takenIn{Term: term}
 	in.Index, _ = n.fsm.applied()
@@ -457,7 +472,7 @@ func (n *Node) takeIn(ctx context.Context, id PeerID) ([]byte, error) {
 	return json.Marshal(in)
 }
 
-// seenOf is what this peer knows of another one; sawOf what this run does.
+// progressOf returns the progress of another peer, as observed in this run and in earlier runs.
 func (n *Node) seenOf(id PeerID) seen { return n.sawOf(id).merge(n.mark.others(id)) }
 
 func (n *Node) sawOf(id PeerID) seen {

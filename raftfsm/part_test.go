@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// A voter that returns with less than it had helps nobody to win who lacks what was acknowledged: not with an empty
-// directory, nor with an older one. It waits for one that has it all, learns from that one, and votes again.
+// A voter that restarts with an empty or stale directory must not help to elect a peer that lacks acknowledged writes.
+// It waits for a peer with the full log, catches up, and then votes again.
 func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 	t.Parallel()
 	const writes = 3
@@ -37,26 +37,26 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 	}
 	for _, scene := range []struct {
 		name string
-		// harm does it to the directory of b, which is stopped. old is a copy from before the writes, of an earlier run;
-		// old-live one that was made while b ran, and old-mark has the mark of the first.
+		// damage changes the directory of the stopped peer b. old is a copy from an earlier run, taken before the
+		// writes. old-live is a copy taken while b ran, and old-mark has the watermark that belongs to old.
 		harm  func(t *testing.T, b *peer, old string)
-		known bool // the peer can tell by itself, or is told
+		known bool // the peer detects the loss, alone or through another peer
 	}{
 		{"empty", func(t *testing.T, b *peer, _ string) { remove(t, b.cfg.Dir) }, true},
 		{"empty, with the identity kept", func(t *testing.T, b *peer, _ string) {
 			remove(t, filepath.Join(b.cfg.Dir, walDir), filepath.Join(b.cfg.Dir, snapshotDir), filepath.Join(b.cfg.Dir, voteFile), filepath.Join(b.cfg.Dir, voteFile+secondCopy), filepath.Join(b.cfg.Dir, boltFile))
 		}, true},
-		{"a new disk, with what says that it was a member", func(t *testing.T, b *peer, _ string) {
+		{"new disk with Config.Member set", func(t *testing.T, b *peer, _ string) {
 			remove(t, b.cfg.Dir, b.cfg.Mark, b.cfg.Mark+secondCopy)
 			b.cfg.Member = true
 		}, true},
 		{"a new disk", func(t *testing.T, b *peer, _ string) { remove(t, b.cfg.Dir, b.cfg.Mark, b.cfg.Mark+secondCopy) }, false},
-		{"put back from a copy", func(t *testing.T, b *peer, old string) { putBack(t, b, old, false) }, true},
-		{"put back from a copy of the same run", func(t *testing.T, b *peer, old string) { putBack(t, b, old+"-live", false) }, true},
-		{"the whole host set back to an earlier run", func(t *testing.T, b *peer, old string) { putBack(t, b, old, true) }, true},
+		{"restored from a copy", func(t *testing.T, b *peer, old string) { putBack(t, b, old, false) }, true},
+		{"restored from a copy of the same run", func(t *testing.T, b *peer, old string) { putBack(t, b, old+"-live", false) }, true},
+		{"whole host rolled back to an earlier run", func(t *testing.T, b *peer, old string) { putBack(t, b, old, true) }, true},
 	} {
 		t.Run(scene.name, func(t *testing.T) {
-			t.Parallel() // mostly waiting
+			t.Parallel() // The test mostly waits.
 			c := newCluster(t, 3, func(c *Config) { c.HeartbeatTimeout = 300 * time.Millisecond })
 			a, b, late := c.leader(), c.followers()[0], c.followers()[1]
 			a.put(t, "before", "1")
@@ -94,16 +94,16 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 			c.stop(b)
 			scene.harm(t, b, copies)
 
-			// The two that are left must wait.
+			// These two peers must not elect a leader.
 			c.start(late)
 			c.start(b)
-			c.until("the returned peer stands apart", func() bool { s, _ := b.part.now(); return s == fresh || s == behind })
+			c.until("the restarted peer waits for admission", func() bool { s, _ := b.part.now(); return s == fresh || s == behind })
 			if why := b.Status(c.ctx()).Behind; (why != "") != scene.known {
-				t.Errorf("it says %q", why)
+				t.Errorf("got Behind %q, want non-empty: %t", why, scene.known)
 			}
 			for end := time.Now().Add(5 * b.Node.cfg.HeartbeatTimeout); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 				if late.IsLeader() || b.IsLeader() {
-					t.Fatal("a peer leads without what was acknowledged")
+					t.Fatal("a peer that lacks acknowledged writes became the leader")
 				}
 			}
 			c.start(a)
@@ -113,11 +113,11 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 				}
 				for i := range writes {
 					if p.get(t, fmt.Sprint("k", i)) != "1" {
-						t.Fatalf("k%d is gone", i)
+						t.Fatalf("the acknowledged key k%d is missing", i)
 					}
 				}
 			}
-			c.until("the returned peer votes again", func() bool {
+			c.until("the restarted peer votes again", func() bool {
 				for _, m := range c.leader().Members() {
 					if !m.Voter {
 						return false
@@ -131,7 +131,7 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 	}
 }
 
-// The only peer of a cluster has nobody to learn from: it goes on with what is there.
+// The only member of a cluster has no peer to catch up from, so it continues with a stale directory.
 func TestOnlyPeerGoesOnWithAnOlderDirectory(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
@@ -151,12 +151,12 @@ func TestOnlyPeerGoesOnWithAnOlderDirectory(t *testing.T) {
 	c.start(p)
 	p.put(t, "c", "1")
 	if p.get(t, "a") != "1" || p.get(t, "b") != "" {
-		t.Fatal("it does not hold what the directory has")
+		t.Fatal("the store differs from the restored directory, want a=1 and no b")
 	}
 }
 
-// A file system that was not mounted leaves an empty directory. With the right one back the peer votes as before, though
-// nobody leads who could take it in.
+// An unmounted file system looks like an empty directory. Once it is mounted, the peer votes as before, even though
+// there is no leader to readmit it.
 func TestRightDirectoryIsBack(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -177,7 +177,7 @@ func TestRightDirectoryIsBack(t *testing.T) {
 		c.start(p)
 	}
 	for _, p := range away {
-		c.until("it says that its directory is empty", func() bool { return p.Status(c.ctx()).Behind != "" })
+		c.until("the peer reports its empty directory", func() bool { return p.Status(c.ctx()).Behind != "" })
 		c.stop(p)
 		if err := errors.Join(os.RemoveAll(p.cfg.Dir), os.Rename(p.cfg.Dir+".away", p.cfg.Dir)); err != nil {
 			t.Fatal(err)
@@ -188,6 +188,6 @@ func TestRightDirectoryIsBack(t *testing.T) {
 	}
 	c.leader().put(t, "b", "1")
 	if c.leader().get(t, "a") != "1" {
-		t.Fatal("what was written is gone")
+		t.Fatal("the earlier write is missing, want a=1")
 	}
 }

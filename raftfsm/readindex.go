@@ -69,7 +69,7 @@ func (c *confirmer) run() {
 	}
 }
 
-var errNotReady = errors.New("this peer does not lead, or has not yet committed an entry of its term")
+var errNotReady = errors.New("this peer is not the leader, or has not yet committed an entry of its term")
 
 // confirm asks a majority of the voters whether they still are in this leader's term.
 func (n *Node) confirm() (uint64, error) {

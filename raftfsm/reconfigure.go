@@ -106,7 +106,7 @@ func addressTaken(members []Member, m Member) error {
 	for _, o := range members {
 		shared := o.PeerAddr == m.PeerAddr || slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(o.PeerURLs, u) })
 		if o.ID != m.ID && shared {
-			return fmt.Errorf("%w: %s is of member %v (%s)", ErrAddressTaken, m.PeerAddr, o.ID, o.Name)
+			return fmt.Errorf("%w: %s belongs to member %v (%s)", ErrAddressTaken, m.PeerAddr, o.ID, o.Name)
 		}
 	}
 	return nil
@@ -276,6 +276,6 @@ func (n *Node) promoteIfReady(id PeerID) {
 		return
 	}
 	if err := n.changeHere(ctx, memberOp{Op: "promote", Member: Member{ID: id}}); err != nil && !errors.Is(err, ErrLagging) && !n.stopping() {
-		n.log.Warn("a member that has caught up could not be made a voter; tried again", "peer", id.String(), "error", err)
+		n.log.Warn("cannot promote a member that has caught up; retrying", "peer", id.String(), "error", err)
 	}
 }

@@ -73,7 +73,7 @@ type NewCluster struct {
 func BeginCluster(dir string, c NewCluster, log *slog.Logger) (uint64, error) {
 	cluster, err := beginCluster(dir, c, log)
 	if err != nil {
-		return 0, diskHint(fmt.Errorf("begin a new cluster in %s: %w", dir, err))
+		return 0, diskHint(fmt.Errorf("create a new cluster in %s: %w", dir, err))
 	}
 	return cluster, nil
 }
@@ -144,7 +144,7 @@ func writeNext(files fileSystem, dir string, cluster uint64, c NewCluster, log *
 	}
 	snaps, err := openSnapshots(files, dir, log)
 	if err != nil {
-		return fmt.Errorf("make the snapshots: %w", err)
+		return fmt.Errorf("create the snapshot directory: %w", err)
 	}
 	self := c.Self
 	self.Voter = false // the raft configuration says
@@ -169,7 +169,7 @@ func writeNext(files fileSystem, dir string, cluster uint64, c NewCluster, log *
 func markReplaced(files fileSystem, dir string, old uint64, fresh bool) error {
 	f := sealedFile{files: files, path: filepath.Join(dir, replacementFile)}
 	if err := f.store(replacement{Aside: freeAside(dir, old), New: fresh}); err != nil {
-		return fmt.Errorf("note that the state is replaced: %w", err)
+		return fmt.Errorf("mark the state as replaced: %w", err)
 	}
 	return nil
 }
@@ -202,10 +202,10 @@ func finishReplace(files fileSystem, dir string) error {
 		if exists(filepath.Join(aside, name)) {
 			// What is here instead is the empty directory of whoever has opened this one.
 			if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("put the earlier state aside: %w", err)
+				return fmt.Errorf("archive the previous state: %w", err)
 			}
 		} else if err := files.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("put the earlier state aside: %w", err)
+			return fmt.Errorf("archive the previous state: %w", err)
 		}
 		if r.New {
 			if err := files.Rename(filepath.Join(next, name), filepath.Join(dir, name)); err != nil {

@@ -18,22 +18,22 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// AgreementKey is where a cluster notes in its store that it agreed to be replaced.
+// AgreementKey is the store key under which a cluster records that it agreed to be replaced.
 const AgreementKey = "/tripod/replaced"
 
-// agreement is its value. It counts for the cluster that it names: a later one may hold
-// the key as well.
+// agreement is the value of AgreementKey. It applies only to the cluster that it names, because a successor may inherit
+// the key.
 type agreement struct {
 	Cluster string `json:"cluster"`
 	By      string `json:"by"`
 }
 
-// NewClusterID makes an ID for NewCluster.
+// NewClusterID returns a random ID for NewCluster.
 func NewClusterID() uint64 { return randomID() }
 
-// Agree has this peer's cluster agree to be replaced by the cluster with this ID, which is
-// to begin on this peer (BeginCluster): the others then follow it by themselves. It needs a
-// majority. Errors are those of a proposal.
+// Agree records that this peer's cluster agrees to be replaced by cluster by, which the caller then creates on this
+// peer with BeginCluster. The other peers join the new cluster automatically. Agree needs a quorum and returns the
+// errors of Propose.
 func (n *Node) Agree(ctx context.Context, by uint64) error {
 	b, err := json.Marshal(agreement{Cluster: fmt.Sprintf("%016x", n.ClusterID()), By: fmt.Sprintf("%016x", by)})
 	if err == nil {
@@ -49,8 +49,8 @@ func (n *Node) Agree(ctx context.Context, by uint64) error {
 	if err != nil {
 		return fmt.Errorf("the cluster did not agree to be replaced: %w", err)
 	}
-	// Those who answer shall have applied it before this peer leaves them: until a new
-	// leader has told them so, they would take their cluster for a living one.
+	// Wait until the reachable peers have applied the agreement. Otherwise they would refuse the replacement until a
+	// new leader tells them that it is committed.
 	index, _ := n.fsm.applied()
 	ctx, cancel := context.WithTimeout(ctx, expectTimeout)
 	defer cancel()
@@ -67,8 +67,7 @@ func (n *Node) Agree(ctx context.Context, by uint64) error {
 	return nil
 }
 
-// agreedTo tells whether the own cluster agreed to be replaced by the other one, or by one
-// that that has replaced since.
+// agreedTo reports whether this cluster agreed to be replaced by the other cluster or by one of its predecessors.
 func (n *Node) agreedTo(other side) bool {
 	r, err := n.cfg.Store.Range(&pb.RangeRequest{Key: []byte(AgreementKey)})
 	if err != nil || len(r.Kvs) == 0 {
@@ -81,25 +80,26 @@ func (n *Node) agreedTo(other side) bool {
 	return slices.ContainsFunc(append(slices.Clone(other.Replaced), other.Cluster), func(id uint64) bool { return a.By == fmt.Sprintf("%016x", id) })
 }
 
-// Rival is another living cluster of the origin of this peer's. One of the two has to be
-// given up, by Follow on its peers.
+// ConflictingCluster is the other side of a split brain: a running cluster with the same origin as this peer's. One of
+// the two must be given up by calling Follow on its peers.
 type Rival struct {
 	Cluster uint64
-	Peer    PeerID // of it, that this one met
-	Name    string // empty where it is not known
+	Peer    PeerID // the peer of that cluster that this peer was in contact with
+	Name    string // that peer's name; empty if unknown
 	Address string // host:port, or the host alone
-	// Replaces: it says that it has replaced this peer's cluster.
+	// Replaces is true if that cluster reports that it replaced this peer's cluster.
 	Replaces bool
-	// Serves: a majority of it is up. Takes: it takes this peer in when that follows.
+	// Serves is true if that cluster has a quorum. Takes is true if it will add this peer after Follow.
 	Serves, Takes bool
 	Seen          time.Time
 }
 
-// rivalFor is how long a rival counts after it was met: several rounds of seekExpected.
+// conflictTTL is how long a conflicting cluster is reported after the last contact. It spans several rounds of
+// recruiter.run.
 const rivalFor = 20 * time.Second
 
-// ErrNoRival means that no such cluster was met of late.
-var ErrNoRival = errors.New("no other living cluster of this origin was met in the last seconds")
+// ErrNoConflictingCluster means that no matching conflicting cluster was seen recently.
+var ErrNoRival = errors.New("no other running cluster with the same origin was seen recently")
 
 type rivals struct {
 	looked atomic.Bool // each expected peer was asked once, or could not be
@@ -117,7 +117,8 @@ func (r *rivals) stepped() *yielded {
 	return r.yields
 }
 
-// met notes a peer of a rival. first: that one is to serve, if a majority of it is up.
+// observe records contact with a peer of a conflicting cluster. theyWin means that that cluster should serve, provided
+// it has a quorum.
 func (r *rivals) met(n *Node, m Member, theirs side, serves, takes, first bool) {
 	own := n.side()
 	now := Rival{Cluster: theirs.Cluster, Peer: m.ID, Name: m.Name, Address: m.PeerAddr, Replaces: slices.Contains(theirs.Replaced, own.Cluster),
@@ -128,7 +129,7 @@ func (r *rivals) met(n *Node, m Member, theirs side, serves, takes, first bool) 
 		r.all = map[PeerID]Rival{}
 	}
 	if old := r.all[m.ID]; old.Cluster != now.Cluster || time.Since(old.Seen) > rivalFor {
-		n.log.Warn("another cluster of the same origin lives; one of the two must be given up: see `controld status`",
+		n.log.Warn("split brain: another cluster with the same origin is running, and one of the two must be given up: see `controld status`",
 			"cluster", fmt.Sprintf("%016x", theirs.Cluster), "met", m.ID.String(), "address", m.PeerAddr)
 	}
 	r.all[m.ID] = now
@@ -140,7 +141,7 @@ func (r *rivals) met(n *Node, m Member, theirs side, serves, takes, first bool) 
 	}
 }
 
-// gone forgets a peer that belongs to no rival any more: somebody has decided.
+// forget drops a peer that no longer belongs to a conflicting cluster, and stops yielding to that cluster.
 func (r *rivals) gone(n *Node, id PeerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,11 +151,14 @@ func (r *rivals) gone(n *Node, id PeerID) {
 	delete(r.all, id)
 }
 
-// stepsBack tells which of two living clusters does not serve: the one that began to live
-// later, be it that it was made just now or that its hosts were off. One that steps back
-// already, for a third one, does not serve now either, and goes on so: that one may have been
-// restored once more, or be gone. Where they have lived for about the same time, it is the one that claims the place of the other; of two that claim the place
-// of a third the one with fewer voters; and then one of them.
+// shouldYield reports whether own, rather than other, must stop serving in a split brain. The first rule that tells the
+// two apart picks the cluster that yields:
+//   - The cluster that already yields to the other one.
+//   - The cluster that already yields to a third one, which may have been restored again or be gone.
+//   - The cluster with the clearly shorter uptime, whether it is new or its hosts were off.
+//   - The cluster that replaced the other one.
+//   - The cluster with fewer voters.
+//   - The cluster with the higher ID.
 func stepsBack(own, other side) bool {
 	switch d := own.livedBeside(other.ages) - other.livedBeside(own.ages); {
 	case (own.Back == other.Cluster) != (other.Back == own.Cluster):
@@ -173,8 +177,8 @@ func stepsBack(own, other side) bool {
 	return own.Cluster > other.Cluster
 }
 
-// Rivals returns the other living clusters of this origin that this peer has met of late,
-// by a peer each, and the one that its own steps back for, seen or not.
+// ConflictingClusters returns one entry for each recently seen peer of a conflicting cluster. It also includes the
+// cluster that this one yields to, even if that was not seen recently.
 func (n *Node) Rivals() []Rival {
 	n.rivals.mu.Lock()
 	defer n.rivals.mu.Unlock()
@@ -191,17 +195,17 @@ func (n *Node) Rivals() []Rival {
 	return out
 }
 
-// StepsBack tells whether this peer's cluster must not serve, as another one of its origin
-// lives, and has for longer. Until looked is true it is not known: the expected peers are
-// being asked.
+// MustYield reports whether this peer's cluster must not serve, because a conflicting cluster has been up for longer.
+// The answer is provisional until checked is true, which happens once every expected peer has been tried.
 func (n *Node) StepsBack() (back, looked bool) {
 	return n.rivals.stepped() != nil, n.rivals.looked.Load() || len(n.Expected()) == 0
 }
 
-// Follow has this peer give up its cluster for a rival: it ends with ErrReplaced through
-// OnFatal; opened again, it puts its state aside and the rival takes it in. With 0 it is
-// the only rival there is. With the ID of its own cluster that serves again, once the rival
-// that it stepped back for is gone.
+// Follow resolves a split brain by giving up this peer's cluster for the given one. The Node reports ErrReplaced to
+// OnFatal. When it is opened again, it archives its state and the other cluster adds it.
+//
+// A cluster ID of 0 selects the only conflicting cluster. The peer's own cluster ID makes its cluster serve again,
+// provided that the cluster it yielded to is gone.
 func (n *Node) Follow(cluster uint64) error {
 	if cluster != 0 && cluster == n.ClusterID() {
 		return n.stay()
@@ -213,20 +217,20 @@ func (n *Node) Follow(cluster uint64) error {
 	if cluster == 0 {
 		cluster = all[0].Cluster
 		if slices.ContainsFunc(all, func(r Rival) bool { return r.Cluster != cluster }) {
-			return errors.New("more than one other cluster lives: say which one to follow")
+			return errors.New("more than one other cluster is running: specify which one to follow")
 		}
 	}
 	at := slices.IndexFunc(all, func(r Rival) bool { return r.Cluster == cluster && r.Takes })
 	if at < 0 {
 		if slices.ContainsFunc(all, func(r Rival) bool { return r.Cluster == cluster }) {
-			return fmt.Errorf("cluster %016x does not know this peer: make a token there (`controld token --role peer`), and run `controld join --reset TOKEN@HOST` here", cluster)
+			return fmt.Errorf("cluster %016x does not know this peer: create a token there (`controld token --role peer`), and run `controld join --reset TOKEN@HOST` here", cluster)
 		}
 		return fmt.Errorf("cluster %016x: %w", cluster, ErrNoRival)
 	}
 	return n.startAnew(cluster)
 }
 
-// claimed answers a peer of another cluster that lays claim to this one.
+// handleReplaceRequest answers a replacement request from another cluster and records any conflict.
 func (n *Node) claimed(from PeerID, at net.Addr, c claim) (claimAnswer, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 	defer cancel()
@@ -238,7 +242,7 @@ func (n *Node) claimed(from PeerID, at net.Addr, c claim) (claimAnswer, error) {
 		a.Member, m = false, Member{ID: from, PeerAddr: host}
 	}
 	if err == nil && a.Code == expectedAlive {
-		// Who asks expects this peer, and so takes it in.
+		// The requester expects this peer, so its cluster would add it.
 		n.rivals.met(n, m, c.side, true, true, a.Yields)
 	}
 	return a, err

@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// hasLived makes the cluster old. Each peer must have seen a leader first: one that has not takes the next moment without
-// a leader for a long time, and the life for ended.
+// setUptime backdates the cluster's uptime. Each peer must have seen a leader first. Otherwise it would treat the next
+// moment without a leader as a long outage and reset the uptime.
 func (c *cluster) hasLived(d time.Duration) {
 	for _, p := range c.peers {
-		c.until("it knows its cluster's lifetime", p.rivals.life.settled)
+		c.until("the peer knows its cluster's uptime", p.rivals.life.settled)
 		p.rivals.life.mu.Lock()
 		p.rivals.life.since = time.Now().Add(-d)
 		p.rivals.life.mu.Unlock()
 	}
 }
 
-// Of two clusters that meet one serves, whatever they stepped back for before: never both, never none.
+// Exactly one of two conflicting clusters serves, whichever clusters they yielded to before.
 func TestOneOfTwoClustersServes(t *testing.T) {
 	const x, first, second, third = 1, 2, 3, 4
 	for _, lives := range []time.Duration{0, time.Hour} {
@@ -31,14 +31,14 @@ func TestOneOfTwoClustersServes(t *testing.T) {
 				for _, otherBack := range []uint64{0, x, third} {
 					own := side{Cluster: x, Voters: 3, ages: ages{Lives: lives}, Back: back}
 					other := side{Cluster: second, Replaced: []uint64{first, x}, Voters: 1, ages: ages{Lives: otherLives}, Back: otherBack}
-					name := fmt.Sprintf("lives %v and %v, stepped back for %d and %d", lives, otherLives, back, otherBack)
+					name := fmt.Sprintf("uptimes %v and %v, yielding to %d and %d", lives, otherLives, back, otherBack)
 					a, b := stepsBack(own, other), stepsBack(other, own)
 					if a == b {
-						t.Errorf("%s: step back: %t, %t", name, a, b)
+						t.Errorf("%s: got yields %t and %t, want exactly one to yield", name, a, b)
 					}
-					// Who does not serve anyhow goes on so: else each waits for the other.
+					// A cluster that already yields keeps yielding. Otherwise each would wait for the other.
 					if back != 0 && otherBack == 0 && !a || back == 0 && otherBack != 0 && !b {
-						t.Errorf("%s: the one that served does not any more", name)
+						t.Errorf("%s: the serving cluster yields, want it to keep serving", name)
 					}
 				}
 			}
@@ -46,8 +46,7 @@ func TestOneOfTwoClustersServes(t *testing.T) {
 	}
 }
 
-// A peer that was started just now does not know for how long its cluster has lived, until another one has said so. It
-// does not step back meanwhile for one that is younger.
+// A restarted peer must not yield to a younger cluster while it is still learning its own cluster's uptime.
 func TestARestartedPeerDoesNotStepBack(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -56,16 +55,16 @@ func TestARestartedPeerDoesNotStepBack(t *testing.T) {
 	younger := claim{side: side{Cluster: 5, Replaced: []uint64{p.ClusterID()}, Voters: 1, ages: ages{Lives: 10 * time.Minute}}}
 	c.stop(p)
 	c.start(p)
-	c.until("it knows how long the cluster has lived", func() bool {
+	c.until("the peer has learned the cluster's uptime", func() bool {
 		a, err := p.judge(c.ctx(), 7, younger)
 		if err != nil || a.Code != expectedAlive || a.Yields {
-			t.Fatalf("it answers %+v, %v", a, err)
+			t.Fatalf("got %+v, %v; want expectedAlive without yielding", a, err)
 		}
 		return p.rivals.life.now() > time.Hour
 	})
 }
 
-// The same while another peer is off, and takes all the time there is to ask it.
+// A restarted peer learns the uptime even if the request to another peer times out.
 func TestALifetimeIsLearntBesideADeadPeer(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -77,22 +76,22 @@ func TestALifetimeIsLearntBesideADeadPeer(t *testing.T) {
 	dial := p.cfg.faults.dial
 	p.cfg.faults.dial = func(to PeerID) error {
 		if to == dead.id {
-			time.Sleep(1100 * time.Millisecond) // no answer at all, as of a host without power
+			time.Sleep(1100 * time.Millisecond) // A powered-off host does not respond at all.
 			return errors.New("timeout")
 		}
 		return dial(to)
 	}
 	c.start(p)
-	c.until("it has taken over the lifetime", func() bool { return p.rivals.life.now() > time.Hour })
+	c.until("the peer has learned the cluster's uptime", func() bool { return p.rivals.life.now() > time.Hour })
 }
 
-// Who has lost its log answers, and can elect nobody: a cluster that needs it for a majority does not live.
+// A peer that lost its log is reachable but cannot vote, so it does not count towards the quorum.
 func TestAPeerWithoutItsLogMakesNoMajority(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b := c.peers[0], c.peers[1]
 	if !a.quorum(c.ctx()) {
-		t.Fatal("three of three are none")
+		t.Fatal("got no quorum with three of three peers, want a quorum")
 	}
 	c.stop(c.peers[2])
 	c.stop(b)
@@ -100,51 +99,51 @@ func TestAPeerWithoutItsLogMakesNoMajority(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(b)
-	c.until("it is reached, and has lost its log", func() bool {
+	c.until("the peer is reachable and reports its lost log", func() bool {
 		return slices.ContainsFunc(a.Status(c.ctx()).Peers, func(p PeerStatus) bool { return p.Member.ID == b.id && p.Behind != "" })
 	})
 	if a.quorum(c.ctx()) {
-		t.Error("a peer that cannot vote is counted")
+		t.Error("got a quorum that includes a peer without a log, want no quorum")
 	}
 }
 
-// A peer gets a new disk while a cluster that was restored, and stepped back for its own, still looks for members: it
-// goes back to its own.
+// A peer with a new disk must return to its own cluster, even if a restored cluster that yields is still looking for
+// members.
 func TestAClusterThatStepsBackTakesNobodyIn(t *testing.T) {
 	c := newCluster(t, 0, func(c *Config) { c.Member = true })
 	p := c.open()
 	if _, err := p.judge(c.ctx(), 7, claim{side: side{Cluster: 5, Back: 6}}); err == nil || !strings.Contains(err.Error(), "whose cluster does not serve") {
-		t.Errorf("a claim of a cluster that has stepped back: got %v, want an error with \"whose cluster does not serve\"", err)
+		t.Errorf("request of a yielding cluster: got %v, want an error with \"whose cluster does not serve\"", err)
 	}
 	if a, err := p.judge(c.ctx(), 7, claim{side: side{Cluster: 5}}); err != nil || a.Code != expectedWaits {
-		t.Errorf("one that serves is answered %+v, %v", a, err)
+		t.Errorf("request of a serving cluster: got %+v, %v; want expectedWaits", a, err)
 	}
 }
 
-// Which of two clusters has the better right, where hosts were switched off and on again.
+// These cases cover which cluster serves after hosts were powered off and on again.
 func TestAShortStopOfAllHostsCostsNobodyTheirRight(t *testing.T) {
 	const day = 24 * time.Hour
-	began := ages{Lives: time.Hour} // an hour ago
+	began := ages{Lives: time.Hour} // created an hour ago
 	for name, c := range map[string]struct {
 		old, other ages
 		serves     bool
 	}{
-		"it lived on": {ages{Lives: 100 * day}, began, true},
-		"it lived on, and all its hosts were restarted": {ages{Lives: 10 * time.Minute, Through: 100 * day, Stopped: 15 * time.Minute}, began, true},
-		"both were restarted":                           {ages{Lives: 10 * time.Minute, Through: 100 * day, Stopped: 15 * time.Minute}, ages{Lives: 12 * time.Minute, Through: time.Hour, Stopped: 15 * time.Minute}, true},
-		"the other one began while it was off":          {ages{Lives: 5 * time.Minute, Through: 100 * day, Stopped: 61 * time.Minute}, began, false},
-		"so it did, and was restarted since":            {ages{Lives: 5 * time.Minute, Through: 100 * day, Stopped: 61 * time.Minute}, ages{Lives: time.Minute, Through: time.Hour, Stopped: 2 * time.Minute}, false},
-		"it was off for long":                           {ages{Lives: 5 * time.Minute}, began, false},
+		"old cluster kept running":                             {ages{Lives: 100 * day}, began, true},
+		"old cluster rebooted":                                 {ages{Lives: 10 * time.Minute, Through: 100 * day, Stopped: 15 * time.Minute}, began, true},
+		"both clusters rebooted":                               {ages{Lives: 10 * time.Minute, Through: 100 * day, Stopped: 15 * time.Minute}, ages{Lives: 12 * time.Minute, Through: time.Hour, Stopped: 15 * time.Minute}, true},
+		"new cluster created during the outage":                {ages{Lives: 5 * time.Minute, Through: 100 * day, Stopped: 61 * time.Minute}, began, false},
+		"new cluster created during the outage, then rebooted": {ages{Lives: 5 * time.Minute, Through: 100 * day, Stopped: 61 * time.Minute}, ages{Lives: time.Minute, Through: time.Hour, Stopped: 2 * time.Minute}, false},
+		"old cluster had a long outage":                        {ages{Lives: 5 * time.Minute}, began, false},
 	} {
 		old := side{Cluster: 1, Voters: 3, ages: c.old}
 		other := side{Cluster: 2, Replaced: []uint64{1}, Voters: 1, ages: c.other}
 		if stepsBack(old, other) == c.serves || stepsBack(other, old) != c.serves {
-			t.Errorf("%s: the old one serves: %t, the new one: %t", name, !stepsBack(old, other), !stepsBack(other, old))
+			t.Errorf("%s: got serving old=%t new=%t, want old=%t new=%t", name, !stepsBack(old, other), !stepsBack(other, old), c.serves, !c.serves)
 		}
 	}
 }
 
-// What a cluster had lived before all of its hosts were switched off is known after that, for an hour.
+// The earlier uptime survives an outage of all hosts that lasts up to an hour.
 func TestALifeIsKnownAfterAShortStop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -158,9 +157,9 @@ func TestALifeIsKnownAfterAShortStop(t *testing.T) {
 			c.start(p)
 		}
 		for _, p := range c.peers {
-			c.until("its cluster lives", p.rivals.life.settled)
+			c.until("the peer knows its cluster's uptime", p.rivals.life.settled)
 			if a := p.rivals.life.ages(); a.Lives > time.Hour || (a.Through > 48*time.Hour) != (stop < shortStop) {
-				t.Errorf("after %v: %+v", stop, a)
+				t.Errorf("after an outage of %v: got %+v, want a reset uptime that keeps the earlier one only after a short outage", stop, a)
 			}
 		}
 	}

@@ -8,26 +8,27 @@ import (
 	"time"
 )
 
-// A leader without room on its disk refuses writes that others would have room for, so it hands the leadership to one
-// that has. Where too few have room, nothing could be committed: writes are refused at once instead of waiting for
-// their timeouts. Both end by themselves.
+// A leader with a full disk would refuse writes that the other peers could store, so it transfers the leadership to a
+// peer with free space. If too few voters have space to commit anything, writes are refused immediately instead of
+// timing out. Both conditions clear automatically.
 
 const (
 	roomEvery = time.Second
-	// handEvery spaces attempts to hand the leadership over.
+	// transferInterval is the minimum time between attempts to transfer the leadership.
 	handEvery = 10 * time.Second
 )
 
-// room watches the disks of all voters while this peer leads.
+// diskSpaceMonitor watches the free disk space of all voters while this peer is the leader.
 type room struct {
 	n     *Node
-	short atomic.Bool // too few voters have room
+	short atomic.Bool // too few voters have free space
 }
 
-// without tells whether new writes are refused by this peer, if it leads.
+// refusesWrites reports whether this peer, as the leader, refuses new writes for lack of disk space.
 func (r *room) without() bool { return r.n.disk.full.Load() || r.short.Load() }
 
-// tooFewHaveRoom tells whether full disks alone keep the voters from a majority that could write, and names those.
+// quorumLacksSpace reports whether some voters have full disks and the remaining reachable voters are not a quorum. It
+// also describes the voters with full disks.
 func tooFewHaveRoom(peers []PeerStatus) (short bool, full []string) {
 	voters, roomy := 0, 0
 	for _, p := range peers {
@@ -73,8 +74,8 @@ func (r *room) run() {
 	}
 }
 
-// roomier is the voter with the most room that could lead, and has so much that it does not give the leadership back
-// soon; 0 without one.
+// voterWithMostSpace returns the other reachable voter with the most free space, or 0 if none has enough. It requires a
+// margin, so that the new leader does not transfer the leadership back soon.
 func roomier(peers []PeerStatus, self PeerID, least int64) PeerID {
 	var to PeerID
 	most := least + least/4
@@ -89,8 +90,8 @@ func roomier(peers []PeerStatus, self PeerID, least int64) PeerID {
 func (r *room) hand(to PeerID) {
 	ctx, cancel := context.WithTimeout(r.n.ctx, r.n.cfg.RequestTimeout)
 	defer cancel()
-	r.n.log.Warn("this peer's disk is full: it hands the leadership to one that has room", "to", to.String())
+	r.n.log.Warn("this peer's disk is full: transferring the leadership to a peer with free space", "to", to.String())
 	if err := r.n.changeHere(ctx, memberOp{Op: "transfer", Member: Member{ID: to}}); err != nil && !r.n.stopping() {
-		r.n.log.Warn("the leadership stays here, on a full disk; tried again", "error", err)
+		r.n.log.Warn("cannot transfer the leadership away from the full disk; retrying", "error", err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 const roomy = int64(1) << 40
 
-// withDisks gives each peer a disk whose free space the test sets.
+// clusterWithFakeDisks starts a cluster in which the test sets each peer's free disk space.
 func withDisks(t *testing.T) (*cluster, map[string]*atomic.Int64) {
 	t.Helper()
 	free := map[string]*atomic.Int64{}
@@ -25,7 +25,7 @@ func withDisks(t *testing.T) (*cluster, map[string]*atomic.Int64) {
 	return c, free
 }
 
-// The leadership goes to the most room, and not to who would give it back at once.
+// The leadership goes to the voter with the most space, but not to one that is nearly full itself.
 func TestRoomier(t *testing.T) {
 	peer := func(id PeerID, free int64) PeerStatus {
 		return PeerStatus{Member: Member{ID: id, Voter: true}, Reachable: true, DiskFree: free}
@@ -41,21 +41,21 @@ func TestRoomier(t *testing.T) {
 		{[]PeerStatus{peer(1, 900), peer(2, 10)}, 0},
 	} {
 		if got := roomier(s.peers, 1, 100); got != s.want {
-			t.Errorf("%+v: peer %v, not %v", s.peers, got, s.want)
+			t.Errorf("%+v: got peer %v, want %v", s.peers, got, s.want)
 		}
 	}
 }
 
-// A leader whose disk alone is full hands over to a peer with room, and writes go on through all peers.
+// If only the leader's disk is full, it transfers the leadership, and writes succeed through every peer.
 func TestLeaderWithoutRoomHandsOver(t *testing.T) {
 	t.Parallel()
 	c, free := withDisks(t)
 	l, f := c.leader(), c.followers()
 	l.put(t, "a", "1")
 	free[l.cfg.Name].Store(1000)
-	c.until("one with room leads", func() bool { return f[0].IsLeader() || f[1].IsLeader() })
+	c.until("a peer with free space is the leader", func() bool { return f[0].IsLeader() || f[1].IsLeader() })
 	for _, p := range c.peers {
-		c.until("writes go on", func() bool {
+		c.until("writes succeed", func() bool {
 			_, err := p.Propose(c.ctx(), putReq("a", p.cfg.Name))
 			if err != nil && !errors.Is(err, rpctypes.ErrGRPCNoSpace) {
 				t.Fatal(err)
@@ -66,16 +66,15 @@ func TestLeaderWithoutRoomHandsOver(t *testing.T) {
 	st := f[0].Status(c.ctx())
 	for _, p := range st.Peers {
 		if p.DiskFull != (p.Member.ID == l.id) {
-			t.Errorf("the status says of %s's disk: full %v", p.Member.Name, p.DiskFull)
+			t.Errorf("%s: got DiskFull %v, want true only for the former leader", p.Member.Name, p.DiskFull)
 		}
 	}
 	if st.NoRoom {
-		t.Error("the status says that writes are refused")
+		t.Error("got NoRoom true, want false")
 	}
 }
 
-// Where the disks of both followers are full, a write is refused soon, and deletes go on as long as there is room for
-// them; with room on one of them writes go on.
+// If both followers have full disks, writes are refused quickly. They resume when one follower has space.
 func TestFollowersWithoutRoom(t *testing.T) {
 	t.Parallel()
 	c, free := withDisks(t)
@@ -100,10 +99,10 @@ func TestFollowersWithoutRoom(t *testing.T) {
 	began := time.Now()
 	for _, p := range c.peers {
 		if _, err := p.Propose(c.ctx(), putReq("a", "3")); !errors.Is(err, rpctypes.ErrGRPCNoSpace) {
-			t.Errorf("put at %s: %v", p.cfg.Name, err)
+			t.Errorf("put at %s: got %v, want ErrGRPCNoSpace", p.cfg.Name, err)
 		}
 	}
 	t.Logf("refused after %v", time.Since(began))
 	free[f[0].cfg.Name].Store(roomy)
-	c.until("writes go on", func() bool { _, err := l.Propose(c.ctx(), putReq("a", "4")); return err == nil })
+	c.until("writes succeed", func() bool { _, err := l.Propose(c.ctx(), putReq("a", "4")); return err == nil })
 }

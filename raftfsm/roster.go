@@ -73,6 +73,6 @@ func (n *Node) serveRoster(c net.Conn) {
 		_, err = c.Write(b)
 	}
 	if err != nil {
-		n.log.Warn("the members could not be told to one who asked", "remote", c.RemoteAddr().String(), "error", err)
+		n.log.Warn("cannot send the member list", "remote", c.RemoteAddr().String(), "error", err)
 	}
 }

@@ -5,9 +5,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A file system that has reserved room for a file still has to note each block when it is first written, and a sync then
-// waits for its journal as well as for the data. Small appends therefore write zeros ahead of themselves, which is what the
-// room reads as anyway: on ext4 the syncs that follow take half the time. Large ones would only write everything twice.
+// A file system must update its metadata when a preallocated block is first written, so that a sync waits for the
+// journal as well as the data. Small appends therefore write zeros ahead, which does not change what the file reads as.
+// On ext4, this halves the time of the following syncs. Large appends skip it, because they would only write everything
+// twice.
 const (
 	smallAppend = 16 << 10
 	zerosAhead  = 256 << 10
@@ -15,7 +16,7 @@ const (
 
 var zeros [zerosAhead]byte
 
-// Create makes a file; one with a size is a segment of the log.
+// Create creates a file. A nonzero size means that the file is a log segment.
 func (f osFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.FS.Create(dir, name, size)
 	if d, ok := file.(descriptor); err == nil && ok && size > 0 {
@@ -29,11 +30,11 @@ type descriptor interface {
 	Fd() uintptr
 }
 
-// segmentFile is a new segment. One goroutine at a time writes and syncs it.
+// segmentFile is a newly created log segment. It is not safe for concurrent writes and syncs.
 type segmentFile struct {
 	descriptor
 	size    int64
-	written int64 // nothing beyond has been written, zeros included
+	written int64 // end of the written data, including the zeros
 	synced  bool
 }
 
@@ -43,13 +44,13 @@ func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 	f.written = max(f.written, end)
 	n, err := f.descriptor.WriteAt(p, at)
 	if err == nil && fresh && len(p) <= smallAppend && end < f.size {
-		ahead, _ := f.descriptor.WriteAt(zeros[:min(zerosAhead, f.size-end)], end) // without them it is only slower
+		ahead, _ := f.descriptor.WriteAt(zeros[:min(zerosAhead, f.size-end)], end) // A failure only costs speed.
 		f.written += int64(ahead)
 	}
 	return n, err
 }
 
-// Sync leaves out the file's times, but for the first, which makes its name durable too.
+// Sync uses fdatasync, except for the first call, which must also make the file name durable.
 func (f *segmentFile) Sync() error {
 	if !f.synced {
 		err := f.descriptor.Sync()

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestZerosAheadOverwriteNothing: a segment reads as what was written to it, and zeros, however the appends are cut, when one
-// is made again, and when the last one goes beyond the size.
+// A segment contains exactly the written data followed by zeros. This holds for any append size, for a repeated append,
+// and for an append past the preallocated size.
 func TestZerosAheadOverwriteNothing(t *testing.T) {
 	t.Parallel()
 	const size = 4 * zerosAhead
@@ -31,7 +31,7 @@ func TestZerosAheadOverwriteNothing(t *testing.T) {
 		want = append(want, make([]byte, max(0, at+len(p)-len(want)))...)
 		copy(want[at:], p)
 		if got, err := os.ReadFile(filepath.Join(dir, "segment")); err != nil || !bytes.Equal(got, want) {
-			t.Fatalf("after %d bytes at %d the file has %d bytes, want %d, or others: %v", len(p), at, len(got), len(want), err)
+			t.Fatalf("wrong content after writing %d bytes at %d: got %d bytes, want %d, error %v", len(p), at, len(got), len(want), err)
 		}
 		if chance.IntN(5) > 0 {
 			at += len(p)

@@ -67,7 +67,7 @@ func (v *voteStore) SetUint64(key []byte, val uint64) error {
 			return err
 		}
 		if err := v.StableStore.SetUint64(key, val); err != nil {
-			err = fmt.Errorf("persist raft term %d (raft cannot go on without; check the disk): %w", val, err)
+			err = fmt.Errorf("persist raft term %d (raft cannot continue; check the disk): %w", val, err)
 			v.fatal(err)
 			return err
 		}
@@ -84,7 +84,7 @@ func (v *voteStore) Set(key, val []byte) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.pendingTerm == 0 {
-		return errors.New("raft stored a candidate without the term of the vote: this build does not know its raft library")
+		return errors.New("raft stored a candidate without the term of the vote: this build uses an incompatible raft library")
 	}
 	term := v.pendingTerm
 	v.pendingTerm = 0

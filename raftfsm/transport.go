@@ -20,7 +20,7 @@ const (
 	rpcTimeout = 5 * time.Second
 )
 
-var errWithheld = errors.New("withheld, since the disk of this peer hangs")
+var errWithheld = errors.New("not sent, because this peer's disk is not responding")
 
 // Dial is raft's way to another peer.
 func (l *raftLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {

@@ -249,7 +249,7 @@ func readInto(buf []byte, path string) ([]byte, error) {
 func checkHeader(b []byte, s types.SegmentInfo) error {
 	le := binary.LittleEndian
 	if len(b) < segHeader || le.Uint64(b) != segMagic || le.Uint64(b[8:]) != s.BaseIndex || le.Uint64(b[16:]) != s.ID || le.Uint64(b[24:]) != s.Codec {
-		return fmt.Errorf("%w: it is another segment by its header", errDamaged)
+		return fmt.Errorf("%w: its header belongs to another segment", errDamaged)
 	}
 	return nil
 }
@@ -261,7 +261,7 @@ func checkSealed(b []byte, scan segmentScan, s types.SegmentInfo) error {
 	// A segment whose end was removed from the log may have no index, and its last batches
 	// count no more, see mendSegments.
 	if s.MinIndex < s.BaseIndex || s.MaxIndex < s.MinIndex || s.MaxIndex-s.BaseIndex >= uint64(scan.entries) {
-		return fmt.Errorf("%w: entry %d is not readable, behind byte %d", errDamaged, s.BaseIndex+uint64(scan.entries), scan.end)
+		return fmt.Errorf("%w: entry %d is not readable, after byte %d", errDamaged, s.BaseIndex+uint64(scan.entries), scan.end)
 	}
 	if s.IndexStart != 0 && s.IndexStart != uint64(scan.index) {
 		return fmt.Errorf("%w: its index is not at byte %d", errDamaged, s.IndexStart)

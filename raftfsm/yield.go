@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// Which of two living clusters serves is decided once, when they meet. The other one keeps
-// it on disk: else the first restart, or a pulled cable, would have nodes and clients find
-// the older state. It ends when the other cluster gives way, when a peer changes sides by an
-// operator's word, or when an operator says that the other cluster is gone for good.
+// Which cluster serves in a split brain is decided once, at first contact. The cluster that yields stores the decision
+// on disk. Otherwise a restart or a network partition would expose its outdated state to nodes and clients. It stops
+// yielding when the other cluster yields, when an operator moves a peer between the clusters, or when an operator
+// declares the other cluster permanently gone.
 
 const yieldFile = "yields.json"
 
 type yielded struct {
-	Cluster uint64 `json:"cluster"` // this peer's: it counts for no other one
+	Cluster uint64 `json:"cluster"` // this peer's cluster; the record applies to no other
 	To      uint64 `json:"to"`
-	Peer    Member `json:"peer"` // that was met; its cluster's name for it may be another one
+	Peer    Member `json:"peer"` // the peer that was seen; its own cluster may use another name for it
 }
 
-// loadYield reads what an earlier run decided.
+// loadYield reads the decision of an earlier run.
 func (n *Node) loadYield() error {
 	var y yielded
 	f := &n.rivals.yieldFile
@@ -32,7 +32,7 @@ func (n *Node) loadYield() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read which of two clusters serves: %w: remove %s if this one is to serve", err, f.path)
+		return fmt.Errorf("read the split-brain decision: %w: remove %s if this cluster should serve", err, f.path)
 	}
 	if y.To != 0 && y.Cluster == n.ClusterID() {
 		n.rivals.yields = &y
@@ -40,8 +40,7 @@ func (n *Node) loadYield() error {
 	return nil
 }
 
-// yieldTo has this cluster step back for another one, or with nil no longer. Called with
-// rivals.mu held.
+// yieldTo makes this cluster yield to another one, or stop yielding if y is nil. The caller holds mu.
 func (n *Node) yieldTo(y *yielded) {
 	r := &n.rivals
 	if y == nil && r.yields == nil || y != nil && r.yields != nil && r.yields.To == y.To {
@@ -52,16 +51,16 @@ func (n *Node) yieldTo(y *yielded) {
 		next = *y
 	}
 	if err := r.yieldFile.store(next); err != nil {
-		n.log.Error("which of two clusters serves is not on disk: it is decided anew after a restart", "error", err)
+		n.log.Error("cannot store the split-brain decision; it will be made again after a restart", "error", err)
 	}
 	r.yields = y
 }
 
-// stay has this cluster serve again, when the one that it stepped back for is gone.
+// resumeServing stops yielding. It fails if a conflicting cluster was seen recently.
 func (n *Node) stay() error {
 	for _, r := range n.Rivals() {
 		if time.Since(r.Seen) <= rivalFor {
-			return fmt.Errorf("cluster %016x lives, and was met at %s (%s) just now: run `controld follow` there, or end controld there first", r.Cluster, r.Peer, r.Address)
+			return fmt.Errorf("cluster %016x is still running and was just seen at %s (%s): run `controld follow` there, or stop controld there first", r.Cluster, r.Peer, r.Address)
 		}
 	}
 	n.rivals.mu.Lock()
@@ -70,8 +69,7 @@ func (n *Node) stay() error {
 	return nil
 }
 
-// cameBack ends it that this cluster steps back when the peer for whose cluster it does so
-// belongs to this one again.
+// resumeIfPeerReturned stops yielding if the peer of the winning cluster has rejoined this cluster.
 func (n *Node) cameBack() {
 	n.rivals.mu.Lock()
 	y := n.rivals.yields
@@ -84,7 +82,7 @@ func (n *Node) cameBack() {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 	defer cancel()
-	if _, err := n.askStatus(ctx, y.Peer.ID); err != nil { // it refuses members of another cluster
+	if _, err := n.askStatus(ctx, y.Peer.ID); err != nil { // A peer refuses requests from members of another cluster.
 		return
 	}
 	n.rivals.mu.Lock()

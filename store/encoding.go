@@ -253,7 +253,7 @@ func (f *frameReader) checksum(what string) error {
 		return err
 	}
 	if got := binary.BigEndian.Uint32(b); got != f.sum {
-		return damaged(start, "checksum of %s is %08x, its bytes give %08x", what, got, f.sum)
+		return damaged(start, "checksum of %s is %08x, but the computed checksum is %08x", what, got, f.sum)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// counting counts how often it is read.
+// countingReader counts the calls of ReadAt.
 type counting struct {
 	io.ReaderAt
 	n int
@@ -19,7 +19,7 @@ func (c *counting) ReadAt(p []byte, off int64) (int, error) {
 	return c.ReaderAt.ReadAt(p, off)
 }
 
-// Each read is a request where the file is on another machine.
+// For a remote file, each read is a network request.
 func TestOriginIsReadByFewReads(t *testing.T) {
 	b, err := os.ReadFile(write(t, sample(t, 20000)))
 	if err != nil {
@@ -28,8 +28,8 @@ func TestOriginIsReadByFewReads(t *testing.T) {
 	r := &counting{ReaderAt: bytes.NewReader(b)}
 	got, err := ReadOrigin(r, int64(len(b)), "x")
 	want := origin
-	want.Index, want.Term = 0, 0 // they are in a part that is not read
+	want.Index, want.Term = 0, 0 // ReadOrigin does not read the bucket that holds these.
 	if err != nil || !reflect.DeepEqual(got, want) || r.n > 10 {
-		t.Errorf("%+v after %d reads, %v", got, r.n, err)
+		t.Errorf("got %+v, %v after %d reads; want %+v after at most 10", got, err, r.n, want)
 	}
 }

@@ -98,7 +98,7 @@ func openPages(r io.ReaderAt, size int64, name string) (*pages, error) {
 	}
 	switch {
 	case !found:
-		return nil, p.damaged(0, "it does not begin as a database of etcd (bbolt): neither of its two meta pages is whole")
+		return nil, p.damaged(0, "not an etcd (bbolt) database: both meta pages are invalid")
 	case p.high > uint64(size/p.pageSize):
 		return nil, p.damaged(size, "it ends here, and should have %d pages of %d bytes", p.high, p.pageSize)
 	}
@@ -110,7 +110,7 @@ func openPages(r io.ReaderAt, size int64, name string) (*pages, error) {
 func (p *pages) page(id uint64) (b []byte, off int64, err error) {
 	off = int64(id) * p.pageSize
 	if id < 2 || id >= p.high {
-		return nil, 0, p.damaged(0, "page %d of %d is referred to", id, p.high)
+		return nil, 0, p.damaged(0, "invalid reference to page %d of %d", id, p.high)
 	}
 	if err := p.once(id, off); err != nil {
 		return nil, 0, err

@@ -107,7 +107,7 @@ func check(r io.ReaderAt, size int64, name string, o Options) (sum []byte, verif
 		if o.SkipHashCheck {
 			return nil, false, nil
 		}
-		return nil, false, fmt.Errorf("%s: byte %d: it does not end in a checksum: it is cut off, or is a database copied from a server's directory, which --skip-hash-check takes: %w", name, size, store.ErrDamagedSnapshot)
+		return nil, false, fmt.Errorf("%s: byte %d: the file does not end in a checksum: it is cut off, or it was copied from an etcd data directory and needs --skip-hash-check: %w", name, size, store.ErrDamagedSnapshot)
 	}
 	sum = make([]byte, sha256.Size)
 	if _, err := r.ReadAt(sum, size-sha256.Size); err != nil {
@@ -121,7 +121,7 @@ func check(r io.ReaderAt, size int64, name string, o Options) (sum []byte, verif
 		return nil, false, fmt.Errorf("read %s: %w", name, err)
 	}
 	if got := h.Sum(nil); !bytes.Equal(got, sum) {
-		return nil, false, fmt.Errorf("%s: byte %d: its checksum is %x, and its bytes give %x: %w", name, size-sha256.Size, sum, got, store.ErrDamagedSnapshot)
+		return nil, false, fmt.Errorf("%s: byte %d: its checksum is %x, but the computed checksum is %x: %w", name, size-sha256.Size, sum, got, store.ErrDamagedSnapshot)
 	}
 	return sum, true, nil
 }
