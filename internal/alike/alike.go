@@ -1,8 +1,8 @@
-// Package alike has the caches of a process share what their objects have in common.
+// Package alike interns Kubernetes objects, so that the informer caches of a process share memory.
 //
-// A peer holds each pod for the API's authorization and, while it leads, for its scheduler and controllers. Objects in such
-// caches are never changed, so that one can stand for all that are equal, and so can its parts: the pods of a Deployment
-// differ in names, addresses and times, and have the same containers, tolerations and labels.
+// A peer caches every pod for API authorization and, while it is the leader, for the scheduler and the controllers.
+// Cached objects are immutable, so equal objects and equal fields can share one copy. For example, the pods of a
+// Deployment differ in names, IPs and timestamps, but have the same containers, tolerations and labels.
 package alike
 
 import (
@@ -15,12 +15,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Objects remembers objects while somebody else holds them. Its zero value is ready.
+// Objects is an intern table. It holds weak references, so an object stays only while a cache uses it. The zero value
+// is ready to use.
 type Objects struct {
 	mu sync.Mutex
-	// newest has the last version of each object, and the last dependent of each owner; without a UID, of none.
+	// newest holds the latest version of each object and the latest dependent of each owner. The key with an empty UID
+	// holds the latest object that has no owner.
 	newest map[key]entry
-	tidyAt int // the size at which entries are looked for whose object is gone
+	tidyAt int // the table size that triggers the next prune
 }
 
 type key struct {
@@ -30,14 +32,16 @@ type key struct {
 
 type entry = weak.Pointer[byte]
 
-// Transform is one for informers of built-in types. It takes over an object that was just decoded, and returns it without its managed fields,
-// which no cache reads, and made of the parts of its like; or the one that is known already at that resource version.
+// Transform is an informer transform for built-in types. It takes ownership of a freshly decoded object. If that
+// resource version is already interned, it returns the interned object. Otherwise it drops the managed fields, which no
+// cache reads, and shares equal fields with a sibling object.
 func (s *Objects) Transform(o any) (any, error) {
 	m, ok := o.(metav1.Object)
 	if !ok {
 		return o, nil
 	}
-	// An informer may hand an object in again, which others read by then. Decoding never gives an empty list.
+	// An informer may pass an object again while others are reading it. An empty, non-nil list marks it as already
+	// transformed, because decoding never produces one.
 	if fields := m.GetManagedFields(); fields != nil && len(fields) == 0 {
 		return o, nil
 	}
@@ -73,7 +77,7 @@ func (s *Objects) get(k key) reflect.Value {
 	return reflect.NewAt(k.kind.Elem(), unsafe.Pointer(p))
 }
 
-// tidy forgets what is gone, each time that the entries have become twice as many.
+// prune removes the entries of garbage-collected objects whenever the table has doubled in size.
 func (s *Objects) tidy() {
 	if len(s.newest) < s.tidyAt {
 		return

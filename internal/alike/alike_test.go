@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/alike"
 )
 
-// decoded is a pod as it comes from the wire: it shares nothing.
+// decoded returns a copy of pod that shares no memory, as if it came from the API server.
 func decoded(t *testing.T, pod *corev1.Pod) *corev1.Pod {
 	t.Helper()
 	b, err := pod.Marshal()
@@ -53,13 +53,13 @@ func TestCachesHoldOneObjectAndReplicasOneContainer(t *testing.T) {
 	other := transformed(t, &s, decoded(t, replica("x", "2", "database")))
 	b := transformed(t, &s, decoded(t, replica("b", "3", "web")))
 	if again := transformed(t, &s, decoded(t, replica("a", "1", "web"))); again != a || len(a.ManagedFields) > 0 {
-		t.Errorf("a second cache has a copy of its own, or managed fields: %v", again)
+		t.Errorf("got %v, want the interned object without managed fields", again)
 	}
 	if &a.Spec.Containers[0] != &b.Spec.Containers[0] || other.Spec.Containers[0].Image != "database" {
-		t.Error("two replicas have containers of their own")
+		t.Error("want only replicas of the same owner to share their containers")
 	}
 	if later := transformed(t, &s, decoded(t, replica("a", "4", "web"))); later.ResourceVersion != "4" || transformed(t, &s, a) != a {
-		t.Error("one version stands for another")
+		t.Error("want each resource version to keep its own object")
 	}
 }
 
@@ -67,14 +67,14 @@ func TestWhatNoCacheHoldsGoes(t *testing.T) {
 	var s alike.Objects
 	held := weak.Make(transformed(t, &s, decoded(t, replica("a", "1", "web"))))
 	if runtime.GC(); held.Value() != nil {
-		t.Error("the pod is still there")
+		t.Error("the pod is still referenced, want it garbage-collected")
 	}
 	if pod := transformed(t, &s, decoded(t, replica("a", "1", "web"))); pod.Name != "a" {
-		t.Errorf("it comes back as %v", pod)
+		t.Errorf("got %v, want pod a", pod)
 	}
 }
 
-// TestSharingChangesNothing: each pod differs from the one before in a few places, by chance.
+// Each pod differs from the previous one in a few random fields.
 func TestSharingChangesNothing(t *testing.T) {
 	var s alike.Objects
 	var got, want []*corev1.Pod

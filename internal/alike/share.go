@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// share replaces the parts of v that are equal to those of like by them, and says whether all of it is equal. All
-// of v is the caller's own.
+// share makes v reuse the memory of sibling wherever their values are equal, and reports whether they are entirely
+// equal. The caller must own all of v.
 func share(v, like reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.String:
@@ -59,7 +59,7 @@ func shareStruct(v, like reflect.Value) bool {
 	all := true
 	for i := range v.NumField() {
 		f := v.Field(i)
-		if !f.CanSet() { // a time or a quantity, which is equal or not as a whole
+		if !f.CanSet() { // A struct with unexported fields, such as a time or a quantity, is compared as a whole.
 			return v.Comparable() && v.Equal(like)
 		}
 		all = share(f, like.Field(i)) && all

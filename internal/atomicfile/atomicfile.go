@@ -1,6 +1,5 @@
-// Package atomicfile writes files of which a reader, a crash and a power cut see all or
-// nothing: under another name, flushed, renamed, and the directory flushed, without which
-// a file system may forget the new name.
+// Package atomicfile writes files atomically and durably. It writes a temporary file, syncs it, renames it, and syncs
+// the directory, without which a power failure could undo the rename.
 package atomicfile
 
 import (
@@ -14,7 +13,7 @@ import (
 	"syscall"
 )
 
-// disk is what is asked of the system; tests watch it.
+// fileOps holds the system calls that tests replace.
 type disk struct {
 	sync   func(*os.File) error
 	rename func(from, to string) error
@@ -22,26 +21,23 @@ type disk struct {
 
 var system = disk{sync: (*os.File).Sync, rename: os.Rename}
 
-// Write writes what r gives to path, in a directory that exists, and takes the place of a
-// file that is there. When it returns nil, the file is on disk. Else path is
-// as it was, unless flushing the directory was all that failed.
+// Write creates or replaces path with the content of r. The directory must exist. On success the file is durable. On
+// failure path is unchanged, unless only the directory sync failed.
 func Write(path string, r io.Reader, mode fs.FileMode) error { return system.write(path, r, mode) }
 
-// File is one of several.
+// File is one file for WriteTogether.
 type File struct {
 	Path string
 	Data []byte
 	Mode fs.FileMode
 }
 
-// WriteTogether writes files of one directory that are of use only with each other, such as
-// a certificate and its key: all are on disk before the first takes its name, and the
-// others follow at once, so that hardly a reader sees one without the other. After a power
-// cut there may be the first ones alone.
+// WriteTogether writes related files in one directory, such as a certificate and its key. It syncs all of them before
+// it renames any, so readers see a mix of old and new files only very briefly. After a power failure, only the first
+// files may be new.
 func WriteTogether(files ...File) error { return system.writeTogether(files) }
 
-// Replace gives a file that is there another content, as Write does. Its owner, group and
-// mode stay, and so does a link that leads to it.
+// Replace is like Write for an existing file. It follows symbolic links and keeps the file's owner, group and mode.
 func Replace(path string, r io.Reader) error {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -67,8 +63,7 @@ func Replace(path string, r io.Reader) error {
 	})
 }
 
-// Rename renames a file that is on disk within its file system. When it returns nil, the
-// new name is on disk too.
+// Rename renames an already synced file within its file system, and makes the new name durable.
 func Rename(from, to string) error { return system.move(from, to) }
 
 func (d disk) write(path string, r io.Reader, mode fs.FileMode) error {
@@ -79,7 +74,7 @@ func (d disk) writeTogether(files []File) error {
 	staged := make([]string, len(files))
 	defer func() {
 		for _, tmp := range staged {
-			os.Remove(tmp) // nothing is there when the rename was done
+			os.Remove(tmp) // This does nothing after a successful rename.
 		}
 	}()
 	for i, f := range files {
@@ -106,13 +101,13 @@ func (d disk) writeAs(path string, r io.Reader, permit func(*os.File) error) err
 		err = d.move(tmp, path)
 	}
 	if err != nil {
-		os.Remove(tmp) // nothing is there when the rename was done
+		os.Remove(tmp) // This does nothing after a successful rename.
 		return fmt.Errorf("write %s: %w", path, unnamed(err, tmp))
 	}
 	return nil
 }
 
-// unnamed leaves the temporary name out of err: it is another each time, and a fault that lasts would read as a new one.
+// withoutTempName removes the random temporary name from err. Otherwise a persistent error would look new each time.
 func unnamed(err error, tmp string) error {
 	var f *fs.PathError
 	var l *os.LinkError
@@ -125,8 +120,7 @@ func unnamed(err error, tmp string) error {
 	return err
 }
 
-// stage writes what will be path to disk under another name, which it returns also with an
-// error.
+// stage writes and syncs a temporary file next to path. It returns the file's name even if writing fails.
 func (d disk) stage(path string, r io.Reader, permit func(*os.File) error) (string, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"testing/iotest"
 )
 
-// What counts after a power cut is the order: the bytes, the name, the directory that has it.
+// Surviving a power failure depends on this order: sync the file, rename it, sync the directory.
 func TestOnDiskWhenItReturns(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
@@ -24,7 +24,7 @@ func TestOnDiskWhenItReturns(t *testing.T) {
 			if f.Name() == dir {
 				what = "flush the directory"
 			} else if b, err := os.ReadFile(f.Name()); err != nil || string(b) != "new" {
-				t.Errorf("flushed with %q in it, %v", b, err)
+				t.Errorf("got content %q, %v at the sync; want new", b, err)
 			}
 			did = append(did, what)
 			return f.Sync()
@@ -35,14 +35,14 @@ func TestOnDiskWhenItReturns(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := []string{"flush the file", "rename", "flush the directory"}; !slices.Equal(did, want) {
-		t.Errorf("it did %q, want %q", did, want)
+		t.Errorf("got calls %q, want %q", did, want)
 	}
 	if fi, err := os.Stat(path); err != nil || fi.Mode() != 0o640 {
-		t.Errorf("%v, %v", fi, err)
+		t.Errorf("got %v, %v; want mode 0640", fi, err)
 	}
 }
 
-// A reader who is told of the first of two files reads both.
+// No sync happens between the renames, so a reader that is notified of the first file also finds the second.
 func TestFilesThatBelongTogetherChangeTogether(t *testing.T) {
 	dir := t.TempDir()
 	files := []File{{filepath.Join(dir, "key"), []byte("k"), 0o600}, {filepath.Join(dir, "cert"), []byte("c"), 0o644}}
@@ -55,12 +55,12 @@ func TestFilesThatBelongTogetherChangeTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := []string{"flush", "flush", "key", "cert", "flush"}; !slices.Equal(did, want) {
-		t.Errorf("it did %q, want %q", did, want)
+		t.Errorf("got calls %q, want %q", did, want)
 	}
 	for _, f := range files {
 		b, err := os.ReadFile(f.Path)
 		if i, serr := os.Stat(f.Path); err != nil || serr != nil || string(b) != string(f.Data) || i.Mode() != f.Mode {
-			t.Errorf("%s: %q, %v, %v", f.Path, b, i, errors.Join(err, serr))
+			t.Errorf("%s: got %q, %v, %v; want the written content and mode", f.Path, b, i, errors.Join(err, serr))
 		}
 	}
 	broken := errors.New("broken")
@@ -72,11 +72,11 @@ func TestFilesThatBelongTogetherChangeTogether(t *testing.T) {
 	}, rename: os.Rename}
 	files[0].Data = []byte("other")
 	if err := full.writeTogether(files); !errors.Is(err, broken) {
-		t.Errorf("a disk that takes the first only: %v", err)
+		t.Errorf("second sync fails: got %v, want the sync error", err)
 	}
 	ents, err := os.ReadDir(dir)
 	if b, rerr := os.ReadFile(files[0].Path); rerr != nil || string(b) != "k" || err != nil || len(ents) != 2 {
-		t.Errorf("%q, %v, %v in the directory", b, rerr, ents)
+		t.Errorf("got content %q, %v and entries %v; want the two old files", b, rerr, ents)
 	}
 }
 
@@ -88,22 +88,22 @@ func TestAllOrNothing(t *testing.T) {
 	}
 	broken := errors.New("broken")
 	if err := Write(path, io.MultiReader(strings.NewReader("ne"), iotest.ErrReader(broken)), 0o600); !errors.Is(err, broken) {
-		t.Errorf("a reader that broke: %v", err)
+		t.Errorf("failing reader: got %v, want the read error", err)
 	}
 	full := disk{sync: func(*os.File) error { return broken }, rename: os.Rename}
 	if err := full.write(path, strings.NewReader("new"), 0o600); !errors.Is(err, broken) {
-		t.Errorf("a disk that does not take it: %v", err)
+		t.Errorf("failing sync: got %v, want the sync error", err)
 	}
 	ents, err := os.ReadDir(dir)
 	if b, rerr := os.ReadFile(path); rerr != nil || string(b) != "old" || err != nil || len(ents) != 1 {
-		t.Errorf("%q, %v, %v in the directory", b, rerr, ents)
+		t.Errorf("got content %q, %v and entries %v; want only the old file", b, rerr, ents)
 	}
 	if err := Write(filepath.Join(dir, "none", "f"), strings.NewReader("x"), 0o600); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("no directory: %v", err)
+		t.Errorf("missing directory: got %v, want ErrNotExist", err)
 	}
 }
 
-// TestAReplacedFileStaysItsOwners: who may read it still may, and links still lead to it.
+// Replace keeps the owner and the mode, and symbolic links still point to the file.
 func TestAReplacedFileStaysItsOwners(t *testing.T) {
 	dir := t.TempDir()
 	path, link := filepath.Join(dir, "f"), filepath.Join(dir, "link")
@@ -111,7 +111,7 @@ func TestAReplacedFileStaysItsOwners(t *testing.T) {
 		t.Fatal(err)
 	}
 	uid, gid := os.Getuid(), os.Getgid()
-	if uid == 0 { // nobody else can give files away
+	if uid == 0 { // Only root can change the owner.
 		uid, gid = 12345, 12346
 	}
 	if err := errors.Join(os.Chown(path, uid, gid), os.Symlink("f", link)); err != nil {
@@ -125,20 +125,20 @@ func TestAReplacedFileStaysItsOwners(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := i.Sys().(*syscall.Stat_t); i.Mode() != 0o640 || int(s.Uid) != uid || int(s.Gid) != gid {
-		t.Errorf("%v of %d:%d", i.Mode(), s.Uid, s.Gid)
+		t.Errorf("got mode %v and owner %d:%d, want 0640 and %d:%d", i.Mode(), s.Uid, s.Gid, uid, gid)
 	}
 	if to, err := os.Readlink(link); err != nil || to != "f" {
-		t.Errorf("the link leads to %q, %v", to, err)
+		t.Errorf("got link target %q, %v; want f", to, err)
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "new" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("got content %q, %v; want new", b, err)
 	}
 	if err := Replace(filepath.Join(dir, "none"), strings.NewReader("new")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("missing file: got %v, want ErrNotExist", err)
 	}
 }
 
-// A journal and events tell a fault that lasts once, if it reads the same.
+// Logs and events deduplicate a persistent error only if its text stays the same.
 func TestAFaultThatLastsReadsTheSame(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "taken"), 0o700); err != nil {
@@ -152,7 +152,7 @@ func TestAFaultThatLastsReadsTheSame(t *testing.T) {
 	} {
 		first, second := write(), write()
 		if first == nil || second == nil || first.Error() != second.Error() {
-			t.Errorf("%s: %v, then %v", name, first, second)
+			t.Errorf("%s: got %v, then %v; want the same error twice", name, first, second)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package cpus counts the processors of the host. runtime.NumCPU counts those that this process may run on, and an operator
-// who keeps the host's services off the pods' processors makes that few.
+// Package cpus counts the host's CPUs. runtime.NumCPU counts only those in this process's affinity mask, which is small
+// if an operator pins system services to reserved CPUs.
 package cpus
 
 import (
@@ -10,9 +10,9 @@ import (
 	"k8s.io/utils/cpuset"
 )
 
-// Online is how many processors the kernel uses.
+// Online returns the number of online CPUs.
 func Online() int {
-	b, _ := os.ReadFile("/sys/devices/system/cpu/online") // without sysfs there is only what the process has
+	b, _ := os.ReadFile("/sys/devices/system/cpu/online") // Without sysfs, fall back to runtime.NumCPU.
 	all, _ := cpuset.Parse(strings.TrimSpace(string(b)))
 	return max(all.Size(), runtime.NumCPU())
 }

@@ -9,18 +9,18 @@ import (
 )
 
 func TestAProcessThatIsKeptToOneCountsAll(t *testing.T) {
-	if os.Getenv("KEPT") != "" {
+	if os.Getenv("PINNED") != "" {
 		fmt.Println(Online())
 		return
 	}
 	c := exec.Command("taskset", "-c", "0", os.Args[0], "-test.run", t.Name())
-	c.Env = append(os.Environ(), "KEPT=1")
+	c.Env = append(os.Environ(), "PINNED=1")
 	got, err := c.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	want, err := exec.Command("getconf", "_NPROCESSORS_ONLN").Output()
 	if err != nil || !strings.HasPrefix(string(got), string(want)) {
-		t.Errorf("it counts %s, of %s (%v)", got, want, err)
+		t.Errorf("got %s CPUs, want %s (%v)", got, want, err)
 	}
 }

@@ -1,9 +1,7 @@
-// Package hosttool runs programs of the host that a feature needs: mount, mkfs,
-// iscsiadm and their like.
+// Package hosttool runs host programs such as mount, mkfs and iscsiadm.
 //
-// Such a program may hang in the kernel, on a disk or a file server that does not
-// answer, where no signal reaches it. So nobody waits for one longer than its
-// context lives. What is secret goes in by Input: arguments are for all to read.
+// Such a program can hang in uninterruptible sleep on an unresponsive disk or file server, so Run stops waiting when
+// its context ends. Pass secrets through Input, because any user can read a process's arguments.
 package hosttool
 
 import (
@@ -18,45 +16,45 @@ import (
 	"time"
 )
 
-// killed is how long a program may take to end after it was killed, before it is left to itself.
+// killTimeout is how long Run waits for a killed program to exit.
 const killed = time.Second
 
-// Tool is a program of the host.
+// Tool is a program on the host.
 type Tool struct {
-	Name    string // as in PATH
-	Package string // Debian's that has it
-	// Leave is set for a program that goes on by itself when its context has ended, as one that writes what is
-	// left to a disk; others are killed.
+	Name    string // looked up in PATH
+	Package string // the Debian package that provides it
+	// Leave lets the program keep running after the context ends, for example to finish flushing data to a disk. By
+	// default the program is killed.
 	Leave bool
-	Input string // for its standard input
+	Input string // standard input
 }
 
-// Missing is the error of a program that is not on this host.
+// NotInstalledError means that a program is not installed on this host.
 type Missing struct{ Name, Package string }
 
 func (m *Missing) Error() string {
 	return fmt.Sprintf("this host has no %s: install it with `apt-get install %s`", m.Name, m.Package)
 }
 
-// Failed is the error of a program that ended with another code than 0.
+// ExitError means that a program exited with a nonzero code.
 type Failed struct {
 	Name   string
-	Code   int    // -1: a signal ended it
-	Output string // what it said
+	Code   int    // -1 if a signal terminated it
+	Output string // standard error, followed by standard output
 }
 
 func (f *Failed) Error() string {
 	said := strings.Join(strings.Fields(f.Output), " ")
 	if said == "" {
-		said = fmt.Sprintf("ended with code %d and said nothing", f.Code)
+		said = fmt.Sprintf("exited with code %d and no output", f.Code)
 	}
-	if strings.HasPrefix(said, f.Name) { // or a program that it called: mount.nfs for mount
+	if strings.HasPrefix(said, f.Name) { // This also matches a subprogram, such as mount.nfs for mount.
 		return said
 	}
 	return f.Name + ": " + said
 }
 
-// Code is the exit code of a program that ended with err; -1 where there is none.
+// Code returns the exit code for an error from Run: 0 for nil, and -1 if there is no code.
 func Code(err error) int {
 	if f := (*Failed)(nil); errors.As(err, &f) {
 		return f.Code
@@ -67,7 +65,7 @@ func Code(err error) int {
 	return 0
 }
 
-// Find returns a Missing if the program is not there.
+// Find returns a NotInstalledError if the program is not in PATH.
 func (t Tool) Find() error {
 	if _, err := exec.LookPath(t.Name); err != nil {
 		return &Missing{t.Name, t.Package}
@@ -75,8 +73,8 @@ func (t Tool) Find() error {
 	return nil
 }
 
-// Run runs the program and returns what it wrote to its standard output. Its errors
-// are a Missing, a Failed, or wrap that of ctx.
+// Run runs the program and returns its standard output. An error is a NotInstalledError or an ExitError, or wraps the
+// error of ctx.
 func (t Tool) Run(ctx context.Context, args ...string) (string, error) {
 	if err := t.Find(); err != nil {
 		return "", err
@@ -85,9 +83,9 @@ func (t Tool) Run(ctx context.Context, args ...string) (string, error) {
 		return "", fmt.Errorf("%s: %w", t.Name, err)
 	}
 	cmd := exec.Command(t.Name, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C") // what it says may be looked at
+	cmd.Env = append(os.Environ(), "LC_ALL=C") // Callers parse the output.
 	cmd.Stdin = strings.NewReader(t.Input)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it may have programs of its own: mount has
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Its children must be killed with it.
 	var out, said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &said
 	cmd.WaitDelay = killed // a daemon that it started may keep its output open
@@ -101,13 +99,13 @@ func (t Tool) Run(ctx context.Context, args ...string) (string, error) {
 	case err = <-ended:
 	case <-ctx.Done():
 		if t.Leave {
-			return "", fmt.Errorf("%s goes on without an end in sight: %w", t.Name, ctx.Err())
+			return "", fmt.Errorf("%s is still running in the background: %w", t.Name, ctx.Err())
 		}
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 		select {
 		case err = <-ended:
 			if err != nil {
-				err = fmt.Errorf("%s did not end in time: %w", t.Name, ctx.Err())
+				err = fmt.Errorf("%s did not finish in time: %w", t.Name, ctx.Err())
 			}
 		case <-time.After(killed):
 			return "", fmt.Errorf("%s hangs in the kernel: %w", t.Name, ctx.Err())

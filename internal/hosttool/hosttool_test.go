@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// program makes a shell script that is found by its name.
+// fakeTool installs a shell script in PATH.
 func program(t *testing.T, script string) Tool {
 	t.Helper()
 	dir := t.TempDir()
@@ -30,11 +30,11 @@ func TestAProgramSaysWhatFailed(t *testing.T) {
 	tool.Input = "hidden\n"
 	out, err := tool.Run(t.Context(), "good")
 	if err != nil || out != "out good hidden\n" {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("got %q, %v; want the argument and the input echoed", out, err)
 	}
 	_, err = tool.Run(t.Context(), "bad")
 	if Code(err) != 7 || err.Error() != "tool: no such disk out bad hidden" {
-		t.Errorf("code %d: %v", Code(err), err)
+		t.Errorf("got code %d and error %v, want 7 and the program's output", Code(err), err)
 	}
 }
 
@@ -45,7 +45,7 @@ func TestAMissingProgramNamesItsPackage(t *testing.T) {
 	}
 }
 
-// A program's children go with it, and one that is left goes on.
+// Cancellation kills the program and its children, unless Leave is set.
 func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 	for _, leave := range []bool{false, true} {
 		dir := t.TempDir()
@@ -67,11 +67,11 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 			}
 		}()
 		if _, err := tool.Run(ctx, dir); !errors.Is(err, context.Canceled) {
-			t.Errorf("leave %v: %v", leave, err)
+			t.Errorf("Leave=%v: got %v, want context.Canceled", leave, err)
 		}
 		if !leave {
 			b, _ := os.ReadFile(dir + "/up")
-			poll.Until(t, 20*time.Second, "the program's child ends", func() bool {
+			poll.Until(t, 20*time.Second, "the program's child exits", func() bool {
 				stat, err := os.ReadFile("/proc/" + strings.TrimSpace(string(b)) + "/stat")
 				return err != nil || strings.Contains(string(stat), ") Z ")
 			})
@@ -85,6 +85,6 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 		if _, err := f.WriteString("x\n"); err != nil {
 			t.Fatal(err)
 		}
-		poll.Until(t, 20*time.Second, "the program goes on", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
+		poll.Until(t, 20*time.Second, "the program keeps running", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
 	}
 }

@@ -1,5 +1,5 @@
-// Package journal is what the daemons log to: systemd's journal, where a fault that lasts is a line now and then and not a
-// flood, and where each line has its priority.
+// Package journal provides the daemons' logger for the systemd journal. It gives each line a syslog priority and
+// suppresses repeated warnings and errors.
 package journal
 
 import (
@@ -9,7 +9,7 @@ import (
 	"os"
 )
 
-// New returns the log of a daemon, for standard error. Below level nothing is said.
+// New returns a logger that writes records at or above level to standard error.
 func New(level slog.Leveler) *slog.Logger {
 	out, priority := io.Writer(os.Stderr), journald(os.Stderr)
 	if priority {
@@ -19,16 +19,16 @@ func New(level slog.Leveler) *slog.Logger {
 		switch {
 		case len(groups) > 0:
 		case priority && a.Key == slog.TimeKey:
-			return slog.Attr{} // the journal has the time of every line
-		case a.Key == "error": // what some parts of the program, and Kubernetes' libraries, call err
+			return slog.Attr{} // The journal adds its own timestamp.
+		case a.Key == "error": // Use the same key as the Kubernetes libraries.
 			a.Key = "err"
 		}
 		return a
 	}})))
 }
 
-// prioritized puts syslog's priority before each line, as sd-daemon(3) has it, so that journalctl -p finds faults. It takes
-// the lines of a slog.TextHandler without time, each in one Write.
+// priorityWriter prefixes each line with its syslog priority, as described in sd-daemon(3), so that journalctl -p
+// works. It expects one line per Write, from a slog.TextHandler that omits the time.
 type prioritized struct{ io.Writer }
 
 var priorities = []struct{ level, prefix string }{{"level=ERROR", "<3>"}, {"level=WARN", "<4>"}, {"level=INFO", "<6>"}, {"level=DEBUG", "<7>"}}

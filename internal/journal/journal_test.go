@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// journal is a log and what it said since it was asked last.
+// logRecorder is a logger that buffers its output until drain is called.
 type journal struct {
 	*slog.Logger
 	mu  sync.Mutex
@@ -27,7 +27,7 @@ func (j *journal) Write(b []byte) (int, error) {
 	return j.out.Write(b)
 }
 
-func (j *journal) said() (lines int, text string) {
+func (j *journal) drain() (lines int, text string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	defer j.out.Reset()
@@ -40,7 +40,7 @@ func open(level slog.Level) *journal {
 	return j
 }
 
-// during calls f each second for as long as d.
+// everySecondFor calls f once per second for the duration d.
 func during(d time.Duration, f func()) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
 		f()
@@ -55,21 +55,21 @@ func TestAFaultThatLastsIsALineNotAFlood(t *testing.T) {
 			return func() { log.Error("failed to heartbeat to", "error", "refused") }
 		}
 		during(9*time.Minute, fail("b"))
-		if n, text := j.said(); n != 1 {
-			t.Errorf("nine minutes of a dead peer: %d lines\n%s", n, text)
+		if n, text := j.drain(); n != 1 {
+			t.Errorf("nine minutes of one error: got %d lines, want 1\n%s", n, text)
 		}
 		fail("c")()
-		if n, _ := j.said(); n != 1 {
-			t.Errorf("another peer: %d lines, want its own", n)
+		if n, _ := j.drain(); n != 1 {
+			t.Errorf("another peer: got %d lines, want 1", n)
 		}
 		during(2*time.Minute, fail("b"))
-		if n, text := j.said(); n != 1 || !strings.Contains(text, "repeated=600") {
-			t.Errorf("after ten minutes: %d lines\n%s", n, text)
+		if n, text := j.drain(); n != 1 || !strings.Contains(text, "repeated=600") {
+			t.Errorf("after ten minutes: got %d lines, want 1 with repeated=600\n%s", n, text)
 		}
 		time.Sleep(quietFor + 2*time.Second)
 		during(time.Minute, fail("b"))
-		if n, text := j.said(); n != 1 || strings.Contains(text, "repeated") {
-			t.Errorf("dead again: %d lines\n%s", n, text)
+		if n, text := j.drain(); n != 1 || strings.Contains(text, "repeated") {
+			t.Errorf("after a quiet period: got %d lines, want 1 without a repeat count\n%s", n, text)
 		}
 	})
 }
@@ -82,8 +82,8 @@ func TestOneThatIsTriedMoreAndMoreSeldomIsTheSameFault(t *testing.T) {
 			j.Warn("will be retried", "key", "a/b", "failures", int(pause))
 			time.Sleep(pause)
 		}
-		if n, text := j.said(); n > 6 {
-			t.Errorf("an hour: %d lines\n%s", n, text)
+		if n, text := j.drain(); n > 6 {
+			t.Errorf("got %d lines in an hour, want at most 6\n%s", n, text)
 		}
 	})
 }
@@ -95,28 +95,28 @@ func TestWhatIsNewIsSaidAtOnce(t *testing.T) {
 		log  func()
 		said bool
 	}{
-		{"the first", func() { j.Warn("not written", "error", errors.New("read tcp 10.0.0.1:40112->10.0.0.2:6443: reset")) }, true},
+		{"first occurrence", func() { j.Warn("not written", "error", errors.New("read tcp 10.0.0.1:40112->10.0.0.2:6443: reset")) }, true},
 		{"from another port", func() { j.Warn("not written", "error", errors.New("read tcp 10.0.0.1:51000->10.0.0.2:6443: reset")) }, false},
 		{"to another host", func() { j.Warn("not written", "error", errors.New("read tcp 10.0.0.1:51000->10.0.0.3:6443: reset")) }, true},
 		{"another error", func() { j.Warn("not written", "error", errors.New("no space left on device")) }, true},
-		{"worse", func() { j.Error("not written", "error", errors.New("no space left on device")) }, true},
-		{"of another object", func() { j.Error("not written", "pod", "web-2", "error", errors.New("no space left on device")) }, true},
-		{"and its neighbour", func() { j.Error("not written", "pod", "web-3", "error", errors.New("no space left on device")) }, true},
+		{"higher level", func() { j.Error("not written", "error", errors.New("no space left on device")) }, true},
+		{"with a pod", func() { j.Error("not written", "pod", "web-2", "error", errors.New("no space left on device")) }, true},
+		{"with another pod", func() { j.Error("not written", "pod", "web-3", "error", errors.New("no space left on device")) }, true},
 		{"in a group", func() {
 			j.WithGroup("g").Error("not written", "pod", "web-3", "error", errors.New("no space left on device"))
 		}, true},
-		{"a wait", func() { j.Warn("waited 3.5s", "since", time.Now(), "for", time.Second, "tries", 1) }, true},
-		{"a longer one", func() { j.Warn("waited 1m3.5s", "since", time.Now(), "for", time.Minute, "tries", 2) }, false},
+		{"with durations", func() { j.Warn("waited 3.5s", "since", time.Now(), "for", time.Second, "tries", 1) }, true},
+		{"with other durations", func() { j.Warn("waited 1m3.5s", "since", time.Now(), "for", time.Minute, "tries", 2) }, false},
 		{"a request", func() { j.Error("timeout", "URI", "/readyz", "auditID", "94fd9aad-bc7e-404f-9040-11dd29541e64") }, true},
-		{"another", func() { j.Error("timeout", "URI", "/readyz", "auditID", "9964f9da-f979-45fe-a459-196ffb5e8633") }, false},
-		{"an answer", func() { j.ErrorContext(Asked(t.Context()), "not reloaded") }, true},
-		{"and the next", func() { j.ErrorContext(Asked(t.Context()), "not reloaded") }, true},
-		{"no fault", func() { j.Info("leading") }, true},
-		{"no fault again", func() { j.Info("leading") }, true},
+		{"another audit ID", func() { j.Error("timeout", "URI", "/readyz", "auditID", "9964f9da-f979-45fe-a459-196ffb5e8633") }, false},
+		{"deduplication disabled", func() { j.ErrorContext(Asked(t.Context()), "not reloaded") }, true},
+		{"deduplication disabled, repeated", func() { j.ErrorContext(Asked(t.Context()), "not reloaded") }, true},
+		{"info", func() { j.Info("leading") }, true},
+		{"info, repeated", func() { j.Info("leading") }, true},
 	} {
 		c.log()
-		if n, text := j.said(); n > 0 != c.said {
-			t.Errorf("%s: said %q", c.what, text)
+		if n, text := j.drain(); n > 0 != c.said {
+			t.Errorf("%s: got output %q, want logged=%t", c.what, text, c.said)
 		}
 	}
 }
@@ -125,21 +125,21 @@ func TestOfManyFaultsAtOnceAFewAreSaidAndTheOthersCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := open(slog.LevelInfo)
 		away := func() {
-			for i := range 100 { // as noded has it: a logger for each pod
+			for i := range 100 { // noded has one logger per pod.
 				j.With("from", "worker").With("pod", fmt.Sprintf("web-%d", i)).Warn("status not written", "error", "refused")
 			}
 		}
 		during(5*time.Minute, away)
-		n, text := j.said()
+		n, text := j.drain()
 		if n != crowd+1 || !strings.Contains(text, "pod=web-99 error=refused others=89") {
-			t.Errorf("%d lines\n%s", n, text)
+			t.Errorf("got %d lines, want burstLimit and one summary\n%s", n, text)
 		}
 		for i := range crowd + 1 {
 			j.Warn("status not written", "pod", fmt.Sprintf("db-%d", i), "error", "refused")
 		}
 		j.With("from", "another").Warn("status not written", "error", "refused")
-		if n, text := j.said(); n != crowd+1 {
-			t.Errorf("new ones after the crowd, and one of another part: %d lines\n%s", n, text)
+		if n, text := j.drain(); n != crowd+1 {
+			t.Errorf("new burst: got %d lines, want burstLimit and one from the other component\n%s", n, text)
 		}
 	})
 }
@@ -149,8 +149,8 @@ func TestDebuggingShowsAll(t *testing.T) {
 	for range 5 {
 		j.Error("refused")
 	}
-	if n, text := j.said(); n != 5 || strings.Count(text, "level=ERROR") != 1 || strings.Count(text, "level=DEBUG") != 4 {
-		t.Errorf("%d lines\n%s", n, text)
+	if n, text := j.drain(); n != 5 || strings.Count(text, "level=ERROR") != 1 || strings.Count(text, "level=DEBUG") != 4 {
+		t.Errorf("got %d lines, want 1 error and 4 debug lines\n%s", n, text)
 	}
 }
 
@@ -160,12 +160,13 @@ func TestMemoryIsBounded(t *testing.T) {
 		h.mem.meet(fmt.Sprint(i), "x", func(int) {})
 	}
 	if n := len(h.mem.faults); n > maxFaults {
-		t.Errorf("%d faults are remembered", n)
+		t.Errorf("got %d tracked messages, want at most maxTracked", n)
 	}
 }
 
-// stream puts a pipe in the place of standard error. It returns what systemd would call it, and what is written next.
-func stream(t *testing.T) (name string, next func() string) {
+// captureStderr replaces standard error with a pipe. It returns the pipe's JOURNAL_STREAM value and a function that
+// reads the next output.
+func captureStderr(t *testing.T) (name string, next func() string) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -188,7 +189,7 @@ func stream(t *testing.T) (name string, next func() string) {
 }
 
 func TestLinesHaveAPriorityInTheJournal(t *testing.T) {
-	name, next := stream(t)
+	name, next := captureStderr(t)
 	for _, c := range []struct{ stream, want string }{
 		{name, "<3>level=ERROR msg=\"a disk is full\" err=ENOSPC\n"},
 		{"", "time="},
@@ -197,18 +198,18 @@ func TestLinesHaveAPriorityInTheJournal(t *testing.T) {
 		t.Setenv("JOURNAL_STREAM", c.stream)
 		New(slog.LevelInfo).Error("a disk is full", "error", "ENOSPC")
 		if got := next(); !strings.HasPrefix(got, c.want) {
-			t.Errorf("JOURNAL_STREAM=%q: %q", c.stream, got)
+			t.Errorf("JOURNAL_STREAM=%q: got %q, want prefix %q", c.stream, got, c.want)
 		}
 	}
 	t.Setenv("JOURNAL_STREAM", name)
 	New(slog.LevelInfo).Info("leading")
 	if got := next(); got != "<6>level=INFO msg=leading\n" {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want priority 6 and no time", got)
 	}
 }
 
 func TestWhatEndsADaemonIsAnErrorInTheJournal(t *testing.T) {
-	name, next := stream(t)
+	name, next := captureStderr(t)
 	err := errors.Join(errors.New("no name"), errors.New("no address"))
 	for stream, want := range map[string]string{
 		name: "<3>noded: no name\n<3>no address\n",
@@ -217,7 +218,7 @@ func TestWhatEndsADaemonIsAnErrorInTheJournal(t *testing.T) {
 		t.Setenv("JOURNAL_STREAM", stream)
 		Fail("noded", err)
 		if got := next(); got != want {
-			t.Errorf("JOURNAL_STREAM=%q: %q, want %q", stream, got, want)
+			t.Errorf("JOURNAL_STREAM=%q: got %q, want %q", stream, got, want)
 		}
 	}
 }

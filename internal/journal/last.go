@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Fail says on standard error why a program ends. In the journal each line of it has the priority of an error, so that
-// journalctl -p warning shows what keeps a daemon from starting; a person at a terminal sees the text alone.
+// Fail prints a fatal error to standard error. In the journal, every line gets the error priority, so that journalctl
+// -p warning shows why a daemon does not start. A terminal shows only the text.
 func Fail(program string, err error) {
 	text := program + ": " + err.Error()
 	if journald(os.Stderr) {
@@ -17,8 +17,8 @@ func Fail(program string, err error) {
 	fmt.Fprintln(os.Stderr, text)
 }
 
-// journald reports whether f is the journal's. systemd gives the device and the inode of the stream that it made, and what a
-// service starts inherits the variable: its output may go to a file, a pipe or a terminal all the same.
+// isJournalStream reports whether f is connected to the journal. It compares the device and inode in JOURNAL_STREAM,
+// because child processes inherit the variable even if their output is redirected.
 func journald(f *os.File) bool {
 	fi, err := f.Stat()
 	if err != nil {

@@ -11,40 +11,40 @@ import (
 )
 
 const (
-	// quietFor is how long a fault must not have been met before it is news again. One that is tried again at growing
-	// intervals may be quiet for patience times the last of them.
+	// A message counts as new again after it has not occurred for quietPeriod, or for backoffFactor times its last
+	// interval if that is longer. The factor covers retries with backoff.
 	quietFor = 2 * time.Minute
 	patience = 3
-	// remindEvery is how often a fault that lasts is said again, with how often it was met.
+	// repeatInterval is how often a persistent message is logged again, with a repeat count.
 	remindEvery = 10 * time.Minute
-	// crowd is how many faults with one message of one part, each about something else, are said one by one in crowdFor.
-	// The others are summed up at its end.
+	// burstLimit is how many records with the same message and component, but different attributes, are logged per
+	// burstWindow. The rest are summarized at the end of the window.
 	crowd    = 10
 	crowdFor = time.Minute
-	// maxFaults bounds what is remembered.
+	// maxTracked limits the number of distinct messages that are tracked.
 	maxFaults = 2000
 )
 
-// Once returns a handler that passes warnings and errors on to next when they are new, and now and then while they last.
-// What it keeps back is for debugging. Other records pass as they are.
+// Deduplicate returns a handler that passes a warning or error to next when it first occurs, and periodically while it
+// repeats. Suppressed records are logged at debug level. Records below warning level pass unchanged.
 func Once(next slog.Handler) slog.Handler {
 	return once{next: next, mem: &memory{faults: map[string]*fault{}, crowds: map[string]*gathering{}}}
 }
 
 type asked struct{}
 
-// Asked marks what is logged with the context as the answer to something that a person did, such as a reload: it is said
-// each time.
+// WithoutDeduplication returns a context whose records are always logged. Use it for the result of an operator's
+// action, such as a reload.
 func Asked(ctx context.Context) context.Context { return context.WithValue(ctx, asked{}, true) }
 
 type once struct {
 	next  slog.Handler
-	mem   *memory // of all loggers that were made from one
-	about string  // their own attributes
-	part  string  // of the program, going by these
+	mem   *memory // shared by all derived loggers
+	about string  // fingerprint of the logger's attributes
+	part  string  // fingerprint of the attributes in componentKeys
 }
 
-// parts are attributes that name a part of the program. Others name what a line is about, such as the pod of a logger.
+// componentKeys are the attributes that name a component of the program, rather than an object such as a pod.
 var parts = map[string]bool{"component": true, "controller": true, "from": true, "lib": true, "part": true}
 
 func (h once) Enabled(ctx context.Context, l slog.Level) bool { return h.next.Enabled(ctx, l) }
@@ -79,7 +79,7 @@ func (h once) Handle(ctx context.Context, r slog.Record) error {
 		if others > 0 {
 			r.AddAttrs(slog.Int("others", others))
 		}
-		_ = h.next.Handle(context.Background(), r) // there is nobody to tell
+		_ = h.next.Handle(context.Background(), r) // A logging error cannot be reported anywhere.
 	})
 	if !say {
 		if r.Level = slog.LevelDebug; !h.next.Enabled(ctx, r.Level) {
@@ -93,8 +93,8 @@ func (h once) Handle(ctx context.Context, r slog.Record) error {
 	return h.next.Handle(ctx, r)
 }
 
-// subject is what an attribute says about the fault. Numbers, times and durations differ from line to line, and so do names
-// of requests.
+// fingerprint returns the part of an attribute that identifies a message. It omits numbers, times, durations and
+// request IDs, which differ between repeats.
 func subject(a slog.Attr) string {
 	if a.Key == "auditID" {
 		return ""
@@ -114,37 +114,38 @@ func subject(a slog.Attr) string {
 	return ""
 }
 
-// passing is what differs in the text of one error from time to time: the port of a connection's own end, durations,
-// times, and numbers that are too long to be anybody's.
+// volatileText matches the text that differs between repeats of an error: source ports, durations, timestamps, and
+// numbers too long to be part of a name.
 var passing = regexp.MustCompile(`:\d+->|\b(?:\d+(?:\.\d+)?(?:ns|µs|us|ms|s|m|h))+\b|\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\S*|\b\d{5,}\b|\b0x[0-9a-f]+\b`)
 
 func lasting(text string) string { return passing.ReplaceAllString(text, "#") }
 
-// memory is what was said lately.
+// history tracks recent warnings and errors.
 type memory struct {
 	mu     sync.Mutex
 	faults map[string]*fault
-	crowds map[string]*gathering // by message and part
+	crowds map[string]*gathering // by message and component
 }
 
-// fault is one that was met lately.
+// messageState tracks the occurrences of one distinct message.
 type fault struct {
 	said, met time.Time
-	pause     time.Duration // between the last two times
-	kept      int           // times it was met and not said since
+	pause     time.Duration // between the last two occurrences
+	kept      int           // occurrences since the message was last logged
 }
 
 func (f *fault) over(now time.Time) bool { return now.Sub(f.met) > max(quietFor, patience*f.pause) }
 
-// gathering counts the faults of one kind.
+// burst counts the records with one message and component in a burstWindow.
 type gathering struct {
 	since        time.Time
 	said, others int
-	sum          func(others int) // says the last of the others
+	sum          func(others int) // logs the last suppressed record
 }
 
-// meet notes a fault and reports whether to say it, and how often it was met since it was said. One of a crowd is not said;
-// sum is called later, if it is the last.
+// record notes an occurrence of a message. It returns whether to log it, and how often it occurred since it was last
+// logged. A record beyond burstLimit is suppressed. For the last such record, summarize is called at the end of the
+// window.
 func (m *memory) meet(key, kind string, sum func(others int)) (say bool, repeated int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -183,7 +184,8 @@ func (m *memory) meet(key, kind string, sum func(others int)) (say bool, repeate
 	return false, 0
 }
 
-// forget drops what is over, when there is much. Of more faults than that at a time some are said once more.
+// evict drops expired entries once maxTracked is reached. If none has expired it drops all, so some messages are logged
+// again.
 func (m *memory) forget(now time.Time) {
 	if len(m.faults) < maxFaults {
 		return

@@ -1,4 +1,4 @@
-// Package records keeps what the peers agree on beside Kubernetes' objects: JSON under keys of the store.
+// Package records stores JSON values in the replicated store, for control-plane state that is not a Kubernetes object.
 package records
 
 import (
@@ -15,22 +15,22 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// Store is read as this peer has it; who needs the newest calls ReadIndex first.
+// Store reads from the local replica and writes through Raft. Call ReadIndex first for a linearizable read.
 type Store struct {
 	Local *store.Store
 	store.Proposer
 }
 
-// Version names one state of a key. Revision 0: it does not exist.
+// Version identifies one revision of a key. Revision is 0 if the key does not exist.
 type Version struct {
 	Key      string
 	Revision int64
 }
 
-// ErrChanged says that a write was not made, since somebody else was faster.
-var ErrChanged = errors.New("somebody else has changed it meanwhile: try again")
+// ErrChanged means that a write was rejected because a guarded key had changed.
+var ErrChanged = errors.New("the value was changed concurrently: try again")
 
-// Get reads a key into v, which stays as it is where there is none. With nil it tells the version alone.
+// Get decodes a key into v and returns its version. It leaves v unchanged if the key does not exist. v may be nil.
 func (s Store) Get(key string, v any) (Version, error) {
 	r, err := s.Local.Range(&pb.RangeRequest{Key: []byte(key)})
 	if err != nil || len(r.Kvs) == 0 {
@@ -44,10 +44,10 @@ func (s Store) Get(key string, v any) (Version, error) {
 	return Version{key, r.Kvs[0].ModRevision}, nil
 }
 
-// end is the first key behind a directory, whose name ends with a slash.
+// rangeEnd returns the first key after all keys with the prefix dir, which ends with a slash.
 func end(dir string) []byte { return []byte(strings.TrimSuffix(dir, "/") + "0") }
 
-// List reads the keys of a directory, by what follows its name.
+// List returns the values under the prefix dir, indexed by the rest of their keys.
 func List[T any](s Store, dir string) (map[string]T, error) {
 	r, err := s.Local.Range(&pb.RangeRequest{Key: []byte(dir), RangeEnd: end(dir)})
 	if err != nil {
@@ -64,7 +64,8 @@ func List[T any](s Store, dir string) (map[string]T, error) {
 	return out, nil
 }
 
-// Write sets all keys or none, while those of guards are as they were read. nil deletes a key.
+// Write atomically sets all values, provided that the guarded keys still have the given versions. A nil value deletes
+// its key.
 func (s Store) Write(ctx context.Context, values map[string]any, guards ...Version) error {
 	t := &pb.TxnRequest{}
 	for _, g := range guards {
@@ -91,11 +92,12 @@ func (s Store) Write(ctx context.Context, values map[string]any, guards ...Versi
 	return nil
 }
 
-// Changes has a value when something in a directory may have changed since the call or the last value, until ctx ends.
+// Changes returns a channel that signals whenever a key under dir may have changed, until ctx ends. Signals are
+// coalesced.
 func (s Store) Changes(ctx context.Context, dir string) <-chan struct{} {
 	out := make(chan struct{}, 1)
 	watch := func() *store.Watcher {
-		w, _ := s.Local.Watch(store.WatchOptions{Key: []byte(dir), RangeEnd: end(dir)}) // from now on, which is never compacted
+		w, _ := s.Local.Watch(store.WatchOptions{Key: []byte(dir), RangeEnd: end(dir)}) // A watch from the current revision cannot fail.
 		return w
 	}
 	w := watch()
@@ -108,7 +110,7 @@ func (s Store) Changes(ctx context.Context, dir string) <-chan struct{} {
 			case <-w.Ready():
 			}
 			b, err := w.Next()
-			if err != nil { // it fell behind, or a snapshot was installed
+			if err != nil { // The watcher fell behind, or a snapshot was installed.
 				w.Close()
 				w = watch()
 			}

@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lasting are those of the kernel's list that a host may be known by, the best of each family first.
+// StableAddresses returns the addresses that can identify a host, with the best of each IP family first.
 //
-// Of IPv6 that is no temporary one (RFC 8981), none that is not to be used for new connections, as virtual addresses are,
-// and none that another host has. What an operator has set comes before what a router gave, which may be there first at
-// one boot and not at the next; then the older one, which the kernel lists last.
+// For IPv6, it excludes temporary addresses (RFC 8981), deprecated addresses such as virtual IPs, and addresses that
+// failed duplicate address detection. Static addresses come before autoconfigured ones, whose order can change between
+// boots. After that, older addresses come first; the kernel lists them last.
 func Lasting(all []netlink.Addr) []netlink.Addr {
 	var four, six []netlink.Addr
 	for _, a := range all {
@@ -24,7 +24,7 @@ func Lasting(all []netlink.Addr) []netlink.Addr {
 	}
 	slices.Reverse(six)
 	set := func(a netlink.Addr) int {
-		if ones, bits := a.Mask.Size(); ones == bits { // such as keepalived's, which moves
+		if ones, bits := a.Mask.Size(); ones == bits { // A /128, such as one from keepalived, may move between hosts.
 			return 0
 		}
 		return a.Flags & unix.IFA_F_PERMANENT

@@ -25,6 +25,6 @@ func TestAHostIsKnownByWhatItsOperatorSet(t *testing.T) {
 		all = append(all, *a)
 	}
 	if got := fmt.Sprint(Lasting(all)); got != "[2001:db8::2/64 2001:db8::3/64 2001:db8::1/64 2001:db8::4/128]" {
-		t.Error(got)
+		t.Errorf("got %s, want the addresses ::2, ::3, ::1 and ::4 in that order", got)
 	}
 }

@@ -1,4 +1,3 @@
-// Package rtnetlink hears the kernel out about interfaces, addresses and routes, where package netlink alone leaves a
-// gap: a listing during which something changed is made again, and who watches for changes learns that some were
-// missed.
+// Package rtnetlink lists and watches network interfaces, addresses and routes. In addition to package netlink, it
+// retries interrupted dumps and tells watchers when they have missed updates.
 package rtnetlink

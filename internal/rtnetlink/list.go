@@ -6,13 +6,12 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// attempts is how often a listing is made before one that was interrupted is good enough: where pods come and go
-// without an end, something changes during each.
+// maxDumpAttempts limits the retries, because constant pod churn can interrupt every dump.
 const attempts = 10
 
-// List makes a listing by f, again while the kernel says that it was interrupted (netlink.ErrDumpInterrupted: something
-// changed meanwhile, so an entry may be missing or twice). The last attempt's result is given without that error, so a
-// caller must bear an outdated entry. Other errors are f's.
+// List calls f and retries while it returns netlink.ErrDumpInterrupted, which means that entries may be missing or
+// duplicated. The result of the last attempt is returned without that error, so callers must tolerate stale entries.
+// Other errors are returned unchanged.
 func List[T any](f func() (T, error)) (T, error) {
 	for try := 1; ; try++ {
 		v, err := f()

@@ -25,18 +25,18 @@ func TestAnInterruptedListingIsMadeAgain(t *testing.T) {
 		}
 	}
 	if v, err := List(listing(2)); err != nil || v[0] != 0 || calls != 3 {
-		t.Errorf("interrupted twice: %v, %v after %d", v, err, calls)
+		t.Errorf("interrupted twice: got %v, %v after %d calls; want [0] after 3", v, err, calls)
 	}
 	if v, err := List(listing(1000)); err != nil || v[0] != calls || calls != attempts {
-		t.Errorf("interrupted always: %v, %v after %d", v, err, calls)
+		t.Errorf("always interrupted: got %v, %v after %d calls; want the result of the last allowed attempt", v, err, calls)
 	}
 	broken := errors.New("broken")
 	if _, err := List(func() ([]int, error) { return nil, broken }); !errors.Is(err, broken) {
-		t.Errorf("another error: %v", err)
+		t.Errorf("got %v, want the error of the dump", err)
 	}
 }
 
-// The kernel drops what a slow reader leaves, and package netlink ends the subscription then.
+// The kernel drops updates for a slow reader, and package netlink then closes the subscription.
 func TestWhoReadsTooSlowlyLearnsThatChangesWereMissed(t *testing.T) {
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
@@ -70,13 +70,13 @@ func TestWhoReadsTooSlowlyLearnsThatChangesWereMissed(t *testing.T) {
 		change(n)
 	}
 	close(slow)
-	<-began // and nothing else tells of a gap
+	<-began // A second call of Began is the only sign of missed updates.
 	for len(seen) > 0 {
 		<-seen
 	}
 	change(5000)
 	if got := <-seen; got != "127.1.19.136" {
-		t.Errorf("after the gap it heard of %s", got)
+		t.Errorf("got an update for %s after resubscribing, want 127.1.19.136", got)
 	}
 	cancel()
 	<-ended

@@ -8,22 +8,22 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// again is the pause before a new subscription after one that ended.
+// resubscribeDelay is the pause after a subscription ends.
 const again = 100 * time.Millisecond
 
-// Watcher is told of changes, by one goroutine. Every field may be nil.
+// Watcher holds the callbacks of Watch, which calls them from one goroutine. Any of them may be nil.
 type Watcher struct {
 	Route func(netlink.RouteUpdate)
 	Link  func(netlink.LinkUpdate)
 	Addr  func(netlink.AddrUpdate)
-	// Began is called when a subscription is in force: what changed before it is to be looked at. After the first time
-	// changes were missed: the kernel drops them when they come faster than they are read.
+	// Began is called whenever a subscription starts, and should resync the current state. Every call after the first
+	// means that updates were missed: the kernel drops them if they arrive faster than they are read.
 	Began func()
-	// Failed is called when there can be no subscription now; it is tried again.
+	// Failed is called when subscribing fails. Watch then retries.
 	Failed func(error)
 }
 
-// Watch tells w of changes in the network namespace of this process until ctx ends.
+// Watch reports changes in this process's network namespace to w until ctx ends.
 func Watch(ctx context.Context, w Watcher) {
 	for ctx.Err() == nil {
 		if err := w.subscribe(ctx); err != nil && w.Failed != nil {
@@ -36,7 +36,7 @@ func Watch(ctx context.Context, w Watcher) {
 	}
 }
 
-// subscribe tells of changes until one of the subscriptions or ctx ends.
+// subscribe delivers updates until a subscription closes or ctx ends.
 func (w Watcher) subscribe(ctx context.Context) error {
 	done := make(chan struct{})
 	var routes chan netlink.RouteUpdate

@@ -1,5 +1,5 @@
-// Package staticpod has the form of a static pod's UID. A node knows such a pod by it, and the control plane reads it
-// from the pod's mirror, which has another one.
+// Package staticpod defines the UID format of static pods. The node identifies a static pod by this UID. The control
+// plane reads it from the mirror pod, which has a different UID of its own.
 package staticpod
 
 import (
@@ -13,13 +13,14 @@ func half(b []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// UID is that of a static pod with this content. No UID that the API makes has its form.
+// UID returns the UID of a static pod with the given content. It never collides with a UID from the API server, which
+// has another format.
 func UID(namespace, name string, content []byte) string {
 	return half([]byte(namespace+"/"+name)) + half(content)
 }
 
-// Is says whether uid can be that of a static pod of this name. Whoever makes a pod may annotate it as the mirror of
-// any other.
+// Is reports whether uid can belong to a static pod with the given name. The check is needed because anyone who creates
+// a pod can annotate it as the mirror of any other pod.
 func Is(uid, namespace, name string) bool {
 	return len(uid) == 32 && strings.HasPrefix(uid, half([]byte(namespace+"/"+name)))
 }

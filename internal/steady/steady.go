@@ -1,15 +1,16 @@
-// Package steady writes a large file to the disk of the raft log without holding up the log.
+// Package steady syncs a large file at regular intervals while it is written, so that it does not stall the Raft log on
+// the same disk.
 //
-// The kernel keeps what is written until a sync, and then gives the disk all of it: a sync of the log waits behind that,
-// for seconds, and a leader whose log waits is replaced. Synced as it is written, a file is never more than a step ahead.
+// The kernel buffers writes until a sync and then flushes them all. A sync of the log can wait behind that flush for
+// seconds, which costs the leader its leadership. With regular syncs, at most Step bytes are buffered.
 package steady
 
 import "io"
 
-// Step is the most that is written between two syncs, in bytes.
+// Step is the maximum number of bytes written between two syncs.
 const Step = 8 << 20
 
-// Writer writes to w and calls sync after each Step. The last sync is the caller's.
+// Writer returns a writer that writes to w and calls sync after every Step bytes. The caller does the final sync.
 func Writer(w io.Writer, sync func() error) io.Writer { return &writer{w: w, sync: sync} }
 
 type writer struct {

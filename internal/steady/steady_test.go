@@ -20,20 +20,20 @@ func TestAllIsWrittenAndSyncedAtEachStep(t *testing.T) {
 		})
 		for part := range slices.Chunk(all, size) {
 			if n, err := w.Write(part); n != len(part) || err != nil {
-				t.Fatalf("%d of %d bytes: %v", n, len(part), err)
+				t.Fatalf("wrote %d bytes, want %d: %v", n, len(part), err)
 			}
 		}
 		if !bytes.Equal(file.Bytes(), all) || !slices.Equal(synced, []int{Step, 2 * Step, 3 * Step}) {
-			t.Errorf("in parts of %d: %d bytes, synced at %v", size, file.Len(), synced)
+			t.Errorf("chunks of %d: got %d bytes and syncs at %v, want all data and a sync at every Step", size, file.Len(), synced)
 		}
 	}
 }
 
-// The kernel tells of a failed write once, so that the caller's last sync would pass.
+// The kernel reports a write error only once, so the caller's final sync would not see it.
 func TestAFailedSyncFailsTheWrite(t *testing.T) {
 	broken := errors.New("input/output error")
 	n, err := Writer(&bytes.Buffer{}, func() error { return broken }).Write(make([]byte, 2*Step))
 	if n != Step || !errors.Is(err, broken) {
-		t.Errorf("%d bytes, %v", n, err)
+		t.Errorf("got %d bytes, %v; want Step bytes and the sync error", n, err)
 	}
 }

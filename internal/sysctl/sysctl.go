@@ -1,5 +1,5 @@
-// Package sysctl keeps kernel settings at what a daemon needs, though `sysctl --system`, a file under /etc/sysctl.d or
-// another program may set them otherwise at any time.
+// Package sysctl enforces the kernel settings that a daemon needs. `sysctl --system`, a file in /etc/sysctl.d or
+// another program can change them at any time.
 package sysctl
 
 import (
@@ -18,15 +18,16 @@ import (
 type Setting struct {
 	Name  string // as sysctl(8) prints it, such as net.ipv4.ip_forward; a dot in a link's name is a slash
 	Value string
-	// Default, if not empty, is the kernel's own value: only that one is replaced, another one is an operator's choice.
+	// Default, if set, is the kernel's default value. Only that value is replaced, because any other is an operator's
+	// choice.
 	Default string
-	// AtLeast: a number that is higher is right too.
+	// AtLeast also accepts numbers above Value.
 	AtLeast bool
-	// Optional: a kernel that does not have the setting (yet) needs none.
+	// Optional skips the setting while the kernel does not have it.
 	Optional bool
 }
 
-// root is where the settings are; tests have one of their own.
+// root is the sysctl directory. Tests replace it.
 var root = "/proc/sys"
 
 func (s Setting) path() string {
@@ -42,14 +43,15 @@ func (s Setting) fits(have string) bool {
 	return s.AtLeast && herr == nil && werr == nil && h >= w
 }
 
-// Keeper keeps settings. The zero value is ready; one caller at a time.
+// Enforcer applies settings and detects later changes to them. The zero value is ready to use. It is not safe for
+// concurrent use.
 type Keeper struct {
-	right map[string]bool // by name: it was right when last looked at
+	right map[string]bool // the settings that have had an acceptable value, by name
 }
 
-// Keep makes the settings that are not right, and returns those among them that had been right before, with the values
-// that somebody gave them, as NAME=VALUE. A setting that cannot be written is an error with the next step, but where it
-// is Optional and /proc/sys is read-only (in a container).
+// Enforce writes every setting whose value is not acceptable. It returns those that were changed since an earlier call,
+// as NAME=VALUE with the value that it found. A failed write is an error, unless the setting is Optional and /proc/sys
+// is read-only, as in a container.
 func (k *Keeper) Keep(settings ...Setting) (reset []string, err error) {
 	if k.right == nil {
 		k.right = map[string]bool{}
@@ -76,7 +78,7 @@ func (k *Keeper) Keep(settings ...Setting) (reset []string, err error) {
 			k.right[s.Name] = true
 		case s.Optional && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)):
 		default:
-			errs = append(errs, fmt.Errorf("set %s to %s: %w: set it with sysctl where this host is configured", s.Name, s.Value, err))
+			errs = append(errs, fmt.Errorf("set %s to %s: %w: set it in this host's sysctl configuration", s.Name, s.Value, err))
 		}
 	}
 	return reset, errors.Join(errs...)

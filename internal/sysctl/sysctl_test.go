@@ -15,7 +15,7 @@ func TestOnlyWhatIsWrongIsSet(t *testing.T) {
 	}{
 		{"wrong", "0", "1", Setting{Value: "1"}},
 		{"right", "1", "1", Setting{Value: "1"}},
-		{"the kernel's own", "60", "3600", Setting{Value: "3600", Default: "60"}},
+		{"kernel default", "60", "3600", Setting{Value: "3600", Default: "60"}},
 		{"an operator's choice", "120", "120", Setting{Value: "3600", Default: "60"}},
 		{"too low", "65536", "131072", Setting{Value: "131072", AtLeast: true}},
 		{"higher than needed", "262144", "262144", Setting{Value: "131072", AtLeast: true}},
@@ -28,11 +28,11 @@ func TestOnlyWhatIsWrongIsSet(t *testing.T) {
 			tc.s.Name = "net.x.y"
 			var k Keeper
 			if reset, err := k.Keep(tc.s); err != nil || len(reset) > 0 {
-				t.Fatalf("the first time: %v, %v", reset, err)
+				t.Fatalf("first call: got %v, %v; want no resets", reset, err)
 			}
 			b, err := os.ReadFile(file)
 			if got := strings.TrimSpace(string(b)); err != nil || got != tc.want {
-				t.Errorf("it is %s, %v; want %s", got, err, tc.want)
+				t.Errorf("got %s, %v; want %s", got, err, tc.want)
 			}
 			if tc.have == tc.want {
 				return
@@ -41,7 +41,7 @@ func TestOnlyWhatIsWrongIsSet(t *testing.T) {
 				t.Fatal(err)
 			}
 			if reset, err := k.Keep(tc.s); err != nil || !slices.Equal(reset, []string{"net.x.y=" + tc.have}) {
-				t.Errorf("after somebody reset it: %v, %v", reset, err)
+				t.Errorf("after an external change: got %v, %v; want the change reported", reset, err)
 			}
 		})
 	}
@@ -50,14 +50,14 @@ func TestOnlyWhatIsWrongIsSet(t *testing.T) {
 func TestASettingThatTheKernelLacks(t *testing.T) {
 	in(t, "net/x")
 	if _, err := new(Keeper).Keep(Setting{Name: "net.x.y", Value: "1", Optional: true}); err != nil {
-		t.Errorf("an optional one: %v", err)
+		t.Errorf("optional setting: got %v, want nil", err)
 	}
 	if _, err := new(Keeper).Keep(Setting{Name: "net.x.y", Value: "1"}); err == nil || !strings.Contains(err.Error(), "set net.x.y to 1") {
-		t.Errorf("one that is needed: %v", err)
+		t.Errorf("required setting: got %v, want an error that names it", err)
 	}
 }
 
-// in makes root a directory of the test, with the folder of name, and returns name's path.
+// fakeSysctlPath points root at a temporary directory, creates the parent of name there, and returns the path of name.
 func in(t *testing.T, name string) string {
 	t.Helper()
 	was := root

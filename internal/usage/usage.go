@@ -1,4 +1,4 @@
-// Package usage has a command line refuse what it does not know, and say how it is called.
+// Package usage makes cobra commands reject unknown arguments and include their usage in the error.
 package usage
 
 import (
@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Explain changes root and all commands below it. A command that only holds others would
-// print its help and succeed for a name that it does not know: a job with a typing error in
-// it would never do its work, and never fail.
+// Explain adds the usage to the argument and flag errors of root and its subcommands, and makes command groups reject
+// unknown subcommands. By default a group prints its help and succeeds, so a script with a typo would silently do
+// nothing.
 func Explain(root *cobra.Command) {
 	root.SetFlagErrorFunc(explained)
 	explain(root)
@@ -38,7 +38,7 @@ func explained(c *cobra.Command, err error) error {
 	return fmt.Errorf("%w. Usage: %s; more: %s --help", err, c.UseLine(), c.CommandPath())
 }
 
-// known takes no arguments: the name of a command would have led to that one.
+// rejectUnknownCommand rejects every argument, because cobra would have dispatched a known subcommand.
 func known(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

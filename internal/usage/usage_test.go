@@ -31,10 +31,10 @@ func TestWhatIsNotKnownIsRefusedWithTheUsage(t *testing.T) {
 		root.SetArgs(strings.Fields(line))
 		err := root.Execute()
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: %v, want %q", line, err, want)
+			t.Errorf("%s: got %v, want %q", line, err, want)
 		}
 		if saved != (line == "snapshot save /mnt/x.db") {
-			t.Errorf("%s: saved %t", line, saved)
+			t.Errorf("%s: got saved=%t, want %t", line, saved, !saved)
 		}
 	}
 }
