@@ -34,14 +34,14 @@ func TestLeaderWritesWhileItReplicates(t *testing.T) {
 		}()
 		c.until("the proposal is in the followers' logs", func() bool {
 			last := l.raft.LastIndex()
-			return l.logs.volatile.Load() == last && fs[0].raft.LastIndex() == last && fs[1].raft.LastIndex() == last
+			return l.storage.logs.volatile.Load() == last && fs[0].raft.LastIndex() == last && fs[1].raft.LastIndex() == last
 		})
 		c.until("raft at the leader takes it for committed", func() bool { return l.raft.CommitIndex() == l.raft.LastIndex() })
 		for _, q := range c.peers {
 			if got := q.get(t, "x"); got != before {
 				t.Fatalf("%s applied x = %q before the leader's disk had it", q.cfg.Name, got)
 			}
-			if q != l && q.raft.CommitIndex() >= l.logs.volatile.Load() {
+			if q != l && q.raft.CommitIndex() >= l.storage.logs.volatile.Load() {
 				t.Fatalf("%s was told that %d is committed; the leader's disk lacks it", q.cfg.Name, q.raft.CommitIndex())
 			}
 		}
@@ -80,7 +80,7 @@ func TestLeaderDiskFullWhileItReplicates(t *testing.T) {
 		t.Fatal("the leader did not step down when its disk was full")
 	}
 	l.log0(t).fail(nil)
-	c.until("the former leader has written what it had accepted", func() bool { return l.logs.volatileCount() == 0 })
+	c.until("the former leader has written what it had accepted", func() bool { return l.storage.logs.volatileCount() == 0 })
 	l.put(t, "y", "1")
 	c.sameState()
 }

@@ -188,10 +188,10 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 	o := c.offline(a)
 	c.begin(a, store.New(store.Options{}), o, o.Successor(Contained{Cluster: o.Cluster, Index: 1}, false))
 	c.start(a)
-	c.until("the new cluster has a leader and an uptime", func() bool { return a.IsLeader() && a.rivals.life.now() > 0 })
-	a.rivals.life.mu.Lock()
-	a.rivals.life.since = time.Now().Add(-time.Hour)
-	a.rivals.life.mu.Unlock()
+	c.until("the new cluster has a leader and an uptime", func() bool { return a.IsLeader() && a.uptime.now() > 0 })
+	a.uptime.mu.Lock()
+	a.uptime.since = time.Now().Add(-time.Hour)
+	a.uptime.mu.Unlock()
 	c.net.set(a.id, b.id, true)
 	c.net.set(a.id, d.id, true)
 	c.start(b)
@@ -233,9 +233,9 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 		t.Errorf("Follow of the own cluster: got %v, want an error that the other cluster is still running", err)
 	}
 	c.stop(a)
-	b.rivals.mu.Lock()
-	clear(b.rivals.all)
-	b.rivals.mu.Unlock()
+	b.splitBrain.mu.Lock()
+	clear(b.splitBrain.all)
+	b.splitBrain.mu.Unlock()
 	if back, _ := b.StepsBack(); !back || len(b.Rivals()) != 1 {
 		t.Errorf("got conflicting clusters %+v, want the peer to keep yielding to one", b.Rivals())
 	}
@@ -255,7 +255,7 @@ func TestALifetimeOutlivesRestarts(t *testing.T) {
 	for _, p := range c.peers {
 		c.stop(p)
 		c.start(p)
-		c.until("the peer has learned the cluster's uptime", func() bool { return p.rivals.life.now() > time.Hour })
+		c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.now() > time.Hour })
 	}
 	for _, p := range c.peers {
 		c.stop(p)
@@ -263,8 +263,8 @@ func TestALifetimeOutlivesRestarts(t *testing.T) {
 	for _, p := range c.peers {
 		c.start(p)
 	}
-	c.until("the cluster has an uptime", func() bool { return c.peers[0].rivals.life.now() > 0 })
-	if l := c.peers[0].rivals.life.now(); l > time.Hour {
+	c.until("the cluster has an uptime", func() bool { return c.peers[0].uptime.now() > 0 })
+	if l := c.peers[0].uptime.now(); l > time.Hour {
 		t.Errorf("got uptime %v after all peers stopped, want less than an hour", l)
 	}
 }
@@ -322,7 +322,7 @@ func TestOldVersionsMeetNewOnes(t *testing.T) {
 	ask := func(cl claim) claimAnswer {
 		t.Helper()
 		// Offer only version 1 of the protocol, as the first release does.
-		conn, untrack, err := a.streams.connect(ctx, b.id, b.cfg.AdvertisePeer, protoReplaced)
+		conn, untrack, err := a.peers.streams.connect(ctx, b.id, b.cfg.AdvertisePeer, protoReplaced)
 		if err != nil {
 			t.Fatal(err)
 		}

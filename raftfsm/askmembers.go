@@ -82,8 +82,8 @@ func (n *Node) MayBePartitioned(ctx context.Context) bool {
 			voters++
 		}
 	}
-	for _, s := range askAll(members, n.id, func(m Member) (peerState, error) { return n.askStatus(ctx, m.ID) }) {
-		if s.Leader != 0 && s.Leader != n.id {
+	for _, s := range askAll(members, n.env.id, func(m Member) (peerState, error) { return n.peers.askStatus(ctx, m.ID) }) {
+		if s.Leader != 0 && s.Leader != n.env.id {
 			return true
 		}
 		if s.Member.Voter && s.Err != nil && !errors.Is(s.Err, syscall.ECONNREFUSED) {

@@ -17,7 +17,7 @@ const maxCheckpoints = 1000
 
 // checkpoints records what is left of long leases, as long as this peer leads, until the Node stops.
 func (l *lessor) checkpoints() {
-	interval := l.n.cfg.LeaseCheckpointInterval
+	interval := l.env.cfg.LeaseCheckpointInterval
 	if interval <= 0 {
 		return
 	}
@@ -25,12 +25,12 @@ func (l *lessor) checkpoints() {
 	defer ticker.Stop()
 	for {
 		select {
-		case <-l.n.stop:
+		case <-l.env.stop:
 			return
 		case <-ticker.C:
 		}
 		if err := l.checkpoint(interval); err != nil {
-			l.n.log.Warn("cannot checkpoint the remaining lease TTLs; retrying", "error", err)
+			l.env.log.Warn("cannot checkpoint the remaining lease TTLs; retrying", "error", err)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func (l *lessor) checkpoint(interval time.Duration) error {
 	defer l.recording.Unlock()
 	term, due := l.due(interval)
 	for batch := range slices.Chunk(due, maxCheckpoints) {
-		err := l.record(l.n.ctx, term, batch)
+		err := l.record(l.env.ctx, term, batch)
 		switch {
 		case err == nil, errors.Is(err, rpctypes.ErrGRPCLeaseNotFound):
 		case errors.Is(err, errNotReady), errors.Is(err, ErrStopped):
@@ -58,7 +58,7 @@ func (l *lessor) checkpoint(interval time.Duration) error {
 func (l *lessor) due(interval time.Duration) (term uint64, due []*pb.LeaseCheckpoint) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := l.n.cfg.faults.clock()
+	now := l.env.cfg.faults.clock()
 	for _, t := range l.leases {
 		left := t.expiry.Sub(now)
 		seconds := int64((left + time.Second - 1) / time.Second)
@@ -87,7 +87,7 @@ func (l *lessor) record(ctx context.Context, term uint64, cs []*pb.LeaseCheckpoi
 	if err != nil {
 		return err
 	}
-	res, err := l.n.prop.propose(ctx, record{kind: recRequest, payload: req, term: term})
+	res, err := l.prop.propose(ctx, record{kind: recRequest, payload: req, term: term})
 	if err == nil {
 		err = res.Err
 	}

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // protoReplaceV2 is the protocol in which a new cluster asks the peers of the cluster that it replaced to join it. A
@@ -48,12 +46,14 @@ type Contained struct {
 	Index   uint64 `json:"index"`
 }
 
+// claim asks a peer of a replaced cluster to join the new one. See NewCluster for Agreed and Contains.
 type claim struct {
 	side
 	Agreed   []uint64    `json:"agreed,omitempty"`
 	Contains []Contained `json:"contains,omitempty"`
 }
 
+// claimAnswer describes the responder's cluster and its decision. Code is an expected* or hello* constant.
 type claimAnswer struct {
 	side
 	Code byte `json:"code"`
@@ -65,12 +65,12 @@ type claimAnswer struct {
 	Yields bool `json:"yields,omitempty"`
 }
 
-func (n *Node) side() side {
-	s := side{Cluster: n.ClusterID(), Replaced: n.Replaced(), ages: n.rivals.life.ages()}
-	if y := n.rivals.stepped(); y != nil {
+func (sb *rivals) localInfo() side {
+	s := side{Cluster: sb.fsm.clusterID(), Replaced: sb.fsm.replacedList(), ages: sb.uptime.ages()}
+	if y := sb.stepped(); y != nil {
 		s.Back = y.To
 	}
-	for _, m := range n.Members() {
+	for _, m := range sb.raft.members() {
 		if m.Voter {
 			s.Voters++
 		}
@@ -78,11 +78,9 @@ func (n *Node) side() side {
 	return s
 }
 
-func (n *Node) claim() claim {
-	n.fsm.mu.RLock()
-	agreed, contains := n.fsm.agreed, n.fsm.contains
-	n.fsm.mu.RUnlock()
-	return claim{side: n.side(), Agreed: agreed, Contains: contains}
+func (sb *rivals) newReplaceRequest() claim {
+	agreed, contains := sb.fsm.replacementTerms()
+	return claim{side: sb.localInfo(), Agreed: agreed, Contains: contains}
 }
 
 // evaluate decides on a replacement request. A peer gives up its cluster automatically in two cases only:
@@ -90,14 +88,14 @@ func (n *Node) claim() claim {
 //   - The peer has no quorum, and the other cluster contains its log.
 //
 // In all other cases an operator decides, on each peer that is to leave; see Node.Follow.
-func (n *Node) judge(ctx context.Context, from PeerID, c claim) (claimAnswer, error) {
-	a := claimAnswer{side: n.side()}
-	_, a.Member = n.server(from)
+func (sb *rivals) evaluate(ctx context.Context, from PeerID, c claim) (claimAnswer, error) {
+	a := claimAnswer{side: sb.localInfo()}
+	_, a.Member = sb.raft.server(from)
 	own := a.Cluster
 	switch {
 	case own == 0:
 		a.Code = expectedWaits
-		if s, _ := n.part.now(); s == learning || s == behind && c.Back != 0 {
+		if s, _ := sb.rejoinState(); s == learning || s == behind && c.Back != 0 {
 			return a, fmt.Errorf("refusing to join peer %v, whose cluster does not serve: this peer lost its log and is waiting for a leader of its own cluster", from)
 		}
 		return a, nil
@@ -107,70 +105,31 @@ func (n *Node) judge(ctx context.Context, from PeerID, c claim) (claimAnswer, er
 	case !related(a.side, c.side):
 		a.Code = helloWrongCluster
 		return a, nil
-	case n.fsm.isRemoved(from):
+	case sb.fsm.isRemoved(from):
 		return a, fmt.Errorf("peer %v was removed and cannot replace this cluster", from)
 	}
 	a.Code = expectedReplaced // This applies to the early returns below.
 	claimed := slices.Contains(c.Replaced, own)
-	if n.replacedOnce.Load() || claimed && n.agreedTo(c.side) {
-		return a, n.startAnew(c.Cluster)
+	if sb.leaving.Load() || claimed && sb.agreedTo(c.side) {
+		return a, sb.startAnew(c.Cluster)
 	}
-	if a.Quorum = n.quorum(ctx); !a.Quorum && claimed {
-		contained, err := n.containedIn(c.Contains)
+	if a.Quorum = sb.hasQuorum(ctx); !a.Quorum && claimed {
+		contained, err := sb.containedIn(c.Contains)
 		if err != nil {
 			return a, err
 		}
 		if contained || slices.Contains(c.Agreed, own) {
-			return a, n.startAnew(c.Cluster)
+			return a, sb.startAnew(c.Cluster)
 		}
 	}
 	a.Code = expectedAlive
-	if a.Quorum && a.Back == 0 && c.Back == 0 && !n.rivals.life.settled() && time.Since(n.began) < leaderless {
+	if a.Quorum && a.Back == 0 && c.Back == 0 && !sb.uptime.settled() && time.Since(sb.env.began) < leaderless {
 		a.Quorum = false // This peer has just started and does not know its cluster's uptime, so neither cluster yields yet.
 		return a, nil
 	}
-	a.side = n.side() // This peer may have learned the uptime during the quorum check.
+	a.side = sb.localInfo() // This peer may have learned the uptime during the quorum check.
 	a.Yields = stepsBack(a.side, c.side)
 	return a, nil
-}
-
-// loadClusterID reads the cluster ID from the log if no snapshot has it. Log entries are applied only after a leader
-// confirms that they are committed. Until then, the peer would look empty, and a cluster that expects it would
-// overwrite its log.
-func (n *Node) knowCluster() error {
-	if n.fsm.clusterID() != 0 {
-		return nil
-	}
-	first, err := n.logs.FirstIndex()
-	if err != nil {
-		return fmt.Errorf("read the raft log: %w", err)
-	}
-	last, err := n.logs.LastIndex()
-	if err != nil {
-		return fmt.Errorf("read the raft log: %w", err)
-	}
-	for i := first; last > 0 && i <= last && n.fsm.clusterID() == 0; i++ {
-		e := &raft.Log{}
-		if err := n.logs.GetLog(i, e); err != nil {
-			return fmt.Errorf("read entry %d of the raft log: %w", i, err)
-		}
-		if e.Type != raft.LogCommand {
-			continue
-		}
-		records, err := openEntry(e.Data)
-		if err == nil {
-			err = eachRecord(records, func(r record) error {
-				if r.kind == recClusterInit {
-					return n.fsm.initCluster(r.payload)
-				}
-				return nil
-			})
-		}
-		if err != nil {
-			return fmt.Errorf("read entry %d of the raft log: %w", i, err)
-		}
-	}
-	return nil
 }
 
 // shareOrigin reports whether one cluster replaced the other, or both descend from the same cluster.
@@ -181,9 +140,9 @@ func related(a, b side) bool {
 
 // hasQuorum reports whether a quorum of voters is reachable, counting this peer. No leader is required, because an
 // election may be in progress. A peer that lost its log cannot vote and is not counted.
-func (n *Node) quorum(ctx context.Context) bool {
+func (sb *rivals) hasQuorum(ctx context.Context) bool {
 	voters, live := 0, 0
-	for _, p := range n.Status(ctx).Peers {
+	for _, p := range sb.status(ctx).Peers {
 		if p.Member.Voter {
 			voters++
 			if p.Reachable && p.Behind == "" {
@@ -195,14 +154,14 @@ func (n *Node) quorum(ctx context.Context) bool {
 }
 
 // containedIn reports whether the given log ranges cover every local entry that may have been committed.
-func (n *Node) containedIn(all []Contained) (bool, error) {
-	own := n.ClusterID()
+func (sb *rivals) containedIn(all []Contained) (bool, error) {
+	own := sb.fsm.clusterID()
 	at := slices.IndexFunc(all, func(c Contained) bool { return c.Cluster == own })
 	if at < 0 {
 		return false, nil
 	}
-	c, last := all[at], n.raft.LastIndex()
-	term, err := strconv.ParseUint(n.raft.Stats()["last_log_term"], 10, 64)
+	c, last := all[at], sb.raft.LastIndex()
+	term, err := strconv.ParseUint(sb.raft.Stats()["last_log_term"], 10, 64)
 	if err != nil {
 		return false, fmt.Errorf("read the term of the last entry: %w", err)
 	}
@@ -331,4 +290,11 @@ func readMessage(r io.Reader, v any) error {
 		return err
 	}
 	return json.Unmarshal(b, v)
+}
+
+// replacementTerms returns the replaced clusters that agreed, and how much of each one's log this cluster contains.
+func (f *fsm) replacementTerms() (agreed []uint64, contains []Contained) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.agreed, f.contains
 }

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,37 +14,47 @@ type snapState struct {
 	size  int64
 }
 
-// snapshots takes a snapshot when enough log was written since the last one. hashicorp/raft's own loop
+// snapshotter takes Raft snapshots and truncates the log.
+type snapshotter struct {
+	env     *nodeEnv
+	fsm     *fsm
+	storage *raftStorage
+	raft    *raftServer
+
+	snapped atomic.Pointer[snapState]
+}
+
+// run takes a snapshot when enough log was written since the last one. hashicorp/raft's own loop
 // counts entries only, and not before its interval has passed, so that a peer that is restarted often
 // would never truncate its log. Here the log found at the start counts as well.
-func (n *Node) snapshots() {
+func (sn *snapshotter) run() {
 	var found snapState
-	if snaps, err := n.snaps.List(); err == nil && len(snaps) > 0 {
+	if snaps, err := sn.storage.snaps.List(); err == nil && len(snaps) > 0 {
 		found = snapState{snaps[0].Index, snaps[0].Size}
 	}
-	n.snapped.Store(&found)
-	n.logs.written.Store(n.logBytesSince(found.index))
-	wait := min(time.Second, n.cfg.SnapshotInterval)
+	sn.snapped.Store(&found)
+	sn.storage.logs.written.Store(sn.logBytesSince(found.index))
+	wait := min(time.Second, sn.env.cfg.SnapshotInterval)
 	for {
 		select {
-		case <-n.stop:
+		case <-sn.env.stop:
 			return
 		case <-time.After(wait):
 		}
-		wait = n.cfg.SnapshotInterval
-		applied, _ := n.fsm.applied()
-		last := n.snapped.Load()
+		wait = sn.env.cfg.SnapshotInterval
+		applied, _ := sn.fsm.applied()
+		last := sn.snapped.Load()
 		entries := applied - min(applied, last.index)
-		bytes := n.logs.written.Load()
-		if !n.cfg.snapshotDue(entries, bytes, last.size) {
+		bytes := sn.storage.logs.written.Load()
+		if !sn.env.cfg.snapshotDue(entries, bytes, last.size) {
 			continue
 		}
-		if err := n.snapshotNow(entries, bytes); err != nil {
-			if n.stopping() {
+		if err := sn.snapshotNow(entries, bytes); err != nil {
+			if sn.env.stopping() {
 				return
 			}
-			n.log.Error("a snapshot failed; the log grows until one succeeds", "error", err)
-			wait = 4 * n.cfg.SnapshotInterval
+			sn.env.log.Error("a snapshot failed; the log grows until one succeeds", "error", err)
+			wait = 4 * sn.env.cfg.SnapshotInterval
 		}
 	}
 }
@@ -57,13 +68,13 @@ func (c *Config) snapshotDue(entries uint64, bytes, size int64) bool {
 
 // logBytesSince is about how many bytes of entries follow index in the log. It reads few of them: all are
 // about to be read to be applied.
-func (n *Node) logBytesSince(index uint64) int64 {
+func (sn *snapshotter) logBytesSince(index uint64) int64 {
 	const samples = 64
-	last, err := n.logs.LastIndex()
+	last, err := sn.storage.logs.LastIndex()
 	if err != nil || last <= index {
 		return 0
 	}
-	first, err := n.logs.FirstIndex()
+	first, err := sn.storage.logs.FirstIndex()
 	if err != nil {
 		return 0
 	}
@@ -72,7 +83,7 @@ func (n *Node) logBytesSince(index uint64) int64 {
 	var bytes int64
 	for i := first; i <= last; i += step {
 		var e raft.Log
-		if n.stopping() || n.logs.GetLog(i, &e) != nil {
+		if sn.env.stopping() || sn.storage.logs.GetLog(i, &e) != nil {
 			break
 		}
 		bytes += int64(len(e.Data)) * int64(min(step, last-i+1))
@@ -81,29 +92,29 @@ func (n *Node) logBytesSince(index uint64) int64 {
 }
 
 // snapshotNow takes a snapshot and truncates the log to about TrailingBytes before it.
-func (n *Node) snapshotNow(entries uint64, bytes int64) error {
-	rc := n.raft.ReloadableConfig()
+func (sn *snapshotter) snapshotNow(entries uint64, bytes int64) error {
+	rc := sn.raft.ReloadableConfig()
 	each := max(bytes/int64(max(entries, 1)), 64)
-	rc.TrailingLogs = uint64(min(max(n.cfg.TrailingBytes/each, 16), 10240))
-	if err := n.raft.ReloadConfig(rc); err != nil {
+	rc.TrailingLogs = uint64(min(max(sn.env.cfg.TrailingBytes/each, 16), 10240))
+	if err := sn.raft.ReloadConfig(rc); err != nil {
 		return err
 	}
 	began := time.Now()
-	before := n.logs.written.Load()
-	err := n.await(n.raft.Snapshot())
+	before := sn.storage.logs.written.Load()
+	err := sn.env.await(sn.raft.Snapshot())
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	n.metrics.snapshot.Observe(time.Since(began).Seconds())
-	n.logs.written.Add(-before)
-	snaps, err := n.snaps.List()
+	sn.env.metrics.snapshot.Observe(time.Since(began).Seconds())
+	sn.storage.logs.written.Add(-before)
+	snaps, err := sn.storage.snaps.List()
 	if err != nil || len(snaps) == 0 {
 		return err
 	}
-	n.snapped.Store(&snapState{snaps[0].Index, snaps[0].Size})
-	n.log.Info("snapshot taken", "index", snaps[0].Index, "bytes", snaps[0].Size, "took", time.Since(began), "entries", entries)
+	sn.snapped.Store(&snapState{snaps[0].Index, snaps[0].Size})
+	sn.env.log.Info("snapshot taken", "index", snaps[0].Index, "bytes", snaps[0].Size, "took", time.Since(began), "entries", entries)
 	return nil
 }

@@ -73,12 +73,11 @@ func readDisk(t testing.TB, dir string) (onDisk, error) {
 	}
 	d.id = id
 	cfg := Config{Dir: dir, Logger: quiet(t), Store: store.New(store.Options{}), MinFreeBytes: 1}
-	n := &Node{cfg: cfg, log: quiet(t), id: id.ID, stop: make(chan struct{})}
-	n.fsm = bareFSM()
-	n.fsm.store = cfg.Store
-	n.disk = newDiskWatch(&n.cfg, n.fatal)
+	n := &raftStorage{env: &nodeEnv{cfg: cfg, log: quiet(t), id: id.ID}, files: hastyFiles{newOSFiles()}}
+	state := bareFSM()
+	state.store = cfg.Store
 	defer n.closeFiles()
-	stable, err := n.openFiles(hastyFiles{newOSFiles()})
+	stable, err := n.openFiles(state)
 	if err != nil {
 		return d, err
 	}
@@ -132,7 +131,7 @@ func stoppedPeer(t testing.TB) *peer {
 	for i := range 60 {
 		p.put(t, fmt.Sprint("k", i), string(noise(uint64(i), 700)))
 		if i == 20 || i == 40 {
-			if err := p.snapshotNow(20, 20); err != nil {
+			if err := p.snapshots.snapshotNow(20, 20); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -18,7 +18,7 @@ func (p *proposer) take(leader bool) *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := &batch{}
-	full := p.n.room.without()
+	full := p.noSpace()
 	size := entryHeader
 	fits := func(n int) bool { return size == entryHeader || size+n <= entryBytes }
 	if leader {
@@ -89,12 +89,12 @@ func (p *proposer) landed() {
 func (p *proposer) run() {
 	for {
 		select {
-		case <-p.n.stop:
+		case <-p.env.stop:
 			return
 		case <-p.wake:
 		}
 		for p.pending() {
-			who := p.n.lead.current()
+			who := p.lead.current()
 			if !who.self {
 				p.bounce()
 			}
@@ -105,7 +105,7 @@ func (p *proposer) run() {
 					continue
 				case <-p.wake: // something was forwarded, or abandoned
 					continue
-				case <-p.n.stop:
+				case <-p.env.stop:
 					return
 				}
 			}
@@ -117,15 +117,15 @@ func (p *proposer) run() {
 				p.landed()
 				continue
 			}
-			p.n.metrics.batch.Observe(float64(len(b.records)))
+			p.env.metrics.batch.Observe(float64(len(b.records)))
 			if who.self {
-				fut := p.n.raft.ApplyLog(raft.Log{Data: sealEntry(b.records)}, 0)
-				p.n.wg.Go(func() {
-					p.finish(b, p.n.await(fut))
+				fut := p.raft.ApplyLog(raft.Log{Data: sealEntry(b.records)}, 0)
+				p.env.wg.Go(func() {
+					p.finish(b, p.env.await(fut))
 					p.landed()
 				})
 			} else {
-				p.n.wg.Go(func() {
+				p.env.wg.Go(func() {
 					p.finish(b, p.send(who, b.records[entryHeader:]))
 					p.landed()
 				})
@@ -169,7 +169,7 @@ func (p *proposer) bounce() {
 // send forwards records to the leader. It gives up when the leader changes: whether the old one
 // still handles them does not matter, as they are applied once.
 func (p *proposer) send(who leader, records []byte) error {
-	ctx, cancel := context.WithTimeout(p.n.ctx, p.n.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.RequestTimeout)
 	defer cancel()
 	go func() {
 		select {
@@ -178,7 +178,7 @@ func (p *proposer) send(who leader, records []byte) error {
 		case <-ctx.Done():
 		}
 	}()
-	_, err := p.n.rpc.call(ctx, who.id, classBulk, rpcPropose, records)
+	_, err := p.peers.rpc.call(ctx, who.id, classBulk, rpcPropose, records)
 	return err
 }
 
@@ -205,8 +205,8 @@ func (p *proposer) finish(b *batch, err error) {
 	noSpace := errors.As(err, &re) && re.code == codeNoSpace
 	sure := nothingDone(err)
 	if !sure {
-		p.n.log.Debug("resending proposals", "count", len(b.own), "error", err)
-		p.n.metrics.retried.Add(float64(len(b.own)))
+		p.env.log.Debug("resending proposals", "count", len(b.own), "error", err)
+		p.env.metrics.retried.Add(float64(len(b.own)))
 	}
 	p.mu.Lock()
 	var again []*proposal
@@ -241,11 +241,11 @@ func (p *proposer) finish(b *batch, err error) {
 // forwardedHere takes records that another peer forwarded.
 func (p *proposer) forwardedHere(from PeerID, body []byte, done respond) {
 	refuse := func(code rpcCode, text string) { done(nil, &rpcError{code, text}) }
-	if !p.n.lead.current().self {
+	if !p.lead.current().self {
 		refuse(codeNotLeader, "this peer is not the leader")
 		return
 	}
-	full := p.n.room.without()
+	full := p.noSpace()
 	err := eachRecord(body, func(r record) error {
 		switch {
 		case r.peer != from:

@@ -2,6 +2,25 @@
 // the store's requests among the peers with hashicorp/raft, on real disks and
 // over mutual TLS, and applies them to the local store on every peer.
 //
+// # Components
+//
+// Node opens, connects (wire.go) and closes the following components. Each owns
+// its state and its lock, and none of them holds the Node.
+//
+//   - raftStorage: the directory lock, log, vote and snapshots (storage.go)
+//   - raftServer: the Raft instance and its configuration (raftserver.go)
+//   - peerNetwork: the peer port and connections (peernetwork.go)
+//   - leadTracker: the current leader (leadership.go)
+//   - proposer: writes (propose.go, dispatch.go)
+//   - reader, confirmer: linearizable reads (readindex.go)
+//   - lessor: lease timers (lease.go)
+//   - membership: membership changes (members.go, reconfigure.go)
+//   - snapshotter: snapshots and log truncation (compact.go)
+//   - diskSpaceMonitor: full disks (diskspace.go)
+//   - rejoiner, watermarkStore: restarts with lost state (rejoin.go, watermark.go)
+//   - recruiter: the peers of a replaced cluster (expect.go)
+//   - splitBrainResolver, uptimeTracker: two clusters with the same origin (splitbrain.go, uptime.go)
+//
 // # A proposal
 //
 // Propose wraps a request in a record that carries the proposer's identity (peer,
@@ -78,7 +97,7 @@
 //     TestSealedFileIsAtomic, TestSealSeesEveryByte, TestBoltFileNeverGoesBack.
 //   - Term and configuration of a snapshot carry no checksum, and a damaged snapshot
 //     ends in a panic: sealed, read before raft starts, older ones taken where the log
-//     reaches back (snapstore.go, open.go); TestOlderSnapshotIsUsedWhenTheNewestIsDamaged.
+//     reaches back (snapstore.go, storage.go); TestOlderSnapshotIsUsedWhenTheNewestIsDamaged.
 //   - A deposed leader ends leases that the new one keeps alive: a revoke is bound to its
 //     term (lease.go); TestFrozenLeaderRevokesNoLivingLease, TestStaleLeaderRevokesNothing.
 //   - A peer whose log is gone grants every vote, and one with an older log votes for less than it acknowledged: who returns

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -48,12 +49,31 @@ func (f *fsm) expected() []Member {
 	return out
 }
 
+// recruiter contacts the peers of a replaced cluster and makes them members of this one.
+type recruiter struct {
+	env        *nodeEnv
+	fsm        *fsm
+	raft       *raftServer
+	peers      *peerNetwork
+	lead       *leadTracker
+	members    *membership
+	splitBrain *rivals
+
+	triedAll atomic.Bool // the first round of requests has finished
+}
+
+// checked reports whether every expected peer has been tried at least once.
+func (rc *recruiter) checked() bool { return rc.triedAll.Load() || len(rc.pending()) == 0 }
+
 // Expected returns the peers of an earlier cluster, which this one has replaced, that
 // have not become voters yet, ordered by ID.
-func (n *Node) Expected() []Member {
+func (n *Node) Expected() []Member { return n.recruiter.pending() }
+
+// pending implements Node.Expected.
+func (rc *recruiter) pending() []Member {
 	var out []Member
-	members := n.Members()
-	for _, e := range n.fsm.expected() {
+	members := rc.raft.members()
+	for _, e := range rc.fsm.expected() {
 		if !slices.ContainsFunc(members, func(m Member) bool { return m.ID == e.ID && m.Voter }) {
 			out = append(out, e)
 		}
@@ -62,44 +82,47 @@ func (n *Node) Expected() []Member {
 }
 
 // Replaced returns the IDs of the clusters whose place this one took, the last first.
-func (n *Node) Replaced() []uint64 {
-	n.fsm.mu.RLock()
-	defer n.fsm.mu.RUnlock()
-	return slices.Clone(n.fsm.replaced)
+func (n *Node) Replaced() []uint64 { return n.fsm.replacedList() }
+
+// replacedList implements Node.Replaced.
+func (f *fsm) replacedList() []uint64 {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return slices.Clone(f.replaced)
 }
 
 // Removed returns the IDs of the peers that were removed from the cluster, in order.
 func (n *Node) Removed() []PeerID { return n.fsm.removedList() }
 
-// seekExpected runs for the life of the Node: every member looks for the peers that its
+// run runs for the life of the Node: every member looks for the peers that its
 // cluster expects, so that it knows of a cluster that was replaced and lives; the leader
 // makes them members.
-func (n *Node) seekExpected() {
+func (rc *recruiter) run() {
 	said := map[PeerID]string{}
 	var mu sync.Mutex
 	for {
-		n.cameBack()
+		rc.splitBrain.resumeIfPeerReturned()
 		var wg sync.WaitGroup
-		for _, m := range n.Expected() {
+		for _, m := range rc.pending() {
 			wg.Go(func() {
-				ctx, cancel := context.WithTimeout(n.ctx, expectTimeout)
+				ctx, cancel := context.WithTimeout(rc.env.ctx, expectTimeout)
 				defer cancel()
-				state, err := n.fetch(ctx, m)
+				state, err := rc.fetch(ctx, m)
 				if err != nil {
 					state = err.Error()
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				if said[m.ID] != state && !n.stopping() {
+				if said[m.ID] != state && !rc.env.stopping() {
 					said[m.ID] = state
-					n.log.Info("waiting for a peer of the replaced cluster", "peer", m.ID.String(), "name", m.Name, "address", m.PeerAddr, "state", state)
+					rc.env.log.Info("waiting for a peer of the replaced cluster", "peer", m.ID.String(), "name", m.Name, "address", m.PeerAddr, "state", state)
 				}
 			})
 		}
 		wg.Wait()
-		n.rivals.looked.Store(true)
+		rc.triedAll.Store(true)
 		select {
-		case <-n.stop:
+		case <-rc.env.stop:
 			return
 		case <-time.After(expectPause):
 		}
@@ -107,28 +130,28 @@ func (n *Node) seekExpected() {
 }
 
 // fetch takes one step towards making an expected peer a voter, and says how far it is.
-func (n *Node) fetch(ctx context.Context, m Member) (string, error) {
-	leads := n.lead.readyTerm() != 0
-	if _, ok := n.server(m.ID); ok {
+func (rc *recruiter) fetch(ctx context.Context, m Member) (string, error) {
+	leads := rc.lead.readyTerm() != 0
+	if _, ok := rc.raft.server(m.ID); ok {
 		if !leads {
 			return "catching up", nil
 		}
-		err := n.Promote(ctx, m.ID)
+		err := rc.members.promote(ctx, m.ID)
 		if err != nil && !errors.Is(err, ErrLagging) {
 			return "", err
 		}
 		return "catching up", nil
 	}
-	a, err := n.streams.tellClaim(ctx, m.ID, m.PeerAddr, n.claim())
+	a, err := rc.peers.streams.tellClaim(ctx, m.ID, m.PeerAddr, rc.splitBrain.newReplaceRequest())
 	if err != nil {
 		return "", err
 	}
 	if a.Code != expectedAlive {
-		n.rivals.gone(n, m.ID)
+		rc.splitBrain.gone(m.ID)
 	}
 	switch a.Code {
 	case expectedAlive:
-		n.rivals.met(n, m, a.side, a.Quorum, a.Member, !a.Yields)
+		rc.splitBrain.met(m, a.side, a.Quorum, a.Member, !a.Yields)
 		return fmt.Sprintf("still in cluster %016x, which is running or has data that this cluster lacks: resolve the split brain with `controld follow`", a.Cluster), nil
 	case expectedReplaced:
 		return "restarting with empty state", nil
@@ -140,31 +163,8 @@ func (n *Node) fetch(ctx context.Context, m Member) (string, error) {
 		return "waiting for the leader to add it", nil
 	}
 	m.Voter = false
-	if err := n.AddNonvoter(ctx, m); err != nil {
+	if err := rc.members.addNonvoter(ctx, m); err != nil {
 		return "", err
 	}
 	return "added", nil
-}
-
-// startAnew notes that this peer gives up its cluster for another one, and ends it. Opened
-// again, its state is put aside and it waits to be added there.
-func (n *Node) startAnew(by uint64) error {
-	if !n.replacedOnce.CompareAndSwap(false, true) {
-		return nil
-	}
-	n.log.Warn("this peer leaves its cluster for another one", "cluster", fmt.Sprintf("%016x", n.ClusterID()), "to", fmt.Sprintf("%016x", by))
-	files := newOSFiles()
-	// It may go back to a cluster that it left before.
-	left := slices.DeleteFunc(append(slices.Clone(n.left), n.ClusterID()), func(id uint64) bool { return id == by })
-	left = left[max(0, len(left)-maxReplaced):]
-	err := writeIdentity(files, n.cfg.Dir, identity{ID: n.id, Boot: n.boot, Left: left})
-	if err == nil {
-		err = markReplaced(files, n.cfg.Dir, n.ClusterID(), false)
-	}
-	if err != nil {
-		n.replacedOnce.Store(false)
-		return fmt.Errorf("record that this cluster was replaced: %w", err)
-	}
-	n.fatal(ErrReplaced)
-	return nil
 }

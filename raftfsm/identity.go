@@ -89,7 +89,7 @@ func readIdentity(dir string) (identity, error) {
 
 func writeIdentity(files fileSystem, dir string, id identity) error {
 	if err := makeDir(files, dir); err != nil {
-		return fmt.Errorf("make the raft directory: %w", err)
+		return fmt.Errorf("create the raft directory: %w", err)
 	}
 	f := sealedFile{files: files, path: filepath.Join(dir, identityFile)}
 	var old identity

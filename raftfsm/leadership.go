@@ -1,10 +1,13 @@
 package raftfsm
 
 import (
+	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 // Leadership tells whether this peer leads. It leads once it has committed an entry of its term and
@@ -26,7 +29,11 @@ type leader struct {
 
 // leadTracker follows raft's leadership.
 type leadTracker struct {
-	n    *Node
+	env  *nodeEnv
+	raft *raftServer
+	// onLead is called with mu held when this peer becomes the leader of term, and with 0 when it stops leading.
+	onLead func(term uint64)
+
 	wake chan struct{}
 
 	mu       sync.Mutex
@@ -40,8 +47,8 @@ type leadTracker struct {
 	watchers []chan Leadership
 }
 
-func newLeadTracker(n *Node) *leadTracker {
-	t := &leadTracker{n: n, wake: make(chan struct{}, 1), changed: make(chan struct{})}
+func newLeadTracker(env *nodeEnv, server *raftServer, onLead func(term uint64)) *leadTracker {
+	t := &leadTracker{env: env, raft: server, onLead: onLead, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 	t.now.changed = t.changed
 	return t
 }
@@ -65,7 +72,7 @@ func (t *leadTracker) readyTerm() uint64 {
 	t.mu.Lock()
 	ready := t.ready
 	t.mu.Unlock()
-	if ready != 0 && t.n.raft.State() == raft.Leader && t.n.raft.CurrentTerm() == ready {
+	if ready != 0 && t.raft.State() == raft.Leader && t.raft.CurrentTerm() == ready {
 		return ready
 	}
 	return 0
@@ -80,8 +87,8 @@ func (t *leadTracker) run() {
 		}
 		return false
 	})
-	t.n.raft.RegisterObserver(o)
-	defer t.n.raft.DeregisterObserver(o)
+	t.raft.RegisterObserver(o)
+	defer t.raft.DeregisterObserver(o)
 	// The observations are the news; the tick is for what they cannot tell: a term that changed
 	// within one state, a barrier that failed. Neither happens while a leadership stands.
 	const unsettled, settled = 100 * time.Millisecond, 2 * time.Second
@@ -95,10 +102,10 @@ func (t *leadTracker) run() {
 			tick.Reset(unsettled)
 		}
 		select {
-		case <-t.n.stop:
+		case <-t.env.stop:
 			return
 		case <-obs:
-		case <-t.n.raft.LeaderCh():
+		case <-t.raft.LeaderCh():
 		case <-t.wake:
 		case <-tick.C:
 		}
@@ -128,14 +135,14 @@ func (t *leadTracker) applied(term uint64) {
 }
 
 func (t *leadTracker) refresh() {
-	r := t.n.raft
+	r := t.raft
 	_, sid := r.LeaderWithID()
 	id, _ := ParsePeerID(string(sid))
 	self := r.State() == raft.Leader
 	term := r.CurrentTerm()
 	if self {
-		id = t.n.id
-	} else if id == t.n.id {
+		id = t.env.id
+	} else if id == t.env.id {
 		id = 0
 	}
 
@@ -147,8 +154,8 @@ func (t *leadTracker) refresh() {
 	}
 	if t.now.id != id || t.now.self != self || t.now.term != term || t.told != lead {
 		if t.now.id != id {
-			t.n.log.Info("raft leader changed", "leader", id.String(), "term", term, "self", self)
-			t.n.metrics.leaderChanges.Inc()
+			t.env.log.Info("raft leader changed", "leader", id.String(), "term", term, "self", self)
+			t.env.metrics.leaderChanges.Inc()
 		}
 		if t.known.IsZero() && id != 0 {
 			t.known = time.Now()
@@ -165,14 +172,14 @@ func (t *leadTracker) refresh() {
 		for _, w := range t.watchers {
 			tell(w, lead)
 		}
-		t.n.leases.lead(lead.Term)
+		t.onLead(lead.Term)
 	}
 	if self && t.ready != term && t.barrier != term {
 		t.barrier = term
-		b := record{kind: recBarrier, peer: t.n.id, boot: t.n.boot, seq: 1}
+		b := record{kind: recBarrier, peer: t.env.id, boot: t.env.boot, seq: 1}
 		fut := r.ApplyLog(raft.Log{Data: sealEntry(b.appendTo(newEntry(64)))}, time.Second)
-		t.n.wg.Go(func() {
-			if err := t.n.await(fut); err != nil {
+		t.env.wg.Go(func() {
+			if err := t.env.await(fut); err != nil {
 				t.mu.Lock()
 				if t.barrier == term {
 					t.barrier = 0 // the tick tries again if raft still leads
@@ -201,12 +208,14 @@ func tell(w chan Leadership, l Leadership) {
 // Leadership returns a new channel that delivers the present state at once and then each change; values
 // not read in time are replaced by newer ones. Every caller gets a channel of its own. It is closed after
 // a last false when the Node closes.
-func (n *Node) Leadership() <-chan Leadership {
-	t := n.lead
+func (n *Node) Leadership() <-chan Leadership { return n.lead.watch() }
+
+// watch implements Node.Leadership.
+func (t *leadTracker) watch() <-chan Leadership {
 	w := make(chan Leadership, 1)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.watchers == nil && n.stopping() {
+	if t.watchers == nil && t.env.stopping() {
 		w <- Leadership{}
 		close(w)
 		return w
@@ -227,4 +236,60 @@ func (t *leadTracker) close() {
 	}
 	t.told = Leadership{}
 	t.watchers = nil
+}
+
+// isLeader implements Node.IsLeader.
+func (t *leadTracker) isLeader() bool { return t.readyTerm() != 0 }
+
+func (t *leadTracker) waitReady(ctx context.Context) error {
+	for {
+		who := t.current()
+		if t.readyTerm() != 0 {
+			return nil
+		}
+		select {
+		case <-who.changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.env.stop:
+			return ErrStopped
+		case <-time.After(50 * time.Millisecond): // readiness and raft's own state are not told together
+		}
+	}
+}
+
+// atLeader calls f with whoever leads, again and again while the call did not reach a leader, until ctx or
+// the request timeout ends.
+func (t *leadTracker) atLeader(ctx context.Context, f func(context.Context, leader) error) error {
+	bounded, cancel := context.WithTimeout(ctx, t.env.cfg.RequestTimeout)
+	defer cancel()
+	for {
+		who := t.current()
+		err := error(rpctypes.ErrGRPCNoLeader)
+		var pause <-chan time.Time
+		if who.id != 0 {
+			if err = f(bounded, who); err == nil {
+				return nil
+			}
+			if !tryElsewhere(err) && bounded.Err() == nil {
+				return err
+			}
+			pause = time.After(retryAfter)
+		}
+		select {
+		case <-pause:
+		case <-who.changed:
+		case <-t.env.stop:
+			return ErrStopped
+		case <-bounded.Done():
+			switch {
+			case errors.Is(ctx.Err(), context.Canceled):
+				return ctx.Err()
+			case who.id == 0:
+				return rpctypes.ErrGRPCNoLeader
+			}
+			t.env.log.Debug("a call to the leader timed out", "leader", who.id.String(), "error", err)
+			return rpctypes.ErrGRPCTimeout
+		}
+	}
 }

@@ -31,7 +31,13 @@ const (
 // lessor holds the timers of the leases. Only the leader has any; a new one starts them all with their
 // full TTL, since it cannot know when they were renewed, or with what was left at the last checkpoint.
 type lessor struct {
-	n    *Node
+	env      *nodeEnv
+	fsm      *fsm
+	peers    *peerNetwork
+	leader   *leadTracker
+	prop     *proposer
+	confirms *confirmer
+
 	wake chan struct{}
 
 	mu     sync.Mutex
@@ -76,10 +82,6 @@ func (q *leaseQueue) Pop() any {
 	return l
 }
 
-func newLessor(n *Node) *lessor {
-	return &lessor{n: n, wake: make(chan struct{}, 1), leases: map[int64]*timedLease{}}
-}
-
 // lead starts the timers for a leadership of term, or with 0 drops them.
 func (l *lessor) lead(term uint64) {
 	l.mu.Lock()
@@ -95,8 +97,8 @@ func (l *lessor) load() {
 	if l.term == 0 {
 		return
 	}
-	now := l.n.cfg.faults.clock()
-	for _, g := range l.n.cfg.Store.Leases() {
+	now := l.env.cfg.faults.clock()
+	for _, g := range l.env.cfg.Store.Leases() {
 		l.add(g, now)
 	}
 	l.kick()
@@ -134,7 +136,7 @@ func (l *lessor) changed(c store.LeaseChange) {
 	switch c.Kind {
 	case store.LeaseGranted:
 		if l.leases[c.Lease.ID] == nil {
-			l.add(c.Lease, l.n.cfg.faults.clock())
+			l.add(c.Lease, l.env.cfg.faults.clock())
 			l.kick()
 		}
 	case store.LeaseCheckpointed:
@@ -159,7 +161,7 @@ func (l *lessor) run() {
 		l.mu.Lock()
 		wait := time.Hour
 		var expired []int64
-		now := l.n.cfg.faults.clock()
+		now := l.env.cfg.faults.clock()
 		for len(l.queue) > 0 && len(expired) < maxRevokes {
 			t := l.queue[0]
 			if t.expiry.After(now) {
@@ -177,17 +179,17 @@ func (l *lessor) run() {
 		for _, id := range expired {
 			select {
 			case slots <- struct{}{}:
-			case <-l.n.stop:
+			case <-l.env.stop:
 				return
 			}
-			l.n.wg.Go(func() {
+			l.env.wg.Go(func() {
 				defer func() { <-slots }()
 				l.expire(id, term)
 			})
 		}
 		timer.Reset(wait)
 		select {
-		case <-l.n.stop:
+		case <-l.env.stop:
 			return
 		case <-l.wake:
 		case <-timer.C:
@@ -200,21 +202,21 @@ func (l *lessor) run() {
 func (l *lessor) expire(id int64, term uint64) {
 	req, err := proto.Marshal(&pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: id}})
 	if err != nil {
-		l.n.log.Error("cannot encode a lease revoke", "lease", id, "error", err)
+		l.env.log.Error("cannot encode a lease revoke", "lease", id, "error", err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(l.n.ctx, l.n.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(l.env.ctx, l.env.cfg.RequestTimeout)
 	defer cancel()
-	res, err := l.n.prop.propose(ctx, record{kind: recRequest, payload: req, term: term, vital: true})
+	res, err := l.prop.propose(ctx, record{kind: recRequest, payload: req, term: term, vital: true})
 	if err == nil {
 		err = res.Err
 	}
 	switch {
 	case err == nil:
-		l.n.metrics.leasesExpired.Inc()
+		l.env.metrics.leasesExpired.Inc()
 	case errors.Is(err, errStaleTerm), errors.Is(err, rpctypes.ErrGRPCLeaseNotFound), errors.Is(err, ErrStopped):
 	default:
-		l.n.log.Warn("cannot revoke an expired lease; retrying", "lease", id, "error", err)
+		l.env.log.Warn("cannot revoke an expired lease; retrying", "lease", id, "error", err)
 	}
 }
 
@@ -246,7 +248,7 @@ func (l *lessor) restart(id int64) (ttl int64, recorded bool, err error) {
 	if t.recorded > 0 {
 		return 0, true, nil
 	}
-	t.expiry = l.n.cfg.faults.clock().Add(leaseDuration(t.ttl))
+	t.expiry = l.env.cfg.faults.clock().Add(leaseDuration(t.ttl))
 	heap.Fix(&l.queue, t.slot)
 	return t.ttl, false, nil
 }
@@ -262,7 +264,7 @@ func (l *lessor) remaining(id int64) (granted, left int64, err error) {
 		return 0, 0, rpctypes.ErrGRPCLeaseNotFound
 	}
 	if !t.revoked {
-		left = max(int64(t.expiry.Sub(l.n.cfg.faults.clock())/time.Second), 0)
+		left = max(int64(t.expiry.Sub(l.env.cfg.faults.clock())/time.Second), 0)
 	}
 	return t.ttl, left, nil
 }
@@ -302,13 +304,13 @@ func (n *Node) Revoke(ctx context.Context, id int64) (*pb.LeaseRevokeResponse, e
 
 // KeepAlive starts the lease's time anew at the leader, and returns its TTL in seconds.
 func (n *Node) KeepAlive(ctx context.Context, id int64) (int64, error) {
-	ttl, _, err := n.leaseOp(ctx, leaseKeepAlive, id)
+	ttl, _, err := n.leases.leaseOp(ctx, leaseKeepAlive, id)
 	return ttl, err
 }
 
 // TimeToLive returns the TTL granted and what is left of it at the leader, in seconds.
 func (n *Node) TimeToLive(ctx context.Context, id int64) (granted, remaining int64, err error) {
-	return n.leaseOp(ctx, leaseTimeToLive, id)
+	return n.leases.leaseOp(ctx, leaseTimeToLive, id)
 }
 
 const (
@@ -317,13 +319,13 @@ const (
 )
 
 // leaseOp asks the leader, and goes on asking whoever leads until ctx or the request timeout ends.
-func (n *Node) leaseOp(ctx context.Context, op byte, id int64) (granted, left int64, err error) {
-	err = n.atLeader(ctx, func(ctx context.Context, who leader) error {
+func (l *lessor) leaseOp(ctx context.Context, op byte, id int64) (granted, left int64, err error) {
+	err = l.leader.atLeader(ctx, func(ctx context.Context, who leader) error {
 		if who.self {
-			granted, left, err = n.leaseHere(ctx, op, id)
+			granted, left, err = l.leaseHere(ctx, op, id)
 			return err
 		}
-		b, err := n.rpc.call(ctx, who.id, classControl, rpcLease, binary.BigEndian.AppendUint64([]byte{op}, uint64(id)))
+		b, err := l.peers.rpc.call(ctx, who.id, classControl, rpcLease, binary.BigEndian.AppendUint64([]byte{op}, uint64(id)))
 		if err != nil {
 			return err
 		}
@@ -338,19 +340,32 @@ func (n *Node) leaseOp(ctx context.Context, op byte, id int64) (granted, left in
 
 // leaseHere serves a lease call at the leader. It confirms the leadership after the call arrived, and
 // has applied all grants that were acknowledged before.
-func (n *Node) leaseHere(ctx context.Context, op byte, id int64) (granted, left int64, err error) {
-	index, err := n.confirms.index(ctx)
+func (l *lessor) leaseHere(ctx context.Context, op byte, id int64) (granted, left int64, err error) {
+	index, err := l.confirms.index(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
 	select {
-	case <-n.fsm.reached(index):
+	case <-l.fsm.reached(index):
 	case <-ctx.Done():
 		return 0, 0, ctx.Err()
 	}
 	if op == leaseKeepAlive {
-		ttl, err := n.leases.renew(ctx, id)
+		ttl, err := l.renew(ctx, id)
 		return ttl, ttl, err
 	}
-	return n.leases.remaining(id)
+	return l.remaining(id)
+}
+
+func (l *lessor) serveLease(ctx context.Context, body []byte) ([]byte, error) {
+	if len(body) != 9 {
+		return nil, errRecord
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.env.cfg.RequestTimeout)
+	defer cancel()
+	granted, left, err := l.leaseHere(ctx, body[0], int64(binary.BigEndian.Uint64(body[1:])))
+	if err != nil {
+		return nil, err
+	}
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(granted)), uint64(left)), nil
 }

@@ -139,8 +139,7 @@ func TestStaleLeaderRevokesNothing(t *testing.T) {
 
 func TestLessorFollowsTheStore(t *testing.T) {
 	s := store.New(store.Options{})
-	n := &Node{cfg: Config{Store: s}}
-	l := newLessor(n)
+	l := &lessor{env: &nodeEnv{cfg: Config{Store: s}}, wake: make(chan struct{}, 1), leases: map[int64]*timedLease{}}
 	s.Apply(&pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1, TTL: 1 << 62}})
 	s.Apply(&pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1, TTL: store.MaxLeaseTTL}})
 	l.lead(3)

@@ -17,6 +17,13 @@ import (
 // win after a reboot of all its hosts. The uptime before a short outage is therefore stored on disk, using this host's
 // clock.
 type lifetime struct {
+	env     *nodeEnv
+	fsm     *fsm
+	storage *raftStorage
+	raft    *raftServer
+	peers   *peerNetwork
+	lead    *leadTracker
+
 	mu     sync.Mutex
 	since  time.Time // start of the current uptime; zero while the cluster is down
 	led    time.Time // when this peer last knew a leader
@@ -87,57 +94,57 @@ func (l *lifetime) settled() bool {
 }
 
 // load reads the uptime that an earlier run stored. The value is only a hint, so errors do not prevent a start.
-func (l *lifetime) load(n *Node) {
-	l.file = sealedFile{files: newOSFiles(), path: filepath.Join(n.cfg.Dir, livedFile)}
+func (l *lifetime) load() {
+	l.file = sealedFile{files: newOSFiles(), path: filepath.Join(l.env.cfg.Dir, livedFile)}
 	var r lived
 	if _, err := l.file.read(&r); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			n.log.Warn("cannot read the stored cluster uptime", "error", err)
+			l.env.log.Warn("cannot read the stored cluster uptime", "error", err)
 		}
 		return
 	}
-	now := n.cfg.faults.clock()
-	if r.Cluster == 0 || r.Cluster != n.ClusterID() || r.Led.After(now) || r.Began.After(r.Led) {
+	now := l.env.cfg.faults.clock()
+	if r.Cluster == 0 || r.Cluster != l.fsm.clusterID() || r.Led.After(now) || r.Began.After(r.Led) {
 		return // The record belongs to another cluster, or the clock was set back.
 	}
 	l.through, l.stopped = time.Now().Add(-now.Sub(r.Began)), time.Now().Add(-now.Sub(r.Led))
 }
 
 // save stores the uptime, at most once per uptimeSaveInterval.
-func (l *lifetime) keep(n *Node) {
-	a, cluster := l.ages(), n.ClusterID()
+func (l *lifetime) keep() {
+	a, cluster := l.ages(), l.fsm.clusterID()
 	if cluster == 0 || a.Lives == 0 || !l.settled() || !l.wrote.IsZero() && time.Since(l.wrote) < livedEvery {
 		return
 	}
-	defer n.disk.begin("write the cluster uptime")()
-	now := n.cfg.faults.clock()
+	defer l.storage.disk.begin("write the cluster uptime")()
+	now := l.env.cfg.faults.clock()
 	if err := l.file.store(lived{Cluster: cluster, Began: now.Add(-max(a.Lives, a.Through)), Led: now}); err != nil {
-		n.log.Debug("cannot store the cluster uptime", "error", err)
+		l.env.log.Debug("cannot store the cluster uptime", "error", err)
 	}
 	l.wrote = time.Now()
 }
 
 // run updates and saves the uptime until the Node stops.
-func (l *lifetime) run(n *Node) {
+func (l *lifetime) run() {
 	for {
-		l.look(n)
-		l.keep(n)
+		l.look()
+		l.keep()
 		pause := expectPause
 		if !l.settled() {
 			pause /= 10
 		}
 		select {
-		case <-n.stop:
+		case <-l.env.stop:
 			l.wrote = time.Time{}
-			l.keep(n)
+			l.keep()
 			return
 		case <-time.After(pause):
 		}
 	}
 }
 
-func (l *lifetime) look(n *Node) {
-	who := n.lead.current()
+func (l *lifetime) look() {
+	who := l.lead.current()
 	l.mu.Lock()
 	if who.id == 0 {
 		if time.Since(l.led) > leaderless && !l.since.IsZero() {
@@ -162,16 +169,16 @@ func (l *lifetime) look(n *Node) {
 		return
 	}
 	// Ask all peers concurrently, because one that is powered off uses up the whole timeout.
-	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
+	ctx, cancel := context.WithTimeout(l.env.ctx, time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
-	members := n.Members()
+	members := l.raft.members()
 	for _, m := range members {
-		if m.ID == n.id {
+		if m.ID == l.env.id {
 			continue
 		}
 		wg.Go(func() {
-			st, err := n.askStatus(ctx, m.ID)
+			st, err := l.peers.askStatus(ctx, m.ID)
 			if err != nil {
 				return // The next update retries, unless another peer answers.
 			}
@@ -181,7 +188,7 @@ func (l *lifetime) look(n *Node) {
 			now := time.Now()
 			if began := now.Add(-st.Lives); began.Before(l.since) {
 				l.since = began
-				if began.Before(n.began) { // The cluster was up while this peer was down, so that was no outage.
+				if began.Before(l.env.began) { // The cluster was up while this peer was down, so that was no outage.
 					l.through, l.stopped = time.Time{}, time.Time{}
 				}
 			}

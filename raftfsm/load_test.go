@@ -50,7 +50,7 @@ func BenchmarkLoad(b *testing.B) {
 	var cpu time.Duration
 	b.ResetTimer()
 	for range b.N {
-		n := &Node{snaps: snaps, fsm: bareFSM(), log: quiet(b)}
+		n := &raftStorage{snaps: snaps, fsm: bareFSM(), env: &nodeEnv{log: quiet(b)}}
 		n.fsm.store = store.New(store.Options{})
 		before := processorTime()
 		if at, err := n.loadSnapshot(); err != nil || at != uint64(keys) {

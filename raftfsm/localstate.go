@@ -17,17 +17,15 @@ import (
 // index. The last entries in the result may never have been committed. Term, Expected, Agreed and Contains are not set.
 // LocalState returns ErrNoState if the peer has neither a snapshot nor a log.
 func (n *Node) LocalState(ctx context.Context) (*Offline, error) {
-	scratch := &Node{cfg: Config{Store: store.New(store.Options{})}, stop: make(chan struct{})}
-	close(scratch.stop)
 	var failed error
-	f := offlineFSM(scratch, n.id, func(err error) { failed = err })
+	f := offlineFSM(store.New(store.Options{}), n.env.id, func(err error) { failed = err })
 
-	snaps, err := n.snaps.List()
+	snaps, err := n.storage.snaps.List()
 	if err != nil {
 		return nil, fmt.Errorf("list the raft snapshots: %w", err)
 	}
 	if len(snaps) > 0 {
-		_, file, err := n.snaps.open(snaps[0].ID)
+		_, file, err := n.storage.snaps.open(snaps[0].ID)
 		if err != nil {
 			return nil, fmt.Errorf("open the newest raft snapshot: %w", err)
 		}
@@ -35,18 +33,18 @@ func (n *Node) LocalState(ctx context.Context) (*Offline, error) {
 			return nil, err
 		}
 	}
-	last, err := n.logs.LastIndex()
+	last, err := n.storage.logs.LastIndex()
 	if err != nil {
 		return nil, fmt.Errorf("read the raft log: %w", err)
 	}
-	o := &Offline{ID: n.id, Store: scratch.cfg.Store, Members: n.Members()}
+	o := &Offline{ID: n.env.id, Store: f.store, Members: n.Members()}
 	o.LastIndex, o.LastTerm = f.applied()
 	for o.LastIndex < last {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		e := &raft.Log{}
-		if err := n.logs.GetLog(o.LastIndex+1, e); err != nil {
+		if err := n.storage.logs.GetLog(o.LastIndex+1, e); err != nil {
 			return nil, fmt.Errorf("read entry %d of the raft log: %w", o.LastIndex+1, err)
 		}
 		if f.ApplyBatch([]*raft.Log{e}); failed != nil {

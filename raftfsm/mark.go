@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -76,8 +75,14 @@ func (h held) older(m mark) string {
 
 // watermarkStore maintains the watermark file. It writes nothing if Config.Mark is empty.
 type marker struct {
-	n    *Node
-	file sealedFile
+	env     *nodeEnv
+	fsm     *fsm
+	storage *raftStorage
+	raft    *raftServer
+	peers   *peerNetwork
+	active  func() bool // reports whether this peer takes part in elections and quorums
+
+	file *sealedFile
 
 	mu      sync.Mutex
 	now     mark
@@ -85,27 +90,51 @@ type marker struct {
 	failed  bool
 }
 
-// load reads the watermark. It only helps to detect a stale directory, so a read error does not prevent a start.
-func openMarker(n *Node, files fileSystem) *marker {
-	m := &marker{n: n, file: sealedFile{files: files, path: n.cfg.Mark}}
-	if m.file.path == "" {
-		return m
+// readWatermark reads Config.Mark. The watermark only helps to detect a stale directory, so a read error does not
+// prevent a start.
+func readWatermark(env *nodeEnv, files fileSystem) (*sealedFile, mark) {
+	file := &sealedFile{files: files, path: env.cfg.Mark}
+	var stored mark
+	if file.path == "" {
+		return file, stored
 	}
-	_, err := m.file.read(&m.now)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, err := file.read(&stored); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		env.log.Warn("cannot read the watermark that detects a stale raft directory; recreating it", "path", file.path, "error", err)
+		return file, mark{}
+	}
+	return file, stored
+}
+
+// compare explains why the directory is older than the watermark, or returns "" if it is not. onlyMember is true if the
+// watermark lists no other peer. A watermark of a different peer or cluster is discarded.
+func (m *marker) compare(dir held) (reason string, onlyMember bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if dir.foreign(m.now, m.env.id) {
 		m.now = mark{}
-		n.log.Warn("cannot read the watermark that detects a stale raft directory; recreating it", "path", m.file.path, "error", err)
 	}
-	return m
+	if m.now.ID != 0 {
+		reason = dir.older(m.now)
+	}
+	return reason, len(m.now.Others) == 0
+}
+
+// updateAfter calls activate and then writes the watermark. It holds mu across both steps, so that a vote that activate
+// makes possible waits in recordVote until this run's watermark exists.
+func (m *marker) updateAfter(activate func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	activate()
+	m.update()
 }
 
 // write stores next as the watermark and logs only the first of consecutive failures. The caller holds mu.
-func (m *marker) write(next mark, log *slog.Logger) {
+func (m *marker) write(next mark) {
 	m.written = time.Now()
 	if m.file.path == "" || next.equal(m.now) {
 		return
 	}
-	defer m.n.disk.begin("write the raft watermark")()
+	defer m.storage.disk.begin("write the raft watermark")()
 	err := m.file.store(next)
 	if err == nil {
 		m.now = next
@@ -113,7 +142,7 @@ func (m *marker) write(next mark, log *slog.Logger) {
 	if failed := err != nil; failed != m.failed {
 		m.failed = failed
 		if failed {
-			log.Warn("cannot write the raft watermark; a stale raft directory may go undetected at the next start", "path", m.file.path, "error", err)
+			m.env.log.Warn("cannot write the raft watermark; a stale raft directory may go undetected at the next start", "path", m.file.path, "error", err)
 		}
 	}
 }
@@ -122,24 +151,24 @@ func (m *marker) write(next mark, log *slog.Logger) {
 func (m *marker) refresh() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.n.part.whole.Load() {
+	if m.active() {
 		m.update()
 	}
 }
 
 // update writes the current state as the watermark. The caller holds mu.
 func (m *marker) update() {
-	term, index, err := m.n.lastOnDisk()
+	term, index, err := m.storage.lastOnDisk()
 	if err != nil || index == 0 {
 		return // The log was just truncated.
 	}
-	next := mark{ID: m.n.id, Cluster: m.n.ClusterID(), Boot: m.n.boot, Term: m.n.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]seen{}}
-	for _, o := range m.n.Members() {
-		if o.ID != m.n.id {
-			next.Others[o.ID] = m.n.sawOf(o.ID).merge(m.now.Others[o.ID])
+	next := mark{ID: m.env.id, Cluster: m.fsm.clusterID(), Boot: m.env.boot, Term: m.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]seen{}}
+	for _, o := range m.raft.members() {
+		if o.ID != m.env.id {
+			next.Others[o.ID] = m.progressThisRun(o.ID).merge(m.now.Others[o.ID])
 		}
 	}
-	m.write(next, m.n.log)
+	m.write(next)
 }
 
 // storedProgress returns the progress of another peer as recorded in the watermark.
@@ -153,12 +182,12 @@ func (m *marker) others(id PeerID) seen {
 func (m *marker) voted(term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.now.ID != m.n.id || m.now.Boot != m.n.boot {
+	if m.now.ID != m.env.id || m.now.Boot != m.env.boot {
 		return // This run has no watermark yet; refresh will write it.
 	}
 	next := m.now
 	next.Term = max(next.Term, term)
-	m.write(next, m.n.log)
+	m.write(next)
 }
 
 // beginTruncate is called before the log entries from lo onwards are removed. It locks the watermark until done is
@@ -168,7 +197,7 @@ func (m *marker) cutting(lo uint64) (done func()) {
 	if m.now.LastIndex >= lo {
 		next := m.now
 		next.LastTerm, next.LastIndex = 0, 0
-		m.write(next, m.n.log)
+		m.write(next)
 	}
 	return m.mu.Unlock
 }
@@ -178,12 +207,12 @@ func (m *marker) run() {
 	defer tick.Stop()
 	for {
 		select {
-		case <-m.n.stop:
+		case <-m.env.stop:
 			return
 		case <-tick.C:
 		}
 		m.mu.Lock()
-		due := m.now.Boot != m.n.boot || m.now.Cluster != m.n.ClusterID() || len(m.now.Others) != max(0, len(m.n.Members())-1) || time.Since(m.written) >= markEvery
+		due := m.now.Boot != m.env.boot || m.now.Cluster != m.fsm.clusterID() || len(m.now.Others) != max(0, len(m.raft.members())-1) || time.Since(m.written) >= markEvery
 		m.mu.Unlock()
 		if due {
 			m.refresh()
@@ -191,19 +220,12 @@ func (m *marker) run() {
 	}
 }
 
-// lastOnDisk returns the last entry that is durable on this peer, in its log or its snapshot.
-func (n *Node) lastOnDisk() (term, index uint64, err error) {
-	last, err := n.logs.LogStore.LastIndex()
-	if err != nil {
-		return 0, 0, err
-	}
-	index, term = n.fsm.applied()
-	if last <= index {
-		return term, index, nil
-	}
-	var e raft.Log
-	if err := n.logs.LogStore.GetLog(last, &e); err != nil {
-		return 0, 0, err
-	}
-	return e.Term, last, nil
+// progressOf returns the progress of another peer, as observed in this run and in earlier runs.
+func (m *marker) progressOf(id PeerID) seen { return m.progressThisRun(id).merge(m.others(id)) }
+
+// progressThisRun returns the progress of another peer, as observed since this peer started.
+func (m *marker) progressThisRun(id PeerID) seen {
+	s := m.peers.trans.seenOf(raft.ServerID(id.String()))
+	s.Boot = m.fsm.bootOf(id)
+	return s
 }

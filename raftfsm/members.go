@@ -51,10 +51,26 @@ var (
 	ErrQuorum = errors.New("too few of the other voters are reachable")
 )
 
+// membership adds, promotes and removes members, and transfers the leadership. It forwards changes to the leader, which
+// makes them one at a time. It also keeps this peer's own member record up to date.
+type membership struct {
+	env    *nodeEnv
+	fsm    *fsm
+	raft   *raftServer
+	peers  *peerNetwork
+	lead   *leadTracker
+	prop   *proposer
+	reads  *reader
+	status func(context.Context) Status // queries all members
+
+	changing chan struct{} // a cancelable lock, held on the leader during a change
+	seek     chan struct{} // see requestSeek
+}
+
 // Bootstrap makes this peer the first member of a new cluster, and returns once it leads.
 func (n *Node) Bootstrap(ctx context.Context) error {
-	err := n.part.found(raft.Configuration{Servers: []raft.Server{{
-		Suffrage: raft.Voter, ID: raft.ServerID(n.id.String()), Address: raft.ServerAddress(n.cfg.AdvertisePeer),
+	err := n.rejoin.found(raft.Configuration{Servers: []raft.Server{{
+		Suffrage: raft.Voter, ID: raft.ServerID(n.env.id.String()), Address: raft.ServerAddress(n.env.cfg.AdvertisePeer),
 	}}})
 	if errors.Is(err, raft.ErrCantBootstrap) {
 		return ErrBootstrapped
@@ -62,17 +78,17 @@ func (n *Node) Bootstrap(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
-	if err := n.waitReady(ctx); err != nil {
+	if err := n.lead.waitReady(ctx); err != nil {
 		return fmt.Errorf("bootstrap the cluster: wait for leadership: %w", err)
 	}
 	id, _ := json.Marshal(randomID())
-	if err := n.record(ctx, recClusterInit, id); err != nil {
+	if err := n.prop.record(ctx, recClusterInit, id); err != nil {
 		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
-	if err := n.recordMember(ctx, n.selfMember()); err != nil {
+	if err := n.prop.recordMember(ctx, n.members.selfMember()); err != nil {
 		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
-	n.log.Info("cluster bootstrapped", "cluster", fmt.Sprintf("%016x", n.ClusterID()), "peer", n.id.String())
+	n.env.log.Info("cluster bootstrapped", "cluster", fmt.Sprintf("%016x", n.ClusterID()), "peer", n.env.id.String())
 	return nil
 }
 
@@ -87,7 +103,7 @@ func (n *Node) BootstrapTogether(ctx context.Context, cluster uint64, founders [
 	for _, m := range founders {
 		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID.String()), Address: raft.ServerAddress(m.PeerAddr)})
 	}
-	if err := n.part.found(conf); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
+	if err := n.rejoin.found(conf); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	id, err := json.Marshal(cluster)
@@ -97,10 +113,10 @@ func (n *Node) BootstrapTogether(ctx context.Context, cluster uint64, founders [
 	for {
 		err := n.ReadIndex(ctx)
 		if err == nil && n.ClusterID() == 0 {
-			err = n.record(ctx, recClusterInit, id) // the first one counts
+			err = n.prop.record(ctx, recClusterInit, id) // the first one counts
 		}
-		if _, known := n.fsm.member(n.id); err == nil && !known {
-			err = n.recordMember(ctx, n.selfMember())
+		if _, known := n.fsm.member(n.env.id); err == nil && !known {
+			err = n.prop.recordMember(ctx, n.members.selfMember())
 		}
 		if err == nil {
 			return nil
@@ -108,79 +124,28 @@ func (n *Node) BootstrapTogether(ctx context.Context, cluster uint64, founders [
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("bootstrap the cluster: a quorum of its %d initial members must be up: %w", len(founders), err)
-		case <-n.stop:
+		case <-n.env.stop:
 			return ErrStopped
 		case <-time.After(retryAfter):
 		}
 	}
 }
 
-func (n *Node) waitReady(ctx context.Context) error {
-	for {
-		who := n.lead.current()
-		if n.lead.readyTerm() != 0 {
-			return nil
-		}
-		select {
-		case <-who.changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-n.stop:
-			return ErrStopped
-		case <-time.After(50 * time.Millisecond): // readiness and raft's own state are not told together
-		}
-	}
-}
-
 // selfMember is what the cluster should know of this peer: what its configuration says, but for an address that
 // was overridden while the configuration said the same.
-func (n *Node) selfMember() Member {
-	m := Member{ID: n.id, Name: n.cfg.Name, PeerAddr: n.cfg.AdvertisePeer, PeerURLs: n.cfg.PeerURLs, ClientURLs: n.cfg.ClientURLs, APIURLs: n.cfg.APIURLs, Version: n.cfg.Version}
-	if rec, ok := n.fsm.member(n.id); ok {
+func (ms *membership) selfMember() Member {
+	m := Member{ID: ms.env.id, Name: ms.env.cfg.Name, PeerAddr: ms.env.cfg.AdvertisePeer, PeerURLs: ms.env.cfg.PeerURLs, ClientURLs: ms.env.cfg.ClientURLs, APIURLs: ms.env.cfg.APIURLs, Version: ms.env.cfg.Version}
+	if rec, ok := ms.fsm.member(ms.env.id); ok {
 		m.WantsVote = rec.WantsVote
-		if rec.Overrides == n.cfg.AdvertisePeer {
+		if rec.Overrides == ms.env.cfg.AdvertisePeer {
 			m.PeerAddr, m.PeerURLs, m.Overrides = rec.PeerAddr, rec.PeerURLs, rec.Overrides
 		}
 	}
 	return m
 }
 
-func (n *Node) record(ctx context.Context, kind recordKind, payload []byte) error {
-	res, err := n.prop.propose(ctx, record{kind: kind, payload: payload, vital: true})
-	if err != nil {
-		return err
-	}
-	return res.Err
-}
-
-func (n *Node) recordMember(ctx context.Context, m Member) error {
-	b, err := json.Marshal(m)
-	if err != nil {
-		return fmt.Errorf("encode member %v: %w", m.ID, err)
-	}
-	return n.record(ctx, recMember, b)
-}
-
 // Members returns all members as this peer knows them, ordered by ID.
-func (n *Node) Members() []Member {
-	servers := n.raft.GetConfiguration().Configuration().Servers
-	var out []Member
-	for _, s := range servers {
-		id, err := ParsePeerID(string(s.ID))
-		if err != nil {
-			continue
-		}
-		m, ok := n.fsm.member(id)
-		if !ok {
-			m = Member{ID: id}
-		}
-		m.PeerAddr = string(s.Address)
-		m.Voter = s.Suffrage == raft.Voter
-		out = append(out, m)
-	}
-	slices.SortFunc(out, compareMembers)
-	return out
-}
+func (n *Node) Members() []Member { return n.raft.members() }
 
 // memberOp is a change of the membership; it runs at the leader.
 type memberOp struct {
@@ -192,46 +157,52 @@ type memberOp struct {
 // AddNonvoter adds a peer that learns but does not vote yet. It may be called on any member, and again
 // for the same peer to change what is known of it. The peer must be Open (not bootstrapped) at m.PeerAddr
 // now or soon. Errors: ErrNameTaken, ErrRemoved, or of the proposal.
-func (n *Node) AddNonvoter(ctx context.Context, m Member) error {
-	return n.change(ctx, memberOp{Op: "add", Member: m})
+func (n *Node) AddNonvoter(ctx context.Context, m Member) error { return n.members.addNonvoter(ctx, m) }
+
+// addNonvoter implements Node.AddNonvoter.
+func (ms *membership) addNonvoter(ctx context.Context, m Member) error {
+	return ms.change(ctx, memberOp{Op: "add", Member: m})
 }
 
 // Promote makes a learning peer a voter, once its measured lag is at most Config.PromoteLag entries.
 // ErrLagging, naming the lag, asks to try again. It may be called on any member.
-func (n *Node) Promote(ctx context.Context, id PeerID) error {
-	return n.change(ctx, memberOp{Op: "promote", Member: Member{ID: id}})
+func (n *Node) Promote(ctx context.Context, id PeerID) error { return n.members.promote(ctx, id) }
+
+// promote implements Node.Promote.
+func (ms *membership) promote(ctx context.Context, id PeerID) error {
+	return ms.change(ctx, memberOp{Op: "promote", Member: Member{ID: id}})
 }
 
 // Remove removes a peer for good: its ID is never accepted again. A leader that is to be removed hands
 // over first. ErrQuorum refuses to remove a live voter when fewer than a majority of the remaining ones is
 // reachable. It may be called on any member.
 func (n *Node) Remove(ctx context.Context, id PeerID) error {
-	return n.change(ctx, memberOp{Op: "remove", Member: Member{ID: id}})
+	return n.members.change(ctx, memberOp{Op: "remove", Member: Member{ID: id}})
 }
 
 // TransferLeadership hands the leadership to a voter, or with 0 to the one that is nearest. It returns nil
 // when another peer leads.
 func (n *Node) TransferLeadership(ctx context.Context, to PeerID) error {
-	return n.change(ctx, memberOp{Op: "transfer", Member: Member{ID: to}})
+	return n.members.change(ctx, memberOp{Op: "transfer", Member: Member{ID: to}})
 }
 
-func (n *Node) change(ctx context.Context, op memberOp) error {
+func (ms *membership) change(ctx context.Context, op memberOp) error {
 	forwarded := false
-	err := n.atLeader(ctx, func(ctx context.Context, who leader) error {
+	err := ms.lead.atLeader(ctx, func(ctx context.Context, who leader) error {
 		if forwarded = !who.self; who.self {
-			return n.changeHere(ctx, op)
+			return ms.changeHere(ctx, op)
 		}
 		b, err := json.Marshal(op)
 		if err != nil {
 			return fmt.Errorf("encode the membership change: %w", err)
 		}
-		_, err = n.rpc.call(ctx, who.id, classControl, rpcMember, b)
+		_, err = ms.peers.rpc.call(ctx, who.id, classControl, rpcMember, b)
 		return err
 	})
-	if err == nil && forwarded && op.visibleTo(n.id) {
+	if err == nil && forwarded && op.visibleTo(ms.env.id) {
 		// The caller expects Members to show its change. The change is committed even if this peer cannot catch up.
-		if err := n.ReadIndex(ctx); err != nil {
-			n.log.Warn("the membership change is committed, but this peer has not applied it yet", "op", op.Op, "error", err)
+		if err := ms.reads.wait(ctx); err != nil {
+			ms.env.log.Warn("the membership change is committed, but this peer has not applied it yet", "op", op.Op, "error", err)
 		}
 	}
 	return err
@@ -249,45 +220,36 @@ func (op memberOp) visibleTo(id PeerID) bool {
 }
 
 // changeHere runs a change at the leader, one at a time.
-func (n *Node) changeHere(ctx context.Context, op memberOp) error {
+func (ms *membership) changeHere(ctx context.Context, op memberOp) error {
 	select {
-	case n.changing <- struct{}{}:
-		defer func() { <-n.changing }()
+	case ms.changing <- struct{}{}:
+		defer func() { <-ms.changing }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := n.waitReady(ctx); err != nil {
+	if err := ms.lead.waitReady(ctx); err != nil {
 		return err
 	}
-	n.log.Info("membership change", "op", op.Op, "peer", op.Member.ID.String(), "name", op.Member.Name)
+	ms.env.log.Info("membership change", "op", op.Op, "peer", op.Member.ID.String(), "name", op.Member.Name)
 	switch op.Op {
 	case "add":
-		return n.addHere(ctx, op.Member)
+		return ms.addHere(ctx, op.Member)
 	case "promote":
-		return n.promoteHere(ctx, op.Member.ID)
+		return ms.promoteHere(ctx, op.Member.ID)
 	case "remove":
-		return n.removeHere(ctx, op.Member.ID)
+		return ms.removeHere(ctx, op.Member.ID)
 	case "transfer":
-		return n.transferHere(ctx, op.Member.ID)
+		return ms.transferHere(ctx, op.Member.ID)
 	case "create":
-		return n.createHere(ctx, op.Member, op.Rules)
+		return ms.createHere(ctx, op.Member, op.Rules)
 	case "promote-by":
-		return n.promoteBy(ctx, op.Member.ID, op.Rules)
+		return ms.promoteBy(ctx, op.Member.ID, op.Rules)
 	case "may-remove":
-		return n.mayRemoveBy(op.Member.ID, op.Rules)
+		return ms.mayRemoveBy(op.Member.ID, op.Rules)
 	case "readdress":
-		return n.readdressHere(ctx, op.Member)
+		return ms.readdressHere(ctx, op.Member)
 	}
 	return fmt.Errorf("unknown membership change %q", op.Op)
-}
-
-func (n *Node) server(id PeerID) (raft.Server, bool) {
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if string(s.ID) == id.String() {
-			return s, true
-		}
-	}
-	return raft.Server{}, false
 }
 
 func timeLeft(ctx context.Context, most time.Duration) time.Duration {
@@ -297,109 +259,82 @@ func timeLeft(ctx context.Context, most time.Duration) time.Duration {
 	return most
 }
 
-// raftDone waits for a change of the raft configuration, but no longer than ctx.
-func (n *Node) raftDone(ctx context.Context, f raft.Future) error {
-	done := make(chan error, 1)
-	go func() { done <- f.Error() }() // see await
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-n.stop:
-		return ErrStopped
-	}
-}
-
-// await waits for raft, but not beyond the end of this Node: raft never answers what is still
-// queued when it shuts down.
-func (n *Node) await(f raft.Future) error {
-	done := make(chan error, 1)
-	go func() { done <- f.Error() }()
-	select {
-	case err := <-done:
-		return err
-	case <-n.stop:
-		return raft.ErrRaftShutdown
-	}
-}
-
-func (n *Node) addHere(ctx context.Context, m Member) error {
+func (ms *membership) addHere(ctx context.Context, m Member) error {
 	if m.ID == 0 || m.Name == "" || m.PeerAddr == "" {
 		return errors.New("a member needs an ID, a name and a peer address")
 	}
-	if n.fsm.isRemoved(m.ID) {
+	if ms.fsm.isRemoved(m.ID) {
 		return fmt.Errorf("peer %v: %w", m.ID, ErrRemoved)
 	}
-	for _, o := range n.Members() {
+	for _, o := range ms.raft.members() {
 		if o.ID != m.ID && o.PeerAddr == m.PeerAddr {
 			return fmt.Errorf("peer address %s belongs to member %v (%s): remove that one first (`controld member remove`)", m.PeerAddr, o.ID, o.Name)
 		}
 	}
-	if err := n.recordMember(ctx, m); err != nil {
+	if err := ms.prop.recordMember(ctx, m); err != nil {
 		return fmt.Errorf("add peer %v: %w", m.ID, err)
 	}
-	s, ok := n.server(m.ID)
+	s, ok := ms.raft.server(m.ID)
 	var f raft.Future
 	switch {
 	case ok && string(s.Address) == m.PeerAddr:
 		return nil
 	case ok && s.Suffrage == raft.Voter: // it moved
-		f = n.raft.AddVoter(s.ID, raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, n.cfg.RequestTimeout))
+		f = ms.raft.AddVoter(s.ID, raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))
 	default:
-		f = n.raft.AddNonvoter(raft.ServerID(m.ID.String()), raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, n.cfg.RequestTimeout))
+		f = ms.raft.AddNonvoter(raft.ServerID(m.ID.String()), raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))
 	}
-	if err := n.raftDone(ctx, f); err != nil {
+	if err := ms.env.raftDone(ctx, f); err != nil {
 		return fmt.Errorf("add peer %v at %s: %w", m.ID, m.PeerAddr, err)
 	}
 	return nil
 }
 
-func (n *Node) promoteHere(ctx context.Context, id PeerID) error {
-	s, ok := n.server(id)
+func (ms *membership) promoteHere(ctx context.Context, id PeerID) error {
+	s, ok := ms.raft.server(id)
 	if !ok {
 		return fmt.Errorf("promote peer %v: %w", id, ErrNotMember)
 	}
 	if s.Suffrage == raft.Voter {
 		return nil
 	}
-	st, err := n.askStatus(ctx, id)
+	st, err := ms.peers.askStatus(ctx, id)
 	if err != nil {
 		return fmt.Errorf("promote peer %v: %w: %v", id, ErrLagging, err)
 	}
 	if st.Apart {
 		return fmt.Errorf("promote peer %v: %w: it has just joined, or lost its log", id, ErrLagging)
 	}
-	commit := n.raft.CommitIndex()
-	if lag := commit - min(st.Applied, commit); lag > n.cfg.PromoteLag || st.Term != n.raft.CurrentTerm() {
+	commit := ms.raft.CommitIndex()
+	if lag := commit - min(st.Applied, commit); lag > ms.env.cfg.PromoteLag || st.Term != ms.raft.CurrentTerm() {
 		return fmt.Errorf("promote peer %v: %w: it has applied %d of %d entries", id, ErrLagging, st.Applied, commit)
 	}
-	if err := n.raftDone(ctx, n.raft.AddVoter(s.ID, s.Address, 0, timeLeft(ctx, n.cfg.RequestTimeout))); err != nil {
+	if err := ms.env.raftDone(ctx, ms.raft.AddVoter(s.ID, s.Address, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 		return fmt.Errorf("promote peer %v: %w", id, err)
 	}
 	return nil
 }
 
-func (n *Node) removeHere(ctx context.Context, id PeerID) error {
-	s, ok := n.server(id)
-	_, known := n.fsm.member(id)
-	if !ok && !known && !slices.ContainsFunc(n.fsm.expected(), func(m Member) bool { return m.ID == id }) {
-		if n.fsm.isRemoved(id) {
+func (ms *membership) removeHere(ctx context.Context, id PeerID) error {
+	s, ok := ms.raft.server(id)
+	_, known := ms.fsm.member(id)
+	if !ok && !known && !slices.ContainsFunc(ms.fsm.expected(), func(m Member) bool { return m.ID == id }) {
+		if ms.fsm.isRemoved(id) {
 			return nil
 		}
 		return fmt.Errorf("remove peer %v: %w", id, ErrNotMember)
 	}
 	if ok {
-		if err := n.quorumWithout(ctx, id); err != nil {
+		if err := ms.quorumWithout(ctx, id); err != nil {
 			return fmt.Errorf("remove peer %v: %w", id, err)
 		}
-		if id == n.id {
-			if err := n.transferHere(ctx, 0); err != nil {
+		if id == ms.env.id {
+			if err := ms.transferHere(ctx, 0); err != nil {
 				return fmt.Errorf("remove peer %v, which is the leader: %w", id, err)
 			}
 			return raft.ErrNotLeader // the new leader removes it
 		}
-		if err := n.raftDone(ctx, n.raft.RemoveServer(s.ID, 0, timeLeft(ctx, n.cfg.RequestTimeout))); err != nil {
+		if err := ms.env.raftDone(ctx, ms.raft.RemoveServer(s.ID, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 			return fmt.Errorf("remove peer %v: %w", id, err)
 		}
 	}
@@ -407,27 +342,27 @@ func (n *Node) removeHere(ctx context.Context, id PeerID) error {
 	if err != nil {
 		return fmt.Errorf("encode member %v: %w", id, err)
 	}
-	if err := n.record(ctx, recMemberGone, b); err != nil {
+	if err := ms.prop.record(ctx, recMemberGone, b); err != nil {
 		return fmt.Errorf("remove peer %v: %w", id, err)
 	}
-	n.farewell(ctx, id)
+	ms.farewell(ctx, id)
 	return nil
 }
 
 // farewell has a peer that was removed look around now: raft tells it nothing, and by itself it asks only
 // after it missed heartbeats. One that does not hear of it still does that.
-func (n *Node) farewell(ctx context.Context, id PeerID) {
+func (ms *membership) farewell(ctx context.Context, id PeerID) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if _, err := n.rpc.call(ctx, id, classControl, rpcSeek, nil); err != nil {
-		n.log.Debug("cannot notify the removed peer", "peer", id.String(), "error", err)
+	if _, err := ms.peers.rpc.call(ctx, id, classControl, rpcSeek, nil); err != nil {
+		ms.env.log.Debug("cannot notify the removed peer", "peer", id.String(), "error", err)
 	}
 }
 
 // quorumWithout refuses when the voters other than id could not commit anything.
-func (n *Node) quorumWithout(ctx context.Context, id PeerID) error {
+func (ms *membership) quorumWithout(ctx context.Context, id PeerID) error {
 	var voters, live int
-	for _, p := range n.Status(ctx).Peers {
+	for _, p := range ms.status(ctx).Peers {
 		if p.Member.ID == id || !p.Member.Voter {
 			continue
 		}
@@ -442,12 +377,12 @@ func (n *Node) quorumWithout(ctx context.Context, id PeerID) error {
 	return nil
 }
 
-func (n *Node) transferHere(ctx context.Context, to PeerID) error {
+func (ms *membership) transferHere(ctx context.Context, to PeerID) error {
 	// hashicorp/raft's transfer can hang on a peer that is unreachable or installs a snapshot, and
 	// refuses writes meanwhile: only a peer that was just measured to be near is asked.
 	var best PeerStatus
-	for _, p := range n.Status(ctx).Peers {
-		if p.Member.ID == n.id || !p.Member.Voter || !p.Reachable || (to != 0 && p.Member.ID != to) {
+	for _, p := range ms.status(ctx).Peers {
+		if p.Member.ID == ms.env.id || !p.Member.Voter || !p.Reachable || (to != 0 && p.Member.ID != to) {
 			continue
 		}
 		if best.Member.ID == 0 || best.DiskFull && !p.DiskFull || best.DiskFull == p.DiskFull && p.Applied > best.Applied {
@@ -457,11 +392,11 @@ func (n *Node) transferHere(ctx context.Context, to PeerID) error {
 	switch {
 	case best.Member.ID == 0:
 		return errors.New("transfer the leadership: no voter that could take it is reachable")
-	case best.Lag > n.cfg.PromoteLag:
+	case best.Lag > ms.env.cfg.PromoteLag:
 		return fmt.Errorf("transfer the leadership to peer %v: %w: it is %d entries behind", best.Member.ID, ErrLagging, best.Lag)
 	}
-	f := n.raft.LeadershipTransferToServer(raft.ServerID(best.Member.ID.String()), raft.ServerAddress(best.Member.PeerAddr))
-	if err := n.raftDone(ctx, f); err != nil && n.raft.State() == raft.Leader {
+	f := ms.raft.LeadershipTransferToServer(raft.ServerID(best.Member.ID.String()), raft.ServerAddress(best.Member.PeerAddr))
+	if err := ms.env.raftDone(ctx, f); err != nil && ms.raft.State() == raft.Leader {
 		return fmt.Errorf("transfer the leadership to peer %v: %w", best.Member.ID, err)
 	}
 	return nil
@@ -470,34 +405,34 @@ func (n *Node) transferHere(ctx context.Context, to PeerID) error {
 // announce tells the cluster what this peer's configuration says of it, when that differs from what is
 // recorded: its version after an upgrade, its addresses after a move. A peer that no leader talks to asks the
 // others why.
-func (n *Node) announce() {
+func (ms *membership) announce() {
 	for {
 		pause := 2 * time.Second
-		switch who := n.lead.current(); {
+		switch who := ms.lead.current(); {
 		case who.id != 0:
-			if rec, ok := n.fsm.member(n.id); ok && !rec.equal(n.selfMember()) {
-				ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
-				if err := n.AddNonvoter(ctx, n.selfMember()); err != nil && !n.stopping() {
-					n.log.Warn("this peer could not announce its addresses and version", "error", err)
+			if rec, ok := ms.fsm.member(ms.env.id); ok && !rec.equal(ms.selfMember()) {
+				ctx, cancel := context.WithTimeout(ms.env.ctx, ms.env.cfg.RequestTimeout)
+				if err := ms.addNonvoter(ctx, ms.selfMember()); err != nil && !ms.env.stopping() {
+					ms.env.log.Warn("this peer could not announce its addresses and version", "error", err)
 				}
 				cancel()
 			}
-		case n.sinceContact() > 4*n.cfg.HeartbeatTimeout:
-			n.seekLeader()
+		case ms.raft.sinceContact() > 4*ms.env.cfg.HeartbeatTimeout:
+			ms.seekLeader()
 			pause = time.Second
 		}
 		select {
-		case <-n.stop:
+		case <-ms.env.stop:
 			return
-		case <-n.seek:
-			n.seekLeader()
-		case <-n.lead.current().changed:
+		case <-ms.seek:
+			ms.seekLeader()
+		case <-ms.lead.current().changed:
 			pause = 0
 		case <-time.After(pause):
 		}
 		if pause == 0 { // the leader changed: let that settle
 			select {
-			case <-n.stop:
+			case <-ms.env.stop:
 				return
 			case <-time.After(200 * time.Millisecond):
 			}
@@ -507,30 +442,51 @@ func (n *Node) announce() {
 
 // seekLeader asks the other members for the leader. They may say that this peer was removed; or the leader
 // does not know where this peer is now, and is told.
-func (n *Node) seekLeader() {
-	ctx, cancel := context.WithTimeout(n.ctx, 2*time.Second)
+func (ms *membership) seekLeader() {
+	ctx, cancel := context.WithTimeout(ms.env.ctx, 2*time.Second)
 	defer cancel()
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range ms.raft.GetConfiguration().Configuration().Servers {
 		id, err := ParsePeerID(string(s.ID))
-		if err != nil || id == n.id {
+		if err != nil || id == ms.env.id {
 			continue
 		}
-		st, err := n.askStatus(ctx, id)
+		st, err := ms.peers.askStatus(ctx, id)
 		if errors.Is(err, ErrRemoved) {
-			n.wasRemoved()
+			ms.peers.wasRemoved()
 			return
 		}
-		self, ok := n.server(n.id)
-		if err != nil || st.Leader == 0 || st.Leader == n.id || !ok || string(self.Address) == n.selfMember().PeerAddr {
+		self, ok := ms.raft.server(ms.env.id)
+		if err != nil || st.Leader == 0 || st.Leader == ms.env.id || !ok || string(self.Address) == ms.selfMember().PeerAddr {
 			continue
 		}
-		b, err := json.Marshal(memberOp{Op: "add", Member: n.selfMember()})
+		b, err := json.Marshal(memberOp{Op: "add", Member: ms.selfMember()})
 		if err == nil {
-			_, err = n.rpc.call(ctx, st.Leader, classControl, rpcMember, b)
+			_, err = ms.peers.rpc.call(ctx, st.Leader, classControl, rpcMember, b)
 		}
 		if err == nil {
 			return
 		}
-		n.log.Warn("cannot send this peer's new address to the leader", "leader", st.Leader.String(), "error", err)
+		ms.env.log.Warn("cannot send this peer's new address to the leader", "leader", st.Leader.String(), "error", err)
 	}
+}
+
+// requestSeek makes announce call seekLeader now, unless such a call is already pending.
+func (ms *membership) requestSeek() {
+	select {
+	case ms.seek <- struct{}{}:
+	default:
+	}
+}
+
+func (ms *membership) serveMember(ctx context.Context, body []byte) error {
+	var op memberOp
+	if err := json.Unmarshal(body, &op); err != nil {
+		return fmt.Errorf("malformed membership change: %w", err)
+	}
+	if !ms.lead.current().self {
+		return raft.ErrNotLeader
+	}
+	ctx, cancel := context.WithTimeout(ctx, ms.env.cfg.RequestTimeout)
+	defer cancel()
+	return ms.changeHere(ctx, op)
 }

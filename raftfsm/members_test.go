@@ -127,7 +127,7 @@ func TestRemovedIsTold(t *testing.T) {
 	}
 	select {
 	case err := <-gone.fatal:
-		if missed := gone.sinceContact(); !errors.Is(err, ErrRemoved) || missed > 4*heartbeat {
+		if missed := gone.raft.sinceContact(); !errors.Is(err, ErrRemoved) || missed > 4*heartbeat {
 			t.Fatalf("%v, %v after the last heartbeat", err, missed)
 		}
 	case <-time.After(patience):
@@ -194,9 +194,9 @@ func TestMembershipChange_SlowFollowerListsItOnReturn(t *testing.T) {
 				failed <- change(c, f, followers[1])
 				listed <- len(f.Members())
 			}()
-			c.until("the leader has finished the change", func() bool { return len(l.Members()) != before && len(l.changing) == 0 })
+			c.until("the leader has finished the change", func() bool { return len(l.Members()) != before && len(l.members.changing) == 0 })
 			// The leader's answer to this call follows its answer to the change.
-			if _, err := f.askStatus(c.ctx(), l.id); err != nil {
+			if _, err := f.peers.askStatus(c.ctx(), l.id); err != nil {
 				t.Fatal(err)
 			}
 			release()
@@ -245,7 +245,7 @@ func TestTransferNamesWhatIsInTheWay(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	f := c.followers()[0]
 	c.stop(f)
-	err := c.leaderOrLast().transferHere(c.ctx(), 0)
+	err := c.leaderOrLast().members.transferHere(c.ctx(), 0)
 	if err == nil || !strings.Contains(err.Error(), "no voter") {
 		t.Fatalf("transfer to nobody: %v", err)
 	}
@@ -271,7 +271,7 @@ func TestMovedPeer(t *testing.T) {
 	c.start(f)
 	c.until("the cluster knows the new address", func() bool {
 		for _, p := range c.peers {
-			if s, ok := p.server(f.id); !ok || string(s.Address) != addr || s.Suffrage != raft.Voter {
+			if s, ok := p.raft.server(f.id); !ok || string(s.Address) != addr || s.Suffrage != raft.Voter {
 				return false
 			}
 		}

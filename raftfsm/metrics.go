@@ -24,6 +24,8 @@ type metrics struct {
 	roundTrip *prometheus.HistogramVec
 	sent      *prometheus.CounterVec
 	received  *prometheus.CounterVec
+
+	registered []prometheus.Collector
 }
 
 func newMetrics() *metrics {
@@ -92,16 +94,24 @@ func (m *metrics) register(n *Node, reg prometheus.Registerer) error {
 		gauge("commit_index", "The commit index that this peer knows.", func() float64 { return float64(n.raft.CommitIndex()) }),
 		gauge("applied_index", "The last index applied to the store.", func() float64 { i, _ := n.fsm.applied(); return float64(i) }),
 		gauge("last_index", "The last index of the local log.", func() float64 { return float64(n.raft.LastIndex()) }),
-		gauge("last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func() float64 { return n.sinceContact().Seconds() }),
-		gauge("disk_free_bytes", "Free space of the raft directory.", func() float64 { return float64(n.disk.freeNow.Load()) }),
-		gauge("disk_stalled", "1 while a call to the disk hangs.", func() float64 { return bit(n.disk.stalled.Load()) }),
+		gauge("last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func() float64 { return n.raft.sinceContact().Seconds() }),
+		gauge("disk_free_bytes", "Free space of the raft directory.", func() float64 { return float64(n.storage.disk.freeNow.Load()) }),
+		gauge("disk_stalled", "1 while a call to the disk hangs.", func() float64 { return bit(n.storage.disk.stalled.Load()) }),
 		gauge("proposals_pending", "Proposals that wait for their apply.", func() float64 { return float64(n.prop.pendingCount()) }),
-		gauge("voter", "1 if this peer votes.", func() float64 { s, ok := n.server(n.id); return bit(ok && s.Suffrage == raft.Voter) }),
+		gauge("voter", "1 if this peer votes.", func() float64 { s, ok := n.raft.server(n.env.id); return bit(ok && s.Suffrage == raft.Voter) }),
 	} {
 		if err := reg.Register(c); err != nil {
 			return fmt.Errorf("register the raft metrics: %w", err)
 		}
-		n.closers = append(n.closers, func() error { reg.Unregister(c); return nil })
+		m.registered = append(m.registered, c)
 	}
 	return nil
+}
+
+// unregister undoes register.
+func (m *metrics) unregister(reg prometheus.Registerer) {
+	for _, c := range m.registered {
+		reg.Unregister(c)
+	}
+	m.registered = nil
 }

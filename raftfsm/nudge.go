@@ -21,7 +21,9 @@ const (
 // previous one and as the commit index. As the entry is committed in that term this is true whoever leads by the
 // time it arrives; a follower whose log does not hold the entry refuses, and nothing happens.
 type nudger struct {
-	n *Node
+	env   *nodeEnv
+	raft  *raftServer
+	peers *peerNetwork
 
 	mu    sync.Mutex
 	index uint64
@@ -31,15 +33,15 @@ type nudger struct {
 
 // committed is called at the leader when the entry at index, of its own term, was applied.
 func (d *nudger) committed(index, term uint64) {
-	if d.n.raft.State() != raft.Leader || d.n.raft.CurrentTerm() != term {
+	if d.raft.State() != raft.Leader || d.raft.CurrentTerm() != term {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.index, d.term = index, term
-	for _, s := range d.n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range d.raft.GetConfiguration().Configuration().Servers {
 		id, err := ParsePeerID(string(s.ID))
-		if err != nil || id == d.n.id || d.busy[id] || !d.n.trans.inTouch(s.ID, d.n.cfg.HeartbeatTimeout) {
+		if err != nil || id == d.env.id || d.busy[id] || !d.peers.trans.inTouch(s.ID, d.env.cfg.HeartbeatTimeout) {
 			continue
 		}
 		d.busy[id] = true
@@ -56,27 +58,27 @@ func (d *nudger) tell(id PeerID, addr raft.ServerAddress) {
 	for {
 		d.mu.Lock()
 		index, term := d.index, d.term
-		if d.n.trans.toldCommit(sid, term) >= index || d.n.stopping() || pause > nudgeLast {
+		if d.peers.trans.toldCommit(sid, term) >= index || d.env.stopping() || pause > nudgeLast {
 			d.busy[id] = false
 			d.mu.Unlock()
 			return
 		}
 		d.mu.Unlock()
-		self := []byte(d.n.cfg.AdvertisePeer)
+		self := []byte(d.env.cfg.AdvertisePeer)
 		req := raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(d.n.id.String()), Addr: self},
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(d.env.id.String()), Addr: self},
 			Term:      term, Leader: self,
 			PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index,
 		}
 		var resp raft.AppendEntriesResponse
-		err := d.n.trans.AppendEntries(sid, addr, &req, &resp)
+		err := d.peers.trans.AppendEntries(sid, addr, &req, &resp)
 		switch {
 		case err == nil && resp.Success:
 			pause = nudgeAgain
 		case err == nil && resp.Term == term:
 			select {
 			case <-time.After(pause):
-			case <-d.n.stop:
+			case <-d.env.stop:
 			}
 			pause *= 2
 		default:

@@ -59,32 +59,31 @@ func readOffline(dir string, log *slog.Logger) (o *Offline, err error) {
 	if id.ID == 0 {
 		return nil, ErrNoState
 	}
-	n, err := offlineNode(dir, log)
+	storage, err := offlineStorage(dir, log)
 	if err != nil {
 		return nil, err
 	}
-	defer n.closeFiles()
+	defer storage.closeFiles()
 	if err := finishReplace(newOSFiles(), dir); err != nil {
 		return nil, err
 	}
 	var failed error
-	n.fsm = offlineFSM(n, id.ID, func(err error) { failed = err })
-	stable, err := n.openFiles(newOSFiles())
+	f := offlineFSM(storage.env.cfg.Store, id.ID, func(err error) { failed = err })
+	stable, err := storage.openFiles(f)
 	if err != nil {
 		return nil, err
 	}
-	o = &Offline{ID: id.ID, Store: n.cfg.Store}
+	o = &Offline{ID: id.ID, Store: f.store}
 	if o.Term, err = stable.GetUint64([]byte(keyCurrentTerm)); err != nil && err.Error() != errNotFound.Error() {
 		return nil, fmt.Errorf("read the raft term: %w", err)
 	}
-	servers, err := n.replay(o, &failed)
+	servers, err := storage.replay(o, &failed)
 	if err != nil {
 		return nil, err
 	}
 	if o.LastIndex == 0 {
 		return nil, ErrNoState
 	}
-	f := n.fsm
 	o.Cluster, o.Replaced, o.Agreed, o.Contains = f.cluster, f.replaced, f.agreed, f.contains
 	o.Removed = slices.Sorted(maps.Keys(f.removed))
 	o.Expected = f.expected()
@@ -101,8 +100,8 @@ func readOffline(dir string, log *slog.Logger) (o *Offline, err error) {
 	return o, nil
 }
 
-// offlineNode is a Node that has the directory's lock and never starts.
-func offlineNode(dir string, log *slog.Logger) (*Node, error) {
+// offlineStorage locks the Raft directory of a stopped peer. The caller releases it with closeFiles.
+func offlineStorage(dir string, log *slog.Logger) (*raftStorage, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
@@ -111,35 +110,35 @@ func offlineNode(dir string, log *slog.Logger) (*Node, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, log: cfg.Logger, stop: make(chan struct{})}
-	close(n.stop)
-	n.disk = newDiskWatch(&n.cfg, n.fatal)
-	if err := n.lock(newOSFiles()); err != nil {
+	storage := &raftStorage{env: &nodeEnv{cfg: cfg, log: cfg.Logger}, files: newOSFiles()}
+	if err := storage.lock(); err != nil {
 		return nil, err
 	}
-	return n, nil
+	return storage, nil
 }
 
 // offlineFSM is a state machine that nobody listens to.
-func offlineFSM(n *Node, self PeerID, fatal func(error)) *fsm {
-	f := newFSM(n.cfg.Store, self, 0)
+func offlineFSM(s *store.Store, self PeerID, fatal func(error)) *fsm {
+	f := newFSM(s, self, 0)
 	f.resolve = func([]outcome) {}
 	f.barrier = func(uint64) {}
 	f.lease = func(store.LeaseChange) {}
 	f.restored = func(*session) {}
 	f.committed = func(uint64, uint64) {}
 	f.fatal = fatal
-	f.stop = n.stop
+	stopped := make(chan struct{})
+	close(stopped)
+	f.stop = stopped
 	close(f.ready)
 	return f
 }
 
 // replay applies the log behind the snapshot that was loaded, and returns the last raft
 // configuration in them.
-func (n *Node) replay(o *Offline, failed *error) ([]raft.Server, error) {
+func (rs *raftStorage) replay(o *Offline, failed *error) ([]raft.Server, error) {
 	var servers []raft.Server
-	loaded, _ := n.fsm.applied()
-	snaps, err := n.snaps.List()
+	loaded, _ := rs.fsm.applied()
+	snaps, err := rs.snaps.List()
 	if err != nil {
 		return nil, fmt.Errorf("list the snapshots: %w", err)
 	}
@@ -149,22 +148,22 @@ func (n *Node) replay(o *Offline, failed *error) ([]raft.Server, error) {
 			break
 		}
 	}
-	first, err := n.logs.FirstIndex()
+	first, err := rs.logs.FirstIndex()
 	if err != nil {
 		return nil, fmt.Errorf("read the raft log: %w", err)
 	}
-	last, err := n.logs.LastIndex()
+	last, err := rs.logs.LastIndex()
 	if err != nil {
 		return nil, fmt.Errorf("read the raft log: %w", err)
 	}
 	for i := max(first, o.LastIndex+1); last > 0 && i <= last; i++ {
 		e := &raft.Log{}
-		if err := n.logs.GetLog(i, e); err != nil {
+		if err := rs.logs.GetLog(i, e); err != nil {
 			return nil, fmt.Errorf("read entry %d of the raft log: %w", i, err)
 		}
 		switch e.Type {
 		case raft.LogCommand:
-			n.fsm.ApplyBatch([]*raft.Log{e})
+			rs.fsm.ApplyBatch([]*raft.Log{e})
 		case raft.LogConfiguration:
 			servers = raft.DecodeConfiguration(e.Data).Servers
 		}

@@ -54,7 +54,14 @@ var errNoPart = errors.New("this peer is new or lost its log: it is waiting for 
 //
 // The lock order is joinMu, watermarkStore.mu, mu.
 type part struct {
-	n     *Node
+	env       *nodeEnv
+	storage   *raftStorage
+	raft      *raftServer
+	peers     *peerNetwork
+	watermark *marker
+
+	had held // the directory as it was at startup
+
 	whole atomic.Bool // state == stateActive, readable without mu
 
 	mu      sync.Mutex
@@ -70,17 +77,11 @@ type part struct {
 }
 
 // setInitialState compares the directory with the watermark. It must be called once, before Raft starts.
-func newPart(n *Node, had held) *part {
-	p := &part{n: n, checked: make(chan struct{}), asked: make(chan struct{}), leader: make(chan raft.RPCHeader, 1)}
-	if had.foreign(n.mark.now, n.id) {
-		n.mark.now = mark{}
-	}
-	why := ""
-	if n.mark.now.ID != 0 {
-		why = had.older(n.mark.now)
-	}
-	if why != "" && had.lastIndex > 0 && len(n.mark.now.Others) == 0 {
-		n.log.Error("this peer lost part of its state, but it is the only member and continues with the rest; check the disk, and compare with the newest snapshot", "why", why)
+func (p *part) setInitialState(had held) {
+	p.had = had
+	why, onlyMember := p.watermark.compare(had)
+	if why != "" && had.lastIndex > 0 && onlyMember {
+		p.env.log.Error("this peer lost part of its state, but it is the only member and continues with the rest; check the disk, and compare with the newest snapshot", "why", why)
 		why = ""
 	}
 	empty := had.lastIndex == 0
@@ -88,7 +89,7 @@ func newPart(n *Node, had held) *part {
 	case why != "":
 	case had.tainted:
 		why = "its raft directory was stale or empty at an earlier start"
-	case empty && n.cfg.Member && len(had.id.Left) == 0:
+	case empty && p.env.cfg.Member && len(had.id.Left) == 0:
 		why = "its raft directory is empty"
 	}
 	switch {
@@ -97,7 +98,6 @@ func newPart(n *Node, had held) *part {
 	case empty:
 		p.become(fresh, "")
 	}
-	return p
 }
 
 // setState changes the state. The caller holds mu, unless Raft has not started yet.
@@ -120,29 +120,27 @@ func (p *part) now() (standing, string) {
 // with its old configuration.
 func (p *part) timeouts() (heartbeat, election time.Duration) {
 	if s, _ := p.now(); s == whole || s == unsure {
-		return p.n.cfg.HeartbeatTimeout, p.n.cfg.ElectionTimeout
+		return p.env.cfg.HeartbeatTimeout, p.env.cfg.ElectionTimeout
 	}
 	return never, never
 }
 
 func (p *part) setTimeouts() {
-	rc := p.n.raft.ReloadableConfig()
+	rc := p.raft.ReloadableConfig()
 	rc.HeartbeatTimeout, rc.ElectionTimeout = p.timeouts()
-	if err := p.n.raft.ReloadConfig(rc); err != nil {
-		p.n.fatal(fmt.Errorf("change raft's timeouts: %w", err)) // Unreachable: both pairs of timeouts are valid.
+	if err := p.raft.ReloadConfig(rc); err != nil {
+		p.env.fatal(fmt.Errorf("change raft's timeouts: %w", err)) // Unreachable: both pairs of timeouts are valid.
 	}
 }
 
 // activate lets this peer take part in elections and quorums. Its first vote waits until this run's watermark is
 // written.
 func (p *part) enter() {
-	m := p.n.mark
-	m.mu.Lock()
-	p.mu.Lock()
-	p.become(whole, "")
-	p.mu.Unlock()
-	m.update()
-	m.mu.Unlock()
+	p.watermark.updateAfter(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.become(whole, "")
+	})
 	p.setTimeouts()
 }
 
@@ -153,7 +151,7 @@ func (p *part) found(c raft.Configuration) error {
 	if s, _ := p.now(); s != fresh {
 		return raft.ErrCantBootstrap
 	}
-	if err := p.n.await(p.n.raft.BootstrapCluster(c)); err != nil {
+	if err := p.env.await(p.raft.BootstrapCluster(c)); err != nil {
 		return err
 	}
 	p.enter()
@@ -167,7 +165,7 @@ func (p *part) await() bool {
 	}
 	select {
 	case <-p.checked:
-	case <-p.n.stop:
+	case <-p.env.stop:
 	}
 	return p.whole.Load()
 }
@@ -181,11 +179,11 @@ func (p *part) takes(r raft.RPC) bool {
 	var term uint64
 	switch c := r.Command.(type) {
 	case *raft.RequestVoteRequest:
-		t, _ := p.n.trans.role()
+		t, _ := p.peers.trans.role()
 		r.Respond(&raft.RequestVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: t}, nil)
 		return false
 	case *raft.RequestPreVoteRequest:
-		t, _ := p.n.trans.role()
+		t, _ := p.peers.trans.role()
 		r.Respond(&raft.RequestPreVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: t}, nil)
 		return false
 	case *raft.AppendEntriesRequest:
@@ -217,7 +215,7 @@ func (p *part) follows(from raft.RPCHeader, term uint64) bool {
 		select {
 		case <-asked:
 		case <-time.After(2 * time.Second): // shorter than Raft's RPC timeout
-		case <-p.n.stop:
+		case <-p.env.stop:
 		}
 	}
 	p.mu.Lock()
@@ -233,19 +231,19 @@ func (p *part) run() {
 			p.become(behind, why)
 			p.mu.Unlock()
 			p.setTimeouts()
-			if err := p.n.taint(); err != nil {
-				p.n.fatal(err)
+			if err := p.storage.markIncomplete(); err != nil {
+				p.env.fatal(err)
 			}
 		} else {
 			p.enter()
 		}
 	}
 	if s, why := p.now(); s == behind {
-		p.n.log.Error("this peer restarted with stale state: it cannot vote until a leader has brought it up to date", "why", why)
+		p.env.log.Error("this peer restarted with stale state: it cannot vote until a leader has brought it up to date", "why", why)
 	}
 	for {
 		select {
-		case <-p.n.stop:
+		case <-p.env.stop:
 			return
 		case h := <-p.leader:
 			ok := p.askLeader(h)
@@ -255,7 +253,7 @@ func (p *part) run() {
 			p.mu.Unlock()
 			if !ok {
 				select {
-				case <-p.n.stop:
+				case <-p.env.stop:
 				case <-time.After(askAgain):
 				}
 			}
@@ -269,11 +267,16 @@ func taintPath(dir string) string { return filepath.Join(dir, walDir, "behind") 
 
 // markIncomplete records that the log must not be trusted. If the correct directory was only missing and comes back, it
 // has no marker.
-func (n *Node) taint() error {
-	if err := replaceFile(n.files, taintPath(n.cfg.Dir), []byte("see raftfsm/rejoin.go\n")); err != nil {
+func (rs *raftStorage) markIncomplete() error {
+	if err := replaceFile(rs.files, taintPath(rs.env.cfg.Dir), []byte("see raftfsm/rejoin.go\n")); err != nil {
 		return fmt.Errorf("mark the raft log as incomplete: %w", err)
 	}
 	return nil
+}
+
+// markComplete removes the marker that markIncomplete wrote.
+func (rs *raftStorage) markComplete() error {
+	return rs.files.Delete(filepath.Split(taintPath(rs.env.cfg.Dir)))
 }
 
 // peerProgress is the progress of a peer, as observed by another peer.
@@ -310,21 +313,21 @@ func (s seen) older(h held, boot uint64) string {
 // checkWithPeers asks the members what progress they observed of this peer, and returns a reason if its state is stale.
 // It takes no longer than Raft waits before an election.
 func (p *part) askOthers() (why string) {
-	ctx, cancel := context.WithTimeout(p.n.ctx, p.n.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.HeartbeatTimeout)
 	defer cancel()
 	answers := make(chan string)
 	asked := 0
-	for _, s := range p.n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range p.raft.GetConfiguration().Configuration().Servers {
 		id, err := ParsePeerID(string(s.ID))
-		if err != nil || id == p.n.id {
+		if err != nil || id == p.env.id {
 			continue
 		}
 		asked++
-		p.n.wg.Go(func() {
+		p.env.wg.Go(func() {
 			for {
-				st, err := p.n.askStatus(ctx, id)
+				st, err := p.peers.askStatus(ctx, id)
 				if err == nil || errors.Is(err, errRefused) {
-					answers <- st.Seen.older(p.n.had, p.n.boot)
+					answers <- st.Seen.older(p.had, p.env.boot)
 					return
 				}
 				select {
@@ -365,7 +368,7 @@ func (p *part) askLeader(h raft.RPCHeader) bool {
 	if err != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(p.n.ctx, p.n.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.RequestTimeout)
 	defer cancel()
 	var in takenIn
 	b, err := p.callAt(ctx, id, string(h.Addr))
@@ -381,14 +384,14 @@ func (p *part) askLeader(h raft.RPCHeader) bool {
 		err = errors.New("the leader runs an older version: upgrade it")
 	}
 	if err != nil {
-		if !tryElsewhere(err) && p.refused != err.Error() && !p.n.stopping() {
+		if !tryElsewhere(err) && p.refused != err.Error() && !p.env.stopping() {
 			p.refused = err.Error()
-			p.n.log.Warn("the leader has not admitted this peer yet; retrying", "leader", id.String(), "error", err)
+			p.env.log.Warn("the leader has not admitted this peer yet; retrying", "leader", id.String(), "error", err)
 		}
 		return false
 	}
-	if err := p.n.taint(); err != nil { // The log is incomplete until catchUp finishes.
-		p.n.fatal(err)
+	if err := p.storage.markIncomplete(); err != nil { // The log is incomplete until catchUp finishes.
+		p.env.fatal(err)
 		return false
 	}
 	p.mu.Lock()
@@ -396,12 +399,12 @@ func (p *part) askLeader(h raft.RPCHeader) bool {
 	p.become(learning, why)
 	p.mu.Unlock()
 	p.setTimeouts()
-	p.n.wg.Go(func() { p.learn(in) })
+	p.env.wg.Go(func() { p.learn(in) })
 	return true
 }
 
 func (p *part) callAt(ctx context.Context, id PeerID, addr string) ([]byte, error) {
-	c, err := p.n.streams.dial(ctx, id, addr, protoRPC)
+	c, err := p.peers.streams.dial(ctx, id, addr, protoRPC)
 	if err != nil {
 		return nil, err
 	}
@@ -412,71 +415,62 @@ func (p *part) callAt(ctx context.Context, id PeerID, addr string) ([]byte, erro
 
 // catchUp waits until this peer reaches the term and index of its admission, and then activates it.
 func (p *part) learn(in takenIn) {
-	for p.n.raft.CommitIndex() < in.Index || p.n.raft.CurrentTerm() < in.Term {
+	for p.raft.CommitIndex() < in.Index || p.raft.CurrentTerm() < in.Term {
 		select {
 		case <-time.After(10 * time.Millisecond):
-		case <-p.n.stop:
+		case <-p.env.stop:
 			return
 		}
 	}
 	_, why := p.now()
 	p.enter()
-	if err := p.n.files.Delete(filepath.Split(taintPath(p.n.cfg.Dir))); err != nil {
-		p.n.log.Warn("cannot remove the incomplete-log marker; this peer will need readmission at its next start", "error", err)
+	if err := p.storage.markComplete(); err != nil {
+		p.env.log.Warn("cannot remove the incomplete-log marker; this peer will need readmission at its next start", "error", err)
 	}
 	if why != "" {
-		p.n.log.Info("this peer has caught up and will be promoted to voter again", "index", in.Index)
+		p.env.log.Info("this peer has caught up and will be promoted to voter again", "index", in.Index)
 	}
 }
 
 // admitLearner runs on the leader and admits a peer that is new or lost its log as a learner. In the returned term, a
 // quorum without that peer committed an entry after the request arrived.
-func (n *Node) takeIn(ctx context.Context, id PeerID) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.RequestTimeout)
+func (ms *membership) admitLearner(ctx context.Context, id PeerID) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, ms.env.cfg.RequestTimeout)
 	defer cancel()
 	select {
-	case n.changing <- struct{}{}:
-		defer func() { <-n.changing }()
+	case ms.changing <- struct{}{}:
+		defer func() { <-ms.changing }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	term := n.lead.readyTerm()
+	term := ms.lead.readyTerm()
 	if term == 0 {
 		return nil, errNotReady
 	}
-	s, ok := n.server(id)
+	s, ok := ms.raft.server(id)
 	if !ok {
 		return nil, fmt.Errorf("admit peer %v: %w", id, ErrNotMember)
 	}
-	m, _ := n.fsm.member(id)
+	m, _ := ms.fsm.member(id)
 	m.ID = id
 	if s.Suffrage == raft.Voter {
-		n.log.Warn("a voter lost its log: demoting it to learner until it has caught up", "peer", id.String())
+		ms.env.log.Warn("a voter lost its log: demoting it to learner until it has caught up", "peer", id.String())
 		m.WantsVote = true // Record this before the demotion, so that any later leader promotes the peer.
-		if err := n.recordMember(ctx, m); err != nil {
+		if err := ms.prop.recordMember(ctx, m); err != nil {
 			return nil, fmt.Errorf("admit peer %v: %w", id, err)
 		}
-		if err := n.raftDone(ctx, n.raft.DemoteVoter(s.ID, 0, timeLeft(ctx, n.cfg.RequestTimeout))); err != nil {
+		if err := ms.env.raftDone(ctx, ms.raft.DemoteVoter(s.ID, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 			return nil, fmt.Errorf("admit peer %v: %w", id, err)
 		}
 	}
 	// Commit an entry without that peer. A command is used because followers learn of its commit immediately.
-	if err := n.recordMember(ctx, m); err != nil {
+	if err := ms.prop.recordMember(ctx, m); err != nil {
 		return nil, fmt.Errorf("admit peer %v: %w", id, err)
 	}
 	in := takenIn{Term: term}
-	in.Index, _ = n.fsm.applied()
-	if n.lead.readyTerm() != term {
+	in.Index, _ = ms.fsm.applied()
+	if ms.lead.readyTerm() != term {
 		return nil, errNotReady
 	}
 	return json.Marshal(in)
-}
-
-// progressOf returns the progress of another peer, as observed in this run and in earlier runs.
-func (n *Node) seenOf(id PeerID) seen { return n.sawOf(id).merge(n.mark.others(id)) }
-
-func (n *Node) sawOf(id PeerID) seen {
-	s := n.trans.seenOf(raft.ServerID(id.String()))
-	s.Boot = n.fsm.bootOf(id)
-	return s
 }

@@ -97,11 +97,11 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 			// These two peers must not elect a leader.
 			c.start(late)
 			c.start(b)
-			c.until("the restarted peer waits for admission", func() bool { s, _ := b.part.now(); return s == fresh || s == behind })
+			c.until("the restarted peer waits for admission", func() bool { s, _ := b.rejoin.now(); return s == fresh || s == behind })
 			if why := b.Status(c.ctx()).Behind; (why != "") != scene.known {
 				t.Errorf("got Behind %q, want non-empty: %t", why, scene.known)
 			}
-			for end := time.Now().Add(5 * b.Node.cfg.HeartbeatTimeout); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+			for end := time.Now().Add(5 * b.env.cfg.HeartbeatTimeout); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 				if late.IsLeader() || b.IsLeader() {
 					t.Fatal("a peer that lacks acknowledged writes became the leader")
 				}

@@ -238,7 +238,7 @@ func TestSnapshotIsDurableWhenItIsDone(t *testing.T) {
 	if snaps, err = openSnapshots(newOSFiles(), root, quiet(t)); err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{snaps: snaps, fsm: bareFSM(), log: quiet(t)}
+	n := &raftStorage{snaps: snaps, fsm: bareFSM(), env: &nodeEnv{log: quiet(t)}}
 	if at, err := n.loadSnapshot(); err != nil || at != 1 {
 		t.Fatalf("the snapshot that is read ends at %d, %v", at, err)
 	}

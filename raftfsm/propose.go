@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -76,7 +77,11 @@ type forward struct {
 // proposer numbers, queues, sends and settles the records of this peer; at the leader it also
 // merges in those that other peers forward.
 type proposer struct {
-	n *Node
+	env     *nodeEnv
+	raft    *raftServer
+	peers   *peerNetwork
+	lead    *leadTracker
+	noSpace func() bool // reports whether writes are refused for lack of disk space
 
 	mu      sync.Mutex
 	open    map[uint64]*proposal
@@ -89,10 +94,6 @@ type proposer struct {
 	closed  bool
 	room    chan struct{} // closed and replaced when proposals were settled while some waited for room
 	wake    chan struct{}
-}
-
-func newProposer(n *Node) *proposer {
-	return &proposer{n: n, open: map[uint64]*proposal{}, room: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
 // Propose replicates r and returns its result once it was applied here. It may be called from any
@@ -114,8 +115,8 @@ func (p *proposer) propose(ctx context.Context, r record) (store.Result, error) 
 		return store.Result{}, rpctypes.ErrGRPCRequestTooLarge
 	}
 	began := time.Now()
-	defer func() { p.n.metrics.propose.Observe(time.Since(began).Seconds()) }()
-	bounded, cancel := context.WithTimeout(ctx, p.n.cfg.RequestTimeout)
+	defer func() { p.env.metrics.propose.Observe(time.Since(began).Seconds()) }()
+	bounded, cancel := context.WithTimeout(ctx, p.env.cfg.RequestTimeout)
 	defer cancel()
 	w, err := p.add(bounded, r)
 	if err != nil {
@@ -125,7 +126,7 @@ func (p *proposer) propose(ctx context.Context, r record) (store.Result, error) 
 	case s := <-w.done:
 		return s.result, s.err
 	case <-bounded.Done():
-	case <-p.n.stop:
+	case <-p.env.stop:
 	}
 	if s, ok := p.abandon(w); ok {
 		return s.result, s.err
@@ -135,7 +136,7 @@ func (p *proposer) propose(ctx context.Context, r record) (store.Result, error) 
 		why = ErrStopped
 	}
 	if w.unsure {
-		p.n.metrics.unknown.Inc()
+		p.env.metrics.unknown.Inc()
 		return store.Result{}, &unknownOutcome{why}
 	}
 	return store.Result{}, p.noChance(ctx, bounded, why)
@@ -148,7 +149,7 @@ func (p *proposer) noChance(ctx, bounded context.Context, err error) error {
 		return err
 	case errors.Is(ctx.Err(), context.Canceled):
 		return ctx.Err()
-	case p.n.lead.current().id == 0:
+	case p.lead.current().id == 0:
 		return rpctypes.ErrGRPCNoLeader
 	default:
 		return rpctypes.ErrGRPCTimeout
@@ -171,12 +172,12 @@ func (p *proposer) add(ctx context.Context, r record) (*proposal, error) {
 		case <-room:
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-p.n.stop:
+		case <-p.env.stop:
 			return nil, ErrStopped
 		}
 	}
 	p.seq++
-	r.peer, r.boot, r.seq, r.floor = p.n.id, p.n.boot, p.seq, p.floor
+	r.peer, r.boot, r.seq, r.floor = p.env.id, p.env.boot, p.seq, p.floor
 	w := &proposal{seq: p.seq, done: make(chan settled, 1), vital: r.vital}
 	w.rec = r.appendTo(make([]byte, 0, len(r.payload)+48))
 	p.open[w.seq] = w
@@ -274,4 +275,20 @@ func (p *proposer) pendingCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.open)
+}
+
+func (p *proposer) record(ctx context.Context, kind recordKind, payload []byte) error {
+	res, err := p.propose(ctx, record{kind: kind, payload: payload, vital: true})
+	if err != nil {
+		return err
+	}
+	return res.Err
+}
+
+func (p *proposer) recordMember(ctx context.Context, m Member) error {
+	b, err := json.Marshal(m)
+	if err != nil {
+		return fmt.Errorf("encode member %v: %w", m.ID, err)
+	}
+	return p.record(ctx, recMember, b)
 }

@@ -116,7 +116,7 @@ func TestSameRecordTwiceInTheLog(t *testing.T) {
 	}
 	apply()
 	apply()
-	if err := l.snapshotNow(1, 1); err != nil {
+	if err := l.snapshots.snapshotNow(1, 1); err != nil {
 		t.Fatal(err)
 	}
 	for _, p := range c.peers {
@@ -223,10 +223,10 @@ func TestDiskNearlyFull(t *testing.T) {
 		free = n
 		mu.Unlock()
 		for _, p := range c.peers {
-			p.disk.measure()
+			p.storage.disk.measure()
 		}
 		for _, p := range c.peers { // A periodic measurement may have stored an older result meanwhile.
-			c.until("the peer has measured its disk", func() bool { return p.disk.full.Load() == (n < p.cfg.MinFreeBytes) })
+			c.until("the peer has measured its disk", func() bool { return p.storage.disk.full.Load() == (n < p.cfg.MinFreeBytes) })
 		}
 	}
 	c.leader().put(t, "a", "1")
@@ -250,9 +250,9 @@ func TestDiskNearlyFull(t *testing.T) {
 		t.Error("the status does not tell that the disk is full")
 	}
 	// The leader asks for the other peers' free space once a second.
-	c.until("the leader knows that too few peers have space", func() bool { return c.leader().room.short.Load() })
+	c.until("the leader knows that too few peers have space", func() bool { return c.leader().diskSpace.short.Load() })
 	set(1 << 40)
-	c.until("the leader knows that there is space again", func() bool { return !c.leader().room.short.Load() })
+	c.until("the leader knows that there is space again", func() bool { return !c.leader().diskSpace.short.Load() })
 	for _, p := range c.peers {
 		p.put(t, "a", p.cfg.Name)
 	}

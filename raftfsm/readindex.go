@@ -27,7 +27,13 @@ type round struct {
 
 // confirmer runs rounds, one at a time, at the leader.
 type confirmer struct {
-	n       *Node
+	env     *nodeEnv
+	storage *raftStorage
+	raft    *raftServer
+	peers   *peerNetwork
+	lead    *leadTracker
+	active  func() bool // reports whether this peer takes part in elections and quorums
+
 	mu      sync.Mutex
 	next    *round
 	running bool
@@ -42,7 +48,7 @@ func (c *confirmer) index(ctx context.Context) (uint64, error) {
 	r := c.next
 	if !c.running {
 		c.running = true
-		c.n.wg.Go(c.run)
+		c.env.wg.Go(c.run)
 	}
 	c.mu.Unlock()
 	select {
@@ -64,7 +70,7 @@ func (c *confirmer) run() {
 			return
 		}
 		c.mu.Unlock()
-		r.index, r.err = c.n.confirm()
+		r.index, r.err = c.confirm()
 		close(r.done)
 	}
 }
@@ -72,20 +78,20 @@ func (c *confirmer) run() {
 var errNotReady = errors.New("this peer is not the leader, or has not yet committed an entry of its term")
 
 // confirm asks a majority of the voters whether they still are in this leader's term.
-func (n *Node) confirm() (uint64, error) {
-	term := n.lead.readyTerm()
+func (c *confirmer) confirm() (uint64, error) {
+	term := c.lead.readyTerm()
 	if term == 0 {
 		return 0, errNotReady
 	}
 	// What raft has committed beyond the leader's own disk was acknowledged to nobody yet; see ahead.go.
-	index := n.logs.commitCap(n.raft.CommitIndex())
-	ctx, cancel := context.WithTimeout(n.ctx, 2*n.cfg.HeartbeatTimeout)
+	index := c.storage.logs.commitCap(c.raft.CommitIndex())
+	ctx, cancel := context.WithTimeout(c.env.ctx, 2*c.env.cfg.HeartbeatTimeout)
 	defer cancel()
 	voters, acks := 0, 0
-	answers := make(chan error, len(n.raft.GetConfiguration().Configuration().Servers))
+	answers := make(chan error, len(c.raft.GetConfiguration().Configuration().Servers))
 	asked := 0
 	body := binary.BigEndian.AppendUint64(nil, term)
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range c.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
@@ -94,15 +100,15 @@ func (n *Node) confirm() (uint64, error) {
 		if err != nil {
 			continue
 		}
-		if id == n.id {
+		if id == c.env.id {
 			acks++
 			continue
 		}
 		if asked++; asked > cap(answers) {
 			break // the configuration grew meanwhile: the next round sees it
 		}
-		n.wg.Go(func() {
-			_, err := n.rpc.call(ctx, id, classControl, rpcConfirm, body)
+		c.env.wg.Go(func() {
+			_, err := c.peers.rpc.call(ctx, id, classControl, rpcConfirm, body)
 			answers <- err
 		})
 	}
@@ -119,22 +125,22 @@ func (n *Node) confirm() (uint64, error) {
 		return 0, fmt.Errorf("%d of %d voters confirmed the leader in term %d, %d are needed: %w", acks, voters, term, need, last)
 	}
 	// This peer's own answer, given after the read arrived like the others'.
-	if n.lead.readyTerm() != term {
+	if c.lead.readyTerm() != term {
 		return 0, errNotReady
 	}
 	return index, nil
 }
 
 // confirmHere answers a leader that asks whether its term is still ours.
-func (n *Node) confirmHere(body []byte) error {
+func (c *confirmer) confirmHere(body []byte) error {
 	if len(body) != 8 {
 		return errRecord
 	}
-	if !n.part.whole.Load() {
+	if !c.active() {
 		return &rpcError{codeNotReady, errNoPart.Error()}
 	}
 	asked := binary.BigEndian.Uint64(body)
-	if term := n.raft.CurrentTerm(); term != asked {
+	if term := c.raft.CurrentTerm(); term != asked {
 		return &rpcError{codeNotReady, fmt.Sprintf("this peer is in term %d, not %d", term, asked)}
 	}
 	return nil
@@ -142,7 +148,12 @@ func (n *Node) confirmHere(body []byte) error {
 
 // reader batches the linearizable reads of this peer.
 type reader struct {
-	n       *Node
+	env      *nodeEnv
+	fsm      *fsm
+	peers    *peerNetwork
+	lead     *leadTracker
+	confirms *confirmer
+
 	mu      sync.Mutex
 	waiting []chan error
 	wake    chan struct{}
@@ -150,18 +161,21 @@ type reader struct {
 
 // ReadIndex returns when the local store holds every write that was acknowledged anywhere before the call.
 // Errors: rpctypes.ErrGRPCNoLeader, ErrGRPCTimeout, ErrStopped, or that of ctx.
-func (n *Node) ReadIndex(ctx context.Context) error {
-	if stale := n.cfg.faults.staleReads; stale != nil && stale() {
+func (n *Node) ReadIndex(ctx context.Context) error { return n.reads.wait(ctx) }
+
+// wait implements Node.ReadIndex.
+func (r *reader) wait(ctx context.Context) error {
+	if stale := r.env.cfg.faults.staleReads; stale != nil && stale() {
 		return nil
 	}
 	began := time.Now()
-	defer func() { n.metrics.readIndex.Observe(time.Since(began).Seconds()) }()
+	defer func() { r.env.metrics.readIndex.Observe(time.Since(began).Seconds()) }()
 	ch := make(chan error, 1)
-	n.reads.mu.Lock()
-	n.reads.waiting = append(n.reads.waiting, ch)
-	n.reads.mu.Unlock()
+	r.mu.Lock()
+	r.waiting = append(r.waiting, ch)
+	r.mu.Unlock()
 	select {
-	case n.reads.wake <- struct{}{}:
+	case r.wake <- struct{}{}:
 	default:
 	}
 	select {
@@ -171,11 +185,11 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return ctx.Err()
 		}
-		if n.lead.current().id == 0 {
+		if r.lead.current().id == 0 {
 			return rpctypes.ErrGRPCNoLeader
 		}
 		return rpctypes.ErrGRPCTimeout
-	case <-n.stop:
+	case <-r.env.stop:
 		return ErrStopped
 	}
 }
@@ -184,20 +198,20 @@ func (r *reader) run() {
 	slots := make(chan struct{}, 2)
 	for {
 		select {
-		case <-r.n.stop:
+		case <-r.env.stop:
 			return
 		case <-r.wake:
 		}
 		select {
 		case slots <- struct{}{}:
-		case <-r.n.stop:
+		case <-r.env.stop:
 			return
 		}
 		r.mu.Lock()
 		batch := r.waiting
 		r.waiting = nil
 		r.mu.Unlock()
-		r.n.wg.Go(func() {
+		r.env.wg.Go(func() {
 			defer func() { <-slots }()
 			if len(batch) == 0 {
 				return
@@ -212,15 +226,14 @@ func (r *reader) run() {
 
 // round tries until it succeeds or the request timeout has passed: a read may be tried again at will.
 func (r *reader) round() error {
-	n := r.n
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(r.env.ctx, r.env.cfg.RequestTimeout)
 	defer cancel()
 	for {
-		who := n.lead.current()
+		who := r.lead.current()
 		index, err := r.index(ctx, who)
 		if err == nil {
 			select {
-			case <-n.fsm.reached(index):
+			case <-r.fsm.reached(index):
 				return nil
 			case <-ctx.Done():
 				err = ctx.Err()
@@ -235,12 +248,12 @@ func (r *reader) round() error {
 		case <-who.changed:
 		case <-ctx.Done():
 			switch {
-			case n.stopping():
+			case r.env.stopping():
 				return ErrStopped
 			case who.id == 0:
 				return rpctypes.ErrGRPCNoLeader
 			}
-			n.log.Debug("read index timed out", "leader", who.id.String(), "error", err)
+			r.env.log.Debug("read index timed out", "leader", who.id.String(), "error", err)
 			return rpctypes.ErrGRPCTimeout
 		}
 	}
@@ -251,10 +264,10 @@ func (r *reader) index(ctx context.Context, who leader) (uint64, error) {
 	case who.id == 0:
 		return 0, rpctypes.ErrGRPCNoLeader
 	case who.self:
-		return r.n.confirms.index(ctx)
+		return r.confirms.index(ctx)
 	}
 	// A leader that hangs must not hold up the reads for the whole timeout.
-	ctx, cancel := context.WithTimeout(ctx, 4*r.n.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 4*r.env.cfg.HeartbeatTimeout)
 	defer cancel()
 	go func() { // with patient peers that is longer than a read lasts
 		select {
@@ -263,7 +276,7 @@ func (r *reader) index(ctx context.Context, who leader) (uint64, error) {
 		case <-ctx.Done():
 		}
 	}()
-	b, err := r.n.rpc.call(ctx, who.id, classControl, rpcReadIndex, nil)
+	b, err := r.peers.rpc.call(ctx, who.id, classControl, rpcReadIndex, nil)
 	if err != nil {
 		return 0, err
 	}

@@ -107,7 +107,7 @@ func TestDeposedLeaderServesNoRead(t *testing.T) {
 			t.Fatal("a deposed leader served a linearizable read of old state")
 		}
 	}
-	if _, err := old.confirm(); err == nil {
+	if _, err := old.confirms.confirm(); err == nil {
 		t.Fatal("a deposed leader confirmed itself")
 	}
 	c.net.isolate(old.id, false, c.peers)
@@ -136,7 +136,7 @@ func TestAReadLeavesASilentLeaderWhenAnotherIsKnown(t *testing.T) {
 	defer g.close()()
 	changed := make(chan struct{})
 	close(changed)
-	if _, err := (&reader{n: asker.Node}).index(c.ctx(), leader{id: old.id, changed: changed}); !errors.Is(err, context.Canceled) {
+	if _, err := asker.reads.index(c.ctx(), leader{id: old.id, changed: changed}); !errors.Is(err, context.Canceled) {
 		t.Errorf("the question to the former leader ended with %v", err)
 	}
 }
@@ -144,7 +144,7 @@ func TestAReadLeavesASilentLeaderWhenAnotherIsKnown(t *testing.T) {
 // log0 is the log that the rig's faults put under the peer.
 func (p *peer) log0(t testing.TB) *stallLog {
 	t.Helper()
-	s, ok := p.Node.logs.LogStore.(*stallLog)
+	s, ok := p.Node.storage.logs.LogStore.(*stallLog)
 	if !ok {
 		t.Fatal("this cluster has no stallLog")
 	}
@@ -163,7 +163,7 @@ func TestReadWaitsForTheLeadersOwnEntry(t *testing.T) {
 	ready := l.lead.ready
 	l.lead.ready = 0
 	l.lead.mu.Unlock()
-	if _, err := l.confirm(); !errors.Is(err, errNotReady) {
+	if _, err := l.confirms.confirm(); !errors.Is(err, errNotReady) {
 		t.Fatalf("a leader without an entry of its term confirmed: %v", err)
 	}
 	l.lead.applied(ready)

@@ -42,7 +42,7 @@ var (
 // on any member. Errors: ErrAddressTaken, ErrTooManyLearners, those of Rules, or of the proposal.
 func (n *Node) Create(ctx context.Context, m Member, r Rules) (Member, error) {
 	m = Member{ID: PeerID(randomID()), PeerAddr: m.PeerAddr, PeerURLs: m.PeerURLs, WantsVote: m.WantsVote}
-	if err := n.change(ctx, memberOp{Op: "create", Member: m, Rules: r}); err != nil {
+	if err := n.members.change(ctx, memberOp{Op: "create", Member: m, Rules: r}); err != nil {
 		return Member{}, err
 	}
 	return m, nil
@@ -50,14 +50,14 @@ func (n *Node) Create(ctx context.Context, m Member, r Rules) (Member, error) {
 
 // PromoteBy is Promote under rules, where a member that votes already is ErrNotLearner.
 func (n *Node) PromoteBy(ctx context.Context, id PeerID, r Rules) error {
-	return n.change(ctx, memberOp{Op: "promote-by", Member: Member{ID: id}, Rules: r})
+	return n.members.change(ctx, memberOp{Op: "promote-by", Member: Member{ID: id}, Rules: r})
 }
 
 // RemoveBy is Remove under rules, where a peer that is no member is ErrNotMember.
 func (n *Node) RemoveBy(ctx context.Context, id PeerID, r Rules) error {
 	// The rules are asked of whoever leads now: a leader that is to be removed hands over, and the next one has
 	// not been in contact with anyone for long.
-	if err := n.change(ctx, memberOp{Op: "may-remove", Member: Member{ID: id}, Rules: r}); err != nil {
+	if err := n.members.change(ctx, memberOp{Op: "may-remove", Member: Member{ID: id}, Rules: r}); err != nil {
 		return err
 	}
 	return n.Remove(ctx, id)
@@ -67,14 +67,14 @@ func (n *Node) RemoveBy(ctx context.Context, id PeerID, r Rules) error {
 // said until now; when that changes, it counts again. PeerURLs are told with it. Errors: ErrNotMember,
 // ErrAddressTaken, or of the proposal.
 func (n *Node) Readdress(ctx context.Context, m Member) error {
-	return n.change(ctx, memberOp{Op: "readdress", Member: m})
+	return n.members.change(ctx, memberOp{Op: "readdress", Member: m})
 }
 
-func (n *Node) createHere(ctx context.Context, m Member, r Rules) error {
-	if _, ok := n.server(m.ID); ok {
+func (ms *membership) createHere(ctx context.Context, m Member, r Rules) error {
+	if _, ok := ms.raft.server(m.ID); ok {
 		return nil // sent again
 	}
-	members := n.Members()
+	members := ms.raft.members()
 	if err := addressTaken(members, m); err != nil {
 		return err
 	}
@@ -88,15 +88,15 @@ func (n *Node) createHere(ctx context.Context, m Member, r Rules) error {
 		return fmt.Errorf("%w: %d of %d", ErrTooManyLearners, learners, r.MaxLearners)
 	}
 	if r.Strict {
-		if err := n.mayAdd(members, m.WantsVote); err != nil {
+		if err := ms.mayAdd(members, m.WantsVote); err != nil {
 			return fmt.Errorf("add a peer at %s: %w", m.PeerAddr, err)
 		}
 	}
-	if err := n.recordMember(ctx, m); err != nil {
+	if err := ms.prop.recordMember(ctx, m); err != nil {
 		return fmt.Errorf("add peer %v: %w", m.ID, err)
 	}
-	f := n.raft.AddNonvoter(raft.ServerID(m.ID.String()), raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, n.cfg.RequestTimeout))
-	if err := n.raftDone(ctx, f); err != nil {
+	f := ms.raft.AddNonvoter(raft.ServerID(m.ID.String()), raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))
+	if err := ms.env.raftDone(ctx, f); err != nil {
 		return fmt.Errorf("add peer %v at %s: %w", m.ID, m.PeerAddr, err)
 	}
 	return nil
@@ -130,7 +130,7 @@ func started(members []Member, apart PeerID) (voters, started int) {
 }
 
 // mayAdd holds the rules of etcd for a new member, which counts as a voter that is away.
-func (n *Node) mayAdd(members []Member, voter bool) error {
+func (ms *membership) mayAdd(members []Member, voter bool) error {
 	voters, up := started(members, 0)
 	if voter && (voters != 1 || up != 1) && up < (voters+1)/2+1 {
 		return fmt.Errorf("%w: %d of %d", ErrNotStarted, up, voters+1)
@@ -138,14 +138,14 @@ func (n *Node) mayAdd(members []Member, voter bool) error {
 	if voters == 1 {
 		return nil
 	}
-	if healthy := n.healthy(members); healthy < (voters+1)/2+1 {
+	if healthy := ms.healthy(members); healthy < (voters+1)/2+1 {
 		return fmt.Errorf("%w: %d of %d", ErrUnhealthy, healthy, voters+1)
 	}
 	return nil
 }
 
 // mayRemove holds the rules of etcd for the removal of a voter.
-func (n *Node) mayRemove(members []Member, id PeerID) error {
+func (ms *membership) mayRemove(members []Member, id PeerID) error {
 	i := slices.IndexFunc(members, func(m Member) bool { return m.ID == id })
 	if i < 0 || !members[i].votes() {
 		return nil
@@ -154,20 +154,20 @@ func (n *Node) mayRemove(members []Member, id PeerID) error {
 	if up < voters/2+1 {
 		return fmt.Errorf("%w: %d of %d", ErrNotStarted, up, voters)
 	}
-	if id != n.id && !n.trans.inTouch(raft.ServerID(id.String()), contactGap) {
+	if id != ms.env.id && !ms.peers.trans.inTouch(raft.ServerID(id.String()), contactGap) {
 		return nil // it is away: the majority does not rest on it
 	}
-	if healthy := n.healthy(members); healthy-1 < voters/2+1 {
+	if healthy := ms.healthy(members); healthy-1 < voters/2+1 {
 		return fmt.Errorf("%w: %d of %d", ErrUnhealthy, healthy-1, voters)
 	}
 	return nil
 }
 
 // healthy counts the voters that were in contact with this leader for long enough, itself among them.
-func (n *Node) healthy(members []Member) int {
-	count, enough := 0, contactEnough(n.lead.since())
+func (ms *membership) healthy(members []Member) int {
+	count, enough := 0, contactEnough(ms.lead.since())
 	for _, m := range members {
-		if m.votes() && (m.ID == n.id || n.trans.touchedSince(raft.ServerID(m.ID.String()), enough)) {
+		if m.votes() && (m.ID == ms.env.id || ms.peers.trans.touchedSince(raft.ServerID(m.ID.String()), enough)) {
 			count++
 		}
 	}
@@ -185,8 +185,8 @@ func contactEnough(known, led time.Duration) time.Duration {
 	return min(healthyFor, max(0, led-contactGap))
 }
 
-func (n *Node) promoteBy(ctx context.Context, id PeerID, r Rules) error {
-	members := n.Members()
+func (ms *membership) promoteBy(ctx context.Context, id PeerID, r Rules) error {
+	members := ms.raft.members()
 	i := slices.IndexFunc(members, func(m Member) bool { return m.ID == id })
 	switch {
 	case i < 0:
@@ -197,30 +197,30 @@ func (n *Node) promoteBy(ctx context.Context, id PeerID, r Rules) error {
 	if voters, up := started(members, 0); r.Strict && up+1 < (voters+1)/2+1 {
 		return fmt.Errorf("promote peer %v: %w: %d of %d", id, ErrNotStarted, up+1, voters+1)
 	}
-	return n.promoteHere(ctx, id)
+	return ms.promoteHere(ctx, id)
 }
 
-func (n *Node) mayRemoveBy(id PeerID, r Rules) error {
-	if _, ok := n.server(id); !ok {
+func (ms *membership) mayRemoveBy(id PeerID, r Rules) error {
+	if _, ok := ms.raft.server(id); !ok {
 		return fmt.Errorf("remove peer %v: %w", id, ErrNotMember)
 	}
 	if r.Strict {
-		if err := n.mayRemove(n.Members(), id); err != nil {
+		if err := ms.mayRemove(ms.raft.members(), id); err != nil {
 			return fmt.Errorf("remove peer %v: %w", id, err)
 		}
 	}
 	return nil
 }
 
-func (n *Node) readdressHere(ctx context.Context, to Member) error {
-	s, ok := n.server(to.ID)
+func (ms *membership) readdressHere(ctx context.Context, to Member) error {
+	s, ok := ms.raft.server(to.ID)
 	if !ok {
 		return fmt.Errorf("change the address of peer %v: %w", to.ID, ErrNotMember)
 	}
-	if err := addressTaken(n.Members(), to); err != nil {
+	if err := addressTaken(ms.raft.members(), to); err != nil {
 		return fmt.Errorf("change the address of peer %v: %w", to.ID, err)
 	}
-	m, ok := n.fsm.member(to.ID)
+	m, ok := ms.fsm.member(to.ID)
 	if !ok {
 		m = Member{ID: to.ID}
 	}
@@ -228,54 +228,54 @@ func (n *Node) readdressHere(ctx context.Context, to Member) error {
 		m.Overrides = string(s.Address)
 	}
 	m.PeerAddr, m.PeerURLs = to.PeerAddr, to.PeerURLs
-	if err := n.recordMember(ctx, m); err != nil {
+	if err := ms.prop.recordMember(ctx, m); err != nil {
 		return fmt.Errorf("change the address of peer %v: %w", to.ID, err)
 	}
 	if string(s.Address) == to.PeerAddr {
 		return nil
 	}
-	change := n.raft.AddNonvoter
+	change := ms.raft.AddNonvoter
 	if s.Suffrage == raft.Voter {
-		change = n.raft.AddVoter
+		change = ms.raft.AddVoter
 	}
-	if err := n.raftDone(ctx, change(s.ID, raft.ServerAddress(to.PeerAddr), 0, timeLeft(ctx, n.cfg.RequestTimeout))); err != nil {
+	if err := ms.env.raftDone(ctx, change(s.ID, raft.ServerAddress(to.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 		return fmt.Errorf("change the address of peer %v to %s: %w", to.ID, to.PeerAddr, err)
 	}
 	return nil
 }
 
 // promoteWaiting makes members that want to vote voters while this peer leads.
-func (n *Node) promoteWaiting() {
+func (ms *membership) promoteWaiting() {
 	const idle, busy = time.Second, 250 * time.Millisecond
 	for pause := idle; ; {
 		select {
-		case <-n.stop:
+		case <-ms.env.stop:
 			return
 		case <-time.After(pause):
 		}
-		if pause = idle; !n.IsLeader() {
+		if pause = idle; !ms.lead.isLeader() {
 			continue
 		}
-		for _, m := range n.Members() {
+		for _, m := range ms.raft.members() {
 			if m.WantsVote && !m.Voter {
 				pause = busy
-				n.promoteIfReady(m.ID)
+				ms.promoteIfReady(m.ID)
 			}
 		}
 	}
 }
 
-func (n *Node) promoteIfReady(id PeerID) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RequestTimeout)
+func (ms *membership) promoteIfReady(id PeerID) {
+	ctx, cancel := context.WithTimeout(ms.env.ctx, ms.env.cfg.RequestTimeout)
 	defer cancel()
 	// Asked before it counts as a change: one that is away must not hold up other changes.
 	ask, done := context.WithTimeout(ctx, time.Second)
-	_, err := n.askStatus(ask, id)
+	_, err := ms.peers.askStatus(ask, id)
 	done()
 	if err != nil {
 		return
 	}
-	if err := n.changeHere(ctx, memberOp{Op: "promote", Member: Member{ID: id}}); err != nil && !errors.Is(err, ErrLagging) && !n.stopping() {
-		n.log.Warn("cannot promote a member that has caught up; retrying", "peer", id.String(), "error", err)
+	if err := ms.changeHere(ctx, memberOp{Op: "promote", Member: Member{ID: id}}); err != nil && !errors.Is(err, ErrLagging) && !ms.env.stopping() {
+		ms.env.log.Warn("cannot promote a member that has caught up; retrying", "peer", id.String(), "error", err)
 	}
 }

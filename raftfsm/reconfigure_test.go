@@ -149,7 +149,7 @@ func TestStrictRulesAfterAChangeOfLeaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.until("it leads and hears the others", func() bool {
-		return next.IsLeader() && next.healthy(next.Members()) == 3
+		return next.IsLeader() && next.members.healthy(next.Members()) == 3
 	})
 	_, led := next.lead.since()
 	if _, err := next.Create(c.ctx(), Member{PeerAddr: "127.0.0.1:1"}, strict); err != nil {

@@ -19,7 +19,7 @@ func TestRemovedID_IsRefusedByLeaderAndStateMachine(t *testing.T) {
 	if err := leader.Remove(c.ctx(), removed.ID); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.recordMember(c.ctx(), removed); !errors.Is(err, ErrRemoved) {
+	if err := leader.prop.recordMember(c.ctx(), removed); !errors.Is(err, ErrRemoved) {
 		t.Errorf("the state machine: got %v, want %v", err, ErrRemoved)
 	}
 	// Without the leader's check, the error would advise removing the healthy member that has this address.

@@ -92,11 +92,11 @@ func beginCluster(dir string, c NewCluster, log *slog.Logger) (uint64, error) {
 	if id.ID != 0 && id.ID != c.Self.ID {
 		return 0, fmt.Errorf("it belongs to peer %v, not %v", id.ID, c.Self.ID)
 	}
-	n, err := offlineNode(dir, log)
+	storage, err := offlineStorage(dir, log)
 	if err != nil {
 		return 0, err
 	}
-	defer n.closeFiles()
+	defer storage.closeFiles()
 	files := newOSFiles()
 	if err := finishReplace(files, dir); err != nil {
 		return 0, err
@@ -111,7 +111,7 @@ func beginCluster(dir string, c NewCluster, log *slog.Logger) (uint64, error) {
 		cluster = randomID()
 	}
 	next := filepath.Join(dir, nextDir)
-	if err := writeNext(files, next, cluster, c, n.log); err != nil {
+	if err := writeNext(files, next, cluster, c, storage.env.log); err != nil {
 		return 0, errors.Join(err, files.RemoveAll(next))
 	}
 	old := uint64(0)

@@ -123,7 +123,7 @@ func TestOfflineIsWhatThePeerHeld(t *testing.T) {
 	}
 	c.until("the state is in all", func() bool { return c.peers[1].get(t, "k49") == "v" && c.peers[2].get(t, "k49") == "v" })
 	p := c.peers[1]
-	if err := p.snapshotNow(1, 1); err != nil {
+	if err := p.snapshots.snapshotNow(1, 1); err != nil {
 		t.Fatal(err)
 	}
 	c.peers[0].put(t, "after the snapshot", "v")
@@ -276,7 +276,7 @@ func TestUnrelatedClusterIsLeftAlone(t *testing.T) {
 	c.until("p0 leads", p.IsLeader)
 	ctx, cancel := context.WithTimeout(c.ctx(), expectTimeout)
 	defer cancel()
-	if state, err := p.fetch(ctx, p.Expected()[0]); err == nil || !strings.Contains(err.Error(), "another cluster") {
+	if state, err := p.recruiter.fetch(ctx, p.Expected()[0]); err == nil || !strings.Contains(err.Error(), "another cluster") {
 		t.Errorf("%q, %v", state, err)
 	}
 	other.put(t, "theirs", "1")

@@ -68,13 +68,13 @@ func (n *Node) Agree(ctx context.Context, by uint64) error {
 }
 
 // agreedTo reports whether this cluster agreed to be replaced by the other cluster or by one of its predecessors.
-func (n *Node) agreedTo(other side) bool {
-	r, err := n.cfg.Store.Range(&pb.RangeRequest{Key: []byte(AgreementKey)})
+func (sb *rivals) agreedTo(other side) bool {
+	r, err := sb.env.cfg.Store.Range(&pb.RangeRequest{Key: []byte(AgreementKey)})
 	if err != nil || len(r.Kvs) == 0 {
 		return false
 	}
 	var a agreement
-	if json.Unmarshal(r.Kvs[0].Value, &a) != nil || a.Cluster != fmt.Sprintf("%016x", n.ClusterID()) {
+	if json.Unmarshal(r.Kvs[0].Value, &a) != nil || a.Cluster != fmt.Sprintf("%016x", sb.fsm.clusterID()) {
 		return false
 	}
 	return slices.ContainsFunc(append(slices.Clone(other.Replaced), other.Cluster), func(id uint64) bool { return a.By == fmt.Sprintf("%016x", id) })
@@ -101,54 +101,66 @@ const rivalFor = 20 * time.Second
 // ErrNoConflictingCluster means that no matching conflicting cluster was seen recently.
 var ErrNoRival = errors.New("no other running cluster with the same origin was seen recently")
 
+// splitBrainResolver handles contact with other clusters of the same origin, which restores and recoveries create. It
+// answers their replacement requests, decides which cluster serves, and makes this peer leave its cluster.
 type rivals struct {
-	looked atomic.Bool // each expected peer was asked once, or could not be
-	life   lifetime
-	mu     sync.Mutex
-	all    map[PeerID]Rival
+	env         *nodeEnv
+	fsm         *fsm
+	raft        *raftServer
+	peers       *peerNetwork
+	uptime      *lifetime
+	status      func(context.Context) Status // queries all members
+	rejoinState func() (standing, string)
 
-	yields    *yielded // see yield.go
+	left    []uint64    // the clusters that this peer had left before this run
+	leaving atomic.Bool // this peer is giving up its cluster
+
+	// mu guards the following fields, so that a contact and the decision that it causes are one step.
+	mu        sync.Mutex
+	all       map[PeerID]Rival
+	yields    *yielded // nil while this cluster serves
 	yieldFile sealedFile
 }
 
-func (r *rivals) stepped() *yielded {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.yields
+// currentYield returns the decision to yield, or nil if this cluster serves.
+func (sb *rivals) stepped() *yielded {
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
+	return sb.yields
 }
 
 // observe records contact with a peer of a conflicting cluster. theyWin means that that cluster should serve, provided
 // it has a quorum.
-func (r *rivals) met(n *Node, m Member, theirs side, serves, takes, first bool) {
-	own := n.side()
+func (sb *rivals) met(m Member, theirs side, serves, takes, first bool) {
+	own := sb.localInfo()
 	now := Rival{Cluster: theirs.Cluster, Peer: m.ID, Name: m.Name, Address: m.PeerAddr, Replaces: slices.Contains(theirs.Replaced, own.Cluster),
 		Serves: serves, Takes: takes, Seen: time.Now()}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.all == nil {
-		r.all = map[PeerID]Rival{}
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
+	if sb.all == nil {
+		sb.all = map[PeerID]Rival{}
 	}
-	if old := r.all[m.ID]; old.Cluster != now.Cluster || time.Since(old.Seen) > rivalFor {
-		n.log.Warn("split brain: another cluster with the same origin is running, and one of the two must be given up: see `controld status`",
+	if old := sb.all[m.ID]; old.Cluster != now.Cluster || time.Since(old.Seen) > rivalFor {
+		sb.env.log.Warn("split brain: another cluster with the same origin is running, and one of the two must be given up: see `controld status`",
 			"cluster", fmt.Sprintf("%016x", theirs.Cluster), "met", m.ID.String(), "address", m.PeerAddr)
 	}
-	r.all[m.ID] = now
+	sb.all[m.ID] = now
 	switch {
-	case !first && r.yields != nil && r.yields.To == theirs.Cluster:
-		n.yieldTo(nil)
+	case !first && sb.yields != nil && sb.yields.To == theirs.Cluster:
+		sb.yieldTo(nil)
 	case first && serves:
-		n.yieldTo(&yielded{Cluster: own.Cluster, To: theirs.Cluster, Peer: m})
+		sb.yieldTo(&yielded{Cluster: own.Cluster, To: theirs.Cluster, Peer: m})
 	}
 }
 
 // forget drops a peer that no longer belongs to a conflicting cluster, and stops yielding to that cluster.
-func (r *rivals) gone(n *Node, id PeerID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if was, ok := r.all[id]; ok && r.yields != nil && r.yields.To == was.Cluster || r.yields != nil && r.yields.Peer.ID == id {
-		n.yieldTo(nil)
+func (sb *rivals) gone(id PeerID) {
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
+	if was, ok := sb.all[id]; ok && sb.yields != nil && sb.yields.To == was.Cluster || sb.yields != nil && sb.yields.Peer.ID == id {
+		sb.yieldTo(nil)
 	}
-	delete(r.all, id)
+	delete(sb.all, id)
 }
 
 // shouldYield reports whether own, rather than other, must stop serving in a split brain. The first rule that tells the
@@ -179,16 +191,19 @@ func stepsBack(own, other side) bool {
 
 // ConflictingClusters returns one entry for each recently seen peer of a conflicting cluster. It also includes the
 // cluster that this one yields to, even if that was not seen recently.
-func (n *Node) Rivals() []Rival {
-	n.rivals.mu.Lock()
-	defer n.rivals.mu.Unlock()
+func (n *Node) Rivals() []Rival { return n.splitBrain.conflictingClusters() }
+
+// conflictingClusters implements Node.Rivals.
+func (sb *rivals) conflictingClusters() []Rival {
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
 	var out []Rival
-	for _, r := range n.rivals.all {
-		if time.Since(r.Seen) <= rivalFor && r.Cluster != n.ClusterID() {
+	for _, r := range sb.all {
+		if time.Since(r.Seen) <= rivalFor && r.Cluster != sb.fsm.clusterID() {
 			out = append(out, r)
 		}
 	}
-	if y := n.rivals.yields; y != nil && !slices.ContainsFunc(out, func(r Rival) bool { return r.Cluster == y.To }) {
+	if y := sb.yields; y != nil && !slices.ContainsFunc(out, func(r Rival) bool { return r.Cluster == y.To }) {
 		out = append(out, Rival{Cluster: y.To, Peer: y.Peer.ID, Name: y.Peer.Name, Address: y.Peer.PeerAddr})
 	}
 	slices.SortFunc(out, func(a, b Rival) int { return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Peer, b.Peer)) })
@@ -198,7 +213,7 @@ func (n *Node) Rivals() []Rival {
 // MustYield reports whether this peer's cluster must not serve, because a conflicting cluster has been up for longer.
 // The answer is provisional until checked is true, which happens once every expected peer has been tried.
 func (n *Node) StepsBack() (back, looked bool) {
-	return n.rivals.stepped() != nil, n.rivals.looked.Load() || len(n.Expected()) == 0
+	return n.splitBrain.stepped() != nil, n.recruiter.checked()
 }
 
 // Follow resolves a split brain by giving up this peer's cluster for the given one. The Node reports ErrReplaced to
@@ -206,11 +221,14 @@ func (n *Node) StepsBack() (back, looked bool) {
 //
 // A cluster ID of 0 selects the only conflicting cluster. The peer's own cluster ID makes its cluster serve again,
 // provided that the cluster it yielded to is gone.
-func (n *Node) Follow(cluster uint64) error {
-	if cluster != 0 && cluster == n.ClusterID() {
-		return n.stay()
+func (n *Node) Follow(cluster uint64) error { return n.splitBrain.follow(cluster) }
+
+// follow implements Node.Follow.
+func (sb *rivals) follow(cluster uint64) error {
+	if cluster != 0 && cluster == sb.fsm.clusterID() {
+		return sb.resumeServing()
 	}
-	all := slices.DeleteFunc(n.Rivals(), func(r Rival) bool { return r.Seen.IsZero() })
+	all := slices.DeleteFunc(sb.conflictingClusters(), func(r Rival) bool { return r.Seen.IsZero() })
 	if len(all) == 0 {
 		return ErrNoRival
 	}
@@ -227,23 +245,46 @@ func (n *Node) Follow(cluster uint64) error {
 		}
 		return fmt.Errorf("cluster %016x: %w", cluster, ErrNoRival)
 	}
-	return n.startAnew(cluster)
+	return sb.startAnew(cluster)
 }
 
 // handleReplaceRequest answers a replacement request from another cluster and records any conflict.
-func (n *Node) claimed(from PeerID, at net.Addr, c claim) (claimAnswer, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
+func (sb *rivals) handleReplaceRequest(from PeerID, at net.Addr, c claim) (claimAnswer, error) {
+	ctx, cancel := context.WithTimeout(sb.env.ctx, time.Second)
 	defer cancel()
-	a, err := n.judge(ctx, from, c)
+	a, err := sb.evaluate(ctx, from, c)
 	// A copy of a member's identity on another host is not that member.
 	host, _, _ := net.SplitHostPort(at.String())
-	m, known := n.fsm.member(from)
+	m, known := sb.fsm.member(from)
 	if there, _, _ := net.SplitHostPort(m.PeerAddr); !known || there != host {
 		a.Member, m = false, Member{ID: from, PeerAddr: host}
 	}
 	if err == nil && a.Code == expectedAlive {
 		// The requester expects this peer, so its cluster would add it.
-		n.rivals.met(n, m, c.side, true, true, a.Yields)
+		sb.met(m, c.side, true, true, a.Yields)
 	}
 	return a, err
+}
+
+// startAnew records on disk that this peer gives up its cluster for cluster by, and reports ErrReplaced to OnFatal. At
+// the next Open, the peer archives its state and waits to be added.
+func (sb *rivals) startAnew(by uint64) error {
+	if !sb.leaving.CompareAndSwap(false, true) {
+		return nil
+	}
+	sb.env.log.Warn("this peer leaves its cluster for another one", "cluster", fmt.Sprintf("%016x", sb.fsm.clusterID()), "to", fmt.Sprintf("%016x", by))
+	files := newOSFiles()
+	// A peer may return to a cluster that it left earlier.
+	left := slices.DeleteFunc(append(slices.Clone(sb.left), sb.fsm.clusterID()), func(id uint64) bool { return id == by })
+	left = left[max(0, len(left)-maxReplaced):]
+	err := writeIdentity(files, sb.env.cfg.Dir, identity{ID: sb.env.id, Boot: sb.env.boot, Left: left})
+	if err == nil {
+		err = markReplaced(files, sb.env.cfg.Dir, sb.fsm.clusterID(), false)
+	}
+	if err != nil {
+		sb.leaving.Store(false)
+		return fmt.Errorf("record that this cluster was replaced: %w", err)
+	}
+	sb.env.fatal(ErrReplaced)
+	return nil
 }

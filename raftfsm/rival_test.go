@@ -15,10 +15,10 @@ import (
 // moment without a leader as a long outage and reset the uptime.
 func (c *cluster) hasLived(d time.Duration) {
 	for _, p := range c.peers {
-		c.until("the peer knows its cluster's uptime", p.rivals.life.settled)
-		p.rivals.life.mu.Lock()
-		p.rivals.life.since = time.Now().Add(-d)
-		p.rivals.life.mu.Unlock()
+		c.until("the peer knows its cluster's uptime", p.uptime.settled)
+		p.uptime.mu.Lock()
+		p.uptime.since = time.Now().Add(-d)
+		p.uptime.mu.Unlock()
 	}
 }
 
@@ -56,11 +56,11 @@ func TestARestartedPeerDoesNotStepBack(t *testing.T) {
 	c.stop(p)
 	c.start(p)
 	c.until("the peer has learned the cluster's uptime", func() bool {
-		a, err := p.judge(c.ctx(), 7, younger)
+		a, err := p.splitBrain.evaluate(c.ctx(), 7, younger)
 		if err != nil || a.Code != expectedAlive || a.Yields {
 			t.Fatalf("got %+v, %v; want expectedAlive without yielding", a, err)
 		}
-		return p.rivals.life.now() > time.Hour
+		return p.uptime.now() > time.Hour
 	})
 }
 
@@ -82,7 +82,7 @@ func TestALifetimeIsLearntBesideADeadPeer(t *testing.T) {
 		return dial(to)
 	}
 	c.start(p)
-	c.until("the peer has learned the cluster's uptime", func() bool { return p.rivals.life.now() > time.Hour })
+	c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.now() > time.Hour })
 }
 
 // A peer that lost its log is reachable but cannot vote, so it does not count towards the quorum.
@@ -90,7 +90,7 @@ func TestAPeerWithoutItsLogMakesNoMajority(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b := c.peers[0], c.peers[1]
-	if !a.quorum(c.ctx()) {
+	if !a.splitBrain.hasQuorum(c.ctx()) {
 		t.Fatal("got no quorum with three of three peers, want a quorum")
 	}
 	c.stop(c.peers[2])
@@ -102,7 +102,7 @@ func TestAPeerWithoutItsLogMakesNoMajority(t *testing.T) {
 	c.until("the peer is reachable and reports its lost log", func() bool {
 		return slices.ContainsFunc(a.Status(c.ctx()).Peers, func(p PeerStatus) bool { return p.Member.ID == b.id && p.Behind != "" })
 	})
-	if a.quorum(c.ctx()) {
+	if a.splitBrain.hasQuorum(c.ctx()) {
 		t.Error("got a quorum that includes a peer without a log, want no quorum")
 	}
 }
@@ -112,10 +112,10 @@ func TestAPeerWithoutItsLogMakesNoMajority(t *testing.T) {
 func TestAClusterThatStepsBackTakesNobodyIn(t *testing.T) {
 	c := newCluster(t, 0, func(c *Config) { c.Member = true })
 	p := c.open()
-	if _, err := p.judge(c.ctx(), 7, claim{side: side{Cluster: 5, Back: 6}}); err == nil || !strings.Contains(err.Error(), "whose cluster does not serve") {
+	if _, err := p.splitBrain.evaluate(c.ctx(), 7, claim{side: side{Cluster: 5, Back: 6}}); err == nil || !strings.Contains(err.Error(), "whose cluster does not serve") {
 		t.Errorf("request of a yielding cluster: got %v, want an error with \"whose cluster does not serve\"", err)
 	}
-	if a, err := p.judge(c.ctx(), 7, claim{side: side{Cluster: 5}}); err != nil || a.Code != expectedWaits {
+	if a, err := p.splitBrain.evaluate(c.ctx(), 7, claim{side: side{Cluster: 5}}); err != nil || a.Code != expectedWaits {
 		t.Errorf("request of a serving cluster: got %+v, %v; want expectedWaits", a, err)
 	}
 }
@@ -157,8 +157,8 @@ func TestALifeIsKnownAfterAShortStop(t *testing.T) {
 			c.start(p)
 		}
 		for _, p := range c.peers {
-			c.until("the peer knows its cluster's uptime", p.rivals.life.settled)
-			if a := p.rivals.life.ages(); a.Lives > time.Hour || (a.Through > 48*time.Hour) != (stop < shortStop) {
+			c.until("the peer knows its cluster's uptime", p.uptime.settled)
+			if a := p.uptime.ages(); a.Lives > time.Hour || (a.Through > 48*time.Hour) != (stop < shortStop) {
 				t.Errorf("after an outage of %v: got %+v, want a reset uptime that keeps the earlier one only after a short outage", stop, a)
 			}
 		}

@@ -20,12 +20,17 @@ const (
 
 // diskSpaceMonitor watches the free disk space of all voters while this peer is the leader.
 type room struct {
-	n     *Node
+	env     *nodeEnv
+	storage *raftStorage
+	lead    *leadTracker
+	members *membership
+	status  func(context.Context) Status // queries all members
+
 	short atomic.Bool // too few voters have free space
 }
 
 // refusesWrites reports whether this peer, as the leader, refuses new writes for lack of disk space.
-func (r *room) without() bool { return r.n.disk.full.Load() || r.short.Load() }
+func (r *room) without() bool { return r.storage.disk.full.Load() || r.short.Load() }
 
 // quorumLacksSpace reports whether some voters have full disks and the remaining reachable voters are not a quorum. It
 // also describes the voters with full disks.
@@ -50,23 +55,23 @@ func (r *room) run() {
 	var tried time.Time
 	for {
 		select {
-		case <-r.n.stop:
+		case <-r.env.stop:
 			return
 		case <-time.After(roomEvery):
 		}
-		if r.n.lead.readyTerm() == 0 {
+		if r.lead.readyTerm() == 0 {
 			r.short.Store(false)
 			continue
 		}
-		peers := r.n.Status(r.n.ctx).Peers
+		peers := r.status(r.env.ctx).Peers
 		short, full := tooFewHaveRoom(peers)
 		if was := r.short.Swap(short); short && !was {
-			r.n.log.Error("too few peers have disk space for the log: no writes are accepted; free some space", "full", strings.Join(full, ", "))
+			r.env.log.Error("too few peers have disk space for the log: no writes are accepted; free some space", "full", strings.Join(full, ", "))
 		} else if was && !short {
-			r.n.log.Info("enough peers have disk space again: writes are accepted")
+			r.env.log.Info("enough peers have disk space again: writes are accepted")
 		}
-		if r.n.disk.full.Load() && time.Since(tried) >= handEvery {
-			if to := roomier(peers, r.n.id, r.n.cfg.MinFreeBytes); to != 0 {
+		if r.storage.disk.full.Load() && time.Since(tried) >= handEvery {
+			if to := roomier(peers, r.env.id, r.env.cfg.MinFreeBytes); to != 0 {
 				tried = time.Now()
 				r.hand(to)
 			}
@@ -88,10 +93,10 @@ func roomier(peers []PeerStatus, self PeerID, least int64) PeerID {
 }
 
 func (r *room) hand(to PeerID) {
-	ctx, cancel := context.WithTimeout(r.n.ctx, r.n.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(r.env.ctx, r.env.cfg.RequestTimeout)
 	defer cancel()
-	r.n.log.Warn("this peer's disk is full: transferring the leadership to a peer with free space", "to", to.String())
-	if err := r.n.changeHere(ctx, memberOp{Op: "transfer", Member: Member{ID: to}}); err != nil && !r.n.stopping() {
-		r.n.log.Warn("cannot transfer the leadership away from the full disk; retrying", "error", err)
+	r.env.log.Warn("this peer's disk is full: transferring the leadership to a peer with free space", "to", to.String())
+	if err := r.members.changeHere(ctx, memberOp{Op: "transfer", Member: Member{ID: to}}); err != nil && !r.env.stopping() {
+		r.env.log.Warn("cannot transfer the leadership away from the full disk; retrying", "error", err)
 	}
 }

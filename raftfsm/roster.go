@@ -65,14 +65,14 @@ func Roster(ctx context.Context, addr string, client *tls.Config) (cluster uint6
 }
 
 // serveRoster answers Roster.
-func (n *Node) serveRoster(c net.Conn) {
+func (pn *peerNetwork) serveRoster(c net.Conn) {
 	defer c.Close()
-	b, err := json.Marshal(roster{Cluster: n.ClusterID(), Members: n.Members()})
+	b, err := json.Marshal(roster{Cluster: pn.fsm.clusterID(), Members: pn.raft.members()})
 	if err == nil {
 		c.SetDeadline(time.Now().Add(handshakeTimeout))
 		_, err = c.Write(b)
 	}
 	if err != nil {
-		n.log.Warn("cannot send the member list", "remote", c.RemoteAddr().String(), "error", err)
+		pn.env.log.Warn("cannot send the member list", "remote", c.RemoteAddr().String(), "error", err)
 	}
 }

@@ -35,7 +35,7 @@ func TestFollowerFarBehindCatchesUpBySnapshot(t *testing.T) {
 		l.put(t, fmt.Sprint("k", i%20), strings.Repeat("x", 1000))
 	}
 	c.until("the log is truncated beyond the follower", func() bool {
-		first, err := l.logs.FirstIndex()
+		first, err := l.storage.logs.FirstIndex()
 		return err == nil && first > 150
 	})
 	c.start(f)
@@ -72,7 +72,7 @@ func TestLogIsTruncatedAcrossShortRuns(t *testing.T) {
 		c.start(p)
 	}
 	c.until("the log is truncated", func() bool {
-		first, err := p.logs.FirstIndex()
+		first, err := p.storage.logs.FirstIndex()
 		return err == nil && first > 40
 	})
 	if got := p.get(t, "k0-0"); got != "v" {
@@ -206,11 +206,11 @@ func TestLogThatEndsBeforeTheSnapshot(t *testing.T) {
 	for i := range 30 {
 		p.put(t, fmt.Sprint("k", i), "v")
 	}
-	if err := p.snapshotNow(30, 1); err != nil {
+	if err := p.snapshots.snapshotNow(30, 1); err != nil {
 		t.Fatal(err)
 	}
 	// What a crash leaves: the snapshot is there, the newest entries of the log are not.
-	last, err := p.logs.LastIndex()
+	last, err := p.storage.logs.LastIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,12 +241,12 @@ func TestOlderSnapshotIsUsedWhenTheNewestIsDamaged(t *testing.T) {
 		for i := range 20 {
 			p.put(t, fmt.Sprintf("k%d-%d", round, i), "v")
 		}
-		if err := p.snapshotNow(20, 20); err != nil {
+		if err := p.snapshots.snapshotNow(20, 20); err != nil {
 			t.Fatal(err)
 		}
 	}
 	p.put(t, "last", "1")
-	snaps, err := p.snaps.List()
+	snaps, err := p.storage.snaps.List()
 	if err != nil || len(snaps) != 2 {
 		t.Fatal(snaps, err)
 	}

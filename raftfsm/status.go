@@ -2,8 +2,6 @@ package raftfsm
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"sync"
 	"time"
 
@@ -73,34 +71,22 @@ type peerState struct {
 
 func (n *Node) state() peerState {
 	applied, _ := n.fsm.applied()
-	part, why := n.part.now()
+	part, why := n.rejoin.now()
 	return peerState{
 		Behind: why, Apart: part != whole,
-		ID: n.id, Term: n.raft.CurrentTerm(), Leader: n.lead.current().id,
+		ID: n.env.id, Term: n.raft.CurrentTerm(), Leader: n.lead.current().id,
 		Commit: n.raft.CommitIndex(), Applied: applied, Last: n.raft.LastIndex(),
-		Version: n.cfg.Version, DiskFree: n.disk.freeNow.Load(), ages: n.rivals.life.ages(),
+		Version: n.env.cfg.Version, DiskFree: n.storage.disk.freeNow.Load(), ages: n.uptime.ages(),
 	}
-}
-
-func (n *Node) askStatus(ctx context.Context, id PeerID) (peerState, error) {
-	var st peerState
-	b, err := n.rpc.call(ctx, id, classControl, rpcStatus, nil)
-	if err != nil {
-		return st, err
-	}
-	if err := json.Unmarshal(b, &st); err != nil {
-		return st, fmt.Errorf("decode the status of peer %v: %w", id, err)
-	}
-	return st, nil
 }
 
 // Status asks all members and waits for each at most one second, or until ctx ends.
 func (n *Node) Status(ctx context.Context) Status {
 	self := n.state()
 	s := Status{
-		ID: n.id, Name: n.cfg.Name, Cluster: n.ClusterID(), Leader: self.Leader,
+		ID: n.env.id, Name: n.env.cfg.Name, Cluster: n.ClusterID(), Leader: self.Leader,
 		IsLeader: n.lead.readyTerm() != 0, Term: self.Term, Commit: self.Commit, Applied: self.Applied, Last: self.Last,
-		Removed: n.removed.Load(), DiskFull: n.disk.full.Load(), DiskStalled: n.disk.stalled.Load(), DiskFree: self.DiskFree,
+		Removed: n.peers.removed.Load(), DiskFull: n.storage.disk.full.Load(), DiskStalled: n.storage.disk.stalled.Load(), DiskFree: self.DiskFree,
 		Behind: self.Behind,
 	}
 	members := n.Members()
@@ -113,17 +99,17 @@ func (n *Node) Status(ctx context.Context) Status {
 		wg.Go(func() {
 			p := PeerStatus{Member: m, Version: m.Version}
 			st, err := self, error(nil)
-			if m.ID != n.id {
+			if m.ID != n.env.id {
 				if leads {
-					p.LastContact = n.trans.lastContact(m.ID)
+					p.LastContact = n.peers.trans.lastContact(m.ID)
 				}
-				st, err = n.askStatus(ctx, m.ID)
+				st, err = n.peers.askStatus(ctx, m.ID)
 			}
 			if err != nil {
 				p.Error = err.Error()
 			} else {
 				p.Reachable, p.Term, p.Applied, p.DiskFree = true, st.Term, st.Applied, st.DiskFree
-				p.Behind, p.DiskFull = st.Behind, st.DiskFree < n.cfg.MinFreeBytes
+				p.Behind, p.DiskFull = st.Behind, st.DiskFree < n.env.cfg.MinFreeBytes
 				p.Lag = s.Commit - min(st.Applied, s.Commit)
 				if st.Version != "" {
 					p.Version = st.Version
@@ -138,7 +124,7 @@ func (n *Node) Status(ctx context.Context) Status {
 }
 
 // ID is this peer's.
-func (n *Node) ID() PeerID { return n.id }
+func (n *Node) ID() PeerID { return n.env.id }
 
 // ClusterID is the cluster's; 0 until this peer has learnt it.
 func (n *Node) ClusterID() uint64 { return n.fsm.clusterID() }
@@ -150,20 +136,10 @@ func (n *Node) Leader() (PeerID, uint64) {
 }
 
 // Learner tells whether this peer is a member that does not vote, as far as it knows.
-func (n *Node) Learner() bool {
-	if n.voted.Load() {
-		return false
-	}
-	s, ok := n.server(n.id)
-	if ok && s.Suffrage == raft.Voter {
-		n.voted.Store(true)
-		return false
-	}
-	return ok
-}
+func (n *Node) Learner() bool { return n.raft.isLearner() }
 
 // IsLeader tells whether this peer leads, has applied all before its term, and raft agrees now.
-func (n *Node) IsLeader() bool { return n.lead.readyTerm() != 0 }
+func (n *Node) IsLeader() bool { return n.lead.isLeader() }
 
 // Indexes returns the raft term, the commit index that this peer knows, and the last index applied to the
 // local store.

@@ -19,7 +19,7 @@ func TestOnlySameTermHeartbeatsTakeTheFastPath(t *testing.T) {
 	if state != raft.Follower {
 		t.Fatal(state)
 	}
-	tr := &transport{NetworkTransport: f.trans.NetworkTransport, in: make(chan raft.RPC, 1), stop: make(chan struct{})}
+	tr := &transport{NetworkTransport: f.peers.trans.NetworkTransport, in: make(chan raft.RPC, 1), stop: make(chan struct{})}
 	var handler func(raft.RPC)
 	var fast atomic.Int64
 	tr.role = func() (uint64, raft.RaftState) { return term, state }

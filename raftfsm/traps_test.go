@@ -101,16 +101,16 @@ func TestDeposedLeaderInThreeScenes(t *testing.T) {
 				defer old.reads.mu.Unlock()
 				return len(old.reads.waiting) < cap(passed)/2
 			})
-			answered := old.trans.lastContact(others[0].id)
+			answered := old.peers.trans.lastContact(others[0].id)
 			open[0]()
 			if scene.stall {
-				c.until("an old answer arrives", func() bool { return old.trans.lastContact(others[0].id).After(answered) })
+				c.until("an old answer arrives", func() bool { return old.peers.trans.lastContact(others[0].id).After(answered) })
 			}
 			release()
 			// The main loop takes up what waits for it, before the other answer arrives.
 			looks := 0
 			c.until("the main loop goes on", func() bool {
-				_, added := old.server(0xff)
+				_, added := old.raft.server(0xff)
 				if added || !scene.stall {
 					looks++
 				}
@@ -177,13 +177,13 @@ func TestSnapshotBesideAConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := func() uint64 {
-		i, err := l.logs.FirstIndex()
+		i, err := l.storage.logs.FirstIndex()
 		if err != nil {
 			t.Fatal(err)
 		}
 		return i
 	}
-	if err := l.snapshotNow(100, 100); err != nil {
+	if err := l.snapshots.snapshotNow(100, 100); err != nil {
 		t.Fatalf("a snapshot whose last entry is a configuration: %v", err)
 	}
 	if first() < 50 {
@@ -198,7 +198,7 @@ func TestSnapshotBesideAConfiguration(t *testing.T) {
 	}
 	before := first()
 	pending := l.raft.RemoveServer("00000000000000ff", 0, 0)
-	if err := l.snapshotNow(100, 100); err != nil {
+	if err := l.snapshots.snapshotNow(100, 100); err != nil {
 		t.Fatalf("a snapshot beside a pending configuration: %v", err)
 	}
 	if first() < before+50 {

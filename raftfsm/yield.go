@@ -23,10 +23,10 @@ type yielded struct {
 }
 
 // loadYield reads the decision of an earlier run.
-func (n *Node) loadYield() error {
+func (sb *rivals) loadYield() error {
 	var y yielded
-	f := &n.rivals.yieldFile
-	f.files, f.path = newOSFiles(), filepath.Join(n.cfg.Dir, yieldFile)
+	f := &sb.yieldFile
+	f.files, f.path = newOSFiles(), filepath.Join(sb.env.cfg.Dir, yieldFile)
 	_, err := f.read(&y)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -34,59 +34,58 @@ func (n *Node) loadYield() error {
 	if err != nil {
 		return fmt.Errorf("read the split-brain decision: %w: remove %s if this cluster should serve", err, f.path)
 	}
-	if y.To != 0 && y.Cluster == n.ClusterID() {
-		n.rivals.yields = &y
+	if y.To != 0 && y.Cluster == sb.fsm.clusterID() {
+		sb.yields = &y
 	}
 	return nil
 }
 
 // yieldTo makes this cluster yield to another one, or stop yielding if y is nil. The caller holds mu.
-func (n *Node) yieldTo(y *yielded) {
-	r := &n.rivals
-	if y == nil && r.yields == nil || y != nil && r.yields != nil && r.yields.To == y.To {
+func (sb *rivals) yieldTo(y *yielded) {
+	if y == nil && sb.yields == nil || y != nil && sb.yields != nil && sb.yields.To == y.To {
 		return
 	}
 	var next yielded
 	if y != nil {
 		next = *y
 	}
-	if err := r.yieldFile.store(next); err != nil {
-		n.log.Error("cannot store the split-brain decision; it will be made again after a restart", "error", err)
+	if err := sb.yieldFile.store(next); err != nil {
+		sb.env.log.Error("cannot store the split-brain decision; it will be made again after a restart", "error", err)
 	}
-	r.yields = y
+	sb.yields = y
 }
 
 // resumeServing stops yielding. It fails if a conflicting cluster was seen recently.
-func (n *Node) stay() error {
-	for _, r := range n.Rivals() {
+func (sb *rivals) resumeServing() error {
+	for _, r := range sb.conflictingClusters() {
 		if time.Since(r.Seen) <= rivalFor {
 			return fmt.Errorf("cluster %016x is still running and was just seen at %s (%s): run `controld follow` there, or stop controld there first", r.Cluster, r.Peer, r.Address)
 		}
 	}
-	n.rivals.mu.Lock()
-	defer n.rivals.mu.Unlock()
-	n.yieldTo(nil)
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
+	sb.yieldTo(nil)
 	return nil
 }
 
 // resumeIfPeerReturned stops yielding if the peer of the winning cluster has rejoined this cluster.
-func (n *Node) cameBack() {
-	n.rivals.mu.Lock()
-	y := n.rivals.yields
-	n.rivals.mu.Unlock()
+func (sb *rivals) resumeIfPeerReturned() {
+	sb.mu.Lock()
+	y := sb.yields
+	sb.mu.Unlock()
 	if y == nil {
 		return
 	}
-	if _, ok := n.server(y.Peer.ID); !ok {
+	if _, ok := sb.raft.server(y.Peer.ID); !ok {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
+	ctx, cancel := context.WithTimeout(sb.env.ctx, time.Second)
 	defer cancel()
-	if _, err := n.askStatus(ctx, y.Peer.ID); err != nil { // A peer refuses requests from members of another cluster.
+	if _, err := sb.peers.askStatus(ctx, y.Peer.ID); err != nil { // A peer refuses requests from members of another cluster.
 		return
 	}
-	n.rivals.mu.Lock()
-	defer n.rivals.mu.Unlock()
-	delete(n.rivals.all, y.Peer.ID)
-	n.yieldTo(nil)
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
+	delete(sb.all, y.Peer.ID)
+	sb.yieldTo(nil)
 }
