@@ -120,15 +120,15 @@ func TestOlderOnesMakeRoom(t *testing.T) {
 	for h := range 4 {
 		touch(t, d.path, FileName(Auto, at(h), int64(h), one))
 	}
-	free := int64(reserve)
-	if err := d.makeRoom(one, 100, func(string) (int64, error) { free += 60; return free, nil }); err != nil {
+	free := int64(reservedBytes)
+	if err := d.ensureSpace(one, 100, func(string) (int64, error) { free += 60; return free, nil }); err != nil {
 		t.Fatal(err)
 	}
-	if all, _ := d.list(); len(of(one, all)) != 3 || of(one, all)[2].Revision != 1 {
+	if all, _ := d.list(); len(filterByCluster(one, all)) != 3 || filterByCluster(one, all)[2].Revision != 1 {
 		t.Errorf("left: %v", names(all))
 	}
-	err := d.makeRoom(one, 100, func(string) (int64, error) { return 0, nil })
-	if all, _ := d.list(); err == nil || !strings.Contains(err.Error(), "free some space") || !strings.Contains(err.Error(), "1 snapshots of other clusters") || len(all) != 2 || of(one, all)[0].Revision != 3 {
+	err := d.ensureSpace(one, 100, func(string) (int64, error) { return 0, nil })
+	if all, _ := d.list(); err == nil || !strings.Contains(err.Error(), "free some space") || !strings.Contains(err.Error(), "1 snapshots that are manual or from other clusters") || len(all) != 2 || filterByCluster(one, all)[0].Revision != 3 {
 		t.Errorf("%v, left: %v", err, names(all))
 	}
 }
@@ -147,7 +147,7 @@ func TestSaveIsWhole(t *testing.T) {
 	// long ago that nobody will finish.
 	mine, theirs, dead := tmpPrefix+"p1-x", tmpPrefix+"p2-x", tmpPrefix+"auto-20261130T050000Z-r42.db"
 	touch(t, d.path, mine, theirs, dead)
-	long := time.Now().Add(-2 * deadAfter)
+	long := time.Now().Add(-2 * abandonedAfter)
 	if err := os.Chtimes(filepath.Join(d.path, dead), long, long); err != nil {
 		t.Fatal(err)
 	}
@@ -312,7 +312,7 @@ func TestFetch(t *testing.T) {
 	}
 	done()
 	// What a command that was killed left goes with a later one.
-	for name, age := range map[string]time.Duration{"killed": 2 * deadAfter, "runs": time.Minute} {
+	for name, age := range map[string]time.Duration{"killed": 2 * abandonedAfter, "runs": time.Minute} {
 		path := filepath.Join(tmp, tmpPrefix+name)
 		if err := errors.Join(os.Mkdir(path, 0o700), os.Chtimes(path, time.Time{}, time.Now().Add(-age))); err != nil {
 			t.Fatal(err)
@@ -329,7 +329,7 @@ func TestFetch(t *testing.T) {
 		t.Fatal(err)
 	}
 	far.err = errors.New("far away")
-	for ref, want := range map[string]string{"s3:" + name: "far away", "none:" + name: "no destination", "nothing.db": "controld snapshot list"} {
+	for ref, want := range map[string]string{"s3:" + name: "far away", "none:" + name: "not a configured destination", "nothing.db": "controld snapshot list"} {
 		if _, _, err := Fetch(context.Background(), ref, dir, tmp, all); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", ref, err)
 		}

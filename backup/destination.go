@@ -43,7 +43,7 @@ type partial struct {
 // clock is known: then others' stay.
 func (p partial) dead(cluster string, now time.Time) bool {
 	f, ok := ParseName(p.name)
-	return ok && (cluster != "" && f.Cluster == cluster || !now.IsZero() && now.Sub(p.began) > deadAfter)
+	return ok && (cluster != "" && f.Cluster == cluster || !now.IsZero() && now.Sub(p.began) > abandonedAfter)
 }
 
 // told tells when it is written to.
@@ -65,7 +65,7 @@ func pruneAt(ctx context.Context, d Destination, owners *Owners, cluster string,
 		return nil, err
 	}
 	owners.ResolveAt(ctx, d, all)
-	own := of(cluster, all)
+	own := filterByCluster(cluster, all)
 	var now time.Time // there
 	for _, f := range all {
 		if f.stored.After(now) {
@@ -129,7 +129,7 @@ func forgotten(tmp, fresh string) error {
 	if err != nil {
 		return fmt.Errorf("create a directory for the snapshot: %w", err)
 	}
-	return directory{path: tmp}.sweep(func(_ string, written time.Time) bool { return fi.ModTime().Sub(written) > deadAfter })
+	return directory{path: tmp}.removePartial(func(_ string, written time.Time) bool { return fi.ModTime().Sub(written) > abandonedAfter })
 }
 
 // fetch writes a snapshot to a new file, and calls moved as bytes come.

@@ -16,10 +16,10 @@ import (
 )
 
 // reservedBytes is the disk space that snapshots leave free for the store.
-const reserve = 1 << 30
+const reservedBytes = 1 << 30
 
 // abandonedAfter is how long after its last write a partial file counts as abandoned.
-const deadAfter = 24 * time.Hour
+const abandonedAfter = 24 * time.Hour
 
 // directory is a peer's snapshot directory. Peers of the same or another cluster may share it over NFS.
 type directory struct {
@@ -43,18 +43,18 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return File{}, fmt.Errorf("create the snapshot directory: %w", err)
 	}
-	mine := tmpPrefix + d.peer + "-"
-	if err := d.sweep(func(name string, _ time.Time) bool { return strings.HasPrefix(name, mine) }); err != nil {
+	ownPrefix := tmpPrefix + d.peer + "-"
+	if err := d.removePartial(func(name string, _ time.Time) bool { return strings.HasPrefix(name, ownPrefix) }); err != nil {
 		return File{}, err
 	}
 	sn := s.Snapshot()
 	defer sn.Close()
 	cluster := ClusterName(o.Cluster)
-	if err := d.makeRoom(cluster, sn.Size()+sn.Size()/4, freeBytes); err != nil {
+	if err := d.ensureSpace(cluster, sn.Size()+sn.Size()/4, freeBytes); err != nil {
 		return File{}, err
 	}
 	name := FileName(kind, o.Taken, sn.Revision(), cluster)
-	tmp, path := filepath.Join(d.path, mine+name), filepath.Join(d.path, name)
+	tmp, path := filepath.Join(d.path, ownPrefix+name), filepath.Join(d.path, name)
 	if err := etcddb.Write(tmp, sn, o); err != nil {
 		return File{}, err
 	}
@@ -71,7 +71,7 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 }
 
 // removePartial removes the partial files for which abandoned returns true.
-func (d directory) sweep(dead func(name string, written time.Time) bool) error {
+func (d directory) removePartial(abandoned func(name string, written time.Time) bool) error {
 	ents, err := os.ReadDir(d.path)
 	if err != nil {
 		return fmt.Errorf("list unfinished snapshots: %w", err)
@@ -81,7 +81,7 @@ func (d directory) sweep(dead func(name string, written time.Time) bool) error {
 			continue
 		}
 		fi, err := e.Info()
-		if err == nil && dead(e.Name(), fi.ModTime()) {
+		if err == nil && abandoned(e.Name(), fi.ModTime()) {
 			err = os.RemoveAll(filepath.Join(d.path, e.Name()))
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -93,23 +93,23 @@ func (d directory) sweep(dead func(name string, written time.Time) bool) error {
 
 // ensureSpace deletes the cluster's oldest scheduled snapshots until need bytes plus reservedBytes are free. It keeps
 // the newest one and those of other clusters.
-func (d directory) makeRoom(cluster string, need int64, free func(string) (int64, error)) error {
+func (d directory) ensureSpace(cluster string, need int64, free func(string) (int64, error)) error {
 	for {
 		have, err := free(d.path)
 		if err != nil {
 			return err
 		}
-		if have >= need+reserve {
+		if have >= need+reservedBytes {
 			return nil
 		}
 		all, err := d.list()
 		if err != nil {
 			return err
 		}
-		old := surplus(of(cluster, all), 1, "")
+		old := surplus(filterByCluster(cluster, all), 1, "")
 		if len(old) == 0 || d.keepAll {
 			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB are reserved for the store: free some space, or set snapshotDirectory to another file system%s",
-				d.path, have>>20, need>>20, int64(reserve)>>20, othersNeed(cluster, all))
+				d.path, have>>20, need>>20, int64(reservedBytes)>>20, unprunedUsageHint(cluster, all))
 		}
 		if err := os.Remove(filepath.Join(d.path, old[len(old)-1].Name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("free space for a snapshot: %w", err)
@@ -118,7 +118,7 @@ func (d directory) makeRoom(cluster string, need int64, free func(string) (int64
 }
 
 // unprunedUsageHint describes the space used by snapshots that are never deleted automatically.
-func othersNeed(cluster string, all []File) string {
+func unprunedUsageHint(cluster string, all []File) string {
 	n, bytes := 0, int64(0)
 	for _, f := range all {
 		if f.Kind == Manual || cluster == "" || f.Cluster != cluster {
@@ -141,16 +141,16 @@ func freeBytes(dir string) (int64, error) {
 
 // prune deletes abandoned partial files and all but the latest keep scheduled snapshots of a cluster. It never deletes
 // the snapshot that was just saved.
-func (d directory) prune(cluster string, keep int, just File) error {
+func (d directory) prune(cluster string, keep int, saved File) error {
 	all, err := d.list()
 	if err != nil {
 		return err
 	}
-	for _, f := range surplus(of(cluster, all), keep, just.Name) {
+	for _, f := range surplus(filterByCluster(cluster, all), keep, saved.Name) {
 		if err := os.Remove(filepath.Join(d.path, f.Name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("delete an old snapshot: %w", err)
 		}
 	}
 	// Modification times are comparable across peers, because one clock stamps all files of a file system.
-	return d.sweep(func(_ string, written time.Time) bool { return just.stored.Sub(written) > deadAfter })
+	return d.removePartial(func(_ string, written time.Time) bool { return saved.stored.Sub(written) > abandonedAfter })
 }

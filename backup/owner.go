@@ -18,35 +18,35 @@ import (
 // the results, because snapshots never change. The zero value is ready to use.
 type Owners struct {
 	mu    sync.Mutex
-	known map[string]string // cluster by location, file name and size
+	cache map[string]string // cluster by location, file name and size
 }
 
 // maxReadsPerCall limits how many files one call reads, because each remote file takes several requests. The next call
 // continues with the rest.
-const lookAtMost = 100
+const maxReadsPerCall = 100
 
 // readAtFunc gives f random access to the named snapshot.
-type looker func(ctx context.Context, name string, f func(r io.ReaderAt, size int64) error) error
+type readAtFunc func(ctx context.Context, name string, f func(r io.ReaderAt, size int64) error) error
 
 // resolve fills in the missing Cluster of files, oldest first. It stays empty for files that are unreadable or name no
 // cluster.
-func (o *Owners) resolve(ctx context.Context, place string, files []File, look looker) {
-	var open []*File
+func (o *Owners) resolve(ctx context.Context, location string, files []File, readAt readAtFunc) {
+	var unresolved []*File
 	for i := range files {
 		if files[i].Cluster == "" {
-			open = append(open, &files[i])
+			unresolved = append(unresolved, &files[i])
 		}
 	}
-	slices.SortFunc(open, func(a, b *File) int { return newestFirst(*b, *a) })
-	looked := 0
-	for _, f := range open {
-		key := fmt.Sprint(place, "/", f.Name, "/", f.Bytes)
+	slices.SortFunc(unresolved, func(a, b *File) int { return newestFirst(*b, *a) })
+	reads := 0
+	for _, f := range unresolved {
+		key := fmt.Sprint(location, "/", f.Name, "/", f.Bytes)
 		o.mu.Lock()
-		cluster, ok := o.known[key]
+		cluster, ok := o.cache[key]
 		o.mu.Unlock()
-		if !ok && looked < lookAtMost && ctx.Err() == nil {
-			looked++
-			err := look(ctx, f.Name, func(r io.ReaderAt, size int64) error {
+		if !ok && reads < maxReadsPerCall && ctx.Err() == nil {
+			reads++
+			err := readAt(ctx, f.Name, func(r io.ReaderAt, size int64) error {
 				origin, err := etcddb.ReadOrigin(r, size, f.Name)
 				cluster = ClusterName(origin.Cluster)
 				return err
@@ -55,10 +55,10 @@ func (o *Owners) resolve(ctx context.Context, place string, files []File, look l
 				continue // The error may be temporary, so do not cache it.
 			}
 			o.mu.Lock()
-			if o.known == nil {
-				o.known = map[string]string{}
+			if o.cache == nil {
+				o.cache = map[string]string{}
 			}
-			o.known[key] = cluster
+			o.cache[key] = cluster
 			o.mu.Unlock()
 		}
 		f.Cluster = cluster
@@ -87,6 +87,6 @@ func (o *Owners) ResolveAt(ctx context.Context, d Destination, files []File) {
 }
 
 // filterByCluster returns the snapshots of a cluster, or none if cluster is empty.
-func of(cluster string, all []File) []File {
+func filterByCluster(cluster string, all []File) []File {
 	return slices.DeleteFunc(slices.Clone(all), func(f File) bool { return cluster == "" || f.Cluster != cluster })
 }

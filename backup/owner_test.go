@@ -16,7 +16,7 @@ import (
 
 // writeLegacySnapshot writes a snapshot whose file name has no cluster ID, as the first release did, and returns the
 // name.
-func old(t *testing.T, dir string, s *store.Store, kind Kind, taken time.Time, cluster uint64) string {
+func writeLegacySnapshot(t *testing.T, dir string, s *store.Store, kind Kind, taken time.Time, cluster uint64) string {
 	t.Helper()
 	sn := s.Snapshot()
 	defer sn.Close()
@@ -28,7 +28,7 @@ func old(t *testing.T, dir string, s *store.Store, kind Kind, taken time.Time, c
 }
 
 // runScheduleOnce takes one scheduled snapshot for a cluster and uploads it.
-func once(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, places ...Destination) {
+func runScheduleOnce(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, places ...Destination) {
 	t.Helper()
 	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: ClusterName(cluster), Interval: time.Hour, Keep: keep, Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
 		Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: places})
@@ -37,7 +37,7 @@ func once(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, pl
 	}
 	b.once()
 	for _, d := range places {
-		if err := b.copy(t.Context(), d, <-b.places[d.Name()].next); err != nil {
+		if err := b.upload(t.Context(), d, <-b.places[d.Name()].next); err != nil {
 			t.Error(err)
 		}
 	}
@@ -50,7 +50,7 @@ func once(t *testing.T, dir string, cluster uint64, keep int, s *store.Store, pl
 
 // A peer that lost its data does not know its cluster until a leader contacts it. Until then, it must not report
 // snapshots, which may be needed for recovery, as another cluster's.
-func TestSnapshotsAreNoOthersBeforeTheClusterIsKnown(t *testing.T) {
+func TestStatus_UnknownClusterID(t *testing.T) {
 	dir, cluster := t.TempDir(), uint64(0xa1)
 	s := sample(t, 3)
 	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: time.Hour, Keep: 3, Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },
@@ -70,7 +70,7 @@ func TestSnapshotsAreNoOthersBeforeTheClusterIsKnown(t *testing.T) {
 
 // A schedule prunes only its own cluster's snapshots. It keeps those of earlier or replaced clusters, and of clusters
 // that share the directory and destinations.
-func TestOthersSnapshotsStay(t *testing.T) {
+func TestPrune_KeepsOtherClustersSnapshots(t *testing.T) {
 	const first, second = 0xa1, 0xb2
 	s3, ssh := NewS3(s3At(t)), NewSSH(sshAt(t))
 	dir := t.TempDir()
@@ -88,9 +88,9 @@ func TestOthersSnapshotsStay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		theirs = append(theirs, f.Name, old(t, dir, s, Auto, at(h+3), first))
+		theirs = append(theirs, f.Name, writeLegacySnapshot(t, dir, s, Auto, at(h+3), first))
 	}
-	theirs = append(theirs, old(t, dir, s, Auto, at(7), 0), old(t, dir, s, Manual, at(8), second))
+	theirs = append(theirs, writeLegacySnapshot(t, dir, s, Auto, at(7), 0), writeLegacySnapshot(t, dir, s, Manual, at(8), second))
 	damaged := FileName(Auto, at(9), 1, "")
 	touch(t, dir, damaged)
 	theirs = append(theirs, damaged)
@@ -98,10 +98,10 @@ func TestOthersSnapshotsStay(t *testing.T) {
 		put(n)
 	}
 	for h := range 3 { // snapshots of the second cluster with legacy names
-		put(old(t, dir, s, Auto, at(10+h), second))
+		put(writeLegacySnapshot(t, dir, s, Auto, at(10+h), second))
 	}
 
-	once(t, dir, second, 2, s, s3, ssh)
+	runScheduleOnce(t, dir, second, 2, s, s3, ssh)
 	check := func(place string, all []File, err error) {
 		t.Helper()
 		// The new snapshot and the newest legacy snapshot remain.
@@ -131,9 +131,9 @@ func containsAll(have, want []string) bool {
 }
 
 // A file that cannot be opened is read again later. A damaged file is not.
-func TestOwnersAreFoundOut(t *testing.T) {
+func TestOwners_RetriesAndCaches(t *testing.T) {
 	dir := t.TempDir()
-	name := old(t, dir, sample(t, 1), Auto, at(1), 0xa1)
+	name := writeLegacySnapshot(t, dir, sample(t, 1), Auto, at(1), 0xa1)
 	touch(t, dir, FileName(Auto, at(2), 1, ""))
 	var o Owners
 	if err := os.Rename(filepath.Join(dir, name), filepath.Join(dir, "away")); err != nil {
@@ -152,9 +152,9 @@ func TestOwnersAreFoundOut(t *testing.T) {
 		t.Errorf("got %+v, want the cluster of the first file", files)
 	}
 	files[0].Cluster = ""
-	looked := errors.New("the file was read again, want the cached result")
+	errReread := errors.New("the file was read again, want the cached result")
 	o.resolve(t.Context(), dir, files, func(context.Context, string, func(r io.ReaderAt, size int64) error) error {
-		t.Error(looked)
-		return looked
+		t.Error(errReread)
+		return errReread
 	})
 }

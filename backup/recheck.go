@@ -13,9 +13,9 @@ import (
 
 const (
 	// recheckInterval is how often the newest snapshot at each location is verified.
-	recheckAfter = 7 * 24 * time.Hour
+	recheckInterval = 7 * 24 * time.Hour
 	// firstRecheckDelay postpones the first verification, so that it does not compete with startup.
-	firstRecheck = 10 * time.Minute
+	firstRecheckDelay = 10 * time.Minute
 	// recheckRetry is the delay after a failed verification.
 	recheckRetry = time.Hour
 )
@@ -33,21 +33,21 @@ type Check struct {
 }
 
 // problem returns an error if the result needs an operator's attention.
-func (c *Check) problem(place string) error {
+func (c *Check) problem(location string) error {
 	switch {
 	case c == nil:
 		return nil
 	case c.Error != "":
-		return fmt.Errorf("the newest snapshot (%s) could not be read back for verification: %s", place, c.Error)
+		return fmt.Errorf("the newest snapshot (%s) could not be read back for verification: %s", location, c.Error)
 	case c.Unreadable > 0:
-		return fmt.Errorf("%d objects in the snapshot %s (%s) are encrypted by keys that this host does not have: run `controld snapshot verify` for details", c.Unreadable, c.Name, place)
+		return fmt.Errorf("%d objects in the snapshot %s (%s) are encrypted by keys that this host does not have: run `controld snapshot verify` for details", c.Unreadable, c.Name, location)
 	}
 	return nil
 }
 
 // recheckLoop verifies the newest snapshot at each location shortly after startup and then weekly. Only the peer that
 // uploads checks the remote destinations.
-func (s *Schedule) rechecks(ctx context.Context) {
+func (s *Schedule) recheckLoop(ctx context.Context) {
 	t := time.NewTicker(lookEvery)
 	defer t.Stop()
 	for {
@@ -56,7 +56,7 @@ func (s *Schedule) rechecks(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		if time.Since(s.began) < firstRecheck {
+		if time.Since(s.began) < firstRecheckDelay {
 			continue
 		}
 		s.recheck(ctx, Local, func(context.Context) ([]File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
@@ -68,7 +68,7 @@ func (s *Schedule) rechecks(ctx context.Context) {
 					all, err := d.List(ctx)
 					s.owners.ResolveAt(ctx, d, all)
 					return all, err
-				}, func(ctx context.Context, name string) (string, func(), error) { return s.back(ctx, d, name) })
+				}, func(ctx context.Context, name string) (string, func(), error) { return s.download(ctx, d, name) })
 			}
 		}
 	}
@@ -76,9 +76,9 @@ func (s *Schedule) rechecks(ctx context.Context) {
 
 // recheck verifies the newest snapshot at a location if a check is due. list returns the snapshots there, and get
 // provides one as a local file.
-func (s *Schedule) recheck(ctx context.Context, place string, list func(context.Context) ([]File, error), get func(ctx context.Context, name string) (string, func(), error)) {
+func (s *Schedule) recheck(ctx context.Context, location string, list func(context.Context) ([]File, error), get func(ctx context.Context, name string) (string, func(), error)) {
 	s.mu.Lock()
-	p := s.places[place]
+	p := s.places[location]
 	due := p.checked.IsZero() || time.Since(p.checked) >= p.recheck
 	s.mu.Unlock()
 	if !due {
@@ -86,7 +86,7 @@ func (s *Schedule) recheck(ctx context.Context, place string, list func(context.
 	}
 	newest := func() (string, error) {
 		all, err := list(ctx)
-		own := slices.DeleteFunc(of(s.cluster(), all), func(f File) bool { return f.Kind != Auto })
+		own := slices.DeleteFunc(filterByCluster(s.cluster(), all), func(f File) bool { return f.Kind != Auto })
 		if len(own) == 0 {
 			return "", err
 		}
@@ -99,9 +99,9 @@ func (s *Schedule) recheck(ctx context.Context, place string, list func(context.
 	}
 	c := Check{Name: name, At: s.cfg.Clock().UTC().Truncate(time.Second)}
 	if err == nil {
-		c, err = s.read(ctx, c, get)
+		c, err = s.fetchAndVerify(ctx, c, get)
 	}
-	if ctx.Err() != nil || errors.Is(err, errNotOurs) {
+	if ctx.Err() != nil || errors.Is(err, errNotLeader) {
 		return
 	}
 	if err != nil && name != "" {
@@ -109,25 +109,25 @@ func (s *Schedule) recheck(ctx context.Context, place string, list func(context.
 			return // The snapshot was pruned during the check.
 		}
 	}
-	again, good := recheckAfter, 1.0
+	delay, good := recheckInterval, 1.0
 	if err != nil {
-		c.Error, again, good = err.Error(), recheckRetry, 0
-		s.cfg.Log.Error("a snapshot could not be read back", "place", place, "name", name, "error", err)
+		c.Error, delay, good = err.Error(), recheckRetry, 0
+		s.cfg.Log.Error("a snapshot could not be read back", "place", location, "name", name, "error", err)
 	} else {
 		if c.Unreadable > 0 {
-			again = recheckRetry // a KMS plugin may have been down
+			delay = recheckRetry // a KMS plugin may have been down
 		}
-		s.cfg.Log.Info("a snapshot was read back", "place", place, "name", name, "keys", c.Keys, "unreadable", c.Unreadable, "took", time.Since(began))
+		s.cfg.Log.Info("a snapshot was read back", "place", location, "name", name, "keys", c.Keys, "unreadable", c.Unreadable, "took", time.Since(began))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p.Check, p.checked, p.recheck = &c, time.Now(), again
-	s.metrics.checked.WithLabelValues(place).Set(float64(c.At.Unix()))
-	s.metrics.good.WithLabelValues(place).Set(good)
+	p.Check, p.checked, p.recheck = &c, time.Now(), delay
+	s.metrics.checked.WithLabelValues(location).Set(float64(c.At.Unix()))
+	s.metrics.good.WithLabelValues(location).Set(good)
 }
 
 // fetchAndVerify fetches the snapshot named in c and fills in the result of verifying it.
-func (s *Schedule) read(ctx context.Context, c Check, get func(ctx context.Context, name string) (string, func(), error)) (Check, error) {
+func (s *Schedule) fetchAndVerify(ctx context.Context, c Check, get func(ctx context.Context, name string) (string, func(), error)) (Check, error) {
 	path, done, err := get(ctx, c.Name)
 	if err != nil {
 		return c, err
@@ -152,21 +152,21 @@ func (s *Schedule) read(ctx context.Context, c Check, get func(ctx context.Conte
 }
 
 // download copies a snapshot from a destination to a temporary file, if there is enough disk space.
-func (s *Schedule) back(ctx context.Context, d Destination, name string) (path string, done func(), err error) {
+func (s *Schedule) download(ctx context.Context, d Destination, name string) (path string, done func(), err error) {
 	path = filepath.Join(s.cfg.Dir, tmpPrefix+"check-"+s.cfg.Peer+"-"+d.Name())
 	done = func() { os.Remove(path) }
 	done() // Remove the file of an interrupted run.
-	err = s.watched(ctx, func(ctx context.Context, moved func()) error {
+	err = s.withWatchdog(ctx, func(ctx context.Context, progress func()) error {
 		if err := d.Look(ctx, name, func(_ io.ReaderAt, size int64) error {
 			have, err := freeBytes(s.cfg.Dir)
-			if err == nil && have < size+reserve {
-				err = fmt.Errorf("not enough space to download the snapshot: it has %d MiB, %s has %d MiB free, and %d MiB are reserved for the store", size>>20, s.cfg.Dir, have>>20, int64(reserve)>>20)
+			if err == nil && have < size+reservedBytes {
+				err = fmt.Errorf("not enough space to download the snapshot: it has %d MiB, %s has %d MiB free, and %d MiB are reserved for the store", size>>20, s.cfg.Dir, have>>20, int64(reservedBytes)>>20)
 			}
 			return err
 		}); err != nil {
 			return err
 		}
-		return fetch(ctx, d, name, path, moved)
+		return fetch(ctx, d, name, path, progress)
 	})
 	if err != nil {
 		done()

@@ -95,7 +95,7 @@ type Schedule struct {
 
 	saving sync.Mutex // held while a snapshot is written
 	mu     sync.Mutex
-	rhythm rhythm
+	rhythm snapshotTimer
 	places map[string]*placed
 }
 
@@ -118,7 +118,7 @@ func New(c Config) (*Schedule, error) {
 	}
 	label := []string{"place"}
 	owners := &Owners{}
-	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peer: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: rhythm{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: PlaceStatus{Place: Local}}}, metrics: metrics{
+	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peer: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: snapshotTimer{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: PlaceStatus{Place: Local}}}, metrics: metrics{
 		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
 		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
 		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
@@ -152,10 +152,10 @@ func (s *Schedule) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, d := range s.cfg.Destinations {
-		wg.Go(func() { s.copies(ctx, d) })
+		wg.Go(func() { s.uploadLoop(ctx, d) })
 	}
 	if s.cfg.Verify != nil {
-		wg.Go(func() { s.rechecks(ctx) })
+		wg.Go(func() { s.recheckLoop(ctx) })
 	}
 	t := time.NewTicker(lookEvery)
 	defer t.Stop()
@@ -178,7 +178,7 @@ func (s *Schedule) due() bool {
 	defer s.mu.Unlock()
 	now := time.Now()
 	if err == nil { // else taking one will say what is wrong
-		s.rhythm.look(now, s.cfg.Clock(), of(s.cluster(), all))
+		s.rhythm.observe(now, s.cfg.Clock(), filterByCluster(s.cluster(), all))
 	}
 	return s.rhythm.due(now)
 }
@@ -189,7 +189,7 @@ func (s *Schedule) cluster() string { return ClusterName(s.cfg.Origin().Cluster)
 // once takes one and has it copied.
 func (s *Schedule) once() {
 	s.mu.Lock()
-	s.rhythm.tried = time.Now()
+	s.rhythm.lastAttempt = time.Now()
 	s.mu.Unlock()
 	f, err := s.Save(Auto)
 	if err != nil {
@@ -200,7 +200,7 @@ func (s *Schedule) once() {
 		s.cfg.Log.Warn("old snapshots could not be deleted", "error", err)
 	}
 	if s.cfg.Uploads() {
-		s.offer(f)
+		s.enqueueUpload(f)
 	}
 }
 
@@ -255,7 +255,7 @@ func (s *Schedule) stored(place string, f File, took time.Duration) {
 	p := s.places[place]
 	p.stored, p.Error = time.Now(), ""
 	if place == Local && f.Kind == Auto {
-		s.rhythm.taken(p.stored, f.Name)
+		s.rhythm.recordSnapshot(p.stored, f.Name)
 	}
 	p.Newest, p.Revision = f.Taken, f.Revision
 	s.metrics.last.WithLabelValues(place).Set(float64(f.Taken.Unix()))
@@ -269,7 +269,7 @@ func (s *Schedule) Status() []PlaceStatus {
 	all, err := s.dir.list()
 	own := all // a peer that has lost its store does not know whose they are until a leader tells it
 	if c := s.cluster(); c != "" {
-		own = of(c, all)
+		own = filterByCluster(c, all)
 	}
 	slices.SortFunc(own, latestFirst)
 	s.mu.Lock()

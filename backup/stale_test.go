@@ -11,7 +11,7 @@ import (
 )
 
 func TestSaveStale_WritesTheGivenStateUnlessItIsEmpty(t *testing.T) {
-	dir, empty, held := t.TempDir(), store.New(store.Options{}), kubernetes(t)
+	dir, empty, held := t.TempDir(), store.New(store.Options{}), sampleKubernetesStore(t)
 	s, err := New(Config{Dir: dir, Store: empty, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

@@ -60,19 +60,19 @@ type Report struct {
 
 // maxKeysPerPass is how many keys Verify tracks in memory, at about 40 bytes each. A snapshot with more keys is read in
 // several passes.
-const atOnce = 4 << 20
+const maxKeysPerPass = 4 << 20
 
 // Verify reads a whole snapshot file, checks it as a restore does, and reports its content. It keeps no values in
 // memory and changes nothing.
 func Verify(ctx context.Context, path string, skipHash bool, c Checks) (Report, error) {
-	r, err := verify(ctx, path, skipHash, c, atOnce)
+	r, err := verify(ctx, path, skipHash, c, maxKeysPerPass)
 	if err == nil && r.Keys == 0 {
 		return Report{}, fmt.Errorf("%s: %w", path, etcddb.ErrEmpty)
 	}
 	return r, err
 }
 
-func verify(ctx context.Context, path string, skipHash bool, c Checks, atOnce int) (Report, error) {
+func verify(ctx context.Context, path string, skipHash bool, c Checks, maxKeysPerPass int) (Report, error) {
 	var document []byte
 	var r Report
 	var last int64
@@ -95,11 +95,11 @@ func verify(ctx context.Context, path string, skipHash bool, c Checks, atOnce in
 		r.Document, keys[1] = c.Open(document)
 		r.Document.Found = true
 	}
-	for parts := uint64(1); ; parts *= 2 {
-		t := tally{ctx: ctx, keys: keys, compacted: info.CompactRevision, atOnce: atOnce, seed: maphash.MakeSeed(), parts: parts, report: r}
+	for shards := uint64(1); ; shards *= 2 {
+		t := objectCounter{ctx: ctx, keys: keys, compacted: info.CompactRevision, maxKeysPerPass: maxKeysPerPass, seed: maphash.MakeSeed(), shards: shards, report: r}
 		t.report.Kinds = map[string]int64{}
 		err := t.count(path)
-		if errors.Is(err, errTooMany) {
+		if errors.Is(err, errTooManyKeys) {
 			continue
 		}
 		if err != nil {
@@ -110,35 +110,35 @@ func verify(ctx context.Context, path string, skipHash bool, c Checks, atOnce in
 }
 
 // errTooManyKeys means that a shard has more keys than one pass may track.
-var errTooMany = errors.New("too many keys")
+var errTooManyKeys = errors.New("too many keys")
 
 // objectCounter counts the objects in a snapshot, one shard of the keys per pass.
-type tally struct {
-	ctx         context.Context
-	keys        []Decrypt // the current keys, then the keys from the sealed document
-	compacted   int64
-	atOnce      int
-	seed        maphash.Seed
-	part, parts uint64
-	report      Report
-	live        map[uint64]state // by a hash of the key
-	kinds       []string
-	numbers     map[string]uint16
+type objectCounter struct {
+	ctx            context.Context
+	keys           []Decrypt // the current keys, then the keys from the sealed document
+	compacted      int64
+	maxKeysPerPass int
+	seed           maphash.Seed
+	shard, shards  uint64
+	report         Report
+	live           map[uint64]keyState // by a hash of the key
+	kinds          []string
+	kindIndexes    map[string]uint16
 }
 
 // keyState describes the latest version of a key.
-type state struct {
+type keyState struct {
 	kind                        uint16
 	encrypted, unreadable, lost bool
 }
 
-func (t *tally) count(path string) error {
-	t.numbers = map[string]uint16{}
-	for t.part = 0; t.part < t.parts; t.part++ {
-		t.live = map[uint64]state{}
-		if _, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: true}, t.version); err != nil {
-			if len(t.live) > t.atOnce {
-				return errTooMany
+func (t *objectCounter) count(path string) error {
+	t.kindIndexes = map[string]uint16{}
+	for t.shard = 0; t.shard < t.shards; t.shard++ {
+		t.live = map[uint64]keyState{}
+		if _, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: true}, t.addVersion); err != nil {
+			if len(t.live) > t.maxKeysPerPass {
+				return errTooManyKeys
 			}
 			return err
 		}
@@ -155,9 +155,9 @@ func (t *tally) count(path string) error {
 	return nil
 }
 
-func (t *tally) version(kv *mvccpb.KeyValue) error {
+func (t *objectCounter) addVersion(kv *mvccpb.KeyValue) error {
 	h := maphash.Bytes(t.seed, kv.Key)
-	if h%t.parts != t.part {
+	if h%t.shards != t.shard {
 		return nil
 	}
 	_, known := t.live[h]
@@ -168,13 +168,13 @@ func (t *tally) version(kv *mvccpb.KeyValue) error {
 		delete(t.live, h)
 		return nil
 	}
-	if !known && len(t.live) >= t.atOnce {
-		t.live[h] = state{}
-		return errTooMany
+	if !known && len(t.live) >= t.maxKeysPerPass {
+		t.live[h] = keyState{}
+		return errTooManyKeys
 	}
 	key := string(kv.Key)
-	s := state{kind: t.kind(key)}
-	if bytes.HasPrefix(kv.Value, []byte(encryptedPrefix)) && strings.HasPrefix(key, registry) {
+	s := keyState{kind: t.kindIndex(key)}
+	if bytes.HasPrefix(kv.Value, []byte(encryptedPrefix)) && strings.HasPrefix(key, registryPrefix) {
 		s.encrypted = true
 		present, sealed := t.decrypt(0, key, kv.Value), error(nil)
 		if present != nil {
@@ -191,7 +191,7 @@ func (t *tally) version(kv *mvccpb.KeyValue) error {
 
 var errNoKeys = errors.New("no encryption-at-rest keys are configured (encryptionConfig)")
 
-func (t *tally) decrypt(which int, key string, value []byte) error {
+func (t *objectCounter) decrypt(which int, key string, value []byte) error {
 	if t.keys[which] == nil {
 		return errNoKeys
 	}
@@ -199,21 +199,21 @@ func (t *tally) decrypt(which int, key string, value []byte) error {
 }
 
 // registryPrefix is the key prefix of Kubernetes objects.
-const registry = "/registry/"
+const registryPrefix = "/registry/"
 
 // kindIndex returns the index in t.kinds of the key's resource.
-func (t *tally) kind(key string) uint16 {
+func (t *objectCounter) kindIndex(key string) uint16 {
 	name := kindOf(key)
-	n, ok := t.numbers[name]
+	n, ok := t.kindIndexes[name]
 	if !ok {
 		if len(t.kinds) > 1<<15 { // These are keys of other programs, in an unknown format.
 			name = "others"
-			if n, ok = t.numbers[name]; ok {
+			if n, ok = t.kindIndexes[name]; ok {
 				return n
 			}
 		}
 		n = uint16(len(t.kinds))
-		t.kinds, t.numbers[name] = append(t.kinds, name), n
+		t.kinds, t.kindIndexes[name] = append(t.kinds, name), n
 	}
 	return n
 }
@@ -221,7 +221,7 @@ func (t *tally) kind(key string) uint16 {
 // kindOf returns the resource of a key. Kubernetes uses /registry/RESOURCE/… for built-in resources and
 // /registry/GROUP/RESOURCE/… for custom and aggregated ones. Nodes, Services and Endpoints have legacy paths.
 func kindOf(key string) string {
-	rest, ok := strings.CutPrefix(key, registry)
+	rest, ok := strings.CutPrefix(key, registryPrefix)
 	if !ok {
 		return "not of Kubernetes"
 	}

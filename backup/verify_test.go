@@ -19,10 +19,10 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-const document = "/tripod/cluster"
+const documentKey = "/tripod/cluster"
 
 // sampleKubernetesStore returns a store with a few objects, some of them deleted or updated.
-func kubernetes(t *testing.T) *store.Store {
+func sampleKubernetesStore(t *testing.T) *store.Store {
 	t.Helper()
 	s := store.New(store.Options{})
 	apply := func(r *pb.InternalRaftRequest) {
@@ -41,7 +41,7 @@ func kubernetes(t *testing.T) *store.Store {
 	put("/registry/secrets/default/again", encryptedPrefix+"aescbc:v1:gone:x")
 	put("/registry/secrets/default/again", encryptedPrefix+"aescbc:v1:new:x")
 	put("/registry/secrets/default/plain", "x")
-	put(document, "an older one")
+	put(documentKey, "an older one")
 	put("/registry/pods/default/a", "x")
 	put("/registry/pods/default/b", "x")
 	apply(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: s.Revision()}})
@@ -52,11 +52,11 @@ func kubernetes(t *testing.T) *store.Store {
 	put("/registry/services/specs/default/s", "x")
 	put("/registry/example.org/widgets/default/w", "x")
 	put("mine", encryptedPrefix)
-	put(document, "sealed")
+	put(documentKey, "sealed")
 	return s
 }
 
-func readsBy(key string) Decrypt {
+func decryptWithKey(key string) Decrypt {
 	return func(_ context.Context, _ string, value []byte) error {
 		if strings.Contains(string(value), ":"+key+":") {
 			return nil
@@ -66,8 +66,8 @@ func readsBy(key string) Decrypt {
 }
 
 // The report is the same for any limit on the keys per pass.
-func TestVerify(t *testing.T) {
-	s := kubernetes(t)
+func TestVerify_Report(t *testing.T) {
+	s := sampleKubernetesStore(t)
 	f, err := directory{path: t.TempDir(), owners: &Owners{}}.save(Auto, s, etcddb.Origin{Cluster: 0xa1, Taken: at(1)})
 	if err != nil {
 		t.Fatal(err)
@@ -79,27 +79,27 @@ func TestVerify(t *testing.T) {
 	if err := etcddb.Write(path, sn, etcddb.Origin{Cluster: 0xa1, Taken: at(1)}); err != nil {
 		t.Fatal(err)
 	}
-	checks := Checks{Document: document, Decrypt: readsBy("new"), Open: func(b []byte) (Document, Decrypt) {
+	checks := Checks{Document: documentKey, Decrypt: decryptWithKey("new"), Open: func(b []byte) (Document, Decrypt) {
 		if string(b) != "sealed" {
 			t.Errorf("got document %q, want sealed", b)
 		}
-		return Document{Opened: true, Encryption: true}, readsBy("old")
+		return Document{Opened: true, Encryption: true}, decryptWithKey("old")
 	}}
 	_, want, err := etcddb.Read(path, etcddb.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, atOnce := range []int{1 << 20, 3, 1} {
-		r, err := verify(t.Context(), path, false, checks, atOnce)
+	for _, keysPerPass := range []int{1 << 20, 3, 1} {
+		r, err := verify(t.Context(), path, false, checks, keysPerPass)
 		if err != nil {
 			t.Fatal(err)
 		}
 		kinds := map[string]int64{"secrets": 4, "pods": 1, "nodes": 1, "services": 1, "widgets.example.org": 1, "not of Kubernetes": 2}
 		if !maps.Equal(r.Kinds, kinds) || r.Encrypted != 3 || r.Unreadable != 2 || r.Lost != 1 || !strings.Contains(r.Because, "no such key") {
-			t.Errorf("%d keys per pass: got %+v, want kinds %v, 3 encrypted, 2 unreadable, 1 lost", atOnce, r, kinds)
+			t.Errorf("%d keys per pass: got %+v, want kinds %v, 3 encrypted, 2 unreadable, 1 lost", keysPerPass, r, kinds)
 		}
 		if r.Keys != want.Keys || r.Revision != want.Revision || r.SHA256 != want.SHA256 || !r.Verified || r.Origin.Cluster != 0xa1 || !r.Document.Found {
-			t.Errorf("%d keys per pass: got %+v, want %+v", atOnce, r, want)
+			t.Errorf("%d keys per pass: got %+v, want %+v", keysPerPass, r, want)
 		}
 	}
 	if r, err := Verify(t.Context(), path, false, Checks{}); err != nil || r.Unreadable != 3 || r.Document.Found {
@@ -119,14 +119,14 @@ func TestVerify(t *testing.T) {
 }
 
 // The schedule verifies the newest snapshot at every location weekly and reports the result.
-func TestSnapshotsAreReadBack(t *testing.T) {
+func TestSchedule_WeeklyVerification(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		far := &keeping{place: place{have: map[string]bool{}}, dir: t.TempDir()}
-		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: 6 * time.Hour, Keep: 2, Store: kubernetes(t),
-			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: []Destination{far},
+		remote := &keeping{place: place{have: map[string]bool{}}, dir: t.TempDir()}
+		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: 6 * time.Hour, Keep: 2, Store: sampleKubernetesStore(t),
+			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: []Destination{remote},
 			Verify: func(ctx context.Context, path string) (Report, error) {
-				return Verify(ctx, path, false, Checks{Document: document, Decrypt: func(context.Context, string, []byte) error { return nil }})
+				return Verify(ctx, path, false, Checks{Document: documentKey, Decrypt: func(context.Context, string, []byte) error { return nil }})
 			}})
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +140,7 @@ func TestSnapshotsAreReadBack(t *testing.T) {
 				t.Errorf("%s: got %+v, %v; want a successful check of 10 keys", p.Place, p.Check, p.Problem())
 			}
 		}
-		far.damage = true
+		remote.damage = true
 		if p := after(6 * 24 * time.Hour)[1]; p.Problem() != nil {
 			t.Errorf("got %v before the next check was due, want no problem", p.Problem())
 		}
@@ -148,7 +148,7 @@ func TestSnapshotsAreReadBack(t *testing.T) {
 		if st[0].Problem() != nil || st[1].Problem() == nil || !strings.Contains(st[1].Problem().Error(), "read back") || testutil.ToFloat64(s.metrics.good.WithLabelValues("s3")) != 0 {
 			t.Errorf("got problems %v and %v, want one only for the damaged remote copy", st[0].Problem(), st[1].Problem())
 		}
-		far.damage = false
+		remote.damage = false
 		if p := after(2 * time.Hour)[1]; p.Problem() != nil {
 			t.Errorf("got %v after a good snapshot, want no problem", p.Problem())
 		}
@@ -165,13 +165,13 @@ func TestSnapshotsAreReadBack(t *testing.T) {
 }
 
 // A snapshot downloaded from S3 or SFTP matches the one that was uploaded.
-func TestFetchedBack(t *testing.T) {
+func TestDownload_MatchesUpload(t *testing.T) {
 	for _, d := range []Destination{NewS3(s3At(t)), NewSSH(sshAt(t))} {
-		s, f := copier(t, d, 5000)
-		if err := s.copy(t.Context(), d, f); err != nil {
+		s, f := scheduleWithSnapshot(t, d, 5000)
+		if err := s.upload(t.Context(), d, f); err != nil {
 			t.Fatal(err)
 		}
-		path, done, err := s.back(t.Context(), d, f.Name)
+		path, done, err := s.download(t.Context(), d, f.Name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -179,7 +179,7 @@ func TestFetchedBack(t *testing.T) {
 			t.Errorf("%s: got %+v, %v; want 5000 verified keys", d.Name(), r, err)
 		}
 		done()
-		if _, _, err := s.back(t.Context(), d, FileName(Auto, at(1), 1, one)); err == nil {
+		if _, _, err := s.download(t.Context(), d, FileName(Auto, at(1), 1, one)); err == nil {
 			t.Errorf("%s: downloading a missing snapshot succeeded, want an error", d.Name())
 		}
 		if left := inDirectory(t, s.cfg.Dir); !sameNames(left, []string{f.Name}) {

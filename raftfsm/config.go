@@ -20,7 +20,7 @@ type Config struct {
 	// term and vote, and snapshots. One process may use it at a time.
 	Dir string
 	// Mark is a file outside Dir, in a directory that exists, which tells after a start whether Dir is as new as it was
-	// (see part.go). Without it only the other peers can tell.
+	// (see rejoin.go). Without it only the other peers can tell.
 	Mark string
 	// Member says that this peer has been a member: if Dir is empty, it was lost.
 	Member bool

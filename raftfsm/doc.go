@@ -101,10 +101,10 @@
 //   - A deposed leader ends leases that the new one keeps alive: a revoke is bound to its
 //     term (lease.go); TestFrozenLeaderRevokesNoLivingLease, TestStaleLeaderRevokesNothing.
 //   - A peer whose log is gone grants every vote, and one with an older log votes for less than it acknowledged: who returns
-//     so has no part in elections and majorities until a leader has taken its vote away and had it learn (part.go, mark.go;
-//     why that is right stands there); TestVoterWithoutItsLogElectsNobody.
+//     so has no part in elections and majorities until a leader has taken its vote away and had it learn (rejoin.go, watermark.go;
+//     why that is right stands there); TestRejoin_StaleVoterCannotVote.
 //   - A full disk fails the log: before that the leadership goes to a peer with room, or proposals are refused, and go on by
-//     themselves (disk.go, room.go); TestDiskNearlyFull, TestLeaderWithoutRoomHandsOver, TestFollowersWithoutRoom.
+//     themselves (disk.go, diskspace.go); TestDiskNearlyFull, TestDiskSpace_LeaderFull, TestDiskSpace_FollowersFull.
 //
 // # Another cluster takes the place of this one
 //
@@ -112,10 +112,10 @@
 // cluster: with what a snapshot holds (a restore), or with what ReadOffline finds on the
 // last peer that is left of a majority that was lost. The leader of the new cluster seeks
 // the peers of the one that it replaced (expect.go). One of them that runs is told. If its
-// cluster agreed (Agree), or nothing can be lost by it (claim.go), it notes that and ends with
+// cluster agreed (Agree), or nothing can be lost by it (replaceprotocol.go), it notes that and ends with
 // ErrReplaced through OnFatal; opened again, it puts its state aside, refuses those who have
 // not heard yet, and is added and promoted (replace.go). Otherwise both clusters know of each
-// other (Rivals), one of them is not to serve (StepsBack), and an operator has the peers of
+// other (ConflictingClusters), one of them is not to serve (MustYield), and an operator has the peers of
 // either Follow the other. IDs that were removed stay removed.
 //
 // # Duties of the caller

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Answers of a peer to a claim (claim.go), beside the refusals of a hello.
+// Answers of a peer to a replaceRequest (replaceprotocol.go), beside the refusals of a hello.
 const (
 	expectedWaits    byte = 32 + iota // it belongs to no cluster and may be added
 	expectedMember                    // it belongs to the new cluster
@@ -57,7 +57,7 @@ type recruiter struct {
 	peers      *peerNetwork
 	lead       *leadTracker
 	members    *membership
-	splitBrain *rivals
+	splitBrain *splitBrainResolver
 
 	triedAll atomic.Bool // the first round of requests has finished
 }
@@ -142,16 +142,16 @@ func (rc *recruiter) fetch(ctx context.Context, m Member) (string, error) {
 		}
 		return "catching up", nil
 	}
-	a, err := rc.peers.streams.tellClaim(ctx, m.ID, m.PeerAddr, rc.splitBrain.newReplaceRequest())
+	a, err := rc.peers.streams.sendReplaceRequest(ctx, m.ID, m.PeerAddr, rc.splitBrain.newReplaceRequest())
 	if err != nil {
 		return "", err
 	}
 	if a.Code != expectedAlive {
-		rc.splitBrain.gone(m.ID)
+		rc.splitBrain.forget(m.ID)
 	}
 	switch a.Code {
 	case expectedAlive:
-		rc.splitBrain.met(m, a.side, a.Quorum, a.Member, !a.Yields)
+		rc.splitBrain.observe(m, a.clusterInfo, a.Quorum, a.Member, !a.Yields)
 		return fmt.Sprintf("still in cluster %016x, which is running or has data that this cluster lacks: resolve the split brain with `controld follow`", a.Cluster), nil
 	case expectedReplaced:
 		return "restarting with empty state", nil

@@ -69,7 +69,7 @@ type membership struct {
 
 // Bootstrap makes this peer the first member of a new cluster, and returns once it leads.
 func (n *Node) Bootstrap(ctx context.Context) error {
-	err := n.rejoin.found(raft.Configuration{Servers: []raft.Server{{
+	err := n.rejoin.bootstrap(raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: raft.ServerID(n.env.id.String()), Address: raft.ServerAddress(n.env.cfg.AdvertisePeer),
 	}}})
 	if errors.Is(err, raft.ErrCantBootstrap) {
@@ -103,7 +103,7 @@ func (n *Node) BootstrapTogether(ctx context.Context, cluster uint64, founders [
 	for _, m := range founders {
 		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID.String()), Address: raft.ServerAddress(m.PeerAddr)})
 	}
-	if err := n.rejoin.found(conf); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
+	if err := n.rejoin.bootstrap(conf); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	id, err := json.Marshal(cluster)

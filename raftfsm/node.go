@@ -37,15 +37,15 @@ type Node struct {
 	// Maintenance.
 	members   *membership
 	snapshots *snapshotter
-	diskSpace *room
+	diskSpace *diskSpaceMonitor
 
 	// Rejoining after this peer lost state.
-	watermark *marker
-	rejoin    *part
+	watermark *watermarkStore
+	rejoin    *rejoiner
 
 	// Replacing a cluster after a restore, and split brain.
-	uptime     *lifetime
-	splitBrain *rivals
+	uptime     *uptimeTracker
+	splitBrain *splitBrainResolver
 	recruiter  *recruiter
 }
 

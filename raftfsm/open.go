@@ -64,7 +64,7 @@ func (n *Node) open() error {
 	case cfg.ID != 0 && cfg.ID != id.ID:
 		return fmt.Errorf("directory %s belongs to peer %v, not %v: use the directory and the certificate of one peer", cfg.Dir, id.ID, cfg.ID)
 	}
-	had := held{id: id}
+	had := dirState{id: id}
 	n.env.id = id.ID
 	markFile, stored := readWatermark(n.env, files)
 	if stored.ID == id.ID {
@@ -80,7 +80,7 @@ func (n *Node) open() error {
 	if err != nil {
 		return diskHint(err)
 	}
-	stable.voted, n.storage.logs.cutting = n.watermark.voted, n.watermark.cutting
+	stable.voted, n.storage.logs.cutting = n.watermark.recordVote, n.watermark.beginTruncate
 	if err := errors.Join(n.storage.loadClusterID(), n.splitBrain.loadYield()); err != nil {
 		return err
 	}
@@ -91,9 +91,9 @@ func (n *Node) open() error {
 	if had.lastTerm, had.lastIndex, err = n.storage.lastOnDisk(); err != nil {
 		return fmt.Errorf("read the end of the raft log: %w", err)
 	}
-	had.cluster, had.tainted = n.fsm.clusterID(), exists(taintPath(cfg.Dir))
+	had.cluster, had.incomplete = n.fsm.clusterID(), exists(incompleteMarkerPath(cfg.Dir))
 	n.rejoin.setInitialState(had)
-	if s, _ := n.rejoin.now(); s == behind && !had.tainted {
+	if s, _ := n.rejoin.current(); s == stateStale && !had.incomplete {
 		if err := n.storage.markIncomplete(); err != nil {
 			return diskHint(err)
 		}
@@ -136,7 +136,7 @@ func (n *Node) startRaft(logs raft.LogStore, stable raft.StableStore) error {
 	n.peers.trans = newTransport(nt, n.storage.disk)
 	n.peers.trans.roundTrip = n.env.metrics.roundTrip
 	n.peers.trans.role = func() (uint64, raft.RaftState) { return 0, raft.Shutdown } // until raft exists
-	n.peers.trans.takes, n.peers.trans.part = n.rejoin.takes, n.rejoin.await
+	n.peers.trans.takes, n.peers.trans.part = n.rejoin.filterRPC, n.rejoin.waitActive
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(n.env.id.String())
 	rc.HeartbeatTimeout, rc.ElectionTimeout = n.rejoin.timeouts()

@@ -52,7 +52,7 @@ func (pn *peerNetwork) askStatus(ctx context.Context, id PeerID) (peerState, err
 
 // listen binds the peer port. Connections are accepted only after streams.begin. left lists the clusters that this peer
 // must not rejoin.
-func (pn *peerNetwork) listen(left []uint64, serve func(net.Conn, PeerID), onReplace func(PeerID, net.Addr, claim) (claimAnswer, error)) error {
+func (pn *peerNetwork) listen(left []uint64, serve func(net.Conn, PeerID), onReplace func(PeerID, net.Addr, replaceRequest) (replaceResponse, error)) error {
 	ln, err := net.Listen("tcp", pn.env.cfg.ListenPeer)
 	if err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) {

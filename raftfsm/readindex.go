@@ -137,7 +137,7 @@ func (c *confirmer) confirmHere(body []byte) error {
 		return errRecord
 	}
 	if !c.active() {
-		return &rpcError{codeNotReady, errNoPart.Error()}
+		return &rpcError{codeNotReady, errNotAdmitted.Error()}
 	}
 	asked := binary.BigEndian.Uint64(body)
 	if term := c.raft.CurrentTerm(); term != asked {

@@ -32,7 +32,7 @@ const (
 	replacementFile = "replace.json"
 	nextDir         = "next"
 	// asidePrefix begins the name of a directory with a state that was replaced. Each has
-	// a name of its own, and nobody but an operator deletes it: see aside.go.
+	// a name of its own, and nobody but an operator deletes it: see archive.go.
 	asidePrefix = "replaced-"
 )
 
@@ -68,7 +68,7 @@ type NewCluster struct {
 
 // BeginCluster makes the raft directory of a peer that does not run the beginning of
 // a new cluster, and returns its ID. The state that was there is kept in a directory
-// of its own, beside the new one: see PutAside. When it fails or is interrupted, the
+// of its own, beside the new one: see ListArchivedStates. When it fails or is interrupted, the
 // directory is as it was, or as it is to be.
 func BeginCluster(dir string, c NewCluster, log *slog.Logger) (uint64, error) {
 	cluster, err := beginCluster(dir, c, log)
@@ -168,7 +168,7 @@ func writeNext(files fileSystem, dir string, cluster uint64, c NewCluster, log *
 // markReplaced writes the marker: from here on the old state is not used again.
 func markReplaced(files fileSystem, dir string, old uint64, fresh bool) error {
 	f := sealedFile{files: files, path: filepath.Join(dir, replacementFile)}
-	if err := f.store(replacement{Aside: freeAside(dir, old), New: fresh}); err != nil {
+	if err := f.store(replacement{Aside: unusedArchiveName(dir, old), New: fresh}); err != nil {
 		return fmt.Errorf("mark the state as replaced: %w", err)
 	}
 	return nil
@@ -223,7 +223,7 @@ func finishReplace(files fileSystem, dir string) error {
 	if err := errors.Join(files.SyncDir(aside), files.SyncDir(dir)); err != nil {
 		return err
 	}
-	if err := errors.Join(files.RemoveAll(next), dropEmpty(aside)); err != nil {
+	if err := errors.Join(files.RemoveAll(next), removeEmptyArchive(aside)); err != nil {
 		return err
 	}
 	for _, p := range []string{path, path + secondCopy} {

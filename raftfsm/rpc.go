@@ -26,7 +26,7 @@ const (
 	rpcLease
 	rpcMember
 	rpcSeek           // ask the others who leads: they know something about you
-	rpcTakeIn         // the caller returned without its log, or is new; see part.go
+	rpcTakeIn         // the caller returned without its log, or is new; see rejoin.go
 	replyOK   rpcKind = 0x80
 	replyErr  rpcKind = 0x81
 )

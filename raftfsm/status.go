@@ -53,30 +53,30 @@ type PeerStatus struct {
 
 // peerState is what a peer says about itself.
 type peerState struct {
-	ID       PeerID `json:"id"`
-	Term     uint64 `json:"term"`
-	Leader   PeerID `json:"leader"`
-	Commit   uint64 `json:"commit"`
-	Applied  uint64 `json:"applied"`
-	Last     uint64 `json:"last"`
-	Version  string `json:"version"`
-	DiskFree int64  `json:"diskFree"`
-	ages            // of its cluster
-	Behind   string `json:"behind,omitempty"`
+	ID           PeerID `json:"id"`
+	Term         uint64 `json:"term"`
+	Leader       PeerID `json:"leader"`
+	Commit       uint64 `json:"commit"`
+	Applied      uint64 `json:"applied"`
+	Last         uint64 `json:"last"`
+	Version      string `json:"version"`
+	DiskFree     int64  `json:"diskFree"`
+	uptimeReport        // of its cluster
+	Behind       string `json:"behind,omitempty"`
 	// Apart: it takes no part in elections and majorities, as a new one does not before it was taken in.
 	Apart bool `json:"apart,omitempty"`
 	// Seen is what it knows of who asks.
-	Seen seen `json:"seen,omitzero"`
+	Seen peerProgress `json:"seen,omitzero"`
 }
 
 func (n *Node) state() peerState {
 	applied, _ := n.fsm.applied()
-	part, why := n.rejoin.now()
+	part, why := n.rejoin.current()
 	return peerState{
-		Behind: why, Apart: part != whole,
+		Behind: why, Apart: part != stateActive,
 		ID: n.env.id, Term: n.raft.CurrentTerm(), Leader: n.lead.current().id,
 		Commit: n.raft.CommitIndex(), Applied: applied, Last: n.raft.LastIndex(),
-		Version: n.env.cfg.Version, DiskFree: n.storage.disk.freeNow.Load(), ages: n.uptime.ages(),
+		Version: n.env.cfg.Version, DiskFree: n.storage.disk.freeNow.Load(), uptimeReport: n.uptime.report(),
 	}
 }
 
@@ -119,7 +119,7 @@ func (n *Node) Status(ctx context.Context) Status {
 		})
 	}
 	wg.Wait()
-	s.NoRoom, _ = tooFewHaveRoom(s.Peers)
+	s.NoRoom, _ = quorumLacksSpace(s.Peers)
 	return s
 }
 

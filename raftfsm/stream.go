@@ -64,7 +64,7 @@ type streams struct {
 	// removed is told when another peer says that this one was removed.
 	removed func()
 	// claimed answers a peer that says that its cluster has replaced this one's.
-	claimed func(from PeerID, at net.Addr, c claim) (claimAnswer, error)
+	claimed func(from PeerID, at net.Addr, c replaceRequest) (replaceResponse, error)
 
 	raft chan net.Conn
 	rpc  func(net.Conn, PeerID)
@@ -142,7 +142,7 @@ func (s *streams) serve(raw net.Conn) {
 	server = server.Clone()
 	server.ClientAuth = tls.RequireAndVerifyClientCert
 	server.MinVersion = tls.VersionTLS13
-	server.NextProtos = []string{protoRaft, protoRPC, protoRoster, protoClaim, protoReplaced}
+	server.NextProtos = []string{protoRaft, protoRPC, protoRoster, protoReplaceV2, protoReplaceV1}
 	server.SessionTicketsDisabled = true // a resumed session would outlive its certificate
 	c := tls.Server(raw, server)
 	c.SetDeadline(time.Now().Add(handshakeTimeout))
@@ -154,8 +154,8 @@ func (s *streams) serve(raw net.Conn) {
 	case protoRoster:
 		s.roster(s.wrap(c, 0, untrack))
 		return
-	case protoClaim, protoReplaced:
-		fail(cmp.Or(s.answerClaim(c), io.EOF))
+	case protoReplaceV2, protoReplaceV1:
+		fail(cmp.Or(s.serveReplaceRequest(c), io.EOF))
 		return
 	}
 	from, err := s.answerHello(c)

@@ -47,7 +47,7 @@ type transport struct {
 
 	// role tells the term and role of the local raft; set before it starts.
 	role func() (term uint64, state raft.RaftState)
-	// takes decides on an incoming call; part tells whether this peer takes part in elections. See part.go.
+	// takes decides on an incoming call; part tells whether this peer takes part in elections. See rejoin.go.
 	takes func(raft.RPC) bool
 	part  func() bool
 	// commitCap lowers a commit index to what this peer's disk has; see ahead.go.
@@ -59,14 +59,14 @@ type transport struct {
 	roundTrip *prometheus.HistogramVec
 	since     map[raft.ServerID]time.Time // begin of the contact that was not broken for contactGap until then
 	told      map[raft.ServerID]commitTold
-	saw       map[raft.ServerID]seen
+	saw       map[raft.ServerID]peerProgress
 }
 
 // commitTold is the newest commit index that was sent to a follower, and the term in which it was.
 type commitTold struct{ term, index uint64 }
 
 func newTransport(nt *raft.NetworkTransport, disk *diskWatch) *transport {
-	t := &transport{NetworkTransport: nt, disk: disk, in: make(chan raft.RPC), stop: make(chan struct{}), contact: map[raft.ServerID]time.Time{}, since: map[raft.ServerID]time.Time{}, told: map[raft.ServerID]commitTold{}, saw: map[raft.ServerID]seen{},
+	t := &transport{NetworkTransport: nt, disk: disk, in: make(chan raft.RPC), stop: make(chan struct{}), contact: map[raft.ServerID]time.Time{}, since: map[raft.ServerID]time.Time{}, told: map[raft.ServerID]commitTold{}, saw: map[raft.ServerID]peerProgress{},
 		takes: func(raft.RPC) bool { return true }, part: func() bool { return true },
 		commitCap: func(index uint64) uint64 { return index }}
 	t.wg.Go(func() {
@@ -181,14 +181,14 @@ func (t *transport) acknowledged(id raft.ServerID, a *raft.AppendEntriesRequest)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := t.saw[id]; before(s.LastTerm, s.LastIndex, term, index) {
+	if s := t.saw[id]; entryBefore(s.LastTerm, s.LastIndex, term, index) {
 		s.LastTerm, s.LastIndex = term, index
 		t.saw[id] = s
 	}
 }
 
 // seenOf is what a peer acknowledged and voted for, as far as this one heard of it.
-func (t *transport) seenOf(id raft.ServerID) seen {
+func (t *transport) seenOf(id raft.ServerID) peerProgress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.saw[id]
@@ -197,7 +197,7 @@ func (t *transport) seenOf(id raft.ServerID) seen {
 // RequestPreVote asks for a vote that binds nobody, while this peer takes part.
 func (t *transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, a *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if !t.part() {
-		return errNoPart
+		return errNotAdmitted
 	}
 	return t.NetworkTransport.RequestPreVote(id, addr, a, resp)
 }
@@ -205,7 +205,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, a 
 // RequestVote asks for a vote, while this peer takes part.
 func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, a *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if !t.part() {
-		return errNoPart
+		return errNotAdmitted
 	}
 	err := t.NetworkTransport.RequestVote(id, addr, a, resp)
 	if err == nil && resp.Granted {

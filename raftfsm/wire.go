@@ -10,10 +10,10 @@ import (
 // holds only components that were created before it, and reaches later ones through callbacks.
 //
 // markFile and stored come from readWatermark. left lists the clusters that this peer has left.
-func (n *Node) wire(markFile *sealedFile, stored mark, left []uint64) {
+func (n *Node) wire(markFile *sealedFile, stored watermark, left []uint64) {
 	onLead := func(term uint64) { n.leases.lead(term) }
-	noSpace := func() bool { return n.diskSpace.without() }
-	active := func() bool { return n.rejoin.whole.Load() }
+	noSpace := func() bool { return n.diskSpace.refusesWrites() }
+	active := func() bool { return n.rejoin.active.Load() }
 
 	n.fsm = newFSM(n.env.cfg.Store, n.env.id, n.env.boot)
 	n.raft = &raftServer{env: n.env, fsm: n.fsm}
@@ -46,21 +46,21 @@ func (n *Node) wire(markFile *sealedFile, stored mark, left []uint64) {
 		changing: make(chan struct{}, 1), seek: make(chan struct{}, 1),
 	}
 	n.snapshots = &snapshotter{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft}
-	n.diskSpace = &room{env: n.env, storage: n.storage, lead: n.lead, members: n.members, status: n.Status}
+	n.diskSpace = &diskSpaceMonitor{env: n.env, storage: n.storage, lead: n.lead, members: n.members, status: n.Status}
 
-	n.watermark = &marker{
+	n.watermark = &watermarkStore{
 		env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft, peers: n.peers,
-		active: active, file: markFile, now: stored,
+		active: active, file: markFile, current: stored,
 	}
-	n.rejoin = &part{
+	n.rejoin = &rejoiner{
 		env: n.env, storage: n.storage, raft: n.raft, peers: n.peers, watermark: n.watermark,
-		checked: make(chan struct{}), asked: make(chan struct{}), leader: make(chan raft.RPCHeader, 1),
+		checked: make(chan struct{}), attemptDone: make(chan struct{}), leader: make(chan raft.RPCHeader, 1),
 	}
 
-	n.uptime = &lifetime{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft, peers: n.peers, lead: n.lead}
-	n.splitBrain = &rivals{
+	n.uptime = &uptimeTracker{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft, peers: n.peers, lead: n.lead}
+	n.splitBrain = &splitBrainResolver{
 		env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, uptime: n.uptime, status: n.Status,
-		rejoinState: n.rejoin.now, left: left,
+		rejoinState: n.rejoin.current, left: left,
 	}
 	n.recruiter = &recruiter{env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, lead: n.lead, members: n.members, splitBrain: n.splitBrain}
 

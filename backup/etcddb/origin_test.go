@@ -9,23 +9,23 @@ import (
 )
 
 // countingReader counts the calls of ReadAt.
-type counting struct {
+type countingReader struct {
 	io.ReaderAt
 	n int
 }
 
-func (c *counting) ReadAt(p []byte, off int64) (int, error) {
+func (c *countingReader) ReadAt(p []byte, off int64) (int, error) {
 	c.n++
 	return c.ReaderAt.ReadAt(p, off)
 }
 
 // For a remote file, each read is a network request.
-func TestOriginIsReadByFewReads(t *testing.T) {
+func TestReadOrigin_FewReads(t *testing.T) {
 	b, err := os.ReadFile(write(t, sample(t, 20000)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &counting{ReaderAt: bytes.NewReader(b)}
+	r := &countingReader{ReaderAt: bytes.NewReader(b)}
 	got, err := ReadOrigin(r, int64(len(b)), "x")
 	want := origin
 	want.Index, want.Term = 0, 0 // ReadOrigin does not read the bucket that holds these.

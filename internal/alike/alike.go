@@ -21,8 +21,8 @@ type Objects struct {
 	mu sync.Mutex
 	// newest holds the latest version of each object and the latest dependent of each owner. The key with an empty UID
 	// holds the latest object that has no owner.
-	newest map[key]entry
-	tidyAt int // the table size that triggers the next prune
+	newest  map[key]entry
+	pruneAt int // the table size that triggers the next prune
 }
 
 type key struct {
@@ -51,21 +51,21 @@ func (s *Objects) Transform(o any) (any, error) {
 	if self.uid == "" {
 		return o, nil
 	}
-	family := key{kind: self.kind}
+	siblingKey := key{kind: self.kind}
 	if owner := metav1.GetControllerOfNoCopy(m); owner != nil {
-		family.uid = "of " + owner.UID
+		siblingKey.uid = "of " + owner.UID
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if known := s.get(self); known.IsValid() && known.Interface().(metav1.Object).GetResourceVersion() == m.GetResourceVersion() {
 		return known.Interface(), nil
 	}
-	if like := s.get(family); like.IsValid() {
-		share(v.Elem(), like.Elem())
+	if sibling := s.get(siblingKey); sibling.IsValid() {
+		share(v.Elem(), sibling.Elem())
 	}
 	e := weak.Make((*byte)(v.UnsafePointer()))
-	s.tidy()
-	s.newest[self], s.newest[family] = e, e
+	s.prune()
+	s.newest[self], s.newest[siblingKey] = e, e
 	return o, nil
 }
 
@@ -78,15 +78,15 @@ func (s *Objects) get(k key) reflect.Value {
 }
 
 // prune removes the entries of garbage-collected objects whenever the table has doubled in size.
-func (s *Objects) tidy() {
-	if len(s.newest) < s.tidyAt {
+func (s *Objects) prune() {
+	if len(s.newest) < s.pruneAt {
 		return
 	}
-	left := map[key]entry{}
+	live := map[key]entry{}
 	for k, e := range s.newest {
 		if e.Value() != nil {
-			left[k] = e
+			live[k] = e
 		}
 	}
-	s.newest, s.tidyAt = left, 2*len(left)+1024
+	s.newest, s.pruneAt = live, 2*len(live)+1024
 }

@@ -47,7 +47,7 @@ func replica(name, version, image string) *corev1.Pod {
 	}
 }
 
-func TestCachesHoldOneObjectAndReplicasOneContainer(t *testing.T) {
+func TestTransform_SharesObjectsAndFields(t *testing.T) {
 	var s alike.Objects
 	a := transformed(t, &s, decoded(t, replica("a", "1", "web")))
 	other := transformed(t, &s, decoded(t, replica("x", "2", "database")))
@@ -63,7 +63,7 @@ func TestCachesHoldOneObjectAndReplicasOneContainer(t *testing.T) {
 	}
 }
 
-func TestWhatNoCacheHoldsGoes(t *testing.T) {
+func TestTransform_ReleasesUnusedObjects(t *testing.T) {
 	var s alike.Objects
 	held := weak.Make(transformed(t, &s, decoded(t, replica("a", "1", "web"))))
 	if runtime.GC(); held.Value() != nil {
@@ -75,18 +75,18 @@ func TestWhatNoCacheHoldsGoes(t *testing.T) {
 }
 
 // Each pod differs from the previous one in a few random fields.
-func TestSharingChangesNothing(t *testing.T) {
+func TestTransform_PreservesValues(t *testing.T) {
 	var s alike.Objects
 	var got, want []*corev1.Pod
 	pod := &corev1.Pod{}
 	for seed := range int64(300) {
 		fill := randfill.NewWithSeed(seed).NilChance(0.3).NumElements(0, 2).MaxDepth(12)
-		places := []any{&pod.Labels, &pod.CreationTimestamp, &pod.Spec.NodeName, &pod.Spec.Overhead, &pod.Spec.Tolerations, &pod.Spec.Priority, &pod.Spec.Containers, &pod.Status}
+		fields := []any{&pod.Labels, &pod.CreationTimestamp, &pod.Spec.NodeName, &pod.Spec.Overhead, &pod.Spec.Tolerations, &pod.Spec.Priority, &pod.Spec.Containers, &pod.Status}
 		if len(pod.Spec.Containers) > 0 {
 			c := &pod.Spec.Containers[len(pod.Spec.Containers)-1]
-			places = append(places, &c.Env, &c.Args, &c.Resources, &c.SecurityContext, &c.TTY)
+			fields = append(fields, &c.Env, &c.Args, &c.Resources, &c.SecurityContext, &c.TTY)
 		}
-		fill.Fill(places[int(seed)%len(places)])
+		fill.Fill(fields[int(seed)%len(fields)])
 		pod.UID = types.UID(fmt.Sprint(seed))
 		got, want = append(got, transformed(t, &s, decoded(t, pod))), append(want, decoded(t, pod))
 	}

@@ -9,73 +9,73 @@ import (
 
 // share makes v reuse the memory of sibling wherever their values are equal, and reports whether they are entirely
 // equal. The caller must own all of v.
-func share(v, like reflect.Value) bool {
+func share(v, sibling reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.String:
-		if v.String() != like.String() {
+		if v.String() != sibling.String() {
 			return false
 		}
 	case reflect.Pointer:
-		if v.IsNil() || like.IsNil() || v.UnsafePointer() == like.UnsafePointer() {
-			return v.UnsafePointer() == like.UnsafePointer()
+		if v.IsNil() || sibling.IsNil() || v.UnsafePointer() == sibling.UnsafePointer() {
+			return v.UnsafePointer() == sibling.UnsafePointer()
 		}
-		if !share(v.Elem(), like.Elem()) {
+		if !share(v.Elem(), sibling.Elem()) {
 			return false
 		}
 	case reflect.Slice:
-		if !shareSlice(v, like) {
+		if !shareSlice(v, sibling) {
 			return false
 		}
 	case reflect.Map:
-		if !equalMaps(v, like) {
+		if !equalMaps(v, sibling) {
 			return false
 		}
 	case reflect.Struct:
-		return shareStruct(v, like)
+		return shareStruct(v, sibling)
 	case reflect.Interface:
-		return v.IsNil() && like.IsNil()
+		return v.IsNil() && sibling.IsNil()
 	default:
-		return v.Equal(like)
+		return v.Equal(sibling)
 	}
-	v.Set(like)
+	v.Set(sibling)
 	return true
 }
 
-func shareSlice(v, like reflect.Value) bool {
-	if v.Len() == 0 || like.Len() == 0 {
-		return v.IsNil() && like.IsNil()
+func shareSlice(v, sibling reflect.Value) bool {
+	if v.Len() == 0 || sibling.Len() == 0 {
+		return v.IsNil() && sibling.IsNil()
 	}
 	if v.Type().Elem().Kind() == reflect.Uint8 {
-		return string(v.Bytes()) == string(like.Bytes())
+		return string(v.Bytes()) == string(sibling.Bytes())
 	}
-	all := v.Len() == like.Len()
-	for i := range min(v.Len(), like.Len()) {
-		all = share(v.Index(i), like.Index(i)) && all
+	all := v.Len() == sibling.Len()
+	for i := range min(v.Len(), sibling.Len()) {
+		all = share(v.Index(i), sibling.Index(i)) && all
 	}
 	return all
 }
 
-func shareStruct(v, like reflect.Value) bool {
+func shareStruct(v, sibling reflect.Value) bool {
 	all := true
 	for i := range v.NumField() {
 		f := v.Field(i)
 		if !f.CanSet() { // A struct with unexported fields, such as a time or a quantity, is compared as a whole.
-			return v.Comparable() && v.Equal(like)
+			return v.Comparable() && v.Equal(sibling)
 		}
-		all = share(f, like.Field(i)) && all
+		all = share(f, sibling.Field(i)) && all
 	}
 	return all
 }
 
-func equalMaps(v, like reflect.Value) bool {
-	if v.Len() != like.Len() || v.Len() == 0 {
-		return v.IsNil() && like.IsNil()
+func equalMaps(v, sibling reflect.Value) bool {
+	if v.Len() != sibling.Len() || v.Len() == 0 {
+		return v.IsNil() && sibling.IsNil()
 	}
 	switch m := v.Interface().(type) {
 	case map[string]string:
-		return maps.Equal(m, like.Interface().(map[string]string))
+		return maps.Equal(m, sibling.Interface().(map[string]string))
 	case corev1.ResourceList:
-		return maps.Equal(m, like.Interface().(corev1.ResourceList))
+		return maps.Equal(m, sibling.Interface().(corev1.ResourceList))
 	}
-	return reflect.DeepEqual(v.Interface(), like.Interface())
+	return reflect.DeepEqual(v.Interface(), sibling.Interface())
 }

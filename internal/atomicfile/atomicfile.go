@@ -14,16 +14,16 @@ import (
 )
 
 // fileOps holds the system calls that tests replace.
-type disk struct {
+type fileOps struct {
 	sync   func(*os.File) error
 	rename func(from, to string) error
 }
 
-var system = disk{sync: (*os.File).Sync, rename: os.Rename}
+var osOps = fileOps{sync: (*os.File).Sync, rename: os.Rename}
 
 // Write creates or replaces path with the content of r. The directory must exist. On success the file is durable. On
 // failure path is unchanged, unless only the directory sync failed.
-func Write(path string, r io.Reader, mode fs.FileMode) error { return system.write(path, r, mode) }
+func Write(path string, r io.Reader, mode fs.FileMode) error { return osOps.write(path, r, mode) }
 
 // File is one file for WriteTogether.
 type File struct {
@@ -35,7 +35,7 @@ type File struct {
 // WriteTogether writes related files in one directory, such as a certificate and its key. It syncs all of them before
 // it renames any, so readers see a mix of old and new files only very briefly. After a power failure, only the first
 // files may be new.
-func WriteTogether(files ...File) error { return system.writeTogether(files) }
+func WriteTogether(files ...File) error { return osOps.writeTogether(files) }
 
 // Replace is like Write for an existing file. It follows symbolic links and keeps the file's owner, group and mode.
 func Replace(path string, r io.Reader) error {
@@ -47,7 +47,7 @@ func Replace(path string, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return system.writeAs(path, r, func(f *os.File) error {
+	return osOps.writeAs(path, r, func(f *os.File) error {
 		if err := f.Chmod(i.Mode().Perm()); err != nil {
 			return err
 		}
@@ -55,22 +55,22 @@ func Replace(path string, r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		was, is := i.Sys().(*syscall.Stat_t), own.Sys().(*syscall.Stat_t)
-		if was.Uid == is.Uid && was.Gid == is.Gid {
+		oldStat, newStat := i.Sys().(*syscall.Stat_t), own.Sys().(*syscall.Stat_t)
+		if oldStat.Uid == newStat.Uid && oldStat.Gid == newStat.Gid {
 			return nil
 		}
-		return f.Chown(int(was.Uid), int(was.Gid))
+		return f.Chown(int(oldStat.Uid), int(oldStat.Gid))
 	})
 }
 
 // Rename renames an already synced file within its file system, and makes the new name durable.
-func Rename(from, to string) error { return system.move(from, to) }
+func Rename(from, to string) error { return osOps.renameAndSync(from, to) }
 
-func (d disk) write(path string, r io.Reader, mode fs.FileMode) error {
+func (d fileOps) write(path string, r io.Reader, mode fs.FileMode) error {
 	return d.writeAs(path, r, func(f *os.File) error { return f.Chmod(mode) })
 }
 
-func (d disk) writeTogether(files []File) error {
+func (d fileOps) writeTogether(files []File) error {
 	staged := make([]string, len(files))
 	defer func() {
 		for _, tmp := range staged {
@@ -89,26 +89,26 @@ func (d disk) writeTogether(files []File) error {
 			return fmt.Errorf("write %s: %w", f.Path, err)
 		}
 	}
-	if err := d.move(staged[last], files[last].Path); err != nil {
+	if err := d.renameAndSync(staged[last], files[last].Path); err != nil {
 		return fmt.Errorf("write %s: %w", files[last].Path, err)
 	}
 	return nil
 }
 
-func (d disk) writeAs(path string, r io.Reader, permit func(*os.File) error) error {
-	tmp, err := d.stage(path, r, permit)
+func (d fileOps) writeAs(path string, r io.Reader, setPermissions func(*os.File) error) error {
+	tmp, err := d.stage(path, r, setPermissions)
 	if err == nil {
-		err = d.move(tmp, path)
+		err = d.renameAndSync(tmp, path)
 	}
 	if err != nil {
 		os.Remove(tmp) // This does nothing after a successful rename.
-		return fmt.Errorf("write %s: %w", path, unnamed(err, tmp))
+		return fmt.Errorf("write %s: %w", path, withoutTempName(err, tmp))
 	}
 	return nil
 }
 
 // withoutTempName removes the random temporary name from err. Otherwise a persistent error would look new each time.
-func unnamed(err error, tmp string) error {
+func withoutTempName(err error, tmp string) error {
 	var f *fs.PathError
 	var l *os.LinkError
 	switch {
@@ -121,14 +121,14 @@ func unnamed(err error, tmp string) error {
 }
 
 // stage writes and syncs a temporary file next to path. It returns the file's name even if writing fails.
-func (d disk) stage(path string, r io.Reader, permit func(*os.File) error) (string, error) {
+func (d fileOps) stage(path string, r io.Reader, setPermissions func(*os.File) error) (string, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
 		return "", err
 	}
 	_, err = io.Copy(f, r)
 	if err == nil {
-		err = permit(f)
+		err = setPermissions(f)
 	}
 	if err == nil {
 		err = d.sync(f)
@@ -136,7 +136,7 @@ func (d disk) stage(path string, r io.Reader, permit func(*os.File) error) (stri
 	return f.Name(), errors.Join(err, f.Close())
 }
 
-func (d disk) move(from, to string) error {
+func (d fileOps) renameAndSync(from, to string) error {
 	if err := d.rename(from, to); err != nil {
 		return err
 	}

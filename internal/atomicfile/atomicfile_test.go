@@ -14,11 +14,11 @@ import (
 )
 
 // Surviving a power failure depends on this order: sync the file, rename it, sync the directory.
-func TestOnDiskWhenItReturns(t *testing.T) {
+func TestWrite_SyncOrder(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
-	var did []string
-	d := disk{
+	var calls []string
+	d := fileOps{
 		sync: func(f *os.File) error {
 			what := "flush the file"
 			if f.Name() == dir {
@@ -26,16 +26,16 @@ func TestOnDiskWhenItReturns(t *testing.T) {
 			} else if b, err := os.ReadFile(f.Name()); err != nil || string(b) != "new" {
 				t.Errorf("got content %q, %v at the sync; want new", b, err)
 			}
-			did = append(did, what)
+			calls = append(calls, what)
 			return f.Sync()
 		},
-		rename: func(from, to string) error { did = append(did, "rename"); return os.Rename(from, to) },
+		rename: func(from, to string) error { calls = append(calls, "rename"); return os.Rename(from, to) },
 	}
 	if err := d.write(path, strings.NewReader("new"), 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"flush the file", "rename", "flush the directory"}; !slices.Equal(did, want) {
-		t.Errorf("got calls %q, want %q", did, want)
+	if want := []string{"flush the file", "rename", "flush the directory"}; !slices.Equal(calls, want) {
+		t.Errorf("got calls %q, want %q", calls, want)
 	}
 	if fi, err := os.Stat(path); err != nil || fi.Mode() != 0o640 {
 		t.Errorf("got %v, %v; want mode 0640", fi, err)
@@ -43,19 +43,19 @@ func TestOnDiskWhenItReturns(t *testing.T) {
 }
 
 // No sync happens between the renames, so a reader that is notified of the first file also finds the second.
-func TestFilesThatBelongTogetherChangeTogether(t *testing.T) {
+func TestWriteTogether_SyncsBeforeRenames(t *testing.T) {
 	dir := t.TempDir()
 	files := []File{{filepath.Join(dir, "key"), []byte("k"), 0o600}, {filepath.Join(dir, "cert"), []byte("c"), 0o644}}
-	var did []string
-	d := disk{
-		sync:   func(f *os.File) error { did = append(did, "flush"); return f.Sync() },
-		rename: func(from, to string) error { did = append(did, filepath.Base(to)); return os.Rename(from, to) },
+	var calls []string
+	d := fileOps{
+		sync:   func(f *os.File) error { calls = append(calls, "flush"); return f.Sync() },
+		rename: func(from, to string) error { calls = append(calls, filepath.Base(to)); return os.Rename(from, to) },
 	}
 	if err := d.writeTogether(files); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"flush", "flush", "key", "cert", "flush"}; !slices.Equal(did, want) {
-		t.Errorf("got calls %q, want %q", did, want)
+	if want := []string{"flush", "flush", "key", "cert", "flush"}; !slices.Equal(calls, want) {
+		t.Errorf("got calls %q, want %q", calls, want)
 	}
 	for _, f := range files {
 		b, err := os.ReadFile(f.Path)
@@ -64,7 +64,7 @@ func TestFilesThatBelongTogetherChangeTogether(t *testing.T) {
 		}
 	}
 	broken := errors.New("broken")
-	full := disk{sync: func(f *os.File) error {
+	full := fileOps{sync: func(f *os.File) error {
 		if strings.Contains(f.Name(), "cert") {
 			return broken
 		}
@@ -80,7 +80,7 @@ func TestFilesThatBelongTogetherChangeTogether(t *testing.T) {
 	}
 }
 
-func TestAllOrNothing(t *testing.T) {
+func TestWrite_FailureKeepsOldFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
 	if err := Write(path, strings.NewReader("old"), 0o600); err != nil {
@@ -90,7 +90,7 @@ func TestAllOrNothing(t *testing.T) {
 	if err := Write(path, io.MultiReader(strings.NewReader("ne"), iotest.ErrReader(broken)), 0o600); !errors.Is(err, broken) {
 		t.Errorf("failing reader: got %v, want the read error", err)
 	}
-	full := disk{sync: func(*os.File) error { return broken }, rename: os.Rename}
+	full := fileOps{sync: func(*os.File) error { return broken }, rename: os.Rename}
 	if err := full.write(path, strings.NewReader("new"), 0o600); !errors.Is(err, broken) {
 		t.Errorf("failing sync: got %v, want the sync error", err)
 	}
@@ -104,7 +104,7 @@ func TestAllOrNothing(t *testing.T) {
 }
 
 // Replace keeps the owner and the mode, and symbolic links still point to the file.
-func TestAReplacedFileStaysItsOwners(t *testing.T) {
+func TestReplace_KeepsOwnerModeAndSymlink(t *testing.T) {
 	dir := t.TempDir()
 	path, link := filepath.Join(dir, "f"), filepath.Join(dir, "link")
 	if err := os.WriteFile(path, []byte("old"), 0o640); err != nil {
@@ -139,12 +139,12 @@ func TestAReplacedFileStaysItsOwners(t *testing.T) {
 }
 
 // Logs and events deduplicate a persistent error only if its text stays the same.
-func TestAFaultThatLastsReadsTheSame(t *testing.T) {
+func TestWrite_StableErrorText(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "taken"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	full := disk{sync: func(f *os.File) error { return &fs.PathError{Op: "sync", Path: f.Name(), Err: syscall.ENOSPC} }, rename: os.Rename}
+	full := fileOps{sync: func(f *os.File) error { return &fs.PathError{Op: "sync", Path: f.Name(), Err: syscall.ENOSPC} }, rename: os.Rename}
 	for name, write := range map[string]func() error{
 		"no directory": func() error { return Write(filepath.Join(dir, "none", "f"), strings.NewReader("x"), 0o600) },
 		"full disk":    func() error { return full.write(filepath.Join(dir, "f"), strings.NewReader("x"), 0o600) },

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestAProcessThatIsKeptToOneCountsAll(t *testing.T) {
+func TestOnline_IgnoresCPUAffinity(t *testing.T) {
 	if os.Getenv("PINNED") != "" {
 		fmt.Println(Online())
 		return

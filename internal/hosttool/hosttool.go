@@ -17,7 +17,7 @@ import (
 )
 
 // killTimeout is how long Run waits for a killed program to exit.
-const killed = time.Second
+const killTimeout = time.Second
 
 // Tool is a program on the host.
 type Tool struct {
@@ -44,14 +44,14 @@ type Failed struct {
 }
 
 func (f *Failed) Error() string {
-	said := strings.Join(strings.Fields(f.Output), " ")
-	if said == "" {
-		said = fmt.Sprintf("exited with code %d and no output", f.Code)
+	output := strings.Join(strings.Fields(f.Output), " ")
+	if output == "" {
+		output = fmt.Sprintf("exited with code %d and no output", f.Code)
 	}
-	if strings.HasPrefix(said, f.Name) { // This also matches a subprogram, such as mount.nfs for mount.
-		return said
+	if strings.HasPrefix(output, f.Name) { // This also matches a subprogram, such as mount.nfs for mount.
+		return output
 	}
-	return f.Name + ": " + said
+	return f.Name + ": " + output
 }
 
 // Code returns the exit code for an error from Run: 0 for nil, and -1 if there is no code.
@@ -86,33 +86,33 @@ func (t Tool) Run(ctx context.Context, args ...string) (string, error) {
 	cmd.Env = append(os.Environ(), "LC_ALL=C") // Callers parse the output.
 	cmd.Stdin = strings.NewReader(t.Input)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Its children must be killed with it.
-	var out, said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &said
-	cmd.WaitDelay = killed // a daemon that it started may keep its output open
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
+	cmd.WaitDelay = killTimeout // a daemon that it started may keep its output open
 	if err := cmd.Start(); err != nil {
 		return "", fmt.Errorf("start %s: %w", t.Name, err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
 	var err error
 	select {
-	case err = <-ended:
+	case err = <-exited:
 	case <-ctx.Done():
 		if t.Leave {
 			return "", fmt.Errorf("%s is still running in the background: %w", t.Name, ctx.Err())
 		}
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 		select {
-		case err = <-ended:
+		case err = <-exited:
 			if err != nil {
 				err = fmt.Errorf("%s did not finish in time: %w", t.Name, ctx.Err())
 			}
-		case <-time.After(killed):
+		case <-time.After(killTimeout):
 			return "", fmt.Errorf("%s hangs in the kernel: %w", t.Name, ctx.Err())
 		}
 	}
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
-		return out.String(), &Failed{t.Name, exit.ExitCode(), said.String() + out.String()}
+		return out.String(), &Failed{t.Name, exit.ExitCode(), stderr.String() + out.String()}
 	}
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil

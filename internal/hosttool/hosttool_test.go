@@ -15,7 +15,7 @@ import (
 )
 
 // fakeTool installs a shell script in PATH.
-func program(t *testing.T, script string) Tool {
+func fakeTool(t *testing.T, script string) Tool {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "tool"), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
@@ -25,8 +25,8 @@ func program(t *testing.T, script string) Tool {
 	return Tool{Name: "tool", Package: "tools"}
 }
 
-func TestAProgramSaysWhatFailed(t *testing.T) {
-	tool := program(t, `read secret; echo "out $1 $secret"; [ "$1" = good ] || { echo "tool: no such disk" >&2; exit 7; }`)
+func TestRun_OutputAndExitCode(t *testing.T) {
+	tool := fakeTool(t, `read secret; echo "out $1 $secret"; [ "$1" = good ] || { echo "tool: no such disk" >&2; exit 7; }`)
 	tool.Input = "hidden\n"
 	out, err := tool.Run(t.Context(), "good")
 	if err != nil || out != "out good hidden\n" {
@@ -38,7 +38,7 @@ func TestAProgramSaysWhatFailed(t *testing.T) {
 	}
 }
 
-func TestAMissingProgramNamesItsPackage(t *testing.T) {
+func TestRun_MissingProgramNamesPackage(t *testing.T) {
 	_, err := Tool{Name: "mount.none-such", Package: "none-common"}.Run(t.Context())
 	if m := (*Missing)(nil); !errors.As(err, &m) || !strings.Contains(err.Error(), "apt-get install none-common") {
 		t.Error(err)
@@ -46,13 +46,13 @@ func TestAMissingProgramNamesItsPackage(t *testing.T) {
 }
 
 // Cancellation kills the program and its children, unless Leave is set.
-func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
+func TestRun_ContextCanceled(t *testing.T) {
 	for _, leave := range []bool{false, true} {
 		dir := t.TempDir()
 		if err := unix.Mkfifo(dir+"/go", 0o600); err != nil {
 			t.Fatal(err)
 		}
-		tool := program(t, `(read line <"$1/go"; echo "$line" >"$1/done") & echo $! >"$1/up"; wait`)
+		tool := fakeTool(t, `(read line <"$1/go"; echo "$line" >"$1/done") & echo $! >"$1/up"; wait`)
 		tool.Leave = leave
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {

@@ -11,9 +11,9 @@ import (
 
 // New returns a logger that writes records at or above level to standard error.
 func New(level slog.Leveler) *slog.Logger {
-	out, priority := io.Writer(os.Stderr), journald(os.Stderr)
+	out, priority := io.Writer(os.Stderr), isJournalStream(os.Stderr)
 	if priority {
-		out = prioritized{out}
+		out = priorityWriter{out}
 	}
 	return slog.New(Once(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 		switch {
@@ -29,11 +29,11 @@ func New(level slog.Leveler) *slog.Logger {
 
 // priorityWriter prefixes each line with its syslog priority, as described in sd-daemon(3), so that journalctl -p
 // works. It expects one line per Write, from a slog.TextHandler that omits the time.
-type prioritized struct{ io.Writer }
+type priorityWriter struct{ io.Writer }
 
 var priorities = []struct{ level, prefix string }{{"level=ERROR", "<3>"}, {"level=WARN", "<4>"}, {"level=INFO", "<6>"}, {"level=DEBUG", "<7>"}}
 
-func (w prioritized) Write(line []byte) (int, error) {
+func (w priorityWriter) Write(line []byte) (int, error) {
 	for _, p := range priorities {
 		if bytes.HasPrefix(line, []byte(p.level)) {
 			if _, err := w.Writer.Write(append([]byte(p.prefix), line...)); err != nil {

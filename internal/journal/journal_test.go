@@ -15,46 +15,46 @@ import (
 )
 
 // logRecorder is a logger that buffers its output until drain is called.
-type journal struct {
+type logRecorder struct {
 	*slog.Logger
 	mu  sync.Mutex
 	out bytes.Buffer
 }
 
-func (j *journal) Write(b []byte) (int, error) {
+func (j *logRecorder) Write(b []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.out.Write(b)
 }
 
-func (j *journal) drain() (lines int, text string) {
+func (j *logRecorder) drain() (lines int, text string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	defer j.out.Reset()
 	return strings.Count(j.out.String(), "\n"), j.out.String()
 }
 
-func open(level slog.Level) *journal {
-	j := &journal{}
+func newLogRecorder(level slog.Level) *logRecorder {
+	j := &logRecorder{}
 	j.Logger = slog.New(Once(slog.NewTextHandler(j, &slog.HandlerOptions{Level: level})))
 	return j
 }
 
 // everySecondFor calls f once per second for the duration d.
-func during(d time.Duration, f func()) {
+func everySecondFor(d time.Duration, f func()) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
 		f()
 	}
 }
 
-func TestAFaultThatLastsIsALineNotAFlood(t *testing.T) {
+func TestDeduplicate_PersistentError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := open(slog.LevelInfo)
+		j := newLogRecorder(slog.LevelInfo)
 		fail := func(peer string) func() {
 			log := j.With("peer", peer)
 			return func() { log.Error("failed to heartbeat to", "error", "refused") }
 		}
-		during(9*time.Minute, fail("b"))
+		everySecondFor(9*time.Minute, fail("b"))
 		if n, text := j.drain(); n != 1 {
 			t.Errorf("nine minutes of one error: got %d lines, want 1\n%s", n, text)
 		}
@@ -62,21 +62,21 @@ func TestAFaultThatLastsIsALineNotAFlood(t *testing.T) {
 		if n, _ := j.drain(); n != 1 {
 			t.Errorf("another peer: got %d lines, want 1", n)
 		}
-		during(2*time.Minute, fail("b"))
+		everySecondFor(2*time.Minute, fail("b"))
 		if n, text := j.drain(); n != 1 || !strings.Contains(text, "repeated=600") {
 			t.Errorf("after ten minutes: got %d lines, want 1 with repeated=600\n%s", n, text)
 		}
-		time.Sleep(quietFor + 2*time.Second)
-		during(time.Minute, fail("b"))
+		time.Sleep(quietPeriod + 2*time.Second)
+		everySecondFor(time.Minute, fail("b"))
 		if n, text := j.drain(); n != 1 || strings.Contains(text, "repeated") {
 			t.Errorf("after a quiet period: got %d lines, want 1 without a repeat count\n%s", n, text)
 		}
 	})
 }
 
-func TestOneThatIsTriedMoreAndMoreSeldomIsTheSameFault(t *testing.T) {
+func TestDeduplicate_RetriesWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := open(slog.LevelInfo)
+		j := newLogRecorder(slog.LevelInfo)
 		began := time.Now()
 		for pause := time.Second; time.Since(began) < time.Hour; pause = min(2*pause, 5*time.Minute) {
 			j.Warn("will be retried", "key", "a/b", "failures", int(pause))
@@ -88,12 +88,12 @@ func TestOneThatIsTriedMoreAndMoreSeldomIsTheSameFault(t *testing.T) {
 	})
 }
 
-func TestWhatIsNewIsSaidAtOnce(t *testing.T) {
-	j := open(slog.LevelInfo)
+func TestDeduplicate_LogsDistinctMessages(t *testing.T) {
+	j := newLogRecorder(slog.LevelInfo)
 	for _, c := range []struct {
-		what string
-		log  func()
-		said bool
+		what   string
+		log    func()
+		logged bool
 	}{
 		{"first occurrence", func() { j.Warn("not written", "error", errors.New("read tcp 10.0.0.1:40112->10.0.0.2:6443: reset")) }, true},
 		{"from another port", func() { j.Warn("not written", "error", errors.New("read tcp 10.0.0.1:51000->10.0.0.2:6443: reset")) }, false},
@@ -115,37 +115,37 @@ func TestWhatIsNewIsSaidAtOnce(t *testing.T) {
 		{"info, repeated", func() { j.Info("leading") }, true},
 	} {
 		c.log()
-		if n, text := j.drain(); n > 0 != c.said {
-			t.Errorf("%s: got output %q, want logged=%t", c.what, text, c.said)
+		if n, text := j.drain(); n > 0 != c.logged {
+			t.Errorf("%s: got output %q, want logged=%t", c.what, text, c.logged)
 		}
 	}
 }
 
-func TestOfManyFaultsAtOnceAFewAreSaidAndTheOthersCounted(t *testing.T) {
+func TestDeduplicate_SummarizesBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := open(slog.LevelInfo)
-		away := func() {
+		j := newLogRecorder(slog.LevelInfo)
+		logBurst := func() {
 			for i := range 100 { // noded has one logger per pod.
 				j.With("from", "worker").With("pod", fmt.Sprintf("web-%d", i)).Warn("status not written", "error", "refused")
 			}
 		}
-		during(5*time.Minute, away)
+		everySecondFor(5*time.Minute, logBurst)
 		n, text := j.drain()
-		if n != crowd+1 || !strings.Contains(text, "pod=web-99 error=refused others=89") {
+		if n != burstLimit+1 || !strings.Contains(text, "pod=web-99 error=refused others=89") {
 			t.Errorf("got %d lines, want burstLimit and one summary\n%s", n, text)
 		}
-		for i := range crowd + 1 {
+		for i := range burstLimit + 1 {
 			j.Warn("status not written", "pod", fmt.Sprintf("db-%d", i), "error", "refused")
 		}
 		j.With("from", "another").Warn("status not written", "error", "refused")
-		if n, text := j.drain(); n != crowd+1 {
+		if n, text := j.drain(); n != burstLimit+1 {
 			t.Errorf("new burst: got %d lines, want burstLimit and one from the other component\n%s", n, text)
 		}
 	})
 }
 
-func TestDebuggingShowsAll(t *testing.T) {
-	j := open(slog.LevelDebug)
+func TestDeduplicate_RepeatsAtDebugLevel(t *testing.T) {
+	j := newLogRecorder(slog.LevelDebug)
 	for range 5 {
 		j.Error("refused")
 	}
@@ -154,12 +154,12 @@ func TestDebuggingShowsAll(t *testing.T) {
 	}
 }
 
-func TestMemoryIsBounded(t *testing.T) {
-	h := Once(slog.DiscardHandler).(once)
-	for i := range 3 * maxFaults {
-		h.mem.meet(fmt.Sprint(i), "x", func(int) {})
+func TestDeduplicate_BoundedMemory(t *testing.T) {
+	h := Once(slog.DiscardHandler).(dedupHandler)
+	for i := range 3 * maxTracked {
+		h.history.record(fmt.Sprint(i), "x", func(int) {})
 	}
-	if n := len(h.mem.faults); n > maxFaults {
+	if n := len(h.history.messages); n > maxTracked {
 		t.Errorf("got %d tracked messages, want at most maxTracked", n)
 	}
 }
@@ -188,7 +188,7 @@ func captureStderr(t *testing.T) (name string, next func() string) {
 	}
 }
 
-func TestLinesHaveAPriorityInTheJournal(t *testing.T) {
+func TestNew_JournalPriority(t *testing.T) {
 	name, next := captureStderr(t)
 	for _, c := range []struct{ stream, want string }{
 		{name, "<3>level=ERROR msg=\"a disk is full\" err=ENOSPC\n"},
@@ -208,7 +208,7 @@ func TestLinesHaveAPriorityInTheJournal(t *testing.T) {
 	}
 }
 
-func TestWhatEndsADaemonIsAnErrorInTheJournal(t *testing.T) {
+func TestFail_ErrorPriority(t *testing.T) {
 	name, next := captureStderr(t)
 	err := errors.Join(errors.New("no name"), errors.New("no address"))
 	for stream, want := range map[string]string{

@@ -45,11 +45,11 @@ func (s Store) Get(key string, v any) (Version, error) {
 }
 
 // rangeEnd returns the first key after all keys with the prefix dir, which ends with a slash.
-func end(dir string) []byte { return []byte(strings.TrimSuffix(dir, "/") + "0") }
+func rangeEnd(dir string) []byte { return []byte(strings.TrimSuffix(dir, "/") + "0") }
 
 // List returns the values under the prefix dir, indexed by the rest of their keys.
 func List[T any](s Store, dir string) (map[string]T, error) {
-	r, err := s.Local.Range(&pb.RangeRequest{Key: []byte(dir), RangeEnd: end(dir)})
+	r, err := s.Local.Range(&pb.RangeRequest{Key: []byte(dir), RangeEnd: rangeEnd(dir)})
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (s Store) Write(ctx context.Context, values map[string]any, guards ...Versi
 func (s Store) Changes(ctx context.Context, dir string) <-chan struct{} {
 	out := make(chan struct{}, 1)
 	watch := func() *store.Watcher {
-		w, _ := s.Local.Watch(store.WatchOptions{Key: []byte(dir), RangeEnd: end(dir)}) // A watch from the current revision cannot fail.
+		w, _ := s.Local.Watch(store.WatchOptions{Key: []byte(dir), RangeEnd: rangeEnd(dir)}) // A watch from the current revision cannot fail.
 		return w
 	}
 	w := watch()

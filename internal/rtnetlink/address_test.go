@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestAHostIsKnownByWhatItsOperatorSet(t *testing.T) {
+func TestStableAddresses_PrefersStatic(t *testing.T) {
 	var all []netlink.Addr
 	for _, x := range []struct { // the newest first
 		prefix string

@@ -7,7 +7,7 @@ import (
 )
 
 // maxDumpAttempts limits the retries, because constant pod churn can interrupt every dump.
-const attempts = 10
+const maxDumpAttempts = 10
 
 // List calls f and retries while it returns netlink.ErrDumpInterrupted, which means that entries may be missing or
 // duplicated. The result of the last attempt is returned without that error, so callers must tolerate stale entries.
@@ -18,7 +18,7 @@ func List[T any](f func() (T, error)) (T, error) {
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			return v, err
 		}
-		if try == attempts {
+		if try == maxDumpAttempts {
 			return v, nil
 		}
 	}

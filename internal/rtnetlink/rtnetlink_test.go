@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
-func TestAnInterruptedListingIsMadeAgain(t *testing.T) {
+func TestList_RetriesInterruptedDump(t *testing.T) {
 	calls := 0
 	listing := func(interrupted int) func() ([]int, error) {
 		calls = 0
@@ -27,7 +27,7 @@ func TestAnInterruptedListingIsMadeAgain(t *testing.T) {
 	if v, err := List(listing(2)); err != nil || v[0] != 0 || calls != 3 {
 		t.Errorf("interrupted twice: got %v, %v after %d calls; want [0] after 3", v, err, calls)
 	}
-	if v, err := List(listing(1000)); err != nil || v[0] != calls || calls != attempts {
+	if v, err := List(listing(1000)); err != nil || v[0] != calls || calls != maxDumpAttempts {
 		t.Errorf("always interrupted: got %v, %v after %d calls; want the result of the last allowed attempt", v, err, calls)
 	}
 	broken := errors.New("broken")
@@ -37,7 +37,7 @@ func TestAnInterruptedListingIsMadeAgain(t *testing.T) {
 }
 
 // The kernel drops updates for a slow reader, and package netlink then closes the subscription.
-func TestWhoReadsTooSlowlyLearnsThatChangesWereMissed(t *testing.T) {
+func TestWatch_ResubscribesAfterOverflow(t *testing.T) {
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
 		t.Fatal(err)

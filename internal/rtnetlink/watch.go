@@ -9,7 +9,7 @@ import (
 )
 
 // resubscribeDelay is the pause after a subscription ends.
-const again = 100 * time.Millisecond
+const resubscribeDelay = 100 * time.Millisecond
 
 // Watcher holds the callbacks of Watch, which calls them from one goroutine. Any of them may be nil.
 type Watcher struct {
@@ -31,7 +31,7 @@ func Watch(ctx context.Context, w Watcher) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(again):
+		case <-time.After(resubscribeDelay):
 		}
 	}
 }

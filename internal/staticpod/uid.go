@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-func half(b []byte) string {
+func shortHash(b []byte) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:8])
 }
@@ -16,11 +16,11 @@ func half(b []byte) string {
 // UID returns the UID of a static pod with the given content. It never collides with a UID from the API server, which
 // has another format.
 func UID(namespace, name string, content []byte) string {
-	return half([]byte(namespace+"/"+name)) + half(content)
+	return shortHash([]byte(namespace+"/"+name)) + shortHash(content)
 }
 
 // Is reports whether uid can belong to a static pod with the given name. The check is needed because anyone who creates
 // a pod can annotate it as the mirror of any other pod.
 func Is(uid, namespace, name string) bool {
-	return len(uid) == 32 && strings.HasPrefix(uid, half([]byte(namespace+"/"+name)))
+	return len(uid) == 32 && strings.HasPrefix(uid, shortHash([]byte(namespace+"/"+name)))
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestAllIsWrittenAndSyncedAtEachStep(t *testing.T) {
+func TestWriter_SyncsEveryStep(t *testing.T) {
 	all := make([]byte, 3*Step+5)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(all) // it cannot fail
 	for _, size := range []int{4099, Step, 2*Step + 1, len(all)} {
@@ -30,7 +30,7 @@ func TestAllIsWrittenAndSyncedAtEachStep(t *testing.T) {
 }
 
 // The kernel reports a write error only once, so the caller's final sync would not see it.
-func TestAFailedSyncFailsTheWrite(t *testing.T) {
+func TestWriter_ReturnsSyncError(t *testing.T) {
 	broken := errors.New("input/output error")
 	n, err := Writer(&bytes.Buffer{}, func() error { return broken }).Write(make([]byte, 2*Step))
 	if n != Step || !errors.Is(err, broken) {

@@ -34,7 +34,7 @@ func (s Setting) path() string {
 	return filepath.Join(root, strings.NewReplacer(".", "/", "/", ".").Replace(s.Name))
 }
 
-func (s Setting) fits(have string) bool {
+func (s Setting) accepts(have string) bool {
 	if have == s.Value || s.Default != "" && have != s.Default {
 		return true
 	}
@@ -46,15 +46,15 @@ func (s Setting) fits(have string) bool {
 // Enforcer applies settings and detects later changes to them. The zero value is ready to use. It is not safe for
 // concurrent use.
 type Keeper struct {
-	right map[string]bool // the settings that have had an acceptable value, by name
+	applied map[string]bool // the settings that have had an acceptable value, by name
 }
 
 // Enforce writes every setting whose value is not acceptable. It returns those that were changed since an earlier call,
 // as NAME=VALUE with the value that it found. A failed write is an error, unless the setting is Optional and /proc/sys
 // is read-only, as in a container.
 func (k *Keeper) Keep(settings ...Setting) (reset []string, err error) {
-	if k.right == nil {
-		k.right = map[string]bool{}
+	if k.applied == nil {
+		k.applied = map[string]bool{}
 	}
 	var errs []error
 	for _, s := range settings {
@@ -63,8 +63,8 @@ func (k *Keeper) Keep(settings ...Setting) (reset []string, err error) {
 		if s.Optional && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err == nil && s.fits(have) {
-			k.right[s.Name] = true
+		if err == nil && s.accepts(have) {
+			k.applied[s.Name] = true
 			continue
 		}
 		if err == nil {
@@ -72,10 +72,10 @@ func (k *Keeper) Keep(settings ...Setting) (reset []string, err error) {
 		}
 		switch {
 		case err == nil:
-			if k.right[s.Name] {
+			if k.applied[s.Name] {
 				reset = append(reset, s.Name+"="+have)
 			}
-			k.right[s.Name] = true
+			k.applied[s.Name] = true
 		case s.Optional && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)):
 		default:
 			errs = append(errs, fmt.Errorf("set %s to %s: %w: set it in this host's sysctl configuration", s.Name, s.Value, err))

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestOnlyWhatIsWrongIsSet(t *testing.T) {
+func TestEnforcer_WritesOnlyWrongValues(t *testing.T) {
 	for _, tc := range []struct {
 		name, have, want string
 		s                Setting
@@ -21,7 +21,7 @@ func TestOnlyWhatIsWrongIsSet(t *testing.T) {
 		{"higher than needed", "262144", "262144", Setting{Value: "131072", AtLeast: true}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			file := in(t, "net/x/y")
+			file := fakeSysctlPath(t, "net/x/y")
 			if err := os.WriteFile(file, []byte(tc.have+"\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -47,8 +47,8 @@ func TestOnlyWhatIsWrongIsSet(t *testing.T) {
 	}
 }
 
-func TestASettingThatTheKernelLacks(t *testing.T) {
-	in(t, "net/x")
+func TestEnforcer_MissingSetting(t *testing.T) {
+	fakeSysctlPath(t, "net/x")
 	if _, err := new(Keeper).Keep(Setting{Name: "net.x.y", Value: "1", Optional: true}); err != nil {
 		t.Errorf("optional setting: got %v, want nil", err)
 	}
@@ -58,7 +58,7 @@ func TestASettingThatTheKernelLacks(t *testing.T) {
 }
 
 // fakeSysctlPath points root at a temporary directory, creates the parent of name there, and returns the path of name.
-func in(t *testing.T, name string) string {
+func fakeSysctlPath(t *testing.T, name string) string {
 	t.Helper()
 	was := root
 	root = t.TempDir()

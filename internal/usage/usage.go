@@ -12,34 +12,34 @@ import (
 // unknown subcommands. By default a group prints its help and succeeds, so a script with a typo would silently do
 // nothing.
 func Explain(root *cobra.Command) {
-	root.SetFlagErrorFunc(explained)
-	explain(root)
+	root.SetFlagErrorFunc(withUsage)
+	wrapArgs(root)
 }
 
-func explain(c *cobra.Command) {
+func wrapArgs(c *cobra.Command) {
 	switch check := c.Args; {
 	case check != nil:
 		c.Args = func(c *cobra.Command, args []string) error {
 			if err := check(c, args); err != nil {
-				return explained(c, err)
+				return withUsage(c, err)
 			}
 			return nil
 		}
 	case c.HasParent() && !c.Runnable():
-		c.Args = known
+		c.Args = rejectUnknownCommand
 		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	}
 	for _, sub := range c.Commands() {
-		explain(sub)
+		wrapArgs(sub)
 	}
 }
 
-func explained(c *cobra.Command, err error) error {
+func withUsage(c *cobra.Command, err error) error {
 	return fmt.Errorf("%w. Usage: %s; more: %s --help", err, c.UseLine(), c.CommandPath())
 }
 
 // rejectUnknownCommand rejects every argument, because cobra would have dispatched a known subcommand.
-func known(c *cobra.Command, args []string) error {
+func rejectUnknownCommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}

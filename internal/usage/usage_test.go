@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func TestWhatIsNotKnownIsRefusedWithTheUsage(t *testing.T) {
+func TestExplain_RejectsUnknownArguments(t *testing.T) {
 	for line, want := range map[string]string{
 		"snapshot save /mnt/x.db": "",
 		"snapshot":                "",

@@ -12,7 +12,7 @@ import (
 
 // recoverPartitioned isolates peer a, lets the other two acknowledge a write, recovers a as the first member of a new
 // cluster, and then heals the partition.
-func recoverCutOff(c *cluster) (a, b, d *peer) {
+func recoverPartitioned(c *cluster) (a, b, d *peer) {
 	c.t.Helper()
 	a, b, d = c.peers[0], c.peers[1], c.peers[2]
 	a.put(c.t, "before", "1")
@@ -32,7 +32,7 @@ func recoverCutOff(c *cluster) (a, b, d *peer) {
 }
 
 // waitForSplitBrain waits until every running peer has detected another cluster.
-func (c *cluster) meet(peers ...*peer) {
+func (c *cluster) waitForSplitBrain(peers ...*peer) {
 	c.t.Helper()
 	c.until("both clusters know of each other", func() bool {
 		for _, p := range peers {
@@ -45,7 +45,7 @@ func (c *cluster) meet(peers ...*peer) {
 }
 
 // requireNotReplaced fails the test if one of the peers has given up its cluster.
-func unharmed(t *testing.T, peers ...*peer) {
+func requireNotReplaced(t *testing.T, peers ...*peer) {
 	t.Helper()
 	for _, p := range peers {
 		select {
@@ -58,16 +58,16 @@ func unharmed(t *testing.T, peers ...*peer) {
 
 // An operator runs `controld recover` on a peer that was only partitioned. When the partition heals, the quorum that
 // kept running loses nothing, and the operator makes the recovered peer follow it.
-func TestALivingMajorityIsNotOverruled(t *testing.T) {
+func TestSplitBrain_RunningQuorumWins(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	a, b, d := recoverCutOff(c)
-	c.meet(a, b, d)
-	unharmed(t, a, b, d)
-	if back, looked := a.StepsBack(); !back || !looked {
+	a, b, d := recoverPartitioned(c)
+	c.waitForSplitBrain(a, b, d)
+	requireNotReplaced(t, a, b, d)
+	if yields, checked := a.StepsBack(); !yields || !checked {
 		t.Error("the new cluster serves, want it to yield to the original cluster")
 	}
-	if back, _ := b.StepsBack(); back {
+	if yields, _ := b.StepsBack(); yields {
 		t.Error("the original cluster yields, want it to serve")
 	}
 	if r := a.Rivals()[0]; r.Cluster != b.ClusterID() || r.Replaces || !r.Serves || !r.Takes || r.Address == "" {
@@ -95,11 +95,11 @@ func TestALivingMajorityIsNotOverruled(t *testing.T) {
 
 // The operator can also give up the cluster that has the quorum, one peer at a time. It loses its quorum when the first
 // peer leaves. The second peer still waits for the command, because it has entries that the new cluster lacks.
-func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
+func TestSplitBrain_QuorumLeavesOnlyByFollow(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	a, b, d := recoverCutOff(c)
-	c.meet(a, b, d)
+	a, b, d := recoverPartitioned(c)
+	c.waitForSplitBrain(a, b, d)
 	if err := b.Follow(a.ClusterID()); err != nil {
 		t.Fatal(err)
 	}
@@ -107,9 +107,9 @@ func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
 	c.until("one peer has joined the new cluster", func() bool { return len(a.Members()) == 2 && b.ClusterID() == a.ClusterID() })
 	seen := time.Now()
 	c.until("the last peer is contacted again", func() bool { r := d.Rivals(); return len(r) > 0 && r[0].Seen.After(seen) })
-	unharmed(t, d)
-	if back, _ := a.StepsBack(); back {
-		c.until("the new cluster stops yielding", func() bool { back, _ := a.StepsBack(); return !back })
+	requireNotReplaced(t, d)
+	if yields, _ := a.StepsBack(); yields {
+		c.until("the new cluster stops yielding", func() bool { yields, _ := a.StepsBack(); return !yields })
 	}
 	if err := d.Follow(0); err != nil {
 		t.Fatal(err)
@@ -123,7 +123,7 @@ func TestAMajorityGivesUpByCommandOnly(t *testing.T) {
 
 // After a site outage, one peer is recovered and the others boot one at a time. A peer whose log the new cluster
 // contains joins it automatically, even if its own cluster has no leader.
-func TestWhoHasNothingMoreFollows(t *testing.T) {
+func TestReplace_ContainedLogJoinsAutomatically(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]
@@ -154,7 +154,7 @@ func TestWhoHasNothingMoreFollows(t *testing.T) {
 
 // A snapshot is restored without the old cluster's agreement. A peer that restarts alone with entries newer than the
 // snapshot keeps them until an operator decides.
-func TestAPeerWithMoreThanTheSnapshotStays(t *testing.T) {
+func TestReplace_PeerWithNewerEntriesStays(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b := c.peers[0], c.peers[1]
@@ -167,16 +167,16 @@ func TestAPeerWithMoreThanTheSnapshotStays(t *testing.T) {
 	c.begin(a, store.New(store.Options{}), o, o.Successor(Contained{Cluster: o.Cluster, Index: 1}, false))
 	c.start(a)
 	c.start(b)
-	c.meet(a, b)
-	unharmed(t, b)
-	if back, looked := a.StepsBack(); back || !looked {
-		t.Errorf("got yields=%t checked=%t, want false and true because the other peer has no quorum", back, looked)
+	c.waitForSplitBrain(a, b)
+	requireNotReplaced(t, b)
+	if yields, checked := a.StepsBack(); yields || !checked {
+		t.Errorf("got yields=%t checked=%t, want false and true because the other peer has no quorum", yields, checked)
 	}
 }
 
 // A cluster was restored while the old hosts were off, and has served since. When the old hosts boot together and form
 // a quorum, they yield to the restored cluster and keep their data.
-func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
+func TestSplitBrain_OldHostsYieldToRestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]
@@ -188,9 +188,9 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 	o := c.offline(a)
 	c.begin(a, store.New(store.Options{}), o, o.Successor(Contained{Cluster: o.Cluster, Index: 1}, false))
 	c.start(a)
-	c.until("the new cluster has a leader and an uptime", func() bool { return a.IsLeader() && a.uptime.now() > 0 })
+	c.until("the new cluster has a leader and an uptime", func() bool { return a.IsLeader() && a.uptime.current() > 0 })
 	a.uptime.mu.Lock()
-	a.uptime.since = time.Now().Add(-time.Hour)
+	a.uptime.upSince = time.Now().Add(-time.Hour)
 	a.uptime.mu.Unlock()
 	c.net.set(a.id, b.id, true)
 	c.net.set(a.id, d.id, true)
@@ -199,13 +199,13 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 	c.until("the old hosts have a leader", func() bool { return b.IsLeader() || d.IsLeader() })
 	c.net.set(a.id, b.id, false)
 	c.net.set(a.id, d.id, false)
-	c.meet(a, b, d)
-	unharmed(t, b, d)
+	c.waitForSplitBrain(a, b, d)
+	requireNotReplaced(t, b, d)
 	roles := func() { // A peer that has just started does not decide on the first request.
 		t.Helper()
 		c.until("the old hosts yield and the new cluster serves", func() bool {
 			for p, want := range map[*peer]bool{a: false, b: true, d: true} {
-				if back, _ := p.StepsBack(); back != want {
+				if yields, _ := p.StepsBack(); yields != want {
 					return false
 				}
 			}
@@ -234,28 +234,28 @@ func TestOldHostsDoNotPushTheNewClusterAside(t *testing.T) {
 	}
 	c.stop(a)
 	b.splitBrain.mu.Lock()
-	clear(b.splitBrain.all)
+	clear(b.splitBrain.conflicts)
 	b.splitBrain.mu.Unlock()
-	if back, _ := b.StepsBack(); !back || len(b.Rivals()) != 1 {
+	if yields, _ := b.StepsBack(); !yields || len(b.Rivals()) != 1 {
 		t.Errorf("got conflicting clusters %+v, want the peer to keep yielding to one", b.Rivals())
 	}
 	if err := b.Follow(b.ClusterID()); err != nil {
 		t.Fatal(err)
 	}
-	if back, _ := b.StepsBack(); back {
+	if yields, _ := b.StepsBack(); yields {
 		t.Error("the cluster still yields after Follow, want it to serve")
 	}
 }
 
 // A rolling restart preserves the cluster's uptime. Stopping all peers at once resets it.
-func TestALifetimeOutlivesRestarts(t *testing.T) {
+func TestUptime_SurvivesRollingRestart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.hasLived(time.Hour)
+	c.setUptime(time.Hour)
 	for _, p := range c.peers {
 		c.stop(p)
 		c.start(p)
-		c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.now() > time.Hour })
+		c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.current() > time.Hour })
 	}
 	for _, p := range c.peers {
 		c.stop(p)
@@ -263,15 +263,15 @@ func TestALifetimeOutlivesRestarts(t *testing.T) {
 	for _, p := range c.peers {
 		c.start(p)
 	}
-	c.until("the cluster has an uptime", func() bool { return c.peers[0].uptime.now() > 0 })
-	if l := c.peers[0].uptime.now(); l > time.Hour {
+	c.until("the cluster has an uptime", func() bool { return c.peers[0].uptime.current() > 0 })
+	if l := c.peers[0].uptime.current(); l > time.Hour {
 		t.Errorf("got uptime %v after all peers stopped, want less than an hour", l)
 	}
 }
 
 // A peer loses its state and is restored from a snapshot that predates an earlier restore, so two clusters have
 // replaced the same one. They detect each other, only one serves, and one command resolves the conflict.
-func TestSiblingsMeet(t *testing.T) {
+func TestSplitBrain_TwoRestoresOfOneCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]
@@ -294,12 +294,12 @@ func TestSiblingsMeet(t *testing.T) {
 	c.begin(a, o.Store, was, was.Successor(Contained{Cluster: origin, Index: o.LastIndex}, false))
 	c.start(a)
 	c.until("the restored peer is the leader", a.IsLeader)
-	c.meet(a, b, d)
-	unharmed(t, b, d)
-	if back, _ := a.StepsBack(); !back {
+	c.waitForSplitBrain(a, b, d)
+	requireNotReplaced(t, b, d)
+	if yields, _ := a.StepsBack(); !yields {
 		t.Error("both clusters serve, want the smaller one to yield")
 	}
-	if back, _ := b.StepsBack(); back {
+	if yields, _ := b.StepsBack(); yields {
 		t.Error("the larger cluster yields, want it to serve")
 	}
 	if err := a.Follow(0); err != nil {
@@ -314,38 +314,38 @@ func TestSiblingsMeet(t *testing.T) {
 
 // A first-release peer (commit 83773f7) gives up its state whenever a request names its cluster, so it is only sent
 // clusters that agreed. Its own requests are evaluated like any other.
-func TestOldVersionsMeetNewOnes(t *testing.T) {
+func TestReplace_ProtocolV1(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	a, b := c.peers[0], c.peers[1]
 	old := a.ClusterID()
 	ctx := c.ctx()
-	ask := func(cl claim) claimAnswer {
+	ask := func(cl replaceRequest) replaceResponse {
 		t.Helper()
 		// Offer only version 1 of the protocol, as the first release does.
-		conn, untrack, err := a.peers.streams.connect(ctx, b.id, b.cfg.AdvertisePeer, protoReplaced)
+		conn, untrack, err := a.peers.streams.connect(ctx, b.id, b.cfg.AdvertisePeer, protoReplaceV1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer untrack()
 		defer conn.Close()
 		s := &streams{self: a.id, cluster: func() uint64 { return cl.Cluster }}
-		answer, err := s.tellOld(conn, b.id, cl.Replaced)
+		answer, err := s.sendReplaceRequestV1(conn, b.id, cl.Replaced)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return answer
 	}
-	if got := ask(claim{side: side{Cluster: 5, Replaced: []uint64{old}}}); got.Code != expectedAlive {
+	if got := ask(replaceRequest{clusterInfo: clusterInfo{Cluster: 5, Replaced: []uint64{old}}}); got.Code != expectedAlive {
 		t.Errorf("with a quorum: got code %d, want expectedAlive", got.Code)
 	}
-	if got := ask(claim{side: side{Cluster: 5, Replaced: []uint64{6}}}); got.Code != helloWrongCluster {
+	if got := ask(replaceRequest{clusterInfo: clusterInfo{Cluster: 5, Replaced: []uint64{6}}}); got.Code != helloWrongCluster {
 		t.Errorf("unrelated cluster: got code %d, want helloWrongCluster", got.Code)
 	}
-	unharmed(t, b)
+	requireNotReplaced(t, b)
 	if err := a.Agree(ctx, 5); err != nil {
 		t.Fatal(err)
 	}
-	if got := ask(claim{side: side{Cluster: 5, Replaced: []uint64{old}}}); got.Code != expectedReplaced {
+	if got := ask(replaceRequest{clusterInfo: clusterInfo{Cluster: 5, Replaced: []uint64{old}}}); got.Code != expectedReplaced {
 		t.Errorf("after the agreement: got code %d, want expectedReplaced", got.Code)
 	}
 	if err := <-b.fatal; !errors.Is(err, ErrReplaced) {

@@ -17,7 +17,7 @@ import (
 //
 // The watermark is written at every start, vote and clean shutdown, and periodically, but never on the write path. It
 // is always written after the directory, so a crash cannot make the directory look stale.
-type mark struct {
+type watermark struct {
 	ID      PeerID `json:"id"`
 	Cluster uint64 `json:"cluster,omitempty"` // 0 until it is known
 	Boot    uint64 `json:"boot"`              // see identity
@@ -26,46 +26,46 @@ type mark struct {
 	LastTerm  uint64 `json:"lastTerm"`
 	LastIndex uint64 `json:"lastIndex"`
 	// Others is the known progress of the other peers, which ask for it when they start; see rejoin.go.
-	Others map[PeerID]seen `json:"others,omitempty"`
+	Others map[PeerID]peerProgress `json:"others,omitempty"`
 }
 
-func (m mark) equal(o mark) bool {
+func (m watermark) equal(o watermark) bool {
 	return m.ID == o.ID && m.Cluster == o.Cluster && m.Boot == o.Boot && m.Term == o.Term && m.LastTerm == o.LastTerm && m.LastIndex == o.LastIndex && maps.Equal(m.Others, o.Others)
 }
 
 // watermarkInterval is how far the watermark may lag behind the log. The lag matters only if the peer crashes and its
 // directory is then rolled back to a point in the same run.
-const markEvery = 10 * time.Second
+const watermarkInterval = 10 * time.Second
 
 // dirState describes a Raft directory at the time it was opened.
-type held struct {
+type dirState struct {
 	id      identity // before this run updated it
 	cluster uint64   // 0 if unknown
 	term    uint64
 	// lastTerm and lastIndex identify the last entry in the log or snapshot.
 	lastTerm, lastIndex uint64
-	tainted             bool // see raftStorage.markIncomplete
+	incomplete          bool // see raftStorage.markIncomplete
 }
 
-func before(termA, indexA, termB, indexB uint64) bool {
+func entryBefore(termA, indexA, termB, indexB uint64) bool {
 	return termA < termB || termA == termB && indexA < indexB
 }
 
 // unrelatedTo reports whether the watermark belongs to a different peer or cluster than the directory.
-func (h held) foreign(m mark, self PeerID) bool {
+func (h dirState) unrelatedTo(m watermark, self PeerID) bool {
 	return m.ID != self ||
 		m.Cluster != 0 && slices.Contains(h.id.Left, m.Cluster) || // the state was archived on purpose
 		h.cluster != 0 && h.cluster != m.Cluster // a new cluster was created here
 }
 
 // staleReason explains why the directory is older than its watermark, or returns "" if it is not.
-func (h held) older(m mark) string {
+func (h dirState) staleReason(m watermark) string {
 	switch {
 	case h.lastIndex == 0:
 		return "its raft directory is empty"
 	case h.id.Boot < m.Boot:
 		return "its raft directory is from an earlier start"
-	case before(h.lastTerm, h.lastIndex, m.LastTerm, m.LastIndex):
+	case entryBefore(h.lastTerm, h.lastIndex, m.LastTerm, m.LastIndex):
 		return fmt.Sprintf("its raft log ends at entry %d, but previously had entry %d", h.lastIndex, m.LastIndex)
 	case h.term < m.Term:
 		return fmt.Sprintf("its raft term is %d, but was previously %d", h.term, m.Term)
@@ -74,7 +74,7 @@ func (h held) older(m mark) string {
 }
 
 // watermarkStore maintains the watermark file. It writes nothing if Config.Mark is empty.
-type marker struct {
+type watermarkStore struct {
 	env     *nodeEnv
 	fsm     *fsm
 	storage *raftStorage
@@ -85,43 +85,43 @@ type marker struct {
 	file *sealedFile
 
 	mu      sync.Mutex
-	now     mark
+	current watermark
 	written time.Time
 	failed  bool
 }
 
 // readWatermark reads Config.Mark. The watermark only helps to detect a stale directory, so a read error does not
 // prevent a start.
-func readWatermark(env *nodeEnv, files fileSystem) (*sealedFile, mark) {
+func readWatermark(env *nodeEnv, files fileSystem) (*sealedFile, watermark) {
 	file := &sealedFile{files: files, path: env.cfg.Mark}
-	var stored mark
+	var stored watermark
 	if file.path == "" {
 		return file, stored
 	}
 	if _, err := file.read(&stored); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		env.log.Warn("cannot read the watermark that detects a stale raft directory; recreating it", "path", file.path, "error", err)
-		return file, mark{}
+		return file, watermark{}
 	}
 	return file, stored
 }
 
 // compare explains why the directory is older than the watermark, or returns "" if it is not. onlyMember is true if the
 // watermark lists no other peer. A watermark of a different peer or cluster is discarded.
-func (m *marker) compare(dir held) (reason string, onlyMember bool) {
+func (m *watermarkStore) compare(dir dirState) (reason string, onlyMember bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if dir.foreign(m.now, m.env.id) {
-		m.now = mark{}
+	if dir.unrelatedTo(m.current, m.env.id) {
+		m.current = watermark{}
 	}
-	if m.now.ID != 0 {
-		reason = dir.older(m.now)
+	if m.current.ID != 0 {
+		reason = dir.staleReason(m.current)
 	}
-	return reason, len(m.now.Others) == 0
+	return reason, len(m.current.Others) == 0
 }
 
 // updateAfter calls activate and then writes the watermark. It holds mu across both steps, so that a vote that activate
 // makes possible waits in recordVote until this run's watermark exists.
-func (m *marker) updateAfter(activate func()) {
+func (m *watermarkStore) updateAfter(activate func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	activate()
@@ -129,15 +129,15 @@ func (m *marker) updateAfter(activate func()) {
 }
 
 // write stores next as the watermark and logs only the first of consecutive failures. The caller holds mu.
-func (m *marker) write(next mark) {
+func (m *watermarkStore) write(next watermark) {
 	m.written = time.Now()
-	if m.file.path == "" || next.equal(m.now) {
+	if m.file.path == "" || next.equal(m.current) {
 		return
 	}
 	defer m.storage.disk.begin("write the raft watermark")()
 	err := m.file.store(next)
 	if err == nil {
-		m.now = next
+		m.current = next
 	}
 	if failed := err != nil; failed != m.failed {
 		m.failed = failed
@@ -148,7 +148,7 @@ func (m *marker) write(next mark) {
 }
 
 // refresh advances the watermark to the current state on disk, if this peer is active.
-func (m *marker) refresh() {
+func (m *watermarkStore) refresh() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.active() {
@@ -157,53 +157,53 @@ func (m *marker) refresh() {
 }
 
 // update writes the current state as the watermark. The caller holds mu.
-func (m *marker) update() {
+func (m *watermarkStore) update() {
 	term, index, err := m.storage.lastOnDisk()
 	if err != nil || index == 0 {
 		return // The log was just truncated.
 	}
-	next := mark{ID: m.env.id, Cluster: m.fsm.clusterID(), Boot: m.env.boot, Term: m.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]seen{}}
+	next := watermark{ID: m.env.id, Cluster: m.fsm.clusterID(), Boot: m.env.boot, Term: m.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]peerProgress{}}
 	for _, o := range m.raft.members() {
 		if o.ID != m.env.id {
-			next.Others[o.ID] = m.progressThisRun(o.ID).merge(m.now.Others[o.ID])
+			next.Others[o.ID] = m.progressThisRun(o.ID).merge(m.current.Others[o.ID])
 		}
 	}
 	m.write(next)
 }
 
 // storedProgress returns the progress of another peer as recorded in the watermark.
-func (m *marker) others(id PeerID) seen {
+func (m *watermarkStore) storedProgress(id PeerID) peerProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.now.Others[id]
+	return m.current.Others[id]
 }
 
 // recordVote records the term of a vote before the vote is granted.
-func (m *marker) voted(term uint64) {
+func (m *watermarkStore) recordVote(term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.now.ID != m.env.id || m.now.Boot != m.env.boot {
+	if m.current.ID != m.env.id || m.current.Boot != m.env.boot {
 		return // This run has no watermark yet; refresh will write it.
 	}
-	next := m.now
+	next := m.current
 	next.Term = max(next.Term, term)
 	m.write(next)
 }
 
 // beginTruncate is called before the log entries from lo onwards are removed. It locks the watermark until done is
 // called.
-func (m *marker) cutting(lo uint64) (done func()) {
+func (m *watermarkStore) beginTruncate(lo uint64) (done func()) {
 	m.mu.Lock()
-	if m.now.LastIndex >= lo {
-		next := m.now
+	if m.current.LastIndex >= lo {
+		next := m.current
 		next.LastTerm, next.LastIndex = 0, 0
 		m.write(next)
 	}
 	return m.mu.Unlock
 }
 
-func (m *marker) run() {
-	tick := time.NewTicker(markEvery / 10)
+func (m *watermarkStore) run() {
+	tick := time.NewTicker(watermarkInterval / 10)
 	defer tick.Stop()
 	for {
 		select {
@@ -212,7 +212,7 @@ func (m *marker) run() {
 		case <-tick.C:
 		}
 		m.mu.Lock()
-		due := m.now.Boot != m.env.boot || m.now.Cluster != m.fsm.clusterID() || len(m.now.Others) != max(0, len(m.raft.members())-1) || time.Since(m.written) >= markEvery
+		due := m.current.Boot != m.env.boot || m.current.Cluster != m.fsm.clusterID() || len(m.current.Others) != max(0, len(m.raft.members())-1) || time.Since(m.written) >= watermarkInterval
 		m.mu.Unlock()
 		if due {
 			m.refresh()
@@ -221,10 +221,12 @@ func (m *marker) run() {
 }
 
 // progressOf returns the progress of another peer, as observed in this run and in earlier runs.
-func (m *marker) progressOf(id PeerID) seen { return m.progressThisRun(id).merge(m.others(id)) }
+func (m *watermarkStore) progressOf(id PeerID) peerProgress {
+	return m.progressThisRun(id).merge(m.storedProgress(id))
+}
 
 // progressThisRun returns the progress of another peer, as observed since this peer started.
-func (m *marker) progressThisRun(id PeerID) seen {
+func (m *watermarkStore) progressThisRun(id PeerID) peerProgress {
 	s := m.peers.trans.seenOf(raft.ServerID(id.String()))
 	s.Boot = m.fsm.bootOf(id)
 	return s

@@ -11,18 +11,18 @@ import (
 const (
 	// maxUploadAttempts is how often an upload is attempted before waiting for the next snapshot. The delay between
 	// attempts starts at initialBackoff and doubles.
-	tries      = 5
-	firstPause = time.Minute
+	maxUploadAttempts = 5
+	initialBackoff    = time.Minute
 	// stallTimeout is how long a transfer may make no progress. Its total duration depends on the link and is not
 	// limited.
-	stalled = 5 * time.Minute
+	stallTimeout = 5 * time.Minute
 )
 
 // errNotLeader cancels a transfer when this peer loses the leadership. The new leader uploads its own snapshots.
-var errNotOurs = errors.New("another peer is now the leader")
+var errNotLeader = errors.New("another peer is now the leader")
 
 // enqueueUpload queues a snapshot for every destination, replacing any snapshot that is still queued.
-func (s *Schedule) offer(f File) {
+func (s *Schedule) enqueueUpload(f File) {
 	for _, d := range s.cfg.Destinations {
 		next := s.places[d.Name()].next
 		select {
@@ -34,29 +34,29 @@ func (s *Schedule) offer(f File) {
 }
 
 // uploadLoop uploads queued snapshots to a destination until ctx ends.
-func (s *Schedule) copies(ctx context.Context, d Destination) {
+func (s *Schedule) uploadLoop(ctx context.Context, d Destination) {
 	next := s.places[d.Name()].next
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case f := <-next:
-			s.persist(ctx, d, f)
+			s.uploadWithRetry(ctx, d, f)
 		}
 	}
 }
 
 // uploadWithRetry uploads a snapshot and retries with exponential backoff. A retry uses a newer snapshot if one is
 // queued.
-func (s *Schedule) persist(ctx context.Context, d Destination, f File) {
-	pause := firstPause
+func (s *Schedule) uploadWithRetry(ctx context.Context, d Destination, f File) {
+	pause := initialBackoff
 	for try := 1; ; try++ {
-		err := s.copy(ctx, d, f)
-		if err == nil || ctx.Err() != nil || errors.Is(err, errNotOurs) {
+		err := s.upload(ctx, d, f)
+		if err == nil || ctx.Err() != nil || errors.Is(err, errNotLeader) {
 			return
 		}
-		s.cfg.Log.Error("a snapshot could not be copied", "place", d.Name(), "name", f.Name, "try", try, "of", tries, "error", err)
-		if try == tries {
+		s.cfg.Log.Error("a snapshot could not be copied", "place", d.Name(), "name", f.Name, "try", try, "of", maxUploadAttempts, "error", err)
+		if try == maxUploadAttempts {
 			return
 		}
 		select {
@@ -76,17 +76,17 @@ func (s *Schedule) persist(ctx context.Context, d Destination, f File) {
 }
 
 // upload copies a snapshot to a destination and prunes old snapshots there. It returns only errors of the copy.
-func (s *Schedule) copy(ctx context.Context, d Destination, f File) error {
+func (s *Schedule) upload(ctx context.Context, d Destination, f File) error {
 	began := time.Now()
 	cluster := s.cluster()
 	// Remove interrupted uploads first, because they may be filling the destination's disk.
-	if err := s.watched(ctx, func(ctx context.Context, _ func()) error { return d.Sweep(ctx, cluster, time.Time{}) }); err != nil {
+	if err := s.withWatchdog(ctx, func(ctx context.Context, _ func()) error { return d.Sweep(ctx, cluster, time.Time{}) }); err != nil {
 		s.cfg.Log.Warn("cannot remove interrupted uploads", "place", d.Name(), "error", err)
 	}
-	err := s.watched(ctx, func(ctx context.Context, moved func()) error {
-		return d.Put(ctx, filepath.Join(s.cfg.Dir, f.Name), moved)
+	err := s.withWatchdog(ctx, func(ctx context.Context, progress func()) error {
+		return d.Put(ctx, filepath.Join(s.cfg.Dir, f.Name), progress)
 	})
-	if errors.Is(err, errNotOurs) {
+	if errors.Is(err, errNotLeader) {
 		return err
 	}
 	if err != nil {
@@ -94,14 +94,14 @@ func (s *Schedule) copy(ctx context.Context, d Destination, f File) error {
 		return err
 	}
 	s.stored(d.Name(), f, time.Since(began))
-	err = s.watched(ctx, func(ctx context.Context, _ func()) error {
+	err = s.withWatchdog(ctx, func(ctx context.Context, _ func()) error {
 		left, err := pruneAt(ctx, d, s.owners, cluster, s.cfg.Keep, f.Name)
 		s.mu.Lock()
 		s.places[d.Name()].left = left
 		s.mu.Unlock()
 		return err
 	})
-	if err != nil && !errors.Is(err, errNotOurs) {
+	if err != nil && !errors.Is(err, errNotLeader) {
 		s.failed(d.Name(), err)
 		s.cfg.Log.Error("old copies of snapshots could not be deleted", "place", d.Name(), "error", err)
 	}
@@ -110,10 +110,10 @@ func (s *Schedule) copy(ctx context.Context, d Destination, f File) error {
 
 // withWatchdog runs f and cancels its context if it reports no progress for stallTimeout, or if this peer loses the
 // leadership.
-func (s *Schedule) watched(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
+func (s *Schedule) withWatchdog(ctx context.Context, f func(ctx context.Context, progress func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	moves := make(chan struct{}, 1)
+	progressed := make(chan struct{}, 1)
 	go func() {
 		t := time.NewTicker(lookEvery)
 		defer t.Stop()
@@ -122,21 +122,21 @@ func (s *Schedule) watched(ctx context.Context, f func(ctx context.Context, move
 			select {
 			case <-ctx.Done():
 				return
-			case <-moves:
+			case <-progressed:
 				last = time.Now()
 			case <-t.C:
 				switch {
 				case !s.cfg.Uploads():
-					cancel(errNotOurs)
-				case time.Since(last) > stalled:
-					cancel(fmt.Errorf("no progress for %s", stalled))
+					cancel(errNotLeader)
+				case time.Since(last) > stallTimeout:
+					cancel(fmt.Errorf("no progress for %s", stallTimeout))
 				}
 			}
 		}
 	}()
 	err := f(ctx, func() {
 		select {
-		case moves <- struct{}{}:
+		case progressed <- struct{}{}:
 		default:
 		}
 	})

@@ -16,15 +16,15 @@ import (
 
 const yieldFile = "yields.json"
 
-type yielded struct {
+type yieldRecord struct {
 	Cluster uint64 `json:"cluster"` // this peer's cluster; the record applies to no other
 	To      uint64 `json:"to"`
 	Peer    Member `json:"peer"` // the peer that was seen; its own cluster may use another name for it
 }
 
 // loadYield reads the decision of an earlier run.
-func (sb *rivals) loadYield() error {
-	var y yielded
+func (sb *splitBrainResolver) loadYield() error {
+	var y yieldRecord
 	f := &sb.yieldFile
 	f.files, f.path = newOSFiles(), filepath.Join(sb.env.cfg.Dir, yieldFile)
 	_, err := f.read(&y)
@@ -41,11 +41,11 @@ func (sb *rivals) loadYield() error {
 }
 
 // yieldTo makes this cluster yield to another one, or stop yielding if y is nil. The caller holds mu.
-func (sb *rivals) yieldTo(y *yielded) {
+func (sb *splitBrainResolver) yieldTo(y *yieldRecord) {
 	if y == nil && sb.yields == nil || y != nil && sb.yields != nil && sb.yields.To == y.To {
 		return
 	}
-	var next yielded
+	var next yieldRecord
 	if y != nil {
 		next = *y
 	}
@@ -56,9 +56,9 @@ func (sb *rivals) yieldTo(y *yielded) {
 }
 
 // resumeServing stops yielding. It fails if a conflicting cluster was seen recently.
-func (sb *rivals) resumeServing() error {
+func (sb *splitBrainResolver) resumeServing() error {
 	for _, r := range sb.conflictingClusters() {
-		if time.Since(r.Seen) <= rivalFor {
+		if time.Since(r.Seen) <= conflictTTL {
 			return fmt.Errorf("cluster %016x is still running and was just seen at %s (%s): run `controld follow` there, or stop controld there first", r.Cluster, r.Peer, r.Address)
 		}
 	}
@@ -69,7 +69,7 @@ func (sb *rivals) resumeServing() error {
 }
 
 // resumeIfPeerReturned stops yielding if the peer of the winning cluster has rejoined this cluster.
-func (sb *rivals) resumeIfPeerReturned() {
+func (sb *splitBrainResolver) resumeIfPeerReturned() {
 	sb.mu.Lock()
 	y := sb.yields
 	sb.mu.Unlock()
@@ -86,6 +86,6 @@ func (sb *rivals) resumeIfPeerReturned() {
 	}
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
-	delete(sb.all, y.Peer.ID)
+	delete(sb.conflicts, y.Peer.ID)
 	sb.yieldTo(nil)
 }

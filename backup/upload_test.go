@@ -20,7 +20,7 @@ import (
 )
 
 // scheduleWithSnapshot returns a Schedule that uploads to d, and a snapshot that it has saved.
-func copier(t *testing.T, d Destination, keys int) (*Schedule, File) {
+func scheduleWithSnapshot(t *testing.T, d Destination, keys int) (*Schedule, File) {
 	t.Helper()
 	s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: t.TempDir(), Interval: time.Hour, Keep: 3, Store: sample(t, keys),
 		Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: []Destination{d}})
@@ -36,7 +36,7 @@ func copier(t *testing.T, d Destination, keys int) (*Schedule, File) {
 
 // Interrupted connections leave at most one partial file, which the next successful upload removes. This holds whether
 // or not the server can rename over an existing file.
-func TestBrokenConnectionsLeaveNothing(t *testing.T) {
+func TestUpload_RemovesPartialSFTPFiles(t *testing.T) {
 	for server, extensions := range map[string][]string{"OpenSSH": {"posix-rename@openssh.com", "hardlink@openssh.com"}, "another": nil} {
 		t.Run(server, func(t *testing.T) {
 			if err := sftp.SetSFTPExtensions(extensions...); err != nil {
@@ -49,7 +49,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 			}()
 			var breakAfter atomic.Int64
 			cfg := sshBreaking(t, &breakAfter)
-			s, f := copier(t, NewSSH(cfg), 40000)
+			s, f := scheduleWithSnapshot(t, NewSSH(cfg), 40000)
 			unfinished := func() (out []string) {
 				for _, n := range inDirectory(t, cfg.Directory) {
 					if strings.HasPrefix(n, tmpPrefix) {
@@ -66,7 +66,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 			}
 			breakAfter.Store(f.Bytes / 2)
 			for range 3 {
-				if err := s.copy(t.Context(), s.cfg.Destinations[0], f); err == nil {
+				if err := s.upload(t.Context(), s.cfg.Destinations[0], f); err == nil {
 					t.Fatal("got no error from a broken connection, want an error")
 				}
 				if left := unfinished(); len(left) > 3 {
@@ -75,7 +75,7 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 			}
 			breakAfter.Store(0)
 			for range 2 { // The second upload replaces the first.
-				if err := s.copy(t.Context(), s.cfg.Destinations[0], f); err != nil {
+				if err := s.upload(t.Context(), s.cfg.Destinations[0], f); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -90,9 +90,9 @@ func TestBrokenConnectionsLeaveNothing(t *testing.T) {
 }
 
 // The next upload removes the multipart uploads of a killed process, but not those of other clusters or programs.
-func TestKilledUploadsLeaveNothing(t *testing.T) {
+func TestUpload_RemovesAbandonedS3Parts(t *testing.T) {
 	d := NewS3(s3At(t))
-	s, f := copier(t, d, 10)
+	s, f := scheduleWithSnapshot(t, d, 10)
 	client, err := d.client()
 	if err != nil {
 		t.Fatal(err)
@@ -118,13 +118,13 @@ func TestKilledUploadsLeaveNothing(t *testing.T) {
 		}
 		return out
 	}
-	if err := s.copy(t.Context(), d, f); err != nil {
+	if err := s.upload(t.Context(), d, f); err != nil {
 		t.Fatal(err)
 	}
 	if got := left(); !sameNames(got, []string{theirs, "film.mkv"}) {
 		t.Errorf("got unfinished uploads %v, want the other cluster's and film.mkv", got)
 	}
-	if err := d.Sweep(t.Context(), one, time.Now().Add(2*deadAfter)); err != nil {
+	if err := d.Sweep(t.Context(), one, time.Now().Add(2*abandonedAfter)); err != nil {
 		t.Fatal(err)
 	}
 	if got := left(); !sameNames(got, []string{"film.mkv"}) {
@@ -133,31 +133,31 @@ func TestKilledUploadsLeaveNothing(t *testing.T) {
 }
 
 // A large snapshot is uploaded in parts and downloads unchanged.
-func TestLargeUploads(t *testing.T) {
+func TestS3_MultipartRoundTrip(t *testing.T) {
 	d := NewS3(s3At(t))
 	want := make([]byte, 40<<20)
 	for i := range want {
 		want[i] = byte(i >> 12)
 	}
 	path := write(t, FileName(Auto, at(1), 1, one), want)
-	var moves atomic.Int64
-	if err := d.Put(t.Context(), path, func() { moves.Add(1) }); err != nil {
+	var progressCalls atomic.Int64
+	if err := d.Put(t.Context(), path, func() { progressCalls.Add(1) }); err != nil {
 		t.Fatal(err)
 	}
 	var got bytes.Buffer
-	if err := d.Get(t.Context(), filepath.Base(path), &got); err != nil || !bytes.Equal(got.Bytes(), want) || moves.Load() < 10 {
-		t.Errorf("got %d bytes, %d progress calls, error %v; want the original 40 MiB and at least 10 calls", got.Len(), moves.Load(), err)
+	if err := d.Get(t.Context(), filepath.Base(path), &got); err != nil || !bytes.Equal(got.Bytes(), want) || progressCalls.Load() < 10 {
+		t.Errorf("got %d bytes, %d progress calls, error %v; want the original 40 MiB and at least 10 calls", got.Len(), progressCalls.Load(), err)
 	}
 }
 
 // failingDestination is a destination whose Put fails or hangs. It records the time of each call.
-type hanging struct {
+type failingDestination struct {
 	place
 	puts []time.Time
 	hang bool
 }
 
-func (h *hanging) Put(ctx context.Context, _ string, _ func()) error {
+func (h *failingDestination) Put(ctx context.Context, _ string, _ func()) error {
 	h.puts = append(h.puts, time.Now())
 	if !h.hang {
 		return errors.New("unreachable")
@@ -167,13 +167,13 @@ func (h *hanging) Put(ctx context.Context, _ string, _ func()) error {
 }
 
 // A failed upload is retried a few times with backoff, and a hanging upload times out.
-func TestRetriesAreBounded(t *testing.T) {
+func TestUpload_BoundedRetries(t *testing.T) {
 	for _, hang := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			h := &hanging{place: place{have: map[string]bool{}}, hang: hang}
-			s, f := copier(t, h, 1)
-			s.persist(t.Context(), h, f)
-			if len(h.puts) != tries {
+			h := &failingDestination{place: place{have: map[string]bool{}}, hang: hang}
+			s, f := scheduleWithSnapshot(t, h, 1)
+			s.uploadWithRetry(t.Context(), h, f)
+			if len(h.puts) != maxUploadAttempts {
 				t.Fatalf("hang=%t: got %d attempts, want maxUploadAttempts", hang, len(h.puts))
 			}
 			for i := 2; i < len(h.puts); i++ {
@@ -189,18 +189,18 @@ func TestRetriesAreBounded(t *testing.T) {
 }
 
 // A peer that loses the leadership cancels its upload and reports no problem.
-func TestTheNewLeaderCopies(t *testing.T) {
+func TestUpload_CanceledOnLeaderChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hanging{place: place{have: map[string]bool{}}, hang: true}
-		s, f := copier(t, h, 1)
+		h := &failingDestination{place: place{have: map[string]bool{}}, hang: true}
+		s, f := scheduleWithSnapshot(t, h, 1)
 		leads := true
 		s.cfg.Uploads = func() bool { return leads }
 		done := make(chan error)
-		go func() { done <- s.copy(t.Context(), h, f) }()
+		go func() { done <- s.upload(t.Context(), h, f) }()
 		synctest.Wait()
 		leads = false
 		began := time.Now()
-		if err := <-done; !errors.Is(err, errNotOurs) || time.Since(began) > time.Minute {
+		if err := <-done; !errors.Is(err, errNotLeader) || time.Since(began) > time.Minute {
 			t.Errorf("got %v after %s, want errNotLeader within a minute", err, time.Since(began))
 		}
 		if p := s.Status()[1]; p.Problem() != nil {
@@ -209,7 +209,7 @@ func TestTheNewLeaderCopies(t *testing.T) {
 	})
 }
 
-func TestAFailureDoesNotRepeatAnEndpointsQuery(t *testing.T) {
+func TestS3_ErrorOmitsEndpointQuery(t *testing.T) {
 	missing := t.TempDir() + "/key"
 	_, err := NewS3(S3Config{Endpoint: "https://s3.example?X-Amz-Signature=hush", Bucket: "b", AccessKeyFile: missing, SecretKeyFile: missing}).List(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "s3.example") || strings.Contains(err.Error(), "hush") {

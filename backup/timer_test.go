@@ -17,7 +17,7 @@ const year = 365 * 24 * time.Hour
 
 // withSkewedSchedule calls f while an hourly schedule runs that keeps 2 snapshots. The host's clock is offset by *skew.
 // It must be called in a synctest bubble.
-func clocked(t *testing.T, dir string, state *store.Store, off *time.Duration, f func(s *Schedule)) {
+func withSkewedSchedule(t *testing.T, dir string, state *store.Store, skew *time.Duration, f func(s *Schedule)) {
 	t.Helper()
 	s, err := New(Config{
 		Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: time.Hour, Keep: 2, Store: state,
@@ -28,7 +28,7 @@ func clocked(t *testing.T, dir string, state *store.Store, off *time.Duration, f
 			}
 			return etcddb.Origin{Cluster: 0xa1}
 		}, Ready: func() bool { return true }, Uploads: func() bool { return false },
-		Clock: func() time.Time { return time.Now().Add(*off) },
+		Clock: func() time.Time { return time.Now().Add(*skew) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func clocked(t *testing.T, dir string, state *store.Store, off *time.Duration, f
 }
 
 // countSnapshots adds the files in dir to seen and returns how many have been seen in total.
-func taken(t *testing.T, dir string, seen map[string]bool) int {
+func countSnapshots(t *testing.T, dir string, seen map[string]bool) int {
 	t.Helper()
 	for _, n := range inDirectory(t, dir) {
 		seen[n] = true
@@ -55,17 +55,17 @@ func taken(t *testing.T, dir string, seen map[string]bool) int {
 
 // After a clock that was a year ahead is corrected, snapshots are taken hourly and the new ones are kept. The status
 // warns about the future-dated snapshots until they are pruned.
-func TestClockWasAhead(t *testing.T) {
+func TestSchedule_ClockWasAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, state, off, seen := t.TempDir(), sample(t, 1), year, map[string]bool{}
-		clocked(t, dir, state, &off, func(*Schedule) { time.Sleep(2*time.Hour + time.Minute); synctest.Wait() })
-		off = 0
-		before := taken(t, dir, seen)
-		clocked(t, dir, state, &off, func(s *Schedule) {
+		dir, state, skew, seen := t.TempDir(), sample(t, 1), year, map[string]bool{}
+		withSkewedSchedule(t, dir, state, &skew, func(*Schedule) { time.Sleep(2*time.Hour + time.Minute); synctest.Wait() })
+		skew = 0
+		before := countSnapshots(t, dir, seen)
+		withSkewedSchedule(t, dir, state, &skew, func(s *Schedule) {
 			for hour := range 4 {
 				time.Sleep(time.Minute)
 				synctest.Wait()
-				if got := taken(t, dir, seen); got != before+1+hour {
+				if got := countSnapshots(t, dir, seen); got != before+1+hour {
 					t.Errorf("hour %d: got %d new snapshots, want %d", hour, got-before, hour+1)
 				}
 				newest := s.Status()[0].Newest
@@ -83,19 +83,19 @@ func TestClockWasAhead(t *testing.T) {
 }
 
 // A clock jump neither stops nor speeds up the schedule, and no snapshot is reported as late.
-func TestClockJumps(t *testing.T) {
+func TestSchedule_ClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{year, -year, 3 * time.Hour, -3 * time.Hour, -time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			dir, state, off, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
-			clocked(t, dir, state, &off, func(s *Schedule) {
+			dir, state, skew, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
+			withSkewedSchedule(t, dir, state, &skew, func(s *Schedule) {
 				for hour := range 6 {
 					time.Sleep(10 * time.Minute)
 					synctest.Wait()
-					if got := taken(t, dir, seen); got != hour+1 {
+					if got := countSnapshots(t, dir, seen); got != hour+1 {
 						t.Errorf("jump by %s, hour %d: got %d snapshots, want %d", jump, hour, got, hour+1)
 					}
 					if hour == 2 {
-						off = jump
+						skew = jump
 					}
 					if p := s.Status()[0]; p.Late || p.Error != "" || (p.Problem() != nil) != !p.Ahead.IsZero() {
 						t.Errorf("jump by %s, hour %d: %v", jump, hour, p.Problem())
@@ -110,22 +110,22 @@ func TestClockJumps(t *testing.T) {
 
 // A host without an RTC battery boots with a past date and takes one snapshot. Correcting the clock does not trigger
 // another one before the interval ends.
-func TestBootInThePast(t *testing.T) {
+func TestSchedule_BootWithPastDate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, state, off, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
-		clocked(t, dir, state, &off, func(*Schedule) {})
-		off = -6 * year
-		clocked(t, dir, state, &off, func(s *Schedule) {
+		dir, state, skew, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
+		withSkewedSchedule(t, dir, state, &skew, func(*Schedule) {})
+		skew = -6 * year
+		withSkewedSchedule(t, dir, state, &skew, func(s *Schedule) {
 			time.Sleep(time.Minute)
-			off = 0
+			skew = 0
 			time.Sleep(50 * time.Minute)
 			synctest.Wait()
-			if got := taken(t, dir, seen); got != 2 {
+			if got := countSnapshots(t, dir, seen); got != 2 {
 				t.Errorf("got %d snapshots, want 2", got)
 			}
 			time.Sleep(10 * time.Minute)
 			synctest.Wait()
-			if got := taken(t, dir, seen); got != 3 {
+			if got := countSnapshots(t, dir, seen); got != 3 {
 				t.Errorf("got %d snapshots after an hour, want 3", got)
 			}
 		})
@@ -134,28 +134,28 @@ func TestBootInThePast(t *testing.T) {
 
 // Peers that share a directory count each other's snapshots, regardless of their clocks. After a start, the interval
 // continues from the newest existing snapshot.
-func TestTurns(t *testing.T) {
+func TestSnapshotTimer_SharedDirectory(t *testing.T) {
 	start := time.Now()
 	file := func(rev int64, date time.Time) File {
 		return File{Name: FileName(Auto, date, rev, one), Kind: Auto, Taken: date, Revision: rev}
 	}
-	r := rhythm{interval: time.Hour}
+	r := snapshotTimer{interval: time.Hour}
 	mine := file(1, start.Add(-20*time.Minute))
-	r.look(start, start, []File{mine, {Name: "x", Kind: Manual, Taken: start}})
+	r.observe(start, start, []File{mine, {Name: "x", Kind: Manual, Taken: start}})
 	if r.due(start.Add(39*time.Minute)) || !r.due(start.Add(40*time.Minute)) {
 		t.Error("want the next snapshot due an hour after the one found at startup")
 	}
 	now := start.Add(30 * time.Minute)
 	theirs := file(2, start.Add(-year))
-	r.look(now, now, []File{mine, theirs})
+	r.observe(now, now, []File{mine, theirs})
 	if r.due(start.Add(89*time.Minute)) || !r.due(start.Add(90*time.Minute)) {
 		t.Error("want another peer's snapshot to restart the interval")
 	}
-	r.look(now, now, nil)
+	r.observe(now, now, nil)
 	if !r.due(now) {
 		t.Error("want a snapshot due after all were deleted")
 	}
-	r.tried = now
+	r.lastAttempt = now
 	if r.due(now.Add(retryAfter-1)) || !r.due(now.Add(retryAfter)) {
 		t.Error("want a pause of retryAfter after an attempt")
 	}

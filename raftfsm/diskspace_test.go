@@ -9,15 +9,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-const roomy = int64(1) << 40
+const ampleSpace = int64(1) << 40
 
 // clusterWithFakeDisks starts a cluster in which the test sets each peer's free disk space.
-func withDisks(t *testing.T) (*cluster, map[string]*atomic.Int64) {
+func clusterWithFakeDisks(t *testing.T) (*cluster, map[string]*atomic.Int64) {
 	t.Helper()
 	free := map[string]*atomic.Int64{}
 	c := newCluster(t, 3, func(c *Config) {
 		f := &atomic.Int64{}
-		f.Store(roomy)
+		f.Store(ampleSpace)
 		free[c.Name] = f
 		c.MinFreeBytes = 1 << 20
 		c.faults.free = func() (int64, error) { return f.Load(), nil }
@@ -26,30 +26,30 @@ func withDisks(t *testing.T) (*cluster, map[string]*atomic.Int64) {
 }
 
 // The leadership goes to the voter with the most space, but not to one that is nearly full itself.
-func TestRoomier(t *testing.T) {
+func TestVoterWithMostSpace_RequiresMargin(t *testing.T) {
 	peer := func(id PeerID, free int64) PeerStatus {
 		return PeerStatus{Member: Member{ID: id, Voter: true}, Reachable: true, DiskFree: free}
 	}
-	learner, away := peer(5, 900), peer(6, 900)
-	learner.Member.Voter, away.Reachable = false, false
+	learner, unreachable := peer(5, 900), peer(6, 900)
+	learner.Member.Voter, unreachable.Reachable = false, false
 	for _, s := range []struct {
 		peers []PeerStatus
 		want  PeerID
 	}{
-		{[]PeerStatus{peer(1, 10), peer(2, 300), peer(3, 400), learner, away}, 3},
+		{[]PeerStatus{peer(1, 10), peer(2, 300), peer(3, 400), learner, unreachable}, 3},
 		{[]PeerStatus{peer(1, 10), peer(2, 110), peer(3, 10)}, 0},
 		{[]PeerStatus{peer(1, 900), peer(2, 10)}, 0},
 	} {
-		if got := roomier(s.peers, 1, 100); got != s.want {
+		if got := voterWithMostSpace(s.peers, 1, 100); got != s.want {
 			t.Errorf("%+v: got peer %v, want %v", s.peers, got, s.want)
 		}
 	}
 }
 
 // If only the leader's disk is full, it transfers the leadership, and writes succeed through every peer.
-func TestLeaderWithoutRoomHandsOver(t *testing.T) {
+func TestDiskSpace_LeaderFull(t *testing.T) {
 	t.Parallel()
-	c, free := withDisks(t)
+	c, free := clusterWithFakeDisks(t)
 	l, f := c.leader(), c.followers()
 	l.put(t, "a", "1")
 	free[l.cfg.Name].Store(1000)
@@ -75,9 +75,9 @@ func TestLeaderWithoutRoomHandsOver(t *testing.T) {
 }
 
 // If both followers have full disks, writes are refused quickly. They resume when one follower has space.
-func TestFollowersWithoutRoom(t *testing.T) {
+func TestDiskSpace_FollowersFull(t *testing.T) {
 	t.Parallel()
-	c, free := withDisks(t)
+	c, free := clusterWithFakeDisks(t)
 	l, f := c.leader(), c.followers()
 	l.put(t, "a", "1")
 	for _, p := range f {
@@ -103,6 +103,6 @@ func TestFollowersWithoutRoom(t *testing.T) {
 		}
 	}
 	t.Logf("refused after %v", time.Since(began))
-	free[f[0].cfg.Name].Store(roomy)
+	free[f[0].cfg.Name].Store(ampleSpace)
 	c.until("writes succeed", func() bool { _, err := l.Propose(c.ctx(), putReq("a", "4")); return err == nil })
 }

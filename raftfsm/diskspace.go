@@ -13,29 +13,31 @@ import (
 // timing out. Both conditions clear automatically.
 
 const (
-	roomEvery = time.Second
+	diskSpaceInterval = time.Second
 	// transferInterval is the minimum time between attempts to transfer the leadership.
-	handEvery = 10 * time.Second
+	transferInterval = 10 * time.Second
 )
 
 // diskSpaceMonitor watches the free disk space of all voters while this peer is the leader.
-type room struct {
+type diskSpaceMonitor struct {
 	env     *nodeEnv
 	storage *raftStorage
 	lead    *leadTracker
 	members *membership
 	status  func(context.Context) Status // queries all members
 
-	short atomic.Bool // too few voters have free space
+	quorumFull atomic.Bool // too few voters have free space
 }
 
 // refusesWrites reports whether this peer, as the leader, refuses new writes for lack of disk space.
-func (r *room) without() bool { return r.storage.disk.full.Load() || r.short.Load() }
+func (r *diskSpaceMonitor) refusesWrites() bool {
+	return r.storage.disk.full.Load() || r.quorumFull.Load()
+}
 
 // quorumLacksSpace reports whether some voters have full disks and the remaining reachable voters are not a quorum. It
 // also describes the voters with full disks.
-func tooFewHaveRoom(peers []PeerStatus) (short bool, full []string) {
-	voters, roomy := 0, 0
+func quorumLacksSpace(peers []PeerStatus) (quorumFull bool, full []string) {
+	voters, withSpace := 0, 0
 	for _, p := range peers {
 		if !p.Member.Voter {
 			continue
@@ -45,35 +47,35 @@ func tooFewHaveRoom(peers []PeerStatus) (short bool, full []string) {
 		case p.DiskFull:
 			full = append(full, fmt.Sprintf("%s (%d MiB free)", p.Member.Name, p.DiskFree>>20))
 		case p.Reachable:
-			roomy++
+			withSpace++
 		}
 	}
-	return len(full) > 0 && roomy < voters/2+1, full
+	return len(full) > 0 && withSpace < voters/2+1, full
 }
 
-func (r *room) run() {
+func (r *diskSpaceMonitor) run() {
 	var tried time.Time
 	for {
 		select {
 		case <-r.env.stop:
 			return
-		case <-time.After(roomEvery):
+		case <-time.After(diskSpaceInterval):
 		}
 		if r.lead.readyTerm() == 0 {
-			r.short.Store(false)
+			r.quorumFull.Store(false)
 			continue
 		}
 		peers := r.status(r.env.ctx).Peers
-		short, full := tooFewHaveRoom(peers)
-		if was := r.short.Swap(short); short && !was {
+		quorumFull, full := quorumLacksSpace(peers)
+		if was := r.quorumFull.Swap(quorumFull); quorumFull && !was {
 			r.env.log.Error("too few peers have disk space for the log: no writes are accepted; free some space", "full", strings.Join(full, ", "))
-		} else if was && !short {
+		} else if was && !quorumFull {
 			r.env.log.Info("enough peers have disk space again: writes are accepted")
 		}
-		if r.storage.disk.full.Load() && time.Since(tried) >= handEvery {
-			if to := roomier(peers, r.env.id, r.env.cfg.MinFreeBytes); to != 0 {
+		if r.storage.disk.full.Load() && time.Since(tried) >= transferInterval {
+			if to := voterWithMostSpace(peers, r.env.id, r.env.cfg.MinFreeBytes); to != 0 {
 				tried = time.Now()
-				r.hand(to)
+				r.transferLeadership(to)
 			}
 		}
 	}
@@ -81,9 +83,9 @@ func (r *room) run() {
 
 // voterWithMostSpace returns the other reachable voter with the most free space, or 0 if none has enough. It requires a
 // margin, so that the new leader does not transfer the leadership back soon.
-func roomier(peers []PeerStatus, self PeerID, least int64) PeerID {
+func voterWithMostSpace(peers []PeerStatus, self PeerID, minFree int64) PeerID {
 	var to PeerID
-	most := least + least/4
+	most := minFree + minFree/4
 	for _, p := range peers {
 		if p.Member.ID != self && p.Member.Voter && p.Reachable && p.DiskFree >= most {
 			to, most = p.Member.ID, p.DiskFree+1
@@ -92,7 +94,7 @@ func roomier(peers []PeerStatus, self PeerID, least int64) PeerID {
 	return to
 }
 
-func (r *room) hand(to PeerID) {
+func (r *diskSpaceMonitor) transferLeadership(to PeerID) {
 	ctx, cancel := context.WithTimeout(r.env.ctx, r.env.cfg.RequestTimeout)
 	defer cancel()
 	r.env.log.Warn("this peer's disk is full: transferring the leadership to a peer with free space", "to", to.String())

@@ -18,24 +18,24 @@ import (
 //
 // The client sends the hello and a replaceRequest, and receives a replaceResponse. Both messages are JSON with a 4-byte
 // big-endian length prefix.
-const protoClaim = "tripod-replaced/2"
+const protoReplaceV2 = "tripod-replaced/2"
 
 // protoReplaceV1 is the protocol of the first release (commit 83773f7). The hello is followed by the number of replaced
 // clusters (4 bytes) and their IDs (8 bytes each, big endian). The response is one byte. A first-release peer gives up
 // its state if its cluster is listed, even if that cluster is still running.
-const protoReplaced = "tripod-replaced/1"
+const protoReplaceV1 = "tripod-replaced/1"
 
 // maxReplaceMessage is the size limit of a request or response, in bytes.
-const maxClaim = 64 << 10
+const maxReplaceMessage = 64 << 10
 
 // clusterInfo describes one of the two clusters in a split brain.
-type side struct {
-	Cluster  uint64   `json:"cluster"`
-	Replaced []uint64 `json:"replaced,omitempty"`
-	Voters   int      `json:"voters"`
-	ages              // See uptimeTracker.
+type clusterInfo struct {
+	Cluster      uint64   `json:"cluster"`
+	Replaced     []uint64 `json:"replaced,omitempty"`
+	Voters       int      `json:"voters"`
+	uptimeReport          // See uptimeTracker.
 	// YieldsTo is the cluster that this one already yields to, or 0.
-	Back uint64 `json:"back,omitempty"`
+	YieldsTo uint64 `json:"back,omitempty"`
 }
 
 // Contained says how much of one cluster's log is included in another cluster's state: every committed entry up to
@@ -46,16 +46,16 @@ type Contained struct {
 	Index   uint64 `json:"index"`
 }
 
-// claim asks a peer of a replaced cluster to join the new one. See NewCluster for Agreed and Contains.
-type claim struct {
-	side
+// replaceRequest asks a peer of a replaced cluster to join the new one. See NewCluster for Agreed and Contains.
+type replaceRequest struct {
+	clusterInfo
 	Agreed   []uint64    `json:"agreed,omitempty"`
 	Contains []Contained `json:"contains,omitempty"`
 }
 
-// claimAnswer describes the responder's cluster and its decision. Code is an expected* or hello* constant.
-type claimAnswer struct {
-	side
+// replaceResponse describes the responder's cluster and its decision. Code is an expected* or hello* constant.
+type replaceResponse struct {
+	clusterInfo
 	Code byte `json:"code"`
 	// Quorum is true if the responder reaches a quorum of its cluster. Member is true if the requester is a member of
 	// that cluster.
@@ -65,10 +65,10 @@ type claimAnswer struct {
 	Yields bool `json:"yields,omitempty"`
 }
 
-func (sb *rivals) localInfo() side {
-	s := side{Cluster: sb.fsm.clusterID(), Replaced: sb.fsm.replacedList(), ages: sb.uptime.ages()}
-	if y := sb.stepped(); y != nil {
-		s.Back = y.To
+func (sb *splitBrainResolver) localInfo() clusterInfo {
+	s := clusterInfo{Cluster: sb.fsm.clusterID(), Replaced: sb.fsm.replacedList(), uptimeReport: sb.uptime.report()}
+	if y := sb.currentYield(); y != nil {
+		s.YieldsTo = y.To
 	}
 	for _, m := range sb.raft.members() {
 		if m.Voter {
@@ -78,9 +78,9 @@ func (sb *rivals) localInfo() side {
 	return s
 }
 
-func (sb *rivals) newReplaceRequest() claim {
+func (sb *splitBrainResolver) newReplaceRequest() replaceRequest {
 	agreed, contains := sb.fsm.replacementTerms()
-	return claim{side: sb.localInfo(), Agreed: agreed, Contains: contains}
+	return replaceRequest{clusterInfo: sb.localInfo(), Agreed: agreed, Contains: contains}
 }
 
 // evaluate decides on a replacement request. A peer gives up its cluster automatically in two cases only:
@@ -88,59 +88,59 @@ func (sb *rivals) newReplaceRequest() claim {
 //   - The peer has no quorum, and the other cluster contains its log.
 //
 // In all other cases an operator decides, on each peer that is to leave; see Node.Follow.
-func (sb *rivals) evaluate(ctx context.Context, from PeerID, c claim) (claimAnswer, error) {
-	a := claimAnswer{side: sb.localInfo()}
+func (sb *splitBrainResolver) evaluate(ctx context.Context, from PeerID, c replaceRequest) (replaceResponse, error) {
+	a := replaceResponse{clusterInfo: sb.localInfo()}
 	_, a.Member = sb.raft.server(from)
 	own := a.Cluster
 	switch {
 	case own == 0:
 		a.Code = expectedWaits
-		if s, _ := sb.rejoinState(); s == learning || s == behind && c.Back != 0 {
+		if s, _ := sb.rejoinState(); s == stateCatchingUp || s == stateStale && c.YieldsTo != 0 {
 			return a, fmt.Errorf("refusing to join peer %v, whose cluster does not serve: this peer lost its log and is waiting for a leader of its own cluster", from)
 		}
 		return a, nil
 	case own == c.Cluster:
 		a.Code = expectedMember
 		return a, nil
-	case !related(a.side, c.side):
+	case !shareOrigin(a.clusterInfo, c.clusterInfo):
 		a.Code = helloWrongCluster
 		return a, nil
 	case sb.fsm.isRemoved(from):
 		return a, fmt.Errorf("peer %v was removed and cannot replace this cluster", from)
 	}
 	a.Code = expectedReplaced // This applies to the early returns below.
-	claimed := slices.Contains(c.Replaced, own)
-	if sb.leaving.Load() || claimed && sb.agreedTo(c.side) {
-		return a, sb.startAnew(c.Cluster)
+	replacesOwn := slices.Contains(c.Replaced, own)
+	if sb.leaving.Load() || replacesOwn && sb.agreedTo(c.clusterInfo) {
+		return a, sb.leaveCluster(c.Cluster)
 	}
-	if a.Quorum = sb.hasQuorum(ctx); !a.Quorum && claimed {
+	if a.Quorum = sb.hasQuorum(ctx); !a.Quorum && replacesOwn {
 		contained, err := sb.containedIn(c.Contains)
 		if err != nil {
 			return a, err
 		}
 		if contained || slices.Contains(c.Agreed, own) {
-			return a, sb.startAnew(c.Cluster)
+			return a, sb.leaveCluster(c.Cluster)
 		}
 	}
 	a.Code = expectedAlive
-	if a.Quorum && a.Back == 0 && c.Back == 0 && !sb.uptime.settled() && time.Since(sb.env.began) < leaderless {
+	if a.Quorum && a.YieldsTo == 0 && c.YieldsTo == 0 && !sb.uptime.known() && time.Since(sb.env.began) < maxLeaderless {
 		a.Quorum = false // This peer has just started and does not know its cluster's uptime, so neither cluster yields yet.
 		return a, nil
 	}
-	a.side = sb.localInfo() // This peer may have learned the uptime during the quorum check.
-	a.Yields = stepsBack(a.side, c.side)
+	a.clusterInfo = sb.localInfo() // This peer may have learned the uptime during the quorum check.
+	a.Yields = shouldYield(a.clusterInfo, c.clusterInfo)
 	return a, nil
 }
 
 // shareOrigin reports whether one cluster replaced the other, or both descend from the same cluster.
-func related(a, b side) bool {
-	of := append(slices.Clone(a.Replaced), a.Cluster)
-	return slices.ContainsFunc(append(slices.Clone(b.Replaced), b.Cluster), func(id uint64) bool { return slices.Contains(of, id) })
+func shareOrigin(a, b clusterInfo) bool {
+	lineage := append(slices.Clone(a.Replaced), a.Cluster)
+	return slices.ContainsFunc(append(slices.Clone(b.Replaced), b.Cluster), func(id uint64) bool { return slices.Contains(lineage, id) })
 }
 
 // hasQuorum reports whether a quorum of voters is reachable, counting this peer. No leader is required, because an
 // election may be in progress. A peer that lost its log cannot vote and is not counted.
-func (sb *rivals) hasQuorum(ctx context.Context) bool {
+func (sb *splitBrainResolver) hasQuorum(ctx context.Context) bool {
 	voters, live := 0, 0
 	for _, p := range sb.status(ctx).Peers {
 		if p.Member.Voter {
@@ -154,7 +154,7 @@ func (sb *rivals) hasQuorum(ctx context.Context) bool {
 }
 
 // containedIn reports whether the given log ranges cover every local entry that may have been committed.
-func (sb *rivals) containedIn(all []Contained) (bool, error) {
+func (sb *splitBrainResolver) containedIn(all []Contained) (bool, error) {
 	own := sb.fsm.clusterID()
 	at := slices.IndexFunc(all, func(c Contained) bool { return c.Cluster == own })
 	if at < 0 {
@@ -173,19 +173,19 @@ func (sb *rivals) containedIn(all []Contained) (bool, error) {
 }
 
 // sendReplaceRequest tells a peer which clusters were replaced and returns its response.
-func (s *streams) tellClaim(ctx context.Context, peer PeerID, addr string, c claim) (claimAnswer, error) {
-	fail := func(err error) (claimAnswer, error) {
-		return claimAnswer{}, fmt.Errorf("ask peer %v at %s for its cluster: %w", peer, addr, err)
+func (s *streams) sendReplaceRequest(ctx context.Context, peer PeerID, addr string, c replaceRequest) (replaceResponse, error) {
+	fail := func(err error) (replaceResponse, error) {
+		return replaceResponse{}, fmt.Errorf("ask peer %v at %s for its cluster: %w", peer, addr, err)
 	}
-	conn, untrack, err := s.connect(ctx, peer, addr, protoClaim, protoReplaced)
+	conn, untrack, err := s.connect(ctx, peer, addr, protoReplaceV2, protoReplaceV1)
 	if err != nil {
-		return claimAnswer{}, err
+		return replaceResponse{}, err
 	}
 	defer untrack()
 	defer conn.Close()
-	if conn.ConnectionState().NegotiatedProtocol == protoReplaced {
+	if conn.ConnectionState().NegotiatedProtocol == protoReplaceV1 {
 		// A first-release peer complies unconditionally, so list only the clusters that agreed.
-		a, err := s.tellOld(conn, peer, c.Agreed)
+		a, err := s.sendReplaceRequestV1(conn, peer, c.Agreed)
 		if err == nil && a.Code == helloWrongCluster {
 			err = errors.New("the peer belongs to another cluster, and its controld version cannot detect a split brain: upgrade it, or run `controld join --reset` there to discard that cluster")
 		}
@@ -194,7 +194,7 @@ func (s *streams) tellClaim(ctx context.Context, peer PeerID, addr string, c cla
 		}
 		return a, nil
 	}
-	var a claimAnswer
+	var a replaceResponse
 	if _, err = conn.Write(s.hello(peer)); err == nil {
 		err = writeMessage(conn, c)
 	}
@@ -208,7 +208,7 @@ func (s *streams) tellClaim(ctx context.Context, peer PeerID, addr string, c cla
 }
 
 // sendReplaceRequestV1 performs the exchange of protoReplaceV1.
-func (s *streams) tellOld(conn io.ReadWriter, peer PeerID, replaced []uint64) (claimAnswer, error) {
+func (s *streams) sendReplaceRequestV1(conn io.ReadWriter, peer PeerID, replaced []uint64) (replaceResponse, error) {
 	b := binary.BigEndian.AppendUint32(s.hello(peer), uint32(len(replaced)))
 	for _, id := range replaced {
 		b = binary.BigEndian.AppendUint64(b, id)
@@ -218,17 +218,17 @@ func (s *streams) tellOld(conn io.ReadWriter, peer PeerID, replaced []uint64) (c
 	if err == nil {
 		_, err = io.ReadFull(conn, code[:])
 	}
-	return claimAnswer{Code: code[0]}, err
+	return replaceResponse{Code: code[0]}, err
 }
 
 // serveReplaceRequest serves a connection of either protocol version.
-func (s *streams) answerClaim(conn *tls.Conn) error {
+func (s *streams) serveReplaceRequest(conn *tls.Conn) error {
 	cluster, from, to, err := readHello(conn)
 	if err != nil {
 		return err
 	}
-	old := conn.ConnectionState().NegotiatedProtocol == protoReplaced
-	var c claim
+	old := conn.ConnectionState().NegotiatedProtocol == protoReplaceV1
+	var c replaceRequest
 	if old {
 		c.Replaced, err = readReplaced(conn)
 	} else {
@@ -241,7 +241,7 @@ func (s *streams) answerClaim(conn *tls.Conn) error {
 		return fmt.Errorf("peer %v lists too many replaced clusters (%d)", from, len(c.Replaced))
 	}
 	c.Cluster = cluster
-	a := claimAnswer{Code: helloWrongPeer}
+	a := replaceResponse{Code: helloWrongPeer}
 	if to == s.self {
 		if a, err = s.claimed(from, conn.RemoteAddr(), c); err != nil {
 			return err
@@ -282,7 +282,7 @@ func readMessage(r io.Reader, v any) error {
 		return err
 	}
 	size := binary.BigEndian.Uint32(head[:])
-	if size > maxClaim {
+	if size > maxReplaceMessage {
 		return fmt.Errorf("a message of %d bytes exceeds the size limit", size)
 	}
 	b := make([]byte, size)

@@ -11,7 +11,7 @@ import (
 // -p warning shows why a daemon does not start. A terminal shows only the text.
 func Fail(program string, err error) {
 	text := program + ": " + err.Error()
-	if journald(os.Stderr) {
+	if isJournalStream(os.Stderr) {
 		text = "<3>" + strings.ReplaceAll(text, "\n", "\n<3>")
 	}
 	fmt.Fprintln(os.Stderr, text)
@@ -19,7 +19,7 @@ func Fail(program string, err error) {
 
 // isJournalStream reports whether f is connected to the journal. It compares the device and inode in JOURNAL_STREAM,
 // because child processes inherit the variable even if their output is redirected.
-func journald(f *os.File) bool {
+func isJournalStream(f *os.File) bool {
 	fi, err := f.Stat()
 	if err != nil {
 		return false

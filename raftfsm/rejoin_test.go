@@ -11,7 +11,7 @@ import (
 
 // A voter that restarts with an empty or stale directory must not help to elect a peer that lacks acknowledged writes.
 // It waits for a peer with the full log, catches up, and then votes again.
-func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
+func TestRejoin_StaleVoterCannotVote(t *testing.T) {
 	t.Parallel()
 	const writes = 3
 	remove := func(t *testing.T, paths ...string) {
@@ -22,7 +22,7 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 			}
 		}
 	}
-	putBack := func(t *testing.T, b *peer, old string, mark bool) {
+	restoreCopy := func(t *testing.T, b *peer, old string, mark bool) {
 		t.Helper()
 		remove(t, b.cfg.Dir)
 		if err := os.CopyFS(b.cfg.Dir, os.DirFS(old)); err != nil {
@@ -35,12 +35,12 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 			}
 		}
 	}
-	for _, scene := range []struct {
+	for _, tc := range []struct {
 		name string
 		// damage changes the directory of the stopped peer b. old is a copy from an earlier run, taken before the
 		// writes. old-live is a copy taken while b ran, and old-mark has the watermark that belongs to old.
-		harm  func(t *testing.T, b *peer, old string)
-		known bool // the peer detects the loss, alone or through another peer
+		damage   func(t *testing.T, b *peer, old string)
+		detected bool // the peer detects the loss, alone or through another peer
 	}{
 		{"empty", func(t *testing.T, b *peer, _ string) { remove(t, b.cfg.Dir) }, true},
 		{"empty, with the identity kept", func(t *testing.T, b *peer, _ string) {
@@ -51,11 +51,11 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 			b.cfg.Member = true
 		}, true},
 		{"a new disk", func(t *testing.T, b *peer, _ string) { remove(t, b.cfg.Dir, b.cfg.Mark, b.cfg.Mark+secondCopy) }, false},
-		{"restored from a copy", func(t *testing.T, b *peer, old string) { putBack(t, b, old, false) }, true},
-		{"restored from a copy of the same run", func(t *testing.T, b *peer, old string) { putBack(t, b, old+"-live", false) }, true},
-		{"whole host rolled back to an earlier run", func(t *testing.T, b *peer, old string) { putBack(t, b, old, true) }, true},
+		{"restored from a copy", func(t *testing.T, b *peer, old string) { restoreCopy(t, b, old, false) }, true},
+		{"restored from a copy of the same run", func(t *testing.T, b *peer, old string) { restoreCopy(t, b, old+"-live", false) }, true},
+		{"whole host rolled back to an earlier run", func(t *testing.T, b *peer, old string) { restoreCopy(t, b, old, true) }, true},
 	} {
-		t.Run(scene.name, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel() // The test mostly waits.
 			c := newCluster(t, 3, func(c *Config) { c.HeartbeatTimeout = 300 * time.Millisecond })
 			a, b, late := c.leader(), c.followers()[0], c.followers()[1]
@@ -92,14 +92,14 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 			c.sameState()
 			c.stop(a)
 			c.stop(b)
-			scene.harm(t, b, copies)
+			tc.damage(t, b, copies)
 
 			// These two peers must not elect a leader.
 			c.start(late)
 			c.start(b)
-			c.until("the restarted peer waits for admission", func() bool { s, _ := b.rejoin.now(); return s == fresh || s == behind })
-			if why := b.Status(c.ctx()).Behind; (why != "") != scene.known {
-				t.Errorf("got Behind %q, want non-empty: %t", why, scene.known)
+			c.until("the restarted peer waits for admission", func() bool { s, _ := b.rejoin.current(); return s == stateNew || s == stateStale })
+			if why := b.Status(c.ctx()).Behind; (why != "") != tc.detected {
+				t.Errorf("got Behind %q, want non-empty: %t", why, tc.detected)
 			}
 			for end := time.Now().Add(5 * b.env.cfg.HeartbeatTimeout); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 				if late.IsLeader() || b.IsLeader() {
@@ -132,7 +132,7 @@ func TestVoterWithoutItsLogElectsNobody(t *testing.T) {
 }
 
 // The only member of a cluster has no peer to catch up from, so it continues with a stale directory.
-func TestOnlyPeerGoesOnWithAnOlderDirectory(t *testing.T) {
+func TestRejoin_SingleMemberContinues(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
@@ -157,7 +157,7 @@ func TestOnlyPeerGoesOnWithAnOlderDirectory(t *testing.T) {
 
 // An unmounted file system looks like an empty directory. Once it is mounted, the peer votes as before, even though
 // there is no leader to readmit it.
-func TestRightDirectoryIsBack(t *testing.T) {
+func TestRejoin_DirectoryRemounted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	l := c.leader()
@@ -166,24 +166,24 @@ func TestRightDirectoryIsBack(t *testing.T) {
 	for _, p := range c.peers {
 		c.stop(p)
 	}
-	var away []*peer
+	var unmounted []*peer
 	for _, p := range c.peers[:2] {
 		if err := os.Rename(p.cfg.Dir, p.cfg.Dir+".away"); err != nil {
 			t.Fatal(err)
 		}
-		away = append(away, p)
+		unmounted = append(unmounted, p)
 	}
 	for _, p := range c.peers {
 		c.start(p)
 	}
-	for _, p := range away {
+	for _, p := range unmounted {
 		c.until("the peer reports its empty directory", func() bool { return p.Status(c.ctx()).Behind != "" })
 		c.stop(p)
 		if err := errors.Join(os.RemoveAll(p.cfg.Dir), os.Rename(p.cfg.Dir+".away", p.cfg.Dir)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, p := range away {
+	for _, p := range unmounted {
 		c.start(p)
 	}
 	c.leader().put(t, "b", "1")

@@ -10,7 +10,7 @@ import (
 )
 
 // After three restores in a row, the original state and both intermediate states are still on disk.
-func TestEveryReplacedStateIsKept(t *testing.T) {
+func TestArchive_KeepsEveryReplacedState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
@@ -22,12 +22,12 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 		s.Apply(putReq("k", v))
 		c.beginFrom(p, s, first) // Every snapshot names the first cluster.
 	}
-	aside, err := PutAside(p.cfg.Dir)
+	archived, err := PutAside(p.cfg.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	held := map[string]bool{}
-	for _, a := range aside {
+	values := map[string]bool{}
+	for _, a := range archived {
 		dir := filepath.Join(t.TempDir(), "raft")
 		if err := os.CopyFS(dir, os.DirFS(a.Path)); err != nil {
 			t.Fatal(err)
@@ -39,13 +39,13 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		held[(&peer{store: o.Store}).get(t, "k")] = true
+		values[(&peer{store: o.Store}).get(t, "k")] = true
 		if a.Bytes == 0 || a.Since.IsZero() {
 			t.Errorf("got %+v, want a size and a time", a)
 		}
 	}
-	if len(aside) != 3 || !held["before the mishap"] || !held["wrong"] || !held["wrong as well"] {
-		t.Errorf("got values %v in %+v, want all three replaced states", held, aside)
+	if len(archived) != 3 || !values["before the mishap"] || !values["wrong"] || !values["wrong as well"] {
+		t.Errorf("got values %v in %+v, want all three replaced states", values, archived)
 	}
 	if now := c.offline(p); (&peer{store: now.Store}).get(t, "k") != "right" {
 		t.Error("the last restore did not take effect")
@@ -53,7 +53,7 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 }
 
 // A restore on a peer without state creates no archive.
-func TestNothingIsNotPutAside(t *testing.T) {
+func TestArchive_SkipsEmptyState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
@@ -62,15 +62,15 @@ func TestNothingIsNotPutAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.beginFrom(p, store.New(store.Options{}), nil)
-	if aside, err := PutAside(p.cfg.Dir); err != nil || len(aside) != 0 {
-		t.Errorf("got %+v, %v; want no archived state", aside, err)
+	if archived, err := PutAside(p.cfg.Dir); err != nil || len(archived) != 0 {
+		t.Errorf("got %+v, %v; want no archived state", archived, err)
 	}
 	c.start(p)
 	c.until("the peer is the leader", p.IsLeader)
 }
 
 // The partial files of a restore that ran out of space or was killed are removed at the next start.
-func TestAnUnfinishedStateIsRemoved(t *testing.T) {
+func TestOpen_RemovesUnfinishedRestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]

@@ -68,7 +68,7 @@ func (n *Node) Agree(ctx context.Context, by uint64) error {
 }
 
 // agreedTo reports whether this cluster agreed to be replaced by the other cluster or by one of its predecessors.
-func (sb *rivals) agreedTo(other side) bool {
+func (sb *splitBrainResolver) agreedTo(other clusterInfo) bool {
 	r, err := sb.env.cfg.Store.Range(&pb.RangeRequest{Key: []byte(AgreementKey)})
 	if err != nil || len(r.Kvs) == 0 {
 		return false
@@ -96,34 +96,34 @@ type Rival struct {
 
 // conflictTTL is how long a conflicting cluster is reported after the last contact. It spans several rounds of
 // recruiter.run.
-const rivalFor = 20 * time.Second
+const conflictTTL = 20 * time.Second
 
 // ErrNoConflictingCluster means that no matching conflicting cluster was seen recently.
 var ErrNoRival = errors.New("no other running cluster with the same origin was seen recently")
 
 // splitBrainResolver handles contact with other clusters of the same origin, which restores and recoveries create. It
 // answers their replacement requests, decides which cluster serves, and makes this peer leave its cluster.
-type rivals struct {
+type splitBrainResolver struct {
 	env         *nodeEnv
 	fsm         *fsm
 	raft        *raftServer
 	peers       *peerNetwork
-	uptime      *lifetime
+	uptime      *uptimeTracker
 	status      func(context.Context) Status // queries all members
-	rejoinState func() (standing, string)
+	rejoinState func() (rejoinState, string)
 
 	left    []uint64    // the clusters that this peer had left before this run
 	leaving atomic.Bool // this peer is giving up its cluster
 
 	// mu guards the following fields, so that a contact and the decision that it causes are one step.
 	mu        sync.Mutex
-	all       map[PeerID]Rival
-	yields    *yielded // nil while this cluster serves
+	conflicts map[PeerID]Rival
+	yields    *yieldRecord // nil while this cluster serves
 	yieldFile sealedFile
 }
 
 // currentYield returns the decision to yield, or nil if this cluster serves.
-func (sb *rivals) stepped() *yielded {
+func (sb *splitBrainResolver) currentYield() *yieldRecord {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
 	return sb.yields
@@ -131,36 +131,36 @@ func (sb *rivals) stepped() *yielded {
 
 // observe records contact with a peer of a conflicting cluster. theyWin means that that cluster should serve, provided
 // it has a quorum.
-func (sb *rivals) met(m Member, theirs side, serves, takes, first bool) {
+func (sb *splitBrainResolver) observe(m Member, theirs clusterInfo, serves, acceptsPeer, theyWin bool) {
 	own := sb.localInfo()
 	now := Rival{Cluster: theirs.Cluster, Peer: m.ID, Name: m.Name, Address: m.PeerAddr, Replaces: slices.Contains(theirs.Replaced, own.Cluster),
-		Serves: serves, Takes: takes, Seen: time.Now()}
+		Serves: serves, Takes: acceptsPeer, Seen: time.Now()}
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
-	if sb.all == nil {
-		sb.all = map[PeerID]Rival{}
+	if sb.conflicts == nil {
+		sb.conflicts = map[PeerID]Rival{}
 	}
-	if old := sb.all[m.ID]; old.Cluster != now.Cluster || time.Since(old.Seen) > rivalFor {
+	if old := sb.conflicts[m.ID]; old.Cluster != now.Cluster || time.Since(old.Seen) > conflictTTL {
 		sb.env.log.Warn("split brain: another cluster with the same origin is running, and one of the two must be given up: see `controld status`",
 			"cluster", fmt.Sprintf("%016x", theirs.Cluster), "met", m.ID.String(), "address", m.PeerAddr)
 	}
-	sb.all[m.ID] = now
+	sb.conflicts[m.ID] = now
 	switch {
-	case !first && sb.yields != nil && sb.yields.To == theirs.Cluster:
+	case !theyWin && sb.yields != nil && sb.yields.To == theirs.Cluster:
 		sb.yieldTo(nil)
-	case first && serves:
-		sb.yieldTo(&yielded{Cluster: own.Cluster, To: theirs.Cluster, Peer: m})
+	case theyWin && serves:
+		sb.yieldTo(&yieldRecord{Cluster: own.Cluster, To: theirs.Cluster, Peer: m})
 	}
 }
 
 // forget drops a peer that no longer belongs to a conflicting cluster, and stops yielding to that cluster.
-func (sb *rivals) gone(id PeerID) {
+func (sb *splitBrainResolver) forget(id PeerID) {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
-	if was, ok := sb.all[id]; ok && sb.yields != nil && sb.yields.To == was.Cluster || sb.yields != nil && sb.yields.Peer.ID == id {
+	if was, ok := sb.conflicts[id]; ok && sb.yields != nil && sb.yields.To == was.Cluster || sb.yields != nil && sb.yields.Peer.ID == id {
 		sb.yieldTo(nil)
 	}
-	delete(sb.all, id)
+	delete(sb.conflicts, id)
 }
 
 // shouldYield reports whether own, rather than other, must stop serving in a split brain. The first rule that tells the
@@ -171,12 +171,12 @@ func (sb *rivals) gone(id PeerID) {
 //   - The cluster that replaced the other one.
 //   - The cluster with fewer voters.
 //   - The cluster with the higher ID.
-func stepsBack(own, other side) bool {
-	switch d := own.livedBeside(other.ages) - other.livedBeside(own.ages); {
-	case (own.Back == other.Cluster) != (other.Back == own.Cluster):
-		return own.Back == other.Cluster
-	case (own.Back != 0) != (other.Back != 0):
-		return own.Back != 0
+func shouldYield(own, other clusterInfo) bool {
+	switch d := own.effectiveUptime(other.uptimeReport) - other.effectiveUptime(own.uptimeReport); {
+	case (own.YieldsTo == other.Cluster) != (other.YieldsTo == own.Cluster):
+		return own.YieldsTo == other.Cluster
+	case (own.YieldsTo != 0) != (other.YieldsTo != 0):
+		return own.YieldsTo != 0
 	case d.Abs() > 10*time.Second:
 		return d < 0
 	case slices.Contains(own.Replaced, other.Cluster):
@@ -193,13 +193,13 @@ func stepsBack(own, other side) bool {
 // cluster that this one yields to, even if that was not seen recently.
 func (n *Node) Rivals() []Rival { return n.splitBrain.conflictingClusters() }
 
-// conflictingClusters implements Node.Rivals.
-func (sb *rivals) conflictingClusters() []Rival {
+// conflictingClusters implements Node.ConflictingClusters.
+func (sb *splitBrainResolver) conflictingClusters() []Rival {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
 	var out []Rival
-	for _, r := range sb.all {
-		if time.Since(r.Seen) <= rivalFor && r.Cluster != sb.fsm.clusterID() {
+	for _, r := range sb.conflicts {
+		if time.Since(r.Seen) <= conflictTTL && r.Cluster != sb.fsm.clusterID() {
 			out = append(out, r)
 		}
 	}
@@ -212,8 +212,8 @@ func (sb *rivals) conflictingClusters() []Rival {
 
 // MustYield reports whether this peer's cluster must not serve, because a conflicting cluster has been up for longer.
 // The answer is provisional until checked is true, which happens once every expected peer has been tried.
-func (n *Node) StepsBack() (back, looked bool) {
-	return n.splitBrain.stepped() != nil, n.recruiter.checked()
+func (n *Node) StepsBack() (yield, checked bool) {
+	return n.splitBrain.currentYield() != nil, n.recruiter.checked()
 }
 
 // Follow resolves a split brain by giving up this peer's cluster for the given one. The Node reports ErrReplaced to
@@ -224,51 +224,51 @@ func (n *Node) StepsBack() (back, looked bool) {
 func (n *Node) Follow(cluster uint64) error { return n.splitBrain.follow(cluster) }
 
 // follow implements Node.Follow.
-func (sb *rivals) follow(cluster uint64) error {
+func (sb *splitBrainResolver) follow(cluster uint64) error {
 	if cluster != 0 && cluster == sb.fsm.clusterID() {
 		return sb.resumeServing()
 	}
-	all := slices.DeleteFunc(sb.conflictingClusters(), func(r Rival) bool { return r.Seen.IsZero() })
-	if len(all) == 0 {
+	conflicts := slices.DeleteFunc(sb.conflictingClusters(), func(r Rival) bool { return r.Seen.IsZero() })
+	if len(conflicts) == 0 {
 		return ErrNoRival
 	}
 	if cluster == 0 {
-		cluster = all[0].Cluster
-		if slices.ContainsFunc(all, func(r Rival) bool { return r.Cluster != cluster }) {
+		cluster = conflicts[0].Cluster
+		if slices.ContainsFunc(conflicts, func(r Rival) bool { return r.Cluster != cluster }) {
 			return errors.New("more than one other cluster is running: specify which one to follow")
 		}
 	}
-	at := slices.IndexFunc(all, func(r Rival) bool { return r.Cluster == cluster && r.Takes })
+	at := slices.IndexFunc(conflicts, func(r Rival) bool { return r.Cluster == cluster && r.Takes })
 	if at < 0 {
-		if slices.ContainsFunc(all, func(r Rival) bool { return r.Cluster == cluster }) {
+		if slices.ContainsFunc(conflicts, func(r Rival) bool { return r.Cluster == cluster }) {
 			return fmt.Errorf("cluster %016x does not know this peer: create a token there (`controld token --role peer`), and run `controld join --reset TOKEN@HOST` here", cluster)
 		}
 		return fmt.Errorf("cluster %016x: %w", cluster, ErrNoRival)
 	}
-	return sb.startAnew(cluster)
+	return sb.leaveCluster(cluster)
 }
 
 // handleReplaceRequest answers a replacement request from another cluster and records any conflict.
-func (sb *rivals) handleReplaceRequest(from PeerID, at net.Addr, c claim) (claimAnswer, error) {
+func (sb *splitBrainResolver) handleReplaceRequest(from PeerID, at net.Addr, c replaceRequest) (replaceResponse, error) {
 	ctx, cancel := context.WithTimeout(sb.env.ctx, time.Second)
 	defer cancel()
 	a, err := sb.evaluate(ctx, from, c)
 	// A copy of a member's identity on another host is not that member.
 	host, _, _ := net.SplitHostPort(at.String())
 	m, known := sb.fsm.member(from)
-	if there, _, _ := net.SplitHostPort(m.PeerAddr); !known || there != host {
+	if memberHost, _, _ := net.SplitHostPort(m.PeerAddr); !known || memberHost != host {
 		a.Member, m = false, Member{ID: from, PeerAddr: host}
 	}
 	if err == nil && a.Code == expectedAlive {
 		// The requester expects this peer, so its cluster would add it.
-		sb.met(m, c.side, true, true, a.Yields)
+		sb.observe(m, c.clusterInfo, true, true, a.Yields)
 	}
 	return a, err
 }
 
-// startAnew records on disk that this peer gives up its cluster for cluster by, and reports ErrReplaced to OnFatal. At
+// leaveCluster records on disk that this peer gives up its cluster for cluster by, and reports ErrReplaced to OnFatal. At
 // the next Open, the peer archives its state and waits to be added.
-func (sb *rivals) startAnew(by uint64) error {
+func (sb *splitBrainResolver) leaveCluster(by uint64) error {
 	if !sb.leaving.CompareAndSwap(false, true) {
 		return nil
 	}

@@ -16,7 +16,7 @@ import (
 // Stopping all peers resets the uptime. However, a cluster that was running when another one was created should still
 // win after a reboot of all its hosts. The uptime before a short outage is therefore stored on disk, using this host's
 // clock.
-type lifetime struct {
+type uptimeTracker struct {
 	env     *nodeEnv
 	fsm     *fsm
 	storage *raftStorage
@@ -24,79 +24,79 @@ type lifetime struct {
 	peers   *peerNetwork
 	lead    *leadTracker
 
-	mu     sync.Mutex
-	since  time.Time // start of the current uptime; zero while the cluster is down
-	led    time.Time // when this peer last knew a leader
-	shared bool      // another peer has reported its uptime
+	mu         sync.Mutex
+	upSince    time.Time // start of the current uptime; zero while the cluster is down
+	leaderSeen time.Time // when this peer last knew a leader
+	synced     bool      // another peer has reported its uptime
 	// firstUp is the start of the uptime if short outages are ignored, and outageStart is the start of the last such
 	// outage. Both are zero if there was none.
-	through, stopped time.Time
+	firstUp, outageStart time.Time
 
 	// After load, only the goroutine of run uses these fields.
-	file  sealedFile
-	wrote time.Time
+	file      sealedFile
+	lastSaved time.Time
 }
 
 const (
 	// maxLeaderless is how long a cluster may lack a leader before its uptime is reset.
-	leaderless = time.Minute
+	maxLeaderless = time.Minute
 	// maxShortOutage is the longest outage of the whole cluster that effectiveUptime can ignore.
-	shortStop = time.Hour
+	maxShortOutage = time.Hour
 
-	livedFile  = "lived.json"
-	livedEvery = time.Minute
+	uptimeFile         = "lived.json"
+	uptimeSaveInterval = time.Minute
 )
 
 // uptimeRecord is the content of uptimeFile. Its times come from the local clock.
-type lived struct {
+type uptimeRecord struct {
 	Cluster    uint64    `json:"cluster"`
 	Began, Led time.Time // when the uptime started, and when the cluster last had a leader
 }
 
 // uptimeReport is the uptime as it is sent to other peers.
-type ages struct {
+type uptimeReport struct {
 	// Continuous is how long the cluster has had a leader.
-	Lives time.Duration `json:"lives,omitempty"`
+	Continuous time.Duration `json:"lives,omitempty"`
 	// WithOutages is the uptime if short outages are ignored. LastOutage is the time since the last one began.
-	Through time.Duration `json:"through,omitempty"`
-	Stopped time.Duration `json:"stopped,omitempty"`
+	WithOutages time.Duration `json:"through,omitempty"`
+	LastOutage  time.Duration `json:"stopped,omitempty"`
 }
 
 // effectiveUptime returns the uptime to compare with that of cluster o. A short outage is ignored if o existed before
 // it. Otherwise o was presumably created because of the outage, so the outage counts.
-func (a ages) livedBeside(o ages) time.Duration {
-	if a.Stopped != 0 && a.Stopped < max(o.Lives, o.Through) {
-		return max(a.Lives, a.Through)
+func (a uptimeReport) effectiveUptime(o uptimeReport) time.Duration {
+	if a.LastOutage != 0 && a.LastOutage < max(o.Continuous, o.WithOutages) {
+		return max(a.Continuous, a.WithOutages)
 	}
-	return a.Lives
+	return a.Continuous
 }
 
-func (l *lifetime) ages() (a ages) {
+func (l *uptimeTracker) report() (a uptimeReport) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.since.IsZero() {
+	if l.upSince.IsZero() {
 		return a
 	}
-	a.Lives = time.Since(l.since)
-	if !l.through.IsZero() {
-		a.Through, a.Stopped = time.Since(l.through), time.Since(l.stopped)
+	a.Continuous = time.Since(l.upSince)
+	if !l.firstUp.IsZero() {
+		a.WithOutages, a.LastOutage = time.Since(l.firstUp), time.Since(l.outageStart)
 	}
 	return a
 }
 
-func (l *lifetime) now() time.Duration { return l.ages().Lives }
+func (l *uptimeTracker) current() time.Duration { return l.report().Continuous }
 
 // known reports whether this peer has learned how long the cluster was up before the peer started.
-func (l *lifetime) settled() bool {
+func (l *uptimeTracker) known() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.shared
+	return l.synced
 }
 
 // load reads the uptime that an earlier run stored. The value is only a hint, so errors do not prevent a start.
-func (l *lifetime) load() {
-	l.file = sealedFile{files: newOSFiles(), path: filepath.Join(l.env.cfg.Dir, livedFile)}
-	var r lived
+func (l *uptimeTracker) load() {
+	l.file = sealedFile{files: newOSFiles(), path: filepath.Join(l.env.cfg.Dir, uptimeFile)}
+	var r uptimeRecord
 	if _, err := l.file.read(&r); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			l.env.log.Warn("cannot read the stored cluster uptime", "error", err)
@@ -107,63 +107,63 @@ func (l *lifetime) load() {
 	if r.Cluster == 0 || r.Cluster != l.fsm.clusterID() || r.Led.After(now) || r.Began.After(r.Led) {
 		return // The record belongs to another cluster, or the clock was set back.
 	}
-	l.through, l.stopped = time.Now().Add(-now.Sub(r.Began)), time.Now().Add(-now.Sub(r.Led))
+	l.firstUp, l.outageStart = time.Now().Add(-now.Sub(r.Began)), time.Now().Add(-now.Sub(r.Led))
 }
 
 // save stores the uptime, at most once per uptimeSaveInterval.
-func (l *lifetime) keep() {
-	a, cluster := l.ages(), l.fsm.clusterID()
-	if cluster == 0 || a.Lives == 0 || !l.settled() || !l.wrote.IsZero() && time.Since(l.wrote) < livedEvery {
+func (l *uptimeTracker) save() {
+	a, cluster := l.report(), l.fsm.clusterID()
+	if cluster == 0 || a.Continuous == 0 || !l.known() || !l.lastSaved.IsZero() && time.Since(l.lastSaved) < uptimeSaveInterval {
 		return
 	}
 	defer l.storage.disk.begin("write the cluster uptime")()
 	now := l.env.cfg.faults.clock()
-	if err := l.file.store(lived{Cluster: cluster, Began: now.Add(-max(a.Lives, a.Through)), Led: now}); err != nil {
+	if err := l.file.store(uptimeRecord{Cluster: cluster, Began: now.Add(-max(a.Continuous, a.WithOutages)), Led: now}); err != nil {
 		l.env.log.Debug("cannot store the cluster uptime", "error", err)
 	}
-	l.wrote = time.Now()
+	l.lastSaved = time.Now()
 }
 
 // run updates and saves the uptime until the Node stops.
-func (l *lifetime) run() {
+func (l *uptimeTracker) run() {
 	for {
-		l.look()
-		l.keep()
+		l.update()
+		l.save()
 		pause := expectPause
-		if !l.settled() {
+		if !l.known() {
 			pause /= 10
 		}
 		select {
 		case <-l.env.stop:
-			l.wrote = time.Time{}
-			l.keep()
+			l.lastSaved = time.Time{}
+			l.save()
 			return
 		case <-time.After(pause):
 		}
 	}
 }
 
-func (l *lifetime) look() {
+func (l *uptimeTracker) update() {
 	who := l.lead.current()
 	l.mu.Lock()
 	if who.id == 0 {
-		if time.Since(l.led) > leaderless && !l.since.IsZero() {
-			if l.through.IsZero() || l.since.Before(l.through) {
-				l.through = l.since
+		if time.Since(l.leaderSeen) > maxLeaderless && !l.upSince.IsZero() {
+			if l.firstUp.IsZero() || l.upSince.Before(l.firstUp) {
+				l.firstUp = l.upSince
 			}
-			l.since, l.shared, l.stopped = time.Time{}, false, l.led
+			l.upSince, l.synced, l.outageStart = time.Time{}, false, l.leaderSeen
 		}
 		l.mu.Unlock()
 		return
 	}
-	l.led = time.Now()
-	if l.since.IsZero() {
-		l.since = l.led
-		if time.Since(l.stopped) > shortStop {
-			l.through, l.stopped = time.Time{}, time.Time{}
+	l.leaderSeen = time.Now()
+	if l.upSince.IsZero() {
+		l.upSince = l.leaderSeen
+		if time.Since(l.outageStart) > maxShortOutage {
+			l.firstUp, l.outageStart = time.Time{}, time.Time{}
 		}
 	}
-	ask := !l.shared
+	ask := !l.synced
 	l.mu.Unlock()
 	if !ask {
 		return
@@ -184,23 +184,23 @@ func (l *lifetime) look() {
 			}
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			l.shared = true
+			l.synced = true
 			now := time.Now()
-			if began := now.Add(-st.Lives); began.Before(l.since) {
-				l.since = began
+			if began := now.Add(-st.Continuous); began.Before(l.upSince) {
+				l.upSince = began
 				if began.Before(l.env.began) { // The cluster was up while this peer was down, so that was no outage.
-					l.through, l.stopped = time.Time{}, time.Time{}
+					l.firstUp, l.outageStart = time.Time{}, time.Time{}
 				}
 			}
-			if began := now.Add(-st.Through); st.Through != 0 && (l.through.IsZero() || began.Before(l.through)) {
-				l.through, l.stopped = began, now.Add(-st.Stopped)
+			if began := now.Add(-st.WithOutages); st.WithOutages != 0 && (l.firstUp.IsZero() || began.Before(l.firstUp)) {
+				l.firstUp, l.outageStart = began, now.Add(-st.LastOutage)
 			}
 		})
 	}
 	wg.Wait()
 	if len(members) == 1 {
 		l.mu.Lock()
-		l.shared = true
+		l.synced = true
 		l.mu.Unlock()
 	}
 }

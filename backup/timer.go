@@ -4,15 +4,15 @@ import "time"
 
 // snapshotTimer decides when the next scheduled snapshot is due. It uses the monotonic clock. The wall-clock dates of
 // files are used only at startup, when nothing else shows their age.
-type rhythm struct {
-	interval time.Duration
-	tried    time.Time       // time of the last attempt
-	last     time.Time       // time of the newest snapshot; zero if there is none
-	known    map[string]bool // scheduled snapshots at the last call of observe; nil before the first call
+type snapshotTimer struct {
+	interval    time.Duration
+	lastAttempt time.Time       // time of the last attempt
+	last        time.Time       // time of the newest snapshot; zero if there is none
+	known       map[string]bool // scheduled snapshots at the last call of observe; nil before the first call
 }
 
 // observe records the cluster's snapshots that are in the directory at now. wallClock is the host's time.
-func (r *rhythm) look(now, host time.Time, own []File) {
+func (r *snapshotTimer) observe(now, wallClock time.Time, own []File) {
 	known := map[string]bool{}
 	for _, f := range own {
 		if f.Kind != Auto {
@@ -23,8 +23,8 @@ func (r *rhythm) look(now, host time.Time, own []File) {
 		case r.known[f.Name]:
 		case r.known != nil: // A peer that shares the directory took it since the last call.
 			r.last = now
-		case !f.Taken.After(host): // A date in the future comes from a wrong clock and is ignored.
-			if at := now.Add(-min(host.Sub(f.Taken), r.interval)); at.After(r.last) {
+		case !f.Taken.After(wallClock): // A date in the future comes from a wrong clock and is ignored.
+			if at := now.Add(-min(wallClock.Sub(f.Taken), r.interval)); at.After(r.last) {
 				r.last = at
 			}
 		}
@@ -37,15 +37,15 @@ func (r *rhythm) look(now, host time.Time, own []File) {
 
 // due reports whether a snapshot should be taken at now. Every attempt is followed by a pause, whether or not it
 // succeeded.
-func (r *rhythm) due(now time.Time) bool {
-	if !r.tried.IsZero() && now.Sub(r.tried) < min(retryAfter, r.interval) {
+func (r *snapshotTimer) due(now time.Time) bool {
+	if !r.lastAttempt.IsZero() && now.Sub(r.lastAttempt) < min(retryAfter, r.interval) {
 		return false
 	}
 	return r.last.IsZero() || now.Sub(r.last) >= r.interval
 }
 
 // recordSnapshot records that a snapshot was taken at now.
-func (r *rhythm) taken(now time.Time, name string) {
+func (r *snapshotTimer) recordSnapshot(now time.Time, name string) {
 	r.last = now
 	if r.known != nil {
 		r.known[name] = true

@@ -32,7 +32,7 @@ func PutAside(dir string) ([]Aside, error) {
 		info, err := os.Stat(p)
 		if err == nil {
 			a.Since = info.ModTime()
-			a.Bytes, err = size(p)
+			a.Bytes, err = dirSize(p)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // An operator is deleting it.
@@ -47,7 +47,7 @@ func PutAside(dir string) ([]Aside, error) {
 }
 
 // dirSize returns the total size of the files below dir, in bytes.
-func size(dir string) (n int64, err error) {
+func dirSize(dir string) (n int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -62,7 +62,7 @@ func size(dir string) (n int64, err error) {
 }
 
 // unusedArchiveName returns an unused name in dir for the archived state of cluster old.
-func freeAside(dir string, old uint64) string {
+func unusedArchiveName(dir string, old uint64) string {
 	name := asidePrefix + "unknown"
 	if old != 0 {
 		name = fmt.Sprintf("%s%016x", asidePrefix, old)
@@ -76,14 +76,14 @@ func freeAside(dir string, old uint64) string {
 
 // removeEmptyArchive removes an archive that contains only the empty log directory, which is created whenever a Raft
 // directory is opened. It never removes data.
-func dropEmpty(aside string) error {
-	ents, err := os.ReadDir(aside)
+func removeEmptyArchive(archive string) error {
+	ents, err := os.ReadDir(archive)
 	if err != nil || len(ents) != 1 || ents[0].Name() != walDir {
 		return err
 	}
-	wal := filepath.Join(aside, walDir)
+	wal := filepath.Join(archive, walDir)
 	if ents, err := os.ReadDir(wal); err != nil || len(ents) > 0 {
 		return err
 	}
-	return errors.Join(os.Remove(wal), os.Remove(aside))
+	return errors.Join(os.Remove(wal), os.Remove(archive))
 }

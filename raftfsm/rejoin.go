@@ -34,98 +34,98 @@ import (
 // If a whole host is rolled back and no peer that saw its last run is reachable, the rollback looks like a crash.
 // Remove such a peer and join it again.
 
-type standing int
+type rejoinState int
 
 const (
-	unsure   standing = iota // asking the other peers; incoming RPCs wait
-	whole                    // takes part in elections and quorums
-	fresh                    // has no state; waits to be bootstrapped or admitted
-	behind                   // has lost state; waits to be readmitted
-	learning                 // admitted, but has not reached the index of its admission
+	stateChecking   rejoinState = iota // asking the other peers; incoming RPCs wait
+	stateActive                        // takes part in elections and quorums
+	stateNew                           // has no state; waits to be bootstrapped or admitted
+	stateStale                         // has lost state; waits to be readmitted
+	stateCatchingUp                    // admitted, but has not reached the index of its admission
 )
 
 // infiniteTimeout keeps Raft from starting an election.
-const never = 100 * 365 * 24 * time.Hour
+const infiniteTimeout = 100 * 365 * 24 * time.Hour
 
 // errNotAdmitted is the response to Raft RPCs until a leader has admitted this peer.
-var errNoPart = errors.New("this peer is new or lost its log: it is waiting for a leader to admit it")
+var errNotAdmitted = errors.New("this peer is new or lost its log: it is waiting for a leader to admit it")
 
 // rejoiner keeps a new or stale peer out of elections and quorums until a leader has admitted it and it has caught up.
 //
 // The lock order is joinMu, watermarkStore.mu, mu.
-type part struct {
+type rejoiner struct {
 	env       *nodeEnv
 	storage   *raftStorage
 	raft      *raftServer
 	peers     *peerNetwork
-	watermark *marker
+	watermark *watermarkStore
 
-	had held // the directory as it was at startup
+	initial dirState // the directory as it was at startup
 
-	whole atomic.Bool // state == stateActive, readable without mu
+	active atomic.Bool // state == stateActive, readable without mu
 
-	mu      sync.Mutex
-	state   standing
-	why     string        // why the peer's state is stale
-	term    uint64        // while catching up, leaders of earlier terms are rejected
-	checked chan struct{} // closed when stateChecking ends
-	refused string        // the last logged admission error
-	asked   chan struct{} // closed and replaced after each admission attempt
+	mu          sync.Mutex
+	state       rejoinState
+	reason      string        // why the peer's state is stale
+	term        uint64        // while catching up, leaders of earlier terms are rejected
+	checked     chan struct{} // closed when stateChecking ends
+	lastError   string        // the last logged admission error
+	attemptDone chan struct{} // closed and replaced after each admission attempt
 
-	beginning sync.Mutex          // held during an admission attempt or a bootstrap
-	leader    chan raft.RPCHeader // a leader that contacted this peer and can admit it
+	joinMu sync.Mutex          // held during an admission attempt or a bootstrap
+	leader chan raft.RPCHeader // a leader that contacted this peer and can admit it
 }
 
 // setInitialState compares the directory with the watermark. It must be called once, before Raft starts.
-func (p *part) setInitialState(had held) {
-	p.had = had
-	why, onlyMember := p.watermark.compare(had)
-	if why != "" && had.lastIndex > 0 && onlyMember {
-		p.env.log.Error("this peer lost part of its state, but it is the only member and continues with the rest; check the disk, and compare with the newest snapshot", "why", why)
-		why = ""
+func (p *rejoiner) setInitialState(initial dirState) {
+	p.initial = initial
+	reason, onlyMember := p.watermark.compare(initial)
+	if reason != "" && initial.lastIndex > 0 && onlyMember {
+		p.env.log.Error("this peer lost part of its state, but it is the only member and continues with the rest; check the disk, and compare with the newest snapshot", "why", reason)
+		reason = ""
 	}
-	empty := had.lastIndex == 0
+	empty := initial.lastIndex == 0
 	switch {
-	case why != "":
-	case had.tainted:
-		why = "its raft directory was stale or empty at an earlier start"
-	case empty && p.env.cfg.Member && len(had.id.Left) == 0:
-		why = "its raft directory is empty"
+	case reason != "":
+	case initial.incomplete:
+		reason = "its raft directory was stale or empty at an earlier start"
+	case empty && p.env.cfg.Member && len(initial.id.Left) == 0:
+		reason = "its raft directory is empty"
 	}
 	switch {
-	case why != "":
-		p.become(behind, why)
+	case reason != "":
+		p.setState(stateStale, reason)
 	case empty:
-		p.become(fresh, "")
+		p.setState(stateNew, "")
 	}
 }
 
 // setState changes the state. The caller holds mu, unless Raft has not started yet.
-func (p *part) become(s standing, why string) {
-	if p.state == unsure && s != unsure {
+func (p *rejoiner) setState(s rejoinState, reason string) {
+	if p.state == stateChecking && s != stateChecking {
 		close(p.checked)
 	}
-	p.state, p.why = s, why
-	p.whole.Store(s == whole)
+	p.state, p.reason = s, reason
+	p.active.Store(s == stateActive)
 }
 
 // current returns the state and, if the peer lost state, the reason.
-func (p *part) now() (standing, string) {
+func (p *rejoiner) current() (rejoinState, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.state, p.why
+	return p.state, p.reason
 }
 
 // timeouts returns the Raft timeouts for the current state. With normal timeouts, a stale peer would start an election
 // with its old configuration.
-func (p *part) timeouts() (heartbeat, election time.Duration) {
-	if s, _ := p.now(); s == whole || s == unsure {
+func (p *rejoiner) timeouts() (heartbeat, election time.Duration) {
+	if s, _ := p.current(); s == stateActive || s == stateChecking {
 		return p.env.cfg.HeartbeatTimeout, p.env.cfg.ElectionTimeout
 	}
-	return never, never
+	return infiniteTimeout, infiniteTimeout
 }
 
-func (p *part) setTimeouts() {
+func (p *rejoiner) setTimeouts() {
 	rc := p.raft.ReloadableConfig()
 	rc.HeartbeatTimeout, rc.ElectionTimeout = p.timeouts()
 	if err := p.raft.ReloadConfig(rc); err != nil {
@@ -135,44 +135,44 @@ func (p *part) setTimeouts() {
 
 // activate lets this peer take part in elections and quorums. Its first vote waits until this run's watermark is
 // written.
-func (p *part) enter() {
+func (p *rejoiner) activate() {
 	p.watermark.updateAfter(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.become(whole, "")
+		p.setState(stateActive, "")
 	})
 	p.setTimeouts()
 }
 
 // bootstrap makes this peer an initial member of a cluster. It returns raft.ErrCantBootstrap unless the peer is new.
-func (p *part) found(c raft.Configuration) error {
-	p.beginning.Lock()
-	defer p.beginning.Unlock()
-	if s, _ := p.now(); s != fresh {
+func (p *rejoiner) bootstrap(c raft.Configuration) error {
+	p.joinMu.Lock()
+	defer p.joinMu.Unlock()
+	if s, _ := p.current(); s != stateNew {
 		return raft.ErrCantBootstrap
 	}
 	if err := p.env.await(p.raft.BootstrapCluster(c)); err != nil {
 		return err
 	}
-	p.enter()
+	p.activate()
 	return nil
 }
 
 // waitActive waits for the startup check and then reports whether this peer is active.
-func (p *part) await() bool {
-	if p.whole.Load() {
+func (p *rejoiner) waitActive() bool {
+	if p.active.Load() {
 		return true
 	}
 	select {
 	case <-p.checked:
 	case <-p.env.stop:
 	}
-	return p.whole.Load()
+	return p.active.Load()
 }
 
 // filterRPC reports whether an incoming RPC may be passed to Raft. If not, filterRPC has responded to it.
-func (p *part) takes(r raft.RPC) bool {
-	if p.await() {
+func (p *rejoiner) filterRPC(r raft.RPC) bool {
+	if p.waitActive() {
 		return true
 	}
 	var from raft.RPCHeader
@@ -191,70 +191,70 @@ func (p *part) takes(r raft.RPC) bool {
 	case *raft.InstallSnapshotRequest:
 		from, term = c.RPCHeader, c.Term
 	}
-	if len(from.ID) > 0 && p.follows(from, term) {
+	if len(from.ID) > 0 && p.acceptsLeader(from, term) {
 		return true
 	}
 	if r.Reader != nil {
 		_, _ = io.Copy(io.Discard, r.Reader) // Drain the body, because the connection is reused.
 	}
-	r.Respond(nil, errNoPart)
+	r.Respond(nil, errNotAdmitted)
 	return false
 }
 
 // acceptsLeader reports whether a leader's RPC may pass. If this peer is not admitted yet, the RPC waits while the peer
 // asks that leader for admission.
-func (p *part) follows(from raft.RPCHeader, term uint64) bool {
+func (p *rejoiner) acceptsLeader(from raft.RPCHeader, term uint64) bool {
 	p.mu.Lock()
-	s, asked := p.state, p.asked
+	s, attemptDone := p.state, p.attemptDone
 	p.mu.Unlock()
-	if s == fresh || s == behind {
+	if s == stateNew || s == stateStale {
 		select {
 		case p.leader <- from:
 		default:
 		}
 		select {
-		case <-asked:
+		case <-attemptDone:
 		case <-time.After(2 * time.Second): // shorter than Raft's RPC timeout
 		case <-p.env.stop:
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.state == whole || p.state == learning && term >= p.term
+	return p.state == stateActive || p.state == stateCatchingUp && term >= p.term
 }
 
 // run checks this peer's state with the other peers, and then requests admission from leaders for as long as needed.
-func (p *part) run() {
-	if s, _ := p.now(); s == unsure {
-		if why := p.askOthers(); why != "" {
+func (p *rejoiner) run() {
+	if s, _ := p.current(); s == stateChecking {
+		if reason := p.checkWithPeers(); reason != "" {
 			p.mu.Lock()
-			p.become(behind, why)
+			p.setState(stateStale, reason)
 			p.mu.Unlock()
 			p.setTimeouts()
 			if err := p.storage.markIncomplete(); err != nil {
 				p.env.fatal(err)
 			}
 		} else {
-			p.enter()
+			p.activate()
 		}
 	}
-	if s, why := p.now(); s == behind {
-		p.env.log.Error("this peer restarted with stale state: it cannot vote until a leader has brought it up to date", "why", why)
+	if s, reason := p.current(); s == stateStale {
+		p.env.log.Error("this peer restarted with stale state: it cannot vote until a leader has brought it up to date", "why", reason)
 	}
 	for {
 		select {
 		case <-p.env.stop:
 			return
 		case h := <-p.leader:
-			ok := p.askLeader(h)
+			ok := p.requestAdmission(h)
 			p.mu.Lock()
-			close(p.asked)
-			p.asked = make(chan struct{})
+			close(p.attemptDone)
+			p.attemptDone = make(chan struct{})
 			p.mu.Unlock()
 			if !ok {
 				select {
 				case <-p.env.stop:
-				case <-time.After(askAgain):
+				case <-time.After(admissionRetry):
 				}
 			}
 		}
@@ -263,12 +263,12 @@ func (p *part) run() {
 
 // incompleteMarkerPath returns the file that marks the log as incomplete. It is inside the log directory, so that it
 // moves with the log.
-func taintPath(dir string) string { return filepath.Join(dir, walDir, "behind") }
+func incompleteMarkerPath(dir string) string { return filepath.Join(dir, walDir, "behind") }
 
 // markIncomplete records that the log must not be trusted. If the correct directory was only missing and comes back, it
 // has no marker.
 func (rs *raftStorage) markIncomplete() error {
-	if err := replaceFile(rs.files, taintPath(rs.env.cfg.Dir), []byte("see raftfsm/rejoin.go\n")); err != nil {
+	if err := replaceFile(rs.files, incompleteMarkerPath(rs.env.cfg.Dir), []byte("see raftfsm/rejoin.go\n")); err != nil {
 		return fmt.Errorf("mark the raft log as incomplete: %w", err)
 	}
 	return nil
@@ -276,11 +276,11 @@ func (rs *raftStorage) markIncomplete() error {
 
 // markComplete removes the marker that markIncomplete wrote.
 func (rs *raftStorage) markComplete() error {
-	return rs.files.Delete(filepath.Split(taintPath(rs.env.cfg.Dir)))
+	return rs.files.Delete(filepath.Split(incompleteMarkerPath(rs.env.cfg.Dir)))
 }
 
 // peerProgress is the progress of a peer, as observed by another peer.
-type seen struct {
+type peerProgress struct {
 	Boot      uint64 `json:"boot,omitempty"` // the latest boot in which the peer proposed anything
 	Term      uint64 `json:"term,omitempty"` // the last term in which it voted for the observer
 	LastTerm  uint64 `json:"lastTerm,omitempty"`
@@ -288,8 +288,8 @@ type seen struct {
 }
 
 // merge returns the newest values of s and o.
-func (s seen) merge(o seen) seen {
-	if before(s.LastTerm, s.LastIndex, o.LastTerm, o.LastIndex) {
+func (s peerProgress) merge(o peerProgress) peerProgress {
+	if entryBefore(s.LastTerm, s.LastIndex, o.LastTerm, o.LastIndex) {
 		s.LastTerm, s.LastIndex = o.LastTerm, o.LastIndex
 	}
 	s.Boot, s.Term = max(s.Boot, o.Boot), max(s.Term, o.Term)
@@ -298,11 +298,11 @@ func (s seen) merge(o seen) seen {
 
 // staleReason explains why the directory is behind the observed progress, or returns "" if it is not. boot identifies
 // the current run.
-func (s seen) older(h held, boot uint64) string {
+func (s peerProgress) staleReason(h dirState, boot uint64) string {
 	switch {
 	case s.Boot > h.id.Boot && s.Boot != boot:
 		return "its raft directory is from an earlier start, according to another peer"
-	case before(h.lastTerm, h.lastIndex, s.LastTerm, s.LastIndex):
+	case entryBefore(h.lastTerm, h.lastIndex, s.LastTerm, s.LastIndex):
 		return fmt.Sprintf("its raft log ends at entry %d, but another peer saw it acknowledge entry %d", h.lastIndex, s.LastIndex)
 	case s.Term > h.term:
 		return fmt.Sprintf("its raft term is %d, but another peer saw it vote in term %d", h.term, s.Term)
@@ -312,7 +312,7 @@ func (s seen) older(h held, boot uint64) string {
 
 // checkWithPeers asks the members what progress they observed of this peer, and returns a reason if its state is stale.
 // It takes no longer than Raft waits before an election.
-func (p *part) askOthers() (why string) {
+func (p *rejoiner) checkWithPeers() (reason string) {
 	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.HeartbeatTimeout)
 	defer cancel()
 	answers := make(chan string)
@@ -327,7 +327,7 @@ func (p *part) askOthers() (why string) {
 			for {
 				st, err := p.peers.askStatus(ctx, id)
 				if err == nil || errors.Is(err, errRefused) {
-					answers <- st.Seen.older(p.had, p.env.boot)
+					answers <- st.Seen.staleReason(p.initial, p.env.boot)
 					return
 				}
 				select {
@@ -341,27 +341,27 @@ func (p *part) askOthers() (why string) {
 	}
 	for range asked {
 		if w := <-answers; w != "" {
-			why = w
+			reason = w
 		}
 	}
-	return why
+	return reason
 }
 
 // admission is the response to rpcTakeIn: the term and index that the admitted peer must reach.
-type takenIn struct {
+type admission struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
 // admissionRetry is the delay between admission attempts.
-const askAgain = 200 * time.Millisecond
+const admissionRetry = 200 * time.Millisecond
 
 // requestAdmission asks the leader that sent h to admit this peer. It returns false if the request should be retried.
-func (p *part) askLeader(h raft.RPCHeader) bool {
-	p.beginning.Lock()
-	defer p.beginning.Unlock()
-	s, why := p.now()
-	if s != fresh && s != behind {
+func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
+	p.joinMu.Lock()
+	defer p.joinMu.Unlock()
+	s, reason := p.current()
+	if s != stateNew && s != stateStale {
 		return true
 	}
 	id, err := ParsePeerID(string(h.ID))
@@ -370,22 +370,22 @@ func (p *part) askLeader(h raft.RPCHeader) bool {
 	}
 	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.RequestTimeout)
 	defer cancel()
-	var in takenIn
-	b, err := p.callAt(ctx, id, string(h.Addr))
+	var target admission
+	b, err := p.sendAdmissionRPC(ctx, id, string(h.Addr))
 	if err == nil {
-		err = json.Unmarshal(b, &in)
+		err = json.Unmarshal(b, &target)
 	}
 	var re *rpcError
 	if errors.As(err, &re) && re.code == codeOther && strings.Contains(re.text, unknownCall) {
-		if s == fresh { // An older leader has no admission RPC. A peer that it adds is assumed to be new.
-			p.enter()
+		if s == stateNew { // An older leader has no admission RPC. A peer that it adds is assumed to be new.
+			p.activate()
 			return true
 		}
 		err = errors.New("the leader runs an older version: upgrade it")
 	}
 	if err != nil {
-		if !tryElsewhere(err) && p.refused != err.Error() && !p.env.stopping() {
-			p.refused = err.Error()
+		if !tryElsewhere(err) && p.lastError != err.Error() && !p.env.stopping() {
+			p.lastError = err.Error()
 			p.env.log.Warn("the leader has not admitted this peer yet; retrying", "leader", id.String(), "error", err)
 		}
 		return false
@@ -395,15 +395,15 @@ func (p *part) askLeader(h raft.RPCHeader) bool {
 		return false
 	}
 	p.mu.Lock()
-	p.term = in.Term
-	p.become(learning, why)
+	p.term = target.Term
+	p.setState(stateCatchingUp, reason)
 	p.mu.Unlock()
 	p.setTimeouts()
-	p.env.wg.Go(func() { p.learn(in) })
+	p.env.wg.Go(func() { p.catchUp(target) })
 	return true
 }
 
-func (p *part) callAt(ctx context.Context, id PeerID, addr string) ([]byte, error) {
+func (p *rejoiner) sendAdmissionRPC(ctx context.Context, id PeerID, addr string) ([]byte, error) {
 	c, err := p.peers.streams.dial(ctx, id, addr, protoRPC)
 	if err != nil {
 		return nil, err
@@ -414,21 +414,21 @@ func (p *part) callAt(ctx context.Context, id PeerID, addr string) ([]byte, erro
 }
 
 // catchUp waits until this peer reaches the term and index of its admission, and then activates it.
-func (p *part) learn(in takenIn) {
-	for p.raft.CommitIndex() < in.Index || p.raft.CurrentTerm() < in.Term {
+func (p *rejoiner) catchUp(target admission) {
+	for p.raft.CommitIndex() < target.Index || p.raft.CurrentTerm() < target.Term {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-p.env.stop:
 			return
 		}
 	}
-	_, why := p.now()
-	p.enter()
+	_, reason := p.current()
+	p.activate()
 	if err := p.storage.markComplete(); err != nil {
 		p.env.log.Warn("cannot remove the incomplete-log marker; this peer will need readmission at its next start", "error", err)
 	}
-	if why != "" {
-		p.env.log.Info("this peer has caught up and will be promoted to voter again", "index", in.Index)
+	if reason != "" {
+		p.env.log.Info("this peer has caught up and will be promoted to voter again", "index", target.Index)
 	}
 }
 
@@ -467,10 +467,10 @@ func (ms *membership) admitLearner(ctx context.Context, id PeerID) ([]byte, erro
 	if err := ms.prop.recordMember(ctx, m); err != nil {
 		return nil, fmt.Errorf("admit peer %v: %w", id, err)
 	}
-	in := takenIn{Term: term}
-	in.Index, _ = ms.fsm.applied()
+	target := admission{Term: term}
+	target.Index, _ = ms.fsm.applied()
 	if ms.lead.readyTerm() != term {
 		return nil, errNotReady
 	}
-	return json.Marshal(in)
+	return json.Marshal(target)
 }
