@@ -345,7 +345,7 @@ func TestSecretsAreNotReadByEverybody(t *testing.T) {
 		text string
 		mode os.FileMode
 		want string // of the error
-	}{{" word\n", 0o640, ""}, {"word", 0o644, "everybody"}, {"\n", 0o600, "is empty"}} {
+	}{{" word\n", 0o640, ""}, {"word", 0o644, "is world-readable"}, {"\n", 0o600, "is empty"}} {
 		if err := errors.Join(os.WriteFile(path, []byte(c.text), 0o600), os.Chmod(path, c.mode)); err != nil {
 			t.Fatal(err)
 		}

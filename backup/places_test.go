@@ -126,7 +126,7 @@ func TestS3(t *testing.T) {
 	for want, c := range map[string]S3Config{
 		"endpoint":                         {Endpoint: "s3.example.org", Bucket: "b"},
 		"bucket":                           {Endpoint: "https://s3.example.org"},
-		"KeyFile: a value is required":           {Endpoint: "https://s3.example.org", Bucket: "b"},
+		"KeyFile: a value is required":     {Endpoint: "https://s3.example.org", Bucket: "b"},
 		`accessKeyFile: "k" is not an abs`: {Endpoint: "https://s3.example.org", Bucket: "b", AccessKeyFile: "k", SecretKeyFile: "/s"},
 	} {
 		if want != "endpoint" && want != "bucket" {
