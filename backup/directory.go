@@ -15,48 +15,46 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// reserve is what stays free on the file system, in bytes, for the store itself.
-const reserve = 1 << 30
+// reservedBytes is the disk space that snapshots leave free for the store.
+const reservedBytes = 1 << 30
 
-// deadAfter is how long after its last write an unfinished file is of nobody any more.
-const deadAfter = 24 * time.Hour
+// abandonedAfter is how long after its last write a partial file counts as abandoned.
+const abandonedAfter = 24 * time.Hour
 
-// directory is where a peer keeps its snapshots. Other peers, of the same cluster or of
-// another one, may keep theirs there as well, over NFS.
+// directory is a peer's snapshot directory. Peers of the same or another cluster may share it over NFS.
 type directory struct {
 	path   string
-	peer   string // tells this peer from others; in the names of unfinished files
+	peer   string // identifies this peer in the names of partial files
 	owners *Owners
 
-	keepAll bool // save deletes nothing to make room
+	keepAll bool // save never deletes snapshots to free space
 }
 
-// list returns the snapshots, newest first, with whose they are.
+// list returns the snapshots, newest first, with their Cluster resolved.
 func (d directory) list() ([]File, error) {
 	all, err := List(d.path)
 	d.owners.ResolveIn(context.Background(), d.path, all)
 	return all, err
 }
 
-// save writes a snapshot of s, makes the directory for it, and returns its name and size.
-// Older snapshots of the schedule of the same cluster make room for it where the disk is
-// full, but for the newest of them.
+// save writes a snapshot of s, creating the directory if needed, and returns its name and size. If the disk is full,
+// save deletes this cluster's scheduled snapshots except the newest.
 func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
-		return File{}, fmt.Errorf("make the directory of the snapshots: %w", err)
+		return File{}, fmt.Errorf("create the snapshot directory: %w", err)
 	}
-	mine := tmpPrefix + d.peer + "-"
-	if err := d.sweep(func(name string, _ time.Time) bool { return strings.HasPrefix(name, mine) }); err != nil {
+	ownPrefix := tmpPrefix + d.peer + "-"
+	if err := d.removePartial(func(name string, _ time.Time) bool { return strings.HasPrefix(name, ownPrefix) }); err != nil {
 		return File{}, err
 	}
 	sn := s.Snapshot()
 	defer sn.Close()
 	cluster := ClusterName(o.Cluster)
-	if err := d.makeRoom(cluster, sn.Size()+sn.Size()/4, freeBytes); err != nil {
+	if err := d.ensureSpace(cluster, sn.Size()+sn.Size()/4, freeBytes); err != nil {
 		return File{}, err
 	}
 	name := FileName(kind, o.Taken, sn.Revision(), cluster)
-	tmp, path := filepath.Join(d.path, mine+name), filepath.Join(d.path, name)
+	tmp, path := filepath.Join(d.path, ownPrefix+name), filepath.Join(d.path, name)
 	if err := etcddb.Write(tmp, sn, o); err != nil {
 		return File{}, err
 	}
@@ -72,18 +70,18 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 	return f, nil
 }
 
-// sweep removes the unfinished files, of runs that were cut off, that dead says so of.
-func (d directory) sweep(dead func(name string, written time.Time) bool) error {
+// removePartial removes the partial files for which abandoned returns true.
+func (d directory) removePartial(abandoned func(name string, written time.Time) bool) error {
 	ents, err := os.ReadDir(d.path)
 	if err != nil {
-		return fmt.Errorf("look for unfinished snapshots: %w", err)
+		return fmt.Errorf("list unfinished snapshots: %w", err)
 	}
 	for _, e := range ents {
 		if !strings.HasPrefix(e.Name(), tmpPrefix) {
 			continue
 		}
 		fi, err := e.Info()
-		if err == nil && dead(e.Name(), fi.ModTime()) {
+		if err == nil && abandoned(e.Name(), fi.ModTime()) {
 			err = os.RemoveAll(filepath.Join(d.path, e.Name()))
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -93,34 +91,34 @@ func (d directory) sweep(dead func(name string, written time.Time) bool) error {
 	return nil
 }
 
-// makeRoom deletes old snapshots of the schedule of a cluster until need bytes can be
-// written beside the reserve. The newest one stays, and those of other clusters do.
-func (d directory) makeRoom(cluster string, need int64, free func(string) (int64, error)) error {
+// ensureSpace deletes the cluster's oldest scheduled snapshots until need bytes plus reservedBytes are free. It keeps
+// the newest one and those of other clusters.
+func (d directory) ensureSpace(cluster string, need int64, free func(string) (int64, error)) error {
 	for {
 		have, err := free(d.path)
 		if err != nil {
 			return err
 		}
-		if have >= need+reserve {
+		if have >= need+reservedBytes {
 			return nil
 		}
 		all, err := d.list()
 		if err != nil {
 			return err
 		}
-		old := surplus(of(cluster, all), 1, "")
+		old := surplus(filterByCluster(cluster, all), 1, "")
 		if len(old) == 0 || d.keepAll {
-			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB stay free for the store: free some space, or set snapshotDirectory to another file system%s",
-				d.path, have>>20, need>>20, int64(reserve)>>20, othersNeed(cluster, all))
+			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB are reserved for the store: free some space, or set snapshotDirectory to another file system%s",
+				d.path, have>>20, need>>20, int64(reservedBytes)>>20, unprunedUsageHint(cluster, all))
 		}
 		if err := os.Remove(filepath.Join(d.path, old[len(old)-1].Name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("make room for a snapshot: %w", err)
+			return fmt.Errorf("free space for a snapshot: %w", err)
 		}
 	}
 }
 
-// othersNeed says what snapshots take that are not deleted by themselves.
-func othersNeed(cluster string, all []File) string {
+// unprunedUsageHint describes the space used by snapshots that are never deleted automatically.
+func unprunedUsageHint(cluster string, all []File) string {
 	n, bytes := 0, int64(0)
 	for _, f := range all {
 		if f.Kind == Manual || cluster == "" || f.Cluster != cluster {
@@ -130,29 +128,29 @@ func othersNeed(cluster string, all []File) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %d snapshots of other clusters or taken by hand have %d MiB of it: `controld snapshot list` shows them, delete what is not needed", n, bytes>>20)
+	return fmt.Sprintf("; %d snapshots that are manual or from other clusters use %d MiB: list them with `controld snapshot list` and delete those you do not need", n, bytes>>20)
 }
 
 func freeBytes(dir string) (int64, error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
-		return 0, fmt.Errorf("look at the file system of %s: %w", dir, err)
+		return 0, fmt.Errorf("read the free space of %s: %w", dir, err)
 	}
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// prune deletes the snapshots that the schedule of a cluster has taken, beyond the latest
-// keep, but not the one that it took just now, and files that nobody will finish.
-func (d directory) prune(cluster string, keep int, just File) error {
+// prune deletes abandoned partial files and all but the latest keep scheduled snapshots of a cluster. It never deletes
+// the snapshot that was just saved.
+func (d directory) prune(cluster string, keep int, saved File) error {
 	all, err := d.list()
 	if err != nil {
 		return err
 	}
-	for _, f := range surplus(of(cluster, all), keep, just.Name) {
+	for _, f := range surplus(filterByCluster(cluster, all), keep, saved.Name) {
 		if err := os.Remove(filepath.Join(d.path, f.Name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("delete an old snapshot: %w", err)
 		}
 	}
-	// Whoever wrote them: one clock stamps all files of a file system.
-	return d.sweep(func(_ string, written time.Time) bool { return just.stored.Sub(written) > deadAfter })
+	// Modification times are comparable across peers, because one clock stamps all files of a file system.
+	return d.removePartial(func(_ string, written time.Time) bool { return saved.stored.Sub(written) > abandonedAfter })
 }

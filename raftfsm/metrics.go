@@ -24,6 +24,8 @@ type metrics struct {
 	roundTrip *prometheus.HistogramVec
 	sent      *prometheus.CounterVec
 	received  *prometheus.CounterVec
+
+	registered []prometheus.Collector
 }
 
 func newMetrics() *metrics {
@@ -39,7 +41,7 @@ func newMetrics() *metrics {
 		readIndex:     hist("read_index_seconds", "Time of a linearizable read's wait.", fast),
 		batch:         hist("batch_bytes", "Bytes of records that were proposed together.", prometheus.ExponentialBuckets(128, 4, 8)),
 		snapshot:      hist("snapshot_seconds", "Time to write a snapshot.", prometheus.ExponentialBuckets(0.01, 3, 9)),
-		retried:       count("proposals_resent_total", "Proposals sent again because their fate was not known."),
+		retried:       count("proposals_resent_total", "Proposals sent again because their outcome was unknown."),
 		unknown:       count("proposals_unknown_total", "Proposals that ended with an unknown outcome."),
 		leaderChanges: count("leader_changes_total", "Changes of the leader seen."),
 		leasesExpired: count("leases_expired_total", "Leases that this peer, as leader, let expire."),
@@ -86,22 +88,30 @@ func (m *metrics) register(n *Node, reg prometheus.Registerer) error {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "etcd_server_proposals_pending", Help: "Proposals that wait for their apply."}, func() float64 { return float64(n.prop.pendingCount()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "etcd_server_proposals_failed_total", Help: "Proposals that ended with an unknown outcome."}, func() float64 { return valueOf(m.unknown) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "etcd_server_leader_changes_seen_total", Help: "Changes of the leader seen."}, func() float64 { return valueOf(m.leaderChanges) }),
-		gauge("is_leader", "1 while this peer leads.", func() float64 { return bit(n.IsLeader()) }),
+		gauge("is_leader", "1 while this peer is the leader.", func() float64 { return bit(n.IsLeader()) }),
 		gauge("has_leader", "1 while this peer knows a leader.", func() float64 { return bit(n.lead.current().id != 0) }),
 		gauge("term", "The raft term.", func() float64 { return float64(n.raft.CurrentTerm()) }),
 		gauge("commit_index", "The commit index that this peer knows.", func() float64 { return float64(n.raft.CommitIndex()) }),
 		gauge("applied_index", "The last index applied to the store.", func() float64 { i, _ := n.fsm.applied(); return float64(i) }),
 		gauge("last_index", "The last index of the local log.", func() float64 { return float64(n.raft.LastIndex()) }),
-		gauge("last_contact_seconds", "Time since the leader was heard; 0 on the leader.", func() float64 { return n.sinceContact().Seconds() }),
-		gauge("disk_free_bytes", "Free space of the raft directory.", func() float64 { return float64(n.disk.freeNow.Load()) }),
-		gauge("disk_stalled", "1 while a call to the disk hangs.", func() float64 { return bit(n.disk.stalled.Load()) }),
+		gauge("last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func() float64 { return n.raft.sinceContact().Seconds() }),
+		gauge("disk_free_bytes", "Free space of the raft directory.", func() float64 { return float64(n.storage.disk.freeNow.Load()) }),
+		gauge("disk_stalled", "1 while a call to the disk hangs.", func() float64 { return bit(n.storage.disk.stalled.Load()) }),
 		gauge("proposals_pending", "Proposals that wait for their apply.", func() float64 { return float64(n.prop.pendingCount()) }),
-		gauge("voter", "1 if this peer votes.", func() float64 { s, ok := n.server(n.id); return bit(ok && s.Suffrage == raft.Voter) }),
+		gauge("voter", "1 if this peer votes.", func() float64 { s, ok := n.raft.server(n.env.id); return bit(ok && s.Suffrage == raft.Voter) }),
 	} {
 		if err := reg.Register(c); err != nil {
 			return fmt.Errorf("register the raft metrics: %w", err)
 		}
-		n.closers = append(n.closers, func() error { reg.Unregister(c); return nil })
+		m.registered = append(m.registered, c)
 	}
 	return nil
+}
+
+// unregister undoes register.
+func (m *metrics) unregister(reg prometheus.Registerer) {
+	for _, c := range m.registered {
+		reg.Unregister(c)
+	}
+	m.registered = nil
 }

@@ -32,7 +32,7 @@ const (
 	replacementFile = "replace.json"
 	nextDir         = "next"
 	// asidePrefix begins the name of a directory with a state that was replaced. Each has
-	// a name of its own, and nobody but an operator deletes it: see aside.go.
+	// a name of its own, and nobody but an operator deletes it: see archive.go.
 	asidePrefix = "replaced-"
 )
 
@@ -68,12 +68,12 @@ type NewCluster struct {
 
 // BeginCluster makes the raft directory of a peer that does not run the beginning of
 // a new cluster, and returns its ID. The state that was there is kept in a directory
-// of its own, beside the new one: see PutAside. When it fails or is interrupted, the
+// of its own, beside the new one: see ListArchivedStates. When it fails or is interrupted, the
 // directory is as it was, or as it is to be.
 func BeginCluster(dir string, c NewCluster, log *slog.Logger) (uint64, error) {
 	cluster, err := beginCluster(dir, c, log)
 	if err != nil {
-		return 0, diskHint(fmt.Errorf("begin a new cluster in %s: %w", dir, err))
+		return 0, diskHint(fmt.Errorf("create a new cluster in %s: %w", dir, err))
 	}
 	return cluster, nil
 }
@@ -92,11 +92,11 @@ func beginCluster(dir string, c NewCluster, log *slog.Logger) (uint64, error) {
 	if id.ID != 0 && id.ID != c.Self.ID {
 		return 0, fmt.Errorf("it belongs to peer %v, not %v", id.ID, c.Self.ID)
 	}
-	n, err := offlineNode(dir, log)
+	storage, err := offlineStorage(dir, log)
 	if err != nil {
 		return 0, err
 	}
-	defer n.closeFiles()
+	defer storage.closeFiles()
 	files := newOSFiles()
 	if err := finishReplace(files, dir); err != nil {
 		return 0, err
@@ -111,7 +111,7 @@ func beginCluster(dir string, c NewCluster, log *slog.Logger) (uint64, error) {
 		cluster = randomID()
 	}
 	next := filepath.Join(dir, nextDir)
-	if err := writeNext(files, next, cluster, c, n.log); err != nil {
+	if err := writeNext(files, next, cluster, c, storage.env.log); err != nil {
 		return 0, errors.Join(err, files.RemoveAll(next))
 	}
 	old := uint64(0)
@@ -144,7 +144,7 @@ func writeNext(files fileSystem, dir string, cluster uint64, c NewCluster, log *
 	}
 	snaps, err := openSnapshots(files, dir, log)
 	if err != nil {
-		return fmt.Errorf("make the snapshots: %w", err)
+		return fmt.Errorf("create the snapshot directory: %w", err)
 	}
 	self := c.Self
 	self.Voter = false // the raft configuration says
@@ -168,8 +168,8 @@ func writeNext(files fileSystem, dir string, cluster uint64, c NewCluster, log *
 // markReplaced writes the marker: from here on the old state is not used again.
 func markReplaced(files fileSystem, dir string, old uint64, fresh bool) error {
 	f := sealedFile{files: files, path: filepath.Join(dir, replacementFile)}
-	if err := f.store(replacement{Aside: freeAside(dir, old), New: fresh}); err != nil {
-		return fmt.Errorf("note that the state is replaced: %w", err)
+	if err := f.store(replacement{Aside: unusedArchiveName(dir, old), New: fresh}); err != nil {
+		return fmt.Errorf("mark the state as replaced: %w", err)
 	}
 	return nil
 }
@@ -202,10 +202,10 @@ func finishReplace(files fileSystem, dir string) error {
 		if exists(filepath.Join(aside, name)) {
 			// What is here instead is the empty directory of whoever has opened this one.
 			if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("put the earlier state aside: %w", err)
+				return fmt.Errorf("archive the previous state: %w", err)
 			}
 		} else if err := files.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("put the earlier state aside: %w", err)
+			return fmt.Errorf("archive the previous state: %w", err)
 		}
 		if r.New {
 			if err := files.Rename(filepath.Join(next, name), filepath.Join(dir, name)); err != nil {
@@ -223,7 +223,7 @@ func finishReplace(files fileSystem, dir string) error {
 	if err := errors.Join(files.SyncDir(aside), files.SyncDir(dir)); err != nil {
 		return err
 	}
-	if err := errors.Join(files.RemoveAll(next), dropEmpty(aside)); err != nil {
+	if err := errors.Join(files.RemoveAll(next), removeEmptyArchive(aside)); err != nil {
 		return err
 	}
 	for _, p := range []string{path, path + secondCopy} {

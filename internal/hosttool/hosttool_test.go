@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// program makes a shell script that is found by its name.
-func program(t *testing.T, script string) Tool {
+// fakeTool installs a shell script in PATH.
+func fakeTool(t *testing.T, script string) Tool {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "tool"), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
@@ -25,34 +25,34 @@ func program(t *testing.T, script string) Tool {
 	return Tool{Name: "tool", Package: "tools"}
 }
 
-func TestAProgramSaysWhatFailed(t *testing.T) {
-	tool := program(t, `read secret; echo "out $1 $secret"; [ "$1" = good ] || { echo "tool: no such disk" >&2; exit 7; }`)
+func TestRun_OutputAndExitCode(t *testing.T) {
+	tool := fakeTool(t, `read secret; echo "out $1 $secret"; [ "$1" = good ] || { echo "tool: no such disk" >&2; exit 7; }`)
 	tool.Input = "hidden\n"
 	out, err := tool.Run(t.Context(), "good")
 	if err != nil || out != "out good hidden\n" {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("got %q, %v; want the argument and the input echoed", out, err)
 	}
 	_, err = tool.Run(t.Context(), "bad")
 	if Code(err) != 7 || err.Error() != "tool: no such disk out bad hidden" {
-		t.Errorf("code %d: %v", Code(err), err)
+		t.Errorf("got code %d and error %v, want 7 and the program's output", Code(err), err)
 	}
 }
 
-func TestAMissingProgramNamesItsPackage(t *testing.T) {
+func TestRun_MissingProgramNamesPackage(t *testing.T) {
 	_, err := Tool{Name: "mount.none-such", Package: "none-common"}.Run(t.Context())
 	if m := (*Missing)(nil); !errors.As(err, &m) || !strings.Contains(err.Error(), "apt-get install none-common") {
 		t.Error(err)
 	}
 }
 
-// A program's children go with it, and one that is left goes on.
-func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
+// Cancellation kills the program and its children, unless Leave is set.
+func TestRun_ContextCanceled(t *testing.T) {
 	for _, leave := range []bool{false, true} {
 		dir := t.TempDir()
 		if err := unix.Mkfifo(dir+"/go", 0o600); err != nil {
 			t.Fatal(err)
 		}
-		tool := program(t, `(read line <"$1/go"; echo "$line" >"$1/done") & echo $! >"$1/up"; wait`)
+		tool := fakeTool(t, `(read line <"$1/go"; echo "$line" >"$1/done") & echo $! >"$1/up"; wait`)
 		tool.Leave = leave
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
@@ -67,11 +67,11 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 			}
 		}()
 		if _, err := tool.Run(ctx, dir); !errors.Is(err, context.Canceled) {
-			t.Errorf("leave %v: %v", leave, err)
+			t.Errorf("Leave=%v: got %v, want context.Canceled", leave, err)
 		}
 		if !leave {
 			b, _ := os.ReadFile(dir + "/up")
-			poll.Until(t, 20*time.Second, "the program's child ends", func() bool {
+			poll.Until(t, 20*time.Second, "the program's child exits", func() bool {
 				stat, err := os.ReadFile("/proc/" + strings.TrimSpace(string(b)) + "/stat")
 				return err != nil || strings.Contains(string(stat), ") Z ")
 			})
@@ -85,6 +85,6 @@ func TestNobodyWaitsLongerThanTheContextLives(t *testing.T) {
 		if _, err := f.WriteString("x\n"); err != nil {
 			t.Fatal(err)
 		}
-		poll.Until(t, 20*time.Second, "the program goes on", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
+		poll.Until(t, 20*time.Second, "the program keeps running", func() bool { b, _ := os.ReadFile(dir + "/done"); return string(b) == "x\n" })
 	}
 }

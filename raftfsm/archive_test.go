@@ -9,9 +9,8 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// The wrong snapshot was restored, so another one is, twice: what was there before the
-// first restore is still there, and so is what came in between.
-func TestEveryReplacedStateIsKept(t *testing.T) {
+// After three restores in a row, the original state and both intermediate states are still on disk.
+func TestArchive_KeepsEveryReplacedState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
@@ -21,14 +20,14 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 	for _, v := range []string{"wrong", "wrong as well", "right"} {
 		s := store.New(store.Options{})
 		s.Apply(putReq("k", v))
-		c.beginFrom(p, s, first) // each time it is the first cluster that the snapshot names
+		c.beginFrom(p, s, first) // Every snapshot names the first cluster.
 	}
-	aside, err := PutAside(p.cfg.Dir)
+	archived, err := PutAside(p.cfg.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	held := map[string]bool{}
-	for _, a := range aside {
+	values := map[string]bool{}
+	for _, a := range archived {
 		dir := filepath.Join(t.TempDir(), "raft")
 		if err := os.CopyFS(dir, os.DirFS(a.Path)); err != nil {
 			t.Fatal(err)
@@ -40,21 +39,21 @@ func TestEveryReplacedStateIsKept(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		held[(&peer{store: o.Store}).get(t, "k")] = true
+		values[(&peer{store: o.Store}).get(t, "k")] = true
 		if a.Bytes == 0 || a.Since.IsZero() {
-			t.Errorf("%+v", a)
+			t.Errorf("got %+v, want a size and a time", a)
 		}
 	}
-	if len(aside) != 3 || !held["before the mishap"] || !held["wrong"] || !held["wrong as well"] {
-		t.Errorf("kept: %v, in %+v", held, aside)
+	if len(archived) != 3 || !values["before the mishap"] || !values["wrong"] || !values["wrong as well"] {
+		t.Errorf("got values %v in %+v, want all three replaced states", values, archived)
 	}
 	if now := c.offline(p); (&peer{store: now.Store}).get(t, "k") != "right" {
 		t.Error("the last restore did not take effect")
 	}
 }
 
-// A peer that had nothing leaves nothing aside.
-func TestNothingIsNotPutAside(t *testing.T) {
+// A restore on a peer without state creates no archive.
+func TestArchive_SkipsEmptyState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
@@ -63,15 +62,15 @@ func TestNothingIsNotPutAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.beginFrom(p, store.New(store.Options{}), nil)
-	if aside, err := PutAside(p.cfg.Dir); err != nil || len(aside) != 0 {
-		t.Errorf("%+v, %v", aside, err)
+	if archived, err := PutAside(p.cfg.Dir); err != nil || len(archived) != 0 {
+		t.Errorf("got %+v, %v; want no archived state", archived, err)
 	}
 	c.start(p)
-	c.until("it leads", p.IsLeader)
+	c.until("the peer is the leader", p.IsLeader)
 }
 
-// A restore that found too little space, or was killed, leaves nothing that takes the space from then on.
-func TestAnUnfinishedStateIsRemoved(t *testing.T) {
+// The partial files of a restore that ran out of space or was killed are removed at the next start.
+func TestOpen_RemovesUnfinishedRestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	p := c.peers[0]
@@ -83,7 +82,7 @@ func TestAnUnfinishedStateIsRemoved(t *testing.T) {
 	}
 	c.start(p)
 	if exists(next) {
-		t.Error("it is still there")
+		t.Error("the unfinished state still exists, want it removed")
 	}
 	p.put(t, "k", "2")
 }

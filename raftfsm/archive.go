@@ -11,20 +11,20 @@ import (
 	"time"
 )
 
-// Aside is a state that a restore, a recovery or another cluster has replaced. It may
-// be the only copy of what was written last, so this package never deletes one.
+// ArchivedState is Raft state that was replaced by a restore, a recovery or another cluster. It may be the only copy of
+// the last writes, so this package never deletes it.
 type Aside struct {
 	Path  string
 	Bytes int64
 	Since time.Time
 }
 
-// PutAside lists the states that were replaced in a raft directory, the last first. The
-// peer may run.
+// ListArchivedStates lists the replaced states in a Raft directory, newest first. It is safe to call while the peer
+// runs.
 func PutAside(dir string) ([]Aside, error) {
 	found, err := filepath.Glob(filepath.Join(dir, asidePrefix+"*"))
 	if err != nil {
-		return nil, fmt.Errorf("look for replaced states in %s: %w", dir, err)
+		return nil, fmt.Errorf("list the replaced states in %s: %w", dir, err)
 	}
 	var out []Aside
 	for _, p := range found {
@@ -32,13 +32,13 @@ func PutAside(dir string) ([]Aside, error) {
 		info, err := os.Stat(p)
 		if err == nil {
 			a.Since = info.ModTime()
-			a.Bytes, err = size(p)
+			a.Bytes, err = dirSize(p)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // an operator deletes it just now
+			continue // An operator is deleting it.
 		}
 		if err != nil {
-			return nil, fmt.Errorf("look at the replaced state %s: %w", p, err)
+			return nil, fmt.Errorf("inspect the replaced state %s: %w", p, err)
 		}
 		out = append(out, a)
 	}
@@ -46,8 +46,8 @@ func PutAside(dir string) ([]Aside, error) {
 	return out, nil
 }
 
-// size is that of the files below dir, in bytes.
-func size(dir string) (n int64, err error) {
+// dirSize returns the total size of the files below dir, in bytes.
+func dirSize(dir string) (n int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -61,8 +61,8 @@ func size(dir string) (n int64, err error) {
 	return n, err
 }
 
-// freeAside is a name that no state in dir has, for that of the cluster old.
-func freeAside(dir string, old uint64) string {
+// unusedArchiveName returns an unused name in dir for the archived state of cluster old.
+func unusedArchiveName(dir string, old uint64) string {
 	name := asidePrefix + "unknown"
 	if old != 0 {
 		name = fmt.Sprintf("%s%016x", asidePrefix, old)
@@ -74,16 +74,16 @@ func freeAside(dir string, old uint64) string {
 	return free
 }
 
-// dropEmpty removes the directory of a state that was none: all it holds is the empty log
-// directory of whoever opened the raft directory first. It can remove nothing else.
-func dropEmpty(aside string) error {
-	ents, err := os.ReadDir(aside)
+// removeEmptyArchive removes an archive that contains only the empty log directory, which is created whenever a Raft
+// directory is opened. It never removes data.
+func removeEmptyArchive(archive string) error {
+	ents, err := os.ReadDir(archive)
 	if err != nil || len(ents) != 1 || ents[0].Name() != walDir {
 		return err
 	}
-	wal := filepath.Join(aside, walDir)
+	wal := filepath.Join(archive, walDir)
 	if ents, err := os.ReadDir(wal); err != nil || len(ents) > 0 {
 		return err
 	}
-	return errors.Join(os.Remove(wal), os.Remove(aside))
+	return errors.Join(os.Remove(wal), os.Remove(archive))
 }

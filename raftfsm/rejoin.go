@@ -1,0 +1,476 @@
+package raftfsm
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft assumes that a voter never loses its log or its vote. A voter that restarts with older state could help to elect
+// a leader that lacks acknowledged writes, vote twice in one term, or confirm a deposed leader.
+//
+// Such a peer therefore stays out of elections and quorums until a leader readmits it. The leader demotes it to a
+// learner, commits that change with a quorum of the other voters, and returns its term and log index. From then on the
+// peer is treated like a new one: it follows leaders of that term or later, catches up, and is promoted. Its earlier
+// votes and acknowledgements no longer matter, because every old quorum and every new quorum share a peer other than
+// this one. That is Raft's own argument for single-server membership changes.
+//
+// A peer detects lost state in three ways:
+//   - Its directory is empty.
+//   - Its directory is older than the watermark, which is stored elsewhere (watermark.go).
+//   - Another peer, asked at every start, has seen it further ahead. Each peer knows the latest boot in which this
+//     one proposed anything, and the votes and acknowledgements that it received from this one. It stores them with
+//     its own watermark.
+//
+// If a whole host is rolled back and no peer that saw its last run is reachable, the rollback looks like a crash.
+// Remove such a peer and join it again.
+
+type rejoinState int
+
+const (
+	stateChecking   rejoinState = iota // asking the other peers; incoming RPCs wait
+	stateActive                        // takes part in elections and quorums
+	stateNew                           // has no state; waits to be bootstrapped or admitted
+	stateStale                         // has lost state; waits to be readmitted
+	stateCatchingUp                    // admitted, but has not reached the index of its admission
+)
+
+// infiniteTimeout keeps Raft from starting an election.
+const infiniteTimeout = 100 * 365 * 24 * time.Hour
+
+// errNotAdmitted is the response to Raft RPCs until a leader has admitted this peer.
+var errNotAdmitted = errors.New("this peer is new or lost its log: it is waiting for a leader to admit it")
+
+// rejoiner keeps a new or stale peer out of elections and quorums until a leader has admitted it and it has caught up.
+//
+// The lock order is joinMu, watermarkStore.mu, mu.
+type rejoiner struct {
+	env       *nodeEnv
+	storage   *raftStorage
+	raft      *raftServer
+	peers     *peerNetwork
+	watermark *watermarkStore
+
+	initial dirState // the directory as it was at startup
+
+	active atomic.Bool // state == stateActive, readable without mu
+
+	mu          sync.Mutex
+	state       rejoinState
+	reason      string        // why the peer's state is stale
+	term        uint64        // while catching up, leaders of earlier terms are rejected
+	checked     chan struct{} // closed when stateChecking ends
+	lastError   string        // the last logged admission error
+	attemptDone chan struct{} // closed and replaced after each admission attempt
+
+	joinMu sync.Mutex          // held during an admission attempt or a bootstrap
+	leader chan raft.RPCHeader // a leader that contacted this peer and can admit it
+}
+
+// setInitialState compares the directory with the watermark. It must be called once, before Raft starts.
+func (p *rejoiner) setInitialState(initial dirState) {
+	p.initial = initial
+	reason, onlyMember := p.watermark.compare(initial)
+	if reason != "" && initial.lastIndex > 0 && onlyMember {
+		p.env.log.Error("this peer lost part of its state, but it is the only member and continues with the rest; check the disk, and compare with the newest snapshot", "why", reason)
+		reason = ""
+	}
+	empty := initial.lastIndex == 0
+	switch {
+	case reason != "":
+	case initial.incomplete:
+		reason = "its raft directory was stale or empty at an earlier start"
+	case empty && p.env.cfg.Member && len(initial.id.Left) == 0:
+		reason = "its raft directory is empty"
+	}
+	switch {
+	case reason != "":
+		p.setState(stateStale, reason)
+	case empty:
+		p.setState(stateNew, "")
+	}
+}
+
+// setState changes the state. The caller holds mu, unless Raft has not started yet.
+func (p *rejoiner) setState(s rejoinState, reason string) {
+	if p.state == stateChecking && s != stateChecking {
+		close(p.checked)
+	}
+	p.state, p.reason = s, reason
+	p.active.Store(s == stateActive)
+}
+
+// current returns the state and, if the peer lost state, the reason.
+func (p *rejoiner) current() (rejoinState, string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state, p.reason
+}
+
+// timeouts returns the Raft timeouts for the current state. With normal timeouts, a stale peer would start an election
+// with its old configuration.
+func (p *rejoiner) timeouts() (heartbeat, election time.Duration) {
+	if s, _ := p.current(); s == stateActive || s == stateChecking {
+		return p.env.cfg.HeartbeatTimeout, p.env.cfg.ElectionTimeout
+	}
+	return infiniteTimeout, infiniteTimeout
+}
+
+func (p *rejoiner) setTimeouts() {
+	rc := p.raft.ReloadableConfig()
+	rc.HeartbeatTimeout, rc.ElectionTimeout = p.timeouts()
+	if err := p.raft.ReloadConfig(rc); err != nil {
+		p.env.fatal(fmt.Errorf("change raft's timeouts: %w", err)) // Unreachable: both pairs of timeouts are valid.
+	}
+}
+
+// activate lets this peer take part in elections and quorums. Its first vote waits until this run's watermark is
+// written.
+func (p *rejoiner) activate() {
+	p.watermark.updateAfter(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.setState(stateActive, "")
+	})
+	p.setTimeouts()
+}
+
+// bootstrap makes this peer an initial member of a cluster. It returns raft.ErrCantBootstrap unless the peer is new.
+func (p *rejoiner) bootstrap(c raft.Configuration) error {
+	p.joinMu.Lock()
+	defer p.joinMu.Unlock()
+	if s, _ := p.current(); s != stateNew {
+		return raft.ErrCantBootstrap
+	}
+	if err := p.env.await(p.raft.BootstrapCluster(c)); err != nil {
+		return err
+	}
+	p.activate()
+	return nil
+}
+
+// waitActive waits for the startup check and then reports whether this peer is active.
+func (p *rejoiner) waitActive() bool {
+	if p.active.Load() {
+		return true
+	}
+	select {
+	case <-p.checked:
+	case <-p.env.stop:
+	}
+	return p.active.Load()
+}
+
+// filterRPC reports whether an incoming RPC may be passed to Raft. If not, filterRPC has responded to it.
+func (p *rejoiner) filterRPC(r raft.RPC) bool {
+	if p.waitActive() {
+		return true
+	}
+	var from raft.RPCHeader
+	var term uint64
+	switch c := r.Command.(type) {
+	case *raft.RequestVoteRequest:
+		t, _ := p.peers.trans.role()
+		r.Respond(&raft.RequestVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: t}, nil)
+		return false
+	case *raft.RequestPreVoteRequest:
+		t, _ := p.peers.trans.role()
+		r.Respond(&raft.RequestPreVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: t}, nil)
+		return false
+	case *raft.AppendEntriesRequest:
+		from, term = c.RPCHeader, c.Term
+	case *raft.InstallSnapshotRequest:
+		from, term = c.RPCHeader, c.Term
+	}
+	if len(from.ID) > 0 && p.acceptsLeader(from, term) {
+		return true
+	}
+	if r.Reader != nil {
+		_, _ = io.Copy(io.Discard, r.Reader) // Drain the body, because the connection is reused.
+	}
+	r.Respond(nil, errNotAdmitted)
+	return false
+}
+
+// acceptsLeader reports whether a leader's RPC may pass. If this peer is not admitted yet, the RPC waits while the peer
+// asks that leader for admission.
+func (p *rejoiner) acceptsLeader(from raft.RPCHeader, term uint64) bool {
+	p.mu.Lock()
+	s, attemptDone := p.state, p.attemptDone
+	p.mu.Unlock()
+	if s == stateNew || s == stateStale {
+		select {
+		case p.leader <- from:
+		default:
+		}
+		select {
+		case <-attemptDone:
+		case <-time.After(2 * time.Second): // shorter than Raft's RPC timeout
+		case <-p.env.stop:
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state == stateActive || p.state == stateCatchingUp && term >= p.term
+}
+
+// run checks this peer's state with the other peers, and then requests admission from leaders for as long as needed.
+func (p *rejoiner) run() {
+	if s, _ := p.current(); s == stateChecking {
+		if reason := p.checkWithPeers(); reason != "" {
+			p.mu.Lock()
+			p.setState(stateStale, reason)
+			p.mu.Unlock()
+			p.setTimeouts()
+			if err := p.storage.markIncomplete(); err != nil {
+				p.env.fatal(err)
+			}
+		} else {
+			p.activate()
+		}
+	}
+	if s, reason := p.current(); s == stateStale {
+		p.env.log.Error("this peer restarted with stale state: it cannot vote until a leader has brought it up to date", "why", reason)
+	}
+	for {
+		select {
+		case <-p.env.stop:
+			return
+		case h := <-p.leader:
+			ok := p.requestAdmission(h)
+			p.mu.Lock()
+			close(p.attemptDone)
+			p.attemptDone = make(chan struct{})
+			p.mu.Unlock()
+			if !ok {
+				select {
+				case <-p.env.stop:
+				case <-time.After(admissionRetry):
+				}
+			}
+		}
+	}
+}
+
+// incompleteMarkerPath returns the file that marks the log as incomplete. It is inside the log directory, so that it
+// moves with the log.
+func incompleteMarkerPath(dir string) string { return filepath.Join(dir, walDir, "behind") }
+
+// markIncomplete records that the log must not be trusted. If the correct directory was only missing and comes back, it
+// has no marker.
+func (rs *raftStorage) markIncomplete() error {
+	if err := replaceFile(rs.files, incompleteMarkerPath(rs.env.cfg.Dir), []byte("see raftfsm/rejoin.go\n")); err != nil {
+		return fmt.Errorf("mark the raft log as incomplete: %w", err)
+	}
+	return nil
+}
+
+// markComplete removes the marker that markIncomplete wrote.
+func (rs *raftStorage) markComplete() error {
+	return rs.files.Delete(filepath.Split(incompleteMarkerPath(rs.env.cfg.Dir)))
+}
+
+// peerProgress is the progress of a peer, as observed by another peer.
+type peerProgress struct {
+	Boot      uint64 `json:"boot,omitempty"` // the latest boot in which the peer proposed anything
+	Term      uint64 `json:"term,omitempty"` // the last term in which it voted for the observer
+	LastTerm  uint64 `json:"lastTerm,omitempty"`
+	LastIndex uint64 `json:"lastIndex,omitempty"` // the last entry that it acknowledged to the observer
+}
+
+// merge returns the newest values of s and o.
+func (s peerProgress) merge(o peerProgress) peerProgress {
+	if entryBefore(s.LastTerm, s.LastIndex, o.LastTerm, o.LastIndex) {
+		s.LastTerm, s.LastIndex = o.LastTerm, o.LastIndex
+	}
+	s.Boot, s.Term = max(s.Boot, o.Boot), max(s.Term, o.Term)
+	return s
+}
+
+// staleReason explains why the directory is behind the observed progress, or returns "" if it is not. boot identifies
+// the current run.
+func (s peerProgress) staleReason(h dirState, boot uint64) string {
+	switch {
+	case s.Boot > h.id.Boot && s.Boot != boot:
+		return "its raft directory is from an earlier start, according to another peer"
+	case entryBefore(h.lastTerm, h.lastIndex, s.LastTerm, s.LastIndex):
+		return fmt.Sprintf("its raft log ends at entry %d, but another peer saw it acknowledge entry %d", h.lastIndex, s.LastIndex)
+	case s.Term > h.term:
+		return fmt.Sprintf("its raft term is %d, but another peer saw it vote in term %d", h.term, s.Term)
+	}
+	return ""
+}
+
+// checkWithPeers asks the members what progress they observed of this peer, and returns a reason if its state is stale.
+// It takes no longer than Raft waits before an election.
+func (p *rejoiner) checkWithPeers() (reason string) {
+	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.HeartbeatTimeout)
+	defer cancel()
+	answers := make(chan string)
+	asked := 0
+	for _, s := range p.raft.GetConfiguration().Configuration().Servers {
+		id, err := ParsePeerID(string(s.ID))
+		if err != nil || id == p.env.id {
+			continue
+		}
+		asked++
+		p.env.wg.Go(func() {
+			for {
+				st, err := p.peers.askStatus(ctx, id)
+				if err == nil || errors.Is(err, errRefused) {
+					answers <- st.Seen.staleReason(p.initial, p.env.boot)
+					return
+				}
+				select {
+				case <-time.After(redialAfter): // The other peer may be starting too.
+				case <-ctx.Done():
+					answers <- ""
+					return
+				}
+			}
+		})
+	}
+	for range asked {
+		if w := <-answers; w != "" {
+			reason = w
+		}
+	}
+	return reason
+}
+
+// admission is the response to rpcTakeIn: the term and index that the admitted peer must reach.
+type admission struct {
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+}
+
+// admissionRetry is the delay between admission attempts.
+const admissionRetry = 200 * time.Millisecond
+
+// requestAdmission asks the leader that sent h to admit this peer. It returns false if the request should be retried.
+func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
+	p.joinMu.Lock()
+	defer p.joinMu.Unlock()
+	s, reason := p.current()
+	if s != stateNew && s != stateStale {
+		return true
+	}
+	id, err := ParsePeerID(string(h.ID))
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.RequestTimeout)
+	defer cancel()
+	var target admission
+	b, err := p.sendAdmissionRPC(ctx, id, string(h.Addr))
+	if err == nil {
+		err = json.Unmarshal(b, &target)
+	}
+	var re *rpcError
+	if errors.As(err, &re) && re.code == codeOther && strings.Contains(re.text, unknownCall) {
+		if s == stateNew { // An older leader has no admission RPC. A peer that it adds is assumed to be new.
+			p.activate()
+			return true
+		}
+		err = errors.New("the leader runs an older version: upgrade it")
+	}
+	if err != nil {
+		if !tryElsewhere(err) && p.lastError != err.Error() && !p.env.stopping() {
+			p.lastError = err.Error()
+			p.env.log.Warn("the leader has not admitted this peer yet; retrying", "leader", id.String(), "error", err)
+		}
+		return false
+	}
+	if err := p.storage.markIncomplete(); err != nil { // The log is incomplete until catchUp finishes.
+		p.env.fatal(err)
+		return false
+	}
+	p.mu.Lock()
+	p.term = target.Term
+	p.setState(stateCatchingUp, reason)
+	p.mu.Unlock()
+	p.setTimeouts()
+	p.env.wg.Go(func() { p.catchUp(target) })
+	return true
+}
+
+func (p *rejoiner) sendAdmissionRPC(ctx context.Context, id PeerID, addr string) ([]byte, error) {
+	c, err := p.peers.streams.dial(ctx, id, addr, protoRPC)
+	if err != nil {
+		return nil, err
+	}
+	r := newRPCConn(c)
+	defer r.fail(errors.New("done"))
+	return r.call(ctx, rpcTakeIn, nil)
+}
+
+// catchUp waits until this peer reaches the term and index of its admission, and then activates it.
+func (p *rejoiner) catchUp(target admission) {
+	for p.raft.CommitIndex() < target.Index || p.raft.CurrentTerm() < target.Term {
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-p.env.stop:
+			return
+		}
+	}
+	_, reason := p.current()
+	p.activate()
+	if err := p.storage.markComplete(); err != nil {
+		p.env.log.Warn("cannot remove the incomplete-log marker; this peer will need readmission at its next start", "error", err)
+	}
+	if reason != "" {
+		p.env.log.Info("this peer has caught up and will be promoted to voter again", "index", target.Index)
+	}
+}
+
+// admitLearner runs on the leader and admits a peer that is new or lost its log as a learner. In the returned term, a
+// quorum without that peer committed an entry after the request arrived.
+func (ms *membership) admitLearner(ctx context.Context, id PeerID) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, ms.env.cfg.RequestTimeout)
+	defer cancel()
+	select {
+	case ms.changing <- struct{}{}:
+		defer func() { <-ms.changing }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	term := ms.lead.readyTerm()
+	if term == 0 {
+		return nil, errNotReady
+	}
+	s, ok := ms.raft.server(id)
+	if !ok {
+		return nil, fmt.Errorf("admit peer %v: %w", id, ErrNotMember)
+	}
+	m, _ := ms.fsm.member(id)
+	m.ID = id
+	if s.Suffrage == raft.Voter {
+		ms.env.log.Warn("a voter lost its log: demoting it to learner until it has caught up", "peer", id.String())
+		m.WantsVote = true // Record this before the demotion, so that any later leader promotes the peer.
+		if err := ms.prop.recordMember(ctx, m); err != nil {
+			return nil, fmt.Errorf("admit peer %v: %w", id, err)
+		}
+		if err := ms.env.raftDone(ctx, ms.raft.DemoteVoter(s.ID, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
+			return nil, fmt.Errorf("admit peer %v: %w", id, err)
+		}
+	}
+	// Commit an entry without that peer. A command is used because followers learn of its commit immediately.
+	if err := ms.prop.recordMember(ctx, m); err != nil {
+		return nil, fmt.Errorf("admit peer %v: %w", id, err)
+	}
+	target := admission{Term: term}
+	target.Index, _ = ms.fsm.applied()
+	if ms.lead.readyTerm() != term {
+		return nil, errNotReady
+	}
+	return json.Marshal(target)
+}

@@ -1,0 +1,300 @@
+package raftfsm
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// protoReplaceV2 is the protocol in which a new cluster asks the peers of the cluster that it replaced to join it. A
+// peer complies only if that is safe; see splitBrainResolver.evaluate.
+//
+// The client sends the hello and a replaceRequest, and receives a replaceResponse. Both messages are JSON with a 4-byte
+// big-endian length prefix.
+const protoReplaceV2 = "tripod-replaced/2"
+
+// protoReplaceV1 is the protocol of the first release (commit 83773f7). The hello is followed by the number of replaced
+// clusters (4 bytes) and their IDs (8 bytes each, big endian). The response is one byte. A first-release peer gives up
+// its state if its cluster is listed, even if that cluster is still running.
+const protoReplaceV1 = "tripod-replaced/1"
+
+// maxReplaceMessage is the size limit of a request or response, in bytes.
+const maxReplaceMessage = 64 << 10
+
+// clusterInfo describes one of the two clusters in a split brain.
+type clusterInfo struct {
+	Cluster      uint64   `json:"cluster"`
+	Replaced     []uint64 `json:"replaced,omitempty"`
+	Voters       int      `json:"voters"`
+	uptimeReport          // See uptimeTracker.
+	// YieldsTo is the cluster that this one already yields to, or 0.
+	YieldsTo uint64 `json:"back,omitempty"`
+}
+
+// Contained says how much of one cluster's log is included in another cluster's state: every committed entry up to
+// Index. If Term is not 0, the state includes the whole log of a peer whose last entry has that term and index.
+type Contained struct {
+	Cluster uint64 `json:"cluster"`
+	Term    uint64 `json:"term,omitempty"`
+	Index   uint64 `json:"index"`
+}
+
+// replaceRequest asks a peer of a replaced cluster to join the new one. See NewCluster for Agreed and Contains.
+type replaceRequest struct {
+	clusterInfo
+	Agreed   []uint64    `json:"agreed,omitempty"`
+	Contains []Contained `json:"contains,omitempty"`
+}
+
+// replaceResponse describes the responder's cluster and its decision. Code is an expected* or hello* constant.
+type replaceResponse struct {
+	clusterInfo
+	Code byte `json:"code"`
+	// Quorum is true if the responder reaches a quorum of its cluster. Member is true if the requester is a member of
+	// that cluster.
+	Quorum bool `json:"quorum,omitempty"`
+	Member bool `json:"member,omitempty"`
+	// Yields is true if the responder's cluster is the one that must not serve. Only the responder decides this.
+	Yields bool `json:"yields,omitempty"`
+}
+
+func (sb *splitBrainResolver) localInfo() clusterInfo {
+	s := clusterInfo{Cluster: sb.fsm.clusterID(), Replaced: sb.fsm.replacedList(), uptimeReport: sb.uptime.report()}
+	if y := sb.currentYield(); y != nil {
+		s.YieldsTo = y.To
+	}
+	for _, m := range sb.raft.members() {
+		if m.Voter {
+			s.Voters++
+		}
+	}
+	return s
+}
+
+func (sb *splitBrainResolver) newReplaceRequest() replaceRequest {
+	agreed, contains := sb.fsm.replacementTerms()
+	return replaceRequest{clusterInfo: sb.localInfo(), Agreed: agreed, Contains: contains}
+}
+
+// evaluate decides on a replacement request. A peer gives up its cluster automatically in two cases only:
+//   - Its cluster agreed. The agreement is in the peer's log or, if the peer has no quorum, in the request.
+//   - The peer has no quorum, and the other cluster contains its log.
+//
+// In all other cases an operator decides, on each peer that is to leave; see Node.Follow.
+func (sb *splitBrainResolver) evaluate(ctx context.Context, from PeerID, c replaceRequest) (replaceResponse, error) {
+	a := replaceResponse{clusterInfo: sb.localInfo()}
+	_, a.Member = sb.raft.server(from)
+	own := a.Cluster
+	switch {
+	case own == 0:
+		a.Code = expectedWaits
+		if s, _ := sb.rejoinState(); s == stateCatchingUp || s == stateStale && c.YieldsTo != 0 {
+			return a, fmt.Errorf("refusing to join peer %v, whose cluster does not serve: this peer lost its log and is waiting for a leader of its own cluster", from)
+		}
+		return a, nil
+	case own == c.Cluster:
+		a.Code = expectedMember
+		return a, nil
+	case !shareOrigin(a.clusterInfo, c.clusterInfo):
+		a.Code = helloWrongCluster
+		return a, nil
+	case sb.fsm.isRemoved(from):
+		return a, fmt.Errorf("peer %v was removed and cannot replace this cluster", from)
+	}
+	a.Code = expectedReplaced // This applies to the early returns below.
+	replacesOwn := slices.Contains(c.Replaced, own)
+	if sb.leaving.Load() || replacesOwn && sb.agreedTo(c.clusterInfo) {
+		return a, sb.leaveCluster(c.Cluster)
+	}
+	if a.Quorum = sb.hasQuorum(ctx); !a.Quorum && replacesOwn {
+		contained, err := sb.containedIn(c.Contains)
+		if err != nil {
+			return a, err
+		}
+		if contained || slices.Contains(c.Agreed, own) {
+			return a, sb.leaveCluster(c.Cluster)
+		}
+	}
+	a.Code = expectedAlive
+	if a.Quorum && a.YieldsTo == 0 && c.YieldsTo == 0 && !sb.uptime.known() && time.Since(sb.env.began) < maxLeaderless {
+		a.Quorum = false // This peer has just started and does not know its cluster's uptime, so neither cluster yields yet.
+		return a, nil
+	}
+	a.clusterInfo = sb.localInfo() // This peer may have learned the uptime during the quorum check.
+	a.Yields = shouldYield(a.clusterInfo, c.clusterInfo)
+	return a, nil
+}
+
+// shareOrigin reports whether one cluster replaced the other, or both descend from the same cluster.
+func shareOrigin(a, b clusterInfo) bool {
+	lineage := append(slices.Clone(a.Replaced), a.Cluster)
+	return slices.ContainsFunc(append(slices.Clone(b.Replaced), b.Cluster), func(id uint64) bool { return slices.Contains(lineage, id) })
+}
+
+// hasQuorum reports whether a quorum of voters is reachable, counting this peer. No leader is required, because an
+// election may be in progress. A peer that lost its log cannot vote and is not counted.
+func (sb *splitBrainResolver) hasQuorum(ctx context.Context) bool {
+	voters, live := 0, 0
+	for _, p := range sb.status(ctx).Peers {
+		if p.Member.Voter {
+			voters++
+			if p.Reachable && p.Behind == "" {
+				live++
+			}
+		}
+	}
+	return voters > 0 && live > voters/2
+}
+
+// containedIn reports whether the given log ranges cover every local entry that may have been committed.
+func (sb *splitBrainResolver) containedIn(all []Contained) (bool, error) {
+	own := sb.fsm.clusterID()
+	at := slices.IndexFunc(all, func(c Contained) bool { return c.Cluster == own })
+	if at < 0 {
+		return false, nil
+	}
+	c, last := all[at], sb.raft.LastIndex()
+	term, err := strconv.ParseUint(sb.raft.Stats()["last_log_term"], 10, 64)
+	if err != nil {
+		return false, fmt.Errorf("read the term of the last entry: %w", err)
+	}
+	if c.Term == 0 || c.Term == term {
+		return last <= c.Index, nil
+	}
+	// The leader of a later term has every entry that was committed in earlier terms.
+	return term < c.Term, nil
+}
+
+// sendReplaceRequest tells a peer which clusters were replaced and returns its response.
+func (s *streams) sendReplaceRequest(ctx context.Context, peer PeerID, addr string, c replaceRequest) (replaceResponse, error) {
+	fail := func(err error) (replaceResponse, error) {
+		return replaceResponse{}, fmt.Errorf("ask peer %v at %s for its cluster: %w", peer, addr, err)
+	}
+	conn, untrack, err := s.connect(ctx, peer, addr, protoReplaceV2, protoReplaceV1)
+	if err != nil {
+		return replaceResponse{}, err
+	}
+	defer untrack()
+	defer conn.Close()
+	if conn.ConnectionState().NegotiatedProtocol == protoReplaceV1 {
+		// A first-release peer complies unconditionally, so list only the clusters that agreed.
+		a, err := s.sendReplaceRequestV1(conn, peer, c.Agreed)
+		if err == nil && a.Code == helloWrongCluster {
+			err = errors.New("the peer belongs to another cluster, and its controld version cannot detect a split brain: upgrade it, or run `controld join --reset` there to discard that cluster")
+		}
+		if err != nil {
+			return fail(err)
+		}
+		return a, nil
+	}
+	var a replaceResponse
+	if _, err = conn.Write(s.hello(peer)); err == nil {
+		err = writeMessage(conn, c)
+	}
+	if err == nil {
+		err = readMessage(conn, &a)
+	}
+	if err != nil {
+		return fail(err)
+	}
+	return a, nil
+}
+
+// sendReplaceRequestV1 performs the exchange of protoReplaceV1.
+func (s *streams) sendReplaceRequestV1(conn io.ReadWriter, peer PeerID, replaced []uint64) (replaceResponse, error) {
+	b := binary.BigEndian.AppendUint32(s.hello(peer), uint32(len(replaced)))
+	for _, id := range replaced {
+		b = binary.BigEndian.AppendUint64(b, id)
+	}
+	var code [1]byte
+	_, err := conn.Write(b)
+	if err == nil {
+		_, err = io.ReadFull(conn, code[:])
+	}
+	return replaceResponse{Code: code[0]}, err
+}
+
+// serveReplaceRequest serves a connection of either protocol version.
+func (s *streams) serveReplaceRequest(conn *tls.Conn) error {
+	cluster, from, to, err := readHello(conn)
+	if err != nil {
+		return err
+	}
+	old := conn.ConnectionState().NegotiatedProtocol == protoReplaceV1
+	var c replaceRequest
+	if old {
+		c.Replaced, err = readReplaced(conn)
+	} else {
+		err = readMessage(conn, &c)
+	}
+	if err != nil {
+		return fmt.Errorf("read the replacement request of peer %v: %w", from, err)
+	}
+	if len(c.Replaced) > maxReplaced {
+		return fmt.Errorf("peer %v lists too many replaced clusters (%d)", from, len(c.Replaced))
+	}
+	c.Cluster = cluster
+	a := replaceResponse{Code: helloWrongPeer}
+	if to == s.self {
+		if a, err = s.claimed(from, conn.RemoteAddr(), c); err != nil {
+			return err
+		}
+	}
+	if old {
+		_, err = conn.Write([]byte{a.Code})
+		return err
+	}
+	return writeMessage(conn, a)
+}
+
+func readReplaced(r io.Reader) ([]uint64, error) {
+	var head [4]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return nil, err
+	}
+	count := binary.BigEndian.Uint32(head[:])
+	if count > maxReplaced {
+		return nil, fmt.Errorf("too many replaced clusters (%d)", count)
+	}
+	out := make([]uint64, count)
+	return out, binary.Read(r, binary.BigEndian, out)
+}
+
+func writeMessage(w io.Writer, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
+	return err
+}
+
+func readMessage(r io.Reader, v any) error {
+	var head [4]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return err
+	}
+	size := binary.BigEndian.Uint32(head[:])
+	if size > maxReplaceMessage {
+		return fmt.Errorf("a message of %d bytes exceeds the size limit", size)
+	}
+	b := make([]byte, size)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return err
+	}
+	return json.Unmarshal(b, v)
+}
+
+// replacementTerms returns the replaced clusters that agreed, and how much of each one's log this cluster contains.
+func (f *fsm) replacementTerms() (agreed []uint64, contains []Contained) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.agreed, f.contains
+}
