@@ -1,5 +1,5 @@
-// Package eviction decides which pods this node ends since they take more of it than
-// they may, or than it has, with kubelet's reasons. It looks at figures that others measured.
+// Package eviction is the policy for node-pressure eviction, ephemeral storage limits and preemption by critical pods.
+// It uses kubelet's reasons and messages. The caller measures the usage.
 package eviction
 
 import (
@@ -12,19 +12,19 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// Reason is that of a pod that was evicted, and of the event.
+// Reason is the status reason of an evicted pod, and the reason of its event.
 const Reason = "Evicted"
 
-// Disk is what a pod takes of the host's disks, in bytes. What is not measured yet is not there.
+// Disk is a pod's ephemeral storage usage in bytes. Volumes and containers that have not been measured are absent.
 type Disk struct {
-	Volumes    map[string]int64 // emptyDirs that are not in memory, by name
-	Containers map[string]int64 // what a container wrote beside its volumes, and its logs
+	Volumes    map[string]int64 // disk-backed emptyDir volumes, by name
+	Containers map[string]int64 // writable layer plus logs, by container name
 }
 
-// critical is the priority from which on pods are the system's own.
-const critical = 2_000_000_000
+// criticalPriority is the lowest priority of a system-critical pod.
+const criticalPriority = 2_000_000_000
 
-// Measured says whether limits of the pod need its figures.
+// HasStorageLimit reports whether the pod has an ephemeral storage limit or a disk-backed emptyDir with a sizeLimit.
 func Measured(pod *v1.Pod) bool {
 	if Containers(pod) {
 		return true
@@ -37,7 +37,7 @@ func Measured(pod *v1.Pod) bool {
 	return false
 }
 
-// SizeLimit is the most that a volume on the host's disk may hold.
+// SizeLimit returns the sizeLimit of a disk-backed emptyDir volume, and false if v has none.
 func SizeLimit(v *v1.Volume) (resource.Quantity, bool) {
 	if v.EmptyDir == nil || v.EmptyDir.Medium != v1.StorageMediumDefault || v.EmptyDir.SizeLimit == nil || v.EmptyDir.SizeLimit.Sign() <= 0 {
 		return resource.Quantity{}, false
@@ -45,7 +45,7 @@ func SizeLimit(v *v1.Volume) (resource.Quantity, bool) {
 	return *v.EmptyDir.SizeLimit, true
 }
 
-// Containers says whether limits of the pod need to know what its containers wrote.
+// HasContainerStorageLimit reports whether a container of the pod has an ephemeral storage limit.
 func Containers(pod *v1.Pod) bool {
 	_, limited := podLimit(pod)
 	return limited
@@ -56,7 +56,7 @@ func podLimit(pod *v1.Pod) (resource.Quantity, bool) {
 	return l, ok
 }
 
-// OverLimit returns why the pod is to be evicted for what it has on the disk; "": it is not.
+// OverLimit returns the eviction message if the pod exceeds a storage limit, and otherwise "".
 func OverLimit(pod *v1.Pod, use Disk) string {
 	if Critical(pod) {
 		return ""
@@ -75,7 +75,7 @@ func OverLimit(pod *v1.Pod, use Disk) string {
 	if l, limited := podLimit(pod); limited && total > l.Value() {
 		return fmt.Sprintf("Pod ephemeral local storage usage exceeds the total limit of containers %s. ", l.String())
 	}
-	for _, c := range running(pod) {
+	for _, c := range longRunningContainers(pod) {
 		if l := c.Resources.Limits.StorageEphemeral(); l.Sign() > 0 && use.Containers[c.Name] > l.Value() {
 			return fmt.Sprintf("Container %s exceeded its local ephemeral storage limit %q. ", c.Name, l.String())
 		}
@@ -83,8 +83,8 @@ func OverLimit(pod *v1.Pod, use Disk) string {
 	return ""
 }
 
-// running are the containers that run as long as the pod.
-func running(pod *v1.Pod) []v1.Container {
+// longRunningContainers returns the pod's regular containers and sidecars.
+func longRunningContainers(pod *v1.Pod) []v1.Container {
 	out := append([]v1.Container(nil), pod.Spec.Containers...)
 	for i := range pod.Spec.InitContainers {
 		if c := &pod.Spec.InitContainers[i]; pods.Restartable(c) {

@@ -14,24 +14,27 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// Critical says whether a pod is the system's own, and never evicted: nothing would put it elsewhere.
-func Critical(pod *v1.Pod) bool { return pods.Static(pod) || corehelper.PodPriority(pod) >= critical }
+// Critical reports whether a pod is static or has a system-critical priority. Such a pod is never evicted, because it
+// would not be rescheduled elsewhere.
+func Critical(pod *v1.Pod) bool {
+	return pods.Static(pod) || corehelper.PodPriority(pod) >= criticalPriority
+}
 
-// Use is how much a pod has of the resource that is short.
+// Use is a pod's usage of the resource that is under pressure.
 type Use struct {
 	Pod    *v1.Pod
 	Amount int64
 }
 
-// Asked is how much of a resource a pod requests.
+// Requested returns a pod's total request for a resource.
 func Asked(pod *v1.Pod, name v1.ResourceName) int64 {
 	q := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})[name]
 	return q.Value()
 }
 
-// First returns the pod that goes when less than threshold is left of a resource; false: none does. The order is
-// kubelet's: those that have more than they request, of these the lowest priority, of these who is furthest above its request.
-// One that has less than a hundredth of the threshold stays: its end would not help (docs/decisions/0023).
+// SelectVictim returns the pod to evict when a resource has fallen below threshold, and false if there is none. It
+// ranks pods as kubelet does: usage above the request first, then lowest priority, then furthest above the request. It
+// skips pods that use less than 1% of the threshold, because evicting them would not help (docs/decisions/0023).
 func First(uses []Use, name v1.ResourceName, threshold int64) (Use, bool) {
 	uses = slices.DeleteFunc(slices.Clone(uses), func(u Use) bool { return Critical(u.Pod) || u.Amount == 0 || u.Amount < threshold/100 })
 	if len(uses) == 0 {
@@ -50,7 +53,7 @@ func First(uses []Use, name v1.ResourceName, threshold int64) (Use, bool) {
 	}), true
 }
 
-// Unwelcome returns why a new pod is not taken while the node is under these pressures; "": it is.
+// RejectReason returns why a new pod is rejected under the given pressure conditions, or "" if it is admitted.
 func Unwelcome(pod *v1.Pod, pressures []v1.NodeConditionType) string {
 	if len(pressures) == 0 || Critical(pod) {
 		return ""
@@ -59,36 +62,37 @@ func Unwelcome(pod *v1.Pod, pressures []v1.NodeConditionType) string {
 		tolerated := slices.ContainsFunc(pod.Spec.Tolerations, func(t v1.Toleration) bool {
 			return (t.Key == "" || t.Key == v1.TaintNodeMemoryPressure) && (t.Effect == "" || t.Effect == v1.TaintEffectNoSchedule) && t.Value == ""
 		})
-		if tolerated || cri.QOS(pod) != v1.PodQOSBestEffort { // it has asked for its memory, and has got it
+		if tolerated || cri.QOS(pod) != v1.PodQOSBestEffort { // The memory of other QoS classes is accounted for by their requests.
 			return ""
 		}
 	}
 	return fmt.Sprintf("The node had condition: %v. ", pressures)
 }
 
-// Yielding returns the pods that make room for a critical one, of those that run: the least important first, and none
-// without need. fits says whether it can run beside some. It is nil where no choice would do.
+// PreemptionVictims returns the running pods to evict so that a critical pod fits. It prefers the least important pods
+// and evicts none unnecessarily. fits reports whether the pod can run beside the given pods. The result is nil if no
+// eviction would make it fit.
 func Yielding(pod *v1.Pod, running []*v1.Pod, fits func(others []*v1.Pod) bool) []*v1.Pod {
-	var stay, may []*v1.Pod
+	var kept, candidates []*v1.Pod
 	for _, p := range running {
 		if Critical(p) {
-			stay = append(stay, p)
+			kept = append(kept, p)
 		} else {
-			may = append(may, p)
+			candidates = append(candidates, p)
 		}
 	}
-	if !Critical(pod) || !fits(stay) {
+	if !Critical(pod) || !fits(kept) {
 		return nil
 	}
 	classes := []v1.PodQOSClass{v1.PodQOSGuaranteed, v1.PodQOSBurstable, v1.PodQOSBestEffort}
-	slices.SortFunc(may, func(a, b *v1.Pod) int {
+	slices.SortFunc(candidates, func(a, b *v1.Pod) int {
 		return cmp.Or(cmp.Compare(corehelper.PodPriority(b), corehelper.PodPriority(a)),
 			cmp.Compare(slices.Index(classes, cri.QOS(a)), slices.Index(classes, cri.QOS(b))), strings.Compare(string(a.UID), string(b.UID)))
 	})
 	var out []*v1.Pod
-	for _, p := range may {
-		if with := append(stay, p); fits(with) {
-			stay = with
+	for _, p := range candidates {
+		if with := append(kept, p); fits(with) {
+			kept = with
 		} else {
 			out = append(out, p)
 		}

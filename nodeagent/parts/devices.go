@@ -7,23 +7,24 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// HealthTeller is a Part that knows how the devices of containers are. It wakes a pod when that changes.
+// HealthReporter is a Part that reports the health of containers' devices. It wakes the pod's worker when the health
+// changes.
 type HealthTeller interface {
-	// Health goes into the container's status. It answers from memory, and in the same order each time.
+	// Health returns the container's allocatedResourcesStatus. It must answer from memory, in a stable order.
 	Health(pod *v1.Pod, container string) []v1.ResourceStatus
 }
 
 // Supplier is a Part that adds extended resources to the Node.
 type Supplier interface {
-	// Offer returns what the Node is to say of them, given the capacity that it says now.
-	Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList)
-	// Offered tells of those that an earlier noded offered, of which this host may have no record.
+	// Offer returns the capacity and allocatable amounts to advertise, given the capacity in the current Node status.
+	Offer(current v1.ResourceList) (capacity, allocatable v1.ResourceList)
+	// Offered passes in the resources that a previous noded advertised. The host may have no other record of them.
 	Offered([]v1.ResourceName)
-	// Supplies says whether a resource is this part's. Whether there is enough of it for a pod is for Prepare to say.
+	// Supplies reports whether this part manages a resource. Prepare decides whether there is enough of it for a pod.
 	Supplies(v1.ResourceName) bool
 }
 
-// Health is what all parts tell.
+// Health concatenates the device health from all parts.
 func (l List) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 	var out []v1.ResourceStatus
 	for _, p := range l {
@@ -34,12 +35,12 @@ func (l List) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 	return out
 }
 
-// Offer is what all parts offer.
-func (l List) Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList) {
+// Offer merges the extended resources of all parts.
+func (l List) Offer(current v1.ResourceList) (capacity, allocatable v1.ResourceList) {
 	capacity, allocatable = v1.ResourceList{}, v1.ResourceList{}
 	for _, p := range l {
 		if s, ok := p.(Supplier); ok {
-			c, a := s.Offer(told)
+			c, a := s.Offer(current)
 			maps.Copy(capacity, c)
 			maps.Copy(allocatable, a)
 		}
@@ -47,7 +48,7 @@ func (l List) Offer(told v1.ResourceList) (capacity, allocatable v1.ResourceList
 	return capacity, allocatable
 }
 
-// Offered tells all parts.
+// Offered passes the previously advertised resources to every Supplier.
 func (l List) Offered(names []v1.ResourceName) {
 	for _, p := range l {
 		if s, ok := p.(Supplier); ok {
@@ -56,7 +57,7 @@ func (l List) Offered(names []v1.ResourceName) {
 	}
 }
 
-// Supplies says whether a resource is that of any part.
+// Supplies reports whether any part manages a resource.
 func (l List) Supplies(name v1.ResourceName) bool {
 	return slices.ContainsFunc(l, func(p Part) bool {
 		s, ok := p.(Supplier)

@@ -1,7 +1,6 @@
 package parts
 
-// Failure is an error of Prepare that names the reason of the pod's event. The pod waits,
-// and it is tried again.
+// Failure is a retryable error of Prepare. The pod keeps waiting, and gets a warning event with Reason.
 type Failure struct {
 	Reason string
 	Err    error

@@ -10,41 +10,41 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Refresher is a Part that looks after what pods have while they run.
+// Refresher is a Part that periodically updates the resources of running pods, such as ConfigMap volumes.
 type Refresher interface {
-	// Refreshable says whether the pod has something that Refresh would look at.
+	// Refreshable reports whether the pod has anything to refresh.
 	Refreshable(*v1.Pod) bool
 	// Refresh is called every minute or so.
 	Refresh(context.Context, *v1.Pod) error
 }
 
-// ImageUser is a Part that gives containers more images than their own.
+// ImageUser is a Part that needs additional images, such as those of image volumes.
 type ImageUser interface {
-	// MissingImages must be present before Container is asked.
+	// MissingImages returns the images that must be pulled before Container is called.
 	MissingImages(*v1.Pod, *v1.Container) []v1.ImageVolumeSource
-	// UsedImages are the runtime's IDs of images that pods have now: no garbage.
+	// UsedImages returns the IDs of the images in use, which garbage collection must keep.
 	UsedImages() []string
 }
 
-// MountPointer is a Part that has something to do where one mount of a container lies
-// in another.
+// MountPointCreator is a Part that creates mount points for nested mounts.
 type MountPointer interface {
-	// MakeMountPoints is given all mounts of a container, before it is created.
+	// MakeMountPoints is called with all mounts of a container before the container is created.
 	MakeMountPoints(*v1.Pod, *v1.Container, []*runtimeapi.Mount) error
 }
 
-// Doorkeeper is a Part that has a pod wait before its containers.
+// StartGate is a Part that can delay the start of a pod's containers.
 type Doorkeeper interface {
-	// Admit returns when containers of the pod, whose sandbox has these addresses, may start. It is called for each start.
+	// Admit blocks until the pod's containers may start. ips are the sandbox's IPs. It is called before every container
+	// start.
 	Admit(ctx context.Context, pod *v1.Pod, ips []string) error
 }
 
-// List is several parts as one. Later ones may build on earlier ones.
+// List combines several parts into one. Later parts may depend on earlier ones.
 type List []Part
 
 var _ Part = List(nil)
 
-// Prepare prepares one part after the other.
+// Prepare prepares the parts in order and stops at the first error.
 func (l List) Prepare(ctx context.Context, pod *v1.Pod) error {
 	for _, p := range l {
 		if err := p.Prepare(ctx, pod); err != nil {
@@ -54,7 +54,7 @@ func (l List) Prepare(ctx context.Context, pod *v1.Pod) error {
 	return nil
 }
 
-// Container gathers what the container gets.
+// Container merges the container edits of all parts.
 func (l List) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(name string) (string, bool)) (Gets, error) {
 	out := Gets{Annotations: map[string]string{}}
 	for _, p := range l {
@@ -73,7 +73,7 @@ func (l List) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, looku
 	return out, nil
 }
 
-// Release releases every part, the last one first, also when others fail.
+// Release releases all parts in reverse order, and continues after errors.
 func (l List) Release(ctx context.Context, pod types.UID) error {
 	var errs []error
 	for _, p := range slices.Backward(l) {
@@ -82,7 +82,7 @@ func (l List) Release(ctx context.Context, pod types.UID) error {
 	return errors.Join(errs...)
 }
 
-// Pods are those that have something of any part, each once.
+// Pods returns the pods that hold resources of any part, without duplicates.
 func (l List) Pods() []types.UID {
 	var out []types.UID
 	for _, p := range l {
@@ -92,7 +92,7 @@ func (l List) Pods() []types.UID {
 	return slices.Compact(out)
 }
 
-// Refreshable says whether any part would look at the pod.
+// Refreshable reports whether any part has something to refresh for the pod.
 func (l List) Refreshable(pod *v1.Pod) bool {
 	return slices.ContainsFunc(l, func(p Part) bool {
 		r, ok := p.(Refresher)
@@ -100,7 +100,7 @@ func (l List) Refreshable(pod *v1.Pod) bool {
 	})
 }
 
-// Refresh lets every part look after the pod, also when others fail.
+// Refresh refreshes the pod in all parts, and continues after errors.
 func (l List) Refresh(ctx context.Context, pod *v1.Pod) error {
 	var errs []error
 	for _, p := range l {
@@ -111,7 +111,7 @@ func (l List) Refresh(ctx context.Context, pod *v1.Pod) error {
 	return errors.Join(errs...)
 }
 
-// MissingImages are those of all parts.
+// MissingImages returns the images that any part needs pulled for the container.
 func (l List) MissingImages(pod *v1.Pod, c *v1.Container) []v1.ImageVolumeSource {
 	var out []v1.ImageVolumeSource
 	for _, p := range l {
@@ -122,7 +122,7 @@ func (l List) MissingImages(pod *v1.Pod, c *v1.Container) []v1.ImageVolumeSource
 	return out
 }
 
-// UsedImages are those of all parts.
+// UsedImages returns the IDs of the images that any part uses.
 func (l List) UsedImages() []string {
 	var out []string
 	for _, p := range l {
@@ -133,7 +133,7 @@ func (l List) UsedImages() []string {
 	return out
 }
 
-// MakeMountPoints asks every part that makes some.
+// MakeMountPoints calls every MountPointCreator and stops at the first error.
 func (l List) MakeMountPoints(pod *v1.Pod, c *v1.Container, all []*runtimeapi.Mount) error {
 	for _, p := range l {
 		if m, ok := p.(MountPointer); ok {
@@ -145,7 +145,7 @@ func (l List) MakeMountPoints(pod *v1.Pod, c *v1.Container, all []*runtimeapi.Mo
 	return nil
 }
 
-// Admit returns when every part that has pods wait lets the pod's containers start.
+// Admit blocks until every StartGate lets the pod's containers start.
 func (l List) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
 	for _, p := range l {
 		if d, ok := p.(Doorkeeper); ok {

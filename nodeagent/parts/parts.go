@@ -1,10 +1,9 @@
-// Package parts says what a part is: something that the containers of a pod get
-// from their node beside their image, such as volumes or devices.
+// Package parts defines the node agent's plugin interface for per-pod resources such as volumes and devices. An
+// implementation is called a part.
 //
-// The node agent has one list of parts and treats all alike: it asks each to
-// prepare a pod, then what a container of it gets, and in the end to release
-// what the pod had. A part keeps nothing in memory that it needs for the
-// release: after a crash it finds on the host what is there.
+// The agent treats all parts alike. It asks each one to prepare a pod, then for its edits to each container, and
+// finally to release the pod. A part must not depend on in-memory state for the release: after a crash it recovers its
+// state from the host.
 package parts
 
 import (
@@ -15,27 +14,27 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Part is one kind of thing that containers get. Its methods are called for
-// different pods at the same time, and for one pod one after the other.
+// Part provides one kind of resource to containers. Its methods are called concurrently for different pods, and
+// sequentially for one pod.
 type Part interface {
-	// Prepare makes what the pod is to have, before its first container starts.
-	// It is called again after a failure or a restart, and goes on from what is there.
+	// Prepare sets up the pod's resources before its first container starts. It must be idempotent, because it is
+	// called again after a failure or a restart.
 	Prepare(ctx context.Context, pod *v1.Pod) error
-	// Container says what a container gets when it is created. lookup gives its
-	// environment.
+	// Container returns what to add to a container that is being created. lookup resolves the container's environment
+	// variables.
 	Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(name string) (string, bool)) (Gets, error)
-	// Release takes down what a pod had. No process of the pod is left. It is
-	// called again after a failure, and for pods that have nothing.
+	// Release frees the pod's resources after all its processes have exited. It is retried after a failure, and is also
+	// called for pods that have no resources of this part.
 	Release(ctx context.Context, pod types.UID) error
-	// Pods are those that have something here, as the host alone tells.
+	// Pods returns the pods that hold resources of this part, according to the state on the host.
 	Pods() []types.UID
 }
 
-// Gets is what a container gets of a part.
+// ContainerEdits is what a part adds to a container's configuration.
 type Gets struct {
 	Mounts      []*runtimeapi.Mount
 	Devices     []*runtimeapi.Device
-	CDI         []string // names of devices that the runtime knows by the Container Device Interface
+	CDI         []string // Container Device Interface (CDI) device names
 	Env         []*runtimeapi.KeyValue
 	Annotations map[string]string
 }

@@ -6,24 +6,25 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// Pinning is where on the host a container runs, in the kernel's form of lists: 0-3,8. What is empty is left alone.
+// Pinning is a container's cpuset, in the kernel's list format such as 0-3,8. An empty field leaves the setting
+// unchanged.
 type Pinning struct {
 	CPUs      string
 	Memory    string // NUMA nodes
-	Exclusive bool   // the CPUs are its own: it needs no quota
+	Exclusive bool   // the CPUs are exclusive, so the container needs no CFS quota
 }
 
-// Placer is a Part that keeps containers to some of the host's CPUs and memory.
+// Placer is a Part that pins containers to CPUs and NUMA nodes.
 type Placer interface {
-	// Pinning is asked when a container is made, and of running ones whenever their pod is woken.
+	// Pinning is called when a container is created, and for running containers at every sync of their pod.
 	Pinning(pod *v1.Pod, container string) Pinning
-	// Exclusive says whether a container of the pod has CPUs of its own, or is about to.
+	// Exclusive reports whether a container of the pod has or will get exclusive CPUs.
 	Exclusive(*v1.Pod) bool
-	// Resizable returns why a pod can never have what it asks for in place of what it was granted.
+	// Resizable returns an error if an in-place resize from granted to pod is infeasible.
 	Resizable(pod, granted *v1.Pod) error
 }
 
-// Pinning is the first one that says anything.
+// Pinning returns the first non-empty pinning of any Placer.
 func (l List) Pinning(pod *v1.Pod, container string) Pinning {
 	for _, p := range l {
 		if placer, ok := p.(Placer); ok {
@@ -35,7 +36,7 @@ func (l List) Pinning(pod *v1.Pod, container string) Pinning {
 	return Pinning{}
 }
 
-// Exclusive says whether any part gives a container of the pod CPUs of its own.
+// Exclusive reports whether any Placer gives a container of the pod exclusive CPUs.
 func (l List) Exclusive(pod *v1.Pod) bool {
 	return slices.ContainsFunc(l, func(p Part) bool {
 		placer, ok := p.(Placer)
@@ -43,7 +44,7 @@ func (l List) Exclusive(pod *v1.Pod) bool {
 	})
 }
 
-// Resizable returns the first objection.
+// Resizable returns the first error of any Placer.
 func (l List) Resizable(pod, granted *v1.Pod) error {
 	for _, p := range l {
 		if placer, ok := p.(Placer); ok {

@@ -1,7 +1,7 @@
 package parts
 
-// Refusal is an error of Prepare for which waiting is of no use. The pod fails for Reason, so that whoever made it makes
-// another one, for which a node is selected anew.
+// Refusal is a permanent error of Prepare. The pod fails with Reason, so that its controller creates a replacement,
+// which is scheduled again.
 type Refusal struct {
 	Reason string
 	Err    error

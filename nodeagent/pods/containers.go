@@ -6,14 +6,14 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// Static says whether a pod is from a file on its node, and not from the API.
+// Static reports whether a pod is a static pod.
 func Static(pod *v1.Pod) bool { return pod.Annotations[SourceAnnotation] == "file" }
 
-// SourceAnnotation says where a pod is from, by kubelet's name. The agent takes it off those of the API, where anybody
-// may write it.
+// SourceAnnotation is kubelet's annotation for the source of a pod. The agent removes it from pods of the API, because
+// any user can set it there.
 const SourceAnnotation = "kubernetes.io/config.source"
 
-// Containers are all containers of a pod, of every kind.
+// Containers returns a pod's init, regular and ephemeral containers.
 func Containers(pod *v1.Pod) []v1.Container {
 	out := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)
 	for _, c := range pod.Spec.EphemeralContainers {

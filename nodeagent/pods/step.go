@@ -42,7 +42,7 @@ func ShouldRestart(pod *v1.Pod, c *v1.Container, last *Container) bool {
 
 func byPolicy(pod *v1.Pod, c *v1.Container, exit int32) bool {
 	policy := restartPolicy(pod, c)
-	return ruleFor(c, exit) != "" || policy != v1.RestartPolicyNever && (policy != v1.RestartPolicyOnFailure || exit != 0)
+	return restartRuleAction(c, exit) != "" || policy != v1.RestartPolicyNever && (policy != v1.RestartPolicyOnFailure || exit != 0)
 }
 
 // Final says whether the API takes such an end of a container for its last: once it has heard of it, it refuses each status
@@ -229,7 +229,7 @@ func (m *machine) wantsSandbox() bool {
 // containers moves the containers in the current sandbox.
 func (m *machine) containers(cur *Sandbox) Action {
 	in, pod := m.in, m.in.Pod
-	if a, ok := m.endRound(); ok {
+	if a, ok := m.killPreviousRound(); ok {
 		return a
 	}
 	// Sidecars end with the work, and so does what is to be started: it would be stopped at once.
@@ -488,7 +488,7 @@ func (m *machine) start(cur *Sandbox, c *v1.Container, last *Container) (Action,
 	var crash *Crash
 	// A start that fails before it has made an instance is tried again by its Hold: the end before it counts once.
 	if last != nil && last.State == Exited && in.Crashes[c.Name].Of != last.ID {
-		ended := last.over(in.Now)
+		ended := last.exitTime(in.Now)
 		delay := restartDelay(c.Name, ended, in.Crashes)
 		if last.Hash != "" && last.Hash != SpecHash(c) || !SameResources(last.Resources, Resources(in.Pod, c)) {
 			delay = 0 // another image, or other resources: it did not end with these

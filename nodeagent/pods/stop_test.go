@@ -8,7 +8,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestSidecarsHooksBeginAtOnceAndTheirSignalsComeInTurn(t *testing.T) {
+func TestStep_SidecarHooksRunFirstThenStopInOrder(t *testing.T) {
 	p := podWith(v1.RestartPolicyAlways, "s:s", "s:i", "a")
 	for i := range p.Spec.InitContainers {
 		p.Spec.InitContainers[i].Lifecycle = &v1.Lifecycle{PreStop: &v1.LifecycleHandler{}}
@@ -29,7 +29,7 @@ func TestSidecarsHooksBeginAtOnceAndTheirSignalsComeInTurn(t *testing.T) {
 			got += " " + d.Until.Sub(in.Now).String()
 		}
 		if got != want {
-			t.Fatalf("%s, want %s", got, want)
+			t.Fatalf("got %s, want %s", got, want)
 		}
 	}
 	next("run hooks s 22s false i 22s false")
@@ -45,22 +45,22 @@ func TestSidecarsHooksBeginAtOnceAndTheirSignalsComeInTurn(t *testing.T) {
 	next("stop containers s 2s false")
 }
 
-func TestSidecarsOfAPodThatHasWorkedShareOneGrace(t *testing.T) {
+func TestStep_CompletedPodSidecarsShareGracePeriod(t *testing.T) {
 	in := input(podWith(v1.RestartPolicyNever, "s:s", "a"), inst("s", Running, 0, 0), inst("a", Exited, 0, 0))
 	in.Ending = in.Now.Add(-15 * time.Second)
 	if d := Step(in); len(d.Stops) != 1 || d.Stops[0].Grace != 5*time.Second {
-		t.Errorf("%+v", d.Action)
+		t.Errorf("got %+v, want one stop with the remaining 5s of grace", d.Action)
 	}
 }
 
-func TestAnotherImageRestartsOnlyWhatTheAPIHasNotHeardToEnd(t *testing.T) {
+func TestStep_ImageChangeSkipsCompletedContainer(t *testing.T) {
 	in := input(podWith(v1.RestartPolicyNever, "a", "b"), inst("a", Exited, 0, 0), inst("b", Running, 0, 0))
-	in.Containers[0].Hash = "of the image before"
+	in.Containers[0].Hash = "hash of the previous image"
 	if d := Step(in); d.Kind != StartContainer || d.Waiting["a"].Reason == "" {
-		t.Errorf("it was stopped for it: %s, and waits for %v", d.Kind, d.Waiting)
+		t.Errorf("stopped for an image change: got %s (waiting: %v), want a restart with a waiting reason", d.Kind, d.Waiting)
 	}
 	in.Pod.Status.ContainerStatuses = []v1.ContainerStatus{{Name: "a", ContainerID: "containerd://a0", State: v1.ContainerState{Terminated: &v1.ContainerStateTerminated{}}}}
 	if d := Step(in); d.Kind != Wait || len(d.Waiting) != 0 {
-		t.Errorf("it had done its work: %s, and waits for %v", d.Kind, d.Waiting)
+		t.Errorf("reported as terminated: got %s (waiting: %v), want no restart", d.Kind, d.Waiting)
 	}
 }

@@ -2,31 +2,29 @@ package pods
 
 import "time"
 
-// Timeline dates what the runtime tells of a pod's containers on the agent's own
-// clock, whose durations are true. The runtime has times of the host's wall clock,
-// which jumps: at boot, when the network's time comes, or when somebody sets it.
-// What happened since the last look is dated within that time, whatever the wall
-// clock says; only of what an earlier agent left, it is believed, and never that
-// something has yet to happen. The zero value is ready for use.
+// Timeline converts the start and exit times of a pod's containers to the agent's monotonic clock. The runtime reports
+// wall-clock times, and the wall clock can jump: at boot, on NTP sync, or when it is set. A new start or exit is
+// therefore clamped to the interval since the previous observation. At the first observation the wall clock is trusted,
+// except for times in the future. The zero value is ready for use.
 type Timeline struct {
-	looked       time.Time
+	lastObserved time.Time
 	began, ended map[string]time.Time // by container ID
 }
 
-// Date fills in Began and Ended. now is of time.Now and never before the last one.
+// Date sets Began and Ended of each container. now must come from time.Now and must not decrease between calls.
 func (t *Timeline) Date(o *Observed, now time.Time) {
-	at := func(told time.Time) time.Time {
-		age := max(now.Sub(told), 0)
-		if !t.looked.IsZero() {
-			age = min(age, now.Sub(t.looked))
+	clamp := func(reported time.Time) time.Time {
+		age := max(now.Sub(reported), 0)
+		if !t.lastObserved.IsZero() {
+			age = min(age, now.Sub(t.lastObserved))
 		}
 		return now.Add(-age)
 	}
 	began, ended := map[string]time.Time{}, map[string]time.Time{}
-	date := func(into, known map[string]time.Time, id string, told time.Time) time.Time {
+	date := func(into, known map[string]time.Time, id string, reported time.Time) time.Time {
 		when, ok := known[id]
 		if !ok {
-			when = at(told)
+			when = clamp(reported)
 		}
 		into[id] = when
 		return when
@@ -40,11 +38,11 @@ func (t *Timeline) Date(o *Observed, now time.Time) {
 			c.Ended = date(ended, t.ended, c.ID, c.FinishedAt)
 		}
 	}
-	t.looked, t.began, t.ended = now, began, ended
+	t.lastObserved, t.began, t.ended = now, began, ended
 }
 
-// over is when an instance ended, never in the future.
-func (c *Container) over(now time.Time) time.Time {
+// exitTime returns when a container exited. The result is never in the future.
+func (c *Container) exitTime(now time.Time) time.Time {
 	switch {
 	case !c.Ended.IsZero():
 		return c.Ended

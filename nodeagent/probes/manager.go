@@ -55,7 +55,7 @@ type Manager struct {
 	pods map[types.UID]map[string]*instance
 	wg   sync.WaitGroup
 
-	tallies map[types.UID]map[tallyKey]*tally
+	metrics map[types.UID]map[probeMetricsKey]*probeMetrics
 }
 
 type instance struct {
@@ -123,7 +123,7 @@ func (m *Manager) Forget(uid types.UID) {
 		in.cancel()
 	}
 	delete(m.pods, uid)
-	delete(m.tallies, uid)
+	delete(m.metrics, uid)
 }
 
 // Wait returns when all probe goroutines ended, after their context did.
@@ -141,11 +141,11 @@ func (m *Manager) States(uid types.UID) map[string]State {
 }
 
 func (m *Manager) start(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p *v1.Probe, t Target, since time.Time) {
-	tally := m.tally(pod, t.Container.Name, k)
+	tally := m.metricsFor(pod, t.Container.Name, k)
 	m.wg.Go(func() { m.loop(ctx, pod, in, k, p, t, since, tally) })
 }
 
-func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p *v1.Probe, t Target, since time.Time, tally *tally) {
+func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p *v1.Probe, t Target, since time.Time, tally *probeMetrics) {
 	period := time.Duration(p.PeriodSeconds) * time.Second
 	if period <= 0 {
 		period = 10 * time.Second
@@ -158,16 +158,16 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 	timer := time.NewTimer(max(first, 0))
 	defer timer.Stop()
 	c := counter{probe: p}
-	var eager eagerness
+	var eager earlyProbing
 	if state := m.state(in); k == Readiness {
-		eager = newEagerness(p, since.Add(time.Duration(p.InitialDelaySeconds)*time.Second), period, state.Ready)
+		eager = newEarlyProbing(p, since.Add(time.Duration(p.InitialDelaySeconds)*time.Second), period, state.Ready)
 		if !state.Started {
 			select {
 			case <-ctx.Done():
 				return
 			case <-in.started:
 			}
-			eager.from(time.Now())
+			eager.postponeStart(time.Now())
 		}
 	}
 	for {
@@ -187,8 +187,8 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 		if ctx.Err() != nil {
 			return
 		}
-		tally.note(res, time.Since(began))
-		next, extra := eager.after(res, began)
+		tally.observe(res, time.Since(began))
+		next, extra := eager.next(res, began)
 		if next > 0 {
 			timer.Reset(next)
 		}

@@ -8,47 +8,48 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// tally counts the probes of one kind of a container, over its restarts, until its pod is forgotten.
-type tally struct {
-	results *prometheus.CounterVec
-	took    prometheus.Histogram
+// probeMetrics holds the metrics of one probe type of one container. They survive container restarts and are dropped
+// with the pod.
+type probeMetrics struct {
+	results  *prometheus.CounterVec
+	duration prometheus.Histogram
 }
 
-type tallyKey struct {
+type probeMetricsKey struct {
 	container string
 	kind      Kind
 }
 
-// tally is called with m.mu held.
-func (m *Manager) tally(pod *v1.Pod, container string, k Kind) *tally {
-	if m.tallies == nil {
-		m.tallies = map[types.UID]map[tallyKey]*tally{}
+// metricsFor returns the metrics of a probe, and creates them if necessary. The caller holds m.mu.
+func (m *Manager) metricsFor(pod *v1.Pod, container string, k Kind) *probeMetrics {
+	if m.metrics == nil {
+		m.metrics = map[types.UID]map[probeMetricsKey]*probeMetrics{}
 	}
-	if m.tallies[pod.UID] == nil {
-		m.tallies[pod.UID] = map[tallyKey]*tally{}
+	if m.metrics[pod.UID] == nil {
+		m.metrics[pod.UID] = map[probeMetricsKey]*probeMetrics{}
 	}
-	t := m.tallies[pod.UID][tallyKey{container, k}]
+	t := m.metrics[pod.UID][probeMetricsKey{container, k}]
 	if t == nil {
 		// Names and labels are kubelet's.
-		of := func() prometheus.Labels {
+		labels := func() prometheus.Labels {
 			return prometheus.Labels{"probe_type": k.String(), "container": container, "pod": pod.Name, "namespace": pod.Namespace}
 		}
-		withUID := of()
+		withUID := labels()
 		withUID["pod_uid"] = string(pod.UID)
-		t = &tally{
-			prometheus.NewCounterVec(prometheus.CounterOpts{Name: "prober_probe_total", Help: "Probes of a container, by result.", ConstLabels: withUID}, []string{"result"}),
-			prometheus.NewHistogram(prometheus.HistogramOpts{Name: "prober_probe_duration_seconds", Help: "How long probes took that succeeded.", ConstLabels: of()}),
+		t = &probeMetrics{
+			prometheus.NewCounterVec(prometheus.CounterOpts{Name: "prober_probe_total", Help: "Number of probes of a container, by result.", ConstLabels: withUID}, []string{"result"}),
+			prometheus.NewHistogram(prometheus.HistogramOpts{Name: "prober_probe_duration_seconds", Help: "Duration of successful probes in seconds.", ConstLabels: labels()}),
 		}
-		m.tallies[pod.UID][tallyKey{container, k}] = t
+		m.metrics[pod.UID][probeMetricsKey{container, k}] = t
 	}
 	return t
 }
 
-func (t *tally) note(r Result, took time.Duration) {
+func (t *probeMetrics) observe(r Result, duration time.Duration) {
 	switch r {
 	case Success, Warning:
 		t.results.WithLabelValues("successful").Inc()
-		t.took.Observe(took.Seconds())
+		t.duration.Observe(duration.Seconds())
 	case Failure:
 		t.results.WithLabelValues("failed").Inc()
 	case Unknown:
@@ -61,16 +62,16 @@ func (*Manager) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (m *Manager) Collect(ch chan<- prometheus.Metric) {
-	var all []*tally
+	var all []*probeMetrics
 	m.mu.Lock()
-	for _, of := range m.tallies {
-		for _, t := range of {
+	for _, byProbe := range m.metrics {
+		for _, t := range byProbe {
 			all = append(all, t)
 		}
 	}
 	m.mu.Unlock()
 	for _, t := range all {
 		t.results.Collect(ch)
-		t.took.Collect(ch)
+		t.duration.Collect(ch)
 	}
 }

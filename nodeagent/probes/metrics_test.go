@@ -13,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 )
 
-func TestProbesAreCountedOverRestartsUntilThePodGoes(t *testing.T) {
+func TestMetrics_KeptAcrossRestartsUntilForget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &Manager{Exec: execFunc(func(id string, _ []string) error {
 			if id == "first" {
@@ -42,9 +42,9 @@ func TestProbesAreCountedOverRestartsUntilThePodGoes(t *testing.T) {
 		}
 		pod := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "u"}}
 		c := &v1.Container{Name: "main", ReadinessProbe: &v1.Probe{PeriodSeconds: 10, ProbeHandler: v1.ProbeHandler{Exec: &v1.ExecAction{Command: []string{"x"}}}}}
-		for id, lives := range map[string]time.Duration{"first": 15 * time.Second, "second": 25 * time.Second} {
+		for id, lifetime := range map[string]time.Duration{"first": 15 * time.Second, "second": 25 * time.Second} {
 			m.Sync(t.Context(), pod, "", []Instance{{ID: id, Container: c, StartedAt: time.Now(), WasReady: true}}, false)
-			time.Sleep(lives)
+			time.Sleep(lifetime)
 			m.Sync(t.Context(), pod, "", nil, false)
 		}
 		m.Wait()
@@ -53,11 +53,11 @@ func TestProbesAreCountedOverRestartsUntilThePodGoes(t *testing.T) {
 			"prober_probe_total main shop web u Readiness successful": 3,
 			"prober_probe_duration_seconds main shop web Readiness":   3,
 		}) {
-			t.Errorf("counted: %v", got)
+			t.Errorf("got %v, want 2 failed and 3 successful probes", got)
 		}
 		m.Forget(pod.UID)
 		if got := counts(); len(got) != 0 {
-			t.Errorf("left of a pod that is gone: %v", got)
+			t.Errorf("got %v after Forget, want no series", got)
 		}
 	})
 }

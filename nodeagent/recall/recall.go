@@ -1,7 +1,8 @@
-// Package recall keeps beside a pod's volumes what the API said of the pod and of what it needs, for a node that starts
-// while no peer answers. It goes with the pod's directory.
+// Package recall stores pod checkpoints: copies of a pod and of the API objects that it needs, for a node that starts
+// while the control plane is unreachable. A checkpoint is in the pod's directory and is deleted with it.
 //
-// Nothing waits for the disk: what a power cut has spoilt was never kept, and its pod waits for a peer.
+// Writes are not synced to disk. A file that a power failure has corrupted counts as missing, and its pod waits for the
+// control plane.
 package recall
 
 import (
@@ -15,68 +16,69 @@ import (
 	"path/filepath"
 )
 
-// Shelf is what is kept for one pod: the directory of its files.
+// Checkpoint is the set of saved objects of one pod. Its value is the pod's directory.
 type Shelf string
 
-// Thing names something on a Shelf.
+// ObjectKey identifies an object in a Checkpoint.
 type Thing struct{ Kind, Name string }
 
-func (s Shelf) dir() string { return filepath.Join(string(s), "recall") }
+func (c Shelf) dir() string { return filepath.Join(string(c), "recall") }
 
-// path has the name as a hash: one of the API may be longer than one of a file.
-func (s Shelf) path(t Thing) string {
-	sum := sha256.Sum256([]byte(t.Name))
-	return filepath.Join(s.dir(), t.Kind+"-"+hex.EncodeToString(sum[:12])+".json")
+// path hashes the object's name, which may be too long for a file name.
+func (c Shelf) path(key Thing) string {
+	sum := sha256.Sum256([]byte(key.Name))
+	return filepath.Join(c.dir(), key.Kind+"-"+hex.EncodeToString(sum[:12])+".json")
 }
 
-// Keep puts v on the shelf, for root alone, unless it is there. Of a pod whose directory is gone nothing is kept.
-func (s Shelf) Keep(t Thing, v any) error {
+// Save writes v as JSON that only root can read, unless the file is up to date. It does nothing if the pod's directory
+// no longer exists.
+func (c Shelf) Keep(key Thing, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	if was, err := os.ReadFile(s.path(t)); err == nil && bytes.Equal(was, b) {
+	if existing, err := os.ReadFile(c.path(key)); err == nil && bytes.Equal(existing, b) {
 		return nil
 	}
-	if err := os.Mkdir(s.dir(), 0o700); errors.Is(err, fs.ErrNotExist) {
+	if err := os.Mkdir(c.dir(), 0o700); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	f, err := os.CreateTemp(s.dir(), t.Kind+"-new")
+	f, err := os.CreateTemp(c.dir(), key.Kind+"-new")
 	if err == nil {
 		defer os.Remove(f.Name())
 		_, err = f.Write(b)
 		err = errors.Join(err, f.Close())
 	}
 	if err == nil {
-		err = os.Rename(f.Name(), s.path(t))
+		err = os.Rename(f.Name(), c.path(key))
 	}
-	if err != nil { // what is there is out of date
-		return errors.Join(err, s.Drop(t))
+	if err != nil { // Do not leave an outdated copy.
+		return errors.Join(err, c.Drop(key))
 	}
 	return nil
 }
 
-// Get reads what was kept into v, and says whether there was something.
-func (s Shelf) Get(t Thing, v any) bool {
-	b, err := os.ReadFile(s.path(t))
+// Get reads a saved object into v and reports whether it succeeded.
+func (c Shelf) Get(key Thing, v any) bool {
+	b, err := os.ReadFile(c.path(key))
 	return err == nil && json.Unmarshal(b, v) == nil
 }
 
-// Drop takes something off the shelf, if it is there.
-func (s Shelf) Drop(t Thing) error {
-	if err := os.Remove(s.path(t)); !errors.Is(err, fs.ErrNotExist) {
+// Drop deletes a saved object. A missing object is not an error.
+func (c Shelf) Drop(key Thing) error {
+	if err := os.Remove(c.path(key)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// DropAll takes everything off whose kind matches a pattern of filepath.Match.
-func (s Shelf) DropAll(kinds string) error {
-	entries, _ := os.ReadDir(s.dir()) // there may be none
+// DropAll deletes all objects whose kind matches a filepath.Match pattern.
+func (c Shelf) DropAll(kinds string) error {
+	entries, _ := os.ReadDir(c.dir()) // The directory may not exist.
 	var errs []error
 	for _, e := range entries {
 		if ok, _ := filepath.Match(kinds+"-*", e.Name()); ok {
-			errs = append(errs, os.Remove(filepath.Join(s.dir(), e.Name())))
+			errs = append(errs, os.Remove(filepath.Join(c.dir(), e.Name())))
 		}
 	}
 	return errors.Join(errs...)

@@ -1,4 +1,4 @@
-// Package shutdown holds up an orderly shutdown of the host, by a lock of logind's, until what must end first has.
+// Package shutdown delays a host shutdown with a systemd-logind inhibitor lock until the node's pods have stopped.
 package shutdown
 
 import (
@@ -18,38 +18,39 @@ import (
 )
 
 const (
-	logind  = "org.freedesktop.login1"
-	manager = logind + ".Manager"
-	place   = "/org/freedesktop/login1"
+	logindService    = "org.freedesktop.login1"
+	managerInterface = logindService + ".Manager"
+	logindPath       = "/org/freedesktop/login1"
 
-	// dropIn is gone with the next boot. The last file by name wins, and unattended-upgrades has one with 30 s.
+	// dropIn is under /run, so it lasts until the next boot. Its name must sort last to override the 30 s that
+	// unattended-upgrades sets.
 	dropIn = "/run/systemd/logind.conf.d/zz-noded.conf"
-	// margin is left of logind's time for the last words to the cluster.
-	margin = 3 * time.Second
+	// statusMargin is the part of logind's delay that is reserved for the final status updates.
+	statusMargin = 3 * time.Second
 )
 
-// Config is what Run needs.
+// Config configures Run.
 type Config struct {
-	Grace time.Duration // that is asked of logind
-	// Close is called when the host shuts down, which waits until it returns, or for as long as within. Its context ends if
-	// the shutdown is called off.
+	Grace time.Duration // the shutdown delay to request from logind
+	// Close is called when the host shuts down. The shutdown waits until Close returns, which it should do within the
+	// given time. ctx is cancelled if the shutdown is cancelled.
 	Close func(ctx context.Context, within time.Duration)
-	// Open is called after Close when the shutdown was called off.
+	// Open is called after Close if the shutdown was cancelled.
 	Open func()
 	Log  *slog.Logger
 }
 
-// Run holds the lock until ctx ends, and takes it anew when logind or the bus were away.
+// Run holds the inhibitor lock until ctx is cancelled. It reacquires the lock after logind or D-Bus was unavailable.
 func Run(ctx context.Context, cfg Config) {
-	said := ""
+	lastLogged := ""
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
-		err := hold(ctx, cfg, func() { pause, said = time.Second, "" })
+		err := inhibit(ctx, cfg, func() { pause, lastLogged = time.Second, "" })
 		if ctx.Err() != nil {
 			return
 		}
-		if err.Error() != said {
-			said = err.Error()
-			cfg.Log.Warn("a shutdown of this host would not wait for its pods: it takes dbus and systemd-logind; will try again", "err", err)
+		if err.Error() != lastLogged {
+			lastLogged = err.Error()
+			cfg.Log.Warn("graceful node shutdown is unavailable: it requires dbus and systemd-logind; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -59,52 +60,52 @@ func Run(ctx context.Context, cfg Config) {
 	}
 }
 
-// hold serves one connection to the bus, until that or ctx ends.
-func hold(ctx context.Context, cfg Config, held func()) error {
+// inhibit holds the lock over one D-Bus connection, until the connection closes or ctx is cancelled.
+func inhibit(ctx context.Context, cfg Config, onLocked func()) error {
 	bus, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
-		return fmt.Errorf("reach the system bus: %w", err)
+		return fmt.Errorf("connect to the system bus: %w", err)
 	}
 	defer bus.Close()
 	signals := make(chan *dbus.Signal, 8)
 	bus.Signal(signals)
-	if err := bus.AddMatchSignal(dbus.WithMatchSender(logind), dbus.WithMatchInterface(manager), dbus.WithMatchMember("PrepareForShutdown")); err != nil {
-		return fmt.Errorf("listen to logind: %w", err)
+	if err := bus.AddMatchSignal(dbus.WithMatchSender(logindService), dbus.WithMatchInterface(managerInterface), dbus.WithMatchMember("PrepareForShutdown")); err != nil {
+		return fmt.Errorf("subscribe to logind signals: %w", err)
 	}
-	l := login{bus}
-	within, err := l.allow(ctx, cfg.Grace+margin)
+	l := logindClient{bus}
+	within, err := l.ensureDelay(ctx, cfg.Grace+statusMargin)
 	if err != nil {
 		return err
 	}
-	if within < cfg.Grace+margin {
-		cfg.Log.Warn("logind gives pods less time at a shutdown than shutdownGracePeriod: see InhibitDelayMaxSec in `systemd-analyze cat-config systemd/logind.conf`", "time", within)
+	if within < cfg.Grace+statusMargin {
+		cfg.Log.Warn("logind's shutdown delay is shorter than shutdownGracePeriod: see InhibitDelayMaxSec in `systemd-analyze cat-config systemd/logind.conf`", "time", within)
 	}
-	within = max(min(within-margin, cfg.Grace), time.Second)
+	within = max(min(within-statusMargin, cfg.Grace), time.Second)
 	for {
-		// logind gives no lock while it shuts down, as when noded starts again in the middle.
+		// logind grants no lock during a shutdown, which matters if noded restarts in the middle of one.
 		release, err := l.lock(ctx)
-		if err != nil && !l.shutsDown() {
+		if err != nil && !l.isShuttingDown() {
 			return err
 		}
-		held()
-		if !l.await(signals, true) {
+		onLocked()
+		if !l.waitForState(signals, true) {
 			release()
-			return errors.New("the system bus went away")
+			return errors.New("lost the connection to the system bus")
 		}
-		closing, callOff := context.WithCancel(ctx)
+		closing, cancel := context.WithCancel(ctx)
 		closed := make(chan struct{})
 		go func() {
 			defer close(closed)
 			defer release()
 			cfg.Close(closing, within)
 		}()
-		off := l.await(signals, false)
-		if off {
-			callOff()
+		cancelled := l.waitForState(signals, false)
+		if cancelled {
+			cancel()
 		}
 		<-closed
-		callOff()
-		if !off { // the bus ends with the host
+		cancel()
+		if !cancelled { // The bus has closed because the host is powering off.
 			<-ctx.Done()
 			return ctx.Err()
 		}
@@ -112,18 +113,18 @@ func hold(ctx context.Context, cfg Config, held func()) error {
 	}
 }
 
-type login struct{ bus *dbus.Conn }
+type logindClient struct{ bus *dbus.Conn }
 
-func (l login) shutsDown() bool {
-	v, err := l.bus.Object(logind, place).GetProperty(manager + ".PreparingForShutdown")
+func (l logindClient) isShuttingDown() bool {
+	v, err := l.bus.Object(logindService, logindPath).GetProperty(managerInterface + ".PreparingForShutdown")
 	return err == nil && v.Value() == true
 }
 
-// await returns true when the host shuts down, or no longer does; false when the bus is gone. A signal is only a reason
-// to ask: any user can send one to this connection.
-func (l login) await(signals <-chan *dbus.Signal, down bool) bool {
+// waitForState returns true when logind's PreparingForShutdown property equals down, and false when the bus closes. A
+// signal only triggers a query, because any user can send one to this connection.
+func (l logindClient) waitForState(signals <-chan *dbus.Signal, down bool) bool {
 	for {
-		v, err := l.bus.Object(logind, place).GetProperty(manager + ".PreparingForShutdown")
+		v, err := l.bus.Object(logindService, logindPath).GetProperty(managerInterface + ".PreparingForShutdown")
 		if err == nil && v.Value() == down {
 			return true
 		}
@@ -133,26 +134,26 @@ func (l login) await(signals <-chan *dbus.Signal, down bool) bool {
 	}
 }
 
-func (l login) lock(ctx context.Context) (release func(), err error) {
+func (l logindClient) lock(ctx context.Context) (release func(), err error) {
 	var fd dbus.UnixFD
-	if err := l.bus.Object(logind, place).CallWithContext(ctx, manager+".Inhibit", 0, "shutdown", "noded", "Pods end in order", "delay").Store(&fd); err != nil {
-		return func() {}, fmt.Errorf("take logind's lock: %w", err)
+	if err := l.bus.Object(logindService, logindPath).CallWithContext(ctx, managerInterface+".Inhibit", 0, "shutdown", "noded", "Stopping pods in priority order", "delay").Store(&fd); err != nil {
+		return func() {}, fmt.Errorf("acquire logind's inhibitor lock: %w", err)
 	}
-	syscall.CloseOnExec(int(fd)) // mount helpers that stay would hold it too
+	syscall.CloseOnExec(int(fd)) // Otherwise long-running mount helpers would inherit the lock.
 	return func() { _ = syscall.Close(int(fd)) }, nil
 }
 
-func (l login) delay() (time.Duration, error) {
+func (l logindClient) maxDelay() (time.Duration, error) {
 	var micro uint64
-	if err := l.bus.Object(logind, place).StoreProperty(manager+".InhibitDelayMaxUSec", &micro); err != nil {
-		return 0, fmt.Errorf("ask logind how long a shutdown waits: %w", err)
+	if err := l.bus.Object(logindService, logindPath).StoreProperty(managerInterface+".InhibitDelayMaxUSec", &micro); err != nil {
+		return 0, fmt.Errorf("read logind's InhibitDelayMaxUSec: %w", err)
 	}
-	return time.Duration(min(micro, uint64(24*time.Hour/time.Microsecond))) * time.Microsecond, nil // it may be "infinity"
+	return time.Duration(min(micro, uint64(24*time.Hour/time.Microsecond))) * time.Microsecond, nil // The value may be "infinity".
 }
 
-// allow has logind wait for at least so long, and returns for how long it does.
-func (l login) allow(ctx context.Context, want time.Duration) (time.Duration, error) {
-	have, err := l.delay()
+// ensureDelay tries to raise logind's shutdown delay to at least want, and returns the delay in effect.
+func (l logindClient) ensureDelay(ctx context.Context, want time.Duration) (time.Duration, error) {
+	have, err := l.maxDelay()
 	if err != nil || have >= want {
 		return have, err
 	}
@@ -165,10 +166,10 @@ func (l login) allow(ctx context.Context, want time.Duration) (time.Duration, er
 	}
 	reload := l.bus.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1").CallWithContext(ctx, "org.freedesktop.systemd1.Manager.KillUnit", 0, "systemd-logind.service", "main", int32(syscall.SIGHUP))
 	if reload.Err != nil {
-		return 0, fmt.Errorf("have logind read %s: %w", dropIn, reload.Err)
+		return 0, fmt.Errorf("reload logind to apply %s: %w", dropIn, reload.Err)
 	}
-	for end := time.Now().Add(2 * time.Second); err == nil && have < want && time.Now().Before(end); have, err = l.delay() {
-		time.Sleep(50 * time.Millisecond) // logind does not tell when it has
+	for end := time.Now().Add(2 * time.Second); err == nil && have < want && time.Now().Before(end); have, err = l.maxDelay() {
+		time.Sleep(50 * time.Millisecond) // logind does not signal the end of a reload.
 	}
 	return have, err
 }

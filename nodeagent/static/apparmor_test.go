@@ -13,7 +13,7 @@ func TestParse_AppArmorAnnotation(t *testing.T) {
 		"runtime/default": v1.AppArmorProfileTypeRuntimeDefault,
 		"unconfined":      v1.AppArmorProfileTypeUnconfined,
 	} {
-		p := one(t, strings.Replace(web, "  name: web\n", "  name: web\n  annotations: {container.apparmor.security.beta.kubernetes.io/c: "+value+"}\n", 1))
+		p := parseOne(t, strings.Replace(webManifest, "  name: web\n", "  name: web\n  annotations: {container.apparmor.security.beta.kubernetes.io/c: "+value+"}\n", 1))
 		sc := p.Spec.Containers[0].SecurityContext
 		if sc == nil || sc.AppArmorProfile == nil || sc.AppArmorProfile.Type != want {
 			t.Errorf("%s: got the security context %v, want a profile of the type %s", value, sc, want)

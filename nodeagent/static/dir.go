@@ -14,63 +14,64 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// largest is the most that a file may have: what the API takes of one object.
-const largest = 3 << 20
+// maxFileSize is the largest manifest that is read. It equals the API server's limit for one object.
+const maxFileSize = 3 << 20
 
-// Wish is what a directory asks for.
+// Manifests is the parsed content of a static pod directory.
 type Wish struct {
 	Pods map[types.UID]*v1.Pod
-	// Broken are the files that cannot be used, by name; the directory itself is "".
+	// Broken has the error of each invalid file, by file name. The key "" holds an error of the directory itself.
 	Broken map[string]error
 }
 
-// Keeps says whether a static pod that runs is to go on. A mistake in its file does not end it.
-func (w Wish) Keeps(pod *v1.Pod) bool {
-	return w.Pods[pod.UID] != nil || w.Broken[""] != nil || w.Broken[pod.Annotations[FileAnnotation]] != nil
+// Keeps reports whether a running static pod should keep running. An error in its manifest does not stop it.
+func (m Wish) Keeps(pod *v1.Pod) bool {
+	return m.Pods[pod.UID] != nil || m.Broken[""] != nil || m.Broken[pod.Annotations[FileAnnotation]] != nil
 }
 
-// Dir is a directory of static pods. One goroutine uses it.
+// Dir is a directory of static pod manifests. It is not safe for concurrent use.
 type Dir struct {
-	Path string // "": there is none
+	Path string // empty if static pods are disabled
 	Node string
 
-	wish       *Wish
-	read, seen string // the files' names, sizes and times: when they were read, and at the last look
+	cached                    *Wish
+	parsedState, scannedState string // the names, sizes and modification times of the files at the last parse and at the last scan
 }
 
-// Look returns what the directory asks for. It reads the files when they have changed and then stayed so since the last
-// look: one that is being written may make sense before its end. changed says that it did.
-func (d *Dir) Look() (w Wish, changed bool) {
+// Scan returns the directory's manifests. It parses changed files only once they have been stable for two scans,
+// because a partly written file can look valid. changed reports whether it parsed them.
+func (d *Dir) Look() (m Wish, changed bool) {
 	files, state, err := d.list()
-	settled := state == d.seen
-	d.seen = state
-	if d.wish != nil && (state == d.read || !settled) {
-		return *d.wish, false
+	stable := state == d.scannedState
+	d.scannedState = state
+	if d.cached != nil && (state == d.parsedState || !stable) {
+		return *d.cached, false
 	}
-	w = Wish{Pods: map[types.UID]*v1.Pod{}, Broken: map[string]error{}}
+	m = Wish{Pods: map[types.UID]*v1.Pod{}, Broken: map[string]error{}}
 	if err != nil {
-		w.Broken[""] = err
+		m.Broken[""] = err
 	}
-	from := map[string]string{} // files, by pod
+	fileOf := map[string]string{} // file name by pod namespace and name
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		list, err := d.parse(name, files[name])
 		for _, p := range list {
 			id := p.Namespace + "/" + p.Name
-			if other, twice := from[id]; twice {
-				err = fmt.Errorf("pod %s is in %s already", id, other)
+			if other, duplicate := fileOf[id]; duplicate {
+				err = fmt.Errorf("pod %s is already defined in %s", id, other)
 				continue
 			}
-			from[id], w.Pods[p.UID] = name, p
+			fileOf[id], m.Pods[p.UID] = name, p
 		}
 		if err != nil {
-			w.Broken[name] = fmt.Errorf("%s: %w", filepath.Join(d.Path, name), err)
+			m.Broken[name] = fmt.Errorf("%s: %w", filepath.Join(d.Path, name), err)
 		}
 	}
-	d.wish, d.read = &w, state
-	return w, true
+	d.cached, d.parsedState = &m, state
+	return m, true
 }
 
-// list returns the files that may have pods, nil for one that leads nowhere. What editors and dpkg leave beside them has none.
+// list returns the manifest files, with a nil FileInfo for a dangling symlink. It skips hidden files and the backups
+// that editors and dpkg leave.
 func (d *Dir) list() (files map[string]fs.FileInfo, state string, err error) {
 	if d.Path == "" {
 		return nil, "", nil
@@ -101,17 +102,17 @@ func (d *Dir) list() (files map[string]fs.FileInfo, state string, err error) {
 func (d *Dir) parse(name string, fi fs.FileInfo) ([]*v1.Pod, error) {
 	switch {
 	case fi == nil || !fi.Mode().IsRegular():
-		return nil, errors.New("it is no file, nor a link to one")
-	case fi.Size() > largest:
-		return nil, fmt.Errorf("it has more than %d MiB", largest>>20)
+		return nil, errors.New("not a regular file or a symlink to one")
+	case fi.Size() > maxFileSize:
+		return nil, fmt.Errorf("file is larger than %d MiB", maxFileSize>>20)
 	}
 	text, err := os.ReadFile(filepath.Join(d.Path, name))
 	if err != nil {
 		return nil, err
 	}
 	list, err := Parse(text, name, d.Node)
-	if err == nil && len(list) == 0 { // as a full disk or a power cut leaves one
-		err = errors.New("it has no pod: remove it to end those that it had")
+	if err == nil && len(list) == 0 { // A full disk or a power failure can leave an empty file.
+		err = errors.New("file contains no pod: delete the file to stop its pods")
 	}
 	return list, err
 }

@@ -1,4 +1,4 @@
-// Package static reads the pods that a node runs by files of its own, and makes the mirrors by which the API shows them.
+// Package static parses static pod manifests and builds the mirror pods that represent them in the API.
 package static
 
 import (
@@ -26,18 +26,18 @@ import (
 
 const (
 	hashAnnotation = "kubernetes.io/config.hash"
-	// FileAnnotation has the name of the file that a static pod is from.
+	// FileAnnotation holds the name of a static pod's manifest file.
 	FileAnnotation = "tripod.dev/file"
 )
 
-// systemPriorities are those of the classes that every cluster has. A node cannot look up others.
+// systemPriorities has the values of the built-in PriorityClasses. A node cannot look up other classes.
 var systemPriorities = map[string]int32{"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
 
-// Parse reads the pods of a file, in YAML or JSON, for a node: with the API's defaults, and checked as it would.
+// Parse reads the pods of a YAML or JSON manifest for a node, with the API server's defaulting and validation.
 func Parse(text []byte, file, node string) ([]*v1.Pod, error) {
 	var out []*v1.Pod
 	documents := yaml.NewDecoder(bytes.NewReader(text))
-	documents.SetStrict(true) // refuses a key given twice
+	documents.SetStrict(true) // Reject duplicate keys.
 	for {
 		var document any
 		switch err := documents.Decode(&document); {
@@ -69,23 +69,23 @@ func decode(document any) (*v1.Pod, error) {
 	}
 	var kind metav1.TypeMeta
 	if json.Unmarshal(text, &kind) != nil || kind.Kind != "Pod" || kind.APIVersion != "v1" {
-		return nil, errors.New("it is no pod: it must have apiVersion v1 and kind Pod")
+		return nil, errors.New("not a pod manifest: it must have apiVersion v1 and kind Pod")
 	}
 	pod := &v1.Pod{}
 	unknown, err := kjson.UnmarshalStrict(text, pod)
 	return pod, errors.Join(append(unknown, err)...)
 }
 
-// complete makes of what was written the pod that runs.
+// complete turns a decoded manifest into the pod to run: it sets the name, UID and defaults, and validates the result.
 func complete(pod *v1.Pod, file, node string) error {
 	if pod.Name == "" {
 		return errors.New("a pod has no metadata.name")
 	}
-	// Of one that was saved from the API, the rest is about that one.
+	// A manifest exported from the API has further metadata, which describes the original pod.
 	pod.ObjectMeta = metav1.ObjectMeta{Name: pod.Name + "-" + node, Namespace: cmp.Or(pod.Namespace, metav1.NamespaceDefault), Labels: pod.Labels, Annotations: pod.Annotations}
 	pod.Spec.NodeName, pod.Status = node, v1.PodStatus{}
 	delete(pod.Annotations, v1.MirrorPodAnnotationKey)
-	content, err := json.Marshal(pod) // before the defaults, which an upgrade may add to
+	content, err := json.Marshal(pod) // Hash before defaulting, so that new defaults in an upgrade do not change the UID.
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func complete(pod *v1.Pod, file, node string) error {
 	for key, value := range map[string]string{pods.SourceAnnotation: "file", hashAnnotation: string(pod.UID), FileAnnotation: file} {
 		metav1.SetMetaDataAnnotation(&pod.ObjectMeta, key, value)
 	}
-	// Nothing would put it elsewhere.
+	// Tolerate all NoExecute taints, because a static pod cannot be rescheduled.
 	pod.Spec.Tolerations = append(pod.Spec.Tolerations, v1.Toleration{Operator: v1.TolerationOpExists, Effect: v1.TaintEffectNoExecute})
 	if priority, ok := systemPriorities[pod.Spec.PriorityClassName]; ok {
 		pod.Spec.Priority = &priority
@@ -101,14 +101,14 @@ func complete(pod *v1.Pod, file, node string) error {
 	applyAppArmorAnnotations(pod)
 	corev1.SetObjectDefaults_Pod(pod)
 	pod.Status.Phase = v1.PodPending
-	if err := check(pod); err != nil {
+	if err := validate(pod); err != nil {
 		return fmt.Errorf("pod %s: %w", pod.Name, err)
 	}
 	return nil
 }
 
-// applyAppArmorAnnotations copies the older annotations to the containers' appArmorProfile fields, as the API
-// server does for its pods. A value that is not valid is left for check to report.
+// applyAppArmorAnnotations copies the older annotations to the containers' appArmorProfile fields, as the API server
+// does for its pods. An invalid value is left for validate to report.
 func applyAppArmorAnnotations(pod *v1.Pod) {
 	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
@@ -125,7 +125,7 @@ func applyAppArmorAnnotations(pod *v1.Pod) {
 	}
 }
 
-func check(pod *v1.Pod) error {
+func validate(pod *v1.Pod) error {
 	var p core.Pod
 	if err := corev1.Convert_v1_Pod_To_core_Pod(pod.DeepCopy(), &p, nil); err != nil {
 		return err
@@ -133,24 +133,24 @@ func check(pod *v1.Pod) error {
 	if errs := validation.ValidatePodCreate(&p, podutil.GetValidationOptionsFromPodSpecAndMeta(&p.Spec, nil, &p.ObjectMeta, nil)); len(errs) > 0 {
 		return errs.ToAggregate()
 	}
-	names, what, err := podutil.HasAPIObjectReference(&p)
-	if names {
-		return fmt.Errorf("it runs without the API, and cannot have %s: use files of the host, by hostPath", what)
+	hasReference, resource, err := podutil.HasAPIObjectReference(&p)
+	if hasReference {
+		return fmt.Errorf("a static pod runs without the API server and cannot reference %s: use a hostPath volume instead", resource)
 	}
 	return err
 }
 
-// Mirror is the object that shows a static pod in the API. node is its Node, without which it is no more.
+// Mirror returns the mirror pod of a static pod. It is owned by node, and so is deleted with the Node.
 func Mirror(pod *v1.Pod, node *v1.Node) *v1.Pod {
 	m := pod.DeepCopy()
 	m.UID, m.Status = "", v1.PodStatus{}
-	m.Spec.Priority = nil // the API says which that is
+	m.Spec.Priority = nil // The Priority admission plugin sets it.
 	m.Annotations[v1.MirrorPodAnnotationKey] = string(pod.UID)
 	m.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID, Controller: new(true)}}
 	return m
 }
 
-// Mirrored returns the UID of the static pod that a pod of the API shows; false: it is no mirror.
+// Mirrored returns the UID of the static pod that a mirror pod represents. It returns false for any other pod.
 func Mirrored(pod *v1.Pod) (types.UID, bool) {
 	uid, ok := pod.Annotations[v1.MirrorPodAnnotationKey]
 	return types.UID(uid), ok

@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/staticpod"
 )
 
-const web = `apiVersion: v1
+const webManifest = `apiVersion: v1
 kind: Pod
 metadata:
   name: web
@@ -26,53 +26,53 @@ spec:
     readinessProbe: {tcpSocket: {port: 80}}
 `
 
-func one(t *testing.T, text string) *v1.Pod {
+func parseOne(t *testing.T, text string) *v1.Pod {
 	t.Helper()
 	list, err := Parse([]byte(text), "f.yaml", "n1")
 	if err != nil || len(list) != 1 {
-		t.Fatalf("%d pods, %v, of %q", len(list), err, text)
+		t.Fatalf("got %d pods and error %v from %q, want one pod", len(list), err, text)
 	}
 	return list[0]
 }
 
-func TestAPodHasTheDefaultsOfTheAPI(t *testing.T) {
-	p := one(t, web)
+func TestParse_AppliesAPIDefaults(t *testing.T) {
+	p := parseOne(t, webManifest)
 	c := p.Spec.Containers[0]
 	if p.Name != "web-n1" || p.Namespace != "default" || p.Spec.NodeName != "n1" || p.Spec.RestartPolicy != v1.RestartPolicyAlways ||
 		c.ReadinessProbe.PeriodSeconds != 10 || c.Resources.Requests.Cpu().Value() != 1 {
-		t.Errorf("got %+v", p)
+		t.Errorf("got %+v, want the node's name suffix and the API defaults", p)
 	}
 	if uid := string(p.UID); !staticpod.Is(uid, "default", "web-n1") || staticpod.Is(uid, "other", "web-n1") {
-		t.Errorf("its UID %s does not say whose it is", uid)
+		t.Errorf("got UID %s, want one that matches only the pod's namespace and name", uid)
 	}
 }
 
-func TestItIsTheSamePodHoweverItWasSaved(t *testing.T) {
-	wide := []byte{0xff, 0xfe}
-	for _, u := range utf16.Encode([]rune(web)) {
-		wide = append(wide, byte(u), byte(u>>8))
+func TestParse_UIDIgnoresFormatting(t *testing.T) {
+	utf16Text := []byte{0xff, 0xfe}
+	for _, u := range utf16.Encode([]rune(webManifest)) {
+		utf16Text = append(utf16Text, byte(u), byte(u>>8))
 	}
-	want := one(t, web).UID
-	for _, text := range []string{"\ufeff" + web, strings.ReplaceAll(web, "\n", "\r\n"), string(wide), "---\n# a comment\n" + web + "---\n",
+	want := parseOne(t, webManifest).UID
+	for _, text := range []string{"\ufeff" + webManifest, strings.ReplaceAll(webManifest, "\n", "\r\n"), string(utf16Text), "---\n# a comment\n" + webManifest + "---\n",
 		`{"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "web", "uid": "1", "resourceVersion": "7"}, "status": {"phase": "Failed"},
 		"spec": {"containers": [{"name": "c", "image": "web:1", "resources": {"limits": {"cpu": "1000m"}}, "readinessProbe": {"tcpSocket": {"port": 80}}}]}}`} {
-		if got := one(t, text).UID; got != want {
-			t.Errorf("another pod of %q", text)
+		if got := parseOne(t, text).UID; got != want {
+			t.Errorf("got a different UID for %q, want the same", text)
 		}
 	}
-	if one(t, strings.Replace(web, "web:1", "web:2", 1)).UID == want {
-		t.Error("the same pod with another image")
+	if parseOne(t, strings.Replace(webManifest, "web:1", "web:2", 1)).UID == want {
+		t.Error("got the same UID with another image, want a different one")
 	}
 }
 
-func TestWhatCannotRunIsRefusedByName(t *testing.T) {
+func TestParse_InvalidManifest(t *testing.T) {
 	for want, text := range map[string]string{
-		"kind Pod":                 strings.Replace(web, "Pod", "Deployment", 1),
-		"metadata.name":            strings.Replace(web, "  name: web\n", "", 1),
-		"readynessProbe":           strings.Replace(web, "readiness", "readyness", 1),
-		"spec.containers[0].image": strings.Replace(web, "    image: web:1\n", "", 1),
-		"cannot have secrets":      web + "  volumes: [{name: v, secret: {secretName: s}}]\n",
-		"already set":              web + "kind: Pod\n",
+		"kind Pod":                 strings.Replace(webManifest, "Pod", "Deployment", 1),
+		"metadata.name":            strings.Replace(webManifest, "  name: web\n", "", 1),
+		"readynessProbe":           strings.Replace(webManifest, "readiness", "readyness", 1),
+		"spec.containers[0].image": strings.Replace(webManifest, "    image: web:1\n", "", 1),
+		"cannot reference secrets": webManifest + "  volumes: [{name: v, secret: {secretName: s}}]\n",
+		"already set":              webManifest + "kind: Pod\n",
 	} {
 		if _, err := Parse([]byte(text), "f.yaml", "n1"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
@@ -80,10 +80,10 @@ func TestWhatCannotRunIsRefusedByName(t *testing.T) {
 	}
 }
 
-func TestAMistakeInAFileEndsNoPod(t *testing.T) {
+func TestDir_InvalidManifestKeepsPodRunning(t *testing.T) {
 	d := &Dir{Path: filepath.Join(t.TempDir(), "pods"), Node: "n1"}
 	if w, _ := d.Look(); len(w.Pods)+len(w.Broken) != 0 {
-		t.Fatalf("without a directory: %v", w)
+		t.Fatalf("missing directory: got %v, want no pods and no errors", w)
 	}
 	if err := os.Mkdir(d.Path, 0o755); err != nil {
 		t.Fatal(err)
@@ -94,26 +94,26 @@ func TestAMistakeInAFileEndsNoPod(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, changed := d.Look(); changed {
-			t.Errorf("%s was read while it may still be written", name)
+			t.Errorf("%s was parsed at the first scan, want it parsed only once it is stable", name)
 		}
 		w, _ := d.Look()
 		return w
 	}
-	save("web.yaml.dpkg-old", strings.Replace(web, "name: web", "name: old", 1))
-	w := save("web.YAML", web)
+	save("web.yaml.dpkg-old", strings.Replace(webManifest, "name: web", "name: old", 1))
+	w := save("web.YAML", webManifest)
 	if len(w.Pods) != 1 || len(w.Broken) != 0 {
-		t.Fatalf("got %v", w)
+		t.Fatalf("got %v, want one pod and no errors", w)
 	}
 	pod := slices.Collect(maps.Values(w.Pods))[0]
-	for _, text := range []string{web + "\tx", ""} {
+	for _, text := range []string{webManifest + "\tx", ""} {
 		if w = save("web.YAML", text); len(w.Pods) != 0 || !w.Keeps(pod) || !strings.Contains(w.Broken["web.YAML"].Error(), d.Path) {
-			t.Errorf("with %q: %v", text, w)
+			t.Errorf("invalid manifest %q: got %v, want the pod kept and an error with the path", text, w)
 		}
 	}
-	if w = save("web.YAML", strings.Replace(web, "web:1", "web:22", 1)); len(w.Pods) != 1 || w.Keeps(pod) {
-		t.Errorf("with another image: %v", w)
+	if w = save("web.YAML", strings.Replace(webManifest, "web:1", "web:22", 1)); len(w.Pods) != 1 || w.Keeps(pod) {
+		t.Errorf("changed image: got %v, want the pod replaced", w)
 	}
-	if w = save("z.yml", web); len(w.Pods) != 1 || w.Broken["z.yml"] == nil {
-		t.Errorf("with one name twice: %v", w)
+	if w = save("z.yml", webManifest); len(w.Pods) != 1 || w.Broken["z.yml"] == nil {
+		t.Errorf("duplicate name: got %v, want one pod and an error for z.yml", w)
 	}
 }

@@ -117,7 +117,7 @@ func (m *Manager) Run(ctx context.Context) {
 					return
 				}
 				if err := m.Flush(ctx, uid); err != nil && ctx.Err() == nil {
-					m.log.Warn("pod status not sent, will try again", "uid", uid, "err", err)
+					m.log.Warn("cannot update the pod status; retrying", "uid", uid, "err", err)
 					m.queue.AddRateLimited(uid)
 				} else {
 					m.queue.Forget(uid)

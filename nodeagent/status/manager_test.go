@@ -9,7 +9,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
-func TestALookBeforeTheAPIsAnswerIsNoSecondWrite(t *testing.T) {
+func TestManager_StalePodCausesNoSecondWrite(t *testing.T) {
 	p, now := pod(v1.RestartPolicyAlways), time.Now()
 	p.ResourceVersion = "7"
 	c := fake.NewClientset(p)
@@ -21,26 +21,26 @@ func TestALookBeforeTheAPIsAnswerIsNoSecondWrite(t *testing.T) {
 		}
 	}
 	if n := len(c.Actions()); n != 1 {
-		t.Errorf("%d writes", n)
+		t.Errorf("got %d writes, want 1", n)
 	}
 }
 
-func TestAConditionThatAnotherTurnedIsTurnedBackWithANewTime(t *testing.T) {
+func TestManager_RestoresOverwrittenCondition(t *testing.T) {
 	p, now := pod(v1.RestartPolicyAlways), time.Now().Truncate(time.Second)
 	p.ResourceVersion, p.Status = "7", Compute(Input{Pod: p, Now: now})
 	m := NewManager(fake.NewClientset(p), slog.New(slog.DiscardHandler), nil)
 	m.Set(p, p.Status)
 
-	turned, later := p.DeepCopy(), now.Add(time.Minute)
-	turned.ResourceVersion = "8"
-	SetCondition(&turned.Status, v1.PodCondition{Type: v1.PodScheduled, Status: v1.ConditionFalse}, now)
-	m.Set(turned, Compute(Input{Pod: turned, Now: later}))
+	overwritten, later := p.DeepCopy(), now.Add(time.Minute)
+	overwritten.ResourceVersion = "8"
+	SetCondition(&overwritten.Status, v1.PodCondition{Type: v1.PodScheduled, Status: v1.ConditionFalse}, now)
+	m.Set(overwritten, Compute(Input{Pod: overwritten, Now: later}))
 	for _, c := range m.want[p.UID].Status.Conditions {
 		if c.LastTransitionTime.Time.Equal(later) != (c.Type == v1.PodScheduled) {
-			t.Errorf("%s since %v", c.Type, c.LastTransitionTime)
+			t.Errorf("condition %s: got transition time %v, want a new time only for PodScheduled", c.Type, c.LastTransitionTime)
 		}
 	}
 	if m.queue.Len() != 1 {
-		t.Error("it is not to be sent")
+		t.Error("got no queued update, want one")
 	}
 }

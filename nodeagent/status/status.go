@@ -230,7 +230,7 @@ func (c computer) observed(spec *v1.Container, was *v1.ContainerStatus, init boo
 	out.AllocatedResources = spec.Resources.Requests.DeepCopy()
 	w, waits := c.in.Waiting[spec.Name]
 	if cur.Past && !waits && !c.ephemeral(spec) {
-		w, waits = pods.Hold{Reason: ReasonRestartingAll, Message: "All containers of the pod start again"}, true
+		w, waits = pods.Hold{Reason: ReasonRestartingAll, Message: "All containers of the pod are restarting"}, true
 	}
 	switch {
 	case cur.State == pods.Running:
@@ -246,7 +246,7 @@ func (c computer) observed(spec *v1.Container, was *v1.ContainerStatus, init boo
 		out.Ready = init && !pods.Restartable(spec) && cur.ExitCode == 0
 	case cur.State == pods.Unknown:
 		out.State.Terminated = &v1.ContainerStateTerminated{ExitCode: 137, Reason: ReasonUnknown, ContainerID: out.ContainerID,
-			Message: "The runtime lost sight of the container's process"}
+			Message: "The container runtime does not know the state of the container's process"}
 	default: // made, not started: nobody who sees the count rise shall look for a start that was not
 		out.State.Waiting = c.waiting(spec)
 		out.ContainerID = ""

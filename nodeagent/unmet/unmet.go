@@ -1,7 +1,6 @@
-// Package unmet finds what a pod asks for and does not get on this node, so that
-// nothing that the API accepted is dropped in silence. A pod whose security or meaning
-// hangs on it is refused, with kubelet's reasons where kubelet has them; of the rest
-// its user is told.
+// Package unmet detects pod settings that this node does not support, so that nothing the API accepted is silently
+// ignored. A pod is rejected if its security or meaning depends on the setting, with kubelet's reason where there is
+// one. Other settings cause a warning.
 package unmet
 
 import (
@@ -18,21 +17,21 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// Host is what a host and its runtime can.
+// Host describes the capabilities of a host and its runtime.
 type Host struct {
 	AppArmor bool
 	// Declared are the features that the Node declares.
 	Declared []string
-	// GroupsPolicy says whether the runtime knows supplementalGroupsPolicy. It is
-	// called only for pods that need it.
+	// GroupsPolicy reports whether the runtime supports supplementalGroupsPolicy. It is called only for pods that need
+	// it.
 	GroupsPolicy func() bool
 	Sysctls      Sysctls
 }
 
-// Refusal is why a pod cannot run as it asks to, as kubectl shows it.
+// Refusal is the status reason and message of a rejected pod.
 type Refusal struct{ Reason, Message string }
 
-// Refuse returns why the pod is not admitted, nil if nothing is against it.
+// Refuse returns why the pod must be rejected on this host, or nil.
 func Refuse(pod *v1.Pod, h Host) *Refusal {
 	sc := pod.Spec.SecurityContext
 	if sc != nil && sc.SupplementalGroupsPolicy != nil && *sc.SupplementalGroupsPolicy == v1.SupplementalGroupsPolicyStrict && !h.GroupsPolicy() {
@@ -45,7 +44,7 @@ func Refuse(pod *v1.Pod, h Host) *Refusal {
 			}
 		}
 	}
-	if err := appArmor(pod, h.AppArmor); err != nil {
+	if err := checkAppArmor(pod, h.AppArmor); err != nil {
 		return &Refusal{"AppArmor", "Cannot enforce AppArmor: " + err.Error()}
 	}
 	var missing []string
@@ -57,19 +56,19 @@ func Refuse(pod *v1.Pod, h Host) *Refusal {
 	if len(missing) > 0 {
 		return &Refusal{"PodFeatureUnsupported", "Pod requires node features that are not available: " + strings.Join(missing, ", ")}
 	}
-	if fields := notDone(pod); len(fields) > 0 {
-		return &Refusal{"PodFeatureUnsupported", "Pod asks for what this node does not do: " + strings.Join(fields, ", ")}
+	if fields := unsupportedFields(pod); len(fields) > 0 {
+		return &Refusal{"PodFeatureUnsupported", "Pod uses fields that this node does not support: " + strings.Join(fields, ", ")}
 	}
 	return nil
 }
 
-func appArmor(pod *v1.Pod, enabled bool) error {
-	var whole *v1.AppArmorProfile
+func checkAppArmor(pod *v1.Pod, enabled bool) error {
+	var podProfile *v1.AppArmorProfile
 	if pod.Spec.SecurityContext != nil {
-		whole = pod.Spec.SecurityContext.AppArmorProfile
+		podProfile = pod.Spec.SecurityContext.AppArmorProfile
 	}
 	for _, c := range pods.Containers(pod) {
-		p := whole
+		p := podProfile
 		if c.SecurityContext != nil && c.SecurityContext.AppArmorProfile != nil {
 			p = c.SecurityContext.AppArmorProfile
 		}
@@ -86,17 +85,18 @@ func appArmor(pod *v1.Pod, enabled bool) error {
 	return nil
 }
 
-// Labelled says whether the pod, or a container of it, asks for a label of SELinux.
+// HasSELinuxOptions reports whether the pod or one of its containers requests an SELinux label.
 func Labelled(pod *v1.Pod) bool {
-	asks := func(o *v1.SELinuxOptions) bool { return o != nil && *o != v1.SELinuxOptions{} }
-	some := pod.Spec.SecurityContext != nil && asks(pod.Spec.SecurityContext.SELinuxOptions)
+	isSet := func(o *v1.SELinuxOptions) bool { return o != nil && *o != v1.SELinuxOptions{} }
+	found := pod.Spec.SecurityContext != nil && isSet(pod.Spec.SecurityContext.SELinuxOptions)
 	for _, c := range pods.Containers(pod) {
-		some = some || c.SecurityContext != nil && asks(c.SecurityContext.SELinuxOptions)
+		found = found || c.SecurityContext != nil && isSet(c.SecurityContext.SELinuxOptions)
 	}
-	return some
+	return found
 }
 
-// UserNamespace returns why a runtime with this status makes no user namespaces by a handler; "" is its default one.
+// UserNamespace returns an error if a runtime handler does not support user namespaces. The handler "" is the runtime's
+// default.
 func UserNamespace(st *runtimeapi.StatusResponse, handler string) error {
 	const cannot = "can't set `spec.hostUsers: false`, "
 	i := slices.IndexFunc(st.GetRuntimeHandlers(), func(h *runtimeapi.RuntimeHandler) bool { return h.Name == handler })
@@ -104,9 +104,9 @@ func UserNamespace(st *runtimeapi.StatusResponse, handler string) error {
 	case i >= 0 && st.RuntimeHandlers[i].GetFeatures().GetUserNamespaces():
 		return nil
 	case handler == "" || len(st.GetRuntimeHandlers()) == 0:
-		return errors.New(cannot + "runtime does not support user namespaces: give the node containerd 2.0 and runc 1.2 or newer ones, or the pod another node")
+		return errors.New(cannot + "runtime does not support user namespaces: upgrade the node to containerd 2.0 and runc 1.2 or later, or run the pod on another node")
 	case i < 0:
-		return fmt.Errorf(cannot+"containerd has no RuntimeClass handler %q: add it to its configuration, or give the pod another class", handler)
+		return fmt.Errorf(cannot+"containerd has no RuntimeClass handler %q: add it to containerd's configuration, or use another RuntimeClass", handler)
 	}
-	return fmt.Errorf(cannot+"RuntimeClass handler %q does not support user namespaces: its program must map the IDs of mounts, as runc does from 1.2 on; or give the pod another class", handler)
+	return fmt.Errorf(cannot+"RuntimeClass handler %q does not support user namespaces: its OCI runtime must support ID-mapped mounts, as runc 1.2 and later do; or use another RuntimeClass", handler)
 }

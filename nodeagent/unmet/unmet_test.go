@@ -29,7 +29,7 @@ func sysctls(t *testing.T, unsafe ...string) Sysctls {
 	return s
 }
 
-func TestPodsAreRefusedWithKubeletsReasons(t *testing.T) {
+func TestRefuse_UsesKubeletReasons(t *testing.T) {
 	volume := func(s v1.VolumeSource) func(*v1.PodSpec, *v1.Container) {
 		return func(p *v1.PodSpec, _ *v1.Container) { p.Volumes = []v1.Volume{{Name: "v", VolumeSource: s}} }
 	}
@@ -42,17 +42,17 @@ func TestPodsAreRefusedWithKubeletsReasons(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*v1.PodSpec, *v1.Container)
 		host   Host
-		want   string // reason, and what the message has
+		want   string // the reason, followed by a substring of the message
 	}{
 		"nothing": {nil, Host{}, ""},
-		"groups of the image too": {func(p *v1.PodSpec, _ *v1.Container) {
+		"merged groups": {func(p *v1.PodSpec, _ *v1.Container) {
 			p.SecurityContext.SupplementalGroupsPolicy = ptr(v1.SupplementalGroupsPolicyMerge)
 		}, Host{}, ""},
-		"strict groups":                {strict, Host{}, "SupplementalGroupsPolicyNotSupported SupplementalGroupsPolicy=Strict is not supported in this node"},
-		"strict groups, containerd 2":  {strict, Host{GroupsPolicy: func() bool { return true }}, ""},
-		"AppArmor":                     {confined, Host{AppArmor: true}, ""},
-		"AppArmor, and a host without": {confined, Host{}, "AppArmor Cannot enforce AppArmor: AppArmor is not enabled on the host"},
-		"AppArmor that one opts out of": {func(p *v1.PodSpec, c *v1.Container) {
+		"strict groups":                 {strict, Host{}, "SupplementalGroupsPolicyNotSupported SupplementalGroupsPolicy=Strict is not supported in this node"},
+		"strict groups, containerd 2":   {strict, Host{GroupsPolicy: func() bool { return true }}, ""},
+		"AppArmor":                      {confined, Host{AppArmor: true}, ""},
+		"AppArmor on a host without it": {confined, Host{}, "AppArmor Cannot enforce AppArmor: AppArmor is not enabled on the host"},
+		"AppArmor with an unconfined container": {func(p *v1.PodSpec, c *v1.Container) {
 			confined(p, c)
 			c.SecurityContext.AppArmorProfile = &v1.AppArmorProfile{Type: v1.AppArmorProfileTypeUnconfined}
 		}, Host{}, ""},
@@ -65,16 +65,16 @@ func TestPodsAreRefusedWithKubeletsReasons(t *testing.T) {
 		"a restart of all containers": {func(_ *v1.PodSpec, c *v1.Container) {
 			c.RestartPolicyRules = []v1.ContainerRestartRule{{Action: v1.ContainerRestartRuleActionRestartAllContainers}}
 		}, Host{}, "PodFeatureUnsupported Pod requires node features that are not available: RestartAllContainersOnContainerExits"},
-		"the same where it is declared": {func(_ *v1.PodSpec, c *v1.Container) {
+		"a restart of all containers, declared": {func(_ *v1.PodSpec, c *v1.Container) {
 			c.RestartPolicyRules = []v1.ContainerRestartRule{{Action: v1.ContainerRestartRuleActionRestartAllContainers}}
 		}, Host{Declared: []string{"RestartAllContainersOnContainerExits"}}, ""},
 		"mount options": {func(_ *v1.PodSpec, c *v1.Container) {
 			c.VolumeMounts = []v1.VolumeMount{{BindMountOptions: []string{"noexec"}}}
 		}, Host{}, "PodFeatureUnsupported"},
-		"a gang":                       {func(p *v1.PodSpec, _ *v1.Container) { p.SchedulingGroup = &v1.PodSchedulingGroup{} }, Host{}, "PodFeatureUnsupported schedulingGroup"},
-		"files of a user":              {volume(v1.VolumeSource{Secret: &v1.SecretVolumeSource{DefaultUser: ptr(int64(1))}}), Host{}, "PodFeatureUnsupported user and defaultUser"},
-		"a file of a user":             {volume(v1.VolumeSource{ConfigMap: &v1.ConfigMapVolumeSource{Items: []v1.KeyToPath{{User: ptr(int64(1))}}}}), Host{}, "PodFeatureUnsupported user"},
-		"a projected file of a user":   {volume(v1.VolumeSource{Projected: &v1.ProjectedVolumeSource{Sources: []v1.VolumeProjection{{}, {ServiceAccountToken: &v1.ServiceAccountTokenProjection{User: ptr(int64(1))}}}}}), Host{}, "PodFeatureUnsupported user"},
+		"scheduling group":             {func(p *v1.PodSpec, _ *v1.Container) { p.SchedulingGroup = &v1.PodSchedulingGroup{} }, Host{}, "PodFeatureUnsupported schedulingGroup"},
+		"Secret with defaultUser":      {volume(v1.VolumeSource{Secret: &v1.SecretVolumeSource{DefaultUser: ptr(int64(1))}}), Host{}, "PodFeatureUnsupported user and defaultUser"},
+		"ConfigMap item with user":     {volume(v1.VolumeSource{ConfigMap: &v1.ConfigMapVolumeSource{Items: []v1.KeyToPath{{User: ptr(int64(1))}}}}), Host{}, "PodFeatureUnsupported user"},
+		"projected token with user":    {volume(v1.VolumeSource{Projected: &v1.ProjectedVolumeSource{Sources: []v1.VolumeProjection{{}, {ServiceAccountToken: &v1.ServiceAccountTokenProjection{User: ptr(int64(1))}}}}}), Host{}, "PodFeatureUnsupported user"},
 		"an ordinary projected volume": {volume(v1.VolumeSource{Projected: &v1.ProjectedVolumeSource{Sources: []v1.VolumeProjection{{ServiceAccountToken: &v1.ServiceAccountTokenProjection{}}}}}), Host{}, ""},
 	} {
 		h := c.host
@@ -86,14 +86,14 @@ func TestPodsAreRefusedWithKubeletsReasons(t *testing.T) {
 		if r := Refuse(pod(c.change), h); r != nil {
 			got = r.Reason + " " + r.Message
 		}
-		reason, say, _ := strings.Cut(c.want, " ")
-		if (got == "") != (c.want == "") || !strings.HasPrefix(got, reason) || !strings.Contains(got, say) {
-			t.Errorf("%s: %q, want %q", name, got, c.want)
+		reason, message, _ := strings.Cut(c.want, " ")
+		if (got == "") != (c.want == "") || !strings.HasPrefix(got, reason) || !strings.Contains(got, message) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestSysctls(t *testing.T) {
+func TestSysctls_Allowlist(t *testing.T) {
 	for _, c := range []struct {
 		allow, name string
 		host        func(*v1.PodSpec)
@@ -127,13 +127,13 @@ func TestSysctls(t *testing.T) {
 		r := Refuse(p, Host{Sysctls: sysctls(t, unsafe...)})
 		switch {
 		case c.want == "" && r != nil:
-			t.Errorf("%s with %q allowed: %v", c.name, c.allow, r)
+			t.Errorf("%s with %q allowed: got %v, want no refusal", c.name, c.allow, r)
 		case c.want != "" && (r == nil || r.Reason != "SysctlForbidden" || !strings.HasPrefix(r.Message, "forbidden sysctl: ") || !strings.Contains(r.Message, c.want)):
-			t.Errorf("%s with %q allowed: %v, want %q", c.name, c.allow, r, c.want)
+			t.Errorf("%s with %q allowed: got %v, want %q", c.name, c.allow, r, c.want)
 		}
 	}
-	const ofHost, malformed = "is the host's", "is not the name of a sysctl"
-	for bad, want := range map[string]string{"vm.swappiness": ofHost, "kernel.*": ofHost, "*": ofHost,
+	const notNamespaced, malformed = "is not namespaced", "is not a sysctl name"
+	for bad, want := range map[string]string{"vm.swappiness": notNamespaced, "kernel.*": notNamespaced, "*": notNamespaced,
 		"net.*.x": malformed, "Net.Core": malformed, "net core": malformed, "": malformed, "net..x": malformed} {
 		if _, err := AllowSysctls([]string{bad}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want an error with %q", bad, err, want)
@@ -141,39 +141,39 @@ func TestSysctls(t *testing.T) {
 	}
 }
 
-func TestWhoMakesNoUserNamespaceSaysWhatToDo(t *testing.T) {
-	can := &runtimeapi.RuntimeHandlerFeatures{UserNamespaces: true}
-	two := []*runtimeapi.RuntimeHandler{{Features: can}, {Name: "runc", Features: can}, {Name: "gpu"}}
+func TestUserNamespace_ErrorNamesTheFix(t *testing.T) {
+	supported := &runtimeapi.RuntimeHandlerFeatures{UserNamespaces: true}
+	containerd2 := []*runtimeapi.RuntimeHandler{{Features: supported}, {Name: "runc", Features: supported}, {Name: "gpu"}}
 	for name, c := range map[string]struct {
 		handlers      []*runtimeapi.RuntimeHandler
 		handler, want string
 	}{
-		"containerd 1":              {nil, "", "containerd 2.0"},
-		"containerd 1, a class":     {nil, "gpu", "containerd 2.0"},
-		"containerd 2, runc 1.1":    {[]*runtimeapi.RuntimeHandler{{Features: &runtimeapi.RuntimeHandlerFeatures{}}}, "", "runc 1.2"},
-		"containerd 2":              {two, "", ""},
-		"a class that can":          {two, "runc", ""},
-		"a class that cannot":       {two, "gpu", `handler "gpu" does not support`},
-		"a class that is not there": {two, "other", `no RuntimeClass handler "other"`},
+		"containerd 1":            {nil, "", "containerd 2.0"},
+		"containerd 1, a class":   {nil, "gpu", "containerd 2.0"},
+		"containerd 2, runc 1.1":  {[]*runtimeapi.RuntimeHandler{{Features: &runtimeapi.RuntimeHandlerFeatures{}}}, "", "runc 1.2"},
+		"containerd 2":            {containerd2, "", ""},
+		"handler with support":    {containerd2, "runc", ""},
+		"handler without support": {containerd2, "gpu", `handler "gpu" does not support`},
+		"unknown handler":         {containerd2, "other", `no RuntimeClass handler "other"`},
 	} {
 		err := UserNamespace(&runtimeapi.StatusResponse{RuntimeHandlers: c.handlers}, c.handler)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}
 }
 
-func TestUsersAreToldWhatHasNoEffect(t *testing.T) {
+func TestIgnoredSettings_StopSignalAndBandwidth(t *testing.T) {
 	if got := Told(pod(nil)); len(got) > 0 {
-		t.Errorf("of a plain pod: %q", got)
+		t.Errorf("plain pod: got %q, want none", got)
 	}
 	p := pod(func(p *v1.PodSpec, c *v1.Container) {
 		c.Lifecycle = &v1.Lifecycle{StopSignal: ptr(v1.SIGUSR1)}
 	})
 	p.ObjectMeta = metav1.ObjectMeta{Annotations: map[string]string{"kubernetes.io/ingress-bandwidth": "1M"}}
 	p.Spec.HostNetwork = true
-	want := []string{"stopSignal of container a, unless containerd is 2.3 or newer", "annotation kubernetes.io/ingress-bandwidth, since it is on its host's network"}
+	want := []string{"stopSignal of container a, unless containerd is 2.3 or newer", "annotation kubernetes.io/ingress-bandwidth, because the pod uses the host network"}
 	if got := Told(p); !slices.Equal(got, want) {
-		t.Errorf("told %q", got)
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// ruleFor is the action of the first of a container's rules that is about an exit code; "": none is.
-func ruleFor(c *v1.Container, exit int32) v1.ContainerRestartRuleAction {
+// restartRuleAction returns the action of the container's first restart rule that matches an exit code, or "".
+func restartRuleAction(c *v1.Container, exit int32) v1.ContainerRestartRuleAction {
 	for _, r := range c.RestartPolicyRules {
 		if r.ExitCodes != nil && slices.Contains(r.ExitCodes.Values, exit) == (r.ExitCodes.Operator == v1.ContainerRestartRuleOnExitCodesOpIn) {
 			return r.Action
@@ -17,7 +17,7 @@ func ruleFor(c *v1.Container, exit int32) v1.ContainerRestartRuleAction {
 	return ""
 }
 
-// HasRounds says whether a rule of the pod restarts all its containers.
+// HasRounds reports whether a container of the pod has a RestartAllContainers rule. See Observed.Round.
 func HasRounds(pod *v1.Pod) bool {
 	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
@@ -31,8 +31,9 @@ func HasRounds(pod *v1.Pod) bool {
 	return false
 }
 
-// Round is how often a rule has made all containers of the pod begin anew. Each instance carries the round that it was
-// made in, so the runtime alone tells: the last one of those, or the next if an instance of it ended by such a rule.
+// Round returns how many times a RestartAllContainers rule has restarted the pod. Each container is annotated with the
+// round in which it was created, so no other state is needed: the result is the highest such round, plus one if a
+// container of that round has triggered the rule.
 func (o Observed) Round(pod *v1.Pod) int {
 	round := 0
 	for _, c := range o.Containers {
@@ -41,8 +42,8 @@ func (o Observed) Round(pod *v1.Pod) int {
 	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
 			c := o.Newest(list[i].Name)
-			if c != nil && c.Round == round && c.State == Exited && ruleFor(&list[i], c.ExitCode) == v1.ContainerRestartRuleActionRestartAllContainers &&
-				(!isSidecar(pod, c.Name) || !o.overBy(pod, round, c.FinishedAt)) {
+			if c != nil && c.Round == round && c.State == Exited && restartRuleAction(&list[i], c.ExitCode) == v1.ContainerRestartRuleActionRestartAllContainers &&
+				(!isSidecar(pod, c.Name) || !o.finishedBy(pod, round, c.FinishedAt)) {
 				return round + 1
 			}
 		}
@@ -54,8 +55,9 @@ func isSidecar(pod *v1.Pod, name string) bool {
 	return slices.ContainsFunc(pod.Spec.InitContainers, func(c v1.Container) bool { return c.Name == name && Restartable(&c) })
 }
 
-// overBy says whether the pod's work had ended for good by then: its sidecars were stopped for that, however they ended.
-func (o Observed) overBy(pod *v1.Pod, round int, t time.Time) bool {
+// finishedBy reports whether the pod had succeeded or failed by time t. A sidecar that exited after that was stopped by
+// the agent, so its exit code must not trigger a rule.
+func (o Observed) finishedBy(pod *v1.Pod, round int, t time.Time) bool {
 	ended := func(c *v1.Container) *Container {
 		if k := o.Newest(c.Name); k != nil && k.Round == round && k.State == Exited && !k.FinishedAt.After(t) && !ShouldRestart(pod, c, k) {
 			return k
@@ -66,7 +68,8 @@ func (o Observed) overBy(pod *v1.Pod, round int, t time.Time) bool {
 		slices.ContainsFunc(pod.Spec.InitContainers, func(c v1.Container) bool { k := ended(&c); return k != nil && k.ExitCode != 0 })
 }
 
-// InRounds returns o with the instances of earlier rounds marked as Past.
+// InRounds returns a copy of o in which the containers from before the latest RestartAllContainers restart are marked
+// as Past.
 func (o Observed) InRounds(pod *v1.Pod) Observed {
 	if round := o.Round(pod); round > 0 {
 		o.Containers = slices.Clone(o.Containers)
@@ -77,8 +80,9 @@ func (o Observed) InRounds(pod *v1.Pod) Observed {
 	return o
 }
 
-// endRound kills what is left of an earlier round, as kubelet does: at once, and without hooks.
-func (m *machine) endRound() (Action, bool) {
+// killPreviousRound kills the containers that still run after a RestartAllContainers rule has matched. Like kubelet, it
+// skips hooks and the grace period.
+func (m *machine) killPreviousRound() (Action, bool) {
 	var stops []StopOne
 	left := false
 	for _, c := range m.in.Containers {

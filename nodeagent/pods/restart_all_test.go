@@ -10,11 +10,12 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// play does what Step says to a runtime in which containers whose name begins with "init" succeed at once, until it
-// has to wait, and returns who was started (+) and stopped (-). The agent remembers nothing from one call to the next.
-func play(t *testing.T, pod *v1.Pod, o *Observed, with func(*Input)) string {
+// simulate applies Step's decisions to a simulated runtime until Step waits, and returns the containers that were
+// started (+) and stopped (-). Containers whose name begins with "init" succeed at once. No agent state is kept between
+// steps.
+func simulate(t *testing.T, pod *v1.Pod, o *Observed, with func(*Input)) string {
 	t.Helper()
-	var did []string
+	var actions []string
 	for range 50 {
 		in := Input{Pod: pod, Now: t0.Add(time.Hour), Observed: *o, Prepared: true, ImageReady: map[string]bool{}, Probes: map[string]Probe{}}
 		for _, c := range Containers(pod) {
@@ -33,27 +34,27 @@ func play(t *testing.T, pod *v1.Pod, o *Observed, with func(*Input)) string {
 				c.State = Exited
 			}
 			o.Containers = slices.Insert(o.Containers, 0, c)
-			did = append(did, "+"+c.ID)
+			actions = append(actions, "+"+c.ID)
 		case StopContainers:
 			for _, s := range d.Stops {
-				exit(o, s.Name, 137)
-				did = append(did, "-"+s.ID)
+				exitContainer(o, s.Name, 137)
+				actions = append(actions, "-"+s.ID)
 			}
 		case RemoveContainers:
 			o.Containers = slices.DeleteFunc(o.Containers, func(c Container) bool { return slices.Contains(d.IDs, c.ID) })
 		case Wait:
-			return strings.Join(did, " ")
+			return strings.Join(actions, " ")
 		default:
-			return strings.Join(append(did, d.Kind.String()), " ")
+			return strings.Join(append(actions, d.Kind.String()), " ")
 		}
 	}
-	t.Fatalf("no end of %v", did)
+	t.Fatalf("Step did not settle; actions so far: %v", actions)
 	return ""
 }
 
-func exit(o *Observed, name string, code int32) {
+func exitContainer(o *Observed, name string, code int32) {
 	c := o.Newest(name)
-	for _, other := range o.Containers { // after all that have ended
+	for _, other := range o.Containers { // Make this the latest exit.
 		if !other.FinishedAt.Before(c.FinishedAt) {
 			c.FinishedAt = other.FinishedAt.Add(time.Second)
 		}
@@ -61,20 +62,20 @@ func exit(o *Observed, name string, code int32) {
 	c.State, c.ExitCode = Exited, code
 }
 
-func TestARuleRestartsAllContainers(t *testing.T) {
+func TestStep_RestartAllContainersRule(t *testing.T) {
 	pod := podWith(v1.RestartPolicyNever, "i:init", "s:side", "a", "b", "done")
 	rule := func(action v1.ContainerRestartRuleAction, op v1.ContainerRestartRuleOnExitCodesOperator, code int32) v1.ContainerRestartRule {
 		return v1.ContainerRestartRule{Action: action, ExitCodes: &v1.ContainerRestartRuleOnExitCodes{Operator: op, Values: []int32{code}}}
 	}
-	for i := range 2 { // b's rule is also about how it ends when it is killed
+	for i := range 2 { // The rule of b also matches the exit code that b gets when it is killed.
 		pod.Spec.Containers[i].RestartPolicyRules = []v1.ContainerRestartRule{rule(v1.ContainerRestartRuleActionRestart, v1.ContainerRestartRuleOnExitCodesOpIn, 7),
 			rule(v1.ContainerRestartRuleActionRestartAllContainers, v1.ContainerRestartRuleOnExitCodesOpNotIn, 0)}
 	}
 	o := &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
 	for _, c := range []struct {
-		ends string
-		code int32
-		want string
+		exits string
+		code  int32
+		want  string
 	}{
 		{"", 0, "+init0 +side0 +a0 +b0 +done0"},
 		{"done", 0, ""},
@@ -84,57 +85,57 @@ func TestARuleRestartsAllContainers(t *testing.T) {
 		{"a", 0, ""}, {"b", 0, ""},
 		{"done", 0, "-side2 stop sandbox"},
 	} {
-		if c.ends != "" {
-			exit(o, c.ends, c.code)
+		if c.exits != "" {
+			exitContainer(o, c.exits, c.code)
 		}
-		if got := play(t, pod, o, nil); got != c.want {
-			t.Fatalf("%s ends with %d: %q, want %q", c.ends, c.code, got, c.want)
+		if got := simulate(t, pod, o, nil); got != c.want {
+			t.Fatalf("%s exits with %d: got %q, want %q", c.exits, c.code, got, c.want)
 		}
 	}
 }
 
-func TestASidecarThatEndsWithTheWorkRestartsNothing(t *testing.T) {
+func TestStep_SidecarExitAfterCompletionIgnoresRule(t *testing.T) {
 	pod := podWith(v1.RestartPolicyNever, "s:side", "a")
 	pod.Spec.InitContainers[0].RestartPolicyRules = []v1.ContainerRestartRule{{Action: v1.ContainerRestartRuleActionRestartAllContainers,
 		ExitCodes: &v1.ContainerRestartRuleOnExitCodes{Operator: v1.ContainerRestartRuleOnExitCodesOpNotIn, Values: []int32{0}}}}
 	o := &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
-	play(t, pod, o, nil)
-	exit(o, "side", 1)
-	if got := play(t, pod, o, nil); got != "-a0 +side1 +a1" {
-		t.Fatalf("the sidecar fails: %q", got)
+	simulate(t, pod, o, nil)
+	exitContainer(o, "side", 1)
+	if got := simulate(t, pod, o, nil); got != "-a0 +side1 +a1" {
+		t.Fatalf("the sidecar fails: got %q, want all containers restarted", got)
 	}
-	exit(o, "a", 0)
-	if got := play(t, pod, o, nil); got != "-side1 stop sandbox" {
-		t.Errorf("the work is done: %q", got)
+	exitContainer(o, "a", 0)
+	if got := simulate(t, pod, o, nil); got != "-side1 stop sandbox" {
+		t.Errorf("the main container completes: got %q, want the sidecar and sandbox stopped", got)
 	}
 }
 
-func TestAPausedPodKeepsAllButItsProcesses(t *testing.T) {
+func TestStep_PauseStopsOnlyContainers(t *testing.T) {
 	pod, o := podWith(v1.RestartPolicyAlways, "s:side", "a"), &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
-	play(t, pod, o, nil)
-	if got := play(t, pod, o, func(in *Input) { in.Pause = &Stop{Since: in.Now, Grace: time.Second} }); got != "-a0 -side0" {
-		t.Errorf("paused: %q", got)
+	simulate(t, pod, o, nil)
+	if got := simulate(t, pod, o, func(in *Input) { in.Pause = &Stop{Since: in.Now, Grace: time.Second} }); got != "-a0 -side0" {
+		t.Errorf("paused: got %q, want both containers stopped", got)
 	}
-	if got := play(t, pod, o, nil); got != "+side1 +a1" {
-		t.Errorf("after the pause: %q", got)
+	if got := simulate(t, pod, o, nil); got != "+side1 +a1" {
+		t.Errorf("after the pause: got %q, want both containers started", got)
 	}
 }
 
-func TestAFullDiskTakesTheContainersOfPodsThatAreKnownToBeOver(t *testing.T) {
+func TestStep_DiskPressureRemovesTerminatedContainers(t *testing.T) {
 	for name, c := range map[string]struct {
 		with func(*Input)
 		left int
 	}{
-		"room":               {func(in *Input) { in.DiskShort, in.Pod.Status.Phase = false, v1.PodSucceeded }, 1},
-		"the API knows":      {func(in *Input) { in.Pod.Status.Phase = v1.PodSucceeded }, 0},
-		"it would run again": {func(*Input) {}, 1},
-		"just evicted":       {func(in *Input) { in.Stop = &Stop{Since: in.Now, Reason: "Evicted"} }, 1},
-		"evicted, no API":    {func(in *Input) { in.Stop = &Stop{Since: t0, Reason: "Evicted"} }, 0},
+		"no disk pressure":                  {func(in *Input) { in.DiskShort, in.Pod.Status.Phase = false, v1.PodSucceeded }, 1},
+		"terminal phase in the API":         {func(in *Input) { in.Pod.Status.Phase = v1.PodSucceeded }, 0},
+		"phase not yet terminal in the API": {func(*Input) {}, 1},
+		"just evicted":                      {func(in *Input) { in.Stop = &Stop{Since: in.Now, Reason: "Evicted"} }, 1},
+		"evicted, no API":                   {func(in *Input) { in.Stop = &Stop{Since: t0, Reason: "Evicted"} }, 0},
 	} {
 		o := &Observed{Containers: []Container{{ID: "a0", Name: "a", State: Exited}}}
-		play(t, podWith(v1.RestartPolicyNever, "a"), o, func(in *Input) { in.DiskShort, in.Cleaned = true, true; c.with(in) })
+		simulate(t, podWith(v1.RestartPolicyNever, "a"), o, func(in *Input) { in.DiskShort, in.Cleaned = true, true; c.with(in) })
 		if len(o.Containers) != c.left {
-			t.Errorf("%s: %d containers are left", name, len(o.Containers))
+			t.Errorf("%s: got %d containers, want %d", name, len(o.Containers), c.left)
 		}
 	}
 }
