@@ -9,9 +9,6 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
@@ -61,15 +58,15 @@ func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
 			}
 		}
 	case pods.RemoveSandbox:
-		if err := w.a.runtime.RemovePodSandbox(ctx, a.SandboxID); err != nil && !cri.IsNotFound(err) {
+		if err := w.deps.runtime.RemovePodSandbox(ctx, a.SandboxID); err != nil && !cri.IsNotFound(err) {
 			return fmt.Errorf("remove sandbox %s: %w", a.SandboxID, err)
 		}
 	case pods.Cleanup:
 		return w.cleanup(ctx)
 	case pods.Delete:
-		if err := w.a.status.Delete(ctx, in.Pod); err != nil {
-			w.log.Warn("pod not deleted from the API, will try again", "err", err)
-			w.stuck(err)
+		if err := w.deps.status.deletePod(ctx, in.Pod); err != nil {
+			w.log.Warn("cannot delete the pod from the API; retrying", "err", err)
+			w.reportSyncError(err)
 			d := w.backoff(pods.Delete, 10*time.Second)
 			w.lock(func() { w.known.DeleteAfter = time.Now().Add(d) })
 			return nil
@@ -85,38 +82,38 @@ func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
 
 // stopSandbox ends a sandbox and takes its network down.
 func (w *worker) stopSandbox(ctx context.Context, id string) error {
-	err := w.a.runtime.StopPodSandbox(ctx, id)
+	err := w.deps.runtime.StopPodSandbox(ctx, id)
 	if err == nil || cri.IsNotFound(err) {
 		return nil
 	}
-	return endError{fmt.Errorf("stop sandbox %s: %w", id, err)}
+	return killError{fmt.Errorf("stop sandbox %s: %w", id, err)}
 }
 
 func (w *worker) prepare(ctx context.Context, in pods.Input) {
-	pod, limits := in.Pod, w.a.limitsOf(in.Pod, in.Observed)
-	err := podfiles.MakeDir(cri.LogDir(w.a.cfg.PodLogsDir, w.ref))
+	pod, limits := in.Pod, w.deps.limits.limitsOf(in.Pod, in.Observed)
+	err := podfiles.MakeDir(cri.LogDir(w.deps.logs.podLogsDir, w.ref))
 	if err != nil {
-		w.warn(pod, "FailedCreatePodContainer", "unable to make the directory of its logs: "+err.Error())
+		w.warn(pod, "FailedCreatePodContainer", "unable to create the pod's log directory: "+err.Error())
 	}
 	if err == nil {
-		err = w.a.cgroups.Ensure(pod.UID, cri.QOS(pod), limits)
+		err = w.deps.cgroups.Ensure(pod.UID, cri.QOS(pod), limits)
 		if err != nil {
 			w.warn(pod, "FailedCreatePodContainer", "unable to ensure pod container exists: "+err.Error())
 		}
 	}
 	if err == nil {
 		living, done := w.whilePodLives(ctx)
-		err = onceHeard(living, func() error { return w.a.parts.Prepare(living, pod) })
+		err = retryOnAuthorizationLag(living, func() error { return w.deps.parts.Prepare(living, pod) })
 		var failure *parts.Failure
 		var refused *parts.Refusal
 		switch unfit := (*kind.Unfit)(nil); {
 		case err == nil || living.Err() != nil:
 		case errors.As(err, &unfit):
 			w.fail(unfit.Reason, "Pod was rejected: "+err.Error(), 0)
-			w.a.event(pod, v1.EventTypeWarning, unfit.Reason, err.Error())
+			w.deps.events.pod(pod, v1.EventTypeWarning, unfit.Reason, err.Error())
 		case errors.As(err, &refused):
 			w.fail(refused.Reason, "Pod was rejected: "+err.Error(), 0)
-			w.a.event(pod, v1.EventTypeWarning, refused.Reason, err.Error())
+			w.deps.events.pod(pod, v1.EventTypeWarning, refused.Reason, err.Error())
 		case errors.As(err, &failure):
 			w.warn(pod, failure.Reason, err.Error())
 		default:
@@ -125,7 +122,7 @@ func (w *worker) prepare(ctx context.Context, in pods.Input) {
 		done()
 	}
 	if err != nil {
-		w.log.Warn("pod not prepared, will try again", "err", err)
+		w.log.Warn("cannot prepare the pod; retrying", "err", err)
 		d := w.backoff(pods.Prepare, 15*time.Second)
 		w.lock(func() { w.known.PrepareAfter = time.Now().Add(d) })
 		return
@@ -141,8 +138,8 @@ func (w *worker) createSandbox(ctx context.Context, pod *v1.Pod, a pods.Action) 
 		if ctx.Err() != nil || w.life.Err() != nil {
 			return
 		}
-		w.notStarted()
-		w.log.Warn("sandbox not created, will try again", "err", err)
+		w.countUserNamespaceFailure()
+		w.log.Warn("cannot create the sandbox; retrying", "err", err)
 		d := w.backoff(pods.CreateSandbox, 20*time.Second)
 		w.lock(func() {
 			w.known.SandboxAfter = time.Now().Add(d)
@@ -157,19 +154,19 @@ func (w *worker) createSandbox(ctx context.Context, pod *v1.Pod, a pods.Action) 
 }
 
 func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (string, error) {
-	if w.a.cfg.Network != nil && !pod.Spec.HostNetwork {
-		if err := w.a.admitSandbox(); err != nil {
+	if w.deps.network.cni != nil && !pod.Spec.HostNetwork {
+		if err := w.deps.network.admitSandbox(); err != nil {
 			w.warn(pod, "NetworkNotReady", "network is not ready: "+err.Error())
 			return "", fmt.Errorf("network is not ready: %w", err)
 		}
 	}
-	handler, err := w.a.runtimeHandler(ctx, pod)
+	handler, err := w.deps.env.runtimeHandler(ctx, pod)
 	var users userns.Range
 	if err == nil {
-		users, err = w.grantUsers(ctx, pod, handler)
+		users, err = w.allocateUserNamespace(ctx, pod, handler)
 	}
 	if err == nil {
-		err = cri.CheckHostname(pod, w.a.cfg.ClusterDomain)
+		err = cri.CheckHostname(pod, w.deps.network.clusterDomain)
 	}
 	if err == nil {
 		err = bandwidth.Check(pod) // the runtime reads them too, and refuses less clearly
@@ -179,32 +176,18 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 		return "", err
 	}
 	living, cancel := w.whilePodLives(ctx)
-	done, err := w.a.boxTurns.take(living)
+	done, err := w.deps.sandboxCreates.acquire(living)
 	cancel()
 	if err != nil {
 		return "", err
 	}
 	defer done()
-	id, err := w.a.runtime.RunPodSandbox(ctx, cri.SandboxIn(users, w.sandboxConfig(pod, attempt)), handler)
+	id, err := w.deps.runtime.RunPodSandbox(ctx, cri.SandboxIn(users, w.sandboxConfig(pod, attempt)), handler)
 	if err != nil {
 		w.warn(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
 		return "", fmt.Errorf("create sandbox: %w", err)
 	}
 	return id, nil
-}
-
-// runtimeHandler is the handler of the pod's runtime class.
-func (a *Agent) runtimeHandler(ctx context.Context, pod *v1.Pod) (string, error) {
-	if pod.Spec.RuntimeClassName == nil || *pod.Spec.RuntimeClassName == "" {
-		return "", nil
-	}
-	return recalling(a, pod, theHandler, func() (string, error) {
-		rc, err := a.cfg.Client.NodeV1().RuntimeClasses().Get(ctx, *pod.Spec.RuntimeClassName, metav1.GetOptions{})
-		if err != nil {
-			return "", fmt.Errorf("runtime class %s: %w", *pod.Spec.RuntimeClassName, err)
-		}
-		return rc.Handler, nil
-	})
 }
 
 // pullImage sees, aside, that a container's image and those it mounts as volumes
@@ -218,10 +201,11 @@ func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action) {
 		var image string
 		var got *runtimeapi.Image
 		var err error
-		secrets := w.pullSecrets(ctx, pod)
-		for _, im := range append(w.a.parts.MissingImages(pod, c), v1.ImageVolumeSource{Reference: c.Image, PullPolicy: c.ImagePullPolicy}) {
+		secrets := w.deps.images.pullSecrets(ctx, pod)
+		sandbox := func() *runtimeapi.PodSandboxConfig { return w.sandboxConfig(pod, 0) }
+		for _, im := range append(w.deps.parts.MissingImages(pod, c), v1.ImageVolumeSource{Reference: c.Image, PullPolicy: c.ImagePullPolicy}) {
 			image = im.Reference
-			if got, err = w.ensureImage(ctx, pod, im, secrets); err != nil {
+			if got, err = w.deps.images.ensure(ctx, pod, im, secrets, sandbox); err != nil {
 				break
 			}
 		}
@@ -243,37 +227,6 @@ func (w *worker) pullImage(ctx context.Context, pod *v1.Pod, a pods.Action) {
 	})
 }
 
-// importHeadStart is how long a missing image is expected from the archives that are being imported before it is pulled.
-const importHeadStart = time.Minute
-
-func (w *worker) ensureImage(ctx context.Context, pod *v1.Pod, im v1.ImageVolumeSource, secrets images.Secrets) (*runtimeapi.Image, error) {
-	ensure := func() (images.Outcome, error) {
-		return w.a.puller.Ensure(ctx, im.Reference, im.PullPolicy, secrets, w.sandboxConfig(pod, 0), func() {
-			w.a.event(pod, v1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", im.Reference))
-		})
-	}
-	importable := images.Policy(im.Reference, im.PullPolicy) != v1.PullAlways
-	if importable {
-		headStart, cancel := context.WithTimeout(ctx, importHeadStart)
-		w.a.importer.Await(headStart, im.Reference)
-		cancel()
-	}
-	began := time.Now()
-	out, err := ensure()
-	if err != nil && importable && w.a.importer.Await(ctx, im.Reference) {
-		out, err = ensure()
-	}
-	if err != nil {
-		return nil, err
-	}
-	msg := fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", im.Reference)
-	if !out.Present {
-		msg = fmt.Sprintf("Successfully pulled image %q in %s. Image size: %d bytes.", im.Reference, time.Since(began).Round(time.Millisecond), out.Image.GetSize())
-	}
-	w.a.event(pod, v1.EventTypeNormal, "Pulled", msg)
-	return out.Image, nil
-}
-
 func imageReason(r string) bool {
 	switch r {
 	case "ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "ImageInspectError", "InvalidImageName":
@@ -288,21 +241,21 @@ func (w *worker) holdImage(pod *v1.Pod, container, image string, err error) {
 	switch {
 	case errors.Is(err, images.ErrNeverPull):
 		h.Reason, h.Until = "ErrImageNeverPull", time.Now().Add(10*time.Second)
-		w.a.event(pod, v1.EventTypeWarning, "ErrImageNeverPull", fmt.Sprintf("Container image %q is not present with pull policy of Never", image))
-		w.a.event(pod, v1.EventTypeWarning, "Failed", "Error: ErrImageNeverPull")
+		w.deps.events.pod(pod, v1.EventTypeWarning, "ErrImageNeverPull", fmt.Sprintf("Container image %q is not present with pull policy of Never", image))
+		w.deps.events.pod(pod, v1.EventTypeWarning, "Failed", "Error: ErrImageNeverPull")
 	case errors.Is(err, images.ErrInvalidName):
 		h.Reason, h.Until = "InvalidImageName", time.Now().Add(30*time.Second)
-		w.a.event(pod, v1.EventTypeWarning, "InspectFailed", fmt.Sprintf("Failed to apply default image tag %q: couldn't parse image name", image))
+		w.deps.events.pod(pod, v1.EventTypeWarning, "InspectFailed", fmt.Sprintf("Failed to apply default image tag %q: couldn't parse image name", image))
 	case errors.Is(err, images.ErrInspect):
 		h.Reason, h.Until = "ImageInspectError", time.Now().Add(5*time.Second)
-		w.a.event(pod, v1.EventTypeWarning, "Failed", "Error: ImageInspectError")
+		w.deps.events.pod(pod, v1.EventTypeWarning, "Failed", "Error: ImageInspectError")
 	default:
 		n := w.failures[pods.PullImage]
 		w.failures[pods.PullImage]++
 		delay := min(10*time.Second<<min(n, 5), 5*time.Minute)
 		h.Reason, h.Until = "ErrImagePull", time.Now().Add(delay)
-		w.a.event(pod, v1.EventTypeWarning, "Failed", fmt.Sprintf("Failed to pull image %q: %v", image, err))
-		w.a.event(pod, v1.EventTypeWarning, "Failed", "Error: ErrImagePull")
+		w.deps.events.pod(pod, v1.EventTypeWarning, "Failed", fmt.Sprintf("Failed to pull image %q: %v", image, err))
+		w.deps.events.pod(pod, v1.EventTypeWarning, "Failed", "Error: ErrImagePull")
 		// The attempt is told first, then that it waits for the next one.
 		time.AfterFunc(2*time.Second, func() {
 			w.mu.Lock()
@@ -312,7 +265,7 @@ func (w *worker) holdImage(pod *v1.Pod, container, image string, err error) {
 				w.known.Holds[container] = cur
 			}
 			w.mu.Unlock()
-			w.a.event(pod, v1.EventTypeNormal, "BackOff", fmt.Sprintf("Back-off pulling image %q", image))
+			w.deps.events.pod(pod, v1.EventTypeNormal, "BackOff", fmt.Sprintf("Back-off pulling image %q", image))
 			w.poke()
 		})
 	}
@@ -336,35 +289,6 @@ func (w *worker) imagesArrived() {
 	}
 }
 
-func (w *worker) pullSecrets(ctx context.Context, pod *v1.Pod) (out images.Secrets) {
-	out.AccountName = types.NamespacedName{Namespace: pod.Namespace, Name: pod.Spec.ServiceAccountName}
-	out.Account = func(ctx context.Context, audience string) (*v1.ServiceAccount, string, error) {
-		if pod.Spec.ServiceAccountName == "" {
-			return nil, "", nil
-		}
-		ctx, cancel := context.WithTimeout(ctx, objectTimeout)
-		defer cancel()
-		sa, err := w.a.cfg.Client.CoreV1().ServiceAccounts(pod.Namespace).Get(ctx, pod.Spec.ServiceAccountName, metav1.GetOptions{})
-		if err != nil {
-			return nil, "", err
-		}
-		token, err := w.a.volumes.Tokens().Get(ctx, pod, audience, 0)
-		return sa, token.Token, err
-	}
-	for _, r := range pod.Spec.ImagePullSecrets {
-		s, err := w.a.objects.Secret(ctx, pod.Namespace, r.Name)
-		if err != nil {
-			w.a.event(pod, v1.EventTypeWarning, "FailedToRetrieveImagePullSecret", fmt.Sprintf("Unable to retrieve some image pull secrets (%s); attempting to pull the image may not succeed.", r.Name))
-			if !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
-				out.Away = append(out.Away, types.NamespacedName{Namespace: pod.Namespace, Name: r.Name})
-			}
-			continue
-		}
-		out.Read = append(out.Read, s)
-	}
-	return out
-}
-
 func containerOf(pod *v1.Pod, name string) *v1.Container {
 	for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
@@ -382,29 +306,29 @@ func containerOf(pod *v1.Pod, name string) *v1.Container {
 }
 
 func (w *worker) removeContainer(ctx context.Context, in pods.Input, id string) error {
-	err := w.a.runtime.RemoveContainer(ctx, id)
-	if taskRemains(err) {
-		if terr := freeTask(ctx, w.a.runtime.Conn(), id); terr != nil {
+	err := w.deps.runtime.RemoveContainer(ctx, id)
+	if isRunningTaskError(err) {
+		if terr := deleteStoppedTask(ctx, w.deps.runtime.Conn(), id); terr != nil {
 			err = errors.Join(err, terr)
 		} else {
-			err = w.a.runtime.RemoveContainer(ctx, id)
+			err = w.deps.runtime.RemoveContainer(ctx, id)
 		}
 	}
 	if err != nil && !cri.IsNotFound(err) {
 		return fmt.Errorf("remove container %s: %w", id, err)
 	}
-	w.a.allocations.release(w.ref.UID, id)
+	w.deps.allocations.release(w.ref.UID, id)
 	w.lock(func() { delete(w.known.Restarting, id) })
 	for _, c := range in.Containers {
 		if c.ID != id {
 			continue
 		}
-		w.a.unlinkLog(w.ref, c.Name, id)
+		w.deps.logs.unlinkLog(w.ref, c.Name, id)
 		if c.LogPath != "" {
 			rotated, _ := filepath.Glob(c.LogPath + ".*")
 			for _, f := range append(rotated, c.LogPath) {
 				if err := os.Remove(f); err != nil && !errors.Is(err, os.ErrNotExist) {
-					w.log.Warn("log of a removed container left", "path", f, "err", err)
+					w.log.Warn("cannot delete the log of a removed container", "path", f, "err", err)
 				}
 			}
 		}
@@ -413,11 +337,11 @@ func (w *worker) removeContainer(ctx context.Context, in pods.Input, id string) 
 }
 
 func (w *worker) cleanup(ctx context.Context) error {
-	if err := w.a.parts.Release(ctx, w.ref.UID); err != nil {
+	if err := w.deps.parts.Release(ctx, w.ref.UID); err != nil {
 		w.delayCleanup()
 		return err
 	}
-	if err := w.a.cgroups.Remove(w.ref.UID); err != nil {
+	if err := w.deps.cgroups.Remove(w.ref.UID); err != nil {
 		w.delayCleanup()
 		return err
 	}
@@ -432,12 +356,12 @@ func (w *worker) delayCleanup() {
 }
 
 func (w *worker) finish() error {
-	w.a.unlinkLogs(w.ref)
-	if err := mounts.Remove(cri.LogDir(w.a.cfg.PodLogsDir, w.ref)); err != nil {
-		w.log.Warn("logs of a removed pod left", "err", err)
+	w.deps.logs.unlinkLogs(w.ref)
+	if err := mounts.Remove(cri.LogDir(w.deps.logs.podLogsDir, w.ref)); err != nil {
+		w.log.Warn("cannot delete the logs of a removed pod", "err", err)
 	}
-	if err := os.Remove(w.a.verdictFile(w.ref.UID)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		w.log.Warn("why a removed pod ended is left on the disk", "err", err)
+	if err := os.Remove(w.deps.terminations.path(w.ref.UID)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		w.log.Warn("cannot delete the termination record of a removed pod", "err", err)
 	}
 	w.log.Info("pod removed")
 	return nil

@@ -131,7 +131,7 @@ func resize(pod, granted *v1.Pod, others []*v1.Pod, have v1.ResourceList) *refus
 }
 
 func requests(pod *v1.Pod) v1.ResourceList {
-	return resourcehelper.PodRequests(withoutClaimed(pod), resourcehelper.PodResourcesOptions{})
+	return resourcehelper.PodRequests(withoutDRARequests(pod), resourcehelper.PodResourcesOptions{})
 }
 
 func fits(want v1.ResourceList, others []*v1.Pod, have v1.ResourceList) *refusal {

@@ -66,7 +66,7 @@ func (as *allocations) takeOver(pod *v1.Pod) bool {
 		return true
 	}
 	if !errors.Is(err, os.ErrNotExist) {
-		as.log.Warn("what a pod was granted is not readable, going by its status", "pod", pod.Namespace+"/"+pod.Name, "err", err)
+		as.log.Warn("cannot read the pod's resource allocation; using its status instead", "pod", pod.Namespace+"/"+pod.Name, "err", err)
 	}
 	// Without its directory the pod ran before the host was installed anew, which may not do for it what it did.
 	if _, missing := os.Stat(as.dir(pod.UID)); pod.Status.StartTime == nil || errors.Is(missing, os.ErrNotExist) {
@@ -175,7 +175,7 @@ func (as *allocations) save(uid types.UID, al *allocation) {
 		err = os.Rename(tmp, filepath.Join(dir, allocationFile))
 	}
 	if err != nil {
-		as.log.Warn("what a pod was granted is not written, the next noded goes by its status", "uid", uid, "err", err)
+		as.log.Warn("cannot save the pod's resource allocation; after a restart noded will use the pod's status instead", "uid", uid, "err", err)
 	}
 }
 

@@ -13,14 +13,14 @@ type SwitchingNetwork interface {
 }
 
 // RecheckSandboxes makes every pod's worker look at its sandbox again. It does not block.
-func (a *Agent) RecheckSandboxes() { a.everyWorker((*worker).poke) }
+func (a *Agent) RecheckSandboxes() { a.workers.WakeAll() }
 
 // admitSandbox returns why the pod network cannot take a new sandbox, or nil.
-func (a *Agent) admitSandbox() error {
-	if err := a.cfg.Network.Ready(); err != nil {
+func (pn *podNetwork) admitSandbox() error {
+	if err := pn.cni.Ready(); err != nil {
 		return err
 	}
-	if n, ok := a.cfg.Network.(SwitchingNetwork); ok {
+	if n, ok := pn.cni.(SwitchingNetwork); ok {
 		return n.AdmitSandbox()
 	}
 	return nil
@@ -28,8 +28,8 @@ func (a *Agent) admitSandbox() error {
 
 // retireOutdatedSandboxes marks the sandboxes of the previous CNI as not ready. The pod's containers are then stopped
 // with their grace period, and started in a new sandbox according to their restart policy.
-func (a *Agent) retireOutdatedSandboxes(sandboxes []pods.Sandbox) {
-	n, ok := a.cfg.Network.(SwitchingNetwork)
+func (pn *podNetwork) retireOutdatedSandboxes(sandboxes []pods.Sandbox) {
+	n, ok := pn.cni.(SwitchingNetwork)
 	for i := range sandboxes {
 		if ok && n.SandboxOutdated(sandboxes[i].ID) {
 			sandboxes[i].Ready = false

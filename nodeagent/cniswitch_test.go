@@ -20,7 +20,7 @@ func (n switchingNetwork) SandboxOutdated(id string) bool { return id == n.outda
 func TestWorker_RecreatesASandboxOfThePreviousCNI(t *testing.T) {
 	h, old, current := newHost(t), podOf("old", "-/-/-/-"), podOf("current", "-/-/-/-")
 	n := agentOn(t, h, t.TempDir())
-	n.cfg.Network = switchingNetwork{outdated: "sb-old"}
+	n.network.cni = switchingNetwork{outdated: "sb-old"}
 	for _, p := range []*v1.Pod{old, current} {
 		p.Spec.RestartPolicy = v1.RestartPolicyAlways
 		h.run(p)

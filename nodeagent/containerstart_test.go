@@ -18,6 +18,7 @@ import (
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 )
 
@@ -47,8 +48,8 @@ func TestEnsureImage_WaitsForARunningImport(t *testing.T) {
 	if err := os.Chtimes(archive, time.Time{}, time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
-	n.puller.Images, n.importer.Images, n.importer.Dirs, n.importer.Pin = store, store, []string{dir}, nil
-	n.importer.Import = func(ctx context.Context, _ string) ([]string, error) {
+	n.images.puller.Images, n.images.importer.Images, n.images.importer.Dirs, n.images.importer.Pin = store, store, []string{dir}, nil
+	n.images.importer.Import = func(ctx context.Context, _ string) ([]string, error) {
 		close(began)
 		select { // The import ends after the pod has found its image missing.
 		case <-store.asked:
@@ -61,10 +62,11 @@ func TestEnsureImage_WaitsForARunningImport(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	wg.Go(func() { n.importer.Run(ctx) })
+	wg.Go(func() { n.images.importer.Run(ctx) })
 	<-began
-	n.podTold(p)
-	if got, err := n.worker(p.UID).ensureImage(ctx, p, v1.ImageVolumeSource{Reference: "app:1", PullPolicy: v1.PullNever}, images.Secrets{}); err != nil || got.GetId() != "app" {
+	n.watch.onPod(p)
+	sandbox := func() *runtimeapi.PodSandboxConfig { return n.workers.get(p.UID).sandboxConfig(p, 0) }
+	if got, err := n.images.ensure(ctx, p, v1.ImageVolumeSource{Reference: "app:1", PullPolicy: v1.PullNever}, images.Secrets{}, sandbox); err != nil || got.GetId() != "app" {
 		t.Errorf("got %v and %v, want the imported image", got, err)
 	}
 }
@@ -82,21 +84,21 @@ func TestObjects_NewPodGetsTheCurrentSecret(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := podOf(want, "-/-/-/-")
-		n.podTold(p)
-		got, err := n.facts(p).Objects.Secret(t.Context(), "ns", "s")
+		n.watch.onPod(p)
+		got, err := n.env.facts(p).Objects.Secret(t.Context(), "ns", "s")
 		if err != nil || string(got.Data["k"]) != want {
 			t.Errorf("got %v and %v, want the value %q", got, err, want)
 		}
 	}
 }
 
-func TestLinked_APIServiceBeforeServicesAreListed(t *testing.T) {
+func TestLinkedServices_BeforeServicesAreListed(t *testing.T) {
 	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
 	p.Spec.EnableServiceLinks = new(false)
 	if _, err := n.cfg.Client.CoreV1().Services("default").Create(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := n.linked(p, nil); err != nil || len(got) != 1 {
+	if got, err := n.env.linkedServices(p, nil); err != nil || len(got) != 1 {
 		t.Errorf("got %v and %v, want the Service kubernetes", got, err)
 	}
 }
@@ -133,7 +135,7 @@ func TestHook_HTTPSFallsBackToHTTP(t *testing.T) {
 	defer s.Close()
 	n, p, at := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-"), netip.MustParseAddrPort(s.Listener.Addr().String())
 	get := &v1.HTTPGetAction{Scheme: v1.URISchemeHTTPS, Port: intstr.FromInt32(int32(at.Port())), HTTPHeaders: []v1.HTTPHeader{{Name: "Authorization", Value: "secret"}}}
-	if err := n.hook(t.Context(), p, &p.Spec.Containers[0], &v1.LifecycleHandler{HTTPGet: get}, "p-a", at.Addr().String()); err != nil {
+	if err := newWorker(n.workers.deps, cri.PodRef(p)).hook(t.Context(), p, &p.Spec.Containers[0], &v1.LifecycleHandler{HTTPGet: get}, "p-a", at.Addr().String()); err != nil {
 		t.Fatal(err)
 	}
 	if got := (<-seen).Get("Authorization"); got != "" {

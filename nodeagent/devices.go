@@ -1,24 +1,18 @@
 package nodeagent
 
 import (
-	"math"
+	"context"
 	"slices"
+	"strings"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
-	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/nodeagent/cdi"
 )
 
-// PodChanged is how a part wakes a pod's worker: the pod's status is made anew, its containers are pinned anew, and what it
-// waited for of a part is tried at once. It does not block.
-func (a *Agent) PodChanged(uid types.UID) {
-	a.mu.Lock()
-	w := a.workers[uid]
-	a.mu.Unlock()
-	if w == nil {
-		return
-	}
+// retryNow cancels the backoff of steps that wait for volumes, devices or container configuration, and wakes the worker.
+func (w *worker) retryNow() {
 	w.lock(func() {
 		w.known.PrepareAfter = time.Time{}
 		for name, h := range w.known.Holds {
@@ -31,40 +25,33 @@ func (a *Agent) PodChanged(uid types.UID) {
 	w.poke()
 }
 
-// OfferChanged says that parts offer other resources than the Node may say.
-func (a *Agent) OfferChanged() { a.node.Kick() }
-
-// ActivePods are the pods that hold resources of the node. They must not be changed.
-func (a *Agent) ActivePods() []*v1.Pod { return a.running("") }
-
-// Warn tells something about a pod in an event. It is for parts, while they are asked.
-func (a *Agent) Warn(pod *v1.Pod, reason, message string) {
-	a.event(pod, v1.EventTypeWarning, reason, message)
-}
-
-// leaveToParts takes the resources that parts supply out of admission, which is for good: while a plugin restarts the Node
-// has none of its devices, and a pod that was bound a moment before is to wait for it.
-func (a *Agent) leaveToParts(allocatable v1.ResourceList) {
-	for name := range allocatable {
-		if a.parts.Supplies(name) {
-			allocatable[name] = *resource.NewQuantity(math.MaxInt64, resource.DecimalSI)
-		}
+// containerEdits collects a container's mounts, devices and environment variables from all parts. It resolves CDI
+// devices itself if the runtime cannot.
+func (w *worker) containerEdits(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(string) (string, bool)) (cdi.Gets, error) {
+	gathered, err := w.deps.parts.Container(ctx, pod, c, lookup)
+	if err != nil {
+		return cdi.Gets{}, err
 	}
+	edits, err := cdi.Apply(ctx, w.deps.runtime, cdi.Dirs(), gathered)
+	if len(edits.Without) > 0 {
+		w.warn(pod, "NotEnforced", "Container "+c.Name+" has mounts of its devices without "+strings.Join(edits.Without, ", ")+": "+cdi.Remedy)
+	}
+	return edits, err
 }
 
-// health puts into a pod's status how its containers' devices are. Of a container that has ended and given them back the
-// last word stays: it may be why.
-func (a *Agent) health(pod *v1.Pod, st *v1.PodStatus) {
-	tell := func(now, told []v1.ContainerStatus) {
-		for i := range now {
-			s := &now[i]
-			s.AllocatedResourcesStatus = a.parts.Health(pod, s.Name)
-			was := slices.IndexFunc(told, func(t v1.ContainerStatus) bool { return t.Name == s.Name })
-			if len(s.AllocatedResourcesStatus) == 0 && s.State.Terminated != nil && was >= 0 {
-				s.AllocatedResourcesStatus = told[was].AllocatedResourcesStatus
+// setDeviceHealth adds the health of each container's devices to a pod status. A terminated container that has released
+// its devices keeps the last reported health, which may explain why it terminated.
+func (w *worker) setDeviceHealth(pod *v1.Pod, st *v1.PodStatus) {
+	fill := func(current, reported []v1.ContainerStatus) {
+		for i := range current {
+			s := &current[i]
+			s.AllocatedResourcesStatus = w.deps.parts.Health(pod, s.Name)
+			previous := slices.IndexFunc(reported, func(t v1.ContainerStatus) bool { return t.Name == s.Name })
+			if len(s.AllocatedResourcesStatus) == 0 && s.State.Terminated != nil && previous >= 0 {
+				s.AllocatedResourcesStatus = reported[previous].AllocatedResourcesStatus
 			}
 		}
 	}
-	tell(st.InitContainerStatuses, pod.Status.InitContainerStatuses)
-	tell(st.ContainerStatuses, pod.Status.ContainerStatuses)
+	fill(st.InitContainerStatuses, pod.Status.InitContainerStatuses)
+	fill(st.ContainerStatuses, pod.Status.ContainerStatuses)
 }

@@ -27,12 +27,12 @@ const (
 
 // dnsConfig is the resolver configuration of a pod by its policy. If the host's configuration cannot be read, it
 // returns the error together with a configuration that lacks the host's part.
-func (a *Agent) dnsConfig(pod *v1.Pod) (*runtimeapi.DNSConfig, error) {
+func (pn *podNetwork) dnsConfig(pod *v1.Pod) (*runtimeapi.DNSConfig, error) {
 	policy := pod.Spec.DNSPolicy
 	if policy == "" {
 		policy = v1.DNSClusterFirst
 	}
-	if policy == v1.DNSClusterFirst && pod.Spec.HostNetwork || len(a.cfg.ClusterDNS) == 0 && policy != v1.DNSNone {
+	if policy == v1.DNSClusterFirst && pod.Spec.HostNetwork || len(pn.clusterDNS) == 0 && policy != v1.DNSNone {
 		policy = v1.DNSDefault
 	}
 	out := &runtimeapi.DNSConfig{}
@@ -40,14 +40,14 @@ func (a *Agent) dnsConfig(pod *v1.Pod) (*runtimeapi.DNSConfig, error) {
 	switch policy {
 	case v1.DNSNone:
 	case v1.DNSDefault:
-		if out, err = hostResolver(a.cfg.ResolvConf); !pod.Spec.HostNetwork {
-			out.Servers = withoutLoopback(out.Servers, a.cfg.ClusterDNS)
+		if out, err = hostResolver(pn.resolvConf); !pod.Spec.HostNetwork {
+			out.Servers = withoutLoopback(out.Servers, pn.clusterDNS)
 		}
 	default:
 		var host *runtimeapi.DNSConfig
-		host, err = hostResolver(a.cfg.ResolvConf)
-		d := a.cfg.ClusterDomain
-		out.Servers = slices.Clone(a.cfg.ClusterDNS)
+		host, err = hostResolver(pn.resolvConf)
+		d := pn.clusterDomain
+		out.Servers = slices.Clone(pn.clusterDNS)
 		out.Searches = append([]string{pod.Namespace + ".svc." + d, "svc." + d, d}, host.Searches...)
 		out.Options = []string{"ndots:5"}
 	}
@@ -145,7 +145,7 @@ func parseResolver(text string) *runtimeapi.DNSConfig {
 }
 
 // writeHosts writes the hosts file of a pod and returns its path.
-func (a *Agent) writeHosts(pod *v1.Pod, ips []string) (string, error) {
+func (pn *podNetwork) writeHosts(pod *v1.Pod, ips []string) (string, error) {
 	var b strings.Builder
 	if pod.Spec.HostNetwork {
 		host, err := os.ReadFile("/etc/hosts")
@@ -158,7 +158,7 @@ func (a *Agent) writeHosts(pod *v1.Pod, ips []string) (string, error) {
 		b.WriteString("# Kubernetes-managed hosts file.\n" +
 			"127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n" +
 			"fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n")
-		host, domain := cri.Hostname(pod, a.cfg.ClusterDomain)
+		host, domain := cri.Hostname(pod, pn.clusterDomain)
 		for _, ip := range ips {
 			switch {
 			case domain != "" && !strings.HasSuffix(host, domain):
@@ -177,7 +177,7 @@ func (a *Agent) writeHosts(pod *v1.Pod, ips []string) (string, error) {
 			fmt.Fprintf(&b, "%s\t%s\n", h.IP, strings.Join(h.Hostnames, "\t"))
 		}
 	}
-	path := filepath.Join(a.volumes.PodDir(pod.UID), "etc-hosts")
+	path := filepath.Join(pn.podDir(pod.UID), "etc-hosts")
 	if err := os.WriteFile(path, []byte(b.String()), 0o644); err != nil {
 		return "", fmt.Errorf("hosts file of pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}

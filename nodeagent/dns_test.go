@@ -18,7 +18,7 @@ func TestResolverPolicies(t *testing.T) {
 	if err := os.WriteFile(conf, []byte("# c\nnameserver 192.0.2.53\nsearch old.test\nsearch corp.test.\noptions timeout:1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a := &Agent{cfg: Config{ResolvConf: conf, ClusterDomain: "cluster.local", ClusterDNS: []string{"10.96.0.10"}}}
+	a := &podNetwork{resolvConf: conf, clusterDomain: "cluster.local", clusterDNS: []string{"10.96.0.10"}}
 	two := "2"
 	for _, c := range []struct {
 		name                       string
@@ -42,7 +42,7 @@ func TestResolverPolicies(t *testing.T) {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}
-	a.cfg.ClusterDNS = nil
+	a.clusterDNS = nil
 	got, err := a.dnsConfig(&v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns"}})
 	if err != nil || !slices.Equal(got.Servers, []string{"192.0.2.53"}) {
 		t.Errorf("without a cluster resolver: %v %v", got, err)
@@ -50,10 +50,10 @@ func TestResolverPolicies(t *testing.T) {
 }
 
 func TestHostsFile(t *testing.T) {
-	a := &Agent{cfg: Config{ClusterDomain: "cluster.local"}, volumes: volumes.New(t.TempDir(), nil, nil, nil, nil)}
+	a := &podNetwork{clusterDomain: "cluster.local", podDir: volumes.New(t.TempDir(), nil, nil, nil, nil).PodDir}
 	p := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", Namespace: "ns", UID: "u"}, Spec: v1.PodSpec{Subdomain: "web",
 		HostAliases: []v1.HostAlias{{IP: "192.0.2.9", Hostnames: []string{"a.test", "b.test"}}}}}
-	if err := os.MkdirAll(a.volumes.PodDir("u"), 0o755); err != nil {
+	if err := os.MkdirAll(a.podDir("u"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	path, err := a.writeHosts(p, []string{"10.0.0.1"})
@@ -76,12 +76,12 @@ func TestOlderNewsOfAPodIsDropped(t *testing.T) {
 	at := func(rv, phase string) *v1.Pod {
 		return &v1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", ResourceVersion: rv}, Status: v1.PodStatus{Phase: v1.PodPhase(phase)}}
 	}
-	c.told(at("10", "Running"))
-	if got := c.told(at("9", "Pending")); got.Status.Phase != v1.PodRunning {
+	c.update(at("10", "Running"))
+	if got := c.update(at("9", "Pending")); got.Status.Phase != v1.PodRunning {
 		t.Error("a late event went back in time")
 	}
 	c.computed("u", v1.PodStatus{Phase: v1.PodFailed})
-	if got := c.told(at("11", "Running")); got.Status.Phase != v1.PodRunning || c.get("u").Status.Phase != v1.PodFailed {
+	if got := c.update(at("11", "Running")); got.Status.Phase != v1.PodRunning || c.get("u").Status.Phase != v1.PodFailed {
 		t.Error("what the API told and what the agent computed are mixed up")
 	}
 }

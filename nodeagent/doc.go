@@ -9,6 +9,26 @@
 // that ends (Run returns, the process is killed) leaves containers running and
 // the next one takes them over, same processes, same restart counts.
 //
+// # The path of a pod
+//
+//  1. A source delivers the pod: source_api.go, source_static.go or source_offline.go.
+//  2. pod_sources.go merges the sources. Its dispatchLocked calls the next two steps.
+//  3. admitter.go admits or rejects the pod, and allocates its resources.
+//  4. pod_workers.go starts the pod's worker.
+//  5. worker.go observes the runtime and asks pods.Step for the next transition.
+//  6. act.go prepares volumes, creates the sandbox and pulls images; start.go starts each container.
+//  7. status_reporter.go publishes the pod's status.
+//
+// wiring.go connects the components, and worker_deps.go lists what a worker may use. Eviction, graceful shutdown,
+// mirror pods, checkpoints, volume statistics and exit events are packages under internal.
+//
+// # Lock order
+//
+// Locks are acquired in this order: podSources.mu, admitter.mu, podWorkers.mu, worker.mu, the lock of
+// mirrorpods.Manager (which recording an event for a static pod takes), and the lock of status.Manager.
+//
+// # Packages
+//
 // The packages below it, one noun each. It wires the first ones; package noded those beside them:
 //
 //	cri          the runtime client, and pod spec to CRI configuration

@@ -4,6 +4,8 @@ import (
 	"cmp"
 
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/tools/record"
@@ -16,24 +18,40 @@ import (
 // agent, so that what looks for a pod's events by their source finds them.
 const component = "kubelet"
 
-func (a *Agent) startEvents() (stop func()) {
+// eventRecorder records events about the node and its pods. It is usable after start.
+type eventRecorder struct {
+	client   kubernetes.Interface
+	nodeName string
+	nodeRef  func() *v1.ObjectReference
+	mirrorOf func(staticPod types.UID) *v1.Pod
+
+	recorder record.EventRecorder
+}
+
+func (e *eventRecorder) start() (stop func()) {
 	b := record.NewBroadcaster()
-	b.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: a.cfg.Client.CoreV1().Events("")})
-	a.events = b.NewRecorder(scheme.Scheme, v1.EventSource{Component: component, Host: a.cfg.NodeName})
+	b.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: e.client.CoreV1().Events("")})
+	e.recorder = b.NewRecorder(scheme.Scheme, v1.EventSource{Component: component, Host: e.nodeName})
 	return b.Shutdown
 }
 
-func (a *Agent) event(pod *v1.Pod, kind, reason, message string) {
+// node records an event about the Node.
+func (e *eventRecorder) node(kind, reason, message string) {
+	e.recorder.Event(e.nodeRef(), kind, reason, message)
+}
+
+// pod records an event about a pod. It does nothing if pod is nil.
+func (e *eventRecorder) pod(pod *v1.Pod, kind, reason, message string) {
 	if pod == nil {
 		return
 	}
 	if pods.Static(pod) { // kubectl describe looks for them by the UID that the API has
-		pod = cmp.Or(a.mirrorOf(pod.UID), pod)
+		pod = cmp.Or(e.mirrorOf(pod.UID), pod)
 	}
-	a.events.Event(pod, kind, reason, message)
+	e.recorder.Event(pod, kind, reason, message)
 }
 
-func (a *Agent) probed(pod *v1.Pod, k probes.Kind, r probes.Result, message string) {
+func (e *eventRecorder) probed(pod *v1.Pod, k probes.Kind, r probes.Result, message string) {
 	reason, what := "Unhealthy", "failed"
 	switch r {
 	case probes.Warning:
@@ -41,17 +59,14 @@ func (a *Agent) probed(pod *v1.Pod, k probes.Kind, r probes.Result, message stri
 	case probes.Unknown:
 		what = "errored and resulted in unknown state"
 	}
-	a.event(pod, v1.EventTypeWarning, reason, k.String()+" probe "+what+": "+message)
+	e.pod(pod, v1.EventTypeWarning, reason, k.String()+" probe "+what+": "+message)
 }
 
 func (a *Agent) imported(string, []string) {
-	a.everyWorker((*worker).imagesArrived)
+	a.workers.each((*worker).imagesArrived)
 	a.node.Kick()
 }
 
-// ImageProblems describes the image archives that cannot be imported.
-func (a *Agent) ImageProblems() []string { return a.importer.Problems() }
-
-func (a *Agent) importFailed(path string, err error) {
-	a.events.Event(a.node.Ref(), v1.EventTypeWarning, "ImageImportFailed", "image archive "+path+" was not imported, "+err.Error())
+func (e *eventRecorder) importFailed(path string, err error) {
+	e.node(v1.EventTypeWarning, "ImageImportFailed", "image archive "+path+" was not imported, "+err.Error())
 }

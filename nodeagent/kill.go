@@ -28,7 +28,7 @@ func (w *worker) stopContainer(ctx context.Context, in pods.Input, s pods.StopOn
 		w.known.Restarting[s.ID] = s.Restart
 	})
 	if in.Pod != nil {
-		w.a.event(in.Pod, v1.EventTypeNormal, "Killing", killMessage(s))
+		w.deps.events.pod(in.Pod, v1.EventTypeNormal, "Killing", killMessage(s))
 	}
 	w.log.Info("stopping container", "container", s.Name, "id", s.ID, "grace", s.Grace.Round(time.Second), "why", s.Reason)
 	w.aside(func() {
@@ -39,10 +39,10 @@ func (w *worker) stopContainer(ctx context.Context, in pods.Input, s pods.StopOn
 		if ctx.Err() != nil {
 			return // the agent ends; its successor goes on
 		}
-		err := w.a.runtime.StopContainer(ctx, s.ID, int64((grace+time.Second-1)/time.Second))
+		err := w.deps.runtime.StopContainer(ctx, s.ID, int64((grace+time.Second-1)/time.Second))
 		if err != nil && !cri.IsNotFound(err) && ctx.Err() == nil {
-			w.log.Warn("container not stopped, will try again", "container", s.Name, "id", s.ID, "err", err)
-			w.stuck(endError{fmt.Errorf("stop container %s: %w", s.Name, err)})
+			w.log.Warn("cannot stop the container; retrying", "container", s.Name, "id", s.ID, "err", err)
+			w.reportSyncError(killError{fmt.Errorf("stop container %s: %w", s.Name, err)})
 			select { // not in a circle
 			case <-time.After(2 * time.Second):
 			case <-ctx.Done():
@@ -76,8 +76,8 @@ func (w *worker) preStop(ctx context.Context, in pods.Input, s pods.StopOne) boo
 	}
 	within, cancel := context.WithTimeout(ctx, s.Grace)
 	defer cancel()
-	if err := w.a.hook(within, in.Pod, spec, spec.Lifecycle.PreStop, s.ID, ipOf(in.Pod, in.ReadySandbox(), w.a)); err != nil && ctx.Err() == nil {
-		w.a.event(in.Pod, v1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: "+err.Error())
+	if err := w.hook(within, in.Pod, spec, spec.Lifecycle.PreStop, s.ID, ipOf(in.Pod, in.ReadySandbox(), w.deps.network)); err != nil && ctx.Err() == nil {
+		w.deps.events.pod(in.Pod, v1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: "+err.Error())
 	}
 	return true
 }
@@ -101,14 +101,14 @@ func killMessage(s pods.StopOne) string {
 }
 
 // hook runs a lifecycle handler of a container, for as long as ctx lasts.
-func (a *Agent) hook(ctx context.Context, pod *v1.Pod, c *v1.Container, h *v1.LifecycleHandler, id, ip string) error {
+func (w *worker) hook(ctx context.Context, pod *v1.Pod, c *v1.Container, h *v1.LifecycleHandler, id, ip string) error {
 	switch {
 	case h.Exec != nil:
 		var timeout time.Duration // none
 		if deadline, ok := ctx.Deadline(); ok {
 			timeout = max(time.Until(deadline), time.Millisecond)
 		}
-		stdout, stderr, err := a.runtime.ExecSync(ctx, id, h.Exec.Command, timeout)
+		stdout, stderr, err := w.deps.runtime.ExecSync(ctx, id, h.Exec.Command, timeout)
 		var exit *cri.ExitError
 		if errors.As(err, &exit) {
 			return fmt.Errorf("command %q: %w: %s", h.Exec.Command, err, head(append(stdout, stderr...)))
@@ -128,7 +128,7 @@ func (a *Agent) hook(ctx context.Context, pod *v1.Pod, c *v1.Container, h *v1.Li
 			req.URL.Scheme = "http"
 			req.Header.Del("Authorization")
 			if resp, err = probes.Client(0).Do(req); err == nil {
-				a.event(pod, v1.EventTypeWarning, "LifecycleHTTPFallback", "The hook's scheme is HTTPS, but "+req.URL.Host+" speaks HTTP; the request was repeated without TLS")
+				w.deps.events.pod(pod, v1.EventTypeWarning, "LifecycleHTTPFallback", "The hook's scheme is HTTPS, but "+req.URL.Host+" speaks HTTP; the request was repeated without TLS")
 			}
 		}
 		if err != nil {
@@ -147,7 +147,7 @@ func (a *Agent) hook(ctx context.Context, pod *v1.Pod, c *v1.Container, h *v1.Li
 			return ctx.Err()
 		}
 	}
-	return fmt.Errorf("hook of container %s has no handler this node knows", c.Name)
+	return fmt.Errorf("hook of container %s has no supported handler", c.Name)
 }
 
 func head(b []byte) string {

@@ -42,7 +42,7 @@ func TestWorker_PreStopRunsAfterAFailedPostStart(t *testing.T) {
 	h.run(p)
 	n := agentOn(t, h, t.TempDir())
 	n.tell(p)
-	_, err := n.worker(p.UID).start(t.Context(), p, c, &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{Pod: p}, pods.Action{})
+	_, err := n.workers.get(p.UID).start(t.Context(), p, c, &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{Pod: p}, pods.Action{})
 	if err == nil || !called.Load() || h.calls("p-a stopped") != 1 {
 		t.Errorf("got %v, preStop called = %v and the calls %q, want an error, the hook and a stop", err, called.Load(), h.took())
 	}
@@ -52,11 +52,11 @@ func TestWorker_PreStopRunsAfterAFailedPostStart(t *testing.T) {
 func (n *rig) securityOf(p *v1.Pod) *runtimeapi.LinuxContainerSecurityContext {
 	n.t.Helper()
 	p.Spec.EnableServiceLinks = new(false)
-	n.podTold(p)
+	n.watch.onPod(p)
 	if err := n.volumes.Prepare(n.t.Context(), p); err != nil {
 		n.t.Fatal(err)
 	}
-	cfg, err := n.worker(p.UID).containerConfig(n.t.Context(), p, &p.Spec.Containers[0], &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{Pod: p}, 0)
+	cfg, err := n.workers.get(p.UID).containerConfig(n.t.Context(), p, &p.Spec.Containers[0], &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{Pod: p}, 0)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -76,6 +76,7 @@ func TestContainerConfig_SeccompProfileInKubeletsDirectory(t *testing.T) {
 	for profile, root := range map[string]string{"both.json": state, "operator/app.json": kubelet, "missing.json": state} {
 		n, p := agentOn(t, newHost(t), state), podOf("p", "-/-/-/-")
 		n.cfg.KubeletPods = kubelet + "/pods"
+		n.rewire()
 		p.Spec.SecurityContext = &v1.PodSecurityContext{SeccompProfile: &v1.SeccompProfile{Type: v1.SeccompProfileTypeLocalhost, LocalhostProfile: &profile}}
 		if got, want := n.securityOf(p).Seccomp.LocalhostRef, root+"/seccomp/"+profile; got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -17,7 +17,7 @@ func (h *host) ReopenContainerLog(_ context.Context, r *runtimeapi.ReopenContain
 func TestRotateLogs_MissingLogIsReopened(t *testing.T) {
 	h := newHost(t)
 	h.run(podOf("p", "-/-/-/-"))
-	if err := agentOn(t, h, t.TempDir()).rotateLogs(t.Context()); err != nil {
+	if err := agentOn(t, h, t.TempDir()).logs.rotateLogs(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := h.took(), "p-a log reopened"; got != want {

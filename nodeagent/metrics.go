@@ -54,26 +54,26 @@ func newMetrics() *metrics {
 		return h
 	}
 	m.starts = counter("noded_container_starts_total", "Container starts, by result.", "result")
-	m.ends = counter("kubelet_terminated_containers_total", "Containers that ended.", "container_type", "exit_code", "reason")
-	m.evictions = counter("kubelet_evictions", "Pods that were ended since the node was short of something.", "eviction_signal")
-	m.ownUsers = counter("kubelet_started_user_namespaced_pods_total", "Tries to start a pod in a user namespace.").WithLabelValues()
-	m.ownUsersFailed = counter("kubelet_started_user_namespaced_pods_errors_total", "Those of them in which the sandbox or a container did not start.").WithLabelValues()
-	m.calls = counter("kubelet_runtime_operations_total", "Calls of the container runtime.", operation)
-	m.failedCalls = counter("kubelet_runtime_operations_errors_total", "Calls of the container runtime that failed.", operation)
-	m.callTime = byOperation("kubelet_runtime_operations_duration_seconds", "How long calls of the container runtime took.", prometheus.ExponentialBuckets(0.005, 2.5, 14))
-	m.groups = byOperation("kubelet_cgroup_manager_duration_seconds", "How long it took to set or remove the cgroup of a pod.", prometheus.DefBuckets)
-	m.turns = byOperation("kubelet_pod_worker_duration_seconds", "How long the worker of a pod went on until it had to wait.", prometheus.DefBuckets)
-	m.listTime = histogram("kubelet_pleg_relist_duration_seconds", "How long it took to list the runtime's containers.", prometheus.DefBuckets)
-	m.listInterval = histogram("kubelet_pleg_relist_interval_seconds", "From one listing of the runtime's containers to the next.", prometheus.DefBuckets)
-	const start = "From a pod being seen to its first container running."
+	m.ends = counter("kubelet_terminated_containers_total", "Number of terminated containers.", "container_type", "exit_code", "reason")
+	m.evictions = counter("kubelet_evictions", "Number of pods evicted because of node pressure.", "eviction_signal")
+	m.ownUsers = counter("kubelet_started_user_namespaced_pods_total", "Number of attempts to start a pod in a user namespace.").WithLabelValues()
+	m.ownUsersFailed = counter("kubelet_started_user_namespaced_pods_errors_total", "Number of attempts to start a pod in a user namespace in which the sandbox or a container failed to start.").WithLabelValues()
+	m.calls = counter("kubelet_runtime_operations_total", "Number of container runtime operations.", operation)
+	m.failedCalls = counter("kubelet_runtime_operations_errors_total", "Number of failed container runtime operations.", operation)
+	m.callTime = byOperation("kubelet_runtime_operations_duration_seconds", "Duration of container runtime operations in seconds.", prometheus.ExponentialBuckets(0.005, 2.5, 14))
+	m.groups = byOperation("kubelet_cgroup_manager_duration_seconds", "Duration of updating or removing a pod's cgroup in seconds.", prometheus.DefBuckets)
+	m.turns = byOperation("kubelet_pod_worker_duration_seconds", "Duration of one pod worker sync in seconds.", prometheus.DefBuckets)
+	m.listTime = histogram("kubelet_pleg_relist_duration_seconds", "Duration of listing the runtime's containers in seconds.", prometheus.DefBuckets)
+	m.listInterval = histogram("kubelet_pleg_relist_interval_seconds", "Interval between listings of the runtime's containers in seconds.", prometheus.DefBuckets)
+	const start = "Seconds from first seeing a pod until its first container is running."
 	own := histogram("noded_pod_start_seconds", start, prometheus.ExponentialBuckets(0.1, 2, 10))
 	kubelets := histogram("kubelet_pod_start_duration_seconds", start, []float64{0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600})
 	m.toRunning = prometheus.ObserverFunc(func(s float64) { own.Observe(s); kubelets.Observe(s) })
 	return m
 }
 
-// register shows the metrics in r, which may be nil, with those that are read from a when they are asked for.
-func (m *metrics) register(a *Agent, r prometheus.Registerer) {
+// register adds the metrics, the gauges that are computed on each scrape, and others to r, which may be nil.
+func (m *metrics) register(r prometheus.Registerer, nodeName string, workers *podWorkers, loop *syncLoop, others ...prometheus.Collector) {
 	if r == nil {
 		return
 	}
@@ -81,27 +81,23 @@ func (m *metrics) register(a *Agent, r prometheus.Registerer) {
 		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help, ConstLabels: labels}, value))
 	}
 	r.MustRegister(m.all...)
-	r.MustRegister(volumeMetrics{a}, a.node.Metrics(), a.volumes.Metrics())
-	gauge("noded_pods", "Pods on this node, ended ones included.", nil, func() float64 {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		return float64(len(a.workers))
-	})
-	gauge("noded_sync_age_seconds", "Seconds since the sync loop last turned.", nil, func() float64 {
-		last := a.lastSync.Load()
+	r.MustRegister(others...)
+	gauge("noded_pods", "Number of pods on this node, including terminated pods.", nil, func() float64 { return float64(workers.count()) })
+	gauge("noded_sync_age_seconds", "Seconds since the last iteration of the sync loop.", nil, func() float64 {
+		last := loop.lastSync.Load()
 		if last == nil {
 			return 0
 		}
 		return time.Since(*last).Seconds()
 	})
-	gauge("kubelet_node_name", "The node's name; always 1.", prometheus.Labels{"node": a.cfg.NodeName}, func() float64 { return 1 })
+	gauge("kubelet_node_name", "The node's name; always 1.", prometheus.Labels{"node": nodeName}, func() float64 { return 1 })
 	v := version.Get()
-	gauge("kubernetes_build_info", "The version of Kubernetes that this node is; always 1.", prometheus.Labels{"major": v.Major, "minor": v.Minor, "git_version": node.Version,
+	gauge("kubernetes_build_info", "The Kubernetes version of this node; always 1.", prometheus.Labels{"major": v.Major, "minor": v.Minor, "git_version": node.Version,
 		"git_commit": v.GitCommit, "git_tree_state": v.GitTreeState, "build_date": v.BuildDate, "go_version": v.GoVersion, "compiler": v.Compiler, "platform": v.Platform}, func() float64 { return 1 })
-	gauge("kubelet_running_pods", "Pods of which a container runs.", nil, func() float64 { return takeCensus(a.pods.all()).pods })
+	gauge("kubelet_running_pods", "Number of pods with a running container.", nil, func() float64 { return takeCensus(workers.pods.all()).pods })
 	const containers, help = "kubelet_running_containers", "Containers of this node's pods, by state."
-	gauge(containers, help, prometheus.Labels{"container_state": "running"}, func() float64 { return takeCensus(a.pods.all()).running })
-	gauge(containers, help, prometheus.Labels{"container_state": "exited"}, func() float64 { return takeCensus(a.pods.all()).exited })
+	gauge(containers, help, prometheus.Labels{"container_state": "running"}, func() float64 { return takeCensus(workers.pods.all()).running })
+	gauge(containers, help, prometheus.Labels{"container_state": "exited"}, func() float64 { return takeCensus(workers.pods.all()).exited })
 }
 
 type census struct{ pods, running, exited float64 }

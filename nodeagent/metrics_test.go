@@ -7,12 +7,13 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-func TestMetricsFollowTheLifeOfAPod(t *testing.T) {
+func TestMetrics_PodLifecycle(t *testing.T) {
 	h, p := newHost(t), podOf("web", "100m/-/-/-", "100m/-/-/-")
 	h.run(p)
 	n := agentOn(t, h, t.TempDir())
 	reg := prometheus.NewRegistry()
-	n.metrics.register(n.Agent, reg)
+	n.cfg.Registerer = reg
+	n.rewire()
 	expect := func(when string, want map[string]float64) {
 		t.Helper()
 		families, err := reg.Gather()
@@ -48,7 +49,7 @@ func TestMetricsFollowTheLifeOfAPod(t *testing.T) {
 	expect("a container has crashed", map[string]float64{ended: 1})
 
 	if _, err := n.runtime.ContainerStatus(t.Context(), "none", false); err == nil {
-		t.Fatal("the runtime knows a container that there is not")
+		t.Fatal("got no error for an unknown container, want one")
 	}
 	if err := n.runtime.StopPodSandbox(t.Context(), "sb-web"); err != nil {
 		t.Fatal(err)

@@ -21,11 +21,11 @@ import (
 // created and not started yet. runc clears the flags of a bind mount that the OCI specification does not repeat, and
 // CRI has no field for them, so they are added through containerd's own API.
 func (w *worker) restrictMounts(ctx context.Context, pod *v1.Pod, c *v1.Container, id string) error {
-	flags := w.a.volumes.MountRestrictions(pod, c)
+	flags := w.deps.volumes.MountRestrictions(pod, c)
 	if len(flags) == 0 {
 		return nil
 	}
-	err := addMountOptions(ctx, w.a.runtime.Conn(), id, flags)
+	err := addMountOptions(ctx, w.deps.runtime.Conn(), id, flags)
 	if grpcstatus.Code(err) == codes.Unimplemented {
 		w.warn(pod, "NotEnforced", "nosuid, nodev and noexec of PersistentVolumes may not hold in containers: the container runtime is not containerd")
 		return nil

@@ -95,14 +95,15 @@ func TestWorker_NoexecOfAPersistentVolumeReachesTheContainer(t *testing.T) {
 		&v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}, Spec: v1.PersistentVolumeSpec{MountOptions: []string{"noexec"},
 			ClaimRef: &v1.ObjectReference{UID: "claim"}, PersistentVolumeSource: v1.PersistentVolumeSource{CSI: &v1.CSIPersistentVolumeSource{Driver: "csi.example.com"}}}})
 	n := agentOn(t, h, t.TempDir())
-	n.volumes = volumes.New(n.cfg.RootDir+"/pods", api, nil, n.facts, n.cfg.Logger, claimStorage{loggedStorage{h: h}})
+	n.volumes = volumes.New(n.cfg.RootDir+"/pods", api, nil, n.env.facts, n.cfg.Logger, claimStorage{loggedStorage{h: h}})
 	n.parts[0] = n.volumes
+	n.rewire()
 	p.Spec.EnableServiceLinks = new(false)
 	p.Spec.Volumes = []v1.Volume{{Name: "data", VolumeSource: v1.VolumeSource{PersistentVolumeClaim: &v1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 	p.Spec.Containers[0].VolumeMounts = []v1.VolumeMount{{Name: "data", MountPath: "/data"}}
 	h.run(p)
 	n.tell(p)
-	if _, err := n.worker(p.UID).start(t.Context(), p, &p.Spec.Containers[0], &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{Pod: p}, pods.Action{}); err != nil {
+	if _, err := n.workers.get(p.UID).start(t.Context(), p, &p.Spec.Containers[0], &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{Pod: p}, pods.Action{}); err != nil {
 		t.Fatal(err)
 	}
 	if len(store.updates) == 0 {

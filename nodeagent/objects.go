@@ -85,7 +85,7 @@ func (o *objects) get(ctx context.Context, key string, fetch func(context.Contex
 	ctx, cancel := context.WithTimeout(ctx, objectTimeout)
 	defer cancel()
 	var v any
-	err := onceHeard(ctx, func() (err error) { v, err = fetch(ctx); return err })
+	err := retryOnAuthorizationLag(ctx, func() (err error) { v, err = fetch(ctx); return err })
 	if err != nil {
 		if ok && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
 			return h.value, nil // a container restarts on what it had while the API is away

@@ -149,10 +149,10 @@ func (w *worker) recordOutcome(in pods.Input) {
 	if w.outcome != nil {
 		return
 	}
-	if w.outcome = outcomeOf(in, w.a.cfg.Now()); w.outcome == nil {
+	if w.outcome = outcomeOf(in, w.deps.now()); w.outcome == nil {
 		return
 	}
-	if err := w.a.outcomes.save(w.uid(), w.outcome); err != nil {
+	if err := w.deps.outcomes.save(w.UID(), w.outcome); err != nil {
 		w.log.Warn("cannot record how the pod ended; a snapshot restore may run it again", "err", err)
 	}
 }

@@ -42,9 +42,9 @@ func (c *podCache) get(uid types.UID) *v1.Pod {
 	return nil
 }
 
-// told stores what the API told of a pod; what is no newer than what is held is
+// update stores what the API told of a pod; what is no newer than what is held is
 // dropped. It returns what is held then.
-func (c *podCache) told(p *v1.Pod) *v1.Pod {
+func (c *podCache) update(p *v1.Pod) *v1.Pod {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.byID[p.UID]
@@ -60,7 +60,7 @@ func (c *podCache) told(p *v1.Pod) *v1.Pod {
 	return p
 }
 
-// rewind makes told accept the next version of a pod, even if it is older than the one that is held.
+// rewind makes update accept the next version of a pod, even if it is older than the one that is held.
 func (c *podCache) rewind(uid types.UID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

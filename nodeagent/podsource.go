@@ -15,20 +15,27 @@ import (
 )
 
 // Pods returns the agent's view of its pods, usable as soon as New returned.
-func (a *Agent) Pods() PodSource { return (*podSource)(a) }
+func (a *Agent) Pods() PodSource { return a.view }
 
-type podSource Agent
+// podView implements PodSource.
+type podView struct {
+	runtime *cri.Client
+	pods    *podCache
+	workers *podWorkers
+	meter   *stats.Meter
+	probes  prometheus.Collector
+}
 
-func (s *podSource) Runtime() internalapi.RuntimeService { return s.runtime }
+func (s *podView) Runtime() internalapi.RuntimeService { return s.runtime }
 
 // PodByName prefers the pod that has the name now to a deleted one that is still stopping.
-func (s *podSource) PodByName(namespace, name string) (*v1.Pod, bool) {
+func (s *podView) PodByName(namespace, name string) (*v1.Pod, bool) {
 	var found *v1.Pod
 	for _, p := range s.AllPods() {
 		if p.Namespace != namespace || p.Name != name {
 			continue
 		}
-		if w := (*Agent)(s).worker(p.UID); w != nil && !w.isGone() {
+		if w := s.workers.get(p.UID); w != nil && !w.isGone() {
 			return p, true
 		}
 		found = p
@@ -36,7 +43,7 @@ func (s *podSource) PodByName(namespace, name string) (*v1.Pod, bool) {
 	return found, found != nil
 }
 
-func (s *podSource) SandboxID(ctx context.Context, pod *v1.Pod) (string, error) {
+func (s *podView) SandboxID(ctx context.Context, pod *v1.Pod) (string, error) {
 	list, err := s.runtime.ListPodSandbox(ctx, &runtimeapi.PodSandboxFilter{
 		State:         &runtimeapi.PodSandboxStateValue{State: runtimeapi.PodSandboxState_SANDBOX_READY},
 		LabelSelector: map[string]string{ktypes.KubernetesPodUIDLabel: string(pod.UID)}})
@@ -51,10 +58,10 @@ func (s *podSource) SandboxID(ctx context.Context, pod *v1.Pod) (string, error) 
 }
 
 // AllPods lists the pods of the agent's cache.
-func (s *podSource) AllPods() []*v1.Pod { return s.pods.all() }
+func (s *podView) AllPods() []*v1.Pod { return s.pods.all() }
 
-func (s *podSource) Measure(ctx context.Context, want stats.Want) (*stats.Node, error) {
+func (s *podView) Measure(ctx context.Context, want stats.Want) (*stats.Node, error) {
 	return s.meter.Measure(ctx, want)
 }
 
-func (s *podSource) Probes() prometheus.Collector { return s.probes }
+func (s *podView) Probes() prometheus.Collector { return s.probes }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	v1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/tools/cache"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/storage/ephemeral"
 
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
@@ -29,49 +29,57 @@ func (w *worker) mustWait(ctx context.Context, in pods.Input) (bool, error) {
 	if in.Pod == nil || in.Stop != nil || in.Gone || in.Prepared || in.Live() || pods.Terminal(in.Pod) {
 		return false, nil
 	}
-	if w.a.dropped(in.Pod) {
+	if w.deps.predecessors.dropped(in.Pod) {
 		return true, nil // It is about to be stopped, and its successor may run already.
 	}
-	all, err := w.a.predecessors(ctx, in.Pod)
+	all, err := w.deps.predecessors.find(ctx, in.Pod)
 	if err != nil {
 		return false, err
 	}
 	for _, p := range all {
-		if shared := w.a.conflict(in.Pod, p); shared != "" {
+		if shared := w.deps.predecessors.conflict(in.Pod, p); shared != "" {
 			w.warn(in.Pod, "WaitingForPreviousPod", fmt.Sprintf("The pod starts when pod %s/%s (UID %s), which %s, has stopped on this node", p.ref.Namespace, p.ref.Name, p.ref.UID, shared))
 			return true, nil
 		}
 	}
-	return w.waitsForRoom(), nil
+	return w.waitsForDisplacedPods(), nil
 }
 
-// predecessors lists the pods on this node, other than pod, that are ending or unknown and may have processes.
-func (a *Agent) predecessors(ctx context.Context, pod *v1.Pod) ([]predecessor, error) {
+// predecessorFinder finds the pods that a new pod must wait for.
+type predecessorFinder struct {
+	runtime       *cri.Client
+	workers       *podWorkers
+	dropped       func(*v1.Pod) bool // see apiWatch.dropped
+	mountedClaims func(types.UID) []*v1.PersistentVolumeClaim
+}
+
+// find lists the pods on this node, other than pod, that are ending or unknown and may have processes.
+func (f *predecessorFinder) find(ctx context.Context, pod *v1.Pod) ([]predecessor, error) {
 	var out []predecessor
 	// Until the first sweep, a pod that was removed while noded was down has no worker.
-	if !a.swept.Load() {
-		seen, err := a.list(ctx)
+	if !f.workers.orphansAdopted.Load() {
+		seen, err := listRuntime(ctx, f.runtime)
 		if err != nil {
 			return nil, fmt.Errorf("list the pods of the runtime: %w", err)
 		}
 		for uid, ref := range seen.refs {
 			switch {
-			case !seen.running[uid] || a.worker(uid) != nil:
+			case !seen.running[uid] || f.workers.get(uid) != nil:
 			case pods.Static(pod) && ref.Namespace == pod.Namespace && ref.Name == pod.Name:
-				a.orphan(ref) // The file has replaced it, and a static pod must not depend on the API.
+				f.workers.adoptOrphan(ref) // The file has replaced it, and a static pod must not depend on the API.
 			default:
 				out = append(out, predecessor{ref: ref})
 			}
 		}
 	}
-	a.everyWorker(func(w *worker) {
-		if w.uid() == pod.UID || w.stopped.Load() {
+	f.workers.each(func(w *worker) {
+		if w.UID() == pod.UID || w.stopped.Load() {
 			return
 		}
 		var p predecessor
 		var gone, stopping bool
 		w.lock(func() { p, gone, stopping = predecessor{ref: w.ref, pod: w.pod}, w.gone, w.stop != nil })
-		p.inAPI = !gone && !a.dropped(p.pod)
+		p.inAPI = !gone && !f.dropped(p.pod)
 		if !p.inAPI || stopping || w.done.Load() || pods.Terminal(p.pod) {
 			out = append(out, p)
 		}
@@ -79,19 +87,8 @@ func (a *Agent) predecessors(ctx context.Context, pod *v1.Pod) ([]predecessor, e
 	return out, nil
 }
 
-// dropped reports whether the informer no longer has a pod of the API. After a relist the informer's store changes at
-// once, while the handlers hear of one pod after the other.
-func (a *Agent) dropped(pod *v1.Pod) bool {
-	informer := a.podInformer.Load()
-	if informer == nil || pod == nil || pods.Static(pod) || !(*informer).HasSynced() {
-		return false
-	}
-	current, ok, _ := (*informer).GetStore().GetByKey(cache.MetaObjectToName(pod).String()) // The store is in memory and returns no errors.
-	return !ok || current.(*v1.Pod).UID != pod.UID
-}
-
 // conflict describes what pod and a predecessor cannot both have. It returns "" if there is nothing.
-func (a *Agent) conflict(pod *v1.Pod, p predecessor) string {
+func (f *predecessorFinder) conflict(pod *v1.Pod, p predecessor) string {
 	if p.ref.Namespace == pod.Namespace && p.ref.Name == pod.Name {
 		return "has the same name"
 	}
@@ -102,7 +99,7 @@ func (a *Agent) conflict(pod *v1.Pod, p predecessor) string {
 	if len(wanted) == 0 || p.ref.Namespace != pod.Namespace {
 		return ""
 	}
-	mounted := a.volumes.MountedClaims(p.ref.UID)
+	mounted := f.mountedClaims(p.ref.UID)
 	used := claimNames(p.pod)
 	for _, c := range mounted {
 		used = append(used, c.Name)

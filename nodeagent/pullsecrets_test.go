@@ -13,12 +13,12 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-// A secret that the API cannot give now is another matter than one that there is not, or that the pod may not have.
-func TestPullSecretsThatAreAway(t *testing.T) {
+// A Secret that is temporarily unavailable is distinguished from one that is missing or forbidden.
+func TestPullSecrets_TemporarilyUnavailable(t *testing.T) {
 	n, c := agentOn(t, newHost(t), t.TempDir()), fake.NewClientset()
 	c.PrependReactor("get", "secrets", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		switch name := a.(clienttesting.GetAction).GetName(); name {
-		case "away":
+		case "unreachable":
 			return true, nil, errors.New("connection refused")
 		case "starting":
 			return true, nil, apierrors.NewServiceUnavailable("the store has no leader")
@@ -27,14 +27,15 @@ func TestPullSecretsThatAreAway(t *testing.T) {
 		}
 		return false, nil, nil
 	})
-	n.objects = newObjects(c)
+	n.cfg.Client = c
+	n.rewire()
 	p := podOf("p", "-/-/-/-")
-	for _, name := range []string{"away", "gone", "forbidden", "starting"} {
+	for _, name := range []string{"unreachable", "gone", "forbidden", "starting"} {
 		p.Spec.ImagePullSecrets = append(p.Spec.ImagePullSecrets, v1.LocalObjectReference{Name: name})
 	}
-	n.podTold(p)
-	got := n.workers[p.UID].pullSecrets(t.Context(), p)
-	if want := []types.NamespacedName{{Namespace: p.Namespace, Name: "away"}, {Namespace: p.Namespace, Name: "starting"}}; !slices.Equal(got.Away, want) || len(got.Read) > 0 {
-		t.Errorf("%+v", got)
+	n.watch.onPod(p)
+	got := n.images.pullSecrets(t.Context(), p)
+	if want := []types.NamespacedName{{Namespace: p.Namespace, Name: "unreachable"}, {Namespace: p.Namespace, Name: "starting"}}; !slices.Equal(got.Away, want) || len(got.Read) > 0 {
+		t.Errorf("got %+v, want only %v, as unavailable", got, want)
 	}
 }

@@ -21,11 +21,11 @@ import (
 // granted is the pod with the resources that it was granted, and what there is
 // to tell of the rest. Until every pod of the node is known nothing is decided:
 // the pod is then the one that was last told of.
-func (a *Agent) granted(pod *v1.Pod) (*v1.Pod, status.Resize) {
-	p, r, decided := a.allocations.of(pod)
+func (ad *admitter) granted(pod *v1.Pod) (*v1.Pod, status.Resize) {
+	p, r, decided := ad.allocations.of(pod)
 	if !decided {
-		a.resizes()
-		p, r, decided = a.allocations.of(pod)
+		ad.resizes()
+		p, r, decided = ad.allocations.of(pod)
 	}
 	if !decided {
 		p.Generation = pod.Status.ObservedGeneration
@@ -36,16 +36,16 @@ func (a *Agent) granted(pod *v1.Pod) (*v1.Pod, status.Resize) {
 // resizes decides about every pod that asks for other resources than it was
 // granted. Pods that do not ask for more come first, then those that matter
 // more, then those that have waited longer.
-func (a *Agent) resizes() {
-	if !a.listed.Load() {
+func (ad *admitter) resizes() {
+	if !ad.podsListed() {
 		return
 	}
-	a.admitting.Lock()
-	defer a.admitting.Unlock()
+	ad.mu.Lock()
+	defer ad.mu.Unlock()
 	type change struct{ pod, granted *v1.Pod }
 	var asked []change
-	for _, p := range a.running("") {
-		if g, _, _ := a.allocations.of(p); g != p && p.DeletionTimestamp == nil {
+	for _, p := range ad.workers.Active() {
+		if g, _, _ := ad.allocations.of(p); g != p && p.DeletionTimestamp == nil {
 			asked = append(asked, change{p, g})
 		}
 	}
@@ -56,20 +56,20 @@ func (a *Agent) resizes() {
 	slices.SortFunc(asked, func(x, y change) int {
 		return cmp.Or(cmp.Compare(grows(x.pod, x.granted), grows(y.pod, y.granted)), before(x.pod, y.pod, now))
 	})
-	have := a.nodeForAdmission().Status.Allocatable
+	have := ad.nodeForAdmission().Status.Allocatable
 	for _, c := range asked {
-		r := resize(c.pod, c.granted, a.allocated(c.pod.UID), have)
-		if err := a.parts.Resizable(c.pod, c.granted); err != nil {
+		r := resize(c.pod, c.granted, ad.workers.allocatedExcept(c.pod.UID), have)
+		if err := ad.parts.Resizable(c.pod, c.granted); err != nil {
 			r = &refusal{v1.PodReasonInfeasible, err.Error()}
 		}
 		switch {
 		case r == nil:
-			a.allocations.grant(c.pod)
-			a.resizeEvent(c.pod, v1.EventTypeNormal, "ResizeStarted", "started", "")
-			a.regranted(c.pod.UID)
-		case a.allocations.refuse(c.pod, *r):
-			a.resizeEvent(c.pod, v1.EventTypeWarning, "Resize"+r.reason, r.reason, r.message)
-			a.poke(c.pod.UID)
+			ad.allocations.grant(c.pod)
+			ad.events.resize(c.pod, v1.EventTypeNormal, "ResizeStarted", "started", "")
+			ad.workers.onResizeAccepted(c.pod.UID)
+		case ad.allocations.refuse(c.pod, *r):
+			ad.events.resize(c.pod, v1.EventTypeWarning, "Resize"+r.reason, r.reason, r.message)
+			ad.workers.wake(c.pod.UID)
 		}
 	}
 }
@@ -111,8 +111,8 @@ func before(a, b *v1.Pod, now time.Time) int {
 	return cmp.Or(cmp.Compare(priority(b), priority(a)), cmp.Compare(burstable(a), burstable(b)), since(a).Compare(since(b)), cmp.Compare(a.UID, b.UID))
 }
 
-// resizeEvent tells of a pod's resize, in kubelet's form.
-func (a *Agent) resizeEvent(pod *v1.Pod, kind, reason, what, why string) {
+// resize tells of a pod's resize, in kubelet's form.
+func (e *eventRecorder) resize(pod *v1.Pod, kind, reason, what, why string) {
 	type container struct {
 		Name      string                  `json:"name"`
 		Resources v1.ResourceRequirements `json:"resources"`
@@ -132,34 +132,40 @@ func (a *Agent) resizeEvent(pod *v1.Pod, kind, reason, what, why string) {
 	if err != nil { // a quantity that cannot be written; none that the API lets in
 		b = []byte(why)
 	}
-	a.event(pod, kind, reason, "Pod resize "+what+": "+string(b))
+	e.pod(pod, kind, reason, "Pod resize "+what+": "+string(b))
+}
+
+// limitCalculator computes the cgroup limits of pods and containers.
+type limitCalculator struct {
+	host             cri.Host
+	hasExclusiveCPUs func(*v1.Pod) bool
 }
 
 // limitsOf are the limits that a pod's cgroup shall have: wide enough for what
 // the pod was granted, and for what its containers are held to until they get it.
-func (a *Agent) limitsOf(pod *v1.Pod, seen pods.Observed) cgroups.Limits {
-	l := a.host.PodLimits(pod)
+func (lc *limitCalculator) limitsOf(pod *v1.Pod, seen pods.Observed) cgroups.Limits {
+	l := lc.host.PodLimits(pod)
 	if len(seen.Resizing(pod)) > 0 {
-		l = l.Widest(a.host.PodLimits(seen.AsRuns(pod)))
+		l = l.Widest(lc.host.PodLimits(seen.AsRuns(pod)))
 	}
-	if a.parts.Exclusive(pod) {
+	if lc.hasExclusiveCPUs(pod) {
 		l.CPUQuota = 0 // or it would throttle the container that has none
 	}
 	return l
 }
 
 // limited says whether the pod's cgroup, with these limits, is as it shall be.
-func (a *Agent) limited(pod *v1.Pod, seen pods.Observed, l cgroups.Limits) bool {
-	return l == a.limitsOf(pod, seen) && (seen.SameForAll(pod) || len(seen.Resizing(pod)) > 0)
+func (lc *limitCalculator) limited(pod *v1.Pod, seen pods.Observed, l cgroups.Limits) bool {
+	return l == lc.limitsOf(pod, seen) && (seen.SameForAll(pod) || len(seen.Resizing(pod)) > 0)
 }
 
 // limitPod sets the limits of the pod's cgroup, and notes when the pod as a
 // whole has what it was granted.
 func (w *worker) limitPod(in pods.Input) {
-	if l := w.a.limitsOf(in.Pod, in.Observed); l != w.limits {
+	if l := w.deps.limits.limitsOf(in.Pod, in.Observed); l != w.limits {
 		err := w.roomInPod(in.Pod, l.MemoryBytes)
 		if err == nil {
-			err = w.a.cgroups.Ensure(w.ref.UID, cri.QOS(in.Pod), l)
+			err = w.deps.cgroups.Ensure(w.ref.UID, cri.QOS(in.Pod), l)
 		}
 		if err != nil {
 			w.refused(in, pods.LimitPod, "", err)
@@ -168,7 +174,7 @@ func (w *worker) limitPod(in pods.Input) {
 		w.limits = l
 	}
 	if p := in.Pod.Spec.Resources; p != nil && len(in.Resizing(in.Pod)) == 0 {
-		w.a.allocations.hold(w.ref.UID, "", *p)
+		w.deps.allocations.hold(w.ref.UID, "", *p)
 	}
 	w.accepted(pods.LimitPod, "")
 }
@@ -178,7 +184,7 @@ func (w *worker) roomInPod(pod *v1.Pod, limit int64) error {
 	if limit == 0 || w.limits.MemoryBytes != 0 && limit >= w.limits.MemoryBytes {
 		return nil
 	}
-	used, err := w.a.cgroups.WorkingSet(w.ref.UID, cri.QOS(pod))
+	used, err := w.deps.cgroups.WorkingSet(w.ref.UID, cri.QOS(pod))
 	if err == nil && used >= limit {
 		err = fmt.Errorf("cannot set the pod's memory limit (%d) below current usage (%d)", limit, used)
 	}
@@ -189,10 +195,10 @@ func (w *worker) roomInPod(pod *v1.Pod, limit int64) error {
 func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 	c, spec := in.Newest(name), containerOf(in.Pod, name)
 	want := pods.Resources(in.Pod, spec)
-	pin := w.a.parts.Pinning(in.Pod, name)
+	pin := w.deps.parts.Pinning(in.Pod, name)
 	err := w.room(ctx, c, want)
 	if err == nil {
-		err = w.a.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.a.resources(in.Pod, spec, pin)})
+		err = w.deps.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.deps.limits.resources(in.Pod, spec, pin)})
 	}
 	if err != nil {
 		if ctx.Err() == nil {
@@ -201,8 +207,8 @@ func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 		return
 	}
 	w.log.Info("container resized", "container", name, "id", c.ID)
-	w.pins.told.Store(name, pinned{c.ID, pin})
-	w.a.allocations.hold(w.ref.UID, c.ID, want)
+	w.pins.applied.Store(name, appliedPinning{c.ID, pin})
+	w.deps.allocations.hold(w.ref.UID, c.ID, want)
 	w.accepted(pods.Resize, name)
 }
 
@@ -213,7 +219,7 @@ func (w *worker) room(ctx context.Context, c *pods.Container, want v1.ResourceRe
 	if limit.IsZero() || !was.IsZero() && limit.Cmp(was) >= 0 {
 		return nil
 	}
-	st, err := w.a.runtime.ContainerStats(ctx, c.ID)
+	st, err := w.deps.runtime.ContainerStats(ctx, c.ID)
 	if err != nil {
 		return fmt.Errorf("memory usage: %w", err)
 	}
@@ -226,7 +232,7 @@ func (w *worker) room(ctx context.Context, c *pods.Container, want v1.ResourceRe
 // refused notes that resources could not be changed, of a container or (name
 // "") of the pod's cgroup.
 func (w *worker) refused(in pods.Input, k pods.Kind, name string, err error) {
-	w.log.Warn("pod not resized, will try again", "err", err)
+	w.log.Warn("cannot resize the pod; retrying", "err", err)
 	d := w.backoff(k, 20*time.Second)
 	news := false
 	w.lock(func() {
@@ -234,7 +240,7 @@ func (w *worker) refused(in pods.Input, k pods.Kind, name string, err error) {
 		w.known.Refusals[name] = pods.Hold{Message: err.Error(), Until: time.Now().Add(d)}
 	})
 	if news {
-		w.a.resizeEvent(in.Pod, v1.EventTypeWarning, "ResizeError", "error", err.Error())
+		w.deps.events.resize(in.Pod, v1.EventTypeWarning, "ResizeError", "error", err.Error())
 	}
 }
 

@@ -61,6 +61,7 @@ func asks(p *v1.Pod, all ...string) *v1.Pod {
 // rig is an agent on a host, whose workers go on when they are told to.
 type rig struct {
 	*Agent
+	*backends
 	t      *testing.T
 	events *record.FakeRecorder
 }
@@ -70,36 +71,44 @@ type rig struct {
 func agentOn(t *testing.T, h *host, dir string) *rig {
 	t.Helper()
 	c := fake.NewClientset()
-	a, err := New(Config{NodeName: "n1", Client: c, NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, Services: informers.NewSharedInformerFactory(c, 0).Core().V1().Services(),
+	a, b, err := newUnwiredAgent(Config{NodeName: "n1", Client: c, NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, Services: informers.NewSharedInformerFactory(c, 0).Core().V1().Services(),
 		CRIEndpoint: h.socket, RootDir: dir, PodLogsDir: dir + "/logs", CgroupDriver: "cgroupfs", Logger: slog.New(slog.DiscardHandler),
 		Capacity: v1.ResourceList{v1.ResourceCPU: resource.MustParse("2"), v1.ResourceMemory: resource.MustParse("1Gi")}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = a.runtime.Close(context.Background()) })
-	n := &rig{Agent: a, t: t, events: record.NewFakeRecorder(1000)}
-	a.cgroups, a.events, a.spawn = hostCgroups{h}, n.events, func(*worker) {}
-	a.listed.Store(true)
+	n := &rig{Agent: a, backends: b, t: t, events: record.NewFakeRecorder(1000)}
+	b.cgroups, a.events.recorder = hostCgroups{h}, n.events
+	n.rewire()
 	return n
+}
+
+// rewire creates the agent's components again, after a test has replaced a backend or changed the configuration. It
+// must be called before the agent gets a pod.
+func (n *rig) rewire() {
+	n.wire(n.backends)
+	n.workers.setSpawn(func(*worker) {})
+	n.watch.sources.listed.Store(true)
 }
 
 // tell tells the agent of a pod and returns the pod as the API has it after.
 func (n *rig) tell(p *v1.Pod) *v1.Pod {
 	n.t.Helper()
-	n.podTold(p)
+	n.watch.onPod(p)
 	return n.goOn(p)
 }
 
 // goOn lets the pod's worker work until it has to wait.
 func (n *rig) goOn(p *v1.Pod) *v1.Pod {
 	n.t.Helper()
-	w := n.workers[p.UID]
+	w := n.workers.get(p.UID)
 	if _, _, err := w.advance(context.Background()); err != nil {
 		n.t.Fatal(err)
 	}
 	w.wg.Wait()
 	p = p.DeepCopy()
-	p.Status = n.pods.get(p.UID).Status
+	p.Status = n.workers.pods.get(p.UID).Status
 	return p
 }
 
@@ -222,8 +231,8 @@ func TestResizeWaitsForRoom(t *testing.T) {
 	}
 	h.took()
 
-	n.podRemoved(all["big"])
-	n.resizes()
+	n.workers.remove(all["big"])
+	n.loop.admitter.resizes()
 	for name, conditions := range map[string]string{"high": "", "low": "PodResizePending Deferred"} {
 		all[name] = n.goOn(all[name])
 		if got := change(all[name]); got != conditions {
@@ -299,7 +308,7 @@ func TestResizeRefused(t *testing.T) {
 				t.Errorf("at once again: %q, %s", got, change(p))
 			}
 			c.yield(h)
-			w := n.workers["p"]
+			w := n.workers.get("p")
 			for name, r := range w.known.Refusals { // the time passes
 				r.Until = r.Until.Add(-time.Hour)
 				w.known.Refusals[name] = r
@@ -334,13 +343,13 @@ func TestResizeOutlivesTheAgent(t *testing.T) {
 
 	h.refuse = nil
 	n = agentOn(t, h, dir)
-	n.listed.Store(false)
+	n.watch.sources.listed.Store(false)
 	p = n.tell(deferred) // the others are not known yet: nothing is decided
 	if p.Status.ObservedGeneration != deferred.Status.ObservedGeneration {
 		t.Errorf("observed generation %d", p.Status.ObservedGeneration)
 	}
 	n.tell(big)
-	n.listed.Store(true)
+	n.watch.sources.listed.Store(true)
 	p = n.goOn(p)
 	n.want(p, "PodResizePending Deferred", granted, granted)
 	if got := h.took(); got != "pod p 307/0/0, p-a 204/0/64, pod big 1536/0/0" {

@@ -39,7 +39,7 @@ func TestDNSConfig_FromTheHostsFile(t *testing.T) {
 		if err := os.WriteFile(file, []byte(tc.file), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		a := &Agent{cfg: Config{ResolvConf: file, ClusterDomain: "cluster.local", ClusterDNS: []string{"10.96.0.10"}}}
+		a := &podNetwork{resolvConf: file, clusterDomain: "cluster.local", clusterDNS: []string{"10.96.0.10"}}
 		c, err := a.dnsConfig(&v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns"}, Spec: tc.spec})
 		if got := fmt.Sprint(c.GetServers(), c.GetSearches(), c.GetOptions()); err != nil || got != tc.want {
 			t.Errorf("%s: got %s, %v, want %s", tc.name, got, err, tc.want)
@@ -48,8 +48,8 @@ func TestDNSConfig_FromTheHostsFile(t *testing.T) {
 }
 
 func TestDNSConfig_KeepsClusterDNSWhenTheHostsFileIsUnreadable(t *testing.T) {
-	a := &Agent{cfg: Config{ResolvConf: t.TempDir(), ClusterDomain: "cluster.local", ClusterDNS: []string{"10.96.0.10"}}}
-	if c, err := a.dnsConfig(&v1.Pod{}); err == nil || !slices.Equal(c.GetServers(), a.cfg.ClusterDNS) {
+	a := &podNetwork{resolvConf: t.TempDir(), clusterDomain: "cluster.local", clusterDNS: []string{"10.96.0.10"}}
+	if c, err := a.dnsConfig(&v1.Pod{}); err == nil || !slices.Equal(c.GetServers(), a.clusterDNS) {
 		t.Errorf("got %v, %v, want the cluster's DNS and an error", c, err)
 	}
 }

@@ -35,18 +35,19 @@ func TestWatch_PodReplacedUnderItsNameIsStopped(t *testing.T) {
 		return first, events, nil
 	})
 	n.cfg.Client = client
+	n.rewire()
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	defer wg.Wait()
 	defer cancel()
-	poll.Until(t, 30*time.Second, "the pods are listed", n.watch(ctx, &wg))
+	poll.Until(t, 30*time.Second, "the pods are listed", n.watch.start(ctx, &wg))
 
 	if err := client.Tracker().Update(v1.SchemeGroupVersion.WithResource("pods"), restored, "ns"); err != nil {
 		t.Fatal(err)
 	}
 	events.Error(&apierrors.NewResourceExpired("restored").ErrStatus)
-	poll.Until(t, 30*time.Second, "the restored pod has a worker", func() bool { return n.worker(restored.UID) != nil && n.pods.get(restored.UID) != nil })
-	if !n.worker(newer.UID).isGone() {
+	poll.Until(t, 30*time.Second, "the restored pod has a worker", func() bool { return n.workers.get(restored.UID) != nil && n.workers.pods.get(restored.UID) != nil })
+	if !n.workers.get(newer.UID).isGone() {
 		t.Error("the replaced pod is not being stopped")
 	}
 	for range 20 { // The pods are in a map.
@@ -117,17 +118,17 @@ func TestWorker_WaitsForConflictingPredecessor(t *testing.T) {
 			n.tell(old)
 			switch c.state {
 			case removed:
-				n.podRemoved(old)
+				n.workers.remove(old)
 			case terminating:
 				old = old.DeepCopy()
 				old.DeletionTimestamp = new(metav1.Now())
-				n.podTold(old)
+				n.watch.onPod(old)
 			case unknown:
 				n = agentOn(t, h, dir) // noded has restarted, and the API does not list the pod.
 			}
 			// Preparing a pod begins with its cgroup.
 			began := func() bool { n.goOn(next); return h.calls("pod next") > 0 }
-			n.podTold(next)
+			n.watch.onPod(next)
 			if got := began(); got == c.waits {
 				t.Fatalf("the pod began beside the other one: got %v, want %v", got, !c.waits)
 			}
@@ -135,9 +136,9 @@ func TestWorker_WaitsForConflictingPredecessor(t *testing.T) {
 				return
 			}
 			if c.state == unknown {
-				(&lister{a: n.Agent}).look(t.Context())
+				n.loop.lister.look(t.Context())
 			}
-			w := n.worker(old.UID)
+			w := n.workers.get(old.UID)
 			for range 2 {
 				_, _, _ = w.advance(t.Context()) // The mock runtime cannot remove containers.
 				w.wg.Wait()
@@ -173,10 +174,10 @@ func TestWorker_RestoredPodDoesNotRunAgain(t *testing.T) {
 				snapshot = pending
 			}
 			if c.deleted {
-				n.podRemoved(pending)
+				n.workers.remove(pending)
 			}
 			h.containers["job-a"].State = runtimeapi.ContainerState_CONTAINER_EXITED
-			_, _, _ = n.worker(pending.UID).advance(t.Context()) // The mock runtime cannot remove containers.
+			_, _, _ = n.workers.get(pending.UID).advance(t.Context()) // The mock runtime cannot remove containers.
 
 			if c.reset {
 				dir = t.TempDir()
@@ -185,6 +186,7 @@ func TestWorker_RestoredPodDoesNotRunAgain(t *testing.T) {
 			n = agentOn(t, h, dir)
 			client := fake.NewClientset(snapshot)
 			n.status = status.NewManager(client, n.cfg.Logger, nil)
+			n.rewire()
 			n.tell(snapshot)
 			if err := n.status.Flush(t.Context(), snapshot.UID); err != nil {
 				t.Fatal(err)
@@ -245,6 +247,7 @@ func TestOnPodUpdate_StatusIsSentAgainAfterARestore(t *testing.T) {
 	snapshot.ResourceVersion = "100"
 	client := fake.NewClientset(snapshot)
 	n.status = status.NewManager(client, n.cfg.Logger, nil)
+	n.watch.status, n.workers.deps.status.api = n.status, n.status
 	report := func() *v1.Pod {
 		t.Helper()
 		n.goOn(p)
@@ -257,17 +260,17 @@ func TestOnPodUpdate_StatusIsSentAgainAfterARestore(t *testing.T) {
 		}
 		return got
 	}
-	n.onPodUpdate(p, snapshot)
+	n.watch.onPodUpdate(p, snapshot)
 	h.containers["job-a"].State = runtimeapi.ContainerState_CONTAINER_EXITED
 	finished := report()
 	finished.ResourceVersion = "150"
-	n.onPodUpdate(snapshot, finished)
+	n.watch.onPodUpdate(snapshot, finished)
 	report()
 
 	if err := client.Tracker().Update(v1.SchemeGroupVersion.WithResource("pods"), snapshot, "ns"); err != nil {
 		t.Fatal(err)
 	}
-	n.onPodUpdate(finished, snapshot)
+	n.watch.onPodUpdate(finished, snapshot)
 	if got := report().Status.Phase; got != v1.PodSucceeded {
 		t.Errorf("the API has the phase %s, want Succeeded", got)
 	}
@@ -278,14 +281,14 @@ func TestOnPodUpdate_RestoreUndoesADeletion(t *testing.T) {
 	snapshot.ResourceVersion = "100"
 	terminating := snapshot.DeepCopy()
 	terminating.ResourceVersion, terminating.DeletionTimestamp = "150", new(metav1.Now())
-	n.podTold(terminating)
-	stopping := n.worker(snapshot.UID)
-	n.onPodUpdate(terminating, snapshot)
+	n.watch.onPod(terminating)
+	stopping := n.workers.get(snapshot.UID)
+	n.watch.onPodUpdate(terminating, snapshot)
 	if _, finished, err := stopping.advance(t.Context()); !finished || err != nil {
 		t.Fatalf("the stop that had begun: finished %v, error %v; want it to finish", finished, err)
 	}
 	n.forget(stopping)
-	if w := n.worker(snapshot.UID); w == nil || w.snapshot().Stop != nil {
+	if w := n.workers.get(snapshot.UID); w == nil || w.snapshot().Stop != nil {
 		t.Error("the restored pod is not started again")
 	}
 }
@@ -296,12 +299,13 @@ func TestOrphan_PreStopHookRuns(t *testing.T) {
 	h.run(p)
 	n := agentOn(t, h, dir)
 	n.cfg.Remember = RememberWithoutSecrets
+	n.rewire()
 	n.tell(p)
 
 	n = agentOn(t, h, dir) // noded has restarted, and the API does not list the pod.
-	(&lister{a: n.Agent}).look(t.Context())
+	n.loop.lister.look(t.Context())
 	ctx, cancel := context.WithCancel(t.Context())
-	w := n.worker(p.UID)
+	w := n.workers.get(p.UID)
 	defer w.wg.Wait()
 	defer cancel()
 	if _, _, err := w.advance(ctx); err != nil {
@@ -313,21 +317,23 @@ func TestOrphan_PreStopHookRuns(t *testing.T) {
 	}
 }
 
-func TestGoAlone_TwoRememberedPodsOfOneNameWaitForAPeer(t *testing.T) {
+func TestOfflineStart_SkipsPodsWithDuplicateName(t *testing.T) {
 	h, dir := newHost(t), t.TempDir()
 	n := agentOn(t, h, dir)
 	n.cfg.Remember = RememberWithoutSecrets
+	n.rewire()
 	for _, uid := range []types.UID{"newer", "restored"} {
 		p := podOf("db", "-/-/-/-")
 		p.UID = uid
-		n.podTold(p)
-		n.worker(uid).remember(n.worker(uid).snapshot())
+		n.watch.onPod(p)
+		n.workers.get(uid).updateCheckpoint(n.workers.get(uid).snapshot())
 	}
 	n = agentOn(t, h, dir) // The power failed before the newer one was forgotten.
 	n.cfg.Remember = RememberWithoutSecrets
-	n.listed.Store(false)
-	last := n.shelved()
-	n.goAlone(t.Context(), last)
+	n.rewire()
+	n.watch.sources.listed.Store(false)
+	last := n.offline.checkpoints.LoadAll()
+	n.offline.start(t.Context(), last)
 	if got := n.Alone(); len(last) != 2 || got != 0 {
 		t.Errorf("%d of %d remembered pods run, want 0 of 2", got, len(last))
 	}

@@ -32,15 +32,16 @@ type failedStart struct {
 }
 
 func (f *failedStart) Error() string { return f.reason + ": " + f.err.Error() }
+
 func (f *failedStart) Unwrap() error { return f.err }
 
 func (w *worker) sandboxConfig(pod *v1.Pod, attempt int) *runtimeapi.PodSandboxConfig {
-	dns, err := w.a.dnsConfig(pod)
+	dns, err := w.deps.network.dnsConfig(pod)
 	if err != nil {
-		w.log.Warn("resolver configuration of the host not read", "err", err)
+		w.log.Warn("cannot read the host's resolver configuration", "err", err)
 	}
-	return cri.SandboxConfig(pod, cri.SandboxOptions{Attempt: attempt, CgroupParent: w.a.cgroups.Parent(pod.UID, cri.QOS(pod)),
-		LogsRoot: w.a.cfg.PodLogsDir, DNS: dns, Domain: w.a.cfg.ClusterDomain})
+	return cri.SandboxConfig(pod, cri.SandboxOptions{Attempt: attempt, CgroupParent: w.deps.cgroups.Parent(pod.UID, cri.QOS(pod)),
+		LogsRoot: w.deps.logs.podLogsDir, DNS: dns, Domain: w.deps.network.clusterDomain})
 }
 
 // startContainer creates and starts a container and runs its postStart hook,
@@ -71,14 +72,14 @@ func (w *worker) startContainer(ctx context.Context, in pods.Input, a pods.Actio
 			w.log.Info("container started", "container", a.Container, "id", id, "attempt", a.Attempt)
 			delete(w.known.Holds, a.Container)
 			delete(w.failures, pods.StartContainer)
-			w.a.metrics.starts.WithLabelValues("started").Inc()
+			w.deps.metrics.starts.WithLabelValues("started").Inc()
 			if !w.born.IsZero() {
-				w.a.metrics.toRunning.Observe(time.Since(w.born).Seconds())
+				w.deps.metrics.toRunning.Observe(time.Since(w.born).Seconds())
 				w.born = time.Time{}
 			}
 		case errors.As(err, &f):
-			w.log.Warn("container not started", "container", a.Container, "err", err)
-			w.a.metrics.starts.WithLabelValues("failed").Inc()
+			w.log.Warn("cannot start the container", "container", a.Container, "err", err)
+			w.deps.metrics.starts.WithLabelValues("failed").Inc()
 			n := w.failures[pods.StartContainer]
 			w.failures[pods.StartContainer]++
 			w.known.Holds[a.Container] = pods.Hold{Reason: f.reason, Message: f.err.Error(), Until: time.Now().Add(min(2*time.Second<<min(n, 5), 20*time.Second))}
@@ -88,17 +89,17 @@ func (w *worker) startContainer(ctx context.Context, in pods.Input, a pods.Actio
 
 func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *runtimeapi.Image, sb *pods.Sandbox, in pods.Input, a pods.Action) (string, error) {
 	failed := func(reason, event string, err error) error {
-		w.notStarted()
+		w.countUserNamespaceFailure()
 		w.warn(pod, "Failed", event+err.Error())
 		return &failedStart{reason, err}
 	}
-	users, err := w.usersOf(pod)
+	users, err := w.userNamespaceOf(pod)
 	if err != nil {
 		return "", failed(reasonNoConfig, "Error: ", err)
 	}
 	cfg, err := w.containerConfig(ctx, pod, c, img, sb, in, a.Attempt)
 	if err != nil && w.life.Err() != nil {
-		return "", fmt.Errorf("the pod ends: %w", err)
+		return "", fmt.Errorf("pod is terminating: %w", err)
 	}
 	if errors.Is(err, crierrors.ErrImageVolumeMountFailed) {
 		return "", failed("CreateContainerError", "Error: ", err)
@@ -107,55 +108,55 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 		return "", failed(reasonNoConfig, "Error: ", err)
 	}
 	cri.ContainerIn(users, pod, c, cfg)
-	if err := podfiles.MakeDir(filepath.Join(cri.LogDir(w.a.cfg.PodLogsDir, w.ref), c.Name)); err != nil {
+	if err := podfiles.MakeDir(filepath.Join(cri.LogDir(w.deps.logs.podLogsDir, w.ref), c.Name)); err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
 	living, cancel := w.whilePodLives(ctx)
 	defer cancel()
 	// Before its turn: one that waits for rules keeps nobody else waiting.
-	err = w.a.parts.Admit(living, pod, sb.IPs)
+	err = w.deps.parts.Admit(living, pod, sb.IPs)
 	if err != nil && w.life.Err() != nil {
-		return "", fmt.Errorf("the pod ends: %w", err)
+		return "", fmt.Errorf("pod is terminating: %w", err)
 	}
 	if err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
-	done, err := w.a.turns.take(living)
+	done, err := w.deps.containerCreates.acquire(living)
 	if err != nil {
-		return "", fmt.Errorf("the pod ends: %w", err)
+		return "", fmt.Errorf("pod is terminating: %w", err)
 	}
 	defer done()
-	id, err := w.a.runtime.CreateContainer(ctx, a.SandboxID, cfg, cri.SandboxIn(users, w.sandboxConfig(pod, int(sb.Attempt))))
+	id, err := w.deps.runtime.CreateContainer(ctx, a.SandboxID, cfg, cri.SandboxIn(users, w.sandboxConfig(pod, int(sb.Attempt))))
 	if err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
 	r := cfg.Linux.Resources
-	w.pins.told.Store(c.Name, pinned{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: r.CpuQuota == noQuota}})
-	w.a.allocations.hold(pod.UID, id, pods.Resources(pod, c))
-	w.a.event(pod, v1.EventTypeNormal, "Created", "Container created")
+	w.pins.applied.Store(c.Name, appliedPinning{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: r.CpuQuota == noQuota}})
+	w.deps.allocations.hold(pod.UID, id, pods.Resources(pod, c))
+	w.deps.events.pod(pod, v1.EventTypeNormal, "Created", "Container created")
 	if err := w.restrictMounts(ctx, pod, c, id); err != nil {
 		return id, failed("CreateContainerError", "Error: ", err)
 	}
-	if err := w.a.runtime.StartContainer(ctx, id); err != nil {
+	if err := w.deps.runtime.StartContainer(ctx, id); err != nil {
 		return id, failed("RunContainerError", "Error: ", cri.Unmappable(err))
 	}
 	done()
-	w.a.event(pod, v1.EventTypeNormal, "Started", "Container started")
-	w.a.linkLog(w.ref, c.Name, id, filepath.Join(cri.LogDir(w.a.cfg.PodLogsDir, w.ref), cfg.LogPath))
+	w.deps.events.pod(pod, v1.EventTypeNormal, "Started", "Container started")
+	w.deps.logs.linkLog(w.ref, c.Name, id, filepath.Join(cri.LogDir(w.deps.logs.podLogsDir, w.ref), cfg.LogPath))
 	if c.Lifecycle != nil && c.Lifecycle.PostStart != nil {
 		hctx, cancel := w.whilePodLives(ctx)
 		defer cancel()
-		if err := w.a.hook(hctx, pod, c, c.Lifecycle.PostStart, id, ipOf(pod, sb, w.a)); err != nil && hctx.Err() == nil {
-			w.a.event(pod, v1.EventTypeWarning, "FailedPostStartHook", "PostStartHook failed: "+err.Error())
+		if err := w.hook(hctx, pod, c, c.Lifecycle.PostStart, id, ipOf(pod, sb, w.deps.network)); err != nil && hctx.Err() == nil {
+			w.deps.events.pod(pod, v1.EventTypeWarning, "FailedPostStartHook", "PostStartHook failed: "+err.Error())
 			g := grace(pod)
-			w.a.event(pod, v1.EventTypeNormal, "Killing", "FailedPostStartHook")
+			w.deps.events.pod(pod, v1.EventTypeNormal, "Killing", "FailedPostStartHook")
 			if deadline := time.Now().Add(g); w.preStop(hctx, in, pods.StopOne{ID: id, Name: c.Name, Grace: g}) {
 				g = max(time.Until(deadline), minStopGrace)
 			}
 			if hctx.Err() != nil {
-				return id, fmt.Errorf("the pod ends: %w", err) // The pod's own stop takes over, with its grace period.
+				return id, fmt.Errorf("pod is terminating: %w", err) // The pod's own stop takes over, with its grace period.
 			}
-			if serr := w.a.runtime.StopContainer(ctx, id, int64(g/time.Second)); serr != nil {
+			if serr := w.deps.runtime.StopContainer(ctx, id, int64(g/time.Second)); serr != nil {
 				err = errors.Join(err, serr)
 			}
 			return id, &failedStart{"PostStartHookError", err}
@@ -164,13 +165,13 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 	return id, nil
 }
 
-func ipOf(pod *v1.Pod, sb *pods.Sandbox, a *Agent) string {
+func ipOf(pod *v1.Pod, sb *pods.Sandbox, network *podNetwork) string {
 	ips := []string(nil)
 	if sb != nil {
 		ips = sb.IPs
 	}
 	if pod.Spec.HostNetwork {
-		ips = a.hostIPs()
+		ips = network.hostIPs()
 	}
 	if len(ips) == 0 {
 		return ""
@@ -179,13 +180,13 @@ func ipOf(pod *v1.Pod, sb *pods.Sandbox, a *Agent) string {
 }
 
 func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Container, img *runtimeapi.Image, sb *pods.Sandbox, in pods.Input, attempt int) (*runtimeapi.ContainerConfig, error) {
-	facts := w.a.facts(pod)
+	facts := w.deps.env.facts(pod)
 	facts.PodIPs = sb.IPs
 	if pod.Spec.HostNetwork {
-		facts.PodIPs = w.a.hostIPs()
+		facts.PodIPs = w.deps.network.hostIPs()
 	}
 	var err error
-	if facts.Services, err = w.a.linked(pod, facts.Services); err != nil {
+	if facts.Services, err = w.deps.env.linkedServices(pod, facts.Services); err != nil {
 		return nil, err
 	}
 	vars, err := env.Of(ctx, pod, c, facts)
@@ -199,7 +200,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	lookup := func(n string) (string, bool) { v, ok := byName[n]; return v, ok }
 	living, done := w.whilePodLives(ctx)
 	defer done()
-	gets, err := w.gets(living, pod, c, lookup)
+	gets, err := w.containerEdits(living, pod, c, lookup)
 	if err != nil {
 		return nil, err
 	}
@@ -212,7 +213,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 		}
 	}
 	mounts := gets.Mounts
-	if err := w.added(pod, c); err != nil {
+	if err := w.checkEphemeralContainer(pod, c); err != nil {
 		return nil, err
 	}
 	if err := w.recursiveReadOnly(ctx, pod, c, mounts); err != nil {
@@ -223,13 +224,13 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 		return nil, err
 	}
 	mounts = append(mounts, own...)
-	if err := w.a.parts.MakeMountPoints(pod, c, mounts); err != nil {
+	if err := w.deps.parts.MakeMountPoints(pod, c, mounts); err != nil {
 		return nil, err
 	}
 	o := cri.ContainerOptions{
 		Attempt: attempt, Image: img, Command: env.ExpandAll(c.Command, lookup), Args: env.ExpandAll(c.Args, lookup),
-		Env: append(given(gets.Env), vars...), Mounts: mounts, Devices: gets.Devices, CDI: gets.CDI, Annotations: gets.Annotations, Host: w.a.host,
-		SeccompRoot: filepath.Join(w.a.cfg.RootDir, "seccomp"), AppArmor: w.a.apparmor, Resources: w.a.resources(pod, c, w.a.parts.Pinning(pod, c.Name)),
+		Env: append(given(gets.Env), vars...), Mounts: mounts, Devices: gets.Devices, CDI: gets.CDI, Annotations: gets.Annotations, Host: w.deps.limits.host,
+		SeccompRoot: w.deps.security.seccompRoot, AppArmor: w.deps.security.apparmor, Resources: w.deps.limits.resources(pod, c, w.deps.parts.Pinning(pod, c.Name)),
 	}
 	for i := range pod.Spec.EphemeralContainers {
 		if e := &pod.Spec.EphemeralContainers[i]; e.Name == c.Name && e.TargetContainerName != "" {
@@ -244,23 +245,30 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	if err != nil {
 		return nil, err
 	}
-	w.a.findSeccompProfile(cfg.Linux.SecurityContext.Seccomp, o.SeccompRoot)
+	w.deps.security.findSeccompProfile(cfg.Linux.SecurityContext.Seccomp, o.SeccompRoot)
 	gets.Finish(cfg)
-	cfg.Linux.SecurityContext.SupplementalGroups = w.a.volumes.SupplementalGroups(pod, cfg.Linux.SecurityContext.SupplementalGroups)
+	cfg.Linux.SecurityContext.SupplementalGroups = w.deps.volumes.SupplementalGroups(pod, cfg.Linux.SecurityContext.SupplementalGroups)
 	return cfg, nil
+}
+
+// securityProfiles describes the host's seccomp profiles and AppArmor support.
+type securityProfiles struct {
+	seccompRoot string
+	kubeletPods string // see Config.KubeletPods
+	apparmor    bool
 }
 
 // findSeccompProfile points a Localhost profile that is missing below root to kubelet's seccomp directory, if it is
 // there. Add-ons such as the Security Profiles Operator install their profiles in that directory.
-func (a *Agent) findSeccompProfile(p *runtimeapi.SecurityProfile, root string) {
+func (s *securityProfiles) findSeccompProfile(p *runtimeapi.SecurityProfile, root string) {
 	name, local := strings.CutPrefix(p.GetLocalhostRef(), root)
-	if !local || a.cfg.KubeletPods == "" {
+	if !local || s.kubeletPods == "" {
 		return
 	}
 	if _, err := os.Stat(p.LocalhostRef); !errors.Is(err, os.ErrNotExist) {
 		return
 	}
-	other := filepath.Join(filepath.Dir(a.cfg.KubeletPods), "seccomp", name)
+	other := filepath.Join(filepath.Dir(s.kubeletPods), "seccomp", name)
 	if _, err := os.Stat(other); err == nil {
 		p.LocalhostRef = other
 	}
@@ -284,14 +292,14 @@ func (w *worker) ownMounts(pod *v1.Pod, c *v1.Container, ips []string, mounts []
 	}
 	var out []*runtimeapi.Mount
 	if !taken["/etc/hosts"] {
-		path, err := w.a.writeHosts(pod, ips)
+		path, err := w.deps.network.writeHosts(pod, ips)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, &runtimeapi.Mount{ContainerPath: "/etc/hosts", HostPath: path, SelinuxRelabel: true})
 	}
 	if p := c.TerminationMessagePath; p != "" && !taken[p] {
-		dir := filepath.Join(w.a.volumes.PodDir(pod.UID), "containers", c.Name)
+		dir := filepath.Join(w.deps.volumes.PodDir(pod.UID), "containers", c.Name)
 		if err := os.MkdirAll(dir, 0o750); err != nil {
 			return nil, err
 		}

@@ -2,15 +2,23 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"hash/maphash"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
-	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/exitevents"
 )
+
+// stallAfter is how long the sync loop may take for one turn before Healthy
+// reports it: the timeout of its CRI calls and a margin.
+const stallAfter = time.Minute
 
 const (
 	listTimeout = 30 * time.Second
@@ -32,11 +40,26 @@ type listing struct {
 	running map[types.UID]bool
 }
 
-// syncLoop lists the runtime's sandboxes and containers, when it hears that one has ended and from time to time for what
+// syncLoop drives the periodic node-wide work: listing the runtime, static pods, pending resizes and QoS cgroups.
+type syncLoop struct {
+	lister       *lister
+	statics      *staticSource
+	sources      *podSources
+	workers      *podWorkers
+	admitter     *admitter
+	qos          *qosCgroups
+	syncMirrors  func()
+	syncInterval time.Duration
+
+	lastSync atomic.Pointer[time.Time] // the time of the last iteration; nil before the first
+	sharedAt time.Time                 // the last update of the QoS cgroups; used only by the loop's goroutine
+}
+
+// run lists the runtime's sandboxes and containers, when it hears that one has ended and from time to time for what
 // it did not hear, and wakes the worker of each pod where something changed. Between listings it sees to what is of the
 // node as a whole.
-func (a *Agent) syncLoop(ctx context.Context, synced func() bool) {
-	l := lister{a: a}
+func (s *syncLoop) run(ctx context.Context, synced func() bool) {
+	l := s.lister
 	list, chores := time.NewTimer(0), time.NewTimer(0)
 	defer list.Stop()
 	defer chores.Stop()
@@ -44,40 +67,78 @@ func (a *Agent) syncLoop(ctx context.Context, synced func() bool) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.ends.news:
+		case <-l.exits.Changed():
 			list.Reset(time.Until(l.notBefore))
 		case <-list.C:
 			list.Reset(l.look(ctx))
 		case <-chores.C:
-			a.chores(synced(), l.sums)
-			chores.Reset(a.cfg.SyncInterval)
+			s.chores(synced(), l.sums)
+			chores.Reset(s.syncInterval)
 		}
-		a.turned()
+		s.turned()
 	}
 }
 
 // chores follows the static pods' files, and shares the host out anew. seen are the pods that the runtime has.
-func (a *Agent) chores(synced bool, seen map[types.UID]uint64) {
-	a.syncStatic(nil)
-	if synced && !a.listed.Swap(true) {
-		a.noLongerAlone()
-		a.statics.changed()
-		a.stirred.Store(true)
+func (s *syncLoop) chores(synced bool, seen map[types.UID]uint64) {
+	s.statics.sync(nil)
+	if synced && !s.sources.listed.Swap(true) {
+		s.sources.finishInitialList()
+		s.syncMirrors()
+		s.workers.woken.Store(true)
 	}
-	if !synced && !a.knowsAll(seen) {
+	if !synced && !s.workers.hasAll(seen) {
 		return
 	}
 	// While no pod stirs, only somebody else can have changed the control groups.
-	if a.stirred.Swap(false) || time.Since(a.sharedAt) >= longestPause {
-		a.sharedAt = time.Now()
-		a.resizes() // room may have come
-		a.classes()
+	if s.workers.woken.Swap(false) || time.Since(s.sharedAt) >= longestPause {
+		s.sharedAt = time.Now()
+		s.admitter.resizes() // room may have come
+		s.qos.update()
 	}
 }
 
-// lister is what the sync loop keeps from one listing to the next.
+func (s *syncLoop) turned() {
+	now := time.Now()
+	s.lastSync.Store(&now)
+}
+
+// healthy returns an error if the loop has not started or has stalled.
+func (s *syncLoop) healthy() error {
+	last := s.lastSync.Load()
+	if last == nil {
+		return errors.New("node agent: not running yet")
+	}
+	if d := time.Since(*last); d > stallAfter {
+		return fmt.Errorf("node agent: sync loop has been stalled for %s", d.Round(time.Second))
+	}
+	return nil
+}
+
+// canSync says whether the runtime answered the last time it was listed.
+func (s *syncLoop) canSync() error {
+	if p := s.lister.runtimeErr.Load(); p != nil && *p != nil {
+		return fmt.Errorf("cannot list containers in the container runtime: %w", *p)
+	}
+	return s.healthy()
+}
+
+// lister detects changes in the runtime's sandboxes and containers, like kubelet's PLEG.
 type lister struct {
-	a         *Agent
+	runtime        *cri.Client
+	endpoint       string
+	exits          *exitevents.Watcher
+	workers        *podWorkers
+	parts, cgroups interface{ Pods() []types.UID } // searched for orphans
+	podsListed     func() bool
+	updateNode     func()
+	syncInterval   time.Duration
+	metrics        *metrics
+	log            *slog.Logger
+
+	runtimeErr atomic.Pointer[error] // the result of the last listing
+
+	// Only the sync loop's goroutine uses these fields.
 	sums      map[types.UID]uint64
 	swept     time.Time
 	notBefore time.Time // of the next listing, whatever is heard
@@ -86,47 +147,47 @@ type lister struct {
 // look lists once, and returns when to do so again. Once the API has told which pods there are, it also takes in hand
 // what belongs to none.
 func (l *lister) look(ctx context.Context) time.Duration {
-	a, began := l.a, time.Now()
-	seen, err := a.list(ctx)
-	a.metrics.listed(began)
+	began := time.Now()
+	seen, err := listRuntime(ctx, l.runtime)
+	l.metrics.listed(began)
 	took := time.Since(began)
 	l.notBefore = time.Now().Add(spare(took))
-	was := a.runtimeErr.Swap(&err)
+	was := l.runtimeErr.Swap(&err)
 	failed := was != nil && *was != nil
 	if err != nil {
 		if !failed && ctx.Err() == nil {
-			a.cfg.Logger.Error("container runtime not listed", "endpoint", a.cfg.CRIEndpoint, "err", err)
+			l.log.Error("cannot list containers in the container runtime", "endpoint", l.endpoint, "err", err)
 		}
-		return a.cfg.SyncInterval // the node is NotReady until a listing succeeds
+		return l.syncInterval // the node is NotReady until a listing succeeds
 	}
 	if failed {
-		a.cfg.Logger.Info("container runtime answers", "endpoint", a.cfg.CRIEndpoint)
-		a.node.Kick()
-		a.everyWorker((*worker).poke)
+		l.log.Info("container runtime is reachable again", "endpoint", l.endpoint)
+		l.updateNode()
+		l.workers.WakeAll()
 	}
 	for uid, sum := range seen.sums {
 		if l.sums[uid] != sum {
-			a.poke(uid)
+			l.workers.wake(uid)
 		}
 	}
 	for uid := range l.sums {
 		if _, ok := seen.sums[uid]; !ok {
-			a.poke(uid)
+			l.workers.wake(uid)
 		}
 	}
 	l.sums = seen.sums
-	if a.listed.Load() && time.Since(l.swept) > orphansEvery {
-		a.orphans(seen.refs)
-		a.swept.Store(true)
+	if l.podsListed() && time.Since(l.swept) > orphansEvery {
+		l.orphans(seen.refs)
+		l.workers.orphansAdopted.Store(true)
 		l.swept = time.Now()
 	}
-	switch hears, awaited := a.ends.listed(began, seen.live); {
+	switch hears, awaited := l.exits.Confirm(began, seen.live); {
 	case !awaited.IsZero(): // twice as late each time
-		return max(min(time.Since(awaited), a.cfg.SyncInterval), spare(took))
+		return max(min(time.Since(awaited), l.syncInterval), spare(took))
 	case hears && !l.swept.IsZero():
 		return longestPause
 	}
-	return a.pause(took, a.listed.Load())
+	return l.pause(took, l.podsListed())
 }
 
 // spare is how long the runtime is left alone after a listing that took so long.
@@ -134,33 +195,23 @@ func spare(took time.Duration) time.Duration {
 	return max(soonestList, min(took*listShare, longestPause))
 }
 
-// knowsAll says whether each pod that the runtime has is one that the agent runs: static or remembered, without the API.
-func (a *Agent) knowsAll(seen map[types.UID]uint64) bool {
-	for uid := range seen {
-		if a.worker(uid) == nil {
-			return false
-		}
-	}
-	return len(seen) > 0
-}
-
 // pause is how long the loop rests after a listing that took so long, where it hears of no
 // ends. Until the API has told which pods there are, it does not rest longer than it must.
-func (a *Agent) pause(took time.Duration, synced bool) time.Duration {
+func (l *lister) pause(took time.Duration, synced bool) time.Duration {
 	if !synced {
-		return a.cfg.SyncInterval
+		return l.syncInterval
 	}
-	return max(a.cfg.SyncInterval, spare(took))
+	return max(l.syncInterval, spare(took))
 }
 
-func (a *Agent) list(ctx context.Context) (listing, error) {
+func listRuntime(ctx context.Context, runtime *cri.Client) (listing, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	boxes, err := a.runtime.ListPodSandbox(ctx, nil)
+	boxes, err := runtime.ListPodSandbox(ctx, nil)
 	if err != nil {
 		return listing{}, err
 	}
-	containers, err := a.runtime.ListContainers(ctx, nil)
+	containers, err := runtime.ListContainers(ctx, nil)
 	if err != nil {
 		return listing{}, err
 	}
@@ -203,31 +254,13 @@ func summand(id string, state int32) uint64 {
 // orphans ends what no pod of this node owns any more: sandboxes, files and
 // cgroups of pods that went away while the agent was not running. Before the
 // first list of pods it must not be called.
-func (a *Agent) orphans(refs map[types.UID]cri.Ref) {
-	for _, uid := range append(a.parts.Pods(), a.cgroups.Pods()...) {
+func (l *lister) orphans(refs map[types.UID]cri.Ref) {
+	for _, uid := range append(l.parts.Pods(), l.cgroups.Pods()...) {
 		if _, ok := refs[uid]; !ok {
 			refs[uid] = cri.Ref{UID: uid}
 		}
 	}
 	for _, ref := range refs {
-		a.orphan(ref)
-	}
-}
-
-// orphan ends what there is of a pod, unless it has a worker.
-func (a *Agent) orphan(ref cri.Ref) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if _, ok := a.workers[ref.UID]; !ok && a.spawn != nil {
-		w := newWorker(a, ref)
-		w.gone = true
-		// The remembered spec has the pod's preStop hooks, and says which containers are sidecars.
-		if last := new(v1.Pod); a.shelf(ref.UID).Get(thePod, last) && last.UID == ref.UID {
-			w.ref = cri.PodRef(last)
-			w.removed(last)
-		}
-		a.workers[ref.UID] = w
-		a.cfg.Logger.Info("ending what is left of a pod that is gone", "pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID)
-		a.spawn(w)
+		l.workers.adoptOrphan(ref)
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestASlowRuntimeDoesNotStallTheSyncLoop(t *testing.T) {
-	a := &Agent{cfg: Config{SyncInterval: time.Second}}
+	a := &lister{syncInterval: time.Second}
 	for _, c := range []struct {
 		took   time.Duration
 		synced bool

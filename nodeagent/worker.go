@@ -28,7 +28,7 @@ const (
 // worker carries out the transitions of one pod. One goroutine runs it; what
 // takes long runs aside and wakes it.
 type worker struct {
-	a     *Agent
+	deps  *workerDeps
 	ref   cri.Ref
 	log   *slog.Logger
 	wake  chan struct{}
@@ -45,21 +45,21 @@ type worker struct {
 	runs  bool       // a container had a process at the last look
 	known pods.Input // the maps and clocks of Step's input; the rest is filled in each time
 
-	pins   pins
-	yields atomic.Bool // see Agent.yield
-	done   atomic.Bool // no container will be started any more
+	pins      pinningState
+	displaced atomic.Bool // see podWorkers.markDisplaced
+	done      atomic.Bool // no container will be started any more
 	// stopped is set while the pod has no process and will get none, as the worker has seen in the runtime.
 	stopped atomic.Bool
 
-	counted atomic.Bool // see notStarted
+	userNamespaceCounted atomic.Bool // see countUserNamespaceFailure
 
 	// For run's goroutine alone.
-	after   []*worker // see waitsForRoom
-	outcome *outcome  // nil until the pod has finished on this node
-	times   pods.Timeline
-	limits  cgroups.Limits // of the pod's cgroup, once it is prepared
-	shelved **v1.Pod       // what was last put on its shelf, or taken off; nil: nothing yet
-	resizes bool           // the pod was told to be getting other resources
+	waitsFor     []*worker // see waitsForDisplacedPods
+	outcome      *outcome  // nil until the pod has finished on this node
+	times        pods.Timeline
+	limits       cgroups.Limits // of the pod's cgroup, once it is prepared
+	checkpointed **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update
+	resizes      bool           // the pod was told to be getting other resources
 
 	images    map[string]*runtimeapi.Image // checked for the next start, by container name
 	born      time.Time                    // when the pod was first seen; zero once a container of it started
@@ -68,37 +68,37 @@ type worker struct {
 	refresh   bool // under way
 	failures  map[pods.Kind]int
 
-	backoffTold map[string]time.Time // by container name
-	complaints  map[string]complaint // told last, by reason
+	backoffTold map[string]time.Time       // by container name
+	warnings    map[string]recordedWarning // told last, by reason
 }
 
-func newWorker(a *Agent, ref cri.Ref) *worker {
+func newWorker(deps *workerDeps, ref cri.Ref) *worker {
 	life, over := context.WithCancel(context.Background())
 	w := &worker{
-		a: a, ref: ref, life: life, over: over, wake: make(chan struct{}, 1), fresh: make(chan struct{}, 1), obs: cri.NewObserver(a.runtime, ref.UID, a.cfg.NodeIPs[0].Is6()),
-		log: a.cfg.Logger.With("pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID),
+		deps: deps, ref: ref, life: life, over: over, wake: make(chan struct{}, 1), fresh: make(chan struct{}, 1), obs: cri.NewObserver(deps.runtime, ref.UID, deps.network.nodeIPs[0].Is6()),
+		log: deps.log.With("pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID),
 		known: pods.Input{
 			StoppedBoxes: map[string]bool{}, ImageReady: map[string]bool{}, Pulling: map[string]bool{}, Starting: map[string]bool{},
 			Stopping: map[string]time.Time{}, Hooked: map[string]bool{}, Restarting: map[string]bool{}, Refusals: map[string]pods.Hold{}, Holds: map[string]pods.Hold{}, Crashes: map[string]pods.Crash{},
 		},
-		images: map[string]*runtimeapi.Image{}, failures: map[pods.Kind]int{}, born: time.Now(), backoffTold: map[string]time.Time{}, complaints: map[string]complaint{},
+		images: map[string]*runtimeapi.Image{}, failures: map[pods.Kind]int{}, born: time.Now(), backoffTold: map[string]time.Time{}, warnings: map[string]recordedWarning{},
 	}
-	if a.closing.Load() {
+	if deps.shuttingDown() {
 		w.known.Pause = &pods.Stop{Since: time.Now(), Grace: minStopGrace}
 	}
 	return w
 }
 
 func (w *worker) poke() {
-	w.a.stirred.Store(true)
+	w.deps.onWake()
 	select {
 	case w.wake <- struct{}{}:
 	default:
 	}
 }
 
-// told takes what the API told of the pod.
-func (w *worker) told(pod *v1.Pod) {
+// updatePod takes what the API told of the pod.
+func (w *worker) updatePod(pod *v1.Pod) {
 	w.mu.Lock()
 	if w.pod == pod { // each status that was sent comes back twice: as the answer, and by the watch
 		w.mu.Unlock()
@@ -108,7 +108,7 @@ func (w *worker) told(pod *v1.Pod) {
 	if start := pod.Status.StartTime; start != nil && w.active.IsZero() {
 		w.active = w.activeSince(start.Time)
 	}
-	w.pod = pod // gone stays: one that is back begins anew, see Agent.reborn
+	w.pod = pod // gone stays: one that is back begins anew, see podWorkers.recreated
 	if changed {
 		w.refreshed = time.Time{} // the downward API shows them
 	}
@@ -152,7 +152,7 @@ func (w *worker) activeSince(start time.Time) time.Time {
 		return now // that was written just now
 	}
 	// Of the host's clock and the cluster's, the one that leaves the pod more time: one may be wrong.
-	age := min(now.Sub(start), w.a.cfg.Now().Sub(start))
+	age := min(now.Sub(start), w.deps.now().Sub(start))
 	return now.Add(-max(age, 0))
 }
 
@@ -190,17 +190,17 @@ func (w *worker) end(s pods.Stop) {
 			w.stop = &s
 		}
 	})
-	w.hurry(s.Grace)
+	w.ShortenGrace(s.Grace)
 }
 
-// hurry leaves a pod that ends no more than this time.
-func (w *worker) hurry(grace time.Duration) {
+// ShortenGrace leaves a pod that ends no more than this time.
+func (w *worker) ShortenGrace(grace time.Duration) {
 	w.lock(func() { w.endLocked(grace) })
 	w.poke()
 }
 
-// cleaned says whether the pod's processes, volumes and control group are gone.
-func (w *worker) cleaned() bool {
+// CleanedUp says whether the pod's processes, volumes and control group are gone.
+func (w *worker) CleanedUp() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.known.Cleaned
@@ -227,8 +227,8 @@ func (w *worker) run(ctx context.Context) bool {
 		case ctx.Err() != nil:
 			return false
 		case err != nil:
-			w.log.Warn("pod not advanced, will try again", "after", retry, "err", err)
-			w.stuck(err)
+			w.log.Warn("cannot sync the pod; retrying", "after", retry, "err", err)
+			w.reportSyncError(err)
 			timer = time.After(retry)
 			retry = min(2*retry, 20*time.Second)
 		default:
@@ -270,7 +270,7 @@ func (w *worker) nextRefresh() (time.Time, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p := w.pod
-	return w.refreshed.Add(refreshEvery), p != nil && !w.gone && w.stop == nil && w.known.Prepared && !w.refresh && !pods.Terminal(p) && w.a.parts.Refreshable(p)
+	return w.refreshed.Add(refreshEvery), p != nil && !w.gone && w.stop == nil && w.known.Prepared && !w.refresh && !pods.Terminal(p) && w.deps.parts.Refreshable(p)
 }
 
 // nextWake is how long to sleep when nothing happens; 0: for good.
@@ -297,7 +297,7 @@ func (w *worker) deadline() time.Time {
 
 // advance steps until the pod has to wait.
 func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, err error) {
-	defer w.a.metrics.advanced(time.Now())
+	defer w.deps.metrics.advanced(time.Now())
 	for range maxSteps {
 		if ctx.Err() != nil {
 			return time.Time{}, false, ctx.Err()
@@ -309,27 +309,27 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		if in.Observed, err = w.obs.Observe(ctx); err != nil {
 			return time.Time{}, false, err
 		}
-		w.a.retireOutdatedSandboxes(in.Sandboxes)
+		w.deps.network.retireOutdatedSandboxes(in.Sandboxes)
 		retireDisconnectedSandboxes(in.Pod, in.Sandboxes)
 		w.lock(func() { w.runs = in.Live() })
 		w.times.Date(&in.Observed, in.Now)
 		var change status.Resize
 		if in.Pod != nil {
-			in.Pod, change = w.a.granted(in.Pod)
-			w.a.allocations.held(in.Pod, &in.Observed)
-			in.LimitsChanged = in.Prepared && !w.a.limited(in.Pod, in.Observed, w.limits)
+			in.Pod, change = w.deps.granted(in.Pod)
+			w.deps.allocations.held(in.Pod, &in.Observed)
+			in.LimitsChanged = in.Prepared && !w.deps.limits.limited(in.Pod, in.Observed, w.limits)
 		}
 		inAPI := in.Pod
 		if len(in.Containers) == 0 {
 			in.Pod = w.outcome.apply(in.Pod)
 		}
-		w.remember(in)
-		w.pin(ctx, in)
+		w.updateCheckpoint(in)
+		w.updatePinning(ctx, in)
 		w.watchProbes(ctx, &in)
 		if wait, err := w.mustWait(ctx, in); err != nil {
 			return time.Time{}, false, err
 		} else if wait {
-			in.PrepareAfter = in.Now.Add(yieldLook)
+			in.PrepareAfter = in.Now.Add(predecessorPollInterval)
 		}
 		d := pods.Step(in)
 		w.done.Store(d.Done)
@@ -374,11 +374,11 @@ func (w *worker) snapshot() pods.Input {
 	now := time.Now()
 	if d := w.deadline(); !d.IsZero() && !now.Before(d) {
 		w.stop = &pods.Stop{Since: now, Grace: grace(w.pod), Reason: "DeadlineExceeded", Message: "Pod was active on the node longer than the specified deadline"}
-		w.a.event(w.pod, v1.EventTypeNormal, "DeadlineExceeded", w.stop.Message)
+		w.deps.events.pod(w.pod, v1.EventTypeNormal, "DeadlineExceeded", w.stop.Message)
 	}
 	in := w.known
 	in.Pod, in.Gone, in.Stop, in.Now = w.pod, w.gone, w.stop, now
-	in.DiskShort = w.a.diskShort.Load()
+	in.DiskShort = w.deps.diskPressure()
 	in.StoppedBoxes = maps.Clone(in.StoppedBoxes)
 	in.ImageReady = maps.Clone(in.ImageReady)
 	in.Pulling = maps.Clone(in.Pulling)
@@ -402,7 +402,7 @@ func (w *worker) watchProbes(ctx context.Context, in *pods.Input) {
 	if sb := in.ReadySandbox(); sb != nil {
 		ips := sb.IPs
 		if in.Pod.Spec.HostNetwork {
-			ips = w.a.hostIPs()
+			ips = w.deps.network.hostIPs()
 		}
 		if len(ips) > 0 {
 			ip = ips[0]
@@ -424,8 +424,8 @@ func (w *worker) watchProbes(ctx context.Context, in *pods.Input) {
 	for i := range in.Pod.Spec.Containers {
 		add(&in.Pod.Spec.Containers[i])
 	}
-	w.a.probes.Sync(ctx, in.Pod, ip, running, in.Stop != nil || in.Gone || in.Pause != nil || in.Finishing())
-	for id, s := range w.a.probes.States(w.ref.UID) {
+	w.deps.probes.Sync(ctx, in.Pod, ip, running, in.Stop != nil || in.Gone || in.Pause != nil || in.Finishing())
+	for id, s := range w.deps.probes.States(w.ref.UID) {
 		in.Probes[id] = pods.Probe{LivenessFailed: s.LivenessFailed, StartupFailed: s.StartupFailed, Started: s.Started, Grace: s.Grace, Message: s.Message}
 	}
 }
@@ -436,22 +436,20 @@ func (w *worker) publish(inAPI *v1.Pod, in pods.Input, d pods.Decision, change s
 		return
 	}
 	ready := map[string]status.Readiness{}
-	for id, s := range w.a.probes.States(w.ref.UID) {
+	for id, s := range w.deps.probes.States(w.ref.UID) {
 		ready[id] = status.Readiness{Started: s.Started, Ready: s.Ready && in.Pause == nil}
 	}
-	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change, HostIPs: w.a.hostIPs(), Now: w.a.cfg.Now()})
-	st.Phase = phaseToTell(in, st.Phase)
-	w.a.health(in.Pod, &st)
+	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change, HostIPs: w.deps.network.hostIPs(), Now: w.deps.now()})
+	st.Phase = phaseToReport(in, st.Phase)
+	w.setDeviceHealth(in.Pod, &st)
 	if w.resizes && !change.Running && in.Stop == nil && !d.Done {
-		w.a.resizeEvent(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")
+		w.deps.events.resize(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")
 	}
 	w.resizes = change.Running
-	w.a.metrics.changed(w.a.pods.get(w.ref.UID), &st)
-	w.a.pods.computed(w.ref.UID, st)
-	w.report(inAPI, st)
+	w.deps.status.report(inAPI, st, w.updatePod)
 	for name, h := range d.Waiting {
 		if h.Reason == "CrashLoopBackOff" && w.tellAgain(name) {
-			w.a.event(in.Pod, v1.EventTypeWarning, "BackOff", "Back-off restarting failed container "+name+" in pod "+in.Pod.Name+"_"+in.Pod.Namespace+"("+string(in.Pod.UID)+")")
+			w.deps.events.pod(in.Pod, v1.EventTypeWarning, "BackOff", "Back-off restarting failed container "+name+" in pod "+in.Pod.Name+"_"+in.Pod.Namespace+"("+string(in.Pod.UID)+")")
 		}
 	}
 }
@@ -475,10 +473,10 @@ func (w *worker) refreshVolumes(ctx context.Context) {
 	}
 	var pod *v1.Pod
 	w.lock(func() { pod, w.refresh = w.pod, true })
-	pod, _, _ = w.a.allocations.of(pod)
+	pod, _, _ = w.deps.allocations.of(pod)
 	w.wg.Go(func() {
-		if err := w.a.parts.Refresh(ctx, pod); err != nil && ctx.Err() == nil {
-			w.log.Warn("volumes not brought up to date", "err", err)
+		if err := w.deps.parts.Refresh(ctx, pod); err != nil && ctx.Err() == nil {
+			w.log.Warn("cannot refresh the pod's volumes", "err", err)
 			w.warn(pod, "FailedMount", err.Error())
 		}
 		w.mu.Lock()
@@ -529,4 +527,4 @@ func (w *worker) lock(f func()) {
 	f()
 }
 
-func (w *worker) uid() types.UID { return w.ref.UID }
+func (w *worker) UID() types.UID { return w.ref.UID }

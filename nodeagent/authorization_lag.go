@@ -1,0 +1,45 @@
+package nodeagent
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const (
+	// maxAuthorizationLag is how long one API server may take to see a pod binding made through another.
+	maxAuthorizationLag        = 2 * time.Second
+	authorizationRetryInterval = 200 * time.Millisecond
+)
+
+// mayBeAuthorizationLag reports whether err could come from an API server that has not yet seen the pod's binding.
+// Until it has, the node authorizer denies this node access to the pod's objects.
+func mayBeAuthorizationLag(err error) bool {
+	if apierrors.IsForbidden(err) {
+		return true
+	}
+	var s apierrors.APIStatus
+	if !errors.As(err, &s) || s.Status().Reason != metav1.StatusReasonNotFound || s.Status().Details == nil {
+		return false
+	}
+	kind := s.Status().Details.Kind
+	return kind == "pods" || kind == "pod" // Admission plugins report an unknown pod this way.
+}
+
+// retryOnAuthorizationLag briefly retries request while its error may be caused by authorization lag.
+func retryOnAuthorizationLag(ctx context.Context, request func() error) error {
+	for began := time.Now(); ; {
+		err := request()
+		if err == nil || !mayBeAuthorizationLag(err) || time.Since(began) >= maxAuthorizationLag {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(authorizationRetryInterval):
+		}
+	}
+}

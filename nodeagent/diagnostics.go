@@ -1,0 +1,46 @@
+package nodeagent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
+	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/checkpoint"
+)
+
+// StaticProblems describes invalid static pod manifests and mirror pods that cannot be synced.
+func (a *Agent) StaticProblems() []string {
+	return slices.Concat(a.statics.problems(), a.mirrors.Problems())
+}
+
+// OfflinePodCount returns how many pods run from their checkpoints because the control plane has not been reached.
+func (a *Agent) Alone() int {
+	return len(slices.DeleteFunc(a.workers.pods.all(), func(p *v1.Pod) bool { return !checkpoint.Offline(p) }))
+}
+
+// Pressures describes the pressure conditions reported in the Node's status, and how much of each resource is free now.
+func (a *Agent) Pressures() []string { return a.node.Pressures() }
+
+// ImageDirs returns the runtime's image directories. It is empty until the runtime has reported them.
+func (a *Agent) ImageDirs() []string { return a.node.ImageDirs() }
+
+// ImageProblems describes the image archives that cannot be imported.
+func (a *Agent) ImageProblems() []string { return a.images.importer.Problems() }
+
+// RegistrationError returns why the last attempt to register the Node failed, or nil.
+func (a *Agent) Absent() error { return a.node.Absent() }
+
+// CgroupDriverMismatch describes the problem and its fix if the runtime and the agent use different cgroup drivers.
+// Otherwise it returns "".
+func (a *Agent) OtherDriver(ctx context.Context) string {
+	theirs, ours := cri.CgroupDriver(ctx, a.runtime), a.CgroupDriver()
+	if theirs == "" || theirs == string(ours) {
+		return ""
+	}
+	return fmt.Sprintf("containerd's cgroup driver is %s and noded's is %s, so containers do not start, or escape the limits of their pod: "+
+		"set SystemdCgroup = %v in containerd's configuration, or cgroupDriver: %[1]s in noded.yaml", theirs, ours, ours == cgroups.Systemd)
+}

@@ -1,0 +1,141 @@
+package nodeagent
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/nodeagent/internal/mirrorpods"
+	"github.com/tripod-cluster/tripod/nodeagent/node"
+	"github.com/tripod-cluster/tripod/nodeagent/pods"
+)
+
+// apiWatch watches this node's Node and pods in the API, and passes pod changes to podSources.
+type apiWatch struct {
+	nodeName string
+	client   kubernetes.Interface
+	sources  *podSources
+	mirrors  *mirrorpods.Manager
+	node     *node.Manager
+	pods     *podCache
+	status   interface{ Forget(types.UID) }
+	log      *slog.Logger
+
+	informer atomic.Pointer[cache.SharedIndexInformer] // the pod informer; nil before start
+}
+
+// start watches the Node and, once that watch has synced, its pods: admission needs the Node. It returns a function
+// that reports whether the initial list of pods has been handled.
+func (aw *apiWatch) start(ctx context.Context, wg *sync.WaitGroup) func() bool {
+	onThisNode := func(field string) informers.SharedInformerOption {
+		return informers.WithTweakListOptions(func(o *metav1.ListOptions) {
+			o.FieldSelector = fields.OneTermEqualSelector(field, aw.nodeName).String()
+		})
+	}
+	podFactory := informers.NewSharedInformerFactoryWithOptions(aw.client, 0, onThisNode("spec.nodeName"))
+	podInformer := podFactory.Core().V1().Pods().Informer()
+	_ = podInformer.SetTransform(slimPod) // fails only for a running informer
+	aw.informer.Store(&podInformer)
+	reg, err := podInformer.AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc:    func(o any) { aw.onPod(o.(*v1.Pod)) },
+		UpdateFunc: func(old, o any) { aw.onPodUpdate(old.(*v1.Pod), o.(*v1.Pod)) },
+		DeleteFunc: func(o any) {
+			if t, ok := o.(cache.DeletedFinalStateUnknown); ok {
+				o = t.Obj
+			}
+			if p, ok := o.(*v1.Pod); ok {
+				aw.onPodDelete(p)
+			}
+		},
+	})
+	if err != nil { // only for an informer that was stopped
+		aw.log.Error("cannot watch pods", "err", err)
+		return func() bool { return false }
+	}
+	nodeFactory := informers.NewSharedInformerFactoryWithOptions(aw.client, 0, onThisNode("metadata.name"))
+	nodeReg, err := nodeFactory.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc:    func(o any) { aw.node.Found(o.(*v1.Node)) }, // runs before any pod is handled
+		UpdateFunc: func(_, o any) { aw.node.Told(o.(*v1.Node)) },
+		DeleteFunc: func(any) { aw.node.Deleted() },
+	})
+	if err != nil {
+		aw.log.Error("cannot watch the Node", "err", err)
+		return func() bool { return false }
+	}
+	nodeFactory.Start(ctx.Done())
+	wg.Go(nodeFactory.Shutdown)
+	wg.Go(func() {
+		if cache.WaitForCacheSync(ctx.Done(), nodeReg.HasSynced) {
+			podFactory.Start(ctx.Done())
+			podFactory.Shutdown()
+		}
+	})
+	return reg.HasSynced
+}
+
+// onPod handles a pod that was added or changed.
+func (aw *apiWatch) onPod(p *v1.Pod) {
+	if p.Spec.NodeName != aw.nodeName || aw.mirrors.Observe(p, true) {
+		return
+	}
+	aw.sources.updateFromAPI(fromAPI(p))
+}
+
+// onPodUpdate handles an update of the informer. After a relist, a pod that was deleted and created again under the
+// same name arrives as one update. After a snapshot restore, a pod may also return to an earlier version.
+func (aw *apiWatch) onPodUpdate(old, p *v1.Pod) {
+	switch {
+	case old.UID != p.UID:
+		aw.onPodDelete(old)
+	case old.DeletionTimestamp != nil && p.DeletionTimestamp == nil:
+		aw.onPodDelete(old) // A stop cannot be undone. The pod starts again when it is over.
+	case older(p, old):
+		aw.pods.rewind(p.UID)
+		aw.status.Forget(p.UID) // What was sent is no longer in the API.
+	}
+	aw.onPod(p)
+}
+
+func (aw *apiWatch) onPodDelete(p *v1.Pod) {
+	if aw.mirrors.Observe(p, false) {
+		return
+	}
+	aw.sources.removeFromAPI(fromAPI(p))
+}
+
+// dropped reports whether the informer no longer has a pod of the API. After a relist the informer's store changes at
+// once, while the handlers hear of one pod after the other.
+func (aw *apiWatch) dropped(pod *v1.Pod) bool {
+	informer := aw.informer.Load()
+	if informer == nil || pod == nil || pods.Static(pod) || !(*informer).HasSynced() {
+		return false
+	}
+	current, ok, _ := (*informer).GetStore().GetByKey(cache.MetaObjectToName(pod).String()) // The store is in memory and returns no errors.
+	return !ok || current.(*v1.Pod).UID != pod.UID
+}
+
+// slimPod drops managedFields, which the agent does not read and which make up a third of a pod.
+func slimPod(o any) (any, error) {
+	if p, ok := o.(*v1.Pod); ok {
+		p.ManagedFields = nil
+	}
+	return o, nil
+}
+
+// fromAPI removes the source annotation from a pod of the API, so that it cannot pose as a static or checkpointed pod.
+func fromAPI(p *v1.Pod) *v1.Pod {
+	if _, says := p.Annotations[pods.SourceAnnotation]; says {
+		p = p.DeepCopy()
+		delete(p.Annotations, pods.SourceAnnotation)
+	}
+	return p
+}

@@ -1,0 +1,228 @@
+package nodeagent
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+
+	v1 "k8s.io/api/core/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
+	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/env"
+	"github.com/tripod-cluster/tripod/nodeagent/images"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/checkpoint"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/evictor"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/exitevents"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/mirrorpods"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/nodeshutdown"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/volumestats"
+	"github.com/tripod-cluster/tripod/nodeagent/node"
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
+	"github.com/tripod-cluster/tripod/nodeagent/probes"
+	"github.com/tripod-cluster/tripod/nodeagent/static"
+	"github.com/tripod-cluster/tripod/nodeagent/status"
+	"github.com/tripod-cluster/tripod/nodeagent/unmet"
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
+	"github.com/tripod-cluster/tripod/nodeagent/volumes"
+)
+
+// backends holds the host facilities that several components share. Only the wiring uses this type.
+type backends struct {
+	cgroups     podCgroups
+	cgroupTree  cgroups.Tree
+	volumes     *volumes.Manager   // also owns the pod directories
+	volumeStats *volumestats.Cache // set by wire
+	parts       parts.List         // volumes, followed by Config.Parts
+	network     *podNetwork
+	metrics     *metrics
+	host        cri.Host
+	apparmor    bool
+	sysctls     unmet.Sysctls
+}
+
+// podsDir returns the directory that has one subdirectory per pod.
+func (c Config) podsDir() string { return filepath.Join(c.RootDir, "pods") }
+
+// newUnwiredAgent does the part of New that inspects the host and can fail. The agent is usable after wire, which creates
+// the components that the callbacks here refer to.
+func newUnwiredAgent(cfg Config) (*Agent, *backends, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return nil, nil, err
+	}
+	a, b := &Agent{cfg: cfg}, &backends{metrics: newMetrics()}
+	if a.runtime, err = cri.Dial(cfg.CRIEndpoint, b.metrics.countCalls()); err != nil {
+		return nil, nil, fmt.Errorf("node agent: %w", err)
+	}
+	groups, err := cgroups.New(a.CgroupDriver())
+	if err != nil {
+		return nil, nil, fmt.Errorf("node agent: %w", err)
+	}
+	b.cgroups, b.cgroupTree = timedCgroups{groups, b.metrics}, groups.Tree()
+	b.volumes = a.newVolumeManager()
+	b.parts = append(parts.List{b.volumes}, cfg.Parts...)
+	b.network = &podNetwork{
+		cni: cfg.Network, nodeIPs: cfg.NodeIPs, clusterDNS: cfg.ClusterDNS, clusterDomain: cfg.ClusterDomain,
+		resolvConf: cfg.ResolvConf, podDir: b.volumes.PodDir, log: cfg.Logger,
+	}
+	a.status = status.NewManager(cfg.Client, cfg.Logger, func(p *v1.Pod) { a.workers.onStatusResponse(p) })
+	if a.node, err = node.New(node.Config{
+		Name: cfg.NodeName, Client: cfg.HeartbeatClient, LeaseRenewed: cfg.LeaseRenewed, IPs: func() []netip.Addr { return cfg.NodeIPs },
+		Capacity: cfg.Capacity, Reserved: cfg.SystemReserved, EvictionHard: cfg.EvictionHard,
+		Eviction: cfg.Eviction, PodsMemory: groups.AllWorkingSet, PodsPIDs: groups.AllTasks,
+		Labels: cfg.NodeLabels, Taints: cfg.NodeTaints, MaxPods: cfg.MaxPods, DaemonPort: cfg.DaemonPort, RootDir: cfg.RootDir,
+		Runtime: a.runtime, Health: func() error { return a.loop.canSync() }, Network: b.network.ready,
+		VolumesInUse: cfg.VolumesInUse, Offer: b.parts.Offer, Offered: b.parts.Offered, Log: cfg.Logger,
+	}); err != nil {
+		return nil, nil, fmt.Errorf("node agent: %w", err)
+	}
+	a.events = &eventRecorder{
+		client: cfg.Client, nodeName: cfg.NodeName, nodeRef: a.node.Ref,
+		mirrorOf: func(uid types.UID) *v1.Pod { return a.mirrors.Get(uid) },
+	}
+	memory := a.node.Capacity()[v1.ResourceMemory]
+	b.host = cri.Host{
+		Memory: memory.Value(), HugePages: cgroups.HugePages(), V2: groups.V2(), PodPIDs: cfg.PodPIDs,
+		Protect: cfg.ProtectMemory, Throttle: cfg.ThrottleMemory, SeccompDefault: cfg.SeccompDefault,
+	}
+	if b.host.LimitsSwap = cgroups.LimitsSwap(); b.host.LimitsSwap && cfg.LimitedSwap {
+		b.host.Swap = node.Swap()
+	}
+	_, err = os.Stat("/sys/kernel/security/apparmor/profiles")
+	b.apparmor = err == nil
+	if b.sysctls, err = unmet.AllowSysctls(cfg.Sysctls); err != nil {
+		return nil, nil, fmt.Errorf("node agent: %w", err)
+	}
+	return a, b, nil
+}
+
+func (a *Agent) newVolumeManager() *volumes.Manager {
+	cfg := a.cfg
+	facts := func(p *v1.Pod) env.Facts { return a.env.facts(p) }
+	m := volumes.New(cfg.podsDir(), cfg.Client, images.NewMounter(a.runtime, a.runtime.Conn()), facts, cfg.Logger, cfg.Volumes...)
+	m.GoBy(cfg.Now)
+	m.Alone = checkpoint.Offline
+	m.KubeletPods = cfg.KubeletPods
+	m.Warn = a.Warn
+	m.Note = func(about apiruntime.Object, reason, message string) {
+		a.events.recorder.Event(about, v1.EventTypeNormal, reason, message)
+	}
+	return m
+}
+
+// wire creates the agent's components and connects them. Each step uses only the components of earlier steps.
+func (a *Agent) wire(b *backends) {
+	cfg := a.cfg
+	a.workers = newPodWorkers(newAllocations(b.volumes.PodDir, cfg.Logger), a.events, cfg.Logger)
+	a.probes = &probes.Manager{Exec: a.runtime, Changed: a.workers.wake, Tell: a.events.probed}
+	a.logs = &containerLogs{podLogsDir: cfg.PodLogsDir, logLinksDir: cfg.LogLinksDir, runtime: a.runtime, log: cfg.Logger}
+	b.volumeStats = volumestats.New(b.volumes, a.workers.Active, cfg.Logger)
+	a.view = &podView{runtime: a.runtime, pods: a.workers.pods, workers: a.workers, probes: a.probes, meter: a.newMeter(b)}
+
+	checkpoints := &checkpoint.Store{Policy: checkpoint.Policy(cfg.Remember), NodeName: cfg.NodeName, Dirs: b.volumes, Logger: cfg.Logger}
+	sources := a.wireSources(b, checkpoints)
+	a.env = &envResolver{
+		nodeName: cfg.NodeName, client: cfg.Client, services: cfg.Services, objects: sources.objects, checkpoints: checkpoints,
+		hostIPs: b.network.hostIPs, allocatable: a.node.Allocatable, podDir: b.volumes.PodDir,
+		activePods: a.workers.Active, podsListed: sources.listed.Load,
+	}
+	a.images = a.newImageManager(b, sources.objects)
+	a.evictions = evictor.New(evictor.Config{
+		Pods: a.workers, Node: a.node, Cgroups: b.cgroups, Runtime: a.runtime, Volumes: b.volumeStats,
+		PodDir: b.volumes.PodDir, PodLogsDir: cfg.PodLogsDir, GracePeriod: grace, SoftEvictionGrace: cfg.SoftEvictionGrace,
+		RemoveUnusedImages: a.images.removeAllUnused, NodeEvent: a.events.node, Evictions: b.metrics.evictions, Logger: cfg.Logger,
+	})
+	a.shutdown = nodeshutdown.New(nodeshutdown.Config{
+		EachWorker: func(f func(nodeshutdown.Worker)) { a.workers.each(func(w *worker) { f(w) }) },
+		Pod:        a.workers.pods.get, SetNotReady: a.node.Closed, FlushStatus: a.status.Flush, NodeEvent: a.events.node, Logger: cfg.Logger,
+	})
+	a.loop = a.newSyncLoop(b, sources)
+	a.workers.deps = a.newWorkerDeps(b, sources, checkpoints)
+	b.metrics.register(cfg.Registerer, cfg.NodeName, a.workers, a.loop, b.volumeStats, a.node.Metrics(), b.volumes.Metrics())
+}
+
+// wireSources creates the three pod sources, admission and the mirror pod manager.
+func (a *Agent) wireSources(b *backends, checkpoints *checkpoint.Store) *podSources {
+	cfg := a.cfg
+	sources := &podSources{
+		workers: a.workers, pods: a.workers.pods, objects: newObjects(cfg.Client), events: a.events,
+		outcomes:      &outcomeStore{dir: filepath.Join(cfg.RootDir, OutcomesDir), limit: maxOutcomes},
+		terminations:  &terminationStore{dir: cfg.podsDir()},
+		releasePodIPs: func() { b.network.reservePodIPs(nil) },
+	}
+	sources.admitter = &admitter{
+		nodeName: cfg.NodeName, client: cfg.Client, node: a.node, workers: a.workers, allocations: a.workers.allocations,
+		parts: b.parts, podsListed: sources.listed.Load, events: a.events, log: cfg.Logger,
+		features: &featureChecker{apparmor: b.apparmor, sysctls: b.sysctls, runtime: a.runtime, node: a.node, events: a.events},
+	}
+	a.mirrors = mirrorpods.New(mirrorpods.Config{
+		Client: cfg.Client, Status: a.status, Node: a.node.Node, Pod: a.workers.pods.get, Pods: a.workers.pods.all,
+		Desired: a.workers.isDesired, PodsListed: sources.listed.Load, Logger: cfg.Logger,
+	})
+	a.watch = &apiWatch{
+		nodeName: cfg.NodeName, client: cfg.Client, sources: sources, mirrors: a.mirrors, node: a.node,
+		pods: a.workers.pods, status: a.status, log: cfg.Logger,
+	}
+	a.statics = &staticSource{dir: static.Dir{Path: cfg.StaticPods, Node: cfg.NodeName}, sources: sources, events: a.events, log: cfg.Logger}
+	a.offline = &offlineSource{
+		checkpoints: checkpoints, sources: sources, network: b.network, volumes: b.volumes, localDriver: cfg.LocalDriver,
+		sandboxID: a.view.SandboxID, log: cfg.Logger,
+	}
+	return sources
+}
+
+func (a *Agent) newImageManager(b *backends, secrets *objects) *imageManager {
+	cfg := a.cfg
+	importer := &images.Importer{
+		Dirs: []string{cfg.SystemImages, cfg.ImagesDir}, StateFile: filepath.Join(cfg.RootDir, "imported-images.json"),
+		Images: a.runtime, Log: cfg.Logger, Pin: images.NewPinner(a.runtime, a.runtime.Conn()).Pin,
+		Imported: a.imported, Failed: a.events.importFailed,
+	}
+	puller := &images.Puller{
+		Images: a.runtime, Pulled: images.OpenPulled(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger),
+		Imported: importer.Holds, Logins: "/var/lib/kubelet/config.json", Providers: cfg.Providers,
+	}
+	return &imageManager{
+		importer: importer, puller: puller, garbage: &images.Collector{Images: a.runtime, VolumeSpace: cfg.Eviction.VolumeSpace},
+		runtime: a.runtime, events: a.events, log: cfg.Logger, client: cfg.Client, objects: secrets, tokens: b.volumes.Tokens(),
+		sandboxImage: cfg.SandboxImage, volumeImages: b.parts.UsedImages, allPods: a.workers.pods.all, activePods: a.workers.Active,
+	}
+}
+
+func (a *Agent) newSyncLoop(b *backends, sources *podSources) *syncLoop {
+	cfg := a.cfg
+	return &syncLoop{
+		statics: a.statics, sources: sources, workers: a.workers, admitter: sources.admitter,
+		syncMirrors: a.mirrors.Trigger, syncInterval: cfg.SyncInterval,
+		qos: &qosCgroups{host: b.host, cgroups: b.cgroups, node: a.node, workers: a.workers, log: cfg.Logger},
+		lister: &lister{
+			runtime: a.runtime, endpoint: cfg.CRIEndpoint, exits: exitevents.New(), workers: a.workers, parts: b.parts, cgroups: b.cgroups,
+			podsListed: sources.listed.Load, updateNode: a.node.Kick, syncInterval: cfg.SyncInterval, metrics: b.metrics, log: cfg.Logger,
+		},
+	}
+}
+
+func (a *Agent) newWorkerDeps(b *backends, sources *podSources, checkpoints *checkpoint.Store) *workerDeps {
+	cfg := a.cfg
+	return &workerDeps{
+		runtime: a.runtime, sandboxCreates: newCreateLimiter(), containerCreates: newCreateLimiter(),
+		cgroups: b.cgroups, parts: b.parts, volumes: b.volumes, images: a.images, env: a.env, network: b.network, logs: a.logs, probes: a.probes,
+		users:    &userns.Ranges{Pods: cfg.podsDir(), Etc: "/etc", PerPod: max(cfg.IDsPerPod, userns.Unit)},
+		limits:   &limitCalculator{host: b.host, hasExclusiveCPUs: b.parts.Exclusive},
+		security: &securityProfiles{seccompRoot: filepath.Join(cfg.RootDir, "seccomp"), kubeletPods: cfg.KubeletPods, apparmor: b.apparmor},
+
+		granted: sources.admitter.granted, checkFeatures: sources.admitter.features.check,
+		shuttingDown: a.shutdown.InProgress, diskPressure: a.evictions.DiskPressure,
+		predecessors: &predecessorFinder{runtime: a.runtime, workers: a.workers, dropped: a.watch.dropped, mountedClaims: b.volumes.MountedClaims},
+
+		allocations: a.workers.allocations, checkpoints: checkpoints, outcomes: sources.outcomes, terminations: sources.terminations,
+
+		status: &statusReporter{pods: a.workers.pods, api: a.status, syncMirrors: a.mirrors.Trigger, metrics: b.metrics},
+		onWake: func() { a.workers.woken.Store(true) },
+		events: a.events, metrics: b.metrics, log: cfg.Logger, now: cfg.Now,
+	}
+}

@@ -1,0 +1,92 @@
+package nodeagent
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
+	"github.com/tripod-cluster/tripod/nodeagent/cri"
+	"github.com/tripod-cluster/tripod/nodeagent/env"
+	"github.com/tripod-cluster/tripod/nodeagent/images"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/checkpoint"
+	"github.com/tripod-cluster/tripod/nodeagent/parts"
+	"github.com/tripod-cluster/tripod/nodeagent/probes"
+	"github.com/tripod-cluster/tripod/nodeagent/status"
+	"github.com/tripod-cluster/tripod/nodeagent/userns"
+)
+
+// workerDeps lists everything that a pod worker may use. All workers share one value, which does not change after New.
+type workerDeps struct {
+	// Creating and running sandboxes and containers.
+	runtime                          *cri.Client
+	sandboxCreates, containerCreates createLimiter
+	cgroups                          podCgroups
+	parts                            parts.List
+	volumes                          podVolumes
+	images                           podImages
+	env                              podEnvironment
+	network                          *podNetwork
+	logs                             *containerLogs
+	probes                           *probes.Manager
+	users                            *userns.Ranges
+	limits                           *limitCalculator
+	security                         *securityProfiles
+
+	// Node-wide decisions. granted and predecessors lock other workers, so the caller must not hold worker.mu.
+	granted       func(*v1.Pod) (*v1.Pod, status.Resize) // see admitter.granted
+	predecessors  *predecessorFinder
+	checkFeatures func(*v1.Pod) *refusal
+	shuttingDown  func() bool
+	diskPressure  func() bool
+
+	// State that survives a restart of noded.
+	allocations  *allocations
+	checkpoints  *checkpoint.Store
+	outcomes     *outcomeStore
+	terminations *terminationStore
+
+	// Reporting.
+	status  *statusReporter
+	onWake  func() // called whenever a worker is woken; must not block
+	events  *eventRecorder
+	metrics *metrics
+	log     *slog.Logger
+	now     func() time.Time // see Config.Now
+}
+
+// podCgroups is the subset of cgroups.Manager that the agent uses.
+type podCgroups interface {
+	Parent(types.UID, v1.PodQOSClass) string
+	Ensure(types.UID, v1.PodQOSClass, cgroups.Limits) error
+	EnsureClasses(cgroups.Classes) error
+	WorkingSet(types.UID, v1.PodQOSClass) (int64, error)
+	Tasks(types.UID, v1.PodQOSClass) (int64, error)
+	Remove(types.UID) error
+	Pods() []types.UID
+}
+
+// podVolumes is the subset of volumes.Manager that a worker uses in addition to parts.Part.
+type podVolumes interface {
+	PodDir(types.UID) string
+	MountRestrictions(*v1.Pod, *v1.Container) map[string][]string
+	SupplementalGroups(pod *v1.Pod, groups []int64) []int64
+	UnmountStorage(context.Context, types.UID) error
+}
+
+// podImages is the subset of imageManager that a worker uses.
+type podImages interface {
+	pullSecrets(context.Context, *v1.Pod) images.Secrets
+	ensure(context.Context, *v1.Pod, v1.ImageVolumeSource, images.Secrets, func() *runtimeapi.PodSandboxConfig) (*runtimeapi.Image, error)
+}
+
+// podEnvironment is the subset of envResolver that a worker uses.
+type podEnvironment interface {
+	facts(*v1.Pod) env.Facts
+	linkedServices(pod *v1.Pod, all []*v1.Service) ([]*v1.Service, error)
+	runtimeHandler(context.Context, *v1.Pod) (string, error)
+}

@@ -1,0 +1,54 @@
+package nodeagent
+
+import (
+	"errors"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/nodeagent/cri"
+)
+
+// warningRepeatInterval is how long an identical warning event is suppressed. Events are rate limited per pod, so
+// repeats would crowd out new events.
+const warningRepeatInterval = 10 * time.Minute
+
+type recordedWarning struct {
+	message string
+	at      time.Time
+}
+
+// warn records a warning event that explains why the pod is blocked, unless the same warning was recorded recently.
+func (w *worker) warn(pod *v1.Pod, reason, message string) {
+	w.mu.Lock()
+	last := w.warnings[reason]
+	due := last.message != message || time.Since(last.at) >= warningRepeatInterval
+	if due {
+		w.warnings[reason] = recordedWarning{message, time.Now()}
+	}
+	w.mu.Unlock()
+	if due {
+		w.deps.events.pod(pod, v1.EventTypeWarning, reason, message)
+	}
+}
+
+// killError is a failure to stop a container or sandbox. The pod itself is not necessarily terminating.
+type killError struct{ error }
+
+func (e killError) Unwrap() error { return e.error }
+
+// reportSyncError records a FailedSync or FailedKillPod event. It skips an unreachable runtime, which is reported on
+// the Node instead of on every pod.
+func (w *worker) reportSyncError(err error) {
+	if cri.IsUnavailable(err) {
+		return
+	}
+	w.mu.Lock()
+	pod, terminating := w.pod, w.stop != nil
+	w.mu.Unlock()
+	if e := (killError{}); terminating || errors.As(err, &e) {
+		w.warn(pod, "FailedKillPod", "error killing pod: "+err.Error())
+		return
+	}
+	w.warn(pod, "FailedSync", "error syncing pod: "+err.Error())
+}
