@@ -249,7 +249,7 @@ endif
 # CUTS=300 for more of them, SEED=N to see one run again.
 CUTS ?= 100
 powercuts: ## power cuts under load: no acknowledged write lost
-	@RAFTFSM_CUTS=$(CUTS) RAFTFSM_SEED=$(SEED) .ci/gotest powercuts go test ./raftfsm -count=1 -v -run '^TestPowerCut' -timeout 60m
+	@RAFTFSM_CUTS=$(CUTS) RAFTFSM_SEED=$(or $(SEED),$$SRANDOM) .ci/gotest powercuts go test ./raftfsm -count=1 -v -run '^TestPowerCut' -timeout 60m
 	@grep -h -E 'acknowledged over|seed' $(T)/logs/powercuts.log
 
 FUZZTIME ?= 2m

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -16,6 +15,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/tripod-cluster/tripod/internal/testseed"
 )
 
 // send is a request that can be sent to any server.
@@ -164,7 +165,7 @@ func orNil[R proto.Message](r R, err error) (proto.Message, error) {
 func TestSameUsersAsEtcd(t *testing.T) {
 	etcd := startEtcd(t)
 	g := newRig(t, func(c *Config) { c.BcryptCost = bcrypt.MinCost })
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	p := &people{history{Rand: rand.New(rand.NewPCG(seed, 1)), rev: 1, straight: true}}
 	conns := []*grpc.ClientConn{etcd, g.conn}

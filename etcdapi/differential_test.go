@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/tripod-cluster/tripod/internal/testseed"
 )
 
 // startEtcd runs a real etcd of one member in this process, and returns a
@@ -283,7 +285,7 @@ func TestSameAsEtcd(t *testing.T) {
 	etcd := startEtcd(t)
 	g := newRig(t, nil)
 	ctx := testContext(t)
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	h := &history{Rand: rand.New(rand.NewPCG(seed, 1)), rev: 1}
 

@@ -12,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/tripod-cluster/tripod/internal/testseed"
 )
 
 // watchSide is one server's stream of watches, and what came of each watch.
@@ -146,7 +148,7 @@ func TestSameWatchesAsEtcd(t *testing.T) {
 	g := newRig(t, nil)
 	ctx := testContext(t)
 	sides := []*watchSide{newWatchSide(t, ctx, startEtcd(t)), newWatchSide(t, ctx, g.conn)}
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	h := &history{Rand: rand.New(rand.NewPCG(seed, 1)), rev: 1, straight: true}
 	compacted, latest := int64(0), int64(0) // latest: the last start revision asked for

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 
+	"github.com/tripod-cluster/tripod/internal/testseed"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -340,7 +341,7 @@ func runSchedule(t testing.TB, script []byte) {
 }
 
 func TestWatchStreamSchedules(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.Get(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for i := range 200 {
 		script := make([]byte, 20+r.IntN(400))

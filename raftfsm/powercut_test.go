@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testseed"
 )
 
 // ledger is what writers were told.
@@ -92,7 +93,7 @@ func TestPowerCuts(t *testing.T) {
 		}
 		cuts = n
 	}
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.Get(t)
 	if s := os.Getenv("RAFTFSM_SEED"); s != "" {
 		n, err := strconv.ParseUint(s, 10, 64)
 		if err != nil {

@@ -183,6 +183,9 @@ func checkImports(tr tree) ([]string, error) {
 			if imp == "internal/poll" && (f.test || within(f.dir, pollingTestSupport)) {
 				continue
 			}
+			if f.test && (imp == "internal/testseed" || imp == "cmd/internal/helptest") {
+				continue
+			}
 			// A test of the package's own API is in the directory that it imports.
 			if imp == f.dir && f.test || slices.Contains(r.own, "...") || within(imp, r.own) || f.test && within(imp, r.test) {
 				continue

@@ -103,6 +103,7 @@ func TestRulesCanFail(t *testing.T) {
 		"another mark":   {checkScripts, tree{"x/rules": "#!/usr/bin/make -f\n"}, ""},
 
 		"drawn input":        {checkSeeds, tree{"x/a_test.go": imports("pgregory.net/rapid"), "x/b_test.go": "var _ = " + seeded}, ""},
+		"a clock as seed":    {checkSeeds, tree{"x/a_test.go": "seed := uint64(time.Now().UnixNano())"}, "seed from the clock"},
 		"other draws always": {checkSeeds, tree{"x/a_test.go": imports("pgregory.net/rapid"), "y/b_test.go": "var _ = " + seeded}, "x has tests that draw"},
 
 		"a link":               {checkLinks, tree{"docs/a.md": "[x](b.md#part) [y](../x) [z](https://e.net)", "docs/b.md": "", "x/y": ""}, ""},

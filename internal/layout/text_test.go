@@ -58,14 +58,19 @@ func checkPackages(tr tree) ([]string, error) {
 // seeded is what a package has whose tests draw their input.
 const seeded = `flag.Set("rapid.seed", "1")`
 
+var clockSeed = regexp.MustCompile(`(?m)^\s*seed :?= .*time\.Now\(\)`)
+
 // checkSeeds finds packages whose tests draw other input in every run: a change would be judged by luck.
 func checkSeeds(tr tree) []string {
 	draws, seeds := map[string]bool{}, map[string]bool{}
+	var bad []string
 	for _, n := range tr.names("_test.go") {
+		if clockSeed.MatchString(tr[n]) {
+			bad = append(bad, n+" takes its seed from the clock: use testseed.Get")
+		}
 		draws[path.Dir(n)] = draws[path.Dir(n)] || strings.Contains(tr[n], "\"pgregory.net/rapid\"\n")
 		seeds[path.Dir(n)] = seeds[path.Dir(n)] || strings.Contains(tr[n], seeded)
 	}
-	var bad []string
 	for _, dir := range slices.Sorted(maps.Keys(draws)) {
 		if draws[dir] && !seeds[dir] {
 			bad = append(bad, fmt.Sprintf("%s has tests that draw other input in every run: add var _ = %s", dir, seeded))
