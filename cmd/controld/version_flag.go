@@ -13,7 +13,7 @@ import (
 // the root command keeps that flag's type, and subcommands accept it without listing it in their help. cobra's own
 // Version field cannot be used, because it requires a bool flag.
 func addVersionFlag(root *cobra.Command) {
-	root.Flags().Bool("version", false, "print the version")
+	root.Flags().Bool("version", false, "print the version; it has no effect after a command")
 	flag := root.Flags().Lookup("version")
 	if global := pflag.Lookup("version"); global != nil {
 		flag.Value, global.Hidden = global.Value, true
