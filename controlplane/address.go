@@ -23,13 +23,14 @@ func (p *Peer) releaseVIP() error {
 	return h.Release()
 }
 
-// listenVIP opens the API's port on the virtual address, nil where there is none.
-// systemd holds it: when this process is killed, new clients wait for the address to
-// move to the next leader, or for the next process, and are not refused. The port of
-// the host's own address is not held, as who asks that can ask another peer.
+// listenVIP opens the API port on the virtual IP. It returns nil if the cluster has no virtual IP.
+//
+// systemd keeps the socket open. If this process is killed, new connections are not refused: they wait until the
+// address moves to the next leader or the process restarts. The port on the host's own address is not kept open,
+// because its clients can try another peer.
 func (p *Peer) listenVIP() (net.Listener, error) {
 	if p.id.Cluster.VIP == "" {
-		sockets.Inherited("") // gives them up
+		sockets.Inherited("") // releases any sockets that systemd has kept
 		return nil, nil
 	}
 	a, err := parseAddr(p.id.Cluster.VIP)
@@ -37,14 +38,14 @@ func (p *Peer) listenVIP() (net.Listener, error) {
 		return nil, fmt.Errorf("vip: %w", err)
 	}
 	at := netip.AddrPortFrom(a, uint16(p.cfg.APIPort))
-	// With the address in the name, systemd is told to give up the socket of another.
+	// The name contains the address, so that systemd releases a socket that was kept for a different address.
 	prefix := "vip-" + strings.ReplaceAll(at.String(), ":", ".") + "-"
 	l, err := vip.Listen(at, sockets.Inherited(prefix)["api"])
 	if err != nil {
 		return nil, err
 	}
 	if err := sockets.Keep(prefix+"api", l.(syscall.Conn)); err != nil {
-		p.log.Warn("clients of the virtual address will be refused while this peer restarts", "error", err)
+		p.log.Warn("connections to the virtual IP will be refused while this peer restarts", "error", err)
 	}
 	return l, nil
 }

@@ -58,7 +58,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		return nil //nolint:nilerr // ctx has ended
 	}
 	if err := p.authorities.Settle(ctx, false); err != nil {
-		p.log.Warn("the API starts with the authorities that this peer knew before", "error", err)
+		p.log.Warn("cannot sync the CAs; starting the API server with this peer's local CAs", "error", err)
 	}
 	p.setWaiting("the Kubernetes API to start")
 	policies := &feed.Server{}
@@ -116,7 +116,7 @@ func (p *Peer) client() (kubernetes.Interface, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.kube == nil {
-		return nil, fmt.Errorf("this peer does not serve yet: it waits for %s", p.waiting)
+		return nil, fmt.Errorf("this peer is not ready yet: it is waiting for %s", p.waiting)
 	}
 	return p.kube, nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 )
 
-// applicationsUser is the name under which the audit log records what applications do.
+// applicationsUser is the user name under which the audit log records changes made for applications.
 const applicationsUser = "system:tripod:applications"
 
 func (p *Peer) newTeller(kube kubernetes.Interface) *applications.Teller {
@@ -23,7 +23,7 @@ func (p *Peer) newTeller(kube kubernetes.Interface) *applications.Teller {
 	}}
 }
 
-// teller is there when the API is.
+// teller returns the manifest watcher, or an error if the API server has not been created yet.
 func (p *Peer) teller() (*applications.Teller, error) {
 	if _, err := p.client(); err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (p *Peer) teller() (*applications.Teller, error) {
 	return p.tells, nil
 }
 
-// tellApplications has the cluster hear of this peer's directory until ctx ends.
+// tellApplications publishes the manifests in this peer's applications directory to the cluster until ctx is cancelled.
 func (p *Peer) tellApplications(ctx context.Context) error {
 	if _, err := p.awaitAPI(ctx); err != nil {
 		return err
@@ -45,7 +45,7 @@ func (p *Peer) tellApplications(ctx context.Context) error {
 	return err
 }
 
-// applyApplications is a duty.
+// applyApplications is the leader task that applies the stored manifests.
 func (p *Peer) applyApplications(ctx context.Context, ready func()) error {
 	api, err := p.awaitAPI(ctx)
 	if err != nil {
@@ -65,7 +65,8 @@ func (p *Peer) applyApplications(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// handleApplications answers with the status of all applications. A POST first stores the one that it names, or the whole directory.
+// handleApplications registers the admin route that returns the status of all applications. A POST first installs or
+// removes the named application, or publishes the whole directory.
 func (p *Peer) handleApplications(mux *http.ServeMux) {
 	mux.HandleFunc("/v1/applications", func(w http.ResponseWriter, r *http.Request) {
 		var all []applications.Status

@@ -22,13 +22,12 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// renewEvery is the time between two looks at this peer's certificates. It is short for
-// the sake of clocks that were wrong and are set: what was made for the wrong time is
-// made anew.
+// renewEvery is the interval between checks of this peer's certificates. It is short so that certificates issued under
+// a wrong clock are replaced soon after the clock is corrected.
 const renewEvery = time.Minute
 
-// certificates makes those of this peer that it needs. Where an authority has ended, the
-// old ones stay: the peers still know each other by them, and can replace it.
+// certificates issues the certificates that are missing or due for renewal. If a CA has expired, the existing
+// certificates are kept, so that the peers can still authenticate each other and rotate the CA.
 func (p *Peer) certificates() error {
 	svc, err := p.id.Cluster.FirstServiceIP()
 	if err != nil {
@@ -40,10 +39,10 @@ func (p *Peer) certificates() error {
 	}
 	made, err := pki.EnsureHost(p.pki, h, time.Now())
 	if len(made) > 0 {
-		p.log.Info("certificates made", "names", made)
+		p.log.Info("issued certificates", "names", made)
 	}
 	if errors.Is(err, pki.ErrEnded) {
-		p.log.Warn("certificates not renewed", "error", err)
+		p.log.Warn("cannot renew certificates", "error", err)
 		return nil
 	}
 	if err != nil {
@@ -52,8 +51,7 @@ func (p *Peer) certificates() error {
 	return nil
 }
 
-// renew makes certificates anew when they must; servers read them for each
-// connection.
+// renew renews the certificates when they are due, until ctx is cancelled. Servers reload them for each connection.
 func (p *Peer) renew(ctx context.Context) error {
 	t := time.NewTicker(renewEvery)
 	defer t.Stop()
@@ -70,12 +68,12 @@ func (p *Peer) renew(ctx context.Context) error {
 			told = ""
 		case err.Error() != told:
 			told = err.Error()
-			p.log.Error("certificates not renewed; tried again every minute", "error", err)
+			p.log.Error("cannot renew certificates; retrying every minute", "error", err)
 		}
 	}
 }
 
-// mutual makes the two sides of mutual TLS from one certificate and authority.
+// mutual returns the server and client configurations for mutual TLS, given a key pair and the path of a CA file.
 func mutual(f pki.Files, ca string) (server, client *tls.Config, err error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
@@ -83,7 +81,7 @@ func mutual(f pki.Files, ca string) (server, client *tls.Config, err error) {
 	}
 	pem, err := os.ReadFile(ca)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read authority: %w", err)
+		return nil, nil, fmt.Errorf("read CA: %w", err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
@@ -94,9 +92,8 @@ func mutual(f pki.Files, ca string) (server, client *tls.Config, err error) {
 	return server, client, nil
 }
 
-// peerTLS is how peers know each other. The dates of their authority do not count, as it
-// could not be replaced without the peers: a clock that is before its beginning or after
-// its end is taken for the nearest time at which it is valid.
+// peerTLS returns the TLS configurations for Raft connections. They tolerate an expired or not yet valid peer CA,
+// because the peers must connect in order to rotate it: the current time is clamped to the CA's validity period.
 func (p *Peer) peerTLS() (server, client *tls.Config, err error) {
 	server, client, err = mutual(p.pki.Peer(), p.pki.PeerCACert())
 	if err != nil {
@@ -104,7 +101,7 @@ func (p *Peer) peerTLS() (server, client *tls.Config, err error) {
 	}
 	b, err := os.ReadFile(p.pki.PeerCACert())
 	if err != nil {
-		return nil, nil, fmt.Errorf("read authority: %w", err)
+		return nil, nil, fmt.Errorf("read CA: %w", err)
 	}
 	ca, err := pki.ParseCert(b)
 	if err != nil {
@@ -137,13 +134,13 @@ func (p *Peer) newAuthorities() *authorities.Keeper {
 	})
 }
 
-// untilReplaced runs f anew when the peer has taken up other authorities: controllers
-// sign with, and publish, those that they began with.
+// untilReplaced wraps f so that it restarts whenever this peer's CAs change. Controllers sign with, and publish, the
+// CAs that they were started with.
 func (t *leadership) untilReplaced(f func(context.Context, func()) error) func(context.Context, func()) error {
 	return func(ctx context.Context, ready func()) error {
 		for {
 			replaced := *t.peer.replaced.Load()
-			t.reg = prometheus.NewRegistry() // the scheduler cannot register twice in one
+			t.reg = prometheus.NewRegistry() // the scheduler cannot register its metrics twice in one registry
 			t.peer.termMetrics.current.Store(t.reg)
 			once, cancel := context.WithCancel(ctx)
 			go func() {
@@ -167,17 +164,17 @@ func (t *leadership) untilReplaced(f func(context.Context, func()) error) func(c
 	}
 }
 
-// serveTrust tells any user of the API which authorities to trust.
+// serveTrust returns the CA bundle to any authenticated API user.
 func (p *Peer) serveTrust(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet {
-		peer.WriteRefusal(w, http.StatusMethodNotAllowed, errors.New("only GET is answered here"))
+		peer.WriteRefusal(w, http.StatusMethodNotAllowed, errors.New("only GET is allowed"))
 		return
 	}
 	t, err := p.pki.Trust()
 	answer(w, t, err)
 }
 
-// nodeCertificates are those that each node tells of; nil for one that tells nothing.
+// nodeCertificates returns the certificates that each node reports. The list is nil for a node that reports none.
 func (p *Peer) nodeCertificates(ctx context.Context) ([]peer.Certificates, error) {
 	client, err := p.client()
 	if err != nil {
@@ -198,8 +195,8 @@ func (p *Peer) nodeCertificates(ctx context.Context) ([]peer.Certificates, error
 	return out, nil
 }
 
-// nodeGenerations says which nodes have certificates of a generation of authorities. One
-// that does not tell may have any.
+// nodeGenerations maps each CA generation to the nodes that hold certificates issued by it. A node that does not report
+// its certificates is listed under every generation.
 func (p *Peer) nodeGenerations(ctx context.Context) (map[int][]string, error) {
 	nodes, err := p.nodeCertificates(ctx)
 	if err != nil {
@@ -220,16 +217,16 @@ func (p *Peer) nodeGenerations(ctx context.Context) (map[int][]string, error) {
 	return out, nil
 }
 
-// encryptionFile is the EncryptionConfiguration that is in force; nil for none.
+// encryptionFile returns the EncryptionConfiguration file if the API server has loaded it, and nil otherwise.
 func (p *Peer) encryptionFile() []byte {
 	if p.cfg.EncryptionConfig == "" {
 		return nil
 	}
 	b, err := os.ReadFile(p.cfg.EncryptionConfig)
 	if err != nil {
-		return nil // status says it
+		return nil // `controld status` reports this error
 	}
-	// What is in force is known from all metrics of the process: asked after a change only.
+	// Asking the API server gathers all metrics of the process, so ask only after the file has changed.
 	if !bytes.Equal(b, p.inForce) {
 		if s := p.encryption(); s == nil || s.Problem != "" {
 			return nil
@@ -239,7 +236,7 @@ func (p *Peer) encryptionFile() []byte {
 	return b
 }
 
-// handleCertificates serves the operator's commands about authorities and certificates.
+// handleCertificates registers the admin routes for CAs, certificates and the recovery key.
 func (p *Peer) handleCertificates(mux *http.ServeMux) {
 	mux.HandleFunc("POST /v1/recovery-key", func(w http.ResponseWriter, r *http.Request) {
 		var q struct{ Public string }
@@ -261,7 +258,7 @@ func (p *Peer) handleCertificates(mux *http.ServeMux) {
 	})
 }
 
-// allCertificates are those of the cluster, as far as their owners tell.
+// allCertificates returns the cluster's CAs and the certificates that peers and nodes report.
 func (p *Peer) allCertificates(ctx context.Context) (peer.AllCertificates, error) {
 	var out peer.AllCertificates
 	known, err := p.pki.Generations()
@@ -294,6 +291,7 @@ func (p *Peer) allCertificates(ctx context.Context) (peer.AllCertificates, error
 	return out, nil
 }
 
+// authoritiesStatus returns the state of the CAs for `controld status`.
 func (p *Peer) authoritiesStatus() peer.AuthoritiesStatus {
 	var s peer.AuthoritiesStatus
 	known, err := p.pki.Generations()
@@ -306,17 +304,17 @@ func (p *Peer) authoritiesStatus() peer.AuthoritiesStatus {
 	switch {
 	case err != nil:
 		s.Problem = err.Error()
-	case doc != nil: // else the leader is about to make it
+	case doc != nil: // nil until the leader has created the document
 		s.RecoveryKeys = len(doc.Recovery)
 	}
 	return s
 }
 
-// firstExpiry is when the first of this peer's certificates ends.
+// firstExpiry returns the earliest expiry time of this peer's certificates.
 func (p *Peer) firstExpiry() time.Time {
 	certs, err := p.pki.Certificates()
 	if err != nil {
-		return time.Time{} // the log says it
+		return time.Time{} // the renewal loop logs this error
 	}
 	var first time.Time
 	for _, c := range certs {

@@ -8,11 +8,13 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// schedulerHealth and controllersHealth say what `kubectl get componentstatuses` tells. Another peer that leads runs both.
+// schedulerHealth returns the scheduler's health for `kubectl get componentstatuses`. A follower reports it as healthy
+// whenever the cluster has a leader.
 func (p *Peer) schedulerHealth() error {
 	return p.dutiesHealth(func(duty string) bool { return duty == "scheduler" })
 }
 
+// controllersHealth is like SchedulerHealth, for the controllers.
 func (p *Peer) controllersHealth() error {
 	return p.dutiesHealth(func(duty string) bool { return strings.HasPrefix(duty, "controller/") })
 }
@@ -30,7 +32,8 @@ func (p *Peer) dutiesHealth(of func(duty string) bool) error {
 	return firstSick(term.status(), of)
 }
 
-// firstSick is the trouble of the first duty that has one, of those that are asked for and the one that runs them.
+// firstSick returns an error for the first unhealthy task that matches. The task that runs the controllers and the
+// scheduler always matches.
 func firstSick(duties []peer.DutyStatus, of func(duty string) bool) error {
 	for _, d := range duties {
 		if !d.Healthy && (d.Name == deciders || of(d.Name)) {

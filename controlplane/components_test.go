@@ -20,7 +20,7 @@ func TestAComponentIsAsHealthyAsItsDuties(t *testing.T) {
 		t.Error(err)
 	}
 	if err := firstSick([]peer.DutyStatus{{Name: deciders, LastError: "refused"}}, jobs); err == nil || !strings.Contains(err.Error(), "refused") {
-		t.Errorf("nothing runs the controllers: %v", err)
+		t.Errorf("the controllers' parent task failed: got %v, want its error", err)
 	}
 }
 
@@ -31,6 +31,6 @@ func TestWhatANodeRunsShortOf(t *testing.T) {
 		{Type: corev1.NodeDiskPressure, Status: corev1.ConditionTrue, Message: "1 MiB free"},
 	}}}
 	if s := nodeShort(n); len(s) != 1 || s["DiskPressure"] != "1 MiB free" {
-		t.Errorf("%v", s)
+		t.Errorf("got %v, want only DiskPressure with its message", s)
 	}
 }

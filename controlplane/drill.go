@@ -8,16 +8,14 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// A drill is a snapshot restored on a spare host, to see that it can be. It holds the
-// objects of production, with production's certificates, and must act on nothing that
-// they name: the leader runs neither scheduler nor controllers, and what the
-// configuration sends elsewhere is left out (drillConfig). What is left is asked for by
-// whoever uses its API: logs and exec of pods go to the nodes, aggregated APIs to their
-// Services.
+var errDrill = errors.New("this host is running a test restore (--alone): no host can join it")
 
-var errDrill = errors.New("this host holds a snapshot for a drill: no host joins it")
-
-// drillConfig is the configuration without what acts on other machines.
+// drillConfig returns the configuration for a restore drill, without the settings that act on other machines.
+//
+// A drill restores a snapshot on a spare host to test the backup. The host holds production's objects and certificates,
+// so it must not act on anything that they refer to. For the same reason its leader runs neither the scheduler nor the
+// controllers. Only API users can still cause outgoing requests: pod logs and exec go to the nodes, and aggregated APIs
+// to their Services.
 func drillConfig(c peer.Config) peer.Config {
 	c.SnapshotS3, c.SnapshotSSH = backup.S3Config{}, backup.SSHConfig{}
 	c.AuditWebhook = ""

@@ -8,8 +8,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// A drill has production's configuration as it was copied, and sends nothing to the
-// machines that it names.
+// A restore drill runs with a copy of the production configuration, but must not contact the machines named in it.
 func TestADrillSendsNothingElsewhere(t *testing.T) {
 	c := peer.Default()
 	c.SnapshotS3 = backup.S3Config{Endpoint: "https://s3.example.com", Bucket: "b"}
@@ -18,10 +17,10 @@ func TestADrillSendsNothingElsewhere(t *testing.T) {
 	c.EnableAdmissionPlugins = []string{"AlwaysPullImages", "ValidatingAdmissionWebhook"}
 	d := drillConfig(c)
 	if len(d.SnapshotDestinations()) != 0 || d.AuditWebhook != "" {
-		t.Errorf("%+v", d)
+		t.Errorf("got %+v, want no snapshot destinations and no audit webhook", d)
 	}
 	if !reflect.DeepEqual(d.EnableAdmissionPlugins, []string{"AlwaysPullImages"}) || !reflect.DeepEqual(d.DisableAdmissionPlugins, []string{"MutatingAdmissionWebhook", "ValidatingAdmissionWebhook"}) {
-		t.Errorf("admission: on %v, off %v", d.EnableAdmissionPlugins, d.DisableAdmissionPlugins)
+		t.Errorf("got enabled plugins %v and disabled plugins %v, want only the webhooks disabled", d.EnableAdmissionPlugins, d.DisableAdmissionPlugins)
 	}
 	if len(c.EnableAdmissionPlugins) != 2 {
 		t.Error("the given configuration was changed")
@@ -31,6 +30,6 @@ func TestADrillSendsNothingElsewhere(t *testing.T) {
 	}
 	l := &leadership{peer: &Peer{id: peer.Identity{Alone: true, Cluster: peer.Cluster{VIP: "192.0.2.10"}}}}
 	if all := l.duties(); len(all) != 0 {
-		t.Errorf("the leader has %d duties", len(all))
+		t.Errorf("got %d leader tasks, want 0", len(all))
 	}
 }

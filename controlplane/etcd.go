@@ -14,14 +14,14 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// serveEtcd serves etcd's API, over gRPC and HTTP, with client certificates on the port, and without
-// on the socket, for this process.
+// serveEtcd serves the etcd API over gRPC and HTTP. The TCP port requires client certificates. The Unix socket, which
+// is for this process, does not.
 func (p *Peer) serveEtcd(socket string, part func(string, func(context.Context) error)) (stop func(), err error) {
 	cluster := members.New(p.node, p.store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errJoin})
 	srv := etcdapi.New(etcdapi.Config{
 		SnapshotOrigin: p.origin,
 		Store:          p.store, Proposer: p.writes, Leaser: p.node, Cluster: cluster, Members: cluster, Logger: p.log, QuotaBytes: storeQuota, Metrics: p.metrics,
-		// The operator's certificate on every peer is root's.
+		// The operator's client certificate on each peer authenticates as the etcd user root.
 		ClientCertAuth: true,
 	})
 	port, err := net.Listen("tcp", hostPort(p.cfg.ListenAddress, p.cfg.EtcdPort))
@@ -39,7 +39,7 @@ func (p *Peer) serveEtcd(socket string, part func(string, func(context.Context) 
 		return nil, fmt.Errorf("restrict the etcd socket: %w", err)
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		c, _, err := mutual(p.pki.EtcdServer(), p.pki.EtcdCACert()) // read anew: it may have been renewed
+		c, _, err := mutual(p.pki.EtcdServer(), p.pki.EtcdCACert()) // reloaded for each connection, to pick up renewals
 		return c, err
 	}}
 	front, err := srv.NewFront(nil)

@@ -9,23 +9,22 @@ import (
 )
 
 const (
-	// extendEvery is how often systemd is asked for more time, and extendBy how much
-	// it then grants from that moment on. A start that hangs ends after that, or after
-	// the unit's TimeoutStartSec if that is later.
+	// extendEvery is how often systemd is asked to extend the start timeout, and extendBy is the time granted from that
+	// moment. A hung start is killed after extendBy, or after the unit's TimeoutStartSec if that is later.
 	extendEvery = 10 * time.Second
 	extendBy    = 2 * time.Minute
-	// idle is the share of one processor below which a process that reads nothing
-	// does not work: the runtime's own bookkeeping takes that much.
+	// idleCPUShare is the share of one CPU below which a process that reads nothing counts as idle. The Go runtime
+	// alone uses that much.
 	idle = 0.02
 )
 
-// work is what a process has done so far.
+// work is the CPU time and disk reads of the process so far.
 type work struct {
 	cpu  time.Duration
-	read int64 // blocks, from the disk
+	read int64 // blocks read from disk
 }
 
-// worked asks the kernel.
+// worked returns the resource usage of this process.
 func worked() (work, error) {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
@@ -34,9 +33,8 @@ func worked() (work, error) {
 	return work{cpu: time.Duration(u.Utime.Nano() + u.Stime.Nano()), read: u.Inblock}, nil
 }
 
-// extend asks systemd for more time, by tell, for as long as the process reads or
-// computes, until ctx ends: a large store on a slow disk takes its time to read, and
-// to be killed and started again helps nobody. One that hangs is not spared.
+// extend calls notify to extend the start timeout after each interval in which the process has read from disk or used
+// the CPU.
 func extend(ctx context.Context, worked func() (work, error), tell func(state string)) {
 	t := time.NewTicker(extendEvery)
 	defer t.Stop()

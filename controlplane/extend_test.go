@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// TestALongStartIsGivenTimeWhileItWorks: one that reads, or computes, is given more
-// time; one that hangs is not, and is when it goes on.
+// The timeout is extended while the process reads or computes, and not while it hangs.
 func TestALongStartIsGivenTimeWhileItWorks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w work
@@ -22,7 +21,7 @@ func TestALongStartIsGivenTimeWhileItWorks(t *testing.T) {
 		synctest.Wait()
 		for _, phase := range []struct {
 			name  string
-			cpu   time.Duration // each second
+			cpu   time.Duration // CPU time used per second
 			read  int64
 			wants bool
 		}{
@@ -38,12 +37,12 @@ func TestALongStartIsGivenTimeWhileItWorks(t *testing.T) {
 				time.Sleep(time.Second)
 				synctest.Wait()
 			}
-			// At the border of two phases one message may be of the one before.
+			// One notification may belong to the previous phase.
 			if n := len(told); phase.wants && n < 59 || !phase.wants && n > 1 {
 				t.Errorf("%s: systemd was asked for more time %d times in ten minutes", phase.name, n)
 			}
 			if len(told) > 0 && told[0] != "EXTEND_TIMEOUT_USEC=120000000" {
-				t.Errorf("systemd heard %q", told[0])
+				t.Errorf("got notification %q, want an extension by two minutes", told[0])
 			}
 		}
 		cancel()

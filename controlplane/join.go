@@ -17,7 +17,7 @@ import (
 // has authenticated it by its join token and found it in the group of peers.
 func (p *Peer) serveJoin(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
-		peer.WriteRefusal(w, http.StatusMethodNotAllowed, fmt.Errorf("only POST is answered here"))
+		peer.WriteRefusal(w, http.StatusMethodNotAllowed, fmt.Errorf("only POST is allowed"))
 		return
 	}
 	var q peer.JoinRequest
@@ -44,7 +44,7 @@ func (p *Peer) serveJoin(w http.ResponseWriter, r *http.Request) {
 	if q.Ready {
 		resp.Voter, err = p.admit(r.Context(), q)
 	} else {
-		p.log.Info("a host asks to join as a peer", "peer", q.Name, "address", q.Address)
+		p.log.Info("received a request to join as a peer", "peer", q.Name, "address", q.Address)
 		resp.Bundle, err = pki.ReadBundle(p.pki)
 		if doc, derr := p.authorities.Document(); derr == nil && doc != nil {
 			resp.Encryption = doc.Encryption
@@ -56,7 +56,7 @@ func (p *Peer) serveJoin(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(resp); err != nil {
-		p.log.Warn("the answer to a joining host was not sent", "peer", q.Name, "error", err)
+		p.log.Warn("cannot send the response to a joining host", "peer", q.Name, "error", err)
 	}
 }
 
@@ -78,9 +78,9 @@ func (p *Peer) checkJoin(q peer.JoinRequest) (int, error) {
 		same := m.ID.String() == q.ID
 		switch {
 		case m.Name == q.Name && !same:
-			return http.StatusConflict, fmt.Errorf("the name %s is taken by the peer at %s: join with --name, or remove that peer first (`controld member remove %s` on another peer) if it is this host's former self", q.Name, host, q.Name)
+			return http.StatusConflict, fmt.Errorf("the name %s is taken by the peer at %s: join with --name, or, if that peer is an earlier installation of this host, remove it first (`controld member remove %s` on another peer)", q.Name, host, q.Name)
 		case host == q.Address && !same:
-			return http.StatusConflict, fmt.Errorf("the address %s belongs to the peer %s: remove that peer first (`controld member remove %s` on another peer) if it is this host's former self", q.Address, m.Name, m.Name)
+			return http.StatusConflict, fmt.Errorf("the address %s belongs to the peer %s: if that peer is an earlier installation of this host, remove it first (`controld member remove %s` on another peer)", q.Address, m.Name, m.Name)
 		}
 	}
 	return 0, nil
@@ -97,7 +97,7 @@ func (p *Peer) admit(ctx context.Context, q peer.JoinRequest) (voter bool, err e
 			return false, p.promote(ctx, m.ID)
 		}
 	}
-	p.log.Info("adding a peer without a vote", "peer", q.Name, "id", q.ID, "address", q.Address)
+	p.log.Info("adding a peer as a non-voter", "peer", q.Name, "id", q.ID, "address", q.Address)
 	return false, p.addNonvoter(ctx, q)
 }
 

@@ -109,7 +109,7 @@ func (t *leadership) runDeciders(ctx context.Context, ready func()) error {
 		select {
 		case <-earlier:
 		case <-time.After(time.Minute):
-			p.log.Warn("the caches of an earlier term have not ended, and are left behind: restart controld to free their memory")
+			p.log.Warn("the informer caches of an earlier leadership term did not shut down: restart controld to free their memory")
 		case <-ctx.Done():
 			return nil
 		}

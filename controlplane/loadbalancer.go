@@ -4,8 +4,8 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/loadbalancer"
 )
 
-// loadBalancer is what the controllers are told of Services' addresses: the configured ones, and that of the API and
-// the cluster's networks, which no load balancer may have.
+// loadBalancer returns the configuration of the LoadBalancer controller: the address pool, and the addresses that it
+// must not assign, which are the virtual IP and the pod and Service CIDRs.
 func (p *Peer) loadBalancer() (c loadbalancer.Config, err error) {
 	if c.Addresses, err = p.cfg.LoadBalancerRanges(); err != nil {
 		return c, err

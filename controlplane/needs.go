@@ -17,11 +17,12 @@ import (
 	"github.com/tripod-cluster/tripod/supply"
 )
 
-// tagged finds what may be an image's name in manifests: operators are told of theirs in arguments and custom resources.
+// tagged matches words that may be image references. Kubernetes operators receive such references in arguments and
+// custom resources.
 var tagged = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
 
-// needs is what the cluster has a use for: the images of pods, of those that controllers would make, and of applications;
-// the packages of hosts.
+// needs returns the artifacts that garbage collection must keep: the images of pods, pod templates and applications,
+// and the packages of hosts.
 func (p *Peer) needs(ctx context.Context) (supply.Needs, error) {
 	kube, _, pods, err := p.cached()
 	if err != nil {
@@ -65,7 +66,7 @@ func workloadNeeds(ctx context.Context, kube kubernetes.Interface, pods []*v1.Po
 		var of struct {
 			Spec struct{ Template v1.PodTemplateSpec }
 		}
-		_ = json.Unmarshal(r.Data.Raw, &of) // others' have none
+		_ = json.Unmarshal(r.Data.Raw, &of) // revisions of other controllers have no pod template
 		note("controllerrevision", &r, &of.Spec.Template.Spec)
 	}
 	err = templates(ctx, kube, note)
@@ -97,8 +98,8 @@ func imagesOf(spec *v1.PodSpec) (images []string) {
 	return images
 }
 
-// operandImages returns the words in arguments and environment variables that may be images. That is how an operator is told
-// which images to run later.
+// operandImages returns the words in arguments and environment variables that may be images. Kubernetes operators are
+// configured this way with the images that they will run later.
 func operandImages(spec *v1.PodSpec) (images []string) {
 	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 		words := slices.Concat(c.Command, c.Args)
@@ -110,7 +111,8 @@ func operandImages(spec *v1.PodSpec) (images []string) {
 	return images
 }
 
-// templates tells of the pods that controllers may make. A ReplicaSet without any is what `kubectl rollout undo` goes back to.
+// templates calls visit for the pod template of every workload. This includes ReplicaSets without pods, because
+// `kubectl rollout undo` returns to them.
 func templates(ctx context.Context, kube kubernetes.Interface, note func(kind string, o metav1.Object, spec *v1.PodSpec)) error {
 	all, apps := metav1.ListOptions{}, kube.AppsV1()
 	deployments, err1 := apps.Deployments("").List(ctx, all)
@@ -122,7 +124,7 @@ func templates(ctx context.Context, kube kubernetes.Interface, note func(kind st
 	controllers, err7 := kube.CoreV1().ReplicationControllers("").List(ctx, all)
 	podTemplates, err8 := kube.CoreV1().PodTemplates("").List(ctx, all)
 	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7, err8); err != nil {
-		return fmt.Errorf("list what makes pods: %w", err)
+		return fmt.Errorf("list workloads: %w", err)
 	}
 	for _, o := range replicaSets.Items {
 		note("replicaset", &o, &o.Spec.Template.Spec)

@@ -21,12 +21,14 @@ import (
 	"github.com/tripod-cluster/tripod/networks"
 )
 
-// errAgain ends a peer in order, for systemd to start it again: Kubernetes' API takes its networks once in a process.
-var errAgain = errors.New("this peer starts again")
+// errAgain asks for a clean shutdown so that systemd restarts the peer. The API server reads its CIDRs only once per
+// process.
+var errAgain = errors.New("this peer is restarting")
 
-// networksWithin bounds a request about the networks, which waits for a majority.
+// networksWithin limits a request that reads or changes the cluster's CIDRs, which needs a quorum.
 const networksWithin = 20 * time.Second
 
+// handleNetworks registers the admin routes of `controld networks`.
 func (p *Peer) handleNetworks(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/networks", func(w http.ResponseWriter, r *http.Request) {
 		s, err := p.networksStatus(r.Context())
@@ -42,14 +44,14 @@ func (p *Peer) handleNetworks(mux *http.ServeMux) {
 	})
 }
 
-// serveNetworks tells a node the cluster's networks.
+// serveNetworks returns the cluster's pod and Service CIDRs to a node.
 func (p *Peer) serveNetworks(w http.ResponseWriter, r *http.Request) {
 	n, err := p.networks(r.Context())
 	answer(w, n, err)
 }
 
-// networks are the cluster's by now, which may be more than this process began with. A majority is asked: a peer that
-// lags must not take a family away from a node.
+// networks returns the cluster's current CIDRs, which may include an IP family added since this process started. The
+// read is linearizable, because a stale response would remove that family from a node.
 func (p *Peer) networks(ctx context.Context) (networks.Networks, error) {
 	ctx, cancel := context.WithTimeout(ctx, networksWithin)
 	defer cancel()
@@ -67,21 +69,21 @@ func (p *Peer) networks(ctx context.Context) (networks.Networks, error) {
 	return p.id.Cluster.Grown(doc.Cluster).Networks()
 }
 
-// serves tells whether both APIs of this peer answer.
+// serves reports whether both the store and the Kubernetes API of this peer are ready.
 func (p *Peer) serves() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.waiting == ""
 }
 
-// standing is how far a peer is with the cluster's networks.
+// standing is a peer's reachability and the CIDRs that it serves.
 type standing struct {
 	name    string
 	up      bool
-	reports networks.Networks // none: its version cannot follow
+	reports networks.Networks // empty if the peer's version cannot add an IP family
 }
 
-// standings are those of all peers, by their names.
+// standings returns the state of every peer, sorted by name.
 func (p *Peer) standings(ctx context.Context) ([]standing, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 	defer cancel()
@@ -101,8 +103,9 @@ func (p *Peer) standings(ctx context.Context) ([]standing, error) {
 	return out, nil
 }
 
-// turnOf tells whether a peer may start again for the networks n: those before it serve with them, and the others have a
-// majority without it. A peer that does not come back so stops all that are behind it, and the cluster serves on.
+// turnOf reports whether the named peer may restart to apply the CIDRs n. All peers before it in name order must
+// already serve n, and the other peers must have a quorum without it. A peer that fails to come back therefore halts
+// the rollout, and the cluster stays available.
 func turnOf(name string, all []standing, n networks.Networks) bool {
 	others := 0
 	for _, s := range all {
@@ -113,11 +116,11 @@ func turnOf(name string, all []standing, n networks.Networks) bool {
 			others++
 		}
 	}
-	return others >= min(len(all)/2+1, len(all)-1) // one or two peers never have one
+	return others >= min(len(all)/2+1, len(all)-1) // one or two peers always lose quorum during a restart
 }
 
-// followNetworks ends with errAgain when the cluster has gained a family, and it is this peer's turn to take it up.
-// A peer that would not come back, by nextStart, serves on.
+// followNetworks returns ErrRestart once the cluster has a new IP family and it is this peer's turn to restart. If
+// nextStart reports that the restart would fail, the peer keeps running.
 func (p *Peer) followNetworks(ctx context.Context, nextStart func() error) error {
 	told := ""
 	for {
@@ -140,7 +143,7 @@ func (p *Peer) followNetworks(ctx context.Context, nextStart func() error) error
 		}
 		var id peer.Identity
 		if err == nil {
-			id, err = peer.ReadIdentity(p.cfg.StateDir) // `controld join` has written it since this process read it
+			id, err = peer.ReadIdentity(p.cfg.StateDir) // `controld join` may have changed the file since this process started
 		}
 		if err == nil {
 			id.Cluster = grown
@@ -149,11 +152,11 @@ func (p *Peer) followNetworks(ctx context.Context, nextStart func() error) error
 		if err != nil {
 			if err.Error() != told {
 				told = err.Error()
-				p.log.Warn("the cluster's new networks are not taken up; tried again", "error", err)
+				p.log.Warn("cannot apply the cluster's new networks; retrying", "error", err)
 			}
 			continue
 		}
-		p.log.Info("the cluster has gained a family of addresses: this peer starts again with it", "networks", n.String())
+		p.log.Info("an IP family was added to the cluster; restarting this peer to apply it", "networks", n.String())
 		return errAgain
 	}
 }
@@ -194,7 +197,7 @@ func (p *Peer) networksStatus(ctx context.Context) (s peer.NetworksStatus, err e
 	return s, nil
 }
 
-// addFamily writes a second family into the sealed document. Asked again, it changes nothing.
+// addFamily adds a second IP family to the sealed document. It is idempotent.
 func (p *Peer) addFamily(ctx context.Context, q peer.FamilyRequest) error {
 	if p.id.Alone {
 		return errDrill
@@ -216,7 +219,8 @@ func (p *Peer) addFamily(ctx context.Context, q peer.FamilyRequest) error {
 	})
 }
 
-// canGain refuses ranges that somebody could not follow, or uses: there is no way back.
+// canGain rejects new CIDRs that are too small, overlap a network of this host, or cannot be applied by every peer and
+// node. Adding an IP family cannot be undone.
 func (p *Peer) canGain(ctx context.Context, more networks.Networks) error {
 	peers, err := p.standings(ctx)
 	if err != nil {
@@ -233,16 +237,16 @@ func (p *Peer) canGain(ctx context.Context, more networks.Networks) error {
 		}
 	}
 	for _, n := range nodes {
-		if n.Certificates == nil { // the first release tells of none
+		if n.Certificates == nil { // nodes of the first release report no certificates
 			behind = append(behind, "node "+n.Name)
 		}
 	}
 	if len(behind) > 0 {
-		return fmt.Errorf("these do not run, or run a version that cannot follow: %s: start and upgrade them, or remove them, then run this again", strings.Join(behind, ", "))
+		return fmt.Errorf("these hosts are down or run a version that cannot add an IP family: %s: start and upgrade them, or remove them, then run this again", strings.Join(behind, ", "))
 	}
 	pods := more.Pods[0]
 	if room := 1 << (networks.BlockBits(pods) - pods.Bits()); room < len(nodes) {
-		return fmt.Errorf("the cluster CIDR %s has blocks for %d of the %d nodes: each takes a /%d; choose a larger one", pods, room, len(nodes), networks.BlockBits(pods))
+		return fmt.Errorf("the cluster CIDR %s has room for only %d of the %d nodes, which need a /%d each: choose a larger CIDR", pods, room, len(nodes), networks.BlockBits(pods))
 	}
 	own, err := net.InterfaceAddrs()
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 func TestPeersTakeUpAFamilyOneAtATime(t *testing.T) {
 	one, both := networks.Default(networks.IPv4), networks.Default(networks.IPv4, networks.IPv6)
-	// A letter a peer: o serves with the old networks, n with the new ones; a capital one does not answer.
+	// Each letter is a peer: o serves the old CIDRs and n the new ones. Upper case means unreachable.
 	for peers, want := range map[string]string{
 		"ooo": "a", "Ooo": "", "noo": "b", "nOo": "", "nno": "c",
 		"ooO": "", "Noo": "", "noooO": "b", "o": "a", "oo": "a", "no": "b",
@@ -29,7 +29,7 @@ func TestPeersTakeUpAFamilyOneAtATime(t *testing.T) {
 			}
 		}
 		if got != want {
-			t.Errorf("%s: it is the turn of %q, want %q", peers, got, want)
+			t.Errorf("%s: got %q allowed to restart, want %q", peers, got, want)
 		}
 	}
 }
@@ -42,6 +42,6 @@ func TestAPeerKnowsWhetherItWouldStartAgain(t *testing.T) {
 	}
 	cfg.SchedulerConfig = t.TempDir() + "/gone.yaml"
 	if o.nextStart() == nil {
-		t.Error("it would start without a file that its configuration names")
+		t.Error("got no error, want one for the missing scheduler configuration")
 	}
 }

@@ -11,24 +11,26 @@ import (
 
 const notifySocketEnv = "NOTIFY_SOCKET"
 
-// notifySocket is where systemd listens. It is kept, as the API server's start
-// takes it out of the environment.
+// notifySocket is the path of systemd's notification socket. It is saved because the API server removes it from the
+// environment when it starts.
 var notifySocket = os.Getenv(notifySocketEnv)
 
+// notify sends an sd_notify message to systemd.
 func notify(state string) {
 	if notifySocket == "" {
-		return // not under systemd: there is nobody to tell
+		return // not running under systemd
 	}
 	if err := os.Setenv(notifySocketEnv, notifySocket); err != nil {
-		slog.Error("systemd not told", "state", state, "error", err)
+		slog.Error("cannot notify systemd", "state", state, "error", err)
 		return
 	}
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		slog.Error("systemd not told", "state", state, "error", err)
+		slog.Error("cannot notify systemd", "state", state, "error", err)
 	}
 }
 
-// watchdog tells systemd that this process lives, as long as raft answers.
+// watchdog pings the systemd watchdog until ctx is cancelled. It calls probe before each ping, so a probe that hangs
+// makes systemd restart the process.
 func (p *Peer) watchdog(ctx context.Context) error {
 	every, err := daemon.SdWatchdogEnabled(false)
 	if err != nil || every == 0 {

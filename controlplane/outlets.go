@@ -26,8 +26,8 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// outlets has the API's port give out the supply: to containerd and who pushes, to apt, to other peers. Requests are cut off
-// when ctx ends; their clients go on with the next peer.
+// outlets adds the registry, the apt repository, replication between peers and the upgrade agent's endpoint to the API
+// server's port. Running requests are cancelled with ctx, and their clients continue with another peer.
 func (p *Peer) outlets(ctx context.Context, c *apiserver.Config) {
 	cut := func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -63,7 +63,7 @@ func (p *Peer) outlets(ctx context.Context, c *apiserver.Config) {
 				w.Header().Set("WWW-Authenticate", `Basic realm="tripod"`)
 				http.Error(w, "Unauthorized", http.StatusUnauthorized)
 			default:
-				if basic { // clients of registries know passwords, and the API tokens
+				if basic { // registry clients send the API token as a basic auth password
 					r.Header.Set("Authorization", "Bearer "+password)
 				}
 				next.ServeHTTP(w, r)
@@ -72,6 +72,7 @@ func (p *Peer) outlets(ctx context.Context, c *apiserver.Config) {
 	}
 }
 
+// userOf returns the name of the authenticated user of a request, or "".
 func userOf(r *http.Request) string {
 	if u, ok := request.UserFrom(r.Context()); ok {
 		return u.GetName()
@@ -79,7 +80,8 @@ func userOf(r *http.Request) string {
 	return ""
 }
 
-// relayOf is registry.Server.Relay. The node of this host takes no link.
+// relayOf returns the URL at which the requesting node will serve blobs to other nodes, or "" if it is not a relay. The
+// node on this host is not a relay, because its downloads do not use the network.
 func (p *Peer) relayOf(r *http.Request) string {
 	name, err := nodeOf(r)
 	if err != nil {
@@ -103,8 +105,8 @@ func (p *Peer) relayOf(r *http.Request) string {
 	return ""
 }
 
-// derived are secrets for a purpose, one for each generation of the authorities, newest first. So the key that signs packages
-// and apt's password are on every peer and in every sealed snapshot, and are replaced with the rest.
+// derived derives one secret from each CA generation for the given purpose, newest first. The repository signing key
+// and the apt passwords are derived so that every peer and every snapshot has them, and they rotate with the CAs.
 func (p *Peer) derived(purpose string) ([][]byte, error) {
 	all, err := p.pki.Generations()
 	if err != nil {
@@ -127,6 +129,7 @@ func (p *Peer) derived(purpose string) ([][]byte, error) {
 	return secrets, nil
 }
 
+// These strings are inputs of the key derivation. Changing them would invalidate the apt credentials of existing hosts.
 const (
 	forAptKey          = "the key of the supply"
 	forAptPassword     = "the password of apt"
@@ -134,7 +137,7 @@ const (
 	aptKeyName         = "Tripod cluster's supply"
 )
 
-// aptKey is that of the oldest generation, which every host knows.
+// aptKey returns the repository signing key of the oldest CA generation, which every host trusts.
 func (p *Peer) aptKey() (apt.Key, error) {
 	secrets, err := p.derived(forAptKey)
 	if err != nil {
@@ -144,11 +147,11 @@ func (p *Peer) aptKey() (apt.Key, error) {
 }
 
 func (p *Peer) isPassword(purpose, given string) bool {
-	secrets, _ := p.derived(purpose) // then there is none
+	secrets, _ := p.derived(purpose) // on error there are no secrets, so the password is rejected
 	return slices.ContainsFunc(secrets, func(s []byte) bool { return hmac.Equal([]byte(hex.EncodeToString(s)), []byte(given)) })
 }
 
-// aptSettings are those of every host.
+// aptSettings returns the apt settings that all hosts share.
 func (p *Peer) aptSettings() (*upkeep.Apt, error) {
 	trust, err := p.pki.Trust()
 	if err != nil {
@@ -183,7 +186,8 @@ func (p *Peer) aptSettings() (*upkeep.Apt, error) {
 	return a, nil
 }
 
-// withPeerPassword returns a copy of the settings of every host, with the password that also opens application packages.
+// withPeerPassword returns a copy of the shared settings with the password that also gives access to application
+// packages.
 func (p *Peer) withPeerPassword(common upkeep.Apt) (*upkeep.Apt, error) {
 	passwords, err := p.derived(forPeerAptPassword)
 	if err != nil {
@@ -193,13 +197,13 @@ func (p *Peer) withPeerPassword(common upkeep.Apt) (*upkeep.Apt, error) {
 	return &common, nil
 }
 
-// serveSetup gives a new host, which has shown a join token, the script that sets its apt up.
+// serveSetup returns the script that configures apt on a new host. The host has authenticated with a join token.
 func (p *Peer) serveSetup(w http.ResponseWriter, _ *http.Request) {
 	a, err := p.aptSettings()
 	if err != nil {
-		http.Error(w, fmt.Sprint("this peer cannot tell: ", err), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprint("cannot read the apt settings: ", err), http.StatusServiceUnavailable)
 		return
 	}
 	w.Header().Set("Content-Type", "text/x-shellscript")
-	_, _ = io.WriteString(w, a.Script()) // who went away needs no answer
+	_, _ = io.WriteString(w, a.Script()) // fails only if the client has disconnected
 }

@@ -131,14 +131,14 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	p := &Peer{cfg: cfg, profiles: profiles, id: id, log: o.Log.With("peer", id.Name), plain: o.Log, version: o.Version, pki: pki.Dir(filepath.Join(cfg.StateDir, "pki")), waiting: "the store to open"}
 	p.fatal = func(err error) {
 		// What is stuck may not let an orderly end happen: leave at once, systemd starts anew.
-		p.log.Error("this peer cannot go on and ends; systemd starts it again", "error", err)
+		p.log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
 		os.Exit(1)
 	}
 	if err := p.certificates(); err != nil {
 		return err
 	}
 	if err := p.releaseVIP(); err != nil {
-		p.log.Warn("virtual address of an earlier run not released", "error", err)
+		p.log.Warn("cannot release the virtual IP of an earlier run", "error", err)
 	}
 	starting, started := context.WithCancel(ctx)
 	defer started()
@@ -217,7 +217,7 @@ func (p *Peer) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOverFor)
 	defer cancel()
 	if err := p.node.HandOver(ctx); err != nil {
-		p.log.Warn("stopping without handing the leadership over", "error", err)
+		p.log.Warn("stopping without transferring the leadership", "error", err)
 	}
 }
 

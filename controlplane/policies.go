@@ -21,7 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy/kube"
 )
 
-// nodeOf names the node whose identity a request has: it hears of its own pods alone.
+// nodeOf returns the name of the node that a request is authenticated as, or an error if the user is not a node.
 func nodeOf(r *http.Request) (string, error) {
 	u, ok := request.UserFrom(r.Context())
 	if !ok {
@@ -29,13 +29,13 @@ func nodeOf(r *http.Request) (string, error) {
 	}
 	node, ok := strings.CutPrefix(u.GetName(), "system:node:")
 	if !ok || node == "" || !slices.Contains(u.GetGroups(), user.NodesGroup) {
-		return "", fmt.Errorf("only nodes are told of the policies for their pods, and %s is none", u.GetName())
+		return "", fmt.Errorf("this endpoint is only for nodes, and %s is not a node", u.GetName())
 	}
 	return node, nil
 }
 
-// followPolicies has s tell every node which network policies are about its pods, until ctx ends. Each peer does, by the
-// caches that its API server has anyway; that is not running yet.
+// followPolicies configures s to stream to each node the network policies that apply to its pods, until ctx is
+// cancelled. Every peer does this, using its API server's informers. It must be called before the API server runs.
 func (p *Peer) followPolicies(ctx context.Context, api *apiserver.Server, s *feed.Server) error {
 	custom, err := dynamic.NewForConfig(api.LoopbackConfig())
 	if err != nil {
@@ -47,7 +47,7 @@ func (p *Peer) followPolicies(ctx context.Context, api *apiserver.Server, s *fee
 	}
 	*s = feed.Server{Source: f, Node: nodeOf, Current: f.Current, Done: ctx.Done()}
 	go func() {
-		// Not before the API answers, but whether it is ready or not: a KMS plugin that is down is no reason to keep pods waiting.
+		// Wait until the API responds, but not until it is ready: a KMS plugin outage must not delay pods.
 		if cache.WaitForCacheSync(ctx.Done(), api.Informers().Core().V1().Namespaces().Informer().HasSynced) {
 			f.Run(ctx)
 		}
@@ -55,7 +55,8 @@ func (p *Peer) followPolicies(ctx context.Context, api *apiserver.Server, s *fee
 	return nil
 }
 
-// mark implements kube.Marks. It reads keys alone, where a list from the API would encode every pod of the cluster.
+// mark implements kube.Marks. It reads only keys from the store, because listing through the API would encode every pod
+// in the cluster.
 func (p *Peer) mark(ctx context.Context, resource schema.GroupResource, name string) (kube.Mark, error) {
 	if err := p.node.ReadIndex(ctx); err != nil {
 		return kube.Mark{}, err
@@ -69,7 +70,7 @@ func (p *Peer) mark(ctx context.Context, resource schema.GroupResource, name str
 	}
 	keys := &pb.RangeRequest{Key: []byte(dir + "/" + name), KeysOnly: true}
 	if name == "" {
-		keys.RangeEnd = []byte(dir + "0") // what follows the slash
+		keys.RangeEnd = []byte(dir + "0") // '0' is the byte after '/'
 	}
 	found, err := p.store.Range(keys)
 	if err != nil {

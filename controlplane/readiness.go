@@ -10,6 +10,8 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 )
 
+// setWaiting records what the peer is waiting for, and reports a change to systemd and the log. "" means that the peer
+// is ready.
 func (p *Peer) setWaiting(what string) {
 	p.mu.Lock()
 	before := p.waiting
@@ -24,7 +26,7 @@ func (p *Peer) setWaiting(what string) {
 		return
 	}
 	notify("STATUS=waiting for " + what)
-	// What follows a colon are the particulars, which change with every step of a start.
+	// The details after the colon change often during startup, so such changes are logged at debug level.
 	level := slog.LevelInfo
 	if is, _, _ := strings.Cut(what, ":"); strings.HasPrefix(before, is+":") {
 		level = slog.LevelDebug
@@ -46,7 +48,7 @@ func (p *Peer) awaitStore(ctx context.Context) error {
 		case err == nil:
 			p.setWaiting(why)
 		case len(p.node.Members()) == 0:
-			p.setWaiting("a peer of the cluster to add this one")
+			p.setWaiting("the cluster to add this peer")
 		case leader == 0:
 			p.setWaiting(waitsFor(p.hasLeader(), nil))
 		default:
@@ -60,6 +62,7 @@ func (p *Peer) awaitStore(ctx context.Context) error {
 	}
 }
 
+// hasLeader returns an error if this peer knows of no Raft leader.
 func (p *Peer) hasLeader() error {
 	if l, _ := p.node.Leader(); l == 0 {
 		return fmt.Errorf("no leader is known: a majority of the peers must be up and reach each other on port %d", p.cfg.PeerPort)
@@ -67,7 +70,8 @@ func (p *Peer) hasLeader() error {
 	return nil
 }
 
-// waitsFor is what a peer waits for whose store or API is not ready, as it follows "waiting for"; "" for nothing.
+// waitsFor turns the readiness errors of the store and the API into a phrase that follows "waiting for". It returns ""
+// if both are ready.
 func waitsFor(store, api error) string {
 	switch {
 	case store != nil:
@@ -78,11 +82,11 @@ func waitsFor(store, api error) string {
 	return ""
 }
 
-// watchReady keeps what this peer says it waits for up to date. Asking the API is a request through all of its filters, so
-// one that serves is asked seldom, or when the leader is gone.
+// watchReady keeps the waiting reason current until ctx is cancelled. A readiness check passes through all of the API
+// server's filters, so a ready server is checked only rarely, or when there is no leader.
 func (p *Peer) watchReady(ctx context.Context, api *apiserver.Server) {
 	const waiting, serving, askEvery = 200 * time.Millisecond, time.Second, 10 * time.Second
-	var served time.Time // when the API last said that it does; zero while it does not
+	var served time.Time // time of the last successful check; zero while not ready
 	for {
 		pause := serving
 		if leader := p.hasLeader(); leader != nil || time.Since(served) >= askEvery {

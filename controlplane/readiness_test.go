@@ -19,7 +19,7 @@ func TestWhatIsWaitedForReadsAfterWaitingFor(t *testing.T) {
 		{leader, api, "the store: no leader is known"},
 	} {
 		if got := waitsFor(c.store, c.api); got != c.want {
-			t.Errorf("%q, want %q", got, c.want)
+			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
 }
@@ -34,6 +34,6 @@ func TestAStartIsAFewLines(t *testing.T) {
 		p.setWaiting(what)
 	}
 	if n := strings.Count(out.String(), "\n"); n != 5 {
-		t.Errorf("%d lines, want 5:\n%s", n, &out)
+		t.Errorf("got %d lines, want 5:\n%s", n, &out)
 	}
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// restores adds to a status what restores have left on this host, and which clusters of
-// the same origin live.
+// restores adds to s any split brain, and the data directories that restores have set aside on this host.
 func (p *Peer) restores(s *peer.Status) {
 	for _, r := range p.node.Rivals() {
 		host, _, err := net.SplitHostPort(r.Address)
@@ -34,30 +33,30 @@ func (p *Peer) restores(s *peer.Status) {
 	s.StepsBack, _ = p.node.StepsBack()
 	aside, err := raftfsm.PutAside(filepath.Join(p.cfg.StateDir, "raft"))
 	if err != nil {
-		p.log.Warn("replaced states are missing in the status", "error", err)
+		p.log.Warn("cannot list the data directories that were set aside", "error", err)
 	}
 	for _, a := range aside {
 		s.PutAside = append(s.PutAside, peer.PutAside{Path: a.Path, Bytes: a.Bytes, Since: a.Since})
 	}
 }
 
-// stepsBack says why this peer does not serve although its cluster could: another one of its
-// origin lives, and nodes and clients would go to and fro between the two. It is empty where
-// nothing is in the way.
+// stepsBack returns what this peer is waiting for if a split brain exists or has not been ruled out yet, and ""
+// otherwise. If both clusters served, nodes and clients would alternate between them.
 func (p *Peer) stepsBack() string {
 	back, looked := p.node.StepsBack()
 	switch {
 	case back:
-		return "an operator: another cluster of this one's origin serves; `controld status` says what to do"
+		return "an operator to resolve a split brain: another copy of this cluster is serving; `controld status` says what to do"
 	case !looked:
-		return "an answer of the peers of the cluster that was replaced"
+		return "the peers of the replaced cluster to respond"
 	}
 	return ""
 }
 
-var errStepsBack = errors.New("another cluster of this one's origin lives, and has for longer: this peer stops serving; `controld status` says what to do")
+var errStepsBack = errors.New("split brain: an older copy of this cluster is running, so this peer stops serving; `controld status` says what to do")
 
-// yield ends this process when it has to step back. Started again, it waits.
+// yield returns errSplitBrain, which stops the process, when this peer must stop serving in favor of another cluster.
+// After the restart the peer waits for an operator.
 func (p *Peer) yield(ctx context.Context) error {
 	t := time.NewTicker(time.Second)
 	defer t.Stop()
@@ -76,7 +75,7 @@ func (p *Peer) yield(ctx context.Context) error {
 	}
 }
 
-// handleRestores serves what restores ask of a running peer.
+// handleRestores registers the admin routes that `controld snapshot restore` and `controld follow` call.
 func (p *Peer) handleRestores(mux *http.ServeMux) {
 	with := func(do func(context.Context, uint64) error) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -87,7 +86,7 @@ func (p *Peer) handleRestores(mux *http.ServeMux) {
 				id, err = strconv.ParseUint(s, 16, 64)
 			}
 			if err != nil {
-				peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("%q is no cluster ID: `controld status` shows them, 16 hex digits each", q.ClusterID))
+				peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("%q is not a cluster ID of 16 hex digits: `controld status` shows the IDs", q.ClusterID))
 				return
 			}
 			answer(w, struct{}{}, do(r.Context(), id))

@@ -13,16 +13,15 @@ import (
 )
 
 const (
-	// extensionTrust is the ConfigMap by which aggregated API servers know the cluster's
-	// clients and its front proxy. The API server adds authorities to it, and takes none out
-	// before it has ended.
+	// extensionAuthConfigMap holds the CAs with which aggregated API servers authenticate clients and the front proxy.
+	// The API server adds CAs to it, but removes them only when they expire.
 	extensionTrust = "extension-apiserver-authentication"
-	// forgetEvery is the time between two looks at it: a peer that has not heard yet that an
-	// authority is retired puts it back.
+	// pruneInterval is how often the ConfigMap is checked. Once is not enough, because a peer that has not yet seen a
+	// retirement adds the CA again.
 	forgetEvery = 5 * time.Minute
 )
 
-// forgetRetired keeps retired authorities out of extensionTrust until ctx ends.
+// forgetRetired is the leader task that keeps retired CAs out of the ConfigMap that aggregated API servers trust.
 func (p *Peer) forgetRetired(ctx context.Context, ready func()) error {
 	if _, err := p.awaitAPI(ctx); err != nil {
 		return nil //nolint:nilerr // ctx has ended
@@ -36,7 +35,7 @@ func (p *Peer) forgetRetired(ctx context.Context, ready func()) error {
 			err = forgetRetired(ctx, client, p.pki)
 		}
 		if err != nil && ctx.Err() == nil {
-			p.log.Warn("aggregated API servers may trust retired authorities; tried again", "error", err)
+			p.log.Warn("aggregated API servers may still trust retired CAs; retrying", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -69,7 +68,7 @@ func forgetRetired(ctx context.Context, client kubernetes.Interface, dir pki.Dir
 		return nil
 	}
 	if _, err := maps.Update(ctx, m, metav1.UpdateOptions{}); err != nil && !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("take retired authorities out of ConfigMap %s: %w", extensionTrust, err)
+		return fmt.Errorf("remove retired CAs from ConfigMap %s: %w", extensionTrust, err)
 	}
 	return nil
 }

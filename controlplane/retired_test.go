@@ -11,8 +11,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// TestAggregatedServersForgetRetiredAuthorities: upstream tells them of each until it ends,
-// so that who has a key of one could be anybody there for ten years.
+// Upstream publishes each CA until it expires, so a leaked key of a retired CA could impersonate any user to aggregated
+// API servers for ten years.
 func TestAggregatedServersForgetRetiredAuthorities(t *testing.T) {
 	now := time.Now()
 	first, err := pki.FirstGeneration(now)
@@ -49,7 +49,7 @@ func TestAggregatedServersForgetRetiredAuthorities(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m.Data["client-ca-file"] != c.clients || m.Data["requestheader-client-ca-file"] != c.frontends || m.Data["requestheader-allowed-names"] == "" {
-			t.Errorf("with %d generations trusted: %v", len(c.trusted), m.Data)
+			t.Errorf("with %d trusted generations: got %v, want only their CAs", len(c.trusted), m.Data)
 		}
 	}
 }

@@ -7,15 +7,14 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// storeQuota is how large keys, values and their history may become, in bytes.
-// They live in memory on every peer.
+// storeQuota is the maximum size of keys, values and their history, in bytes. Every peer holds them in memory.
 const storeQuota = 4 << 30
 
-// spaceEvery is how often the leader looks whether a full store has room again.
+// spaceEvery is how often the leader checks whether a full store has free space again.
 const spaceEvery = 10 * time.Second
 
-// relieve ends the alarm of a full store when there is room again: who deletes what
-// is too much need not know of alarms, and may have no etcdctl.
+// relieve clears the NOSPACE alarm once the store has free space again. An operator who deletes objects may not know
+// about etcd alarms, or may have no etcdctl.
 func (p *Peer) relieve(ctx context.Context, ready func()) error {
 	ready()
 	t := time.NewTicker(spaceEvery)
@@ -31,9 +30,9 @@ func (p *Peer) relieve(ctx context.Context, ready func()) error {
 		cancel()
 		switch {
 		case err != nil && ctx.Err() == nil:
-			p.log.Warn("the store has room again, and its alarm could not be ended; tried again", "error", err)
+			p.log.Warn("the store has free space again, but the NOSPACE alarm cannot be cleared; retrying", "error", err)
 		case ended:
-			p.log.Info("the store has room again and takes writes", "bytes", p.store.Size())
+			p.log.Info("the store has free space again and accepts writes", "bytes", p.store.Size())
 		}
 	}
 }

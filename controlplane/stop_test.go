@@ -15,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// peers is where the API servers of a cluster are registered.
+// peers is the key prefix under which API servers register.
 const peers = "/registry/masterleases/"
 
 func revision(r *clientv3.GetResponse) int64 {
@@ -25,11 +25,10 @@ func revision(r *clientv3.GetResponse) int64 {
 	return r.Header.Revision
 }
 
-// TestAPeerThatStopsTakesItselfOut: the last words of the API are a write, by which a
-// peer leaves the `kubernetes` Service. It must find a store that still takes it, or
-// clients are sent to a dead peer until its lease ends.
+// On shutdown the API server removes its peer from the `kubernetes` Service. The store must still accept that write, or
+// clients are sent to the stopped peer until its lease expires.
 func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
-	dir, err := os.MkdirTemp("", "peer") // short: there are sockets in it
+	dir, err := os.MkdirTemp("", "peer") // t.TempDir is too long for socket paths
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +55,7 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The API wants an address that is not the loopback's. Nobody dials it: there is no other peer.
+	// The API server requires a non-loopback address. Nothing dials it, because there is no other peer.
 	if err := peer.WriteIdentity(dir, peer.Identity{ID: id, Name: "a", Address: "192.0.2.1", First: true, Phase: peer.PhaseInit, Cluster: peer.DefaultCluster()}); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +81,7 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 	for deadline, ok := time.Now().Add(5*time.Minute), false; !ok; {
 		select {
 		case err := <-done:
-			t.Fatalf("the peer ended before it served: %v", err)
+			t.Fatalf("the peer exited before it was ready: %v", err)
 		case <-time.After(100 * time.Millisecond):
 		}
 		if from, ok = registered(); !ok && time.Now().After(deadline) {
@@ -105,7 +104,7 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 			}
 		case err := <-done:
 			if err != nil {
-				t.Errorf("the stop: %v", err)
+				t.Errorf("Run returned %v, want nil", err)
 			}
 			running = false
 		}
@@ -114,6 +113,6 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 		see(<-watch)
 	}
 	if !left {
-		t.Error("the peer ended and is still registered")
+		t.Error("the peer has exited but is still registered")
 	}
 }

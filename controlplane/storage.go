@@ -55,7 +55,7 @@ func (p *Peer) open() error {
 
 // bootstrap makes the first peer of a new cluster its first member.
 func (p *Peer) bootstrap(ctx context.Context) error {
-	// A peer that was a member and has no state has lost it: it must not begin anew by itself.
+	// A former member without Raft state has lost its data, and must not bootstrap a new cluster.
 	if !p.id.First || p.id.Phase != peer.PhaseInit {
 		return nil
 	}

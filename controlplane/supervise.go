@@ -44,7 +44,7 @@ func (d *duty) supervise(ctx context.Context, log *slog.Logger) {
 			return
 		}
 		if err == nil {
-			err = errors.New("ended by itself")
+			err = errors.New("exited unexpectedly")
 		}
 		d.restarts++
 		d.last = err
@@ -52,7 +52,7 @@ func (d *duty) supervise(ctx context.Context, log *slog.Logger) {
 		if time.Since(started) > restartMost {
 			pause = restartFirst
 		}
-		log.Error("a task of the leader failed and is started again; the others go on", "task", d.name, "error", err, "pause", pause)
+		log.Error("a leader task failed and will be restarted; the other tasks keep running", "task", d.name, "error", err, "pause", pause)
 		select {
 		case <-ctx.Done():
 			return

@@ -43,7 +43,8 @@ func (p *Peer) otherPeers() (peers []supply.Peer, voter bool) {
 	return peers, voter
 }
 
-// dialPeer connects to another peer's API, as the administrator that this one is to nodes.
+// dialPeer connects to another peer's API with the API server's kubelet client certificate, which has administrator
+// rights.
 func (p *Peer) dialPeer(ctx context.Context, network, address string) (net.Conn, error) {
 	ca, err := p.pki.Authority()
 	if err != nil {
@@ -67,14 +68,14 @@ func (p *Peer) dialPeer(ctx context.Context, network, address string) (net.Conn,
 	return c, nil
 }
 
-// lively is a connection that may take as long as it likes, and ends when nothing has moved for some time.
+// lively is a connection with no overall deadline. It fails when no data has been transferred for idleTimeout.
 type lively struct{ net.Conn }
 
-// stillFor is more than a slow disk takes to flush a large blob.
+// stillFor is longer than a slow disk needs to flush a large blob.
 const stillFor = 2 * time.Minute
 
 func (c lively) Read(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(stillFor)) // Read says what is wrong
+	_ = c.SetDeadline(time.Now().Add(stillFor)) // Read reports a broken connection
 	return c.Conn.Read(p)
 }
 
@@ -83,7 +84,7 @@ func (c lively) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// cached is the API with the nodes and pods that its server knows anyway.
+// cached returns a client, and all nodes and pods from the API server's informer caches.
 func (p *Peer) cached() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
 	kube, err := p.client()
 	if err != nil {
@@ -93,7 +94,7 @@ func (p *Peer) cached() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
 	core := p.api.Informers().Core().V1()
 	p.mu.Unlock()
 	if !core.Nodes().Informer().HasSynced() || !core.Pods().Informer().HasSynced() {
-		return nil, nil, nil, errors.New("this peer has not read all nodes and pods yet")
+		return nil, nil, nil, errors.New("this peer has not synced its node and pod caches yet")
 	}
 	nodes, err := core.Nodes().Lister().List(labels.Everything())
 	pods, podsErr := core.Pods().Lister().List(labels.Everything())

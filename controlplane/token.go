@@ -40,7 +40,7 @@ func (p *Peer) makeToken(ctx context.Context, q peer.TokenRequest) (peer.TokenRe
 		q.TTL = defaultTokenTTL
 	}
 	if q.TTL < time.Second || q.TTL > maxTokenTTL {
-		return out, fmt.Errorf("a token lives from 1s to %v, not %v", maxTokenTTL, q.TTL)
+		return out, fmt.Errorf("the token lifetime must be between 1s and %v, not %v", maxTokenTTL, q.TTL)
 	}
 	if _, err := p.client(); err != nil {
 		return out, err

@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 )
 
+// handleUpgrades registers the admin routes of `controld upgrade` and `controld supply`.
 func (p *Peer) handleUpgrades(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
@@ -56,7 +57,7 @@ func (u upgraded) Snapshot() (string, error) {
 	return filepath.Join(u.p.cfg.SnapshotDirectory, f.Name) + " on " + u.p.id.Name, err
 }
 
-// caughtUpWithin is how many entries a peer may lag, under writes, and count as well.
+// caughtUpWithin is the number of Raft entries by which a peer may lag under load and still count as healthy.
 const caughtUpWithin = 1000
 
 func (u upgraded) Peers(ctx context.Context) (members []upgrade.Member) {
@@ -67,14 +68,14 @@ func (u upgraded) Peers(ctx context.Context) (members []upgrade.Member) {
 		m := upgrade.Member{Host: upgrade.Host{Role: upgrade.Peer, Name: o.Member.Name}, Addresses: []string{hostOf(o.Member.PeerAddr)}, Kubernetes: o.Version, Leader: o.Member.ID == s.Leader}
 		switch {
 		case !o.Reachable:
-			m.Unwell = "does not answer"
+			m.Unwell = "is unreachable"
 		case !o.Member.Voter || o.Behind != "" || o.Lag > caughtUpWithin:
 			m.Unwell = "has not caught up"
 		case o.DiskFull:
 			m.Unwell = "has a full disk"
 		default:
 			if _, err := u.get(ctx, m.Name, "/readyz"); err != nil {
-				m.Unwell = "does not serve: " + err.Error()
+				m.Unwell = "is not ready: " + err.Error()
 			}
 		}
 		members = append(members, m)
@@ -101,10 +102,10 @@ func (u upgraded) get(ctx context.Context, name, path string) (string, error) {
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			return "", fmt.Errorf("its %s says %s", path, resp.Status)
+			return "", fmt.Errorf("GET %s returned %s", path, resp.Status)
 		}
 		b, err := io.ReadAll(resp.Body)
 		return string(b), err
 	}
-	return "", fmt.Errorf("%s is no peer", name)
+	return "", fmt.Errorf("%s is not a peer", name)
 }

@@ -25,7 +25,8 @@ type wishes struct {
 	changed chan struct{} // closed at the next
 }
 
-// followWishes keeps them up to date until ctx ends. Members and authorities change seldom, and are looked at.
+// followWishes recomputes the desired state after each change until ctx is cancelled. Members and CAs change rarely,
+// and are polled once a minute.
 func (p *Peer) followWishes(ctx context.Context) error {
 	if p.awaitStore(ctx) != nil {
 		return nil
@@ -33,7 +34,7 @@ func (p *Peer) followWishes(ctx context.Context) error {
 	plans, items, peers := p.records.Changes(ctx, upgrade.Dir), p.records.Changes(ctx, supply.Dir), p.records.Changes(ctx, "/tripod/peers/")
 	for {
 		if err := p.makeWishes(); err != nil {
-			p.log.Warn("hosts are not told of changes of the supply and of upgrades", "err", err)
+			p.log.Warn("cannot publish supply and upgrade changes to hosts", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -76,7 +77,7 @@ func (p *Peer) makeWishes() error {
 	return nil
 }
 
-// next is Courier.Next for a host.
+// next waits until the desired state of host h has a tag other than after, and returns it.
 func (w *wishes) next(ctx context.Context, h upgrade.Host, after string) (upkeep.Wish, error) {
 	for {
 		w.mu.Lock()
@@ -95,13 +96,14 @@ func (w *wishes) next(ctx context.Context, h upgrade.Host, after string) (upkeep
 		}
 		select {
 		case <-ctx.Done():
-			return upkeep.Wish{}, fmt.Errorf("this peer stops: %w", ctx.Err())
+			return upkeep.Wish{}, fmt.Errorf("this peer is stopping: %w", ctx.Err())
 		case <-changed:
 		}
 	}
 }
 
-// wishFor is next, but first: a peer that lags must not give an order that is over.
+// wishFor is like next, but confirms any upgrade task with a linearizable read, so that a lagging peer never hands out
+// an obsolete task.
 func (p *Peer) wishFor(ctx context.Context, h upgrade.Host, after string) (upkeep.Wish, error) {
 	for {
 		w, err := p.wishes.next(ctx, h, after)
@@ -122,11 +124,12 @@ func (p *Peer) wishFor(ctx context.Context, h upgrade.Host, after string) (upkee
 	}
 }
 
-// serveUpkeep is the other end of a node's Courier.
+// serveUpkeep serves a node's upgrade agent: GET waits for the node's desired state, and other methods store its
+// report.
 func (p *Peer) serveUpkeep(w http.ResponseWriter, r *http.Request) {
 	name, err := nodeOf(r)
 	if err != nil {
-		peer.WriteRefusal(w, http.StatusForbidden, fmt.Errorf("%s is no node", userOf(r)))
+		peer.WriteRefusal(w, http.StatusForbidden, fmt.Errorf("%s is not a node", userOf(r)))
 		return
 	}
 	h := upgrade.Host{Role: upgrade.Node, Name: name}
@@ -143,7 +146,8 @@ func (p *Peer) serveUpkeep(w http.ResponseWriter, r *http.Request) {
 	answer(w, struct{}{}, p.upgrades.Tell(r.Context(), h, report))
 }
 
-// carryUpkeep is this host's own Courier.
+// carryUpkeep passes the desired state to the upgrade agent on this peer's own host, and stores its reports, until ctx
+// is cancelled.
 func (p *Peer) carryUpkeep(ctx context.Context) error {
 	h := upgrade.Host{Role: upgrade.Peer, Name: p.id.Name}
 	upkeep.Courier{Place: upkeep.Place{Daemon: "controld"}, Log: p.log,

@@ -17,11 +17,11 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// VerifySnapshot reads the snapshot in a file whole and says what is in it, with the keys
-// that this host has, or with recovery, which may be nil.
+// VerifySnapshot reads a whole snapshot file and reports its contents. It decrypts with the recovery key, or with this
+// host's keys if recovery is nil.
 func VerifySnapshot(ctx context.Context, cfg peer.Config, path string, skipHash bool, recovery age.Identity) (backup.Report, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // of what talks to KMS plugins
+	defer cancel() // stops the KMS plugin clients
 	checks := backup.Checks{Document: seal.Key, Open: func(b []byte) (backup.Document, backup.Decrypt) { return openDocument(ctx, cfg, b, recovery) }}
 	if cfg.EncryptionConfig != "" {
 		config, err := os.ReadFile(cfg.EncryptionConfig)
@@ -40,7 +40,8 @@ func decrypter(ctx context.Context, config []byte) (backup.Decrypt, error) {
 	return backup.Decrypt(d), err
 }
 
-// openDocument says what can be told of the sealed document, and reads by its keys.
+// openDocument describes a snapshot's sealed document, and returns a function that decrypts objects with the encryption
+// keys in it.
 func openDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.Identity) (backup.Document, backup.Decrypt) {
 	id, err := recovery, error(nil)
 	if id == nil {
@@ -52,9 +53,9 @@ func openDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.I
 	}
 	switch {
 	case errors.Is(err, seal.ErrNoKey) && recovery != nil:
-		return backup.Document{Error: "the recovery key is not one of those that open it"}, nil
+		return backup.Document{Error: "this recovery key cannot decrypt it"}, nil
 	case errors.Is(err, seal.ErrNoKey), errors.Is(err, fs.ErrNotExist):
-		return backup.Document{Error: "the authorities of this host do not open it: --recovery-key does"}, nil
+		return backup.Document{Error: "this host's CAs cannot decrypt it: use --recovery-key"}, nil
 	case err != nil:
 		return backup.Document{Error: err.Error()}, nil
 	}
@@ -64,7 +65,7 @@ func openDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.I
 	}
 	read, err := decrypter(ctx, c.Encryption)
 	if err != nil {
-		d.Error = "its keys of encryption at rest cannot be used: " + err.Error()
+		d.Error = "its encryption keys cannot be used: " + err.Error()
 	}
 	return d, read
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// A snapshot is told by this host's authorities and by the recovery key what is sealed in
-// it; with another key, that it does not fit.
+// This host's CAs and the recovery key both decrypt the sealed document. Any other key is reported as wrong.
 func TestVerifySnapshotOpensTheDocument(t *testing.T) {
 	g, err := pki.FirstGeneration(time.Now())
 	if err != nil {
@@ -45,20 +44,20 @@ func TestVerifySnapshotOpensTheDocument(t *testing.T) {
 	}
 	cfg := peer.Config{StateDir: t.TempDir()}
 	if r, err := VerifySnapshot(t.Context(), cfg, path, false, nil); err != nil || !r.Document.Found || r.Document.Opened || !strings.Contains(r.Document.Error, "--recovery-key") {
-		t.Errorf("on a host without authorities: %+v, %v", r, err)
+		t.Errorf("host without CAs: got %+v, %v, want a hint at --recovery-key", r, err)
 	}
 	if err := g.Bundle.Write(pki.Dir(filepath.Join(cfg.StateDir, "pki"))); err != nil {
 		t.Fatal(err)
 	}
 	if r, err := VerifySnapshot(t.Context(), cfg, path, false, nil); err != nil || !r.Document.Opened || !slices.Equal(r.Document.Recovery, []string{public}) || r.Unreadable != 1 || r.Kinds["secrets"] != 1 {
-		t.Errorf("on a peer: %+v, %v", r, err)
+		t.Errorf("on a peer: got %+v, %v, want a decrypted document and one unreadable Secret", r, err)
 	}
 	key, err := seal.ParseRecoveryKey(secret)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if r, err := VerifySnapshot(t.Context(), peer.Config{StateDir: t.TempDir()}, path, false, key); err != nil || !r.Document.Opened || r.Document.Authorities != 1 {
-		t.Errorf("with the recovery key: %+v, %v", r, err)
+		t.Errorf("with the recovery key: got %+v, %v, want a decrypted document", r, err)
 	}
 	other, _, err := seal.NewRecoveryKey()
 	if err != nil {
@@ -68,6 +67,6 @@ func TestVerifySnapshotOpensTheDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r, err := VerifySnapshot(t.Context(), cfg, path, false, key); err != nil || r.Document.Opened || !strings.Contains(r.Document.Error, "recovery key") {
-		t.Errorf("with another recovery key: %+v, %v", r, err)
+		t.Errorf("with another recovery key: got %+v, %v, want an error about the key", r, err)
 	}
 }

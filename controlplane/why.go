@@ -28,7 +28,7 @@ func (p *Peer) why(ctx context.Context, kind, namespace, name string) (peer.Why,
 				return w, fmt.Errorf("the controllers run on the leader: run this on %s", member.Member.Name)
 			}
 		}
-		return w, errors.New("the controllers do not run yet: see `controld status`")
+		return w, errors.New("the controllers are not running yet: see `controld status`")
 	}
 	switch w.Kind {
 	case "pod", "pods", "po":
