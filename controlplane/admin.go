@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/supply"
 )
 
 // listenAdmin opens the admin socket, for root and this daemon's user alone.
@@ -38,11 +38,11 @@ func listenAdmin(path string) (net.Listener, error) {
 // adminHandler serves the operator's commands on this host.
 func (p *Peer) adminHandler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { answer(w, p.Status(r.Context()), nil) })
+	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { peerhttp.Reply(w, p.Status(r.Context()), nil) })
 	mux.HandleFunc("GET /v1/why", func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
-		why, err := p.why(r.Context(), q.Get("kind"), q.Get("namespace"), q.Get("name"))
-		answer(w, why, err)
+		why, err := p.leader.Explain(r.Context(), q.Get("kind"), q.Get("namespace"), q.Get("name"))
+		peerhttp.Reply(w, why, err)
 	})
 	mux.HandleFunc("POST /v1/token", func(w http.ResponseWriter, r *http.Request) {
 		var q peer.TokenRequest
@@ -50,8 +50,8 @@ func (p *Peer) adminHandler() http.Handler {
 			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
 			return
 		}
-		t, err := p.makeToken(r.Context(), q)
-		answer(w, t, err)
+		t, err := p.tokenIssuer().Create(r.Context(), q)
+		peerhttp.Reply(w, t, err)
 	})
 	mux.HandleFunc("POST /v1/peers/remove", func(w http.ResponseWriter, r *http.Request) {
 		var q struct{ Peer string }
@@ -59,32 +59,21 @@ func (p *Peer) adminHandler() http.Handler {
 			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
 			return
 		}
-		answer(w, struct{}{}, p.removePeer(r.Context(), q.Peer))
+		peerhttp.Reply(w, struct{}{}, p.membership.Remove(r.Context(), q.Peer))
 	})
 	mux.HandleFunc("POST /v1/snapshots", func(w http.ResponseWriter, r *http.Request) {
-		f, err := p.saveSnapshot(r.Context(), r.URL.Query().Get("allowStale") == "true")
-		answer(w, f, err)
+		f, err := p.snapshots.Save(r.Context(), r.URL.Query().Get("allowStale") == "true")
+		peerhttp.Reply(w, f, err)
 	})
 	mux.HandleFunc("POST /v1/step-down", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, struct{}{}, p.stepDown(r.Context()))
+		peerhttp.Reply(w, struct{}{}, p.membership.StepDown(r.Context()))
 	})
-	p.handleRestores(mux)
-	p.handleCertificates(mux)
-	p.handleNetworks(mux)
-	p.handleUpgrades(mux)
-	p.handleApplications(mux)
-	mux.Handle(supply.Path, p.supply.Handler())
-	return p.sync.guard(mux)
-}
-
-func answer(w http.ResponseWriter, v any, err error) {
-	if err != nil {
-		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	// The client is on this host; one that went away needs no answer.
-	_ = json.NewEncoder(w).Encode(v)
+	p.registerRestoreRoutes(mux)
+	p.certs.RegisterAdmin(mux)
+	p.dualStack.RegisterAdmin(mux)
+	p.artifacts.RegisterAdmin(mux)
+	p.apps.RegisterAdmin(mux)
+	return requireSyncedStore(p.storeSync, mux)
 }
 
 // serveAdmin serves until ctx ends.

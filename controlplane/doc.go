@@ -1,6 +1,9 @@
 // Package controlplane assembles one controld peer: it opens the replicated
 // store, serves etcd's and Kubernetes' APIs over it, and, while the peer leads,
-// runs the scheduler, the controllers and the virtual address.
+// runs the scheduler, the controllers and the virtual IP.
+//
+// Peer only connects the components, which are in the packages under internal.
+// createComponents shows what each one depends on, and Run starts them.
 //
 // Start order: certificates, raft (raftfsm), etcd API, admin socket, then
 // systemd is told READY, then the Kubernetes API as soon as the store answers.

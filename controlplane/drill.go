@@ -1,14 +1,11 @@
 package controlplane
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
-
-var errDrill = errors.New("this host is running a test restore (--alone): no host can join it")
 
 // drillConfig returns the configuration for a restore drill, without the settings that act on other machines.
 //

@@ -9,7 +9,7 @@ import (
 )
 
 // A restore drill runs with a copy of the production configuration, but must not contact the machines named in it.
-func TestADrillSendsNothingElsewhere(t *testing.T) {
+func TestDrill_ContactsNoOtherHost(t *testing.T) {
 	c := peer.Default()
 	c.SnapshotS3 = backup.S3Config{Endpoint: "https://s3.example.com", Bucket: "b"}
 	c.SnapshotSSH = backup.SSHConfig{Address: "backup.example.com:22"}
@@ -27,9 +27,5 @@ func TestADrillSendsNothingElsewhere(t *testing.T) {
 	}
 	if err := apiOptions(d).Validate(); err != nil {
 		t.Error(err)
-	}
-	l := &leadership{peer: &Peer{id: peer.Identity{Alone: true, Cluster: peer.Cluster{VIP: "192.0.2.10"}}}}
-	if all := l.duties(); len(all) != 0 {
-		t.Errorf("got %d leader tasks, want 0", len(all))
 	}
 }

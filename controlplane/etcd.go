@@ -8,23 +8,32 @@ import (
 	"net"
 	"os"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/members"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/etcdapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
+// errJoin rejects MemberAdd requests of the etcd API, because a new peer needs certificates first.
+var errJoin = status.Error(codes.Unimplemented, "etcdserver: peers are added by controld: run 'controld token' on a peer and 'controld join' on the new one")
+
 // serveEtcd serves the etcd API over gRPC and HTTP. The TCP port requires client certificates. The Unix socket, which
 // is for this process, does not.
-func (p *Peer) serveEtcd(socket string, part func(string, func(context.Context) error)) (stop func(), err error) {
+func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, part func(string, func(context.Context) error)) (stop func(), err error) {
 	cluster := members.New(p.node, p.store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errJoin})
 	srv := etcdapi.New(etcdapi.Config{
-		SnapshotOrigin: p.origin,
-		Store:          p.store, Proposer: p.writes, Leaser: p.node, Cluster: cluster, Members: cluster, Logger: p.log, QuotaBytes: storeQuota, Metrics: p.metrics,
+		SnapshotOrigin: p.snapshots.Origin,
+		Store:          p.store, Proposer: p.writes, Leaser: p.node, Cluster: cluster, Members: cluster, Logger: p.log, QuotaBytes: storeQuota, Metrics: metrics,
 		// The operator's client certificate on each peer authenticates as the etcd user root.
 		ClientCertAuth: true,
 	})
-	port, err := net.Listen("tcp", hostPort(p.cfg.ListenAddress, p.cfg.EtcdPort))
+	port, err := net.Listen("tcp", peerhttp.HostPort(p.cfg.ListenAddress, p.cfg.EtcdPort))
 	if err != nil {
 		return nil, fmt.Errorf("open the etcd port: %w (another etcd on this host? set etcdPort in %s)", err, peer.DefaultConfigPath)
 	}
@@ -39,7 +48,7 @@ func (p *Peer) serveEtcd(socket string, part func(string, func(context.Context) 
 		return nil, fmt.Errorf("restrict the etcd socket: %w", err)
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		c, _, err := mutual(p.pki.EtcdServer(), p.pki.EtcdCACert()) // reloaded for each connection, to pick up renewals
+		c, _, err := certs.MutualTLS(p.pkiDir().EtcdServer(), p.pkiDir().EtcdCACert()) // reloaded for each connection, to pick up renewals
 		return c, err
 	}}
 	front, err := srv.NewFront(nil)

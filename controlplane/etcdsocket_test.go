@@ -20,7 +20,7 @@ func TestServeEtcd_SocketIsOnlyForItsOwner(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "etcd.sock")
 	var serving sync.WaitGroup
 	var mode fs.FileMode
-	stop, err := p.serveEtcd(socket, func(name string, serve func(context.Context) error) {
+	stop, err := p.serveEtcd(socket, nil, func(name string, serve func(context.Context) error) {
 		if info, err := os.Stat(socket); name == "etcd socket" && err == nil {
 			mode = info.Mode()
 		}

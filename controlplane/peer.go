@@ -6,70 +6,59 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/prometheus/client_golang/prometheus"
-	"k8s.io/client-go/kubernetes"
+	"k8s.io/component-base/metrics/legacyregistry"
 
-	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controllers"
-	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apivip"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
+	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
+	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
+	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
+	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
+	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
+	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
+	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
-	"github.com/tripod-cluster/tripod/internal/records"
-	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	"github.com/tripod-cluster/tripod/store"
-	"github.com/tripod-cluster/tripod/supply"
 )
 
-// Peer is one running controld.
+// Peer is one running controld. It connects, starts and stops the components, each of which guards its own state. The
+// fields do not change once the components are running.
 type Peer struct {
-	cfg      peer.Config
-	profiles *profile.Config // of the scheduler
-	id       peer.Identity
-	log      *slog.Logger
-	plain    *slog.Logger // without the peer's name, for parts that add it themselves
-	version  string
-	pki      pki.Dir
-	node     *raftfsm.Node
-	writes   store.Proposer // node, under the quota
-	store    *store.Store
-	sync     storeSync
-	backups  *backup.Schedule
-	fatal    func(error)
+	cfg     peer.Config
+	id      peer.Identity
+	log     *slog.Logger
+	version string
 
-	authorities *authorities.Keeper
-	inForce     []byte                        // the encryption configuration, for authorities alone
-	replaced    atomic.Pointer[chan struct{}] // closed when this peer takes up other authorities
+	node      *raftfsm.Node
+	writes    store.Proposer // node, under the quota
+	store     *store.Store
+	storeSync *readiness.StoreSync
 
-	records  records.Store
-	supply   *supply.Keeper
-	upgrades *upgrade.Keeper
-	wishes   wishes
-	toPeers  *http.Client
-
-	metrics     prometheus.Gatherer // of the node
-	termMetrics termMetrics
-
-	mu      sync.Mutex
-	waiting string
-	api     *apiserver.Server
-	kube    kubernetes.Interface
-	term    *leadership
-	tells   *applications.Teller
-
-	cachesGone <-chan struct{} // of the last scheduler and controllers; nil: none have run
+	readiness  *readiness.Tracker
+	api        *localapi.Handle
+	vip        apivip.Address
+	snapshots  *snapshots.Manager
+	apps       *apps.Manager
+	artifacts  *artifacts.Server
+	certs      *certs.Manager
+	dualStack  *dualstack.Manager
+	membership *membership.Manager
+	leader     *leader.Runner
+	problems   *problems.Reporter
 }
 
 // Options are what Run needs beside the configuration.
@@ -128,25 +117,27 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	p := &Peer{cfg: cfg, profiles: profiles, id: id, log: o.Log.With("peer", id.Name), plain: o.Log, version: o.Version, pki: pki.Dir(filepath.Join(cfg.StateDir, "pki")), waiting: "the store to open"}
-	p.fatal = func(err error) {
-		// What is stuck may not let an orderly end happen: leave at once, systemd starts anew.
-		p.log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
-		os.Exit(1)
-	}
-	if err := p.certificates(); err != nil {
+	p := &Peer{cfg: cfg, id: id, log: o.Log.With("peer", id.Name), version: o.Version}
+	p.vip = apivip.Address{IP: id.Cluster.VIP, APIPort: cfg.APIPort, Log: p.log}
+	if err := p.hostCerts().Ensure(); err != nil {
 		return err
 	}
-	if err := p.releaseVIP(); err != nil {
+	if err := p.vip.Release(); err != nil {
 		p.log.Warn("cannot release the virtual IP of an earlier run", "error", err)
 	}
 	starting, started := context.WithCancel(ctx)
 	defer started()
-	go extend(starting, worked, notify)
-	if err := p.open(); err != nil {
+	go systemd.ExtendStartTimeout(starting)
+	// The API server's /metrics includes the metrics of the peer and of the current leadership term.
+	metrics, termMetrics := prometheus.NewRegistry(), &leader.Metrics{}
+	legacyregistry.RawMustRegister(metrics, termMetrics)
+	if err := p.openStore(metrics, o.Log); err != nil {
 		return err
 	}
 	defer p.node.Close()
+	if err := p.createComponents(profiles, metrics, termMetrics); err != nil {
+		return err
+	}
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -165,26 +156,28 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	}
 	part("admin", func(ctx context.Context) error { return p.serveAdmin(ctx, admin) })
 	socket := filepath.Join(o.RuntimeDir, "etcd.sock")
-	stopEtcd, err := p.serveEtcd(socket, part)
+	stopEtcd, err := p.serveEtcd(socket, metrics, part)
 	if err != nil {
 		return err
 	}
-	part("certificates", p.renew)
-	part("authorities", p.authorities.Run)
-	part("networks", func(ctx context.Context) error { return p.followNetworks(ctx, o.nextStart) })
-	part("watchdog", p.watchdog)
-	part("snapshots", p.runBackups)
-	part("rivals", p.yield)
+	part("certificates", p.certs.Renew)
+	part("CA rotation", p.certs.Rotator.Run)
+	part("networks", func(ctx context.Context) error { return p.dualStack.Run(ctx, o.nextStart) })
+	part("watchdog", func(ctx context.Context) error {
+		return systemd.Watchdog(ctx, func() { p.node.Members(); p.store.Revision() })
+	})
+	part("snapshots", p.snapshots.Run)
+	part("cluster check", p.stopOnSplitBrain)
 	if !id.Alone {
-		part("supply", p.supply.Run)
-		part("wishes", p.followWishes)
-		part("applications", p.tellApplications)
+		part("supply", p.artifacts.Supply.Run)
+		part("desired state", p.artifacts.SyncDesiredStates)
+		part("applications", p.apps.PublishManifests)
 	}
 	if !id.Alone && o.RuntimeDir == filepath.Dir(peer.AdminSocket) { // another peer than the host's own has no say in its packages
-		part("upkeep", p.carryUpkeep)
+		part("upkeep", p.artifacts.RelayToLocalAgent)
 	}
 	started()
-	notify(daemon.SdNotifyReady)
+	systemd.Notify(daemon.SdNotifyReady)
 	part("raft", p.bootstrap)
 	apiDone := make(chan struct{})
 	part("api", func(ctx context.Context) error {
@@ -194,18 +187,18 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	leadDone := make(chan struct{})
 	part("leadership", func(ctx context.Context) error {
 		defer close(leadDone)
-		return p.followLeadership(ctx)
+		return p.leader.Run(ctx)
 	})
 
 	<-ctx.Done()
-	notify(daemon.SdNotifyStopping)
+	systemd.Notify(daemon.SdNotifyStopping)
 	p.log.Info("stopping")
 	<-leadDone // the virtual address and the tasks of the leader are let go first
 	p.handOver()
 	<-apiDone // its last words are writes: the store is there until then
 	p.node.Close()
 	stopEtcd()
-	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, errAgain) {
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, dualstack.ErrRestart) {
 		return cause
 	}
 	return nil
@@ -223,3 +216,9 @@ func (p *Peer) handOver() {
 
 // handOverFor is the longest that a stop waits for another peer to lead.
 const handOverFor = 2 * time.Second
+
+// fatal exits at once, because a stuck component may prevent a clean shutdown. systemd restarts the process.
+func (p *Peer) fatal(err error) {
+	p.log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
+	os.Exit(1)
+}

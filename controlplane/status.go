@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -19,14 +20,12 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 	defer cancel()
 	raft := p.node.Status(ctx)
-	p.mu.Lock()
-	waiting, term := p.waiting, p.term
-	p.mu.Unlock()
+	waiting, term := p.readiness.Waiting(), p.leader.CurrentTerm()
 	s := peer.Status{
 		Name: p.id.Name, ID: p.id.ID, Address: p.id.Address, Version: p.version, Cluster: p.id.Cluster,
-		Ready: waiting == "", Waiting: waiting, Term: raft.Term, Revision: p.store.Revision(), CertificatesExpire: p.firstExpiry(),
+		Ready: waiting == "", Waiting: waiting, Term: raft.Term, Revision: p.store.Revision(), CertificatesExpire: p.certs.FirstExpiry(),
 	}
-	if why := condition(raft, p.cfg.StateDir); why != "" {
+	if why := storeProblem(raft, p.cfg.StateDir); why != "" {
 		s.Ready, s.Waiting = false, why
 	}
 	for _, m := range raft.Peers {
@@ -50,23 +49,23 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	}
 	s.ClusterID = backup.ClusterName(p.node.ClusterID())
 	s.Space = &peer.SpaceStatus{Used: p.store.Size(), Limit: storeQuota, Full: p.store.Full()}
-	s.Snapshots = p.backups.Status()
-	s.Encryption = p.encryption()
-	p.restores(&s)
-	s.Authorities = p.authoritiesStatus()
+	s.Snapshots = p.snapshots.Status()
+	s.Encryption = p.api.Encryption()
+	p.addRestoreStatus(&s)
+	s.Authorities = p.certs.Status()
 	s.Nodes, s.NodesError = p.nodes(ctx)
-	s.Supply = p.supplyStatus(ctx)
-	if s.Problems = p.hostProblems(); s.Ready {
-		s.Problems = append(s.Problems, p.problemsOfOthers(ctx, s.Peers)...)
+	s.Supply = p.artifacts.Status(ctx)
+	if s.Problems = p.problems.OfHost(); s.Ready {
+		s.Problems = append(s.Problems, p.problems.OfOtherPeers(ctx, s.Peers)...)
 	}
 	if term != nil {
-		s.Duties = term.status()
+		s.Duties = term.Status()
 	}
 	return s
 }
 
 func (p *Peer) nodes(ctx context.Context) ([]peer.NodeStatus, string) {
-	client, err := p.client()
+	client, err := p.api.Client()
 	if err != nil {
 		return nil, err.Error()
 	}
@@ -80,7 +79,7 @@ func (p *Peer) nodes(ctx context.Context) ([]peer.NodeStatus, string) {
 		s := peer.NodeStatus{Name: n.Name}
 		s.Ready, s.Reason = nodeReady(n)
 		s.Short = nodeShort(n)
-		s.NoServingCertificate = lacksServingCertificate(n, time.Now())
+		s.NoServingCertificate = problems.LacksServingCertificate(n, time.Now())
 		for _, a := range n.Status.Addresses {
 			if a.Type == corev1.NodeInternalIP && s.Address == "" {
 				s.Address = a.Address

@@ -15,8 +15,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// peers is the key prefix under which API servers register.
-const peers = "/registry/masterleases/"
+// masterLeasesPrefix is the key prefix under which API servers register.
+const masterLeasesPrefix = "/registry/masterleases/"
 
 func revision(r *clientv3.GetResponse) int64 {
 	if r == nil {
@@ -27,7 +27,7 @@ func revision(r *clientv3.GetResponse) int64 {
 
 // On shutdown the API server removes its peer from the `kubernetes` Service. The store must still accept that write, or
 // clients are sent to the stopped peer until its lease expires.
-func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
+func TestShutdown_LeavesKubernetesService(t *testing.T) {
 	dir, err := os.MkdirTemp("", "peer") // t.TempDir is too long for socket paths
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 	registered := func() (int64, bool) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		r, err := client.Get(ctx, peers, clientv3.WithPrefix())
+		r, err := client.Get(ctx, masterLeasesPrefix, clientv3.WithPrefix())
 		return revision(r), err == nil && len(r.Kvs) == 1
 	}
 	var from int64
@@ -88,10 +88,10 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 			t.Fatal("the API did not register")
 		}
 	}
-	watch := client.Watch(t.Context(), peers, clientv3.WithPrefix(), clientv3.WithRev(from+1))
+	watch := client.Watch(t.Context(), masterLeasesPrefix, clientv3.WithPrefix(), clientv3.WithRev(from+1))
 	stop()
 	left, running := false, true
-	see := func(r clientv3.WatchResponse) {
+	onEvents := func(r clientv3.WatchResponse) {
 		for _, e := range r.Events {
 			left = left || e.Type == clientv3.EventTypeDelete
 		}
@@ -99,7 +99,7 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 	for running {
 		select {
 		case r, ok := <-watch:
-			if see(r); !ok {
+			if onEvents(r); !ok {
 				watch = nil
 			}
 		case err := <-done:
@@ -110,7 +110,7 @@ func TestAPeerThatStopsTakesItselfOut(t *testing.T) {
 		}
 	}
 	for len(watch) > 0 {
-		see(<-watch)
+		onEvents(<-watch)
 	}
 	if !left {
 		t.Error("the peer has exited but is still registered")

@@ -4,52 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"k8s.io/component-base/metrics/legacyregistry"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// open opens the store and starts raft.
-func (p *Peer) open() error {
+// openStore opens the store and starts Raft. raftLog must not carry the peer's name, which Raft adds itself.
+func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error {
 	id, err := raftfsm.ParsePeerID(p.id.ID)
 	if err != nil {
 		return fmt.Errorf("identity: %w", err)
 	}
-	reg := prometheus.NewRegistry()
-	p.metrics = reg
-	// The API server's /metrics shows them, and what runs in a term of leadership.
-	legacyregistry.RawMustRegister(reg, &p.termMetrics)
 	p.store = store.New(store.Options{})
 	p.node, err = raftfsm.Open(raftfsm.Config{
 		Dir: filepath.Join(p.cfg.StateDir, "raft"), Mark: filepath.Join(p.cfg.StateDir, "raft.mark"), Member: p.id.Phase == peer.PhaseMember,
 		ID: id, Name: p.id.Name, Store: p.store,
-		ListenPeer: hostPort(p.cfg.ListenAddress, p.cfg.PeerPort), AdvertisePeer: hostPort(p.id.Address, p.cfg.PeerPort),
-		TLS:        p.peerTLS,
-		ClientURLs: []string{"https://" + hostPort(p.id.Address, p.cfg.EtcdPort)},
-		APIURLs:    []string{"https://" + hostPort(p.id.Address, p.cfg.APIPort)},
-		Version:    p.version, Logger: p.plain, Registerer: reg, OnFatal: p.fatal,
+		ListenPeer: peerhttp.HostPort(p.cfg.ListenAddress, p.cfg.PeerPort), AdvertisePeer: peerhttp.HostPort(p.id.Address, p.cfg.PeerPort),
+		TLS:        p.hostCerts().PeerTLS,
+		ClientURLs: []string{"https://" + peerhttp.HostPort(p.id.Address, p.cfg.EtcdPort)},
+		APIURLs:    []string{"https://" + peerhttp.HostPort(p.id.Address, p.cfg.APIPort)},
+		Version:    p.version, Logger: raftLog, Registerer: reg, OnFatal: p.fatal,
 		HeartbeatTimeout: time.Duration(p.cfg.ElectionTimeout),
 	})
 	if err != nil {
 		return err
 	}
-	p.sync.readIndex = p.node.ReadIndex
-	// One limit for both front doors: a client that fills the store is refused
-	// before the store outgrows the memory of every peer.
+	p.storeSync = &readiness.StoreSync{ReadIndex: p.node.ReadIndex}
+	// The etcd API and the Kubernetes API share one quota, which rejects writes before the store outgrows the peers' memory.
 	p.writes = store.WithQuota(p.node, p.store, storeQuota, uint64(id))
-	if err := p.openBackups(reg); err != nil {
-		p.node.Close()
-		return err
-	}
-	p.openSupply()
-	reg.MustRegister(p.supplyMetrics()...)
-	p.authorities = p.newAuthorities()
 	return nil
 }
 

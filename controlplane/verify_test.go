@@ -17,7 +17,7 @@ import (
 )
 
 // This host's CAs and the recovery key both decrypt the sealed document. Any other key is reported as wrong.
-func TestVerifySnapshotOpensTheDocument(t *testing.T) {
+func TestVerifySnapshot_SealedDocument(t *testing.T) {
 	g, err := pki.FirstGeneration(time.Now())
 	if err != nil {
 		t.Fatal(err)

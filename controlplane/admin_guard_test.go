@@ -1,0 +1,52 @@
+package controlplane
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+func TestAdminSocket_PeerHasNotCaughtUp(t *testing.T) {
+	behind := &readiness.StoreSync{ReadIndex: func(context.Context) error { return errors.New("no leader") }}
+	p := &Peer{storeSync: behind, snapshots: &snapshots.Manager{Config: snapshots.Config{Sync: behind}}, artifacts: &artifacts.Server{Supply: &supply.Keeper{}}}
+	admin := p.adminHandler()
+	for _, route := range []string{
+		"POST /v1/snapshots", "POST /v1/peers/remove", "GET /v1/upgrade", "POST /v1/upgrade", "POST /v1/upgrade/cancel",
+		"GET " + supply.Path + "status", "POST " + supply.Path + "remove", "POST /v1/certificates/retire",
+	} {
+		method, path, _ := strings.Cut(route, " ")
+		w := httptest.NewRecorder()
+		admin.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader("{}")))
+		if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "has not caught up") {
+			t.Errorf("%s: got %d %q, want 503 with the reason", route, w.Code, w.Body)
+		}
+		if path == "/v1/snapshots" && !strings.Contains(w.Body.String(), "--allow-stale") {
+			t.Errorf("%s: got %q, want a hint at --allow-stale", route, w.Body)
+		}
+	}
+}
+
+func TestStoreSync_QuorumLostAfterCatchingUp(t *testing.T) {
+	var readIndexErr error
+	s := &readiness.StoreSync{ReadIndex: func(context.Context) error { return readIndexErr }}
+	if err := s.Current(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	readIndexErr = errors.New("no leader")
+	guarded := requireSyncedStore(s, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for method, want := range map[string]int{http.MethodGet: http.StatusOK, http.MethodPost: http.StatusServiceUnavailable} {
+		w := httptest.NewRecorder()
+		guarded.ServeHTTP(w, httptest.NewRequest(method, "/v1/upgrade", nil))
+		if w.Code != want {
+			t.Errorf("%s: got %d, want %d", method, w.Code, want)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package apivip
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
+	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/vip"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	ID() raftfsm.PeerID
+	Members() []raftfsm.Member
+	Status(ctx context.Context) raftfsm.Status
+	TransferLeadership(ctx context.Context, to raftfsm.PeerID) error
+}
+
+// LinkPath is where a peer tells the leader whether its interface for the virtual IP has a link.
+const LinkPath = "/tripod/v1/vip-link"
+
+const (
+	vipLinkTimeout = time.Second
+	// vipMinDiskFree is twice the free space below which a leader gives up the leadership (raftfsm.Config.MinFreeBytes).
+	vipMinDiskFree = 192 << 20
+)
+
+// hasLink is also false without an interface in the virtual IP's network: network managers remove the addresses of an
+// interface that loses its link.
+func (v Address) hasLink() bool {
+	addr, err := netip.ParseAddr(v.IP)
+	if err != nil {
+		return false
+	}
+	link, err := announce.Interface(addr)
+	return err == nil && announce.Running(link)
+}
+
+// ServeLink serves LinkPath.
+func (v Address) ServeLink(w http.ResponseWriter, _ *http.Request) {
+	peerhttp.Reply(w, v.hasLink(), nil)
+}
+
+// handoverTask returns the task that gives up the leadership when holder, the task that holds the virtual IP, has no link.
+func (v Address) handoverTask(raft Raft, peerClient *http.Client, holder *leader.Task) *leader.Task {
+	handover := vip.Handover{
+		HasLink: func() bool { return holder.Healthy() || v.hasLink() }, // the second lists all interfaces
+		Candidates: func(ctx context.Context) []string {
+			return vipCandidates(ctx, peerClient, raft.ID(), raft.Status(ctx).Peers)
+		},
+		Transfer: func(ctx context.Context, name string) error {
+			ctx, cancel := context.WithTimeout(ctx, membership.ChangeTimeout)
+			defer cancel()
+			for _, m := range raft.Members() {
+				if m.Name == name {
+					return raft.TransferLeadership(ctx, m.ID)
+				}
+			}
+			return fmt.Errorf("peer %s is no longer a member", name)
+		},
+		Log: v.Log,
+	}
+	return leader.NewTask("virtual-address-handover", leader.ReadyAtOnce(func(ctx context.Context) error {
+		handover.Run(ctx)
+		return nil
+	}))
+}
+
+// vipCandidates returns the other voters that report a link. It skips a peer whose disk is nearly full, which would hand the
+// leadership back.
+func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID, peers []raftfsm.PeerStatus) []string {
+	ctx, cancel := context.WithTimeout(ctx, vipLinkTimeout)
+	defer cancel()
+	linked := make([]bool, len(peers))
+	var wg sync.WaitGroup
+	for i, s := range peers {
+		if s.Member.ID != self && s.Member.Voter && s.Reachable && s.DiskFree >= vipMinDiskFree && len(s.Member.APIURLs) > 0 {
+			wg.Go(func() { linked[i] = askVIPLink(ctx, client, s.Member.APIURLs[0]) })
+		}
+	}
+	wg.Wait()
+	var names []string
+	for i, s := range peers {
+		if linked[i] {
+			names = append(names, s.Member.Name)
+		}
+	}
+	return names
+}
+
+// askVIPLink is false for a peer that does not serve the API, or runs a release without LinkPath.
+func askVIPLink(ctx context.Context, client *http.Client, url string) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+LinkPath, nil)
+	if err != nil {
+		return false
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = resp.Body.Close() }()
+	var linked bool
+	return peer.DecodeAnswer(resp, &linked) == nil && linked
+}

@@ -1,0 +1,115 @@
+package apps
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+// applicationsUser is the user name under which the audit log records changes made for applications.
+const applicationsUser = "system:tripod:applications"
+
+// Manager owns this peer's manifest watcher. All exported fields are required.
+type Manager struct {
+	Dir         string // the manifest directory
+	PeerID      string
+	MemberNames func() map[string]string // peer names by ID
+	Records     records.Store
+	API         *localapi.Handle
+	Log         *slog.Logger
+
+	watcher atomic.Pointer[applications.Teller]
+}
+
+// Connect creates the manifest watcher. It must be called before the server is published in m.API.
+func (m *Manager) Connect(server *apiserver.Server) error {
+	client, err := kubernetes.NewForConfig(server.LoopbackConfigAs(applicationsUser))
+	if err != nil {
+		return fmt.Errorf("make client: %w", err)
+	}
+	m.watcher.Store(&applications.Teller{Dir: m.Dir, ID: m.PeerID, API: client.CoreV1(), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
+	return nil
+}
+
+// Status returns the status of all applications.
+func (m *Manager) Status(ctx context.Context) ([]applications.Status, error) {
+	watcher, err := m.manifestWatcher()
+	if err != nil {
+		return nil, err
+	}
+	return watcher.Status(ctx)
+}
+
+// manifestWatcher returns the manifest watcher, or an error if the API server has not been created yet.
+func (m *Manager) manifestWatcher() (*applications.Teller, error) {
+	if _, err := m.API.Client(); err != nil {
+		return nil, err
+	}
+	return m.watcher.Load(), nil
+}
+
+// PublishManifests publishes the manifests in this peer's applications directory to the cluster until ctx is cancelled.
+func (m *Manager) PublishManifests(ctx context.Context) error {
+	if _, err := m.API.Await(ctx); err != nil {
+		return err
+	}
+	watcher, err := m.manifestWatcher()
+	if err == nil {
+		watcher.Run(ctx)
+	}
+	return err
+}
+
+// Apply is the leader task that applies the stored manifests.
+func (m *Manager) Apply(ctx context.Context, ready func()) error {
+	api, err := m.API.Await(ctx)
+	if err != nil {
+		return err
+	}
+	conf := api.LoopbackConfigAs(applicationsUser)
+	conf.UserAgent = "controld/applications"
+	a := applications.Applier{Changed: m.Records.Changes(ctx, "/registry/secrets/kube-system/"), Log: m.Log}
+	if a.Kube, err = kubernetes.NewForConfig(conf); err != nil {
+		return err
+	}
+	if a.Dynamic, err = dynamic.NewForConfig(conf); err != nil {
+		return err
+	}
+	ready()
+	a.Run(ctx)
+	return nil
+}
+
+// RegisterAdmin registers the admin route that returns the status of all applications. A POST first installs or
+// removes the named application, or publishes the whole directory.
+func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
+	mux.HandleFunc("/v1/applications", func(w http.ResponseWriter, r *http.Request) {
+		var all []applications.Status
+		watcher, err := m.manifestWatcher()
+		if err == nil && r.Method == http.MethodPost {
+			switch query := r.URL.Query(); {
+			case query.Get("remove") != "":
+				err = watcher.Remove(r.Context(), query.Get("remove"), query.Get("hooks") == "false")
+			case query.Get("install") != "":
+				err = watcher.Install(r.Context(), query.Get("install"))
+			default:
+				err = watcher.Tell(r.Context(), "")
+			}
+		}
+		if err == nil {
+			all, err = watcher.Status(r.Context())
+		}
+		peerhttp.Reply(w, all, err)
+	})
+}

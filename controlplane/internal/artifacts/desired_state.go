@@ -1,0 +1,131 @@
+package artifacts
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+// desiredStates provides each host's upgrade agent with its desired state. The parts that all hosts share are computed once
+// per change.
+type desiredStates struct {
+	supply   *supply.Keeper
+	upgrades *upgrade.Keeper
+	apt      *aptConfigurator
+	raft     Raft
+
+	mu      sync.Mutex
+	common  upkeep.Wish
+	peerApt *upkeep.Apt // replaces common.Apt for this peer's own host; never sent to other hosts
+	plan    upgrade.Plan
+	known   bool          // whether update has succeeded at least once
+	changed chan struct{} // closed by the next update
+}
+
+func (d *desiredStates) update() error {
+	c, err := d.supply.Catalog()
+	if err != nil {
+		return err
+	}
+	plan, err := d.upgrades.Plan()
+	if err != nil {
+		return err
+	}
+	common := upkeep.Wish{Images: c.Images > 0, Upgrading: plan.Open()}
+	var peerApt *upkeep.Apt
+	if c.Packages > 0 {
+		if common.Apt, err = d.apt.settings(); err != nil {
+			return err
+		}
+		if peerApt, err = d.apt.withPeerPassword(*common.Apt); err != nil {
+			return err
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.common, d.peerApt, d.plan, d.known = common, peerApt, plan, true
+	if d.changed != nil {
+		close(d.changed)
+		d.changed = nil
+	}
+	return nil
+}
+
+// next waits until the desired state of host h has a tag other than after, and returns it.
+func (d *desiredStates) next(ctx context.Context, h upgrade.Host, after string) (upkeep.Wish, error) {
+	for {
+		d.mu.Lock()
+		if d.changed == nil {
+			d.changed = make(chan struct{})
+		}
+		state, known, changed := d.common, d.known, d.changed
+		if h.Role == upgrade.Peer {
+			state.Apt = d.peerApt
+		}
+		state.Order = d.plan.OrderFor(h.Role, h.Name)
+		d.mu.Unlock()
+		b, err := json.Marshal(state)
+		if state.Tag = fmt.Sprintf("%.12x", sha256.Sum256(b)); err != nil || known && state.Tag != after {
+			return state, err
+		}
+		select {
+		case <-ctx.Done():
+			return upkeep.Wish{}, fmt.Errorf("this peer is stopping: %w", ctx.Err())
+		case <-changed:
+		}
+	}
+}
+
+// nextConfirmed is like next, but confirms any upgrade task with a linearizable read, so that a lagging peer never hands out
+// an obsolete task.
+func (d *desiredStates) nextConfirmed(ctx context.Context, h upgrade.Host, after string) (upkeep.Wish, error) {
+	for {
+		state, err := d.next(ctx, h, after)
+		if err != nil || state.Order == nil {
+			return state, err
+		}
+		readCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err = d.raft.ReadIndex(readCtx)
+		cancel()
+		if err != nil {
+			return state, err
+		}
+		plan, err := d.upgrades.Plan()
+		if o := plan.OrderFor(h.Role, h.Name); err != nil || o != nil && o.ID == state.Order.ID {
+			return state, err
+		}
+		after = state.Tag
+	}
+}
+
+// serveAgent serves a node's upgrade agent: GET waits for the node's desired state, and other methods store its
+// report.
+func (d *desiredStates) serveAgent(w http.ResponseWriter, r *http.Request) {
+	name, err := peerhttp.NodeName(r)
+	if err != nil {
+		peer.WriteRefusal(w, http.StatusForbidden, fmt.Errorf("%s is not a node", peerhttp.UserName(r)))
+		return
+	}
+	h := upgrade.Host{Role: upgrade.Node, Name: name}
+	if r.Method == http.MethodGet {
+		state, err := d.nextConfirmed(r.Context(), h, r.URL.Query().Get("after"))
+		peerhttp.Reply(w, state, err)
+		return
+	}
+	var report upkeep.Report
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 256<<10)).Decode(&report); err != nil {
+		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
+		return
+	}
+	peerhttp.Reply(w, struct{}{}, d.upgrades.Tell(r.Context(), h, report))
+}

@@ -1,0 +1,117 @@
+package artifacts
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/registry"
+	"github.com/tripod-cluster/tripod/supply/relay"
+	"github.com/tripod-cluster/tripod/supply/repository"
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+// RegisterAPI adds the registry, the apt repository, replication between peers and the upgrade agent's endpoint to the API
+// server's port. Running requests are cancelled with ctx, and their clients continue with another peer.
+func (s *Server) RegisterAPI(ctx context.Context, c *apiserver.Config) {
+	cancelOnStop := func(h http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			requestCtx, cancel := context.WithCancel(r.Context())
+			defer cancel()
+			defer context.AfterFunc(ctx, cancel)()
+			h.ServeHTTP(w, r.WithContext(requestCtx))
+		})
+	}
+	for path, h := range map[string]http.Handler{
+		registry.Path:       &registry.Server{Keeper: s.Supply, Port: s.APIPort, Relay: s.relayURL, User: peerhttp.UserName, Log: s.Log},
+		supply.Path:         s.Supply.Handler(),
+		upkeep.Path:         http.HandlerFunc(s.desired.serveAgent),
+		apiserver.PathSetup: http.HandlerFunc(s.apt.serveSetup),
+	} {
+		c.Handlers[path], c.Streams = cancelOnStop(h), append(c.Streams, path)
+	}
+	packages := cancelOnStop(http.StripPrefix(upkeep.AptPath, repository.Server{Keeper: s.Supply, Key: s.apt.signingKey}))
+	peerPackages := cancelOnStop(http.StripPrefix(upkeep.AptPath, repository.Server{Keeper: s.Supply, Key: s.apt.signingKey, Applications: true}))
+	c.Before = func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if path := r.URL.Path; !strings.HasPrefix(path, upkeep.AptPath) && !strings.HasPrefix(path, registry.Path) && path != apiserver.PathSetup {
+				next.ServeHTTP(w, r)
+				return
+			}
+			_, password, basic := r.BasicAuth()
+			switch isApt := strings.HasPrefix(r.URL.Path, upkeep.AptPath); {
+			case isApt && s.apt.isPassword(purposePassword, password):
+				packages.ServeHTTP(w, r)
+			case isApt && s.apt.isPassword(purposePeerPassword, password):
+				peerPackages.ServeHTTP(w, r)
+			case isApt, r.Header.Get("Authorization") == "" && (r.TLS == nil || len(r.TLS.PeerCertificates) == 0):
+				w.Header().Set("WWW-Authenticate", `Basic realm="tripod"`)
+				http.Error(w, "Unauthorized", http.StatusUnauthorized)
+			default:
+				if basic { // registry clients send the API token as a basic auth password
+					r.Header.Set("Authorization", "Bearer "+password)
+				}
+				next.ServeHTTP(w, r)
+			}
+		})
+	}
+}
+
+// relayURL returns the URL at which the requesting node will serve blobs to other nodes, or "" if it is not a relay. The
+// node on this host is not a relay, because its downloads do not use the network.
+func (s *Server) relayURL(r *http.Request) string {
+	name, err := peerhttp.NodeName(r)
+	if err != nil {
+		return ""
+	}
+	nodes := s.API.Server().Informers().Core().V1().Nodes().Lister()
+	n, err := nodes.Get(name)
+	if err != nil {
+		return ""
+	}
+	for _, a := range n.Status.Addresses {
+		if a.Type == v1.NodeInternalIP {
+			if _, err := netip.ParseAddr(a.Address); err != nil || a.Address == s.Identity.Address {
+				break
+			}
+			return "https://" + peerhttp.HostPort(a.Address, int(n.Status.DaemonEndpoints.KubeletEndpoint.Port)) + relay.Path
+		}
+	}
+	return ""
+}
+
+// RegisterAdmin registers the admin routes of `controld upgrade` and `controld supply`.
+func (s *Server) RegisterAdmin(mux *http.ServeMux) {
+	mux.Handle(supply.Path, s.Supply.Handler())
+	mux.HandleFunc("GET /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
+		defer cancel()
+		progress, err := s.Upgrades.CurrentProgress(ctx, r.URL.Query().Get("id"))
+		peerhttp.Reply(w, upgrade.Sent(progress), err)
+	})
+	mux.HandleFunc("POST /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
+		var q upgrade.Request
+		var plan upgrade.Plan
+		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&q)
+		if s.Identity.Alone {
+			err = peerhttp.ErrDrill
+		}
+		if err == nil {
+			plan, err = s.Upgrades.Begin(r.Context(), q)
+		}
+		peerhttp.Reply(w, upgrade.Sent{Plan: plan}, err)
+	})
+	mux.HandleFunc("POST /v1/upgrade/{word}", func(w http.ResponseWriter, r *http.Request) {
+		plan, err := s.Upgrades.Command(r.Context(), r.PathValue("word"), r.URL.Query()["skip"])
+		peerhttp.Reply(w, upgrade.Sent{Plan: plan}, err)
+	})
+}

@@ -1,0 +1,156 @@
+package artifacts
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+// imageReference matches words that may be image references. Kubernetes operators receive such references in arguments and
+// custom resources.
+var imageReference = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
+
+// artifactsInUse returns the artifacts that garbage collection must keep: the images of pods, pod templates and applications,
+// and the packages of hosts.
+func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
+	kube, _, pods, err := s.API.Cached()
+	if err != nil {
+		return nil, err
+	}
+	needs, err := workloadNeeds(ctx, kube, pods)
+	if err != nil {
+		return nil, err
+	}
+	return needs, s.Upgrades.Needs(ctx, needs)
+}
+
+// workloadNeeds returns what applications, pods and pod templates need. It fails unless it has read all of them.
+func workloadNeeds(ctx context.Context, kube kubernetes.Interface, pods []*v1.Pod) (supply.Needs, error) {
+	needs := supply.Needs{}
+	apps, err := applications.List(ctx, kube.CoreV1())
+	for name, r := range apps {
+		text, err := r.Manifests()
+		if err != nil {
+			return nil, fmt.Errorf("read the manifests of application %s: %w", name, err)
+		}
+		needs.Application(name, r.Version)
+		for _, word := range imageReference.FindAll(text, -1) {
+			needs.Image(string(word), "application "+name)
+		}
+	}
+	visit := func(kind string, o metav1.Object, spec *v1.PodSpec) {
+		images := imagesOf(spec)
+		if kind != "pod" { // a pod repeats its template, and there are many
+			images = append(images, operandImages(spec)...)
+		}
+		for _, image := range images {
+			needs.Image(image, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
+		}
+	}
+	revisions, revisionsErr := kube.AppsV1().ControllerRevisions("").List(ctx, metav1.ListOptions{})
+	if err := errors.Join(err, revisionsErr); err != nil {
+		return nil, err
+	}
+	for _, r := range revisions.Items { // the earlier templates of StatefulSets and DaemonSets
+		var revision struct {
+			Spec struct{ Template v1.PodTemplateSpec }
+		}
+		_ = json.Unmarshal(r.Data.Raw, &revision) // revisions of other controllers have no pod template
+		visit("controllerrevision", &r, &revision.Spec.Template.Spec)
+	}
+	err = visitPodTemplates(ctx, kube, visit)
+	for _, pod := range pods {
+		visit("pod", pod, &pod.Spec)
+		for _, all := range [][]v1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses, pod.Status.EphemeralContainerStatuses} {
+			for _, s := range all {
+				needs.Image(s.ImageID, "pod "+pod.Namespace+"/"+pod.Name)
+			}
+		}
+	}
+	return needs, err
+}
+
+func imagesOf(spec *v1.PodSpec) (images []string) {
+	for _, all := range [][]v1.Container{spec.InitContainers, spec.Containers} {
+		for i := range all {
+			images = append(images, all[i].Image)
+		}
+	}
+	for i := range spec.EphemeralContainers {
+		images = append(images, spec.EphemeralContainers[i].Image)
+	}
+	for _, v := range spec.Volumes {
+		if v.Image != nil {
+			images = append(images, v.Image.Reference)
+		}
+	}
+	return images
+}
+
+// operandImages returns the words in arguments and environment variables that may be images. Kubernetes operators are
+// configured this way with the images that they will run later.
+func operandImages(spec *v1.PodSpec) (images []string) {
+	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+		words := slices.Concat(c.Command, c.Args)
+		for _, e := range c.Env {
+			words = append(words, e.Value)
+		}
+		images = append(images, imageReference.FindAllString(strings.Join(words, " "), -1)...)
+	}
+	return images
+}
+
+// visitPodTemplates calls visit for the pod template of every workload. This includes ReplicaSets without pods, because
+// `kubectl rollout undo` returns to them.
+func visitPodTemplates(ctx context.Context, kube kubernetes.Interface, visit func(kind string, o metav1.Object, spec *v1.PodSpec)) error {
+	all, apps := metav1.ListOptions{}, kube.AppsV1()
+	deployments, err1 := apps.Deployments("").List(ctx, all)
+	replicaSets, err2 := apps.ReplicaSets("").List(ctx, all)
+	statefulSets, err3 := apps.StatefulSets("").List(ctx, all)
+	daemonSets, err4 := apps.DaemonSets("").List(ctx, all)
+	jobs, err5 := kube.BatchV1().Jobs("").List(ctx, all)
+	cronJobs, err6 := kube.BatchV1().CronJobs("").List(ctx, all)
+	controllers, err7 := kube.CoreV1().ReplicationControllers("").List(ctx, all)
+	podTemplates, err8 := kube.CoreV1().PodTemplates("").List(ctx, all)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7, err8); err != nil {
+		return fmt.Errorf("list workloads: %w", err)
+	}
+	for _, o := range replicaSets.Items {
+		visit("replicaset", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range deployments.Items {
+		visit("deployment", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range statefulSets.Items {
+		visit("statefulset", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range daemonSets.Items {
+		visit("daemonset", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range jobs.Items {
+		visit("job", &o, &o.Spec.Template.Spec)
+	}
+	for _, o := range cronJobs.Items {
+		visit("cronjob", &o, &o.Spec.JobTemplate.Spec.Template.Spec)
+	}
+	for _, o := range podTemplates.Items {
+		visit("podtemplate", &o, &o.Template.Spec)
+	}
+	for _, o := range controllers.Items {
+		if o.Spec.Template != nil {
+			visit("replicationcontroller", &o, &o.Spec.Template.Spec)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package artifacts
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// warnings returns the problems of the supply, the current upgrade and the applications that need an operator's
+// attention.
+func (s *Server) warnings(ctx context.Context) (warnings []string) {
+	if err := s.Supply.Own().Problem(); err != nil && !s.Identity.Alone {
+		warnings = append(warnings, err.Error())
+	}
+	if plan, err := s.Upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
+		first, _, _ := strings.Cut(plan.Stopped[0], "\n")
+		warnings = append(warnings, fmt.Sprintf("an upgrade has stopped (%s): see `controld upgrade status`", first))
+	}
+	if !s.Readiness.Ready() {
+		return warnings
+	}
+	all, _ := s.Applications(ctx) // API errors are reported elsewhere in the status
+	for _, a := range all {
+		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
+			warnings = append(warnings, fmt.Sprintf("application %s is %s (%s): see `controld applications`", a.Name, a.State, first))
+		}
+		for _, job := range a.FailedJobs {
+			warnings = append(warnings, fmt.Sprintf("Job %s of application %s has failed: see `controld applications`", job, a.Name))
+		}
+	}
+	return warnings
+}
+
+// Status returns the supply section of `controld status`.
+func (s *Server) Status(ctx context.Context) *peer.SupplyStatus {
+	out := &peer.SupplyStatus{Worries: s.warnings(ctx)}
+	if c, err := s.Supply.Catalog(); err == nil {
+		out.Packages, out.Images = c.Packages, c.Images
+	}
+	out.Used, out.Room = s.Supply.Shelf.Space()
+	return out
+}
+
+// Metrics returns the gauges of the supply and of upgrades.
+func (s *Server) Metrics() []prometheus.Collector {
+	gauge := func(name, help string, f func() int64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(f()) })
+	}
+	return []prometheus.Collector{
+		gauge("controld_supply_used_bytes", "Disk space used by the supply on this peer, in bytes.", func() int64 { used, _ := s.Supply.Shelf.Space(); return used }),
+		gauge("controld_supply_room_bytes", "Disk space still available to the supply on this peer, in bytes.", func() int64 { _, room := s.Supply.Shelf.Space(); return room }),
+		gauge("controld_supply_items_lacking", "Number of packages and images of the supply that are missing or incomplete on this peer.", func() int64 { return int64(len(s.Supply.Own().Lacks)) }),
+		gauge("controld_upgrade_stopped", "1 while an upgrade waits for an operator.", func() int64 {
+			if plan, err := s.Upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
+				return 1
+			}
+			return 0
+		}),
+	}
+}

@@ -1,0 +1,85 @@
+package artifacts
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+)
+
+// upgradeCluster implements upgrade.Cluster.
+type upgradeCluster struct {
+	raft       Raft
+	api        *localapi.Handle
+	peerClient *http.Client
+	snapshot   func() (string, error)
+}
+
+func (u upgradeCluster) ID() uint64 { return u.raft.ClusterID() }
+
+func (u upgradeCluster) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+	return u.api.Cached()
+}
+
+func (u upgradeCluster) Snapshot() (string, error) { return u.snapshot() }
+
+// maxHealthyLag is the number of Raft entries by which a peer may lag under load and still count as healthy.
+const maxHealthyLag = 1000
+
+func (u upgradeCluster) Peers(ctx context.Context) (members []upgrade.Member) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	s := u.raft.Status(ctx)
+	for _, o := range s.Peers {
+		m := upgrade.Member{Host: upgrade.Host{Role: upgrade.Peer, Name: o.Member.Name}, Addresses: []string{peerhttp.Host(o.Member.PeerAddr)}, Kubernetes: o.Version, Leader: o.Member.ID == s.Leader}
+		switch {
+		case !o.Reachable:
+			m.Unwell = "is unreachable"
+		case !o.Member.Voter || o.Behind != "" || o.Lag > maxHealthyLag:
+			m.Unwell = "has not caught up"
+		case o.DiskFull:
+			m.Unwell = "has a full disk"
+		default:
+			if _, err := u.get(ctx, m.Name, "/readyz"); err != nil {
+				m.Unwell = "is not ready: " + err.Error()
+			}
+		}
+		members = append(members, m)
+	}
+	return members
+}
+
+func (u upgradeCluster) Metrics(ctx context.Context, name string) (string, error) {
+	return u.get(ctx, name, "/metrics")
+}
+
+func (u upgradeCluster) get(ctx context.Context, name, path string) (string, error) {
+	for _, m := range u.raft.Members() {
+		if m.Name != name || len(m.APIURLs) == 0 {
+			continue
+		}
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, m.APIURLs[0]+path, nil)
+		if err != nil {
+			return "", err
+		}
+		resp, err := u.peerClient.Do(req)
+		if err != nil {
+			return "", err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return "", fmt.Errorf("GET %s returned %s", path, resp.Status)
+		}
+		b, err := io.ReadAll(resp.Body)
+		return string(b), err
+	}
+	return "", fmt.Errorf("%s is not a peer", name)
+}

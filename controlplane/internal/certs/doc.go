@@ -1,0 +1,2 @@
+// Package certs renews a peer's own certificates and connects CA rotation to the rest of the peer.
+package certs

@@ -1,0 +1,178 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
+	"github.com/tripod-cluster/tripod/scheduling"
+	"github.com/tripod-cluster/tripod/scheduling/profile"
+)
+
+// stopTimeout is how long the tasks of a term have to stop when it ends. A peer
+// whose tasks do not stop ends its process: two leaders must not act for long.
+const stopTimeout = 15 * time.Second
+
+// controllersTask is the name of the task that runs the controllers and the scheduler.
+const controllersTask = "controllers-and-scheduler"
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	Leadership() <-chan raftfsm.Leadership
+	Members() []raftfsm.Member
+	Status(ctx context.Context) raftfsm.Status
+}
+
+// Runner starts the leader's tasks when this peer wins an election, and stops them when it loses the leadership. All
+// exported fields are required.
+type Runner struct {
+	Config   peer.Config
+	Identity peer.Identity
+	Profiles *profile.Config // scheduler profiles
+	PKI      pki.Dir
+	Raft     Raft
+	API      *localapi.Handle
+	Metrics  *Metrics
+	// NewTasks creates the tasks that run beside the controllers and the scheduler. It is called once per term.
+	NewTasks func() []*Task
+	// CAChanged returns a channel that is closed after the next change of this peer's CAs.
+	CAChanged func() <-chan struct{}
+	// CheckLeader returns an error if the cluster has no leader.
+	CheckLeader func() error
+	// Fatal exits the process.
+	Fatal func(error)
+	Log   *slog.Logger
+
+	mu            sync.Mutex
+	term          *Term           // nil unless this peer is the leader
+	cachesStopped <-chan struct{} // closed when the previous informers have stopped; nil if there were none
+}
+
+// Term is the state of one leadership term.
+type Term struct {
+	runner *Runner
+	reg    *prometheus.Registry
+	all    []*Task
+
+	// These are guarded by runner.mu.
+	manager *controllers.Manager
+	sched   *scheduling.Scheduler
+}
+
+// createTasks creates the tasks of the term. A restore drill has none, because it must not act on production's objects.
+func (t *Term) createTasks() []*Task {
+	if t.runner.Identity.Alone {
+		return nil
+	}
+	t.all = append([]*Task{NewTask(controllersTask, t.restartOnCAChange(t.runControllers))}, t.runner.NewTasks()...)
+	return t.all
+}
+
+// CurrentTerm returns the running leadership term, or nil on a follower.
+func (r *Runner) CurrentTerm() *Term {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.term
+}
+
+// Status returns the status of the current term, or nil on a follower.
+func (r *Runner) Status() []peer.DutyStatus {
+	if term := r.CurrentTerm(); term != nil {
+		return term.Status()
+	}
+	return nil
+}
+
+// lead runs the tasks of one term until ctx is cancelled, and returns when all of them have stopped.
+func (r *Runner) lead(ctx context.Context, term uint64) {
+	log := r.Log.With("term", term)
+	log.Info("leading: starting the scheduler and the controllers")
+	reg := prometheus.NewRegistry()
+	r.Metrics.current.Store(reg)
+	t := &Term{runner: r, reg: reg}
+	tasks := t.createTasks()
+	r.setTerm(t)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runAll(ctx, log, tasks)
+	}()
+	<-ctx.Done()
+	select {
+	case <-done:
+	case <-time.After(stopTimeout):
+		r.Fatal(fmt.Errorf("the tasks of term %d did not stop within %v of its end", term, stopTimeout))
+	}
+	r.setTerm(nil)
+	r.Metrics.current.Store(nil)
+	log.Info("no longer leading: scheduler and controllers have stopped")
+}
+
+// Status returns the health of each task, of the scheduler and of each controller.
+func (t *Term) Status() []peer.DutyStatus {
+	var out []peer.DutyStatus
+	for _, d := range t.all {
+		out = append(out, d.status())
+	}
+	r := t.runner
+	r.mu.Lock()
+	m, s := t.manager, t.sched
+	r.mu.Unlock()
+	if s != nil {
+		d := peer.DutyStatus{Name: "scheduler", Healthy: true}
+		if err := s.Health(); err != nil {
+			d.Healthy, d.Message = false, err.Error()
+		}
+		out = append(out, d)
+	}
+	if m != nil {
+		for _, c := range m.Health() {
+			out = append(out, peer.DutyStatus{Name: "controller/" + c.Name, Healthy: c.Healthy, Message: c.Message, Restarts: c.Restarts, LastError: c.LastError})
+		}
+	}
+	return out
+}
+
+// Run runs the tasks whenever this peer is the Raft leader, until ctx is cancelled.
+func (r *Runner) Run(ctx context.Context) error {
+	changes := r.Raft.Leadership()
+	stop := func() {}
+	defer func() { stop() }()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case l, ok := <-changes:
+			if !ok {
+				return nil
+			}
+			stop()
+			stop = func() {}
+			if !l.IsLeader {
+				continue
+			}
+			lctx, cancel := context.WithCancel(ctx)
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				r.lead(lctx, l.Term)
+			}()
+			stop = func() { cancel(); <-done }
+		}
+	}
+}
+
+func (r *Runner) setTerm(t *Term) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.term = t
+}

@@ -1,0 +1,114 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+const (
+	initialBackoff = time.Second
+	maxBackoff     = time.Minute
+)
+
+// Task is a job that runs on the leader until its context is cancelled. If it fails or panics, it is restarted with
+// exponential backoff.
+type Task struct {
+	name string
+	// run runs until ctx is cancelled. It calls ready once it is healthy.
+	run func(ctx context.Context, ready func()) error
+
+	mu       sync.Mutex
+	healthy  bool
+	restarts int
+	last     error
+}
+
+// NewTask returns a task for one leadership term. run must call ready once it is healthy.
+func NewTask(name string, run func(ctx context.Context, ready func()) error) *Task {
+	return &Task{name: name, run: run}
+}
+
+// Healthy reports whether the task is running and has called ready.
+func (t *Task) Healthy() bool { return t.status().Healthy }
+
+var errPanic = errors.New("panic")
+
+func (t *Task) supervise(ctx context.Context, log *slog.Logger) {
+	pause := initialBackoff
+	for {
+		started := time.Now()
+		err := t.runOnce(ctx)
+		t.mu.Lock()
+		t.healthy = false
+		if ctx.Err() != nil {
+			t.mu.Unlock()
+			return
+		}
+		if err == nil {
+			err = errors.New("exited unexpectedly")
+		}
+		t.restarts++
+		t.last = err
+		t.mu.Unlock()
+		if time.Since(started) > maxBackoff {
+			pause = initialBackoff
+		}
+		log.Error("a leader task failed and will be restarted; the other tasks keep running", "task", t.name, "error", err, "pause", pause)
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		pause = min(2*pause, maxBackoff)
+	}
+}
+
+func (t *Task) runOnce(ctx context.Context) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("%w: %v\n%s", errPanic, r, debug.Stack())
+		}
+	}()
+	return t.run(ctx, func() {
+		t.mu.Lock()
+		t.healthy = true
+		t.mu.Unlock()
+	})
+}
+
+func (t *Task) status() peer.DutyStatus {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := peer.DutyStatus{Name: t.name, Healthy: t.healthy, Restarts: t.restarts}
+	if t.last != nil {
+		s.LastError = t.last.Error()
+	}
+	if !t.healthy {
+		s.Message = "not running"
+	}
+	return s
+}
+
+// runAll supervises every task until ctx is cancelled, and returns when all have ended.
+func runAll(ctx context.Context, log *slog.Logger, tasks []*Task) {
+	var wg sync.WaitGroup
+	for _, t := range tasks {
+		wg.Go(func() { t.supervise(ctx, log) })
+	}
+	wg.Wait()
+}
+
+// ReadyAtOnce adapts a function that needs no preparation for NewTask.
+func ReadyAtOnce(run func(context.Context) error) func(context.Context, func()) error {
+	return func(ctx context.Context, ready func()) error {
+		ready()
+		return run(ctx)
+	}
+}

@@ -1,0 +1,101 @@
+package localapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// Handle holds the API server and its loopback client once they exist. It is safe for concurrent use.
+type Handle struct {
+	// Waiting returns what the peer is waiting for, for error messages.
+	Waiting func() string
+
+	mu     sync.Mutex
+	server *apiserver.Server
+	client kubernetes.Interface
+}
+
+// Publish makes the server and its client available. It is called once, before the server runs.
+func (h *Handle) Publish(server *apiserver.Server, client kubernetes.Interface) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.server, h.client = server, client
+}
+
+// Server returns the API server, or nil before Publish.
+func (h *Handle) Server() *apiserver.Server {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.server
+}
+
+// Client returns the loopback client, or an error before Publish. Its requests fail or wait while the API is not ready.
+func (h *Handle) Client() (kubernetes.Interface, error) {
+	// Read the reason first. The peer becomes ready only after Publish, so the error never has an empty reason.
+	waiting := h.Waiting()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.client == nil {
+		return nil, fmt.Errorf("this peer is not ready yet: it is waiting for %s", waiting)
+	}
+	return h.client, nil
+}
+
+// Await waits until the API server is ready.
+func (h *Handle) Await(ctx context.Context) (*apiserver.Server, error) {
+	t := time.NewTicker(50 * time.Millisecond)
+	defer t.Stop()
+	for {
+		api := h.Server()
+		if api != nil && api.Ready() == nil {
+			return api, nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-t.C:
+		}
+	}
+}
+
+// Encryption returns the status of encryption at rest, or nil if nothing is encrypted or the API server does not exist yet.
+func (h *Handle) Encryption() *peer.EncryptionStatus {
+	api := h.Server()
+	if api == nil {
+		return nil
+	}
+	e := api.Encryption()
+	if e == nil {
+		return nil
+	}
+	s := &peer.EncryptionStatus{Rules: e.Rules}
+	if e.Problem != nil {
+		s.Problem = e.Problem.Error()
+	}
+	return s
+}
+
+// Cached returns a client, and all nodes and pods from the API server's informer caches.
+func (h *Handle) Cached() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+	kube, err := h.Client()
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	core := h.Server().Informers().Core().V1()
+	if !core.Nodes().Informer().HasSynced() || !core.Pods().Informer().HasSynced() {
+		return nil, nil, nil, errors.New("this peer has not synced its node and pod caches yet")
+	}
+	nodes, err := core.Nodes().Lister().List(labels.Everything())
+	pods, podsErr := core.Pods().Lister().List(labels.Everything())
+	return kube, nodes, pods, errors.Join(err, podsErr)
+}

@@ -1,0 +1,2 @@
+// Package membership adds peers to the Raft cluster, removes them, and issues join tokens.
+package membership

@@ -1,0 +1,102 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+// ServeJoin answers a host that wants to become a peer. The API server's chain
+// has authenticated it by its join token and found it in the group of peers.
+func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodPost {
+		peer.WriteRefusal(w, http.StatusMethodNotAllowed, fmt.Errorf("only POST is allowed"))
+		return
+	}
+	var q peer.JoinRequest
+	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&q); err != nil {
+		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("the join request cannot be read (%w): install the same version of controld on this host as on the peers", err))
+		return
+	}
+	// A peer that lags would hand out old keys, and could accept a token that was revoked.
+	if err := m.Sync.Current(r.Context()); err != nil {
+		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
+		return
+	}
+	code, err := m.checkJoin(q)
+	if err != nil {
+		peer.WriteRefusal(w, code, err)
+		return
+	}
+	resp := peer.JoinResponse{Cluster: m.Identity.Cluster}
+	for _, member := range m.Raft.Members() {
+		resp.Peers = append(resp.Peers, member.APIURLs...)
+	}
+	if q.Ready {
+		resp.Voter, err = m.admit(r.Context(), q)
+	} else {
+		m.Log.Info("received a request to join as a peer", "peer", q.Name, "address", q.Address)
+		resp.Bundle, err = pki.ReadBundle(m.PKI)
+		if doc, derr := m.Document(); derr == nil && doc != nil {
+			resp.Encryption = doc.Encryption
+		}
+	}
+	if err != nil {
+		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	if err := json.NewEncoder(w).Encode(resp); err != nil {
+		m.Log.Warn("cannot send the response to a joining host", "peer", q.Name, "error", err)
+	}
+}
+
+// checkJoin rejects a request that cannot succeed on a retry, and returns the HTTP status for it.
+func (m *Manager) checkJoin(q peer.JoinRequest) (int, error) {
+	if m.Identity.Alone {
+		return http.StatusForbidden, peerhttp.ErrDrill
+	}
+	if q.ID == "" || q.Name == "" || net.ParseIP(q.Address) == nil || q.PeerPort < 1 || q.PeerPort > 65535 {
+		return http.StatusBadRequest, fmt.Errorf("the join request lacks an ID, a name, an address or a port")
+	}
+	if a, err := netip.ParseAddr(q.Address); err == nil {
+		if err := m.Identity.Cluster.Validate(a); err != nil {
+			return http.StatusBadRequest, err
+		}
+	}
+	for _, member := range m.Raft.Members() {
+		host, _, _ := net.SplitHostPort(member.PeerAddr)
+		same := member.ID.String() == q.ID
+		switch {
+		case member.Name == q.Name && !same:
+			return http.StatusConflict, fmt.Errorf("the name %s is taken by the peer at %s: join with --name, or, if that peer is an earlier installation of this host, remove it first (`controld member remove %s` on another peer)", q.Name, host, q.Name)
+		case host == q.Address && !same:
+			return http.StatusConflict, fmt.Errorf("the address %s belongs to the peer %s: if that peer is an earlier installation of this host, remove it first (`controld member remove %s` on another peer)", q.Address, member.Name, member.Name)
+		}
+	}
+	return 0, nil
+}
+
+// admit makes the host a non-voter, and a voter as soon as it has caught up. The
+// joining host repeats its request until admit returns true.
+func (m *Manager) admit(ctx context.Context, q peer.JoinRequest) (voter bool, err error) {
+	for _, member := range m.Raft.Members() {
+		if member.ID.String() == q.ID {
+			if member.Voter {
+				return true, nil
+			}
+			return false, m.promote(ctx, member.ID)
+		}
+	}
+	m.Log.Info("adding a peer as a non-voter", "peer", q.Name, "id", q.ID, "address", q.Address)
+	return false, m.addNonvoter(ctx, q)
+}

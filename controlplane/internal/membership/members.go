@@ -1,0 +1,91 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// ChangeTimeout limits a membership change or a leadership transfer.
+const ChangeTimeout = 10 * time.Second
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	AddNonvoter(ctx context.Context, m raftfsm.Member) error
+	Expected() []raftfsm.Member
+	Members() []raftfsm.Member
+	Promote(ctx context.Context, id raftfsm.PeerID) error
+	Remove(ctx context.Context, id raftfsm.PeerID) error
+	TransferLeadership(ctx context.Context, to raftfsm.PeerID) error
+}
+
+// Manager changes the membership of the Raft cluster. All fields are required.
+type Manager struct {
+	Identity peer.Identity
+	PKI      pki.Dir
+	Raft     Raft
+	Sync     *readiness.StoreSync
+	// Document returns the sealed document, whose encryption keys a joining peer needs.
+	Document func() (*seal.Contents, error)
+	// CheckRemoval returns an error if the named peer must not be removed.
+	CheckRemoval func(ctx context.Context, name string) error
+	Log          *slog.Logger
+}
+
+func (m *Manager) addNonvoter(ctx context.Context, q peer.JoinRequest) error {
+	id, err := raftfsm.ParsePeerID(q.ID)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+	defer cancel()
+	return m.Raft.AddNonvoter(ctx, raftfsm.Member{
+		ID: id, Name: q.Name, PeerAddr: peerhttp.HostPort(q.Address, q.PeerPort),
+		ClientURLs: []string{"https://" + peerhttp.HostPort(q.Address, q.EtcdPort)},
+		APIURLs:    []string{"https://" + peerhttp.HostPort(q.Address, q.APIPort)},
+	})
+}
+
+// promote makes a non-voter a voter. It does nothing if the peer has not caught up yet.
+func (m *Manager) promote(ctx context.Context, id raftfsm.PeerID) error {
+	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+	defer cancel()
+	if err := m.Raft.Promote(ctx, id); err != nil && !errors.Is(err, raftfsm.ErrLagging) {
+		return err
+	}
+	return nil
+}
+
+// Remove removes a member, or a peer that is expected after a restore.
+func (m *Manager) Remove(ctx context.Context, nameOrID string) error {
+	for _, member := range slices.Concat(m.Raft.Members(), m.Raft.Expected()) {
+		if member.Name != nameOrID && member.ID.String() != nameOrID {
+			continue
+		}
+		if err := m.CheckRemoval(ctx, member.Name); err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+		defer cancel()
+		m.Log.Info("removing a peer", "name", member.Name, "id", member.ID.String())
+		return m.Raft.Remove(ctx, member.ID)
+	}
+	return fmt.Errorf("there is no peer %q: `controld status` lists them", nameOrID)
+}
+
+// StepDown transfers the leadership to another peer.
+func (m *Manager) StepDown(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
+	defer cancel()
+	return m.Raft.TransferLeadership(ctx, 0)
+}

@@ -1,0 +1,149 @@
+package membership
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+const (
+	defaultTokenTTL = 24 * time.Hour
+	maxTokenTTL     = 365 * 24 * time.Hour
+	// tokenTimeout is how long storing a token is retried.
+	tokenTimeout = 20 * time.Second
+	// tokenUser is the user name under which the audit log records new join tokens.
+	tokenUser = "system:tripod:join-tokens"
+)
+
+// TokenIssuer creates join tokens. All fields are required.
+type TokenIssuer struct {
+	Identity peer.Identity
+	APIPort  int
+	PKI      pki.Dir
+	API      *localapi.Handle
+	Catalog  func() (*supply.Catalog, error)
+}
+
+// Create makes a join token: a bootstrap token Secret that expires, in the
+// form of https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/.
+func (i *TokenIssuer) Create(ctx context.Context, q peer.TokenRequest) (peer.TokenResponse, error) {
+	var out peer.TokenResponse
+	if i.Identity.Alone {
+		return out, peerhttp.ErrDrill
+	}
+	if q.TTL == 0 {
+		q.TTL = defaultTokenTTL
+	}
+	if q.TTL < time.Second || q.TTL > maxTokenTTL {
+		return out, fmt.Errorf("the token lifetime must be between 1s and %v, not %v", maxTokenTTL, q.TTL)
+	}
+	if _, err := i.API.Client(); err != nil {
+		return out, err
+	}
+	conf := i.API.Server().LoopbackConfigAs(tokenUser)
+	client, err := kubernetes.NewForConfig(conf)
+	if err != nil {
+		return out, fmt.Errorf("make client: %w", err)
+	}
+	catalog, err := i.Catalog()
+	if err != nil {
+		return out, err
+	}
+	return i.issueToken(ctx, client, q, catalog.Packages > 0 && !q.SkipApt)
+}
+
+// issueToken stores a token, and with withApt also returns the command that sets up apt on a new host.
+func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interface, q peer.TokenRequest, withApt bool) (peer.TokenResponse, error) {
+	var out peer.TokenResponse
+	ca, err := i.PKI.Authority()
+	if err != nil {
+		return out, err
+	}
+	tok, err := pki.NewToken(q.Role, pki.HashCA(ca.Cert))
+	if err != nil {
+		return out, err
+	}
+	out.Expires = time.Now().Add(q.TTL).UTC().Truncate(time.Second)
+	data := map[string]string{
+		"token-id": tok.ID, "token-secret": tok.Secret,
+		"expiration":                     out.Expires.Format(time.RFC3339),
+		"usage-bootstrap-authentication": "true",
+		"description":                    "join token for a " + string(q.Role) + ", made by controld",
+	}
+	switch q.Role {
+	case pki.RolePeer:
+		data["auth-extra-groups"] = apiserver.GroupPeerBootstrappers
+	case pki.RoleNode:
+	default:
+		return out, fmt.Errorf("unknown role %q (known: peer, node)", q.Role)
+	}
+	s := &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Name: "bootstrap-token-" + tok.ID, Namespace: metav1.NamespaceSystem},
+		Type:       corev1.SecretTypeBootstrapToken,
+		StringData: data,
+	}
+	// Retry during startup and elections. The Secret has a unique name, so creating it again is safe.
+	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
+	defer cancel()
+	for {
+		_, err = client.CoreV1().Secrets(s.Namespace).Create(ctx, s, metav1.CreateOptions{})
+		if err == nil || apierrors.IsAlreadyExists(err) {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return out, fmt.Errorf("store the join token: %w", err)
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+	out.Word = tok.Word()
+	// Use this peer's own address, because no leader may be holding the virtual IP when the host joins.
+	out.Host = i.Identity.Address
+	if i.APIPort != apiserver.DefaultPort {
+		out.Host = net.JoinHostPort(out.Host, strconv.Itoa(i.APIPort))
+	}
+	switch {
+	case !withApt:
+	case q.Role == pki.RoleNode:
+		out.Apt, err = i.aptSetupCommand(tok)
+	default:
+		// The line ends up in the shell history of workers, and a peer token fetches the CA keys.
+		var node peer.TokenResponse
+		node, err = i.issueToken(ctx, client, peer.TokenRequest{Role: pki.RoleNode, TTL: q.TTL}, true)
+		out.Apt = node.Apt
+	}
+	return out, err
+}
+
+// aptSetupCommand returns the command that configures apt on a new host. The host has no CA yet, so the command pins this
+// peer's public key, and works until the peer's certificate is renewed.
+func (i *TokenIssuer) aptSetupCommand(tok pki.Token) (string, error) {
+	b, err := os.ReadFile(i.PKI.APIServer().Cert)
+	if err != nil {
+		return "", err
+	}
+	cert, err := pki.ParseCert(b)
+	if err != nil {
+		return "", err
+	}
+	pin := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
+	return fmt.Sprintf("curl -fsSk --noproxy '*' --pinnedpubkey sha256//%s -u join:%s 'https://%s%s' | sh",
+		base64.StdEncoding.EncodeToString(pin[:]), tok.Bearer(), peerhttp.HostPort(i.Identity.Address, i.APIPort), apiserver.PathSetup), nil
+}

@@ -1,0 +1,71 @@
+package peerhttp
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+// NewClient returns an HTTP client for the API ports of other peers. It reloads the certificates in dir for each connection.
+func NewClient(dir pki.Dir) *http.Client {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		return dialPeer(ctx, dir, network, address)
+	}
+	return &http.Client{Transport: &http.Transport{DialTLSContext: dial, IdleConnTimeout: 10 * time.Second}}
+}
+
+// dialPeer connects to another peer's API with the API server's kubelet client certificate, which has administrator
+// rights.
+func dialPeer(ctx context.Context, dir pki.Dir, network, address string) (net.Conn, error) {
+	ca, err := dir.Authority()
+	if err != nil {
+		return nil, err
+	}
+	files := dir.KubeletClient()
+	own, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	c := tls.Client(idleTimeoutConn{raw}, &tls.Config{RootCAs: ca.Pool(), ServerName: pki.ServerName, Certificates: []tls.Certificate{own}, MinVersion: tls.VersionTLS12})
+	if err := c.HandshakeContext(ctx); err != nil {
+		return nil, errors.Join(err, raw.Close())
+	}
+	return c, nil
+}
+
+// idleTimeoutConn is a connection with no overall deadline. It fails when no data has been transferred for idleTimeout.
+type idleTimeoutConn struct{ net.Conn }
+
+// idleTimeout is longer than a slow disk needs to flush a large blob.
+const idleTimeout = 2 * time.Minute
+
+func (c idleTimeoutConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(idleTimeout)) // Read reports a broken connection
+	return c.Conn.Read(p)
+}
+
+func (c idleTimeoutConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(idleTimeout))
+	return c.Conn.Write(p)
+}
+
+// Host returns the host of a host:port address, or "" if the address is malformed.
+func Host(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+// HostPort joins a host and a port number.
+func HostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }

@@ -1,0 +1,133 @@
+package problems
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// Path is where a peer tells the others of problems that only it can see, so that `controld status` reports them on
+// every peer.
+const Path = "/tripod/v1/problems"
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	ID() raftfsm.PeerID
+	IsLeader() bool
+	Members() []raftfsm.Member
+}
+
+// Reporter detects this peer's problems and fetches those of the other peers. All fields are required.
+type Reporter struct {
+	Identity   peer.Identity
+	Raft       Raft
+	PeerClient *http.Client
+	// LeaderTasks returns the health of the leader's tasks, or nil on a follower.
+	LeaderTasks func() []peer.DutyStatus
+}
+
+// OfHost checks this host's network, which can change while controld runs.
+func (r *Reporter) OfHost() []string {
+	var problems []string
+	if own, err := net.InterfaceAddrs(); err == nil {
+		problems = addressProblems(r.Identity, own)
+	}
+	if vip, err := netip.ParseAddr(r.Identity.Cluster.VIP); err == nil && r.Raft.IsLeader() {
+		// If there is no such interface, the leader's task reports that.
+		if link, err := announce.Interface(vip); err == nil && link.Attrs().RawFlags&syscall.IFF_RUNNING == 0 {
+			problems = append(problems, fmt.Sprintf("peer %s holds the virtual IP on %s, which has no link: check its cable and its switch port", r.Identity.Name, link.Attrs().Name))
+		}
+	}
+	return problems
+}
+
+func addressProblems(id peer.Identity, own []net.Addr) []string {
+	if slices.ContainsFunc(own, func(a net.Addr) bool {
+		n, ok := a.(*net.IPNet)
+		return ok && n.IP.Equal(net.ParseIP(id.Address))
+	}) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the host of peer %[1]s no longer has its address %[2]s: give it back, or run `controld member remove %[1]s` on another peer and `controld join --reset` on that host", id.Name, id.Address)}
+}
+
+// ServeHTTP returns the problems of this host and of its leader tasks to another peer.
+func (r *Reporter) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	peerhttp.Reply(w, append(r.OfHost(), failingTasks(r.Identity.Name, r.LeaderTasks())...), nil)
+}
+
+// failingTasks leaves out tasks that are merely starting, as all are after an election.
+func failingTasks(leader string, tasks []peer.DutyStatus) []string {
+	var problems []string
+	for _, d := range tasks {
+		if !d.Healthy && d.LastError != "" {
+			problems = append(problems, fmt.Sprintf("%s is not healthy on the leader, %s: %s", d.Name, leader, d.LastError))
+		}
+	}
+	return problems
+}
+
+// OfOtherPeers asks the peers that answer in Raft. The others are reported as unreachable anyway.
+func (r *Reporter) OfOtherPeers(ctx context.Context, peers []peer.PeerStatus) []string {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	members := r.Raft.Members()
+	found := make([][]string, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		if m.ID != r.Raft.ID() && len(m.APIURLs) > 0 && slices.ContainsFunc(peers, func(s peer.PeerStatus) bool { return s.Name == m.Name && s.Reachable && s.Voter }) {
+			wg.Go(func() { found[i] = askProblems(ctx, r.PeerClient, m.Name, m.APIURLs[0]) })
+		}
+	}
+	wg.Wait()
+	return slices.Concat(found...)
+}
+
+// askProblems reports only what is certain. A peer that is slow, or runs a release without Path, has none.
+func askProblems(ctx context.Context, client *http.Client, name, url string) []string {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path, nil)
+	if err != nil {
+		return nil
+	}
+	resp, err := client.Do(req)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return []string{fmt.Sprintf("peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
+	}
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = resp.Body.Close() }()
+	var problems []string
+	if peer.DecodeAnswer(resp, &problems) != nil {
+		return nil
+	}
+	return problems
+}
+
+// LacksServingCertificate tells whether a node that has been Ready for some minutes reports no valid serving certificate.
+func LacksServingCertificate(n *corev1.Node, now time.Time) bool {
+	var certs []pki.Certificate
+	if json.Unmarshal([]byte(n.Annotations[pki.CertificatesAnnotation]), &certs) != nil {
+		return false // it does not report its certificates
+	}
+	settled := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) > 5*time.Minute
+	})
+	return settled && !slices.ContainsFunc(certs, func(c pki.Certificate) bool { return c.Name == "serving" && c.Ends.After(now) })
+}

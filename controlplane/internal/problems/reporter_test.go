@@ -1,0 +1,68 @@
+package problems
+
+import (
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+func TestProblems_HostLostItsAddress(t *testing.T) {
+	own := []net.Addr{&net.IPNet{IP: net.ParseIP("192.0.2.7"), Mask: net.CIDRMask(24, 32)}}
+	for address, want := range map[string]int{"192.0.2.7": 0, "192.0.2.1": 1} {
+		if got := addressProblems(peer.Identity{Name: "a", Address: address}, own); len(got) != want {
+			t.Errorf("peer at %s: got %q, want %d problems", address, got, want)
+		}
+	}
+}
+
+func TestProblems_OfAnotherPeer(t *testing.T) {
+	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		peerhttp.Reply(w, failingTasks("a", []peer.DutyStatus{{Name: "starting"}, {Name: "recovered", Healthy: true, LastError: "x"}, {Name: "virtual-address", LastError: "not permitted"}}), nil)
+	}))
+	defer leader.Close()
+	older := httptest.NewServer(http.NotFoundHandler())
+	defer older.Close()
+	down := httptest.NewServer(nil)
+	down.Close()
+	for url, want := range map[string]string{leader.URL: "virtual-address is not healthy", older.URL: "", down.URL: "does not serve"} {
+		got := askProblems(t.Context(), leader.Client(), "a", url)
+		if want == "" && len(got) != 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestProblems_NodeWithoutServingCertificate(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		cert     pki.Certificate
+		readyFor time.Duration
+		want     bool
+	}{
+		"valid":       {pki.Certificate{Name: "serving", Ends: now.Add(time.Hour)}, time.Hour, false},
+		"expired":     {pki.Certificate{Name: "serving", Ends: now.Add(-time.Hour)}, time.Hour, true},
+		"none":        {pki.Certificate{Name: "client", Ends: now.Add(time.Hour)}, time.Hour, true},
+		"just joined": {pki.Certificate{Name: "client", Ends: now.Add(time.Hour)}, time.Second, false},
+	} {
+		certs, err := json.Marshal([]pki.Certificate{c.cert})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{pki.CertificatesAnnotation: string(certs)}}, Status: corev1.NodeStatus{
+			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(now.Add(-c.readyFor))}}}}
+		if got := LacksServingCertificate(n, now); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}

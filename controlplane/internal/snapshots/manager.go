@@ -1,0 +1,111 @@
+package snapshots
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	ClusterID() uint64
+	Indexes() (term, commit, applied uint64)
+	IsLeader() bool
+	LocalState(ctx context.Context) (*raftfsm.Offline, error)
+	Members() []raftfsm.Member
+	Removed() []raftfsm.PeerID
+	Replaced() []uint64
+}
+
+// Config holds the dependencies of a Manager. All fields are required.
+type Config struct {
+	Raft    Raft
+	Sync    *readiness.StoreSync
+	Version string // of controld, recorded in each snapshot
+}
+
+// Manager owns the snapshot schedule, and makes sure that the store has caught up before a snapshot is taken.
+type Manager struct {
+	Config
+	schedule *backup.Schedule
+}
+
+// New returns a Manager. It fills in the Origin, Ready and Uploads fields of schedule.
+func New(c Config, schedule backup.Config) (*Manager, error) {
+	m := &Manager{Config: c}
+	schedule.Origin, schedule.Ready, schedule.Uploads = m.Origin, m.caughtUp, c.Raft.IsLeader
+	var err error
+	if m.schedule, err = backup.New(schedule); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// Status returns the state of the schedule for `controld status`.
+func (m *Manager) Status() []backup.PlaceStatus { return m.schedule.Status() }
+
+// SaveCurrent takes a manual snapshot once the store has caught up. Unlike Save, its errors do not suggest --allow-stale.
+func (m *Manager) SaveCurrent(ctx context.Context) (backup.File, error) {
+	if err := m.Sync.Current(ctx); err != nil {
+		return backup.File{}, err
+	}
+	return m.schedule.Save(backup.Manual)
+}
+
+// Origin returns the cluster metadata to record in a snapshot that is taken now.
+func (m *Manager) Origin() etcddb.Origin {
+	term, _, applied := m.Raft.Indexes()
+	return m.originOf(&raftfsm.Offline{Cluster: m.Raft.ClusterID(), LastIndex: applied, LastTerm: term, Replaced: m.Raft.Replaced(), Members: m.Raft.Members(), Removed: m.Raft.Removed()})
+}
+
+// originOf describes a state of this peer for a snapshot that is taken now.
+func (m *Manager) originOf(s *raftfsm.Offline) etcddb.Origin {
+	o := etcddb.Origin{Cluster: s.Cluster, Taken: time.Now(), Program: m.Version, Index: s.LastIndex, Term: s.LastTerm, Replaced: s.Replaced}
+	for _, member := range s.Members {
+		o.Members = append(o.Members, etcddb.Member{ID: uint64(member.ID), Name: member.Name, PeerURLs: []string{"https://" + member.PeerAddr}, ClientURLs: member.ClientURLs, Learner: !member.Voter})
+	}
+	for _, id := range s.Removed {
+		o.Removed = append(o.Removed, uint64(id))
+	}
+	return o
+}
+
+// caughtUp tells whether the local store holds every acknowledged write. Comparing indexes would not do: a follower's
+// commit index never exceeds the end of its own log, however far behind that is.
+func (m *Manager) caughtUp() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // a stop waits for this call
+	defer cancel()
+	return m.Sync.Current(ctx) == nil && m.Raft.ClusterID() != 0
+}
+
+// Save takes a manual snapshot. A peer that cannot catch up refuses, unless allowStale is set: then it saves all
+// that it has on disk.
+func (m *Manager) Save(ctx context.Context, allowStale bool) (peer.SavedSnapshot, error) {
+	err := m.Sync.Current(ctx)
+	if err == nil {
+		f, err := m.schedule.Save(backup.Manual)
+		return peer.SavedSnapshot{File: f}, err
+	}
+	if !allowStale {
+		return peer.SavedSnapshot{}, fmt.Errorf("no snapshot was taken: %w; try again, use another peer, or save what this peer has with --allow-stale", err)
+	}
+	local, err := m.Raft.LocalState(ctx)
+	if err != nil {
+		return peer.SavedSnapshot{}, fmt.Errorf("no snapshot was taken: read this peer's data: %w", err)
+	}
+	// An entry that was never committed can be replaced by another with the same index, so this snapshot must not claim
+	// to contain the log up to any index: peers would give up their state for it after a restore.
+	origin := m.originOf(local)
+	origin.Index = 0
+	f, err := m.schedule.SaveStale(local.Store, origin)
+	return peer.SavedSnapshot{File: f, Stale: true}, err
+}
+
+// Run takes scheduled snapshots until ctx is cancelled.
+func (m *Manager) Run(ctx context.Context) error { return m.schedule.Run(ctx) }

@@ -1,0 +1,109 @@
+package controlplane
+
+import (
+	"context"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
+	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
+	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
+	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
+	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
+	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/scheduling/profile"
+)
+
+// createComponents creates the peer's components in dependency order. The store must be open. It starts nothing.
+func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registerer, termMetrics *leader.Metrics) (err error) {
+	kv := records.Store{Local: p.store, Proposer: p.writes}
+	peerClient := peerhttp.NewClient(p.pkiDir())
+
+	p.readiness = readiness.NewTracker(p.node, p.storeSync, p.cfg.PeerPort, p.log)
+	p.api = &localapi.Handle{Waiting: p.readiness.Waiting}
+	p.snapshots, err = snapshots.New(snapshots.Config{Raft: p.node, Sync: p.storeSync, Version: p.version}, backup.Config{
+		Dir: p.cfg.SnapshotDirectory, Interval: time.Duration(p.cfg.SnapshotInterval), Keep: p.cfg.SnapshotKeep,
+		Store: p.store, Peer: p.id.ID, Destinations: p.cfg.SnapshotDestinations(), Log: p.log, Registerer: reg,
+		Verify: func(ctx context.Context, path string) (backup.Report, error) {
+			return VerifySnapshot(ctx, p.cfg, path, false, nil)
+		},
+	})
+	if err != nil {
+		return err
+	}
+	p.apps = &apps.Manager{Dir: p.cfg.ApplicationsDir(), PeerID: p.id.ID, MemberNames: p.memberNames, Records: kv, API: p.api, Log: p.log}
+	p.artifacts = artifacts.Open(artifacts.Config{
+		Dir: filepath.Join(p.cfg.StateDir, "supply"), Limit: p.cfg.SupplyLimit.Bytes(), Keep: time.Duration(p.cfg.SupplyKeep),
+		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), Raft: p.node, Records: kv, API: p.api, Readiness: p.readiness,
+		PeerClient: peerClient, Snapshot: p.snapshotForUpgrade, Applications: p.apps.Status, Log: p.log,
+	})
+	reg.MustRegister(p.artifacts.Metrics()...)
+	p.certs = certs.NewManager(certs.Config{
+		Host: p.hostCerts(), Raft: p.node, Store: p.store, Proposer: p.writes, Sync: p.storeSync, API: p.api,
+		Ready: p.readiness.Ready, MemberNames: p.memberNames, EncryptionConfig: p.cfg.EncryptionConfig,
+	})
+	p.dualStack = &dualstack.Manager{
+		Identity: p.id, StateDir: p.cfg.StateDir, Raft: p.node, ReadIndex: p.writes.ReadIndex, Rotator: p.certs.Rotator,
+		Client: p.api.Client, NodeCertificates: p.certs.NodeCertificates, Log: p.log,
+	}
+	p.membership = &membership.Manager{
+		Identity: p.id, PKI: p.pkiDir(), Raft: p.node, Sync: p.storeSync,
+		Document: p.certs.Rotator.Document, CheckRemoval: p.artifacts.Supply.Spares, Log: p.log,
+	}
+	p.leader = &leader.Runner{
+		Config: p.cfg, Identity: p.id, Profiles: profiles, PKI: p.pkiDir(), Raft: p.node, API: p.api, Metrics: termMetrics,
+		CAChanged: p.certs.CAChanged, CheckLeader: p.readiness.CheckLeader, Fatal: p.fatal, Log: p.log,
+		NewTasks: func() []*leader.Task { return p.leaderTasks(peerClient) },
+	}
+	p.problems = &problems.Reporter{Identity: p.id, Raft: p.node, PeerClient: peerClient, LeaderTasks: p.leader.Status}
+	return nil
+}
+
+// leaderTasks creates the tasks that the leader runs beside the controllers and the scheduler. Their names appear in
+// `controld status`.
+func (p *Peer) leaderTasks(peerClient *http.Client) []*leader.Task {
+	return append([]*leader.Task{
+		leader.NewTask("store-space", p.clearSpaceAlarm),
+		leader.NewTask("retired-authorities", p.certs.PruneRetiredCAs),
+		leader.NewTask("applications", p.apps.Apply),
+		leader.NewTask("supply", leader.ReadyAtOnce(p.artifacts.Supply.Collect)),
+		leader.NewTask("upgrade", leader.ReadyAtOnce(p.artifacts.Upgrades.Lead)),
+	}, p.vip.LeaderTasks(p.node, p.api, peerClient)...)
+}
+
+func (p *Peer) pkiDir() pki.Dir { return pki.Dir(filepath.Join(p.cfg.StateDir, "pki")) }
+
+func (p *Peer) hostCerts() certs.Host { return certs.Host{PKI: p.pkiDir(), Identity: p.id, Log: p.log} }
+
+func (p *Peer) tokenIssuer() *membership.TokenIssuer {
+	return &membership.TokenIssuer{Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), API: p.api, Catalog: p.artifacts.Supply.Catalog}
+}
+
+// memberNames returns the names of the cluster's peers by ID.
+func (p *Peer) memberNames() map[string]string {
+	names := map[string]string{}
+	for _, m := range p.node.Members() {
+		names[m.ID.String()] = m.Name
+	}
+	return names
+}
+
+// snapshotForUpgrade takes a snapshot and returns its path and host, for display.
+func (p *Peer) snapshotForUpgrade() (string, error) {
+	f, err := p.snapshots.SaveCurrent(context.Background())
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(p.cfg.SnapshotDirectory, f.Name) + " on " + p.id.Name, nil
+}
