@@ -39,7 +39,7 @@ type Authority struct {
 }
 
 // ErrEnded says that an authority can issue nothing that would be valid.
-var ErrEnded = errors.New("the authority has ended")
+var ErrEnded = errors.New("the CA has expired")
 
 // NewAuthority makes a self-signed authority with the given common name, valid
 // for AuthorityLifetime from now.
@@ -50,7 +50,7 @@ func NewAuthority(commonName string, now time.Time) (*Authority, error) {
 func newAuthority(commonName string, from, to time.Time) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("generate key of authority %q: %w", commonName, err)
+		return nil, fmt.Errorf("generate key of CA %q: %w", commonName, err)
 	}
 	serial, err := newSerial()
 	if err != nil {
@@ -67,11 +67,11 @@ func newAuthority(commonName string, from, to time.Time) (*Authority, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("sign authority %q: %w", commonName, err)
+		return nil, fmt.Errorf("sign CA %q: %w", commonName, err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("parse authority %q: %w", commonName, err)
+		return nil, fmt.Errorf("parse CA %q: %w", commonName, err)
 	}
 	return &Authority{Cert: cert, Key: key}, nil
 }
@@ -139,7 +139,7 @@ func (a *Authority) certify(other *x509.Certificate) ([]byte, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, a.Cert, other.PublicKey, a.Key)
 	if err != nil {
-		return nil, fmt.Errorf("sign authority %q by %q: %w", other.Subject.CommonName, a.Cert.Subject.CommonName, err)
+		return nil, fmt.Errorf("sign CA %q by %q: %w", other.Subject.CommonName, a.Cert.Subject.CommonName, err)
 	}
 	return EncodeCert(der), nil
 }
@@ -220,7 +220,7 @@ func ParseAuthority(certPEM, keyPEM []byte) (*Authority, error) {
 	}
 	cert := all[0]
 	if !cert.IsCA {
-		return nil, fmt.Errorf("certificate %q is not an authority", cert.Subject.CommonName)
+		return nil, fmt.Errorf("certificate %q is not a CA", cert.Subject.CommonName)
 	}
 	key, err := ParseKey(keyPEM)
 	if err != nil {

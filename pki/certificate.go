@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// Certificate is what an operator wants to know of one.
+// Certificate summarizes a certificate for operators. Ends is its expiry time.
 type Certificate struct {
-	Name       string    `json:"name"` // of the file, without its ending
+	Name       string    `json:"name"` // the file name without its extension
 	Ends       time.Time `json:"ends"`
-	Generation int       `json:"generation"` // of the authority that signed it
+	Generation int       `json:"generation"` // the CA generation that signed it
 }
 
-// Certificates are those that the peer has for itself.
+// Certificates lists the peer's own certificates.
 func (d Dir) Certificates() ([]Certificate, error) {
 	var out []Certificate
 	for _, w := range (Host{}).certificates() {
@@ -31,14 +31,14 @@ func (d Dir) Certificates() ([]Certificate, error) {
 		}
 		c, err := ParseCert(b)
 		if err != nil {
-			continue // EnsureHost makes it anew
+			continue // EnsureHost reissues it
 		}
 		out = append(out, Certificate{Name: w.name, Ends: c.NotAfter, Generation: IssuerGeneration(c)})
 	}
 	return out, nil
 }
 
-// IssuerGeneration is that of the authority that signed c, as its name says.
+// IssuerGeneration returns the generation of the CA that signed c, taken from the issuer's common name.
 func IssuerGeneration(c *x509.Certificate) int {
 	name := c.Issuer.CommonName
 	if i := strings.LastIndexByte(name, '-'); i >= 0 {

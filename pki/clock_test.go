@@ -8,14 +8,13 @@ import (
 	"time"
 )
 
-// TestAWrongClockCostsNoGoodCertificate: a host boots with a clock that is far off, and it
-// is set soon after.
-func TestAWrongClockCostsNoGoodCertificate(t *testing.T) {
+// A host boots with a very wrong clock, which is corrected soon afterwards.
+func TestEnsureHost_WrongClock(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		age   time.Duration // of the cluster
+		age   time.Duration // age of the cluster
 		wrong time.Duration
-		kept  bool // under the wrong clock
+		kept  bool // whether the certificates are kept under the wrong clock
 	}{
 		{"young cluster, the year 2024", 0, -2 * LeafLifetime, true},
 		{"old cluster, two months behind", 3 * LeafLifetime, -60 * 24 * time.Hour, true},
@@ -38,7 +37,7 @@ func TestAWrongClockCostsNoGoodCertificate(t *testing.T) {
 			}
 			made, err := EnsureHost(d, h, now.Add(c.wrong))
 			if err != nil || c.kept != (len(made) == 0) {
-				t.Errorf("under the wrong clock: made %v, %v", made, err)
+				t.Errorf("under the wrong clock: got reissued %v, %v, want kept=%t", made, err, c.kept)
 			}
 			if _, err := EnsureHost(d, h, now); err != nil {
 				t.Fatal(err)
@@ -57,7 +56,7 @@ func TestAWrongClockCostsNoGoodCertificate(t *testing.T) {
 	}
 }
 
-func TestNothingIsIssuedThatHasEndedAlready(t *testing.T) {
+func TestEnsureHost_ExpiringCA(t *testing.T) {
 	d, h := newDir(t)
 	files := func() string {
 		var all string
@@ -70,26 +69,25 @@ func TestNothingIsIssuedThatHasEndedAlready(t *testing.T) {
 		}
 		return all
 	}
-	// In its last weeks an authority can give no more than it has.
+	// A certificate cannot outlive its CA, so repeated renewal in the CA's last weeks would gain nothing.
 	late := time.Now().Add(AuthorityLifetime - 13*24*time.Hour)
 	if made, err := EnsureHost(d, h, late); err != nil || len(made) != 6 {
-		t.Fatalf("made %v, %v", made, err)
+		t.Fatalf("got issued %v, %v, want 6 certificates", made, err)
 	}
 	if made, err := EnsureHost(d, h, late.Add(time.Hour)); err != nil || len(made) != 0 {
-		t.Errorf("an hour later: made %v again, %v", made, err)
+		t.Errorf("an hour later: got reissued %v, %v, want none", made, err)
 	}
 	before := files()
 	if made, err := EnsureHost(d, h, late.Add(14*24*time.Hour)); !errors.Is(err, ErrEnded) || len(made) != 0 {
-		t.Errorf("after its end: made %v, %v", made, err)
+		t.Errorf("after the CA expired: got reissued %v, %v, want none and ErrEnded", made, err)
 	}
 	if files() != before {
 		t.Error("certificates were changed")
 	}
 }
 
-// TestPeersKnowEachOtherAfterTheirAuthorityHasEnded: the site was off from its fifth year to
-// its eleventh.
-func TestPeersKnowEachOtherAfterTheirAuthorityHasEnded(t *testing.T) {
+// The cluster was powered off from its fifth year to its eleventh.
+func TestPeerCertificate_UsableAfterCAExpiry(t *testing.T) {
 	d, h := newDir(t)
 	now := time.Now()
 	if _, err := EnsureHost(d, h, now.AddDate(5, 0, 0)); err != nil {
@@ -97,10 +95,10 @@ func TestPeersKnowEachOtherAfterTheirAuthorityHasEnded(t *testing.T) {
 	}
 	back := now.AddDate(11, 0, 0)
 	if made, err := EnsureHost(d, h, back); !errors.Is(err, ErrEnded) || len(made) != 1 || made[0] != "peer" {
-		t.Fatalf("made %v, %v", made, err)
+		t.Fatalf("got reissued %v, %v, want only the peer certificate and ErrEnded", made, err)
 	}
 	if made, _ := EnsureHost(d, h, back.Add(time.Minute)); len(made) != 0 {
-		t.Errorf("a minute later: made %v again", made)
+		t.Errorf("a minute later: got reissued %v, want none", made)
 	}
 	chain, err := os.ReadFile(d.Peer().Cert)
 	if err != nil {

@@ -74,7 +74,7 @@ func newBundle(number int, before *Bundle, now time.Time) (*Bundle, error) {
 		if before != nil {
 			var err error
 			if old, err = k.of(before).authority(); err != nil {
-				return nil, fmt.Errorf("authority %s: %w", k.file, err)
+				return nil, fmt.Errorf("CA %s: %w", k.file, err)
 			}
 			// Where the clock is further off, the authority before says when the cluster lives.
 			from, to = earlier(from, old.Cert.NotBefore), later(to, old.Cert.NotAfter)

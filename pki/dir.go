@@ -14,13 +14,12 @@ import (
 	"time"
 )
 
-// Dir is the PKI directory of one peer. The file authorities.json holds every
-// generation that the peer knows; the files of authorities and ServiceAccount keys are
-// made from it, for programs that read such files. A peer that has none yet, as one
-// of an earlier version had, has the generation that those files hold.
+// Dir is the PKI directory of one peer. authorities.json holds every CA generation that the peer knows. The PEM files
+// of the CAs and ServiceAccount keys are generated from it. If it does not exist yet, as after an upgrade from an
+// earlier version, the PEM files define the only generation.
 type Dir string
 
-// The files of a peer, below the directory.
+// file returns the path of a file in the directory.
 func (d Dir) file(name string) string { return filepath.Join(string(d), name) }
 
 func (d Dir) CACert() string           { return d.file("ca.crt") }
@@ -39,20 +38,19 @@ func (d Dir) EtcdClient() Files        { return d.pair("etcd/client") }
 func (d Dir) pair(name string) Files   { return Files{d.file(name + ".crt"), d.file(name + ".key")} }
 func (d Dir) generations() string      { return d.file("authorities.json") }
 
-// cross is where the cross certificates of an authority are.
+// cross returns the path of a CA's cross certificates.
 func (d Dir) cross(authority string) string { return d.file(authority + "-cross.crt") }
 
-// Files names a certificate and its key.
+// Files holds the paths of a certificate and its key.
 type Files struct{ Cert, Key string }
 
-// Write stores the bundle in the directory. An authority that is there already is
-// only replaced by one that trusts it: another would cut off the cluster that this
-// host belongs to.
+// Write stores the bundle in the directory. It replaces an existing CA only if the bundle still trusts that CA, because
+// the host would otherwise be cut off from its cluster.
 func (b *Bundle) Write(d Dir) error {
 	for _, k := range kinds {
 		p := k.of(b)
 		if _, err := p.authority(); err != nil {
-			return fmt.Errorf("authority %s: %w", k.file, err)
+			return fmt.Errorf("CA %s: %w", k.file, err)
 		}
 		f := d.pair(k.file)
 		old, err := os.ReadFile(f.Cert)
@@ -60,17 +58,17 @@ func (b *Bundle) Write(d Dir) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("read authority: %w", err)
+			return fmt.Errorf("read CA: %w", err)
 		}
 		if !trusts(p.Cert, old) {
-			return fmt.Errorf("%s holds another authority already: this host belongs to another cluster; `controld reset --yes` removes it", f.Cert)
+			return fmt.Errorf("%s already holds a different CA: this host belongs to another cluster; `controld reset --yes` removes it", f.Cert)
 		}
 	}
 	_, err := b.write(d)
 	return err
 }
 
-// trusts says whether the first certificate of old is among those of cert.
+// trusts reports whether the PEM bundle cert contains the first certificate of old.
 func trusts(cert, old []byte) bool {
 	o, err := ParseCert(old)
 	if err != nil {
@@ -80,7 +78,7 @@ func trusts(cert, old []byte) bool {
 	return err == nil && slices.ContainsFunc(all, func(c *x509.Certificate) bool { return HashCA(c) == HashCA(o) })
 }
 
-// write makes the files be what b says and tells whether one was not.
+// write updates the PEM files to match b, and reports whether any of them changed.
 func (b *Bundle) write(d Dir) (changed bool, err error) {
 	put := func(path string, data []byte, mode fs.FileMode) {
 		if err != nil {
@@ -110,18 +108,17 @@ func (b *Bundle) write(d Dir) (changed bool, err error) {
 	return changed, err
 }
 
-// Adopt makes the directory hold these generations, newest first, and the files what they
-// are to be now. It says whether that changed anything. Certificates of the peer itself are EnsureHost's. After a
-// crash in the middle EnsureHost goes on.
+// Adopt stores the given CA generations, newest first, and regenerates the PEM files for the time now. It reports
+// whether anything changed. EnsureHost issues the peer's own certificates, and also completes an Adopt that a crash
+// interrupted.
 func (d Dir) Adopt(all []Generation, now time.Time) (changed bool, err error) {
-	writing.Lock()
-	defer writing.Unlock()
+	writeMu.Lock()
+	defer writeMu.Unlock()
 	return d.adopt(all, now)
 }
 
-// writing is held by who changes files of a directory: two at once would leave some of
-// each.
-var writing sync.Mutex
+// writeMu serializes changes to PKI directories. Concurrent writers would leave a mix of their files.
+var writeMu sync.Mutex
 
 func (d Dir) adopt(all []Generation, now time.Time) (changed bool, err error) {
 	b, err := Current(all, now)
@@ -130,16 +127,16 @@ func (d Dir) adopt(all []Generation, now time.Time) (changed bool, err error) {
 	}
 	for _, k := range kinds {
 		if _, err := k.of(b).authority(); err != nil {
-			return false, fmt.Errorf("authority %s: %w", k.file, err)
+			return false, fmt.Errorf("CA %s: %w", k.file, err)
 		}
 	}
 	data, err := json.Marshal(all)
 	if err != nil {
-		return false, fmt.Errorf("encode authorities: %w", err)
+		return false, fmt.Errorf("encode CAs: %w", err)
 	}
 	old, err := os.ReadFile(d.generations())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("read authorities: %w", err)
+		return false, fmt.Errorf("read CAs: %w", err)
 	}
 	if !bytes.Equal(old, data) {
 		if err := WriteFile(d.generations(), data, 0o600); err != nil {
@@ -151,7 +148,7 @@ func (d Dir) adopt(all []Generation, now time.Time) (changed bool, err error) {
 	return changed || files, err
 }
 
-// Generations are those that this peer knows, newest first.
+// Generations returns the CA generations that this peer knows, newest first.
 func (d Dir) Generations() ([]Generation, error) {
 	b, err := os.ReadFile(d.generations())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -163,7 +160,7 @@ func (d Dir) Generations() ([]Generation, error) {
 		return []Generation{g}, err
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read authorities: %w", err)
+		return nil, fmt.Errorf("read CAs: %w", err)
 	}
 	var all []Generation
 	if err := json.Unmarshal(b, &all); err != nil || len(all) == 0 {
@@ -172,8 +169,8 @@ func (d Dir) Generations() ([]Generation, error) {
 	return all, nil
 }
 
-// finish makes the files be what authorities.json says, where there is one.
-func (d Dir) finish(now time.Time) error {
+// syncFiles regenerates the PEM files from authorities.json, if that file exists.
+func (d Dir) syncFiles(now time.Time) error {
 	if ok, err := exists(d.generations()); err != nil || !ok {
 		return err
 	}
@@ -185,7 +182,7 @@ func (d Dir) finish(now time.Time) error {
 	return err
 }
 
-// ReadBundle reads what the peer works with.
+// ReadBundle reads the peer's current CAs and ServiceAccount keys from the PEM files.
 func ReadBundle(d Dir) (*Bundle, error) {
 	b := &Bundle{}
 	for _, k := range kinds {
@@ -195,7 +192,7 @@ func ReadBundle(d Dir) (*Bundle, error) {
 			to.Key, err = os.ReadFile(f.Key)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read authority: %w", err)
+			return nil, fmt.Errorf("read CA: %w", err)
 		}
 		if to.Cross, err = os.ReadFile(d.cross(k.file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("read cross certificates: %w", err)
@@ -211,11 +208,10 @@ func ReadBundle(d Dir) (*Bundle, error) {
 	return b, nil
 }
 
-// Authority reads the cluster CA that issues, with its key, for signing certificates
-// of nodes and users.
+// Authority reads the issuing cluster CA and its key, for signing node and user certificates.
 func (d Dir) Authority() (*Authority, error) { return d.readAuthority("ca") }
 
-// FrontProxyAuthority reads that of the aggregation layer.
+// FrontProxyAuthority reads the CA of the aggregation layer.
 func (d Dir) FrontProxyAuthority() (*Authority, error) { return d.readAuthority("front-proxy-ca") }
 
 func (d Dir) readAuthority(name string) (*Authority, error) {
@@ -223,17 +219,17 @@ func (d Dir) readAuthority(name string) (*Authority, error) {
 	f := d.pair(name)
 	var err error
 	if p.Cert, err = os.ReadFile(f.Cert); err != nil {
-		return nil, fmt.Errorf("read authority: %w", err)
+		return nil, fmt.Errorf("read CA: %w", err)
 	}
 	if p.Key, err = os.ReadFile(f.Key); err != nil {
-		return nil, fmt.Errorf("read authority: %w", err)
+		return nil, fmt.Errorf("read CA: %w", err)
 	}
 	if p.Cross, err = os.ReadFile(d.cross(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read cross certificates: %w", err)
 	}
 	a, err := p.authority()
 	if err != nil {
-		return nil, fmt.Errorf("authority %s: %w", f.Cert, err)
+		return nil, fmt.Errorf("CA %s: %w", f.Cert, err)
 	}
 	return a, nil
 }

@@ -11,21 +11,21 @@ import (
 	"time"
 )
 
-// Generation is one set of a cluster's authorities with its ServiceAccount key. The
-// first is made with the cluster. Each later one is certified by the one before it,
-// so that who knows only that one trusts what the new one issues.
+// Generation is one set of a cluster's CAs and its ServiceAccount key. The first is created with the cluster. Each
+// later one is cross-signed by its predecessor, so that clients that know only the old CA trust certificates from the
+// new one.
 type Generation struct {
 	Number int       `json:"number"` // 1 and up
 	Made   time.Time `json:"made"`
-	// Bundle holds the authorities of this generation alone: one certificate in each. Its
-	// SAPub are the ServiceAccount keys of generations that it has outlived; see Outlive.
+	// Bundle holds only this generation's CAs, with one certificate each. Its SAPub holds the ServiceAccount keys
+	// inherited from retired generations; see InheritTokenKeys.
 	Bundle Bundle `json:"bundle"`
-	// Until is when SAPub is to be dropped; zero for at the operator's word. See Alone.
+	// Until is when the keys in SAPub are dropped. Zero keeps them until a manual retirement; see RetireOlder.
 	Until time.Time `json:"until,omitzero"`
 }
 
-// ID tells a generation from another one of the same number, which a cluster can
-// have made after an old snapshot was restored.
+// ID returns the hash of the cluster CA. It distinguishes generations with the same number, which can exist after an
+// old snapshot is restored.
 func (g Generation) ID() string {
 	c, err := ParseCert(g.Bundle.CA.Cert)
 	if err != nil {
@@ -34,7 +34,7 @@ func (g Generation) ID() string {
 	return HashCA(c)
 }
 
-// Ends is when the first authority of the generation ends.
+// Ends returns the earliest expiry time of the generation's CAs.
 func (g Generation) Ends() time.Time {
 	var first time.Time
 	for _, k := range kinds {
@@ -45,7 +45,7 @@ func (g Generation) Ends() time.Time {
 	return first
 }
 
-// FirstGeneration makes that of a new cluster.
+// FirstGeneration creates the CAs of a new cluster.
 func FirstGeneration(now time.Time) (Generation, error) {
 	b, err := newBundle(1, nil, now)
 	if err != nil {
@@ -54,8 +54,7 @@ func FirstGeneration(now time.Time) (Generation, error) {
 	return Generation{Number: 1, Made: now.UTC().Truncate(time.Second), Bundle: *b}, nil
 }
 
-// generationOf is the one that issues in b. What is trusted beside it has no keys
-// there.
+// generationOf returns the issuing generation of b. A bundle has no keys for the other generations that it trusts.
 func generationOf(b *Bundle) (Generation, error) {
 	g := Generation{Number: 1, Bundle: *b}
 	g.Bundle.SAPub = nil
@@ -63,32 +62,32 @@ func generationOf(b *Bundle) (Generation, error) {
 		p := k.of(&g.Bundle)
 		c, err := ParseCert(p.Cert)
 		if err != nil {
-			return Generation{}, fmt.Errorf("authority %s: %w", k.file, err)
+			return Generation{}, fmt.Errorf("CA %s: %w", k.file, err)
 		}
 		p.Cert = EncodeCert(c.Raw)
 		if k.file == "ca" {
 			g.Made = c.NotAfter.Add(-AuthorityLifetime)
-			g.Number = IssuerGeneration(c) // its own issuer
+			g.Number = IssuerGeneration(c) // the CA is self-signed
 		}
 	}
 	return g, nil
 }
 
-// NextGeneration makes the one that follows those of a cluster, newest first.
+// NextGeneration creates the successor of the given generations, which are ordered newest first.
 func NextGeneration(all []Generation, now time.Time) (Generation, error) {
 	if len(all) == 0 {
-		return Generation{}, errors.New("a next generation of authorities needs one before it")
+		return Generation{}, errors.New("cannot create the next CA generation without a previous one")
 	}
 	g := Generation{Number: all[0].Number + 1, Made: now.UTC().Truncate(time.Second)}
 	b, err := newBundle(g.Number, &all[0].Bundle, now)
 	if err != nil {
-		return Generation{}, fmt.Errorf("make generation %d of the authorities: %w", g.Number, err)
+		return Generation{}, fmt.Errorf("create CA generation %d: %w", g.Number, err)
 	}
 	g.Bundle = *b
 	return g, nil
 }
 
-// MergeGenerations is what is in a or b, newest first.
+// MergeGenerations returns the union of a and b, newest first.
 func MergeGenerations(a, b []Generation) []Generation {
 	out := slices.Clone(a)
 	for _, g := range b {
@@ -102,19 +101,18 @@ func MergeGenerations(a, b []Generation) []Generation {
 	return out
 }
 
-// tokenKeyAfter is how long a new ServiceAccount key is published before it signs. Who
-// verifies tokens by OpenID discovery may keep the keys that it read for an hour.
-const tokenKeyAfter = 70 * time.Minute
+// tokenKeyDelay is how long a new ServiceAccount key is published before it signs tokens. Verifiers that use OpenID
+// discovery may cache the keys for an hour.
+const tokenKeyDelay = 70 * time.Minute
 
-// tokensOfPods is how long the tokens that a key has signed for pods are in use: nodes ask
-// for new ones before an hour is over.
-const tokensOfPods = 65 * time.Minute
+// podTokenMaxAge is how long a pod may use a token. Nodes refresh tokens within an hour.
+const podTokenMaxAge = 65 * time.Minute
 
-// Current is what peers work with: the newest generation issues, the others are trusted.
-// ServiceAccount tokens are signed by the newest key that everybody can know.
+// Current returns the bundle that peers use: the newest generation issues certificates, and all generations are
+// trusted. ServiceAccount tokens are signed with the newest key that has been published long enough.
 func Current(all []Generation, now time.Time) (*Bundle, error) {
 	if len(all) == 0 {
-		return nil, errors.New("no authorities")
+		return nil, errors.New("no CAs")
 	}
 	b := all[0].Bundle
 	b.SAPub = nil
@@ -129,31 +127,29 @@ func Current(all []Generation, now time.Time) (*Bundle, error) {
 	if b.SAPub, err = tokenKeys(all); err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(all, func(g Generation) bool { return !now.Before(g.Made.Add(tokenKeyAfter)) })
-	if i < 0 { // a young cluster, or a clock that was ahead: the oldest is known best
+	i := slices.IndexFunc(all, func(g Generation) bool { return !now.Before(g.Made.Add(tokenKeyDelay)) })
+	if i < 0 { // the cluster is new or a clock was ahead; the oldest key is the most widely known
 		i = len(all) - 1
 	}
 	b.SAKey = all[i].Bundle.SAKey
 	return &b, nil
 }
 
-// Outlive is a generation that trusts the ServiceAccount keys of retired ones. Their
-// certificates have all ended, but the tokens that they signed for Secrets have no end,
-// and people keep copies of those outside of the cluster.
+// InheritTokenKeys returns g with the ServiceAccount keys of the retired generations added as trusted. Their
+// certificates have expired, but legacy token Secrets never expire and may have been copied out of the cluster.
 func Outlive(g Generation, retired []Generation) (Generation, error) {
 	keys, err := tokenKeys(retired)
 	g.Bundle.SAPub = append(slices.Clone(g.Bundle.SAPub), keys...)
 	return g, err
 }
 
-// Alone is the newest of all generations when the others are retired at the operator's
-// word. Pods have tokens that another key has signed until not long ago, and would be cut
-// off: their keys are trusted until those have been made anew.
+// RetireOlder returns the newest generation as it is after a manual retirement of all others. ServiceAccount keys that
+// signed tokens recently stay trusted until pods have refreshed their tokens.
 func Alone(all []Generation, now time.Time) (Generation, error) {
 	g := all[0]
 	g.Bundle.SAPub, g.Until = nil, time.Time{}
 	for i, old := range all[1:] {
-		until := earlier(now, all[i].Made.Add(tokenKeyAfter)).Add(tokensOfPods)
+		until := earlier(now, all[i].Made.Add(tokenKeyDelay)).Add(podTokenMaxAge)
 		if !now.Before(until) {
 			continue
 		}
@@ -166,8 +162,8 @@ func Alone(all []Generation, now time.Time) (Generation, error) {
 	return g, nil
 }
 
-// tokenKeys are the public ServiceAccount keys of generations, newest first, and then
-// those that they have from retired ones.
+// tokenKeys returns the public ServiceAccount keys of the generations, newest first, followed by the keys that they
+// inherited.
 func tokenKeys(all []Generation) ([]byte, error) {
 	var own, retired []byte
 	for _, g := range all {
@@ -180,7 +176,7 @@ func tokenKeys(all []Generation) ([]byte, error) {
 	return append(own, retired...), nil
 }
 
-// publicPEM is the public half of a private key in PEM.
+// publicPEM returns the PEM public key of a PEM private key.
 func publicPEM(key []byte) ([]byte, error) {
 	k, err := ParseKey(key)
 	if err != nil {
@@ -193,7 +189,7 @@ func publicPEM(key []byte) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), nil
 }
 
-// ParseCerts reads all certificates of a PEM file; at least one.
+// ParseCerts parses all certificates in PEM data. It fails if there are none.
 func ParseCerts(p []byte) ([]*x509.Certificate, error) {
 	var out []*x509.Certificate
 	for {

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// generations makes n of them, years apart, newest first.
+// generations creates n CA generations one year apart, newest first.
 func generations(t *testing.T, n int, first time.Time) []Generation {
 	t.Helper()
 	g, err := FirstGeneration(first)
@@ -39,25 +39,23 @@ func adopt(t *testing.T, d Dir, all []Generation) {
 	}
 }
 
-// verify checks the first certificate of a PEM chain with what one knows who was told
-// of the authorities in roots.
+// verify verifies the first certificate of a PEM chain against the CAs in roots.
 func verify(chain, roots []byte, now time.Time) error {
 	cs, err := ParseCerts(chain)
 	if err != nil {
 		return err
 	}
-	pool, between := x509.NewCertPool(), x509.NewCertPool()
+	pool, intermediates := x509.NewCertPool(), x509.NewCertPool()
 	pool.AppendCertsFromPEM(roots)
 	for _, c := range cs[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	_, err = cs[0].Verify(x509.VerifyOptions{Roots: pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err = cs[0].Verify(x509.VerifyOptions{Roots: pool, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	return err
 }
 
-// TestWhoKnowsAnOldAuthorityTrustsTheNewOnes: with any generation's authorities, what any
-// later one issues verifies, in Go and in OpenSSL.
-func TestWhoKnowsAnOldAuthorityTrustsTheNewOnes(t *testing.T) {
+// A client that trusts one CA generation accepts certificates from every later generation, with both Go and OpenSSL.
+func TestCrossSigning_OldCATrustsNewCertificates(t *testing.T) {
 	start := time.Now().AddDate(-2, 0, 0)
 	all := generations(t, 3, start)
 	slices.Reverse(all) // oldest first
@@ -66,7 +64,7 @@ func TestWhoKnowsAnOldAuthorityTrustsTheNewOnes(t *testing.T) {
 		known := slices.Clone(all[:n+1])
 		slices.Reverse(known)
 		adopt(t, d, known)
-		for _, k := range kinds[:2] { // all are made alike
+		for _, k := range kinds[:2] { // all kinds of CA are created by the same code
 			ca, err := d.readAuthority(k.file)
 			if err != nil {
 				t.Fatal(err)
@@ -79,14 +77,14 @@ func TestWhoKnowsAnOldAuthorityTrustsTheNewOnes(t *testing.T) {
 				roots := k.of(&old.Bundle).Cert
 				err := verify(chain, roots, time.Now())
 				serr := openssl(t, chain, roots)
-				if o > n { // the future is not trusted by the past
+				if o > n { // a newer CA does not vouch for an older one
 					if !errors.As(err, new(x509.UnknownAuthorityError)) || serr == nil || !strings.Contains(serr.Error(), "signed certificate in certificate chain") {
 						t.Errorf("%s: a certificate of generation %d, verified with the CA of generation %d: got %v and %v, want an untrusted root", k.file, n+1, o+1, err, serr)
 					}
 					continue
 				}
 				if err != nil || serr != nil {
-					t.Errorf("%s: what generation %d issued does not verify for who knows generation %d: %v, %v", k.file, n+1, o+1, err, serr)
+					t.Errorf("%s: certificate of generation %d, CA of generation %d: got %v and %v, want no errors", k.file, n+1, o+1, err, serr)
 				}
 			}
 			if err := openssl(t, chain, ca.TrustPEM()); err != nil {
@@ -96,8 +94,7 @@ func TestWhoKnowsAnOldAuthorityTrustsTheNewOnes(t *testing.T) {
 	}
 }
 
-// openssl verifies as a TLS client of that library does: the chain is what the server
-// has sent.
+// openssl verifies a server's chain as an OpenSSL client would.
 func openssl(t *testing.T, chain, roots []byte) error {
 	t.Helper()
 	dir := t.TempDir()
@@ -120,53 +117,53 @@ func openssl(t *testing.T, chain, roots []byte) error {
 	return nil
 }
 
-func TestARotationGivesAPeerNewCertificates(t *testing.T) {
+func TestEnsureHost_ReissuesAfterRotation(t *testing.T) {
 	now := time.Now()
 	all := generations(t, 2, now.AddDate(-1, 0, 0))
 	d := Dir(t.TempDir())
 	adopt(t, d, all[1:])
 	h := Host{Name: "a", ID: "0123", Addresses: []net.IP{net.ParseIP("192.0.2.1")}, ServiceIP: net.ParseIP("10.96.0.1")}
 	if made, err := EnsureHost(d, h, now); err != nil || len(made) != 6 {
-		t.Fatalf("made %v, %v", made, err)
+		t.Fatalf("got issued %v, %v, want 6 certificates", made, err)
 	}
 	if changed, err := d.Adopt(all[1:], time.Now()); err != nil || changed {
-		t.Fatalf("the same again: changed %v, %v", changed, err)
+		t.Fatalf("same generations again: got changed=%v, %v, want false", changed, err)
 	}
 	before, err := os.ReadFile(d.APIServer().Cert)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if changed, err := d.Adopt(all, time.Now()); err != nil || !changed {
-		t.Fatalf("changed %v, %v", changed, err)
+		t.Fatalf("got changed=%v, %v, want true", changed, err)
 	}
 	if made, err := EnsureHost(d, h, now); err != nil || len(made) != 6 {
-		t.Fatalf("made %v, %v", made, err)
+		t.Fatalf("got issued %v, %v, want 6 certificates", made, err)
 	}
 	trust, err := os.ReadFile(d.CACert())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := verify(before, trust, now); err != nil {
-		t.Errorf("a certificate of the first authority is refused before it is retired: %v", err)
+		t.Errorf("a certificate of the first CA is rejected before its retirement: %v", err)
 	}
 	if pub, err := os.ReadFile(d.SAPub()); err != nil || strings.Count(string(pub), "BEGIN PUBLIC KEY") != 2 {
 		t.Errorf("%s, %v: want the public keys of both generations", pub, err)
 	}
-	// Retired: only the chains behind the certificates change.
+	// After the retirement only the chains change, not the leaf certificates.
 	adopt(t, d, all[:1])
 	after, err := os.ReadFile(d.APIServer().Cert)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if made, err := EnsureHost(d, h, now); err != nil || len(made) != 6 {
-		t.Fatalf("made %v, %v", made, err)
+		t.Fatalf("got issued %v, %v, want 6 certificates", made, err)
 	}
 	chained, err := os.ReadFile(d.APIServer().Cert)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if x, _ := ParseCert(after); x == nil || !strings.HasPrefix(string(chained), string(EncodeCert(x.Raw))) {
-		t.Error("the certificate itself was made anew")
+		t.Error("the leaf certificate was reissued, want only a new chain")
 	}
 	if trust, err = os.ReadFile(d.CACert()); err != nil {
 		t.Fatal(err)
@@ -174,15 +171,14 @@ func TestARotationGivesAPeerNewCertificates(t *testing.T) {
 	if err := verify(before, trust, now); !errors.As(err, new(x509.UnknownAuthorityError)) {
 		t.Errorf("a certificate of the retired CA: got %v, want an unknown authority", err)
 	}
-	// Who was away, or has an old kubeconfig, still knows the server.
+	// A host that missed the rotation, or an old kubeconfig, still trusts the server.
 	if err := verify(chained, all[1].Bundle.CA.Cert, now); err != nil {
-		t.Errorf("who knows the first authority refuses the server: %v", err)
+		t.Errorf("a client with only the first CA rejects the server: %v", err)
 	}
 }
 
-// TestAChangeOfAuthoritiesSurvivesACrash: whichever files were written before it, the next
-// start finishes.
-func TestAChangeOfAuthoritiesSurvivesACrash(t *testing.T) {
+// The next start completes a CA change, whichever files were written before the crash.
+func TestAdopt_CompletedAfterCrash(t *testing.T) {
 	now := time.Now()
 	all := generations(t, 2, now.AddDate(-1, 0, 0))
 	h := Host{Name: "a", ID: "0123", ServiceIP: net.ParseIP("10.96.0.1")}
@@ -211,7 +207,7 @@ func TestAChangeOfAuthoritiesSurvivesACrash(t *testing.T) {
 			}
 		}
 		if made, err := EnsureHost(d, h, now); err != nil || len(made) != 6 {
-			t.Errorf("after %s: made %v, %v", order[written-1], made, err)
+			t.Errorf("after %s: got issued %v, %v, want 6 certificates", order[written-1], made, err)
 		}
 		for p, w := range want {
 			if b, err := os.ReadFile(d.file(p)); err != nil || string(b) != w {
@@ -221,14 +217,14 @@ func TestAChangeOfAuthoritiesSurvivesACrash(t *testing.T) {
 	}
 }
 
-// TestAPeerOfBeforeGenerationsHasTheFirst: its files say which one it is.
-func TestAPeerOfBeforeGenerationsHasTheFirst(t *testing.T) {
+// Without authorities.json, the PEM files determine the generation.
+func TestGenerations_FromPEMFilesOnly(t *testing.T) {
 	d, _ := newDir(t)
 	got, err := d.Generations()
 	if err != nil || len(got) != 1 || got[0].Number != 1 || got[0].ID() == "" {
-		t.Fatalf("%v, %v", got, err)
+		t.Fatalf("got %v, %v, want only generation 1", got, err)
 	}
-	// One that joined a cluster after a rotation has got the files only.
+	// A peer that joined after a rotation has also received only the PEM files.
 	all := generations(t, 2, time.Now().AddDate(-1, 0, 0))
 	b, err := Current(all, time.Now())
 	if err != nil {
@@ -240,15 +236,15 @@ func TestAPeerOfBeforeGenerationsHasTheFirst(t *testing.T) {
 	}
 	got, err = joined.Generations()
 	if err != nil || len(got) != 1 || got[0].Number != 2 || got[0].ID() != all[0].ID() {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("got %+v, %v, want only generation 2", got, err)
 	}
 	if m := MergeGenerations(got, all); len(m) != 2 || m[0].Number != 2 || m[1].Number != 1 {
-		t.Fatalf("merged to %v", m)
+		t.Fatalf("got %v, want generations 2 and 1", m)
 	}
 }
 
-// TestATokenOfBeforeARotationAdmits: its hash is that of the authority of then.
-func TestATokenOfBeforeARotationAdmits(t *testing.T) {
+// A join token from before a rotation pins the hash of the old CA.
+func TestJoinToken_ValidAfterRotation(t *testing.T) {
 	all := generations(t, 2, time.Now().AddDate(-1, 0, 0))
 	d := Dir(t.TempDir())
 	adopt(t, d, all)
@@ -270,7 +266,7 @@ func TestATokenOfBeforeARotationAdmits(t *testing.T) {
 			if err != nil {
 				return
 			}
-			_ = c.(*tls.Conn).Handshake() // the client judges
+			_ = c.(*tls.Conn).Handshake() // the client checks the result
 			c.Close()
 		}
 	}()
@@ -288,8 +284,8 @@ func TestATokenOfBeforeARotationAdmits(t *testing.T) {
 	}
 }
 
-// TestANewTokenKeySignsWhenEverybodyCanKnowIt: it is published first.
-func TestANewTokenKeySignsWhenEverybodyCanKnowIt(t *testing.T) {
+// A new ServiceAccount key is published before it signs tokens.
+func TestTokenKey_PublishedBeforeSigning(t *testing.T) {
 	made := time.Now()
 	all := generations(t, 1, made.AddDate(-1, 0, 0))
 	next, err := NextGeneration(all, made)
@@ -317,9 +313,9 @@ func TestANewTokenKeySignsWhenEverybodyCanKnowIt(t *testing.T) {
 	}
 }
 
-// TestAuthoritiesOfAWrongClockAreValid: it was set right afterwards. Ahead, it may have said
-// that the authorities of before had ended; behind, that the new ones end before they do.
-func TestAuthoritiesOfAWrongClockAreValid(t *testing.T) {
+// CAs created under a wrong clock must be valid once it is corrected. Under a fast clock the old CAs may have seemed
+// expired. Under a slow clock the new CAs could expire before the old ones.
+func TestNextGeneration_WrongClock(t *testing.T) {
 	now := time.Now()
 	for _, years := range []int{11, 9, -1, -12} {
 		all := generations(t, 1, now)
@@ -330,7 +326,7 @@ func TestAuthoritiesOfAWrongClockAreValid(t *testing.T) {
 		d := Dir(t.TempDir())
 		adopt(t, d, append([]Generation{next}, all...))
 		if made, err := EnsureHost(d, Host{Name: "a", ID: "0123", ServiceIP: net.ParseIP("10.96.0.1")}, now); err != nil || len(made) != 6 {
-			t.Errorf("%d years: made %v, %v", years, made, err)
+			t.Errorf("%d years: got issued %v, %v, want 6 certificates", years, made, err)
 			continue
 		}
 		for _, roots := range [][]byte{next.Bundle.CA.Cert, all[0].Bundle.CA.Cert} {
@@ -345,9 +341,8 @@ func TestAuthoritiesOfAWrongClockAreValid(t *testing.T) {
 	}
 }
 
-// TestAClusterThatBeganUnderAClockAheadServes: a host whose hardware clock keeps local time
-// is hours ahead until somebody sets it.
-func TestAClusterThatBeganUnderAClockAheadServes(t *testing.T) {
+// A host whose hardware clock keeps local time can be hours ahead until it is corrected.
+func TestNewBundle_ClockAhead(t *testing.T) {
 	now := time.Now()
 	b, err := NewBundle(now.Add(14 * time.Hour))
 	if err != nil {
@@ -368,13 +363,12 @@ func TestAClusterThatBeganUnderAClockAheadServes(t *testing.T) {
 		t.Error(err)
 	}
 	if g, err := d.Generations(); err != nil || g[0].Made.Sub(now).Round(time.Hour) != 14*time.Hour {
-		t.Errorf("made at %v, %v", g[0].Made, err)
+		t.Errorf("got creation time %v, %v, want 14 hours ahead", g[0].Made, err)
 	}
 }
 
-// TestAYoungClusterSignsTokensWithAKeyThatAllKnow: its first one is not published for long
-// enough either.
-func TestAYoungClusterSignsTokensWithAKeyThatAllKnow(t *testing.T) {
+// In a new cluster no key has been published long enough, so the oldest one signs.
+func TestTokenKey_NewClusterUsesOldest(t *testing.T) {
 	now := time.Now()
 	all := generations(t, 1, now.Add(-time.Minute))
 	next, err := NextGeneration(all, now)
@@ -383,22 +377,22 @@ func TestAYoungClusterSignsTokensWithAKeyThatAllKnow(t *testing.T) {
 	}
 	b, err := Current([]Generation{next, all[0]}, now)
 	if err != nil || string(b.SAKey) != string(all[0].Bundle.SAKey) {
-		t.Errorf("a key signs that nobody knew a moment ago, %v", err)
+		t.Errorf("the first generation's key is not the signing key (error: %v)", err)
 	}
 }
 
-func TestNodesLearnWhomToTrust(t *testing.T) {
+func TestTrust_ListsAllGenerations(t *testing.T) {
 	all := generations(t, 2, time.Now().AddDate(-1, 0, 0))
 	d := Dir(t.TempDir())
 	adopt(t, d, all)
 	got, err := d.Trust()
 	if err != nil || got.Generation != 2 || got.Issuer != all[0].ID() || got.Bundle != string(all[0].Bundle.CA.Cert)+string(all[1].Bundle.CA.Cert) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("got %+v, %v, want generation 2 as the issuer and both CAs", got, err)
 	}
 }
 
-// TestRetiredAuthoritiesAreForgotten: in bundles that others keep and add to.
-func TestRetiredAuthoritiesAreForgotten(t *testing.T) {
+// Retired CAs are removed from bundles that other components maintain. Unrelated CAs stay.
+func TestRemoveRetired_KeepsOtherCAs(t *testing.T) {
 	now := time.Now()
 	all := generations(t, 3, now.AddDate(-2, 0, 0))
 	foreign, err := NewAuthority("the operator's", now)
@@ -419,9 +413,9 @@ func TestRetiredAuthoritiesAreForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ what, bundle, want string }{
-		{"the first one", pem(all[2], all[1], all[0]), pem(all[1], all[0])},
+		{"the first CA is retired", pem(all[2], all[1], all[0]), pem(all[1], all[0])},
 		{"nothing is retired", pem(all[1], all[0]), pem(all[1], all[0])},
-		{"the present one is not known yet", pem(all[2]), pem(all[2])},
+		{"the bundle lacks the current CA", pem(all[2]), pem(all[2])},
 		{"no bundle", "", ""},
 	} {
 		if got := string(ca.Forget([]byte(c.bundle))); got != c.want {

@@ -14,89 +14,85 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// Host is what the certificates of one peer name.
+// Host holds the names and addresses in a peer's certificates.
 type Host struct {
 	Name      string   // the peer's name
 	ID        string   // the peer's raft ID, in its peer certificate
-	Addresses []net.IP // every address that a client may dial, the vip among them
+	Addresses []net.IP // every address that a client may dial, including the virtual IP
 	ServiceIP net.IP   // first address of the service CIDR
 }
 
 const (
-	// renewBefore is what a certificate has left when it is made anew.
+	// renewBefore is the remaining lifetime at which a certificate is renewed.
 	renewBefore = LeafLifetime / 3
-	// worthwhile is how much longer a new one must live. In the last months of an
-	// authority it could not.
-	worthwhile = 24 * time.Hour
-	// clockTolerance is from how long before it was made a peer's certificate is valid. A
-	// host that boots with a clock that is behind can use it, as can all others one that
-	// was made while a clock was ahead, until the clocks are set.
+	// minRenewalGain is how much later a renewed certificate must expire. In a CA's last months a renewal gains
+	// nothing.
+	minRenewalGain = 24 * time.Hour
+	// clockTolerance is how far a peer's certificates are backdated. They then work on a host that boots with a slow
+	// clock, and on other hosts if they were issued under a fast clock.
 	clockTolerance = 365 * 24 * time.Hour
 )
 
-// EnsureHost makes the certificates of a peer that are missing, that no longer name
-// what h names, that another authority than the one that issues now has signed, or
-// that have less than a third of their life left. It returns the names of those it
-// made.
+// EnsureHost issues a peer's certificates if they are missing, lack a name or address in h, were not signed by the
+// current CA, or have less than a third of their lifetime left. It returns the names of the certificates that it wrote.
 //
-// A clock that is before the cluster's beginning is wrong for sure: then only what is
-// missing is made. Where an authority has ended, its certificates are left as they are
-// and the error is ErrEnded; the others are seen to. Only the peer's own lasts to the very
-// end of its authority then: peers take each other's by Within, so that they can meet and
-// replace it.
+// A time before the CA's creation must be wrong, so nothing is renewed by age then. If a CA has expired, its
+// certificates are left unchanged, the others are still processed, and the error is ErrEnded. The exception is the Raft
+// peer certificate, which is extended to the CA's expiry time. Peers verify it using Within, so that they can connect
+// and rotate the CA.
 func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
-	writing.Lock()
-	defer writing.Unlock()
-	if err := d.finish(now); err != nil {
+	writeMu.Lock()
+	defer writeMu.Unlock()
+	if err := d.syncFiles(now); err != nil {
 		return nil, err
 	}
-	var made []string
-	var ended error
+	var issued []string
+	var expiredErr error
 	for _, w := range h.certificates() {
 		ca, err := d.readAuthority(w.authority)
 		if err != nil {
-			return made, err
+			return issued, err
 		}
-		// What is made under a clock before the beginning is made for the beginning.
+		// If the clock is before the CA's creation, issue as of the creation time.
 		at := later(now, ca.Cert.NotBefore.Add(backdate))
 		if !now.Before(ca.Cert.NotAfter) {
-			ended = cmp.Or(ended, ca.ended(now)) // the others of its generation end with it
+			expiredErr = cmp.Or(expiredErr, ca.ended(now)) // keep one error, because the CAs of a generation expire together
 			if w.name != "peer" {
 				continue
 			}
 			at = ca.Cert.NotAfter.Add(-time.Hour)
 		}
 		f := d.pair(w.name)
-		s, err := look(f, w.leaf, ca, at)
+		s, err := inspectCert(f, w.leaf, ca, at)
 		if err != nil {
-			return made, err
+			return issued, err
 		}
-		if s == good || s == stale && now.Before(at) {
+		if s == certValid || s == certRenewalDue && now.Before(at) {
 			continue
 		}
-		if s == otherChain {
-			err = rechain(f, ca)
+		if s == certChainOutdated {
+			err = updateChain(f, ca)
 		} else {
 			err = issue(f, w.leaf, ca, at)
 		}
 		if err != nil {
-			return made, err
+			return issued, err
 		}
-		made = append(made, w.name)
+		issued = append(issued, w.name)
 	}
-	return made, ended
+	return issued, expiredErr
 }
 
-type wanted struct {
+type certSpec struct {
 	authority, name string
 	leaf            Leaf
 }
 
-// certificates are those that a peer has.
-func (h Host) certificates() []wanted {
+// certificates lists the certificates that a peer needs.
+func (h Host) certificates() []certSpec {
 	ips := append(slices.Clone(h.Addresses), net.IPv4(127, 0, 0, 1).To4(), net.IPv6loopback)
 	dns := []string{h.Name, "localhost"}
-	return []wanted{
+	return []certSpec{
 		{"ca", "apiserver", Leaf{CommonName: "kube-apiserver", Server: true,
 			DNSNames: append([]string{ServerName, "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}, dns...),
 			IPs:      append([]net.IP{h.ServiceIP}, ips...)}},
@@ -117,12 +113,12 @@ func issue(f Files, l Leaf, ca *Authority, now time.Time) error {
 	if err := os.MkdirAll(filepath.Dir(f.Key), 0o700); err != nil {
 		return fmt.Errorf("make the directory of certificates: %w", err)
 	}
-	// Kubernetes' libraries read both when one of them changes.
+	// The Kubernetes libraries reload both files when either one changes.
 	return atomicfile.WriteTogether(atomicfile.File{Path: f.Key, Data: key, Mode: 0o600}, atomicfile.File{Path: f.Cert, Data: cert, Mode: 0o644})
 }
 
-// rechain puts the authority's chain of today behind a certificate.
-func rechain(f Files, ca *Authority) error {
+// updateChain replaces the chain that follows a certificate with the CA's current chain.
+func updateChain(f Files, ca *Authority) error {
 	b, err := os.ReadFile(f.Cert)
 	if err != nil {
 		return err
@@ -134,60 +130,60 @@ func rechain(f Files, ca *Authority) error {
 	return WriteFile(f.Cert, append(EncodeCert(c.Raw), ca.Chain()...), 0o644)
 }
 
-// state is how a certificate on disk is.
-type state int
+// certState is the result of inspecting a certificate on disk.
+type certState int
 
 const (
-	unusable   state = iota // missing, damaged, for other names or by another authority
-	stale                   // its time is over, soon, or not yet
-	otherChain              // good, but the authorities that are sent with it have changed
-	good
+	certUnusable      certState = iota // missing, corrupt, for other names, or from another CA
+	certRenewalDue                     // expired, due for renewal, or not yet valid
+	certChainOutdated                  // valid, but the CA chain has changed
+	certValid
 )
 
-func look(f Files, l Leaf, ca *Authority, now time.Time) (state, error) {
+func inspectCert(f Files, l Leaf, ca *Authority, now time.Time) (certState, error) {
 	for _, p := range []string{f.Cert, f.Key} {
 		if ok, err := exists(p); err != nil || !ok {
-			return unusable, err
+			return certUnusable, err
 		}
 	}
 	certPEM, err := os.ReadFile(f.Cert)
 	if err != nil {
-		return unusable, err
+		return certUnusable, err
 	}
 	keyPEM, err := os.ReadFile(f.Key)
 	if err != nil {
-		return unusable, err
+		return certUnusable, err
 	}
 	c, err := ParseCert(certPEM)
 	if err != nil {
-		return unusable, nil //nolint:nilerr // damaged: made anew
+		return certUnusable, nil //nolint:nilerr // a corrupt file is reissued
 	}
 	k, err := ParseKey(keyPEM)
 	if err != nil {
-		return unusable, nil //nolint:nilerr // damaged: made anew
+		return certUnusable, nil //nolint:nilerr // a corrupt file is reissued
 	}
 	if pub, ok := k.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !pub.Equal(c.PublicKey) {
-		return unusable, nil // written halfway: certificate and key of different times
+		return certUnusable, nil // an interrupted write left a key that does not match
 	}
 	if c.CheckSignatureFrom(ca.Cert) != nil || c.Subject.CommonName != l.CommonName {
-		return unusable, nil
+		return certUnusable, nil
 	}
 	for _, n := range l.DNSNames {
 		if !slices.Contains(c.DNSNames, n) {
-			return unusable, nil
+			return certUnusable, nil
 		}
 	}
 	for _, ip := range l.IPs {
 		if ip != nil && !slices.ContainsFunc(c.IPAddresses, ip.Equal) {
-			return unusable, nil
+			return certUnusable, nil
 		}
 	}
 	gain := earlier(now.Add(LeafLifetime), ca.Cert.NotAfter).Sub(c.NotAfter)
 	switch {
-	case now.Before(c.NotBefore), c.NotAfter.Sub(now) < renewBefore && gain > worthwhile:
-		return stale, nil
+	case now.Before(c.NotBefore), c.NotAfter.Sub(now) < renewBefore && gain > minRenewalGain:
+		return certRenewalDue, nil
 	case !bytes.Equal(certPEM, append(EncodeCert(c.Raw), ca.Chain()...)):
-		return otherChain, nil
+		return certChainOutdated, nil
 	}
-	return good, nil
+	return certValid, nil
 }

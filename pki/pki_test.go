@@ -128,9 +128,9 @@ func TestParseToken(t *testing.T) {
 	}
 	changed := func(old, replacement string) string { return strings.Replace(tok.Word(), old, replacement, 1) + "@h" }
 	for bad, want := range map[string]string{
-		"":                                       "has the form TOKEN@HOST",
-		tok.Word():                               "has the form TOKEN@HOST",
-		tok.Word() + "@":                         "has the form TOKEN@HOST",
+		"":                                       "must have the form TOKEN@HOST",
+		tok.Word():                               "must have the form TOKEN@HOST",
+		tok.Word() + "@":                         "must have the form TOKEN@HOST",
 		"x@h":                                    "not a Tripod join token",
 		strings.ToUpper(tok.Word()) + "@h":       "not a Tripod join token",
 		changed("tripod1", "tripod2"):            "not a Tripod join token",

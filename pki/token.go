@@ -77,7 +77,7 @@ func (t Token) Bearer() string { return t.ID + "." + t.Secret }
 func ParseToken(s string) (Token, string, error) {
 	word, host, ok := strings.Cut(strings.TrimSpace(s), "@")
 	if !ok || host == "" {
-		return Token{}, "", errors.New("a join line has the form TOKEN@HOST: copy it whole from `controld token` on a peer")
+		return Token{}, "", errors.New("the join argument must have the form TOKEN@HOST: copy it whole from `controld token` on a peer")
 	}
 	f := strings.Split(word, ".")
 	if len(f) != 5 || f[0] != tokenPrefix {

@@ -5,27 +5,25 @@ import (
 	"slices"
 )
 
-// TrustPath is where every API server tells any authenticated user which authorities to
-// trust, as a Trust in JSON.
+// TrustPath is the API path that returns the trusted CAs, as a Trust in JSON, to any authenticated user.
 const TrustPath = "/tripod/v1/authorities"
 
-// CertificatesAnnotation is where a node tells, on its Node object, which certificates it
-// has: a list of Certificate in JSON. `controld certificates` shows them, and authorities
-// are not retired while one of theirs is among them.
+// CertificatesAnnotation is the Node annotation in which a node reports its certificates, as a JSON list of
+// Certificate. `controld certificates` shows them, and a CA is not retired while a node reports a certificate from it.
 const CertificatesAnnotation = "tripod.dev/certificates"
 
-// Trust is what a node, or anybody, needs to follow a change of the cluster's authorities.
+// Trust is the information that a node or another client needs to keep up with CA rotation.
 type Trust struct {
-	// Generation is the number of the one that issues.
+	// Generation is the number of the issuing CA generation.
 	Generation int `json:"generation"`
-	// Bundle are the cluster CAs to trust, in PEM; the one that issues is the first.
+	// Bundle holds the trusted cluster CAs in PEM, with the issuing CA first.
 	Bundle string `json:"bundle"`
-	// Issuer is HashCA of the one that issues. A certificate that another one signed is to
-	// be renewed, whatever is left of its life.
+	// Issuer is the HashCA of the issuing CA. Certificates from other CAs should be renewed regardless of their
+	// remaining lifetime.
 	Issuer string `json:"issuer"`
 }
 
-// Trust is that of the cluster of this peer.
+// Trust returns the CAs that this peer's cluster trusts.
 func (d Dir) Trust() (Trust, error) {
 	ca, err := d.Authority()
 	if err != nil {
@@ -34,9 +32,9 @@ func (d Dir) Trust() (Trust, error) {
 	return Trust{Generation: IssuerGeneration(ca.Cert), Bundle: string(ca.TrustPEM()), Issuer: HashCA(ca.Cert)}, nil
 }
 
-// Forget is a bundle of trusted authorities, in PEM, without those of before this one that
-// are retired. They are known by what they certified for their successors; those of others
-// stay. A bundle that this one is not in yet stays as it is, and so does what is none.
+// RemoveRetired returns a PEM bundle without the retired predecessors of a. They are recognized by the cross
+// certificates that they signed, so unrelated CAs are kept. A bundle that is invalid or does not contain a yet is
+// returned unchanged.
 func (a *Authority) Forget(bundle []byte) []byte {
 	all, err := ParseCerts(bundle)
 	if err != nil || !slices.ContainsFunc(all, a.Cert.Equal) {
