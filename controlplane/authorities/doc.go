@@ -1,13 +1,10 @@
-// Package authorities keeps a cluster's certificate authorities: the sealed document in
-// the store (package controlplane/seal), which all peers agree on, and each peer's own
-// directory, which follows it.
+// Package authorities distributes, rotates and retires a cluster's certificate authorities (CAs). The source of truth
+// is the sealed document in the store (package controlplane/seal). Each peer's PKI directory is kept in sync with it.
 //
-// Next is the whole of it as one pure function, from what a peer sees to its next step.
-// Every step is one atomic change, of the document by compare-and-swap or of the
-// directory, and nothing is remembered between them: whoever crashes, or loses the
-// leadership, in the middle of a rotation leaves a state from which anybody goes on.
+// All decisions are made by Next, a pure function from a peer's observation to its next step. Each step is one atomic
+// change: a compare-and-swap of the document, or an update of the directory. No state is kept between steps, so any
+// peer can continue a rotation after a crash or a change of leader.
 //
-// A rotation needs no barrier at which everybody trusts the new authorities, since the
-// old ones certify them (package pki). Peers take them up within seconds, nodes and
-// kubeconfigs when they next renew.
+// A rotation does not have to wait until everyone trusts the new CAs, because the old CAs cross-sign them (package
+// pki). Peers switch to the new CAs within seconds, and nodes and kubeconfigs at their next renewal.
 package authorities

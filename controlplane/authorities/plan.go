@@ -13,112 +13,112 @@ import (
 )
 
 const (
-	// replaceBefore is the part of an authority's life that is left when the next
-	// generation is made.
-	replaceBefore = pki.AuthorityLifetime / 5
-	// retireAfter is how long after its successor was made a generation is trusted, where
-	// nobody says otherwise: by then everything that it signed has ended.
+	// rotateBefore is the remaining CA lifetime at which an automatic rotation starts.
+	rotateBefore = pki.AuthorityLifetime / 5
+	// retireAfter is how long a generation stays trusted after its successor was created, unless an operator retires it
+	// earlier. By then all certificates that it signed have expired.
 	retireAfter = pki.LeafLifetime + 30*24*time.Hour
-	// oneRotation is how long after a generation was made, by when everybody has taken it up,
-	// to ask for the next one means the same one: a command was repeated.
-	oneRotation = time.Hour
+	// repeatWindow is the time after a rotation in which another request counts as a repetition and is ignored. All
+	// hosts switch to the new CAs within it.
+	repeatWindow = time.Hour
 )
 
-// Seen is what a peer sees.
+// Observation is the state from which a peer decides its next step.
 type Seen struct {
 	Now     time.Time
 	Leading bool
-	// Document is what is in the store; nil for none that can be read.
+	// Document is the sealed document in the store, or nil if it is missing or cannot be decrypted.
 	Document *seal.Contents
 	// Known are the generations in this peer's directory, newest first.
 	Known []pki.Generation
-	// Cluster and Encryption are this peer's own; Encryption is empty where it encrypts
-	// nothing, or its file is not in force.
+	// Cluster and Encryption are this peer's local settings. Encryption is empty if encryption at rest is off or the
+	// API server has not loaded the file.
 	Cluster    peer.Cluster
 	Encryption []byte
-	// Behind are the peers that would not follow a rotation: their version knows none.
+	// Behind lists the peers that have published no report, usually because their version does not support rotation.
 	Behind []string
-	// Users says who has certificates of a generation, by its number.
+	// Users maps each CA generation to the peers and nodes that hold certificates issued by it.
 	Users map[int][]string
-	// Unasked says why Users may lack some.
+	// Unasked is the error from listing the nodes. If it is set, Users may be incomplete.
 	Unasked error
-	// Patient: this peer has led for a while, so that a clock that is wrong after a boot
-	// has probably been set.
+	// Patient is true if this peer has been the leader long enough for a wrong clock at boot to have been corrected.
 	Patient bool
 }
 
-// Step is what to do next. The zero Step is nothing.
+// Step is the next action. The zero Step means that nothing is to be done.
 type Step struct {
-	What string // for the log
-	// Write replaces the document. Rotate adds a next generation to it first.
+	What string // log message
+	// Write replaces the document. If Rotate is set, a new CA generation is added first.
 	Write  *seal.Contents
 	Rotate bool
-	// Adopt is to be in the directory.
+	// Adopt lists the generations to write to the PKI directory.
 	Adopt []pki.Generation
 }
 
-// Next is the one thing to do now.
+// Next returns the next action for the observed state.
 func Next(s Seen) Step {
 	if s.Document == nil {
 		if !s.Leading {
 			return Step{}
 		}
-		return Step{What: "what the cluster is, is sealed into the store", Write: &seal.Contents{Cluster: s.Cluster, Authorities: s.Known, Encryption: s.Encryption}}
+		return Step{What: "created the sealed document with the cluster's CAs and settings", Write: &seal.Contents{Cluster: s.Cluster, Authorities: s.Known, Encryption: s.Encryption}}
 	}
 	doc := *s.Document
 	newest := doc.Authorities[0]
-	if slices.ContainsFunc(s.Known, func(g pki.Generation) bool { return g.Number >= newest.Number && !holds(doc.Authorities, g) }) {
-		// A snapshot of before a rotation was restored. Nodes have certificates of the
-		// authorities that it does not know.
+	if slices.ContainsFunc(s.Known, func(g pki.Generation) bool {
+		return g.Number >= newest.Number && !containsGeneration(doc.Authorities, g)
+	}) {
+		// A snapshot from before a rotation was restored. Nodes hold certificates from CAs that the snapshot lacks.
 		doc.Authorities = pki.MergeGenerations(doc.Authorities, s.Known)
-		return Step{What: "authorities that are newer than the restored state are put back into it", Write: &doc}
+		return Step{What: "added CAs that are newer than the restored snapshot to the sealed document", Write: &doc}
 	}
 	if !slices.EqualFunc(doc.Authorities, s.Known, func(a, b pki.Generation) bool {
 		return a.ID() == b.ID() && bytes.Equal(a.Bundle.SAPub, b.Bundle.SAPub)
 	}) {
-		return Step{What: fmt.Sprintf("this peer follows the store: generation %d of the authorities issues, of %d that are trusted", newest.Number, len(doc.Authorities)), Adopt: doc.Authorities}
+		return Step{What: fmt.Sprintf("updating this peer's CAs: generation %d issues certificates; trusted generations: %d", newest.Number, len(doc.Authorities)), Adopt: doc.Authorities}
 	}
 	if grown := doc.Cluster.Grown(s.Cluster); grown != doc.Cluster {
-		// Whether it leads or not: its API gives out addresses of the family, and tells nodes of it.
+		// Followers do this too, because their API already allocates addresses of the family and advertises it to
+		// nodes.
 		doc.Cluster = grown
-		return Step{What: "a family of addresses that is newer than the restored state is put back into it", Write: &doc}
+		return Step{What: "added an IP family that is newer than the restored snapshot to the sealed document", Write: &doc}
 	}
 	if !s.Leading {
 		return Step{}
 	}
-	cluster := s.Cluster.Grown(doc.Cluster) // a family is in the document before any peer has it
+	cluster := s.Cluster.Grown(doc.Cluster) // a new IP family is in the document before any peer applies it
 	if len(s.Encryption) > 0 && !bytes.Equal(s.Encryption, doc.Encryption) || doc.Cluster != cluster {
 		doc.Cluster = cluster
-		if len(s.Encryption) > 0 { // without: data may still be encrypted by the keys of before
+		if len(s.Encryption) > 0 { // otherwise keep the old keys, which stored data may still need
 			doc.Encryption = s.Encryption
 		}
-		return Step{What: "the sealed document is brought up to date", Write: &doc}
+		return Step{What: "updated the sealed document", Write: &doc}
 	}
-	if newest.Ends().Sub(s.Now) < replaceBefore && len(s.Behind) == 0 {
-		return Step{What: fmt.Sprintf("the authorities end on %s: the next generation is made", newest.Ends().Format(time.DateOnly)), Write: &doc, Rotate: true}
+	if newest.Ends().Sub(s.Now) < rotateBefore && len(s.Behind) == 0 {
+		return Step{What: fmt.Sprintf("the CAs expire on %s: created the next generation", newest.Ends().Format(time.DateOnly)), Write: &doc, Rotate: true}
 	}
-	if keep, gone := living(doc.Authorities, s); len(gone) > 0 && s.Patient {
-		// An error means a key that cannot be read, which would have been refused before.
-		if first, err := pki.Outlive(keep[0], gone); err == nil {
+	if keep, retired := partitionByUse(doc.Authorities, s); len(retired) > 0 && s.Patient {
+		// This fails only for an unparsable key, which would have been rejected earlier.
+		if first, err := pki.Outlive(keep[0], retired); err == nil {
 			doc.Authorities = append([]pki.Generation{first}, keep[1:]...)
-			return Step{What: "authorities whose certificates have all ended are retired", Write: &doc}
+			return Step{What: "retired the CAs whose certificates have all expired", Write: &doc}
 		}
 	}
 	past := func(g pki.Generation) bool { return !g.Until.IsZero() && s.Now.After(g.Until) }
 	if i := slices.IndexFunc(doc.Authorities, past); i >= 0 && s.Patient {
 		doc.Authorities = slices.Clone(doc.Authorities)
 		doc.Authorities[i].Bundle.SAPub, doc.Authorities[i].Until = nil, time.Time{}
-		return Step{What: "token keys of retired authorities are trusted no longer: pods have new tokens", Write: &doc}
+		return Step{What: "removed the ServiceAccount keys of retired CAs, because pods have new tokens", Write: &doc}
 	}
 	return Step{}
 }
 
-func holds(all []pki.Generation, g pki.Generation) bool {
+func containsGeneration(all []pki.Generation, g pki.Generation) bool {
 	return slices.ContainsFunc(all, func(o pki.Generation) bool { return o.ID() == g.ID() })
 }
 
-// living are the generations that something may still need, and the others.
-func living(all []pki.Generation, s Seen) (keep, gone []pki.Generation) {
+// partitionByUse splits the generations into those that may still be in use and those that can be retired.
+func partitionByUse(all []pki.Generation, s Seen) (keep, retired []pki.Generation) {
 	if s.Unasked != nil {
 		return all, nil
 	}
@@ -127,21 +127,20 @@ func living(all []pki.Generation, s Seen) (keep, gone []pki.Generation) {
 		if s.Now.Sub(all[i].Made) < retireAfter || len(s.Users[g.Number]) > 0 {
 			keep = append(keep, g)
 		} else {
-			gone = append(gone, g)
+			retired = append(retired, g)
 		}
 	}
-	return keep, gone
+	return keep, retired
 }
 
-// Rotation is the document with the next generation of authorities, or as it is where that
-// has just been made and the one before is trusted still. It refuses while somebody would
-// be left behind.
+// Rotation returns the document with a new CA generation. It returns the document unchanged if a rotation has just
+// happened and the previous generation is still trusted. It fails if a peer cannot take part.
 func Rotation(s Seen) (*seal.Contents, error) {
 	if len(s.Behind) > 0 {
-		return nil, fmt.Errorf("these peers run a version that cannot follow, or do not run: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
+		return nil, fmt.Errorf("these peers are down or run a version without CA rotation: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
 	}
 	doc := *s.Document
-	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < oneRotation {
+	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < repeatWindow {
 		return &doc, nil
 	}
 	next, err := pki.NextGeneration(doc.Authorities, s.Now)
@@ -152,20 +151,19 @@ func Rotation(s Seen) (*seal.Contents, error) {
 	return &doc, nil
 }
 
-// Retirement is the document with the newest generation alone, whose ServiceAccount key is
-// the only one as soon as pods have no tokens of others. It refuses while somebody has
-// certificates of an older one.
+// Retirement returns the document with only the newest CA generation. Older ServiceAccount keys stay trusted until pods
+// have new tokens. It fails while a peer or node holds certificates of an older generation.
 func Retirement(s Seen) (*seal.Contents, error) {
 	doc := *s.Document
 	if len(doc.Authorities) == 1 {
-		return nil, fmt.Errorf("there is only generation %d of the authorities, which issues: `controld certificates rotate` makes the next one", doc.Authorities[0].Number)
+		return nil, fmt.Errorf("there is nothing to retire, because CA generation %d is the only one: `controld certificates rotate` creates the next one", doc.Authorities[0].Number)
 	}
 	if s.Unasked != nil {
-		return nil, fmt.Errorf("who has certificates of the older authorities is not known: %w", s.Unasked)
+		return nil, fmt.Errorf("cannot determine which nodes still use the older CAs: %w", s.Unasked)
 	}
 	for _, g := range doc.Authorities[1:] {
 		if u := s.Users[g.Number]; len(u) > 0 {
-			return nil, fmt.Errorf("generation %d of the authorities is in use by %s: each renews by itself within an hour of being up and reaching the cluster; remove those that are gone for good", g.Number, strings.Join(u, ", "))
+			return nil, fmt.Errorf("CA generation %d is in use by %s: each host renews its certificates automatically within an hour of reaching the cluster; remove the hosts that are permanently gone", g.Number, strings.Join(u, ", "))
 		}
 	}
 	newest, err := pki.Alone(doc.Authorities, s.Now)

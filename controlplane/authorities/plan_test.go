@@ -13,8 +13,8 @@ import (
 
 const day = 24 * time.Hour
 
-// made are generations that were made so long ago, the newest first.
-func made(t *testing.T, now time.Time, ago ...time.Duration) []pki.Generation {
+// generationsAged returns CA generations of the given ages, newest first.
+func generationsAged(t *testing.T, now time.Time, ago ...time.Duration) []pki.Generation {
 	t.Helper()
 	var all []pki.Generation
 	for i := len(ago) - 1; i >= 0; i-- {
@@ -33,16 +33,16 @@ func made(t *testing.T, now time.Time, ago ...time.Duration) []pki.Generation {
 	return all
 }
 
-func TestTheNextStepFollowsFromWhatIsSeen(t *testing.T) {
+func TestNext_StepForEachState(t *testing.T) {
 	now := time.Now()
-	one := made(t, now, day)
-	two := made(t, now, day, 300*day)
-	old := made(t, now, 8*365*day+day)
-	done := made(t, now, 400*day, 500*day)
-	restored := made(t, now, day, 2*day)
+	one := generationsAged(t, now, day)
+	two := generationsAged(t, now, day, 300*day)
+	old := generationsAged(t, now, 8*365*day+day)
+	done := generationsAged(t, now, 400*day, 500*day)
+	restored := generationsAged(t, now, day, 2*day)
 	alone, err := pki.Alone(two, now.Add(-day))
 	if err != nil || len(alone.Bundle.SAPub) == 0 {
-		t.Fatalf("pods lose their tokens, %v", err)
+		t.Fatalf("got no old token keys (%v), want them kept for pods", err)
 	}
 	ending := []pki.Generation{alone}
 	cl := peer.DefaultCluster()
@@ -56,31 +56,31 @@ func TestTheNextStepFollowsFromWhatIsSeen(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		seen Seen
-		want string // of What; empty for nothing
+		want string // a substring of Step.What; empty for no step
 	}{
-		{"upgraded: nothing sealed yet, and others lead", Seen{Known: one}, ""},
-		{"upgraded: nothing sealed yet", Seen{Leading: true, Known: one}, "sealed into"},
-		{"all is well", Seen{Leading: true, Known: one, Document: doc(one, "")}, ""},
-		{"a family that the leader has not taken up yet stays", Seen{Leading: true, Known: one, Document: gained}, ""},
-		{"a snapshot of before a family was restored", Seen{Leading: true, Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "a family"},
-		{"that on a bare host, which leads", Seen{Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "a family"},
-		{"other peers have rotated", Seen{Known: two[1:], Document: doc(two, "")}, "generation 2 of the authorities issues"},
-		{"other peers have retired the first", Seen{Known: two, Document: doc(two[:1], "")}, "generation 2 of the authorities issues"},
-		{"a snapshot of before the rotation was restored", Seen{Known: restored, Document: doc(restored[1:], "")}, "put back"},
-		{"and another second generation was made since", Seen{Known: restored, Document: doc(append(made(t, now, time.Hour, day)[:1:1], restored[1]), "")}, "put back"},
-		{"the encryption keys changed", Seen{Leading: true, Known: one, Document: doc(one, "a"), Encryption: []byte("b")}, "up to date"},
+		{"no document, follower", Seen{Known: one}, ""},
+		{"no document, leader", Seen{Leading: true, Known: one}, "created the sealed document"},
+		{"steady state", Seen{Leading: true, Known: one, Document: doc(one, "")}, ""},
+		{"the leader has not applied a new IP family yet", Seen{Leading: true, Known: one, Document: gained}, ""},
+		{"restored snapshot predates an IP family", Seen{Leading: true, Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "an IP family"},
+		{"restored snapshot predates an IP family, follower", Seen{Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "an IP family"},
+		{"other peers have rotated", Seen{Known: two[1:], Document: doc(two, "")}, "generation 2 issues"},
+		{"other peers have retired the first", Seen{Known: two, Document: doc(two[:1], "")}, "generation 2 issues"},
+		{"restored snapshot predates the rotation", Seen{Known: restored, Document: doc(restored[1:], "")}, "CAs that are newer"},
+		{"a different second generation was created after the restore", Seen{Known: restored, Document: doc(append(generationsAged(t, now, time.Hour, day)[:1:1], restored[1]), "")}, "CAs that are newer"},
+		{"the encryption keys changed", Seen{Leading: true, Known: one, Document: doc(one, "a"), Encryption: []byte("b")}, "updated the sealed document"},
 		{"this leader has no encryption keys", Seen{Leading: true, Known: one, Document: doc(one, "a")}, ""},
-		{"the virtual address changed", Seen{Leading: true, Known: one, Document: doc(one, ""), Cluster: moved}, "up to date"},
-		{"a fifth of the life is left", Seen{Leading: true, Known: old, Document: doc(old, "")}, "next generation"},
-		{"the same, and others lead", Seen{Known: old, Document: doc(old, "")}, ""},
-		{"the same with a peer of an older version", Seen{Leading: true, Known: old, Document: doc(old, ""), Behind: []string{"c"}}, ""},
-		{"the first one's certificates live", Seen{Leading: true, Patient: true, Known: two, Document: doc(two, "")}, ""},
-		{"they have ended", Seen{Leading: true, Patient: true, Known: done, Document: doc(done, "")}, "retired"},
-		{"they have ended, says a clock that may be wrong", Seen{Leading: true, Known: done, Document: doc(done, "")}, ""},
-		{"they have ended, and a node was not told", Seen{Leading: true, Patient: true, Known: done, Document: doc(done, ""), Users: map[int][]string{1: {"node n"}}}, ""},
+		{"the virtual IP changed", Seen{Leading: true, Known: one, Document: doc(one, ""), Cluster: moved}, "updated the sealed document"},
+		{"rotation due", Seen{Leading: true, Known: old, Document: doc(old, "")}, "next generation"},
+		{"rotation due, follower", Seen{Known: old, Document: doc(old, "")}, ""},
+		{"rotation due, a peer runs an older version", Seen{Leading: true, Known: old, Document: doc(old, ""), Behind: []string{"c"}}, ""},
+		{"old certificates are still valid", Seen{Leading: true, Patient: true, Known: two, Document: doc(two, "")}, ""},
+		{"old certificates expired", Seen{Leading: true, Patient: true, Known: done, Document: doc(done, "")}, "retired"},
+		{"old certificates expired, clock not trusted", Seen{Leading: true, Known: done, Document: doc(done, "")}, ""},
+		{"old certificates expired, a node still holds one", Seen{Leading: true, Patient: true, Known: done, Document: doc(done, ""), Users: map[int][]string{1: {"node n"}}}, ""},
 		{"pods have new tokens after a retirement", Seen{Leading: true, Patient: true, Known: ending, Document: doc(ending, "")}, "pods have new tokens"},
-		{"they have, says a clock that may be wrong", Seen{Leading: true, Known: ending, Document: doc(ending, "")}, ""},
-		{"other peers have ended the old token key", Seen{Known: ending, Document: doc(two[:1], "")}, "generation 2 of the authorities issues"},
+		{"pods have new tokens, clock not trusted", Seen{Leading: true, Known: ending, Document: doc(ending, "")}, ""},
+		{"other peers have removed the old token key", Seen{Known: ending, Document: doc(two[:1], "")}, "generation 2 issues"},
 	} {
 		c.seen.Now = now
 		if c.seen.Cluster == (peer.Cluster{}) {
@@ -88,10 +88,10 @@ func TestTheNextStepFollowsFromWhatIsSeen(t *testing.T) {
 		}
 		s := Next(c.seen)
 		if c.want == "" && s.What != "" || !strings.Contains(s.What, c.want) {
-			t.Errorf("%s: %q, want %q", c.name, s.What, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, s.What, c.want)
 		}
 		if d := c.seen.Document; s.Write != nil && d != nil && (len(s.Write.Recovery) != 1 || len(s.Write.Encryption) < len(d.Encryption)) {
-			t.Errorf("%s: the document lost something", c.name)
+			t.Errorf("%s: the document lost its recovery key or encryption keys", c.name)
 		}
 	}
 }

@@ -13,33 +13,32 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// reports is the prefix of the keys at which each peer says, by its ID, which
-// certificates it has. They tell no secret.
-const reports = "/tripod/peers/"
+// reportsPrefix is the store prefix under which each peer publishes its Report, by peer ID. Reports contain no secrets.
+const reportsPrefix = "/tripod/peers/"
 
-// Report is what a peer says of itself.
+// Report describes the certificates and CIDRs that a peer uses.
 type Report struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
-	// Generation is the newest that the peer works with.
+	// Generation is the newest CA generation that the peer has.
 	Generation   int               `json:"generation"`
 	Certificates []pki.Certificate `json:"certificates"`
-	// Networks are those with which its API has answered last.
+	// Networks are the CIDRs that the peer's API served when it was last ready.
 	Networks networks.Networks `json:"networks,omitzero"`
 }
 
-// Reports are those of the members, ordered by name.
+// Reports returns the reports of the current members, sorted by name.
 func (k *Keeper) Reports() ([]Report, error) {
-	r, err := k.Store.Range(&pb.RangeRequest{Key: []byte(reports), RangeEnd: []byte(reports[:len(reports)-1] + "0")})
+	r, err := k.Store.Range(&pb.RangeRequest{Key: []byte(reportsPrefix), RangeEnd: []byte(reportsPrefix[:len(reportsPrefix)-1] + "0")})
 	if err != nil {
-		return nil, fmt.Errorf("read what the peers report: %w", err)
+		return nil, fmt.Errorf("read the peers' certificate reports: %w", err)
 	}
 	members := k.Members()
 	var out []Report
 	for _, kv := range r.Kvs {
 		var p Report
 		if json.Unmarshal(kv.Value, &p) != nil || members[p.ID] == "" {
-			continue // of a later version, or of a peer that is none any more
+			continue // written by a newer version or by a removed peer
 		}
 		out = append(out, p)
 	}
@@ -47,23 +46,23 @@ func (k *Keeper) Reports() ([]Report, error) {
 	return out, nil
 }
 
-// report writes this peer's where it is not what the store has.
+// report publishes this peer's report if it differs from the stored one.
 func (k *Keeper) report(ctx context.Context, known []pki.Generation) error {
 	if k.Members()[k.Peer] == "" {
-		return nil // no member yet, or no more: nothing that it says would be taken
+		return nil // the cluster would not accept a write from a non-member
 	}
 	certs, err := k.Dir.Certificates()
 	if err != nil {
 		return err
 	}
-	key := []byte(reports + k.Peer)
+	key := []byte(reportsPrefix + k.Peer)
 	old, err := k.read(string(key))
 	if err != nil {
 		return err
 	}
-	var was Report
-	_ = json.Unmarshal(old.GetValue(), &was) // none, or one that is replaced
-	r := Report{ID: k.Peer, Name: k.Name, Generation: known[0].Number, Certificates: certs, Networks: was.Networks}
+	var previous Report
+	_ = json.Unmarshal(old.GetValue(), &previous) // a missing or invalid report is overwritten
+	r := Report{ID: k.Peer, Name: k.Name, Generation: known[0].Number, Certificates: certs, Networks: previous.Networks}
 	if k.Serves != nil && k.Serves() {
 		if r.Networks, err = k.Cluster.Networks(); err != nil {
 			return err
@@ -86,8 +85,8 @@ func (k *Keeper) report(ctx context.Context, known []pki.Generation) error {
 	return nil
 }
 
-// behind are the members that report nothing.
-func behind(members map[string]string, rs []Report) []string {
+// membersWithoutReport returns the sorted names of the members that have published no report.
+func membersWithoutReport(members map[string]string, rs []Report) []string {
 	var out []string
 	for id, name := range members {
 		if !slices.ContainsFunc(rs, func(r Report) bool { return r.ID == id }) {

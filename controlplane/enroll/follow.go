@@ -14,31 +14,31 @@ import (
 // FollowOptions are the arguments of `controld follow`.
 type FollowOptions struct {
 	Config    peer.Config
-	ClusterID string // empty: the only other one
+	ClusterID string // may be empty if there is only one other cluster
 	Yes       bool
 	Out       io.Writer
 }
 
-// Follow has the peer on this host give up its cluster for another one of the same
-// origin, and returns when it serves there.
+// Follow resolves a split brain: the peer on this host sets its data aside and joins the other cluster. It returns once
+// the peer is ready there.
 func Follow(ctx context.Context, o FollowOptions) error {
 	admin := peer.NewAdmin(peer.AdminSocket)
 	st, err := admin.Status(ctx)
 	if err != nil {
 		return err
 	}
-	if stays(st, o.ClusterID) {
-		fmt.Fprintf(o.Out, "%s goes on in its cluster, %s, and serves again. The cluster that it stepped back for is not to come back.\n", st.Name, st.ClusterID)
+	if isOwnCluster(st, o.ClusterID) {
+		fmt.Fprintf(o.Out, "%s will stay in its cluster, %s, and serve again. The other cluster must not be started again.\n", st.Name, st.ClusterID)
 		if !o.Yes {
 			return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
 		}
 		return admin.Follow(ctx, st.ClusterID)
 	}
-	to, err := followed(st, o.ClusterID)
+	to, err := chooseCluster(st, o.ClusterID)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(o.Out, "%s gives up its cluster, %s, of which it holds revision %d, for %s, met at %s (%s).\nWhat only this cluster holds is not in that one. The state of this host is put aside and kept.\n", st.Name, st.ClusterID, st.Revision, to.ClusterID, to.Peer, to.Address)
+	fmt.Fprintf(o.Out, "%s will leave cluster %s, at revision %d, and join cluster %s, found at %s (%s).\nChanges made only in the current cluster are not carried over. This host's data is set aside and kept.\n", st.Name, st.ClusterID, st.Revision, to.ClusterID, to.Peer, to.Address)
 	if !o.Yes {
 		return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
 	}
@@ -50,13 +50,13 @@ func Follow(ctx context.Context, o FollowOptions) error {
 	if err := admin.Follow(ctx, to.ClusterID); err != nil {
 		return err
 	}
-	err = wait(ctx, o.Out, "this peer to be taken in by cluster "+to.ClusterID, func(ctx context.Context) (bool, string, error) {
+	err = wait(ctx, o.Out, "this peer to join cluster "+to.ClusterID, func(ctx context.Context) (bool, string, error) {
 		cctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
 		st, err := admin.Status(cctx)
 		switch {
 		case err != nil && !svc.active(ctx):
-			return false, "", fmt.Errorf("controld stopped:\n%s\nmend the cause, then start it", journal())
+			return false, "", fmt.Errorf("controld stopped:\n%s\nfix the cause, then start it", journal())
 		case err != nil:
 			return false, err.Error(), nil
 		}
@@ -65,17 +65,17 @@ func Follow(ctx context.Context, o FollowOptions) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(o.Out, "This host is a peer of cluster %s now. `controld status` shows it, and where the earlier state is.\n", to.ClusterID)
+	fmt.Fprintf(o.Out, "This host is now a peer of cluster %s. `controld status` shows where its previous data is kept.\n", to.ClusterID)
 	return nil
 }
 
-// stays tells whether the ID is that of the peer's own cluster.
-func stays(st peer.Status, id string) bool {
+// isOwnCluster reports whether id is the ID of the peer's current cluster.
+func isOwnCluster(st peer.Status, id string) bool {
 	return st.ClusterID != "" && strings.EqualFold(strings.TrimSpace(id), st.ClusterID)
 }
 
-// followed chooses the cluster to follow.
-func followed(st peer.Status, id string) (peer.Rival, error) {
+// chooseCluster selects the cluster to join.
+func chooseCluster(st peer.Status, id string) (peer.Rival, error) {
 	var found []peer.Rival
 	known := map[string]bool{}
 	for _, r := range st.Rivals {
@@ -86,15 +86,15 @@ func followed(st peer.Status, id string) (peer.Rival, error) {
 	}
 	switch {
 	case len(known) == 0:
-		return peer.Rival{}, errors.New("no other living cluster of this one's origin was met in the last seconds: there is nothing to follow")
+		return peer.Rival{}, errors.New("no other running copy of this cluster was detected in the last few seconds: there is nothing to follow")
 	case len(found) == 0 && id != "" && !known[strings.ToLower(strings.TrimSpace(id))]:
-		return peer.Rival{}, fmt.Errorf("no cluster %s was met: `controld status` shows those that were", id)
+		return peer.Rival{}, fmt.Errorf("cluster %s was not detected: `controld status` lists the detected clusters", id)
 	case len(found) == 0:
 		return peer.Rival{}, errors.New("the other cluster does not know this peer: make a token there (`controld token --role peer`), and run `controld join --reset TOKEN@HOST` here")
 	}
 	for _, r := range found {
 		if r.ClusterID != found[0].ClusterID {
-			return peer.Rival{}, errors.New("more than one other cluster lives: say with --cluster which one to follow; `controld status` shows them")
+			return peer.Rival{}, errors.New("more than one other cluster is running: choose one with --cluster; `controld status` lists them")
 		}
 	}
 	return found[0], nil

@@ -40,7 +40,7 @@ func Init(ctx context.Context, o InitOptions) error {
 	id, err := peer.ReadIdentity(c.StateDir)
 	switch {
 	case err == nil && id.Phase == peer.PhaseInit && id.First:
-		fmt.Fprintf(o.Out, "going on with an init of %s that did not finish\n", id.Name)
+		fmt.Fprintf(o.Out, "resuming the unfinished init of %s\n", id.Name)
 	case err == nil:
 		return fmt.Errorf("this host is the peer %s of a cluster already: `controld status` shows it, `controld reset --yes` removes it", id.Name)
 	case !errors.Is(err, peer.NoIdentity):
@@ -185,14 +185,14 @@ func vipFree(ctx context.Context, addr string) error {
 		return fmt.Errorf("vip: %w", err)
 	}
 	if hasAddress(a) == nil {
-		return fmt.Errorf("the virtual address %s is in use: this host has it itself; take it away, or choose a free address of the network", addr)
+		return fmt.Errorf("the virtual IP %s is in use by this host: remove it from its interface, or choose a free address of the network", addr)
 	}
 	owner, err := announce.Probe(ctx, a)
 	if err != nil {
-		return fmt.Errorf("look whether the virtual address is free: %w", err)
+		return fmt.Errorf("check whether the virtual IP is free: %w", err)
 	}
 	if owner != nil {
-		return fmt.Errorf("the virtual address %s is in use by the machine with the Ethernet address %s: choose a free address of the network", addr, owner)
+		return fmt.Errorf("the virtual IP %s is in use by the machine with the MAC address %s: choose a free address of the network", addr, owner)
 	}
 	return nil
 }

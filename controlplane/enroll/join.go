@@ -50,7 +50,7 @@ func Join(ctx context.Context, o JoinOptions) error {
 	fresh := errors.Is(err, peer.NoIdentity)
 	switch {
 	case err == nil && id.Phase == peer.PhaseJoining:
-		fmt.Fprintf(o.Out, "going on with a join of %s that did not finish\n", id.Name)
+		fmt.Fprintf(o.Out, "resuming the unfinished join of %s\n", id.Name)
 	case err == nil:
 		return fmt.Errorf("this host is the peer %s of a cluster already: `controld status` shows it, `controld reset --yes` removes it", id.Name)
 	case !fresh:
@@ -73,7 +73,7 @@ func Join(ctx context.Context, o JoinOptions) error {
 	}
 	if fresh {
 		if resp.Bundle == nil {
-			return fmt.Errorf("%s answered without the cluster's authorities", host)
+			return fmt.Errorf("the response of %s lacks the cluster's CAs", host)
 		}
 		id.Cluster = resp.Cluster
 		if err := joinEncryption(o, resp.Encryption); err != nil {
@@ -108,7 +108,7 @@ func Join(ctx context.Context, o JoinOptions) error {
 		if err != nil { // the peer asked may be going down, or the leadership moving
 			return false, err.Error(), nil
 		}
-		return resp.Voter, "it catches up", nil
+		return resp.Voter, "catching up with the leader", nil
 	})
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func CheckJoin(ctx context.Context, o JoinOptions) error {
 
 func parsePeerToken(line string) (tok pki.Token, host string, err error) {
 	if tok, host, err = pki.ParseToken(line); err == nil && tok.Role != pki.RolePeer {
-		err = errors.New("this is a token for nodes: `noded join` takes it; `controld token --role peer` on a peer makes one for peers")
+		err = errors.New("this is a node token, for `noded join`: run `controld token --role peer` on a peer to create a peer token")
 	}
 	return tok, host, err
 }
@@ -167,7 +167,7 @@ func joinEncryption(o JoinOptions, keys []byte) error {
 		return err
 	}
 	r := RestoreOptions{Config: o.Config, ConfigPath: o.ConfigPath}
-	return r.encryption(&seal.Contents{Encryption: keys}, func(f string, a ...any) { fmt.Fprintf(o.Out, f, a...) })
+	return r.restoreEncryptionConfig(&seal.Contents{Encryption: keys}, func(f string, a ...any) { fmt.Fprintf(o.Out, f, a...) })
 }
 
 // refusedError is a refusal that asking again does not change.
@@ -226,7 +226,7 @@ func (j *joinClient) explain(err error) error {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.Is(err, pki.ErrWrongCluster):
-		return refusedError{fmt.Errorf("%s: %w: take a new line from `controld token` on a peer of the right cluster", j.host, pki.ErrWrongCluster)}
+		return refusedError{fmt.Errorf("%s: %w: get a new join command from `controld token` on a peer of the right cluster", j.host, pki.ErrWrongCluster)}
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return refusedError{fmt.Errorf("the certificate of %s is valid from %s to %s, but the clock of this host says %s: set the clocks (timedatectl; chrony or systemd-timesyncd keep them), then run this again",
 			j.host, invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339))}

@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-func TestAJoiningPeerKeepsItsKeysOfEncryptionAtRest(t *testing.T) {
+func TestJoin_KeepsExistingEncryptionKeys(t *testing.T) {
 	dir := t.TempDir()
 	conf, keys := filepath.Join(dir, "controld.yaml"), filepath.Join(dir, "encryption.yaml")
 	if err := os.WriteFile(conf, []byte("logLevel: info\n"), 0o644); err != nil {
@@ -21,7 +21,7 @@ func TestAJoiningPeerKeepsItsKeysOfEncryptionAtRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(keys); err == nil {
-		t.Error("a cluster that encrypts nothing left a file")
+		t.Error("an encryption configuration was written for a cluster without encryption")
 	}
 	if err := os.WriteFile(keys, []byte("the operator's"), 0o600); err != nil {
 		t.Fatal(err)
@@ -30,9 +30,9 @@ func TestAJoiningPeerKeepsItsKeysOfEncryptionAtRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := os.ReadFile(keys); err != nil || string(b) != "the operator's" {
-		t.Errorf("keys that were there are replaced: %q, %v", b, err)
+		t.Errorf("got %q, %v, want the existing keys unchanged", b, err)
 	}
 	if b, err := os.ReadFile(conf); err != nil || strings.Contains(string(b), "encryption") {
-		t.Errorf("the configuration was changed though it names the file: %s, %v", b, err)
+		t.Errorf("got %s, %v, want the configuration unchanged", b, err)
 	}
 }

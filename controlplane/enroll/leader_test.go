@@ -11,17 +11,16 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// A restore or a recovery in the moment between two leaders would begin a second cluster
-// beside one that lives.
-func TestAClusterIsNotTakenForDeadDuringAnElection(t *testing.T) {
+// A restore or recovery during an election would start a second cluster beside a healthy one.
+func TestAwaitLeader_WaitsForElection(t *testing.T) {
 	for name, c := range map[string]struct {
-		timeout, after time.Duration // of an election; until a leader is known
+		timeout, after time.Duration // the election timeout, and the time until a leader is known
 		want           string
 	}{
 		"a leader":                {750 * time.Millisecond, 0, "host2"},
 		"an election":             {750 * time.Millisecond, 5 * time.Second, "host2"},
-		"one of patient peers":    {5 * time.Second, 25 * time.Second, "host2"},
-		"a majority that is gone": {750 * time.Millisecond, time.Hour, ""},
+		"a long election timeout": {5 * time.Second, 25 * time.Second, "host2"},
+		"quorum lost":             {750 * time.Millisecond, time.Hour, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -36,10 +35,10 @@ func TestAClusterIsNotTakenForDeadDuringAnElection(t *testing.T) {
 					return "host2", nil
 				})
 				if got != c.want {
-					t.Errorf("leader %q, want %q", got, c.want)
+					t.Errorf("got leader %q, want %q", got, c.want)
 				}
 				if took := time.Since(began); c.want == "" && took != 20*time.Second || c.want != "" && took != c.after {
-					t.Errorf("took %v", took)
+					t.Errorf("took %v, want the length of the election, or 20s without a leader", took)
 				}
 			})
 		})

@@ -56,7 +56,7 @@ func checkSpace(dir string) error {
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
-		return fmt.Errorf("look at the file system of %s: %w", dir, err)
+		return fmt.Errorf("check the file system of %s: %w", dir, err)
 	}
 	if free := st.Bavail * uint64(st.Bsize); free < minFree {
 		return fmt.Errorf("the file system of %s has %d MiB free; the store needs at least %d MiB: free some space, then run this again", dir, free>>20, minFree>>20)
@@ -154,7 +154,7 @@ func chooseAddress(asked, vipAddr, remote string) (netip.Addr, error) {
 	if len(all) == 1 {
 		return all[0].Addr(), nil
 	}
-	return netip.Addr{}, fmt.Errorf("this host has the addresses %v: say with --advertise which one the other hosts reach it by", all)
+	return netip.Addr{}, fmt.Errorf("this host has the addresses %v: use --advertise to choose the one that other hosts connect to", all)
 }
 
 // lasting is the best of all in the network of a, where that is of IPv6: routes prefer temporary addresses, and new ones.

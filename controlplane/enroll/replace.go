@@ -33,14 +33,14 @@ func Replace(ctx context.Context, a Members, old, with string, out io.Writer) er
 			return err
 		}
 		if step.remove != "" {
-			fmt.Fprintf(out, "%s votes and has caught up; removing %s\n", with, old)
+			fmt.Fprintf(out, "%s has caught up and is a voter; removing %s\n", with, old)
 			if err := a.RemovePeer(ctx, step.remove); err != nil {
 				return err
 			}
 		}
 		// The status is not read again after a removal: this peer may lag behind it, or be the one that was removed.
 		if step.done || step.remove != "" {
-			fmt.Fprintf(out, "%s has the place of %s\n", with, old)
+			fmt.Fprintf(out, "%s has replaced %s\n", with, old)
 			return nil
 		}
 		if step.waits != said {
@@ -84,7 +84,7 @@ func planReplace(peers []peer.PeerStatus, old, with string) (replaceStep, error)
 	o, w := find(old), find(with)
 	switch {
 	case old == with || o != nil && w != nil && o.ID == w.ID:
-		return replaceStep{}, fmt.Errorf("%s cannot take its own place: for a host that was installed anew, run `controld member remove %s`, and then `controld join` on it", old, old)
+		return replaceStep{}, fmt.Errorf("%s cannot replace itself: for a reinstalled host, run `controld member remove %s`, and then `controld join` on it", old, old)
 	case o == nil && w == nil:
 		return replaceStep{}, fmt.Errorf("there is neither a peer %s nor a peer %s: `controld member list` shows the peers", old, with)
 	case w == nil:
@@ -106,7 +106,7 @@ func planReplace(peers []peer.PeerStatus, old, with string) (replaceStep, error)
 		}
 	}
 	if live < voters/2+1 {
-		return replaceStep{}, fmt.Errorf("without %s only %d of %d voting peers answer, which is no majority: bring the others back first (`controld status`)", old, live, voters)
+		return replaceStep{}, fmt.Errorf("without %s only %d of %d voting peers are reachable, which is not a quorum: bring the others back first (`controld status`)", old, live, voters)
 	}
 	return replaceStep{remove: o.ID}, nil
 }

@@ -32,7 +32,7 @@ func TestPlanReplace(t *testing.T) {
 		"the old one is gone":          {[]peer.PeerStatus{p1, p2, p4}, "p3", "p4", replaceStep{done: true}, ""},
 		"gone before the new one came": {[]peer.PeerStatus{p1, p2, learner(p4)}, "p3", "p4", replaceStep{waits: "p4 has caught up and votes"}, ""},
 		"it would cost the majority":   {[]peer.PeerStatus{down(p1), down(p2), p3, p4}, "p3", "p4", replaceStep{}, "without p3 only 1 of 3"},
-		"itself":                       {[]peer.PeerStatus{p1, p2, p3}, "p3", p3.ID, replaceStep{}, "its own place"},
+		"itself":                       {[]peer.PeerStatus{p1, p2, p3}, "p3", p3.ID, replaceStep{}, "cannot replace itself"},
 		"nobody knows either":          {[]peer.PeerStatus{p1, p2, p3}, "x", "y", replaceStep{}, "neither a peer x nor a peer y"},
 	} {
 		got, err := planReplace(c.peers, c.old, c.with)

@@ -56,7 +56,7 @@ func resetState(c peer.Config, out io.Writer) error {
 			return fmt.Errorf("remove %s: %w", p, err)
 		}
 	}
-	fmt.Fprintln(out, "this host belongs to no cluster any more")
+	fmt.Fprintln(out, "this host no longer belongs to a cluster")
 	if keptApps != "" {
 		_, _ = fmt.Fprintf(out, "the manifests of applications were moved to %s: they may hold Secrets; delete them when nobody needs them\n", keptApps)
 	}
@@ -67,7 +67,7 @@ func resetState(c peer.Config, out io.Writer) error {
 		fmt.Fprintf(out, "%d files in %s are kept: they hold the cluster's data, Secrets too; delete them when nobody needs them\n", len(kept), c.SnapshotDirectory)
 	}
 	if kept, _ := os.ReadDir(filepath.Join(c.StateDir, "supply/sha256")); len(kept) > 0 {
-		fmt.Fprintf(out, "packages and images in %s are kept, since no other host may have them; a cluster that this one joins removes those that it does not know\n", filepath.Join(c.StateDir, "supply"))
+		fmt.Fprintf(out, "packages and images in %s are kept, because they may be the only copy; if this host joins a cluster, those not in its supply are removed\n", filepath.Join(c.StateDir, "supply"))
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if err != nil {
 		return err
 	}
-	r, err := o.become(s)
+	r, err := o.resolveTarget(s)
 	if err != nil {
 		return err
 	}
@@ -86,11 +86,11 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	active := svc.active(ctx)
 	switch {
 	case o.Alone:
-		if err := o.drill(&r, active); err != nil {
+		if err := o.isolateForDrill(&r, active); err != nil {
 			return err
 		}
 	case r.id.Alone:
-		return errors.New("this host holds a snapshot for a drill: `controld reset --yes` ends that; or give --alone for another drill")
+		return errors.New("this host is running a test restore: end it with `controld reset --yes`, or pass --alone for another test restore")
 	}
 	if r.bare {
 		if err := preflight(o.Config, active); err != nil {
@@ -101,12 +101,12 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		return err
 	}
 	say := func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }
-	if r.id, err = o.Place.settle(o.Config, r.id, say); err != nil {
+	if r.id, err = o.Place.resolve(o.Config, r.id, say); err != nil {
 		return err
 	}
 	if v := r.id.Cluster.VIP; v != "" && (r.bare || o.Place.VIP != "") {
 		if err := vipFree(ctx, v); err != nil {
-			return fmt.Errorf("%w, with --vip; if it is the cluster in the snapshot that has it, that lives, and --alone restores beside it for a drill", err)
+			return fmt.Errorf("%w, with --vip; if the original cluster still holds this virtual IP, use --alone for a test restore", err)
 		}
 	}
 	led := svc.leader(ctx, o.Config, o.Out) != ""
@@ -130,7 +130,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if err := r.install(o.Config); err != nil {
 		return again(err)
 	}
-	if err := o.encryption(r.doc, say); err != nil {
+	if err := o.restoreEncryptionConfig(r.doc, say); err != nil {
 		return again(err)
 	}
 	old := &raftfsm.Offline{}
@@ -139,7 +139,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	} else if !o.Alone {
 		if old, err = raftfsm.ReadOffline(raftDir(o.Config), nil); err != nil {
 			if !errors.Is(err, raftfsm.ErrNoState) {
-				say("the state of this host cannot be read, and is put aside (%v); who the other peers were is taken from the snapshot\n", err)
+				say("this host's data cannot be read and is set aside (%v); the list of peers is taken from the snapshot\n", err)
 			}
 			old = fromOrigin(info.Origin)
 		}
@@ -163,7 +163,7 @@ func (o *RestoreOptions) read() (*store.Store, etcddb.Info, error) {
 }
 
 // announce says what is in the snapshot, and what a restore does with it.
-func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restored, led bool, say func(string, ...any)) {
+func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restoreTarget, led bool, say func(string, ...any)) {
 	say("%s holds %d keys at revision %d", o.Path, info.Keys, info.Revision)
 	if !info.Origin.Taken.IsZero() {
 		say(", taken at %s", info.Origin.Taken.UTC().Format("2006-01-02 15:04:05Z"))
@@ -171,17 +171,17 @@ func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restored, 
 	say(".\n")
 	switch {
 	case o.Alone:
-		say("This host, %s, holds it alone, for a drill: no other peer or node hears of it, it has no virtual address,\ncopies no snapshots elsewhere, calls no webhooks, and neither schedules nor controls anything.\n", r.id.Name)
+		say("This is a test restore on %s alone. It contacts no other peer or node, has no virtual IP, uploads no snapshots,\ncalls no webhooks, and runs neither the scheduler nor the controllers.\n", r.id.Name)
 	case r.bare:
-		say("This host becomes %s, the first peer of a new cluster that holds this, at revision %d, with the authorities,\nnetworks and virtual address of the cluster in the snapshot.\n", r.id.Name, revision)
+		say("This host becomes %s, the first peer of a new cluster with the snapshot's data, at revision %d. The cluster keeps\nthe CAs, networks and virtual IP of the snapshot.\n", r.id.Name, revision)
 	default:
-		say("The cluster of this host is replaced by a new one that holds this, at revision %d, with %s as its first peer.\nEverything written since the snapshot is lost. %s\n", revision, r.id.Name, others(led))
+		say("This host's cluster is replaced by a new one with the snapshot's data, at revision %d, and %s as its first peer.\nEverything written since the snapshot is lost. %s\n", revision, r.id.Name, others(led))
 	}
 	if !o.Alone && o.RecoveryKey == "" && r.doc != nil && len(r.doc.Recovery) > 0 {
-		say("The recovery key of the time when it was taken is in force again. If that is not the one in your safe, run `controld recovery-key` afterwards.\n")
+		say("The recovery key from the time of the snapshot becomes valid again. If you no longer have that key, run `controld recovery-key` afterwards.\n")
 	}
 	if info.LeasesMissing > 0 {
-		say("%d keys name a lease that is not in the snapshot; they lose it.\n", info.LeasesMissing)
+		say("%d keys refer to a lease that is not in the snapshot; they are restored without a lease.\n", info.LeasesMissing)
 	}
 }
 
@@ -225,9 +225,9 @@ func awaitLeader(ctx context.Context, within time.Duration, out io.Writer, ask f
 // others says what the other peers do about a restore.
 func others(led bool) string {
 	if led {
-		return "The other peers agree to that, put their state aside and follow."
+		return "The other peers set their data aside and join the new cluster automatically."
 	}
-	return "Its cluster cannot agree to that, as controld does not run on this host or has no leader:\nof the other peers, one that has lost its state, or has nothing that the snapshot lacks, follows by itself;\nthe others keep what they have until `controld follow` is run there, and while a majority of them is up, this host does not serve."
+	return "The current cluster cannot agree to the restore, because controld is not running on this host or has no leader.\nA peer that has lost its data, or has nothing newer than the snapshot, joins the new cluster automatically.\nThe others keep their data until you run `controld follow` on them. While they have a quorum, this host does not serve."
 }
 
 // RecoverOptions are the arguments of `controld recover`.
@@ -251,13 +251,13 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 		return err
 	}
 	defer svc.close()
-	if id, err = (Place{}).settle(o.Config, id, func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }); err != nil {
+	if id, err = (Place{}).resolve(o.Config, id, func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }); err != nil {
 		return err
 	}
 	running := svc.active(ctx)
 	if running {
 		if l := svc.leader(ctx, o.Config, o.Out); l != "" {
-			return fmt.Errorf("the cluster has a leader, %s: there is nothing to recover; `controld member replace` exchanges a peer that is gone", l)
+			return fmt.Errorf("the cluster has a leader, %s: there is nothing to recover; use `controld member replace` to replace a lost peer", l)
 		}
 		if err := svc.halt(ctx, o.Out); err != nil {
 			return err
@@ -273,7 +273,7 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 		return again(err)
 	}
 	if !o.AcceptDataLoss {
-		return again(fmt.Errorf("%w: look at the other peers that are left, then run it with --accept-data-loss on the best of them", ErrNotConfirmed))
+		return again(fmt.Errorf("%w: compare the remaining peers, then run it with --accept-data-loss on the one with the newest data", ErrNotConfirmed))
 	}
 	if err := old.Store.Rebase(o.Revision.Bump, o.Revision.MarkCompacted); err != nil {
 		return again(err)
@@ -298,7 +298,7 @@ func RecoverNotice(o *raftfsm.Offline) string {
 		}
 		fmt.Fprintf(&b, "  %s (%s) %s\n", m.Name, m.PeerAddr, what)
 	}
-	fmt.Fprintf(&b, "Writes that the others acknowledged and this peer never got are lost for good. Run\n`controld recover` on every peer that is left, and recover the one whose last entry has\nthe greatest term, and of those the greatest number. The other peers, when they come back, follow\nthis one if they hold nothing that it lacks; otherwise they keep it, and an operator decides.\n")
+	fmt.Fprintf(&b, "Writes that the other peers acknowledged and this peer never received are lost permanently. Run\n`controld recover` on every remaining peer, and recover the one whose last entry has the highest\nterm, and then the highest number. A peer that comes back later joins automatically if it has no\nnewer data. Otherwise it keeps its data until an operator decides.\n")
 	return b.String()
 }
 
@@ -371,7 +371,7 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	if err != nil {
 		return again(err)
 	}
-	if err := take(c, id); err != nil {
+	if err := installIdentity(c, id); err != nil {
 		return again(err)
 	}
 	if err := own(c.StateDir); err != nil {
@@ -383,17 +383,17 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	if err := waitReady(ctx, out, svc); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "The new cluster, %016x, serves on this host.\n", cluster)
+	fmt.Fprintf(out, "The new cluster, %016x, is running on this host.\n", cluster)
 	for _, m := range n.Expected {
-		fmt.Fprintf(out, "%s (%s) is expected: it follows when it is reached.\n", m.Name, m.PeerAddr)
+		fmt.Fprintf(out, "%s (%s) is expected to join once it is reachable.\n", m.Name, m.PeerAddr)
 	}
 	switch {
 	case id.Alone:
-		fmt.Fprintf(out, "Look at it with kubectl --kubeconfig %s. `controld reset --yes` ends the drill.\n", peer.AdminKubeconfig)
+		fmt.Fprintf(out, "Inspect it with kubectl --kubeconfig %s. `controld reset --yes` ends the test restore.\n", peer.AdminKubeconfig)
 	case len(n.Expected) == 0:
-		fmt.Fprintln(out, "No other peer is known: on each of their hosts run `controld join --reset` with a token of this one.")
+		fmt.Fprintln(out, "No other peer is known. To add peers, run `controld join --reset` on their hosts with a token from this peer.")
 	default:
-		fmt.Fprintln(out, "`controld status` shows the peers. A host that does not come back: `controld member remove`.")
+		fmt.Fprintln(out, "`controld status` shows the peers. Remove a host that will not come back with `controld member remove`.")
 	}
 	aside, err := raftfsm.PutAside(raftDir(c))
 	if err != nil {
@@ -401,7 +401,7 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	}
 	for i, a := range aside {
 		if i == 0 {
-			fmt.Fprintln(out, "The states that were replaced on this host are kept until you delete them:")
+			fmt.Fprintln(out, "The replaced data on this host is kept until you delete it:")
 		}
 		fmt.Fprintf(out, "  %s (%d MiB, since %s)\n", a.Path, (a.Bytes+1<<20-1)>>20, a.Since.Local().Format("2006-01-02 15:04"))
 	}

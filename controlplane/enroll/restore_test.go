@@ -55,7 +55,7 @@ func TestNewClusterExpectsTheOthers(t *testing.T) {
 
 func TestRecoverSaysWhatMayBeLost(t *testing.T) {
 	text := RecoverNotice(&raftfsm.Offline{ID: 0xa1, LastIndex: 120, LastTerm: 9, Members: three, Store: store.New(store.Options{})})
-	for _, want := range []string{"revision 1", "entry is 120 of term 9", "p2 (192.0.2.2:2380) votes", "p3 (192.0.2.3:2380) does not vote", "votes, this peer", "lost for good"} {
+	for _, want := range []string{"revision 1", "entry is 120 of term 9", "p2 (192.0.2.2:2380) votes", "p3 (192.0.2.3:2380) does not vote", "votes, this peer", "lost permanently"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("it does not say %q:\n%s", want, text)
 		}
@@ -78,7 +78,7 @@ func TestARestoreSaysThatAnOldRecoveryKeyIsBack(t *testing.T) {
 		"a drill":                  {RestoreOptions{Alone: true}, with, false},
 	} {
 		var text strings.Builder
-		c.o.announce(etcddb.Info{}, 1, restored{doc: c.doc}, true, func(f string, a ...any) { fmt.Fprintf(&text, f, a...) })
+		c.o.announce(etcddb.Info{}, 1, restoreTarget{doc: c.doc}, true, func(f string, a ...any) { fmt.Fprintf(&text, f, a...) })
 		if strings.Contains(text.String(), "controld recovery-key") != c.says {
 			t.Errorf("%s: %s", what, text.String())
 		}

@@ -53,7 +53,7 @@ func own(dir string) error {
 			err = os.Lchown(p, uid, gid)
 		}
 		if err != nil {
-			return fmt.Errorf("give %s to %s: %w", p, daemonUser, err)
+			return fmt.Errorf("change the owner of %s to %s: %w", p, daemonUser, err)
 		}
 		return nil
 	})
@@ -82,7 +82,7 @@ type service struct {
 func openService(ctx context.Context) (*service, error) {
 	c, err := connectSystemd(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("talk to systemd: %w (controld is managed by systemd, on a host that runs it)", err)
+		return nil, fmt.Errorf("connect to systemd: %w (controld requires a host that runs systemd)", err)
 	}
 	return &service{conn: c}, nil
 }
@@ -131,7 +131,7 @@ func (s *service) start(ctx context.Context, out io.Writer) error {
 		select {
 		case r := <-done:
 			if r != "done" {
-				return false, "", fmt.Errorf("%s did not start (%s):\n%s\nmend the cause, then run this again", unit, r, journal())
+				return false, "", fmt.Errorf("%s did not start (%s):\n%s\nfix the cause, then run this again", unit, r, journal())
 			}
 			return true, "", nil
 		default:
@@ -187,12 +187,13 @@ func wait(ctx context.Context, out io.Writer, what string, f func(context.Contex
 		if done || err != nil {
 			return err
 		}
+		progress := ""
 		if state != "" {
-			state = " (" + state + ")"
+			progress, state = " ("+summarizeState(state)+")", " ("+state+")"
 		}
 		if time.Since(said) >= 5*time.Second {
 			said = time.Now()
-			fmt.Fprintf(out, "waiting for %s%s, %ds\n", what, state, int(time.Since(start).Seconds()))
+			fmt.Fprintf(out, "waiting for %s%s, %ds\n", what, progress, int(time.Since(start).Seconds()))
 		}
 		select {
 		case <-tick.C:
@@ -203,17 +204,26 @@ func wait(ctx context.Context, out io.Writer, what string, f func(context.Contex
 	}
 }
 
+// summarizeState omits the API server's failing readiness checks from a progress line, because they fail during every
+// normal start. The timeout error and `controld status` still name them.
+func summarizeState(state string) string {
+	if strings.HasPrefix(state, "the Kubernetes API") {
+		return "the Kubernetes API is starting"
+	}
+	return state
+}
+
 // waitReady waits until the peer on this host serves.
 func waitReady(ctx context.Context, out io.Writer, svc *service) error {
 	admin := peer.NewAdmin(peer.AdminSocket)
 	var steppedBack time.Time
-	return wait(ctx, out, "this peer to serve", func(ctx context.Context) (bool, string, error) {
+	return wait(ctx, out, "this peer to become ready", func(ctx context.Context) (bool, string, error) {
 		cctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
 		st, err := admin.Status(cctx)
 		if err != nil {
 			if !svc.active(ctx) {
-				return false, "", fmt.Errorf("controld stopped:\n%s\nmend the cause, then run this again", journal())
+				return false, "", fmt.Errorf("controld stopped:\n%s\nfix the cause, then run this again", journal())
 			}
 			return false, err.Error(), nil
 		}
@@ -236,5 +246,5 @@ func (e *steppedBackError) Error() string {
 	if len(e.rivals) > 0 {
 		at = "at " + e.rivals[0].Peer + " (" + e.rivals[0].Address + ")"
 	}
-	return "this host does not serve, as another cluster of the same origin lives " + at + ", which did not agree to be replaced. To give that one up, run `controld follow --yes` on each of its peers; to go back to it, run that on this host"
+	return "split brain: this host does not serve, because another copy of the cluster is running " + at + " and did not agree to be replaced. To abandon that cluster, run `controld follow --yes` on each of its peers; to return to it, run that command on this host"
 }

@@ -1,5 +1,5 @@
-// Package kubeconfig makes kubeconfigs on a peer, from its certificate authority, and
-// renews those that were made before. It needs no running cluster.
+// Package kubeconfig creates and renews kubeconfigs with client certificates signed by the cluster CA. It runs on a
+// peer and needs no running cluster.
 package kubeconfig
 
 import (
@@ -23,16 +23,16 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// shortest is the least time for which a certificate is of use.
-const shortest = time.Minute
+// minLifetime is the shortest certificate lifetime that is accepted.
+const minLifetime = time.Minute
 
-// Peer makes kubeconfigs from what the peer on this host has.
+// Peer issues kubeconfigs with the CA of the peer on this host.
 type Peer struct {
 	pki    pki.Dir
 	server string
 }
 
-// Open reads the peer of this host. It needs the rights of root.
+// Open reads the identity of the peer on this host. It requires root.
 func Open(c peer.Config) (*Peer, error) {
 	id, err := peer.ReadIdentity(c.StateDir)
 	if errors.Is(err, os.ErrPermission) {
@@ -48,13 +48,13 @@ func Open(c peer.Config) (*Peer, error) {
 	return &Peer{pki: pki.Dir(filepath.Join(c.StateDir, "pki")), server: "https://" + net.JoinHostPort(host, strconv.Itoa(c.APIPort))}, nil
 }
 
-// New makes one for a user with groups, valid for a time, at most a year.
-func (p *Peer) New(user string, groups []string, life time.Duration, now time.Time) ([]byte, error) {
+// New returns a kubeconfig for a user and its groups. The certificate lifetime is between one minute and one year.
+func (p *Peer) New(user string, groups []string, lifetime time.Duration, now time.Time) ([]byte, error) {
 	switch {
 	case user == "":
 		return nil, errors.New("a user needs a name: --user")
-	case life < shortest || life > pki.LeafLifetime:
-		return nil, fmt.Errorf("a certificate lives from %v to 365d, not %v", shortest, life)
+	case lifetime < minLifetime || lifetime > pki.LeafLifetime:
+		return nil, fmt.Errorf("the certificate lifetime must be between %v and 365d, not %v", minLifetime, lifetime)
 	case slices.Contains(groups, ""):
 		return nil, errors.New("a group needs a name: --group")
 	}
@@ -62,10 +62,10 @@ func (p *Peer) New(user string, groups []string, life time.Duration, now time.Ti
 	if err != nil {
 		return nil, err
 	}
-	return pki.UserKubeconfig(ca, p.server, pki.Leaf{CommonName: user, Organizations: groups, Lifetime: life}, now)
+	return pki.UserKubeconfig(ca, p.server, pki.Leaf{CommonName: user, Organizations: groups, Lifetime: lifetime}, now)
 }
 
-// config is what is looked at in a kubeconfig.
+// config is the part of a kubeconfig that this package reads.
 type config struct {
 	Clusters []struct {
 		Cluster struct {
@@ -84,12 +84,12 @@ type config struct {
 func parse(file []byte) (config, error) {
 	var c config
 	if err := yaml.Unmarshal(file, &c); err != nil {
-		return c, errors.New("it is not a kubeconfig") // the cause could quote a key
+		return c, errors.New("it is not a kubeconfig") // the parser's error could contain key material
 	}
 	return c, nil
 }
 
-// Ends is when the first certificate in a kubeconfig ends; zero where it has none.
+// Ends returns the earliest expiry time of the client certificates in a kubeconfig, or zero if it has none.
 func Ends(file []byte) (time.Time, error) {
 	c, err := parse(file)
 	if err != nil {
@@ -104,11 +104,9 @@ func Ends(file []byte) (time.Time, error) {
 	return first, nil
 }
 
-// Renew returns a kubeconfig with new certificates for the users that this cluster has
-// signed, where more than a third of their life is over or their authority issues no
-// longer, and with the authorities that are trusted now. All else in it stays as it is:
-// servers, contexts, comments, other clusters. The result equals file where nothing is
-// due.
+// Renew returns the kubeconfig with the current CA bundle and renewed client certificates. It renews a certificate of
+// this cluster after a third of its lifetime, or when its CA has been rotated. Servers, contexts, comments and other
+// clusters are preserved. The result equals file if nothing is due.
 func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	c, err := parse(file)
 	if err != nil {
@@ -124,7 +122,7 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	}
 	out, replaced := file, map[string]bool{}
 	put := func(old, to []byte) (err error) {
-		if replaced[string(old)] { // two entries with the same value: both were
+		if replaced[string(old)] { // an earlier entry had the same value, and both were replaced
 			return nil
 		}
 		replaced[string(old)] = true
@@ -133,18 +131,18 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	}
 	var signers []*x509.Certificate
 	for _, g := range known {
-		by, err := pki.ParseCert(g.Bundle.CA.Cert)
+		signer, err := pki.ParseCert(g.Bundle.CA.Cert)
 		if err != nil {
-			return nil, fmt.Errorf("generation %d of the authorities: %w", g.Number, err)
+			return nil, fmt.Errorf("CA generation %d: %w", g.Number, err)
 		}
-		signers = append(signers, by)
+		signers = append(signers, signer)
 	}
 	for _, cl := range c.Clusters {
 		old, err := pki.ParseCert(cl.Cluster.CA)
 		if err != nil {
-			continue // verified by other means
+			continue // this cluster has no embedded CA
 		}
-		// One that is retired is known by the certificate that it gave to its successor.
+		// A retired CA is recognized by the cross certificate that it signed for its successor.
 		retired := slices.ContainsFunc(ca.Cross, func(x *x509.Certificate) bool { return x.CheckSignatureFrom(old) == nil })
 		if retired {
 			signers = append(signers, old)
@@ -158,15 +156,15 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	for _, u := range c.Users {
 		x, err := pki.ParseCert(u.User.Cert)
 		if err != nil {
-			continue // by other means
+			continue // this user has no embedded certificate
 		}
-		signed := slices.ContainsFunc(signers, func(by *x509.Certificate) bool { return x.CheckSignatureFrom(by) == nil })
-		life := x.NotAfter.Sub(x.NotBefore)
-		good := !now.Before(x.NotBefore) && x.NotAfter.Sub(now) > life*2/3 // not yet valid: made while a clock was ahead
+		signed := slices.ContainsFunc(signers, func(signer *x509.Certificate) bool { return x.CheckSignatureFrom(signer) == nil })
+		lifetime := x.NotAfter.Sub(x.NotBefore)
+		good := !now.Before(x.NotBefore) && x.NotAfter.Sub(now) > lifetime*2/3 // a certificate issued under a fast clock may not be valid yet
 		if !signed || good && x.CheckSignatureFrom(ca.Cert) == nil {
 			continue
 		}
-		cert, key, err := ca.Issue(pki.Leaf{CommonName: x.Subject.CommonName, Organizations: x.Subject.Organization, Client: true, Lifetime: min(life, pki.LeafLifetime)}, now)
+		cert, key, err := ca.Issue(pki.Leaf{CommonName: x.Subject.CommonName, Organizations: x.Subject.Organization, Client: true, Lifetime: min(lifetime, pki.LeafLifetime)}, now)
 		if err != nil {
 			return nil, err
 		}
@@ -180,14 +178,14 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	return out, nil
 }
 
-// inBase64 matches one more character of a value.
-var inBase64 = regexp.MustCompile(`[A-Za-z0-9+/=]`)
+// base64Char matches one character of a base64 value.
+var base64Char = regexp.MustCompile(`[A-Za-z0-9+/=]`)
 
-// replace changes a value in base64 wherever it stands alone, and nothing around it.
+// replace replaces each complete occurrence of the base64 encoding of old with that of to.
 func replace(file, old, to []byte) ([]byte, error) {
 	o, n := []byte(base64.StdEncoding.EncodeToString(old)), []byte(base64.StdEncoding.EncodeToString(to))
 	var out []byte
-	done := 0 // up to here file is in out
+	done := 0 // file[:done] has been copied to out
 	for at := 0; len(o) > 0; {
 		i := bytes.Index(file[at:], o)
 		if i < 0 {
@@ -195,14 +193,14 @@ func replace(file, old, to []byte) ([]byte, error) {
 		}
 		i += at
 		at = i + len(o)
-		if inBase64.Match(file[max(i-1, 0):i]) || inBase64.Match(file[at:min(at+1, len(file))]) {
-			continue // a part of another value
+		if base64Char.Match(file[max(i-1, 0):i]) || base64Char.Match(file[at:min(at+1, len(file))]) {
+			continue // the match is part of a longer value
 		}
 		out = append(append(out, file[done:i]...), n...)
 		done = at
 	}
 	if done == 0 {
-		return nil, errors.New("a certificate in it is written over several lines: put it into one, or make a new kubeconfig")
+		return nil, errors.New("a certificate in it spans several lines: join them into one line, or create a new kubeconfig")
 	}
 	return append(out, file[done:]...), nil
 }

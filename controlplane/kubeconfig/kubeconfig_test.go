@@ -17,8 +17,8 @@ import (
 
 const day = 24 * time.Hour
 
-// host is a peer whose cluster began a year ago.
-func host(t *testing.T, now time.Time) (*Peer, []pki.Generation) {
+// newPeer returns a peer of a cluster that was created a year ago.
+func newPeer(t *testing.T, now time.Time) (*Peer, []pki.Generation) {
 	t.Helper()
 	c := peer.Config{StateDir: t.TempDir(), APIPort: 6443}
 	if err := peer.WriteIdentity(c.StateDir, peer.Identity{Name: "a", Address: "192.0.2.1", Cluster: peer.Cluster{VIP: "192.0.2.10"}}); err != nil {
@@ -39,9 +39,9 @@ func host(t *testing.T, now time.Time) (*Peer, []pki.Generation) {
 	return p, all
 }
 
-func TestAKubeconfigIsForAUserWithGroups(t *testing.T) {
+func TestNew_UserAndGroups(t *testing.T) {
 	now := time.Now()
-	p, _ := host(t, now)
+	p, _ := newPeer(t, now)
 	for _, user := range []string{"ann", "ann.lee@example.org", "yes", "007", `a "b": c`, "Ünal"} {
 		f, err := p.New(user, []string{"dev", "ops"}, 90*day, now)
 		if err != nil {
@@ -49,14 +49,14 @@ func TestAKubeconfigIsForAUserWithGroups(t *testing.T) {
 		}
 		c, err := parse(f)
 		if err != nil || len(c.Users) != 1 || c.Users[0].Name != user {
-			t.Fatalf("%s: %+v, %v", user, c, err)
+			t.Fatalf("%s: got %+v, %v, want one user with that name", user, c, err)
 		}
 		x, err := pki.ParseCert(c.Users[0].User.Cert)
 		if err != nil || x.Subject.CommonName != user || !slices.Equal(x.Subject.Organization, []string{"dev", "ops"}) || x.NotAfter.Sub(now).Round(time.Hour) != 90*day {
-			t.Errorf("%s: for %v until %v, %v", user, x.Subject, x.NotAfter, err)
+			t.Errorf("%s: got subject %v, expiry %v, %v, want the user, its groups and 90 days", user, x.Subject, x.NotAfter, err)
 		}
 		if !bytes.Contains(f, []byte("\n    server: https://192.0.2.10:6443\n")) {
-			t.Errorf("not towards the virtual address:\n%s", f)
+			t.Errorf("want the virtual IP as the server, got:\n%s", f)
 		}
 	}
 	for _, c := range []struct {
@@ -66,8 +66,8 @@ func TestAKubeconfigIsForAUserWithGroups(t *testing.T) {
 	}{
 		{"", "dev", day, "a user needs a name"},
 		{"ann", "", day, "a group needs a name"},
-		{"ann", "dev", 366 * day, "a certificate lives from"},
-		{"ann", "dev", 0, "a certificate lives from"},
+		{"ann", "dev", 366 * day, "lifetime must be between"},
+		{"ann", "dev", 0, "lifetime must be between"},
 	} {
 		if _, err := p.New(c.user, []string{c.group}, c.life, now); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("user %q, group %q, lifetime %v: got %v, want an error with %q", c.user, c.group, c.life, err, c.want)
@@ -75,15 +75,15 @@ func TestAKubeconfigIsForAUserWithGroups(t *testing.T) {
 	}
 }
 
-// TestARenewedKubeconfigKeepsWhatItsOwnerWrote: names, comments, another cluster's entries.
-func TestARenewedKubeconfigKeepsWhatItsOwnerWrote(t *testing.T) {
+// Renewal preserves server names, comments and the entries of other clusters.
+func TestRenew_PreservesUserEdits(t *testing.T) {
 	now := time.Now()
-	p, all := host(t, now)
+	p, all := newPeer(t, now)
 	made, err := p.New("ann", []string{"dev"}, 365*day, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, _ := host(t, now)
+	other, _ := newPeer(t, now)
 	foreign, err := other.New("bob", nil, 365*day, now)
 	if err != nil {
 		t.Fatal(err)
@@ -105,10 +105,10 @@ func TestARenewedKubeconfigKeepsWhatItsOwnerWrote(t *testing.T) {
 		}
 		x, err := pki.ParseCert(c.Users[0].User.Cert)
 		if err != nil || x.NotAfter.Sub(at).Round(time.Hour) != 365*day || x.Subject.CommonName != "ann" || x.Subject.Organization[0] != "dev" {
-			t.Errorf("%s: %v until %v, %v", what, x.Subject, x.NotAfter, err)
+			t.Errorf("%s: got subject %v, expiry %v, %v, want the same subject for another year", what, x.Subject, x.NotAfter, err)
 		}
 		if !bytes.HasPrefix(got, []byte("# mine\r\n")) || !bytes.Contains(got, []byte("https://kube.example.org")) {
-			t.Errorf("%s: what the owner wrote is gone", what)
+			t.Errorf("%s: the user's edits were lost", what)
 		}
 	}
 	late := now.Add(300 * day)
@@ -131,9 +131,9 @@ func TestARenewedKubeconfigKeepsWhatItsOwnerWrote(t *testing.T) {
 	check("after a rotation", got, now)
 	c, err := parse(got)
 	if err != nil || bytes.Count(c.Clusters[0].Cluster.CA, []byte("BEGIN")) != 2 {
-		t.Errorf("it does not trust both authorities: %v", err)
+		t.Errorf("the kubeconfig does not trust both CAs: %v", err)
 	}
-	// The first one is retired before this file was looked at.
+	// The first CA is retired before this file has been renewed.
 	if _, err := p.pki.Adopt([]pki.Generation{next}, now); err != nil {
 		t.Fatal(err)
 	}
@@ -142,32 +142,32 @@ func TestARenewedKubeconfigKeepsWhatItsOwnerWrote(t *testing.T) {
 	}
 	check("after a retirement", got, now)
 	if bytes.Equal(got, file) {
-		t.Error("a kubeconfig of a retired authority was not renewed")
+		t.Error("a kubeconfig of a retired CA was not renewed")
 	}
 }
 
-func TestTheEndOfAKubeconfigIsRead(t *testing.T) {
+func TestExpiry_ReadFromKubeconfig(t *testing.T) {
 	now := time.Now()
-	p, _ := host(t, now)
+	p, _ := newPeer(t, now)
 	f, err := p.New("ann", nil, 90*day, now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if e, err := Ends(f); err != nil || e.Sub(now).Round(time.Hour) != 90*day {
-		t.Errorf("%v, %v", e, err)
+		t.Errorf("got %v, %v, want an expiry in 90 days", e, err)
 	}
 	if e, err := Ends([]byte("users: []")); err != nil || !e.IsZero() {
-		t.Errorf("%v, %v", e, err)
+		t.Errorf("got %v, %v, want the zero time", e, err)
 	}
 	if _, err := Ends([]byte("\x00")); err == nil {
-		t.Error("no kubeconfig was taken for one")
+		t.Error("got no error for an invalid kubeconfig")
 	}
 }
 
-// TestEntriesMayShareCertificates: one cluster by two addresses, one user under two names.
-func TestEntriesMayShareCertificates(t *testing.T) {
+// A kubeconfig may list one cluster under two addresses, or one user under two names.
+func TestRenew_SharedCertificates(t *testing.T) {
 	now := time.Now()
-	p, all := host(t, now)
+	p, all := newPeer(t, now)
 	f, err := p.New("ann", nil, 365*day, now)
 	if err != nil {
 		t.Fatal(err)
@@ -187,7 +187,7 @@ func TestEntriesMayShareCertificates(t *testing.T) {
 	}
 	c, err := parse(got)
 	if err != nil || len(c.Clusters) != 2 || len(c.Users) != 2 || !bytes.Equal(c.Clusters[0].Cluster.CA, c.Clusters[1].Cluster.CA) || !bytes.Equal(c.Users[0].User.Cert, c.Users[1].User.Cert) {
-		t.Fatalf("%d clusters, %d users, %v", len(c.Clusters), len(c.Users), err)
+		t.Fatalf("got %d clusters, %d users, %v, want two identical entries of each", len(c.Clusters), len(c.Users), err)
 	}
 	for _, u := range c.Users {
 		if _, err := tls.X509KeyPair(u.User.Cert, u.User.Key); err != nil {
@@ -199,9 +199,9 @@ func TestEntriesMayShareCertificates(t *testing.T) {
 	}
 }
 
-// TestOnlyWholeValuesAreReplaced: the chain in a client's certificate ends with the
-// authority's, whose text is a part of it when the rest fills whole groups of three bytes.
-func TestOnlyWholeValuesAreReplaced(t *testing.T) {
+// A client's certificate chain ends with the CA certificate. The CA's base64 text is then a substring of the chain's,
+// if the preceding length is a multiple of three bytes.
+func TestReplace_WholeValuesOnly(t *testing.T) {
 	b64 := base64.StdEncoding.EncodeToString
 	ca, chain, to := []byte("author"), []byte("leafer"+"author"), []byte("another")
 	file := "ca: " + b64(ca) + "\ncert: " + b64(chain) + "\njson: \"" + b64(ca) + "\""
@@ -214,16 +214,15 @@ func TestOnlyWholeValuesAreReplaced(t *testing.T) {
 	}
 }
 
-// TestAKubeconfigOfAClockAheadIsRenewed: once the clock is set, it is of use to nobody for
-// as long as the clock was ahead.
-func TestAKubeconfigOfAClockAheadIsRenewed(t *testing.T) {
+// A certificate issued under a fast clock is not yet valid once the clock has been corrected.
+func TestRenew_NotYetValidCertificate(t *testing.T) {
 	now := time.Now()
-	p, _ := host(t, now)
+	p, _ := newPeer(t, now)
 	f, err := p.New("ann", nil, 365*day, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, clock := range []time.Time{now.Add(366 * day), now} { // the timer looks at each change
+	for _, clock := range []time.Time{now.Add(366 * day), now} { // the renewal timer fires on each clock change
 		if f, err = p.Renew(f, clock); err != nil {
 			t.Fatal(err)
 		}
@@ -233,14 +232,14 @@ func TestAKubeconfigOfAClockAheadIsRenewed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if x, err := pki.ParseCert(c.Users[0].User.Cert); err != nil || x.NotBefore.After(now) {
-		t.Errorf("valid from %v, %v", x.NotBefore, err)
+		t.Errorf("got NotBefore %v, %v, want a time in the past", x.NotBefore, err)
 	}
 }
 
-// TestTheAdminsFileStaysJSON: scripts ask jq for what is in it, also after it was renewed.
-func TestTheAdminsFileStaysJSON(t *testing.T) {
+// Scripts read the admin kubeconfig with jq, so it must still be JSON after a renewal.
+func TestRenew_AdminKubeconfigStaysJSON(t *testing.T) {
 	now := time.Now()
-	p, _ := host(t, now)
+	p, _ := newPeer(t, now)
 	ca, err := p.pki.Authority()
 	if err != nil {
 		t.Fatal(err)
@@ -264,7 +263,7 @@ func TestTheAdminsFileStaysJSON(t *testing.T) {
 			}
 		}
 		if err := json.Unmarshal(f, &c); err != nil || len(c.Clusters) != 1 || c.Clusters[0].Cluster.Server != "https://192.0.2.10:6443" || len(c.Users) != 1 {
-			t.Fatalf("%+v, %v", c.Clusters, err)
+			t.Fatalf("got %+v, %v, want JSON with one cluster and one user", c.Clusters, err)
 		}
 		if _, err := tls.X509KeyPair(c.Users[0].User.Cert, c.Users[0].User.Key); err != nil {
 			t.Error(err)

@@ -293,23 +293,23 @@ func DecodeAnswer(resp *http.Response, out any) error {
 	const most = 8 << 20
 	b, err := io.ReadAll(io.LimitReader(resp.Body, most+1))
 	if err != nil {
-		return fmt.Errorf("read answer: %w", err)
+		return fmt.Errorf("read response: %w", err)
 	}
 	if len(b) > most {
-		return fmt.Errorf("read answer: it is longer than the %d MiB that a command takes", most>>20)
+		return fmt.Errorf("read response: it is longer than the %d MiB limit", most>>20)
 	}
 	if resp.StatusCode/100 != 2 {
 		var r Refusal
 		if json.Unmarshal(b, &r) == nil && r.Error != "" {
 			return errors.New(r.Error)
 		}
-		return fmt.Errorf("answer %s: %.200s", resp.Status, b)
+		return fmt.Errorf("response %s: %.200s", resp.Status, b)
 	}
 	if out == nil {
 		return nil
 	}
 	if err := json.Unmarshal(b, out); err != nil {
-		return fmt.Errorf("decode answer: %w", err)
+		return fmt.Errorf("decode response: %w", err)
 	}
 	return nil
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/tripod-cluster/tripod/networks"
 )
 
-// Cluster is what all peers agree on. It is set by `controld init` and handed to
-// each peer that joins.
+// Cluster holds the network settings that all peers share. `controld init` sets them, and each joining peer receives
+// them.
 type Cluster struct {
-	// ServiceCIDR and ClusterCIDR have a range for each family, with a comma between two.
+	// ServiceCIDR and ClusterCIDR hold one CIDR per IP family, separated by a comma.
 	ServiceCIDR   string `json:"serviceCIDR"`
 	ClusterCIDR   string `json:"clusterCIDR"`
 	NodePortRange string `json:"nodePortRange"`
 	VIP           string `json:"vip,omitempty"`
 }
 
-// DefaultCluster is what `controld init` sets on a host of IPv4 where no flag says otherwise.
+// DefaultCluster returns the defaults of `controld init` on an IPv4 host.
 func DefaultCluster() Cluster {
 	return Cluster{NodePortRange: "30000-32767"}.WithNetworks(networks.Default(networks.IPv4))
 }
 
-// Networks are those of its pods and Services.
+// Networks parses and validates the pod and Service CIDRs.
 func (c Cluster) Networks() (networks.Networks, error) {
 	n, err := networks.Parse(c.ClusterCIDR, c.ServiceCIDR)
 	if err != nil {
@@ -34,13 +34,13 @@ func (c Cluster) Networks() (networks.Networks, error) {
 	return n, n.Whole()
 }
 
-// WithNetworks is c with others.
+// WithNetworks returns a copy of c with the CIDRs n.
 func (c Cluster) WithNetworks(n networks.Networks) Cluster {
 	c.ClusterCIDR, c.ServiceCIDR = n.Pods.String(), n.Services.String()
 	return c
 }
 
-// Grown is c with the family that it has gained in o, if it has.
+// WithAddedFamily returns c with the CIDRs of o if those add an IP family to c's. Otherwise it returns c unchanged.
 func (c Cluster) Grown(o Cluster) Cluster {
 	own, err := c.Networks()
 	if n, oerr := o.Networks(); err == nil && oerr == nil && n.Extends(own) {
@@ -60,7 +60,7 @@ func (c Cluster) Validate(peer netip.Addr) error {
 		return fmt.Errorf("node ports: %q is not a range of ports such as 30000-32767", c.NodePortRange)
 	}
 	if networks.FamilyOf(peer) != n.First() {
-		return fmt.Errorf("the peers of this cluster reach each other by %s, and %s is no such address: give one with --advertise", n.First(), peer)
+		return fmt.Errorf("the peers of this cluster communicate over %s, but %s belongs to another IP family: choose an address with --advertise", n.First(), peer)
 	}
 	addrs := map[string]netip.Addr{"address of this peer": peer}
 	if c.VIP != "" {
@@ -93,31 +93,32 @@ func (c Cluster) FirstServiceIP() (net.IP, error) {
 // NetworksStatus is what `controld networks -o json` prints.
 type NetworksStatus struct {
 	Networks networks.Networks `json:"networks"`
-	// Waiting are the peers that do not serve with them yet, as "peer NAME", and the nodes that lack a block, as "node NAME".
+	// Waiting lists the peers that do not serve these CIDRs yet, as "peer NAME", and the nodes that lack a pod CIDR, as
+	// "node NAME".
 	Waiting []string       `json:"waiting,omitempty"`
 	Nodes   []NodeNetworks `json:"nodes"`
 }
 
-// NodeNetworks are the addresses of a node, and the blocks of its pods.
+// NodeNetworks holds a node's addresses and its pod CIDRs (Blocks).
 type NodeNetworks struct {
 	Name      string   `json:"name"`
 	Addresses []string `json:"addresses"`
 	Blocks    []string `json:"blocks"`
 }
 
-// FamilyRequest asks for a second family. Ranges that it does not name are the defaults.
+// FamilyRequest requests a second IP family. Omitted CIDRs get the defaults.
 type FamilyRequest struct {
 	Family networks.Family   `json:"family"`
 	Ranges networks.Networks `json:"ranges"`
 }
 
-// Networks asks for the cluster's networks, and who has them.
+// Networks returns the cluster's CIDRs and the hosts that have not applied them yet.
 func (a *Admin) Networks(ctx context.Context) (s NetworksStatus, err error) {
 	err = a.call(ctx, http.MethodGet, "/v1/networks", nil, &s)
 	return s, err
 }
 
-// AddFamily gives the cluster a second family. Peers and nodes take it up afterwards, by themselves.
+// AddFamily adds a second IP family to the cluster. Peers and nodes then apply it automatically.
 func (a *Admin) AddFamily(ctx context.Context, r FamilyRequest) error {
 	return a.call(ctx, http.MethodPost, "/v1/networks", r, nil)
 }

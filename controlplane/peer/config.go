@@ -154,7 +154,7 @@ func LoadConfig(path string) (Config, error) {
 	if err := yaml.UnmarshalStrict(b, &c); err != nil {
 		return c, fmt.Errorf("%s: %s%w", path, atFault(b, err), err)
 	}
-	if err := keysOnce(b, reflect.TypeFor[Config]()); err != nil {
+	if err := checkDuplicateKeys(b, reflect.TypeFor[Config]()); err != nil {
 		return c, fmt.Errorf("%s: %w", path, err)
 	}
 	if err := c.validate(); err != nil {

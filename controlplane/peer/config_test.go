@@ -182,7 +182,7 @@ func TestClusterNetworksAreChecked(t *testing.T) {
 		"virtual address":      {with(func(c *Cluster) { c.VIP = "192.0.2.8" }), host, ""},
 		"no service network":   {with(func(c *Cluster) { c.ServiceCIDR = "10.96.0.0" }), host, "service CIDR"},
 		"no pod network":       {with(func(c *Cluster) { c.ClusterCIDR = "pods" }), host, "cluster CIDR"},
-		"another family":       {DefaultCluster(), netip.MustParseAddr("2001:db8::7"), "by IPv4"},
+		"another family":       {DefaultCluster(), netip.MustParseAddr("2001:db8::7"), "over IPv4"},
 		"node ports":           {with(func(c *Cluster) { c.NodePortRange = "many" }), host, "node ports"},
 		"node ports reversed":  {with(func(c *Cluster) { c.NodePortRange = "32767-30000" }), host, "node ports"},
 		"vip is no address":    {with(func(c *Cluster) { c.VIP = "vip" }), host, "vip"},

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// A peer that follows another cluster ends, and may not answer any more. A refusal is one.
-func TestFollowOutlivesTheProcessThatItEnds(t *testing.T) {
+// A peer that switches clusters may exit before it responds. That is not an error, but a rejection is.
+func TestFollow_PeerExitsBeforeResponding(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "admin.sock")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
@@ -24,16 +24,16 @@ func TestFollowOutlivesTheProcessThatItEnds(t *testing.T) {
 			t.Error(err)
 		}
 		if strings.Contains(string(b), "dead") {
-			panic(http.ErrAbortHandler) // the connection ends as with its process
+			panic(http.ErrAbortHandler) // close the connection, as an exiting process would
 		}
 		WriteRefusal(w, http.StatusServiceUnavailable, errors.New("no such cluster"))
 	})}
 	go srv.Serve(l)
 	defer srv.Close()
 	if err := NewAdmin(socket).Follow(context.Background(), "dead"); err != nil {
-		t.Errorf("the peer ended: %v", err)
+		t.Errorf("the peer exited: got %v, want nil", err)
 	}
 	if err := NewAdmin(socket).Follow(context.Background(), "1"); err == nil || !strings.Contains(err.Error(), "no such cluster") {
-		t.Errorf("a refusal: %v", err)
+		t.Errorf("got %v, want the peer's rejection", err)
 	}
 }

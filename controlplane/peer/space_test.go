@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAFullStoreSaysWhatToDo(t *testing.T) {
+func TestSpaceStatus_AdviceWhenFull(t *testing.T) {
 	for _, c := range []struct {
 		s    *SpaceStatus
 		want string // "" for no problem
@@ -20,10 +20,10 @@ func TestAFullStoreSaysWhatToDo(t *testing.T) {
 		switch {
 		case c.want == "":
 			if err != nil {
-				t.Errorf("%+v: %v", c.s, err)
+				t.Errorf("%+v: got %v, want nil", c.s, err)
 			}
 		case err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "kubectl delete events"):
-			t.Errorf("%+v: %v, want %q and what to delete", c.s, err, c.want)
+			t.Errorf("%+v: got %v, want %q and what to delete", c.s, err, c.want)
 		}
 	}
 }

@@ -16,16 +16,15 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// clusterStanza is the type of the stanzas for peers. Their arguments are the hash of the
-// authority that opens it, as in join tokens, and a salt; their body is age's file key,
-// encrypted by ChaCha20-Poly1305 with a key that HKDF-SHA256 makes of the authority's
-// private key and the salt.
+// clusterStanza is the type of the age stanzas that peers decrypt. The arguments are the hash of the CA, as in join
+// tokens, and a salt. The body is the age file key, encrypted with ChaCha20-Poly1305 under a key that HKDF-SHA256
+// derives from the CA's private key and the salt.
 const (
 	clusterStanza = "tripod"
 	clusterInfo   = "tripod sealed document"
 )
 
-// clusterKey opens and seals with the private key of one cluster CA.
+// clusterKey encrypts and decrypts file keys with the private key of one cluster CA.
 type clusterKey struct {
 	hash   string
 	secret []byte
@@ -39,7 +38,7 @@ func clusterKeyOf(b *pki.Bundle) (*clusterKey, error) {
 	k := &clusterKey{hash: pki.HashCA(a.Cert)}
 	if e, ok := a.Key.(*ecdsa.PrivateKey); ok {
 		k.secret, err = e.Bytes()
-	} else { // an authority that somebody brought
+	} else { // an externally supplied CA
 		k.secret, err = x509.MarshalPKCS8PrivateKey(a.Key)
 	}
 	if err != nil {
@@ -48,8 +47,8 @@ func clusterKeyOf(b *pki.Bundle) (*clusterKey, error) {
 	return k, nil
 }
 
-// wrapping is the cipher of one stanza. Its key is used once: the nonce is zero.
-func (k *clusterKey) wrapping(salt []byte) (func(dst, text []byte, seal bool) ([]byte, error), error) {
+// stanzaCipher returns the cipher for one stanza. Its key is used only once, so the nonce can be zero.
+func (k *clusterKey) stanzaCipher(salt []byte) (func(dst, text []byte, seal bool) ([]byte, error), error) {
 	key, err := hkdf.Key(sha256.New, k.secret, salt, clusterInfo, chacha20poly1305.KeySize)
 	if err != nil {
 		return nil, fmt.Errorf("derive key: %w", err)
@@ -73,7 +72,7 @@ func (k *clusterKey) Wrap(fileKey []byte) ([]*age.Stanza, error) {
 	if _, err := rand.Read(salt); err != nil {
 		return nil, fmt.Errorf("read random bytes: %w", err)
 	}
-	wrap, err := k.wrapping(salt)
+	wrap, err := k.stanzaCipher(salt)
 	if err != nil {
 		return nil, err
 	}
@@ -91,20 +90,20 @@ func (k *clusterKey) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("stanza of the cluster CA: %w", err)
 		}
-		wrap, err := k.wrapping(salt)
+		wrap, err := k.stanzaCipher(salt)
 		if err != nil {
 			return nil, err
 		}
 		key, err := wrap(nil, s.Body, false)
 		if err != nil {
-			return nil, errors.New("stanza of the cluster CA: it does not open")
+			return nil, errors.New("stanza of the cluster CA: decryption failed")
 		}
 		return key, nil
 	}
 	return nil, age.ErrIncorrectIdentity
 }
 
-// identities opens with the first that fits.
+// identities is an age.Identity that uses the first matching identity in the list.
 type identities []age.Identity
 
 // Unwrap implements age.Identity.
@@ -118,8 +117,8 @@ func (ids identities) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	return nil, age.ErrIncorrectIdentity
 }
 
-// ClusterIdentity opens documents by the cluster CA of any of the bundles. A bundle
-// without a whole CA opens nothing.
+// ClusterIdentity returns an identity that decrypts with the cluster CA of any of the bundles. Bundles without a valid
+// CA and key are ignored.
 func ClusterIdentity(bundles ...*pki.Bundle) age.Identity {
 	var ids identities
 	for _, b := range bundles {
@@ -130,7 +129,7 @@ func ClusterIdentity(bundles ...*pki.Bundle) age.Identity {
 	return ids
 }
 
-// PeerIdentity opens documents by what the peer with this directory knows.
+// PeerIdentity returns an identity that decrypts with any CA generation in a peer's PKI directory.
 func PeerIdentity(d pki.Dir) (age.Identity, error) {
 	all, err := d.Generations()
 	if err != nil {

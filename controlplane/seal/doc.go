@@ -1,16 +1,12 @@
-// Package seal holds what a cluster is, beside its data, in one sealed document: the
-// authorities, the networks and the virtual address, the keys of encryption at rest.
+// Package seal encrypts a cluster's CAs, network settings and keys for encryption at rest into one "sealed document".
 //
-// The document lies in the replicated store, at Key, so that every peer has it and every
-// snapshot holds it, whoever takes it. It is a file of the format age-encryption.org/v1
-// with JSON in it (Contents), for two kinds of readers:
+// The document is stored in the replicated store at Key, so that every peer has it and every snapshot contains it,
+// whichever tool takes the snapshot. It is an age-encryption.org/v1 file that contains JSON (Contents). Two kinds of
+// keys decrypt it:
+//   - The private key of the cluster CA, through a custom "tripod" stanza for each trusted CA generation. No
+//     additional key has to be distributed, and a peer that was down during a rotation obtains the new CAs with its
+//     old key.
+//   - A recovery key, which is an ordinary age identity and also works with the age command.
 //
-//   - a peer of the cluster, by the private key of its cluster CA: a stanza of our own,
-//     "tripod", for each living generation of authorities. Nothing has to be handed out
-//     for it, and a peer that was away while the authorities were replaced learns the new
-//     ones by the old key;
-//   - who has a recovery key, an ordinary age identity: also the program age opens the
-//     document with it.
-//
-// Who has neither sees how large it is, and the hashes of the authorities that open it.
+// Without a key, only the document's size and the hashes of the CAs are visible.
 package seal

@@ -9,11 +9,11 @@ import (
 	"filippo.io/age"
 )
 
-// secretPrefix begins every private key of age.
+// secretPrefix is the prefix of every age private key.
 const secretPrefix = "AGE-SECRET-KEY-1"
 
-// NewRecoveryKey makes one. The secret half is for the operator alone; the public half
-// goes into Contents.Recovery.
+// NewRecoveryKey generates a key pair. Only the operator keeps the secret key. The public key goes into
+// Contents.Recovery.
 func NewRecoveryKey() (secret, public string, err error) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -22,9 +22,8 @@ func NewRecoveryKey() (secret, public string, err error) {
 	return id.String(), id.Recipient().String(), nil
 }
 
-// ParseRecoveryKey reads what an operator kept: the key as it was printed, or the file
-// of age-keygen with its comments; several keys, one of which will fit; in small letters
-// or with blanks and line breaks, as typed from paper. Errors never quote it.
+// ParseRecoveryKey parses one or more recovery keys. It accepts the printed key, an age-keygen file with comments, and
+// a key typed from paper in lower case or with spaces and line breaks. Errors never contain the key.
 func ParseRecoveryKey(text string) (age.Identity, error) {
 	var b strings.Builder
 	for line := range strings.Lines(text) {
@@ -38,7 +37,7 @@ func ParseRecoveryKey(text string) (age.Identity, error) {
 	keys := strings.Split(b.String(), secretPrefix)
 	if len(keys) < 2 {
 		if strings.HasPrefix(keys[0], "AGE1") {
-			return nil, errors.New("this is the public half of a recovery key, which opens nothing; the other half begins with " + secretPrefix)
+			return nil, errors.New("this is the public half of a recovery key, which cannot decrypt; the secret key begins with " + secretPrefix)
 		}
 		return nil, errors.New("no recovery key found: it begins with " + secretPrefix)
 	}
@@ -46,7 +45,7 @@ func ParseRecoveryKey(text string) (age.Identity, error) {
 	for _, k := range keys[1:] {
 		id, err := age.ParseX25519Identity(secretPrefix + k)
 		if err != nil {
-			return nil, errors.New("the recovery key is mistyped or not whole: compare it with what was printed when it was made, letter by letter")
+			return nil, errors.New("the recovery key is mistyped or incomplete: compare it character by character with the key that was printed")
 		}
 		ids = append(ids, id)
 	}

@@ -13,22 +13,20 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// Key is where the document is in the store: outside of what Kubernetes' API shows.
+// Key is the document's key in the store. It is not visible through the Kubernetes API.
 const Key = "/tripod/cluster"
 
-// format is that of Contents. One that is higher is of a later version, whose fields
-// would be lost if this one wrote it back.
+// format is the version of Contents. A higher version is rejected, because writing it back would drop its new fields.
 const format = 1
 
-// Contents is what the document holds. It is secret.
+// Contents is the decrypted document. It contains private keys.
 type Contents struct {
 	Format int `json:"format"` // 1; set by Seal
-	// Cluster is what the peers agreed on.
+	// Cluster holds the network settings that all peers share.
 	Cluster peer.Cluster `json:"cluster"`
-	// Authorities are those that issue, first, and the older ones that are trusted.
+	// Authorities lists the trusted CA generations. The first one issues certificates.
 	Authorities []pki.Generation `json:"authorities"`
-	// Encryption is the EncryptionConfiguration of the API with its keys; empty where
-	// nothing is encrypted at rest.
+	// Encryption is the API server's EncryptionConfiguration, including keys. It is empty without encryption at rest.
 	Encryption []byte `json:"encryption,omitempty"`
 	// Recovery are the age public keys ("age1…") that can open the document.
 	Recovery []string `json:"recovery,omitempty"`
@@ -37,33 +35,32 @@ type Contents struct {
 // String keeps key material out of logs.
 func (Contents) String() string { return "seal.Contents(secret)" }
 
-// GoString keeps it out of %#v too.
+// GoString keeps key material out of %#v output.
 func (c Contents) GoString() string { return c.String() }
 
 // Errors of Open.
 var (
-	// ErrNoKey says that none of the keys is one of the document's.
-	ErrNoKey = errors.New("the sealed document of the cluster was not made for this key")
-	// ErrDamaged says that it is no whole document.
+	// ErrNoKey means that none of the given keys decrypts the document.
+	ErrNoKey = errors.New("the cluster's sealed document cannot be decrypted with this key")
+	// ErrDamaged means that the document is truncated or corrupt.
 	ErrDamaged = errors.New("the sealed document of the cluster is damaged")
-	// ErrNewer says that a later version wrote it.
+	// ErrNewer means that a newer version of controld wrote the document.
 	ErrNewer = errors.New("the sealed document of the cluster was written by a later version of controld: install that one")
 )
 
-// Seal encrypts the contents for the living authorities in them and for the recovery
-// keys. The same contents give another document each time.
+// Seal encrypts c for each of its CA generations and recovery keys. The ciphertext differs on every call.
 func Seal(c Contents) ([]byte, error) {
 	c.Format = format
 	var to []age.Recipient
 	for _, g := range c.Authorities {
 		k, err := clusterKeyOf(&g.Bundle)
 		if err != nil {
-			return nil, fmt.Errorf("seal for generation %d of the authorities: %w", g.Number, err)
+			return nil, fmt.Errorf("seal for CA generation %d: %w", g.Number, err)
 		}
 		to = append(to, k)
 	}
 	if len(to) == 0 {
-		return nil, errors.New("a sealed document needs the authorities of its cluster")
+		return nil, errors.New("a sealed document needs the CAs of its cluster")
 	}
 	for _, s := range c.Recovery {
 		r, err := age.ParseX25519Recipient(s)
@@ -90,8 +87,8 @@ func Seal(c Contents) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// Open decrypts a document with the first key that fits: ClusterIdentity's or
-// ParseRecoveryKey's. It returns ErrNoKey, ErrDamaged or ErrNewer, wrapped.
+// Open decrypts a document with the first matching identity from ClusterIdentity or ParseRecoveryKey. Its errors wrap
+// ErrNoKey, ErrDamaged or ErrNewer.
 func Open(b []byte, ids ...age.Identity) (Contents, error) {
 	if len(ids) == 0 {
 		return Contents{}, ErrNoKey
@@ -110,7 +107,7 @@ func Open(b []byte, ids ...age.Identity) (Contents, error) {
 	}
 	var c Contents
 	if err := json.Unmarshal(plain, &c); err != nil {
-		return Contents{}, ErrDamaged // the cause could quote what is in it
+		return Contents{}, ErrDamaged // the JSON error could contain secrets
 	}
 	switch {
 	case c.Format > format:

@@ -38,7 +38,7 @@ func sealed(t *testing.T, c Contents) []byte {
 	return b
 }
 
-func TestPeersAndTheRecoveryKeyOpenTheDocument(t *testing.T) {
+func TestOpen_WithCAOrRecoveryKey(t *testing.T) {
 	c, secret := contents(t)
 	old := c.Authorities[0]
 	next, err := pki.NextGeneration(c.Authorities, time.Now())
@@ -52,17 +52,17 @@ func TestPeersAndTheRecoveryKeyOpenTheDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, id := range map[string]age.Identity{
-		"the recovery key":                           recovery,
-		"a peer with the new authorities":            ClusterIdentity(&next.Bundle),
-		"a peer that was away when they were made":   ClusterIdentity(&old.Bundle),
-		"one that knows both, and others of nothing": ClusterIdentity(&pki.Bundle{}, &old.Bundle, &next.Bundle),
+		"the recovery key":                     recovery,
+		"a peer with the new CAs":              ClusterIdentity(&next.Bundle),
+		"a peer that missed the rotation":      ClusterIdentity(&old.Bundle),
+		"both generations and an empty bundle": ClusterIdentity(&pki.Bundle{}, &old.Bundle, &next.Bundle),
 	} {
 		got, err := Open(doc, id)
 		if err != nil || !reflect.DeepEqual(got, c) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got different contents or the error %v", name, err)
 		}
 	}
-	// The program age knows nothing of Tripod: any identity of its own opens the document.
+	// The document is a standard age file, so the age library decrypts it without this package.
 	id, err := age.ParseX25519Identity(secret)
 	if err != nil {
 		t.Fatal(err)
@@ -72,23 +72,23 @@ func TestPeersAndTheRecoveryKeyOpenTheDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	if plain, err := io.ReadAll(r); err != nil || !bytes.Contains(plain, []byte(`"serviceCIDR"`)) {
-		t.Errorf("%v", err)
+		t.Errorf("got no serviceCIDR in the plaintext (error: %v)", err)
 	}
 }
 
-func TestNobodyElseOpensIt(t *testing.T) {
+func TestOpen_RejectsOtherKeys(t *testing.T) {
 	c, _ := contents(t)
 	other, otherSecret := contents(t)
 	doc := sealed(t, c)
-	stranger, err := ParseRecoveryKey(otherSecret)
+	otherKey, err := ParseRecoveryKey(otherSecret)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(doc, stranger, ClusterIdentity(&other.Authorities[0].Bundle)); !errors.Is(err, ErrNoKey) {
-		t.Errorf("got %v", err)
+	if _, err := Open(doc, otherKey, ClusterIdentity(&other.Authorities[0].Bundle)); !errors.Is(err, ErrNoKey) {
+		t.Errorf("got %v, want ErrNoKey", err)
 	}
 	if _, err := Open(doc); !errors.Is(err, ErrNoKey) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrNoKey", err)
 	}
 	for _, secret := range []string{"serviceCIDR", "PRIVATE KEY", "keys"} {
 		if bytes.Contains(doc, []byte(secret)) {
@@ -96,43 +96,43 @@ func TestNobodyElseOpensIt(t *testing.T) {
 		}
 	}
 	if s := fmt.Sprintf("%v %+v %#v", c, c, &c); strings.Contains(s, "PRIVATE") || strings.Contains(s, "keys") || len(s) > 200 {
-		t.Errorf("printed, the contents show what they hold: %s", s)
+		t.Errorf("formatting the contents reveals secrets: %s", s)
 	}
 }
 
-func TestADamagedDocumentIsRefused(t *testing.T) {
+func TestOpen_CorruptDocument(t *testing.T) {
 	c, _ := contents(t)
 	doc := sealed(t, c)
 	id := ClusterIdentity(&c.Authorities[0].Bundle)
 	for name, b := range map[string][]byte{
-		"nothing":    nil,
-		"text":       []byte("hello"),
-		"half of it": doc[:len(doc)/2],
-		"a bit":      append(bytes.Clone(doc[:len(doc)-1]), doc[len(doc)-1]^1),
+		"nothing":       nil,
+		"text":          []byte("hello"),
+		"half of it":    doc[:len(doc)/2],
+		"a flipped bit": append(bytes.Clone(doc[:len(doc)-1]), doc[len(doc)-1]^1),
 	} {
 		if _, err := Open(b, id); !errors.Is(err, ErrDamaged) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: got %v, want ErrDamaged", name, err)
 		}
 	}
-	if _, err := Seal(Contents{}); err == nil || !strings.Contains(err.Error(), "needs the authorities") {
-		t.Errorf("a document without CAs: got %v, want an error with \"needs the authorities\"", err)
+	if _, err := Seal(Contents{}); err == nil || !strings.Contains(err.Error(), "needs the CAs") {
+		t.Errorf("a document without CAs: got %v, want an error with \"needs the CAs\"", err)
 	}
 }
 
-func TestRecoveryKeysAreReadAsPeopleKeepThem(t *testing.T) {
+func TestParseRecoveryKey_AcceptedFormats(t *testing.T) {
 	c, secret := contents(t)
 	_, another := contents(t)
 	doc := sealed(t, c)
 	wrapped := secret[:20] + "\n" + secret[20:40] + " " + secret[40:]
 	for name, text := range map[string]string{
-		"as printed":          secret + "\n",
-		"Windows":             "\ufeff" + secret + "\r\n\r\n",
-		"age-keygen's file":   "# created: 2026-12-20T08:00:00Z\n# public key: " + c.Recovery[0] + "\n" + secret + "\n",
-		"small letters":       strings.ToLower(secret),
-		"typed in groups":     "  " + wrapped + "  ",
-		"quoted":              `"` + secret + `"`,
-		"all keys ever":       another + "\n" + secret + "\n",
-		"with a note at last": secret + " # in the safe",
+		"as printed":        secret + "\n",
+		"Windows":           "\ufeff" + secret + "\r\n\r\n",
+		"age-keygen's file": "# created: 2026-12-20T08:00:00Z\n# public key: " + c.Recovery[0] + "\n" + secret + "\n",
+		"lower case":        strings.ToLower(secret),
+		"typed in groups":   "  " + wrapped + "  ",
+		"quoted":            `"` + secret + `"`,
+		"several keys":      another + "\n" + secret + "\n",
+		"trailing comment":  secret + " # in the safe",
 	} {
 		id, err := ParseRecoveryKey(text)
 		if err != nil {
@@ -154,7 +154,7 @@ func TestRecoveryKeysAreReadAsPeopleKeepThem(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%s: got %v, want an error with %q", name, err, bad.want)
 		} else if strings.Contains(err.Error(), secret[20:30]) {
-			t.Errorf("%s: the error tells the key: %v", name, err)
+			t.Errorf("%s: the error contains the key: %v", name, err)
 		}
 	}
 }

@@ -1,12 +1,13 @@
-// Package upgrade takes a cluster to other packages, host by host.
+// Package upgrade coordinates rolling upgrades and rollbacks of a cluster's packages, one host at a time.
 //
-// The whole of an upgrade is one Plan in the store. Next is the pure step from a plan and what is Seen to the next plan;
-// the leader's Keeper looks, does what the present stage says, and writes. Everything that it does can be done twice, so
-// any leader goes on where another one stopped, and the command that began it only watches.
+// The entire state of an upgrade is one Plan in the store. Next is a pure function from a plan and an Observation to
+// the next plan. The leader's Coordinator observes the cluster, performs the current stage and stores the result. Every
+// action is idempotent, so a new leader continues where the previous one stopped. The command that started the upgrade
+// only watches.
 //
-//	Look → Snapshot → for each host: [Drain] → Install → [Reboot] → Settle → Done
+//	Preflight → Snapshot → for each host: [Drain] → Install → [Reboot] → Settle → Done
 //
 // Drain, Install and Reboot wait while a peer on another host is unhealthy (Plan.Held).
 //
-// Hosts learn what to do from the plan (OrderFor), do it by package upkeep, and answer with a report in the store.
+// Hosts get their tasks from the plan (OrderFor), execute them with package upkeep, and store a report.
 package upgrade

@@ -13,15 +13,15 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// leaves tells whether a drain is about a pod: not those that belong to their node, or have ended.
-func leaves(p *v1.Pod) bool {
+// isDrainable reports whether a drain evicts the pod. DaemonSet pods, mirror pods and finished pods stay.
+func isDrainable(p *v1.Pod) bool {
 	owner := metav1.GetControllerOf(p)
 	return p.Spec.NodeName != "" && p.Status.Phase != v1.PodSucceeded && p.Status.Phase != v1.PodFailed &&
 		p.Annotations[v1.MirrorPodAnnotationKey] == "" && (owner == nil || owner.Kind != "DaemonSet")
 }
 
-// drain evicts the pods of a node, as their disruption budgets let it, and names those that are still there.
-func drain(ctx context.Context, kube kubernetes.Interface, node string, since metav1.Time) (staying []string, err error) {
+// drain evicts a node's pods as far as their disruption budgets allow, and describes the pods that remain.
+func drain(ctx context.Context, kube kubernetes.Interface, node string, since metav1.Time) (remaining []string, err error) {
 	pods, err := kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
 	if err != nil {
 		return nil, fmt.Errorf("list the pods of node %s: %w", node, err)
@@ -31,40 +31,42 @@ func drain(ctx context.Context, kube kubernetes.Interface, node string, since me
 		tolerates := slices.ContainsFunc(p.Spec.Tolerations, func(t v1.Toleration) bool {
 			return t.Key == TaintKey || t.Key == "" && t.Effect != v1.TaintEffectNoExecute
 		})
-		if !leaves(p) || tolerates && !p.CreationTimestamp.Before(&since) { // it would come back for ever
+		if !isDrainable(p) || tolerates && !p.CreationTimestamp.Before(&since) { // a replacement pod that tolerates the taint would be evicted and recreated forever
 			continue
 		}
-		why := "is ending"
+		why := "is terminating"
 		if p.DeletionTimestamp == nil {
-			// Not by the typed client, which waits and asks again where a budget says no.
+			// Avoid the typed client, which waits and retries when a disruption budget rejects the eviction.
 			err := kube.CoreV1().RESTClient().Post().Namespace(p.Namespace).Resource("pods").Name(p.Name).SubResource("eviction").MaxRetries(0).
 				Body(&policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name}, DeleteOptions: &metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(p.UID))}}).Do(ctx).Error()
 			if err != nil && !apierrors.IsNotFound(err) {
-				why = "stays: " + err.Error()
+				why = "cannot be evicted: " + err.Error()
 			}
 		}
-		staying = append(staying, fmt.Sprintf("pod %s/%s %s", p.Namespace, p.Name, why))
+		remaining = append(remaining, fmt.Sprintf("pod %s/%s %s", p.Namespace, p.Name, why))
 	}
-	return staying, nil
+	return remaining, nil
 }
 
 // checkDrain is the preflight check of a drain. Pods that the drain would lose stop the upgrade. A disruption budget at zero
 // is only a warning: database operators keep such a budget for their primary, and move it when its node is cordoned.
-func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained func(node string) bool) (stops, warnings []string) {
-	pods = slices.DeleteFunc(slices.Clone(pods), func(p *v1.Pod) bool { return !leaves(p) || !drained(p.Spec.NodeName) || p.DeletionTimestamp != nil })
+func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained func(node string) bool) (problems, warnings []string) {
+	pods = slices.DeleteFunc(slices.Clone(pods), func(p *v1.Pod) bool {
+		return !isDrainable(p) || !drained(p.Spec.NodeName) || p.DeletionTimestamp != nil
+	})
 	for _, p := range pods {
 		if metav1.GetControllerOf(p) == nil {
-			stops = append(stops, fmt.Sprintf("pod %s/%s has no controller, and nobody would make it again after the drain of %s: delete it, or --skip the node", p.Namespace, p.Name, p.Spec.NodeName))
+			problems = append(problems, fmt.Sprintf("pod %s/%s has no controller and would not be recreated after the drain of %s: delete it, or --skip the node", p.Namespace, p.Name, p.Spec.NodeName))
 		}
 	}
 	for _, b := range budgets {
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
 		if err == nil && b.Status.DisruptionsAllowed == 0 && slices.ContainsFunc(pods, func(p *v1.Pod) bool { return p.Namespace == b.Namespace && selector.Matches(labels.Set(p.Labels)) }) {
 			warnings = append(warnings, fmt.Sprintf("the disruption budget %s/%s allows no eviction now (%d healthy, %d required): unless an operator moves its pods off a cordoned node, the drain stops after %s; then add replicas or loosen the budget",
-				b.Namespace, b.Name, b.Status.CurrentHealthy, b.Status.DesiredHealthy, patience[Drain]))
+				b.Namespace, b.Name, b.Status.CurrentHealthy, b.Status.DesiredHealthy, stageTimeouts[Drain]))
 		}
 	}
-	slices.Sort(stops)
+	slices.Sort(problems)
 	slices.Sort(warnings)
-	return stops, warnings
+	return problems, warnings
 }

@@ -7,14 +7,14 @@ import (
 )
 
 // advanceTo runs a plan in a healthy cluster until the named host is in the given stage.
-func advanceTo(t *testing.T, s *site, p Plan, host string, stage Stage) Plan {
+func advanceTo(t *testing.T, s *fakeHosts, p Plan, host string, stage Stage) Plan {
 	t.Helper()
 	for range 100 {
 		if h, _ := p.Current(); h.String() == host && p.Stage == stage {
 			return p
 		}
 		for _, m := range members {
-			s.obey(p, m.Host, false)
+			s.runTask(p, m.Host, false)
 		}
 		p, _ = Next(p, Seen{Reports: s.reports, Well: time.Minute})
 	}
@@ -33,27 +33,27 @@ func command(t *testing.T, p Plan, word string) Plan {
 
 func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 	system := Request{System: true, Reboot: true}
-	for name, prepare := range map[string]func(*testing.T, *site) Plan{
-		"resume after a pause": func(t *testing.T, s *site) Plan {
-			p := command(t, s.finish(command(t, advanceTo(t, s, begun(t, system), "peer b", Settle), "pause"), ""), "resume")
+	for name, prepare := range map[string]func(*testing.T, *fakeHosts) Plan{
+		"resume after a pause": func(t *testing.T, s *fakeHosts) Plan {
+			p := command(t, s.finish(command(t, advanceTo(t, s, mustPlan(t, system), "peer b", Settle), "pause"), ""), "resume")
 			if o := p.OrderFor(Peer, "c"); o != nil {
 				t.Errorf("got the order %+v before any health check, want none", o)
 			}
 			return p
 		},
-		"reboot after the installation": func(t *testing.T, s *site) Plan {
-			p := advanceTo(t, s, begun(t, system), "peer c", Install)
-			s.obey(p, Host{Role: Peer, Name: "c"}, false)
+		"reboot after the installation": func(t *testing.T, s *fakeHosts) Plan {
+			p := advanceTo(t, s, mustPlan(t, system), "peer c", Install)
+			s.runTask(p, Host{Role: Peer, Name: "c"}, false)
 			return p
 		},
-		"order that the host has not taken": func(t *testing.T, s *site) Plan { return advanceTo(t, s, begun(t, system), "peer c", Reboot) },
-		"node on a peer's host":             func(t *testing.T, s *site) Plan { return advanceTo(t, s, begun(t, system), "node a", Reboot) },
-		"rollback": func(t *testing.T, s *site) Plan {
-			return command(t, s.finish(begun(t, Request{}), "peer c"), "back")
+		"order that the host has not taken": func(t *testing.T, s *fakeHosts) Plan { return advanceTo(t, s, mustPlan(t, system), "peer c", Reboot) },
+		"node on a peer's host":             func(t *testing.T, s *fakeHosts) Plan { return advanceTo(t, s, mustPlan(t, system), "node a", Reboot) },
+		"rollback": func(t *testing.T, s *fakeHosts) Plan {
+			return command(t, s.finish(mustPlan(t, Request{}), "peer c"), "back")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite()
+			s := newFakeHosts()
 			p := prepare(t, s)
 			h, _ := p.Current()
 			down := Seen{Reports: s.reports, Peers: []string{"peer b does not answer"}}

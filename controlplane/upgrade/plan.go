@@ -10,21 +10,22 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// Request is what an operator asks for.
+// Request holds the options of an upgrade.
 type Request struct {
-	// To is the version of Tripod's packages; "": the highest in the supply.
+	// To is the target version of Tripod's packages. Empty means the newest in the supply.
 	To string `json:"to,omitempty"`
-	// System is an upgrade of the hosts' other packages instead.
+	// System upgrades the hosts' other packages instead of Tripod's.
 	System bool `json:"system,omitempty"`
 	Drain  bool `json:"drain,omitempty"`
 	Reboot bool `json:"reboot,omitempty"`
-	// Check ends it after the look.
+	// Check stops after the preflight check.
 	Check bool `json:"check,omitempty"`
-	// Skip are nodes that are left as they are, and whose health does not count.
+	// Skip lists nodes that are not upgraded and whose health is ignored.
 	Skip []string `json:"skip,omitempty"`
 }
 
-// Role is which daemon's agent acts on a host. A host with both is in a plan twice, unless that is of the System.
+// Role selects which daemon's upgrade agent acts on a host. A host with both daemons appears in a plan twice, except in
+// a system upgrade.
 type Role string
 
 // The roles.
@@ -35,17 +36,17 @@ const (
 
 func (r Role) daemon() string { return map[Role]string{Peer: "controld", Node: "noded"}[r] }
 
-// Host is one turn of a plan.
+// Host is one entry in a plan's sequence of hosts.
 type Host struct {
 	Role Role   `json:"role"`
 	Name string `json:"name"`
-	// Before are the packages that its turn changes, as they were.
+	// Before holds the previous versions of the packages that the upgrade changes on this host.
 	Before upkeep.Versions `json:"before,omitempty"`
 }
 
 func (h Host) String() string { return string(h.Role) + " " + h.Name }
 
-// Stage is where a plan is.
+// Stage is the current phase of a plan.
 type Stage string
 
 // The stages, in order.
@@ -59,55 +60,57 @@ const (
 	Done     Stage = "done"
 )
 
-// patience is how long a stage may take under one leader.
-var patience = map[Stage]time.Duration{Look: 10 * time.Minute, Snapshot: 10 * time.Minute, Drain: 10 * time.Minute, Install: 20 * time.Minute, Reboot: 30 * time.Minute, Settle: 10 * time.Minute}
+// stageTimeouts limits how long each stage may take. A new leader restarts the timer.
+var stageTimeouts = map[Stage]time.Duration{Look: 10 * time.Minute, Snapshot: 10 * time.Minute, Drain: 10 * time.Minute, Install: 20 * time.Minute, Reboot: 30 * time.Minute, Settle: 10 * time.Minute}
 
-// Plan is one upgrade, or its way back.
+// Plan is the state of one upgrade or rollback.
 type Plan struct {
 	ID string `json:"id"`
-	// Cluster is the ID of the one in which an operator has last said to go on. A restore makes another.
+	// Cluster is the ID of the cluster in which an operator last started or changed the plan. A restore changes the
+	// cluster's ID.
 	Cluster uint64 `json:"cluster,string"`
 	Request
-	// Back says that hosts return to their Before.
+	// Back is true for a rollback, in which hosts return to their Before versions.
 	Back bool `json:"back,omitempty"`
-	// OneWay says why they cannot.
+	// OneWay explains why a rollback is impossible. It is empty if one is possible.
 	OneWay string `json:"oneWay,omitempty"`
 
 	Hosts []Host `json:"hosts"`
-	At    int    `json:"at"` // whose turn it is
+	At    int    `json:"at"` // index of the current host
 	Stage Stage  `json:"stage"`
-	// Try makes an order that failed a new one.
+	// Try counts retries, so that a retried task has a new ID.
 	Try int `json:"try,omitempty"`
-	// Held withholds the order to install or reboot, until the leader has seen that all other peers are healthy.
+	// Held withholds the install or reboot task until the leader has seen that all other peers are healthy.
 	Held bool `json:"held,omitempty"`
-	// Stopped says why it does not go on by itself.
+	// Stopped lists the reasons why the plan needs an operator before it can continue.
 	Stopped []string `json:"stopped,omitempty"`
-	// Then is what an operator wants when the host whose turn it is may be left: "pause" or "back".
+	// Then is a pending command, "pause" or "back". It takes effect once the current host is in a safe state.
 	Then string `json:"then,omitempty"`
 
 	Snapshot string   `json:"snapshot,omitempty"`
 	Notes    []string `json:"notes,omitempty"`
 }
 
-// Open tells whether hosts have begun, and not all have ended.
+// Open reports whether the plan has started and not finished. A failed preflight check counts as finished.
 func (p Plan) Open() bool {
 	return p.ID != "" && p.Stage != Done && (p.Stage != Look || p.Stopped == nil)
 }
 
-// Runs tells whether the leader has something to do.
+// Runs reports whether the plan is open and not stopped.
 func (p Plan) Runs() bool { return p.Open() && p.Stopped == nil }
 
-// in is the plan as a cluster has it. One that was restored must not go on unasked with what it was restored from.
-func (p Plan) in(cluster uint64) Plan {
+// stopIfRestored stops a running plan that belongs to another cluster ID. A restored cluster must not resume an upgrade
+// from its snapshot without an operator.
+func (p Plan) stopIfRestored(cluster uint64) Plan {
 	if p.Runs() && p.Cluster != cluster {
-		p.Then, p.Stopped = "", []string{"the cluster has been restored or recovered since it began: `controld upgrade cancel` ends it"}
+		p.Then, p.Stopped = "", []string{"the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`"}
 	}
 	return p
 }
 
 func (p Plan) skips(h Host) bool { return h.Role == Node && slices.Contains(p.Skip, h.Name) }
 
-// Current is the host whose turn it is.
+// Current returns the host that is being upgraded, if any.
 func (p Plan) Current() (Host, bool) {
 	if p.Stage == Look || p.Stage == Snapshot || p.Stage == Done || p.At >= len(p.Hosts) {
 		return Host{}, false
@@ -115,7 +118,7 @@ func (p Plan) Current() (Host, bool) {
 	return p.Hosts[p.At], true
 }
 
-// Emptied is the node that is to have no pods now.
+// DrainedNode returns the name of the node that must currently be drained, or "".
 func (p Plan) Emptied() string {
 	if h, ok := p.Current(); ok && p.Drain && h.Role == Node && !p.skips(h) {
 		return h.Name
@@ -126,8 +129,8 @@ func (p Plan) Emptied() string {
 // disrupts reports whether the present stage may take a host's daemons down.
 func (p Plan) disrupts() bool { return p.Stage == Install || p.Stage == Reboot }
 
-// blockers are the unhealthy peers on other hosts than the one whose turn it is. While there is one, that host is not
-// drained, upgraded or rebooted, because the cluster could lose its quorum.
+// blockers describes the unhealthy peers on hosts other than the current one. While there are any, the current host is
+// not drained, upgraded or rebooted, because the cluster could lose its quorum.
 func (p Plan) blockers(s Seen) (blockers []string) {
 	h, ok := p.Current()
 	if !ok {
@@ -145,21 +148,21 @@ func (p Plan) blockers(s Seen) (blockers []string) {
 	return blockers
 }
 
-func (p Plan) orderID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }
+func (p Plan) taskID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }
 
-// OrderFor is what a host is to do now; nil: nothing.
+// OrderFor returns the task that a host must perform now, or nil.
 func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
-	is, i := func(h Host) bool { return h.Role == role && h.Name == name }, -1
+	matches, i := func(h Host) bool { return h.Role == role && h.Name == name }, -1
 	if p.Stage == Look {
-		i = slices.IndexFunc(p.Hosts, is)
-	} else if h, ok := p.Current(); ok && is(h) { // every host asks at each step
+		i = slices.IndexFunc(p.Hosts, matches)
+	} else if h, ok := p.Current(); ok && matches(h) { // avoid a search, because every host calls this at each step
 		i = p.At
 	}
 	act, ok := map[Stage]upkeep.Act{Look: upkeep.Look, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
 	if !ok || !p.Runs() || p.Held && p.disrupts() || i < 0 || p.skips(p.Hosts[i]) {
 		return nil
 	}
-	o := &upkeep.Order{ID: p.orderID(), Act: act}
+	o := &upkeep.Order{ID: p.taskID(), Act: act}
 	switch {
 	case p.Back:
 		o.Packages = p.Hosts[i].Before
@@ -172,75 +175,77 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
 	return o
 }
 
-// Seen is what the leader knows.
+// Observation is the cluster state from which the leader decides the next step.
 type Seen struct {
-	// Reports are by Host.String, of the hosts that are in the cluster.
+	// Reports holds the report of each host in the cluster, keyed by Host.String.
 	Reports map[string]upkeep.Report
-	// Obstacles are, in Look, what would stop the upgrade beside health and hosts.
+	// Obstacles lists the preflight failures other than health problems and errors that hosts report.
 	Obstacles []string
-	// Warnings are, in Look, what might hold the upgrade up later.
+	// Warnings lists the preflight findings that might delay the upgrade later.
 	Warnings []string
 	// PeerOfNode names the peer that runs on the same host as a node, by the node's name.
 	PeerOfNode map[string]string
-	// Peers and Nodes say what is not well with them, each beginning with Host.String. Well is for how long both have been empty in this stage.
+	// Peers and Nodes list health problems, each starting with Host.String. Well is how long both lists have been empty
+	// in this stage.
 	Peers, Nodes []string
 	Well         time.Duration
-	// Staying are, in Drain, the pods that have not left, each with why.
+	// Staying lists the pods that a drain has not removed yet, each with the reason.
 	Staying []string
-	// Snapshot is, in that stage, the one that was taken.
+	// Snapshot is the location of the snapshot taken in the Snapshot stage.
 	Snapshot string
-	// Failure is of what the leader tried to do.
+	// Failure is the error of the leader's action in this step.
 	Failure error
-	// Waited is for how long this leader has seen the stage.
+	// Waited is how long the stage has lasted under this leader.
 	Waited time.Duration
 }
 
 const (
-	// settled is how long the cluster is well between two hosts.
-	settled = 2 * time.Second
-	// passing is how long a look waits for a host that is unwell: a daemon may just be starting again.
-	passing = 20 * time.Second
-	// mostTold is of how many hosts a plan tells what is wrong: it has to fit the store.
-	mostTold = 50
+	// minHealthyTime is how long the cluster must be healthy before the next host is upgraded.
+	minHealthyTime = 2 * time.Second
+	// unhealthyGracePeriod is how long the preflight check waits for an unhealthy host, whose daemon may just be
+	// restarting.
+	unhealthyGracePeriod = 20 * time.Second
+	// maxMessages limits the number of problems that a plan lists, so that it fits in the store.
+	maxMessages = 50
 )
 
-// Next is the plan after a look at the cluster, and what it waits for.
+// Next returns the plan that follows from an observation, and what that plan is waiting for.
 func Next(p Plan, s Seen) (next Plan, waits []string) {
 	if !p.Runs() {
 		return p, nil
 	}
 	if p.Then != "" && (p.Stage == Look || p.Stage == Snapshot || p.Stage == Drain) {
-		return p.heed(), nil
+		return p.applyPendingCommand(), nil
 	}
 	h, _ := p.Current()
-	r, there := s.Reports[h.String()]
+	r, isMember := s.Reports[h.String()]
 	switch {
 	case s.Failure != nil:
 		waits = []string{s.Failure.Error()}
 	case p.Stage == Look:
-		p, waits = p.look(s)
+		p, waits = p.evaluatePreflight(s)
 	case p.Stage == Snapshot:
 		p.Snapshot = s.Snapshot
-		p = p.turn(0)
-	case !there || p.skips(h): // the former has been taken out of the cluster
-		p = p.turn(p.At + 1)
+		p = p.advanceTo(0)
+	case !isMember || p.skips(h): // a host without a report entry has been removed from the cluster
+		p = p.advanceTo(p.At + 1)
 	case p.Stage == Drain:
 		if waits = slices.Concat(p.blockers(s), s.Staying); len(waits) == 0 {
 			p.Stage = Install
 		}
 	case p.Stage == Settle:
-		// The way back must not wait for nodes that the new version has made unwell.
+		// A rollback must not wait for nodes that the new version has broken.
 		if waits = s.Peers; !p.Back {
 			waits = slices.Concat(s.Peers, s.Nodes)
 		}
-		if len(waits) == 0 && (p.Back || s.Well >= settled) {
-			p = p.turn(p.At + 1)
+		if len(waits) == 0 && (p.Back || s.Well >= minHealthyTime) {
+			p = p.advanceTo(p.At + 1)
 		}
-	case r.Order != p.orderID():
+	case r.Order != p.taskID():
 		if waits = p.blockers(s); len(waits) == 0 {
-			waits = []string{silent(h)}
+			waits = []string{noReportMessage(h)}
 		} else if p.Then == "pause" {
-			p = p.heed()
+			p = p.applyPendingCommand()
 		}
 	case r.Failed != "":
 		p.Stopped = []string{h.String() + ": " + r.Failed}
@@ -249,66 +254,66 @@ func Next(p Plan, s Seen) (next Plan, waits []string) {
 	default:
 		p.Stage = Settle
 	}
-	// Checked at every step, so that an order which a host has not taken yet is withdrawn when another peer fails.
+	// Checked at every step, so that a task that a host has not started yet is withdrawn when another peer fails.
 	if s.Failure == nil {
 		p.Held = p.Runs() && p.disrupts() && len(p.blockers(s)) > 0
 	}
-	if len(waits) > 0 && s.Waited > patience[p.Stage] {
-		p.Stopped = append([]string{fmt.Sprintf("the stage %q has not ended within %s", p.Stage, patience[p.Stage])}, waits...)
+	if len(waits) > 0 && s.Waited > stageTimeouts[p.Stage] {
+		p.Stopped = append([]string{fmt.Sprintf("the stage %q did not finish within %s", p.Stage, stageTimeouts[p.Stage])}, waits...)
 	}
-	if n := len(p.Stopped); n > mostTold {
-		p.Stopped = append(p.Stopped[:mostTold:mostTold], fmt.Sprintf("and %d more", n-mostTold))
+	if n := len(p.Stopped); n > maxMessages {
+		p.Stopped = append(p.Stopped[:maxMessages:maxMessages], fmt.Sprintf("and %d more", n-maxMessages))
 	}
 	if p.Stopped != nil && p.Then != "" {
-		p = p.heed()
+		p = p.applyPendingCommand()
 	}
 	return p, waits
 }
 
-func silent(h Host) string {
+func noReportMessage(h Host) string {
 	return fmt.Sprintf("%s has not answered yet: see `journalctl -u %s-upkeep` there", h, h.Role.daemon())
 }
 
-// look ends when all hosts have answered, so that one look tells of all that is wrong.
-func (p Plan) look(s Seen) (_ Plan, waits []string) {
-	stops := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
+// evaluatePreflight waits until all hosts have reported, so that one preflight check lists every problem.
+func (p Plan) evaluatePreflight(s Seen) (_ Plan, waits []string) {
+	problems := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
 	var hosts []Host
-	warnings := s.Warnings[:min(len(s.Warnings), mostTold)]
+	warnings := s.Warnings[:min(len(s.Warnings), maxMessages)]
 	notes := slices.Clone(warnings)
 	oneWay := 0
 	for _, h := range p.Hosts {
-		switch r, there := s.Reports[h.String()]; {
-		case !there || p.skips(h):
+		switch r, isMember := s.Reports[h.String()]; {
+		case !isMember || p.skips(h):
 		case r.Installed == nil:
-			stops = append(stops, h.String()+" takes no orders, as the first release does not: upgrade it by hand, once")
-		case r.Order != p.orderID():
-			waits = append(waits, silent(h))
+			problems = append(problems, h.String()+" has no upgrade agent (the first release has none): upgrade it manually once")
+		case r.Order != p.taskID():
+			waits = append(waits, noReportMessage(h))
 		case r.Failed != "" && r.Problem != "":
-			stops = append(stops, h.String()+": "+r.Problem+"\n"+r.Failed)
+			problems = append(problems, h.String()+": "+r.Problem+"\n"+r.Failed)
 		case r.Failed != "":
-			stops = append(stops, h.String()+": "+r.Failed)
+			problems = append(problems, h.String()+": "+r.Failed)
 		case len(r.Before)+len(r.OneWay) > 0:
 			if hosts = append(hosts, Host{h.Role, h.Name, r.Before}); len(r.OneWay) == 0 {
 				continue
 			}
-			if oneWay++; oneWay <= mostTold {
-				notes = append(notes, fmt.Sprintf("`back` would not undo this on %s, being new there or without its earlier version in the supply: %s", h, strings.Join(r.OneWay, ", ")))
+			if oneWay++; oneWay <= maxMessages {
+				notes = append(notes, fmt.Sprintf("a rollback would not undo these packages on %s, because they are new or the supply lacks their earlier version: %s", h, strings.Join(r.OneWay, ", ")))
 			}
 		}
 	}
-	if oneWay > mostTold {
-		notes = append(notes, fmt.Sprintf("`back` would not undo all of it on %d more hosts", oneWay-mostTold))
+	if oneWay > maxMessages {
+		notes = append(notes, fmt.Sprintf("a rollback would be incomplete on %d more hosts", oneWay-maxMessages))
 	}
 	if len(waits) == 0 {
-		stops = append(Plan{Hosts: hosts}.tooLarge(), stops...) // of many, only the first are told
+		problems = append(Plan{Hosts: hosts}.tooLarge(), problems...) // put this first, because a long list is truncated
 	}
-	switch unwell := slices.Concat(s.Peers, s.Nodes); {
-	case len(unwell) > 0 && s.Waited < passing:
-		return p, unwell
-	case len(waits) > 0 && len(unwell) == 0: // one that is unwell may never answer
+	switch unhealthy := slices.Concat(s.Peers, s.Nodes); {
+	case len(unhealthy) > 0 && s.Waited < unhealthyGracePeriod:
+		return p, unhealthy
+	case len(waits) > 0 && len(unhealthy) == 0: // an unhealthy host may never report
 		return p, waits
-	case len(stops) > 0:
-		p.Stopped, p.Notes = stops, slices.Concat(p.Notes, warnings)
+	case len(problems) > 0:
+		p.Stopped, p.Notes = problems, slices.Concat(p.Notes, warnings)
 	case p.Check || len(hosts) == 0:
 		p.Hosts, p.Stage, p.Notes = hosts, Done, append(slices.Clone(p.Notes), notes...)
 	default:
@@ -317,36 +322,36 @@ func (p Plan) look(s Seen) (_ Plan, waits []string) {
 	return p, nil
 }
 
-// turn begins that of a host, unless the operator wants something else.
-func (p Plan) turn(at int) Plan {
+// advanceTo moves on to the host at the given index, and then applies any pending command.
+func (p Plan) advanceTo(at int) Plan {
 	switch p.At, p.Try, p.Held = at, 0, false; {
 	case at >= len(p.Hosts):
 		p.Stage = Done
-	case p.Drain && p.Hosts[at].Role == Node, p.Then == "back": // which is before anything has happened to it
+	case p.Drain && p.Hosts[at].Role == Node, p.Then == "back": // in the Drain stage a rollback treats the host as unchanged
 		p.Stage = Drain
 	default:
 		p.Stage, p.Held = Install, true
 	}
 	if p.Then != "" {
-		return p.heed()
+		return p.applyPendingCommand()
 	}
 	return p
 }
 
-// heed does what the operator wants, now that no host is in the middle of something.
-func (p Plan) heed() Plan {
+// applyPendingCommand applies a pending pause or rollback. No host may be in the middle of a task.
+func (p Plan) applyPendingCommand() Plan {
 	then := p.Then
 	switch p.Then = ""; {
 	case then == "back":
-		return p.reversed()
+		return p.rollbackPlan()
 	case p.Runs():
 		p.Stopped = []string{"an operator has paused it"}
 	}
 	return p
 }
 
-// reversed takes back the hosts that may have been touched, the last one first.
-func (p Plan) reversed() Plan {
+// rollbackPlan returns a plan that rolls back the hosts that may have changed, in reverse order.
+func (p Plan) rollbackPlan() Plan {
 	touched := min(p.At+1, len(p.Hosts))
 	switch p.Stage {
 	case Look, Snapshot:
@@ -357,41 +362,41 @@ func (p Plan) reversed() Plan {
 	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts[:touched]), func(h Host) bool { return len(h.Before) == 0 })
 	slices.Reverse(p.Hosts)
 	p.ID, p.Back, p.Stopped, p.Notes = p.ID+"-back", true, nil, nil
-	return p.turn(0)
+	return p.advanceTo(0)
 }
 
-var errNone = errors.New("no upgrade is under way")
+var errNoUpgrade = errors.New("no upgrade is under way")
 
-// Command is the plan after an operator's word: resume, pause, back or cancel.
-func Command(p Plan, word string) (Plan, error) {
+// Command returns the plan after an operator's command: resume, pause, back or cancel.
+func Command(p Plan, command string) (Plan, error) {
 	switch {
-	case word == "back" && (p.ID == "" || p.Check || p.Back && !p.Open() || p.Stage == Look && !p.Open()):
+	case command == "back" && (p.ID == "" || p.Check || p.Back && !p.Open() || p.Stage == Look && !p.Open()):
 		return p, errors.New("there is no upgrade to go back from")
-	case word == "back" && p.OneWay != "" && p.Stage != Look && p.Stage != Snapshot:
+	case command == "back" && p.OneWay != "" && p.Stage != Look && p.Stage != Snapshot:
 		return p, errors.New(p.OneWay)
-	case word == "back" && !p.Back && p.Runs():
-		p.Then = word
-	case word == "back" && !p.Back:
-		p = p.reversed()
+	case command == "back" && !p.Back && p.Runs():
+		p.Then = command
+	case command == "back" && !p.Back:
+		p = p.rollbackPlan()
 	case !p.Open():
-		return p, errNone
-	case word == "resume" || word == "back":
+		return p, errNoUpgrade
+	case command == "resume" || command == "back":
 		if p.Then = ""; p.Stopped != nil {
 			p.Stopped, p.Try, p.Held = nil, p.Try+1, p.disrupts()
 		}
-	case word == "pause" && p.Runs():
-		p.Then = word
-	case word == "pause":
-	case word == "cancel" && p.Runs():
-		return p, errors.New("it is running: `controld upgrade pause` first")
-	case word == "cancel": // back still knows whom it has touched
+	case command == "pause" && p.Runs():
+		p.Then = command
+	case command == "pause":
+	case command == "cancel" && p.Runs():
+		return p, errors.New("the upgrade is running: run `controld upgrade pause` first")
+	case command == "cancel": // keep the changed hosts, for a later rollback
 		if p.Stage == Snapshot {
 			p.Hosts = nil
 		}
 		p.Hosts, p.Stage, p.Stopped, p.Held = p.Hosts[:min(p.At+1, len(p.Hosts))], Done, nil, false
 		p.Notes = append(slices.Clone(p.Notes), CancelledNote)
 	default:
-		return p, fmt.Errorf("%q is not something to do with an upgrade", word)
+		return p, fmt.Errorf("unknown upgrade command %q", command)
 	}
 	return p, nil
 }

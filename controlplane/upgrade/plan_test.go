@@ -24,31 +24,31 @@ var members = []Member{
 	{Host: Host{Role: Peer, Name: "a"}, Addresses: []string{"1"}, Leader: true}, {Host: Host{Role: Peer, Name: "b"}, Addresses: []string{"2"}}, {Host: Host{Role: Peer, Name: "c"}, Addresses: []string{"3"}},
 }
 
-func begun(t *testing.T, q Request) Plan {
+func mustPlan(t *testing.T, q Request) Plan {
 	t.Helper()
-	p, err := begin("id", q, members, &supply.Catalog{Packages: 1, Items: map[string]supply.Item{"": {Name: "controld_2_amd64", Control: "Package: controld\n"}}})
+	p, err := newPlan("id", q, members, &supply.Catalog{Packages: 1, Items: map[string]supply.Item{"": {Name: "controld_2_amd64", Control: "Package: controld\n"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-// site is hosts that do as they are ordered.
-type site struct {
-	has     map[string]string
-	reports map[string]upkeep.Report
-	acts    []string
+// fakeHosts simulates hosts that execute their upgrade tasks.
+type fakeHosts struct {
+	versions map[string]string
+	reports  map[string]upkeep.Report
+	actions  []string
 }
 
-func newSite() *site {
-	s := &site{has: map[string]string{}, reports: map[string]upkeep.Report{}}
+func newFakeHosts() *fakeHosts {
+	s := &fakeHosts{versions: map[string]string{}, reports: map[string]upkeep.Report{}}
 	for _, m := range members {
-		s.has[m.String()], s.reports[m.String()] = "1", upkeep.Report{Installed: upkeep.Versions{}}
+		s.versions[m.String()], s.reports[m.String()] = "1", upkeep.Report{Installed: upkeep.Versions{}}
 	}
 	return s
 }
 
-func (s *site) obey(p Plan, h Host, fails bool) {
+func (s *fakeHosts) runTask(p Plan, h Host, fails bool) {
 	o, name := p.OrderFor(h.Role, h.Name), h.String()
 	if o == nil || s.reports[name].Order == o.ID {
 		return
@@ -57,65 +57,66 @@ func (s *site) obey(p Plan, h Host, fails bool) {
 	if o.System {
 		to = "2"
 	}
-	if s.has[name] != to {
-		r.Before = upkeep.Versions{h.Role.daemon(): s.has[name]}
+	if s.versions[name] != to {
+		r.Before = upkeep.Versions{h.Role.daemon(): s.versions[name]}
 	}
 	if o.Act != upkeep.Look {
-		s.acts = append(s.acts, fmt.Sprint(o.Act, " ", h))
+		s.actions = append(s.actions, fmt.Sprint(o.Act, " ", h))
 	}
 	if fails {
 		r.Failed = "it does not start"
 	} else if o.Act == upkeep.Install {
-		s.has[name] = to
+		s.versions[name] = to
 	}
 	s.reports[name] = r
 }
 
-func (s *site) finish(p Plan, broken string) Plan {
+func (s *fakeHosts) finish(p Plan, broken string) Plan {
 	for i := 0; p.Runs() && i < 100; i++ {
 		for _, m := range members {
-			s.obey(p, m.Host, m.String() == broken && p.Stage == Install && !p.Back)
+			s.runTask(p, m.Host, m.String() == broken && p.Stage == Install && !p.Back)
 		}
 		p, _ = Next(p, Seen{Reports: s.reports, Well: time.Minute})
 	}
 	return p
 }
 
-func TestTheOrderOfHosts(t *testing.T) {
+func TestPlan_HostOrder(t *testing.T) {
 	for want, q := range map[string]Request{
 		"install peer b, install peer c, install peer a, install node a, install node d":              {},
 		"install peer b, reboot peer b, install peer c, reboot peer c, install node a, reboot node a": {System: true, Reboot: true, Drain: true, Skip: []string{"d"}},
 		"install peer b, install peer c, install node d":                                              {System: true, Skip: []string{"a"}},
 		"": {Check: true},
 	} {
-		s := newSite()
-		if p := s.finish(begun(t, q), ""); p.Stage != Done || strings.Join(s.acts, ", ") != want {
-			t.Errorf("%+v: %s after %v", q, p.Stage, s.acts)
+		s := newFakeHosts()
+		if p := s.finish(mustPlan(t, q), ""); p.Stage != Done || strings.Join(s.actions, ", ") != want {
+			t.Errorf("%+v: got stage %s after %v, want done after %s", q, p.Stage, s.actions, want)
 		}
 	}
 }
 
-func TestATroubleStopsItAndBackReturns(t *testing.T) {
-	s := newSite()
-	p := s.finish(begun(t, Request{}), "node a")
-	if !p.Open() || p.Runs() || s.has["node d"] != "1" || s.has["peer a"] != "2" || !strings.Contains(p.Stopped[0], "node a: it does not start") {
-		t.Fatalf("%+v, %v", p, s.has)
+func TestPlan_RollbackAfterFailure(t *testing.T) {
+	s := newFakeHosts()
+	p := s.finish(mustPlan(t, Request{}), "node a")
+	if !p.Open() || p.Runs() || s.versions["node d"] != "1" || s.versions["peer a"] != "2" || !strings.Contains(p.Stopped[0], "node a: it does not start") {
+		t.Fatalf("got plan %+v and versions %v, want a stop at node a", p, s.versions)
 	}
-	s.acts = nil
+	s.actions = nil
 	p, err := Command(p, "back")
-	if p = s.finish(p, ""); err != nil || p.Open() || strings.Join(s.acts, ", ") != "install node a, install peer a, install peer c, install peer b" {
-		t.Errorf("%v: %+v after %v", err, p, s.acts)
+	if p = s.finish(p, ""); err != nil || p.Open() || strings.Join(s.actions, ", ") != "install node a, install peer a, install peer c, install peer b" {
+		t.Errorf("got %v, %+v after %v, want a finished rollback in reverse order", err, p, s.actions)
 	}
 	if _, err := Command(p, "back"); err == nil {
-		t.Error("it goes back twice")
+		t.Error("a second rollback succeeded, want an error")
 	}
 }
 
-// Hosts answer late or fail, the cluster is unwell at times, and the operator says anything at any time.
-func TestWhateverHappensOneHostActsAtATimeAndBackRestoresAll(t *testing.T) {
+// Hosts report late or fail, peers become unhealthy, and the operator issues random commands. At most one host may act
+// at a time, and a rollback must restore all hosts.
+func TestPlan_InvariantsUnderRandomEvents(t *testing.T) {
 	for seed := range uint64(2000) {
-		r, s := rand.New(rand.NewPCG(seed, 0)), newSite()
-		p := begun(t, Request{Drain: r.IntN(2) == 0})
+		r, s := rand.New(rand.NewPCG(seed, 0)), newFakeHosts()
+		p := mustPlan(t, Request{Drain: r.IntN(2) == 0})
 		for range r.IntN(120) {
 			was := p
 			switch seen := (Seen{Reports: s.reports, Well: time.Minute, Snapshot: "taken"}); r.IntN(12) {
@@ -124,67 +125,67 @@ func TestWhateverHappensOneHostActsAtATimeAndBackRestoresAll(t *testing.T) {
 			case 1:
 				seen.Peers, seen.Staying = []string{"peer c does not answer"}, []string{"a pod"}
 				if p, _ = Next(p, seen); p.Runs() && p.Back == was.Back && (was.Stage == Settle || was.Stage == Drain) && p.Stage != was.Stage {
-					t.Fatalf("seed %d: it goes on from %s", seed, was.Stage)
+					t.Fatalf("seed %d: the plan left stage %s while a peer was unhealthy", seed, was.Stage)
 				}
 			case 2, 3, 4, 5:
 				p, _ = Next(p, seen)
 			default:
-				s.obey(p, members[r.IntN(len(members))].Host, p.Stage == Install && !p.Back && r.IntN(10) == 0)
+				s.runTask(p, members[r.IntN(len(members))].Host, p.Stage == Install && !p.Back && r.IntN(10) == 0)
 			}
 			acting := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { o := p.OrderFor(m.Role, m.Name); return o == nil || o.Act == upkeep.Look })
 			if len(acting) > 1 || len(acting) == 1 && p.Snapshot == "" {
-				t.Fatalf("seed %d: %v act in %+v", seed, acting, p)
+				t.Fatalf("seed %d: got active hosts %v in %+v, want at most one, after the snapshot", seed, acting, p)
 			}
-			if h, _ := was.Current(); was.Runs() && was.Stage == Install && (p.At != was.At || p.Back != was.Back) && s.reports[h.String()].Order != was.orderID() {
-				t.Fatalf("seed %d: %s is left in the middle", seed, h)
+			if h, _ := was.Current(); was.Runs() && was.Stage == Install && (p.At != was.At || p.Back != was.Back) && s.reports[h.String()].Order != was.taskID() {
+				t.Fatalf("seed %d: the plan moved on while %s was installing", seed, h)
 			}
 		}
 		if p.Back && !p.Open() && len(p.Notes) > 0 {
-			continue // the way back was cancelled
+			continue // the rollback was cancelled
 		}
 		p, _ = Command(p, "back")
 		if p = s.finish(p, ""); p.Open() {
-			t.Fatalf("seed %d: %+v", seed, p)
+			t.Fatalf("seed %d: got %+v, want a finished rollback", seed, p)
 		}
-		for host, v := range s.has {
+		for host, v := range s.versions {
 			if v != "1" {
-				t.Fatalf("seed %d: %s has %s after %v: %+v", seed, host, v, s.acts, p)
+				t.Fatalf("seed %d: %s has version %s after %v, want 1: %+v", seed, host, v, s.actions, p)
 			}
 		}
 	}
 }
 
-func TestAHostThatNeverAnswersStopsIt(t *testing.T) {
-	s := newSite()
-	p := begun(t, Request{})
+func TestPlan_StopsOnUnresponsiveHost(t *testing.T) {
+	s := newFakeHosts()
+	p := mustPlan(t, Request{})
 	p.Stage = Install
 	if next, waits := Next(p, Seen{Reports: s.reports}); !next.Runs() || len(waits) != 1 {
-		t.Errorf("at once: %+v, %v", next, waits)
+		t.Errorf("got %+v, %v, want a running plan that waits for one host", next, waits)
 	}
 	if next, _ := Next(p, Seen{Reports: s.reports, Waited: time.Hour}); next.Runs() || !strings.Contains(next.Stopped[1], "peer b has not answered") {
-		t.Errorf("after an hour: %+v", next)
+		t.Errorf("after an hour: got %+v, want a stopped plan", next)
 	}
 }
 
-func TestARestoredClusterDoesNotGoOnUnasked(t *testing.T) {
-	s, p := newSite(), begun(t, Request{})
+func TestPlan_StopsAfterRestore(t *testing.T) {
+	s, p := newFakeHosts(), mustPlan(t, Request{})
 	p.Stage, p.Cluster = Snapshot, 1
-	if p = s.finish(p.in(2), ""); !p.Open() || len(s.acts) > 0 {
-		t.Errorf("%+v after %v", p, s.acts)
+	if p = s.finish(p.stopIfRestored(2), ""); !p.Open() || len(s.actions) > 0 {
+		t.Errorf("got %+v after %v, want an open plan and no actions", p, s.actions)
 	}
 }
 
-func TestTheWayBackPassesANodeThatIsSkipped(t *testing.T) {
-	s := newSite()
-	p := s.finish(begun(t, Request{Drain: true}), "node d")
-	p.Skip, s.acts = []string{"d"}, nil
+func TestRollback_IgnoresSkippedNode(t *testing.T) {
+	s := newFakeHosts()
+	p := s.finish(mustPlan(t, Request{Drain: true}), "node d")
+	p.Skip, s.actions = []string{"d"}, nil
 	p, _ = Command(p, "back")
-	if p = s.finish(p, ""); p.Open() || len(s.acts) != 4 || s.has["peer b"] != "1" {
-		t.Errorf("%+v after %v", p, s.acts)
+	if p = s.finish(p, ""); p.Open() || len(s.actions) != 4 || s.versions["peer b"] != "1" {
+		t.Errorf("got %+v after %v, want the four other hosts rolled back", p, s.actions)
 	}
 }
 
-func TestWhatWouldStopIt(t *testing.T) {
+func TestPreflight_BlockingProblems(t *testing.T) {
 	to := version.MustParseGeneric("1.39.0")
 	owned := []metav1.OwnerReference{{Kind: "ReplicaSet", Controller: new(true)}}
 	pod := func(name, node string, owners []metav1.OwnerReference) *v1.Pod {
@@ -200,9 +201,9 @@ func TestWhatWouldStopIt(t *testing.T) {
 		t.Errorf("got warnings %q, want one about budget n/db", warnings)
 	}
 	got := slices.Concat(
-		skew(Plan{Request: Request{To: "5"}}, to, []Member{{Host: Host{Role: Peer, Name: "a"}, Kubernetes: "v1.38.1+tripod.0.1.0-9"}, {Host: Host{Role: Peer, Name: "b"}, Kubernetes: "v1.37.2"},
+		checkSkew(Plan{Request: Request{To: "5"}}, to, []Member{{Host: Host{Role: Peer, Name: "a"}, Kubernetes: "v1.38.1+tripod.0.1.0-9"}, {Host: Host{Role: Peer, Name: "b"}, Kubernetes: "v1.37.2"},
 			{Host: Host{Role: Node, Name: "c"}, Kubernetes: "v1.36.0"}, {Host: Host{Role: Node, Name: "d"}, Kubernetes: "v1.35.0"}, {Host: Host{Role: Node, Name: "e"}, Kubernetes: "v1.39.0", Package: "10"}}),
-		removed("a", `apiserver_requested_deprecated_apis{group="g",removed_release="1.39",resource="olds",subresource="",version="v1beta1"} 1
+		checkRemovedAPIs("a", `apiserver_requested_deprecated_apis{group="g",removed_release="1.39",resource="olds",subresource="",version="v1beta1"} 1
 apiserver_requested_deprecated_apis{group="g",removed_release="1.40",resource="laters",subresource="",version="v1beta1"} 1
 apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoints",subresource="",version="v1"} 1`, to),
 		undrainable)
@@ -211,7 +212,7 @@ apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoi
 	}
 }
 
-func TestAPlanForThousandsOfHostsFitsTheStoreOrSaysWhyNot(t *testing.T) {
+func TestPlan_SizeLimitWithThousandsOfHosts(t *testing.T) {
 	for kinds, want := range map[int]string{20: "", 5000: "differ too much"} {
 		p, reports := Plan{ID: "id", Request: Request{System: true}, Stage: Look}, map[string]upkeep.Report{}
 		for i := range 5000 {
@@ -220,27 +221,27 @@ func TestAPlanForThousandsOfHostsFitsTheStoreOrSaysWhyNot(t *testing.T) {
 				before[fmt.Sprint("libsomething", n)] = fmt.Sprint("1:2.3.4-5+deb12u", i%kinds)
 			}
 			p.Hosts = append(p.Hosts, h)
-			reports[h.String()] = upkeep.Report{Installed: upkeep.Versions{}, Order: p.orderID(), Before: before, OneWay: []string{"linux-image-6.1.0-40-amd64"}}
+			reports[h.String()] = upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: before, OneWay: []string{"linux-image-6.1.0-40-amd64"}}
 		}
 		seen := Seen{Reports: reports}
-		if want != "" { // it is told among many other faults too
-			seen.Obstacles = slices.Repeat([]string{"a pod has no owner"}, 2*mostTold)
+		if want != "" { // the size error must survive the truncation of many other problems
+			seen.Obstacles = slices.Repeat([]string{"a pod has no owner"}, 2*maxMessages)
 		}
 		p, _ = Next(p, seen)
 		asked, got := Sent{p, []string{"a host"}}, Sent{}
-		if b, err := json.Marshal(asked); err != nil || len(b) > mostStored || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, asked) {
-			t.Errorf("with %d kinds of hosts a command is sent %d bytes, or reads another: %v", kinds, len(b), err)
+		if b, err := json.Marshal(asked); err != nil || len(b) > maxStoredBytes || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, asked) {
+			t.Errorf("%d package sets: the response has %d bytes or does not round-trip: %v", kinds, len(b), err)
 		}
 		if b, err := json.Marshal(Progress(got)); err != nil || strings.Contains(string(b), `"befores"`) {
-			t.Errorf("with %d kinds of hosts a command prints it as it is stored: %v", kinds, err)
+			t.Errorf("%d package sets: the command's output uses the compact format: %v", kinds, err)
 		}
 		b, err := json.Marshal(p.stored())
 		var back stored
-		if err != nil || len(b) > mostStored || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back.plan(), p) {
-			t.Errorf("with %d kinds of hosts it is stored in %d bytes, or read as another: %v", kinds, len(b), err)
+		if err != nil || len(b) > maxStoredBytes || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back.plan(), p) {
+			t.Errorf("%d package sets: the stored plan has %d bytes or does not round-trip: %v", kinds, len(b), err)
 		}
 		if p.Runs() != (want == "") || !strings.Contains(fmt.Sprint(p.Stopped), want) || p.Runs() && len(p.Hosts[4999].Before) != 60 {
-			t.Errorf("with %d kinds of hosts it is at %s, stopped by %q", kinds, p.Stage, p.Stopped)
+			t.Errorf("%d package sets: got stage %s, stopped by %q, want stopped by %q", kinds, p.Stage, p.Stopped, want)
 		}
 	}
 }

@@ -8,31 +8,34 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// mostStored is the size of a plan in bytes. The store takes 2 MiB in a request, which may have the last plan too.
-const mostStored = 900 << 10
+// maxStoredBytes is the maximum size of a stored plan. A store request is limited to 2 MiB and may contain the previous
+// plan too.
+const maxStoredBytes = 900 << 10
 
-// mostPlain is the size up to which a plan is stored as it is, which the builds that know no Befores read too.
-const mostPlain = 128 << 10
+// maxPlainBytes is the size up to which a plan is stored without deduplication, so that versions without the Befores
+// field can read it.
+const maxPlainBytes = 128 << 10
 
-// stored is a Plan in the store. Most hosts change the same packages, so that each list of them is there once.
+// stored is the storage format of a Plan. Most hosts change the same packages, so identical package lists are stored
+// once.
 type stored struct {
 	Plan
 	Befores []upkeep.Versions `json:"befores,omitempty"`
-	// Of is the place in Befores for each of Hosts.
+	// Of holds, for each of Hosts, the index of its package list in Befores.
 	Of []int `json:"of,omitempty"`
 }
 
 func (p Plan) stored() stored {
-	s, places := stored{Plan: p}, map[string]int{}
-	if b, err := json.Marshal(p); err == nil && len(b) <= mostPlain {
+	s, indexes := stored{Plan: p}, map[string]int{}
+	if b, err := json.Marshal(p); err == nil && len(b) <= maxPlainBytes {
 		return s
 	}
 	s.Hosts = slices.Clone(p.Hosts)
 	for i, h := range p.Hosts {
 		key := fmt.Sprintf("%q", h.Before)
-		at, ok := places[key]
+		at, ok := indexes[key]
 		if !ok {
-			at, places[key], s.Befores = len(s.Befores), len(s.Befores), append(s.Befores, h.Before)
+			at, indexes[key], s.Befores = len(s.Befores), len(s.Befores), append(s.Befores, h.Before)
 		}
 		s.Hosts[i].Before, s.Of = nil, append(s.Of, at)
 	}
@@ -48,28 +51,29 @@ func (s stored) plan() Plan {
 	return s.Plan
 }
 
-// Sent is a Progress on its way to a command, which asks five times a second and takes no answer beyond 8 MiB.
+// CompactProgress is a Progress in the deduplicated encoding. It is sent to the CLI, which polls five times a second
+// and accepts at most 8 MiB.
 type Sent Progress
 
-type onTheWay struct {
+type progressJSON struct {
 	stored
 	Waits []string `json:"waits,omitempty"`
 }
 
-// MarshalJSON has the plan as the store does.
-func (p Sent) MarshalJSON() ([]byte, error) { return json.Marshal(onTheWay{p.stored(), p.Waits}) }
+// MarshalJSON encodes the plan in its storage format.
+func (p Sent) MarshalJSON() ([]byte, error) { return json.Marshal(progressJSON{p.stored(), p.Waits}) }
 
 // UnmarshalJSON reads what MarshalJSON wrote.
 func (p *Sent) UnmarshalJSON(b []byte) error {
-	var s onTheWay
+	var s progressJSON
 	err := json.Unmarshal(b, &s)
 	*p = Sent{s.plan(), s.Waits}
 	return err
 }
 
-// tooLarge says why the store would not take a plan, if so.
+// tooLarge returns a message if the plan does not fit in the store, and nil otherwise.
 func (p Plan) tooLarge() []string {
-	if b, err := json.Marshal(p.stored()); err == nil && len(b) <= mostStored {
+	if b, err := json.Marshal(p.stored()); err == nil && len(b) <= maxStoredBytes {
 		return nil
 	}
 	return []string{fmt.Sprintf("the packages of %d hosts differ too much for one upgrade: --skip some of them, and upgrade those next", len(p.Hosts))}

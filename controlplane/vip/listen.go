@@ -56,7 +56,7 @@ func open(addr netip.AddrPort, inherited *os.File) (net.Listener, error) {
 	}}
 	l, err := c.Listen(context.Background(), "tcp", addr.String())
 	if err != nil {
-		return nil, fmt.Errorf("open port %d of the virtual address: %w", addr.Port(), err)
+		return nil, fmt.Errorf("open port %d of the virtual IP: %w", addr.Port(), err)
 	}
 	return l, nil
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// cluster is some peers that share a store, as if replication took no time.
+// cluster simulates peers that share one store, as if replication were instant.
 type cluster struct {
 	t       *testing.T
 	store   *store.Store
@@ -32,7 +32,7 @@ type cluster struct {
 	leader  string
 	members map[string]string
 	dirs    map[string]pki.Dir
-	keys    []byte // of encryption
+	keys    []byte // the encryption configuration
 }
 
 func newCluster(t *testing.T, names ...string) *cluster {
@@ -59,7 +59,7 @@ func (c *cluster) certificates(name string) {
 	}
 }
 
-// peer starts one that remembers nothing.
+// peer returns a new CARotator for the named peer, as after a restart.
 func (c *cluster) peer(name string) *Keeper {
 	return New(Config{
 		Store: c.store, Proposer: c.writes, Dir: c.dirs[name], Peer: name, Name: name, Cluster: peer.DefaultCluster(),
@@ -69,7 +69,7 @@ func (c *cluster) peer(name string) *Keeper {
 	})
 }
 
-func (c *cluster) settle(names ...string) {
+func (c *cluster) reconcile(names ...string) {
 	c.t.Helper()
 	for _, n := range names {
 		if err := c.peer(n).Settle(c.t.Context(), false); err != nil {
@@ -78,17 +78,17 @@ func (c *cluster) settle(names ...string) {
 	}
 }
 
-// document is what a peer reads.
+// document returns the sealed document as the named peer decrypts it.
 func (c *cluster) document(name string) *seal.Contents {
 	c.t.Helper()
 	d, err := c.peer(name).Document()
 	if err != nil || d == nil {
-		c.t.Fatalf("%v, %v", d, err)
+		c.t.Fatalf("got %v, %v, want a document", d, err)
 	}
 	return d
 }
 
-// trustEachOther checks that every peer takes every other one's certificates.
+// trustEachOther checks that every peer accepts the certificates of every other peer.
 func (c *cluster) trustEachOther(when string) {
 	c.t.Helper()
 	for a, server := range c.dirs {
@@ -115,24 +115,23 @@ func verify(certFile, caFile string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	roots, between := x509.NewCertPool(), x509.NewCertPool()
+	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	for _, x := range cs[1:] {
-		between.AddCert(x)
+		intermediates.AddCert(x)
 	}
-	_, err = cs[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err = cs[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	return err
 }
 
-// TestARotationGoesOnAfterACrashAtEveryStep: after each single step the peer that took it
-// is gone with all that it remembered, and any other one goes on; the leader changes. All
-// the while every peer trusts every other.
-func TestARotationGoesOnAfterACrashAtEveryStep(t *testing.T) {
+// After each step the acting peer loses its in-memory state, a random peer continues, and the leader may change. All
+// peers must trust each other throughout.
+func TestRotation_CrashAfterEveryStep(t *testing.T) {
 	for seed := range uint64(3) {
 		names := []string{"a", "b", "c"}
 		c := newCluster(t, names...)
-		c.settle("a", "b", "c", "a")
-		c.now = c.now.Add(pki.AuthorityLifetime / 100 * 81) // the end comes near
+		c.reconcile("a", "b", "c", "a")
+		c.now = c.now.Add(pki.AuthorityLifetime / 100 * 81) // the CAs are now due for rotation
 		for _, n := range names {
 			c.certificates(n)
 		}
@@ -140,14 +139,14 @@ func TestARotationGoesOnAfterACrashAtEveryStep(t *testing.T) {
 		idle := map[string]bool{}
 		for steps := 0; len(idle) < len(names); steps++ {
 			if steps > 100 {
-				t.Fatalf("seed %d: no end", seed)
+				t.Fatalf("seed %d: the rotation did not finish within 100 steps", seed)
 			}
 			if r.IntN(3) == 0 {
 				c.leader = names[r.IntN(len(names))]
 				clear(idle)
 			}
 			n := names[r.IntN(len(names))]
-			c.certificates(n) // the start of a peer
+			c.certificates(n) // as a peer does at startup
 			done, err := c.peer(n).step(t.Context(), false)
 			if err != nil {
 				t.Fatal(err)
@@ -161,7 +160,7 @@ func TestARotationGoesOnAfterACrashAtEveryStep(t *testing.T) {
 		}
 		for _, n := range names {
 			if g, err := c.dirs[n].Generations(); err != nil || len(g) != 2 || g[0].Number != 2 {
-				t.Errorf("seed %d: %s knows %d generations, %v", seed, n, len(g), err)
+				t.Errorf("seed %d: %s: got %d generations, %v, want 2", seed, n, len(g), err)
 			}
 			certs, err := c.dirs[n].Certificates()
 			if err != nil || len(certs) != 6 {
@@ -169,17 +168,17 @@ func TestARotationGoesOnAfterACrashAtEveryStep(t *testing.T) {
 			}
 			for _, x := range certs {
 				if x.Generation != 2 {
-					t.Errorf("seed %d: %s of %s is of generation %d", seed, x.Name, n, x.Generation)
+					t.Errorf("seed %d: certificate %s of %s: got generation %d, want 2", seed, x.Name, n, x.Generation)
 				}
 			}
 		}
 	}
 }
 
-// TestARotationThatIsAskedForTwiceIsOne: somebody was not sure, or a script tried again.
-func TestARotationThatIsAskedForTwiceIsOne(t *testing.T) {
+// An operator or a script may repeat the command.
+func TestRotation_RepeatedRequest(t *testing.T) {
 	c := newCluster(t, "a")
-	c.settle("a")
+	c.reconcile("a")
 	for i, step := range []struct {
 		after  time.Duration
 		change func(Seen) (*seal.Contents, error)
@@ -187,49 +186,49 @@ func TestARotationThatIsAskedForTwiceIsOne(t *testing.T) {
 	}{{0, Rotation, 2}, {time.Minute, Rotation, 2}, {time.Hour, Rotation, 3}, {0, Retirement, 3}, {0, Rotation, 4}} {
 		c.now = c.now.Add(step.after)
 		c.certificates("a")
-		c.settle("a")
+		c.reconcile("a")
 		if err := c.peer("a").Change(t.Context(), step.change); err != nil {
 			t.Fatal(err)
 		}
 		if got := c.document("a").Authorities[0].Number; got != step.want {
 			t.Errorf("step %d: generation %d issues, want %d", i, got, step.want)
 		}
-		c.settle("a")
+		c.reconcile("a")
 	}
 }
 
-func TestAPeerThatWasAwayDuringARotationFollows(t *testing.T) {
+func TestRotation_OfflinePeerCatchesUp(t *testing.T) {
 	c := newCluster(t, "a", "b", "c")
-	c.settle("a", "b", "c", "a")
+	c.reconcile("a", "b", "c", "a")
 	if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
-	c.settle("b")
-	c.trustEachOther("c is away")
+	c.reconcile("b")
+	c.trustEachOther("c is down")
 	if _, err := c.peer("a").Reports(); err != nil {
 		t.Fatal(err)
 	}
 	err := c.peer("b").Change(t.Context(), Retirement)
 	if err == nil || !strings.Contains(err.Error(), "peer c") || strings.Contains(err.Error(), "peer a") {
-		t.Errorf("the first generation was retired while c has nothing else: %v", err)
+		t.Errorf("got %v, want only peer c to block the retirement", err)
 	}
-	c.settle("c")
+	c.reconcile("c")
 	c.trustEachOther("c is back")
 	if err := c.peer("b").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
-	c.settle("a", "c")
+	c.reconcile("a", "c")
 	c.trustEachOther("the first generation is retired")
 	if d := c.document("c"); len(d.Authorities) != 1 || d.Authorities[0].Number != 2 {
-		t.Errorf("%d generations are left", len(d.Authorities))
+		t.Errorf("got %d generations, want only generation 2", len(d.Authorities))
 	}
 }
 
-// TestTokenKeysEndAtTheOperatorsWord: authorities retire by themselves when all their
-// certificates have ended. Tokens in Secrets have no end, and people keep copies.
-func TestTokenKeysEndAtTheOperatorsWord(t *testing.T) {
+// CAs are retired automatically once their certificates have expired. Their token keys are not, because legacy
+// ServiceAccount tokens never expire and may have been copied out of the cluster.
+func TestTokenKeys_RetiredOnlyManually(t *testing.T) {
 	c := newCluster(t, "a")
-	c.settle("a")
+	c.reconcile("a")
 	first, err := os.ReadFile(c.dirs["a"].SAPub())
 	if err != nil {
 		t.Fatal(err)
@@ -239,7 +238,7 @@ func TestTokenKeysEndAtTheOperatorsWord(t *testing.T) {
 		if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
 			t.Fatal(err)
 		}
-		c.settle("a")
+		c.reconcile("a")
 	}
 	trusted := func() bool {
 		t.Helper()
@@ -256,26 +255,26 @@ func TestTokenKeysEndAtTheOperatorsWord(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := c.document("a"); len(d.Authorities) != 1 || !trusted() {
-		t.Fatalf("%d generations; the first token key is trusted: %t", len(d.Authorities), trusted())
+		t.Fatalf("got %d generations and first token key trusted=%t, want 1 and true", len(d.Authorities), trusted())
 	}
 	rotate()
 	if !trusted() {
-		t.Error("a rotation ends tokens of the first key")
+		t.Error("the rotation invalidated tokens signed by the first key")
 	}
 	if err := c.peer("a").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
-	c.settle("a")
+	c.reconcile("a")
 	if trusted() {
-		t.Error("the first token key is trusted after the operator retired all that is old")
+		t.Error("the first token key is still trusted after a manual retirement")
 	}
 }
 
-// TestPodsKeepTheirTokensThroughARetirement: those that they have are of the old key until an
-// hour after the new one signs, and kubelets make them anew in their own time.
-func TestPodsKeepTheirTokensThroughARetirement(t *testing.T) {
+// Pods hold tokens signed by the old key for up to an hour after the new key starts signing, until their node refreshes
+// them.
+func TestRetirement_PodTokensStayValid(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.settle("a", "b", "a")
+	c.reconcile("a", "b", "a")
 	old, err := os.ReadFile(c.dirs["a"].SAPub())
 	if err != nil {
 		t.Fatal(err)
@@ -283,8 +282,8 @@ func TestPodsKeepTheirTokensThroughARetirement(t *testing.T) {
 	if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
-	c.settle("b")
-	pass := func(d time.Duration) {
+	c.reconcile("b")
+	advance := func(d time.Duration) {
 		t.Helper()
 		c.now = c.now.Add(d)
 		for _, n := range []string{"a", "b"} {
@@ -302,33 +301,33 @@ func TestPodsKeepTheirTokensThroughARetirement(t *testing.T) {
 			}
 		}
 	}
-	pass(time.Hour)
+	advance(time.Hour)
 	if err := c.peer("b").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
-	pass(0)
+	advance(0)
 	if d := c.document("a"); len(d.Authorities) != 1 {
-		t.Errorf("%d generations", len(d.Authorities))
+		t.Errorf("got %d generations, want 1", len(d.Authorities))
 	}
 	trusted(true, "just retired")
-	pass(50 * time.Minute)
+	advance(50 * time.Minute)
 	trusted(true, "when the last pod gets a new token")
-	pass(time.Hour)
+	advance(time.Hour)
 	trusted(false, "when all have one")
 }
 
-func TestAPeerOfAnOlderVersionHoldsUpARotation(t *testing.T) {
+func TestRotation_BlockedByOlderPeer(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.settle("a") // b reports nothing
+	c.reconcile("a") // b reports nothing
 	if err := c.peer("a").Change(t.Context(), Rotation); err == nil || !strings.Contains(err.Error(), ": b: ") {
-		t.Fatalf("got %v", err)
+		t.Fatalf("got %v, want an error that names peer b", err)
 	}
 }
 
-// TestARestoredStoreGetsItsNewerAuthoritiesBack: the snapshot was taken before a rotation.
-func TestARestoredStoreGetsItsNewerAuthoritiesBack(t *testing.T) {
+// The restored snapshot predates a rotation.
+func TestRestore_KeepsNewerCAs(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.settle("a", "b", "a")
+	c.reconcile("a", "b", "a")
 	var snapshot bytes.Buffer
 	sn := c.store.Snapshot()
 	if _, err := sn.WriteTo(&snapshot); err != nil {
@@ -338,23 +337,23 @@ func TestARestoredStoreGetsItsNewerAuthoritiesBack(t *testing.T) {
 	if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
-	c.settle("b")
+	c.reconcile("b")
 	if err := c.store.Restore(&snapshot); err != nil {
 		t.Fatal(err)
 	}
 	if d := c.document("a"); len(d.Authorities) != 1 {
-		t.Fatal("the snapshot is not of before")
+		t.Fatal("the snapshot does not predate the rotation")
 	}
-	c.settle("b", "a")
+	c.reconcile("b", "a")
 	c.trustEachOther("after the restore")
 	if d := c.document("a"); len(d.Authorities) != 2 || d.Authorities[0].Number != 2 {
-		t.Errorf("%d generations", len(d.Authorities))
+		t.Errorf("got %d generations, want 2", len(d.Authorities))
 	}
 }
 
-func TestTheDocumentOfAnotherClusterIsReplacedAndKept(t *testing.T) {
+func TestForeignDocument_ReplacedAndPreserved(t *testing.T) {
 	other := newCluster(t, "x")
-	other.settle("x")
+	other.reconcile("x")
 	kv, err := other.peer("x").read(seal.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -366,16 +365,16 @@ func TestTheDocumentOfAnotherClusterIsReplacedAndKept(t *testing.T) {
 	if err := c.peer("b").Settle(t.Context(), false); !errors.Is(err, seal.ErrNoKey) {
 		t.Errorf("a follower with the document of another cluster: got %v, want %v", err, seal.ErrNoKey)
 	}
-	c.settle("a", "b")
+	c.reconcile("a", "b")
 	if d := c.document("b"); len(d.Authorities) != 1 {
-		t.Error("no document of this cluster")
+		t.Error("this cluster did not write its own document")
 	}
-	if kept, err := c.peer("a").read(replaced); err != nil || kept == nil || !bytes.Equal(kept.Value, kv.Value) {
-		t.Errorf("the other cluster's is lost: %v", err)
+	if kept, err := c.peer("a").read(replacedKey); err != nil || kept == nil || !bytes.Equal(kept.Value, kv.Value) {
+		t.Errorf("the other cluster's document was not preserved: %v", err)
 	}
 }
 
-func TestARecoveryKeyReplacesTheOneBefore(t *testing.T) {
+func TestSetRecovery_ReplacesPreviousKey(t *testing.T) {
 	c := newCluster(t, "a")
 	c.keys = []byte("encryption")
 	var opens []bool
@@ -403,27 +402,27 @@ func TestARecoveryKeyReplacesTheOneBefore(t *testing.T) {
 		opens = append(opens, err == nil && string(d.Encryption) == "encryption")
 	}
 	if opens[0] || !opens[1] {
-		t.Errorf("the first and the second key open it: %v", opens)
+		t.Errorf("whether the first and the second key decrypt: got %v, want [false true]", opens)
 	}
 }
 
-// TestAChangeWaitsForTheDocument: `controld init` asks as soon as the cluster serves.
-func TestAChangeWaitsForTheDocument(t *testing.T) {
+// `controld init` sets the recovery key as soon as the API is ready, possibly before the document exists.
+func TestChange_WaitsForDocument(t *testing.T) {
 	c := newCluster(t, "a", "b")
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	changed := make(chan error, 1)
 	go func() { changed <- c.peer("b").SetRecovery(ctx, "age1nobody") }()
-	c.settle("a")
+	c.reconcile("a")
 	if err := <-changed; err == nil || !strings.Contains(err.Error(), "age1nobody") {
-		t.Errorf("a key that is none: %v", err)
+		t.Errorf("got %v, want an error about the invalid key", err)
 	}
 }
 
-// TestNodesHoldUpARetirement: one that was off when the authorities changed has nothing else.
-func TestNodesHoldUpARetirement(t *testing.T) {
+// A node that was down during the rotation has only certificates of the old CA.
+func TestRetirement_BlockedByNode(t *testing.T) {
 	c := newCluster(t, "a")
-	c.settle("a")
+	c.reconcile("a")
 	k := c.peer("a")
 	nodes, down := map[int][]string{1: {"node n"}}, error(nil)
 	k.Nodes = func(context.Context) (map[int][]string, error) { return nodes, down }
@@ -436,31 +435,31 @@ func TestNodesHoldUpARetirement(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := k.Change(t.Context(), Retirement); err == nil || !strings.Contains(err.Error(), "node n") || len(c.document("a").Authorities) != 2 {
-		t.Errorf("retired while a node needs it: %v", err)
+		t.Errorf("got %v, want node n to block the retirement", err)
 	}
 	nodes, down = nil, errors.New("the API does not answer")
 	if err := k.Settle(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	if err := k.Change(t.Context(), Retirement); !errors.Is(err, down) || len(c.document("a").Authorities) != 2 {
-		t.Errorf("retired without asking: %v", err)
+		t.Errorf("got %v, want the retirement to fail while nodes cannot be listed", err)
 	}
 	down = nil
 	if err := k.Settle(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	if n := len(c.document("a").Authorities); n != 1 {
-		t.Errorf("%d generations are left when everything of the first has ended", n)
+		t.Errorf("got %d generations after the old certificates expired, want 1", n)
 	}
 }
 
-// TestAPeerThatIsNoMemberWritesNothing: it would wait for an answer that never comes.
-func TestAPeerThatIsNoMemberWritesNothing(t *testing.T) {
+// A write by a non-member would never be acknowledged.
+func TestReport_NonMemberWritesNothing(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.settle("a")
+	c.reconcile("a")
 	delete(c.members, "b")
 	before := c.store.Revision()
-	c.settle("b")
+	c.reconcile("b")
 	if r := c.store.Revision(); r != before {
 		t.Errorf("the store went from revision %d to %d", before, r)
 	}

@@ -24,11 +24,11 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// errNotSealed says that a snapshot knows nothing of its cluster beside the data.
-var errNotSealed = errors.New("the snapshot holds no sealed document of its cluster, as an earlier version of controld or an etcd server took it: put pki and peer.json of a former peer into /var/lib/controld, or run `controld init`, and then restore without the recovery key")
+// errNotSealed means that a snapshot contains only data, without the cluster's CAs and settings.
+var errNotSealed = errors.New("the snapshot holds no sealed document with the cluster's CAs, because an earlier controld or an etcd server took it: copy pki and peer.json from a former peer to /var/lib/controld, or run `controld init`, and then restore without the recovery key")
 
-// sealed opens the document in a snapshot with the first key that fits.
-func sealed(s *store.Store, ids ...age.Identity) (seal.Contents, error) {
+// openSealedDocument decrypts a snapshot's sealed document with the first matching key.
+func openSealedDocument(s *store.Store, ids ...age.Identity) (seal.Contents, error) {
 	r, err := s.Range(&pb.RangeRequest{Key: []byte(seal.Key)})
 	if err != nil {
 		return seal.Contents{}, fmt.Errorf("look for the sealed document in the snapshot: %w", err)
@@ -39,21 +39,21 @@ func sealed(s *store.Store, ids ...age.Identity) (seal.Contents, error) {
 	return seal.Open(r.Kvs[0].Value, ids...)
 }
 
-// restored is what a host is to be after a restore, before anything is touched.
-type restored struct {
+// restoreTarget describes the peer that this host will be after a restore. It is computed before anything is changed.
+type restoreTarget struct {
 	id peer.Identity
-	// doc is what the snapshot says of its cluster, nil where nothing opens it here.
+	// doc is the snapshot's sealed document, or nil if no key on this host decrypts it.
 	doc *seal.Contents
-	// bare: this host was no peer; its authorities are those in doc.
+	// bare is true if this host was not a peer. Its CAs then come from doc.
 	bare bool
 }
 
-// become decides what this host is to be: the peer that it is, or with the recovery key a
-// new one of the cluster in the snapshot.
-func (o *RestoreOptions) become(s *store.Store) (restored, error) {
+// resolveTarget decides the host's identity after the restore. An existing peer keeps its identity. With the recovery
+// key, any other host becomes a new peer of the snapshot's cluster.
+func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
 	id, err := peer.ReadIdentity(o.Config.StateDir)
-	r := restored{id: id, bare: errors.Is(err, peer.NoIdentity)}
+	r := restoreTarget{id: id, bare: errors.Is(err, peer.NoIdentity)}
 	if err != nil && !r.bare {
 		return r, err
 	}
@@ -62,7 +62,7 @@ func (o *RestoreOptions) become(s *store.Store) (restored, error) {
 			return r, errors.New("this host is not a peer of any cluster: give the cluster's recovery key with --recovery-key FILE; or put pki and peer.json of a former peer into /var/lib/controld; or run `controld init` first")
 		}
 		if own, err := seal.PeerIdentity(dir); err == nil {
-			if doc, err := sealed(s, own); err == nil {
+			if doc, err := openSealedDocument(s, own); err == nil {
 				r.doc = &doc
 			}
 		}
@@ -72,9 +72,9 @@ func (o *RestoreOptions) become(s *store.Store) (restored, error) {
 	if err != nil {
 		return r, err
 	}
-	doc, err := sealed(s, key)
+	doc, err := openSealedDocument(s, key)
 	if errors.Is(err, seal.ErrNoKey) {
-		return r, errors.New("this is not the recovery key of the cluster in the snapshot, or another one was in force when the snapshot was taken")
+		return r, errors.New("this is not the recovery key of the cluster in the snapshot, or the cluster had a different key when the snapshot was taken")
 	}
 	if err != nil {
 		return r, err
@@ -88,7 +88,7 @@ func (o *RestoreOptions) become(s *store.Store) (restored, error) {
 		if !slices.ContainsFunc(own, func(g pki.Generation) bool {
 			return slices.ContainsFunc(doc.Authorities, func(d pki.Generation) bool { return d.ID() == g.ID() })
 		}) {
-			return r, fmt.Errorf("this host is the peer %s of another cluster than the one in the snapshot: `controld reset --yes` makes it leave that", id.Name)
+			return r, fmt.Errorf("this host is the peer %s of a different cluster than the one in the snapshot: run `controld reset --yes` to leave that cluster", id.Name)
 		}
 		return r, nil
 	}
@@ -97,16 +97,16 @@ func (o *RestoreOptions) become(s *store.Store) (restored, error) {
 	return r, err
 }
 
-// drill makes r a peer that production does not notice.
-func (o *RestoreOptions) drill(r *restored, active bool) error {
+// isolateForDrill changes r into a standalone peer that does not affect the production cluster.
+func (o *RestoreOptions) isolateForDrill(r *restoreTarget, active bool) error {
 	if !r.id.Alone {
-		held := active
-		if !held {
+		hasData := active
+		if !hasData {
 			_, err := raftfsm.ReadOffline(raftDir(o.Config), nil)
-			held = !errors.Is(err, raftfsm.ErrNoState)
+			hasData = !errors.Is(err, raftfsm.ErrNoState)
 		}
-		if held {
-			return fmt.Errorf("this host is the peer %s of a cluster, and has its data: a drill is for a spare host", r.id.Name)
+		if hasData {
+			return fmt.Errorf("this host is the peer %s of a cluster and holds its data: run a test restore (--alone) on a spare host", r.id.Name)
 		}
 		r.id.Alone, r.id.ID = true, ""
 	}
@@ -114,9 +114,9 @@ func (o *RestoreOptions) drill(r *restored, active bool) error {
 	return nil
 }
 
-// install writes what a host lacks. The identity comes last, elsewhere: until it is there an
-// interrupted run leaves nothing that counts, but for the new ID, which the next one takes.
-func (r *restored) install(c peer.Config) error {
+// install writes the peer ID and the CAs if the host lacks them. The caller writes the identity file last. Until then
+// an interrupted run has no lasting effect, except for the new ID, which the next run reuses.
+func (r *restoreTarget) install(c peer.Config) error {
 	if r.id.ID == "" {
 		id, err := raftfsm.EnsureID(raftDir(c))
 		if err != nil {
@@ -128,17 +128,17 @@ func (r *restored) install(c peer.Config) error {
 		return nil
 	}
 	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
-	if err := os.RemoveAll(string(dir)); err != nil { // of a run that was interrupted
+	if err := os.RemoveAll(string(dir)); err != nil { // left by an interrupted run
 		return fmt.Errorf("clear %s: %w", dir, err)
 	}
 	if _, err := dir.Adopt(r.doc.Authorities, time.Now()); err != nil {
-		return fmt.Errorf("write the authorities of the cluster: %w", err)
+		return fmt.Errorf("write the cluster's CAs: %w", err)
 	}
 	return nil
 }
 
-// ReadRecoveryKey reads the text of a recovery key from a file, or with "-" from in; no file
-// gives no key. The key itself is no argument, as everybody on the host sees those.
+// ReadRecoveryKey reads a recovery key from file, or from in if file is "-". It returns "" if file is empty. The key
+// itself is rejected as an argument, because every user on the host can see command lines.
 func ReadRecoveryKey(in io.Reader, file string) (string, error) {
 	if file == "" {
 		return "", nil
@@ -164,12 +164,12 @@ func ReadRecoveryKey(in io.Reader, file string) (string, error) {
 	return string(b), nil
 }
 
-// encryptionFile is where the keys of encryption at rest go on a host that has none set.
+// encryptionFile is the default path of a restored EncryptionConfiguration.
 const encryptionFile = "/etc/controld/encryption.yaml"
 
-// encryption puts the keys of encryption at rest that the snapshot was taken with on this
-// host, and says where. Keys that are there are never written over.
-func (o *RestoreOptions) encryption(doc *seal.Contents, say func(string, ...any)) error {
+// restoreEncryptionConfig writes the snapshot's EncryptionConfiguration to this host and prints its path. It never
+// overwrites existing keys.
+func (o *RestoreOptions) restoreEncryptionConfig(doc *seal.Contents, printf func(string, ...any)) error {
 	if doc == nil || len(doc.Encryption) == 0 {
 		return nil
 	}
@@ -181,30 +181,30 @@ func (o *RestoreOptions) encryption(doc *seal.Contents, say func(string, ...any)
 	switch {
 	case err == nil && bytes.Equal(have, doc.Encryption):
 	case err == nil:
-		beside := path + ".snapshot"
-		if err := writeOwned(beside, doc.Encryption); err != nil {
+		snapshotCopy := path + ".snapshot"
+		if err := writeOwned(snapshotCopy, doc.Encryption); err != nil {
 			return err
 		}
-		say("The snapshot was taken with other keys of encryption at rest than those in %s: they are in %s.\nAdd those that are missing; else what they encrypted cannot be read.\n", path, beside)
+		printf("The snapshot's encryption keys differ from those in %s and were written to %s.\nAdd the missing keys, or the objects that they encrypted cannot be read.\n", path, snapshotCopy)
 	case errors.Is(err, fs.ErrNotExist):
 		if err := writeOwned(path, doc.Encryption); err != nil {
 			return err
 		}
-		say("The keys of encryption at rest are in %s.\n", path)
+		printf("The keys for encryption at rest were written to %s.\n", path)
 	default:
-		return fmt.Errorf("read the keys of encryption at rest: %w", err)
+		return fmt.Errorf("read the encryption configuration: %w", err)
 	}
 	if o.Config.EncryptionConfig != "" {
 		return nil
 	}
-	if err := setKey(o.ConfigPath, "encryptionConfig", path); err != nil {
+	if err := setConfigKey(o.ConfigPath, "encryptionConfig", path); err != nil {
 		return err
 	}
-	say("%s names them now: encryptionConfig.\n", o.ConfigPath)
+	printf("Set encryptionConfig in %s to that file.\n", o.ConfigPath)
 	return nil
 }
 
-// writeOwned writes a secret that the service alone may read.
+// writeOwned writes a secret file that only the service user can read.
 func writeOwned(path string, b []byte) error {
 	if err := pki.WriteFile(path, b, 0o600); err != nil {
 		return err
@@ -212,9 +212,9 @@ func writeOwned(path string, b []byte) error {
 	return own(path)
 }
 
-// setKey sets a key that has no value yet in the configuration, in the place where the
-// packaged file explains it.
-func setKey(path, key, value string) error {
+// setConfigKey sets a key that has no value yet in the configuration file. It replaces the commented-out example if
+// there is one.
+func setConfigKey(path, key, value string) error {
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read configuration: %w", err)
@@ -222,7 +222,7 @@ func setKey(path, key, value string) error {
 	line := []byte(key + ": " + value)
 	at := regexp.MustCompile(`(?m)^#?[ \t]*` + regexp.QuoteMeta(key) + `:.*?\r?$`).FindIndex(b)
 	if set := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(key) + `:.*?\r?$`).FindIndex(b); set != nil {
-		at = set // an empty value
+		at = set // the key is present with an empty value
 	}
 	if at != nil {
 		b = slices.Concat(b[:at[0]], line, b[at[1]:])
@@ -232,7 +232,7 @@ func setKey(path, key, value string) error {
 		}
 		b = append(append(b, line...), '\n')
 	}
-	if err != nil { // there was none
+	if err != nil { // the file does not exist
 		return pki.WriteFile(path, b, 0o644)
 	}
 	return atomicfile.Replace(path, bytes.NewReader(b)) // the service must still be able to read it

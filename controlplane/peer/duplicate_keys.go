@@ -11,17 +11,17 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// keysOnce refuses a file in which a key of t is given twice. Keys are taken in any case, as the first release did, so that
-// logLevel and loglevel are one; names in maps are as they are written.
-func keysOnce(file []byte, t reflect.Type) error {
+// checkDuplicateKeys rejects a file that sets a field of t twice. Field names are case-insensitive, as in the first
+// release, so logLevel and loglevel are the same key. Map keys are case-sensitive.
+func checkDuplicateKeys(file []byte, t reflect.Type) error {
 	b, err := yaml.YAMLToJSON(file)
 	if err != nil {
 		return err
 	}
-	return once(b, t, "")
+	return checkDuplicateFields(b, t, "")
 }
 
-func once(b []byte, t reflect.Type, prefix string) error {
+func checkDuplicateFields(b []byte, t reflect.Type, prefix string) error {
 	given := map[string]json.RawMessage{}
 	if t.Kind() != reflect.Struct || json.Unmarshal(b, &given) != nil {
 		return nil
@@ -36,7 +36,7 @@ func once(b []byte, t reflect.Type, prefix string) error {
 		for i := range t.NumField() {
 			f := t.Field(i)
 			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); strings.EqualFold(name, key) {
-				if err := once(given[key], f.Type, prefix+key+"."); err != nil {
+				if err := checkDuplicateFields(given[key], f.Type, prefix+key+"."); err != nil {
 					return err
 				}
 			}

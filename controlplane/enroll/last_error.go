@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// LastError is why the service ended last, if systemd would have it run: "" where it was stopped, or nobody knows.
+// LastError returns the error with which controld last exited. It returns "" if the service was stopped deliberately or
+// the error cannot be found.
 func LastError(ctx context.Context) string {
 	s, err := openService(ctx)
 	if err != nil {
@@ -17,12 +18,12 @@ func LastError(ctx context.Context) string {
 	if err != nil || p.Value.Value() == "inactive" {
 		return ""
 	}
-	// By the daemon itself: systemd's own lines about the unit have another field.
+	// _SYSTEMD_UNIT selects the daemon's own output, without systemd's messages about the unit.
 	b, err := exec.CommandContext(ctx, "journalctl", "_SYSTEMD_UNIT="+unit, "-b", "-p", "err", "-n", "20", "-o", "cat", "-q", "--no-pager").Output()
 	if err != nil {
 		return ""
 	}
-	return ending(string(b))
+	return exitMessage(string(b))
 }
 
 // Stopping reports whether systemd has asked controld to stop and is waiting for its process to end.
@@ -36,12 +37,12 @@ func Stopping(ctx context.Context) bool {
 	return err == nil && p.Value.Value() == "stop-sigterm"
 }
 
-// ending is what the program printed at its end, which may have several lines.
-func ending(log string) string {
-	const begin = "controld: "
-	i := strings.LastIndex("\n"+log, "\n"+begin)
+// exitMessage extracts the last error that controld printed on exit, which may span several lines.
+func exitMessage(log string) string {
+	const prefix = "controld: "
+	i := strings.LastIndex("\n"+log, "\n"+prefix)
 	if i < 0 {
 		return ""
 	}
-	return strings.TrimSpace(log[i+len(begin):])
+	return strings.TrimSpace(log[i+len(prefix):])
 }

@@ -123,9 +123,9 @@ func (c *databaseCluster) steps(n int) Progress {
 		p, err := c.keeper.Plan()
 		must(c.t, err)
 		if p.Stage == Look {
-			must(c.t, c.keeper.Tell(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.orderID(), Before: p.Hosts[0].Before}))
+			must(c.t, c.keeper.Tell(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
 		}
-		_, err = c.keeper.step(c.t.Context(), &timing{})
+		_, err = c.keeper.step(c.t.Context(), &stageState{})
 		must(c.t, err)
 	}
 	p, err := c.keeper.Progress("id")

@@ -20,82 +20,82 @@ import (
 )
 
 const (
-	// lookEvery is the time between two looks. One costs some reads of small files.
-	lookEvery = 2 * time.Second
-	// settleWithin is how long the store may take for all steps together.
-	settleWithin = 15 * time.Second
-	// patience is how long a peer leads before it retires authorities by the clock.
-	patience = time.Hour
-	// replaced is where a document is kept that this cluster cannot open, once it has one of
-	// its own: a snapshot of another cluster was restored.
-	replaced = seal.Key + ".replaced"
+	// syncInterval is the time between reconciliations. Each one reads a few small files.
+	syncInterval = 2 * time.Second
+	// syncTimeout limits all steps of one reconciliation together.
+	syncTimeout = 15 * time.Second
+	// clockSettleTime is how long a peer must have been the leader before it trusts its clock to retire CAs.
+	clockSettleTime = time.Hour
+	// replacedKey preserves a sealed document that this cluster could not decrypt and has overwritten. That happens
+	// after a snapshot of another cluster is restored.
+	replacedKey = seal.Key + ".replaced"
 )
 
-// Config is what a Keeper works with. All but Serves, Nodes and Now are required.
+// Config holds the dependencies of a CARotator. All fields except Serves, Nodes and Now are required.
 type Config struct {
 	Store    *store.Store
 	Proposer store.Proposer
 	Dir      pki.Dir
-	Peer     string // ID
+	Peer     string // this peer's ID
 	Name     string
 	Cluster  peer.Cluster
-	// Encryption returns the EncryptionConfiguration that is in force; nil for none.
+	// Encryption returns the active EncryptionConfiguration, or nil if there is none.
 	Encryption func() []byte
 	Leading    func() bool
-	// Serves tells whether the peer's API answers, with the networks of Cluster.
+	// Serves reports whether the peer's API is ready, and thus serves the CIDRs in Cluster.
 	Serves func() bool
-	// Members are the names of the cluster's peers by their IDs.
+	// Members returns the names of the cluster's peers by ID.
 	Members func() map[string]string
-	// Nodes says which nodes have certificates of a generation, by its number.
+	// Nodes maps each CA generation to the nodes that hold certificates issued by it.
 	Nodes func(context.Context) (map[int][]string, error)
-	// Adopted is called when the directory has changed, so that the peer's own
-	// certificates are made anew.
+	// Adopted is called after the CAs in Dir have changed, to reissue the peer's own certificates.
 	Adopted func() error
 	Log     *slog.Logger
 	Now     func() time.Time
 }
 
-// Keeper keeps the authorities of one peer.
+// CARotator keeps one peer's CAs in sync with the cluster. On the leader it also rotates and retires them.
 type Keeper struct {
 	Config
-	turn  sync.Mutex // held by who takes steps
-	grown chan peer.Cluster
+	syncMu      sync.Mutex // serializes reconciliation
+	familyAdded chan peer.Cluster
 
-	mu     sync.Mutex
-	opened *seal.Contents // what the document of revision at holds
-	at     int64
+	mu             sync.Mutex
+	cached         *seal.Contents // the decrypted document at cachedRevision
+	cachedRevision int64
 }
 
-// New returns a Keeper that does nothing yet.
+// New returns a CARotator. Run starts it.
 func New(c Config) *Keeper {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	return &Keeper{Config: c, grown: make(chan peer.Cluster)}
+	return &Keeper{Config: c, familyAdded: make(chan peer.Cluster)}
 }
 
-// Grown delivers Config's Cluster with the family that the document has and it lacks, at each look while that is so.
-func (k *Keeper) Grown() <-chan peer.Cluster { return k.grown }
+// Grown signals that the sealed document has an IP family that Config.Cluster lacks. Each reconciliation offers the
+// extended Cluster on the channel for as long as that is true.
+func (k *Keeper) Grown() <-chan peer.Cluster { return k.familyAdded }
 
-// Run keeps them until ctx ends.
+// Run reconciles the CAs periodically until ctx is cancelled.
 func (k *Keeper) Run(ctx context.Context) error {
-	t := time.NewTicker(lookEvery)
+	t := time.NewTicker(syncInterval)
 	defer t.Stop()
-	var leads time.Time // since when; by the clock that does not jump
-	told := ""
+	var leaderSince time.Time // uses the monotonic clock; zero on a follower
+	lastError := ""
 	for {
 		if !k.Leading() {
-			leads = time.Time{}
-		} else if leads.IsZero() {
-			leads = time.Now()
+			leaderSince = time.Time{}
+		} else if leaderSince.IsZero() {
+			leaderSince = time.Now()
 		}
-		err := k.Settle(ctx, !leads.IsZero() && time.Since(leads) > patience)
+		err := k.Settle(ctx, !leaderSince.IsZero() && time.Since(leaderSince) > clockSettleTime)
 		switch {
 		case err == nil:
-			told = ""
-		case ctx.Err() == nil && err.Error() != told:
-			told = err.Error()
-			k.Log.Warn("the authorities are not looked after; tried again", "error", err)
+			lastError = ""
+		case ctx.Err() == nil && err.Error() != lastError:
+			lastError = err.Error()
+			k.Log.Warn("cannot sync the CAs; retrying", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -105,29 +105,29 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// Settle does step after step until there is none.
-func (k *Keeper) Settle(ctx context.Context, patient bool) error {
-	k.turn.Lock()
-	defer k.turn.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, settleWithin)
+// Settle reconciles until nothing is left to do. CAs are retired by age only if clockTrusted is set.
+func (k *Keeper) Settle(ctx context.Context, clockTrusted bool) error {
+	k.syncMu.Lock()
+	defer k.syncMu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	for {
-		done, err := k.step(ctx, patient)
+		done, err := k.step(ctx, clockTrusted)
 		if done || err != nil {
 			return err
 		}
 	}
 }
 
-// step does one thing and says whether there was none to do.
-func (k *Keeper) step(ctx context.Context, patient bool) (done bool, err error) {
-	seen, rev, err := k.look(ctx, false)
+// step performs one step. done is true if there was nothing to do.
+func (k *Keeper) step(ctx context.Context, clockTrusted bool) (done bool, err error) {
+	seen, rev, err := k.observe(ctx, false)
 	if err != nil {
 		return false, err
 	}
-	if seen.Patient = patient; patient {
-		if _, gone := living(seen.Known, seen); len(gone) > 0 {
-			k.ask(ctx, &seen) // all nodes: only when it matters
+	if seen.Patient = clockTrusted; clockTrusted {
+		if _, gone := partitionByUse(seen.Known, seen); len(gone) > 0 {
+			k.addNodeUsers(ctx, &seen) // this lists all nodes, so do it only before a retirement
 		}
 	}
 	s := Next(seen)
@@ -153,7 +153,7 @@ func (k *Keeper) step(ctx context.Context, patient bool) (done bool, err error) 
 	if seen.Document != nil {
 		if c := k.Cluster.Grown(seen.Document.Cluster); c != k.Cluster {
 			select {
-			case k.grown <- c:
+			case k.familyAdded <- c:
 			default:
 			}
 		}
@@ -161,9 +161,9 @@ func (k *Keeper) step(ctx context.Context, patient bool) (done bool, err error) 
 	return true, k.report(ctx, seen.Known)
 }
 
-// look gathers what is seen, on request of the nodes too, and the revision at which the
-// document was last changed.
-func (k *Keeper) look(ctx context.Context, nodes bool) (Seen, int64, error) {
+// observe returns the current state and the revision of the document's last change. If nodes is set, it includes the
+// nodes' certificates.
+func (k *Keeper) observe(ctx context.Context, nodes bool) (Seen, int64, error) {
 	s := Seen{Now: k.Now(), Leading: k.Leading(), Cluster: k.Cluster, Encryption: k.Encryption()}
 	var err error
 	if s.Known, err = k.Dir.Generations(); err != nil {
@@ -177,16 +177,16 @@ func (k *Keeper) look(ctx context.Context, nodes bool) (Seen, int64, error) {
 	if err != nil {
 		return s, rev, err
 	}
-	s.Behind = behind(k.Members(), rs)
-	s.Users = users(rs)
+	s.Behind = membersWithoutReport(k.Members(), rs)
+	s.Users = peersByGeneration(rs)
 	if nodes {
-		k.ask(ctx, &s)
+		k.addNodeUsers(ctx, &s)
 	}
 	return s, rev, nil
 }
 
-// ask adds to s which nodes have certificates of which generation.
-func (k *Keeper) ask(ctx context.Context, s *Seen) {
+// addNodeUsers adds to s.Users the nodes that hold certificates of each CA generation.
+func (k *Keeper) addNodeUsers(ctx context.Context, s *Seen) {
 	if k.Nodes == nil {
 		return
 	}
@@ -197,15 +197,15 @@ func (k *Keeper) ask(ctx context.Context, s *Seen) {
 	}
 }
 
-// users are the peers that have certificates of a generation.
-func users(rs []Report) map[int][]string {
+// peersByGeneration maps each CA generation to the peers that hold certificates issued by it.
+func peersByGeneration(rs []Report) map[int][]string {
 	out := map[int][]string{}
 	for _, r := range rs {
-		of := map[int]bool{}
+		generations := map[int]bool{}
 		for _, c := range r.Certificates {
-			of[c.Generation] = true
+			generations[c.Generation] = true
 		}
-		for _, g := range slices.Sorted(maps.Keys(of)) {
+		for _, g := range slices.Sorted(maps.Keys(generations)) {
 			out[g] = append(out[g], "peer "+r.Name)
 		}
 	}
@@ -220,7 +220,7 @@ func (k *Keeper) read(key string) (*mvccpb.KeyValue, error) {
 	return r.Kvs[0], nil
 }
 
-// open returns the document, nil for none, and the revision of its last change.
+// open returns the decrypted document, or nil if there is none, and the revision of its last change.
 func (k *Keeper) open(known []pki.Generation) (*seal.Contents, int64, error) {
 	kv, err := k.read(seal.Key)
 	if err != nil || kv == nil {
@@ -228,8 +228,8 @@ func (k *Keeper) open(known []pki.Generation) (*seal.Contents, int64, error) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.at == kv.ModRevision && k.opened != nil {
-		return k.opened, k.at, nil
+	if k.cachedRevision == kv.ModRevision && k.cached != nil {
+		return k.cached, k.cachedRevision, nil
 	}
 	bundles := make([]*pki.Bundle, 0, len(known))
 	for i := range known {
@@ -239,12 +239,11 @@ func (k *Keeper) open(known []pki.Generation) (*seal.Contents, int64, error) {
 	if err != nil {
 		return nil, kv.ModRevision, err
 	}
-	k.opened, k.at = &c, kv.ModRevision
-	return k.opened, k.at, nil
+	k.cached, k.cachedRevision = &c, kv.ModRevision
+	return k.cached, k.cachedRevision, nil
 }
 
-// write puts the document in place of that of revision rev; false where somebody else
-// has changed it since.
+// write replaces the document if it is still at revision rev. It returns false if another peer has changed it.
 func (k *Keeper) write(ctx context.Context, c *seal.Contents, rev int64) (bool, error) {
 	b, err := seal.Seal(*c)
 	if err != nil {
@@ -263,10 +262,10 @@ func (k *Keeper) write(ctx context.Context, c *seal.Contents, rev int64) (bool, 
 			return false, err
 		}
 		k.mu.Lock()
-		unread := k.at != rev
+		undecryptable := k.cachedRevision != rev
 		k.mu.Unlock()
-		if old != nil && old.ModRevision == rev && unread {
-			t.Success = append(t.Success, put(replaced, slices.Clone(old.Value)))
+		if old != nil && old.ModRevision == rev && undecryptable {
+			t.Success = append(t.Success, put(replacedKey, slices.Clone(old.Value)))
 		}
 	}
 	res, err := k.Proposer.Propose(ctx, &pb.InternalRaftRequest{Txn: t})
@@ -279,8 +278,8 @@ func (k *Keeper) write(ctx context.Context, c *seal.Contents, rev int64) (bool, 
 	return res.Response.(*pb.TxnResponse).Succeeded, nil
 }
 
-// Change applies f to what is seen and writes the document that it returns. It is tried
-// anew where another peer was faster.
+// Change calls f with the current state and stores the document that f returns. It retries if another peer changes the
+// document first.
 func (k *Keeper) Change(ctx context.Context, f func(Seen) (*seal.Contents, error)) error {
 	for {
 		if err := k.Proposer.ReadIndex(ctx); err != nil {
@@ -289,17 +288,17 @@ func (k *Keeper) Change(ctx context.Context, f func(Seen) (*seal.Contents, error
 		if err := k.Settle(ctx, false); err != nil {
 			return err
 		}
-		k.turn.Lock()
-		seen, rev, err := k.look(ctx, true)
-		k.turn.Unlock()
+		k.syncMu.Lock()
+		seen, rev, err := k.observe(ctx, true)
+		k.syncMu.Unlock()
 		if err != nil {
 			return err
 		}
-		if seen.Document == nil { // the leader makes it at any moment
+		if seen.Document == nil { // the leader is about to create it
 			select {
 			case <-ctx.Done():
-				return fmt.Errorf("the cluster has no sealed document yet: its leader makes it: %w", ctx.Err())
-			case <-time.After(lookEvery / 10):
+				return fmt.Errorf("the leader has not created the cluster's sealed document yet: %w", ctx.Err())
+			case <-time.After(syncInterval / 10):
 			}
 			continue
 		}
@@ -316,7 +315,7 @@ func (k *Keeper) Change(ctx context.Context, f func(Seen) (*seal.Contents, error
 	}
 }
 
-// SetRecovery makes one recovery key the only one that opens the document.
+// SetRecovery replaces all recovery keys of the document with the given public key.
 func (k *Keeper) SetRecovery(ctx context.Context, public string) error {
 	return k.Change(ctx, func(s Seen) (*seal.Contents, error) {
 		c := *s.Document
@@ -325,7 +324,7 @@ func (k *Keeper) SetRecovery(ctx context.Context, public string) error {
 	})
 }
 
-// Document is what is sealed in the store, for this peer's own use; nil for none.
+// Document returns the decrypted sealed document from the local store, or nil if there is none.
 func (k *Keeper) Document() (*seal.Contents, error) {
 	known, err := k.Dir.Generations()
 	if err != nil {

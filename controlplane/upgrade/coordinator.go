@@ -23,29 +23,29 @@ import (
 
 // Keys of the store.
 const (
-	// Dir has all that hosts' orders depend on.
+	// Dir is the prefix of all keys that the hosts' tasks depend on.
 	Dir        = "/tripod/upgrade/"
 	planKey    = Dir + "plan"
-	lastKey    = "/tripod/upgraded" // the last plan that has touched hosts, while another one looks
+	lastKey    = "/tripod/upgraded" // the last plan that changed hosts, kept while a newer plan is in preflight
 	waitsKey   = "/tripod/upgrading"
-	reportsDir = "/tripod/upkeep/" // by Host.String
+	reportsDir = "/tripod/upkeep/" // one key per host, named by Host.String
 )
 
-// Cluster is what a Keeper asks of its peer.
+// Cluster is the Coordinator's access to the cluster.
 type Cluster interface {
-	// ID is the cluster's.
+	// ID returns the cluster ID.
 	ID() uint64
-	// Peers are all of them, as Members without their Package.
+	// Peers returns all peers. Their Package field is not set.
 	Peers(context.Context) []Member
-	// Kube is the API, with all nodes and pods as its caches have them.
+	// Kube returns an API client, and all nodes and pods from the informer caches.
 	Kube() (kube kubernetes.Interface, nodes []*v1.Node, pods []*v1.Pod, err error)
-	// Metrics is a peer's page of them.
+	// Metrics returns the /metrics page of the named peer.
 	Metrics(ctx context.Context, peer string) (string, error)
-	// Snapshot takes one, and says where it is.
+	// Snapshot takes a snapshot and returns its location.
 	Snapshot() (string, error)
 }
 
-// Keeper is one peer's way to the plan. Any peer takes requests and reports; the leader runs Lead.
+// Coordinator reads and changes the upgrade plan. Every peer accepts requests and reports, and the leader runs Lead.
 type Keeper struct {
 	Records records.Store
 	Supply  *supply.Keeper
@@ -56,11 +56,11 @@ type Keeper struct {
 // Progress is what `controld upgrade status -o json` prints.
 type Progress struct {
 	Plan
-	// Waits is what a plan that runs waits for.
+	// Waits lists what a running plan is waiting for.
 	Waits []string `json:"waits,omitempty"`
 }
 
-// Plan is the last one, as this peer knows it. Without an ID there has been none.
+// Plan returns the latest plan in the local store. Its ID is empty if there has been no upgrade.
 func (k *Keeper) Plan() (Plan, error) {
 	p, _, err := k.read()
 	return p, err
@@ -69,21 +69,21 @@ func (k *Keeper) Plan() (Plan, error) {
 func (k *Keeper) read() (Plan, records.Version, error) {
 	var s stored
 	v, err := k.Records.Get(planKey, &s)
-	return s.plan().in(k.Cluster.ID()), v, err
+	return s.plan().stopIfRestored(k.Cluster.ID()), v, err
 }
 
-// Installed is the version of a host's daemon, by its last report.
+// Installed returns the version of a host's daemon according to its last report.
 func (k *Keeper) Installed(h Host) string {
 	var r upkeep.Report
-	_, _ = k.Records.Get(reportsDir+h.String(), &r) // then it is not known
+	_, _ = k.Records.Get(reportsDir+h.String(), &r) // on error the version is unknown
 	return r.Installed[h.Role.daemon()]
 }
 
-// Progress is the plan with what it waits for.
-// With id it is that plan, if it is the newest; else a look that has changed nothing does not hide the last upgrade.
+// Progress returns a plan and what it is waiting for. If id names the latest plan, it returns that plan. Otherwise a
+// finished preflight check that changed nothing is skipped in favor of the last real upgrade.
 func (k *Keeper) Progress(id string) (p Progress, err error) {
 	if p.Plan, err = k.Plan(); err == nil && p.ID != id {
-		p.Plan, err = k.last(p.Plan)
+		p.Plan, err = k.lastEffectivePlan(p.Plan)
 	}
 	if err == nil && p.Runs() {
 		_, err = k.Records.Get(waitsKey, &p.Waits)
@@ -101,13 +101,13 @@ func (k *Keeper) CurrentProgress(ctx context.Context, id string) (Progress, erro
 	case !k.Supply.CaughtUp():
 		return Progress{}, fmt.Errorf("this peer has not caught up with the cluster since it started (%w): see `controld status`", behind)
 	case p.Runs():
-		p.Waits = []string{"this peer reaches no quorum, without which the upgrade cannot go on: see `controld status`"}
+		p.Waits = []string{"this peer has no quorum, so the upgrade cannot continue: see `controld status`"}
 	}
 	return p, err
 }
 
-// change writes what decide makes of the newest plan.
-func (k *Keeper) change(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
+// updatePlan applies decide to the latest plan and stores the result. It retries on conflict.
+func (k *Keeper) updatePlan(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {
@@ -130,33 +130,33 @@ func (k *Keeper) change(ctx context.Context, decide func(p Plan, more map[string
 	}
 }
 
-// touched tells whether a plan has changed hosts, or may have.
-func (p Plan) touched() bool { return p.Stage != Look && !p.Check && len(p.Hosts) > 0 }
+// changedHosts reports whether the plan has changed any host, or may have.
+func (p Plan) changedHosts() bool { return p.Stage != Look && !p.Check && len(p.Hosts) > 0 }
 
-// Begin begins an upgrade.
+// Begin starts an upgrade. It fails if another one is in progress.
 func (k *Keeper) Begin(ctx context.Context, q Request) (Plan, error) {
-	return k.change(ctx, func(was Plan, more map[string]any) (Plan, error) {
-		if was.Open() {
-			return was, errors.New("another upgrade is under way: see `controld upgrade status`")
+	return k.updatePlan(ctx, func(previous Plan, more map[string]any) (Plan, error) {
+		if previous.Open() {
+			return previous, errors.New("another upgrade is under way: see `controld upgrade status`")
 		}
-		if was.touched() {
-			more[lastKey] = was.stored()
+		if previous.changedHosts() {
+			more[lastKey] = previous.stored()
 		}
 		members, _, err := k.members(ctx)
 		if err != nil {
-			return was, err
+			return previous, err
 		}
 		c, err := k.Supply.Catalog()
 		if err != nil {
-			return was, err
+			return previous, err
 		}
-		return begin(strings.ToLower(rand.Text()[:8]), q, members, c)
+		return newPlan(strings.ToLower(rand.Text()[:8]), q, members, c)
 	})
 }
 
-// last is the plan that back would undo: a look that has changed nothing does not take its place.
-func (k *Keeper) last(p Plan) (Plan, error) {
-	if p.Open() || p.touched() || p.Back {
+// lastEffectivePlan returns the plan that a rollback would undo. A preflight check that changed nothing does not count.
+func (k *Keeper) lastEffectivePlan(p Plan) (Plan, error) {
+	if p.Open() || p.changedHosts() || p.Back {
 		return p, nil
 	}
 	var last stored
@@ -164,31 +164,32 @@ func (k *Keeper) last(p Plan) (Plan, error) {
 	return last.plan(), err
 }
 
-// Command takes an operator's word: see the function of this name. skip are more nodes to leave as they are.
-func (k *Keeper) Command(ctx context.Context, word string, skip []string) (Plan, error) {
-	return k.change(ctx, func(p Plan, _ map[string]any) (_ Plan, err error) {
-		if word == "back" {
-			if p, err = k.last(p); err != nil {
+// Command applies an operator's command to the stored plan; see the function Command. skip lists additional nodes to
+// leave unchanged.
+func (k *Keeper) Command(ctx context.Context, command string, skip []string) (Plan, error) {
+	return k.updatePlan(ctx, func(p Plan, _ map[string]any) (_ Plan, err error) {
+		if command == "back" {
+			if p, err = k.lastEffectivePlan(p); err != nil {
 				return p, err
 			}
 		}
 		p.Skip = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Skip, skip))))
-		if p, err = Command(p, word); err != nil || !p.Held || !p.Runs() {
+		if p, err = Command(p, command); err != nil || !p.Held || !p.Runs() {
 			return p, err
 		}
 		// The health is checked here too, because a leader of an earlier release would never clear Held.
 		var s Seen
-		if _, err := k.observe(ctx, p, &s, &timing{}); err == nil {
+		if _, err := k.observe(ctx, p, &s, &stageState{}); err == nil {
 			p.Held = len(p.blockers(s)) > 0
 		}
 		return p, nil
 	})
 }
 
-// Tell takes a host's report.
+// StoreReport stores a host's report if it has changed.
 func (k *Keeper) Tell(ctx context.Context, h Host, r upkeep.Report) error {
-	var was upkeep.Report
-	if _, err := k.Records.Get(reportsDir+h.String(), &was); err == nil && reflect.DeepEqual(was, r) {
+	var previous upkeep.Report
+	if _, err := k.Records.Get(reportsDir+h.String(), &previous); err == nil && reflect.DeepEqual(previous, r) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -196,11 +197,11 @@ func (k *Keeper) Tell(ctx context.Context, h Host, r upkeep.Report) error {
 	return k.Records.Write(ctx, map[string]any{reportsDir + h.String(): r})
 }
 
-// Needs notes the packages that hosts have, are about to get, or may go back to.
+// Needs adds to needs the packages that hosts have installed, are about to install, or may roll back to.
 func (k *Keeper) Needs(ctx context.Context, needs supply.Needs) error {
 	_, reports, err := k.members(ctx)
 	p, planErr := k.Plan()
-	last, lastErr := k.last(p)
+	last, lastErr := k.lastEffectivePlan(p)
 	for _, h := range last.Hosts {
 		for name, v := range h.Before {
 			needs.Package(name, v, "`controld upgrade back`")
@@ -217,7 +218,7 @@ func (k *Keeper) Needs(ctx context.Context, needs supply.Needs) error {
 	return errors.Join(err, planErr, lastErr)
 }
 
-// members are peers and nodes, with a report for each, which may be empty.
+// members returns all peers and nodes, and a possibly empty report for each.
 func (k *Keeper) members(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
 	_, nodes, _, err := k.Cluster.Kube()
 	if err != nil {
@@ -240,7 +241,7 @@ func (k *Keeper) members(ctx context.Context) ([]Member, map[string]upkeep.Repor
 }
 
 func nodeMember(n *v1.Node) Member {
-	m := Member{Host: Host{Role: Node, Name: n.Name}, Kubernetes: n.Status.NodeInfo.KubeletVersion, Unwell: "is not ready: mend it, or --skip it"}
+	m := Member{Host: Host{Role: Node, Name: n.Name}, Kubernetes: n.Status.NodeInfo.KubeletVersion, Unwell: "is not ready: fix it, or --skip it"}
 	for _, a := range n.Status.Addresses {
 		m.Addresses = append(m.Addresses, a.Address)
 	}
@@ -254,21 +255,21 @@ func nodeMember(n *v1.Node) Member {
 // not imply that an upgrade is in progress.
 var errNoCurrentState = errors.New("read the upgrade")
 
-// Lead carries plans on until ctx ends. Without one that runs it waits for the store alone.
+// Lead executes plans until ctx is cancelled. While no plan is running, it only watches the store.
 func (k *Keeper) Lead(ctx context.Context) error {
 	changed := k.Records.Changes(ctx, Dir)
-	var t timing
-	for told := ""; ; {
+	var t stageState
+	for lastError := ""; ; {
 		var again <-chan time.Time
 		more, err := k.step(ctx, &t)
 		if more || err != nil {
 			again = time.After(500 * time.Millisecond)
 		}
 		if err == nil {
-			told = ""
-		} else if ctx.Err() == nil && err.Error() != told && !errors.Is(err, records.ErrChanged) && !errors.Is(err, errNoCurrentState) {
-			told = err.Error()
-			k.Log.Warn("the upgrade's next step failed, and is tried again", "err", err)
+			lastError = ""
+		} else if ctx.Err() == nil && err.Error() != lastError && !errors.Is(err, records.ErrChanged) && !errors.Is(err, errNoCurrentState) {
+			lastError = err.Error()
+			k.Log.Warn("the next upgrade step failed; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -279,16 +280,16 @@ func (k *Keeper) Lead(ctx context.Context) error {
 	}
 }
 
-// timing is what a leader remembers of a stage. Another one begins anew.
-type timing struct {
-	order       string
-	began, well time.Time
-	obstacles   []string
-	warnings    []string
-	looked      bool
+// stageState is the leader's in-memory state for the current stage. A new leader starts with an empty one.
+type stageState struct {
+	taskID              string
+	began, healthySince time.Time
+	obstacles           []string
+	warnings            []string
+	preflightDone       bool
 }
 
-func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
+func (k *Keeper) step(ctx context.Context, t *stageState) (more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := k.Records.ReadIndex(ctx); err != nil { // an outdated plan would cordon and drain the wrong node
@@ -298,11 +299,11 @@ func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
 	if err != nil || p.ID == "" {
 		return false, err
 	}
-	if id := p.orderID(); id != t.order {
-		*t = timing{order: id, began: time.Now(), well: time.Now()}
+	if id := p.taskID(); id != t.taskID {
+		*t = stageState{taskID: id, began: time.Now(), healthySince: time.Now()}
 	}
 	s := Seen{Waited: time.Since(t.began)}
-	if s.Failure = k.see(ctx, p, &s, t); !p.Runs() {
+	if s.Failure = k.runStage(ctx, p, &s, t); !p.Runs() {
 		return false, s.Failure
 	}
 	next, waits := Next(p, s)
@@ -324,14 +325,14 @@ func (k *Keeper) step(ctx context.Context, t *timing) (more bool, err error) {
 	return true, k.Records.Write(ctx, values, v)
 }
 
-// see does what the stage says, and observes the cluster.
-func (k *Keeper) see(ctx context.Context, p Plan, s *Seen, t *timing) (err error) {
+// runStage performs the action of the current stage and observes the cluster.
+func (k *Keeper) runStage(ctx context.Context, p Plan, s *Seen, t *stageState) (err error) {
 	kube, nodes, pods, err := k.Cluster.Kube()
 	if err != nil {
 		return err
 	}
 	if !p.Runs() {
-		return settleCordons(ctx, kube, p)
+		return releaseCordons(ctx, kube, p)
 	}
 	if p.Stage == Snapshot { // first, because it takes long and the health must be recent
 		if s.Snapshot, err = k.Cluster.Snapshot(); err != nil {
@@ -342,40 +343,40 @@ func (k *Keeper) see(ctx context.Context, p Plan, s *Seen, t *timing) (err error
 	if err != nil {
 		return err
 	}
-	emptied, blocked := p.Emptied(), p.Stage == Drain && len(p.blockers(*s)) > 0
-	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == emptied && isMarked(n) }) {
-		emptied = "" // a drain that cannot begin does not cordon either
+	drained, blocked := p.Emptied(), p.Stage == Drain && len(p.blockers(*s)) > 0
+	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == drained && isMarked(n) }) {
+		drained = "" // a drain that cannot begin does not cordon either
 	}
-	since, err := syncCordons(ctx, kube, nodes, emptied)
+	since, err := syncCordons(ctx, kube, nodes, drained)
 	switch {
 	case err != nil:
-	case p.Stage == Look && !t.looked:
+	case p.Stage == Look && !t.preflightDone:
 		err = k.preflight(ctx, p, members, kube, pods, t)
-		t.looked = err == nil
-	case p.Stage == Drain && p.Then == "" && !blocked && emptied != "":
-		s.Staying, err = drain(ctx, kube, emptied, since)
+		t.preflightDone = err == nil
+	case p.Stage == Drain && p.Then == "" && !blocked && drained != "":
+		s.Staying, err = drain(ctx, kube, drained, since)
 	}
 	s.Obstacles, s.Warnings = t.obstacles, t.warnings
 	return err
 }
 
-// settleCordons releases the nodes after a plan has ended or stopped. A node that stopped after its drain stays cordoned. No
+// releaseCordons releases the nodes after a plan has ended or stopped. A node that stopped after its drain stays cordoned. No
 // later step would correct a mistake, so the nodes are not taken from a cache.
-func settleCordons(ctx context.Context, kube kubernetes.Interface, p Plan) error {
+func releaseCordons(ctx context.Context, kube kubernetes.Interface, p Plan) error {
 	nodes, err := listNodes(ctx, kube)
 	if err != nil {
 		return err
 	}
-	emptied := p.Emptied()
+	drained := p.Emptied()
 	if p.Stage == Drain { // nothing has been installed on it yet
-		emptied = ""
+		drained = ""
 	}
-	_, err = syncCordons(ctx, kube, nodes, emptied)
+	_, err = syncCordons(ctx, kube, nodes, drained)
 	return err
 }
 
 // observe fills in the reports and the health of the members.
-func (k *Keeper) observe(ctx context.Context, p Plan, s *Seen, t *timing) (members []Member, err error) {
+func (k *Keeper) observe(ctx context.Context, p Plan, s *Seen, t *stageState) (members []Member, err error) {
 	if members, s.Reports, err = k.members(ctx); err != nil {
 		return nil, err
 	}
@@ -394,50 +395,50 @@ func (k *Keeper) observe(ctx context.Context, p Plan, s *Seen, t *timing) (membe
 		}
 	}
 	if len(s.Peers)+len(s.Nodes) > 0 {
-		t.well = time.Now()
+		t.healthySince = time.Now()
 	}
-	s.Well = time.Since(t.well)
+	s.Well = time.Since(t.healthySince)
 	return members, nil
 }
 
-// preflight records in t what would stop the upgrade, and what might hold it up.
-func (k *Keeper) preflight(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod, t *timing) error {
-	var stops []string
+// preflight records in t the problems that block the upgrade, and warnings about what might delay it.
+func (k *Keeper) preflight(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod, t *stageState) error {
+	var problems []string
 	if p.Drain {
 		budgets, err := kube.PolicyV1().PodDisruptionBudgets("").List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return fmt.Errorf("list disruption budgets: %w", err)
 		}
-		stops, t.warnings = checkDrain(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
+		problems, t.warnings = checkDrain(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
 	}
 	incompatible, err := k.checkVersions(ctx, p, members)
-	t.obstacles = append(stops, incompatible...)
+	t.obstacles = append(problems, incompatible...)
 	return err
 }
 
-// checkVersions says why the cluster cannot go to the plan's version of Kubernetes.
-func (k *Keeper) checkVersions(ctx context.Context, p Plan, members []Member) (stops []string, err error) {
+// checkVersions returns the reasons why the cluster cannot move to the plan's Kubernetes version.
+func (k *Keeper) checkVersions(ctx context.Context, p Plan, members []Member) (problems []string, err error) {
 	if p.System {
-		return stops, nil
+		return problems, nil
 	}
 	c, err := k.Supply.Catalog()
 	if err != nil {
 		return nil, err
 	}
-	control, _ := target(c, p.To)
+	control, _ := targetControl(c, p.To)
 	kubernetes, err := version.ParseGeneric(control.Get(kubernetesField))
 	if err != nil {
-		return append(stops, fmt.Sprintf("controld %s does not say which Kubernetes it is, as the first release does not: it is installed by hand", p.To)), nil
+		return append(problems, fmt.Sprintf("controld %s does not declare its Kubernetes version (the first release does not): install it manually", p.To)), nil
 	}
-	stops = append(stops, skew(p, kubernetes, members)...)
+	problems = append(problems, checkSkew(p, kubernetes, members)...)
 	for _, m := range members {
 		if m.Role == Peer && m.Unwell == "" {
 			metrics, err := k.Cluster.Metrics(ctx, m.Name)
 			if err != nil {
 				return nil, fmt.Errorf("ask %s which APIs are in use: %w", m, err)
 			}
-			stops = append(stops, removed(m.Name, metrics, kubernetes)...)
+			problems = append(problems, checkRemovedAPIs(m.Name, metrics, kubernetes)...)
 		}
 	}
-	return stops, nil
+	return problems, nil
 }

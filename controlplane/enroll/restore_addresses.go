@@ -1,0 +1,59 @@
+package enroll
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// Place holds the addresses of a restored peer. A replacement host often has a different address than the lost one.
+type Place struct {
+	Advertise string // empty keeps the old address, or selects one if this host does not have it
+	VIP       string // empty keeps the old virtual IP; "none" removes it
+}
+
+// resolve returns id with the addresses for this host, and prints a changed address.
+func (p Place) resolve(c peer.Config, id peer.Identity, out func(format string, a ...any)) (peer.Identity, error) {
+	switch v := strings.ToLower(strings.TrimSpace(p.VIP)); v {
+	case "":
+	case "none":
+		id.Cluster.VIP = ""
+	default:
+		id.Cluster.VIP = v
+	}
+	requested := first(p.Advertise, id.Address)
+	if a, err := netip.ParseAddr(requested); p.Advertise == "" && (err != nil || hasAddress(a) != nil) {
+		requested = c.AdvertiseAddress
+	}
+	if id.Cluster.VIP != "" {
+		v, err := netip.ParseAddr(id.Cluster.VIP)
+		if err == nil {
+			_, err = announce.Interface(v)
+		}
+		if err != nil {
+			return id, fmt.Errorf("%w: pass a free address of this host's network with --vip, or use --vip none", err)
+		}
+	}
+	addr, err := chooseAddress(requested, id.Cluster.VIP, "")
+	if err != nil {
+		return id, err
+	}
+	if err := id.Cluster.Validate(addr); err != nil {
+		return id, err
+	}
+	if id.Address != "" && id.Address != addr.String() {
+		out("This peer is now at %s; it was at %s.\n", addr, id.Address)
+	}
+	id.Address = addr.String()
+	return id, nil
+}
+
+// installIdentity writes a restored peer's identity, the admin kubeconfig, and the systemd drop-in for the virtual IP.
+func installIdentity(c peer.Config, id peer.Identity) error {
+	id.Phase = peer.PhaseMember
+	return errors.Join(peer.WriteIdentity(c.StateDir, id), WriteAdminKubeconfig(c, id), grantVIP(id.Cluster.VIP != ""))
+}

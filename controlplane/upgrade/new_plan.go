@@ -1,0 +1,136 @@
+package upgrade
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/util/version"
+
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/apt"
+)
+
+// Control fields of the controld Debian package. The running version reads them to check that it can upgrade to the
+// package.
+const (
+	kubernetesField = "Tripod-Kubernetes"
+	formatField     = "Tripod-Store-Format"
+)
+
+// storeFormat is the store format of this version; see docs/store.md.
+const storeFormat = "1"
+
+// maxNodeSkew is the number of Kubernetes minor versions by which a node may be older than the peers.
+const maxNodeSkew = 3
+
+// Member is the current state of a peer or node.
+type Member struct {
+	Host
+	Addresses []string
+	// Kubernetes is the Kubernetes version that the member runs. Package is the version of its daemon's package.
+	Kubernetes, Package string
+	Leader              bool
+	// Unwell describes why the member is unhealthy. It is empty for a healthy member.
+	Unwell string
+}
+
+// targetControl returns the control fields of the controld package with the given version.
+func targetControl(c *supply.Catalog, to string) (apt.Paragraph, bool) {
+	for _, i := range c.Items {
+		if name, v, _ := i.Package(); i.IsPackage() && name == "controld" && v == to {
+			return i.Control, true
+		}
+	}
+	return "", false
+}
+
+// onSameHost returns the index of the member with the given role that shares a name or an address with m, or -1.
+func onSameHost(members []Member, m Member, role Role) int {
+	return slices.IndexFunc(members, func(o Member) bool {
+		return o.Role == role && (o.Name == m.Name || slices.ContainsFunc(o.Addresses, func(a string) bool { return slices.Contains(m.Addresses, a) }))
+	})
+}
+
+// newPlan creates the plan for a request, in the order followers, leader, nodes. In a system upgrade, a host that is
+// both a peer and a node appears once, as a node, so that it can be drained.
+func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, error) {
+	p := Plan{ID: id, Request: q, Stage: Look}
+	switch {
+	case c.Packages == 0:
+		return p, errors.New("the supply has no packages: add a bundle with `controld supply add`")
+	case q.System && q.To != "":
+		return p, errors.New("--system cannot be combined with --to: it installs the newest versions of the hosts' other packages")
+	case !q.System:
+		p.To = cmp.Or(q.To, c.Newest("controld"))
+		control, ok := targetControl(c, p.To)
+		if !ok {
+			return p, fmt.Errorf("the supply has no controld %s: add its bundle with `controld supply add`", p.To)
+		}
+		if f := control.Get(formatField); f != "" && f != storeFormat {
+			p.OneWay = fmt.Sprintf("controld %s uses store format %s, which this version cannot read: the only rollback is to install the earlier packages and run `controld snapshot restore`", p.To, f)
+			p.Notes = append(p.Notes, p.OneWay)
+		}
+	}
+	for _, name := range q.Skip {
+		if !slices.ContainsFunc(members, func(m Member) bool { return m.Role == Node && m.Name == name }) {
+			return p, fmt.Errorf("--skip: the cluster has no node %s", name)
+		}
+	}
+	var groups [3][]Host
+	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b Member) int { return strings.Compare(a.Name, b.Name) }) {
+		peer, rank := onSameHost(members, m, Peer), 2
+		if p.skips(m.Host) || q.System && m.Role == Peer && onSameHost(members, m, Node) >= 0 {
+			continue
+		}
+		if m.Role == Peer || q.System && peer >= 0 {
+			if rank = 0; members[peer].Leader {
+				rank = 1
+			}
+		}
+		groups[rank] = append(groups[rank], m.Host)
+	}
+	p.Hosts = slices.Concat(groups[:]...)
+	return p, nil
+}
+
+// checkSkew returns the members' version conflicts with the plan's target, whose Kubernetes version is kubernetes.
+func checkSkew(p Plan, kubernetes *version.Version, members []Member) (problems []string) {
+	for _, m := range members {
+		running, err := version.ParseGeneric(m.Kubernetes)
+		if err != nil {
+			continue // the member has never reported a version, and fails the health check
+		}
+		behind := int(kubernetes.Minor()) - int(running.Minor())
+		switch {
+		case m.Package != "" && apt.Compare(m.Package, p.To) > 0 && !slices.Contains(p.Skip, m.Name):
+			problems = append(problems, fmt.Sprintf("%s has %s, which is newer than %s: add its bundle, or roll back the last upgrade with `controld upgrade back`", m.Host, m.Package, p.To))
+		case m.Role == Peer && behind > 1:
+			problems = append(problems, fmt.Sprintf("%s runs Kubernetes %s, and %s is more than one minor version newer: first upgrade to an intermediate version with --to", m.Host, running, kubernetes))
+		case m.Role == Node && behind > maxNodeSkew:
+			problems = append(problems, fmt.Sprintf("%s runs Kubernetes %s, more than %d minor versions older than %s: first upgrade to the peers' version with --to", m.Host, running, maxNodeSkew, kubernetes))
+		}
+	}
+	return problems
+}
+
+// checkRemovedAPIs finds, in a peer's metrics, the requested APIs that the given Kubernetes version has removed.
+func checkRemovedAPIs(peer, metrics string, kubernetes *version.Version) (problems []string) {
+	for line := range strings.Lines(metrics) {
+		if !strings.HasPrefix(line, "apiserver_requested_deprecated_apis{") {
+			continue
+		}
+		label := func(name string) string {
+			_, rest, _ := strings.Cut(strings.ReplaceAll(line, "{", ","), ","+name+`="`)
+			value, _, _ := strings.Cut(rest, `"`)
+			return value
+		}
+		if removedIn, err := version.ParseGeneric(label("removed_release")); err == nil && kubernetes.AtLeast(removedIn) {
+			problems = append(problems, fmt.Sprintf("a client has asked peer %s for %s of %s/%s, which Kubernetes %s removes: find the client in the audit log (k8s.io/removed-release), migrate it, then restart that peer",
+				peer, label("resource"), label("group"), label("version"), removedIn))
+		}
+	}
+	return problems
+}
