@@ -1,0 +1,239 @@
+package enroll
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// errNotSealed means that a snapshot contains only data, without the cluster's CAs and settings.
+var errNotSealed = errors.New("the snapshot holds no sealed document with the cluster's CAs, because an earlier controld or an etcd server took it: copy pki and peer.json from a former peer to /var/lib/controld, or run `controld init`, and then restore without the recovery key")
+
+// openSealedDocument decrypts a snapshot's sealed document with the first matching key.
+func openSealedDocument(s *store.Store, ids ...age.Identity) (seal.Contents, error) {
+	r, err := s.Range(&pb.RangeRequest{Key: []byte(seal.Key)})
+	if err != nil {
+		return seal.Contents{}, fmt.Errorf("look for the sealed document in the snapshot: %w", err)
+	}
+	if len(r.Kvs) == 0 {
+		return seal.Contents{}, errNotSealed
+	}
+	return seal.Open(r.Kvs[0].Value, ids...)
+}
+
+// restoreTarget describes the peer that this host will be after a restore. It is computed before anything is changed.
+type restoreTarget struct {
+	id peer.Identity
+	// doc is the snapshot's sealed document, or nil if no key on this host decrypts it.
+	doc *seal.Contents
+	// bare is true if this host was not a peer. Its CAs then come from doc.
+	bare bool
+}
+
+// resolveTarget decides the host's identity after the restore. An existing peer keeps its identity. With the recovery
+// key, any other host becomes a new peer of the snapshot's cluster.
+func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
+	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
+	id, err := peer.ReadIdentity(o.Config.StateDir)
+	r := restoreTarget{id: id, bare: errors.Is(err, peer.NoIdentity)}
+	if err != nil && !r.bare {
+		return r, err
+	}
+	if o.RecoveryKey == "" {
+		if r.bare {
+			return r, errors.New("this host is not a peer of any cluster: give the cluster's recovery key with --recovery-key FILE; or put pki and peer.json of a former peer into /var/lib/controld; or run `controld init` first")
+		}
+		if own, err := seal.PeerIdentity(dir); err == nil {
+			if doc, err := openSealedDocument(s, own); err == nil {
+				r.doc = &doc
+			}
+		}
+		return r, nil
+	}
+	key, err := seal.ParseRecoveryKey(o.RecoveryKey)
+	if err != nil {
+		return r, err
+	}
+	doc, err := openSealedDocument(s, key)
+	if errors.Is(err, seal.ErrNoKey) {
+		return r, errors.New("this is not the recovery key of the cluster in the snapshot, or the cluster had a different key when the snapshot was taken")
+	}
+	if err != nil {
+		return r, err
+	}
+	r.doc = &doc
+	if !r.bare {
+		own, err := dir.Generations()
+		if err != nil {
+			return r, err
+		}
+		if !slices.ContainsFunc(own, func(g pki.Generation) bool {
+			return slices.ContainsFunc(doc.Authorities, func(d pki.Generation) bool { return d.ID() == g.ID() })
+		}) {
+			return r, fmt.Errorf("this host is the peer %s of a different cluster than the one in the snapshot: run `controld reset --yes` to leave that cluster", id.Name)
+		}
+		return r, nil
+	}
+	r.id.Cluster = doc.Cluster
+	r.id.Name, err = o.Config.NewPeerName(o.Name)
+	return r, err
+}
+
+// isolateForDrill changes r into a standalone peer that does not affect the production cluster.
+func (o *RestoreOptions) isolateForDrill(r *restoreTarget, active bool) error {
+	if !r.id.Alone {
+		hasData := active
+		if !hasData {
+			_, err := raftfsm.ReadOffline(raftDir(o.Config), nil)
+			hasData = !errors.Is(err, raftfsm.ErrNoState)
+		}
+		if hasData {
+			return fmt.Errorf("this host is the peer %s of a cluster and holds its data: run a test restore (--alone) on a spare host", r.id.Name)
+		}
+		r.id.Alone, r.id.ID = true, ""
+	}
+	r.id.Cluster.VIP = ""
+	return nil
+}
+
+// install writes the peer ID and the CAs if the host lacks them. The caller writes the identity file last. Until then
+// an interrupted run has no lasting effect, except for the new ID, which the next run reuses.
+func (r *restoreTarget) install(c peer.Config) error {
+	if r.id.ID == "" {
+		id, err := raftfsm.EnsureID(raftDir(c))
+		if err != nil {
+			return err
+		}
+		r.id.ID = id.String()
+	}
+	if !r.bare {
+		return nil
+	}
+	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
+	if err := os.RemoveAll(string(dir)); err != nil { // left by an interrupted run
+		return fmt.Errorf("clear %s: %w", dir, err)
+	}
+	if _, err := dir.Adopt(r.doc.Authorities, time.Now()); err != nil {
+		return fmt.Errorf("write the cluster's CAs: %w", err)
+	}
+	return nil
+}
+
+// ReadRecoveryKey reads a recovery key from file, or from in if file is "-". It returns "" if file is empty. The key
+// itself is rejected as an argument, because every user on the host can see command lines.
+func ReadRecoveryKey(in io.Reader, file string) (string, error) {
+	if file == "" {
+		return "", nil
+	}
+	if strings.Contains(strings.ToUpper(file), "AGE-SECRET-KEY-") {
+		return "", errors.New("--recovery-key takes the name of a file that holds the key, or - for standard input, not the key itself: everybody on this host can see arguments")
+	}
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return "", fmt.Errorf("read the recovery key: %w; give the name of a file that holds it, or - for standard input", err)
+		}
+		defer f.Close()
+		in = f
+	}
+	b, err := io.ReadAll(io.LimitReader(in, 1<<20))
+	if err != nil {
+		return "", fmt.Errorf("read the recovery key: %w", err)
+	}
+	if len(bytes.TrimSpace(b)) == 0 {
+		return "", fmt.Errorf("read the recovery key: %s is empty", file)
+	}
+	return string(b), nil
+}
+
+// encryptionFile is the default path of a restored EncryptionConfiguration.
+const encryptionFile = "/etc/controld/encryption.yaml"
+
+// restoreEncryptionConfig writes the snapshot's EncryptionConfiguration to this host and prints its path. It never
+// overwrites existing keys.
+func (o *RestoreOptions) restoreEncryptionConfig(doc *seal.Contents, printf func(string, ...any)) error {
+	if doc == nil || len(doc.Encryption) == 0 {
+		return nil
+	}
+	path := o.Config.EncryptionConfig
+	if path == "" {
+		path = encryptionFile
+	}
+	have, err := os.ReadFile(path)
+	switch {
+	case err == nil && bytes.Equal(have, doc.Encryption):
+	case err == nil:
+		snapshotCopy := path + ".snapshot"
+		if err := writeOwned(snapshotCopy, doc.Encryption); err != nil {
+			return err
+		}
+		printf("The snapshot's encryption keys differ from those in %s and were written to %s.\nAdd the missing keys, or the objects that they encrypted cannot be read.\n", path, snapshotCopy)
+	case errors.Is(err, fs.ErrNotExist):
+		if err := writeOwned(path, doc.Encryption); err != nil {
+			return err
+		}
+		printf("The keys for encryption at rest were written to %s.\n", path)
+	default:
+		return fmt.Errorf("read the encryption configuration: %w", err)
+	}
+	if o.Config.EncryptionConfig != "" {
+		return nil
+	}
+	if err := setConfigKey(o.ConfigPath, "encryptionConfig", path); err != nil {
+		return err
+	}
+	printf("Set encryptionConfig in %s to that file.\n", o.ConfigPath)
+	return nil
+}
+
+// writeOwned writes a secret file that only the service user can read.
+func writeOwned(path string, b []byte) error {
+	if err := pki.WriteFile(path, b, 0o600); err != nil {
+		return err
+	}
+	return own(path)
+}
+
+// setConfigKey sets a key that has no value yet in the configuration file. It replaces the commented-out example if
+// there is one.
+func setConfigKey(path, key, value string) error {
+	b, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read configuration: %w", err)
+	}
+	line := []byte(key + ": " + value)
+	at := regexp.MustCompile(`(?m)^#?[ \t]*` + regexp.QuoteMeta(key) + `:.*?\r?$`).FindIndex(b)
+	if set := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(key) + `:.*?\r?$`).FindIndex(b); set != nil {
+		at = set // the key is present with an empty value
+	}
+	if at != nil {
+		b = slices.Concat(b[:at[0]], line, b[at[1]:])
+	} else {
+		if len(b) > 0 && b[len(b)-1] != '\n' {
+			b = append(b, '\n')
+		}
+		b = append(append(b, line...), '\n')
+	}
+	if err != nil { // the file does not exist
+		return pki.WriteFile(path, b, 0o644)
+	}
+	return atomicfile.Replace(path, bytes.NewReader(b)) // the service must still be able to read it
+}

@@ -1,0 +1,444 @@
+package upgrade
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/version"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+// Keys of the store.
+const (
+	// Dir is the prefix of all keys that the hosts' tasks depend on.
+	Dir        = "/tripod/upgrade/"
+	planKey    = Dir + "plan"
+	lastKey    = "/tripod/upgraded" // the last plan that changed hosts, kept while a newer plan is in preflight
+	waitsKey   = "/tripod/upgrading"
+	reportsDir = "/tripod/upkeep/" // one key per host, named by Host.String
+)
+
+// Cluster is the Coordinator's access to the cluster.
+type Cluster interface {
+	// ID returns the cluster ID.
+	ID() uint64
+	// Peers returns all peers. Their Package field is not set.
+	Peers(context.Context) []Member
+	// Kube returns an API client, and all nodes and pods from the informer caches.
+	Kube() (kube kubernetes.Interface, nodes []*v1.Node, pods []*v1.Pod, err error)
+	// Metrics returns the /metrics page of the named peer.
+	Metrics(ctx context.Context, peer string) (string, error)
+	// Snapshot takes a snapshot and returns its location.
+	Snapshot() (string, error)
+}
+
+// Coordinator reads and changes the upgrade plan. Every peer accepts requests and reports, and the leader runs Lead.
+type Keeper struct {
+	Records records.Store
+	Supply  *supply.Keeper
+	Cluster Cluster
+	Log     *slog.Logger
+}
+
+// Progress is what `controld upgrade status -o json` prints.
+type Progress struct {
+	Plan
+	// Waits lists what a running plan is waiting for.
+	Waits []string `json:"waits,omitempty"`
+}
+
+// Plan returns the latest plan in the local store. Its ID is empty if there has been no upgrade.
+func (k *Keeper) Plan() (Plan, error) {
+	p, _, err := k.read()
+	return p, err
+}
+
+func (k *Keeper) read() (Plan, records.Version, error) {
+	var s stored
+	v, err := k.Records.Get(planKey, &s)
+	return s.plan().stopIfRestored(k.Cluster.ID()), v, err
+}
+
+// Installed returns the version of a host's daemon according to its last report.
+func (k *Keeper) Installed(h Host) string {
+	var r upkeep.Report
+	_, _ = k.Records.Get(reportsDir+h.String(), &r) // on error the version is unknown
+	return r.Installed[h.Role.daemon()]
+}
+
+// Progress returns a plan and what it is waiting for. If id names the latest plan, it returns that plan. Otherwise a
+// finished preflight check that changed nothing is skipped in favor of the last real upgrade.
+func (k *Keeper) Progress(id string) (p Progress, err error) {
+	if p.Plan, err = k.Plan(); err == nil && p.ID != id {
+		p.Plan, err = k.lastEffectivePlan(p.Plan)
+	}
+	if err == nil && p.Runs() {
+		_, err = k.Records.Get(waitsKey, &p.Waits)
+	}
+	return p, err
+}
+
+// CurrentProgress is Progress after the local store has caught up. Without a quorum it returns what this peer knows, and says
+// in Waits that the plan cannot advance. It fails if the peer has never caught up, because its store may still be empty.
+func (k *Keeper) CurrentProgress(ctx context.Context, id string) (Progress, error) {
+	behind := k.Records.ReadIndex(ctx)
+	p, err := k.Progress(id)
+	switch {
+	case behind == nil || err != nil:
+	case !k.Supply.CaughtUp():
+		return Progress{}, fmt.Errorf("this peer has not caught up with the cluster since it started (%w): see `controld status`", behind)
+	case p.Runs():
+		p.Waits = []string{"this peer has no quorum, so the upgrade cannot continue: see `controld status`"}
+	}
+	return p, err
+}
+
+// updatePlan applies decide to the latest plan and stores the result. It retries on conflict.
+func (k *Keeper) updatePlan(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	for {
+		if err := k.Records.ReadIndex(ctx); err != nil {
+			return Plan{}, fmt.Errorf("read the upgrade: %w: see `controld status`", err)
+		}
+		p, v, err := k.read()
+		if err != nil {
+			return p, err
+		}
+		values := map[string]any{waitsKey: nil}
+		if p, err = decide(p, values); err != nil {
+			return p, err
+		}
+		p.Cluster = k.Cluster.ID()
+		values[planKey] = p.stored()
+		if err := k.Records.Write(ctx, values, v); !errors.Is(err, records.ErrChanged) {
+			return p, err
+		}
+	}
+}
+
+// changedHosts reports whether the plan has changed any host, or may have.
+func (p Plan) changedHosts() bool { return p.Stage != Look && !p.Check && len(p.Hosts) > 0 }
+
+// Begin starts an upgrade. It fails if another one is in progress.
+func (k *Keeper) Begin(ctx context.Context, q Request) (Plan, error) {
+	return k.updatePlan(ctx, func(previous Plan, more map[string]any) (Plan, error) {
+		if previous.Open() {
+			return previous, errors.New("another upgrade is under way: see `controld upgrade status`")
+		}
+		if previous.changedHosts() {
+			more[lastKey] = previous.stored()
+		}
+		members, _, err := k.members(ctx)
+		if err != nil {
+			return previous, err
+		}
+		c, err := k.Supply.Catalog()
+		if err != nil {
+			return previous, err
+		}
+		return newPlan(strings.ToLower(rand.Text()[:8]), q, members, c)
+	})
+}
+
+// lastEffectivePlan returns the plan that a rollback would undo. A preflight check that changed nothing does not count.
+func (k *Keeper) lastEffectivePlan(p Plan) (Plan, error) {
+	if p.Open() || p.changedHosts() || p.Back {
+		return p, nil
+	}
+	var last stored
+	_, err := k.Records.Get(lastKey, &last)
+	return last.plan(), err
+}
+
+// Command applies an operator's command to the stored plan; see the function Command. skip lists additional nodes to
+// leave unchanged.
+func (k *Keeper) Command(ctx context.Context, command string, skip []string) (Plan, error) {
+	return k.updatePlan(ctx, func(p Plan, _ map[string]any) (_ Plan, err error) {
+		if command == "back" {
+			if p, err = k.lastEffectivePlan(p); err != nil {
+				return p, err
+			}
+		}
+		p.Skip = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Skip, skip))))
+		if p, err = Command(p, command); err != nil || !p.Held || !p.Runs() {
+			return p, err
+		}
+		// The health is checked here too, because a leader of an earlier release would never clear Held.
+		var s Seen
+		if _, err := k.observe(ctx, p, &s, &stageState{}); err == nil {
+			p.Held = len(p.blockers(s)) > 0
+		}
+		return p, nil
+	})
+}
+
+// StoreReport stores a host's report if it has changed.
+func (k *Keeper) Tell(ctx context.Context, h Host, r upkeep.Report) error {
+	var previous upkeep.Report
+	if _, err := k.Records.Get(reportsDir+h.String(), &previous); err == nil && reflect.DeepEqual(previous, r) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	return k.Records.Write(ctx, map[string]any{reportsDir + h.String(): r})
+}
+
+// Needs adds to needs the packages that hosts have installed, are about to install, or may roll back to.
+func (k *Keeper) Needs(ctx context.Context, needs supply.Needs) error {
+	_, reports, err := k.members(ctx)
+	p, planErr := k.Plan()
+	last, lastErr := k.lastEffectivePlan(p)
+	for _, h := range last.Hosts {
+		for name, v := range h.Before {
+			needs.Package(name, v, "`controld upgrade back`")
+		}
+	}
+	for _, name := range upkeep.Own {
+		if p.Open() {
+			needs.Package(name, p.To, "the upgrade that is under way")
+		}
+		for host, r := range reports {
+			needs.Package(name, r.Installed[name], host)
+		}
+	}
+	return errors.Join(err, planErr, lastErr)
+}
+
+// members returns all peers and nodes, and a possibly empty report for each.
+func (k *Keeper) members(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
+	_, nodes, _, err := k.Cluster.Kube()
+	if err != nil {
+		return nil, nil, err
+	}
+	all, err := records.List[upkeep.Report](k.Records, reportsDir)
+	if err != nil {
+		return nil, nil, err
+	}
+	members := k.Cluster.Peers(ctx)
+	for _, n := range nodes {
+		members = append(members, nodeMember(n))
+	}
+	reports := map[string]upkeep.Report{}
+	for i, m := range members {
+		r := all[m.String()]
+		reports[m.String()], members[i].Package = r, r.Installed[m.Role.daemon()]
+	}
+	return members, reports, nil
+}
+
+func nodeMember(n *v1.Node) Member {
+	m := Member{Host: Host{Role: Node, Name: n.Name}, Kubernetes: n.Status.NodeInfo.KubeletVersion, Unwell: "is not ready: fix it, or --skip it"}
+	for _, a := range n.Status.Addresses {
+		m.Addresses = append(m.Addresses, a.Address)
+	}
+	if slices.ContainsFunc(n.Status.Conditions, func(c v1.NodeCondition) bool { return c.Type == v1.NodeReady && c.Status == v1.ConditionTrue }) {
+		m.Unwell = ""
+	}
+	return m
+}
+
+// errNoCurrentState means that the store is still opening or has no quorum. The peer reports that itself, and it does
+// not imply that an upgrade is in progress.
+var errNoCurrentState = errors.New("read the upgrade")
+
+// Lead executes plans until ctx is cancelled. While no plan is running, it only watches the store.
+func (k *Keeper) Lead(ctx context.Context) error {
+	changed := k.Records.Changes(ctx, Dir)
+	var t stageState
+	for lastError := ""; ; {
+		var again <-chan time.Time
+		more, err := k.step(ctx, &t)
+		if more || err != nil {
+			again = time.After(500 * time.Millisecond)
+		}
+		if err == nil {
+			lastError = ""
+		} else if ctx.Err() == nil && err.Error() != lastError && !errors.Is(err, records.ErrChanged) && !errors.Is(err, errNoCurrentState) {
+			lastError = err.Error()
+			k.Log.Warn("the next upgrade step failed; retrying", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+// stageState is the leader's in-memory state for the current stage. A new leader starts with an empty one.
+type stageState struct {
+	taskID              string
+	began, healthySince time.Time
+	obstacles           []string
+	warnings            []string
+	preflightDone       bool
+}
+
+func (k *Keeper) step(ctx context.Context, t *stageState) (more bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	if err := k.Records.ReadIndex(ctx); err != nil { // an outdated plan would cordon and drain the wrong node
+		return false, fmt.Errorf("%w: %w", errNoCurrentState, err)
+	}
+	p, v, err := k.read()
+	if err != nil || p.ID == "" {
+		return false, err
+	}
+	if id := p.taskID(); id != t.taskID {
+		*t = stageState{taskID: id, began: time.Now(), healthySince: time.Now()}
+	}
+	s := Seen{Waited: time.Since(t.began)}
+	if s.Failure = k.runStage(ctx, p, &s, t); !p.Runs() {
+		return false, s.Failure
+	}
+	next, waits := Next(p, s)
+	waits = waits[:min(len(waits), 10)]
+	values := map[string]any{}
+	if !reflect.DeepEqual(next, p) {
+		h, _ := next.Current()
+		k.Log.Info("upgrade", "id", next.ID, "stage", next.Stage, "host", h.Name, "stopped", next.Stopped)
+		values[planKey], values[waitsKey] = next.stored(), nil
+	} else {
+		var published []string // read from the store: a write may have failed, or a command may have cleared it
+		if _, err := k.Records.Get(waitsKey, &published); err != nil || !slices.Equal(waits, published) {
+			values[waitsKey] = waits
+		}
+	}
+	if len(values) == 0 {
+		return true, nil
+	}
+	return true, k.Records.Write(ctx, values, v)
+}
+
+// runStage performs the action of the current stage and observes the cluster.
+func (k *Keeper) runStage(ctx context.Context, p Plan, s *Seen, t *stageState) (err error) {
+	kube, nodes, pods, err := k.Cluster.Kube()
+	if err != nil {
+		return err
+	}
+	if !p.Runs() {
+		return releaseCordons(ctx, kube, p)
+	}
+	if p.Stage == Snapshot { // first, because it takes long and the health must be recent
+		if s.Snapshot, err = k.Cluster.Snapshot(); err != nil {
+			return err
+		}
+	}
+	members, err := k.observe(ctx, p, s, t)
+	if err != nil {
+		return err
+	}
+	drained, blocked := p.Emptied(), p.Stage == Drain && len(p.blockers(*s)) > 0
+	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == drained && isMarked(n) }) {
+		drained = "" // a drain that cannot begin does not cordon either
+	}
+	since, err := syncCordons(ctx, kube, nodes, drained)
+	switch {
+	case err != nil:
+	case p.Stage == Look && !t.preflightDone:
+		err = k.preflight(ctx, p, members, kube, pods, t)
+		t.preflightDone = err == nil
+	case p.Stage == Drain && p.Then == "" && !blocked && drained != "":
+		s.Staying, err = drain(ctx, kube, drained, since)
+	}
+	s.Obstacles, s.Warnings = t.obstacles, t.warnings
+	return err
+}
+
+// releaseCordons releases the nodes after a plan has ended or stopped. A node that stopped after its drain stays cordoned. No
+// later step would correct a mistake, so the nodes are not taken from a cache.
+func releaseCordons(ctx context.Context, kube kubernetes.Interface, p Plan) error {
+	nodes, err := listNodes(ctx, kube)
+	if err != nil {
+		return err
+	}
+	drained := p.Emptied()
+	if p.Stage == Drain { // nothing has been installed on it yet
+		drained = ""
+	}
+	_, err = syncCordons(ctx, kube, nodes, drained)
+	return err
+}
+
+// observe fills in the reports and the health of the members.
+func (k *Keeper) observe(ctx context.Context, p Plan, s *Seen, t *stageState) (members []Member, err error) {
+	if members, s.Reports, err = k.members(ctx); err != nil {
+		return nil, err
+	}
+	peers := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Role != Peer })
+	s.PeerOfNode = map[string]string{}
+	for _, m := range members {
+		if i := onSameHost(peers, m, Peer); i >= 0 && m.Role == Node {
+			s.PeerOfNode[m.Name] = peers[i].Name
+		}
+		switch {
+		case m.Unwell == "":
+		case m.Role == Peer:
+			s.Peers = append(s.Peers, m.String()+" "+m.Unwell)
+		case !slices.Contains(p.Skip, m.Name):
+			s.Nodes = append(s.Nodes, m.String()+" "+m.Unwell)
+		}
+	}
+	if len(s.Peers)+len(s.Nodes) > 0 {
+		t.healthySince = time.Now()
+	}
+	s.Well = time.Since(t.healthySince)
+	return members, nil
+}
+
+// preflight records in t the problems that block the upgrade, and warnings about what might delay it.
+func (k *Keeper) preflight(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod, t *stageState) error {
+	var problems []string
+	if p.Drain {
+		budgets, err := kube.PolicyV1().PodDisruptionBudgets("").List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return fmt.Errorf("list disruption budgets: %w", err)
+		}
+		problems, t.warnings = checkDrain(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
+	}
+	incompatible, err := k.checkVersions(ctx, p, members)
+	t.obstacles = append(problems, incompatible...)
+	return err
+}
+
+// checkVersions returns the reasons why the cluster cannot move to the plan's Kubernetes version.
+func (k *Keeper) checkVersions(ctx context.Context, p Plan, members []Member) (problems []string, err error) {
+	if p.System {
+		return problems, nil
+	}
+	c, err := k.Supply.Catalog()
+	if err != nil {
+		return nil, err
+	}
+	control, _ := targetControl(c, p.To)
+	kubernetes, err := version.ParseGeneric(control.Get(kubernetesField))
+	if err != nil {
+		return append(problems, fmt.Sprintf("controld %s does not declare its Kubernetes version (the first release does not): install it manually", p.To)), nil
+	}
+	problems = append(problems, checkSkew(p, kubernetes, members)...)
+	for _, m := range members {
+		if m.Role == Peer && m.Unwell == "" {
+			metrics, err := k.Cluster.Metrics(ctx, m.Name)
+			if err != nil {
+				return nil, fmt.Errorf("ask %s which APIs are in use: %w", m, err)
+			}
+			problems = append(problems, checkRemovedAPIs(m.Name, metrics, kubernetes)...)
+		}
+	}
+	return problems, nil
+}
