@@ -35,39 +35,40 @@ import (
 
 const gib = 1 << 30
 
-// hosts are nodes with a pool each, behind diskprovisioner's door to them.
-type hosts struct {
+// fakeNodes implements diskprovisioner.Nodes for nodes with one pool each.
+type fakeNodes struct {
 	mu      sync.Mutex
 	free    map[string]int64
 	volumes map[string]map[string]int64 // by node and handle
-	// deaf nodes hear nothing; mute ones do what they hear, and their answers are lost.
-	deaf, mute map[string]bool
-	// sick ones make no volumes, as with a pool whose disk is away.
-	sick map[string]bool
-	made int
-	// owners are those of the volumes that were made, used ones have been written to, and asked counts the looks at a
-	// node's volumes.
-	owners map[string]disks.Owner
-	used   map[string]bool
-	asked  map[string]int
+	// An unreachable node receives no requests. A node that drops responses performs the request, but the caller gets
+	// an error.
+	unreachable, dropsResponses map[string]bool
+	// poolDown nodes refuse to create or delete volumes, as if the pool's disk were missing.
+	poolDown map[string]bool
+	created  int
+	// owners holds the owner of each created volume, used marks volumes that were written to, and listCalls counts the
+	// calls of Volumes for each node.
+	owners    map[string]disks.Owner
+	used      map[string]bool
+	listCalls map[string]int
 }
 
-func newHosts(free map[string]int64) *hosts {
-	h := &hosts{free: free, volumes: map[string]map[string]int64{}, deaf: map[string]bool{}, mute: map[string]bool{}, sick: map[string]bool{}, owners: map[string]disks.Owner{}, used: map[string]bool{}, asked: map[string]int{}}
+func newFakeNodes(free map[string]int64) *fakeNodes {
+	h := &fakeNodes{free: free, volumes: map[string]map[string]int64{}, unreachable: map[string]bool{}, dropsResponses: map[string]bool{}, poolDown: map[string]bool{}, owners: map[string]disks.Owner{}, used: map[string]bool{}, listCalls: map[string]int{}}
 	for n := range free {
 		h.volumes[n] = map[string]int64{}
 	}
 	return h
 }
 
-func (h *hosts) set(f func()) {
+func (h *fakeNodes) withLock(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f()
 }
 
-// on lists what there is, as NODE:HANDLE.
-func (h *hosts) on() (all []string) {
+// onDisk lists all volumes as NODE:HANDLE.
+func (h *fakeNodes) onDisk() (all []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for n, vs := range h.volumes {
@@ -79,32 +80,32 @@ func (h *hosts) on() (all []string) {
 	return all
 }
 
-func (h *hosts) Pools(_ context.Context, node string) ([]disks.Pool, error) {
+func (h *fakeNodes) Pools(_ context.Context, node string) ([]disks.Pool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.deaf[node] {
+	if h.unreachable[node] {
 		return nil, errors.New("connection refused")
 	}
 	return []disks.Pool{{Name: disks.DefaultPool, Method: disks.Image, Capacity: 100 * gib, Free: h.free[node], Largest: h.free[node]}}, nil
 }
 
-func (h *hosts) Volumes(_ context.Context, node string) (all []disks.Listed, err error) {
+func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.Listed, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.deaf[node] {
+	if h.unreachable[node] {
 		return nil, errors.New("connection refused")
 	}
-	h.asked[node]++
+	h.listCalls[node]++
 	for handle, size := range h.volumes[node] {
 		all = append(all, disks.Listed{Handle: handle, Size: size, FSType: "ext4", Owner: h.owners[node+":"+handle], Blank: !h.used[node+":"+handle]})
 	}
 	return all, nil
 }
 
-func (h *hosts) Call(_ context.Context, node, method string, request, answer proto.Message) error {
+func (h *fakeNodes) Call(_ context.Context, node, method string, request, answer proto.Message) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.deaf[node] {
+	if h.unreachable[node] {
 		return errors.New("connection refused")
 	}
 	has := h.volumes[node]
@@ -115,14 +116,14 @@ func (h *hosts) Call(_ context.Context, node, method string, request, answer pro
 		if _, ok := has[from]; from != "" && !ok {
 			return status.Errorf(codes.NotFound, "node %s has nothing of the name %s", node, from)
 		}
-		if h.sick[node] {
+		if h.poolDown[node] {
 			return status.Errorf(codes.FailedPrecondition, "pool default of node %s: its disk is away", node)
 		}
 		if _, ok := has[handle]; !ok {
 			if size > h.free[node] {
 				return status.Errorf(codes.ResourceExhausted, "pool default of node %s has %d GiB left, %d GiB are asked for", node, h.free[node]/gib, size/gib)
 			}
-			has[handle], h.free[node], h.made = size, h.free[node]-size, h.made+1
+			has[handle], h.free[node], h.created = size, h.free[node]-size, h.created+1
 			h.owners[node+":"+handle] = disks.Owner{Cluster: r.Parameters[disks.ParameterCluster], Claim: r.Parameters[disks.ParameterNamespace] + "/" + r.Parameters[disks.ParameterClaim]}
 		}
 		answer.(*csi.CreateVolumeResponse).Volume = &csi.Volume{VolumeId: handle, CapacityBytes: size}
@@ -136,7 +137,7 @@ func (h *hosts) Call(_ context.Context, node, method string, request, answer pro
 	case *csi.DeleteSnapshotRequest:
 		delete(has, r.SnapshotId)
 	case *csi.DeleteVolumeRequest:
-		if h.sick[node] {
+		if h.poolDown[node] {
 			return status.Errorf(codes.FailedPrecondition, "pool default of node %s: its disk is away", node)
 		}
 		if method == disks.DeleteUntouched && h.used[node+":"+r.VolumeId] {
@@ -155,23 +156,23 @@ func (h *hosts) Call(_ context.Context, node, method string, request, answer pro
 	default:
 		return status.Error(codes.Unimplemented, method)
 	}
-	if h.mute[node] {
+	if h.dropsResponses[node] {
 		return errors.New("connection reset by peer")
 	}
 	return nil
 }
 
-// site is a cluster whose nodes have disks.
-type site struct {
+// diskCluster is a test cluster whose nodes have disks.
+type diskCluster struct {
 	*runtimetest.Cluster
-	*hosts
+	*fakeNodes
 	t     *testing.T
 	group *runtime.Group
-	// custom has the kinds of snapshots, or is nil.
+	// custom serves the snapshot resources, or is nil.
 	custom dynamic.Interface
 }
 
-func ofNode(name string) []apiruntime.Object {
+func nodeObjects(name string) []apiruntime.Object {
 	return []apiruntime.Object{
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{disks.TopologyKey: name}},
 			Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}}},
@@ -179,28 +180,28 @@ func ofNode(name string) []apiruntime.Object {
 	}
 }
 
-// newSite runs the controllers that give claims their volumes, on nodes with so much room.
-func newSite(t *testing.T, h *hosts, objects ...apiruntime.Object) *site {
+// newDiskCluster runs the PV binder and the disk provisioner against the fake nodes.
+func newDiskCluster(t *testing.T, h *fakeNodes, objects ...apiruntime.Object) *diskCluster {
 	t.Helper()
-	return newSiteWith(t, h, nil, objects...)
+	return newDiskClusterWith(t, h, nil, objects...)
 }
 
-func newSiteWith(t *testing.T, h *hosts, custom dynamic.Interface, objects ...apiruntime.Object) *site {
+func newDiskClusterWith(t *testing.T, h *fakeNodes, custom dynamic.Interface, objects ...apiruntime.Object) *diskCluster {
 	t.Helper()
 	for _, n := range slices.Sorted(maps.Keys(h.free)) {
-		objects = append(objects, ofNode(n)...)
+		objects = append(objects, nodeObjects(n)...)
 	}
-	s := &site{Cluster: runtimetest.New(t, objects...), hosts: h, t: t, custom: custom}
+	s := &diskCluster{Cluster: runtimetest.New(t, objects...), fakeNodes: h, t: t, custom: custom}
 	s.Clock = runtimetest.NewClock(time.Now())
 	s.run()
 	return s
 }
 
-func (s *site) run() {
+func (s *diskCluster) run() {
 	s.group = s.Run(s.t, map[string]runtime.Builder{
 		"persistentvolume": func(q runtime.Queue) (runtime.Controller, error) { return persistentvolume.New(s.Deps(), q) },
 		"diskprovisioner": func(q runtime.Queue) (runtime.Controller, error) {
-			return diskprovisioner.New(s.Deps(), q, s.hosts, s.custom)
+			return diskprovisioner.New(s.Deps(), q, s.fakeNodes, s.custom)
 		},
 	})
 }
@@ -221,14 +222,16 @@ func newClaim(name, size string, change ...func(*corev1.PersistentVolumeClaim)) 
 	return c
 }
 
-const selected = "volume.kubernetes.io/selected-node"
+const selectedNodeKey = "volume.kubernetes.io/selected-node"
 
-// on has the scheduler's choice.
-func on(node string) func(*corev1.PersistentVolumeClaim) {
-	return func(c *corev1.PersistentVolumeClaim) { metav1.SetMetaDataAnnotation(&c.ObjectMeta, selected, node) }
+// withSelectedNode sets the selected-node annotation, as the scheduler does.
+func withSelectedNode(node string) func(*corev1.PersistentVolumeClaim) {
+	return func(c *corev1.PersistentVolumeClaim) {
+		metav1.SetMetaDataAnnotation(&c.ObjectMeta, selectedNodeKey, node)
+	}
 }
 
-func (s *site) claim(name string) *corev1.PersistentVolumeClaim {
+func (s *diskCluster) claim(name string) *corev1.PersistentVolumeClaim {
 	s.t.Helper()
 	c, err := s.CoreV1().PersistentVolumeClaims("default").Get(s.t.Context(), name, metav1.GetOptions{})
 	if err != nil {
@@ -237,15 +240,15 @@ func (s *site) claim(name string) *corev1.PersistentVolumeClaim {
 	return c
 }
 
-func (s *site) create(c *corev1.PersistentVolumeClaim) {
+func (s *diskCluster) create(c *corev1.PersistentVolumeClaim) {
 	s.t.Helper()
 	if _, err := s.CoreV1().PersistentVolumeClaims("default").Create(s.t.Context(), c, metav1.CreateOptions{}); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// change updates a claim as people and the scheduler do.
-func (s *site) change(name string, f func(*corev1.PersistentVolumeClaim)) {
+// updateClaim updates a PVC and retries on errors.
+func (s *diskCluster) updateClaim(name string, f func(*corev1.PersistentVolumeClaim)) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
 		c := s.claim(name)
@@ -257,14 +260,14 @@ func (s *site) change(name string, f func(*corev1.PersistentVolumeClaim)) {
 	})
 }
 
-func (s *site) remove(name string) {
+func (s *diskCluster) remove(name string) {
 	s.t.Helper()
 	if err := s.CoreV1().PersistentVolumeClaims("default").Delete(s.t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *site) ready(node string, is corev1.ConditionStatus) {
+func (s *diskCluster) setReady(node string, is corev1.ConditionStatus) {
 	s.t.Helper()
 	n, err := s.CoreV1().Nodes().Get(s.t.Context(), node, metav1.GetOptions{})
 	if err != nil {
@@ -276,8 +279,8 @@ func (s *site) ready(node string, is corev1.ConditionStatus) {
 	}
 }
 
-// bound waits until a claim has its volume, and returns it.
-func (s *site) bound(name string) *corev1.PersistentVolume {
+// waitBound waits until a PVC is bound, and returns its PV.
+func (s *diskCluster) waitBound(name string) *corev1.PersistentVolume {
 	s.t.Helper()
 	var v *corev1.PersistentVolume
 	runtimetest.Eventually(s.t, func() string {
@@ -294,33 +297,33 @@ func (s *site) bound(name string) *corev1.PersistentVolume {
 	return v
 }
 
-// unselected waits until a claim has lost its node.
-func (s *site) unselected(name string) {
+// waitUnselected waits until a PVC has no selected node.
+func (s *diskCluster) waitUnselected(name string) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
-		if n := s.claim(name).Annotations[selected]; n != "" {
+		if n := s.claim(name).Annotations[selectedNodeKey]; n != "" {
 			return fmt.Sprintf("node %s is still selected; events: %q", n, s.Events.All())
 		}
 		return ""
 	})
 }
 
-// left waits until exactly these volumes are on the nodes' disks, and as many objects stand for them.
-func (s *site) left(want ...string) {
+// waitVolumes waits until exactly these volumes are on the nodes' disks and the same number of PVs exists.
+func (s *diskCluster) waitVolumes(want ...string) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
 		all, err := s.CoreV1().PersistentVolumes().List(s.t.Context(), metav1.ListOptions{})
 		if err != nil {
 			return err.Error()
 		}
-		if got := s.on(); !slices.Equal(got, want) || len(all.Items) != len(want) {
+		if got := s.onDisk(); !slices.Equal(got, want) || len(all.Items) != len(want) {
 			return fmt.Sprintf("on the disks: %q, want %q; %d volumes in the API; events: %q", got, want, len(all.Items), s.Events.All())
 		}
 		return ""
 	})
 }
 
-func (s *site) told(parts ...string) {
+func (s *diskCluster) waitEvent(parts ...string) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
 		for _, e := range s.Events.All() {
@@ -332,7 +335,7 @@ func (s *site) told(parts ...string) {
 	})
 }
 
-func (s *site) waits(name string, parts ...string) {
+func (s *diskCluster) waitExplanation(name string, parts ...string) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
 		waits, err := s.group.Explain("diskprovisioner", "default", name)
@@ -342,23 +345,23 @@ func (s *site) waits(name string, parts ...string) {
 		text := fmt.Sprint(waits)
 		for _, p := range parts {
 			if !strings.Contains(text, p) {
-				return fmt.Sprintf("claim %s waits for %q, which does not say %q", name, text, p)
+				return fmt.Sprintf("PVC %s: got explanation %q, want it to contain %q", name, text, p)
 			}
 		}
 		return ""
 	})
 }
 
-func TestClaimGetsAVolumeOnItsPodsNode(t *testing.T) {
+func TestProvision_OnSelectedNode(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib, "b": 10 * gib}))
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib, "b": 10 * gib}))
 	runtimetest.Eventually(t, func() string {
 		class, err := s.StorageV1().StorageClasses().Get(t.Context(), "local", metav1.GetOptions{})
 		if err != nil {
 			return err.Error()
 		}
 		if class.Annotations["storageclass.kubernetes.io/is-default-class"] != "true" || !*class.AllowVolumeExpansion {
-			t.Fatalf("the class is not what charts need: %+v", class)
+			t.Fatalf("got %+v, want a default class that allows expansion", class)
 		}
 		if d, err := s.StorageV1().CSIDrivers().Get(t.Context(), disks.Driver, metav1.GetOptions{}); err != nil || *d.Spec.AttachRequired || !*d.Spec.StorageCapacity {
 			return fmt.Sprintf("driver %+v: %v", d, err)
@@ -369,29 +372,29 @@ func TestClaimGetsAVolumeOnItsPodsNode(t *testing.T) {
 		}
 		return ""
 	})
-	// It names no class: the default one is written into it, as into any that waited for one.
+	// The PVC names no class, so the default class is assigned retroactively.
 	s.create(newClaim("data", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.StorageClassName = nil }))
-	s.change("data", on("b"))
-	v := s.bound("data")
+	s.updateClaim("data", withSelectedNode("b"))
+	v := s.waitBound("data")
 	if got := v.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values; !slices.Equal(got, []string{"b"}) {
-		t.Errorf("the volume is bound to nodes %q", got)
+		t.Errorf("got node affinity %q, want node b", got)
 	}
 	if got := v.Spec.Capacity.Storage().Value(); got != gib || v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete || len(v.Finalizers) == 0 {
-		t.Errorf("the volume is not what was asked for: %+v", v)
+		t.Errorf("got %+v, want 1 GiB, policy Delete and a finalizer", v)
 	}
-	s.left("b:default/pvc-of-data")
+	s.waitVolumes("b:default/pvc-of-data")
 	s.remove("data")
-	s.left()
+	s.waitVolumes()
 }
 
-func TestFullNodeLosesTheClaim(t *testing.T) {
+func TestProvision_FullNodeIsUnselected(t *testing.T) {
 	t.Parallel()
-	h := newHosts(map[string]int64{"a": 10 * gib, "b": 20 * gib})
-	s := newSite(t, h)
-	h.set(func() { h.free["a"] = 3 * gib }) // since it was asked
-	s.create(newClaim("data", "8Gi", on("a")))
-	s.unselected("data")
-	s.told("ProvisioningFailed", "pool default of node a has 3 GiB left, 8 GiB are asked for")
+	h := newFakeNodes(map[string]int64{"a": 10 * gib, "b": 20 * gib})
+	s := newDiskCluster(t, h)
+	h.withLock(func() { h.free["a"] = 3 * gib }) // the space shrinks after the last poll
+	s.create(newClaim("data", "8Gi", withSelectedNode("a")))
+	s.waitUnselected("data")
+	s.waitEvent("ProvisioningFailed", "pool default of node a has 3 GiB left, 8 GiB are asked for")
 	runtimetest.Eventually(t, func() string {
 		all, err := s.StorageV1().CSIStorageCapacities("").List(t.Context(), metav1.ListOptions{})
 		if err != nil {
@@ -399,34 +402,34 @@ func TestFullNodeLosesTheClaim(t *testing.T) {
 		}
 		for _, k := range all.Items {
 			if k.NodeTopology.MatchLabels[disks.TopologyKey] == "a" && k.MaximumVolumeSize.Value() != 3*gib {
-				return "the scheduler is told that node a has " + k.MaximumVolumeSize.String()
+				return "published capacity of node a: got " + k.MaximumVolumeSize.String() + ", want 3Gi"
 			}
 		}
 		return ""
 	})
-	s.change("data", on("b"))
-	s.bound("data")
-	s.left("b:default/pvc-of-data-1")
+	s.updateClaim("data", withSelectedNode("b"))
+	s.waitBound("data")
+	s.waitVolumes("b:default/pvc-of-data-1")
 }
 
-func TestLostAnswerMakesNoSecondVolume(t *testing.T) {
-	h := newHosts(map[string]int64{"a": 10 * gib})
-	h.mute["a"] = true
-	s := newSite(t, h)
-	s.create(newClaim("data", "1Gi", on("a")))
-	s.told("ProvisioningFailed", "connection reset")
-	h.set(func() { h.mute["a"] = false })
-	s.bound("data")
-	if s.made != 1 {
-		t.Errorf("%d volumes were made", s.made)
+func TestProvision_LostResponseCreatesOneVolume(t *testing.T) {
+	h := newFakeNodes(map[string]int64{"a": 10 * gib})
+	h.dropsResponses["a"] = true
+	s := newDiskCluster(t, h)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.waitEvent("ProvisioningFailed", "connection reset")
+	h.withLock(func() { h.dropsResponses["a"] = false })
+	s.waitBound("data")
+	if s.created != 1 {
+		t.Errorf("got %d created volumes, want 1", s.created)
 	}
 }
 
-// TestLeaderDiesBetweenSteps begins with what an earlier leader left of each step.
-func TestLeaderDiesBetweenSteps(t *testing.T) {
-	h := newHosts(map[string]int64{"a": 9 * gib, "b": 10 * gib})
-	h.volumes["a"]["default/pvc-of-made"] = gib // no volume in the API yet
-	h.volumes["a"]["default/pvc-of-left"] = gib // a volume that stands for it, and the claim not moved on yet
+// The test starts from the state that a previous leader left after each step.
+func TestProvision_ResumesAfterLeaderChange(t *testing.T) {
+	h := newFakeNodes(map[string]int64{"a": 9 * gib, "b": 10 * gib})
+	h.volumes["a"]["default/pvc-of-made"] = gib // has no PV yet
+	h.volumes["a"]["default/pvc-of-left"] = gib // has a placeholder PV, but the PVC still selects the node
 	ref := &corev1.ObjectReference{Kind: "PersistentVolumeClaim", Namespace: "default", Name: "left", UID: "left-behind"}
 	old := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: "pvc-of-left", Finalizers: []string{"external-provisioner.volume.kubernetes.io/finalizer"}, Annotations: map[string]string{"pv.kubernetes.io/provisioned-by": disks.Driver}},
@@ -438,65 +441,65 @@ func TestLeaderDiesBetweenSteps(t *testing.T) {
 				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: disks.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}}}}}}},
 		},
 	}
-	h.deaf["a"] = true
+	h.unreachable["a"] = true
 	class := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "local"}, Provisioner: disks.Driver, VolumeBindingMode: ptr.To(storagev1.VolumeBindingWaitForFirstConsumer)}
-	s := newSite(t, h, class, newClaim("made", "1Gi", on("a")), newClaim("left", "1Gi", on("a")), old)
-	s.unselected("left")
-	h.set(func() { h.deaf["a"] = false })
-	s.bound("made")
-	s.change("left", on("a"))
-	s.bound("left")
-	s.left("a:default/pvc-of-left-1", "a:default/pvc-of-made")
+	s := newDiskCluster(t, h, class, newClaim("made", "1Gi", withSelectedNode("a")), newClaim("left", "1Gi", withSelectedNode("a")), old)
+	s.waitUnselected("left")
+	h.withLock(func() { h.unreachable["a"] = false })
+	s.waitBound("made")
+	s.updateClaim("left", withSelectedNode("a"))
+	s.waitBound("left")
+	s.waitVolumes("a:default/pvc-of-left-1", "a:default/pvc-of-made")
 }
 
-// TestNodeGoesWhileItIsAsked: the claim gets its volume elsewhere, and what the node may have made goes when it is back.
-func TestNodeGoesWhileItIsAsked(t *testing.T) {
-	h := newHosts(map[string]int64{"a": 10 * gib, "b": 10 * gib})
-	h.mute["a"] = true
-	s := newSite(t, h)
-	s.create(newClaim("data", "1Gi", on("a")))
-	s.told("connection reset")
-	h.set(func() { h.deaf["a"] = true })
-	s.ready("a", corev1.ConditionUnknown)
+// The PVC gets its volume on another node, and the first node's leftover volume is deleted when that node returns.
+func TestProvision_NodeFailsDuringRequest(t *testing.T) {
+	h := newFakeNodes(map[string]int64{"a": 10 * gib, "b": 10 * gib})
+	h.dropsResponses["a"] = true
+	s := newDiskCluster(t, h)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.waitEvent("connection reset")
+	h.withLock(func() { h.unreachable["a"] = true })
+	s.setReady("a", corev1.ConditionUnknown)
 	s.Clock.(*runtimetest.Clock).Step(2 * time.Minute)
-	s.unselected("data")
-	s.change("data", on("b"))
-	v := s.bound("data")
+	s.waitUnselected("data")
+	s.updateClaim("data", withSelectedNode("b"))
+	v := s.waitBound("data")
 	if v.Name != "pvc-of-data-1" {
-		t.Errorf("the second attempt's volume is %s", v.Name)
+		t.Errorf("second attempt: got volume %s, want pvc-of-data-1", v.Name)
 	}
-	s.left("a:default/pvc-of-data", "b:default/pvc-of-data-1")
-	h.set(func() { h.deaf["a"], h.mute["a"], h.sick["a"] = false, false, true })
-	s.ready("a", corev1.ConditionTrue)
-	s.told("VolumeFailedDelete", "its disk is away") // which does not say that the volume holds data
-	h.set(func() { h.sick["a"] = false })
-	s.left("b:default/pvc-of-data-1")
+	s.waitVolumes("a:default/pvc-of-data", "b:default/pvc-of-data-1")
+	h.withLock(func() { h.unreachable["a"], h.dropsResponses["a"], h.poolDown["a"] = false, false, true })
+	s.setReady("a", corev1.ConditionTrue)
+	s.waitEvent("VolumeFailedDelete", "its disk is away") // this error does not mean that the volume holds data
+	h.withLock(func() { h.poolDown["a"] = false })
+	s.waitVolumes("b:default/pvc-of-data-1")
 }
 
-func TestClaimDeletedWhileItsVolumeIsMade(t *testing.T) {
-	h := newHosts(map[string]int64{"a": 10 * gib})
-	h.mute["a"] = true
-	s := newSite(t, h)
-	s.create(newClaim("data", "1Gi", on("a")))
-	s.told("connection reset")
+func TestProvision_PVCDeletedDuringRequest(t *testing.T) {
+	h := newFakeNodes(map[string]int64{"a": 10 * gib})
+	h.dropsResponses["a"] = true
+	s := newDiskCluster(t, h)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.waitEvent("connection reset")
 	s.remove("data")
-	h.set(func() { h.mute["a"] = false })
-	s.left()
+	h.withLock(func() { h.dropsResponses["a"] = false })
+	s.waitVolumes()
 }
 
-func TestVolumeOfANodeThatIsGone(t *testing.T) {
-	h := newHosts(map[string]int64{"a": 10 * gib})
-	s := newSite(t, h)
-	s.create(newClaim("data", "1Gi", on("a")))
-	v := s.bound("data")
+func TestDeleteVolume_NodeDeleted(t *testing.T) {
+	h := newFakeNodes(map[string]int64{"a": 10 * gib})
+	s := newDiskCluster(t, h)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	v := s.waitBound("data")
 	if err := s.CoreV1().Nodes().Delete(t.Context(), "a", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	s.waits("data", "node a, which is gone and has its data")
+	s.waitExplanation("data", "node a, which is gone and has its data")
 	s.remove("data")
-	s.told("VolumeFailedDelete", "node a is gone", "kubectl delete pv "+v.Name)
+	s.waitEvent("VolumeFailedDelete", "node a is gone", "kubectl delete pv "+v.Name)
 	s.Clock.(*runtimetest.Clock).Step(25 * time.Hour)
-	// Its next change brings it back at once, which in life a timer does.
+	// An update requeues the PV immediately. In production a timer does that.
 	runtimetest.Eventually(t, func() string {
 		now, err := s.CoreV1().PersistentVolumes().Get(t.Context(), v.Name, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
@@ -508,15 +511,15 @@ func TestVolumeOfANodeThatIsGone(t *testing.T) {
 		_, err = s.CoreV1().PersistentVolumes().Update(t.Context(), now, metav1.UpdateOptions{})
 		return fmt.Sprintf("volume %s is still there (%v)", v.Name, err)
 	})
-	s.told("VolumeForgotten", "node a is gone")
+	s.waitEvent("VolumeForgotten", "node a is gone")
 }
 
-// A node that registers anew may be ready at once: what waited for it to be deleted there does not wait on.
-func TestVolumeIsDeletedWhenItsNodeIsBack(t *testing.T) {
-	h := newHosts(map[string]int64{"a": 10 * gib})
-	s := newSite(t, h)
-	s.create(newClaim("data", "1Gi", on("a")))
-	v := s.bound("data")
+// A node that registers again may be Ready from the start. Deletions that waited for it must still proceed.
+func TestDeleteVolume_NodeRejoins(t *testing.T) {
+	h := newFakeNodes(map[string]int64{"a": 10 * gib})
+	s := newDiskCluster(t, h)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	v := s.waitBound("data")
 	node, err := s.CoreV1().Nodes().Get(t.Context(), "a", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -525,18 +528,18 @@ func TestVolumeIsDeletedWhenItsNodeIsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.remove("data")
-	s.told("VolumeFailedDelete", "node a is gone", v.Name)
+	s.waitEvent("VolumeFailedDelete", "node a is gone", v.Name)
 	node.ResourceVersion = ""
 	if _, err := s.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	s.left()
+	s.waitVolumes()
 }
 
-func TestImmediateBindingTakesTheNodeWithMostRoom(t *testing.T) {
+func TestProvision_ImmediateBindingPicksMostFreeSpace(t *testing.T) {
 	t.Parallel()
 	class := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "now"}, Provisioner: disks.Driver}
-	s := newSite(t, newHosts(map[string]int64{"a": 2 * gib, "b": 9 * gib, "c": 5 * gib}), class)
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 2 * gib, "b": 9 * gib, "c": 5 * gib}), class)
 	now := func(c *corev1.PersistentVolumeClaim) { c.Spec.StorageClassName = ptr.To("now") }
 	runtimetest.Eventually(t, func() string {
 		all, err := s.StorageV1().CSIStorageCapacities("").List(t.Context(), metav1.ListOptions{})
@@ -546,21 +549,21 @@ func TestImmediateBindingTakesTheNodeWithMostRoom(t *testing.T) {
 		return ""
 	})
 	s.create(newClaim("data", "1Gi", now))
-	s.bound("data")
-	s.left("b:default/pvc-of-data")
+	s.waitBound("data")
+	s.waitVolumes("b:default/pvc-of-data")
 	s.create(newClaim("large", "12Gi", now))
-	s.told("ProvisioningFailed", "no node has 12 GiB in its pool default", "c has 5 GiB, 7 GiB too little", "a has 2 GiB, 10 GiB too little")
-	s.waits("large", "no node has 12 GiB in its pool default")
+	s.waitEvent("ProvisioningFailed", "no node has 12 GiB in its pool default", "c has 5 GiB, 7 GiB too little", "a has 2 GiB, 10 GiB too little")
+	s.waitExplanation("large", "no node has 12 GiB in its pool default")
 }
 
-func TestPodWithoutRoomIsToldWhatIsMissing(t *testing.T) {
+func TestProvision_ReportsMissingSpaceOnPod(t *testing.T) {
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "db-0", Namespace: "default"},
 		Spec:       corev1.PodSpec{Volumes: []corev1.Volume{{Name: "d", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}},
 		Status: corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{{
 			Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable}}},
 	}
-	s := newSite(t, newHosts(map[string]int64{"a": 3 * gib}), pod)
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 3 * gib}), pod)
 	runtimetest.Eventually(t, func() string {
 		all, err := s.StorageV1().CSIStorageCapacities("").List(t.Context(), metav1.ListOptions{})
 		if err != nil || len(all.Items) != 1 {
@@ -569,20 +572,20 @@ func TestPodWithoutRoomIsToldWhatIsMissing(t *testing.T) {
 		return ""
 	})
 	s.create(newClaim("data", "8Gi"))
-	s.waits("data", "no node has 8 GiB in its pool default: a has 3 GiB, 5 GiB too little")
-	s.told("claim data: no node has 8 GiB in its pool default: a has 3 GiB, 5 GiB too little")
+	s.waitExplanation("data", "no node has 8 GiB in its pool default: a has 3 GiB, 5 GiB too little")
+	s.waitEvent("claim data: no node has 8 GiB in its pool default: a has 3 GiB, 5 GiB too little")
 }
 
-func TestClaimsThatOneHostCannotMeet(t *testing.T) {
-	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("shared", "1Gi", on("a"), func(c *corev1.PersistentVolumeClaim) {
+func TestProvision_RejectsUnsupportedPVCs(t *testing.T) {
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
+	s.create(newClaim("shared", "1Gi", withSelectedNode("a"), func(c *corev1.PersistentVolumeClaim) {
 		c.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
 	}))
-	s.told("ProvisioningFailed", "ReadWriteMany is not possible", "disk of one host")
-	s.waits("shared", "ReadWriteMany is not possible")
-	s.create(newClaim("labelled", "1Gi", on("a"), func(c *corev1.PersistentVolumeClaim) { c.Spec.Selector = &metav1.LabelSelector{} }))
-	s.told("ProvisioningFailed", "a claim with a selector")
-	// Their pod comes later, and is where people look.
+	s.waitEvent("ProvisioningFailed", "ReadWriteMany is not possible", "disk of one host")
+	s.waitExplanation("shared", "ReadWriteMany is not possible")
+	s.create(newClaim("labelled", "1Gi", withSelectedNode("a"), func(c *corev1.PersistentVolumeClaim) { c.Spec.Selector = &metav1.LabelSelector{} }))
+	s.waitEvent("ProvisioningFailed", "a claim with a selector")
+	// A pod that is created later gets the events too, because users check the pod first.
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "default", UID: "of-web"}, Status: corev1.PodStatus{Phase: corev1.PodPending}}
 	for _, name := range []string{"shared", "labelled"} {
 		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}})
@@ -590,30 +593,30 @@ func TestClaimsThatOneHostCannotMeet(t *testing.T) {
 	if _, err := s.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	s.told("claim shared: ReadWriteMany is not possible")
-	s.told("claim labelled: a claim with a selector")
-	// Once each, however often the claims are looked at.
+	s.waitEvent("claim shared: ReadWriteMany is not possible")
+	s.waitEvent("claim labelled: a claim with a selector")
+	// Each event is recorded once, however often the PVCs are reconciled.
 	for _, name := range []string{"shared", "labelled", "shared", "labelled"} {
-		s.change(name, func(c *corev1.PersistentVolumeClaim) {
+		s.updateClaim(name, func(c *corev1.PersistentVolumeClaim) {
 			metav1.SetMetaDataAnnotation(&c.ObjectMeta, "looked", rand.Text())
 		})
 	}
-	s.create(newClaim("last", "1Gi", on("a")))
-	s.bound("last")
+	s.create(newClaim("last", "1Gi", withSelectedNode("a")))
+	s.waitBound("last")
 	if all := s.Events.All(); len(slices.DeleteFunc(all, func(e string) bool {
 		return !strings.Contains(e, "claim shared: ") && !strings.Contains(e, "claim labelled: ")
 	})) != 2 {
-		t.Errorf("events: %q", s.Events.All())
+		t.Errorf("got events %q, want one pod event for each PVC", s.Events.All())
 	}
-	if s.made != 1 {
-		t.Errorf("%d volumes were made", s.made)
+	if s.created != 1 {
+		t.Errorf("got %d created volumes, want 1", s.created)
 	}
 }
 
-func TestRetainedVolumeIsBoundAgainByHand(t *testing.T) {
-	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("data", "1Gi", on("a")))
-	v := s.bound("data")
+func TestRetainedVolume_ManualRebind(t *testing.T) {
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	v := s.waitBound("data")
 	v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	update := func(f func(*corev1.PersistentVolume)) {
 		t.Helper()
@@ -629,14 +632,14 @@ func TestRetainedVolumeIsBoundAgainByHand(t *testing.T) {
 			return ""
 		})
 	}
-	is := func(phase corev1.PersistentVolumePhase, guarded bool) {
+	is := func(phase corev1.PersistentVolumePhase, hasFinalizer bool) {
 		t.Helper()
 		runtimetest.Eventually(t, func() string {
 			now, err := s.CoreV1().PersistentVolumes().Get(t.Context(), v.Name, metav1.GetOptions{})
 			if err != nil {
 				return err.Error()
 			}
-			if now.Status.Phase != phase || len(now.Finalizers) > 0 != guarded {
+			if now.Status.Phase != phase || len(now.Finalizers) > 0 != hasFinalizer {
 				return fmt.Sprintf("the volume is %s, with finalizers %q", now.Status.Phase, now.Finalizers)
 			}
 			return ""
@@ -650,19 +653,19 @@ func TestRetainedVolumeIsBoundAgainByHand(t *testing.T) {
 	is(corev1.VolumeReleased, false)
 	update(func(v *corev1.PersistentVolume) { v.Spec.ClaimRef = nil })
 	s.create(newClaim("again", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = v.Name }))
-	s.bound("again")
+	s.waitBound("again")
 	update(func(v *corev1.PersistentVolume) {
 		v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	})
 	is(corev1.VolumeBound, true)
-	s.left("a:default/pvc-of-data")
+	s.waitVolumes("a:default/pvc-of-data")
 	s.remove("again")
-	s.left()
+	s.waitVolumes()
 }
 
-// TestVolumeIsSavedByHand: who gives a released volume to another claim may write at once that it is deleted with that
-// one. Its phase says only later that it is not released any more.
-func TestVolumeIsSavedByHand(t *testing.T) {
+// A user may rebind a Released PV and set its policy to Delete in one update, before the phase changes. The data must
+// survive.
+func TestReleasedVolume_RebindWithDeletePolicy(t *testing.T) {
 	t.Parallel()
 	for name, save := range map[string]func(*corev1.PersistentVolume, *corev1.PersistentVolumeClaim){
 		"freed": func(v *corev1.PersistentVolume, _ *corev1.PersistentVolumeClaim) { v.Spec.ClaimRef = nil },
@@ -671,9 +674,9 @@ func TestVolumeIsSavedByHand(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}))
-			s.create(newClaim("data", "1Gi", on("a")))
-			v := s.bound("data")
+			s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
+			s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+			v := s.waitBound("data")
 			update := func(f func(*corev1.PersistentVolume)) {
 				t.Helper()
 				runtimetest.Eventually(t, func() string {
@@ -705,44 +708,44 @@ func TestVolumeIsSavedByHand(t *testing.T) {
 				save(v, again)
 				v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 			})
-			s.bound("again")
-			s.left("a:default/pvc-of-data")
+			s.waitBound("again")
+			s.waitVolumes("a:default/pvc-of-data")
 		})
 	}
 }
 
-// TestTwoObjectsOfOneVolume: the data goes with the last of them.
-func TestTwoObjectsOfOneVolume(t *testing.T) {
+// The data is deleted only with the last PV that refers to it.
+func TestDeleteVolume_SharedByTwoPVs(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("data", "1Gi", on("a")))
-	v := s.bound("data")
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	v := s.waitBound("data")
 	other := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "saved", UID: "saved"}, Spec: *v.Spec.DeepCopy()}
 	other.Spec.ClaimRef = nil
 	if _, err := s.CoreV1().PersistentVolumes().Create(t.Context(), other, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	s.create(newClaim("again", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = "saved" }))
-	s.bound("again")
+	s.waitBound("again")
 	s.remove("data")
-	s.left("a:default/pvc-of-data")
+	s.waitVolumes("a:default/pvc-of-data")
 	s.remove("again")
-	s.left()
+	s.waitVolumes()
 }
 
-func TestClaimGrowsOnItsNode(t *testing.T) {
+func TestExpandVolume_RetriesWithSmallerSize(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("data", "1Gi", on("a")))
-	s.bound("data")
+	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.waitBound("data")
 	ask := func(size string) {
-		s.change("data", func(c *corev1.PersistentVolumeClaim) {
+		s.updateClaim("data", func(c *corev1.PersistentVolumeClaim) {
 			c.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse(size)
 		})
 	}
 	ask("40Gi")
-	s.told("VolumeResizeFailed", "pool default of node a has 9 GiB left, 39 GiB are asked for")
-	s.waits("data", "pool default of node a has 9 GiB left")
+	s.waitEvent("VolumeResizeFailed", "pool default of node a has 9 GiB left, 39 GiB are asked for")
+	s.waitExplanation("data", "pool default of node a has 9 GiB left")
 	ask("4Gi")
 	runtimetest.Eventually(t, func() string {
 		c := s.claim("data")
@@ -759,14 +762,14 @@ func TestClaimGrowsOnItsNode(t *testing.T) {
 	})
 }
 
-// TestClassOfAnUpgradedCluster: what people have set up stays as it is.
-func TestClassOfAnUpgradedCluster(t *testing.T) {
+// In an upgraded cluster, the operator's StorageClasses and static PVs keep working as before.
+func TestStorageClass_RespectsExistingSetup(t *testing.T) {
 	isDefault := map[string]string{"storageclass.kubernetes.io/is-default-class": "true"}
 	byHand := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "by-hand"}, Status: corev1.PersistentVolumeStatus{Phase: corev1.VolumeAvailable}}
 	for name, c := range map[string]struct {
-		there    []apiruntime.Object
-		class    string
-		standard bool
+		existing    []apiruntime.Object
+		class       string
+		wantDefault bool
 	}{
 		"nothing there":           {nil, "local", true},
 		"their own default class": {[]apiruntime.Object{&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "nfs", Annotations: isDefault}, Provisioner: "nfs.csi.k8s.io"}}, "local", false},
@@ -774,14 +777,14 @@ func TestClassOfAnUpgradedCluster(t *testing.T) {
 		"their own class local":   {[]apiruntime.Object{&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "local"}, Provisioner: "kubernetes.io/no-provisioner"}}, "local-default", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, newHosts(map[string]int64{"a": 10 * gib}), c.there...)
+			s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}), c.existing...)
 			runtimetest.Eventually(t, func() string {
 				class, err := s.StorageV1().StorageClasses().Get(t.Context(), c.class, metav1.GetOptions{})
 				if err != nil {
 					return err.Error()
 				}
-				if got := class.Annotations["storageclass.kubernetes.io/is-default-class"] == "true"; got != c.standard || class.Provisioner != disks.Driver {
-					t.Errorf("class %s by %s is the default: %t", class.Name, class.Provisioner, got)
+				if got := class.Annotations["storageclass.kubernetes.io/is-default-class"] == "true"; got != c.wantDefault || class.Provisioner != disks.Driver {
+					t.Errorf("class %s: got provisioner %s and default = %t, want %s and %t", class.Name, class.Provisioner, got, disks.Driver, c.wantDefault)
 				}
 				return ""
 			})

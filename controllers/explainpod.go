@@ -9,7 +9,8 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
-// ExplainPod says what a pod waits for beside the scheduler: on its node, and for its claims.
+// ExplainPod reports what a pod is waiting for on its node and for its PVCs. The scheduler explains scheduling
+// separately.
 func (m *Manager) ExplainPod(namespace, name string) ([]Wait, error) {
 	pod, err := m.cfg.Informers.Core().V1().Pods().Lister().Pods(namespace).Get(name)
 	if err != nil {
@@ -25,9 +26,9 @@ func (m *Manager) ExplainPod(namespace, name string) ([]Wait, error) {
 	for _, claim := range runtime.ClaimNames(pod) {
 		_, more, err := m.Explain("pvc", namespace, claim)
 		if err != nil {
-			continue // the scheduler or the node says that it is not there
+			continue // the scheduler or the node already reports a missing PVC
 		}
-		if pod.Spec.NodeName == "" { // a claim waits for the scheduler, too, as its pod does
+		if pod.Spec.NodeName == "" { // the PVC also waits for the scheduler, so keep only what the user has to do
 			more = slices.DeleteFunc(more, func(w Wait) bool { return w.By != "you" })
 		}
 		for _, w := range more {

@@ -11,12 +11,12 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
 
-// Whatever one asks about, the pod or its claim, one hears what to do.
-func TestWhatAPodWithAClaimWaitsFor(t *testing.T) {
-	h := newHosts(map[string]int64{"a": 10 * gib})
-	s := newSite(t, h)
-	s.create(newClaim("data", "1Gi", on("a")))
-	v := s.bound("data")
+// The explanations of a pod and of its PVC both include the next step.
+func TestExplainPod_IncludesPVCProblems(t *testing.T) {
+	h := newFakeNodes(map[string]int64{"a": 10 * gib})
+	s := newDiskCluster(t, h)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	v := s.waitBound("data")
 	s.create(newClaim("shared", "1Gi", func(c *corev1.PersistentVolumeClaim) {
 		c.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
 	}))
@@ -31,16 +31,16 @@ func TestWhatAPodWithAClaimWaitsFor(t *testing.T) {
 		}
 	}
 	m := &Manager{cfg: Config{Informers: s.Informers}, group: s.group}
-	says := func(ask func() ([]Wait, error), rows int, parts ...string) {
+	waitExplanation := func(explain func() ([]Wait, error), rows int, parts ...string) {
 		t.Helper()
 		runtimetest.Eventually(t, func() string {
-			waits, err := ask()
+			waits, err := explain()
 			if err != nil || len(waits) != rows {
-				return fmt.Sprintf("%d rows, not %d: %+v, %v", len(waits), rows, waits, err)
+				return fmt.Sprintf("got %d rows, want %d: %+v, %v", len(waits), rows, waits, err)
 			}
 			for _, p := range parts {
 				if !strings.Contains(fmt.Sprint(waits), p) {
-					return fmt.Sprintf("%+v does not say %q", waits, p)
+					return fmt.Sprintf("got %+v, want it to contain %q", waits, p)
 				}
 			}
 			return ""
@@ -52,13 +52,13 @@ func TestWhatAPodWithAClaimWaitsFor(t *testing.T) {
 	claim := func(name string) func() ([]Wait, error) {
 		return func() ([]Wait, error) { _, waits, err := m.Explain("pvc", "default", name); return waits, err }
 	}
-	says(claim("data"), 0)
-	says(pod("of-data"), 1, "ContainerCreating")
-	says(claim("shared"), 1, "ReadWriteMany is not possible")
-	says(pod("of-shared"), 1, "claim shared waits for a claim that can be met: ReadWriteMany is not possible")
+	waitExplanation(claim("data"), 0)
+	waitExplanation(pod("of-data"), 1, "ContainerCreating")
+	waitExplanation(claim("shared"), 1, "ReadWriteMany is not possible")
+	waitExplanation(pod("of-shared"), 1, "claim shared waits for a supported PVC spec: ReadWriteMany is not possible")
 
-	h.set(func() { delete(h.volumes["a"], v.Spec.CSI.VolumeHandle) }) // as with another disk in its place
+	h.withLock(func() { delete(h.volumes["a"], v.Spec.CSI.VolumeHandle) }) // as if the disk had been replaced
 	lost := "volume " + v.Spec.CSI.VolumeHandle + " is not on node a"
-	says(claim("data"), 1, lost, "mount the disk", "delete the claim and its pod")
-	says(pod("of-data"), 2, lost)
+	waitExplanation(claim("data"), 1, lost, "mount the disk", "delete the claim and its pod")
+	waitExplanation(pod("of-data"), 2, lost)
 }

@@ -199,7 +199,7 @@ func (c *Config) complete() error {
 		return errors.New("no informer factory: set Informers")
 	}
 	if c.Client == nil && c.RestConfig == nil {
-		return errors.New("no way to the API server: set RestConfig or Client")
+		return errors.New("no API server client: set RestConfig or Client")
 	}
 	var err error
 	if c.Metadata == nil && c.RestConfig != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-func ofSnapshots(resource string) schema.GroupVersionResource {
+func snapshotResource(resource string) schema.GroupVersionResource {
 	return schema.GroupVersionResource{Group: "snapshot.storage.k8s.io", Version: "v1", Resource: resource}
 }
 
@@ -31,18 +31,18 @@ func snapshotObject(kind, namespace, name string, rest map[string]any) *unstruct
 	return u
 }
 
-// TestCopiesAreMadeWhereTheirSourceIs: a snapshot is taken on its volume's node, and a claim of it, or of the volume itself,
-// is there too, whatever node the scheduler selected.
-func TestCopiesAreMadeWhereTheirSourceIs(t *testing.T) {
+// A snapshot is taken on its volume's node. Restores and clones are created there too, whichever node the scheduler
+// selected.
+func TestSnapshotAndClone_StayOnSourceNode(t *testing.T) {
 	t.Parallel()
 	custom := fake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
-		ofSnapshots("volumesnapshots"): "VolumeSnapshotList", ofSnapshots("volumesnapshotcontents"): "VolumeSnapshotContentList",
-		ofSnapshots("volumesnapshotclasses"): "VolumeSnapshotClassList",
+		snapshotResource("volumesnapshots"): "VolumeSnapshotList", snapshotResource("volumesnapshotcontents"): "VolumeSnapshotContentList",
+		snapshotResource("volumesnapshotclasses"): "VolumeSnapshotClassList",
 	})
-	s := newSiteWith(t, newHosts(map[string]int64{"a": 10 * gib, "b": 50 * gib}), custom)
-	s.create(newClaim("data", "1Gi", on("a")))
-	v := s.bound("data")
-	contents := custom.Resource(ofSnapshots("volumesnapshotcontents"))
+	s := newDiskClusterWith(t, newFakeNodes(map[string]int64{"a": 10 * gib, "b": 50 * gib}), custom)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	v := s.waitBound("data")
+	contents := custom.Resource(snapshotResource("volumesnapshotcontents"))
 	read := func() *unstructured.Unstructured {
 		t.Helper()
 		u, err := contents.Get(t.Context(), "content", metav1.GetOptions{})
@@ -52,13 +52,13 @@ func TestCopiesAreMadeWhereTheirSourceIs(t *testing.T) {
 		return u
 	}
 	runtimetest.Eventually(t, func() string {
-		_, err := custom.Resource(ofSnapshots("volumesnapshotclasses")).Get(t.Context(), "local", metav1.GetOptions{})
+		_, err := custom.Resource(snapshotResource("volumesnapshotclasses")).Get(t.Context(), "local", metav1.GetOptions{})
 		if err != nil || runtimetest.Watching(custom.Actions()) != "" {
-			return fmt.Sprintf("snapshots are not looked after yet: %v", err)
+			return fmt.Sprintf("snapshots are not watched yet: %v", err)
 		}
 		return ""
 	})
-	// What external-snapshotter's controller makes of a VolumeSnapshot.
+	// Create the content that external-snapshotter's controller would create for a VolumeSnapshot.
 	if _, err := contents.Create(t.Context(), snapshotObject("VolumeSnapshotContent", "", "content", map[string]any{"spec": map[string]any{
 		"driver": disks.Driver, "deletionPolicy": "Delete", "volumeSnapshotClassName": "local", "source": map[string]any{"volumeHandle": v.Spec.CSI.VolumeHandle},
 		"volumeSnapshotRef": map[string]any{"namespace": "default", "name": "snap", "uid": "s1"},
@@ -73,7 +73,7 @@ func TestCopiesAreMadeWhereTheirSourceIs(t *testing.T) {
 		}
 		return ""
 	})
-	if _, err := custom.Resource(ofSnapshots("volumesnapshots")).Namespace("default").Create(t.Context(), snapshotObject("VolumeSnapshot", "default", "snap", map[string]any{
+	if _, err := custom.Resource(snapshotResource("volumesnapshots")).Namespace("default").Create(t.Context(), snapshotObject("VolumeSnapshot", "default", "snap", map[string]any{
 		"status": map[string]any{"boundVolumeSnapshotContentName": "content", "readyToUse": true}}), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -82,33 +82,33 @@ func TestCopiesAreMadeWhereTheirSourceIs(t *testing.T) {
 			c.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: group, Kind: kind, Name: name}
 		}
 	}
-	s.create(newClaim("restored", "1Gi", on("b"), from(ptr.To("snapshot.storage.k8s.io"), "VolumeSnapshot", "snap")))
+	s.create(newClaim("restored", "1Gi", withSelectedNode("b"), from(ptr.To("snapshot.storage.k8s.io"), "VolumeSnapshot", "snap")))
 	s.create(newClaim("clone", "2Gi", from(nil, "PersistentVolumeClaim", "data")))
 	s.create(newClaim("small", "1Mi", from(nil, "PersistentVolumeClaim", "data")))
-	s.bound("restored")
-	s.bound("clone")
-	s.told("1 MiB are too little for a copy of 1 GiB")
-	if got, want := fmt.Sprint(s.on()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored a:default/snapshot-s1]"; got != want {
+	s.waitBound("restored")
+	s.waitBound("clone")
+	s.waitEvent("the requested size 1 MiB is smaller than the data source, which has 1 GiB")
+	if got, want := fmt.Sprint(s.onDisk()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored a:default/snapshot-s1]"; got != want {
 		t.Errorf("on the disks: %s, want %s", got, want)
 	}
 
-	// As the API server shows one that is deleted and has a finalizer.
+	// Simulate a deleted object that still has a finalizer.
 	u := read()
 	u.SetDeletionTimestamp(ptr.To(metav1.Now()))
 	u.SetFinalizers([]string{"snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"})
-	notes := u.GetAnnotations()
-	notes["snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"] = "yes"
-	u.SetAnnotations(notes)
+	annotations := u.GetAnnotations()
+	annotations["snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"] = "yes"
+	u.SetAnnotations(annotations)
 	if _, err := contents.Update(t.Context(), u, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	runtimetest.Eventually(t, func() string {
 		if u := read(); len(u.GetFinalizers()) > 0 {
-			return fmt.Sprintf("the snapshot is held: %v", u.Object)
+			return fmt.Sprintf("got %v, want no finalizers", u.Object)
 		}
 		return ""
 	})
-	if got, want := fmt.Sprint(s.on()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored]"; got != want {
+	if got, want := fmt.Sprint(s.onDisk()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored]"; got != want {
 		t.Errorf("on the disks: %s, want %s", got, want)
 	}
 }

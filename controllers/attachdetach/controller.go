@@ -220,7 +220,7 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 		other, _, _ := strings.Cut(at, "/")
 		c.tellBlocked(v, other)
 	}
-	errs = append(errs, c.finish(ctx, name))
+	errs = append(errs, c.markISCSIAttached(ctx, name))
 	if node != nil {
 		c.report(want, c.onNode.Get(name), p.attached)
 		errs = append(errs, c.writeAttached(ctx, node, p.attached))

@@ -9,18 +9,18 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// iscsi is the driver by whose name disks of iSCSI targets are attached. All nodes reach a target, and nothing has to
-// be done there; but two that mounted one disk would destroy its files. So a node waits here too until the disk is its
-// own, as kubelet does.
+// iscsi is the attacher name in the VolumeAttachments of iSCSI volumes. Every node can reach a target, so attaching
+// needs no action there. But two nodes that mounted the same disk would corrupt its file system, so a node still waits
+// until the disk is attached to it, as kubelet does.
 const iscsi = "iscsi.tripod.dev"
 
-// iscsiHandle names a disk, by whichever portals its target is reached. nodeagent/volumes/iscsi says the same.
+// iscsiHandle identifies a disk independently of its target's portals. It must match nodeagent/volumes/iscsi.
 func iscsiHandle(s *corev1.ISCSIPersistentVolumeSource) string {
 	return fmt.Sprintf("%s:%d", s.IQN, s.Lun)
 }
 
-// finish has the attachments of a node that no driver carries out be done.
-func (c *controller) finish(ctx context.Context, node string) error {
+// markISCSIAttached marks the iSCSI VolumeAttachments of a node as attached, because no CSI driver does it for them.
+func (c *controller) markISCSIAttached(ctx context.Context, node string) error {
 	for _, va := range c.onNode.Get(node) {
 		if va.Spec.Attacher != iscsi || va.Status.Attached || va.DeletionTimestamp != nil {
 			continue

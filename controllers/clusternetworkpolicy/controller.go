@@ -23,15 +23,15 @@ import (
 )
 
 const (
-	// define is the key of the definition; no policy can have this name.
-	define = "/definition"
-	// checkDefinitionEvery is how soon a deleted definition is back. Removing an add-on that ships it deletes it.
-	checkDefinitionEvery = 5 * time.Minute
-	// flawed is the type of the condition.
-	flawed = "network.tripod.dev/Flawed"
-	reason = "NotEnforcedAsWritten"
-	// mostMessage is how many characters of the flaws are told.
-	mostMessage = 1000
+	// crdQueueKey is the queue key that reconciles the CRD. It is not a valid policy name.
+	crdQueueKey = "/definition"
+	// crdCheckInterval is how soon a deleted CRD is recreated. Uninstalling an add-on that ships the CRD deletes it.
+	crdCheckInterval = 5 * time.Minute
+	// conditionType is the condition of a policy that is not enforced as written.
+	conditionType   = "network.tripod.dev/Flawed"
+	conditionReason = "NotEnforcedAsWritten"
+	// maxMessageLength limits the condition's message, in characters.
+	maxMessageLength = 1000
 )
 
 type controller struct {
@@ -40,28 +40,28 @@ type controller struct {
 	events   record.EventRecorder
 }
 
-// New builds the controller. Policies and their definition are read and written through custom.
+// New builds the controller. It reads and writes policies and their CRD through the dynamic client custom.
 func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface) (runtime.Controller, error) {
 	c := &controller{client: custom, events: d.Recorder}
 	c.policies = kube.NewClusterPolicies(custom, func(u *unstructured.Unstructured) { q.Add(u.GetName()) }, func(string) {})
 	return runtime.Controller{
 		Workers: 1,
 		Background: []func(context.Context) error{func(ctx context.Context) error {
-			q.Add(define)
+			q.Add(crdQueueKey)
 			c.policies.Run(ctx)
 			return nil
 		}},
 		Reconcile: func(ctx context.Context, key string) (time.Duration, error) {
-			if key == define {
-				return checkDefinitionEvery, c.ensureDefinition(ctx)
+			if key == crdQueueKey {
+				return crdCheckInterval, c.ensureDefinition(ctx)
 			}
-			return 0, c.tell(ctx, c.policies.Get(key))
+			return 0, c.syncCondition(ctx, c.policies.Get(key))
 		},
 	}, nil
 }
 
-// tell has the condition say a policy's flaws.
-func (c *controller) tell(ctx context.Context, u *unstructured.Unstructured) error {
+// syncCondition sets or removes the condition that lists the parts of a policy that are not enforced as written.
+func (c *controller) syncCondition(ctx context.Context, u *unstructured.Unstructured) error {
 	if u == nil {
 		return nil
 	}
@@ -71,12 +71,12 @@ func (c *controller) tell(ctx context.Context, u *unstructured.Unstructured) err
 	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &o); err != nil {
 		return fmt.Errorf("read the status of ClusterNetworkPolicy %s: %w", u.GetName(), err)
 	}
-	flaws := fmt.Sprintf("%.*s", mostMessage, strings.Join(kube.Flaws(u), ". "))
+	flaws := fmt.Sprintf("%.*s", maxMessageLength, strings.Join(kube.Flaws(u), ". "))
 	var changed bool
 	if flaws == "" {
-		changed = meta.RemoveStatusCondition(&o.Status.Conditions, flawed)
+		changed = meta.RemoveStatusCondition(&o.Status.Conditions, conditionType)
 	} else {
-		changed = meta.SetStatusCondition(&o.Status.Conditions, metav1.Condition{Type: flawed, Status: metav1.ConditionTrue, Reason: reason, Message: flaws, ObservedGeneration: u.GetGeneration()})
+		changed = meta.SetStatusCondition(&o.Status.Conditions, metav1.Condition{Type: conditionType, Status: metav1.ConditionTrue, Reason: conditionReason, Message: flaws, ObservedGeneration: u.GetGeneration()})
 	}
 	if !changed {
 		return nil
@@ -90,7 +90,7 @@ func (c *controller) tell(ctx context.Context, u *unstructured.Unstructured) err
 		return fmt.Errorf("write the status of ClusterNetworkPolicy %s: %w", u.GetName(), err)
 	}
 	if flaws != "" {
-		c.events.Event(u, corev1.EventTypeWarning, reason, flaws)
+		c.events.Event(u, corev1.EventTypeWarning, conditionReason, flaws)
 	}
 	return nil
 }

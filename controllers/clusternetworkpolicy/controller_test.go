@@ -20,7 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy/kube"
 )
 
-func TestTheAPITakesTheDefinitionAndItHasEveryField(t *testing.T) {
+func TestCRD_IsValidAndCoversEveryField(t *testing.T) {
 	var d apiextensionsv1.CustomResourceDefinition
 	if err := yaml.UnmarshalStrict(definitionYAML, &d); err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func TestTheAPITakesTheDefinitionAndItHasEveryField(t *testing.T) {
 	walk = func(at string, typ reflect.Type, s apiextensionsv1.JSONSchemaProps) {
 		switch kind := typ.Kind(); {
 		case s.Type == "":
-			t.Errorf("%s would be dropped", at)
+			t.Errorf("%s is missing from the schema and would be pruned", at)
 		case kind == reflect.Pointer:
 			walk(at, typ.Elem(), s)
 		case kind == reflect.Slice:
@@ -52,10 +52,10 @@ func TestTheAPITakesTheDefinitionAndItHasEveryField(t *testing.T) {
 	walk("spec", reflect.TypeFor[v1alpha2.ClusterNetworkPolicySpec](), d.Spec.Versions[1].Schema.OpenAPIV3Schema.Properties["spec"])
 }
 
-func TestOnlyAnOlderDefinitionOfOursIsReplaced(t *testing.T) {
+func TestEnsureDefinition_ReplacesOnlyOwnOlderCRD(t *testing.T) {
 	for name, x := range map[string]struct {
-		marks   map[string]string // nil: there is none
-		written bool
+		annotations map[string]string // nil if the CRD does not exist
+		written     bool
 	}{
 		"none":                          {nil, true},
 		"older":                         {map[string]string{definitionKey: "0"}, true},
@@ -63,20 +63,20 @@ func TestOnlyAnOlderDefinitionOfOursIsReplaced(t *testing.T) {
 		"the operator's":                {map[string]string{}, false},
 		"upstream's, applied over ours": {map[string]string{definitionKey: "0", bundleKey: "v0.3.1"}, false},
 	} {
-		var there []apiruntime.Object
-		if x.marks != nil {
+		var existing []apiruntime.Object
+		if x.annotations != nil {
 			d := definition()
-			d.SetAnnotations(x.marks)
-			there = append(there, d)
+			d.SetAnnotations(x.annotations)
+			existing = append(existing, d)
 		}
-		client := dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(), there...)
+		client := dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(), existing...)
 		if err := (&controller{client: client}).ensureDefinition(t.Context()); err != nil || (len(client.Actions()) > 1) != x.written {
-			t.Errorf("%s: %v after %d requests", name, err, len(client.Actions()))
+			t.Errorf("%s: got %v after %d requests, want no error and written = %t", name, err, len(client.Actions()), x.written)
 		}
 	}
 }
 
-func TestAFlawIsToldOnceAndUntilItIsMended(t *testing.T) {
+func TestSyncCondition_SetOnceAndClearedWhenFixed(t *testing.T) {
 	u := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal([]byte(`{apiVersion: policy.networking.k8s.io/v1alpha2, kind: ClusterNetworkPolicy, metadata: {name: p}, status: {conditions: [{type: Theirs}]},
   spec: {tier: Admin, subject: {namespaces: {}}, egress: [{action: Accept, to: [{domainNames: [example.com]}]}]}}`), &u.Object); err != nil {
@@ -88,7 +88,7 @@ func TestAFlawIsToldOnceAndUntilItIsMended(t *testing.T) {
 		if !flaw {
 			unstructured.RemoveNestedField(u.Object, "spec", "egress")
 		}
-		err := c.tell(t.Context(), u)
+		err := c.syncCondition(t.Context(), u)
 		if err == nil {
 			u, err = c.client.Resource(kube.ClusterResource.WithVersion("v1alpha2")).Get(t.Context(), "p", metav1.GetOptions{})
 		}
@@ -96,7 +96,7 @@ func TestAFlawIsToldOnceAndUntilItIsMended(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := fmt.Sprint(u.Object["status"]); strings.Contains(s, "egress rule 1 accepts nothing: domainNames") != flaw || !strings.Contains(s, "Theirs") || len(events.Events) != 1 {
-			t.Errorf("%d events, status %s", len(events.Events), s)
+			t.Errorf("got %d events and status %s, want 1 event, the foreign condition, and our condition = %t", len(events.Events), s, flaw)
 		}
 	}
 }

@@ -19,10 +19,12 @@ import (
 const DefinitionName = "clusternetworkpolicies.policy.networking.k8s.io"
 
 const (
-	// definitionVersion grows with each change of definition.yaml, so that peers of two releases do not undo each other's.
+	// definitionVersion increases with every schema change in definition.yaml, so that peers of different releases do not
+	// overwrite each other's CRD.
 	definitionVersion = 1
 	definitionKey     = "network.tripod.dev/definition"
-	// bundleKey marks upstream's definitions. One that is applied over ours leaves our mark beside it.
+	// bundleKey is the annotation on upstream's CRDs. When upstream's CRD is applied over ours, it has both
+	// annotations.
 	bundleKey = "policy.networking.k8s.io/bundle-version"
 )
 
@@ -32,15 +34,15 @@ var definitionYAML []byte
 func definition() *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal(definitionYAML, &u.Object); err != nil {
-		panic(err) // a constant, which a test reads
+		panic(err) // the YAML is embedded, and a test parses it
 	}
-	marks := u.GetAnnotations()
-	marks[definitionKey] = strconv.Itoa(definitionVersion)
-	u.SetAnnotations(marks)
+	annotations := u.GetAnnotations()
+	annotations[definitionKey] = strconv.Itoa(definitionVersion)
+	u.SetAnnotations(annotations)
 	return u
 }
 
-// ensureDefinition makes the definition, or brings an older one of ours up to date.
+// ensureDefinition creates the CRD, or updates an older one that this controller installed.
 func (c *controller) ensureDefinition(ctx context.Context) error {
 	want, client := definition(), c.client.Resource(kube.Definitions)
 	have, err := client.Get(ctx, want.GetName(), metav1.GetOptions{})
@@ -55,7 +57,7 @@ func (c *controller) ensureDefinition(ctx context.Context) error {
 		_, err = client.Update(ctx, have, metav1.UpdateOptions{})
 	}
 	if err != nil {
-		return fmt.Errorf("definition of ClusterNetworkPolicies: %w", err)
+		return fmt.Errorf("install the ClusterNetworkPolicy CRD: %w", err)
 	}
 	return nil
 }
@@ -86,7 +88,7 @@ func Replaces(stored, created metav1.Object) bool {
 	return have[definitionKey] != "" && have[bundleKey] == "" && created.GetAnnotations()[bundleKey] != ""
 }
 
-func outdated(marks map[string]string) bool {
-	version, err := strconv.Atoi(marks[definitionKey])
-	return err == nil && version < definitionVersion && marks[bundleKey] == ""
+func outdated(annotations map[string]string) bool {
+	version, err := strconv.Atoi(annotations[definitionKey])
+	return err == nil && version < definitionVersion && annotations[bundleKey] == ""
 }

@@ -5,7 +5,7 @@ kind: CustomResourceDefinition
 metadata:
   name: clusternetworkpolicies.policy.networking.k8s.io
   annotations:
-    # The API asks of each group under k8s.io where it was reviewed.
+    # The API server requires a link to the API review for every group under k8s.io.
     api-approved.kubernetes.io: https://github.com/kubernetes-sigs/network-policy-api/pull/347
 spec:
   group: policy.networking.k8s.io
@@ -24,7 +24,7 @@ spec:
     schema: &schema
       openAPIV3Schema:
         type: object
-        description: ClusterNetworkPolicy has rules for pods of any namespace, which are asked before or after NetworkPolicies.
+        description: ClusterNetworkPolicy holds rules for pods in any namespace, which are evaluated before or after NetworkPolicies.
         required: [spec]
         properties:
           spec:
@@ -34,11 +34,11 @@ spec:
               tier:
                 type: string
                 enum: [Admin, Baseline]
-                description: Admin is asked before NetworkPolicies, Baseline where none isolates the pod.
-              priority: {type: integer, format: int32, minimum: 0, maximum: 1000, description: "Within a tier the lowest number is asked first, then the first name."}
+                description: Admin is evaluated before NetworkPolicies. Baseline applies if no NetworkPolicy isolates the pod.
+              priority: {type: integer, format: int32, minimum: 0, maximum: 1000, description: "Within a tier, policies are evaluated by ascending priority, then by name."}
               subject: &podsOrNamespaces
                 type: object
-                description: Pods, by whole namespaces or by their own labels too. None that is on its host's network.
+                description: Selects pods by namespace, or by namespace and pod labels. Host-network pods are never selected.
                 minProperties: 1
                 maxProperties: 1
                 properties:
@@ -63,18 +63,18 @@ spec:
                     properties: {namespaceSelector: *selector, podSelector: *selector}
               ingress:
                 type: array
-                description: Rules for connections to the subject. The first that matches counts.
+                description: Rules for connections to the subject. The first matching rule applies.
                 maxItems: 25
                 items:
                   type: object
                   required: [action, from]
                   properties:
-                    name: &name {type: string, maxLength: 100, description: What `noded why connection` calls the rule.}
+                    name: &name {type: string, maxLength: 100, description: The name of the rule in the output of `noded why connection`.}
                     action: &action {type: string, enum: [Accept, Deny, Pass], description: Accept and Deny decide; Pass leaves it to the next tier.}
                     from: {type: array, minItems: 1, maxItems: 25, items: *podsOrNamespaces}
                     protocols: &protocols
                       type: array
-                      description: The ports that are asked for. Without it the rule is about all protocols.
+                      description: The destination ports. If omitted, the rule matches all protocols.
                       minItems: 1
                       maxItems: 25
                       items:
@@ -82,7 +82,7 @@ spec:
                         minProperties: 1
                         maxProperties: 1
                         properties:
-                          destinationNamedPort: {type: string, description: The name of a container's port in the pod that answers.}
+                          destinationNamedPort: {type: string, description: The name of a container port in the destination pod.}
                           tcp: &ports
                             type: object
                             minProperties: 1
@@ -103,7 +103,7 @@ spec:
                           sctp: *ports
               egress:
                 type: array
-                description: Rules for connections that the subject makes. The first that matches counts.
+                description: Rules for connections from the subject. The first matching rule applies.
                 maxItems: 25
                 items:
                   type: object
@@ -129,7 +129,7 @@ spec:
                           nodes: *selector
                           networks:
                             type: array
-                            description: Addresses, those of pods and nodes among them.
+                            description: CIDRs. They also match the addresses of pods and nodes.
                             minItems: 1
                             maxItems: 25
                             x-kubernetes-list-type: set
@@ -140,7 +140,7 @@ spec:
                               - {rule: isCIDR(self), message: "write 192.0.2.0/24 or 2001:db8::/32"}
                           domainNames:
                             type: array
-                            description: Not enforced. With them a rule that accepts matches nothing, and any other denies everything.
+                            description: Not enforced. An Accept rule with domain names matches nothing, and any other rule with them denies everything.
                             minItems: 1
                             maxItems: 25
                             x-kubernetes-list-type: set

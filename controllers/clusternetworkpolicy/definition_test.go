@@ -56,7 +56,7 @@ func TestDefinition_IsCheckedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := ctl.Reconcile(t.Context(), define); err != nil || again <= 0 {
+	if again, err := ctl.Reconcile(t.Context(), crdQueueKey); err != nil || again <= 0 {
 		t.Errorf("got %v and a next check after %s, want one, since an add-on's removal deletes the definition", err, again)
 	}
 }

@@ -1,8 +1,8 @@
-// Package clusternetworkpolicy gives the API ClusterNetworkPolicies, and tells their authors what is not enforced as written.
-// The nodes enforce them: see package netpolicy.
+// Package clusternetworkpolicy installs the ClusterNetworkPolicy CRD and reports the parts of a policy that are not
+// enforced as written. The nodes enforce the policies: see package netpolicy.
 //
-// It owns their CustomResourceDefinition, unless that is somebody else's, and one condition in their status.
+// The controller owns one status condition of each policy, and the CRD unless someone else installed it.
 //
-// Invariants: a definition that an operator applied is never changed, nor one of a newer release. A policy without a flaw is
-// never written to, but to take the condition away.
+// Invariants: a CRD that an operator or a newer release installed is never changed. A fully enforced policy is never
+// written, except to remove the condition.
 package clusternetworkpolicy

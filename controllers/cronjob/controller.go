@@ -142,7 +142,7 @@ func (c *controller) start(ctx context.Context, cj *batchv1.CronJob, p *plan) er
 			return fmt.Errorf("read job %s/%s: %w", want.Namespace, want.Name, err)
 		}
 		if !metav1.IsControlledBy(job, cj) {
-			err := fmt.Errorf("create job %s/%s: the name is taken by a Job of somebody else: delete it", want.Namespace, want.Name)
+			err := fmt.Errorf("create job %s/%s: a Job that this CronJob does not own has the same name: delete that Job", want.Namespace, want.Name)
 			c.events.Event(cj, corev1.EventTypeWarning, "FailedCreate", err.Error())
 			return err
 		}

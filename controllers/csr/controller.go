@@ -149,7 +149,7 @@ func (c *controller) approveClient(ctx context.Context, csr *certv1.CertificateS
 	if err := c.controlPlane.checkNodeName(csr, name); err != nil {
 		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "NameOfAPeer", err.Error())
 	}
-	return 0, c.decide(ctx, csr, certv1.CertificateApproved, "AutoApproved", "The requestor may make client certificates for nodes.")
+	return 0, c.decide(ctx, csr, certv1.CertificateApproved, "AutoApproved", "The requestor is authorized to create node client certificates.")
 }
 
 func (c *controller) approveServing(ctx context.Context, csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest) (time.Duration, error) {
@@ -158,7 +158,7 @@ func (c *controller) approveServing(ctx context.Context, csr *certv1.Certificate
 		return 0, err
 	}
 	if csr.Spec.Username != nodePrefix+name || !slices.Contains(csr.Spec.Groups, nodesGroup) {
-		c.log.Warn("serving certificate requested by another than the node", "request", csr.Name, "node", name, "user", csr.Spec.Username)
+		c.log.Warn("a serving certificate was requested by a user other than the node", "request", csr.Name, "node", name, "user", csr.Spec.Username)
 		return 0, nil
 	}
 	services, err := c.serviceRanges(ctx)
@@ -166,7 +166,7 @@ func (c *controller) approveServing(ctx context.Context, csr *certv1.Certificate
 		return 0, err
 	}
 	if err := c.controlPlane.checkReserved(req, services); err != nil {
-		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "ReservedNameOrAddress", fmt.Sprintf("No node gets a serving certificate for this: %v. Give the node another name or address.", err))
+		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "ReservedNameOrAddress", fmt.Sprintf("A node cannot get a serving certificate for this name or address: %v. Give the node another name or address.", err))
 	}
 	others, err := c.nodes.List(labels.Everything())
 	if err != nil {
@@ -229,10 +229,10 @@ func (c *controller) may(ctx context.Context, csr *certv1.CertificateSigningRequ
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {
-		return false, fmt.Errorf("ask whether %s may have certificate request %s approved: %w", csr.Spec.Username, csr.Name, err)
+		return false, fmt.Errorf("check whether %s is authorized for automatic approval of certificate request %s: %w", csr.Spec.Username, csr.Name, err)
 	}
 	if !r.Status.Allowed {
-		c.log.Info("certificate request is left to a person: its requestor may not have it approved", "request", csr.Name, "user", csr.Spec.Username, "needs", subresource)
+		c.log.Info("certificate request needs manual approval: its requestor is not authorized for automatic approval", "request", csr.Name, "user", csr.Spec.Username, "needs", subresource)
 	}
 	return r.Status.Allowed, nil
 }

@@ -50,7 +50,7 @@ func nodeName(req *x509.CertificateRequest) (string, error) {
 		return "", fmt.Errorf("the common name %q does not begin with %s", req.Subject.CommonName, nodePrefix)
 	}
 	if !slices.Equal(req.Subject.Organization, []string{nodesGroup}) {
-		return "", fmt.Errorf("the organization %q is not %s alone", req.Subject.Organization, nodesGroup)
+		return "", fmt.Errorf("the organization is %q, but must be exactly %s", req.Subject.Organization, nodesGroup)
 	}
 	return name, nil
 }
@@ -63,7 +63,7 @@ func checkSubject(signer string, req *x509.CertificateRequest, usages []certv1.K
 			return err
 		}
 		if len(req.DNSNames)+len(req.IPAddresses)+len(req.EmailAddresses)+len(req.URIs) > 0 {
-			return errors.New("a node's client certificate has no subject alternative names")
+			return errors.New("a node's client certificate must not have subject alternative names")
 		}
 		return checkUsages(usages, certv1.UsageClientAuth)
 	case certv1.KubeletServingSignerName:
@@ -74,13 +74,13 @@ func checkSubject(signer string, req *x509.CertificateRequest, usages []certv1.K
 			return errors.New("a serving certificate needs a DNS name or an address")
 		}
 		if len(req.EmailAddresses)+len(req.URIs) > 0 {
-			return errors.New("a serving certificate has no email address and no URI")
+			return errors.New("a serving certificate must not have an email address or a URI")
 		}
 		return checkUsages(usages, certv1.UsageServerAuth)
 	case certv1.KubeAPIServerClientSignerName:
 		return checkUsages(usages, certv1.UsageClientAuth)
 	}
-	return fmt.Errorf("signer %s is not ours", signer)
+	return fmt.Errorf("signer %s is not supported", signer)
 }
 
 // checkUsages wants auth, and besides it at most digital signature and key

@@ -52,34 +52,34 @@ func (r rollout) waits() (waits []runtime.Wait) {
 		add("you", "its rollout to be resumed: spec.paused is set (kubectl rollout resume)")
 	}
 	if d.Status.ObservedGeneration < d.Generation {
-		add(me, "its newest change to be seen")
+		add(me, "the controller to observe its latest generation")
 	}
 	if c := find(&d.Status, appsv1.DeploymentReplicaFailure); c != nil && c.Status == corev1.ConditionTrue {
 		add("API server", "its pods to be admitted: %s: %s", c.Reason, c.Message)
 	}
 	if c := find(&d.Status, appsv1.DeploymentProgressing); c != nil && c.Status == corev1.ConditionFalse {
-		add(me, "progress, and has none: %s: %s", c.Reason, c.Message)
+		add(me, "its stalled rollout to progress: %s: %s", c.Reason, c.Message)
 	}
 	if r.oldPods && !d.Spec.Paused {
-		add("kubelet of their nodes", "the pods of its old replica sets to end (strategy Recreate)")
+		add("kubelet of their nodes", "the pods of its old replica sets to terminate (strategy Recreate)")
 		return waits
 	}
 	if r.new == nil {
 		if r.wantsNew() {
-			add(me, "its new replica set to be made")
+			add(me, "its new replica set to be created")
 		}
 		return waits
 	}
 	if n := *d.Spec.Replicas - r.new.Status.Replicas; n > 0 && !d.Spec.Paused {
 		if *r.new.Spec.Replicas < *d.Spec.Replicas {
-			add(me, "%s with the new template: it may make that many only as others become available (maxSurge %d, maxUnavailable %d)", runtime.Pods(n), surge(d), unavailable(d))
+			add(me, "%s with the new template: they can only be created as other pods become available (maxSurge %d, maxUnavailable %d)", runtime.Pods(n), surge(d), unavailable(d))
 		} else {
-			add("controller replicaset", "%s of replica set %s to be made", runtime.Pods(n), r.new.Name)
+			add("controller replicaset", "%s of replica set %s to be created", runtime.Pods(n), r.new.Name)
 		}
 	}
 	for _, rs := range r.old {
 		if rs.Status.Replicas > 0 {
-			add(me, "%s of old replica set %s to go, as new ones become available", runtime.Pods(rs.Status.Replicas), rs.Name)
+			add(me, "%s of old replica set %s to be deleted as new pods become available", runtime.Pods(rs.Status.Replicas), rs.Name)
 		}
 	}
 	return waits

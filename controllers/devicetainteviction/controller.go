@@ -214,7 +214,7 @@ func (c *controller) reconcileRule(ctx context.Context, name string) (time.Durat
 	}
 	want := metav1.Condition{
 		Type: resourcev1.DeviceTaintConditionEvictionInProgress, Status: metav1.ConditionFalse, ObservedGeneration: r.Generation,
-		Reason: "Completed", Message: "No pod that is to be evicted is left.",
+		Reason: "Completed", Message: "No pods are pending eviction.",
 	}
 	switch {
 	case r.Spec.Taint.Effect == resourcev1.DeviceTaintEffectNone:
@@ -222,7 +222,7 @@ func (c *controller) reconcileRule(ctx context.Context, name string) (time.Durat
 	case r.Spec.Taint.Effect != resourcev1.DeviceTaintEffectNoExecute:
 		want.Reason, want.Message = "OtherEffect", "The effect of the taint is not NoExecute."
 	case pending > 0:
-		want.Status, want.Reason, want.Message = metav1.ConditionTrue, "PodsPendingEviction", fmt.Sprintf("%d pods are to be evicted.", pending)
+		want.Status, want.Reason, want.Message = metav1.ConditionTrue, "PodsPendingEviction", fmt.Sprintf("%d pods are pending eviction.", pending)
 	}
 	next := r.DeepCopy()
 	if meta.SetStatusCondition(&next.Status.Conditions, want) {

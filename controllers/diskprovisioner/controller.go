@@ -23,69 +23,69 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// Provisioner is the name by which StorageClasses ask for this controller.
+// Provisioner is the provisioner name that StorageClasses use to select this controller.
 const Provisioner = disks.Driver
 
-// workers are many, for each may wait for a node.
+// workers is high because each worker may block on a request to a node.
 const workers = 20
 
-// A claim's key is namespace/name, a volume's its name alone, and a node's has this
-// before it.
-const nodeKey = "node:" // and a snapshot's has contentKey
+// nodeKeyPrefix begins the queue key of a node. A PVC's key is namespace/name, a PV's key is its name, and a snapshot's
+// key begins with contentKeyPrefix.
+const nodeKeyPrefix = "node:"
 
 type controller struct {
-	client     kubernetes.Interface
-	dynamic    dynamic.Interface // nil: no snapshots
-	disks      Nodes
-	claims     corelisters.PersistentVolumeClaimLister
-	volumes    corelisters.PersistentVolumeLister
-	nodes      corelisters.NodeLister
-	classes    storagelisters.StorageClassLister
-	drivers    storagelisters.CSIDriverLister
-	csiNodes   storagelisters.CSINodeLister
-	pods       runtime.PodIndex
-	capacities runtime.Index[*storagev1.CSIStorageCapacity] // by node
-	onNode     runtime.Index[*corev1.PersistentVolume]      // ours
-	queue      runtime.Queue
-	said       *runtime.Notices
-	clock      clock.PassiveClock
-	elapsed    *elapsed.Record
+	client        kubernetes.Interface
+	dynamic       dynamic.Interface // nil disables snapshots
+	disks         Nodes
+	claims        corelisters.PersistentVolumeClaimLister
+	volumes       corelisters.PersistentVolumeLister
+	nodes         corelisters.NodeLister
+	classes       storagelisters.StorageClassLister
+	drivers       storagelisters.CSIDriverLister
+	csiNodes      storagelisters.CSINodeLister
+	pods          runtime.PodIndex
+	capacities    runtime.Index[*storagev1.CSIStorageCapacity] // by node
+	volumesByNode runtime.Index[*corev1.PersistentVolume]      // this driver's PVs, by node
+	queue         runtime.Queue
+	events        *runtime.Notices
+	clock         clock.PassiveClock
+	elapsed       *elapsed.Record
 
 	mu sync.Mutex
-	// open are attempts whose outcome nobody knows yet, by the claim's key.
-	open map[string]attempt
-	// pools are what nodes said last, by node.
+	// attempts holds the CreateVolume calls whose outcome is not known yet, by the PVC's key.
+	attempts map[string]attempt
+	// pools holds the storage pools that each node last reported.
 	pools map[string][]disks.Pool
-	// shunned are nodes, and growths, that were refused to a claim, and when.
-	shunned map[types.UID]map[string]time.Time
-	// strays are volumes without an object, by node.
-	strays map[string]strays
-	id     string // the cluster's, once it is known
+	// backoffs records, for each PVC, when a node refused to create its volume or an expansion was refused.
+	backoffs map[types.UID]map[string]time.Time
+	// orphans holds the volumes that have no PV, by node.
+	orphans    map[string]nodeOrphans
+	clusterUID string // empty until it has been read
 
-	refusals       snapshotRefusals
-	straySnapshots straySnapshots
+	refusals        snapshotRefusals
+	orphanSnapshots orphanSnapshots
 }
 
-// attempt is a volume that a node was asked for.
+// attempt is a request to a node to create the volume of a PVC.
 type attempt struct {
 	claim *corev1.PersistentVolumeClaim
 	class *storagev1.StorageClass
 	node  string
 	since time.Time
-	// written says that the volume has its object.
-	written bool
+	// pvCreated is true once the volume's PV has been created.
+	pvCreated bool
 }
 
-// New builds the controller, which asks nodes through nodes, and reads and writes snapshots
-// through custom; without the latter there are none.
+// New builds the controller. It calls the nodes' disk drivers through nodes, and reads and writes snapshot objects
+// through the dynamic client custom. If custom is nil, snapshots are disabled.
 func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface) (runtime.Controller, error) {
 	core, storage := d.Informers.Core().V1(), d.Informers.Storage().V1()
 	claims, volumes, classes, csiNodes := core.PersistentVolumeClaims(), core.PersistentVolumes(), storage.StorageClasses(), storage.CSINodes()
 	c := &controller{
 		client: d.Client, dynamic: custom, disks: nodes, claims: claims.Lister(), volumes: volumes.Lister(), nodes: core.Nodes().Lister(),
 		classes: classes.Lister(), drivers: storage.CSIDrivers().Lister(), csiNodes: csiNodes.Lister(),
-		queue: q, said: runtime.NewNotices(d.Recorder), clock: d.Clock, elapsed: d.Elapsed,
-		open: map[string]attempt{}, pools: map[string][]disks.Pool{}, shunned: map[types.UID]map[string]time.Time{}, strays: map[string]strays{},
+		queue: q, events: runtime.NewNotices(d.Recorder), clock: d.Clock, elapsed: d.Elapsed,
+		attempts: map[string]attempt{}, pools: map[string][]disks.Pool{}, backoffs: map[types.UID]map[string]time.Time{}, orphans: map[string]nodeOrphans{},
 	}
 	var err error
 	if c.pods, err = runtime.NewPodIndex(core.Pods().Informer()); err != nil {
@@ -99,25 +99,25 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 	}); err != nil {
 		return runtime.Controller{}, err
 	}
-	if c.onNode, err = runtime.NewIndex(volumes.Informer(), "disks-node", func(v *corev1.PersistentVolume) []string {
-		if !isOurs(v) {
+	if c.volumesByNode, err = runtime.NewIndex(volumes.Informer(), "disks-node", func(v *corev1.PersistentVolume) []string {
+		if !isLocalVolume(v) {
 			return nil
 		}
 		return []string{nodeOf(v)}
 	}); err != nil {
 		return runtime.Controller{}, err
 	}
-	// What is to go waits for its node.
-	seeVolumes := func(node string) {
-		for _, v := range c.onNode.Get(node) {
-			if fateOf(v) == deleted {
+	// Volumes that are due for deletion may be waiting for this node.
+	enqueueDeletions := func(node string) {
+		for _, v := range c.volumesByNode.Get(node) {
+			if decideVolume(v) == volumeDelete {
 				q.Add(v.Name)
 			}
 		}
 	}
-	seeNode := func(name string) {
-		q.Add(nodeKey + name)
-		seeVolumes(name)
+	enqueueNode := func(name string) {
+		q.Add(nodeKeyPrefix + name)
+		enqueueDeletions(name)
 	}
 	var background []func(context.Context) error
 	if custom != nil {
@@ -128,57 +128,57 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 		Background: background,
 		Sources: []runtime.Source{
 			runtime.On(claims.Informer(), runtime.Handlers[*corev1.PersistentVolumeClaim]{
-				Add:    c.seeClaim,
-				Update: func(_, n *corev1.PersistentVolumeClaim) { c.seeClaim(n) },
+				Add:    c.enqueueClaim,
+				Update: func(_, n *corev1.PersistentVolumeClaim) { c.enqueueClaim(n) },
 				Delete: func(claim *corev1.PersistentVolumeClaim) {
-					c.said.Forget(claim.UID)
-					c.forgive(claim)
+					c.events.Forget(claim.UID)
+					c.clearBackoff(claim)
 					q.Add(claim.Namespace + "/" + claim.Name)
 				},
 			}),
 			runtime.On(volumes.Informer(), runtime.Handlers[*corev1.PersistentVolume]{
-				Add: c.seeVolume,
+				Add: c.enqueueVolume,
 				Update: func(o, n *corev1.PersistentVolume) {
-					if fateOf(o) != fateOf(n) {
-						c.seeVolume(n)
+					if decideVolume(o) != decideVolume(n) {
+						c.enqueueVolume(n)
 					}
 				},
-				Delete: func(v *corev1.PersistentVolume) { c.said.Forget(v.UID) },
+				Delete: func(v *corev1.PersistentVolume) { c.events.Forget(v.UID) },
 			}),
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
 				Add: func(n *corev1.Node) {
-					seeVolumes(n.Name)
+					enqueueDeletions(n.Name)
 					if len(c.capacities.Get(n.Name)) == 0 {
-						q.Add(nodeKey + n.Name)
+						q.Add(nodeKeyPrefix + n.Name)
 					} else {
-						q.AddAfter(nodeKey+n.Name, c.pause()) // an earlier leader has asked it
+						q.AddAfter(nodeKeyPrefix+n.Name, c.nextPollDelay()) // a previous leader has already published its capacity
 					}
 				},
 				Update: func(o, n *corev1.Node) {
 					if ready(o) != ready(n) {
-						seeNode(n.Name)
+						enqueueNode(n.Name)
 					}
 				},
-				Delete: func(n *corev1.Node) { seeNode(n.Name) },
+				Delete: func(n *corev1.Node) { enqueueNode(n.Name) },
 			}),
 			runtime.On(csiNodes.Informer(), runtime.Handlers[*storagev1.CSINode]{
 				Add: func(n *storagev1.CSINode) {
-					if serves(n) && len(c.capacities.Get(n.Name)) == 0 {
-						q.Add(nodeKey + n.Name)
+					if hasDriver(n) && len(c.capacities.Get(n.Name)) == 0 {
+						q.Add(nodeKeyPrefix + n.Name)
 					}
 				},
 				Update: func(o, n *storagev1.CSINode) {
-					if serves(o) != serves(n) {
-						q.Add(nodeKey + n.Name)
+					if hasDriver(o) != hasDriver(n) {
+						q.Add(nodeKeyPrefix + n.Name)
 					}
 				},
 			}),
-			runtime.On(classes.Informer(), runtime.Handlers[*storagev1.StorageClass]{Add: c.seeClass, Delete: c.seeClass}),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{Add: c.seePod, Update: func(o, n *corev1.Pod) {
+			runtime.On(classes.Informer(), runtime.Handlers[*storagev1.StorageClass]{Add: c.onClassChange, Delete: c.onClassChange}),
+			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{Add: c.enqueuePodClaims, Update: func(o, n *corev1.Pod) {
 				if unschedulable(o) != unschedulable(n) {
-					c.seePod(n)
+					c.enqueuePodClaims(n)
 				}
-			}, Delete: func(pod *corev1.Pod) { c.said.Forget(pod.UID) }}),
+			}, Delete: func(pod *corev1.Pod) { c.events.Forget(pod.UID) }}),
 		},
 		Synced:    []cache.InformerSynced{storage.CSIStorageCapacities().Informer().HasSynced, storage.CSIDrivers().Informer().HasSynced},
 		Reconcile: c.reconcile,
@@ -186,45 +186,46 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 	}, nil
 }
 
-func (c *controller) seeClaim(claim *corev1.PersistentVolumeClaim) {
-	if claim.Status.Phase != corev1.ClaimBound || grows(claim) {
+func (c *controller) enqueueClaim(claim *corev1.PersistentVolumeClaim) {
+	if claim.Status.Phase != corev1.ClaimBound || needsExpansion(claim) {
 		c.queue.Add(claim.Namespace + "/" + claim.Name)
 	}
 }
 
-func (c *controller) seeVolume(v *corev1.PersistentVolume) {
-	if isOurs(v) && fateOf(v) != kept {
+func (c *controller) enqueueVolume(v *corev1.PersistentVolume) {
+	if isLocalVolume(v) && decideVolume(v) != volumeKeep {
 		c.queue.Add(v.Name)
 	}
 }
 
-// seeClass asks nodes again, because capacities are told by class, and queues the claims that wait for the class.
-func (c *controller) seeClass(class *storagev1.StorageClass) {
+// onClassChange polls all nodes again, because capacity is published per StorageClass, and queues the PVCs that wait
+// for the class.
+func (c *controller) onClassChange(class *storagev1.StorageClass) {
 	if class.Provisioner != disks.Driver {
 		return
 	}
-	claims, _ := c.claims.List(everything) // a cache has no errors
+	claims, _ := c.claims.List(everything) // listing a cache cannot fail
 	for _, claim := range claims {
 		if volume.GetPersistentVolumeClaimClass(claim) == class.Name {
-			c.seeClaim(claim)
+			c.enqueueClaim(claim)
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for node := range c.pools {
-		c.queue.Add(nodeKey + node)
+		c.queue.Add(nodeKeyPrefix + node)
 	}
 }
 
-// seePod has the claims of a pod looked at that finds no node, for want of room, maybe; and those that were refused
-// something before, so that the pod hears of it.
-func (c *controller) seePod(pod *corev1.Pod) {
+// enqueuePodClaims queues the PVCs of an unschedulable pod, which may be short of disk space. It also queues PVCs that
+// already have a warning, so that the pod gets the event too.
+func (c *controller) enqueuePodClaims(pod *corev1.Pod) {
 	if pod.Status.Phase != corev1.PodPending {
 		return
 	}
 	for _, name := range runtime.ClaimNames(pod) {
 		claim, err := c.claims.PersistentVolumeClaims(pod.Namespace).Get(name)
-		if unschedulable(pod) || err == nil && c.said.Warning(claim.UID) != "" {
+		if unschedulable(pod) || err == nil && c.events.Warning(claim.UID) != "" {
 			c.queue.Add(pod.Namespace + "/" + name)
 		}
 	}
@@ -239,15 +240,15 @@ func unschedulable(pod *corev1.Pod) bool {
 	return false
 }
 
-func isOurs(v *corev1.PersistentVolume) bool {
+func isLocalVolume(v *corev1.PersistentVolume) bool {
 	return v.Spec.CSI != nil && v.Spec.CSI.Driver == disks.Driver
 }
 
 func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, error) {
-	if node, ok := strings.CutPrefix(key, nodeKey); ok {
+	if node, ok := strings.CutPrefix(key, nodeKeyPrefix); ok {
 		return c.reconcileNode(ctx, node)
 	}
-	if snapshot, ok := strings.CutPrefix(key, contentKey); ok {
+	if snapshot, ok := strings.CutPrefix(key, contentKeyPrefix); ok {
 		return c.reconcileSnapshot(ctx, snapshot)
 	}
 	namespace, name, err := runtime.SplitKey(key)
@@ -261,7 +262,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if err != nil && !apierrors.IsNotFound(err) {
 		return 0, err
 	}
-	if err := c.abandon(ctx, key, claim); err != nil {
+	if err := c.abandonAttempt(ctx, key, claim); err != nil {
 		return 0, err
 	}
 	switch {
@@ -273,87 +274,87 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	return c.provision(ctx, key, claim)
 }
 
-// tell makes events on a claim and on the pods that wait for it.
-func (c *controller) tell(claim *corev1.PersistentVolumeClaim, kind, reason, message string) {
-	c.said.Say(claim, kind, reason, message)
+// recordEvent records an event on a PVC. Warnings are also recorded on the pending pods that use the PVC.
+func (c *controller) recordEvent(claim *corev1.PersistentVolumeClaim, kind, reason, message string) {
+	c.events.Say(claim, kind, reason, message)
 	if kind != corev1.EventTypeWarning {
 		return
 	}
-	for _, pod := range c.pods.Naming(claim.Namespace, claim.Name) { // some may be newer than what the claim was told
+	for _, pod := range c.pods.Naming(claim.Namespace, claim.Name) { // a pod may be newer than the PVC's event
 		if pod.Status.Phase == corev1.PodPending {
-			c.said.SayOf(pod, claim.Name, kind, reason, "claim "+claim.Name+": "+message)
+			c.events.SayOf(pod, claim.Name, kind, reason, "claim "+claim.Name+": "+message)
 		}
 	}
 }
 
-// forgetAttempt ends the doubt about what a node did.
+// forgetAttempt removes an attempt whose outcome is known.
 func (c *controller) forgetAttempt(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.open, key)
+	delete(c.attempts, key)
 }
 
-// closeAttempt notes that the volume of an attempt has its object.
+// closeAttempt records that the PV of an attempt has been created.
 func (c *controller) closeAttempt(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a := c.open[key]
-	a.written = true
-	c.open[key] = a
+	a := c.attempts[key]
+	a.pvCreated = true
+	c.attempts[key] = a
 }
 
-// openAttempt notes that a node is asked for a claim's volume, and returns since when,
-// whether that is news, and whether the volume has its object already.
-func (c *controller) openAttempt(key string, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) (since time.Time, fresh, written bool) {
+// openAttempt records that a node is being asked to create a PVC's volume. It returns when the attempt began, whether
+// it is new, and whether its PV has already been created.
+func (c *controller) openAttempt(key string, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) (since time.Time, fresh, pvCreated bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a, ok := c.open[key]
+	a, ok := c.attempts[key]
 	if !ok || a.claim.UID != claim.UID || a.node != node {
 		a = attempt{claim: claim, class: class, node: node, since: c.clock.Now()}
-		c.open[key] = a
+		c.attempts[key] = a
 		return a.since, true, false
 	}
-	return a.since, false, a.written
+	return a.since, false, a.pvCreated
 }
 
-// abandon leaves to its deletion what a node may have made for a claim that is gone.
-func (c *controller) abandon(ctx context.Context, key string, now *corev1.PersistentVolumeClaim) error {
+// abandonAttempt schedules the deletion of the volume that a node may have created for a PVC that was since deleted.
+func (c *controller) abandonAttempt(ctx context.Context, key string, current *corev1.PersistentVolumeClaim) error {
 	c.mu.Lock()
-	a, ok := c.open[key]
+	a, ok := c.attempts[key]
 	c.mu.Unlock()
-	if !ok || now != nil && now.UID == a.claim.UID {
+	if !ok || current != nil && current.UID == a.claim.UID {
 		return nil
 	}
-	if a.written {
+	if a.pvCreated {
 		c.forgetAttempt(key)
 		return nil
 	}
-	if err := c.leaveBehind(ctx, a.claim, a.class, a.node); err != nil {
+	if err := c.createPlaceholder(ctx, a.claim, a.class, a.node); err != nil {
 		return err
 	}
 	c.forgetAttempt(key)
 	return nil
 }
 
-// shun keeps a claim for a while away from what was refused to it.
-func (c *controller) shun(claim *corev1.PersistentVolumeClaim, what string) {
+// startBackoff stops a PVC from retrying a refused target, a node or an expansion, for recheckInterval.
+func (c *controller) startBackoff(claim *corev1.PersistentVolumeClaim, target string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.shunned[claim.UID] == nil {
-		c.shunned[claim.UID] = map[string]time.Time{}
+	if c.backoffs[claim.UID] == nil {
+		c.backoffs[claim.UID] = map[string]time.Time{}
 	}
-	c.shunned[claim.UID][what] = c.clock.Now()
+	c.backoffs[claim.UID][target] = c.clock.Now()
 }
 
-func (c *controller) shuns(claim *corev1.PersistentVolumeClaim, what string) bool {
+func (c *controller) inBackoff(claim *corev1.PersistentVolumeClaim, target string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, ok := c.shunned[claim.UID][what]
-	return ok && c.clock.Since(at) < later
+	at, ok := c.backoffs[claim.UID][target]
+	return ok && c.clock.Since(at) < recheckInterval
 }
 
-func (c *controller) forgive(claim *corev1.PersistentVolumeClaim) {
+func (c *controller) clearBackoff(claim *corev1.PersistentVolumeClaim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.shunned, claim.UID)
+	delete(c.backoffs, claim.UID)
 }

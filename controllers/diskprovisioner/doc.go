@@ -1,22 +1,21 @@
-// Package diskprovisioner gives claims volumes on the hosts' own disks, the ones that
-// noded serves as disks.tripod.dev. It is what external-provisioner and external-resizer
-// are to a driver that somebody installs.
+// Package diskprovisioner dynamically provisions local PersistentVolumes (PVs) on the hosts' disks, which noded serves
+// as the CSI driver disks.tripod.dev. It takes the place of the external-provisioner and external-resizer sidecars.
 //
-// Reads claims, volumes, StorageClasses, nodes, CSINodes and pods, and asks nodes for
-// their pools. Writes the StorageClasses of the pools and the CSIDriver object where they
-// are missing, CSIStorageCapacity objects for the scheduler, PersistentVolumes, the node of
-// a claim that nobody else selects one for, and how far a claim has grown.
+// It reads PVCs, PVs, StorageClasses, Nodes, CSINodes and pods, and polls the nodes for their storage pools. It creates
+// the pools' StorageClasses and the CSIDriver object if they are missing. It writes CSIStorageCapacity objects for the
+// scheduler, PVs, the selected node of a PVC for which the scheduler selects none, and the resize status of PVCs.
 //
-// A volume is made on the node that the scheduler has selected. A node that has no room,
-// or is away, loses the claim: the annotation goes, and the scheduler selects anew.
+// A volume is created on the node that the scheduler selected. If that node is full or unreachable, the controller
+// removes the selected-node annotation and the scheduler selects again.
 //
-// Invariants: a volume has one name per attempt, which is also its PersistentVolume's. When
-// nobody can say whether a node made a volume, a PersistentVolume without a claim stands
-// for it before the next attempt begins under another name. So whatever may be on a disk has
-// an object, and is deleted by it, whoever leads by then; and what an object stands for that
-// was bound once is never deleted but by its reclaim policy. A volume that is found on a node
-// without an object gets one, unless it is empty and its claim has another (strays.go).
-// Whatever is deleted without a person's word, the node deletes only if nothing was ever
-// written to it: after a restore, the API does not know what is newer. What a node answers
-// about a volume is believed for that node only.
+// Invariants:
+//   - Each provisioning attempt uses its own volume name, which is also the name of the PV.
+//   - If it is unknown whether a node created a volume, a placeholder PV without a PVC is created for it before the
+//     next attempt begins. So every volume that may be on a disk has a PV, through which any later leader deletes it.
+//   - The volume of a PV that was ever bound is deleted only by its reclaim policy.
+//   - A volume that is found on a node without a PV gets one, unless it is empty and its PVC has another volume
+//     (orphans.go).
+//   - If no user asked for a deletion, the node deletes the volume only if it was never written to, because after a
+//     restore the API does not know about newer volumes.
+//   - A node's report about a volume is trusted for that node only.
 package diskprovisioner

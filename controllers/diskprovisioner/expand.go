@@ -16,126 +16,125 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// preResize is, on a volume, the claim's size before the volume grew, until its file system
-// has.
-const preResize = "volume.alpha.kubernetes.io/pre-resize-capacity"
+// preResizeAnnotation holds, on a PV, the PVC's size before an expansion, until the file system has been resized.
+const preResizeAnnotation = "volume.alpha.kubernetes.io/pre-resize-capacity"
 
-// grows reports whether a bound claim asks for more than it has.
-func grows(claim *corev1.PersistentVolumeClaim) bool {
+// needsExpansion reports whether a bound PVC requests more than its capacity.
+func needsExpansion(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Status.Phase == corev1.ClaimBound && claim.Spec.Resources.Requests.Storage().Cmp(*claim.Status.Capacity.Storage()) > 0
 }
 
-// growth returns the size that a claim's volume is to get now, or nil for none: the node's
-// part of an earlier growth comes first.
-func growth(claim *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) *resource.Quantity {
-	if !grows(claim) || v.Spec.ClaimRef == nil || v.Spec.ClaimRef.UID != claim.UID {
+// expansionTarget returns the size to which a PVC's volume should be expanded now, or nil for none. The node's part of
+// an earlier expansion has to finish first.
+func expansionTarget(claim *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) *resource.Quantity {
+	if !needsExpansion(claim) || v.Spec.ClaimRef == nil || v.Spec.ClaimRef.UID != claim.UID {
 		return nil
 	}
-	asks, has := claim.Spec.Resources.Requests.Storage(), v.Spec.Capacity.Storage()
-	begun, ok := claim.Status.AllocatedResources[corev1.ResourceStorage]
-	at := claim.Status.AllocatedResourceStatuses[corev1.ResourceStorage]
-	switch at {
+	requested, current := claim.Spec.Resources.Requests.Storage(), v.Spec.Capacity.Storage()
+	allocated, ok := claim.Status.AllocatedResources[corev1.ResourceStorage]
+	resizeStatus := claim.Status.AllocatedResourceStatuses[corev1.ResourceStorage]
+	switch resizeStatus {
 	case corev1.PersistentVolumeClaimNodeResizePending, corev1.PersistentVolumeClaimNodeResizeInProgress:
-		if ok && has.Cmp(begun) >= 0 {
-			return nil // the node is at it
+		if ok && current.Cmp(allocated) >= 0 {
+			return nil // the node is still resizing
 		}
-		return asks
+		return requested
 	case corev1.PersistentVolumeClaimNodeResizeInfeasible:
 		if ok {
-			return &begun // the node tries again
+			return &allocated // the node retries the same size
 		}
 	case corev1.PersistentVolumeClaimControllerResizeInProgress:
-		// Nobody knows whether the node did it, so it is seen through, even if less is asked
-		// for by now.
-		if ok && begun.Cmp(*asks) > 0 {
-			return &begun
+		// It is unknown whether the node performed this expansion, so complete it even if the request has been lowered
+		// since.
+		if ok && allocated.Cmp(*requested) > 0 {
+			return &allocated
 		}
 	}
-	return asks
+	return requested
 }
 
-// expand brings a claim that asks for more one step closer to it.
+// expand performs the next step of a PVC's expansion.
 func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeClaim) (time.Duration, error) {
 	v, err := c.volumes.Get(claim.Spec.VolumeName)
 	if apierrors.IsNotFound(err) {
 		return 0, nil
 	}
-	if err != nil || !isOurs(v) {
+	if err != nil || !isLocalVolume(v) {
 		return 0, err
 	}
-	to := growth(claim, v)
+	to := expansionTarget(claim, v)
 	if to == nil {
 		return 0, nil
 	}
 	name := nodeOf(v)
 	if node, err := c.nodes.Get(name); err != nil || !ready(node) {
-		c.tell(claim, corev1.EventTypeWarning, "VolumeResizeFailed", fmt.Sprintf("the volume is on node %s, which is not ready: it grows when the node is back", name))
-		return later, nil
+		c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", fmt.Sprintf("the volume is on node %s, which is not ready: it will be expanded when the node is ready again", name))
+		return recheckInterval, nil
 	}
-	try := "growth to " + to.String()
-	if c.shuns(claim, try) {
-		return later, nil
+	backoffKey := "expansion to " + to.String()
+	if c.inBackoff(claim, backoffKey) {
+		return recheckInterval, nil
 	}
-	marked, err := c.setGrowth(ctx, claim, corev1.PersistentVolumeClaimControllerResizeInProgress, to, corev1.PersistentVolumeClaimResizing, "")
+	marked, err := c.setResizeStatus(ctx, claim, corev1.PersistentVolumeClaimControllerResizeInProgress, to, corev1.PersistentVolumeClaimResizing, "")
 	if err != nil {
 		return 0, err
 	}
 	if marked != claim {
-		c.said.Say(claim, corev1.EventTypeNormal, "Resizing", fmt.Sprintf("node %s makes volume %s grow to %s", name, v.Name, disks.Bytes(to.Value())))
+		c.events.Say(claim, corev1.EventTypeNormal, "Resizing", fmt.Sprintf("node %s is expanding volume %s to %s", name, v.Name, disks.Bytes(to.Value())))
 	}
 	claim = marked
-	asking, cancel := context.WithTimeout(ctx, answerIn)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	answer := &csi.ControllerExpandVolumeResponse{}
-	err = c.disks.Call(asking, name, "ControllerExpandVolume", &csi.ControllerExpandVolumeRequest{
+	response := &csi.ControllerExpandVolumeResponse{}
+	err = c.disks.Call(callCtx, name, "ControllerExpandVolume", &csi.ControllerExpandVolumeRequest{
 		VolumeId: v.Spec.CSI.VolumeHandle, CapacityRange: &csi.CapacityRange{RequiredBytes: to.Value()},
 		VolumeCapability: capability(v.Spec.VolumeMode, v.Spec.CSI.FSType, v.Spec.MountOptions),
-	}, answer)
+	}, response)
 	if err != nil {
-		c.tell(claim, corev1.EventTypeWarning, "VolumeResizeFailed", text(err))
-		if !refused(err) {
+		c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", errorMessage(err))
+		if !isRefusal(err) {
 			return 0, runtime.Silent(fmt.Errorf("volume %s: %w", v.Name, err))
 		}
-		c.shun(claim, try)
-		_, err = c.setGrowth(ctx, claim, corev1.PersistentVolumeClaimControllerResizeInfeasible, nil, corev1.PersistentVolumeClaimControllerResizeError, text(err))
-		return later, err
+		c.startBackoff(claim, backoffKey)
+		_, err = c.setResizeStatus(ctx, claim, corev1.PersistentVolumeClaimControllerResizeInfeasible, nil, corev1.PersistentVolumeClaimControllerResizeError, errorMessage(err))
+		return recheckInterval, err
 	}
-	c.queue.AddAfter(nodeKey+name, settle)
-	return 0, c.grown(ctx, claim, v, max(answer.GetCapacityBytes(), to.Value()), answer.GetNodeExpansionRequired())
+	c.queue.AddAfter(nodeKeyPrefix+name, refreshDelay)
+	return 0, c.recordExpansion(ctx, claim, v, max(response.GetCapacityBytes(), to.Value()), response.GetNodeExpansionRequired())
 }
 
-// grown writes down what a volume has now.
-func (c *controller) grown(ctx context.Context, claim *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume, bytes int64, more bool) error {
-	is := *resource.NewQuantity(bytes, resource.BinarySI)
+// recordExpansion writes the new size to the PV and updates the PVC's status.
+func (c *controller) recordExpansion(ctx context.Context, claim *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume, bytes int64, needsNodeResize bool) error {
+	size := *resource.NewQuantity(bytes, resource.BinarySI)
 	next := v.DeepCopy()
-	next.Spec.Capacity[corev1.ResourceStorage] = is
-	if _, ok := v.Annotations[preResize]; !ok && more {
-		metav1.SetMetaDataAnnotation(&next.ObjectMeta, preResize, claim.Status.Capacity.Storage().String())
+	next.Spec.Capacity[corev1.ResourceStorage] = size
+	if _, ok := v.Annotations[preResizeAnnotation]; !ok && needsNodeResize {
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, preResizeAnnotation, claim.Status.Capacity.Storage().String())
 	}
 	if _, err := c.client.CoreV1().PersistentVolumes().Update(ctx, next, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("write the size of volume %s: %w", v.Name, err)
 	}
-	if more {
-		_, err := c.setGrowth(ctx, claim, corev1.PersistentVolumeClaimNodeResizePending, nil, corev1.PersistentVolumeClaimFileSystemResizePending,
+	if needsNodeResize {
+		_, err := c.setResizeStatus(ctx, claim, corev1.PersistentVolumeClaimNodeResizePending, nil, corev1.PersistentVolumeClaimFileSystemResizePending,
 			"Waiting for user to (re-)start a pod to finish file system resize of volume on node.")
-		c.said.Say(claim, corev1.EventTypeNormal, "FileSystemResizeRequired", "Require file system resize of volume on node")
+		c.events.Say(claim, corev1.EventTypeNormal, "FileSystemResizeRequired", "Require file system resize of volume on node")
 		return err
 	}
 	done := claim.DeepCopy()
-	done.Status.Capacity[corev1.ResourceStorage] = is
+	done.Status.Capacity[corev1.ResourceStorage] = size
 	delete(done.Status.AllocatedResourceStatuses, corev1.ResourceStorage)
-	done.Status.Conditions = withoutGrowth(done.Status.Conditions)
+	done.Status.Conditions = withoutResizeConditions(done.Status.Conditions)
 	if _, err := c.client.CoreV1().PersistentVolumeClaims(claim.Namespace).UpdateStatus(ctx, done, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("write the size of claim %s/%s: %w", claim.Namespace, claim.Name, err)
 	}
-	c.said.Say(claim, corev1.EventTypeNormal, "VolumeResizeSuccessful", "Resize volume succeeded")
+	c.events.Say(claim, corev1.EventTypeNormal, "VolumeResizeSuccessful", "Resize volume succeeded")
 	return nil
 }
 
-// setGrowth writes how far a claim's growth is; a nil size stays as it is.
-func (c *controller) setGrowth(ctx context.Context, claim *corev1.PersistentVolumeClaim, at corev1.ClaimResourceStatus, to *resource.Quantity,
+// setResizeStatus writes the resize status of a PVC. A nil size leaves the allocated size unchanged.
+func (c *controller) setResizeStatus(ctx context.Context, claim *corev1.PersistentVolumeClaim, resizeStatus corev1.ClaimResourceStatus, to *resource.Quantity,
 	cond corev1.PersistentVolumeClaimConditionType, message string) (*corev1.PersistentVolumeClaim, error) {
-	if was, ok := claim.Status.AllocatedResources[corev1.ResourceStorage]; claim.Status.AllocatedResourceStatuses[corev1.ResourceStorage] == at &&
+	if was, ok := claim.Status.AllocatedResources[corev1.ResourceStorage]; claim.Status.AllocatedResourceStatuses[corev1.ResourceStorage] == resizeStatus &&
 		(to == nil || ok && was.Cmp(*to) == 0) && slices.ContainsFunc(claim.Status.Conditions, func(have corev1.PersistentVolumeClaimCondition) bool {
 		return have.Type == cond && have.Message == message
 	}) {
@@ -146,25 +145,25 @@ func (c *controller) setGrowth(ctx context.Context, claim *corev1.PersistentVolu
 	if st.AllocatedResourceStatuses == nil {
 		st.AllocatedResourceStatuses = map[corev1.ResourceName]corev1.ClaimResourceStatus{}
 	}
-	st.AllocatedResourceStatuses[corev1.ResourceStorage] = at
+	st.AllocatedResourceStatuses[corev1.ResourceStorage] = resizeStatus
 	if to != nil {
 		if st.AllocatedResources == nil {
 			st.AllocatedResources = corev1.ResourceList{}
 		}
 		st.AllocatedResources[corev1.ResourceStorage] = *to
 	}
-	st.Conditions = append(withoutGrowth(st.Conditions), corev1.PersistentVolumeClaimCondition{
+	st.Conditions = append(withoutResizeConditions(st.Conditions), corev1.PersistentVolumeClaimCondition{
 		Type: cond, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(c.clock.Now()), Message: message,
 	})
 	updated, err := c.client.CoreV1().PersistentVolumeClaims(claim.Namespace).UpdateStatus(ctx, next, metav1.UpdateOptions{})
 	if err != nil {
-		return claim, fmt.Errorf("write how claim %s/%s grows: %w", claim.Namespace, claim.Name, err)
+		return claim, fmt.Errorf("write the resize status of PVC %s/%s: %w", claim.Namespace, claim.Name, err)
 	}
 	return updated, nil
 }
 
-// withoutGrowth returns the conditions that do not speak of a growth.
-func withoutGrowth(all []corev1.PersistentVolumeClaimCondition) []corev1.PersistentVolumeClaimCondition {
+// withoutResizeConditions returns the conditions that are unrelated to resizing.
+func withoutResizeConditions(all []corev1.PersistentVolumeClaimCondition) []corev1.PersistentVolumeClaimCondition {
 	return slices.DeleteFunc(slices.Clone(all), func(c corev1.PersistentVolumeClaimCondition) bool {
 		switch c.Type {
 		case corev1.PersistentVolumeClaimResizing, corev1.PersistentVolumeClaimFileSystemResizePending,

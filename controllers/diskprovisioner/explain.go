@@ -13,8 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// explain says what a claim on the hosts' own disks waits for: which node, which pool, how
-// much.
+// explain reports what a PVC of this driver is waiting for, with the node, pool and size.
 func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	claim, err := c.claims.PersistentVolumeClaims(namespace).Get(name)
 	if err != nil {
@@ -23,43 +22,44 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	if claim.Spec.VolumeName != "" {
 		return c.explainBound(claim), nil
 	}
-	a, err := c.surroundings(context.Background(), claim)
-	if _, ok := err.(errMissing); ok {
+	a, err := c.readClaimState(context.Background(), claim)
+	if _, ok := err.(sourceError); ok {
 		return []runtime.Wait{{For: err.Error(), By: "you"}}, nil
 	}
-	if err != nil || !ours(claim, a.class) {
+	if err != nil || !shouldProvision(claim, a.class) {
 		return nil, err
 	}
-	if ref := sourceOf(claim); populated(claim) && a.made == nil {
+	if ref := sourceOf(claim); usesPopulator(claim) && a.pv == nil {
 		return []runtime.Wait{{For: fmt.Sprintf("a volume populator to fill it from %s %s: install the populator for that kind if none is running", ref.Kind, ref.Name), By: "you"}}, nil
 	}
 	s := decide(a)
-	switch s.do {
-	case refuse:
-		return []runtime.Wait{{For: "a claim that can be met: " + s.why, By: "you"}}, nil
-	case wait:
-		return []runtime.Wait{{For: "room: " + s.why, By: "you"}}, nil
-	case create:
+	switch s.action {
+	case actionReject:
+		return []runtime.Wait{{For: "a supported PVC spec: " + s.reason, By: "you"}}, nil
+	case actionWait:
+		return []runtime.Wait{{For: "free space: " + s.reason, By: "you"}}, nil
+	case actionCreate:
 		by, why := "node "+s.node, ""
-		if said := c.said.Warning(claim.UID); said != "" {
-			why = ": " + said
+		if warning := c.events.Warning(claim.UID); warning != "" {
+			why = ": " + warning
 		}
-		return []runtime.Wait{{For: fmt.Sprintf("node %s to make %s in its pool %s%s", s.node, disks.Bytes(claim.Spec.Resources.Requests.Storage().Value()), pool(a.class), why), By: by}}, nil
+		return []runtime.Wait{{For: fmt.Sprintf("node %s to provision %s in its pool %s%s", s.node, disks.Bytes(claim.Spec.Resources.Requests.Storage().Value()), poolOf(a.class), why), By: by}}, nil
 	}
-	if why := c.crowded(a); why != "" {
-		return []runtime.Wait{{For: "room: " + why, By: "you"}}, nil
+	if why := c.explainNoSpace(a); why != "" {
+		return []runtime.Wait{{For: "free space: " + why, By: "you"}}, nil
 	}
 	return nil, nil
 }
 
-// soon is how long who explains waits for a node.
-const soon = 5 * time.Second
+// explainTimeout limits the requests that explain sends to a node.
+const explainTimeout = 5 * time.Second
 
-// missing asks a node whether it has a volume, and says what to do if not. What the node cannot tell, nobody waits for.
-func (c *controller) missing(node, handle string) string {
-	ctx, cancel := context.WithTimeout(context.Background(), soon)
+// explainMissing asks a node whether it has a volume, and returns advice if it does not. It returns "" if the volume
+// exists or the node cannot be queried.
+func (c *controller) explainMissing(node, handle string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), explainTimeout)
 	defer cancel()
-	in, _, err := disks.ParseHandle(handle)
+	poolName, _, err := disks.ParseHandle(handle)
 	if err != nil {
 		return ""
 	}
@@ -67,10 +67,10 @@ func (c *controller) missing(node, handle string) string {
 	if err != nil {
 		return ""
 	}
-	i := slices.IndexFunc(pools, func(p disks.Pool) bool { return p.Name == in })
+	i := slices.IndexFunc(pools, func(p disks.Pool) bool { return p.Name == poolName })
 	switch {
 	case i < 0:
-		return fmt.Sprintf("node %s has no pool %s any more: put it back into storage.pools of its noded.yaml", node, in)
+		return fmt.Sprintf("node %s no longer has pool %s: add it back to storage.pools in its noded.yaml", node, poolName)
 	case pools[i].Method == disks.None:
 		return fmt.Sprintf("on node %s, %s", node, pools[i].Message)
 	}
@@ -81,27 +81,27 @@ func (c *controller) missing(node, handle string) string {
 	return disks.Lost(handle, node, pools[i].Where)
 }
 
-// explainBound says where the volume is when that keeps the claim from what it asks for.
+// explainBound reports why the volume of a bound PVC is unavailable or cannot be expanded.
 func (c *controller) explainBound(claim *corev1.PersistentVolumeClaim) []runtime.Wait {
 	v, err := c.volumes.Get(claim.Spec.VolumeName)
-	if err != nil || !isOurs(v) {
+	if err != nil || !isLocalVolume(v) {
 		return nil
 	}
 	name := nodeOf(v)
 	node, err := c.nodes.Get(name)
 	switch {
 	case apierrors.IsNotFound(err):
-		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is gone and has its data: have the host join again under this name, or delete the claim and its pod to begin with an empty volume", name), By: "you"}}
+		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is gone and has its data: rejoin the host under this name, or delete the PVC and its pod to start with an empty volume", name), By: "you"}}
 	case err == nil && !ready(node):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is not ready and has its data", name), By: "node " + name}}
 	case err == nil:
-		if why := c.missing(name, v.Spec.CSI.VolumeHandle); why != "" {
+		if why := c.explainMissing(name, v.Spec.CSI.VolumeHandle); why != "" {
 			return []runtime.Wait{{For: "its data: " + why, By: "you"}}
 		}
 	}
-	if growth(claim, v) != nil {
-		if said := c.said.Warning(claim.UID); said != "" {
-			return []runtime.Wait{{For: "its volume to grow: " + said, By: "node " + name}}
+	if expansionTarget(claim, v) != nil {
+		if warning := c.events.Warning(claim.UID); warning != "" {
+			return []runtime.Wait{{For: "its volume to be expanded: " + warning, By: "node " + name}}
 		}
 	}
 	return nil

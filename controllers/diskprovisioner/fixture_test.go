@@ -150,7 +150,7 @@ func (f *fixture) addSnapshot(volume string) {
 	}
 }
 
-func (f *fixture) contents() (all []*content) {
+func (f *fixture) contents() (all []*snapshotContent) {
 	f.t.Helper()
 	list, err := f.custom.Resource(contents).List(f.t.Context(), metav1.ListOptions{})
 	if err != nil {

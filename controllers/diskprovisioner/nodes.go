@@ -18,18 +18,18 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// Nodes asks nodes about their disks. An error that the node's driver gave is a gRPC
-// status; any other says nothing of what happened there.
+// Nodes is a client for the disk drivers of the nodes. An error from a node's driver is a gRPC status. After any other
+// error, the outcome on the node is unknown.
 type Nodes interface {
 	// Pools returns the pools of a node.
 	Pools(ctx context.Context, node string) ([]disks.Pool, error)
-	// Volumes returns all volumes on the disks of a node, but for those of pools that do not work.
+	// Volumes returns all volumes on a node's disks, except those in unavailable pools.
 	Volumes(ctx context.Context, node string) ([]disks.Listed, error)
-	// Call has a node carry out one of disks.Methods.
-	Call(ctx context.Context, node, method string, request, answer proto.Message) error
+	// Call invokes one of disks.Methods on a node.
+	Call(ctx context.Context, node, method string, request, response proto.Message) error
 }
 
-// Proxy reaches the nodes through the API server.
+// Proxy returns a client that reaches the nodes through the API server's node proxy.
 func Proxy(api rest.Interface) Nodes { return proxy{api} }
 
 type proxy struct{ api rest.Interface }
@@ -47,7 +47,7 @@ func (p proxy) Volumes(ctx context.Context, node string) ([]disks.Listed, error)
 }
 
 func (p proxy) get(ctx context.Context, node, what string, into any) error {
-	raw, err := read(node, p.api.Get().Resource("nodes").Name(node).SubResource("proxy").Suffix("disks", what).Do(ctx))
+	raw, err := readResponse(node, p.api.Get().Resource("nodes").Name(node).SubResource("proxy").Suffix("disks", what).Do(ctx))
 	if err != nil {
 		return err
 	}
@@ -57,43 +57,44 @@ func (p proxy) get(ctx context.Context, node, what string, into any) error {
 	return nil
 }
 
-func (p proxy) Call(ctx context.Context, node, method string, request, answer proto.Message) error {
+func (p proxy) Call(ctx context.Context, node, method string, request, response proto.Message) error {
 	body, err := protojson.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("%s for node %s: %w", method, node, err)
 	}
-	raw, err := read(node, p.api.Post().Resource("nodes").Name(node).SubResource("proxy").Suffix("disks", method).
+	raw, err := readResponse(node, p.api.Post().Resource("nodes").Name(node).SubResource("proxy").Suffix("disks", method).
 		SetHeader("Content-Type", "application/json").Body(body).Do(ctx))
 	if err != nil {
 		return err
 	}
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(raw, answer); err != nil {
-		return fmt.Errorf("answer of node %s to %s: %w", node, method, err)
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(raw, response); err != nil {
+		return fmt.Errorf("decode the response of node %s to %s: %w", node, method, err)
 	}
 	return nil
 }
 
-// read tells the errors of a node's driver from those on the way there.
-func read(node string, r rest.Result) ([]byte, error) {
+// readResponse returns the response body. It converts driver errors to a gRPC status, to distinguish them from
+// transport errors.
+func readResponse(node string, r rest.Result) ([]byte, error) {
 	raw, err := r.Raw()
 	if err == nil {
 		return raw, nil
 	}
-	var said disks.Error
-	if json.Unmarshal(raw, &said) == nil {
-		if code, ok := codeNames[string(said.Code)]; ok {
-			return nil, status.Error(code, said.Message)
+	var driverErr disks.Error
+	if json.Unmarshal(raw, &driverErr) == nil {
+		if code, ok := codeNames[string(driverErr.Code)]; ok {
+			return nil, status.Error(code, driverErr.Message)
 		}
 	}
 	var api apierrors.APIStatus
 	if errors.As(err, &api) && api.Status().Code == http.StatusNotFound {
-		return nil, status.Errorf(codes.Unimplemented, "node %s serves no disks: its noded is older than this control plane, or the node is gone", node)
+		return nil, status.Errorf(codes.Unimplemented, "node %s does not serve local volumes: its noded is older than this control plane, or the node is gone", node)
 	}
-	var way metav1.Status
-	if json.Unmarshal(raw, &way) == nil && way.Message != "" {
-		return nil, fmt.Errorf("ask node %s: %s", node, way.Message)
+	var proxyErr metav1.Status
+	if json.Unmarshal(raw, &proxyErr) == nil && proxyErr.Message != "" {
+		return nil, fmt.Errorf("request to node %s: %s", node, proxyErr.Message)
 	}
-	return nil, fmt.Errorf("ask node %s: %w", node, err)
+	return nil, fmt.Errorf("request to node %s: %w", node, err)
 }
 
 var codeNames = func() map[string]codes.Code {
@@ -104,9 +105,8 @@ var codeNames = func() map[string]codes.Code {
 	return m
 }()
 
-// refused reports whether err is a node's word that it did not do what it was asked for,
-// and left nothing of it.
-func refused(err error) bool {
+// isRefusal reports whether err means that the node definitely did not perform the request and left no partial result.
+func isRefusal(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.OutOfRange, codes.NotFound, codes.AlreadyExists, codes.PermissionDenied,
 		codes.ResourceExhausted, codes.FailedPrecondition, codes.Unimplemented:
@@ -115,14 +115,14 @@ func refused(err error) bool {
 	return false
 }
 
-// hopeless reports whether err refuses the request itself: no node would take it.
-func hopeless(err error) bool {
+// isInvalidRequest reports whether err rejects the request itself, so that every other node would reject it too.
+func isInvalidRequest(err error) bool {
 	c := status.Code(err)
 	return c == codes.InvalidArgument || c == codes.OutOfRange
 }
 
-// text is what an error says, without gRPC's frame around it.
-func text(err error) string {
+// errorMessage returns the text of an error without the gRPC prefix.
+func errorMessage(err error) string {
 	if s, ok := status.FromError(err); ok {
 		return s.Message()
 	}

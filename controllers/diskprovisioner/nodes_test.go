@@ -14,8 +14,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// TestNodesAreAskedThroughTheAPI: what a node says is told from what the API server says for it.
-func TestNodesAreAskedThroughTheAPI(t *testing.T) {
+// Errors from a node's driver must be distinguishable from errors of the API server's proxy.
+func TestProxy_SeparatesDriverAndTransportErrors(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		answer := func(s string) {
@@ -31,7 +31,7 @@ func TestNodesAreAskedThroughTheAPI(t *testing.T) {
 			answer(`{"volumes":[{"handle":"default/pvc-1","size":7,"owner":{"cluster":"here"},"blank":true,"newer":1}]}`)
 		case "POST /api/v1/nodes/a/proxy/disks/CreateVolume":
 			if !strings.Contains(string(body), `"pvc-1"`) {
-				t.Errorf("the node is asked for %s", body)
+				t.Errorf("got request %s, want one for pvc-1", body)
 			}
 			answer(`{"volume":{"volumeId":"default/pvc-1","capacityBytes":"7","newer":1}}`)
 		case "POST /api/v1/nodes/full/proxy/disks/CreateVolume":
@@ -52,18 +52,18 @@ func TestNodesAreAskedThroughTheAPI(t *testing.T) {
 	nodes := Proxy(client.CoreV1().RESTClient())
 
 	if pools, err := nodes.Pools(t.Context(), "a"); err != nil || len(pools) != 1 || pools[0].Free != 5 {
-		t.Errorf("pools %+v: %v", pools, err)
+		t.Errorf("got pools %+v, %v; want one with 5 bytes free", pools, err)
 	}
 	if volumes, err := nodes.Volumes(t.Context(), "a"); err != nil || len(volumes) != 1 || volumes[0].Handle != "default/pvc-1" || volumes[0].Owner.Cluster != "here" || !volumes[0].Blank {
-		t.Errorf("volumes %+v: %v", volumes, err)
+		t.Errorf("got volumes %+v, %v; want the blank volume default/pvc-1", volumes, err)
 	}
 	if _, err := nodes.Volumes(t.Context(), "old"); status.Code(err) != codes.Unimplemented {
-		t.Errorf("volumes of an old node: %v", err)
+		t.Errorf("volumes of an old node: got %v, want Unimplemented", err)
 	}
 	answer := &csi.CreateVolumeResponse{}
 	request := &csi.CreateVolumeRequest{Name: "pvc-1"}
 	if err := nodes.Call(t.Context(), "a", "CreateVolume", request, answer); err != nil || answer.Volume.VolumeId != "default/pvc-1" || answer.Volume.CapacityBytes != 7 {
-		t.Errorf("answer %+v: %v", answer, err)
+		t.Errorf("got %+v, %v; want default/pvc-1 with 7 bytes", answer, err)
 	}
 	for node, want := range map[string]struct {
 		code    codes.Code
@@ -75,8 +75,8 @@ func TestNodesAreAskedThroughTheAPI(t *testing.T) {
 		"old":  {codes.Unimplemented, true, "its noded is older"},
 	} {
 		err := nodes.Call(t.Context(), node, "CreateVolume", request, answer)
-		if status.Code(err) != want.code || refused(err) != want.refused || !strings.Contains(text(err), want.text) {
-			t.Errorf("node %s: %v (%s)", node, err, status.Code(err))
+		if status.Code(err) != want.code || isRefusal(err) != want.refused || !strings.Contains(errorMessage(err), want.text) {
+			t.Errorf("node %s: got %v (%s), want %+v", node, err, status.Code(err), want)
 		}
 	}
 }

@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// attemptKey counts, on a claim, the volumes that may have been left on other nodes.
+	// attemptKey is the PVC annotation that counts earlier attempts, each of which may have left a volume on a node.
 	attemptKey = disks.Driver + "/attempt"
-	// finalizer keeps a PersistentVolume until its disk is empty. It is external-provisioner's.
+	// finalizer keeps a PV until its volume has been deleted from the disk. external-provisioner uses the same name.
 	finalizer = "external-provisioner.volume.kubernetes.io/finalizer"
-	// nobody is the claim of a volume that may have been left on a node: no claim has it.
-	nobody = "left-behind"
+	// placeholderUID is the claimRef UID of a volume that may have been left on a node. No PVC has this UID.
+	placeholderUID = "left-behind"
 )
 
-// volumeName is the name of the present attempt's volume, and of its PersistentVolume.
+// volumeName returns the name of the current attempt's volume and PV.
 func volumeName(claim *corev1.PersistentVolumeClaim) string {
 	name := "pvc-" + string(claim.UID)
 	if n := claim.Annotations[attemptKey]; n != "" {
@@ -33,127 +33,127 @@ func volumeName(claim *corev1.PersistentVolumeClaim) string {
 }
 
 func nextAttempt(claim *corev1.PersistentVolumeClaim) string {
-	n, _ := strconv.Atoi(claim.Annotations[attemptKey]) // what somebody else wrote there counts as none
+	n, _ := strconv.Atoi(claim.Annotations[attemptKey]) // an invalid value counts as 0
 	return strconv.Itoa(n + 1)
 }
 
-// origin is what a new volume is to be a copy of.
-type origin struct {
+// dataSource is the volume or snapshot from which a new volume is copied.
+type dataSource struct {
 	node     string
-	volume   string // handle, or
-	snapshot string // handle
+	volume   string // volume handle; empty for a snapshot
+	snapshot string // snapshot handle; empty for a volume
 	size     int64
-	// requested is what the source's claim asked for, before the node rounded it up to size; 0: unknown.
+	// requested is the request of the source's PVC, before the node rounded it up to size. It is 0 if unknown.
 	requested int64
 }
 
-// room is what a node can give to one volume of a class.
-type room struct {
+// nodeSpace is the size of the largest volume of a StorageClass that a node can create.
+type nodeSpace struct {
 	node string
-	left int64
-	// refused the claim a while ago, whatever its room.
+	free int64
+	// refused is true if the node recently refused the PVC, regardless of its free space.
 	refused bool
 }
 
-// asked is what a decision about a claim without a volume rests on.
-type asked struct {
+// claimState is the input of the decision about an unbound PVC.
+type claimState struct {
 	claim *corev1.PersistentVolumeClaim
-	class *storagev1.StorageClass // nil: there is none
-	// made is the PersistentVolume of the present attempt; nil: there is none yet.
-	made *corev1.PersistentVolume
-	// copied is what the volume is to be a copy of; nil: it begins empty.
-	copied *origin
-	// selected is the node that the claim names; nil: it is gone.
+	class *storagev1.StorageClass // nil if the class does not exist
+	// pv is the PV of the current attempt, or nil if there is none yet.
+	pv *corev1.PersistentVolume
+	// source is the data to copy, or nil for an empty volume.
+	source *dataSource
+	// selected is the PVC's selected node, or nil if that node does not exist.
 	selected *corev1.Node
-	// rooms returns those of the nodes that run pods; it walks through all nodes.
-	rooms func() []room
+	// freeSpace returns the free space of the schedulable nodes. It iterates over all nodes.
+	freeSpace func() []nodeSpace
 }
 
-// action is what to do about a claim.
+// action is what to do next for a PVC.
 type action int
 
 const (
-	idle   action = iota // nothing, until something changes
-	refuse               // say why: no node could do it
-	wait                 // say why, and look again after a while
-	choose               // select the node
-	leave                // have another node selected
-	again                // leave, and begin anew under another name
-	create
+	actionNone       action = iota // do nothing until something changes
+	actionReject                   // report why no node can provision the PVC
+	actionWait                     // report the reason and retry later
+	actionSelectNode               // set the selected node
+	actionReschedule               // give up the selected node, so that another is selected
+	actionNewAttempt               // clear the selected node and start again under a new volume name
+	actionCreate
 )
 
 // step is an action, with its node or its reason.
 type step struct {
-	do   action
-	node string
-	why  string
+	action action
+	node   string
+	reason string
 }
 
-// ours reports whether the claim is to get its volume here.
-func ours(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
+// shouldProvision reports whether this controller has to provision a volume for the PVC.
+func shouldProvision(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
 	return claim.DeletionTimestamp == nil && claim.Spec.VolumeName == "" && class != nil && class.Provisioner == disks.Driver
 }
 
-func delayed(class *storagev1.StorageClass) bool {
+func waitsForConsumer(class *storagev1.StorageClass) bool {
 	return ptr.Deref(class.VolumeBindingMode, storagev1.VolumeBindingImmediate) == storagev1.VolumeBindingWaitForFirstConsumer
 }
 
-// decide returns the next step towards a claim's volume.
-func decide(a asked) step {
-	if !ours(a.claim, a.class) {
+// decide returns the next provisioning step for a PVC.
+func decide(a claimState) step {
+	if !shouldProvision(a.claim, a.class) {
 		return step{}
 	}
-	if a.made != nil {
-		if ref := a.made.Spec.ClaimRef; ref != nil && ref.UID == nobody {
-			return step{do: again, why: "what was left on node " + nodeOf(a.made) + " is being deleted"}
+	if a.pv != nil {
+		if ref := a.pv.Spec.ClaimRef; ref != nil && ref.UID == placeholderUID {
+			return step{action: actionNewAttempt, reason: "the leftover volume on node " + nodeOf(a.pv) + " is being deleted"}
 		}
-		return step{} // it is being bound
+		return step{} // the PV is being bound
 	}
-	if populated(a.claim) {
+	if usesPopulator(a.claim) {
 		return step{}
 	}
-	if why := unfit(a.claim); why != "" {
-		return step{do: refuse, why: why}
+	if why := unsupportedReason(a.claim); why != "" {
+		return step{action: actionReject, reason: why}
 	}
 	selected := a.claim.Annotations[volume.AnnSelectedNode]
-	if a.copied != nil && selected != a.copied.node {
-		return step{do: choose, node: a.copied.node} // it can be copied there only
+	if a.source != nil && selected != a.source.node {
+		return step{action: actionSelectNode, node: a.source.node} // a copy can only be made on the source's node
 	}
 	if selected == "" {
-		if delayed(a.class) {
-			return step{} // the scheduler selects
+		if waitsForConsumer(a.class) {
+			return step{} // the scheduler selects the node
 		}
 		want := a.claim.Spec.Resources.Requests.Storage().Value()
-		rooms := a.rooms()
-		if node := fits(want, rooms); node != "" {
-			return step{do: choose, node: node}
+		freeSpace := a.freeSpace()
+		if node := pickNode(want, freeSpace); node != "" {
+			return step{action: actionSelectNode, node: node}
 		}
-		return step{do: wait, why: noRoom(a.class, want, rooms)}
+		return step{action: actionWait, reason: noSpaceMessage(a.class, want, freeSpace)}
 	}
-	away := ""
+	unavailable := ""
 	switch {
 	case a.selected == nil:
-		away = "node " + selected + " is gone"
+		unavailable = "node " + selected + " is gone"
 	case !ready(a.selected):
-		away = "node " + selected + " is not ready"
+		unavailable = "node " + selected + " is not ready"
 	default:
-		return step{do: create, node: selected}
+		return step{action: actionCreate, node: selected}
 	}
-	if a.copied != nil {
-		return step{do: wait, why: away + ", and what is to be copied is on its disks"}
+	if a.source != nil {
+		return step{action: actionWait, reason: unavailable + ", and the data source is on its disks"}
 	}
-	return step{do: leave, node: selected, why: away}
+	return step{action: actionReschedule, node: selected, reason: unavailable}
 }
 
-// unfit says why no node could make the volume, or "".
-func unfit(claim *corev1.PersistentVolumeClaim) string {
+// unsupportedReason returns why no node could provision the PVC, or "".
+func unsupportedReason(claim *corev1.PersistentVolumeClaim) string {
 	for _, m := range claim.Spec.AccessModes {
 		if m != corev1.ReadWriteOnce && m != corev1.ReadWriteOncePod {
-			return fmt.Sprintf("%s is not possible: the volume is on the disk of one host, and no other reaches it. Ask for ReadWriteOnce, or take a class of shared storage, such as NFS", m)
+			return fmt.Sprintf("%s is not possible: the volume is on the disk of one host, and other hosts cannot reach it. Request ReadWriteOnce, or use a StorageClass with shared storage, such as NFS", m)
 		}
 	}
 	if claim.Spec.Selector != nil {
-		return "a claim with a selector takes a volume that is there; a new one has no labels. Remove the selector"
+		return "a claim with a selector can only bind to an existing volume, because a new volume has no labels. Remove the selector"
 	}
 	if vac := ptr.Deref(claim.Spec.VolumeAttributesClassName, ""); vac != "" {
 		return fmt.Sprintf("volumes of %s have no attributes that the VolumeAttributesClass %s could set", disks.Driver, vac)
@@ -161,45 +161,45 @@ func unfit(claim *corev1.PersistentVolumeClaim) string {
 	return ""
 }
 
-// fits returns the node with the most room, if that is enough, or "".
-func fits(want int64, rooms []room) string {
-	best := room{left: want - 1}
-	for _, r := range rooms {
-		if !r.refused && (r.left > best.left || r.left == best.left && r.node < best.node) {
+// pickNode returns the node with the most free space, or "" if no node has enough.
+func pickNode(want int64, freeSpace []nodeSpace) string {
+	best := nodeSpace{free: want - 1}
+	for _, r := range freeSpace {
+		if !r.refused && (r.free > best.free || r.free == best.free && r.node < best.node) {
 			best = r
 		}
 	}
 	return best.node
 }
 
-// named is how many nodes are told one by one.
-const named = 3
+// maxNodesListed is how many nodes a message lists individually.
+const maxNodesListed = 3
 
-// noRoom says what the nodes lack for a volume, the nearest first.
-func noRoom(class *storagev1.StorageClass, want int64, rooms []room) string {
-	text := fmt.Sprintf("no node has %s in its pool %s", disks.Bytes(want), pool(class))
-	if len(rooms) == 0 {
-		return text + ": none has such a pool that works. `noded status` on a host says how its pools are"
+// noSpaceMessage describes how much space the nodes lack for a volume, starting with the node that lacks least.
+func noSpaceMessage(class *storagev1.StorageClass, want int64, freeSpace []nodeSpace) string {
+	text := fmt.Sprintf("no node has %s in its pool %s", disks.Bytes(want), poolOf(class))
+	if len(freeSpace) == 0 {
+		return text + ": no node has a working pool of that name. Run `noded status` on a host to see the state of its pools"
 	}
-	rooms = slices.SortedFunc(slices.Values(rooms), func(a, b room) int {
-		return cmp.Or(cmp.Compare(b.left, a.left), cmp.Compare(a.node, b.node))
+	freeSpace = slices.SortedFunc(slices.Values(freeSpace), func(a, b nodeSpace) int {
+		return cmp.Or(cmp.Compare(b.free, a.free), cmp.Compare(a.node, b.node))
 	})
-	for i, r := range rooms[:min(len(rooms), named)] {
+	for i, r := range freeSpace[:min(len(freeSpace), maxNodesListed)] {
 		text += []string{": ", ", "}[min(i, 1)] + r.node
-		if r.left < want {
-			text += fmt.Sprintf(" has %s, %s too little", disks.Bytes(r.left), disks.Bytes(want-r.left))
+		if r.free < want {
+			text += fmt.Sprintf(" has %s, %s too little", disks.Bytes(r.free), disks.Bytes(want-r.free))
 		} else {
 			text += " refused it a moment ago"
 		}
 	}
-	if more := len(rooms) - named; more > 0 {
+	if more := len(freeSpace) - maxNodesListed; more > 0 {
 		text += fmt.Sprintf(", %d others have less", more)
 	}
 	return text + "; " + disks.OvercommitHint
 }
 
-// pool is the one that a class' volumes come from.
-func pool(class *storagev1.StorageClass) string {
+// poolOf returns the name of the storage pool that a StorageClass uses.
+func poolOf(class *storagev1.StorageClass) string {
 	return cmp.Or(class.Parameters[disks.ParameterPool], disks.DefaultPool)
 }
 
@@ -224,36 +224,36 @@ func nodeOf(v *corev1.PersistentVolume) string {
 	return ""
 }
 
-// fate is what becomes of a volume of ours.
-type fate int
+// volumeAction is what to do next for one of this driver's PVs.
+type volumeAction int
 
 const (
-	kept       fate = iota
-	guarded         // it lacks the finalizer
-	unguarded       // it has the finalizer, and is not ours to delete
-	deleted         // its disk is to be emptied, then it goes
-	impossible      // it is to be deleted, and says of no node that it is there
+	volumeKeep            volumeAction = iota
+	volumeAddFinalizer                 // the PV lacks the finalizer
+	volumeRemoveFinalizer              // the PV has the finalizer, but its reclaim policy is not Delete
+	volumeDelete                       // delete the volume from the disk, then delete the PV
+	volumeUndeletable                  // the PV is due for deletion, but names no node
 )
 
-// fateOf returns what is to become of a volume.
-func fateOf(v *corev1.PersistentVolume) fate {
-	has, going := slices.Contains(v.Finalizers, finalizer), v.DeletionTimestamp != nil
+// decideVolume returns the next action for a PV.
+func decideVolume(v *corev1.PersistentVolume) volumeAction {
+	hasFinalizer, terminating := slices.Contains(v.Finalizers, finalizer), v.DeletionTimestamp != nil
 	if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
-		if has {
-			return unguarded
+		if hasFinalizer {
+			return volumeRemoveFinalizer
 		}
-		return kept
+		return volumeKeep
 	}
 	switch {
-	case going && !has, v.Status.Phase == corev1.VolumeBound && going:
-		return kept // it is deleted already; or its claim goes first
-	case v.Status.Phase == corev1.VolumeReleased && v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID != "", going: // without a claim it is free, as its phase is about to say
+	case terminating && !hasFinalizer, v.Status.Phase == corev1.VolumeBound && terminating:
+		return volumeKeep // the volume is already deleted, or its PVC has to be deleted first
+	case v.Status.Phase == corev1.VolumeReleased && v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID != "", terminating: // a Released PV without a claim is about to become Available
 		if nodeOf(v) == "" {
-			return impossible
+			return volumeUndeletable
 		}
-		return deleted
-	case !has && v.Status.Phase == corev1.VolumeBound:
-		return guarded
+		return volumeDelete
+	case !hasFinalizer && v.Status.Phase == corev1.VolumeBound:
+		return volumeAddFinalizer
 	}
-	return kept
+	return volumeKeep
 }

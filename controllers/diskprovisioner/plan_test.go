@@ -20,10 +20,10 @@ func readyNode(is corev1.ConditionStatus) *corev1.Node {
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: is}}}}
 }
 
-func TestStepsOfAClaim(t *testing.T) {
+func TestDecide_ProvisioningSteps(t *testing.T) {
 	first, now := ptr.To(storagev1.VolumeBindingWaitForFirstConsumer), ptr.To(storagev1.VolumeBindingImmediate)
-	with := func(change func(*asked)) asked {
-		a := asked{
+	with := func(change func(*claimState)) claimState {
+		a := claimState{
 			claim: &corev1.PersistentVolumeClaim{
 				ObjectMeta: metav1.ObjectMeta{Name: "c", UID: "1", Annotations: map[string]string{volume.AnnSelectedNode: "a"}},
 				Spec: corev1.PersistentVolumeClaimSpec{
@@ -33,85 +33,87 @@ func TestStepsOfAClaim(t *testing.T) {
 			},
 			class:    &storagev1.StorageClass{Provisioner: disks.Driver, VolumeBindingMode: first},
 			selected: readyNode(corev1.ConditionTrue),
-			rooms:    func() []room { return []room{{"a", 3 * gib, false}, {"b", 9 * gib, false}, {"c", 20 * gib, true}} },
+			freeSpace: func() []nodeSpace {
+				return []nodeSpace{{"a", 3 * gib, false}, {"b", 9 * gib, false}, {"c", 20 * gib, true}}
+			},
 		}
 		change(&a)
 		return a
 	}
-	unselected := func(a *asked) { a.claim.Annotations, a.selected = nil, nil }
+	unselected := func(a *claimState) { a.claim.Annotations, a.selected = nil, nil }
 	for name, c := range map[string]struct {
-		asked asked
+		state claimState
 		do    action
 		node  string
 		why   string
 	}{
-		"its node is selected": {with(func(*asked) {}), create, "a", ""},
-		"no node yet":          {with(unselected), idle, "", ""},
-		"another's class":      {with(func(a *asked) { a.class.Provisioner = "x" }), idle, "", ""},
-		"no class":             {with(func(a *asked) { a.class = nil }), idle, "", ""},
-		"it is going":          {with(func(a *asked) { a.claim.DeletionTimestamp = ptr.To(metav1.Now()) }), idle, "", ""},
-		"it names a volume":    {with(func(a *asked) { a.claim.Spec.VolumeName = "v" }), idle, "", ""},
-		"made, not bound yet": {with(func(a *asked) {
-			a.made = &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: "1"}}}
-		}), idle, "", ""},
-		"maybe left on a node": {with(func(a *asked) {
-			a.made = &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: nobody}}}
-		}), again, "", "being deleted"},
-		"its node is gone":  {with(func(a *asked) { a.selected = nil }), leave, "a", "node a is gone"},
-		"its node is away":  {with(func(a *asked) { a.selected = readyNode(corev1.ConditionUnknown) }), leave, "a", "not ready"},
-		"for several hosts": {with(func(a *asked) { a.claim.Spec.AccessModes = append(a.claim.Spec.AccessModes, corev1.ReadWriteMany) }), refuse, "", "ReadWriteMany is not possible"},
-		"for one pod": {with(func(a *asked) {
+		"its node is selected": {with(func(*claimState) {}), actionCreate, "a", ""},
+		"no node yet":          {with(unselected), actionNone, "", ""},
+		"another provisioner":  {with(func(a *claimState) { a.class.Provisioner = "x" }), actionNone, "", ""},
+		"no class":             {with(func(a *claimState) { a.class = nil }), actionNone, "", ""},
+		"PVC is terminating":   {with(func(a *claimState) { a.claim.DeletionTimestamp = ptr.To(metav1.Now()) }), actionNone, "", ""},
+		"it names a volume":    {with(func(a *claimState) { a.claim.Spec.VolumeName = "v" }), actionNone, "", ""},
+		"PV created, not bound yet": {with(func(a *claimState) {
+			a.pv = &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: "1"}}}
+		}), actionNone, "", ""},
+		"placeholder PV exists": {with(func(a *claimState) {
+			a.pv = &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: placeholderUID}}}
+		}), actionNewAttempt, "", "being deleted"},
+		"its node is gone":      {with(func(a *claimState) { a.selected = nil }), actionReschedule, "a", "node a is gone"},
+		"its node is not ready": {with(func(a *claimState) { a.selected = readyNode(corev1.ConditionUnknown) }), actionReschedule, "a", "not ready"},
+		"ReadWriteMany":         {with(func(a *claimState) { a.claim.Spec.AccessModes = append(a.claim.Spec.AccessModes, corev1.ReadWriteMany) }), actionReject, "", "ReadWriteMany is not possible"},
+		"ReadWriteOncePod": {with(func(a *claimState) {
 			a.claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOncePod}
-		}), create, "a", ""},
-		"with a selector":      {with(func(a *asked) { a.claim.Spec.Selector = &metav1.LabelSelector{} }), refuse, "", "selector"},
-		"nobody selects":       {with(func(a *asked) { unselected(a); a.class.VolumeBindingMode = now }), choose, "b", ""},
-		"a copy is elsewhere":  {with(func(a *asked) { a.copied = &origin{node: "b"} }), choose, "b", ""},
-		"a copy is here":       {with(func(a *asked) { a.copied = &origin{node: "a"} }), create, "a", ""},
-		"a copy is on no node": {with(func(a *asked) { a.copied, a.selected = &origin{node: "a"}, nil }), wait, "", "what is to be copied is on its disks"},
-		"filled by somebody": {with(func(a *asked) {
+		}), actionCreate, "a", ""},
+		"with a selector":             {with(func(a *claimState) { a.claim.Spec.Selector = &metav1.LabelSelector{} }), actionReject, "", "selector"},
+		"immediate binding":           {with(func(a *claimState) { unselected(a); a.class.VolumeBindingMode = now }), actionSelectNode, "b", ""},
+		"source on another node":      {with(func(a *claimState) { a.source = &dataSource{node: "b"} }), actionSelectNode, "b", ""},
+		"source on the selected node": {with(func(a *claimState) { a.source = &dataSource{node: "a"} }), actionCreate, "a", ""},
+		"source's node is gone":       {with(func(a *claimState) { a.source, a.selected = &dataSource{node: "a"}, nil }), actionWait, "", "the data source is on its disks"},
+		"volume populator": {with(func(a *claimState) {
 			a.claim.Spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: ptr.To("example.com"), Kind: "Image", Name: "i"}
-		}), idle, "", ""},
-		"nobody has enough room": {with(func(a *asked) {
+		}), actionNone, "", ""},
+		"no node has enough space": {with(func(a *claimState) {
 			unselected(a)
 			a.class.VolumeBindingMode = now
 			a.claim.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("10Gi")
-		}), wait, "", "no node has 10 GiB in its pool default: c refused it a moment ago, b has 9 GiB, 1 GiB too little, a has 3 GiB, 7 GiB too little"},
+		}), actionWait, "", "no node has 10 GiB in its pool default: c refused it a moment ago, b has 9 GiB, 1 GiB too little, a has 3 GiB, 7 GiB too little"},
 	} {
-		s := decide(c.asked)
-		if s.do != c.do || s.node != c.node || !strings.Contains(s.why, c.why) || (c.why == "") != (s.why == "") {
+		s := decide(c.state)
+		if s.action != c.do || s.node != c.node || !strings.Contains(s.reason, c.why) || (c.why == "") != (s.reason == "") {
 			t.Errorf("%s: got %+v, want %d %q %q", name, s, c.do, c.node, c.why)
 		}
 	}
 }
 
-func TestFateOfAVolume(t *testing.T) {
+func TestDecideVolume_ByPhaseAndPolicy(t *testing.T) {
 	here := &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
 		MatchExpressions: []corev1.NodeSelectorRequirement{{Key: disks.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}}}}}}}
 	for name, c := range map[string]struct {
-		phase  corev1.PersistentVolumePhase
-		policy corev1.PersistentVolumeReclaimPolicy
-		going  bool
-		has    bool
-		on     *corev1.VolumeNodeAffinity
-		want   fate
+		phase       corev1.PersistentVolumePhase
+		policy      corev1.PersistentVolumeReclaimPolicy
+		terminating bool
+		has         bool
+		on          *corev1.VolumeNodeAffinity
+		want        volumeAction
 	}{
-		"in use":                      {corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete, false, true, here, kept},
-		"in use, made by hand":        {corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete, false, false, here, guarded},
-		"in use, deleted":             {corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete, true, true, here, kept},
-		"released":                    {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, false, true, here, deleted},
-		"released, by hand":           {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, false, false, here, deleted},
-		"released and deleted":        {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, true, true, here, deleted},
-		"empty by now":                {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, true, false, here, kept},
-		"released, on no node":        {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, false, true, nil, impossible},
-		"released, to be kept":        {corev1.VolumeReleased, corev1.PersistentVolumeReclaimRetain, false, false, here, kept},
-		"to be kept since a while":    {corev1.VolumeBound, corev1.PersistentVolumeReclaimRetain, false, true, here, unguarded},
-		"deleted, to be kept":         {corev1.VolumeReleased, corev1.PersistentVolumeReclaimRetain, true, true, here, unguarded},
-		"free":                        {corev1.VolumeAvailable, corev1.PersistentVolumeReclaimDelete, false, true, here, kept},
-		"free and deleted":            {corev1.VolumeAvailable, corev1.PersistentVolumeReclaimDelete, true, true, here, deleted},
-		"free and deleted, never had": {corev1.VolumeAvailable, corev1.PersistentVolumeReclaimDelete, true, false, here, kept},
+		"in use":                      {corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete, false, true, here, volumeKeep},
+		"in use, made by hand":        {corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete, false, false, here, volumeAddFinalizer},
+		"in use, deleted":             {corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete, true, true, here, volumeKeep},
+		"released":                    {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, false, true, here, volumeDelete},
+		"released, no finalizer":      {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, false, false, here, volumeDelete},
+		"released and deleted":        {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, true, true, here, volumeDelete},
+		"already deleted from disk":   {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, true, false, here, volumeKeep},
+		"released, on no node":        {corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete, false, true, nil, volumeUndeletable},
+		"released, Retain":            {corev1.VolumeReleased, corev1.PersistentVolumeReclaimRetain, false, false, here, volumeKeep},
+		"changed to Retain":           {corev1.VolumeBound, corev1.PersistentVolumeReclaimRetain, false, true, here, volumeRemoveFinalizer},
+		"deleted, Retain":             {corev1.VolumeReleased, corev1.PersistentVolumeReclaimRetain, true, true, here, volumeRemoveFinalizer},
+		"free":                        {corev1.VolumeAvailable, corev1.PersistentVolumeReclaimDelete, false, true, here, volumeKeep},
+		"free and deleted":            {corev1.VolumeAvailable, corev1.PersistentVolumeReclaimDelete, true, true, here, volumeDelete},
+		"free, deleted, no finalizer": {corev1.VolumeAvailable, corev1.PersistentVolumeReclaimDelete, true, false, here, volumeKeep},
 	} {
 		v := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{PersistentVolumeReclaimPolicy: c.policy, NodeAffinity: c.on}, Status: corev1.PersistentVolumeStatus{Phase: c.phase}}
-		if c.going {
+		if c.terminating {
 			v.DeletionTimestamp = ptr.To(metav1.Now())
 		}
 		if c.has {
@@ -120,33 +122,33 @@ func TestFateOfAVolume(t *testing.T) {
 		if c.phase != corev1.VolumeAvailable {
 			v.Spec.ClaimRef = &corev1.ObjectReference{Name: "data", UID: "1"}
 		}
-		if got := fateOf(v); got != c.want {
+		if got := decideVolume(v); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
-		// Who frees a volume by hand may ask in the same step that it is deleted with its next claim.
-		if v.Spec.ClaimRef = nil; !c.going && fateOf(v) == deleted {
-			t.Errorf("%s, and freed: deleted", name)
+		// A user may clear the claimRef and set the reclaim policy to Delete in the same update.
+		if v.Spec.ClaimRef = nil; !c.terminating && decideVolume(v) == volumeDelete {
+			t.Errorf("%s, with the claimRef cleared: got volumeDelete, want the volume kept", name)
 		}
 	}
 }
 
-// TestGrowthIsSeenThrough follows external-resizer's recovery: a size of which nobody knows whether the node took it
-// comes before a smaller one that is asked for now.
-func TestGrowthIsSeenThrough(t *testing.T) {
+// As in external-resizer's recovery, an expansion with an unknown outcome is completed before a smaller request is
+// considered.
+func TestExpansionTarget_CompletesEarlierExpansion(t *testing.T) {
 	for name, c := range map[string]struct {
-		asks, has, begun, volume string
-		at                       corev1.ClaimResourceStatus
-		want                     string
+		requested, has, allocated, volume string
+		at                                corev1.ClaimResourceStatus
+		want                              string
 	}{
-		"asks for no more":          {"1Gi", "1Gi", "", "1Gi", "", ""},
-		"asks for more":             {"2Gi", "1Gi", "", "1Gi", "", "2Gi"},
-		"the node is at it":         {"2Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimNodeResizePending, ""},
-		"more while it is at it":    {"3Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimNodeResizeInProgress, ""},
-		"the node could not":        {"3Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimNodeResizeInfeasible, "2Gi"},
-		"no answer, less by now":    {"2Gi", "1Gi", "4Gi", "1Gi", corev1.PersistentVolumeClaimControllerResizeInProgress, "4Gi"},
-		"no answer, more by now":    {"5Gi", "1Gi", "4Gi", "1Gi", corev1.PersistentVolumeClaimControllerResizeInProgress, "5Gi"},
-		"refused, less by now":      {"2Gi", "1Gi", "4Gi", "1Gi", corev1.PersistentVolumeClaimControllerResizeInfeasible, "2Gi"},
-		"done, and not written yet": {"2Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimControllerResizeInProgress, "2Gi"},
+		"asks for no more":              {"1Gi", "1Gi", "", "1Gi", "", ""},
+		"asks for more":                 {"2Gi", "1Gi", "", "1Gi", "", "2Gi"},
+		"node is resizing":              {"2Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimNodeResizePending, ""},
+		"raised while node is resizing": {"3Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimNodeResizeInProgress, ""},
+		"node resize infeasible":        {"3Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimNodeResizeInfeasible, "2Gi"},
+		"no response, request lowered":  {"2Gi", "1Gi", "4Gi", "1Gi", corev1.PersistentVolumeClaimControllerResizeInProgress, "4Gi"},
+		"no response, request raised":   {"5Gi", "1Gi", "4Gi", "1Gi", corev1.PersistentVolumeClaimControllerResizeInProgress, "5Gi"},
+		"refused, request lowered":      {"2Gi", "1Gi", "4Gi", "1Gi", corev1.PersistentVolumeClaimControllerResizeInfeasible, "2Gi"},
+		"done, status not written yet":  {"2Gi", "1Gi", "2Gi", "2Gi", corev1.PersistentVolumeClaimControllerResizeInProgress, "2Gi"},
 	} {
 		storage := func(s string) corev1.ResourceList {
 			if s == "" {
@@ -156,22 +158,22 @@ func TestGrowthIsSeenThrough(t *testing.T) {
 		}
 		claim := &corev1.PersistentVolumeClaim{
 			ObjectMeta: metav1.ObjectMeta{UID: "1"},
-			Spec:       corev1.PersistentVolumeClaimSpec{Resources: corev1.VolumeResourceRequirements{Requests: storage(c.asks)}},
-			Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: storage(c.has), AllocatedResources: storage(c.begun),
+			Spec:       corev1.PersistentVolumeClaimSpec{Resources: corev1.VolumeResourceRequirements{Requests: storage(c.requested)}},
+			Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: storage(c.has), AllocatedResources: storage(c.allocated),
 				AllocatedResourceStatuses: map[corev1.ResourceName]corev1.ClaimResourceStatus{corev1.ResourceStorage: c.at}},
 		}
 		v := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{Capacity: storage(c.volume), ClaimRef: &corev1.ObjectReference{UID: "1"}}}
 		got := ""
-		if q := growth(claim, v); q != nil {
+		if q := expansionTarget(claim, v); q != nil {
 			got = q.String()
 		}
 		if got != c.want {
-			t.Errorf("%s: grows to %q, want %q", name, got, c.want)
+			t.Errorf("%s: got target %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestSmallChangesOfCapacityAreNotWritten(t *testing.T) {
+func TestCapacityChanged_IgnoresSmallChanges(t *testing.T) {
 	for _, c := range []struct {
 		was, is int64
 		exact   bool
@@ -180,8 +182,8 @@ func TestSmallChangesOfCapacityAreNotWritten(t *testing.T) {
 		{100 * gib, 99 * gib, false, false}, {100 * gib, 97 * gib, false, true}, {100 * gib, 99 * gib, true, true}, {gib, gib, true, false},
 		{32 << 20, 0, false, true}, {0, 32 << 20, false, true}, {gib, gib - 1<<20, false, false},
 	} {
-		if got := differs(c.was, c.is, c.exact); got != c.want {
-			t.Errorf("%d to %d, exact %t: %t", c.was, c.is, c.exact, got)
+		if got := capacityChanged(c.was, c.is, c.exact); got != c.want {
+			t.Errorf("%d to %d, exact %t: got %t, want %t", c.was, c.is, c.exact, got, c.want)
 		}
 	}
 }

@@ -22,39 +22,39 @@ import (
 )
 
 const (
-	// driverLabel marks the capacities of a driver, as external-provisioner does.
+	// driverLabel names the driver on a CSIStorageCapacity, as external-provisioner does.
 	driverLabel = "csi.storage.k8s.io/drivername"
-	// capacityNamespace is where a cluster's own things are.
+	// capacityNamespace holds the CSIStorageCapacity objects.
 	capacityNamespace = metav1.NamespaceSystem
 	defaultClassKey   = "storageclass.kubernetes.io/is-default-class"
 	defaultClassBeta  = "storageclass.beta.kubernetes.io/is-default-class"
 
-	// every is how often a node is asked for its pools.
-	every = time.Minute
-	// apart is the least time between two nodes' turns, so that thousands are no load.
-	apart = 20 * time.Millisecond
-	// settle gathers several changes of a node's pools into one look.
-	settle = 2 * time.Second
+	// pollInterval is how often each node is polled for its pools.
+	pollInterval = time.Minute
+	// pollSpacing is the minimum average time between polls of different nodes. It limits the load with thousands of
+	// nodes.
+	pollSpacing = 20 * time.Millisecond
+	// refreshDelay batches several changes to a node's pools into one poll.
+	refreshDelay = 2 * time.Second
 )
 
 var everything = labels.Everything()
 
-// serves reports whether the node has registered the driver of its own disks.
-func serves(n *storagev1.CSINode) bool {
+// hasDriver reports whether the node has registered the local disk driver.
+func hasDriver(n *storagev1.CSINode) bool {
 	return slices.ContainsFunc(n.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == disks.Driver })
 }
 
-// pause is how long after one look at a node the next one is due; nodes do not keep in
-// step.
-func (c *controller) pause() time.Duration {
+// nextPollDelay returns the time until a node's next poll, with jitter to spread the nodes out.
+func (c *controller) nextPollDelay() time.Duration {
 	c.mu.Lock()
 	n := len(c.pools)
 	c.mu.Unlock()
-	d := max(every, time.Duration(n)*apart)
+	d := max(pollInterval, time.Duration(n)*pollSpacing)
 	return d - d/4 + rand.N(d/2)
 }
 
-// reconcileNode keeps what the API says of a node's pools.
+// reconcileNode publishes the capacity of a node's pools and checks the node for orphaned volumes and snapshots.
 func (c *controller) reconcileNode(ctx context.Context, name string) (time.Duration, error) {
 	node, err := c.nodes.Get(name)
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -67,35 +67,34 @@ func (c *controller) reconcileNode(ctx context.Context, name string) (time.Durat
 	if err != nil && !apierrors.IsNotFound(err) {
 		return 0, err
 	}
-	if apierrors.IsNotFound(err) || !serves(driver) {
+	if apierrors.IsNotFound(err) || !hasDriver(driver) {
 		return 0, c.forgetNode(ctx, name)
 	}
 	if !ready(node) {
-		return 0, nil // the scheduler leaves it out; it is asked when it is back
+		return 0, nil // the scheduler skips the node, and it is polled when it is ready again
 	}
-	if err := c.measure(ctx, name, false); err != nil {
-		c.said.Say(node, corev1.EventTypeWarning, "PoolsUnknown", "its pools cannot be asked for: "+text(err))
-	} else if err := errors.Join(c.seekStrays(ctx, node), c.findStraySnapshots(ctx, node)); err != nil {
+	if err := c.refreshPools(ctx, name, false); err != nil {
+		c.events.Say(node, corev1.EventTypeWarning, "PoolsUnknown", "cannot query the node's storage pools: "+errorMessage(err))
+	} else if err := errors.Join(c.scanOrphans(ctx, node), c.findOrphanSnapshots(ctx, node)); err != nil {
 		return 0, err
 	}
-	return c.pause(), nil
+	return c.nextPollDelay(), nil
 }
 
 func (c *controller) forgetNode(ctx context.Context, name string) error {
 	c.mu.Lock()
 	delete(c.pools, name)
-	delete(c.strays, name)
+	delete(c.orphans, name)
 	c.mu.Unlock()
-	c.straySnapshots.forget(name)
+	c.orphanSnapshots.forget(name)
 	return c.writeCapacities(ctx, name, nil, true)
 }
 
-// measure asks a node for its pools and writes down what has changed noticeably, or, if
-// exact, at all.
-func (c *controller) measure(ctx context.Context, name string, exact bool) error {
-	asking, cancel := context.WithTimeout(ctx, answerIn)
+// refreshPools polls a node for its pools and publishes significant capacity changes, or all changes if exact is true.
+func (c *controller) refreshPools(ctx context.Context, name string, exact bool) error {
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	pools, err := c.disks.Pools(asking, name)
+	pools, err := c.disks.Pools(callCtx, name)
 	if err != nil {
 		return err
 	}
@@ -108,8 +107,8 @@ func (c *controller) measure(ctx context.Context, name string, exact bool) error
 	return c.writeCapacities(ctx, name, pools, exact)
 }
 
-// ensureObjects makes the driver's object and the pools' classes where they are missing.
-// What is there is a person's.
+// ensureObjects creates the CSIDriver and the pools' StorageClasses if they are missing. Existing objects belong to the
+// operator and are not changed.
 func (c *controller) ensureObjects(ctx context.Context, pools []disks.Pool) error {
 	working := slices.DeleteFunc(slices.Clone(pools), func(p disks.Pool) bool { return p.Method == disks.None })
 	if len(working) == 0 {
@@ -117,7 +116,7 @@ func (c *controller) ensureObjects(ctx context.Context, pools []disks.Pool) erro
 	}
 	if _, err := c.drivers.Get(disks.Driver); apierrors.IsNotFound(err) {
 		if _, err := c.client.StorageV1().CSIDrivers().Create(ctx, csiDriver(), metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
-			return fmt.Errorf("make the object of driver %s: %w", disks.Driver, err)
+			return fmt.Errorf("create CSIDriver %s: %w", disks.Driver, err)
 		}
 	}
 	for _, p := range working {
@@ -142,14 +141,14 @@ func (c *controller) ensureObjects(ctx context.Context, pools []disks.Pool) erro
 			}
 		}
 		if _, err := c.client.StorageV1().StorageClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
-			return fmt.Errorf("make the storage class of pool %s: %w", p.Name, err)
+			return fmt.Errorf("create the StorageClass of pool %s: %w", p.Name, err)
 		}
 	}
 	return nil
 }
 
-// className returns the name of the class that is missing for a pool, or "". Where somebody
-// else's class has the name, another one is taken.
+// className returns the name of the StorageClass to create for a pool, or "" for none. If another provisioner's class
+// has the preferred name, it falls back to a second name.
 func className(pool string, get func(string) *storagev1.StorageClass) string {
 	names := []string{"local-" + pool}
 	if pool == disks.DefaultPool {
@@ -166,8 +165,8 @@ func className(pool string, get func(string) *storagev1.StorageClass) string {
 	return ""
 }
 
-// wantsDefault reports whether a new class may be the one of claims that name none: no other
-// one is, and nobody has made volumes for such claims by hand, which they would then miss.
+// wantsDefault reports whether a new StorageClass may become the default. That requires that there is no other default,
+// and no static PV without a class, because PVCs without a class would no longer bind to it.
 func (c *controller) wantsDefault(ctx context.Context) (bool, error) {
 	classes, err := c.client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -207,7 +206,7 @@ func storageClass(name, pool string) *storagev1.StorageClass {
 	}
 }
 
-// writeCapacities has one object for each class that the node has a pool for.
+// writeCapacities maintains one CSIStorageCapacity for each StorageClass whose pool the node has.
 func (c *controller) writeCapacities(ctx context.Context, node string, pools []disks.Pool, exact bool) error {
 	classes, err := c.classes.List(everything)
 	if err != nil {
@@ -219,7 +218,7 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 			continue
 		}
 		for _, p := range pools {
-			if p.Name == pool(class) && p.Method != disks.None {
+			if p.Name == poolOf(class) && p.Method != disks.None {
 				k := capacity(class.Name, node, p)
 				want[k.Name] = k
 			}
@@ -234,7 +233,7 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 			if err := api.Delete(ctx, have.Name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 				return fmt.Errorf("delete the capacity of node %s for class %s: %w", node, have.StorageClassName, err)
 			}
-		case differs(have.Capacity.Value(), k.Capacity.Value(), exact) || differs(have.MaximumVolumeSize.Value(), k.MaximumVolumeSize.Value(), exact):
+		case capacityChanged(have.Capacity.Value(), k.Capacity.Value(), exact) || capacityChanged(have.MaximumVolumeSize.Value(), k.MaximumVolumeSize.Value(), exact):
 			next := have.DeepCopy()
 			next.Capacity, next.MaximumVolumeSize = k.Capacity, k.MaximumVolumeSize
 			if _, err := api.Update(ctx, next, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
@@ -263,34 +262,35 @@ func capacity(class, node string, p disks.Pool) *storagev1.CSIStorageCapacity {
 	}
 }
 
-// differs reports whether a size has changed so much that thousands of watchers should hear
-// of it: other files on a pool's disk come and go all the time.
-func differs(was, is int64, exact bool) bool {
-	d := max(was-is, is-was)
-	return d > 0 && (exact || is == 0 || was == 0 || d >= max(was/50, 64<<20))
+// capacityChanged reports whether a change is large enough to send to thousands of watchers. Other files on a pool's
+// disk change its free space all the time.
+func capacityChanged(previous, current int64, exact bool) bool {
+	d := max(previous-current, current-previous)
+	return d > 0 && (exact || current == 0 || previous == 0 || d >= max(previous/50, 64<<20))
 }
 
-// rooms returns what the nodes that may run a claim's pod have for a volume of the class.
-func (c *controller) rooms(class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim) (all []room) {
+// freeSpace returns the space for a volume of the class on each node that may run the PVC's pod.
+func (c *controller) freeSpace(class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim) (all []nodeSpace) {
 	nodes, err := c.nodes.List(everything)
 	if err != nil {
-		return nil // a cache has no errors
+		return nil // listing a cache cannot fail
 	}
 	for _, n := range nodes {
-		if !ready(n) || n.Spec.Unschedulable || !allowed(class.AllowedTopologies, n.Labels) {
+		if !ready(n) || n.Spec.Unschedulable || !topologyAllowed(class.AllowedTopologies, n.Labels) {
 			continue
 		}
 		for _, k := range c.capacities.Get(n.Name) {
 			if k.StorageClassName == class.Name {
-				all = append(all, room{n.Name, cmp.Or(k.MaximumVolumeSize, k.Capacity).Value(), c.shuns(claim, n.Name)})
+				all = append(all, nodeSpace{n.Name, cmp.Or(k.MaximumVolumeSize, k.Capacity).Value(), c.inBackoff(claim, n.Name)})
 			}
 		}
 	}
 	return all
 }
 
-// allowed reports whether one of a class' topologies, if it has any, matches the labels.
-func allowed(terms []corev1.TopologySelectorTerm, l map[string]string) bool {
+// topologyAllowed reports whether the node labels match a StorageClass's allowed topologies. An empty list allows all
+// nodes.
+func topologyAllowed(terms []corev1.TopologySelectorTerm, l map[string]string) bool {
 	return len(terms) == 0 || slices.ContainsFunc(terms, func(t corev1.TopologySelectorTerm) bool {
 		return !slices.ContainsFunc(t.MatchLabelExpressions, func(e corev1.TopologySelectorLabelRequirement) bool {
 			return !slices.Contains(e.Values, l[e.Key])

@@ -23,68 +23,68 @@ import (
 )
 
 const (
-	// answerIn is how long a node has for one request. It may go on by itself: the next
-	// request of the same name finds what it made.
-	answerIn = 30 * time.Second
-	// patience is for a node that is ready and gives no answer, before another one is asked.
-	patience = time.Minute
-	// later is when to look again at what only a person or a deletion changes.
-	later = time.Minute
+	// callTimeout limits one request to a node. The node may continue after the timeout, and the next request with the
+	// same name then finds the result.
+	callTimeout = 30 * time.Second
+	// unresponsiveTimeout is how long a Ready node may fail to respond before another node is tried.
+	unresponsiveTimeout = time.Minute
+	// recheckInterval is the retry delay for conditions that only an operator or a deletion can change.
+	recheckInterval = time.Minute
 )
 
-// provision brings a claim one step closer to its volume.
+// provision performs the next provisioning step for a PVC.
 func (c *controller) provision(ctx context.Context, key string, claim *corev1.PersistentVolumeClaim) (time.Duration, error) {
-	a, err := c.surroundings(ctx, claim)
-	var missing errMissing
-	if errors.As(err, &missing) {
-		c.tell(claim, corev1.EventTypeWarning, "ProvisioningFailed", missing.Error())
+	a, err := c.readClaimState(ctx, claim)
+	var sourceErr sourceError
+	if errors.As(err, &sourceErr) {
+		c.recordEvent(claim, corev1.EventTypeWarning, "ProvisioningFailed", sourceErr.Error())
 		return 5 * time.Second, nil
 	}
 	if err != nil {
 		return 0, err
 	}
 	s := decide(a)
-	switch s.do {
-	case refuse, wait:
-		c.tell(claim, corev1.EventTypeWarning, "ProvisioningFailed", s.why)
-		if s.do == wait {
-			return later, nil
+	switch s.action {
+	case actionReject, actionWait:
+		c.recordEvent(claim, corev1.EventTypeWarning, "ProvisioningFailed", s.reason)
+		if s.action == actionWait {
+			return recheckInterval, nil
 		}
-	case choose:
+	case actionSelectNode:
 		return 0, c.selectNode(ctx, claim, s.node, false)
-	case again:
+	case actionNewAttempt:
 		return 0, c.selectNode(ctx, claim, "", true)
-	case leave:
-		return 0, c.leaveNode(ctx, key, a, s.why)
-	case create:
+	case actionReschedule:
+		return 0, c.reschedule(ctx, key, a, s.reason)
+	case actionCreate:
 		return c.create(ctx, key, a, s.node)
-	case idle:
+	case actionNone:
 		c.forgetAttempt(key)
-		if why := c.crowded(a); why != "" {
-			c.tell(claim, corev1.EventTypeWarning, "ProvisioningFailed", why)
-			return later, nil
+		if why := c.explainNoSpace(a); why != "" {
+			c.recordEvent(claim, corev1.EventTypeWarning, "ProvisioningFailed", why)
+			return recheckInterval, nil
 		}
 	}
 	return 0, nil
 }
 
-// surroundings reads what a decision about the claim rests on.
-func (c *controller) surroundings(ctx context.Context, claim *corev1.PersistentVolumeClaim) (a asked, err error) {
-	a.claim, a.rooms = claim, func() []room { return c.rooms(a.class, claim) }
+// readClaimState collects the input of decide for a PVC.
+func (c *controller) readClaimState(ctx context.Context, claim *corev1.PersistentVolumeClaim) (a claimState, err error) {
+	a.claim, a.freeSpace = claim, func() []nodeSpace { return c.freeSpace(a.class, claim) }
 	if a.class, err = c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); apierrors.IsNotFound(err) {
 		a.class = nil
 	} else if err != nil {
 		return a, err
 	}
-	if !ours(claim, a.class) {
+	if !shouldProvision(claim, a.class) {
 		return a, nil
 	}
-	if a.made, err = c.volumes.Get(volumeName(claim)); apierrors.IsNotFound(err) {
-		a.made = nil
+	if a.pv, err = c.volumes.Get(volumeName(claim)); apierrors.IsNotFound(err) {
+		a.pv = nil
 	} else if err != nil {
 		return a, err
 	}
-	if a.copied, err = c.origin(ctx, claim); err != nil {
+	if a.source, err = c.resolveSource(ctx, claim); err != nil {
 		return a, err
 	}
 	if name := claim.Annotations[volume.AnnSelectedNode]; name != "" {
@@ -97,79 +97,79 @@ func (c *controller) surroundings(ctx context.Context, claim *corev1.PersistentV
 	return a, nil
 }
 
-// create has a node make the claim's volume, and writes down what it made.
-func (c *controller) create(ctx context.Context, key string, a asked, node string) (time.Duration, error) {
+// create asks a node to create the PVC's volume, and then creates the PV.
+func (c *controller) create(ctx context.Context, key string, a claimState, node string) (time.Duration, error) {
 	since, fresh, written := c.openAttempt(key, a.claim, a.class, node)
 	if written {
-		return time.Second, nil // the cache will show its object
+		return time.Second, nil // wait until the PV appears in the cache
 	}
 	if fresh {
-		c.tell(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("node %s makes %s in its pool %s", node, disks.Bytes(a.claim.Spec.Resources.Requests.Storage().Value()), pool(a.class)))
+		c.recordEvent(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("node %s is provisioning %s in its pool %s", node, disks.Bytes(a.claim.Spec.Resources.Requests.Storage().Value()), poolOf(a.class)))
 	}
-	cluster, err := c.cluster(ctx)
+	cluster, err := c.clusterID(ctx)
 	if err != nil {
 		return 0, err
 	}
-	request, answer := createRequest(a, node, cluster), &csi.CreateVolumeResponse{}
-	asking, cancel := context.WithTimeout(ctx, answerIn)
+	request, response := createRequest(a, node, cluster), &csi.CreateVolumeResponse{}
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err = c.disks.Call(asking, node, "CreateVolume", request, answer)
-	if err == nil && answer.GetVolume().GetVolumeId() == "" {
-		err = fmt.Errorf("node %s names no volume in its answer", node)
+	err = c.disks.Call(callCtx, node, "CreateVolume", request, response)
+	if err == nil && response.GetVolume().GetVolumeId() == "" {
+		err = fmt.Errorf("the response of node %s has no volume ID", node)
 	}
-	if has, want := answer.GetVolume().GetCapacityBytes(), request.CapacityRange.RequiredBytes; err == nil && has != 0 && has < want {
-		err = fmt.Errorf("node %s made a volume of %s where %s are asked for", node, disks.Bytes(has), disks.Bytes(want))
+	if size, want := response.GetVolume().GetCapacityBytes(), request.CapacityRange.RequiredBytes; err == nil && size != 0 && size < want {
+		err = fmt.Errorf("node %s created a volume of %s, but %s was requested", node, disks.Bytes(size), disks.Bytes(want))
 	}
 	switch {
 	case err == nil:
-	case refused(err):
+	case isRefusal(err):
 		c.forgetAttempt(key)
-		return c.refusedBy(ctx, a, node, err)
-	case c.clock.Since(since) < patience || a.copied != nil:
-		if status.Code(err) != codes.Aborted { // it is being made
-			c.tell(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", text(err)+"; it is asked again")
+		return c.handleRefusal(ctx, a, node, err)
+	case c.clock.Since(since) < unresponsiveTimeout || a.source != nil:
+		if status.Code(err) != codes.Aborted { // Aborted means that the creation is in progress
+			c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err)+"; retrying")
 		}
 		return 0, runtime.Silent(fmt.Errorf("volume of claim %s: %w", key, err))
 	default:
-		return 0, c.leaveNode(ctx, key, a, text(err))
+		return 0, c.reschedule(ctx, key, a, errorMessage(err))
 	}
-	v := persistentVolume(a, node, answer.GetVolume())
+	v := persistentVolume(a, node, response.GetVolume())
 	_, err = c.client.CoreV1().PersistentVolumes().Create(ctx, v, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return 0, fmt.Errorf("write volume %s of claim %s: %w", v.Name, key, err)
 	}
 	if err != nil {
-		// Made before, or left behind before: the cache will say.
+		// The PV exists already, possibly as a placeholder. The next reconcile finds it in the cache.
 		return time.Second, nil
 	}
 	c.closeAttempt(key)
-	c.tell(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on node %s, in its pool %s", v.Name, node, pool(a.class)))
-	c.queue.Add(nodeKey + node) // the scheduler stops counting the claim once it is bound
+	c.recordEvent(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on node %s, in its pool %s", v.Name, node, poolOf(a.class)))
+	c.queue.Add(nodeKeyPrefix + node) // the scheduler stops counting the claim once it is bound
 	return 0, nil
 }
 
-// refusedBy acts on a node's word that it will not make the volume. It may have been asked before, also by another leader, and
-// have made one then: the next node's has another name, so that the two are told apart.
-func (c *controller) refusedBy(ctx context.Context, a asked, node string, err error) (time.Duration, error) {
-	c.tell(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", text(err))
-	if hopeless(err) || a.copied != nil {
-		return later, nil
+// handleRefusal handles a node's refusal to create the volume. An earlier request, possibly from another leader, may
+// have created one there, so the next attempt uses a new name to keep the two apart.
+func (c *controller) handleRefusal(ctx context.Context, a claimState, node string, err error) (time.Duration, error) {
+	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err))
+	if isInvalidRequest(err) || a.source != nil {
+		return recheckInterval, nil
 	}
-	c.shun(a.claim, node)
-	// The scheduler shall know better than to select it again.
-	if err := c.measure(ctx, node, true); err != nil {
+	c.startBackoff(a.claim, node)
+	// Publish the exact capacity, so that the scheduler does not select this node again.
+	if err := c.refreshPools(ctx, node, true); err != nil {
 		return 0, runtime.Silent(err)
 	}
 	return 0, c.selectNode(ctx, a.claim, "", true)
 }
 
-// leaveNode has another node selected for a claim, and leaves to its deletion what this one
-// may have made.
-func (c *controller) leaveNode(ctx context.Context, key string, a asked, why string) error {
+// reschedule clears the selected node of a PVC, and schedules the deletion of any volume that the node may have
+// created.
+func (c *controller) reschedule(ctx context.Context, key string, a claimState, why string) error {
 	node := a.claim.Annotations[volume.AnnSelectedNode]
-	c.tell(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", why+"; another node is looked for")
+	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", why+"; selecting another node")
 	if a.selected != nil {
-		if err := c.leaveBehind(ctx, a.claim, a.class, node); err != nil {
+		if err := c.createPlaceholder(ctx, a.claim, a.class, node); err != nil {
 			return err
 		}
 	}
@@ -180,27 +180,28 @@ func (c *controller) leaveNode(ctx context.Context, key string, a asked, why str
 	return nil
 }
 
-// leaveBehind makes a volume without a claim of what a node may have made for one, so that
-// it is deleted as soon as the node answers.
-func (c *controller) leaveBehind(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) error {
-	v := persistentVolume(asked{claim: claim, class: class}, node, &csi.Volume{VolumeId: disks.Handle(pool(class), volumeName(claim))})
-	v.Spec.ClaimRef.UID = nobody
+// createPlaceholder creates a PV without a PVC for a volume that a node may have created, so that the volume is deleted
+// as soon as the node responds.
+func (c *controller) createPlaceholder(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) error {
+	v := persistentVolume(claimState{claim: claim, class: class}, node, &csi.Volume{VolumeId: disks.Handle(poolOf(class), volumeName(claim))})
+	v.Spec.ClaimRef.UID = placeholderUID
 	v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	if _, err := c.client.CoreV1().PersistentVolumes().Create(ctx, v, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("note what may be left of claim %s/%s on node %s: %w", claim.Namespace, claim.Name, node, err)
+		return fmt.Errorf("create a placeholder PV for the possible leftover volume of PVC %s/%s on node %s: %w", claim.Namespace, claim.Name, node, err)
 	}
 	return nil
 }
 
-// selectNode writes the claim's node, "" for none, and whether a new attempt begins.
-func (c *controller) selectNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, node string, anew bool) error {
+// selectNode sets the PVC's selected node, or clears it if node is "". If newAttempt is true, it also increments the
+// attempt counter.
+func (c *controller) selectNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, node string, newAttempt bool) error {
 	next := claim.DeepCopy()
 	if node == "" {
 		delete(next.Annotations, volume.AnnSelectedNode)
 	} else {
 		metav1.SetMetaDataAnnotation(&next.ObjectMeta, volume.AnnSelectedNode, node)
 	}
-	if anew {
+	if newAttempt {
 		metav1.SetMetaDataAnnotation(&next.ObjectMeta, attemptKey, nextAttempt(claim))
 	}
 	_, err := c.client.CoreV1().PersistentVolumeClaims(claim.Namespace).Update(ctx, next, metav1.UpdateOptions{})
@@ -210,10 +211,11 @@ func (c *controller) selectNode(ctx context.Context, claim *corev1.PersistentVol
 	return nil
 }
 
-// ownParameters of a StorageClass are for its provisioner, not for the driver.
-const ownParameters = "csi.storage.k8s.io/"
+// reservedParameterPrefix begins the StorageClass parameters that are for the provisioner and are not passed to the
+// driver.
+const reservedParameterPrefix = "csi.storage.k8s.io/"
 
-func createRequest(a asked, node, cluster string) *csi.CreateVolumeRequest {
+func createRequest(a claimState, node, cluster string) *csi.CreateVolumeRequest {
 	r := &csi.CreateVolumeRequest{
 		Name:               volumeName(a.claim),
 		CapacityRange:      &csi.CapacityRange{RequiredBytes: a.claim.Spec.Resources.Requests.Storage().Value(), LimitBytes: a.claim.Spec.Resources.Limits.Storage().Value()},
@@ -225,18 +227,18 @@ func createRequest(a asked, node, cluster string) *csi.CreateVolumeRequest {
 		},
 	}
 	for k, v := range a.class.Parameters {
-		if !strings.HasPrefix(k, ownParameters) {
+		if !strings.HasPrefix(k, reservedParameterPrefix) {
 			r.Parameters[k] = v
 		}
 	}
-	r.Parameters[disks.ParameterPool] = pool(a.class) // leaveBehind names it too
+	r.Parameters[disks.ParameterPool] = poolOf(a.class) // must match the pool in createPlaceholder
 	r.Parameters[disks.ParameterCluster], r.Parameters[disks.ParameterNamespace], r.Parameters[disks.ParameterClaim] = cluster, a.claim.Namespace, a.claim.Name
 	switch {
-	case a.copied == nil:
-	case a.copied.snapshot != "":
-		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: a.copied.snapshot}}}
+	case a.source == nil:
+	case a.source.snapshot != "":
+		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: a.source.snapshot}}}
 	default:
-		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Volume{Volume: &csi.VolumeContentSource_VolumeSource{VolumeId: a.copied.volume}}}
+		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Volume{Volume: &csi.VolumeContentSource_VolumeSource{VolumeId: a.source.volume}}}
 	}
 	return r
 }
@@ -251,12 +253,12 @@ func capability(mode *corev1.PersistentVolumeMode, fsType string, options []stri
 	return k
 }
 
-// persistentVolume is the object of what a node made for a claim. The node is the one that
-// was asked, whatever it says itself.
-func persistentVolume(a asked, node string, made *csi.Volume) *corev1.PersistentVolume {
-	has := made.GetCapacityBytes()
-	if has == 0 {
-		has = a.claim.Spec.Resources.Requests.Storage().Value()
+// persistentVolume builds the PV for a volume that a node created. Its node affinity is the node that was called,
+// regardless of the topology in the response.
+func persistentVolume(a claimState, node string, created *csi.Volume) *corev1.PersistentVolume {
+	size := created.GetCapacityBytes()
+	if size == 0 {
+		size = a.claim.Spec.Resources.Requests.Storage().Value()
 	}
 	v := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
@@ -264,7 +266,7 @@ func persistentVolume(a asked, node string, made *csi.Volume) *corev1.Persistent
 			Annotations: map[string]string{volume.AnnDynamicallyProvisioned: disks.Driver},
 		},
 		Spec: corev1.PersistentVolumeSpec{
-			Capacity:    corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(has, resource.BinarySI)},
+			Capacity:    corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)},
 			AccessModes: a.claim.Spec.AccessModes,
 			ClaimRef: &corev1.ObjectReference{
 				APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: a.claim.Namespace, Name: a.claim.Name, UID: a.claim.UID, ResourceVersion: a.claim.ResourceVersion,
@@ -274,7 +276,7 @@ func persistentVolume(a asked, node string, made *csi.Volume) *corev1.Persistent
 			MountOptions:                  a.class.MountOptions,
 			VolumeMode:                    a.claim.Spec.VolumeMode,
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{
-				Driver: disks.Driver, VolumeHandle: made.GetVolumeId(), VolumeAttributes: made.GetVolumeContext(),
+				Driver: disks.Driver, VolumeHandle: created.GetVolumeId(), VolumeAttributes: created.GetVolumeContext(),
 			}},
 			NodeAffinity: &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
 				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: disks.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}},

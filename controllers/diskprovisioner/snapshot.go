@@ -27,9 +27,8 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// A cluster has the kinds of snapshots, and the controller that pairs a VolumeSnapshot with
-// its VolumeSnapshotContent, from external-snapshotter. Here is what its csi-snapshotter
-// does for a driver that somebody installs.
+// The snapshot CRDs, and the controller that binds a VolumeSnapshot to its VolumeSnapshotContent, come from
+// external-snapshotter. This file takes the place of its csi-snapshotter sidecar.
 
 // snapshotGroup is the API group of VolumeSnapshots.
 const snapshotGroup = "snapshot.storage.k8s.io"
@@ -41,21 +40,22 @@ var (
 )
 
 const (
-	contentKey = "snapshot:"
+	contentKeyPrefix = "snapshot:"
 
-	// snapshotNode has, on a VolumeSnapshotContent, the node that the snapshot is on.
-	snapshotNode      = disks.Driver + "/node"
-	beingCreated      = "snapshot.storage.kubernetes.io/volumesnapshot-being-created"
-	beingDeleted      = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
-	contentFinalizer  = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
-	defaultSnapshotIn = "snapshot.storage.kubernetes.io/is-default-class"
-	// sourceRequest has, on a VolumeSnapshotContent, the bytes that the source's claim asked for, if its volume is larger.
-	sourceRequest = disks.Driver + "/source-request"
-	modeMayChange = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
+	// snapshotNode is the VolumeSnapshotContent annotation that names the snapshot's node.
+	snapshotNode            = disks.Driver + "/node"
+	beingCreated            = "snapshot.storage.kubernetes.io/volumesnapshot-being-created"
+	beingDeleted            = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
+	contentFinalizer        = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
+	defaultSnapshotClassKey = "snapshot.storage.kubernetes.io/is-default-class"
+	// sourceRequest is the VolumeSnapshotContent annotation with the source PVC's request in bytes. It is set if the
+	// volume is larger than that request.
+	sourceRequest      = disks.Driver + "/source-request"
+	allowModeChangeKey = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
 )
 
-// content is what is read here of a VolumeSnapshotContent.
-type content struct {
+// snapshotContent holds the fields of a VolumeSnapshotContent that this controller reads.
+type snapshotContent struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
 		Driver                  string                       `json:"driver"`
@@ -78,16 +78,16 @@ type content struct {
 	} `json:"status"`
 }
 
-func readContent(u *unstructured.Unstructured) (*content, error) {
-	c := &content{}
+func readContent(u *unstructured.Unstructured) (*snapshotContent, error) {
+	c := &snapshotContent{}
 	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, c); err != nil {
 		return nil, fmt.Errorf("read VolumeSnapshotContent %s: %w", u.GetName(), err)
 	}
 	return c, nil
 }
 
-// watchSnapshots waits until the cluster has the kinds of snapshots, which may never be, and
-// then follows them.
+// watchSnapshots waits until the snapshot CRDs are installed, which may never happen, and then watches
+// VolumeSnapshotContents.
 func (c *controller) watchSnapshots(ctx context.Context) error {
 	for {
 		if _, err := c.dynamic.Resource(contents).List(ctx, metav1.ListOptions{Limit: 1}); err == nil && c.ensureSnapshotClass(ctx) == nil {
@@ -100,23 +100,23 @@ func (c *controller) watchSnapshots(ctx context.Context) error {
 		}
 	}
 	informer := dynamicinformer.NewFilteredDynamicInformer(c.dynamic, contents, "", 0, cache.Indexers{}, nil).Informer()
-	see := func(o any) {
+	enqueue := func(o any) {
 		if u, ok := o.(*unstructured.Unstructured); ok {
-			c.queue.Add(contentKey + u.GetName())
+			c.queue.Add(contentKeyPrefix + u.GetName())
 		}
 	}
-	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
-		return fmt.Errorf("follow snapshots: %w", err)
+	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: enqueue, UpdateFunc: func(_, n any) { enqueue(n) }, DeleteFunc: enqueue}); err != nil {
+		return fmt.Errorf("watch VolumeSnapshotContents: %w", err)
 	}
 	informer.RunWithContext(ctx)
 	return nil
 }
 
-// ensureSnapshotClass makes the class of snapshots on the hosts' own disks, unless there is one.
+// ensureSnapshotClass creates a VolumeSnapshotClass for this driver if there is none.
 func (c *controller) ensureSnapshotClass(ctx context.Context) error {
 	all, err := c.dynamic.Resource(snapshotClasses).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return fmt.Errorf("list classes of snapshots: %w", err)
+		return fmt.Errorf("list VolumeSnapshotClasses: %w", err)
 	}
 	for _, class := range all.Items {
 		if driver, _, _ := unstructured.NestedString(class.Object, "driver"); driver == disks.Driver {
@@ -125,11 +125,11 @@ func (c *controller) ensureSnapshotClass(ctx context.Context) error {
 	}
 	class := &unstructured.Unstructured{Object: map[string]any{
 		"apiVersion": snapshotGroup + "/v1", "kind": "VolumeSnapshotClass",
-		"metadata": map[string]any{"name": "local", "annotations": map[string]any{defaultSnapshotIn: "true"}},
+		"metadata": map[string]any{"name": "local", "annotations": map[string]any{defaultSnapshotClassKey: "true"}},
 		"driver":   disks.Driver, "deletionPolicy": "Delete",
 	}}
 	if _, err := c.dynamic.Resource(snapshotClasses).Create(ctx, class, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("make the class of snapshots: %w", err)
+		return fmt.Errorf("create the VolumeSnapshotClass: %w", err)
 	}
 	return nil
 }
@@ -138,33 +138,33 @@ func (c *controller) ensureSnapshotClass(ctx context.Context) error {
 type contentStep int
 
 const (
-	contentIdle   contentStep = iota
-	contentTake               // have the node take it
-	contentFind               // it is there, says a person: look
-	contentDelete             // have the node delete it
-	contentDrop               // nothing is left on the node, or nothing is to be deleted there
+	contentIdle            contentStep = iota
+	contentTake                        // ask the node to take the snapshot
+	contentFind                        // look up a pre-provisioned snapshot on its node
+	contentDelete                      // ask the node to delete the snapshot
+	contentRemoveFinalizer             // the snapshot is deleted or retained on the node
 )
 
 // decideContent returns the next step of a snapshot.
-func decideContent(s *content) contentStep {
-	_, asked := s.Annotations[beingCreated]
-	_, due := s.Annotations[beingDeleted]
+func decideContent(s *snapshotContent) contentStep {
+	_, creating := s.Annotations[beingCreated]
+	_, deleting := s.Annotations[beingDeleted]
 	if s.DeletionTimestamp != nil {
 		unbound := s.Spec.Source.SnapshotHandle != "" && s.Spec.VolumeSnapshotRef.UID == ""
 		switch {
-		case asked && !s.Status.ReadyToUse && !unbound:
-			return contentTake // until it is known what there is to delete
-		case !due && !unbound:
+		case creating && !s.Status.ReadyToUse && !unbound:
+			return contentTake // finish the creation first, to learn what has to be deleted
+		case !deleting && !unbound:
 			return contentIdle
 		case s.Spec.DeletionPolicy == "Delete" && s.Status.SnapshotHandle != "":
 			return contentDelete
 		case slices.Contains(s.Finalizers, contentFinalizer):
-			return contentDrop
+			return contentRemoveFinalizer
 		}
 		return contentIdle
 	}
 	switch {
-	case s.Status.ReadyToUse && !asked:
+	case s.Status.ReadyToUse && !creating:
 		return contentIdle
 	case s.Spec.Source.VolumeHandle != "":
 		return contentTake
@@ -197,7 +197,7 @@ func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.D
 		return c.findSnapshot(ctx, s)
 	case contentDelete:
 		return c.deleteSnapshot(ctx, s)
-	case contentDrop:
+	case contentRemoveFinalizer:
 		return 0, c.patchContent(ctx, s, "", map[string]any{"metadata": map[string]any{
 			"resourceVersion": s.ResourceVersion,
 			"finalizers":      slices.DeleteFunc(slices.Clone(s.Finalizers), func(f string) bool { return f == contentFinalizer }),
@@ -207,16 +207,16 @@ func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.D
 	return 0, nil
 }
 
-func (c *controller) patchContent(ctx context.Context, s *content, part string, patch map[string]any) error {
+func (c *controller) patchContent(ctx context.Context, s *snapshotContent, subresource string, patch map[string]any) error {
 	body, err := json.Marshal(patch)
 	if err != nil {
 		return err
 	}
-	var parts []string
-	if part != "" {
-		parts = []string{part}
+	var subresources []string
+	if subresource != "" {
+		subresources = []string{subresource}
 	}
-	if _, err := c.dynamic.Resource(contents).Patch(ctx, s.Name, types.MergePatchType, body, metav1.PatchOptions{}, parts...); err != nil && !apierrors.IsNotFound(err) {
+	if _, err := c.dynamic.Resource(contents).Patch(ctx, s.Name, types.MergePatchType, body, metav1.PatchOptions{}, subresources...); err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("write VolumeSnapshotContent %s: %w", s.Name, err)
 	}
 	return nil
@@ -226,12 +226,12 @@ func annotate(kv map[string]any) map[string]any {
 	return map[string]any{"metadata": map[string]any{"annotations": kv}}
 }
 
-// volumeOf finds the volume of ours with a handle.
+// volumeOf returns this driver's PV with the given handle, or nil.
 func (c *controller) volumeOf(handle string) *corev1.PersistentVolume {
 	_, name, _ := strings.Cut(handle, "/")
 	// After a host was renamed, an object on the old node and one on the new node have the same handle.
 	live := func(v *corev1.PersistentVolume) bool {
-		if !isOurs(v) || v.Spec.CSI.VolumeHandle != handle {
+		if !isLocalVolume(v) || v.Spec.CSI.VolumeHandle != handle {
 			return false
 		}
 		_, err := c.nodes.Get(nodeOf(v))
@@ -244,7 +244,7 @@ func (c *controller) volumeOf(handle string) *corev1.PersistentVolume {
 	if err != nil {
 		return nil
 	}
-	// Somebody made it by hand, under a name of his own.
+	// A manually created PV can have any name.
 	if i := slices.IndexFunc(all, live); i >= 0 {
 		return all[i]
 	}
@@ -264,23 +264,23 @@ func (c *controller) requestOf(v *corev1.PersistentVolume) int64 {
 	return claim.Spec.Resources.Requests.Storage().Value()
 }
 
-// takeSnapshot has the volume's node take a snapshot. The node is written down first: the
-// snapshot may outlive its volume, and this process.
-func (c *controller) takeSnapshot(ctx context.Context, s *content) (time.Duration, error) {
-	node, notes := s.Annotations[snapshotNode], map[string]any{beingCreated: "yes"}
+// takeSnapshot asks the volume's node to take a snapshot. It records the node first, because the snapshot may outlive
+// its volume and this process.
+func (c *controller) takeSnapshot(ctx context.Context, s *snapshotContent) (time.Duration, error) {
+	node, annotations := s.Annotations[snapshotNode], map[string]any{beingCreated: "yes"}
 	if node == "" {
 		v := c.volumeOf(s.Spec.Source.VolumeHandle)
 		if v == nil {
-			return later, c.snapshotFailed(ctx, s, fmt.Sprintf("volume %s is gone, or its node is", s.Spec.Source.VolumeHandle))
+			return recheckInterval, c.markSnapshotFailed(ctx, s, fmt.Sprintf("volume %s or its node no longer exists", s.Spec.Source.VolumeHandle))
 		}
 		node = nodeOf(v)
-		notes[snapshotNode] = node
+		annotations[snapshotNode] = node
 		if requested := c.requestOf(v); requested > 0 && requested < v.Spec.Capacity.Storage().Value() {
-			notes[sourceRequest] = strconv.FormatInt(requested, 10)
+			annotations[sourceRequest] = strconv.FormatInt(requested, 10)
 		}
 	}
-	if _, asked := s.Annotations[beingCreated]; !asked || s.Annotations[snapshotNode] == "" {
-		if err := c.patchContent(ctx, s, "", annotate(notes)); err != nil {
+	if _, creating := s.Annotations[beingCreated]; !creating || s.Annotations[snapshotNode] == "" {
+		if err := c.patchContent(ctx, s, "", annotate(annotations)); err != nil {
 			return 0, err
 		}
 	}
@@ -288,62 +288,62 @@ func (c *controller) takeSnapshot(ctx context.Context, s *content) (time.Duratio
 	if err != nil {
 		return 0, err
 	}
-	asking, cancel := context.WithTimeout(ctx, answerIn)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	answer := &csi.CreateSnapshotResponse{}
-	err = c.disks.Call(asking, node, "CreateSnapshot", &csi.CreateSnapshotRequest{
+	response := &csi.CreateSnapshotResponse{}
+	err = c.disks.Call(callCtx, node, "CreateSnapshot", &csi.CreateSnapshotRequest{
 		SourceVolumeId: s.Spec.Source.VolumeHandle, Name: "snapshot-" + string(s.Spec.VolumeSnapshotRef.UID), Parameters: parameters,
-	}, answer)
+	}, response)
 	if err != nil {
-		if failed := c.snapshotFailed(ctx, s, text(err)); failed != nil {
+		if failed := c.markSnapshotFailed(ctx, s, errorMessage(err)); failed != nil {
 			return 0, failed
 		}
-		if !refused(err) {
+		if !isRefusal(err) {
 			return 0, runtime.Silent(fmt.Errorf("snapshot %s on node %s: %w", s.Name, node, err))
 		}
 		c.refusals.note(s.Name, c.clock.Now())
 		return retryInterval, c.patchContent(ctx, s, "", annotate(map[string]any{beingCreated: nil}))
 	}
-	if err := c.snapshotThere(ctx, s, answer.GetSnapshot()); err != nil {
+	if err := c.markSnapshotCreated(ctx, s, response.GetSnapshot()); err != nil {
 		return 0, err
 	}
-	c.queue.AddAfter(nodeKey+node, settle)
+	c.queue.AddAfter(nodeKeyPrefix+node, refreshDelay)
 	return 0, c.patchContent(ctx, s, "", annotate(map[string]any{beingCreated: nil}))
 }
 
-// snapshotParameters are those of a class that are for the driver.
+// snapshotParameters returns the parameters of a VolumeSnapshotClass that are passed to the driver.
 func (c *controller) snapshotParameters(ctx context.Context, class string) (map[string]string, error) {
 	if class == "" {
 		return nil, nil
 	}
 	u, err := c.dynamic.Resource(snapshotClasses).Get(ctx, class, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return nil, nil // it was there when the snapshot was asked for
+		return nil, nil // the class was deleted after the snapshot was requested
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read VolumeSnapshotClass %s: %w", class, err)
 	}
 	all, _, err := unstructured.NestedStringMap(u.Object, "parameters")
 	for k := range all {
-		if strings.HasPrefix(k, ownParameters) {
+		if strings.HasPrefix(k, reservedParameterPrefix) {
 			delete(all, k)
 		}
 	}
 	return all, err
 }
 
-func (c *controller) snapshotThere(ctx context.Context, s *content, is *csi.Snapshot) error {
+func (c *controller) markSnapshotCreated(ctx context.Context, s *snapshotContent, created *csi.Snapshot) error {
 	at := c.clock.Now()
-	if is.GetCreationTime() != nil {
-		at = is.GetCreationTime().AsTime()
+	if created.GetCreationTime() != nil {
+		at = created.GetCreationTime().AsTime()
 	}
 	return c.patchContent(ctx, s, "status", map[string]any{"status": map[string]any{
-		"snapshotHandle": is.GetSnapshotId(), "readyToUse": is.GetReadyToUse(), "creationTime": at.UnixNano(), "restoreSize": is.GetSizeBytes(), "error": nil,
+		"snapshotHandle": created.GetSnapshotId(), "readyToUse": created.GetReadyToUse(), "creationTime": at.UnixNano(), "restoreSize": created.GetSizeBytes(), "error": nil,
 	}})
 }
 
-// snapshotFailed writes why there is no snapshot, once.
-func (c *controller) snapshotFailed(ctx context.Context, s *content, why string) error {
+// markSnapshotFailed writes the error to the status, unless the status already has it.
+func (c *controller) markSnapshotFailed(ctx context.Context, s *snapshotContent, why string) error {
 	if s.Status.Error.Message == why {
 		return nil
 	}
@@ -352,39 +352,39 @@ func (c *controller) snapshotFailed(ctx context.Context, s *content, why string)
 	}})
 }
 
-// findSnapshot looks for a snapshot that a person says is there.
-func (c *controller) findSnapshot(ctx context.Context, s *content) (time.Duration, error) {
+// findSnapshot looks up a pre-provisioned snapshot on its node.
+func (c *controller) findSnapshot(ctx context.Context, s *snapshotContent) (time.Duration, error) {
 	node := s.Annotations[snapshotNode]
 	if node == "" {
-		return later, c.snapshotFailed(ctx, s, "name the node that it is on by the annotation "+snapshotNode)
+		return recheckInterval, c.markSnapshotFailed(ctx, s, "set the snapshot's node in the annotation "+snapshotNode)
 	}
-	asking, cancel := context.WithTimeout(ctx, answerIn)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	answer := &csi.ListSnapshotsResponse{}
-	if err := c.disks.Call(asking, node, "ListSnapshots", &csi.ListSnapshotsRequest{SnapshotId: s.Spec.Source.SnapshotHandle}, answer); err != nil {
-		return later, c.snapshotFailed(ctx, s, text(err))
+	response := &csi.ListSnapshotsResponse{}
+	if err := c.disks.Call(callCtx, node, "ListSnapshots", &csi.ListSnapshotsRequest{SnapshotId: s.Spec.Source.SnapshotHandle}, response); err != nil {
+		return recheckInterval, c.markSnapshotFailed(ctx, s, errorMessage(err))
 	}
-	if len(answer.GetEntries()) == 0 {
-		return later, c.snapshotFailed(ctx, s, fmt.Sprintf("node %s has no snapshot %s", node, s.Spec.Source.SnapshotHandle))
+	if len(response.GetEntries()) == 0 {
+		return recheckInterval, c.markSnapshotFailed(ctx, s, fmt.Sprintf("node %s has no snapshot %s", node, s.Spec.Source.SnapshotHandle))
 	}
-	return 0, c.snapshotThere(ctx, s, answer.GetEntries()[0].GetSnapshot())
+	return 0, c.markSnapshotCreated(ctx, s, response.GetEntries()[0].GetSnapshot())
 }
 
-// deleteSnapshot has the node delete a snapshot; one whose node is gone is forgotten.
-func (c *controller) deleteSnapshot(ctx context.Context, s *content) (time.Duration, error) {
+// deleteSnapshot asks the node to delete a snapshot. If the node no longer exists, it only clears the status.
+func (c *controller) deleteSnapshot(ctx context.Context, s *snapshotContent) (time.Duration, error) {
 	node := s.Annotations[snapshotNode]
 	_, err := c.nodes.Get(node)
 	if err == nil {
-		asking, cancel := context.WithTimeout(ctx, answerIn)
+		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		err = c.disks.Call(asking, node, "DeleteSnapshot", &csi.DeleteSnapshotRequest{SnapshotId: s.Status.SnapshotHandle}, &csi.DeleteSnapshotResponse{})
+		err = c.disks.Call(callCtx, node, "DeleteSnapshot", &csi.DeleteSnapshotRequest{SnapshotId: s.Status.SnapshotHandle}, &csi.DeleteSnapshotResponse{})
 		if err != nil && status.Code(err) != codes.NotFound {
-			if failed := c.snapshotFailed(ctx, s, text(err)); failed != nil {
+			if failed := c.markSnapshotFailed(ctx, s, errorMessage(err)); failed != nil {
 				return 0, failed
 			}
 			return 0, runtime.Silent(fmt.Errorf("delete snapshot %s on node %s: %w", s.Status.SnapshotHandle, node, err))
 		}
-		c.queue.AddAfter(nodeKey+node, settle)
+		c.queue.AddAfter(nodeKeyPrefix+node, refreshDelay)
 	} else if !apierrors.IsNotFound(err) {
 		return 0, err
 	}
@@ -393,14 +393,14 @@ func (c *controller) deleteSnapshot(ctx context.Context, s *content) (time.Durat
 	}})
 }
 
-// snapshot finds the snapshot that a claim's volume is to be a copy of.
-func (c *controller) snapshot(ctx context.Context, claim *corev1.PersistentVolumeClaim, name string) (*origin, error) {
+// snapshotSource resolves the VolumeSnapshot from which a PVC is restored.
+func (c *controller) snapshotSource(ctx context.Context, claim *corev1.PersistentVolumeClaim, name string) (*dataSource, error) {
 	if c.dynamic == nil {
-		return nil, missing("the snapshot %s cannot be read", name)
+		return nil, sourceErrorf("the snapshot %s cannot be read", name)
 	}
 	u, err := c.dynamic.Resource(snapshots).Namespace(claim.Namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return nil, missing("the snapshot %s, which is to be copied, does not exist", name)
+		return nil, sourceErrorf("the source VolumeSnapshot %s does not exist", name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read VolumeSnapshot %s: %w", name, err)
@@ -408,11 +408,11 @@ func (c *controller) snapshot(ctx context.Context, claim *corev1.PersistentVolum
 	uid := u.GetUID()
 	bound, _, _ := unstructured.NestedString(u.Object, "status", "boundVolumeSnapshotContentName")
 	if u.GetDeletionTimestamp() != nil || bound == "" {
-		return nil, missing("the snapshot %s, which is to be copied, is not there yet, or is being deleted", name)
+		return nil, sourceErrorf("the source VolumeSnapshot %s is not bound yet or is being deleted", name)
 	}
 	if u, err = c.dynamic.Resource(contents).Get(ctx, bound, metav1.GetOptions{}); err != nil {
 		if apierrors.IsNotFound(err) {
-			return nil, missing("the content %s of snapshot %s does not exist", bound, name)
+			return nil, sourceErrorf("the VolumeSnapshotContent %s of snapshot %s does not exist", bound, name)
 		}
 		return nil, fmt.Errorf("read VolumeSnapshotContent %s: %w", bound, err)
 	}
@@ -423,17 +423,17 @@ func (c *controller) snapshot(ctx context.Context, claim *corev1.PersistentVolum
 	ref := s.Spec.VolumeSnapshotRef
 	switch {
 	case ref.Namespace != claim.Namespace || ref.Name != name || uid != "" && ref.UID != uid:
-		return nil, missing("the content %s belongs to another snapshot than %s", bound, name)
+		return nil, sourceErrorf("the VolumeSnapshotContent %s is not bound to snapshot %s", bound, name)
 	case s.Spec.Driver != disks.Driver:
-		return nil, missing("the snapshot %s is one of %s, and the claim's class of %s", name, s.Spec.Driver, disks.Driver)
+		return nil, sourceErrorf("the snapshot %s belongs to driver %s, but the PVC's StorageClass uses %s", name, s.Spec.Driver, disks.Driver)
 	case !s.Status.ReadyToUse || s.Status.SnapshotHandle == "":
-		return nil, missing("the snapshot %s is not ready: %s", name, cmp.Or(s.Status.Error.Message, "it is being taken"))
+		return nil, sourceErrorf("the snapshot %s is not ready: %s", name, cmp.Or(s.Status.Error.Message, "it is being taken"))
 	}
-	o := &origin{node: s.Annotations[snapshotNode], snapshot: s.Status.SnapshotHandle, size: s.Status.RestoreSize}
+	o := &dataSource{node: s.Annotations[snapshotNode], snapshot: s.Status.SnapshotHandle, size: s.Status.RestoreSize}
 	o.requested, _ = strconv.ParseInt(s.Annotations[sourceRequest], 10, 64) // 0 without the annotation
 	mode := s.Spec.SourceVolumeMode
-	if mode == nil || s.Annotations[modeMayChange] == "true" {
+	if mode == nil || s.Annotations[allowModeChangeKey] == "true" {
 		mode = claim.Spec.VolumeMode
 	}
-	return o, o.fits(claim, mode)
+	return o, o.checkCompatible(claim, mode)
 }

@@ -48,7 +48,7 @@ func (r *snapshotRefusals) forget(name string) {
 
 // holdRefused reports whether a snapshot that was refused must not be requested now, and when to look
 // at it again (0: never). Each attempt changes the object, which queues it again at once.
-func (c *controller) holdRefused(ctx context.Context, s *content) (wait time.Duration, hold bool, err error) {
+func (c *controller) holdRefused(ctx context.Context, s *snapshotContent) (wait time.Duration, hold bool, err error) {
 	if _, underWay := s.Annotations[beingCreated]; underWay || s.Status.Error.Message == "" {
 		return 0, false, nil
 	}
@@ -56,7 +56,7 @@ func (c *controller) holdRefused(ctx context.Context, s *content) (wait time.Dur
 		return 0, true, nil
 	}
 	if created := s.CreationTimestamp; !created.IsZero() && c.elapsed.Lasted(created.Time) >= retryWindow {
-		return 0, true, c.snapshotFailed(ctx, s, abandoned+s.Status.Error.Message)
+		return 0, true, c.markSnapshotFailed(ctx, s, abandoned+s.Status.Error.Message)
 	}
 	if at, ok := c.refusals.get(s.Name); ok {
 		wait = retryInterval - c.clock.Since(at)

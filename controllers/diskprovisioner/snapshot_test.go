@@ -23,7 +23,7 @@ func TestCopy_SameRequestAsItsRoundedSource(t *testing.T) {
 		{"decimal size", "50M", 48 * mib, "50M", ""},
 		{"LVM extents of 32 MiB", "100Mi", 128 * mib, "100Mi", ""},
 		{"smallest xfs", "10Mi", 300 * mib, "10Mi", ""},
-		{"really smaller", "50M", 48 * mib, "40M", "too little for a copy of 48 MiB"},
+		{"really smaller", "50M", 48 * mib, "40M", "smaller than the data source, which has 48 MiB"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t, map[string]int64{"a": gib})
@@ -36,7 +36,7 @@ func TestCopy_SameRequestAsItsRoundedSource(t *testing.T) {
 				answer.(*csi.CreateSnapshotResponse).Snapshot = &csi.Snapshot{SnapshotId: "default/snapshot-s1", SizeBytes: c.size, ReadyToUse: true}
 				return nil
 			}
-			f.reconcile(contentKey + "content")
+			f.reconcile(contentKeyPrefix + "content")
 			f.addClaim("restored", c.copy).Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: new(snapshotGroup), Kind: "VolumeSnapshot", Name: "snap"}
 			f.wantWait("of-restored", c.want)
 		})
@@ -58,7 +58,7 @@ func TestSnapshot_RefusalIsRetriedSlowlyAndNotForEver(t *testing.T) {
 	}{{0, 1}, {time.Minute, 2}, {24 * time.Hour, 2}} {
 		f.clock.Step(step.after)
 		for range 3 { // each write to the object queues it again
-			f.reconcile(contentKey + "content")
+			f.reconcile(contentKeyPrefix + "content")
 		}
 		if calls != step.want {
 			t.Errorf("after another %v: got %d requests to the node, want %d", step.after, calls, step.want)
@@ -69,7 +69,7 @@ func TestSnapshot_RefusalIsRetriedSlowlyAndNotForEver(t *testing.T) {
 	}
 }
 
-func TestStraySnapshot_GetsARetainedObject(t *testing.T) {
+func TestOrphanSnapshot_GetsARetainedObject(t *testing.T) {
 	f := newFixture(t, map[string]int64{"a": gib})
 	f.addBoundClaim("source", "1Gi", "a", gib)
 	f.addSnapshot("pvc-source")
@@ -84,16 +84,16 @@ func TestStraySnapshot_GetsARetainedObject(t *testing.T) {
 		}
 		return nil
 	}
-	for passed := time.Duration(0); passed <= 2*strayed; passed += between {
-		f.reconcile(nodeKey + "a")
+	for passed := time.Duration(0); passed <= 2*orphanGracePeriod; passed += orphanScanInterval {
+		f.reconcile(nodeKeyPrefix + "a")
 		want := 1
-		if passed >= strayed {
+		if passed >= orphanGracePeriod {
 			want = 2
 		}
 		if got := len(f.contents()); got != want {
 			t.Fatalf("after %v: got %d VolumeSnapshotContents, want %d", passed, got, want)
 		}
-		f.clock.Step(between)
+		f.clock.Step(orphanScanInterval)
 	}
 	found := f.contents()[1]
 	if found.Spec.Source.SnapshotHandle != "default/snapshot-newer" || found.Spec.DeletionPolicy != "Retain" || found.Labels[foundKey] != "a" ||

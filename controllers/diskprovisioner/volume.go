@@ -19,36 +19,37 @@ import (
 )
 
 const (
-	// goneKey says, on a volume that is to be deleted, since when its node has been gone.
-	goneKey = "disks.tripod.dev/node-gone-since"
-	// remembered is how long the volume of a node that is gone waits for it.
-	remembered = 24 * time.Hour
+	// nodeGoneKey is the annotation, on a PV that is due for deletion, that records since when its node has been
+	// missing.
+	nodeGoneKey = "disks.tripod.dev/node-gone-since"
+	// nodeGoneTimeout is how long such a PV waits for its node to rejoin.
+	nodeGoneTimeout = 24 * time.Hour
 )
 
-// reconcileVolume guards a volume, and deletes it when its claim is gone.
+// reconcileVolume maintains the finalizer of a PV, and deletes the volume once its PVC is gone.
 func (c *controller) reconcileVolume(ctx context.Context, name string) (time.Duration, error) {
 	v, err := c.volumes.Get(name)
 	if apierrors.IsNotFound(err) {
 		return 0, nil
 	}
-	if err != nil || !isOurs(v) {
+	if err != nil || !isLocalVolume(v) {
 		return 0, err
 	}
-	switch fateOf(v) {
-	case guarded:
+	switch decideVolume(v) {
+	case volumeAddFinalizer:
 		next := v.DeepCopy()
 		runtime.AddFinalizer(next, finalizer)
 		return 0, c.updateVolume(ctx, next)
-	case unguarded:
+	case volumeRemoveFinalizer:
 		next := v.DeepCopy()
 		runtime.DropFinalizer(next, finalizer)
 		return 0, c.updateVolume(ctx, next)
-	case impossible:
-		c.said.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", "its node affinity names no node by disks.tripod.dev/node, so that nobody can be asked to delete it: "+
+	case volumeUndeletable:
+		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", "cannot delete the volume because its node affinity does not select a node by disks.tripod.dev/node: "+
 			"set its reclaim policy to Retain, and delete it")
-	case deleted:
-		return c.empty(ctx, v)
-	case kept:
+	case volumeDelete:
+		return c.deleteVolume(ctx, v)
+	case volumeKeep:
 	}
 	return 0, nil
 }
@@ -60,74 +61,75 @@ func (c *controller) updateVolume(ctx context.Context, v *corev1.PersistentVolum
 	return nil
 }
 
-// empty has the node delete a volume, and then deletes its object.
-func (c *controller) empty(ctx context.Context, v *corev1.PersistentVolume) (time.Duration, error) {
+// deleteVolume asks the node to delete a volume, and then deletes the PV.
+func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolume) (time.Duration, error) {
 	name := nodeOf(v)
 	node, err := c.nodes.Get(name)
 	switch {
 	case apierrors.IsNotFound(err):
-		return c.withoutNode(ctx, v, name)
+		return c.deleteWithoutNode(ctx, v, name)
 	case err != nil:
 		return 0, err
 	case !ready(node):
-		c.said.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is not ready: the volume is deleted when it is back. If the host is lost for good, delete the node", name))
-		return 0, nil // its return brings the volume back
+		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is not ready: the volume will be deleted when the node is ready again. If the host is permanently lost, delete the node", name))
+		return 0, nil // the PV is queued again when the node becomes ready
 	}
-	if due, err := c.due(ctx, v); err != nil || !due {
-		return later, err
+	if due, err := c.confirmDeletion(ctx, v); err != nil || !due {
+		return recheckInterval, err
 	}
-	others := c.onNode.Get(name)
-	if i := slices.IndexFunc(others, func(o *corev1.PersistentVolume) bool { return sameDisk(o, v) && fateOf(o) != deleted }); i >= 0 {
-		c.said.Say(v, corev1.EventTypeNormal, "VolumeKept", fmt.Sprintf("its data on node %s stays: volume %s has it too", name, others[i].Name))
-		return 0, c.drop(ctx, v)
+	others := c.volumesByNode.Get(name)
+	if i := slices.IndexFunc(others, func(o *corev1.PersistentVolume) bool { return sameVolume(o, v) && decideVolume(o) != volumeDelete }); i >= 0 {
+		c.events.Say(v, corev1.EventTypeNormal, "VolumeKept", fmt.Sprintf("the data on node %s is kept because PV %s also refers to it", name, others[i].Name))
+		return 0, c.deletePV(ctx, v)
 	}
-	if leftBehind(v) {
+	if isPlaceholder(v) {
 		gone, err := c.deleteUntouched(ctx, name, v.Spec.CSI.VolumeHandle)
 		switch {
 		case err != nil:
-			c.said.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", text(err))
+			c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
 			return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 		case !gone:
-			return 0, c.keep(ctx, v, name)
+			return 0, c.retainPlaceholder(ctx, v, name)
 		}
-		return 0, c.drop(ctx, v)
+		return 0, c.deletePV(ctx, v)
 	}
-	asking, cancel := context.WithTimeout(ctx, answerIn)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err = c.disks.Call(asking, name, "DeleteVolume", &csi.DeleteVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle}, &csi.DeleteVolumeResponse{})
+	err = c.disks.Call(callCtx, name, "DeleteVolume", &csi.DeleteVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle}, &csi.DeleteVolumeResponse{})
 	if status.Code(err) == codes.FailedPrecondition {
-		kind, reason := corev1.EventTypeNormal, "VolumeInUse" // it is being unmounted, or a snapshot needs it
-		if !c.works(name, v.Spec.CSI.VolumeHandle) {
+		kind, reason := corev1.EventTypeNormal, "VolumeInUse" // the volume is being unmounted, or a snapshot depends on it
+		if !c.poolAvailable(name, v.Spec.CSI.VolumeHandle) {
 			kind, reason = corev1.EventTypeWarning, "VolumeFailedDelete"
 		}
-		c.said.Say(v, kind, reason, text(err)+"; it is asked again")
+		c.events.Say(v, kind, reason, errorMessage(err)+"; retrying")
 		return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 	}
 	if err != nil && status.Code(err) != codes.NotFound {
-		c.said.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", text(err))
+		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
 		return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 	}
-	c.queue.AddAfter(nodeKey+name, settle)
-	return 0, c.drop(ctx, v)
+	c.queue.AddAfter(nodeKeyPrefix+name, refreshDelay)
+	return 0, c.deletePV(ctx, v)
 }
 
-// works reports whether the pool of a volume worked when its node was asked last, if it was.
-func (c *controller) works(node, handle string) bool {
-	in, _, _ := strings.Cut(handle, "/")
+// poolAvailable reports whether a volume's pool was available at the node's last poll. It is true if the node was never
+// polled.
+func (c *controller) poolAvailable(node, handle string) bool {
+	poolName, _, _ := strings.Cut(handle, "/")
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	pools, ok := c.pools[node]
-	return !ok || slices.ContainsFunc(pools, func(p disks.Pool) bool { return p.Name == in && p.Method != disks.None })
+	return !ok || slices.ContainsFunc(pools, func(p disks.Pool) bool { return p.Name == poolName && p.Method != disks.None })
 }
 
-// leftBehind reports whether a volume stands for what a node may have made for a claim.
-func leftBehind(v *corev1.PersistentVolume) bool {
-	return v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID == nobody && v.Labels[foundKey] == ""
+// isPlaceholder reports whether a PV was created by createPlaceholder.
+func isPlaceholder(v *corev1.PersistentVolume) bool {
+	return v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID == placeholderUID && v.Labels[foundKey] == ""
 }
 
-// keep is for data where only an empty volume could have been left: the cluster was restored from a backup in which the
-// claim had no volume yet.
-func (c *controller) keep(ctx context.Context, v *corev1.PersistentVolume, node string) error {
+// retainPlaceholder switches a placeholder PV to Retain because its volume unexpectedly holds data. That happens after
+// a restore from a backup in which the PVC had no volume yet.
+func (c *controller) retainPlaceholder(ctx context.Context, v *corev1.PersistentVolume, node string) error {
 	next := v.DeepCopy()
 	metav1.SetMetaDataLabel(&next.ObjectMeta, foundKey, node)
 	next.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
@@ -135,59 +137,59 @@ func (c *controller) keep(ctx context.Context, v *corev1.PersistentVolume, node 
 	if err := c.updateVolume(ctx, next); err != nil {
 		return err
 	}
-	c.said.Say(v, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(isFound, node))
+	c.events.Say(v, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, node))
 	return nil
 }
 
-// due looks once more, past the cache, whether a volume is to be deleted: somebody may have saved
-// it since, and a claim that was given it by hand has it before its phase says so.
-func (c *controller) due(ctx context.Context, v *corev1.PersistentVolume) (bool, error) {
-	now, err := c.client.CoreV1().PersistentVolumes().Get(ctx, v.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && (now.UID != v.UID || fateOf(now) != deleted) {
+// confirmDeletion checks again, bypassing the cache, that a volume should be deleted. A user may have rescued it since,
+// and a manually rebound PV belongs to its PVC before its phase shows that.
+func (c *controller) confirmDeletion(ctx context.Context, v *corev1.PersistentVolume) (bool, error) {
+	current, err := c.client.CoreV1().PersistentVolumes().Get(ctx, v.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) || err == nil && (current.UID != v.UID || decideVolume(current) != volumeDelete) {
 		return false, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("read volume %s: %w", v.Name, err)
 	}
-	ref := now.Spec.ClaimRef
-	if ref == nil || ref.UID == nobody {
+	ref := current.Spec.ClaimRef
+	if ref == nil || ref.UID == placeholderUID {
 		return true, nil
 	}
 	claim, err := c.client.CoreV1().PersistentVolumeClaims(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return false, fmt.Errorf("read the claim of volume %s: %w", v.Name, err)
 	}
-	has := err == nil && claim.UID == ref.UID && (claim.Spec.VolumeName == "" || claim.Spec.VolumeName == v.Name)
-	return !has, nil
+	bound := err == nil && claim.UID == ref.UID && (claim.Spec.VolumeName == "" || claim.Spec.VolumeName == v.Name)
+	return !bound, nil
 }
 
-// sameDisk reports whether two objects of one node stand for the same volume there.
-func sameDisk(a, b *corev1.PersistentVolume) bool {
+// sameVolume reports whether two PVs of one node refer to the same volume on disk.
+func sameVolume(a, b *corev1.PersistentVolume) bool {
 	return a.UID != b.UID && a.Name != b.Name && a.Spec.CSI.VolumeHandle == b.Spec.CSI.VolumeHandle
 }
 
-// withoutNode deletes the object of a volume whose node is gone: at once when a person has
-// deleted it, else when the node has had its time to come back.
-func (c *controller) withoutNode(ctx context.Context, v *corev1.PersistentVolume, node string) (time.Duration, error) {
-	since, err := time.Parse(time.RFC3339, v.Annotations[goneKey])
+// deleteWithoutNode deletes a PV whose node no longer exists: immediately if a user deleted the PV, otherwise after
+// nodeGoneTimeout.
+func (c *controller) deleteWithoutNode(ctx context.Context, v *corev1.PersistentVolume, node string) (time.Duration, error) {
+	since, err := time.Parse(time.RFC3339, v.Annotations[nodeGoneKey])
 	if err != nil && v.DeletionTimestamp == nil {
 		next := v.DeepCopy()
-		metav1.SetMetaDataAnnotation(&next.ObjectMeta, goneKey, c.clock.Now().UTC().Format(time.RFC3339))
-		c.said.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is gone, and with it the disk of this volume. If the host joins again within a day, the volume is deleted there; "+
-			"`kubectl delete pv %s` ends the wait", node, v.Name))
-		return remembered, c.updateVolume(ctx, next)
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, nodeGoneKey, c.clock.Now().UTC().Format(time.RFC3339))
+		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is gone, and with it the disk of this volume. If the host joins again within a day, the volume is deleted there; "+
+			"run `kubectl delete pv %s` to stop waiting", node, v.Name))
+		return nodeGoneTimeout, c.updateVolume(ctx, next)
 	}
 	if v.DeletionTimestamp == nil {
-		if left := remembered - c.elapsed.Since(since); left > 0 {
+		if left := nodeGoneTimeout - c.elapsed.Since(since); left > 0 {
 			return left, nil
 		}
 	}
-	c.said.Say(v, corev1.EventTypeWarning, "VolumeForgotten", fmt.Sprintf("node %s is gone: what volume %s had there was not deleted. If the host comes back, it still takes room in the pool", node, v.Spec.CSI.VolumeHandle))
-	return 0, c.drop(ctx, v)
+	c.events.Say(v, corev1.EventTypeWarning, "VolumeForgotten", fmt.Sprintf("node %s is gone: the data of volume %s was not deleted. If the host rejoins, the volume still uses space in the pool", node, v.Spec.CSI.VolumeHandle))
+	return 0, c.deletePV(ctx, v)
 }
 
-// drop deletes the object of a volume whose disk is empty.
-func (c *controller) drop(ctx context.Context, v *corev1.PersistentVolume) error {
+// deletePV deletes a PV and removes its finalizer, once nothing remains to be done on the node.
+func (c *controller) deletePV(ctx context.Context, v *corev1.PersistentVolume) error {
 	api := c.client.CoreV1().PersistentVolumes()
 	if v.DeletionTimestamp == nil {
 		err := api.Delete(ctx, v.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(v.UID))})
@@ -195,13 +197,13 @@ func (c *controller) drop(ctx context.Context, v *corev1.PersistentVolume) error
 			return fmt.Errorf("delete volume %s: %w", v.Name, err)
 		}
 	}
-	now, err := api.Get(ctx, v.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && now.UID != v.UID {
+	current, err := api.Get(ctx, v.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) || err == nil && current.UID != v.UID {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("read volume %s: %w", v.Name, err)
 	}
-	runtime.DropFinalizer(now, finalizer)
-	return c.updateVolume(ctx, now)
+	runtime.DropFinalizer(current, finalizer)
+	return c.updateVolume(ctx, current)
 }

@@ -171,7 +171,7 @@ func (c *controller) scale(ctx context.Context, pdb *policyv1.PodDisruptionBudge
 }
 
 // errReplaced means that the controller of a pod is another of the name.
-var errReplaced = errors.New("its controller is gone and another has the name")
+var errReplaced = errors.New("its controller was replaced by another object of the same name")
 
 // controllerScale returns how many pods a controller wants, and the UID of what
 // decides that.
@@ -218,12 +218,12 @@ func (c *controller) controllerScale(ctx context.Context, namespace string, ref 
 		return count(rc, rc.Spec.Replicas, nil)
 	}
 	if c.scales == nil {
-		return "", 0, errors.New("its controller has no scale: use an integer minAvailable")
+		return "", 0, errors.New("its controller has no scale subresource: use an integer minAvailable")
 	}
 	s, _, err := c.scales.Get(ctx, namespace, gvk, ref.Name)
 	if err != nil {
 		if apierrors.IsNotFound(err) {
-			return "", 0, fmt.Errorf("its controller has no scale: use an integer minAvailable: %w", err)
+			return "", 0, fmt.Errorf("its controller has no scale subresource: use an integer minAvailable: %w", err)
 		}
 		return "", 0, err
 	}
@@ -258,7 +258,7 @@ func (c *controller) takeBack(ctx context.Context, key string) (time.Duration, e
 		return 0, err
 	}
 	if _, err := c.client.CoreV1().Pods(namespace).Patch(ctx, name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status"); err != nil && !apierrors.IsNotFound(err) {
-		return 0, fmt.Errorf("take back the condition DisruptionTarget of pod %s: %w", key, err)
+		return 0, fmt.Errorf("reset the DisruptionTarget condition of pod %s: %w", key, err)
 	}
 	return 0, nil
 }

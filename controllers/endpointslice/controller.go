@@ -168,7 +168,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	}
 	existing = slices.DeleteFunc(existing, func(s *discoveryv1.EndpointSlice) bool { return s.DeletionTimestamp != nil })
 	if c.tracker.StaleSlices(svc, existing) {
-		return 0, runtime.Silent(fmt.Errorf("the cache does not show yet what was written for service %s", key))
+		return 0, runtime.Silent(fmt.Errorf("the EndpointSlice cache is stale for service %s", key))
 	}
 	trigger := c.triggers.ComputeEndpointLastChangeTriggerTime(namespace, svc, pods)
 	// The library writes without our context; what bounds it is the deadline of

@@ -120,7 +120,7 @@ func (c *controller) collect(ctx context.Context, o object) error {
 		if len(by.absent)+len(by.waiting) == 0 {
 			return nil
 		}
-		c.log.Info("owners are gone, others live", "object", describe(o), "gone", len(by.absent), "waiting", len(by.waiting), "alive", len(by.alive))
+		c.log.Info("some owners are gone, but others still exist", "object", describe(o), "gone", len(by.absent), "waiting", len(by.waiting), "alive", len(by.alive))
 		return c.setOwners(ctx, o, meta, by.alive)
 	case len(by.waiting) > 0 && len(c.graph.dependents(o.uid)) > 0:
 		// Foreground goes down the tree. A circle would wait for itself: cut it.
@@ -218,7 +218,7 @@ func (c *controller) delete(ctx context.Context, o object, meta *metav1.PartialO
 	if err != nil {
 		return fmt.Errorf("delete %s, whose owners are gone: %w", describe(o), err)
 	}
-	c.log.Debug("deleted, its owners are gone", "object", describe(o), "policy", string(policy))
+	c.log.Debug("deleted an object whose owners are gone", "object", describe(o), "policy", string(policy))
 	return nil
 }
 

@@ -65,7 +65,7 @@ func (m *monitors) run(ctx context.Context) error {
 	for {
 		next := rediscovery
 		if err := m.follow(ctx); err != nil {
-			m.log.Warn("discovery failed, watching what was known before", "err", err)
+			m.log.Warn("discovery failed; still watching the previously discovered resources", "err", err)
 			next = 2 * time.Second
 		}
 		timer := time.NewTimer(next)
@@ -127,7 +127,7 @@ func (m *monitors) follow(ctx context.Context) error {
 			mon.cancel()
 			delete(m.all, name)
 			m.graph.drop(name)
-			m.log.Info("resource is watched no longer", "resource", name.String())
+			m.log.Info("stopped watching a resource", "resource", name.String())
 		}
 	}
 	return nil
@@ -176,7 +176,7 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 	})
 	if err != nil {
 		cancel()
-		return fmt.Errorf("listen to %s: %w", r.name, err)
+		return fmt.Errorf("add an event handler for %s: %w", r.name, err)
 	}
 	m.all[r.name] = &monitor{synced: registration.HasSynced, cancel: cancel, started: time.Now()}
 	m.wg.Go(func() { informer.RunWithContext(ctx) })

@@ -90,7 +90,7 @@ func (p pool) propose(t tolerances) (replicas int, used, goal int64, serving int
 		goal += g
 	}
 	if goal <= 0 {
-		return 0, 0, 0, 0, errors.New("the target comes to nothing")
+		return 0, 0, 0, 0, errors.New("the target value is not positive")
 	}
 	ratio := float64(used) / float64(goal)
 	if len(missing) == 0 && (len(unready) == 0 || ratio <= 1) {

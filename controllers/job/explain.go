@@ -50,19 +50,19 @@ func (s state) waits() (waits []runtime.Wait) {
 		add("you", "to be resumed: spec.suspend is set")
 	}
 	if c := interim(st); c != nil {
-		add("kubelet of their nodes", "its pods to end: it is to be %s (%s: %s)", c.Type, c.Reason, c.Message)
+		add("kubelet of their nodes", "its pods to terminate before it is marked %s (%s: %s)", c.Type, c.Reason, c.Message)
 	}
 	if uncounted(st) {
-		add(me, "ended pods to be counted")
+		add(me, "finished pods to be counted")
 	}
 	if wait := s.backoff(); wait > 0 && !s.suspended() {
-		add(me, "%s before the next pod, for pods failed", wait.Round(time.Second))
+		add(me, "a backoff of %s before the next pod, because pods failed", wait.Round(time.Second))
 	}
 	switch n := s.job.Spec.Completions; {
 	case n != nil:
-		add("its pods", "%d of %d completions (%s run, %d failed)", *n-st.Succeeded, *n, runtime.Pods(st.Active), st.Failed)
+		add("its pods", "%d of %d completions (%s running, %d failed)", *n-st.Succeeded, *n, runtime.Pods(st.Active), st.Failed)
 	case len(waits) == 0:
-		add("its pods", "one of its pods to succeed (%s run, %d failed)", runtime.Pods(st.Active), st.Failed)
+		add("its pods", "one of its pods to succeed (%s running, %d failed)", runtime.Pods(st.Active), st.Failed)
 	}
 	return waits
 }

@@ -25,7 +25,7 @@ func TestWaits(t *testing.T) {
 		}), "", ""},
 		"uncounted": {newJob(func(j *batchv1.Job) {
 			j.Status.UncountedTerminatedPods = &batchv1.UncountedTerminatedPods{Failed: []types.UID{"a"}}
-		}), "ended pods to be counted", "controller job"},
+		}), "finished pods to be counted", "controller job"},
 	} {
 		waits := state{job: x.job, stripped: none, now: now}.waits()
 		if x.want == "" {

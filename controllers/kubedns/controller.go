@@ -79,7 +79,7 @@ func (c *controller) reconcile(ctx context.Context, _ string) (time.Duration, er
 		return 0, runtime.Silent(err) // the cache will show it
 	}
 	if err != nil {
-		return 0, fmt.Errorf("make service %s with address %s: %w", key, want.Spec.ClusterIP, err)
+		return 0, fmt.Errorf("create service %s with address %s: %w", key, want.Spec.ClusterIP, err)
 	}
 	return 0, nil
 }

@@ -88,13 +88,13 @@ func (c *controller) reconcile(ctx context.Context, _ string) (time.Duration, er
 			if _, err := api.Patch(ctx, s.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil && !apierrors.IsNotFound(err) {
 				return 0, fmt.Errorf("mark unused token %s/%s: %w", s.Namespace, s.Name, err)
 			}
-			c.log.Info("service account token unused for a year marked as invalid", "secret", s.Namespace+"/"+s.Name)
+			c.log.Info("marked a service account token as invalid after a year without use", "secret", s.Namespace+"/"+s.Name)
 		case remove:
 			err := api.Delete(ctx, s.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &s.UID, ResourceVersion: &s.ResourceVersion}})
 			if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 				return 0, fmt.Errorf("delete unused token %s/%s: %w", s.Namespace, s.Name, err)
 			}
-			c.log.Info("service account token marked a year ago deleted", "secret", s.Namespace+"/"+s.Name)
+			c.log.Info("deleted a service account token that was marked invalid a year ago", "secret", s.Namespace+"/"+s.Name)
 		}
 	}
 	return every, nil
@@ -108,7 +108,7 @@ func (c *controller) trackedSince(ctx context.Context) (time.Time, error) {
 		return time.Time{}, nil
 	}
 	if err != nil {
-		return time.Time{}, fmt.Errorf("read since when tokens are tracked: %w", err)
+		return time.Time{}, fmt.Errorf("read the start date of token tracking: %w", err)
 	}
 	since, err := time.Parse(dateFormat, m.Data["since"])
 	if err != nil {

@@ -1,4 +1,4 @@
-# The annotation grows with each change, so that peers of two releases do not undo each other's.
+# Increase the version annotation with every schema change, so that peers of different releases do not overwrite each other's CRD.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -23,7 +23,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: AddressPool has addresses for Services of type LoadBalancer.
+        description: AddressPool provides IP addresses for Services of type LoadBalancer.
         required: [spec]
         properties:
           spec:
@@ -37,7 +37,7 @@ spec:
                 type: array
                 minItems: 1
                 maxItems: 64
-                description: Ranges (192.0.2.100-192.0.2.120), networks (192.0.2.128/28) and single addresses that no machine has.
+                description: Ranges (192.0.2.100-192.0.2.120), CIDRs (192.0.2.128/28) and single addresses that no machine uses.
                 items:
                   type: string
                   maxLength: 100
@@ -47,23 +47,23 @@ spec:
               autoAssign:
                 type: boolean
                 default: true
-                description: Whether Services get addresses of the pool that ask for neither one of them nor for the pool.
+                description: Whether addresses are assigned to Services that request neither this pool nor one of its addresses.
               namespaces:
                 type: array
                 maxItems: 1000
                 items: {type: string, maxLength: 63}
-                description: The namespaces whose Services the pool is for. Empty is for all.
+                description: The namespaces whose Services may use the pool. Empty means all.
               loadBalancerClass:
                 type: string
                 maxLength: 316
-                description: The pool is for Services of this class. Empty is for those without a class.
+                description: The pool serves Services of this class. Empty means Services without a class.
               announce:
                 type: array
                 default: [Segment]
                 minItems: 1
                 maxItems: 2
                 items: {type: string, enum: [Segment, BGP]}
-                description: Segment is by ARP and neighbour discovery, from one node. BGP is to the BGPPeers, from many.
+                description: Segment announces an address from one node with ARP and NDP. BGP advertises it from many nodes to the BGPPeers.
               bgp:
                 type: object
                 properties:
@@ -71,11 +71,11 @@ spec:
                     type: array
                     maxItems: 1000
                     items: {type: string, maxLength: 253}
-                    description: The BGPPeers that are told. Empty is all.
+                    description: The BGPPeers to advertise to. Empty means all.
                   communities:
                     type: array
                     maxItems: 32
-                    description: Communities (64512:100) and large ones (4200000000:1:2) of the routes.
+                    description: Standard (64512:100) and large (4200000000:1:2) communities of the routes.
                     items:
                       type: string
                       maxLength: 32
@@ -87,13 +87,13 @@ spec:
                     format: int64
                     minimum: 0
                     maximum: 4294967295
-                    description: For routers of the nodes' own AS; BGP gives it to no others. 100 where it is not set.
+                    description: The local preference, which is only sent to routers in the nodes' own AS (iBGP). The default is 100.
           status:
             type: object
             properties:
-              assigned: {type: integer, format: int64, description: How many addresses of the pool Services have.}
+              assigned: {type: integer, format: int64, description: The number of addresses that are assigned to Services.}
               outside:
                 type: array
                 items: {type: string}
-                description: Services that keep an address of the pool which it has no more, with the address.
+                description: Services that keep an address which was removed from the pool, each with that address.
               problem: {type: string, description: What is wrong with the pool.}

@@ -144,8 +144,8 @@ func (x announcers) obstacle(g pool.Given, endpoints map[string]bool) string {
 		{func(n nodeState) bool { return isReady(n.Node) }, "no node is Ready: see `kubectl get nodes`"},
 		{func(n nodeState) bool { return len(endpoints) == 0 || endpoints[n.Name] }, "externalTrafficPolicy is Local, and no Ready node has a pod of the Service"},
 		{func(n nodeState) bool { return !labels.Set(n.Labels).Has(corev1.LabelNodeExcludeBalancers) },
-			"every node that could has the label " + corev1.LabelNodeExcludeBalancers + ": remove it from one"},
-		{func(n nodeState) bool { return n.report == nil || n.report.Serving }, "every node that could is still writing its Service rules: see `noded status`"},
+			"every eligible node has the label " + corev1.LabelNodeExcludeBalancers + ": remove it from one"},
+		{func(n nodeState) bool { return n.report == nil || n.report.Serving }, "every eligible node is still writing its Service rules: see `noded status`"},
 	}
 	if g.Way.OnSegment() {
 		for _, n := range x.nodes {
@@ -155,17 +155,17 @@ func (x announcers) obstacle(g pool.Given, endpoints map[string]bool) string {
 			}
 		}
 		onSegment := requirement{func(n nodeState) bool { return n.report == nil || n.report.Reaches(g.Addr) },
-			"no node that could has a link to its network: check cables and switch ports, and that the AddressPool's addresses are of a network of the nodes"}
+			"no eligible node has a link to its network: check cables and switch ports, and that the AddressPool's addresses are in a network of the nodes"}
 		if why := x.unmet(append(slices.Clip(needs), onSegment)); why != "" {
 			return fmt.Sprintf("no node announces %s: %s", g.Addr, why)
 		}
 	}
 	i := slices.IndexFunc(x.pools, func(p *addressPool) bool { return p.name == g.Pool })
-	if !g.Way.Routed() || i < 0 || len(x.pools[i].unheard) > 0 { // a missing pool or BGPPeer is reported as such
+	if !g.Way.Routed() || i < 0 || len(x.pools[i].bgpProblems) > 0 { // a missing pool or BGPPeer is reported as such
 		return ""
 	}
 	peered := requirement{func(n nodeState) bool { return x.hasPeer(n, x.pools[i], g.Addr) },
-		"no node that could has a BGPPeer for it: check the BGPPeers' nodeSelector and ipFamilies"}
+		"no eligible node has a BGPPeer for it: check the BGPPeers' nodeSelector and ipFamilies"}
 	if why := x.unmet(append(needs, peered)); why != "" {
 		return fmt.Sprintf("no node announces %s by BGP: %s", g.Addr, why)
 	}

@@ -45,20 +45,20 @@ func updateNode(t *testing.T, c *runtimetest.Cluster, name string, change func(*
 }
 
 func TestPool_SparesAddressesOnSecondInterfaces(t *testing.T) {
-	c := runtimetest.New(t, balanced("web", nil), reportingNode(t, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100") }))
-	run(t, c, pools(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
-	shows(t, c, map[string]string{"web": "192.0.2.101"})
+	c := runtimetest.New(t, newLoadBalancer("web", nil), reportingNode(t, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100") }))
+	run(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
+	waitAddresses(t, c, map[string]string{"web": "192.0.2.101"})
 	updateNode(t, c, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100", "192.0.2.101") })
-	shows(t, c, map[string]string{"web": "192.0.2.102"})
+	waitAddresses(t, c, map[string]string{"web": "192.0.2.102"})
 	awaitEvent(t, c, "AddressLost: the Service gives up 192.0.2.101, which is the address of node a")
 }
 
 func TestExplain_LastNodeLosesItsLink(t *testing.T) {
-	c := runtimetest.New(t, balanced("web", nil), reportingNode(t, "a", nil))
-	g := run(t, c, pools(map[string]string{"office": "192.0.2.100"}), Config{})
-	shows(t, c, map[string]string{"web": "192.0.2.100"})
+	c := runtimetest.New(t, newLoadBalancer("web", nil), reportingNode(t, "a", nil))
+	g := run(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100"}), Config{})
+	waitAddresses(t, c, map[string]string{"web": "192.0.2.100"})
 	updateNode(t, c, "a", linkDown)
-	const want = "no node announces 192.0.2.100: no node that could has a link to its network"
+	const want = "no node announces 192.0.2.100: no eligible node has a link to its network"
 	awaitEvent(t, c, "NotAnnounced: "+want)
 	if waits, err := g.Explain("loadbalancer", "default", "web"); err != nil || len(waits) != 1 || !strings.Contains(waits[0].For, want) {
 		t.Errorf("got %v, %v; want a wait with %q", waits, err, want)

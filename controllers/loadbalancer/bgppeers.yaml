@@ -1,4 +1,4 @@
-# The annotation grows with each change, so that peers of two releases do not undo each other's.
+# Increase the version annotation with every schema change, so that peers of different releases do not overwrite each other's CRD.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -20,7 +20,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: BGPPeer is a router that nodes tell of the addresses of load balancers.
+        description: BGPPeer is a router to which nodes advertise LoadBalancer addresses.
         required: [spec]
         properties:
           spec:
@@ -28,12 +28,12 @@ spec:
             required: [address, peerASN, localASN]
             x-kubernetes-validations:
             - rule: "!has(self.sourceAddress) || isIP(self.sourceAddress) && isIP(self.address) && ip(self.sourceAddress).family() == ip(self.address).family()"
-              message: sourceAddress is an address of the node, of the router's family
+              message: sourceAddress must be an address of the node in the router's IP family
             properties:
               address:
                 type: string
                 maxLength: 45
-                description: The router's address, of either family.
+                description: The router's IPv4 or IPv6 address.
                 x-kubernetes-validations:
                 - rule: "isIP(self) && ip(self).isGlobalUnicast()"
                   message: write the router's address, such as 192.0.2.1 or 2001:db8::1, and no link-local one
@@ -43,14 +43,14 @@ spec:
               sourceAddress:
                 type: string
                 maxLength: 45
-                description: The address that the session comes from, for a BGPPeer of one node. Without it the node's routes decide.
+                description: The session's source address, for a BGPPeer that selects one node. If omitted, the node's routing table decides.
               holdTimeSeconds:
                 type: integer
                 default: 3
                 minimum: 3
                 maximum: 65535
-                description: After how long a silence either side gives the other up. The router's counts if it is shorter.
-              multihop: {type: boolean, description: Whether a router of another AS may be beyond other routers.}
+                description: The BGP hold time, after which a silent session is closed. The router's value applies if it is shorter.
+              multihop: {type: boolean, description: Whether a router in another AS may be several hops away (eBGP multihop).}
               passwordKey:
                 type: string
                 maxLength: 253
@@ -60,11 +60,11 @@ spec:
                 type: array
                 maxItems: 2
                 items: {type: string, enum: [IPv4, IPv6]}
-                description: The families of the addresses that the router is told of. Empty is both.
+                description: The IP families to advertise to the router. Empty means both.
               nodeSelector:
                 type: object
                 x-kubernetes-map-type: atomic
-                description: The nodes that speak to the router. Empty is all.
+                description: The nodes that peer with the router. Empty means all.
                 properties:
                   matchLabels:
                     type: object

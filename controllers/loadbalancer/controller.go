@@ -23,51 +23,51 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
-// everything is the only key: Services are planned together.
-const everything = "services"
+// queueKey is the only queue key, because all Services are planned together.
+const queueKey = "services"
 
-// Config is what the cluster's configuration says of load balancers.
+// Config holds the load balancer settings of the cluster's configuration.
 type Config struct {
-	// Addresses are the first pool's; empty: the configuration has none.
+	// Addresses are the ranges of the default AddressPool. If it is empty, no pool is created.
 	Addresses []pool.Range
 	// Reserved are addresses that no Service may get, such as the control plane's own.
 	Reserved []netip.Addr
-	// Networks are those of the cluster's pods and Services. No pool gives an address of them.
+	// Networks are the cluster's pod and Service CIDRs. Addresses in them are never assigned.
 	Networks []netip.Prefix
 }
 
 type controller struct {
-	client   kubernetes.Interface
-	dynamic  dynamic.Interface
-	services corelisters.ServiceLister
-	nodes    corelisters.NodeLister
-	slices   discoverylisters.EndpointSliceLister
-	pools    atomic.Pointer[stores] // nil: not known yet
-	queue    runtime.Queue
-	events   record.EventRecorder
-	log      *slog.Logger
-	first    []pool.Range
-	reserved []netip.Addr
-	networks []netip.Prefix
+	client           kubernetes.Interface
+	dynamic          dynamic.Interface
+	services         corelisters.ServiceLister
+	nodes            corelisters.NodeLister
+	slices           discoverylisters.EndpointSliceLister
+	pools            atomic.Pointer[stores] // nil until the caches have synced
+	queue            runtime.Queue
+	events           record.EventRecorder
+	log              *slog.Logger
+	configuredRanges []pool.Range
+	reserved         []netip.Addr
+	networks         []netip.Prefix
 
-	// written is what was sent for Services, until the cache has it. The worker's own.
-	written map[types.UID]write
-	states  nodeStates // the worker's own
+	// written tracks the writes to Services that the cache does not show yet. Only the worker accesses it.
+	written map[types.UID]writeState
+	states  nodeStates // only the worker accesses it
 
-	mu   sync.Mutex
-	said map[types.UID]answer // what was told last of each Service that lacks something
+	mu       sync.Mutex
+	reported map[types.UID]allocation // the last reported allocation of each Service that has a problem
 }
 
-// New builds the controller. AddressPools are read and written through custom.
+// New builds the controller. It reads and writes AddressPools through the dynamic client custom.
 func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) (runtime.Controller, error) {
 	core, endpoints := d.Informers.Core().V1(), d.Informers.Discovery().V1().EndpointSlices()
 	c := &controller{
 		client: d.Client, dynamic: custom, services: core.Services().Lister(), nodes: core.Nodes().Lister(), queue: q, events: d.Recorder, log: d.Log,
-		first: cfg.Addresses, reserved: cfg.Reserved, networks: cfg.Networks, written: map[types.UID]write{}, said: map[types.UID]answer{},
+		configuredRanges: cfg.Addresses, reserved: cfg.Reserved, networks: cfg.Networks, written: map[types.UID]writeState{}, reported: map[types.UID]allocation{},
 		slices: endpoints.Lister(),
 	}
-	balances := func(s *corev1.Service) bool {
-		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || signed(s)
+	isRelevant := func(s *corev1.Service) bool {
+		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || isManaged(s)
 	}
 	return runtime.Controller{
 		Workers:    1,
@@ -75,36 +75,36 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 		Sources: []runtime.Source{
 			runtime.On(core.Services().Informer(), runtime.Handlers[*corev1.Service]{
 				Add: func(s *corev1.Service) {
-					if balances(s) {
-						q.Add(everything)
+					if isRelevant(s) {
+						q.Add(queueKey)
 					}
 				},
 				Update: func(o, n *corev1.Service) {
-					if (balances(o) || balances(n)) && o.ResourceVersion != n.ResourceVersion {
-						q.Add(everything)
+					if (isRelevant(o) || isRelevant(n)) && o.ResourceVersion != n.ResourceVersion {
+						q.Add(queueKey)
 					}
 				},
 				Delete: func(s *corev1.Service) {
 					c.mu.Lock()
-					delete(c.said, s.UID)
+					delete(c.reported, s.UID)
 					c.mu.Unlock()
-					if balances(s) {
-						q.Add(everything)
+					if isRelevant(s) {
+						q.Add(queueKey)
 					}
 				},
 			}),
-			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{ // their addresses are no Service's
-				Add: func(*corev1.Node) { q.Add(everything) },
+			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{ // node addresses must not be assigned to Services
+				Add: func(*corev1.Node) { q.Add(queueKey) },
 				Update: func(o, n *corev1.Node) {
 					if nodeChanged(o, n) {
-						q.Add(everything)
+						q.Add(queueKey)
 					}
 				},
-				Delete: func(*corev1.Node) { q.Add(everything) },
+				Delete: func(*corev1.Node) { q.Add(queueKey) },
 			}),
 			runtime.Each(endpoints.Informer(), func(e *discoveryv1.EndpointSlice) {
-				if s, err := c.services.Services(e.Namespace).Get(e.Labels[discoveryv1.LabelServiceName]); err == nil && balances(s) && isLocal(s) {
-					q.Add(everything)
+				if s, err := c.services.Services(e.Namespace).Get(e.Labels[discoveryv1.LabelServiceName]); err == nil && isRelevant(s) && isLocal(s) {
+					q.Add(queueKey)
 				}
 			}),
 		},
@@ -116,7 +116,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 func (c *controller) reconcile(ctx context.Context) error {
 	known := c.pools.Load()
 	if known == nil {
-		return nil // it comes back when they are known
+		return nil // watchPools requeues once the caches have synced
 	}
 	all, pools := readPools(known, c.networks)
 	list, err := c.services.List(labels.Everything())
@@ -128,17 +128,17 @@ func (c *controller) reconcile(ctx context.Context) error {
 		return err
 	}
 	announcers := announcers{nodes: c.states.update(nodes), pools: pools, peers: readPeers(known.peers.List())}
-	taken := others(announcers.nodes, c.reserved)
+	taken := hostAddresses(announcers.nodes, c.reserved)
 	objects, ours := map[string]*corev1.Service{}, map[string]*service{}
 	var toPlan []*service
 	var errs []error
 	for _, o := range list {
-		o, tried, err := c.latest(ctx, o)
+		o, unconfirmed, err := c.latest(ctx, o)
 		errs = append(errs, err)
-		s := read(o, tried, pools)
+		s := readService(o, unconfirmed, pools)
 		if s == nil {
 			errs = append(errs, c.release(ctx, o))
-			for _, in := range o.Status.LoadBalancer.Ingress { // somebody else's
+			for _, in := range o.Status.LoadBalancer.Ingress { // assigned by another load balancer
 				if a, err := netip.ParseAddr(in.IP); err == nil {
 					taken[a.Unmap()] = "Service " + o.Namespace + "/" + o.Name
 				}
@@ -148,14 +148,14 @@ func (c *controller) reconcile(ctx context.Context) error {
 		objects[s.uid], ours[s.uid] = o, s
 		toPlan = append(toPlan, s)
 	}
-	c.forget(list)
-	answers := plan(toPlan, pools, taken)
+	c.forgetDeleted(list)
+	allocations := plan(toPlan, pools, taken)
 	for _, s := range toPlan {
-		if len(s.tried) == 0 {
-			o, a := objects[s.uid], answers[s.uid]
-			a.unserved = announcers.explain(a.given, c.endpointNodes(o))
-			errs = append(errs, c.give(ctx, o, s, a))
+		if len(s.unconfirmed) == 0 {
+			o, a := objects[s.uid], allocations[s.uid]
+			a.announceProblem = announcers.explain(a.addresses, c.endpointNodes(o))
+			errs = append(errs, c.applyAllocation(ctx, o, s, a))
 		}
 	}
-	return errors.Join(append(errs, c.tellPools(ctx, all, ours, answers))...)
+	return errors.Join(append(errs, c.updatePoolStatuses(ctx, all, ours, allocations))...)
 }

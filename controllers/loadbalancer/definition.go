@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// definitionKey has the version of a definition.
+// definitionKey is the annotation that holds the version of a CRD.
 const definitionKey = pool.Group + "/definition"
 
 var (
@@ -24,21 +24,21 @@ var (
 	peersDefinition []byte
 )
 
-// definition reads a CustomResourceDefinition.
+// definition parses a CustomResourceDefinition.
 func definition(text []byte) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal(text, &u.Object); err != nil {
-		panic(err) // a constant, which a test reads
+		panic(err) // the YAML is embedded, and a test parses it
 	}
 	return u
 }
 
 func version(definition *unstructured.Unstructured) int {
-	v, _ := strconv.Atoi(definition.GetAnnotations()[definitionKey]) // without one it is older than all
+	v, _ := strconv.Atoi(definition.GetAnnotations()[definitionKey]) // a missing annotation counts as the oldest version
 	return v
 }
 
-// ensureDefinitions makes the definitions, or brings older ones up to date.
+// ensureDefinitions creates the CRDs, or updates older versions of them.
 func (c *controller) ensureDefinitions(ctx context.Context) error {
 	client := c.dynamic.Resource(definitions)
 	for _, text := range [][]byte{poolsDefinition, peersDefinition} {
@@ -52,7 +52,7 @@ func (c *controller) ensureDefinitions(ctx context.Context) error {
 			_, err = client.Update(ctx, want, metav1.UpdateOptions{})
 		}
 		if err != nil {
-			return fmt.Errorf("write the definition %s: %w", want.GetName(), err)
+			return fmt.Errorf("install the CRD %s: %w", want.GetName(), err)
 		}
 	}
 	if _, err := c.dynamic.Resource(resource).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {

@@ -21,8 +21,9 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// admission checks a definition as the API does, and returns what its rules say to a spec.
-func admission(t *testing.T, text []byte) func(spec string) string {
+// newValidator validates a CRD as the API server does. It returns a function that evaluates the CRD's CEL rules on a
+// spec and returns their errors.
+func newValidator(t *testing.T, text []byte) func(spec string) string {
 	scheme := apiruntime.NewScheme()
 	install.Install(scheme)
 	v1 := &apiextensionsv1.CustomResourceDefinition{}
@@ -56,17 +57,17 @@ func admission(t *testing.T, text []byte) func(spec string) string {
 	}
 }
 
-func refuses(t *testing.T, admit func(string) string, specs map[string]string) {
+func checkValidation(t *testing.T, admit func(string) string, specs map[string]string) {
 	t.Helper()
 	for spec, want := range specs {
 		if got := admit(spec); (got == "") != (want == "") || !strings.Contains(got, want) {
-			t.Errorf("%s: %q, want %q", spec, got, want)
+			t.Errorf("%s: got %q, want %q", spec, got, want)
 		}
 	}
 }
 
-func TestWhatTheAPITakesOfPools(t *testing.T) {
-	admit := admission(t, poolsDefinition)
+func TestAddressPoolCRD_Validation(t *testing.T) {
+	admit := newValidator(t, poolsDefinition)
 	for in, good := range map[string]bool{
 		"192.0.2.100-192.0.2.120": true, " 192.0.2.100 - 192.0.2.120 ": true, "192.0.2.128/28": true, "192.0.2.7": true, "2001:db8::/64": true,
 		"192.0.2.100-120": false, "192.0.2.0/33": false, "lots": false, "": false, "192.0.2.1-192.0.2.2-192.0.2.3": false,
@@ -75,9 +76,9 @@ func TestWhatTheAPITakesOfPools(t *testing.T) {
 		if good {
 			want = ""
 		}
-		refuses(t, admit, map[string]string{fmt.Sprintf("addresses: [%q]", in): want})
+		checkValidation(t, admit, map[string]string{fmt.Sprintf("addresses: [%q]", in): want})
 	}
-	refuses(t, admit, map[string]string{
+	checkValidation(t, admit, map[string]string{
 		`announce: [BGP], bgp: {communities: ["65535:65281", "4200000000:1:2"]}`: "",
 		`announce: [BGP], bgp: {communities: ["65536:1"]}`:                       "two numbers",
 		`announce: [BGP], bgp: {communities: [no-export]}`:                       "two numbers",
@@ -85,8 +86,8 @@ func TestWhatTheAPITakesOfPools(t *testing.T) {
 	})
 }
 
-func TestWhatTheAPITakesOfRouters(t *testing.T) {
-	refuses(t, admission(t, peersDefinition), map[string]string{
+func TestBGPPeerCRD_Validation(t *testing.T) {
+	checkValidation(t, newValidator(t, peersDefinition), map[string]string{
 		`address: 10.0.0.1, sourceAddress: 10.0.0.2`:                    "",
 		`address: "fd00::1"`:                                            "",
 		`address: router`:                                               "the router's address",
@@ -96,9 +97,9 @@ func TestWhatTheAPITakesOfRouters(t *testing.T) {
 	})
 }
 
-func TestOlderDefinitionsAreReplacedAndNewerOnesStay(t *testing.T) {
+func TestEnsureDefinitions_ReplacesOnlyOlderCRDs(t *testing.T) {
 	for had, want := range map[string]int{"1": version(definition(poolsDefinition)), "99": 99} {
-		c, old := &controller{dynamic: pools(nil)}, definition(poolsDefinition)
+		c, old := &controller{dynamic: fakePoolClient(nil)}, definition(poolsDefinition)
 		old.SetAnnotations(map[string]string{definitionKey: had})
 		client := c.dynamic.Resource(definitions)
 		_, err := client.Create(t.Context(), old, metav1.CreateOptions{})
@@ -106,7 +107,7 @@ func TestOlderDefinitionsAreReplacedAndNewerOnesStay(t *testing.T) {
 			t.Fatal(err)
 		}
 		if now, err := client.Get(t.Context(), old.GetName(), metav1.GetOptions{}); err != nil || version(now) != want {
-			t.Errorf("after %s: %v, %v", had, now, err)
+			t.Errorf("stored version %s: got %v, %v; want version %d", had, now, err, want)
 		}
 		if _, err := client.Get(t.Context(), "bgppeers."+pool.Group, metav1.GetOptions{}); err != nil {
 			t.Error(err)
@@ -114,7 +115,7 @@ func TestOlderDefinitionsAreReplacedAndNewerOnesStay(t *testing.T) {
 	}
 }
 
-func TestAPoolsProblemShowsWithoutOutputWide(t *testing.T) {
+func TestAddressPoolCRD_PrintsProblemByDefault(t *testing.T) {
 	var crd apiextensionsv1.CustomResourceDefinition
 	if err := yaml.Unmarshal(poolsDefinition, &crd); err != nil {
 		t.Fatal(err)
@@ -124,5 +125,5 @@ func TestAPoolsProblemShowsWithoutOutputWide(t *testing.T) {
 			return
 		}
 	}
-	t.Error("kubectl get has no column for it")
+	t.Error("got no default printer column for .status.problem, want one")
 }

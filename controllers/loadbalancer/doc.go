@@ -1,18 +1,18 @@
-// Package loadbalancer gives Services of type LoadBalancer their addresses, from the cluster's AddressPools. The nodes
-// announce them (announce/services).
+// Package loadbalancer allocates IP addresses to Services of type LoadBalancer from the cluster's AddressPools. The
+// nodes announce the addresses (announce/services).
 //
-// Reads Services, EndpointSlices, AddressPools, BGPPeers and Nodes. Writes status.loadBalancer of the Services that it
-// serves, with the condition that records how they share an address, the
-// annotation that says which addresses are its own and the finalizer of load balancers, in one request; the status of
-// AddressPools; the CustomResourceDefinitions of these and of BGPPeers,
-// and the pool that the configuration has.
+// It reads Services, EndpointSlices, AddressPools, BGPPeers and Nodes. For each Service that it manages, one request
+// writes status.loadBalancer, the condition that records how the Service shares an address, the annotation that lists
+// the assigned addresses, and the finalizers. It also writes the status of AddressPools, the AddressPool and BGPPeer
+// CRDs, and the default pool from the configuration.
 //
-// Invariants: two Services have one address only if both say so and their ports differ. A Service keeps its address as
-// long as it does not ask for another, whatever becomes of the pools and whoever leads; an edit of one Service
-// never moves another. An address that someone else's
-// load balancer wrote is left alone, and so is a Service of a class that no pool has. Without pools nothing is written
-// to any Service.
+// Invariants:
+//   - Two Services share an address only if both opt in and their ports differ.
+//   - A Service keeps its address until it requests another, regardless of pool and leader changes. Editing one
+//     Service never moves another.
+//   - Addresses assigned by another load balancer, and Services of a class that no pool serves, are left alone.
+//   - If there are no pools, no Service is written.
 //
-// All Services are planned together by one worker, since each one's address is no other's. What was written and is not
-// in the caches yet counts as written; so does what may have been written.
+// One worker plans all Services together, because they compete for addresses. Writes that the cache does not show yet,
+// and writes with an unknown outcome, count as applied.
 package loadbalancer

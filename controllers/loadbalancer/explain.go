@@ -10,44 +10,44 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
-// lacks says in words what a Service lacks of addresses; empty: nothing.
-func (a answer) lacks() string {
+// problems describes what is wrong with a Service's addresses, or returns "".
+func (a allocation) problems() string {
 	var out []string
-	if a.why != "" {
-		out = append(out, a.why)
+	if a.reason != "" {
+		out = append(out, a.reason)
 	}
 	for _, addr := range a.outside {
-		out = append(out, fmt.Sprintf("%s is in no AddressPool for this Service any more; it keeps the address until it asks for another (annotation %s) or is made anew", addr, pool.AddressesKey))
+		out = append(out, fmt.Sprintf("%s is no longer in an AddressPool for this Service; the Service keeps the address until it requests another (annotation %s) or is recreated", addr, pool.AddressesKey))
 	}
 	for _, addr := range a.unrouted {
-		out = append(out, fmt.Sprintf("routers are not told of %s before it is in a pool again", addr))
+		out = append(out, fmt.Sprintf("%s is not advertised over BGP until it is in a pool again", addr))
 	}
 	return strings.Join(out, "; ")
 }
 
-// tell makes an event when a Service lacks something else than before.
-func (c *controller) tell(o *corev1.Service, a answer) {
-	what := a.lacks()
+// reportProblems records an event when the problems of a Service change.
+func (c *controller) reportProblems(o *corev1.Service, a allocation) {
+	problem := a.problems()
 	c.mu.Lock()
-	was := c.said[o.UID]
-	if c.said[o.UID] = a; what == "" && a.unheard == "" && a.unserved == "" {
-		delete(c.said, o.UID)
+	previous := c.reported[o.UID]
+	if c.reported[o.UID] = a; problem == "" && a.bgpProblems == "" && a.announceProblem == "" {
+		delete(c.reported, o.UID)
 	}
 	c.mu.Unlock()
-	if a.unheard != "" && a.unheard != was.unheard {
-		c.events.Event(o, corev1.EventTypeWarning, "NotAnnounced", a.unheard)
+	if a.bgpProblems != "" && a.bgpProblems != previous.bgpProblems {
+		c.events.Event(o, corev1.EventTypeWarning, "NotAnnounced", a.bgpProblems)
 	}
-	if a.unserved != "" && a.unserved != was.unserved {
-		c.events.Event(o, corev1.EventTypeWarning, "NotAnnounced", a.unserved)
+	if a.announceProblem != "" && a.announceProblem != previous.announceProblem {
+		c.events.Event(o, corev1.EventTypeWarning, "NotAnnounced", a.announceProblem)
 	}
-	if what == "" || what == was.lacks() {
+	if problem == "" || problem == previous.problems() {
 		return
 	}
 	reason := "NoAddress"
-	if a.why == "" {
+	if a.reason == "" {
 		reason = "AddressOutsidePools"
 	}
-	c.events.Event(o, corev1.EventTypeWarning, reason, what)
+	c.events.Event(o, corev1.EventTypeWarning, reason, problem)
 }
 
 // explain says what a Service waits for.
@@ -61,25 +61,25 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 		return waits, nil
 	}
 	c.mu.Lock()
-	said := c.said[o.UID]
+	reported := c.reported[o.UID]
 	c.mu.Unlock()
-	what := said.lacks()
-	if what == "" && len(o.Status.LoadBalancer.Ingress) == 0 {
-		what = "no AddressPool is for Services of its loadBalancerClass: make one, or have the load balancer of that class see to it"
+	problem := reported.problems()
+	if problem == "" && len(o.Status.LoadBalancer.Ingress) == 0 {
+		problem = "no AddressPool matches its loadBalancerClass: create one, or let the load balancer of that class assign an address"
 		if o.Spec.LoadBalancerClass == nil {
-			what = "no AddressPool is for Services without a loadBalancerClass: make one without, or give the Service that of a pool"
+			problem = "no AddressPool serves Services without a loadBalancerClass: create a pool without a class, or set the Service's class to that of a pool"
 		}
 	}
-	if what != "" {
-		waits = append(waits, runtime.Wait{For: "an address: " + what, By: "controller loadbalancer"})
+	if problem != "" {
+		waits = append(waits, runtime.Wait{For: "an address: " + problem, By: "controller loadbalancer"})
 	}
-	if said.unheard != "" {
-		waits = append(waits, runtime.Wait{For: "a router: " + said.unheard, By: "you"})
+	if reported.bgpProblems != "" {
+		waits = append(waits, runtime.Wait{For: "a router: " + reported.bgpProblems, By: "you"})
 	}
-	if said.unserved != "" {
-		waits = append(waits, runtime.Wait{For: "a node: " + said.unserved, By: "you"})
+	if reported.announceProblem != "" {
+		waits = append(waits, runtime.Wait{For: "a node: " + reported.announceProblem, By: "you"})
 	}
-	if on := c.endpointNodes(o); on != nil && len(on) == 0 && signed(o) {
+	if on := c.endpointNodes(o); on != nil && len(on) == 0 && isManaged(o) {
 		waits = append(waits, runtime.Wait{For: "a ready pod: with externalTrafficPolicy Local, only a node that has one announces the address", By: "you"})
 	}
 	return waits, nil

@@ -11,32 +11,32 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// addressPool is an AddressPool as far as it decides.
+// addressPool holds the parts of an AddressPool that affect allocation.
 type addressPool struct {
-	name       string
-	ranges     []pool.Range
-	manual     bool     // gives only to who asks for it, or for an address of it
-	namespaces []string // whose Services it is for; empty: everybody's
-	class      string   // of Services; empty: of those without one
-	way        pool.Way
-	peers      []string // the BGPPeers that are told of it; empty: all
-	leftOut    []string // why addresses of its spec are not in ranges
-	unheard    []string // why routers are not told of it
+	name          string
+	ranges        []pool.Range
+	manual        bool     // only for Services that request the pool or one of its addresses
+	namespaces    []string // empty means all namespaces
+	class         string   // loadBalancerClass; empty matches Services without a class
+	announceMode  pool.Way
+	peers         []string // the BGPPeers to advertise to; empty means all
+	rangeProblems []string // why some addresses of the spec are not in ranges
+	bgpProblems   []string // why the pool is not advertised over BGP
 }
 
-// named are problems of the pool as a Service is told of them.
-func (p *addressPool) named(problems []string) (out []string) {
+// withPoolName prefixes each problem with the pool's name, for reporting on a Service.
+func (p *addressPool) withPoolName(problems []string) (out []string) {
 	for _, what := range problems {
 		out = append(out, "AddressPool "+p.name+": "+what)
 	}
 	return out
 }
 
-func (p *addressPool) give(a netip.Addr) pool.Given {
-	return pool.Given{Addr: a, Pool: p.name, Way: p.way}
+func (p *addressPool) assignment(a netip.Addr) pool.Given {
+	return pool.Given{Addr: a, Pool: p.name, Way: p.announceMode}
 }
 
-func (p *addressPool) has(a netip.Addr) bool {
+func (p *addressPool) contains(a netip.Addr) bool {
 	return slices.ContainsFunc(p.ranges, func(r pool.Range) bool { return r.Contains(a) })
 }
 
@@ -44,87 +44,89 @@ func (p *addressPool) serves(s *service) bool {
 	return p.class == s.class && (len(p.namespaces) == 0 || slices.Contains(p.namespaces, s.namespace))
 }
 
-// port is what two Services with one address cannot both have.
+// port is a Service port. Services that share an address must not have a port in common.
 type port struct {
 	protocol string
 	number   int32
 }
 
-// service is a Service of type LoadBalancer that gets its addresses here.
+// service is the planner's view of a LoadBalancer Service that this controller manages.
 type service struct {
 	uid, namespace, name string
 	created              time.Time
 	class                string
-	families             []int // lengths in bits: 32, 128
-	lenient              bool  // content with one of the families
-	asked                []netip.Addr
-	unclear              string       // what is wrong with what it asks for
-	pool                 string       // the one it asks for
-	has                  []pool.Given // what it was given before
-	tried                []pool.Given // what it may have been given: nobody knows
-	share                string       // key; empty: shares with nobody
+	families             []int // IP families, as address lengths in bits: 32 or 128
+	preferDualStack      bool  // an address of one family is enough
+	requested            []netip.Addr
+	invalidRequest       string       // why the requested addresses are invalid
+	pool                 string       // the requested pool
+	assigned             []pool.Given // addresses that were assigned earlier
+	unconfirmed          []pool.Given // addresses of a write whose outcome is unknown
+	shareKey             string       // sharing key; empty disables sharing
 	ports                []port
-	// endpoints are the same for Services that the same nodes can take connections for: empty where all can.
+	// endpoints is equal for Services whose traffic the same nodes can accept. It is empty if all nodes can.
 	endpoints string
-	// granted are the sharing terms with which it got its addresses; empty: none are recorded.
+	// granted holds the sharing terms under which the Service got its addresses, or "" if none are recorded.
 	granted string
-	// displaced are shared addresses that it had to leave after an edit, and returns to when it can share them again.
+	// displaced lists shared addresses that the Service lost after an edit. It gets them back when it can share them
+	// again.
 	displaced []netip.Addr
 }
 
 func (s *service) key() string { return s.namespace + "/" + s.name }
 
-// answer is what a Service has by a plan.
-type answer struct {
-	given []pool.Given
-	why   string // the reason where an address is missing
-	// outside are addresses that it keeps, though no pool would give them now.
+// allocation is the result of a plan for one Service.
+type allocation struct {
+	addresses []pool.Given
+	reason    string // why an address is missing
+	// outside lists addresses that the Service keeps although no pool would assign them now.
 	outside []netip.Addr
-	// unrouted are those of them that routers hear of no more, since their pool is gone, or is not routed.
+	// unrouted lists the outside addresses that are no longer advertised, because their pool is gone or does not use
+	// BGP.
 	unrouted []netip.Addr
-	// unheard says which routers the pools of its addresses lack.
-	unheard string
-	// lost says which addresses it must give up although it asks for no others, and to whom.
+	// bgpProblems describes the BGPPeers that are missing for the pools of the Service's addresses.
+	bgpProblems string
+	// lost describes the addresses that the Service has to give up without having requested others, and who holds them.
 	lost []string
-	// displaced are the shared addresses that it returns to when it can.
+	// displaced lists the shared addresses that the Service gets back when it can share them again.
 	displaced []netip.Addr
-	// unserved says why no node announces one of its addresses. It is filled in after the plan.
-	unserved string
+	// announceProblem explains why no node announces one of the addresses. It is set after planning.
+	announceProblem string
 }
 
-// plan says which Service has which addresses. It is pure, and independent of the order of its arguments. taken are
-// addresses that others have, and who.
+// plan allocates addresses to Services. It is pure and independent of the order of its arguments. taken maps addresses
+// that are in use elsewhere to their holder.
 //
-// A Service keeps its address until it asks for another. If two can no longer share one, the edited Service gives way, or
-// the younger if both were edited. Where pools have changed since, an operator decides when a Service moves.
+// A Service keeps its address until it requests another. If two Services can no longer share one, the edited Service
+// loses it, or the newer one if both were edited. After a pool change, the operator decides when a Service moves.
 //
-// What a Service gives up by a plan nobody else gets by the same one, so that it does not matter in which order the answers are written.
-func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string) map[string]answer {
+// An address that a plan releases is not reassigned by the same plan, so the allocations can be written in any order.
+func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string) map[string]allocation {
 	services, pools = slices.Clone(services), slices.Clone(pools)
 	slices.SortFunc(services, func(a, b *service) int {
 		return cmp.Or(a.created.Compare(b.created), strings.Compare(a.uid, b.uid))
 	})
-	slices.SortFunc(pools, func(a, b *addressPool) int { // those for few first, so that they are used at all
+	slices.SortFunc(pools, func(a, b *addressPool) int { // namespace-restricted pools first, or they would never be used
 		return cmp.Or(cmp.Compare(boolInt(len(a.namespaces) == 0), boolInt(len(b.namespaces) == 0)), strings.Compare(a.name, b.name))
 	})
 	p := &planner{pools: pools, taken: taken, users: map[netip.Addr][]*service{}, leaving: map[netip.Addr][]*service{}}
-	out := map[string]answer{}
+	out := map[string]allocation{}
 	for _, s := range services {
-		for _, g := range s.tried {
+		for _, g := range s.unconfirmed {
 			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
 		}
 	}
 	for _, s := range slices.SortedStableFunc(slices.Values(services), func(a, b *service) int { return a.editRank() - b.editRank() }) {
-		out[s.uid] = p.keep(s)
+		out[s.uid] = p.keepAssigned(s)
 	}
 	for _, s := range services {
 		out[s.uid] = p.rejoin(s, out[s.uid])
 	}
-	// Who takes any address is not to take the one that another asks for.
-	slices.SortStableFunc(services, func(a, b *service) int { return boolInt(len(a.asked) == 0) - boolInt(len(b.asked) == 0) })
+	// Serve explicit requests first, so that automatic assignment does not take a requested address.
+	slices.SortStableFunc(services, func(a, b *service) int { return boolInt(len(a.requested) == 0) - boolInt(len(b.requested) == 0) })
 	for _, s := range services {
-		a := p.complete(s, out[s.uid])
-		a.unheard = p.unheard(a.given)
+		a := p.assignMissing(s, out[s.uid])
+		a.bgpProblems = p.bgpProblems(a.addresses)
 		out[s.uid] = a
 	}
 	return out
@@ -141,71 +143,72 @@ type planner struct {
 	pools []*addressPool
 	taken map[netip.Addr]string
 	users map[netip.Addr][]*service
-	// leaving are those who had an address until now, or may have it.
+	// leaving lists, by address, the Services that are releasing it or have an unconfirmed write of it.
 	leaving map[netip.Addr][]*service
 }
 
-// keep is what s had, and still may have.
-func (p *planner) keep(s *service) (a answer) {
-	for _, g := range s.has {
+// keepAssigned returns an allocation with the addresses that s has and may keep.
+func (p *planner) keepAssigned(s *service) (a allocation) {
+	for _, g := range s.assigned {
 		from := p.poolOf(g, s)
 		if from != nil {
-			g = from.give(g.Addr)
+			g = from.assignment(g.Addr)
 		}
-		wants := s.wants(g.Addr.BitLen())
+		wants := s.requestedIn(g.Addr.BitLen())
 		another := len(wants) > 0 && !slices.Contains(wants, g.Addr) || s.pool != "" && g.Pool != s.pool
-		if another || !slices.Contains(s.families, g.Addr.BitLen()) || a.has(g.Addr.BitLen()) {
+		if another || !slices.Contains(s.families, g.Addr.BitLen()) || a.hasFamily(g.Addr.BitLen()) {
 			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
 			continue
 		}
-		if who := p.busy(g.Addr, s, p.users); who != "" {
+		if holder := p.conflictingHolder(g.Addr, s, p.users); holder != "" {
 			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
-			a.lost = append(a.lost, fmt.Sprintf("the Service gives up %s, which is the address of %s", g.Addr, who))
-			if s.share != "" && len(wants) == 0 && len(p.users[g.Addr]) > 0 {
+			a.lost = append(a.lost, fmt.Sprintf("the Service gives up %s, which is the address of %s", g.Addr, holder))
+			if s.shareKey != "" && len(wants) == 0 && len(p.users[g.Addr]) > 0 {
 				a.displaced = append(a.displaced, g.Addr)
 			}
 			continue
 		}
 		if from == nil {
 			a.outside = append(a.outside, g.Addr)
-			if g.Way.Routed() && !slices.ContainsFunc(p.pools, func(q *addressPool) bool { return q.name == g.Pool && q.way.Routed() }) {
+			if g.Way.Routed() && !slices.ContainsFunc(p.pools, func(q *addressPool) bool { return q.name == g.Pool && q.announceMode.Routed() }) {
 				a.unrouted = append(a.unrouted, g.Addr)
 			}
 		}
-		a.given = append(a.given, g)
+		a.addresses = append(a.addresses, g)
 		p.users[g.Addr] = append(p.users[g.Addr], s)
 	}
 	return a
 }
 
-// unheard says which routers the pools of some addresses lack.
-func (p *planner) unheard(given []pool.Given) string {
+// bgpProblems describes the BGPPeers that are missing for the pools of the given addresses.
+func (p *planner) bgpProblems(given []pool.Given) string {
 	var out []string
 	for _, q := range p.pools {
 		if slices.ContainsFunc(given, func(g pool.Given) bool { return g.Pool == q.name }) {
-			out = append(out, q.named(q.unheard)...)
+			out = append(out, q.withPoolName(q.bgpProblems)...)
 		}
 	}
 	return strings.Join(out, "; ")
 }
 
-func (a answer) has(family int) bool {
-	return slices.ContainsFunc(a.given, func(g pool.Given) bool { return g.Addr.BitLen() == family })
+func (a allocation) hasFamily(family int) bool {
+	return slices.ContainsFunc(a.addresses, func(g pool.Given) bool { return g.Addr.BitLen() == family })
 }
 
-// poolOf is the pool that gives s such an address: first the one it asks for, or else came from.
+// poolOf returns a pool that can assign the address to s. It prefers the requested pool, or else the pool that the
+// address came from.
 func (p *planner) poolOf(g pool.Given, s *service) (found *addressPool) {
 	for _, q := range p.pools {
-		if q.serves(s) && q.has(g.Addr) && (found == nil || q.name == cmp.Or(s.pool, g.Pool)) {
+		if q.serves(s) && q.contains(g.Addr) && (found == nil || q.name == cmp.Or(s.pool, g.Pool)) {
 			found = q
 		}
 	}
 	return found
 }
 
-// wants are the addresses of one family that the Service asks for.
-func (s *service) wants(family int) (out []netip.Addr) {
-	for _, a := range s.asked {
+// requestedIn returns the requested addresses of one IP family.
+func (s *service) requestedIn(family int) (out []netip.Addr) {
+	for _, a := range s.requested {
 		if a.BitLen() == family {
 			out = append(out, a)
 		}
@@ -213,49 +216,50 @@ func (s *service) wants(family int) (out []netip.Addr) {
 	return out
 }
 
-// complete gives s what it lacks.
-func (p *planner) complete(s *service, a answer) answer {
-	if s.unclear != "" {
-		a.why = s.unclear
+// assignMissing assigns s an address for each IP family that has none.
+func (p *planner) assignMissing(s *service, a allocation) allocation {
+	if s.invalidRequest != "" {
+		a.reason = s.invalidRequest
 		return a
 	}
 	var missing []string
-	content := s.lenient
+	partialOK := s.preferDualStack
 	for _, family := range s.families {
-		if a.has(family) {
+		if a.hasFamily(family) {
 			continue
 		}
 		g, why := p.find(s, family)
 		if why != "" {
 			missing = append(missing, why)
-			content = content && len(s.wants(family)) == 0
+			partialOK = partialOK && len(s.requestedIn(family)) == 0
 			continue
 		}
-		a.given = append(a.given, g)
+		a.addresses = append(a.addresses, g)
 		p.users[g.Addr] = append(p.users[g.Addr], s)
 	}
-	if len(missing) > 0 && (!content || len(a.given) == 0) {
+	if len(missing) > 0 && (!partialOK || len(a.addresses) == 0) {
 		for _, q := range p.pools {
 			if q.serves(s) && (s.pool == "" || s.pool == q.name) {
-				missing = append(missing, q.named(q.leftOut)...)
+				missing = append(missing, q.withPoolName(q.rangeProblems)...)
 			}
 		}
-		a.why = strings.Join(missing, "; ")
+		a.reason = strings.Join(missing, "; ")
 	}
-	slices.SortStableFunc(a.given, func(x, y pool.Given) int {
+	slices.SortStableFunc(a.addresses, func(x, y pool.Given) int {
 		return cmp.Compare(slices.Index(s.families, x.Addr.BitLen()), slices.Index(s.families, y.Addr.BitLen()))
 	})
 	return a
 }
 
-// busy says who of those by address has one that s cannot share.
-func (p *planner) busy(a netip.Addr, s *service, by ...map[netip.Addr][]*service) string {
-	if who, ok := p.taken[a]; ok {
-		return who
+// conflictingHolder describes a holder of the address with which s cannot share it, or returns "". It checks p.taken
+// and the given maps.
+func (p *planner) conflictingHolder(a netip.Addr, s *service, by ...map[netip.Addr][]*service) string {
+	if holder, ok := p.taken[a]; ok {
+		return holder
 	}
 	for _, users := range by {
 		for _, o := range users[a] {
-			if why := apart(s, o); o != s && why != "" {
+			if why := sharingConflict(s, o); o != s && why != "" {
 				return "Service " + o.key() + " (" + why + ")"
 			}
 		}
@@ -263,13 +267,13 @@ func (p *planner) busy(a netip.Addr, s *service, by ...map[netip.Addr][]*service
 	return ""
 }
 
-// apart says why two Services cannot have one address.
-func apart(a, b *service) string {
+// sharingConflict returns why two Services cannot share an address, or "".
+func sharingConflict(a, b *service) string {
 	switch {
-	case a.share == "" || a.share != b.share:
-		return "they do not share it: annotation " + pool.ShareKey
+	case a.shareKey == "" || a.shareKey != b.shareKey:
+		return "they have no common sharing key: annotation " + pool.ShareKey
 	case a.endpoints != b.endpoints:
-		return "with externalTrafficPolicy Local only Services of the same pods share an address"
+		return "with externalTrafficPolicy Local, only Services that select the same pods can share an address"
 	}
 	for _, q := range a.ports {
 		if slices.Contains(b.ports, q) {
@@ -286,46 +290,46 @@ func familyName(bits int) string {
 	return "IPv4"
 }
 
-// find finds an address of one family for s, or says why there is none.
+// find returns an address of one IP family for s, or the reason why there is none.
 func (p *planner) find(s *service, family int) (g pool.Given, why string) {
-	var open []*addressPool
+	var candidates []*addressPool
 	for _, q := range p.pools {
 		if q.serves(s) && (s.pool == "" || s.pool == q.name) {
-			open = append(open, q)
+			candidates = append(candidates, q)
 		}
 	}
-	if wants := s.wants(family); len(wants) > 0 {
-		return p.asked(s, open, wants)
+	if wants := s.requestedIn(family); len(wants) > 0 {
+		return p.findRequested(s, candidates, wants)
 	}
-	if s.pool != "" && len(open) == 0 {
+	if s.pool != "" && len(candidates) == 0 {
 		return g, fmt.Sprintf("there is no AddressPool %s for this Service: see its namespaces and loadBalancerClass", s.pool)
 	}
 	if s.pool == "" {
-		open = slices.DeleteFunc(open, func(q *addressPool) bool { return q.manual })
+		candidates = slices.DeleteFunc(candidates, func(q *addressPool) bool { return q.manual })
 	}
-	open = slices.DeleteFunc(open, func(q *addressPool) bool {
+	candidates = slices.DeleteFunc(candidates, func(q *addressPool) bool {
 		return !slices.ContainsFunc(q.ranges, func(r pool.Range) bool { return r.First.BitLen() == family })
 	})
-	if len(open) == 0 {
+	if len(candidates) == 0 {
 		return g, "no AddressPool has " + familyName(family) + " addresses for it"
 	}
-	if s.share != "" { // with those that it shares with, where it can be
-		for _, q := range open {
-			if a := p.shared(s, q, family); a.IsValid() {
-				return q.give(a), ""
+	if s.shareKey != "" { // prefer the address of Services with the same sharing key
+		for _, q := range candidates {
+			if a := p.findShared(s, q, family); a.IsValid() {
+				return q.assignment(a), ""
 			}
 		}
 	}
 	var names []string
-	for _, q := range open {
+	for _, q := range candidates {
 		names = append(names, q.name)
 		for _, r := range q.ranges {
 			if r.First.BitLen() != family {
 				continue
 			}
 			for a := r.First; a.IsValid() && r.Contains(a); a = a.Next() {
-				if !odd(a) && len(p.users[a]) == 0 && p.busy(a, s, p.leaving) == "" {
-					return q.give(a), ""
+				if !requestOnly(a) && len(p.users[a]) == 0 && p.conflictingHolder(a, s, p.leaving) == "" {
+					return q.assignment(a), ""
 				}
 			}
 		}
@@ -333,38 +337,38 @@ func (p *planner) find(s *service, family int) (g pool.Given, why string) {
 	return g, fmt.Sprintf("every %s address of AddressPool %s is in use", familyName(family), strings.Join(names, ", "))
 }
 
-// asked finds one of the addresses that s asks for.
-func (p *planner) asked(s *service, open []*addressPool, wants []netip.Addr) (g pool.Given, why string) {
-	var no []string
+// findRequested returns the first requested address that is available to s.
+func (p *planner) findRequested(s *service, candidates []*addressPool, wants []netip.Addr) (g pool.Given, why string) {
+	var reasons []string
 	for _, a := range wants {
-		i := slices.IndexFunc(open, func(q *addressPool) bool { return q.has(a) })
+		i := slices.IndexFunc(candidates, func(q *addressPool) bool { return q.contains(a) })
 		if i < 0 {
-			no = append(no, fmt.Sprintf("%s, which it asks for, is in no AddressPool for this Service", a))
+			reasons = append(reasons, fmt.Sprintf("the requested address %s is in no AddressPool for this Service", a))
 			continue
 		}
-		if who := p.busy(a, s, p.users, p.leaving); who != "" {
-			no = append(no, fmt.Sprintf("%s, which it asks for, is that of %s", a, who))
+		if holder := p.conflictingHolder(a, s, p.users, p.leaving); holder != "" {
+			reasons = append(reasons, fmt.Sprintf("the requested address %s is in use by %s", a, holder))
 			continue
 		}
-		return open[i].give(a), ""
+		return candidates[i].assignment(a), ""
 	}
-	return g, strings.Join(no, "; ")
+	return g, strings.Join(reasons, "; ")
 }
 
-// shared finds the lowest address of a pool that others have and s can have with them.
-func (p *planner) shared(s *service, q *addressPool, family int) (best netip.Addr) {
+// findShared returns the lowest address of a pool that is in use and that s can share.
+func (p *planner) findShared(s *service, q *addressPool, family int) (best netip.Addr) {
 	for a, users := range p.users {
-		if a.BitLen() == family && len(users) > 0 && q.has(a) && (!best.IsValid() || a.Less(best)) && p.busy(a, s, p.users, p.leaving) == "" {
+		if a.BitLen() == family && len(users) > 0 && q.contains(a) && (!best.IsValid() || a.Less(best)) && p.conflictingHolder(a, s, p.users, p.leaving) == "" {
 			best = a
 		}
 	}
 	return best
 }
 
-// odd tells of addresses that are given to who asks for them only: the ends of a /24, which often are a network's own
-// and its broadcast address, and which some machines take for those everywhere; and the first of a /64, for which every
-// router of the segment answers, and so every node (RFC 4291 section 2.6.1).
-func odd(a netip.Addr) bool {
+// requestOnly reports whether an address is excluded from automatic assignment. The first and last address of a /24 are
+// often the network and broadcast addresses, and some devices always treat them that way. The first address of a /64 is
+// the subnet-router anycast address, which every router and thus every node answers (RFC 4291 section 2.6.1).
+func requestOnly(a netip.Addr) bool {
 	if a.Is6() {
 		return netip.PrefixFrom(a, 64).Masked().Addr() == a
 	}

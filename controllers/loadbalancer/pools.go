@@ -30,23 +30,23 @@ var (
 
 const (
 	kind = "AddressPool"
-	// configured is the name of the pool that the configuration has, and fromConfig its mark: without the mark the pool
-	// is the operator's.
-	configured = "default"
-	fromConfig = pool.Group + "/from-configuration"
+	// defaultPoolName names the pool that is created from the configuration, and fromConfigKey is its annotation.
+	// Without the annotation, the pool belongs to the operator.
+	defaultPoolName = "default"
+	fromConfigKey   = pool.Group + "/from-configuration"
 )
 
-// stores have the AddressPools, and the BGPPeers that they name.
+// stores holds the informer caches of AddressPools and BGPPeers.
 type stores struct{ pools, peers cache.Store }
 
-// custom is an AddressPool as the API has it, read and whole.
-type custom struct {
-	document
-	object   *unstructured.Unstructured // shared
+// poolObject is an AddressPool from the API, in parsed and in unstructured form.
+type poolObject struct {
+	poolFields
+	object   *unstructured.Unstructured // shared with the cache; do not modify
 	problems []string
 }
 
-type document struct {
+type poolFields struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
 		Addresses         []string `json:"addresses"`
@@ -61,136 +61,136 @@ type document struct {
 	Status poolStatus `json:"status"`
 }
 
-// poolStatus is what the API shows of a pool's use.
+// poolStatus is the status of an AddressPool.
 type poolStatus struct {
 	Assigned int64 `json:"assigned"`
-	// Outside are Services that keep an address which the pool gave them and has no more.
+	// Outside lists the Services that keep an address which has been removed from the pool.
 	Outside []string `json:"outside,omitempty"`
 	// Problem is what is wrong with the pool.
 	Problem string `json:"problem,omitempty"`
 }
 
-func readPool(o any) (*custom, error) {
+func readPool(o any) (*poolObject, error) {
 	u, ok := o.(*unstructured.Unstructured)
 	if !ok {
-		return nil, fmt.Errorf("%T is no AddressPool", o)
+		return nil, fmt.Errorf("%T is not an AddressPool", o)
 	}
-	c := &custom{object: u}
-	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &c.document); err != nil {
+	c := &poolObject{object: u}
+	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &c.poolFields); err != nil {
 		return nil, fmt.Errorf("read AddressPool %s: %w", u.GetName(), err)
 	}
 	return c, nil
 }
 
-// decided is what of a pool decides. Ranges that cannot be read are left out, and so are the cluster's networks.
-func (c *custom) decided(networks []netip.Prefix) *addressPool {
+// forPlanner converts the pool to the planner's type. It omits invalid ranges and the cluster's pod and Service CIDRs.
+func (c *poolObject) forPlanner(networks []netip.Prefix) *addressPool {
 	p := &addressPool{name: c.Name, manual: c.Spec.AutoAssign != nil && !*c.Spec.AutoAssign, namespaces: c.Spec.Namespaces, class: c.Spec.LoadBalancerClass}
 	if slices.Contains(c.Spec.Announce, "BGP") {
-		if p.way = pool.BGP; slices.Contains(c.Spec.Announce, "Segment") {
-			p.way = pool.Both
+		if p.announceMode = pool.BGP; slices.Contains(c.Spec.Announce, "Segment") {
+			p.announceMode = pool.Both
 		}
 	}
 	for _, s := range c.Spec.Addresses {
 		r, err := pool.ParseRange(s)
 		if err != nil {
-			p.leftOut = append(p.leftOut, err.Error())
+			p.rangeProblems = append(p.rangeProblems, err.Error())
 			continue
 		}
 		p.ranges = append(p.ranges, r)
 	}
-	for _, n := range networks { // cut out, since the search for a free address would never get through one of IPv6
+	for _, n := range networks { // remove them here, because the search for a free address could never iterate over an IPv6 CIDR
 		var left []pool.Range
 		for _, r := range p.ranges {
 			left = append(left, r.Without(n)...)
 		}
 		if !slices.Equal(left, p.ranges) {
-			p.leftOut = append(p.leftOut, fmt.Sprintf("addresses in %s, the cluster's network of pods or Services, are not given out: take them out of the pool", n))
+			p.rangeProblems = append(p.rangeProblems, fmt.Sprintf("addresses in %s, a pod or Service CIDR of the cluster, are not assigned: remove them from the pool", n))
 		}
 		p.ranges = left
 	}
 	return p
 }
 
-// unheard says which routers a routed pool counts on that are not among the BGPPeers.
-func (c *custom) unheard(peers []string) []string {
+// missingPeers describes the BGPPeers that a BGP pool needs and that do not exist.
+func (c *poolObject) missingPeers(peers []string) []string {
 	missing := slices.DeleteFunc(slices.Clone(c.Spec.BGP.Peers), func(name string) bool { return slices.Contains(peers, name) })
 	switch {
 	case len(missing) > 0:
-		return []string{"there is no BGPPeer " + strings.Join(missing, ", ") + ": make it, or mend spec.bgp.peers"}
+		return []string{"there is no BGPPeer " + strings.Join(missing, ": create it, or fix spec.bgp.peers ") + ": make it, or mend spec.bgp.peers"}
 	case len(peers) == 0:
-		return []string{"there is no BGPPeer to announce it to: make one, or mend spec.announce"}
+		return []string{"there is no BGPPeer to announce it to: create one, or fix spec.announce"}
 	}
 	return nil
 }
 
-// watchPools sees to the definitions and the configured pool, and follows pools and routers until ctx ends.
+// watchPools installs the CRDs and the default pool, and then watches AddressPools and BGPPeers until ctx ends.
 func (c *controller) watchPools(ctx context.Context) error {
-	for said := ""; ; {
+	for lastError := ""; ; {
 		err := c.ensureDefinitions(ctx)
 		if err == nil {
-			err = c.ensureConfigured(ctx)
+			err = c.ensureDefaultPool(ctx)
 		}
 		if err == nil {
 			break
 		}
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // it ends because it was told to
+			return nil //nolint:nilerr // cancellation is a normal shutdown
 		}
-		if err.Error() != said {
-			said = err.Error()
-			c.log.Warn("AddressPools are not there yet, and load balancers get no addresses", "err", err)
+		if err.Error() != lastError {
+			lastError = err.Error()
+			c.log.Warn("AddressPools are not available yet, so LoadBalancer Services get no addresses; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(2 * time.Second): // the API takes a moment to serve a new kind
+		case <-time.After(2 * time.Second): // the API server takes a moment to serve a new CRD
 		}
 	}
 	factory := dynamicinformer.NewDynamicSharedInformerFactory(c.dynamic, 0)
 	defer factory.Shutdown()
 	pools, peers := factory.ForResource(resource).Informer(), factory.ForResource(bgpPeers).Informer()
-	see := func(any) { c.queue.Add(everything) } // also for our own word on its use, which may be outdated when it comes
-	if _, err := pools.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
-		return fmt.Errorf("follow AddressPools: %w", err)
+	enqueue := func(any) { c.queue.Add(queueKey) } // including our own status updates, which may be outdated when they arrive
+	if _, err := pools.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: enqueue, UpdateFunc: func(_, n any) { enqueue(n) }, DeleteFunc: enqueue}); err != nil {
+		return fmt.Errorf("watch AddressPools: %w", err)
 	}
-	if _, err := peers.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: see, UpdateFunc: func(_, n any) { see(n) }, DeleteFunc: see}); err != nil {
-		return fmt.Errorf("follow BGPPeers: %w", err)
+	if _, err := peers.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: enqueue, UpdateFunc: func(_, n any) { enqueue(n) }, DeleteFunc: enqueue}); err != nil {
+		return fmt.Errorf("watch BGPPeers: %w", err)
 	}
 	factory.Start(ctx.Done())
 	if cache.WaitForCacheSync(ctx.Done(), pools.HasSynced, peers.HasSynced) {
 		c.pools.Store(&stores{pools.GetStore(), peers.GetStore()})
-		c.queue.Add(everything)
+		c.queue.Add(queueKey)
 	}
 	<-ctx.Done()
 	return nil
 }
 
-// ensureConfigured keeps the pool of the configuration as it is there, unless an operator has made it his own.
-func (c *controller) ensureConfigured(ctx context.Context) error {
-	if len(c.first) == 0 {
+// ensureDefaultPool keeps the default pool in sync with the configuration, unless the operator removed its annotation.
+func (c *controller) ensureDefaultPool(ctx context.Context) error {
+	if len(c.configuredRanges) == 0 {
 		return nil
 	}
-	addresses := make([]any, len(c.first))
-	for i, r := range c.first {
+	addresses := make([]any, len(c.configuredRanges))
+	for i, r := range c.configuredRanges {
 		addresses[i] = r.String()
 	}
 	client := c.dynamic.Resource(resource)
-	have, err := client.Get(ctx, configured, metav1.GetOptions{})
+	have, err := client.Get(ctx, defaultPoolName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		_, err = client.Create(ctx, &unstructured.Unstructured{Object: map[string]any{
 			"apiVersion": resource.GroupVersion().String(), "kind": kind,
-			"metadata": map[string]any{"name": configured, "annotations": map[string]any{fromConfig: "controld.yaml"}},
+			"metadata": map[string]any{"name": defaultPoolName, "annotations": map[string]any{fromConfigKey: "controld.yaml"}},
 			"spec":     map[string]any{"addresses": addresses},
 		}}, metav1.CreateOptions{})
 		if err != nil {
-			return fmt.Errorf("make AddressPool %s: %w", configured, err)
+			return fmt.Errorf("create AddressPool %s: %w", defaultPoolName, err)
 		}
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read AddressPool %s: %w", configured, err)
+		return fmt.Errorf("read AddressPool %s: %w", defaultPoolName, err)
 	}
-	if _, ours := have.GetAnnotations()[fromConfig]; !ours {
+	if _, ours := have.GetAnnotations()[fromConfigKey]; !ours {
 		return nil
 	}
 	now, _, _ := unstructured.NestedSlice(have.Object, "spec", "addresses")
@@ -202,16 +202,16 @@ func (c *controller) ensureConfigured(ctx context.Context) error {
 		return err
 	}
 	if _, err := client.Update(ctx, next, metav1.UpdateOptions{}); err != nil {
-		return fmt.Errorf("set the addresses of AddressPool %s: %w", configured, err)
+		return fmt.Errorf("set the addresses of AddressPool %s: %w", defaultPoolName, err)
 	}
 	return nil
 }
 
-// tellPools writes how the pools are used, where that has changed.
-func (c *controller) tellPools(ctx context.Context, pools []*custom, services map[string]*service, answers map[string]answer) error {
+// updatePoolStatuses writes the status of each pool whose status has changed.
+func (c *controller) updatePoolStatuses(ctx context.Context, pools []*poolObject, services map[string]*service, allocations map[string]allocation) error {
 	used, outside := map[string]map[netip.Addr]bool{}, map[string][]string{}
-	for uid, a := range answers {
-		for _, g := range a.given {
+	for uid, a := range allocations {
+		for _, g := range a.addresses {
 			if slices.Contains(a.outside, g.Addr) {
 				outside[g.Pool] = append(outside[g.Pool], services[uid].key()+" "+g.Addr.String())
 				continue
@@ -225,7 +225,7 @@ func (c *controller) tellPools(ctx context.Context, pools []*custom, services ma
 	var errs []error
 	for _, p := range pools {
 		want := poolStatus{Assigned: int64(len(used[p.Name])), Outside: slices.Sorted(slices.Values(outside[p.Name]))}
-		want.Problem = strings.Join(p.problems, "; ") // kubectl cuts a column at the end of a line
+		want.Problem = strings.Join(p.problems, "; ") // kubectl truncates a column at a newline
 		if reflect.DeepEqual(p.Status, want) || p.DeletionTimestamp != nil {
 			continue
 		}
@@ -236,14 +236,14 @@ func (c *controller) tellPools(ctx context.Context, pools []*custom, services ma
 		u := p.object.DeepCopy()
 		u.Object["status"] = status
 		if _, err := c.dynamic.Resource(resource).UpdateStatus(ctx, u, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
-			errs = append(errs, fmt.Errorf("tell of the use of AddressPool %s: %w", p.Name, err))
+			errs = append(errs, fmt.Errorf("update the status of AddressPool %s: %w", p.Name, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// others lists the addresses that machines of the cluster have themselves, and whose they are.
-func others(nodes []nodeState, reserved []netip.Addr) map[netip.Addr]string {
+// hostAddresses maps the addresses of the nodes and the control plane to a description of their holder.
+func hostAddresses(nodes []nodeState, reserved []netip.Addr) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
 	for _, n := range nodes {
 		if n.report != nil {
@@ -263,23 +263,24 @@ func others(nodes []nodeState, reserved []netip.Addr) map[netip.Addr]string {
 	return out
 }
 
-// readPools gives the pools that there are, by name, and what is wrong with some.
-func readPools(known *stores, networks []netip.Prefix) (all []*custom, decided []*addressPool) {
+// readPools returns all pools with their problems, sorted by name, and the planner's view of those that are not being
+// deleted.
+func readPools(known *stores, networks []netip.Prefix) (all []*poolObject, usable []*addressPool) {
 	for _, o := range known.pools.List() {
 		p, err := readPool(o)
 		if err != nil {
-			continue // the API checks its form
+			continue // the API server validates the schema
 		}
-		d := p.decided(networks)
-		if d.way.Routed() {
-			d.peers, d.unheard = p.Spec.BGP.Peers, p.unheard(known.peers.ListKeys())
+		d := p.forPlanner(networks)
+		if d.announceMode.Routed() {
+			d.peers, d.bgpProblems = p.Spec.BGP.Peers, p.missingPeers(known.peers.ListKeys())
 		}
-		p.problems = slices.Concat(d.leftOut, d.unheard)
+		p.problems = slices.Concat(d.rangeProblems, d.bgpProblems)
 		all = append(all, p)
 		if p.DeletionTimestamp == nil {
-			decided = append(decided, d)
+			usable = append(usable, d)
 		}
 	}
-	slices.SortFunc(all, func(a, b *custom) int { return cmp.Compare(a.Name, b.Name) })
-	return all, decided
+	slices.SortFunc(all, func(a, b *poolObject) int { return cmp.Compare(a.Name, b.Name) })
+	return all, usable
 }

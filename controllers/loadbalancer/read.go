@@ -12,42 +12,44 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// read turns a Service into what is planned; nil: it is none of ours. tried is what may have been written for it.
-func read(o *corev1.Service, tried []pool.Given, pools []*addressPool) *service {
+// readService converts a Service to the planner's type, or returns nil if this controller does not manage it.
+// unconfirmed lists the addresses of a write whose outcome is unknown.
+func readService(o *corev1.Service, unconfirmed []pool.Given, pools []*addressPool) *service {
 	if o.Spec.Type != corev1.ServiceTypeLoadBalancer {
 		return nil
 	}
 	s := &service{uid: string(o.UID), namespace: o.Namespace, name: o.Name, created: o.CreationTimestamp.Time,
-		pool: strings.TrimSpace(o.Annotations[pool.PoolKey]), share: strings.TrimSpace(o.Annotations[pool.ShareKey])}
+		pool: strings.TrimSpace(o.Annotations[pool.PoolKey]), shareKey: strings.TrimSpace(o.Annotations[pool.ShareKey])}
 	if o.Spec.LoadBalancerClass != nil {
 		s.class = *o.Spec.LoadBalancerClass
 	}
 	ofClass := slices.DeleteFunc(slices.Clone(pools), func(p *addressPool) bool { return p.class != s.class })
-	marks := pool.ReadGiven(o.Annotations[pool.GivenKey])
+	annotated := pool.ReadGiven(o.Annotations[pool.GivenKey])
 	var foreign bool
 	for _, in := range o.Status.LoadBalancer.Ingress {
 		a, err := netip.ParseAddr(in.IP)
-		if err != nil { // a name, which no pool has
+		if err != nil { // a hostname, which cannot come from a pool
 			foreign = true
 			continue
 		}
 		a = a.Unmap()
-		if i := slices.IndexFunc(marks, func(g pool.Given) bool { return g.Addr == a }); i >= 0 {
-			s.has = append(s.has, marks[i])
+		if i := slices.IndexFunc(annotated, func(g pool.Given) bool { return g.Addr == a }); i >= 0 {
+			s.assigned = append(s.assigned, annotated[i])
 			continue
 		}
-		// Without a mark it is ours if it is in a pool of ours: whoever replaced the Service dropped the annotation.
-		i := slices.IndexFunc(ofClass, func(p *addressPool) bool { return p.has(a) })
+		// An address in one of our pools is ours even without the annotation, which is lost when a client replaces the
+		// Service.
+		i := slices.IndexFunc(ofClass, func(p *addressPool) bool { return p.contains(a) })
 		if i < 0 {
 			foreign = true
 			continue
 		}
-		s.has = append(s.has, ofClass[i].give(a))
+		s.assigned = append(s.assigned, ofClass[i].assignment(a))
 	}
-	if foreign || len(s.has) == 0 && len(ofClass) == 0 {
+	if foreign || len(s.assigned) == 0 && len(ofClass) == 0 {
 		return nil
 	}
-	s.tried = tried
+	s.unconfirmed = unconfirmed
 	s.granted, s.displaced = grantedTerms(o), displacedFrom(o)
 	for _, f := range o.Spec.IPFamilies {
 		s.families = append(s.families, map[corev1.IPFamily]int{corev1.IPv4Protocol: 32, corev1.IPv6Protocol: 128}[f])
@@ -55,21 +57,21 @@ func read(o *corev1.Service, tried []pool.Given, pools []*addressPool) *service 
 	if len(s.families) == 0 {
 		s.families = []int{32}
 	}
-	s.lenient = o.Spec.IPFamilyPolicy != nil && *o.Spec.IPFamilyPolicy == corev1.IPFamilyPolicyPreferDualStack
-	asked := o.Annotations[pool.AddressesKey]
-	if strings.TrimSpace(asked) == "" {
-		asked = o.Spec.LoadBalancerIP
+	s.preferDualStack = o.Spec.IPFamilyPolicy != nil && *o.Spec.IPFamilyPolicy == corev1.IPFamilyPolicyPreferDualStack
+	requested := o.Annotations[pool.AddressesKey]
+	if strings.TrimSpace(requested) == "" {
+		requested = o.Spec.LoadBalancerIP
 	}
-	for item := range strings.SplitSeq(asked, ",") {
+	for item := range strings.SplitSeq(requested, ",") {
 		item = strings.TrimSpace(item)
 		switch a, err := netip.ParseAddr(item); {
 		case item == "":
 		case err != nil || a.Zone() != "":
-			s.unclear = fmt.Sprintf("%q, which it asks for, is no address: mend spec.loadBalancerIP or annotation %s", item, pool.AddressesKey)
-		case !slices.Contains(s.families, a.Unmap().BitLen()) && !s.lenient:
-			s.unclear = fmt.Sprintf("%s, which it asks for, is of a family that the Service has not: see to spec.ipFamilies", a)
+			s.invalidRequest = fmt.Sprintf("the requested address %q is not a valid IP address: fix spec.loadBalancerIP or annotation %s", item, pool.AddressesKey)
+		case !slices.Contains(s.families, a.Unmap().BitLen()) && !s.preferDualStack:
+			s.invalidRequest = fmt.Sprintf("the requested address %s is not in an IP family of the Service: check spec.ipFamilies", a)
 		default:
-			s.asked = append(s.asked, a.Unmap())
+			s.requested = append(s.requested, a.Unmap())
 		}
 	}
 	for _, p := range o.Spec.Ports {
@@ -78,7 +80,7 @@ func read(o *corev1.Service, tried []pool.Given, pools []*addressPool) *service 
 	if o.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
 		s.endpoints = o.Namespace + "/" + labels.Set(o.Spec.Selector).String()
 		if len(o.Spec.Selector) == 0 {
-			s.endpoints += o.Name // its endpoints are written by hand
+			s.endpoints += o.Name // without a selector, the endpoints are managed manually
 		}
 	}
 	return s

@@ -30,7 +30,7 @@ func (s *service) terms() string {
 		ports = append(ports, fmt.Sprintf("%d/%s", p.number, p.protocol))
 	}
 	slices.Sort(ports)
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.share, s.endpoints, ports))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.shareKey, s.endpoints, ports))
 	return fmt.Sprintf("granted for the share key, ports and traffic policy with digest %x", sum[:16])
 }
 
@@ -47,29 +47,29 @@ func (s *service) editRank() int {
 
 // rejoin moves a Service back to a shared address that it had to leave, once it can share it again. Services that are
 // edited to match one after the other thus end up with the address that they had.
-func (p *planner) rejoin(s *service, a answer) answer {
+func (p *planner) rejoin(s *service, a allocation) allocation {
 	for _, addr := range s.displaced {
 		family := addr.BitLen()
 		from := p.poolOf(pool.Given{Addr: addr}, s)
-		inUse := slices.ContainsFunc(p.users[addr], func(o *service) bool { return o.share == s.share })
-		if s.share == "" || !inUse || slices.Contains(p.users[addr], s) || len(s.wants(family)) > 0 || !slices.Contains(s.families, family) ||
+		inUse := slices.ContainsFunc(p.users[addr], func(o *service) bool { return o.shareKey == s.shareKey })
+		if s.shareKey == "" || !inUse || slices.Contains(p.users[addr], s) || len(s.requestedIn(family)) > 0 || !slices.Contains(s.families, family) ||
 			from == nil || s.pool != "" && s.pool != from.name {
 			continue
 		}
-		if p.busy(addr, s, p.users, p.leaving) != "" {
+		if p.conflictingHolder(addr, s, p.users, p.leaving) != "" {
 			a.displaced = append(slices.DeleteFunc(a.displaced, func(d netip.Addr) bool { return d.BitLen() == family }), addr)
 			continue
 		}
-		if i := slices.IndexFunc(a.given, func(g pool.Given) bool { return g.Addr.BitLen() == family }); i >= 0 {
-			interim := a.given[i].Addr
+		if i := slices.IndexFunc(a.addresses, func(g pool.Given) bool { return g.Addr.BitLen() == family }); i >= 0 {
+			interim := a.addresses[i].Addr
 			p.users[interim] = slices.DeleteFunc(p.users[interim], func(o *service) bool { return o == s })
 			p.leaving[interim] = append(p.leaving[interim], s)
-			a.given = slices.Delete(a.given, i, i+1)
+			a.addresses = slices.Delete(a.addresses, i, i+1)
 			isInterim := func(x netip.Addr) bool { return x == interim }
 			a.outside, a.unrouted = slices.DeleteFunc(a.outside, isInterim), slices.DeleteFunc(a.unrouted, isInterim)
 		}
 		a.displaced = slices.DeleteFunc(a.displaced, func(d netip.Addr) bool { return d.BitLen() == family })
-		a.given = append(a.given, from.give(addr))
+		a.addresses = append(a.addresses, from.assignment(addr))
 		p.users[addr] = append(p.users[addr], s)
 	}
 	slices.SortFunc(a.displaced, netip.Addr.Compare)

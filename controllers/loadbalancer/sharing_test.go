@@ -23,9 +23,9 @@ func sharingPair(t *testing.T, pinned string) *runtimetest.Cluster {
 			s.Spec.Ports[0].Port, s.Spec.Selector, s.Spec.LoadBalancerIP = port, map[string]string{"app": "web"}, pinned
 		}
 	}
-	c := runtimetest.New(t, balanced("older", sharing(1, 80)), balanced("younger", sharing(2, 443)))
-	run(t, c, pools(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
-	shows(t, c, map[string]string{"older": "192.0.2.100", "younger": "192.0.2.100"})
+	c := runtimetest.New(t, newLoadBalancer("older", sharing(1, 80)), newLoadBalancer("younger", sharing(2, 443)))
+	run(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
+	waitAddresses(t, c, map[string]string{"older": "192.0.2.100", "younger": "192.0.2.100"})
 	return c
 }
 
@@ -59,7 +59,7 @@ func TestSharedAddress_EditedServiceGivesWay(t *testing.T) {
 			t.Run(name+"/pinned="+pinned, func(t *testing.T) {
 				c := sharingPair(t, pinned)
 				edit(t, c, "older", patch)
-				shows(t, c, map[string]string{"older": want, "younger": "192.0.2.100"})
+				waitAddresses(t, c, map[string]string{"older": want, "younger": "192.0.2.100"})
 				awaitEvent(t, c, "AddressLost: the Service gives up 192.0.2.100, which is the address of Service default/younger")
 			})
 		}
@@ -69,9 +69,9 @@ func TestSharedAddress_EditedServiceGivesWay(t *testing.T) {
 func TestSharedAddress_ReturnsWhenEditsMatchAgain(t *testing.T) {
 	c := sharingPair(t, "")
 	edit(t, c, "older", toLocal)
-	shows(t, c, map[string]string{"older": "192.0.2.101", "younger": "192.0.2.100"})
+	waitAddresses(t, c, map[string]string{"older": "192.0.2.101", "younger": "192.0.2.100"})
 	edit(t, c, "younger", toLocal)
-	shows(t, c, map[string]string{"older": "192.0.2.100", "younger": "192.0.2.100"})
+	waitAddresses(t, c, map[string]string{"older": "192.0.2.100", "younger": "192.0.2.100"})
 	edit(t, c, "older", `{"spec":{"type":"ClusterIP"}}`)
 	runtimetest.Eventually(t, func() string {
 		s, err := c.CoreV1().Services("default").Get(t.Context(), "older", metav1.GetOptions{})

@@ -18,32 +18,32 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
-// finalizer is Kubernetes' sign that a Service has a load balancer. Other controllers use it too: it is touched only on
-// Services that are signed, or get an address.
+// finalizer is Kubernetes' standard finalizer for Services with a load balancer. Other controllers use it too, so it is
+// only changed on Services that this controller manages or assigns an address to.
 const finalizer = "service.kubernetes.io/load-balancer-cleanup"
 
-// ownFinalizer stands beside it and says whose it is. The mark cannot: many programs that keep a Service replace all its
-// annotations, and leave its finalizers.
+// ownFinalizer accompanies finalizer and shows that this controller added it. The annotation cannot do that, because
+// many tools replace all annotations of a Service but keep its finalizers.
 const ownFinalizer = pool.Group + "/address"
 
-// signed tells whether a Service has something that this controller must take away in the end.
-func signed(o *corev1.Service) bool {
+// isManaged reports whether a Service has this controller's annotation or finalizer, which it must eventually remove.
+func isManaged(o *corev1.Service) bool {
 	return o.Annotations[pool.GivenKey] != "" || slices.Contains(o.Finalizers, ownFinalizer)
 }
 
-// write is what is known of a Service beyond the cache.
-type write struct {
+// writeState is what the controller knows about a Service beyond the cache.
+type writeState struct {
 	last *corev1.Service // a version that the cache may not have yet
-	// open is a request of which nobody knows whether it was carried out. It was for the version over, so that it
-	// cannot be any more once there is another.
-	open  []byte
-	over  string
-	given []pool.Given
+	// pendingPatch is a patch whose outcome is unknown. It is conditional on baseVersion, so it can no longer take
+	// effect once the Service has another resource version.
+	pendingPatch []byte
+	baseVersion  string
+	addresses    []pool.Given
 }
 
-// latest is the newest version of a Service that is known. A request whose outcome is not is made again; where it is
-// open still, tried is what the Service may have by it.
-func (c *controller) latest(ctx context.Context, s *corev1.Service) (_ *corev1.Service, tried []pool.Given, err error) {
+// latest returns the newest known version of a Service. It retries a patch whose outcome is unknown. If the outcome is
+// still unknown, unconfirmed lists the addresses in that patch.
+func (c *controller) latest(ctx context.Context, s *corev1.Service) (_ *corev1.Service, unconfirmed []pool.Given, err error) {
 	w, ok := c.written[s.UID]
 	if !ok {
 		return s, nil, nil
@@ -51,9 +51,9 @@ func (c *controller) latest(ctx context.Context, s *corev1.Service) (_ *corev1.S
 	if w.last != nil && older(s, w.last) {
 		s = w.last
 	}
-	if w.open != nil && s.ResourceVersion == w.over {
-		if s, err = c.send(ctx, s, w.open, w.given); err != nil && c.written[s.UID].open != nil {
-			return s, w.given, err
+	if w.pendingPatch != nil && s.ResourceVersion == w.baseVersion {
+		if s, err = c.patchStatus(ctx, s, w.pendingPatch, w.addresses); err != nil && c.written[s.UID].pendingPatch != nil {
+			return s, w.addresses, err
 		}
 		return s, nil, err
 	}
@@ -63,113 +63,114 @@ func (c *controller) latest(ctx context.Context, s *corev1.Service) (_ *corev1.S
 	return s, nil, nil
 }
 
-// older tells whether a is an earlier version of b.
+// older reports whether a is an earlier version of b.
 func older(a, b *corev1.Service) bool {
 	order, err := resourceversion.CompareResourceVersion(a.ResourceVersion, b.ResourceVersion)
 	return err == nil && order < 0
 }
 
-// send writes a Service's status and returns the version that is there then, as far as it is known.
-func (c *controller) send(ctx context.Context, o *corev1.Service, patch []byte, given []pool.Given) (*corev1.Service, error) {
+// patchStatus patches a Service's status and returns the newest known version of the Service.
+func (c *controller) patchStatus(ctx context.Context, o *corev1.Service, patch []byte, addresses []pool.Given) (*corev1.Service, error) {
 	w := c.written[o.UID]
 	next, err := c.client.CoreV1().Services(o.Namespace).Patch(ctx, o.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
 	switch {
 	case err == nil:
-		c.written[o.UID] = write{last: next}
+		c.written[o.UID] = writeState{last: next}
 		return next, nil
 	case apierrors.IsNotFound(err):
 		delete(c.written, o.UID)
 		return o, nil
 	case apierrors.IsInvalid(err) || apierrors.IsForbidden(err) || apierrors.IsBadRequest(err):
-		c.written[o.UID] = write{last: w.last}
-	case apierrors.IsConflict(err): // somebody else's change, or this one, carried out before
+		c.written[o.UID] = writeState{last: w.last}
+	case apierrors.IsConflict(err): // another client's change, or an earlier attempt of this patch
 		if now, gerr := c.client.CoreV1().Services(o.Namespace).Get(ctx, o.Name, metav1.GetOptions{}); gerr == nil && now.UID == o.UID {
-			c.written[o.UID] = write{last: now}
+			c.written[o.UID] = writeState{last: now}
 			return now, runtime.Silent(err)
 		}
-		c.written[o.UID] = write{last: w.last, open: patch, over: o.ResourceVersion, given: given}
+		c.written[o.UID] = writeState{last: w.last, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
 	default:
-		c.written[o.UID] = write{last: w.last, open: patch, over: o.ResourceVersion, given: given}
+		c.written[o.UID] = writeState{last: w.last, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
 	}
-	return o, fmt.Errorf("give Service %s/%s its address: %w", o.Namespace, o.Name, err)
+	return o, fmt.Errorf("assign an address to Service %s/%s: %w", o.Namespace, o.Name, err)
 }
 
-func (c *controller) forget(list []*corev1.Service) {
-	there := map[types.UID]bool{}
+func (c *controller) forgetDeleted(list []*corev1.Service) {
+	exists := map[types.UID]bool{}
 	for _, s := range list {
-		there[s.UID] = true
+		exists[s.UID] = true
 	}
 	for uid := range c.written {
-		if !there[uid] {
+		if !exists[uid] {
 			delete(c.written, uid)
 		}
 	}
 }
 
-// give writes the addresses that a Service is to have, and tells what it lacks.
-func (c *controller) give(ctx context.Context, o *corev1.Service, s *service, a answer) error {
-	c.tell(o, a)
-	mark := pool.WriteGiven(a.given)
+// applyAllocation writes a Service's addresses and reports its problems.
+func (c *controller) applyAllocation(ctx context.Context, o *corev1.Service, s *service, a allocation) error {
+	c.reportProblems(o, a)
+	annotation := pool.WriteGiven(a.addresses)
 	var ingress []corev1.LoadBalancerIngress
 	vip := corev1.LoadBalancerIPModeVIP
-	for _, g := range a.given {
+	for _, g := range a.addresses {
 		ingress = append(ingress, corev1.LoadBalancerIngress{IP: g.Addr.String(), IPMode: &vip})
 	}
-	// A Service that is deleted and stays for others' finalizers has its address to the end.
-	guarded := mark != "" && o.DeletionTimestamp == nil
-	settled := guarded == slices.Contains(o.Finalizers, ownFinalizer) && (mark == "" || guarded == slices.Contains(o.Finalizers, finalizer))
+	// A deleted Service that other finalizers hold keeps its address until it is gone.
+	needsFinalizers := annotation != "" && o.DeletionTimestamp == nil
+	upToDate := needsFinalizers == slices.Contains(o.Finalizers, ownFinalizer) && (annotation == "" || needsFinalizers == slices.Contains(o.Finalizers, finalizer))
 	terms := ""
-	if mark != "" && s.share != "" {
+	if annotation != "" && s.shareKey != "" {
 		terms = s.terms()
 	}
-	settled = settled && terms == s.granted && slices.Equal(a.displaced, s.displaced)
-	if o.Annotations[pool.GivenKey] == mark && reflect.DeepEqual(o.Status.LoadBalancer.Ingress, ingress) && settled {
+	upToDate = upToDate && terms == s.granted && slices.Equal(a.displaced, s.displaced)
+	if o.Annotations[pool.GivenKey] == annotation && reflect.DeepEqual(o.Status.LoadBalancer.Ingress, ingress) && upToDate {
 		return nil
 	}
-	// One request for both: nodes announce what both say.
+	// Write the annotation and the status in one request, because nodes only announce addresses that are in both.
 	status := map[string]any{"loadBalancer": map[string]any{"ingress": ingress}, "conditions": withTerms(o, terms)}
-	patch, err := json.Marshal(map[string]any{"metadata": marked(o, mark, a.displaced, guarded), "status": status})
+	patch, err := json.Marshal(map[string]any{"metadata": metadataPatch(o, annotation, a.displaced, needsFinalizers), "status": status})
 	if err != nil {
 		return err
 	}
-	if _, err := c.send(ctx, o, patch, a.given); err != nil {
+	if _, err := c.patchStatus(ctx, o, patch, a.addresses); err != nil {
 		return err
 	}
 	for _, why := range a.lost {
 		c.events.Event(o, corev1.EventTypeWarning, "AddressLost", why)
 	}
-	for _, g := range a.given {
-		if !slices.ContainsFunc(s.has, func(h pool.Given) bool { return h.Addr == g.Addr }) {
-			c.events.Eventf(o, corev1.EventTypeNormal, "AddressAssigned", "%s, of AddressPool %s", g.Addr, g.Pool)
+	for _, g := range a.addresses {
+		if !slices.ContainsFunc(s.assigned, func(h pool.Given) bool { return h.Addr == g.Addr }) {
+			c.events.Eventf(o, corev1.EventTypeNormal, "AddressAssigned", "assigned %s from AddressPool %s", g.Addr, g.Pool)
 		}
 	}
 	return nil
 }
 
-// release takes mark and finalizers from a Service that is ours no more: of another type, or somebody else's.
+// release removes the annotation and finalizers from a Service that changed its type or now belongs to another load
+// balancer.
 func (c *controller) release(ctx context.Context, o *corev1.Service) error {
-	c.tell(o, answer{})
-	if !signed(o) {
+	c.reportProblems(o, allocation{})
+	if !isManaged(o) {
 		return nil
 	}
-	patch, err := json.Marshal(map[string]any{"metadata": marked(o, "", nil, false), "status": map[string]any{"conditions": withTerms(o, "")}})
+	patch, err := json.Marshal(map[string]any{"metadata": metadataPatch(o, "", nil, false), "status": map[string]any{"conditions": withTerms(o, "")}})
 	if err == nil {
-		_, err = c.send(ctx, o, patch, nil)
+		_, err = c.patchStatus(ctx, o, patch, nil)
 	}
 	return err
 }
 
-// marked is the metadata of a patch to this version of a Service.
-func marked(o *corev1.Service, mark string, displaced []netip.Addr, guarded bool) map[string]any {
+// metadataPatch builds the metadata of a patch that is conditional on this version of the Service.
+func metadataPatch(o *corev1.Service, annotation string, displaced []netip.Addr, needsFinalizers bool) map[string]any {
 	annotations := map[string]any{pool.GivenKey: nil, displacedKey: nil}
 	if len(displaced) > 0 {
 		annotations[displacedKey] = joinAddrs(displaced)
 	}
-	if mark != "" {
-		annotations[pool.GivenKey] = mark
+	if annotation != "" {
+		annotations[pool.GivenKey] = annotation
 	}
 	finalizers := slices.DeleteFunc(slices.Clone(o.Finalizers), func(f string) bool { return f == finalizer || f == ownFinalizer })
-	if guarded {
+	if needsFinalizers {
 		finalizers = append(finalizers, finalizer, ownFinalizer)
 	}
 	return map[string]any{"resourceVersion": o.ResourceVersion, "uid": o.UID, "annotations": annotations, "finalizers": finalizers}

@@ -25,7 +25,7 @@ func (c *controller) explain(_, name string) ([]runtime.Wait, error) {
 		case corev1.NamespaceDeletionDiscoveryFailure:
 			by = "the API service that does not answer: see kubectl get apiservices"
 		case corev1.NamespaceFinalizersRemaining:
-			by = "who set the finalizers"
+			by = "the owners of the finalizers"
 		case corev1.NamespaceContentRemaining:
 			by = "their owners and nodes"
 		}
@@ -34,7 +34,7 @@ func (c *controller) explain(_, name string) ([]runtime.Wait, error) {
 	for _, f := range ns.Spec.Finalizers {
 		switch {
 		case f != corev1.FinalizerKubernetes:
-			waits = append(waits, runtime.Wait{For: "finalizer " + string(f), By: "who set the finalizer"})
+			waits = append(waits, runtime.Wait{For: "finalizer " + string(f), By: "the owner of the finalizer"})
 		case len(waits) == 0:
 			waits = append(waits, runtime.Wait{For: "its content to be deleted", By: "controller namespace"})
 		}

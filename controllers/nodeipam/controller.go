@@ -100,7 +100,7 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 	}
 	if full != nil {
 		c.events.Event(node, corev1.EventTypeWarning, "CIDRNotAvailable", full.Error())
-		c.log.Error("node gets no pod network", "node", name, "err", full)
+		c.log.Error("cannot allocate a pod CIDR to the node", "node", name, "err", full)
 		return retryFull, nil
 	}
 	if len(lacks) > 0 {
@@ -118,7 +118,7 @@ func (c *controller) reserve(node *corev1.Node) (lacks networks.Ranges, full err
 	has, err := c.occupy(node)
 	if err != nil {
 		c.events.Event(node, corev1.EventTypeWarning, "CIDRConflict", err.Error())
-		c.log.Error("two nodes have one pod network block", "node", node.Name, "err", err)
+		c.log.Error("two nodes have the same pod CIDR", "node", node.Name, "err", err)
 		return nil, nil
 	}
 	if uid, given := c.given[node.Name]; given && uid == node.UID || node.DeletionTimestamp != nil || len(has) >= len(c.pools) {
@@ -154,11 +154,11 @@ func (c *controller) fill(ctx context.Context) error {
 	}
 	list, err := c.client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return fmt.Errorf("read pod network blocks in use: %w", err)
+		return fmt.Errorf("read the pod CIDRs in use: %w", err)
 	}
 	for i := range list.Items {
 		if _, err := c.occupy(&list.Items[i]); err != nil {
-			c.log.Error("two nodes have one pod network block", "node", list.Items[i].Name, "err", err)
+			c.log.Error("two nodes have the same pod CIDR", "node", list.Items[i].Name, "err", err)
 		}
 	}
 	c.filled = true
@@ -169,7 +169,7 @@ func (c *controller) fill(ctx context.Context) error {
 func (c *controller) occupy(node *corev1.Node) (networks.Ranges, error) {
 	has, err := networks.ParseRanges(cmp.Or(strings.Join(node.Spec.PodCIDRs, ","), node.Spec.PodCIDR))
 	if err != nil {
-		return nil, fmt.Errorf("pod network blocks of node %s: %w", node.Name, err)
+		return nil, fmt.Errorf("pod CIDRs of node %s: %w", node.Name, err)
 	}
 	for _, p := range c.pools {
 		err = errors.Join(err, p.occupy(node.Name, has.Of(networks.FamilyOf(p.network.Addr()))))
@@ -197,8 +197,8 @@ func (c *controller) assign(ctx context.Context, node *corev1.Node, blocks netwo
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("give node %s the pod network block %s: %w", node.Name, blocks, err)
+		return fmt.Errorf("assign node %s the pod CIDR %s: %w", node.Name, blocks, err)
 	}
-	c.log.Info("node has a pod network block", "node", node.Name, "cidr", blocks.String())
+	c.log.Info("assigned a pod CIDR to the node", "node", node.Name, "cidr", blocks.String())
 	return nil
 }

@@ -180,7 +180,7 @@ func (c *controller) tellGrace(ctx context.Context, n *corev1.Node) error {
 	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, lostAfterAnnotation, c.grace)
 	_, err := c.client.CoreV1().Nodes().Patch(ctx, n.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("tell node %s how long it may be silent: %w", n.Name, err)
+		return fmt.Errorf("annotate node %s with its heartbeat grace period: %w", n.Name, err)
 	}
 	return nil
 }
@@ -216,9 +216,9 @@ func (c *controller) watchSilence(ctx context.Context, node **corev1.Node) (time
 		return grace, nil
 	}
 	if err != nil {
-		return 0, fmt.Errorf("write that node %s is silent: %w", n.Name, err)
+		return 0, fmt.Errorf("mark the status of node %s as unknown: %w", n.Name, err)
 	}
-	c.log.Warn("node is lost", "node", n.Name, "silent", c.pulse.silence(n.Name).Round(time.Second))
+	c.log.Warn("node stopped sending heartbeats", "node", n.Name, "silent", c.pulse.silence(n.Name).Round(time.Second))
 	c.events.Eventf(nodeRef(n), corev1.EventTypeNormal, "NodeNotReady", "Node %s status is now: NodeNotReady", n.Name)
 	*node = got
 	return grace, nil

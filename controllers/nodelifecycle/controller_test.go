@@ -15,16 +15,16 @@ import (
 	"k8s.io/utils/clock"
 )
 
-func TestANodeThatAsksIsToldTheGraceOnce(t *testing.T) {
-	told := map[string]string{lostAfterAnnotation: "40s"}
+func TestGraceAnnotation_WrittenOnceOnRequest(t *testing.T) {
+	annotated := map[string]string{lostAfterAnnotation: "40s"}
 	for _, c := range []struct {
 		has, want map[string]string
 		writes    int
 	}{
 		{nil, nil, 0},
-		{map[string]string{lostAfterAnnotation: ""}, told, 1},
-		{map[string]string{lostAfterAnnotation: "1h0m0s"}, told, 1},
-		{told, told, 0},
+		{map[string]string{lostAfterAnnotation: ""}, annotated, 1},
+		{map[string]string{lostAfterAnnotation: "1h0m0s"}, annotated, 1},
+		{annotated, annotated, 0},
 	} {
 		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Annotations: c.has}}
 		api := fake.NewClientset(n)
@@ -34,26 +34,26 @@ func TestANodeThatAsksIsToldTheGraceOnce(t *testing.T) {
 		writes := len(api.Actions())
 		got, err := api.CoreV1().Nodes().Get(t.Context(), "n", metav1.GetOptions{})
 		if err != nil || !maps.Equal(got.Annotations, c.want) || writes != c.writes {
-			t.Errorf("of %v: %v after %d writes: %v", c.has, got.Annotations, writes, err)
+			t.Errorf("annotations %v: got %v after %d writes (%v), want %v after %d", c.has, got.Annotations, writes, err, c.want, c.writes)
 		}
 	}
 }
 
-// walked counts how often all nodes are listed.
-type walked struct {
+// countingLister counts how often all nodes are listed.
+type countingLister struct {
 	corelisters.NodeLister
-	times int
+	calls int
 }
 
-func (w *walked) List(s labels.Selector) ([]*corev1.Node, error) {
-	w.times++
+func (w *countingLister) List(s labels.Selector) ([]*corev1.Node, error) {
+	w.calls++
 	return w.NodeLister.List(s)
 }
 
-// TestALookAtOneNodeWalksNotAll: each is looked at twice a minute, which would cost by the square of their number.
-func TestALookAtOneNodeWalksNotAll(t *testing.T) {
+// Each node is reconciled twice a minute, so listing all nodes each time would have quadratic cost.
+func TestReconcile_DoesNotListAllNodesEachTime(t *testing.T) {
 	store := cache.NewIndexer(cache.MetaNamespaceKeyFunc, nil)
-	nodes := &walked{NodeLister: corelisters.NewNodeLister(store)}
+	nodes := &countingLister{NodeLister: corelisters.NewNodeLister(store)}
 	c := &controller{nodes: nodes, clock: clock.RealClock{}, pulse: newPulse(clock.RealClock{}), grace: time.Hour}
 	for i := range 10 {
 		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i)}}
@@ -69,7 +69,7 @@ func TestALookAtOneNodeWalksNotAll(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if nodes.times != 1 || c.zones["/"].ready != 10 {
-		t.Errorf("all nodes were walked %d times, and counted as %v", nodes.times, c.zones)
+	if nodes.calls != 1 || c.zones["/"].ready != 10 {
+		t.Errorf("got %d lists of all nodes and zones %v, want 1 list and 10 ready nodes", nodes.calls, c.zones)
 	}
 }

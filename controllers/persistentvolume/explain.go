@@ -17,7 +17,7 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	waits := runtime.DeletionWaits(claim)
 	if claim.DeletionTimestamp != nil {
 		for _, pod := range c.pods.Naming(namespace, name) {
-			waits = append(waits, runtime.Wait{For: fmt.Sprintf("pod %s, which uses it, to go first", pod.Name), By: "controller persistentvolumeclaimprotection"})
+			waits = append(waits, runtime.Wait{For: fmt.Sprintf("pod %s, which uses it, to be deleted first", pod.Name), By: "controller persistentvolumeclaimprotection"})
 		}
 	}
 	s, err := c.surroundings(claim)

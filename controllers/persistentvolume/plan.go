@@ -70,12 +70,12 @@ func decideClaim(claim *corev1.PersistentVolumeClaim, s surroundings) claimStep 
 	switch {
 	case className == "":
 		step.notice = &notice{corev1.EventTypeNormal, "FailedBinding", "no persistent volumes available for this claim and no storage class is set"}
-		step.waits = "a volume that fits (size, access modes, selector), made by hand: the claim has no storage class"
+		step.waits = "a manually created volume that matches (size, access modes, selector): the PVC has no storage class"
 	case s.class == nil:
 		step.notice = &notice{corev1.EventTypeWarning, "ProvisioningFailed", fmt.Sprintf("storageclass.storage.k8s.io %q not found", className)}
-		step.waits = fmt.Sprintf("storage class %q, which does not exist: make it", className)
+		step.waits = fmt.Sprintf("storage class %q, which does not exist: create it", className)
 		if len(s.others) > 0 { // a claim's class is there to stay
-			step.waits += ", or make the claim anew with one of " + strings.Join(s.others, ", ")
+			step.waits += ", or recreate the PVC with one of " + strings.Join(s.others, ", ")
 		}
 	case delayed(s.class) && !volume.IsDelayBindingProvisioning(claim):
 		n := notice{corev1.EventTypeNormal, "WaitForFirstConsumer", "waiting for first consumer to be created before binding"}
@@ -83,8 +83,8 @@ func decideClaim(claim *corev1.PersistentVolumeClaim, s surroundings) claimStep 
 		case 0:
 			step.waits = "a pod that uses it: its storage class binds when the first one is scheduled (WaitForFirstConsumer)"
 			if len(s.placed) > 0 {
-				step.waits = fmt.Sprintf("a pod that the scheduler places: %s went past it by spec.nodeName, and it selects the node of the volume too (WaitForFirstConsumer). "+
-					"Make the pod anew with a nodeSelector in its place", strings.Join(s.placed, ", "))
+				step.waits = fmt.Sprintf("a pod that the scheduler places: %s bypassed it with spec.nodeName, but the scheduler also selects the volume's node (WaitForFirstConsumer). "+
+					"Recreate the pod with a nodeSelector instead", strings.Join(s.placed, ", "))
 			}
 		case 1:
 			n.reason, n.message = "WaitForPodScheduled", fmt.Sprintf("waiting for pod %s to be scheduled", s.unscheduled[0])
@@ -97,17 +97,17 @@ func decideClaim(claim *corev1.PersistentVolumeClaim, s surroundings) claimStep 
 		step.notice = &n
 	case s.class.Provisioner == "kubernetes.io/no-provisioner":
 		step.notice = &notice{corev1.EventTypeWarning, "ProvisioningFailed", fmt.Sprintf("storageclass %q has no provisioner", className)}
-		step.waits = fmt.Sprintf("a volume of class %q made by hand: the class has no provisioner", className)
+		step.waits = fmt.Sprintf("a manually created volume of class %q: the class has no provisioner", className)
 	case strings.HasPrefix(s.class.Provisioner, inTree) && csiName(s.class.Provisioner) == "":
 		step.notice = &notice{corev1.EventTypeWarning, "ProvisioningFailed", fmt.Sprintf("no volume plugin matched name: %s", s.class.Provisioner)}
-		step.waits = fmt.Sprintf("a volume of class %q made by hand: its provisioner %s is not part of this cluster", className, s.class.Provisioner)
+		step.waits = fmt.Sprintf("a manually created volume of class %q: its provisioner %s is not part of this cluster", className, s.class.Provisioner)
 	default:
 		name := provisionerName(s.class)
 		step.provision = s.class
 		step.notice = &notice{corev1.EventTypeNormal, "ExternalProvisioning", fmt.Sprintf("Waiting for a volume to be created either by the external provisioner '%s' "+
 			"or manually by the system administrator. If volume creation is delayed, please verify that "+
 			"the provisioner is running and correctly registered.", name)}
-		step.waits = fmt.Sprintf("the provisioner %s to make a volume", name)
+		step.waits = fmt.Sprintf("the provisioner %s to create a volume", name)
 	}
 	return step
 }
@@ -129,7 +129,7 @@ func decideNamed(claim *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume
 		return claimStep{bind: v}
 	default:
 		pending.notice = &notice{corev1.EventTypeWarning, "FailedBinding", fmt.Sprintf("volume %q already bound to a different claim.", v.Name)}
-		pending.waits = fmt.Sprintf("volume %s, which claim %s/%s has", v.Name, v.Spec.ClaimRef.Namespace, v.Spec.ClaimRef.Name)
+		pending.waits = fmt.Sprintf("volume %s, which is bound to PVC %s/%s", v.Name, v.Spec.ClaimRef.Namespace, v.Spec.ClaimRef.Name)
 	}
 	return pending
 }
@@ -140,10 +140,10 @@ func decideBound(claim *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume
 	switch {
 	case claim.Spec.VolumeName == "":
 		lost.notice = &notice{corev1.EventTypeWarning, "ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"}
-		lost.waits = "nobody: it was bound and names its volume no longer; delete it and make it anew"
+		lost.waits = "nothing: it was bound, but has lost the reference to its volume; delete and recreate it"
 	case v == nil:
 		lost.notice = &notice{corev1.EventTypeWarning, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"}
-		lost.waits = fmt.Sprintf("volume %s, which it was bound to and which is gone: write it anew if its data is there still, else make the claim and its pod anew", claim.Spec.VolumeName)
+		lost.waits = fmt.Sprintf("volume %s, which it was bound to and which is gone: recreate the PV if its data still exists, otherwise recreate the PVC and its pod", claim.Spec.VolumeName)
 	case v.Spec.ClaimRef == nil || v.Spec.ClaimRef.UID == claim.UID:
 		return claimStep{bind: v}
 	default:

@@ -93,7 +93,7 @@ func (c *controller) migrateVolume(ctx context.Context, v *corev1.PersistentVolu
 	}
 	updated, err := c.client.CoreV1().PersistentVolumes().Update(ctx, next, metav1.UpdateOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("note the driver of volume %s: %w", v.Name, err)
+		return nil, fmt.Errorf("annotate volume %s with its driver: %w", v.Name, err)
 	}
 	return updated, nil
 }

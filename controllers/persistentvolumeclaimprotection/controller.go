@@ -90,7 +90,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 			inUse := slices.ContainsFunc(pods, func(p *corev1.Pod) bool { return !podstate.Terminal(p) && names(p, claim) })
 			if setUnused(next, !inUse, c.clock.Now()) {
 				if _, err := api.UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
-					return 0, fmt.Errorf("note use of claim %s: %w", key, err)
+					return 0, fmt.Errorf("update the usage condition of PVC %s: %w", key, err)
 				}
 			}
 		}

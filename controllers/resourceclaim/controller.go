@@ -271,7 +271,7 @@ func (c *controller) reserve(ctx context.Context, pod *corev1.Pod) error {
 			return err
 		}
 		if pc.ResourceClaimTemplateName != nil && !metav1.IsControlledBy(claim, pod) {
-			return fmt.Errorf("resource claim %s/%s was not made for pod %s", pod.Namespace, name, pod.Name)
+			return fmt.Errorf("resource claim %s/%s was not created for pod %s", pod.Namespace, name, pod.Name)
 		}
 		if claim.Status.Allocation == nil || reserved(claim, pod) || len(claim.Status.ReservedFor) >= resourcev1.ResourceClaimReservedForMaxSize {
 			continue
@@ -310,7 +310,7 @@ func (c *controller) reconcileClaim(ctx context.Context, namespace, name string)
 		next := claim.DeepCopy()
 		next.Finalizers = slices.DeleteFunc(next.Finalizers, func(f string) bool { return f == resourcev1.Finalizer })
 		if claim, err = api.Update(ctx, next, metav1.UpdateOptions{}); err != nil {
-			return fmt.Errorf("take finalizer off resource claim %s/%s: %w", namespace, name, err)
+			return fmt.Errorf("remove the finalizer of resource claim %s/%s: %w", namespace, name, err)
 		}
 	}
 	if len(remain) > 0 || claim.DeletionTimestamp != nil {

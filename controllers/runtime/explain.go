@@ -59,18 +59,18 @@ func podWaits(pod *corev1.Pod) *Wait {
 	scheduled := podstate.Condition(pod, corev1.PodScheduled)
 	switch {
 	case pod.DeletionTimestamp != nil && len(pod.Finalizers) > 0 && podstate.Terminal(pod):
-		return wait("who set the finalizers", "to go: finalizers %v", pod.Finalizers)
+		return wait("the owners of the finalizers", "to be deleted: finalizers %v", pod.Finalizers)
 	case pod.DeletionTimestamp != nil:
 		if pod.Spec.NodeName == "" {
-			return wait("API server", "to go")
+			return wait("API server", "to be deleted")
 		}
-		return wait(node, "to end: it is being deleted")
+		return wait(node, "to terminate: it is being deleted")
 	case pod.Status.Phase == corev1.PodSucceeded:
 		return nil
 	case pod.Status.Phase == corev1.PodFailed:
 		return wait(node, "which failed: %s", because(pod.Status.Reason, pod.Status.Message))
 	case len(pod.Spec.SchedulingGates) > 0:
-		return wait("who set the gates", "to be released for scheduling: gates %v", pod.Spec.SchedulingGates)
+		return wait("the owners of the gates", "to be released for scheduling: gates %v", pod.Spec.SchedulingGates)
 	case pod.Spec.NodeName == "" && scheduled != nil && scheduled.Message != "":
 		return wait("scheduler", "to be scheduled: %s", scheduled.Message)
 	case pod.Spec.NodeName == "":
@@ -81,11 +81,11 @@ func podWaits(pod *corev1.Pod) *Wait {
 		case s.State.Waiting != nil && s.State.Waiting.Reason != "PodInitializing":
 			why := because(s.State.Waiting.Reason, s.State.Waiting.Message)
 			if why == "ContainerCreating" { // a volume, the network or an image: kubelet tells by events alone
-				why += "; what keeps it is in the pod's events, if it takes long"
+				why += "; if this takes long, see the pod's events for the cause"
 			}
 			return wait(node, "to start: container %s: %s", s.Name, why)
 		case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
-			return wait(node, "to start: container %s ended with code %d (%s)", s.Name, s.State.Terminated.ExitCode, s.State.Terminated.Reason)
+			return wait(node, "to start: container %s exited with code %d (%s)", s.Name, s.State.Terminated.ExitCode, s.State.Terminated.Reason)
 		}
 	}
 	if podstate.Ready(pod) {
@@ -93,12 +93,12 @@ func podWaits(pod *corev1.Pod) *Wait {
 	}
 	for _, s := range pod.Status.ContainerStatuses {
 		if s.State.Running != nil && !s.Ready {
-			return wait(node, "to be ready: container %s runs, its readiness or startup probe has not passed", s.Name)
+			return wait(node, "to be ready: container %s is running, but its readiness or startup probe has not passed", s.Name)
 		}
 	}
 	for _, gate := range pod.Spec.ReadinessGates {
 		if c := podstate.Condition(pod, gate.ConditionType); c == nil || c.Status != corev1.ConditionTrue {
-			return wait("who sets the condition", "to be ready: readiness gate %s", gate.ConditionType)
+			return wait("the owner of the condition", "to be ready: readiness gate %s", gate.ConditionType)
 		}
 	}
 	return wait(node, "to start")
@@ -110,7 +110,7 @@ func DeletionWaits(o metav1.Object) (waits []Wait) {
 		return nil
 	}
 	for _, f := range o.GetFinalizers() {
-		w := Wait{For: "its deletion waits for finalizer " + f, By: "who set the finalizer"}
+		w := Wait{For: "its deletion waits for finalizer " + f, By: "the owner of the finalizer"}
 		if f == metav1.FinalizerDeleteDependents || f == metav1.FinalizerOrphanDependents {
 			w.By = "controller garbagecollector"
 		}

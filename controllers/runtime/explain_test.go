@@ -24,7 +24,7 @@ func TestPodsWait(t *testing.T) {
 		}), "0/3 nodes are available", "scheduler"},
 		"gated": {pod(func(p *corev1.Pod) {
 			p.Spec.NodeName, p.Spec.SchedulingGates = "", []corev1.PodSchedulingGate{{Name: "example.com/x"}}
-		}), "example.com/x", "who set the gates"},
+		}), "example.com/x", "the owners of the gates"},
 		"no image": {pod(func(p *corev1.Pod) {
 			p.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "c", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}}}}
 		}), "ImagePullBackOff", "kubelet on node n1"},

@@ -156,7 +156,7 @@ func (g *Group) Run(ctx context.Context) error {
 		return nil
 	}
 	sort.Strings(names)
-	return fmt.Errorf("controllers %s did not stop: a reconcile ignores its context; restart controld to be rid of it", strings.Join(names, ", "))
+	return fmt.Errorf("controllers %s did not stop: a reconcile ignores its context; restart controld to stop it", strings.Join(names, ", "))
 }
 
 // supervise runs instances of s, one after the other, until ctx ends.
@@ -224,7 +224,7 @@ func (s *supervised) rebuild(ctx context.Context) (*instance, error) {
 
 func (s *supervised) failedOnce(err error, backoff time.Duration) {
 	if err == nil {
-		err = errors.New("ended without a reason")
+		err = errors.New("exited unexpectedly without an error")
 	}
 	attrs := []any{"err", err, "restart_in", backoff}
 	var p *PanicError
@@ -259,7 +259,7 @@ func (g *Group) settle(in *instance) {
 	select {
 	case <-ended:
 	case <-time.After(g.opts.StopGrace):
-		in.log.Error("controller's goroutines did not end; left behind with a cancelled context", "after", g.opts.StopGrace)
+		in.log.Error("the controller's goroutines did not exit; abandoning them with a cancelled context", "after", g.opts.StopGrace)
 	}
 }
 
@@ -299,10 +299,10 @@ func (g *Group) Explain(controller, namespace, name string) (waits []Wait, err e
 			if message == "" {
 				message = "it has not started yet"
 			}
-			return nil, fmt.Errorf("controller %s cannot tell: %s", controller, message)
+			return nil, fmt.Errorf("controller %s is not available: %s", controller, message)
 		}
 		if in.ctl.Explain == nil {
-			return nil, fmt.Errorf("controller %s explains nothing", controller)
+			return nil, fmt.Errorf("controller %s does not provide explanations", controller)
 		}
 		defer in.catch("explain "+namespace+"/"+name, func(p *PanicError) {
 			waits, err = nil, p
@@ -313,7 +313,7 @@ func (g *Group) Explain(controller, namespace, name string) (waits []Wait, err e
 		more, err := in.ctl.Explain(namespace, name)
 		return slices.Concat(waits, more, in.failing.waits(controller, namespace, name)), err
 	}
-	return nil, fmt.Errorf("no controller %s runs here", controller)
+	return nil, fmt.Errorf("controller %s is not running on this peer", controller)
 }
 
 // overdue returns a piece of work that has passed its deadline.

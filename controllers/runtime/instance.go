@@ -173,7 +173,7 @@ func (in *instance) register(ctx context.Context) ([]registration, error) {
 	for _, s := range in.ctl.Sources {
 		r, err := listen.Add(ctx, s.informer, guarded{ctx, in, s.handler})
 		if err != nil {
-			return all, fmt.Errorf("controller %s: listen to an informer: %w", in.sup.name, err)
+			return all, fmt.Errorf("controller %s: add an event handler: %w", in.sup.name, err)
 		}
 		all = append(all, registration{s.informer, r})
 	}

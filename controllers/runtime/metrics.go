@@ -31,7 +31,7 @@ func newMetrics(r prometheus.Registerer, g *Group) *metrics {
 		errors:   counter("reconcile_errors_total", "Reconciles that ended with an error and are retried."),
 		timeouts: counter("reconcile_timeouts_total", "Reconciles whose deadline passed."),
 		panics:   counter("panics_total", "Panics caught."),
-		restarts: counter("restarts_total", "Times a controller was built anew after a failure."),
+		restarts: counter("restarts_total", "Times a controller was restarted after a failure."),
 	}
 	Replace(r, &stateCollector{group: g})
 	return m

@@ -204,7 +204,7 @@ func (c *controller) unlist(ctx context.Context, namespace, name string) error {
 		next := a.DeepCopy()
 		next.Secrets = slices.DeleteFunc(next.Secrets, lists)
 		if _, err := c.client.CoreV1().ServiceAccounts(namespace).Update(ctx, next, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
-			return fmt.Errorf("take secret %s off service account %s/%s: %w", name, namespace, a.Name, err)
+			return fmt.Errorf("remove secret %s from service account %s/%s: %w", name, namespace, a.Name, err)
 		}
 	}
 	return nil

@@ -52,7 +52,7 @@ func condition(c *networkingv1.ServiceCIDR, used bool) metav1.Condition {
 	out := metav1.Condition{Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Message: "Kubernetes Service CIDR is ready"}
 	if c.DeletionTimestamp != nil {
 		out.Status, out.Reason = metav1.ConditionFalse, networkingv1.ServiceCIDRReasonTerminating
-		out.Message = "The ServiceCIDR is being deleted and gives no addresses"
+		out.Message = "The ServiceCIDR is being deleted, and no addresses are allocated from it"
 		if used {
 			out.Message = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
 		}

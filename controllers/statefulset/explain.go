@@ -25,7 +25,7 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 		}
 		for _, claim := range newClaims(set, n.ordinal) {
 			if have, err := c.claims.PersistentVolumeClaims(namespace).Get(claim.Name); err == nil && doomed(set, have) {
-				waits = append(waits, runtime.Wait{For: fmt.Sprintf("claim %s to go before pod %s is made", claim.Name, podName(set, n.ordinal)), By: "controller persistentvolumeclaimprotection"})
+				waits = append(waits, runtime.Wait{For: fmt.Sprintf("PVC %s to be deleted before pod %s is created", claim.Name, podName(set, n.ordinal)), By: "controller persistentvolumeclaimprotection"})
 			}
 		}
 		break
@@ -40,7 +40,7 @@ func (s state) waits() (waits []runtime.Wait) {
 		waits = append(waits, runtime.Wait{For: fmt.Sprintf(format, args...), By: by})
 	}
 	if s.set.Status.ObservedGeneration < s.set.Generation {
-		add(me, "its newest change to be seen")
+		add(me, "the controller to observe its latest generation")
 	}
 	missing, old, held := 0, 0, 0
 	var blocker *numbered
@@ -61,19 +61,19 @@ func (s state) waits() (waits []runtime.Wait) {
 	ordered := s.set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement
 	if missing > 0 {
 		if ordered && blocker != nil {
-			add(me, "%s to be made: pods are made in order, and %s is not available", runtime.Pods(missing), blocker.pod.Name)
+			add(me, "%s to be created: pods are created in order, and %s is not available", runtime.Pods(missing), blocker.pod.Name)
 		} else {
-			add(me, "%s to be made", runtime.Pods(missing))
+			add(me, "%s to be created", runtime.Pods(missing))
 		}
 	}
 	if old > 0 {
 		switch {
 		case !s.rolling():
-			add("you", "%s to be deleted by hand, then made from revision %s (update strategy OnDelete)", runtime.Pods(old), s.update)
+			add("you", "%s to be deleted manually, then recreated from revision %s (update strategy OnDelete)", runtime.Pods(old), s.update)
 		case blocker != nil && s.outdated(*blocker) && ordered:
-			add("you", "%s to be replaced by revision %s: %s runs and is not ready; delete it if it never will be", runtime.Pods(old), s.update, blocker.pod.Name)
+			add("you", "%s to be replaced by revision %s: %s is running but not ready; delete it if it will never become ready", runtime.Pods(old), s.update, blocker.pod.Name)
 		case blocker != nil:
-			add(me, "%s to be replaced by revision %s: %s is not available first (maxUnavailable %d)", runtime.Pods(old), s.update, blocker.pod.Name, s.maxUnavailable())
+			add(me, "%s to be replaced by revision %s: %s has to become available first (maxUnavailable %d)", runtime.Pods(old), s.update, blocker.pod.Name, s.maxUnavailable())
 		default:
 			add(me, "%s to be replaced by revision %s", runtime.Pods(old), s.update)
 		}
@@ -83,7 +83,7 @@ func (s state) waits() (waits []runtime.Wait) {
 	}
 	if n := len(s.condemned); n > 0 {
 		if ordered && blocker != nil {
-			add(me, "%s to go: pods go in order, and %s is not available", runtime.Pods(n), blocker.pod.Name)
+			add(me, "%s to be deleted: pods are deleted in order, and %s is not available", runtime.Pods(n), blocker.pod.Name)
 		} else {
 			add(me, "%s to go", runtime.Pods(n))
 		}

@@ -242,7 +242,7 @@ func (c *controller) definition(ctx context.Context, r metav1.GroupResource) (*d
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read definition %s: %w", name, err)
+		return nil, fmt.Errorf("read CRD %s: %w", name, err)
 	}
 	raw, err := u.MarshalJSON()
 	if err != nil {
@@ -250,7 +250,7 @@ func (c *controller) definition(ctx context.Context, r metav1.GroupResource) (*d
 	}
 	var d definition
 	if err := json.Unmarshal(raw, &d); err != nil {
-		return nil, fmt.Errorf("definition %s: %w", name, err)
+		return nil, fmt.Errorf("CRD %s: %w", name, err)
 	}
 	return &d, nil
 }
@@ -264,7 +264,7 @@ func (c *controller) dropOldVersions(ctx context.Context, began *definition) err
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read definition %s: %w", name, err)
+		return fmt.Errorf("read CRD %s: %w", name, err)
 	}
 	if u.GetGeneration() != began.Metadata.Generation || u.GetUID() != began.Metadata.UID {
 		return nil
@@ -286,7 +286,7 @@ func (c *controller) dropOldVersions(ctx context.Context, began *definition) err
 		return err
 	}
 	if _, err := c.dynamic.Resource(definitions).Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: manager}, "status"); err != nil {
-		return fmt.Errorf("write stored versions of definition %s: %w", name, err)
+		return fmt.Errorf("write stored versions of CRD %s: %w", name, err)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
 
-func lost(node string, ago time.Duration, now time.Time) *corev1.Node {
+func unreachableNode(node string, ago time.Duration, now time.Time) *corev1.Node {
 	added := metav1.NewTime(now.Add(-ago))
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}, Spec: corev1.NodeSpec{Taints: []corev1.Taint{
 		{Key: corev1.TaintNodeUnreachable, Effect: corev1.TaintEffectNoExecute, TimeAdded: &added},
@@ -27,25 +27,24 @@ func pod(name, node string, tolerates ...int64) *corev1.Pod {
 	return p
 }
 
-// TestANodeThatWasLostBeforeTheStopKeepsItsPods: the whole site was off for an hour,
-// or the new leader's clock is an hour ahead. The nodes are well and say so in a
-// moment; until then no pod may go, and after that none.
-func TestANodeThatWasLostBeforeTheStopKeepsItsPods(t *testing.T) {
+// The whole cluster was off for an hour, or the new leader's clock is an hour ahead. The node is healthy and reports so
+// shortly. No pod may be evicted before or after that report.
+func TestEviction_OldTaintAfterRestartKeepsPods(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	for _, ago := range []time.Duration{time.Hour, 60 * 24 * time.Hour, -time.Hour} {
-		c := runtimetest.New(t, lost("n", ago, now), pod("default", "n", 300), pod("hasty", "n", 5), pod("bare", "n"))
+		c := runtimetest.New(t, unreachableNode("n", ago, now), pod("default", "n", 300), pod("hasty", "n", 5), pod("bare", "n"))
 		clock := runtimetest.NewClock(now)
 		c.Clock = clock
 		c.Run(t, map[string]runtime.Builder{"tainteviction": func(q runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, 40*time.Second) }})
 		c.Settle(t)
-		there := func(want ...string) {
+		checkPods := func(want ...string) {
 			t.Helper()
 			l, err := c.CoreV1().Pods("default").List(t.Context(), metav1.ListOptions{})
 			if err != nil || len(l.Items) != len(want) {
 				t.Fatalf("tainted %s ago: %d pods are left, want %v (%v)", ago, len(l.Items), want, err)
 			}
 		}
-		there("default", "hasty", "bare")
+		checkPods("default", "hasty", "bare")
 		n, err := c.CoreV1().Nodes().Get(t.Context(), "n", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -57,14 +56,14 @@ func TestANodeThatWasLostBeforeTheStopKeepsItsPods(t *testing.T) {
 		c.Settle(t)
 		clock.Step(time.Hour)
 		c.Settle(t)
-		there("default", "hasty", "bare")
+		checkPods("default", "hasty", "bare")
 	}
 }
 
-// TestTheTimeOfAPodIsItsOwn drives one instance by hand over the life of a taint.
-func TestTheTimeOfAPodIsItsOwn(t *testing.T) {
+// The test calls Reconcile directly over the lifetime of a taint.
+func TestEviction_TolerationPeriod(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
-	node, a := lost("n", time.Hour, now), pod("a", "n", 300)
+	node, a := unreachableNode("n", time.Hour, now), pod("a", "n", 300)
 	c := runtimetest.New(t, node, a)
 	clock := runtimetest.NewClock(now)
 	c.Clock = clock
@@ -77,48 +76,48 @@ func TestTheTimeOfAPodIsItsOwn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ctl, err := New(c.Deps(), discard{}, 40*time.Second)
+	ctl, err := New(c.Deps(), discardQueue{}, 40*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
-	look := func(want time.Duration) {
+	checkRequeue := func(want time.Duration) {
 		t.Helper()
 		if got, err := ctl.Reconcile(t.Context(), "default/a"); err != nil || got != want {
-			t.Fatalf("look again in %s, %v; want %s", got, err, want)
+			t.Fatalf("got a requeue after %s, %v; want %s", got, err, want)
 		}
 	}
-	look(300 * time.Second)
+	checkRequeue(300 * time.Second)
 	clock.Step(100 * time.Second)
-	look(200 * time.Second)
-	// Put on anew: it has its time anew.
-	if err := nodes.Informer().GetStore().Update(lost("n", 0, clock.Now())); err != nil {
+	checkRequeue(200 * time.Second)
+	// Adding the taint again restarts the toleration period.
+	if err := nodes.Informer().GetStore().Update(unreachableNode("n", 0, clock.Now())); err != nil {
 		t.Fatal(err)
 	}
-	look(300 * time.Second)
-	// It comes back unwell, and falls silent again: no new time for that.
+	checkRequeue(300 * time.Second)
+	// The node becomes NotReady and then unreachable again. That does not restart the period.
 	for _, key := range []string{corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable} {
 		clock.Step(100 * time.Second)
-		n := lost("n", 0, clock.Now())
+		n := unreachableNode("n", 0, clock.Now())
 		n.Spec.Taints[0].Key = key
 		if err := nodes.Informer().GetStore().Update(n); err != nil {
 			t.Fatal(err)
 		}
-		look(map[string]time.Duration{corev1.TaintNodeNotReady: 200, corev1.TaintNodeUnreachable: 100}[key] * time.Second)
+		checkRequeue(map[string]time.Duration{corev1.TaintNodeNotReady: 200, corev1.TaintNodeUnreachable: 100}[key] * time.Second)
 	}
 	clock.Step(100 * time.Second)
-	look(0)
+	checkRequeue(0)
 	if _, err := c.CoreV1().Pods("default").Get(t.Context(), "a", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-		t.Errorf("the pod's time is over, and it is there: %v", err)
+		t.Errorf("get the pod after its toleration expired: got %v, want NotFound", err)
 	}
 }
 
-type discard struct{}
+type discardQueue struct{}
 
-func (discard) Add(string)                     {}
-func (discard) AddAfter(string, time.Duration) {}
+func (discardQueue) Add(string)                     {}
+func (discardQueue) AddAfter(string, time.Duration) {}
 
 func TestEviction_FollowsAShortenedToleration(t *testing.T) {
-	n := lost("n", 0, time.Now())
+	n := unreachableNode("n", 0, time.Now())
 	n.Spec.Taints[0].Key = "maintenance"
 	c := runtimetest.New(t, n, pod("p", "n", 3600))
 	c.Run(t, map[string]runtime.Builder{"tainteviction": func(q runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, 40*time.Second) }})

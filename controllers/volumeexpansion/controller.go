@@ -98,7 +98,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	next := claim.DeepCopy()
 	metav1.SetMetaDataAnnotation(&next.ObjectMeta, resizer, driver)
 	if _, err := c.client.CoreV1().PersistentVolumeClaims(namespace).Update(ctx, next, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
-		return 0, fmt.Errorf("name the resizer of claim %s: %w", key, err)
+		return 0, fmt.Errorf("annotate PVC %s with its resizer: %w", key, err)
 	}
 	c.events.Eventf(claim, corev1.EventTypeNormal, "ExternalExpanding", "CSI migration enabled for %s; waiting for external resizer to expand the pvc", plugin)
 	return 0, nil

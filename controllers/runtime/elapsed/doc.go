@@ -1,20 +1,15 @@
-// Package elapsed tells how long ago something was, by the date that is written
-// of it, on a cluster whose clocks may jump.
+// Package elapsed computes the age of stored timestamps in a way that is safe against wall clock jumps.
 //
-// A date in the store was written by another host or by an earlier process. To
-// take it from the present time is right for as long as all clocks are: after a
-// jump, with a new leader whose clock is ahead, after a stop of the whole site or
-// a restore of an old snapshot it makes everything hours or years old, and who
-// deletes by age deletes what is young.
+// A timestamp in the store was written by another host or an earlier process. Subtracting it from the current time is
+// only correct while all clocks are correct. After a clock jump, a failover to a leader whose clock is ahead, a
+// shutdown of the whole cluster or a restore of an old snapshot, everything would look hours or years old, and
+// controllers that delete by age would delete recent objects.
 //
-// A Record therefore keeps how the clock ran, as spans within which it ran evenly.
-// Time that no controller of this cluster has lived through counts for nothing: a
-// duration may become longer by it, never shorter. The record outlives its process
-// in the ConfigMap controld-clock in kube-system, so that an ordinary change of the
-// leader begins nothing anew.
+// A Record therefore keeps the history of the clock, as spans in which it ran without a jump. Time during which no
+// controller of this cluster was running does not count, so a timeout may take longer but never expires early. The
+// record is stored in the ConfigMap controld-clock in kube-system, so an ordinary leader change does not reset any age.
 //
-// Use Since in place of now.Sub(date) for every date that is read from an object,
-// Lasted where it is only about how long something has been well, and Passed for one
-// that a person or another program has set as an end. What this
-// process has noted itself needs neither: time.Time holds a steady clock then.
+// Use Since instead of now.Sub(date) for every timestamp that is read from an object. Use Lasted if the age only
+// measures how long something has been healthy, and Passed for a deadline that a user or another program set. Times
+// that this process took itself need none of them, because time.Time then includes a monotonic reading.
 package elapsed

@@ -12,7 +12,7 @@ import (
 func Save(r *Record, ctx context.Context, client kubernetes.Interface) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.look()
+	r.advance()
 	return save(ctx, client, r.spans)
 }
 

@@ -16,13 +16,12 @@ var begin = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 func expect(t *testing.T, what string, got, want time.Duration) {
 	t.Helper()
 	if (got - want).Abs() > time.Second {
-		t.Errorf("%s: %s, want %s", what, got, want)
+		t.Errorf("%s: got %s, want %s", what, got, want)
 	}
 }
 
-// TestJumpsMakeNothingOlder: dates written before, during and after jumps of the
-// clock are as old as the time that passed.
-func TestJumpsMakeNothingOlder(t *testing.T) {
+// The age of a timestamp is the real elapsed time, whether it was written before, during or after a clock jump.
+func TestSince_IgnoresClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{3 * time.Hour, -3 * time.Hour, 60 * 24 * time.Hour, -60 * 24 * time.Hour, year, -year} {
 		t.Run(jump.String(), func(t *testing.T) {
 			c := runtimetest.NewClock(begin)
@@ -35,7 +34,7 @@ func TestJumpsMakeNothingOlder(t *testing.T) {
 			during := c.Now()
 			c.Step(time.Minute)
 			expect(t, "written while the clock was wrong", r.Since(during), time.Minute)
-			c.Jump(-jump) // set right
+			c.Jump(-jump) // correct the clock
 			expect(t, "set right", r.Since(before), 11*time.Minute)
 			expect(t, "written while the clock was wrong, now it is right", r.Since(during), time.Minute)
 			c.Step(time.Hour)
@@ -45,23 +44,23 @@ func TestJumpsMakeNothingOlder(t *testing.T) {
 	}
 }
 
-func TestDatesOfOtherClocks(t *testing.T) {
+func TestSince_DatesOutsideRecord(t *testing.T) {
 	c := runtimetest.NewClock(begin)
 	r := elapsed.New(c)
 	ahead, older := begin.Add(year), begin.Add(-year)
 	expect(t, "a year ahead", r.Since(ahead), 0)
-	expect(t, "of before the record", r.Since(older), 0)
+	expect(t, "before the record", r.Since(older), 0)
 	c.Step(time.Hour)
 	expect(t, "a year ahead, an hour on", r.Since(ahead), time.Hour)
-	expect(t, "of before the record, an hour on", r.Since(older), time.Hour)
+	expect(t, "before the record, an hour later", r.Since(older), time.Hour)
 	expect(t, "no date, an hour on", r.Since(time.Time{}), time.Hour)
 	c.Step(2 * year)
 	expect(t, "a year ahead, two years on", r.Since(ahead), 2*year+time.Hour)
 }
 
-// TestWhatLastsIsBelievedFromBeforeTheRecord: an upgrade from a version without a record
-// makes nothing young that was long there, whatever the clock does after it.
-func TestWhatLastsIsBelievedFromBeforeTheRecord(t *testing.T) {
+// An upgrade from a release without a record does not reset the age of long-standing states, even if the clock jumps
+// later.
+func TestLasted_TrustsDatesBeforeRecord(t *testing.T) {
 	for _, jump := range []time.Duration{0, 5 * time.Hour, -5 * time.Hour, year} {
 		c := runtimetest.NewClock(begin)
 		r := elapsed.New(c)
@@ -71,22 +70,22 @@ func TestWhatLastsIsBelievedFromBeforeTheRecord(t *testing.T) {
 		during := c.Now()
 		c.Step(10 * time.Minute)
 		c.Jump(jump)
-		expect(t, "of before the record", r.Lasted(before), 80*time.Minute)
-		expect(t, "of after it", r.Lasted(during), 10*time.Minute)
+		expect(t, "before the record", r.Lasted(before), 80*time.Minute)
+		expect(t, "within the record", r.Lasted(during), 10*time.Minute)
 		expect(t, "in the future", r.Lasted(begin.Add(3*year)), 0)
 		if got := r.Since(before); got > 20*time.Minute {
-			t.Errorf("for who deletes it is %s old, more than the record", got)
+			t.Errorf("Since: got %s, want at most the 20m that the record covers", got)
 		}
 	}
 }
 
-// TestTheNextLeaderGoesOn: an ordinary change of the leader begins nothing anew,
-// and a stop of the site or a leader with a wrong clock makes nothing older.
-func TestTheNextLeaderGoesOn(t *testing.T) {
+// An ordinary leader change does not reset ages. A cluster shutdown or a leader with a wrong clock does not increase
+// them.
+func TestResume_AfterLeaderChange(t *testing.T) {
 	for _, c := range []struct {
-		name      string
-		off, jump time.Duration
-		want      time.Duration
+		name           string
+		downtime, jump time.Duration
+		want           time.Duration
 	}{
 		{"a change of the leader", 20 * time.Second, 0, 2*time.Hour + 20*time.Second},
 		{"a site that was off for a month", 30 * 24 * time.Hour, 0, 2 * time.Hour},
@@ -102,7 +101,7 @@ func TestTheNextLeaderGoesOn(t *testing.T) {
 			if err := elapsed.Save(first, t.Context(), api); err != nil {
 				t.Fatal(err)
 			}
-			clock.Step(c.off)
+			clock.Step(c.downtime)
 			clock.Jump(c.jump)
 			next := elapsed.New(clock)
 			next.Resume(t.Context(), api, slog.New(slog.DiscardHandler))
@@ -115,11 +114,11 @@ func TestTheNextLeaderGoesOn(t *testing.T) {
 	}
 }
 
-func TestAnEndThatTheClockJumpedOver(t *testing.T) {
+func TestPassed_ClockJumpsOverDeadline(t *testing.T) {
 	c := runtimetest.NewClock(begin)
 	r := elapsed.New(c)
 	end := begin.Add(2 * time.Hour)
-	expect(t, "to come", r.Passed(end), 2*time.Hour)
+	expect(t, "before the deadline", r.Passed(end), 2*time.Hour)
 	c.Jump(5 * time.Hour)
 	expect(t, "jumped over", r.Passed(end), time.Hour)
 	c.Step(30 * time.Minute)
@@ -127,12 +126,11 @@ func TestAnEndThatTheClockJumpedOver(t *testing.T) {
 	c.Jump(-5 * time.Hour)
 	expect(t, "set right", r.Passed(end), 90*time.Minute)
 	c.Step(90 * time.Minute)
-	expect(t, "come", r.Passed(end), 0)
+	expect(t, "at the deadline", r.Passed(end), 0)
 }
 
-// TestADamagedRecordBeginsAnew: what somebody wrote into the ConfigMap makes
-// nothing older and stops no controller.
-func TestADamagedRecordBeginsAnew(t *testing.T) {
+// Invalid ConfigMap data neither increases any age nor blocks the controllers.
+func TestResume_CorruptRecord(t *testing.T) {
 	for _, text := range []string{"", "x", "[]", `[{"from":1}]`, `{}`} {
 		api, clock := runtimetest.New(t, elapsed.Stored(text)), runtimetest.NewClock(begin)
 		r := elapsed.New(clock)

@@ -7,48 +7,45 @@ import (
 	testingclock "k8s.io/utils/clock/testing"
 )
 
-// Clock is a host's clock that a test moves. Step lets time pass; Jump sets the
-// clock forward or back, as an operator, a bad battery or NTP does, and no time
-// passes by it.
+// Clock is a fake host clock. Step lets time pass. Jump sets the wall clock forward or back without time passing, as an
+// operator, a dead battery or NTP can.
 type Clock struct {
-	*testingclock.FakeClock // steady
+	*testingclock.FakeClock // the monotonic clock
 
-	mu  sync.Mutex
-	off time.Duration
-	// read maps what Now returned to the steady time, as time.Time's own second
-	// reading does.
-	read map[time.Time]time.Time
+	mu     sync.Mutex
+	offset time.Duration
+	// readings maps each time that Now returned to its monotonic time, like the monotonic reading in a time.Time.
+	readings map[time.Time]time.Time
 }
 
-// NewClock makes a clock that shows now.
+// NewClock returns a clock that is set to now.
 func NewClock(now time.Time) *Clock {
-	return &Clock{FakeClock: testingclock.NewFakeClock(now), read: map[time.Time]time.Time{}}
+	return &Clock{FakeClock: testingclock.NewFakeClock(now), readings: map[time.Time]time.Time{}}
 }
 
-// Now returns what the clock shows.
+// Now returns the wall clock time.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	steady := c.FakeClock.Now()
-	shown := steady.Add(c.off)
-	c.read[shown] = steady
-	return shown
+	monotonic := c.FakeClock.Now()
+	wall := monotonic.Add(c.offset)
+	c.readings[wall] = monotonic
+	return wall
 }
 
-// Since returns the time that has really passed since Now returned t, and of other
-// dates the difference to what the clock shows.
+// Since returns the monotonic time since t if Now returned t. For any other time it returns the wall clock difference.
 func (c *Clock) Since(t time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if steady, ok := c.read[t]; ok {
-		return c.FakeClock.Now().Sub(steady)
+	if monotonic, ok := c.readings[t]; ok {
+		return c.FakeClock.Now().Sub(monotonic)
 	}
-	return c.FakeClock.Now().Add(c.off).Sub(t)
+	return c.FakeClock.Now().Add(c.offset).Sub(t)
 }
 
-// Jump sets the clock by d.
+// Jump moves the wall clock by d.
 func (c *Clock) Jump(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.off += d
+	c.offset += d
 }

@@ -12,11 +12,11 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-// patched does patches as an API server does them: what is patched has a new version, and a patch that names another
-// version than the stored one, or another object, is refused.
-type patched struct{ clienttesting.ObjectTracker }
+// patchTracker applies patches as an API server does. A patch assigns a new resource version, and is rejected if its
+// resource version or UID differs from the stored one.
+type patchTracker struct{ clienttesting.ObjectTracker }
 
-func (p patched) Patch(gvr schema.GroupVersionResource, o apiruntime.Object, ns string, opts ...metav1.PatchOptions) error {
+func (p patchTracker) Patch(gvr schema.GroupVersionResource, o apiruntime.Object, ns string, opts ...metav1.PatchOptions) error {
 	m, err := meta.Accessor(o)
 	if err != nil {
 		return err
@@ -45,5 +45,5 @@ func (c *Cluster) patch(a clienttesting.Action) (bool, apiruntime.Object, error)
 	if a.(clienttesting.PatchAction).GetPatchType() == types.ApplyPatchType {
 		return false, nil, nil
 	}
-	return clienttesting.ObjectReaction(patched{c.Tracker()})(a)
+	return clienttesting.ObjectReaction(patchTracker{c.Tracker()})(a)
 }

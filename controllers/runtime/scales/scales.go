@@ -32,7 +32,7 @@ type Client struct {
 // are is read from discovery when it is first asked for, and again when a kind
 // is not among them.
 func New(config *rest.Config, d discovery.DiscoveryInterface) (*Client, error) {
-	mapper := restmapper.NewDeferredDiscoveryRESTMapper(&kinds{CachedDiscoveryInterface: memory.NewMemCacheClient(d)})
+	mapper := restmapper.NewDeferredDiscoveryRESTMapper(&expiringDiscovery{CachedDiscoveryInterface: memory.NewMemCacheClient(d)})
 	getter, err := scale.NewForConfig(config, mapper, dynamic.LegacyAPIPathResolverFunc, scale.NewDiscoveryScaleKindResolver(d))
 	if err != nil {
 		return nil, fmt.Errorf("scale client: %w", err)

@@ -15,25 +15,25 @@ import (
 )
 
 const (
-	// Name is that of the ConfigMap in kube-system.
+	// Name is the name of the ConfigMap in kube-system that stores the record.
 	Name     = "controld-clock"
 	spansKey = "spans"
-	// every is how often the record is written.
-	every = time.Minute
-	// handover is how long nobody may lead before that time counts for nothing.
-	handover = 3 * every
+	// saveInterval is how often the record is written.
+	saveInterval = time.Minute
+	// maxLeaderGap is the longest time without a leader that still counts as elapsed.
+	maxLeaderGap = 3 * saveInterval
 )
 
-// Resume goes on from the record that an earlier leader left, if there is one. It
-// tries until it knows or ctx ends.
+// Resume continues the record that a previous leader stored, if there is one. It retries until the read succeeds or ctx
+// ends.
 func (r *Record) Resume(ctx context.Context, client kubernetes.Interface, log *slog.Logger) {
-	for said := false; ; said = true {
+	for logged := false; ; logged = true {
 		err := r.load(ctx, client)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if !said {
-			log.Warn("controllers wait for the record of the clock", "err", err)
+		if !logged {
+			log.Warn("cannot read the clock history; controllers are waiting for it", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -49,17 +49,17 @@ func (r *Record) load(ctx context.Context, client kubernetes.Interface) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read how the clock ran (config map %s/%s): %w", metav1.NamespaceSystem, Name, err)
+		return fmt.Errorf("read the clock history (config map %s/%s): %w", metav1.NamespaceSystem, Name, err)
 	}
 	var spans []span
 	if err := json.Unmarshal([]byte(m.Data[spansKey]), &spans); err != nil || len(spans) == 0 {
-		return nil //nolint:nilerr // somebody has edited it: it begins anew, which makes nothing older
+		return nil //nolint:nilerr // the record is corrupt; starting a new one makes nothing look older
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.look()
+	r.advance()
 	own, last := r.spans[0], &spans[len(spans)-1]
-	if gap := own.From.Sub(last.To); gap >= -jump && gap <= handover {
+	if gap := own.From.Sub(last.To); gap >= -jumpThreshold && gap <= maxLeaderGap {
 		last.To = own.To
 		r.spans = spans
 		return nil
@@ -70,22 +70,22 @@ func (r *Record) load(ctx context.Context, client kubernetes.Interface) error {
 	return nil
 }
 
-// Keep writes the record until ctx ends.
+// Keep saves the record periodically until ctx ends.
 func (r *Record) Keep(ctx context.Context, client kubernetes.Interface, log *slog.Logger) {
-	t := time.NewTicker(every)
+	t := time.NewTicker(saveInterval)
 	defer t.Stop()
 	known := 0
 	for {
 		r.mu.Lock()
-		r.look()
+		r.advance()
 		spans := slices.Clone(r.spans)
 		r.mu.Unlock()
 		if last := spans[len(spans)-1]; known != 0 && len(spans) != known {
-			log.Warn("the clock of this host has jumped: what is deleted by its age goes by the time that really passed", "now", last.From)
+			log.Warn("the clock of this host has jumped; age-based deletion uses the time that really elapsed", "now", last.From)
 		}
 		known = len(spans)
 		if err := save(ctx, client, spans); err != nil && ctx.Err() == nil {
-			log.Debug("how the clock ran not written; tried again in a minute", "err", err)
+			log.Debug("cannot save the clock history; retrying in a minute", "err", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -12,7 +12,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-func TestAKindThatIsDefinedLaterIsFound(t *testing.T) {
+func TestMapper_FindsKindInstalledLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &fake.FakeDiscovery{Fake: &clienttesting.Fake{}}
 		define := func(group, kind string) {
@@ -29,10 +29,10 @@ func TestAKindThatIsDefinedLaterIsFound(t *testing.T) {
 		define("apps", "Deployment")
 		before := found()
 		define("example.com", "Rollout")
-		atOnce := found()
-		time.Sleep(knownFor)
-		if before || atOnce || !found() {
-			t.Errorf("found before it is defined: %t; at once, for which each miss would have to read all: %t; later: %t", before, atOnce, found())
+		withinTTL := found()
+		time.Sleep(discoveryTTL)
+		if before || withinTTL || !found() {
+			t.Errorf("kind found before its CRD, within the TTL, after the TTL: got %t, %t, %t; want false, false, true", before, withinTTL, found())
 		}
 	})
 }

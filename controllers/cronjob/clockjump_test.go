@@ -9,12 +9,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// simulate lets a CronJob live from noon on. shown returns what the clock shows when
-// so much time has passed. It returns the true hours and minutes at which Jobs were
-// started.
-func simulate(cj *batchv1.CronJob, lasts time.Duration, shown func(time.Duration) time.Time) (started []string) {
-	for passed := time.Duration(0); passed < lasts; {
-		p := state{cj: cj, now: shown(passed)}.decide()
+// simulate runs a CronJob from noon for the given duration. wallClock returns the host's clock reading after a real
+// duration. The result lists the real times, as HH:MM, at which Jobs started.
+func simulate(cj *batchv1.CronJob, duration time.Duration, wallClock func(time.Duration) time.Time) (started []string) {
+	for passed := time.Duration(0); passed < duration; {
+		p := state{cj: cj, now: wallClock(passed)}.decide()
 		cj.Status = p.status
 		if !p.start.IsZero() {
 			cj.Status.LastScheduleTime = &metav1.Time{Time: p.start}
@@ -26,17 +25,16 @@ func simulate(cj *batchv1.CronJob, lasts time.Duration, shown func(time.Duration
 	return started
 }
 
-// TestAScheduleGoesOnAfterAJump: a clock that was ahead for a while, by an hour or by
-// years, must not mark the times until then as done, and one that comes forward runs
-// what is due soon.
-func TestAScheduleGoesOnAfterAJump(t *testing.T) {
+// A clock that was ahead for a while, by an hour or by years, must not cause the runs up to that time to be skipped.
+// After a forward jump, overdue runs start soon.
+func TestSchedule_ContinuesAfterClockJump(t *testing.T) {
 	year := 365 * 24 * time.Hour
 	for _, c := range []struct {
 		name string
 		off  time.Duration
-		from time.Duration // when it jumps
-		to   time.Duration // when it is set right
-		want []string      // at least
+		from time.Duration // when the clock jumps
+		to   time.Duration // when the clock is corrected
+		want []string      // start times that must be included
 	}{
 		{"a year ahead for a minute", year, 25 * time.Minute, 26 * time.Minute, []string{"13:00", "14:00", "15:00", "16:00", "17:00"}},
 		{"a year ahead for an hour", year, 25 * time.Minute, 85 * time.Minute, []string{"14:00", "15:00", "16:00", "17:00"}},
@@ -53,14 +51,14 @@ func TestAScheduleGoesOnAfterAJump(t *testing.T) {
 		})
 		for _, w := range c.want {
 			if !slices.Contains(got, w) {
-				t.Errorf("%s: started at %v, not at %s", c.name, got, w)
+				t.Errorf("%s: got starts at %v, want one at %s", c.name, got, w)
 			}
 		}
 		if len(got) > len(c.want)+3 {
-			t.Errorf("%s: started at %v", c.name, got)
+			t.Errorf("%s: got starts at %v, want at most %d", c.name, got, len(c.want)+3)
 		}
 	}
-	// Set forward for good: what came due is started within minutes.
+	// The clock is set forward permanently: the overdue run starts within minutes.
 	got := simulate(cronJob(last("2026-01-01T12:00:00Z")), 30*time.Minute, func(passed time.Duration) time.Time {
 		if passed == 0 {
 			return noon
@@ -72,9 +70,8 @@ func TestAScheduleGoesOnAfterAJump(t *testing.T) {
 	}
 }
 
-// TestTheFutureDoesNotOutliveThePresent: a Job of a time when the clock was ahead is
-// no reason to delete the next ones at once.
-func TestTheFutureDoesNotOutliveThePresent(t *testing.T) {
+// A Job that ran while the clock was ahead must not push later Jobs out of the history.
+func TestHistory_PrunesFutureDatedJobFirst(t *testing.T) {
 	all := jobs("future:complete b:complete c:complete")
 	ahead := metav1.NewTime(noon.AddDate(1, 0, 0))
 	all[0].Status.StartTime, all[0].Status.CompletionTime = &ahead, &ahead
@@ -82,7 +79,7 @@ func TestTheFutureDoesNotOutliveThePresent(t *testing.T) {
 	cj.Status.LastSuccessfulTime = &ahead
 	p := state{cj: cj, jobs: all, now: noon}.decide()
 	if got := show(p); got != "prune=future" {
-		t.Errorf("%s, want prune=future", got)
+		t.Errorf("got %s, want prune=future", got)
 	}
 	if !p.status.LastSuccessfulTime.Equal(all[2].Status.CompletionTime) {
 		t.Errorf("last success %v, want %v", p.status.LastSuccessfulTime, all[2].Status.CompletionTime)

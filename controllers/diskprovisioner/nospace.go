@@ -13,24 +13,24 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// crowded explains why a claim that waits for the scheduler fits on no node that its pod can use.
+// explainNoSpace explains why a claim that waits for the scheduler fits on no node that its pod can use.
 // It returns "" if space is not the obstacle. The scheduler selects no node in that case, so no node
 // would report it.
-func (c *controller) crowded(a asked) string {
-	if !ours(a.claim, a.class) || a.made != nil || a.claim.Annotations[volume.AnnSelectedNode] != "" {
+func (c *controller) explainNoSpace(a claimState) string {
+	if !shouldProvision(a.claim, a.class) || a.pv != nil || a.claim.Annotations[volume.AnnSelectedNode] != "" {
 		return ""
 	}
 	pods := slices.DeleteFunc(slices.Clone(c.pods.Naming(a.claim.Namespace, a.claim.Name)), func(p *corev1.Pod) bool { return !unschedulable(p) })
 	if len(pods) == 0 {
 		return ""
 	}
-	want, rooms := a.claim.Spec.Resources.Requests.Storage().Value(), a.rooms()
-	if fits(want, rooms) == "" {
-		return noRoom(a.class, want, rooms)
+	want, rooms := a.claim.Spec.Resources.Requests.Storage().Value(), a.freeSpace()
+	if pickNode(want, rooms) == "" {
+		return noSpaceMessage(a.class, want, rooms)
 	}
 	slices.SortFunc(pods, func(a, b *corev1.Pod) int { return strings.Compare(a.Name, b.Name) })
 	for _, pod := range pods {
-		if why := c.crowdedFor(pod, a, rooms); why != "" {
+		if why := c.explainNoSpaceForPod(pod, a, rooms); why != "" {
 			return why
 		}
 	}
@@ -51,10 +51,10 @@ func (c *controller) demandOf(pod *corev1.Pod, in string) (d podDemand) {
 		if err != nil {
 			continue // the scheduler reports a missing claim
 		}
-		if v, err := c.volumes.Get(claim.Spec.VolumeName); err == nil && isOurs(v) && nodeOf(v) != "" {
+		if v, err := c.volumes.Get(claim.Spec.VolumeName); err == nil && isLocalVolume(v) && nodeOf(v) != "" {
 			d.node, d.pinnedBy = nodeOf(v), name
 		}
-		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && ours(claim, class) && pool(class) == in {
+		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && shouldProvision(claim, class) && poolOf(class) == in {
 			d.claims = append(d.claims, name)
 			d.bytes += disks.RoundUp(claim.Spec.Resources.Requests.Storage().Value())
 		}
@@ -62,12 +62,12 @@ func (c *controller) demandOf(pod *corev1.Pod, in string) (d podDemand) {
 	return d
 }
 
-// crowdedFor is crowded for a claim that would fit somewhere by itself: the pod's other claims or its
+// explainNoSpaceForPod is explainNoSpace for a claim that would fit somewhere by itself: the pod's other claims or its
 // node affinity may rule those nodes out.
-func (c *controller) crowdedFor(pod *corev1.Pod, a asked, rooms []room) string {
-	in := pool(a.class)
+func (c *controller) explainNoSpaceForPod(pod *corev1.Pod, a claimState, rooms []nodeSpace) string {
+	in := poolOf(a.class)
 	d, affinity := c.demandOf(pod, in), nodeaffinity.GetRequiredNodeAffinity(pod)
-	usable := slices.DeleteFunc(slices.Clone(rooms), func(r room) bool {
+	usable := slices.DeleteFunc(slices.Clone(rooms), func(r nodeSpace) bool {
 		node, err := c.nodes.Get(r.node)
 		if err != nil || d.node != "" && r.node != d.node {
 			return true
@@ -75,12 +75,12 @@ func (c *controller) crowdedFor(pod *corev1.Pod, a asked, rooms []room) string {
 		matches, err := affinity.Match(node)
 		return err != nil || !matches
 	})
-	if len(usable) == 0 || fits(d.bytes, usable) != "" {
+	if len(usable) == 0 || pickNode(d.bytes, usable) != "" {
 		return "" // the scheduler names the obstacle
 	}
 	if d.node != "" {
 		lack := "has just refused it"
-		if left := usable[0].left; left < d.bytes {
+		if left := usable[0].free; left < d.bytes {
 			lack = "has " + disks.Bytes(left)
 		}
 		return fmt.Sprintf("pod %s must run on node %s, which has the volume of its claim %s; it needs %s more in pool %s, and the node %s. "+
@@ -97,5 +97,5 @@ func (c *controller) crowdedFor(pod *corev1.Pod, a asked, rooms []room) string {
 	if len(why) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("pod %s %s, and for it %s", pod.Name, strings.Join(why, " and "), noRoom(a.class, d.bytes, usable))
+	return fmt.Sprintf("pod %s %s, and for it %s", pod.Name, strings.Join(why, " and "), noSpaceMessage(a.class, d.bytes, usable))
 }

@@ -19,58 +19,58 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// straySnapshots tracks, by node, the snapshots on disk that no VolumeSnapshotContent names, as after
+// orphanSnapshots tracks, by node, the snapshots on disk that no VolumeSnapshotContent names, as after
 // a restore from an older backup. The zero value is ready to use.
-type straySnapshots struct {
+type orphanSnapshots struct {
 	mu    sync.Mutex
-	nodes map[string]strays
+	nodes map[string]nodeOrphans
 }
 
-func (s *straySnapshots) get(node string) (seen strays, ok bool) {
+func (s *orphanSnapshots) get(node string) (seen nodeOrphans, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seen, ok = s.nodes[node]
 	return seen, ok
 }
 
-func (s *straySnapshots) set(node string, seen strays) {
+func (s *orphanSnapshots) set(node string, seen nodeOrphans) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.nodes == nil {
-		s.nodes = map[string]strays{}
+		s.nodes = map[string]nodeOrphans{}
 	}
 	s.nodes[node] = seen
 }
 
-func (s *straySnapshots) forget(node string) {
+func (s *orphanSnapshots) forget(node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.nodes, node)
 }
 
-// findStraySnapshots creates a retained VolumeSnapshotContent for each snapshot of the node that has
+// findOrphanSnapshots creates a retained VolumeSnapshotContent for each snapshot of the node that has
 // had none for a while, so that an operator can see, restore or delete it. It deletes nothing.
-func (c *controller) findStraySnapshots(ctx context.Context, node *corev1.Node) error {
+func (c *controller) findOrphanSnapshots(ctx context.Context, node *corev1.Node) error {
 	c.mu.Lock()
 	has := slices.ContainsFunc(c.pools[node.Name], func(p disks.Pool) bool { return p.SnapshotCount > 0 })
 	c.mu.Unlock()
-	was, ok := c.straySnapshots.get(node.Name)
-	if !has || c.dynamic == nil || ok && c.clock.Since(was.looked) < between {
+	was, ok := c.orphanSnapshots.get(node.Name)
+	if !has || c.dynamic == nil || ok && c.clock.Since(was.lastScan) < orphanScanInterval {
 		return nil
 	}
-	asking, cancel := context.WithTimeout(ctx, answerIn)
+	asking, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	onDisk := &csi.ListSnapshotsResponse{}
-	if err := c.disks.Call(asking, node.Name, "ListSnapshots", &csi.ListSnapshotsRequest{}, onDisk); refused(err) {
+	if err := c.disks.Call(asking, node.Name, "ListSnapshots", &csi.ListSnapshotsRequest{}, onDisk); isRefusal(err) {
 		return nil // one of its pools does not work, which the node reports
 	} else if err != nil {
 		return fmt.Errorf("list the snapshots of node %s: %w", node.Name, err)
 	}
-	now := strays{looked: c.clock.Now(), since: map[string]time.Time{}}
+	now := nodeOrphans{lastScan: c.clock.Now(), firstSeen: map[string]time.Time{}}
 	known, found, err := c.knownSnapshots(ctx, node.Name)
 	if apierrors.IsNotFound(err) {
-		c.straySnapshots.set(node.Name, now)
-		c.said.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound", fmt.Sprintf(
+		c.orphanSnapshots.set(node.Name, now)
+		c.events.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound", fmt.Sprintf(
 			"its pools hold %d volume snapshots, but the cluster has no VolumeSnapshot CRDs: install external-snapshotter to list or delete them", len(onDisk.GetEntries())))
 		return nil
 	}
@@ -84,29 +84,29 @@ func (c *controller) findStraySnapshots(ctx context.Context, node *corev1.Node) 
 		if err != nil || known[handle] || known[name] {
 			continue
 		}
-		since, seen := was.since[handle]
+		since, seen := was.firstSeen[handle]
 		if !seen {
-			since = now.looked
+			since = now.lastScan
 		}
-		now.since[handle] = since
-		if c.clock.Since(since) < strayed || found >= mostFound {
+		now.firstSeen[handle] = since
+		if c.clock.Since(since) < orphanGracePeriod || found >= maxOrphanPVs {
 			continue
 		}
 		found++
 		object := c.foundSnapshot(entry.GetSnapshot(), node.Name)
 		if _, err := c.dynamic.Resource(contents).Create(ctx, object, metav1.CreateOptions{}); err == nil {
-			c.said.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound",
+			c.events.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound",
 				"it has volume snapshots that the cluster did not know; they are kept, see `kubectl get volumesnapshotcontents -l "+foundKey+"`")
 		} else if !apierrors.IsAlreadyExists(err) {
 			errs = append(errs, fmt.Errorf("create an object for snapshot %s on node %s: %w", handle, node.Name, err))
 		}
 	}
-	c.straySnapshots.set(node.Name, now)
+	c.orphanSnapshots.set(node.Name, now)
 	return errors.Join(errs...)
 }
 
 // knownSnapshots returns the handles of the node's snapshots that have an object, the names of those
-// that are being taken, and how many of the objects were created for strays.
+// that are being taken, and how many of the objects were created for orphans.
 func (c *controller) knownSnapshots(ctx context.Context, node string) (known map[string]bool, found int, err error) {
 	all, err := c.dynamic.Resource(contents).List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -132,7 +132,7 @@ func (c *controller) knownSnapshots(ctx context.Context, node string) (known map
 	return known, found, nil
 }
 
-// foundSnapshot returns the object for a stray snapshot. Only a VolumeSnapshot in the namespace of the
+// foundSnapshot returns the object for an orphaned snapshot. Only a VolumeSnapshot in the namespace of the
 // source's claim can bind to it, or one in kube-system if the source is unknown.
 func (c *controller) foundSnapshot(s *csi.Snapshot, node string) *unstructured.Unstructured {
 	name := fmt.Sprintf("found-%x", sha256.Sum256([]byte(node+"/"+s.GetSnapshotId())))[:38]

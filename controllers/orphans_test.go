@@ -1,0 +1,131 @@
+package controllers
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
+	"github.com/tripod-cluster/tripod/disks"
+)
+
+// scanOrphans advances the clock and triggers orphan scans of a node until the grace period has passed.
+func (s *diskCluster) scanOrphans(node string) {
+	s.t.Helper()
+	for range 3 {
+		listCalls := func() (n int) { s.withLock(func() { n = s.listCalls[node] }); return n }
+		was := listCalls()
+		s.Clock.(*runtimetest.Clock).Step(20 * time.Minute)
+		s.setReady(node, corev1.ConditionUnknown)
+		s.setReady(node, corev1.ConditionTrue)
+		runtimetest.Eventually(s.t, func() string {
+			if listCalls() == was {
+				return "node " + node + " is not asked for its volumes"
+			}
+			return ""
+		})
+	}
+}
+
+func kubeSystem() *corev1.Namespace {
+	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "cluster"}}
+}
+
+// The node created the volume, its response was lost, and it refused the retry.
+func TestOrphans_EmptyLeftoverIsDeleted(t *testing.T) {
+	t.Parallel()
+	h := newFakeNodes(map[string]int64{"a": 10 * gib, "b": 10 * gib})
+	h.dropsResponses["a"] = true
+	s := newDiskCluster(t, h, kubeSystem())
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.waitEvent("connection reset")
+	h.withLock(func() { h.dropsResponses["a"], h.poolDown["a"] = false, true })
+	s.waitUnselected("data")
+	s.scanOrphans("a")
+	s.updateClaim("data", withSelectedNode("b"))
+	s.waitBound("data")
+	if got := s.onDisk(); !slices.Equal(got, []string{"a:default/pvc-of-data", "b:default/pvc-of-data-1"}) {
+		t.Errorf("got %q, want both volumes: the first must be kept while its PVC is unbound", got)
+	}
+	h.withLock(func() { h.poolDown["a"] = false })
+	s.scanOrphans("a")
+	s.waitVolumes("b:default/pvc-of-data-1")
+}
+
+// A cluster that was restored from an older backup knows neither these volumes nor their PVCs.
+func TestOrphans_PossibleDataGetsRetainedPV(t *testing.T) {
+	t.Parallel()
+	h := newFakeNodes(map[string]int64{"a": 9 * gib})
+	for handle, owner := range map[string]disks.Owner{
+		"default/pvc-used": {Cluster: "cluster", Claim: "default/db"}, "default/pvc-others": {Cluster: "another", Claim: "default/db"}, "default/By_Hand": {},
+		"default/pvc-new": {Cluster: "cluster", Claim: "default/new"}, // still empty
+	} {
+		h.volumes["a"][handle], h.owners["a:"+handle] = gib, owner
+	}
+	h.used["a:default/pvc-used"] = true
+	s := newDiskCluster(t, h, kubeSystem())
+	s.scanOrphans("a")
+	s.waitVolumes("a:default/By_Hand", "a:default/pvc-new", "a:default/pvc-others", "a:default/pvc-used")
+	var v *corev1.PersistentVolume
+	runtimetest.Eventually(t, func() string {
+		var err error
+		if v, err = s.CoreV1().PersistentVolumes().Get(t.Context(), "pvc-used", metav1.GetOptions{}); err != nil || v.Status.Phase != corev1.VolumeReleased {
+			return fmt.Sprintf("%+v, %v", v, err)
+		}
+		return ""
+	})
+	if ref := v.Spec.ClaimRef; ref.Namespace != "default" || ref.Name != "db" || v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain ||
+		v.Spec.StorageClassName != "local" || v.Labels["disks.tripod.dev/found"] != "a" {
+		t.Errorf("got %+v, want a retained PV of class local for default/db, labelled with node a", v)
+	}
+	s.waitEvent("VolumeFound", "was found on node a")
+
+	// The operator can bind a found volume to its PVC again, or delete it.
+	v.Spec.ClaimRef.UID = ""
+	if _, err := s.CoreV1().PersistentVolumes().Update(t.Context(), v, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	s.create(newClaim("db", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = "pvc-used" }))
+	s.waitBound("db")
+	other, err := s.CoreV1().PersistentVolumes().Get(t.Context(), "pvc-others", metav1.GetOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	other.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
+	if _, err := s.CoreV1().PersistentVolumes().Update(t.Context(), other, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	s.waitVolumes("a:default/By_Hand", "a:default/pvc-new", "a:default/pvc-used")
+}
+
+// The PVC was unbound in the backup and got a volume later. That volume's node is unreachable when the cluster is
+// restored.
+func TestOrphans_RestoredPVCLosesNoData(t *testing.T) {
+	t.Parallel()
+	h := newFakeNodes(map[string]int64{"a": 9 * gib, "b": 10 * gib})
+	h.volumes["a"]["default/pvc-of-data"], h.used["a:default/pvc-of-data"], h.unreachable["a"] = gib, true, true
+	s := newDiskCluster(t, h, kubeSystem())
+	s.setReady("a", corev1.ConditionUnknown)
+	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.waitUnselected("data")
+	s.updateClaim("data", withSelectedNode("b"))
+	s.waitBound("data")
+	h.withLock(func() { h.unreachable["a"] = false })
+	s.setReady("a", corev1.ConditionTrue)
+	runtimetest.Eventually(t, func() string {
+		v, err := s.CoreV1().PersistentVolumes().Get(t.Context(), "pvc-of-data", metav1.GetOptions{})
+		if err != nil {
+			t.Fatalf("%v; on the disks: %q", err, s.onDisk())
+		}
+		if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain || v.Labels["disks.tripod.dev/found"] != "a" || len(v.Finalizers) > 0 {
+			return fmt.Sprintf("%+v", v)
+		}
+		return ""
+	})
+	s.waitEvent("VolumeFound", "was found on node a")
+	s.waitVolumes("a:default/pvc-of-data", "b:default/pvc-of-data-1")
+}

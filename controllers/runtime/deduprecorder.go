@@ -1,0 +1,71 @@
+package runtime
+
+import (
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/record"
+)
+
+// DedupRecorder records events. It remembers the last event of each object, so that an event is not repeated on every
+// reconcile.
+type Notices struct {
+	events record.EventRecorder
+
+	mu   sync.Mutex
+	last map[types.UID]map[string]recordedEvent // by object, then by topic
+}
+
+type recordedEvent struct{ kind, reason, message string }
+
+// NewDedupRecorder returns a DedupRecorder that writes to events.
+func NewNotices(events record.EventRecorder) *Notices {
+	return &Notices{events: events, last: map[types.UID]map[string]recordedEvent{}}
+}
+
+// Object is an API object on which events can be recorded.
+type Object interface {
+	metav1.Object
+	apiruntime.Object
+}
+
+// Record records an event unless it equals the object's last event, and reports whether it did.
+func (n *Notices) Say(object Object, kind, reason, message string) bool {
+	return n.SayOf(object, "", kind, reason, message)
+}
+
+// RecordTopic is like Record, but tracks the last event separately for each topic, such as each PVC of a pod.
+func (n *Notices) SayOf(object Object, topic, kind, reason, message string) bool {
+	n.mu.Lock()
+	event := recordedEvent{kind, reason, message}
+	if n.last[object.GetUID()] == nil {
+		n.last[object.GetUID()] = map[string]recordedEvent{}
+	}
+	duplicate := n.last[object.GetUID()][topic] == event
+	n.last[object.GetUID()][topic] = event
+	n.mu.Unlock()
+	if !duplicate {
+		n.events.Event(object, kind, reason, message)
+	}
+	return !duplicate
+}
+
+// Warning returns the message of the object's last event if that was a warning, or "".
+func (n *Notices) Warning(uid types.UID) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if last := n.last[uid][""]; last.kind == corev1.EventTypeWarning {
+		return last.message
+	}
+	return ""
+}
+
+// Forget discards the state of a deleted object.
+func (n *Notices) Forget(uid types.UID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.last, uid)
+}
