@@ -106,7 +106,7 @@ func (p *placer) rank(ctx context.Context, asked []*extender.Extender, pod *core
 			if !x.Ignorable {
 				return nil, err
 			}
-			p.log.Warn("an extender is ignored", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+			p.log.Warn("ignoring a failed extender", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 			continue
 		}
 		nodes = left
@@ -156,14 +156,14 @@ func (p *placer) preemptAsking(ctx context.Context, asked []*extender.Extender, 
 			if !x.Ignorable {
 				return nil, err
 			}
-			p.log.Warn("an extender is ignored", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+			p.log.Warn("ignoring a failed extender", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 			continue
 		}
 		all = p.named(said)
 	}
 	all = slices.DeleteFunc(all, func(v *engine.Victims) bool { return !p.engine.Suffices(pod, prof, v) })
 	if len(all) == 0 && why.Preemption == "" {
-		why.Preemption = "extenders leave no node on which it would help."
+		why.Preemption = "extenders rejected every node on which preemption would help."
 	}
 	return engine.Mildest(slices.Values(all)), nil
 }

@@ -38,10 +38,10 @@ func newMetrics(r prometheus.Registerer, s *Scheduler) (*metrics, error) {
 		algorithm: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "scheduler_scheduling_algorithm_duration_seconds", Help: "Time to choose a node or to refuse them all.", Buckets: fine}),
 		sli:       prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "scheduler_pod_scheduling_sli_duration_seconds", Help: "Time from a pod's entry into the queue until it was bound, by its attempts.", Buckets: coarse}, []string{"attempts"}),
 		tries:     prometheus.NewHistogram(prometheus.HistogramOpts{Name: "scheduler_pod_scheduling_attempts", Help: "Attempts that a pod needed.", Buckets: prometheus.ExponentialBuckets(1, 2, 5)}),
-		incoming:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "scheduler_queue_incoming_pods_total", Help: "Pods added to a queue, by queue and what brought them there."}, []string{"queue", "event"}),
+		incoming:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "scheduler_queue_incoming_pods_total", Help: "Pods added to a scheduling queue, by queue and event."}, []string{"queue", "event"}),
 		refusals:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "scheduler_plugin_refusals_total", Help: "Attempts in which a filter refused a node, by filter and profile."}, []string{"plugin", "profile"}),
-		victims:   prometheus.NewHistogram(prometheus.HistogramOpts{Name: "scheduler_preemption_victims", Help: "Pods chosen to make room, by preemption.", Buckets: prometheus.ExponentialBuckets(1, 2, 7)}),
-		preempts:  prometheus.NewCounter(prometheus.CounterOpts{Name: "scheduler_preemption_attempts_total", Help: "Pods for which room was sought by preemption."}),
+		victims:   prometheus.NewHistogram(prometheus.HistogramOpts{Name: "scheduler_preemption_victims", Help: "Number of victims selected per preemption.", Buckets: prometheus.ExponentialBuckets(1, 2, 7)}),
+		preempts:  prometheus.NewCounter(prometheus.CounterOpts{Name: "scheduler_preemption_attempts_total", Help: "Preemption attempts."}),
 	}
 	if r == nil {
 		return m, nil
@@ -67,11 +67,11 @@ func newMetrics(r prometheus.Registerer, s *Scheduler) (*metrics, error) {
 	queues("backoff", backing)
 	queues("unschedulable", waiting)
 	queues("gated", gated)
-	gauge("scheduler_cache_size", "What the scheduler's view holds, by type.", "type", "nodes", func() float64 { return float64(len(s.cluster.Nodes())) })
-	gauge("scheduler_cache_size", "What the scheduler's view holds, by type.", "type", "pods", func() float64 { return float64(s.cluster.Pods()) })
-	gauge("scheduler_cache_size", "What the scheduler's view holds, by type.", "type", "assumed_pods", func() float64 { return float64(s.cluster.AssumedPods()) })
+	gauge("scheduler_cache_size", "Objects in the scheduler's cache, by type.", "type", "nodes", func() float64 { return float64(len(s.cluster.Nodes())) })
+	gauge("scheduler_cache_size", "Objects in the scheduler's cache, by type.", "type", "pods", func() float64 { return float64(s.cluster.Pods()) })
+	gauge("scheduler_cache_size", "Objects in the scheduler's cache, by type.", "type", "assumed_pods", func() float64 { return float64(s.cluster.AssumedPods()) })
 	for _, x := range []string{"cpu", "memory"} {
-		gauge("scheduler_fragmentation_ratio", "Part of a resource of all nodes that is free but of no use, because its node has nothing left of the other resource or of room for pods.",
+		gauge("scheduler_fragmentation_ratio", "Fraction of a resource, over all nodes, that is free but unusable because its node has run out of the other resource or of pod slots.",
 			"resource", x, func() float64 {
 				f := s.cluster.Fragmentation()
 				return map[string]float64{"cpu": f.CPU, "memory": f.Memory}[x]

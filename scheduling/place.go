@@ -197,7 +197,7 @@ func (p *placer) bind(ctx context.Context, e *pending, pod *cluster.Pod, node st
 	if apierrors.IsNotFound(err) {
 		return // deleted meanwhile
 	}
-	p.log.Warn("binding failed, the pod is tried again", "pod", pod.Namespace+"/"+pod.Name, "node", node, "error", err)
+	p.log.Warn("binding failed; retrying the pod", "pod", pod.Namespace+"/"+pod.Name, "node", node, "error", err)
 	p.explain(ctx, e, corev1.PodReasonSchedulerError, fmt.Sprintf("binding to node %s failed: %v", node, err))
 }
 
@@ -211,7 +211,7 @@ func (p *placer) write(ctx context.Context, pod *cluster.Pod, node string) error
 		if err == nil || !x.Ignorable {
 			return err
 		}
-		p.log.Warn("an extender does not bind, the scheduler does", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+		p.log.Warn("the extender failed to bind the pod; the scheduler binds it instead", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 	}
 	return p.cfg.Client.CoreV1().Pods(pod.Namespace).Bind(ctx, &corev1.Binding{
 		ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
@@ -245,7 +245,7 @@ func shortened(s string) string {
 func (p *placer) patchStatus(ctx context.Context, pod *corev1.Pod, status map[string]any) bool {
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": pod.UID}, "status": status})
 	if err != nil {
-		p.log.Error("status not encoded", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+		p.log.Error("cannot encode the pod's status", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, bindTimeout)
@@ -255,7 +255,7 @@ func (p *placer) patchStatus(ctx context.Context, pod *corev1.Pod, status map[st
 		return true // a conflict is of the UID: another pod has the name now
 	}
 	if ctx.Err() == nil {
-		p.log.Warn("status of a pod not written", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+		p.log.Warn("cannot write the pod's status", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 	}
 	return false
 }

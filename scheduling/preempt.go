@@ -28,7 +28,7 @@ func (p *placer) evict(ctx context.Context, e *pending, pod *cluster.Pod, v *eng
 			if ctx.Err() != nil {
 				return
 			}
-			p.log.Warn("a pod is not preempted, the one that needs its room is tried again", "pod", q.Namespace+"/"+q.Name, "for", pod.Namespace+"/"+pod.Name, "error", err)
+			p.log.Warn("cannot preempt a pod; retrying the preemptor", "pod", q.Namespace+"/"+q.Name, "for", pod.Namespace+"/"+pod.Name, "error", err)
 			p.mu.Lock()
 			if e.at == waiting {
 				p.queue.retry(e, time.Now())

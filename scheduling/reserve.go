@@ -60,7 +60,7 @@ func (p *placer) undo(ctx context.Context, e *pending, held []plugin.Reservation
 	defer cancel()
 	for _, r := range held {
 		if err := r.Undo(ctx, p.cfg.Client); err != nil {
-			p.log.Warn("a reservation stays until the pod is placed or gone", "pod", e.pod.Namespace+"/"+e.pod.Name, "error", err)
+			p.log.Warn("cannot undo a reservation; it stays until the pod is scheduled or deleted", "pod", e.pod.Namespace+"/"+e.pod.Name, "error", err)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func (p *placer) free(pod *cluster.Pod, prof *engine.Profile) func(context.Conte
 		if do := x.Free(pod, p.cluster.Nodes(), p.objects); do != nil {
 			return func(ctx context.Context) {
 				if err := do(ctx, p.cfg.Client); err != nil && ctx.Err() == nil {
-					p.log.Warn("what a pod needs is not given up, it is tried again later", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+					p.log.Warn("cannot release an unused resource that blocks the pod; retrying later", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 				}
 			}
 		}

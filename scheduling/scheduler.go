@@ -107,7 +107,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	s.log.Info("scheduler runs", "names", slices.Sorted(maps.Keys(s.profiles)))
+	s.log.Info("scheduler started", "names", slices.Sorted(maps.Keys(s.profiles)))
 	s.setRunning(true)
 	defer s.setRunning(false)
 	p := &placer{Scheduler: s, recorder: recorder, slots: make(chan struct{}, s.cfg.Binders)}
@@ -153,9 +153,9 @@ func (s *Scheduler) Health() error {
 	defer s.mu.Unlock()
 	switch {
 	case !s.running:
-		return errors.New("not started: waits for its caches")
+		return errors.New("not started: waiting for its caches")
 	case time.Since(s.last) > 30*time.Second:
-		return fmt.Errorf("hangs: no decision and no rest since %v", s.last.Format(time.RFC3339))
+		return fmt.Errorf("hangs: the scheduling loop has made no progress since %v", s.last.Format(time.RFC3339))
 	}
 	return nil
 }

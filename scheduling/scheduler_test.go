@@ -283,7 +283,7 @@ func TestWhyNamesTheNearestHelp(t *testing.T) {
 		got = append(got, x.For+" ("+x.By+")")
 	}
 	want := []string{"1 of 3: node(s) had untolerated taint(s) (TaintToleration)", "2 of 3: Insufficient cpu (NodeResourcesFit)", "also on 1 of 3: Insufficient memory (NodeResourcesFit)",
-		"nearest help: needs 300m more cpu on any of 2 nodes (you)"}
+		"smallest fix: needs 300m more cpu on any of 2 nodes (you)"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}

@@ -126,7 +126,7 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 	}
 	s.cfg.Informers.Start(ctx.Done())
 	if !cache.WaitForCacheSync(ctx.Done(), synced...) && ctx.Err() == nil {
-		return stop, errors.New("the caches did not fill")
+		return stop, errors.New("the caches did not sync")
 	}
 	return stop, nil
 }

@@ -74,10 +74,10 @@ func (s *Scheduler) Explain(namespace, name string) (Why, error) {
 		}
 	}
 	for _, g := range p.Spec.SchedulingGates {
-		w.Waits = append(w.Waits, Wait{For: "scheduling gate " + g.Name + " to be taken off", By: "who set it"})
+		w.Waits = append(w.Waits, Wait{For: "scheduling gate " + g.Name + " to be removed", By: "the owner of the gate"})
 	}
 	if on := s.cluster.NominatedOn(p.UID); on != "" {
-		w.Waits = append(w.Waits, Wait{For: "pods to go from node " + on + ", which it was promised", By: "DefaultPreemption"})
+		w.Waits = append(w.Waits, Wait{For: "preempted pods to terminate on its nominated node " + on, By: "DefaultPreemption"})
 	}
 	q := cluster.NewPod(p)
 	x := s.engine.Explain(q, prof)
@@ -120,7 +120,7 @@ func waits(p *corev1.Pod, x engine.Explanation) []Wait {
 	}
 	slices.SortFunc(out, func(a, b Wait) int { return strings.Compare(a.For, b.For) })
 	for _, h := range x.Help {
-		out = append(out, Wait{For: "nearest help: " + h, By: "you"})
+		out = append(out, Wait{For: "smallest fix: " + h, By: "you"})
 	}
 	return out
 }

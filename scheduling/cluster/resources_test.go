@@ -7,10 +7,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// TestEachContainerCountsInScores, as kube-scheduler counts: one that asks for nothing
-// beside one that does is not free.
-func TestEachContainerCountsInScores(t *testing.T) {
-	of := func(cpu, memory string) corev1.ResourceList {
+// As in kube-scheduler, each container without requests counts with the default requests, even if another container has
+// some.
+func TestScoreRequests_DefaultPerContainer(t *testing.T) {
+	requests := func(cpu, memory string) corev1.ResourceList {
 		l := corev1.ResourceList{}
 		if cpu != "" {
 			l[corev1.ResourceCPU] = resource.MustParse(cpu)
@@ -20,27 +20,27 @@ func TestEachContainerCountsInScores(t *testing.T) {
 		}
 		return l
 	}
-	asks := func(cpu, memory string) corev1.Container {
-		return corev1.Container{Resources: corev1.ResourceRequirements{Requests: of(cpu, memory)}}
+	container := func(cpu, memory string) corev1.Container {
+		return corev1.Container{Resources: corev1.ResourceRequirements{Requests: requests(cpu, memory)}}
 	}
-	whole := func(cpu, memory string) *corev1.ResourceRequirements {
-		return &corev1.ResourceRequirements{Requests: of(cpu, memory)}
+	podLevel := func(cpu, memory string) *corev1.ResourceRequirements {
+		return &corev1.ResourceRequirements{Requests: requests(cpu, memory)}
 	}
 	for name, c := range map[string]struct {
 		spec        corev1.PodSpec
-		cpu, memory int64 // thousandths, MiB
+		cpu, memory int64 // millicores, MiB
 	}{
-		"nothing":                      {corev1.PodSpec{Containers: []corev1.Container{asks("", "")}}, 100, 200},
-		"nothing, twice":               {corev1.PodSpec{Containers: []corev1.Container{asks("", ""), asks("", "")}}, 200, 400},
-		"one of two":                   {corev1.PodSpec{Containers: []corev1.Container{asks("1", "1Gi"), asks("", "")}}, 1100, 1224},
-		"all":                          {corev1.PodSpec{Containers: []corev1.Container{asks("1", "1Gi")}}, 1000, 1024},
-		"zero is an answer":            {corev1.PodSpec{Containers: []corev1.Container{asks("0", "0")}}, 0, 0},
-		"an init container of nothing": {corev1.PodSpec{InitContainers: []corev1.Container{asks("", "")}, Containers: []corev1.Container{asks("50m", "1Gi")}}, 100, 1024},
-		"the pod as a whole":           {corev1.PodSpec{Resources: whole("1", ""), Containers: []corev1.Container{asks("", ""), asks("", "")}}, 1000, 400},
+		"no requests":                     {corev1.PodSpec{Containers: []corev1.Container{container("", "")}}, 100, 200},
+		"two containers without requests": {corev1.PodSpec{Containers: []corev1.Container{container("", ""), container("", "")}}, 200, 400},
+		"one of two":                      {corev1.PodSpec{Containers: []corev1.Container{container("1", "1Gi"), container("", "")}}, 1100, 1224},
+		"all":                             {corev1.PodSpec{Containers: []corev1.Container{container("1", "1Gi")}}, 1000, 1024},
+		"explicit zero":                   {corev1.PodSpec{Containers: []corev1.Container{container("0", "0")}}, 0, 0},
+		"init container without requests": {corev1.PodSpec{InitContainers: []corev1.Container{container("", "")}, Containers: []corev1.Container{container("50m", "1Gi")}}, 100, 1024},
+		"pod-level requests":              {corev1.PodSpec{Resources: podLevel("1", ""), Containers: []corev1.Container{container("", ""), container("", "")}}, 1000, 400},
 	} {
 		p := NewPod(&corev1.Pod{Spec: c.spec})
 		if p.ForScore.MilliCPU != c.cpu || p.ForScore.Memory>>20 != c.memory {
-			t.Errorf("%s counts as %d and %d MiB, want %d and %d", name, p.ForScore.MilliCPU, p.ForScore.Memory>>20, c.cpu, c.memory)
+			t.Errorf("%s: got %dm and %d MiB, want %dm and %d MiB", name, p.ForScore.MilliCPU, p.ForScore.Memory>>20, c.cpu, c.memory)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (e *Engine) Explain(p *cluster.Pod, prof *Profile) Explanation {
 		}
 		if len(x.Refusals) == 0 {
 			if r := s.judge(n, p); r != nil {
-				x.Refusals = []*plugin.Reason{{Plugin: r.Plugin, Texts: []string{strings.Join(r.Texts, ", ") + ", with the room that other pods were promised"}}}
+				x.Refusals = []*plugin.Reason{{Plugin: r.Plugin, Texts: []string{strings.Join(r.Texts, ", ") + ", counting the resources reserved for nominated pods"}}}
 			} else {
 				fit = append(fit, n)
 			}

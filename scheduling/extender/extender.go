@@ -55,7 +55,7 @@ func All(list []configv1.Extender) ([]*Extender, error) {
 		}
 		for name := range x.managed {
 			if managed.Has(name) {
-				return nil, fmt.Errorf("extenders[%d]: managedResources: %s is another extender's already", i, name)
+				return nil, fmt.Errorf("extenders[%d]: managedResources: %s is already managed by another extender", i, name)
 			}
 		}
 		managed = managed.Union(x.managed)
@@ -154,10 +154,10 @@ func (x *Extender) ask(ctx context.Context, verb string, question, answer any) e
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("extender %s answers %s", url, resp.Status)
+		return fmt.Errorf("extender %s returned %s", url, resp.Status)
 	}
 	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
-		return fmt.Errorf("answer of extender %s: %w", url, err)
+		return fmt.Errorf("decode the response of extender %s: %w", url, err)
 	}
 	return nil
 }
@@ -213,7 +213,7 @@ func (x *Extender) Filter(ctx context.Context, p *corev1.Pod, nodes []*corev1.No
 		refused[n.Name] = &plugin.Reason{Plugin: Name, Texts: []string{cmp.Or(text, "node(s) refused by extender "+x.URLPrefix)}, Final: final}
 	}
 	if len(stay) != len(left) {
-		return nil, nil, fmt.Errorf("extender %s leaves nodes that it was not asked about", x.URLPrefix)
+		return nil, nil, fmt.Errorf("extender %s returned nodes that were not in the request", x.URLPrefix)
 	}
 	return left, refused, nil
 }

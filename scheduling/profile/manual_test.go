@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// The examples of the manual are configurations that a scheduler takes.
-func TestManualsExamplesLoad(t *testing.T) {
+// The examples in the manual must be valid scheduler configurations.
+func TestLoad_DocumentedExamples(t *testing.T) {
 	page, err := os.ReadFile("../../docs/scheduling.md")
 	if err != nil {
 		t.Fatal(err)
@@ -20,13 +20,13 @@ func TestManualsExamplesLoad(t *testing.T) {
 		if !strings.HasPrefix(text, "apiVersion:") {
 			text = head + text
 		}
-		// The authority's file is read, and this machine lacks it.
+		// Load reads the CA file, which does not exist on the test machine.
 		text = strings.ReplaceAll(text, "{caFile: /etc/controld/extender-ca.crt}", "{}")
 		if _, err := Load([]byte(text)); err != nil {
 			t.Errorf("%v\n%s", err, text)
 		}
 	}
 	if len(blocks) < 2 {
-		t.Errorf("%d examples found in docs/scheduling.md", len(blocks))
+		t.Errorf("got %d examples in docs/scheduling.md, want at least 2", len(blocks))
 	}
 }

@@ -94,7 +94,7 @@ func build(c *configv1.KubeSchedulerConfiguration) (*Config, error) {
 			return nil, fmt.Errorf("profiles[%d]: %w", i, err)
 		}
 		if slices.ContainsFunc(out.Profiles, func(q *engine.Profile) bool { return q.Name == p.Name }) {
-			return nil, fmt.Errorf("profiles[%d]: schedulerName %q is another profile's already", i, p.Name)
+			return nil, fmt.Errorf("profiles[%d]: schedulerName %q is already used by another profile", i, p.Name)
 		}
 		for i, f := range p.Filters {
 			if f, ok := f.(noderesources.Fit); ok {

@@ -19,7 +19,7 @@ func TestWhatIsUnknownIsRefusedByName(t *testing.T) {
 		"argument of none":  {head + "profiles: [{pluginConfig: [{name: NodeName, args: {magic: 1}}]}]", `unknown field "magic"`},
 		"strategy":          {head + "profiles: [{pluginConfig: [{name: NodeResourcesFit, args: {scoringStrategy: {type: Magic}}}]}]", `scoringStrategy.type "Magic" is unknown`},
 		"range":             {head + "profiles: [{percentageOfNodesToScore: 101}]", "percentageOfNodesToScore is 101"},
-		"two of a name":     {head + "profiles: [{}, {}]", `schedulerName "default-scheduler" is another profile's already`},
+		"two of a name":     {head + "profiles: [{}, {}]", `schedulerName "default-scheduler" is already used by another profile`},
 		"shape":             {head + "profiles: [{pluginConfig: [{name: NodeResourcesFit, args: {scoringStrategy: {type: RequestedToCapacityRatio, requestedToCapacityRatio: {shape: [{utilization: 9, score: 11}]}}}}]}]", "score 11 must be 0 to 10"},
 		"extender":          {head + "extenders: [{filterVerb: f}]", "extenders[0]: urlPrefix is required"},
 		"weight":            {head + "extenders: [{urlPrefix: 'http://x', prioritizeVerb: p}]", "extenders[0]: weight is 0, must be above 0"},

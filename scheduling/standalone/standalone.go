@@ -73,7 +73,7 @@ func Run(ctx context.Context, o Options) error {
 	conf.AcceptContentTypes = or(src.ClientConnection.AcceptContentTypes, runtime.ContentTypeProtobuf+","+runtime.ContentTypeJSON)
 	client, err := kubernetes.NewForConfig(conf)
 	if err != nil {
-		return fmt.Errorf("make client: %w", err)
+		return fmt.Errorf("create client: %w", err)
 	}
 	reg := prometheus.NewRegistry()
 	if o.MetricsAddress != "" {
@@ -107,7 +107,7 @@ func Run(ctx context.Context, o Options) error {
 		Client:     client.CoordinationV1(),
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "_" + string(uuid.NewUUID())},
 	}
-	o.Log.Info("waits for the lease", "lease", lock.Describe(), "as", lock.Identity())
+	o.Log.Info("waiting for the leader lease", "lease", lock.Describe(), "as", lock.Identity())
 	ended := make(chan error, 1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -130,7 +130,7 @@ func Run(ctx context.Context, o Options) error {
 	select {
 	case err := <-ended:
 		if err == nil && outer.Err() == nil {
-			err = errors.New("the lease was lost: another scheduler leads, or the API was away for too long")
+			err = errors.New("the lease was lost: another scheduler is the leader, or the API server was unreachable for too long")
 		}
 		return err
 	default:

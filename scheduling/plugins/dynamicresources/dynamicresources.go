@@ -123,7 +123,7 @@ func (f *Plugin) read(p *cluster.Pod, o plugin.Objects) (*needs, error) {
 			continue
 		}
 		if len(c.Status.ReservedFor) >= resourcev1.ResourceClaimReservedForMaxSize && !resourceclaim.IsReservedForPod(p.Pod, c, false) {
-			return nil, fmt.Errorf("resource claim %s is in use by as many pods as can be", c.Name)
+			return nil, fmt.Errorf("resource claim %s is already reserved for the maximum number of pods", c.Name)
 		}
 		x := claim{ResourceClaim: c}
 		if s := c.Status.Allocation.NodeSelector; s != nil {
@@ -247,7 +247,7 @@ func (f *Plugin) Prepare(p *cluster.Pod, v plugin.View) (*plugin.Check, *plugin.
 var (
 	elsewhere = plugin.RefuseFinal(name, "resourceclaim not available on the node")
 	tooFew    = plugin.RefuseFinal(name, "cannot allocate all claims")
-	leftover  = plugin.RefuseFinal(name, "the resource claim of an earlier attempt has to go first")
+	leftover  = plugin.RefuseFinal(name, "waiting for the resource claim of an earlier attempt to be deleted")
 )
 
 // allocation is what a node has for a claim.

@@ -125,9 +125,9 @@ func (r *reservation) write(ctx context.Context, client kubernetes.Interface, a 
 		case next.UID != a.claim.UID || next.DeletionTimestamp != nil:
 			return errors.New("it was deleted meanwhile")
 		case a.result == nil && next.Status.Allocation == nil:
-			return errors.New("it has lost its devices meanwhile")
+			return errors.New("it was deallocated meanwhile")
 		case a.result != nil && next.Status.Allocation != nil:
-			return errors.New("somebody else has allocated it meanwhile")
+			return errors.New("another client allocated it meanwhile")
 		}
 		if a.result != nil {
 			if !slices.Contains(next.Finalizers, resourcev1.Finalizer) {
@@ -175,7 +175,7 @@ func (r *reservation) Undo(ctx context.Context, client kubernetes.Interface) err
 			patch := fmt.Sprintf(`{"metadata":{"uid":%q},"status":{"reservedFor":[{"$patch":"delete","uid":%q}]}}`, a.claim.UID, r.pod.UID)
 			_, err := client.ResourceV1().ResourceClaims(a.claim.Namespace).Patch(ctx, a.claim.Name, types.StrategicMergePatchType, []byte(patch), metav1.PatchOptions{}, "status")
 			if err != nil && !apierrors.IsNotFound(err) {
-				errs = append(errs, fmt.Errorf("take pod %s off resource claim %s: %w", r.pod.Name, a.claim.Name, err))
+				errs = append(errs, fmt.Errorf("remove the reservation of pod %s from resource claim %s: %w", r.pod.Name, a.claim.Name, err))
 			}
 		}
 	}

@@ -46,5 +46,5 @@ func (Plugin) Prepare(p *cluster.Pod, _ plugin.View) (*plugin.Check, *plugin.Rea
 
 // WouldHelp: to uncordon it.
 func (Plugin) WouldHelp(*cluster.Pod, *cluster.Node) (plugin.Help, bool) {
-	return plugin.Help{Text: "needs an end of the cordon", Cost: 1}, true
+	return plugin.Help{Text: "needs the cordon removed", Cost: 1}, true
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
 
-// A driver may want pods with its volumes to stay off nodes that it does not run on.
-func TestNodesWithoutTheDriver(t *testing.T) {
+// With preventPodSchedulingIfMissing, a CSI driver keeps pods with its volumes off nodes where it is not installed.
+func TestFilter_NodeWithoutCSIDriver(t *testing.T) {
 	class, yes, no := "c", true, false
 	for _, c := range []struct {
-		name   string
-		wants  *bool
-		driver string // on the node
-		text   string
+		name    string
+		prevent *bool
+		driver  string // the driver that the node has
+		text    string
 	}{
-		{"it runs there", &yes, "d", ""},
-		{"it does not, and minds", &yes, "other", "d CSI driver is not installed on the node"},
-		{"it does not, and does not mind", &no, "other", ""},
-		{"it says nothing", nil, "other", ""},
+		{"installed", &yes, "d", ""},
+		{"missing, field true", &yes, "other", "d CSI driver is not installed on the node"},
+		{"missing, field false", &no, "other", ""},
+		{"missing, field unset", nil, "other", ""},
 	} {
 		c1 := schedtest.Cluster([]*corev1.Node{schedtest.Node("n", "1", "1Gi")})
 		view := struct {
@@ -31,7 +31,7 @@ func TestNodesWithoutTheDriver(t *testing.T) {
 		}{c1, &schedtest.Objects{
 			Claims:     map[string]*corev1.PersistentVolumeClaim{"default/a": {Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class}}},
 			Classes:    map[string]*storagev1.StorageClass{class: {Provisioner: "d"}},
-			CSIDrivers: map[string]*storagev1.CSIDriver{"d": {Spec: storagev1.CSIDriverSpec{PreventPodSchedulingIfMissing: c.wants}}},
+			CSIDrivers: map[string]*storagev1.CSIDriver{"d": {Spec: storagev1.CSIDriverSpec{PreventPodSchedulingIfMissing: c.prevent}}},
 			CSINodes:   map[string]*storagev1.CSINode{"n": {Spec: storagev1.CSINodeSpec{Drivers: []storagev1.CSINodeDriver{{Name: c.driver}}}}},
 		}}
 		check, _ := Plugin{}.Prepare(cluster.NewPod(schedtest.Pod("p", "", "", func(p *corev1.Pod) {
@@ -42,7 +42,7 @@ func TestNodesWithoutTheDriver(t *testing.T) {
 			got = r.Texts[0]
 		}
 		if got != c.text {
-			t.Errorf("%s: %q, want %q", c.name, got, c.text)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.text)
 		}
 	}
 }

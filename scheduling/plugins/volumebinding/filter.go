@@ -57,8 +57,8 @@ type needs struct {
 // waiting is a claim that waits for its first consumer, with what there is for it.
 type waiting struct {
 	*corev1.PersistentVolumeClaim
-	volumes    offers[*corev1.PersistentVolume]
-	capacities offers[*storagev1.CSIStorageCapacity]
+	volumes    topologyIndex[*corev1.PersistentVolume]
+	capacities topologyIndex[*storagev1.CSIStorageCapacity]
 }
 
 // read sorts the pod's claims; the text says why the pod cannot be placed at all.
@@ -183,7 +183,7 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		}
 		selected := cmp.Or(c.Annotations[volume.AnnSelectedNode], held.Claims[key])
 		if selected == "" {
-			pv, err := volume.FindMatchingVolume(c, w.volumes.near(node.Labels), node.Node, exclude, true, true)
+			pv, err := volume.FindMatchingVolume(c, w.volumes.candidates(node.Labels), node.Node, exclude, true, true)
 			if err != nil {
 				return nil, plugin.RefuseFinal(name, err.Error())
 			}
@@ -224,7 +224,7 @@ func (w waiting) provisionable(node *cluster.Node, class *storagev1.StorageClass
 	if d == nil || d.Spec.StorageCapacity == nil || !*d.Spec.StorageCapacity {
 		return 0, nil
 	}
-	for _, k := range w.capacities.near(node.Labels) {
+	for _, k := range w.capacities.candidates(node.Labels) {
 		if s, err := metav1.LabelSelectorAsSelector(k.NodeTopology); err == nil && s.Matches(labels.Set(node.Labels)) && holds(k, total) {
 			if k.Capacity == nil {
 				return 0, nil

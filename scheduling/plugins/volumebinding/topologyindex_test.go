@@ -23,7 +23,7 @@ var claim = &corev1.PersistentVolumeClaim{
 	Spec:       corev1.PersistentVolumeClaimSpec{Resources: corev1.VolumeResourceRequirements{Requests: gibibytes(2)}},
 }
 
-func TestAClaimGetsTheVolumeThatItWouldAmongAll(t *testing.T) {
+func TestTopologyIndex_MatchesFullScan(t *testing.T) {
 	r, matched := rand.New(rand.NewPCG(1, 2)), 0
 	key, value := func() string { return fmt.Sprint("k", r.IntN(3)) }, func() string { return fmt.Sprint(r.IntN(3)) }
 	for range 3000 {
@@ -46,32 +46,32 @@ func TestAClaimGetsTheVolumeThatItWouldAmongAll(t *testing.T) {
 			}
 			all = append(all, pv)
 		}
-		node, offered := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{key(): value(), key(): value()}}}, volumesFor(claim, all)
-		want, _ := volume.FindMatchingVolume(claim, all, node, nil, true, true) // a claim without a selector has no error
-		if got, err := volume.FindMatchingVolume(claim, offered.near(node.Labels), node, nil, true, true); got != want || err != nil {
-			t.Fatalf("on a node with %v it gets %v, not %v: %v", node.Labels, got, want, err)
+		node, index := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{key(): value(), key(): value()}}}, volumesFor(claim, all)
+		want, _ := volume.FindMatchingVolume(claim, all, node, nil, true, true) // cannot fail for a PVC without a selector
+		if got, err := volume.FindMatchingVolume(claim, index.candidates(node.Labels), node, nil, true, true); got != want || err != nil {
+			t.Fatalf("node labels %v: got %v, want %v: %v", node.Labels, got, want, err)
 		}
 		if want != nil {
 			matched++
 		}
 	}
 	if matched < 1000 {
-		t.Errorf("only %d claims got a volume", matched)
+		t.Errorf("got %d matched PVCs, want at least 1000", matched)
 	}
 }
 
-func TestANodeIsAskedAboutFewCapacitiesAndItsOwnAmongThem(t *testing.T) {
-	of := func(node int) labels.Set { return labels.Set{"a-zone": fmt.Sprint(node % 2), "host": fmt.Sprint(node)} }
+func TestTopologyIndex_FewCapacitiesPerNode(t *testing.T) {
+	nodeLabels := func(node int) labels.Set { return labels.Set{"a-zone": fmt.Sprint(node % 2), "host": fmt.Sprint(node)} }
 	var all []*storagev1.CSIStorageCapacity
 	for i := range 1000 {
-		all = append(all, &storagev1.CSIStorageCapacity{Capacity: new(gibibytes(1 + i%3)[corev1.ResourceStorage]), NodeTopology: &metav1.LabelSelector{MatchLabels: of(i)}})
+		all = append(all, &storagev1.CSIStorageCapacity{Capacity: new(gibibytes(1 + i%3)[corev1.ResourceStorage]), NodeTopology: &metav1.LabelSelector{MatchLabels: nodeLabels(i)}})
 	}
 	everywhere := &storagev1.CSIStorageCapacity{Capacity: all[1].Capacity, NodeTopology: &metav1.LabelSelector{}}
-	offered := capacitiesFor(claim, append(slices.Clone(all), everywhere))
+	index := capacitiesFor(claim, append(slices.Clone(all), everywhere))
 	for i, own := range all {
-		near := offered.near(of(i))
-		if len(near) > 3 || !slices.Contains(near, everywhere) || slices.Contains(near, own) != (i%3 > 0) {
-			t.Fatalf("node %d with %s is asked about %v", i, own.Capacity, near)
+		candidates := index.candidates(nodeLabels(i))
+		if len(candidates) > 3 || !slices.Contains(candidates, everywhere) || slices.Contains(candidates, own) != (i%3 > 0) {
+			t.Fatalf("node %d with %s: got candidates %v, want at most 3, with the global one, and its own if that is large enough", i, own.Capacity, candidates)
 		}
 	}
 }
