@@ -17,34 +17,35 @@ import (
 	"k8s.io/metrics/pkg/apis/metrics"
 )
 
-// Config is what New needs.
+// Config holds the dependencies of New.
 type Config struct {
 	Nodes corelisters.NodeLister
 	Pods  corelisters.PodLister
-	// Transport verifies nodes, and may get their nodes/metrics.
+	// Transport must verify the nodes' certificates and be authorized to get nodes/metrics.
 	Transport http.RoundTripper
 }
 
-// New makes the two resources, as storage for k8s.io/apiserver. Destroying one ends the readings of both.
+// New returns the two resources as REST storage for k8s.io/apiserver. Destroying either one stops scraping for both.
 func New(c Config) (*Nodes, *Pods) {
-	life, end := context.WithCancel(context.Background())
-	s := source{c.Nodes, c.Pods, newReader(life, c.Transport), end}
+	ctx, cancel := context.WithCancel(context.Background())
+	s := source{c.Nodes, c.Pods, newScraper(ctx, c.Transport), cancel}
 	return &Nodes{s}, &Pods{s}
 }
 
-// source is what both resources are made of.
+// source holds the state that both resources share.
 type source struct {
-	nodes  corelisters.NodeLister
-	pods   corelisters.PodLister
-	reader *reader
-	end    context.CancelFunc
+	nodes   corelisters.NodeLister
+	pods    corelisters.PodLister
+	scraper *scraper
+	cancel  context.CancelFunc
 }
 
 // Destroy implements rest.Storage.
-func (s source) Destroy() { s.end() }
+func (s source) Destroy() { s.cancel() }
 
-// selected lists the objects that o selects. Of fields there are the name and the namespace; the API refuses others.
-func selected[T metav1.Object](list func(labels.Selector) ([]T, error), o *metainternalversion.ListOptions) ([]T, error) {
+// listMatching lists the objects that match o. The only selectable fields are the name and namespace; the API server
+// rejects others.
+func listMatching[T metav1.Object](list func(labels.Selector) ([]T, error), o *metainternalversion.ListOptions) ([]T, error) {
 	byLabel := o.LabelSelector
 	if byLabel == nil {
 		byLabel = labels.Everything()
@@ -58,31 +59,31 @@ func selected[T metav1.Object](list func(labels.Selector) ([]T, error), o *metai
 	return all, err
 }
 
-func meta(of metav1.Object) metav1.ObjectMeta {
+func objectMeta(of metav1.Object) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Name: of.GetName(), Namespace: of.GetNamespace(), Labels: of.GetLabels(), CreationTimestamp: metav1.Now()}
 }
 
-// noFigures is the error for an object that is there, while what it uses is not known.
-func noFigures(resource, name string, why error) error {
+// noMetricsError returns the NotFound error for an object that exists but has no metrics.
+func noMetricsError(resource, name string, why error) error {
 	err := apierrors.NewNotFound(metrics.Resource(resource), name)
 	err.ErrStatus.Message += ": " + why.Error()
 	return err
 }
 
-func unread(node string, f figures) error {
+func missingReason(node string, f nodeUsage) error {
 	if f.err != nil {
-		return fmt.Errorf("node %s is not read: %w", node, f.err)
+		return fmt.Errorf("cannot scrape node %s: %w", node, f.err)
 	}
-	return fmt.Errorf("node %s has not measured it yet: ask again in %s", node, fresh)
+	return fmt.Errorf("node %s has not measured it yet: try again in %s", node, cacheTTL)
 }
 
-// table has the columns of metrics-server's, which scripts may read.
-func table() *metav1.Table {
+// newTable returns a table with the same columns as metrics-server's, because scripts may parse them.
+func newTable() *metav1.Table {
 	return &metav1.Table{ColumnDefinitions: []metav1.TableColumnDefinition{
 		{Name: "Name", Type: "string", Format: "name", Description: "Name of the node or pod"},
-		{Name: "cpu", Type: "string", Format: "quantity", Description: "Processors in use, as the mean over the window"},
+		{Name: "cpu", Type: "string", Format: "quantity", Description: "CPU usage, averaged over the window"},
 		{Name: "memory", Type: "string", Format: "quantity", Description: "Working set"},
-		{Name: "Window", Type: "string", Format: "duration", Description: "Time over which processors were measured"},
+		{Name: "Window", Type: "string", Format: "duration", Description: "Time over which CPU usage was measured"},
 	}}
 }
 

@@ -1,12 +1,14 @@
-// Package metricsapi is metrics.k8s.io: what nodes and pods use, for `kubectl top` and the autoscaler. Every peer serves it
-// by itself, from the /metrics/resource of the nodes, and stores nothing.
+// Package metricsapi implements the resource metrics API (metrics.k8s.io) for `kubectl top` and the
+// HorizontalPodAutoscaler, in place of metrics-server. Each peer serves it independently by scraping the nodes'
+// /metrics/resource, and stores nothing.
 //
-// A node is read only when somebody asks for it or for one of its pods, and then at most every ten seconds, however many
-// ask. A rate of processors lies between two readings, so the first answer after a minute of quiet takes a second.
+// A node is scraped only when a client requests its metrics or those of one of its pods, and at most every ten seconds.
+// A CPU rate needs two samples, so the first response after 90 idle seconds takes a second.
 //
-// A node that does not answer within two seconds is left out, or told as it was up to a minute ago; it goes on being read,
-// and no answer waits for it again until it has been in time. One that the cluster has given up is not read.
+// A node that does not respond within two seconds is omitted, or reported with metrics that are up to a minute old. It
+// is still scraped, but requests do not wait for it again until it has responded in time. A node whose Ready condition
+// is Unknown is not scraped.
 //
-// This package has the resources; package apiserver puts them into the API, and takes them out while another server has
-// the group.
+// This package provides the REST storage. Package apiserver installs it, and hides it while another server provides the
+// group.
 package metricsapi

@@ -13,7 +13,7 @@ import (
 	"k8s.io/metrics/pkg/apis/metrics"
 )
 
-// Nodes is the resource of NodeMetrics.
+// Nodes is the REST storage of NodeMetrics.
 type Nodes struct{ source }
 
 // New implements rest.Storage.
@@ -25,34 +25,34 @@ func (*Nodes) NewList() runtime.Object { return &metrics.NodeMetricsList{} }
 // NamespaceScoped implements rest.Scoper.
 func (*Nodes) NamespaceScoped() bool { return false }
 
-// GetSingularName implements rest.SingularNameProvider; it is what `kubectl get` is given.
+// GetSingularName implements rest.SingularNameProvider. It is the name that users pass to `kubectl get`.
 func (*Nodes) GetSingularName() string { return "nodemetrics" }
 
 // Get implements rest.Getter.
 func (r *Nodes) Get(ctx context.Context, name string, _ *metav1.GetOptions) (runtime.Object, error) {
 	n, err := r.nodes.Get(name)
 	if err != nil {
-		return nil, apierrors.NewNotFound(metrics.Resource("nodes"), name) // a cache has no other error
+		return nil, apierrors.NewNotFound(metrics.Resource("nodes"), name) // a lister returns no other error
 	}
-	all, err := r.reader.figures(ctx, []*v1.Node{n})
+	all, err := r.scraper.usageByNode(ctx, []*v1.Node{n})
 	if err != nil {
 		return nil, err
 	}
 	m, ok := nodeMetrics(n, all[name])
 	if !ok {
-		return nil, noFigures("nodes", name, unread(name, all[name]))
+		return nil, noMetricsError("nodes", name, missingReason(name, all[name]))
 	}
 	return &m, nil
 }
 
-// List implements rest.Lister. Nodes without figures are left out.
+// List implements rest.Lister. Nodes without metrics are omitted.
 func (r *Nodes) List(ctx context.Context, o *metainternalversion.ListOptions) (runtime.Object, error) {
-	nodes, err := selected(r.nodes.List, o)
+	nodes, err := listMatching(r.nodes.List, o)
 	if err != nil {
 		return nil, err
 	}
 	slices.SortFunc(nodes, func(a, b *v1.Node) int { return strings.Compare(a.Name, b.Name) })
-	all, err := r.reader.figures(ctx, nodes)
+	all, err := r.scraper.usageByNode(ctx, nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -65,9 +65,9 @@ func (r *Nodes) List(ctx context.Context, o *metainternalversion.ListOptions) (r
 	return out, nil
 }
 
-func nodeMetrics(n *v1.Node, f figures) (metrics.NodeMetrics, bool) {
-	u, ok := f.of[subject{}]
-	return metrics.NodeMetrics{ObjectMeta: meta(n), Timestamp: metav1.NewTime(f.at), Window: metav1.Duration{Duration: u.window}, Usage: u.list()}, ok
+func nodeMetrics(n *v1.Node, f nodeUsage) (metrics.NodeMetrics, bool) {
+	u, ok := f.byContainer[containerKey{}]
+	return metrics.NodeMetrics{ObjectMeta: objectMeta(n), Timestamp: metav1.NewTime(f.at), Window: metav1.Duration{Duration: u.window}, Usage: u.resourceList()}, ok
 }
 
 // ConvertToTable implements rest.TableConvertor.
@@ -79,7 +79,7 @@ func (*Nodes) ConvertToTable(_ context.Context, o, _ runtime.Object) (*metav1.Ta
 	case *metrics.NodeMetricsList:
 		all = o.Items
 	}
-	t := table()
+	t := newTable()
 	for i := range all {
 		m := &all[i]
 		t.Rows = append(t.Rows, metav1.TableRow{Cells: cells(m.Name, m.Window.Duration, m.Usage), Object: runtime.RawExtension{Object: m}})

@@ -17,7 +17,7 @@ import (
 	"k8s.io/metrics/pkg/apis/metrics"
 )
 
-// Pods is the resource of PodMetrics.
+// Pods is the REST storage of PodMetrics.
 type Pods struct{ source }
 
 // New implements rest.Storage.
@@ -29,46 +29,46 @@ func (*Pods) NewList() runtime.Object { return &metrics.PodMetricsList{} }
 // NamespaceScoped implements rest.Scoper.
 func (*Pods) NamespaceScoped() bool { return true }
 
-// GetSingularName implements rest.SingularNameProvider; it is what `kubectl get` is given.
+// GetSingularName implements rest.SingularNameProvider. It is the name that users pass to `kubectl get`.
 func (*Pods) GetSingularName() string { return "podmetrics" }
 
 // Get implements rest.Getter.
 func (r *Pods) Get(ctx context.Context, name string, _ *metav1.GetOptions) (runtime.Object, error) {
 	p, err := r.pods.Pods(request.NamespaceValue(ctx)).Get(name)
 	if err != nil {
-		return nil, apierrors.NewNotFound(metrics.Resource("pods"), name) // a cache has no other error
+		return nil, apierrors.NewNotFound(metrics.Resource("pods"), name) // a lister returns no other error
 	}
-	if len(running(p)) == 0 {
-		return nil, noFigures("pods", name, errors.New("no container of it runs"))
+	if len(runningContainers(p)) == 0 {
+		return nil, noMetricsError("pods", name, errors.New("the pod has no running container"))
 	}
-	all, err := r.figures(ctx, []*v1.Pod{p})
+	all, err := r.usageByNode(ctx, []*v1.Pod{p})
 	if err != nil {
 		return nil, err
 	}
 	m, ok := podMetrics(p, all[p.Spec.NodeName])
 	if !ok {
-		return nil, noFigures("pods", name, unread(p.Spec.NodeName, all[p.Spec.NodeName]))
+		return nil, noMetricsError("pods", name, missingReason(p.Spec.NodeName, all[p.Spec.NodeName]))
 	}
 	return &m, nil
 }
 
-// List implements rest.Lister. Pods without figures are left out.
+// List implements rest.Lister. Pods without metrics are omitted.
 func (r *Pods) List(ctx context.Context, o *metainternalversion.ListOptions) (runtime.Object, error) {
-	pods, err := selected(r.pods.Pods(request.NamespaceValue(ctx)).List, o)
+	pods, err := listMatching(r.pods.Pods(request.NamespaceValue(ctx)).List, o)
 	if err != nil {
 		return nil, err
 	}
-	pods = slices.DeleteFunc(pods, func(p *v1.Pod) bool { return len(running(p)) == 0 })
+	pods = slices.DeleteFunc(pods, func(p *v1.Pod) bool { return len(runningContainers(p)) == 0 })
 	slices.SortFunc(pods, func(a, b *v1.Pod) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
-	all, err := r.figures(ctx, pods)
+	all, err := r.usageByNode(ctx, pods)
 	if err != nil {
 		return nil, err
 	}
 	out := &metrics.PodMetricsList{Items: []metrics.PodMetrics{}}
 	for _, p := range pods {
-		// Of its own node alone: another one cannot speak for a pod.
+		// Only trust the pod's own node for its metrics.
 		if m, ok := podMetrics(p, all[p.Spec.NodeName]); ok {
 			out.Items = append(out.Items, m)
 		}
@@ -76,19 +76,19 @@ func (r *Pods) List(ctx context.Context, o *metainternalversion.ListOptions) (ru
 	return out, nil
 }
 
-// figures are those of the nodes that have these pods.
-func (r *Pods) figures(ctx context.Context, pods []*v1.Pod) (map[string]figures, error) {
+// usageByNode returns the usage that the nodes of these pods report.
+func (r *Pods) usageByNode(ctx context.Context, pods []*v1.Pod) (map[string]nodeUsage, error) {
 	nodes := map[string]*v1.Node{}
 	for _, p := range pods {
 		if n, err := r.nodes.Get(p.Spec.NodeName); err == nil {
 			nodes[n.Name] = n
 		}
 	}
-	return r.reader.figures(ctx, slices.Collect(maps.Values(nodes)))
+	return r.scraper.usageByNode(ctx, slices.Collect(maps.Values(nodes)))
 }
 
-// running are the containers of a pod that run.
-func running(p *v1.Pod) (out []*v1.ContainerStatus) {
+// runningContainers returns the statuses of a pod's running containers.
+func runningContainers(p *v1.Pod) (out []*v1.ContainerStatus) {
 	for _, list := range [][]v1.ContainerStatus{p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses} {
 		for i := range list {
 			if list[i].State.Running != nil {
@@ -99,16 +99,17 @@ func running(p *v1.Pod) (out []*v1.ContainerStatus) {
 	return out
 }
 
-// podMetrics is false unless all containers that run have figures: an autoscaler would take a part for the whole.
-func podMetrics(p *v1.Pod, f figures) (metrics.PodMetrics, bool) {
-	m := metrics.PodMetrics{ObjectMeta: meta(p), Timestamp: metav1.NewTime(f.at)}
-	for _, c := range running(p) {
-		u, ok := f.of[subject{p.Namespace, p.Name, c.Name}]
-		// Figures of one that started earlier are those of the container, or pod, that had this name before.
+// podMetrics returns false unless every running container has metrics, because an autoscaler would mistake a partial
+// sum for the total.
+func podMetrics(p *v1.Pod, f nodeUsage) (metrics.PodMetrics, bool) {
+	m := metrics.PodMetrics{ObjectMeta: objectMeta(p), Timestamp: metav1.NewTime(f.at)}
+	for _, c := range runningContainers(p) {
+		u, ok := f.byContainer[containerKey{p.Namespace, p.Name, c.Name}]
+		// Metrics with an earlier start time belong to a previous container or pod of the same name.
 		if !ok || !u.started.IsZero() && u.started.Unix() < c.State.Running.StartedAt.Unix() {
 			return metrics.PodMetrics{}, false
 		}
-		m.Containers = append(m.Containers, metrics.ContainerMetrics{Name: c.Name, Usage: u.list()})
+		m.Containers = append(m.Containers, metrics.ContainerMetrics{Name: c.Name, Usage: u.resourceList()})
 		m.Window.Duration = max(m.Window.Duration, u.window)
 	}
 	return m, true
@@ -123,7 +124,7 @@ func (*Pods) ConvertToTable(_ context.Context, o, _ runtime.Object) (*metav1.Tab
 	case *metrics.PodMetricsList:
 		all = o.Items
 	}
-	t := table()
+	t := newTable()
 	for i := range all {
 		m, sum := &all[i], v1.ResourceList{}
 		for _, c := range m.Containers {

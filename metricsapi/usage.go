@@ -9,45 +9,46 @@ import (
 )
 
 const (
-	// shortest is the least time over which a rate says something: it holds some periods of a CPU limit.
-	shortest = time.Second
-	// unlisted is how long a container may have run before its node tells of it.
-	unlisted = 10 * time.Second
-	// mostCores is more than any host has, and keeps nanocores within their type.
-	mostCores = 1e6
+	// minWindow is the shortest window that gives a meaningful CPU rate. It covers several CFS quota periods.
+	minWindow = time.Second
+	// maxReportDelay is how long a container may run before its node reports it.
+	maxReportDelay = 10 * time.Second
+	// maxCores is more than any host has, and keeps nanocores from overflowing.
+	maxCores = 1e6
 )
 
-// use is what a subject uses.
-type use struct {
+// usage is the CPU and memory usage of a container or node.
+type usage struct {
 	nanoCores, bytes int64
-	window           time.Duration // that nanoCores are the mean of
-	started          time.Time     // by the node's clock; zero where it does not say
+	window           time.Duration // the time over which nanoCores is averaged
+	started          time.Time     // from the node's clock; zero if not reported
 }
 
-func (u use) list() v1.ResourceList {
+func (u usage) resourceList() v1.ResourceList {
 	return v1.ResourceList{v1.ResourceCPU: *resource.NewScaledQuantity(u.nanoCores, resource.Nano), v1.ResourceMemory: *resource.NewQuantity(u.bytes, resource.BinarySI)}
 }
 
-// between is what was used between two readings of a node. A container that started between them has the rate of its life,
-// once that is long enough.
-func between(before, now *reading) map[subject]use {
-	// The node's clock is the more exact, but may be set meanwhile; ours cannot, and knows these bounds.
-	least, most := now.asked.Sub(before.answered), now.answered.Sub(before.asked)
-	out := make(map[subject]use, len(now.of))
-	for s, c := range now.of {
+// usageBetween computes the usage between two samples of a node. A container that started between them gets its
+// lifetime average, once it has run for minWindow.
+func usageBetween(before, now *sample) map[containerKey]usage {
+	// The node's timestamps are more precise, but its clock may jump. Our monotonic clock gives these bounds for the
+	// window.
+	lower, upper := now.requested.Sub(before.received), now.received.Sub(before.requested)
+	out := make(map[containerKey]usage, len(now.byContainer))
+	for s, c := range now.byContainer {
 		if !c.hasCPU || !c.hasMemory {
 			continue
 		}
-		was := before.of[s]
-		cpu, window := c.cpu-was.cpu, min(max(c.at.Sub(was.at), least), most)
-		restarted := cpu < 0 || !c.started.IsZero() && !was.started.IsZero() && !c.started.Equal(was.started)
-		if !was.hasCPU || restarted {
-			if cpu, window = c.cpu, c.at.Sub(c.started); c.started.IsZero() || window > most+unlisted {
+		previous := before.byContainer[s]
+		cpu, window := c.cpu-previous.cpu, min(max(c.at.Sub(previous.at), lower), upper)
+		restarted := cpu < 0 || !c.started.IsZero() && !previous.started.IsZero() && !c.started.Equal(previous.started)
+		if !previous.hasCPU || restarted {
+			if cpu, window = c.cpu, c.at.Sub(c.started); c.started.IsZero() || window > upper+maxReportDelay {
 				continue
 			}
 		}
-		if window >= shortest {
-			out[s] = use{int64(math.Round(min(cpu/window.Seconds(), mostCores) * 1e9)), int64(c.memory), window.Round(time.Millisecond), c.started}
+		if window >= minWindow {
+			out[s] = usage{int64(math.Round(min(cpu/window.Seconds(), maxCores) * 1e9)), int64(c.memory), window.Round(time.Millisecond), c.started}
 		}
 	}
 	return out

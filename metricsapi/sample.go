@@ -18,30 +18,30 @@ import (
 )
 
 const (
-	// format is Prometheus' binary one, which every noded serves, and which costs a fraction of the text to read.
+	// format is Prometheus' protobuf format. Every noded serves it, and it is much cheaper to parse than text.
 	format = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
-	// mostBytes of an answer are room for some thousand containers.
-	mostBytes   = 4 << 20
-	defaultPort = 10250
+	// maxResponseBytes is enough for several thousand containers.
+	maxResponseBytes = 4 << 20
+	defaultPort      = 10250
 )
 
-// subject is a container, or the node itself where it is zero.
-type subject struct{ namespace, pod, container string }
+// containerKey identifies a container. The zero value stands for the node itself.
+type containerKey struct{ namespace, pod, container string }
 
-// counters are what a node says of a subject. Times are of the node's clock.
+// counters holds the raw metrics of a container or node. The times come from the node's clock.
 type counters struct {
-	at, started       time.Time // started is zero where the node does not say
+	at, started       time.Time // started is zero if the node does not report it
 	cpu, memory       float64   // seconds, bytes
 	hasCPU, hasMemory bool
 }
 
-// reading is one answer of a node. It was made between asked and answered, by this process's clock.
-type reading struct {
-	asked, answered time.Time
-	of              map[subject]counters
+// sample is the result of one scrape. It was taken between requested and received, on this process's clock.
+type sample struct {
+	requested, received time.Time
+	byContainer         map[containerKey]counters
 }
 
-// address is where the API server reaches a node for logs too.
+// address returns the node's endpoint, the same one that the API server uses for logs.
 func address(n *v1.Node) (string, error) {
 	port := int(n.Status.DaemonEndpoints.KubeletEndpoint.Port)
 	if port <= 0 {
@@ -54,11 +54,11 @@ func address(n *v1.Node) (string, error) {
 			}
 		}
 	}
-	return "", errors.New("it has no address")
+	return "", errors.New("the node has no address")
 }
 
-// read asks a node. It follows no redirect.
-func read(ctx context.Context, t http.RoundTripper, n *v1.Node) (*reading, error) {
+// scrapeNode fetches a node's metrics. It does not follow redirects.
+func scrapeNode(ctx context.Context, t http.RoundTripper, n *v1.Node) (*sample, error) {
 	host, err := address(n)
 	if err != nil {
 		return nil, err
@@ -67,21 +67,21 @@ func read(ctx context.Context, t http.RoundTripper, n *v1.Node) (*reading, error
 	if err != nil {
 		return nil, err
 	}
-	req.URL.Host = host // what a node writes there is a host, and never a path
+	req.URL.Host = host // set separately, so that a node cannot inject a path through its address
 	req.Header = http.Header{"Accept": {format}, "Accept-Encoding": {"identity"}}
-	r := &reading{asked: time.Now()}
+	r := &sample{requested: time.Now()}
 	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers with status %d", req.URL, resp.StatusCode)
+		return nil, fmt.Errorf("%s returned status %d", req.URL, resp.StatusCode)
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, mostBytes))
-	r.answered = time.Now()
+	body, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxResponseBytes))
+	r.received = time.Now()
 	if err == nil {
-		r.of, err = parse(body)
+		r.byContainer, err = parse(body)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", req.URL, err)
@@ -89,12 +89,13 @@ func read(ctx context.Context, t http.RoundTripper, n *v1.Node) (*reading, error
 	return r, nil
 }
 
-// parse takes the series of https://kubernetes.io/docs/reference/instrumentation/node-metrics that are needed.
-func parse(body []byte) (map[subject]counters, error) {
-	out := map[subject]counters{}
+// parse extracts the required series, which https://kubernetes.io/docs/reference/instrumentation/node-metrics
+// describes.
+func parse(body []byte) (map[containerKey]counters, error) {
+	out := map[containerKey]counters{}
 	for in := bytes.NewReader(body); in.Len() > 0; {
 		var f dto.MetricFamily
-		if err := (protodelim.UnmarshalOptions{MaxSize: mostBytes}).UnmarshalFrom(in, &f); err != nil {
+		if err := (protodelim.UnmarshalOptions{MaxSize: maxResponseBytes}).UnmarshalFrom(in, &f); err != nil {
 			return nil, err
 		}
 		for _, m := range f.Metric {
@@ -102,7 +103,7 @@ func parse(body []byte) (map[subject]counters, error) {
 			if math.IsNaN(v) || v < 0 || v >= 1<<62 {
 				continue
 			}
-			s := subjectOf(m)
+			s := containerKeyOf(m)
 			c := out[s]
 			switch f.GetName() {
 			case "node_cpu_usage_seconds_total", "container_cpu_usage_seconds_total":
@@ -110,20 +111,20 @@ func parse(body []byte) (map[subject]counters, error) {
 			case "node_memory_working_set_bytes", "container_memory_working_set_bytes":
 				c.memory, c.hasMemory = v, true
 			case "container_start_time_seconds":
-				c.started = time.Unix(int64(v), 0) // as a pod's status has it
+				c.started = time.Unix(int64(v), 0) // whole seconds, as in a pod's status
 			default:
 				continue
 			}
 			out[s] = c
 		}
 	}
-	if !out[subject{}].hasCPU {
-		return nil, errors.New("the node could not measure itself: see `journalctl -u noded` there")
+	if !out[containerKey{}].hasCPU {
+		return nil, errors.New("the node reported no CPU usage for itself: see `journalctl -u noded` on the node")
 	}
 	return out, nil
 }
 
-func subjectOf(m *dto.Metric) (s subject) {
+func containerKeyOf(m *dto.Metric) (s containerKey) {
 	for _, l := range m.Label {
 		switch l.GetName() {
 		case "namespace":
