@@ -17,32 +17,31 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// keysEvery is how old what was read of key files may be. Upstream reads them once.
+// keyReloadInterval is the maximum age of the cached key files. Upstream reads them only once.
 const keysEvery = 5 * time.Second
 
-// AccountKeys verify and sign ServiceAccount tokens by the keys that are in a peer's
-// directory at the time: new ones are taken up while the server runs.
+// AccountKeys signs and verifies ServiceAccount tokens with the keys in a peer's PKI directory. It reloads them while
+// the server runs.
 type AccountKeys struct {
 	dir    pki.Dir
 	issuer string
 
 	mu        sync.Mutex
 	looked    time.Time
-	pub, key  []byte // the files as they were read
+	pub, key  []byte // the file contents at the last load
 	verify    serviceaccount.PublicKeysGetter
 	sign      serviceaccount.TokenGenerator
 	listeners []serviceaccount.Listener
 }
 
-// NewAccountKeys returns keys that sign in the name of issuer.
+// NewAccountKeys loads the keys in dir. Tokens are signed with the given issuer.
 func NewAccountKeys(dir pki.Dir, issuer string) (*AccountKeys, error) {
 	k := &AccountKeys{dir: dir, issuer: issuer}
 	_, err := k.read()
 	return k, err
 }
 
-// read takes up what the files hold and says whether that is new; on an error what was
-// read before stays.
+// load reads the key files and reports whether they changed. After an error, the previous keys stay in use.
 func (k *AccountKeys) read() (changed bool, err error) {
 	pub, err := os.ReadFile(k.dir.SAPub())
 	if err != nil {
@@ -69,7 +68,7 @@ func (k *AccountKeys) read() (changed bool, err error) {
 	}
 	sign, err := serviceaccount.JWTTokenGenerator(k.issuer, private)
 	if err != nil {
-		return false, fmt.Errorf("generator of ServiceAccount tokens: %w", err)
+		return false, fmt.Errorf("create the ServiceAccount token generator: %w", err)
 	}
 	k.pub, k.key, k.verify, k.sign = pub, key, verify, sign
 	return true, nil
@@ -82,7 +81,7 @@ func (k *AccountKeys) current() (serviceaccount.PublicKeysGetter, serviceaccount
 		k.looked = time.Now()
 		changed, err := k.read()
 		if err != nil {
-			slog.Error("ServiceAccount keys not read again; those of before hold", "error", err)
+			slog.Error("cannot reload the ServiceAccount keys; keeping the previous keys", "error", err)
 		}
 		if changed {
 			tell = slices.Clone(k.listeners)
@@ -91,7 +90,7 @@ func (k *AccountKeys) current() (serviceaccount.PublicKeysGetter, serviceaccount
 	verify, sign := k.verify, k.sign
 	k.mu.Unlock()
 	for _, l := range tell {
-		l.Enqueue() // asks for the keys at once
+		l.Enqueue() // calls back for the keys immediately, so mu must not be held
 	}
 	return verify, sign
 }
@@ -109,8 +108,8 @@ func (k *AccountKeys) AddListener(l serviceaccount.Listener) {
 	k.listeners = append(k.listeners, l)
 }
 
-// GetCacheAgeMaxSeconds implements serviceaccount.PublicKeysGetter. Package pki has new
-// keys sign no sooner.
+// GetCacheAgeMaxSeconds implements serviceaccount.PublicKeysGetter. Package pki waits at least this long before it
+// signs with a new key.
 func (k *AccountKeys) GetCacheAgeMaxSeconds() int {
 	verify, _ := k.current()
 	return verify.GetCacheAgeMaxSeconds()

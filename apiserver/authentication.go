@@ -71,7 +71,7 @@ func writeAuthentication(s *settings) (changed bool, err error) {
 	path := authenticationFile(s)
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("read authentication configuration of before: %w", err)
+		return false, fmt.Errorf("read the previous authentication configuration: %w", err)
 	}
 	if bytes.Equal(old, merged) {
 		return false, nil
@@ -111,7 +111,7 @@ func followAuthentication(ctx context.Context, s *settings) {
 			}
 		case err.Error() != told:
 			told = err.Error()
-			slog.Error("authentication configuration not reloaded; the one before holds", "error", err)
+			slog.Error("cannot reload the authentication configuration; keeping the previous one", "error", err)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 const componentStatuses = "componentstatuses"
 
-// component is a part of the cluster that componentstatuses tells of.
+// componentCheck is the health check of one entry in componentstatuses.
 type component func() error
 
 func (c component) DoServerCheck() (probe.Result, string, error) {
@@ -29,9 +29,9 @@ func (c component) DoServerCheck() (probe.Result, string, error) {
 	return probe.Success, "ok", nil
 }
 
-// serveComponents has c answer who reads componentstatuses from checks. Upstream asks ports of this host that belong to
-// programs of their own, and has no option for it; so its storage is served here, with other checks, behind authentication
-// and authorization like the rest of the API.
+// serveComponents makes c serve componentstatuses from checks. Upstream probes the local ports of separate component
+// processes and has no option to change that. So its storage is served here with different checks, behind the usual
+// authentication and authorization.
 func serveComponents(c *genericapiserver.Config, checks map[string]func() error) {
 	servers := map[string]componentstatus.Server{}
 	for name, check := range checks {

@@ -8,7 +8,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// What `kubectl get cs` shows is how the parts of this process are, not who listens on ports of other programs.
+// `kubectl get cs` shows the health of this process's components, and does not probe the ports of other programs.
 func TestComponentStatusesTellOfThisProcess(t *testing.T) {
 	c := start(t)
 	client, err := kubernetes.NewForConfig(c.server.LoopbackConfig())
@@ -24,14 +24,14 @@ func TestComponentStatusesTellOfThisProcess(t *testing.T) {
 		got[s.Name] = string(s.Conditions[0].Status) + s.Conditions[0].Error
 	}
 	if len(got) != 3 || got["etcd-0"] != "True" || got["scheduler"] != "True" || got["controller-manager"] != "Falseit stands still" {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want etcd-0 and scheduler healthy, and controller-manager unhealthy", got)
 	}
 	one, err := client.CoreV1().ComponentStatuses().Get(t.Context(), "scheduler", metav1.GetOptions{})
 	if err != nil || one.Name != "scheduler" || one.Conditions[0].Message != "ok" {
-		t.Errorf("%+v, %v", one, err)
+		t.Errorf("got %+v, %v; want a healthy scheduler", one, err)
 	}
 	table, err := client.CoreV1().RESTClient().Get().AbsPath("/api/v1/componentstatuses").SetHeader("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io").DoRaw(t.Context())
 	if err != nil || !strings.Contains(string(table), `"kind":"Table"`) || !strings.Contains(string(table), `"cells":["scheduler","Healthy","ok",""]`) {
-		t.Errorf("%s, %v", table, err)
+		t.Errorf("got %s, %v; want a table with a healthy scheduler", table, err)
 	}
 }

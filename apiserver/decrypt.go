@@ -13,19 +13,19 @@ import (
 	"k8s.io/apiserver/pkg/storage/value"
 )
 
-// Decrypter tells by an EncryptionConfiguration whether values of the store can be read,
-// as the API server reads them. It may talk to KMS plugins until ctx ends. No error of it
-// quotes keys or values.
+// Decrypter returns a function that checks whether a stored value can be decrypted with an EncryptionConfiguration, in
+// the same way as the API server does it. It may call KMS plugins until ctx ends. Its errors never quote keys or
+// values.
 func Decrypter(ctx context.Context, config []byte) (func(ctx context.Context, key string, value []byte) error, error) {
-	// Upstream takes a path alone, and keys are not for the disk.
+	// Upstream only accepts a path, and the keys must not be written to disk.
 	fd, err := unix.MemfdCreate("encryption", unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("make room for the encryption configuration: %w", err)
+		return nil, fmt.Errorf("create an in-memory file for the encryption configuration: %w", err)
 	}
 	f := os.NewFile(uintptr(fd), "encryption")
 	defer f.Close()
 	if _, err := f.Write(config); err != nil {
-		return nil, fmt.Errorf("make room for the encryption configuration: %w", err)
+		return nil, fmt.Errorf("write the encryption configuration to an in-memory file: %w", err)
 	}
 	loaded, err := encryptionconfig.LoadEncryptionConfig(ctx, fmt.Sprintf("/proc/self/fd/%d", fd), false, "")
 	if err != nil {
@@ -39,7 +39,7 @@ func Decrypter(ctx context.Context, config []byte) (func(ctx context.Context, ke
 				return nil
 			}
 		}
-		// A rule may name the resource by its group, or all of them.
+		// A rule may name the resource with its group or with a wildcard, so try every transformer.
 		for _, t := range loaded.Transformers {
 			if _, _, other := t.TransformFromStorage(ctx, stored, value.DefaultContext(key)); other == nil {
 				return nil

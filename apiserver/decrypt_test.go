@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// TestDecrypterReadsWhatTheAPIWrote: with its keys, with others, with none.
+// The test decrypts a stored Secret with the right key, a wrong key and an invalid configuration.
 func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	if err := c.outside.writeEncryption("aescbc", "key1"); err != nil {
@@ -45,6 +45,6 @@ func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
 		t.Errorf("with another key: got %v, want an error that no key matches", err)
 	}
 	if err := can("secrets: of mine"); err == nil || strings.Contains(err.Error(), "of mine") {
-		t.Errorf("what is no configuration: %v", err)
+		t.Errorf("invalid configuration: got %v, want an error that does not quote it", err)
 	}
 }

@@ -37,7 +37,7 @@ func (s *Server) Encryption() *Encryption {
 	}
 	rules, err := encryptionRules(b)
 	if err != nil {
-		return &Encryption{Problem: fmt.Errorf("encryption configuration %s: %w; what was read before holds", path, err)}
+		return &Encryption{Problem: fmt.Errorf("encryption configuration %s: %w; the previous configuration stays in effect", path, err)}
 	}
 	e := &Encryption{Rules: rules, Problem: private(path)}
 	loaded, err := loadedEncryption()
@@ -45,7 +45,7 @@ func (s *Server) Encryption() *Encryption {
 	case err != nil:
 		e.Problem = errors.Join(e.Problem, err)
 	case loaded != fmt.Sprintf("sha256:%x", sha256.Sum256(b)):
-		e.Problem = errors.Join(e.Problem, fmt.Errorf("encryption configuration %s was changed and is not in force: if it stays so for more than %s, the log says why", path, 3*s.settings.ReloadInterval))
+		e.Problem = errors.Join(e.Problem, fmt.Errorf("encryption configuration %s was changed but is not loaded yet: if this lasts longer than %s, see the log for the cause", path, 3*s.settings.ReloadInterval))
 	}
 	return e
 }
@@ -102,7 +102,7 @@ func loadedEncryption() (string, error) {
 	const name = "apiserver_encryption_config_controller_last_config_info"
 	families, err := legacyregistry.DefaultGatherer.Gather()
 	if err != nil {
-		return "", fmt.Errorf("which encryption configuration is in force: %w", err)
+		return "", fmt.Errorf("determine the active encryption configuration: %w", err)
 	}
 	for _, f := range families {
 		if f.GetName() != name {
@@ -116,5 +116,5 @@ func loadedEncryption() (string, error) {
 			}
 		}
 	}
-	return "", fmt.Errorf("which encryption configuration is in force: there is no metric %s", name)
+	return "", fmt.Errorf("determine the active encryption configuration: there is no metric %s", name)
 }

@@ -11,20 +11,20 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// holdFor is the longest that clients of a server which has just started are held back. Without one of the caches (a KMS
-// plugin that is down, say) an operator must still get in.
+// maxStartupHold is the longest that a starting server delays requests. An operator must still get in if a cache cannot
+// sync, for example because a KMS plugin is down.
 const holdFor = 30 * time.Second
 
-// gate has the server judge nobody before it can: upstream opens its port first and then reads roles, bindings, bootstrap
-// tokens and what nodes may see, and until it has, it refuses good clients with 401 and 403. Here they wait. The clients
-// within this process, which fill the caches, do not, nor does whoever asks how the server is.
+// startupGate delays requests until the server can authenticate and authorize them. Upstream opens its port before it
+// has loaded roles, bindings, bootstrap tokens and the node authorizer's graph, and meanwhile rejects valid clients
+// with 401 and 403. Health checks are not delayed, and neither are the in-process clients that fill the caches.
 type gate struct {
 	informers informers.SharedInformerFactory
 	filled    []cache.InformerSynced
 	open      chan struct{}
 }
 
-// newGate puts a gate before what c will serve.
+// newStartupGate installs a gate in front of the handler chain of c.
 func newGate(c *genericapiserver.Config, f informers.SharedInformerFactory) *gate {
 	g := &gate{informers: f, open: make(chan struct{})}
 	rbac, core := f.Rbac().V1(), f.Core().V1()
@@ -39,7 +39,7 @@ func newGate(c *genericapiserver.Config, f informers.SharedInformerFactory) *gat
 	return g
 }
 
-// run opens the gate when the caches are filled, or after holdFor.
+// run opens the gate when the caches have synced, or after maxStartupHold.
 func (g *gate) run(ctx context.Context) {
 	defer close(g.open)
 	ctx, cancel := context.WithTimeout(ctx, holdFor)

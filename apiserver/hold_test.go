@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// early is a client whose rights are in the store when the server starts, and who asks from the first moment on.
+// earlyClient sends requests from the moment the server starts. Its RBAC objects are already in the store.
 type early struct {
 	client *http.Client
 	url    string
@@ -47,7 +47,7 @@ func newEarly(c *cluster, p store.Proposer) (*early, error) {
 	return &early{client: client, url: cfg.Host + "/api/v1/configmaps?limit=1"}, err
 }
 
-// ask asks until what it returns is called.
+// poll sends requests until stop is called.
 func (e *early) ask() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -59,7 +59,7 @@ func (e *early) ask() (stop func()) {
 			}
 			resp, err := e.client.Do(req)
 			if err != nil {
-				continue // the port is not open, or the test goes on
+				continue // the port is not open yet, or stop was called
 			}
 			body, _ := io.ReadAll(resp.Body)
 			resp.Body.Close()
@@ -71,10 +71,10 @@ func (e *early) ask() (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// TestNobodyIsRefusedBeforeRightsAreRead: a server that has just started knows no roles yet, and must not say no for that.
+// A starting server has not loaded its roles yet, and must not reject clients because of that.
 func TestNobodyIsRefusedBeforeRightsAreRead(t *testing.T) {
 	c := start(t)
 	if c.early.answered == 0 || len(c.early.refused) > 0 {
-		t.Errorf("%d requests were answered while the server started, %d refused: %.300q", c.early.answered, len(c.early.refused), c.early.refused)
+		t.Errorf("got %d responses during startup with %d rejections, want responses and no rejections: %.300q", c.early.answered, len(c.early.refused), c.early.refused)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 )
 
-// lasting answers at once, and goes on until the client leaves.
+// streamingHandler responds immediately and stays open until the client disconnects.
 func lasting(w http.ResponseWriter, r *http.Request) {
 	_, limited := r.Context().Deadline()
 	fmt.Fprintln(w, "limited:", limited)
@@ -33,9 +33,9 @@ func TestNodesHearAllTheTime(t *testing.T) {
 		return bufio.NewReader(body).ReadString('\n')
 	}
 	if line, err := ask("system:node:n1", "system:nodes"); err != nil || line != "limited: false\n" {
-		t.Errorf("a node hears %q, %v: want an answer at once that has no end of its own", line, err)
+		t.Errorf("as a node: got %q, %v; want an immediate response without a deadline", line, err)
 	}
 	if _, err := ask("somebody"); !apierrors.IsForbidden(err) {
-		t.Errorf("somebody who is no node hears %v", err)
+		t.Errorf("as another user: got %v, want Forbidden", err)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// TestListsAreTheSameBothWays: of every resource that is served, custom ones in two versions among them, a list of encoded
-// items has the bytes of one that upstream's encoder makes whole. It does that for a client that says how it is to be indented.
+// For every served resource, including a custom resource in two versions, a spliced list has the same bytes as one from
+// upstream's encoder. The pretty parameter forces upstream's encoder.
 func TestListsAreTheSameBothWays(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	cs := c.admin(t)
@@ -42,7 +42,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 		})
 	}
 	paths := []string{"/apis/both.example.com/v1/ways", "/apis/both.example.com/v2/namespaces/default/ways"}
-	_, served, _ := cs.Discovery().ServerGroupsAndResources() // other tests leave groups that do not answer
+	_, served, _ := cs.Discovery().ServerGroupsAndResources() // other tests leave unavailable API groups behind
 	for _, list := range served {
 		gv, err := schema.ParseGroupVersion(list.GroupVersion)
 		if err != nil {
@@ -58,7 +58,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 		t.Fatalf("only %d resources are served", len(paths))
 	}
 	at := fmt.Sprint(c.store.Revision())
-	defer func() { // a new definition may give other defaults: who has the objects of before has to list again
+	defer func() { // a changed CRD may have different defaults, so clients with older objects have to relist
 		patch := `[{"op":"add","path":"/spec/versions/0/schema/openAPIV3Schema/properties","value":{"new":{"type":"string","default":"yes"}}}]`
 		if err := cs.RESTClient().Patch(types.JSONPatchType).AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/ways.both.example.com").Body([]byte(patch)).Do(ctx).Error(); err != nil {
 			t.Fatal(err)
@@ -66,7 +66,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 		poll.UntilNoError(t, within, "a watch from before the definition changed is refused", func() error {
 			b, err := cs.RESTClient().Get().AbsPath(paths[0]).Param("watch", "true").Param("timeoutSeconds", "1").Param("resourceVersion", at).DoRaw(ctx)
 			if err == nil && !strings.Contains(string(b), `"code":410`) {
-				err = fmt.Errorf("it has %q", b)
+				err = fmt.Errorf("got %q, want status 410", b)
 			}
 			return err
 		})
@@ -119,14 +119,14 @@ func TestTheSizeOfAListIsCounted(t *testing.T) {
 		}
 		poll.UntilNoError(t, within, "the metric has the list as "+accept, func() error {
 			if counted := sum() - before; counted != float64(len(b)) {
-				return fmt.Errorf("%v of %d bytes", counted, len(b))
+				return fmt.Errorf("got %v bytes, want %d", counted, len(b))
 			}
 			return nil
 		})
 	}
 }
 
-// TestNamesDoNotChooseRoutes: what the router has said for one name is not taken for a path that is more than a name.
+// A cached route must only be reused for paths that differ in nothing but the namespace and name.
 func TestNamesDoNotChooseRoutes(t *testing.T) {
 	c := start(t)
 	maps(t, c, "watch", 1)
@@ -147,7 +147,7 @@ func TestNamesDoNotChooseRoutes(t *testing.T) {
 			{http.MethodPost, "/api/v1/namespaces/watch/configmaps/m000", http.StatusMethodNotAllowed},
 		} {
 			if got := get(t, admin, r.method, r.path); got != r.want {
-				t.Errorf("%s %s: %d, want %d", r.method, r.path, got, r.want)
+				t.Errorf("%s %s: got %d, want %d", r.method, r.path, got, r.want)
 			}
 		}
 	}

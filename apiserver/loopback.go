@@ -14,21 +14,23 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/inprocess"
 )
 
-// loopbackCheck is upstream's, by which the server is to be restarted after three years: then the certificate ends by which
-// it talks to itself. Here nobody uses that.
+// loopbackCheck is upstream's health check that forces a restart when the loopback certificate expires after three
+// years. The in-process transport does not use that certificate.
 const loopbackCheck = "loopback-serving-certificate"
 
-// loopback is how the clients of this process reach the server.
+// loopback is the transport through which in-process clients reach the server.
 type loopback struct {
 	*inprocess.Transport
-	// shared is what all clients of equal configuration get from client-go while it is referred to.
+	// shared is the transport that client-go gives to all clients with this configuration. The reference keeps it in
+	// client-go's cache.
 	shared http.RoundTripper
 }
 
-// newLoopback has the clients of c call the server's handler. Upstream has made many of them before its configuration can
-// be changed, but they share one transport, which none has used yet: that is made one which passes every request on.
+// newLoopback makes the clients of c call the server's handler directly. Upstream creates many clients before the
+// configuration can be changed, but they share one transport that is still unused. That transport is rewritten to
+// forward every request.
 func newLoopback(c *rest.Config) (*loopback, error) {
-	// Without the credentials, which wrap what is shared.
+	// Omit the credentials, because they only wrap the shared transport.
 	shared, err := rest.TransportFor(rest.AnonymousClientConfig(c))
 	if err != nil {
 		return nil, fmt.Errorf("loopback transport: %w", err)
@@ -42,7 +44,7 @@ func newLoopback(c *rest.Config) (*loopback, error) {
 		}
 		w, ok := rt.(utilnet.RoundTripperWrapper)
 		if !ok {
-			return nil, fmt.Errorf("loopback transport: %T is not known", rt)
+			return nil, fmt.Errorf("loopback transport: unknown type %T", rt)
 		}
 		rt = w.WrappedRoundTripper()
 	}

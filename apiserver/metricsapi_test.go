@@ -28,7 +28,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// meteredNode registers a node that uses a MiB, and tells that to clients of the cluster alone.
+// addNodeWithMetrics registers a node that reports 1 MiB of memory usage, and requires a client certificate from the
+// cluster CA.
 func meteredNode(t *testing.T, c *cluster, name string) {
 	t.Helper()
 	ca, err := c.dir.Authority()
@@ -79,7 +80,7 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 	usage, agg := metricsclient.NewForConfigOrDie(cfg), aggregator.NewForConfigOrDie(cfg).ApiregistrationV1().APIServices()
 	meteredNode(t, c, "metered")
 
-	// discovered checks the versions in the aggregated and in the plain list of groups.
+	// checkDiscovery checks the group's versions in aggregated and in legacy discovery.
 	discovered := func(want ...string) error {
 		for _, d := range []discovery.DiscoveryInterface{discovery.NewDiscoveryClientForConfigOrDie(cfg), discovery.NewDiscoveryClientForConfigOrDie(cfg).WithLegacy()} {
 			groups, err := d.ServerGroups()
@@ -94,7 +95,7 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 					}
 				}
 			}
-			// A version whose server does not answer is not in the aggregated one.
+			// Aggregated discovery omits a version whose server is unavailable.
 			if !slices.Equal(got, want) && (got != nil || len(want) != 1) {
 				return fmt.Errorf("discovery has the versions %v, want %v", got, want)
 			}
@@ -115,7 +116,7 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 			for _, r := range lists[i].APIResources {
 				got = append(got, fmt.Sprintf("%s %s %s %v %v", r.Name, r.SingularName, r.Kind, r.Namespaced, r.Verbs))
 			}
-			// Without delete and watch, the garbage collector and the end of a namespace leave them alone.
+			// Without the delete and watch verbs, the garbage collector and namespace deletion ignore these resources.
 			if !slices.Equal(got, []string{"nodes nodemetrics NodeMetrics false [get list]", "pods podmetrics PodMetrics true [get list]"}) {
 				return fmt.Errorf("resources are %q", got)
 			}
@@ -143,18 +144,18 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 		}
 		return nil
 	}
-	poll.UntilNoError(t, within, "usage is served", ours)
+	poll.UntilNoError(t, within, "the built-in metrics API is served", ours)
 
 	b, err := cs.RESTClient().Get().AbsPath("/apis/metrics.k8s.io/v1/nodes").Param("labelSelector", "metered").SetHeader("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io").DoRaw(ctx)
 	var table metav1.Table
 	if err != nil || json.Unmarshal(b, &table) != nil || len(table.Rows) != 1 || table.Rows[0].Cells[2] != "1Mi" {
-		t.Errorf("table: %s, %v", b, err)
+		t.Errorf("got table %s, %v; want one row with 1Mi", b, err)
 	}
 	if _, err := usage.MetricsV1().PodMetricses("default").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=x"}); !apierrors.IsBadRequest(err) {
-		t.Errorf("a field that PodMetrics have not: %v", err)
+		t.Errorf("unsupported field selector: got %v, want BadRequest", err)
 	}
 	if _, err := metricsclient.NewForConfigOrDie(c.as(t, "stranger")).MetricsV1().PodMetricses("default").List(ctx, metav1.ListOptions{}); !apierrors.IsForbidden(err) {
-		t.Errorf("a user without a role: %v", err)
+		t.Errorf("a user without a role: got %v, want Forbidden", err)
 	}
 
 	const theirs = "v1beta1.metrics.k8s.io"
@@ -164,7 +165,7 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 	}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	poll.UntilNoError(t, within, "the group is metrics-server's, which does not run", func() error {
+	poll.UntilNoError(t, within, "the group is routed to metrics-server, which is not running", func() error {
 		if _, err := usage.MetricsV1beta1().NodeMetricses().List(ctx, metav1.ListOptions{}); !apierrors.IsServiceUnavailable(err) {
 			return fmt.Errorf("v1beta1: %v", err)
 		}
@@ -172,12 +173,12 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 			return fmt.Errorf("v1: %v", err)
 		}
 		if paths, err := cs.Discovery().OpenAPIV3().Paths(); err != nil || paths["apis/metrics.k8s.io/v1"] != nil {
-			return fmt.Errorf("OpenAPI has ours: %v", err)
+			return fmt.Errorf("OpenAPI still lists the built-in group: %v", err)
 		}
 		return discovered("v1beta1")
 	})
 	if err := agg.Delete(ctx, theirs, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	poll.UntilNoError(t, within, "ours is back", ours)
+	poll.UntilNoError(t, within, "the built-in metrics API is served again", ours)
 }

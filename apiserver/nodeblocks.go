@@ -20,7 +20,7 @@ import (
 	"k8s.io/kubernetes/pkg/apis/core/validation"
 )
 
-// nodeStorage notes the storage of Nodes while upstream's registry makes it.
+// nodeStorage is a RESTOptionsGetter that captures the storage of Nodes when upstream's registry creates it.
 type nodeStorage struct {
 	next    generic.RESTOptionsGetter
 	storage kstorage.Interface
@@ -43,8 +43,9 @@ func (n *nodeStorage) GetRESTOptions(r schema.GroupResource, example runtime.Obj
 	return o, nil
 }
 
-// AddPodCIDR gives a Node that has a block of one family a block of the other. No client can: the API refuses every change
-// of spec.podCIDRs, so that elsewhere each node has to be deleted for it. A Node that has the block is left as it is.
+// AddPodCIDR adds a pod CIDR of the second IP family to a Node. Clients cannot do this, because the API rejects every
+// change to spec.podCIDRs; other clusters have to delete each Node instead. It does nothing if the Node already has the
+// CIDR.
 func (s *Server) AddPodCIDR(ctx context.Context, name string, uid types.UID, block netip.Prefix) error {
 	nodes := &s.settings.nodes
 	key, err := nodes.key(&core.Node{ObjectMeta: metav1.ObjectMeta{Name: name}})

@@ -23,7 +23,7 @@ func TestANodeGainsABlockOfTheOtherFamilyAndByNoClient(t *testing.T) {
 	block := netip.MustParsePrefix("fd00:9::/64")
 	n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, block.String())
 	if _, err := nodes.Update(ctx, n, metav1.UpdateOptions{}); !apierrors.IsInvalid(err) {
-		t.Errorf("a client adds a block: %v", err)
+		t.Errorf("a client adds a CIDR: got %v, want Invalid", err)
 	}
 	if err := c.server.AddPodCIDR(ctx, n.Name, "another", block); !apierrors.IsConflict(err) {
 		t.Errorf("another UID: got %v, want a conflict", err)
@@ -32,19 +32,19 @@ func TestANodeGainsABlockOfTheOtherFamilyAndByNoClient(t *testing.T) {
 		t.Errorf("a second IPv4 block: got %v, want an error that allows one CIDR for each IP family", err)
 	}
 	if err := c.server.AddPodCIDR(ctx, "nobody", n.UID, block); !apierrors.IsNotFound(err) {
-		t.Errorf("a node that is gone: %v", err)
+		t.Errorf("unknown node: got %v, want NotFound", err)
 	}
-	for range 2 { // an answer may be lost
+	for range 2 { // the call must be idempotent
 		if err := c.server.AddPodCIDR(ctx, n.Name, n.UID, block); err != nil {
 			t.Fatal(err)
 		}
 	}
 	got, err := nodes.Get(ctx, n.Name, metav1.GetOptions{})
 	if err != nil || !slices.Equal(got.Spec.PodCIDRs, n.Spec.PodCIDRs) {
-		t.Fatalf("%v, %v", got.Spec, err)
+		t.Fatalf("got %v, %v; want pod CIDRs %v", got.Spec, err, n.Spec.PodCIDRs)
 	}
 	got.Spec.Unschedulable = true
 	if _, err := nodes.Update(ctx, got, metav1.UpdateOptions{}); err != nil {
-		t.Errorf("it cannot be cordoned afterwards: %v", err)
+		t.Errorf("cordon the node afterwards: %v", err)
 	}
 }

@@ -130,7 +130,7 @@ func (o Options) validatePlugins() error {
 	}
 	for _, name := range o.DisableAdmissionPlugins {
 		if slices.Contains(ownPlugins, name) {
-			errs = append(errs, fmt.Errorf("admission plugin %s keeps nodes apart and cannot be disabled", name))
+			errs = append(errs, fmt.Errorf("admission plugin %s isolates nodes from each other and cannot be disabled", name))
 		}
 	}
 	return errors.Join(errs...)
@@ -184,7 +184,7 @@ func private(path string) error {
 		return nil //nolint:nilerr // told by who reads it
 	}
 	if fi.Mode().Perm()&0o077 != 0 {
-		return fmt.Errorf("encryption configuration: others than the owner have access to %s (mode %04o): chmod 600 it", path, fi.Mode().Perm())
+		return fmt.Errorf("encryption configuration: %s is accessible to users other than its owner (mode %04o): chmod 600 it", path, fi.Mode().Perm())
 	}
 	return nil
 }

@@ -25,11 +25,11 @@ func TestMistakesOfTheOperatorAreNamed(t *testing.T) {
 		`there is no API "apps/v9"`:             {RuntimeConfig: map[string]bool{"apps/v9": true}},
 		`there is no API "api/some"`:            {RuntimeConfig: map[string]bool{"api/some": true}},
 		`there is no admission plugin "Nobody"`: {DisableAdmissionPlugins: []string{"Nobody"}},
-		"NodeRestriction keeps nodes apart":     {DisableAdmissionPlugins: []string{"NodeRestriction"}},
-		"chmod 600 it":                          {EncryptionConfig: file("", 0o640)},
-		"audit policy: open /nowhere":           {AuditPolicy: "/nowhere"},
-		`"here" is not an absolute path`:        {AuditWebhook: "here"},
-		"missing required types: [Node]":        {AuthorizationConfig: file("apiVersion: apiserver.config.k8s.io/v1\nkind: AuthorizationConfiguration\nauthorizers: [{type: RBAC, name: rbac}]\n", 0o600)},
+		"NodeRestriction isolates nodes from each other": {DisableAdmissionPlugins: []string{"NodeRestriction"}},
+		"chmod 600 it":                   {EncryptionConfig: file("", 0o640)},
+		"audit policy: open /nowhere":    {AuditPolicy: "/nowhere"},
+		`"here" is not an absolute path`: {AuditWebhook: "here"},
+		"missing required types: [Node]": {AuthorizationConfig: file("apiVersion: apiserver.config.k8s.io/v1\nkind: AuthorizationConfiguration\nauthorizers: [{type: RBAC, name: rbac}]\n", 0o600)},
 	} {
 		err := o.Validate()
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {

@@ -161,7 +161,7 @@ func setEvictionWait(wait *time.Duration) error {
 	seconds := strconv.FormatInt(int64(wait.Seconds()), 10)
 	for _, name := range []string{"default-not-ready-toleration-seconds", "default-unreachable-toleration-seconds"} {
 		if err := fs.Set(name, seconds); err != nil {
-			return fmt.Errorf("set how long pods stay on a lost node: %w", err)
+			return fmt.Errorf("set the default toleration period for unreachable nodes: %w", err)
 		}
 	}
 	return nil

@@ -19,7 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// adopt makes the running server's directory hold these authorities, as a peer does.
+// installCAs writes these CA generations to the running server's PKI directory, as a peer does.
 func (c *cluster) adopt(t *testing.T, all ...pki.Generation) {
 	t.Helper()
 	if _, err := c.dir.Adopt(all, time.Now()); err != nil {
@@ -40,17 +40,17 @@ func dial(address string, conf *tls.Config) error {
 	return conn.Close()
 }
 
-// works says whether a client of its own, with a new connection, is served.
+// checkAccess checks that a new client with a new connection is served.
 func works(t *testing.T, cfg *rest.Config) error {
 	t.Helper()
 	if code := get(t, cfg, http.MethodGet, "/api/v1/namespaces/rotation"); code != http.StatusOK {
-		return fmt.Errorf("answer %d", code)
+		return fmt.Errorf("got status %d, want 200", code)
 	}
 	return nil
 }
 
-// TestClientsWorkThroughARotationOfTheAuthorities: certificates and tokens of both
-// generations, and clients that trust only one of them, while the server runs on.
+// While the server keeps running, the test uses certificates and tokens of both CA generations, and clients that trust
+// only one of them.
 func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 	c := start(t)
 	ctx := testContext(t)
@@ -69,14 +69,14 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 		}
 		return r.Status.Token
 	}
-	// who keeps a kubeconfig knows the authority of the day on which it was made.
+	// A saved kubeconfig trusts only the CA that was current when it was written.
 	keep := func(cfg *rest.Config, g pki.Generation) *rest.Config {
 		cfg.CAFile, cfg.CAData = "", g.Bundle.CA.Cert
 		return cfg
 	}
-	known := func(cfg *rest.Config) error { // the token's user may do nothing, but is one
+	known := func(cfg *rest.Config) error { // the token's user is authenticated but has no permissions
 		if code := get(t, cfg, http.MethodGet, "/api/v1/namespaces/rotation"); code != http.StatusForbidden {
-			return fmt.Errorf("answer %d", code)
+			return fmt.Errorf("got status %d, want 403", code)
 		}
 		return nil
 	}
@@ -94,35 +94,35 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 	c.adopt(t, next, first)
 
 	newUser := keep(c.as(t, "ben", "system:masters"), next)
-	poll.UntilNoError(t, within, "a user of the new authority", func() error {
+	poll.UntilNoError(t, within, "a user of the new CA", func() error {
 		rt, err := rest.TLSConfigFor(newUser)
 		if err != nil {
 			return err
 		}
 		return dial(c.address, rt)
 	})
-	poll.UntilNoError(t, within, "a user of the new authority", func() error { return works(t, newUser) })
+	poll.UntilNoError(t, within, "a user of the new CA", func() error { return works(t, newUser) })
 	var newToken string
 	kid := func(token string) string { return strings.SplitN(token, ".", 2)[0] }
 	poll.UntilNoError(t, within, "a token of the new key", func() error {
 		if newToken = token(); kid(newToken) == kid(oldToken) {
-			return fmt.Errorf("the old key signs")
+			return fmt.Errorf("tokens are still signed with the old key")
 		}
 		return nil
 	})
 	if err := works(t, oldUser); err != nil {
-		t.Errorf("a user of the old authority during the rotation: %v", err)
+		t.Errorf("a user of the old CA during the rotation: %v", err)
 	}
 	for name, tok := range map[string]string{"old": oldToken, "new": newToken} {
 		for _, g := range []pki.Generation{first, next} {
 			if err := known(keep(c.bearer(tok), g)); err != nil {
-				t.Errorf("the %s token with authority %d during the rotation: %v", name, g.Number, err)
+				t.Errorf("the %s token with CA %d during the rotation: %v", name, g.Number, err)
 			}
 		}
 	}
 	body, err := c.admin(t).RESTClient().Get().AbsPath("/openid/v1/jwks").DoRaw(ctx)
 	if err != nil || strings.Count(string(body), `"kid"`) != 2 {
-		t.Errorf("published keys: %s, %v", body, err)
+		t.Errorf("got published keys %s, %v; want two", body, err)
 	}
 	var trust pki.Trust
 	body, err = client(t, c.as(t, "nobody")).RESTClient().Get().AbsPath(pki.TrustPath).DoRaw(ctx)
@@ -130,22 +130,22 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 		err = json.Unmarshal(body, &trust)
 	}
 	if err != nil || trust.Issuer != next.ID() {
-		t.Errorf("an ordinary user is told to trust %s, %v", body, err)
+		t.Errorf("got trust bundle %s, %v; want the new CA as the issuer", body, err)
 	}
 
 	c.adopt(t, next)
 	for what, cfg := range map[string]*rest.Config{"certificate": oldUser, "token": keep(c.bearer(oldToken), first)} {
 		poll.UntilNoError(t, within, "the old "+what+" is refused after the retirement", func() error {
 			if code := get(t, cfg, http.MethodGet, "/api/v1/namespaces/rotation"); code != http.StatusUnauthorized {
-				return fmt.Errorf("answer %d", code)
+				return fmt.Errorf("got status %d, want 401", code)
 			}
 			return nil
 		})
 	}
 	if err := works(t, newUser); err != nil {
-		t.Errorf("a user of the new authority after the retirement: %v", err)
+		t.Errorf("a user of the new CA after the retirement: %v", err)
 	}
 	if err := known(keep(c.bearer(newToken), first)); err != nil {
-		t.Errorf("who knows the old authority, with a new token, after the retirement: %v", err)
+		t.Errorf("a client that trusts the old CA, with a new token, after the retirement: %v", err)
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"k8s.io/apiserver/pkg/endpoints/request"
 )
 
-// mostRoutes bounds what routes remembers: clients choose the media types.
+// maxCachedRoutes limits the cache, because clients control the media types in its keys.
 const mostRoutes = 4096
 
-// routes remembers what upstream's router said. That compares each request with every route of its group, some 300 for
-// pods and ConfigMaps, and gives the same answer whatever the namespace and the name are.
+// cachingRouter caches the decisions of upstream's router. That router compares each request with every route of its
+// API group, about 300 in the core group, although the result does not depend on the namespace or name.
 type routes struct {
 	restful.CurlyRouter
 	mu    sync.RWMutex
@@ -54,7 +54,8 @@ func (r *routes) SelectRoute(services []*restful.WebService, req *http.Request) 
 	return service, route, err
 }
 
-// keyOfRoute says no unless the path is no more than group, version, namespace, resource, name and subresource.
+// routeKeyOf returns the cache key of a request. It returns false unless the path consists only of group, version,
+// namespace, resource, name and subresource.
 func keyOfRoute(req *http.Request) (routeKey, bool) {
 	i, ok := request.RequestInfoFrom(req.Context())
 	if !ok || !i.IsResourceRequest || len(i.Parts) == 0 || len(i.Parts) > 3 || i.Resource == "namespaces" {
@@ -76,6 +77,6 @@ func keyOfRoute(req *http.Request) (routeKey, bool) {
 	for _, part := range i.Parts {
 		ok = ok && next(part)
 	}
-	// Only what is short is remembered, of text that a client chose.
+	// The client controls these headers, so only short ones are cached.
 	return k, ok && rest == "" && len(k.contentType)+len(k.accept) <= 512
 }

@@ -25,7 +25,7 @@ import (
 	"k8s.io/kubernetes/pkg/controlplane/reconcilers"
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
-	"github.com/tripod-cluster/tripod/apiserver/internal/gather"
+	"github.com/tripod-cluster/tripod/apiserver/internal/coalesce"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
@@ -121,7 +121,7 @@ func (s *Server) build() error {
 	// The server of the built-in groups, which gets what the aggregator has no APIService for.
 	kube, ok := s.front.GenericAPIServer.NextDelegate().(*genericapiserver.GenericAPIServer)
 	if !ok {
-		return fmt.Errorf("the aggregator stands before a %T", s.front.GenericAPIServer.NextDelegate())
+		return fmt.Errorf("the aggregator's delegate has the unexpected type %T", s.front.GenericAPIServer.NextDelegate())
 	}
 	kube.Handler.GoRestfulContainer.Router(&routes{})
 	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
@@ -145,7 +145,7 @@ func (s *Server) shareCaches() error {
 		core.PersistentVolumes().Informer(), s.gate.informers.Discovery().V1().EndpointSlices().Informer(),
 	} {
 		if err := i.SetTransform(s.Share); err != nil {
-			return fmt.Errorf("have the caches share their objects: %w", err)
+			return fmt.Errorf("set up object sharing between the informer caches: %w", err)
 		}
 	}
 	return nil
@@ -192,7 +192,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	if s.Also != nil {
 		front.SecureServing.Listener = join(front.SecureServing.Listener, s.Also)
 	}
-	front.SecureServing.Listener = gather.Listener(front.SecureServing.Listener)
+	front.SecureServing.Listener = coalesce.Listener(front.SecureServing.Listener)
 
 	lasts := front.LongRunningFunc
 	front.LongRunningFunc = func(r *http.Request, info *request.RequestInfo) bool {
@@ -286,7 +286,7 @@ func (s *Server) run(ctx context.Context) error {
 	case err := <-done:
 		return err
 	case <-time.After(stopLimit):
-		return fmt.Errorf("API server still had requests %s after it was told to stop; they are cut off", stopLimit)
+		return fmt.Errorf("API server still had requests in flight %s after shutdown began; aborting them", stopLimit)
 	}
 }
 
@@ -318,7 +318,7 @@ func (s *Server) Ready() error {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	if err != nil {
-		return fmt.Errorf("read the answer of readyz: %w", err)
+		return fmt.Errorf("read the readyz response: %w", err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("checks fail: %s", failedChecks(string(body)))

@@ -6,9 +6,9 @@ import (
 	"k8s.io/apiserver/pkg/authentication/authenticator"
 )
 
-// A request runs in goroutines of its own, whose stacks are doubled several times on its way down the filters. Each time all
-// frames are copied and adjusted, which was a tenth of a write. Grown at once while it has few frames, a stack is cheap.
-// Watches are left alone: they keep their stacks.
+// A request runs in new goroutines, whose stacks double several times on the way through the filters. Each doubling
+// copies and adjusts all frames, which costs a tenth of a write request. Growing the stack once, while it has few
+// frames, is cheap. Watches are excluded, because they would keep the large stack.
 
 //go:noinline
 func growStack(i int) byte {
@@ -17,7 +17,8 @@ func growStack(i int) byte {
 	return room[len(room)-1-i]
 }
 
-// grown authenticates with a grown stack: that is the first thing of ours in the goroutine that upstream's time-out starts.
+// withGrownStack grows the stack before authentication, which is our first hook in the goroutine that upstream's
+// timeout filter starts.
 func grown(a authenticator.Request) authenticator.Request {
 	return authenticator.RequestFunc(func(r *http.Request) (*authenticator.Response, bool, error) {
 		if r.Method != http.MethodGet {

@@ -13,11 +13,11 @@ import (
 	"k8s.io/kubernetes/pkg/generated/openapi"
 )
 
-// schemes know all types that are built in.
+// schemes covers all built-in types.
 var schemes = []*runtime.Scheme{legacyscheme.Scheme, apiextensions.Scheme, aggregator.Scheme}
 
-// configure takes the steps of upstream's app.NewConfig, to get between the first two: after the first there is a loopback
-// client, and in the second admission plugins begin to use it.
+// configure repeats the steps of upstream's app.NewConfig, in order to install the in-process transport between the
+// first two. The first step creates the loopback client, and admission plugins start to use it in the second.
 func configure(o options.CompletedOptions) (*app.Config, *loopback, error) {
 	generic, informers, storage, err := servers.BuildGenericConfig(o.CompletedOptions, schemes, controlplane.DefaultAPIResourceConfigSource(), openapi.GetOpenAPIDefinitions, o.InformerName)
 	if err != nil {

@@ -23,21 +23,21 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// usageAPI is metrics.k8s.io in this server: one more of the built-in groups, but without an APIService. With one, Helm
-// would refuse to install metrics-server, whose own has that name, and peers of the first release would take it away.
-// What an APIService would do for it, and what happens when somebody else makes one, is in usagediscovery.go.
+// metricsAPI serves metrics.k8s.io as a built-in group without an APIService. With an APIService, Helm would refuse to
+// install metrics-server, whose APIService has the same name, and peers of the first release would delete it.
+// metricsapi_discovery.go does the work of the APIService, and handles one that someone else creates.
 type usageAPI struct {
 	scheme *runtime.Scheme
 	standIn
 }
 
-// newUsageAPI prepares config; install does the rest when the chain is built.
+// newMetricsAPI prepares config. install does the rest once the server chain is built.
 func newUsageAPI(config *app.Config) *usageAPI {
 	u := &usageAPI{scheme: runtime.NewScheme()}
 	install.Install(u.scheme)
 	metav1.AddToGroupVersion(u.scheme, schema.GroupVersion{Version: "v1"})
 
-	// Upstream has the group's definitions, but does not know which kinds they are, and kubectl explain goes by that.
+	// Upstream has the group's OpenAPI definitions but not their kinds, which kubectl explain needs.
 	kube, own := config.KubeAPIs.ControlPlane.Generic, openapi.NewDefinitionNamer(u.scheme)
 	for _, namer := range []*func(string) (string, spec.Extensions){&kube.OpenAPIConfig.GetDefinitionName, &kube.OpenAPIV3Config.GetDefinitionName} {
 		others := *namer
@@ -54,13 +54,13 @@ func newUsageAPI(config *app.Config) *usageAPI {
 	return u
 }
 
-// install adds the group to the server of the built-in ones.
+// install adds the group to the server of the built-in groups.
 func (u *usageAPI) install(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer, f informers.SharedInformerFactory, dir pki.Dir) error {
-	// NextProtos makes this another transport than the one for logs and exec, which keeps no connection open.
+	// NextProtos separates this transport from the one for logs and exec, which keeps no connections open.
 	toNodes, err := transport.New(&transport.Config{TLS: transport.TLSConfig{
 		CAFile: dir.CACert(), CertFile: dir.KubeletClient().Cert, KeyFile: dir.KubeletClient().Key, ReloadTLSFiles: true, NextProtos: []string{"h2", "http/1.1"}}})
 	if err != nil {
-		return fmt.Errorf("client of the nodes: %w", err)
+		return fmt.Errorf("create the transport for scraping nodes: %w", err)
 	}
 	nodes, pods := metricsapi.New(metricsapi.Config{Nodes: f.Core().V1().Nodes().Lister(), Pods: f.Core().V1().Pods().Lister(), Transport: toNodes})
 	group := genericapiserver.NewDefaultAPIGroupInfo(metrics.GroupName, u.scheme, metav1.ParameterCodec, serializer.NewCodecFactory(u.scheme))

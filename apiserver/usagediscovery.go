@@ -23,14 +23,16 @@ import (
 	"k8s.io/metrics/pkg/apis/metrics"
 )
 
-// usagePriority is the one that metrics-server asks for: behind all that is built in, whose nodes and pods are meant first.
+// metricsGroupPriority is the priority that metrics-server uses. It is below all built-in groups, so that "nodes" and
+// "pods" resolve to those first.
 const usagePriority = 100
 
-// standIn has our metrics.k8s.io in discovery while no APIService sends a version of that group to another server. While one
-// does, all of ours is gone: kubectl would else read one version from us, and the autoscaler another from there.
+// metricsDiscovery lists the built-in metrics.k8s.io in discovery, unless an APIService routes a version of that group
+// to another server. In that case all built-in versions are hidden, or kubectl and the autoscaler could read from
+// different sources.
 type standIn struct {
 	versions []schema.GroupVersion    // the preferred one first
-	theirs   atomic.Pointer[[]string] // versions that others serve
+	theirs   atomic.Pointer[[]string] // versions that another server provides
 }
 
 func (s *standIn) others() []string {
@@ -40,7 +42,7 @@ func (s *standIn) others() []string {
 	return nil
 }
 
-// follow keeps theirs, and what kube says of the group, as the APIServices are.
+// watchAPIServices keeps external and kube's discovery information in sync with the APIServices.
 func (s *standIn) follow(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer) error {
 	s.announce(kube)
 	kube.Handler.Director = s.listDescriptions(kube.Handler.Director)
@@ -67,7 +69,7 @@ func (s *standIn) follow(front *aggregatorapiserver.APIAggregator, kube *generic
 	return err
 }
 
-// announce puts the group into aggregated discovery.
+// addToDiscovery adds the group to aggregated discovery.
 func (s *standIn) announce(kube *genericapiserver.GenericAPIServer) {
 	for _, v := range s.versions {
 		resource := func(name, kind string, scope apidiscoveryv2.ResourceScope) apidiscoveryv2.APIResourceDiscovery {
@@ -80,8 +82,9 @@ func (s *standIn) announce(kube *genericapiserver.GenericAPIServer) {
 	}
 }
 
-// listDescriptions stands before the server of the built-in groups, whose list of OpenAPI v3 documents the aggregator asks
-// for every second. It is made once, with our group and without: nothing else changes it.
+// wrapOpenAPIIndex serves the index of OpenAPI v3 documents in front of the server of the built-in groups. The
+// aggregator polls it every second. It is computed once with and once without our group, because nothing else changes
+// it.
 func (s *standIn) listDescriptions(kube http.Handler) http.Handler {
 	var lists atomic.Pointer[[2][]byte]
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -104,11 +107,11 @@ func (s *standIn) listDescriptions(kube http.Handler) http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(both[min(len(s.others()), 1)]) // to the aggregator's memory
+		_, _ = w.Write(both[min(len(s.others()), 1)]) // an in-memory write to the aggregator
 	})
 }
 
-// before has what stands behind authorization and before the aggregator.
+// wrapAggregator returns the handler that runs after authorization and before the aggregator.
 func (s *standIn) before(next http.Handler) http.Handler {
 	plain := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.listGroups(next, w, r) })
 	either := aggregated.WrapAggregatedDiscoveryToHandler(plain, next, nil)
@@ -129,7 +132,7 @@ func (s *standIn) before(next http.Handler) http.Handler {
 	})
 }
 
-// listGroups answers with the aggregator's plain list of groups, which it makes of APIServices alone, and ours.
+// listGroups adds our group to the aggregator's legacy group list, which is built only from APIServices.
 func (s *standIn) listGroups(aggregator http.Handler, w http.ResponseWriter, r *http.Request) {
 	asked, answer := r.Clone(r.Context()), httptest.NewRecorder()
 	asked.Header = http.Header{"Accept": {"application/json"}}

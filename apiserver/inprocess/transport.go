@@ -1,5 +1,6 @@
-// Package inprocess lets the clients within a process call its HTTP handler, without a socket, TLS or frames. The handler
-// gets what it would from a connection: so a request is authenticated, authorized, admitted and audited like any other.
+// Package inprocess is an http.RoundTripper that calls a handler in the same process, without a socket, TLS or HTTP/2
+// framing. The handler sees the same request as it would from a connection, so the request is authenticated,
+// authorized, admitted and audited like any other.
 package inprocess
 
 import (
@@ -13,66 +14,68 @@ import (
 // Transport is an http.RoundTripper. Requests wait until Serve is called.
 type Transport struct {
 	serverName string
-	begun      chan struct{}
+	started    chan struct{}
 	handler    http.Handler
-	life       context.Context
+	serveCtx   context.Context
 }
 
-// New makes one whose requests seem to have asked for a server name by TLS.
+// New returns a Transport whose requests appear to have serverName as their TLS server name (SNI).
 func New(serverName string) *Transport {
-	return &Transport{serverName: serverName, begun: make(chan struct{})}
+	return &Transport{serverName: serverName, started: make(chan struct{})}
 }
 
-// Serve has h answer, until ctx ends. That ends the requests which last, as closing their connections would.
+// Serve sends requests to h until ctx ends. That also cancels long-running requests, as closing their connections
+// would.
 func (t *Transport) Serve(ctx context.Context, h http.Handler) {
-	t.handler, t.life = h, ctx
-	close(t.begun)
+	t.handler, t.serveCtx = h, ctx
+	close(t.started)
 }
 
 var errStopped = errors.New("the API server of this process has stopped")
 
-func (t *Transport) RoundTrip(asked *http.Request) (*http.Response, error) {
+func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	fail := func(err error) (*http.Response, error) {
-		if asked.Body != nil {
-			asked.Body.Close()
+		if req.Body != nil {
+			req.Body.Close()
 		}
 		return nil, err
 	}
 	select {
-	case <-t.begun:
-	case <-asked.Context().Done():
-		return fail(asked.Context().Err())
+	case <-t.started:
+	case <-req.Context().Done():
+		return fail(req.Context().Err())
 	}
-	if t.life.Err() != nil {
+	if t.serveCtx.Err() != nil {
 		return fail(errStopped)
 	}
-	if err := asked.Context().Err(); err != nil {
+	if err := req.Context().Err(); err != nil {
 		return fail(err)
 	}
-	// None of the caller's values: it may be serving a request itself, whose user and audit event are among them.
-	ctx, cancel := context.WithCancel(t.life)
-	a := newAnswer(ctx, cancel, asked.Context())
-	unlink := context.AfterFunc(asked.Context(), cancel)
-	r := t.received(ctx, asked)
+	// Do not inherit the caller's context values. It may be serving a request itself, and they would include that
+	// request's user and audit event.
+	ctx, cancel := context.WithCancel(t.serveCtx)
+	a := newResponsePipe(ctx, cancel, req.Context())
+	unlink := context.AfterFunc(req.Context(), cancel)
+	r := t.serverRequest(ctx, req)
 	go func() {
 		defer cancel()
 		defer unlink()
 		defer r.Body.Close()
 		defer func() {
-			if p := recover(); p != nil { // the handler's chain has logged it
-				a.end(fmt.Errorf("the answer to %s %s was broken off: %v", r.Method, r.URL.Path, p))
+			if p := recover(); p != nil { // the handler chain has already logged it
+				a.finish(fmt.Errorf("the response to %s %s was aborted: %v", r.Method, r.URL.Path, p))
 			}
 		}()
 		t.handler.ServeHTTP(a, r)
-		a.end(nil)
+		a.finish(nil)
 	}()
-	return a.response(asked)
+	return a.response(req)
 }
 
-// received is a request as a server has it.
-func (t *Transport) received(ctx context.Context, asked *http.Request) *http.Request {
-	r := asked.Clone(ctx)
-	r.Host, r.RequestURI, r.RemoteAddr = asked.URL.Host, asked.URL.RequestURI(), "127.0.0.1:0"
+// serverRequest converts a client request to the form in which a server receives it.
+func (t *Transport) serverRequest(ctx context.Context, req *http.Request) *http.Request {
+	r := req.Clone(ctx)
+	r.Host, r.RequestURI, r.RemoteAddr = req.URL.Host, req.URL.RequestURI(), "127.0.0.1:0"
 	r.URL.Scheme, r.URL.Host = "", ""
 	r.Proto, r.ProtoMajor, r.ProtoMinor = "HTTP/2.0", 2, 0
 	r.TLS = &tls.ConnectionState{HandshakeComplete: true, ServerName: t.serverName}

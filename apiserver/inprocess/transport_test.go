@@ -15,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/inprocess"
 )
 
-func serving(ctx context.Context, h http.HandlerFunc) *http.Client {
+func newClient(ctx context.Context, h http.HandlerFunc) *http.Client {
 	t := inprocess.New("inside")
 	t.Serve(ctx, h)
 	return &http.Client{Transport: t}
@@ -31,10 +31,10 @@ func post(ctx context.Context, t *testing.T, c *http.Client, body string) (*http
 	return c.Do(r)
 }
 
-func TestTheHandlerGetsWhatAConnectionWouldBring(t *testing.T) {
+func TestTransport_MatchesNetworkRequest(t *testing.T) {
 	type secret struct{}
 	large := strings.Repeat("0123456789", 100_000)
-	c := serving(t.Context(), func(w http.ResponseWriter, r *http.Request) {
+	c := newClient(t.Context(), func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Seen", fmt.Sprint(r.Method, " ", r.Host, " ", r.RequestURI, " ", r.Header.Get("Asked"), " ", r.TLS.ServerName, " ", r.Context().Value(secret{})))
 		w.WriteHeader(http.StatusTeapot)
 		w.Header().Set("Seen", "too late")
@@ -49,20 +49,20 @@ func TestTheHandlerGetsWhatAConnectionWouldBring(t *testing.T) {
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	if seen := resp.Header.Get("Seen"); err != nil || string(b) != large || resp.StatusCode != http.StatusTeapot || seen != "POST somewhere /a/b?c=d yes inside <nil>" {
-		t.Errorf("%s with %d of %d bytes, %v; the handler saw %q", resp.Status, len(b), len(large), err, seen)
+		t.Errorf("got %s with %d of %d bytes, %v, and request %q; want 418, the whole body and no context value", resp.Status, len(b), len(large), err, seen)
 	}
 }
 
-// TestAnAnswerThatIsCutOffSaysSo, whoever does it; and the handler is told.
-func TestAnAnswerThatIsCutOffSaysSo(t *testing.T) {
+// Whichever side aborts a response, the reader gets an error and the handler returns.
+func TestTransport_AbortedResponseReturnsError(t *testing.T) {
 	for _, who := range []string{"the caller", "the reader", "the server", "the handler"} {
 		synctest.Test(t, func(t *testing.T) {
-			life, stop := context.WithCancel(t.Context())
+			serveCtx, stop := context.WithCancel(t.Context())
 			defer stop()
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			abort := make(chan struct{})
-			c := serving(life, func(w http.ResponseWriter, r *http.Request) {
+			c := newClient(serveCtx, func(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprintln(w, "first")
 				w.(http.Flusher).Flush()
 				select {
@@ -77,20 +77,20 @@ func TestAnAnswerThatIsCutOffSaysSo(t *testing.T) {
 			}
 			lines := bufio.NewReader(resp.Body)
 			if line, err := lines.ReadString('\n'); line != "first\n" {
-				t.Fatalf("%q, %v", line, err)
+				t.Fatalf("got %q, %v; want the first line", line, err)
 			}
 			map[string]func(){"the caller": cancel, "the reader": func() { resp.Body.Close() }, "the server": stop, "the handler": func() { close(abort) }}[who]()
 			if _, err := io.ReadAll(lines); err == nil || errors.Is(err, context.Canceled) != (who == "the caller") {
-				t.Errorf("cut off by %s: %v", who, err)
+				t.Errorf("aborted by %s: got %v, want an error that is context.Canceled only for the caller", who, err)
 			}
 		})
 	}
 }
 
-func TestAHandlerWaitsForItsReader(t *testing.T) {
+func TestTransport_Backpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		written := 0
-		resp, err := post(t.Context(), t, serving(t.Context(), func(w http.ResponseWriter, _ *http.Request) {
+		resp, err := post(t.Context(), t, newClient(t.Context(), func(w http.ResponseWriter, _ *http.Request) {
 			for {
 				n, err := w.Write(bytes.Repeat([]byte("x"), 1000))
 				if written += n; err != nil {
@@ -103,33 +103,33 @@ func TestAHandlerWaitsForItsReader(t *testing.T) {
 		}
 		defer resp.Body.Close()
 		if synctest.Wait(); written > 1<<20 {
-			t.Errorf("%d bytes wait for a reader", written)
+			t.Errorf("got %d buffered bytes, want at most 1 MiB", written)
 		}
 	})
 }
 
-func TestRequestsWaitForTheServerAndFailAfterIt(t *testing.T) {
+func TestTransport_BeforeServeAndAfterStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transport, answered := inprocess.New(""), make(chan error, 1)
-		ask := func() {
+		send := func() {
 			resp, err := post(t.Context(), t, &http.Client{Transport: transport}, "")
 			if err == nil {
 				resp.Body.Close()
 			}
 			answered <- err
 		}
-		go ask()
+		go send()
 		if synctest.Wait(); len(answered) > 0 {
-			t.Fatalf("before the server began: %v", <-answered)
+			t.Fatalf("got %v before Serve, want the request to wait", <-answered)
 		}
-		life, stop := context.WithCancel(t.Context())
-		transport.Serve(life, http.NotFoundHandler())
+		serveCtx, stop := context.WithCancel(t.Context())
+		transport.Serve(serveCtx, http.NotFoundHandler())
 		if err := <-answered; err != nil {
 			t.Error(err)
 		}
 		stop()
-		if ask(); <-answered == nil {
-			t.Error("a server that has stopped answers")
+		if send(); <-answered == nil {
+			t.Error("got a response after the server stopped, want an error")
 		}
 	})
 }

@@ -9,14 +9,15 @@ import (
 	"k8s.io/apiserver/pkg/storage"
 )
 
-// attributes are what selectors see of a version. They stay with it, so they are small: maps would take five times as much.
+// attributes holds the labels and fields of a version, for selectors. They live as long as the version, so they are
+// packed: maps would take five times the memory.
 type attributes struct {
-	labels  unique.Handle[pairs] // replicas have the same
-	fields  pairs
-	trigger string // the value of the index's field
+	labels  unique.Handle[packedMap] // interned, because replicas have the same labels
+	fields  packedMap
+	trigger string // the value of the indexed field
 }
 
-// attributes gives those of v, unless it is known that it cannot be decoded.
+// attributes returns the attributes of v. It decodes v if they are not cached or the last decoding failed.
 func (r *Resource) attributes(v *version) (*attributes, error) {
 	if a := v.attributes.Load(); a != nil && !v.unreadable.Load() {
 		return a, nil
@@ -37,7 +38,7 @@ func (r *Resource) attributes(v *version) (*attributes, error) {
 	return a, nil
 }
 
-// matches says whether the selectors of p select v.
+// matches reports whether v matches the selectors of p.
 func (r *Resource) matches(p *storage.SelectionPredicate, v *version) (bool, error) {
 	a, err := r.attributes(v)
 	if err != nil {
@@ -56,10 +57,10 @@ func (r *Resource) matches(p *storage.SelectionPredicate, v *version) (bool, err
 	return p.MatchesSharding(f.object)
 }
 
-// pairs are keys and values in turn, in the order of the keys, each behind its length.
-type pairs string
+// packedMap is a string map, encoded as alternating length-prefixed keys and values in key order.
+type packedMap string
 
-func pack(m map[string]string) pairs {
+func pack(m map[string]string) packedMap {
 	keys, b := make([]string, 0, 16), make([]byte, 0, 512)
 	for k := range m {
 		keys = append(keys, k)
@@ -69,11 +70,11 @@ func pack(m map[string]string) pairs {
 		b = append(binary.AppendUvarint(b, uint64(len(k))), k...)
 		b = append(binary.AppendUvarint(b, uint64(len(m[k]))), m[k]...)
 	}
-	return pairs(b)
+	return packedMap(b)
 }
 
-// cut takes the first string off.
-func (p pairs) cut() (string, pairs) {
+// cut returns the first string and the rest.
+func (p packedMap) cut() (string, packedMap) {
 	n, i := 0, 0
 	for more := true; more; i++ {
 		n |= int(p[i]&0x7f) << (7 * i)
@@ -82,7 +83,7 @@ func (p pairs) cut() (string, pairs) {
 	return string(p[i : i+n]), p[i+n:]
 }
 
-func (p pairs) Lookup(key string) (string, bool) {
+func (p packedMap) Lookup(key string) (string, bool) {
 	for p != "" {
 		var k, v string
 		k, p = p.cut()
@@ -93,12 +94,12 @@ func (p pairs) Lookup(key string) (string, bool) {
 	return "", false
 }
 
-func (p pairs) Has(key string) bool {
+func (p packedMap) Has(key string) bool {
 	_, has := p.Lookup(key)
 	return has
 }
 
-func (p pairs) Get(key string) string {
+func (p packedMap) Get(key string) string {
 	v, _ := p.Lookup(key)
 	return v
 }

@@ -7,93 +7,95 @@ import (
 	"time"
 )
 
-// Budget bounds the memory of the forms that are kept. When it is spent, no more are kept: were older ones to give way, a
-// list that is larger than the budget would never find one of its own. Forms that are not used any more make room.
+// Budget limits the memory of cached representations. When it is full, nothing more is cached and nothing is evicted,
+// because with eviction a list that is larger than the budget would never get a cache hit. A periodic sweep frees
+// unused entries.
 type Budget struct {
 	limit  int64
 	unused time.Duration
 
-	mu      sync.Mutex
-	spent   atomic.Int64 // changed under mu
-	pinned  atomic.Int64 // the part of spent that no sweep frees; changed under mu
-	holders map[*version]struct{}
-	due     bool // a sweep will come
+	mu             sync.Mutex
+	spent          atomic.Int64 // changed under mu
+	pinned         atomic.Int64 // the part of spent that no sweep frees; changed under mu
+	holders        map[*version]struct{}
+	sweepScheduled bool // a sweep timer is running
 }
 
-// NewBudget allows so many bytes. A form goes when it has not been used for between once and twice the time.
+// NewBudget returns a budget of limit bytes. An entry is freed after it has been idle for one to two times the duration
+// unused.
 func NewBudget(limit int64, unused time.Duration) *Budget {
 	return &Budget{limit: limit, unused: unused, holders: map[*version]struct{}{}}
 }
 
-// Spent is what the kept forms take, in bytes.
+// Spent returns the size of the cached representations, in bytes.
 func (b *Budget) Spent() int64 { return b.spent.Load() }
 
-// overhead is what a kept form takes beside its content.
+// overhead is the size of a cache entry without its content, in bytes.
 const overhead = 256
 
-// keep has v keep f, which takes so many bytes, if there is room.
-func (b *Budget) keep(v *version, f *form, size int) {
+// cache caches f, which takes size bytes, on v if the budget allows it.
+func (b *Budget) cache(v *version, f *representation, size int) {
 	cost := int64(size + overhead)
-	if f.in == nil || b.Spent()+cost > b.limit { // each item of a list beyond the budget comes here, and needs no lock
+	if f.owner == nil || b.Spent()+cost > b.limit { // lock-free fast path for the items of a list that exceeds the budget
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.Spent()+cost > b.limit || !v.hold(f, cost, false) {
+	if b.Spent()+cost > b.limit || !v.addCached(f, cost, false) {
 		return
 	}
 	b.spent.Add(cost)
 	b.holders[v] = struct{}{}
-	if !b.due {
-		b.due = true
+	if !b.sweepScheduled {
+		b.sweepScheduled = true
 		time.AfterFunc(b.unused, b.sweep)
 	}
 }
 
-// canPin tells whether pin has room for so many bytes. Pinned forms may take half of the budget.
+// canPin reports whether size more bytes can be pinned. Pinned entries may use half of the budget.
 func (b *Budget) canPin(size int) bool {
 	cost := int64(size + overhead)
 	return b.pinned.Load()+cost <= b.limit/2 && b.Spent()+cost <= b.limit
 }
 
-// pin is like keep, but f stays until the version passes, even if it is not used.
-func (b *Budget) pin(v *version, f *form, size int) {
+// pin is like cache, but f stays until the version is superseded, even if it is not used.
+func (b *Budget) pin(v *version, f *representation, size int) {
 	if !b.canPin(size) {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if cost := int64(size + overhead); b.canPin(size) && v.hold(f, cost, true) {
+	if cost := int64(size + overhead); b.canPin(size) && v.addCached(f, cost, true) {
 		b.spent.Add(cost)
 		b.pinned.Add(cost)
 	}
 }
 
-// hold keeps f, unless the version has passed or has it already.
-func (v *version) hold(f *form, cost int64, pinned bool) bool {
+// addCached adds f to the version's cache, unless the version is superseded or already has it.
+func (v *version) addCached(f *representation, cost int64, pinned bool) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.passed || named(v.kept, f.name) != nil {
+	if v.superseded || findByName(v.cached, f.name) != nil {
 		return false
 	}
-	kept := &form{name: f.name, bytes: f.bytes, object: f.object, cost: cost, pinned: pinned}
-	kept.used.Store(true)
-	v.kept = append(v.kept, kept)
+	cached := &representation{name: f.name, bytes: f.bytes, object: f.object, cost: cost, pinned: pinned}
+	cached.used.Store(true)
+	v.cached = append(v.cached, cached)
 	return true
 }
 
-// release ends the keeping of v's forms, for good.
+// release frees the cached representations of v and marks v as superseded.
 func (b *Budget) release(v *version) {
 	v.mu.Lock()
-	kept := v.kept
-	v.passed, v.kept = true, nil
+	cached := v.cached
+	v.superseded, v.cached = true, nil
 	v.mu.Unlock()
-	if len(kept) == 0 {
+	if len(cached) == 0 {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, f := range kept {
+	for _, f := range cached {
 		b.spent.Add(-f.cost)
 		if f.pinned {
 			b.pinned.Add(-f.cost)
@@ -106,22 +108,22 @@ func (b *Budget) sweep() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for v := range b.holders {
-		paid := false
+		sweepAgain := false
 		v.mu.Lock()
-		v.kept = slices.DeleteFunc(v.kept, func(f *form) bool {
+		v.cached = slices.DeleteFunc(v.cached, func(f *representation) bool {
 			if f.pinned || f.used.Swap(false) {
-				paid = paid || !f.pinned
+				sweepAgain = sweepAgain || !f.pinned
 				return false
 			}
 			b.spent.Add(-f.cost)
 			return true
 		})
 		v.mu.Unlock()
-		if !paid {
+		if !sweepAgain {
 			delete(b.holders, v)
 		}
 	}
-	if b.due = len(b.holders) > 0; b.due {
+	if b.sweepScheduled = len(b.holders) > 0; b.sweepScheduled {
 		time.AfterFunc(b.unused, b.sweep)
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"k8s.io/apiserver/pkg/storage/value"
 )
 
-// decodedForm is the name of the object among the forms.
-const decodedForm = "decoded"
+// decodedName is the name of the representation that holds the decoded object.
+const decodedName = "decoded"
 
-var errPanicked = errors.New("decoding or encoding it ended in a panic")
+var errPanicked = errors.New("decoding or encoding the object panicked")
 
-// decode gives an object that is the caller's own.
+// decode decrypts and decodes v into a new object, which the caller owns.
 func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 	defer func() { v.unreadable.Store(err != nil) }()
 	data, _, err := r.c.Transformer.TransformFromStorage(r.ctx, v.kv.Value, value.DefaultContext(v.kv.Key))
@@ -29,19 +29,20 @@ func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 	return o, storage.APIObjectVersioner{}.UpdateObject(o, uint64(v.rev))
 }
 
-// decoded gives the form with the object, which is shared.
-func (r *Resource) decoded(v *version) (*form, error) {
-	return v.form(decodedForm, func(f *form) (err error) {
-		if f.object, err = r.decode(v); err == nil && dear(v.kv.Value, f.object) {
+// decoded returns the representation with the decoded object, which is shared and must not be modified.
+func (r *Resource) decoded(v *version) (*representation, error) {
+	return v.representation(decodedName, func(f *representation) (err error) {
+		if f.object, err = r.decode(v); err == nil && costlyToDecode(v.kv.Value, f.object) {
 			r.c.Budget.pin(v, f, decodedSize(v, f.object))
 		}
 		return err
 	})
 }
 
-// dear says whether decoding needs what may be slow, or gone the next time: a key, a KMS plugin, a conversion webhook. Such
-// an object is kept for as long as it is current, as upstream's cache would, if the budget has room.
-func dear(stored []byte, o runtime.Object) bool {
+// costlyToDecode reports whether decoding depends on something that may be slow or unavailable later: an encryption
+// key, a KMS plugin or a conversion webhook. If the budget allows, such an object is cached for as long as it is
+// current, as in upstream's watch cache.
+func costlyToDecode(stored []byte, o runtime.Object) bool {
 	if bytes.HasPrefix(stored, []byte("k8s:enc:")) {
 		return true
 	}
@@ -49,10 +50,13 @@ func dear(stored []byte, o runtime.Object) bool {
 	return custom && !bytes.HasPrefix(stored, []byte(`{"apiVersion":"`+o.GetObjectKind().GroupVersionKind().GroupVersion().String()+`"`))
 }
 
-// keepDecoded is for readers who come again and need objects.
-func (r *Resource) keepDecoded(v *version, f *form) { r.c.Budget.keep(v, f, decodedSize(v, f.object)) }
+// cacheDecoded caches the decoded object, for requests that are likely to be repeated.
+func (r *Resource) cacheDecoded(v *version, f *representation) {
+	r.c.Budget.cache(v, f, decodedSize(v, f.object))
+}
 
-// decodedSize estimates what o takes from its stored size. It is about right for a pod, and for JSON as maps.
+// decodedSize estimates the memory of o from its stored size. The factors fit a pod, and JSON that is decoded into
+// maps.
 func decodedSize(v *version, o runtime.Object) int {
 	if _, custom := o.(runtime.Unstructured); custom {
 		return 8 * len(v.kv.Value)
@@ -60,29 +64,29 @@ func decodedSize(v *version, o runtime.Object) int {
 	return 4 * len(v.kv.Value)
 }
 
-// own gives an object that the caller may change.
-func (r *Resource) own(v *version) (runtime.Object, error) {
+// mutableCopy returns an object that the caller may modify.
+func (r *Resource) mutableCopy(v *version) (runtime.Object, error) {
 	v.mu.Lock()
-	f := named(v.kept, decodedForm)
+	f := findByName(v.cached, decodedName)
 	v.mu.Unlock()
 	if f != nil {
 		return f.object.DeepCopyObject(), nil
 	}
 	o, err := r.decode(v)
-	if size := decodedSize(v, o); err == nil && dear(v.kv.Value, o) && r.c.Budget.canPin(size) {
-		r.c.Budget.pin(v, &form{name: decodedForm, object: o.DeepCopyObject()}, size)
+	if size := decodedSize(v, o); err == nil && costlyToDecode(v.kv.Value, o) && r.c.Budget.canPin(size) {
+		r.c.Budget.pin(v, &representation{name: decodedName, object: o.DeepCopyObject()}, size)
 	}
 	return o, err
 }
 
-// forEncoder gives an object whose kind may be set, which is all that an encoder changes.
+// forEncoder returns a copy whose GroupVersionKind may be set, which is the only thing that an encoder changes.
 func (r *Resource) forEncoder(v *version) (runtime.Object, error) {
 	f, err := r.decoded(v)
 	if err != nil {
 		return nil, err
 	}
 	if _, custom := f.object.(runtime.Unstructured); custom {
-		return f.object.DeepCopyObject(), nil // its kind is in a map
+		return f.object.DeepCopyObject(), nil // a shallow copy would share the map that holds the kind
 	}
 	o := r.c.New()
 	reflect.ValueOf(o).Elem().Set(reflect.ValueOf(f.object).Elem())

@@ -1,23 +1,25 @@
-// Package objects answers the lists and watches of the Kubernetes API from the store of this process. It stands where
-// upstream has its watch cache, and has no copy of the objects: it points to the store's bytes, and makes of them what
-// somebody asks for.
+// Package objects replaces upstream's watch cache: it serves the lists and watches of the Kubernetes API from the
+// in-process store. It holds no copy of the objects. It points to the store's bytes, and decodes or encodes them on
+// demand.
 //
-// # What is held
+// # Memory
 //
-// A Resource has a version for each of its keys, and the changes that the store's history holds. Following the store
-// decodes nothing: a write that nobody on this peer looks at costs an entry in a map.
+// A Resource holds a version for each of its keys, and the changes that are in the store's history. Following the store
+// decodes nothing, so a write that no client of this peer reads costs one map entry.
 //
-// The first look at a version decodes it, and leaves its labels and fields for selectors. Everything else that is made of it
-// is a form: the decoded object, an item of a list in a media type and API version, an event of a watch. A form is shared by
-// all who need it at the same time, and is garbage after that, unless a list or the beginning of a watch asked for it: those
-// come again, and their forms are kept while they are used, within a Budget. Protobuf is seldom kept: once it has been seen
-// to be the stored bytes with the resource version put in, it is made of them each time.
+// The first read of a version decodes it and keeps its labels and fields for selectors. Everything else that is derived
+// from a version is a representation: the decoded object, a list item in one media type and API version, or a watch
+// event. Concurrent requests share a representation, and then it is garbage collected. The exceptions are lists and the
+// initial events of watches. Those requests are repeated, so their representations are cached while in use, within a
+// Budget. Protobuf is rarely cached: once the encoder's output is known to equal the stored bytes with the resource
+// version inserted, it is built from those bytes each time.
 //
 // # Freshness
 //
-// There is nothing to catch up with but the store: whoever reads first takes in what the store has applied. A read of the
-// latest state waits for a read index before that, and so does one of a revision that has not arrived here.
+// There is no asynchronous cache to wait for, because each read first catches up with what the store has applied. A
+// consistent read waits for a Raft read index before that, and so does a read at a revision that this peer has not
+// reached.
 //
-// Writes, reads of single objects at their latest, and whatever cannot be read here go to upstream's etcd3 storage, which
-// knows the errors for them.
+// Writes, consistent reads of single objects, and reads that cannot be served here go to upstream's etcd3 storage,
+// which returns the proper errors for them.
 package objects

@@ -12,33 +12,33 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// eventObject is a version as the object of an event. Upstream's encoders ask it twice: for the whole event, and while they
-// make that, for the object in it.
+// eventObject wraps a version as the object of a watch event. Upstream's encoders call CacheEncode twice: for the whole
+// event, and within that call for the embedded object.
 type eventObject struct {
 	r *Resource
 	v *version
-	// initial says that it is of the state at the beginning of a watch, which the next client asks for as well.
+	// initial is true for the initial events of a watch, which the next client will request too.
 	initial bool
 }
 
 var _ runtime.CacheableObject = (*eventObject)(nil)
 
-// What the identifiers of upstream's encoders have in them.
+// Substrings of the identifiers of upstream's encoders.
 const (
-	ofEvent    = `{"name":"watch",`
-	ofTable    = "Kind=Table"
-	ofProtobuf = "protobuf"
+	watchEncoderID    = `{"name":"watch",`
+	tableEncoderID    = "Kind=Table"
+	protobufEncoderID = "protobuf"
 )
 
 func (e *eventObject) CacheEncode(id runtime.Identifier, encode func(runtime.Object, io.Writer) error, w io.Writer) error {
 	name := string(id)
 	switch {
-	case !strings.HasPrefix(name, ofEvent):
+	case !strings.HasPrefix(name, watchEncoderID):
 		return e.encodeObject(name, encode, w)
-	case strings.Contains(name, ofTable): // it has ages in it, and column names the first time
+	case strings.Contains(name, tableEncoderID): // tables cannot be shared: they contain ages, and only the first has column names
 		return encode(e, w)
 	}
-	f, err := e.v.form(name, func(f *form) error {
+	f, err := e.v.representation(name, func(f *representation) error {
 		var b bytes.Buffer
 		err := encode(e, &b)
 		f.bytes = b.Bytes()
@@ -47,20 +47,21 @@ func (e *eventObject) CacheEncode(id runtime.Identifier, encode func(runtime.Obj
 	if err != nil {
 		return err
 	}
-	if e.initial && (e.v.asStored.Load() == nil || !strings.Contains(name, ofProtobuf)) {
-		e.r.c.Budget.keep(e.v, f, cap(f.bytes))
+	if e.initial && (e.v.asStored.Load() == nil || !strings.Contains(name, protobufEncoderID)) {
+		e.r.c.Budget.cache(e.v, f, cap(f.bytes))
 	}
 	_, err = w.Write(f.bytes)
 	return err
 }
 
-// encodeObject writes the stored bytes where they are known to be what encode would write, and else finds out.
+// encodeObject writes the stored bytes if they are known to equal the output of encode. Otherwise it calls encode and
+// compares the two for the next time.
 func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, io.Writer) error, w io.Writer) error {
-	s, cut := cutStored(e.v.kv.Value)
+	s, canSplice := splitStored(e.v.kv.Value)
 	var spliced []byte
-	if cut = cut && strings.Contains(encoder, ofProtobuf); cut {
+	if canSplice = canSplice && strings.Contains(encoder, protobufEncoderID); canSplice {
 		spliced = s.appendEnvelope(make([]byte, 0, len(e.v.kv.Value)+24), e.v.rev)
-		if apiVersion, known := e.r.envelopes.Load(encoder); known && e.v.storedIn(apiVersion.(string)) {
+		if apiVersion, known := e.r.verifiedEncoders.Load(encoder); known && e.v.storedIn(apiVersion.(string)) {
 			_, err := w.Write(spliced)
 			return err
 		}
@@ -69,38 +70,38 @@ func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, i
 	if err != nil {
 		return err
 	}
-	if !cut {
+	if !canSplice {
 		return encode(o, w)
 	}
-	same := comparer{w: w, rest: spliced}
-	if err := encode(o, &same); err != nil {
+	equal := comparingWriter{w: w, rest: spliced}
+	if err := encode(o, &equal); err != nil {
 		return err
 	}
-	if !same.differs && len(same.rest) == 0 {
-		apiVersion := e.r.trust(e.v, &s)
-		if _, known := e.r.envelopes.Load(encoder); !known {
-			e.r.envelopes.Store(encoder, apiVersion)
+	if !equal.differs && len(equal.rest) == 0 {
+		apiVersion := e.r.markVerified(e.v, &s)
+		if _, known := e.r.verifiedEncoders.Load(encoder); !known {
+			e.r.verifiedEncoders.Store(encoder, apiVersion)
 		}
 	}
 	return nil
 }
 
-// comparer sees whether what is written to w is what was expected.
-type comparer struct {
+// comparingWriter passes writes on to w and checks whether they equal the expected bytes.
+type comparingWriter struct {
 	w       io.Writer
 	rest    []byte
 	differs bool
 }
 
-func (c *comparer) Write(p []byte) (int, error) {
-	rest, same := bytes.CutPrefix(c.rest, p)
-	c.rest, c.differs = rest, c.differs || !same
+func (c *comparingWriter) Write(p []byte) (int, error) {
+	rest, equal := bytes.CutPrefix(c.rest, p)
+	c.rest, c.differs = rest, c.differs || !equal
 	return c.w.Write(p)
 }
 
-// GetObject gives the caller's own. No encoder calls it.
+// GetObject returns a copy that the caller owns. No encoder calls it.
 func (e *eventObject) GetObject() runtime.Object {
-	o, err := e.r.own(e.v)
+	o, err := e.r.mutableCopy(e.v)
 	if err != nil {
 		return &apierrors.NewInternalError(err).ErrStatus
 	}
@@ -110,8 +111,8 @@ func (e *eventObject) GetObject() runtime.Object {
 func (e *eventObject) DeepCopyObject() runtime.Object   { return e.GetObject() }
 func (e *eventObject) GetObjectKind() schema.ObjectKind { return e.GetObject().GetObjectKind() }
 
-// GetObjectMeta is how meta.Accessor gets at the metadata.
+// GetObjectMeta gives meta.Accessor access to the metadata.
 func (e *eventObject) GetObjectMeta() metav1.Object {
-	m, _ := meta.Accessor(e.GetObject()) // nil is its way to say that there is none
+	m, _ := meta.Accessor(e.GetObject()) // on an error m is nil, which means no metadata
 	return m
 }

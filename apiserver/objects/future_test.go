@@ -10,7 +10,7 @@ import (
 func TestWatch_FromARevisionThatTheClusterDoesNotHave(t *testing.T) {
 	r := podRig(t)
 	future := r.putPod("here", "a", "", nil) + 1000
-	expect(t, watching(t.Context(), t, r.ours(), root, selecting("", "", future)), "ERROR 410", ended)
+	expect(t, startWatch(t.Context(), t, r.newResource(), root, podListOptions("", "", future)), "ERROR 410", ended)
 }
 
 func TestWatch_FromARevisionThatThisPeerDoesNotHaveYet(t *testing.T) {
@@ -24,7 +24,7 @@ func TestWatch_FromARevisionThatThisPeerDoesNotHaveYet(t *testing.T) {
 			r.putPod("here", "seen", "", nil)
 			return nil
 		}
-		w := watching(t.Context(), t, r.ours(), root, selecting("", "", next))
+		w := startWatch(t.Context(), t, r.newResource(), root, podListOptions("", "", next))
 		if !quorum {
 			r.putPod("here", "seen", "", nil)
 		}

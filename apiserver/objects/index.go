@@ -7,15 +7,15 @@ import (
 	"k8s.io/apiserver/pkg/storage"
 )
 
-// indexed is the value of the index's field that a selector asks for.
-func (r *Resource) indexed(p *storage.SelectionPredicate) (string, bool) {
-	if r.field == "" || p.Field == nil || !slices.Contains(p.IndexFields, r.field) {
+// indexValue returns the value of the indexed field that a selector requires, if any.
+func (r *Resource) indexValue(p *storage.SelectionPredicate) (string, bool) {
+	if r.indexField == "" || p.Field == nil || !slices.Contains(p.IndexFields, r.indexField) {
 		return "", false
 	}
-	return p.Field.RequiresExactMatch(r.field)
+	return p.Field.RequiresExactMatch(r.indexField)
 }
 
-// buildIndex makes the index, if there is none. The caller holds mu, here and below.
+// buildIndex builds the index if it does not exist. The caller holds mu, as for all functions below.
 func (r *Resource) buildIndex() error {
 	if r.index != nil {
 		return nil
@@ -30,22 +30,23 @@ func (r *Resource) buildIndex() error {
 	return nil
 }
 
-// reindex replaces a version by another; either may be nil.
-func (r *Resource) reindex(before, now *version) error {
+// reindex replaces one version with another in the index. Either may be nil.
+func (r *Resource) reindex(before, after *version) error {
 	if before != nil {
-		leave(r.index, before.attributes.Load().trigger, before)
+		removeFromSet(r.index, before.attributes.Load().trigger, before)
 	}
-	if now != nil {
-		a, err := r.attributes(now)
+	if after != nil {
+		a, err := r.attributes(after)
 		if err != nil {
 			return err
 		}
-		enter(r.index, a.trigger, now)
+		addToSet(r.index, a.trigger, after)
 	}
 	return nil
 }
 
-// dropIndex is for an object that cannot be read: nobody knows whose it is, so all who select by the field are told.
+// dropIndex discards the index after an object failed to decode. The object's field value is unknown, so every watch
+// that selects by the field ends with an error.
 func (r *Resource) dropIndex(err error) {
 	r.index = nil
 	for _, watchers := range r.byValue {
@@ -55,8 +56,8 @@ func (r *Resource) dropIndex(err error) {
 	}
 }
 
-// withValue are the current versions below a prefix that have a value of the field, in the order of their keys.
-func (r *Resource) withValue(value, prefix string) ([]*version, error) {
+// lookupIndex returns the current versions under prefix whose indexed field has the value, sorted by key.
+func (r *Resource) lookupIndex(value, prefix string) ([]*version, error) {
 	if err := r.buildIndex(); err != nil {
 		return nil, err
 	}
@@ -70,14 +71,14 @@ func (r *Resource) withValue(value, prefix string) ([]*version, error) {
 	return all, nil
 }
 
-func enter[T comparable](sets map[string]map[T]struct{}, name string, member T) {
+func addToSet[T comparable](sets map[string]map[T]struct{}, name string, member T) {
 	if sets[name] == nil {
 		sets[name] = map[T]struct{}{}
 	}
 	sets[name][member] = struct{}{}
 }
 
-func leave[T comparable](sets map[string]map[T]struct{}, name string, member T) {
+func removeFromSet[T comparable](sets map[string]map[T]struct{}, name string, member T) {
 	if delete(sets[name], member); len(sets[name]) == 0 {
 		delete(sets, name)
 	}

@@ -12,51 +12,51 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 )
 
-// items are those of a list, which are encoded while it is sent.
-type items struct {
+// listItems implements splice.Items. The items are encoded while the list is being sent.
+type listItems struct {
 	r        *Resource
 	versions []*version
 }
 
-func (l items) Len() int { return len(l.versions) }
+func (l listItems) Len() int { return len(l.versions) }
 
-func (l items) Size(i int, as *splice.Format) (int, error) {
+func (l listItems) Size(i int, format *splice.Format) (int, error) {
 	v := l.versions[i]
-	if storedAs(v, as) {
+	if storedAs(v, format) {
 		return int(v.size.Load()), nil
 	}
-	b, err := l.r.item(v, as)
+	b, err := l.r.encodeItem(v, format)
 	return len(b), err
 }
 
-func (l items) Append(b []byte, i int, as *splice.Format) ([]byte, error) {
+func (l listItems) Append(b []byte, i int, format *splice.Format) ([]byte, error) {
 	v := l.versions[i]
-	if storedAs(v, as) {
-		s, _ := cutStored(v.kv.Value) // as it was before
+	if storedAs(v, format) {
+		s, _ := splitStored(v.kv.Value) // cannot fail, because it succeeded before
 		return s.appendObject(b, v.rev), nil
 	}
-	item, err := l.r.item(v, as)
+	item, err := l.r.encodeItem(v, format)
 	return append(b, item...), err
 }
 
-// storedAs says whether the stored bytes of v are known to be those of a format.
-func storedAs(v *version, as *splice.Format) bool {
-	return as.MediaType == runtime.ContentTypeProtobuf && v.storedIn(as.APIVersion)
+// storedAs reports whether the stored bytes of v are known to be in the given format.
+func storedAs(v *version, format *splice.Format) bool {
+	return format.MediaType == runtime.ContentTypeProtobuf && v.storedIn(format.APIVersion)
 }
 
-// item is v as a list in a format has it.
-func (r *Resource) item(v *version, as *splice.Format) ([]byte, error) {
-	f, err := v.form(as.Name, func(f *form) error {
-		o, err := r.versioned(v, as.Version)
+// encodeItem returns v encoded as a list item in the given format.
+func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error) {
+	f, err := v.representation(format.Name, func(f *representation) error {
+		o, err := r.versioned(v, format.Version)
 		if err != nil {
 			return err
 		}
-		if f.bytes, err = marshal(o, as.MediaType); err != nil {
-			return fmt.Errorf("encode %s as %s: %w", v.kv.Key, as.Name, err)
+		if f.bytes, err = marshal(o, format.MediaType); err != nil {
+			return fmt.Errorf("encode %s as %s: %w", v.kv.Key, format.Name, err)
 		}
-		if as.MediaType == runtime.ContentTypeProtobuf {
-			if s, ok := cutStored(v.kv.Value); ok && string(s.apiVersion) == as.APIVersion && bytes.Equal(s.appendObject(make([]byte, 0, len(f.bytes)), v.rev), f.bytes) {
-				r.trust(v, &s)
+		if format.MediaType == runtime.ContentTypeProtobuf {
+			if s, ok := splitStored(v.kv.Value); ok && string(s.apiVersion) == format.APIVersion && bytes.Equal(s.appendObject(make([]byte, 0, len(f.bytes)), v.rev), f.bytes) {
+				r.markVerified(v, &s)
 			}
 		}
 		return nil
@@ -64,16 +64,16 @@ func (r *Resource) item(v *version, as *splice.Format) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !storedAs(v, as) {
-		r.c.Budget.keep(v, f, cap(f.bytes))
+	if !storedAs(v, format) {
+		r.c.Budget.cache(v, f, cap(f.bytes))
 	}
 	return f.bytes, nil
 }
 
-// versioned is what is marshalled for an item in a version of the API. It shares memory with the decoded object.
+// versioned returns the value to marshal for a list item in an API version. It shares memory with the decoded object.
 func (r *Resource) versioned(v *version, gv schema.GroupVersion) (any, error) {
 	if _, custom := r.example.(runtime.Unstructured); custom {
-		f, err := r.decoded(v) // each version of a custom resource has a storage of its own
+		f, err := r.decoded(v) // no conversion: each version of a custom resource has its own storage
 		if err != nil {
 			return nil, err
 		}
@@ -86,7 +86,7 @@ func (r *Resource) versioned(v *version, gv schema.GroupVersion) (any, error) {
 	if o, err = r.scheme.UnsafeConvertToVersion(o, gv); err != nil {
 		return nil, fmt.Errorf("convert %s to %s: %w", v.kv.Key, gv, err)
 	}
-	o.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{}) // the list tells it
+	o.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{}) // list items omit their kind
 	return o, nil
 }
 
@@ -99,13 +99,13 @@ func marshal(o any, mediaType string) ([]byte, error) {
 	}
 	m, ok := o.(interface{ Marshal() ([]byte, error) })
 	if !ok {
-		return nil, fmt.Errorf("a %T has no protobuf", o)
+		return nil, fmt.Errorf("%T cannot be encoded as protobuf", o)
 	}
 	return m.Marshal()
 }
 
-// encodable says whether items can be made here.
-func (r *Resource) encodable() bool {
+// canEncodeItems reports whether this package can encode the resource's list items itself.
+func (r *Resource) canEncodeItems() bool {
 	_, custom := r.example.(runtime.Unstructured)
 	return !r.c.Decorated && (custom || r.scheme != nil)
 }

@@ -32,7 +32,7 @@ func TestWatch_SlowClientFallsBehindCompaction(t *testing.T) {
 			if c.withState {
 				from = 0
 			}
-			w := watching(t.Context(), t, r.ours(), root, selecting("", "", from))
+			w := startWatch(t.Context(), t, r.newResource(), root, podListOptions("", "", from))
 			for range changes {
 				r.putPod("here", "busy", "", nil)
 			}
@@ -57,14 +57,14 @@ func TestWatch_PeerIsCutOff(t *testing.T) {
 	r := podRig(t)
 	watchable, cutOff := context.WithCancel(t.Context())
 	r.config.Watchable = func() context.Context { return watchable }
-	from, pods := r.putPod("here", "a", "", nil), r.ours()
-	w := watching(t.Context(), t, pods, root, selecting("", "", from))
+	from, pods := r.putPod("here", "a", "", nil), r.newResource()
+	w := startWatch(t.Context(), t, pods, root, podListOptions("", "", from))
 	cutOff()
-	if _, err := pods.Watch(t.Context(), root, selecting("", "", from)); !apierrors.IsTooManyRequests(err) {
+	if _, err := pods.Watch(t.Context(), root, podListOptions("", "", from)); !apierrors.IsTooManyRequests(err) {
 		t.Fatalf("a new watch: got %v, want 429", err)
 	}
 	expect(t, w, ended)
-	if err := pods.GetList(t.Context(), root, selecting("", "", from), &core.PodList{}); err != nil {
+	if err := pods.GetList(t.Context(), root, podListOptions("", "", from), &core.PodList{}); err != nil {
 		t.Errorf("a list that accepts old data: got %v, want it served", err)
 	}
 }
@@ -72,8 +72,8 @@ func TestWatch_PeerIsCutOff(t *testing.T) {
 func TestWatch_DefinitionChangedBeforeTheStorageWasBuilt(t *testing.T) {
 	r := podRig(t)
 	r.config.Defined, r.config.StopsOnRedefinition = func() int64 { return 1 }, true
-	pods := r.ours()
-	w := watching(t.Context(), t, pods, root, selecting("", "", r.store.Revision()))
+	pods := r.newResource()
+	w := startWatch(t.Context(), t, pods, root, podListOptions("", "", r.store.Revision()))
 	pods.Stop()
 	expect(t, w, "ERROR 410", ended)
 }
@@ -98,11 +98,11 @@ func TestWatch_ResumesFromAListUnderTheOldDefinition(t *testing.T) {
 			if c.compacted {
 				r.compact(listed)
 			}
-			pods := r.ours()
-			expect(t, watching(t.Context(), t, pods, root, selecting("", "", listed)), c.want)
+			pods := r.newResource()
+			expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", listed)), c.want)
 
 			r.putPod("here", "later", "", nil)
-			expect(t, watching(t.Context(), t, pods, root, selecting("", "", listed+1)), "ADDED later 5")
+			expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", listed+1)), "ADDED later 5")
 		})
 	}
 }
@@ -114,7 +114,7 @@ func TestBudget_CountsDecryptedObjects(t *testing.T) {
 	for i := range count {
 		r.put(fmt.Sprint("here/", i), append([]byte(prefix), must(runtime.Encode(r.codec, &core.Pod{}))...))
 	}
-	pods := r.ours()
+	pods := r.newResource()
 	for range 2 {
 		r.codec.decoded.Store(0)
 		for i := range count {

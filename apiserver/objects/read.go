@@ -22,45 +22,46 @@ import (
 )
 
 const (
-	// arrival is how long a reader waits for a revision that is not here yet, as upstream's does.
-	arrival = 3 * time.Second
-	// retrySeconds is what a client is told to wait before it asks again.
+	// revisionTimeout is how long a read waits for a revision that this peer has not reached, as upstream does.
+	revisionTimeout = 3 * time.Second
+	// retrySeconds is the Retry-After value for clients.
 	retrySeconds = 1
 )
 
-// inProcess says whether a request is of this process itself.
+// inProcess reports whether a request comes from the loopback client.
 func inProcess(ctx context.Context) bool {
 	u, ok := request.UserFrom(ctx)
 	return ok && u.GetName() == user.APIServerUser
 }
 
-// led refuses a client while this peer cannot know how old its state is. Those of this process have no other peer to ask.
-func (r *Resource) led(ctx context.Context) error {
+// checkLeader rejects a request while this peer has no leader and cannot know how stale its state is. In-process
+// clients are exempt, because they cannot use another peer.
+func (r *Resource) checkLeader(ctx context.Context) error {
 	if inProcess(ctx) || r.c.Led().Err() == nil {
 		return nil
 	}
 	return apierrors.NewTooManyRequests("the store has had no leader for a while; see controld status", retrySeconds)
 }
 
-// reach returns when the store is at a resource version or beyond; at its latest, if that is empty.
-func (r *Resource) reach(ctx context.Context, resourceVersion string) error {
+// waitForVersion waits until the store has reached resourceVersion, or the cluster's latest revision if it is empty.
+func (r *Resource) waitForVersion(ctx context.Context, resourceVersion string) error {
 	if resourceVersion == "" {
-		defer r.meters.waited(time.Now())
+		defer r.metrics.recordWait(time.Now())
 		return r.c.Fresh(ctx)
 	}
 	rev, err := r.Versioner().ParseResourceVersion(resourceVersion)
 	if err != nil {
 		return err
 	}
-	return r.reachRevision(ctx, rev)
+	return r.waitForRevision(ctx, rev)
 }
 
-func (r *Resource) reachRevision(ctx context.Context, rev uint64) error {
+func (r *Resource) waitForRevision(ctx context.Context, rev uint64) error {
 	if uint64(r.c.Store.Revision()) < rev {
-		defer r.meters.waited(time.Now())
-		ctx, cancel := context.WithTimeout(ctx, arrival)
+		defer r.metrics.recordWait(time.Now())
+		ctx, cancel := context.WithTimeout(ctx, revisionTimeout)
 		defer cancel()
-		_ = r.c.Fresh(ctx) // a revision that exists has come then; the client hears the same whatever kept it
+		_ = r.c.Fresh(ctx) // afterwards every existing revision has arrived; on failure the client gets the error below
 	}
 	if have := uint64(r.c.Store.Revision()); have < rev {
 		return storage.NewTooLargeResourceVersionError(rev, have, retrySeconds)
@@ -68,7 +69,7 @@ func (r *Resource) reachRevision(ctx context.Context, rev uint64) error {
 	return nil
 }
 
-// lookup gives the current version of a key, or nil, and the revision.
+// lookup returns the current version of a key, or nil, and the current revision.
 func (r *Resource) lookup(key string) (*version, int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,16 +77,16 @@ func (r *Resource) lookup(key string) (*version, int64, error) {
 	return r.current[key], r.rev, err
 }
 
-// Get answers from here who names a resource version.
+// Get serves requests with a resource version from memory, and passes the others to upstream's storage.
 func (r *Resource) Get(ctx context.Context, key string, o storage.GetOptions, into runtime.Object) error {
-	if o.ResourceVersion == "" || r.led(ctx) != nil {
+	if o.ResourceVersion == "" || r.checkLeader(ctx) != nil {
 		return r.Interface.Get(ctx, key, o, into)
 	}
-	full, err := r.key(key, false)
+	full, err := r.storeKey(key, false)
 	if err != nil {
 		return err
 	}
-	if err := r.reach(ctx, o.ResourceVersion); err != nil {
+	if err := r.waitForVersion(ctx, o.ResourceVersion); err != nil {
 		return err
 	}
 	v, rev, err := r.lookup(full)
@@ -95,7 +96,7 @@ func (r *Resource) Get(ctx context.Context, key string, o storage.GetOptions, in
 	case err == nil && v == nil:
 		return storage.NewKeyNotFoundError(key, rev)
 	case err == nil:
-		if object, err := r.own(v); err == nil {
+		if object, err := r.mutableCopy(v); err == nil {
 			reflect.ValueOf(into).Elem().Set(reflect.ValueOf(object).Elem())
 			return nil
 		}
@@ -103,9 +104,10 @@ func (r *Resource) Get(ctx context.Context, key string, o storage.GetOptions, in
 	return r.Interface.Get(ctx, key, o, into)
 }
 
-// suggestion is what a write may take for the current object, and so spare a read index: if it is wrong, the write says so.
+// suggestion returns the object that a write may assume to be current, which saves a read index. If it is stale, the
+// write detects the conflict.
 func (r *Resource) suggestion(key string) runtime.Object {
-	full, err := r.key(key, false)
+	full, err := r.storeKey(key, false)
 	if err != nil {
 		return nil
 	}
@@ -113,7 +115,7 @@ func (r *Resource) suggestion(key string) runtime.Object {
 	if err != nil || v == nil {
 		return nil
 	}
-	o, err := r.own(v)
+	o, err := r.mutableCopy(v)
 	if err != nil {
 		return nil
 	}
@@ -128,33 +130,33 @@ func (r *Resource) Delete(ctx context.Context, key string, into runtime.Object, 
 	return r.Interface.Delete(ctx, key, into, pre, validate, r.suggestion(key), o)
 }
 
-// span is what a list or the beginning of a watch looks at.
-type span struct {
-	key       string // of the store
+// keyRange selects the keys of a list, or of the initial state of a watch.
+type keyRange struct {
+	key       string // a key or prefix in the store
 	recursive bool
-	from      string // a later key to begin with, or empty
+	from      string // the key from a continue token, or empty
 	rev       int64  // 0: the newest
 	limit     int64  // 0: none
 }
 
-// found are the versions of a span, in the order of their keys.
-type found struct {
+// rangeResult holds the versions in a keyRange, sorted by key.
+type rangeResult struct {
 	versions []*version
-	count    int64 // with those beyond the limit
+	count    int64 // includes the versions beyond the limit
 	rev      int64
-	index    string // that was used
+	index    string // the index that was used, if any
 }
 
-// find looks for what p may select.
-func (r *Resource) find(s span, p *storage.SelectionPredicate) (found, error) {
-	if value, ok := r.indexed(p); ok && s.recursive && s.rev == 0 && s.from == "" {
+// find returns the versions in s that may match p. The caller still has to filter them.
+func (r *Resource) find(s keyRange, p *storage.SelectionPredicate) (rangeResult, error) {
+	if value, ok := r.indexValue(p); ok && s.recursive && s.rev == 0 && s.from == "" {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if err := r.advance(); err != nil {
-			return found{}, err
+			return rangeResult{}, err
 		}
-		all, err := r.withValue(value, s.key)
-		return found{versions: all, count: int64(len(all)), rev: r.rev, index: storage.FieldIndex(r.field)}, err
+		all, err := r.lookupIndex(value, s.key)
+		return rangeResult{versions: all, count: int64(len(all)), rev: r.rev, index: storage.FieldIndex(r.indexField)}, err
 	}
 	q := &pb.RangeRequest{Key: []byte(s.key), Revision: s.rev}
 	if s.recursive {
@@ -165,41 +167,41 @@ func (r *Resource) find(s span, p *storage.SelectionPredicate) (found, error) {
 	}
 	resp, err := r.c.Store.Range(q)
 	if err != nil {
-		return found{}, err
+		return rangeResult{}, err
 	}
-	f := found{versions: make([]*version, len(resp.Kvs)), count: resp.Count, rev: resp.Header.Revision}
+	f := rangeResult{versions: make([]*version, len(resp.Kvs)), count: resp.Count, rev: resp.Header.Revision}
 	if s.rev != 0 {
 		f.rev = s.rev
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.advance(); err != nil {
-		return found{}, err
+		return rangeResult{}, err
 	}
 	for i, kv := range resp.Kvs {
 		if f.versions[i] = r.current[keyOf(kv)]; f.versions[i] == nil || f.versions[i].kv != kv {
-			f.versions[i] = r.earlier(kv)
+			f.versions[i] = r.historicalVersion(kv)
 		}
 	}
 	return f, nil
 }
 
-// earlier is a version that is not the current one.
-func (r *Resource) earlier(kv *mvccpb.KeyValue) *version {
-	if later := r.since(kv.ModRevision - 1); len(later) > 0 && later[0].now != nil && later[0].now.kv == kv {
-		return later[0].now
+// historicalVersion returns the version for a key-value that is no longer current.
+func (r *Resource) historicalVersion(kv *mvccpb.KeyValue) *version {
+	if later := r.changesSince(kv.ModRevision - 1); len(later) > 0 && later[0].after != nil && later[0].after.kv == kv {
+		return later[0].after
 	}
 	v := newVersion(kv)
-	v.passed = true
+	v.superseded = true
 	return v
 }
 
-// errElsewhere leaves a list to upstream's storage, which has the words for a revision that is compacted and for objects
-// that cannot be read.
-var errElsewhere = errors.New("not listed here")
+// errDelegate passes a list to upstream's storage, which returns the proper errors for compacted revisions and
+// unreadable objects.
+var errDelegate = errors.New("the list is delegated to the etcd3 storage")
 
 func (r *Resource) GetList(ctx context.Context, key string, o storage.ListOptions, list runtime.Object) error {
-	if err := r.list(ctx, key, o, list); !errors.Is(err, errElsewhere) {
+	if err := r.list(ctx, key, o, list); !errors.Is(err, errDelegate) {
 		return err
 	}
 	return r.Interface.GetList(ctx, key, o, list)
@@ -207,13 +209,13 @@ func (r *Resource) GetList(ctx context.Context, key string, o storage.ListOption
 
 func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, list runtime.Object) error {
 	p := &o.Predicate
-	s, err := r.listed(ctx, key, o)
+	s, err := r.prepareList(ctx, key, o)
 	if err != nil {
 		return err
 	}
 	f, err := r.find(s, p)
 	if err != nil {
-		return errElsewhere
+		return errDelegate
 	}
 	fetched, more := len(f.versions), f.count > int64(len(f.versions))
 	selected := f.versions[:0]
@@ -223,7 +225,7 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 		}
 		ok, err := r.matches(p, v)
 		if err != nil {
-			return errElsewhere
+			return errDelegate
 		}
 		if ok {
 			selected = append(selected, v)
@@ -241,8 +243,8 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 	if err != nil {
 		return err
 	}
-	r.meters.listed(f.index, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
-	if len(selected) > 0 && r.encodable() && splice.Take(ctx, r.c.Name, items{r, selected}) {
+	r.metrics.recordList(f.index, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
+	if len(selected) > 0 && r.canEncodeItems() && splice.Take(ctx, r.c.Name, listItems{r, selected}) {
 		selected = nil
 	}
 	if err := r.fill(ctx, list, selected); err != nil {
@@ -252,32 +254,33 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 	return r.Versioner().UpdateList(list, uint64(f.rev), next, remaining)
 }
 
-// listed is the span of a list, when the store is as new as the list asks for.
-func (r *Resource) listed(ctx context.Context, key string, o storage.ListOptions) (s span, err error) {
-	if s.key, err = r.key(key, o.Recursive); err != nil {
+// prepareList returns the key range of a list, and waits until the store is as fresh as the list requires.
+func (r *Resource) prepareList(ctx context.Context, key string, o storage.ListOptions) (s keyRange, err error) {
+	if s.key, err = r.storeKey(key, o.Recursive); err != nil {
 		return s, err
 	}
 	s.recursive = o.Recursive
 	if s.rev, s.from, err = storage.ValidateListOptions(s.key, r.Versioner(), o); err != nil {
 		return s, err
 	}
-	// Who takes any state gets all of it, as from upstream's cache.
+	// As in upstream's watch cache, resourceVersion=0 ignores the limit.
 	if o.ResourceVersion != "0" || s.from != "" {
 		s.limit = max(o.Predicate.Limit, 0)
 	}
 	switch {
 	case s.rev != 0:
-		return s, r.reachRevision(ctx, uint64(s.rev))
+		return s, r.waitForRevision(ctx, uint64(s.rev))
 	case s.from != "" || o.ResourceVersion == "":
-		return s, r.reach(ctx, "")
+		return s, r.waitForVersion(ctx, "")
 	}
-	if err := r.led(ctx); err != nil {
+	if err := r.checkLeader(ctx); err != nil {
 		return s, err
 	}
-	return s, r.reach(ctx, o.ResourceVersion)
+	return s, r.waitForVersion(ctx, o.ResourceVersion)
 }
 
-// fill puts objects into a list. They share all but their top with other readers, as those of upstream's cache do.
+// fill puts decoded objects into a list. As in upstream's watch cache, they are shallow copies that share memory with
+// other readers.
 func (r *Resource) fill(ctx context.Context, list runtime.Object, versions []*version) error {
 	p, err := meta.GetItemsPtr(list)
 	if err != nil {
@@ -285,23 +288,23 @@ func (r *Resource) fill(ctx context.Context, list runtime.Object, versions []*ve
 	}
 	slice := reflect.ValueOf(p).Elem()
 	if slice.Kind() != reflect.Slice {
-		return fmt.Errorf("the items of a %T are no slice", list)
+		return fmt.Errorf("the items of %T are not a slice", list)
 	}
-	items, forms := reflect.MakeSlice(slice.Type(), len(versions), len(versions)), make([]*form, len(versions))
+	items, decoded := reflect.MakeSlice(slice.Type(), len(versions), len(versions)), make([]*representation, len(versions))
 	for i, v := range versions {
 		if ctx.Err() != nil {
 			return storage.NewTimeoutError(keyOf(v.kv), "request did not complete within requested timeout")
 		}
-		if forms[i], err = r.decoded(v); err != nil {
-			return errElsewhere
+		if decoded[i], err = r.decoded(v); err != nil {
+			return errDelegate
 		}
-		r.keepDecoded(v, forms[i])
-		items.Index(i).Set(reflect.ValueOf(forms[i].object).Elem())
+		r.cacheDecoded(v, decoded[i])
+		items.Index(i).Set(reflect.ValueOf(decoded[i].object).Elem())
 	}
 	slice.Set(items)
-	if len(forms) > 0 {
-		// Lists beyond the budget that run at the same time have one copy between them.
-		context.AfterFunc(ctx, func() { goruntime.KeepAlive(forms) })
+	if len(decoded) > 0 {
+		// Keep the objects alive during the request, so that concurrent lists that exceed the budget share one copy.
+		context.AfterFunc(ctx, func() { goruntime.KeepAlive(decoded) })
 	}
 	return nil
 }

@@ -24,15 +24,17 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// Source is what all resources of a process share.
+// Source holds the dependencies that all resources of a process share.
 type Source struct {
 	Store *store.Store
-	// Fresh returns when Store holds all that was acknowledged before the call. Its error is for the client.
+	// Fresh blocks until Store has every write that was acknowledged before the call. Its error is returned to the
+	// client.
 	Fresh func(context.Context) error
-	// Led ends when this peer has been without a leader for so long that clients had better ask another.
+	// Led returns a context that ends when this peer has had no leader for so long that clients should use another
+	// peer.
 	Led func() context.Context
-	// Watchable ends when the rest of the cluster may be going on without this peer. Unlike Led, it ends only the watches.
-	// It may be nil.
+	// Watchable returns a context that ends when this peer may be partitioned from a working cluster. Unlike Led, it
+	// only ends watches. It may be nil.
 	Watchable func() context.Context
 	Budget    *Budget
 	// Schemes convert objects to the versions of the API. Custom resources need none.
@@ -42,7 +44,7 @@ type Source struct {
 // Config describes a resource, as upstream's registry does.
 type Config struct {
 	Source
-	// Storage is upstream's etcd3 storage of the resource, which has these prefixes, this codec and this transformer.
+	// Storage is upstream's etcd3 storage of the resource. The prefixes, codec and transformer below must match it.
 	Storage                storage.Interface
 	Prefix, ResourcePrefix string
 	Codec                  runtime.Codec
@@ -51,35 +53,36 @@ type Config struct {
 	Name  schema.GroupResource
 	New   func() runtime.Object
 	Attrs storage.AttrFunc
-	// Triggers has the one field, if any, by which many clients select: that of a pod's node.
+	// Triggers holds at most one field to index because many clients select by it, such as a pod's spec.nodeName.
 	Triggers storage.IndexerFuncs
-	// Defined, if it is not nil, tells the revision of a custom resource's definition; 0: there is none. Who has seen its objects
-	// under another one has to list again, since defaults and conversion may have changed them.
+	// Defined, if not nil, returns the revision of the resource's CRD, or 0 if there is none. Clients that read objects
+	// under another revision have to relist, because defaulting and conversion may have changed the objects.
 	Defined func() int64
 	// StopsOnRedefinition says that Stop is called when the definition changes. Its revision can be the same then as in New,
 	// because upstream builds the storage from a cached definition that may be older than the store's.
 	StopsOnRedefinition bool
-	// Decorated says that the registry changes objects after it has read them, so that it has to be given objects.
+	// Decorated means that the registry modifies objects after reading them, so it needs decoded objects rather than
+	// bytes.
 	Decorated bool
 }
 
 // Resource is the storage of one resource of the API, with lists and watches from memory.
 type Resource struct {
 	storage.Interface
-	c       Config
-	base    string // what the store's keys have before the registry's
-	root    string // of the store's keys, with a slash at its end
-	field   string // by which the index is; empty: there is none
-	trigger storage.IndexerFunc
-	defined int64 // when this began
-	// resumable is the oldest revision from which a watch may resume, as far as the definition is concerned.
-	resumable int64
-	meters    meters
-	example   runtime.Object
-	scheme    *runtime.Scheme // that knows its type, or nil
-	// envelopes has the API version for each encoder that was seen to give stored bytes, by its identifier.
-	envelopes sync.Map
-	// apiVersions has one *string for each that versions point to.
+	c                  Config
+	base               string // prefix that turns a registry key into a store key
+	root               string // prefix of this resource's store keys, with a trailing slash
+	indexField         string // empty if there is no index
+	trigger            storage.IndexerFunc
+	initialCRDRevision int64 // the CRD's revision when New was called
+	// oldestResumable is the oldest revision from which a watch may resume under the current CRD.
+	oldestResumable int64
+	metrics         cacheMetrics
+	example         runtime.Object
+	scheme          *runtime.Scheme // the scheme that knows the resource's type, or nil
+	// verifiedEncoders maps the identifier of each encoder whose output matched the stored bytes to its API version.
+	verifiedEncoders sync.Map
+	// apiVersions interns the API version strings that versions point to.
 	apiVersions sync.Map
 
 	ctx   context.Context // ends with Stop
@@ -88,60 +91,60 @@ type Resource struct {
 	done  chan struct{}
 
 	mu       sync.Mutex
-	source   *store.Watcher // nil: what follows has to be loaded
-	restores uint64         // of the store, when that was
-	rev      int64          // up to which the store was followed
+	source   *store.Watcher // nil if the fields below have to be loaded
+	restores uint64         // the store's restore count at the last load
+	rev      int64          // the last revision that was applied here
 	current  map[string]*version
-	size     int64 // of their values
+	size     int64 // total size of the current values, in bytes
 	history  []*change
 	oldest   int64 // history has all changes after this revision
-	// index has the current versions by the value of field. It is nil until somebody selects by that: keeping it decodes
-	// every write.
+	// index holds the current versions by the value of indexField. It is nil until a client selects by that field,
+	// because maintaining it decodes every write.
 	index map[string]map[*version]struct{}
-	// byKey has the watchers of a key or a prefix, byValue those of one value of field.
+	// byKey holds the watchers of a key or prefix, and byValue the watchers of one value of indexField.
 	byKey, byValue map[string]map[*watcher]struct{}
 }
 
-// change is a write. Without now it is a deletion, without before a creation, without either a bookmark.
+// change is one write. after is nil for a deletion, before is nil for a creation, and both are nil for a bookmark.
 type change struct {
-	rev         int64
-	now, before *version
+	rev           int64
+	after, before *version
 
-	once sync.Once
-	gone *version // before, at rev
+	once    sync.Once
+	deleted *version // before with rev as its resource version, for DELETED events
 }
 
-// key is that of what was written.
+// key returns the key that was written.
 func (c *change) key() string {
-	if c.now != nil {
-		return keyOf(c.now.kv)
+	if c.after != nil {
+		return keyOf(c.after.kv)
 	}
 	return keyOf(c.before.kv)
 }
 
-// keyOf takes no memory: the store's bytes never change.
+// keyOf returns the key without allocating. That is safe because the store's bytes are immutable.
 func keyOf(kv *mvccpb.KeyValue) string { return unsafe.String(unsafe.SliceData(kv.Key), len(kv.Key)) }
 
-// New begins to follow the store, until Stop.
+// New returns a Resource that follows the store until Stop is called.
 func New(c Config) (*Resource, error) {
 	if len(c.Triggers) > 1 {
-		return nil, fmt.Errorf("%s has %d fields that trigger watches, and only one is served", c.Name, len(c.Triggers))
+		return nil, fmt.Errorf("%s has %d watch trigger fields, but only one is supported", c.Name, len(c.Triggers))
 	}
 	r := &Resource{
-		Interface: c.Storage, c: c, base: strings.TrimSuffix(path.Join("/", c.Prefix), "/"), meters: newMeters(c.Name),
+		Interface: c.Storage, c: c, base: strings.TrimSuffix(path.Join("/", c.Prefix), "/"), metrics: newCacheMetrics(c.Name),
 		example: c.New(), ready: store.NewReadyList(), done: make(chan struct{}),
 		byKey: map[string]map[*watcher]struct{}{}, byValue: map[string]map[*watcher]struct{}{},
 	}
-	r.defined = r.definition()
+	r.initialCRDRevision = r.crdRevision()
 	// The previous definition is served for a moment after a change, on any peer, so a client can hold objects of that
 	// definition at a later revision. Like upstream's watch cache, refuse every revision from before this storage was built.
 	// That is unnecessary once the change has been compacted, and would only make clients list again after each failover.
-	if r.resumable = r.defined; r.defined > c.Store.CompactRevision() && r.defined > 0 {
-		r.resumable = max(r.defined, c.Store.Revision())
+	if r.oldestResumable = r.initialCRDRevision; r.initialCRDRevision > c.Store.CompactRevision() && r.initialCRDRevision > 0 {
+		r.oldestResumable = max(r.initialCRDRevision, c.Store.Revision())
 	}
 	r.root = r.base + strings.TrimSuffix(c.ResourcePrefix, "/") + "/"
 	for field, trigger := range c.Triggers {
-		r.field, r.trigger = field, trigger
+		r.indexField, r.trigger = field, trigger
 	}
 	for _, s := range c.Schemes {
 		if _, _, err := s.ObjectKinds(r.example); err == nil && r.scheme == nil {
@@ -159,13 +162,13 @@ func (r *Resource) Stop() {
 	<-r.done
 }
 
-// key is the store's for one of the registry.
-func (r *Resource) key(key string, recursive bool) (string, error) {
+// storeKey converts a registry key to a store key.
+func (r *Resource) storeKey(key string, recursive bool) (string, error) {
 	key, err := storage.PrepareKey(r.c.ResourcePrefix, key, recursive)
 	return r.base + key, err
 }
 
-// follow hands changes to the watchers as they come.
+// follow dispatches changes to the watchers as the store applies them.
 func (r *Resource) follow() {
 	defer close(r.done)
 	var spare []*store.Watcher
@@ -174,21 +177,22 @@ func (r *Resource) follow() {
 		r.mu.Lock()
 		err := r.advance()
 		r.mu.Unlock()
-		var again <-chan time.Time
+		var retry <-chan time.Time
 		if err != nil && !errors.Is(err, errStopped) {
-			slog.Warn("the API cannot read a resource from the store, and tries again", "resource", r.c.Name, "err", err)
-			again = time.After(5 * time.Second)
+			slog.Warn("the API server cannot read a resource from the store; retrying", "resource", r.c.Name, "err", err)
+			retry = time.After(5 * time.Second)
 		}
 		select {
 		case <-r.ready.Wake():
-		case <-again:
+		case <-retry:
 		case <-r.ctx.Done():
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.unload()
-			// Upstream serves an old definition for a while yet, so that clients may have revisions from after the new one.
-			if now := r.definition(); now > r.defined || now > 0 && r.c.StopsOnRedefinition {
-				r.endAll(expired(r.defined, now))
+			// Upstream keeps serving an old CRD for a while, so clients may hold revisions from after the change. Make
+			// them relist.
+			if now := r.crdRevision(); now > r.initialCRDRevision || now > 0 && r.c.StopsOnRedefinition {
+				r.endAll(expired(r.initialCRDRevision, now))
 			}
 			r.endAll(nil)
 			return
@@ -203,7 +207,7 @@ func (r *Resource) watchable() context.Context {
 	return r.c.Watchable()
 }
 
-func (r *Resource) definition() int64 {
+func (r *Resource) crdRevision() int64 {
 	if r.c.Defined == nil {
 		return 0
 	}
@@ -212,16 +216,16 @@ func (r *Resource) definition() int64 {
 
 var errStopped = errors.New("the resource is no longer served")
 
-// advance takes in what the store has applied. The caller holds mu.
+// advance catches up with the writes that the store has applied. The caller holds mu.
 func (r *Resource) advance() error {
 	if r.ctx.Err() != nil {
 		return errStopped
 	}
 	for {
-		// After a restore all that is pointed to here is a second copy.
+		// After a snapshot restore, the old versions would keep a second copy of the data alive, so reload.
 		if r.source == nil || r.restores != r.c.Store.Restores() {
 			if err := r.load(); err != nil {
-				r.meters.failed.Inc()
+				r.metrics.failed.Inc()
 				r.endAll(nil)
 				return err
 			}
@@ -234,23 +238,23 @@ func (r *Resource) advance() error {
 	}
 }
 
-// drain applies the changes that the source has, and hands them to the watchers if it is to tell.
-func (r *Resource) drain(tell bool) error {
-	until := r.c.Store.Revision() // writers must not keep a reader here
+// drain applies the source's pending changes. If notify is true, it also dispatches them to the watchers.
+func (r *Resource) drain(notify bool) error {
+	until := r.c.Store.Revision() // a fixed target, so that continuous writes cannot block a reader
 	for r.rev < until {
 		batch, err := r.source.NextUntil(until)
 		if err != nil {
 			return err
 		}
 		for _, e := range batch.Events {
-			if c := r.apply(e); c != nil && tell {
+			if c := r.apply(e); c != nil && notify {
 				r.dispatch(c)
 			}
 		}
 		if r.rev = batch.Revision; len(batch.Events) == 0 {
 			break
 		}
-		r.meters.followed(len(batch.Events), r.rev, len(r.history))
+		r.metrics.recordEvents(len(batch.Events), r.rev, len(r.history))
 	}
 	return nil
 }
@@ -265,9 +269,9 @@ func (r *Resource) unload() {
 	r.source, r.current, r.size, r.history, r.index = nil, nil, 0, nil, nil
 }
 
-// load begins at the store's oldest revision, so that a watch can go on here wherever another peer left it.
+// load reads the resource from the store's oldest revision on, so that any watch from another peer can resume here.
 func (r *Resource) load() error {
-	began, told := time.Now(), r.rev
+	began, dispatched := time.Now(), r.rev
 	for {
 		r.unload()
 		r.restores, r.oldest = r.c.Store.Restores(), max(r.c.Store.CompactRevision(), 1)
@@ -291,9 +295,9 @@ func (r *Resource) load() error {
 			break
 		}
 	}
-	r.meters.loaded(time.Since(began), r.rev)
-	if told < r.oldest || told > r.rev {
-		r.endAll(expired(told, r.oldest))
+	r.metrics.recordLoad(time.Since(began), r.rev)
+	if dispatched < r.oldest || dispatched > r.rev {
+		r.endAll(expired(dispatched, r.oldest))
 		return nil
 	}
 	if len(r.byValue) > 0 {
@@ -301,55 +305,56 @@ func (r *Resource) load() error {
 			r.dropIndex(err)
 		}
 	}
-	for _, c := range r.since(told) {
+	for _, c := range r.changesSince(dispatched) {
 		r.dispatch(c)
 	}
 	return nil
 }
 
-// apply makes an event of the store the newest change.
+// apply applies a store event and appends it to the history.
 func (r *Resource) apply(e *mvccpb.Event) *change {
 	key := keyOf(e.Kv)
 	c := &change{rev: e.Kv.ModRevision, before: r.current[key]}
 	if c.before != nil {
-		delete(r.current, key) // the map's key is of the old version, too
+		delete(r.current, key) // the map key also points into the old version's bytes
 		r.size -= int64(len(c.before.kv.Value))
 		r.c.Budget.release(c.before)
 	}
 	if e.Type == mvccpb.Event_PUT {
-		c.now = newVersion(e.Kv)
-		r.current[key] = c.now
+		c.after = newVersion(e.Kv)
+		r.current[key] = c.after
 		r.size += int64(len(e.Kv.Value))
 	} else if c.before == nil {
 		return nil
 	}
 	r.history = append(r.history, c)
 	if r.index != nil {
-		if err := r.reindex(c.before, c.now); err != nil {
+		if err := r.reindex(c.before, c.after); err != nil {
 			r.dropIndex(err)
 		}
 	}
 	return c
 }
 
-// since is the history after a revision. It is shared, and does not change.
-func (r *Resource) since(rev int64) []*change {
+// changesSince returns the changes after a revision. The slice is shared and immutable.
+func (r *Resource) changesSince(rev int64) []*change {
 	n := len(r.history)
 	return r.history[sort.Search(n, func(i int) bool { return r.history[i].rev > rev }):n:n]
 }
 
-// trim lets go of what the store has.
+// trim drops the history that the store has compacted.
 func (r *Resource) trim() {
 	compacted := r.c.Store.CompactRevision()
 	if len(r.history) == 0 || r.history[0].rev > compacted {
 		return
 	}
-	rest := r.since(compacted)
+	rest := r.changesSince(compacted)
 	r.oldest = r.history[len(r.history)-len(rest)-1].rev
 	r.history = append([]*change(nil), rest...)
 }
 
-// Stats has the number of objects and their mean size, by which priority and fairness weighs a list.
+// Stats returns the number of objects and their mean size, which API Priority and Fairness uses to estimate the cost of
+// a list.
 func (r *Resource) Stats(context.Context) (storage.Stats, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -35,23 +35,23 @@ import (
 
 const root = "/things"
 
-// rig is a store with upstream's etcd3 storage of one resource on it.
+// rig is a store, with upstream's etcd3 storage for one resource on top of it.
 type rig struct {
 	t      *testing.T
 	store  *store.Store
 	config objects.Config
-	codec  *counting
+	codec  *countingCodec
 	list   func() runtime.Object
 }
 
-// counting is a codec that counts what it decodes, and fails when it is told to.
-type counting struct {
+// countingCodec counts Decode calls, and fails them while broken is set.
+type countingCodec struct {
 	runtime.Codec
 	decoded atomic.Int64
 	broken  atomic.Bool
 }
 
-func (c *counting) Decode(data []byte, kind *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+func (c *countingCodec) Decode(data []byte, kind *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
 	if c.decoded.Add(1); c.broken.Load() {
 		return nil, nil, errors.New("it is broken")
 	}
@@ -65,7 +65,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// newRig stores objects of a kind in protobuf, in its version.
+// newRig returns a rig that stores objects of the given kind and version as protobuf.
 func newRig(t *testing.T, scheme *runtime.Scheme, codecs runtime.NegotiatedSerializer, kind schema.GroupVersionKind) *rig {
 	s := store.New(store.Options{})
 	p := store.NewLocal(s)
@@ -73,7 +73,7 @@ func newRig(t *testing.T, scheme *runtime.Scheme, codecs runtime.NegotiatedSeria
 	inner := schema.GroupVersion{Group: kind.Group, Version: runtime.APIVersionInternal}
 	info, _ := runtime.SerializerInfoForMediaType(codecs.SupportedMediaTypes(), runtime.ContentTypeProtobuf)
 	codec := runtime.NewCodec(codecs.EncoderForVersion(info.Serializer, kind.GroupVersion()), codecs.DecoderToVersion(info.Serializer, inner))
-	r := &rig{t: t, store: s, codec: &counting{Codec: codec}, list: func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind + "List"))) }}
+	r := &rig{t: t, store: s, codec: &countingCodec{Codec: codec}, list: func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind + "List"))) }}
 	one := func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind))) }
 	name := schema.GroupResource{Group: kind.Group, Resource: "things"}
 	raw, destroy, err := b.Storage(&storagebackend.ConfigForResource{Config: storagebackend.Config{Codec: codec, Prefix: "/registry"}, GroupResource: name}, one, r.list, root)
@@ -94,26 +94,26 @@ func podRig(t *testing.T) *rig {
 	return r
 }
 
-// ours begins to serve the resource.
-func (r *rig) ours() *objects.Resource {
+// newResource starts the Resource under test.
+func (r *rig) newResource() *objects.Resource {
 	resource := must(objects.New(r.config))
 	r.t.Cleanup(resource.Stop)
 	return resource
 }
 
-// upstream is the watch cache that stood there before.
+// upstream starts upstream's watch cache as the reference implementation.
 func (r *rig) upstream() kstorage.Interface {
 	c := r.config
-	front := must(cacher.NewCacherFromConfig(cacher.Config{
+	watchCache := must(cacher.NewCacherFromConfig(cacher.Config{
 		Storage: c.Storage, Versioner: kstorage.APIObjectVersioner{}, GroupResource: c.Name, EventsHistoryWindow: cacher.DefaultEventFreshDuration,
 		ResourcePrefix: root, KeyFunc: func(o runtime.Object) (string, error) { return kstorage.NamespaceKeyFunc(root+"/", o) },
 		GetAttrsFunc: c.Attrs, IndexerFuncs: c.Triggers, NewFunc: c.New, NewListFunc: r.list, Codec: r.codec.Codec,
 	}))
-	delegator := cacher.NewCacheDelegator(front, c.Storage)
-	r.t.Cleanup(func() { delegator.Stop(); front.Stop() })
+	delegator := cacher.NewCacheDelegator(watchCache, c.Storage)
+	r.t.Cleanup(func() { delegator.Stop(); watchCache.Stop() })
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
 	defer cancel()
-	if err := front.Wait(ctx); err != nil {
+	if err := watchCache.Wait(ctx); err != nil {
 		r.t.Fatal(err)
 	}
 	return delegator
@@ -133,7 +133,7 @@ func (r *rig) put(name string, value []byte) int64 {
 
 func (r *rig) putPod(namespace, name, node string, labels map[string]string) int64 {
 	pod := &core.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: labels}, Spec: core.PodSpec{NodeName: node}}
-	// As the API stores it, with its defaults.
+	// Apply the defaults, as the API server does before it stores a pod.
 	full := must(runtime.Decode(r.codec.Codec, must(runtime.Encode(r.codec, pod))))
 	return r.put(namespace+"/"+name, must(runtime.Encode(r.codec, full)))
 }
@@ -149,8 +149,8 @@ func (r *rig) compact(rev int64) {
 	r.apply(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: rev}})
 }
 
-// selecting are options for pods by labels and fields, from a revision if that is not 0.
-func selecting(label, field string, from int64) kstorage.ListOptions {
+// podListOptions returns options with a label and a field selector, and with the resource version from unless it is 0.
+func podListOptions(label, field string, from int64) kstorage.ListOptions {
 	o := kstorage.ListOptions{Recursive: true, Predicate: podregistry.MatchPod(must(labels.Parse(label)), fields.ParseSelectorOrDie(field))}
 	if from != 0 {
 		o.ResourceVersion = fmt.Sprint(from)
@@ -158,7 +158,7 @@ func selecting(label, field string, from int64) kstorage.ListOptions {
 	return o
 }
 
-func watching(ctx context.Context, t *testing.T, s kstorage.Interface, key string, o kstorage.ListOptions) watch.Interface {
+func startWatch(ctx context.Context, t *testing.T, s kstorage.Interface, key string, o kstorage.ListOptions) watch.Interface {
 	t.Helper()
 	w, err := s.Watch(ctx, key, o)
 	if err != nil {
@@ -173,7 +173,7 @@ func watching(ctx context.Context, t *testing.T, s kstorage.Interface, key strin
 // version 0, and its backlog can overflow the buffer of a new watcher, which it then closes.
 func (r *rig) upstreamBarrier(cache kstorage.Interface) func() {
 	seen := fmt.Sprint(r.store.Revision())
-	w := watching(r.t.Context(), r.t, cache, root, kstorage.ListOptions{Recursive: true, Predicate: kstorage.Everything, ResourceVersion: seen})
+	w := startWatch(r.t.Context(), r.t, cache, root, kstorage.ListOptions{Recursive: true, Predicate: kstorage.Everything, ResourceVersion: seen})
 	return func() {
 		r.t.Helper()
 		for latest := fmt.Sprint(r.store.Revision()); seen != latest; {
@@ -188,7 +188,7 @@ func (r *rig) upstreamBarrier(cache kstorage.Interface) func() {
 
 var errEnded = errors.New("the watch has ended")
 
-// next is an event as text: its type, then the name and the resource version or the error's code.
+// next returns the next event as text: its type, followed by the name and resource version or by the error code.
 func next(w watch.Interface) (string, error) {
 	select {
 	case e, ok := <-w.ResultChan():

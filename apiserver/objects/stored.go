@@ -7,15 +7,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// stored is a value of the store in protobuf, cut where an answer differs from it: it has no resource version.
+// storedProto is a stored protobuf value, split at the point where a response needs the resource version inserted.
 //
 //	k8s\0  1: {1: apiVersion, 2: kind}  2: {1: {metadata … 6: resourceVersion …} spec and status}  3, 4: empty
-type stored struct {
+type storedProto struct {
 	apiVersion []byte
-	head, tail []byte // of the envelope, around its field 2
-	early      []byte // metadata before the resource version
-	late       []byte // and after it
-	rest       []byte // of the object, after the metadata
+	head, tail []byte // the envelope before and after its field 2
+	metaBefore []byte // metadata before the resource version
+	metaAfter  []byte // metadata after the resource version
+	rest       []byte // the object after its metadata
 }
 
 const (
@@ -23,8 +23,8 @@ const (
 	resourceVersionField = 6
 )
 
-// field takes the field with a number and a length from the beginning of b.
-func field(b []byte, want protowire.Number) (content, rest []byte, ok bool) {
+// consumeField reads the length-delimited field with the number want from the start of b.
+func consumeField(b []byte, want protowire.Number) (content, rest []byte, ok bool) {
 	number, kind, n := protowire.ConsumeTag(b)
 	if n < 0 || number != want || kind != protowire.BytesType {
 		return nil, nil, false
@@ -36,17 +36,18 @@ func field(b []byte, want protowire.Number) (content, rest []byte, ok bool) {
 	return content, b[n+m:], true
 }
 
-// cutStored says no to all that is not as upstream's marshallers write it: JSON, and what is encrypted.
-func cutStored(value []byte) (s stored, ok bool) {
+// splitStored splits a stored value. It returns false for anything but upstream's protobuf encoding, such as JSON or
+// encrypted data.
+func splitStored(value []byte) (s storedProto, ok bool) {
 	b, ok := bytes.CutPrefix(value, []byte(magic))
 	if !ok {
 		return s, false
 	}
-	kind, b, ok1 := field(b, 1)
+	kind, b, ok1 := consumeField(b, 1)
 	s.head = value[:len(value)-len(b)]
-	object, tail, ok2 := field(b, 2)
-	metadata, rest, ok3 := field(object, 1)
-	apiVersion, _, ok4 := field(kind, 1)
+	object, tail, ok2 := consumeField(b, 2)
+	metadata, rest, ok3 := consumeField(object, 1)
+	apiVersion, _, ok4 := consumeField(kind, 1)
 	if !ok1 || !ok2 || !ok3 || !ok4 {
 		return s, false
 	}
@@ -57,7 +58,7 @@ func cutStored(value []byte) (s stored, ok bool) {
 			break
 		}
 		if number == resourceVersionField {
-			s.early, s.late = metadata[:len(metadata)-len(b)], b[n:]
+			s.metaBefore, s.metaAfter = metadata[:len(metadata)-len(b)], b[n:]
 			return s, true
 		}
 		b = b[n:]
@@ -65,8 +66,9 @@ func cutStored(value []byte) (s stored, ok bool) {
 	return s, false
 }
 
-// trust notes that v's stored bytes, which s is of, were seen to be what an encoder gives. It returns their API version.
-func (r *Resource) trust(v *version, s *stored) string {
+// markVerified records that the stored bytes of v, split as s, matched an encoder's output. It returns their API
+// version.
+func (r *Resource) markVerified(v *version, s *storedProto) string {
 	shared, ok := r.apiVersions.Load(string(s.apiVersion))
 	if !ok {
 		shared, _ = r.apiVersions.LoadOrStore(string(s.apiVersion), new(string(s.apiVersion)))
@@ -76,30 +78,31 @@ func (r *Resource) trust(v *version, s *stored) string {
 	return *shared.(*string)
 }
 
-// sizes are those of the metadata and of the object, with a resource version of so many digits.
-func (s *stored) sizes(digits int) (metadata, object int) {
-	metadata = len(s.early) + 2 + digits + len(s.late)
+// sizes returns the encoded sizes of the metadata and the object, for a resource version with the given number of
+// digits.
+func (s *storedProto) sizes(digits int) (metadata, object int) {
+	metadata = len(s.metaBefore) + 2 + digits + len(s.metaAfter)
 	return metadata, 1 + protowire.SizeBytes(metadata) + len(s.rest)
 }
 
-func (s *stored) objectSize(rev int64) int {
+func (s *storedProto) objectSize(rev int64) int {
 	var digits [20]byte
 	_, n := s.sizes(len(strconv.AppendInt(digits[:0], rev, 10)))
 	return n
 }
 
-// appendObject appends the object at a revision, as an item of a list has it.
-func (s *stored) appendObject(b []byte, rev int64) []byte {
+// appendObject appends the object with resource version rev, encoded as a list item.
+func (s *storedProto) appendObject(b []byte, rev int64) []byte {
 	var digits [20]byte
 	version := strconv.AppendInt(digits[:0], rev, 10)
 	metadata, _ := s.sizes(len(version))
 	b = protowire.AppendVarint(protowire.AppendTag(b, 1, protowire.BytesType), uint64(metadata))
-	b = protowire.AppendBytes(protowire.AppendTag(append(b, s.early...), resourceVersionField, protowire.BytesType), version)
-	return append(append(b, s.late...), s.rest...)
+	b = protowire.AppendBytes(protowire.AppendTag(append(b, s.metaBefore...), resourceVersionField, protowire.BytesType), version)
+	return append(append(b, s.metaAfter...), s.rest...)
 }
 
-// appendEnvelope appends the object at a revision as it is sent alone.
-func (s *stored) appendEnvelope(b []byte, rev int64) []byte {
+// appendEnvelope appends the object with resource version rev, in the envelope of a standalone object.
+func (s *storedProto) appendEnvelope(b []byte, rev int64) []byte {
 	b = protowire.AppendVarint(protowire.AppendTag(append(b, s.head...), 2, protowire.BytesType), uint64(s.objectSize(rev)))
 	return append(s.appendObject(b, rev), s.tail...)
 }

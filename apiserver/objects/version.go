@@ -10,79 +10,81 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// version is an object at a revision: the store's bytes, and what has been made of them.
+// version is an object at one revision: the stored bytes and the representations derived from them.
 type version struct {
 	kv *mvccpb.KeyValue
-	// rev is the resource version. It is that of kv, but in the event of a deletion.
+	// rev is the resource version. It equals kv.ModRevision, except in a DELETED event.
 	rev int64
 	// attributes is nil until the version has been decoded.
 	attributes atomic.Pointer[attributes]
-	// unreadable says that the last try to decode it failed, whatever earlier ones did: a key may have been taken away.
+	// unreadable is true if the last decoding failed. Earlier ones may have succeeded, for example before an encryption
+	// key was removed.
 	unreadable atomic.Bool
-	// asStored is the API version in which decoding and encoding kv's value was seen to change nothing but the resource
-	// version, or nil. size is that of the object then, here so that a list can be measured without a look at its bytes.
+	// asStored is the API version in which decoding and re-encoding the value changed only the resource version, or nil
+	// if that is not verified. size is the encoded size in that case, so that a list's length can be computed without
+	// reading the bytes.
 	asStored atomic.Pointer[string]
 	size     atomic.Int32
 
-	mu      sync.Mutex
-	passed  bool // a later version has come, so that nothing is kept
-	kept    []*form
-	passing weak.Pointer[scratch]
+	mu         sync.Mutex
+	superseded bool // a newer version exists, so nothing is cached for this one
+	cached     []*representation
+	uncached   weak.Pointer[scratch]
 }
 
 func newVersion(kv *mvccpb.KeyValue) *version { return &version{kv: kv, rev: kv.ModRevision} }
 
-// storedIn says whether the stored bytes are known to be those of an API version.
+// storedIn reports whether the stored bytes are verified to be the encoding in apiVersion.
 func (v *version) storedIn(apiVersion string) bool {
 	in := v.asStored.Load()
 	return in != nil && *in == apiVersion
 }
 
-// scratch has the forms of a version that are not kept. It lives until the next collection of garbage, or for as long as
-// somebody holds one of them.
-type scratch struct{ forms []*form }
+// scratch holds the uncached representations of a version. It lives until the next garbage collection, or for as long
+// as one of them is referenced.
+type scratch struct{ entries []*representation }
 
-// form is something that was made of a version, once: bytes or an object. Neither is ever changed.
-type form struct {
+// representation is a version in encoded or decoded form. It is computed once and is immutable.
+type representation struct {
 	name   string
 	bytes  []byte
 	object runtime.Object
 
-	in   *scratch // nil: it is kept
-	once sync.Once
-	err  error
+	owner *scratch // nil if the representation is cached
+	once  sync.Once
+	err   error
 
-	cost   int64       // to the budget
+	cost   int64       // bytes charged to the budget
 	pinned bool        // no sweep frees it
-	used   atomic.Bool // since the budget last looked
+	used   atomic.Bool // used since the last sweep
 }
 
-// form gives the one of a name, and has fill make it if there is none.
-func (v *version) form(name string, fill func(*form) error) (*form, error) {
+// representation returns the named representation, and calls fill to compute it if it does not exist.
+func (v *version) representation(name string, fill func(*representation) error) (*representation, error) {
 	v.mu.Lock()
-	if f := named(v.kept, name); f != nil {
+	if f := findByName(v.cached, name); f != nil {
 		v.mu.Unlock()
 		f.used.Store(true)
 		return f, nil
 	}
-	s := v.passing.Value()
+	s := v.uncached.Value()
 	if s == nil {
 		s = &scratch{}
-		v.passing = weak.Make(s)
+		v.uncached = weak.Make(s)
 	}
-	f := named(s.forms, name)
+	f := findByName(s.entries, name)
 	if f == nil {
-		f = &form{name: name, in: s}
-		s.forms = append(s.forms, f)
+		f = &representation{name: name, owner: s}
+		s.entries = append(s.entries, f)
 	}
 	v.mu.Unlock()
 	f.once.Do(func() {
-		f.err = errPanicked // which those who wait see, if fill does not return
+		f.err = errPanicked // concurrent callers see this if fill panics
 		defer func() {
-			if f.err != nil { // a webhook or a KMS may be back for the next who asks
+			if f.err != nil { // do not keep errors: a webhook or KMS plugin may have recovered by the next call
 				v.mu.Lock()
 				defer v.mu.Unlock()
-				s.forms = slices.DeleteFunc(s.forms, func(other *form) bool { return other == f })
+				s.entries = slices.DeleteFunc(s.entries, func(other *representation) bool { return other == f })
 			}
 		}()
 		f.err = fill(f)
@@ -90,8 +92,8 @@ func (v *version) form(name string, fill func(*form) error) (*form, error) {
 	return f, f.err
 }
 
-func named(forms []*form, name string) *form {
-	for _, f := range forms {
+func findByName(entries []*representation, name string) *representation {
+	for _, f := range entries {
 		if f.name == name {
 			return f
 		}

@@ -12,10 +12,10 @@ import (
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 )
 
-// Watch tells of the changes after a resource version, or of the state and the changes after that. What is wrong with the
-// resource version is the watch's first and last event, as clients expect it.
+// Watch streams the changes after a resource version, or the current state followed by later changes. An unusable
+// resource version is reported as the watch's only event, as clients expect.
 func (r *Resource) Watch(ctx context.Context, key string, o storage.ListOptions) (watch.Interface, error) {
-	key, err := r.key(key, o.Recursive)
+	key, err := r.storeKey(key, o.Recursive)
 	if err != nil {
 		return nil, err
 	}
@@ -23,7 +23,7 @@ func (r *Resource) Watch(ctx context.Context, key string, o storage.ListOptions)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.led(ctx); err != nil {
+	if err := r.checkLeader(ctx); err != nil {
 		return nil, err
 	}
 	if !inProcess(ctx) && r.watchable().Err() != nil {
@@ -32,54 +32,54 @@ func (r *Resource) Watch(ctx context.Context, key string, o storage.ListOptions)
 	if !utilfeature.DefaultFeatureGate.Enabled(features.WatchList) {
 		o.SendInitialEvents = nil
 	}
-	w := newWatcher(ctx, r, span{key: key, recursive: o.Recursive}, o.Predicate)
-	if err := r.begin(ctx, w, int64(rev), o); err != nil {
+	w := newWatcher(ctx, r, keyRange{key: key, recursive: o.Recursive}, o.Predicate)
+	if err := r.register(ctx, w, int64(rev), o); err != nil {
 		w.finish(err)
 	}
 	w.start()
 	return w, nil
 }
 
-// begin gives w what it has to send first, and has it hear of all that comes later.
-func (r *Resource) begin(ctx context.Context, w *watcher, rev int64, o storage.ListOptions) error {
-	asked := o.SendInitialEvents != nil && *o.SendInitialEvents
-	state := asked || o.SendInitialEvents == nil && rev == 0
-	if state || rev == 0 {
-		if err := r.reach(ctx, o.ResourceVersion); err != nil {
+// register sets the initial state and missed changes of w, and subscribes it to later changes.
+func (r *Resource) register(ctx context.Context, w *watcher, rev int64, o storage.ListOptions) error {
+	initialEventsRequested := o.SendInitialEvents != nil && *o.SendInitialEvents
+	sendState := initialEventsRequested || o.SendInitialEvents == nil && rev == 0
+	if sendState || rev == 0 {
+		if err := r.waitForVersion(ctx, o.ResourceVersion); err != nil {
 			return err
 		}
 	} else if err := r.checkExists(ctx, rev); err != nil {
 		return err
 	}
-	if state {
-		f, err := r.find(w.span, &w.selector)
+	if sendState {
+		f, err := r.find(w.keys, &w.selector)
 		if err != nil {
 			return err
 		}
-		rev, w.state, w.marksState = f.rev, f.versions, asked && o.Predicate.AllowWatchBookmarks
+		rev, w.state, w.bookmarkAfterState = f.rev, f.versions, initialEventsRequested && o.Predicate.AllowWatchBookmarks
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.advance(); err != nil {
 		return err
 	}
-	switch oldest := max(r.oldest, r.resumable); {
+	switch oldest := max(r.oldest, r.oldestResumable); {
 	case rev == 0:
 		rev = r.rev
 	case rev < oldest:
-		w.state, w.marksState = nil, false
+		w.state, w.bookmarkAfterState = nil, false
 		return expired(rev, oldest)
 	}
-	w.after, w.missed = rev, r.since(rev)
-	if w.value, w.byValue = r.indexed(&w.selector); w.byValue && w.span.recursive {
+	w.after, w.missed = rev, r.changesSince(rev)
+	if w.value, w.byValue = r.indexValue(&w.selector); w.byValue && w.keys.recursive {
 		if err := r.buildIndex(); err != nil {
 			w.missed = nil
 			return unreadable(err)
 		}
-		enter(r.byValue, w.value, w)
+		addToSet(r.byValue, w.value, w)
 	} else {
 		w.byValue = false
-		enter(r.byKey, w.span.key, w)
+		addToSet(r.byKey, w.keys.key, w)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (r *Resource) checkExists(ctx context.Context, rev int64) error {
 	if rev <= r.c.Store.Revision() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, arrival)
+	ctx, cancel := context.WithTimeout(ctx, revisionTimeout)
 	defer cancel()
 	current := r.c.Fresh(ctx) == nil
 	if have := r.c.Store.Revision(); current && have < rev {
@@ -104,62 +104,63 @@ func expired(rev, oldest int64) error {
 	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d (%d)", rev, oldest))
 }
 
-// unreadable is for a change that cannot be decoded. To watch again from before it would not help; to list may.
+// unreadable returns the error for a change that cannot be decoded. Resuming the watch before that change would fail
+// again, but a relist may succeed.
 func unreadable(err error) error {
 	return apierrors.NewResourceExpired("list again: " + err.Error())
 }
 
-// dispatch hands c to the watchers whom it may concern. The caller holds mu, here and below.
+// dispatch queues c for the watchers that it may match. The caller holds mu, as for all functions below.
 func (r *Resource) dispatch(c *change) {
 	key := c.key()
-	r.hand(r.byKey[key], c)
+	r.pushToAll(r.byKey[key], c)
 	for i := len(r.root) - 1; i < len(key)-1; i++ {
 		if key[i] == '/' {
-			r.hand(r.byKey[key[:i+1]], c)
+			r.pushToAll(r.byKey[key[:i+1]], c)
 		}
 	}
 	if len(r.byValue) == 0 {
 		return
 	}
 	var values []string
-	for _, v := range []*version{c.now, c.before} {
+	for _, v := range []*version{c.after, c.before} {
 		if v == nil {
 			continue
 		}
-		a, err := r.attributes(v) // which the index has made, but for what is told again after a load
+		a, err := r.attributes(v) // cached by the index, except for changes that are replayed after a load
 		if err != nil {
 			r.dropIndex(err)
 			return
 		}
 		if len(values) == 0 || values[0] != a.trigger {
 			values = append(values, a.trigger)
-			r.hand(r.byValue[a.trigger], c)
+			r.pushToAll(r.byValue[a.trigger], c)
 		}
 	}
 }
 
-func (r *Resource) hand(watchers map[*watcher]struct{}, c *change) {
+func (r *Resource) pushToAll(watchers map[*watcher]struct{}, c *change) {
 	for w := range watchers {
 		if c.rev > w.after && !w.push(c) {
-			r.meters.terminated.Inc()
+			r.metrics.terminated.Inc()
 			r.end(w, nil)
 			w.cancel()
 		}
 	}
 }
 
-// forget has w hear of no more changes.
-func (r *Resource) forget(w *watcher) {
+// unregister stops dispatching changes to w.
+func (r *Resource) unregister(w *watcher) {
 	if w.byValue {
-		leave(r.byValue, w.value, w)
+		removeFromSet(r.byValue, w.value, w)
 	} else {
-		leave(r.byKey, w.span.key, w)
+		removeFromSet(r.byKey, w.keys.key, w)
 	}
 }
 
-// end has w send what it has, then err if that is not nil, and end.
+// end unregisters w. The watch closes after it has sent its queued events, and err if that is not nil.
 func (r *Resource) end(w *watcher, err error) {
-	r.forget(w)
+	r.unregister(w)
 	w.finish(err)
 }
 
@@ -173,7 +174,7 @@ func (r *Resource) endAll(err error) {
 	}
 }
 
-// has says whether a key is in the span.
-func (s span) has(key string) bool {
+// contains reports whether key is in the range.
+func (s keyRange) contains(key string) bool {
 	return key == s.key || s.recursive && strings.HasPrefix(key, s.key)
 }

@@ -14,49 +14,49 @@ import (
 )
 
 const (
-	// A watch is ended when its client has taken no event for stall, or when it is behind by maxBehind changes or by more
-	// than the store's history. The client goes on from the last event that it has; amid the state it has to begin again,
-	// and so has more time.
-	stall        = 5 * time.Second
-	stallInState = 30 * time.Second
-	maxBehind    = 1 << 17
-	// buffered events let the handler flush once for many.
-	buffered = 16
-	// A bookmark comes each bookmarkEvery, and one lastBookmark before the watch's time is over, as from upstream.
-	bookmarkEvery = time.Minute
-	lastBookmark  = 2 * time.Second
+	// A watch is closed when its client has read no event for stallTimeout, or when it is behind by maxBehind changes
+	// or by more than the store's history. The client then resumes from its last event. During the initial events it
+	// would have to start over, so the timeout is longer there.
+	stallTimeout        = 5 * time.Second
+	initialStallTimeout = 30 * time.Second
+	maxBehind           = 1 << 17
+	// eventBufferSize lets the handler flush several events at a time.
+	eventBufferSize = 16
+	// As upstream does, a watch sends a bookmark every bookmarkInterval, and one finalBookmarkLead before its deadline.
+	bookmarkInterval  = time.Minute
+	finalBookmarkLead = 2 * time.Second
 )
 
 // watcher is one watch. It has a goroutine only while it has something to send.
 type watcher struct {
 	r        *Resource
-	span     span
+	keys     keyRange
 	selector storage.SelectionPredicate
-	outside  bool // the client is not of this process
+	external bool // the client is not the loopback client
 	ctx      context.Context
 	cancel   context.CancelFunc
 	out      chan watch.Event
 
 	// Set before start.
-	after      int64 // changes up to this revision are not for it
-	value      string
-	byValue    bool       // it is found by value, not by its key
-	state      []*version // to be sent first
-	marksState bool       // with a bookmark at its end
-	missed     []*change  // then these, which are of the whole resource
+	after              int64 // changes up to this revision are skipped
+	value              string
+	byValue            bool       // registered in Resource.byValue rather than byKey
+	state              []*version // the initial state, which is sent first
+	bookmarkAfterState bool       // send a bookmark after the initial state
+	missed             []*change  // sent next; not yet filtered for this watch
 
-	sending int64 // revision of the change that run is sending; 0 during the state
+	sending int64 // revision of the change that run is sending; 0 during the initial state
 
 	mu       sync.Mutex
 	queue    []*change
-	running  bool // or not started yet, or closed
-	finished bool // nothing comes after the queue but err
+	running  bool // also true before start and after close, so that wake starts no goroutine
+	finished bool // only err follows the queued changes
 	err      error
 	bookmark *time.Timer
 }
 
-func newWatcher(ctx context.Context, r *Resource, s span, p storage.SelectionPredicate) *watcher {
-	w := &watcher{r: r, span: s, selector: p, outside: !inProcess(ctx), out: make(chan watch.Event, buffered), running: true}
+func newWatcher(ctx context.Context, r *Resource, s keyRange, p storage.SelectionPredicate) *watcher {
+	w := &watcher{r: r, keys: s, selector: p, external: !inProcess(ctx), out: make(chan watch.Event, eventBufferSize), running: true}
 	w.ctx, w.cancel = context.WithCancel(ctx)
 	return w
 }
@@ -65,44 +65,44 @@ func (w *watcher) ResultChan() <-chan watch.Event { return w.out }
 func (w *watcher) Stop()                          { w.cancel() }
 
 func (w *watcher) start() {
-	deserted := func() bool { return false }
-	cutOff := deserted
-	if w.outside {
-		deserted = context.AfterFunc(w.r.c.Led(), w.cancel)
-		cutOff = context.AfterFunc(w.r.watchable(), w.cancel)
+	stopLeaderHook := func() bool { return false }
+	stopPartitionHook := stopLeaderHook
+	if w.external {
+		stopLeaderHook = context.AfterFunc(w.r.c.Led(), w.cancel)
+		stopPartitionHook = context.AfterFunc(w.r.watchable(), w.cancel)
 	}
-	w.planBookmark()
+	w.scheduleBookmark()
 	context.AfterFunc(w.ctx, func() {
-		deserted()
-		cutOff()
+		stopLeaderHook()
+		stopPartitionHook()
 		w.r.mu.Lock()
 		defer w.r.mu.Unlock()
 		w.r.end(w, nil)
 	})
-	go w.run(w.sendPast)
+	go w.run(w.sendBacklog)
 }
 
-func (w *watcher) planBookmark() {
-	in := bookmarkEvery
+func (w *watcher) scheduleBookmark() {
+	delay := bookmarkInterval
 	if deadline, ok := w.ctx.Deadline(); ok {
-		in = min(in, time.Until(deadline)-lastBookmark)
+		delay = min(delay, time.Until(deadline)-finalBookmarkLead)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.selector.AllowWatchBookmarks || w.finished || in <= 0 {
+	if !w.selector.AllowWatchBookmarks || w.finished || delay <= 0 {
 		return
 	}
-	w.bookmark = time.AfterFunc(in, func() {
+	w.bookmark = time.AfterFunc(delay, func() {
 		w.r.mu.Lock()
 		if w.r.advance() == nil && w.r.rev >= w.after {
 			w.push(&change{rev: w.r.rev})
 		}
 		w.r.mu.Unlock()
-		w.planBookmark()
+		w.scheduleBookmark()
 	})
 }
 
-// push queues c, and says no if there is no room.
+// push queues c. It returns false if the queue is full.
 func (w *watcher) push(c *change) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -131,7 +131,7 @@ func (w *watcher) finish(err error) {
 	w.wake()
 }
 
-// wake is called with mu held.
+// wake starts the sending goroutine if it is not running. The caller holds mu.
 func (w *watcher) wake() {
 	if !w.running {
 		w.running = true
@@ -139,10 +139,10 @@ func (w *watcher) wake() {
 	}
 }
 
-// errOver ends a watch without a word.
-var errOver = errors.New("the watch is over")
+// errClosed ends a watch without an error event.
+var errClosed = errors.New("the watch is closed")
 
-// run sends what first does, if that is not nil, and then the queue until it is empty.
+// run calls first, if it is not nil, and then sends queued changes until the queue is empty.
 func (w *watcher) run(first func() error) {
 	var err error
 	if first != nil {
@@ -155,14 +155,14 @@ func (w *watcher) run(first func() error) {
 		if len(w.queue) == 0 {
 			if !w.finished {
 				w.running = false
-				if cap(batch) <= buffered {
+				if cap(batch) <= eventBufferSize {
 					w.queue = batch[:0]
 				}
 				w.mu.Unlock()
 				return
 			}
 			if err = w.err; err == nil {
-				err = errOver
+				err = errClosed
 			}
 		}
 		batch, w.queue = w.queue, nil
@@ -172,12 +172,12 @@ func (w *watcher) run(first func() error) {
 			batch[i] = nil
 		}
 	}
-	if !errors.Is(err, errOver) {
+	if !errors.Is(err, errClosed) {
 		var status apierrors.APIStatus
 		if !errors.As(err, &status) {
 			status = apierrors.NewInternalError(err)
 		}
-		_ = w.send(watch.Error, new(status.Status()), false) // it ends either way
+		_ = w.send(watch.Error, new(status.Status()), false) // the watch ends even if this fails
 	}
 	w.cancel()
 	w.finish(nil)
@@ -187,12 +187,12 @@ func (w *watcher) run(first func() error) {
 	close(w.out)
 }
 
-// sendPast sends the state and the changes that were there when the watch began.
-func (w *watcher) sendPast() error {
+// sendBacklog sends the initial state and the changes from before the watch was registered.
+func (w *watcher) sendBacklog() error {
 	defer flowcontrol.WatchInitialized(w.ctx)
 	state, missed := w.state, w.missed
 	w.state, w.missed = nil, nil
-	w.r.meters.initial.Add(float64(len(state)))
+	w.r.metrics.initial.Add(float64(len(state)))
 	for _, v := range state {
 		ok, err := w.selects(v)
 		if err == nil && ok {
@@ -202,7 +202,7 @@ func (w *watcher) sendPast() error {
 			return err
 		}
 	}
-	if w.marksState {
+	if w.bookmarkAfterState {
 		if err := w.sendBookmark(w.after, true); err != nil {
 			return err
 		}
@@ -215,71 +215,71 @@ func (w *watcher) sendPast() error {
 	return nil
 }
 
-// selects says whether v, which may be nil, is among what is watched.
+// selects reports whether v, which may be nil, matches the watch.
 func (w *watcher) selects(v *version) (bool, error) {
-	if v == nil || !w.span.has(keyOf(v.kv)) {
+	if v == nil || !w.keys.contains(keyOf(v.kv)) {
 		return false, nil
 	}
 	if a := v.attributes.Load(); a != nil && w.byValue && a.trigger != w.value {
 		return false, nil
 	}
 	if w.ctx.Err() != nil {
-		return false, errOver
+		return false, errClosed
 	}
 	return w.r.matches(&w.selector, v)
 }
 
-func (w *watcher) sendChange(c *change, past bool) (err error) {
+func (w *watcher) sendChange(c *change, backlog bool) (err error) {
 	w.sending = c.rev
-	if c.now == nil && c.before == nil {
+	if c.after == nil && c.before == nil {
 		return w.sendBookmark(c.rev, false)
 	}
 	defer func() {
-		if err != nil && !errors.Is(err, errOver) {
+		if err != nil && !errors.Is(err, errClosed) {
 			err = unreadable(err)
 		}
 	}()
-	is, err := w.selects(c.now)
+	matchesNow, err := w.selects(c.after)
 	if err != nil {
 		return err
 	}
-	was := c.before != nil
-	if !is || !w.selector.Empty() { // else the earlier version need not be looked at
-		if was, err = w.selects(c.before); err != nil {
+	matchedBefore := c.before != nil
+	if !matchesNow || !w.selector.Empty() { // otherwise the previous version does not need to be decoded
+		if matchedBefore, err = w.selects(c.before); err != nil {
 			return err
 		}
 	}
 	switch {
-	case is && was:
-		return w.sendVersion(watch.Modified, c.now, past, false)
-	case is:
-		return w.sendVersion(watch.Added, c.now, past, false)
-	case was:
+	case matchesNow && matchedBefore:
+		return w.sendVersion(watch.Modified, c.after, backlog, false)
+	case matchesNow:
+		return w.sendVersion(watch.Added, c.after, backlog, false)
+	case matchedBefore:
 		c.once.Do(func() {
-			c.gone = &version{kv: c.before.kv, rev: c.rev, passed: true}
-			c.gone.asStored.Store(c.before.asStored.Load()) // without the size: it is in no list
+			c.deleted = &version{kv: c.before.kv, rev: c.rev, superseded: true}
+			c.deleted.asStored.Store(c.before.asStored.Load()) // size is not copied, because only lists use it
 		})
-		if c.gone.asStored.Load() == nil { // an encoder that fails cannot tell the client
-			if _, err := w.r.decoded(c.gone); err != nil {
+		if c.deleted.asStored.Load() == nil { // decode now, because a failure in the encoder cannot be reported to the client
+			if _, err := w.r.decoded(c.deleted); err != nil {
 				return err
 			}
 		}
-		return w.sendVersion(watch.Deleted, c.gone, past, false)
+		return w.sendVersion(watch.Deleted, c.deleted, backlog, false)
 	}
 	return nil
 }
 
-func (w *watcher) sendVersion(kind watch.EventType, v *version, past, initial bool) error {
-	if !past || !w.r.c.Decorated {
-		return w.send(kind, &eventObject{r: w.r, v: v, initial: initial && w.outside}, initial)
+func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial bool) error {
+	if !backlog || !w.r.c.Decorated {
+		return w.send(kind, &eventObject{r: w.r, v: v, initial: initial && w.external}, initial)
 	}
-	// Only what was written long ago is changed by a registry's decorator, so that upstream spares it the live events too.
+	// A registry's decorator only changes objects that were written long ago, so upstream skips it for live events too.
 	f, err := w.r.decoded(v)
 	if err != nil {
 		return err
 	}
-	if w.outside {
-		w.r.keepDecoded(v, f)
+	if w.external {
+		w.r.cacheDecoded(v, f)
 	}
 	return w.send(kind, f.object.DeepCopyObject(), initial)
 }
@@ -311,9 +311,9 @@ func (w *watcher) behindCompaction() bool {
 	return oldest != 0 && oldest < w.r.c.Store.CompactRevision()
 }
 
-func (w *watcher) send(kind watch.EventType, o runtime.Object, ofState bool) error {
+func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) error {
 	if w.ctx.Err() != nil {
-		return errOver
+		return errClosed
 	}
 	e := watch.Event{Type: kind, Object: o}
 	select {
@@ -322,21 +322,21 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, ofState bool) err
 	default:
 	}
 	if kind != watch.Error && w.behindCompaction() {
-		w.r.meters.terminated.Inc()
-		return errOver
+		w.r.metrics.terminated.Inc()
+		return errClosed
 	}
-	patience := stall
-	if ofState {
-		patience = stallInState
+	timeout := stallTimeout
+	if initial {
+		timeout = initialStallTimeout
 	}
-	stalled := time.NewTimer(patience)
+	stalled := time.NewTimer(timeout)
 	defer stalled.Stop()
 	select {
 	case w.out <- e:
 		return nil
 	case <-stalled.C:
-		w.r.meters.terminated.Inc()
+		w.r.metrics.terminated.Inc()
 	case <-w.ctx.Done():
 	}
-	return errOver
+	return errClosed
 }

@@ -1,10 +1,10 @@
-// Package splice puts items that are encoded already into the answer to a list.
+// Package splice inserts pre-encoded items into the response to a list request.
 //
-// Upstream's handler takes a list from the storage and encodes it whole, and has no place for bytes. So the storage gives it
-// a list without items, and leaves those here; what the handler then writes is the head and the end of the answer, in the
-// media type that it negotiated, with resource version and continuation. The items go in between, while it writes.
-// Authorization, options, errors and metrics stay upstream's.
+// Upstream's handler gets a list from the storage and encodes all of it, and cannot accept encoded bytes. So the
+// storage returns an empty list and passes the items to this package. The handler writes the empty list in the
+// negotiated media type, with the resource version and continue token, and the items are inserted during that write.
+// Upstream still handles authorization, options, errors and metrics.
 //
-// A request gets the offer only if its answer can be nothing but a plain list: not a table, not metadata alone, neither
-// YAML nor indented, and not one that the audit log has to hold.
+// Splicing is only enabled if the response is certain to be a plain list: not a table, partial metadata, YAML or
+// indented output, and not a response that the audit log has to record.
 package splice

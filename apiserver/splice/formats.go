@@ -11,44 +11,44 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// layout is how a media type has a list.
+// layout describes how a media type encodes a list.
 type layout struct {
-	// whole says whether nothing is missing from a list without items.
-	whole func(empty []byte) bool
-	// cut gives what stands before and after the items.
-	cut func(empty []byte, items Items, as *Format) (head, end []byte, err error)
-	// lead appends what stands before item i.
-	lead func(b []byte, items Items, i int, as *Format) ([]byte, error)
+	// complete reports whether all of the encoded empty list has been written.
+	complete func(empty []byte) bool
+	// cut returns the bytes that go before and after the items.
+	cut func(empty []byte, items Items, format *Format) (head, end []byte, err error)
+	// itemPrefix appends the bytes that go before item i.
+	itemPrefix func(b []byte, items Items, i int, format *Format) ([]byte, error)
 }
 
 var layouts = map[string]layout{
-	runtime.ContentTypeJSON:     {wholeJSON, cutJSON, leadJSON},
-	runtime.ContentTypeProtobuf: {wholeProtobuf, cutProtobuf, leadProtobuf},
-	runtime.ContentTypeCBOR:     {wholeCBOR, cutCBOR, leadCBOR},
+	runtime.ContentTypeJSON:     {completeJSON, cutJSON, itemPrefixJSON},
+	runtime.ContentTypeProtobuf: {completeProtobuf, cutProtobuf, itemPrefixProtobuf},
+	runtime.ContentTypeCBOR:     {completeCBOR, cutCBOR, itemPrefixCBOR},
 }
 
-var errNoList = errors.New("the handler's answer is no list without items")
+var errNotEmptyList = errors.New("the handler's response is not an empty list")
 
-func wholeJSON(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
+func completeJSON(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
 
-// cutJSON cannot be misled by a string: there the quotes have backslashes.
+// cutJSON cannot match inside a string, because quotes are escaped there.
 func cutJSON(empty []byte, _ Items, _ *Format) (head, end []byte, err error) {
 	const open = `"items":[`
 	i := bytes.Index(empty, []byte(open+"]"))
 	if i < 0 {
-		return nil, nil, errNoList
+		return nil, nil, errNotEmptyList
 	}
 	return empty[:i+len(open)], empty[i+len(open):], nil
 }
 
-func leadJSON(b []byte, _ Items, i int, _ *Format) ([]byte, error) {
+func itemPrefixJSON(b []byte, _ Items, i int, _ *Format) ([]byte, error) {
 	if i > 0 {
 		b = append(b, ',')
 	}
 	return b, nil
 }
 
-// In protobuf a list is field 2 of an envelope that has four, and its items are its own field 2.
+// In protobuf, the list is field 2 of a four-field envelope, and the items are field 2 of the list.
 const (
 	magic      = "k8s\x00"
 	listField  = 2
@@ -56,7 +56,7 @@ const (
 	itemsField = 2
 )
 
-// findField gives where a field of the envelope begins and ends, or 0 and 0.
+// findField returns the start and end offsets of an envelope field, or 0 and 0.
 func findField(envelope []byte, want protowire.Number) (from, to int) {
 	for from = len(magic); from < len(envelope); {
 		number, _, n := protowire.ConsumeField(envelope[from:])
@@ -71,20 +71,20 @@ func findField(envelope []byte, want protowire.Number) (from, to int) {
 	return 0, 0
 }
 
-func wholeProtobuf(empty []byte) bool {
+func completeProtobuf(empty []byte) bool {
 	_, to := findField(empty, lastField)
 	return to > 0
 }
 
-func cutProtobuf(empty []byte, items Items, as *Format) (head, end []byte, err error) {
+func cutProtobuf(empty []byte, items Items, format *Format) (head, end []byte, err error) {
 	from, to := findField(empty, listField)
 	if to == 0 {
-		return nil, nil, errNoList
+		return nil, nil, errNotEmptyList
 	}
 	metadata, _ := protowire.ConsumeBytes(empty[from+1 : to])
 	size := len(metadata)
 	for i := range items.Len() {
-		n, err := items.Size(i, as)
+		n, err := items.Size(i, format)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -93,19 +93,19 @@ func cutProtobuf(empty []byte, items Items, as *Format) (head, end []byte, err e
 	return append(protowire.AppendVarint(bytes.Clone(empty[:from+1]), uint64(size)), metadata...), empty[to:], nil
 }
 
-func leadProtobuf(b []byte, items Items, i int, as *Format) ([]byte, error) {
-	n, err := items.Size(i, as)
+func itemPrefixProtobuf(b []byte, items Items, i int, format *Format) ([]byte, error) {
+	n, err := items.Size(i, format)
 	return protowire.AppendVarint(protowire.AppendTag(b, itemsField, protowire.BytesType), uint64(n)), err
 }
 
-func wholeCBOR(empty []byte) bool { return cbor.Wellformed(empty) == nil }
+func completeCBOR(empty []byte) bool { return cbor.Wellformed(empty) == nil }
 
-// cutCBOR cannot be misled by a string: in UTF-8 the byte of an empty array never follows a letter.
+// cutCBOR cannot match inside a string, because in UTF-8 the byte for an empty array never follows an ASCII letter.
 func cutCBOR(empty []byte, items Items, _ *Format) (head, end []byte, err error) {
 	const key, array = "\x45items", 0x80 // RFC 8949, 3.1
 	i := bytes.Index(empty, append([]byte(key), array))
 	if i < 0 {
-		return nil, nil, errNoList
+		return nil, nil, errNotEmptyList
 	}
 	head, end = bytes.Clone(empty[:i+len(key)]), empty[i+len(key)+1:]
 	switch n := items.Len(); {
@@ -121,4 +121,4 @@ func cutCBOR(empty []byte, items Items, _ *Format) (head, end []byte, err error)
 	return head, end, nil
 }
 
-func leadCBOR(b []byte, _ Items, _ int, _ *Format) ([]byte, error) { return b, nil }
+func itemPrefixCBOR(b []byte, _ Items, _ int, _ *Format) ([]byte, error) { return b, nil }

@@ -16,60 +16,60 @@ import (
 )
 
 const (
-	// chunk is what is written at a time: each write is handed to the connection's goroutine and waited for.
-	chunk = 256 << 10
-	// compressAbove is upstream's size from which an answer is compressed for who accepts that.
+	// chunkSize is the size of each write. It is large because every write waits for the connection's goroutine.
+	chunkSize = 256 << 10
+	// compressAbove is upstream's size threshold for compressing a response, if the client accepts that.
 	compressAbove = 128 << 10
 )
 
 var (
-	chunks      = sync.Pool{New: func() any { return new(make([]byte, 0, chunk+chunk/4)) }}
+	chunks      = sync.Pool{New: func() any { return new(make([]byte, 0, chunkSize+chunkSize/4)) }}
 	compressors = sync.Pool{New: func() any {
 		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
 		return w
 	}}
 )
 
-// writer passes an answer on as it is, unless the storage has left items for it.
+// writer passes a response through unchanged, unless the storage has registered items for it.
 type writer struct {
 	http.ResponseWriter
 	request *http.Request
 	info    *request.RequestInfo
 	items   Items
 
-	holds bool   // the answer is a list without items, and has not come whole yet
-	empty []byte // what has come of it
+	buffering bool   // the response is an empty list that is not complete yet
+	empty     []byte // the part of the empty list that has been written
 }
 
 func (w *writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func (w *writer) WriteHeader(code int) {
-	if w.holds = w.items != nil && code == http.StatusOK; !w.holds {
+	if w.buffering = w.items != nil && code == http.StatusOK; !w.buffering {
 		w.ResponseWriter.WriteHeader(code)
 	}
 }
 
-// Write counts the items with the last piece of the list, though that is more than it was given: the metric of the answer's
-// size is the sum of these numbers, and the encoders of JSON and protobuf do not look at them. That of CBOR does, so that the
-// metric lacks the items there.
+// Write adds the size of the items to the count that it returns for the last piece of the list, so the count can exceed
+// len(p). The response size metric sums these counts, and the JSON and protobuf encoders ignore them. The CBOR encoder
+// checks the count, so for CBOR the metric omits the items.
 func (w *writer) Write(p []byte) (int, error) {
-	if !w.holds {
+	if !w.buffering {
 		return w.ResponseWriter.Write(p)
 	}
 	mediaType := w.Header().Get("Content-Type")
 	l, known := layouts[mediaType]
 	if !known {
-		w.abort(fmt.Errorf("items cannot be put into %s", mediaType))
+		w.abort(fmt.Errorf("cannot splice list items into media type %s", mediaType))
 	}
-	if w.empty = append(w.empty, p...); !l.whole(w.empty) {
+	if w.empty = append(w.empty, p...); !l.complete(w.empty) {
 		return len(p), nil
 	}
-	w.holds = false
+	w.buffering = false
 	gv := schema.GroupVersion{Group: w.info.APIGroup, Version: w.info.APIVersion}
-	out := &counter{w: w.ResponseWriter}
+	out := &countingWriter{w: w.ResponseWriter}
 	err := w.send(out, l, &Format{MediaType: mediaType, Version: gv, APIVersion: gv.String(), Name: mediaType + " " + gv.String()})
 	if out.err != nil {
-		return 0, out.err // the client has left
+		return 0, out.err // the client has disconnected
 	}
 	if err != nil {
 		w.abort(err)
@@ -80,14 +80,14 @@ func (w *writer) Write(p []byte) (int, error) {
 	return max(len(p), out.n-(len(w.empty)-len(p))), nil
 }
 
-// abort breaks the stream, so that no client takes a part of the list for all of it.
+// abort resets the stream, so that no client mistakes a partial list for a complete one.
 func (w *writer) abort(err error) {
-	slog.Error("a list was broken off", "path", w.request.URL.Path, "err", err)
+	slog.Error("aborted a list response", "path", w.request.URL.Path, "err", err)
 	panic(http.ErrAbortHandler)
 }
 
-func (w *writer) send(out io.Writer, l layout, as *Format) error {
-	head, end, err := l.cut(w.empty, w.items, as)
+func (w *writer) send(out io.Writer, l layout, format *Format) error {
+	head, end, err := l.cut(w.empty, w.items, format)
 	if err != nil {
 		return err
 	}
@@ -96,15 +96,15 @@ func (w *writer) send(out io.Writer, l layout, as *Format) error {
 	b := append((*pooled)[:0], head...)
 	var zipped *gzip.Writer
 	for i, n, began := 0, w.items.Len(), false; i < n; i++ {
-		if b, err = l.lead(b, w.items, i, as); err != nil {
+		if b, err = l.itemPrefix(b, w.items, i, format); err != nil {
 			return err
 		}
-		if b, err = w.items.Append(b, i, as); err != nil {
+		if b, err = w.items.Append(b, i, format); err != nil {
 			return err
 		}
 		if i == n-1 {
 			b = append(b, end...)
-		} else if len(b) < chunk {
+		} else if len(b) < chunkSize {
 			continue
 		}
 		if !began && len(b) > compressAbove && responsewriters.ContentEncodingSupported(w.request, features.APIResponseCompression) == "gzip" {
@@ -132,14 +132,14 @@ func (w *writer) send(out io.Writer, l layout, as *Format) error {
 	return err
 }
 
-// counter knows what was sent, and what the connection said.
-type counter struct {
+// countingWriter records the number of bytes written and the last write error.
+type countingWriter struct {
 	w   io.Writer
 	n   int
 	err error
 }
 
-func (c *counter) Write(p []byte) (n int, err error) {
+func (c *countingWriter) Write(p []byte) (n int, err error) {
 	n, c.err = c.w.Write(p)
 	c.n += n
 	return n, c.err

@@ -106,7 +106,7 @@ func (l *leaderWatch) probe(parent context.Context) error {
 		return parent.Err()
 	}
 	if err != nil {
-		err = fmt.Errorf("no read index within %s, is a majority of the peers up? see controld status: %w", probeTimeout, err)
+		err = fmt.Errorf("no read index within %s, is a quorum of the peers up? see controld status: %w", probeTimeout, err)
 	}
 	l.record(err, time.Now())
 	return err

@@ -11,8 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// TestAWatchWithoutALeaderIsNotRefusedInALoop: upstream begins it anew at once, and would keep the processor from the
-// election.
+// Upstream restarts a rejected watch immediately. That busy loop would take CPU time from the election.
 func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := func(c <-chan struct{}) bool {
@@ -26,7 +25,7 @@ func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
 		l := newLeaderWatch(nil, time.Second)
 		begin := time.Now()
 		if lost := l.await(t.Context(), nil); ended(lost) || time.Since(begin) != 0 {
-			t.Errorf("with a leader: waits %s, lost %t", time.Since(begin), ended(lost))
+			t.Errorf("with a leader: got wait %s and lost = %t, want 0s and false", time.Since(begin), ended(lost))
 		}
 		away := errors.New("no leader")
 		l.record(away, time.Now())
@@ -34,7 +33,7 @@ func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
 		l.record(away, time.Now())
 		begin = time.Now()
 		if lost := l.await(t.Context(), nil); !ended(lost) || time.Since(begin) != refuseAfter {
-			t.Errorf("without one: waits %s, lost %t", time.Since(begin), ended(lost))
+			t.Errorf("without a leader: got wait %s and lost = %t, want refuseAfter and true", time.Since(begin), ended(lost))
 		}
 		begin = time.Now()
 		go func() {
@@ -42,12 +41,12 @@ func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
 			l.record(nil, time.Now())
 		}()
 		if lost := l.await(t.Context(), nil); ended(lost) || time.Since(begin) != 2*time.Second {
-			t.Errorf("with one that comes back: waits %s, lost %t", time.Since(begin), ended(lost))
+			t.Errorf("with a returning leader: got wait %s and lost = %t, want 2s and false", time.Since(begin), ended(lost))
 		}
 	})
 }
 
-// answering is a proposer that has a leader or not.
+// switchableProposer is a proposer whose leader can be switched off.
 type answering struct {
 	store.Proposer
 	away atomic.Bool
@@ -60,7 +59,8 @@ func (a *answering) ReadIndex(context.Context) error {
 	return nil
 }
 
-// TestHealthFollowsTheLeaderWithinASecond, both ways, though nobody probes so often at rest. Clients are sent away much later.
+// Health reflects the loss or return of the leader within a second, although idle probing is less frequent. Clients are
+// rejected much later.
 func TestHealthFollowsTheLeaderWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &answering{}
@@ -72,7 +72,7 @@ func TestHealthFollowsTheLeaderWithinASecond(t *testing.T) {
 			p.away.Store(away)
 			time.Sleep(d + time.Millisecond)
 			if err, deserted := l.healthy(), l.lately().Err(); (err == nil) != healthy || (deserted == nil) != led {
-				t.Errorf("%v after the leader is away: %t: health %v, clients %v", d, away, err, deserted)
+				t.Errorf("%v after noLeader = %t: got health %v and client error %v, want healthy = %t and serving = %t", d, away, err, deserted, healthy, led)
 			}
 		}
 		after(true, time.Second, false, true)

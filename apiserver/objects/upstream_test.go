@@ -38,12 +38,12 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 )
 
-// registry is the least that upstream's handler of lists and watches needs above a storage.
+// registry is the minimal REST storage that upstream's list and watch handler needs.
 type registry struct {
 	rest.TableConvertor
 	storage kstorage.Interface
 	rig     *rig
-	events  int // after which a watch ends
+	events  int // number of events after which a watch ends
 }
 
 func (r registry) NewList() runtime.Object { return r.rig.list() }
@@ -75,8 +75,8 @@ func (r registry) Watch(ctx context.Context, o *internalversion.ListOptions) (wa
 	return watch.NewProxyWatcher(some), nil
 }
 
-// front answers requests for a kind with upstream's handler.
-type front struct {
+// endpoint serves one kind through upstream's handler.
+type endpoint struct {
 	scope   *handlers.RequestScope
 	storage kstorage.Interface
 	rig     *rig
@@ -94,14 +94,14 @@ func scopeOf(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema
 	}
 }
 
-// ask returns the answer, after so many events if it is a watch.
-func (f front) ask(ctx context.Context, query string, events int, header http.Header) *httptest.ResponseRecorder {
+// get returns the response to a list, or to a watch of the given number of events if that is not 0.
+func (f endpoint) get(ctx context.Context, query string, events int, header http.Header) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	f.serve(ctx, w, query, events, header)
 	return w
 }
 
-func (f front) serve(ctx context.Context, w http.ResponseWriter, query string, events int, header http.Header) {
+func (f endpoint) serve(ctx context.Context, w http.ResponseWriter, query string, events int, header http.Header) {
 	info := &request.RequestInfo{IsResourceRequest: true, Verb: "list", APIGroup: f.scope.Kind.Group, APIVersion: f.scope.Kind.Version, Resource: "things"}
 	if events > 0 {
 		info.Verb, query = "watch", "watch=true&timeoutSeconds=60&"+query
@@ -114,8 +114,8 @@ func (f front) serve(ctx context.Context, w http.ResponseWriter, query string, e
 
 func accepting(mediaType string) http.Header { return http.Header{"Accept": {mediaType}} }
 
-// builtIn calls f for each kind, in each version, that has a list and is stored.
-func builtIn(f func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind)) {
+// forEachBuiltInKind calls f for every version of every stored kind that has a list type.
+func forEachBuiltInKind(f func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind)) {
 	for _, scheme := range []*runtime.Scheme{legacyscheme.Scheme, apiextensions.Scheme, aggregator.Scheme} {
 		codecs := codecsOf(scheme)
 		for kind, goType := range scheme.AllKnownTypes() {
@@ -128,11 +128,11 @@ func builtIn(f func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind
 	}
 }
 
-// TestAnswersAreUpstreams: for every kind of the API, with all of its fields set, lists and watches have the bytes that
-// upstream's watch cache and encoders give; the first time, and when they are made of what was kept.
-func TestAnswersAreUpstreams(t *testing.T) {
+// For every API kind, with all fields set, lists and watches return the same bytes as upstream's watch cache and
+// encoders, both uncached and cached.
+func TestResponses_MatchUpstreamForAllKinds(t *testing.T) {
 	kinds := 0
-	builtIn(func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind) {
+	forEachBuiltInKind(func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind) {
 		kinds++
 		t.Run(kind.String(), func(t *testing.T) {
 			r := newRig(t, scheme, codecs, kind)
@@ -151,16 +151,16 @@ func TestAnswersAreUpstreams(t *testing.T) {
 			}
 			scope := scopeOf(scheme, codecs, kind)
 			write("a", "odd", true)
-			ours, theirs := front{scope, r.ours(), r}, front{scope, r.upstream(), r}
-			waitForUpstream := r.upstreamBarrier(theirs.storage)
-			first := write("b", "even", false) // as an earlier version wrote it
+			ours, upstream := endpoint{scope, r.newResource(), r}, endpoint{scope, r.upstream(), r}
+			waitForUpstream := r.upstreamBarrier(upstream.storage)
+			first := write("b", "even", false) // without defaults, as an older release would have stored it
 			write("c", "odd", true)
 			write("d", "even", true)
 			write("c", "even", true)
 			r.remove("here/d")
 			waitForUpstream()
 			var page struct{ Metadata metav1.ListMeta }
-			if err := json.Unmarshal(theirs.ask(t.Context(), "limit=1", 0, nil).Body.Bytes(), &page); err != nil || page.Metadata.Continue == "" {
+			if err := json.Unmarshal(upstream.get(t.Context(), "limit=1", 0, nil).Body.Bytes(), &page); err != nil || page.Metadata.Continue == "" {
 				t.Fatalf("the first page has no continuation: %v", err)
 			}
 			const initial = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
@@ -182,12 +182,12 @@ func TestAnswersAreUpstreams(t *testing.T) {
 					runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR, "*/*",
 					runtime.ContentTypeProtobuf + partial, runtime.ContentTypeJSON + ";as=Table;g=meta.k8s.io;v=v1",
 				} {
-					want := theirs.ask(t.Context(), q.query, q.events, accepting(mediaType))
+					want := upstream.get(t.Context(), q.query, q.events, accepting(mediaType))
 					if want.Code != http.StatusOK {
 						t.Fatalf("?%s as %s: upstream says %d: %s", q.query, mediaType, want.Code, want.Body)
 					}
 					for range 2 {
-						got := ours.ask(t.Context(), q.query, q.events, accepting(mediaType))
+						got := ours.get(t.Context(), q.query, q.events, accepting(mediaType))
 						if got.Code != want.Code || !reflect.DeepEqual(got.Header(), want.Header()) || !bytes.Equal(got.Body.Bytes(), want.Body.Bytes()) {
 							t.Fatalf("?%s as %s:\n got %d %v %.400q\nwant %d %v %.400q", q.query, mediaType, got.Code, got.Header(), got.Body, want.Code, want.Header(), want.Body)
 						}
@@ -201,25 +201,25 @@ func TestAnswersAreUpstreams(t *testing.T) {
 	}
 }
 
-// TestLongListsAreUpstreams: beyond the sizes at which lengths take another byte, a list is sent in pieces, and compressed.
-func TestLongListsAreUpstreams(t *testing.T) {
+// The list sizes cross the thresholds at which length prefixes grow, and at which a list is chunked and compressed.
+func TestLongLists_MatchUpstream(t *testing.T) {
 	r := podRig(t)
 	scope := scopeOf(legacyscheme.Scheme, codecsOf(legacyscheme.Scheme), schema.GroupVersionKind{Version: "v1", Kind: "Pod"})
 	for i := range 300 {
 		r.putPod("here", fmt.Sprint(i), "node", map[string]string{"fill": strings.Repeat("x", 10*i)})
 	}
-	ours, theirs := front{scope, r.ours(), r}, front{scope, r.upstream(), r}
+	ours, upstream := endpoint{scope, r.newResource(), r}, endpoint{scope, r.upstream(), r}
 	for _, limit := range []int{1, 23, 24, 100, 200, 255, 256, 300} {
 		for _, mediaType := range []string{runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR} {
-			read := func(f front) (http.Header, []byte) {
-				w := f.ask(t.Context(), fmt.Sprint("limit=", limit), 0, http.Header{"Accept": {mediaType}, "Accept-Encoding": {"gzip"}})
+			read := func(f endpoint) (http.Header, []byte) {
+				w := f.get(t.Context(), fmt.Sprint("limit=", limit), 0, http.Header{"Accept": {mediaType}, "Accept-Encoding": {"gzip"}})
 				if w.Header().Get("Content-Encoding") == "gzip" {
 					return w.Header(), must(io.ReadAll(must(gzip.NewReader(w.Body))))
 				}
 				return w.Header(), w.Body.Bytes()
 			}
 			gotHeader, got := read(ours)
-			wantHeader, want := read(theirs)
+			wantHeader, want := read(upstream)
 			if !reflect.DeepEqual(gotHeader, wantHeader) || !bytes.Equal(got, want) || limit == 300 && gotHeader.Get("Content-Encoding") != "gzip" {
 				t.Errorf("%d pods as %s: %d bytes with %v, want %d with %v", limit, mediaType, len(got), gotHeader, len(want), wantHeader)
 			}
@@ -227,13 +227,12 @@ func TestLongListsAreUpstreams(t *testing.T) {
 	}
 }
 
-// TestSelectorsAreUpstreams: pods come, go, and change their labels and nodes by chance; watches and pages say what
-// upstream's do.
-func TestSelectorsAreUpstreams(t *testing.T) {
+// Pods are created, deleted, relabelled and moved at random. Watches and list pages must match upstream's.
+func TestSelectors_MatchUpstream(t *testing.T) {
 	for seed := range uint64(5) {
-		r, chance := podRig(t), rand.New(rand.NewPCG(seed, 0))
-		ours, theirs := r.ours(), r.upstream()
-		waitForUpstream := r.upstreamBarrier(theirs)
+		r, rng := podRig(t), rand.New(rand.NewPCG(seed, 0))
+		ours, upstream := r.newResource(), r.upstream()
+		waitForUpstream := r.upstreamBarrier(upstream)
 		type view struct{ key, label, field string }
 		views := []view{
 			{root, "", ""}, {root + "/n0", "", ""}, {root, "app=0", ""}, {root, "app,app notin (1)", "metadata.name!=p1"},
@@ -242,33 +241,33 @@ func TestSelectorsAreUpstreams(t *testing.T) {
 		began := r.store.Revision()
 		var live []watch.Interface
 		for _, v := range views {
-			live = append(live, watching(t.Context(), t, ours, v.key, selecting(v.label, v.field, began)))
+			live = append(live, startWatch(t.Context(), t, ours, v.key, podListOptions(v.label, v.field, began)))
 		}
 		for range 60 {
-			namespace, name := fmt.Sprint("n", chance.IntN(2)), fmt.Sprint("p", chance.IntN(6))
-			if chance.IntN(4) == 0 {
+			namespace, name := fmt.Sprint("n", rng.IntN(2)), fmt.Sprint("p", rng.IntN(6))
+			if rng.IntN(4) == 0 {
 				r.remove(namespace + "/" + name)
 			} else {
-				r.putPod(namespace, name, strings.TrimPrefix(fmt.Sprint(chance.IntN(3)), "0"), map[string]string{"app": fmt.Sprint(chance.IntN(3))})
+				r.putPod(namespace, name, strings.TrimPrefix(fmt.Sprint(rng.IntN(3)), "0"), map[string]string{"app": fmt.Sprint(rng.IntN(3))})
 			}
 			waitForUpstream()
 		}
-		// Each view selects one of these, at which its watches are known to be through.
+		// Each view matches one of these pods, which marks the end of its watches.
 		r.putPod("n0", "last", "", map[string]string{"app": "0"})
 		r.putPod("n1", "last", "1", nil)
 		r.putPod("n1", "last", "2", nil)
 		waitForUpstream()
 		for i, v := range views {
-			o := selecting(v.label, v.field, 0)
+			o := podListOptions(v.label, v.field, 0)
 			for o.Predicate.Limit = 2; ; {
 				var got, want core.PodList
 				if err := ours.GetList(t.Context(), v.key, o, &got); err != nil {
 					t.Fatal(err)
 				}
-				if err := theirs.GetList(t.Context(), v.key, o, &want); err != nil {
+				if err := upstream.GetList(t.Context(), v.key, o, &want); err != nil {
 					t.Fatal(err)
 				}
-				// Who has an index knows sooner that nothing more comes.
+				// With an index, the last page is detected earlier, so the list metadata may differ.
 				if !reflect.DeepEqual(got.Items, want.Items) || !strings.Contains(v.field, "nodeName=") && !reflect.DeepEqual(got.ListMeta, want.ListMeta) {
 					t.Fatalf("seed %d, %v: a page is %v, want %v", seed, v, got, want)
 				}
@@ -276,8 +275,8 @@ func TestSelectorsAreUpstreams(t *testing.T) {
 					break
 				}
 			}
-			o = selecting(v.label, v.field, began)
-			late, reference := watching(t.Context(), t, ours, v.key, o), watching(t.Context(), t, theirs, v.key, o)
+			o = podListOptions(v.label, v.field, began)
+			late, reference := startWatch(t.Context(), t, ours, v.key, o), startWatch(t.Context(), t, upstream, v.key, o)
 			for want := ""; !strings.Contains(want, "last"); {
 				want = must(next(reference))
 				expect(t, live[i], want)
@@ -287,22 +286,22 @@ func TestSelectorsAreUpstreams(t *testing.T) {
 	}
 }
 
-// left is the answer to a client that has gone.
-type left struct{ *httptest.ResponseRecorder }
+// disconnectedWriter is the ResponseWriter of a client that has disconnected.
+type disconnectedWriter struct{ *httptest.ResponseRecorder }
 
-func (left) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+func (disconnectedWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-// TestAClientThatLeavesIsNoPanic, which the audit log and the metrics would tell of as one.
-func TestAClientThatLeavesIsNoPanic(t *testing.T) {
+// A disconnect must not cause a panic, which the audit log and the metrics would report.
+func TestList_ClientDisconnectDoesNotPanic(t *testing.T) {
 	r := podRig(t)
 	r.putPod("here", "a", "", nil)
-	f := podFront(r)
+	f := podEndpoint(r)
 	defer func() {
 		if p := recover(); p != nil {
 			t.Error(p)
 		}
 	}()
 	for _, mediaType := range []string{runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR} {
-		f.serve(t.Context(), left{httptest.NewRecorder()}, "", 0, accepting(mediaType))
+		f.serve(t.Context(), disconnectedWriter{httptest.NewRecorder()}, "", 0, accepting(mediaType))
 	}
 }

@@ -18,51 +18,52 @@ type Format struct {
 	MediaType  string
 	Version    schema.GroupVersion
 	APIVersion string // Version as text
-	Name       string // of all that together
+	Name       string // identifies the combination of MediaType and Version
 }
 
-// Items are those of a list. An item is the same each time that it is asked for.
+// Items supplies the encoded items of a list. Repeated calls for an item must return the same bytes.
 type Items interface {
 	Len() int
-	// Size is the length of what Append appends.
-	Size(i int, as *Format) (int, error)
-	Append(b []byte, i int, as *Format) ([]byte, error)
+	// Size returns the number of bytes that Append appends for item i.
+	Size(i int, format *Format) (int, error)
+	Append(b []byte, i int, format *Format) ([]byte, error)
 }
 
-type offerKey struct{}
+type writerKey struct{}
 
-// Take says whether the answer to the request of ctx will have these items, so that the caller gives a list without any.
-func Take(ctx context.Context, of schema.GroupResource, items Items) bool {
-	w, ok := ctx.Value(offerKey{}).(*writer)
-	if !ok || w.items != nil || w.info.APIGroup != of.Group || w.info.Resource != of.Resource {
+// SetItems registers items for the response to the request of ctx. If it returns true, the caller must return an empty
+// list.
+func Take(ctx context.Context, resource schema.GroupResource, items Items) bool {
+	w, ok := ctx.Value(writerKey{}).(*writer)
+	if !ok || w.items != nil || w.info.APIGroup != resource.Group || w.info.Resource != resource.Resource {
 		return false
 	}
 	w.items = items
 	return true
 }
 
-// Offer stands between authorization and the API's handlers.
+// Middleware enables splicing for eligible list requests. It belongs between authorization and the API handlers.
 func Offer(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		info, ok := request.RequestInfoFrom(r.Context())
-		if !ok || !info.IsResourceRequest || info.Verb != "list" || info.Subresource != "" || !plain(r) {
+		if !ok || !info.IsResourceRequest || info.Verb != "list" || info.Subresource != "" || !canSplice(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
 		s := &writer{ResponseWriter: w, request: r, info: info}
-		next.ServeHTTP(responsewriter.WrapForHTTP1Or2(s), r.WithContext(context.WithValue(r.Context(), offerKey{}, s)))
-		if s.holds {
-			s.abort(errNoList)
+		next.ServeHTTP(responsewriter.WrapForHTTP1Or2(s), r.WithContext(context.WithValue(r.Context(), writerKey{}, s)))
+		if s.buffering {
+			s.abort(errNotEmptyList)
 		}
 	})
 }
 
-// plain says whether the answer has the items as they are, whichever of the media types that r accepts is chosen.
-func plain(r *http.Request) bool {
+// canSplice reports whether the response contains the items unchanged in every media type that r accepts.
+func canSplice(r *http.Request) bool {
 	if a := audit.AuditContextFrom(r.Context()); a.Enabled() && a.GetEventLevel().GreaterOrEqual(auditapi.LevelRequestResponse) {
 		return false
 	}
-	// Upstream indents for these.
+	// Upstream indents the response for these clients.
 	agent := r.UserAgent()
 	if r.URL.Query().Has("pretty") || strings.HasPrefix(agent, "curl") || strings.HasPrefix(agent, "Wget") || strings.HasPrefix(agent, "Mozilla/5.0") {
 		return false

@@ -1,8 +1,8 @@
-// Package gather sends what is written to a connection at about the same time with one system call.
+// Package coalesce combines writes that a connection gets at about the same time into one system call.
 //
-// TLS writes each record by itself, which is 16 KiB of a list or one event of a watch, and the calls cost as much as all the
-// rest: each takes its packet through the network stack, and wakes the client.
-package gather
+// TLS writes each record separately, and a record is 16 KiB of a list or one watch event. These calls cost as much as
+// all the other work, because each one takes its packet through the network stack and wakes the client.
+package coalesce
 
 import (
 	"net"
@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// most is what waits for the network, beside what is on its way, before a writer has to wait.
-	most = 128 << 10
-	// linger is how long a client may take over what was written before the connection was closed.
+	// maxPending is how many bytes may be buffered, besides the write in progress, before Write blocks.
+	maxPending = 128 << 10
+	// linger is how long a client has to receive the buffered data after Close.
 	linger = time.Minute
 )
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// Listener gives the connections of l, which gather.
+// Listener wraps l so that its connections coalesce writes.
 func Listener(l net.Listener) net.Listener { return listener{l} }
 
 type listener struct{ net.Listener }
@@ -31,9 +31,9 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Upstream's server does this where it sees TCP.
+	// Upstream's server enables keep-alives only on a *net.TCPConn, which this wrapper hides.
 	if tcp, ok := c.(*net.TCPConn); ok {
-		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 3 * time.Minute, Interval: -1, Count: -1}) // it works without
+		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 3 * time.Minute, Interval: -1, Count: -1}) // best effort
 	}
 	return newConn(c), nil
 }
@@ -44,14 +44,15 @@ func newConn(c net.Conn) *conn {
 	return g
 }
 
-// conn has a buffer, and a goroutine that sends it, only while there is something to send. As with the kernel's buffer, a
-// write that has returned may yet be lost, of which a later one hears, and a deadline is for the wait for room.
+// conn has a buffer and a sending goroutine only while there is data to send. As with a kernel socket buffer, a write
+// that has returned may still be lost, which a later write reports. The write deadline applies to waiting for buffer
+// space.
 type conn struct {
 	net.Conn
 
 	mu       sync.Mutex
-	changed  sync.Cond // there is room, an error, or another deadline
-	waiting  *[]byte
+	changed  sync.Cond // signals free space, an error or a new deadline
+	pending  *[]byte
 	sending  bool
 	closed   bool
 	err      error
@@ -64,18 +65,18 @@ func (c *conn) Write(p []byte) (int, error) {
 	for {
 		switch {
 		case c.closed:
-			return 0, c.failure(net.ErrClosed)
+			return 0, c.writeError(net.ErrClosed)
 		case c.err != nil:
 			return 0, c.err
 		case !c.deadline.IsZero() && time.Until(c.deadline) <= 0:
-			return 0, c.failure(os.ErrDeadlineExceeded)
-		case c.waiting == nil:
-			c.waiting = buffers.Get().(*[]byte)
-		case len(*c.waiting) >= most:
+			return 0, c.writeError(os.ErrDeadlineExceeded)
+		case c.pending == nil:
+			c.pending = buffers.Get().(*[]byte)
+		case len(*c.pending) >= maxPending:
 			c.wait()
 			continue
 		}
-		*c.waiting = append(*c.waiting, p...)
+		*c.pending = append(*c.pending, p...)
 		if !c.sending {
 			c.sending = true
 			go c.send()
@@ -84,11 +85,11 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 }
 
-func (c *conn) failure(err error) error {
+func (c *conn) writeError(err error) error {
 	return &net.OpError{Op: "write", Net: c.LocalAddr().Network(), Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
-// wait is for a change or the deadline.
+// wait blocks until changed is signaled or the deadline passes.
 func (c *conn) wait() {
 	if !c.deadline.IsZero() {
 		defer time.AfterFunc(time.Until(c.deadline), func() {
@@ -102,11 +103,11 @@ func (c *conn) wait() {
 
 func (c *conn) send() {
 	for {
-		// Whoever else is ready to run may have more. On a peer with nothing to do this returns at once.
+		// Let other runnable goroutines add data first. On an idle peer this returns immediately.
 		runtime.Gosched()
 		c.mu.Lock()
-		b := c.waiting
-		c.waiting = nil
+		b := c.pending
+		c.pending = nil
 		c.changed.Broadcast()
 		c.mu.Unlock()
 
@@ -116,14 +117,14 @@ func (c *conn) send() {
 
 		c.mu.Lock()
 		c.err = err
-		done, closed := err != nil || c.waiting == nil, c.closed
+		done, closed := err != nil || c.pending == nil, c.closed
 		if done {
-			c.sending, c.waiting = false, nil
+			c.sending, c.pending = false, nil
 			c.changed.Broadcast()
 		}
 		c.mu.Unlock()
 		if done {
-			if closed || err != nil { // a writer who is done would never hear of the error, and its reader has to
+			if closed || err != nil { // close on an error too: there may be no later write to report it, so reads must fail
 				c.Conn.Close()
 			}
 			return
@@ -131,19 +132,19 @@ func (c *conn) send() {
 	}
 }
 
-// Close ends reads and writes at once. What was written before is still sent.
+// Close interrupts reads and writes immediately. Data that is already buffered is still sent.
 func (c *conn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return c.failure(net.ErrClosed)
+		return c.writeError(net.ErrClosed)
 	}
 	c.closed = true
 	c.changed.Broadcast()
 	if !c.sending {
 		return c.Conn.Close()
 	}
-	_ = c.Conn.SetReadDeadline(time.Unix(1, 0)) // it fails only where reads do
+	_ = c.Conn.SetReadDeadline(time.Unix(1, 0)) // if this fails, reads fail too
 	return c.Conn.SetWriteDeadline(time.Now().Add(linger))
 }
 
@@ -151,7 +152,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return c.failure(net.ErrClosed)
+		return c.writeError(net.ErrClosed)
 	}
 	return c.Conn.SetReadDeadline(t)
 }
@@ -165,6 +166,6 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 }
 
 func (c *conn) SetDeadline(t time.Time) error {
-	_ = c.SetWriteDeadline(t) // which does not fail
+	_ = c.SetWriteDeadline(t) // cannot fail
 	return c.SetReadDeadline(t)
 }

@@ -1,4 +1,4 @@
-package gather
+package coalesce
 
 import (
 	"bytes"
@@ -12,20 +12,21 @@ import (
 	"time"
 )
 
-// TestAllArrivesInOrder over TCP, also what still waits when the connection is closed as TLS closes it.
-func TestAllArrivesInOrder(t *testing.T) {
+// All data arrives in order over TCP, including data that is still buffered when the connection is closed the way
+// crypto/tls closes it.
+func TestConn_DeliversEverythingInOrder(t *testing.T) {
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	l := Listener(plain)
 	defer l.Close()
-	want, chance := make([]byte, 8<<20), rand.NewChaCha8([32]byte{})
-	_, _ = chance.Read(want) // it does not fail
+	want, rng := make([]byte, 8<<20), rand.NewChaCha8([32]byte{})
+	_, _ = rng.Read(want) // it does not fail
 	sent := make(chan error, 1)
 	go func() {
 		c, err := l.Accept()
-		for rest, sizes := want, rand.New(chance); err == nil && len(rest) > 0; {
+		for rest, sizes := want, rand.New(rng); err == nil && len(rest) > 0; {
 			n := min(len(rest), 1<<sizes.IntN(19))
 			_, err = c.Write(rest[:n])
 			rest = rest[n:]
@@ -42,11 +43,11 @@ func TestAllArrivesInOrder(t *testing.T) {
 	defer c.Close()
 	got, err := io.ReadAll(c)
 	if err := errors.Join(err, <-sent); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("%d of %d bytes, equal: %t; %v", len(got), len(want), bytes.Equal(got, want), err)
+		t.Errorf("got %d bytes, want %d; equal: %t; %v", len(got), len(want), bytes.Equal(got, want), err)
 	}
 }
 
-func TestWhatIsWrittenMeanwhileGoesTogether(t *testing.T) {
+func TestConn_CoalescesPendingWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe() // a read gets one write at most
 		c := newConn(near)
@@ -60,13 +61,13 @@ func TestWhatIsWrittenMeanwhileGoesTogether(t *testing.T) {
 		for _, want := range []string{"a", "bcd"} {
 			b := make([]byte, 10)
 			if n, err := far.Read(b); string(b[:n]) != want {
-				t.Errorf("%q, %v; want %q", b[:n], err, want)
+				t.Errorf("got %q, %v; want %q", b[:n], err, want)
 			}
 		}
 	})
 }
 
-func TestAClientThatDoesNotRead(t *testing.T) {
+func TestConn_ClientDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		c, began := newConn(near), time.Now()
@@ -76,29 +77,29 @@ func TestAClientThatDoesNotRead(t *testing.T) {
 			n, err = c.Write(make([]byte, 1000))
 			taken += n
 		}
-		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second || taken > 3*most {
-			t.Errorf("%v after %v and %d bytes", err, time.Since(began), taken)
+		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second || taken > 3*maxPending {
+			t.Errorf("got %v after %v and %d bytes, want a timeout after 1s and a bounded buffer", err, time.Since(began), taken)
 		}
 		go c.Close()
 		if _, err := c.Read(make([]byte, 1)); err == nil || time.Since(began) != time.Second {
-			t.Errorf("a read ends with %v, %v after the close", err, time.Since(began)-time.Second)
+			t.Errorf("Read returned %v, %v after Close; want an error immediately", err, time.Since(began)-time.Second)
 		}
 		time.Sleep(linger + time.Second)
 		if n, err := far.Read(make([]byte, 1)); err != io.EOF {
-			t.Errorf("the connection is open for ever: %d, %v", n, err)
+			t.Errorf("read after the linger time: got %d, %v; want EOF", n, err)
 		}
 	})
 }
 
-func TestAClientThatHasLeft(t *testing.T) {
+func TestConn_ClientClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		c := newConn(near)
 		far.Close()
-		_, _ = io.WriteString(c, "a") // too early to know
+		_, _ = io.WriteString(c, "a") // the first write cannot report the error yet
 		synctest.Wait()
 		if _, err := io.WriteString(c, "b"); err == nil {
-			t.Error("writes go on")
+			t.Error("got no error from a write after the client closed, want one")
 		}
 	})
 }
