@@ -19,7 +19,7 @@ func TestWaits(t *testing.T) {
 		"runs": {newJob(func(j *batchv1.Job) {
 			n := int32(3)
 			j.Spec.Completions, j.Status.Succeeded, j.Status.Active = &n, 1, 2
-		}), "2 of 3 completions (2 pods run, 0 failed)", "its pods"},
+		}), "2 of 3 completions (2 pods running, 0 failed)", "its pods"},
 		"over": {newJob(func(j *batchv1.Job) {
 			j.Status.Conditions = []batchv1.JobCondition{{Type: batchv1.JobComplete, Status: "True"}}
 		}), "", ""},

@@ -85,7 +85,7 @@ func (s state) waits() (waits []runtime.Wait) {
 		if ordered && blocker != nil {
 			add(me, "%s to be deleted: pods are deleted in order, and %s is not available", runtime.Pods(n), blocker.pod.Name)
 		} else {
-			add(me, "%s to go", runtime.Pods(n))
+			add(me, "%s to be deleted", runtime.Pods(n))
 		}
 	}
 	return waits

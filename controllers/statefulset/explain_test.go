@@ -19,10 +19,10 @@ func TestWaits(t *testing.T) {
 		"no order":                         {parallel, "0:unready 1", "1 pod to be created", "controller statefulset"},
 		"rolls":                            {nil, "0:old 1:old 2", "2 pods to be replaced by revision new", "controller statefulset"},
 		"rolls, a pod is not well":         {nil, "0:old 1 2:unready", "web-2 has to become available first", "controller statefulset"},
-		"rolls, an old one may be at work": {nil, "0:old 1:old,never-ready 2", "web-1 runs and is not ready; delete it", "you"},
+		"rolls, an old one may be at work": {nil, "0:old 1:old,never-ready 2", "web-1 is running but not ready; delete it", "you"},
 		"held by the partition":            {partition(2), "0:old 1:old 2", "below the partition, 2", "you"},
 		"replaced by hand":                 {onDelete, "0:old 1 2", "to be deleted manually", "you"},
-		"one too many":                     {nil, "0 1 2 3", "1 pod to go", "controller statefulset"},
+		"one too many":                     {nil, "0 1 2 3", "1 pod to be deleted", "controller statefulset"},
 	} {
 		set := newSet(3)
 		set.Status.ObservedGeneration = set.Generation

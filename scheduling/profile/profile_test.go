@@ -25,7 +25,7 @@ func TestWhatIsUnknownIsRefusedByName(t *testing.T) {
 		"weight":            {head + "extenders: [{urlPrefix: 'http://x', prioritizeVerb: p}]", "extenders[0]: weight is 0, must be above 0"},
 		"two binders":       {head + "extenders: [{urlPrefix: 'http://x', bindVerb: b}, {urlPrefix: 'http://y', bindVerb: b}]", "extenders[1]: bindVerb: only one extender can bind, extenders[0] does"},
 		"managed resource":  {head + "extenders: [{urlPrefix: 'http://x', managedResources: [{name: cpu}]}]", `extenders[0]: managedResources: "cpu" is not the name of an extended resource`},
-		"managed twice":     {head + "extenders: [{urlPrefix: 'http://x', managedResources: [{name: a/b}]}, {urlPrefix: 'http://y', managedResources: [{name: a/b}]}]", "extenders[1]: managedResources: a/b is another extender's already"},
+		"managed twice":     {head + "extenders: [{urlPrefix: 'http://x', managedResources: [{name: a/b}]}, {urlPrefix: 'http://y', managedResources: [{name: a/b}]}]", "extenders[1]: managedResources: a/b is already managed by another extender"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Load([]byte(c.config))
