@@ -1,6 +1,6 @@
-// Command targets tells the Prometheus in its pod where the peers and the nodes are: Debian builds Prometheus without
-// discovery by Kubernetes. It answers /peers and /nodes as http_sd_configs wants it, and asks the API each time. While
-// that fails, Prometheus keeps the targets that it has.
+// Command targets is an HTTP service discovery sidecar for Prometheus, which Debian builds without Kubernetes service
+// discovery. It serves /peers and /nodes in the http_sd_configs format and queries the API for every request. While the
+// API fails, Prometheus keeps its current targets.
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 )
 
 func main() {
-	a := api{
+	a := apiClient{
 		url:     "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")),
 		account: "/var/run/secrets/kubernetes.io/serviceaccount",
 	}
@@ -28,25 +28,25 @@ func main() {
 	log.Fatal(server.ListenAndServe())
 }
 
-// group is targets with the same labels.
-type group struct {
+// targetGroup is a set of targets with the same labels.
+type targetGroup struct {
 	Targets []string          `json:"targets"`
 	Labels  map[string]string `json:"labels,omitempty"`
 }
 
-// source is an answer of the API.
-type source interface{ groups() []group }
+// targetSource is an API response that can be converted to targets.
+type targetSource interface{ groups() []targetGroup }
 
 type endpointSlice struct {
 	Endpoints []struct{ Addresses []string }
 	Ports     []struct{ Port int }
 }
 
-func (s *endpointSlice) groups() (all []group) {
+func (s *endpointSlice) groups() (all []targetGroup) {
 	for _, e := range s.Endpoints {
 		for _, address := range e.Addresses {
 			for _, p := range s.Ports {
-				all = append(all, group{Targets: []string{net.JoinHostPort(address, strconv.Itoa(p.Port))}})
+				all = append(all, targetGroup{Targets: []string{net.JoinHostPort(address, strconv.Itoa(p.Port))}})
 			}
 		}
 	}
@@ -63,13 +63,13 @@ type nodeList struct {
 	}
 }
 
-// groups has each node once, at the address of its first family.
-func (l *nodeList) groups() (all []group) {
+// groups returns one target per node, at its first InternalIP.
+func (l *nodeList) groups() (all []targetGroup) {
 	for _, n := range l.Items {
 		for _, a := range n.Status.Addresses {
 			if a.Type == "InternalIP" {
 				target := net.JoinHostPort(a.Address, strconv.Itoa(n.Status.DaemonEndpoints.KubeletEndpoint.Port))
-				all = append(all, group{Targets: []string{target}, Labels: map[string]string{"node": n.Metadata.Name}})
+				all = append(all, targetGroup{Targets: []string{target}, Labels: map[string]string{"node": n.Metadata.Name}})
 				break
 			}
 		}
@@ -77,43 +77,43 @@ func (l *nodeList) groups() (all []group) {
 	return all
 }
 
-// api is Kubernetes', with the directory of a ServiceAccount.
-type api struct{ url, account string }
+// apiClient calls the Kubernetes API with the credentials in a ServiceAccount directory.
+type apiClient struct{ url, account string }
 
-func (a api) handler() http.Handler {
+func (a apiClient) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /peers", func(w http.ResponseWriter, r *http.Request) {
-		a.tell(w, r, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes", &endpointSlice{})
+		a.serveTargets(w, r, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes", &endpointSlice{})
 	})
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, r *http.Request) {
-		a.tell(w, r, "/api/v1/nodes?resourceVersion=0", &nodeList{})
+		a.serveTargets(w, r, "/api/v1/nodes?resourceVersion=0", &nodeList{})
 	})
 	return mux
 }
 
-func (a api) tell(w http.ResponseWriter, r *http.Request, path string, s source) {
+func (a apiClient) serveTargets(w http.ResponseWriter, r *http.Request, path string, s targetSource) {
 	if err := a.get(r.Context(), path, s); err != nil {
-		log.Printf("ask the API for %s: %v", path, err)
+		log.Printf("cannot get %s from the API: %v", path, err)
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(append([]group{}, s.groups()...)) // who has gone needs no answer
+	_ = json.NewEncoder(w).Encode(append([]targetGroup{}, s.groups()...)) // an error means that the client has disconnected
 }
 
-// get reads token and authorities anew, since both are replaced under a running pod, and connects anew, since the peer
-// of the last time may be dead.
-func (a api) get(ctx context.Context, path string, answer any) error {
+// get decodes an API response. It rereads the token and the CA bundle, because both rotate while the pod runs. It opens
+// a new connection, because the previous peer may be down.
+func (a apiClient) get(ctx context.Context, path string, answer any) error {
 	token, err := os.ReadFile(filepath.Join(a.account, "token"))
 	if err != nil {
 		return err
 	}
-	authorities, err := os.ReadFile(filepath.Join(a.account, "ca.crt"))
+	caBundle, err := os.ReadFile(filepath.Join(a.account, "ca.crt"))
 	if err != nil {
 		return err
 	}
 	trusted := x509.NewCertPool()
-	trusted.AppendCertsFromPEM(authorities)
+	trusted.AppendCertsFromPEM(caBundle)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.url+path, nil)
 	if err != nil {
 		return err
@@ -126,8 +126,8 @@ func (a api) get(ctx context.Context, path string, answer any) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(response.Body, 1024)) // the status says enough without
-		return fmt.Errorf("%s: %s", response.Status, why)
+		body, _ := io.ReadAll(io.LimitReader(response.Body, 1024)) // the status is enough if the body is unreadable
+		return fmt.Errorf("%s: %s", response.Status, body)
 	}
 	return json.NewDecoder(response.Body).Decode(answer)
 }

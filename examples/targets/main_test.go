@@ -17,7 +17,7 @@ var objects = map[string]string{
 		"addresses": [{"type": "Hostname", "address": "n"}, {"type": "InternalIP", "address": "2001:db8::1"}, {"type": "InternalIP", "address": "192.0.2.1"}]}}]}`,
 }
 
-func TestTargetsAreToldOrRefused(t *testing.T) {
+func TestHandler_TargetsAndErrors(t *testing.T) {
 	cluster := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer good" {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -27,8 +27,9 @@ func TestTargetsAreToldOrRefused(t *testing.T) {
 	defer cluster.Close()
 	authority := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cluster.Certificate().Raw}))
 	account := t.TempDir()
-	handler := api{url: cluster.URL, account: account}.handler()
-	// One handler for all, so the files change under it. A failure must be no empty list: that would end all scraping.
+	handler := apiClient{url: cluster.URL, account: account}.handler()
+	// All cases share one handler, so it has to reread the files. A failure must not yield an empty list, which would
+	// stop all scraping.
 	for _, c := range []struct {
 		token, authority, path string
 		status                 int

@@ -1,9 +1,9 @@
-// Command socketproxy joins each connection to a unix socket with one to a TCP port. It listens at
-// both.
+// Command socketproxy listens on a Unix socket and a TCP port, and pairs each connection to one with a connection to
+// the other.
 //
-// Kubernetes' tests of resource claims run their driver in the test's own process. On the
-// node they start the proxy mode of the host path CSI driver, and connect to its port in
-// advance, by port forwarding. This is that mode alone, with the same flags.
+// Kubernetes' DRA tests run their driver inside the test process. On the node they start the hostpath CSI driver in
+// proxy mode and connect to its port in advance through port forwarding. This command implements only that mode, with
+// the same flags.
 package main
 
 import (
@@ -28,7 +28,7 @@ func run(socket, port string) error {
 	if socket == "" || port == "" {
 		return errors.New("both --endpoint and --proxy-endpoint are needed")
 	}
-	// The port first: a second proxy fails here, and leaves the socket to the first.
+	// Listen on the port first, so that a second proxy fails before it removes the first proxy's socket.
 	servers, err := net.Listen("tcp", port)
 	if err != nil {
 		return err
@@ -49,13 +49,13 @@ func run(socket, port string) error {
 		if err != nil {
 			return err
 		}
-		go pass(client, server)
-		go pass(server, client)
+		go forward(client, server)
+		go forward(server, client)
 	}
 }
 
-// pass copies until either side ends, and then ends both.
-func pass(to, from net.Conn) {
+// forward copies data until either connection closes, and then closes both.
+func forward(to, from net.Conn) {
 	_, _ = io.Copy(to, from)
 	_ = to.Close()
 	_ = from.Close()

@@ -62,7 +62,7 @@ func TestBench(t *testing.T) {
 		return
 	}
 	if nodes := load.Number(t, "TRIPOD_BENCH_NODES", 0); nodes > 0 {
-		if err := figure.Publish(out, "scale", grow(t, plane.OursWith(t, 3, patience(nodes)), upTo(nodes))); err != nil {
+		if err := figure.Publish(out, "scale", grow(t, plane.OursWith(t, 3, electionSettings(nodes)), planUpTo(nodes))); err != nil {
 			t.Fatal(err)
 		}
 		return

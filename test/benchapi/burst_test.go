@@ -15,15 +15,15 @@ import (
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-// bound is when a watch saw the first and the last pod of a burst on a node, from before the first request.
-type bound struct{ first, last time.Duration }
+// bindTimes holds when a watch saw the first and the last pod of a burst bound, measured from before the first request.
+type bindTimes struct{ first, last time.Duration }
 
-// bursts has as many clients as pods make one each at the same time, and one pod alone.
+// bursts measures the binding latency of a single pod, and of many pods created concurrently by one client each.
 func bursts(t *testing.T, p *plane.Plane, s scale) []reading {
-	one := repeat(t, p, s.rounds, func() bound { return burst(t, p, 1) })
-	many := repeat(t, p, s.rounds, func() bound { return burst(t, p, s.burst) })
-	first := func(b bound) float64 { return figure.Milliseconds(b.first) }
-	last := func(b bound) float64 { return figure.Milliseconds(b.last) }
+	one := repeat(t, p, s.rounds, func() bindTimes { return burst(t, p, 1) })
+	many := repeat(t, p, s.rounds, func() bindTimes { return burst(t, p, s.burst) })
+	first := func(b bindTimes) float64 { return figure.Milliseconds(b.first) }
+	last := func(b bindTimes) float64 { return figure.Milliseconds(b.last) }
 	return []reading{
 		{"one pod until it is bound", "ms", load.Median(one, last), figure.Less},
 		{fmt.Sprintf("%d pods at once until the first is bound", s.burst), "ms", load.Median(many, first), figure.Less},
@@ -31,7 +31,7 @@ func bursts(t *testing.T, p *plane.Plane, s scale) []reading {
 	}
 }
 
-func burst(t *testing.T, p *plane.Plane, n int) (b bound) {
+func burst(t *testing.T, p *plane.Plane, n int) (b bindTimes) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

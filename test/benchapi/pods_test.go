@@ -32,7 +32,7 @@ func pods(t *testing.T, p *plane.Plane, s scale) []reading {
 	p.Grow(t, nodes)
 	p.Kubelets(t)
 	ns := namespace(t, p)
-	all = append(all, driven(fmt.Sprintf("pod create, %d by %d clients", s.objects, runners), []load.Result{run(t, p, ns, s.objects, nodes)})...)
+	all = append(all, loadReadings(fmt.Sprintf("pod create, %d by %d clients", s.objects, runners), []load.Result{run(t, p, ns, s.objects, nodes)})...)
 	all = append(all, rest(t, p, s, fmt.Sprintf("%d pods, %d nodes", s.objects, nodes))...)
 
 	for _, kind := range []struct {
@@ -50,7 +50,7 @@ func pods(t *testing.T, p *plane.Plane, s scale) []reading {
 				return list(conns[i], p.Spread(i)+"/api/v1/namespaces/"+ns+"/pods", kind.accept, kind.limit)
 			})
 		})
-		all = append(all, driven(fmt.Sprintf("list of %d pods, %s, %d clients", s.objects, kind.name, listers), rounds)...)
+		all = append(all, loadReadings(fmt.Sprintf("list of %d pods, %s, %d clients", s.objects, kind.name, listers), rounds)...)
 	}
 	return append(all, bursts(t, p, s)...)
 }

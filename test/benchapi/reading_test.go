@@ -8,14 +8,14 @@ import (
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-// reading is a quantity of one side.
+// reading is one measurement of Tripod or of the baseline.
 type reading struct {
 	name, unit string
 	value      float64
 	better     func(name, unit string, ours, peer float64) figure.Figure // figure.More or figure.Less
 }
 
-// compare pairs what a part read on both sides, or gives ours alone where there is no other.
+// compare pairs Tripod's readings with the baseline's. Without a baseline it returns only Tripod's.
 func compare(prefix string, ours, peer []reading) (all []figure.Figure) {
 	for i, r := range ours {
 		if peer == nil {
@@ -27,8 +27,8 @@ func compare(prefix string, ours, peer []reading) (all []figure.Figure) {
 	return all
 }
 
-// driven are the medians of rounds under load.
-func driven(name string, rounds []load.Result) []reading {
+// loadReadings returns the median throughput, p99 latency and CPU time of the rounds.
+func loadReadings(name string, rounds []load.Result) []reading {
 	return []reading{
 		{name + ", throughput", "/s", load.Median(rounds, load.Result.PerSecond), figure.More},
 		{name + ", p99", "ms", load.Median(rounds, func(r load.Result) float64 { return figure.Milliseconds(r.P99) }), figure.Less},
@@ -36,7 +36,7 @@ func driven(name string, rounds []load.Result) []reading {
 	}
 }
 
-// repeat runs rounds. Where they are measured, each begins when what the last one caused is over.
+// repeat runs the rounds. In a measured run, each round waits for the control plane to become idle first.
 func repeat[T any](t *testing.T, p *plane.Plane, rounds int, round func() T) (all []T) {
 	for range rounds {
 		settle(t, p)

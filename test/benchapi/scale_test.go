@@ -19,29 +19,30 @@ import (
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-// growth is how a cluster grows.
-type growth struct {
-	nodes       []int
-	pods        int // of a node
-	created     int // of a step's pods, the last ones, go through the API; the others are cloned
-	ofNamespace int // nodes whose pods are in one
-	rest        time.Duration
+// growthPlan lists the cluster sizes to measure.
+type growthPlan struct {
+	nodes             []int
+	pods              int // per node
+	created           int // the last pods of each step, created through the API; the rest are cloned in the store
+	nodesPerNamespace int // nodes whose pods share a namespace
+	rest              time.Duration
 }
 
 var (
-	large = growth{nodes: []int{100, 1000, 5000}, pods: 30, created: 1500, ofNamespace: 100, rest: 20 * time.Second}
-	small = growth{nodes: []int{3, 6}, pods: 2, created: 3, ofNamespace: 3, rest: 100 * time.Millisecond}
+	large = growthPlan{nodes: []int{100, 1000, 5000}, pods: 30, created: 1500, nodesPerNamespace: 100, rest: 20 * time.Second}
+	small = growthPlan{nodes: []int{3, 6}, pods: 2, created: 3, nodesPerNamespace: 3, rest: 100 * time.Millisecond}
 )
 
-// upTo is large, but that it ends with so many nodes.
-func upTo(most int) growth {
+// planUpTo returns the large plan, ending at maxNodes nodes.
+func planUpTo(maxNodes int) growthPlan {
 	g := large
-	g.nodes = append(slices.DeleteFunc(slices.Clone(g.nodes), func(n int) bool { return n >= most }), most)
+	g.nodes = append(slices.DeleteFunc(slices.Clone(g.nodes), func(n int) bool { return n >= maxNodes }), maxNodes)
 	return g
 }
 
-// patience is what the peers are told for so many nodes. Beyond 1000, two processors for all keep a leader silent for seconds.
-func patience(nodes int) map[string]any {
+// electionSettings returns extra controld settings for a cluster size. Above 1000 nodes, sharing two CPUs can stall the
+// leader for seconds.
+func electionSettings(nodes int) map[string]any {
 	if nodes <= 1000 {
 		return nil
 	}
@@ -49,7 +50,7 @@ func patience(nodes int) map[string]any {
 }
 
 // grow measures each size, and at the last one the restart of a follower and of the leader.
-func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
+func grow(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
 	swarm, nodes := p.Swarm(t), 0
 	note := func(name, unit string, value float64) {
 		all = append(all, figure.Alone(fmt.Sprintf("%d nodes, %d pods: %s", nodes, nodes*g.pods, name), unit, value))
@@ -58,22 +59,22 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 	conns := connect(t, p, runners)
 	var clone func(ctx context.Context, namespace, name, node string) error
 	for _, n := range g.nodes {
-		first, empty := nodes, held(t, p)
+		first, empty := nodes, liveMemory(t, p)
 		_, term := p.Reign(t)
 		nodes = n
 		swarm.Grow(t, nodes)
 		await(t, "open watches", &swarm.Open, first*plane.WatchesOfNode+(nodes-first)*(plane.WatchesOfNode-1))
-		bare := held(t, p)
+		bare := liveMemory(t, p)
 
 		var spaces []string
-		for range (nodes - first + g.ofNamespace - 1) / g.ofNamespace {
+		for range (nodes - first + g.nodesPerNamespace - 1) / g.nodesPerNamespace {
 			spaces = append(spaces, namespace(t, p))
 		}
 		if clone == nil {
 			clone = swarm.Cloner(t)
 		}
 		added, made := (nodes-first)*g.pods, 0
-		// fill makes so many pods, at most ahead of the nodes by so many, and returns when all run.
+		// fill creates pods, with at most ahead of them not yet running, and returns when all are running.
 		fill := func(pods int, ahead int64, write func(client int, namespace, name, node string) error) {
 			load.Drive(t, runners, load.Limits{Ops: pods}, func() time.Duration { return 0 }, func(i int, call int64) error {
 				number := made + int(call-1)
@@ -84,8 +85,8 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 					return fmt.Errorf("waiting for the nodes to come within %d pods of pod %d: %w", ahead, number, err)
 				}
 				node := number % (nodes - first)
-				return insist(t.Context(), func() error {
-					return write(i, spaces[node/g.ofNamespace], fmt.Sprintf("p-%06d", number), plane.NodeName(first+node))
+				return retryWrite(t.Context(), func() error {
+					return write(i, spaces[node/g.nodesPerNamespace], fmt.Sprintf("p-%06d", number), plane.NodeName(first+node))
 				})
 			})
 			made += pods
@@ -109,7 +110,7 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		profiled()
 		await(t, "open watches", &swarm.Open, nodes*plane.WatchesOfNode)
 
-		full := held(t, p)
+		full := liveMemory(t, p)
 		for i, role := range []string{"leader", "follower"} {
 			note("live memory for a node, "+role, "KiB", (bare[i]-empty[i])*1024/float64(nodes-first))
 			note("live memory for a pod, "+role, "KiB", (full[i]-bare[i])*1024/float64(added))
@@ -118,7 +119,7 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		}
 		began, spent = time.Now(), p.CPU(t)
 		profiled = p.Profile(t, fmt.Sprintf("rest %d", nodes), g.rest)
-		slowest := probe(t, p, 0, func() { time.Sleep(g.rest) })
+		slowest := slowestWrite(t, p, 0, func() { time.Sleep(g.rest) })
 		note("at rest, processor time of three peers", "% of a core", 100*(p.CPU(t)-spent).Seconds()/time.Since(began).Seconds())
 		note("at rest, the slowest write", "ms", figure.Milliseconds(slowest))
 		profiled()
@@ -127,7 +128,7 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 			t.Fatal(err)
 		}
 		note("list of all pods, protobuf", "ms", figure.Milliseconds(time.Since(began)))
-		note("a pod until it is bound", "ms", figure.Milliseconds(placed(t, p, 0)))
+		note("a pod until it is bound", "ms", figure.Milliseconds(timeToBind(t, p, 0)))
 		_, now := p.Reign(t)
 		note("elections while it grew and rested", "", float64(now-term))
 	}
@@ -138,10 +139,10 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		}
 		other, resumed := (victim+1)%p.Peers(), swarm.Resumed.Load()
 		began := time.Now()
-		slowest := probe(t, p, other, func() {
+		slowest := slowestWrite(t, p, other, func() {
 			p.Restart(t, victim, func() {
 				if role == "leader" {
-					placed(t, p, other)
+					timeToBind(t, p, other)
 					note("leader killed, until a new pod is bound", "s", time.Since(began).Seconds())
 				}
 				plane.Await(t, "the watches of a killed peer at the others", func(context.Context) error {
@@ -158,13 +159,14 @@ func grow(t *testing.T, p *plane.Plane, g growth) (all []figure.Figure) {
 		note(role+" killed and started, the slowest write", "ms", figure.Milliseconds(slowest))
 	}
 	if n := swarm.Relisted.Load(); n > 0 {
-		t.Errorf("%d watches could not go on where they were", n)
+		t.Errorf("got %d watches that had to relist, want 0", n)
 	}
 	return append(all, figure.Load())
 }
 
-// insist repeats a write that fails, as a controller would, for two minutes. That its object exists then is its own doing.
-func insist(ctx context.Context, write func() error) (err error) {
+// retryWrite retries a failed write for two minutes, as a controller would. A conflict on a retry means that an earlier
+// attempt succeeded.
+func retryWrite(ctx context.Context, write func() error) (err error) {
 	repeated := false
 	_ = wait.PollUntilContextTimeout(ctx, time.Second, 2*time.Minute, true, func(context.Context) (bool, error) { // err says more
 		if err = write(); repeated && errors.Is(err, errConflict) {
@@ -186,14 +188,14 @@ func await(t *testing.T, what string, count interface{ Load() int64 }, want int)
 	})
 }
 
-// held is the live memory of the leader and of a follower, in MiB.
-func held(t *testing.T, p *plane.Plane) [2]float64 {
+// liveMemory returns the live memory of the leader and of a follower, in MiB.
+func liveMemory(t *testing.T, p *plane.Plane) [2]float64 {
 	leader := p.Leader(t)
 	return [2]float64{p.API(leader).Live(t), p.API((leader + 1) % p.Peers()).Live(t)}
 }
 
-// probe writes to a host twice a second while f runs, and gives the longest time that one write took, with its repeats.
-func probe(t *testing.T, p *plane.Plane, host int, f func()) (slowest time.Duration) {
+// slowestWrite writes to a host twice a second while f runs, and returns the longest write latency, including retries.
+func slowestWrite(t *testing.T, p *plane.Plane, host int, f func()) (slowest time.Duration) {
 	url, c := p.Spread(host)+"/api/v1/namespaces/default/configmaps", p.HTTP(t)
 	body, err := encode(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{GenerateName: "probe-"}}, corev1.SchemeGroupVersion)
 	if err != nil {
@@ -222,8 +224,8 @@ func probe(t *testing.T, p *plane.Plane, host int, f func()) (slowest time.Durat
 	return slowest
 }
 
-// placed makes a pod at a host, and gives the time until it is bound.
-func placed(t *testing.T, p *plane.Plane, host int) time.Duration {
+// timeToBind creates a pod through a host's API and returns the time until it is bound.
+func timeToBind(t *testing.T, p *plane.Plane, host int) time.Duration {
 	t.Helper()
 	pods, pod := p.ClientOf(t, host).CoreV1().Pods("default"), plane.Pod("")
 	pod.GenerateName = "placed-"

@@ -17,27 +17,27 @@ import (
 	"github.com/tripod-cluster/tripod/test/load"
 )
 
-// scale is how much is measured.
+// scale holds the sizes and durations of a run.
 type scale struct {
-	pods int // on each node: at once and at rest; with volumes, one by one
+	pods int // per node, for the concurrent start, the idle measurement and the sequential volume starts
 
 	single, probed int // pods one by one, without and with a readiness probe
 
-	batch  int // pods with volumes that are removed at once: to wait for each would take longer than to measure
-	atOnce int // pods with volumes
+	batch  int // pods with volumes that are deleted together; waiting for each would take longer than the measurement
+	atOnce int // pods with volumes that start concurrently
 
-	settle        time.Duration // from the last pod's start until a node counts as at rest
-	empty, window time.Duration // how long it is watched then, without pods and with them
+	settle        time.Duration // from the last pod's start until the node counts as idle
+	empty, window time.Duration // idle measurement time without and with pods
 }
 
 var (
-	// The window has room for one status of the node, which both tell every five minutes. The kubelet writes each pod's
-	// status once more 60 to 90 s after its start, which is not of its rest.
+	// The window covers one node status update, which both agents send every five minutes. The settle time excludes the
+	// kubelet's extra status write 60 to 90 s after each pod's start.
 	full  = scale{pods: 100, single: 50, probed: 10, batch: 10, atOnce: 20, settle: 100 * time.Second, empty: 2 * time.Minute, window: 5 * time.Minute}
 	smoke = scale{pods: 2, single: 1, probed: 1, batch: 2, atOnce: 3, empty: time.Second / 2, window: time.Second / 2}
 )
 
-// fullScale is full, but for what the environment says.
+// fullScale returns full with overrides from the environment.
 func fullScale(t *testing.T) scale {
 	s := full
 	s.pods = load.Number(t, "TRIPOD_BENCH_PODS", s.pods)
@@ -45,7 +45,7 @@ func fullScale(t *testing.T) scale {
 	if text := os.Getenv("TRIPOD_BENCH_REST"); text != "" {
 		var err error
 		if s.window, err = time.ParseDuration(text); err != nil || s.window <= 0 {
-			t.Fatalf("TRIPOD_BENCH_REST=%s is no time: write it as 1h or 90s", text)
+			t.Fatalf("TRIPOD_BENCH_REST=%s is not a positive duration such as 1h or 90s", text)
 		}
 		s.empty, s.settle = min(s.empty, s.window), min(s.settle, s.window)
 	}
@@ -53,7 +53,7 @@ func fullScale(t *testing.T) scale {
 }
 
 var (
-	// out is the directory for node.json. Without it nothing is measured beside noded.
+	// out is the directory for node.json. If it is empty, the kubelet is not measured.
 	out     = os.Getenv("TRIPOD_BENCH")
 	cluster access.Cluster
 )
@@ -70,18 +70,18 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// node is a host that runs pods by the agent that is measured.
+// node is a host with the node agent under measurement.
 type node struct {
 	agent string
 	host  int
 
 	agents  []process // noded, or the kubelet and kube-proxy
 	runtime process
-	users   []string // who the agents are to the API
+	users   []string // the agents' API user names
 }
 
-// running is a node whose agents run, as these units.
-func running(t *testing.T, agent string, host int, units ...string) node {
+// newNode describes a host whose agents run as the given systemd units.
+func newNode(t *testing.T, agent string, host int, units ...string) node {
 	t.Helper()
 	n := node{agent: agent, host: host, runtime: unitProcess(t, host, "containerd"), users: []string{"system:node:" + cluster.Host(host)}}
 	for _, u := range units {
@@ -92,16 +92,16 @@ func running(t *testing.T, agent string, host int, units ...string) node {
 
 func (n node) name() string { return cluster.Host(n.host) }
 
-// rig is what every part measures on.
+// rig is the fixture shared by all parts of the benchmark.
 type rig struct {
 	scale
 	client *kubernetes.Clientset
 	nodes  []node // noded's, and the kubelet's where that is measured
 }
 
-// TestBench measures when TRIPOD_BENCH names the directory for node.json; else it tries whether each part works.
+// TestBench measures if TRIPOD_BENCH names the directory for node.json. Otherwise it is a smoke test of each part.
 func TestBench(t *testing.T) {
-	eventually(t, "the cluster is whole", cluster.Whole)
+	eventually(t, "the cluster is healthy", cluster.Whole)
 	r := &rig{scale: smoke}
 	var err error
 	if r.client, err = cluster.Client(""); err != nil {
@@ -111,17 +111,17 @@ func TestBench(t *testing.T) {
 		r.scale = fullScale(t)
 		for _, host := range []int{nodedHost, kubeletHost} {
 			drain(t, host)
-			in(t, host, "systemctl restart containerd noded") // as new as the kubelet will be
+			runOnHost(t, host, "systemctl restart containerd noded") // start fresh, like the kubelet
 		}
-		r.nodes = []node{r.replace(t, kubeletHost)}
+		r.nodes = []node{r.switchToKubelet(t, kubeletHost)}
 	}
-	r.nodes = append([]node{running(t, "noded", nodedHost, "noded")}, r.nodes...)
+	r.nodes = append([]node{newNode(t, "noded", nodedHost, "noded")}, r.nodes...)
 	var all []figure.Figure
 	for _, part := range []struct {
 		name    string
 		measure func(*testing.T, *rig) []figure.Figure
 	}{
-		{"rest", rest}, // first: the agents have done nothing yet
+		{"rest", idle}, // first: the agents have done nothing yet
 		{"pods", pods},
 		{"volumes", volumes},
 	} {
@@ -141,20 +141,20 @@ func TestBench(t *testing.T) {
 	}
 }
 
-// drain has no pods on a node, nor new ones but those that are sent there, until the test ends.
+// drain drains a node and keeps it cordoned until the test ends.
 func drain(t *testing.T, host int) {
 	t.Helper()
 	kubectl(t, "drain", cluster.Host(host), "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=120s")
 	t.Cleanup(func() { kubectl(t, "uncordon", cluster.Host(host)) })
 }
 
-// here sends a pod to a node, also while that is emptied.
-func (n node) here(spec *corev1.PodSpec) {
+// pin makes a pod schedule on this node, even while the node is cordoned.
+func (n node) pin(spec *corev1.PodSpec) {
 	spec.NodeSelector = map[string]string{corev1.LabelHostname: n.name()}
 	spec.Tolerations = append(spec.Tolerations, corev1.Toleration{Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists})
 }
 
-// namespace makes a namespace in which pods can be made. It is gone when the part ends.
+// namespace creates a namespace, waits for its default ServiceAccount, and deletes it when the subtest ends.
 func (r *rig) namespace(t *testing.T) string {
 	t.Helper()
 	ctx := context.Background()
@@ -190,28 +190,28 @@ func must(t *testing.T, err error) {
 
 func kubectl(t *testing.T, args ...string) string {
 	t.Helper()
-	said, err := cluster.Kubectl(args...)
+	output, err := cluster.Kubectl(args...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return said
+	return output
 }
 
-// in runs a shell script in a host.
-func in(t *testing.T, host int, script string) string {
+// runOnHost runs a shell script in a host.
+func runOnHost(t *testing.T, host int, script string) string {
 	t.Helper()
-	said, err := cluster.Script(host, script)
+	output, err := cluster.Script(host, script)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return said
+	return output
 }
 
-// patience is how long to wait for what must happen on a busy machine.
-const patience = 4 * time.Minute
+// waitTimeout is long enough for a busy machine.
+const waitTimeout = 4 * time.Minute
 
-// eventually waits until f says nil, and fails with what it said last.
+// eventually polls until f returns nil, and fails with its last error after the timeout.
 func eventually(t *testing.T, what string, f func() error) {
 	t.Helper()
-	access.Eventually(t, patience, what, f)
+	access.Eventually(t, waitTimeout, what, f)
 }

@@ -1,50 +1,52 @@
-// Package benchnode measures noded beside upstream's kubelet and kube-proxy, as nodes of one cluster: of the hosts of
-// `make up`, one keeps its noded, and on another these two take noded's place, with the same certificate, containerd, pod
-// network and image. Both hosts are emptied before, and their agents and containerd started anew. `make bench-node` runs it
-// and writes node.json; one part alone: make bench-node PART=pods. `make e2e` runs it with a few pods on noded alone, to know
-// that it works, and asserts no figure.
+// Package benchnode benchmarks noded against upstream's kubelet and kube-proxy in one cluster. One host of `make up`
+// keeps noded. On another, the kubelet and kube-proxy replace it, with the same certificate, containerd, pod network
+// and image. Both hosts are drained first, and their agents and containerd are restarted. `make bench-node` writes
+// node.json, and PART=pods selects one part. `make e2e` runs a smoke test with a few pods on noded only, and asserts no
+// figure.
 //
-// The kubelet has its defaults but for what the hosts are: control groups of version 1 where this machine has them, and
-// evictionHard of test/fleet/noded.yaml. It insists on three kernel settings that such a host may not change, since they are
-// this machine's: files with the values that it wants lie over them on that host. It speaks to the virtual address, which
-// is the leader's. kube-proxy has its defaults too, in mode nftables, with a ServiceAccount of the role system:node-proxier.
-// Nothing on that host does what else noded does: the cluster's DNS, routes to other nodes' pods, network policies, pings.
+// The kubelet uses its defaults, except for cgroup v1 where this machine has it and the evictionHard of
+// test/fleet/noded.yaml. It requires three sysctl values that a fleet host must not change, because they are global to
+// this machine, so files with those values are bind-mounted over them. It connects to the virtual IP, which the leader
+// holds. kube-proxy uses its defaults in nftables mode, with a ServiceAccount bound to system:node-proxier. Nothing on
+// that host replaces noded's other work: cluster DNS, routes to other nodes' pods, network policies and failure
+// detection.
 //
 // # rest
 //
-// Both nodes at the same time: 2 minutes without a pod, then 5 minutes with 100 pods each, from 100 s after the last
-// one was ready. The pods are idle servers with a token and no probe.
+// Both nodes are measured at the same time: for 2 minutes without pods, then for 5 minutes with 100 pods each, starting
+// 100 s after the last pod is ready. The pods are idle servers with a token and no probe.
 //
-//   - Memory is the proportional set size of noded, and the sum of the kubelet's and kube-proxy's, in the mean of ten readings.
-//   - Processor time is theirs with that of the programs that they run; and apart, containerd's without its shims.
-//   - Writes are the requests that create, update, patch or delete, as the API's peers count them: the part makes a
-//     FlowSchema for each node and kind of write, and reads apiserver_flowcontrol_dispatched_requests_total.
+//   - Memory is the PSS of noded, or of the kubelet plus kube-proxy, averaged over ten samples.
+//   - CPU time includes the agents' child processes. containerd's is reported separately, without its shims.
+//   - Writes are create, update, patch and delete requests, counted by the API servers. The benchmark creates a
+//     FlowSchema per node and kind of write, and reads apiserver_flowcontrol_dispatched_requests_total.
 //
-// Writes are given an hour. Five minutes hold 30 of the kubelet's renewals of its Lease and about one status of a node, so
-// that one more or less is 12 an hour. They hold no renewal of a pod's token, which both ask for after 48 minutes: 125 an
-// hour with 100 pods, on either side. TRIPOD_BENCH_REST=1h counts for the whole hour, with one renewal of each.
+// Writes are reported per hour. Five minutes contain 30 kubelet Lease renewals and about one node status update, so one
+// write more or less changes the result by 12 per hour. They contain no pod token renewal, which both agents request
+// after 48 minutes: 125 per hour with 100 pods. TRIPOD_BENCH_REST=1h counts for a full hour, with one renewal of each
+// token.
 //
 // # pods
 //
-// The nodes in turn: 50 pods one by one, 10 with a readiness probe, and 100 at once. From the request that creates a pod, or
-// the first of those that create the hundred, it is measured until a watch sees it Running, and Ready; the scheduler's part
-// is in it. Then it is deleted with its grace, and measured until the watch sees it gone. Its process ends at SIGTERM. Of
-// 50 pods p99 is the slowest.
+// The nodes take turns to start 50 pods sequentially, 10 with a readiness probe, and 100 concurrently. The time runs
+// from the create request (the first one, for the 100) until a watch sees the pod Running, and Ready. It includes
+// scheduling. The pod is then deleted with its grace period and timed until the watch sees the deletion. Its process
+// exits on SIGTERM. With 50 pods, p99 is the maximum.
 //
-// The probe has Kubernetes' defaults, and asks by HTTP a server that listens half a second after its start. So it shows what
-// an agent does when the first probe fails: the next one is due after 10 s.
+// The HTTP probe has Kubernetes' defaults, and the server listens half a second after it starts. This shows how an
+// agent handles a failed first probe, when the next is due after 10 s.
 //
 // # volumes
 //
-// Both nodes have test/csidriver, from one DaemonSet. The volumes are there, and a PersistentVolume for each. A claim and a
-// pod with it are created at once, and from the request that creates the claim it is measured until
+// One DaemonSet runs test/csidriver on both nodes. The volumes and their PersistentVolumes already exist. A PVC and its
+// pod are created together, and the time runs from the PVC's create request until:
 //
-//   - the pod is bound to its node, as a watch sees it: the control plane's part, which both share
-//   - the driver has answered NodePublishVolume, by the driver: the volume is mounted
-//   - the container's process has made a file on it, by the file's time
-//   - the pod is Running, as a watch sees it
+//   - a watch sees the pod bound, which is control plane work that both nodes share
+//   - the driver records that NodePublishVolume has mounted the volume
+//   - the container has created a file on the volume, according to the file's timestamp
+//   - a watch sees the pod Running
 //
 // The hosts have one clock. The pods have a token of their ServiceAccount, as pods have by default.
 //
-// For who makes it faster: TRIPOD_BENCH_PODS=20 is how many pods each node gets, TRIPOD_BENCH_REST=30s how long it rests.
+// For shorter runs, TRIPOD_BENCH_PODS=20 sets the pods per node and TRIPOD_BENCH_REST=30s the idle measurement time.
 package benchnode

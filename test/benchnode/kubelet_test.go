@@ -16,8 +16,9 @@ import (
 // kubeletFiles is the directory of the kubelet's program and configuration on its host.
 const kubeletFiles = "/opt/bench"
 
-// kubeletConfig writes its configuration, and hands it the kernel settings that it insists on and may not make there.
-const kubeletConfig = `
+// kubeletSetupScript writes the kubelet's configuration and fakes the sysctl values that it requires but must not set
+// on a fleet host.
+const kubeletSetupScript = `
 mkdir -p DIR; cd DIR
 cat >config.yaml <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
@@ -47,8 +48,8 @@ for s in vm/overcommit_memory=1 kernel/panic=10 kernel/panic_on_oops=1; do
 done
 `
 
-// kubeletEnd gives the host back to noded. What is removed of /var/lib/kubelet are files that noded has none of.
-const kubeletEnd = `
+// kubeletTeardownScript returns the host to noded. From /var/lib/kubelet it removes the kubelet's own state.
+const kubeletTeardownScript = `
 systemctl stop bench-kubelet || :
 for s in vm/overcommit_memory kernel/panic kernel/panic_on_oops; do umount /proc/sys/$s; done
 rm -rf DIR
@@ -58,20 +59,20 @@ done
 systemctl start noded
 `
 
-// replace has the kubelet and kube-proxy run a node in the place of its noded, until the test ends. The node has no pods.
-func (r *rig) replace(t *testing.T, host int) node {
+// switchToKubelet replaces noded with the kubelet and kube-proxy on a drained node until the test ends.
+func (r *rig) switchToKubelet(t *testing.T, host int) node {
 	t.Helper()
 	n := node{host: host}
 	fill := strings.NewReplacer("DIR", kubeletFiles, "VIP", cluster.VIP())
-	in(t, n.host, "systemctl stop noded")
+	runOnHost(t, n.host, "systemctl stop noded")
 	t.Cleanup(func() {
-		lastWords(t, n, "bench-kubelet")
-		in(t, n.host, fill.Replace(kubeletEnd))
-		eventually(t, "the cluster is whole again", cluster.Whole)
+		logJournalTail(t, n, "bench-kubelet")
+		runOnHost(t, n.host, fill.Replace(kubeletTeardownScript))
+		eventually(t, "the cluster is healthy", cluster.Whole)
 	})
-	in(t, n.host, fill.Replace(kubeletConfig))
+	runOnHost(t, n.host, fill.Replace(kubeletSetupScript))
 	copyTo(t, n.host, "kubelet")
-	in(t, n.host, fill.Replace("systemd-run -q --unit bench-kubelet -p Delegate=yes -p LimitNOFILE=1048576 DIR/kubelet --config DIR/config.yaml --kubeconfig DIR/kubeconfig"))
+	runOnHost(t, n.host, fill.Replace("systemd-run -q --unit bench-kubelet -p Delegate=yes -p LimitNOFILE=1048576 DIR/kubelet --config DIR/config.yaml --kubeconfig DIR/kubeconfig"))
 	eventually(t, "the kubelet says that its node is ready", func() error {
 		got, err := r.client.CoreV1().Nodes().Get(t.Context(), n.name(), metav1.GetOptions{})
 		if err != nil {
@@ -82,19 +83,19 @@ func (r *rig) replace(t *testing.T, host int) node {
 				return nil
 			}
 		}
-		return fmt.Errorf("its conditions are %v", got.Status.Conditions)
+		return fmt.Errorf("got the conditions %v", got.Status.Conditions)
 	})
-	proxy := r.proxy(t, n, fill)
-	n = running(t, "kubelet", host, "bench-kubelet", "bench-kube-proxy")
+	proxy := r.startKubeProxy(t, n, fill)
+	n = newNode(t, "kubelet", host, "bench-kubelet", "bench-kube-proxy")
 	n.users = append(n.users, proxy)
 	return n
 }
 
-// lastWords logs the end of a unit's journal if the test has failed.
-func lastWords(t *testing.T, n node, unit string) {
+// logJournalTail logs the end of a unit's journal if the test has failed.
+func logJournalTail(t *testing.T, n node, unit string) {
 	t.Helper()
 	if t.Failed() {
-		t.Logf("the last words of %s:\n%s", unit, in(t, n.host, "journalctl -q --no-pager -o cat -n 40 -u "+unit+" | cut -c1-400"))
+		t.Logf("the journal of %s ends with:\n%s", unit, runOnHost(t, n.host, "journalctl -q --no-pager -o cat -n 40 -u "+unit+" | cut -c1-400"))
 	}
 }
 
@@ -106,17 +107,17 @@ func copyTo(t *testing.T, host int, program string) {
 		t.Fatalf("%v: make bench-node builds it", err)
 	}
 	defer f.Close()
-	write(t, host, kubeletFiles+"/"+program, "755", f)
+	writeHostFile(t, host, kubeletFiles+"/"+program, "755", f)
 }
 
-// write makes a file on a host.
-func write(t *testing.T, host int, path, mode string, content io.Reader) {
+// writeHostFile creates a file on a host.
+func writeHostFile(t *testing.T, host int, path, mode string, content io.Reader) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	c := cluster.Command(ctx, "in", fmt.Sprint(host), "sh", "-c", `umask 077 && cat >"$0" && chmod "$1" "$0"`, path, mode)
 	c.Stdin = content
-	if said, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("write %s on host %d: %v: %s", path, host, err, said)
+	if output, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("write %s on host %d: %v: %s", path, host, err, output)
 	}
 }

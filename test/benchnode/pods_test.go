@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
-// pods measures how long pods take to come and to go.
+// pods measures pod startup and deletion latency.
 func pods(t *testing.T, r *rig) []figure.Figure {
 	ns := r.namespace(t)
 	w := r.watch(t, ns)
@@ -28,31 +28,31 @@ func pods(t *testing.T, r *rig) []figure.Figure {
 		{fmt.Sprintf("%d one by one with a readiness probe", r.probed), r.probed, 1, true},
 		{fmt.Sprintf("%d at once", r.pods), 1, r.pods, false},
 	} {
-		all, spent := make([][]life, len(r.nodes)), make([]time.Duration, len(r.nodes))
+		all, spent := make([][]podTimings, len(r.nodes)), make([]time.Duration, len(r.nodes))
 		for round := range c.rounds {
 			for k, n := range r.nodes {
-				before := n.spent(t)
+				before := n.cpuTime(t)
 				names := numbered(fmt.Sprintf("%s-%d-%d", n.agent, i, round), c.each)
-				lives := r.come(t, w, n, ns, c.probed, names)
-				r.leave(t, w, ns, lives)
-				all[k] = append(all[k], lives...)
-				spent[k] += n.spent(t) - before
+				timings := r.createPods(t, w, n, ns, c.probed, names)
+				r.deletePods(t, w, ns, timings)
+				all[k] = append(all[k], timings...)
+				spent[k] += n.cpuTime(t) - before
 			}
 		}
-		figures = append(figures, quantiles("create to Running, "+c.how, all, func(l life) time.Duration { return l.running })...)
-		figures = append(figures, quantiles("create to Ready, "+c.how, all, func(l life) time.Duration { return l.ready })...)
+		figures = append(figures, quantiles("create to Running, "+c.how, all, func(l podTimings) time.Duration { return l.running })...)
+		figures = append(figures, quantiles("create to Ready, "+c.how, all, func(l podTimings) time.Duration { return l.ready })...)
 		if c.probed {
 			continue
 		}
-		figures = append(figures, quantiles("delete to gone, "+c.how, all, func(l life) time.Duration { return l.gone })...)
-		figures = append(figures, less("agents' processor time for a pod's start and end, "+c.how, "ms", spent,
+		figures = append(figures, quantiles("delete to gone, "+c.how, all, func(l podTimings) time.Duration { return l.gone })...)
+		figures = append(figures, lowerIsBetter("agents' processor time for a pod's start and end, "+c.how, "ms", spent,
 			func(d time.Duration) float64 { return figure.Milliseconds(d) / float64(c.rounds*c.each) }))
 	}
 	return figures
 }
 
-// life is how long a pod took: from the request that created it, and from the one that deleted it.
-type life struct {
+// podTimings holds a pod's latencies: running and ready from its create request, gone from its delete request.
+type podTimings struct {
 	name                 string
 	running, ready, gone time.Duration
 }
@@ -65,46 +65,46 @@ func numbered(prefix string, n int) []string {
 	return names
 }
 
-// server is a pod with all defaults, whose process ends when it is told to.
-func server(n node, name string, probed bool) *corev1.Pod {
+// serverPod returns a pod with default settings whose process exits on SIGTERM.
+func serverPod(n node, name string, probed bool) *corev1.Pod {
 	c := corev1.Container{Name: "c", Image: "tripod.local/web:1"}
 	if probed {
 		c.Env = []corev1.EnvVar{{Name: "START_DELAY", Value: "0.5"}}
 		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(8080)}}}
 	}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}}}
-	n.here(&pod.Spec)
+	n.pin(&pod.Spec)
 	return pod
 }
 
-// come creates pods at once, and returns when all of them are ready.
-func (r *rig) come(t *testing.T, w *watcher, n node, ns string, probed bool, names []string) []life {
+// createPods creates pods at once, and returns when all of them are ready.
+func (r *rig) createPods(t *testing.T, w *watcher, n node, ns string, probed bool, names []string) []podTimings {
 	t.Helper()
-	began := together(t, len(names), func(i int) error {
-		_, err := r.client.CoreV1().Pods(ns).Create(t.Context(), server(n, names[i], probed), metav1.CreateOptions{})
+	began := runConcurrently(t, len(names), func(i int) error {
+		_, err := r.client.CoreV1().Pods(ns).Create(t.Context(), serverPod(n, names[i], probed), metav1.CreateOptions{})
 		return err
 	})
-	lives := make([]life, len(names))
+	timings := make([]podTimings, len(names))
 	for i, name := range names {
 		s := w.await(t, name, "is ready", func(s seen) time.Time { return s.ready })
-		lives[i] = life{name: name, running: s.running.Sub(began), ready: s.ready.Sub(began)}
+		timings[i] = podTimings{name: name, running: s.running.Sub(began), ready: s.ready.Sub(began)}
 	}
-	return lives
+	return timings
 }
 
-// leave deletes pods at once, with their grace, and returns when their node has taken all of them out of the API.
-func (r *rig) leave(t *testing.T, w *watcher, ns string, lives []life) {
+// deletePods deletes pods concurrently with their grace period, and returns when all are gone from the API.
+func (r *rig) deletePods(t *testing.T, w *watcher, ns string, timings []podTimings) {
 	t.Helper()
-	began := together(t, len(lives), func(i int) error {
-		return r.client.CoreV1().Pods(ns).Delete(t.Context(), lives[i].name, metav1.DeleteOptions{})
+	began := runConcurrently(t, len(timings), func(i int) error {
+		return r.client.CoreV1().Pods(ns).Delete(t.Context(), timings[i].name, metav1.DeleteOptions{})
 	})
-	for i, l := range lives {
-		lives[i].gone = w.await(t, l.name, "is gone", func(s seen) time.Time { return s.gone }).gone.Sub(began)
+	for i, l := range timings {
+		timings[i].gone = w.await(t, l.name, "is gone", func(s seen) time.Time { return s.gone }).gone.Sub(began)
 	}
 }
 
-// together makes n requests at the same time, and says when that was.
-func together(t *testing.T, n int, request func(i int) error) time.Time {
+// runConcurrently makes n concurrent requests and returns their start time.
+func runConcurrently(t *testing.T, n int, request func(i int) error) time.Time {
 	t.Helper()
 	began, errs := time.Now(), make([]error, n)
 	var wg sync.WaitGroup

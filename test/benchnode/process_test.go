@@ -13,14 +13,14 @@ import (
 // clockTick is the unit of the times in /proc/PID/stat on every Linux.
 const clockTick = 10 * time.Millisecond
 
-// process is the main one of a unit on a host, by its directory in that host's /proc.
+// process is the /proc directory of a systemd unit's main process on a host.
 type process string
 
 func unitProcess(t *testing.T, host int, unit string) process {
 	t.Helper()
 	first, err := cluster.Do(t.Context(), "pid", strconv.Itoa(host))
 	must(t, err)
-	own := in(t, host, "systemctl show -p MainPID --value "+unit)
+	own := runOnHost(t, host, "systemctl show -p MainPID --value "+unit)
 	return process(fmt.Sprintf("/proc/%s/root/proc/%s", strings.TrimSpace(first), strings.TrimSpace(own)))
 }
 
@@ -31,12 +31,12 @@ func (p process) read(t *testing.T, file string) string {
 	return string(b)
 }
 
-// spent is the processor time of the process and of the programs that it has run, to 10 ms.
-func (p process) spent(t *testing.T) time.Duration {
+// cpuTime returns the CPU time of the process and its exited children, with a resolution of 10 ms.
+func (p process) cpuTime(t *testing.T) time.Duration {
 	t.Helper()
 	stat := p.read(t, "stat")
 	var ticks int
-	// The name, in parentheses, may hold anything. From the 12th field after it: user and system time, and the children's.
+	// The name in parentheses can contain any character. Fields 12 to 15 after it are utime, stime, cutime and cstime.
 	for _, field := range strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])[11:15] {
 		n, err := strconv.Atoi(field)
 		must(t, err)
@@ -56,16 +56,16 @@ func (p process) memory(t *testing.T, what string) float64 {
 	return kib / 1024
 }
 
-// spent is the processor time of the node's agents.
-func (n node) spent(t *testing.T) (sum time.Duration) {
+// cpuTime returns the total CPU time of the node's agents.
+func (n node) cpuTime(t *testing.T) (sum time.Duration) {
 	t.Helper()
 	for _, p := range n.agents {
-		sum += p.spent(t)
+		sum += p.cpuTime(t)
 	}
 	return sum
 }
 
-// memory is that of the node's agents.
+// memory sums an smaps_rollup field over the node's agents, in MiB.
 func (n node) memory(t *testing.T, what string) (mib float64) {
 	t.Helper()
 	for _, p := range n.agents {

@@ -15,9 +15,9 @@ import (
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
-// volumes measures how long pods take from their claim to the mounted volume.
+// volumes measures the time from PVC creation to the mounted volume.
 func volumes(t *testing.T, r *rig) []figure.Figure {
-	r.install(t)
+	r.installDriver(t)
 	ns := r.namespace(t)
 	w := r.watch(t, ns)
 
@@ -26,7 +26,7 @@ func volumes(t *testing.T, r *rig) []figure.Figure {
 	for i := range r.pods {
 		for k, n := range r.nodes {
 			name := fmt.Sprintf("one-%03d-%s", i, n.agent)
-			r.volume(t, n, ns, name)
+			r.createVolume(t, n, ns, name)
 			all[k] = append(all[k], r.start(t, w, n, ns, name)...)
 			names = append(names, name)
 		}
@@ -38,9 +38,9 @@ func volumes(t *testing.T, r *rig) []figure.Figure {
 	var figures []figure.Figure
 	add := func(how string) {
 		for k, n := range r.nodes {
-			r.read(t, n, all[k])
+			r.readHostTimes(t, n, all[k])
 		}
-		figures = append(figures, compared(how, all)...)
+		figures = append(figures, startFigures(how, all)...)
 	}
 	add(fmt.Sprintf("%d one by one", r.pods))
 
@@ -48,7 +48,7 @@ func volumes(t *testing.T, r *rig) []figure.Figure {
 		var names []string
 		for i := range r.atOnce {
 			names = append(names, fmt.Sprintf("many-%03d-%s", i, n.agent))
-			r.volume(t, n, ns, names[i])
+			r.createVolume(t, n, ns, names[i])
 		}
 		all[k] = r.start(t, w, n, ns, names...)
 		r.remove(t, ns, names...)
@@ -57,14 +57,14 @@ func volumes(t *testing.T, r *rig) []figure.Figure {
 	return figures
 }
 
-// install runs the driver on the nodes until the part ends, when nothing uses it any more.
-func (r *rig) install(t *testing.T) {
+// installDriver runs the CSI driver on the nodes until the subtest ends and its pods are gone.
+func (r *rig) installDriver(t *testing.T) {
 	t.Helper()
 	ns := r.namespace(t)
 	var names []string
 	for _, n := range r.nodes {
 		names = append(names, n.name())
-		t.Cleanup(func() { in(t, n.host, "rm -rf /var/lib/csidriver") })
+		t.Cleanup(func() { runOnHost(t, n.host, "rm -rf /var/lib/csidriver") })
 	}
 	t.Cleanup(func() {
 		kubectl(t, "delete", "csidriver", access.CSIDriver)
@@ -84,12 +84,12 @@ func (r *rig) install(t *testing.T) {
 					return nil
 				}
 			}
-			return fmt.Errorf("its drivers are %v", c.Spec.Drivers)
+			return fmt.Errorf("got the drivers %v", c.Spec.Drivers)
 		})
 	}
 }
 
-// start is when things came to be for one pod, from the request that created its claim.
+// start holds one pod's startup latencies, measured from its PVC's create request.
 type start struct {
 	name                             string
 	began                            time.Time
@@ -98,10 +98,10 @@ type start struct {
 
 type starts []*start
 
-// volume makes a volume that waits for the claim of a name.
-func (r *rig) volume(t *testing.T, n node, ns, name string) {
+// createVolume creates a volume and a PersistentVolume that is pre-bound to the named PVC.
+func (r *rig) createVolume(t *testing.T, n node, ns, name string) {
 	t.Helper()
-	in(t, n.host, fmt.Sprintf(`d=/var/lib/csidriver/volumes/%[1]s; mkdir -p $d/data; echo '{"ID":"%[1]s","Bytes":1048576}' >$d/volume.json`, name))
+	runOnHost(t, n.host, fmt.Sprintf(`d=/var/lib/csidriver/volumes/%[1]s; mkdir -p $d/data; echo '{"ID":"%[1]s","Bytes":1048576}' >$d/volume.json`, name))
 	_, err := r.client.CoreV1().PersistentVolumes().Create(t.Context(), &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: ns + "-" + name},
 		Spec: corev1.PersistentVolumeSpec{
@@ -117,7 +117,7 @@ func (r *rig) volume(t *testing.T, n node, ns, name string) {
 	}
 }
 
-// start creates claims and their pods, and returns when all of them run.
+// start creates PVCs and their pods, and returns when all pods are running.
 func (r *rig) start(t *testing.T, w *watcher, n node, ns string, names ...string) starts {
 	t.Helper()
 	all := make(starts, len(names))
@@ -162,12 +162,12 @@ func (r *rig) create(ctx context.Context, n node, ns, name string) error {
 			Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}}},
 		},
 	}
-	n.here(&pod.Spec)
+	n.pin(&pod.Spec)
 	_, err = r.client.CoreV1().Pods(ns).Create(ctx, pod, metav1.CreateOptions{})
 	return err
 }
 
-// remove deletes pods and waits until they are gone, so that their end is not measured with others' beginning.
+// remove deletes pods and waits until they are gone, so that their teardown does not overlap the next measurement.
 func (r *rig) remove(t *testing.T, ns string, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -189,12 +189,12 @@ func (r *rig) remove(t *testing.T, ns string, names ...string) {
 	}
 }
 
-// read fills in what is known on the host alone.
-func (r *rig) read(t *testing.T, n node, all starts) {
+// readHostTimes fills in the mount and process start times, which are recorded only on the host.
+func (r *rig) readHostTimes(t *testing.T, n node, all starts) {
 	t.Helper()
-	said := in(t, n.host, "cd /var/lib/csidriver; grep NodePublishVolume done; cd volumes; stat -c '%.9Y started %n' */data/started")
+	output := runOnHost(t, n.host, "cd /var/lib/csidriver; grep NodePublishVolume done; cd volumes; stat -c '%.9Y started %n' */data/started")
 	mounted, started := map[string]time.Time{}, map[string]time.Time{}
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		var when, what, which string
 		if _, err := fmt.Sscan(line, &when, &what, &which); err != nil {
 			t.Fatalf("%q: %v", line, err)
@@ -218,8 +218,8 @@ func (r *rig) read(t *testing.T, n node, all starts) {
 	}
 }
 
-// compared gives the figures of all nodes' starts, noded's first.
-func compared(how string, all []starts) []figure.Figure {
+// startFigures builds the figures from each node's startup latencies, noded's first.
+func startFigures(how string, all []starts) []figure.Figure {
 	var figures []figure.Figure
 	for _, m := range []struct {
 		what string

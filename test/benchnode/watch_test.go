@@ -14,7 +14,7 @@ import (
 	watchtools "k8s.io/client-go/tools/watch"
 )
 
-// watcher notes when the pods of a namespace were first seen to be somewhere.
+// watcher records when each pod of a namespace first reached each state.
 type watcher struct {
 	mu    sync.Mutex
 	seen  map[string]seen
@@ -26,14 +26,14 @@ type seen struct {
 	failed                      string
 }
 
-// watch begins to watch a namespace, until the part ends.
+// watch watches the pods of a namespace until the subtest ends.
 func (r *rig) watch(t *testing.T, ns string) *watcher {
 	t.Helper()
 	now, err := r.client.CoreV1().Pods(ns).List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The API ends each watch some day; this one goes on from where it was.
+	// The API server eventually closes every watch, so use one that resumes.
 	events, err := watchtools.NewRetryWatcherWithContext(t.Context(), now.ResourceVersion, &cache.ListWatch{WatchFuncWithContext: r.client.CoreV1().Pods(ns).Watch})
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func (r *rig) watch(t *testing.T, ns string) *watcher {
 	go func() {
 		for e := range events.ResultChan() {
 			if p, is := e.Object.(*corev1.Pod); is {
-				w.saw(p, e.Type == watch.Deleted, time.Now())
+				w.record(p, e.Type == watch.Deleted, time.Now())
 			}
 		}
 		w.mu.Lock()
@@ -52,7 +52,7 @@ func (r *rig) watch(t *testing.T, ns string) *watcher {
 	return w
 }
 
-func (w *watcher) saw(p *corev1.Pod, gone bool, now time.Time) {
+func (w *watcher) record(p *corev1.Pod, gone bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.seen[p.Name]
@@ -76,7 +76,7 @@ func (w *watcher) saw(p *corev1.Pod, gone bool, now time.Time) {
 	w.seen[p.Name] = s
 }
 
-// await waits until something has been seen of a pod.
+// await waits until the pod's timestamp selected by when is set.
 func (w *watcher) await(t *testing.T, pod, what string, when func(seen) time.Time) seen {
 	t.Helper()
 	var s seen

@@ -15,11 +15,11 @@ import (
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-// The rig has the whole way from the API to a packet, without a fleet. A peer that looked for a kind in the wrong place of its
-// store would never be current, and tell a node that connects nothing.
-func TestAClusterNetworkPolicyHoldsUntilItsDefinitionGoes(t *testing.T) {
-	c, w := newCluster(t, 1, 2), newWire(t)
-	w.wipe(t)
+// This test covers the path from the API to a packet without a fleet. If a peer read a kind from the wrong store
+// prefix, it would never become up to date and would send nothing to a connecting node.
+func TestClusterNetworkPolicy_EnforcedUntilCRDDeleted(t *testing.T) {
+	c, w := newCluster(t, 1, 2), newPodPair(t)
+	w.flushRules(t)
 	custom, err := dynamic.NewForConfig(c.Config(t))
 	must(t, err)
 	u := &unstructured.Unstructured{}
@@ -27,13 +27,13 @@ func TestAClusterNetworkPolicyHoldsUntilItsDefinitionGoes(t *testing.T) {
   spec: {tier: Baseline, priority: 0, subject: {namespaces: {}}, egress: [{action: Pass, to: [{domainNames: [example.test]}]}]}}`), &u.Object))
 	policies := custom.Resource(kube.ClusterResource.WithVersion("v1beta1"))
 	plane.Await(t, "the policy and its condition", func(ctx context.Context) error {
-		is, err := policies.Apply(ctx, "p", u, metav1.ApplyOptions{FieldManager: "test"})
-		if err == nil && !strings.Contains(fmt.Sprint(is.Object["status"]), "denies everything") {
-			err = fmt.Errorf("status: %v", is.Object["status"])
+		applied, err := policies.Apply(ctx, "p", u, metav1.ApplyOptions{FieldManager: "test"})
+		if err == nil && !strings.Contains(fmt.Sprint(applied.Object["status"]), "denies everything") {
+			err = fmt.Errorf("status: %v", applied.Object["status"])
 		}
 		return err
 	})
-	start(t, c.ours(t))
+	start(t, c.tripodCommand(t))
 	w.await(t, false)
 	must(t, custom.Resource(kube.Definitions).Delete(t.Context(), kube.ClusterResource.String(), metav1.DeleteOptions{}))
 	w.await(t, true)

@@ -13,11 +13,11 @@ import (
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-// scale is how much is measured.
+// scale holds the sizes of a run.
 type scale struct {
 	nodes, apps int
 	policies    []int
-	rounds      int // of two changes, there and back
+	rounds      int // each round makes a change and reverts it
 	connections int
 }
 
@@ -26,18 +26,18 @@ var (
 	smoke = scale{nodes: 2, apps: 3, policies: []int{6}, rounds: 1, connections: 5}
 )
 
-// out is the directory for policies.json. Without it nothing is measured beside ours.
+// out is the directory for policies.json. If it is empty, kube-router is not measured.
 var out = os.Getenv("TRIPOD_BENCH")
 
-// patience is for one step of an engine.
-var patience = time.Minute
+// stepTimeout limits one step of an engine.
+var stepTimeout = time.Minute
 
 func TestMain(m *testing.M) {
 	var err error
-	if len(os.Args) == 4 && os.Args[1] == asOurs {
-		err = fmt.Errorf("our engine ended: %w", runOurs(os.Args[2], os.Args[3]))
+	if len(os.Args) == 4 && os.Args[1] == engineArg {
+		err = fmt.Errorf("our engine ended: %w", runTripodEngine(os.Args[2], os.Args[3]))
 	} else if out != "" {
-		patience, err = 15*time.Minute, buildPeer()
+		stepTimeout, err = 15*time.Minute, buildKubeRouter()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -53,7 +53,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestBench measures when TRIPOD_BENCH names the directory for policies.json; else it tries whether that works.
+// TestBench measures if TRIPOD_BENCH names the directory for policies.json. Otherwise it is a smoke test.
 func TestBench(t *testing.T) {
 	t.Run("policies", func(t *testing.T) {
 		s := smoke
@@ -64,16 +64,16 @@ func TestBench(t *testing.T) {
 				s.policies = []int{n}
 			}
 		}
-		c, w := newCluster(t, s.nodes, s.apps), newWire(t)
-		w.wipe(t)
+		c, w := newCluster(t, s.nodes, s.apps), newPodPair(t)
+		w.flushRules(t)
 		all := []figure.Figure{figure.Alone("no policy: first packet, p50", "µs", w.connect(t, s.connections))}
 		for _, n := range s.policies {
-			c.legislate(t, n)
-			ours := measure(t, s, c, w, c.ours(t))
+			c.createPolicies(t, n)
+			ours := measure(t, s, c, w, c.tripodCommand(t))
 			if out == "" {
 				return
 			}
-			for i, f := range measure(t, s, c, w, c.peer()) {
+			for i, f := range measure(t, s, c, w, c.kubeRouterCommand()) {
 				all = append(all, figure.Less(fmt.Sprintf("%d policies, %d pods: %s", n, s.nodes*s.apps, f.Name), f.Unit, ours[i].Ours, f.Ours))
 			}
 			all = append(all, figure.Load())
@@ -83,16 +83,17 @@ func TestBench(t *testing.T) {
 }
 
 // measure takes one engine through all steps.
-func measure(t *testing.T, s scale, c *cluster, w *wire, command []string) (figures []figure.Figure) {
+func measure(t *testing.T, s scale, c *cluster, w *podPair, command []string) (figures []figure.Figure) {
 	var e *engine
-	// step does something that is to give the client's datagrams each of these fates in turn.
-	step := func(name string, do func(*testing.T, bool), fates ...bool) {
+	// step calls do for each verdict, and measures the time until the client's datagrams pass (true) or are dropped
+	// (false).
+	step := func(name string, do func(*testing.T, bool), verdicts ...bool) {
 		var took []time.Duration
 		before := c.CPU(t)
 		if e != nil {
 			before += e.cpu(t)
 		}
-		for _, pass := range fates {
+		for _, pass := range verdicts {
 			began := time.Now()
 			do(t, pass)
 			took = append(took, w.await(t, pass).Sub(began))
@@ -100,24 +101,24 @@ func measure(t *testing.T, s scale, c *cluster, w *wire, command []string) (figu
 		}
 		t.Logf("%d policies, %s, %s: %v", c.policies, filepath.Base(command[0]), name, took)
 		figures = append(figures, figure.Alone(name, "ms", figure.Milliseconds(figure.Quantile(took, 0.5))),
-			figure.Alone(name+", processor time", "ms", figure.Milliseconds(c.CPU(t)+e.cpu(t)-before)/float64(len(fates))))
+			figure.Alone(name+", processor time", "ms", figure.Milliseconds(c.CPU(t)+e.cpu(t)-before)/float64(len(verdicts))))
 	}
 	launch := func(t *testing.T, _ bool) { e = start(t, command) }
-	thereAndBack := slices.Repeat([]bool{false, true}, s.rounds)
+	denyThenAllow := slices.Repeat([]bool{false, true}, s.rounds)
 
-	w.wipe(t)
-	c.byPolicy(t, false)
+	w.flushRules(t)
+	c.allowByPolicy(t, false)
 	if out != "" {
 		c.Settle(t)
 	}
 	step("full sync", launch, false)
 	e.stop()
 	e = nil
-	c.byPolicy(t, true)
+	c.allowByPolicy(t, true)
 	step("restart", launch, true)
 	defer e.stop()
-	step("one policy changes", c.byPolicy, thereAndBack...)
-	step("one pod changes", c.byLabel, thereAndBack...)
+	step("one policy changes", c.allowByPolicy, denyThenAllow...)
+	step("one pod changes", c.allowByLabel, denyThenAllow...)
 	memory, err := load.Memory(e.pid, "VmRSS")
 	must(t, err)
 	return append(figures, figure.Alone("first packet, p50", "µs", w.connect(t, s.connections)), figure.Alone("memory", "MiB", memory))

@@ -18,7 +18,7 @@ import (
 
 const (
 	namespaces = 10
-	// The applications whose pods on the first node are real. The first policy is about them.
+	// These two applications have real network namespaces on the first node. The first policy selects them.
 	serverApp, clientApp = 0, 1
 )
 
@@ -66,7 +66,7 @@ func newCluster(t *testing.T, nodes, apps int) *cluster {
 	return c
 }
 
-// policy is the policy of a number, for a port.
+// policy returns the i-th NetworkPolicy, which allows the given port.
 func (c *cluster) policy(i, port int) *networkingv1.NetworkPolicy {
 	app, from, at := i%c.apps, (i+1+i/c.apps)%c.apps, new(intstr.FromInt(port))
 	return &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: namespace(app), Name: fmt.Sprint("p", i)}, Spec: networkingv1.NetworkPolicySpec{
@@ -81,8 +81,8 @@ func (c *cluster) policy(i, port int) *networkingv1.NetworkPolicy {
 	}}
 }
 
-// legislate makes policies until there are n.
-func (c *cluster) legislate(t *testing.T, n int) {
+// createPolicies creates policies until there are n.
+func (c *cluster) createPolicies(t *testing.T, n int) {
 	plane.Each(t, n-c.policies, func(ctx context.Context, i int) error {
 		p := c.policy(c.policies+i, 8000+c.policies+i)
 		_, err := c.client.NetworkingV1().NetworkPolicies(p.Namespace).Create(ctx, p, metav1.CreateOptions{})
@@ -91,15 +91,15 @@ func (c *cluster) legislate(t *testing.T, n int) {
 	c.policies = n
 }
 
-// byPolicy lets the client pass or not, by the port of the first policy.
-func (c *cluster) byPolicy(t *testing.T, pass bool) {
+// allowByPolicy allows or denies the client by changing the port of the first policy.
+func (c *cluster) allowByPolicy(t *testing.T, pass bool) {
 	p := c.policy(0, map[bool]int{true: port, false: port + 1}[pass])
 	_, err := c.client.NetworkingV1().NetworkPolicies(p.Namespace).Update(t.Context(), p, metav1.UpdateOptions{})
 	must(t, err)
 }
 
-// byLabel does so by the client's label, as when a pod comes or goes.
-func (c *cluster) byLabel(t *testing.T, pass bool) {
+// allowByLabel allows or denies the client by changing its label, which has the effect of adding or removing a pod.
+func (c *cluster) allowByLabel(t *testing.T, pass bool) {
 	patch := fmt.Appendf(nil, `{"metadata":{"labels":{"role":%q}}}`, map[bool]string{true: fmt.Sprint(clientApp), false: "none"}[pass])
 	_, err := c.client.CoreV1().Pods(namespace(clientApp)).Patch(t.Context(), podName(0, clientApp), types.MergePatchType, patch, metav1.PatchOptions{})
 	must(t, err)

@@ -29,22 +29,23 @@ import (
 const (
 	kubeRouter        = "github.com/cloudnativelabs/kube-router/v2"
 	kubeRouterVersion = "v2.1.0"
-	// asOurs is the argument by which the test's program is our engine.
-	asOurs = "engine"
+	// engineArg is the argument that makes the test binary run Tripod's engine.
+	engineArg = "engine"
 )
 
-func peerProgram() string {
+func kubeRouterPath() string {
 	return filepath.Join(fleet.Top(), ".tripod", "plane", "kube-router-"+kubeRouterVersion)
 }
 
-// buildPeer builds it once, by a copy of go.mod: what only the peer needs is no part of this module.
-func buildPeer() error {
-	if _, err := os.Stat(peerProgram()); err == nil {
+// buildKubeRouter builds kube-router once. It uses a copy of go.mod to keep kube-router's dependencies out of this
+// module.
+func buildKubeRouter() error {
+	if _, err := os.Stat(kubeRouterPath()); err == nil {
 		return nil
 	}
 	c := exec.Command("sh", "-ec", `mkdir -p "${0%/*}"; cp go.mod "$0.mod"; cp go.sum "$0.sum"
 		go mod edit -require "$1@$2" "$0.mod"
-		go build -mod=mod -modfile "$0.mod" -ldflags '-s -w' -o "$0" "$1/cmd/kube-router"`, peerProgram(), kubeRouter, kubeRouterVersion)
+		go build -mod=mod -modfile "$0.mod" -ldflags '-s -w' -o "$0" "$1/cmd/kube-router"`, kubeRouterPath(), kubeRouter, kubeRouterVersion)
 	c.Dir = fleet.Top()
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("build kube-router: %w\n%s", err, out)
@@ -52,16 +53,16 @@ func buildPeer() error {
 	return nil
 }
 
-func (c *cluster) ours(t *testing.T) []string {
-	return []string{"/proc/self/exe", asOurs, c.Kubeconfig(), t.TempDir()}
+func (c *cluster) tripodCommand(t *testing.T) []string {
+	return []string{"/proc/self/exe", engineArg, c.Kubeconfig(), t.TempDir()}
 }
 
-func (c *cluster) peer() []string {
-	return []string{peerProgram(), "--run-firewall", "--run-router=false", "--run-service-proxy=false", "--kubeconfig", c.Kubeconfig(), "--hostname-override", plane.NodeName(0)}
+func (c *cluster) kubeRouterCommand() []string {
+	return []string{kubeRouterPath(), "--run-firewall", "--run-router=false", "--run-service-proxy=false", "--kubeconfig", c.Kubeconfig(), "--hostname-override", plane.NodeName(0)}
 }
 
-// runOurs is the process of our engine. It ends with its first connection to the API.
-func runOurs(kubeconfig, dir string) error {
+// runTripodEngine runs Tripod's engine until its first API connection closes.
+func runTripodEngine(kubeconfig, dir string) error {
 	conf, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
 		return err
@@ -105,7 +106,7 @@ func start(t *testing.T, command []string) *engine {
 	return e
 }
 
-// cpu is the processor time of the engine and of the programs that it called.
+// cpu returns the CPU time of the engine and its exited children.
 func (e *engine) cpu(t *testing.T) (sum time.Duration) {
 	fields := stat(strconv.Itoa(e.pid))
 	if len(fields) < 15 || fields[0] == "Z" {
@@ -119,15 +120,15 @@ func (e *engine) cpu(t *testing.T) (sum time.Duration) {
 	return sum
 }
 
-// stat is what follows the name in /proc/PID/stat; nothing of a process that is gone.
+// stat returns the fields after the name in /proc/PID/stat, or none if the process is gone.
 func stat(pid string) []string {
 	b, _ := os.ReadFile("/proc/" + pid + "/stat")
 	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 }
 
-// settle returns when the engine has taken no processor time for a moment, and waits for no program.
+// settle waits until the engine has used no CPU for 200 ms and has no child process.
 func (e *engine) settle(t *testing.T) {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(stepTimeout); time.Now().Before(deadline); {
 		before := e.cpu(t)
 		time.Sleep(200 * time.Millisecond)
 		all, err := os.ReadDir("/proc")
@@ -140,5 +141,5 @@ func (e *engine) settle(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("the engine does not come to rest")
+	t.Fatal("the engine did not become idle")
 }

@@ -29,7 +29,7 @@ const (
 	endpointPort = 8080
 )
 
-func nth(cidr string, n int) netip.Addr {
+func nthAddress(cidr string, n int) netip.Addr {
 	first := binary.BigEndian.Uint32(netip.MustParsePrefix(cidr).Addr().AsSlice())
 	return netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, first+256+uint32(n))))
 }
@@ -39,14 +39,14 @@ type object interface {
 	metav1.Object
 }
 
-// resource is the objects of one kind, as the events that begin a watch, and the events since.
+// resource holds the objects of one kind as encoded watch events: the initial events and the later changes.
 type resource struct {
 	empty   object
 	current map[string][]byte
 	changes [][]byte
 }
 
-// api serves watches that begin with what there is, which is how informers list.
+// api is a fake API server. It serves only watches with initial events, which informers use instead of lists.
 type api struct {
 	mu        sync.Mutex
 	resources map[string]*resource
@@ -79,19 +79,19 @@ func newAPI(services int) *api {
 		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: nodeIP}}}})
 	a.put("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceCIDR}}})
 	for i := range services {
-		ip := nth(serviceCIDR, i).String()
-		a.put("services", &corev1.Service{ObjectMeta: named(i), Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: ip, ClusterIPs: []string{ip},
+		ip := nthAddress(serviceCIDR, i).String()
+		a.put("services", &corev1.Service{ObjectMeta: serviceMeta(i), Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: ip, ClusterIPs: []string{ip},
 			IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}, Ports: []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}}}})
-		a.grow(i)
+		a.fillEndpoints(i)
 	}
 	return a
 }
 
-func named(service int) metav1.ObjectMeta {
+func serviceMeta(service int) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: "bench", Name: fmt.Sprintf("svc-%05d", service)}
 }
 
-// put counts versions by resource: what there is at first has 1, and each change the next.
+// put stores an object. Initial objects have resource version 1, and each change to a resource increments its version.
 func (a *api) put(name string, o object) {
 	r := a.resources[name]
 	o.SetResourceVersion("1")
@@ -102,12 +102,12 @@ func (a *api) put(name string, o object) {
 	r.current[o.GetName()] = event("ADDED", o)
 }
 
-// grow gives a service the endpoints that it lacks.
-func (a *api) grow(service int) {
+// fillEndpoints gives a service the endpoints that it lacks.
+func (a *api) fillEndpoints(service int) {
 	for ; len(a.pods[service]) < endpoints; a.made++ {
-		a.pods[service] = append(a.pods[service], nth(podCIDR, a.made))
+		a.pods[service] = append(a.pods[service], nthAddress(podCIDR, a.made))
 	}
-	s := &discoveryv1.EndpointSlice{ObjectMeta: named(service), AddressType: discoveryv1.AddressTypeIPv4,
+	s := &discoveryv1.EndpointSlice{ObjectMeta: serviceMeta(service), AddressType: discoveryv1.AddressTypeIPv4,
 		Ports: []discoveryv1.EndpointPort{{Name: ptr.To("http"), Protocol: ptr.To(corev1.ProtocolTCP), Port: ptr.To[int32](endpointPort)}}}
 	s.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name}
 	for i, pod := range a.pods[service] {
@@ -117,17 +117,17 @@ func (a *api) grow(service int) {
 	a.put("endpointslices", s)
 }
 
-// replace gives each of the services a new endpoint for its oldest. Watches hear of it by tell.
+// replace replaces the oldest endpoint of each Service. Watches receive the change after notify.
 func (a *api) replace(services ...int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, i := range services {
 		a.pods[i] = a.pods[i][1:]
-		a.grow(i)
+		a.fillEndpoints(i)
 	}
 }
 
-func (a *api) tell() {
+func (a *api) notify() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	close(a.changed)

@@ -17,14 +17,14 @@ import (
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
-// proxy is who is measured.
+// proxy is a Service proxy under measurement.
 type proxy struct {
 	name    string
 	command func(api string) []string
 }
 
-func ours(mode string) proxy {
-	return proxy{"our " + mode, func(api string) []string { return []string{"/proc/self/exe", asProxy, mode, api} }}
+func tripodProxy(mode string) proxy {
+	return proxy{"our " + mode, func(api string) []string { return []string{"/proc/self/exe", proxyArg, mode, api} }}
 }
 
 func kubeProxy(program, mode string) proxy {
@@ -35,21 +35,21 @@ func kubeProxy(program, mode string) proxy {
 	}}
 }
 
-// run is one proxy's turn.
+// run is the measurement of one proxy.
 type run struct {
 	*node
 	api      *api
 	proc     *process
 	services int
-	rounds   int // of one endpoint's change
+	rounds   int // repetitions of the single endpoint change
 	limit    time.Duration
 
-	figures []figure.Figure
-	over    string // the step that was given up
+	figures      []figure.Figure
+	timedOutStep string // the step that exceeded the limit
 }
 
-// spaced are at most n of all, from the first to the last.
-func spaced(all []int, n int) (out []int) {
+// sampleEvenly returns at most n evenly spaced elements, from the first to the last.
+func sampleEvenly(all []int, n int) (out []int) {
 	n = min(n, len(all))
 	for i := range n {
 		out = append(out, all[i*(len(all)-1)/max(n-1, 1)])
@@ -57,8 +57,8 @@ func spaced(all []int, n int) (out []int) {
 	return out
 }
 
-// await tells whether the services' newest endpoints answer within the limit. It asks less often as time goes by, to
-// leave the processors to the proxy, and so is late by a hundredth.
+// await reports whether the Services' newest endpoints respond within the limit. It polls less often over time to leave
+// the CPUs to the proxy, which adds about 1% to the result.
 func (r *run) await(start time.Time, services []int) bool {
 	for _, s := range slices.Backward(services) {
 		for {
@@ -94,15 +94,15 @@ func (r *run) step(name string, begin func(), rounds ...[]int) bool {
 		r.api.replace(services...)
 		start := time.Now()
 		begin()
-		if !r.await(start, spaced(services, 20)) {
-			r.over = name
+		if !r.await(start, sampleEvenly(services, 20)) {
+			r.timedOutStep = name
 			r.note(name, "ms", figure.Milliseconds(r.limit))
 			r.proc.stop()
 			r.t.Logf("%s: over %s; the proxy wrote:\n%.1500s", name, r.limit, &r.proc.log)
 			return false
 		}
 		took = append(took, time.Since(start))
-		r.proc.rest(r.limit)
+		r.proc.awaitIdle(r.limit)
 		if len(took) >= 3 && time.Since(began) > r.limit/10 {
 			break
 		}
@@ -125,13 +125,13 @@ func (r *run) measure(t *testing.T, p proxy) {
 	for i := range all {
 		all[i] = i
 	}
-	if !r.step("first full sync", start, spaced(all, 20)) {
+	if !r.step("first full sync", start, sampleEvenly(all, 20)) {
 		return
 	}
 	r.firstPackets()
-	many := spaced(all, 1000)
-	if !r.step("one endpoint changed", r.api.tell, slices.Collect(slices.Chunk(spaced(all, r.rounds), 1))...) ||
-		!r.step(fmt.Sprint(len(many), " endpoints changed"), r.api.tell, many) {
+	many := sampleEvenly(all, 1000)
+	if !r.step("one endpoint changed", r.api.notify, slices.Collect(slices.Chunk(sampleEvenly(all, r.rounds), 1))...) ||
+		!r.step(fmt.Sprint(len(many), " endpoints changed"), r.api.notify, many) {
 		return
 	}
 	r.note("memory at rest", "MiB", memory(r.proc.pid, "VmRSS"))
@@ -147,18 +147,18 @@ func (r *run) firstPackets() {
 		pod, took := r.connect(s)
 		if slices.Contains(r.api.pods[s], pod) {
 			all = append(all, took)
-		} else if !r.await(time.Now(), []int{s}) { // a busy kernel may put a handshake off
+		} else if !r.await(time.Now(), []int{s}) { // a busy kernel can defer the handshake
 			r.t.Fatalf("service %d does not answer", s)
 		}
 	}
 	r.note("first packet", "µs", 1000*figure.Milliseconds(figure.Quantile(all, 0.5)))
 }
 
-// beside compares what both have measured.
-func (r *run) beside(peer *run, name string) (out []figure.Figure) {
+// compareWith builds figures that compare this run with a baseline run.
+func (r *run) compareWith(peer *run, name string) (out []figure.Figure) {
 	for i, theirs := range peer.figures {
 		text := fmt.Sprintf("%d Services beside %s: %s", r.services, name, theirs.Name)
-		if theirs.Name == peer.over {
+		if theirs.Name == peer.timedOutStep {
 			text += fmt.Sprintf(" (peer: over %.0f s)", peer.limit.Seconds())
 		}
 		out = append(out, figure.Less(text, theirs.Unit, r.figures[i].Ours, theirs.Ours))
@@ -175,7 +175,7 @@ func benchServices(t *testing.T) {
 	}
 	limit, err := time.ParseDuration(cmp.Or(os.Getenv("TRIPOD_BENCH_LIMIT"), "5m"))
 	must(t, err)
-	peers := []proxy{ours(modes.IPTables)}
+	peers := []proxy{tripodProxy(modes.IPTables)}
 	if program := os.Getenv("TRIPOD_BENCH_PEER"); program != "" {
 		peers = append(peers, kubeProxy(program, "nftables"), kubeProxy(program, "iptables"))
 	}
@@ -185,7 +185,7 @@ func benchServices(t *testing.T) {
 		if err != nil || n < 1 {
 			t.Fatalf("TRIPOD_BENCH_SERVICES: %q is not a number of Services", size)
 		}
-		turn := func(p proxy) *run {
+		measureProxy := func(p proxy) *run {
 			r := &run{services: n, rounds: rounds, limit: limit}
 			t.Run(size+" "+p.name, func(t *testing.T) {
 				r.measure(t, p)
@@ -193,18 +193,18 @@ func benchServices(t *testing.T) {
 			})
 			return r
 		}
-		we := turn(ours(modes.NFTables))
-		if t.Failed() || we.over != "" || len(we.figures) == 0 {
-			t.Fatal("our mode nftables did not get through")
+		tripod := measureProxy(tripodProxy(modes.NFTables))
+		if t.Failed() || tripod.timedOutStep != "" || len(tripod.figures) == 0 {
+			t.Fatal("Tripod's nftables mode did not complete all steps")
 		}
 		for _, p := range peers {
-			figures = append(figures, we.beside(turn(p), p.name)...)
+			figures = append(figures, tripod.compareWith(measureProxy(p), p.name)...)
 		}
 	}
 	must(t, figure.Publish(dir, "services", append(figures, figure.Load())))
 }
 
-// String tells of a turn while the others' are still to come.
+// String formats the figures for a progress message.
 func (r *run) String() string {
 	var parts []string
 	for _, f := range r.figures {

@@ -1,21 +1,22 @@
-// Package benchservices measures the service rules beside upstream's kube-proxy in its modes nftables and iptables.
+// Package benchservices benchmarks Tripod's Service proxy against kube-proxy in nftables and iptables mode.
 //
-// Each proxy in turn is a process in a network namespace of its own, and watches the same objects (ClusterIP Services of
-// one TCP port and 10 endpoints on other nodes) in protobuf, from an API that has them encoded in memory. Ours is this
-// test's binary, with the packages and the settings that noded uses for Services. kube-proxy has its defaults, but for a
-// minSyncPeriod of 1 ms instead of 1 s, and leaves the settings of connection tracking alone.
+// Each proxy runs in turn as a process in its own network namespace. It watches the same ClusterIP Services, each with
+// one TCP port and 10 remote endpoints, from a fake API server that holds them as encoded protobuf. Tripod's proxy is
+// the test binary, with the packages and settings that noded uses. kube-proxy uses its defaults, except that
+// minSyncPeriod is 1 ms instead of 1 s and it leaves the conntrack settings alone.
 //
-// Times end when a TCP connection arrives at the endpoint in question. Each step begins when the proxy is at rest, and
-// its processor time, with that of the programs it runs, is counted until it rests again; kernel threads are not counted.
+// A time ends when a TCP connection reaches the expected endpoint. Each step starts with an idle proxy. CPU time is
+// counted until the proxy is idle again, and includes child processes but not kernel threads.
 //
-//	first full sync     from the start of the process, with no rules, until 20 Services from first to last answer
-//	one endpoint        from the watch event until the new endpoint answers; the median
-//	1000 endpoints      one each of 1000 Services, until 20 of them from first to last answer
-//	first packet        connect(2) from the node, which is the whole handshake; the median over all Services
-//	restart             from the start of the process, over its rules, until an endpoint that changed meanwhile answers
-//	memory              resident at rest; and the most, with the largest program that it was seen to run. Not the kernel's
+//   - First full sync: from process start with no rules until 20 evenly spaced Services respond.
+//   - One endpoint: the median time from the watch event until the new endpoint responds.
+//   - 1000 endpoints: from changing one endpoint in each of 1000 Services until 20 evenly spaced ones respond.
+//   - First packet: the median over all Services of connect(2) from the node, which covers the whole handshake.
+//   - Restart: from process start with existing rules until an endpoint that changed in between responds.
+//   - Memory: idle RSS, and peak RSS plus that of the largest observed child process. Kernel memory is excluded.
 //
-// A proxy that takes longer than TRIPOD_BENCH_LIMIT (default 5m) for a step is stopped: the figure says "over", and its
-// later steps are missing. TRIPOD_BENCH_SERVICES are the sizes (default 1000,10000), TRIPOD_BENCH_PEER is kube-proxy, and
-// TRIPOD_BENCH_PROFILES a directory for our processor profiles. Without TRIPOD_BENCH it is a small run of ours alone.
+// A proxy that exceeds TRIPOD_BENCH_LIMIT (default 5m) in a step is stopped. Its figure says "over" and its later steps
+// are omitted. TRIPOD_BENCH_SERVICES sets the sizes (default 1000,10000), TRIPOD_BENCH_PEER is the path of kube-proxy,
+// and TRIPOD_BENCH_PROFILES is a directory for Tripod's CPU profiles. Without TRIPOD_BENCH, the test is a smoke test of
+// Tripod's proxy.
 package benchservices

@@ -18,14 +18,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// node is a network namespace in which one socket is all pods. Only the goroutine that made it is inside.
+// node is a network namespace in which one listening socket stands in for all pods. Only the goroutine that created it
+// runs in the namespace.
 type node struct {
 	t    *testing.T
 	pods int
 }
 
 func newNode(t *testing.T) *node {
-	runtime.LockOSThread() // for good: the thread ends with the test, and the namespace with it
+	runtime.LockOSThread() // never unlocked, so the thread and its namespace end with the test
 	must(t, unix.Unshare(unix.CLONE_NEWNET))
 	ip := exec.Command("ip", "-batch", "-")
 	ip.Stdin = strings.NewReader("link set lo up\naddress add " + nodeIP + " dev lo\naddress add " + clientIP + " dev lo\n" +
@@ -48,10 +49,10 @@ func (n *node) socket() int {
 	return fd
 }
 
-// connect tells at which pod a connection to a service arrives, if at any. On the loopback the handshake is over when the
-// call returns.
+// connect connects to a Service and returns the pod IP that it reached, if any. On loopback the handshake completes
+// before connect(2) returns.
 func (n *node) connect(service int) (pod netip.Addr, took time.Duration) {
-	fd, to := n.socket(), &unix.SockaddrInet4{Addr: nth(serviceCIDR, service).As4(), Port: 80}
+	fd, to := n.socket(), &unix.SockaddrInet4{Addr: nthAddress(serviceCIDR, service).As4(), Port: 80}
 	defer unix.Close(fd)
 	start := time.Now()
 	_ = unix.Connect(fd, to)
@@ -68,7 +69,7 @@ func (n *node) connect(service int) (pod netip.Addr, took time.Duration) {
 	}
 }
 
-// reaches tells whether one of some connections to a service arrives at this pod.
+// reaches reports whether any of tries connections to a Service reaches the pod.
 func (n *node) reaches(service int, pod netip.Addr, tries int) bool {
 	for range tries {
 		if at, _ := n.connect(service); at == pod || !at.IsValid() {

@@ -21,7 +21,7 @@ type process struct {
 	pid     int
 	log     bytes.Buffer // to be read when it has ended
 	ended   chan struct{}
-	largest float64 // MiB, of the programs that it was seen to run
+	largest float64 // peak RSS of the largest observed child, in MiB
 }
 
 func startProcess(t *testing.T, args []string) *process {
@@ -48,7 +48,8 @@ func (p *process) running() bool {
 	}
 }
 
-// stop waits for its programs too: one that is in the kernel goes on for a while, at the cost of who is measured next.
+// stop terminates the proxy and waits for its children too. A child in a long system call would slow down the next
+// measurement.
 func (p *process) stop() {
 	if !p.running() {
 		return
@@ -74,7 +75,7 @@ func (p *process) children() (pids []int) {
 		b, _ := os.ReadFile(f)
 		for _, w := range strings.Fields(string(b)) {
 			pid, _ := strconv.Atoi(w)
-			if pids = append(pids, pid); memory(pid, "VmExe") != memory(p.pid, "VmExe") { // else it is not yet another program
+			if pids = append(pids, pid); memory(pid, "VmExe") != memory(p.pid, "VmExe") { // otherwise the child has not called exec yet
 				p.largest = max(p.largest, memory(pid, "VmHWM"))
 			}
 		}
@@ -90,7 +91,7 @@ func memory(pid int, key string) (size float64) {
 	return size / 1024
 }
 
-// cpu is its own processor time and, in steps of 10 ms, that of its programs which have ended.
+// cpu returns the CPU time of the proxy plus that of its exited children, which has a resolution of 10 ms.
 func (p *process) cpu() time.Duration {
 	var own unix.Timespec
 	must(p.t, unix.ClockGettime(int32(^p.pid<<3|2), &own)) // clock_getcpuclockid(3)
@@ -102,8 +103,8 @@ func (p *process) cpu() time.Duration {
 	return total
 }
 
-// rest waits until it does next to nothing, or for the limit.
-func (p *process) rest(limit time.Duration) {
+// awaitIdle waits until the proxy uses almost no CPU, or until the limit.
+func (p *process) awaitIdle(limit time.Duration) {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
 		before := p.cpu()
 		<-time.After(200 * time.Millisecond)

@@ -2,10 +2,10 @@ package cluster
 
 import "strings"
 
-// CSIDriver is what test/csidriver registers as.
+// CSIDriver is the driver name that test/csidriver registers.
 const CSIDriver = "csi.tripod.test"
 
-// csiDriver installs it as published drivers are.
+// csiDriver deploys the test driver as a DaemonSet, like a third-party CSI driver.
 const csiDriver = `
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver

@@ -8,9 +8,9 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// withHandler gives containerd the second runtime that upstream's tests of RuntimeClass look for, as docs/devices.md has an
-// operator add one for GPUs: runc once more, under another name. It stays, and harms no other test.
-const withHandler = `f=/etc/containerd/config.toml
+// addHandlerScript adds the containerd runtime handler that upstream's RuntimeClass tests expect: runc under a second
+// name, configured as docs/devices.md describes for GPUs. It stays in place and affects no other test.
+const addHandlerScript = `f=/etc/containerd/config.toml
 ! grep -q 'runtimes.test-handler' $f || exit 0
 of=$(sed -n 's/^ *\[\(plugins\..*\.runtimes\)\.runc\]$/\1/p' $f)
 printf '[%s.test-handler]\n  runtime_type = "io.containerd.runc.v2"\n[%s.test-handler.options]\n%s\n' "$of" "$of" "$(grep -m 1 SystemdCgroup $f)" >>$f
@@ -19,7 +19,7 @@ systemctl restart containerd`
 func addHandler(ctx context.Context, c cluster.Cluster) error {
 	var errs []error
 	for i := 1; i <= cluster.Hosts; i++ {
-		if _, err := c.Sh(ctx, i, withHandler); err != nil {
+		if _, err := c.Sh(ctx, i, addHandlerScript); err != nil {
 			errs = append(errs, fmt.Errorf("give containerd on host %d a second runtime: %w", i, err))
 		}
 	}

@@ -41,9 +41,9 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "run the tests of quick.txt, some of every SIG")
 	flag.BoolVar(&o.others, "others", false, "upstream's other tests, those that any cluster can run, in place of conformance")
 	flag.BoolVar(&o.node, "node", false, "with -others: those of test/e2e_node, on host 1; its program and ginkgo are in node/ of -images")
-	flag.BoolVar(&o.table, "table", false, "run nothing; write the table of docs/conformance.md anew from what earlier runs recorded, and from the results in -out, if given")
+	flag.BoolVar(&o.table, "table", false, "run nothing; regenerate the table in docs/conformance.md from what earlier runs recorded, and from the results in -out, if given")
 	flag.IntVar(&o.procs, "procs", 4, "tests at a time")
-	flag.DurationVar(&o.kill, "kill", 0, "kill a peer so often while the tests run, each in its turn; 0: never")
+	flag.DurationVar(&o.kill, "kill", 0, "kill the peers in rotation at this interval while the tests run; 0: never")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -96,9 +96,9 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	if err != nil {
 		return false, err
 	}
-	ofOther := func(name string) bool { return strings.HasPrefix(name, ofNode) != o.node }
+	ofOther := func(name string) bool { return strings.HasPrefix(name, nodeTestPrefix) != o.node }
 	if names := slices.DeleteFunc(unknown(maps.Keys(causes), all), ofOther); len(names) > 0 {
-		return false, fmt.Errorf("%s lists what is no test of this Kubernetes version:\n  %s", list, strings.Join(names, "\n  "))
+		return false, fmt.Errorf("%s lists tests that this Kubernetes version does not have:\n  %s", list, strings.Join(names, "\n  "))
 	}
 	images, err := readArchives(o.images)
 	if err != nil {
@@ -106,7 +106,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	}
 	kind := isConformance
 	if o.others {
-		runs, dual := others(maps.Keys(images.images)), c.Families() == "dual"
+		runs, dual := nonConformanceFilter(maps.Keys(images.images)), c.Families() == "dual"
 		_, noCoreDNS := exec.LookPath("coredns") // images/build puts it into agnhost
 		kind = func(name string) bool {
 			return runs(name) && (dual || !strings.Contains(name, "[Feature:IPv6DualStack]")) &&
@@ -146,7 +146,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 		}
 	}()
 	if o.node {
-		token, undo, err := oneNode(ctx, c)
+		token, undo, err := reduceToOneNode(ctx, c)
 		if err != nil {
 			return false, err
 		}
@@ -155,12 +155,12 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 				fmt.Fprintf(screen, "the other nodes are not back: %v\n", err)
 			}
 		}()
-		port, err := lendOpenPort(c)
+		port, err := serveReadOnlyPort(c)
 		if err != nil {
 			return false, err
 		}
 		defer port.Close()
-		s.node = &onHost{o.hostImages + "/node", token}
+		s.node = &nodeRunner{o.hostImages + "/node", token}
 	}
 	if o.kill > 0 {
 		killing, stop := context.WithCancel(ctx)
@@ -177,7 +177,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	if good, err = report(ctx, c, o.out, rs, causes, screen); err != nil || !o.others {
 		return good, err
 	}
-	return good, keep(here, all, rs, causes)
+	return good, recordResults(here, all, rs, causes)
 }
 
 // selection returns the records of this run and the tests of them that are to run.
@@ -197,7 +197,7 @@ func selection(o options, here string, all []string, kind func(name string) bool
 			return nil, nil, err
 		}
 		if names := unknown(slices.Values(from), all); len(names) > 0 {
-			return nil, nil, fmt.Errorf("quick.txt lists what is no test of this Kubernetes version:\n  %s", strings.Join(names, "\n  "))
+			return nil, nil, fmt.Errorf("quick.txt lists tests that this Kubernetes version does not have:\n  %s", strings.Join(names, "\n  "))
 		}
 	}
 	if todo, err = choose(from, kind, o.focus, o.skip); err != nil {

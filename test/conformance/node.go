@@ -18,16 +18,17 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// Upstream's test/e2e_node is a program of its own. It runs on the host of a cluster's only node. Its tests' names do not
-// say which of them restart a kubelet, but their files do: here a name is ofNode, the file, a blank, and upstream's name.
+// Upstream's test/e2e_node is a separate binary that runs on the host of a single-node cluster. Only a test's file
+// shows whether it restarts the kubelet, so test names here consist of nodeTestPrefix, the file, a space and the
+// upstream name.
 const (
-	ofNode      = "e2e_node/"
-	nodeProgram = "e2e_node.test"
-	nodeAccount = "e2e-node"
-	nodeWork    = "/var/tmp/e2e-node" // on the host
+	nodeTestPrefix = "e2e_node/"
+	nodeProgram    = "e2e_node.test"
+	nodeAccount    = "e2e-node"
+	nodeWork       = "/var/tmp/e2e-node" // on the host
 )
 
-var listedOfNode = regexp.MustCompile(`(?m)^\s+\S*/e2e_node/(\w+\.go):\d+: (.*?)\s*$`)
+var nodeTestLine = regexp.MustCompile(`(?m)^\s+\S*/e2e_node/(\w+\.go):\d+: (.*?)\s*$`)
 
 // listNode returns the names of the tests of e2e_node, without those that it shares with e2e.test.
 func listNode(ctx context.Context, dir string) (names []string, err error) {
@@ -37,8 +38,8 @@ func listNode(ctx context.Context, dir string) (names []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s --list-tests: %w", nodeProgram, err)
 	}
-	for _, m := range listedOfNode.FindAllStringSubmatch(string(out), -1) {
-		names = append(names, ofNode+m[1]+" "+m[2])
+	for _, m := range nodeTestLine.FindAllStringSubmatch(string(out), -1) {
+		names = append(names, nodeTestPrefix+m[1]+" "+m[2])
 	}
 	if len(names) == 0 {
 		return nil, errors.New(nodeProgram + " --list-tests names no test")
@@ -47,31 +48,31 @@ func listNode(ctx context.Context, dir string) (names []string, err error) {
 	return slices.Compact(names), nil
 }
 
-// upstreams is the name by which ginkgo knows a test.
-func upstreams(name string) string {
-	if strings.HasPrefix(name, ofNode) {
+// upstreamName is the name by which ginkgo knows a test.
+func upstreamName(name string) string {
+	if strings.HasPrefix(name, nodeTestPrefix) {
 		_, name, _ = strings.Cut(name, " ")
 	}
 	return name
 }
 
-// onHost is how e2e_node is run.
-type onHost struct {
-	dir   string // of its program and ginkgo, as the host sees it
+// nodeRunner runs e2e_node on a fleet host.
+type nodeRunner struct {
+	dir   string // the host's path of the directory with e2e_node.test and ginkgo
 	token string
 }
 
-// command is what runs ginkgo, with its flags, on host 1.
-func (h onHost) command(flags []string) []string {
-	// The tests check the host against what a kubelet wants of it, unless they are given a list of their own.
+// command returns the fleet arguments that run ginkgo with the flags on host 1.
+func (h nodeRunner) command(flags []string) []string {
+	// The tests validate the host against the kubelet's requirements unless they get a custom system spec.
 	script := `rm -rf ` + nodeWork + `; mkdir ` + nodeWork + `; cd ` + nodeWork + `; echo 'os: Linux' >host.yaml; exec "$@"`
 	return slices.Concat([]string{"in", "1", "sh", "-euc", script, "-", h.dir + "/ginkgo"}, flags, []string{h.dir + "/" + nodeProgram, "--",
 		"--start-services=false", "--prepull-images=false", "--system-spec-file=" + nodeWork + "/host.yaml", "--config-dir=" + nodeWork,
 		"--container-runtime-endpoint=unix:///run/containerd/containerd.sock", "--dns-domain=cluster.local", "--report-dir=" + nodeWork, "--bearer-token=" + h.token})
 }
 
-// fetch brings the report from the host.
-func (h onHost) fetch(ctx context.Context, c cluster.Cluster, to string) error {
+// fetch copies the JUnit report from the host.
+func (h nodeRunner) fetch(ctx context.Context, c cluster.Cluster, to string) error {
 	report, err := c.Sh(context.WithoutCancel(ctx), 1, "cat "+nodeWork+"/junit_01.xml")
 	if err != nil {
 		return err
@@ -79,8 +80,9 @@ func (h onHost) fetch(ctx context.Context, c cluster.Cluster, to string) error {
 	return os.WriteFile(to, []byte(report), 0o644)
 }
 
-// lendOpenPort serves the node's metrics on host 1's own address, at the port where tests want them without authentication.
-func lendOpenPort(c cluster.Cluster) (io.Closer, error) {
+// serveReadOnlyPort serves the node's metrics on 127.0.0.1:10255 of host 1, where the tests expect the kubelet's
+// unauthenticated port.
+func serveReadOnlyPort(c cluster.Cluster) (io.Closer, error) {
 	var l net.Listener
 	err := c.Inside(c.Host(1), func() (err error) { l, err = net.Listen("tcp", "127.0.0.1:10255"); return err })
 	if err != nil {
@@ -99,31 +101,31 @@ func lendOpenPort(c cluster.Cluster) (io.Closer, error) {
 	return server, nil
 }
 
-// oneNode leaves host 1 the cluster's only node until undo is called, and returns a token with every right, the only
-// credential that e2e_node takes.
-func oneNode(ctx context.Context, c cluster.Cluster) (token string, undo func() error, err error) {
+// reduceToOneNode makes host 1 the only node until undo is called. It returns a cluster-admin token, the only kind of
+// credential that e2e_node accepts.
+func reduceToOneNode(ctx context.Context, c cluster.Cluster) (token string, undo func() error, err error) {
 	var errs []error
 	kubectl := func(args ...string) string {
-		said, err := c.Kubectl(args...)
+		output, err := c.Kubectl(args...)
 		errs = append(errs, err)
-		return strings.TrimSpace(said)
+		return strings.TrimSpace(output)
 	}
 	systemctl := func(i int, verb string) {
 		_, err := c.Sh(context.WithoutCancel(ctx), i, "systemctl "+verb+" noded")
 		errs = append(errs, err)
 	}
-	forget := func() {
+	deleteAccount := func() {
 		kubectl("delete", "--ignore-not-found", "serviceaccount/"+nodeAccount, "clusterrolebinding/"+nodeAccount)
 	}
 	undo = func() error {
 		errs = nil
-		forget()
+		deleteAccount()
 		for i := 2; i <= cluster.Hosts; i++ {
 			systemctl(i, "start")
 		}
 		return errors.Join(errs...)
 	}
-	forget()
+	deleteAccount()
 	for i := 2; i <= cluster.Hosts; i++ {
 		systemctl(i, "stop")
 		kubectl("delete", "--ignore-not-found", "node", c.Host(i))

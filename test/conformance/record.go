@@ -12,20 +12,20 @@ import (
 	"strings"
 )
 
-// recordFile holds how each of upstream's other tests ended the last time that it ran, whoever ran it: what the table of
-// docs/conformance.md is made from. It is committed; each run of them brings it up to date.
+// recordFile holds the latest result of each upstream test outside the conformance suite. It is committed, every run
+// updates it, and the table in docs/conformance.md is generated from it.
 const recordFile = "zz_upstream.txt"
 
-// States in recordFile alone.
+// These states appear only in recordFile.
 const (
-	notYet    state = "-"           // has not run
-	elsewhere state = "conformance" // make conformance runs it, and expected.txt judges it
+	neverRun      state = "-"           // has not run
+	inConformance state = "conformance" // run by make conformance and checked against expected.txt
 )
 
-// record is the content of recordFile: of each test's name its state.
+// record maps each test name in recordFile to its state.
 type record map[string]state
 
-// readRecord reads recordFile. One that is not there has no test.
+// readRecord reads recordFile. A missing file yields an empty record.
 func readRecord(path string) (record, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -52,23 +52,23 @@ func parseRecord(from io.Reader) (record, error) {
 			continue
 		}
 		word, name, _ := strings.Cut(line, " ")
-		if s := state(word); name == "" || !slices.Contains([]state{passed, failed, skipped, notYet, elsewhere}, s) {
-			return nil, fmt.Errorf("line %d: %q is no state and name of a test", n, line)
+		if s := state(word); name == "" || !slices.Contains([]state{passed, failed, skipped, neverRun, inConformance}, s) {
+			return nil, fmt.Errorf("line %d: got %q, want a state and a test name", n, line)
 		}
 		r[name] = state(word)
 	}
 	return r, lines.Err()
 }
 
-// take returns the record of the tests that upstream has now, with what a run brought. Where all are of one of its two
-// programs, those of the other stay.
-func (r record) take(all []string, run records) record {
+// merge returns a record of the current upstream tests, all, updated with the results of a run. If all lists the tests
+// of only one of the two upstream binaries, the entries of the other are kept.
+func (r record) merge(all []string, run records) record {
 	next, listed := record{}, map[bool]bool{}
 	for _, name := range all {
-		listed[strings.HasPrefix(name, ofNode)] = true
+		listed[strings.HasPrefix(name, nodeTestPrefix)] = true
 	}
 	for name, s := range r {
-		if !listed[strings.HasPrefix(name, ofNode)] {
+		if !listed[strings.HasPrefix(name, nodeTestPrefix)] {
 			next[name] = s
 		}
 	}
@@ -76,13 +76,13 @@ func (r record) take(all []string, run records) record {
 		switch {
 		case !inScope(name):
 		case isConformance(name):
-			next[name] = elsewhere
+			next[name] = inConformance
 		default:
-			next[name] = cmp.Or(r[name], notYet)
+			next[name] = cmp.Or(r[name], neverRun)
 		}
 	}
 	for _, t := range run {
-		if s, ok := next[t.Name]; ok && s != elsewhere && t.Message != notRun {
+		if s, ok := next[t.Name]; ok && s != inConformance && t.Message != notRun {
 			next[t.Name] = t.State
 		}
 	}

@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// elsewheres marks the tests that no cluster of ours can run: those of Windows nodes and of clouds' disks.
-var elsewheres = regexp.MustCompile(`^\[sig-windows\]|\[Driver: (azure-disk|azure-file|cinder|pd\.csi\.storage\.gke\.io|vsphere)\]`)
+// outOfScope matches the tests that no Tripod cluster can run: those for Windows nodes and cloud disks.
+var outOfScope = regexp.MustCompile(`^\[sig-windows\]|\[Driver: (azure-disk|azure-file|cinder|pd\.csi\.storage\.gke\.io|vsphere)\]`)
 
-// inScope tells whether a test needs neither a cloud nor Windows.
+// inScope reports whether a test needs neither a cloud nor Windows.
 func inScope(name string) bool {
-	return (strings.HasPrefix(name, "[sig-") || strings.HasPrefix(name, ofDriver) || strings.HasPrefix(name, ofNode)) && !elsewheres.MatchString(name)
+	return (strings.HasPrefix(name, "[sig-") || strings.HasPrefix(name, ofDriver) || strings.HasPrefix(name, nodeTestPrefix)) && !outOfScope.MatchString(name)
 }
 
-// hindrances say why a test in scope is not run: what has none to hinder it is. The first that matches a name counts.
-// Those of features that Tripod lacks go when it has them.
-var hindrances = []struct {
+// exclusions lists why tests in scope are not run. The first match applies, and a test without a match runs. Remove the
+// entry for a missing feature when Tripod gains it.
+var exclusions = []struct {
 	why   string
 	names *regexp.Regexp
 }{
@@ -38,16 +38,16 @@ var hindrances = []struct {
 	{wantsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
 }
 
-// wantsSidecars is why those tests are not run that run images of Kubernetes' storage group. images/build makes none of
-// them; where archives of them are, the tests run.
+// wantsSidecars is the exclusion reason for tests that need SIG Storage's sidecar images. images/build does not build
+// them; the tests run if their archives are present.
 const (
 	wantsSidecars = "it wants images of CSI drivers' sidecars, which others publish"
 	sidecars      = "registry.k8s.io/sig-storage/csi-"
 )
 
-// hindrance says why a test in scope is not run, and nothing of one that is.
-func hindrance(name string) string {
-	for _, h := range hindrances {
+// exclusionReason returns why a test in scope is not run, or "" if it runs.
+func exclusionReason(name string) string {
+	for _, h := range exclusions {
 		if h.names.MatchString(name) {
 			return h.why
 		}
@@ -55,11 +55,12 @@ func hindrance(name string) string {
 	return ""
 }
 
-// isConformance tells whether a test is one that every cluster should pass.
+// isConformance reports whether a test belongs to the conformance suite.
 func isConformance(name string) bool { return strings.Contains(name, conformanceTag) }
 
-// others returns what tells whether a test is none of conformance and is run beside it, with these images.
-func others(images iter.Seq[string]) func(name string) bool {
+// nonConformanceFilter returns a predicate for the tests outside the conformance suite that can run with the given
+// images.
+func nonConformanceFilter(images iter.Seq[string]) func(name string) bool {
 	lifted := ""
 	for i := range images {
 		if strings.HasPrefix(i, sidecars) {
@@ -67,7 +68,7 @@ func others(images iter.Seq[string]) func(name string) bool {
 		}
 	}
 	return func(name string) bool {
-		why := hindrance(name)
+		why := exclusionReason(name)
 		return inScope(name) && !isConformance(name) && (why == "" || why == lifted)
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestOthersAreWhatAnyClusterRuns(t *testing.T) {
-	isOther := others(slices.Values([]string{"registry.k8s.io/pause:1"}))
+func TestNonConformanceFilter_SelectsRunnableTests(t *testing.T) {
+	isOther := nonConformanceFilter(slices.Values([]string{"registry.k8s.io/pause:1"}))
 	for name, want := range map[string]bool{
 		"[sig-apps] Job should run a job to completion [Conformance]":                                   false,
 		"[sig-apps] Job should delete pods when suspended":                                              true,
@@ -20,22 +20,22 @@ func TestOthersAreWhatAnyClusterRuns(t *testing.T) {
 		"[sig-windows] Density": false,
 	} {
 		if got := isOther(name); got != want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: got %v, want %v", name, got, want)
 		}
 	}
 }
 
-func TestTestsOfSidecarsRunWhereTheirImagesAre(t *testing.T) {
+func TestNonConformanceFilter_SidecarImagesPresent(t *testing.T) {
 	const name = "[sig-storage] CSI Volumes [Driver: csi-hostpath] should store data"
-	if why := hindrance(name); why != wantsSidecars {
-		t.Errorf("not run since %q", why)
+	if why := exclusionReason(name); why != wantsSidecars {
+		t.Errorf("got the exclusion reason %q, want the missing sidecar images", why)
 	}
-	if !others(slices.Values([]string{"registry.k8s.io/sig-storage/csi-attacher:v4"}))(name) {
-		t.Error("it does not run with the images either")
+	if !nonConformanceFilter(slices.Values([]string{"registry.k8s.io/sig-storage/csi-attacher:v4"}))(name) {
+		t.Error("the test is excluded although its images are present")
 	}
 }
 
-func TestCloudsAndWindowsAreOutOfScope(t *testing.T) {
+func TestInScope_ExcludesCloudsAndWindows(t *testing.T) {
 	for name, want := range map[string]bool{
 		"[sig-storage] In-tree Volumes [Driver: vsphere] should store data":  false,
 		"[sig-storage] CSI Volumes [Driver: pd.csi.storage.gke.io] …":        false,
@@ -44,7 +44,7 @@ func TestCloudsAndWindowsAreOutOfScope(t *testing.T) {
 		"[sig-node] SSH [Provider:gce,aws,local,azure] should SSH to all nodes": true,
 	} {
 		if got := inScope(name); got != want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: got %v, want %v", name, got, want)
 		}
 	}
 }

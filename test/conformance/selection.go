@@ -74,7 +74,7 @@ const ofDriver = "External Storage [Driver: "
 // sig is the special interest group that owns a test: "apps" of "[sig-apps] Deployment …". Tests of a defined driver are
 // under its name.
 func sig(name string) string {
-	if strings.HasPrefix(name, ofNode) {
+	if strings.HasPrefix(name, nodeTestPrefix) {
 		return "node, of e2e_node"
 	}
 	if rest, ok := strings.CutPrefix(name, ofDriver); ok {

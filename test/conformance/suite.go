@@ -26,7 +26,7 @@ type suite struct {
 	drivers []string // definitions of CSI drivers, for which upstream has tests too
 	out     string   // directory of results
 	screen  io.Writer
-	node    *onHost // not nil: the tests are of e2e_node
+	node    *nodeRunner // not nil: the tests are of e2e_node
 }
 
 // list returns the names of all tests that e2e.test holds.
@@ -70,7 +70,7 @@ func (s suite) run(ctx context.Context, name string, tests []string, procs int, 
 
 	ours := map[string]string{}
 	for _, name := range tests {
-		ours[upstreams(name)] = name
+		ours[upstreamName(name)] = name
 	}
 	named := func(r result) result { r.Name = cmp.Or(ours[r.Name], r.Name); return r }
 	flags := append([]string{"-v", "--no-color", "--timeout=24h", "--procs=" + strconv.Itoa(procs)}, focusFlags(slices.Sorted(maps.Keys(ours)))...)

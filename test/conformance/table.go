@@ -10,37 +10,37 @@ import (
 	"strings"
 )
 
-// The page of the table, and the lines that it stands between.
+// The page that contains the generated table, and the markers around the table.
 const (
 	tablePage  = "docs/conformance.md"
 	tableBegin = "<!-- written by test/conformance from zz_upstream.txt -->\n"
 	tableEnd   = "<!-- end of what is written -->\n"
 )
 
-// keep takes what a run of upstream's other tests brought over into the record, and writes the table anew. here is this
-// package's directory.
-func keep(here string, all []string, rs records, causes map[string]string) error {
-	path := filepath.Join(here, recordFile)
+// recordResults merges the results of a non-conformance run into the record and regenerates the table. packageDir is
+// this package's directory.
+func recordResults(packageDir string, all []string, rs records, causes map[string]string) error {
+	path := filepath.Join(packageDir, recordFile)
 	r, err := readRecord(path)
 	if err != nil {
 		return err
 	}
-	r = r.take(all, rs)
+	r = r.merge(all, rs)
 	if err := r.write(path); err != nil {
 		return err
 	}
-	return writeTable(here, r, causes)
+	return writeTable(packageDir, r, causes)
 }
 
-// rewriteTable writes the table anew from what is recorded, and from the results in out, if it is named: those of a run
-// that was killed before it could record them.
-func rewriteTable(here, out string) error {
-	path := filepath.Join(here, recordFile)
+// rewriteTable regenerates the table from the record. If out is set, it first merges the results there, from a run that
+// was killed before it recorded them.
+func rewriteTable(packageDir, out string) error {
+	path := filepath.Join(packageDir, recordFile)
 	r, err := readRecord(path)
 	if err != nil {
 		return err
 	}
-	causes, err := readExpected(filepath.Join(here, othersList))
+	causes, err := readExpected(filepath.Join(packageDir, othersList))
 	if err != nil {
 		return err
 	}
@@ -49,17 +49,17 @@ func rewriteTable(here, out string) error {
 		if err != nil {
 			return err
 		}
-		r = r.take(slices.Collect(maps.Keys(r)), rs)
+		r = r.merge(slices.Collect(maps.Keys(r)), rs)
 		if err := r.write(path); err != nil {
 			return err
 		}
 	}
-	return writeTable(here, r, causes)
+	return writeTable(packageDir, r, causes)
 }
 
 // writeTable puts the table of r into its page.
-func writeTable(here string, r record, causes map[string]string) error {
-	path := filepath.Join(here, "..", "..", tablePage)
+func writeTable(packageDir string, r record, causes map[string]string) error {
+	path := filepath.Join(packageDir, "..", "..", tablePage)
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -72,13 +72,12 @@ func writeTable(here string, r record, causes map[string]string) error {
 	return os.WriteFile(path, []byte(before+tableBegin+table(r, causes)+tableEnd+after), 0o644)
 }
 
-// table is the standing of upstream's tests that need neither cloud nor Windows: by SIG, then why tests fail, then why
-// tests are not run.
+// table renders the results of the tests in scope as Markdown: counts by SIG, failure causes and exclusion reasons.
 func table(r record, causes map[string]string) string {
 	type row struct{ all, conformance, passed, failed, skipped, notRun int }
 	rows := map[string]*row{}
 	sum := &row{}
-	fails, not := map[string]int{}, map[string]int{}
+	fails, excluded := map[string]int{}, map[string]int{}
 	for name, s := range r {
 		of := rows[sig(name)]
 		if of == nil {
@@ -88,7 +87,7 @@ func table(r record, causes map[string]string) string {
 		for _, c := range []*row{of, sum} {
 			c.all++
 			switch s {
-			case elsewhere:
+			case inConformance:
 				c.conformance++
 			case passed:
 				c.passed++
@@ -103,8 +102,8 @@ func table(r record, causes map[string]string) string {
 		switch s {
 		case failed:
 			fails[cmp.Or(causes[name], "not looked into yet")]++
-		case notYet:
-			not[cmp.Or(hindrance(name), "it has not run yet, or the machine was too busy to judge it")]++
+		case neverRun:
+			excluded[cmp.Or(exclusionReason(name), "it has not run yet, or the machine was too busy to judge it")]++
 		}
 	}
 	var b strings.Builder
@@ -128,7 +127,7 @@ func table(r record, causes map[string]string) string {
 		}
 	}
 	list("failed, because", fails)
-	list("not run, because", not)
+	list("not run, because", excluded)
 	b.WriteString("\n")
 	return b.String()
 }

@@ -27,14 +27,16 @@ func (d *Driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCa
 	return r, nil
 }
 
-func safe(name string) string { return strings.NewReplacer("/", "_", "\x00", "_").Replace("v-" + name) }
+func idForName(name string) string {
+	return strings.NewReplacer("/", "_", "\x00", "_").Replace("v-" + name)
+}
 
 func (d *Driver) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	if r.Name == "" || len(r.VolumeCapabilities) == 0 {
 		return nil, status.Error(codes.InvalidArgument, "a volume needs a name and capabilities")
 	}
 	bytes := max(r.GetCapacityRange().GetRequiredBytes(), 1<<20)
-	id := safe(r.Name)
+	id := idForName(r.Name)
 	v, err := d.load(id)
 	switch {
 	case err == nil && v.Bytes != bytes:
@@ -142,7 +144,7 @@ func (d *Driver) CreateSnapshot(_ context.Context, r *csi.CreateSnapshotRequest)
 	if err != nil {
 		return nil, err
 	}
-	id := safe(r.Name)
+	id := idForName(r.Name)
 	at := filepath.Join(d.cfg.Dir, "snapshots", id)
 	info, err := os.Stat(at)
 	if errors.Is(err, fs.ErrNotExist) {

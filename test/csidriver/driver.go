@@ -1,16 +1,16 @@
-// Package csidriver is a CSI driver for tests, with every capability and with faults on
-// demand. Its volumes are directories, or loop devices on files, of the host it runs on.
+// Package csidriver is a CSI driver for tests, with all capabilities and fault injection. Its volumes are directories
+// or file-backed loop devices on the local host.
 //
-// It watches over its caller: what CSI forbids, such as taking a volume off a node while it
-// is published there, is done nevertheless and noted. A test ends by looking at Violations.
+// The driver checks its caller. It executes calls that the CSI specification forbids, such as unstaging a published
+// volume, but records them. A test should check Violations at its end.
 //
-// All it knows is in its directory, so that it may die at any time:
+// All state is in the driver's directory, so the process can be killed at any time:
 //
-//	volumes/ID/volume.json   what the volume is
-//	volumes/ID/data          its content: a directory, or a file
-//	faults/METHOD            what is to go wrong at the next call (fault.go)
-//	calls, violations        a line each
-//	done                     of calls: when, in ns, METHOD VOLUME
+//	volumes/ID/volume.json   the volume's metadata
+//	volumes/ID/data          its content: a directory or a file
+//	faults/METHOD            the fault to inject into the next call (fault.go)
+//	calls, violations        one line per call or violation
+//	done                     one line per successful call: Unix time in ns, method, volume
 package csidriver
 
 import (
@@ -36,31 +36,31 @@ import (
 
 // Config of a Driver.
 type Config struct {
-	Name string // what the cluster knows it by
+	Name string // the CSI driver name
 	Node string // the node's name, which is also its ID
-	Dir  string // with its volumes
-	// Without are capabilities of the node service that it does not have.
+	Dir  string // the directory for volumes and state
+	// Without lists the node service capabilities to disable.
 	Without []csi.NodeServiceCapability_RPC_Type
-	// Most is the number of volumes that fit on a node; 0: any.
+	// Most is the maximum number of volumes per node, or 0 for no limit.
 	Most int64
-	// Die ends the process, for faults that kill it. Tests that run it in their own process stop it.
+	// Die simulates a crash for the faults DieFirst and DieAfter. It exits the process, or stops an in-process driver.
 	Die func()
 }
 
-// Driver serves all of CSI's services and, if it is asked to, its registration.
+// Driver serves the CSI identity, controller and node services, and optionally plugin registration.
 type Driver struct {
 	csi.UnimplementedIdentityServer
 	csi.UnimplementedControllerServer
 	csi.UnimplementedNodeServer
 	cfg Config
 
-	mu     sync.Mutex // one call at a time, but for those that hang
-	notes  sync.Mutex
-	status *registration.RegistrationStatus
-	last   map[string]any
+	mu       sync.Mutex // serializes calls; not held while a call hangs
+	recordMu sync.Mutex
+	status   *registration.RegistrationStatus
+	last     map[string]any
 }
 
-// New makes a driver with what is in its directory.
+// New returns a driver that uses the existing state in cfg.Dir.
 func New(cfg Config) (*Driver, error) {
 	for _, d := range []string{"volumes", "faults", "snapshots"} {
 		if err := os.MkdirAll(filepath.Join(cfg.Dir, d), 0o755); err != nil {
@@ -70,8 +70,8 @@ func New(cfg Config) (*Driver, error) {
 	return &Driver{cfg: cfg, last: map[string]any{}}, nil
 }
 
-// Serve answers at a socket until ctx ends, and as a plugin that registers at another one
-// unless that is empty. Sockets of an earlier life are taken over.
+// Serve serves CSI on the socket endpoint until ctx is done, and plugin registration on the socket register unless it
+// is empty. It replaces stale sockets.
 func (d *Driver) Serve(ctx context.Context, endpoint, register string) error {
 	ends := make(chan error, 2)
 	serve := func(path string, add func(*grpc.Server)) (*grpc.Server, error) {
@@ -114,7 +114,7 @@ func (d *Driver) Serve(ctx context.Context, endpoint, register string) error {
 	}
 }
 
-// registrar does what the node-driver-registrar does beside published drivers.
+// registrar takes the place of the node-driver-registrar sidecar.
 type registrar struct {
 	registration.UnimplementedRegistrationServer
 	d        *Driver
@@ -126,29 +126,29 @@ func (r *registrar) GetInfo(context.Context, *registration.InfoRequest) (*regist
 }
 
 func (r *registrar) NotifyRegistrationStatus(_ context.Context, s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
-	r.d.notes.Lock()
-	defer r.d.notes.Unlock()
+	r.d.recordMu.Lock()
+	defer r.d.recordMu.Unlock()
 	r.d.status = s
 	return &registration.RegistrationStatusResponse{}, nil
 }
 
-// Registered returns what the node said of the last registration; nil: nothing.
+// Registered returns the latest registration status from the node, or nil if there is none.
 func (d *Driver) Registered() *registration.RegistrationStatus {
-	d.notes.Lock()
-	defer d.notes.Unlock()
+	d.recordMu.Lock()
+	defer d.recordMu.Unlock()
 	return d.status
 }
 
-// Last returns the request of the last call of a method; nil: there was none.
+// Last returns the latest request for a method, or nil if it was never called.
 func (d *Driver) Last(method string) any {
-	d.notes.Lock()
-	defer d.notes.Unlock()
+	d.recordMu.Lock()
+	defer d.recordMu.Unlock()
 	return d.last[method]
 }
 
-func (d *Driver) note(file, format string, args ...any) {
-	d.notes.Lock()
-	defer d.notes.Unlock()
+func (d *Driver) appendLine(file, format string, args ...any) {
+	d.recordMu.Lock()
+	defer d.recordMu.Unlock()
 	f, err := os.OpenFile(filepath.Join(d.cfg.Dir, file), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		panic(err) // a test that cannot see what happened must not pass
@@ -160,7 +160,7 @@ func (d *Driver) note(file, format string, args ...any) {
 }
 
 func (d *Driver) violation(format string, args ...any) {
-	d.note("violations", time.Now().UTC().Format(time.RFC3339)+" "+format, args...)
+	d.appendLine("violations", time.Now().UTC().Format(time.RFC3339)+" "+format, args...)
 }
 
 func (d *Driver) lines(file string) []string {
@@ -174,21 +174,21 @@ func (d *Driver) lines(file string) []string {
 	return strings.Split(strings.TrimSuffix(string(b), "\n"), "\n")
 }
 
-// Calls are those that came, as METHOD VOLUME.
+// Calls returns the received calls, each as "METHOD VOLUME".
 func (d *Driver) Calls() []string { return d.lines("calls") }
 
-// Violations are what callers did that CSI forbids.
+// Violations returns the recorded violations of the CSI specification.
 func (d *Driver) Violations() []string { return d.lines("violations") }
 
-// volume is one, as it is on disk.
+// volume is the metadata stored in volume.json.
 type volume struct {
 	ID       string
-	Name     string // that it was asked for by
+	Name     string // the name in the CreateVolume request
 	Bytes    int64
 	Block    bool
 	Attached []string // IDs of nodes
 	Inline   bool     // lives as long as its pod
-	Snapshot string   // that it was made from
+	Snapshot string   // the ID of the source snapshot
 }
 
 func (d *Driver) dir(id string) string { return filepath.Join(d.cfg.Dir, "volumes", id) }
@@ -225,7 +225,7 @@ func (d *Driver) store(v *volume) error {
 	return os.Rename(path+"~", path)
 }
 
-// Make makes a volume, as CreateVolume does, for tests that need no provisioner.
+// Make creates a volume, as CreateVolume does, for tests that need no provisioner.
 func (d *Driver) Make(id string, bytes int64, block bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -250,6 +250,6 @@ func (d *Driver) make(v *volume) error {
 	return d.store(v)
 }
 
-func (d *Driver) has(c csi.NodeServiceCapability_RPC_Type) bool {
+func (d *Driver) hasCapability(c csi.NodeServiceCapability_RPC_Type) bool {
 	return !slices.Contains(d.cfg.Without, c)
 }

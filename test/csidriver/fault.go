@@ -14,34 +14,35 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Fault is what goes wrong at one call.
+// Fault is a failure to inject into one call.
 type Fault string
 
 const (
-	Hang     Fault = "hang"      // no answer and nothing done, until the caller gives up
-	Stuck    Fault = "stuck"     // it is done, and no answer comes until the caller gives up
-	Late     Fault = "late"      // it is done after the caller has given up
-	Slow     Fault = "slow"      // it is done, and the answer comes after Answer
-	DieFirst Fault = "die-first" // the driver dies before it does anything
-	DieAfter Fault = "die-after" // the driver dies when it has done it, before it answers
-	// Other faults are names of gRPC's codes, such as Internal: the answer. With a + before it the
-	// thing is done nevertheless.
+	Hang     Fault = "hang"      // the call does nothing and blocks until the caller cancels
+	Stuck    Fault = "stuck"     // the call executes and then blocks until the caller cancels
+	Late     Fault = "late"      // the call executes after the caller has cancelled
+	Slow     Fault = "slow"      // the call executes and responds after Answer
+	DieFirst Fault = "die-first" // the driver crashes before it executes the call
+	DieAfter Fault = "die-after" // the driver crashes after it executes the call, before it responds
+	// Any other fault is the name of a gRPC code to return, such as Internal. With the prefix "+" the call executes
+	// first.
 )
 
-// Fail lets the next call of a method of CSI go wrong. A file faults/METHOD with the name of the fault does the same.
+// Fail injects a fault into the next call of a CSI method. Writing the fault's name to faults/METHOD has the same
+// effect.
 func (d *Driver) Fail(method string, f Fault) error {
 	return os.WriteFile(filepath.Join(d.cfg.Dir, "faults", method), []byte(f), 0o644)
 }
 
-func (d *Driver) answer(method string) string {
+func (d *Driver) releaseFile(method string) string {
 	return filepath.Join(d.cfg.Dir, "faults", method+".answer")
 }
 
-// Answer lets a call of a method that is slow be answered.
-func (d *Driver) Answer(method string) error { return os.WriteFile(d.answer(method), nil, 0o644) }
+// Answer releases the response of a call that the Slow fault is blocking.
+func (d *Driver) Answer(method string) error { return os.WriteFile(d.releaseFile(method), nil, 0o644) }
 
-// fault takes what is to go wrong at a call; empty: nothing.
-func (d *Driver) fault(method string) Fault {
+// takeFault returns and clears the pending fault for a method, or "" if there is none.
+func (d *Driver) takeFault(method string) Fault {
 	path := filepath.Join(d.cfg.Dir, "faults", method)
 	b, err := os.ReadFile(path)
 	if err != nil || os.Remove(path) != nil {
@@ -50,35 +51,35 @@ func (d *Driver) fault(method string) Fault {
 	return Fault(strings.TrimSpace(string(b)))
 }
 
-// stamp notes when a call was done. A call that outlived its test has nowhere to note it.
-func (d *Driver) stamp(method, volume string) {
+// recordCompletion records when a call completed. It ignores errors, because a call can outlive its test's directory.
+func (d *Driver) recordCompletion(method, volume string) {
 	f, err := os.OpenFile(filepath.Join(d.cfg.Dir, "done"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return
 	}
 	defer f.Close()
-	fmt.Fprintf(f, "%d %s %s\n", time.Now().UnixNano(), method, volume) // one write: lines of calls at once stay apart
+	fmt.Fprintf(f, "%d %s %s\n", time.Now().UnixNano(), method, volume) // a single write, so concurrent lines do not interleave
 }
 
-// intercept notes each call and lets it go wrong where that was asked for.
+// intercept records each call and injects its pending fault.
 func (d *Driver) intercept(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	method := info.FullMethod[strings.LastIndex(info.FullMethod, "/")+1:]
 	if r, ok := req.(interface{ GetVolumeId() string }); ok {
-		d.note("calls", "%s %s", method, r.GetVolumeId())
+		d.appendLine("calls", "%s %s", method, r.GetVolumeId())
 	}
-	d.notes.Lock()
+	d.recordMu.Lock()
 	d.last[method] = req
-	d.notes.Unlock()
+	d.recordMu.Unlock()
 	do := func() (any, error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		answer, err := handle(context.WithoutCancel(ctx), req)
 		if r, ok := req.(interface{ GetVolumeId() string }); ok && err == nil {
-			d.stamp(method, r.GetVolumeId())
+			d.recordCompletion(method, r.GetVolumeId())
 		}
 		return answer, err
 	}
-	f := d.fault(method)
+	f := d.takeFault(method)
 	switch f {
 	case "":
 		return do()
@@ -96,10 +97,10 @@ func (d *Driver) intercept(ctx context.Context, req any, info *grpc.UnaryServerI
 		if _, err := do(); err != nil {
 			return nil, err
 		}
-		return nil, ctx.Err() // the caller's clock may be a moment behind: it would take the answer
+		return nil, ctx.Err() // the caller's deadline can expire slightly later, and it would accept a success
 	case Slow:
 		out, err := do()
-		for ctx.Err() == nil && os.Remove(d.answer(method)) != nil {
+		for ctx.Err() == nil && os.Remove(d.releaseFile(method)) != nil {
 			time.Sleep(5 * time.Millisecond)
 		}
 		return out, cmp.Or(err, ctx.Err())
@@ -124,5 +125,5 @@ func (d *Driver) intercept(ctx context.Context, req any, info *grpc.UnaryServerI
 			return nil, status.Errorf(c, "%s as the test asked for", c)
 		}
 	}
-	return nil, status.Errorf(codes.Unknown, "the test asked for a fault %q, which there is not", f)
+	return nil, status.Errorf(codes.Unknown, "unknown fault %q", f)
 }

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loopsOf returns the loop devices on a file.
-func loopsOf(file string) ([]string, error) {
+// loopDevices returns the loop devices on a file.
+func loopDevices(file string) ([]string, error) {
 	all, err := filepath.Glob("/sys/block/loop*/loop/backing_file")
 	if err != nil {
 		return nil, err
@@ -26,9 +26,9 @@ func loopsOf(file string) ([]string, error) {
 	return out, nil
 }
 
-// loopOf returns the loop device on a file, and makes one if there is none.
-func loopOf(file string) (string, error) {
-	have, err := loopsOf(file)
+// ensureLoopDevice returns the loop device on a file, and makes one if there is none.
+func ensureLoopDevice(file string) (string, error) {
+	have, err := loopDevices(file)
 	if err != nil || len(have) > 0 {
 		return strings.Join(have, ""), err
 	}
@@ -60,15 +60,15 @@ func loopOf(file string) (string, error) {
 		if err == nil {
 			return path, nil
 		}
-		if !errors.Is(err, unix.EBUSY) { // else somebody else was quicker
+		if !errors.Is(err, unix.EBUSY) { // EBUSY means that another process took the device first
 			return "", fmt.Errorf("%s on %s: %w", path, file, err)
 		}
 	}
 	return "", errors.New("no loop device is free")
 }
 
-func onLoopsOf(file string, request uint) error {
-	have, err := loopsOf(file)
+func ioctlLoopDevices(file string, request uint) error {
+	have, err := loopDevices(file)
 	if err != nil {
 		return err
 	}
@@ -86,13 +86,13 @@ func onLoopsOf(file string, request uint) error {
 	return nil
 }
 
-func freeLoopOf(file string) error { return onLoopsOf(file, unix.LOOP_CLR_FD) }
+func detachLoopDevices(file string) error { return ioctlLoopDevices(file, unix.LOOP_CLR_FD) }
 
-func growLoopOf(file string) error { return onLoopsOf(file, unix.LOOP_SET_CAPACITY) }
+func resizeLoopDevices(file string) error { return ioctlLoopDevices(file, unix.LOOP_SET_CAPACITY) }
 
-// devicesAt returns the mounts of a file's loop devices.
-func devicesAt(file string) ([]string, error) {
-	have, err := loopsOf(file)
+// loopDeviceMounts returns the mounts of a file's loop devices.
+func loopDeviceMounts(file string) ([]string, error) {
+	have, err := loopDevices(file)
 	if err != nil || len(have) == 0 {
 		return nil, err
 	}

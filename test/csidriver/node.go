@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// Topology is the key of the label that says on which node a volume is.
+// topology returns the topology segment that identifies this node.
 func (d *Driver) topology() *csi.Topology {
 	return &csi.Topology{Segments: map[string]string{d.cfg.Name + "/node": d.cfg.Node}}
 }
@@ -38,7 +38,7 @@ func (d *Driver) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, 
 	return &csi.ProbeResponse{Ready: wrapperspb.Bool(true)}, nil
 }
 
-// Fit changes how many volumes fit on the node.
+// Fit sets the maximum number of volumes per node.
 func (d *Driver) Fit(most int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -55,23 +55,22 @@ func (d *Driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRe
 		csi.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME, csi.NodeServiceCapability_RPC_GET_VOLUME_STATS, csi.NodeServiceCapability_RPC_EXPAND_VOLUME,
 		csi.NodeServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER, csi.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP,
 	} {
-		if d.has(t) {
+		if d.hasCapability(t) {
 			r.Capabilities = append(r.Capabilities, &csi.NodeServiceCapability{Type: &csi.NodeServiceCapability_Rpc{Rpc: &csi.NodeServiceCapability_RPC{Type: t}}})
 		}
 	}
 	return r, nil
 }
 
-// mountsOf returns where a volume's data can be seen on this host beside its own place. For a device those are
-// mounts of the device's file.
+// mountsOf returns the bind mounts of a volume's directory or, for a block volume, of its device file.
 func (d *Driver) mountsOf(v *volume) ([]string, error) {
 	if v.Block {
-		return devicesAt(d.data(v.ID))
+		return loopDeviceMounts(d.data(v.ID))
 	}
-	return viewsOf(d.data(v.ID))
+	return bindMountsOf(d.data(v.ID))
 }
 
-func mounted(path string) (int, error) {
+func countMounts(path string) (int, error) {
 	infos, err := mountinfo.GetMounts(mountinfo.SingleEntryFilter(path))
 	return len(infos), err
 }
@@ -96,7 +95,7 @@ func (d *Driver) NodeStageVolume(_ context.Context, r *csi.NodeStageVolumeReques
 	if v.Block {
 		return &csi.NodeStageVolumeResponse{}, nil // the device is made when it is published
 	}
-	if n, err := mounted(r.StagingTargetPath); err != nil || n > 0 {
+	if n, err := countMounts(r.StagingTargetPath); err != nil || n > 0 {
 		return &csi.NodeStageVolumeResponse{}, err
 	}
 	return &csi.NodeStageVolumeResponse{}, bind(d.data(v.ID), r.StagingTargetPath, false)
@@ -127,15 +126,15 @@ func (d *Driver) NodePublishVolume(_ context.Context, r *csi.NodePublishVolumeRe
 	if err != nil {
 		return nil, err
 	}
-	if d.has(csi.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME) && !v.Block && !inline {
-		if n, err := mounted(r.StagingTargetPath); err != nil || n != 1 {
+	if d.hasCapability(csi.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME) && !v.Block && !inline {
+		if n, err := countMounts(r.StagingTargetPath); err != nil || n != 1 {
 			d.violation("NodePublishVolume %s with %d mounts at its staging path %q: %v", v.ID, n, r.StagingTargetPath, err)
 		}
 	}
 	if _, err := os.Stat(filepath.Dir(r.TargetPath)); err != nil {
 		d.violation("NodePublishVolume %s at %s, whose directory is not there", v.ID, r.TargetPath)
 	}
-	if n, err := mounted(r.TargetPath); err != nil || n > 0 {
+	if n, err := countMounts(r.TargetPath); err != nil || n > 0 {
 		return &csi.NodePublishVolumeResponse{}, err
 	}
 	source := d.data(v.ID)
@@ -143,7 +142,7 @@ func (d *Driver) NodePublishVolume(_ context.Context, r *csi.NodePublishVolumeRe
 		if err := os.WriteFile(r.TargetPath, nil, 0o600); err != nil {
 			return nil, err
 		}
-		if source, err = loopOf(source); err != nil {
+		if source, err = ensureLoopDevice(source); err != nil {
 			return nil, err
 		}
 	} else if err := os.MkdirAll(r.TargetPath, 0o750); err != nil {
@@ -175,7 +174,7 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 	case v.Block:
 		var at []string
 		if at, err = d.mountsOf(v); err == nil && len(at) == 0 {
-			err = freeLoopOf(d.data(v.ID))
+			err = detachLoopDevices(d.data(v.ID))
 		}
 	}
 	return &csi.NodeUnpublishVolumeResponse{}, err
@@ -186,14 +185,14 @@ func (d *Driver) NodeExpandVolume(_ context.Context, r *csi.NodeExpandVolumeRequ
 	if err != nil {
 		return nil, err
 	}
-	if n, err := mounted(r.VolumePath); err != nil || n == 0 {
+	if n, err := countMounts(r.VolumePath); err != nil || n == 0 {
 		d.violation("NodeExpandVolume %s at %s, where it is not: %v", v.ID, r.VolumePath, err)
 	}
 	if want := r.GetCapacityRange().GetRequiredBytes(); want > v.Bytes {
 		return nil, status.Errorf(codes.OutOfRange, "volume %s has %d bytes, and the node is to show %d", v.ID, v.Bytes, want)
 	}
 	if v.Block {
-		err = growLoopOf(d.data(v.ID))
+		err = resizeLoopDevices(d.data(v.ID))
 	}
 	return &csi.NodeExpandVolumeResponse{CapacityBytes: v.Bytes}, err
 }
@@ -203,7 +202,7 @@ func (d *Driver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolumeStats
 	if err != nil {
 		return nil, err
 	}
-	if n, err := mounted(r.VolumePath); err != nil || n == 0 {
+	if n, err := countMounts(r.VolumePath); err != nil || n == 0 {
 		return nil, status.Errorf(codes.NotFound, "volume %s is not at %s", v.ID, r.VolumePath)
 	}
 	out := &csi.NodeGetVolumeStatsResponse{Usage: []*csi.VolumeUsage{{Unit: csi.VolumeUsage_BYTES, Total: v.Bytes}}}
@@ -242,7 +241,7 @@ func bind(source, target string, readOnly bool) error {
 
 func unmount(path string) error {
 	for {
-		n, err := mounted(path)
+		n, err := countMounts(path)
 		if err != nil || n == 0 {
 			return err
 		}
@@ -252,8 +251,8 @@ func unmount(path string) error {
 	}
 }
 
-// viewsOf are the mounts that show just the directory path.
-func viewsOf(path string) ([]string, error) {
+// bindMountsOf returns the mount points whose root is exactly the directory path.
+func bindMountsOf(path string) ([]string, error) {
 	infos, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return nil, err

@@ -1,7 +1,7 @@
-// Command dradriver is a driver of resource claims for the end-to-end tests. It needs no API: whoever
-// runs it publishes its ResourceSlice. Each claim gets one device, with all that CRI can say:
-// a variable CLAIM, /dev/claimed, the host's /etc/hostname as /claimed, and the group 4242.
-// A claim with "hook" in its name gets a hook too.
+// Command dradriver is a DRA driver for the end-to-end tests. It does not use the API; the test publishes its
+// ResourceSlice. Each ResourceClaim gets one device with every edit that CRI can express: the variable CLAIM,
+// /dev/claimed, the host's /etc/hostname mounted at /claimed, and the group 4242. A ResourceClaim with "hook" in its
+// name also gets a hook.
 package main
 
 import (
@@ -39,7 +39,7 @@ type driver struct {
 }
 
 func main() {
-	_ = os.Remove(socket) // of the last one
+	_ = os.Remove(socket) // left by a previous run
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		log.Fatal(err)
@@ -59,7 +59,7 @@ func (driver) NotifyRegistrationStatus(_ context.Context, s *registration.Regist
 	return &registration.RegistrationStatusResponse{}, nil
 }
 
-func file(c *drapb.Claim) string { return "/var/run/cdi/" + name + "-" + c.Uid + ".yaml" }
+func specPath(c *drapb.Claim) string { return "/var/run/cdi/" + name + "-" + c.Uid + ".yaml" }
 
 func (driver) NodePrepareResources(_ context.Context, r *drapb.NodePrepareResourcesRequest) (*drapb.NodePrepareResourcesResponse, error) {
 	out := &drapb.NodePrepareResourcesResponse{Claims: map[string]*drapb.NodePrepareResourceResponse{}}
@@ -68,7 +68,7 @@ func (driver) NodePrepareResources(_ context.Context, r *drapb.NodePrepareResour
 		if strings.Contains(c.Name, "hook") {
 			text += "    hooks: [{hookName: createContainer, path: /bin/true}]\n"
 		}
-		if err := os.WriteFile(file(c), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(specPath(c), []byte(text), 0o644); err != nil {
 			return nil, err
 		}
 		out.Claims[c.Uid] = &drapb.NodePrepareResourceResponse{Devices: []*drapb.Device{{PoolName: "pool", DeviceName: "device", CdiDeviceIds: []string{name + "/device=" + c.Uid}}}}
@@ -79,7 +79,7 @@ func (driver) NodePrepareResources(_ context.Context, r *drapb.NodePrepareResour
 func (driver) NodeUnprepareResources(_ context.Context, r *drapb.NodeUnprepareResourcesRequest) (*drapb.NodeUnprepareResourcesResponse, error) {
 	out := &drapb.NodeUnprepareResourcesResponse{Claims: map[string]*drapb.NodeUnprepareResourceResponse{}}
 	for _, c := range r.Claims {
-		if err := os.Remove(file(c)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(specPath(c)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
 		out.Claims[c.Uid] = &drapb.NodeUnprepareResourceResponse{}

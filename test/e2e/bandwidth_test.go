@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// metered is a client of the town's servers, with a mistake in its annotations.
-const metered = `
+// meteredPod is a client of the fixture's web servers. Its bandwidth annotation is deliberately invalid.
+const meteredPod = `
 apiVersion: v1
 kind: Pod
 metadata:
@@ -21,12 +21,13 @@ spec:
   - {name: sh, image: "tripod.local/client:1", command: [sleep, "100000"]}
 `
 
-// TestBandwidth: limits hold in both directions, through Services and beside policies, and leave nothing.
+// TestBandwidth checks that limits apply in both directions, through Services and together with network policies, and
+// that their devices are removed with the pods.
 func TestBandwidth(t *testing.T) {
 	parallel(t)
-	w := newTown(t)
+	w := newPolicyFixture(t)
 	// 250 kB take 1.9 s at 1M, after the burst. A busy machine only adds to that.
-	held := func(pod string) error {
+	checkLimited := func(pod string) error {
 		out, err := tryKubectl("-n", w.ns, "exec", pod, "--", "curl", "-sSf", "-o", "/dev/null", "--max-time", "60", "-w", "%{time_total}", "http://web/size?n=250000")
 		if took, _ := time.ParseDuration(strings.TrimSpace(out) + "s"); err == nil && took < 1800*time.Millisecond {
 			err = fmt.Errorf("%s had 250 kB in %s s", pod, out)
@@ -39,15 +40,15 @@ func TestBandwidth(t *testing.T) {
 			eventually(t, 2*time.Minute, fmt.Sprintf("host %d limits what %d pods send", i, want), func() error {
 				out, err := tryIn(i, "tc qdisc show")
 				if err == nil && strings.Count(out, "dev tripodb") != want {
-					err = fmt.Errorf("it has:\n%s", out)
+					err = fmt.Errorf("got:\n%s", out)
 				}
 				return err
 			})
 		}
 	}
 
-	manifest(t, w.ns, metered)
-	eventually(t, time.Minute, "the mistake is told", func() error {
+	manifest(t, w.ns, meteredPod)
+	eventually(t, time.Minute, "an event reports the invalid annotation", func() error {
 		out, err := tryKubectl("-n", w.ns, "get", "events", "--field-selector", "involvedObject.name=metered")
 		if err == nil && !strings.Contains(out, `ingress-bandwidth is "1Mbit"`) {
 			err = fmt.Errorf("events:\n%s", out)
@@ -57,16 +58,16 @@ func TestBandwidth(t *testing.T) {
 	kubectl(t, "-n", w.ns, "annotate", "--overwrite", "pod", "metered", "kubernetes.io/ingress-bandwidth=1M")
 	limited := waitReady(t, w.ns, "app=metered", 1)
 	w.expect("the Service answers", limited, true, w.servers)
-	if err := held("metered"); err != nil {
+	if err := checkLimited("metered"); err != nil {
 		t.Error(err)
 	}
 
 	kubectl(t, "-n", w.ns, "annotate", "pods", "-l", "app=web", "kubernetes.io/egress-bandwidth=1M")
 	devices(1)
-	eventually(t, time.Minute, "running servers are limited", func() error { return held(w.friends[0].Name) })
-	manifest(t, w.ns, allowFriends)
-	w.expect("strangers may not", limited, false, w.servers)
-	w.expect("friends may", w.friends, true, w.servers)
+	eventually(t, time.Minute, "running servers are limited", func() error { return checkLimited(w.allowedClients[0].Name) })
+	manifest(t, w.ns, allowClients)
+	w.expect("clients without an allow rule are denied", limited, false, w.servers)
+	w.expect("allowed clients connect", w.allowedClients, true, w.servers)
 
 	kubectl(t, "-n", w.ns, "delete", "daemonset", "web")
 	devices(0)

@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/bgp/birdtest"
 )
 
-const rack = `
+const bgpManifest = `
 apiVersion: v1
 kind: Secret
 metadata: {name: bgp-passwords}
@@ -28,9 +28,10 @@ metadata: {name: routed}
 spec: {addresses: [%q], namespaces: [%s], announce: [BGP], bgp: {communities: ["64500:7"]}}
 `
 
-// TestARouterSendsToEveryNode: the switch is a router, and learns a Service's address from all hosts. Its clients see
-// nothing of a noded that restarts or is killed; a host that is cordoned, or has no pod with policy Local, withdraws.
-func TestARouterSendsToEveryNode(t *testing.T) {
+// TestBGP_RouterLearnsEveryNode runs a router on the fleet's switch, which learns a Service's IP from all hosts.
+// Clients lose no request when noded restarts or is killed. A host withdraws its route when it is cordoned, or has no
+// pod under externalTrafficPolicy Local.
+func TestBGP_RouterLearnsEveryNode(t *testing.T) {
 	whole(t)
 	ns := namespace(t)
 	self, addr, version := strings.TrimSuffix(cluster.Addr(0), "0"), "198.51.100.7", "4" // NET.1 is the switch's
@@ -42,18 +43,18 @@ func TestARouterSendsToEveryNode(t *testing.T) {
 		neighbours += fmt.Sprintf(`protocol bgp from node { local as 64500; neighbor %s as 4200000001; password "sesame"; ipv%s { import all; export none; }; }`, cluster.Addr(i), version)
 	}
 	router := birdtest.Start(t, "/run/netns/"+outside(), neighbours)
-	byPorts := func(on string) {
+	setPortHashing := func(on string) {
 		if _, err := cluster.Run(context.Background(), "sysctl", "net.ipv"+version+".fib_multipath_hash_policy="+on); err != nil {
 			t.Error(err)
 		}
 	}
-	byPorts("1")
+	setPortHashing("1")
 	t.Cleanup(func() {
-		byPorts("0")
+		setPortHashing("0")
 		kubectl(t, "-n", "kube-system", "delete", "--ignore-not-found", "bgppeer/switch", "addresspool/routed", "secret/bgp-passwords")
 		kubectl(t, "uncordon", cluster.Host(1))
 	})
-	manifest(t, "kube-system", fmt.Sprintf(rack, self, addr, ns))
+	manifest(t, "kube-system", fmt.Sprintf(bgpManifest, self, addr, ns))
 	manifest(t, ns, strings.Replace(site, "type: NodePort", fmt.Sprintf("type: LoadBalancer\n  externalTrafficPolicy: Local\n  loadBalancerIP: %q", addr), 1))
 	paths := func(n int) {
 		t.Helper()
@@ -67,7 +68,7 @@ func TestARouterSendsToEveryNode(t *testing.T) {
 	pods := waitReady(t, ns, "app=site", 3)
 	paths(3)
 	for _, name := range []string{"session_up", "announced_routes", "session_drops_total"} {
-		prints(t, "\ntripod_bgp_"+name+`{peer="switch"} `, "get", "--raw", "/api/v1/nodes/"+cluster.Host(1)+"/proxy/metrics")
+		waitForOutput(t, "\ntripod_bgp_"+name+`{peer="switch"} `, "get", "--raw", "/api/v1/nodes/"+cluster.Host(1)+"/proxy/metrics")
 	}
 	from := route{outside(), "http://" + net.JoinHostPort(addr, "80")}
 	settle(t, []route{from}, pods) // each pod is reached through its own host alone

@@ -25,7 +25,7 @@ func certificates(i int) (peer.AllCertificates, error) {
 	return c, json.Unmarshal([]byte(out), &c)
 }
 
-// whoami asks the API, over a new connection, whom a kubeconfig stands for.
+// whoami returns the user that a kubeconfig authenticates as on a new connection.
 func whoami(t *testing.T, kubeconfig string) (authenticationv1.UserInfo, error) {
 	t.Helper()
 	cfg, err := clientcmd.RESTConfigFromKubeConfig([]byte(kubeconfig))
@@ -44,23 +44,23 @@ func whoami(t *testing.T, kubeconfig string) (authenticationv1.UserInfo, error) 
 	return r.Status.UserInfo, nil
 }
 
-// TestAuthoritiesAreReplacedWhileTheClusterServes: kubeconfigs of before and after it work,
-// peers renew by themselves, nodes stay ready, and neither an open nor a new kubectl exec is cut.
-func TestAuthoritiesAreReplacedWhileTheClusterServes(t *testing.T) {
+// TestCARotation_NoDowntime checks that kubeconfigs from before and after a rotation work, peers renew their
+// certificates automatically, nodes stay ready, and neither an open nor a new kubectl exec fails.
+func TestCARotation_NoDowntime(t *testing.T) {
 	whole(t)
 	user := func(i int, name string) string {
 		t.Helper()
 		return in(t, i, "controld kubeconfig --user "+name+" --group e2e-devs --lifetime 1h")
 	}
 	before := user(1, "ann")
-	is := func(kubeconfig, name string) error {
+	checkUser := func(kubeconfig, name string) error {
 		u, err := whoami(t, kubeconfig)
 		if err == nil && (u.Username != name || len(u.Groups) != 2 || u.Groups[0] != "e2e-devs") {
-			err = fmt.Errorf("taken for %v", u)
+			err = fmt.Errorf("authenticated as %v", u)
 		}
 		return err
 	}
-	if err := is(before, "ann"); err != nil {
+	if err := checkUser(before, "ann"); err != nil {
 		t.Fatal(err)
 	}
 	old, err := certificates(1)
@@ -78,9 +78,9 @@ func TestAuthoritiesAreReplacedWhileTheClusterServes(t *testing.T) {
 	}
 	in(t, 2, "controld certificates rotate")
 	want := old.Authorities[0].Generation + 1
-	eventually(t, time.Minute, "all peers have certificates of the new authorities", func() error {
-		if err := is(before, "ann"); err != nil {
-			t.Errorf("a kubeconfig of before, during the rotation: %v", err)
+	eventually(t, time.Minute, "all peers have certificates from the new CAs", func() error {
+		if err := checkUser(before, "ann"); err != nil {
+			t.Errorf("the old kubeconfig fails during the rotation: %v", err)
 		}
 		for i := 1; i <= hosts; i++ {
 			c, err := certificates(i)
@@ -98,10 +98,10 @@ func TestAuthoritiesAreReplacedWhileTheClusterServes(t *testing.T) {
 		return nil
 	})
 	for i := 1; i <= hosts; i++ {
-		eventually(t, time.Minute, fmt.Sprintf("a kubeconfig that host %d makes", i), func() error { return is(user(i, "ben"), "ben") })
+		eventually(t, time.Minute, fmt.Sprintf("a kubeconfig that host %d makes", i), func() error { return checkUser(user(i, "ben"), "ben") })
 	}
-	if err := is(before, "ann"); err != nil {
-		t.Errorf("a kubeconfig of before, after the rotation: %v", err)
+	if err := checkUser(before, "ann"); err != nil {
+		t.Errorf("the old kubeconfig fails after the rotation: %v", err)
 	}
 	kubectl(t, "-n", ns, "exec", "app", "--", "touch", "/tmp/end")
 	for _, p := range streams {

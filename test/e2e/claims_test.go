@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// database is what a chart contains: two replicas with a claim each, and nothing that says where the disks are.
+// database is a typical chart's StatefulSet: two replicas with one PVC each and no StorageClass.
 const database = `
 apiVersion: v1
 kind: Service
@@ -49,8 +49,9 @@ func databaseOn(i int) string {
 	return strings.Replace(database, line, line+"      nodeSelector: {kubernetes.io/hostname: "+cluster.Host(i)+"}\n", 1)
 }
 
-// TestDataOfAStatefulSetOutlivesEverything: pod, noded, host and the place of noded's state.
-func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
+// TestStatefulSet_DataSurvivesDisruptions deletes a pod, restarts noded, cuts the host's power and moves noded's state
+// directory.
+func TestStatefulSet_DataSurvivesDisruptions(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	const host = faultHost
 	ns := namespace(t)
@@ -72,7 +73,7 @@ func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
 	if ids["db-0"] == ids["db-1"] {
 		t.Fatal("both replicas have one volume")
 	}
-	same := func(after string) {
+	wantSameData := func(after string) {
 		t.Helper()
 		eventually(t, 4*time.Minute, "the data after "+after, func() error {
 			for pod, id := range ids {
@@ -84,14 +85,14 @@ func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
 		})
 	}
 	kubectl(t, "-n", ns, "delete", "pod", "db-0", "--wait=true")
-	same("the pod was deleted")
+	wantSameData("the pod was deleted")
 	enter(t, stageNodedRestart)
-	same("noded's restart")
+	wantSameData("noded's restart")
 
 	enter(t, stagePowerCut)
 	t.Cleanup(func() { whole(t) })
 	whole(t)
-	same("the host's power cut")
+	wantSameData("the host's power cut")
 
 	enter(t, stageAfterPowerCut)
 	t.Cleanup(func() {
@@ -99,11 +100,12 @@ func TestDataOfAStatefulSetOutlivesEverything(t *testing.T) {
 	})
 	in(t, host, "systemctl stop noded; mv /var/lib/noded /var/lib/moved; ln -s /var/lib/moved /var/lib/noded; systemctl start noded")
 	kubectl(t, "-n", ns, "delete", "pod", "db-0", "--wait=true")
-	same("noded's state moved behind a link")
+	wantSameData("noded's state moved behind a link")
 }
 
-// TestFullVolumeIsFullForItsPodAlone, and it grows while its pod writes to it.
-func TestFullVolumeIsFullForItsPodAlone(t *testing.T) {
+// TestVolume_FullThenExpanded checks that a full volume affects only its own pod, and that it can be expanded while the
+// pod writes to it.
+func TestVolume_FullThenExpanded(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
 	pod := func(name string) string {
@@ -149,24 +151,24 @@ spec:
 		has := kubectl(t, "-n", ns, "get", "pvc", "full", "-o", "jsonpath={.status.capacity.storage}")
 		out, err := sh("full", "df -m /data | awk 'END{print $2}'")
 		if mib, _ := strconv.Atoi(strings.TrimSpace(out)); err != nil || mib < 800 || has != "1Gi" {
-			return fmt.Errorf("it has %s MiB, its claim %s: %v", strings.TrimSpace(out), has, err)
+			return fmt.Errorf("got %s MiB, its claim %s: %v", strings.TrimSpace(out), has, err)
 		}
 		return nil
 	})
 	if out, err := sh("full", "[ ! -e /tmp/failed ] && [ -s /data/log ] && dd if=/dev/zero of=/data/f bs=1M count=700 conv=fsync 2>&1"); err != nil {
-		t.Errorf("it was not written to all along, or has no more room: %q, %v", out, err)
+		t.Errorf("a write failed during the expansion, or the new space is unusable: %q, %v", out, err)
 	}
 }
 
-// TestNothingIsLeftOfClaims has many pods with claims come and go on one host. CLAIMS says how many; 110 are as many
-// as a node takes.
-func TestNothingIsLeftOfClaims(t *testing.T) {
+// TestPVCChurn_NoLeaks creates and deletes many pods with PVCs on one host. CLAIMS sets their number; 110 is a node's
+// pod limit.
+func TestPVCChurn_NoLeaks(t *testing.T) {
 	parallel(t)
 	n := 8
 	if s := os.Getenv("CLAIMS"); s != "" {
 		var err error
 		if n, err = strconv.Atoi(s); err != nil || n < 1 {
-			t.Fatalf("CLAIMS=%s is no number of claims", s)
+			t.Fatalf("CLAIMS=%s is not a positive number", s)
 		}
 	}
 	const host = 3 // No other test of this stage has a volume there.
@@ -177,12 +179,12 @@ ls /var/lib/kubelet/pods
 find /var/lib/kubelet/plugins/kubernetes.io/csi/disks.tripod.dev -mindepth 1 -maxdepth 1 2>/dev/null || :
 find /var/lib/noded/disks/ -type f -name disk`), "\n")
 	}
-	// Loop devices are the kernel's, which other hosts of the fleet share: those of this host's volumes are known by
-	// the files' inodes.
+	// All hosts of the fleet share the kernel's loop devices, so this host's devices are identified by the inodes of
+	// their backing files.
 	loops := func(inodes string) []string {
 		return strings.Fields(in(t, host, `for i in `+inodes+`; do losetup -nO BACK-INO | tr -d ' ' | grep -x $i || :; done`))
 	}
-	alone(t, host, n)
+	ensurePodCapacity(t, host, n)
 	before := found()
 	for round := 1; round <= 3; round++ {
 		ns := namespace(t)
@@ -215,7 +217,7 @@ parameters: {pool: default, csi.storage.k8s.io/fstype: ext4}
 		began := time.Now()
 		eventually(t, time.Duration(n)*10*time.Second+2*time.Minute, fmt.Sprintf("round %d: %d pods run", round, n), func() error {
 			if got := len(readyPods(t, client(t, ""), ns, "app=many")); got != n {
-				return fmt.Errorf("%d do", got)
+				return fmt.Errorf("got %d ready pods", got)
 			}
 			return nil
 		})
@@ -258,23 +260,23 @@ parameters: {pool: default, csi.storage.k8s.io/fstype: ext4}
 	kubectl(t, "delete", "storageclass", "e2e-small")
 }
 
-// alone has the pods of others leave host i when n more would be too many for it.
-func alone(t *testing.T, i, n int) {
+// ensurePodCapacity drains host i if n more pods would exceed its pod limit.
+func ensurePodCapacity(t *testing.T, i, n int) {
 	t.Helper()
 	node := cluster.Host(i)
-	most, err := strconv.Atoi(kubectl(t, "get", "node", node, "-o", "jsonpath={.status.allocatable.pods}"))
+	maxPods, err := strconv.Atoi(kubectl(t, "get", "node", node, "-o", "jsonpath={.status.allocatable.pods}"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	others := func() []string {
 		return strings.Fields(kubectl(t, "get", "pods", "-A", "--field-selector", "spec.nodeName="+node, "-o", `jsonpath={range .items[*]}{.metadata.name}{"\n"}{end}`))
 	}
-	if len(others())+n <= most {
+	if len(others())+n <= maxPods {
 		return
 	}
 	kubectl(t, "drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=2m")
 	defer kubectl(t, "uncordon", node)
-	if still := others(); len(still)+n > most {
-		t.Fatalf("%s takes %d pods: there is no room for %d beside %v", node, most, n, still)
+	if still := others(); len(still)+n > maxPods {
+		t.Fatalf("%s takes %d pods: there is no room for %d beside %v", node, maxPods, n, still)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	access "github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// csiPod is a pod with a volume of test/csidriver, which is there already.
+// csiPod is a pod with a pre-provisioned volume of test/csidriver.
 const csiPod = `
 apiVersion: v1
 kind: PersistentVolume
@@ -44,10 +44,9 @@ spec:
   volumes: [{name: v, persistentVolumeClaim: {claimName: VOL}}]
 `
 
-// A driver's pod is killed, noded is, and the host loses its power, while volumes are staged,
-// published, taken back and made bigger: no volume is mounted twice, none is left behind, and
-// no file is lost.
-func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
+// TestCSI_CrashesDuringOperations kills the driver, kills noded and cuts the host's power while volumes are being
+// staged, published, unpublished and expanded. No volume may be mounted twice or leaked, and no file may be lost.
+func TestCSI_CrashesDuringOperations(t *testing.T) {
 	parallel(t)
 	const host = faultHost
 	ns, node := namespace(t), cluster.Host(host)
@@ -60,7 +59,7 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 	registered := func() error {
 		out, err := tryKubectl("get", "csinode", node, "-o", "jsonpath={.spec.drivers[*].name}")
 		if err == nil && !strings.Contains(out, "csi.tripod.test") {
-			err = fmt.Errorf("its drivers are %q", out)
+			err = fmt.Errorf("got the drivers %q", out)
 		}
 		return err
 	}
@@ -78,7 +77,7 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 	create := func(v string) {
 		in(t, host, fmt.Sprintf(`cd /var/lib/csidriver/volumes; mkdir -p %[1]s/data; echo '{"ID":"%[1]s","Bytes":2097152}' >%[1]s/volume.json`, v))
 	}
-	// stuck has the next call of a method done, and not answered.
+	// stuck makes the driver execute the next call of a method without responding.
 	stuck := func(method string, start func()) {
 		in(t, host, "echo stuck >/var/lib/csidriver/faults/"+method)
 		start()
@@ -106,7 +105,8 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 			kubectl(t, "patch", "pv", ns+"-expand", "-p", `{"spec":{"capacity":{"storage":"2Mi"}}}`)
 			kubectl(t, "-n", ns, "patch", "pvc", "expand", "--subresource=status", "-p",
 				`{"status":{"capacity":{"storage":"1Mi"},"allocatedResources":{"storage":"2Mi"},"allocatedResourceStatuses":{"storage":"NodeResizePending"}}}`)
-			// noded looks at a claim every 45 s, which TestFullVolumeIsFullForItsPodAlone waits for, and when its pod changes.
+			// noded checks a PVC when its pod changes, and every 45 s. TestVolume_FullThenExpanded covers the periodic
+			// check.
 			eventually(t, 3*time.Minute, "noded notices the claim's new size", func() error {
 				kubectl(t, "-n", ns, "annotate", "--overwrite", "pod", "expand", fmt.Sprint("changed=", time.Now().UnixNano()))
 				_, err := tryIn(host, "[ ! -e /var/lib/csidriver/faults/NodeExpandVolume ]")
@@ -124,11 +124,11 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 		began = time.Now()
 		eventually(t, 5*time.Minute, "after the death of "+death+" the pods run", func() error {
 			if n := len(readyPods(t, client(t, ""), ns, "app=user")); n != 3 {
-				return fmt.Errorf("%d do", n)
+				return fmt.Errorf("got %d ready pods, want 3", n)
 			}
 			out, err := tryKubectl("-n", ns, "get", "pvc", "expand", "-o", "jsonpath={.status.capacity.storage}{.status.allocatedResourceStatuses}")
 			if err == nil && out != "2Mi" {
-				err = fmt.Errorf("the claim that grows says %s", out)
+				err = fmt.Errorf("got the PVC status %s, want 2Mi", out)
 			}
 			return err
 		})
@@ -140,14 +140,14 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 		eventually(t, 3*time.Minute, "after the death of "+death+" nothing is left", func() error {
 			out, err := tryIn(host, "{ grep kubernetes.io.csi /proc/self/mountinfo || :; find /var/lib/kubelet/pods -name kubernetes.io~csi || :; find /var/lib/kubelet/plugins/kubernetes.io/csi/csi.tripod.test -mindepth 1; } | "+ours+" || :")
 			if err == nil && out != "" {
-				err = fmt.Errorf("left is %s", out)
+				err = fmt.Errorf("got leftovers: %s", out)
 			}
 			return err
 		})
 		if out := in(t, host, "cat /var/lib/csidriver/violations 2>/dev/null || :"); out != "" {
 			t.Errorf("after the death of %s the driver complains:\n%s", death, out)
 		}
-		// The claim is as small as at first for the next one.
+		// Delete the expanded PVC, so that the next round starts with the original size.
 		kubectl(t, "-n", ns, "delete", "pvc", "expand")
 		kubectl(t, "delete", "pv", ns+"-expand")
 	}
@@ -159,7 +159,7 @@ func TestCSIVolumesOutliveDeathsInTheMiddle(t *testing.T) {
 	round("the host", func() { enter(t, stagePowerCut) })
 	for _, v := range volumes {
 		if out := in(t, host, "sort -u /var/lib/csidriver/volumes/"+v+"/data/file"); strings.TrimSpace(out) != "line" {
-			t.Errorf("on volume %s is %q", v, out)
+			t.Errorf("volume %s: got content %q, want line", v, out)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// charted has all that a dashboard shows of a pod: a limit, a network, and a claim that it writes to.
-const charted = `
+// dashboardPod has everything that dashboards show for a pod: limits, a network and a PVC that it writes to.
+const dashboardPod = `
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: data}
@@ -33,15 +33,15 @@ spec:
   volumes: [{name: data, persistentVolumeClaim: {claimName: data}}, {name: scratch, emptyDir: {}}]
 `
 
-// TestDashboardsFindTheirSeries has the series that the dashboards, rules and alerts of kube-prometheus (4d719f1d, with
-// kubernetes-mixin aa38e2bf) take from a kubelet, each with the labels that it is selected or joined by. Left out are two
-// that count faults, and are there after the first (kubelet_evictions, kubelet_runtime_operations_errors_total), and two that
-// kubelet 1.37 has no more (storage_operation_errors_total, kubelet_node_config_error).
-func TestDashboardsFindTheirSeries(t *testing.T) {
+// TestMetrics_DashboardSeries checks the kubelet series used by the dashboards, rules and alerts of kube-prometheus
+// (4d719f1d, with kubernetes-mixin aa38e2bf), with the labels that they select or join on. It omits two counters that
+// appear only after the first failure (kubelet_evictions, kubelet_runtime_operations_errors_total) and two series that
+// kubelet 1.37 no longer has (storage_operation_errors_total, kubelet_node_config_error).
+func TestMetrics_DashboardSeries(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
 	const host = 1
-	manifest(t, ns, strings.Replace(charted, "HOST", cluster.Host(host), 1))
+	manifest(t, ns, strings.Replace(dashboardPod, "HOST", cluster.Host(host), 1))
 	pod := waitReady(t, ns, "app=writer", 1)[0]
 	device := useDisk(t, host, pod)
 	ofPod := `namespace="` + ns + `" pod="writer" `

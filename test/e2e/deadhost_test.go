@@ -13,9 +13,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// dials opens new connections along routes all the time, and none of them waits for another: a connection to a host
-// without power hangs.
-type dials struct {
+// connectionProber continuously opens new connections along routes. They run concurrently, because a connection to a
+// powered-off host hangs.
+type connectionProber struct {
 	mu     sync.Mutex
 	made   int
 	failed []failure
@@ -32,14 +32,14 @@ const (
 )
 
 // started is the number of connections that have begun.
-func (d *dials) started() int {
+func (d *connectionProber) started() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.outcomes)
 }
 
 // streak returns the position of the first n consecutive answered connections at or after position from.
-func (d *dials) streak(from, n int) (position int, err error) {
+func (d *connectionProber) streak(from, n int) (position int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	length := 0
@@ -59,10 +59,10 @@ type failure struct {
 	err   error
 }
 
-func startDials(t *testing.T, rs []route) (d *dials, stop func()) {
+func startConnectionProber(t *testing.T, rs []route) (d *connectionProber, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	d = &dials{}
+	d = &connectionProber{}
 	var wg sync.WaitGroup
 	for _, r := range rs {
 		wg.Go(func() {
@@ -112,20 +112,20 @@ func wantStillReady(t *testing.T, i int, after string) {
 	}
 }
 
-// TestAHostThatDiesLeavesItsServices: the host of a third of a Service's pods loses its power. The other hosts stop
-// sending it connections while its Node is still Ready and its pod is still an endpoint,
-// and take its new pod when that runs.
-func TestAHostThatDiesLeavesItsServices(t *testing.T) {
+// TestService_AvoidsDeadHost cuts the power of a host that runs one of a Service's three pods. The other hosts stop
+// sending it connections while its Node is still Ready and its pod is still an endpoint. They use its new pod once that
+// is running.
+func TestService_AvoidsDeadHost(t *testing.T) {
 	whole(t)
 	const dead = 3
 	ns, _, _ := startSite(t)
 	rs := routes(t, ns, 1, 2)
-	d, stop := startDials(t, rs)
+	d, stop := startConnectionProber(t, rs)
 	cut := time.Now()
 	if err := cluster.Kill(context.Background(), dead); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, time.Minute, "the others leave the host alone", func() error {
+	eventually(t, time.Minute, "the other hosts avoid the dead host", func() error {
 		for _, i := range []int{1, 2} {
 			out, err := tryIn(i, "noded status || true")
 			if err != nil {
@@ -137,7 +137,7 @@ func TestAHostThatDiesLeavesItsServices(t *testing.T) {
 		}
 		return nil
 	})
-	quiet := time.Now()
+	detected := time.Now()
 	made := func() int { d.mu.Lock(); defer d.mu.Unlock(); return d.made }
 	from := made()
 	eventuallyFast(t, time.Minute, "200 more connections", func() error {
@@ -150,7 +150,7 @@ func TestAHostThatDiesLeavesItsServices(t *testing.T) {
 	if ready, err := endpoints(client(t, ""), ns, "site"); err != nil || !slices.Contains(slices.Collect(maps.Values(ready)), cluster.Host(dead)) {
 		t.Errorf("got the ready endpoints %v (%v), want the dead host's pod to be still among them", ready, err)
 	}
-	// The host comes back while its pod is still an endpoint to the API, and before it runs.
+	// The host boots while the API still lists its pod as an endpoint, although the pod is not running yet.
 	back := time.Now()
 	if err := cluster.Start(context.Background(), dead); err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestAHostThatDiesLeavesItsServices(t *testing.T) {
 	last, late, after := cut, 0, 0
 	for _, f := range d.failed {
 		switch {
-		case f.began.Before(quiet):
+		case f.began.Before(detected):
 			if f.began.After(last) {
 				last = f.began
 			}
@@ -176,5 +176,5 @@ func TestAHostThatDiesLeavesItsServices(t *testing.T) {
 		}
 	}
 	t.Logf("%d new connections, %d failed; the last that failed began %v after the power cut; the host was known to be silent after %v; %d failed later, %d of them while the host came back",
-		d.made, len(d.failed), last.Sub(cut).Round(time.Millisecond), quiet.Sub(cut).Round(time.Millisecond), late, after)
+		d.made, len(d.failed), last.Sub(cut).Round(time.Millisecond), detected.Sub(cut).Round(time.Millisecond), late, after)
 }

@@ -24,8 +24,8 @@ spec:
   volumes: [{name: sockets, hostPath: {path: /var/lib/kubelet/device-plugins}}, {name: tmp, hostPath: {path: /tmp}}]
 `
 
-// withLimits is a pod that the scheduler has to find room for on a node.
-func withLimits(node, name, limits string) string {
+// podWithLimits is a pod that the scheduler has to find room for on a node.
+func podWithLimits(node, name, limits string) string {
 	return fmt.Sprintf(`
 apiVersion: v1
 kind: Pod
@@ -38,20 +38,20 @@ spec:
 `, name, node, limits)
 }
 
-// prints waits until what kubectl prints has the wanted words.
-func prints(t *testing.T, want string, args ...string) {
+// waitForOutput waits until the output of a kubectl command contains want.
+func waitForOutput(t *testing.T, want string, args ...string) {
 	t.Helper()
 	eventually(t, 3*time.Minute, fmt.Sprintf("kubectl %s prints %q", strings.Join(args, " "), want), func() error {
 		out, err := tryKubectl(args...)
 		if err == nil && !strings.Contains(out, want) {
-			err = fmt.Errorf("it prints %q", out)
+			err = fmt.Errorf("got %q", out)
 		}
 		return err
 	})
 }
 
-// A pod has its device through a restart of noded, and through a power cut after which the plugin is late.
-func TestDevicesOfAPlugin(t *testing.T) {
+// A pod keeps its device across a restart of noded, and across a power cut after which the plugin starts late.
+func TestDevicePlugin_AllocationSurvivesRestarts(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	const host, device = faultHost, "example.com/resource: 1"
 	ns, node := namespace(t), cluster.Host(host)
@@ -59,37 +59,38 @@ func TestDevicesOfAPlugin(t *testing.T) {
 	plugin := strings.ReplaceAll(samplePlugin, "HOST", node)
 	offers := func(want string) {
 		t.Helper()
-		prints(t, want, "get", "node", node, "-o", `jsonpath={.status.allocatable.example\.com/resource} of {.status.capacity.example\.com/resource}`)
+		waitForOutput(t, want, "get", "node", node, "-o", `jsonpath={.status.allocatable.example\.com/resource} of {.status.capacity.example\.com/resource}`)
 	}
 	has := func(pod, id string) {
 		t.Helper()
-		prints(t, "["+id+"]", "-n", ns, "exec", pod, "--", "sh", "-c", "cd /tmp; echo [$(ls -d Dev-*)]")
-		prints(t, id+" Healthy", "-n", ns, "get", "pod", pod, "-o", "jsonpath={.status.containerStatuses[0].allocatedResourcesStatus[0].resources[0]['resourceID','health']}")
+		waitForOutput(t, "["+id+"]", "-n", ns, "exec", pod, "--", "sh", "-c", "cd /tmp; echo [$(ls -d Dev-*)]")
+		waitForOutput(t, id+" Healthy", "-n", ns, "get", "pod", pod, "-o", "jsonpath={.status.containerStatuses[0].allocatedResourcesStatus[0].resources[0]['resourceID','health']}")
 	}
 	apply(t, ns, plugin)
 	offers("2 of 2")
-	apply(t, ns, withLimits(node, "first", device))
+	apply(t, ns, podWithLimits(node, "first", device))
 	has("first", "Dev-1")
 
 	enter(t, stageNodedRestart)
-	apply(t, ns, withLimits(node, "second", device))
+	apply(t, ns, podWithLimits(node, "second", device))
 	has("second", "Dev-2")
-	apply(t, ns, strings.Replace(withLimits(node, "third", device), "nodeSelector:", "nodeName: "+node+"\n  nodeSelector:", 1))
-	prints(t, "Failed UnexpectedAdmissionError", "-n", ns, "get", "pod", "third", "-o", "jsonpath={.status.phase} {.status.reason}")
+	apply(t, ns, strings.Replace(podWithLimits(node, "third", device), "nodeSelector:", "nodeName: "+node+"\n  nodeSelector:", 1))
+	waitForOutput(t, "Failed UnexpectedAdmissionError", "-n", ns, "get", "pod", "third", "-o", "jsonpath={.status.phase} {.status.reason}")
 
 	kubectl(t, "-n", ns, "delete", "pod", "plugin", "first")
 	offers("0 of 2")
 	enter(t, stagePowerCut)
-	prints(t, "the device plugin of example.com/resource", "-n", ns, "get", "events", "--field-selector", "involvedObject.name=second,reason=FailedAllocation", "-o", "jsonpath={.items[*].message}")
-	prints(t, "Unknown", "-n", ns, "get", "pod", "second") // its container of before the boot is still the last one
+	waitForOutput(t, "the device plugin of example.com/resource", "-n", ns, "get", "events", "--field-selector", "involvedObject.name=second,reason=FailedAllocation", "-o", "jsonpath={.items[*].message}")
+	waitForOutput(t, "Unknown", "-n", ns, "get", "pod", "second") // the latest container is still the one from before the reboot
 	whole(t)
 	apply(t, ns, plugin)
 	has("second", "Dev-2")
 	in(t, host, "test -S /var/lib/kubelet/pod-resources/kubelet.sock")
 }
 
-// A Guaranteed pod takes a CPU from those that run, and has no quota on it; the policy comes and goes under running pods.
-func TestACPUOfItsOwn(t *testing.T) {
+// A Guaranteed pod gets an exclusive CPU, which running pods lose, and has no CFS quota. The static policy is enabled
+// and disabled while pods run.
+func TestCPUManager_ExclusiveCPU(t *testing.T) {
 	const host, file, kept = 3, "/etc/noded/noded.yaml", "/root/noded.yaml.placed"
 	reserveHost(t, host)
 	ns, node := namespace(t), cluster.Host(host)
@@ -101,14 +102,14 @@ func TestACPUOfItsOwn(t *testing.T) {
 	rest := all.Difference(own)
 	runsOn := func(pod string, cpus cpuset.CPUSet) {
 		t.Helper()
-		prints(t, "Cpus_allowed_list:\t"+cpus.String()+"\n", "-n", ns, "exec", pod, "--", "cat", "/proc/1/status")
+		waitForOutput(t, "Cpus_allowed_list:\t"+cpus.String()+"\n", "-n", ns, "exec", pod, "--", "cat", "/proc/1/status")
 	}
 	quota := func(want string) {
 		t.Helper()
-		prints(t, "["+want+"]", "-n", ns, "exec", "own", "--", "sh", "-c",
+		waitForOutput(t, "["+want+"]", "-n", ns, "exec", "own", "--", "sh", "-c",
 			`cd /sys/fs/cgroup; set -- $(cat cpu.max cpu/cpu.cfs_quota_us 2>/dev/null); [ "$1" != -1 ] || set -- max; echo "[$1]"`)
 	}
-	apply(t, ns, withLimits(node, "shared", ""))
+	apply(t, ns, podWithLimits(node, "shared", ""))
 	runsOn("shared", all)
 
 	restore := "if test -e " + kept + "; then mv " + kept + " " + file + " && systemctl restart noded; fi"
@@ -116,13 +117,13 @@ func TestACPUOfItsOwn(t *testing.T) {
 	in(t, host, fmt.Sprintf(`cp -a %s %s; printf 'cpuManagerPolicy: static\nreservedSystemCPUs: "%s"\nmemoryManagerPolicy: Static\ntopologyManagerPolicy: single-numa-node\n' >>%[1]s
 		sed -i 's/^  cpu: .*/  cpu: "%[4]d"/' %[1]s # capacity: the one CPU that is not reserved is not enough beside other pods' requests
 		systemctl restart noded`, file, kept, rest, all.Size()+2))
-	apply(t, ns, withLimits(node, "own", "cpu: 1, memory: 32Mi"))
+	apply(t, ns, podWithLimits(node, "own", "cpu: 1, memory: 32Mi"))
 	runsOn("own", own)
 	runsOn("shared", rest)
 	quota("max")
 
 	kubectl(t, "-n", ns, "patch", "pod", "own", "--subresource", "resize", "-p", `{"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "500m"}, "limits": {"cpu": "500m"}}}]}}`)
-	prints(t, "Infeasible", "-n", ns, "get", "pod", "own", "-o", `jsonpath={.status.conditions[?(@.type=="PodResizePending")].reason}`)
+	waitForOutput(t, "Infeasible", "-n", ns, "get", "pod", "own", "-o", `jsonpath={.status.conditions[?(@.type=="PodResizePending")].reason}`)
 
 	in(t, host, restore)
 	runsOn("own", all)

@@ -54,9 +54,9 @@ spec:
   - {name: c, image: "tripod.local/client:1", command: [sleep, "100000"], resources: {claims: [{name: device}]}}
 `
 
-// A container has the device of its claim, also after its host lost its power and with that all
-// that the driver prepared. One whose device the runtime cannot give does not run.
-func TestAPodHasTheDeviceOfItsClaim(t *testing.T) {
+// A container gets the device of its ResourceClaim, also after a power cut has erased what the driver prepared. A
+// container does not start if the runtime cannot provide its device.
+func TestDRA_PodGetsClaimedDevice(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	const host = faultHost
 	ns := namespace(t)
@@ -69,7 +69,7 @@ func TestAPodHasTheDeviceOfItsClaim(t *testing.T) {
 	waitReady(t, ns, "app=driver", 1)
 	apply(t, ns, strings.ReplaceAll(draPod, "NAME", "user"))
 	apply(t, ns, strings.ReplaceAll(draPod, "NAME", "hook"))
-	says := func(what, want string, args ...string) {
+	wantOutput := func(what, want string, args ...string) {
 		t.Helper()
 		eventually(t, 3*time.Minute, what, func() error {
 			out, err := tryKubectl(append([]string{"-n", ns}, args...)...)
@@ -81,14 +81,14 @@ func TestAPodHasTheDeviceOfItsClaim(t *testing.T) {
 	}
 	hasDevice := func(when string) {
 		t.Helper()
-		says("the container has its device "+when, "user-device 3 "+cluster.Host(host)+" 0 4242",
+		wantOutput("the container has its device "+when, "user-device 3 "+cluster.Host(host)+" 0 4242",
 			"exec", "user", "--", "sh", "-ec", `echo ${CLAIM%-*}; head -c 3 /dev/claimed | wc -c; cat /claimed; id -G`)
 	}
 	hasDevice("at first")
 	if strings.Contains(in(t, host, "containerd --version"), " 1.6.") {
-		says("a hook is refused", "it has a hook (/bin/true); that needs a runtime that does CDI", "get", "pod", "hook", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
+		wantOutput("a hook is refused", "it has a hook (/bin/true); that needs a runtime that does CDI", "get", "pod", "hook", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
 	} else {
-		says("a device with a hook is given", "Running", "get", "pod", "hook", "-o", "jsonpath={.status.phase}")
+		wantOutput("a device with a hook is given", "Running", "get", "pod", "hook", "-o", "jsonpath={.status.phase}")
 	}
 
 	enter(t, stagePowerCut)
@@ -96,7 +96,7 @@ func TestAPodHasTheDeviceOfItsClaim(t *testing.T) {
 
 	kubectl(t, "-n", ns, "delete", "pods", "-l", "app=user", "--timeout=120s")
 	if left := in(t, host, "find /var/run/cdi/ /var/lib/noded/resource-claims -type f"); left != "" {
-		t.Errorf("left is %s", left)
+		t.Errorf("got leftover files %s, want none", left)
 	}
 	whole(t)
 }

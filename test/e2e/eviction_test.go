@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// greedy are two pods that write more than they may, and one that stays within the same limits.
-const greedy = `
+// storageLimitPods has two pods that exceed their ephemeral storage limits and one that stays within them.
+const storageLimitPods = `
 apiVersion: v1
 kind: Pod
 metadata: {name: volume}
@@ -33,10 +33,10 @@ spec:
   volumes: [{name: e, emptyDir: {sizeLimit: 10Mi}}]
 `
 
-func TestAPodThatWritesMoreThanItMayIsEvicted(t *testing.T) {
+func TestEphemeralStorage_PodOverLimitIsEvicted(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
-	apply(t, ns, greedy)
+	apply(t, ns, storageLimitPods)
 	state := func(pod string) string {
 		return strings.TrimSpace(kubectl(t, "-n", ns, "get", "pod", pod, "-o", "jsonpath={.status.phase} {.status.reason} {.status.message}"))
 	}
@@ -44,15 +44,15 @@ func TestAPodThatWritesMoreThanItMayIsEvicted(t *testing.T) {
 		var got string
 		eventually(t, 3*time.Minute, pod+" is evicted", func() error {
 			if got = state(pod); !strings.HasPrefix(got, "Failed Evicted ") {
-				return fmt.Errorf("it is %q", got)
+				return fmt.Errorf("got %q", got)
 			}
 			return nil
 		})
 		if !strings.Contains(got, want) || !strings.Contains(got, "10Mi") {
-			t.Errorf("%s does not say what was too much: %s", pod, got)
+			t.Errorf("pod %s: got status %s, want it to name the exceeded limit", pod, got)
 		}
 	}
 	if got := state("modest"); got != "Running" {
-		t.Errorf("who kept to the limits: %s", got)
+		t.Errorf("the pod within its limits: got %s, want Running", got)
 	}
 }

@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// TestImportedImagePinnedByDigest starts a pod whose image came from an archive and
-// is named as charts pin one.
-func TestImportedImagePinnedByDigest(t *testing.T) {
+// TestImportedImage_PinnedByDigest starts pods that refer to an imported image by digest, as charts often do.
+func TestImportedImage_PinnedByDigest(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
 	digest := strings.TrimSpace(in(t, 1, `ctr -n k8s.io images ls name==tripod.local/web:1 | awk 'NR == 2 { print $3 }'`))

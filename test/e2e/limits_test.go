@@ -13,10 +13,9 @@ import (
 	"k8s.io/component-helpers/resource"
 )
 
-// TestContainerdIsAwayUnderRequests: an upgrade of containerd on every host at once, in
-// which it is away for longer than noded takes to look twice, costs no request, and no
-// node is told not to be ready.
-func TestContainerdIsAwayUnderRequests(t *testing.T) {
+// TestContainerd_RestartUnderLoad stops containerd on all hosts at once, as an upgrade would, for longer than two of
+// noded's runtime checks. No request may fail and no node may become NotReady.
+func TestContainerd_RestartUnderLoad(t *testing.T) {
 	whole(t)
 	ns, rs, _ := startSite(t)
 	since := func() map[string]time.Time {
@@ -42,15 +41,15 @@ func TestContainerdIsAwayUnderRequests(t *testing.T) {
 	before := since()
 	l := startLoad(t, rs)
 	l.more(t, 100)
-	var away sync.WaitGroup
+	var restarts sync.WaitGroup
 	for i := 1; i <= hosts; i++ {
-		away.Go(func() {
+		restarts.Go(func() {
 			if out, err := tryIn(i, "systemctl stop containerd; sleep 12; systemctl start containerd"); err != nil {
 				t.Errorf("containerd of host %d: %v %s", i, err, out)
 			}
 		})
 	}
-	away.Wait()
+	restarts.Wait()
 	l.more(t, 500)
 	only(t, ns, "app=site", 3)
 	l.finish(t)
@@ -61,9 +60,9 @@ func TestContainerdIsAwayUnderRequests(t *testing.T) {
 	}
 }
 
-// needy has a pod of each class on every host, and one whose sidecar and init
-// container need more at a time than its sidecar and main container.
-const needy = `
+// qosPods runs a Burstable and a BestEffort pod on every host. In one more pod, the sidecar and the init container
+// together need more memory than the sidecar and the main container.
+const qosPods = `
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: burstable}
@@ -108,15 +107,15 @@ spec:
     resources: {requests: {memory: 10Mi}, limits: {memory: 20Mi}}
 `
 
-// TestPodsHaveWhatTheyAskFor, as the kernel has it.
-func TestPodsHaveWhatTheyAskFor(t *testing.T) {
+// TestCgroups_MatchPodResources checks the CPU weights and the pod memory limit in the kernel.
+func TestCgroups_MatchPodResources(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
-	manifest(t, ns, needy)
+	manifest(t, ns, qosPods)
 	waitReady(t, ns, "app=burstable", hosts)
 	waitReady(t, ns, "app=besteffort", hosts)
 	for i := 1; i <= hosts; i++ {
-		eventually(t, time.Minute, fmt.Sprintf("the classes of host %d weigh what their pods ask for", i), func() error {
+		eventually(t, time.Minute, fmt.Sprintf("the QoS cgroup weights of host %d match the pods' requests", i), func() error {
 			l, err := client(t, "").CoreV1().Pods("").List(context.Background(), metav1.ListOptions{FieldSelector: "spec.nodeName=" + cluster.Host(i)})
 			if err != nil {
 				return err
@@ -154,7 +153,7 @@ func TestPodsHaveWhatTheyAskFor(t *testing.T) {
 			}
 		}
 		if p.Status.Phase != corev1.PodSucceeded {
-			return fmt.Errorf("it is %s", p.Status.Phase)
+			return fmt.Errorf("got %s", p.Status.Phase)
 		}
 		return nil
 	})

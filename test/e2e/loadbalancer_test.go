@@ -14,11 +14,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// TestLoadBalancerAddressFollowsItsNode: a Service of type LoadBalancer answers outside the hosts at an address of their
-// segment. Who uses it sees nothing of a restart of noded on the host that has the address, nor of that host's drain;
-// when the host loses power, the address answers at another host, without further failures, while the Node is still
-// Ready. With policy Local the servers see who asks.
-func TestLoadBalancerAddressFollowsItsNode(t *testing.T) {
+// TestLoadBalancer_Failover checks that a LoadBalancer Service is reachable from outside at an IP of the hosts' L2
+// network. Clients lose no request when the host that holds the IP restarts noded or is drained. When that host loses
+// power, another host takes over the IP, without further failures, while the Node is still Ready. With
+// externalTrafficPolicy Local the servers see the client's IP.
+func TestLoadBalancer_Failover(t *testing.T) {
 	whole(t)
 	ns := namespace(t)
 	manifest(t, ns, strings.Replace(site, "type: NodePort", "type: LoadBalancer", 1))
@@ -64,13 +64,13 @@ func TestLoadBalancerAddressFollowsItsNode(t *testing.T) {
 		return nil
 	})
 
-	local := func(policy string) {
+	setTrafficPolicy := func(policy string) {
 		change(t, "set the policy to "+policy, func() error {
 			_, err := client(t, "").CoreV1().Services(ns).Patch(context.Background(), "site", types.MergePatchType, []byte(`{"spec":{"externalTrafficPolicy":"`+policy+`"}}`), metav1.PatchOptions{})
 			return err
 		})
 	}
-	local("Local")
+	setTrafficPolicy("Local")
 	self := strings.TrimSuffix(cluster.Addr(0), "0") // NET.1 is the switch's
 	eventually(t, time.Minute, "the servers see the client's address", func() error {
 		answer, err := get(webFrom(from.from), from.url)
@@ -82,9 +82,9 @@ func TestLoadBalancerAddressFollowsItsNode(t *testing.T) {
 		}
 		return nil
 	})
-	local("Cluster")
+	setTrafficPolicy("Cluster")
 
-	d, stop := startDials(t, []route{from})
+	d, stop := startConnectionProber(t, []route{from})
 	cut := time.Now()
 	if err := cluster.Kill(t.Context(), holder); err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func holderOf(t *testing.T, addr string) int {
 	return found
 }
 
-// events are what was told of an object.
+// events returns the reason and message of an object's Events, oldest first.
 func events(t *testing.T, ns, name string) (out []string) {
 	t.Helper()
 	l, err := client(t, "").CoreV1().Events(ns).List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + name})

@@ -13,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
-// daemonMetric matches the metrics that describe the daemons. Those of pods are in TestDashboardsFindTheirSeries.
+// daemonMetric matches the metrics that describe the daemons. Those of pods are in TestMetrics_DashboardSeries.
 var daemonMetric = regexp.MustCompile(`(?m)^(controld|noded|scheduler|tripod)_\w+$`)
 
 // conditionalMetric matches the metrics that have no series before a snapshot is due, a controller has failed, or a

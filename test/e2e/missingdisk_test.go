@@ -7,22 +7,22 @@ import (
 	"time"
 )
 
-// A host's disk may not be mounted at boot, or be another one. Wherever one looks, one reads what is missing and what to
-// do; nothing is made in its place, and the data is there again with the disk.
-func TestADiskThatIsNotThereIsMissedByItsName(t *testing.T) {
+// A host's disk may be unmounted or replaced at boot. Logs, status commands and events must all say what is missing and
+// what to do. No empty replacement is created, and the data returns with the disk.
+func TestMissingDisk_ReportedAndRecovered(t *testing.T) {
 	const host = 1
 	reserveHost(t, host)
 	ns := namespace(t)
 	apply(t, ns, strings.Replace(databaseOn(host), "replicas: 2", "replicas: 1", 1))
 	waitReady(t, ns, "app=db", 1)
 	id := kubectl(t, "-n", ns, "exec", "db-0", "--", "cat", "/data/id")
-	says := func(what string, ask func() (string, error), parts ...string) {
+	wantOutput := func(what string, ask func() (string, error), parts ...string) {
 		t.Helper()
 		eventually(t, time.Minute, what, func() error {
 			out, _ := ask() // some fail, as they should
 			for _, p := range parts {
 				if !strings.Contains(strings.Join(strings.Fields(out), " "), p) {
-					return fmt.Errorf("it does not say %q: %s", p, out)
+					return fmt.Errorf("the output lacks %q: %s", p, out)
 				}
 			}
 			return nil
@@ -42,11 +42,11 @@ func TestADiskThatIsNotThereIsMissedByItsName(t *testing.T) {
 	token := strings.TrimSpace(in(t, leader(t), "controld token --role node -o token"))
 	in(t, host, off+"; mkdir /var/lib/noded; systemctl start --no-block noded")
 	for what, script := range map[string]string{"noded's journal": "journalctl -q -u noded -n 20", "its status": "noded status", "joining": "noded join " + token} {
-		says(what, on(host, script), "is node "+cluster.Host(host), "mount the disk")
+		wantOutput(what, on(host, script), "is node "+cluster.Host(host), "mount the disk")
 	}
 	in(t, host, "rmdir /var/lib/noded; ln -s /mnt/disk/noded /var/lib/noded")
 	for what, script := range map[string]string{"the status with a link": "noded status", "joining with a link": "noded join " + token} {
-		says(what, on(host, script), "is a link to /mnt/disk/noded")
+		wantOutput(what, on(host, script), "is a link to /mnt/disk/noded")
 	}
 	in(t, host, back)
 	whole(t)
@@ -57,14 +57,14 @@ func TestADiskThatIsNotThereIsMissedByItsName(t *testing.T) {
 	in(t, host, "mv /var/lib/noded/disks/volumes/"+volume+" /var/lib/noded/missed")
 	kubectl(t, "-n", ns, "scale", "statefulset", "db", "--replicas=1")
 	missed := "volume default/" + volume + " is not on node " + cluster.Host(host)
-	says("the pod's event", func() (string, error) { return tryKubectl("-n", ns, "get", "events") }, missed, "mount the disk")
-	says("noded status", on(host, "noded status"), missed)
-	says("why pvc", on(leader(t), "controld why pvc "+ns+"/data-db-0"), missed, "delete the claim and its pod")
-	says("why pod", on(leader(t), "controld why pod "+ns+"/db-0"), missed)
+	wantOutput("the pod's event", func() (string, error) { return tryKubectl("-n", ns, "get", "events") }, missed, "mount the disk")
+	wantOutput("noded status", on(host, "noded status"), missed)
+	wantOutput("why pvc", on(leader(t), "controld why pvc "+ns+"/data-db-0"), missed, "delete the claim and its pod")
+	wantOutput("why pod", on(leader(t), "controld why pod "+ns+"/db-0"), missed)
 	in(t, host, "mv /var/lib/noded/missed /var/lib/noded/disks/volumes/"+volume)
 	waitReady(t, ns, "app=db", 1)
 	if got := kubectl(t, "-n", ns, "exec", "db-0", "--", "cat", "/data/id"); got != id {
 		t.Errorf("the pod has %q, had %q", got, id)
 	}
-	says("noded status, with the volume back", on(host, "noded status"), "all is well")
+	wantOutput("noded status, with the volume back", on(host, "noded status"), "all is well")
 }

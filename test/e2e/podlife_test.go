@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// What charts do with volumes and logs: one volume below another, directories of the host that who is not root reads, the
-// log of the run that crashed last.
-func TestVolumesAndLogsOfPods(t *testing.T) {
+// This test covers what charts commonly rely on: nested volume mounts, hostPath directories read by a non-root user,
+// and the log of the last crashed container.
+func TestPod_NestedVolumesAndPreviousLogs(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
 	dir := "/var/tmp/" + ns
@@ -74,7 +74,7 @@ spec:
 	}
 	eventually(t, 2*time.Minute, "the pod finds its volumes", func() error {
 		if phase := field("volumes", ".status.phase"); phase != "Succeeded" {
-			return fmt.Errorf("it is %s", phase)
+			return fmt.Errorf("got %s", phase)
 		}
 		return nil
 	})
@@ -90,8 +90,8 @@ spec:
 	}
 }
 
-// A power cut leaves what the runtime kept of a pod's network empty. The pod runs again, and ends when it is deleted.
-func TestPodsOutliveAPowerCutsEmptyFiles(t *testing.T) {
+// A power cut can leave a pod's cached CNI result empty. The pod must still restart, and terminate when it is deleted.
+func TestPod_EmptyCNIResultAfterPowerCut(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
 	apply(t, ns, `

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// smallNode makes the spare host a node that a test can fill: little memory, few processes, and its state on a small disk.
-const smallNode = `
+// smallNodeSetup makes the spare host a node that a test can fill: little memory, few processes, and its state on a small disk.
+const smallNodeSetup = `
 truncate -s 300M /var/small.img
 mkfs.ext4 -q -F -N 8000 /var/small.img
 mkdir -p /small /etc/noded/pods
@@ -31,7 +31,7 @@ mkdir -p /var/lib/small-pool
 for n in web client; do cp /srv/images/$n.tar /var/lib/noded/images/; done
 `
 
-const noSmallNode = `
+const smallNodeTeardown = `
 noded reset --yes --delete-volumes
 umount /small
 sed -i '\,/small,d' /etc/fstab
@@ -39,13 +39,13 @@ rm -rf /var/small.img /etc/noded/pods /var/lib/small-pool /var/log/ends
 mv /root/noded.yaml /etc/noded/noded.yaml
 `
 
-// onSmall is a pod on that node.
-func onSmall(name, spec string) string {
+// smallNodePod returns the manifest of a pod on the small node.
+func smallNodePod(name, spec string) string {
 	return fmt.Sprintf("---\n{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: {app: %[1]s}}, spec: {nodeSelector: {kubernetes.io/hostname: %s}, tolerations: [{key: small, operator: Exists}], %s}}\n",
 		name, cluster.Host(spare), spec)
 }
 
-func answersAt(t *testing.T, port int32) (answer string) {
+func waitForHostPort(t *testing.T, port int32) (answer string) {
 	t.Helper()
 	eventually(t, 2*time.Minute, fmt.Sprintf("port %d of the small node answers", port), func() (err error) {
 		answer, err = get(web(2*time.Second), urlOf(cluster.Addr(spare), port))
@@ -54,23 +54,23 @@ func answersAt(t *testing.T, port int32) (answer string) {
 	return answer
 }
 
-func TestANodeLooksAfterItself(t *testing.T) {
+func TestNode_PressureStaticPodsAndShutdown(t *testing.T) {
 	parallel(t)
 	bootSpare(t)
 	node := cluster.Host(spare)
-	in(t, spare, smallNode)
+	in(t, spare, smallNodeSetup)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(in(t, spare, "journalctl --no-pager -u noded -n 100"))
 		}
-		in(t, spare, noSmallNode)
+		in(t, spare, smallNodeTeardown)
 		kubectl(t, "delete", "node", node)
 		whole(t)
 	})
 	in(t, spare, "noded join "+token(t, "node"))
 	ns := namespace(t)
 	manifest(t, ns, "{apiVersion: v1, kind: ConfigMap, metadata: {name: who}, data: {WHO: remembered}}\n"+
-		onSmall("web", `containers: [{name: c, image: "tripod.local/web:1", ports: [{containerPort: 8080, hostPort: 8081}], envFrom: [{configMapRef: {name: who}}]}]`))
+		smallNodePod("web", `containers: [{name: c, image: "tripod.local/web:1", ports: [{containerPort: 8080, hostPort: 8081}], envFrom: [{configMapRef: {name: who}}]}]`))
 	waitReady(t, ns, "app=web", 1)
 
 	l := startLoad(t, []route{{outside(), urlOf(cluster.Addr(spare), 8081)}})
@@ -81,56 +81,57 @@ func TestANodeLooksAfterItself(t *testing.T) {
 		{"pids", "for i in $(seq 400); do sleep 1000 & done; wait"},
 	} {
 		t.Run("a pod takes all "+c.resource, func(t *testing.T) {
-			manifest(t, ns, onSmall(c.resource, `volumes: [{name: e, emptyDir: {}}],
+			manifest(t, ns, smallNodePod(c.resource, `volumes: [{name: e, emptyDir: {}}],
  containers: [{name: c, image: "tripod.local/client:1", command: [sh, -c, '`+c.script+`'], volumeMounts: [{name: e, mountPath: /e}]}]`))
-			prints(t, "Failed Evicted The node was low on resource: "+c.resource, "get", "-n", ns, "pod", c.resource, "-o", "jsonpath={.status.phase} {.status.reason} {.status.message}")
-			prints(t, "[Ready]", "get", "node", node, "-o", `jsonpath=[{.status.conditions[?(@.status=="True")].type}]`)
-			prints(t, "[small]", "get", "node", node, "-o", "jsonpath=[{.spec.taints[*].key}]")
+			waitForOutput(t, "Failed Evicted The node was low on resource: "+c.resource, "get", "-n", ns, "pod", c.resource, "-o", "jsonpath={.status.phase} {.status.reason} {.status.message}")
+			waitForOutput(t, "[Ready]", "get", "node", node, "-o", `jsonpath=[{.status.conditions[?(@.status=="True")].type}]`)
+			waitForOutput(t, "[small]", "get", "node", node, "-o", "jsonpath=[{.spec.taints[*].key}]")
 		})
 	}
 	l.finish(t)
-	prints(t, "Running 0", "get", "-n", ns, "pod", "web", "-o", "jsonpath={.status.phase} {.status.containerStatuses[0].restartCount}")
+	waitForOutput(t, "Running 0", "get", "-n", ns, "pod", "web", "-o", "jsonpath={.status.phase} {.status.containerStatuses[0].restartCount}")
 
 	static := "static-" + node
 	t.Run("a static pod", func(t *testing.T) {
 		in(t, spare, `echo '{apiVersion: v1, kind: Pod, metadata: {name: static, namespace: `+ns+`},
  spec: {containers: [{name: c, image: "tripod.local/web:1", ports: [{containerPort: 8080, hostPort: 8082}]}]}}' >/etc/noded/pods/web.yaml`)
-		answersAt(t, 8082)
+		waitForHostPort(t, 8082)
 		ready := []string{"get", "-n", ns, "pod", static, "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}"}
-		prints(t, "true 0", ready...)
+		waitForOutput(t, "true 0", ready...)
 		kubectl(t, "-n", ns, "delete", "pod", static, "--timeout=1m")
-		prints(t, "true 0", ready...)
+		waitForOutput(t, "true 0", ready...)
 		eventually(t, time.Minute, "its log has the request", func() error {
 			out, err := tryKubectl("-n", ns, "logs", static)
 			if err == nil && !strings.Contains(out, "GET /") {
-				err = fmt.Errorf("it has %q", out)
+				err = fmt.Errorf("got %q", out)
 			}
 			return err
 		})
 	})
 
 	t.Run("a shutdown, and power-on without a peer", func(t *testing.T) {
-		// Each notes in a file of the host when it starts, and takes so many seconds to end.
-		noting := func(name string, seconds int, spec, volume string) string {
-			return onSmall(name, fmt.Sprintf(`%s volumes: [{name: ends, hostPath: {path: /var/log/ends, type: DirectoryOrCreate}}, {name: data, %s}],
+		// Each pod records its start and its termination in files on the host, and takes the given seconds to
+		// terminate.
+		recordingPod := func(name string, seconds int, spec, volume string) string {
+			return smallNodePod(name, fmt.Sprintf(`%s volumes: [{name: ends, hostPath: {path: /var/log/ends, type: DirectoryOrCreate}}, {name: data, %s}],
  containers: [{name: c, image: "tripod.local/client:1", volumeMounts: [{name: ends, mountPath: /ends}, {name: data, mountPath: /data}],
   command: [sh, -c, 'trap "sleep %d; echo -%s >>/ends/all; exit 0" TERM; echo +%[4]s >>/data/starts; cat /data/starts >/ends/%[4]s; sleep 1000 & wait']}]`, spec, volume, seconds, name))
 		}
 		manifest(t, ns, "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 400Mi}}}}\n"+
-			noting("db", 6, "", "persistentVolumeClaim: {claimName: data}")+ // longer than logind waits by itself
-			noting("needed", 0, "priorityClassName: system-cluster-critical,", "emptyDir: {}")+
-			noting("job", 0, "restartPolicy: Never,", "emptyDir: {}"))
-		noted := func(files, want string) {
+			recordingPod("db", 6, "", "persistentVolumeClaim: {claimName: data}")+ // longer than logind's default inhibitor delay
+			recordingPod("needed", 0, "priorityClassName: system-cluster-critical,", "emptyDir: {}")+
+			recordingPod("job", 0, "restartPolicy: Never,", "emptyDir: {}"))
+		wantRecorded := func(files, want string) {
 			t.Helper()
 			eventually(t, 2*time.Minute, files+" have "+want, func() error {
 				out, err := tryIn(spare, "cd /var/log/ends; cat "+files)
 				if got := strings.Join(strings.Fields(out), " "); err == nil && got != want {
-					err = fmt.Errorf("they have %q", got)
+					err = fmt.Errorf("got %q", got)
 				}
 				return err
 			})
 		}
-		noted("db needed job", "+db +needed +job")
+		wantRecorded("db needed job", "+db +needed +job")
 		before := strings.Fields(kubectl(t, "-n", ns, "get", "pods", "web", "db", "needed", "-o", "jsonpath={.items[*].status.podIP}"))
 		enter(t, stageBeforeOutage) // Earlier, the node could be off for so long that its pods are evicted.
 		in(t, spare, "systemctl poweroff")
@@ -140,23 +141,23 @@ func TestANodeLooksAfterItself(t *testing.T) {
 			}
 			return nil
 		})
-		prints(t, "Failed Terminated", "get", "-n", ns, "pod", "job", "-o", "jsonpath={.status.phase} {.status.reason}")
+		waitForOutput(t, "Failed Terminated", "get", "-n", ns, "pod", "job", "-o", "jsonpath={.status.phase} {.status.reason}")
 		kubectl(t, "-n", ns, "delete", "pod", "needed", "--force")
 
 		enterOutage(t, stageNoPeers)
-		if err := cluster.Stop(context.Background(), spare); err != nil { // takes its network and loop devices
+		if err := cluster.Stop(context.Background(), spare); err != nil { // releases the host's network and loop devices
 			t.Fatal(err)
 		}
 		if err := cluster.Start(context.Background(), spare); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		noted("all", "-job -db -needed")
-		answersAt(t, 8082)
-		if who := value(answersAt(t, 8081), "who"); who != "remembered" {
-			t.Errorf("of its ConfigMap the pod has %q", who)
+		wantRecorded("all", "-job -db -needed")
+		waitForHostPort(t, 8082)
+		if who := value(waitForHostPort(t, 8081), "who"); who != "remembered" {
+			t.Errorf("got the ConfigMap value %q, want remembered", who)
 		}
-		noted("db needed job", "+db +db +needed +needed +job")
+		wantRecorded("db needed job", "+db +db +needed +needed +job")
 		now := strings.Fields(in(t, spare, `cat /var/lib/cni/results/tripod-*-eth0 | grep -o '"address":"[^/]*' | cut -d'"' -f4`))
 		if len(now) < 4 || slices.ContainsFunc(now, func(a string) bool { return slices.Contains(before, a) }) {
 			t.Errorf("pods have the addresses %v, and had %v", now, before)
@@ -164,8 +165,8 @@ func TestANodeLooksAfterItself(t *testing.T) {
 		t.Logf("the last pods run %.0f s after the boot", time.Since(began).Seconds())
 
 		enter(t, stageAfterOutage)
-		noted("all", "-job -db -needed -needed")
-		prints(t, "true 1", "get", "-n", ns, "pod", "web", "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}")
+		wantRecorded("all", "-job -db -needed -needed")
+		waitForOutput(t, "true 1", "get", "-n", ns, "pod", "web", "-o", "jsonpath={.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount}")
 		eventually(t, time.Minute, "a pod has its token", func() error {
 			_, err := tryKubectl("-n", ns, "exec", "db", "--", "test", "-s", "/var/run/secrets/kubernetes.io/serviceaccount/token")
 			return err

@@ -12,8 +12,8 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// hand copies a file of one host to another one.
-func hand(t *testing.T, from, to int, path string) {
+// copyBetweenHosts copies a file to the same path on another host.
+func copyBetweenHosts(t *testing.T, from, to int, path string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -28,31 +28,31 @@ func hand(t *testing.T, from, to int, path string) {
 	}
 }
 
-// identity gives a host what identifies a peer of the cluster, as an operator with copies
-// of pki and peer.json would.
-func identity(t *testing.T, from, to int) {
+// copyPeerIdentity copies a peer's pki directory and peer.json to another host, as an operator with a backup of them
+// would.
+func copyPeerIdentity(t *testing.T, from, to int) {
 	t.Helper()
-	in(t, from, identityCopy)
-	hand(t, from, to, "/root/identity.tar")
-	in(t, to, identityBack)
+	in(t, from, saveIdentityScript)
+	copyBetweenHosts(t, from, to, "/root/identity.tar")
+	in(t, to, restoreIdentityScript)
 }
 
 const (
-	identityCopy = "umask 077; tar -C /var/lib/controld -cf /root/identity.tar pki peer.json"
-	identityBack = "tar -C /var/lib/controld -xf /root/identity.tar && chown -R controld: /var/lib/controld"
+	saveIdentityScript    = "umask 077; tar -C /var/lib/controld -cf /root/identity.tar pki peer.json"
+	restoreIdentityScript = "tar -C /var/lib/controld -xf /root/identity.tar && chown -R controld: /var/lib/controld"
 )
 
-// recoveryKey makes a new one and leaves it, as it was printed, in a file of host 1.
+// recoveryKey creates a recovery key and saves the command's output in a file on host 1.
 func recoveryKey(t *testing.T) (path string) {
 	t.Helper()
 	in(t, 1, "umask 077; controld recovery-key >/root/recovery.key")
 	return "/root/recovery.key"
 }
 
-// TestDrillBesideALivingCluster: a snapshot is restored on a spare host, for a drill and then
-// by somebody who forgot --alone and has copies of a peer's identity. Production, under
-// writes all the while, does not notice either.
-func TestDrillBesideALivingCluster(t *testing.T) {
+// TestRestore_BesideRunningCluster restores a snapshot on a spare host twice: as a test restore with --alone, and then
+// without --alone but with a copy of a peer's identity. Neither may affect the original cluster, which takes writes
+// throughout.
+func TestRestore_BesideRunningCluster(t *testing.T) {
 	reserveHost(t, spare)
 	bootSpare(t)
 	t.Cleanup(func() { in(t, spare, "controld reset --yes; rm -rf /var/lib/controld/snapshots") })
@@ -61,8 +61,8 @@ func TestDrillBesideALivingCluster(t *testing.T) {
 	key := recoveryKey(t)
 	const file = "/root/drill.db"
 	in(t, 1, "rm -f "+file+" && controld snapshot save "+file)
-	hand(t, 1, spare, file)
-	hand(t, 1, spare, key)
+	copyBetweenHosts(t, 1, spare, file)
+	copyBetweenHosts(t, 1, spare, key)
 	before, err := status(1)
 	if err != nil {
 		t.Fatal(err)
@@ -70,9 +70,9 @@ func TestDrillBesideALivingCluster(t *testing.T) {
 	w := startWriter(t, ns, "beside", "")
 	w.reset()
 
-	const there = "kubectl --kubeconfig /etc/controld/admin.kubeconfig "
+	const localKubectl = "kubectl --kubeconfig /etc/controld/admin.kubeconfig "
 	t.Log(in(t, spare, "controld snapshot restore --alone --recovery-key "+key+" --yes "+file))
-	in(t, spare, there+"-n "+ns+" get configmap kept")
+	in(t, spare, localKubectl+"-n "+ns+" get configmap kept")
 	if out, err := tryIn(spare, "controld token"); err == nil || !strings.Contains(err.Error(), "drill") {
 		t.Errorf("a drill lets hosts join: %v\n%s", err, out)
 	}
@@ -82,14 +82,14 @@ func TestDrillBesideALivingCluster(t *testing.T) {
 	w.advance(t, 20)
 
 	in(t, spare, "controld reset --yes")
-	identity(t, 1, spare)
+	copyPeerIdentity(t, 1, spare)
 	if out, err := tryIn(spare, "controld snapshot restore --yes "+file+" 2>&1"); err == nil || !strings.Contains(err.Error()+out, "controld follow") {
 		t.Errorf("a restore that reaches a living majority: %v\n%s", err, out)
 	}
 	w.advance(t, 20)
-	out, err := tryIn(2, "controld status 2>&1 || true") // host 1 is who the other one says it is
+	out, err := tryIn(2, "controld status 2>&1 || true") // query host 2, because the restored host uses the identity of host 1
 	if err != nil || !strings.Contains(out, "controld follow") || !strings.Contains(out, cluster.Addr(spare)) {
-		t.Errorf("production does not say who claims its place: %v\n%s", err, out)
+		t.Errorf("the original cluster does not report the split brain: %v\n%s", err, out)
 	}
 	in(t, spare, "controld reset --yes")
 
@@ -100,7 +100,7 @@ func TestDrillBesideALivingCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Terms may pass for want of processors, which the spare host takes as well.
+	// The Raft term is not compared: the spare host competes for CPU, which can cause elections.
 	if after.ClusterID != before.ClusterID {
 		t.Errorf("cluster %s became %s", before.ClusterID, after.ClusterID)
 	}
@@ -116,9 +116,9 @@ func wantAttachmentsInvalidated(t *testing.T, out string) {
 	}
 }
 
-// TestRecoverOnAPeerThatWasCutOff: controld recover on a peer whose cable was pulled, then
-// the cable back. Nothing that the majority acknowledged is gone, and one command ends it.
-func TestRecoverOnAPeerThatWasCutOff(t *testing.T) {
+// TestRecover_PartitionedPeer runs `controld recover` on a partitioned peer and then heals the partition. No write that
+// the quorum acknowledged is lost, and one command resolves the split brain.
+func TestRecover_PartitionedPeer(t *testing.T) {
 	whole(t)
 	ns := namespace(t)
 	ctx := context.Background()
@@ -166,10 +166,10 @@ func TestRecoverOnAPeerThatWasCutOff(t *testing.T) {
 	t.Logf("%d writes", acked)
 }
 
-// TestEveryHostIsLost: bare hosts with other addresses and one snapshot. With a former peer's
-// identity put back by hand kubectl works through the virtual address; with the recovery key
-// alone the whole cluster comes back, and the application answers again.
-func TestEveryHostIsLost(t *testing.T) {
+// TestRestore_AllHostsLost restores a snapshot on fresh hosts with different IPs. With a manual copy of a former peer's
+// identity, kubectl works through the virtual IP. With only the recovery key, the whole cluster is restored and the
+// application responds again.
+func TestRestore_AllHostsLost(t *testing.T) {
 	whole(t)
 	ctx := context.Background()
 	key := recoveryKey(t)
@@ -179,10 +179,10 @@ func TestEveryHostIsLost(t *testing.T) {
 	if err := cluster.Up(ctx, fresh[2]); err != nil {
 		t.Fatal(err)
 	}
-	hand(t, 1, fresh[0], file)
-	hand(t, 1, fresh[0], key)
-	in(t, 1, identityCopy)
-	hand(t, 1, fresh[0], "/root/identity.tar")
+	copyBetweenHosts(t, 1, fresh[0], file)
+	copyBetweenHosts(t, 1, fresh[0], key)
+	in(t, 1, saveIdentityScript)
+	copyBetweenHosts(t, 1, fresh[0], "/root/identity.tar")
 	for i := 1; i <= hosts; i++ {
 		if err := cluster.Kill(ctx, i); err != nil {
 			t.Fatal(err)
@@ -211,8 +211,8 @@ func TestEveryHostIsLost(t *testing.T) {
 	install(t, fresh...)
 	onHosts(t, "cat >/etc/noded/noded.yaml <<'END'\n"+string(config)+"END", fresh...)
 
-	// With copies of a former peer's identity, as before there were recovery keys.
-	in(t, fresh[0], identityBack)
+	// First restore with a copy of a former peer's identity and no recovery key.
+	in(t, fresh[0], restoreIdentityScript)
 	t.Log(in(t, fresh[0], "controld snapshot restore --yes "+file))
 	in(t, fresh[0], "kubectl --kubeconfig /etc/controld/admin.kubeconfig get namespaces")
 	kubectl(t, "get", "namespaces") // through the virtual address
@@ -221,15 +221,15 @@ func TestEveryHostIsLost(t *testing.T) {
 	t.Log(in(t, fresh[0], "controld snapshot restore --recovery-key "+key+" --yes "+file))
 	// The pods of a deleted Node are replaced after 40 s, and the new hosts join meanwhile.
 	kubectl(t, "delete", "node", cluster.Host(1), cluster.Host(2), cluster.Host(3))
-	line := func(role string) string {
+	joinToken := func(role string) string {
 		return strings.TrimSpace(in(t, fresh[0], "controld token -o token --role "+role))
 	}
 	for _, i := range fresh[1:] {
-		in(t, i, "controld join "+line("peer"))
+		in(t, i, "controld join "+joinToken("peer"))
 	}
 	onHosts(t, "cd /var/lib/noded/images; cp /srv/images/nginx.tar .part; mv .part nginx.tar", fresh...) // The application's image.
 	for _, i := range fresh {
-		in(t, i, "noded join "+line("node"))
+		in(t, i, "noded join "+joinToken("node"))
 	}
 	for i := 1; i <= hosts; i++ {
 		in(t, fresh[0], "controld member remove "+cluster.Host(i))

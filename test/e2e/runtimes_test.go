@@ -20,9 +20,9 @@ type runtimeHost struct {
 	node, ns string
 }
 
-// A node does what its containerd can, and says what to do about the rest. With RUNTIMES="1.7 2" (make runtimes) the spare
-// host goes from Debian's containerd to each of these in turn, under running pods.
-func TestANodeDoesWhatItsContainerdCan(t *testing.T) {
+// A node supports the features of its containerd version and explains how to get the others. With RUNTIMES="1.7 2"
+// (make runtimes), the spare host is upgraded from Debian's containerd to each version in turn while pods run.
+func TestContainerd_FeaturesByVersion(t *testing.T) {
 	upgrades := strings.Fields(os.Getenv("RUNTIMES"))
 	h := runtimeHost{i: 2}
 	if len(upgrades) > 0 {
@@ -32,33 +32,34 @@ func TestANodeDoesWhatItsContainerdCan(t *testing.T) {
 		parallel(t)
 	}
 	h.node, h.ns = cluster.Host(h.i), namespace(t)
-	t.Run("as it is", h.abilities)
+	t.Run("installed version", h.checkFeatures)
 	for _, version := range upgrades {
 		t.Run("upgraded to "+version, func(t *testing.T) { h.upgrade(t, version) })
-		t.Run("on "+version, h.abilities)
-		t.Run("joined again on "+version, h.configuration)
+		t.Run("on "+version, h.checkFeatures)
+		t.Run("joined again on "+version, h.checkGeneratedConfig)
 	}
-	if len(upgrades) > 0 && h.newer(t) {
-		t.Run("IDs outlast noded and a power cut", h.keptIDs)
+	if len(upgrades) > 0 && h.hasContainerd2(t) {
+		t.Run("IDs outlast noded and a power cut", h.checkIDAllocation)
 		t.Run("checkpoints", h.checkpoint)
 	}
 }
 
-// joinSpare makes the spare host a node for pods that name it, and what it was afterwards.
+// joinSpare joins the spare host as a tainted node, and resets it when the test ends.
 func joinSpare(t *testing.T) {
 	bootSpare(t)
 	t.Cleanup(func() {
 		in(t, spare, "noded reset --yes; mv /root/noded.yaml /etc/noded; rm /var/lib/noded/images/client.tar")
 		kubectl(t, "delete", "node", cluster.Host(spare))
-		giveRuntime(t, "debian")
+		installRuntime(t, "debian")
 	})
-	// The host's / is an overlay, of which few kernels map IDs; below containerd's directory is a real disk.
+	// The host's root is an overlayfs, for which few kernels support ID-mapped mounts. containerd's directory is on a
+	// real disk.
 	in(t, spare, `cp /etc/noded/noded.yaml /root; cp /srv/images/client.tar /var/lib/noded/images
 		printf 'stateDir: /var/lib/containerd/noded\ntaints: [spare:NoSchedule]\nevictionHard: {nodefs.available: 1Gi, imagefs.available: 1Gi}\n' >/etc/noded/noded.yaml`)
 	in(t, spare, "noded join "+token(t, "node"))
 }
 
-func giveRuntime(t *testing.T, what string) {
+func installRuntime(t *testing.T, what string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Minute) // it may have to be built
 	defer cancel()
@@ -67,7 +68,7 @@ func giveRuntime(t *testing.T, what string) {
 	}
 }
 
-// pod makes a pod that sleeps; spec and container are more fields of these, each followed by a comma.
+// pod creates a sleeping pod. spec and container are extra YAML fields, each followed by a comma.
 func (h runtimeHost) pod(t *testing.T, name, spec, container string) {
 	t.Helper()
 	apply(t, h.ns, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {%s nodeName: %s, terminationGracePeriodSeconds: 1,
@@ -83,14 +84,14 @@ func (h runtimeHost) remove(t *testing.T, pod string) {
 	kubectl(t, "-n", h.ns, "delete", "pod", pod, "--ignore-not-found", "--timeout=3m")
 }
 
-func (h runtimeHost) has(t *testing.T, pod, path, want string) {
+func (h runtimeHost) waitForField(t *testing.T, pod, path, want string) {
 	t.Helper()
-	prints(t, "<"+want+">", "-n", h.ns, "get", "pod", pod, "-o", "jsonpath=<{"+path+"}>")
+	waitForOutput(t, "<"+want+">", "-n", h.ns, "get", "pod", pod, "-o", "jsonpath=<{"+path+"}>")
 }
 
-func (h runtimeHost) told(t *testing.T, pod, want string) {
+func (h runtimeHost) waitForEvent(t *testing.T, pod, want string) {
 	t.Helper()
-	prints(t, want, "-n", h.ns, "get", "events", "--field-selector", "involvedObject.name="+pod)
+	waitForOutput(t, want, "-n", h.ns, "get", "events", "--field-selector", "involvedObject.name="+pod)
 }
 
 // sh runs a script in a pod as soon as that runs.
@@ -103,49 +104,49 @@ func (h runtimeHost) sh(t *testing.T, pod, script string) (out string) {
 	return strings.Join(strings.Fields(out), " ")
 }
 
-// newer says whether the host has containerd 2.
-func (h runtimeHost) newer(t *testing.T) bool {
+// hasContainerd2 reports whether the host runs containerd 2.
+func (h runtimeHost) hasContainerd2(t *testing.T) bool {
 	t.Helper()
 	return strings.Contains(in(t, h.i, "containerd --version"), " v2.")
 }
 
-func (h runtimeHost) askCheckpoint(pod string) (string, error) {
+func (h runtimeHost) requestCheckpoint(pod string) (string, error) {
 	return tryKubectl("create", "--raw", "/api/v1/nodes/"+h.node+"/proxy/checkpoint/"+h.ns+"/"+pod+"/c", "-f", "/dev/null")
 }
 
 const (
-	ownUsers     = "hostUsers: false,"
-	strictGroups = "securityContext: {runAsUser: 1000, runAsGroup: 2000, supplementalGroups: [3000], supplementalGroupsPolicy: Strict},"
-	someVolumes  = `volumes: [{name: image, image: {reference: "tripod.local/client:1"}}, {name: disk, emptyDir: {}}, {name: memory, emptyDir: {medium: Memory}}],`
-	theirMounts  = `volumeMounts: [{name: image, mountPath: /image}, {name: image, mountPath: /part, subPath: etc}, {name: disk, mountPath: /disk},
+	userNamespace      = "hostUsers: false,"
+	strictGroups       = "securityContext: {runAsUser: 1000, runAsGroup: 2000, supplementalGroups: [3000], supplementalGroupsPolicy: Strict},"
+	runtimeTestVolumes = `volumes: [{name: image, image: {reference: "tripod.local/client:1"}}, {name: disk, emptyDir: {}}, {name: memory, emptyDir: {medium: Memory}}],`
+	runtimeTestMounts  = `volumeMounts: [{name: image, mountPath: /image}, {name: image, mountPath: /part, subPath: etc}, {name: disk, mountPath: /disk},
     {name: memory, mountPath: /memory, readOnly: true, recursiveReadOnly: IfPossible}],`
 )
 
-func (h runtimeHost) abilities(t *testing.T) {
-	h.pod(t, "plain", someVolumes, theirMounts)
-	h.pod(t, "users", ownUsers+someVolumes+"securityContext: {fsGroup: 200},", theirMounts)
+func (h runtimeHost) checkFeatures(t *testing.T) {
+	h.pod(t, "plain", runtimeTestVolumes, runtimeTestMounts)
+	h.pod(t, "users", userNamespace+runtimeTestVolumes+"securityContext: {fsGroup: 200},", runtimeTestMounts)
 	h.pod(t, "strict", strictGroups, "")
 	if got := h.sh(t, "plain", "cat /proc/self/uid_map; stat -c %u /image/etc/passwd"); got != "0 0 4294967295 0" {
 		t.Errorf("a plain pod has %s", got)
 	}
-	prints(t, "here", "-n", h.ns, "logs", "plain")
-	h.measured(t, "plain")
-	const below = `.status.containerStatuses[0].volumeMounts[?(@.name=="memory")].recursiveReadOnly`
-	_, refusal := h.askCheckpoint("plain")
-	if !h.newer(t) {
-		h.has(t, "plain", below, "Disabled")
-		h.has(t, "strict", ".status.reason", "SupplementalGroupsPolicyNotSupported")
-		h.told(t, "users", "runtime does not support user namespaces: give the node containerd 2.0")
-		h.has(t, "users", ".status.phase", "Pending")
+	waitForOutput(t, "here", "-n", h.ns, "logs", "plain")
+	h.waitForStats(t, "plain")
+	const recursiveReadOnlyPath = `.status.containerStatuses[0].volumeMounts[?(@.name=="memory")].recursiveReadOnly`
+	_, refusal := h.requestCheckpoint("plain")
+	if !h.hasContainerd2(t) {
+		h.waitForField(t, "plain", recursiveReadOnlyPath, "Disabled")
+		h.waitForField(t, "strict", ".status.reason", "SupplementalGroupsPolicyNotSupported")
+		h.waitForEvent(t, "users", "runtime does not support user namespaces: give the node containerd 2.0")
+		h.waitForField(t, "users", ".status.phase", "Pending")
 		if refusal == nil || !strings.Contains(refusal.Error(), "they need containerd 2.0") {
 			t.Errorf("a checkpoint: %v", refusal)
 		}
 		return
 	}
-	prints(t, `{"recursiveReadOnlyMounts":true,"userNamespaces":true} {"supplementalGroupsPolicy":true}`,
+	waitForOutput(t, `{"recursiveReadOnlyMounts":true,"userNamespaces":true} {"supplementalGroupsPolicy":true}`,
 		"get", "node", h.node, "-o", "jsonpath={.status.runtimeHandlers[0].features} {.status.features}")
-	h.has(t, "plain", below, "Enabled")
-	h.has(t, "strict", ".status.containerStatuses[0].user.linux", `{"gid":2000,"supplementalGroups":[2000,3000],"uid":1000}`)
+	h.waitForField(t, "plain", recursiveReadOnlyPath, "Enabled")
+	h.waitForField(t, "strict", ".status.containerStatuses[0].user.linux", `{"gid":2000,"supplementalGroups":[2000,3000],"uid":1000}`)
 	if refusal == nil || !strings.Contains(refusal.Error(), "apt-get install criu") {
 		t.Errorf("a checkpoint without criu: %v", refusal)
 	}
@@ -154,17 +155,17 @@ func (h runtimeHost) abilities(t *testing.T) {
 	if got := h.sh(t, "users", "touch /disk/new; stat -L -c %u:%g /etc/passwd /etc/hosts /image/etc/passwd /part/passwd /disk/new /memory "+account); got != "0:0 0:0 0:0 0:0 0:200 0:200 0:200" {
 		t.Errorf("in a user namespace, files are of %s", got)
 	}
-	if first, count := h.ids(t, "users"); first < 65536 || count != 65536 {
+	if first, count := h.idRange(t, "users"); first < 65536 || count != 65536 {
 		t.Errorf("a pod has %d IDs from %d on", count, first)
 	}
 	h.sh(t, "users", "curl -sk https://kubernetes.default/version")
-	h.measured(t, "users")
+	h.waitForStats(t, "users")
 	kubectl(t, "-n", h.ns, "debug", "users", "-c", "debug", "--target=c", "--profile=baseline", "--image=tripod.local/client:1", "--", "cat", "/proc/self/uid_map")
-	prints(t, " 65536", "-n", h.ns, "logs", "users", "-c", "debug")
+	waitForOutput(t, " 65536", "-n", h.ns, "logs", "users", "-c", "debug")
 }
 
-// ids are those that a pod has of its host.
-func (h runtimeHost) ids(t *testing.T, pod string) (first, count int64) {
+// idRange returns the range of host IDs that is mapped into a pod's user namespace.
+func (h runtimeHost) idRange(t *testing.T, pod string) (first, count int64) {
 	t.Helper()
 	got := h.sh(t, pod, "cat /proc/self/uid_map")
 	if _, err := fmt.Sscanf(got, "0 %d %d", &first, &count); err != nil || got != h.sh(t, pod, "cat /proc/self/gid_map") {
@@ -173,8 +174,8 @@ func (h runtimeHost) ids(t *testing.T, pod string) (first, count int64) {
 	return first, count
 }
 
-// measured waits for the figures that come from containerd, and those of control groups.
-func (h runtimeHost) measured(t *testing.T, pod string) {
+// waitForStats waits until the summary has the pod's statistics from both containerd and cgroups.
+func (h runtimeHost) waitForStats(t *testing.T, pod string) {
 	t.Helper()
 	eventually(t, 3*time.Minute, "figures of "+pod, func() error {
 		var summary struct {
@@ -196,46 +197,47 @@ func (h runtimeHost) measured(t *testing.T, pod string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("there are %+v", summary.Pods)
+		return fmt.Errorf("got %+v", summary.Pods)
 	})
 }
 
-// upgrade: what the former containerd started goes on, starts again and ends under the new one, which imports archives too.
+// upgrade checks that a pod started by the old containerd keeps running, restarts and terminates under the new one, and
+// that image archives are still imported.
 func (h runtimeHost) upgrade(t *testing.T, version string) {
 	const self, restarts = "cat /proc/1/stat | cut -d' ' -f22; ls /image/etc/passwd", ".status.containerStatuses[0].restartCount"
-	h.pod(t, "former", someVolumes, theirMounts)
+	h.pod(t, "former", runtimeTestVolumes, runtimeTestMounts)
 	before := h.sh(t, "former", self)
 	address := kubectl(t, "-n", h.ns, "get", "pod", "former", "-o", "jsonpath={.status.podIP}")
-	giveRuntime(t, version)
-	prints(t, "containerd://v"+version, "get", "node", h.node, "-o", "jsonpath={.status.nodeInfo.containerRuntimeVersion}")
+	installRuntime(t, version)
+	waitForOutput(t, "containerd://v"+version, "get", "node", h.node, "-o", "jsonpath={.status.nodeInfo.containerRuntimeVersion}")
 	if after := h.sh(t, "former", self); after != before {
 		t.Errorf("its process began at %s, and now at %s", before, after)
 	}
-	h.has(t, "former", restarts, "0")
-	h.measured(t, "former")
+	h.waitForField(t, "former", restarts, "0")
+	h.waitForStats(t, "former")
 	h.sh(t, "former", "kill -USR1 1")
-	h.has(t, "former", restarts, "1")
+	h.waitForField(t, "former", restarts, "1")
 	h.sh(t, "former", self)
-	h.has(t, "former", ".status.podIP", address)
+	h.waitForField(t, "former", ".status.podIP", address)
 	h.remove(t, "former")
 
 	in(t, h.i, "ctr -n k8s.io images ls -q | xargs ctr -n k8s.io images rm --sync; cd /var/lib/noded/images; gzip -1 <client.tar >.new; touch -r client.tar .new; mv .new client.tar; systemctl restart noded")
-	h.pod(t, "imported", someVolumes, theirMounts)
+	h.pod(t, "imported", runtimeTestVolumes, runtimeTestMounts)
 	h.sh(t, "imported", self)
 	in(t, h.i, "cd /var/lib/noded/images; cp /srv/images/client.tar .new; mv .new client.tar")
 }
 
-// standIn is a runtime's program: runc, but for checkpoints, where it stands in for criu too.
-const standIn = `#!/bin/sh
+// fakeRuntime is an OCI runtime that calls runc, except that it fakes checkpoints without criu.
+const fakeRuntime = `#!/bin/sh
 touch /run/gpu-runtime-ran
 case "$*" in *" checkpoint "*) while [ "$1" != --image-path ]; do shift; done; mkdir -p "$2"; touch "$2/pstree.img"; exit ;; esac
 exec runc "$@"`
 
-// class adds a handler as docs/devices.md does, and returns the field by which a pod asks for it.
-func (h runtimeHost) class(t *testing.T) string {
-	in(t, h.i, "cat >/usr/local/bin/gpu-runtime <<'X'\n"+standIn+"\nX\nchmod +x /usr/local/bin/gpu-runtime")
+// addRuntimeClass adds a runtime handler as docs/devices.md describes, and returns the pod field that selects it.
+func (h runtimeHost) addRuntimeClass(t *testing.T) string {
+	in(t, h.i, "cat >/usr/local/bin/gpu-runtime <<'X'\n"+fakeRuntime+"\nX\nchmod +x /usr/local/bin/gpu-runtime")
 	file, plugin, head := "/etc/containerd/config.toml", "io.containerd.grpc.v1.cri", ""
-	if h.newer(t) {
+	if h.hasContainerd2(t) {
 		file, plugin, head = "/etc/containerd/conf.d/gpu.toml", "io.containerd.cri.v1.runtime", "version = 3"
 	}
 	in(t, h.i, fmt.Sprintf(`mkdir -p /etc/containerd/conf.d; cp /etc/containerd/config.toml /root
@@ -256,10 +258,11 @@ X
 	return "runtimeClassName: " + h.ns + ","
 }
 
-// configuration: the file that noded writes for this containerd works, also with another handler.
-func (h runtimeHost) configuration(t *testing.T) {
+// checkGeneratedConfig checks that the containerd configuration written by noded works, also with an additional
+// handler.
+func (h runtimeHost) checkGeneratedConfig(t *testing.T) {
 	in(t, h.i, "noded join "+token(t, "node"))
-	h.pod(t, "gpu", h.class(t), "")
+	h.pod(t, "gpu", h.addRuntimeClass(t), "")
 	h.pod(t, "cpu", "", "")
 	h.sh(t, "gpu", "true")
 	h.sh(t, "cpu", "true")
@@ -268,54 +271,56 @@ func (h runtimeHost) configuration(t *testing.T) {
 	h.remove(t, "cpu")
 
 	in(t, h.i, "sed -i -e 's/Cgroup = true/Cgroup = false/;t' -e 's/Cgroup = false/Cgroup = true/' /etc/containerd/config.toml; systemctl restart containerd")
-	eventually(t, time.Minute, "noded tells of another cgroup driver", func() error {
+	eventually(t, time.Minute, "noded reports the cgroup driver mismatch", func() error {
 		_, err := tryIn(h.i, "noded status | grep 'set SystemdCgroup'")
 		return err
 	})
 }
 
-// keptIDs: on a host with IDs for two pods, a third one waits until one of them has gone.
-func (h runtimeHost) keptIDs(t *testing.T) {
+// checkIDAllocation gives the host user namespace IDs for two pods, and checks that a third pod waits until one of them
+// is deleted.
+func (h runtimeHost) checkIDAllocation(t *testing.T) {
 	const first, count = 1 << 20, 2 << 16
 	t.Cleanup(func() { in(t, h.i, "sed -i /^kubelet:/d /etc/subuid /etc/subgid") })
 	in(t, h.i, fmt.Sprintf(`echo kubelet:%d:%d | tee -a /etc/subuid >>/etc/subgid
 		echo 'userNamespaces: {idsPerPod: %d}' >>/etc/noded/noded.yaml; systemctl restart noded`, first, 2*count, count))
-	h.pod(t, "one", ownUsers+someVolumes, theirMounts)
-	h.pod(t, "two", ownUsers, "")
-	one, n := h.ids(t, "one")
-	two, _ := h.ids(t, "two")
+	h.pod(t, "one", userNamespace+runtimeTestVolumes, runtimeTestMounts)
+	h.pod(t, "two", userNamespace, "")
+	one, n := h.idRange(t, "one")
+	two, _ := h.idRange(t, "two")
 	if min(one, two) != first || max(one, two) != first+count || n != count {
 		t.Fatalf("the pods have %d IDs, from %d and %d on", n, one, two)
 	}
 	h.sh(t, "one", "touch /disk/kept; chown 70000 /disk/kept")
 
 	in(t, h.i, "systemctl restart noded")
-	h.pod(t, "three", ownUsers, "")
-	h.told(t, "three", "IDs are free for its user namespace")
-	prints(t, "\nkubelet_started_user_namespaced_pods_errors_total ", "get", "--raw", "/api/v1/nodes/"+h.node+"/proxy/metrics")
+	h.pod(t, "three", userNamespace, "")
+	h.waitForEvent(t, "three", "IDs are free for its user namespace")
+	waitForOutput(t, "\nkubelet_started_user_namespaced_pods_errors_total ", "get", "--raw", "/api/v1/nodes/"+h.node+"/proxy/metrics")
 	if err := cluster.Kill(t.Context(), h.i); err != nil {
 		t.Fatal(err)
 	}
 	if err := cluster.Start(t.Context(), h.i); err != nil {
 		t.Fatal(err)
 	}
-	if again, _ := h.ids(t, "one"); again != one || h.sh(t, "one", "stat -c %u /disk/kept /image/etc") != "70000 0" {
+	if again, _ := h.idRange(t, "one"); again != one || h.sh(t, "one", "stat -c %u /disk/kept /image/etc") != "70000 0" {
 		t.Errorf("after a power cut a pod's IDs begin at %d, not at %d, or its files are another's", again, one)
 	}
 	h.remove(t, "two")
-	if three, _ := h.ids(t, "three"); three != two {
+	if three, _ := h.idRange(t, "three"); three != two {
 		t.Errorf("the third pod's IDs begin at %d, the free ones at %d", three, two)
 	}
 }
 
-// checkpoint: criu fails on a kernel that is newer than it; then the caller hears that. The container goes on either way.
+// checkpoint checkpoints containers. criu fails on kernels newer than itself, and the caller must then get its error.
+// The container keeps running in both cases.
 func (h runtimeHost) checkpoint(t *testing.T) {
-	giveRuntime(t, "criu")
-	h.pod(t, "stand-in", h.class(t), "")
+	installRuntime(t, "criu")
+	h.pod(t, "stand-in", h.addRuntimeClass(t), "")
 	h.pod(t, "criu", "", "")
 	for _, pod := range []string{"stand-in", "criu"} {
 		h.sh(t, pod, "echo evidence >/left")
-		out, err := h.askCheckpoint(pod)
+		out, err := h.requestCheckpoint(pod)
 		var answer struct{ Items []string }
 		switch {
 		case pod == "criu" && err != nil && strings.Contains(err.Error(), "criu failed"):
@@ -329,6 +334,6 @@ func (h runtimeHost) checkpoint(t *testing.T) {
 			}
 		}
 		h.sh(t, pod, "cat /left")
-		h.has(t, pod, ".status.containerStatuses[0].restartCount", "0")
+		h.waitForField(t, pod, ".status.containerStatuses[0].restartCount", "0")
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestSnapshotsTellWhatIsInThem: one that is saved by hand is verified, with the objects
-// that were there, and the list names the cluster of each.
-func TestSnapshotsTellWhatIsInThem(t *testing.T) {
+// TestSnapshot_VerifyAndList checks that verifying a manual snapshot counts its objects, and that the list shows each
+// snapshot's cluster.
+func TestSnapshot_VerifyAndList(t *testing.T) {
 	enter(t, stageOneHost) // It counts the Nodes, and there is a fourth one in stageSteady.
 	ns := namespace(t)
 	kubectl(t, "-n", ns, "create", "configmap", "kept", "--from-literal=k=v")
@@ -27,11 +27,11 @@ func TestSnapshotsTellWhatIsInThem(t *testing.T) {
 		t.Errorf("%+v", report)
 	}
 	if out := in(t, 1, "controld snapshot verify "+file); !strings.Contains(out, "sealed document") {
-		t.Errorf("it says\n%s", out)
+		t.Errorf("got\n%s", out)
 	}
 	in(t, 1, "truncate -s -1 "+file)
 	if out, err := tryIn(1, "controld snapshot verify "+file); err == nil || !strings.Contains(err.Error(), "byte") {
-		t.Errorf("a damaged one: %v\n%s", err, out)
+		t.Errorf("verifying a truncated snapshot: got %v, want an error about its bytes\n%s", err, out)
 	}
 	st, err := status(1)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-// busy wants more of a processor than it asked for, and than it may have.
-const busy = `
+// busyDeployment tries to use more CPU than its request and its limit.
+const busyDeployment = `
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: busy}
@@ -44,13 +44,14 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: viewer}]
 `
 
-// TestUsage: with nothing installed, kubectl top and an autoscaler have figures, and a node has the series of a kubelet.
-func TestUsage(t *testing.T) {
+// TestResourceMetrics_BuiltIn checks that kubectl top and an HPA work without metrics-server, and that a node serves
+// the kubelet's series.
+func TestResourceMetrics_BuiltIn(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
-	manifest(t, ns, busy)
+	manifest(t, ns, busyDeployment)
 	pod := waitReady(t, ns, "app=busy", 1)[0]
-	prints := func(args []string, patterns ...string) {
+	waitForMatches := func(args []string, patterns ...string) {
 		t.Helper()
 		eventually(t, time.Minute, "kubectl "+strings.Join(args, " "), func() error {
 			out, err := tryKubectl(args...)
@@ -63,20 +64,20 @@ func TestUsage(t *testing.T) {
 		})
 	}
 	for i := 1; i <= hosts; i++ {
-		prints([]string{"--server", "https://" + cluster.Addr(i) + ":6443", "top", "nodes", "--no-headers", "-l", "kubernetes.io/hostname!=" + cluster.Host(spare)}, fmt.Sprintf(`\A(\S+ +[1-9]\d*m +\d+%% +[1-9]\d*Mi +\d+%% *\n?){%d}\z`, hosts))
+		waitForMatches([]string{"--server", "https://" + cluster.Addr(i) + ":6443", "top", "nodes", "--no-headers", "-l", "kubernetes.io/hostname!=" + cluster.Host(spare)}, fmt.Sprintf(`\A(\S+ +[1-9]\d*m +\d+%% +[1-9]\d*Mi +\d+%% *\n?){%d}\z`, hosts))
 	}
-	prints([]string{"-n", ns, "--as", "viewer", "top", "pods", "--containers", "-l", "app=busy"}, "^"+pod.Name+` +main +[1-6]\dm +\d+Mi`)
-	prints([]string{"-n", ns, "get", "podmetrics"}, "^"+pod.Name+" ")
-	prints([]string{"explain", "podmetrics.containers"}, "usage")
+	waitForMatches([]string{"-n", ns, "--as", "viewer", "top", "pods", "--containers", "-l", "app=busy"}, "^"+pod.Name+` +main +[1-6]\dm +\d+Mi`)
+	waitForMatches([]string{"-n", ns, "get", "podmetrics"}, "^"+pod.Name+" ")
+	waitForMatches([]string{"explain", "podmetrics.containers"}, "usage")
 
 	node := func(path string) []string {
 		return []string{"get", "--raw", "/api/v1/nodes/" + pod.Spec.NodeName + "/proxy" + path}
 	}
 	of := func(name string) string { return "^" + name + `\{.*pod="` + pod.Name + `".*\} [0-9.]*[1-9]` }
-	prints(node("/metrics/cadvisor"), of("container_cpu_usage_seconds_total"), of("container_cpu_cfs_throttled_periods_total"), of("container_memory_working_set_bytes"),
+	waitForMatches(node("/metrics/cadvisor"), of("container_cpu_usage_seconds_total"), of("container_cpu_cfs_throttled_periods_total"), of("container_memory_working_set_bytes"),
 		of("container_spec_memory_limit_bytes"), of("container_network_receive_bytes_total"), of("container_processes"), "^container_scrape_error 0", `^machine_cpu_cores\{.*\} [1-9]`)
-	prints(node("/metrics/probes"), of("prober_probe_total"))
-	prints(node("/metrics"), "^kubelet_running_pods [1-9]", `^kubelet_runtime_operations_total\{operation_type="list_containers"\}`, "^kubelet_pleg_relist_interval_seconds_count [1-9]",
+	waitForMatches(node("/metrics/probes"), of("prober_probe_total"))
+	waitForMatches(node("/metrics"), "^kubelet_running_pods [1-9]", `^kubelet_runtime_operations_total\{operation_type="list_containers"\}`, "^kubelet_pleg_relist_interval_seconds_count [1-9]",
 		"^kubelet_certificate_manager_client_ttl_seconds [1-9]", `^rest_client_requests_total\{code="200"`)
 
 	var s statsapi.Summary
@@ -90,7 +91,7 @@ func TestUsage(t *testing.T) {
 			len(p.Containers) == 1 && p.Containers[0].Rootfs != nil && p.Containers[0].Logs != nil
 	}
 	if !found || len(s.Node.SystemContainers) != 3 || s.Node.Runtime.ImageFs == nil {
-		t.Errorf("the summary is not whole: %s", text)
+		t.Errorf("the summary is incomplete: %s", text)
 	}
 	waitReady(t, ns, "app=busy", 2)
 }

@@ -10,16 +10,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestALivingClusterGainsIPv6: one command makes a cluster dual-stack under requests and writes, of which none is lost.
-// One host has an address of IPv6 before, one gets it afterwards, and one never.
-func TestALivingClusterGainsIPv6(t *testing.T) {
+// TestDualStack_AddIPv6UnderLoad makes a running cluster dual-stack with one command, without losing a request or a
+// write. One host has an IPv6 address beforehand, one gets it afterwards, and one never does.
+func TestDualStack_AddIPv6UnderLoad(t *testing.T) {
 	enter(t, stageLast) // A cluster that has gained an IP family keeps it.
 	ns, rs, before := startSite(t)
 	address := func(i int) { in(t, i, "ip addr replace "+cluster.Addr6(i)+"/64 dev eth0 nodad") }
 	address(1)
 	segment := netip.MustParsePrefix(cluster.Addr6(1) + "/56").Masked()
 	if _, err := tryIn(1, "controld networks add ipv6 --cluster-cidr "+segment.String()); err == nil {
-		t.Fatal("the hosts' own network was taken for pods")
+		t.Fatal("a pod CIDR that overlaps the host network was accepted")
 	}
 
 	requests := startLoad(t, rs)

@@ -54,10 +54,10 @@ func peerTLS(name string) (func() (server, client *tls.Config, err error), error
 	}
 	der, err := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
 	if err != nil {
-		return nil, fmt.Errorf("make the peers' authority: %w", err)
+		return nil, fmt.Errorf("create the peer CA: %w", err)
 	}
 	if ca, err = x509.ParseCertificate(der); err != nil {
-		return nil, fmt.Errorf("make the peers' authority: %w", err)
+		return nil, fmt.Errorf("create the peer CA: %w", err)
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

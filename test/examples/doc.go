@@ -1,3 +1,3 @@
-// Package examples tests the packages of `make examples` on the cluster of `make up`, as an operator uses them: added to
-// the supply, installed by apt, asked from outside, removed. It leaves the cluster without them; the supply keeps them.
+// Package examples tests the packages of `make examples` on the cluster of `make up`. Like an operator, it adds them to
+// the supply, installs them with apt, sends requests from outside and removes them. The packages stay in the supply.
 package examples

@@ -17,7 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// ingress names no class: the default one takes it.
+// ingress has no ingressClassName, so the default IngressClass applies.
 const ingress = `
 apiVersion: v1
 kind: Secret

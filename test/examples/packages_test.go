@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// packages are also the names of their namespaces.
+// packages lists the example packages. Each installs into a namespace of the same name.
 const packages = "tripod-ingress tripod-prometheus"
 
 const apt = "DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o Dpkg::Use-Pty=0 "
@@ -25,7 +25,7 @@ func TestExamples(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := site{c}
-	cluster.Eventually(t, 2*time.Minute, "a whole cluster", s.Whole)
+	cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.Whole)
 	s.addBundle(t)
 	t.Cleanup(func() {
 		s.script(t, 1, apt+"purge "+packages)
@@ -38,8 +38,8 @@ func TestExamples(t *testing.T) {
 	t.Run("an Ingress answers from outside with its certificate", s.ingressAnswers)
 	t.Run("all peers and nodes are scraped", s.allAreScraped)
 	t.Run("the series of the rules exist", s.seriesExist)
-	t.Run("no alert fires at rest", s.silentAtRest)
-	t.Run("an Alertmanager hears of a stopped noded", s.stoppedNodedIsTold)
+	t.Run("no alert fires at rest", s.noAlertsWhenIdle)
+	t.Run("a stopped noded triggers an alert", s.stoppedNodedAlerts)
 	t.Run("removal prunes all but the data", s.removalPrunes)
 }
 
@@ -62,7 +62,7 @@ func (s site) addBundle(t *testing.T) {
 
 func (s site) removalPrunes(t *testing.T) {
 	s.script(t, 1, apt+"remove "+packages)
-	cluster.Eventually(t, 2*time.Minute, "the end of their objects", func() error {
+	cluster.Eventually(t, 2*time.Minute, "the packages' objects are deleted", func() error {
 		const kinds = "deployments,pods,services,configmaps,serviceaccounts,networkpolicies,poddisruptionbudgets,clusterroles,clusterrolebindings,ingressclasses"
 		all, err := s.Kubectl("get", kinds, "-A", "-o", `jsonpath={range .items[*]}{.kind} {.metadata.namespace} {.metadata.name} {"\n"}{end}`)
 		for line := range strings.Lines(all) {
@@ -79,7 +79,7 @@ func (s site) removalPrunes(t *testing.T) {
 	}
 }
 
-// kubectl takes its arguments as words.
+// kubectl runs kubectl with space-separated arguments.
 func (s site) kubectl(t *testing.T, words string) string {
 	t.Helper()
 	out, err := s.Kubectl(strings.Fields(words)...)
@@ -89,7 +89,7 @@ func (s site) kubectl(t *testing.T, words string) string {
 	return out
 }
 
-// apply has the objects of a manifest until the test ends; names is what kubectl calls them.
+// apply applies a manifest, and deletes the objects in names when the test ends.
 func (s site) apply(t *testing.T, namespace, names, manifest string) {
 	t.Helper()
 	t.Cleanup(func() { s.kubectl(t, "-n "+namespace+" delete --ignore-not-found "+names) })

@@ -16,8 +16,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// ask reads Prometheus' API from inside its pod, since its network policy lets nobody else.
-func (s site) ask(path string, data any) error {
+// queryAPI calls the Prometheus API from inside its pod, because its NetworkPolicy denies all other clients.
+func (s site) queryAPI(path string, data any) error {
 	out, err := s.Kubectl("-n", "tripod-prometheus", "exec", "deployment/prometheus", "--", "wget", "-qO-", "http://127.0.0.1:9090/api/v1/"+path)
 	if err != nil {
 		return err
@@ -25,10 +25,10 @@ func (s site) ask(path string, data any) error {
 	return json.Unmarshal([]byte(out), &struct{ Data any }{data})
 }
 
-// exists says by an error that an expression has no series.
+// exists returns an error if a PromQL expression yields no series.
 func (s site) exists(expression string) error {
 	var found struct{ Result []any }
-	if err := s.ask("query?query="+url.QueryEscape(expression), &found); err != nil {
+	if err := s.queryAPI("query?query="+url.QueryEscape(expression), &found); err != nil {
 		return err
 	}
 	if len(found.Result) == 0 {
@@ -41,7 +41,7 @@ type rule struct{ Name, Query, Health, State, LastError string }
 
 func (s site) rules() (all []rule, err error) {
 	var data struct{ Groups []struct{ Rules []rule } }
-	if err := s.ask("rules", &data); err != nil {
+	if err := s.queryAPI("rules", &data); err != nil {
 		return nil, err
 	}
 	for _, g := range data.Groups {
@@ -67,14 +67,16 @@ func (s site) allAreScraped(t *testing.T) {
 }
 
 var (
-	// selector finds the series of an expression, and functions of such a name with their bracket.
+	// selector matches the series selectors in an expression. It also matches similarly named functions, with their
+	// opening parenthesis.
 	selector = regexp.MustCompile(`\b(up|[a-z]+(?:_[a-z]+)+)\b(\{[^}]*\}|\()?`)
-	// later are series that a well peer lacks: of places that the fleet has not, and of what comes ten minutes after a start.
-	later = regexp.MustCompile(`place!="directory"|^controld_snapshot_check_success$`)
+	// optionalSeries matches series that a healthy peer may lack: those of snapshot destinations that the fleet does
+	// not have, and one that appears ten minutes after startup.
+	optionalSeries = regexp.MustCompile(`place!="directory"|^controld_snapshot_check_success$`)
 )
 
 func (s site) seriesExist(t *testing.T) {
-	// A peer that was restarted tells of no snapshot before its next one.
+	// A restarted peer exports no snapshot metric until its next snapshot.
 	if s.exists("controld_snapshot_last_success_timestamp_seconds") != nil {
 		s.script(t, 1, "controld snapshot save")
 	}
@@ -89,7 +91,7 @@ func (s site) seriesExist(t *testing.T) {
 			t.Errorf("%s names no series: %s", r.Name, r.Query)
 		}
 		for _, m := range found {
-			if m[2] != "(" && !later.MatchString(m[0]) {
+			if m[2] != "(" && !optionalSeries.MatchString(m[0]) {
 				named[m[0]] = r.Name
 			}
 		}
@@ -101,8 +103,8 @@ func (s site) seriesExist(t *testing.T) {
 	}
 }
 
-// silentAtRest wants no alert pending either: that would fire in its time.
-func (s site) silentAtRest(t *testing.T) {
+// noAlertsWhenIdle also rejects pending alerts, because they would fire later.
+func (s site) noAlertsWhenIdle(t *testing.T) {
 	cluster.Eventually(t, time.Minute, "rules that were evaluated, and are silent", func() error {
 		rules, err := s.rules()
 		for _, r := range rules {
@@ -114,13 +116,14 @@ func (s site) silentAtRest(t *testing.T) {
 	})
 }
 
-// alertmanager plays one, set as the manual says, and tells whether it has heard of an alert about a node.
+// alertmanager starts a fake Alertmanager, configured as the manual describes. The result becomes true when it receives
+// the alert for the node.
 func (s site) alertmanager(t *testing.T, alert, node string) *atomic.Bool {
 	l, err := s.Listen()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var heard atomic.Bool
+	var received atomic.Bool
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var alerts []struct{ Labels map[string]string }
 		if err := json.NewDecoder(r.Body).Decode(&alerts); err != nil {
@@ -128,7 +131,7 @@ func (s site) alertmanager(t *testing.T, alert, node string) *atomic.Bool {
 		}
 		for _, a := range alerts {
 			if a.Labels["alertname"] == alert && a.Labels["node"] == node {
-				heard.Store(true)
+				received.Store(true)
 			}
 		}
 	})}
@@ -136,24 +139,24 @@ func (s site) alertmanager(t *testing.T, alert, node string) *atomic.Bool {
 	t.Cleanup(func() { _ = server.Close() })
 	s.apply(t, "tripod-prometheus", "configmap/alertmanagers",
 		fmt.Sprintf("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: alertmanagers}\ndata: {site.yaml: '[{targets: [%q]}]'}", l.Addr()))
-	return &heard
+	return &received
 }
 
-func (s site) stoppedNodedIsTold(t *testing.T) {
-	// Another host than its own, whose noded brings it the ConfigMap.
+func (s site) stoppedNodedAlerts(t *testing.T) {
+	// Avoid the host of Prometheus, whose noded must deliver the ConfigMap.
 	host := cluster.Hosts
 	if s.kubectl(t, "-n tripod-prometheus get pods -o jsonpath={.items[0].spec.nodeName}") == s.Host(host) {
 		host--
 	}
-	heard := s.alertmanager(t, "TripodNodeDown", s.Host(host))
+	received := s.alertmanager(t, "TripodNodeDown", s.Host(host))
 	t.Cleanup(func() {
 		s.script(t, host, "systemctl start noded")
-		cluster.Eventually(t, 2*time.Minute, "a whole cluster", s.Whole)
+		cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.Whole)
 	})
 	s.script(t, host, "systemctl stop noded")
 	cluster.Eventually(t, 4*time.Minute, "the alert", func() error {
-		if !heard.Load() {
-			return fmt.Errorf("nothing was heard of %s", s.Host(host))
+		if !received.Load() {
+			return fmt.Errorf("got no alert for %s", s.Host(host))
 		}
 		return nil
 	})

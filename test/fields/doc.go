@@ -1,6 +1,5 @@
-// Package fields holds a word on every field that a user can set in a Pod, a Service or
-// a PersistentVolume, and on the annotations that Kubernetes knows: what Tripod does with
-// it. fields.txt has the words, and its head says how they are written. The test goes over
-// the API's own types, so that a field that a new version of Kubernetes brings fails it
-// until somebody has decided; and it looks at the code, or runs it, for what a word claims.
+// Package fields checks that Tripod's handling of every Pod, Service and PersistentVolume spec field, and of every
+// well-known annotation, is recorded in fields.txt. The header of that file describes its format. The test walks the
+// API types, so it fails for a field added by a new Kubernetes version until that field has an entry. It verifies each
+// entry by parsing or running the code.
 package fields

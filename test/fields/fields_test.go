@@ -20,23 +20,24 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
 )
 
-const top = "../../" // of the tree
+const top = "../../" // the repository root
 
-// word is what becomes of one field.
-type word struct {
+// entry records how Tripod handles one field.
+type entry struct {
 	line          int
 	verdict, rest string
 	used          bool
 }
 
-// words reads fields.txt: a type or "annotations", and indented below it a line for each field.
-func words(t *testing.T) map[string]*word {
+// readEntries parses fields.txt. Each section starts with a type name or "annotations" and has one indented line per
+// field.
+func readEntries(t *testing.T) map[string]*entry {
 	t.Helper()
 	b, err := os.ReadFile("fields.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := map[string]*word{}
+	out := map[string]*entry{}
 	kind := ""
 	for i, l := range strings.Split(string(b), "\n") {
 		switch {
@@ -49,15 +50,15 @@ func words(t *testing.T) map[string]*word {
 		f := strings.SplitN(strings.TrimSpace(l), " ", 3)
 		key := kind + "." + f[0]
 		if len(f) < 2 || out[key] != nil {
-			t.Fatalf("fields.txt:%d: %q is no FIELD VERDICT …, or the second of its field", i+1, l)
+			t.Fatalf("fields.txt:%d: %q is a duplicate or does not have the form FIELD VERDICT …", i+1, l)
 		}
-		out[key] = &word{line: i + 1, verdict: f[1], rest: strings.Join(f[2:], "")}
+		out[key] = &entry{line: i + 1, verdict: f[1], rest: strings.Join(f[2:], "")}
 	}
 	return out
 }
 
-// module is where a module lies that this one needs.
-func module(name string) (string, error) {
+// moduleDir returns the directory of a dependency.
+func moduleDir(name string) (string, error) {
 	b, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", name).Output()
 	if dir := strings.TrimSpace(string(b)); err == nil && dir != "" {
 		return dir, nil
@@ -65,10 +66,10 @@ func module(name string) (string, error) {
 	return "", fmt.Errorf("module %s is not here: %w", name, err)
 }
 
-// source is a file of this tree or, from k8s.io/ on, of a module.
+// source is a parsed Go file of this repository, or of a dependency if its path starts with k8s.io/.
 type source struct {
 	selectors map[string]bool // names after a dot
-	strings   string          // what it says
+	strings   string          // all string literals, separated by newlines
 }
 
 type sources struct {
@@ -84,7 +85,7 @@ func (s *sources) read(path string) (*source, error) {
 	if parts := strings.SplitN(path, "/", 3); parts[0] == "k8s.io" {
 		m := parts[0] + "/" + parts[1]
 		if s.modules[m] == "" {
-			dir, err := module(m)
+			dir, err := moduleDir(m)
 			if err != nil {
 				return nil, err
 			}
@@ -115,21 +116,21 @@ func (s *sources) read(path string) (*source, error) {
 	return out, nil
 }
 
-// plant sets the field at the end of a path in v, whatever must be there for it to be.
-func plant(v reflect.Value, path []int) {
+// setField sets the field at the index path in v, allocating pointers and slices along the way.
+func setField(v reflect.Value, path []int) {
 	switch {
 	case v.Kind() == reflect.Pointer:
 		if v.IsNil() {
 			v.Set(reflect.New(v.Type().Elem()))
 		}
-		plant(v.Elem(), path)
+		setField(v.Elem(), path)
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:
 		if v.Len() == 0 {
 			v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		}
-		plant(v.Index(0), path)
+		setField(v.Index(0), path)
 	case len(path) > 0:
-		plant(v.Field(path[0]), path[1:])
+		setField(v.Field(path[0]), path[1:])
 	case v.CanInt():
 		v.SetInt(1)
 	case v.Kind() == reflect.String:
@@ -142,13 +143,13 @@ func plant(v reflect.Value, path []int) {
 func podWith(path []int) *v1.Pod {
 	p := &v1.Pod{}
 	if len(path) > 0 {
-		plant(reflect.ValueOf(&p.Spec), path)
+		setField(reflect.ValueOf(&p.Spec), path)
 	}
 	return p
 }
 
-// nothing is a host that can nothing beyond what every node can.
-func nothing(t *testing.T) unmet.Host {
+// minimalHost returns a host without any optional capability.
+func minimalHost(t *testing.T) unmet.Host {
 	t.Helper()
 	s, err := unmet.AllowSysctls(nil)
 	if err != nil {
@@ -159,9 +160,8 @@ func nothing(t *testing.T) unmet.Host {
 
 var quoted = regexp.MustCompile(`^(\S+) "(.+)"$`)
 
-// check says what is wrong with a word on a field that the API calls name and Go field.
-// path leads to it from a pod's spec.
-func (w *word) check(t *testing.T, src *sources, field string, path []int) error {
+// check verifies the entry for the given Go field. path is the field's index path in a PodSpec, or nil for other types.
+func (w *entry) check(t *testing.T, src *sources, field string, path []int) error {
 	switch w.verdict {
 	case "done":
 		if w.rest == "" {
@@ -181,14 +181,14 @@ func (w *word) check(t *testing.T, src *sources, field string, path []int) error
 			}
 		}
 	case "refused", "told":
-		say := func(p *v1.Pod) bool { return unmet.Refuse(p, nothing(t)) != nil }
+		isReported := func(p *v1.Pod) bool { return unmet.Refuse(p, minimalHost(t)) != nil }
 		if w.verdict == "told" {
-			say = func(p *v1.Pod) bool { return len(unmet.Told(p)) > 0 }
+			isReported = func(p *v1.Pod) bool { return len(unmet.Told(p)) > 0 }
 		}
 		if path == nil {
 			return fmt.Errorf("only fields of a pod's spec are %s", w.verdict)
 		}
-		if say(podWith(path[:len(path)-1])) || !say(podWith(path)) {
+		if isReported(podWith(path[:len(path)-1])) || !isReported(podWith(path)) {
 			return fmt.Errorf("a pod with it is not %s for it", w.verdict)
 		}
 	case "says":
@@ -213,8 +213,8 @@ func (w *word) check(t *testing.T, src *sources, field string, path []int) error
 	return nil
 }
 
-func TestEveryFieldHasAWord(t *testing.T) {
-	all, src := words(t), &sources{map[string]*source{}, map[string]string{}}
+func TestFields_AllHaveEntries(t *testing.T) {
+	all, src := readEntries(t), &sources{map[string]*source{}, map[string]string{}}
 	seen := map[reflect.Type]bool{}
 	var walk func(typ reflect.Type, path []int)
 	walk = func(typ reflect.Type, path []int) {
@@ -225,7 +225,7 @@ func TestEveryFieldHasAWord(t *testing.T) {
 			return
 		}
 		seen[typ] = true
-		if typ == reflect.TypeFor[v1.EphemeralContainerCommon]() { // the same fields, as the compiler sees to
+		if typ == reflect.TypeFor[v1.EphemeralContainerCommon]() { // the compiler guarantees that both have the same fields
 			typ = reflect.TypeFor[v1.Container]()
 		}
 		for i := range typ.NumField() {
@@ -241,7 +241,7 @@ func TestEveryFieldHasAWord(t *testing.T) {
 			}
 			w := all[typ.Name()+"."+name]
 			if w == nil {
-				t.Errorf("%s.%s: fields.txt has no word on it: see that it is done, refused, or told to the user", typ.Name(), name)
+				t.Errorf("%s.%s has no entry in fields.txt: implement the field, reject it, or warn the user", typ.Name(), name)
 				continue
 			}
 			if !w.used {
@@ -262,7 +262,7 @@ func TestEveryFieldHasAWord(t *testing.T) {
 	for _, key := range annotations(t) {
 		w := all["annotations."+key]
 		if w == nil {
-			t.Errorf("annotation %s: fields.txt has no word on it", key)
+			t.Errorf("annotation %s has no entry in fields.txt", key)
 			continue
 		}
 		w.used = true
@@ -293,7 +293,7 @@ func TestEveryFieldHasAWord(t *testing.T) {
 // annotations are those that the API has constants for.
 func annotations(t *testing.T) []string {
 	t.Helper()
-	dir, err := module("k8s.io/api")
+	dir, err := moduleDir("k8s.io/api")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -304,7 +304,7 @@ func annotations(t *testing.T) []string {
 	var out []string
 	ast.Inspect(f, func(n ast.Node) bool {
 		if l, ok := n.(*ast.BasicLit); ok && l.Kind == token.STRING {
-			// The others are values, and beginnings of keys.
+			// The other constants are values and key prefixes.
 			if key, err := strconv.Unquote(l.Value); err == nil && strings.Contains(key, ".") && !strings.HasSuffix(key, "kubectl.kubernetes.io/") {
 				out = append(out, key)
 			}
@@ -317,8 +317,8 @@ func annotations(t *testing.T) []string {
 	return out
 }
 
-// A word that claims what is not so is found.
-func TestWordsAreHeldToWhatTheySay(t *testing.T) {
+// An entry that does not match the code must be rejected.
+func TestEntryCheck_RejectsFalseEntries(t *testing.T) {
 	spec := reflect.TypeFor[v1.PodSpec]()
 	src := &sources{map[string]*source{}, map[string]string{}}
 	for _, c := range []struct{ field, verdict, rest, want string }{
@@ -336,7 +336,7 @@ func TestWordsAreHeldToWhatTheySay(t *testing.T) {
 		{"HostUsers", "ignored", "nobody asked for it so far", "is not one of"},
 	} {
 		f, _ := spec.FieldByName(c.field)
-		err := (&word{verdict: c.verdict, rest: c.rest}).check(t, src, c.field, f.Index)
+		err := (&entry{verdict: c.verdict, rest: c.rest}).check(t, src, c.field, f.Index)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s %s %s: %v, want %q", c.field, c.verdict, c.rest, err, c.want)
 		}

@@ -1,4 +1,4 @@
-// Package guesthost tests noded on a host as Debian 12 boots it: cgroup v2 alone, slices of systemd, swap, logind. The host
-// is test/guest/host, a node of the cluster of `make up`. With -short the tests take fewer pods and less memory;
-// with -keep the host stays on after them.
+// Package guesthost tests noded in a Debian 12 virtual machine with cgroup v2, systemd slices, swap and logind.
+// test/guest/host boots the machine and joins it to the cluster of `make up`. With -short the tests use fewer pods and
+// less memory. With -keep the machine keeps running afterwards.
 package guesthost

@@ -12,7 +12,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-func ofNode(t *testing.T, path string) []byte {
+func getFromNode(t *testing.T, path string) []byte {
 	t.Helper()
 	var page []byte
 	await(t, "the node answers "+path, func() (err error) {
@@ -24,11 +24,11 @@ func ofNode(t *testing.T, path string) []byte {
 
 func summary(t *testing.T) (s statsapi.Summary) {
 	t.Helper()
-	must(t, json.Unmarshal(ofNode(t, "stats/summary"), &s))
+	must(t, json.Unmarshal(getFromNode(t, "stats/summary"), &s))
 	return s
 }
 
-func (s space) statsOf(all statsapi.Summary, pod string) statsapi.PodStats {
+func (s testNamespace) statsOf(all statsapi.Summary, pod string) statsapi.PodStats {
 	s.Helper()
 	for _, p := range all.Pods {
 		if p.PodRef.Namespace == s.name && p.PodRef.Name == pod && len(p.Containers) == 1 {
@@ -39,25 +39,25 @@ func (s space) statsOf(all statsapi.Summary, pod string) statsapi.PodStats {
 	return statsapi.PodStats{}
 }
 
-// resize returns the pod when its container has the resources of this patch.
-func (s space) resize(name, resources string) *v1.Pod {
+// resize patches the resources of a pod's container and waits until they are applied.
+func (s testNamespace) resize(name, resources string) *v1.Pod {
 	s.Helper()
 	s.kubectl("patch", "pod", name, "--subresource=resize", "-p", `{"spec": {"containers": [{"name": "c", "resources": `+resources+`}]}}`)
-	return s.until(name, "is resized", func(p *v1.Pod) bool {
+	return s.waitForPod(name, "is resized", func(p *v1.Pod) bool {
 		has, wants := status(p).Resources, p.Spec.Containers[0].Resources
 		return has != nil && has.String() == wants.String() && !strings.Contains(p.Status.String(), "PodResize")
 	})
 }
 
-func TestUsageIsTold(t *testing.T) {
-	s := newSpace(t)
-	s.apply(s.pod("known", `limits: {cpu: 200m, memory: 100Mi}`, "dd if=/dev/zero of=/host/out bs=1M count=2 oflag=direct; timeout 600 sh -c 'while :; do :; done' & "+hold(50, "known")))
-	s.running("known")
-	s.wrote("known")
+func TestStats_MatchUsage(t *testing.T) {
+	s := newTestNamespace(t)
+	s.apply(s.pod("known", `limits: {cpu: 200m, memory: 100Mi}`, "dd if=/dev/zero of=/host/out bs=1M count=2 oflag=direct; timeout 600 sh -c 'while :; do :; done' & "+holdMemory(50, "known")))
+	s.waitForRunning("known")
+	s.waitForFiles("known")
 	within := func(what string, got, least, most float64) {
 		t.Helper()
 		if t.Logf("%s: %v", what, got); got < least || got > most {
-			t.Errorf("%s shall be from %v to %v", what, least, most)
+			t.Errorf("%s: got %v, want %v to %v", what, got, least, most)
 		}
 	}
 	all := summary(t)
@@ -74,7 +74,7 @@ func TestUsageIsTold(t *testing.T) {
 	within("the pod's processes", float64(*pod.ProcessStats.ProcessCount), 5, 9)
 	within("system containers", float64(len(n.SystemContainers)), 3, 3)
 
-	page := ofNode(t, "metrics/cadvisor")
+	page := getFromNode(t, "metrics/cadvisor")
 	for name, bounds := range map[string][2]float64{
 		"container_memory_rss": {50 * mib, 70 * mib}, "container_spec_memory_limit_bytes": {100 * mib, 100 * mib}, "container_memory_swap": {0, 0},
 		"container_spec_cpu_quota": {20000, 20000}, "container_cpu_cfs_throttled_periods_total": {1, 6000}, "container_fs_writes_bytes_total": {2 * mib, 10 * mib},
@@ -92,7 +92,7 @@ func TestUsageIsTold(t *testing.T) {
 
 	var top string
 	await(t, "kubectl top has the pod", func() (err error) {
-		top, err = fleetOf.Kubectl("top", "pod", "-n", s.name, "known", "--no-headers")
+		top, err = testCluster.Kubectl("top", "pod", "-n", s.name, "known", "--no-headers")
 		return err
 	})
 	var cpu, memory float64
@@ -102,84 +102,85 @@ func TestUsageIsTold(t *testing.T) {
 	within("top's MiB", memory, 50, 75)
 }
 
-func TestLimitsHoldChangeAndLast(t *testing.T) {
-	s := newSpace(t)
-	in(t, "mkdir -p %s; mkfifo %[1]s/gate", s.dir())
-	s.apply(s.pod("growing", `limits: {cpu: 255m, memory: 100Mi}`, ": </host/gate; "+hold(150, "growing"), hostNetwork),
+func TestLimits_SurviveResizeAndReload(t *testing.T) {
+	s := newTestNamespace(t)
+	runOnHost(t, "mkdir -p %s; mkfifo %[1]s/gate", s.dir())
+	s.apply(s.pod("growing", `limits: {cpu: 255m, memory: 100Mi}`, ": </host/gate; "+holdMemory(150, "growing"), hostNetwork),
 		s.pod("forking", burstable+", limits: {memory: 300Mi}", "(for i in $(seq 200); do sleep 3000 & done); : >/host/forked; exec sleep 3000", hostNetwork))
-	s.running("growing")
-	growing, forking := s.resize("growing", `{"requests": {"cpu": "505m", "memory": "200Mi"}, "limits": {"cpu": "505m", "memory": "200Mi"}}`), s.running("forking")
-	s.wrote("forked")
-	if n := numbers(t, "cat %s/pids.current", podGroup(forking))[0]; n > podPIDs || n < podPIDs-5 {
+	s.waitForRunning("growing")
+	growing, forking := s.resize("growing", `{"requests": {"cpu": "505m", "memory": "200Mi"}, "limits": {"cpu": "505m", "memory": "200Mi"}}`), s.waitForRunning("forking")
+	s.waitForFiles("forked")
+	if n := readInts(t, "cat %s/pids.current", podCgroup(forking))[0]; n > podPIDs || n < podPIDs-5 {
 		t.Errorf("a pod that wants 200 processes has %d, and may have %d", n, podPIDs)
 	}
 
 	attributes := func() string {
-		return in(t, `cd %s; grep -r --include=cpu.weight --include=cpu.max --include=pids.max --include=memory.min --include=memory.low --include=memory.max \
-			--include=memory.swap.max --include=memory.oom.group . . | sort`, allPods)
+		return runOnHost(t, `cd %s; grep -r --include=cpu.weight --include=cpu.max --include=pids.max --include=memory.min --include=memory.low --include=memory.max \
+			--include=memory.swap.max --include=memory.oom.group . . | sort`, podsCgroup)
 	}
 	wanted := []string{
-		podGroup(growing) + "/memory.max:209715200", podGroup(growing) + "/memory.min:209715200", podGroup(growing) + "/cpu.weight:20", podGroup(growing) + "/cpu.max:51000 100000",
-		containerGroup(growing) + "/memory.max:209715200", containerGroup(growing) + "/memory.min:209715200", containerGroup(growing) + "/memory.oom.group:1",
-		containerGroup(forking) + "/pids.max:max", containerGroup(forking) + "/memory.low:209715200", allPods + "/memory.min:209715200", allPods + "/kubepods-burstable.slice/memory.low:209715200",
-		allPods + "/kubepods-besteffort.slice/cpu.weight:1", allPods + "/cpu.weight:79",
+		podCgroup(growing) + "/memory.max:209715200", podCgroup(growing) + "/memory.min:209715200", podCgroup(growing) + "/cpu.weight:20", podCgroup(growing) + "/cpu.max:51000 100000",
+		containerCgroup(growing) + "/memory.max:209715200", containerCgroup(growing) + "/memory.min:209715200", containerCgroup(growing) + "/memory.oom.group:1",
+		containerCgroup(forking) + "/pids.max:max", containerCgroup(forking) + "/memory.low:209715200", podsCgroup + "/memory.min:209715200", podsCgroup + "/kubepods-burstable.slice/memory.low:209715200",
+		podsCgroup + "/kubepods-besteffort.slice/cpu.weight:1", podsCgroup + "/cpu.weight:79",
 	}
 	var before string
-	await(t, "the classes follow their pods", func() error {
+	await(t, "the pod and QoS cgroups have the expected attributes", func() error {
 		before = attributes()
 		for _, want := range wanted {
-			if want = "." + strings.TrimPrefix(want, allPods); !strings.Contains(before+"\n", want+"\n") {
+			if want = "." + strings.TrimPrefix(want, podsCgroup); !strings.Contains(before+"\n", want+"\n") {
 				return fmt.Errorf("the kernel lacks %s", want)
 			}
 		}
 		return nil
 	})
 	for _, command := range []string{"systemctl daemon-reload", "systemctl daemon-reexec", "systemctl restart containerd noded"} {
-		in(t, "%s; systemctl show -p Version", command) // it answers when it has done what a reload queued
+		runOnHost(t, "%s; systemctl show -p Version", command) // systemd responds only after the work queued by the reload
 		s.statsOf(summary(t), "growing")
 		await(t, "after "+command+" the kernel has what it had", func() error {
 			for l := range strings.SplitSeq(attributes(), "\n") {
-				// systemd keeps whole percents of a processor; and a sandbox has one process.
+				// systemd rounds CPU quotas to whole percents. memory.oom.group does not matter for a sandbox, which
+				// has one process.
 				if !strings.Contains(before+"\n", l+"\n") && !strings.Contains(l, ".scope/cpu.max:51000 ") && !strings.HasSuffix(l, ".scope/memory.oom.group:1") {
-					return fmt.Errorf("it has %s", l)
+					return fmt.Errorf("got %s", l)
 				}
 			}
 			return nil
 		})
 	}
-	in(t, "timeout 200 sh -c ': >%s/gate'", s.dir())
-	s.wrote("growing") // more than its first limit
-	s.unharmed(growing)
-	s.unharmed(forking)
+	runOnHost(t, "timeout 200 sh -c ': >%s/gate'", s.dir())
+	s.waitForFiles("growing") // more than its first limit
+	s.wantNotRestarted(growing)
+	s.wantNotRestarted(forking)
 	s.kubectl("delete", "pods", "--all", "--grace-period=1")
 	await(t, "nothing of the pods is left with systemd or the kernel", func() error {
-		if left := in(t, "{ systemctl list-units --all --plain --no-legend; find %s /run/systemd -maxdepth 2; } | grep -e -pod -e cri-containerd-[0-9a-f] || true", allPods); left != "" {
-			return fmt.Errorf("there is %s", left)
+		if left := runOnHost(t, "{ systemctl list-units --all --plain --no-legend; find %s /run/systemd -maxdepth 2; } | grep -e -pod -e cri-containerd-[0-9a-f] || true", podsCgroup); left != "" {
+			return fmt.Errorf("got %s", left)
 		}
 		return nil
 	})
 }
 
-func TestAPowerOffEndsPodsByPriority(t *testing.T) {
-	s := newSpace(t)
-	noting := func(name string, seconds int, more string) string {
+func TestShutdown_TerminatesPodsByPriority(t *testing.T) {
+	s := newTestNamespace(t)
+	recordingPod := func(name string, seconds int, more string) string {
 		return s.pod(name, bestEffort, fmt.Sprintf(`trap "sleep %d; echo %s >>/host/ends; exit" TERM; : >/host/%[2]s; sleep 3000 & wait`, seconds, name), "terminationGracePeriodSeconds: 60,", more)
 	}
-	// The first takes longer than logind waits by itself.
-	s.apply(noting("db", 15, ""), noting("job", 0, "restartPolicy: Never,"), noting("needed", 0, "priorityClassName: system-cluster-critical,"))
-	s.wrote("db", "job", "needed")
-	if locks := in(t, "systemd-inhibit --list"); !strings.Contains(locks, "noded") {
+	// The first pod takes longer to terminate than logind's default inhibitor delay.
+	s.apply(recordingPod("db", 15, ""), recordingPod("job", 0, "restartPolicy: Never,"), recordingPod("needed", 0, "priorityClassName: system-cluster-critical,"))
+	s.waitForFiles("db", "job", "needed")
+	if locks := runOnHost(t, "systemd-inhibit --list"); !strings.Contains(locks, "noded") {
 		t.Errorf("logind has the locks %s", locks)
 	}
 	_, err := host("stop")
 	must(t, err)
-	s.until("job", "has failed", func(p *v1.Pod) bool { return p.Status.Phase == v1.PodFailed && p.Status.Reason == "Terminated" })
+	s.waitForPod("job", "has failed", func(p *v1.Pod) bool { return p.Status.Phase == v1.PodFailed && p.Status.Reason == "Terminated" })
 	_, err = host("up")
 	must(t, err)
-	if ends := strings.Fields(in(t, "cat %s/ends", s.dir())); strings.Join(ends, " ") != "job db needed" {
-		t.Errorf("pods ended in the order %v", ends)
+	if ends := strings.Fields(runOnHost(t, "cat %s/ends", s.dir())); strings.Join(ends, " ") != "job db needed" {
+		t.Errorf("got the termination order %v, want job, db, needed", ends)
 	}
 	for _, name := range []string{"db", "needed"} {
-		s.until(name, "runs again", func(p *v1.Pod) bool { return status(p).State.Running != nil && status(p).RestartCount == 1 })
+		s.waitForPod(name, "runs again", func(p *v1.Pod) bool { return status(p).State.Running != nil && status(p).RestartCount == 1 })
 	}
 }

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	patience = 5 * time.Minute // for one step of an emulated host, on a busy machine
-	mib      = 1 << 20
-	allPods  = "/sys/fs/cgroup/kubepods.slice"
+	stepTimeout = 5 * time.Minute // for one step of an emulated host, on a busy machine
+	mib         = 1 << 20
+	podsCgroup  = "/sys/fs/cgroup/kubepods.slice"
 
 	reserved = 1000 * mib
 	podPIDs  = 100
@@ -42,9 +42,9 @@ evictionPressureTransitionPeriod: 2s
 var (
 	keep = flag.Bool("keep", false, "leave the host on")
 
-	fleetOf cluster.Cluster
-	api     *kubernetes.Clientset
-	node    string
+	testCluster cluster.Cluster
+	api         *kubernetes.Clientset
+	node        string
 )
 
 func TestMain(m *testing.M) {
@@ -58,13 +58,13 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (code int, err error) {
-	if fleetOf, err = cluster.FromEnv(); err != nil {
+	if testCluster, err = cluster.FromEnv(); err != nil {
 		return 0, err
 	}
-	if api, err = fleetOf.Client(""); err != nil {
+	if api, err = testCluster.Client(""); err != nil {
 		return 0, err
 	}
-	node = strings.TrimSuffix(fleetOf.Host(0), "0") + "vm"
+	node = strings.TrimSuffix(testCluster.Host(0), "0") + "vm"
 	if !*keep {
 		defer func() {
 			if _, down := host("down"); err == nil {
@@ -81,7 +81,7 @@ func run(m *testing.M) (code int, err error) {
 
 // host runs test/guest/host, and returns its standard output.
 func host(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*stepTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(fleet.Top(), "test/guest/host"), args...)
 	var errs bytes.Buffer
@@ -93,18 +93,18 @@ func host(args ...string) (string, error) {
 	return string(out), err
 }
 
-// in runs a script on the host.
-func in(t *testing.T, script string, args ...any) string {
+// runOnHost runs a script on the host.
+func runOnHost(t *testing.T, script string, args ...any) string {
 	t.Helper()
 	out, err := host("in", "sh", "-euc", fmt.Sprintf(script, args...))
 	must(t, err)
 	return strings.TrimSpace(out)
 }
 
-// numbers are those that a script prints on the host.
-func numbers(t *testing.T, script string, args ...any) (out []int64) {
+// readInts runs a script on the host and parses its output as integers.
+func readInts(t *testing.T, script string, args ...any) (out []int64) {
 	t.Helper()
-	for f := range strings.FieldsSeq(in(t, script, args...)) {
+	for f := range strings.FieldsSeq(runOnHost(t, script, args...)) {
 		n, err := strconv.ParseInt(f, 10, 64)
 		must(t, err)
 		out = append(out, n)
@@ -119,19 +119,19 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// await asks once a second: each question may cost the host more than a tenth of that.
+// await polls only once a second, because each poll can cost the emulated host more than 100 ms.
 func await(t *testing.T, what string, f func() error) {
 	t.Helper()
-	poll.UntilNoError(t, patience, what, f, poll.Every(time.Second))
+	poll.UntilNoError(t, stepTimeout, what, f, poll.Every(time.Second))
 }
 
-// A space is a namespace, whose pods are gone when its test is.
-type space struct {
+// testNamespace is a namespace that is deleted with its pods when the test ends.
+type testNamespace struct {
 	*testing.T
 	name string
 }
 
-func newSpace(t *testing.T) space {
+func newTestNamespace(t *testing.T) testNamespace {
 	ns, err := api.CoreV1().Namespaces().Create(t.Context(), &v1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "guest-"}}, metav1.CreateOptions{})
 	must(t, err)
 	t.Cleanup(func() {
@@ -139,9 +139,9 @@ func newSpace(t *testing.T) space {
 			journal, _ := host("in", "journalctl", "--no-pager", "-n", "60", "-u", "noded", "--since", "-"+strconv.Itoa(int(time.Since(ns.CreationTimestamp.Time).Seconds()))+"s") // it may be off
 			t.Log(journal)
 		}
-		_, err := fleetOf.Kubectl("delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--wait=false")
+		_, err := testCluster.Kubectl("delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--wait=false")
 		must(t, err)
-		cluster.Eventually(t, 3*patience, "the pods are gone", func() error { // 51 take longer than a kubectl may
+		cluster.Eventually(t, 3*stepTimeout, "the pods are gone", func() error { // deleting 51 pods exceeds the timeout of one kubectl command
 			left, err := api.CoreV1().Pods(ns.Name).List(context.Background(), metav1.ListOptions{})
 			if err == nil && len(left.Items) > 0 {
 				err = fmt.Errorf("%d are left", len(left.Items))
@@ -154,7 +154,7 @@ func newSpace(t *testing.T) space {
 		_, err := api.CoreV1().ServiceAccounts(ns.Name).Get(t.Context(), "default", metav1.GetOptions{})
 		return err
 	})
-	return space{t, ns.Name}
+	return testNamespace{t, ns.Name}
 }
 
 const (
@@ -162,9 +162,9 @@ const (
 	bestEffort = ``
 )
 
-// pod is the manifest of one that runs a script. It has the host's /var/tmp/NAMESPACE at /host, memory at /memory, and the
-// Secret s, if there is one, at /secret.
-func (s space) pod(name, resources, script string, more ...string) string {
+// pod returns the manifest of a pod that runs a script. It mounts the host's /var/tmp/NAMESPACE at /host, a tmpfs at
+// /memory, and the optional Secret s at /secret.
+func (s testNamespace) pod(name, resources, script string, more ...string) string {
 	return fmt.Sprintf(`---
 {apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {%s nodeSelector: {kubernetes.io/hostname: %s}, tolerations: [{key: guest, operator: Exists}], automountServiceAccountToken: false,
  volumes: [{name: host, hostPath: {path: %s, type: DirectoryOrCreate}}, {name: memory, emptyDir: {medium: Memory}}, {name: secret, secret: {secretName: s, optional: true}}],
@@ -173,51 +173,51 @@ func (s space) pod(name, resources, script string, more ...string) string {
 `, name, strings.Join(more, " "), node, s.dir(), script, resources)
 }
 
-func (s space) dir() string { return "/var/tmp/" + s.name }
+func (s testNamespace) dir() string { return "/var/tmp/" + s.name }
 
-// hostNetwork spares the emulated processors the network's plugins.
+// hostNetwork avoids running the CNI plugins on the slow emulated CPUs.
 const hostNetwork = "hostNetwork: true,"
 
-func (s space) apply(manifests ...string) {
+func (s testNamespace) apply(manifests ...string) {
 	s.Helper()
-	_, err := fleetOf.Apply(s.name, strings.Join(manifests, ""))
+	_, err := testCluster.Apply(s.name, strings.Join(manifests, ""))
 	must(s.T, err)
 }
 
-func (s space) kubectl(args ...string) string {
+func (s testNamespace) kubectl(args ...string) string {
 	s.Helper()
-	out, err := fleetOf.Kubectl(append([]string{"-n", s.name}, args...)...)
+	out, err := testCluster.Kubectl(append([]string{"-n", s.name}, args...)...)
 	must(s.T, err)
 	return out
 }
 
-// until returns a pod when it is so.
-func (s space) until(name, what string, so func(*v1.Pod) bool) (pod *v1.Pod) {
+// waitForPod returns the pod once it satisfies the condition.
+func (s testNamespace) waitForPod(name, what string, condition func(*v1.Pod) bool) (pod *v1.Pod) {
 	s.Helper()
 	await(s.T, "pod "+name+" "+what, func() (err error) {
-		if pod, err = api.CoreV1().Pods(s.name).Get(s.Context(), name, metav1.GetOptions{}); err == nil && !so(pod) {
-			err = fmt.Errorf("its status is %v", &pod.Status)
+		if pod, err = api.CoreV1().Pods(s.name).Get(s.Context(), name, metav1.GetOptions{}); err == nil && !condition(pod) {
+			err = fmt.Errorf("got the status %v", &pod.Status)
 		}
 		return err
 	})
 	return pod
 }
 
-func (s space) running(name string) *v1.Pod {
+func (s testNamespace) waitForRunning(name string) *v1.Pod {
 	s.Helper()
-	return s.until(name, "runs", func(p *v1.Pod) bool { return len(p.Status.ContainerStatuses) > 0 && status(p).State.Running != nil })
+	return s.waitForPod(name, "runs", func(p *v1.Pod) bool { return len(p.Status.ContainerStatuses) > 0 && status(p).State.Running != nil })
 }
 
-// unharmed fails unless the container of a pod that ran still does.
-func (s space) unharmed(was *v1.Pod) {
+// wantNotRestarted fails the test unless the pod still runs the same container.
+func (s testNamespace) wantNotRestarted(was *v1.Pod) {
 	s.Helper()
-	if now := s.running(was.Name); status(now).ContainerID != status(was).ContainerID || in(s.T, "cat %s/cgroup.procs", containerGroup(was)) == "" {
+	if now := s.waitForRunning(was.Name); status(now).ContainerID != status(was).ContainerID || runOnHost(s.T, "cat %s/cgroup.procs", containerCgroup(was)) == "" {
 		s.Errorf("pod %s was restarted: %v", was.Name, &now.Status)
 	}
 }
 
-// wrote waits until pods have made these files in /host.
-func (s space) wrote(files ...string) {
+// waitForFiles waits until pods have made these files in /host.
+func (s testNamespace) waitForFiles(files ...string) {
 	s.Helper()
 	await(s.T, "pods write "+strings.Join(files, ", "), func() error {
 		_, err := host(append([]string{"in", "env", "-C", s.dir(), "ls"}, files...)...)
@@ -229,19 +229,19 @@ func status(p *v1.Pod) v1.ContainerStatus { return p.Status.ContainerStatuses[0]
 
 var tree = cgroups.Tree{Driver: cgroups.Systemd}
 
-func podGroup(p *v1.Pod) string { return "/sys/fs/cgroup" + tree.Pod(p.UID, p.Status.QOSClass) }
+func podCgroup(p *v1.Pod) string { return "/sys/fs/cgroup" + tree.Pod(p.UID, p.Status.QOSClass) }
 
-func containerGroup(p *v1.Pod) string {
-	return tree.Container(podGroup(p), strings.TrimPrefix(status(p).ContainerID, "containerd://"))
+func containerCgroup(p *v1.Pod) string {
+	return tree.Container(podCgroup(p), strings.TrimPrefix(status(p).ContainerID, "containerd://"))
 }
 
-// hold is a script that takes so many MiB, makes a file of that name in /host, and keeps them.
-func hold(mibs int, name string) string {
+// holdMemory returns a script that allocates mibs MiB, creates /host/NAME and keeps the memory allocated.
+func holdMemory(mibs int, name string) string {
 	return fmt.Sprintf("dd if=/dev/zero bs=%dM count=1 | (head -c 1 >/host/%s.part; mv /host/%[2]s.part /host/%[2]s; sleep 3000)", mibs, name)
 }
 
-// well waits until the node is ready, under no pressure, and takes pods.
-func well(t *testing.T) (n *v1.Node) {
+// waitForHealthyNode waits until the node is Ready, has no pressure condition and is schedulable.
+func waitForHealthyNode(t *testing.T) (n *v1.Node) {
 	t.Helper()
 	await(t, "the node is well", func() (err error) {
 		if n, err = api.CoreV1().Nodes().Get(t.Context(), node, metav1.GetOptions{}); err != nil {

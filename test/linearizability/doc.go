@@ -8,7 +8,7 @@
 // One history is one new cluster. Clients of etcd's robustness package put, get, list,
 // delete, compare, grant and revoke leases, compact and watch, and record each call and
 // answer with its time. Faults, drawn from a seed, hit the members meanwhile
-// (faults_test.go; lost_test.go for raft directories that are gone or older). At the end everything is healed, every member must reach the same
+// (faults_test.go; dataloss_test.go for raft directories that are gone or older). At the end everything is healed, every member must reach the same
 // revision and the same hash, and these are checked:
 //
 //   - the operations are linearizable (porcupine over etcd's model);

@@ -105,7 +105,7 @@ func newPlan(t *testing.T, seed uint64) plan {
 func (p plan) onEtcd(t *testing.T) plan {
 	p.binary = build(t, "etcd", "go.etcd.io/etcd/server/v3")
 	p.faults = slices.DeleteFunc(slices.Clone(p.faults), func(f fault) bool { // it refuses to start without its directory
-		return slices.ContainsFunc(losses, func(l fault) bool { return l.name == f.name })
+		return slices.ContainsFunc(dataLossFaults, func(l fault) bool { return l.name == f.name })
 	})
 	p.flags = []string{"--snapshot-count=150", "--heartbeat-interval=50", "--election-timeout=500", "--log-level=warn", "--watch-progress-notify-interval=100ms"}
 	p.export = func(now, before []string) (x exported, err error) {

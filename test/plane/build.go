@@ -67,7 +67,7 @@ func (p program) build() error {
 	}
 	defer lock.Close()
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
-		return fmt.Errorf("build %s: wait for who builds it already: %w", p.name, err)
+		return fmt.Errorf("build %s: wait for a concurrent build: %w", p.name, err)
 	}
 	c := exec.Command("go", "build", "-ldflags", "-s -w", "-o", p.path(), p.pkg)
 	if out, err := c.CombinedOutput(); err != nil {

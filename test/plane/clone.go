@@ -16,11 +16,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 )
 
-// cloned is the annotation of a pod that runs from its beginning.
-const cloned = "bench.example/cloned"
+// clonedAnnotation marks a pod that was stored with the phase Running.
+const clonedAnnotation = "bench.example/cloned"
 
-// Cloner has a pod run on the swarm's first node, and returns what writes copies of it into the store, by etcd's API. They
-// differ in all that replicas differ in. Peers and nodes take them in as any other pod, at a fifth of the price.
+// Cloner runs a pod on the swarm's first node and returns a function that writes copies of it directly to the store
+// through the etcd API. The copies differ in the same fields as real replicas. Peers and nodes treat them like any
+// other pod, and they cost a fifth as much to create.
 func (s *Swarm) Cloner(t testing.TB) func(ctx context.Context, namespace, name, node string) error {
 	t.Helper()
 	pods, model := s.plane.Client(t).CoreV1().Pods("default"), Pod("model")
@@ -43,7 +44,7 @@ func (s *Swarm) Cloner(t testing.TB) func(ctx context.Context, namespace, name, 
 	return func(ctx context.Context, namespace, name, node string) error {
 		pod := model.DeepCopy()
 		pod.Namespace, pod.Name, pod.UID, pod.ResourceVersion, pod.Spec.NodeName = namespace, name, uuid.NewUUID(), "", node
-		pod.Annotations, pod.CreationTimestamp = map[string]string{cloned: ""}, metav1.Now()
+		pod.Annotations, pod.CreationTimestamp = map[string]string{clonedAnnotation: ""}, metav1.Now()
 		token := "kube-api-access-" + rand.String(5)
 		pod.Spec.Volumes[0].Name, pod.Spec.Containers[0].VolumeMounts[0].Name = token, token
 		status := &pod.Status
@@ -53,7 +54,7 @@ func (s *Swarm) Cloner(t testing.TB) func(ctx context.Context, namespace, name, 
 		for i := range status.Conditions {
 			status.Conditions[i].LastTransitionTime = pod.CreationTimestamp
 		}
-		value, err := envelope("v1", "Pod", pod)
+		value, err := encodeProtobuf("v1", "Pod", pod)
 		if err == nil {
 			_, err = store.Put(ctx, strings.Join([]string{"/registry/pods", namespace, name}, "/"), string(value))
 		}

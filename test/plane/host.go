@@ -21,8 +21,8 @@ import (
 // host is where one peer's processes run.
 type host struct {
 	name, addr string
-	network    string // file of its network namespace; empty: the test's
-	dir        string // its state, with the certificates under pki, as controld has them
+	network    string // path of the network namespace, or empty for the test's own
+	dir        string // state directory, with certificates under pki as in controld
 	pki        pki.Dir
 	kubeconfig string   // an administrator's, for this host's API
 	api        *Process // what serves the API
@@ -30,8 +30,9 @@ type host struct {
 
 func (h *host) url() string { return "https://" + net.JoinHostPort(h.addr, apiPort) }
 
-// hosts makes n. One is an address in the test's own network; more are a network namespace each, on a bridge in the test's.
-// Addresses are of documentation: the API refuses 127.0.0.0/8 as an endpoint.
+// hosts creates n hosts. A single host is an address in the test's network namespace. Multiple hosts each get a
+// namespace attached to a bridge. They use documentation address ranges, because the API rejects endpoints in
+// 127.0.0.0/8.
 func hosts(t testing.TB, name string, n int) []*host {
 	t.Helper()
 	all := make([]*host, n)
@@ -51,13 +52,13 @@ func hosts(t testing.TB, name string, n int) []*host {
 	t.Cleanup(func() { must(t, netlink.LinkDel(bridge)) })
 	must(t, netlink.AddrAdd(bridge, address(t, "198.51.100.254/24")))
 	for i, h := range all {
-		h.plug(t, bridge, fmt.Sprintf("host%d", i+1))
+		h.attachToBridge(t, bridge, fmt.Sprintf("host%d", i+1))
 	}
 	return all
 }
 
-// plug gives h a network namespace, with a link to the bridge.
-func (h *host) plug(t testing.TB, bridge netlink.Link, port string) {
+// attachToBridge gives h a network namespace, with a link to the bridge.
+func (h *host) attachToBridge(t testing.TB, bridge netlink.Link, port string) {
 	t.Helper()
 	holder := exec.Command("sleep", "infinity")
 	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
@@ -72,7 +73,7 @@ func (h *host) plug(t testing.TB, bridge netlink.Link, port string) {
 	defer ns.Close()
 	link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: port, Flags: net.FlagUp, MasterIndex: bridge.Attrs().Index}, PeerName: "eth0", PeerNamespace: netlink.NsFd(ns)}
 	must(t, netlink.LinkAdd(link))
-	t.Cleanup(func() { must(t, netlink.LinkDel(link)) }) // a namespace takes its time to go, and the name with it
+	t.Cleanup(func() { must(t, netlink.LinkDel(link)) }) // namespace deletion is asynchronous and would keep the link name in use
 	inside, err := netlink.NewHandleAt(ns, syscall.NETLINK_ROUTE)
 	must(t, err)
 	defer inside.Close()
@@ -93,8 +94,9 @@ func address(t testing.TB, cidr string) *netlink.Addr {
 	return a
 }
 
-// certify gives h the cluster's authorities, its own certificates and an administrator's kubeconfig, and returns who it is.
-func (h *host) certify(t testing.TB, authorities *pki.Bundle) peer.Identity {
+// writeCredentials writes the cluster's CAs, the host's certificates and an admin kubeconfig, and returns the host's
+// identity.
+func (h *host) writeCredentials(t testing.TB, authorities *pki.Bundle) peer.Identity {
 	t.Helper()
 	id := peer.Identity{Name: h.name, Address: h.addr, Cluster: cluster}
 	var err error
@@ -115,10 +117,10 @@ func (h *host) certify(t testing.TB, authorities *pki.Bundle) peer.Identity {
 	return id
 }
 
-// write puts a configuration into a file of the host's and returns its path.
-func (h *host) write(t testing.TB, name string, conf any) string {
+// writeConfig puts a configuration into a file of the host's and returns its path.
+func (h *host) writeConfig(t testing.TB, name string, conf any) string {
 	t.Helper()
-	b, err := json.MarshalIndent(conf, "", "  ") // which is YAML
+	b, err := json.MarshalIndent(conf, "", "  ") // JSON is valid YAML
 	must(t, err)
 	path := filepath.Join(h.dir, name)
 	must(t, os.WriteFile(path, b, 0o600))

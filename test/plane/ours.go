@@ -15,8 +15,8 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// Ours starts a controld on each of so many hosts, as the peers of a new cluster, and returns when all serve and the
-// controllers work.
+// Ours starts a new Tripod control plane with the given number of peers. It returns when all peers serve and the
+// controllers are running.
 func Ours(t testing.TB, peers int) *Plane {
 	t.Helper()
 	return OursWith(t, peers, nil)
@@ -25,10 +25,10 @@ func Ours(t testing.TB, peers int) *Plane {
 // OursWith is Ours with more keys in controld.yaml.
 func OursWith(t testing.TB, peers int, more map[string]any) *Plane {
 	t.Helper()
-	return tripod(t, controld, "ours", peers, more)
+	return startTripod(t, controld, "ours", peers, more)
 }
 
-func tripod(t testing.TB, daemon program, name string, peers int, more map[string]any) *Plane {
+func startTripod(t testing.TB, daemon program, name string, peers int, more map[string]any) *Plane {
 	t.Helper()
 	p, ids := prepare(t, name, peers)
 	for i, h := range p.hosts {
@@ -43,7 +43,7 @@ func tripod(t testing.TB, daemon program, name string, peers int, more map[strin
 			"snapshotDirectory": filepath.Join(h.dir, "snapshots"), "nodeMonitorGracePeriod": silence.String(),
 		}
 		maps.Copy(keys, more)
-		conf := h.write(t, "controld.yaml", keys)
+		conf := h.writeConfig(t, "controld.yaml", keys)
 		h.api = p.run(t, h, daemon, "--config", conf, "run")
 		if i == 0 {
 			p.serves(t, h)
@@ -59,13 +59,13 @@ func tripod(t testing.TB, daemon program, name string, peers int, more map[strin
 	return p
 }
 
-// admit does what `controld join` does when the new peer runs: it asks the first one until that lets it vote.
+// admit repeats the join request to the first peer until the new peer is a voter, as `controld join` does.
 func (p *Plane) admit(t testing.TB, h *host, id peer.Identity) {
 	t.Helper()
-	ask, err := json.Marshal(peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: 2380, APIPort: 6443, EtcdPort: 2379, Ready: true})
+	body, err := json.Marshal(peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: 2380, APIPort: 6443, EtcdPort: 2379, Ready: true})
 	must(t, err)
 	h.api.await(t, "its vote", func(ctx context.Context) error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL()+peer.JoinPath, bytes.NewReader(ask))
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL()+peer.JoinPath, bytes.NewReader(body))
 		if err != nil {
 			return err
 		}
@@ -78,18 +78,18 @@ func (p *Plane) admit(t testing.TB, h *host, id peer.Identity) {
 		if err := peer.DecodeAnswer(resp, &answer); err != nil || answer.Voter {
 			return err
 		}
-		return errors.New("it catches up")
+		return errors.New("the peer is still catching up")
 	})
 }
 
-// Leader is the host whose controld leads.
+// Leader returns the index of the leader's host.
 func (p *Plane) Leader(t testing.TB) int {
 	t.Helper()
 	i, _ := p.Reign(t)
 	return i
 }
 
-// Reign is the host whose controld leads, and raft's term, which grows with each election.
+// LeaderAndTerm returns the index of the leader's host and the Raft term, which increases with each election.
 func (p *Plane) Reign(t testing.TB) (i int, term uint64) {
 	t.Helper()
 	admin := peer.NewAdmin(fmt.Sprintf("/proc/%d/root/run/controld/admin.sock", p.API(0).cmd.Process.Pid))

@@ -54,7 +54,7 @@ func prepare(t testing.TB, name string, peers int) (*Plane, []peer.Identity) {
 	must(t, err)
 	var ids []peer.Identity
 	for _, h := range p.hosts {
-		ids = append(ids, h.certify(t, authorities))
+		ids = append(ids, h.writeCredentials(t, authorities))
 	}
 	p.admin = p.HTTP(t)
 	return p, ids

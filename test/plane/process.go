@@ -60,7 +60,7 @@ func start(t testing.TB, h *host, p program, args ...string) *Process {
 	t.Cleanup(func() {
 		c.Stop()
 		if t.Failed() {
-			t.Logf("the last words of %s on %s:\n%s", c.Name, c.host, c.lastWords())
+			t.Logf("the log of %s on %s ends with:\n%s", c.Name, c.host, c.lastWords())
 		}
 	})
 	return c
@@ -164,7 +164,7 @@ func (c *Process) await(t testing.TB, what string, f func(context.Context) error
 	Await(t, what, func(ctx context.Context) error {
 		select {
 		case <-c.exited:
-			t.Fatalf("%s ended while it was waited for %s: %v\n%s", c.Name, what, c.cmd.ProcessState, c.lastWords())
+			t.Fatalf("%s exited during the wait for %s: %v\n%s", c.Name, what, c.cmd.ProcessState, c.lastWords())
 		default:
 		}
 		return f(ctx)

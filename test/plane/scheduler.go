@@ -56,7 +56,7 @@ func (p *Plane) scheduler(t testing.TB, c *Process, debug string) *Process {
 // and that one which runs alone is not elected.
 func (h *host) schedulerConfig(t testing.TB, name string, elected bool) string {
 	t.Helper()
-	return h.write(t, name+".scheduler.yaml", map[string]any{
+	return h.writeConfig(t, name+".scheduler.yaml", map[string]any{
 		"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
 		"clientConnection": map[string]any{"kubeconfig": h.kubeconfig, "qps": rate, "burst": rate, "contentType": "application/vnd.kubernetes.protobuf"},
 		"leaderElection":   map[string]any{"leaderElect": elected},

@@ -26,17 +26,17 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// renewal is how often a node of a swarm renews its Lease: as noded does.
-const renewal = 20 * time.Second
+// leaseRenewInterval matches noded's Lease renewal interval.
+const leaseRenewInterval = 20 * time.Second
 
-// Swarm plays nodes one by one, where Kubelets plays all at once. Each has its certificate, its connection and the watches of
-// a kubelet: its Node and its pods, Services, CSI drivers, runtime classes, and the ConfigMap that its pods mount. It reports
-// each pod running, and goes to another peer when its own fails.
+// Swarm simulates each node as a separate client, whereas Kubelets simulates all nodes together. Each node has its own
+// certificate, connection and kubelet watches: its Node, its pods, Services, CSIDrivers, RuntimeClasses and the
+// ConfigMap that its pods mount. It reports each pod as running, and fails over to another peer when its peer fails.
 type Swarm struct {
-	Open     atomic.Int64 // watches
-	Resumed  atomic.Int64 // that went on at another peer where they were
-	Relisted atomic.Int64 // that had to begin anew
-	Running  atomic.Int64 // pods
+	Open     atomic.Int64 // open watches
+	Resumed  atomic.Int64 // watches that resumed from their last resource version
+	Relisted atomic.Int64 // watches that had to relist
+	Running  atomic.Int64 // running pods
 
 	plane  *Plane
 	ctx    context.Context
@@ -45,10 +45,10 @@ type Swarm struct {
 	nodes  int
 }
 
-// WatchesOfNode is how many a node of a swarm has when it has pods.
+// WatchesOfNode is the number of watches of a simulated node that has pods.
 const WatchesOfNode = 6
 
-// Swarm has no nodes yet. It ends with the test.
+// Swarm returns a swarm without nodes, which stops when the test ends.
 func (p *Plane) Swarm(t testing.TB) *Swarm {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -62,7 +62,7 @@ func (p *Plane) Swarm(t testing.TB) *Swarm {
 	return s
 }
 
-// Grow makes nodes and plays them, until there are n.
+// Grow creates and simulates nodes until there are n.
 func (s *Swarm) Grow(t testing.TB, n int) {
 	t.Helper()
 	s.plane.Grow(t, n)
@@ -72,7 +72,7 @@ func (s *Swarm) Grow(t testing.TB, n int) {
 	must(t, err)
 	first := s.nodes
 	Each(t, n-first, func(ctx context.Context, i int) error {
-		h := &hollow{Swarm: s, number: first + i, name: NodeName(first + i), seen: map[string]bool{}}
+		h := &swarmNode{Swarm: s, number: first + i, name: NodeName(first + i), seen: map[string]bool{}}
 		cert, key, err := ca.Issue(pki.Leaf{CommonName: "system:node:" + h.name, Organizations: []string{"system:nodes"}, Client: true}, time.Now())
 		if err != nil {
 			return err
@@ -90,36 +90,36 @@ func (s *Swarm) Grow(t testing.TB, n int) {
 	s.nodes = n
 }
 
-// hollow is a node of a swarm.
-type hollow struct {
+// swarmNode is one simulated node.
+type swarmNode struct {
 	*Swarm
-	number int
-	name   string
-	client *http.Client
-	peer   atomic.Int64    // that it asks, for Spread
-	seen   map[string]bool // pods; of the goroutine that watches them
-	lease  string          // its resource version
-	unsure bool            // of that
+	number     int
+	name       string
+	client     *http.Client
+	peer       atomic.Int64    // the current peer, as an argument for Spread
+	seen       map[string]bool // pod names; used only by the pod watch goroutine
+	lease      string          // resource version of the Lease
+	leaseStale bool            // that resource version may be outdated
 }
 
-func (h *hollow) begin(ctx context.Context) error {
+func (h *swarmNode) begin(ctx context.Context) error {
 	if err := h.renew(ctx); err != nil {
 		return err
 	}
 	for _, path := range []string{"/api/v1/nodes?fieldSelector=metadata.name=" + h.name + "&", "/api/v1/services?", "/apis/storage.k8s.io/v1/csidrivers?", "/apis/node.k8s.io/v1/runtimeclasses?"} {
-		h.wg.Go(func() { h.follow(path, nil) })
+		h.wg.Go(func() { h.keepWatching(path, nil) })
 	}
-	h.wg.Go(func() { h.follow("/api/v1/pods?fieldSelector=spec.nodeName="+h.name+"&", h.run) })
+	h.wg.Go(func() { h.keepWatching("/api/v1/pods?fieldSelector=spec.nodeName="+h.name+"&", h.onPod) })
 	h.wg.Go(func() {
 		defer h.client.CloseIdleConnections()
-		for wait := rand.N(renewal); h.pause(wait); wait = renewal {
-			_ = h.renew(h.ctx) // the next one is in time, too
+		for wait := rand.N(leaseRenewInterval); h.pause(wait); wait = leaseRenewInterval {
+			_ = h.renew(h.ctx) // after a failure, the next renewal is still in time
 		}
 	})
 	return nil
 }
 
-func (h *hollow) pause(d time.Duration) bool {
+func (h *swarmNode) pause(d time.Duration) bool {
 	select {
 	case <-h.ctx.Done():
 		return false
@@ -128,8 +128,9 @@ func (h *hollow) pause(d time.Duration) bool {
 	}
 }
 
-// ask asks the node's peer, and takes another for the next time if that does not answer. An answer has to be closed.
-func (h *hollow) ask(ctx context.Context, method, path, contentType string, body []byte) (*http.Response, error) {
+// request sends a request to the node's peer. After a connection error, the next request uses another peer. The caller
+// must close the response body.
+func (h *swarmNode) request(ctx context.Context, method, path, contentType string, body []byte) (*http.Response, error) {
 	peer := h.peer.Load()
 	req, err := http.NewRequestWithContext(ctx, method, h.plane.Spread(int(peer))+path, bytes.NewReader(body))
 	if err != nil {
@@ -150,8 +151,8 @@ func (h *hollow) ask(ctx context.Context, method, path, contentType string, body
 	return resp, nil
 }
 
-func (h *hollow) write(ctx context.Context, method, path, contentType string, body []byte) error {
-	resp, err := h.ask(ctx, method, path, contentType, body)
+func (h *swarmNode) write(ctx context.Context, method, path, contentType string, body []byte) error {
+	resp, err := h.request(ctx, method, path, contentType, body)
 	if err != nil {
 		return err
 	}
@@ -160,12 +161,12 @@ func (h *hollow) write(ctx context.Context, method, path, contentType string, bo
 	return err
 }
 
-// renew makes the Lease if there is none, and reads it first if the last try failed.
-func (h *hollow) renew(ctx context.Context) error {
+// renew creates or updates the Lease. It rereads the Lease first if the previous attempt failed.
+func (h *swarmNode) renew(ctx context.Context) error {
 	path := "/apis/coordination.k8s.io/v1/namespaces/" + corev1.NamespaceNodeLease + "/leases/" + h.name
-	ask := func(method string, body []byte) error {
-		h.unsure = true
-		resp, err := h.ask(ctx, method, path, runtime.ContentTypeProtobuf, body)
+	request := func(method string, body []byte) error {
+		h.leaseStale = true
+		resp, err := h.request(ctx, method, path, runtime.ContentTypeProtobuf, body)
 		if err != nil {
 			return err
 		}
@@ -174,30 +175,30 @@ func (h *hollow) renew(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		m, err := metadata(b)
+		m, err := decodeMetadata(b)
 		if err == nil {
-			h.lease, h.unsure = m.ResourceVersion, false
+			h.lease, h.leaseStale = m.ResourceVersion, false
 		}
 		return err
 	}
-	if h.unsure {
-		if err := ask(http.MethodGet, nil); err != nil {
+	if h.leaseStale {
+		if err := request(http.MethodGet, nil); err != nil {
 			return err
 		}
 	}
 	l := lease(h.name, metav1.NowMicro())
 	l.ResourceVersion = h.lease
-	body, err := envelope("coordination.k8s.io/v1", "Lease", l)
+	body, err := encodeProtobuf("coordination.k8s.io/v1", "Lease", l)
 	if err != nil {
 		return err
 	}
-	return ask(http.MethodPut, body)
+	return request(http.MethodPut, body)
 }
 
 const magic = "k8s\x00"
 
-// envelope is an object in protobuf, as the API takes and stores it.
-func envelope(apiVersion, kind string, o interface{ Marshal() ([]byte, error) }) ([]byte, error) {
+// encodeProtobuf encodes an object in the protobuf envelope that the API accepts and stores.
+func encodeProtobuf(apiVersion, kind string, o interface{ Marshal() ([]byte, error) }) ([]byte, error) {
 	raw, err := o.Marshal()
 	if err != nil {
 		return nil, err
@@ -206,8 +207,8 @@ func envelope(apiVersion, kind string, o interface{ Marshal() ([]byte, error) })
 	return append([]byte(magic), b...), err
 }
 
-// metadata decodes no more of an object in protobuf, to leave the processors to what is measured.
-func metadata(object []byte) (*metav1.ObjectMeta, error) {
+// decodeMetadata decodes only an object's metadata, to leave the CPUs to the system under test.
+func decodeMetadata(object []byte) (*metav1.ObjectMeta, error) {
 	var outer runtime.Unknown
 	if err := outer.Unmarshal(bytes.TrimPrefix(object, []byte(magic))); err != nil {
 		return nil, err
@@ -216,18 +217,18 @@ func metadata(object []byte) (*metav1.ObjectMeta, error) {
 	return &o.ObjectMeta, o.Unmarshal(outer.Raw)
 }
 
-// run reports a pod that it has not seen before.
-func (h *hollow) run(pod *metav1.ObjectMeta) {
+// onPod reports a new pod as running.
+func (h *swarmNode) onPod(pod *metav1.ObjectMeta) {
 	if h.seen[pod.Name] {
 		return
 	}
 	if h.seen[pod.Name] = true; len(h.seen) == 1 {
 		h.wg.Go(func() {
-			h.follow("/api/v1/namespaces/"+pod.Namespace+"/configmaps?fieldSelector=metadata.name=kube-root-ca.crt&", nil)
+			h.keepWatching("/api/v1/namespaces/"+pod.Namespace+"/configmaps?fieldSelector=metadata.name=kube-root-ca.crt&", nil)
 		})
 	}
 	path := "/api/v1/namespaces/" + pod.Namespace + "/pods/" + pod.Name + "/status"
-	_, runs := pod.Annotations[cloned]
+	_, runs := pod.Annotations[clonedAnnotation]
 	for !runs && h.write(h.ctx, http.MethodPatch, path, string(types.StrategicMergePatchType), h.status) != nil {
 		if !h.pause(time.Second) {
 			return
@@ -236,24 +237,25 @@ func (h *hollow) run(pod *metav1.ObjectMeta) {
 	h.Running.Add(1)
 }
 
-var errExpired = errors.New("the watch cannot go on where it was")
+var errExpired = errors.New("the watch cannot resume from its resource version")
 
-// follow keeps a watch open, whose path ends with ? or &. each, if it is not nil, gets what is added or modified.
-func (h *hollow) follow(path string, each func(*metav1.ObjectMeta)) {
+// keepWatching keeps a watch open on path, which must end with ? or &. If each is not nil, it receives added and
+// modified objects.
+func (h *swarmNode) keepWatching(path string, each func(*metav1.ObjectMeta)) {
 	version := ""
-	// The pauses of client-go's reflector.
+	// The backoff matches client-go's reflector.
 	for wait := 800 * time.Millisecond; ; wait = min(2*wait, 30*time.Second) {
 		from := "sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
 		if version != "" {
 			from = "resourceVersion=" + version
 		}
-		resp, err := h.ask(h.ctx, http.MethodGet, path+"watch=true&allowWatchBookmarks=true&"+from, "", nil)
+		resp, err := h.request(h.ctx, http.MethodGet, path+"watch=true&allowWatchBookmarks=true&"+from, "", nil)
 		if err == nil {
 			if version != "" {
 				h.Resumed.Add(1)
 			}
 			h.Open.Add(1)
-			err = events(resp.Body, &version, each)
+			err = readEvents(resp.Body, &version, each)
 			resp.Body.Close()
 			h.Open.Add(-1)
 			if wait = 400 * time.Millisecond; errors.Is(err, errExpired) {
@@ -267,8 +269,8 @@ func (h *hollow) follow(path string, each func(*metav1.ObjectMeta)) {
 	}
 }
 
-// events reads a watch until it ends.
-func events(body io.Reader, version *string, each func(*metav1.ObjectMeta)) error {
+// readEvents reads a watch until it ends.
+func readEvents(body io.Reader, version *string, each func(*metav1.ObjectMeta)) error {
 	r := bufio.NewReaderSize(body, 16)
 	for {
 		var size uint32
@@ -287,11 +289,11 @@ func events(body io.Reader, version *string, each func(*metav1.ObjectMeta)) erro
 		if kind == watch.Error {
 			return errExpired
 		}
-		o, err := metadata(e.Object.Raw)
+		o, err := decodeMetadata(e.Object.Raw)
 		if err != nil {
 			return err
 		}
-		if *version != "" || kind == watch.Bookmark { // the state comes in no order
+		if *version != "" || kind == watch.Bookmark { // initial events are not ordered by resource version
 			*version = o.ResourceVersion
 		}
 		if each != nil && (kind == watch.Added || kind == watch.Modified) {

@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// Peer starts what ours is measured beside, as Ours does: upstream's control plane, or the controld that TRIPOD_BENCH_PEER is
-// the path of.
+// Peer starts the baseline for comparison with Ours: the upstream control plane, or the controld binary that
+// TRIPOD_BENCH_PEER names.
 func Peer(t testing.TB, peers int) *Plane {
 	t.Helper()
 	if other.file != "" {
-		return tripod(t, other, "peer", peers, nil)
+		return startTripod(t, other, "peer", peers, nil)
 	}
 	p, _ := prepare(t, "upstream", peers)
 	var members []string
@@ -47,7 +47,7 @@ func (p *Plane) etcd(t testing.TB, h *host, members string) {
 	)
 }
 
-// apiserver asks the etcd of its own host, as kubeadm has it.
+// apiserver starts a kube-apiserver that uses its host's local etcd, as with kubeadm.
 func (p *Plane) apiserver(t testing.TB, h *host) {
 	t.Helper()
 	h.api = p.run(t, h, apiserver,

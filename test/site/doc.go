@@ -1,17 +1,20 @@
-// Package site tests a cluster as an air-gapped site has it: bare hosts that see nothing of this machine, a bundle on the
-// first, and from then on the cluster's own supply and upgrades. `make site` runs it on a fleet of its own, which it removes.
+// Package site tests an air-gapped installation. The hosts start bare and have no access to this machine's files. The
+// first host gets a bundle, and everything else comes from the cluster's supply and upgrades. `make site` runs the
+// tests on a separate fleet and removes it afterwards.
 //
-// It begins with the packages of an earlier commit. With -short, as `make test` runs it, these are the present ones under a
-// lower version, and there are no kills and no reboots.
+// The cluster starts with the packages of an earlier commit. With -short, as in `make test`, it starts with the current
+// packages under a lower version, and the kill and reboot steps are omitted.
 //
-// Gaps are the longest times between two successes of a client that tries every 10 ms, each time for half a second: a write
-// through the virtual address, a new connection to a load balancer's address from outside, and a name asked of the
-// cluster's DNS on each node.
+// A gap is the longest time between two successes of a client that tries every 10 ms with a 500 ms timeout. Gaps are
+// measured for writes through the virtual IP, new external connections to a LoadBalancer IP, and cluster DNS lookups on
+// each node.
 //
-// With -pulls (`make bench-supply`) ten nodes start a pod each whose image has 200 MB that do not compress, first from the
-// supply, then from Debian's docker-registry on an eleventh host. Every host's link carries 100 Mbit/s each way, so that
-// links and not this machine's processors are what is short. Time runs until all pods run; bytes are the links' counters.
+// With -pulls (`make bench-supply`), ten nodes each start a pod with an incompressible 200 MB image, first from the
+// supply and then from Debian's docker-registry on an eleventh host. Every link is limited to 100 Mbit/s in each
+// direction, so that the network is the bottleneck and not this machine's CPUs. The time is measured until all pods
+// run, and the bytes come from the link counters.
 //
-// Then it measures what peers take at rest, for 30 s: with those ten nodes, and with more that are played. Such a one has a
-// connection of its own, renews its Lease every 20 s, watches what noded watches, and has 30 pods that nobody runs.
+// The benchmark then measures the idle resource usage of the peers for 30 s, with those ten nodes and with additional
+// simulated nodes. A simulated node has its own connection, renews its Lease every 20 s, opens the same watches as
+// noded, and has 30 pods that never run.
 package site

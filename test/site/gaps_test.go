@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// gap tries until ctx ends, and returns the longest time between two successes.
-func gap(ctx context.Context, try func(context.Context) error) (longest time.Duration) {
+// longestGap tries until ctx ends, and returns the longest time between two successes.
+func longestGap(ctx context.Context, try func(context.Context) error) (longest time.Duration) {
 	last := time.Now()
 	for ctx.Err() == nil {
 		once, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
@@ -42,16 +42,16 @@ func (s site) lookUp(ctx context.Context, host int) error {
 	return err
 }
 
-// loaded runs f under writes, requests and look-ups, and prints the longest gap of each. No write that was acknowledged may
-// be lost.
-func (s site) loaded(what string, f func()) {
+// measureGaps runs f during continuous writes, requests and DNS lookups, and logs the longest gap of each. No
+// acknowledged write may be lost.
+func (s site) measureGaps(what string, f func()) {
 	ctx, stop := context.WithCancel(s.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
 	maps, prefix, acknowledged := s.api().CoreV1().ConfigMaps("default"), fmt.Sprint("w", time.Now().Unix(), "-"), 0
 	var writes, requests time.Duration
-	names := make([]time.Duration, 4)
+	dnsGaps := make([]time.Duration, 4)
 	var written []period
 	down := make([][]period, 3)
 	for i := range down {
@@ -60,10 +60,10 @@ func (s site) loaded(what string, f func()) {
 		wg.Go(func() { down[i] = outages(ctx, peer) })
 	}
 	wg.Go(func() {
-		writes = gap(ctx, func(ctx context.Context) error {
+		writes = longestGap(ctx, func(ctx context.Context) error {
 			began := time.Now()
 			_, err := maps.Create(ctx, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(prefix, acknowledged)}}, metav1.CreateOptions{})
-			if err != nil && !apierrors.IsAlreadyExists(err) { // the latter: a try of unknown outcome had come through
+			if err != nil && !apierrors.IsAlreadyExists(err) { // AlreadyExists means that an earlier attempt with an unknown outcome succeeded
 				if k, _ := s.Client(""); k != nil { // the address may have moved
 					maps = k.CoreV1().ConfigMaps("default")
 				}
@@ -74,27 +74,29 @@ func (s site) loaded(what string, f func()) {
 			return nil
 		})
 	})
-	wg.Go(func() { requests = gap(ctx, func(ctx context.Context) error { _, err := s.shop(ctx); return err }) })
-	for i := range names {
-		wg.Go(func() { names[i] = gap(ctx, func(ctx context.Context) error { return s.lookUp(ctx, i+1) }) })
+	wg.Go(func() {
+		requests = longestGap(ctx, func(ctx context.Context) error { _, err := s.getShopPage(ctx); return err })
+	})
+	for i := range dnsGaps {
+		wg.Go(func() { dnsGaps[i] = longestGap(ctx, func(ctx context.Context) error { return s.lookUp(ctx, i+1) }) })
 	}
 	began := time.Now()
 	f()
 	stop()
 	wg.Wait()
 	s.Logf("figure: %s took %s; longest gaps: writes %d ms, requests through a Service %d ms, look-ups %d ms", what, time.Since(began).Round(time.Second),
-		writes.Milliseconds(), requests.Milliseconds(), slices.Max(names).Milliseconds())
+		writes.Milliseconds(), requests.Milliseconds(), slices.Max(dnsGaps).Milliseconds())
 	all, err := s.api().CoreV1().ConfigMaps("default").List(s.Context(), metav1.ListOptions{})
 	s.must(err)
-	there := slices.DeleteFunc(all.Items, func(c v1.ConfigMap) bool {
+	stored := slices.DeleteFunc(all.Items, func(c v1.ConfigMap) bool {
 		return !strings.HasPrefix(c.Name, prefix) || c.Name == fmt.Sprint(prefix, acknowledged)
 	})
-	if len(there) != acknowledged || acknowledged == 0 {
-		s.Errorf("of %d acknowledged writes %d are there", acknowledged, len(there))
+	if len(stored) != acknowledged || acknowledged == 0 {
+		s.Errorf("%d writes were acknowledged, but %d exist", acknowledged, len(stored))
 	}
 	s.checkHandovers(down, written)
-	// Not a measure of speed: something that was away for so long was not handed over.
-	if worst := max(writes, requests, slices.Max(names)); worst > 30*time.Second {
-		s.Errorf("a gap of %s", worst)
+	// This limit does not test speed. A gap this long means that a handover failed.
+	if worst := max(writes, requests, slices.Max(dnsGaps)); worst > 30*time.Second {
+		s.Errorf("got a gap of %s, want at most 30s", worst)
 	}
 }

@@ -13,18 +13,18 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 )
 
-func (s site) firstProcess(host int) (string, error) {
+func (s site) initPID(host int) (string, error) {
 	pid, err := s.Command(s.Context(), "pid", fmt.Sprint(host)).Output()
 	return strings.TrimSpace(string(pid)), err
 }
 
-// stage returns within milliseconds of when a plan has come to it, as a peer sees it.
-func (s site) stage(asked int, stage upgrade.Stage, role upgrade.Role) (p upgrade.Plan) {
+// awaitStage polls a peer and returns within milliseconds after the upgrade reaches the stage.
+func (s site) awaitStage(asked int, stage upgrade.Stage, role upgrade.Role) (p upgrade.Plan) {
 	s.Helper()
-	pid, err := s.firstProcess(asked)
+	pid, err := s.initPID(asked)
 	s.must(err)
 	admin := peer.NewAdmin("/proc/" + pid + "/root" + peer.AdminSocket)
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(stepTimeout); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		p = upgrade.Plan{}
 		err := admin.Call(s.Context(), http.MethodGet, "/v1/upgrade", nil, &p)
 		if h, _ := p.Current(); err == nil && p.Stage == stage && h.Role == role && (p.Runs() || stage == upgrade.Done) {
@@ -38,15 +38,15 @@ func (s site) stage(asked int, stage upgrade.Stage, role upgrade.Role) (p upgrad
 	return p
 }
 
-func number(host string) int { return int(host[len(host)-1] - '0') }
+func hostNumber(host string) int { return int(host[len(host)-1] - '0') }
 
-// armed returns what kills the leader at once: its process is looked up before.
-func (s site) armed() (leader int, kill func()) {
+// prepareLeaderKill looks up the leader's process in advance and returns a function that kills it without delay.
+func (s site) prepareLeaderKill() (leader int, kill func()) {
 	s.Helper()
-	s.well()
+	s.awaitHealthy()
 	leader, err := s.Leader()
 	s.must(err)
-	pid, err := s.firstProcess(leader)
+	pid, err := s.initPID(leader)
 	s.must(err)
 	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	s.must(err)
@@ -62,103 +62,104 @@ func (s site) killLeader() {
 	s.await("the leader is killed", func() error {
 		leader, err := s.Leader()
 		if err == nil {
-			_, err = s.try(leader, nil, "systemctl kill --signal=KILL controld")
+			_, err = s.tryOn(leader, nil, "systemctl kill --signal=KILL controld")
 		}
 		return err
 	})
 }
 
-// begin leaves an upgrade to the cluster: the command that began it is killed.
-func (s site) begin(host int, flags string) {
-	s.on(host, "setsid controld upgrade %s >/tmp/said 2>&1 & until [ -s /tmp/said ]; do sleep 0.01; done; kill -9 $!; grep looking /tmp/said; rm /tmp/said", flags)
+// startUpgrade starts an upgrade and kills the command, so that the cluster has to continue on its own.
+func (s site) startUpgrade(host int, flags string) {
+	s.runOn(host, "setsid controld upgrade %s >/tmp/said 2>&1 & until [ -s /tmp/said ]; do sleep 0.01; done; kill -9 $!; grep looking /tmp/said; rm /tmp/said", flags)
 }
 
-// unpacking is a script that ends while dpkg writes a daemon's new program.
-const unpacking = "timeout 300 sh -c 'until [ -s /usr/bin/%s.dpkg-new ]; do sleep 0.005; done'"
+// awaitUnpackScript exits while dpkg is writing a daemon's new binary.
+const awaitUnpackScript = "timeout 300 sh -c 'until [ -s /usr/bin/%s.dpkg-new ]; do sleep 0.005; done'"
 
-// killed: nobody touches the upgrade after its beginning.
-func killed(s site, earlier, now string) {
-	s.on(1, "controld supply remove $(controld supply | grep -o '[a-z]*_[^ ]*+\\(noded\\|controld\\)_[a-z0-9]*')")
+// upgradeWithKills kills processes and a host in each stage of an upgrade, which must finish without intervention.
+func upgradeWithKills(s site, earlier, now string) {
+	s.runOn(1, "controld supply remove $(controld supply | grep -o '[a-z]*_[^ ]*+\\(noded\\|controld\\)_[a-z0-9]*')")
 	byHand := "apt-get update -qq; " + install + "--allow-downgrades -o Dpkg::Options::=--force-confold "
 	for host := 1; host <= 4; host++ {
-		s.on(host, "%s noded=%s", byHand, earlier)
+		s.runOn(host, "%s noded=%s", byHand, earlier)
 		if host < 4 {
-			s.on(host, "%s controld=%s kubectl=%[2]s", byHand, earlier)
-			s.well()
+			s.runOn(host, "%s controld=%s kubectl=%[2]s", byHand, earlier)
+			s.awaitHealthy()
 		}
 	}
-	// A store whose snapshot takes long enough to be killed in.
-	s.on(1, "kubectl cordon %s; for i in $(seq 60); do head -c 700000 /dev/urandom >/tmp/f; kubectl create configmap large-$i --from-file=/tmp/f; done", s.Host(3))
+	// Grow the store, so that the snapshot lasts long enough to kill the leader during it.
+	s.runOn(1, "kubectl cordon %s; for i in $(seq 60); do head -c 700000 /dev/urandom >/tmp/f; kubectl create configmap large-$i --from-file=/tmp/f; done", s.Host(3))
 
-	s.on(4, "systemctl stop noded-upkeep.path")
-	leader, kill := s.armed()
+	s.runOn(4, "systemctl stop noded-upkeep.path")
+	leader, kill := s.prepareLeaderKill()
 	other := leader%3 + 1
-	s.begin(other, "--drain")
-	s.stage(other, upgrade.Look, "")
+	s.startUpgrade(other, "--drain")
+	s.awaitStage(other, upgrade.Look, "")
 	kill()
-	// Host 4 cannot answer the look before the next kill is ready.
-	leader, kill = s.armed()
+	// Host 4 cannot complete the preflight check until the next kill is prepared.
+	leader, kill = s.prepareLeaderKill()
 	other = leader%3 + 1
-	s.on(4, "systemctl start noded-upkeep.path")
-	s.stage(other, upgrade.Snapshot, "")
+	s.runOn(4, "systemctl start noded-upkeep.path")
+	s.awaitStage(other, upgrade.Snapshot, "")
 	kill()
 
-	p := s.stage(other, upgrade.Install, upgrade.Peer)
+	p := s.awaitStage(other, upgrade.Install, upgrade.Peer)
 	if strings.HasSuffix(p.Snapshot, s.Host(leader)) {
 		s.Errorf("the snapshot was over before the kill: %s", p.Snapshot)
 	}
-	first := number(p.Hosts[p.At].Name)
-	s.on(first, unpacking+"; systemctl kill --signal=KILL controld-upkeep", "controld")
-	s.stage(first, upgrade.Settle, upgrade.Peer)
+	first := hostNumber(p.Hosts[p.At].Name)
+	s.runOn(first, awaitUnpackScript+"; systemctl kill --signal=KILL controld-upkeep", "controld")
+	s.awaitStage(first, upgrade.Settle, upgrade.Peer)
 	s.killLeader()
 
-	s.stage(first, upgrade.Drain, upgrade.Node)
+	s.awaitStage(first, upgrade.Drain, upgrade.Node)
 	s.killLeader()
-	s.on(4, unpacking, "noded")
+	s.runOn(4, awaitUnpackScript, "noded")
 	s.fleet("kill", 4)
 	s.fleet("start", 4)
 
-	s.stage(first, upgrade.Done, "")
-	s.allHave(now)
+	s.awaitStage(first, upgrade.Done, "")
+	s.wantVersion(now)
 	s.await("the admin's cordon is all that is left", func() error {
-		if out, err := s.try(1, nil, `kubectl get nodes -o 'jsonpath={.items[*].spec.taints[*].key} {.items[?(@.spec.unschedulable)].metadata.name}'`); out != "node.kubernetes.io/unschedulable "+s.Host(3) {
+		if out, err := s.tryOn(1, nil, `kubectl get nodes -o 'jsonpath={.items[*].spec.taints[*].key} {.items[?(@.spec.unschedulable)].metadata.name}'`); out != "node.kubernetes.io/unschedulable "+s.Host(3) {
 			return errors.Join(errors.New(out), err)
 		}
 		return nil
 	})
-	s.on(1, "kubectl uncordon %s; kubectl delete configmap $(seq -f large-%%g 60)", s.Host(3))
-	s.serves("first")
-	s.well()
+	s.runOn(1, "kubectl uncordon %s; kubectl delete configmap $(seq -f large-%%g 60)", s.Host(3))
+	s.awaitShopVersion("first")
+	s.awaitHealthy()
 }
 
-// systemUpdates: a host of the fleet that reboots is off until it is started, which shows that the others wait.
+// systemUpdates upgrades OS packages with reboots. A rebooting fleet host stays off until the test starts it, which
+// shows that the other hosts wait for it.
 func systemUpdates(s site) {
-	s.each([]int{2, 4}, "apt-get update -qq; %s --allow-downgrades libsite=1", install)
-	s.begin(1, "--system")
+	s.runOnEach([]int{2, 4}, "apt-get update -qq; %s --allow-downgrades libsite=1", install)
+	s.startUpgrade(1, "--system")
 	for _, host := range []int{2, 4} {
 		s.awaitPowerOff(host)
-		s.stage(1, upgrade.Reboot, upgrade.Node)
+		s.awaitStage(1, upgrade.Reboot, upgrade.Node)
 		if host == 4 {
 			s.killLeader()
-		} else if v := s.on(4, "dpkg-query -W -f '${Version}' libsite"); v != "1" {
+		} else if v := s.runOn(4, "dpkg-query -W -f '${Version}' libsite"); v != "1" {
 			s.Errorf("the next host has %s already", v)
 		}
-		s.serves("first")
+		s.awaitShopVersion("first")
 		s.fleet("start", host)
 	}
-	if p := s.stage(1, upgrade.Done, ""); len(p.Hosts) != 2 {
-		s.Errorf("%v have had a turn", p.Hosts)
+	if p := s.awaitStage(1, upgrade.Done, ""); len(p.Hosts) != 2 {
+		s.Errorf("got the updated hosts %v, want two", p.Hosts)
 	}
-	s.each([]int{2, 4}, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
-	s.on(3, "dpkg-query -W -f '${Version}' shop | grep -x 1")
-	s.well()
+	s.runOnEach([]int{2, 4}, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
+	s.runOn(3, "dpkg-query -W -f '${Version}' shop | grep -x 1")
+	s.awaitHealthy()
 }
 
 // awaitPowerOff waits for a host to reboot. A fleet host then stays off until the test starts it.
 func (s site) awaitPowerOff(host int) {
 	s.Helper()
 	s.await(s.Host(host)+" reboots", func() error {
-		if _, err := s.firstProcess(host); err == nil {
+		if _, err := s.initPID(host); err == nil {
 			return errors.New("the host is still running")
 		}
 		return nil

@@ -69,9 +69,9 @@ func compareWithPage(t *testing.T, b commandBlock, output string) {
 // runBlock runs a block in /root of each host in turn, with the fleet's addresses. It returns the last output.
 func (s site) runBlock(b commandBlock, hosts ...int) (output string) {
 	s.Helper()
-	b = b.with("192.0.2.", s.Net+".", "amd64", s.on(hosts[0], "dpkg --print-architecture"))
+	b = b.with("192.0.2.", s.Net+".", "amd64", s.runOn(hosts[0], "dpkg --print-architecture"))
 	for _, host := range hosts {
-		output = s.on(host, "cd /root\n%s", b.script)
+		output = s.runOn(host, "cd /root\n%s", b.script)
 		compareWithPage(s.T, b, output)
 	}
 	return output
@@ -92,7 +92,7 @@ func followInstallationPage(s site) {
 	next := func(keyword string) commandBlock { return page.next(s.T, keyword) }
 	bundle := s.findInOutput(runInSourceTree(s.T, next("make bundle"), 0), `tripod-\S+\.tar`)
 	s.fleet("up", 4)
-	s.on(1, "mv %s /root", s.carry(1, "../"+bundle))
+	s.runOn(1, "mv %s /root", s.copyToHost(1, "../"+bundle))
 	for _, keyword := range []string{"hostname", "dpkg -s", "df "} {
 		s.runBlock(next(keyword), 1, 2, 3, 4)
 	}
@@ -104,11 +104,11 @@ func followInstallationPage(s site) {
 		token := `tripod1\.` + role + `\.\S+`
 		return b.with(s.findInOutput(b.script, token), s.findInOutput(printed, token))
 	}
-	s.each([]int{2, 3, 4}, "%s", s.findInOutput(printed, `curl .*`))
+	s.runOnEach([]int{2, 3, 4}, "%s", s.findInOutput(printed, `curl .*`))
 	s.runBlock(next("apt-get install"), 2, 3)
 	s.runBlock(withToken(next("controld join"), "peer"), 2, 3)
 	s.runBlock(next("apt-get install"), 4)
-	s.each([]int{1, 2, 3, 4}, nodeSettings)
+	s.runOnEach([]int{1, 2, 3, 4}, nodeSettings)
 	s.runBlock(withToken(next("noded join"), "node"), 1, 2, 3, 4)
 	s.findInOutput(s.runBlock(next("controld status"), 2), "exit code 0")
 	for _, keyword := range []string{"create deployment", "curl", "kubectl delete"} {
@@ -126,22 +126,22 @@ func takeSnapshotFromPage(s site) manualPage {
 }
 
 func followBackupPage(s site) {
-	s.on(2, "kubectl create configmap before-snapshot")
+	s.runOn(2, "kubectl create configmap before-snapshot")
 	page := takeSnapshotFromPage(s)
-	s.on(2, "controld snapshot save; kubectl delete configmap before-snapshot; kubectl create configmap after-snapshot")
+	s.runOn(2, "controld snapshot save; kubectl delete configmap before-snapshot; kubectl create configmap after-snapshot")
 	name := s.findInOutput(s.runBlock(page.next(s.T, "snapshot list"), 2), `manual-\S+\.db`)
 
-	s.refused(2, page.next(s.T, "snapshot restore").with("SNAPSHOT", name).script, "nothing was changed")
-	s.on(2, "kubectl get configmap after-snapshot")
+	s.wantFailure(2, page.next(s.T, "snapshot restore").with("SNAPSHOT", name).script, "nothing was changed")
+	s.runOn(2, "kubectl get configmap after-snapshot")
 	s.runBlock(page.next(s.T, "restore --yes").with("SNAPSHOT", name), 2)
-	s.well()
+	s.awaitHealthy()
 	s.runBlock(page.next(s.T, "controld status"), 2)
-	s.on(1, "kubectl get configmap before-snapshot")
-	s.refused(1, "kubectl get configmap after-snapshot", "NotFound")
+	s.runOn(1, "kubectl get configmap before-snapshot")
+	s.wantFailure(1, "kubectl get configmap after-snapshot", "NotFound")
 
-	s.on(2, "cd /root; touch s3-access s3-secret backup-key")
+	s.runOn(2, "cd /root; touch s3-access s3-secret backup-key")
 	s.runBlock(page.next(s.T, "install -o"), 2)
-	s.on(2, "runuser -u controld cat /etc/controld/s3-secret")
+	s.runOn(2, "runuser -u controld cat /etc/controld/s3-secret")
 	page.requireAllRan(s.T)
 }
 
@@ -149,29 +149,29 @@ func followUpgradePage(s site) {
 	page := readPage(s.T, "upgrade.md")
 	next := func(keyword string) commandBlock { return page.next(s.T, keyword) }
 	installed := s.versions()[0]
-	s.runBlock(next("supply add").with("tripod-VERSION-amd64.tar", s.carry(1, "later.tar")), 1)
+	s.runBlock(next("supply add").with("tripod-VERSION-amd64.tar", s.copyToHost(1, "later.tar")), 1)
 	s.runBlock(next("upgrade --check"), 1)
-	s.allHave(installed)
+	s.wantVersion(installed)
 	s.runBlock(next("controld upgrade"), 1)
-	s.allHave(installed + "+later")
+	s.wantVersion(installed + "+later")
 	s.runBlock(next("upgrade back"), 1)
-	s.allHave(installed)
+	s.wantVersion(installed)
 
 	// The worker has version 1 of a system package, and the supply has version 2.
-	s.on(1, "install -D -t /etc/controld/keyrings %s", s.carry(1, "site-key.gpg"))
-	s.supply(1, "shop.tar")
-	s.on(4, "apt-get update -qq; %s libsite=1", install)
+	s.runOn(1, "install -D -t /etc/controld/keyrings %s", s.copyToHost(1, "site-key.gpg"))
+	s.addToSupply(1, "shop.tar")
+	s.runOn(4, "apt-get update -qq; %s libsite=1", install)
 	script, result := next("--system").script, make(chan error, 1)
 	go func() {
-		_, err := s.try(1, nil, "%s", script)
+		_, err := s.tryOn(1, nil, "%s", script)
 		result <- err
 	}()
 	s.awaitPowerOff(4)
 	s.fleet("start", 4)
 	s.must(<-result)
-	s.on(4, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
+	s.runOn(4, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
 
 	s.runBlock(next("kubectl annotate").with("NODE", s.Host(4)), 1)
-	s.well()
+	s.awaitHealthy()
 	page.requireAllRan(s.T)
 }

@@ -20,8 +20,8 @@ const (
 	registry = nodes + 1
 )
 
-// large is the archive of a new image with 200 MB.
-func (s site) large() string {
+// buildLargeImage builds a new 200 MB image and returns the path of its archive.
+func (s site) buildLargeImage() string {
 	root := s.TempDir()
 	f, err := os.Create(filepath.Join(root, "noise"))
 	s.must(err)
@@ -37,10 +37,10 @@ func (s site) large() string {
 	return archive
 }
 
-// links are the megabytes that each host has sent and received.
-func (s site) links() (sent, received []int) {
+// linkCounters returns the megabytes that each host has sent and received.
+func (s site) linkCounters() (sent, received []int) {
 	for host := 1; host <= registry; host++ {
-		f := strings.Fields(s.on(host, "cd /sys/class/net/eth0/statistics; cat tx_bytes rx_bytes"))
+		f := strings.Fields(s.runOn(host, "cd /sys/class/net/eth0/statistics; cat tx_bytes rx_bytes"))
 		out, _ := strconv.Atoi(f[0])
 		in, _ := strconv.Atoi(f[1])
 		sent, received = append(sent, out/1e6), append(received, in/1e6)
@@ -48,42 +48,42 @@ func (s site) links() (sent, received []int) {
 	return sent, received
 }
 
-func tenPulls(s site) {
+func measureParallelPulls(s site) {
 	s.fleet("up", registry)
-	s.bare(1, 5, 6, 7)
-	s.bare(1, 8, 9, 10)
+	s.joinBareHosts(1, 5, 6, 7)
+	s.joinBareHosts(1, 8, 9, 10)
 	debs, err := filepath.Glob(filepath.Join(s.State, "registry/*.deb"))
 	s.must(err)
 	for _, deb := range debs {
-		s.carry(registry, "registry/"+filepath.Base(deb))
+		s.copyToHost(registry, "registry/"+filepath.Base(deb))
 	}
-	s.on(registry, `%s /srv/*.deb; echo '{version: 0.1, storage: {filesystem: {rootdirectory: /var/lib/docker-registry}}, http: {addr: ":5000"}}' >/etc/docker/registry/config.yml
+	s.runOn(registry, `%s /srv/*.deb; echo '{version: 0.1, storage: {filesystem: {rootdirectory: /var/lib/docker-registry}}, http: {addr: ":5000"}}' >/etc/docker/registry/config.yml
 		systemctl restart docker-registry`, install)
 	one, err := remote.NewRepository(s.Addr(registry) + ":5000/large")
 	s.must(err)
 	one.PlainHTTP, one.Client = true, &http.Client{Transport: &http.Transport{DialContext: s.Dial}}
-	for _, to := range []*remote.Repository{one, s.repository("supply.example/large", s.pusher())} {
-		archive := s.large()
+	for _, to := range []*remote.Repository{one, s.repository("supply.example/large", s.pusherToken())} {
+		archive := s.buildLargeImage()
 		s.await("the push", func() error { return s.push(archive, to) })
 	}
-	s.well()
+	s.awaitHealthy()
 
 	const shape = "tc qdisc replace dev %s root tbf rate 100mbit burst 256kb latency 50ms"
 	for host := 1; host <= registry; host++ {
-		s.on(host, shape+`; mkdir -p /etc/containerd/certs.d/registry.example; echo '[host."http://%s:5000"]' >/etc/containerd/certs.d/registry.example/hosts.toml`, "eth0", s.Addr(registry))
+		s.runOn(host, shape+`; mkdir -p /etc/containerd/certs.d/registry.example; echo '[host."http://%s:5000"]' >/etc/containerd/certs.d/registry.example/hosts.toml`, "eth0", s.Addr(registry))
 		_, err := s.Cluster.Run(s.Context(), strings.Fields(fmt.Sprintf(shape, "v"+s.Host(host)))...)
 		s.must(err)
 	}
 	var took []time.Duration
 	for _, from := range []string{"supply", "registry"} {
-		sentBefore, receivedBefore := s.links()
+		sentBefore, receivedBefore := s.linkCounters()
 		began := time.Now()
 		_, err := s.Apply("default", fmt.Sprintf(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %s}, spec: {selector: {matchLabels: {app: %[1]s}},
 			template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: c, image: "%[1]s.example/large:1"}]}}}}`, from))
 		s.must(err)
-		s.on(1, "kubectl wait daemonset/%s --for=jsonpath='{.status.numberReady}'=%d --timeout=10m", from, nodes)
+		s.runOn(1, "kubectl wait daemonset/%s --for=jsonpath='{.status.numberReady}'=%d --timeout=10m", from, nodes)
 		took = append(took, time.Since(began))
-		sent, received := s.links()
+		sent, received := s.linkCounters()
 		for i := range sent {
 			sent[i], received[i] = sent[i]-sentBefore[i], received[i]-receivedBefore[i]
 		}

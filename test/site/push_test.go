@@ -23,7 +23,7 @@ func (s site) push(archive string, to *remote.Repository) error {
 	return err
 }
 
-// repository is one of the supply, for who has this token.
+// repository returns a client for a repository in the supply that authenticates with the token.
 func (s site) repository(path, token string) *remote.Repository {
 	conf, err := s.RESTConfig("")
 	s.must(err)
@@ -36,16 +36,16 @@ func (s site) repository(path, token string) *remote.Repository {
 	return r
 }
 
-func (s site) pusher() (token string) {
-	return s.on(1, `{ kubectl create namespace image-builds; kubectl -n image-builds create serviceaccount builder
+func (s site) pusherToken() (token string) {
+	return s.runOn(1, `{ kubectl create namespace image-builds; kubectl -n image-builds create serviceaccount builder
 		kubectl create clusterrolebinding builder --clusterrole=tripod:image-pusher --serviceaccount=image-builds:builder; } >/dev/null
 		kubectl -n image-builds create token builder`)
 }
 
-func pushed(s site) {
+func checkImagePush(s site) {
 	archive := filepath.Join(s.State, "pushed.tar")
-	apt := s.on(4, "sed -n '$s/.* //p' /etc/apt/auth.conf.d/tripod-supply.conf")
-	for token, want := range map[string]string{"wrong": "401", apt: "401", s.on(1, "kubectl create token default"): "403"} {
+	apt := s.runOn(4, "sed -n '$s/.* //p' /etc/apt/auth.conf.d/tripod-supply.conf")
+	for token, want := range map[string]string{"wrong": "401", apt: "401", s.runOn(1, "kubectl create token default"): "403"} {
 		r := s.repository("docker.io/library/pushed", token)
 		_, pull := s.repository("shop.example/shop", token).Resolve(s.Context(), "1")
 		for _, err := range []error{s.push(archive, r), pull} {
@@ -54,16 +54,16 @@ func pushed(s site) {
 			}
 		}
 	}
-	r := s.repository("docker.io/library/pushed", s.pusher())
+	r := s.repository("docker.io/library/pushed", s.pusherToken())
 	s.await("the push", func() error { return s.push(archive, r) }) // the role's binding takes a moment
-	s.on(1, `kubectl run pushed --image=pushed:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'; kubectl wait --for=condition=Ready pod/pushed --timeout=2m`, s.Host(4))
-	s.refused(2, "controld supply remove pushed:1", "needed by pod default/pushed")
-	s.on(2, "kubectl delete pod pushed; controld supply keep pushed:1")
-	s.refused(1, "controld supply remove pushed:1", "is pinned")
-	s.on(2, "controld supply keep --undo pushed:1; controld supply remove pushed:1")
-	s.on(2, "kubectl run absent --image=absent:1")
-	s.await("a pod is told where its image is missing", func() error {
-		_, err := s.try(2, nil, "kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")
+	s.runOn(1, `kubectl run pushed --image=pushed:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'; kubectl wait --for=condition=Ready pod/pushed --timeout=2m`, s.Host(4))
+	s.wantFailure(2, "controld supply remove pushed:1", "needed by pod default/pushed")
+	s.runOn(2, "kubectl delete pod pushed; controld supply keep pushed:1")
+	s.wantFailure(1, "controld supply remove pushed:1", "is pinned")
+	s.runOn(2, "controld supply keep --undo pushed:1; controld supply remove pushed:1")
+	s.runOn(2, "kubectl run absent --image=absent:1")
+	s.await("the pod's events explain how to add the missing image", func() error {
+		_, err := s.tryOn(2, nil, "kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")
 		return err
 	})
 }

@@ -21,9 +21,9 @@ import (
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
-const patience = 5 * time.Minute
+const stepTimeout = 5 * time.Minute
 
-// site is the fleet that test/site/run has named, in one test.
+// site gives one test access to the fleet that test/site/run configured.
 type site struct {
 	*testing.T
 	cluster.Cluster
@@ -37,7 +37,7 @@ func newSite(t *testing.T) site {
 	return s
 }
 
-// step is a test on which the next ones stand.
+// step runs a subtest and stops the test if it fails, because later steps depend on it.
 func (s site) step(name string, f func(site)) {
 	if !s.Run(name, func(t *testing.T) { f(site{t, s.Cluster}) }) {
 		s.FailNow()
@@ -51,9 +51,9 @@ func (s site) must(err error) {
 	}
 }
 
-// try runs a script on a host, with a standard input, and returns all that it printed.
-func (s site) try(host int, in io.Reader, script string, args ...any) (string, error) {
-	ctx, cancel := context.WithTimeout(s.Context(), 3*patience)
+// tryOn runs a script on a host, with a standard input, and returns all that it printed.
+func (s site) tryOn(host int, in io.Reader, script string, args ...any) (string, error) {
+	ctx, cancel := context.WithTimeout(s.Context(), 3*stepTimeout)
 	defer cancel()
 	script = fmt.Sprintf(script, args...)
 	c := s.Command(ctx, "in", fmt.Sprint(host), "env", "DEBIAN_FRONTEND=noninteractive", "KUBECONFIG=/etc/controld/admin.kubeconfig", "sh", "-euc", script)
@@ -65,29 +65,29 @@ func (s site) try(host int, in io.Reader, script string, args ...any) (string, e
 	return strings.TrimSpace(string(out)), err
 }
 
-func (s site) on(host int, script string, args ...any) string {
+func (s site) runOn(host int, script string, args ...any) string {
 	s.Helper()
-	out, err := s.try(host, nil, script, args...)
+	out, err := s.tryOn(host, nil, script, args...)
 	s.must(err)
 	return out
 }
 
-// refused runs what must fail, and say these words.
-func (s site) refused(host int, script string, words ...string) {
+// wantFailure runs a script that must fail and print all the given strings.
+func (s site) wantFailure(host int, script string, words ...string) {
 	s.Helper()
-	out, err := s.try(host, nil, "%s", script)
+	out, err := s.tryOn(host, nil, "%s", script)
 	if err == nil || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(out, w) }) {
 		s.Fatalf("%s should fail with %q, and says (%v):\n%s", script, words, errors.Unwrap(err), out)
 	}
 }
 
-// each runs a script on hosts at the same time.
-func (s site) each(hosts []int, script string, args ...any) {
+// runOnEach runs a script on hosts at the same time.
+func (s site) runOnEach(hosts []int, script string, args ...any) {
 	s.Helper()
 	errs := make([]error, len(hosts))
 	var wg sync.WaitGroup
 	for i, host := range hosts {
-		wg.Go(func() { _, errs[i] = s.try(host, nil, script, args...) })
+		wg.Go(func() { _, errs[i] = s.tryOn(host, nil, script, args...) })
 	}
 	wg.Wait()
 	s.must(errors.Join(errs...))
@@ -100,25 +100,25 @@ func (s site) fleet(args ...any) {
 	}
 }
 
-// carry puts a file that test/site/run has made into a host's /srv.
-func (s site) carry(host int, name string) string {
+// copyToHost copies a file built by test/site/run to a host's /srv and returns its path there.
+func (s site) copyToHost(host int, name string) string {
 	s.Helper()
 	f, err := os.Open(filepath.Join(s.State, name))
 	s.must(err)
 	defer f.Close()
-	_, err = s.try(host, f, "cat >/srv/%s", filepath.Base(name))
+	_, err = s.tryOn(host, f, "cat >/srv/%s", filepath.Base(name))
 	s.must(err)
 	return "/srv/" + filepath.Base(name)
 }
 
-func (s site) supply(host int, name string) {
+func (s site) addToSupply(host int, name string) {
 	s.Helper()
-	s.on(host, "controld supply add %s; rm %[1]s", s.carry(host, name))
+	s.runOn(host, "controld supply add %s; rm %[1]s", s.copyToHost(host, name))
 }
 
 func (s site) await(what string, f func() error) {
 	s.Helper()
-	cluster.Eventually(s, patience, what, f)
+	cluster.Eventually(s, stepTimeout, what, f)
 }
 
 func (s site) api() *kubernetes.Clientset {
@@ -133,15 +133,15 @@ const install = "apt-get install -y -qq -o Dpkg::Use-Pty=0 "
 // nodeSettings are for hosts that share this machine.
 const nodeSettings = `echo '{capacity: {cpu: "2", memory: 2Gi}, evictionHard: {nodefs.available: 1Gi, imagefs.available: 1Gi}}' >/etc/noded/noded.yaml`
 
-// bare makes hosts nodes that have seen nothing but the line of a peer.
-func (s site) bare(peer int, hosts ...int) {
+// joinBareHosts installs noded on fresh hosts and joins them, using only the output of `controld token` on a peer.
+func (s site) joinBareHosts(peer int, hosts ...int) {
 	s.Helper()
-	s.each(hosts, "%s\n%s noded\n%s\nnoded join %s", s.on(peer, "controld token -o apt"), install, nodeSettings, s.on(peer, "controld token --role node -o token"))
+	s.runOnEach(hosts, "%s\n%s noded\n%s\nnoded join %s", s.runOn(peer, "controld token -o apt"), install, nodeSettings, s.runOn(peer, "controld token --role node -o token"))
 }
 
-// shop is what the application answers outside the cluster.
-func (s site) shop(ctx context.Context) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.balancer()+"/", nil)
+// getShopPage requests the sample application's page from outside the cluster.
+func (s site) getShopPage(ctx context.Context) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.loadBalancerIP()+"/", nil)
 	if err != nil {
 		return "", err
 	}
@@ -154,18 +154,18 @@ func (s site) shop(ctx context.Context) (string, error) {
 	return string(b), err
 }
 
-func (s site) balancer() string { return s.Net + ".200" }
+func (s site) loadBalancerIP() string { return s.Net + ".200" }
 
-func (s site) serves(who string) {
+func (s site) awaitShopVersion(who string) {
 	s.Helper()
 	s.await("the shop is rolled out", func() error {
-		_, err := s.try(1, nil, "kubectl -n shop rollout status deployment/shop --timeout=20s")
+		_, err := s.tryOn(1, nil, "kubectl -n shop rollout status deployment/shop --timeout=20s")
 		return err
 	})
 	s.await("the shop answers", func() error {
 		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
 		defer cancel()
-		page, err := s.shop(ctx)
+		page, err := s.getShopPage(ctx)
 		if err == nil && !strings.Contains(page, "="+who) {
 			err = errors.New(page)
 		}
@@ -173,8 +173,8 @@ func (s site) serves(who string) {
 	})
 }
 
-// containers are those of the shop.
-func (s site) containers() (ids []string) {
+// shopContainerIDs returns the container IDs of the sample application.
+func (s site) shopContainerIDs() (ids []string) {
 	s.Helper()
 	s.await("the shop's pods are three", func() error {
 		pods, err := s.api().CoreV1().Pods("shop").List(s.Context(), metav1.ListOptions{})
@@ -192,7 +192,8 @@ func (s site) containers() (ids []string) {
 	return ids
 }
 
-// versions are those of the daemons that are installed, and run: controld's on the peers, then noded's on the nodes.
+// versions returns the controld version of each peer, followed by the noded version of each node. It waits until the
+// installed binaries are the running ones.
 func (s site) versions() (all []string) {
 	s.Helper()
 	for _, d := range []struct {
@@ -201,7 +202,7 @@ func (s site) versions() (all []string) {
 	}{{"controld", 3}, {"noded", 4}} {
 		for host := 1; host <= d.hosts; host++ {
 			s.await(d.name+" runs as it is installed", func() error {
-				v, err := s.try(host, nil, `[ /proc/$(systemctl show --value -p MainPID %[1]s)/exe -ef /usr/bin/%[1]s ]; [ -z "$(dpkg --audit)" ]; dpkg-query -W -f '${Version}' %[1]s`, d.name)
+				v, err := s.tryOn(host, nil, `[ /proc/$(systemctl show --value -p MainPID %[1]s)/exe -ef /usr/bin/%[1]s ]; [ -z "$(dpkg --audit)" ]; dpkg-query -W -f '${Version}' %[1]s`, d.name)
 				if err == nil {
 					all = append(all, v)
 				}
@@ -212,18 +213,18 @@ func (s site) versions() (all []string) {
 	return all
 }
 
-func (s site) allHave(version string) {
+func (s site) wantVersion(version string) {
 	s.Helper()
 	if all := s.versions(); slices.ContainsFunc(all, func(v string) bool { return v != version }) {
-		s.Fatalf("the hosts have %v, not %s", all, version)
+		s.Fatalf("got the versions %v, want %s", all, version)
 	}
 }
 
-func (s site) well() {
+func (s site) awaitHealthy() {
 	s.Helper()
 	s.await("all is well", func() error {
 		for host := 1; host <= 3; host++ {
-			if _, err := s.try(host, nil, "controld status"); err != nil {
+			if _, err := s.tryOn(host, nil, "controld status"); err != nil {
 				return err
 			}
 		}

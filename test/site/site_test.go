@@ -14,107 +14,107 @@ import (
 
 var pulls = flag.Bool("pulls", false, "measure ten pulls at once, in place of the upgrades")
 
-func TestASite(t *testing.T) {
+func TestSite_Lifecycle(t *testing.T) {
 	s := newSite(t)
-	s.step("from a stick to an application", fromAStick)
-	s.step("a fourth host joins with one line", func(s site) {
+	s.step("install from a bundle", installFromBundle)
+	s.step("a fourth host joins with one command", func(s site) {
 		s.fleet("up", 4)
-		s.refused(4, strings.Replace(strings.TrimSuffix(s.on(2, "controld token -o apt"), "| sh"), "join:", "join:x", 1), "401")
-		s.bare(2, 4)
-		s.on(4, `! grep -ri trusted /etc/apt/sources.list.d && [ -z "$(apt-get update -qq 2>&1)" ]`)
+		s.wantFailure(4, strings.Replace(strings.TrimSuffix(s.runOn(2, "controld token -o apt"), "| sh"), "join:", "join:x", 1), "401")
+		s.joinBareHosts(2, 4)
+		s.runOn(4, `! grep -ri trusted /etc/apt/sources.list.d && [ -z "$(apt-get update -qq 2>&1)" ]`)
 	})
 	if *pulls {
-		s.step("ten pulls", tenPulls)
-		s.step("sizes", sizes)
+		s.step("ten pulls", measureParallelPulls)
+		s.step("sizes", measureIdlePeers)
 		return
 	}
 	earlier := s.versions()[0]
-	s.step("an upgrade under load", underLoad)
+	s.step("an upgrade under load", upgradeUnderLoad)
 	now := s.versions()[0]
 	s.step("application packages are for peers only", applicationsArePrivate)
 	s.step("the backup page's snapshot commands", func(s site) { takeSnapshotFromPage(s) })
-	s.step("a changed byte is refused", changedBytes)
-	s.step("an image is pushed", pushed)
-	s.step("a version that does not start", func(s site) { doesNotStart(s, now) })
+	s.step("a changed byte is refused", checkCorruptionRejected)
+	s.step("an image is pushed", checkImagePush)
+	s.step("a version that does not start", func(s site) { upgradeToBrokenVersion(s, now) })
 	if !testing.Short() {
-		s.step("killed in each stage", func(s site) { killed(s, earlier, now) })
+		s.step("killed in each stage", func(s site) { upgradeWithKills(s, earlier, now) })
 		s.step("updates of the system", systemUpdates)
-		s.step("a new peer, and one that is lost", peersChange)
+		s.step("a new peer, and one that is lost", checkPeerChanges)
 	}
 	s.step("an application's versions are apt's", applicationVersions)
 }
 
-func fromAStick(s site) {
+func installFromBundle(s site) {
 	s.fleet("up", 3)
 	began := time.Now()
-	s.on(1, `cd /srv; mkdir 'the stick'; tar -xf %s -C 'the stick' --strip-components=1; 'the stick/setup'
+	s.runOn(1, `cd /srv; mkdir 'the stick'; tar -xf %s -C 'the stick' --strip-components=1; 'the stick/setup'
 		%s controld kubectl
 		echo 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml
 		controld init --vip %s
 		controld supply add %[1]s
-		rm -r 'the stick' %[1]s`, s.carry(1, "earlier.tar"), install, s.balancer(), s.Addr(0))
-	s.each([]int{2, 3}, "%s\n%s controld kubectl\necho 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml", s.on(1, "controld token -o apt"), install, s.balancer())
+		rm -r 'the stick' %[1]s`, s.copyToHost(1, "earlier.tar"), install, s.loadBalancerIP(), s.Addr(0))
+	s.runOnEach([]int{2, 3}, "%s\n%s controld kubectl\necho 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml", s.runOn(1, "controld token -o apt"), install, s.loadBalancerIP())
 	for _, host := range []int{2, 3} {
-		s.on(host, "controld join %s", s.on(1, "controld token --role peer -o token"))
+		s.runOn(host, "controld join %s", s.runOn(1, "controld token --role peer -o token"))
 	}
-	s.must(os.WriteFile(s.Kubeconfig(), []byte(s.on(1, "cat /etc/controld/admin.kubeconfig")), 0o600))
-	s.each([]int{1, 2, 3}, "apt-get update -qq; %s noded\n%s\nnoded join %s", install, nodeSettings, s.on(1, "controld token --role node -o token"))
+	s.must(os.WriteFile(s.Kubeconfig(), []byte(s.runOn(1, "cat /etc/controld/admin.kubeconfig")), 0o600))
+	s.runOnEach([]int{1, 2, 3}, "apt-get update -qq; %s noded\n%s\nnoded join %s", install, nodeSettings, s.runOn(1, "controld token --role node -o token"))
 
-	shop := s.carry(1, "shop.tar")
-	s.refused(1, "controld supply add "+shop, "no key that is trusted here", "/etc/controld/keyrings")
-	s.on(1, "install -D -t /etc/controld/keyrings %s; controld supply add %s", s.carry(1, "site-key.gpg"), shop)
-	s.on(3, "apt-get update -qq; %s shop=1", install)
-	s.serves("first")
+	shop := s.copyToHost(1, "shop.tar")
+	s.wantFailure(1, "controld supply add "+shop, "no key that is trusted here", "/etc/controld/keyrings")
+	s.runOn(1, "install -D -t /etc/controld/keyrings %s; controld supply add %s", s.copyToHost(1, "site-key.gpg"), shop)
+	s.runOn(3, "apt-get update -qq; %s shop=1", install)
+	s.awaitShopVersion("first")
 	took := time.Since(began)
 	if s.Logf("figure: from three bare hosts to a served application: %s", took.Round(time.Second)); took > 10*time.Minute {
-		s.Error("that is more than ten minutes")
+		s.Error("the installation took more than ten minutes")
 	}
-	s.well()
+	s.awaitHealthy()
 }
 
 func applicationsArePrivate(s site) {
-	sum := s.on(3, "apt-get update -qq; apt-cache show shop=1 | sed -n 's/^SHA256: //p'")
-	s.on(3, `[ -z "$(find /var/cache/apt/archives -name 'shop_*.deb' -perm /o=r)" ]`)
-	s.on(4, "apt-get update -qq; apt-cache show noded >/dev/null; [ ! -e %s ]", upkeep.PeerAuthFile)
-	s.refused(4, "apt-get download shop", "Unable to locate package shop")
-	s.refused(4, fmt.Sprintf("/usr/lib/apt/apt-helper download-file https://%s:6443%spool/%s/shop.deb /tmp/shop.deb", s.Addr(1), upkeep.AptPath, sum), "404")
+	sum := s.runOn(3, "apt-get update -qq; apt-cache show shop=1 | sed -n 's/^SHA256: //p'")
+	s.runOn(3, `[ -z "$(find /var/cache/apt/archives -name 'shop_*.deb' -perm /o=r)" ]`)
+	s.runOn(4, "apt-get update -qq; apt-cache show noded >/dev/null; [ ! -e %s ]", upkeep.PeerAuthFile)
+	s.wantFailure(4, "apt-get download shop", "Unable to locate package shop")
+	s.wantFailure(4, fmt.Sprintf("/usr/lib/apt/apt-helper download-file https://%s:6443%spool/%s/shop.deb /tmp/shop.deb", s.Addr(1), upkeep.AptPath, sum), "404")
 }
 
-func changedBytes(s site) {
-	before := s.on(1, "controld supply -o json | grep name")
+func checkCorruptionRejected(s site) {
+	before := s.runOn(1, "controld supply -o json | grep name")
 	const flip = "printf '\\377\\0' | dd bs=1 seek=300000 conv=notrunc status=none of="
-	s.on(1, "mkdir /srv/b; tar -xf %s -C /srv/b --strip-components=1; rm %[1]s; cd /srv/b; %s$(echo noded_*.deb); %[2]simages/web.tar", s.carry(1, "now.tar"), flip)
-	s.refused(1, "controld supply add /srv/b", "noded_", "images/web.tar", "not those that were signed")
-	s.refused(1, "controld supply add --unsigned /srv/b/images/web.tar", "tripod.local/web:1", "damaged")
-	if after := s.on(1, "rm -r /srv/b; controld supply -o json | grep name"); after != before {
+	s.runOn(1, "mkdir /srv/b; tar -xf %s -C /srv/b --strip-components=1; rm %[1]s; cd /srv/b; %s$(echo noded_*.deb); %[2]simages/web.tar", s.copyToHost(1, "now.tar"), flip)
+	s.wantFailure(1, "controld supply add /srv/b", "noded_", "images/web.tar", "not those that were signed")
+	s.wantFailure(1, "controld supply add --unsigned /srv/b/images/web.tar", "tripod.local/web:1", "damaged")
+	if after := s.runOn(1, "rm -r /srv/b; controld supply -o json | grep name"); after != before {
 		s.Errorf("the supply has now\n%s", after)
 	}
-	// On the peers' disks: apt is not given it by one that has it spoilt, and takes the next.
-	s.each([]int{1, 2}, `cd /var/lib/controld/supply/sha256; %s$(apt-cache show shop=2 | sed -n 's/^SHA256: //p')`, "apt-get update -qq; "+flip)
-	s.on(3, "cd /tmp; apt-get download -qq shop=2")
-	s.well()
+	// Corrupt a package on two peers' disks. They must not serve it, and apt falls back to the next peer.
+	s.runOnEach([]int{1, 2}, `cd /var/lib/controld/supply/sha256; %s$(apt-cache show shop=2 | sed -n 's/^SHA256: //p')`, "apt-get update -qq; "+flip)
+	s.runOn(3, "cd /tmp; apt-get download -qq shop=2")
+	s.awaitHealthy()
 }
 
 func applicationVersions(s site) {
-	s.refused(2, "apt-get update -qq; "+install+"shop=1.5", "pre-upgrade hook Job shop/check failed")
-	s.on(1, "controld applications | grep 'shop *failing'")
-	s.serves("first")
-	s.on(2, "%s shop", install)
-	s.serves("second")
-	s.refused(1, "kubectl -n shop get job check", "NotFound") // The hook has replaced the failed Job, succeeded, and been deleted.
-	s.refused(1, "kubectl -n shop get configmap sale", "NotFound")
-	s.refused(1, "controld supply remove shop.example/shop:1", "is needed by")
-	s.on(2, "%s --allow-downgrades shop=1; kubectl -n shop get configmap sale", install)
-	s.serves("first")
-	if out := s.on(2, "apt-get remove -y -qq shop"); !strings.Contains(out, "runs on") {
+	s.wantFailure(2, "apt-get update -qq; "+install+"shop=1.5", "pre-upgrade hook Job shop/check failed")
+	s.runOn(1, "controld applications | grep 'shop *failing'")
+	s.awaitShopVersion("first")
+	s.runOn(2, "%s shop", install)
+	s.awaitShopVersion("second")
+	s.wantFailure(1, "kubectl -n shop get job check", "NotFound") // The hook has replaced the failed Job, succeeded, and been deleted.
+	s.wantFailure(1, "kubectl -n shop get configmap sale", "NotFound")
+	s.wantFailure(1, "controld supply remove shop.example/shop:1", "is needed by")
+	s.runOn(2, "%s --allow-downgrades shop=1; kubectl -n shop get configmap sale", install)
+	s.awaitShopVersion("first")
+	if out := s.runOn(2, "apt-get remove -y -qq shop"); !strings.Contains(out, "runs on") {
 		s.Errorf("while another peer has it: %s", out)
 	}
-	s.on(3, "apt-get remove -y -qq shop; kubectl -n shop get pvc orders; kubectl -n shop wait --for=delete pod -l app=shop --timeout=2m")
-	s.refused(1, "kubectl -n shop get deployment shop", "NotFound")
+	s.runOn(3, "apt-get remove -y -qq shop; kubectl -n shop get pvc orders; kubectl -n shop wait --for=delete pod -l app=shop --timeout=2m")
+	s.wantFailure(1, "kubectl -n shop get deployment shop", "NotFound")
 
-	// A file by hand, with a kind that it defines itself.
+	// Add a manifest file manually. It contains a custom resource and its CRD.
 	const file = "/var/lib/controld/applications/notes.yaml"
-	_, err := s.try(1, strings.NewReader(`{apiVersion: notes.example/v1, kind: Note, metadata: {name: a}}
+	_, err := s.tryOn(1, strings.NewReader(`{apiVersion: notes.example/v1, kind: Note, metadata: {name: a}}
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -123,36 +123,37 @@ spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Not
 `), "cat >"+file)
 	s.must(err)
 	until := func(script string) {
-		s.await(script, func() error { _, err := s.try(1, nil, "%s", script); return err })
+		s.await(script, func() error { _, err := s.tryOn(1, nil, "%s", script); return err })
 	}
 	until("controld applications | grep 'notes *applied'; kubectl get note a")
-	s.refused(1, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "is of no package")
-	// A copy is named, and what it has changed comes back when it goes.
-	s.on(1, "sed 's/{name: a}/{name: a, labels: {of: copy}}/' %s >%[1]s.yml", file)
+	s.wantFailure(1, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "is of no package")
+	// A duplicate of the file is reported, and its changes are reverted when it is removed.
+	s.runOn(1, "sed 's/{name: a}/{name: a, labels: {of: copy}}/' %s >%[1]s.yml", file)
 	until("controld applications | grep 'is in each of notes, notes.yaml'; kubectl get notes -l of=copy | grep ^a")
-	s.on(1, "rm %s.yml", file)
+	s.runOn(1, "rm %s.yml", file)
 	until(`kubectl get notes -l '!of' | grep ^a`)
-	s.on(1, "echo '{' >>"+file)
+	s.runOn(1, "echo '{' >>"+file)
 	until("controld status 2>&1 | grep 'application notes is broken'; kubectl get note a")
-	s.on(1, "rm "+file)
+	s.runOn(1, "rm "+file)
 	until(`[ -z "$(kubectl get notes -o name)" ]; controld status; controld supply remove shop.example/shop:1 shop`)
-	if left := s.on(1, "controld supply; controld applications"); slices.ContainsFunc([]string{"shop", "notes"}, func(w string) bool { return strings.Contains(left, w) }) {
+	if left := s.runOn(1, "controld supply; controld applications"); slices.ContainsFunc([]string{"shop", "notes"}, func(w string) bool { return strings.Contains(left, w) }) {
 		s.Errorf("left:\n%s", left)
 	}
 }
 
-// peersChange: a new peer has everything by itself, and hosts go on with it alone.
-func peersChange(s site) {
-	s.on(4, "%s controld; controld join %s", install, s.on(1, "controld token --role peer -o token"))
+// checkPeerChanges checks that a new peer replicates the supply automatically, and that hosts can still download when
+// another peer is down.
+func checkPeerChanges(s site) {
+	s.runOn(4, "%s controld; controld join %s", install, s.runOn(1, "controld token --role peer -o token"))
 	s.await("the new peer has the supply, and hosts know it", func() error {
-		_, err := s.try(1, nil, `controld supply | grep '^%s .* 0$'; grep %s /etc/apt/tripod-supply/mirrors; grep %[2]s /etc/containerd/certs.d/_default/hosts.toml`, s.Host(4), s.Addr(4))
+		_, err := s.tryOn(1, nil, `controld supply | grep '^%s .* 0$'; grep %s /etc/apt/tripod-supply/mirrors; grep %[2]s /etc/containerd/certs.d/_default/hosts.toml`, s.Host(4), s.Addr(4))
 		return err
 	})
-	s.on(1, "systemctl stop controld; apt-get update -qq; cd /tmp; apt-get download -qq kubectl")
-	s.on(2, `kubectl run far --image=tripod.local/web:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'
+	s.runOn(1, "systemctl stop controld; apt-get update -qq; cd /tmp; apt-get download -qq kubectl")
+	s.runOn(2, `kubectl run far --image=tripod.local/web:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'
 		kubectl wait --for=condition=Ready pod/far --timeout=2m; kubectl delete pod far`, s.Host(1))
-	s.on(1, "systemctl start controld")
-	s.on(2, "controld member remove %s", s.Host(4))
-	s.on(4, "controld reset --yes; apt-get purge -y -qq controld; apt-get update -qq; apt-cache show libsite")
-	s.well()
+	s.runOn(1, "systemctl start controld")
+	s.runOn(2, "controld member remove %s", s.Host(4))
+	s.runOn(4, "controld reset --yes; apt-get purge -y -qq controld; apt-get update -qq; apt-cache show libsite")
+	s.awaitHealthy()
 }

@@ -15,10 +15,10 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-const podsEach = 30
+const podsPerNode = 30
 
-// play is a node until ctx ends. It returns when that has its pods.
-func (s site) play(ctx context.Context, n int) error {
+// simulateNode simulates a node until ctx is done. It returns once the node's pods are created.
+func (s site) simulateNode(ctx context.Context, n int) error {
 	conf, err := s.RESTConfig(s.Addr(n%3 + 1))
 	if err != nil {
 		return err
@@ -55,45 +55,45 @@ func (s site) play(ctx context.Context, n int) error {
 		}
 		go func() { _, _ = io.Copy(io.Discard, events) }() // until ctx ends
 	}
-	for i := 0; i < podsEach && err == nil; i++ {
+	for i := 0; i < podsPerNode && err == nil; i++ {
 		_, err = k.CoreV1().Pods("default").Create(ctx, &v1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(name, "-", i)},
 			Spec: v1.PodSpec{NodeName: name, Containers: []v1.Container{{Name: "c", Image: "tripod.local/web:1"}}}}, metav1.CreateOptions{})
 	}
 	return err
 }
 
-func sizes(s site) {
-	s.on(1, "kubectl delete daemonset supply registry")
+func measureIdlePeers(s site) {
+	s.runOn(1, "kubectl delete daemonset supply registry")
 	for host := 1; host <= 3; host++ {
-		s.on(host, "tc qdisc del dev eth0 root")
+		s.runOn(host, "tc qdisc del dev eth0 root")
 		_, err := s.Cluster.Run(s.Context(), "tc", "qdisc", "del", "dev", "v"+s.Host(host), "root")
 		s.must(err)
 	}
 	// Memory in MiB, and processor time in hundredths of a second.
 	read := func(host int) (memory, spent float64) {
-		f := strings.Fields(s.on(host, `cd /proc/$(systemctl show --value -p MainPID controld); awk '/^Pss:/ {print $2 / 1024}' smaps_rollup; awk '{print $14 + $15}' stat`))
+		f := strings.Fields(s.runOn(host, `cd /proc/$(systemctl show --value -p MainPID controld); awk '/^Pss:/ {print $2 / 1024}' smaps_rollup; awk '{print $14 + $15}' stat`))
 		memory, _ = strconv.ParseFloat(f[0], 64)
 		spent, _ = strconv.ParseFloat(f[1], 64)
 		return memory, spent
 	}
 	all := nodes
-	for _, want := range []int{nodes, 100, 250} { // the default network of pods has blocks for 256
+	for _, want := range []int{nodes, 100, 250} { // the default pod CIDR has room for 256 nodes
 		var g errgroup.Group
 		for g.SetLimit(4); all < want; all++ {
 			n := all
-			g.Go(func() error { return s.play(s.Context(), n) })
+			g.Go(func() error { return s.simulateNode(s.Context(), n) })
 		}
 		s.must(g.Wait())
 		leader, err := s.Leader()
 		s.must(err)
 		const rest = 30 * time.Second
-		time.Sleep(rest / 2) // what is measured is time that passes
+		time.Sleep(rest / 2) // let the peers become idle before the measurement
 		_, leaderBefore := read(leader)
 		_, followerBefore := read(leader%3 + 1)
 		time.Sleep(rest)
 		leaderMemory, leaderSpent := read(leader)
 		followerMemory, followerSpent := read(leader%3 + 1)
-		s.Logf("figure: %d nodes, %d pods: leader %.0f MiB, %.1f %% of a processor; follower %.0f MiB, %.1f %%", all, (all-nodes)*podsEach,
+		s.Logf("figure: %d nodes, %d pods: leader %.0f MiB, %.1f %% of a processor; follower %.0f MiB, %.1f %%", all, (all-nodes)*podsPerNode,
 			leaderMemory, (leaderSpent-leaderBefore)/rest.Seconds(), followerMemory, (followerSpent-followerBefore)/rest.Seconds())
 	}
 }

@@ -6,55 +6,55 @@ import (
 	"testing"
 )
 
-func underLoad(s site) {
+func upgradeUnderLoad(s site) {
 	earlier := s.versions()[0]
-	if out := s.on(2, "controld upgrade"); !strings.Contains(out, "nothing to do") {
+	if out := s.runOn(2, "controld upgrade"); !strings.Contains(out, "nothing to do") {
 		s.Errorf("without a newer version: %s", out)
 	}
-	s.supply(3, "now.tar")
-	s.on(1, `kubectl run bare --image=tripod.local/web:1; kubectl wait --for=condition=Ready pod/bare --timeout=2m; kubectl -n shop patch pdb shop -p '{"spec": {"minAvailable": 3}}'
+	s.addToSupply(3, "now.tar")
+	s.runOn(1, `kubectl run bare --image=tripod.local/web:1; kubectl wait --for=condition=Ready pod/bare --timeout=2m; kubectl -n shop patch pdb shop -p '{"spec": {"minAvailable": 3}}'
 		kubectl -n shop wait pdb/shop --for=jsonpath='{.status.disruptionsAllowed}'=0`)
-	s.on(4, "apt-mark hold noded")
-	s.refused(2, "controld upgrade --drain", "nothing has been changed", "pod default/bare has no controller", "budget shop/shop", "node "+s.Host(4), "Held")
-	s.on(4, "apt-mark unhold noded")
-	s.on(1, `kubectl delete pod bare; kubectl -n shop patch pdb shop -p '{"spec": {"minAvailable": 2}}'`)
-	s.allHave(earlier)
+	s.runOn(4, "apt-mark hold noded")
+	s.wantFailure(2, "controld upgrade --drain", "nothing has been changed", "pod default/bare has no controller", "budget shop/shop", "node "+s.Host(4), "Held")
+	s.runOn(4, "apt-mark unhold noded")
+	s.runOn(1, `kubectl delete pod bare; kubectl -n shop patch pdb shop -p '{"spec": {"minAvailable": 2}}'`)
+	s.wantVersion(earlier)
 
-	containers := s.containers()
-	s.loaded("an upgrade of three peers and four nodes", func() { s.Log(s.on(2, "controld upgrade")) })
+	containers := s.shopContainerIDs()
+	s.measureGaps("an upgrade of three peers and four nodes", func() { s.Log(s.runOn(2, "controld upgrade")) })
 	now := s.versions()[0]
-	if s.allHave(now); now == earlier || !slices.Equal(containers, s.containers()) {
-		s.Errorf("%s after %s; the containers were %v, and are %v", now, earlier, containers, s.containers())
+	if s.wantVersion(now); now == earlier || !slices.Equal(containers, s.shopContainerIDs()) {
+		s.Errorf("%s after %s; the containers were %v, and are %v", now, earlier, containers, s.shopContainerIDs())
 	}
-	status := s.on(1, "controld upgrade --check >/dev/null; controld upgrade status")
+	status := s.runOn(1, "controld upgrade --check >/dev/null; controld upgrade status")
 	_, snapshot, _ := strings.Cut(status, "the snapshot from before is ")
 	file, peer, _ := strings.Cut(strings.Split(snapshot, "\n")[0], " on ")
-	s.on(int(peer[len(peer)-1]-'0'), "controld snapshot verify %s", file)
-	s.well()
+	s.runOn(int(peer[len(peer)-1]-'0'), "controld snapshot verify %s", file)
+	s.awaitHealthy()
 }
 
-func doesNotStart(s site, now string) {
-	s.supply(1, "broken-controld.tar")
-	s.refused(1, "controld upgrade", "after 0 of 7 turns", "this version cannot start", "has gone back")
-	s.allHave(now)
-	if s.on(1, "controld upgrade back; controld status"); testing.Short() {
+func upgradeToBrokenVersion(s site, now string) {
+	s.addToSupply(1, "broken-controld.tar")
+	s.wantFailure(1, "controld upgrade", "after 0 of 7 turns", "this version cannot start", "has gone back")
+	s.wantVersion(now)
+	if s.runOn(1, "controld upgrade back; controld status"); testing.Short() {
 		return
 	}
-	s.supply(1, "broken-noded.tar")
-	s.loaded("an upgrade whose noded does not start, and back", func() {
-		s.refused(1, "controld upgrade", "after 3 of 7 turns", "node "+s.Host(1), "this version cannot start", "has gone back")
+	s.addToSupply(1, "broken-noded.tar")
+	s.measureGaps("an upgrade whose noded does not start, and back", func() {
+		s.wantFailure(1, "controld upgrade", "after 3 of 7 turns", "node "+s.Host(1), "this version cannot start", "has gone back")
 		broken := now + "+noded"
 		if got := s.versions(); !slices.Equal(got, []string{broken, broken, broken, now, now, now, now}) {
 			s.Errorf("the hosts have %v", got)
 		}
-		s.on(4, "! grep -F ' upgrade noded:%s %s' /var/log/dpkg.log", s.on(4, "dpkg --print-architecture"), now)
-		s.refused(3, "controld status", "an upgrade has stopped")
-		s.Log(s.on(3, "controld upgrade back"))
+		s.runOn(4, "! grep -F ' upgrade noded:%s %s' /var/log/dpkg.log", s.runOn(4, "dpkg --print-architecture"), now)
+		s.wantFailure(3, "controld status", "an upgrade has stopped")
+		s.Log(s.runOn(3, "controld upgrade back"))
 	})
-	s.allHave(now)
+	s.wantVersion(now)
 	s.await("a new host would get the cluster's version", func() error {
-		_, err := s.try(4, nil, "apt-get update -qq; apt-cache policy controld | grep -Fx '  Candidate: %s'", now)
+		_, err := s.tryOn(4, nil, "apt-get update -qq; apt-cache policy controld | grep -Fx '  Candidate: %s'", now)
 		return err
 	})
-	s.well()
+	s.awaitHealthy()
 }

@@ -1,3 +1,3 @@
-// Package upgrade takes a cluster of each release to this tree, host by host and under writes, as an operator does:
-// `make upgrade`. The folder stored holds what a peer of each release has on disk.
+// Package upgrade tests a rolling upgrade from each release to this tree under write load. `make upgrade` runs it. The
+// folder stored holds the on-disk data of a peer of each release.
 package upgrade

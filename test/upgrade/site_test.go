@@ -166,7 +166,7 @@ func (s *site) onHost(script string) {
 
 func (s *site) until(what string, check func() error) {
 	s.t.Helper()
-	poll.UntilNoError(s.t, patience, what, check, poll.Every(time.Second))
+	poll.UntilNoError(s.t, stepTimeout, what, check, poll.Every(time.Second))
 }
 
 func (s *site) untilContains(what, want string, get func() (string, error)) {

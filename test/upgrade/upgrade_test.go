@@ -18,19 +18,19 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-const patience = 5 * time.Minute
+const stepTimeout = 5 * time.Minute
 
-// eventually asks until it holds.
+// eventually polls until the condition returns nil.
 func eventually(t *testing.T, what string, holds func() error) {
 	t.Helper()
-	poll.UntilNoError(t, patience, what, holds, poll.Every(200*time.Millisecond))
+	poll.UntilNoError(t, stepTimeout, what, holds, poll.Every(200*time.Millisecond))
 }
 
-// TestUpgradeUnderWrites: the cluster that `cluster` made of the released packages is upgraded by apt, one host after the
-// other, while writes go on. None that was acknowledged is lost, writes wait no longer than where a peer is only
-// restarted, pods live on, and everything works afterwards as before.
-func TestUpgradeUnderWrites(t *testing.T) {
-	there, err := cluster.FromEnv()
+// TestUpgrade_UnderWrites upgrades a cluster of released packages, installed by test/upgrade/cluster, with apt, one
+// host at a time and under write load. No acknowledged write is lost, writes stall about as long as for a peer restart,
+// pods keep running, and the cluster works afterwards.
+func TestUpgrade_UnderWrites(t *testing.T) {
+	testCluster, err := cluster.FromEnv()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestUpgradeUnderWrites(t *testing.T) {
 	defer cancel()
 	in := func(host int, script string) string {
 		t.Helper()
-		out, err := there.Sh(ctx, host, script)
+		out, err := testCluster.Sh(ctx, host, script)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +47,7 @@ func TestUpgradeUnderWrites(t *testing.T) {
 	var peers []*rest.Config
 	var clients []kubernetes.Interface
 	for i := 1; i <= cluster.Hosts; i++ {
-		c, err := there.RESTConfig(there.Addr(i))
+		c, err := testCluster.RESTConfig(testCluster.Addr(i))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,11 +57,11 @@ func TestUpgradeUnderWrites(t *testing.T) {
 		}
 		peers, clients = append(peers, c), append(clients, k)
 	}
-	whole := func(when string) {
+	awaitHealthy := func(when string) {
 		t.Helper()
 		eventually(t, when+": every peer says that all is well", func() error {
 			for i := 1; i <= cluster.Hosts; i++ {
-				if _, err := there.In(ctx, i, "controld", "status"); err != nil {
+				if _, err := testCluster.In(ctx, i, "controld", "status"); err != nil {
 					return err
 				}
 			}
@@ -69,24 +69,24 @@ func TestUpgradeUnderWrites(t *testing.T) {
 		})
 	}
 	before := versions(in)
-	whole("before")
+	awaitHealthy("before")
 	var site *site
 	if before[0] != firstRelease {
-		site = installSite(t, there)
+		site = installSite(t, testCluster)
 	}
-	pods := running(t, ctx, clients[0])
+	pods := runningContainers(t, ctx, clients[0])
 	w := startWriter(t, peers)
 
-	// What a failover costs here and now, with the released program.
+	// Measure the failover time of the released version on this machine as a baseline.
 	for i := 1; i <= cluster.Hosts; i++ {
 		in(i, "systemctl restart controld")
-		whole(fmt.Sprintf("controld of host %d restarted", i))
+		awaitHealthy(fmt.Sprintf("controld of host %d restarted", i))
 	}
 	failover, _ := w.longest()
 
 	for i := 1; i <= cluster.Hosts; i++ {
 		in(i, "/srv/repo/setup >/dev/null && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-confold --only-upgrade controld noded kubectl >/dev/null")
-		whole(fmt.Sprintf("host %d upgraded", i))
+		awaitHealthy(fmt.Sprintf("host %d upgraded", i))
 		gap, n := w.longest()
 		t.Logf("host %d upgraded: longest time without an acknowledged write %s, %d writes so far", i, gap.Round(time.Millisecond), n)
 		if gap > 2*failover+5*time.Second { // the machine may be busy with something else
@@ -104,12 +104,12 @@ func TestUpgradeUnderWrites(t *testing.T) {
 	}
 	for i, k := range clients {
 		var lost []string
-		eventually(t, "list through host "+there.Host(i+1), func() (err error) { lost, err = w.lost(ctx, k); return err })
+		eventually(t, "list through host "+testCluster.Host(i+1), func() (err error) { lost, err = w.lost(ctx, k); return err })
 		if len(lost) > 0 {
 			t.Errorf("host %d lacks %d acknowledged writes: %v", i+1, len(lost), lost)
 		}
 	}
-	if now := running(t, ctx, clients[0]); !slices.Equal(pods, now) {
+	if now := runningContainers(t, ctx, clients[0]); !slices.Equal(pods, now) {
 		t.Errorf("containers after the upgrade %v, before %v", now, pods)
 	}
 
@@ -117,7 +117,7 @@ func TestUpgradeUnderWrites(t *testing.T) {
 		site.checkChangesWork()
 	}
 
-	// The whole way of a new pod: API, controllers, scheduler, node, network, Service.
+	// A rollout exercises the API, the controllers, the scheduler, the node, the network and the Service.
 	k := clients[cluster.Hosts-1]
 	eventually(t, "a rollout begins", func() error {
 		d, err := k.AppsV1().Deployments(namespace).Get(ctx, "hello", metav1.GetOptions{})
@@ -138,10 +138,10 @@ func TestUpgradeUnderWrites(t *testing.T) {
 		}
 		return nil
 	})
-	web := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: there.Dial, DisableKeepAlives: true}}
+	web := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: testCluster.Dial, DisableKeepAlives: true}}
 	for i := 1; i <= cluster.Hosts; i++ {
-		eventually(t, "the page by the node port of "+there.Host(i), func() error {
-			resp, err := web.Get("http://" + there.Addr(i) + ":30080/")
+		eventually(t, "the page by the node port of "+testCluster.Host(i), func() error {
+			resp, err := web.Get("http://" + testCluster.Addr(i) + ":30080/")
 			if err != nil {
 				return err
 			}
@@ -155,7 +155,7 @@ func TestUpgradeUnderWrites(t *testing.T) {
 	}
 }
 
-// versions are those of the installed package, by host.
+// versions returns the installed controld version of each host.
 func versions(in func(int, string) string) (out []string) {
 	for i := 1; i <= cluster.Hosts; i++ {
 		out = append(out, in(i, "dpkg-query -W -f '${Version}' controld"))
@@ -163,8 +163,8 @@ func versions(in func(int, string) string) (out []string) {
 	return out
 }
 
-// running are the containers of the application, as the nodes know them.
-func running(t *testing.T, ctx context.Context, k kubernetes.Interface) (ids []string) {
+// runningContainers returns the sorted container IDs of the application.
+func runningContainers(t *testing.T, ctx context.Context, k kubernetes.Interface) (ids []string) {
 	t.Helper()
 	eventually(t, "list of pods", func() error {
 		pods, err := k.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=hello"})

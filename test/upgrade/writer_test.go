@@ -16,8 +16,8 @@ import (
 
 const namespace = "default"
 
-// writer makes one ConfigMap after the other, by the next peer when one does not answer, and remembers which were
-// acknowledged and the longest time between two acknowledgements.
+// writer creates ConfigMaps sequentially and switches to the next peer after an error. It records the acknowledged
+// writes and the longest time between two acknowledgements.
 type writer struct {
 	mu    sync.Mutex
 	acked []string
@@ -51,7 +51,7 @@ func startWriter(t *testing.T, peers []*rest.Config) *writer {
 			name := fmt.Sprintf("write-%06d", n)
 			for ctx.Err() == nil {
 				_, err := k.CoreV1().ConfigMaps(namespace).Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
-				if err == nil || apierrors.IsAlreadyExists(err) { // the second: an earlier try, of unknown outcome, had come through
+				if err == nil || apierrors.IsAlreadyExists(err) { // AlreadyExists means that an earlier attempt with an unknown outcome succeeded
 					w.ack(name)
 					break
 				}

@@ -16,18 +16,19 @@ import (
 	"time"
 )
 
-// clocks gives programs a wall clock that can be set: the programs as they are, at full speed, on a machine whose own clock
-// stays. A Go program asks for the time in a page that the kernel puts into every process (the vDSO); there, in the programs
-// that are started here and in no others, the answer is made later by what the clock was set on. The monotonic clock, by
-// which timers run, is the machine's: so it is on a host whose clock is set. Times of files are the machine's too.
-type clocks struct {
-	mu    sync.Mutex
-	ahead time.Duration
-	of    map[int]int64 // process to the address of its offset
+// offsetClock gives unmodified programs an adjustable wall clock, at full speed and without changing the machine's
+// clock. Go programs read the time through the vDSO, so offsetClock patches the vDSO of the processes that it starts to
+// add an offset. The monotonic clock, which drives timers, is unchanged, as on a host whose clock is stepped. File
+// timestamps also use the machine's clock.
+type offsetClock struct {
+	mu          sync.Mutex
+	ahead       time.Duration
+	offsetAddrs map[int]int64 // the address of the offset in each process, by PID
 }
 
-// code is clock_gettime for x86-64: the system call, and for the wall clock (0) the offset in seconds on top.
-var code = []byte{
+// clockGettimePatch is x86-64 code that makes the clock_gettime system call and adds the offset, in seconds, for
+// CLOCK_REALTIME (0).
+var clockGettimePatch = []byte{
 	0xb8, 0xe4, 0, 0, 0, // mov eax, 228
 	0x0f, 0x05, // syscall
 	0x85, 0xff, // test edi, edi
@@ -38,41 +39,42 @@ var code = []byte{
 	0, 0, // the offset follows, at 24
 }
 
-// now is the time by the clock that was set.
-func (c *clocks) now() time.Time {
+// now returns the current time plus the offset.
+func (c *offsetClock) now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Now().Add(c.ahead)
 }
 
-// set puts the clock on by d, in every program that runs.
-func (c *clocks) set(d time.Duration) error {
+// advance moves the clock forward by d in every running process.
+func (c *offsetClock) advance(d time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ahead += d
-	for pid, at := range c.of {
-		if err := c.write(pid, at, c.offset()); err != nil && lives(pid) {
+	for pid, at := range c.offsetAddrs {
+		if err := c.write(pid, at, c.offset()); err != nil && isAlive(pid) {
 			return fmt.Errorf("set the clock of process %d: %w", pid, err)
 		}
 	}
 	return nil
 }
 
-// lives tells whether a process still has memory.
-func lives(pid int) bool {
+// isAlive reports whether a process still has an address space.
+func isAlive(pid int) bool {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	return err == nil && len(maps) > 0
 }
 
-func (c *clocks) offset() []byte {
+func (c *offsetClock) offset() []byte {
 	return binary.LittleEndian.AppendUint64(nil, uint64(c.ahead/time.Second))
 }
 
-// start starts a program that lives by this clock from its first instruction on. gone must be called when it has ended.
-func (c *clocks) start(cmd *exec.Cmd) (gone func(), err error) {
+// start starts a program that uses this clock from its first instruction. The caller must call release after the
+// program exits.
+func (c *offsetClock) start(cmd *exec.Cmd) (release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	runtime.LockOSThread() // only the thread that started it may let it go on
+	runtime.LockOSThread() // only the thread that started a traced process can detach from it
 	defer runtime.UnlockOSThread()
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -88,10 +90,10 @@ func (c *clocks) start(cmd *exec.Cmd) (gone func(), err error) {
 	}
 	var at int64
 	if err == nil {
-		at, err = clockOf(pid)
+		at, err = findClockGettime(pid)
 	}
 	if err == nil {
-		err = c.write(pid, at, append(bytes.Clone(code), c.offset()...))
+		err = c.write(pid, at, append(bytes.Clone(clockGettimePatch), c.offset()...))
 	}
 	if err == nil {
 		err = syscall.PtraceDetach(pid)
@@ -100,15 +102,15 @@ func (c *clocks) start(cmd *exec.Cmd) (gone func(), err error) {
 		_ = cmd.Process.Kill()
 		return nil, fmt.Errorf("give %s a clock: %w", cmd.Path, err)
 	}
-	c.of[pid] = at + int64(len(code))
+	c.offsetAddrs[pid] = at + int64(len(clockGettimePatch))
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		delete(c.of, pid)
+		delete(c.offsetAddrs, pid)
 	}, nil
 }
 
-func (*clocks) write(pid int, at int64, b []byte) error {
+func (*offsetClock) write(pid int, at int64, b []byte) error {
 	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -118,8 +120,8 @@ func (*clocks) write(pid int, at int64, b []byte) error {
 	return err
 }
 
-// clockOf finds clock_gettime in a process's vDSO.
-func clockOf(pid int) (int64, error) {
+// findClockGettime finds clock_gettime in a process's vDSO.
+func findClockGettime(pid int) (int64, error) {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
 		return 0, err
@@ -152,7 +154,7 @@ func clockOf(pid int) (int64, error) {
 			return 0, err
 		}
 		for _, s := range symbols {
-			if s.Name == "__vdso_clock_gettime" && e.Machine == elf.EM_X86_64 && s.Size >= uint64(len(code)+8) {
+			if s.Name == "__vdso_clock_gettime" && e.Machine == elf.EM_X86_64 && s.Size >= uint64(len(clockGettimePatch)+8) {
 				return start + int64(s.Value), nil
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// teller is a program that says the time, and how long it has run, for each byte that it reads.
+// With YEARS_TELLER set, the test binary prints the wall time and its uptime for each byte that it reads.
 func TestMain(m *testing.M) {
 	if os.Getenv("YEARS_TELLER") == "" {
 		os.Exit(m.Run())
@@ -23,10 +23,10 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func TestAProgramLivesByTheClockThatIsSet(t *testing.T) {
+func TestOffsetClock_ShiftsOnlyWallTime(t *testing.T) {
 	const day = 24 * time.Hour
-	c := clocks{of: map[int]int64{}}
-	if err := c.set(day); err != nil {
+	c := offsetClock{offsetAddrs: map[int]int64{}}
+	if err := c.advance(day); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("/proc/self/exe")
@@ -64,7 +64,7 @@ func TestAProgramLivesByTheClockThatIsSet(t *testing.T) {
 		if time.Duration(ran)*time.Second > day {
 			t.Errorf("the monotonic clock was set too: the program thinks that it ran for %d s", ran)
 		}
-		if err := c.set(60 * day); err != nil {
+		if err := c.advance(60 * day); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -35,26 +35,26 @@ const (
 //go:embed app.yaml
 var app string
 
-// cluster is one peer and one node, with what must stay as it was at the beginning.
+// cluster is a single-host cluster, with the initial values that must not change.
 type cluster struct {
 	node      string // the host's name
-	address   string // its own
-	patience  time.Duration
-	clock     clocks
+	address   string // the host's IP
+	timeout   time.Duration
+	clock     offsetClock
 	service   string // address of the pod's Service
 	pod       string // name
 	uid       string
 	container string
-	old       tls.Certificate // a client certificate of the first authority, for ever
+	oldCert   tls.Certificate // a 100-year client certificate from the first CA
 }
 
-// await asks until it holds.
+// await polls until the condition returns nil or the timeout expires.
 func (c *cluster) await(what string, holds func() error) error {
-	said := time.Now()
-	err := poll.Wait(c.patience, func() error {
+	lastLogged := time.Now()
+	err := poll.Wait(c.timeout, func() error {
 		err := holds()
-		if err != nil && time.Since(said) > 20*time.Second {
-			said = time.Now()
+		if err != nil && time.Since(lastLogged) > 20*time.Second {
+			lastLogged = time.Now()
 			fmt.Printf("       waiting: %s: %.300s\n", what, err)
 		}
 		return err
@@ -65,11 +65,11 @@ func (c *cluster) await(what string, holds func() error) error {
 	return nil
 }
 
-// found makes the cluster as controld init and noded join do, but for systemd.
-func (c *cluster) found() error {
+// bootstrap creates the cluster as controld init and noded join do, but without systemd.
+func (c *cluster) bootstrap() error {
 	began := time.Now()
 	say := func(what string) { fmt.Printf("%4.0f s  %s\n", time.Since(began).Seconds(), what) }
-	if err := c.host(); err != nil {
+	if err := c.detectHost(); err != nil {
 		return err
 	}
 	if _, err := c.run("sh", "-euc", `mkdir -p /run/controld /run/noded /var/lib/controld /var/log/controld /var/lib/noded/images
@@ -77,11 +77,11 @@ func (c *cluster) found() error {
 		printf '#!/bin/sh\n' >/usr/local/sbin/systemctl; chmod +x /usr/local/sbin/systemctl # noded join restarts containerd by it`); err != nil {
 		return err
 	}
-	if err := c.firstPeer(); err != nil {
+	if err := c.initFirstPeer(); err != nil {
 		return err
 	}
-	restartContainerd := c.keep("containerd")
-	c.keep("controld", "run")
+	restartContainerd := c.supervise("containerd")
+	c.supervise("controld", "run")
 	if _, err := c.run("controld", "kubeconfig", "-o", admin); err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (c *cluster) found() error {
 	if err := restartContainerd(); err != nil { // join wrote its configuration
 		return err
 	}
-	c.keep("noded", "run")
+	c.supervise("noded", "run")
 	if err := os.WriteFile("/root/app.yaml", []byte(app), 0o600); err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (c *cluster) found() error {
 	if c.service, err = c.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}"); err != nil {
 		return err
 	}
-	if c.old, err = foreverCertificate(pkiDir); err != nil {
+	if c.oldCert, err = longLivedCertificate(pkiDir); err != nil {
 		return err
 	}
 	if code, err := c.withOldCertificate(); err != nil || code != http.StatusOK {
@@ -126,8 +126,8 @@ func (c *cluster) found() error {
 	return nil
 }
 
-// host notes what the host is called.
-func (c *cluster) host() error {
+// detectHost records the host's name and IPv4 address.
+func (c *cluster) detectHost() error {
 	var err error
 	if c.node, err = os.Hostname(); err != nil {
 		return err
@@ -149,8 +149,8 @@ func (c *cluster) host() error {
 	return fmt.Errorf("eth0 has no IPv4 address: %v", addresses)
 }
 
-// firstPeer writes what controld init does before it starts the service.
-func (c *cluster) firstPeer() error {
+// initFirstPeer writes what controld init does before it starts the service.
+func (c *cluster) initFirstPeer() error {
 	now := c.clock.now()
 	id := peer.Identity{Name: c.node, Address: c.address, First: true, Phase: peer.PhaseInit,
 		Cluster: peer.Cluster{ServiceCIDR: "10.96.0.0/16", ClusterCIDR: "10.244.0.0/16", NodePortRange: "30000-32767"}}
@@ -216,7 +216,7 @@ func (c *cluster) findPod() error {
 		c.pod, c.uid, c.container = p.Metadata.Name, p.Metadata.UID, id
 	}
 	if p.Metadata.UID != c.uid || id != c.container {
-		return fmt.Errorf("it is not the pod that it was: %s (%s) with %s, was %s (%s) with %s", p.Metadata.Name, p.Metadata.UID, id, c.pod, c.uid, c.container)
+		return fmt.Errorf("the pod was replaced or restarted: got %s (%s) with %s, want %s (%s) with %s", p.Metadata.Name, p.Metadata.UID, id, c.pod, c.uid, c.container)
 	}
 	return nil
 }
@@ -226,10 +226,10 @@ type check struct {
 	holds func() error
 }
 
-// checks are what must hold at every time.
+// checks returns the conditions that must hold after every clock step.
 func (c *cluster) checks() []check {
 	return []check{
-		{"the pod answers through its Service", c.answers},
+		{"the pod answers through its Service", c.checkService},
 		{"the admin's kubeconfig is renewed", c.renewKubeconfig},
 		{"kubectl writes", func() error {
 			_, err := c.kubectl("annotate", "--overwrite", "service", "web", "now="+c.clock.now().UTC().Format(time.RFC3339))
@@ -238,11 +238,11 @@ func (c *cluster) checks() []check {
 		{"the node is ready, and says so", c.nodeReady},
 		{"the pod is the same one, ready", c.findPod},
 		{"the API gets the pod's log from the node", func() error { return c.get("/api/v1/namespaces/default/pods/"+c.pod+"/log?tailLines=1", nil) }},
-		{"the pod's token and trust work", c.podToken},
+		{"the pod's token and trust work", c.checkPodToken},
 	}
 }
 
-func (c *cluster) answers() error {
+func (c *cluster) checkService() error {
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + c.service + "/")
 	if err != nil {
@@ -276,8 +276,8 @@ func (c *cluster) nodeReady() error {
 	return nil
 }
 
-// podToken asks the API as a program in the pod would: with the token and the authorities that are in its volume now.
-func (c *cluster) podToken() error {
+// checkPodToken calls the API with the token and the CA bundle that are currently in the pod's volume.
+func (c *cluster) checkPodToken() error {
 	found, err := filepath.Glob("/var/lib/noded/pods/" + c.uid + "/volumes/*/token")
 	if err != nil || len(found) != 1 {
 		return fmt.Errorf("tokens of the pod: %v, %v", found, err)
@@ -292,14 +292,14 @@ func (c *cluster) podToken() error {
 	}
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(ca)
-	code, _, err := ask(&tls.Config{RootCAs: pool, Time: c.clock.now}, "https://10.96.0.1/api", string(bytes.TrimSpace(token)))
+	code, _, err := httpGet(&tls.Config{RootCAs: pool, Time: c.clock.now}, "https://10.96.0.1/api", string(bytes.TrimSpace(token)))
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("status %d", code)
 	}
 	return err
 }
 
-func ask(conf *tls.Config, url, token string) (int, []byte, error) {
+func httpGet(conf *tls.Config, url, token string) (int, []byte, error) {
 	r, err := http.NewRequest(http.MethodGet, url, nil)
 	if err != nil {
 		return 0, nil, err
@@ -317,7 +317,7 @@ func ask(conf *tls.Config, url, token string) (int, []byte, error) {
 	return resp.StatusCode, b, err
 }
 
-// generations names the authorities that the peer has, newest first.
+// generations lists the peer's CA generations, newest first.
 func generations() string {
 	all, err := pkiDir.Generations()
 	if err != nil {
@@ -330,22 +330,23 @@ func generations() string {
 	return strings.Join(names, ", ")
 }
 
-// oldIsRefused holds when the first authority is trusted no longer.
-func (c *cluster) oldIsRefused() error {
+// checkOldCARejected returns nil if the first CA is no longer trusted.
+func (c *cluster) checkOldCARejected() error {
 	if code, err := c.withOldCertificate(); err == nil && code != http.StatusUnauthorized {
 		return fmt.Errorf("it has status %d", code)
 	}
 	return nil
 }
 
-// withOldCertificate asks for what only an administrator may see.
+// withOldCertificate makes an administrator's request with the certificate from the first CA and returns the HTTP
+// status.
 func (c *cluster) withOldCertificate() (int, error) {
-	code, _, err := ask(&tls.Config{Certificates: []tls.Certificate{c.old}, InsecureSkipVerify: true}, "https://"+c.address+":6443/api/v1/secrets", "")
+	code, _, err := httpGet(&tls.Config{Certificates: []tls.Certificate{c.oldCert}, InsecureSkipVerify: true}, "https://"+c.address+":6443/api/v1/secrets", "")
 	return code, err
 }
 
-// foreverCertificate is an administrator's client certificate that outlives the authority which signs it.
-func foreverCertificate(dir pki.Dir) (tls.Certificate, error) {
+// longLivedCertificate returns an administrator's client certificate that expires after its CA.
+func longLivedCertificate(dir pki.Dir) (tls.Certificate, error) {
 	authority, err := tls.LoadX509KeyPair(dir.CACert(), dir.CAKey())
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("read the first authority: %w", err)
@@ -376,7 +377,8 @@ func (c *cluster) kubectl(args ...string) (string, error) {
 	return c.run("kubectl", append([]string{"--kubeconfig", admin, "--request-timeout=20s"}, args...)...)
 }
 
-// get asks the API with what is in the admin's kubeconfig now: a program for each question would take longer.
+// get calls the API with the current credentials of the admin kubeconfig. This is faster than running kubectl for each
+// request.
 func (c *cluster) get(path string, into any) error {
 	b, err := os.ReadFile(admin)
 	if err != nil {
@@ -404,7 +406,7 @@ func (c *cluster) get(path string, into any) error {
 	}
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(conf.Clusters[0].Cluster.CA)
-	code, b, err := ask(&tls.Config{RootCAs: pool, Certificates: []tls.Certificate{pair}, Time: c.clock.now}, "https://"+c.address+":6443"+path, "")
+	code, b, err := httpGet(&tls.Config{RootCAs: pool, Certificates: []tls.Certificate{pair}, Time: c.clock.now}, "https://"+c.address+":6443"+path, "")
 	if err != nil {
 		return err
 	}

@@ -1,10 +1,10 @@
-// Command years lets a cluster live for years within minutes: on a host of its own (the script run) it starts this
-// tree's controld, noded and containerd as they are, with a wall clock that it can set (clocks), and a pod behind a Service.
-// Then it sets the clock on step by step and waits at each until everything works as before, with no hand on it.
-// Certificates, tokens, leases and authorities must renew themselves.
+// Command years simulates years of cluster operation in minutes, to test that certificates, tokens, leases and CAs
+// renew automatically. On a dedicated host (see the script run) it starts unmodified controld, noded and containerd
+// with an adjustable wall clock (offsetClock), and a pod behind a Service. It then advances the clock in steps and
+// waits after each until everything works again without intervention.
 //
-// A step takes about ten seconds, the time between two heartbeats of the node. A peer looks at its certificates once a
-// minute: in some steps they have ended, and the API is away until that look.
+// A step takes about ten seconds, the node's heartbeat interval. A peer checks its certificates once a minute, so after
+// a step that expires them the API is unavailable until the next check.
 package main
 
 import (
@@ -15,37 +15,37 @@ import (
 	"time"
 )
 
-// firstEnds is when nothing of the first authorities can be valid any more.
-const firstEnds = 10*365 + 3
+// firstCAExpiryDays is the day by which everything issued by the first CAs has expired.
+const firstCAExpiryDays = 10*365 + 3
 
 func main() {
 	steps := flag.Int("steps", 67, "how many times the clock is set")
 	days := flag.Int("days", 60, "days in a step")
-	patience := flag.Duration("patience", 9*time.Minute, "how long a condition may take to come true")
-	goOn := flag.Bool("go-on", false, "go on after a step that failed")
+	timeout := flag.Duration("patience", 9*time.Minute, "how long a condition may take to come true")
+	keepGoing := flag.Bool("go-on", false, "go on after a step that failed")
 	flag.Parse()
 	if os.Getenv("TRIPOD_HOST") != "years" {
 		fmt.Fprintln(os.Stderr, "years needs a host of its own: run it by make years")
 		os.Exit(2)
 	}
-	if err := live(*steps, *days, *patience, *goOn); err != nil {
+	if err := simulate(*steps, *days, *timeout, *keepGoing); err != nil {
 		fmt.Println("FAIL:", err)
 		os.Exit(1)
 	}
 	fmt.Println("PASS")
 }
 
-func live(steps, days int, patience time.Duration, goOn bool) error {
-	c := &cluster{patience: patience, clock: clocks{of: map[int]int64{}}}
-	if err := c.found(); err != nil {
-		c.explain()
+func simulate(steps, days int, timeout time.Duration, keepGoing bool) error {
+	c := &cluster{timeout: timeout, clock: offsetClock{offsetAddrs: map[int]int64{}}}
+	if err := c.bootstrap(); err != nil {
+		c.printDiagnostics()
 		return fmt.Errorf("make the cluster: %w", err)
 	}
 	failed, trusted := 0, generations()
 	for i := range steps + 1 {
 		began := time.Now()
 		if i > 0 {
-			if err := c.clock.set(time.Duration(days) * 24 * time.Hour); err != nil {
+			if err := c.clock.advance(time.Duration(days) * 24 * time.Hour); err != nil {
 				return err
 			}
 		}
@@ -67,14 +67,14 @@ func live(steps, days int, patience time.Duration, goOn bool) error {
 		fmt.Printf("day %4d, %s: %.0f s  %s\n", i*days, c.clock.now().Format(time.DateOnly), time.Since(began).Seconds(), strings.Join(slow, ", "))
 		if bad != nil {
 			fmt.Println("  ", bad)
-			c.explain()
-			if failed++; !goOn {
+			c.printDiagnostics()
+			if failed++; !keepGoing {
 				return fmt.Errorf("on day %d: %w", i*days, bad)
 			}
 		}
 	}
-	if steps*days > firstEnds {
-		if err := c.await("a certificate of the first authority is refused", c.oldIsRefused); err != nil {
+	if steps*days > firstCAExpiryDays {
+		if err := c.await("a certificate of the first authority is refused", c.checkOldCARejected); err != nil {
 			return err
 		}
 		fmt.Println("a certificate of the first authority is refused")

@@ -1,5 +1,4 @@
-// Command serve is the CSI driver for tests as a program, for a pod of a DaemonSet. It
-// registers with the node's agent by itself.
+// Command serve runs the test CSI driver in a DaemonSet pod. It registers with the node agent without a sidecar.
 package main
 
 import (
@@ -17,7 +16,7 @@ import (
 func main() {
 	name := flag.String("name", "csi.tripod.test", "the driver's name")
 	node := flag.String("node", os.Getenv("NODE"), "the node's name")
-	dir := flag.String("dir", "/var/lib/csidriver", "with its volumes; the host's, at the same path")
+	dir := flag.String("dir", "/var/lib/csidriver", "directory for volumes; must have the same path on the host")
 	root := flag.String("kubelet", "/var/lib/kubelet", "where the node's agent looks for drivers")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)

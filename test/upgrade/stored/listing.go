@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// listing says what a store holds, whole: figures, and a digest of each kind of thing.
+// listing summarizes a store's whole content as counts and digests of its key versions, leases and users.
 func listing(sn *store.Snapshot) (string, error) {
 	var versions, leases, users strings.Builder
 	n := 0

@@ -1,6 +1,6 @@
-// Command stored writes what a peer leaves on disk after an ordinary life: raft directory, with a snapshot and a log
-// behind it, and a snapshot file of the cluster. test/upgrade/released builds it in the tree of the released commit,
-// so that its tests, which open that with today's code, see data that the released program wrote.
+// Command stored writes a fixture of a peer's on-disk data: a Raft directory with a snapshot and later log entries, and
+// a cluster snapshot file. test/upgrade/released builds it in the tree of a released commit, so that the tests open
+// data written by that release with the current code.
 //
 //	stored FILE.tar.gz     the data; FILE.txt beside it says what it must hold
 package main
@@ -91,8 +91,8 @@ func open(dir string, s *store.Store, fatal func(error)) (*raftfsm.Node, error) 
 	})
 }
 
-// live is the life of a peer: values of every kind that the store knows, a compaction, a snapshot of raft with entries
-// behind it, and two starts.
+// live runs a peer and writes every kind of value that the store supports, a compaction, a Raft snapshot and log
+// entries after the snapshot.
 func live(ctx context.Context, dir string, s *store.Store) (err error) {
 	n, err := open(dir, s, func(err error) { fmt.Fprintln(os.Stderr, "stored:", err); os.Exit(1) })
 	if err != nil {
@@ -169,7 +169,7 @@ func snapshotTaken(ctx context.Context, dir string) error {
 	}
 }
 
-// alone makes the certificate of a peer that meets no other.
+// alone returns a self-signed TLS configuration for a single-peer cluster.
 func alone(name string) (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

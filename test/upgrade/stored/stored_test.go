@@ -16,9 +16,9 @@ import (
 	"github.com/tripod-cluster/tripod/test/upgrade/stored/internal/archive"
 )
 
-// Each archive in testdata is what a released commit left on disk. It opens whole: every version, lease, user and role,
-// by each way that there is to it.
-func TestReleasedDataOpensWhole(t *testing.T) {
+// Each archive in testdata holds the on-disk data of a release. Every key version, lease, user and role must be
+// readable by a running peer, offline, and from the snapshot file.
+func TestReleasedData_FullyReadable(t *testing.T) {
 	archives, err := filepath.Glob("testdata/*.tar.gz")
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("no archives in testdata: %v", err)
@@ -28,12 +28,12 @@ func TestReleasedDataOpensWhole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		holds := func(t *testing.T, s *store.Store) {
+		wantContent := func(t *testing.T, s *store.Store) {
 			t.Helper()
 			sn := s.Snapshot()
 			defer sn.Close()
 			if got, err := listing(sn); err != nil || got != string(text) {
-				t.Errorf("it holds\n%s\nwant\n%s%v", got, text, err)
+				t.Errorf("got\n%s\nwant\n%s%v", got, text, err)
 			}
 		}
 		fresh := func(t *testing.T) string {
@@ -58,7 +58,7 @@ func TestReleasedDataOpensWhole(t *testing.T) {
 				if err := n.ReadIndex(ctx); err != nil {
 					t.Errorf("%s start: %v", start, err)
 				}
-				holds(t, s)
+				wantContent(t, s)
 				if start == "second" {
 					res, err := n.Propose(ctx, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("new"), Value: []byte("value")}})
 					if err != nil || res.Err != nil {
@@ -76,7 +76,7 @@ func TestReleasedDataOpensWhole(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			holds(t, o.Store)
+			wantContent(t, o.Store)
 			if len(o.Members) != 1 || o.Members[0].Name != "first" || !o.Members[0].Voter || o.Cluster == 0 {
 				t.Errorf("cluster %x with members %+v, want one voter called first", o.Cluster, o.Members)
 			}
@@ -86,7 +86,7 @@ func TestReleasedDataOpensWhole(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			holds(t, s)
+			wantContent(t, s)
 			if !info.Verified || info.LeasesMissing != 0 {
 				t.Errorf("%+v, want a file with a checksum and all leases", info)
 			}

@@ -24,24 +24,24 @@ const (
 	port   = 80
 )
 
-// wire is two pods on the node's bridge, the server and the client, as sockets of this process. The agents of package
-// nettest would be asked over a socket, which takes longer than what is measured.
-type wire struct {
+// podPair simulates a server pod and a client pod on the node's bridge with sockets of this process. A round trip to
+// the agents of package nettest would take longer than the operations being measured.
+type podPair struct {
 	client                     netns.NsHandle
 	to                         *unix.SockaddrInet4
 	sender, receiver, listener int
 }
 
-func newWire(t *testing.T) *wire {
+func newPodPair(t *testing.T) *podPair {
 	br := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge, Flags: net.FlagUp}}
 	must(t, netlink.LinkAdd(br))
 	t.Cleanup(func() { _ = netlink.LinkDel(br) })
 	pod := func(app int) (ns netns.NsHandle) {
-		inside(t, netns.None(), func() (err error) { ns, err = netns.New(); return err })
-		cable := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: fmt.Sprint("pod", app), MasterIndex: br.Index, Flags: net.FlagUp}, PeerName: "eth0", PeerNamespace: netlink.NsFd(ns)}
-		must(t, netlink.LinkAdd(cable))
-		t.Cleanup(func() { must(t, errors.Join(netlink.LinkDel(cable), ns.Close())) })
-		inside(t, ns, func() error {
+		inNetns(t, netns.None(), func() (err error) { ns, err = netns.New(); return err })
+		veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: fmt.Sprint("pod", app), MasterIndex: br.Index, Flags: net.FlagUp}, PeerName: "eth0", PeerNamespace: netlink.NsFd(ns)}
+		must(t, netlink.LinkAdd(veth))
+		t.Cleanup(func() { must(t, errors.Join(netlink.LinkDel(veth), ns.Close())) })
+		inNetns(t, ns, func() error {
 			l, err := netlink.LinkByName("eth0")
 			if err != nil {
 				return err
@@ -51,19 +51,20 @@ func newWire(t *testing.T) *wire {
 		return ns
 	}
 	socket := func(ns netns.NsHandle, kind int) (fd int) {
-		inside(t, ns, func() (err error) { fd, err = unix.Socket(unix.AF_INET, kind|unix.SOCK_CLOEXEC, 0); return err })
+		inNetns(t, ns, func() (err error) { fd, err = unix.Socket(unix.AF_INET, kind|unix.SOCK_CLOEXEC, 0); return err })
 		t.Cleanup(func() { unix.Close(fd) })
 		return fd
 	}
 	server := pod(serverApp)
-	w := &wire{client: pod(clientApp), to: &unix.SockaddrInet4{Addr: address(0, serverApp).As4(), Port: port}}
+	w := &podPair{client: pod(clientApp), to: &unix.SockaddrInet4{Addr: address(0, serverApp).As4(), Port: port}}
 	w.sender, w.receiver, w.listener = socket(w.client, unix.SOCK_DGRAM), socket(server, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK), socket(server, unix.SOCK_STREAM)
 	must(t, errors.Join(unix.Bind(w.receiver, w.to), unix.Bind(w.listener, w.to), unix.Listen(w.listener, 16)))
 	return w
 }
 
-// inside calls f in a network namespace. The thread comes back and lives on: processes that it started would end with it.
-func inside(t *testing.T, ns netns.NsHandle, f func() error) {
+// inNetns calls f in a network namespace. It restores and keeps the thread, because child processes started by that
+// thread would be killed if it exited.
+func inNetns(t *testing.T, ns netns.NsHandle, f func() error) {
 	runtime.LockOSThread()
 	home, err := netns.Get()
 	must(t, err)
@@ -75,32 +76,32 @@ func inside(t *testing.T, ns netns.NsHandle, f func() error) {
 	runtime.UnlockOSThread()
 }
 
-// await returns when the first of a row of datagrams was sent that all pass, or all do not. None is answered, so each is the
-// first of its connection to rules that let established ones pass.
-func (w *wire) await(t *testing.T, pass bool) (since time.Time) {
+// await waits until 20 consecutive datagrams all pass, or are all dropped, and returns when the first was sent. No
+// datagram gets a reply, so rules for established connections never match.
+func (w *podPair) await(t *testing.T, pass bool) (since time.Time) {
 	t.Helper()
 	b := []byte{0}
-	for row, deadline := 0, time.Now().Add(patience); row < 20; row++ {
-		if row == 0 {
+	for streak, deadline := 0, time.Now().Add(stepTimeout); streak < 20; streak++ {
+		if streak == 0 {
 			if since = time.Now(); since.After(deadline) {
-				t.Fatalf("waited in vain for datagrams to pass: %v", pass)
+				t.Fatalf("timed out waiting for datagrams with pass=%v", pass)
 			}
 		}
 		must(t, unix.Sendto(w.sender, b, 0, w.to))
 		_ = unix.Nanosleep(&unix.Timespec{Nsec: 500_000}, nil) // Go's timers are not that fine
-		came := false
+		arrived := false
 		for n, _ := unix.Read(w.receiver, b); n > 0; n, _ = unix.Read(w.receiver, b) {
-			came = true
+			arrived = true
 		}
-		if came != pass {
-			row = -1
+		if arrived != pass {
+			streak = -1
 		}
 	}
 	return since
 }
 
 // connect is the median time of n connections, in µs.
-func (w *wire) connect(t *testing.T, n int) float64 {
+func (w *podPair) connect(t *testing.T, n int) float64 {
 	var took []time.Duration
 	one := func() error {
 		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -119,7 +120,7 @@ func (w *wire) connect(t *testing.T, n int) float64 {
 		}
 		return unix.Close(other)
 	}
-	inside(t, w.client, func() (err error) {
+	inNetns(t, w.client, func() (err error) {
 		for err == nil && len(took) < n {
 			err = one()
 		}
@@ -128,12 +129,12 @@ func (w *wire) connect(t *testing.T, n int) float64 {
 	return 1000 * figure.Milliseconds(figure.Quantile(took, 0.5))
 }
 
-// wipe removes what an engine left in the test's namespace.
-func (w *wire) wipe(t *testing.T) {
+// flushRules removes what an engine left in the test's namespace.
+func (w *podPair) flushRules(t *testing.T) {
 	c := &nftables.Conn{}
 	c.FlushRuleset()
 	must(t, c.Flush())
-	if out != "" { // the peer's
+	if out != "" { // only kube-router creates IP sets
 		plane.Await(t, "the kernel to let go of IP sets", func(ctx context.Context) error { return exec.CommandContext(ctx, "ipset", "destroy").Run() })
 	}
 	w.await(t, true)

@@ -12,22 +12,22 @@ import (
 	"time"
 )
 
-// Members whose raft directory is gone or older when they come back: a new disk, an unmounted file system, a copy put
-// back. What is beside the directory stays (raftfsm's mark), or goes with it.
-var losses = []fault{
+// dataLossFaults restart members with a missing or outdated Raft directory, as after a disk replacement, a failed mount
+// or a restored copy. The raftfsm marker file next to the directory is either kept or removed.
+var dataLossFaults = []fault{
 	{"lost directory", 2, func(ctx context.Context, c *cluster, r *rand.Rand) error {
-		return c.lose(ctx, r, c.anyone(ctx, r), false)
+		return c.loseRaftDir(ctx, r, c.anyone(ctx, r), false)
 	}},
 	{"older directory", 2, func(ctx context.Context, c *cluster, r *rand.Rand) error {
-		return c.lose(ctx, r, c.anyone(ctx, r), true)
+		return c.loseRaftDir(ctx, r, c.anyone(ctx, r), true)
 	}},
 	{"two lost", 1, func(ctx context.Context, c *cluster, r *rand.Rand) error {
-		return c.loseTwo(ctx, r)
+		return c.loseTwoRaftDirs(ctx, r)
 	}},
 }
 
-// everyFault is those of faults as well.
-var everyFault = slices.Concat(faults, losses)
+// everyFault combines the basic faults and the data loss faults.
+var everyFault = slices.Concat(faults, dataLossFaults)
 
 func (m *member) dir() string { return m.dirs[len(m.dirs)-1] }
 
@@ -46,8 +46,9 @@ func (m *member) awaitRaftDir(ctx context.Context) error {
 	})
 }
 
-// putAway takes the raft directory of a member that does not run away; it is read at the end. Called with m.mu held.
-func (m *member) putAway() (to string, err error) {
+// moveRaftDirAside moves the Raft directory of a stopped member to where the final checks read it. The caller holds
+// m.mu.
+func (m *member) moveRaftDirAside() (to string, err error) {
 	to = fmt.Sprintf("%s.lost-%d", m.dir(), len(m.dirs))
 	if err := os.MkdirAll(to, 0o700); err != nil {
 		return "", err
@@ -56,8 +57,8 @@ func (m *member) putAway() (to string, err error) {
 	return to, os.Rename(filepath.Join(m.dir(), raftDir), filepath.Join(to, raftDir))
 }
 
-// lose has a member come back with an empty directory, or with one from before its last run.
-func (c *cluster) lose(ctx context.Context, r *rand.Rand, m *member, older bool) error {
+// loseRaftDir restarts a member with an empty Raft directory or, if older is set, with a copy from before its last run.
+func (c *cluster) loseRaftDir(ctx context.Context, r *rand.Rand, m *member, older bool) error {
 	c.reconf.Lock() // one at a time, and none while members change
 	defer c.reconf.Unlock()
 	if err := m.awaitRaftDir(ctx); err != nil {
@@ -80,7 +81,7 @@ func (c *cluster) lose(ctx context.Context, r *rand.Rand, m *member, older bool)
 			hold(ctx, run)
 			m.proc.kill()
 		}
-		if _, err := m.putAway(); err != nil {
+		if _, err := m.moveRaftDirAside(); err != nil {
 			return err
 		}
 		hold(ctx, gone)
@@ -90,7 +91,7 @@ func (c *cluster) lose(ctx context.Context, r *rand.Rand, m *member, older bool)
 			}
 		}
 		if unmarked {
-			// Nothing is left that says who it was: as an etcd that comes back so, it asks the others.
+			// Without the marker the member has no identity, so it gets it from the other members, as etcd does.
 			marks, err := filepath.Glob(filepath.Join(m.dir(), raftDir+".mark*"))
 			if err != nil {
 				return err
@@ -104,12 +105,12 @@ func (c *cluster) lose(ctx context.Context, r *rand.Rand, m *member, older bool)
 		}
 		return c.start(m)
 	}()
-	return errors.Join(err, c.votes(ctx, m))
+	return errors.Join(err, c.awaitVoter(ctx, m))
 }
 
-// loseTwo has two members come back with empty directories. Nobody can lead then; one gets its own back, as when its
-// file system is mounted after all.
-func (c *cluster) loseTwo(ctx context.Context, r *rand.Rand) error {
+// loseTwoRaftDirs restarts two members with empty directories, so that no leader can be elected. One then gets its
+// directory back, as if its file system were mounted late.
+func (c *cluster) loseTwoRaftDirs(ctx context.Context, r *rand.Rand) error {
 	c.reconf.Lock()
 	defer c.reconf.Unlock()
 	stays := r.IntN(members)
@@ -128,7 +129,7 @@ func (c *cluster) loseTwo(ctx context.Context, r *rand.Rand) error {
 			m.proc.kill()
 		}
 		for _, m := range two {
-			if away, err = m.putAway(); err != nil {
+			if away, err = m.moveRaftDirAside(); err != nil {
 				return err
 			}
 			if err = c.start(m); err != nil {
@@ -150,13 +151,13 @@ func (c *cluster) loseTwo(ctx context.Context, r *rand.Rand) error {
 		m.mu.Unlock()
 	}
 	for _, m := range two {
-		err = errors.Join(err, c.votes(ctx, m))
+		err = errors.Join(err, c.awaitVoter(ctx, m))
 	}
 	return err
 }
 
-// votes returns when a member serves and votes again, whatever else is broken meanwhile.
-func (c *cluster) votes(ctx context.Context, m *member) error {
+// awaitVoter waits until a member serves and votes again, regardless of other active faults.
+func (c *cluster) awaitVoter(ctx context.Context, m *member) error {
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), 90*time.Second)
 	defer cancel()
 	err := poll(limited, func(ctx context.Context) error {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// What programs see of a host is what a freshly installed Debian 12 shows them. docs/test-fleet.md lists what differs.
-func TestHostsAreLikeRealOnes(t *testing.T) {
+// To programs, a fleet host must look like a fresh Debian 12 installation. docs/test-fleet.md lists the differences.
+func TestHost_MatchesDebianDefaults(t *testing.T) {
 	f, ctx := scratch(t)
 	if err := f.Up(ctx, 1); err != nil {
 		t.Fatal(err)
@@ -39,8 +39,8 @@ func TestHostsAreLikeRealOnes(t *testing.T) {
 		}
 	}
 
-	// What the propagation is for: a service with a view of its own follows the host's mounts, and what is unmounted
-	// through one bind of a directory is gone from the other.
+	// Check mount propagation: a service with its own mount namespace sees the host's new mounts, and an unmount
+	// through a bind mount also applies to the original.
 	in(`systemd-run -q --unit view -p PrivateTmp=yes -p ProtectSystem=yes sleep infinity
 		mkdir -p /srv/disk /srv/bind
 		mount --bind /srv /srv/bind

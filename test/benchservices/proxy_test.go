@@ -23,20 +23,20 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-// asProxy, a mode and the API's URL are the arguments that make this binary our proxy.
-const asProxy = "proxy"
+// proxyArg, followed by a mode and the API URL, makes the test binary run Tripod's proxy.
+const proxyArg = "proxy"
 
 func TestMain(m *testing.M) {
-	if len(os.Args) != 4 || os.Args[1] != asProxy {
+	if len(os.Args) != 4 || os.Args[1] != proxyArg {
 		nettest.Main(m)
 	}
-	if err := runOurs(os.Args[2], os.Args[3]); err != nil {
+	if err := runTripodProxy(os.Args[2], os.Args[3]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func runOurs(mode, url string) error {
+func runTripodProxy(mode, url string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	if dir := os.Getenv("TRIPOD_BENCH_PROFILES"); dir != "" {
