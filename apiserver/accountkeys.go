@@ -18,7 +18,7 @@ import (
 )
 
 // keyReloadInterval is the maximum age of the cached key files. Upstream reads them only once.
-const keysEvery = 5 * time.Second
+const keyReloadInterval = 5 * time.Second
 
 // AccountKeys signs and verifies ServiceAccount tokens with the keys in a peer's PKI directory. It reloads them while
 // the server runs.
@@ -27,7 +27,7 @@ type AccountKeys struct {
 	issuer string
 
 	mu        sync.Mutex
-	looked    time.Time
+	lastCheck time.Time
 	pub, key  []byte // the file contents at the last load
 	verify    serviceaccount.PublicKeysGetter
 	sign      serviceaccount.TokenGenerator
@@ -37,12 +37,12 @@ type AccountKeys struct {
 // NewAccountKeys loads the keys in dir. Tokens are signed with the given issuer.
 func NewAccountKeys(dir pki.Dir, issuer string) (*AccountKeys, error) {
 	k := &AccountKeys{dir: dir, issuer: issuer}
-	_, err := k.read()
+	_, err := k.load()
 	return k, err
 }
 
 // load reads the key files and reports whether they changed. After an error, the previous keys stay in use.
-func (k *AccountKeys) read() (changed bool, err error) {
+func (k *AccountKeys) load() (changed bool, err error) {
 	pub, err := os.ReadFile(k.dir.SAPub())
 	if err != nil {
 		return false, fmt.Errorf("read ServiceAccount keys: %w", err)
@@ -76,20 +76,20 @@ func (k *AccountKeys) read() (changed bool, err error) {
 
 func (k *AccountKeys) current() (serviceaccount.PublicKeysGetter, serviceaccount.TokenGenerator) {
 	k.mu.Lock()
-	var tell []serviceaccount.Listener
-	if time.Since(k.looked) > keysEvery {
-		k.looked = time.Now()
-		changed, err := k.read()
+	var notify []serviceaccount.Listener
+	if time.Since(k.lastCheck) > keyReloadInterval {
+		k.lastCheck = time.Now()
+		changed, err := k.load()
 		if err != nil {
 			slog.Error("cannot reload the ServiceAccount keys; keeping the previous keys", "error", err)
 		}
 		if changed {
-			tell = slices.Clone(k.listeners)
+			notify = slices.Clone(k.listeners)
 		}
 	}
 	verify, sign := k.verify, k.sign
 	k.mu.Unlock()
-	for _, l := range tell {
+	for _, l := range notify {
 		l.Enqueue() // calls back for the keys immediately, so mu must not be held
 	}
 	return verify, sign

@@ -20,9 +20,9 @@ import (
 const componentStatuses = "componentstatuses"
 
 // componentCheck is the health check of one entry in componentstatuses.
-type component func() error
+type componentCheck func() error
 
-func (c component) DoServerCheck() (probe.Result, string, error) {
+func (c componentCheck) DoServerCheck() (probe.Result, string, error) {
 	if err := c(); err != nil {
 		return probe.Failure, "", err
 	}
@@ -35,7 +35,7 @@ func (c component) DoServerCheck() (probe.Result, string, error) {
 func serveComponents(c *genericapiserver.Config, checks map[string]func() error) {
 	servers := map[string]componentstatus.Server{}
 	for name, check := range checks {
-		servers[name] = component(check)
+		servers[name] = componentCheck(check)
 	}
 	storage := componentstatus.NewStorage(func() map[string]componentstatus.Server { return servers })
 	scheme, kind := legacyscheme.Scheme, corev1.SchemeGroupVersion.WithKind("ComponentStatus")
@@ -46,13 +46,13 @@ func serveComponents(c *genericapiserver.Config, checks map[string]func() error)
 		TableConvertor: storage, Resource: corev1.SchemeGroupVersion.WithResource(componentStatuses), Kind: kind,
 		HubGroupVersion: core.SchemeGroupVersion, MetaGroupVersion: metav1.SchemeGroupVersion,
 	}
-	answer := map[string]http.HandlerFunc{"get": handlers.GetResource(storage, scope), "list": handlers.ListResource(storage, nil, scope, false, 0)}
+	byVerb := map[string]http.HandlerFunc{"get": handlers.GetResource(storage, scope), "list": handlers.ListResource(storage, nil, scope, false, 0)}
 	inside(c, func(api http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			i, ok := request.RequestInfoFrom(r.Context())
-			if ok && i.IsResourceRequest && i.APIGroup == "" && i.Resource == componentStatuses && answer[i.Verb] != nil {
+			if ok && i.IsResourceRequest && i.APIGroup == "" && i.Resource == componentStatuses && byVerb[i.Verb] != nil {
 				warning.AddWarning(r.Context(), "", "v1 ComponentStatus is deprecated in v1.19+")
-				answer[i.Verb](w, r)
+				byVerb[i.Verb](w, r)
 				return
 			}
 			api.ServeHTTP(w, r)

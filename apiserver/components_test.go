@@ -9,7 +9,7 @@ import (
 )
 
 // `kubectl get cs` shows the health of this process's components, and does not probe the ports of other programs.
-func TestComponentStatusesTellOfThisProcess(t *testing.T) {
+func TestComponentStatuses_UseInProcessChecks(t *testing.T) {
 	c := start(t)
 	client, err := kubernetes.NewForConfig(c.server.LoopbackConfig())
 	if err != nil {

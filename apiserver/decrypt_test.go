@@ -13,7 +13,7 @@ import (
 )
 
 // The test decrypts a stored Secret with the right key, a wrong key and an invalid configuration.
-func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
+func TestDecrypter_ReadsStoredSecret(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	if err := c.outside.writeEncryption("aescbc", "key1"); err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	can := func(config string) error {
+	decrypt := func(config string) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		read, err := apiserver.Decrypter(ctx, []byte(config))
@@ -38,13 +38,13 @@ func TestDecrypterReadsWhatTheAPIWrote(t *testing.T) {
 		}
 		return read(ctx, key, c.stored(t, key))
 	}
-	if err := can(string(config)); err != nil {
+	if err := decrypt(string(config)); err != nil {
 		t.Errorf("with its own keys: %v", err)
 	}
-	if err := can(strings.ReplaceAll(string(config), "key1", "key2")); err == nil || !strings.Contains(err.Error(), "no matching key") {
+	if err := decrypt(strings.ReplaceAll(string(config), "key1", "key2")); err == nil || !strings.Contains(err.Error(), "no matching key") {
 		t.Errorf("with another key: got %v, want an error that no key matches", err)
 	}
-	if err := can("secrets: of mine"); err == nil || strings.Contains(err.Error(), "of mine") {
+	if err := decrypt("secrets: of mine"); err == nil || strings.Contains(err.Error(), "of mine") {
 		t.Errorf("invalid configuration: got %v, want an error that does not quote it", err)
 	}
 }

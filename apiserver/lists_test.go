@@ -21,7 +21,7 @@ import (
 
 // For every served resource, including a custom resource in two versions, a spliced list has the same bytes as one from
 // upstream's encoder. The pretty parameter forces upstream's encoder.
-func TestListsAreTheSameBothWays(t *testing.T) {
+func TestList_SplicedMatchesUpstreamEncoder(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	cs := c.admin(t)
 	version := func(name string, stored bool) apiextensionsv1.CustomResourceDefinitionVersion {
@@ -74,7 +74,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 	for _, path := range paths {
 		for _, accept := range []string{runtime.ContentTypeJSON, runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON} {
 			for _, query := range [][2]string{{"limit", "0"}, {"limit", "2"}, {"labelSelector", "n!=1"}} {
-				ask := func(pretty ...string) []byte {
+				fetch := func(pretty ...string) []byte {
 					r := cs.RESTClient().Get().AbsPath(path).SetHeader("Accept", accept).Param("resourceVersion", at).Param("resourceVersionMatch", "Exact").Param(query[0], query[1])
 					for _, p := range pretty {
 						r = r.Param("pretty", p)
@@ -85,7 +85,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 					}
 					return b
 				}
-				if got, want := ask(), ask("false"); !bytes.Equal(got, want) {
+				if got, want := fetch(), fetch("false"); !bytes.Equal(got, want) {
 					t.Errorf("%s?%v as %s:\n got %.500q\nwant %.500q", path, query, accept, got, want)
 				}
 			}
@@ -93,7 +93,7 @@ func TestListsAreTheSameBothWays(t *testing.T) {
 	}
 }
 
-func TestTheSizeOfAListIsCounted(t *testing.T) {
+func TestList_ResponseSizeMetric(t *testing.T) {
 	c := start(t)
 	sum := func() (bytes float64) {
 		families, err := legacyregistry.DefaultGatherer.Gather()
@@ -127,7 +127,7 @@ func TestTheSizeOfAListIsCounted(t *testing.T) {
 }
 
 // A cached route must only be reused for paths that differ in nothing but the namespace and name.
-func TestNamesDoNotChooseRoutes(t *testing.T) {
+func TestCachingRouter_AmbiguousPaths(t *testing.T) {
 	c := start(t)
 	maps(t, c, "watch", 1)
 	admin := c.as(t, "admin", "system:masters")

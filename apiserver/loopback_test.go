@@ -13,7 +13,7 @@ import (
 
 // Upstream's loopback certificate expires after three years, and the server then becomes unhealthy. The in-process
 // transport opens no connection, so the certificate does not matter.
-func TestTheProcessTalksToItselfForEver(t *testing.T) {
+func TestLoopback_NeedsNoConnectionOrCertificate(t *testing.T) {
 	conf := start(t).server.LoopbackConfig()
 	ctx := httptrace.WithClientTrace(testContext(t), &httptrace.ClientTrace{GetConn: func(to string) { t.Errorf("got a connection to %s, want none", to) }})
 	if _, err := client(t, conf).CoreV1().Namespaces().List(ctx, metav1.ListOptions{}); err != nil {

@@ -30,7 +30,7 @@ import (
 
 // addNodeWithMetrics registers a node that reports 1 MiB of memory usage, and requires a client certificate from the
 // cluster CA.
-func meteredNode(t *testing.T, c *cluster, name string) {
+func addNodeWithMetrics(t *testing.T, c *cluster, name string) {
 	t.Helper()
 	ca, err := c.dir.Authority()
 	if err != nil {
@@ -73,15 +73,15 @@ func meteredNode(t *testing.T, c *cluster, name string) {
 	})
 }
 
-func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
+func TestMetricsAPI_YieldsToExternalAPIService(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	cfg := c.as(t, "admin", "system:masters")
 	cs := client(t, cfg)
 	usage, agg := metricsclient.NewForConfigOrDie(cfg), aggregator.NewForConfigOrDie(cfg).ApiregistrationV1().APIServices()
-	meteredNode(t, c, "metered")
+	addNodeWithMetrics(t, c, "metered")
 
 	// checkDiscovery checks the group's versions in aggregated and in legacy discovery.
-	discovered := func(want ...string) error {
+	checkDiscovery := func(want ...string) error {
 		for _, d := range []discovery.DiscoveryInterface{discovery.NewDiscoveryClientForConfigOrDie(cfg), discovery.NewDiscoveryClientForConfigOrDie(cfg).WithLegacy()} {
 			groups, err := d.ServerGroups()
 			if err != nil {
@@ -102,8 +102,8 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 		}
 		return nil
 	}
-	ours := func() error {
-		if err := discovered("v1", "v1beta1"); err != nil {
+	checkBuiltIn := func() error {
+		if err := checkDiscovery("v1", "v1beta1"); err != nil {
 			return err
 		}
 		for _, d := range []discovery.DiscoveryInterface{cs.Discovery(), cs.Discovery().WithLegacy()} {
@@ -144,7 +144,7 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 		}
 		return nil
 	}
-	poll.UntilNoError(t, within, "the built-in metrics API is served", ours)
+	poll.UntilNoError(t, within, "the built-in metrics API is served", checkBuiltIn)
 
 	b, err := cs.RESTClient().Get().AbsPath("/apis/metrics.k8s.io/v1/nodes").Param("labelSelector", "metered").SetHeader("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io").DoRaw(ctx)
 	var table metav1.Table
@@ -158,8 +158,8 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 		t.Errorf("a user without a role: got %v, want Forbidden", err)
 	}
 
-	const theirs = "v1beta1.metrics.k8s.io"
-	if _, err := agg.Create(ctx, &apiregistrationv1.APIService{ObjectMeta: metav1.ObjectMeta{Name: theirs}, Spec: apiregistrationv1.APIServiceSpec{
+	const apiServiceName = "v1beta1.metrics.k8s.io"
+	if _, err := agg.Create(ctx, &apiregistrationv1.APIService{ObjectMeta: metav1.ObjectMeta{Name: apiServiceName}, Spec: apiregistrationv1.APIServiceSpec{
 		Group: "metrics.k8s.io", Version: "v1beta1", GroupPriorityMinimum: 100, VersionPriority: 100, InsecureSkipTLSVerify: true,
 		Service: &apiregistrationv1.ServiceReference{Namespace: "kube-system", Name: "metrics-server"},
 	}}, metav1.CreateOptions{}); err != nil {
@@ -175,10 +175,10 @@ func TestUsageIsServedUnlessSomebodyElseDoes(t *testing.T) {
 		if paths, err := cs.Discovery().OpenAPIV3().Paths(); err != nil || paths["apis/metrics.k8s.io/v1"] != nil {
 			return fmt.Errorf("OpenAPI still lists the built-in group: %v", err)
 		}
-		return discovered("v1beta1")
+		return checkDiscovery("v1beta1")
 	})
-	if err := agg.Delete(ctx, theirs, metav1.DeleteOptions{}); err != nil {
+	if err := agg.Delete(ctx, apiServiceName, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	poll.UntilNoError(t, within, "the built-in metrics API is served again", ours)
+	poll.UntilNoError(t, within, "the built-in metrics API is served again", checkBuiltIn)
 }

@@ -37,7 +37,7 @@ type cluster struct {
 	done     chan error
 	joined   chan string // users that the join handler has seen
 	outside  *outside
-	early    *early
+	early    *earlyClient
 }
 
 var (
@@ -126,7 +126,7 @@ func newCluster(temp string) (*cluster, error) {
 		return nil, err
 	}
 	c.address = net.JoinHostPort("127.0.0.1", fmt.Sprint(port))
-	if c.early, err = newEarly(c, proposer); err != nil {
+	if c.early, err = newEarlyClient(c, proposer); err != nil {
 		return nil, err
 	}
 	begin := time.Now()
@@ -153,7 +153,7 @@ func newCluster(temp string) (*cluster, error) {
 				return
 			}
 			_ = json.NewEncoder(w).Encode(t)
-		}), apiserver.PathPolicies: http.HandlerFunc(lasting)},
+		}), apiserver.PathPolicies: http.HandlerFunc(streamingHandler)},
 		Streams: []string{apiserver.PathPolicies},
 
 		PreinstalledCRDs: preinstalledCRDs,
@@ -163,7 +163,7 @@ func newCluster(temp string) (*cluster, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
-	defer c.early.ask()()
+	defer c.early.poll()()
 	go func() { c.done <- c.server.Run(ctx) }()
 	deadline := time.Now().Add(3 * time.Minute)
 	for {

@@ -20,7 +20,7 @@ import (
 )
 
 // installCAs writes these CA generations to the running server's PKI directory, as a peer does.
-func (c *cluster) adopt(t *testing.T, all ...pki.Generation) {
+func (c *cluster) installCAs(t *testing.T, all ...pki.Generation) {
 	t.Helper()
 	if _, err := c.dir.Adopt(all, time.Now()); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func dial(address string, conf *tls.Config) error {
 }
 
 // checkAccess checks that a new client with a new connection is served.
-func works(t *testing.T, cfg *rest.Config) error {
+func checkAccess(t *testing.T, cfg *rest.Config) error {
 	t.Helper()
 	if code := get(t, cfg, http.MethodGet, "/api/v1/namespaces/rotation"); code != http.StatusOK {
 		return fmt.Errorf("got status %d, want 200", code)
@@ -51,7 +51,7 @@ func works(t *testing.T, cfg *rest.Config) error {
 
 // While the server keeps running, the test uses certificates and tokens of both CA generations, and clients that trust
 // only one of them.
-func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
+func TestCARotation_ClientsKeepWorking(t *testing.T) {
 	c := start(t)
 	ctx := testContext(t)
 	admin := c.admin(t)
@@ -70,11 +70,11 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 		return r.Status.Token
 	}
 	// A saved kubeconfig trusts only the CA that was current when it was written.
-	keep := func(cfg *rest.Config, g pki.Generation) *rest.Config {
+	trustOnly := func(cfg *rest.Config, g pki.Generation) *rest.Config {
 		cfg.CAFile, cfg.CAData = "", g.Bundle.CA.Cert
 		return cfg
 	}
-	known := func(cfg *rest.Config) error { // the token's user is authenticated but has no permissions
+	checkAuthenticated := func(cfg *rest.Config) error { // the token's user is authenticated but has no permissions
 		if code := get(t, cfg, http.MethodGet, "/api/v1/namespaces/rotation"); code != http.StatusForbidden {
 			return fmt.Errorf("got status %d, want 403", code)
 		}
@@ -86,14 +86,14 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := all[0]
-	oldUser, oldToken := keep(c.as(t, "ann", "system:masters"), first), token()
+	oldUser, oldToken := trustOnly(c.as(t, "ann", "system:masters"), first), token()
 	next, err := pki.NextGeneration(all, time.Now().Add(-2*time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.adopt(t, next, first)
+	c.installCAs(t, next, first)
 
-	newUser := keep(c.as(t, "ben", "system:masters"), next)
+	newUser := trustOnly(c.as(t, "ben", "system:masters"), next)
 	poll.UntilNoError(t, within, "a user of the new CA", func() error {
 		rt, err := rest.TLSConfigFor(newUser)
 		if err != nil {
@@ -101,7 +101,7 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 		}
 		return dial(c.address, rt)
 	})
-	poll.UntilNoError(t, within, "a user of the new CA", func() error { return works(t, newUser) })
+	poll.UntilNoError(t, within, "a user of the new CA", func() error { return checkAccess(t, newUser) })
 	var newToken string
 	kid := func(token string) string { return strings.SplitN(token, ".", 2)[0] }
 	poll.UntilNoError(t, within, "a token of the new key", func() error {
@@ -110,12 +110,12 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 		}
 		return nil
 	})
-	if err := works(t, oldUser); err != nil {
+	if err := checkAccess(t, oldUser); err != nil {
 		t.Errorf("a user of the old CA during the rotation: %v", err)
 	}
 	for name, tok := range map[string]string{"old": oldToken, "new": newToken} {
 		for _, g := range []pki.Generation{first, next} {
-			if err := known(keep(c.bearer(tok), g)); err != nil {
+			if err := checkAuthenticated(trustOnly(c.bearer(tok), g)); err != nil {
 				t.Errorf("the %s token with CA %d during the rotation: %v", name, g.Number, err)
 			}
 		}
@@ -133,8 +133,8 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 		t.Errorf("got trust bundle %s, %v; want the new CA as the issuer", body, err)
 	}
 
-	c.adopt(t, next)
-	for what, cfg := range map[string]*rest.Config{"certificate": oldUser, "token": keep(c.bearer(oldToken), first)} {
+	c.installCAs(t, next)
+	for what, cfg := range map[string]*rest.Config{"certificate": oldUser, "token": trustOnly(c.bearer(oldToken), first)} {
 		poll.UntilNoError(t, within, "the old "+what+" is refused after the retirement", func() error {
 			if code := get(t, cfg, http.MethodGet, "/api/v1/namespaces/rotation"); code != http.StatusUnauthorized {
 				return fmt.Errorf("got status %d, want 401", code)
@@ -142,10 +142,10 @@ func TestClientsWorkThroughARotationOfTheAuthorities(t *testing.T) {
 			return nil
 		})
 	}
-	if err := works(t, newUser); err != nil {
+	if err := checkAccess(t, newUser); err != nil {
 		t.Errorf("a user of the new CA after the retirement: %v", err)
 	}
-	if err := known(keep(c.bearer(newToken), first)); err != nil {
+	if err := checkAuthenticated(trustOnly(c.bearer(newToken), first)); err != nil {
 		t.Errorf("a client that trusts the old CA, with a new token, after the retirement: %v", err)
 	}
 }

@@ -10,34 +10,34 @@ import (
 )
 
 // maxCachedRoutes limits the cache, because clients control the media types in its keys.
-const mostRoutes = 4096
+const maxCachedRoutes = 4096
 
 // cachingRouter caches the decisions of upstream's router. That router compares each request with every route of its
 // API group, about 300 in the core group, although the result does not depend on the namespace or name.
-type routes struct {
+type cachingRouter struct {
 	restful.CurlyRouter
 	mu    sync.RWMutex
-	known map[routeKey]chosen
+	cache map[routeKey]selectedRoute
 }
 
 type routeKey struct {
 	method, contentType, accept           string
 	group, version, resource, subresource string
-	namespaced, named, bodiless           bool
+	namespaced, named, emptyBody          bool
 }
 
-type chosen struct {
+type selectedRoute struct {
 	service *restful.WebService
 	route   *restful.Route
 }
 
-func (r *routes) SelectRoute(services []*restful.WebService, req *http.Request) (*restful.WebService, *restful.Route, error) {
-	key, plain := keyOfRoute(req)
-	if !plain {
+func (r *cachingRouter) SelectRoute(services []*restful.WebService, req *http.Request) (*restful.WebService, *restful.Route, error) {
+	key, cacheable := routeKeyOf(req)
+	if !cacheable {
 		return r.CurlyRouter.SelectRoute(services, req)
 	}
 	r.mu.RLock()
-	c, ok := r.known[key]
+	c, ok := r.cache[key]
 	r.mu.RUnlock()
 	if ok {
 		return c.service, c.route, nil
@@ -46,17 +46,17 @@ func (r *routes) SelectRoute(services []*restful.WebService, req *http.Request) 
 	if err == nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.known == nil || len(r.known) >= mostRoutes {
-			r.known = map[routeKey]chosen{}
+		if r.cache == nil || len(r.cache) >= maxCachedRoutes {
+			r.cache = map[routeKey]selectedRoute{}
 		}
-		r.known[key] = chosen{service, route}
+		r.cache[key] = selectedRoute{service, route}
 	}
 	return service, route, err
 }
 
 // routeKeyOf returns the cache key of a request. It returns false unless the path consists only of group, version,
 // namespace, resource, name and subresource.
-func keyOfRoute(req *http.Request) (routeKey, bool) {
+func routeKeyOf(req *http.Request) (routeKey, bool) {
 	i, ok := request.RequestInfoFrom(req.Context())
 	if !ok || !i.IsResourceRequest || len(i.Parts) == 0 || len(i.Parts) > 3 || i.Resource == "namespaces" {
 		return routeKey{}, false
@@ -64,7 +64,7 @@ func keyOfRoute(req *http.Request) (routeKey, bool) {
 	k := routeKey{
 		method: req.Method, contentType: req.Header.Get("Content-Type"), accept: req.Header.Get("Accept"),
 		group: i.APIGroup, version: i.APIVersion, resource: i.Resource, subresource: i.Subresource,
-		namespaced: i.Namespace != "", named: len(i.Parts) > 1, bodiless: req.ContentLength == 0,
+		namespaced: i.Namespace != "", named: len(i.Parts) > 1, emptyBody: req.ContentLength == 0,
 	}
 	rest := req.URL.Path
 	next := func(part string) bool {

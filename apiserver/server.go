@@ -40,7 +40,7 @@ type Server struct {
 	loopback   *loopback
 	internal   internalUsers
 	alike      alike.Objects
-	gate       *gate
+	gate       *startupGate
 	toNodes    nodestream.Transports
 	endStreams context.CancelFunc
 	ready      chan struct{} // closed when the start-up hooks have been started
@@ -97,7 +97,7 @@ func (s *Server) build() error {
 	}
 	front := &config.Aggregator.GenericConfig.Config
 	front.Authentication.Authenticator = s.internal.before(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
-	usage := newUsageAPI(config)
+	usage := newMetricsAPI(config)
 	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
 		return fmt.Errorf("client of CRDs: %w", err)
 	}
@@ -106,7 +106,7 @@ func (s *Server) build() error {
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())
 	inside(front, nodestream.Filter(stopping))
-	s.gate = newGate(front, config.KubeAPIs.ControlPlane.VersionedInformers)
+	s.gate = newStartupGate(front, config.KubeAPIs.ControlPlane.VersionedInformers)
 	if before := s.settings.Before; before != nil {
 		build := front.BuildHandlerChainFunc
 		front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return before(build(api, c)) }
@@ -123,7 +123,7 @@ func (s *Server) build() error {
 	if !ok {
 		return fmt.Errorf("the aggregator's delegate has the unexpected type %T", s.front.GenericAPIServer.NextDelegate())
 	}
-	kube.Handler.GoRestfulContainer.Router(&routes{})
+	kube.Handler.GoRestfulContainer.Router(&cachingRouter{})
 	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
 		return fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}
@@ -200,7 +200,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 			return path == info.Path || strings.HasSuffix(path, "/") && strings.HasPrefix(info.Path, path)
 		})
 	}
-	front.Authentication.Authenticator = grown(clientcert.New(front.Authentication.Authenticator))
+	front.Authentication.Authenticator = withGrownStack(clientcert.New(front.Authentication.Authenticator))
 
 	client, err := kubernetes.NewForConfig(kube.LoopbackClientConfig)
 	if err != nil {

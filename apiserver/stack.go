@@ -12,14 +12,14 @@ import (
 
 //go:noinline
 func growStack(i int) byte {
-	var room [20 << 10]byte
-	room[i] = 1
-	return room[len(room)-1-i]
+	var frame [20 << 10]byte
+	frame[i] = 1
+	return frame[len(frame)-1-i]
 }
 
 // withGrownStack grows the stack before authentication, which is our first hook in the goroutine that upstream's
 // timeout filter starts.
-func grown(a authenticator.Request) authenticator.Request {
+func withGrownStack(a authenticator.Request) authenticator.Request {
 	return authenticator.RequestFunc(func(r *http.Request) (*authenticator.Response, bool, error) {
 		if r.Method != http.MethodGet {
 			growStack(0)

@@ -12,7 +12,7 @@ import (
 )
 
 // Upstream restarts a rejected watch immediately. That busy loop would take CPU time from the election.
-func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
+func TestLeaderWatch_DelaysRejectionWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := func(c <-chan struct{}) bool {
 			select {
@@ -27,10 +27,10 @@ func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
 		if lost := l.await(t.Context(), nil); ended(lost) || time.Since(begin) != 0 {
 			t.Errorf("with a leader: got wait %s and lost = %t, want 0s and false", time.Since(begin), ended(lost))
 		}
-		away := errors.New("no leader")
-		l.record(away, time.Now())
+		noLeader := errors.New("no leader")
+		l.record(noLeader, time.Now())
 		time.Sleep(time.Second)
-		l.record(away, time.Now())
+		l.record(noLeader, time.Now())
 		begin = time.Now()
 		if lost := l.await(t.Context(), nil); !ended(lost) || time.Since(begin) != refuseAfter {
 			t.Errorf("without a leader: got wait %s and lost = %t, want refuseAfter and true", time.Since(begin), ended(lost))
@@ -47,13 +47,13 @@ func TestAWatchWithoutALeaderIsNotRefusedInALoop(t *testing.T) {
 }
 
 // switchableProposer is a proposer whose leader can be switched off.
-type answering struct {
+type switchableProposer struct {
 	store.Proposer
-	away atomic.Bool
+	noLeader atomic.Bool
 }
 
-func (a *answering) ReadIndex(context.Context) error {
-	if a.away.Load() {
+func (a *switchableProposer) ReadIndex(context.Context) error {
+	if a.noLeader.Load() {
 		return errors.New("no leader")
 	}
 	return nil
@@ -61,18 +61,18 @@ func (a *answering) ReadIndex(context.Context) error {
 
 // Health reflects the loss or return of the leader within a second, although idle probing is less frequent. Clients are
 // rejected much later.
-func TestHealthFollowsTheLeaderWithinASecond(t *testing.T) {
+func TestLeaderWatch_HealthUpdatesWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &answering{}
+		p := &switchableProposer{}
 		l := newLeaderWatch(p, DefaultLeaderTimeout)
 		go l.run(t.Context())
-		after := func(away bool, d time.Duration, healthy, led bool) {
+		after := func(noLeader bool, d time.Duration, healthy, serving bool) {
 			t.Helper()
 			synctest.Wait()
-			p.away.Store(away)
+			p.noLeader.Store(noLeader)
 			time.Sleep(d + time.Millisecond)
-			if err, deserted := l.healthy(), l.lately().Err(); (err == nil) != healthy || (deserted == nil) != led {
-				t.Errorf("%v after noLeader = %t: got health %v and client error %v, want healthy = %t and serving = %t", d, away, err, deserted, healthy, led)
+			if err, clientErr := l.healthy(), l.lately().Err(); (err == nil) != healthy || (clientErr == nil) != serving {
+				t.Errorf("%v after noLeader = %t: got health %v and client error %v, want healthy = %t and serving = %t", d, noLeader, err, clientErr, healthy, serving)
 			}
 		}
 		after(true, time.Second, false, true)
@@ -86,12 +86,12 @@ func TestHealthFollowsTheLeaderWithinASecond(t *testing.T) {
 func TestWatches_PartitionOrOutage(t *testing.T) {
 	for partitioned, want := range map[bool]time.Duration{true: 10 * time.Second, false: 50 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &answering{}
+			p := &switchableProposer{}
 			l := newLeaderWatch(p, DefaultLeaderTimeout)
 			l.mayBePartitioned = func(context.Context) bool { return partitioned }
 			go l.run(t.Context())
 			synctest.Wait()
-			p.away.Store(true)
+			p.noLeader.Store(true)
 			began := time.Now()
 			<-l.watchable().Done()
 			if got := time.Since(began); got > want || got < want-10*time.Second {
@@ -100,7 +100,7 @@ func TestWatches_PartitionOrOutage(t *testing.T) {
 			if partitioned && l.lately().Err() != nil {
 				t.Error("a partition ended stale reads together with the watches, want them served for longer")
 			}
-			p.away.Store(false)
+			p.noLeader.Store(false)
 			if err := l.probe(t.Context()); err != nil || l.watchable().Err() != nil {
 				t.Errorf("with a leader again: got %v, %v, want watches to be accepted", err, l.watchable().Err())
 			}

@@ -13,44 +13,44 @@ import (
 
 // maxStartupHold is the longest that a starting server delays requests. An operator must still get in if a cache cannot
 // sync, for example because a KMS plugin is down.
-const holdFor = 30 * time.Second
+const maxStartupHold = 30 * time.Second
 
 // startupGate delays requests until the server can authenticate and authorize them. Upstream opens its port before it
 // has loaded roles, bindings, bootstrap tokens and the node authorizer's graph, and meanwhile rejects valid clients
 // with 401 and 403. Health checks are not delayed, and neither are the in-process clients that fill the caches.
-type gate struct {
+type startupGate struct {
 	informers informers.SharedInformerFactory
-	filled    []cache.InformerSynced
+	synced    []cache.InformerSynced
 	open      chan struct{}
 }
 
 // newStartupGate installs a gate in front of the handler chain of c.
-func newGate(c *genericapiserver.Config, f informers.SharedInformerFactory) *gate {
-	g := &gate{informers: f, open: make(chan struct{})}
+func newStartupGate(c *genericapiserver.Config, f informers.SharedInformerFactory) *startupGate {
+	g := &startupGate{informers: f, open: make(chan struct{})}
 	rbac, core := f.Rbac().V1(), f.Core().V1()
 	for _, i := range []cache.SharedIndexInformer{
 		rbac.Roles().Informer(), rbac.RoleBindings().Informer(), rbac.ClusterRoles().Informer(), rbac.ClusterRoleBindings().Informer(),
 		core.Secrets().Informer(), core.Pods().Informer(), core.PersistentVolumes().Informer(), f.Storage().V1().VolumeAttachments().Informer(),
 	} {
-		g.filled = append(g.filled, i.HasSynced)
+		g.synced = append(g.synced, i.HasSynced)
 	}
 	build := c.BuildHandlerChainFunc
-	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return g.before(build(api, c)) }
+	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return g.wrap(build(api, c)) }
 	return g
 }
 
 // run opens the gate when the caches have synced, or after maxStartupHold.
-func (g *gate) run(ctx context.Context) {
+func (g *startupGate) run(ctx context.Context) {
 	defer close(g.open)
-	ctx, cancel := context.WithTimeout(ctx, holdFor)
+	ctx, cancel := context.WithTimeout(ctx, maxStartupHold)
 	defer cancel()
-	cache.WaitForCacheSync(ctx.Done(), g.filled...)
+	cache.WaitForCacheSync(ctx.Done(), g.synced...)
 }
 
-func (g *gate) before(next http.Handler) http.Handler {
+func (g *startupGate) wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		inside := r.TLS != nil && r.TLS.ServerName == genericapiserver.LoopbackClientServerNameOverride
-		if !inside && !strings.HasPrefix(r.URL.Path, "/livez") && !strings.HasPrefix(r.URL.Path, "/readyz") && !strings.HasPrefix(r.URL.Path, "/healthz") {
+		inProcess := r.TLS != nil && r.TLS.ServerName == genericapiserver.LoopbackClientServerNameOverride
+		if !inProcess && !strings.HasPrefix(r.URL.Path, "/livez") && !strings.HasPrefix(r.URL.Path, "/readyz") && !strings.HasPrefix(r.URL.Path, "/healthz") {
 			select {
 			case <-g.open:
 			case <-r.Context().Done():

@@ -17,7 +17,7 @@ import (
 )
 
 // earlyClient sends requests from the moment the server starts. Its RBAC objects are already in the store.
-type early struct {
+type earlyClient struct {
 	client *http.Client
 	url    string
 
@@ -25,7 +25,7 @@ type early struct {
 	refused  []string
 }
 
-func newEarly(c *cluster, p store.Proposer) (*early, error) {
+func newEarlyClient(c *cluster, p store.Proposer) (*earlyClient, error) {
 	for key, value := range map[string]string{
 		"clusterroles/early":        `{"kind":"ClusterRole","apiVersion":"rbac.authorization.k8s.io/v1","metadata":{"name":"early"},"rules":[{"apiGroups":[""],"resources":["configmaps"],"verbs":["list"]}]}`,
 		"clusterrolebindings/early": `{"kind":"ClusterRoleBinding","apiVersion":"rbac.authorization.k8s.io/v1","metadata":{"name":"early"},"subjects":[{"kind":"User","apiGroup":"rbac.authorization.k8s.io","name":"early"}],"roleRef":{"apiGroup":"rbac.authorization.k8s.io","kind":"ClusterRole","name":"early"}}`,
@@ -44,11 +44,11 @@ func newEarly(c *cluster, p store.Proposer) (*early, error) {
 		return nil, err
 	}
 	client, err := rest.HTTPClientFor(cfg)
-	return &early{client: client, url: cfg.Host + "/api/v1/configmaps?limit=1"}, err
+	return &earlyClient{client: client, url: cfg.Host + "/api/v1/configmaps?limit=1"}, err
 }
 
 // poll sends requests until stop is called.
-func (e *early) ask() (stop func()) {
+func (e *earlyClient) poll() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -72,7 +72,7 @@ func (e *early) ask() (stop func()) {
 }
 
 // A starting server has not loaded its roles yet, and must not reject clients because of that.
-func TestNobodyIsRefusedBeforeRightsAreRead(t *testing.T) {
+func TestStartup_NoRejectionsBeforeCachesSync(t *testing.T) {
 	c := start(t)
 	if c.early.answered == 0 || len(c.early.refused) > 0 {
 		t.Errorf("got %d responses during startup with %d rejections, want responses and no rejections: %.300q", c.early.answered, len(c.early.refused), c.early.refused)

@@ -12,7 +12,7 @@ import (
 )
 
 // streamingHandler responds immediately and stays open until the client disconnects.
-func lasting(w http.ResponseWriter, r *http.Request) {
+func streamingHandler(w http.ResponseWriter, r *http.Request) {
 	_, limited := r.Context().Deadline()
 	fmt.Fprintln(w, "limited:", limited)
 	if err := http.NewResponseController(w).Flush(); err != nil {
@@ -22,9 +22,9 @@ func lasting(w http.ResponseWriter, r *http.Request) {
 	<-r.Context().Done()
 }
 
-func TestNodesHearAllTheTime(t *testing.T) {
+func TestPolicyStream_LongRunningAndNodesOnly(t *testing.T) {
 	c, ctx := start(t), testContext(t)
-	ask := func(user string, groups ...string) (string, error) {
+	firstLine := func(user string, groups ...string) (string, error) {
 		body, err := client(t, c.as(t, user, groups...)).RESTClient().Get().AbsPath(apiserver.PathPolicies).Stream(ctx)
 		if err != nil {
 			return "", err
@@ -32,10 +32,10 @@ func TestNodesHearAllTheTime(t *testing.T) {
 		defer body.Close()
 		return bufio.NewReader(body).ReadString('\n')
 	}
-	if line, err := ask("system:node:n1", "system:nodes"); err != nil || line != "limited: false\n" {
+	if line, err := firstLine("system:node:n1", "system:nodes"); err != nil || line != "limited: false\n" {
 		t.Errorf("as a node: got %q, %v; want an immediate response without a deadline", line, err)
 	}
-	if _, err := ask("somebody"); !apierrors.IsForbidden(err) {
+	if _, err := firstLine("somebody"); !apierrors.IsForbidden(err) {
 		t.Errorf("as another user: got %v, want Forbidden", err)
 	}
 }

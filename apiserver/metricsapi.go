@@ -26,36 +26,36 @@ import (
 // metricsAPI serves metrics.k8s.io as a built-in group without an APIService. With an APIService, Helm would refuse to
 // install metrics-server, whose APIService has the same name, and peers of the first release would delete it.
 // metricsapi_discovery.go does the work of the APIService, and handles one that someone else creates.
-type usageAPI struct {
+type metricsAPI struct {
 	scheme *runtime.Scheme
-	standIn
+	metricsDiscovery
 }
 
 // newMetricsAPI prepares config. install does the rest once the server chain is built.
-func newUsageAPI(config *app.Config) *usageAPI {
-	u := &usageAPI{scheme: runtime.NewScheme()}
+func newMetricsAPI(config *app.Config) *metricsAPI {
+	u := &metricsAPI{scheme: runtime.NewScheme()}
 	install.Install(u.scheme)
 	metav1.AddToGroupVersion(u.scheme, schema.GroupVersion{Version: "v1"})
 
 	// Upstream has the group's OpenAPI definitions but not their kinds, which kubectl explain needs.
 	kube, own := config.KubeAPIs.ControlPlane.Generic, openapi.NewDefinitionNamer(u.scheme)
 	for _, namer := range []*func(string) (string, spec.Extensions){&kube.OpenAPIConfig.GetDefinitionName, &kube.OpenAPIV3Config.GetDefinitionName} {
-		others := *namer
+		fallback := *namer
 		*namer = func(name string) (string, spec.Extensions) {
 			if strings.HasPrefix(name, "io.k8s.metrics.") {
 				return own.GetDefinitionName(name)
 			}
-			return others(name)
+			return fallback(name)
 		}
 	}
 	u.versions = u.scheme.PrioritizedVersionsForGroup(metrics.GroupName)
 
-	inside(&config.Aggregator.GenericConfig.Config, u.before)
+	inside(&config.Aggregator.GenericConfig.Config, u.wrapAggregator)
 	return u
 }
 
 // install adds the group to the server of the built-in groups.
-func (u *usageAPI) install(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer, f informers.SharedInformerFactory, dir pki.Dir) error {
+func (u *metricsAPI) install(aggregator *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer, f informers.SharedInformerFactory, dir pki.Dir) error {
 	// NextProtos separates this transport from the one for logs and exec, which keeps no connections open.
 	toNodes, err := transport.New(&transport.Config{TLS: transport.TLSConfig{
 		CAFile: dir.CACert(), CertFile: dir.KubeletClient().Cert, KeyFile: dir.KubeletClient().Key, ReloadTLSFiles: true, NextProtos: []string{"h2", "http/1.1"}}})
@@ -70,5 +70,5 @@ func (u *usageAPI) install(front *aggregatorapiserver.APIAggregator, kube *gener
 	if err := kube.InstallAPIGroup(&group); err != nil {
 		return err
 	}
-	return u.follow(front, kube)
+	return u.watchAPIServices(aggregator, kube)
 }

@@ -25,52 +25,52 @@ import (
 
 // metricsGroupPriority is the priority that metrics-server uses. It is below all built-in groups, so that "nodes" and
 // "pods" resolve to those first.
-const usagePriority = 100
+const metricsGroupPriority = 100
 
 // metricsDiscovery lists the built-in metrics.k8s.io in discovery, unless an APIService routes a version of that group
 // to another server. In that case all built-in versions are hidden, or kubectl and the autoscaler could read from
 // different sources.
-type standIn struct {
+type metricsDiscovery struct {
 	versions []schema.GroupVersion    // the preferred one first
-	theirs   atomic.Pointer[[]string] // versions that another server provides
+	external atomic.Pointer[[]string] // versions that another server provides
 }
 
-func (s *standIn) others() []string {
-	if p := s.theirs.Load(); p != nil {
+func (s *metricsDiscovery) externalVersions() []string {
+	if p := s.external.Load(); p != nil {
 		return *p
 	}
 	return nil
 }
 
 // watchAPIServices keeps external and kube's discovery information in sync with the APIServices.
-func (s *standIn) follow(front *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer) error {
-	s.announce(kube)
-	kube.Handler.Director = s.listDescriptions(kube.Handler.Director)
-	services := front.APIRegistrationInformers.Apiregistration().V1().APIServices().Informer()
-	look := func(any) {
-		var theirs []string
+func (s *metricsDiscovery) watchAPIServices(aggregator *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer) error {
+	s.addToDiscovery(kube)
+	kube.Handler.Director = s.wrapOpenAPIIndex(kube.Handler.Director)
+	services := aggregator.APIRegistrationInformers.Apiregistration().V1().APIServices().Informer()
+	update := func(any) {
+		var external []string
 		for _, o := range services.GetStore().List() {
 			if a, ok := o.(*apiregistrationv1.APIService); ok && a.Spec.Group == metrics.GroupName && a.Spec.Service != nil {
-				theirs = append(theirs, a.Spec.Version)
+				external = append(external, a.Spec.Version)
 			}
 		}
-		was := s.others()
-		s.theirs.Store(&theirs)
+		previous := s.externalVersions()
+		s.external.Store(&external)
 		switch {
-		case was == nil && theirs != nil:
+		case previous == nil && external != nil:
 			for _, v := range s.versions {
 				kube.AggregatedDiscoveryGroupManager.RemoveGroupVersion(metav1.GroupVersion(v))
 			}
-		case was != nil && theirs == nil:
-			s.announce(kube)
+		case previous != nil && external == nil:
+			s.addToDiscovery(kube)
 		}
 	}
-	_, err := services.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: look, UpdateFunc: func(_, o any) { look(o) }, DeleteFunc: look})
+	_, err := services.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: update, UpdateFunc: func(_, o any) { update(o) }, DeleteFunc: update})
 	return err
 }
 
 // addToDiscovery adds the group to aggregated discovery.
-func (s *standIn) announce(kube *genericapiserver.GenericAPIServer) {
+func (s *metricsDiscovery) addToDiscovery(kube *genericapiserver.GenericAPIServer) {
 	for _, v := range s.versions {
 		resource := func(name, kind string, scope apidiscoveryv2.ResourceScope) apidiscoveryv2.APIResourceDiscovery {
 			return apidiscoveryv2.APIResourceDiscovery{Resource: name, SingularResource: strings.ToLower(kind), Scope: scope, Verbs: []string{"get", "list"},
@@ -78,26 +78,26 @@ func (s *standIn) announce(kube *genericapiserver.GenericAPIServer) {
 		}
 		kube.AggregatedDiscoveryGroupManager.AddGroupVersion(v.Group, apidiscoveryv2.APIVersionDiscovery{Version: v.Version, Freshness: apidiscoveryv2.DiscoveryFreshnessCurrent,
 			Resources: []apidiscoveryv2.APIResourceDiscovery{resource("nodes", "NodeMetrics", apidiscoveryv2.ScopeCluster), resource("pods", "PodMetrics", apidiscoveryv2.ScopeNamespace)}})
-		kube.AggregatedDiscoveryGroupManager.SetGroupVersionPriority(metav1.GroupVersion(v), usagePriority, usagePriority)
+		kube.AggregatedDiscoveryGroupManager.SetGroupVersionPriority(metav1.GroupVersion(v), metricsGroupPriority, metricsGroupPriority)
 	}
 }
 
 // wrapOpenAPIIndex serves the index of OpenAPI v3 documents in front of the server of the built-in groups. The
 // aggregator polls it every second. It is computed once with and once without our group, because nothing else changes
 // it.
-func (s *standIn) listDescriptions(kube http.Handler) http.Handler {
+func (s *metricsDiscovery) wrapOpenAPIIndex(kube http.Handler) http.Handler {
 	var lists atomic.Pointer[[2][]byte]
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/openapi/v3" && lists.Load() == nil {
-			answer := httptest.NewRecorder()
-			kube.ServeHTTP(answer, r)
+			response := httptest.NewRecorder()
+			kube.ServeHTTP(response, r)
 			var all handler3.OpenAPIV3Discovery
-			if answer.Code == http.StatusOK && json.Unmarshal(answer.Body.Bytes(), &all) == nil {
+			if response.Code == http.StatusOK && json.Unmarshal(response.Body.Bytes(), &all) == nil {
 				for _, v := range s.versions {
 					delete(all.Paths, "apis/"+v.String())
 				}
 				if without, err := json.Marshal(all); err == nil {
-					lists.Store(&[2][]byte{answer.Body.Bytes(), without})
+					lists.Store(&[2][]byte{response.Body.Bytes(), without})
 				}
 			}
 		}
@@ -107,24 +107,24 @@ func (s *standIn) listDescriptions(kube http.Handler) http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(both[min(len(s.others()), 1)]) // an in-memory write to the aggregator
+		_, _ = w.Write(both[min(len(s.externalVersions()), 1)]) // an in-memory write to the aggregator
 	})
 }
 
 // wrapAggregator returns the handler that runs after authorization and before the aggregator.
-func (s *standIn) before(next http.Handler) http.Handler {
-	plain := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.listGroups(next, w, r) })
-	either := aggregated.WrapAggregatedDiscoveryToHandler(plain, next, nil)
+func (s *metricsDiscovery) wrapAggregator(next http.Handler) http.Handler {
+	legacy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.listGroups(next, w, r) })
+	negotiated := aggregated.WrapAggregatedDiscoveryToHandler(legacy, next, nil)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		theirs := s.others()
+		external := s.externalVersions()
 		rest, inGroup := strings.CutPrefix(r.URL.Path, "/apis/"+metrics.GroupName+"/")
 		version, _, _ := strings.Cut(rest, "/")
 		switch {
-		case theirs == nil && r.URL.Path == "/apis":
-			either.ServeHTTP(w, r)
-		case theirs == nil && r.URL.Path == "/apis/":
-			plain(w, r)
-		case theirs != nil && inGroup && version != "" && !slices.Contains(theirs, version):
+		case external == nil && r.URL.Path == "/apis":
+			negotiated.ServeHTTP(w, r)
+		case external == nil && r.URL.Path == "/apis/":
+			legacy(w, r)
+		case external != nil && inGroup && version != "" && !slices.Contains(external, version):
 			http.NotFound(w, r)
 		default:
 			next.ServeHTTP(w, r)
@@ -133,12 +133,12 @@ func (s *standIn) before(next http.Handler) http.Handler {
 }
 
 // listGroups adds our group to the aggregator's legacy group list, which is built only from APIServices.
-func (s *standIn) listGroups(aggregator http.Handler, w http.ResponseWriter, r *http.Request) {
-	asked, answer := r.Clone(r.Context()), httptest.NewRecorder()
-	asked.Header = http.Header{"Accept": {"application/json"}}
-	aggregator.ServeHTTP(answer, asked)
+func (s *metricsDiscovery) listGroups(aggregator http.Handler, w http.ResponseWriter, r *http.Request) {
+	req, response := r.Clone(r.Context()), httptest.NewRecorder()
+	req.Header = http.Header{"Accept": {"application/json"}}
+	aggregator.ServeHTTP(response, req)
 	var list metav1.APIGroupList
-	if answer.Code != http.StatusOK || json.Unmarshal(answer.Body.Bytes(), &list) != nil ||
+	if response.Code != http.StatusOK || json.Unmarshal(response.Body.Bytes(), &list) != nil ||
 		slices.ContainsFunc(list.Groups, func(g metav1.APIGroup) bool { return g.Name == metrics.GroupName }) {
 		aggregator.ServeHTTP(w, r)
 		return

@@ -46,7 +46,7 @@ func (n *nodeStorage) GetRESTOptions(r schema.GroupResource, example runtime.Obj
 // AddPodCIDR adds a pod CIDR of the second IP family to a Node. Clients cannot do this, because the API rejects every
 // change to spec.podCIDRs; other clusters have to delete each Node instead. It does nothing if the Node already has the
 // CIDR.
-func (s *Server) AddPodCIDR(ctx context.Context, name string, uid types.UID, block netip.Prefix) error {
+func (s *Server) AddPodCIDR(ctx context.Context, name string, uid types.UID, cidr netip.Prefix) error {
 	nodes := &s.settings.nodes
 	key, err := nodes.key(&core.Node{ObjectMeta: metav1.ObjectMeta{Name: name}})
 	if err != nil {
@@ -54,15 +54,15 @@ func (s *Server) AddPodCIDR(ctx context.Context, name string, uid types.UID, blo
 	}
 	err = nodes.storage.GuaranteedUpdate(ctx, key, &core.Node{}, false, &kstorage.Preconditions{UID: &uid},
 		kstorage.SimpleUpdate(func(o runtime.Object) (runtime.Object, error) {
-			was, ok := o.(*core.Node)
+			current, ok := o.(*core.Node)
 			if !ok {
 				return nil, fmt.Errorf("a %T is stored as node %s", o, name)
 			}
-			if slices.Contains(was.Spec.PodCIDRs, block.String()) {
-				return was, nil
+			if slices.Contains(current.Spec.PodCIDRs, cidr.String()) {
+				return current, nil
 			}
-			node := was.DeepCopy()
-			node.Spec.PodCIDRs = append(node.Spec.PodCIDRs, block.String())
+			node := current.DeepCopy()
+			node.Spec.PodCIDRs = append(node.Spec.PodCIDRs, cidr.String())
 			return node, validation.ValidateNode(node).ToAggregate()
 		}), nil)
 	return storageerrors.InterpretUpdateError(err, core.Resource("nodes"), name)
