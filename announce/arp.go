@@ -30,12 +30,12 @@ func arpProbe(a netip.Addr, mac net.HardwareAddr) frame {
 	return frame{to: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, packet: p}
 }
 
-func readARP(p []byte) Word {
+func readARP(p []byte) Advertisement {
 	if len(p) < 28 || binary.BigEndian.Uint16(p) != 1 || p[4] != 6 || p[5] != 4 {
-		return Word{}
+		return Advertisement{}
 	}
 	if sender := netip.AddrFrom4([4]byte(p[14:18])); !sender.IsUnspecified() {
-		return Word{Addr: sender}
+		return Advertisement{Addr: sender}
 	}
-	return Word{Addr: netip.AddrFrom4([4]byte(p[24:28])), Asks: true}
+	return Advertisement{Addr: netip.AddrFrom4([4]byte(p[24:28])), Asks: true}
 }

@@ -18,7 +18,7 @@ import (
 const snapLen = 128
 
 // Advertisement is an ARP or NDP packet in which another machine claims or probes an address.
-type Word struct {
+type Advertisement struct {
 	Addr netip.Addr
 	From net.HardwareAddr
 	// Asks is true for a probe, which checks whether the address is in use. Otherwise the sender claims the address.
@@ -31,7 +31,7 @@ type protocol struct {
 	etherType                     uint16
 	filter                        []unix.SockFilter // if nil, all packets of the EtherType are read
 	buildAnnouncement, buildProbe func(netip.Addr, net.HardwareAddr) frame
-	parse                         func([]byte) Word // returns no address for an irrelevant packet
+	parse                         func([]byte) Advertisement // returns no address for an irrelevant packet
 }
 
 type frame struct {
@@ -41,7 +41,7 @@ type frame struct {
 
 // Conn is a packet socket that sends and receives ARP or NDP on one interface. Reuse it, because the kernel takes
 // milliseconds to close one.
-type Wire struct {
+type Conn struct {
 	protocol
 	link     *netlink.LinkAttrs
 	sockaddr unix.SockaddrLinklayer
@@ -51,8 +51,8 @@ type Wire struct {
 
 // Open opens a Conn for the IP family of the address like. Until the Conn is closed, one goroutine calls receive for
 // each packet from another machine. receive must not block.
-func Open(link netlink.Link, like netip.Addr, receive func(Word)) (*Wire, error) {
-	w := &Wire{protocol: ndp, link: link.Attrs()}
+func Open(link netlink.Link, like netip.Addr, receive func(Advertisement)) (*Conn, error) {
+	w := &Conn{protocol: ndp, link: link.Attrs()}
 	if like.Unmap().Is4() {
 		w.protocol = arp
 	}
@@ -81,16 +81,16 @@ func Open(link netlink.Link, like netip.Addr, receive func(Word)) (*Wire, error)
 }
 
 // Close closes the socket.
-func (w *Wire) Close() error { return w.socket.Close() }
+func (w *Conn) Close() error { return w.socket.Close() }
 
 // Announce broadcasts that this host has addr, by gratuitous ARP or an unsolicited neighbour advertisement.
-func (w *Wire) Tell(addr netip.Addr) error { return w.send(w.buildAnnouncement, addr) }
+func (w *Conn) Announce(addr netip.Addr) error { return w.send(w.buildAnnouncement, addr) }
 
 // Probe asks any other machine that has addr to reply. It does not change the neighbours' caches.
-func (w *Wire) Ask(addr netip.Addr) error { return w.send(w.buildProbe, addr) }
+func (w *Conn) Probe(addr netip.Addr) error { return w.send(w.buildProbe, addr) }
 
 // currentMAC returns the interface's MAC address, which for a bridge or bond may change with its ports.
-func (w *Wire) currentMAC(fd uintptr) net.HardwareAddr {
+func (w *Conn) currentMAC(fd uintptr) net.HardwareAddr {
 	name, err := unix.Getsockname(int(fd))
 	if own, ok := name.(*unix.SockaddrLinklayer); err == nil && ok && own.Halen == 6 {
 		return own.Addr[:6]
@@ -98,7 +98,7 @@ func (w *Wire) currentMAC(fd uintptr) net.HardwareAddr {
 	return w.link.HardwareAddr // The interface is gone, which the next send reports.
 }
 
-func (w *Wire) send(build func(netip.Addr, net.HardwareAddr) frame, addr netip.Addr) (err error) {
+func (w *Conn) send(build func(netip.Addr, net.HardwareAddr) frame, addr netip.Addr) (err error) {
 	closed := w.raw.Control(func(fd uintptr) {
 		f, to := build(addr.Unmap(), w.currentMAC(fd)), w.sockaddr
 		to.Addr = f.to
@@ -110,7 +110,7 @@ func (w *Wire) send(build func(netip.Addr, net.HardwareAddr) frame, addr netip.A
 	return nil
 }
 
-func (w *Wire) readLoop(receive func(Word)) {
+func (w *Conn) readLoop(receive func(Advertisement)) {
 	b := make([]byte, snapLen)
 	readOne := func(fd uintptr) bool {
 		n, from, err := unix.Recvfrom(int(fd), b, 0)

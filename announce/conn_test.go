@@ -21,6 +21,6 @@ func TestConn_ReceivesAfterLinkFlap(t *testing.T) {
 		must(t, err)
 		defer w.Close()
 		must(t, netlink.LinkSetUp(link))
-		poll.Until(t, 20*time.Second, "a probe reply arrives", func() bool { return w.Ask(a) == nil && len(received) > 0 })
+		poll.Until(t, 20*time.Second, "a probe reply arrives", func() bool { return w.Probe(a) == nil && len(received) > 0 })
 	})
 }

@@ -93,7 +93,7 @@ func (h *Holder) Hold(ctx context.Context) error {
 			if expired() {
 				continue
 			}
-			if err := conn.Tell(h.addr); err != nil {
+			if err := conn.Announce(h.addr); err != nil {
 				h.log.Warn(announceFailedMessage, "error", err)
 			}
 			next := announceInterval
@@ -105,7 +105,7 @@ func (h *Holder) Hold(ctx context.Context) error {
 			if expired() {
 				continue
 			}
-			if err := conn.Ask(h.addr); err != nil {
+			if err := conn.Probe(h.addr); err != nil {
 				h.log.Warn("cannot probe for a conflict on the virtual IP", "error", err)
 			}
 			probed = true

@@ -62,16 +62,16 @@ func multicastFrame(from netip.Addr, group [16]byte, message []byte) frame {
 	return frame{to: [8]byte{0x33, 0x33, group[12], group[13], group[14], group[15]}, packet: p}
 }
 
-func readNDP(p []byte) Word {
+func readNDP(p []byte) Advertisement {
 	if len(p) < ipv6HeaderLen+24 || p[7] != ndpHopLimit {
-		return Word{}
+		return Advertisement{}
 	}
 	source, target := netip.AddrFrom16([16]byte(p[8:])), netip.AddrFrom16([16]byte(p[ipv6HeaderLen+8:]))
 	switch {
 	case p[ipv6HeaderLen] == advertisement:
-		return Word{Addr: target}
+		return Advertisement{Addr: target}
 	case source.IsUnspecified():
-		return Word{Addr: target, Asks: true}
+		return Advertisement{Addr: target, Asks: true}
 	}
-	return Word{Addr: source}
+	return Advertisement{Addr: source}
 }

@@ -30,7 +30,7 @@ func Probe(ctx context.Context, addr netip.Addr) (net.HardwareAddr, error) {
 	}
 	defer conn.Close()
 	for range probeCount {
-		if err := conn.Ask(addr); err != nil {
+		if err := conn.Probe(addr); err != nil {
 			return nil, err
 		}
 		select {
@@ -45,9 +45,9 @@ func Probe(ctx context.Context, addr netip.Addr) (net.HardwareAddr, error) {
 }
 
 // watchAddr opens a Conn and returns a channel of the advertisements for addr.
-func watchAddr(link netlink.Link, addr netip.Addr) (*Wire, <-chan Word, error) {
-	received := make(chan Word, 4)
-	conn, err := Open(link, addr, func(w Word) {
+func watchAddr(link netlink.Link, addr netip.Addr) (*Conn, <-chan Advertisement, error) {
+	received := make(chan Advertisement, 4)
+	conn, err := Open(link, addr, func(w Advertisement) {
 		if w.Addr != addr {
 			return
 		}

@@ -101,7 +101,7 @@ func (s *Server) build() error {
 	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
 		return fmt.Errorf("client of CRDs: %w", err)
 	}
-	inside(front, splice.Offer)
+	inside(front, splice.Middleware)
 	inside(front, s.closeWhenCutOff)
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())

@@ -39,23 +39,23 @@ func TestParse_EncodingsAndLineEndings(t *testing.T) {
 
 func TestManifestWatcher_SeveralPeers(t *testing.T) {
 	api, peers := fake.NewClientset().CoreV1(), map[string]string{"1": "one", "2": "two", "3": "three"}
-	newWatcher := func(id string) *Teller {
-		return &Teller{Dir: t.TempDir(), ID: id, API: api, Peers: func() map[string]string { return peers }, Log: slog.New(slog.DiscardHandler)}
+	newWatcher := func(id string) *ManifestWatcher {
+		return &ManifestWatcher{Dir: t.TempDir(), ID: id, API: api, Peers: func() map[string]string { return peers }, Log: slog.New(slog.DiscardHandler)}
 	}
 	a, b, c := newWatcher("1"), newWatcher("2"), newWatcher("3")
-	save := func(watcher *Teller, text string) {
+	save := func(watcher *ManifestWatcher, text string) {
 		t.Helper()
 		if file := filepath.Join(watcher.Dir, "Shop.YAML"); text == "-" {
 			must(t, os.Remove(file))
 		} else {
 			must(t, os.WriteFile(file, []byte(text), 0o600))
 		}
-		must(t, watcher.Tell(t.Context(), ""))
+		must(t, watcher.SyncAll(t.Context(), ""))
 	}
 	want := func(step, wantText string) {
 		t.Helper()
-		for _, watcher := range []*Teller{a, b, c} {
-			must(t, watcher.Tell(t.Context(), ""))
+		for _, watcher := range []*ManifestWatcher{a, b, c} {
+			must(t, watcher.SyncAll(t.Context(), ""))
 		}
 		all, err := List(t.Context(), api)
 		must(t, err)
@@ -80,7 +80,7 @@ func TestManifestWatcher_SeveralPeers(t *testing.T) {
 	save(a, "-")
 	want("while one has it", "blue")
 	must(t, os.RemoveAll(b.Dir))
-	if err := b.Tell(t.Context(), ""); !errors.Is(err, os.ErrNotExist) {
+	if err := b.SyncAll(t.Context(), ""); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a missing directory: got %v, want %v", err, os.ErrNotExist)
 	}
 	must(t, os.Mkdir(b.Dir, 0o700))
@@ -89,6 +89,6 @@ func TestManifestWatcher_SeveralPeers(t *testing.T) {
 	delete(peers, "2")
 	b = c
 	want("when that peer is lost", "grün")
-	must(t, c.Tell(t.Context(), "shop"))
+	must(t, c.SyncAll(t.Context(), "shop"))
 	want("removed by name", "")
 }

@@ -36,7 +36,7 @@ import (
 type testCluster struct {
 	*testing.T
 	kube    *fake.Clientset
-	watcher *Teller
+	watcher *ManifestWatcher
 	peers   map[string]string
 	changed chan struct{}
 	stop    func() // ends the leader's term
@@ -77,8 +77,8 @@ func inCluster(t *testing.T, test func(c *testCluster)) {
 	})
 }
 
-func (c *testCluster) newWatcher(id, dir string) *Teller {
-	return &Teller{Dir: dir, ID: id, API: c.kube.CoreV1(), Peers: func() map[string]string { return c.peers }, Log: slog.New(slog.DiscardHandler)}
+func (c *testCluster) newWatcher(id, dir string) *ManifestWatcher {
+	return &ManifestWatcher{Dir: dir, ID: id, API: c.kube.CoreV1(), Peers: func() map[string]string { return c.peers }, Log: slog.New(slog.DiscardHandler)}
 }
 
 // onRecord gives records resource versions, and signals their changes.
@@ -138,7 +138,7 @@ func (c *testCluster) write(name string, documents ...string) {
 
 func (c *testCluster) sync() {
 	c.Helper()
-	must(c.T, c.watcher.Tell(c.Context(), ""))
+	must(c.T, c.watcher.SyncAll(c.Context(), ""))
 	c.settle()
 }
 

@@ -65,7 +65,7 @@ func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
 			}
 			return nil
 		})
-		if c.watcher.Tell(c.Context(), "") == nil {
+		if c.watcher.SyncAll(c.Context(), "") == nil {
 			c.Error("got no error, want the failed write")
 		}
 		c.lead()
@@ -92,7 +92,7 @@ func TestDirectory_MissingIsReported(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		must(c.T, os.RemoveAll(c.watcher.Dir))
-		if c.watcher.Tell(c.Context(), "") == nil {
+		if c.watcher.SyncAll(c.Context(), "") == nil {
 			c.Error("got no error for a missing directory")
 		}
 		c.wantState(c.watcher.Dir, Broken, "no such file")
@@ -166,7 +166,7 @@ func TestDirectory_RestoreBringsBackRemovedApplication(t *testing.T) {
 		c.takeHistory()
 		c.sync()
 		c.wantHistory("")
-		must(c.T, c.watcher.Tell(c.Context(), "shop"))
+		must(c.T, c.watcher.SyncAll(c.Context(), "shop"))
 		c.settle()
 		c.wantHistory("-ConfigMap/a")
 	})
@@ -225,7 +225,7 @@ func TestDirectory_AppliedFileBecomesUnreadable(t *testing.T) {
 	inCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		must(c.T, os.Chmod(c.path("shop.yaml"), 0))
-		must(c.T, withoutPermissionOverride(func() error { return c.watcher.Tell(c.Context(), "") }))
+		must(c.T, withoutPermissionOverride(func() error { return c.watcher.SyncAll(c.Context(), "") }))
 		c.wantState("shop", Broken, "let the user controld read it")
 		must(c.T, os.Chmod(c.path("shop.yaml"), 0o600))
 		c.sync()

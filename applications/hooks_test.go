@@ -174,7 +174,7 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 			c.stop()
 			c.writeChart("shop.yaml", "1", Chart{Objects: []ChartObject{ordinary("", configMap("main", "")), hookOf(configMap("rbac", ""), "pre-install", 0, hookSucceeded),
 				hookOf(job("a"), "pre-install", 1, hookSucceeded), hookOf(job("b"), "post-install", 0, hookSucceeded)}})
-			must(c.T, c.watcher.Tell(c.Context(), ""))
+			must(c.T, c.watcher.SyncAll(c.Context(), ""))
 			writes := 0
 			c.setIntercept(func(string) error {
 				if writes++; writes >= cut {

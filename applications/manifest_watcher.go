@@ -25,7 +25,7 @@ var errDirectoryChanged = errors.New("the applications directory changed while i
 
 // ManifestWatcher stores the changes in one peer's applications directory in the cluster's records. It is safe for
 // concurrent use.
-type Teller struct {
+type ManifestWatcher struct {
 	Dir string
 	// ID is this peer's ID. Peers returns the names of all peers by their IDs.
 	ID    string
@@ -42,7 +42,7 @@ type Teller struct {
 }
 
 // Run scans the directory until ctx ends. It does not call the API while the directory is unchanged.
-func (t *Teller) Run(ctx context.Context) {
+func (t *ManifestWatcher) Run(ctx context.Context) {
 	if err := os.MkdirAll(t.Dir, 0o755); err != nil {
 		t.Log.Warn("cannot create the applications directory", "err", err)
 	}
@@ -75,14 +75,14 @@ func (t *Teller) Run(ctx context.Context) {
 	}
 }
 
-func (t *Teller) setWriteTracker(w *writeTracker) {
+func (t *ManifestWatcher) setWriteTracker(w *writeTracker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.writes = w
 }
 
 // scan lists the directory, and marks the entries that have a file that is still being written. The caller holds t.mu.
-func (t *Teller) scan() (map[string]entry, error) {
+func (t *ManifestWatcher) scan() (map[string]entry, error) {
 	entries, err := scanDirectory(t.Dir)
 	if t.writes == nil {
 		return entries, err
@@ -103,7 +103,7 @@ func (t *Teller) scan() (map[string]entry, error) {
 
 // Broken returns the reasons why entries of the directory could not be stored, by their names. A problem with the
 // directory itself has the key Dir.
-func (t *Teller) Broken() map[string]string {
+func (t *ManifestWatcher) Broken() map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.broken)
@@ -111,18 +111,18 @@ func (t *Teller) Broken() map[string]string {
 
 // SyncAll stores the whole directory now. remove names an application to delete if no peer has it, even if this peer
 // never had it.
-func (t *Teller) Tell(ctx context.Context, remove string) error {
+func (t *ManifestWatcher) SyncAll(ctx context.Context, remove string) error {
 	return t.sync(ctx, syncRequest{remove: remove})
 }
 
 // Install stores one application of the directory now. Other entries, which may be in the middle of a change, are left to Run.
-func (t *Teller) Install(ctx context.Context, name string) error {
+func (t *ManifestWatcher) Install(ctx context.Context, name string) error {
 	return t.sync(ctx, syncRequest{only: name})
 }
 
 // Remove deletes an application now, unless this or another peer has it in its directory. It retries a failed delete
 // hook, or with skipHooks runs no more hooks.
-func (t *Teller) Remove(ctx context.Context, name string, skipHooks bool) error {
+func (t *ManifestWatcher) Remove(ctx context.Context, name string, skipHooks bool) error {
 	return t.sync(ctx, syncRequest{only: name, remove: name, skipHooks: skipHooks})
 }
 
@@ -136,7 +136,7 @@ type syncRequest struct {
 
 func (r syncRequest) covers(name string) bool { return r.only == "" || r.only == name }
 
-func (t *Teller) sync(ctx context.Context, request syncRequest) error {
+func (t *ManifestWatcher) sync(ctx context.Context, request syncRequest) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -145,7 +145,7 @@ func (t *Teller) sync(ctx context.Context, request syncRequest) error {
 		return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || request.expect == "" && errors.Is(err, errDirectoryChanged)
 	}
 	return retry.OnError(retry.DefaultBackoff, raced, func() error {
-		s := directorySync{Teller: t, syncRequest: request}
+		s := directorySync{ManifestWatcher: t, syncRequest: request}
 		return s.run(ctx)
 	})
 }

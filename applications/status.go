@@ -42,7 +42,7 @@ type Status struct {
 }
 
 // Status returns the status of all applications, in the order of their names.
-func (t *Teller) Status(ctx context.Context) ([]Status, error) {
+func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 	all, err := List(ctx, t.API)
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (t *Teller) Status(ctx context.Context) ([]Status, error) {
 }
 
 // reportFailedJobs sets the FailedJobs and the Problem of an applied application.
-func (t *Teller) reportFailedJobs(ctx context.Context, r *Record, s *Status) error {
+func (t *ManifestWatcher) reportFailedJobs(ctx context.Context, r *Record, s *Status) error {
 	var lines []string
 	for _, ref := range r.Objects {
 		if !isJob(ref) {

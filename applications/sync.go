@@ -12,7 +12,7 @@ import (
 
 // directorySync is one attempt to bring the records in line with a peer's directory. It runs under the watcher's lock.
 type directorySync struct {
-	*Teller
+	*ManifestWatcher
 	syncRequest
 
 	entries map[string]entry

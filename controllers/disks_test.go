@@ -89,7 +89,7 @@ func (h *fakeNodes) Pools(_ context.Context, node string) ([]disks.Pool, error) 
 	return []disks.Pool{{Name: disks.DefaultPool, Method: disks.Image, Capacity: 100 * gib, Free: h.free[node], Largest: h.free[node]}}, nil
 }
 
-func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.Listed, err error) {
+func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.VolumeInfo, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.unreachable[node] {
@@ -97,7 +97,7 @@ func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.Listed,
 	}
 	h.listCalls[node]++
 	for handle, size := range h.volumes[node] {
-		all = append(all, disks.Listed{Handle: handle, Size: size, FSType: "ext4", Owner: h.owners[node+":"+handle], Blank: !h.used[node+":"+handle]})
+		all = append(all, disks.VolumeInfo{Handle: handle, Size: size, FSType: "ext4", Owner: h.owners[node+":"+handle], Blank: !h.used[node+":"+handle]})
 	}
 	return all, nil
 }

@@ -16,7 +16,7 @@ import (
 
 func TestAdminSocket_PeerHasNotCaughtUp(t *testing.T) {
 	behind := &readiness.StoreSync{ReadIndex: func(context.Context) error { return errors.New("no leader") }}
-	p := &Peer{storeSync: behind, snapshots: &snapshots.Manager{Config: snapshots.Config{Sync: behind}}, artifacts: &artifacts.Server{Supply: &supply.Keeper{}}}
+	p := &Peer{storeSync: behind, snapshots: &snapshots.Manager{Config: snapshots.Config{Sync: behind}}, artifacts: &artifacts.Server{Supply: &supply.Replicator{}}}
 	admin := p.adminHandler()
 	for _, route := range []string{
 		"POST /v1/snapshots", "POST /v1/peers/remove", "GET /v1/upgrade", "POST /v1/upgrade", "POST /v1/upgrade/cancel",

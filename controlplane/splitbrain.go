@@ -19,7 +19,7 @@ import (
 
 // addRestoreStatus adds to s any split brain, and the data directories that restores have set aside on this host.
 func (p *Peer) addRestoreStatus(s *peer.Status) {
-	for _, r := range p.node.Rivals() {
+	for _, r := range p.node.ConflictingClusters() {
 		host, _, err := net.SplitHostPort(r.Address)
 		if err != nil {
 			host = r.Address
@@ -28,11 +28,11 @@ func (p *Peer) addRestoreStatus(s *peer.Status) {
 		if name == "" {
 			name = r.Peer.String()
 		}
-		s.Rivals = append(s.Rivals, peer.Rival{ClusterID: fmt.Sprintf("%016x", r.Cluster), Peer: name, Address: host, Replaces: r.Replaces, Serves: r.Serves, Takes: r.Takes})
+		s.Rivals = append(s.Rivals, peer.ConflictingCluster{ClusterID: fmt.Sprintf("%016x", r.Cluster), Peer: name, Address: host, Replaces: r.Replaces, Serves: r.Serves, Takes: r.Takes})
 	}
 	s.Alone = p.id.Alone
-	s.StepsBack, _ = p.node.StepsBack()
-	aside, err := raftfsm.PutAside(filepath.Join(p.cfg.StateDir, "raft"))
+	s.StepsBack, _ = p.node.MustYield()
+	aside, err := raftfsm.ListArchivedStates(filepath.Join(p.cfg.StateDir, "raft"))
 	if err != nil {
 		p.log.Warn("cannot list the data directories that were set aside", "error", err)
 	}
@@ -55,7 +55,7 @@ func (p *Peer) stopOnSplitBrain(ctx context.Context) error {
 		case <-t.C:
 		}
 		serves := p.api.Server() != nil
-		if back, _ := p.node.StepsBack(); back && serves {
+		if back, _ := p.node.MustYield(); back && serves {
 			return errSplitBrain
 		}
 	}

@@ -59,7 +59,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	}
 	p.membership = &membership.Manager{
 		Identity: p.id, PKI: p.pkiDir(), Raft: p.node, Sync: p.storeSync,
-		Document: p.certs.Rotator.Document, CheckRemoval: p.artifacts.Supply.Spares, Log: p.log,
+		Document: p.certs.Rotator.Document, CheckRemoval: p.artifacts.Supply.CheckPeerRemoval, Log: p.log,
 	}
 	p.leader = &leader.Runner{
 		Config: p.cfg, Identity: p.id, Profiles: profiles, PKI: p.pkiDir(), Raft: p.node, API: p.api, Metrics: termMetrics,

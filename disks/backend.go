@@ -33,7 +33,7 @@ type Source struct {
 }
 
 // VolumeSpec describes a volume to be created.
-type Wish struct {
+type VolumeSpec struct {
 	Name   string
 	Size   int64 // minimum size in bytes; 0 means as small as possible
 	Limit  int64 // maximum size in bytes; 0 means no limit
@@ -64,7 +64,7 @@ type Backend interface {
 
 	Volumes() ([]Volume, error)
 	Volume(name string) (Volume, error)
-	Create(context.Context, Wish) (Volume, error)
+	Create(context.Context, VolumeSpec) (Volume, error)
 	// Delete deletes a volume. It fails if the volume is in use.
 	Delete(ctx context.Context, name string) error
 	// DeleteUntouched is like Delete, but fails with AlreadyExists if the volume may have been written to since its

@@ -69,11 +69,11 @@ type Pools struct {
 
 // Volumes is the response to GET /disks/volumes.
 type Volumes struct {
-	Volumes []Listed `json:"volumes"`
+	Volumes []VolumeInfo `json:"volumes"`
 }
 
 // VolumeInfo describes a volume to the control plane.
-type Listed struct {
+type VolumeInfo struct {
 	Handle  string    `json:"handle"`
 	Size    int64     `json:"size"`
 	FSType  string    `json:"fsType,omitempty"` // empty for a raw block volume

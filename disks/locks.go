@@ -7,7 +7,7 @@ import (
 )
 
 // NameLocks serializes operations on volumes and snapshots by name. The zero value is ready to use.
-type Busy struct {
+type NameLocks struct {
 	mu      sync.Mutex
 	holders map[string]lockHolder
 }
@@ -23,7 +23,7 @@ const lockTimeout = 2 * time.Second
 // Take locks a name and returns the function that unlocks it. It fails with Aborted if another operation holds the lock
 // for too long. action describes the operation in that error, as a past participle such as "created". kind separates
 // the names of volumes from those of snapshots.
-func (b *Busy) Take(ctx context.Context, action, kind, name string) (unlock func(), err error) {
+func (b *NameLocks) Take(ctx context.Context, action, kind, name string) (unlock func(), err error) {
 	key := kind + "/" + name
 	own := lockHolder{action: action, released: make(chan struct{})}
 	for timeout := time.After(lockTimeout); ; {

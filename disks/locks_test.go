@@ -8,7 +8,7 @@ import (
 
 func TestNameLocks_WaitAndTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b Busy
+		var b NameLocks
 		free, err := b.Take(t.Context(), "created", "volumes", "v")
 		if err != nil {
 			t.Fatal(err)

@@ -4,7 +4,7 @@ import "fmt"
 
 // MissingVolumeMessage tells the operator what to do about a volume that is missing from its pool. where is the value
 // of Pool.Where.
-func Lost(handle, node, where string) string {
+func MissingVolumeMessage(handle, node, where string) string {
 	return fmt.Sprintf("volume %s is not on node %s in %s: mount the disk that holds it there and run `systemctl restart noded`; "+
 		"if the data is permanently lost, delete the PVC and its pod to start with an empty volume", handle, node, where)
 }

@@ -25,7 +25,7 @@ func Choose(primary Family, dualStack bool, requested Networks) (Networks, error
 
 // AddFamily returns n with the requested or default CIDRs of an IP family added. If n already has them, it is returned
 // unchanged.
-func (n Networks) Gain(f Family, requested Networks) (Networks, error) {
+func (n Networks) AddFamily(f Family, requested Networks) (Networks, error) {
 	if requested.Has(f.Other()) {
 		return n, fmt.Errorf("specify only CIDRs of %s, the IP family being added", f)
 	}
@@ -68,7 +68,7 @@ func (n Networks) check() error {
 }
 
 // CheckOverlap returns an error if any CIDR overlaps used. what describes used in the error.
-func (n Networks) Apart(what string, used netip.Prefix) error {
+func (n Networks) CheckOverlap(what string, used netip.Prefix) error {
 	for _, p := range n.All() {
 		if p.Overlaps(used) {
 			return fmt.Errorf("%s overlaps %s, %s: choose other ranges with --service-cidr and --cluster-cidr", p, used, what)
@@ -78,4 +78,4 @@ func (n Networks) Apart(what string, used netip.Prefix) error {
 }
 
 // Secondary returns the CIDRs of the secondary IP family, which are empty in a single-stack cluster.
-func (n Networks) Gained() Networks { return Networks{n.Pods[1:], n.Services[1:]} }
+func (n Networks) Secondary() Networks { return Networks{n.Pods[1:], n.Services[1:]} }

@@ -125,7 +125,7 @@ func Parse(pods, services string) (n Networks, err error) {
 }
 
 // CheckComplete returns an error if the pod or Service CIDR is missing. First requires complete Networks.
-func (n Networks) Whole() error {
+func (n Networks) CheckComplete() error {
 	if len(n.Pods) == 0 || len(n.Services) == 0 || slices.Contains(n.All(), netip.Prefix{}) {
 		return errors.New("the pod CIDR or the service CIDR is missing")
 	}

@@ -67,7 +67,7 @@ func TestAddFamily(t *testing.T) {
 		{one, "10.1.0.0/16,fd01::/56", "", "refused: only CIDRs of IPv6"},
 		{one, "fd01::/80", "", "refused: too small"},
 	} {
-		expect(t, c, outcome(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.Gain(IPv6, n) }), c.want)
+		expect(t, c, outcome(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.AddFamily(IPv6, n) }), c.want)
 	}
 	if !both.Extends(one) || one.Extends(both) || both.Extends(both) || both.Extends(Default(IPv6)) {
 		t.Error("want Extends true only if a secondary family was added to the same primary one")

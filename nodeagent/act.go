@@ -106,7 +106,7 @@ func (w *worker) prepare(ctx context.Context, in pods.Input) {
 		err = retryOnAuthorizationLag(living, func() error { return w.deps.parts.Prepare(living, pod) })
 		var failure *parts.Failure
 		var refused *parts.Refusal
-		switch unfit := (*kind.Unfit)(nil); {
+		switch unfit := (*kind.NodeUnfitError)(nil); {
 		case err == nil || living.Err() != nil:
 		case errors.As(err, &unfit):
 			w.fail(unfit.Reason, "Pod was rejected: "+err.Error(), 0)
@@ -182,7 +182,7 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 		return "", err
 	}
 	defer done()
-	id, err := w.deps.runtime.RunPodSandbox(ctx, cri.SandboxIn(users, w.sandboxConfig(pod, attempt)), handler)
+	id, err := w.deps.runtime.RunPodSandbox(ctx, cri.SetSandboxUserNamespace(users, w.sandboxConfig(pod, attempt)), handler)
 	if err != nil {
 		w.warn(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
 		return "", fmt.Errorf("create sandbox: %w", err)

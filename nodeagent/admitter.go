@@ -49,7 +49,7 @@ func (ad *admitter) admitPod(p *v1.Pod) *refusal {
 	if r := ad.features.check(p); r != nil {
 		return r
 	}
-	if why := eviction.Unwelcome(p, ad.node.Pressed()); why != "" {
+	if why := eviction.RejectReason(p, ad.node.ActivePressures()); why != "" {
 		return &refusal{eviction.Reason, why}
 	}
 	r := admit(p, ad.workers.allocatedExcept(p.UID), ad.nodeForAdmission())

@@ -16,7 +16,7 @@ import (
 type attachLimitPart struct{ parts.List }
 
 func (attachLimitPart) Prepare(context.Context, *v1.Pod) error {
-	return fmt.Errorf("volume %q: %w", "v", &kind.Unfit{Reason: "VolumeAttachmentLimitExceeded", Err: errors.New("no more volumes")})
+	return fmt.Errorf("volume %q: %w", "v", &kind.NodeUnfitError{Reason: "VolumeAttachmentLimitExceeded", Err: errors.New("no more volumes")})
 }
 
 // A pod that exceeds the volume attachment limit fails, because it would otherwise wait forever.

@@ -27,10 +27,10 @@ func (w *worker) retryNow() {
 
 // containerEdits collects a container's mounts, devices and environment variables from all parts. It resolves CDI
 // devices itself if the runtime cannot.
-func (w *worker) containerEdits(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(string) (string, bool)) (cdi.Gets, error) {
+func (w *worker) containerEdits(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(string) (string, bool)) (cdi.ContainerEdits, error) {
 	gathered, err := w.deps.parts.Container(ctx, pod, c, lookup)
 	if err != nil {
-		return cdi.Gets{}, err
+		return cdi.ContainerEdits{}, err
 	}
 	edits, err := cdi.Apply(ctx, w.deps.runtime, cdi.Dirs(), gathered)
 	if len(edits.Without) > 0 {

@@ -30,8 +30,8 @@ func (m *fakeHardware) Exclusive(*v1.Pod) bool                 { return m.pin.Ex
 func (m *fakeHardware) Resizable(_, _ *v1.Pod) error           { return m.resizeErr }
 func (m *fakeHardware) Supplies(n v1.ResourceName) bool        { return n == "a/gpu" }
 
-func (m *fakeHardware) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.Gets, error) {
-	return parts.Gets{Env: []*runtimeapi.KeyValue{{Key: "GPUS", Value: []byte("7")}}}, nil
+func (m *fakeHardware) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.ContainerEdits, error) {
+	return parts.ContainerEdits{Env: []*runtimeapi.KeyValue{{Key: "GPUS", Value: []byte("7")}}}, nil
 }
 
 func (m *fakeHardware) Health(*v1.Pod, string) []v1.ResourceStatus {

@@ -18,7 +18,7 @@ func (a *Agent) StaticProblems() []string {
 }
 
 // OfflinePodCount returns how many pods run from their checkpoints because the control plane has not been reached.
-func (a *Agent) Alone() int {
+func (a *Agent) OfflinePodCount() int {
 	return len(slices.DeleteFunc(a.workers.pods.all(), func(p *v1.Pod) bool { return !checkpoint.Offline(p) }))
 }
 
@@ -32,11 +32,11 @@ func (a *Agent) ImageDirs() []string { return a.node.ImageDirs() }
 func (a *Agent) ImageProblems() []string { return a.images.importer.Problems() }
 
 // RegistrationError returns why the last attempt to register the Node failed, or nil.
-func (a *Agent) Absent() error { return a.node.Absent() }
+func (a *Agent) RegistrationError() error { return a.node.Absent() }
 
 // CgroupDriverMismatch describes the problem and its fix if the runtime and the agent use different cgroup drivers.
 // Otherwise it returns "".
-func (a *Agent) OtherDriver(ctx context.Context) string {
+func (a *Agent) CgroupDriverMismatch(ctx context.Context) string {
 	theirs, ours := cri.CgroupDriver(ctx, a.runtime), a.CgroupDriver()
 	if theirs == "" || theirs == string(ours) {
 		return ""

@@ -25,8 +25,8 @@ import (
 
 // The checkpoint keys of a pod's linked Services and RuntimeClass handler.
 var (
-	servicesKey       = recall.Thing{Kind: "services"}
-	runtimeHandlerKey = recall.Thing{Kind: "handler"}
+	servicesKey       = recall.ObjectKey{Kind: "services"}
+	runtimeHandlerKey = recall.ObjectKey{Kind: "handler"}
 )
 
 // envResolver reads the ConfigMaps, Secrets, Services and RuntimeClass that a pod needs in order to start. It
@@ -141,7 +141,7 @@ type podObjects struct {
 }
 
 func (o podObjects) ConfigMap(ctx context.Context, namespace, name string) (*v1.ConfigMap, error) {
-	return checkpoint.Fetch(o.checkpoints, o.pod, recall.Thing{Kind: "configmap", Name: name}, func() (*v1.ConfigMap, error) {
+	return checkpoint.Fetch(o.checkpoints, o.pod, recall.ObjectKey{Kind: "configmap", Name: name}, func() (*v1.ConfigMap, error) {
 		c, err := o.cache.ConfigMap(ctx, namespace, name)
 		if err != nil {
 			return nil, err
@@ -151,7 +151,7 @@ func (o podObjects) ConfigMap(ctx context.Context, namespace, name string) (*v1.
 }
 
 func (o podObjects) Secret(ctx context.Context, namespace, name string) (*v1.Secret, error) {
-	return checkpoint.Fetch(o.checkpoints, o.pod, recall.Thing{Kind: checkpoint.SecretKind, Name: name}, func() (*v1.Secret, error) {
+	return checkpoint.Fetch(o.checkpoints, o.pod, recall.ObjectKey{Kind: checkpoint.SecretKind, Name: name}, func() (*v1.Secret, error) {
 		s, err := o.cache.Secret(ctx, namespace, name)
 		if err != nil {
 			return nil, err

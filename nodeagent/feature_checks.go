@@ -51,11 +51,11 @@ func (fc *featureChecker) supportsGroupsPolicy() bool {
 // warnNotEnforced records an event that lists the settings of an admitted pod that have no effect. refused is set for a
 // pod that an older noded admitted and that would be rejected today; such a pod keeps running.
 func (fc *featureChecker) warnNotEnforced(p *v1.Pod, refused *refusal) {
-	ignored := unmet.Told(p)
-	if unmet.Labelled(p) {
+	ignored := unmet.IgnoredSettings(p)
+	if unmet.HasSELinuxOptions(p) {
 		ctx, cancel := context.WithTimeout(context.Background(), runtimeFeaturesTimeout)
 		defer cancel()
-		if !cri.Labels(ctx, fc.runtime) {
+		if !cri.SELinuxEnabled(ctx, fc.runtime) {
 			ignored = append(ignored, "seLinuxOptions, which need SELinux on the host and enable_selinux in containerd's configuration")
 		}
 	}

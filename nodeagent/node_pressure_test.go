@@ -132,8 +132,8 @@ func TestDiskPressure_NoEvictionForHostUsage(t *testing.T) {
 	n, p := agentOn(t, h, t.TempDir()), podOf("p", "-/-/-/-")
 	n.setEvictionThresholds(h, map[string]string{"nodefs.available": "99.9999%"})
 	n.startPods(h, p)
-	if _, evicted := n.evictions.Relieve(t.Context(), v1.NodeDiskPressure); evicted || !slices.Contains(n.node.Pressed(), v1.NodeDiskPressure) {
-		t.Errorf("got evicted %v and conditions %v, want DiskPressure without an eviction", evicted, n.node.Pressed())
+	if _, evicted := n.evictions.Relieve(t.Context(), v1.NodeDiskPressure); evicted || !slices.Contains(n.node.ActivePressures(), v1.NodeDiskPressure) {
+		t.Errorf("got evicted %v and conditions %v, want DiskPressure without an eviction", evicted, n.node.ActivePressures())
 	}
 }
 

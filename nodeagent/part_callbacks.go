@@ -26,8 +26,10 @@ func (a *Agent) Warn(pod *v1.Pod, reason, message string) {
 	a.events.pod(pod, v1.EventTypeWarning, reason, message)
 }
 
-// TellVolumes updates volumesInUse in the Node's status and returns the updated Node.
-func (a *Agent) TellVolumes(ctx context.Context) (*v1.Node, error) { return a.node.TellVolumes(ctx) }
+// ReportVolumesInUse updates volumesInUse in the Node's status and returns the updated Node.
+func (a *Agent) ReportVolumesInUse(ctx context.Context) (*v1.Node, error) {
+	return a.node.ReportVolumesInUse(ctx)
+}
 
 // VolumesChanged triggers a Node status update because a volume is no longer in use.
 func (a *Agent) VolumesChanged() { a.node.Kick() }

@@ -113,7 +113,7 @@ func (s *podSources) finishInitialList() {
 }
 
 // syncStatic starts and stops static pods to match the manifests. checkpointed has the pods that a previous noded ran.
-func (s *podSources) syncStatic(manifests static.Wish, checkpointed []*v1.Pod) {
+func (s *podSources) syncStatic(manifests static.Manifests, checkpointed []*v1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range checkpointed {

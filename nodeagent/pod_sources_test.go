@@ -40,7 +40,7 @@ func TestOfflineStart_RunsCheckpointsUntilListed(t *testing.T) {
 	n.rewire()
 	n.watch.sources.listed.Store(false)
 	n.offline.start(t.Context(), n.offline.checkpoints.LoadAll())
-	if n.Alone() != 2 || n.workers.get(stays.UID) == nil || n.workers.get(deleted.UID) == nil {
+	if n.OfflinePodCount() != 2 || n.workers.get(stays.UID) == nil || n.workers.get(deleted.UID) == nil {
 		t.Fatalf("got offline workers %v, want stays and deleted", n.workers.byUID)
 	}
 	stays = stays.DeepCopy()

@@ -60,7 +60,7 @@ func (s *podView) SandboxID(ctx context.Context, pod *v1.Pod) (string, error) {
 // AllPods lists the pods of the agent's cache.
 func (s *podView) AllPods() []*v1.Pod { return s.pods.all() }
 
-func (s *podView) Measure(ctx context.Context, want stats.Want) (*stats.Node, error) {
+func (s *podView) Measure(ctx context.Context, want stats.Options) (*stats.Node, error) {
 	return s.meter.Measure(ctx, want)
 }
 

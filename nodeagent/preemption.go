@@ -17,7 +17,7 @@ const predecessorPollInterval = 200 * time.Millisecond
 // preempt evicts other pods to make room for a critical pod. It reports whether the pod now fits.
 func (ad *admitter) preempt(p *v1.Pod) bool {
 	n := ad.nodeForAdmission()
-	victims := eviction.Yielding(p, ad.workers.allocatedExcept(p.UID), func(others []*v1.Pod) bool { return admit(p, others, n) == nil })
+	victims := eviction.PreemptionVictims(p, ad.workers.allocatedExcept(p.UID), func(others []*v1.Pod) bool { return admit(p, others, n) == nil })
 	for _, victim := range victims {
 		ad.workers.Evict(victim, pods.Stop{Grace: grace(victim), Reason: "Preempting", Message: "Preempted in order to admit critical pod " + p.Namespace + "/" + p.Name, Disrupted: true})
 		ad.workers.markDisplaced(victim.UID)

@@ -334,7 +334,7 @@ func TestOfflineStart_SkipsPodsWithDuplicateName(t *testing.T) {
 	n.watch.sources.listed.Store(false)
 	last := n.offline.checkpoints.LoadAll()
 	n.offline.start(t.Context(), last)
-	if got := n.Alone(); len(last) != 2 || got != 0 {
+	if got := n.OfflinePodCount(); len(last) != 2 || got != 0 {
 		t.Errorf("%d of %d remembered pods run, want 0 of 2", got, len(last))
 	}
 }

@@ -24,7 +24,7 @@ type PodSource interface {
 	// caller must not close it.
 	Runtime() internalapi.RuntimeService
 	// Measure returns what the node and its pods use now.
-	Measure(ctx context.Context, want stats.Want) (*stats.Node, error)
+	Measure(ctx context.Context, want stats.Options) (*stats.Node, error)
 	// Probes returns what /metrics/probes shows.
 	Probes() prometheus.Collector
 }

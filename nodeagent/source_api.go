@@ -63,7 +63,7 @@ func (aw *apiWatch) start(ctx context.Context, wg *sync.WaitGroup) func() bool {
 	}
 	nodeFactory := informers.NewSharedInformerFactoryWithOptions(aw.client, 0, onThisNode("metadata.name"))
 	nodeReg, err := nodeFactory.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(o any) { aw.node.Found(o.(*v1.Node)) }, // runs before any pod is handled
+		AddFunc:    func(o any) { aw.node.OnNodeAdded(o.(*v1.Node)) }, // runs before any pod is handled
 		UpdateFunc: func(_, o any) { aw.node.Told(o.(*v1.Node)) },
 		DeleteFunc: func(any) { aw.node.Deleted() },
 	})

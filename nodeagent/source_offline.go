@@ -64,7 +64,7 @@ func (s *offlineSource) start(ctx context.Context, checkpointed []*v1.Pod) {
 				s.log.Warn("pod waits for the control plane: other nodes can mount its volume", "pod", p.Namespace+"/"+p.Name, "volume", p.Spec.Volumes[i].Name)
 				continue
 			}
-		} else if err := s.volumes.GoByNotes(p); err != nil {
+		} else if err := s.volumes.ReuseSavedBindings(p); err != nil {
 			s.log.Warn("pod waits for the control plane: cannot resolve its PVCs from local records", "pod", p.Namespace+"/"+p.Name, "err", err)
 		}
 		checkpoint.MarkOffline(p)

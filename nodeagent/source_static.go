@@ -24,14 +24,14 @@ type staticSource struct {
 
 // sync scans the directory and applies its manifests. At startup, checkpointed has the pods that a previous noded ran.
 func (s *staticSource) sync(checkpointed []*v1.Pod) {
-	manifests, changed := s.dir.Look()
+	manifests, changed := s.dir.Scan()
 	if changed {
 		s.reportInvalid(manifests)
 	}
 	s.sources.syncStatic(manifests, checkpointed)
 }
 
-func (s *staticSource) reportInvalid(manifests static.Wish) {
+func (s *staticSource) reportInvalid(manifests static.Manifests) {
 	var invalid []string
 	for _, name := range slices.Sorted(maps.Keys(manifests.Broken)) {
 		invalid = append(invalid, "invalid static pod manifest; running pods are left unchanged: "+manifests.Broken[name].Error())

@@ -107,7 +107,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 	if err != nil {
 		return "", failed(reasonNoConfig, "Error: ", err)
 	}
-	cri.ContainerIn(users, pod, c, cfg)
+	cri.SetContainerUserNamespace(users, pod, c, cfg)
 	if err := podfiles.MakeDir(filepath.Join(cri.LogDir(w.deps.logs.podLogsDir, w.ref), c.Name)); err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
@@ -126,7 +126,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 		return "", fmt.Errorf("pod is terminating: %w", err)
 	}
 	defer done()
-	id, err := w.deps.runtime.CreateContainer(ctx, a.SandboxID, cfg, cri.SandboxIn(users, w.sandboxConfig(pod, int(sb.Attempt))))
+	id, err := w.deps.runtime.CreateContainer(ctx, a.SandboxID, cfg, cri.SetSandboxUserNamespace(users, w.sandboxConfig(pod, int(sb.Attempt))))
 	if err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
@@ -138,7 +138,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 		return id, failed("CreateContainerError", "Error: ", err)
 	}
 	if err := w.deps.runtime.StartContainer(ctx, id); err != nil {
-		return id, failed("RunContainerError", "Error: ", cri.Unmappable(err))
+		return id, failed("RunContainerError", "Error: ", cri.ExplainIDMapError(err))
 	}
 	done()
 	w.deps.events.pod(pod, v1.EventTypeNormal, "Started", "Container started")

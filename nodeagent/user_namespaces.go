@@ -15,7 +15,7 @@ import (
 // allocateUserNamespace allocates the ID range for a new sandbox's user namespace. The range is empty for a pod that
 // uses the host's user namespace.
 func (w *worker) allocateUserNamespace(ctx context.Context, pod *v1.Pod, handler string) (userns.Range, error) {
-	if !cri.OwnUsers(pod) {
+	if !cri.WantsUserNamespace(pod) {
 		return userns.Range{}, nil
 	}
 	w.deps.metrics.ownUsers.Inc()
@@ -33,7 +33,7 @@ func (w *worker) allocateUserNamespace(ctx context.Context, pod *v1.Pod, handler
 
 // userNamespaceOf returns the ID range of the pod's existing sandbox.
 func (w *worker) userNamespaceOf(pod *v1.Pod) (userns.Range, error) {
-	if !cri.OwnUsers(pod) {
+	if !cri.WantsUserNamespace(pod) {
 		return userns.Range{}, nil
 	}
 	r, err := userns.Of(w.deps.volumes.PodDir(pod.UID))

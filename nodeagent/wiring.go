@@ -138,7 +138,7 @@ func (a *Agent) wire(b *backends) {
 	})
 	a.shutdown = nodeshutdown.New(nodeshutdown.Config{
 		EachWorker: func(f func(nodeshutdown.Worker)) { a.workers.each(func(w *worker) { f(w) }) },
-		Pod:        a.workers.pods.get, SetNotReady: a.node.Closed, FlushStatus: a.status.Flush, NodeEvent: a.events.node, Logger: cfg.Logger,
+		Pod:        a.workers.pods.get, SetNotReady: a.node.SetNotReady, FlushStatus: a.status.Flush, NodeEvent: a.events.node, Logger: cfg.Logger,
 	})
 	a.loop = a.newSyncLoop(b, sources)
 	a.workers.deps = a.newWorkerDeps(b, sources, checkpoints)
@@ -183,7 +183,7 @@ func (a *Agent) newImageManager(b *backends, secrets *objects) *imageManager {
 		Imported: a.imported, Failed: a.events.importFailed,
 	}
 	puller := &images.Puller{
-		Images: a.runtime, Pulled: images.OpenPulled(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger),
+		Images: a.runtime, Pulled: images.OpenPullRecords(filepath.Join(cfg.RootDir, "pulled-images.json"), cfg.Logger),
 		Imported: importer.Holds, Logins: "/var/lib/kubelet/config.json", Providers: cfg.Providers,
 	}
 	return &imageManager{

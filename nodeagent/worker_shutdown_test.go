@@ -31,8 +31,8 @@ func (s loggedStorage) log(uid types.UID, what string) error {
 func (loggedStorage) Is(v *kind.Volume) bool { return v.Source != nil && v.Source.CSI != nil }
 func (loggedStorage) Pods() []types.UID      { return nil }
 
-func (s loggedStorage) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
-	return kind.Place{Path: v.Dir}, s.log(v.Pod.UID, "mounted")
+func (s loggedStorage) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
+	return kind.Location{Path: v.Dir}, s.log(v.Pod.UID, "mounted")
 }
 
 func (s loggedStorage) Release(_ context.Context, uid types.UID) error {

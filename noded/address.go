@@ -91,7 +91,7 @@ func interfaceAddresses(ip netip.Addr, f networks.Family) ([]netip.Prefix, error
 		return nil, fmt.Errorf("no interface has the address %s", ip)
 	}
 	var addrs []netip.Prefix
-	for _, a := range rtnetlink.Lasting(all) {
+	for _, a := range rtnetlink.StableAddresses(all) {
 		p, err := netip.ParsePrefix(a.IPNet.String())
 		if err == nil && a.LinkIndex == all[i].LinkIndex && networks.FamilyOf(p.Addr()) == f && (f == networks.IPv4 || p.Addr().IsGlobalUnicast()) {
 			addrs = append(addrs, p)

@@ -55,12 +55,12 @@ func (d *daemon) reportCertificates(ctx context.Context) {
 // certificateProblems describes each node certificate that has expired at the local time now, with the next step.
 func (s Status) certificateProblems(now time.Time) []string {
 	var out []string
-	clock := fmt.Sprintf("if this host's clock is wrong (it says %s), set it: see `timedatectl`", Day(now))
+	clock := fmt.Sprintf("if this host's clock is wrong (it says %s), set it: see `timedatectl`", FormatTime(now))
 	if !s.ClientCert.IsZero() && now.After(s.ClientCert) {
-		out = append(out, fmt.Sprintf("the node's certificate expired on %s: run `noded join TOKEN@HOST` with a new token from `controld token --role node`; %s", Day(s.ClientCert), clock))
+		out = append(out, fmt.Sprintf("the node's certificate expired on %s: run `noded join TOKEN@HOST` with a new token from `controld token --role node`; %s", FormatTime(s.ClientCert), clock))
 	}
 	if !s.ServingCert.IsZero() && now.After(s.ServingCert) {
-		out = append(out, fmt.Sprintf("the serving certificate expired on %s: kubectl logs and exec do not work; noded requests a new one when it reaches the cluster; %s", Day(s.ServingCert), clock))
+		out = append(out, fmt.Sprintf("the serving certificate expired on %s: kubectl logs and exec do not work; noded requests a new one when it reaches the cluster; %s", FormatTime(s.ServingCert), clock))
 	}
 	return out
 }

@@ -52,7 +52,7 @@ func (d *daemon) checkNextStart() (changed []string, warnings, err error) {
 	}
 	all := []error{c.Doubts, check(c, imageDirs)}
 	if nets := d.clusterNets.Load(); nets != nil {
-		all = append(all, c.Against(*nets)...)
+		all = append(all, c.NetworkWarnings(*nets)...)
 	}
 	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(checkNodeName(c, d.name), modes.Usable(c.Proxy.Mode), checkPlacement(c))
 }

@@ -55,7 +55,7 @@ func newCSIDrivers(root, node string, api kubernetes.Interface, now func() time.
 	accounts.Now = now
 	c.volumes = csivolumes.New(csivolumes.Config{
 		Root: root, Node: node, Client: api, Drivers: c.drivers, Describe: c.getCSIDriver, Log: log,
-		Tell:    func(ctx context.Context) (*v1.Node, error) { return c.agent.TellVolumes(ctx) },
+		Tell:    func(ctx context.Context) (*v1.Node, error) { return c.agent.ReportVolumesInUse(ctx) },
 		Changed: func() { c.agent.VolumesChanged() },
 		Token: func(ctx context.Context, pod *v1.Pod, audience string, seconds *int64) (authenticationv1.TokenRequestStatus, error) {
 			return accounts.Get(ctx, pod, audience, ptr.Deref(seconds, 0))
@@ -113,7 +113,7 @@ func (c *csiDrivers) run(ctx context.Context) {
 		return
 	}
 	var wg sync.WaitGroup
-	count := func(ctx context.Context) { c.drivers.Count(ctx, c.allocatableUpdatePeriod) }
+	count := func(ctx context.Context) { c.drivers.PollVolumeLimits(ctx, c.allocatableUpdatePeriod) }
 	for _, part := range []func(context.Context){c.drivers.Run, c.plugins.Run, c.volumes.Run, count} {
 		wg.Go(func() { part(ctx) })
 	}

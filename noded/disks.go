@@ -52,7 +52,7 @@ func volumeSpace(cfg config.Config) func(dir string) uint64 {
 
 // run serves the CSI driver on socket and maintains the pools until ctx is cancelled.
 func (s storage) run(ctx context.Context, socket string) error {
-	go pools.Keep(ctx, s.pools, s.log)
+	go pools.RunMaintenance(ctx, s.pools, s.log)
 	var l net.Listener
 	err := retryCSISetup(ctx, s.log, func() (err error) {
 		l, err = driver.Listen(socket)

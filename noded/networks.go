@@ -29,7 +29,7 @@ func knownNetworks(paths bootstrap.Paths, peers []string, fetch func() (networks
 	if err == nil {
 		return n, nil
 	}
-	if !errors.Is(loadErr, fs.ErrNotExist) && !errors.Is(err, bootstrap.ErrUntold) {
+	if !errors.Is(loadErr, fs.ErrNotExist) && !errors.Is(err, bootstrap.ErrNetworksUnsupported) {
 		return n, fmt.Errorf("%w; %w: noded starts when a peer answers, or with a copy of that file from another node", loadErr, err)
 	}
 	family := networks.IPv4
@@ -69,7 +69,7 @@ func (d *daemon) watchNetworks(ctx context.Context) error {
 		case err == nil:
 			pause = time.Second
 		default:
-			if ctx.Err() == nil && pause > 10*time.Second && !errors.Is(err, bootstrap.ErrUntold) {
+			if ctx.Err() == nil && pause > 10*time.Second && !errors.Is(err, bootstrap.ErrNetworksUnsupported) {
 				d.log.Warn("cannot refresh the cluster CIDRs; using the last known ones", "err", err)
 			}
 			retry, pause = time.After(pause), min(2*pause, time.Minute)
@@ -91,7 +91,7 @@ func (d *daemon) refreshNetworks(ctx context.Context) error {
 		return err
 	}
 	if saved, err := paths.LoadNetworks(); err != nil || !saved.Equal(fetched) {
-		if err := paths.KeepNetworks(fetched); err != nil {
+		if err := paths.SaveNetworks(fetched); err != nil {
 			return err
 		}
 	}

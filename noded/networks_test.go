@@ -18,7 +18,7 @@ func TestKnownNetworks_DefaultsOnlyWithoutFile(t *testing.T) {
 	if n, err := knownNetworks(paths, peers, unreachable); err != nil || !n.Equal(networks.Default(networks.IPv4)) {
 		t.Errorf("no file: got %v, %v, want the IPv4 defaults", n, err)
 	}
-	if err := paths.KeepNetworks(dualStack); err != nil {
+	if err := paths.SaveNetworks(dualStack); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := knownNetworks(paths, peers, unreachable); err != nil || !n.Equal(dualStack) {

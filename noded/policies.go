@@ -41,7 +41,7 @@ type policies struct {
 	off   bool // network.policies is "none"
 }
 
-var _ parts.Doorkeeper = policies{}
+var _ parts.StartGate = policies{}
 
 // openPolicies creates the node's network policy enforcer. otherCNI names the third-party CNI that provides the pod
 // network, if any.
@@ -69,13 +69,13 @@ func (p policies) watchFeed(ctx context.Context, c rest.Interface) {
 		pause := feedReconnectDelay
 		switch older := peerLacksPolicies(ctx, c, err); {
 		case older:
-			p.guard.Deaf(err, true)
+			p.guard.Disconnected(err, true)
 			pause = feedUnsupportedDelay
 		case apierrors.IsForbidden(err):
 			p.guard.Denied(fmt.Errorf("%w: check the ClusterRole and ClusterRoleBinding tripod:node-policies, and any authorization webhook", err))
 			pause = feedDeniedDelay
 		default:
-			p.guard.Deaf(err, false)
+			p.guard.Disconnected(err, false)
 		}
 		select {
 		case <-ctx.Done():
@@ -113,8 +113,8 @@ func (p policies) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
 func (policies) Prepare(context.Context, *v1.Pod) error { return nil }
 
 // Container implements parts.Part. Network policies add nothing to a container.
-func (policies) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.Gets, error) {
-	return parts.Gets{}, nil
+func (policies) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.ContainerEdits, error) {
+	return parts.ContainerEdits{}, nil
 }
 
 // Release implements parts.Part.

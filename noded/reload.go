@@ -16,7 +16,7 @@ const switchTimeout = 2 * time.Minute
 // reload applies the settings that can change at runtime: the log level and the proxy settings. If the file cannot be
 // read, nothing changes.
 func (d *daemon) reload(ctx context.Context) {
-	ctx = journal.Asked(ctx)
+	ctx = journal.WithoutDeduplication(ctx)
 	next, err := d.load()
 	if err != nil {
 		d.log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)

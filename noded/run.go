@@ -101,7 +101,7 @@ type daemon struct {
 	agent       *nodeagent.Agent
 	server      *server.Server
 	plane       *dataplane.Dataplane
-	lb          *services.Keeper
+	lb          *services.L2Announcer
 	bgp         *services.Speaker
 	apiWrites   writeTracker
 	events      record.EventBroadcaster
@@ -141,7 +141,7 @@ func (d *daemon) initIdentity() error {
 	paths := bootstrap.Paths{Root: d.cfg.StateDir}
 	pair, err := paths.LoadClient()
 	if errors.Is(err, os.ErrNotExist) {
-		return bootstrap.Stateless(d.cfg.StateDir, d.cfg.Dir)
+		return bootstrap.MissingStateError(d.cfg.StateDir, d.cfg.Dir)
 	}
 	if err != nil {
 		return err
@@ -152,7 +152,7 @@ func (d *daemon) initIdentity() error {
 	if err := checkNodeName(d.cfg, d.name); err != nil {
 		return err
 	}
-	if err := (bootstrap.Joined{Node: d.name, StateDir: d.cfg.StateDir}).Note(d.cfg.Dir); err != nil {
+	if err := (bootstrap.Joined{Node: d.name, StateDir: d.cfg.StateDir}).Save(d.cfg.Dir); err != nil {
 		d.log.Warn("cannot record that this host has joined; noded will not detect an unmounted state directory", "err", err)
 	}
 	if d.trust, err = bootstrap.OpenTrust(paths, d.log); err != nil {
@@ -275,14 +275,14 @@ func (d *daemon) initComponents() error {
 	}
 	d.storage = openStorage(cfg, d.name, d.log)
 	d.csi.agent = d.agent
-	d.csi.plugins.Own(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
+	d.csi.plugins.AddBuiltin(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
 	handlers := d.storage.handlers()
 	handlers["GET "+relay.Path] = d.blobRelay()
 	d.server, err = server.New(server.Config{
 		NodeName: d.name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.side.accessReviews, TokenClient: d.side.tokenReviews,
 		Certificate: func() (*tls.Certificate, error) { return d.serving.Certificate() }, ClientCAs: d.trust.Roots,
 		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: handlers, Logger: d.log,
-		Configz: func() any { return d.config().Shown(string(d.agent.CgroupDriver()), d.agent.PodLogsDir()) },
+		Configz: func() any { return d.config().Configz(string(d.agent.CgroupDriver()), d.agent.PodLogsDir()) },
 	})
 	if err != nil {
 		return err

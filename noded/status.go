@@ -133,9 +133,9 @@ func (d *daemon) status() Status {
 	s.Silent, s.Supply = d.hosts.Silent(), d.supply.Problem()
 	s.Missing, s.Unstages = d.storage.driver.Missing(), d.csi.volumes.BlockedUnstages()
 	s.Policies = d.policy.guard.Status()
-	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.Absent())
+	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.RegistrationError())
 	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()
-	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.Alone()
+	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.OfflinePodCount()
 	changed, warnings, err := d.checkNextStart()
 	s.Changed, s.Doubts, s.Configuration = changed, text(warnings), text(err)
 	s.Balancers, s.Balancing = d.lb.Addresses(), text(d.lb.Healthy())
@@ -199,7 +199,7 @@ func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 			s.RuntimeProblem = "containerd does not answer: " + err.Error()
 		} else {
 			s.Runtime = v.RuntimeName + "://" + v.RuntimeVersion
-			s.RuntimeProblem = d.agent.OtherDriver(ctx)
+			s.RuntimeProblem = d.agent.CgroupDriverMismatch(ctx)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s)
@@ -211,7 +211,7 @@ func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 }
 
 // GetStatus returns the status of the noded that runs on this host.
-func Ask(ctx context.Context) (s Status, err error) {
+func GetStatus(ctx context.Context) (s Status, err error) {
 	resp, err := getFromSocket(ctx, "/status")
 	if err != nil {
 		return s, err
@@ -252,7 +252,7 @@ func (b cancelOnClose) Close() error {
 }
 
 // FormatTime formats t in UTC for display. The zero time becomes "-".
-func Day(t time.Time) string {
+func FormatTime(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}

@@ -84,8 +84,8 @@ func (d *daemon) runUpkeepRelay(ctx context.Context) {
 	// AddEventHandler fails only while noded is stopping.
 	_, _ = d.nodes.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: onNodeUpdate, UpdateFunc: func(_, o any) { onNodeUpdate(o) }})
 	api := d.kube.CoreV1().RESTClient()
-	upkeep.Courier{Place: Upkeep, Log: d.log,
-		Next: func(ctx context.Context, after string) (w upkeep.Wish, err error) {
+	upkeep.TaskRelay{Place: Upkeep, Log: d.log,
+		Next: func(ctx context.Context, after string) (w upkeep.DesiredState, err error) {
 			b, err := api.Get().AbsPath(upkeep.Path).Param("after", after).MaxRetries(0).DoRaw(ctx)
 			if err = cmp.Or(err, json.Unmarshal(b, &w)); err != nil {
 				return w, err

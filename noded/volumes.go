@@ -34,7 +34,7 @@ func networkVolumeKinds(cfg config.Config, api kubernetes.Interface, log *slog.L
 func (d *daemon) volumeKinds(cfg config.Config) (kinds []kind.Kind, inUse func() ([]v1.UniqueVolumeName, error)) {
 	kinds, disks := networkVolumeKinds(cfg, d.kube, d.log)
 	disks.Cluster = iscsi.Cluster{
-		Tell:    func(ctx context.Context) (*v1.Node, error) { return d.agent.TellVolumes(ctx) },
+		Tell:    func(ctx context.Context) (*v1.Node, error) { return d.agent.ReportVolumesInUse(ctx) },
 		Changed: func() { d.agent.VolumesChanged() },
 	}
 	return append(kinds, d.csi.volumes), func() ([]v1.UniqueVolumeName, error) {
@@ -44,7 +44,7 @@ func (d *daemon) volumeKinds(cfg config.Config) (kinds []kind.Kind, inUse func()
 }
 
 // VolumeKindsForCleanup returns the volume plugins needed to unmount pod volumes while noded is not running.
-func Leftovers(cfg config.Config, log *slog.Logger) []kind.Kind {
+func VolumeKindsForCleanup(cfg config.Config, log *slog.Logger) []kind.Kind {
 	kinds, _ := networkVolumeKinds(cfg, nil, log)
 	return append(kinds, csiCleanup(log))
 }

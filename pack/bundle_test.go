@@ -56,7 +56,7 @@ func inputs(t *testing.T) []string {
 
 func importBundle(t *testing.T, keyFile, bundle string) (names []string, err error) {
 	t.Helper()
-	var d intake.Delivery
+	var d intake.Batch
 	defer d.Close()
 	d.Trust(keyFile + ".gpg")
 	err = d.Read(t.Context(), bundle)

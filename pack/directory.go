@@ -88,7 +88,7 @@ func sameContent(a, b archive.File) bool {
 func bundleFiles(t archive.Tree) map[string]bool {
 	own := map[string]bool{}
 	if f, ok := t[releaseFile]; ok {
-		text, _ := f.Small(8 << 20) // an unreadable file lists nothing
+		text, _ := f.ReadAll(8 << 20) // an unreadable file lists nothing
 		release, _, _ := new(apt.Keyring).Open(text)
 		if release.Get("Origin") != "Tripod" {
 			return own

@@ -39,7 +39,7 @@ func imageModules(image oci.Image, d digest.Digest) (all []module, err error) {
 	if !ok { // a platform that the archive leaves out
 		return nil, nil
 	}
-	b, err := f.Small(oci.LargestManifest)
+	b, err := f.ReadAll(oci.LargestManifest)
 	if err != nil {
 		return nil, err
 	}

@@ -137,7 +137,7 @@ func Current(all []Generation, now time.Time) (*Bundle, error) {
 
 // InheritTokenKeys returns g with the ServiceAccount keys of the retired generations added as trusted. Their
 // certificates have expired, but legacy token Secrets never expire and may have been copied out of the cluster.
-func Outlive(g Generation, retired []Generation) (Generation, error) {
+func InheritTokenKeys(g Generation, retired []Generation) (Generation, error) {
 	keys, err := tokenKeys(retired)
 	g.Bundle.SAPub = append(slices.Clone(g.Bundle.SAPub), keys...)
 	return g, err
@@ -145,7 +145,7 @@ func Outlive(g Generation, retired []Generation) (Generation, error) {
 
 // RetireOlder returns the newest generation as it is after a manual retirement of all others. ServiceAccount keys that
 // signed tokens recently stay trusted until pods have refreshed their tokens.
-func Alone(all []Generation, now time.Time) (Generation, error) {
+func RetireOlder(all []Generation, now time.Time) (Generation, error) {
 	g := all[0]
 	g.Bundle.SAPub, g.Until = nil, time.Time{}
 	for i, old := range all[1:] {

@@ -418,7 +418,7 @@ func TestRemoveRetired_KeepsOtherCAs(t *testing.T) {
 		{"the bundle lacks the current CA", pem(all[2]), pem(all[2])},
 		{"no bundle", "", ""},
 	} {
-		if got := string(ca.Forget([]byte(c.bundle))); got != c.want {
+		if got := string(ca.RemoveRetired([]byte(c.bundle))); got != c.want {
 			t.Errorf("%s: got\n%s\nwant\n%s", c.what, got, c.want)
 		}
 	}

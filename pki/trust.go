@@ -35,7 +35,7 @@ func (d Dir) Trust() (Trust, error) {
 // RemoveRetired returns a PEM bundle without the retired predecessors of a. They are recognized by the cross
 // certificates that they signed, so unrelated CAs are kept. A bundle that is invalid or does not contain a yet is
 // returned unchanged.
-func (a *Authority) Forget(bundle []byte) []byte {
+func (a *Authority) RemoveRetired(bundle []byte) []byte {
 	all, err := ParseCerts(bundle)
 	if err != nil || !slices.ContainsFunc(all, a.Cert.Equal) {
 		return bundle

@@ -13,7 +13,7 @@ import (
 
 // ArchivedState is Raft state that was replaced by a restore, a recovery or another cluster. It may be the only copy of
 // the last writes, so this package never deletes it.
-type Aside struct {
+type ArchivedState struct {
 	Path  string
 	Bytes int64
 	Since time.Time
@@ -21,14 +21,14 @@ type Aside struct {
 
 // ListArchivedStates lists the replaced states in a Raft directory, newest first. It is safe to call while the peer
 // runs.
-func PutAside(dir string) ([]Aside, error) {
+func ListArchivedStates(dir string) ([]ArchivedState, error) {
 	found, err := filepath.Glob(filepath.Join(dir, asidePrefix+"*"))
 	if err != nil {
 		return nil, fmt.Errorf("list the replaced states in %s: %w", dir, err)
 	}
-	var out []Aside
+	var out []ArchivedState
 	for _, p := range found {
-		a := Aside{Path: p}
+		a := ArchivedState{Path: p}
 		info, err := os.Stat(p)
 		if err == nil {
 			a.Since = info.ModTime()
@@ -42,7 +42,7 @@ func PutAside(dir string) ([]Aside, error) {
 		}
 		out = append(out, a)
 	}
-	slices.SortFunc(out, func(a, b Aside) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(a.Path, b.Path)) })
+	slices.SortFunc(out, func(a, b ArchivedState) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(a.Path, b.Path)) })
 	return out, nil
 }
 

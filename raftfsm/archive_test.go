@@ -22,7 +22,7 @@ func TestArchive_KeepsEveryReplacedState(t *testing.T) {
 		s.Apply(putReq("k", v))
 		c.beginFrom(p, s, first) // Every snapshot names the first cluster.
 	}
-	archived, err := PutAside(p.cfg.Dir)
+	archived, err := ListArchivedStates(p.cfg.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestArchive_SkipsEmptyState(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.beginFrom(p, store.New(store.Options{}), nil)
-	if archived, err := PutAside(p.cfg.Dir); err != nil || len(archived) != 0 {
+	if archived, err := ListArchivedStates(p.cfg.Dir); err != nil || len(archived) != 0 {
 		t.Errorf("got %+v, %v; want no archived state", archived, err)
 	}
 	c.start(p)

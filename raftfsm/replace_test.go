@@ -212,7 +212,7 @@ func TestOthersFollowIntoTheNewCluster(t *testing.T) {
 		t.Errorf("replaced %x", p.Replaced())
 	}
 	for _, q := range c.peers[:3] {
-		if aside, err := PutAside(q.cfg.Dir); len(aside) != 2 {
+		if aside, err := ListArchivedStates(q.cfg.Dir); len(aside) != 2 {
 			t.Errorf("%s kept aside: %v, %v", q.cfg.Name, aside, err)
 		}
 	}

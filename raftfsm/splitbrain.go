@@ -82,7 +82,7 @@ func (sb *splitBrainResolver) agreedTo(other clusterInfo) bool {
 
 // ConflictingCluster is the other side of a split brain: a running cluster with the same origin as this peer's. One of
 // the two must be given up by calling Follow on its peers.
-type Rival struct {
+type ConflictingCluster struct {
 	Cluster uint64
 	Peer    PeerID // the peer of that cluster that this peer was in contact with
 	Name    string // that peer's name; empty if unknown
@@ -99,7 +99,7 @@ type Rival struct {
 const conflictTTL = 20 * time.Second
 
 // ErrNoConflictingCluster means that no matching conflicting cluster was seen recently.
-var ErrNoRival = errors.New("no other running cluster with the same origin was seen recently")
+var ErrNoConflictingCluster = errors.New("no other running cluster with the same origin was seen recently")
 
 // splitBrainResolver handles contact with other clusters of the same origin, which restores and recoveries create. It
 // answers their replacement requests, decides which cluster serves, and makes this peer leave its cluster.
@@ -117,7 +117,7 @@ type splitBrainResolver struct {
 
 	// mu guards the following fields, so that a contact and the decision that it causes are one step.
 	mu        sync.Mutex
-	conflicts map[PeerID]Rival
+	conflicts map[PeerID]ConflictingCluster
 	yields    *yieldRecord // nil while this cluster serves
 	yieldFile sealedFile
 }
@@ -133,12 +133,12 @@ func (sb *splitBrainResolver) currentYield() *yieldRecord {
 // it has a quorum.
 func (sb *splitBrainResolver) observe(m Member, theirs clusterInfo, serves, acceptsPeer, theyWin bool) {
 	own := sb.localInfo()
-	now := Rival{Cluster: theirs.Cluster, Peer: m.ID, Name: m.Name, Address: m.PeerAddr, Replaces: slices.Contains(theirs.Replaced, own.Cluster),
+	now := ConflictingCluster{Cluster: theirs.Cluster, Peer: m.ID, Name: m.Name, Address: m.PeerAddr, Replaces: slices.Contains(theirs.Replaced, own.Cluster),
 		Serves: serves, Takes: acceptsPeer, Seen: time.Now()}
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
 	if sb.conflicts == nil {
-		sb.conflicts = map[PeerID]Rival{}
+		sb.conflicts = map[PeerID]ConflictingCluster{}
 	}
 	if old := sb.conflicts[m.ID]; old.Cluster != now.Cluster || time.Since(old.Seen) > conflictTTL {
 		sb.env.log.Warn("split brain: another cluster with the same origin is running, and one of the two must be given up: see `controld status`",
@@ -191,28 +191,30 @@ func shouldYield(own, other clusterInfo) bool {
 
 // ConflictingClusters returns one entry for each recently seen peer of a conflicting cluster. It also includes the
 // cluster that this one yields to, even if that was not seen recently.
-func (n *Node) Rivals() []Rival { return n.splitBrain.conflictingClusters() }
+func (n *Node) ConflictingClusters() []ConflictingCluster { return n.splitBrain.conflictingClusters() }
 
 // conflictingClusters implements Node.ConflictingClusters.
-func (sb *splitBrainResolver) conflictingClusters() []Rival {
+func (sb *splitBrainResolver) conflictingClusters() []ConflictingCluster {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
-	var out []Rival
+	var out []ConflictingCluster
 	for _, r := range sb.conflicts {
 		if time.Since(r.Seen) <= conflictTTL && r.Cluster != sb.fsm.clusterID() {
 			out = append(out, r)
 		}
 	}
-	if y := sb.yields; y != nil && !slices.ContainsFunc(out, func(r Rival) bool { return r.Cluster == y.To }) {
-		out = append(out, Rival{Cluster: y.To, Peer: y.Peer.ID, Name: y.Peer.Name, Address: y.Peer.PeerAddr})
+	if y := sb.yields; y != nil && !slices.ContainsFunc(out, func(r ConflictingCluster) bool { return r.Cluster == y.To }) {
+		out = append(out, ConflictingCluster{Cluster: y.To, Peer: y.Peer.ID, Name: y.Peer.Name, Address: y.Peer.PeerAddr})
 	}
-	slices.SortFunc(out, func(a, b Rival) int { return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Peer, b.Peer)) })
+	slices.SortFunc(out, func(a, b ConflictingCluster) int {
+		return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Peer, b.Peer))
+	})
 	return out
 }
 
 // MustYield reports whether this peer's cluster must not serve, because a conflicting cluster has been up for longer.
 // The answer is provisional until checked is true, which happens once every expected peer has been tried.
-func (n *Node) StepsBack() (yield, checked bool) {
+func (n *Node) MustYield() (yield, checked bool) {
 	return n.splitBrain.currentYield() != nil, n.recruiter.checked()
 }
 
@@ -228,22 +230,22 @@ func (sb *splitBrainResolver) follow(cluster uint64) error {
 	if cluster != 0 && cluster == sb.fsm.clusterID() {
 		return sb.resumeServing()
 	}
-	conflicts := slices.DeleteFunc(sb.conflictingClusters(), func(r Rival) bool { return r.Seen.IsZero() })
+	conflicts := slices.DeleteFunc(sb.conflictingClusters(), func(r ConflictingCluster) bool { return r.Seen.IsZero() })
 	if len(conflicts) == 0 {
-		return ErrNoRival
+		return ErrNoConflictingCluster
 	}
 	if cluster == 0 {
 		cluster = conflicts[0].Cluster
-		if slices.ContainsFunc(conflicts, func(r Rival) bool { return r.Cluster != cluster }) {
+		if slices.ContainsFunc(conflicts, func(r ConflictingCluster) bool { return r.Cluster != cluster }) {
 			return errors.New("more than one other cluster is running: specify which one to follow")
 		}
 	}
-	at := slices.IndexFunc(conflicts, func(r Rival) bool { return r.Cluster == cluster && r.Takes })
+	at := slices.IndexFunc(conflicts, func(r ConflictingCluster) bool { return r.Cluster == cluster && r.Takes })
 	if at < 0 {
-		if slices.ContainsFunc(conflicts, func(r Rival) bool { return r.Cluster == cluster }) {
+		if slices.ContainsFunc(conflicts, func(r ConflictingCluster) bool { return r.Cluster == cluster }) {
 			return fmt.Errorf("cluster %016x does not know this peer: create a token there (`controld token --role peer`), and run `controld join --reset TOKEN@HOST` here", cluster)
 		}
-		return fmt.Errorf("cluster %016x: %w", cluster, ErrNoRival)
+		return fmt.Errorf("cluster %016x: %w", cluster, ErrNoConflictingCluster)
 	}
 	return sb.leaveCluster(cluster)
 }

@@ -36,7 +36,7 @@ func (c *cluster) waitForSplitBrain(peers ...*peer) {
 	c.t.Helper()
 	c.until("both clusters know of each other", func() bool {
 		for _, p := range peers {
-			if p.up && len(p.Rivals()) == 0 {
+			if p.up && len(p.ConflictingClusters()) == 0 {
 				return false
 			}
 		}
@@ -64,20 +64,20 @@ func TestSplitBrain_RunningQuorumWins(t *testing.T) {
 	a, b, d := recoverPartitioned(c)
 	c.waitForSplitBrain(a, b, d)
 	requireNotReplaced(t, a, b, d)
-	if yields, checked := a.StepsBack(); !yields || !checked {
+	if yields, checked := a.MustYield(); !yields || !checked {
 		t.Error("the new cluster serves, want it to yield to the original cluster")
 	}
-	if yields, _ := b.StepsBack(); yields {
+	if yields, _ := b.MustYield(); yields {
 		t.Error("the original cluster yields, want it to serve")
 	}
-	if r := a.Rivals()[0]; r.Cluster != b.ClusterID() || r.Replaces || !r.Serves || !r.Takes || r.Address == "" {
+	if r := a.ConflictingClusters()[0]; r.Cluster != b.ClusterID() || r.Replaces || !r.Serves || !r.Takes || r.Address == "" {
 		t.Errorf("the new cluster sees %+v, want the serving original cluster", r)
 	}
-	if r := b.Rivals()[0]; r.Cluster != a.ClusterID() || !r.Replaces || r.Peer != a.id || r.Name != "p0" {
+	if r := b.ConflictingClusters()[0]; r.Cluster != a.ClusterID() || !r.Replaces || r.Peer != a.id || r.Name != "p0" {
 		t.Errorf("the original cluster sees %+v, want the new cluster at p0", r)
 	}
 	old := b.ClusterID()
-	if err := a.Follow(old + 1); !errors.Is(err, ErrNoRival) {
+	if err := a.Follow(old + 1); !errors.Is(err, ErrNoConflictingCluster) {
 		t.Errorf("Follow of an unknown cluster: got %v, want ErrNoConflictingCluster", err)
 	}
 	if err := a.Follow(0); err != nil {
@@ -88,7 +88,7 @@ func TestSplitBrain_RunningQuorumWins(t *testing.T) {
 	if a.ClusterID() != old || a.get(t, "k") != "acknowledged" || a.get(t, "mine") != "" {
 		t.Errorf("got cluster %x with k=%q mine=%q, want the original cluster and only its data", a.ClusterID(), a.get(t, "k"), a.get(t, "mine"))
 	}
-	if aside, err := PutAside(a.cfg.Dir); len(aside) != 2 {
+	if aside, err := ListArchivedStates(a.cfg.Dir); len(aside) != 2 {
 		t.Errorf("got archived states %v, %v; want 2", aside, err)
 	}
 }
@@ -106,10 +106,10 @@ func TestSplitBrain_QuorumLeavesOnlyByFollow(t *testing.T) {
 	c.restartReplaced(b)
 	c.until("one peer has joined the new cluster", func() bool { return len(a.Members()) == 2 && b.ClusterID() == a.ClusterID() })
 	seen := time.Now()
-	c.until("the last peer is contacted again", func() bool { r := d.Rivals(); return len(r) > 0 && r[0].Seen.After(seen) })
+	c.until("the last peer is contacted again", func() bool { r := d.ConflictingClusters(); return len(r) > 0 && r[0].Seen.After(seen) })
 	requireNotReplaced(t, d)
-	if yields, _ := a.StepsBack(); yields {
-		c.until("the new cluster stops yielding", func() bool { yields, _ := a.StepsBack(); return !yields })
+	if yields, _ := a.MustYield(); yields {
+		c.until("the new cluster stops yielding", func() bool { yields, _ := a.MustYield(); return !yields })
 	}
 	if err := d.Follow(0); err != nil {
 		t.Fatal(err)
@@ -169,7 +169,7 @@ func TestReplace_PeerWithNewerEntriesStays(t *testing.T) {
 	c.start(b)
 	c.waitForSplitBrain(a, b)
 	requireNotReplaced(t, b)
-	if yields, checked := a.StepsBack(); yields || !checked {
+	if yields, checked := a.MustYield(); yields || !checked {
 		t.Errorf("got yields=%t checked=%t, want false and true because the other peer has no quorum", yields, checked)
 	}
 }
@@ -205,7 +205,7 @@ func TestSplitBrain_OldHostsYieldToRestore(t *testing.T) {
 		t.Helper()
 		c.until("the old hosts yield and the new cluster serves", func() bool {
 			for p, want := range map[*peer]bool{a: false, b: true, d: true} {
-				if yields, _ := p.StepsBack(); yields != want {
+				if yields, _ := p.MustYield(); yields != want {
 					return false
 				}
 			}
@@ -221,7 +221,7 @@ func TestSplitBrain_OldHostsYieldToRestore(t *testing.T) {
 	seen := time.Now()
 	c.until("the clusters have detected each other again", func() bool {
 		for _, p := range c.peers {
-			if r := p.Rivals(); len(r) == 0 || r[0].Seen.Before(seen) {
+			if r := p.ConflictingClusters(); len(r) == 0 || r[0].Seen.Before(seen) {
 				return false
 			}
 		}
@@ -236,13 +236,13 @@ func TestSplitBrain_OldHostsYieldToRestore(t *testing.T) {
 	b.splitBrain.mu.Lock()
 	clear(b.splitBrain.conflicts)
 	b.splitBrain.mu.Unlock()
-	if yields, _ := b.StepsBack(); !yields || len(b.Rivals()) != 1 {
-		t.Errorf("got conflicting clusters %+v, want the peer to keep yielding to one", b.Rivals())
+	if yields, _ := b.MustYield(); !yields || len(b.ConflictingClusters()) != 1 {
+		t.Errorf("got conflicting clusters %+v, want the peer to keep yielding to one", b.ConflictingClusters())
 	}
 	if err := b.Follow(b.ClusterID()); err != nil {
 		t.Fatal(err)
 	}
-	if yields, _ := b.StepsBack(); yields {
+	if yields, _ := b.MustYield(); yields {
 		t.Error("the cluster still yields after Follow, want it to serve")
 	}
 }
@@ -296,10 +296,10 @@ func TestSplitBrain_TwoRestoresOfOneCluster(t *testing.T) {
 	c.until("the restored peer is the leader", a.IsLeader)
 	c.waitForSplitBrain(a, b, d)
 	requireNotReplaced(t, b, d)
-	if yields, _ := a.StepsBack(); !yields {
+	if yields, _ := a.MustYield(); !yields {
 		t.Error("both clusters serve, want the smaller one to yield")
 	}
-	if yields, _ := b.StepsBack(); yields {
+	if yields, _ := b.MustYield(); yields {
 		t.Error("the larger cluster yields, want it to serve")
 	}
 	if err := a.Follow(0); err != nil {

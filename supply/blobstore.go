@@ -29,13 +29,13 @@ const (
 
 // Errors returned by a BlobStore.
 var (
-	ErrFull    = errors.New("not enough space")
-	ErrChanged = errors.New("content does not match its digest")
+	ErrFull           = errors.New("not enough space")
+	ErrDigestMismatch = errors.New("content does not match its digest")
 )
 
 // BlobStore is a peer's content-addressed storage: a directory of complete blobs named by digest. It is safe for
 // concurrent use.
-type Shelf struct {
+type BlobStore struct {
 	dir   string
 	limit int64
 	lost  chan struct{} // signaled when a blob is removed or lost
@@ -51,8 +51,8 @@ type Shelf struct {
 
 // OpenBlobStore opens the blob store in dir, which is created on first write. The store holds at most limit bytes. Even
 // on error it returns a usable store with the blobs that could be read.
-func OpenShelf(dir string, limit int64) (*Shelf, error) {
-	s := &Shelf{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, pending: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, pushed: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
+func OpenBlobStore(dir string, limit int64) (*BlobStore, error) {
+	s := &BlobStore{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, pending: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, pushed: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
 	var errs []error
 	for _, algorithm := range []digest.Algorithm{digest.SHA256, digest.SHA512} {
 		entries, err := os.ReadDir(s.blobDir(algorithm))
@@ -70,20 +70,20 @@ func OpenShelf(dir string, limit int64) (*Shelf, error) {
 	return s, errors.Join(append(errs, os.RemoveAll(s.uploadDir()))...)
 }
 
-func (s *Shelf) blobDir(a digest.Algorithm) string { return filepath.Join(s.dir, a.String()) }
-func (s *Shelf) uploadDir() string                 { return filepath.Join(s.dir, "uploads") }
-func (s *Shelf) path(d digest.Digest) string {
+func (s *BlobStore) blobDir(a digest.Algorithm) string { return filepath.Join(s.dir, a.String()) }
+func (s *BlobStore) uploadDir() string                 { return filepath.Join(s.dir, "uploads") }
+func (s *BlobStore) path(d digest.Digest) string {
 	return filepath.Join(s.blobDir(d.Algorithm()), d.Encoded())
 }
 
 // Has checks that a blob is on disk and returns its size.
-func (s *Shelf) Has(d digest.Digest) (int64, bool) {
+func (s *BlobStore) Has(d digest.Digest) (int64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.has(d)
 }
 
-func (s *Shelf) has(d digest.Digest) (int64, bool) {
+func (s *BlobStore) has(d digest.Digest) (int64, bool) {
 	size, ok := s.sizes[d]
 	if !ok {
 		return 0, false
@@ -98,7 +98,7 @@ func (s *Shelf) has(d digest.Digest) (int64, bool) {
 
 // Retain is like Has, but also protects the blob from deletion for an hour, so that the caller can add an item that
 // references it.
-func (s *Shelf) Await(d digest.Digest) (int64, bool) {
+func (s *BlobStore) Retain(d digest.Digest) (int64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	size, ok := s.has(d)
@@ -109,7 +109,7 @@ func (s *Shelf) Await(d digest.Digest) (int64, bool) {
 }
 
 // MarkPushed records that a registry client has uploaded a blob. The mark lasts until the blob is dropped or the process ends.
-func (s *Shelf) MarkPushed(d digest.Digest) {
+func (s *BlobStore) MarkPushed(d digest.Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.sizes[d]; ok {
@@ -118,14 +118,14 @@ func (s *Shelf) MarkPushed(d digest.Digest) {
 }
 
 // IsPushed reports whether MarkPushed was called for a blob.
-func (s *Shelf) IsPushed(d digest.Digest) bool {
+func (s *BlobStore) IsPushed(d digest.Digest) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pushed[d]
 }
 
 // hold protects blobs from deletion until release is called.
-func (s *Shelf) hold(blobs map[digest.Digest]int64) (release func()) {
+func (s *BlobStore) hold(blobs map[digest.Digest]int64) (release func()) {
 	count := func(n int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -139,13 +139,13 @@ func (s *Shelf) hold(blobs map[digest.Digest]int64) (release func()) {
 	return func() { count(-1) }
 }
 
-func (s *Shelf) drop(d digest.Digest) {
+func (s *BlobStore) drop(d digest.Digest) {
 	_ = os.Remove(s.path(d)) // a leftover file is found at the next startup
 	s.forget(d)
 }
 
 // forget marks a blob as missing so that it is fetched again. Its file stays until then.
-func (s *Shelf) forget(d digest.Digest) {
+func (s *BlobStore) forget(d digest.Digest) {
 	s.used -= s.sizes[d]
 	delete(s.sizes, d)
 	delete(s.pending, d)
@@ -157,7 +157,7 @@ func (s *Shelf) forget(d digest.Digest) {
 }
 
 // Put verifies a blob and stores it durably.
-func (s *Shelf) Put(d digest.Digest, r io.Reader) error {
+func (s *BlobStore) Put(d digest.Digest, r io.Reader) error {
 	u, err := s.Begin()
 	if err != nil {
 		return err
@@ -170,13 +170,13 @@ func (s *Shelf) Put(d digest.Digest, r io.Reader) error {
 }
 
 // Space returns the number of bytes used and still available.
-func (s *Shelf) Space() (used, available int64) {
+func (s *BlobStore) Space() (used, available int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.used, s.available()
 }
 
-func (s *Shelf) available() int64 {
+func (s *BlobStore) available() int64 {
 	var st unix.Statfs_t
 	if unix.Statfs(s.dir, &st) != nil && unix.Statfs(filepath.Dir(s.dir), &st) != nil {
 		return 0
@@ -184,7 +184,7 @@ func (s *Shelf) available() int64 {
 	return max(0, min(s.limit-s.used, int64(st.Bavail)*st.Bsize-Reserve))
 }
 
-func (s *Shelf) fullError(more int64) error {
+func (s *BlobStore) fullError(more int64) error {
 	if s.used+more > s.limit {
 		return fmt.Errorf("%w: the supply uses %d MiB and needs %d MiB more, but is limited to %d MiB: remove items with `controld supply remove`, or raise supplyLimit in controld.yaml", ErrFull, s.used>>20, more>>20+1, s.limit>>20)
 	}
@@ -192,7 +192,7 @@ func (s *Shelf) fullError(more int64) error {
 }
 
 // Fits returns an error that wraps ErrFull if the given number of additional bytes does not fit.
-func (s *Shelf) Fits(more int64) error {
+func (s *BlobStore) Fits(more int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if more > s.available() {
@@ -201,7 +201,7 @@ func (s *Shelf) Fits(more int64) error {
 	return nil
 }
 
-func (s *Shelf) reserve(n int64) error {
+func (s *BlobStore) reserve(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n > s.available() {
@@ -213,7 +213,7 @@ func (s *Shelf) reserve(n int64) error {
 
 // sweep cancels idle uploads and deletes blobs that are not in the current catalog, held or pending. previous holds the
 // catalog's blobs at the last sweep.
-func (s *Shelf) sweep(previous, current map[digest.Digest]int64) {
+func (s *BlobStore) sweep(previous, current map[digest.Digest]int64) {
 	s.mu.Lock()
 	var stale []*Upload
 	for _, u := range s.uploads {
@@ -241,7 +241,7 @@ func (s *Shelf) sweep(previous, current map[digest.Digest]int64) {
 // fails without returning data and the blob is deleted.
 type Blob struct {
 	file  *os.File
-	store *Shelf
+	store *BlobStore
 	want  digest.Digest
 	size  int64
 
@@ -251,7 +251,7 @@ type Blob struct {
 }
 
 // Open opens a blob. It returns fs.ErrNotExist if the blob is missing.
-func (s *Shelf) Open(d digest.Digest) (*Blob, error) {
+func (s *BlobStore) Open(d digest.Digest) (*Blob, error) {
 	size, ok := s.Has(d)
 	if !ok {
 		return nil, fs.ErrNotExist
@@ -294,11 +294,11 @@ func (b *Blob) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	b.store.drop(b.want)
-	return 0, fmt.Errorf("%s: %w", b.file.Name(), ErrChanged)
+	return 0, fmt.Errorf("%s: %w", b.file.Name(), ErrDigestMismatch)
 }
 
 // commit renames a synced upload to the path of its digest.
-func (s *Shelf) commit(u *Upload, d digest.Digest) error {
+func (s *BlobStore) commit(u *Upload, d digest.Digest) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := os.MkdirAll(s.blobDir(d.Algorithm()), 0o700); err != nil {

@@ -66,7 +66,7 @@ func (c Client) Status(ctx context.Context) (s Status, err error) {
 }
 
 // BlobStoreStatus returns the status of the peer's own blob store.
-func (c Client) Shelf(ctx context.Context) (s ShelfStatus, err error) {
+func (c Client) BlobStoreStatus(ctx context.Context) (s BlobStoreStatus, err error) {
 	err = c.call(ctx, http.MethodGet, "shelf", nil, &s)
 	return s, err
 }
@@ -78,7 +78,7 @@ func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
 
 // PushBlobs uploads the blobs that the peer is missing, provided that it has space for all of them. The peer retains
 // them for an hour, within which the caller must call Add.
-func (c Client) Give(ctx context.Context, blobs map[digest.Digest]int64, open func(digest.Digest) (Content, error)) error {
+func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, open func(digest.Digest) (Content, error)) error {
 	sent := map[digest.Digest]int{}
 	for { // each offer restarts the retention period
 		var missing map[digest.Digest]int64

@@ -83,7 +83,7 @@ func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep
 
 // Collect runs garbage collection every hour until ctx is canceled, removing items that have been idle for longer than
 // Keep. Only the leader runs it.
-func (k *Keeper) Collect(ctx context.Context) error {
+func (k *Replicator) Collect(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -98,7 +98,7 @@ func (k *Keeper) Collect(ctx context.Context) error {
 
 // idleCounters reads the counters. Those of a restored snapshot are dropped, because they miss every use since the snapshot
 // was taken. unrecorded reports that the store does not name this cluster as the one that counted.
-func (k *Keeper) idleCounters() (idle map[string]Idle, version records.Version, unrecorded bool, err error) {
+func (k *Replicator) idleCounters() (idle map[string]Idle, version records.Version, unrecorded bool, err error) {
 	var counted uint64
 	if _, err := k.Records.Get(idleClusterKey, &counted); err != nil {
 		return nil, version, false, err
@@ -111,7 +111,7 @@ func (k *Keeper) idleCounters() (idle map[string]Idle, version records.Version, 
 	return idle, version, unrecorded, err
 }
 
-func (k *Keeper) collect(ctx context.Context) error {
+func (k *Replicator) collect(ctx context.Context) error {
 	if err := k.catchUp(ctx, storeTimeout); err != nil {
 		return fmt.Errorf("read the supply's catalog: %w", err)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Sweep syncs the blob store with the catalog before and after calling change.
-func Sweep(ctx context.Context, k *Keeper, change func()) {
+func Sweep(ctx context.Context, k *Replicator, change func()) {
 	previous, _ := k.syncBlobs(ctx, &Catalog{})
 	change()
 	_, _ = k.syncBlobs(ctx, previous)

@@ -16,16 +16,16 @@ import (
 const Path = "/tripod/v1/supply/"
 
 // Handler returns the HTTP handler of the API that Client calls.
-func (k *Keeper) Handler() http.Handler {
+func (k *Replicator) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+Path+"status", jsonHandler(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))
-	mux.HandleFunc("GET "+Path+"shelf", jsonHandler(func(context.Context, struct{}) (any, error) { return k.Own(), nil }))
+	mux.HandleFunc("GET "+Path+"shelf", jsonHandler(func(context.Context, struct{}) (any, error) { return k.LocalStatus(), nil }))
 	mux.HandleFunc("POST "+Path+"add", jsonHandler(func(ctx context.Context, items []Item) (any, error) { return nil, k.Add(ctx, items...) }))
 	mux.HandleFunc("POST "+Path+"remove", jsonHandler(func(ctx context.Context, names []string) (any, error) { return k.Remove(ctx, names...) }))
 	mux.HandleFunc("POST "+Path+"keep", jsonHandler(func(ctx context.Context, q keepRequest) (any, error) { return k.SetKept(ctx, q.Kept, q.Names...) }))
 	mux.HandleFunc("POST "+Path+"offer", jsonHandler(func(_ context.Context, blobs map[digest.Digest]int64) (any, error) {
 		for d := range blobs {
-			if _, ok := k.Shelf.Await(d); ok {
+			if _, ok := k.Shelf.Retain(d); ok {
 				delete(blobs, d)
 			}
 		}
@@ -59,7 +59,7 @@ func Code(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, ErrFull):
 		return http.StatusInsufficientStorage
-	case errors.Is(err, ErrChanged):
+	case errors.Is(err, ErrDigestMismatch):
 		return http.StatusBadRequest
 	}
 	return http.StatusServiceUnavailable

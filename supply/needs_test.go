@@ -25,11 +25,11 @@ func must(t *testing.T, err error) {
 }
 
 // newReplicator returns the only peer of a cluster, with these items in its catalog in the given order.
-func newReplicator(t *testing.T, items ...Item) *Keeper {
+func newReplicator(t *testing.T, items ...Item) *Replicator {
 	s := store.New(store.Options{})
-	shelf, err := OpenShelf(t.TempDir(), 1<<20)
+	shelf, err := OpenBlobStore(t.TempDir(), 1<<20)
 	must(t, err)
-	k := &Keeper{Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Keep: 2 * time.Hour, Log: slog.New(slog.DiscardHandler),
+	k := &Replicator{Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Keep: 2 * time.Hour, Log: slog.New(slog.DiscardHandler),
 		Needs: func(context.Context) (Needs, error) { return nil, nil }, Others: func() ([]Peer, bool) { return nil, true }}
 	for n, i := range items {
 		i.Serial = int64(n + 1)
@@ -39,7 +39,7 @@ func newReplicator(t *testing.T, items ...Item) *Keeper {
 }
 
 // wantAfter runs some hourly collections and checks which items are left.
-func wantAfter(t *testing.T, k *Keeper, hours int, want ...Item) {
+func wantAfter(t *testing.T, k *Replicator, hours int, want ...Item) {
 	t.Helper()
 	for range hours {
 		must(t, k.collect(t.Context()))
@@ -115,8 +115,8 @@ func TestStatus_BeforeTheStoreHasCaughtUp(t *testing.T) {
 	k := newReplicator(t)
 	healthy := k.Records.Proposer
 	k.Records.Proposer = withoutQuorum{healthy}
-	if s, err := k.Status(t.Context()); err == nil || k.Own().Error == "" || k.Spares(t.Context(), "other") == nil {
-		t.Errorf("got %+v, %+v from a store that may be empty, want errors", s, k.Own())
+	if s, err := k.Status(t.Context()); err == nil || k.LocalStatus().Error == "" || k.CheckPeerRemoval(t.Context(), "other") == nil {
+		t.Errorf("got %+v, %+v from a store that may be empty, want errors", s, k.LocalStatus())
 	}
 	k.Records.Proposer = healthy
 	_, err := k.Status(t.Context())
@@ -130,10 +130,10 @@ func TestStatus_BeforeTheStoreHasCaughtUp(t *testing.T) {
 func TestSweep_SparesUnlistedBlobsForADayAfterAStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := t.TempDir(), digest.SHA512.FromString("layer")
-		shelf, err := OpenShelf(dir, 1<<20)
+		shelf, err := OpenBlobStore(dir, 1<<20)
 		must(t, err)
 		must(t, shelf.Put(d, strings.NewReader("layer")))
-		shelf, err = OpenShelf(dir, 1<<20)
+		shelf, err = OpenBlobStore(dir, 1<<20)
 		must(t, err)
 		for _, step := range []struct {
 			wait time.Duration

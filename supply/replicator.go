@@ -27,9 +27,9 @@ type Peer struct {
 
 // Replicator runs the supply on one peer: it updates the catalog and keeps the local blob store (Shelf) in sync with
 // it. It is safe for concurrent use.
-type Keeper struct {
+type Replicator struct {
 	Name    string
-	Shelf   *Shelf
+	Shelf   *BlobStore
 	Records records.Store
 	// Others returns the other peers, and whether this peer is a Raft voter.
 	Others func() (peers []Peer, voter bool)
@@ -48,7 +48,7 @@ type Keeper struct {
 }
 
 // Catalog returns the catalog from the local store, which may be stale.
-func (k *Keeper) Catalog() (*Catalog, error) {
+func (k *Replicator) Catalog() (*Catalog, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	v, err := k.Records.Get(changedKey, nil)
@@ -66,7 +66,7 @@ func (k *Keeper) Catalog() (*Catalog, error) {
 }
 
 // catchUp waits until the local store has every committed write.
-func (k *Keeper) catchUp(ctx context.Context, timeout time.Duration) error {
+func (k *Replicator) catchUp(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := k.Records.ReadIndex(ctx)
@@ -77,14 +77,14 @@ func (k *Keeper) catchUp(ctx context.Context, timeout time.Duration) error {
 }
 
 // CaughtUp reports whether the local store has been up to date at least once since the peer started.
-func (k *Keeper) CaughtUp() bool { return k.caughtUp.Load() }
+func (k *Replicator) CaughtUp() bool { return k.caughtUp.Load() }
 
 // errNotLoaded is returned while the store of a peer that has just started may still be empty or far behind.
 var errNotLoaded = errors.New("this peer has not caught up with the cluster since it started: see `controld status`")
 
 // Fresh returns the catalog including all committed changes. Without a quorum it falls back to the local catalog, so
 // that nodes can still start pods. It fails if the peer has never caught up since it started.
-func (k *Keeper) Fresh(ctx context.Context) (*Catalog, error) {
+func (k *Replicator) Fresh(ctx context.Context) (*Catalog, error) {
 	if k.catchUp(ctx, time.Second) != nil && !k.caughtUp.Load() {
 		return nil, errNotLoaded
 	}
@@ -96,7 +96,7 @@ const storeTimeout = 20 * time.Second
 
 // updateCatalog writes the changes that decide computes from the latest catalog, and retries on conflict. A nil item
 // deletes its name.
-func (k *Keeper) updateCatalog(ctx context.Context, decide func(*Catalog) (map[string]*Item, error)) error {
+func (k *Replicator) updateCatalog(ctx context.Context, decide func(*Catalog) (map[string]*Item, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	for {
@@ -128,7 +128,7 @@ const addBatchSize = 500
 
 // Add adds items whose blobs are already in the local blob store. It replicates the blobs to a quorum before it updates
 // the catalog.
-func (k *Keeper) Add(ctx context.Context, items ...Item) error {
+func (k *Replicator) Add(ctx context.Context, items ...Item) error {
 	c, err := k.Fresh(ctx)
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (k *Keeper) Add(ctx context.Context, items ...Item) error {
 	blobs := map[digest.Digest]int64{}
 	for _, i := range items {
 		for d, size := range i.Blobs {
-			if storedSize, ok := k.Shelf.Await(d); !ok || storedSize != size {
+			if storedSize, ok := k.Shelf.Retain(d); !ok || storedSize != size {
 				return fmt.Errorf("%s: blob %s: %w", i.Name, d, fs.ErrNotExist)
 			}
 			blobs[d] = size
@@ -166,7 +166,7 @@ func (k *Keeper) Add(ctx context.Context, items ...Item) error {
 }
 
 // replicate pushes blobs to the other voters until a quorum has all of them.
-func (k *Keeper) replicate(ctx context.Context, blobs map[digest.Digest]int64) error {
+func (k *Replicator) replicate(ctx context.Context, blobs map[digest.Digest]int64) error {
 	peers, voter := k.Others()
 	peers = slices.DeleteFunc(peers, func(p Peer) bool { return !p.Voter })
 	replicas := 0
@@ -179,7 +179,7 @@ func (k *Keeper) replicate(ctx context.Context, blobs map[digest.Digest]int64) e
 	results := make(chan error, len(peers))
 	for _, p := range peers {
 		go func() {
-			err := p.Give(ctx, blobs, func(d digest.Digest) (Content, error) { return k.Shelf.Open(d) })
+			err := p.PushBlobs(ctx, blobs, func(d digest.Digest) (Content, error) { return k.Shelf.Open(d) })
 			if err != nil {
 				err = fmt.Errorf("peer %s: %w", p.Name, err)
 			}
@@ -205,7 +205,7 @@ func (k *Keeper) replicate(ctx context.Context, blobs map[digest.Digest]int64) e
 
 // Remove removes the named items and returns their full names. It removes nothing if any of them is in use or pinned.
 // The attachments of an image and the children of an index are removed with it.
-func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, err error) {
+func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	var needs Needs
@@ -247,7 +247,7 @@ func (k *Keeper) Remove(ctx context.Context, names ...string) (gone []string, er
 
 // SetKept pins or unpins the items with the given names, and returns their full names. A pinned item is neither collected
 // nor removed.
-func (k *Keeper) SetKept(ctx context.Context, kept bool, names ...string) (changed []string, err error) {
+func (k *Replicator) SetKept(ctx context.Context, kept bool, names ...string) (changed []string, err error) {
 	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
 		found, err := c.find(names)
 		changes := map[string]*Item{}
@@ -265,7 +265,7 @@ func (k *Keeper) SetKept(ctx context.Context, kept bool, names ...string) (chang
 }
 
 // Open opens a blob. If the blob is in the catalog but missing locally, Open first fetches it from another peer.
-func (k *Keeper) Open(ctx context.Context, d digest.Digest) (*Blob, error) {
+func (k *Replicator) Open(ctx context.Context, d digest.Digest) (*Blob, error) {
 	if b, err := k.Shelf.Open(d); !errors.Is(err, fs.ErrNotExist) {
 		return b, err
 	}
@@ -284,7 +284,7 @@ func (k *Keeper) Open(ctx context.Context, d digest.Digest) (*Blob, error) {
 
 // fetch downloads a blob from any other peer. Concurrent callers share one download, which continues even if the first
 // caller cancels.
-func (k *Keeper) fetch(ctx context.Context, d digest.Digest, size int64) error {
+func (k *Replicator) fetch(ctx context.Context, d digest.Digest, size int64) error {
 	done := k.fetches.DoChan(d.String(), func() (any, error) {
 		if err := k.Shelf.Fits(size); err != nil {
 			return nil, err
@@ -312,7 +312,7 @@ func (k *Keeper) fetch(ctx context.Context, d digest.Digest, size int64) error {
 }
 
 // Run keeps the local blob store in sync with the catalog until ctx is canceled.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *Replicator) Run(ctx context.Context) error {
 	changed := k.Records.Changes(ctx, Dir)
 	previous := &Catalog{}
 	for backoff := time.Second; ; {
@@ -337,7 +337,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // syncBlobs deletes unreferenced blobs and fetches missing ones. It returns the catalog that the latest sweep used.
-func (k *Keeper) syncBlobs(ctx context.Context, previous *Catalog) (*Catalog, error) {
+func (k *Replicator) syncBlobs(ctx context.Context, previous *Catalog) (*Catalog, error) {
 	if err := k.catchUp(ctx, storeTimeout); err != nil { // with a stale catalog, the sweep would delete blobs of new items
 		return previous, err
 	}

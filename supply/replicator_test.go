@@ -40,17 +40,17 @@ func TestAdd_RequiresQuorum(t *testing.T) {
 	}
 	p[1].Off.Store(false)
 	Must(t, p[0].Add(t.Context(), item))
-	if s := p[2].Own(); len(p[1].Own().Lacks) != 0 || len(s.Lacks) != 1 || s.Problem() == nil {
-		t.Fatalf("got p1 %+v and p2 %+v, want only p2 to miss the item", p[1].Own(), s)
+	if s := p[2].LocalStatus(); len(p[1].LocalStatus().Lacks) != 0 || len(s.Lacks) != 1 || s.Problem() == nil {
+		t.Fatalf("got p1 %+v and p2 %+v, want only p2 to miss the item", p[1].LocalStatus(), s)
 	}
 	p[1].Off.Store(true)
-	if p[0].Spares(t.Context(), "p0") == nil || p[0].Spares(t.Context(), "p1") != nil {
+	if p[0].CheckPeerRemoval(t.Context(), "p0") == nil || p[0].CheckPeerRemoval(t.Context(), "p1") != nil {
 		t.Error("want removal refused for the only reachable holder p0, and allowed for the unreachable p1")
 	}
 	p[1].Off.Store(false)
 	p[0].Off.Store(true)
 	run(t, p[2])
-	poll.Until(t, time.Minute, "p2 has fetched the item from p1", func() bool { return len(p[2].Own().Lacks) == 0 })
+	poll.Until(t, time.Minute, "p2 has fetched the item from p1", func() bool { return len(p[2].LocalStatus().Lacks) == 0 })
 }
 
 func TestOpen_RefetchesCorruptBlob(t *testing.T) {
@@ -65,7 +65,7 @@ func TestOpen_RefetchesCorruptBlob(t *testing.T) {
 		return string(text), err
 	}
 	Must(t, os.WriteFile(file, []byte("lAyer"), 0o600))
-	if text, err := read(); text != "" || !errors.Is(err, supply.ErrChanged) {
+	if text, err := read(); text != "" || !errors.Is(err, supply.ErrDigestMismatch) {
 		t.Fatalf("corrupt blob: got %q, %v; want no data and a digest mismatch", text, err)
 	}
 	for range 2 {
@@ -89,7 +89,7 @@ func TestBlobStore_EnforcesLimitAndDigest(t *testing.T) {
 		t.Errorf("Put above the limit: got %v, want ErrFull that mentions supplyLimit", err)
 	}
 	for _, d := range []digest.Digest{digest.FromString("other"), "sha256:../../x", ""} {
-		if err := p.Shelf.Put(d, strings.NewReader("text")); !errors.Is(err, supply.ErrChanged) {
+		if err := p.Shelf.Put(d, strings.NewReader("text")); !errors.Is(err, supply.ErrDigestMismatch) {
 			t.Errorf("Put with digest %q: got %v, want a digest mismatch", d, err)
 		}
 	}

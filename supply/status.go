@@ -12,8 +12,8 @@ import (
 
 // Status is what `controld supply -o json` prints.
 type Status struct {
-	Items []ItemStatus  `json:"items"`
-	Peers []ShelfStatus `json:"peers"`
+	Items []ItemStatus      `json:"items"`
+	Peers []BlobStoreStatus `json:"peers"`
 }
 
 // ItemStatus is the status of one package or image.
@@ -31,7 +31,7 @@ type ItemStatus struct {
 }
 
 // BlobStoreStatus is the status of one peer's blob store. Used and Room are the used and available bytes.
-type ShelfStatus struct {
+type BlobStoreStatus struct {
 	Name string `json:"name"`
 	Used int64  `json:"used"`
 	Room int64  `json:"room"`
@@ -42,7 +42,7 @@ type ShelfStatus struct {
 }
 
 // Problem returns a warning for the operator if the peer is missing items, and nil otherwise.
-func (s ShelfStatus) Problem() error {
+func (s BlobStoreStatus) Problem() error {
 	switch {
 	case len(s.Lacks) == 0:
 		return nil
@@ -53,8 +53,8 @@ func (s ShelfStatus) Problem() error {
 }
 
 // LocalStatus returns the status of this peer's blob store.
-func (k *Keeper) Own() ShelfStatus {
-	s := ShelfStatus{Name: k.Name}
+func (k *Replicator) LocalStatus() BlobStoreStatus {
+	s := BlobStoreStatus{Name: k.Name}
 	if !k.caughtUp.Load() && k.catchUp(context.Background(), 250*time.Millisecond) != nil {
 		s.Error = errNotLoaded.Error() // an empty catalog would say that nothing is missing
 		return s
@@ -78,13 +78,13 @@ func (k *Keeper) Own() ShelfStatus {
 
 // CheckPeerRemoval returns an error if peer holds the only reachable copy of an item. Unreachable peers do not count as
 // holders.
-func (k *Keeper) Spares(ctx context.Context, peer string) error {
+func (k *Replicator) CheckPeerRemoval(ctx context.Context, peer string) error {
 	if c, err := k.Fresh(ctx); err != nil || len(c.Items) == 0 {
 		return err
 	}
 	s, err := k.Status(ctx)
 	for _, i := range s.Items {
-		holders := slices.DeleteFunc(slices.Clone(s.Peers), func(p ShelfStatus) bool { return p.Error != "" || slices.Contains(p.Lacks, i.Name) })
+		holders := slices.DeleteFunc(slices.Clone(s.Peers), func(p BlobStoreStatus) bool { return p.Error != "" || slices.Contains(p.Lacks, i.Name) })
 		if len(holders) == 1 && holders[0].Name == peer {
 			return fmt.Errorf("among the reachable peers, only %s has %s: wait until `controld supply` shows that another peer has all items", peer, i.Name)
 		}
@@ -93,7 +93,7 @@ func (k *Keeper) Spares(ctx context.Context, peer string) error {
 }
 
 // Status lists all items and queries every peer for the status of its blob store.
-func (k *Keeper) Status(ctx context.Context) (Status, error) {
+func (k *Replicator) Status(ctx context.Context) (Status, error) {
 	c, err := k.Fresh(ctx)
 	if err != nil {
 		return Status{}, err
@@ -101,13 +101,13 @@ func (k *Keeper) Status(ctx context.Context) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	peers, _ := k.Others()
-	s := Status{Items: []ItemStatus{}, Peers: make([]ShelfStatus, len(peers))}
+	s := Status{Items: []ItemStatus{}, Peers: make([]BlobStoreStatus, len(peers))}
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
 			var err error
-			if s.Peers[i], err = p.Shelf(ctx); err != nil {
-				s.Peers[i] = ShelfStatus{Name: p.Name, Error: err.Error()}
+			if s.Peers[i], err = p.BlobStoreStatus(ctx); err != nil {
+				s.Peers[i] = BlobStoreStatus{Name: p.Name, Error: err.Error()}
 			}
 		})
 	}
@@ -126,7 +126,7 @@ func (k *Keeper) Status(ctx context.Context) (Status, error) {
 		s.Items = append(s.Items, item)
 	}
 	wg.Wait()
-	s.Peers = append(s.Peers, k.Own())
-	slices.SortFunc(s.Peers, func(a, b ShelfStatus) int { return strings.Compare(a.Name, b.Name) })
+	s.Peers = append(s.Peers, k.LocalStatus())
+	slices.SortFunc(s.Peers, func(a, b BlobStoreStatus) int { return strings.Compare(a.Name, b.Name) })
 	return s, err
 }

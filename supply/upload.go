@@ -22,7 +22,7 @@ const maxUploads = 1000
 type Upload struct {
 	ID string
 
-	store *Shelf
+	store *BlobStore
 	path  string
 	hash  digest.Digester
 
@@ -33,7 +33,7 @@ type Upload struct {
 }
 
 // Begin starts a new upload.
-func (s *Shelf) Begin() (*Upload, error) {
+func (s *BlobStore) Begin() (*Upload, error) {
 	if err := os.MkdirAll(s.uploadDir(), 0o700); err != nil {
 		return nil, fmt.Errorf("create the supply's upload directory: %w", err)
 	}
@@ -52,7 +52,7 @@ func (s *Shelf) Begin() (*Upload, error) {
 }
 
 // Resume returns the paused upload with the given ID, or nil if there is none.
-func (s *Shelf) Resume(id string) *Upload {
+func (s *BlobStore) Resume(id string) *Upload {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.uploads[id]
@@ -134,14 +134,14 @@ func (u *Upload) write(f *os.File, chunk []byte) error {
 // Finish verifies the upload against d and stores it as a blob.
 func (u *Upload) Finish(d digest.Digest) error {
 	if err := oci.Valid(d); err != nil {
-		return fmt.Errorf("%w: %w", ErrChanged, err)
+		return fmt.Errorf("%w: %w", ErrDigestMismatch, err)
 	}
 	got, err := u.digest(d.Algorithm())
 	if err != nil {
 		return err
 	}
 	if got != d {
-		return fmt.Errorf("%s: %w", d, ErrChanged)
+		return fmt.Errorf("%s: %w", d, ErrDigestMismatch)
 	}
 	return u.store.commit(u, d)
 }

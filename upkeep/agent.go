@@ -25,7 +25,7 @@ type Agent struct {
 
 // job is an accepted Task and its progress, as stored on disk.
 type job struct {
-	Order
+	Task
 	// Boot identifies the boot during which the task was accepted.
 	Boot string `json:"boot"`
 	// Change is set after the packages are downloaded and before any is installed.
@@ -60,7 +60,7 @@ func (a Agent) Run(ctx context.Context) error {
 		if err := os.Rename(a.desiredStateFile(), taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		var w Wish
+		var w DesiredState
 		err := readJSON(taken, &w)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -75,7 +75,7 @@ func (a Agent) Run(ctx context.Context) error {
 	}
 }
 
-func (a Agent) applyDesiredState(w Wish, r *Report) error {
+func (a Agent) applyDesiredState(w DesiredState, r *Report) error {
 	if r.Problem = ""; w.Apt != nil {
 		if err := a.setUpApt(w); err != nil {
 			r.Problem = "cannot configure apt for the supply: " + err.Error()
@@ -88,7 +88,7 @@ func (a Agent) applyDesiredState(w Wish, r *Report) error {
 	if w.Order != nil && w.Order.ID != r.Order {
 		err := a.pinExecutable()
 		if err == nil {
-			err = writeJSON(a.file("order.json"), job{Order: *w.Order, Boot: bootID()}, 0o600)
+			err = writeJSON(a.file("order.json"), job{Task: *w.Order, Boot: bootID()}, 0o600)
 		}
 		if err != nil {
 			*r = Report{Order: w.Order.ID, Failed: err.Error()}
@@ -99,7 +99,7 @@ func (a Agent) applyDesiredState(w Wish, r *Report) error {
 
 // setUpApt writes apt's files. The upgrade that first gives a peer its own password has fetched package lists without the
 // application packages, so the lists are fetched again.
-func (a Agent) setUpApt(w Wish) error {
+func (a Agent) setUpApt(w DesiredState) error {
 	_, err := os.Stat(filepath.Join(a.Root, PeerAuthFile))
 	first := err != nil && w.Apt.PeerPassword != ""
 	if err := w.Apt.write(a.Root); err != nil {
@@ -181,8 +181,8 @@ func (a Agent) runJob(ctx context.Context, r *Report) error {
 
 func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 	switch j.Act {
-	case Look:
-		j.Change, err = a.prepare(j.Order)
+	case Preflight:
+		j.Change, err = a.prepare(j.Task)
 		return err
 	case Install:
 		return a.install(ctx, j)
@@ -203,7 +203,7 @@ func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 func (a Agent) install(ctx context.Context, j *job) (err error) {
 	resumed := j.Change != nil
 	if !resumed {
-		if j.Change, err = a.prepare(j.Order); err != nil || len(j.Change.To) == 0 {
+		if j.Change, err = a.prepare(j.Task); err != nil || len(j.Change.To) == 0 {
 			return err
 		}
 		if err := writeJSON(a.file("order.json"), j, 0o600); err != nil {

@@ -49,7 +49,7 @@ func TestInstall_RollsBackUnlessTheOrderIsOneWay(t *testing.T) {
 	for _, oneWay := range []bool{false, true} {
 		calls, a := failingTools(t), newAgent(t)
 		writeFile(t, a.file("old/controld_1_amd64.deb"), "")
-		err := a.install(t.Context(), &job{Order: Order{Act: Install, OneWay: oneWay}, Change: &change{To: Versions{"controld": "2"}}})
+		err := a.install(t.Context(), &job{Task: Task{Act: Install, OneWay: oneWay}, Change: &change{To: Versions{"controld": "2"}}})
 		if rolledBack := strings.Contains(calls(), "controld_1_amd64.deb"); rolledBack == oneWay || err == nil || strings.Contains(err.Error(), "store format") != oneWay {
 			t.Errorf("one-way %t: rolled back %t with the error %v, want %t", oneWay, rolledBack, err, !oneWay)
 		}
@@ -59,7 +59,7 @@ func TestInstall_RollsBackUnlessTheOrderIsOneWay(t *testing.T) {
 func TestApt_ListsAreFetchedWhenAnUpgradeBringsThePeerPassword(t *testing.T) {
 	calls, a := failingTools(t), newAgent(t)
 	for range 2 {
-		must(t, a.setUpApt(Wish{Upgrading: true, Apt: &Apt{Password: "node", PeerPassword: "peer"}}))
+		must(t, a.setUpApt(DesiredState{Upgrading: true, Apt: &Apt{Password: "node", PeerPassword: "peer"}}))
 	}
 	if got := strings.Count(calls(), " update\n"); got != 1 {
 		t.Errorf("got %d calls of apt-get update, want 1", got)

@@ -5,7 +5,7 @@ package upkeep
 const Path = "/tripod/v1/upkeep"
 
 // DesiredState is the apt configuration and package task that the cluster assigns to a host.
-type Wish struct {
+type DesiredState struct {
 	// Tag changes whenever any other field changes.
 	Tag string `json:"tag,omitempty"`
 	// Apt is nil while the supply has no package.
@@ -15,26 +15,26 @@ type Wish struct {
 	// Upgrading is true while an upgrade may still need the downloaded packages.
 	Upgrading bool `json:"upgrading,omitempty"`
 	// Order is the task to carry out, or nil if there is none.
-	Order *Order `json:"order,omitempty"`
+	Order *Task `json:"order,omitempty"`
 }
 
 // Action is the operation that a Task performs.
-type Act string
+type Action string
 
 // The actions of a Task.
 const (
-	Look    Act = "look"    // check that Install would work, and download the packages for it and for a rollback
-	Install Act = "install" // install the packages, and roll back if the daemon does not become healthy
-	Reboot  Act = "reboot"
+	Preflight Action = "look"    // check that Install would work, and download the packages for it and for a rollback
+	Install   Action = "install" // install the packages, and roll back if the daemon does not become healthy
+	Reboot    Action = "reboot"
 )
 
 // Versions maps package names to versions.
 type Versions map[string]string
 
 // Task is one step of an upgrade on one host. Each ID is carried out once.
-type Order struct {
+type Task struct {
 	ID  string `json:"id"`
-	Act Act    `json:"act"`
+	Act Action `json:"act"`
 	// Packages lists the target versions. Packages that are not installed are ignored.
 	Packages Versions `json:"packages,omitempty"`
 	// System upgrades all operating system packages for which the supply has newer versions.
@@ -59,5 +59,5 @@ type Report struct {
 	OneWay []string `json:"oneWay,omitempty"`
 }
 
-// TripodPackages lists the packages that a Tripod upgrade changes.
+// Own lists the packages that a Tripod upgrade changes.
 var Own = []string{"controld", "kubectl", "noded"}

@@ -118,7 +118,7 @@ func isSystemPackage(name string) bool {
 }
 
 // prepare computes the changes of a Task, and downloads the new packages and the installed versions for rollback.
-func (a Agent) prepare(o Order) (*change, error) {
+func (a Agent) prepare(o Task) (*change, error) {
 	if out, _ := run("dpkg", "--audit"); strings.Contains(out, "The following packages") && !strings.Contains(out, "locked the database") {
 		return nil, fmt.Errorf("an earlier dpkg run was interrupted: run `dpkg --configure -a` on that host\n%s", tail(out, 5))
 	}

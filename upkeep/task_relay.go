@@ -45,10 +45,10 @@ func writeJSON(path string, v any, mode os.FileMode) error {
 
 // TaskRelay runs inside a daemon. It passes the DesiredState from the cluster to the Agent, and the Agent's Report
 // back.
-type Courier struct {
+type TaskRelay struct {
 	Place
 	// Next long-polls for a DesiredState whose Tag differs from after.
-	Next func(ctx context.Context, after string) (Wish, error)
+	Next func(ctx context.Context, after string) (DesiredState, error)
 	// Tell sends a Report to the cluster.
 	Tell func(context.Context, Report) error
 	Log  *slog.Logger
@@ -56,10 +56,10 @@ type Courier struct {
 
 // Run relays desired states and reports until ctx is cancelled. It polls the report file only while a task is pending
 // or shortly after a change.
-func (c Courier) Run(ctx context.Context) {
-	updates := make(chan Wish)
+func (c TaskRelay) Run(ctx context.Context) {
+	updates := make(chan DesiredState)
 	go c.watchDesiredState(ctx, updates)
-	var desired Wish
+	var desired DesiredState
 	var reported []byte
 	var poll <-chan time.Time
 	var written time.Time
@@ -94,7 +94,7 @@ func (c Courier) Run(ctx context.Context) {
 	}
 }
 
-func (c Courier) watchDesiredState(ctx context.Context, updates chan<- Wish) {
+func (c TaskRelay) watchDesiredState(ctx context.Context, updates chan<- DesiredState) {
 	for tag, pause := "", time.Second; ctx.Err() == nil; {
 		w, err := c.Next(ctx, tag)
 		if err != nil { // no peer is reachable, or it runs the first release; other components report that

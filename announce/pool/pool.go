@@ -45,14 +45,14 @@ func (w Way) OnSegment() bool { return w == Segment || w == Both }
 func (w Way) Routed() bool { return w == BGP || w == Both }
 
 // Allocation is an address allocated to a Service, with its pool and announcement mode.
-type Given struct {
+type Allocation struct {
 	Addr netip.Addr
 	Pool string
 	Way  Way
 }
 
 // FormatAllocations returns the value of the GivenKey annotation.
-func WriteGiven(all []Given) string {
+func FormatAllocations(all []Allocation) string {
 	out := make([]string, len(all))
 	for i, g := range all {
 		out[i] = g.Addr.String() + "@" + g.Pool
@@ -64,13 +64,13 @@ func WriteGiven(all []Given) string {
 }
 
 // ParseAllocations parses the value of the GivenKey annotation, skipping invalid entries.
-func ReadGiven(s string) []Given {
-	var out []Given
+func ParseAllocations(s string) []Allocation {
+	var out []Allocation
 	for item := range strings.SplitSeq(s, ",") {
 		addr, name, _ := strings.Cut(strings.TrimSpace(item), "@")
 		if a, err := netip.ParseAddr(addr); err == nil && a.Zone() == "" {
 			name, way, _ := strings.Cut(name, "/")
-			out = append(out, Given{a.Unmap(), name, Way(way)})
+			out = append(out, Allocation{a.Unmap(), name, Way(way)})
 		}
 	}
 	return out

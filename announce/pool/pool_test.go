@@ -58,14 +58,14 @@ func TestRangeContains(t *testing.T) {
 }
 
 func TestAllocations_RoundTrip(t *testing.T) {
-	all := []Given{{netip.MustParseAddr("192.0.2.7"), "office", Segment}, {netip.MustParseAddr("2001:db8::7"), "office-6", BGP}}
-	if got := ReadGiven(WriteGiven(all)); !reflect.DeepEqual(got, all) {
+	all := []Allocation{{netip.MustParseAddr("192.0.2.7"), "office", Segment}, {netip.MustParseAddr("2001:db8::7"), "office-6", BGP}}
+	if got := ParseAllocations(FormatAllocations(all)); !reflect.DeepEqual(got, all) {
 		t.Errorf("got %v, want %v", got, all)
 	}
-	if got := ReadGiven("nonsense, 192.0.2.7@a ,,"); len(got) != 1 || got[0].Pool != "a" {
+	if got := ParseAllocations("nonsense, 192.0.2.7@a ,,"); len(got) != 1 || got[0].Pool != "a" {
 		t.Errorf("got %v, want only the entry of pool a", got)
 	}
-	if got := ReadGiven(""); got != nil {
+	if got := ParseAllocations(""); got != nil {
 		t.Errorf("empty annotation: got %v, want nil", got)
 	}
 }

@@ -79,7 +79,7 @@ func ready(n *corev1.Node) bool {
 // serviceAddress is a LoadBalancer IP that some node must announce.
 type serviceAddress struct {
 	addr       netip.Addr
-	allocation pool.Given
+	allocation pool.Allocation
 	// sticky is true for ClientIP session affinity, which each node tracks separately.
 	sticky bool
 	// localPolicy is true for externalTrafficPolicy Local: only nodes with endpoints are eligible, and there may be
@@ -165,8 +165,8 @@ func allocatedAddresses(services []*corev1.Service, slicesOf func(*corev1.Servic
 		if s.Spec.Type != corev1.ServiceTypeLoadBalancer {
 			continue
 		}
-		allocation := map[netip.Addr]pool.Given{}
-		for _, g := range pool.ReadGiven(s.Annotations[pool.GivenKey]) {
+		allocation := map[netip.Addr]pool.Allocation{}
+		for _, g := range pool.ParseAllocations(s.Annotations[pool.GivenKey]) {
 			allocation[g.Addr] = g
 		}
 		localPolicy := s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal

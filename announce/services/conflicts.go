@@ -35,12 +35,12 @@ type connKey struct {
 }
 
 // connFor returns the ARP or NDP socket for an interface and address, opening it if necessary.
-func (k *Keeper) connFor(link netlink.Link, a netip.Addr) (*announce.Wire, error) {
+func (k *L2Announcer) connFor(link netlink.Link, a netip.Addr) (*announce.Conn, error) {
 	key := connKey{link.Attrs().Index, a.Is6()}
 	if w := k.conns[key]; w != nil {
 		return w, nil
 	}
-	w, err := announce.Open(link, a, func(w announce.Word) {
+	w, err := announce.Open(link, a, func(w announce.Advertisement) {
 		k.mu.Lock()
 		relevant := slices.Contains(k.heldAddrs, w.Addr) || k.failovers[w.Addr] != nil || k.probing[w.Addr]
 		k.mu.Unlock()
@@ -57,7 +57,7 @@ func (k *Keeper) connFor(link netlink.Link, a netip.Addr) (*announce.Wire, error
 	return w, err
 }
 
-func (k *Keeper) send(link netlink.Link, a netip.Addr, sendPacket func(*announce.Wire, netip.Addr) error) error {
+func (k *L2Announcer) send(link netlink.Link, a netip.Addr, sendPacket func(*announce.Conn, netip.Addr) error) error {
 	w, err := k.connFor(link, a)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ type failover struct {
 
 // resolveFailover is called for an address that this node was chosen for. It returns the effective owner, and the
 // failover state to probe, which is nil if this node is the regular owner.
-func (k *Keeper) resolveFailover(c serviceAddress, nodes []nodeInfo, now time.Time) (string, *failover) {
+func (k *L2Announcer) resolveFailover(c serviceAddress, nodes []nodeInfo, now time.Time) (string, *failover) {
 	ownerAssuming := func(reachable func(string) bool) string {
 		all := slices.Clone(nodes)
 		for i, m := range all {
@@ -117,10 +117,10 @@ func (k *Keeper) resolveFailover(c serviceAddress, nodes []nodeInfo, now time.Ti
 
 // probeFailovers sends the probes that are due for failed-over addresses. It returns the next deadline, no later than
 // next.
-func (k *Keeper) probeFailovers(now, next time.Time) time.Time {
+func (k *L2Announcer) probeFailovers(now, next time.Time) time.Time {
 	for a, s := range k.failovers {
 		if !now.Before(s.probeAt) {
-			_ = k.send(s.link, a, (*announce.Wire).Ask) // A failed send counts as no reply.
+			_ = k.send(s.link, a, (*announce.Conn).Probe) // A failed send counts as no reply.
 			s.probeAt = now.Add(failoverProbeInterval)
 			if !s.freeAt.IsZero() && !announce.HasLink(s.link) { // Without a link, no machine received the probe.
 				s.freeAt = now.Add(probeReplyTTL)
@@ -141,7 +141,7 @@ func (k *Keeper) probeFailovers(now, next time.Time) time.Time {
 
 // nodeByMAC finds the node that has an Ethernet address, by its report or else by the kernel's neighbour table, which knows
 // the hosts that this one pings. clusterNetwork is true if link is known to lead to the node's InternalIP.
-func (k *Keeper) nodeByMAC(link netlink.Link, mac net.HardwareAddr) (m nodeInfo, clusterNetwork bool) {
+func (k *L2Announcer) nodeByMAC(link netlink.Link, mac net.HardwareAddr) (m nodeInfo, clusterNetwork bool) {
 	neighbours, _ := netlink.NeighList(link.Attrs().Index, netlink.FAMILY_ALL) // On error, the next reply repeats the lookup.
 	for _, n := range neighbours {
 		if ip, ok := netip.AddrFromSlice(n.IP); ok && bytes.Equal(n.HardwareAddr, mac) {
@@ -159,7 +159,7 @@ func (k *Keeper) nodeByMAC(link netlink.Link, mac net.HardwareAddr) (m nodeInfo,
 // unreachableNodeByMAC returns the unreachable node with this MAC address, if it may keep an address. A node that
 // replies only on a secondary network may not, because it cannot reach the pods of other nodes, unless this node is the
 // isolated one.
-func (k *Keeper) unreachableNodeByMAC(link netlink.Link, mac net.HardwareAddr) string {
+func (k *L2Announcer) unreachableNodeByMAC(link netlink.Link, mac net.HardwareAddr) string {
 	m, clusterNetwork := k.nodeByMAC(link, mac)
 	if m.ready && !m.alive && (clusterNetwork || k.cfg.Returning(m.name) || k.cfg.Isolated()) {
 		return m.name
@@ -169,7 +169,7 @@ func (k *Keeper) unreachableNodeByMAC(link netlink.Link, mac net.HardwareAddr) s
 
 // probeForConflicts probes a held address if that is due, and returns the time of the next probe. An isolated node
 // probes often, because the node that took over stops probing once the isolated node is NotReady.
-func (k *Keeper) probeForConflicts(a netip.Addr, h *heldAddress, isolated bool, now time.Time) time.Time {
+func (k *L2Announcer) probeForConflicts(a netip.Addr, h *heldAddress, isolated bool, now time.Time) time.Time {
 	interval := conflictCheckInterval
 	if isolated {
 		interval = failoverProbeInterval
@@ -180,13 +180,13 @@ func (k *Keeper) probeForConflicts(a netip.Addr, h *heldAddress, isolated bool, 
 	h.probedAt = now
 	// Without the control plane, any reply makes this node yield, so it then probes only if it is isolated.
 	if h.releaseAt.IsZero() && k.failovers[a] == nil && (isolated || k.cfg.Heard()) {
-		_ = k.send(h.link, a, (*announce.Wire).Ask) // A failed send counts as no reply.
+		_ = k.send(h.link, a, (*announce.Conn).Probe) // A failed send counts as no reply.
 	}
 	return now.Add(interval)
 }
 
 // onAdvertisement handles an ARP or NDP packet from another machine.
-func (k *Keeper) onAdvertisement(w announce.Word, now time.Time) {
+func (k *L2Announcer) onAdvertisement(w announce.Advertisement, now time.Time) {
 	h, s := k.held[w.Addr], k.failovers[w.Addr]
 	if w.Asks { // The prober may have taken over from this node, so announce again to correct the neighbours' caches.
 		if h != nil && h.releaseAt.IsZero() {
@@ -223,7 +223,7 @@ func (k *Keeper) onAdvertisement(w announce.Word, now time.Time) {
 // onConflict handles another machine's claim to a held address, which is normal during a move. A node without control
 // plane contact cannot know whether the address was reassigned, so it yields. An isolated node also yields to the node
 // that took over. Otherwise the node defends the address.
-func (k *Keeper) onConflict(w announce.Word, now time.Time) {
+func (k *L2Announcer) onConflict(w announce.Advertisement, now time.Time) {
 	h := k.held[w.Addr]
 	if h == nil || !h.releaseAt.IsZero() {
 		return
@@ -264,7 +264,7 @@ func (k *Keeper) onConflict(w announce.Word, now time.Time) {
 }
 
 // yield removes an address at once. It is probed before it is taken again.
-func (k *Keeper) yield(a netip.Addr, h *heldAddress, now time.Time) {
+func (k *L2Announcer) yield(a netip.Addr, h *heldAddress, now time.Time) {
 	k.yielded[a], h.releaseAt = true, now
 	delete(k.probes.trusted, a)
 	k.wake.notify() // reconcile then retries until the control plane is reachable.

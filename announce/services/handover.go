@@ -12,7 +12,7 @@ import (
 const handoverTable = "tripod-balancers"
 
 // previousOwner returns the node that was last chosen for an address or, if that is unknown, the fallback owner.
-func (k *Keeper) previousOwner(c serviceAddress, nodes []nodeInfo) string {
+func (k *L2Announcer) previousOwner(c serviceAddress, nodes []nodeInfo) string {
 	if was := k.lastOwner[c.addr]; was != "" && was != k.cfg.NodeName {
 		return was
 	}
@@ -20,14 +20,14 @@ func (k *Keeper) previousOwner(c serviceAddress, nodes []nodeInfo) string {
 }
 
 // fallbackOwner returns the node that would own an address if this node did not exist.
-func (k *Keeper) fallbackOwner(c serviceAddress, nodes []nodeInfo) string {
+func (k *L2Announcer) fallbackOwner(c serviceAddress, nodes []nodeInfo) string {
 	name, _ := chooseOwner(c, slices.DeleteFunc(slices.Clone(nodes), func(m nodeInfo) bool { return m.name == k.cfg.NodeName }))
 	return name
 }
 
 // syncHandoverRules forwards packets of connections that began on an address's previous owner to that node, which alone
 // has their conntrack entries. Connections thus survive a move for as long as that node is up.
-func (k *Keeper) syncHandoverRules(ctx context.Context, nodes []nodeInfo) {
+func (k *L2Announcer) syncHandoverRules(ctx context.Context, nodes []nodeInfo) {
 	var rules [2][]netrules.TableRule
 	k.forEachHeld(func(a netip.Addr, h *heldAddress) {
 		i := slices.IndexFunc(nodes, func(m nodeInfo) bool { return m.name == h.previousOwner && m.alive && m.internalIP(a).IsValid() })

@@ -36,7 +36,7 @@ type heldAddress struct {
 	conflict conflict
 }
 
-func (k *Keeper) forEachHeld(f func(netip.Addr, *heldAddress)) {
+func (k *L2Announcer) forEachHeld(f func(netip.Addr, *heldAddress)) {
 	for _, a := range slices.SortedFunc(maps.Keys(k.held), netip.Addr.Compare) {
 		f(a, k.held[a])
 	}
@@ -68,7 +68,7 @@ func linkFor(host *announce.Host, a netip.Addr) (netlink.Link, error) {
 }
 
 // acquire assigns an address that this node owns, or returns the conflict probe that must finish first.
-func (k *Keeper) acquire(readHost func() (*announce.Host, error), c serviceAddress, previousOwner string, now time.Time) (*probe, error) {
+func (k *L2Announcer) acquire(readHost func() (*announce.Host, error), c serviceAddress, previousOwner string, now time.Time) (*probe, error) {
 	host, err := readHost()
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func isHostAddress(link netlink.Link, a netip.Addr) bool {
 }
 
 // assign adds an address to an interface.
-func (k *Keeper) assign(a netip.Addr, link netlink.Link, svc *corev1.Service, previousOwner string, now time.Time) error {
+func (k *L2Announcer) assign(a netip.Addr, link netlink.Link, svc *corev1.Service, previousOwner string, now time.Time) error {
 	if err := announce.Put(link, a, Lifetime); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (k *Keeper) assign(a netip.Addr, link netlink.Link, svc *corev1.Service, pr
 }
 
 // runTimers performs the renewals, announcements and removals that are due, and returns the next deadline.
-func (k *Keeper) runTimers(now time.Time) time.Time {
+func (k *L2Announcer) runTimers(now time.Time) time.Time {
 	next, host, isolated := k.runProbes(now, now.Add(renewInterval)), sync.OnceValues(announce.ReadHost), k.cfg.Isolated()
 	k.forEachHeld(func(a netip.Addr, h *heldAddress) {
 		if !now.Before(h.expiresAt) {
@@ -144,7 +144,7 @@ func (k *Keeper) runTimers(now time.Time) time.Time {
 			h.renewAt = now.Add(renewInterval)
 		}
 		if h.announcementsSent < announceCount && h.releaseAt.IsZero() && !now.Before(h.announceAt) {
-			if err := k.send(h.link, a, (*announce.Wire).Tell); err != nil {
+			if err := k.send(h.link, a, (*announce.Conn).Announce); err != nil {
 				k.log.Warn("cannot announce a load balancer address; neighbours may keep sending to another node until their caches expire", "address", a.String(), "err", err)
 			}
 			h.announcementsSent++
@@ -170,7 +170,7 @@ func earlier(a, b time.Time) time.Time {
 
 // renew renews an address, or puts it back if someone has removed it. It moves the address to another interface if its
 // own is gone or has no link. It reports whether the kernel has the address now.
-func (k *Keeper) renew(readHost func() (*announce.Host, error), a netip.Addr, h *heldAddress) bool {
+func (k *L2Announcer) renew(readHost func() (*announce.Host, error), a netip.Addr, h *heldAddress) bool {
 	putErr := announce.Put(h.link, a, Lifetime)
 	fault := putErr
 	if putErr != nil || !announce.HasLink(h.link) {

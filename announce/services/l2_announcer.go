@@ -58,17 +58,17 @@ type Config struct {
 
 // L2Announcer holds the LoadBalancer IPs that this node owns and announces them by ARP or NDP. Create it with New and
 // call Run once.
-type Keeper struct {
+type L2Announcer struct {
 	cfg  Config
 	log  *slog.Logger
 	wake trigger
 	// received carries ARP and NDP packets from other machines about this node's addresses.
-	received chan announce.Word
+	received chan announce.Advertisement
 
 	// Only Run's goroutine uses these fields.
 	held          map[netip.Addr]*heldAddress
 	yielded       map[netip.Addr]bool // addresses given up to a node with newer information
-	conns         map[connKey]*announce.Wire
+	conns         map[connKey]*announce.Conn
 	lastOwner     map[netip.Addr]string // the node last chosen for each address
 	unreachable   map[string]nodeInfo   // nodes that were not alive at the last reconcile
 	lastIsolated  time.Time             // the last time that no other node was alive
@@ -88,7 +88,7 @@ type Keeper struct {
 }
 
 // New returns an L2Announcer. It does not change the host.
-func New(cfg Config) *Keeper {
+func New(cfg Config) *L2Announcer {
 	if cfg.Alive == nil {
 		cfg.Alive = func(string) bool { return true }
 	}
@@ -104,8 +104,8 @@ func New(cfg Config) *Keeper {
 	if cfg.Serves == nil {
 		cfg.Serves = func() bool { return true }
 	}
-	return &Keeper{cfg: cfg, log: cfg.Logger, wake: make(trigger, 1), received: make(chan announce.Word, 256), handoverRules: tables{name: handoverTable}, held: map[netip.Addr]*heldAddress{},
-		yielded: map[netip.Addr]bool{}, conns: map[connKey]*announce.Wire{}, lastOwner: map[netip.Addr]string{}, problems: map[netip.Addr]string{},
+	return &L2Announcer{cfg: cfg, log: cfg.Logger, wake: make(trigger, 1), received: make(chan announce.Advertisement, 256), handoverRules: tables{name: handoverTable}, held: map[netip.Addr]*heldAddress{},
+		yielded: map[netip.Addr]bool{}, conns: map[connKey]*announce.Conn{}, lastOwner: map[netip.Addr]string{}, problems: map[netip.Addr]string{},
 		probes: prober{trusted: map[netip.Addr]time.Time{}}, local: localStatus{changed: make(trigger, 1)},
 		state: stateWriter{file: cfg.StateFile, failed: func(err error) {
 			cfg.Logger.Warn("cannot save the held load balancer addresses; they will move when noded restarts", "err", err)
@@ -113,14 +113,14 @@ func New(cfg Config) *Keeper {
 }
 
 // Addresses returns the addresses that this node currently holds.
-func (k *Keeper) Addresses() []netip.Addr {
+func (k *L2Announcer) Addresses() []netip.Addr {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Clone(k.heldAddrs)
 }
 
 // Healthy returns an error that lists the addresses that this node owns but cannot announce.
-func (k *Keeper) Healthy() error {
+func (k *L2Announcer) Healthy() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var out []string
@@ -135,7 +135,7 @@ func (k *Keeper) Healthy() error {
 
 // Run holds and announces addresses until ctx is done. It leaves them assigned, so that the next process can adopt them
 // within Lifetime.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *L2Announcer) Run(ctx context.Context) error {
 	cachesSynced, stop, err := k.cfg.watch(ctx, k.wake)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // renewOnExit gives the next process a full Lifetime to adopt the addresses. It skips those that expired while this
 // process hung, because another node may hold them now.
-func (k *Keeper) renewOnExit(now time.Time) {
+func (k *L2Announcer) renewOnExit(now time.Time) {
 	k.forEachHeld(func(a netip.Addr, h *heldAddress) {
 		if h.releaseAt.IsZero() && now.Before(h.expiresAt) {
 			_ = announce.Put(h.link, a, Lifetime)
@@ -188,7 +188,7 @@ func (k *Keeper) renewOnExit(now time.Time) {
 	})
 }
 
-func (k *Keeper) close() {
+func (k *L2Announcer) close() {
 	for _, w := range k.conns {
 		_ = w.Close()
 	}
@@ -198,7 +198,7 @@ func (k *Keeper) close() {
 
 // reconcile acquires the addresses that this node owns and schedules the release of the others. It returns false if it
 // must be retried.
-func (k *Keeper) reconcile(ctx context.Context, now time.Time) bool {
+func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 	all, err := k.cfg.Nodes.Lister().List(labels.Everything())
 	if err != nil {
 		return false // Listing a cache cannot fail.

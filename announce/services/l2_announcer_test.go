@@ -121,13 +121,13 @@ func testYieldsWithoutControlPlane(t *testing.T, web string) {
 	hosts[0].startAnnouncer(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), loadBalancer("web", dualStack)))
 	mine := hosts[0].link.Attrs().HardwareAddr.String()
 	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
-	var otherConn *announce.Wire
+	var otherConn *announce.Conn
 	hosts[1].inNetns(t, func() (err error) {
-		otherConn, err = announce.Open(hosts[1].link, netip.MustParseAddr(web), func(announce.Word) {})
+		otherConn, err = announce.Open(hosts[1].link, netip.MustParseAddr(web), func(announce.Advertisement) {})
 		return err
 	})
 	defer otherConn.Close()
-	take := func() { must(t, otherConn.Tell(netip.MustParseAddr(web))) }
+	take := func() { must(t, otherConn.Announce(netip.MustParseAddr(web))) }
 	stale := &netlink.Neigh{LinkIndex: hosts[1].link.Attrs().Index, State: netlink.NUD_STALE, IP: net.ParseIP(web), HardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 9}}
 	if err := hosts[1].net.NeighSet(stale); err != nil {
 		t.Fatal(err)
@@ -465,7 +465,7 @@ func TestL2Announcer_ReannouncesAfterConflict(t *testing.T) {
 		k.advance(t, renewInterval)
 		for asks, within := range map[bool]time.Duration{true: releaseDelay, false: 2 * defendDelay} {
 			hosts[1].setStaleNeighbour(t, web)
-			k.onAdvertisement(announce.Word{Addr: netip.MustParseAddr(web), Asks: asks}, k.now)
+			k.onAdvertisement(announce.Advertisement{Addr: netip.MustParseAddr(web), Asks: asks}, k.now)
 			k.advance(t, within)
 			poll.Until(t, time.Minute, "the client has the owner's MAC", func() bool { return hosts[1].cachedMAC(t, web) == hosts[0].link.Attrs().HardwareAddr.String() })
 		}
@@ -528,7 +528,7 @@ func TestL2Announcer_DefenceIsRateLimited(t *testing.T) {
 	h := &heldAddress{announcementsSent: announceCount}
 	k.held[a] = h
 	for end := now.Add(time.Minute); now.Before(end); now = now.Add(announceInterval) {
-		k.onConflict(announce.Word{Addr: a, From: net.HardwareAddr{2, 0, 0, 0, 0, 9}}, now)
+		k.onConflict(announce.Advertisement{Addr: a, From: net.HardwareAddr{2, 0, 0, 0, 0, 9}}, now)
 		if h.announcementsSent < announceCount && !now.Before(h.announceAt) {
 			h.announcementsSent++
 			defences++
@@ -591,7 +591,7 @@ func TestL2Announcer_FailoverAfterEarlierYield(t *testing.T) {
 	k := h.manualAnnouncer(t, "a", func(n string) bool { return n != dead }, loadBalancer("web", nil), "a")
 	k.cfg.Heard = func() bool { return apiReachable }
 	k.advance(t, renewInterval)
-	k.onAdvertisement(announce.Word{Addr: netip.MustParseAddr(web)}, k.now)
+	k.onAdvertisement(announce.Advertisement{Addr: netip.MustParseAddr(web)}, k.now)
 	if k.advance(t, renewInterval); h.lifetimeOf(t, web) > 0 {
 		t.Fatal("the node still holds the address, want it yielded")
 	}

@@ -36,7 +36,7 @@ type host struct {
 	link netlink.Link
 	// apiUnreachable simulates the loss of the control plane. announcer is the L2Announcer that runs on the host.
 	apiUnreachable atomic.Bool
-	announcer      *Keeper
+	announcer      *L2Announcer
 	configure      func(*Config) // optionally adjusts the announcer's Config
 }
 
@@ -241,7 +241,7 @@ func (h *host) setStaleNeighbour(t *testing.T, addr string) {
 
 // manualAnnouncer is an L2Announcer whose caches and clock the test controls.
 type manualAnnouncer struct {
-	*Keeper
+	*L2Announcer
 	host *host
 	now  time.Time
 }

@@ -89,12 +89,12 @@ func (p *prober) needed(c serviceAddress, link netlink.Link, previousOwner strin
 
 // runProbes sends the probes that are due and acquires the free addresses. It returns the next deadline, no later than
 // next.
-func (k *Keeper) runProbes(now, next time.Time) time.Time {
+func (k *L2Announcer) runProbes(now, next time.Time) time.Time {
 	for a, p := range k.probes.active {
 		switch {
 		case now.Before(p.next):
 		case p.unanswered < probeCount:
-			_ = k.send(p.link, a, (*announce.Wire).Ask) // A failed send counts as no reply.
+			_ = k.send(p.link, a, (*announce.Conn).Probe) // A failed send counts as no reply.
 			p.unanswered, p.next = p.unanswered+1, now.Add(probeInterval)
 		case !announce.HasLink(p.link): // Without a link, no machine received the probes.
 			delete(k.probes.active, a)
@@ -116,7 +116,7 @@ func (k *Keeper) runProbes(now, next time.Time) time.Time {
 }
 
 // onProbeReply handles a machine's answer to a probe.
-func (k *Keeper) onProbeReply(p *probe, w announce.Word, now time.Time) {
+func (k *L2Announcer) onProbeReply(p *probe, w announce.Advertisement, now time.Time) {
 	node, _ := k.nodeByMAC(p.link, w.From)
 	switch {
 	case node.name == "":
@@ -133,7 +133,7 @@ func (k *Keeper) onProbeReply(p *probe, w announce.Word, now time.Time) {
 }
 
 // conflicts lists the machines outside the cluster that use addresses which this node is chosen for.
-func (k *Keeper) conflicts(now time.Time) map[netip.Addr]string {
+func (k *L2Announcer) conflicts(now time.Time) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
 	for a, p := range k.probes.active {
 		if p.conflict.active(now) {

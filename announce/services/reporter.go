@@ -74,7 +74,7 @@ func (s *localStatus) fill(r *pool.NodeReport) bool {
 
 // ReporterConfig is what a Reporter needs.
 type ReporterConfig struct {
-	Keeper *Keeper
+	Keeper *L2Announcer
 	Nodes  typedcore.NodeInterface
 	BootID string
 	// Ignore are the cluster's networks of pods and Services, of which no pool gives addresses.

@@ -127,7 +127,7 @@ func (s clusterSnapshot) unannotatedService(a netip.Addr) *corev1.Service {
 
 // bgpPoolFor returns the pool that determines the routers and communities for an address, or nil if the address must
 // not be advertised. The annotation alone is not trusted, because the Service's owner can write it.
-func (s clusterSnapshot) bgpPoolFor(g pool.Given) *addressPool {
+func (s clusterSnapshot) bgpPoolFor(g pool.Allocation) *addressPool {
 	p := s.pools[g.Pool]
 	if p == nil || !g.Way.Routed() || !slices.Contains(p.Spec.Announce, "BGP") {
 		return nil

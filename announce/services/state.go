@@ -17,7 +17,7 @@ import (
 )
 
 // saveState publishes the held addresses and stores them for the next process.
-func (k *Keeper) saveState() {
+func (k *L2Announcer) saveState() {
 	all := slices.SortedFunc(maps.Keys(k.held), netip.Addr.Compare)
 	k.mu.Lock()
 	k.heldAddrs = all
@@ -75,7 +75,7 @@ func (w *stateWriter) flush() {
 func (w *stateWriter) wait() { w.writing.Wait() }
 
 // adopt takes over the addresses of the previous process that have not expired. Other nodes hold the rest by now.
-func (k *Keeper) adopt() {
+func (k *L2Announcer) adopt() {
 	all, err := readState[map[netip.Addr]string](k.cfg.StateFile)
 	if err != nil {
 		k.log.Warn("cannot read which load balancer addresses this node held before the restart", "err", err)

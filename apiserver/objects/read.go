@@ -244,7 +244,7 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 		return err
 	}
 	r.metrics.recordList(f.index, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
-	if len(selected) > 0 && r.canEncodeItems() && splice.Take(ctx, r.c.Name, listItems{r, selected}) {
+	if len(selected) > 0 && r.canEncodeItems() && splice.SetItems(ctx, r.c.Name, listItems{r, selected}) {
 		selected = nil
 	}
 	if err := r.fill(ctx, list, selected); err != nil {

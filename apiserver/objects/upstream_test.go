@@ -109,7 +109,7 @@ func (f endpoint) serve(ctx context.Context, w http.ResponseWriter, query string
 	r := httptest.NewRequestWithContext(request.WithRequestInfo(ctx, info), http.MethodGet, "/things?"+query, nil)
 	r.Header = header
 	both := registry{f.scope.TableConvertor, f.storage, f.rig, events}
-	splice.Offer(handlers.ListResource(both, both, f.scope, false, 0)).ServeHTTP(w, r)
+	splice.Middleware(handlers.ListResource(both, both, f.scope, false, 0)).ServeHTTP(w, r)
 }
 
 func accepting(mediaType string) http.Header { return http.Header{"Accept": {mediaType}} }

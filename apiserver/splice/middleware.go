@@ -33,7 +33,7 @@ type writerKey struct{}
 
 // SetItems registers items for the response to the request of ctx. If it returns true, the caller must return an empty
 // list.
-func Take(ctx context.Context, resource schema.GroupResource, items Items) bool {
+func SetItems(ctx context.Context, resource schema.GroupResource, items Items) bool {
 	w, ok := ctx.Value(writerKey{}).(*writer)
 	if !ok || w.items != nil || w.info.APIGroup != resource.Group || w.info.Resource != resource.Resource {
 		return false
@@ -43,7 +43,7 @@ func Take(ctx context.Context, resource schema.GroupResource, items Items) bool 
 }
 
 // Middleware enables splicing for eligible list requests. It belongs between authorization and the API handlers.
-func Offer(next http.Handler) http.Handler {
+func Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		info, ok := request.RequestInfoFrom(r.Context())
 		if !ok || !info.IsResourceRequest || info.Verb != "list" || info.Subresource != "" || !canSplice(r) {

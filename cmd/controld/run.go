@@ -27,7 +27,7 @@ command.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := peer.LoadConfig(f.config)
 			if err != nil {
-				return peer.Owned(err, cfg.StateDir)
+				return peer.WithOwnershipHint(err, cfg.StateDir)
 			}
 			var level slog.LevelVar
 			set := func(s string) {
@@ -45,7 +45,7 @@ command.`,
 				for range hup {
 					n, err := peer.LoadConfig(f.config)
 					if err != nil {
-						log.ErrorContext(journal.Asked(c.Context()), "configuration not reloaded", "error", peer.Owned(err, cfg.StateDir))
+						log.ErrorContext(journal.WithoutDeduplication(c.Context()), "configuration not reloaded", "error", peer.WithOwnershipHint(err, cfg.StateDir))
 						continue
 					}
 					set(n.LogLevel)
@@ -55,7 +55,7 @@ command.`,
 			heap.Bound()
 			load := func() (peer.Config, error) { return peer.LoadConfig(f.config) }
 			if err := controlplane.Run(c.Context(), cfg, controlplane.Options{Version: version, Log: log, Load: load}); err != nil {
-				return fmt.Errorf("run: %w", peer.Owned(err, cfg.StateDir))
+				return fmt.Errorf("run: %w", peer.WithOwnershipHint(err, cfg.StateDir))
 			}
 			return nil
 		},

@@ -164,10 +164,10 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 	if err != nil {
 		return err
 	}
-	d := intake.Delivery{Unsigned: unsigned, Codename: codename()}
+	d := intake.Batch{Unsigned: unsigned, Codename: codename()}
 	defer d.Close()
 	d.Trust(keyrings...)
-	if own, err := client.Shelf(ctx); err == nil && own.Error == "" {
+	if own, err := client.BlobStoreStatus(ctx); err == nil && own.Error == "" {
 		d.Limit = 2*(own.Used+own.Room) + 1<<30 // a compressed bundle may hold compressed archives, and both are expanded
 	}
 	// Exit directly on an interrupt: reading a large bundle ignores the context, and there is nothing to clean up.
@@ -191,7 +191,7 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 	for _, size := range sizes {
 		all += size
 	}
-	if err := client.Give(ctx, sizes, func(sum digest.Digest) (supply.Content, error) { return io.NopCloser(d.Blobs[sum].Reader()), nil }); err != nil {
+	if err := client.PushBlobs(ctx, sizes, func(sum digest.Digest) (supply.Content, error) { return io.NopCloser(d.Blobs[sum].Reader()), nil }); err != nil {
 		return fmt.Errorf("nothing was added: %w", err)
 	}
 	if err := client.Add(ctx, d.Items); err != nil {

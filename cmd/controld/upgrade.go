@@ -21,7 +21,7 @@ import (
 )
 
 func getUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) {
-	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, (*upgrade.Sent)(&p))
+	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, (*upgrade.CompactProgress)(&p))
 	return p, err
 }
 
@@ -29,7 +29,7 @@ func getUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) 
 // progress.
 func postAndWatchUpgrade(c *cobra.Command, path string, request any) error {
 	var p upgrade.Progress
-	if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, (*upgrade.Sent)(&p)); err != nil {
+	if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, (*upgrade.CompactProgress)(&p)); err != nil {
 		return err
 	}
 	return watchUpgrade(c.Context(), c.OutOrStdout(), p)
@@ -177,13 +177,13 @@ func describeStage(p upgrade.Plan) string {
 		return prefix + "waiting until the other peers are healthy"
 	}
 	return map[upgrade.Stage]string{
-		upgrade.Look:     "running the preflight check for " + describeTarget(p),
-		upgrade.Snapshot: "taking a snapshot",
-		upgrade.Drain:    prefix + "draining",
-		upgrade.Install:  prefix + "installing " + describeTarget(p),
-		upgrade.Reboot:   prefix + "rebooting",
-		upgrade.Settle:   prefix + "waiting until the cluster is healthy",
-		upgrade.Done:     "done",
+		upgrade.Preflight: "running the preflight check for " + describeTarget(p),
+		upgrade.Snapshot:  "taking a snapshot",
+		upgrade.Drain:     prefix + "draining",
+		upgrade.Install:   prefix + "installing " + describeTarget(p),
+		upgrade.Reboot:    prefix + "rebooting",
+		upgrade.Settle:    prefix + "waiting until the cluster is healthy",
+		upgrade.Done:      "done",
 	}[p.Stage]
 }
 
@@ -215,7 +215,7 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 			p.Waits = []string{"waiting for controld on this host to respond: " + err.Error()}
 		} else if strings.HasPrefix(now.ID, id) {
 			p = now
-		} else if now.Runs() && p.Stage != upgrade.Look {
+		} else if now.Runs() && p.Stage != upgrade.Preflight {
 			return errors.New("this upgrade has ended, and another one has started: see `controld upgrade status`")
 		}
 	}
@@ -236,7 +236,7 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 	why := "\n- " + strings.Join(p.Stopped, "\n- ")
 	switch {
 	case p.Runs():
-	case p.Stopped != nil && p.Stage == upgrade.Look:
+	case p.Stopped != nil && p.Stage == upgrade.Preflight:
 		return codeError{fmt.Errorf("the preflight check failed, and nothing has been changed:%s", why), exitDegraded}
 	case p.Stopped != nil:
 		return codeError{fmt.Errorf("%w after %d of %d steps; the remaining hosts are unchanged:%s\n`controld upgrade` retries, `controld upgrade back` rolls back", errStopped, p.At, len(p.Hosts), why), exitDegraded}

@@ -20,7 +20,7 @@ func TestReset_DeletesVolumesOnlyOnRequest(t *testing.T) {
 	pool := func() disks.Backend {
 		return pools.Open(pools.Config{Pools: []pools.Spec{{Name: disks.DefaultPool}}, StateDir: cfg.StateDir, Log: slog.Default(), Spare: func(int64) int64 { return 0 }})[disks.DefaultPool]
 	}
-	if _, err := pool().Create(t.Context(), disks.Wish{Name: "pvc-1"}); err != nil {
+	if _, err := pool().Create(t.Context(), disks.VolumeSpec{Name: "pvc-1"}); err != nil {
 		t.Fatal(err)
 	}
 	for _, deleteVolumes := range []bool{false, true} {

@@ -64,7 +64,7 @@ func joinCommand(load func() (config.Config, error)) *cobra.Command {
 			}
 			o := bootstrap.Options{
 				Running: func(ctx context.Context) (bootstrap.Running, error) {
-					s, err := noded.Ask(ctx)
+					s, err := noded.GetStatus(ctx)
 					return bootstrap.Running{Changed: s.Changed, Absent: s.Absent}, err
 				},
 				Token: token, Server: server, NodeName: name, Root: cfg.StateDir, Config: cfg.Dir, Force: force,

@@ -179,7 +179,7 @@ func removeVolumes(cfg config.Config) error {
 	if rt != nil {
 		mounter = images.NewMounter(rt, rt.Conn())
 	}
-	m := volumes.New(filepath.Join(cfg.StateDir, "pods"), nil, mounter, nil, slog.Default(), noded.Leftovers(cfg, slog.Default())...)
+	m := volumes.New(filepath.Join(cfg.StateDir, "pods"), nil, mounter, nil, slog.Default(), noded.VolumeKindsForCleanup(cfg, slog.Default())...)
 	m.KubeletPods = noded.KubeletPods
 	var errs []error
 	for _, uid := range m.Pods() {

@@ -38,7 +38,7 @@ Exit codes:
 			if output != "" && output != "json" {
 				return fmt.Errorf("-o %s is not known: use -o json", output)
 			}
-			s, err := noded.Ask(cmd.Context())
+			s, err := noded.GetStatus(cmd.Context())
 			var problems []string
 			if err != nil {
 				s, problems = offline(load, err)
@@ -83,7 +83,7 @@ func offline(load func() (config.Config, error), cause error) (noded.Status, []s
 	pair, err := paths.LoadClient()
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			return s, []string{bootstrap.Stateless(cfg.StateDir, cfg.Dir).Error()}
+			return s, []string{bootstrap.MissingStateError(cfg.StateDir, cfg.Dir).Error()}
 		}
 		return s, []string{err.Error()}
 	}
@@ -110,7 +110,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 			row("swap", "%s: %s", strings.Join(s.Swaps, ", "), bootstrap.SwapAdvice())
 		}
 		row("pods", "%d running of %d, from %s", s.PodsRunning, s.Pods, orDash(cmp.Or(strings.Join(s.PodCIDRs, " "), s.PodCIDR)))
-		if s.Networks.Whole() == nil {
+		if s.Networks.CheckComplete() == nil {
 			row("networks", "%s", s.Networks)
 		}
 		poolRows(s.Pools, row)
@@ -135,7 +135,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 		row("configuration", "changed in the file but not yet in effect: %s: run `systemctl restart noded`; pods keep running", strings.Join(s.Changed, ", "))
 	}
 	if s.Joined {
-		row("certificates", "client until %s, serving until %s", noded.Day(s.ClientCert), noded.Day(s.ServingCert))
+		row("certificates", "client until %s, serving until %s", noded.FormatTime(s.ClientCert), noded.FormatTime(s.ServingCert))
 	}
 	w.Flush()
 	for _, p := range problems {

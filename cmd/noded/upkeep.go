@@ -29,7 +29,7 @@ assigned to this host. noded-upkeep.service runs this command automatically.`,
 // checkServing is the health check after an upgrade. It requires only that noded can run pods and that the Node is
 // Ready.
 func checkServing(ctx context.Context) error {
-	s, err := noded.Ask(ctx)
+	s, err := noded.GetStatus(ctx)
 	if err != nil {
 		return err
 	}

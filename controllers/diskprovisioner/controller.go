@@ -47,7 +47,7 @@ type controller struct {
 	capacities    runtime.Index[*storagev1.CSIStorageCapacity] // by node
 	volumesByNode runtime.Index[*corev1.PersistentVolume]      // this driver's PVs, by node
 	queue         runtime.Queue
-	events        *runtime.Notices
+	events        *runtime.DedupRecorder
 	clock         clock.PassiveClock
 	elapsed       *elapsed.Record
 
@@ -84,7 +84,7 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 	c := &controller{
 		client: d.Client, dynamic: custom, disks: nodes, claims: claims.Lister(), volumes: volumes.Lister(), nodes: core.Nodes().Lister(),
 		classes: classes.Lister(), drivers: storage.CSIDrivers().Lister(), csiNodes: csiNodes.Lister(),
-		queue: q, events: runtime.NewNotices(d.Recorder), clock: d.Clock, elapsed: d.Elapsed,
+		queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsed: d.Elapsed,
 		attempts: map[string]attempt{}, pools: map[string][]disks.Pool{}, backoffs: map[types.UID]map[string]time.Time{}, orphans: map[string]nodeOrphans{},
 	}
 	var err error
@@ -276,13 +276,13 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 
 // recordEvent records an event on a PVC. Warnings are also recorded on the pending pods that use the PVC.
 func (c *controller) recordEvent(claim *corev1.PersistentVolumeClaim, kind, reason, message string) {
-	c.events.Say(claim, kind, reason, message)
+	c.events.Record(claim, kind, reason, message)
 	if kind != corev1.EventTypeWarning {
 		return
 	}
 	for _, pod := range c.pods.Naming(claim.Namespace, claim.Name) { // a pod may be newer than the PVC's event
 		if pod.Status.Phase == corev1.PodPending {
-			c.events.SayOf(pod, claim.Name, kind, reason, "claim "+claim.Name+": "+message)
+			c.events.RecordTopic(pod, claim.Name, kind, reason, "claim "+claim.Name+": "+message)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		return 0, err
 	}
 	if marked != claim {
-		c.events.Say(claim, corev1.EventTypeNormal, "Resizing", fmt.Sprintf("node %s is expanding volume %s to %s", name, v.Name, disks.Bytes(to.Value())))
+		c.events.Record(claim, corev1.EventTypeNormal, "Resizing", fmt.Sprintf("node %s is expanding volume %s to %s", name, v.Name, disks.Bytes(to.Value())))
 	}
 	claim = marked
 	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -117,7 +117,7 @@ func (c *controller) recordExpansion(ctx context.Context, claim *corev1.Persiste
 	if needsNodeResize {
 		_, err := c.setResizeStatus(ctx, claim, corev1.PersistentVolumeClaimNodeResizePending, nil, corev1.PersistentVolumeClaimFileSystemResizePending,
 			"Waiting for user to (re-)start a pod to finish file system resize of volume on node.")
-		c.events.Say(claim, corev1.EventTypeNormal, "FileSystemResizeRequired", "Require file system resize of volume on node")
+		c.events.Record(claim, corev1.EventTypeNormal, "FileSystemResizeRequired", "Require file system resize of volume on node")
 		return err
 	}
 	done := claim.DeepCopy()
@@ -127,7 +127,7 @@ func (c *controller) recordExpansion(ctx context.Context, claim *corev1.Persiste
 	if _, err := c.client.CoreV1().PersistentVolumeClaims(claim.Namespace).UpdateStatus(ctx, done, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("write the size of claim %s/%s: %w", claim.Namespace, claim.Name, err)
 	}
-	c.events.Say(claim, corev1.EventTypeNormal, "VolumeResizeSuccessful", "Resize volume succeeded")
+	c.events.Record(claim, corev1.EventTypeNormal, "VolumeResizeSuccessful", "Resize volume succeeded")
 	return nil
 }
 

@@ -75,10 +75,10 @@ func (c *controller) explainMissing(node, handle string) string {
 		return fmt.Sprintf("on node %s, %s", node, pools[i].Message)
 	}
 	volumes, err := c.disks.Volumes(ctx, node)
-	if err != nil || slices.ContainsFunc(volumes, func(v disks.Listed) bool { return v.Handle == handle }) {
+	if err != nil || slices.ContainsFunc(volumes, func(v disks.VolumeInfo) bool { return v.Handle == handle }) {
 		return ""
 	}
-	return disks.Lost(handle, node, pools[i].Where)
+	return disks.MissingVolumeMessage(handle, node, pools[i].Where)
 }
 
 // explainBound reports why the volume of a bound PVC is unavailable or cannot be expanded.

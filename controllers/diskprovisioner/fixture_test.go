@@ -37,8 +37,8 @@ type fixture struct {
 	call    func(method string, answer proto.Message) error
 }
 
-func (f *fixture) Pools(context.Context, string) ([]disks.Pool, error)   { return f.pools, nil }
-func (*fixture) Volumes(context.Context, string) ([]disks.Listed, error) { return nil, nil }
+func (f *fixture) Pools(context.Context, string) ([]disks.Pool, error)       { return f.pools, nil }
+func (*fixture) Volumes(context.Context, string) ([]disks.VolumeInfo, error) { return nil, nil }
 func (f *fixture) Call(_ context.Context, _, method string, _, answer proto.Message) error {
 	if f.call == nil {
 		return errors.New("unexpected call of " + method)

@@ -24,7 +24,7 @@ type Nodes interface {
 	// Pools returns the pools of a node.
 	Pools(ctx context.Context, node string) ([]disks.Pool, error)
 	// Volumes returns all volumes on a node's disks, except those in unavailable pools.
-	Volumes(ctx context.Context, node string) ([]disks.Listed, error)
+	Volumes(ctx context.Context, node string) ([]disks.VolumeInfo, error)
 	// Call invokes one of disks.Methods on a node.
 	Call(ctx context.Context, node, method string, request, response proto.Message) error
 }
@@ -40,7 +40,7 @@ func (p proxy) Pools(ctx context.Context, node string) ([]disks.Pool, error) {
 	return all.Pools, err
 }
 
-func (p proxy) Volumes(ctx context.Context, node string) ([]disks.Listed, error) {
+func (p proxy) Volumes(ctx context.Context, node string) ([]disks.VolumeInfo, error) {
 	var all disks.Volumes
 	err := p.get(ctx, node, "volumes", &all)
 	return all.Volumes, err

@@ -70,7 +70,7 @@ func (c *controller) findOrphanSnapshots(ctx context.Context, node *corev1.Node)
 	known, found, err := c.knownSnapshots(ctx, node.Name)
 	if apierrors.IsNotFound(err) {
 		c.orphanSnapshots.set(node.Name, now)
-		c.events.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound", fmt.Sprintf(
+		c.events.RecordTopic(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound", fmt.Sprintf(
 			"its pools hold %d volume snapshots, but the cluster has no VolumeSnapshot CRDs: install external-snapshotter to list or delete them", len(onDisk.GetEntries())))
 		return nil
 	}
@@ -95,7 +95,7 @@ func (c *controller) findOrphanSnapshots(ctx context.Context, node *corev1.Node)
 		found++
 		object := c.foundSnapshot(entry.GetSnapshot(), node.Name)
 		if _, err := c.dynamic.Resource(contents).Create(ctx, object, metav1.CreateOptions{}); err == nil {
-			c.events.SayOf(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound",
+			c.events.RecordTopic(node, "snapshots", corev1.EventTypeWarning, "SnapshotsFound",
 				"it has volume snapshots that the cluster did not know; they are kept, see `kubectl get volumesnapshotcontents -l "+foundKey+"`")
 		} else if !apierrors.IsAlreadyExists(err) {
 			errs = append(errs, fmt.Errorf("create an object for snapshot %s on node %s: %w", handle, node.Name, err))

@@ -68,7 +68,7 @@ func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 		known[v.Spec.CSI.VolumeHandle] = true
 	}
 	current := nodeOrphans{lastScan: c.clock.Now(), firstSeen: map[string]time.Time{}}
-	var due []disks.Listed
+	var due []disks.VolumeInfo
 	for _, v := range all {
 		if _, _, err := disks.ParseHandle(v.Handle); err != nil || v.Size <= 0 || known[v.Handle] {
 			continue
@@ -93,7 +93,7 @@ func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 
 // handleOrphans deletes orphans that are empty and superseded, and creates a PV for the others. It reads from the API
 // server because the caches may be stale.
-func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due []disks.Listed) error {
+func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due []disks.VolumeInfo) error {
 	// List PVCs first: a PVC that is bound meanwhile is then seen either unbound or together with its PV.
 	claims, err := c.client.CoreV1().PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -133,7 +133,7 @@ func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due [
 		case orphanMayHoldData:
 		}
 		if found++; found > maxOrphanPVs {
-			c.events.Say(node, corev1.EventTypeWarning, "VolumesFound", fmt.Sprintf("the node has more than %d volumes without a PersistentVolume: the rest are not listed", maxOrphanPVs))
+			c.events.Record(node, corev1.EventTypeWarning, "VolumesFound", fmt.Sprintf("the node has more than %d volumes without a PersistentVolume: the rest are not listed", maxOrphanPVs))
 			continue
 		}
 		object := c.orphanPV(v, node.Name, taken)
@@ -141,7 +141,7 @@ func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due [
 		switch {
 		case err == nil:
 			taken[created.Name] = true
-			c.events.Say(created, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, node.Name))
+			c.events.Record(created, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, node.Name))
 		case !apierrors.IsAlreadyExists(err):
 			errs = append(errs, fmt.Errorf("create a PV for volume %s on node %s: %w", v.Handle, node.Name, err))
 		}
@@ -178,7 +178,7 @@ const (
 )
 
 // classifyOrphan classifies a volume on a node, given all PVs and PVCs of the cluster.
-func classifyOrphan(v disks.Listed, node, cluster string, volumes []corev1.PersistentVolume, claims []corev1.PersistentVolumeClaim) orphanKind {
+func classifyOrphan(v disks.VolumeInfo, node, cluster string, volumes []corev1.PersistentVolume, claims []corev1.PersistentVolumeClaim) orphanKind {
 	for i := range volumes {
 		if pv := &volumes[i]; isLocalVolume(pv) && pv.Spec.CSI.VolumeHandle == v.Handle && (nodeOf(pv) == node || nodeOf(pv) == "") {
 			return orphanExpected
@@ -232,7 +232,7 @@ func (c *controller) clusterID(ctx context.Context) (string, error) {
 }
 
 // orphanPV builds the PV for an orphan. The PV is Released, as if its PVC had been deleted, and has the Retain policy.
-func (c *controller) orphanPV(v disks.Listed, node string, taken map[string]bool) *corev1.PersistentVolume {
+func (c *controller) orphanPV(v disks.VolumeInfo, node string, taken map[string]bool) *corev1.PersistentVolume {
 	poolName, name, _ := strings.Cut(v.Handle, "/")
 	if len(validation.IsDNS1123Subdomain(name)) > 0 || taken[name] {
 		name = fmt.Sprintf("found-%x", sha256.Sum256([]byte(node+"/"+v.Handle)))[:38]

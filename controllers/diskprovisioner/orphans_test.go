@@ -43,29 +43,29 @@ func volumeOn(node, name, claim string) *corev1.PersistentVolume {
 
 func TestClassifyOrphan_SupersededOnlyIfPVCHasAnother(t *testing.T) {
 	type all = []apiruntime.Object
-	blank := disks.Listed{Handle: "default/pvc-1", Size: 1 << 30, FSType: "ext4", Owner: disks.Owner{Cluster: "here", Claim: "default/of-1"}, Blank: true}
-	with := func(f func(*disks.Listed)) disks.Listed { v := blank; f(&v); return v }
+	blank := disks.VolumeInfo{Handle: "default/pvc-1", Size: 1 << 30, FSType: "ext4", Owner: disks.Owner{Cluster: "here", Claim: "default/of-1"}, Blank: true}
+	with := func(f func(*disks.VolumeInfo)) disks.VolumeInfo { v := blank; f(&v); return v }
 	elsewhere := all{claimOf("1", "pvc-1-1"), volumeOn("b", "pvc-1-1", "1")}
 	for name, c := range map[string]struct {
-		v        disks.Listed
+		v        disks.VolumeInfo
 		existing all
 		want     orphanKind
 	}{
 		"PVC has another volume":            {blank, elsewhere, orphanSuperseded},
 		"PVC has another driver's volume":   {blank, all{claimOf("1", "nfs"), &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "nfs"}, Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: "1"}}}}, orphanSuperseded},
-		"a later attempt":                   {with(func(v *disks.Listed) { v.Handle = "default/pvc-1-2" }), elsewhere, orphanSuperseded},
-		"written to":                        {with(func(v *disks.Listed) { v.Blank = false }), elsewhere, orphanMayHoldData},
-		"of another cluster":                {with(func(v *disks.Listed) { v.Owner.Cluster = "there" }), elsewhere, orphanMayHoldData},
-		"no owner cluster":                  {with(func(v *disks.Listed) { v.Owner.Cluster = "" }), elsewhere, orphanMayHoldData},
+		"a later attempt":                   {with(func(v *disks.VolumeInfo) { v.Handle = "default/pvc-1-2" }), elsewhere, orphanSuperseded},
+		"written to":                        {with(func(v *disks.VolumeInfo) { v.Blank = false }), elsewhere, orphanMayHoldData},
+		"of another cluster":                {with(func(v *disks.VolumeInfo) { v.Owner.Cluster = "there" }), elsewhere, orphanMayHoldData},
+		"no owner cluster":                  {with(func(v *disks.VolumeInfo) { v.Owner.Cluster = "" }), elsewhere, orphanMayHoldData},
 		"PVC is pending":                    {blank, all{claimOf("1", "")}, orphanExpected},
-		"PVC is pending, volume written to": {with(func(v *disks.Listed) { v.Blank = false }), all{claimOf("1", "")}, orphanExpected},
+		"PVC is pending, volume written to": {with(func(v *disks.VolumeInfo) { v.Blank = false }), all{claimOf("1", "")}, orphanExpected},
 		"its claim is gone, or newer":       {blank, all{claimOf("2", "")}, orphanMayHoldData},
 		"PVC lost its PV":                   {blank, all{claimOf("1", "pvc-1")}, orphanMayHoldData},
 		"PVC's PV is bound to another PVC":  {blank, all{claimOf("1", "pvc-9"), volumeOn("b", "pvc-9", "9")}, orphanMayHoldData},
 		"its host has a new name":           {blank, all{claimOf("1", "pvc-1"), volumeOn("old", "pvc-1", "1")}, orphanMayHoldData},
 		"has a PV":                          {blank, all{volumeOn("a", "pvc-1", "1")}, orphanExpected},
 		"has a PV without node affinity":    {blank, all{volumeOn("", "pvc-1", "1")}, orphanExpected},
-		"made by hand":                      {disks.Listed{Handle: "default/db", Blank: true}, nil, orphanMayHoldData},
+		"made by hand":                      {disks.VolumeInfo{Handle: "default/db", Blank: true}, nil, orphanMayHoldData},
 	} {
 		var volumes []corev1.PersistentVolume
 		var claims []corev1.PersistentVolumeClaim
@@ -88,14 +88,14 @@ func TestClassifyOrphan_SupersededOnlyIfPVCHasAnother(t *testing.T) {
 
 // fakeDisk implements Nodes for a single node.
 type fakeDisk struct {
-	volumes  map[string]disks.Listed
+	volumes  map[string]disks.VolumeInfo
 	onDelete func(handle string) error // called before each deletion
 	listErr  error
 }
 
 func (*fakeDisk) Pools(context.Context, string) ([]disks.Pool, error) { return nil, nil }
 
-func (d *fakeDisk) Volumes(context.Context, string) ([]disks.Listed, error) {
+func (d *fakeDisk) Volumes(context.Context, string) ([]disks.VolumeInfo, error) {
 	return slices.Collect(maps.Values(d.volumes)), d.listErr
 }
 
@@ -123,7 +123,7 @@ func newOrphanScanner(t *testing.T, d *fakeDisk, existing ...apiruntime.Object) 
 	t.Helper()
 	k := runtimetest.New(t, append(existing, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "here"}})...)
 	now := runtimetest.NewClock(time.Now())
-	c := &controller{client: k.Clientset, disks: d, queue: noQueue{}, events: runtime.NewNotices(k.Events), clock: now, orphans: map[string]nodeOrphans{},
+	c := &controller{client: k.Clientset, disks: d, queue: noQueue{}, events: runtime.NewDedupRecorder(k.Events), clock: now, orphans: map[string]nodeOrphans{},
 		classes: k.Informers.Storage().V1().StorageClasses().Lister()}
 	var err error
 	if c.volumesByNode, err = runtime.NewIndex(k.Informers.Core().V1().PersistentVolumes().Informer(), "disks-node", func(*corev1.PersistentVolume) []string { return nil }); err != nil {
@@ -169,7 +169,7 @@ func checkVolumes(t *testing.T, k *runtimetest.Cluster, d *fakeDisk, wantOnDisk,
 }
 
 func diskWithVolume(handle string, blank bool) *fakeDisk {
-	return &fakeDisk{volumes: map[string]disks.Listed{handle: {Handle: handle, Size: 1 << 30, FSType: "ext4", Owner: disks.Owner{Cluster: "here", Claim: "default/of-1"}, Blank: blank}}}
+	return &fakeDisk{volumes: map[string]disks.VolumeInfo{handle: {Handle: handle, Size: 1 << 30, FSType: "ext4", Owner: disks.Owner{Cluster: "here", Claim: "default/of-1"}, Blank: blank}}}
 }
 
 func claimBoundElsewhere() []apiruntime.Object {
@@ -293,7 +293,7 @@ func TestScanOrphans_IncompleteInputChangesNothing(t *testing.T) {
 // Neither a failed deletion nor an invalid entry in the node's listing blocks the other orphans.
 func TestScanOrphans_ContinuesAfterFailure(t *testing.T) {
 	d := diskWithVolume("default/pvc-1", true)
-	for handle, v := range map[string]disks.Listed{
+	for handle, v := range map[string]disks.VolumeInfo{
 		"default/pvc-1-2": {Owner: disks.Owner{Cluster: "here"}, Blank: true}, "default/used": {Owner: disks.Owner{Claim: "a/b/c"}}, "default/Upper_Case": {},
 		"../etc": {}, "default/minus": {Size: -1},
 	} {

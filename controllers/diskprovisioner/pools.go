@@ -74,7 +74,7 @@ func (c *controller) reconcileNode(ctx context.Context, name string) (time.Durat
 		return 0, nil // the scheduler skips the node, and it is polled when it is ready again
 	}
 	if err := c.refreshPools(ctx, name, false); err != nil {
-		c.events.Say(node, corev1.EventTypeWarning, "PoolsUnknown", "cannot query the node's storage pools: "+errorMessage(err))
+		c.events.Record(node, corev1.EventTypeWarning, "PoolsUnknown", "cannot query the node's storage pools: "+errorMessage(err))
 	} else if err := errors.Join(c.scanOrphans(ctx, node), c.findOrphanSnapshots(ctx, node)); err != nil {
 		return 0, err
 	}

@@ -45,7 +45,7 @@ func (c *controller) reconcileVolume(ctx context.Context, name string) (time.Dur
 		runtime.DropFinalizer(next, finalizer)
 		return 0, c.updateVolume(ctx, next)
 	case volumeUndeletable:
-		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", "cannot delete the volume because its node affinity does not select a node by disks.tripod.dev/node: "+
+		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", "cannot delete the volume because its node affinity does not select a node by disks.tripod.dev/node: "+
 			"set its reclaim policy to Retain, and delete it")
 	case volumeDelete:
 		return c.deleteVolume(ctx, v)
@@ -71,7 +71,7 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 	case err != nil:
 		return 0, err
 	case !ready(node):
-		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is not ready: the volume will be deleted when the node is ready again. If the host is permanently lost, delete the node", name))
+		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is not ready: the volume will be deleted when the node is ready again. If the host is permanently lost, delete the node", name))
 		return 0, nil // the PV is queued again when the node becomes ready
 	}
 	if due, err := c.confirmDeletion(ctx, v); err != nil || !due {
@@ -79,14 +79,14 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 	}
 	others := c.volumesByNode.Get(name)
 	if i := slices.IndexFunc(others, func(o *corev1.PersistentVolume) bool { return sameVolume(o, v) && decideVolume(o) != volumeDelete }); i >= 0 {
-		c.events.Say(v, corev1.EventTypeNormal, "VolumeKept", fmt.Sprintf("the data on node %s is kept because PV %s also refers to it", name, others[i].Name))
+		c.events.Record(v, corev1.EventTypeNormal, "VolumeKept", fmt.Sprintf("the data on node %s is kept because PV %s also refers to it", name, others[i].Name))
 		return 0, c.deletePV(ctx, v)
 	}
 	if isPlaceholder(v) {
 		gone, err := c.deleteUntouched(ctx, name, v.Spec.CSI.VolumeHandle)
 		switch {
 		case err != nil:
-			c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
+			c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
 			return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 		case !gone:
 			return 0, c.retainPlaceholder(ctx, v, name)
@@ -101,11 +101,11 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		if !c.poolAvailable(name, v.Spec.CSI.VolumeHandle) {
 			kind, reason = corev1.EventTypeWarning, "VolumeFailedDelete"
 		}
-		c.events.Say(v, kind, reason, errorMessage(err)+"; retrying")
+		c.events.Record(v, kind, reason, errorMessage(err)+"; retrying")
 		return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 	}
 	if err != nil && status.Code(err) != codes.NotFound {
-		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
+		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
 		return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 	}
 	c.queue.AddAfter(nodeKeyPrefix+name, refreshDelay)
@@ -137,7 +137,7 @@ func (c *controller) retainPlaceholder(ctx context.Context, v *corev1.Persistent
 	if err := c.updateVolume(ctx, next); err != nil {
 		return err
 	}
-	c.events.Say(v, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, node))
+	c.events.Record(v, corev1.EventTypeWarning, "VolumeFound", fmt.Sprintf(orphanFoundMessage, node))
 	return nil
 }
 
@@ -175,7 +175,7 @@ func (c *controller) deleteWithoutNode(ctx context.Context, v *corev1.Persistent
 	if err != nil && v.DeletionTimestamp == nil {
 		next := v.DeepCopy()
 		metav1.SetMetaDataAnnotation(&next.ObjectMeta, nodeGoneKey, c.clock.Now().UTC().Format(time.RFC3339))
-		c.events.Say(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is gone, and with it the disk of this volume. If the host joins again within a day, the volume is deleted there; "+
+		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is gone, and with it the disk of this volume. If the host joins again within a day, the volume is deleted there; "+
 			"run `kubectl delete pv %s` to stop waiting", node, v.Name))
 		return nodeGoneTimeout, c.updateVolume(ctx, next)
 	}
@@ -184,7 +184,7 @@ func (c *controller) deleteWithoutNode(ctx context.Context, v *corev1.Persistent
 			return left, nil
 		}
 	}
-	c.events.Say(v, corev1.EventTypeWarning, "VolumeForgotten", fmt.Sprintf("node %s is gone: the data of volume %s was not deleted. If the host rejoins, the volume still uses space in the pool", node, v.Spec.CSI.VolumeHandle))
+	c.events.Record(v, corev1.EventTypeWarning, "VolumeForgotten", fmt.Sprintf("node %s is gone: the data of volume %s was not deleted. If the host rejoins, the volume still uses space in the pool", node, v.Spec.CSI.VolumeHandle))
 	return 0, c.deletePV(ctx, v)
 }
 

@@ -120,7 +120,7 @@ type announcers struct {
 // explain says why some of a Service's addresses are not announced, or returns "". Unless endpoints is empty, only those
 // nodes count. A Service without any ready pod gets no explanation here: every Service starts that way. Nor does one
 // in a new cluster, before the first node has reported its status.
-func (x announcers) explain(given []pool.Given, endpoints map[string]bool) string {
+func (x announcers) explain(given []pool.Allocation, endpoints map[string]bool) string {
 	if !slices.ContainsFunc(x.nodes, func(n nodeState) bool { return len(n.Status.Conditions) > 0 }) {
 		return ""
 	}
@@ -139,7 +139,7 @@ type requirement struct {
 	otherwise string
 }
 
-func (x announcers) obstacle(g pool.Given, endpoints map[string]bool) string {
+func (x announcers) obstacle(g pool.Allocation, endpoints map[string]bool) string {
 	needs := []requirement{
 		{func(n nodeState) bool { return isReady(n.Node) }, "no node is Ready: see `kubectl get nodes`"},
 		{func(n nodeState) bool { return len(endpoints) == 0 || endpoints[n.Name] }, "externalTrafficPolicy is Local, and no Ready node has a pod of the Service"},

@@ -91,7 +91,7 @@ func TestAnnouncers_ExplainWhyNoNodeAnnounces(t *testing.T) {
 		"peer of another family": {nodes: []*corev1.Node{good}, way: pool.BGP, peers: []bgpPeer{{nodes: labels.Everything(), families: []string{"IPv6"}}}, want: "ipFamilies"},
 	} {
 		all := announcers{nodes: new(nodeStates).update(x.nodes), pools: []*addressPool{{name: "office"}}, peers: x.peers}
-		got := all.explain([]pool.Given{{Addr: addr, Pool: "office", Way: x.way}}, x.endpoints)
+		got := all.explain([]pool.Allocation{{Addr: addr, Pool: "office", Way: x.way}}, x.endpoints)
 		if !strings.Contains(got, x.want) || (got == "") != (x.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, x.want)
 		}

@@ -32,8 +32,8 @@ func (p *addressPool) withPoolName(problems []string) (out []string) {
 	return out
 }
 
-func (p *addressPool) assignment(a netip.Addr) pool.Given {
-	return pool.Given{Addr: a, Pool: p.name, Way: p.announceMode}
+func (p *addressPool) assignment(a netip.Addr) pool.Allocation {
+	return pool.Allocation{Addr: a, Pool: p.name, Way: p.announceMode}
 }
 
 func (p *addressPool) contains(a netip.Addr) bool {
@@ -58,11 +58,11 @@ type service struct {
 	families             []int // IP families, as address lengths in bits: 32 or 128
 	preferDualStack      bool  // an address of one family is enough
 	requested            []netip.Addr
-	invalidRequest       string       // why the requested addresses are invalid
-	pool                 string       // the requested pool
-	assigned             []pool.Given // addresses that were assigned earlier
-	unconfirmed          []pool.Given // addresses of a write whose outcome is unknown
-	shareKey             string       // sharing key; empty disables sharing
+	invalidRequest       string            // why the requested addresses are invalid
+	pool                 string            // the requested pool
+	assigned             []pool.Allocation // addresses that were assigned earlier
+	unconfirmed          []pool.Allocation // addresses of a write whose outcome is unknown
+	shareKey             string            // sharing key; empty disables sharing
 	ports                []port
 	// endpoints is equal for Services whose traffic the same nodes can accept. It is empty if all nodes can.
 	endpoints string
@@ -77,7 +77,7 @@ func (s *service) key() string { return s.namespace + "/" + s.name }
 
 // allocation is the result of a plan for one Service.
 type allocation struct {
-	addresses []pool.Given
+	addresses []pool.Allocation
 	reason    string // why an address is missing
 	// outside lists addresses that the Service keeps although no pool would assign them now.
 	outside []netip.Addr
@@ -181,10 +181,10 @@ func (p *planner) keepAssigned(s *service) (a allocation) {
 }
 
 // bgpProblems describes the BGPPeers that are missing for the pools of the given addresses.
-func (p *planner) bgpProblems(given []pool.Given) string {
+func (p *planner) bgpProblems(given []pool.Allocation) string {
 	var out []string
 	for _, q := range p.pools {
-		if slices.ContainsFunc(given, func(g pool.Given) bool { return g.Pool == q.name }) {
+		if slices.ContainsFunc(given, func(g pool.Allocation) bool { return g.Pool == q.name }) {
 			out = append(out, q.withPoolName(q.bgpProblems)...)
 		}
 	}
@@ -192,12 +192,12 @@ func (p *planner) bgpProblems(given []pool.Given) string {
 }
 
 func (a allocation) hasFamily(family int) bool {
-	return slices.ContainsFunc(a.addresses, func(g pool.Given) bool { return g.Addr.BitLen() == family })
+	return slices.ContainsFunc(a.addresses, func(g pool.Allocation) bool { return g.Addr.BitLen() == family })
 }
 
 // poolOf returns a pool that can assign the address to s. It prefers the requested pool, or else the pool that the
 // address came from.
-func (p *planner) poolOf(g pool.Given, s *service) (found *addressPool) {
+func (p *planner) poolOf(g pool.Allocation, s *service) (found *addressPool) {
 	for _, q := range p.pools {
 		if q.serves(s) && q.contains(g.Addr) && (found == nil || q.name == cmp.Or(s.pool, g.Pool)) {
 			found = q
@@ -245,7 +245,7 @@ func (p *planner) assignMissing(s *service, a allocation) allocation {
 		}
 		a.reason = strings.Join(missing, "; ")
 	}
-	slices.SortStableFunc(a.addresses, func(x, y pool.Given) int {
+	slices.SortStableFunc(a.addresses, func(x, y pool.Allocation) int {
 		return cmp.Compare(slices.Index(s.families, x.Addr.BitLen()), slices.Index(s.families, y.Addr.BitLen()))
 	})
 	return a
@@ -291,7 +291,7 @@ func familyName(bits int) string {
 }
 
 // find returns an address of one IP family for s, or the reason why there is none.
-func (p *planner) find(s *service, family int) (g pool.Given, why string) {
+func (p *planner) find(s *service, family int) (g pool.Allocation, why string) {
 	var candidates []*addressPool
 	for _, q := range p.pools {
 		if q.serves(s) && (s.pool == "" || s.pool == q.name) {
@@ -338,7 +338,7 @@ func (p *planner) find(s *service, family int) (g pool.Given, why string) {
 }
 
 // findRequested returns the first requested address that is available to s.
-func (p *planner) findRequested(s *service, candidates []*addressPool, wants []netip.Addr) (g pool.Given, why string) {
+func (p *planner) findRequested(s *service, candidates []*addressPool, wants []netip.Addr) (g pool.Allocation, why string) {
 	var reasons []string
 	for _, a := range wants {
 		i := slices.IndexFunc(candidates, func(q *addressPool) bool { return q.contains(a) })

@@ -32,9 +32,9 @@ func addrs(all ...string) (out []netip.Addr) {
 	return out
 }
 
-func given(all ...string) (out []pool.Given) {
+func given(all ...string) (out []pool.Allocation) {
 	for _, a := range addrs(all...) {
-		out = append(out, pool.Given{Addr: a, Pool: "office"})
+		out = append(out, pool.Allocation{Addr: a, Pool: "office"})
 	}
 	return out
 }
@@ -198,7 +198,7 @@ func planAndCheck(t *testing.T, at string, services []*service, pools []*address
 			holders[addr] = append(holders[addr], s)
 		}
 		for _, g := range a.addresses {
-			had := slices.ContainsFunc(s.assigned, func(h pool.Given) bool { return h.Addr == g.Addr })
+			had := slices.ContainsFunc(s.assigned, func(h pool.Allocation) bool { return h.Addr == g.Addr })
 			if in := slices.ContainsFunc(pools, func(p *addressPool) bool { return p.serves(s) && p.contains(g.Addr) }); !in && !had {
 				t.Errorf("%s: %s gets %s, which no pool has for it", at, s.name, g.Addr)
 			}
@@ -207,8 +207,8 @@ func planAndCheck(t *testing.T, at string, services []*service, pools []*address
 			// A Service may lose its address only through a sharing conflict.
 			for _, h := range s.assigned {
 				if !slices.ContainsFunc(services, func(o *service) bool {
-					return o != s && sharingConflict(s, o) != "" && slices.ContainsFunc(o.assigned, func(g pool.Given) bool { return g.Addr == h.Addr })
-				}) && !slices.ContainsFunc(a.addresses, func(g pool.Given) bool { return g.Addr == h.Addr }) {
+					return o != s && sharingConflict(s, o) != "" && slices.ContainsFunc(o.assigned, func(g pool.Allocation) bool { return g.Addr == h.Addr })
+				}) && !slices.ContainsFunc(a.addresses, func(g pool.Allocation) bool { return g.Addr == h.Addr }) {
 					t.Errorf("%s: %s loses %s", at, s.name, h.Addr)
 				}
 			}
@@ -218,7 +218,7 @@ func planAndCheck(t *testing.T, at string, services []*service, pools []*address
 		for i, s := range all {
 			for _, o := range all[:i] {
 				had := func(s *service) bool {
-					return slices.ContainsFunc(s.assigned, func(g pool.Given) bool { return g.Addr == addr })
+					return slices.ContainsFunc(s.assigned, func(g pool.Allocation) bool { return g.Addr == addr })
 				}
 				if sharingConflict(s, o) != "" && (!had(s) || !had(o)) { // they stopped sharing: one of them is leaving
 					t.Errorf("%s: %s and %s have %s: %s", at, s.name, o.name, addr, sharingConflict(s, o))

@@ -14,7 +14,7 @@ import (
 
 // readService converts a Service to the planner's type, or returns nil if this controller does not manage it.
 // unconfirmed lists the addresses of a write whose outcome is unknown.
-func readService(o *corev1.Service, unconfirmed []pool.Given, pools []*addressPool) *service {
+func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addressPool) *service {
 	if o.Spec.Type != corev1.ServiceTypeLoadBalancer {
 		return nil
 	}
@@ -24,7 +24,7 @@ func readService(o *corev1.Service, unconfirmed []pool.Given, pools []*addressPo
 		s.class = *o.Spec.LoadBalancerClass
 	}
 	ofClass := slices.DeleteFunc(slices.Clone(pools), func(p *addressPool) bool { return p.class != s.class })
-	annotated := pool.ReadGiven(o.Annotations[pool.GivenKey])
+	annotated := pool.ParseAllocations(o.Annotations[pool.GivenKey])
 	var foreign bool
 	for _, in := range o.Status.LoadBalancer.Ingress {
 		a, err := netip.ParseAddr(in.IP)
@@ -33,7 +33,7 @@ func readService(o *corev1.Service, unconfirmed []pool.Given, pools []*addressPo
 			continue
 		}
 		a = a.Unmap()
-		if i := slices.IndexFunc(annotated, func(g pool.Given) bool { return g.Addr == a }); i >= 0 {
+		if i := slices.IndexFunc(annotated, func(g pool.Allocation) bool { return g.Addr == a }); i >= 0 {
 			s.assigned = append(s.assigned, annotated[i])
 			continue
 		}

@@ -50,7 +50,7 @@ func (s *service) editRank() int {
 func (p *planner) rejoin(s *service, a allocation) allocation {
 	for _, addr := range s.displaced {
 		family := addr.BitLen()
-		from := p.poolOf(pool.Given{Addr: addr}, s)
+		from := p.poolOf(pool.Allocation{Addr: addr}, s)
 		inUse := slices.ContainsFunc(p.users[addr], func(o *service) bool { return o.shareKey == s.shareKey })
 		if s.shareKey == "" || !inUse || slices.Contains(p.users[addr], s) || len(s.requestedIn(family)) > 0 || !slices.Contains(s.families, family) ||
 			from == nil || s.pool != "" && s.pool != from.name {
@@ -60,7 +60,7 @@ func (p *planner) rejoin(s *service, a allocation) allocation {
 			a.displaced = append(slices.DeleteFunc(a.displaced, func(d netip.Addr) bool { return d.BitLen() == family }), addr)
 			continue
 		}
-		if i := slices.IndexFunc(a.addresses, func(g pool.Given) bool { return g.Addr.BitLen() == family }); i >= 0 {
+		if i := slices.IndexFunc(a.addresses, func(g pool.Allocation) bool { return g.Addr.BitLen() == family }); i >= 0 {
 			interim := a.addresses[i].Addr
 			p.users[interim] = slices.DeleteFunc(p.users[interim], func(o *service) bool { return o == s })
 			p.leaving[interim] = append(p.leaving[interim], s)

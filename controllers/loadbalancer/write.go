@@ -38,12 +38,12 @@ type writeState struct {
 	// effect once the Service has another resource version.
 	pendingPatch []byte
 	baseVersion  string
-	addresses    []pool.Given
+	addresses    []pool.Allocation
 }
 
 // latest returns the newest known version of a Service. It retries a patch whose outcome is unknown. If the outcome is
 // still unknown, unconfirmed lists the addresses in that patch.
-func (c *controller) latest(ctx context.Context, s *corev1.Service) (_ *corev1.Service, unconfirmed []pool.Given, err error) {
+func (c *controller) latest(ctx context.Context, s *corev1.Service) (_ *corev1.Service, unconfirmed []pool.Allocation, err error) {
 	w, ok := c.written[s.UID]
 	if !ok {
 		return s, nil, nil
@@ -70,7 +70,7 @@ func older(a, b *corev1.Service) bool {
 }
 
 // patchStatus patches a Service's status and returns the newest known version of the Service.
-func (c *controller) patchStatus(ctx context.Context, o *corev1.Service, patch []byte, addresses []pool.Given) (*corev1.Service, error) {
+func (c *controller) patchStatus(ctx context.Context, o *corev1.Service, patch []byte, addresses []pool.Allocation) (*corev1.Service, error) {
 	w := c.written[o.UID]
 	next, err := c.client.CoreV1().Services(o.Namespace).Patch(ctx, o.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
 	switch {
@@ -109,7 +109,7 @@ func (c *controller) forgetDeleted(list []*corev1.Service) {
 // applyAllocation writes a Service's addresses and reports its problems.
 func (c *controller) applyAllocation(ctx context.Context, o *corev1.Service, s *service, a allocation) error {
 	c.reportProblems(o, a)
-	annotation := pool.WriteGiven(a.addresses)
+	annotation := pool.FormatAllocations(a.addresses)
 	var ingress []corev1.LoadBalancerIngress
 	vip := corev1.LoadBalancerIPModeVIP
 	for _, g := range a.addresses {
@@ -139,7 +139,7 @@ func (c *controller) applyAllocation(ctx context.Context, o *corev1.Service, s *
 		c.events.Event(o, corev1.EventTypeWarning, "AddressLost", why)
 	}
 	for _, g := range a.addresses {
-		if !slices.ContainsFunc(s.assigned, func(h pool.Given) bool { return h.Addr == g.Addr }) {
+		if !slices.ContainsFunc(s.assigned, func(h pool.Allocation) bool { return h.Addr == g.Addr }) {
 			c.events.Eventf(o, corev1.EventTypeNormal, "AddressAssigned", "assigned %s from AddressPool %s", g.Addr, g.Pool)
 		}
 	}

@@ -30,7 +30,7 @@ type controller struct {
 	classes storagelisters.StorageClassLister
 	pods    runtime.PodIndex
 	queue   runtime.Queue
-	said    *runtime.Notices
+	said    *runtime.DedupRecorder
 
 	volumesFor runtime.Index[*corev1.PersistentVolume]
 	unboundOf  runtime.Index[*corev1.PersistentVolumeClaim]
@@ -43,7 +43,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	volumes, claims := core.PersistentVolumes(), core.PersistentVolumeClaims()
 	c := &controller{
 		client: d.Client, volumes: volumes.Lister(), claims: claims.Lister(), classes: classes.Lister(),
-		queue: q, said: runtime.NewNotices(d.Recorder),
+		queue: q, said: runtime.NewDedupRecorder(d.Recorder),
 	}
 	var err error
 	if c.pods, err = runtime.NewPodIndex(core.Pods().Informer()); err != nil {
@@ -278,7 +278,7 @@ func (c *controller) reconcileClaim(ctx context.Context, namespace, name string)
 		return err
 	}
 	if step.notice != nil && (changed || step.phase != corev1.ClaimLost) {
-		c.said.Say(claim, step.notice.kind, step.notice.reason, step.notice.message)
+		c.said.Record(claim, step.notice.kind, step.notice.reason, step.notice.message)
 	}
 	return nil
 }

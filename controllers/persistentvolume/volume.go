@@ -42,7 +42,7 @@ func (c *controller) reconcileVolume(ctx context.Context, name string) error {
 		}
 	}
 	if step.notice != nil {
-		c.said.Say(v, step.notice.kind, step.notice.reason, step.notice.message)
+		c.said.Record(v, step.notice.kind, step.notice.reason, step.notice.message)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // DedupRecorder records events. It remembers the last event of each object, so that an event is not repeated on every
 // reconcile.
-type Notices struct {
+type DedupRecorder struct {
 	events record.EventRecorder
 
 	mu   sync.Mutex
@@ -22,8 +22,8 @@ type Notices struct {
 type recordedEvent struct{ kind, reason, message string }
 
 // NewDedupRecorder returns a DedupRecorder that writes to events.
-func NewNotices(events record.EventRecorder) *Notices {
-	return &Notices{events: events, last: map[types.UID]map[string]recordedEvent{}}
+func NewDedupRecorder(events record.EventRecorder) *DedupRecorder {
+	return &DedupRecorder{events: events, last: map[types.UID]map[string]recordedEvent{}}
 }
 
 // Object is an API object on which events can be recorded.
@@ -33,12 +33,12 @@ type Object interface {
 }
 
 // Record records an event unless it equals the object's last event, and reports whether it did.
-func (n *Notices) Say(object Object, kind, reason, message string) bool {
-	return n.SayOf(object, "", kind, reason, message)
+func (n *DedupRecorder) Record(object Object, kind, reason, message string) bool {
+	return n.RecordTopic(object, "", kind, reason, message)
 }
 
 // RecordTopic is like Record, but tracks the last event separately for each topic, such as each PVC of a pod.
-func (n *Notices) SayOf(object Object, topic, kind, reason, message string) bool {
+func (n *DedupRecorder) RecordTopic(object Object, topic, kind, reason, message string) bool {
 	n.mu.Lock()
 	event := recordedEvent{kind, reason, message}
 	if n.last[object.GetUID()] == nil {
@@ -54,7 +54,7 @@ func (n *Notices) SayOf(object Object, topic, kind, reason, message string) bool
 }
 
 // Warning returns the message of the object's last event if that was a warning, or "".
-func (n *Notices) Warning(uid types.UID) string {
+func (n *DedupRecorder) Warning(uid types.UID) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if last := n.last[uid][""]; last.kind == corev1.EventTypeWarning {
@@ -64,7 +64,7 @@ func (n *Notices) Warning(uid types.UID) string {
 }
 
 // Forget discards the state of a deleted object.
-func (n *Notices) Forget(uid types.UID) {
+func (n *DedupRecorder) Forget(uid types.UID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.last, uid)

@@ -24,7 +24,7 @@ const (
 )
 
 // Observation is the state from which a peer decides its next step.
-type Seen struct {
+type Observation struct {
 	Now     time.Time
 	Leading bool
 	// Document is the sealed document in the store, or nil if it is missing or cannot be decrypted.
@@ -56,7 +56,7 @@ type Step struct {
 }
 
 // Next returns the next action for the observed state.
-func Next(s Seen) Step {
+func Next(s Observation) Step {
 	if s.Document == nil {
 		if !s.Leading {
 			return Step{}
@@ -77,7 +77,7 @@ func Next(s Seen) Step {
 	}) {
 		return Step{What: fmt.Sprintf("updating this peer's CAs: generation %d issues certificates; trusted generations: %d", newest.Number, len(doc.Authorities)), Adopt: doc.Authorities}
 	}
-	if grown := doc.Cluster.Grown(s.Cluster); grown != doc.Cluster {
+	if grown := doc.Cluster.WithAddedFamily(s.Cluster); grown != doc.Cluster {
 		// Followers do this too, because their API already allocates addresses of the family and advertises it to
 		// nodes.
 		doc.Cluster = grown
@@ -86,7 +86,7 @@ func Next(s Seen) Step {
 	if !s.Leading {
 		return Step{}
 	}
-	cluster := s.Cluster.Grown(doc.Cluster) // a new IP family is in the document before any peer applies it
+	cluster := s.Cluster.WithAddedFamily(doc.Cluster) // a new IP family is in the document before any peer applies it
 	if len(s.Encryption) > 0 && !bytes.Equal(s.Encryption, doc.Encryption) || doc.Cluster != cluster {
 		doc.Cluster = cluster
 		if len(s.Encryption) > 0 { // otherwise keep the old keys, which stored data may still need
@@ -99,7 +99,7 @@ func Next(s Seen) Step {
 	}
 	if keep, retired := partitionByUse(doc.Authorities, s); len(retired) > 0 && s.Patient {
 		// This fails only for an unparsable key, which would have been rejected earlier.
-		if first, err := pki.Outlive(keep[0], retired); err == nil {
+		if first, err := pki.InheritTokenKeys(keep[0], retired); err == nil {
 			doc.Authorities = append([]pki.Generation{first}, keep[1:]...)
 			return Step{What: "retired the CAs whose certificates have all expired", Write: &doc}
 		}
@@ -118,7 +118,7 @@ func containsGeneration(all []pki.Generation, g pki.Generation) bool {
 }
 
 // partitionByUse splits the generations into those that may still be in use and those that can be retired.
-func partitionByUse(all []pki.Generation, s Seen) (keep, retired []pki.Generation) {
+func partitionByUse(all []pki.Generation, s Observation) (keep, retired []pki.Generation) {
 	if s.Unasked != nil {
 		return all, nil
 	}
@@ -135,7 +135,7 @@ func partitionByUse(all []pki.Generation, s Seen) (keep, retired []pki.Generatio
 
 // Rotation returns the document with a new CA generation. It returns the document unchanged if a rotation has just
 // happened and the previous generation is still trusted. It fails if a peer cannot take part.
-func Rotation(s Seen) (*seal.Contents, error) {
+func Rotation(s Observation) (*seal.Contents, error) {
 	if len(s.Behind) > 0 {
 		return nil, fmt.Errorf("these peers are down or run a version without CA rotation: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
 	}
@@ -153,7 +153,7 @@ func Rotation(s Seen) (*seal.Contents, error) {
 
 // Retirement returns the document with only the newest CA generation. Older ServiceAccount keys stay trusted until pods
 // have new tokens. It fails while a peer or node holds certificates of an older generation.
-func Retirement(s Seen) (*seal.Contents, error) {
+func Retirement(s Observation) (*seal.Contents, error) {
 	doc := *s.Document
 	if len(doc.Authorities) == 1 {
 		return nil, fmt.Errorf("there is nothing to retire, because CA generation %d is the only one: `controld certificates rotate` creates the next one", doc.Authorities[0].Number)
@@ -166,7 +166,7 @@ func Retirement(s Seen) (*seal.Contents, error) {
 			return nil, fmt.Errorf("CA generation %d is in use by %s: each host renews its certificates automatically within an hour of reaching the cluster; remove the hosts that are permanently gone", g.Number, strings.Join(u, ", "))
 		}
 	}
-	newest, err := pki.Alone(doc.Authorities, s.Now)
+	newest, err := pki.RetireOlder(doc.Authorities, s.Now)
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ func TestNext_StepForEachState(t *testing.T) {
 	old := generationsAged(t, now, 8*365*day+day)
 	done := generationsAged(t, now, 400*day, 500*day)
 	restored := generationsAged(t, now, day, 2*day)
-	alone, err := pki.Alone(two, now.Add(-day))
+	alone, err := pki.RetireOlder(two, now.Add(-day))
 	if err != nil || len(alone.Bundle.SAPub) == 0 {
 		t.Fatalf("got no old token keys (%v), want them kept for pods", err)
 	}
@@ -55,32 +55,32 @@ func TestNext_StepForEachState(t *testing.T) {
 	gained.Cluster = cl.WithNetworks(networks.Default(networks.IPv4, networks.IPv6))
 	for _, c := range []struct {
 		name string
-		seen Seen
+		seen Observation
 		want string // a substring of Step.What; empty for no step
 	}{
-		{"no document, follower", Seen{Known: one}, ""},
-		{"no document, leader", Seen{Leading: true, Known: one}, "created the sealed document"},
-		{"steady state", Seen{Leading: true, Known: one, Document: doc(one, "")}, ""},
-		{"the leader has not applied a new IP family yet", Seen{Leading: true, Known: one, Document: gained}, ""},
-		{"restored snapshot predates an IP family", Seen{Leading: true, Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "an IP family"},
-		{"restored snapshot predates an IP family, follower", Seen{Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "an IP family"},
-		{"other peers have rotated", Seen{Known: two[1:], Document: doc(two, "")}, "generation 2 issues"},
-		{"other peers have retired the first", Seen{Known: two, Document: doc(two[:1], "")}, "generation 2 issues"},
-		{"restored snapshot predates the rotation", Seen{Known: restored, Document: doc(restored[1:], "")}, "CAs that are newer"},
-		{"a different second generation was created after the restore", Seen{Known: restored, Document: doc(append(generationsAged(t, now, time.Hour, day)[:1:1], restored[1]), "")}, "CAs that are newer"},
-		{"the encryption keys changed", Seen{Leading: true, Known: one, Document: doc(one, "a"), Encryption: []byte("b")}, "updated the sealed document"},
-		{"this leader has no encryption keys", Seen{Leading: true, Known: one, Document: doc(one, "a")}, ""},
-		{"the virtual IP changed", Seen{Leading: true, Known: one, Document: doc(one, ""), Cluster: moved}, "updated the sealed document"},
-		{"rotation due", Seen{Leading: true, Known: old, Document: doc(old, "")}, "next generation"},
-		{"rotation due, follower", Seen{Known: old, Document: doc(old, "")}, ""},
-		{"rotation due, a peer runs an older version", Seen{Leading: true, Known: old, Document: doc(old, ""), Behind: []string{"c"}}, ""},
-		{"old certificates are still valid", Seen{Leading: true, Patient: true, Known: two, Document: doc(two, "")}, ""},
-		{"old certificates expired", Seen{Leading: true, Patient: true, Known: done, Document: doc(done, "")}, "retired"},
-		{"old certificates expired, clock not trusted", Seen{Leading: true, Known: done, Document: doc(done, "")}, ""},
-		{"old certificates expired, a node still holds one", Seen{Leading: true, Patient: true, Known: done, Document: doc(done, ""), Users: map[int][]string{1: {"node n"}}}, ""},
-		{"pods have new tokens after a retirement", Seen{Leading: true, Patient: true, Known: ending, Document: doc(ending, "")}, "pods have new tokens"},
-		{"pods have new tokens, clock not trusted", Seen{Leading: true, Known: ending, Document: doc(ending, "")}, ""},
-		{"other peers have removed the old token key", Seen{Known: ending, Document: doc(two[:1], "")}, "generation 2 issues"},
+		{"no document, follower", Observation{Known: one}, ""},
+		{"no document, leader", Observation{Leading: true, Known: one}, "created the sealed document"},
+		{"steady state", Observation{Leading: true, Known: one, Document: doc(one, "")}, ""},
+		{"the leader has not applied a new IP family yet", Observation{Leading: true, Known: one, Document: gained}, ""},
+		{"restored snapshot predates an IP family", Observation{Leading: true, Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "an IP family"},
+		{"restored snapshot predates an IP family, follower", Observation{Known: one, Cluster: gained.Cluster, Document: doc(one, "")}, "an IP family"},
+		{"other peers have rotated", Observation{Known: two[1:], Document: doc(two, "")}, "generation 2 issues"},
+		{"other peers have retired the first", Observation{Known: two, Document: doc(two[:1], "")}, "generation 2 issues"},
+		{"restored snapshot predates the rotation", Observation{Known: restored, Document: doc(restored[1:], "")}, "CAs that are newer"},
+		{"a different second generation was created after the restore", Observation{Known: restored, Document: doc(append(generationsAged(t, now, time.Hour, day)[:1:1], restored[1]), "")}, "CAs that are newer"},
+		{"the encryption keys changed", Observation{Leading: true, Known: one, Document: doc(one, "a"), Encryption: []byte("b")}, "updated the sealed document"},
+		{"this leader has no encryption keys", Observation{Leading: true, Known: one, Document: doc(one, "a")}, ""},
+		{"the virtual IP changed", Observation{Leading: true, Known: one, Document: doc(one, ""), Cluster: moved}, "updated the sealed document"},
+		{"rotation due", Observation{Leading: true, Known: old, Document: doc(old, "")}, "next generation"},
+		{"rotation due, follower", Observation{Known: old, Document: doc(old, "")}, ""},
+		{"rotation due, a peer runs an older version", Observation{Leading: true, Known: old, Document: doc(old, ""), Behind: []string{"c"}}, ""},
+		{"old certificates are still valid", Observation{Leading: true, Patient: true, Known: two, Document: doc(two, "")}, ""},
+		{"old certificates expired", Observation{Leading: true, Patient: true, Known: done, Document: doc(done, "")}, "retired"},
+		{"old certificates expired, clock not trusted", Observation{Leading: true, Known: done, Document: doc(done, "")}, ""},
+		{"old certificates expired, a node still holds one", Observation{Leading: true, Patient: true, Known: done, Document: doc(done, ""), Users: map[int][]string{1: {"node n"}}}, ""},
+		{"pods have new tokens after a retirement", Observation{Leading: true, Patient: true, Known: ending, Document: doc(ending, "")}, "pods have new tokens"},
+		{"pods have new tokens, clock not trusted", Observation{Leading: true, Known: ending, Document: doc(ending, "")}, ""},
+		{"other peers have removed the old token key", Observation{Known: ending, Document: doc(two[:1], "")}, "generation 2 issues"},
 	} {
 		c.seen.Now = now
 		if c.seen.Cluster == (peer.Cluster{}) {

@@ -28,7 +28,7 @@ type Report struct {
 }
 
 // Reports returns the reports of the current members, sorted by name.
-func (k *Keeper) Reports() ([]Report, error) {
+func (k *CARotator) Reports() ([]Report, error) {
 	r, err := k.Store.Range(&pb.RangeRequest{Key: []byte(reportsPrefix), RangeEnd: []byte(reportsPrefix[:len(reportsPrefix)-1] + "0")})
 	if err != nil {
 		return nil, fmt.Errorf("read the peers' certificate reports: %w", err)
@@ -47,7 +47,7 @@ func (k *Keeper) Reports() ([]Report, error) {
 }
 
 // report publishes this peer's report if it differs from the stored one.
-func (k *Keeper) report(ctx context.Context, known []pki.Generation) error {
+func (k *CARotator) report(ctx context.Context, known []pki.Generation) error {
 	if k.Members()[k.Peer] == "" {
 		return nil // the cluster would not accept a write from a non-member
 	}

@@ -55,7 +55,7 @@ type Config struct {
 }
 
 // CARotator keeps one peer's CAs in sync with the cluster. On the leader it also rotates and retires them.
-type Keeper struct {
+type CARotator struct {
 	Config
 	syncMu      sync.Mutex // serializes reconciliation
 	familyAdded chan peer.Cluster
@@ -66,19 +66,19 @@ type Keeper struct {
 }
 
 // New returns a CARotator. Run starts it.
-func New(c Config) *Keeper {
+func New(c Config) *CARotator {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	return &Keeper{Config: c, familyAdded: make(chan peer.Cluster)}
+	return &CARotator{Config: c, familyAdded: make(chan peer.Cluster)}
 }
 
 // Grown signals that the sealed document has an IP family that Config.Cluster lacks. Each reconciliation offers the
 // extended Cluster on the channel for as long as that is true.
-func (k *Keeper) Grown() <-chan peer.Cluster { return k.familyAdded }
+func (k *CARotator) Grown() <-chan peer.Cluster { return k.familyAdded }
 
 // Run reconciles the CAs periodically until ctx is cancelled.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *CARotator) Run(ctx context.Context) error {
 	t := time.NewTicker(syncInterval)
 	defer t.Stop()
 	var leaderSince time.Time // uses the monotonic clock; zero on a follower
@@ -106,7 +106,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // Settle reconciles until nothing is left to do. CAs are retired by age only if clockTrusted is set.
-func (k *Keeper) Settle(ctx context.Context, clockTrusted bool) error {
+func (k *CARotator) Settle(ctx context.Context, clockTrusted bool) error {
 	k.syncMu.Lock()
 	defer k.syncMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
@@ -120,7 +120,7 @@ func (k *Keeper) Settle(ctx context.Context, clockTrusted bool) error {
 }
 
 // step performs one step. done is true if there was nothing to do.
-func (k *Keeper) step(ctx context.Context, clockTrusted bool) (done bool, err error) {
+func (k *CARotator) step(ctx context.Context, clockTrusted bool) (done bool, err error) {
 	seen, rev, err := k.observe(ctx, false)
 	if err != nil {
 		return false, err
@@ -151,7 +151,7 @@ func (k *Keeper) step(ctx context.Context, clockTrusted bool) (done bool, err er
 		return false, k.Adopted()
 	}
 	if seen.Document != nil {
-		if c := k.Cluster.Grown(seen.Document.Cluster); c != k.Cluster {
+		if c := k.Cluster.WithAddedFamily(seen.Document.Cluster); c != k.Cluster {
 			select {
 			case k.familyAdded <- c:
 			default:
@@ -163,8 +163,8 @@ func (k *Keeper) step(ctx context.Context, clockTrusted bool) (done bool, err er
 
 // observe returns the current state and the revision of the document's last change. If nodes is set, it includes the
 // nodes' certificates.
-func (k *Keeper) observe(ctx context.Context, nodes bool) (Seen, int64, error) {
-	s := Seen{Now: k.Now(), Leading: k.Leading(), Cluster: k.Cluster, Encryption: k.Encryption()}
+func (k *CARotator) observe(ctx context.Context, nodes bool) (Observation, int64, error) {
+	s := Observation{Now: k.Now(), Leading: k.Leading(), Cluster: k.Cluster, Encryption: k.Encryption()}
 	var err error
 	if s.Known, err = k.Dir.Generations(); err != nil {
 		return s, 0, err
@@ -186,7 +186,7 @@ func (k *Keeper) observe(ctx context.Context, nodes bool) (Seen, int64, error) {
 }
 
 // addNodeUsers adds to s.Users the nodes that hold certificates of each CA generation.
-func (k *Keeper) addNodeUsers(ctx context.Context, s *Seen) {
+func (k *CARotator) addNodeUsers(ctx context.Context, s *Observation) {
 	if k.Nodes == nil {
 		return
 	}
@@ -212,7 +212,7 @@ func peersByGeneration(rs []Report) map[int][]string {
 	return out
 }
 
-func (k *Keeper) read(key string) (*mvccpb.KeyValue, error) {
+func (k *CARotator) read(key string) (*mvccpb.KeyValue, error) {
 	r, err := k.Store.Range(&pb.RangeRequest{Key: []byte(key)})
 	if err != nil || len(r.Kvs) == 0 {
 		return nil, err
@@ -221,7 +221,7 @@ func (k *Keeper) read(key string) (*mvccpb.KeyValue, error) {
 }
 
 // open returns the decrypted document, or nil if there is none, and the revision of its last change.
-func (k *Keeper) open(known []pki.Generation) (*seal.Contents, int64, error) {
+func (k *CARotator) open(known []pki.Generation) (*seal.Contents, int64, error) {
 	kv, err := k.read(seal.Key)
 	if err != nil || kv == nil {
 		return nil, 0, err
@@ -244,7 +244,7 @@ func (k *Keeper) open(known []pki.Generation) (*seal.Contents, int64, error) {
 }
 
 // write replaces the document if it is still at revision rev. It returns false if another peer has changed it.
-func (k *Keeper) write(ctx context.Context, c *seal.Contents, rev int64) (bool, error) {
+func (k *CARotator) write(ctx context.Context, c *seal.Contents, rev int64) (bool, error) {
 	b, err := seal.Seal(*c)
 	if err != nil {
 		return false, err
@@ -280,7 +280,7 @@ func (k *Keeper) write(ctx context.Context, c *seal.Contents, rev int64) (bool, 
 
 // Change calls f with the current state and stores the document that f returns. It retries if another peer changes the
 // document first.
-func (k *Keeper) Change(ctx context.Context, f func(Seen) (*seal.Contents, error)) error {
+func (k *CARotator) Change(ctx context.Context, f func(Observation) (*seal.Contents, error)) error {
 	for {
 		if err := k.Proposer.ReadIndex(ctx); err != nil {
 			return fmt.Errorf("read the sealed document: %w", err)
@@ -316,8 +316,8 @@ func (k *Keeper) Change(ctx context.Context, f func(Seen) (*seal.Contents, error
 }
 
 // SetRecovery replaces all recovery keys of the document with the given public key.
-func (k *Keeper) SetRecovery(ctx context.Context, public string) error {
-	return k.Change(ctx, func(s Seen) (*seal.Contents, error) {
+func (k *CARotator) SetRecovery(ctx context.Context, public string) error {
+	return k.Change(ctx, func(s Observation) (*seal.Contents, error) {
 		c := *s.Document
 		c.Recovery = []string{public}
 		return &c, nil
@@ -325,7 +325,7 @@ func (k *Keeper) SetRecovery(ctx context.Context, public string) error {
 }
 
 // Document returns the decrypted sealed document from the local store, or nil if there is none.
-func (k *Keeper) Document() (*seal.Contents, error) {
+func (k *CARotator) Document() (*seal.Contents, error) {
 	known, err := k.Dir.Generations()
 	if err != nil {
 		return nil, err

@@ -60,7 +60,7 @@ func (c *cluster) certificates(name string) {
 }
 
 // peer returns a new CARotator for the named peer, as after a restart.
-func (c *cluster) peer(name string) *Keeper {
+func (c *cluster) peer(name string) *CARotator {
 	return New(Config{
 		Store: c.store, Proposer: c.writes, Dir: c.dirs[name], Peer: name, Name: name, Cluster: peer.DefaultCluster(),
 		Encryption: func() []byte { return c.keys }, Leading: func() bool { return c.leader == name }, Members: func() map[string]string { return c.members },
@@ -181,7 +181,7 @@ func TestRotation_RepeatedRequest(t *testing.T) {
 	c.reconcile("a")
 	for i, step := range []struct {
 		after  time.Duration
-		change func(Seen) (*seal.Contents, error)
+		change func(Observation) (*seal.Contents, error)
 		want   int // the generation that issues
 	}{{0, Rotation, 2}, {time.Minute, Rotation, 2}, {time.Hour, Rotation, 3}, {0, Retirement, 3}, {0, Rotation, 4}} {
 		c.now = c.now.Add(step.after)

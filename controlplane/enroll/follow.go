@@ -75,8 +75,8 @@ func isOwnCluster(st peer.Status, id string) bool {
 }
 
 // chooseCluster selects the cluster to join.
-func chooseCluster(st peer.Status, id string) (peer.Rival, error) {
-	var found []peer.Rival
+func chooseCluster(st peer.Status, id string) (peer.ConflictingCluster, error) {
+	var found []peer.ConflictingCluster
 	known := map[string]bool{}
 	for _, r := range st.Rivals {
 		known[r.ClusterID] = true
@@ -86,15 +86,15 @@ func chooseCluster(st peer.Status, id string) (peer.Rival, error) {
 	}
 	switch {
 	case len(known) == 0:
-		return peer.Rival{}, errors.New("no other running copy of this cluster was detected in the last few seconds: there is nothing to follow")
+		return peer.ConflictingCluster{}, errors.New("no other running copy of this cluster was detected in the last few seconds: there is nothing to follow")
 	case len(found) == 0 && id != "" && !known[strings.ToLower(strings.TrimSpace(id))]:
-		return peer.Rival{}, fmt.Errorf("cluster %s was not detected: `controld status` lists the detected clusters", id)
+		return peer.ConflictingCluster{}, fmt.Errorf("cluster %s was not detected: `controld status` lists the detected clusters", id)
 	case len(found) == 0:
-		return peer.Rival{}, errors.New("the other cluster does not know this peer: make a token there (`controld token --role peer`), and run `controld join --reset TOKEN@HOST` here")
+		return peer.ConflictingCluster{}, errors.New("the other cluster does not know this peer: make a token there (`controld token --role peer`), and run `controld join --reset TOKEN@HOST` here")
 	}
 	for _, r := range found {
 		if r.ClusterID != found[0].ClusterID {
-			return peer.Rival{}, errors.New("more than one other cluster is running: choose one with --cluster; `controld status` lists them")
+			return peer.ConflictingCluster{}, errors.New("more than one other cluster is running: choose one with --cluster; `controld status` lists them")
 		}
 	}
 	return found[0], nil

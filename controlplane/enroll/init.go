@@ -114,10 +114,10 @@ func (o InitOptions) cluster(addr netip.Addr) (peer.Cluster, error) {
 // must not even overlap a network of this host.
 func checkHostNetworks(n networks.Networks, own []netip.Prefix) error {
 	for _, p := range own {
-		if err := n.Gained().Apart("a network of this host", p); err != nil {
+		if err := n.Secondary().CheckOverlap("a network of this host", p); err != nil {
 			return err
 		}
-		if err := n.Apart("an address of this host", netip.PrefixFrom(p.Addr(), p.Addr().BitLen())); err != nil {
+		if err := n.CheckOverlap("an address of this host", netip.PrefixFrom(p.Addr(), p.Addr().BitLen())); err != nil {
 			return err
 		}
 	}

@@ -184,7 +184,7 @@ func addresses() ([]netip.Prefix, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list addresses of %s: %w", n, err)
 		}
-		for _, a := range rtnetlink.Lasting(as) {
+		for _, a := range rtnetlink.StableAddresses(as) {
 			ip, _ := netip.AddrFromSlice(a.IP)
 			ip = ip.Unmap()
 			if ones, bits := a.Mask.Size(); (ones < bits || ip.Is6()) && ip.IsGlobalUnicast() { // DHCPv6 gives no network

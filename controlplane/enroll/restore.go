@@ -395,7 +395,7 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	default:
 		fmt.Fprintln(out, "`controld status` shows the peers. Remove a host that will not come back with `controld member remove`.")
 	}
-	aside, err := raftfsm.PutAside(raftDir(c))
+	aside, err := raftfsm.ListArchivedStates(raftDir(c))
 	if err != nil {
 		return err
 	}

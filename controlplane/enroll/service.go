@@ -239,7 +239,7 @@ func waitReady(ctx context.Context, out io.Writer, svc *service) error {
 }
 
 // steppedBackError says that the peer on this host runs and serves nobody.
-type steppedBackError struct{ rivals []peer.Rival }
+type steppedBackError struct{ rivals []peer.ConflictingCluster }
 
 func (e *steppedBackError) Error() string {
 	at := "elsewhere"

@@ -59,8 +59,8 @@ type Status struct {
 	Encryption *EncryptionStatus `json:"encryption,omitempty"`
 	// Rivals are other living clusters of this one's origin; StepsBack: this one does not
 	// serve, for one of them.
-	Rivals    []Rival `json:"rivals,omitempty"`
-	StepsBack bool    `json:"stepsBack,omitempty"`
+	Rivals    []ConflictingCluster `json:"rivals,omitempty"`
+	StepsBack bool                 `json:"stepsBack,omitempty"`
 	// Alone: this host holds a snapshot for a drill, and acts on nothing outside.
 	Alone bool `json:"alone,omitempty"`
 	// PutAside are states that restores have replaced on this host, the last first.

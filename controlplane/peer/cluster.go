@@ -31,7 +31,7 @@ func (c Cluster) Networks() (networks.Networks, error) {
 	if err != nil {
 		return n, err
 	}
-	return n, n.Whole()
+	return n, n.CheckComplete()
 }
 
 // WithNetworks returns a copy of c with the CIDRs n.
@@ -41,7 +41,7 @@ func (c Cluster) WithNetworks(n networks.Networks) Cluster {
 }
 
 // WithAddedFamily returns c with the CIDRs of o if those add an IP family to c's. Otherwise it returns c unchanged.
-func (c Cluster) Grown(o Cluster) Cluster {
+func (c Cluster) WithAddedFamily(o Cluster) Cluster {
 	own, err := c.Networks()
 	if n, oerr := o.Networks(); err == nil && oerr == nil && n.Extends(own) {
 		return c.WithNetworks(n)

@@ -227,11 +227,11 @@ func TestAFileThatTheDaemonMayNotOpenHasANextStep(t *testing.T) {
 		{"mkdir", "/srv/audit", "install -d -o controld -g controld /srv/audit`"},
 	} {
 		err := fmt.Errorf("run: %w", &fs.PathError{Op: c.op, Path: c.path, Err: fs.ErrPermission})
-		if got := Owned(err, DefaultStateDir); !strings.Contains(got.Error(), c.want) || !errors.Is(got, fs.ErrPermission) {
+		if got := WithOwnershipHint(err, DefaultStateDir); !strings.Contains(got.Error(), c.want) || !errors.Is(got, fs.ErrPermission) {
 			t.Errorf("%v: want %s", got, c.want)
 		}
 	}
-	if other := errors.New("port 6443 is in use"); Owned(other, DefaultStateDir) != other || Owned(nil, DefaultStateDir) != nil {
+	if other := errors.New("port 6443 is in use"); WithOwnershipHint(other, DefaultStateDir) != other || WithOwnershipHint(nil, DefaultStateDir) != nil {
 		t.Error("another error is changed")
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 // WithOwnershipHint adds to a file permission error the command that fixes it. The daemon's user must own everything
 // under stateDir, so the fix there is recursive. Elsewhere it covers only the one path.
-func Owned(err error, stateDir string) error {
+func WithOwnershipHint(err error, stateDir string) error {
 	var file *fs.PathError
 	if !errors.Is(err, fs.ErrPermission) || !errors.As(err, &file) {
 		return err

@@ -19,7 +19,7 @@ type PutAside struct {
 
 // ConflictingCluster is the other side of a split brain: a running cluster with the same origin as this peer's, and the
 // peer at which it was detected. One of the two must be abandoned; see Admin.Follow.
-type Rival struct {
+type ConflictingCluster struct {
 	ClusterID string `json:"clusterID"`
 	Peer      string `json:"peer"` // the name, or the ID if the name is unknown
 	Address   string `json:"address"`

@@ -46,9 +46,9 @@ type Cluster interface {
 }
 
 // Coordinator reads and changes the upgrade plan. Every peer accepts requests and reports, and the leader runs Lead.
-type Keeper struct {
+type Coordinator struct {
 	Records records.Store
-	Supply  *supply.Keeper
+	Supply  *supply.Replicator
 	Cluster Cluster
 	Log     *slog.Logger
 }
@@ -61,19 +61,19 @@ type Progress struct {
 }
 
 // Plan returns the latest plan in the local store. Its ID is empty if there has been no upgrade.
-func (k *Keeper) Plan() (Plan, error) {
+func (k *Coordinator) Plan() (Plan, error) {
 	p, _, err := k.read()
 	return p, err
 }
 
-func (k *Keeper) read() (Plan, records.Version, error) {
+func (k *Coordinator) read() (Plan, records.Version, error) {
 	var s stored
 	v, err := k.Records.Get(planKey, &s)
 	return s.plan().stopIfRestored(k.Cluster.ID()), v, err
 }
 
 // Installed returns the version of a host's daemon according to its last report.
-func (k *Keeper) Installed(h Host) string {
+func (k *Coordinator) Installed(h Host) string {
 	var r upkeep.Report
 	_, _ = k.Records.Get(reportsDir+h.String(), &r) // on error the version is unknown
 	return r.Installed[h.Role.daemon()]
@@ -81,7 +81,7 @@ func (k *Keeper) Installed(h Host) string {
 
 // Progress returns a plan and what it is waiting for. If id names the latest plan, it returns that plan. Otherwise a
 // finished preflight check that changed nothing is skipped in favor of the last real upgrade.
-func (k *Keeper) Progress(id string) (p Progress, err error) {
+func (k *Coordinator) Progress(id string) (p Progress, err error) {
 	if p.Plan, err = k.Plan(); err == nil && p.ID != id {
 		p.Plan, err = k.lastEffectivePlan(p.Plan)
 	}
@@ -93,7 +93,7 @@ func (k *Keeper) Progress(id string) (p Progress, err error) {
 
 // CurrentProgress is Progress after the local store has caught up. Without a quorum it returns what this peer knows, and says
 // in Waits that the plan cannot advance. It fails if the peer has never caught up, because its store may still be empty.
-func (k *Keeper) CurrentProgress(ctx context.Context, id string) (Progress, error) {
+func (k *Coordinator) CurrentProgress(ctx context.Context, id string) (Progress, error) {
 	behind := k.Records.ReadIndex(ctx)
 	p, err := k.Progress(id)
 	switch {
@@ -107,7 +107,7 @@ func (k *Keeper) CurrentProgress(ctx context.Context, id string) (Progress, erro
 }
 
 // updatePlan applies decide to the latest plan and stores the result. It retries on conflict.
-func (k *Keeper) updatePlan(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
+func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more map[string]any) (Plan, error)) (Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {
@@ -131,10 +131,10 @@ func (k *Keeper) updatePlan(ctx context.Context, decide func(p Plan, more map[st
 }
 
 // changedHosts reports whether the plan has changed any host, or may have.
-func (p Plan) changedHosts() bool { return p.Stage != Look && !p.Check && len(p.Hosts) > 0 }
+func (p Plan) changedHosts() bool { return p.Stage != Preflight && !p.Check && len(p.Hosts) > 0 }
 
 // Begin starts an upgrade. It fails if another one is in progress.
-func (k *Keeper) Begin(ctx context.Context, q Request) (Plan, error) {
+func (k *Coordinator) Begin(ctx context.Context, q Request) (Plan, error) {
 	return k.updatePlan(ctx, func(previous Plan, more map[string]any) (Plan, error) {
 		if previous.Open() {
 			return previous, errors.New("another upgrade is under way: see `controld upgrade status`")
@@ -155,7 +155,7 @@ func (k *Keeper) Begin(ctx context.Context, q Request) (Plan, error) {
 }
 
 // lastEffectivePlan returns the plan that a rollback would undo. A preflight check that changed nothing does not count.
-func (k *Keeper) lastEffectivePlan(p Plan) (Plan, error) {
+func (k *Coordinator) lastEffectivePlan(p Plan) (Plan, error) {
 	if p.Open() || p.changedHosts() || p.Back {
 		return p, nil
 	}
@@ -166,7 +166,7 @@ func (k *Keeper) lastEffectivePlan(p Plan) (Plan, error) {
 
 // Command applies an operator's command to the stored plan; see the function Command. skip lists additional nodes to
 // leave unchanged.
-func (k *Keeper) Command(ctx context.Context, command string, skip []string) (Plan, error) {
+func (k *Coordinator) Command(ctx context.Context, command string, skip []string) (Plan, error) {
 	return k.updatePlan(ctx, func(p Plan, _ map[string]any) (_ Plan, err error) {
 		if command == "back" {
 			if p, err = k.lastEffectivePlan(p); err != nil {
@@ -178,7 +178,7 @@ func (k *Keeper) Command(ctx context.Context, command string, skip []string) (Pl
 			return p, err
 		}
 		// The health is checked here too, because a leader of an earlier release would never clear Held.
-		var s Seen
+		var s Observation
 		if _, err := k.observe(ctx, p, &s, &stageState{}); err == nil {
 			p.Held = len(p.blockers(s)) > 0
 		}
@@ -187,7 +187,7 @@ func (k *Keeper) Command(ctx context.Context, command string, skip []string) (Pl
 }
 
 // StoreReport stores a host's report if it has changed.
-func (k *Keeper) Tell(ctx context.Context, h Host, r upkeep.Report) error {
+func (k *Coordinator) StoreReport(ctx context.Context, h Host, r upkeep.Report) error {
 	var previous upkeep.Report
 	if _, err := k.Records.Get(reportsDir+h.String(), &previous); err == nil && reflect.DeepEqual(previous, r) {
 		return nil
@@ -198,7 +198,7 @@ func (k *Keeper) Tell(ctx context.Context, h Host, r upkeep.Report) error {
 }
 
 // Needs adds to needs the packages that hosts have installed, are about to install, or may roll back to.
-func (k *Keeper) Needs(ctx context.Context, needs supply.Needs) error {
+func (k *Coordinator) Needs(ctx context.Context, needs supply.Needs) error {
 	_, reports, err := k.members(ctx)
 	p, planErr := k.Plan()
 	last, lastErr := k.lastEffectivePlan(p)
@@ -219,7 +219,7 @@ func (k *Keeper) Needs(ctx context.Context, needs supply.Needs) error {
 }
 
 // members returns all peers and nodes, and a possibly empty report for each.
-func (k *Keeper) members(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
+func (k *Coordinator) members(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
 	_, nodes, _, err := k.Cluster.Kube()
 	if err != nil {
 		return nil, nil, err
@@ -256,7 +256,7 @@ func nodeMember(n *v1.Node) Member {
 var errNoCurrentState = errors.New("read the upgrade")
 
 // Lead executes plans until ctx is cancelled. While no plan is running, it only watches the store.
-func (k *Keeper) Lead(ctx context.Context) error {
+func (k *Coordinator) Lead(ctx context.Context) error {
 	changed := k.Records.Changes(ctx, Dir)
 	var t stageState
 	for lastError := ""; ; {
@@ -289,7 +289,7 @@ type stageState struct {
 	preflightDone       bool
 }
 
-func (k *Keeper) step(ctx context.Context, t *stageState) (more bool, err error) {
+func (k *Coordinator) step(ctx context.Context, t *stageState) (more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := k.Records.ReadIndex(ctx); err != nil { // an outdated plan would cordon and drain the wrong node
@@ -302,7 +302,7 @@ func (k *Keeper) step(ctx context.Context, t *stageState) (more bool, err error)
 	if id := p.taskID(); id != t.taskID {
 		*t = stageState{taskID: id, began: time.Now(), healthySince: time.Now()}
 	}
-	s := Seen{Waited: time.Since(t.began)}
+	s := Observation{Waited: time.Since(t.began)}
 	if s.Failure = k.runStage(ctx, p, &s, t); !p.Runs() {
 		return false, s.Failure
 	}
@@ -326,7 +326,7 @@ func (k *Keeper) step(ctx context.Context, t *stageState) (more bool, err error)
 }
 
 // runStage performs the action of the current stage and observes the cluster.
-func (k *Keeper) runStage(ctx context.Context, p Plan, s *Seen, t *stageState) (err error) {
+func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *stageState) (err error) {
 	kube, nodes, pods, err := k.Cluster.Kube()
 	if err != nil {
 		return err
@@ -343,14 +343,14 @@ func (k *Keeper) runStage(ctx context.Context, p Plan, s *Seen, t *stageState) (
 	if err != nil {
 		return err
 	}
-	drained, blocked := p.Emptied(), p.Stage == Drain && len(p.blockers(*s)) > 0
+	drained, blocked := p.DrainedNode(), p.Stage == Drain && len(p.blockers(*s)) > 0
 	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == drained && isMarked(n) }) {
 		drained = "" // a drain that cannot begin does not cordon either
 	}
 	since, err := syncCordons(ctx, kube, nodes, drained)
 	switch {
 	case err != nil:
-	case p.Stage == Look && !t.preflightDone:
+	case p.Stage == Preflight && !t.preflightDone:
 		err = k.preflight(ctx, p, members, kube, pods, t)
 		t.preflightDone = err == nil
 	case p.Stage == Drain && p.Then == "" && !blocked && drained != "":
@@ -367,7 +367,7 @@ func releaseCordons(ctx context.Context, kube kubernetes.Interface, p Plan) erro
 	if err != nil {
 		return err
 	}
-	drained := p.Emptied()
+	drained := p.DrainedNode()
 	if p.Stage == Drain { // nothing has been installed on it yet
 		drained = ""
 	}
@@ -376,7 +376,7 @@ func releaseCordons(ctx context.Context, kube kubernetes.Interface, p Plan) erro
 }
 
 // observe fills in the reports and the health of the members.
-func (k *Keeper) observe(ctx context.Context, p Plan, s *Seen, t *stageState) (members []Member, err error) {
+func (k *Coordinator) observe(ctx context.Context, p Plan, s *Observation, t *stageState) (members []Member, err error) {
 	if members, s.Reports, err = k.members(ctx); err != nil {
 		return nil, err
 	}
@@ -402,7 +402,7 @@ func (k *Keeper) observe(ctx context.Context, p Plan, s *Seen, t *stageState) (m
 }
 
 // preflight records in t the problems that block the upgrade, and warnings about what might delay it.
-func (k *Keeper) preflight(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod, t *stageState) error {
+func (k *Coordinator) preflight(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod, t *stageState) error {
 	var problems []string
 	if p.Drain {
 		budgets, err := kube.PolicyV1().PodDisruptionBudgets("").List(ctx, metav1.ListOptions{})
@@ -417,7 +417,7 @@ func (k *Keeper) preflight(ctx context.Context, p Plan, members []Member, kube k
 }
 
 // checkVersions returns the reasons why the cluster cannot move to the plan's Kubernetes version.
-func (k *Keeper) checkVersions(ctx context.Context, p Plan, members []Member) (problems []string, err error) {
+func (k *Coordinator) checkVersions(ctx context.Context, p Plan, members []Member) (problems []string, err error) {
 	if p.System {
 		return problems, nil
 	}

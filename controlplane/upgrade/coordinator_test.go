@@ -38,7 +38,7 @@ func must(t *testing.T, err error) {
 type databaseCluster struct {
 	*fake.Clientset
 	t       *testing.T
-	keeper  *Keeper
+	keeper  *Coordinator
 	unwell  map[string]string // by peer
 	cached  *v1.Node          // what the cache shows instead of the node, if set
 	evicted bool
@@ -53,7 +53,7 @@ func newDatabaseCluster(t *testing.T, p Plan) *databaseCluster {
 			Spec: v1.PodSpec{NodeName: "worker"}},
 		&policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "db", Name: "pg-primary"}, Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{MatchLabels: labels}}})}
 	s := store.New(store.Options{})
-	c.keeper = &Keeper{Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Supply: &supply.Keeper{}, Cluster: c, Log: slog.New(slog.DiscardHandler)}
+	c.keeper = &Coordinator{Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Supply: &supply.Replicator{}, Cluster: c, Log: slog.New(slog.DiscardHandler)}
 	p.ID, p.Request, p.Hosts = "id", Request{System: true, Drain: true}, []Host{{Role: Node, Name: "worker", Before: upkeep.Versions{"libc": "1"}}}
 	must(t, c.keeper.Records.Write(t.Context(), map[string]any{planKey: p.stored()}))
 	return c
@@ -122,8 +122,8 @@ func (c *databaseCluster) steps(n int) Progress {
 	for range n {
 		p, err := c.keeper.Plan()
 		must(c.t, err)
-		if p.Stage == Look {
-			must(c.t, c.keeper.Tell(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
+		if p.Stage == Preflight {
+			must(c.t, c.keeper.StoreReport(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
 		}
 		_, err = c.keeper.step(c.t.Context(), &stageState{})
 		must(c.t, err)
@@ -143,7 +143,7 @@ func (c *databaseCluster) cancel() {
 }
 
 func TestDrain_WithADatabaseOperator(t *testing.T) {
-	c := newDatabaseCluster(t, Plan{Stage: Look})
+	c := newDatabaseCluster(t, Plan{Stage: Preflight})
 	p := c.steps(5)
 	if !p.Runs() || p.Stage != Install || !c.evicted || !c.node().Spec.Unschedulable {
 		t.Errorf("got %+v, evicted %t, cordoned %t; want the node cordoned, drained and installing", p, c.evicted, c.node().Spec.Unschedulable)

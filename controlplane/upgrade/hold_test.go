@@ -16,7 +16,7 @@ func advanceTo(t *testing.T, s *fakeHosts, p Plan, host string, stage Stage) Pla
 		for _, m := range members {
 			s.runTask(p, m.Host, false)
 		}
-		p, _ = Next(p, Seen{Reports: s.reports, Well: time.Minute})
+		p, _ = Next(p, Observation{Reports: s.reports, Well: time.Minute})
 	}
 	t.Fatalf("the plan never came to the stage %s of %s: %+v", stage, host, p)
 	return p
@@ -56,7 +56,7 @@ func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 			s := newFakeHosts()
 			p := prepare(t, s)
 			h, _ := p.Current()
-			down := Seen{Reports: s.reports, Peers: []string{"peer b does not answer"}}
+			down := Observation{Reports: s.reports, Peers: []string{"peer b does not answer"}}
 			var waits []string
 			for range 2 {
 				if p, waits = Next(p, down); p.OrderFor(h.Role, h.Name) != nil {
@@ -70,7 +70,7 @@ func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 				t.Errorf("got %+v, want a pause to take effect while it waits", paused)
 			}
 			// A host's own trouble must not hold it up: that is how it looks while it restarts.
-			if p, _ = Next(p, Seen{Reports: s.reports, Peers: []string{"peer " + h.Name + " does not answer"}}); p.OrderFor(h.Role, h.Name) == nil {
+			if p, _ = Next(p, Observation{Reports: s.reports, Peers: []string{"peer " + h.Name + " does not answer"}}); p.OrderFor(h.Role, h.Name) == nil {
 				t.Errorf("%s got no order after peer b came back: %+v", h, p)
 			}
 		})

@@ -57,7 +57,7 @@ func onSameHost(members []Member, m Member, role Role) int {
 // newPlan creates the plan for a request, in the order followers, leader, nodes. In a system upgrade, a host that is
 // both a peer and a node appears once, as a node, so that it can be drained.
 func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, error) {
-	p := Plan{ID: id, Request: q, Stage: Look}
+	p := Plan{ID: id, Request: q, Stage: Preflight}
 	switch {
 	case c.Packages == 0:
 		return p, errors.New("the supply has no packages: add a bundle with `controld supply add`")

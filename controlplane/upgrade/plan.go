@@ -51,17 +51,17 @@ type Stage string
 
 // The stages, in order.
 const (
-	Look     Stage = "look"
-	Snapshot Stage = "snapshot"
-	Drain    Stage = "drain"
-	Install  Stage = "install"
-	Reboot   Stage = "reboot"
-	Settle   Stage = "settle"
-	Done     Stage = "done"
+	Preflight Stage = "look"
+	Snapshot  Stage = "snapshot"
+	Drain     Stage = "drain"
+	Install   Stage = "install"
+	Reboot    Stage = "reboot"
+	Settle    Stage = "settle"
+	Done      Stage = "done"
 )
 
 // stageTimeouts limits how long each stage may take. A new leader restarts the timer.
-var stageTimeouts = map[Stage]time.Duration{Look: 10 * time.Minute, Snapshot: 10 * time.Minute, Drain: 10 * time.Minute, Install: 20 * time.Minute, Reboot: 30 * time.Minute, Settle: 10 * time.Minute}
+var stageTimeouts = map[Stage]time.Duration{Preflight: 10 * time.Minute, Snapshot: 10 * time.Minute, Drain: 10 * time.Minute, Install: 20 * time.Minute, Reboot: 30 * time.Minute, Settle: 10 * time.Minute}
 
 // Plan is the state of one upgrade or rollback.
 type Plan struct {
@@ -93,7 +93,7 @@ type Plan struct {
 
 // Open reports whether the plan has started and not finished. A failed preflight check counts as finished.
 func (p Plan) Open() bool {
-	return p.ID != "" && p.Stage != Done && (p.Stage != Look || p.Stopped == nil)
+	return p.ID != "" && p.Stage != Done && (p.Stage != Preflight || p.Stopped == nil)
 }
 
 // Runs reports whether the plan is open and not stopped.
@@ -112,14 +112,14 @@ func (p Plan) skips(h Host) bool { return h.Role == Node && slices.Contains(p.Sk
 
 // Current returns the host that is being upgraded, if any.
 func (p Plan) Current() (Host, bool) {
-	if p.Stage == Look || p.Stage == Snapshot || p.Stage == Done || p.At >= len(p.Hosts) {
+	if p.Stage == Preflight || p.Stage == Snapshot || p.Stage == Done || p.At >= len(p.Hosts) {
 		return Host{}, false
 	}
 	return p.Hosts[p.At], true
 }
 
 // DrainedNode returns the name of the node that must currently be drained, or "".
-func (p Plan) Emptied() string {
+func (p Plan) DrainedNode() string {
 	if h, ok := p.Current(); ok && p.Drain && h.Role == Node && !p.skips(h) {
 		return h.Name
 	}
@@ -131,7 +131,7 @@ func (p Plan) disrupts() bool { return p.Stage == Install || p.Stage == Reboot }
 
 // blockers describes the unhealthy peers on hosts other than the current one. While there are any, the current host is
 // not drained, upgraded or rebooted, because the cluster could lose its quorum.
-func (p Plan) blockers(s Seen) (blockers []string) {
+func (p Plan) blockers(s Observation) (blockers []string) {
 	h, ok := p.Current()
 	if !ok {
 		return nil
@@ -151,18 +151,18 @@ func (p Plan) blockers(s Seen) (blockers []string) {
 func (p Plan) taskID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }
 
 // OrderFor returns the task that a host must perform now, or nil.
-func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
+func (p Plan) OrderFor(role Role, name string) *upkeep.Task {
 	matches, i := func(h Host) bool { return h.Role == role && h.Name == name }, -1
-	if p.Stage == Look {
+	if p.Stage == Preflight {
 		i = slices.IndexFunc(p.Hosts, matches)
 	} else if h, ok := p.Current(); ok && matches(h) { // avoid a search, because every host calls this at each step
 		i = p.At
 	}
-	act, ok := map[Stage]upkeep.Act{Look: upkeep.Look, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
+	act, ok := map[Stage]upkeep.Action{Preflight: upkeep.Preflight, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
 	if !ok || !p.Runs() || p.Held && p.disrupts() || i < 0 || p.skips(p.Hosts[i]) {
 		return nil
 	}
-	o := &upkeep.Order{ID: p.taskID(), Act: act}
+	o := &upkeep.Task{ID: p.taskID(), Act: act}
 	switch {
 	case p.Back:
 		o.Packages = p.Hosts[i].Before
@@ -176,7 +176,7 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Order {
 }
 
 // Observation is the cluster state from which the leader decides the next step.
-type Seen struct {
+type Observation struct {
 	// Reports holds the report of each host in the cluster, keyed by Host.String.
 	Reports map[string]upkeep.Report
 	// Obstacles lists the preflight failures other than health problems and errors that hosts report.
@@ -210,11 +210,11 @@ const (
 )
 
 // Next returns the plan that follows from an observation, and what that plan is waiting for.
-func Next(p Plan, s Seen) (next Plan, waits []string) {
+func Next(p Plan, s Observation) (next Plan, waits []string) {
 	if !p.Runs() {
 		return p, nil
 	}
-	if p.Then != "" && (p.Stage == Look || p.Stage == Snapshot || p.Stage == Drain) {
+	if p.Then != "" && (p.Stage == Preflight || p.Stage == Snapshot || p.Stage == Drain) {
 		return p.applyPendingCommand(), nil
 	}
 	h, _ := p.Current()
@@ -222,7 +222,7 @@ func Next(p Plan, s Seen) (next Plan, waits []string) {
 	switch {
 	case s.Failure != nil:
 		waits = []string{s.Failure.Error()}
-	case p.Stage == Look:
+	case p.Stage == Preflight:
 		p, waits = p.evaluatePreflight(s)
 	case p.Stage == Snapshot:
 		p.Snapshot = s.Snapshot
@@ -275,7 +275,7 @@ func noReportMessage(h Host) string {
 }
 
 // evaluatePreflight waits until all hosts have reported, so that one preflight check lists every problem.
-func (p Plan) evaluatePreflight(s Seen) (_ Plan, waits []string) {
+func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
 	problems := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
 	var hosts []Host
 	warnings := s.Warnings[:min(len(s.Warnings), maxMessages)]
@@ -354,7 +354,7 @@ func (p Plan) applyPendingCommand() Plan {
 func (p Plan) rollbackPlan() Plan {
 	touched := min(p.At+1, len(p.Hosts))
 	switch p.Stage {
-	case Look, Snapshot:
+	case Preflight, Snapshot:
 		touched = 0
 	case Drain:
 		touched = p.At
@@ -370,9 +370,9 @@ var errNoUpgrade = errors.New("no upgrade is under way")
 // Command returns the plan after an operator's command: resume, pause, back or cancel.
 func Command(p Plan, command string) (Plan, error) {
 	switch {
-	case command == "back" && (p.ID == "" || p.Check || p.Back && !p.Open() || p.Stage == Look && !p.Open()):
+	case command == "back" && (p.ID == "" || p.Check || p.Back && !p.Open() || p.Stage == Preflight && !p.Open()):
 		return p, errors.New("there is no upgrade to go back from")
-	case command == "back" && p.OneWay != "" && p.Stage != Look && p.Stage != Snapshot:
+	case command == "back" && p.OneWay != "" && p.Stage != Preflight && p.Stage != Snapshot:
 		return p, errors.New(p.OneWay)
 	case command == "back" && !p.Back && p.Runs():
 		p.Then = command

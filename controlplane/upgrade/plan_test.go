@@ -60,7 +60,7 @@ func (s *fakeHosts) runTask(p Plan, h Host, fails bool) {
 	if s.versions[name] != to {
 		r.Before = upkeep.Versions{h.Role.daemon(): s.versions[name]}
 	}
-	if o.Act != upkeep.Look {
+	if o.Act != upkeep.Preflight {
 		s.actions = append(s.actions, fmt.Sprint(o.Act, " ", h))
 	}
 	if fails {
@@ -76,7 +76,7 @@ func (s *fakeHosts) finish(p Plan, broken string) Plan {
 		for _, m := range members {
 			s.runTask(p, m.Host, m.String() == broken && p.Stage == Install && !p.Back)
 		}
-		p, _ = Next(p, Seen{Reports: s.reports, Well: time.Minute})
+		p, _ = Next(p, Observation{Reports: s.reports, Well: time.Minute})
 	}
 	return p
 }
@@ -119,7 +119,7 @@ func TestPlan_InvariantsUnderRandomEvents(t *testing.T) {
 		p := mustPlan(t, Request{Drain: r.IntN(2) == 0})
 		for range r.IntN(120) {
 			was := p
-			switch seen := (Seen{Reports: s.reports, Well: time.Minute, Snapshot: "taken"}); r.IntN(12) {
+			switch seen := (Observation{Reports: s.reports, Well: time.Minute, Snapshot: "taken"}); r.IntN(12) {
 			case 0:
 				p, _ = Command(p, []string{"pause", "resume", "resume", "resume", "back", "cancel"}[r.IntN(6)])
 			case 1:
@@ -132,7 +132,7 @@ func TestPlan_InvariantsUnderRandomEvents(t *testing.T) {
 			default:
 				s.runTask(p, members[r.IntN(len(members))].Host, p.Stage == Install && !p.Back && r.IntN(10) == 0)
 			}
-			acting := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { o := p.OrderFor(m.Role, m.Name); return o == nil || o.Act == upkeep.Look })
+			acting := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { o := p.OrderFor(m.Role, m.Name); return o == nil || o.Act == upkeep.Preflight })
 			if len(acting) > 1 || len(acting) == 1 && p.Snapshot == "" {
 				t.Fatalf("seed %d: got active hosts %v in %+v, want at most one, after the snapshot", seed, acting, p)
 			}
@@ -159,10 +159,10 @@ func TestPlan_StopsOnUnresponsiveHost(t *testing.T) {
 	s := newFakeHosts()
 	p := mustPlan(t, Request{})
 	p.Stage = Install
-	if next, waits := Next(p, Seen{Reports: s.reports}); !next.Runs() || len(waits) != 1 {
+	if next, waits := Next(p, Observation{Reports: s.reports}); !next.Runs() || len(waits) != 1 {
 		t.Errorf("got %+v, %v, want a running plan that waits for one host", next, waits)
 	}
-	if next, _ := Next(p, Seen{Reports: s.reports, Waited: time.Hour}); next.Runs() || !strings.Contains(next.Stopped[1], "peer b has not answered") {
+	if next, _ := Next(p, Observation{Reports: s.reports, Waited: time.Hour}); next.Runs() || !strings.Contains(next.Stopped[1], "peer b has not answered") {
 		t.Errorf("after an hour: got %+v, want a stopped plan", next)
 	}
 }
@@ -214,7 +214,7 @@ apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoi
 
 func TestPlan_SizeLimitWithThousandsOfHosts(t *testing.T) {
 	for kinds, want := range map[int]string{20: "", 5000: "differ too much"} {
-		p, reports := Plan{ID: "id", Request: Request{System: true}, Stage: Look}, map[string]upkeep.Report{}
+		p, reports := Plan{ID: "id", Request: Request{System: true}, Stage: Preflight}, map[string]upkeep.Report{}
 		for i := range 5000 {
 			h, before := Host{Role: Node, Name: fmt.Sprintf("node-%04d.rack-12.site.example", i)}, upkeep.Versions{}
 			for n := range 60 {
@@ -223,12 +223,12 @@ func TestPlan_SizeLimitWithThousandsOfHosts(t *testing.T) {
 			p.Hosts = append(p.Hosts, h)
 			reports[h.String()] = upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: before, OneWay: []string{"linux-image-6.1.0-40-amd64"}}
 		}
-		seen := Seen{Reports: reports}
+		seen := Observation{Reports: reports}
 		if want != "" { // the size error must survive the truncation of many other problems
 			seen.Obstacles = slices.Repeat([]string{"a pod has no owner"}, 2*maxMessages)
 		}
 		p, _ = Next(p, seen)
-		asked, got := Sent{p, []string{"a host"}}, Sent{}
+		asked, got := CompactProgress{p, []string{"a host"}}, CompactProgress{}
 		if b, err := json.Marshal(asked); err != nil || len(b) > maxStoredBytes || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, asked) {
 			t.Errorf("%d package sets: the response has %d bytes or does not round-trip: %v", kinds, len(b), err)
 		}

@@ -53,7 +53,7 @@ func (s stored) plan() Plan {
 
 // CompactProgress is a Progress in the deduplicated encoding. It is sent to the CLI, which polls five times a second
 // and accepts at most 8 MiB.
-type Sent Progress
+type CompactProgress Progress
 
 type progressJSON struct {
 	stored
@@ -61,13 +61,15 @@ type progressJSON struct {
 }
 
 // MarshalJSON encodes the plan in its storage format.
-func (p Sent) MarshalJSON() ([]byte, error) { return json.Marshal(progressJSON{p.stored(), p.Waits}) }
+func (p CompactProgress) MarshalJSON() ([]byte, error) {
+	return json.Marshal(progressJSON{p.stored(), p.Waits})
+}
 
 // UnmarshalJSON reads what MarshalJSON wrote.
-func (p *Sent) UnmarshalJSON(b []byte) error {
+func (p *CompactProgress) UnmarshalJSON(b []byte) error {
 	var s progressJSON
 	err := json.Unmarshal(b, &s)
-	*p = Sent{s.plan(), s.Waits}
+	*p = CompactProgress{s.plan(), s.Waits}
 	return err
 }
 

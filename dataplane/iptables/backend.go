@@ -35,7 +35,7 @@ type Backend struct {
 	cfg      Config
 	families []*family
 	log      *slog.Logger
-	kernel   sysctl.Keeper
+	kernel   sysctl.Enforcer
 }
 
 // family is the rules of one IP family. IPv6's tables are not touched before there is an IPv6 service.
@@ -217,7 +217,7 @@ func (b *Backend) Mended() (is bool) {
 }
 
 func (b *Backend) keepSettings() {
-	if _, err := b.kernel.Keep(settings(b.cfg, b.families[1].active)...); err != nil {
+	if _, err := b.kernel.Enforce(settings(b.cfg, b.families[1].active)...); err != nil {
 		b.log.Warn("kernel setting for service rules could not be made", "err", err)
 	}
 }
@@ -234,7 +234,7 @@ func (b *Backend) Cleanup(ctx context.Context) error {
 			if ours, err := f.w.Has(filter, loopbackGuard); err != nil {
 				errs = append(errs, err)
 			} else if ours {
-				_, err := b.kernel.Keep(sysctl.Setting{Name: routeLocalnet, Value: "0", Optional: true})
+				_, err := b.kernel.Enforce(sysctl.Setting{Name: routeLocalnet, Value: "0", Optional: true})
 				errs = append(errs, err)
 			}
 		}

@@ -42,7 +42,7 @@ type Backend struct {
 	cfg      Config
 	mark     uint32
 	log      *slog.Logger
-	kernel   sysctl.Keeper
+	kernel   sysctl.Enforcer
 	nl       *netlink.Handle
 	vs       *ipvs.Handle
 	dev      device

@@ -181,7 +181,7 @@ func (b *Backend) keepSettings() {
 	if b.families[1].active {
 		want = append(slices.Clip(want), sysctl.Setting{Name: "net.bridge.bridge-nf-call-ip6tables", Value: "1", Optional: true})
 	}
-	if _, err := b.kernel.Keep(want...); err != nil {
+	if _, err := b.kernel.Enforce(want...); err != nil {
 		b.log.Warn("kernel setting for service balancing could not be made", "err", err)
 	}
 }

@@ -108,9 +108,9 @@ func port(svc *corev1.Service, p *corev1.ServicePort, ip netip.Addr, eps []*disc
 // reserved are those of a Service's addresses that came of a pool of this cluster. What others write may be addresses
 // that machines have for other purposes too, such as the nodes' own.
 func reserved(svc *corev1.Service, all []netip.Addr) (out []netip.Addr) {
-	given := pool.ReadGiven(svc.Annotations[pool.GivenKey])
+	given := pool.ParseAllocations(svc.Annotations[pool.GivenKey])
 	for _, a := range all {
-		if slices.ContainsFunc(given, func(g pool.Given) bool { return g.Addr == a }) {
+		if slices.ContainsFunc(given, func(g pool.Allocation) bool { return g.Addr == a }) {
 			out = append(out, a)
 		}
 	}

@@ -40,7 +40,7 @@ func (c Config) loopbackNodePorts() bool {
 type Backend struct {
 	cfg      Config
 	families []*family // IPv4, IPv6
-	kernel   sysctl.Keeper
+	kernel   sysctl.Enforcer
 	watched  time.Time // when Maintain last looked at the tables
 	count    atomic.Int64
 }
@@ -197,7 +197,7 @@ func (b *Backend) keepSettings() {
 	if b.families[0].active && b.cfg.loopbackNodePorts() { // not before the rule that makes it safe
 		settings = append(settings, on(routeLocalnet))
 	}
-	if _, err := b.kernel.Keep(settings...); err != nil {
+	if _, err := b.kernel.Enforce(settings...); err != nil {
 		b.cfg.Logger.Warn("kernel setting for service rules could not be made", "err", err)
 	}
 }
@@ -209,7 +209,7 @@ func (b *Backend) Cleanup(ctx context.Context) error {
 			// The setting goes before the rule that makes it safe, if there is one: else it is not ours.
 			var ours bool
 			if ours, err = f.table.Exists(); ours {
-				_, err = b.kernel.Keep(sysctl.Setting{Name: routeLocalnet, Value: "0", Optional: true})
+				_, err = b.kernel.Enforce(sysctl.Setting{Name: routeLocalnet, Value: "0", Optional: true})
 			}
 		}
 		return errors.Join(err, f.cleanup(ctx))

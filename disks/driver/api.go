@@ -86,10 +86,10 @@ func (d *Driver) Volumes() (out disks.Volumes) {
 			continue // the pool's status reports the error
 		}
 		for _, v := range all {
-			out.Volumes = append(out.Volumes, disks.Listed{Handle: disks.Handle(pool, v.Name), Size: v.Size, FSType: v.FSType, Created: v.Created, Owner: v.Owner, Blank: v.Blank})
+			out.Volumes = append(out.Volumes, disks.VolumeInfo{Handle: disks.Handle(pool, v.Name), Size: v.Size, FSType: v.FSType, Created: v.Created, Owner: v.Owner, Blank: v.Blank})
 		}
 	}
-	slices.SortFunc(out.Volumes, func(a, b disks.Listed) int { return strings.Compare(a.Handle, b.Handle) })
+	slices.SortFunc(out.Volumes, func(a, b disks.VolumeInfo) int { return strings.Compare(a.Handle, b.Handle) })
 	return out
 }
 

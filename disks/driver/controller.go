@@ -96,7 +96,7 @@ func (d *Driver) topology() *csi.Topology {
 
 // CreateVolume creates a volume and its file system.
 func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
-	spec := disks.Wish{}
+	spec := disks.VolumeSpec{}
 	var err error
 	if spec.Name, err = sanitizeName(r.GetName()); err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (
 
 // fsType chooses the file system of a new volume. In order of preference, it is the requested one, the one that an
 // earlier attempt created, the source's, or this host's default.
-func fsType(b disks.Backend, spec disks.Wish, requested string) (string, error) {
+func fsType(b disks.Backend, spec disks.VolumeSpec, requested string) (string, error) {
 	if requested != "" {
 		return requested, filesystem.Usable(requested)
 	}

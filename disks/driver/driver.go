@@ -46,7 +46,7 @@ type Driver struct {
 	csi.UnimplementedControllerServer
 	csi.UnimplementedNodeServer
 	cfg   Config
-	locks disks.Busy // serializes staging and publishing per volume
+	locks disks.NameLocks // serializes staging and publishing per volume
 
 	mu      sync.Mutex
 	missing map[string]missingVolume // by handle

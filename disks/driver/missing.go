@@ -43,7 +43,7 @@ type missingVolume struct {
 }
 
 func (d *Driver) missingVolumeError(ctx context.Context, b disks.Backend, handle string) error {
-	return disks.Errorf(disks.NotFound, "%s", disks.Lost(handle, d.cfg.Node, b.Pool(ctx).Where))
+	return disks.Errorf(disks.NotFound, "%s", disks.MissingVolumeMessage(handle, d.cfg.Node, b.Pool(ctx).Where))
 }
 
 // Missing returns a message, including the remedy, for each missing volume that a pod on this node is waiting for.

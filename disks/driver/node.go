@@ -128,14 +128,14 @@ func prepareFileSystem(ctx context.Context, v disks.Volume, dev disks.Device) (g
 	if busy, err := heldExclusively(dev.Name()); busy || err != nil {
 		return false, err
 	}
-	is, err := filesystem.Look(dev)
+	is, err := filesystem.ReadState(dev)
 	if err != nil {
 		return false, err
 	}
 	if is.FSType != v.FSType { // reformatting would destroy data that may still be recoverable
 		return false, disks.Errorf(disks.Internal, "no %s file system found on %s: its superblock is damaged; inspect it while no pod uses the volume", v.FSType, dev.Name())
 	}
-	return filesystem.CanGrow(v.FSType) == nil && is.Size < v.Size, is.Mend(ctx, dev.Name(), v.Size)
+	return filesystem.CanGrow(v.FSType) == nil && is.Size < v.Size, is.Repair(ctx, dev.Name(), v.Size)
 }
 
 // heldExclusively reports whether a block device is mounted or otherwise held exclusively.

@@ -82,7 +82,7 @@ func Make(ctx context.Context, fs, path string, zeros bool) error {
 
 // CheckLogReplayed rejects a btrfs copy that has a log to replay. Changing the UUID would invalidate the log and so
 // destroy the file system. A power failure leaves such a log until the next mount.
-func Settled(fs string, r io.ReaderAt) error {
+func CheckLogReplayed(fs string, r io.ReaderAt) error {
 	if fs != "btrfs" {
 		return nil
 	}
@@ -98,7 +98,7 @@ func Settled(fs string, r io.ReaderAt) error {
 
 // AssignNewUUID gives a btrfs copy its own UUID, because the kernel would otherwise treat it and its source as one file
 // system. It does nothing for other types.
-func Part(ctx context.Context, fs, path string) error {
+func AssignNewUUID(ctx context.Context, fs, path string) error {
 	if fs != "btrfs" {
 		return nil
 	}
@@ -108,7 +108,7 @@ func Part(ctx context.Context, fs, path string) error {
 
 // Repair prepares an unmounted file system for mounting. It fixes recorded errors, and resizes the file system to fill
 // its device if that is not possible online.
-func (s State) Mend(ctx context.Context, dev string, size int64) error {
+func (s State) Repair(ctx context.Context, dev string, size int64) error {
 	grow := s.Size/ext4Block < size/ext4Block && CanGrow(s.FSType) != nil
 	if s.FSType != "ext4" || !s.Faults && !grow { // xfs and btrfs recover when they are mounted
 		return nil
@@ -146,7 +146,7 @@ type State struct {
 }
 
 // ReadState reads the superblock of an image file or an unmounted device.
-func Look(r io.ReaderAt) (s State, err error) {
+func ReadState(r io.ReaderAt) (s State, err error) {
 	b := make([]byte, 68<<10)
 	if n, err := r.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
 		return s, fmt.Errorf("read the superblock: %w", err)

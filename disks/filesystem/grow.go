@@ -42,7 +42,7 @@ func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 	if err := CanGrow(fs); err != nil {
 		// The file system may have been resized just before it was mounted. The kernel caches the superblock of a
 		// mounted ext4 in the device's page cache, so this read is current.
-		if state, lerr := Look(dev); lerr == nil && state.FSType == fs && state.Size/ext4Block >= size/ext4Block {
+		if state, lerr := ReadState(dev); lerr == nil && state.FSType == fs && state.Size/ext4Block >= size/ext4Block {
 			return nil
 		}
 		return err

@@ -23,7 +23,7 @@ import (
 // not be written to in the meantime.
 
 // createFromSource creates a volume from a snapshot or another volume.
-func (p *Pool) createFromSource(ctx context.Context, spec disks.Wish, m meta, done func()) (disks.Volume, error) {
+func (p *Pool) createFromSource(ctx context.Context, spec disks.VolumeSpec, m meta, done func()) (disks.Volume, error) {
 	kind, from := "volumes", spec.From.Volume
 	if spec.From.Snapshot != "" {
 		kind, from = "snapshots", spec.From.Snapshot
@@ -68,10 +68,10 @@ func (p *Pool) copy(ctx context.Context, kind, from, to, name string, m meta, si
 		return fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	assignUUID := func(ctx context.Context, dst *os.File) error {
-		if err := filesystem.Settled(m.FSType, dst); err != nil || to == "snapshots" { // snapshots are never mounted, so they need no new UUID
+		if err := filesystem.CheckLogReplayed(m.FSType, dst); err != nil || to == "snapshots" { // snapshots are never mounted, so they need no new UUID
 			return err
 		}
-		return filesystem.Part(ctx, m.FSType, dst.Name())
+		return filesystem.AssignNewUUID(ctx, m.FSType, dst.Name())
 	}
 	reflinkErr := p.checkReflink()
 	cleanup := func() { f.Close(); done() }

@@ -52,8 +52,8 @@ type Config struct {
 // Pool implements disks.Backend with image files in a directory.
 type Pool struct {
 	cfg       Config
-	spaceMu   sync.Mutex // held from the free-space check until the space is allocated
-	locks     disks.Busy // serializes operations per volume and snapshot
+	spaceMu   sync.Mutex      // held from the free-space check until the space is allocated
+	locks     disks.NameLocks // serializes operations per volume and snapshot
 	mkfsSlots chan struct{}
 	jobs      disks.Jobs
 	thaw      sync.Once // thaws file systems that a crash left frozen

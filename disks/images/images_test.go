@@ -59,7 +59,7 @@ func mount(t *testing.T, p *Pool, name string) (dir string, unmount func()) {
 	d := must[disks.Device](t)(p.Open(t.Context(), name))
 	defer d.Close()
 	dir = t.TempDir()
-	if err := must[filesystem.State](t)(filesystem.Look(d)).Mend(t.Context(), d.Name(), v.Size); err != nil {
+	if err := must[filesystem.State](t)(filesystem.ReadState(d)).Repair(t.Context(), d.Name(), v.Size); err != nil {
 		t.Fatal(err)
 	}
 	if err := unix.Mount(d.Name(), dir, v.FSType, 0, filesystem.Options(v.FSType)); err != nil {
@@ -92,7 +92,7 @@ func TestVolume_RealSizeAndOnlineExpansion(t *testing.T) {
 		t.Run(fs, func(t *testing.T) {
 			size := max(filesystem.Smallest(fs), 64*mib)
 			p := newPool(t, disktest.Disk(t, "ext4", 3*size)) // the QEMU guest has only tmpfs, which pools reject
-			v := must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: size, FSType: fs}))
+			v := must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: size, FSType: fs}))
 			if v.Size != size {
 				t.Fatalf("got %d bytes, want %d", v.Size, size)
 			}
@@ -144,12 +144,12 @@ func TestVolume_RealSizeAndOnlineExpansion(t *testing.T) {
 
 func TestCreateAndDelete_Idempotent(t *testing.T) {
 	p := newPool(t, t.TempDir())
-	w := disks.Wish{Name: "v", Size: 16 * mib, FSType: "ext4"}
+	w := disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"}
 	a := must[disks.Volume](t)(p.Create(t.Context(), w))
 	if b := must[disks.Volume](t)(p.Create(t.Context(), w)); a != b {
 		t.Fatalf("got %+v and then %+v, want the same volume", a, b)
 	}
-	for _, other := range []disks.Wish{{Name: "v", Size: 32 * mib, FSType: "ext4"}, {Name: "v", Size: mib, Limit: 8 * mib, FSType: "ext4"}, {Name: "v", Size: 16 * mib}} {
+	for _, other := range []disks.VolumeSpec{{Name: "v", Size: 32 * mib, FSType: "ext4"}, {Name: "v", Size: mib, Limit: 8 * mib, FSType: "ext4"}, {Name: "v", Size: 16 * mib}} {
 		if _, err := p.Create(t.Context(), other); disks.CodeOf(err) != disks.AlreadyExists {
 			t.Errorf("%+v: got %v, want AlreadyExists", other, err)
 		}
@@ -176,7 +176,7 @@ func TestCreate_RespectsHostReserve(t *testing.T) {
 	var wg sync.WaitGroup
 	errs := make([]error, 10)
 	for i := range errs { // at most 9 fit
-		wg.Go(func() { _, errs[i] = p.Create(t.Context(), disks.Wish{Name: fmt.Sprint("v", i), Size: 20 * mib}) })
+		wg.Go(func() { _, errs[i] = p.Create(t.Context(), disks.VolumeSpec{Name: fmt.Sprint("v", i), Size: 20 * mib}) })
 	}
 	wg.Wait()
 	made := 0
@@ -202,7 +202,7 @@ func TestCreate_RespectsHostReserve(t *testing.T) {
 // Blocks that are discarded or zeroed in a volume must be reserved again, before another user fills the disk.
 func TestMaintenance_ReservesDiscardedBlocks(t *testing.T) {
 	p := newPool(t, t.TempDir())
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 64 * mib, FSType: "ext4"}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 64 * mib, FSType: "ext4"}))
 	dir, unmount := mount(t, p, "v")
 	if err := os.WriteFile(filepath.Join(dir, "f"), bytes.Repeat([]byte{1}, 32*mib), 0o600); err != nil {
 		t.Fatal(err)
@@ -264,7 +264,7 @@ func TestMaintenance_LeavesForeignFilesSparse(t *testing.T) {
 
 func TestDelete_RejectsVolumeInUse(t *testing.T) {
 	p := newPool(t, t.TempDir())
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", FSType: "ext4"}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: "ext4"}))
 	_, unmount := mount(t, p, "v")
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -281,7 +281,7 @@ func TestDelete_RejectsVolumeInUse(t *testing.T) {
 func TestMaintenance_RemovesOnlyTemporaryFiles(t *testing.T) {
 	dir := t.TempDir()
 	p := newPool(t, dir)
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v"}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v"}))
 	for _, d := range []string{".new-1", ".gone-2"} {
 		if err := os.Mkdir(filepath.Join(dir, d), 0o700); err != nil {
 			t.Fatal(err)
@@ -343,7 +343,7 @@ func TestPool_DiskNotMounted(t *testing.T) {
 		}
 		return nil
 	}
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v"}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v"}))
 	if err := os.Rename(dir, dir+".off"); err != nil {
 		t.Fatal(err)
 	}
@@ -365,7 +365,7 @@ func TestPool_DiskNotMounted(t *testing.T) {
 // An operator may move the state directory while pods run, although the manual forbids it.
 func TestOpen_RejectsImageMovedWhileMounted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "disks")
-	must[disks.Volume](t)(newPool(t, dir).Create(t.Context(), disks.Wish{Name: "moved", FSType: "ext4"}))
+	must[disks.Volume](t)(newPool(t, dir).Create(t.Context(), disks.VolumeSpec{Name: "moved", FSType: "ext4"}))
 	_, unmount := mount(t, newPool(t, dir), "moved")
 	if err := os.CopyFS(dir+".new", os.DirFS(dir)); err != nil {
 		t.Fatal(err)
@@ -385,7 +385,7 @@ func TestSnapshotsAndClones(t *testing.T) {
 		for _, fs := range disks.FileSystems {
 			t.Run(fs+" on "+host, func(t *testing.T) {
 				p := newPool(t, disktest.Disk(t, host, 2500*mib))
-				must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", FSType: fs}))
+				must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: fs}))
 				dir, unmount := mount(t, p, "v")
 				write := func(s string) {
 					t.Helper()
@@ -417,7 +417,7 @@ func TestSnapshotsAndClones(t *testing.T) {
 				}
 				big := s.Size + 64*mib
 				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
-					return p.Create(t.Context(), disks.Wish{Name: "copy", Size: big, FSType: fs, From: disks.Source{Snapshot: "s"}})
+					return p.Create(t.Context(), disks.VolumeSpec{Name: "copy", Size: big, FSType: fs, From: disks.Source{Snapshot: "s"}})
 				})
 				if err := p.Unsnap(t.Context(), "s"); err != nil {
 					t.Fatal(err)

@@ -18,7 +18,7 @@ func TestClone_InUseVolumeKeepsSyncedData(t *testing.T) {
 	for _, fs := range disks.FileSystems {
 		t.Run(fs, func(t *testing.T) {
 			p := newPool(t, disktest.Disk(t, "xfs", 1500*mib))
-			must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", FSType: fs}))
+			must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: fs}))
 			dir, end := mount(t, p, "v")
 			defer end()
 			f := must[*os.File](t)(os.Create(filepath.Join(dir, "f")))
@@ -52,7 +52,7 @@ func TestClone_InUseVolumeKeepsSyncedData(t *testing.T) {
 			for _, name := range []string{"a", "b"} {
 				least := flushed.Load()
 				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
-					return p.Create(t.Context(), disks.Wish{Name: name, FSType: fs, From: disks.Source{Volume: "v"}})
+					return p.Create(t.Context(), disks.VolumeSpec{Name: name, FSType: fs, From: disks.Source{Volume: "v"}})
 				})
 				copied, unmountCopy := mount(t, p, name)
 				if b := must[[]byte](t)(os.ReadFile(filepath.Join(copied, "f"))); len(b) != 8 || binary.BigEndian.Uint64(b) < least {

@@ -40,13 +40,13 @@ func writeSector(t *testing.T, p *Pool, name string) int {
 
 func TestOpen_RawVolumeKeepsItsSectorSize(t *testing.T) {
 	p := newPool(t, disktest.Disk(t, "xfs", 400*mib))
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib}))
 	record := p.path("volumes", "v", "volume.json")
 	unrecorded := must[[]byte](t)(os.ReadFile(record))
 	want := writeSector(t, p, "v")
 	must[disks.Snapshot](t)(p.Snap(t.Context(), "s", "v"))
 	retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
-		return p.Create(t.Context(), disks.Wish{Name: "restored", From: disks.Source{Snapshot: "s"}})
+		return p.Create(t.Context(), disks.VolumeSpec{Name: "restored", From: disks.Source{Snapshot: "s"}})
 	})
 	for _, name := range []string{"v", "restored"} {
 		if got := writeSector(t, p, name); got != want {
@@ -66,7 +66,7 @@ func TestOpen_RawVolumeKeepsItsSectorSize(t *testing.T) {
 
 func TestOpen_CancelsACopyOfTheVolume(t *testing.T) {
 	p := newPool(t, disktest.Disk(t, "ext4", 64*mib))
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib}))
 	if err := overwriteFile(p.path("volumes", "v", "disk"), 1); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func TestDeleteUntouched_AfterPowerFailure(t *testing.T) {
 				noError(t, unix.Mount("", on, "", unix.MS_REMOUNT|flags, ""))
 				p := newPool(t, on)
 				for _, v := range []string{"v", "empty"} {
-					must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: v, FSType: "ext4"}))
+					must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: v, FSType: "ext4"}))
 				}
 				dir, _ := mount(t, p, "v")
 				f := must[*os.File](t)(os.Create(filepath.Join(dir, "f")))

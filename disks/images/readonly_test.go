@@ -23,7 +23,7 @@ func TestPool_ReportsReadOnlyDisk(t *testing.T) {
 	if got := p.Pool(t.Context()); got.Method != disks.None || !strings.Contains(got.Message, "read-only") {
 		t.Errorf("got %+v, want an unavailable, read-only pool", got)
 	}
-	_, err := p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib, FSType: "ext4"})
+	_, err := p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
 	if disks.CodeOf(err) != disks.FailedPrecondition {
 		t.Errorf("got %s: %v, want FailedPrecondition", disks.CodeOf(err), err)
 	}

@@ -73,7 +73,7 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 		t.Run(host, func(t *testing.T) {
 			disk := disktest.Disk(t, host, 500*mib)
 			p := newPool(t, disk)
-			must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 40 * mib, FSType: "ext4"}))
+			must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 40 * mib, FSType: "ext4"}))
 			source, _ := mount(t, p, "v")
 			if err := overwriteFile(filepath.Join(source, "f"), 1); err != nil {
 				t.Fatal(err)
@@ -82,7 +82,7 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 			waitForUnshare(t, p, "s")
 			copyOf := func(name string, from disks.Source) string {
 				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
-					return p.Create(t.Context(), disks.Wish{Name: name, FSType: "ext4", From: from})
+					return p.Create(t.Context(), disks.VolumeSpec{Name: name, FSType: "ext4", From: from})
 				})
 				dir, _ := mount(t, p, name)
 				return dir
@@ -107,7 +107,7 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 // Earlier versions left snapshots sharing the blocks of their source.
 func TestMaintenance_UnsharesExistingSnapshots(t *testing.T) {
 	p := newPool(t, disktest.Disk(t, "xfs", 400*mib))
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib}))
 	source, snapshot := p.path("volumes", "v", "disk"), p.path("snapshots", "s", "disk")
 	if err := errors.Join(overwriteFile(source, 1), os.Mkdir(filepath.Dir(snapshot), 0o700),
 		os.WriteFile(p.path("snapshots", "s", "volume.json"), []byte(`{"format":1,"from":{"volume":"v"},"created":"2026-01-01T00:00:00Z"}`), 0o600)); err != nil {
@@ -126,7 +126,7 @@ func TestMaintenance_UnsharesExistingSnapshots(t *testing.T) {
 
 func TestPool_ReportsLostReservationOnAFullDisk(t *testing.T) {
 	p := newPool(t, disktest.Disk(t, "ext4", 64*mib))
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib}))
 	f := must[*os.File](t)(os.OpenFile(p.path("volumes", "v", "disk"), os.O_RDWR, 0))
 	if err := errors.Join(unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 8*mib), f.Close()); err != nil { // as fstrim does
 		t.Fatal(err)
@@ -147,17 +147,17 @@ func TestPool_ReportsLostReservationOnAFullDisk(t *testing.T) {
 func TestOvercommit_SparseVolumesUpToTheRatio(t *testing.T) {
 	disk := disktest.Disk(t, "ext4", 256*mib)
 	reserving := newPool(t, disk)
-	must[disks.Volume](t)(reserving.Create(t.Context(), disks.Wish{Name: "old", Size: 32 * mib}))
-	if _, err := reserving.Create(t.Context(), disks.Wish{Name: "v", Size: 500 * mib}); disks.CodeOf(err) != disks.ResourceExhausted || !strings.Contains(err.Error(), "overcommitRatio") {
+	must[disks.Volume](t)(reserving.Create(t.Context(), disks.VolumeSpec{Name: "old", Size: 32 * mib}))
+	if _, err := reserving.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 500 * mib}); disks.CodeOf(err) != disks.ResourceExhausted || !strings.Contains(err.Error(), "overcommitRatio") {
 		t.Fatalf("by default: got %v, want a refusal that names overcommitRatio", err)
 	}
 	p := newPool(t, disk)
 	p.cfg.OvercommitRatio = 10
 	before := usedBytes(t, disk)
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 500 * mib, FSType: "ext4"}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 500 * mib, FSType: "ext4"}))
 	must[disks.Volume](t)(p.Grow(t.Context(), "v", 600*mib, 0))
 	retryAborted[disks.Snapshot](t)(func() (disks.Snapshot, error) { return p.Snap(t.Context(), "s", "v") })
-	if _, err := p.Create(t.Context(), disks.Wish{Name: "beyond", Size: 1000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
+	if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "beyond", Size: 1000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
 		t.Errorf("beyond the ratio: got %v, want a refusal", err)
 	}
 	for _, p := range []*Pool{p, reserving} { // also after the option was removed again
@@ -192,7 +192,7 @@ func cloneFile(t *testing.T, from, to string) {
 func TestMaintenance_UnsharesOnceAndOnlyWithFreeSpace(t *testing.T) {
 	disk := disktest.Disk(t, "xfs", 400*mib)
 	p := newPool(t, disk)
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", Size: 16 * mib}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib}))
 	source, snapshot := p.path("volumes", "v", "disk"), p.path("snapshots", "s", "disk")
 	if err := errors.Join(overwriteFile(source, 1), os.Mkdir(filepath.Dir(snapshot), 0o700),
 		writeMeta(filepath.Dir(snapshot), meta{Format: formatVersion, From: disks.Source{Volume: "v"}})); err != nil {

@@ -59,7 +59,7 @@ func TestDeleteUntouched_DetectsWrites(t *testing.T) {
 					dir = disktest.Disk(t, host, 800*mib)
 				}
 				p := newPool(t, dir)
-				must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v", FSType: c.fs}))
+				must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: c.fs}))
 				c.do(t, p)
 				if v := must[disks.Volume](t)(p.Volume("v")); v.Blank == c.wantKept {
 					t.Errorf("got %+v, want Blank to be %t", v, !c.wantKept)
@@ -89,7 +89,7 @@ func noError(t *testing.T, err error) {
 // A volume whose volume.json has no timestamp must be treated as written to.
 func TestDeleteUntouched_NoRecordedTimestamp(t *testing.T) {
 	p := newPool(t, t.TempDir())
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "v"}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v"}))
 	noError(t, os.WriteFile(p.path("volumes", "v", "volume.json"), []byte(`{"format":1,"from":{},"created":"2026-12-20T12:00:00Z"}`), 0o600))
 	noError(t, os.Chtimes(p.path("volumes", "v", "disk"), time.Time{}, time.Unix(0, 0)))
 	if err := p.DeleteUntouched(t.Context(), "v"); disks.CodeOf(err) != disks.AlreadyExists {
@@ -101,9 +101,9 @@ func TestDeleteUntouched_NoRecordedTimestamp(t *testing.T) {
 // source may be gone.
 func TestDeleteUntouched_Clone(t *testing.T) {
 	p := newPool(t, disktest.Disk(t, "xfs", 800*mib))
-	must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: "source", FSType: "ext4"}))
+	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "source", FSType: "ext4"}))
 	for _, name := range []string{"v", "w"} {
-		if v := must[disks.Volume](t)(p.Create(t.Context(), disks.Wish{Name: name, FSType: "ext4", From: disks.Source{Volume: "source"}})); v.Blank {
+		if v := must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: name, FSType: "ext4", From: disks.Source{Volume: "source"}})); v.Blank {
 			t.Errorf("got %+v, want a clone that is not blank", v)
 		}
 	}

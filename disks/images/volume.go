@@ -129,7 +129,7 @@ func (m meta) volume(name string, size int64) disks.Volume {
 }
 
 // Create creates a volume.
-func (p *Pool) Create(ctx context.Context, spec disks.Wish) (disks.Volume, error) {
+func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume, error) {
 	done, err := p.begin(ctx, "created", "volumes", spec.Name)
 	if err != nil {
 		return disks.Volume{}, err

@@ -185,7 +185,7 @@ func Find(f *os.File) (*Device, error) {
 }
 
 func scanForDevice(f *os.File, i fs.FileInfo, checkOther func(*Device) error) (match *Device, err error) {
-	all, err := Namesakes(f)
+	all, err := FindByPathSuffix(f)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +206,7 @@ func scanForDevice(f *os.File, i fs.FileInfo, checkOther func(*Device) error) (m
 
 // FindByPathSuffix returns the devices whose backing file has the same last two path elements as f. They include the
 // device of f, that of a file that f replaced, and those of other hosts that share this kernel.
-func Namesakes(f *os.File) (out []*Device, err error) {
+func FindByPathSuffix(f *os.File) (out []*Device, err error) {
 	suffix := "/" + filepath.Join(filepath.Base(filepath.Dir(f.Name())), filepath.Base(f.Name()))
 	used, err := filepath.Glob("/sys/block/loop*/loop/backing_file") // a free device has no such file
 	if err != nil {

@@ -104,7 +104,7 @@ func TestAttach_DistinguishesFilesWithSameName(t *testing.T) {
 	if da.Name() == db.Name() || size(t, da) != 1<<20 || size(t, db) != 2<<20 {
 		t.Fatalf("got %s of %d bytes and %s of %d, want separate devices of 1 and 2 MiB", da.Name(), size(t, da), db.Name(), size(t, db))
 	}
-	both, err := Namesakes(a)
+	both, err := FindByPathSuffix(a)
 	if err != nil || len(both) != 2 {
 		t.Fatalf("got %d devices, %v, want 2", len(both), err)
 	}
@@ -119,7 +119,7 @@ func TestAttach_DistinguishesFilesWithSameName(t *testing.T) {
 	if d, err := Find(again); d != nil || err != nil {
 		t.Fatalf("recreated file: got device %v, %v, want none", d, err)
 	}
-	if both, err := Namesakes(again); err != nil || len(both) != 2 {
+	if both, err := FindByPathSuffix(again); err != nil || len(both) != 2 {
 		t.Fatalf("got %d devices, %v, want 2", len(both), err)
 	} else {
 		both[0].Close()

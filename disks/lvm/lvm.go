@@ -39,7 +39,7 @@ const reportTimeout = 30 * time.Second
 // Pool implements disks.Backend with the logical volumes of a volume group.
 type Pool struct {
 	cfg     Config
-	locks   disks.Busy
+	locks   disks.NameLocks
 	jobs    disks.Jobs
 	spaceMu sync.Mutex // held from the free-space check until the space is allocated
 	used    sync.Map   // names of volumes whose untouched tag is known to be removed
@@ -324,7 +324,7 @@ func (p *Pool) get(ctx context.Context, name string) (logicalVolume, error) {
 }
 
 // Create creates a volume.
-func (p *Pool) Create(ctx context.Context, spec disks.Wish) (disks.Volume, error) {
+func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume, error) {
 	name := volumePrefix + spec.Name
 	free, err := p.locks.Take(ctx, "created", "", name)
 	if err != nil {
@@ -346,7 +346,7 @@ func (p *Pool) Create(ctx context.Context, spec disks.Wish) (disks.Volume, error
 }
 
 // plan returns the volume to create and the lvcreate arguments. The arguments are nil if the volume already exists.
-func (p *Pool) plan(ctx context.Context, name string, spec disks.Wish) (logicalVolume, []string, error) {
+func (p *Pool) plan(ctx context.Context, name string, spec disks.VolumeSpec) (logicalVolume, []string, error) {
 	s, err := p.readState(ctx)
 	if err != nil {
 		return logicalVolume{}, nil, err
@@ -421,7 +421,7 @@ func (p *Pool) createLV(ctx context.Context, v logicalVolume, args []string) (er
 		if strings.HasPrefix(v.name, volumePrefix) {
 			d, err := p.openDevice(ctx, v.name)
 			if err == nil {
-				err = errors.Join(filesystem.Part(ctx, v.fs, d.Name()), d.Close())
+				err = errors.Join(filesystem.AssignNewUUID(ctx, v.fs, d.Name()), d.Close())
 			}
 			if err != nil {
 				return err
@@ -598,7 +598,7 @@ func (p *Pool) Snap(ctx context.Context, name, source string) (disks.Snapshot, e
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
-	v, args, err := p.plan(ctx, snapshotPrefix+name, disks.Wish{Name: name, FSType: src.fs, From: disks.Source{Volume: source}})
+	v, args, err := p.plan(ctx, snapshotPrefix+name, disks.VolumeSpec{Name: name, FSType: src.fs, From: disks.Source{Volume: source}})
 	if err != nil {
 		return disks.Snapshot{}, err
 	}

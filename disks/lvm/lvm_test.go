@@ -81,7 +81,7 @@ type fakeLVM struct {
 
 func (r *fakeLVM) run(_ context.Context, args ...string) (string, error) {
 	failed := func(code int, format string, a ...any) (string, error) {
-		return "", &hosttool.Failed{Name: "lvm", Code: code, Output: "  " + fmt.Sprintf(format, a...)}
+		return "", &hosttool.ExitError{Name: "lvm", Code: code, Output: "  " + fmt.Sprintf(format, a...)}
 	}
 	value := func(flag string) string {
 		if i := slices.Index(args, flag); i >= 0 {
@@ -201,7 +201,7 @@ func must[T any](t *testing.T) func(T, error) T {
 }
 
 // create creates a volume, retrying while the creation is in progress.
-func create(t *testing.T, p *Pool, w disks.Wish) disks.Volume {
+func create(t *testing.T, p *Pool, w disks.VolumeSpec) disks.Volume {
 	t.Helper()
 	for {
 		v, err := p.Create(t.Context(), w)
@@ -219,7 +219,7 @@ func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
 			if before.Message != "" || before.Method != disks.LVM || before.Free < 256*mib || before.Volumes != 0 {
 				t.Fatalf("got %+v, want a healthy, empty pool with at least 256 MiB free", before)
 			}
-			w := disks.Wish{Name: "pvc-1", Size: 62 * mib, FSType: "ext4"}
+			w := disks.VolumeSpec{Name: "pvc-1", Size: 62 * mib, FSType: "ext4"}
 			v := create(t, p, w)
 			if again := create(t, p, w); v.Size != 64*mib || again.Size != v.Size || again.FSType != "ext4" {
 				t.Fatalf("got %+v and then %+v, want the same ext4 volume of 64 MiB", v, again)
@@ -228,8 +228,8 @@ func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
 			if _, err := p.Create(t.Context(), w); disks.CodeOf(err) != disks.AlreadyExists {
 				t.Fatal(err)
 			}
-			create(t, p, disks.Wish{Name: "raw"})
-			if _, err := p.Create(t.Context(), disks.Wish{Name: "big", Size: 2000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
+			create(t, p, disks.VolumeSpec{Name: "raw"})
+			if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "big", Size: 2000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
 				t.Fatal(err)
 			}
 			for range 2 {
@@ -249,12 +249,12 @@ func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
 				if s.Volume != "pvc-1" || s.Size != 100*mib || len(must[[]disks.Snapshot](t)(p.Snapshots())) != 1 {
 					t.Fatalf("got %+v, want a single snapshot of pvc-1 with 100 MiB", s)
 				}
-				c := create(t, p, disks.Wish{Name: "copy", Size: 120 * mib, FSType: "ext4", From: disks.Source{Snapshot: "s"}})
+				c := create(t, p, disks.VolumeSpec{Name: "copy", Size: 120 * mib, FSType: "ext4", From: disks.Source{Snapshot: "s"}})
 				if c.Size != 120*mib || must[disks.Volume](t)(p.Volume("copy")).From.Snapshot != "s" {
 					t.Fatalf("got %+v, want 120 MiB restored from snapshot s", c)
 				}
 				// The thin pool must not be overcommitted. 324 of its 512 MiB are allocated so far.
-				create(t, p, disks.Wish{Name: "last", Size: 100 * mib})
+				create(t, p, disks.VolumeSpec{Name: "last", Size: 100 * mib})
 				if _, err := p.Snap(t.Context(), "s2", "pvc-1"); disks.CodeOf(err) != disks.ResourceExhausted {
 					t.Fatal(err)
 				}
@@ -329,9 +329,9 @@ func TestGrow_HoldsSpaceLock(t *testing.T) {
 		}
 		return run(ctx, args...)
 	}
-	create(t, p, disks.Wish{Name: "v", Size: 16 * mib})
+	create(t, p, disks.VolumeSpec{Name: "v", Size: 16 * mib})
 	must[disks.Volume](t)(p.Grow(t.Context(), "v", 32*mib, 0))
-	create(t, p, disks.Wish{Name: "copy", Size: 64 * mib, From: disks.Source{Volume: "v"}})
+	create(t, p, disks.VolumeSpec{Name: "copy", Size: 64 * mib, From: disks.Source{Volume: "v"}})
 	for _, name := range []string{"copy", "v"} {
 		if err := p.Delete(t.Context(), name); err != nil {
 			t.Error(err)
@@ -350,7 +350,7 @@ func TestCreate_RejectsThinPoolWithoutZeroing(t *testing.T) {
 		out, err := run(ctx, args...)
 		return regexp.MustCompile(`"twi-(..)tz`).ReplaceAllString(out, `"twi-${1}t-`), err
 	}
-	if _, err := p.Create(t.Context(), disks.Wish{Name: "v"}); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "lvchange --zero y tripodtest/thin") {
+	if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "v"}); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "lvchange --zero y tripodtest/thin") {
 		t.Fatal(err)
 	}
 }
@@ -364,11 +364,11 @@ func TestVolumeGroup_ExclusiveToOneHost(t *testing.T) {
 	if err := first.Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	create(t, first, disks.Wish{Name: "v", Size: 16 * mib, FSType: "ext4"})
+	create(t, first, disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
 	if p := second.Pool(t.Context()); p.Method != disks.None || !strings.Contains(p.Message, "belongs to host n1") {
 		t.Errorf("got %+v, want an unavailable pool that names host n1", p)
 	}
-	if _, err := second.Create(t.Context(), disks.Wish{Name: "w", Size: 16 * mib, FSType: "ext4"}); disks.CodeOf(err) != disks.FailedPrecondition {
+	if _, err := second.Create(t.Context(), disks.VolumeSpec{Name: "w", Size: 16 * mib, FSType: "ext4"}); disks.CodeOf(err) != disks.FailedPrecondition {
 		t.Error(err)
 	}
 	if err := second.Delete(t.Context(), "v"); err == nil || !strings.Contains(err.Error(), "belongs to host n1") {

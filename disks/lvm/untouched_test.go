@@ -13,7 +13,7 @@ func TestDeleteUntouched_KeepsOpenedVolume(t *testing.T) {
 		restarted := New(p.cfg)
 		restarted.run, restarted.open = p.run, p.open
 		for _, name := range []string{"used", "made"} {
-			create(t, p, disks.Wish{Name: name, Size: 16 * mib})
+			create(t, p, disks.VolumeSpec{Name: name, Size: 16 * mib})
 		}
 		for range 2 {
 			d := must[disks.Device](t)(p.Open(t.Context(), "used"))
@@ -36,7 +36,7 @@ func TestDeleteUntouched_KeepsOpenedVolume(t *testing.T) {
 		if err := restarted.Delete(t.Context(), "used"); err != nil {
 			t.Fatal(err)
 		}
-		create(t, p, disks.Wish{Name: "used", Size: 16 * mib})
+		create(t, p, disks.VolumeSpec{Name: "used", Size: 16 * mib})
 		d := must[disks.Device](t)(p.Open(t.Context(), "used"))
 		d.Close()
 		if err := restarted.DeleteUntouched(t.Context(), "used"); disks.CodeOf(err) != disks.AlreadyExists {

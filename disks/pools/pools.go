@@ -170,7 +170,7 @@ func (r *idStore) check(pool, dir, id string) error {
 }
 
 // RunMaintenance calls Keep on every pool, immediately and then once a minute, until ctx is cancelled.
-func Keep(ctx context.Context, all map[string]disks.Backend, log *slog.Logger) {
+func RunMaintenance(ctx context.Context, all map[string]disks.Backend, log *slog.Logger) {
 	lastError := map[string]string{}
 	for t := time.NewTicker(time.Minute); ; {
 		for name, b := range all {

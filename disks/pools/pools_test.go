@@ -68,7 +68,7 @@ func TestOpen_StateDirectoryMoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := Spec{Name: disks.DefaultPool}
-	if _, err := open(state, spec)[disks.DefaultPool].Create(t.Context(), disks.Wish{Name: "v"}); err != nil {
+	if _, err := open(state, spec)[disks.DefaultPool].Create(t.Context(), disks.VolumeSpec{Name: "v"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(os.Rename(state, state+".new"), os.Symlink(state+".new", state)); err != nil {

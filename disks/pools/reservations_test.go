@@ -12,7 +12,7 @@ func TestReservations_CountOnlyReservedVolumesOfThatFileSystem(t *testing.T) {
 	all := Open(Config{StateDir: state, Log: slog.New(slog.DiscardHandler), Spare: func(int64) int64 { return 0 },
 		Pools: []Spec{{Name: "default"}, {Name: "second", Directory: t.TempDir()}, {Name: "sparse", Directory: t.TempDir(), OvercommitRatio: 2}}})
 	for _, p := range all {
-		if _, err := p.Create(t.Context(), disks.Wish{Name: "v", Size: 4 << 20}); err != nil {
+		if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 4 << 20}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -30,20 +30,20 @@ type Tool struct {
 }
 
 // NotInstalledError means that a program is not installed on this host.
-type Missing struct{ Name, Package string }
+type NotInstalledError struct{ Name, Package string }
 
-func (m *Missing) Error() string {
+func (m *NotInstalledError) Error() string {
 	return fmt.Sprintf("this host has no %s: install it with `apt-get install %s`", m.Name, m.Package)
 }
 
 // ExitError means that a program exited with a nonzero code.
-type Failed struct {
+type ExitError struct {
 	Name   string
 	Code   int    // -1 if a signal terminated it
 	Output string // standard error, followed by standard output
 }
 
-func (f *Failed) Error() string {
+func (f *ExitError) Error() string {
 	output := strings.Join(strings.Fields(f.Output), " ")
 	if output == "" {
 		output = fmt.Sprintf("exited with code %d and no output", f.Code)
@@ -56,7 +56,7 @@ func (f *Failed) Error() string {
 
 // Code returns the exit code for an error from Run: 0 for nil, and -1 if there is no code.
 func Code(err error) int {
-	if f := (*Failed)(nil); errors.As(err, &f) {
+	if f := (*ExitError)(nil); errors.As(err, &f) {
 		return f.Code
 	}
 	if err != nil {
@@ -68,7 +68,7 @@ func Code(err error) int {
 // Find returns a NotInstalledError if the program is not in PATH.
 func (t Tool) Find() error {
 	if _, err := exec.LookPath(t.Name); err != nil {
-		return &Missing{t.Name, t.Package}
+		return &NotInstalledError{t.Name, t.Package}
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (t Tool) Run(ctx context.Context, args ...string) (string, error) {
 		}
 	}
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
-		return out.String(), &Failed{t.Name, exit.ExitCode(), stderr.String() + out.String()}
+		return out.String(), &ExitError{t.Name, exit.ExitCode(), stderr.String() + out.String()}
 	}
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil

@@ -27,7 +27,7 @@ const (
 
 // Deduplicate returns a handler that passes a warning or error to next when it first occurs, and periodically while it
 // repeats. Suppressed records are logged at debug level. Records below warning level pass unchanged.
-func Once(next slog.Handler) slog.Handler {
+func Deduplicate(next slog.Handler) slog.Handler {
 	return dedupHandler{next: next, history: &history{messages: map[string]*messageState{}, bursts: map[string]*burst{}}}
 }
 
@@ -35,7 +35,9 @@ type noDedupKey struct{}
 
 // WithoutDeduplication returns a context whose records are always logged. Use it for the result of an operator's
 // action, such as a reload.
-func Asked(ctx context.Context) context.Context { return context.WithValue(ctx, noDedupKey{}, true) }
+func WithoutDeduplication(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noDedupKey{}, true)
+}
 
 type dedupHandler struct {
 	next      slog.Handler

@@ -15,7 +15,7 @@ func New(level slog.Leveler) *slog.Logger {
 	if priority {
 		out = priorityWriter{out}
 	}
-	return slog.New(Once(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+	return slog.New(Deduplicate(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 		switch {
 		case len(groups) > 0:
 		case priority && a.Key == slog.TimeKey:

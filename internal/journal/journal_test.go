@@ -36,7 +36,7 @@ func (j *logRecorder) drain() (lines int, text string) {
 
 func newLogRecorder(level slog.Level) *logRecorder {
 	j := &logRecorder{}
-	j.Logger = slog.New(Once(slog.NewTextHandler(j, &slog.HandlerOptions{Level: level})))
+	j.Logger = slog.New(Deduplicate(slog.NewTextHandler(j, &slog.HandlerOptions{Level: level})))
 	return j
 }
 
@@ -109,8 +109,8 @@ func TestDeduplicate_LogsDistinctMessages(t *testing.T) {
 		{"with other durations", func() { j.Warn("waited 1m3.5s", "since", time.Now(), "for", time.Minute, "tries", 2) }, false},
 		{"a request", func() { j.Error("timeout", "URI", "/readyz", "auditID", "94fd9aad-bc7e-404f-9040-11dd29541e64") }, true},
 		{"another audit ID", func() { j.Error("timeout", "URI", "/readyz", "auditID", "9964f9da-f979-45fe-a459-196ffb5e8633") }, false},
-		{"deduplication disabled", func() { j.ErrorContext(Asked(t.Context()), "not reloaded") }, true},
-		{"deduplication disabled, repeated", func() { j.ErrorContext(Asked(t.Context()), "not reloaded") }, true},
+		{"deduplication disabled", func() { j.ErrorContext(WithoutDeduplication(t.Context()), "not reloaded") }, true},
+		{"deduplication disabled, repeated", func() { j.ErrorContext(WithoutDeduplication(t.Context()), "not reloaded") }, true},
 		{"info", func() { j.Info("leading") }, true},
 		{"info, repeated", func() { j.Info("leading") }, true},
 	} {
@@ -155,7 +155,7 @@ func TestDeduplicate_RepeatsAtDebugLevel(t *testing.T) {
 }
 
 func TestDeduplicate_BoundedMemory(t *testing.T) {
-	h := Once(slog.DiscardHandler).(dedupHandler)
+	h := Deduplicate(slog.DiscardHandler).(dedupHandler)
 	for i := range 3 * maxTracked {
 		h.history.record(fmt.Sprint(i), "x", func(int) {})
 	}

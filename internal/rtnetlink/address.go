@@ -13,7 +13,7 @@ import (
 // For IPv6, it excludes temporary addresses (RFC 8981), deprecated addresses such as virtual IPs, and addresses that
 // failed duplicate address detection. Static addresses come before autoconfigured ones, whose order can change between
 // boots. After that, older addresses come first; the kernel lists them last.
-func Lasting(all []netlink.Addr) []netlink.Addr {
+func StableAddresses(all []netlink.Addr) []netlink.Addr {
 	var ipv4, ipv6 []netlink.Addr
 	for _, a := range all {
 		if a.IP.To4() != nil {

@@ -24,7 +24,7 @@ func TestStableAddresses_PrefersStatic(t *testing.T) {
 		a.Flags = x.flags
 		all = append(all, *a)
 	}
-	if got := fmt.Sprint(Lasting(all)); got != "[2001:db8::2/64 2001:db8::3/64 2001:db8::1/64 2001:db8::4/128]" {
+	if got := fmt.Sprint(StableAddresses(all)); got != "[2001:db8::2/64 2001:db8::3/64 2001:db8::1/64 2001:db8::4/128]" {
 		t.Errorf("got %s, want the addresses ::2, ::3, ::1 and ::4 in that order", got)
 	}
 }

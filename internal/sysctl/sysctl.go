@@ -45,14 +45,14 @@ func (s Setting) accepts(have string) bool {
 
 // Enforcer applies settings and detects later changes to them. The zero value is ready to use. It is not safe for
 // concurrent use.
-type Keeper struct {
+type Enforcer struct {
 	applied map[string]bool // the settings that have had an acceptable value, by name
 }
 
 // Enforce writes every setting whose value is not acceptable. It returns those that were changed since an earlier call,
 // as NAME=VALUE with the value that it found. A failed write is an error, unless the setting is Optional and /proc/sys
 // is read-only, as in a container.
-func (k *Keeper) Keep(settings ...Setting) (reset []string, err error) {
+func (k *Enforcer) Enforce(settings ...Setting) (reset []string, err error) {
 	if k.applied == nil {
 		k.applied = map[string]bool{}
 	}

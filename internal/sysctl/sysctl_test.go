@@ -26,8 +26,8 @@ func TestEnforcer_WritesOnlyWrongValues(t *testing.T) {
 				t.Fatal(err)
 			}
 			tc.s.Name = "net.x.y"
-			var k Keeper
-			if reset, err := k.Keep(tc.s); err != nil || len(reset) > 0 {
+			var k Enforcer
+			if reset, err := k.Enforce(tc.s); err != nil || len(reset) > 0 {
 				t.Fatalf("first call: got %v, %v; want no resets", reset, err)
 			}
 			b, err := os.ReadFile(file)
@@ -40,7 +40,7 @@ func TestEnforcer_WritesOnlyWrongValues(t *testing.T) {
 			if err := os.WriteFile(file, []byte(tc.have+"\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if reset, err := k.Keep(tc.s); err != nil || !slices.Equal(reset, []string{"net.x.y=" + tc.have}) {
+			if reset, err := k.Enforce(tc.s); err != nil || !slices.Equal(reset, []string{"net.x.y=" + tc.have}) {
 				t.Errorf("after an external change: got %v, %v; want the change reported", reset, err)
 			}
 		})
@@ -49,10 +49,10 @@ func TestEnforcer_WritesOnlyWrongValues(t *testing.T) {
 
 func TestEnforcer_MissingSetting(t *testing.T) {
 	fakeSysctlPath(t, "net/x")
-	if _, err := new(Keeper).Keep(Setting{Name: "net.x.y", Value: "1", Optional: true}); err != nil {
+	if _, err := new(Enforcer).Enforce(Setting{Name: "net.x.y", Value: "1", Optional: true}); err != nil {
 		t.Errorf("optional setting: got %v, want nil", err)
 	}
-	if _, err := new(Keeper).Keep(Setting{Name: "net.x.y", Value: "1"}); err == nil || !strings.Contains(err.Error(), "set net.x.y to 1") {
+	if _, err := new(Enforcer).Enforce(Setting{Name: "net.x.y", Value: "1"}); err == nil || !strings.Contains(err.Error(), "set net.x.y to 1") {
 		t.Errorf("required setting: got %v, want an error that names it", err)
 	}
 }

@@ -183,7 +183,7 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 		t.Fatal(err)
 	}
 	l = start(t, file, nil)
-	l.Deaf(errors.New("no peer answers"), false)
+	l.Disconnected(errors.New("no peer answers"), false)
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.9")})
 	if !hasRules(t) {
 		t.Error("the pod started without its rules")
@@ -206,7 +206,7 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 
 func TestGuard_OlderControlPlane(t *testing.T) {
 	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
-	l.Deaf(errors.New("the server could not find the requested resource"), true)
+	l.Disconnected(errors.New("the server could not find the requested resource"), true)
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	if s := l.Status(); s.Problem != "" || !strings.Contains(s.Note, "upgrade controld") {
 		t.Errorf("got status %+v, want only a note to upgrade controld", s)
@@ -251,7 +251,7 @@ func TestAdmit_NewNodeWaitsForReachablePeer(t *testing.T) {
 	if waits() == nil {
 		t.Error("a pod starts before the peer has answered")
 	}
-	g.Deaf(errors.New("connection refused"), false)
+	g.Disconnected(errors.New("connection refused"), false)
 	if err := waits(); err != nil {
 		t.Errorf("with no reachable peer: got %v, want the pod admitted", err)
 	}
@@ -355,7 +355,7 @@ func TestAdmit_PrefersPeerOverSavedState(t *testing.T) {
 	l.stop()
 
 	l = start(t, file, nil)
-	l.Deaf(errors.New("connection refused"), false)
+	l.Disconnected(errors.New("connection refused"), false)
 	admit(t, l, "a", a) // With no reachable peer, the saved state applies.
 }
 

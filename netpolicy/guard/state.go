@@ -37,7 +37,7 @@ func (g *Guard) Update(u *netpolicy.Update) {
 }
 
 // Disconnected records why no updates arrive. peerTooOld means that the peer's release has no policy support.
-func (g *Guard) Deaf(err error, peerTooOld bool) {
+func (g *Guard) Disconnected(err error, peerTooOld bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.feedErr == nil {

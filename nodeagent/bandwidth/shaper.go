@@ -39,7 +39,7 @@ type podState struct {
 
 var _ interface {
 	parts.Part
-	parts.Doorkeeper
+	parts.StartGate
 	parts.Refresher
 } = (*Shaper)(nil)
 
@@ -122,8 +122,8 @@ func (s *Shaper) apply(pod *v1.Pod, hasSandbox bool) error {
 func (*Shaper) Prepare(context.Context, *v1.Pod) error { return nil }
 
 // Container implements parts.Part. Containers need no changes.
-func (*Shaper) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.Gets, error) {
-	return parts.Gets{}, nil
+func (*Shaper) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.ContainerEdits, error) {
+	return parts.ContainerEdits{}, nil
 }
 
 // Release implements parts.Part. It removes the ifb device; the veth pair is deleted with the sandbox.

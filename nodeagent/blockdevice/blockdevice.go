@@ -55,7 +55,7 @@ func Is(path string) (bool, error) {
 var deviceLocks sync.Map
 
 // Lock serializes the setup of a device within this process. It returns the function that releases the lock.
-func Alone(device string) (done func()) {
+func Lock(device string) (done func()) {
 	mu, _ := deviceLocks.LoadOrStore(device, &sync.Mutex{})
 	mu.(*sync.Mutex).Lock()
 	return mu.(*sync.Mutex).Unlock

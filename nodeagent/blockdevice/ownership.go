@@ -10,7 +10,7 @@ import (
 // MountWithOwnership is like Mount, but creates dir, and first calls setOwnership with the file system mounted on a
 // temporary path. Applying an fsGroup can take minutes. A mounted dir therefore proves, even after a crash, that it has
 // finished. Otherwise the next call resumes.
-func Show(ctx context.Context, s Spec, dir string, setOwnership func(path string) error) error {
+func MountWithOwnership(ctx context.Context, s Spec, dir string, setOwnership func(path string) error) error {
 	path := dir + ".new"
 	mounted, err := mounts.Is(path)
 	if err != nil {

@@ -19,13 +19,13 @@ func TestMountWithOwnership_ResumesAfterFailure(t *testing.T) {
 	t.Cleanup(func() { _ = mounts.Remove(top) })
 	dir := filepath.Join(top, "volumes", "v")
 	stopped := errors.New("stopped")
-	err := Show(t.Context(), Spec{Device: dev}, dir, func(path string) error {
+	err := MountWithOwnership(t.Context(), Spec{Device: dev}, dir, func(path string) error {
 		return errors.Join(stopped, os.WriteFile(path+"/f", nil, 0o600))
 	})
 	if isMounted, merr := mounts.Is(dir); !errors.Is(err, stopped) || isMounted || merr != nil {
 		t.Fatalf("got mounted %v and errors %v, %v, want no mount and the injected error", isMounted, err, merr)
 	}
-	if err := Show(t.Context(), Spec{Device: dev}, dir, func(path string) error { return os.Chmod(path+"/f", 0o640) }); err != nil {
+	if err := MountWithOwnership(t.Context(), Spec{Device: dev}, dir, func(path string) error { return os.Chmod(path+"/f", 0o640) }); err != nil {
 		t.Fatal(err)
 	}
 	if fi, err := os.Stat(dir + "/f"); err != nil || fi.Mode() != 0o640 {

@@ -8,11 +8,11 @@ const jumpThreshold = 30 * time.Second
 
 // ClockJumpDetector detects changes to the wall clock by comparing it with the monotonic clock. The zero value is ready
 // to use. It is not safe for concurrent use.
-type Jumps struct{ wall, mono time.Time }
+type ClockJumpDetector struct{ wall, mono time.Time }
 
 // Check takes the current wall clock time and returns how far the clock jumped since the last call, or 0. Resuming from
 // suspend counts as a forward jump.
-func (j *Jumps) Look(now time.Time) time.Duration {
+func (j *ClockJumpDetector) Check(now time.Time) time.Duration {
 	wall, mono := now.Round(0), time.Now() // Round drops the monotonic reading
 	last := *j
 	j.wall, j.mono = wall, mono

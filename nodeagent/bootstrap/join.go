@@ -125,7 +125,7 @@ func Join(ctx context.Context, o Options) error {
 	if err := j.reach(ctx); err != nil {
 		return err
 	}
-	if j.moved && !j.paths.Knows(j.chain) {
+	if j.moved && !j.paths.IsSameCluster(j.chain) {
 		return errors.New("this host is a node of another cluster: remove it there with `noded reset` first")
 	}
 	if j.orphan != nil && j.orphan.CheckSignatureFrom(j.ca) != nil {
@@ -136,7 +136,7 @@ func Join(ctx context.Context, o Options) error {
 			return err
 		}
 	}
-	if err := (Joined{Node: j.NodeName, StateDir: j.Root}).Note(j.Config); err != nil {
+	if err := (Joined{Node: j.NodeName, StateDir: j.Root}).Save(j.Config); err != nil {
 		j.say("cannot record that this host has joined, so noded will not report when %s is not mounted: %s", j.Root, err)
 	}
 	if err := j.configureContainerd(ctx); err != nil {
@@ -369,7 +369,7 @@ func (j *joiner) enroll(ctx context.Context) error {
 	known := j.learnPeers(ctx, node)
 	nets, err := AskNetworks(ctx, node.CoreV1().RESTClient())
 	told := err == nil
-	if !told && !errors.Is(err, ErrUntold) {
+	if !told && !errors.Is(err, ErrNetworksUnsupported) {
 		return fmt.Errorf("%w: run the same command again", err)
 	}
 
@@ -407,7 +407,7 @@ func (j *joiner) enroll(ctx context.Context) error {
 		return err
 	}
 	if told {
-		if err := j.paths.KeepNetworks(nets); err != nil {
+		if err := j.paths.SaveNetworks(nets); err != nil {
 			return err
 		}
 	}

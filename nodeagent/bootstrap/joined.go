@@ -30,7 +30,7 @@ func readJoined(dir string) (j Joined, ok bool) {
 }
 
 // Save writes the marker to dir, the directory of noded.yaml, unless it is up to date.
-func (j Joined) Note(dir string) error {
+func (j Joined) Save(dir string) error {
 	j.Format = 1
 	if existing, ok := readJoined(dir); dir == "" || ok && existing == j {
 		return nil
@@ -52,7 +52,7 @@ func ForgetJoined(dir string) error {
 
 // MissingStateError explains why the state directory root has no node certificate, for example because its disk is not
 // mounted, and what to do. dir is the directory of noded.yaml.
-func Stateless(root, dir string) error {
+func MissingStateError(root, dir string) error {
 	if err := misplacedStateError(root, dir); err != nil {
 		return err
 	}

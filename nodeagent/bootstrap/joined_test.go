@@ -39,7 +39,7 @@ func TestJoin_UnmountedStateDir(t *testing.T) {
 				return len(left)
 			}
 			before := countFiles()
-			for command, err := range map[string]error{"noded": Stateless(s.o.Root, s.o.Config), "join": s.join(t)} {
+			for command, err := range map[string]error{"noded": MissingStateError(s.o.Root, s.o.Config), "join": s.join(t)} {
 				if err == nil {
 					t.Fatalf("%s: got no error, want one about the missing state", command)
 				}

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrNetworksUnsupported means that the peer runs the first release, which does not serve the cluster's networks.
-var ErrUntold = errors.New("the peer does not serve the cluster's networks")
+var ErrNetworksUnsupported = errors.New("the peer does not serve the cluster's networks")
 
 // AskNetworks fetches the cluster's pod and Service CIDRs with a node's client.
 func AskNetworks(ctx context.Context, c rest.Interface) (networks.Networks, error) {
@@ -30,7 +30,7 @@ func AskNetworks(ctx context.Context, c rest.Interface) (networks.Networks, erro
 		}
 	}
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return networks.Networks{}, ErrUntold
+		return networks.Networks{}, ErrNetworksUnsupported
 	}
 	return decodeNetworks("ask for the cluster's networks", b, err)
 }
@@ -46,7 +46,7 @@ func (p Paths) LoadNetworks() (networks.Networks, error) {
 }
 
 // SaveNetworks writes the cluster's networks to the cache file.
-func (p Paths) KeepNetworks(n networks.Networks) error {
+func (p Paths) SaveNetworks(n networks.Networks) error {
 	b, err := json.Marshal(n)
 	if err != nil {
 		return fmt.Errorf("encode the cluster's networks: %w", err)
@@ -60,7 +60,7 @@ func decodeNetworks(what string, b []byte, err error) (networks.Networks, error)
 		err = json.Unmarshal(b, &n)
 	}
 	if err == nil {
-		err = n.Whole()
+		err = n.CheckComplete()
 	}
 	if err != nil {
 		return networks.Networks{}, fmt.Errorf("%s: %w", what, err)

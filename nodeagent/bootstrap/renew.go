@@ -28,7 +28,7 @@ const (
 
 // renewal is the state of the Run loop. Delays use the monotonic clock.
 type renewal struct {
-	jumps          Jumps
+	jumps          ClockJumpDetector
 	jitter         float64
 	lastRequest    time.Time     // when the last request ended
 	retryDelay     time.Duration // delay until the next request
@@ -100,7 +100,7 @@ func (m *Manager) Run(ctx context.Context, client kubernetes.Interface) {
 
 // reconcile reloads the certificate and renews it if it is due.
 func (m *Manager) reconcile(ctx context.Context, client kubernetes.Interface) {
-	if by := m.jumps.Look(m.now()); by != 0 {
+	if by := m.jumps.Check(m.now()); by != 0 {
 		m.log.Info("the host's clock jumped; checking the certificate again", "signer", m.signer, "by", by.Round(time.Second))
 		m.retryDelay, m.expiryLoggedAt = 0, time.Time{}
 	}

@@ -93,18 +93,18 @@ func parseCABundle(t pki.Trust) ([]*x509.Certificate, error) {
 
 // Run refreshes the CA bundle immediately, every hour, and after a clock jump.
 func (t *Trust) Run(ctx context.Context, c rest.Interface) {
-	var jumps Jumps
+	var jumps ClockJumpDetector
 	var lastFetch time.Time
 	pause := time.Duration(0)
 	warned := false
 	for {
-		if jumps.Look(t.now()) != 0 {
+		if jumps.Check(t.now()) != 0 {
 			pause = 0
 		}
 		if lastFetch.IsZero() || time.Since(lastFetch) >= pause {
 			bundle, err := AskTrust(ctx, c)
 			if err == nil {
-				err = t.Take(bundle)
+				err = t.Update(bundle)
 			}
 			lastFetch, pause = time.Now(), trustRefreshInterval
 			switch {
@@ -126,7 +126,7 @@ func (t *Trust) Run(ctx context.Context, c rest.Interface) {
 }
 
 // Update replaces the trusted CAs, in memory and on disk.
-func (t *Trust) Take(bundle pki.Trust) error {
+func (t *Trust) Update(bundle pki.Trust) error {
 	certs, err := parseCABundle(bundle)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (t *Trust) Take(bundle pki.Trust) error {
 
 // IsSameCluster reports whether a server's certificate chain leads to one of the saved CAs, even if the CA has been
 // rotated since.
-func (p Paths) Knows(chain []*x509.Certificate) bool {
+func (p Paths) IsSameCluster(chain []*x509.Certificate) bool {
 	_, certs, err := p.LoadCA()
 	if err != nil || len(chain) == 0 {
 		return false

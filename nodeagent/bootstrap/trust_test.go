@@ -89,7 +89,7 @@ func TestTrust_FollowsCARotation(t *testing.T) {
 		}
 		bundle, err := AskTrust(t.Context(), k.CoreV1().RESTClient())
 		if err == nil {
-			err = trust.Take(bundle)
+			err = trust.Update(bundle)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -123,7 +123,7 @@ func TestTrust_FollowsCARotation(t *testing.T) {
 		"did not send its certificate": {Bundle: string(f.ca.CertPEM()), Issuer: "x"},
 		"CA bundle is not a CA":        {Bundle: string(pki.EncodeCert(leaf.Leaf.Raw)), Issuer: pki.HashCA(leaf.Leaf)},
 	} {
-		if err := trust.Take(bad); err == nil || !strings.Contains(err.Error(), want) {
+		if err := trust.Update(bad); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}

@@ -26,8 +26,9 @@ const Remedy = "that needs a runtime that does CDI: containerd 2, or 1.7.2 and n
 func Dirs() []string { return []string{"/etc/cdi", "/var/run/cdi"} }
 
 // ContainerEdits holds a container's mounts, devices and other additions, including those of its CDI devices.
-type Gets struct {
-	parts.Gets
+type ContainerEdits struct {
+	parts.Gets //nolint:staticcheck // Embedding the alias of parts.ContainerEdits keeps the released field name.
+
 	// Without lists the mount options that were dropped because CRI cannot express them. They are only restrictions, so
 	// the devices still work.
 	Without []string
@@ -38,14 +39,14 @@ type Gets struct {
 
 // Apply resolves the CDI devices of a container into a form that the runtime supports. The caller must call Finish on
 // the result. Apply does no I/O for a container without CDI devices.
-func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets, error) {
-	g := Gets{Gets: mergeDeviceNames(in)}
+func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.ContainerEdits) (ContainerEdits, error) {
+	g := ContainerEdits{Gets: mergeDeviceNames(in)}
 	if len(g.CDI) == 0 {
 		return g, nil
 	}
 	supported, err := supportsCDI(ctx, rt)
 	if err != nil {
-		return Gets{}, fmt.Errorf("check whether the runtime supports CDI: %w", err)
+		return ContainerEdits{}, fmt.Errorf("check whether the runtime supports CDI: %w", err)
 	}
 	if supported {
 		return g, nil
@@ -56,7 +57,7 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets,
 	for _, name := range names {
 		d, err := specs.find(name)
 		if err != nil {
-			return Gets{}, err
+			return ContainerEdits{}, err
 		}
 		if !seen[d.path] {
 			seen[d.path] = true
@@ -66,7 +67,7 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets,
 			err = g.addEdits(d.edits)
 		}
 		if err != nil {
-			return Gets{}, fmt.Errorf("CDI device %s of %s: %w", name, d.path, err)
+			return ContainerEdits{}, fmt.Errorf("CDI device %s of %s: %w", name, d.path, err)
 		}
 	}
 	return g, nil
@@ -74,7 +75,7 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.Gets) (Gets,
 
 // mergeDeviceNames returns a copy of in with all CDI device names in one deduplicated list. Older device plugins pass
 // the names in annotations.
-func mergeDeviceNames(in parts.Gets) parts.Gets {
+func mergeDeviceNames(in parts.ContainerEdits) parts.ContainerEdits {
 	all := slices.Clone(in.CDI)
 	in.CDI, in.Annotations = nil, maps.Clone(in.Annotations)
 	for _, key := range slices.Sorted(maps.Keys(in.Annotations)) {
@@ -93,7 +94,7 @@ func mergeDeviceNames(in parts.Gets) parts.Gets {
 
 // Finish adds the supplemental groups and environment variables of the CDI devices to a container's configuration. The
 // variables override the pod's, as they do with native CDI support.
-func (g Gets) Finish(cfg *runtimeapi.ContainerConfig) {
+func (g ContainerEdits) Finish(cfg *runtimeapi.ContainerConfig) {
 	for _, e := range g.env {
 		cfg.Envs = append(slices.DeleteFunc(cfg.Envs, func(o *runtimeapi.KeyValue) bool { return o.Key == e.Key }), e)
 	}

@@ -65,15 +65,15 @@ func TestApply_DetectsNativeSupport(t *testing.T) {
 		{"v2.3.0", ``}:                        false,
 		{"unknown", `{"enableCDI":true}`}:     false,
 	} {
-		g, err := Apply(t.Context(), rt, dirs, parts.Gets{CDI: []string{"v.com/c=d"}})
+		g, err := Apply(t.Context(), rt, dirs, parts.ContainerEdits{CDI: []string{"v.com/c=d"}})
 		if err != nil || (len(g.CDI) == 1) != native || (len(g.env) == 1) == native {
 			t.Errorf("%v: got names %q, variables %v, %v; want native CDI = %t", rt, g.CDI, g.env, err, native)
 		}
 	}
-	if _, err := Apply(t.Context(), fakeRuntime{}, dirs, parts.Gets{CDI: []string{"v.com/c=d"}}); err == nil {
+	if _, err := Apply(t.Context(), fakeRuntime{}, dirs, parts.ContainerEdits{CDI: []string{"v.com/c=d"}}); err == nil {
 		t.Error("Apply succeeded with an unreachable runtime, want an error")
 	}
-	if _, err := Apply(t.Context(), fakeRuntime{}, dirs, parts.Gets{}); err != nil {
+	if _, err := Apply(t.Context(), fakeRuntime{}, dirs, parts.ContainerEdits{}); err != nil {
 		t.Errorf("container without devices: got %v, want no call to the runtime", err)
 	}
 }
@@ -98,7 +98,7 @@ devices:
 - {name: e, containerEdits: {deviceNodes: [{path: /dev/e, hostPath: /dev/zero, permissions: r}]}}
 - {name: others, containerEdits: {hooks: [{hookName: prestart, path: /h}]}}
 `})
-	g, err := Apply(t.Context(), bookworm, dirs, parts.Gets{CDI: []string{"v.com/c=d"}, Annotations: map[string]string{"cdi.k8s.io/x": "v.com/c=e,v.com/c=d", "other": "1"},
+	g, err := Apply(t.Context(), bookworm, dirs, parts.ContainerEdits{CDI: []string{"v.com/c=d"}, Annotations: map[string]string{"cdi.k8s.io/x": "v.com/c=e,v.com/c=d", "other": "1"},
 		Mounts: []*runtimeapi.Mount{{HostPath: "/volume", ContainerPath: "/v"}, {HostPath: "/volume", ContainerPath: "/taken/"}}})
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestApply_RejectsUnusableDevices(t *testing.T) {
 		"remove one":                   {"run/a.yaml": specWith("env: [A=1]"), "run/b.yaml": specWith("env: [A=2]")},
 		"the driver's log":             nil,
 	} {
-		_, err := Apply(t.Context(), bookworm, writeSpecDirs(t, files), parts.Gets{CDI: []string{"v.com/c=d"}})
+		_, err := Apply(t.Context(), bookworm, writeSpecDirs(t, files), parts.ContainerEdits{CDI: []string{"v.com/c=d"}})
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "v.com/c=d") {
 			t.Errorf("got %v, want %q", err, want)
 		}

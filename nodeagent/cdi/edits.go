@@ -20,7 +20,7 @@ func unsupportedError(format string, args ...any) error {
 }
 
 // addEdits validates CDI edits and translates them to CRI. They replace existing entries with the same path or name.
-func (g *Gets) addEdits(e *specs.ContainerEdits) error {
+func (g *ContainerEdits) addEdits(e *specs.ContainerEdits) error {
 	switch {
 	case len(e.Hooks) > 0:
 		return unsupportedError("a hook (%s)", e.Hooks[0].Path)

@@ -77,7 +77,7 @@ func (t Tree) Read(group string, full bool) (Figures, error) {
 }
 
 // CreationTime returns the approximate creation time of a cgroup, or zero if it does not exist.
-func (t Tree) Made(group string) time.Time {
+func (t Tree) CreationTime(group string) time.Time {
 	root := t.Unified
 	if t.V1 != nil {
 		root = t.V1["memory"]

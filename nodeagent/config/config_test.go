@@ -162,7 +162,7 @@ func TestNetworksOfTheFileAgainstThoseOfTheCluster(t *testing.T) {
 		"podCIDR: 10.244.7.0/24, fd00:7::/64": "controld networks add ipv6",
 	} {
 		c, err := Parse([]byte(text))
-		if got := fmt.Sprint(c.Against(networks.Default(networks.IPv4))); err != nil || !strings.Contains(got, want) {
+		if got := fmt.Sprint(c.NetworkWarnings(networks.Default(networks.IPv4))); err != nil || !strings.Contains(got, want) {
 			t.Errorf("%q: %s, %v; want %s", text, got, err, want)
 		}
 	}

@@ -2,7 +2,7 @@ package config
 
 // Configz is the configuration as served at /configz. Clients decode it as a KubeletConfiguration, so shared keys have
 // kubelet's types, and kubelet's keys for host locations are added.
-type Shown struct {
+type Configz struct {
 	Config
 	MemoryThrottlingFactor   float64 `json:"memoryThrottlingFactor,omitempty"`
 	ContainerRuntimeEndpoint string  `json:"containerRuntimeEndpoint"`
@@ -11,8 +11,8 @@ type Shown struct {
 }
 
 // Configz returns c with the values that the agent detected or chose at run time.
-func (c Config) Shown(cgroupDriver, podLogsDir string) Shown {
+func (c Config) Configz(cgroupDriver, podLogsDir string) Configz {
 	c.CgroupDriver = cgroupDriver
 	factor, _ := c.ThrottlingFactor() // it was checked when it was read
-	return Shown{Config: c, MemoryThrottlingFactor: factor, ContainerRuntimeEndpoint: c.CRIEndpoint, PodLogsDir: podLogsDir, CgroupsPerQOS: true}
+	return Configz{Config: c, MemoryThrottlingFactor: factor, ContainerRuntimeEndpoint: c.CRIEndpoint, PodLogsDir: podLogsDir, CgroupsPerQOS: true}
 }

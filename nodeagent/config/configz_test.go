@@ -10,7 +10,7 @@ import (
 func TestConfigz_DecodesAsKubeletConfiguration(t *testing.T) {
 	c := Default()
 	c.MemoryThrottlingFactor, c.EvictionHard = "0.9", map[string]Value{"memory.available": "1Gi"}
-	b, err := json.Marshal(c.Shown("systemd", "/var/log/pods"))
+	b, err := json.Marshal(c.Configz("systemd", "/var/log/pods"))
 	if err != nil {
 		t.Fatal(err)
 	}

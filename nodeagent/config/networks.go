@@ -68,7 +68,7 @@ const noDNSAddressFormat = "%s has no tenth address, which noded uses for cluste
 
 // NetworkWarnings returns a warning for each setting that conflicts with the cluster's networks or has no effect with
 // them.
-func (c Config) Against(cluster networks.Networks) (warnings []error) {
+func (c Config) NetworkWarnings(cluster networks.Networks) (warnings []error) {
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Errorf(format, args...)) }
 	own := c.Networks()
 	for _, p := range slices.Concat(own.All(), c.PodCIDRs()) {

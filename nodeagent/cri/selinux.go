@@ -10,7 +10,7 @@ import (
 
 // SELinuxEnabled reports whether containers get the SELinux labels that they request. containerd silently ignores the
 // labels unless enable_selinux is set.
-func Labels(ctx context.Context, rt internalapi.RuntimeService) bool {
+func SELinuxEnabled(ctx context.Context, rt internalapi.RuntimeService) bool {
 	if !kernel.GetEnabled() {
 		return false
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // WantsUserNamespace reports whether the pod sets hostUsers to false.
-func OwnUsers(pod *v1.Pod) bool { return pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers }
+func WantsUserNamespace(pod *v1.Pod) bool { return pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers }
 
 func userNamespace(r userns.Range) *runtimeapi.UserNamespace {
 	if r == (userns.Range{}) {
@@ -25,14 +25,14 @@ func userNamespace(r userns.Range) *runtimeapi.UserNamespace {
 }
 
 // SetSandboxUserNamespace configures the sandbox to run in a user namespace with the ID range r, and returns cfg.
-func SandboxIn(r userns.Range, cfg *runtimeapi.PodSandboxConfig) *runtimeapi.PodSandboxConfig {
+func SetSandboxUserNamespace(r userns.Range, cfg *runtimeapi.PodSandboxConfig) *runtimeapi.PodSandboxConfig {
 	cfg.Linux.SecurityContext.NamespaceOptions.UsernsOptions = userNamespace(r)
 	return cfg
 }
 
 // SetContainerUserNamespace configures a container to run in its sandbox's user namespace with ID-mapped mounts. Image
 // volumes are already mapped.
-func ContainerIn(r userns.Range, pod *v1.Pod, c *v1.Container, cfg *runtimeapi.ContainerConfig) {
+func SetContainerUserNamespace(r userns.Range, pod *v1.Pod, c *v1.Container, cfg *runtimeapi.ContainerConfig) {
 	ns := userNamespace(r)
 	if ns == nil {
 		return
@@ -51,7 +51,7 @@ func ContainerIn(r userns.Range, pod *v1.Pod, c *v1.Container, cfg *runtimeapi.C
 
 // ExplainIDMapError adds advice to runc's error about an unsupported ID-mapped mount. It returns other errors
 // unchanged.
-func Unmappable(err error) error {
+func ExplainIDMapError(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "MOUNT_ATTR_IDMAP") {
 		return err
 	}

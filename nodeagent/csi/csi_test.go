@@ -274,7 +274,7 @@ func TestCSINode_RecreatedWithNode(t *testing.T) {
 }
 
 func TestIsFinalError_NonGRPCError(t *testing.T) {
-	if Ended(errors.New("before the call")) || Ended(fs.ErrNotExist) {
+	if IsFinalError(errors.New("before the call")) || IsFinalError(fs.ErrNotExist) {
 		t.Error("an error without a gRPC status counts as final, want not final")
 	}
 }
@@ -286,7 +286,7 @@ func TestUpdateVolumeLimit_UpdatesCSINode(t *testing.T) {
 	n.eventually(`one n1 [one/node] 7; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	n.waitRegistered("one")
 	d.Fit(5)
-	if err := n.CountNow(t.Context(), "one"); err != nil {
+	if err := n.UpdateVolumeLimit(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}
 	n.eventually(`one n1 [one/node] 5; map[one/node:n1 zone:a]; {"one":"n1"}`)
@@ -318,7 +318,7 @@ func TestUpdateVolumeLimit_DriverUnregisters(t *testing.T) {
 		t.Fatal(err)
 	}
 	counted := make(chan error, 1)
-	go func() { counted <- n.CountNow(t.Context(), "one") }()
+	go func() { counted <- n.UpdateVolumeLimit(t.Context(), "one") }()
 	taken := func() bool {
 		_, err := os.Stat(filepath.Join(n.dir, "disk/reg.sock/faults/NodeGetInfo"))
 		return errors.Is(err, fs.ErrNotExist)

@@ -131,7 +131,7 @@ func (d *Driver) nodeInfo(ctx context.Context) (nodeInfo, error) {
 
 // IsFinalError reports whether err proves that the driver has finished the call. After a timeout or a broken
 // connection, the operation may still succeed.
-func Ended(err error) bool {
+func IsFinalError(err error) bool {
 	st, ok := status.FromError(err)
 	if !ok {
 		return false

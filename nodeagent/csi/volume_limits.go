@@ -12,7 +12,7 @@ const minUpdatePeriod = 10 * time.Second
 
 // PollVolumeLimits periodically updates each driver's volume limit until ctx is cancelled. period returns a driver's
 // update interval, or 0 to disable updates.
-func (d *Drivers) Count(ctx context.Context, period func(driver string) time.Duration) {
+func (d *Drivers) PollVolumeLimits(ctx context.Context, period func(driver string) time.Duration) {
 	lastUpdate := map[string]time.Time{}
 	t := time.NewTicker(minUpdatePeriod)
 	defer t.Stop()
@@ -29,7 +29,7 @@ func (d *Drivers) Count(ctx context.Context, period func(driver string) time.Dur
 					continue
 				}
 				lastUpdate[name] = now
-				if err := d.CountNow(ctx, name); err != nil && ctx.Err() == nil {
+				if err := d.UpdateVolumeLimit(ctx, name); err != nil && ctx.Err() == nil {
 					d.log.Warn("cannot update the volume limit of a CSI driver; keeping the previous value", "driver", name, "err", err)
 				}
 			}
@@ -38,7 +38,7 @@ func (d *Drivers) Count(ctx context.Context, period func(driver string) time.Dur
 }
 
 // UpdateVolumeLimit queries a driver's maximum number of volumes on this node and publishes it in the CSINode.
-func (d *Drivers) CountNow(ctx context.Context, name string) error {
+func (d *Drivers) UpdateVolumeLimit(ctx context.Context, name string) error {
 	driver, err := d.Get(name)
 	if err != nil {
 		return err

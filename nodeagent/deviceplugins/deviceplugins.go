@@ -29,7 +29,7 @@ const Grace = 5 * time.Minute
 
 var (
 	// ErrDisconnected means that the plugin is not connected but is still within its grace period.
-	ErrAway = errors.New("is not registered: check that its pod is running on this node, and read its logs")
+	ErrDisconnected = errors.New("is not registered: check that its pod is running on this node, and read its logs")
 	// ErrGone means that the plugin did not register again within the grace period.
 	ErrGone = errors.New("has not been registered for minutes: check that its pod is running on this node, and read its logs")
 )
@@ -208,7 +208,7 @@ func (p *Plugins) Get(resource string) (Plugin, error) {
 	case r == nil || r.gone():
 		return Plugin{}, fmt.Errorf("the device plugin of %s %w", resource, ErrGone)
 	case r.plugin == nil:
-		return Plugin{}, fmt.Errorf("the device plugin of %s %w", resource, ErrAway)
+		return Plugin{}, fmt.Errorf("the device plugin of %s %w", resource, ErrDisconnected)
 	default:
 		return Plugin{r.plugin, r.list(true), r.list(false)}, nil
 	}

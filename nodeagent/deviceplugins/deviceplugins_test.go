@@ -90,7 +90,7 @@ func TestOffer_FollowsDeviceList(t *testing.T) {
 	}
 	first.Stop()
 	waitForOffer(t, p, "0 of 3")
-	if _, err := stale.Allocate(t.Context(), []string{"a"}); !errors.Is(err, ErrAway) {
+	if _, err := stale.Allocate(t.Context(), []string{"a"}); !errors.Is(err, ErrDisconnected) {
 		t.Errorf("Allocate on a disconnected plugin: got %v, want the disconnected error", err)
 	}
 	startAndRegister(t, dir, "a.sock", "a", "b", "c")
@@ -133,7 +133,7 @@ func TestPlugins_GracePeriodExpires(t *testing.T) {
 	dir := plugintest.Dir(t)
 	p := open(t, dir, func() {})
 	plugin := plugintest.Start(t, dir+"/a.sock", false, "a", "b")
-	if err := p.Register(t.Context(), plugin.Who()); err != nil {
+	if err := p.Register(t.Context(), plugin.Info()); err != nil {
 		t.Fatal(err)
 	}
 	waitForOffer(t, p, "2 of 2")
@@ -153,7 +153,7 @@ func TestPlugins_GracePeriodExpires(t *testing.T) {
 				t.Errorf("%s, %s, %v", got, p.Health(gpu, "a"), getErr)
 			}
 		}
-		check("2", "0 of 2", v1.ResourceHealthStatusHealthy, ErrAway)
+		check("2", "0 of 2", v1.ResourceHealthStatusHealthy, ErrDisconnected)
 		if <-changed; time.Since(began) != Grace {
 			t.Errorf("given up after %s", time.Since(began))
 		}

@@ -39,14 +39,14 @@ type Plugin struct {
 
 func (p Plugin) wrapError(call string, err error) error {
 	if code := status.Code(err); code == codes.Unavailable || code == codes.Canceled {
-		return fmt.Errorf("%s: %v: the device plugin of %s %w", call, err, p.c.resource, ErrAway)
+		return fmt.Errorf("%s: %v: the device plugin of %s %w", call, err, p.c.resource, ErrDisconnected)
 	}
 	return fmt.Errorf("%s of the device plugin of %s: %w", call, p.c.resource, err)
 }
 
 // Stock returns the plugin's devices as input for placement. ctx bounds the GetPreferredAllocation calls.
-func (p Plugin) Stock(ctx context.Context) placement.Stock {
-	s := placement.Stock{Healthy: p.Healthy, Unhealthy: p.Unhealthy}
+func (p Plugin) Stock(ctx context.Context) placement.DeviceInventory {
+	s := placement.DeviceInventory{Healthy: p.Healthy, Unhealthy: p.Unhealthy}
 	if !p.c.options.GetPreferredAllocationAvailable {
 		return s
 	}

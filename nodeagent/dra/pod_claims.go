@@ -99,12 +99,12 @@ func (r *record) devices(request string) iter.Seq2[string, device] {
 }
 
 // Container returns the CDI names of the container's devices.
-func (c *Claims) Container(_ context.Context, pod *v1.Pod, container *v1.Container, _ func(string) (string, bool)) (parts.Gets, error) {
-	var edits parts.Gets
+func (c *Claims) Container(_ context.Context, pod *v1.Pod, container *v1.Container, _ func(string) (string, bool)) (parts.ContainerEdits, error) {
+	var edits parts.ContainerEdits
 	for _, u := range containerClaims(pod, container.Name) {
 		r := c.get(u.claim)
 		if !r.preparedFor(pod.UID, c.cfg.Boot) {
-			return parts.Gets{}, fmt.Errorf("ResourceClaim %s is not prepared for this pod: delete the pod", u.claim.Name)
+			return parts.ContainerEdits{}, fmt.Errorf("ResourceClaim %s is not prepared for this pod: delete the pod", u.claim.Name)
 		}
 		for _, d := range r.devices(u.request) {
 			for _, name := range d.CDI {

@@ -25,8 +25,8 @@ type Disk struct {
 const criticalPriority = 2_000_000_000
 
 // HasStorageLimit reports whether the pod has an ephemeral storage limit or a disk-backed emptyDir with a sizeLimit.
-func Measured(pod *v1.Pod) bool {
-	if Containers(pod) {
+func HasStorageLimit(pod *v1.Pod) bool {
+	if HasContainerStorageLimit(pod) {
 		return true
 	}
 	for i := range pod.Spec.Volumes {
@@ -46,7 +46,7 @@ func SizeLimit(v *v1.Volume) (resource.Quantity, bool) {
 }
 
 // HasContainerStorageLimit reports whether a container of the pod has an ephemeral storage limit.
-func Containers(pod *v1.Pod) bool {
+func HasContainerStorageLimit(pod *v1.Pod) bool {
 	_, limited := podLimit(pod)
 	return limited
 }

@@ -27,7 +27,7 @@ type Use struct {
 }
 
 // Requested returns a pod's total request for a resource.
-func Asked(pod *v1.Pod, name v1.ResourceName) int64 {
+func Requested(pod *v1.Pod, name v1.ResourceName) int64 {
 	q := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})[name]
 	return q.Value()
 }
@@ -35,12 +35,12 @@ func Asked(pod *v1.Pod, name v1.ResourceName) int64 {
 // SelectVictim returns the pod to evict when a resource has fallen below threshold, and false if there is none. It
 // ranks pods as kubelet does: usage above the request first, then lowest priority, then furthest above the request. It
 // skips pods that use less than 1% of the threshold, because evicting them would not help (docs/decisions/0023).
-func First(uses []Use, name v1.ResourceName, threshold int64) (Use, bool) {
+func SelectVictim(uses []Use, name v1.ResourceName, threshold int64) (Use, bool) {
 	uses = slices.DeleteFunc(slices.Clone(uses), func(u Use) bool { return Critical(u.Pod) || u.Amount == 0 || u.Amount < threshold/100 })
 	if len(uses) == 0 {
 		return Use{}, false
 	}
-	above := func(u Use) int64 { return u.Amount - Asked(u.Pod, name) }
+	above := func(u Use) int64 { return u.Amount - Requested(u.Pod, name) }
 	within := func(u Use) int {
 		if above(u) > 0 {
 			return 0
@@ -54,7 +54,7 @@ func First(uses []Use, name v1.ResourceName, threshold int64) (Use, bool) {
 }
 
 // RejectReason returns why a new pod is rejected under the given pressure conditions, or "" if it is admitted.
-func Unwelcome(pod *v1.Pod, pressures []v1.NodeConditionType) string {
+func RejectReason(pod *v1.Pod, pressures []v1.NodeConditionType) string {
 	if len(pressures) == 0 || Critical(pod) {
 		return ""
 	}
@@ -72,7 +72,7 @@ func Unwelcome(pod *v1.Pod, pressures []v1.NodeConditionType) string {
 // PreemptionVictims returns the running pods to evict so that a critical pod fits. It prefers the least important pods
 // and evicts none unnecessarily. fits reports whether the pod can run beside the given pods. The result is nil if no
 // eviction would make it fit.
-func Yielding(pod *v1.Pod, running []*v1.Pod, fits func(others []*v1.Pod) bool) []*v1.Pod {
+func PreemptionVictims(pod *v1.Pod, running []*v1.Pod, fits func(others []*v1.Pod) bool) []*v1.Pod {
 	var kept, candidates []*v1.Pod
 	for _, p := range running {
 		if Critical(p) {

@@ -34,7 +34,7 @@ func TestSelectVictim_Order(t *testing.T) {
 	} {
 		var got []string
 		for uses := slices.Clone(all); ; {
-			u, ok := First(uses, name, 1000)
+			u, ok := SelectVictim(uses, name, 1000)
 			if !ok {
 				break
 			}
@@ -58,7 +58,7 @@ func TestRejectReason_ByPressureAndQoS(t *testing.T) {
 	} {
 		var got []string
 		for _, p := range all {
-			if Unwelcome(p, pressures) == "" {
+			if RejectReason(p, pressures) == "" {
 				got = append(got, p.Name)
 			}
 		}
@@ -75,17 +75,17 @@ func TestPreemptionVictims_LeastImportantOnly(t *testing.T) {
 		want string
 	}{{podRequesting("p", criticalPriority, 40), "low"}, {podRequesting("p", criticalPriority, 70), "high low"}, {podRequesting("p", criticalPriority, 71), ""}, {podRequesting("p", 100, 40), ""}} {
 		var got []string
-		for _, p := range Yielding(c.pod, running, func(others []*v1.Pod) bool {
-			sum := Asked(c.pod, v1.ResourceMemory)
+		for _, p := range PreemptionVictims(c.pod, running, func(others []*v1.Pod) bool {
+			sum := Requested(c.pod, v1.ResourceMemory)
 			for _, o := range others {
-				sum += Asked(o, v1.ResourceMemory)
+				sum += Requested(o, v1.ResourceMemory)
 			}
 			return sum <= 100
 		}) {
 			got = append(got, p.Name)
 		}
 		if g := strings.Join(got, " "); g != c.want {
-			t.Errorf("request %d at priority %d: got %q, want %q", Asked(c.pod, v1.ResourceMemory), *c.pod.Spec.Priority, g, c.want)
+			t.Errorf("request %d at priority %d: got %q, want %q", Requested(c.pod, v1.ResourceMemory), *c.pod.Spec.Priority, g, c.want)
 		}
 	}
 }

@@ -17,15 +17,15 @@ import (
 )
 
 // Container prepares a container's devices and returns the settings that their plugins specified.
-func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ func(string) (string, bool)) (parts.Gets, error) {
+func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ func(string) (string, bool)) (parts.ContainerEdits, error) {
 	// Since the pod was prepared, a plugin may have registered for a resource that had been patched into the Node.
-	if slices.ContainsFunc(p.unallocated(pod, p.record(pod.UID), false, true), func(w placement.Want) bool { return w.Container == c.Name && len(w.Devices) > 0 }) {
+	if slices.ContainsFunc(p.unallocated(pod, p.record(pod.UID), false, true), func(w placement.ContainerRequest) bool { return w.Container == c.Name && len(w.Devices) > 0 }) {
 		if err := p.grant(ctx, pod, false, true); err != nil {
-			return parts.Gets{}, err
+			return parts.ContainerEdits{}, err
 		}
 	}
 	if err := p.reallocateAfterReboot(ctx, pod.UID); err != nil {
-		return parts.Gets{}, err
+		return parts.ContainerEdits{}, err
 	}
 	r := p.record(pod.UID)
 	var all api.ContainerAllocateResponse
@@ -34,10 +34,10 @@ func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ fu
 			continue
 		}
 		if err := p.preStart(ctx, a, r.deviceIDs(a)); err != nil {
-			return parts.Gets{}, err
+			return parts.ContainerEdits{}, err
 		}
 		if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(a.Response, &all); err != nil {
-			return parts.Gets{}, fmt.Errorf("cannot decode the saved Allocate response of the device plugin of %s: %w: delete the pod", a.Resource, err)
+			return parts.ContainerEdits{}, fmt.Errorf("cannot decode the saved Allocate response of the device plugin of %s: %w: delete the pod", a.Resource, err)
 		}
 	}
 	return containerEdits(&all), nil
@@ -89,8 +89,8 @@ func (p *Part) preStart(ctx context.Context, a allocateResult, ids []string) err
 
 // containerEdits converts an Allocate response. It removes duplicate container paths, because plugins repeat what
 // several devices need.
-func containerEdits(r *api.ContainerAllocateResponse) parts.Gets {
-	out := parts.Gets{Annotations: r.Annotations}
+func containerEdits(r *api.ContainerAllocateResponse) parts.ContainerEdits {
+	out := parts.ContainerEdits{Annotations: r.Annotations}
 	for _, name := range slices.Sorted(maps.Keys(r.Envs)) {
 		out.Env = append(out.Env, &runtimeapi.KeyValue{Key: name, Value: []byte(r.Envs[name])})
 	}

@@ -60,7 +60,7 @@ func (p *Part) grant(ctx context.Context, pod *v1.Pod, cpusAndMemory, devices bo
 	}
 	p.setWaiting(pod.UID, true) // set before checking, so that no change is missed
 	plugins := map[string]deviceplugins.Plugin{}
-	req := placement.Request{Wants: wants, Stock: map[string]placement.Stock{}}
+	req := placement.Request{Wants: wants, Stock: map[string]placement.DeviceInventory{}}
 	for _, w := range wants {
 		for name := range w.Devices {
 			plugin, err := p.cfg.Plugins.Get(name)
@@ -89,11 +89,11 @@ func retryableError(err error) error { return &parts.Failure{Reason: reasonFaile
 
 // admissionError returns an error that rejects the pod, or a retryable one if a plugin is disconnected.
 func admissionError(err error) error {
-	if errors.Is(err, deviceplugins.ErrAway) {
+	if errors.Is(err, deviceplugins.ErrDisconnected) {
 		return retryableError(err)
 	}
 	o := &parts.Refusal{Reason: placement.ReasonUnexpected, Err: err}
-	if r := (*placement.Refusal)(nil); errors.As(err, &r) {
+	if r := (*placement.AdmissionError)(nil); errors.As(err, &r) {
 		o.Reason = r.Reason
 	}
 	return o
@@ -113,7 +113,7 @@ func (p *Part) plan(uid types.UID, req placement.Request) ([]placement.Grant, er
 	if err == nil {
 		return grants, nil
 	}
-	if r := (*placement.Refusal)(nil); !errors.As(err, &r) {
+	if r := (*placement.AdmissionError)(nil); !errors.As(err, &r) {
 		return nil, admissionError(err)
 	}
 	req.Others = nil

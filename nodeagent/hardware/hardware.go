@@ -50,7 +50,7 @@ var _ interface {
 	parts.Part
 	parts.Placer
 	parts.Supplier
-	parts.HealthTeller
+	parts.HealthReporter
 } = (*Part)(nil)
 
 // New restores the checkpointed allocations that are still valid for this host and policy.

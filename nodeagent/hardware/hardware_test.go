@@ -71,7 +71,7 @@ func (r *fixture) restart(boot string, policy placement.Policy) {
 
 func (r *fixture) plugin(all bool, devices ...string) *plugintest.Plugin {
 	p := plugintest.Start(r.t, plugintest.Dir(r.t)+"/p.sock", all, devices...)
-	if err := r.cfg.Plugins.Register(r.t.Context(), p.Who()); err != nil {
+	if err := r.cfg.Plugins.Register(r.t.Context(), p.Info()); err != nil {
 		r.t.Fatal(err)
 	}
 	plugintest.Eventually(r.t, true, func() bool { _, err := r.cfg.Plugins.Get(gpu); return err == nil })

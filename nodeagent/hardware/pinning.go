@@ -66,5 +66,5 @@ func (p *Part) Exclusive(pod *v1.Pod) bool {
 	if !p.cfg.Host.StaticCPUs {
 		return false
 	}
-	return p.record(pod.UID).hasCPUs() || !hasRun(pod) && slices.ContainsFunc(p.containerRequests(pod), func(w placement.Want) bool { return w.CPUs > 0 })
+	return p.record(pod.UID).hasCPUs() || !hasRun(pod) && slices.ContainsFunc(p.containerRequests(pod), func(w placement.ContainerRequest) bool { return w.CPUs > 0 })
 }

@@ -92,7 +92,7 @@ func (p *Part) restore(uid types.UID) error {
 		return err
 	}
 	var keptAll bool
-	r.Grants, keptAll = p.cfg.Host.Keep(r.Grants)
+	r.Grants, keptAll = p.cfg.Host.Revalidate(r.Grants)
 	p.records[uid] = r
 	if keptAll {
 		return nil

@@ -15,11 +15,11 @@ import (
 )
 
 // containerRequests returns the exclusive resources that each container of the pod requests, in start order.
-func (p *Part) containerRequests(pod *v1.Pod) []placement.Want {
+func (p *Part) containerRequests(pod *v1.Pod) []placement.ContainerRequest {
 	eligible := cri.QOS(pod) == v1.PodQOSGuaranteed && !resourcehelper.IsPodLevelResourcesSet(pod)
-	var out []placement.Want
+	var out []placement.ContainerRequest
 	for i, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
-		w := placement.Want{Container: c.Name, Ends: i < len(pod.Spec.InitContainers) && !pods.Restartable(&c), Memory: placement.Memory{}, Devices: map[string]int{}}
+		w := placement.ContainerRequest{Container: c.Name, Ends: i < len(pod.Spec.InitContainers) && !pods.Restartable(&c), Memory: placement.Memory{}, Devices: map[string]int{}}
 		for name, q := range c.Resources.Limits { // limits equal requests for all of these resources
 			switch {
 			case q.IsZero():
@@ -49,7 +49,7 @@ func backedByClaim(pod *v1.Pod, container string, name v1.ResourceName) bool {
 }
 
 // unallocated returns the pod's requests that are not allocated yet, or nil.
-func (p *Part) unallocated(pod *v1.Pod, r record, cpusAndMemory, devices bool) []placement.Want {
+func (p *Part) unallocated(pod *v1.Pod, r record, cpusAndMemory, devices bool) []placement.ContainerRequest {
 	wants, anyMissing := p.containerRequests(pod), false
 	for i := range wants {
 		w := &wants[i]

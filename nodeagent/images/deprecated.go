@@ -43,6 +43,16 @@ func Ensure(ctx context.Context, svc internalapi.ImageManagerService, image stri
 		return Outcome{}, fmt.Errorf("%w: image %q: %w", ErrPull, image, err)
 	}
 	defer os.RemoveAll(dir)
-	p := &Puller{Images: svc, Pulled: OpenPulled(filepath.Join(dir, "pulled.json"), slog.Default()), Imported: func(string) bool { return true }}
+	p := &Puller{Images: svc, Pulled: OpenPullRecords(filepath.Join(dir, "pulled.json"), slog.Default()), Imported: func(string) bool { return true }}
 	return p.Ensure(ctx, image, policy, Secrets{Read: secrets}, sandbox, pulling)
 }
+
+// Pulled is the former name of PullRecords.
+//
+// Deprecated: Use [PullRecords].
+type Pulled = PullRecords
+
+// OpenPulled is the former name of OpenPullRecords.
+//
+// Deprecated: Use [OpenPullRecords].
+func OpenPulled(path string, log *slog.Logger) *PullRecords { return OpenPullRecords(path, log) }

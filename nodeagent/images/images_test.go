@@ -29,7 +29,7 @@ type store struct {
 
 func (s *store) puller(t *testing.T) *Puller {
 	t.Helper()
-	return &Puller{Images: s, Pulled: OpenPulled(filepath.Join(t.TempDir(), "pulled.json"), slog.New(slog.DiscardHandler)), Imported: func(string) bool { return false }}
+	return &Puller{Images: s, Pulled: OpenPullRecords(filepath.Join(t.TempDir(), "pulled.json"), slog.New(slog.DiscardHandler)), Imported: func(string) bool { return false }}
 }
 
 func (s *store) ImageStatus(_ context.Context, i *runtimeapi.ImageSpec, _ bool) (*runtimeapi.ImageStatusResponse, error) {

@@ -54,7 +54,7 @@ func (p *Puller) nodeCredentials(ctx context.Context, image string, secrets Secr
 		if !slices.ContainsFunc(provider.Patterns(), matches) {
 			continue
 		}
-		logins, err := provider.Ask(ctx, named.Name(), secrets.Account)
+		logins, err := provider.Credentials(ctx, named.Name(), secrets.Account)
 		if failed := (*providers.Failure)(nil); errors.As(err, &failed) {
 			p.Pulled.log.Warn("a credential provider failed", "provider", provider.Name(), "err", failed.Unwrap(), "said", failed.Said)
 		}

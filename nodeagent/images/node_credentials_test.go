@@ -69,7 +69,7 @@ func TestProvider_HangDoesNotBlockOtherPulls(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	go func() { _, err := p.Providers[0].Ask(ctx, "r.example/team/hangs", nil); done <- err }()
+	go func() { _, err := p.Providers[0].Credentials(ctx, "r.example/team/hangs", nil); done <- err }()
 	w, err := os.OpenFile(pipe, os.O_WRONLY, 0) // blocks until the provider opens the pipe
 	if err != nil {
 		t.Fatal(err)

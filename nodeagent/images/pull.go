@@ -56,7 +56,7 @@ type Outcome struct {
 // Puller sees that images are there for the pods that may use them.
 type Puller struct {
 	Images   internalapi.ImageManagerService
-	Pulled   *Pulled
+	Pulled   *PullRecords
 	Imported func(id string) bool // whether an archive on this node has the image, for every pod
 
 	// Logins is a file in Docker's form with logins for every pod; there may be none.

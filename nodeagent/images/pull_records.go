@@ -25,7 +25,7 @@ import (
 //
 // All pods may use images that were pulled anonymously, imported from archives, or present before noded kept records.
 // This matches the kubelet's default policy.
-type Pulled struct {
+type PullRecords struct {
 	path string
 	log  *slog.Logger
 
@@ -61,8 +61,8 @@ type access struct {
 const maxSecrets = 100
 
 // OpenPullRecords loads the records from path. The file is created on the first pull.
-func OpenPulled(path string, log *slog.Logger) *Pulled {
-	p := &Pulled{path: path, log: log, inFlight: map[string]int{}}
+func OpenPullRecords(path string, log *slog.Logger) *PullRecords {
+	p := &PullRecords{path: path, log: log, inFlight: map[string]int{}}
 	b, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(b, &p.pullRecordsFile)
@@ -89,7 +89,7 @@ func repository(image string) string {
 // allows reports whether a pod with the given credentials may use the cached image id under the reference image.
 // Secrets that are currently unavailable are assumed to be unchanged since the pull, so that containers can restart
 // without the API server.
-func (p *Pulled) allows(image, id string, creds []credential, unavailable []types.NamespacedName) bool {
+func (p *PullRecords) allows(image, id string, creds []credential, unavailable []types.NamespacedName) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	im := p.Images[id]
@@ -132,7 +132,7 @@ func (p *Pulled) allows(image, id string, creds []credential, unavailable []type
 }
 
 // begin durably records a pull before it starts.
-func (p *Pulled) begin(image string) error {
+func (p *PullRecords) begin(image string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inFlight[image]++
@@ -148,7 +148,7 @@ func (p *Pulled) begin(image string) error {
 }
 
 // failed records that a pull has failed.
-func (p *Pulled) failed(image string) {
+func (p *PullRecords) failed(image string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.done(image)
@@ -156,7 +156,7 @@ func (p *Pulled) failed(image string) {
 }
 
 // succeeded records a successful pull and grants access to pods that have the secret, or to all pods if secret is nil.
-func (p *Pulled) succeeded(image, id string, secret *secretRef) {
+func (p *PullRecords) succeeded(image, id string, secret *secretRef) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	im := p.Images[id]
@@ -179,7 +179,7 @@ func (p *Pulled) succeeded(image, id string, secret *secretRef) {
 	p.warn(p.save())
 }
 
-func (p *Pulled) done(image string) {
+func (p *PullRecords) done(image string) {
 	if p.inFlight[image]--; p.inFlight[image] <= 0 {
 		delete(p.inFlight, image)
 		p.Pulling = slices.DeleteFunc(p.Pulling, func(s string) bool { return s == image })
@@ -187,7 +187,7 @@ func (p *Pulled) done(image string) {
 }
 
 // Prune deletes the records of images that are no longer in the runtime.
-func (p *Pulled) Prune(ctx context.Context, svc internalapi.ImageManagerService) error {
+func (p *PullRecords) Prune(ctx context.Context, svc internalapi.ImageManagerService) error {
 	p.mu.Lock()
 	p.generation++ // images pulled from now on may be missing from the list
 	current := p.generation
@@ -216,13 +216,13 @@ func (p *Pulled) Prune(ctx context.Context, svc internalapi.ImageManagerService)
 	return p.save()
 }
 
-func (p *Pulled) warn(err error) {
+func (p *PullRecords) warn(err error) {
 	if err != nil {
 		p.log.Warn("cannot write the image pull records; pods may have to pull again", "err", err)
 	}
 }
 
-func (p *Pulled) save() error {
+func (p *PullRecords) save() error {
 	b, err := json.MarshalIndent(p.pullRecordsFile, "", " ")
 	if err == nil {
 		err = atomicfile.Write(p.path, bytes.NewReader(b), 0o600)

@@ -58,7 +58,7 @@ func TestPullRecords_RequireMatchingCredential(t *testing.T) {
 
 	// noded restarts while the registry is unreachable.
 	s.fail = errors.New("no route")
-	p.Pulled = OpenPulled(p.Pulled.path, slog.New(slog.DiscardHandler))
+	p.Pulled = OpenPullRecords(p.Pulled.path, slog.New(slog.DiscardHandler))
 	expect("the same secret, after a restart", "", ensure(p, privateImage, "", mine))
 	expect("the other secret, after a restart", "", ensure(p, privateImage, "", same))
 	expect("no secret, after a restart", "ErrImagePull", ensure(p, privateImage, ""))
@@ -112,7 +112,7 @@ func TestPullRecords_InterruptedPullGrantsNoAccess(t *testing.T) {
 		p.Images = crashAfterPull{s}
 		ensure(p, privateImage, "", pullSecret("s", "r.example", "u"))
 	}()
-	p.Images, p.Pulled = s, OpenPulled(p.Pulled.path, slog.New(slog.DiscardHandler))
+	p.Images, p.Pulled = s, OpenPullRecords(p.Pulled.path, slog.New(slog.DiscardHandler))
 	if !s.have[privateImage] {
 		t.Fatal("the image was not pulled")
 	}
@@ -148,7 +148,7 @@ func TestPullRecords_PruneAndCorruptFile(t *testing.T) {
 	if err := os.WriteFile(bad, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.Pulled, s.have[privateImage], s.fail = OpenPulled(bad, slog.New(slog.DiscardHandler)), true, errors.New("no route")
+	p.Pulled, s.have[privateImage], s.fail = OpenPullRecords(bad, slog.New(slog.DiscardHandler)), true, errors.New("no route")
 	for range 2 {
 		if got := ensure(p, privateImage, ""); got != "ErrImagePull" {
 			t.Errorf("unreadable records: got %q, want ErrImagePull", got)
@@ -156,7 +156,7 @@ func TestPullRecords_PruneAndCorruptFile(t *testing.T) {
 		if err := p.Pulled.Prune(context.Background(), s); err != nil {
 			t.Fatal(err)
 		}
-		p.Pulled = OpenPulled(bad, slog.New(slog.DiscardHandler))
+		p.Pulled = OpenPullRecords(bad, slog.New(slog.DiscardHandler))
 	}
 	if s.have["later:1"] = true; ensure(p, "later:1", "") != "" {
 		t.Error("an image loaded after the records were rebuilt is not available to all pods")

@@ -69,7 +69,7 @@ func Table(path string) ([]*mountinfo.Info, error) {
 }
 
 // BindMountsOf returns the other mount points whose root is the directory path.
-func Views(path string) ([]string, error) {
+func BindMountsOf(path string) ([]string, error) {
 	real, err := filepath.Abs(path)
 	if err == nil {
 		real, err = filepath.EvalSymlinks(real)

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrUnmountTimeout is returned by Unmount if the file system did not respond in time.
-var ErrLate = errors.New("the file system did not respond in time")
+var ErrUnmountTimeout = errors.New("the file system did not respond in time")
 
 // umount must not be killed, because it flushes pending writes after the mount has left the mount table.
 var umount = hosttool.Tool{Name: "umount", Package: "mount", Leave: true}
@@ -49,7 +49,7 @@ func Unmount(ctx context.Context, path string, wait time.Duration) error {
 	if hosttool.Code(firstErr) > 0 {
 		return nil // the first attempt failed because a file was open, not because of a timeout
 	}
-	return ErrLate
+	return ErrUnmountTimeout
 }
 
 // countMounts returns the number of mounts stacked on path, without accessing path.

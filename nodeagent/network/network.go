@@ -46,7 +46,7 @@ type Network struct {
 	firewalls  []*firewall
 	advertised []string // links that hear routers
 	modprobed  bool     // br_netfilter was asked for
-	kernel     sysctl.Keeper
+	kernel     sysctl.Enforcer
 	mended     map[string]sandbox // those whose host ports were written again, by ID
 	// badResults are CNI results that said nothing at the last look.
 	badResults map[string]bool

@@ -95,7 +95,7 @@ func (n *Network) syncSysctls() error {
 		n.advertised = linksAcceptingRA(n.advertised)
 		want = append(want, ipv6Sysctls(n.advertised)...)
 	}
-	reset, err := n.kernel.Keep(want...)
+	reset, err := n.kernel.Enforce(want...)
 	if len(reset) > 0 {
 		n.log.Warn("sysctls that pods need were changed and have been restored: correct them in the host's configuration, such as /etc/sysctl.d", "were", strings.Join(reset, " "))
 	}

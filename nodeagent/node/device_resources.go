@@ -32,7 +32,7 @@ func (m *Manager) setDeviceResources(n *v1.Node) {
 }
 
 // OnNodeAdded handles the first watch event for the Node.
-func (m *Manager) Found(n *v1.Node) {
+func (m *Manager) OnNodeAdded(n *v1.Node) {
 	m.restoreDeviceResources(n)
 	m.Told(n)
 }

@@ -59,7 +59,7 @@ func (m *Manager) inTransitionPeriod(p pressureObservation) bool {
 }
 
 // ActivePressures returns the pressure conditions that currently apply, even if they are not reported yet.
-func (m *Manager) Pressed() (out []v1.NodeConditionType) {
+func (m *Manager) ActivePressures() (out []v1.NodeConditionType) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range pressures {

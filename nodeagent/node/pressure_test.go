@@ -62,8 +62,8 @@ func TestShortages_AllocatableExhausted(t *testing.T) {
 	memory, pids := int64(924<<20), int64(950)
 	m.cfg.PodsMemory = func() (int64, error) { return memory, nil }
 	m.cfg.PodsPIDs = func() (int64, error) { return pids, nil }
-	if got := describeShortages(m, v1.NodeMemoryPressure) + describeShortages(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) > 0 {
-		t.Errorf("at the thresholds: %s %v", got, m.Pressed())
+	if got := describeShortages(m, v1.NodeMemoryPressure) + describeShortages(m, v1.NodePIDPressure); got != "" || len(m.ActivePressures()) > 0 {
+		t.Errorf("at the thresholds: %s %v", got, m.ActivePressures())
 	}
 	memory, pids = memory+1, pids+1
 	if got := describeShortages(m, v1.NodeMemoryPressure); got != "less than 100Mi of the memory for pods is free" {
@@ -73,8 +73,8 @@ func TestShortages_AllocatableExhausted(t *testing.T) {
 		t.Errorf("processes: %q", got)
 	}
 	memory, pids = 0, 0
-	if got := describeShortages(m, v1.NodeMemoryPressure) + describeShortages(m, v1.NodePIDPressure); got != "" || len(m.Pressed()) != 2 {
-		t.Errorf("just after recovery: got shortages %q and conditions %v, want none and 2", got, m.Pressed())
+	if got := describeShortages(m, v1.NodeMemoryPressure) + describeShortages(m, v1.NodePIDPressure); got != "" || len(m.ActivePressures()) != 2 {
+		t.Errorf("just after recovery: got shortages %q and conditions %v, want none and 2", got, m.ActivePressures())
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 const readyGrace = 30 * time.Second
 
 // SetNotReady makes the node report NotReady immediately with the given reason. nil clears the override.
-func (m *Manager) Closed(reason error) {
+func (m *Manager) SetNotReady(reason error) {
 	m.mu.Lock()
 	m.closed = reason
 	m.mu.Unlock()

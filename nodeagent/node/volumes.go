@@ -14,7 +14,7 @@ import (
 const attachedByController = "volumes.kubernetes.io/controller-managed-attach-detach"
 
 // ReportVolumesInUse patches volumesInUse in the Node's status and returns the updated Node.
-func (m *Manager) TellVolumes(ctx context.Context) (*v1.Node, error) {
+func (m *Manager) ReportVolumesInUse(ctx context.Context) (*v1.Node, error) {
 	m.volumes.Lock() // prevents an older list from overwriting a newer one
 	defer m.volumes.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

@@ -9,7 +9,7 @@ import (
 
 // HealthReporter is a Part that reports the health of containers' devices. It wakes the pod's worker when the health
 // changes.
-type HealthTeller interface {
+type HealthReporter interface {
 	// Health returns the container's allocatedResourcesStatus. It must answer from memory, in a stable order.
 	Health(pod *v1.Pod, container string) []v1.ResourceStatus
 }
@@ -28,7 +28,7 @@ type Supplier interface {
 func (l List) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 	var out []v1.ResourceStatus
 	for _, p := range l {
-		if h, ok := p.(HealthTeller); ok {
+		if h, ok := p.(HealthReporter); ok {
 			out = append(out, h.Health(pod, container)...)
 		}
 	}

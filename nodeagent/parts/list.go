@@ -27,13 +27,13 @@ type ImageUser interface {
 }
 
 // MountPointCreator is a Part that creates mount points for nested mounts.
-type MountPointer interface {
+type MountPointCreator interface {
 	// MakeMountPoints is called with all mounts of a container before the container is created.
 	MakeMountPoints(*v1.Pod, *v1.Container, []*runtimeapi.Mount) error
 }
 
 // StartGate is a Part that can delay the start of a pod's containers.
-type Doorkeeper interface {
+type StartGate interface {
 	// Admit blocks until the pod's containers may start. ips are the sandbox's IPs. It is called before every container
 	// start.
 	Admit(ctx context.Context, pod *v1.Pod, ips []string) error
@@ -55,12 +55,12 @@ func (l List) Prepare(ctx context.Context, pod *v1.Pod) error {
 }
 
 // Container merges the container edits of all parts.
-func (l List) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(name string) (string, bool)) (Gets, error) {
-	out := Gets{Annotations: map[string]string{}}
+func (l List) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(name string) (string, bool)) (ContainerEdits, error) {
+	out := ContainerEdits{Annotations: map[string]string{}}
 	for _, p := range l {
 		g, err := p.Container(ctx, pod, c, lookup)
 		if err != nil {
-			return Gets{}, err
+			return ContainerEdits{}, err
 		}
 		out.Mounts = append(out.Mounts, g.Mounts...)
 		out.Devices = append(out.Devices, g.Devices...)
@@ -136,7 +136,7 @@ func (l List) UsedImages() []string {
 // MakeMountPoints calls every MountPointCreator and stops at the first error.
 func (l List) MakeMountPoints(pod *v1.Pod, c *v1.Container, all []*runtimeapi.Mount) error {
 	for _, p := range l {
-		if m, ok := p.(MountPointer); ok {
+		if m, ok := p.(MountPointCreator); ok {
 			if err := m.MakeMountPoints(pod, c, all); err != nil {
 				return err
 			}
@@ -148,7 +148,7 @@ func (l List) MakeMountPoints(pod *v1.Pod, c *v1.Container, all []*runtimeapi.Mo
 // Admit blocks until every StartGate lets the pod's containers start.
 func (l List) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
 	for _, p := range l {
-		if d, ok := p.(Doorkeeper); ok {
+		if d, ok := p.(StartGate); ok {
 			if err := d.Admit(ctx, pod, ips); err != nil {
 				return err
 			}

@@ -30,8 +30,8 @@ func (g fakePart) record(call string) error {
 
 func (g fakePart) Prepare(context.Context, *v1.Pod) error { return g.record("prepare") }
 
-func (g fakePart) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (Gets, error) {
-	return Gets{Mounts: []*runtimeapi.Mount{{HostPath: g.name}}, CDI: []string{g.name}, Annotations: map[string]string{g.name: "yes"}}, g.record("container")
+func (g fakePart) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (ContainerEdits, error) {
+	return ContainerEdits{Mounts: []*runtimeapi.Mount{{HostPath: g.name}}, CDI: []string{g.name}, Annotations: map[string]string{g.name: "yes"}}, g.record("container")
 }
 
 func (g fakePart) Release(context.Context, types.UID) error { return g.record("release") }

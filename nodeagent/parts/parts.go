@@ -22,7 +22,7 @@ type Part interface {
 	Prepare(ctx context.Context, pod *v1.Pod) error
 	// Container returns what to add to a container that is being created. lookup resolves the container's environment
 	// variables.
-	Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(name string) (string, bool)) (Gets, error)
+	Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(name string) (string, bool)) (ContainerEdits, error)
 	// Release frees the pod's resources after all its processes have exited. It is retried after a failure, and is also
 	// called for pods that have no resources of this part.
 	Release(ctx context.Context, pod types.UID) error
@@ -31,7 +31,7 @@ type Part interface {
 }
 
 // ContainerEdits is what a part adds to a container's configuration.
-type Gets struct {
+type ContainerEdits struct {
 	Mounts      []*runtimeapi.Mount
 	Devices     []*runtimeapi.Device
 	CDI         []string // Container Device Interface (CDI) device names

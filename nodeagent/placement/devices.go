@@ -11,7 +11,7 @@ type Device struct {
 }
 
 // DeviceInventory lists all devices of one resource, allocated or not.
-type Stock struct {
+type DeviceInventory struct {
 	Healthy, Unhealthy []Device
 	// Prefer, if set, returns the plugin's preferred size devices from available, including those in must.
 	Prefer func(available, must []string, size int) ([]string, error)

@@ -200,7 +200,7 @@ func (h *Host) MemoryOn(nodes Nodes) Memory {
 
 // Revalidate returns a pod's allocations without the CPUs or the memory that this host and policy could not have
 // granted. It reports whether everything was kept.
-func (h *Host) Keep(pod []Grant) ([]Grant, bool) {
+func (h *Host) Revalidate(pod []Grant) ([]Grant, bool) {
 	cpus := cpusOf(pod).IsSubsetOf(h.Assignable())
 	memory := !slices.ContainsFunc(pod, func(g Grant) bool { return g.Nodes != 0 && (!h.StaticMemory || g.Nodes&^h.withMemory != 0) })
 	out := slices.Clone(pod)

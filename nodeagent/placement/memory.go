@@ -22,13 +22,13 @@ func (m Memory) hasRoom(want, used Memory) bool {
 func (p *planner) memoryFits(want Memory) func(Nodes) bool {
 	used := map[Nodes]Memory{}
 	count := func(pod []Grant, include func(Grant) bool) {
-		on := map[Nodes][]Want{}
+		on := map[Nodes][]ContainerRequest{}
 		for _, g := range pod {
 			if used[g.Nodes] == nil {
 				used[g.Nodes] = Memory{}
 			}
 			if include(g) {
-				on[g.Nodes] = append(on[g.Nodes], Want{Ends: g.Ends, Memory: g.Memory})
+				on[g.Nodes] = append(on[g.Nodes], ContainerRequest{Ends: g.Ends, Memory: g.Memory})
 			}
 		}
 		for set, wants := range on {

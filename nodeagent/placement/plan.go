@@ -7,7 +7,7 @@ import (
 )
 
 // ContainerRequest is the exclusive resources that one container requests.
-type Want struct {
+type ContainerRequest struct {
 	Container string
 	Ends      bool // true for a non-sidecar init container, whose resources later containers can reuse
 	CPUs      int
@@ -27,9 +27,9 @@ type Grant struct {
 
 // Request is the input of Plan.
 type Request struct {
-	Wants  []Want           // in the order in which the containers start
-	Others [][]Grant        // the allocations of every other pod, each in start order
-	Stock  map[string]Stock // by resource
+	Wants  []ContainerRequest         // in the order in which the containers start
+	Others [][]Grant                  // the allocations of every other pod, each in start order
+	Stock  map[string]DeviceInventory // by resource
 }
 
 // kubelet's reasons for refusing a pod.
@@ -40,16 +40,16 @@ const (
 )
 
 // AdmissionError explains why a pod's resources cannot be allocated.
-type Refusal struct {
+type AdmissionError struct {
 	Reason string
 	Err    error
 }
 
-func (r *Refusal) Error() string { return r.Err.Error() }
-func (r *Refusal) Unwrap() error { return r.Err }
+func (r *AdmissionError) Error() string { return r.Err.Error() }
+func (r *AdmissionError) Unwrap() error { return r.Err }
 
 func admissionErrorf(reason, format string, args ...any) error {
-	return &Refusal{reason, fmt.Errorf(format, args...)}
+	return &AdmissionError{reason, fmt.Errorf(format, args...)}
 }
 
 // Plan returns a Grant for each ContainerRequest. The error is an *AdmissionError or comes from DeviceInventory.Prefer.
@@ -84,7 +84,7 @@ type planner struct {
 	granted []Grant // allocations of the pod's earlier containers
 }
 
-func (p *planner) grant(w Want, affinity Nodes) (g Grant, err error) {
+func (p *planner) grant(w ContainerRequest, affinity Nodes) (g Grant, err error) {
 	g = Grant{Container: w.Container, Ends: w.Ends}
 	for _, name := range slices.Sorted(maps.Keys(w.Devices)) {
 		if g.Devices == nil {
@@ -115,7 +115,7 @@ type constraint struct {
 
 // align returns the NUMA nodes to allocate from, or 0 for any. As in kubelet, a set counts as minimal only if it is
 // minimal for each resource individually.
-func (p *planner) align(w Want, subject string) (Nodes, error) {
+func (p *planner) align(w ContainerRequest, subject string) (Nodes, error) {
 	if p.Alignment == None {
 		return 0, nil
 	}
@@ -146,8 +146,8 @@ func (p *planner) align(w Want, subject string) (Nodes, error) {
 }
 
 // peakRequest returns the maximum of each resource that the containers need at the same time.
-func peakRequest(wants []Want) Want {
-	maximum, running := Want{Memory: Memory{}, Devices: map[string]int{}}, Want{Memory: Memory{}, Devices: map[string]int{}}
+func peakRequest(wants []ContainerRequest) ContainerRequest {
+	maximum, running := ContainerRequest{Memory: Memory{}, Devices: map[string]int{}}, ContainerRequest{Memory: Memory{}, Devices: map[string]int{}}
 	for _, w := range wants {
 		maximum.CPUs = max(maximum.CPUs, running.CPUs+w.CPUs)
 		for name, n := range w.Memory {

@@ -40,17 +40,17 @@ func newHost(t *testing.T, nodes int, p Policy) *Host {
 
 // testDevices returns one GPU on NUMA node 0, two healthy GPUs and an unhealthy one on node 1, and two keys without
 // affinity.
-func testDevices() map[string]Stock {
-	return map[string]Stock{
+func testDevices() map[string]DeviceInventory {
+	return map[string]DeviceInventory{
 		"gpu": {Healthy: []Device{{"g0", NodesOf(0)}, {"g1", NodesOf(1)}, {"g2", NodesOf(1)}}, Unhealthy: []Device{{"g3", NodesOf(1)}}},
 		"key": {Healthy: []Device{{ID: "k0"}, {ID: "k1", Nodes: NodesOf(-1, 40)}}},
 	}
 }
 
 // parseRequests parses comma-separated containers such as "init cpu=2 gpu=1".
-func parseRequests(t *testing.T, pod string) (out []Want) {
+func parseRequests(t *testing.T, pod string) (out []ContainerRequest) {
 	for i, c := range strings.Split(pod, ",") {
-		w := Want{Container: fmt.Sprint("c", i), Memory: Memory{}, Devices: map[string]int{}}
+		w := ContainerRequest{Container: fmt.Sprint("c", i), Memory: Memory{}, Devices: map[string]int{}}
 		for _, word := range strings.Fields(c) {
 			name, amount, _ := strings.Cut(word, "=")
 			var n int
@@ -77,7 +77,7 @@ func parseRequests(t *testing.T, pod string) (out []Want) {
 
 // formatPlan returns "CPUS @NODES DEVICES" for each container, or the rejection reason.
 func formatPlan(grants []Grant, err error) string {
-	if r := (*Refusal)(nil); errors.As(err, &r) {
+	if r := (*AdmissionError)(nil); errors.As(err, &r) {
 		return r.Reason
 	}
 	var out []string

@@ -70,7 +70,7 @@ func (r *Registry) Handle(kind string, h Handler) { r.handlers[kind] = h }
 
 // AddBuiltin adds a plugin that runs inside this process and serves its endpoint until the process exits. Call it
 // before Run.
-func (r *Registry) Own(p Plugin) {
+func (r *Registry) AddBuiltin(p Plugin) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.builtin = append(r.builtin, p)

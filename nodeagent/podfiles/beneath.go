@@ -64,12 +64,12 @@ func inheritVolumeMode(rootFD, parent int, name string, group *int64) error {
 	if err := unix.Fstat(rootFD, &st); err != nil {
 		return err
 	}
-	return Settle(parent, name, st.Mode&0o7777, group)
+	return SetModeAndGroup(parent, name, st.Mode&0o7777, group)
 }
 
 // SetModeAndGroup sets the mode and group of a new directory. It does not follow symlinks, because a container may have
 // replaced the directory with one. It ignores EPERM from chown, which NFS servers return when they squash root.
-func Settle(parent int, name string, mode uint32, group *int64) error {
+func SetModeAndGroup(parent int, name string, mode uint32, group *int64) error {
 	fd, err := unix.Openat(parent, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 
 // FSGroupApplier applies a pod's fsGroup to persistent volumes that several pods may share. It is safe for concurrent
 // use.
-type Owners struct {
+type FSGroupApplier struct {
 	// Roots lists the directories below which volumes are mounted, in one subdirectory per pod UID.
 	Roots []string
 
@@ -29,7 +29,7 @@ type Owners struct {
 // ApplyAndMount applies the pod's fsGroup to the directory path, and then calls mount, which must mount the volume
 // below one of Roots. It leaves the group unchanged if the volume is read-only, or if another pod has it mounted and
 // would lose access. The volume stays locked until mount returns.
-func (o *Owners) Take(v *kind.Volume, path string, mount func() error) error {
+func (o *FSGroupApplier) ApplyAndMount(v *kind.Volume, path string, mount func() error) error {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		return err
@@ -43,12 +43,12 @@ func (o *Owners) Take(v *kind.Volume, path string, mount func() error) error {
 	return mount()
 }
 
-func (o *Owners) applyUnlessShared(v *kind.Volume, path string) error {
+func (o *FSGroupApplier) applyUnlessShared(v *kind.Volume, path string) error {
 	group := v.FSGroup()
 	if group == nil || v.ReadOnly {
 		return nil
 	}
-	mountPoints, err := mounts.Views(path)
+	mountPoints, err := mounts.BindMountsOf(path)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (o *Owners) applyUnlessShared(v *kind.Volume, path string) error {
 }
 
 // belongsToOtherPod reports whether a mount point is in the directory of a pod other than uid.
-func (o *Owners) belongsToOtherPod(uid, at string) bool {
+func (o *FSGroupApplier) belongsToOtherPod(uid, at string) bool {
 	return slices.ContainsFunc(o.Roots, func(root string) bool {
 		root, err := filepath.EvalSymlinks(root)
 		if err != nil { // a missing root holds no pods
@@ -91,7 +91,9 @@ func ApplyFSGroup(v *kind.Volume, path string) error {
 // SetVolumeOwnership applies a pod's fsGroup to the files below root, honoring fsGroupChangePolicy. As in kubelet,
 // files that cannot be changed are skipped, because NFS servers squash root by default and a volume may hold read-only
 // directories.
-func Give(root string, sc *v1.PodSecurityContext) error { return new(groupWalk).run(root, sc) }
+func SetVolumeOwnership(root string, sc *v1.PodSecurityContext) error {
+	return new(groupWalk).run(root, sc)
+}
 
 // groupWalk holds the state of one recursive group change.
 type groupWalk struct {

@@ -60,11 +60,11 @@ func TestSetVolumeOwnership_OnRootMismatchResumesWalk(t *testing.T) {
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 50, Max: limit.Max}); err != nil {
 		t.Fatal(err)
 	}
-	first := Give(dir, sc)
+	first := SetVolumeOwnership(dir, sc)
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || !errors.Is(first, unix.EMFILE) {
 		t.Fatalf("got %v from the first walk (%v), want EMFILE", first, err)
 	}
-	if err := Give(dir, sc); err != nil {
+	if err := SetVolumeOwnership(dir, sc); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{dir, deep, deep + "/file"} {

@@ -11,17 +11,17 @@ import (
 
 // EnsureMounted calls mount, which must mount a PersistentVolume on v.Dir, unless v.Dir is already a mount point. It
 // returns the volume's location.
-func Show(v *kind.Volume, mount func() error) (kind.Place, error) {
+func EnsureMounted(v *kind.Volume, mount func() error) (kind.Location, error) {
 	mounted, err := mounts.Is(v.Dir)
 	if err == nil && !mounted {
 		err = mount()
 	}
 	if err != nil {
-		return kind.Place{}, err
+		return kind.Location{}, err
 	}
 	// The mount options may have made the volume read-only. Report that, because runc 1.2 clears flags that are not
 	// passed to it.
-	return kind.Place{Path: v.Dir, ReadOnly: mounts.ReadOnly(v.Dir)}, nil
+	return kind.Location{Path: v.Dir, ReadOnly: mounts.ReadOnly(v.Dir)}, nil
 }
 
 // Bind bind-mounts path on v.Dir, applying the pod's mountPropagation and the PersistentVolume's mountOptions.

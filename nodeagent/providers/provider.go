@@ -74,7 +74,7 @@ func (p *Provider) Name() string { return p.spec.Name }
 func (p *Provider) Patterns() []string { return p.spec.MatchImages }
 
 // Credentials returns the credentials for an image, which is given as REGISTRY/PATH.
-func (p *Provider) Ask(ctx context.Context, image string, account Account) (Logins, error) {
+func (p *Provider) Credentials(ctx context.Context, image string, account Account) (Logins, error) {
 	req := protocol.CredentialProviderRequest{TypeMeta: metav1.TypeMeta{APIVersion: p.spec.APIVersion, Kind: "CredentialProviderRequest"}, Image: image}
 	var out Logins
 	identity := ""

@@ -17,22 +17,22 @@ import (
 )
 
 // Checkpoint is the set of saved objects of one pod. Its value is the pod's directory.
-type Shelf string
+type Checkpoint string
 
 // ObjectKey identifies an object in a Checkpoint.
-type Thing struct{ Kind, Name string }
+type ObjectKey struct{ Kind, Name string }
 
-func (c Shelf) dir() string { return filepath.Join(string(c), "recall") }
+func (c Checkpoint) dir() string { return filepath.Join(string(c), "recall") }
 
 // path hashes the object's name, which may be too long for a file name.
-func (c Shelf) path(key Thing) string {
+func (c Checkpoint) path(key ObjectKey) string {
 	sum := sha256.Sum256([]byte(key.Name))
 	return filepath.Join(c.dir(), key.Kind+"-"+hex.EncodeToString(sum[:12])+".json")
 }
 
 // Save writes v as JSON that only root can read, unless the file is up to date. It does nothing if the pod's directory
 // no longer exists.
-func (c Shelf) Keep(key Thing, v any) error {
+func (c Checkpoint) Save(key ObjectKey, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -59,13 +59,13 @@ func (c Shelf) Keep(key Thing, v any) error {
 }
 
 // Get reads a saved object into v and reports whether it succeeded.
-func (c Shelf) Get(key Thing, v any) bool {
+func (c Checkpoint) Get(key ObjectKey, v any) bool {
 	b, err := os.ReadFile(c.path(key))
 	return err == nil && json.Unmarshal(b, v) == nil
 }
 
 // Drop deletes a saved object. A missing object is not an error.
-func (c Shelf) Drop(key Thing) error {
+func (c Checkpoint) Drop(key ObjectKey) error {
 	if err := os.Remove(c.path(key)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -73,7 +73,7 @@ func (c Shelf) Drop(key Thing) error {
 }
 
 // DropAll deletes all objects whose kind matches a filepath.Match pattern.
-func (c Shelf) DropAll(kinds string) error {
+func (c Checkpoint) DropAll(kinds string) error {
 	entries, _ := os.ReadDir(c.dir()) // The directory may not exist.
 	var errs []error
 	for _, e := range entries {

@@ -136,7 +136,7 @@ func (p *fakePods) PodByName(ns, name string) (*v1.Pod, bool) {
 func (p *fakePods) AllPods() []*v1.Pod                                 { return []*v1.Pod{p.pod} }
 func (p *fakePods) SandboxID(context.Context, *v1.Pod) (string, error) { return "sandbox", nil }
 func (p *fakePods) Runtime() internalapi.RuntimeService                { return p.rt }
-func (p *fakePods) Measure(_ context.Context, want stats.Want) (*stats.Node, error) {
+func (p *fakePods) Measure(_ context.Context, want stats.Options) (*stats.Node, error) {
 	g := stats.Group{Started: time.Now(), Figures: cgroups.Figures{At: time.Now(), CPU: 2500 * time.Millisecond, WorkingSet: 4096}}
 	return &stats.Node{Name: "n1", Group: g, Whole: want.Whole, Pods: []stats.Pod{{
 		Ref: statsapi.PodReference{Name: "web", Namespace: "default"}, Group: g, Containers: []stats.Container{{Name: "main", Group: g}}}}}, nil

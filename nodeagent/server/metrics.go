@@ -14,8 +14,8 @@ import (
 func (s *Server) metricsRoutes(m *http.ServeMux) {
 	m.HandleFunc("GET /stats/summary", s.summary)
 	m.Handle("GET /metrics", series(s.cfg.Gatherer))
-	m.Handle("GET /metrics/resource", s.measured(stats.Want{}, stats.Resource))
-	m.Handle("GET /metrics/cadvisor", s.measured(stats.Want{Whole: true}, stats.CAdvisor))
+	m.Handle("GET /metrics/resource", s.measured(stats.Options{}, stats.Resource))
+	m.Handle("GET /metrics/cadvisor", s.measured(stats.Options{Whole: true}, stats.CAdvisor))
 	m.Handle("GET /metrics/probes", collected(s.cfg.Pods.Probes()))
 	m.Handle("GET /metrics/slis", collected(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "kubernetes_healthcheck", Help: "1 while the check passes.", ConstLabels: prometheus.Labels{"name": "syncloop", "type": "healthz"},
@@ -38,7 +38,7 @@ func collected(c prometheus.Collector) http.Handler {
 }
 
 // measured serves a measurement in a form, which has a series that tells of a failure.
-func (s *Server) measured(want stats.Want, form func(*stats.Node) []*dto.MetricFamily) http.Handler {
+func (s *Server) measured(want stats.Options, form func(*stats.Node) []*dto.MetricFamily) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n, _ := s.measure(r, want)
 		series(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return form(n), nil })).ServeHTTP(w, r)
@@ -54,7 +54,7 @@ func (s *Server) summary(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	n, err := s.measure(r, stats.Want{Rates: true, Whole: !brief})
+	n, err := s.measure(r, stats.Options{Rates: true, Whole: !brief})
 	if err != nil {
 		writeError(w, err)
 		return
@@ -62,7 +62,7 @@ func (s *Server) summary(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, stats.Summary(n))
 }
 
-func (s *Server) measure(r *http.Request, want stats.Want) (*stats.Node, error) {
+func (s *Server) measure(r *http.Request, want stats.Options) (*stats.Node, error) {
 	n, err := s.cfg.Pods.Measure(r.Context(), want)
 	switch {
 	case r.Context().Err() != nil: // the caller has gone

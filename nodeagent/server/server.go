@@ -26,7 +26,7 @@ type Pods interface {
 	AllPods() []*v1.Pod
 	SandboxID(ctx context.Context, pod *v1.Pod) (string, error)
 	Runtime() internalapi.RuntimeService
-	Measure(ctx context.Context, want stats.Want) (*stats.Node, error)
+	Measure(ctx context.Context, want stats.Options) (*stats.Node, error)
 	Probes() prometheus.Collector
 }
 

@@ -18,14 +18,14 @@ import (
 const maxFileSize = 3 << 20
 
 // Manifests is the parsed content of a static pod directory.
-type Wish struct {
+type Manifests struct {
 	Pods map[types.UID]*v1.Pod
 	// Broken has the error of each invalid file, by file name. The key "" holds an error of the directory itself.
 	Broken map[string]error
 }
 
 // Keeps reports whether a running static pod should keep running. An error in its manifest does not stop it.
-func (m Wish) Keeps(pod *v1.Pod) bool {
+func (m Manifests) Keeps(pod *v1.Pod) bool {
 	return m.Pods[pod.UID] != nil || m.Broken[""] != nil || m.Broken[pod.Annotations[FileAnnotation]] != nil
 }
 
@@ -34,20 +34,20 @@ type Dir struct {
 	Path string // empty if static pods are disabled
 	Node string
 
-	cached                    *Wish
+	cached                    *Manifests
 	parsedState, scannedState string // the names, sizes and modification times of the files at the last parse and at the last scan
 }
 
 // Scan returns the directory's manifests. It parses changed files only once they have been stable for two scans,
 // because a partly written file can look valid. changed reports whether it parsed them.
-func (d *Dir) Look() (m Wish, changed bool) {
+func (d *Dir) Scan() (m Manifests, changed bool) {
 	files, state, err := d.list()
 	stable := state == d.scannedState
 	d.scannedState = state
 	if d.cached != nil && (state == d.parsedState || !stable) {
 		return *d.cached, false
 	}
-	m = Wish{Pods: map[types.UID]*v1.Pod{}, Broken: map[string]error{}}
+	m = Manifests{Pods: map[types.UID]*v1.Pod{}, Broken: map[string]error{}}
 	if err != nil {
 		m.Broken[""] = err
 	}

@@ -82,21 +82,21 @@ func TestParse_InvalidManifest(t *testing.T) {
 
 func TestDir_InvalidManifestKeepsPodRunning(t *testing.T) {
 	d := &Dir{Path: filepath.Join(t.TempDir(), "pods"), Node: "n1"}
-	if w, _ := d.Look(); len(w.Pods)+len(w.Broken) != 0 {
+	if w, _ := d.Scan(); len(w.Pods)+len(w.Broken) != 0 {
 		t.Fatalf("missing directory: got %v, want no pods and no errors", w)
 	}
 	if err := os.Mkdir(d.Path, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	save := func(name, text string) Wish {
+	save := func(name, text string) Manifests {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(d.Path, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, changed := d.Look(); changed {
+		if _, changed := d.Scan(); changed {
 			t.Errorf("%s was parsed at the first scan, want it parsed only once it is stable", name)
 		}
-		w, _ := d.Look()
+		w, _ := d.Scan()
 		return w
 	}
 	save("web.yaml.dpkg-old", strings.Replace(webManifest, "name: web", "name: old", 1))

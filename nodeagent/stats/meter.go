@@ -48,7 +48,7 @@ type Meter struct {
 
 // Measure collects the node's statistics. It fails only if the root cgroup cannot be read or ctx is done. Other errors
 // are returned in Node.Lack.
-func (m *Meter) Measure(ctx context.Context, want Want) (*Node, error) {
+func (m *Meter) Measure(ctx context.Context, want Options) (*Node, error) {
 	if want.Rates && !m.rates.hasBaseline() {
 		first, _, err := m.readCgroups(ctx, false)
 		if err != nil {
@@ -95,12 +95,12 @@ func (m *Meter) readCgroups(ctx context.Context, full bool) (*Node, []*v1.Pod, e
 		if s[1] == "" || s[1] == "/" {
 			continue // not run by systemd: it has no cgroup of its own
 		}
-		if g, err := m.readCgroup(s[1], m.Tree.Made(s[1]), full); err == nil {
+		if g, err := m.readCgroup(s[1], m.Tree.CreationTime(s[1]), full); err == nil {
 			n.Services = append(n.Services, Container{Name: s[0], Group: g})
 		}
 	}
 	for _, path := range m.Tree.Classes() {
-		if g, err := m.readCgroup(path, m.Tree.Made(path), full); err == nil {
+		if g, err := m.readCgroup(path, m.Tree.CreationTime(path), full); err == nil {
 			n.Classes = append(n.Classes, g)
 		}
 	}

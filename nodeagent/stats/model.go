@@ -15,7 +15,7 @@ import (
 )
 
 // Options selects what to measure in addition to the CPU and memory counters.
-type Want struct {
+type Options struct {
 	Rates bool // current CPU usage rates; adds a second if there is no sample from the last minute
 	Whole bool // all other statistics
 }

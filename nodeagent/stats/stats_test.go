@@ -85,7 +85,7 @@ func (r *fixture) addCgroup(path string, memory int) {
 	r.writeFile("cg"+path+"/memory.stat", "anon 500\nfile 1000\ninactive_file 1000\n")
 }
 
-func (r *fixture) measure(want Want) *Node {
+func (r *fixture) measure(want Options) *Node {
 	r.t.Helper()
 	n, err := r.Measure(r.t.Context(), want)
 	if err != nil {
@@ -173,7 +173,7 @@ func expectSeries(t *testing.T, families []*dto.MetricFamily, want map[string]fl
 }
 
 func TestSummary(t *testing.T) {
-	s := Summary(newFixture(t).measure(Want{Whole: true}))
+	s := Summary(newFixture(t).measure(Options{Whole: true}))
 	if len(s.Pods) != 1 || len(s.Pods[0].Containers) != 1 {
 		t.Fatalf("pods: %+v", s.Pods)
 	}
@@ -223,7 +223,7 @@ func TestMeasure_CurrentCPURates(t *testing.T) {
 		expect := func(when string, takes time.Duration, want uint64) {
 			t.Helper()
 			began := time.Now()
-			if got := r.measure(Want{Rates: true}).Pods[0].Containers[0].NanoCores; got != want || time.Since(began) != takes {
+			if got := r.measure(Options{Rates: true}).Pods[0].Containers[0].NanoCores; got != want || time.Since(began) != takes {
 				t.Errorf("%s: %d nanocores after %s, want %d after %s", when, got, time.Since(began), want, takes)
 			}
 		}
@@ -252,7 +252,7 @@ func TestResource_DoesNotCallRuntime(t *testing.T) {
 	path := strings.Replace(podPath, "u1", "u0", 1)
 	r.addCgroup(path, 1)
 	r.addCgroup(path+"/cri-containerd-c0.scope", 1)
-	expectSeries(t, Resource(r.measure(Want{})), map[string]float64{
+	expectSeries(t, Resource(r.measure(Options{})), map[string]float64{
 		"resource_scrape_error": 0, "node_cpu_usage_seconds_total": 2, "node_memory_working_set_bytes": 500_000, "node_swap_usage_bytes": 2048,
 		"pod_memory_working_set_bytes shop web": 8000, "container_memory_working_set_bytes main shop web": 6000, "container_swap_limit_bytes main shop web": 0,
 	})
@@ -265,13 +265,13 @@ func TestResource_DoesNotCallRuntime(t *testing.T) {
 func TestMeasure_FallsBackToRuntime(t *testing.T) {
 	r := newFixture(t)
 	r.pods = []*v1.Pod{webPod("u1", runningStatus("virtual", "guest"), runningStatus("over", "gone"))}
-	expectSeries(t, Resource(r.measure(Want{})), map[string]float64{"container_memory_working_set_bytes virtual shop web": 77, "container_memory_working_set_bytes over shop web": -1})
+	expectSeries(t, Resource(r.measure(Options{})), map[string]float64{"container_memory_working_set_bytes virtual shop web": 77, "container_memory_working_set_bytes over shop web": -1})
 }
 
 func TestCAdvisor(t *testing.T) {
 	r := newFixture(t)
 	const main, sandbox = mainPath + " web:1 c1 shop web", sandboxPath + " pause:1"
-	expectSeries(t, CAdvisor(r.measure(Want{Whole: true})), map[string]float64{
+	expectSeries(t, CAdvisor(r.measure(Options{Whole: true})), map[string]float64{
 		"container_scrape_error": 0, "machine_cpu_cores": 2, "machine_cpu_physical_cores": 1, "machine_memory_bytes": 1024000,
 		"container_cpu_usage_seconds_total main total " + main:                       2,
 		"container_cpu_cfs_throttled_periods_total main " + main:                     4,
@@ -290,5 +290,5 @@ func TestCAdvisor(t *testing.T) {
 		"container_network_transmit_packets_total " + sandbox + " veth1 s1 shop web": -1,
 	})
 	r.runtimeErr = errors.New("no answer")
-	expectSeries(t, CAdvisor(r.measure(Want{Whole: true})), map[string]float64{"container_scrape_error": 1, "container_memory_working_set_bytes main " + main: 6000})
+	expectSeries(t, CAdvisor(r.measure(Options{Whole: true})), map[string]float64{"container_scrape_error": 1, "container_memory_working_set_bytes main " + main: 6000})
 }

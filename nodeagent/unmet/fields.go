@@ -70,7 +70,7 @@ func setsFileOwner(v *v1.Volume) bool {
 
 // IgnoredSettings describes the fields and annotations of the pod that have no effect on this node. Running the pod
 // without them is better than rejecting it.
-func Told(pod *v1.Pod) []string {
+func IgnoredSettings(pod *v1.Pod) []string {
 	var out []string
 	addIf := func(set bool, format string, args ...any) {
 		if set {

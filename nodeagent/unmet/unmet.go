@@ -86,7 +86,7 @@ func checkAppArmor(pod *v1.Pod, enabled bool) error {
 }
 
 // HasSELinuxOptions reports whether the pod or one of its containers requests an SELinux label.
-func Labelled(pod *v1.Pod) bool {
+func HasSELinuxOptions(pod *v1.Pod) bool {
 	isSet := func(o *v1.SELinuxOptions) bool { return o != nil && *o != v1.SELinuxOptions{} }
 	found := pod.Spec.SecurityContext != nil && isSet(pod.Spec.SecurityContext.SELinuxOptions)
 	for _, c := range pods.Containers(pod) {

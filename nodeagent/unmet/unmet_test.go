@@ -164,7 +164,7 @@ func TestUserNamespace_ErrorNamesTheFix(t *testing.T) {
 }
 
 func TestIgnoredSettings_StopSignalAndBandwidth(t *testing.T) {
-	if got := Told(pod(nil)); len(got) > 0 {
+	if got := IgnoredSettings(pod(nil)); len(got) > 0 {
 		t.Errorf("plain pod: got %q, want none", got)
 	}
 	p := pod(func(p *v1.PodSpec, c *v1.Container) {
@@ -173,7 +173,7 @@ func TestIgnoredSettings_StopSignalAndBandwidth(t *testing.T) {
 	p.ObjectMeta = metav1.ObjectMeta{Annotations: map[string]string{"kubernetes.io/ingress-bandwidth": "1M"}}
 	p.Spec.HostNetwork = true
 	want := []string{"stopSignal of container a, unless containerd is 2.3 or newer", "annotation kubernetes.io/ingress-bandwidth, because the pod uses the host network"}
-	if got := Told(p); !slices.Equal(got, want) {
+	if got := IgnoredSettings(p); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -44,7 +44,7 @@ func (m *Manager) readCheckpoint(uid types.UID, volume string) (n bindingCheckpo
 
 // ReuseSavedBindings makes a pod's bindings from before the reboot valid again without asking the API server. Use it
 // only for volumes that nothing but this host could have reassigned.
-func (m *Manager) GoByNotes(pod *v1.Pod) error {
+func (m *Manager) ReuseSavedBindings(pod *v1.Pod) error {
 	for _, v := range pod.Spec.Volumes {
 		if n, ok := m.readCheckpoint(pod.UID, v.Name); ok {
 			if err := m.saveBinding(pod.UID, v.Name, n.binding); err != nil {

@@ -18,7 +18,7 @@ import (
 // crashingKind simulates a noded crash after a volume has been partly set up.
 type crashingKind struct{ *fakeNFS }
 
-func (e crashingKind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
+func (e crashingKind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
 	p, err := e.fakeNFS.Mount(ctx, v)
 	return p, errors.Join(err, errors.New("simulated crash"))
 }

@@ -16,9 +16,9 @@ type fakeCSI struct{ mounted []string }
 
 func (d *fakeCSI) Is(v *kind.Volume) bool { return v.PV != nil && v.PV.Spec.CSI != nil }
 
-func (d *fakeCSI) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
+func (d *fakeCSI) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
 	d.mounted = append(d.mounted, v.PV.Name+" "+v.PV.Spec.CSI.Driver+" "+v.PV.Spec.CSI.VolumeHandle)
-	return kind.Place{Path: v.Dir}, nil
+	return kind.Location{Path: v.Dir}, nil
 }
 
 func (d *fakeCSI) Release(context.Context, types.UID) error { return nil }

@@ -19,3 +19,8 @@ func Refreshable(pod *v1.Pod) bool {
 //
 // Deprecated: Use [Manager.Release], which can be cancelled.
 func (m *Manager) Teardown(uid types.UID) error { return m.Release(context.Background(), uid) }
+
+// GoByNotes is the former name of ReuseSavedBindings.
+//
+// Deprecated: Use [Manager.ReuseSavedBindings].
+func (m *Manager) GoByNotes(pod *v1.Pod) error { return m.ReuseSavedBindings(pod) }

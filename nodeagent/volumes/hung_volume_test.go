@@ -20,8 +20,8 @@ type hungNFS struct {
 	at string
 }
 
-func (s *hungNFS) Mount(context.Context, *kind.Volume) (kind.Place, error) {
-	return kind.Place{Path: s.at}, nil
+func (s *hungNFS) Mount(context.Context, *kind.Volume) (kind.Location, error) {
+	return kind.Location{Path: s.at}, nil
 }
 
 // A pod must be able to terminate while its subPath setup is blocked on an unresponsive server.

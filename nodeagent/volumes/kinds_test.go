@@ -30,10 +30,10 @@ func (s *fakeNFS) Is(v *kind.Volume) bool {
 	return v.PV != nil && v.PV.Spec.NFS != nil || v.Source != nil && v.Source.NFS != nil
 }
 
-func (s *fakeNFS) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
+func (s *fakeNFS) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
 	s.mounts++
 	at := filepath.Join(s.dir, string(v.Pod.UID), v.Name)
-	return kind.Place{Path: at, Block: s.block}, os.MkdirAll(at, 0o755)
+	return kind.Location{Path: at, Block: s.block}, os.MkdirAll(at, 0o755)
 }
 
 func (s *fakeNFS) Release(_ context.Context, uid types.UID) error {

@@ -70,7 +70,7 @@ func (d kubeletDir) create(podDir string) error {
 }
 
 // add bind-mounts or links the volume at place into the directory, unless it is already there.
-func (d kubeletDir) add(plugin, name string, place kind.Place) error {
+func (d kubeletDir) add(plugin, name string, place kind.Location) error {
 	if place.Block {
 		link := d.path("volumeDevices", plugin, name)
 		if old, err := os.Readlink(link); err == nil && old == place.Path {
@@ -165,7 +165,7 @@ func (m *Manager) kubeletDirs() []types.UID {
 }
 
 // addToKubeletDir exposes a volume that was prepared at place in the pod's kubeletDir.
-func (m *Manager) addToKubeletDir(ctx context.Context, pod *v1.Pod, v *v1.Volume, place kind.Place) error {
+func (m *Manager) addToKubeletDir(ctx context.Context, pod *v1.Pod, v *v1.Volume, place kind.Location) error {
 	dir, plugin, name := m.kubeletDir(pod.UID), strings.TrimPrefix(m.Plugin(pod, v), "kubernetes.io/"), v.Name
 	// Kubelet has no directory for hostPath and image volumes, and CSI volumes are there already.
 	if !dir.owned() || plugin == "host-path" || plugin == "image" || plugin == "unknown" || strings.HasPrefix(plugin, "csi:") {

@@ -34,11 +34,11 @@ func (remoteKind) Is(v *kind.Volume) bool {
 	return v.Source != nil && v.Source.NFS != nil || v.PV != nil && v.PV.Spec.ISCSI != nil
 }
 
-func (remoteKind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
+func (remoteKind) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
 	if v.Block() {
-		return kind.Place{Path: "/dev/sdx", Block: true}, nil
+		return kind.Location{Path: "/dev/sdx", Block: true}, nil
 	}
-	return kind.Place{Path: v.Dir}, errors.Join(os.MkdirAll(v.Dir, 0o750), mounts.Memory(v.Dir, 0))
+	return kind.Location{Path: v.Dir}, errors.Join(os.MkdirAll(v.Dir, 0o750), mounts.Memory(v.Dir, 0))
 }
 
 func (k remoteKind) Release(context.Context, types.UID) error {

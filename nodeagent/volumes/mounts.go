@@ -33,7 +33,7 @@ func (m *Manager) Mounts(ctx context.Context, pod *v1.Pod, c *v1.Container, look
 		if vol == nil {
 			return nil, fmt.Errorf("volume %q of the mount at %s is not in the pod", vm.Name, vm.MountPath)
 		}
-		place := kind.Place{Path: m.volumeDir(pod.UID, vol.Name), ReadOnly: true, Relabel: true}
+		place := kind.Location{Path: m.volumeDir(pod.UID, vol.Name), ReadOnly: true, Relabel: true}
 		// What was there for the last start may have gone since.
 		if !mirrors(vol) || !made(place.Path) {
 			var err error
@@ -117,23 +117,23 @@ func whileWanted(ctx context.Context, f func() error) error {
 }
 
 // Container says what a container gets of its pod's volumes.
-func (m *Manager) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(string) (string, bool)) (parts.Gets, error) {
+func (m *Manager) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(string) (string, bool)) (parts.ContainerEdits, error) {
 	files, err := m.Mounts(ctx, pod, c, lookup)
 	if err != nil {
-		return parts.Gets{}, err
+		return parts.ContainerEdits{}, err
 	}
-	out := parts.Gets{Mounts: files}
+	out := parts.ContainerEdits{Mounts: files}
 	for _, vd := range c.VolumeDevices {
 		vol := volumeOf(pod, vd.Name)
 		if vol == nil {
-			return parts.Gets{}, fmt.Errorf("volume %q of the device at %s is not in the pod", vd.Name, vd.DevicePath)
+			return parts.ContainerEdits{}, fmt.Errorf("volume %q of the device at %s is not in the pod", vd.Name, vd.DevicePath)
 		}
 		place, err := m.prepare(ctx, pod, c, vol)
 		if err == nil && !place.Block {
 			err = fmt.Errorf("%s is not a block device", place.Path)
 		}
 		if err != nil {
-			return parts.Gets{}, fmt.Errorf("volume %q: %w", vd.Name, err)
+			return parts.ContainerEdits{}, fmt.Errorf("volume %q: %w", vd.Name, err)
 		}
 		may := "rwm"
 		if place.ReadOnly {

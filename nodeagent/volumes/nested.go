@@ -121,5 +121,5 @@ func createMountPoint(root, rel string, dir, links bool, group *int64) error {
 	if err != nil {
 		return err
 	}
-	return podfiles.Settle(parent, name, 0o755, nil)
+	return podfiles.SetModeAndGroup(parent, name, 0o755, nil)
 }

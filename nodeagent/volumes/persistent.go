@@ -20,7 +20,7 @@ func claimed(v *v1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Eph
 
 // persistent makes the PersistentVolume of a claim be there for the pod. Once it is
 // there, the API is not asked again.
-func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume) (kind.Place, error) {
+func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume) (kind.Location, error) {
 	b, known := m.savedBinding(vol.Pod.UID, v.Name)
 	if !known {
 		var err error
@@ -30,22 +30,22 @@ func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume
 		if err != nil {
 			// An earlier noded kept no notes, and what its pods have stays.
 			if mounted, merr := mounts.Is(vol.Dir); merr != nil || !mounted {
-				return kind.Place{}, errors.Join(err, merr)
+				return kind.Location{}, errors.Join(err, merr)
 			}
-			return kind.Place{Path: vol.Dir, ReadOnly: vol.ReadOnly || mounts.ReadOnly(vol.Dir)}, nil
+			return kind.Location{Path: vol.Dir, ReadOnly: vol.ReadOnly || mounts.ReadOnly(vol.Dir)}, nil
 		}
 	}
 	vol.PV, vol.Claim = b.PV, b.Claim
 	if err := checkVolumeMode(vol); err != nil {
-		return kind.Place{}, err
+		return kind.Location{}, err
 	}
 	k := m.kindOf(vol)
 	if k == nil {
-		return kind.Place{}, fmt.Errorf("PersistentVolume %s: this kind of volume is not supported by this node", b.PV.Name)
+		return kind.Location{}, fmt.Errorf("PersistentVolume %s: this kind of volume is not supported by this node", b.PV.Name)
 	}
 	place, err := k.Mount(ctx, vol)
 	if err != nil {
-		return kind.Place{}, fmt.Errorf("PersistentVolume %s: %w", b.PV.Name, err)
+		return kind.Location{}, fmt.Errorf("PersistentVolume %s: %w", b.PV.Name, err)
 	}
 	place.ReadOnly = place.ReadOnly || vol.ReadOnly
 	if !known {

@@ -72,7 +72,7 @@ type Manager struct {
 // first that says it is a volume's has it.
 func New(root string, client kubernetes.Interface, images Images, facts func(*v1.Pod) env.Facts, log *slog.Logger, kinds ...kind.Kind) *Manager {
 	m := &Manager{root: root, client: client, images: images, facts: facts, log: log, tokens: tokens.New(client), certificates: newCertificates(client), operations: newOperationsHistogram()}
-	owners := &podfiles.Owners{Roots: []string{root}}
+	owners := &podfiles.FSGroupApplier{Roots: []string{root}}
 	m.kinds = append([]kind.Kind{
 		emptydir.Kind{Allocatable: func(p *v1.Pod) v1.ResourceList { return m.facts(p).Allocatable }},
 		hostpath.Kind{},
@@ -168,23 +168,23 @@ func (m *Manager) warn(pod *v1.Pod, reason, message string) {
 }
 
 // prepare makes a volume be there, and says where. c is the container that is to start; nil: none yet.
-func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *v1.Volume) (kind.Place, error) {
+func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *v1.Volume) (kind.Location, error) {
 	defer m.overdue(pod, v.Name)()
 	dir := m.volumeDir(pod.UID, v.Name)
 	vol := m.describeVolume(pod, v)
 	vol.Container = c
 	switch {
 	case mirrors(v):
-		return kind.Place{Path: dir, ReadOnly: true, Relabel: true}, m.mirror(ctx, pod, v)
+		return kind.Location{Path: dir, ReadOnly: true, Relabel: true}, m.mirror(ctx, pod, v)
 	case v.Image != nil:
-		return kind.Place{Path: dir, ReadOnly: true}, nil // pulled and mounted for the first container that mounts it, as what keeps that container from starting
+		return kind.Location{Path: dir, ReadOnly: true}, nil // pulled and mounted for the first container that mounts it, as what keeps that container from starting
 	case claimed(v):
 		return m.persistent(ctx, vol, v)
 	}
 	if k := m.kindOf(vol); k != nil {
 		return k.Mount(ctx, vol)
 	}
-	return kind.Place{}, errors.New("this kind of volume is not supported by this node: use emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, nfs, iscsi, or a PVC")
+	return kind.Location{}, errors.New("this kind of volume is not supported by this node: use emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, nfs, iscsi, or a PVC")
 }
 
 // mirrors says whether the volume shows API objects as files.

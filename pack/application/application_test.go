@@ -71,7 +71,7 @@ func (m builtPackage) wantObjects(t *testing.T, want ...string) {
 // images returns the images that controld would import from the package.
 func (m builtPackage) images(t *testing.T) []supply.Item {
 	t.Helper()
-	d := intake.Delivery{Unsigned: true}
+	d := intake.Batch{Unsigned: true}
 	defer d.Close()
 	pt.Must(t, d.Read(t.Context(), filepath.Join(m.root, applicationDir, "images")))
 	return d.Items

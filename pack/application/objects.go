@@ -138,7 +138,7 @@ func readDirectory(dir string) (all []object, err error) {
 		if !slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name))) {
 			continue
 		}
-		text, err := files[name].Small(64 << 20)
+		text, err := files[name].ReadAll(64 << 20)
 		if err == nil {
 			all, err = appendParsed(all, text)
 		}

@@ -67,7 +67,7 @@ func (p Paragraph) Get(field string) string {
 
 // WithoutIndexFields returns the package's control fields without those that a repository index adds, such as the file
 // name and checksums.
-func (p Paragraph) Own() Paragraph {
+func (p Paragraph) WithoutIndexFields() Paragraph {
 	var out strings.Builder
 	for name, line := range p.lines() {
 		if !slices.Contains([]string{"filename", "size", "md5sum", "sha1", "sha256", "sha512", "description-md5"}, name) && strings.TrimSpace(line) != "" {

@@ -17,7 +17,7 @@ type File struct {
 
 // Entry returns a package's paragraph for the Packages index, followed by an empty line.
 func Entry(control Paragraph, f File) string {
-	return fmt.Sprintf("%sFilename: %s\nSize: %d\nSHA256: %s\n\n", control.Own(), f.Path, f.Size, f.SHA256)
+	return fmt.Sprintf("%sFilename: %s\nSize: %d\nSHA256: %s\n\n", control.WithoutIndexFields(), f.Path, f.Size, f.SHA256)
 }
 
 // Release returns the unsigned Release file of a flat repository. files are the Packages index and any other files that

@@ -44,7 +44,7 @@ func (f File) Reader() *io.SectionReader { return io.NewSectionReader(f, 0, f.Si
 func (f File) Digest() (digest.Digest, error) { return digest.FromReader(f.Reader()) }
 
 // ReadAll returns the file's content, or an error if it is larger than limit bytes.
-func (f File) Small(limit int64) ([]byte, error) {
+func (f File) ReadAll(limit int64) ([]byte, error) {
 	if f.Size > limit {
 		return nil, fmt.Errorf("the file is larger than %d MiB", limit>>20)
 	}

@@ -29,7 +29,7 @@ import (
 
 // Batch accumulates verified items for import. Set Keys and Unsigned, call Read for each path, and call Close when
 // done.
-type Delivery struct {
+type Batch struct {
 	Keys apt.Keyring
 	// Unsigned accepts files that no signature covers. A file that differs from its signed hash is still rejected.
 	Unsigned bool
@@ -47,7 +47,7 @@ type Delivery struct {
 
 // Trust adds the keys from the given key files and directories. Unreadable key files are reported only if Read finds an
 // unsigned file.
-func (d *Delivery) Trust(paths ...string) {
+func (d *Batch) Trust(paths ...string) {
 	for _, p := range paths {
 		files := []string{p}
 		if entries, err := os.ReadDir(p); err == nil {
@@ -71,7 +71,7 @@ func (d *Delivery) Trust(paths ...string) {
 }
 
 // Read verifies and adds a directory, a tar archive of a directory, a package or an image archive.
-func (d *Delivery) Read(ctx context.Context, name string) error {
+func (d *Batch) Read(ctx context.Context, name string) error {
 	countBefore := len(d.Items)
 	d.Reserve = cmp.Or(d.Reserve, supply.Reserve) // the temporary directory is usually on the store's disk
 	err := d.read(ctx, name)
@@ -84,7 +84,7 @@ func (d *Delivery) Read(ctx context.Context, name string) error {
 	return nil
 }
 
-func (d *Delivery) read(ctx context.Context, name string) error {
+func (d *Batch) read(ctx context.Context, name string) error {
 	var t archive.Tree
 	fi, err := os.Stat(name)
 	if err != nil {
@@ -120,7 +120,7 @@ func isArchive(name string) bool {
 	return slices.ContainsFunc([]string{".tar", ".tar.gz", ".tgz", ".tar.zst", ".tar.bz2"}, func(ext string) bool { return strings.HasSuffix(name, ext) })
 }
 
-func (d *Delivery) addTree(ctx context.Context, t archive.Tree) error {
+func (d *Batch) addTree(ctx context.Context, t archive.Tree) error {
 	digests := map[string]digest.Digest{}
 	for name, f := range t {
 		if isPackage(name) || isArchive(name) {
@@ -157,7 +157,7 @@ func (d *Delivery) addTree(ctx context.Context, t archive.Tree) error {
 	return errors.Join(errs[:min(len(errs), 10)]...)
 }
 
-func (d *Delivery) add(i supply.Item, parts map[digest.Digest]archive.File) {
+func (d *Batch) add(i supply.Item, parts map[digest.Digest]archive.File) {
 	if d.Blobs == nil {
 		d.Blobs = map[digest.Digest]archive.File{}
 	}
@@ -169,7 +169,7 @@ func (d *Delivery) add(i supply.Item, parts map[digest.Digest]archive.File) {
 }
 
 // addPackage adds a package. If no index provided its control fields, they are read from the package file.
-func (d *Delivery) addPackage(ctx context.Context, f archive.File, sum digest.Digest, control apt.Paragraph) (err error) {
+func (d *Batch) addPackage(ctx context.Context, f archive.File, sum digest.Digest, control apt.Paragraph) (err error) {
 	if control == "" {
 		if control, err = Control(ctx, f); err != nil {
 			return err
@@ -177,7 +177,7 @@ func (d *Delivery) addPackage(ctx context.Context, f archive.File, sum digest.Di
 	}
 	id, err := control.ID()
 	if err == nil {
-		d.add(supply.Item{Name: id, Root: sum, Control: control.Own()}, map[digest.Digest]archive.File{sum: f})
+		d.add(supply.Item{Name: id, Root: sum, Control: control.WithoutIndexFields()}, map[digest.Digest]archive.File{sum: f})
 	}
 	return err
 }
@@ -197,7 +197,7 @@ func Control(ctx context.Context, deb archive.File) (apt.Paragraph, error) {
 	return apt.Paragraph(control.String()), nil
 }
 
-func (d *Delivery) addImageArchive(f archive.File) error {
+func (d *Batch) addImageArchive(f archive.File) error {
 	t, err := d.Tar(f)
 	if err != nil {
 		return err
@@ -208,7 +208,7 @@ func (d *Delivery) addImageArchive(f archive.File) error {
 	return d.addImages(t)
 }
 
-func (d *Delivery) addImages(t archive.Tree) error {
+func (d *Batch) addImages(t archive.Tree) error {
 	images, err := oci.Read(t)
 	if err != nil {
 		return err
@@ -218,7 +218,7 @@ func (d *Delivery) addImages(t archive.Tree) error {
 		return err
 	}
 	for _, i := range slices.Concat(images, attachments) {
-		manifest, err := i.Parts[i.Root].Small(oci.LargestManifest)
+		manifest, err := i.Parts[i.Root].ReadAll(oci.LargestManifest)
 		if err != nil {
 			return fmt.Errorf("image %s: %w", i.Name, err)
 		}

@@ -37,7 +37,7 @@ func readItemNames(t *testing.T, path string, unsigned bool) (string, error) {
 	Must(t, err)
 	public, err := key.Public()
 	Must(t, err)
-	d := Delivery{Unsigned: unsigned, Codename: "bookworm"}
+	d := Batch{Unsigned: unsigned, Codename: "bookworm"}
 	defer d.Close()
 	d.Trust(Dir(t, files{"maker.GPG": public, "odd.gpg": []byte("no key")}), "/does/not/exist")
 	if err := d.Read(t.Context(), path); err != nil {

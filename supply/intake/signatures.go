@@ -45,7 +45,7 @@ func sha256(hex string) digest.Digest { return digest.NewDigestFromEncoded(diges
 
 // verifySignatures verifies every Release file in t and returns the files that they cover, directly or through an
 // index.
-func (d *Delivery) verifySignatures(ctx context.Context, t archive.Tree, digests map[string]digest.Digest) (signedFiles, error) {
+func (d *Batch) verifySignatures(ctx context.Context, t archive.Tree, digests map[string]digest.Digest) (signedFiles, error) {
 	w := signedFiles{map[digest.Digest]apt.Paragraph{}, map[string]bool{}}
 	presentDigests, presentNames := map[digest.Digest]bool{}, map[string]bool{}
 	for name, sum := range digests {
@@ -119,19 +119,19 @@ func missingFileError(name string) error {
 }
 
 // verifyRelease verifies a signed Release or InRelease file and returns its text. It returns "" for any other file.
-func (d *Delivery) verifyRelease(t archive.Tree, name string) (text apt.Paragraph, err error) {
+func (d *Batch) verifyRelease(t archive.Tree, name string) (text apt.Paragraph, err error) {
 	detached, isDetached := t[name+".gpg"]
 	if !strings.HasSuffix(name, "InRelease") && (!strings.HasSuffix(name, "Release") || !isDetached) {
 		return "", nil
 	}
-	b, err := t[name].Small(maxReleaseSize)
+	b, err := t[name].ReadAll(maxReleaseSize)
 	if err != nil {
 		return "", err
 	}
 	var signer string
 	if isDetached {
 		var signature []byte
-		if signature, err = detached.Small(maxReleaseSize); err == nil {
+		if signature, err = detached.ReadAll(maxReleaseSize); err == nil {
 			text = apt.Paragraph(b)
 			signer, err = d.Keys.Check(b, signature)
 		}
@@ -149,7 +149,7 @@ func (d *Delivery) verifyRelease(t archive.Tree, name string) (text apt.Paragrap
 
 // openIndex returns the decompressed content of a Packages index if its compressed or decompressed digest is signed,
 // and nil otherwise.
-func (d *Delivery) openIndex(ctx context.Context, name string, f archive.File, signed map[digest.Digest]bool) (io.Reader, error) {
+func (d *Batch) openIndex(ctx context.Context, name string, f archive.File, signed map[digest.Digest]bool) (io.Reader, error) {
 	sum, err := f.Digest()
 	if err != nil {
 		return nil, err
@@ -171,7 +171,7 @@ func (d *Delivery) openIndex(ctx context.Context, name string, f archive.File, s
 }
 
 // decompress runs apt-helper, which supports all of apt's compression formats and selects one by file extension.
-func (d *Delivery) decompress(ctx context.Context, f archive.File, ext string) (archive.File, error) {
+func (d *Batch) decompress(ctx context.Context, f archive.File, ext string) (archive.File, error) {
 	dir, err := os.MkdirTemp("", "tripod-")
 	if err != nil {
 		return f, err

@@ -33,7 +33,7 @@ func IsArchive(t archive.Tree) bool {
 func Read(t archive.Tree) (images []Image, err error) {
 	entries, err := imagearchive.Parse(func(name string) ([]byte, error) {
 		if f, ok := t[name]; ok {
-			return f.Small(LargestManifest)
+			return f.ReadAll(LargestManifest)
 		}
 		return nil, nil
 	})
@@ -64,7 +64,7 @@ func readJSON(t archive.Tree, name string, v any) error {
 	if !ok {
 		return fmt.Errorf("missing %s", name)
 	}
-	b, err := f.Small(LargestManifest)
+	b, err := f.ReadAll(LargestManifest)
 	if err == nil {
 		err = json.Unmarshal(b, v)
 	}
@@ -101,7 +101,7 @@ func (l layout) Manifest(d digest.Digest) ([]byte, error) {
 	if _, err := l.Size(d); err != nil {
 		return nil, err
 	}
-	return l.verified[d].Small(LargestManifest)
+	return l.verified[d].ReadAll(LargestManifest)
 }
 
 // image verifies and returns the image with the given root manifest.

@@ -38,7 +38,7 @@ func (s *Server) upload(q request) (err error) {
 				return err
 			}
 			if s.exposes(c, d) {
-				if _, ok := blobStore.Await(d); ok {
+				if _, ok := blobStore.Retain(d); ok {
 					blobStore.MarkPushed(d)
 					q.replyCreated("blobs", d)
 					return nil
@@ -121,7 +121,7 @@ func (s *Server) putManifest(q request) error {
 	}
 	if claimed != "" {
 		if oci.Valid(claimed) != nil || claimed.Algorithm().FromBytes(b) != claimed {
-			return fmt.Errorf("%.160s: %w", claimed, supply.ErrChanged)
+			return fmt.Errorf("%.160s: %w", claimed, supply.ErrDigestMismatch)
 		}
 		i.Root = claimed
 	}

@@ -32,7 +32,7 @@ const Path = "/v2/"
 
 // Server is the registry of one peer.
 type Server struct {
-	Keeper *supply.Keeper
+	Keeper *supply.Replicator
 	// Port is the port on which peers serve the registry.
 	Port int
 	// Relay returns the URL prefix at which the requesting node relays blobs by digest, or "" if the client is not a
@@ -74,7 +74,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	apiErr := apiError{supply.Code(err), "DENIED", err}
-	if !errors.As(err, &apiErr) && errors.Is(err, supply.ErrChanged) {
+	if !errors.As(err, &apiErr) && errors.Is(err, supply.ErrDigestMismatch) {
 		apiErr.code = "DIGEST_INVALID"
 	}
 	reply(w, apiErr.status, map[string]any{"errors": []any{map[string]string{"code": apiErr.code, "message": apiErr.Error()}}})
@@ -223,7 +223,7 @@ func (s *Server) blob(q request) error {
 	}
 	size, listed := c.Blobs[d], c.IsImageBlob(d)
 	if q.Method == http.MethodHead && !listed && s.exposes(c, d) { // retain the blob, because a pushing client will now skip its upload
-		s.Keeper.Shelf.Await(d)
+		s.Keeper.Shelf.Retain(d)
 	}
 	relayable := listed && d.Algorithm() == digest.SHA256 // nodes relay no other digests
 	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= minRelaySize {

@@ -16,7 +16,7 @@ import (
 
 // Server is the HTTP handler of the apt repository. The caller must strip the URL prefix.
 type Server struct {
-	Keeper *supply.Keeper
+	Keeper *supply.Replicator
 	Key    func() (apt.Key, error)
 	// Applications includes application packages, which may contain Secrets. Set it only for requests of peers.
 	Applications bool

@@ -37,7 +37,8 @@ func Must(t testing.TB, err error) {
 
 // Peer is a Replicator with its own blob directory and HTTP server.
 type Peer struct {
-	*supply.Keeper
+	*supply.Keeper //nolint:staticcheck // Embedding the alias of Replicator keeps the released field name.
+
 	Client supply.Client
 	Dir    string
 	// Off simulates an unreachable peer by aborting every request.
@@ -51,9 +52,9 @@ func Peers(t testing.TB, n int, limit int64) []*Peer {
 	all := make([]*Peer, n)
 	for i := range all {
 		p := &Peer{Dir: t.TempDir()}
-		blobStore, err := supply.OpenShelf(p.Dir, limit)
+		blobStore, err := supply.OpenBlobStore(p.Dir, limit)
 		Must(t, err)
-		p.Keeper = &supply.Keeper{Name: fmt.Sprint("p", i), Shelf: blobStore, Records: shared, Log: slog.New(slog.DiscardHandler),
+		p.Keeper = &supply.Replicator{Name: fmt.Sprint("p", i), Shelf: blobStore, Records: shared, Log: slog.New(slog.DiscardHandler),
 			Needs: func(context.Context) (supply.Needs, error) { return nil, nil },
 			Others: func() (others []supply.Peer, voter bool) {
 				for _, o := range all {

@@ -60,7 +60,7 @@ func grow(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
 	var clone func(ctx context.Context, namespace, name, node string) error
 	for _, n := range g.nodes {
 		first, empty := nodes, liveMemory(t, p)
-		_, term := p.Reign(t)
+		_, term := p.LeaderAndTerm(t)
 		nodes = n
 		swarm.Grow(t, nodes)
 		await(t, "open watches", &swarm.Open, first*plane.WatchesOfNode+(nodes-first)*(plane.WatchesOfNode-1))
@@ -129,7 +129,7 @@ func grow(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
 		}
 		note("list of all pods, protobuf", "ms", figure.Milliseconds(time.Since(began)))
 		note("a pod until it is bound", "ms", figure.Milliseconds(timeToBind(t, p, 0)))
-		_, now := p.Reign(t)
+		_, now := p.LeaderAndTerm(t)
 		note("elections while it grew and rested", "", float64(now-term))
 	}
 	for _, role := range []string{"follower", "leader"} {

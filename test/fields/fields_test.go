@@ -183,7 +183,7 @@ func (w *entry) check(t *testing.T, src *sources, field string, path []int) erro
 	case "refused", "told":
 		isReported := func(p *v1.Pod) bool { return unmet.Refuse(p, minimalHost(t)) != nil }
 		if w.verdict == "told" {
-			isReported = func(p *v1.Pod) bool { return len(unmet.Told(p)) > 0 }
+			isReported = func(p *v1.Pod) bool { return len(unmet.IgnoredSettings(p)) > 0 }
 		}
 		if path == nil {
 			return fmt.Errorf("only fields of a pod's spec are %s", w.verdict)
@@ -279,7 +279,7 @@ func TestFields_AllHaveEntries(t *testing.T) {
 		case "told":
 			p := &v1.Pod{}
 			p.Annotations = map[string]string{name: "1M"}
-			if len(unmet.Told(p)) == 0 {
+			if len(unmet.IgnoredSettings(p)) == 0 {
 				t.Errorf("fields.txt:%d: a pod with the annotation %s is not told", w.line, name)
 			}
 		default:

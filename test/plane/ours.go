@@ -85,12 +85,12 @@ func (p *Plane) admit(t testing.TB, h *host, id peer.Identity) {
 // Leader returns the index of the leader's host.
 func (p *Plane) Leader(t testing.TB) int {
 	t.Helper()
-	i, _ := p.Reign(t)
+	i, _ := p.LeaderAndTerm(t)
 	return i
 }
 
 // LeaderAndTerm returns the index of the leader's host and the Raft term, which increases with each election.
-func (p *Plane) Reign(t testing.TB) (i int, term uint64) {
+func (p *Plane) LeaderAndTerm(t testing.TB) (i int, term uint64) {
 	t.Helper()
 	admin := peer.NewAdmin(fmt.Sprintf("/proc/%d/root/run/controld/admin.sock", p.API(0).cmd.Process.Pid))
 	Await(t, "a leader", func(ctx context.Context) error {

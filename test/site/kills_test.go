@@ -94,7 +94,7 @@ func upgradeWithKills(s site, earlier, now string) {
 	leader, kill := s.prepareLeaderKill()
 	other := leader%3 + 1
 	s.startUpgrade(other, "--drain")
-	s.awaitStage(other, upgrade.Look, "")
+	s.awaitStage(other, upgrade.Preflight, "")
 	kill()
 	// Host 4 cannot complete the preflight check until the next kill is prepared.
 	leader, kill = s.prepareLeaderKill()

@@ -29,7 +29,7 @@ type Manager struct {
 	API         *localapi.Handle
 	Log         *slog.Logger
 
-	watcher atomic.Pointer[applications.Teller]
+	watcher atomic.Pointer[applications.ManifestWatcher]
 }
 
 // Connect creates the manifest watcher. It must be called before the server is published in m.API.
@@ -38,7 +38,7 @@ func (m *Manager) Connect(server *apiserver.Server) error {
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
 	}
-	m.watcher.Store(&applications.Teller{Dir: m.Dir, ID: m.PeerID, API: client.CoreV1(), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
+	m.watcher.Store(&applications.ManifestWatcher{Dir: m.Dir, ID: m.PeerID, API: client.CoreV1(), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
 	return nil
 }
 
@@ -52,7 +52,7 @@ func (m *Manager) Status(ctx context.Context) ([]applications.Status, error) {
 }
 
 // manifestWatcher returns the manifest watcher, or an error if the API server has not been created yet.
-func (m *Manager) manifestWatcher() (*applications.Teller, error) {
+func (m *Manager) manifestWatcher() (*applications.ManifestWatcher, error) {
 	if _, err := m.API.Client(); err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
 			case query.Get("install") != "":
 				err = watcher.Install(r.Context(), query.Get("install"))
 			default:
-				err = watcher.Tell(r.Context(), "")
+				err = watcher.SyncAll(r.Context(), "")
 			}
 		}
 		if err == nil {

@@ -21,7 +21,7 @@ type aptConfigurator struct {
 	pki      pki.Dir
 	peerName string
 	raft     Raft
-	upgrades *upgrade.Keeper
+	upgrades *upgrade.Coordinator
 }
 
 // deriveSecrets derives one secret from each CA generation for the given purpose, newest first. The repository signing key

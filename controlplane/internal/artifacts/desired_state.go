@@ -19,13 +19,13 @@ import (
 // desiredStates provides each host's upgrade agent with its desired state. The parts that all hosts share are computed once
 // per change.
 type desiredStates struct {
-	supply   *supply.Keeper
-	upgrades *upgrade.Keeper
+	supply   *supply.Replicator
+	upgrades *upgrade.Coordinator
 	apt      *aptConfigurator
 	raft     Raft
 
 	mu      sync.Mutex
-	common  upkeep.Wish
+	common  upkeep.DesiredState
 	peerApt *upkeep.Apt // replaces common.Apt for this peer's own host; never sent to other hosts
 	plan    upgrade.Plan
 	known   bool          // whether update has succeeded at least once
@@ -41,7 +41,7 @@ func (d *desiredStates) update() error {
 	if err != nil {
 		return err
 	}
-	common := upkeep.Wish{Images: c.Images > 0, Upgrading: plan.Open()}
+	common := upkeep.DesiredState{Images: c.Images > 0, Upgrading: plan.Open()}
 	var peerApt *upkeep.Apt
 	if c.Packages > 0 {
 		if common.Apt, err = d.apt.settings(); err != nil {
@@ -62,7 +62,7 @@ func (d *desiredStates) update() error {
 }
 
 // next waits until the desired state of host h has a tag other than after, and returns it.
-func (d *desiredStates) next(ctx context.Context, h upgrade.Host, after string) (upkeep.Wish, error) {
+func (d *desiredStates) next(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
 	for {
 		d.mu.Lock()
 		if d.changed == nil {
@@ -80,7 +80,7 @@ func (d *desiredStates) next(ctx context.Context, h upgrade.Host, after string) 
 		}
 		select {
 		case <-ctx.Done():
-			return upkeep.Wish{}, fmt.Errorf("this peer is stopping: %w", ctx.Err())
+			return upkeep.DesiredState{}, fmt.Errorf("this peer is stopping: %w", ctx.Err())
 		case <-changed:
 		}
 	}
@@ -88,7 +88,7 @@ func (d *desiredStates) next(ctx context.Context, h upgrade.Host, after string) 
 
 // nextConfirmed is like next, but confirms any upgrade task with a linearizable read, so that a lagging peer never hands out
 // an obsolete task.
-func (d *desiredStates) nextConfirmed(ctx context.Context, h upgrade.Host, after string) (upkeep.Wish, error) {
+func (d *desiredStates) nextConfirmed(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
 	for {
 		state, err := d.next(ctx, h, after)
 		if err != nil || state.Order == nil {
@@ -127,5 +127,5 @@ func (d *desiredStates) serveAgent(w http.ResponseWriter, r *http.Request) {
 		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
 		return
 	}
-	peerhttp.Reply(w, struct{}{}, d.upgrades.Tell(r.Context(), h, report))
+	peerhttp.Reply(w, struct{}{}, d.upgrades.StoreReport(r.Context(), h, report))
 }

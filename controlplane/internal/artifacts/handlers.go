@@ -96,7 +96,7 @@ func (s *Server) RegisterAdmin(mux *http.ServeMux) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
 		progress, err := s.Upgrades.CurrentProgress(ctx, r.URL.Query().Get("id"))
-		peerhttp.Reply(w, upgrade.Sent(progress), err)
+		peerhttp.Reply(w, upgrade.CompactProgress(progress), err)
 	})
 	mux.HandleFunc("POST /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
 		var q upgrade.Request
@@ -108,10 +108,10 @@ func (s *Server) RegisterAdmin(mux *http.ServeMux) {
 		if err == nil {
 			plan, err = s.Upgrades.Begin(r.Context(), q)
 		}
-		peerhttp.Reply(w, upgrade.Sent{Plan: plan}, err)
+		peerhttp.Reply(w, upgrade.CompactProgress{Plan: plan}, err)
 	})
 	mux.HandleFunc("POST /v1/upgrade/{word}", func(w http.ResponseWriter, r *http.Request) {
 		plan, err := s.Upgrades.Command(r.Context(), r.PathValue("word"), r.URL.Query()["skip"])
-		peerhttp.Reply(w, upgrade.Sent{Plan: plan}, err)
+		peerhttp.Reply(w, upgrade.CompactProgress{Plan: plan}, err)
 	})
 }

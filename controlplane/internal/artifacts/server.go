@@ -50,8 +50,8 @@ type Config struct {
 // Server owns this peer's copy of the supply and its upgrade coordinator.
 type Server struct {
 	Config
-	Supply   *supply.Keeper
-	Upgrades *upgrade.Keeper
+	Supply   *supply.Replicator
+	Upgrades *upgrade.Coordinator
 
 	apt     *aptConfigurator
 	desired *desiredStates
@@ -59,15 +59,15 @@ type Server struct {
 
 // Open opens the blob directory. A failure is only logged, because the peer matters more than one copy of the artifacts.
 func Open(c Config) *Server {
-	blobs, err := supply.OpenShelf(c.Dir, c.Limit)
+	blobs, err := supply.OpenBlobStore(c.Dir, c.Limit)
 	if err != nil {
 		c.Log.Error("cannot use the supply directory", "err", err)
 	}
 	s := &Server{Config: c}
 	cluster := upgradeCluster{raft: c.Raft, api: c.API, peerClient: c.PeerClient, snapshot: c.Snapshot}
-	s.Supply = &supply.Keeper{Name: c.Identity.Name, Shelf: blobs, Records: c.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: c.Keep,
+	s.Supply = &supply.Replicator{Name: c.Identity.Name, Shelf: blobs, Records: c.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: c.Keep,
 		ClusterID: cluster.ID, Log: c.Log}
-	s.Upgrades = &upgrade.Keeper{Records: c.Records, Supply: s.Supply, Cluster: cluster, Log: c.Log}
+	s.Upgrades = &upgrade.Coordinator{Records: c.Records, Supply: s.Supply, Cluster: cluster, Log: c.Log}
 	s.apt = &aptConfigurator{pki: c.PKI, peerName: c.Identity.Name, raft: c.Raft, upgrades: s.Upgrades}
 	s.desired = &desiredStates{supply: s.Supply, upgrades: s.Upgrades, apt: s.apt, raft: c.Raft}
 	return s
@@ -110,10 +110,10 @@ func (s *Server) SyncDesiredStates(ctx context.Context) error {
 // is cancelled.
 func (s *Server) RelayToLocalAgent(ctx context.Context) error {
 	h := upgrade.Host{Role: upgrade.Peer, Name: s.Identity.Name}
-	upkeep.Courier{Place: upkeep.Place{Daemon: "controld"}, Log: s.Log,
-		Next: func(ctx context.Context, after string) (upkeep.Wish, error) {
+	upkeep.TaskRelay{Place: upkeep.Place{Daemon: "controld"}, Log: s.Log,
+		Next: func(ctx context.Context, after string) (upkeep.DesiredState, error) {
 			return s.desired.nextConfirmed(ctx, h, after)
 		},
-		Tell: func(ctx context.Context, r upkeep.Report) error { return s.Upgrades.Tell(ctx, h, r) }}.Run(ctx)
+		Tell: func(ctx context.Context, r upkeep.Report) error { return s.Upgrades.StoreReport(ctx, h, r) }}.Run(ctx)
 	return nil
 }

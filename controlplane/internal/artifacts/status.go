@@ -14,7 +14,7 @@ import (
 // warnings returns the problems of the supply, the current upgrade and the applications that need an operator's
 // attention.
 func (s *Server) warnings(ctx context.Context) (warnings []string) {
-	if err := s.Supply.Own().Problem(); err != nil && !s.Identity.Alone {
+	if err := s.Supply.LocalStatus().Problem(); err != nil && !s.Identity.Alone {
 		warnings = append(warnings, err.Error())
 	}
 	if plan, err := s.Upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
@@ -54,7 +54,7 @@ func (s *Server) Metrics() []prometheus.Collector {
 	return []prometheus.Collector{
 		gauge("controld_supply_used_bytes", "Disk space used by the supply on this peer, in bytes.", func() int64 { used, _ := s.Supply.Shelf.Space(); return used }),
 		gauge("controld_supply_room_bytes", "Disk space still available to the supply on this peer, in bytes.", func() int64 { _, room := s.Supply.Shelf.Space(); return room }),
-		gauge("controld_supply_items_lacking", "Number of packages and images of the supply that are missing or incomplete on this peer.", func() int64 { return int64(len(s.Supply.Own().Lacks)) }),
+		gauge("controld_supply_items_lacking", "Number of packages and images of the supply that are missing or incomplete on this peer.", func() int64 { return int64(len(s.Supply.LocalStatus().Lacks)) }),
 		gauge("controld_upgrade_stopped", "1 while an upgrade waits for an operator.", func() int64 {
 			if plan, err := s.Upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
 				return 1

@@ -46,7 +46,7 @@ type Config struct {
 type Manager struct {
 	Config
 	// Rotator maintains the CAs in the sealed document and in the PKI directory.
-	Rotator *authorities.Keeper
+	Rotator *authorities.CARotator
 
 	// loadedEncryption is the encryption configuration that the API server last accepted. Only Rotator accesses it,
 	// through encryptionFile, and it serializes those calls.

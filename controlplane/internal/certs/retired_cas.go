@@ -60,7 +60,7 @@ func pruneRetiredCAs(ctx context.Context, client kubernetes.Interface, dir pki.D
 		if err != nil {
 			return err
 		}
-		if keep := string(ca.Forget([]byte(cm.Data[key]))); keep != cm.Data[key] {
+		if keep := string(ca.RemoveRetired([]byte(cm.Data[key]))); keep != cm.Data[key] {
 			cm.Data[key], changed = keep, true
 		}
 	}

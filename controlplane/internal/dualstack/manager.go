@@ -44,7 +44,7 @@ type Manager struct {
 	Raft      Raft
 	ReadIndex func(context.Context) error
 	// Rotator gives access to the sealed document, which holds the CIDRs, and to the peers' reports.
-	Rotator          *authorities.Keeper
+	Rotator          *authorities.CARotator
 	Client           func() (kubernetes.Interface, error)
 	NodeCertificates func(context.Context) ([]peer.Certificates, error)
 	Log              *slog.Logger
@@ -88,7 +88,7 @@ func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error
 	if doc == nil {
 		return m.Identity.Cluster.Networks()
 	}
-	return m.Identity.Cluster.Grown(doc.Cluster).Networks()
+	return m.Identity.Cluster.WithAddedFamily(doc.Cluster).Networks()
 }
 
 // peerState is a peer's reachability and the CIDRs that it serves.
@@ -219,15 +219,15 @@ func (m *Manager) addFamily(ctx context.Context, q peer.FamilyRequest) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return m.Rotator.Change(ctx, func(s authorities.Seen) (*seal.Contents, error) {
+	return m.Rotator.Change(ctx, func(s authorities.Observation) (*seal.Contents, error) {
 		doc := *s.Document
-		current, err := s.Cluster.Grown(doc.Cluster).Networks()
+		current, err := s.Cluster.WithAddedFamily(doc.Cluster).Networks()
 		if err != nil {
 			return nil, err
 		}
-		n, err := current.Gain(q.Family, q.Ranges)
+		n, err := current.AddFamily(q.Family, q.Ranges)
 		if err == nil && !n.Equal(current) {
-			err = m.validateNewCIDRs(ctx, n.Gained())
+			err = m.validateNewCIDRs(ctx, n.Secondary())
 		}
 		doc.Cluster = doc.Cluster.WithNetworks(n)
 		return &doc, err
@@ -247,7 +247,7 @@ func (m *Manager) validateNewCIDRs(ctx context.Context, added networks.Networks)
 	}
 	var behind []string
 	for _, s := range peers {
-		if !s.up || s.networks.Whole() != nil {
+		if !s.up || s.networks.CheckComplete() != nil {
 			behind = append(behind, "peer "+s.name)
 		}
 	}
@@ -269,7 +269,7 @@ func (m *Manager) validateNewCIDRs(ctx context.Context, added networks.Networks)
 	}
 	for _, a := range own {
 		if used, err := netip.ParsePrefix(a.String()); err == nil {
-			if err := added.Apart("a network of this host", used); err != nil {
+			if err := added.CheckOverlap("a network of this host", used); err != nil {
 				return err
 			}
 		}

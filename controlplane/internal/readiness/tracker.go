@@ -16,7 +16,7 @@ import (
 type Raft interface {
 	Leader() (raftfsm.PeerID, uint64)
 	Members() []raftfsm.Member
-	StepsBack() (back, looked bool)
+	MustYield() (yield, checked bool)
 }
 
 // Tracker records what a peer is waiting for. It is safe for concurrent use.
@@ -142,7 +142,7 @@ func (t *Tracker) WatchAPI(ctx context.Context, apiReady func() error) {
 // splitBrainReason returns what this peer is waiting for if a split brain exists or has not been ruled out yet, and ""
 // otherwise. If both clusters served, nodes and clients would alternate between them.
 func (t *Tracker) splitBrainReason() string {
-	mustYield, checked := t.raft.StepsBack()
+	mustYield, checked := t.raft.MustYield()
 	switch {
 	case mustYield:
 		return "an operator to resolve a split brain: another copy of this cluster is serving; `controld status` says what to do"

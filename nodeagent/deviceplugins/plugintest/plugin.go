@@ -80,7 +80,7 @@ func Register(ctx context.Context, dir string, req *api.RegisterRequest) error {
 }
 
 // Info returns the plugin's registration information.
-func (p *Plugin) Who() plugins.Plugin {
+func (p *Plugin) Info() plugins.Plugin {
 	return plugins.Plugin{Type: registration.DevicePlugin, Name: Resource, Endpoint: p.Socket, Socket: p.Socket, Versions: []string{api.Version}}
 }
 
@@ -111,7 +111,7 @@ func (p *Plugin) recordCall(what string, ids []string) error {
 }
 
 func (p *Plugin) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
-	info := p.Who()
+	info := p.Info()
 	return &registration.PluginInfo{Type: info.Type, Name: info.Name, SupportedVersions: info.Versions}, nil
 }
 

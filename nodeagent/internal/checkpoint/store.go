@@ -33,7 +33,7 @@ const SecretKind = "secret"
 // offlineSource is the value of pods.SourceAnnotation for a pod that runs from its checkpoint.
 const offlineSource = "recalled"
 
-var podKey = recall.Thing{Kind: "pod"}
+var podKey = recall.ObjectKey{Kind: "pod"}
 
 // Offline reports whether a pod runs from its checkpoint, which means that the API server has not sent it since startup.
 func Offline(pod *v1.Pod) bool { return pod.Annotations[pods.SourceAnnotation] == offlineSource }
@@ -57,7 +57,7 @@ type Store struct {
 	Logger   *slog.Logger
 }
 
-func (s *Store) of(uid types.UID) recall.Shelf { return recall.Shelf(s.Dirs.PodDir(uid)) }
+func (s *Store) of(uid types.UID) recall.Checkpoint { return recall.Checkpoint(s.Dirs.PodDir(uid)) }
 
 // ShouldSave reports whether the pod's checkpoint should be kept up to date.
 func (s *Store) ShouldSave(pod *v1.Pod) bool {
@@ -69,7 +69,7 @@ func (s *Store) ShouldSave(pod *v1.Pod) bool {
 func (s *Store) SavePod(pod *v1.Pod) error {
 	saved := *pod
 	saved.ResourceVersion, saved.ManagedFields = "", nil
-	return s.of(pod.UID).Keep(podKey, &saved)
+	return s.of(pod.UID).Save(podKey, &saved)
 }
 
 // DeletePod deletes a saved pod, so that it does not start again.
@@ -108,8 +108,8 @@ func (s *Store) LoadAll() (out []*v1.Pod) {
 
 // Fetch calls get to read an object that a pod needs from the API, and checkpoints the result. For an offline pod it
 // returns the checkpointed result instead. NotFound is checkpointed too, because the object may be optional.
-func Fetch[T any](s *Store, pod *v1.Pod, key recall.Thing, get func() (T, error)) (v T, err error) {
-	saved, absent := s.of(pod.UID), recall.Thing{Kind: "absent", Name: key.Kind + "/" + key.Name}
+func Fetch[T any](s *Store, pod *v1.Pod, key recall.ObjectKey, get func() (T, error)) (v T, err error) {
+	saved, absent := s.of(pod.UID), recall.ObjectKey{Kind: "absent", Name: key.Kind + "/" + key.Name}
 	if Offline(pod) {
 		switch {
 		case saved.Get(key, &v):
@@ -124,12 +124,12 @@ func Fetch[T any](s *Store, pod *v1.Pod, key recall.Thing, get func() (T, error)
 	switch {
 	case s.Policy == StaticOnly:
 	case apierrors.IsNotFound(err):
-		saveErr = errors.Join(saved.Drop(key), saved.Keep(absent, true))
+		saveErr = errors.Join(saved.Drop(key), saved.Save(absent, true))
 	case err != nil:
 	case key.Kind == SecretKind && s.Policy != All:
 		saveErr = saved.Drop(absent)
 	default:
-		saveErr = errors.Join(saved.Drop(absent), saved.Keep(key, v))
+		saveErr = errors.Join(saved.Drop(absent), saved.Save(key, v))
 	}
 	if saveErr != nil {
 		s.Logger.Warn("cannot checkpoint an object that the pod needs; after a reboot the pod will wait for the control plane", "pod", pod.Namespace+"/"+pod.Name, "err", saveErr)

@@ -50,7 +50,7 @@ func (m *Manager) Relieve(ctx context.Context, condition v1.NodeConditionType) (
 		shortages, headroom = m.thresholdsMet(condition)
 	}
 	for _, s := range shortages {
-		u, ok := eviction.First(m.PodUsage(ctx, s), s.Resource, int64(s.Threshold))
+		u, ok := eviction.SelectVictim(m.PodUsage(ctx, s), s.Resource, int64(s.Threshold))
 		if !ok {
 			continue
 		}
@@ -104,7 +104,7 @@ func (m *Manager) evictAndWait(ctx context.Context, u eviction.Use, s node.Short
 	}
 	stop := pods.Stop{Grace: MinGrace, Reason: eviction.Reason, Disrupted: true,
 		Message: fmt.Sprintf("The node was low on resource: %s. Threshold quantity: %s, available: %s. The pod was using %s, request is %s. ",
-			s.Resource, s.Amount(s.Threshold), s.Amount(s.Left), s.Amount(uint64(u.Amount)), s.Amount(uint64(eviction.Asked(u.Pod, s.Resource))))}
+			s.Resource, s.Amount(s.Threshold), s.Amount(s.Left), s.Amount(uint64(u.Amount)), s.Amount(uint64(eviction.Requested(u.Pod, s.Resource))))}
 	if s.Soft {
 		stop.Grace = max(min(m.cfg.GracePeriod(u.Pod), m.cfg.SoftEvictionGrace), MinGrace)
 	}

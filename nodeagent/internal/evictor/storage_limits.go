@@ -39,7 +39,7 @@ func (m *Manager) watchStorageLimits(ctx context.Context) {
 func (m *Manager) EnforceStorageLimits(ctx context.Context) {
 	var limited []*v1.Pod
 	for _, p := range m.cfg.Pods.Active() {
-		if eviction.Measured(p) {
+		if eviction.HasStorageLimit(p) {
 			limited = append(limited, p)
 		}
 	}
@@ -66,7 +66,7 @@ func (m *Manager) EnforceStorageLimits(ctx context.Context) {
 func (m *Manager) containerDiskUsage(ctx context.Context, limited []*v1.Pod) map[types.UID]map[string]int64 {
 	out := map[types.UID]map[string]int64{}
 	for _, p := range limited {
-		if eviction.Containers(p) {
+		if eviction.HasContainerStorageLimit(p) {
 			out[p.UID] = map[string]int64{}
 		}
 	}

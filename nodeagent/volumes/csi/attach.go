@@ -100,10 +100,10 @@ func (m *Volumes) failOnAttachLimit(ctx context.Context, v volume, csiDriver *st
 	}
 	updateCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limitUpdateTimeout) // keep this short, because a terminating pod waits for it
 	defer cancel()
-	if cerr := m.cfg.Drivers.CountNow(updateCtx, v.driver); cerr != nil {
+	if cerr := m.cfg.Drivers.UpdateVolumeLimit(updateCtx, v.driver); cerr != nil {
 		return errors.Join(err, cerr)
 	}
-	return &kind.Unfit{Reason: "VolumeAttachmentLimitExceeded", Err: err}
+	return &kind.NodeUnfitError{Reason: "VolumeAttachmentLimitExceeded", Err: err}
 }
 
 // requiresAttach reports whether the volume must be attached before it is mounted. A driver without a CSIDriver object

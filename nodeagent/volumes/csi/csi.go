@@ -111,7 +111,7 @@ func key(driver, handle string) string { return driver + "^" + handle }
 func (v volume) key() string { return key(v.driver, v.handle) }
 
 // Mount stages and publishes the volume, unless it is already published.
-func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Place, error) {
+func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Location, error) {
 	v := newVolume(kv)
 	place := m.location(v)
 	if published, err := m.isPublished(v); err != nil || published {

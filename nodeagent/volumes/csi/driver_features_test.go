@@ -308,7 +308,7 @@ func TestMount_AttachLimitReached(t *testing.T) {
 			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
 			_, err := r.Mount(short, v)
-			var unfit *kind.Unfit
+			var unfit *kind.NodeUnfitError
 			if err == nil || !strings.Contains(err.Error(), "no slot") || errors.As(err, &unfit) != c.unfit {
 				t.Errorf("got %T %v, want the attach error (fails the pod: %t)", err, err, c.unfit)
 			}

@@ -42,7 +42,7 @@ func pendingExpansion(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim, 
 		_, none := claim.Annotations[noNodeExpansionAnnotation]
 		return expansion{to: to}, err == nil && old.Cmp(to) < 0 && !none && slices.Contains(claim.Spec.AccessModes, v1.ReadWriteMany)
 	}
-	to, due := kind.Due(pv, claim)
+	to, due := kind.NodeExpansionPending(pv, claim)
 	return expansion{to, true}, due
 }
 
@@ -90,7 +90,7 @@ func (m *Volumes) expandIfNeeded(ctx context.Context, d *csi.Driver, v volume) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
-	return v.HasGrown(ctx, m.cfg.Client, g.to)
+	return v.MarkExpanded(ctx, m.cfg.Client, g.to)
 }
 
 // keyRefusedSize is the record key for a size to which the driver refused to expand the volume online.
@@ -125,7 +125,7 @@ func (m *Volumes) expand(ctx context.Context, d *csi.Driver, v volume, to resour
 // not blocked, and the call is repeated when the volume is next staged.
 func (m *Volumes) handleExpandError(ctx context.Context, v volume, r record, g expansion, err error) error {
 	expandErr := fmt.Errorf("NodeExpandVolume failed for volume %q: driver %s: %w", v.name, v.driver, err)
-	if !csi.Ended(err) || !g.updatePVC {
+	if !csi.IsFinalError(err) || !g.updatePVC {
 		return expandErr
 	}
 	next := v.Claim.DeepCopy()
@@ -155,5 +155,5 @@ func (m *Volumes) handleExpandError(ctx context.Context, v volume, r record, g e
 func (m *Volumes) patchPVCStatus(ctx context.Context, v volume, next *v1.PersistentVolumeClaim) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
-	return v.Tell(ctx, m.cfg.Client, next)
+	return v.PatchPVCStatus(ctx, m.cfg.Client, next)
 }

@@ -183,9 +183,9 @@ func podOf(uid string) *v1.Pod {
 }
 
 // mount calls Mount with retries, as a pod worker does.
-func (r *fixture) mount(v *kind.Volume) kind.Place {
+func (r *fixture) mount(v *kind.Volume) kind.Location {
 	r.t.Helper()
-	var place kind.Place
+	var place kind.Location
 	var err error
 	for range 5 {
 		if place, err = r.Mount(r.t.Context(), v); err == nil {

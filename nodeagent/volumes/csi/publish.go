@@ -28,8 +28,8 @@ func (m *Volumes) target(v volume) string {
 	return filepath.Join(m.podDir(v.Pod.UID), "volumes", "kubernetes.io~csi", escape(v.name), "mount")
 }
 
-func (m *Volumes) location(v volume) kind.Place {
-	return kind.Place{Path: m.target(v), Block: v.block, ReadOnly: v.readOnly(), Relabel: !v.block && !v.readOnly() && v.label == ""}
+func (m *Volumes) location(v volume) kind.Location {
+	return kind.Location{Path: m.target(v), Block: v.block, ReadOnly: v.readOnly(), Relabel: !v.block && !v.readOnly() && v.label == ""}
 }
 
 func (v volume) readOnly() bool {

@@ -121,7 +121,7 @@ func (m *Volumes) failedCleanly(target string, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	isNew := m.newTargets[target]
-	return isNew && csi.Ended(err)
+	return isNew && csi.IsFinalError(err)
 }
 
 // recordSuccess marks the record as complete after a successful call.

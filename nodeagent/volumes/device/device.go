@@ -21,7 +21,7 @@ import (
 
 // Kind implements kind.Kind for the host's block devices.
 type Kind struct {
-	Owners *podfiles.Owners // applies the pod's fsGroup
+	Owners *podfiles.FSGroupApplier // applies the pod's fsGroup
 	Client kubernetes.Interface
 }
 
@@ -35,20 +35,20 @@ func (k Kind) Is(v *kind.Volume) bool {
 }
 
 // Mount implements kind.Kind.
-func (k Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
+func (k Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
 	// The path is often a symlink in /dev/disk, which the container runtime does not accept as a device.
 	device, err := filepath.EvalSymlinks(v.PV.Spec.Local.Path)
 	if err != nil {
-		return kind.Place{}, err
+		return kind.Location{}, err
 	}
 	if v.Block() {
 		isDevice, err := blockdevice.Is(device)
 		if err == nil && !isDevice {
 			err = fmt.Errorf("%s is not a block device, but the volume has volumeMode Block", v.PV.Spec.Local.Path)
 		}
-		return kind.Place{Path: device, Block: true, ReadOnly: v.ReadOnly}, err
+		return kind.Location{Path: device, Block: true, ReadOnly: v.ReadOnly}, err
 	}
-	place := kind.Place{Path: v.Dir, ReadOnly: v.ReadOnly}
+	place := kind.Location{Path: v.Dir, ReadOnly: v.ReadOnly}
 	if mounted, err := mounts.Is(v.Dir); err != nil || mounted {
 		return place, err
 	}
@@ -58,9 +58,9 @@ func (k Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
 	if t := v.PV.Spec.Local.FSType; t != nil {
 		spec.Type = *t
 	}
-	defer blockdevice.Alone(device)()
-	return place, blockdevice.Show(ctx, spec, v.Dir, func(path string) error {
-		return k.Owners.Take(v, path, func() error { return nil })
+	defer blockdevice.Lock(device)()
+	return place, blockdevice.MountWithOwnership(ctx, spec, v.Dir, func(path string) error {
+		return k.Owners.ApplyAndMount(v, path, func() error { return nil })
 	})
 }
 
@@ -73,7 +73,7 @@ func (k Kind) Pods() []types.UID { return nil }
 // Refresh implements kind.Refresher. It resizes the file system online when the PersistentVolume and the PVC show that
 // the device has been enlarged.
 func (k Kind) Refresh(ctx context.Context, v *kind.Volume) error {
-	to, due := kind.Due(v.PV, v.Claim)
+	to, due := kind.NodeExpansionPending(v.PV, v.Claim)
 	if !due || v.ReadOnly {
 		return nil
 	}
@@ -82,12 +82,12 @@ func (k Kind) Refresh(ctx context.Context, v *kind.Volume) error {
 		if err != nil {
 			return err
 		}
-		defer blockdevice.Alone(device)()
+		defer blockdevice.Lock(device)()
 		if err := blockdevice.Grow(ctx, device, v.Dir); err != nil {
 			return err
 		}
 	}
-	return v.HasGrown(ctx, k.Client, to)
+	return v.MarkExpanded(ctx, k.Client, to)
 }
 
 // Measure implements kind.Measurer. For a raw block volume it returns only the capacity.

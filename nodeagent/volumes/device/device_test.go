@@ -41,7 +41,7 @@ func TestMount_BlockAndFilesystemModes(t *testing.T) {
 	if err := os.Symlink(dev, dir+"/by-id"); err != nil {
 		t.Fatal(err)
 	}
-	k := Kind{Owners: &podfiles.Owners{Roots: []string{dir}}}
+	k := Kind{Owners: &podfiles.FSGroupApplier{Roots: []string{dir}}}
 	group := int64(4242)
 	block := v1.PersistentVolumeBlock
 	volumeFor := func(pod, path string, mode *v1.PersistentVolumeMode) *kind.Volume {
@@ -52,7 +52,7 @@ func TestMount_BlockAndFilesystemModes(t *testing.T) {
 		t.Error("Is must accept every local volume except a directory with volumeMode Filesystem")
 	}
 	raw := volumeFor("a", dir+"/by-id", &block)
-	if p, err := k.Mount(t.Context(), raw); err != nil || p != (kind.Place{Path: dev, Block: true}) {
+	if p, err := k.Mount(t.Context(), raw); err != nil || p != (kind.Location{Path: dev, Block: true}) {
 		t.Errorf("Block mode: got %+v, %v, want the resolved device path", p, err)
 	}
 	if s, err := k.Measure(t.Context(), raw); err != nil || s.Capacity != 32<<20 {
@@ -63,7 +63,7 @@ func TestMount_BlockAndFilesystemModes(t *testing.T) {
 	}
 	for _, pod := range []string{"a", "b", "a"} {
 		v := volumeFor(pod, dir+"/by-id", nil)
-		if p, err := k.Mount(t.Context(), v); err != nil || p != (kind.Place{Path: v.Dir}) {
+		if p, err := k.Mount(t.Context(), v); err != nil || p != (kind.Location{Path: v.Dir}) {
 			t.Fatalf("Filesystem mode: got %+v, %v, want the pod's volume directory", p, err)
 		}
 	}

@@ -46,7 +46,7 @@ func TestRefresh_ExpandsLocalVolume(t *testing.T) {
 		Capacity: storage("320Mi"), AllocatedResources: storage("400Mi"),
 		AllocatedResourceStatuses: map[v1.ResourceName]v1.ClaimResourceStatus{v1.ResourceStorage: v1.PersistentVolumeClaimNodeResizePending}}}
 	client := fake.NewClientset(claim)
-	owners := &podfiles.Owners{Roots: []string{dir}}
+	owners := &podfiles.FSGroupApplier{Roots: []string{dir}}
 	v := &kind.Volume{Pod: &v1.Pod{}, Name: "v", Dir: filepath.Join(dir, "pod"), Claim: claim, PV: &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{
 		Capacity: storage("400Mi"), PersistentVolumeSource: v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: dev, FSType: &xfs}}}}}
 	k := Kind{Owners: owners, Client: client}

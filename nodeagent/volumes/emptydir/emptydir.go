@@ -25,8 +25,8 @@ type Kind struct {
 func (Kind) Is(v *kind.Volume) bool { return v.Source != nil && v.Source.EmptyDir != nil }
 
 // Mount creates the volume if it does not exist.
-func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
-	return kind.Place{Path: v.Dir, Relabel: true}, k.setUp(v)
+func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
+	return kind.Location{Path: v.Dir, Relabel: true}, k.setUp(v)
 }
 
 // Release does nothing, because the volume is removed with the pod's directory.

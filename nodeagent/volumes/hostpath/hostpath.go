@@ -25,11 +25,11 @@ func (Kind) Is(v *kind.Volume) bool {
 
 // Mount checks the type of the path. A PersistentVolume is bind-mounted into the pod's directory, so that its mount
 // options apply.
-func (Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
+func (Kind) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
 	if v.Source != nil {
-		return kind.Place{Path: v.Source.HostPath.Path}, checkType(v.Source.HostPath)
+		return kind.Location{Path: v.Source.HostPath.Path}, checkType(v.Source.HostPath)
 	}
-	return podfiles.Show(v, func() error {
+	return podfiles.EnsureMounted(v, func() error {
 		if err := checkType(v.PV.Spec.HostPath); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ type Kind struct {
 
 	root        string // the parent of the pod directories
 	secret      Secret
-	owners      *podfiles.Owners
+	owners      *podfiles.FSGroupApplier
 	host        initiator
 	targetLocks sync.Map // IQN to chan struct{}; keeps one pod's logout from racing with another pod's login
 	timeouts    struct{ attach, unmount, logout, release, cancelGrace time.Duration }
@@ -44,7 +44,7 @@ type Kind struct {
 
 // New returns the plugin for volumes below root/UID. secret may be nil if Mount is never called.
 func New(root string, secret Secret) *Kind {
-	k := &Kind{root: root, secret: secret, owners: &podfiles.Owners{Roots: []string{root}}, host: initiator{sys: "/sys", dev: "/dev", db: "/var/lib/iscsi/nodes", oldDB: "/etc/iscsi/nodes"}}
+	k := &Kind{root: root, secret: secret, owners: &podfiles.FSGroupApplier{Roots: []string{root}}, host: initiator{sys: "/sys", dev: "/dev", db: "/var/lib/iscsi/nodes", oldDB: "/etc/iscsi/nodes"}}
 	k.timeouts.attach = time.Minute       // for the target to respond and the LUN to appear
 	k.timeouts.unmount = 30 * time.Second // for pending writes to reach the disk
 	k.timeouts.logout = 30 * time.Second
@@ -98,9 +98,9 @@ func diskOf(src *v1.ISCSIPersistentVolumeSource) disk {
 func (k *Kind) Is(v *kind.Volume) bool { return source(v) != nil }
 
 // Mount implements kind.Kind.
-func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
+func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
 	src := source(v)
-	place := kind.Place{Path: v.Dir, Block: v.Block(), ReadOnly: v.ReadOnly || src.ReadOnly}
+	place := kind.Location{Path: v.Dir, Block: v.Block(), ReadOnly: v.ReadOnly || src.ReadOnly}
 	if mounted, err := mounts.Is(v.Dir); err != nil || mounted {
 		return place, err
 	}
@@ -121,12 +121,12 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
 	if v.PV != nil {
 		spec.Options = kind.MountOptions(v.PV)
 	}
-	defer blockdevice.Alone(device)()
-	return place, blockdevice.Show(ctx, spec, v.Dir, func(path string) error {
+	defer blockdevice.Lock(device)()
+	return place, blockdevice.MountWithOwnership(ctx, spec, v.Dir, func(path string) error {
 		if mounts.ReadOnly(path) {
 			return nil
 		}
-		return k.owners.Take(v, path, func() error { return nil })
+		return k.owners.ApplyAndMount(v, path, func() error { return nil })
 	})
 }
 
@@ -322,7 +322,7 @@ func (k *Kind) unmount(ctx context.Context, uid types.UID, volume string) error 
 	for _, m := range slices.Backward(below) {
 		rel := strings.TrimPrefix(m.Mountpoint, dir+"/")
 		if rel == "volumes/"+volume || rel == "volumes/"+volume+".new" || strings.HasPrefix(rel, "subpaths/"+volume+"/") {
-			if err := mounts.Unmount(ctx, m.Mountpoint, k.timeouts.unmount); err != nil && !errors.Is(err, mounts.ErrLate) {
+			if err := mounts.Unmount(ctx, m.Mountpoint, k.timeouts.unmount); err != nil && !errors.Is(err, mounts.ErrUnmountTimeout) {
 				return err
 			}
 		}

@@ -2,11 +2,11 @@ package kind
 
 // NodeUnfitError means that this node has no capacity for a volume. The pod fails, so that its controller creates a
 // replacement, which is scheduled again.
-type Unfit struct {
+type NodeUnfitError struct {
 	Reason string // the machine-readable reason for the pod's failure
 	Err    error
 }
 
-func (u *Unfit) Error() string { return u.Err.Error() }
+func (u *NodeUnfitError) Error() string { return u.Err.Error() }
 
-func (u *Unfit) Unwrap() error { return u.Err }
+func (u *NodeUnfitError) Unwrap() error { return u.Err }

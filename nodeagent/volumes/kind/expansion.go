@@ -16,7 +16,7 @@ import (
 
 // NodeExpansionPending returns the target size and whether the node must now expand the PVC's volume. The resizer that
 // enlarged the underlying storage signals this in the PersistentVolume and in the PVC's status.
-func Due(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim) (resource.Quantity, bool) {
+func NodeExpansionPending(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim) (resource.Quantity, bool) {
 	if pv == nil || claim == nil {
 		return resource.Quantity{}, false
 	}
@@ -35,7 +35,7 @@ func Due(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim) (resource.Qua
 }
 
 // ExpandedPVC returns a copy of the PVC whose status shows a completed expansion to the given size.
-func Grown(claim *v1.PersistentVolumeClaim, to resource.Quantity) *v1.PersistentVolumeClaim {
+func ExpandedPVC(claim *v1.PersistentVolumeClaim, to resource.Quantity) *v1.PersistentVolumeClaim {
 	next := claim.DeepCopy()
 	if next.Status.Capacity == nil {
 		next.Status.Capacity = v1.ResourceList{}
@@ -54,8 +54,8 @@ func Grown(claim *v1.PersistentVolumeClaim, to resource.Quantity) *v1.Persistent
 
 // MarkExpanded reports a completed expansion in the PVC's status and in events. The events use kubelet's wording,
 // because users and tools search for it.
-func (v *Volume) HasGrown(ctx context.Context, client kubernetes.Interface, to resource.Quantity) error {
-	if err := v.Tell(ctx, client, Grown(v.Claim, to)); err != nil {
+func (v *Volume) MarkExpanded(ctx context.Context, client kubernetes.Interface, to resource.Quantity) error {
+	if err := v.PatchPVCStatus(ctx, client, ExpandedPVC(v.Claim, to)); err != nil {
 		return err
 	}
 	if v.Note != nil {
@@ -65,7 +65,7 @@ func (v *Volume) HasGrown(ctx context.Context, client kubernetes.Interface, to r
 }
 
 // PatchPVCStatus sets the PVC's status to that of next. It fails if the PVC has changed concurrently.
-func (v *Volume) Tell(ctx context.Context, client kubernetes.Interface, next *v1.PersistentVolumeClaim) error {
+func (v *Volume) PatchPVCStatus(ctx context.Context, client kubernetes.Interface, next *v1.PersistentVolumeClaim) error {
 	a, err := json.Marshal(v.Claim)
 	if err != nil {
 		return err

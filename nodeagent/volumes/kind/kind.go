@@ -58,7 +58,7 @@ func Bidirectional(vm *v1.VolumeMount) bool {
 }
 
 // Location is a volume's path on the host and how it is mounted into containers.
-type Place struct {
+type Location struct {
 	Path     string // a directory, a file or, if Block is set, a device
 	Block    bool
 	ReadOnly bool
@@ -73,7 +73,7 @@ type Kind interface {
 	Is(*Volume) bool
 	// Mount sets up the volume. It is called again before every container start, so it must be idempotent and resume a
 	// partial setup.
-	Mount(context.Context, *Volume) (Place, error)
+	Mount(context.Context, *Volume) (Location, error)
 	// Release tears down a pod's volumes of this type after all its processes have exited. It is also called for pods
 	// without such volumes, and by `noded reset`, where the node agent is not running and the API server must not be
 	// used.

@@ -16,7 +16,7 @@ import (
 
 // Kind implements kind.Kind for local directories.
 type Kind struct {
-	Owners *podfiles.Owners // applies the pod's fsGroup
+	Owners *podfiles.FSGroupApplier // applies the pod's fsGroup
 	Client kubernetes.Interface
 }
 
@@ -24,8 +24,8 @@ type Kind struct {
 func (Kind) Is(v *kind.Volume) bool { return v.PV != nil && v.PV.Spec.Local != nil && !v.Block() }
 
 // Mount bind-mounts the directory into the pod's directory, unless it is already mounted.
-func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
-	return podfiles.Show(v, func() error {
+func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
+	return podfiles.EnsureMounted(v, func() error {
 		path, err := filepath.EvalSymlinks(v.PV.Spec.Local.Path)
 		if err != nil {
 			return err
@@ -37,17 +37,17 @@ func (k Kind) Mount(_ context.Context, v *kind.Volume) (kind.Place, error) {
 		if !info.IsDir() {
 			return fmt.Errorf("%s is neither a directory nor a block device", v.PV.Spec.Local.Path)
 		}
-		return k.Owners.Take(v, path, func() error { return podfiles.Bind(v, path) })
+		return k.Owners.ApplyAndMount(v, path, func() error { return podfiles.Bind(v, path) })
 	})
 }
 
 // Refresh marks a pending expansion as complete. A directory grows with its file system, so there is nothing to resize.
 func (k Kind) Refresh(ctx context.Context, v *kind.Volume) error {
-	to, due := kind.Due(v.PV, v.Claim)
+	to, due := kind.NodeExpansionPending(v.PV, v.Claim)
 	if !due || v.ReadOnly {
 		return nil
 	}
-	return v.HasGrown(ctx, k.Client, to)
+	return v.MarkExpanded(ctx, k.Client, to)
 }
 
 // Release does nothing, because the bind mount is removed with the pod's directory.

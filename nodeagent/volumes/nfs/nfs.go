@@ -60,9 +60,9 @@ func source(v *kind.Volume) *v1.NFSVolumeSource {
 func (k *Kind) Is(v *kind.Volume) bool { return source(v) != nil }
 
 // Mount implements kind.Kind. As in Kubernetes, fsGroup is not applied, because the server controls file ownership.
-func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Place, error) {
+func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
 	src := source(v)
-	place := kind.Place{Path: v.Dir, ReadOnly: v.ReadOnly || src.ReadOnly}
+	place := kind.Location{Path: v.Dir, ReadOnly: v.ReadOnly || src.ReadOnly}
 	k.warn.Store(v.Pod.UID, v.Warn)
 	if isMounted, err := mounts.Is(v.Dir); err != nil || isMounted {
 		return place, err
@@ -127,10 +127,10 @@ func (k *Kind) Release(ctx context.Context, uid types.UID) error {
 		}
 		for _, m := range slices.Backward(all) {
 			err := mounts.Unmount(ctx, m.Mountpoint, k.timeouts.unmount)
-			if err != nil && !errors.Is(err, mounts.ErrLate) {
+			if err != nil && !errors.Is(err, mounts.ErrUnmountTimeout) {
 				err = k.unmountOuter(ctx, uid, m)
 			}
-			if errors.Is(err, mounts.ErrLate) {
+			if errors.Is(err, mounts.ErrUnmountTimeout) {
 				k.warnUnmountTimeout(uid, m.Source)
 				err = nil
 			}
@@ -157,7 +157,7 @@ func (k *Kind) unmountOuter(ctx context.Context, uid types.UID, inner *mountinfo
 	if err := mounts.Unmount(ctx, all[outer].Mountpoint, k.timeouts.unmount); err != nil {
 		return err
 	}
-	return mounts.ErrLate
+	return mounts.ErrUnmountTimeout
 }
 
 func (k *Kind) warnUnmountTimeout(uid types.UID, from string) {

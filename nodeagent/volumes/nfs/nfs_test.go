@@ -81,7 +81,7 @@ func TestMount_Arguments(t *testing.T) {
 			t.Cleanup(func() { _ = unix.Unmount(v.Dir, unix.MNT_DETACH) })
 			for range 2 {
 				place, err := k.Mount(t.Context(), v)
-				if err != nil || place != (kind.Place{Path: v.Dir, ReadOnly: c.readOnly}) {
+				if err != nil || place != (kind.Location{Path: v.Dir, ReadOnly: c.readOnly}) {
 					t.Errorf("got %+v, %v, want %s with ReadOnly %t", place, err, v.Dir, c.readOnly)
 				}
 			}

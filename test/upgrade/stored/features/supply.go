@@ -18,9 +18,9 @@ import (
 	"github.com/tripod-cluster/tripod/supply"
 )
 
-func openSupply(dir string, s *store.Store) (*supply.Keeper, error) {
-	shelf, err := supply.OpenShelf(filepath.Join(dir, "blobs"), 1<<20)
-	return &supply.Keeper{Name: "first", Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)},
+func openSupply(dir string, s *store.Store) (*supply.Replicator, error) {
+	shelf, err := supply.OpenBlobStore(filepath.Join(dir, "blobs"), 1<<20)
+	return &supply.Replicator{Name: "first", Shelf: shelf, Records: records.Store{Local: s, Proposer: store.NewLocal(s)},
 		Log: slog.New(slog.DiscardHandler), Others: func() ([]supply.Peer, bool) { return nil, true }}, err
 }
 

@@ -1,0 +1,6 @@
+package cdi
+
+// Gets is the former name of ContainerEdits.
+//
+// Deprecated: Use [ContainerEdits].
+type Gets = ContainerEdits

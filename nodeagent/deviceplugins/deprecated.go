@@ -1,0 +1,6 @@
+package deviceplugins
+
+// ErrAway is the former name of ErrDisconnected.
+//
+// Deprecated: Use [ErrDisconnected].
+var ErrAway = ErrDisconnected
