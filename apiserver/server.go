@@ -29,7 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
-	"github.com/tripod-cluster/tripod/internal/alike"
+	"github.com/tripod-cluster/tripod/internal/intern"
 )
 
 // Server is the Kubernetes API of one peer.
@@ -39,7 +39,7 @@ type Server struct {
 	front      *aggregatorapiserver.APIAggregator
 	loopback   *loopback
 	internal   internalUsers
-	alike      alike.Objects
+	alike      intern.Objects
 	gate       *startupGate
 	toNodes    nodestream.Transports
 	endStreams context.CancelFunc

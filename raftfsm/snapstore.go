@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/tripod-cluster/tripod/internal/steady"
+	"github.com/tripod-cluster/tripod/internal/pacedwriter"
 )
 
 const (
@@ -210,7 +210,7 @@ func (s *snapStore) Create(v raft.SnapshotVersion, index, term uint64, conf raft
 	if err != nil {
 		return nil, err
 	}
-	k.f, k.w = f, bufio.NewWriterSize(steady.Writer(io.NewOffsetWriter(f, 0), f.Sync), 256<<10)
+	k.f, k.w = f, bufio.NewWriterSize(pacedwriter.Writer(io.NewOffsetWriter(f, 0), f.Sync), 256<<10)
 	return k, nil
 }
 

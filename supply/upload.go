@@ -11,7 +11,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/steady"
+	"github.com/tripod-cluster/tripod/internal/pacedwriter"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
@@ -83,7 +83,7 @@ func (u *Upload) Append(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	w := steady.Writer(appender{u, f}, f.Sync)
+	w := pacedwriter.Writer(appender{u, f}, f.Sync)
 	for chunk := make([]byte, 256<<10); err == nil; {
 		var n int
 		if n, err = r.Read(chunk); n > 0 {

@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/tripod-cluster/tripod/internal/steady"
+	"github.com/tripod-cluster/tripod/internal/pacedwriter"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -155,7 +155,7 @@ func bulkLoad(path string, sn *store.Snapshot, txBytes int, durable bool) (err e
 		if err := tx.Commit(); err != nil {
 			return err
 		}
-		if unsynced += len(values); durable && unsynced >= steady.Step {
+		if unsynced += len(values); durable && unsynced >= pacedwriter.Step {
 			if err := db.Sync(); err != nil {
 				return err
 			}

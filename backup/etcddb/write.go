@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/tripod-cluster/tripod/internal/steady"
+	"github.com/tripod-cluster/tripod/internal/pacedwriter"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -94,7 +94,7 @@ func Write(path string, sn *store.Snapshot, o Origin) (err error) {
 	}()
 	s, err := NewStream(sn, o)
 	if err == nil {
-		_, err = s.WriteTo(steady.Writer(f, f.Sync))
+		_, err = s.WriteTo(pacedwriter.Writer(f, f.Sync))
 	}
 	if err == nil {
 		err = f.Sync()

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/cliargs"
 	"github.com/tripod-cluster/tripod/internal/journal"
-	"github.com/tripod-cluster/tripod/internal/usage"
 )
 
 // version is set at link time.
@@ -58,7 +58,7 @@ func root() *cobra.Command {
 	c.PersistentFlags().StringVar(&f.config, "config", peer.DefaultConfigPath, "configuration file")
 	addVersionFlag(c)
 	c.AddCommand(initCommand(f), joinCommand(f), tokenCommand(), kubeconfigCommand(f), certificatesCommand(), statusCommand(f), whyCommand(), memberCommand(), networksCommand(), supplyCommand(), upgradeCommand(), applicationsCommand(f), upkeepCommand(), snapshotCommand(f), recoverCommand(f), followCommand(f), recoveryKeyCommand(), resetCommand(f), configCommand(f), runCommand(f), schedulerCommand(), versionCommand())
-	usage.Explain(c)
+	cliargs.Explain(c)
 	return c
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/internal/cliargs"
 	"github.com/tripod-cluster/tripod/internal/journal"
-	"github.com/tripod-cluster/tripod/internal/usage"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
@@ -56,7 +56,7 @@ func command() *cobra.Command {
 	// The file at the default path may be missing: every key has a default.
 	load := func() (config.Config, error) { return config.Load(*path, *path == config.Path) }
 	root.AddCommand(runCommand(load), joinCommand(load), resetCommand(load), statusCommand(load), whyCommand(), configCommand(load), upkeepCommand(), versionCommand())
-	usage.Explain(root)
+	cliargs.Explain(root)
 	return root
 }
 

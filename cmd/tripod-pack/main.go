@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/internal/usage"
+	"github.com/tripod-cluster/tripod/internal/cliargs"
 )
 
 // version is set at link time.
@@ -50,6 +50,6 @@ air-gapped Tripod clusters. It needs neither root nor a cluster.`,
 			return err
 		},
 	})
-	usage.Explain(c)
+	cliargs.Explain(c)
 	return c
 }

@@ -1,9 +1,9 @@
-// Package steady syncs a large file at regular intervals while it is written, so that it does not stall the Raft log on
+// Package pacedwriter syncs a large file at regular intervals while it is written, so that it does not stall the Raft log on
 // the same disk.
 //
 // The kernel buffers writes until a sync and then flushes them all. A sync of the log can wait behind that flush for
 // seconds, which costs the leader its leadership. With regular syncs, at most Step bytes are buffered.
-package steady
+package pacedwriter
 
 import "io"
 

@@ -1,4 +1,4 @@
-package alike_test
+package intern_test
 
 import (
 	"fmt"
@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/randfill"
 
-	"github.com/tripod-cluster/tripod/internal/alike"
+	"github.com/tripod-cluster/tripod/internal/intern"
 )
 
 // decoded returns a copy of pod that shares no memory, as if it came from the API server.
@@ -30,7 +30,7 @@ func decoded(t *testing.T, pod *corev1.Pod) *corev1.Pod {
 	return out
 }
 
-func transformed(t *testing.T, s *alike.Objects, pod *corev1.Pod) *corev1.Pod {
+func transformed(t *testing.T, s *intern.Objects, pod *corev1.Pod) *corev1.Pod {
 	t.Helper()
 	o, err := s.Transform(pod)
 	if err != nil {
@@ -48,7 +48,7 @@ func replica(name, version, image string) *corev1.Pod {
 }
 
 func TestTransform_SharesObjectsAndFields(t *testing.T) {
-	var s alike.Objects
+	var s intern.Objects
 	a := transformed(t, &s, decoded(t, replica("a", "1", "web")))
 	other := transformed(t, &s, decoded(t, replica("x", "2", "database")))
 	b := transformed(t, &s, decoded(t, replica("b", "3", "web")))
@@ -64,7 +64,7 @@ func TestTransform_SharesObjectsAndFields(t *testing.T) {
 }
 
 func TestTransform_ReleasesUnusedObjects(t *testing.T) {
-	var s alike.Objects
+	var s intern.Objects
 	held := weak.Make(transformed(t, &s, decoded(t, replica("a", "1", "web"))))
 	if runtime.GC(); held.Value() != nil {
 		t.Error("the pod is still referenced, want it garbage-collected")
@@ -76,7 +76,7 @@ func TestTransform_ReleasesUnusedObjects(t *testing.T) {
 
 // Each pod differs from the previous one in a few random fields.
 func TestTransform_PreservesValues(t *testing.T) {
-	var s alike.Objects
+	var s intern.Objects
 	var got, want []*corev1.Pod
 	pod := &corev1.Pod{}
 	for seed := range int64(300) {

@@ -1,5 +1,5 @@
-// Package usage makes cobra commands reject unknown arguments and include their usage in the error.
-package usage
+// Package cliargs makes cobra commands reject unknown arguments and include their usage in the error.
+package cliargs
 
 import (
 	"fmt"

@@ -1,9 +1,9 @@
-// Package alike interns Kubernetes objects, so that the informer caches of a process share memory.
+// Package intern interns Kubernetes objects, so that the informer caches of a process share memory.
 //
 // A peer caches every pod for API authorization and, while it is the leader, for the scheduler and the controllers.
 // Cached objects are immutable, so equal objects and equal fields can share one copy. For example, the pods of a
 // Deployment differ in names, IPs and timestamps, but have the same containers, tolerations and labels.
-package alike
+package intern
 
 import (
 	"reflect"
