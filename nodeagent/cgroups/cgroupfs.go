@@ -40,6 +40,8 @@ func orUnlimited(limit int64) int64 {
 	return -1
 }
 
+// ensureV1 and ensureV2 set CPU, memory and PIDs in that order. The kernel can reject a memory limit below the current
+// usage, or a PID limit, and that must not hold back the earlier settings.
 func (m *Manager) ensureV1(p string, l Limits) error {
 	paths := map[string]string{}
 	for _, c := range []string{"cpu", "memory", "pids"} {
@@ -56,24 +58,21 @@ func (m *Manager) ensureV1(p string, l Limits) error {
 		}
 		paths[c] = dir
 	}
-	r := &libcgroups.Resources{SkipDevices: true, CpuShares: min(max(l.CPUShares, minShares), maxShares), Memory: orUnlimited(l.MemoryBytes)}
+	r := &libcgroups.Resources{SkipDevices: true, CpuShares: min(max(l.CPUShares, minShares), maxShares)}
 	if exists(paths["cpu"], "cpu.cfs_quota_us") { // absent on kernels without CFS bandwidth control
 		r.CpuQuota, r.CpuPeriod = orUnlimited(l.CPUQuota), cmp.Or(l.CPUPeriod, defaultQuota)
 	}
-	if paths["pids"] != "" {
-		r.PidsLimit = new(orUnlimited(l.Pids))
-	}
-	manager, err := fs.NewManager(&libcgroups.Cgroup{Resources: r}, paths)
-	if err != nil {
+	if err := new(fs.CpuGroup).Set(paths["cpu"], r); err != nil {
 		return err
 	}
-	// The library stops at the first error and sets memory first. The kernel rejects a memory limit below the current
-	// usage, which must not hold back the CPU settings.
-	if err := manager.Set(r); err != nil {
-		_ = new(fs.CpuGroup).Set(paths["cpu"], r) // the first error is the one to report
+	// fs.MemoryGroup would also lift the swap limit whenever memory is unlimited.
+	if err := write(paths["memory"], "memory.limit_in_bytes", strconv.FormatInt(orUnlimited(l.MemoryBytes), 10)); err != nil {
 		return err
 	}
-	return nil
+	if paths["pids"] == "" {
+		return nil
+	}
+	return new(fs.PidsGroup).Set(paths["pids"], &libcgroups.Resources{PidsLimit: new(orUnlimited(l.Pids))})
 }
 
 func (m *Manager) ensureV2(p string, l Limits) error {
@@ -100,21 +99,24 @@ func (m *Manager) ensureV2(p string, l Limits) error {
 	if l.MemoryBytes > 0 {
 		memory["memory.max"] = strconv.FormatInt(l.MemoryBytes, 10)
 	}
-	if exists(dir, swapFile) {
-		memory[swapFile] = strconv.FormatInt(l.SwapBytes, 10)
-	}
 	manager, err := fs2.NewManager(&libcgroups.Cgroup{}, dir)
 	if err != nil {
 		return err
 	}
-	return manager.Set(&libcgroups.Resources{
-		SkipDevices: true,
-		CpuWeight:   WeightFromShares(l.CPUShares),
-		CpuQuota:    orUnlimited(l.CPUQuota),
-		CpuPeriod:   cmp.Or(l.CPUPeriod, defaultQuota),
-		PidsLimit:   new(orUnlimited(l.Pids)),
-		Unified:     memory,
-	})
+	for _, r := range []*libcgroups.Resources{
+		{CpuWeight: WeightFromShares(l.CPUShares), CpuQuota: orUnlimited(l.CPUQuota), CpuPeriod: cmp.Or(l.CPUPeriod, defaultQuota)},
+		{Unified: memory},
+		{PidsLimit: new(orUnlimited(l.Pids))},
+	} {
+		r.SkipDevices = true
+		if err := manager.Set(r); err != nil {
+			return err
+		}
+	}
+	if exists(dir, swapFile) {
+		return write(dir, swapFile, strconv.FormatInt(l.SwapBytes, 10))
+	}
+	return nil
 }
 
 func exists(dir, file string) bool {
