@@ -38,8 +38,15 @@ type Name struct {
 	Normalized string
 }
 
-// IsQualified reports whether the archive gives more than a single word, such as "nginx", for the name.
-func (n Name) IsQualified() bool { return isQualified(n.Imported) }
+// SingleWordPolicy says how to treat an image whose containerd name in an OCI layout is one word, such as "stable".
+type SingleWordPolicy int
+
+const (
+	// SkipSingleWords treats the word as a mere tag, and the image as unnamed.
+	SkipSingleWords SingleWordPolicy = iota
+	// NormalizeSingleWords names the image docker.io/library/WORD:latest.
+	NormalizeSingleWords
+)
 
 // Image is an entry of an archive's index. It has at least one name.
 type Image struct {
@@ -59,17 +66,15 @@ type DockerImage struct {
 
 // Parse returns the named images of an archive, and fails if there are none. readFile returns the content of a file in
 // the archive, or nil if the file does not exist.
-func Parse(readFile func(name string) ([]byte, error)) ([]Image, error) {
-	for _, format := range []struct {
-		file  string
-		parse func([]byte) ([]Image, error)
-	}{{OCIIndex, parseOCIIndex}, {DockerManifest, parseDockerManifest}} {
-		content, err := readFile(format.file)
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", format.file, err)
-		}
-		if content != nil {
-			return format.parse(content)
+func Parse(policy SingleWordPolicy, readFile func(name string) ([]byte, error)) ([]Image, error) {
+	for _, file := range []string{OCIIndex, DockerManifest} {
+		switch content, err := readFile(file); {
+		case err != nil:
+			return nil, fmt.Errorf("read %s: %w", file, err)
+		case content != nil && file == OCIIndex:
+			return parseOCIIndex(content, policy)
+		case content != nil:
+			return parseDockerManifest(content)
 		}
 	}
 	return nil, errors.New("the archive holds no images (neither index.json nor manifest.json): save them with `docker save`, `podman save` or `skopeo copy`, or copy it again if it was cut off")
@@ -84,7 +89,7 @@ func Normalize(image string) (string, error) {
 	return named.String(), nil
 }
 
-func parseOCIIndex(content []byte) ([]Image, error) {
+func parseOCIIndex(content []byte, policy SingleWordPolicy) ([]Image, error) {
 	var index struct {
 		Manifests []struct {
 			Digest      digest.Digest
@@ -98,23 +103,20 @@ func parseOCIIndex(content []byte) ([]Image, error) {
 	bareTag := ""
 	for _, m := range index.Manifests {
 		name := m.Annotations[containerdNameAnnotation]
-		if ref := m.Annotations[v1.AnnotationRefName]; name == "" && ref != "" {
-			if !isQualified(ref) {
-				bareTag = ref
-				continue
-			}
-			name = ref
+		skipSingleWord := policy == SkipSingleWords
+		if name == "" {
+			name, skipSingleWord = m.Annotations[v1.AnnotationRefName], true
 		}
 		if name == "" {
 			continue
 		}
+		if skipSingleWord && !isQualified(name) {
+			bareTag = name
+			continue
+		}
 		normalized, err := Normalize(name)
 		if err != nil {
-			if isQualified(name) {
-				return nil, err
-			}
-			bareTag = name // such as "RC1", which is valid as a tag but not as a repository
-			continue
+			return nil, err
 		}
 		images = append(images, Image{Names: []Name{{name, normalized}}, Manifest: m.Digest})
 	}

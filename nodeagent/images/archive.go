@@ -83,7 +83,8 @@ func readImageNames(path string) ([]imagearchive.Name, error) {
 	if err != nil {
 		return nil, wrapTruncated(err)
 	}
-	images, err := imagearchive.Parse(func(name string) ([]byte, error) { return files[name], nil })
+	// Tagging a single word as docker.io/library/WORD:latest could replace an unrelated image on the node.
+	images, err := imagearchive.Parse(imagearchive.SkipSingleWords, func(name string) ([]byte, error) { return files[name], nil })
 	if err != nil {
 		return nil, err
 	}
@@ -94,11 +95,6 @@ func readImageNames(path string) ([]imagearchive.Name, error) {
 				names = append(names, name)
 			}
 		}
-	}
-	// Next to qualified names, a single word may be a mere tag. Tagging it as docker.io/library/WORD:latest could replace
-	// an unrelated image on the node.
-	if slices.ContainsFunc(names, imagearchive.Name.IsQualified) {
-		names = slices.DeleteFunc(names, func(n imagearchive.Name) bool { return !n.IsQualified() })
 	}
 	return names, nil
 }

@@ -134,6 +134,7 @@ func TestImport_InvalidArchives(t *testing.T) {
 		"saved by ID":         {tarOf(t, "manifest.json", `[{"RepoTags":null}]`), "docker save NAME:TAG"},
 		"an index, no names":  {tarOf(t, "index.json", `{"manifests":[{}]}`), "no names"},
 		"a tag alone":         {tarOf(t, "index.json", `{"manifests":[{"annotations":{"org.opencontainers.image.ref.name":"latest"}}]}`), `only the tag "latest"`},
+		"a single word":       {tarOf(t, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"redis"}}]}`), `only the tag "redis"`},
 		"half copied":         {good[:len(good)/2], "cut off"},
 		"half copied, gzip":   {gzipped(t, good)[:1000], "cut off"},
 		"half copied, zstd":   {zstdCompressed(t, good)[:100], "cut off"},

@@ -31,7 +31,7 @@ func IsArchive(t archive.Tree) bool {
 
 // Read verifies and returns the images of an archive, once for each name.
 func Read(t archive.Tree) (images []Image, err error) {
-	entries, err := imagearchive.Parse(func(name string) ([]byte, error) {
+	entries, err := imagearchive.Parse(imagearchive.NormalizeSingleWords, func(name string) ([]byte, error) {
 		if f, ok := t[name]; ok {
 			return f.ReadAll(LargestManifest)
 		}
