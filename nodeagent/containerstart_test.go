@@ -26,7 +26,7 @@ import (
 type importedImages struct {
 	internalapi.ImageManagerService
 	imported chan struct{}
-	asked    chan struct{} // gets a value for each ImageStatus before that
+	asked    chan struct{} // receives a value for each ImageStatus call before imported is closed
 }
 
 func (s importedImages) ImageStatus(context.Context, *runtimeapi.ImageSpec, bool) (*runtimeapi.ImageStatusResponse, error) {

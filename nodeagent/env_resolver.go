@@ -49,7 +49,7 @@ func (r *envResolver) facts(pod *v1.Pod) env.Facts {
 	f := env.Facts{NodeName: r.nodeName, HostIPs: r.hostIPs(), Allocatable: r.allocatable(), Objects: podObjects{r.objects, r.checkpoints, pod},
 		VolumesDir: filepath.Join(r.podDir(pod.UID), "volumes")}
 	if r.servicesSynced() {
-		f.Services, _ = r.services.Lister().List(labels.Everything()) // from memory: no error
+		f.Services, _ = r.services.Lister().List(labels.Everything()) // Listing from the cache cannot fail.
 	}
 	for _, ip := range pod.Status.PodIPs {
 		f.PodIPs = append(f.PodIPs, ip.IP)
@@ -92,8 +92,8 @@ func (r *envResolver) linkedServices(pod *v1.Pod, all []*v1.Service) ([]*v1.Serv
 
 func (r *envResolver) servicesSynced() bool { return r.services.Informer().HasSynced() }
 
-// servicesBeforeSync is for a pod that starts before the Services have been listed. Without service links it needs
-// only the API's own Service, for KUBERNETES_SERVICE_HOST.
+// servicesBeforeSync returns the Services for a pod that starts before the Service informer has synced. A pod without
+// service links needs only the kubernetes Service, for KUBERNETES_SERVICE_HOST.
 func (r *envResolver) servicesBeforeSync(links bool) ([]*v1.Service, error) {
 	if r.servicesSynced() { // The list has arrived since the caller looked.
 		return r.services.Lister().List(labels.Everything())

@@ -33,7 +33,7 @@ type imageManager struct {
 	objects *objects
 	tokens  *tokens.Source
 
-	// The users of images, whose images garbage collection keeps.
+	// Garbage collection keeps the images that these fields refer to.
 	sandboxImage        string
 	volumeImages        func() []string
 	allPods, activePods func() []*v1.Pod

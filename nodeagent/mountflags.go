@@ -17,9 +17,9 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// restrictMounts makes nosuid, nodev and noexec of a container's PersistentVolumes hold inside the container, which is
-// created and not started yet. runc clears the flags of a bind mount that the OCI specification does not repeat, and
-// CRI has no field for them, so they are added through containerd's own API.
+// restrictMounts enforces the nosuid, nodev and noexec options of PersistentVolumes in a container that has been
+// created but not started. runc clears the flags of a bind mount that the OCI specification does not repeat, and CRI
+// has no field for them, so they are added through containerd's own API.
 func (w *worker) restrictMounts(ctx context.Context, pod *v1.Pod, c *v1.Container, id string) error {
 	flags := w.deps.volumes.MountRestrictions(pod, c)
 	if len(flags) == 0 {

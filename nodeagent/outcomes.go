@@ -26,7 +26,7 @@ const (
 	outcomeFormat = 1
 	// The records are limited by number and not by age, because a host's clock may be wrong.
 	maxOutcomes = 5000
-	pruneEvery  = 100 // records
+	pruneEvery  = 100 // the number of saved records between prunes
 )
 
 // outcome is the final status of a pod that ran on this node.
@@ -46,7 +46,7 @@ type outcomeStore struct {
 	limit int
 
 	mu    sync.Mutex
-	saved int // by this process
+	saved int // the number of records that this process has saved
 }
 
 func (s *outcomeStore) path(uid types.UID) string { return filepath.Join(s.dir, string(uid)+".json") }
@@ -120,7 +120,7 @@ func outcomeOf(in pods.Input, now time.Time) *outcome {
 	return o
 }
 
-// withoutDetails keeps of each status how the container ended. Termination messages are dropped: they are the
+// withoutDetails reduces each status to how the container terminated. Termination messages are dropped: they are the
 // workload's data, and must not outlive the pod's deletion.
 func withoutDetails(all []v1.ContainerStatus) []v1.ContainerStatus {
 	var out []v1.ContainerStatus

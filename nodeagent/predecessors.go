@@ -66,7 +66,7 @@ func (f *predecessorFinder) find(ctx context.Context, pod *v1.Pod) ([]predecesso
 			switch {
 			case !seen.running[uid] || f.workers.get(uid) != nil:
 			case pods.Static(pod) && ref.Namespace == pod.Namespace && ref.Name == pod.Name:
-				f.workers.adoptOrphan(ref) // The file has replaced it, and a static pod must not depend on the API.
+				f.workers.adoptOrphan(ref) // The manifest now defines a newer pod, and a static pod must not wait for the API server.
 			default:
 				out = append(out, predecessor{ref: ref})
 			}
@@ -87,7 +87,8 @@ func (f *predecessorFinder) find(ctx context.Context, pod *v1.Pod) ([]predecesso
 	return out, nil
 }
 
-// conflict describes what pod and a predecessor cannot both have. It returns "" if there is nothing.
+// conflict describes the name, PVC or host port that both pod and the predecessor use. It returns "" if they do not
+// conflict.
 func (f *predecessorFinder) conflict(pod *v1.Pod, p predecessor) string {
 	if p.ref.Namespace == pod.Namespace && p.ref.Name == pod.Name {
 		return "has the same name"

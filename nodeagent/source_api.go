@@ -97,10 +97,10 @@ func (aw *apiWatch) onPodUpdate(old, p *v1.Pod) {
 	case old.UID != p.UID:
 		aw.onPodDelete(old)
 	case old.DeletionTimestamp != nil && p.DeletionTimestamp == nil:
-		aw.onPodDelete(old) // A stop cannot be undone. The pod starts again when it is over.
+		aw.onPodDelete(old) // Termination cannot be undone. The pod starts again after it has terminated.
 	case older(p, old):
 		aw.pods.rewind(p.UID)
-		aw.status.Forget(p.UID) // What was sent is no longer in the API.
+		aw.status.Forget(p.UID) // The API no longer has the status that was last sent.
 	}
 	aw.onPod(p)
 }
@@ -112,8 +112,8 @@ func (aw *apiWatch) onPodDelete(p *v1.Pod) {
 	aw.sources.removeFromAPI(fromAPI(p))
 }
 
-// dropped reports whether the informer no longer has a pod of the API. After a relist the informer's store changes at
-// once, while the handlers hear of one pod after the other.
+// dropped reports whether an API pod is no longer in the informer's store. After a relist the store changes atomically,
+// while the event handlers are called for one pod at a time.
 func (aw *apiWatch) dropped(pod *v1.Pod) bool {
 	informer := aw.informer.Load()
 	if informer == nil || pod == nil || pods.Static(pod) || !(*informer).HasSynced() {

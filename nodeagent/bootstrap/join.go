@@ -335,8 +335,8 @@ func (j *joiner) enroll(ctx context.Context) error {
 	pair, err := j.renew(actx, what)
 	ask := func() ([]byte, error) { return request(actx, boot, what, func(s string) { j.say("%s", s) }) }
 	if err != nil && j.Force {
-		pair, err = whileNameTaken(actx, func() {
-			j.say("node %s still counts as Ready: waiting up to %s for the cluster to notice that it has stopped", j.NodeName, nameTakenFor)
+		pair, err = retryWhileNameTaken(actx, func() {
+			j.say("node %s still counts as Ready: waiting up to %s for the cluster to notice that it has stopped", j.NodeName, nameTakenTimeout)
 		}, ask)
 	} else if err != nil {
 		pair, err = ask()

@@ -63,7 +63,7 @@ func TestWhileNameTaken_WaitsForAStoppedNode(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			_, err := whileNameTaken(t.Context(), func() {}, func() ([]byte, error) {
+			_, err := retryWhileNameTaken(t.Context(), func() {}, func() ([]byte, error) {
 				if time.Since(began) < c.deniedFor {
 					return nil, fmt.Errorf("%w: %s", ErrDenied, c.reason)
 				}

@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// firstReleaseBuild ends the version that the first release, 0.1.0~362, reports.
+// firstReleaseBuild is the suffix of the version that the first release, 0.1.0~362, reports.
 const firstReleaseBuild = "+tripod.0.1.0-362"
 
 // PeerIsFirstRelease reports whether the peer runs the first release, which serves neither network policies nor the

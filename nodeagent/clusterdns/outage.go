@@ -18,12 +18,13 @@ const (
 	outageMemory = 10 * time.Minute
 )
 
-// outage remembers that none of the host's name servers responds (RFC 9520). The zero value knows of no outage.
+// outage records that none of the host's name servers responds (RFC 9520). The zero value means that there is no
+// outage.
 type outage struct {
 	mu           sync.Mutex
-	servers      []string // that failed
+	servers      []string // the servers that did not respond
 	failures     int
-	first, last  time.Time // of those failures
+	first, last  time.Time // the times of the first and the latest failure
 	lastResponse time.Time
 }
 

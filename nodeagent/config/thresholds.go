@@ -7,7 +7,7 @@ import (
 )
 
 // withPlausibleThresholds returns c without the eviction thresholds that make no sense on any host, and why each was
-// dropped. They are no hard error, because a node that an earlier release ran with them must still start.
+// dropped. They are not fatal, because a node that ran with them under an earlier release must still start.
 func (c Config) withPlausibleThresholds() (Config, []error) {
 	var doubts []error
 	for _, key := range []struct {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Restrictions returns which of nodev, noexec and nosuid are in force after the options, read as mount(8) reads them:
-// an entry may hold several options, a later one overrides an earlier one, and "user" and its like imply some.
+// Restrictions returns which of nodev, noexec and nosuid the options enable. As in mount(8), an entry may hold several
+// options, a later option overrides an earlier one, and options such as "user" imply restrictions.
 func Restrictions(options []string) []string {
 	set := map[string]bool{}
 	for o := range strings.SplitSeq(strings.Join(options, ","), ",") {

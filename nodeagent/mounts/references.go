@@ -10,9 +10,10 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// References returns the other mount points that show the block device's file system that is mounted on path, or a part
-// of it. While there is one, unmounting path neither flushes the file system nor frees the device. It returns none if
-// nothing is mounted on path, or a file system without a device: unrelated mounts of one NFS export look the same.
+// References returns the other mount points of the block device file system that is mounted on path, including bind
+// mounts of its subdirectories. While any exists, unmounting path neither flushes the file system nor frees the device.
+// The result is empty if nothing is mounted on path or the file system has no device, because unrelated mounts of one
+// NFS export cannot be told apart.
 func References(path string) ([]string, error) {
 	real, err := resolve(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -16,7 +16,7 @@ import (
 	ktesting "k8s.io/client-go/testing"
 )
 
-// pass lets time go by in a synctest bubble.
+// pass advances the time in a synctest bubble.
 func pass(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()

@@ -47,8 +47,8 @@ type Eviction struct {
 	// Lasts is the pressure transition period: how long a shortage must be over before its condition clears, so that
 	// taints do not flap. Zero means five minutes.
 	Lasts time.Duration
-	// VolumeSpace returns the bytes of a directory's file system that are reserved for persistent volumes. No
-	// eviction frees them, so percentages refer to the rest. nil: none.
+	// VolumeSpace, if set, returns the bytes of a directory's file system that are reserved for persistent volumes.
+	// Eviction cannot free them, so percentages refer to the remaining space.
 	VolumeSpace func(dir string) uint64
 }
 

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// maxPercent is the most that a threshold may keep free. A higher figure was meant as how much may be used.
+	// maxPercent is the highest plausible percentage for a threshold. A higher value was probably meant as a usage
+	// limit instead of the amount to keep free.
 	maxPercent = 75
 	// maxPIDs is the kernel's PID_MAX_LIMIT.
 	maxPIDs = 1 << 22
@@ -41,8 +42,8 @@ func (t Thresholds) Shadows(signal string, soft Threshold) bool {
 	return soft.percent > 0 && soft.percent < hard.percent || soft.amount > 0 && soft.amount < hard.amount
 }
 
-// forTotal returns the threshold of a signal where there is all of the resource. One that could never be met gives
-// way to the default: it would evict every pod and keep the node under pressure permanently.
+// forTotal returns the threshold of a signal, given the resource's capacity. A threshold that could never be satisfied
+// is replaced by the default, because it would evict every pod and keep the node under pressure permanently.
 func (t Thresholds) forTotal(signal string, all uint64) Threshold {
 	if h := t.get(signal); h.amount <= all {
 		return h
@@ -50,8 +51,8 @@ func (t Thresholds) forTotal(signal string, all uint64) Threshold {
 	return defaultThresholds[signal]
 }
 
-// CheckThresholds returns an error for each eviction threshold that asks for more than this host has. imageDirs are
-// on the file systems of the runtime's images, where those are known. It changes nothing.
+// CheckThresholds returns an error for each eviction threshold that exceeds this host's capacity. imageDirs are the
+// runtime's image directories, if known. It has no side effects.
 func CheckThresholds(cfg Config, imageDirs []string) error {
 	dir := existingParent(cfg.RootDir)
 	capacity, err := measure(dir, cfg.MaxPods)

@@ -10,7 +10,7 @@ import (
 const MissingExitCode = 137
 
 // missing reports whether the pod's status says that a container has run while the runtime has no instance of it, and
-// returns the exit code to go by. That happens after a snapshot restore, a reinstallation of the host or `crictl rm`.
+// returns the exit code to assume. That happens after a snapshot restore, a reinstallation of the host or `crictl rm`.
 func (m *machine) missing(name string) (exit int32, ok bool) {
 	if m.in.Newest(name) != nil {
 		return 0, false
@@ -38,14 +38,14 @@ func ReportedExit(s *v1.ContainerStatus) (exit int32, ok bool) {
 	return MissingExitCode, s.State.Running != nil || s.ContainerID != ""
 }
 
-// missingForGood reports whether a main container is missing and its policy forbids another start.
-func (m *machine) missingForGood(c *v1.Container) bool {
+// permanentlyMissing reports whether a main container is missing and its policy forbids another start.
+func (m *machine) permanentlyMissing(c *v1.Container) bool {
 	exit, ok := m.missing(c.Name)
 	return ok && Final(m.in.Pod, c, exit)
 }
 
-// mayBeginAgain reports whether a pod of which the runtime has no container may get a sandbox.
-func (m *machine) mayBeginAgain() bool {
+// mayRecreateSandbox reports whether a pod that has no containers in the runtime may get a new sandbox.
+func (m *machine) mayRecreateSandbox() bool {
 	pod := m.in.Pod
 	if pod.Spec.RestartPolicy != v1.RestartPolicyNever {
 		return !m.worked()
@@ -53,7 +53,7 @@ func (m *machine) mayBeginAgain() bool {
 	ran, restarts := false, false
 	for i, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		if exit, ok := m.missing(c.Name); ok {
-			// An init container that has done its part is no reason to run the pod, nor is a sidecar.
+			// Neither a completed init container nor a sidecar is a reason to run the pod.
 			over := i < len(pod.Spec.InitContainers) && (Restartable(&c) || exit == 0)
 			ran, restarts = true, restarts || !over && byPolicy(pod, &c, exit)
 		}

@@ -196,7 +196,7 @@ func (m *machine) clearOld(cur *Sandbox) (Action, bool) {
 func (m *machine) wantsSandbox() bool {
 	pod := m.in.Pod
 	if len(m.in.Containers) == 0 {
-		return m.mayBeginAgain()
+		return m.mayRecreateSandbox()
 	}
 	if !slices.ContainsFunc(m.in.Containers, func(c Container) bool { return !c.Past }) {
 		return true
@@ -205,7 +205,7 @@ func (m *machine) wantsSandbox() bool {
 	for i := range pod.Spec.Containers {
 		c := &pod.Spec.Containers[i]
 		last := m.in.Newest(c.Name)
-		if m.missingForGood(c) {
+		if m.permanentlyMissing(c) {
 			anyMain = true
 			continue
 		}
@@ -233,7 +233,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 		return a
 	}
 	// Sidecars end with the work, and so does what is to be started: it would be stopped at once.
-	if m.worked() || len(in.Containers) == 0 && !m.mayBeginAgain() {
+	if m.worked() || len(in.Containers) == 0 && !m.mayRecreateSandbox() {
 		m.done = true
 		return m.stop()
 	}
@@ -278,7 +278,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 	for i := range pod.Spec.Containers {
 		c := &pod.Spec.Containers[i]
 		last := in.Newest(c.Name)
-		if m.missingForGood(c) || last != nil && last.State != Created && (last.State != Exited || !m.again(c, last)) {
+		if m.permanentlyMissing(c) || last != nil && last.State != Created && (last.State != Exited || !m.again(c, last)) {
 			continue
 		}
 		if a, ok := m.start(cur, c, last); ok {
@@ -292,7 +292,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 func (m *machine) worked() bool {
 	for i := range m.in.Pod.Spec.Containers {
 		c := &m.in.Pod.Spec.Containers[i]
-		if m.missingForGood(c) {
+		if m.permanentlyMissing(c) {
 			continue
 		}
 		if last := m.in.Newest(c.Name); last == nil || last.State != Exited || m.again(c, last) {

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// Limits of the TokenReviews that callers without any credentials can cause.
+// These constants limit the TokenReviews that unauthenticated callers can cause.
 const (
 	maxReviews          = 64 // in flight
 	maxReviewsPerSource = 8  // so that one pod or host cannot take all of them

@@ -26,7 +26,8 @@ func TestCompute_TerminationMessagesShareOneLimit(t *testing.T) {
 	}
 }
 
-// JSON replaces invalid bytes, so the API would never hold the status that the node wants, and would get it again and again.
+// JSON encoding replaces invalid bytes, so the stored status would never match the node's, and the node would resend it
+// forever.
 func TestCompute_TerminationMessageIsValidUTF8(t *testing.T) {
 	in := Input{Pod: &v1.Pod{Spec: v1.PodSpec{Containers: []v1.Container{{Name: "c"}}}}, Done: true,
 		Observed: pods.Observed{Containers: []pods.Container{{ID: "c", Name: "c", State: pods.Exited, Message: "\xa4rger"}}}}
