@@ -85,7 +85,7 @@ func TestBadInput(t *testing.T) {
 	t.Run("wrong token", func(t *testing.T) {
 		refuse(t, "controld join "+wrong(token(t, "peer")), "does not know the token", "controld token --role peer")
 		refuse(t, "noded join "+wrong(token(t, "node")), "wrong, has expired or was revoked", "controld token")
-		refuse(t, "controld join "+token(t, "node"), "token for nodes", "controld token --role peer")
+		refuse(t, "controld join "+token(t, "node"), "this is a node token", "controld token --role peer")
 		refuse(t, "controld join hello", "TOKEN@HOST", "controld token")
 		untouched(t)
 	})

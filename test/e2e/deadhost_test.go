@@ -131,7 +131,7 @@ func TestService_AvoidsDeadHost(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if !strings.Contains(out, cluster.Host(dead)+": their pods get no new connections") {
+			if !strings.Contains(out, cluster.Host(dead)+": this node sends no new connections to their pods") {
 				return fmt.Errorf("host %d does not say so:\n%s", i, out)
 			}
 		}

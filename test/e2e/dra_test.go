@@ -86,7 +86,7 @@ func TestDRA_PodGetsClaimedDevice(t *testing.T) {
 	}
 	hasDevice("at first")
 	if strings.Contains(in(t, host, "containerd --version"), " 1.6.") {
-		wantOutput("a hook is refused", "it has a hook (/bin/true); that needs a runtime that does CDI", "get", "pod", "hook", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
+		wantOutput("a hook is refused", "the spec requests a hook (/bin/true); that needs a runtime that does CDI", "get", "pod", "hook", "-o", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
 	} else {
 		wantOutput("a device with a hook is given", "Running", "get", "pod", "hook", "-o", "jsonpath={.status.phase}")
 	}

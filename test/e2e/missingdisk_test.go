@@ -59,7 +59,7 @@ func TestMissingDisk_ReportedAndRecovered(t *testing.T) {
 	missed := "volume default/" + volume + " is not on node " + cluster.Host(host)
 	wantOutput("the pod's event", func() (string, error) { return tryKubectl("-n", ns, "get", "events") }, missed, "mount the disk")
 	wantOutput("noded status", on(host, "noded status"), missed)
-	wantOutput("why pvc", on(leader(t), "controld why pvc "+ns+"/data-db-0"), missed, "delete the claim and its pod")
+	wantOutput("why pvc", on(leader(t), "controld why pvc "+ns+"/data-db-0"), missed, "delete the PVC and its pod")
 	wantOutput("why pod", on(leader(t), "controld why pod "+ns+"/db-0"), missed)
 	in(t, host, "mv /var/lib/noded/missed /var/lib/noded/disks/volumes/"+volume)
 	waitReady(t, ns, "app=db", 1)

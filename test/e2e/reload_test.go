@@ -99,7 +99,7 @@ func TestReload(t *testing.T) {
 		l.more(t, 10)
 		mode("ipvs")
 	} else {
-		reload(set("proxy: {mode: ipvs}"), "service mode not changed", "mode=ipvs", "load module ip_vs, or choose another mode")
+		reload(set("proxy: {mode: ipvs}"), "proxy mode not changed", "mode=ipvs", "load module ip_vs, or choose another mode")
 		if out := in(t, i, "! noded status 2>&1"); !strings.Contains(out, "load module ip_vs") {
 			t.Errorf("noded status does not say that the next start will fail: %s", out)
 		}

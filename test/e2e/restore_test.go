@@ -73,7 +73,7 @@ func TestRestore_BesideRunningCluster(t *testing.T) {
 	const localKubectl = "kubectl --kubeconfig /etc/controld/admin.kubeconfig "
 	t.Log(in(t, spare, "controld snapshot restore --alone --recovery-key "+key+" --yes "+file))
 	in(t, spare, localKubectl+"-n "+ns+" get configmap kept")
-	if out, err := tryIn(spare, "controld token"); err == nil || !strings.Contains(err.Error(), "drill") {
+	if out, err := tryIn(spare, "controld token"); err == nil || !strings.Contains(err.Error(), "test restore") {
 		t.Errorf("a drill lets hosts join: %v\n%s", err, out)
 	}
 	if out := in(t, spare, "ip -o addr show"); strings.Contains(out, cluster.VIP()+"/") {

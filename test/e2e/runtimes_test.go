@@ -136,7 +136,7 @@ func (h runtimeHost) checkFeatures(t *testing.T) {
 	if !h.hasContainerd2(t) {
 		h.waitForField(t, "plain", recursiveReadOnlyPath, "Disabled")
 		h.waitForField(t, "strict", ".status.reason", "SupplementalGroupsPolicyNotSupported")
-		h.waitForEvent(t, "users", "runtime does not support user namespaces: give the node containerd 2.0")
+		h.waitForEvent(t, "users", "runtime does not support user namespaces: upgrade the node to containerd 2.0")
 		h.waitForField(t, "users", ".status.phase", "Pending")
 		if refusal == nil || !strings.Contains(refusal.Error(), "they need containerd 2.0") {
 			t.Errorf("a checkpoint: %v", refusal)

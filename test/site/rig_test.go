@@ -73,12 +73,13 @@ func (s site) runOn(host int, script string, args ...any) string {
 }
 
 // wantFailure runs a script that must fail and print all the given strings.
-func (s site) wantFailure(host int, script string, words ...string) {
+func (s site) wantFailure(host int, script string, words ...string) (output string) {
 	s.Helper()
 	out, err := s.tryOn(host, nil, "%s", script)
 	if err == nil || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(out, w) }) {
 		s.Fatalf("%s should fail with %q, and says (%v):\n%s", script, words, errors.Unwrap(err), out)
 	}
+	return out
 }
 
 // runOnEach runs a script on hosts at the same time.

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -61,7 +62,11 @@ func installFromBundle(s site) {
 	s.runOnEach([]int{1, 2, 3}, "apt-get update -qq; %s noded\n%s\nnoded join %s", install, nodeSettings, s.runOn(1, "controld token --role node -o token"))
 
 	shop := s.copyToHost(1, "shop.tar")
-	s.wantFailure(1, "controld supply add "+shop, "no key that is trusted here", "/etc/controld/keyrings")
+	// The earlier version is installed here, and older versions print the second text.
+	untrusted := regexp.MustCompile("not signed by a trusted key|no key that is trusted here")
+	if out := s.wantFailure(1, "controld supply add "+shop, "/etc/controld/keyrings"); !untrusted.MatchString(out) {
+		s.Fatalf("adding a bundle with an untrusted key: got\n%s\nwant a match of %q", out, untrusted)
+	}
 	s.runOn(1, "install -D -t /etc/controld/keyrings %s; controld supply add %s", s.copyToHost(1, "site-key.gpg"), shop)
 	s.runOn(3, "apt-get update -qq; %s shop=1", install)
 	s.awaitShopVersion("first")
@@ -84,7 +89,7 @@ func checkCorruptionRejected(s site) {
 	before := s.runOn(1, "controld supply -o json | grep name")
 	const flip = "printf '\\377\\0' | dd bs=1 seek=300000 conv=notrunc status=none of="
 	s.runOn(1, "mkdir /srv/b; tar -xf %s -C /srv/b --strip-components=1; rm %[1]s; cd /srv/b; %s$(echo noded_*.deb); %[2]simages/web.tar", s.copyToHost(1, "now.tar"), flip)
-	s.wantFailure(1, "controld supply add /srv/b", "noded_", "images/web.tar", "not those that were signed")
+	s.wantFailure(1, "controld supply add /srv/b", "noded_", "images/web.tar", "does not match the signed checksum")
 	s.wantFailure(1, "controld supply add --unsigned /srv/b/images/web.tar", "tripod.local/web:1", "damaged")
 	if after := s.runOn(1, "rm -r /srv/b; controld supply -o json | grep name"); after != before {
 		s.Errorf("the supply has now\n%s", after)
@@ -106,7 +111,7 @@ func applicationVersions(s site) {
 	s.wantFailure(1, "controld supply remove shop.example/shop:1", "is needed by")
 	s.runOn(2, "%s --allow-downgrades shop=1; kubectl -n shop get configmap sale", install)
 	s.awaitShopVersion("first")
-	if out := s.runOn(2, "apt-get remove -y -qq shop"); !strings.Contains(out, "runs on") {
+	if out := s.runOn(2, "apt-get remove -y -qq shop"); !strings.Contains(out, "keeps running") {
 		s.Errorf("while another peer has it: %s", out)
 	}
 	s.runOn(3, "apt-get remove -y -qq shop; kubectl -n shop get pvc orders; kubectl -n shop wait --for=delete pod -l app=shop --timeout=2m")
@@ -126,7 +131,7 @@ spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Not
 		s.await(script, func() error { _, err := s.tryOn(1, nil, "%s", script); return err })
 	}
 	until("controld applications | grep 'notes *applied'; kubectl get note a")
-	s.wantFailure(1, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "is of no package")
+	s.wantFailure(1, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "was not installed by a package")
 	// A duplicate of the file is reported, and its changes are reverted when it is removed.
 	s.runOn(1, "sed 's/{name: a}/{name: a, labels: {of: copy}}/' %s >%[1]s.yml", file)
 	until("controld applications | grep 'is in each of notes, notes.yaml'; kubectl get notes -l of=copy | grep ^a")

@@ -27,7 +27,7 @@ func upgradeUnderLoad(s site) {
 		s.Errorf("%s after %s; the containers were %v, and are %v", now, earlier, containers, s.shopContainerIDs())
 	}
 	status := s.runOn(1, "controld upgrade --check >/dev/null; controld upgrade status")
-	_, snapshot, _ := strings.Cut(status, "the snapshot from before is ")
+	_, snapshot, _ := strings.Cut(status, "the pre-upgrade snapshot is ")
 	file, peer, _ := strings.Cut(strings.Split(snapshot, "\n")[0], " on ")
 	s.runOn(int(peer[len(peer)-1]-'0'), "controld snapshot verify %s", file)
 	s.awaitHealthy()
@@ -35,14 +35,14 @@ func upgradeUnderLoad(s site) {
 
 func upgradeToBrokenVersion(s site, now string) {
 	s.addToSupply(1, "broken-controld.tar")
-	s.wantFailure(1, "controld upgrade", "after 0 of 7 turns", "this version cannot start", "has gone back")
+	s.wantFailure(1, "controld upgrade", "after 0 of 7 steps", "this version cannot start", "was rolled back")
 	s.wantVersion(now)
 	if s.runOn(1, "controld upgrade back; controld status"); testing.Short() {
 		return
 	}
 	s.addToSupply(1, "broken-noded.tar")
 	s.measureGaps("an upgrade whose noded does not start, and back", func() {
-		s.wantFailure(1, "controld upgrade", "after 3 of 7 turns", "node "+s.Host(1), "this version cannot start", "has gone back")
+		s.wantFailure(1, "controld upgrade", "after 3 of 7 steps", "node "+s.Host(1), "this version cannot start", "was rolled back")
 		broken := now + "+noded"
 		if got := s.versions(); !slices.Equal(got, []string{broken, broken, broken, now, now, now, now}) {
 			s.Errorf("the hosts have %v", got)
