@@ -34,7 +34,7 @@ func (w *worker) containerEdits(ctx context.Context, pod *v1.Pod, c *v1.Containe
 	}
 	edits, err := cdi.Apply(ctx, w.deps.runtime, cdi.Dirs(), gathered)
 	if len(edits.Without) > 0 {
-		w.warn(pod, "NotEnforced", "Container "+c.Name+" has mounts of its devices without "+strings.Join(edits.Without, ", ")+": "+cdi.Remedy)
+		w.warn(pod, "NotEnforced", "The device mounts of container "+c.Name+" lack the options "+strings.Join(edits.Without, ", ")+": "+cdi.Remedy)
 	}
 	return edits, err
 }

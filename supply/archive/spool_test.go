@@ -37,7 +37,7 @@ func TestTar_RefusesBeforeItFillsTheDisk(t *testing.T) {
 		content []byte
 		want    string
 	}{
-		"not a tar archive":          {content: gzipped(t, bytes.Repeat([]byte("x"), 4<<20)), want: "not a tar archive"},
+		"not a tar archive":    {content: gzipped(t, bytes.Repeat([]byte("x"), 4<<20)), want: "not a tar archive"},
 		"only zeros":           {content: gzipped(t, zeros), want: "not a tar archive"},
 		"larger than the disk": {content: gzipped(t, tarHeader(t, 1<<60), zeros[:4<<20]), want: "does not fit"},
 		"into the reserve":     {opened: Opened{Reserve: 1 << 60}, content: gzipped(t, tarHeader(t, 100<<20), zeros[:4<<20]), want: "does not fit"},
