@@ -70,7 +70,7 @@ func (e ServiceErrors) Error() string {
 		if len(e) == 1 {
 			return fmt.Sprintf("service %s: %v", id, err)
 		}
-		return fmt.Sprintf("%d services, one of them %s: %v", len(e), id, err)
+		return fmt.Sprintf("%d services failed, including %s: %v", len(e), id, err)
 	}
 	return "no service"
 }

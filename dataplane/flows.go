@@ -73,6 +73,6 @@ func (d *Dataplane) cleanFlows(ctx context.Context, services []*Service) {
 	d.metrics.flows.Add(float64(n))
 	if err != nil {
 		d.metrics.errors.Inc()
-		d.log.Warn("stale UDP flows not cleaned; datagrams may go to a backend that left until they time out", "services", len(services), "err", err)
+		d.log.Warn("cannot delete stale UDP conntrack entries; datagrams may go to a removed endpoint until the entries expire", "services", len(services), "err", err)
 	}
 }

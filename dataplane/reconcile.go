@@ -62,7 +62,7 @@ func (d *Dataplane) step(ctx context.Context) time.Duration {
 		wait, err := m.Maintain(ctx)
 		if err != nil && ctx.Err() == nil {
 			d.metrics.errors.Inc()
-			d.log.Warn("dataplane upkeep failed, will verify everything", "mode", d.Mode(), "err", err)
+			d.log.Warn("dataplane maintenance failed, will run a full sync", "mode", d.Mode(), "err", err)
 			d.failFull(time.Now(), err)
 			next = d.nextDue(time.Now())
 		} else if wait > 0 {
@@ -206,7 +206,7 @@ func (d *Dataplane) partial(ctx context.Context, now time.Time) {
 	}
 	if err != nil {
 		d.metrics.errors.Inc()
-		d.log.Warn("dataplane update failed, will verify everything", "mode", b.Name(), "services", len(set), "removed", len(gone), "err", err)
+		d.log.Warn("dataplane update failed, will run a full sync", "mode", b.Name(), "services", len(set), "removed", len(gone), "err", err)
 		d.failFull(time.Now(), err)
 		d.mu.Lock()
 		for _, s := range set {
@@ -305,7 +305,7 @@ func (d *Dataplane) switchTo(ctx context.Context, to Backend) error {
 	d.mu.Unlock()
 	d.settle(all, gone, perService)
 	d.stale, d.retireTry = append(d.stale, from), 0
-	d.unretire(to.Name())
+	d.cancelRetirement(to.Name())
 	d.retire(ctx)
 	// What the old mode translated would keep going where it went; the new mode decides anew.
 	d.cleanFlows(ctx, udpOnly(all))

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// drainInterval is how often a mode that was left is asked whether its connections have ended.
+// drainInterval is how often a previous proxy mode is checked for open connections.
 const drainInterval = 5 * time.Second
 
-// retire removes what the other modes have in the kernel, as far as no open connection needs it.
+// retire removes the kernel state of unused proxy modes, except what open connections still need.
 func (d *Dataplane) retire(ctx context.Context) {
 	wait := drainInterval
 	d.stale = slices.DeleteFunc(d.stale, func(b Backend) bool {
@@ -36,8 +36,8 @@ func (d *Dataplane) retire(ctx context.Context) {
 	d.retireAt = time.Now().Add(wait)
 }
 
-// unretire keeps a mode that is in use again from being cleaned up.
-func (d *Dataplane) unretire(mode string) {
+// cancelRetirement cancels the cleanup of a mode that is in use again.
+func (d *Dataplane) cancelRetirement(mode string) {
 	d.stale = slices.DeleteFunc(d.stale, func(b Backend) bool {
 		if b.Name() == mode {
 			d.close(b)

@@ -54,14 +54,14 @@ func (d *Dataplane) Healthy() error {
 	defer d.mu.Unlock()
 	now := time.Now()
 	if d.fullErr != nil && now.Sub(d.fullBad) > d.cfg.UnhealthyAfter {
-		return fmt.Errorf("service rules (%s) cannot be written for %s: %w", d.backend.Name(), now.Sub(d.fullBad).Round(time.Second), d.fullErr)
+		return fmt.Errorf("writing service rules (%s) has been failing for %s: %w", d.backend.Name(), now.Sub(d.fullBad).Round(time.Second), d.fullErr)
 	}
 	for id, r := range d.waiting {
 		if r.dirty && now.Sub(r.since) > d.cfg.UnhealthyAfter {
 			if r.err != nil {
-				return fmt.Errorf("service %s is not programmed for %s: %w", id, now.Sub(r.since).Round(time.Second), r.err)
+				return fmt.Errorf("programming service %s has been failing for %s: %w", id, now.Sub(r.since).Round(time.Second), r.err)
 			}
-			return fmt.Errorf("service %s waits to be programmed for %s", id, now.Sub(r.since).Round(time.Second))
+			return fmt.Errorf("service %s has been waiting to be programmed for %s", id, now.Sub(r.since).Round(time.Second))
 		}
 	}
 	return nil

@@ -8,48 +8,50 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CountRules says how many rules a chain has in the network namespace of the calling thread; 0 where it is missing.
+// CountRules returns the number of rules in a chain, or 0 if the chain does not exist. It uses the network namespace of
+// the calling thread.
 func CountRules(f Family, table, chain string) (int, error) {
 	c, err := dial()
 	if err != nil {
 		return 0, err
 	}
-	defer c.close() //nolint:errcheck // it was only read from
+	defer c.close() //nolint:errcheck // The socket was only used for reading.
 	for {
-		rules, err := c.rulesOf(f, chainKey{table, chain})
+		rules, err := c.listRules(f, chainKey{table, chain})
 		if err == nil {
 			return len(rules), nil
 		}
 		if !errors.Is(err, errInterrupted) {
-			return 0, fmt.Errorf("list chain %s of nf_tables table %s %s: %w", chain, f.ip(), table, err)
+			return 0, fmt.Errorf("list chain %s of nf_tables table %s %s: %w", chain, f.nftName(), table, err)
 		}
 	}
 }
 
-// rulesOf lists one chain; one that is missing has no rules.
-func (c *conn) rulesOf(f Family, key chainKey) (rules []kernelRule, err error) {
+// listRules returns the rules of one chain. A missing chain is not an error.
+func (c *conn) listRules(f Family, key chainKey) (rules []kernelRule, err error) {
 	var sel buffer
 	sel.str(unix.NFTA_RULE_TABLE, key.table)
 	sel.str(unix.NFTA_RULE_CHAIN, key.name)
 	err = c.dump(unix.NFT_MSG_GETRULE, f, sel.b, func(b []byte) {
 		_, r := parseRule(b)
-		r.always = alwaysOf(attributeAt(b, unix.NFTA_RULE_EXPRESSIONS))
+		r.unconditional = unconditionalVerdict(attributeAt(b, unix.NFTA_RULE_EXPRESSIONS))
 		rules = append(rules, r)
 	})
 	return rules, err
 }
 
-func (c *conn) chainExists(f Family, key chainKey) (is bool, err error) {
+func (c *conn) chainExists(f Family, key chainKey) (exists bool, err error) {
 	err = c.dump(unix.NFT_MSG_GETCHAIN, f, nil, func(b []byte) {
-		is = is || key == chainKey{cstring(attributeAt(b, unix.NFTA_CHAIN_TABLE)), cstring(attributeAt(b, unix.NFTA_CHAIN_NAME))}
+		exists = exists || key == chainKey{cstring(attributeAt(b, unix.NFTA_CHAIN_TABLE)), cstring(attributeAt(b, unix.NFTA_CHAIN_NAME))}
 	})
-	return is, err
+	return exists, err
 }
 
-// alwaysOf is what a rule does with every packet; 0 if it has conditions, or no verdict.
-func alwaysOf(exprs []byte) (verb Verb) {
+// unconditionalVerdict returns the verdict that a rule applies to every packet, or 0 if the rule has conditions or no
+// verdict.
+func unconditionalVerdict(exprs []byte) (verb Verb) {
 	conditions := false
-	attributes(exprs, func(_ uint16, elem []byte) {
+	forEachAttribute(exprs, func(_ uint16, elem []byte) {
 		data := attributeAt(elem, unix.NFTA_EXPR_DATA)
 		switch cstring(attributeAt(elem, unix.NFTA_EXPR_NAME)) {
 		case "counter", "log":
@@ -75,11 +77,11 @@ func alwaysOf(exprs []byte) (verb Verb) {
 	return verb
 }
 
-// attributeAt follows nested attributes by their types; nil where one is missing.
+// attributeAt returns the nested attribute at a path of attribute types, or nil if it is missing.
 func attributeAt(b []byte, path ...uint16) []byte {
 	for _, want := range path {
 		var found []byte
-		attributes(b, func(typ uint16, data []byte) {
+		forEachAttribute(b, func(typ uint16, data []byte) {
 			if typ == want {
 				found = data
 			}

@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	subsys    = unix.NFNL_SUBSYS_NFTABLES << 8
-	sockBytes = 64 << 20 // a whole rule set fits in one transaction
-	waitReply = 30 * time.Second
+	subsys           = unix.NFNL_SUBSYS_NFTABLES << 8
+	socketBufferSize = 64 << 20 // large enough to send a whole rule set in one transaction
+	replyTimeout     = 30 * time.Second
 )
 
 // conn is a netfilter netlink socket, bound to the network namespace of the thread that opened it.
+// docs/decisions/0033-own-netlink-encoder.md explains why it does not use a library.
 type conn struct {
-	fd  int
-	seq uint32
-	in  []byte
+	fd      int
+	seq     uint32
+	readBuf []byte
 }
 
 func dial() (*conn, error) {
@@ -28,35 +29,35 @@ func dial() (*conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open a netfilter netlink socket: %w", err)
 	}
-	c := &conn{fd: fd, in: make([]byte, 256<<10)}
+	c := &conn{fd: fd, readBuf: make([]byte, 256<<10)}
 	fail := func(what string, err error) (*conn, error) {
 		unix.Close(fd)
-		return nil, fmt.Errorf("%s of the netfilter netlink socket: %w", what, err)
+		return nil, fmt.Errorf("%s the netfilter netlink socket: %w", what, err)
 	}
 	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return fail("bind", err)
 	}
 	for opt, plain := range map[int]int{unix.SO_SNDBUFFORCE: unix.SO_SNDBUF, unix.SO_RCVBUFFORCE: unix.SO_RCVBUF} {
-		if unix.SetsockoptInt(fd, unix.SOL_SOCKET, opt, sockBytes) != nil { // not privileged over the machine
-			if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, plain, sockBytes); err != nil {
-				return fail("buffer size", err)
+		if unix.SetsockoptInt(fd, unix.SOL_SOCKET, opt, socketBufferSize) != nil { // needs CAP_NET_ADMIN in the initial user namespace
+			if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, plain, socketBufferSize); err != nil {
+				return fail("set the buffer size of", err)
 			}
 		}
 	}
-	// Errors need not bring the message back that caused them; old kernels do not know the option.
+	// Ask the kernel not to copy the failed request into its error replies. Old kernels lack these options.
 	_ = unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_CAP_ACK, 1)
 	_ = unix.SetsockoptInt(fd, unix.SOL_NETLINK, unix.NETLINK_EXT_ACK, 1)
-	tv := unix.NsecToTimeval(int64(waitReply))
+	tv := unix.NsecToTimeval(int64(replyTimeout))
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &tv); err != nil {
-		return fail("timeout", err)
+		return fail("set the timeout of", err)
 	}
 	return c, nil
 }
 
 func (c *conn) close() error { return unix.Close(c.fd) }
 
-// header appends a netlink and an nfnetlink header; the message's length is set by finish.
-func header(b []byte, typ, flags uint16, seq uint32, family uint8, res uint16) []byte {
+// appendHeader appends a netlink header and an nfnetlink header. Call setMessageLength when the message is complete.
+func appendHeader(b []byte, typ, flags uint16, seq uint32, family uint8, res uint16) []byte {
 	b = binary.NativeEndian.AppendUint32(b, 0)
 	b = binary.NativeEndian.AppendUint16(b, typ)
 	b = binary.NativeEndian.AppendUint16(b, flags)
@@ -66,7 +67,7 @@ func header(b []byte, typ, flags uint16, seq uint32, family uint8, res uint16) [
 	return binary.BigEndian.AppendUint16(b, res)
 }
 
-func finish(b []byte, at int) {
+func setMessageLength(b []byte, at int) {
 	binary.NativeEndian.PutUint32(b[at:], uint32(len(b)-at))
 }
 
@@ -77,7 +78,7 @@ type message struct {
 	data       []byte
 }
 
-// errno is what an NLMSG_ERROR or NLMSG_DONE message reports; 0 is an acknowledgement.
+// errno returns the error code of an NLMSG_ERROR or NLMSG_DONE message. Zero is an acknowledgement.
 func (m message) errno() unix.Errno {
 	if len(m.data) < 4 {
 		return 0
@@ -90,18 +91,18 @@ func (c *conn) receive(f func(message)) error {
 	var n int
 	var err error
 	for {
-		n, _, err = unix.Recvfrom(c.fd, c.in, 0)
+		n, _, err = unix.Recvfrom(c.fd, c.readBuf, 0)
 		if err != unix.EINTR {
 			break
 		}
 	}
 	switch {
 	case errors.Is(err, unix.EAGAIN):
-		return fmt.Errorf("no answer from nf_tables within %s: %w", waitReply, os.ErrDeadlineExceeded)
+		return fmt.Errorf("no answer from nf_tables within %s: %w", replyTimeout, os.ErrDeadlineExceeded)
 	case err != nil:
 		return os.NewSyscallError("recvfrom", err)
 	}
-	b := c.in[:n]
+	b := c.readBuf[:n]
 	for len(b) >= unix.SizeofNlMsghdr {
 		l := int(binary.NativeEndian.Uint32(b))
 		if l < unix.SizeofNlMsghdr || l > len(b) {
@@ -118,7 +119,7 @@ func (c *conn) receive(f func(message)) error {
 }
 
 func (c *conn) send(b []byte) error {
-	if len(b) > sockBytes { // if this is not allowed, sending tells
+	if len(b) > socketBufferSize { // If the buffer cannot be enlarged, Sendto reports the error.
 		_ = unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, len(b))
 	}
 	for {
@@ -129,8 +130,8 @@ func (c *conn) send(b []byte) error {
 	}
 }
 
-// attributes calls f for each attribute in b.
-func attributes(b []byte, f func(typ uint16, data []byte)) {
+// forEachAttribute calls f for each attribute in b.
+func forEachAttribute(b []byte, f func(typ uint16, data []byte)) {
 	for len(b) >= 4 {
 		l := int(binary.NativeEndian.Uint16(b))
 		if l < 4 || l > len(b) {
@@ -153,16 +154,16 @@ func cstring(b []byte) string {
 	return string(b)
 }
 
-// errInterrupted: the tables changed while they were listed.
+// errInterrupted means that the rule set changed during a dump, so the result may be inconsistent.
 var errInterrupted = errors.New("nf_tables changed during a listing")
 
 // dump lists objects: f is called with each reply's attributes.
 func (c *conn) dump(typ uint16, family Family, attrs []byte, f func(attrs []byte)) error {
 	c.seq++
 	seq := c.seq
-	b := header(nil, subsys|typ, unix.NLM_F_REQUEST|unix.NLM_F_DUMP, seq, uint8(family), 0)
+	b := appendHeader(nil, subsys|typ, unix.NLM_F_REQUEST|unix.NLM_F_DUMP, seq, uint8(family), 0)
 	b = append(b, attrs...)
-	finish(b, 0)
+	setMessageLength(b, 0)
 	if err := c.send(b); err != nil {
 		return err
 	}
@@ -170,7 +171,7 @@ func (c *conn) dump(typ uint16, family Family, attrs []byte, f func(attrs []byte
 	for done := false; !done; {
 		err := c.receive(func(m message) {
 			if m.seq != seq || done {
-				return // left over from an earlier call that gave up
+				return // a late reply to an earlier request
 			}
 			if m.flags&unix.NLM_F_DUMP_INTR != 0 {
 				result = errInterrupted
@@ -196,44 +197,44 @@ func (c *conn) dump(typ uint16, family Family, attrs []byte, f func(attrs []byte
 
 // transaction is a batch under construction.
 type transaction struct {
-	b     []byte
-	first uint32 // sequence number of the first operation
-	what  []func() string
-	owner []string
-	last  int // where the last message starts
+	b            []byte
+	first        uint32 // sequence number of the first operation
+	descriptions []func() string
+	owners       []string
+	last         int // offset of the last message in b
 }
 
-// opError is the refusal of one operation of a transaction.
+// opError reports that the kernel rejected one operation of a transaction.
 type opError struct {
-	owner string
-	what  string
-	err   unix.Errno
+	owner       string
+	description string
+	err         unix.Errno
 }
 
-func (e *opError) Error() string { return fmt.Sprintf("%s: %v", e.what, e.err) }
+func (e *opError) Error() string { return fmt.Sprintf("%s: %v", e.description, e.err) }
 func (e *opError) Unwrap() error { return e.err }
 
-// begin starts a transaction. With a generation other than 0 the kernel refuses it (ERESTART) when its tables have
-// changed since that generation.
+// begin starts a transaction. If generation is not 0, the kernel rejects the transaction with ERESTART when the rule
+// set has changed since that generation.
 func (c *conn) begin(generation uint32) *transaction {
 	const batchGenID = 1 // NFNL_BATCH_GENID
 	c.seq++
 	t := &transaction{first: c.seq + 1}
-	w := buffer{b: header(nil, unix.NFNL_MSG_BATCH_BEGIN, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)}
+	w := buffer{b: appendHeader(nil, unix.NFNL_MSG_BATCH_BEGIN, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)}
 	if generation != 0 {
 		w.u32(batchGenID, generation)
 	}
 	t.b = w.b
-	finish(t.b, 0)
+	setMessageLength(t.b, 0)
 	return t
 }
 
-// generation is the number of transactions that the tables have seen.
+// generation returns the rule set's generation ID, which the kernel increments on every transaction.
 func (c *conn) generation() (uint32, error) {
 	c.seq++
 	seq := c.seq
-	b := header(nil, subsys|unix.NFT_MSG_GETGEN, unix.NLM_F_REQUEST, seq, unix.AF_UNSPEC, 0)
-	finish(b, 0)
+	b := appendHeader(nil, subsys|unix.NFT_MSG_GETGEN, unix.NLM_F_REQUEST, seq, unix.AF_UNSPEC, 0)
+	setMessageLength(b, 0)
 	if err := c.send(b); err != nil {
 		return 0, err
 	}
@@ -252,7 +253,7 @@ func (c *conn) generation() (uint32, error) {
 			if len(m.data) < 4 {
 				return
 			}
-			attributes(m.data[4:], func(typ uint16, data []byte) {
+			forEachAttribute(m.data[4:], func(typ uint16, data []byte) {
 				if typ == unix.NFTA_GEN_ID && len(data) == 4 {
 					gen = binary.BigEndian.Uint32(data)
 				}
@@ -265,35 +266,36 @@ func (c *conn) generation() (uint32, error) {
 	return gen, result
 }
 
-// op adds one operation. owner and what say for whom and what it does, for the error.
-func (c *conn) op(t *transaction, typ, flags uint16, f Family, owner string, what func() string, attrs func(*buffer)) (seq uint32) {
+// op appends one operation to the transaction. owner and describe are used only to report an error.
+func (c *conn) op(t *transaction, typ, flags uint16, f Family, owner string, describe func() string, attrs func(*buffer)) (seq uint32) {
 	c.seq++
 	t.last = len(t.b)
-	w := buffer{b: header(t.b, subsys|typ, unix.NLM_F_REQUEST|flags, c.seq, uint8(f), 0)}
+	w := buffer{b: appendHeader(t.b, subsys|typ, unix.NLM_F_REQUEST|flags, c.seq, uint8(f), 0)}
 	attrs(&w)
 	t.b = w.b
-	finish(t.b, t.last)
-	t.what = append(t.what, what)
-	t.owner = append(t.owner, owner)
+	setMessageLength(t.b, t.last)
+	t.descriptions = append(t.descriptions, describe)
+	t.owners = append(t.owners, owner)
 	return c.seq
 }
 
-// commit sends the batch and waits for its result: nil, or an error that joins one *opError for each operation that
-// was refused (nothing was done then). echo receives the rules that operations with NLM_F_ECHO made.
+// commit sends the batch and waits for the result. If the kernel rejects operations, nothing is applied and the error
+// joins one *opError for each of them. echo receives the rules created by operations with NLM_F_ECHO.
 func (c *conn) commit(t *transaction, echo func(seq uint32, attrs []byte)) error {
-	if len(t.what) == 0 {
+	if len(t.descriptions) == 0 {
 		return nil
 	}
-	// Refused operations are always reported; of the accepted ones only the last answers, and it answers last.
+	// The kernel always reports rejected operations. Request an acknowledgement only for the last operation: its reply
+	// marks the end of the replies.
 	flags := binary.NativeEndian.Uint16(t.b[t.last+6:])
 	binary.NativeEndian.PutUint16(t.b[t.last+6:], flags|unix.NLM_F_ACK)
 	end := c.seq
 	c.seq++
 	at := len(t.b)
-	t.b = header(t.b, unix.NFNL_MSG_BATCH_END, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)
-	finish(t.b, at)
+	t.b = appendHeader(t.b, unix.NFNL_MSG_BATCH_END, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)
+	setMessageLength(t.b, at)
 	if err := c.send(t.b); err != nil {
-		return fmt.Errorf("send %d nf_tables operations: %w", len(t.what), err)
+		return fmt.Errorf("send %d nf_tables operations: %w", len(t.descriptions), err)
 	}
 	var errs []error
 	for done := false; !done; {
@@ -302,16 +304,16 @@ func (c *conn) commit(t *transaction, echo func(seq uint32, attrs []byte)) error
 			case m.seq < t.first-1 || m.seq > c.seq:
 			case m.typ == unix.NLMSG_ERROR:
 				i := int(m.seq) - int(t.first)
-				if e := m.errno(); e != 0 && i >= 0 && i < len(t.what) {
-					errs = append(errs, &opError{owner: t.owner[i], what: t.what[i](), err: e})
-				} else if e != 0 { // the batch as a whole: no memory, no permission
+				if e := m.errno(); e != 0 && i >= 0 && i < len(t.descriptions) {
+					errs = append(errs, &opError{owner: t.owners[i], description: t.descriptions[i](), err: e})
+				} else if e != 0 { // The whole batch failed, for example with ENOMEM or EPERM.
 					errs = append(errs, e)
 					done = true
 				}
 				if m.seq == end {
 					done = true
 				}
-			case m.typ == subsys|unix.NFT_MSG_NEWRULE && len(m.data) >= 4: // not the note on the new generation
+			case m.typ == subsys|unix.NFT_MSG_NEWRULE && len(m.data) >= 4: // skips the NEWGEN notification
 				echo(m.seq, m.data[4:])
 			}
 		})

@@ -2,13 +2,14 @@ package netrules
 
 import "golang.org/x/sys/unix"
 
-// Put has a key in a plain set, or not. It is the one way to change a Set that a Table has: the next Apply writes these keys,
-// and looks at no others. Such a Set is in one Table, under one name.
-func (s *Set) Put(key string, in bool) {
-	if _, has := s.Elements[key]; has == in {
+// Put adds a key to a plain set, or removes it if present is false. It is the only way to modify a Set after passing it
+// to a Table. The next Apply writes the modified keys without comparing the others. A Set modified by Put must belong
+// to one Table, under one name.
+func (s *Set) Put(key string, present bool) {
+	if _, has := s.Elements[key]; has == present {
 		return
 	}
-	if in {
+	if present {
 		s.Elements[key] = ""
 	} else {
 		delete(s.Elements, key)
@@ -20,15 +21,15 @@ func (s *Set) Put(key string, in bool) {
 	if s.edited == nil {
 		s.edited = map[string]bool{}
 	}
-	s.edited[key] = in
+	s.edited[key] = present
 }
 
-// edit writes what Put changed.
-func (t *Table) edit(tx *transaction, name string, s *Set) {
+// writeEdits adds the changes recorded by Put to the transaction.
+func (t *Table) writeEdits(tx *transaction, name string, s *Set) {
 	keys := map[bool][]string{}
-	for key, in := range s.edited {
-		keys[in] = append(keys[in], key)
+	for key, present := range s.edited {
+		keys[present] = append(keys[present], key)
 	}
-	t.elements(tx, unix.NFT_MSG_DELSETELEM, name, s, keys[false])
-	t.elements(tx, unix.NFT_MSG_NEWSETELEM, name, s, keys[true])
+	t.writeElements(tx, unix.NFT_MSG_DELSETELEM, name, s, keys[false])
+	t.writeElements(tx, unix.NFT_MSG_NEWSETELEM, name, s, keys[true])
 }

@@ -8,17 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fingerprint tells rules apart by content.
+// fingerprint is a truncated hash of a rule's content.
 type fingerprint [8]byte
 
-// encoded is a rule as the kernel takes it: the attributes that follow table and chain in NFT_MSG_NEWRULE.
-type encoded struct {
+// encodedRule is a rule in wire format: the attributes that follow the table and chain in NFT_MSG_NEWRULE.
+type encodedRule struct {
 	attrs []byte
-	print fingerprint
+	hash  fingerprint
 }
 
-// The tag of our fingerprint among a rule's user data (type, length, value; nft and iptables skip types they do not
-// know), and the one of the comment (NFTNL_UDATA_RULE_COMMENT).
+// Type tags in a rule's user data, which is a type-length-value list. udataComment is NFTNL_UDATA_RULE_COMMENT.
+// udataFingerprint is private to Tripod; nft and iptables skip unknown types.
 const (
 	udataComment     = 0
 	udataFingerprint = 0x54
@@ -78,7 +78,7 @@ func (w *buffer) expr(name string, data func()) {
 	elem()
 }
 
-// xt appends an iptables match or target; info is padded to 8 bytes as XT_ALIGN asks.
+// xt appends an iptables match or target. info is padded to 8 bytes, as XT_ALIGN requires.
 func (w *buffer) xt(kind, name string, rev uint32, info []byte) {
 	for len(info)%8 != 0 {
 		info = append(info, 0)
@@ -153,8 +153,8 @@ func (w *buffer) verdict(code int32, chain string) {
 	})
 }
 
-// encode renders a rule for a family. The order of matches is the one iptables prints best.
-func (r *Rule) encode(f Family) encoded {
+// encode serializes a rule for an IP family. The matches are ordered so that iptables prints them readably.
+func (r *Rule) encode(f Family) encodedRule {
 	w := buffer{b: make([]byte, 0, 768)}
 	list := w.nest(unix.NFTA_RULE_EXPRESSIONS)
 	if r.Src.IsValid() {
@@ -189,30 +189,30 @@ func (r *Rule) encode(f Family) encoded {
 	sum := sha256.New()
 	sum.Write(w.b)
 	sum.Write([]byte(r.Comment))
-	var e encoded
-	copy(e.print[:], sum.Sum(nil))
-	w.attr(unix.NFTA_RULE_USERDATA, userData(r.Comment, e.print))
+	var e encodedRule
+	copy(e.hash[:], sum.Sum(nil))
+	w.attr(unix.NFTA_RULE_USERDATA, userData(r.Comment, e.hash))
 	e.attrs = w.b
 	return e
 }
 
-// MaxComment is where a rule's comment is cut. The kernel takes more, and nft prints it, but then refuses the whole rule
-// set that it has saved.
+// MaxComment is the length in bytes at which rule comments are truncated. The kernel accepts longer comments and nft
+// prints them, but nft then refuses to load the saved rule set.
 const MaxComment = 128
 
-func userData(comment string, print fingerprint) []byte {
+func userData(comment string, hash fingerprint) []byte {
 	comment = comment[:min(len(comment), MaxComment)]
 	var b []byte
 	if comment != "" {
 		b = append(b, udataComment, byte(len(comment)+1))
 		b = append(append(b, comment...), 0)
 	}
-	b = append(b, udataFingerprint, byte(len(print)))
-	return append(b, print[:]...)
+	b = append(b, udataFingerprint, byte(len(hash)))
+	return append(b, hash[:]...)
 }
 
-// printOf finds a rule's fingerprint in its user data.
-func printOf(udata []byte) (p fingerprint, ok bool) {
+// parseFingerprint extracts a rule's fingerprint from its user data.
+func parseFingerprint(udata []byte) (p fingerprint, ok bool) {
 	for len(udata) >= 2 {
 		typ, n := udata[0], int(udata[1])
 		if len(udata) < 2+n {

@@ -78,7 +78,7 @@ func (r *Rule) matches(w *buffer) {
 	}
 }
 
-// action appends what the rule does.
+// action appends the rule's verdict or target.
 func (r *Rule) action(f Family, w *buffer) {
 	switch r.Do.Verb {
 	case Jump:

@@ -7,17 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HookPrerouting is where packets of others come in. After connection tracking and before translation is priority -150.
+// HookPrerouting is the hook for incoming packets. Priority -150 runs after connection tracking and before DNAT.
 const HookPrerouting = 0
 
-// Astray matches TCP packets to an address of connections that began elsewhere: this machine has not seen them begin. It
-// wants a kernel that takes up connections in the middle (nf_conntrack_tcp_loose, the default).
+// MidstreamTCP matches TCP packets to an address that belong to a connection whose handshake this host did not see. It
+// requires nf_conntrack_tcp_loose, which is on by default.
 func Astray(to netip.Addr) Match {
 	f := IPv4
 	if to.Is6() {
 		f = IPv6
 	}
-	return Match{fmt.Sprintf("%s daddr %s tcp flags & syn == 0 ct state new", f.ip(), to), func(w *buffer) {
+	return Match{fmt.Sprintf("%s daddr %s tcp flags & syn == 0 ct state new", f.nftName(), to), func(w *buffer) {
 		w.addr(f, true, netip.PrefixFrom(to, to.BitLen()), false)
 		w.expr("meta", func() {
 			w.u32(unix.NFTA_META_DREG, unix.NFT_REG_1)
@@ -31,16 +31,16 @@ func Astray(to netip.Addr) Match {
 			w.u32(unix.NFTA_PAYLOAD_LEN, 1)
 		})
 		const syn, stateNew = 2, 8
-		w.masked(unix.NFT_REG_1, []byte{syn})
+		w.bitwiseAnd(unix.NFT_REG_1, []byte{syn})
 		w.cmp(unix.NFT_CMP_EQ, []byte{0})
 		ctLoad(w, ctState, unix.NFT_REG_1, -1)
-		w.masked(unix.NFT_REG_1, native.AppendUint32(nil, stateNew))
+		w.bitwiseAnd(unix.NFT_REG_1, native.AppendUint32(nil, stateNew))
 		w.cmp(unix.NFT_CMP_NEQ, make([]byte, 4))
 	}}
 }
 
-// masked keeps those bits of a register that mask has.
-func (w *buffer) masked(reg uint32, mask []byte) {
+// bitwiseAnd appends an expression that ANDs a register with mask.
+func (w *buffer) bitwiseAnd(reg uint32, mask []byte) {
 	w.expr("bitwise", func() {
 		w.u32(unix.NFTA_BITWISE_SREG, reg)
 		w.u32(unix.NFTA_BITWISE_DREG, reg)
@@ -54,7 +54,7 @@ func (w *buffer) masked(reg uint32, mask []byte) {
 	})
 }
 
-// CopyTo sends a copy of the packet as it is to another machine of a link's segment.
+// CopyTo sends an unmodified copy of the packet to another host on the same L2 network. link is the interface index.
 func CopyTo(machine netip.Addr, link int) Match {
 	return Match{fmt.Sprintf("dup to %s device %d", machine, link), func(w *buffer) {
 		const addrReg, deviceReg = 1, 2 // NFTA_DUP_SREG_ADDR, NFTA_DUP_SREG_DEV

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestATableThatWasEmptiedIsNotIntactAndIsWrittenAnew(t *testing.T) {
+func TestTable_DetectsAndRepairsExternalChanges(t *testing.T) {
 	table, err := OpenTable(IPv4, "ours")
 	if err != nil {
 		t.Fatal(err)
@@ -17,13 +17,13 @@ func TestATableThatWasEmptiedIsNotIntactAndIsWrittenAnew(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ok, err := table.Intact(); !ok || err != nil {
-			t.Fatalf("before `nft %s`: intact %v, %v", change, ok, err)
+			t.Fatalf("before `nft %s`: Intact() = %v, %v; want true, nil", change, ok, err)
 		}
 		if out, err := exec.Command("nft", change).CombinedOutput(); err != nil {
 			t.Fatalf("nft %s: %v: %s", change, err, out)
 		}
 		if ok, err := table.Intact(); ok || err != nil {
-			t.Errorf("after `nft %s`: intact %v, %v", change, ok, err)
+			t.Errorf("after `nft %s`: Intact() = %v, %v; want false, nil", change, ok, err)
 		}
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Field is one part of a Key: something of the packet, or a number.
+// Field is one component of a Key: a packet field or a generated number.
 type Field struct {
 	text string
 	typ  Datatype
-	expr []uint32 // as nft knows it: see typeof.go
+	expr []uint32 // nft's encoding of the expression; see typeof.go
 	load func(w *buffer, reg uint32)
 }
 
-// typeNumber is nft's "mark", its only named type of 32 bits in the machine's own order.
+// typeNumber is nft's "mark" type, its only named 32-bit type in host byte order.
 const typeNumber Datatype = 19
 
 func payloadField(text string, typ Datatype, base, offset, size, header, field uint32) Field {
@@ -64,8 +64,8 @@ func PortField() Field {
 	return payloadField("th dport", TypePort, unix.NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2, headerTransport, 2)
 }
 
-// RandomField is one of the n numbers from first on, drawn anew each time. With n 1 it is a constant, in the only form
-// that nft 1.0 can print within a key.
+// RandomField is a random number in [first, first+n), generated on each evaluation. With n = 1 it is a constant, in the
+// only form that nft 1.0 can print within a key.
 func RandomField(first, n uint32) Field {
 	return Field{fmt.Sprintf("numgen random mod %d offset %d", n, first), typeNumber, []uint32{exprNumgen, unix.NFT_NG_RANDOM, n, first}, func(w *buffer, reg uint32) {
 		w.expr("numgen", func() {
@@ -77,7 +77,7 @@ func RandomField(first, n uint32) Field {
 	}}
 }
 
-// Is matches packets of which the field has these bytes.
+// Is matches packets in which the field equals value.
 func (f Field) Is(value ...byte) Match {
 	return Match{fmt.Sprintf("%s %#x", f.text, value), func(w *buffer) {
 		f.load(w, unix.NFT_REG_1)
@@ -85,7 +85,7 @@ func (f Field) Is(value ...byte) Match {
 	}}
 }
 
-// Key is what a rule looks for in a set.
+// Key is a concatenation of fields that a rule looks up in a set or map.
 type Key []Field
 
 func (k Key) String() string {
@@ -96,7 +96,7 @@ func (k Key) String() string {
 	return strings.Join(texts, " . ")
 }
 
-// datatype is the type of a set's keys or values, and their size in bytes.
+// datatype returns the nft type of the concatenation and its size in bytes.
 func (k Key) datatype() (typ, size uint32) {
 	for _, f := range k {
 		typ, size = typ<<6|uint32(f.typ), size+f.typ.size()
@@ -120,7 +120,8 @@ func (k Key) In(set string) Match {
 	}}
 }
 
-// Dispatch jumps to the chain that a map has for the key; without one the rule does not match.
+// Dispatch looks the key up in a verdict map and jumps to the resulting chain. The rule does not match if the key is
+// missing.
 func (k Key) Dispatch(set string) Match {
 	return Match{k.String() + " vmap @" + set, func(w *buffer) {
 		k.load(w)
@@ -128,7 +129,8 @@ func (k Key) Dispatch(set string) Match {
 	}}
 }
 
-// Remember has the key in a timed set for so long from now. Where the set is full the rule does not match.
+// Remember adds the key to a dynamic set with timeout d, or refreshes its timeout. The rule does not match if the set
+// is full.
 func (k Key) Remember(set string, d time.Duration) Match {
 	return Match{fmt.Sprintf("update @%s { %s timeout %s }", set, k, d), func(w *buffer) {
 		k.load(w)
@@ -141,7 +143,7 @@ func (k Key) Remember(set string, d time.Duration) Match {
 	}}
 }
 
-// Tuple is the key or the value of an element, field by field as the kernel has it.
+// Tuple is the key or value of a set element in the kernel's binary format.
 type Tuple []byte
 
 // Addr appends an address.
@@ -153,5 +155,5 @@ func (t Tuple) Protocol(p uint8) Tuple { return append(t, p, 0, 0, 0) }
 // Port appends a port.
 func (t Tuple) Port(p uint16) Tuple { return append(t, byte(p>>8), byte(p), 0, 0) }
 
-// Number appends what a RandomField gives.
+// Number appends a number in the format of a RandomField.
 func (t Tuple) Number(n uint32) Tuple { return native.AppendUint32(t, n) }

@@ -11,17 +11,17 @@ import (
 	"github.com/coreos/go-iptables/iptables"
 )
 
-// keepLegacy keeps the Tail in the table filter of before nf_tables, which netlink does not reach, if somebody has made
-// that table: the program would make it by looking.
-func (t Tail) keepLegacy() error {
-	names, _ := os.ReadFile("/proc/thread-self/net/" + t.Family.ip() + "_tables_names") // missing without the module
+// ensureLegacy installs the chain in the iptables-legacy filter table, which netlink cannot reach. It first checks in
+// /proc that the table exists, because running iptables-legacy would create it.
+func (t Tail) ensureLegacy() error {
+	names, _ := os.ReadFile("/proc/thread-self/net/" + t.Family.nftName() + "_tables_names") // absent if the module is not loaded
 	if !slices.Contains(strings.Fields(string(names)), "filter") {
 		return nil
 	}
-	program := t.Family.ip() + "tables-legacy"
+	program := t.Family.nftName() + "tables-legacy"
 	path, err := exec.LookPath(program)
 	if err != nil {
-		return nil // then no firewall of this host writes there
+		return nil // Without the binary, no firewall on this host uses the legacy table.
 	}
 	ipt, err := iptables.New(iptables.Path(path), iptables.Timeout(10))
 	if err == nil {
@@ -35,7 +35,7 @@ func (t Tail) keepLegacy() error {
 
 func (t Tail) writeLegacy(ipt *iptables.IPTables) error {
 	if len(t.Rules) > 0 {
-		if err := t.fillLegacy(ipt); err != nil {
+		if err := t.writeLegacyRules(ipt); err != nil {
 			return err
 		}
 	}
@@ -43,8 +43,8 @@ func (t Tail) writeLegacy(ipt *iptables.IPTables) error {
 	if err != nil {
 		return err
 	}
-	at, surplus := t.place(parseLegacy(lines), func(chain string) []kernelRule {
-		lines, _ := ipt.List("filter", chain) // no chain, but a target such as LOG
+	at, surplus := t.placeJump(parseLegacy(lines), func(chain string) []kernelRule {
+		lines, _ := ipt.List("filter", chain) // fails for a target such as LOG, which is not a chain
 		return parseLegacy(lines)
 	})
 	if at >= 0 {
@@ -66,8 +66,9 @@ func (t Tail) writeLegacy(ipt *iptables.IPTables) error {
 	return nil
 }
 
-// fillLegacy gives the chain its rules. There are no transactions: the new ones come before the old ones go.
-func (t Tail) fillLegacy(ipt *iptables.IPTables) error {
+// writeLegacyRules sets the chain's rules. There are no transactions, so it adds the new rules before deleting the old
+// ones.
+func (t Tail) writeLegacyRules(ipt *iptables.IPTables) error {
 	lines, err := ipt.List("filter", t.Chain)
 	if err != nil {
 		if err := ipt.NewChain("filter", t.Chain); err != nil {
@@ -75,11 +76,11 @@ func (t Tail) fillLegacy(ipt *iptables.IPTables) error {
 		}
 	}
 	old := len(parseLegacy(lines))
-	lacks := func(r Rule) bool {
-		is, err := ipt.Exists("filter", t.Chain, r.arguments()...)
-		return err != nil || !is
+	missing := func(r Rule) bool {
+		exists, err := ipt.Exists("filter", t.Chain, r.arguments()...)
+		return err != nil || !exists
 	}
-	if old == len(t.Rules) && !slices.ContainsFunc(t.Rules, lacks) {
+	if old == len(t.Rules) && !slices.ContainsFunc(t.Rules, missing) {
 		return nil
 	}
 	for _, r := range t.Rules {
@@ -95,11 +96,11 @@ func (t Tail) fillLegacy(ipt *iptables.IPTables) error {
 	return nil
 }
 
-// withModules names the matches that String leaves out.
+// withModules adds the -m options that Rule.String omits.
 var withModules = strings.NewReplacer("! --mark", "-m mark ! --mark", "--mark", "-m mark --mark",
 	"! --ctstate", "-m conntrack ! --ctstate", "--ctstate", "-m conntrack --ctstate")
 
-// arguments is a rule of a Tail for the program.
+// arguments returns the iptables command-line arguments for a rule of a TailChain.
 func (r Rule) arguments() []string {
 	comment := r.Comment
 	r.Comment = ""
@@ -110,7 +111,7 @@ func (r Rule) arguments() []string {
 	return args
 }
 
-// printedComment is what iptables -S prints of a comment.
+// printedComment matches a comment in the output of iptables -S.
 var printedComment = regexp.MustCompile(`-m comment --comment ("(?:[^"\\]|\\.)*"|\S+) `)
 
 // parseLegacy reads the lines of iptables -S CHAIN.
@@ -127,7 +128,7 @@ func parseLegacy(lines []string) (rules []kernelRule) {
 				verb, r.jump = Jump, w[j+1]
 			}
 			if j == 2 {
-				r.always = verb
+				r.unconditional = verb
 			}
 		}
 		rules = append(rules, r)

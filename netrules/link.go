@@ -2,21 +2,21 @@ package netrules
 
 import "golang.org/x/sys/unix"
 
-// AcrossBridge matches packets that go from one port of a bridge to another. The kernel shows these to rules of IP as
-// net.bridge.bridge-nf-call-iptables and -ip6tables say.
+// AcrossBridge matches packets forwarded between two ports of a bridge. IP rules see such packets only if
+// net.bridge.bridge-nf-call-iptables (or -ip6tables) is enabled.
 func AcrossBridge(name string) Match {
 	return Match{"iifname " + name + " oifname " + name, func(w *buffer) {
-		linkIs(w, unix.NFT_META_IIFNAME, name)
-		linkIs(w, unix.NFT_META_OIFNAME, name)
+		matchInterface(w, unix.NFT_META_IIFNAME, name)
+		matchInterface(w, unix.NFT_META_OIFNAME, name)
 	}}
 }
 
-// FromBridge matches packets that came by a port of a bridge.
+// FromBridge matches packets that arrived on a port of a bridge.
 func FromBridge(name string) Match {
-	return Match{"iifname " + name, func(w *buffer) { linkIs(w, unix.NFT_META_IIFNAME, name) }}
+	return Match{"iifname " + name, func(w *buffer) { matchInterface(w, unix.NFT_META_IIFNAME, name) }}
 }
 
-func linkIs(w *buffer, key uint32, name string) {
+func matchInterface(w *buffer, key uint32, name string) {
 	w.expr("meta", func() {
 		w.u32(unix.NFTA_META_DREG, unix.NFT_REG_1)
 		w.u32(unix.NFTA_META_KEY, key)
@@ -26,8 +26,8 @@ func linkIs(w *buffer, key uint32, name string) {
 	w.cmp(unix.NFT_CMP_EQ, padded)
 }
 
-// NeighbourDiscovery matches what IPv6 has in the place of ARP: solicitations and advertisements of neighbours that have
-// passed no router (RFC 4861, 7.1).
+// NeighbourDiscovery matches IPv6 neighbor solicitations and advertisements that have not crossed a router (RFC 4861,
+// 7.1).
 func NeighbourDiscovery() Match {
 	return Match{"icmpv6 type 135-136 ip6 hoplimit 255", func(w *buffer) {
 		byteAt := func(header, offset uint32) {
@@ -51,13 +51,13 @@ func NeighbourDiscovery() Match {
 	}}
 }
 
-// AddrNotIn matches packets whose destination, or source, is in no element of a set.
+// AddrNotIn matches packets whose source address (or destination address, if dst is true) is not in a set.
 func AddrNotIn(f Family, dst bool, set string) Match {
 	name := " saddr"
 	if dst {
 		name = " daddr"
 	}
-	return Match{f.ip() + name + " != @" + set, func(w *buffer) {
+	return Match{f.nftName() + name + " != @" + set, func(w *buffer) {
 		loadAddr(w, f, dst)
 		lookup(w, set, false, true)
 	}}

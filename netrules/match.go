@@ -7,24 +7,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Match is one condition, or one step, of a rule in a Table. Steps that load a value leave it for the next that
-// compares; a packet for which a value cannot be had does not match.
+// Match is one condition or statement of a rule in a Table. If a value that it needs cannot be loaded for a packet, the
+// rule does not match.
 type Match struct {
-	text string
-	put  func(*buffer)
+	text   string
+	encode func(*buffer)
 }
 
-// String is the match as nft spells it, more or less.
+// String returns the match in approximate nft syntax.
 func (m Match) String() string { return m.text }
 
-// reg32 is the number of the first register of four bytes; the next ones follow it (NFT_REG32_00).
+// reg32 is NFT_REG32_00, the first of the consecutively numbered 32-bit registers.
 const reg32 = 8
 
 // The keys of connection tracking that rules read (enum nft_ct_keys).
 const (
 	ctState    = 0
 	ctProtocol = 10
-	ctSource   = 19 // NFT_CT_SRC_IP; IPv6's is two more
+	ctSource   = 19 // NFT_CT_SRC_IP; add 2 for NFT_CT_SRC_IP6
 	ctPort     = 11 // NFT_CT_PROTO_SRC
 )
 
@@ -33,8 +33,8 @@ type Direction uint8
 
 // The directions of enum ip_conntrack_dir.
 const (
-	Original Direction = 0 // as it was asked for: before its destination was translated
-	Reply    Direction = 1 // as it is answered: its source is whoever answers
+	Original Direction = 0 // client to server, before DNAT
+	Reply    Direction = 1 // server to client; the source is the real server, after DNAT
 )
 
 func ctLoad(w *buffer, key, reg uint32, dir int) {
@@ -55,14 +55,14 @@ func ctAddr(w *buffer, f Family, d Direction, reg uint32) {
 	ctLoad(w, key, reg, int(d))
 }
 
-func (f Family) ip() string {
+func (f Family) nftName() string {
 	if f == IPv6 {
 		return "ip6"
 	}
 	return "ip"
 }
 
-// size is an address's, in bytes.
+// size returns the length of an address in bytes.
 func (f Family) size() uint32 {
 	if f == IPv6 {
 		return 16
@@ -83,34 +83,35 @@ func lookup(w *buffer, set string, verdict, not bool) {
 	})
 }
 
-// FlowSourceIn matches connections of which the source of a direction is in a set of addresses.
+// FlowSourceIn matches connections whose source address in direction d is in a set.
 func FlowSourceIn(f Family, d Direction, set string) Match {
-	return Match{fmt.Sprintf("ct %s %s saddr @%s", dirName(d), f.ip(), set), func(w *buffer) {
+	return Match{fmt.Sprintf("ct %s %s saddr @%s", dirName(d), f.nftName(), set), func(w *buffer) {
 		ctAddr(w, f, d, reg32)
 		lookup(w, set, false, false)
 	}}
 }
 
-// FlowSourceMap takes the verdict that a map has for the source of a direction; without one the rule does not match.
+// FlowSourceMap looks up the connection's source address in direction d in a verdict map. The rule does not match if
+// the address is missing.
 func FlowSourceMap(f Family, d Direction, set string) Match {
-	return Match{fmt.Sprintf("ct %s %s saddr vmap @%s", dirName(d), f.ip(), set), func(w *buffer) {
+	return Match{fmt.Sprintf("ct %s %s saddr vmap @%s", dirName(d), f.nftName(), set), func(w *buffer) {
 		ctAddr(w, f, d, reg32)
 		lookup(w, set, true, false)
 	}}
 }
 
-// FlowEndsIn matches connections whose source and answering address are together in a set of pairs.
+// FlowEndsIn matches connections whose pair of client address and server address (after DNAT) is in a set.
 func FlowEndsIn(f Family, set string) Match {
-	return Match{fmt.Sprintf("ct original %s saddr . ct reply %s saddr @%s", f.ip(), f.ip(), set), func(w *buffer) {
+	return Match{fmt.Sprintf("ct original %s saddr . ct reply %s saddr @%s", f.nftName(), f.nftName(), set), func(w *buffer) {
 		ctAddr(w, f, Original, reg32)
 		ctAddr(w, f, Reply, reg32+f.size()/4)
 		lookup(w, set, false, false)
 	}}
 }
 
-// ServedAtIn matches connections whose answering address, protocol and port are together in a set.
+// ServedAtIn matches connections whose tuple of server address, protocol and port (after DNAT) is in a set.
 func ServedAtIn(f Family, set string) Match {
-	return Match{fmt.Sprintf("ct reply %s saddr . ct protocol . ct reply proto-src @%s", f.ip(), set), func(w *buffer) {
+	return Match{fmt.Sprintf("ct reply %s saddr . ct protocol . ct reply proto-src @%s", f.nftName(), set), func(w *buffer) {
 		ctAddr(w, f, Reply, reg32)
 		ctLoad(w, ctProtocol, reg32+f.size()/4, int(Original))
 		ctLoad(w, ctPort, reg32+f.size()/4+1, int(Reply))
@@ -118,7 +119,7 @@ func ServedAtIn(f Family, set string) Match {
 	}}
 }
 
-// FlowProtocol matches connections of a protocol. An ICMP error belongs to the connection that it is about.
+// FlowProtocol matches connections of a protocol. An ICMP error counts as part of the connection that caused it.
 func FlowProtocol(p uint8) Match {
 	return Match{"ct protocol " + protoName(p), func(w *buffer) {
 		ctLoad(w, ctProtocol, unix.NFT_REG_1, int(Original))
@@ -126,7 +127,7 @@ func FlowProtocol(p uint8) Match {
 	}}
 }
 
-// ServedPort matches connections that are answered from a port between first and last.
+// ServedPort matches connections whose server port (after DNAT) is between first and last, inclusive.
 func ServedPort(first, last uint16) Match {
 	text := fmt.Sprintf("ct reply proto-src %d", first)
 	if last != first {
@@ -143,7 +144,7 @@ func ServedPort(first, last uint16) Match {
 	}}
 }
 
-// Untracked matches packets that belong to no connection that the kernel knows: invalid ones and those exempt.
+// Untracked matches packets whose conntrack state is invalid or untracked.
 func Untracked() Match {
 	return Match{"ct state invalid,untracked", func(w *buffer) {
 		ctLoad(w, ctState, unix.NFT_REG_1, -1)
@@ -162,13 +163,13 @@ func Untracked() Match {
 	}}
 }
 
-// AddrMap takes the verdict that a map has for the packet's own source or destination.
+// AddrMap looks up the packet's source address (or destination address, if dst is true) in a verdict map.
 func AddrMap(f Family, dst bool, set string) Match {
 	name := "saddr"
 	if dst {
 		name = "daddr"
 	}
-	return Match{fmt.Sprintf("%s %s vmap @%s", f.ip(), name, set), func(w *buffer) {
+	return Match{fmt.Sprintf("%s %s vmap @%s", f.nftName(), name, set), func(w *buffer) {
 		loadAddr(w, f, dst)
 		lookup(w, set, true, false)
 	}}
@@ -192,46 +193,46 @@ func loadAddr(w *buffer, f Family, dst bool) {
 
 // From matches packets whose source is in a prefix.
 func From(f Family, p netip.Prefix) Match {
-	return Match{f.ip() + " saddr " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, false) }}
+	return Match{f.nftName() + " saddr " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, false) }}
 }
 
 // FromOutside matches packets whose source is not in a prefix.
 func FromOutside(f Family, p netip.Prefix) Match {
-	return Match{f.ip() + " saddr != " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, true) }}
+	return Match{f.nftName() + " saddr != " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, true) }}
 }
 
 // Toward matches packets whose destination is in a prefix.
 func Toward(f Family, p netip.Prefix) Match {
-	return Match{f.ip() + " daddr " + p.Masked().String(), func(w *buffer) { w.addr(f, true, p, false) }}
+	return Match{f.nftName() + " daddr " + p.Masked().String(), func(w *buffer) { w.addr(f, true, p, false) }}
 }
 
-// NotTo matches packets whose destination is in no element of a set.
+// NotTo matches packets whose destination address is not in a set.
 func NotTo(f Family, set string) Match {
-	return Match{f.ip() + " daddr != @" + set, func(w *buffer) {
+	return Match{f.nftName() + " daddr != @" + set, func(w *buffer) {
 		loadAddr(w, f, true)
 		lookup(w, set, false, true)
 	}}
 }
 
 // FromThisHost matches packets whose source is an address of this machine.
-func FromThisHost() Match { return thisHost("saddr", unix.NFTA_FIB_F_SADDR) }
+func FromThisHost() Match { return matchLocalAddress("saddr", unix.NFTA_FIB_F_SADDR) }
 
 // ToThisHost matches packets whose destination is an address of this machine.
-func ToThisHost() Match { return thisHost("daddr", unix.NFTA_FIB_F_DADDR) }
+func ToThisHost() Match { return matchLocalAddress("daddr", unix.NFTA_FIB_F_DADDR) }
 
-func thisHost(name string, by uint32) Match {
+func matchLocalAddress(name string, flags uint32) Match {
 	return Match{"fib " + name + " type local", func(w *buffer) {
 		const resultType, local = 3, 2 // NFT_FIB_RESULT_ADDRTYPE, RTN_LOCAL
 		w.expr("fib", func() {
 			w.u32(1, unix.NFT_REG_1) // NFTA_FIB_DREG
 			w.u32(2, resultType)     // NFTA_FIB_RESULT
-			w.u32(3, by)             // NFTA_FIB_FLAGS
+			w.u32(3, flags)          // NFTA_FIB_FLAGS
 		})
 		w.cmp(unix.NFT_CMP_EQ, native.AppendUint32(nil, local))
 	}}
 }
 
-// Count counts the packets that come to it.
+// Count adds a packet and byte counter to the rule.
 func Count() Match {
 	return Match{"counter", func(w *buffer) {
 		w.expr("counter", func() {
@@ -248,7 +249,7 @@ func Verdict(v Verb, chain string) Match {
 	return Match{text, func(w *buffer) { w.verdict(code, chain) }}
 }
 
-// MasqueradeFully gives a packet the address of the link that it leaves by, and a random port.
+// MasqueradeFully rewrites the source to the outgoing interface's address and a fully random port.
 func MasqueradeFully() Match {
 	return Match{"masquerade fully-random", func(w *buffer) {
 		const fullyRandom = 1 << 4 // NF_NAT_RANGE_PROTO_RANDOM_FULLY

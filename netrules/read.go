@@ -7,29 +7,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel is what the tables hold, as far as a Writer cares.
-type kernel struct {
+// kernelState is the part of the kernel's rule set that a Writer reads.
+type kernelState struct {
 	generation uint32
 	tables     map[string]bool
 	chains     map[chainKey]*kernelChain
 }
 
 type kernelChain struct {
-	base   bool // hooked
-	accept bool // its policy
+	base   bool // the chain is attached to a hook
+	accept bool // the chain's policy is ACCEPT
 	rules  []kernelRule
 }
 
 type kernelRule struct {
-	handle uint64
-	print  fingerprint // zero: not ours
-	jump   string      // the chain it jumps to
-	always Verb        // what it does with every packet, if so; only where one chain was read
+	handle        uint64
+	hash          fingerprint // zero for another program's rule
+	jump          string      // the chain it jumps to
+	unconditional Verb        // the verdict of a rule without conditions; not set by a full read
 }
 
-// list is a dump that goes on while others write. The kernel flags a dump when any table changes, so a long one might never
-// end unflagged. If the change was to the listed table, objects may be missing or come twice; the generation has moved
-// then, and the next read puts that right.
+// list dumps objects and ignores interruptions. The kernel flags a dump as interrupted when any table changes, so a
+// long dump might otherwise never succeed. If the listed table changed, objects may be missing or duplicated. The
+// generation has then advanced, and the next read corrects the result.
 func (w *Writer) list(msg uint16, attrs []byte, f func([]byte)) error {
 	if err := w.c.dump(msg, w.family, attrs, f); !errors.Is(err, errInterrupted) {
 		return err
@@ -38,14 +38,14 @@ func (w *Writer) list(msg uint16, attrs []byte, f func([]byte)) error {
 }
 
 // read lists tables nat and filter.
-func (w *Writer) read() (*kernel, error) {
-	k := &kernel{tables: map[string]bool{}, chains: map[chainKey]*kernelChain{}}
+func (w *Writer) read() (*kernelState, error) {
+	k := &kernelState{tables: map[string]bool{}, chains: map[chainKey]*kernelChain{}}
 	var err error
 	if k.generation, err = w.c.generation(); err != nil {
 		return nil, err
 	}
 	err = w.list(unix.NFT_MSG_GETTABLE, nil, func(b []byte) {
-		attributes(b, func(typ uint16, data []byte) {
+		forEachAttribute(b, func(typ uint16, data []byte) {
 			if typ == unix.NFTA_TABLE_NAME {
 				k.tables[cstring(data)] = true
 			}
@@ -57,7 +57,7 @@ func (w *Writer) read() (*kernel, error) {
 	err = w.list(unix.NFT_MSG_GETCHAIN, nil, func(b []byte) {
 		var key chainKey
 		c := &kernelChain{accept: true}
-		attributes(b, func(typ uint16, data []byte) {
+		forEachAttribute(b, func(typ uint16, data []byte) {
 			switch typ {
 			case unix.NFTA_CHAIN_TABLE:
 				key.table = cstring(data)
@@ -94,10 +94,10 @@ func (w *Writer) read() (*kernel, error) {
 	return k, nil
 }
 
-func (k *kernel) addRule(key chainKey, r kernelRule) {
+func (k *kernelState) addRule(key chainKey, r kernelRule) {
 	c := k.chains[key]
-	if c == nil { // chains are listed for all tables together, so a change of another table can hide one
-		_, base := hooks[key]
+	if c == nil { // One dump lists the chains of all tables, so a change to another table can make it skip a chain.
+		_, base := builtinChains[key]
 		c = &kernelChain{base: base}
 		k.chains[key] = c
 	}
@@ -105,48 +105,48 @@ func (k *kernel) addRule(key chainKey, r kernelRule) {
 }
 
 func parseRule(b []byte) (key chainKey, r kernelRule) {
-	attributes(b, func(typ uint16, data []byte) {
+	forEachAttribute(b, func(typ uint16, data []byte) {
 		switch typ {
 		case unix.NFTA_RULE_TABLE:
 			key.table = cstring(data)
 		case unix.NFTA_RULE_CHAIN:
 			key.name = cstring(data)
 		case unix.NFTA_RULE_HANDLE:
-			r.handle = handleOf(data)
+			r.handle = parseHandle(data)
 		case unix.NFTA_RULE_USERDATA:
-			r.print, _ = printOf(data)
+			r.hash, _ = parseFingerprint(data)
 		case unix.NFTA_RULE_EXPRESSIONS:
-			r.jump = jumpOf(data)
+			r.jump = jumpTarget(data)
 		}
 	})
 	return key, r
 }
 
-func handleOf(data []byte) uint64 {
+func parseHandle(data []byte) uint64 {
 	if len(data) != 8 {
 		return 0
 	}
 	return binary.BigEndian.Uint64(data)
 }
 
-// jumpOf finds the chain that a rule's verdict names.
-func jumpOf(exprs []byte) (chain string) {
-	attributes(exprs, func(_ uint16, elem []byte) {
+// jumpTarget returns the chain that a rule jumps to, if any.
+func jumpTarget(exprs []byte) (chain string) {
+	forEachAttribute(exprs, func(_ uint16, elem []byte) {
 		var name string
-		attributes(elem, func(typ uint16, data []byte) {
+		forEachAttribute(elem, func(typ uint16, data []byte) {
 			switch {
 			case typ == unix.NFTA_EXPR_NAME:
 				name = cstring(data)
 			case typ == unix.NFTA_EXPR_DATA && name == "immediate":
-				attributes(data, func(typ uint16, data []byte) {
+				forEachAttribute(data, func(typ uint16, data []byte) {
 					if typ != unix.NFTA_IMMEDIATE_DATA {
 						return
 					}
-					attributes(data, func(typ uint16, data []byte) {
+					forEachAttribute(data, func(typ uint16, data []byte) {
 						if typ != unix.NFTA_DATA_VERDICT {
 							return
 						}
-						attributes(data, func(typ uint16, data []byte) {
+						forEachAttribute(data, func(typ uint16, data []byte) {
 							if typ == unix.NFTA_VERDICT_CHAIN {
 								chain = cstring(data)
 							}

@@ -33,8 +33,8 @@ type MarkMatch struct {
 	Not         bool
 }
 
-// Recent is the recent match: Set remembers the source address in the list Name; otherwise it matches sources that
-// the list saw in the last Seconds, forgetting older ones.
+// Recent is the iptables "recent" match. With Set, it records the source address in the list Name. Otherwise it matches
+// sources recorded in the last Seconds, and removes older entries.
 type Recent struct {
 	Name    string // at most 199 bytes
 	Seconds uint32
@@ -45,7 +45,7 @@ type Recent struct {
 // the packet's source ("src") or destination ("dst").
 type SetMatch struct {
 	Name  string
-	Index uint16 // the kernel's number of the set
+	Index uint16 // the kernel's index of the set
 	Dirs  []string
 	Not   bool
 }
@@ -53,7 +53,7 @@ type SetMatch struct {
 // Verb is what a rule does with a packet it matches.
 type Verb uint8
 
-// The verbs.
+// The supported verdicts and targets.
 const (
 	Jump Verb = iota + 1 // to Action.Chain
 	Accept
@@ -74,14 +74,14 @@ type Action struct {
 	Mark  uint32
 }
 
-// Rule is one rule: everything set must match. The zero value of a field matches everything.
+// Rule is an iptables rule. A packet must match every field that is set.
 type Rule struct {
 	Src, Dst  netip.Prefix
 	NotSrc    bool  // Src must not match
 	Proto     uint8 // IPPROTO_TCP, UDP or SCTP
 	DPort     uint16
 	SrcLocal  bool // the source is an address of this machine
-	DstLocal  bool // so is the destination
+	DstLocal  bool // the destination is an address of this machine
 	Mark      *MarkMatch
 	CTState   CTState
 	NotState  bool // CTState must not match

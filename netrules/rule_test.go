@@ -6,27 +6,27 @@ import (
 	"testing"
 )
 
-func TestFingerprintsSurviveUserData(t *testing.T) {
+func TestFingerprint_UserDataRoundTrip(t *testing.T) {
 	for _, comment := range []string{"", "default/web:http cluster IP", strings.Repeat("long ", 80)} {
 		r := Rule{Comment: comment, Do: Action{Verb: Accept}}
 		e := r.encode(IPv4)
-		b := userData(comment, e.print)
-		if most := len(userData("", e.print)) + 2 + MaxComment + 1; len(b) > most {
-			t.Errorf("a comment of %d bytes makes user data of %d, nft reads back %d", len(comment), len(b), most)
+		b := userData(comment, e.hash)
+		if limit := len(userData("", e.hash)) + 2 + MaxComment + 1; len(b) > limit {
+			t.Errorf("comment of %d bytes: got %d bytes of user data, want at most %d", len(comment), len(b), limit)
 		}
-		if got, ok := printOf(b); !ok || got != e.print {
-			t.Errorf("comment of %d bytes: fingerprint %x read back as %x, %v", len(comment), e.print, got, ok)
+		if got, ok := parseFingerprint(b); !ok || got != e.hash {
+			t.Errorf("comment of %d bytes: fingerprint %x read back as %x, %v", len(comment), e.hash, got, ok)
 		}
 	}
 	for _, foreign := range [][]byte{nil, {0}, {0, 3, 'a', 'b', 0}, {udataFingerprint, 200, 1}, {udataFingerprint, 3, 1, 2, 3}} {
-		if _, ok := printOf(foreign); ok {
-			t.Errorf("user data %v of someone else's rule is taken for ours", foreign)
+		if _, ok := parseFingerprint(foreign); ok {
+			t.Errorf("foreign user data %v: got a fingerprint, want none", foreign)
 		}
 	}
 }
 
-// Whatever makes two rules different makes their fingerprints different: Sync would not see the change otherwise.
-func TestFingerprintsTellRulesApart(t *testing.T) {
+// Different rules must have different fingerprints, or Sync would miss a change.
+func TestFingerprint_UniquePerRule(t *testing.T) {
 	p := netip.MustParsePrefix
 	rules := []Rule{
 		{}, {Src: p("10.0.0.0/8")}, {Src: p("10.0.0.0/8"), NotSrc: true}, {Src: p("10.0.0.0/9")}, {Dst: p("10.0.0.0/8")},
@@ -42,12 +42,12 @@ func TestFingerprintsTellRulesApart(t *testing.T) {
 	}
 	seen := map[fingerprint]string{}
 	for i := range rules {
-		for range 2 { // and the same rule has the same one
+		for range 2 { // Encoding a rule again must give the same fingerprint.
 			e := rules[i].encode(IPv4)
-			if was, ok := seen[e.print]; ok && was != rules[i].String() {
-				t.Errorf("%q and %q have one fingerprint", was, rules[i])
+			if was, ok := seen[e.hash]; ok && was != rules[i].String() {
+				t.Errorf("%q and %q have the same fingerprint, want different ones", was, rules[i])
 			}
-			seen[e.print] = rules[i].String()
+			seen[e.hash] = rules[i].String()
 		}
 	}
 	if len(seen) != len(rules) {
@@ -55,7 +55,7 @@ func TestFingerprintsTellRulesApart(t *testing.T) {
 	}
 }
 
-func TestMessagesSpeakIptables(t *testing.T) {
+func TestOpString_IptablesSyntax(t *testing.T) {
 	r := Rule{Dst: netip.MustParsePrefix("10.96.0.10/32"), Proto: 6, DPort: 80, Comment: "a b", Do: Action{Verb: Jump, Chain: "KUBE-SVC-A"}}
 	o := op{verb: opInsert, key: chainKey{"nat", "KUBE-SERVICES"}, text: r.String}
 	if got, want := o.String(), `-t nat -I KUBE-SERVICES -d 10.96.0.10/32 -p tcp --dport 80 --comment "a b" -j KUBE-SVC-A`; got != want {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Hook is where a chain of a Table is called from.
+// Hook attaches a base chain to a netfilter hook.
 type Hook struct {
 	Type     string // filter or nat
 	Hook     uint32 // NF_INET_*
@@ -41,16 +41,16 @@ func (r TableRule) String() string {
 	return strings.Join(w, " ")
 }
 
-// TableChain is a chain of a Table. Packets that a hooked chain does not judge pass.
+// TableChain is a chain of a Table. A base chain has the policy accept.
 type TableChain struct {
-	Hook  *Hook // nil: only jumped to
+	Hook  *Hook // nil for a regular chain
 	Rules []TableRule
 }
 
 // Datatype tells nft how to print a part of a key (enum nft_datatypes).
 type Datatype uint32
 
-// The parts that keys have. Each takes a multiple of four bytes.
+// The types of key components. Each is padded to a multiple of four bytes.
 const (
 	TypeIPv4     Datatype = 7
 	TypeIPv6     Datatype = 8
@@ -65,44 +65,44 @@ func (d Datatype) size() uint32 {
 	return 4
 }
 
-// Set is a set, or a map from keys to chains. Treat one that was given to a Table as immutable, but for Put: a Table
-// compares only Sets that are not the same pointer.
+// Set is an nftables set or verdict map. After passing it to a Table, modify it only with Put: a Table skips the
+// comparison when it gets the same pointer again.
 type Set struct {
 	Key      []Datatype
-	Interval bool // elements are First to Last
-	Verdicts bool // elements lead to a chain
-	// Elements by key: "" of a plain set, the chain that a map jumps to, of an interval the last key in it.
+	Interval bool // elements are ranges
+	Verdicts bool // elements map to chains
+	// Elements maps each key to "" in a plain set, to the target chain in a verdict map, and to the inclusive end of
+	// the range in an interval set.
 	Elements map[string]string
 
-	edited map[string]bool // by Put, since it was written: whether a key came or went
+	edited map[string]bool // keys that Put added (true) or removed (false) since the last write
 }
 
-func (s *Set) alike(o *Set) bool {
+func (s *Set) sameType(o *Set) bool {
 	return s.Interval == o.Interval && s.Verdicts == o.Verdicts && slices.Equal(s.Key, o.Key)
 }
 
-// Content is all that a Table holds. Names are of letters, digits and "/-_.", at most 250 bytes.
+// Content is the desired state of a Table. Names consist of letters, digits and "/-_.", and have at most 250 bytes.
 type Content struct {
 	Sets   map[string]*Set
 	Chains map[string]TableChain
 }
 
-// Table keeps one table of nf_tables' own form, in which nobody else has a hand. `nft list table` prints it. A Table
-// serves one caller at a time.
+// Table manages one native nftables table, which it owns exclusively. It is not safe for concurrent use.
 type Table struct {
 	c      *conn
 	family Family
 	name   string
 
-	have   *written // nil: what the kernel holds is not known
-	handle uint64   // of the table in the kernel
+	applied *appliedState // nil if the kernel's state is unknown
+	handle  uint64        // the kernel's handle of the table
 }
 
-// written is what a Table put into the kernel.
-type written struct {
-	sets   map[string]*Set
-	chains map[string][][]byte // the rules, encoded
-	hooked []string
+// appliedState is the content that a Table last wrote to the kernel.
+type appliedState struct {
+	sets       map[string]*Set
+	chains     map[string][][]byte // the rules, encoded
+	baseChains []string
 }
 
 // OpenTable makes a Table for the network namespace of the calling thread. Nothing is written before Apply.
@@ -117,42 +117,42 @@ func OpenTable(f Family, name string) (*Table, error) {
 // Close closes the socket; the rules stay.
 func (t *Table) Close() error { return t.c.close() }
 
-// Apply makes the table hold this content, in one transaction: what differs from the last call, or, where that is not
-// known, all of it anew. After an error nothing has changed.
+// Apply sets the table's content in one transaction. It writes the difference from the last call, or recreates the
+// table if the kernel's state is unknown. After an error nothing has changed.
 func (t *Table) Apply(ctx context.Context, want Content) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	err := t.apply(want)
-	if err != nil && t.have != nil { // somebody else may have had a hand in it
-		t.have = nil
+	if err != nil && t.applied != nil { // Another program may have modified the table.
+		t.applied = nil
 		err = t.apply(want)
 	}
 	if err != nil {
-		t.have = nil
-		return fmt.Errorf("write nf_tables table %s %s: %w", t.family.ip(), t.name, err)
+		t.applied = nil
+		return fmt.Errorf("write nf_tables table %s %s: %w", t.family.nftName(), t.name, err)
 	}
 	return nil
 }
 
 func (t *Table) apply(want Content) error {
 	tx := t.c.begin(0)
-	have := t.have
+	have := t.applied
 	if have == nil {
-		t.table(tx, unix.NFT_MSG_NEWTABLE)
-		t.table(tx, unix.NFT_MSG_DELTABLE) // made first: deleting what is not there would fail the transaction
-		t.table(tx, unix.NFT_MSG_NEWTABLE)
-		have = &written{}
+		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
+		t.tableOp(tx, unix.NFT_MSG_DELTABLE) // created first, because deleting a missing table fails the transaction
+		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
+		have = &appliedState{}
 	}
-	next := &written{sets: want.Sets, chains: map[string][][]byte{}}
-	anew := map[string]bool{} // sets of another kind than before
+	next := &appliedState{sets: want.Sets, chains: map[string][][]byte{}}
+	retyped := map[string]bool{} // sets whose type has changed
 	for name, s := range want.Sets {
-		if was := have.sets[name]; was != nil && !was.alike(s) {
-			anew[name] = true
+		if previous := have.sets[name]; previous != nil && !previous.sameType(s) {
+			retyped[name] = true
 		}
 	}
-	if len(anew) > 0 { // rules refer to them: not worth an order of its own
-		t.have = nil
+	if len(retyped) > 0 { // Rules refer to these sets, so it is simplest to recreate the table.
+		t.applied = nil
 		return t.apply(want)
 	}
 	for _, name := range slices.Sorted(maps.Keys(want.Sets)) {
@@ -165,9 +165,9 @@ func (t *Table) apply(want Content) error {
 			t.newChain(tx, name, want.Chains[name].Hook)
 		}
 	}
-	for name, s := range want.Sets { // before the rules that look into them: those who are allowed stay so
+	for name, s := range want.Sets { // Fill sets before the rules that use them, so that allowed traffic stays allowed.
 		if !s.Verdicts {
-			t.change(tx, name, have.sets[name], s)
+			t.updateSet(tx, name, have.sets[name], s)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want.Chains)) {
@@ -178,11 +178,11 @@ func (t *Table) apply(want Content) error {
 		}
 		next.chains[name] = enc
 		if c.Hook != nil {
-			next.hooked = append(next.hooked, name)
+			next.baseChains = append(next.baseChains, name)
 		}
-		if was := have.chains[name]; slices.EqualFunc(was, enc, bytes.Equal) {
+		if previous := have.chains[name]; slices.EqualFunc(previous, enc, bytes.Equal) {
 			continue
-		} else if len(was) > 0 {
+		} else if len(previous) > 0 {
 			t.flush(tx, name)
 		}
 		for i := range enc {
@@ -195,101 +195,101 @@ func (t *Table) apply(want Content) error {
 	}
 	for name, s := range want.Sets {
 		if s.Verdicts {
-			t.change(tx, name, have.sets[name], s)
+			t.updateSet(tx, name, have.sets[name], s)
 		}
 	}
-	// Whatever is left of a chain refers to others: all are emptied before the first one goes.
-	var gone []string
+	// Obsolete chains can refer to each other, so flush them all before deleting any.
+	var obsoleteChains []string
 	for _, name := range slices.Sorted(maps.Keys(have.chains)) {
 		if _, ok := want.Chains[name]; !ok {
-			gone = append(gone, name)
+			obsoleteChains = append(obsoleteChains, name)
 			if len(have.chains[name]) > 0 {
 				t.flush(tx, name)
 			}
 		}
 	}
-	var goneSets []string
+	var obsoleteSets []string
 	for _, name := range slices.Sorted(maps.Keys(have.sets)) {
 		if want.Sets[name] == nil {
-			goneSets = append(goneSets, name)
+			obsoleteSets = append(obsoleteSets, name)
 		}
 	}
-	for _, name := range goneSets { // maps refer to chains
+	for _, name := range obsoleteSets { // Delete maps first, because they refer to chains.
 		t.c.op(tx, unix.NFT_MSG_DELSET, 0, t.family, "", func() string { return "delete set " + name }, func(b *buffer) {
 			b.str(unix.NFTA_SET_TABLE, t.name)
 			b.str(unix.NFTA_SET_NAME, name)
 		})
 	}
-	for _, name := range gone {
+	for _, name := range obsoleteChains {
 		t.c.op(tx, unix.NFT_MSG_DELCHAIN, 0, t.family, "", func() string { return "delete chain " + name }, func(b *buffer) {
 			b.str(unix.NFTA_CHAIN_TABLE, t.name)
 			b.str(unix.NFTA_CHAIN_NAME, name)
 		})
 	}
-	if len(tx.what) == 0 {
+	if len(tx.descriptions) == 0 {
 		return nil
 	}
 	if err := t.c.commit(tx, func(uint32, []byte) {}); err != nil {
-		return refusals(err)
+		return asOpErrors(err)
 	}
-	if t.have == nil {
-		h, err := t.find()
+	if t.applied == nil {
+		h, err := t.lookupHandle()
 		if err != nil {
 			return err
 		}
 		t.handle = h
 	}
-	t.have = next
+	t.applied = next
 	return nil
 }
 
-// Intact says whether the table is still the one that Apply wrote: tools that load a rule set begin by removing all
-// there is. The next Apply writes all of it if not.
+// Intact reports whether the kernel still has the table that Apply wrote. Firewall tools often flush the whole rule set
+// before they load theirs. If the table is not intact, the next Apply recreates it.
 func (t *Table) Intact() (bool, error) {
-	if t.have == nil {
+	if t.applied == nil {
 		return true, nil
 	}
-	h, err := t.find()
+	h, err := t.lookupHandle()
 	if err != nil {
-		return false, fmt.Errorf("look for nf_tables table %s: %w", t.name, err)
+		return false, fmt.Errorf("look up nf_tables table %s: %w", t.name, err)
 	}
 	if h != t.handle {
-		t.have = nil
+		t.applied = nil
 		return false, nil
 	}
-	for _, name := range t.have.hooked { // a table that is flushed keeps its handle
-		rules, err := t.c.rulesOf(t.family, chainKey{t.name, name})
+	for _, name := range t.applied.baseChains { // A flushed table keeps its handle, so count the rules too.
+		rules, err := t.c.listRules(t.family, chainKey{t.name, name})
 		if errors.Is(err, errInterrupted) {
 			return t.Intact()
 		}
 		if err != nil {
 			return false, fmt.Errorf("list chain %s of nf_tables table %s: %w", name, t.name, err)
 		}
-		if len(rules) != len(t.have.chains[name]) {
-			t.have = nil
+		if len(rules) != len(t.applied.chains[name]) {
+			t.applied = nil
 			return false, nil
 		}
 	}
 	return true, nil
 }
 
-// Exists says whether the kernel has a table of this name, whoever wrote it.
+// Exists reports whether the kernel has a table of this name, regardless of who created it.
 func (t *Table) Exists() (bool, error) {
-	h, err := t.find()
+	h, err := t.lookupHandle()
 	if err != nil {
-		return false, fmt.Errorf("look for nf_tables table %s: %w", t.name, err)
+		return false, fmt.Errorf("look up nf_tables table %s: %w", t.name, err)
 	}
 	return h != 0, nil
 }
 
-// Delete removes the table, whoever wrote it. One that is not there is no error.
+// Delete removes the table, regardless of who created it. A missing table is not an error.
 func (t *Table) Delete() error {
-	t.have = nil
-	h, err := t.find()
+	t.applied = nil
+	h, err := t.lookupHandle()
 	if err == nil && h != 0 {
 		tx := t.c.begin(0)
-		t.table(tx, unix.NFT_MSG_NEWTABLE)
-		t.table(tx, unix.NFT_MSG_DELTABLE)
+		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
+		t.tableOp(tx, unix.NFT_MSG_DELTABLE)
 		err = t.c.commit(tx, func(uint32, []byte) {})
 	}
 	if err != nil {
@@ -298,17 +298,17 @@ func (t *Table) Delete() error {
 	return nil
 }
 
-// find returns the table's handle, 0 where there is none.
-func (t *Table) find() (handle uint64, err error) {
+// lookupHandle returns the table's handle, or 0 if the table does not exist.
+func (t *Table) lookupHandle() (handle uint64, err error) {
 	err = t.c.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
 		var name string
 		var h uint64
-		attributes(b, func(typ uint16, data []byte) {
+		forEachAttribute(b, func(typ uint16, data []byte) {
 			switch typ {
 			case unix.NFTA_TABLE_NAME:
 				name = cstring(data)
 			case 4: // NFTA_TABLE_HANDLE
-				h = handleOf(data)
+				h = parseHandle(data)
 			}
 		})
 		if name == t.name {
@@ -316,12 +316,12 @@ func (t *Table) find() (handle uint64, err error) {
 		}
 	})
 	if errors.Is(err, errInterrupted) {
-		return t.find()
+		return t.lookupHandle()
 	}
 	return handle, err
 }
 
-func (t *Table) table(tx *transaction, msg uint16) {
+func (t *Table) tableOp(tx *transaction, msg uint16) {
 	flags := uint16(0)
 	if msg == unix.NFT_MSG_NEWTABLE {
 		flags = unix.NLM_F_CREATE
@@ -371,19 +371,19 @@ func (t *Table) newSet(tx *transaction, name string, s *Set) {
 		b.u32(unix.NFTA_SET_FLAGS, flags)
 		b.u32(unix.NFTA_SET_KEY_TYPE, typ)
 		b.u32(unix.NFTA_SET_KEY_LEN, size)
-		b.u32(unix.NFTA_SET_ID, uint32(len(tx.what)+1))
+		b.u32(unix.NFTA_SET_ID, uint32(len(tx.descriptions)+1))
 	})
 }
 
-// change adds and removes what differs between two versions of a set.
-func (t *Table) change(tx *transaction, name string, was, now *Set) {
-	defer func() { now.edited = nil }() // after a transaction that fails, all is written anew
-	if was == now {
-		t.edit(tx, name, now)
+// updateSet adds and deletes the elements that differ between two versions of a set.
+func (t *Table) updateSet(tx *transaction, name string, previous, desired *Set) {
+	defer func() { desired.edited = nil }() // safe on failure too, because the table is then recreated
+	if previous == desired {
+		t.writeEdits(tx, name, desired)
 		return
 	}
-	if was == nil {
-		was = &Set{}
+	if previous == nil {
+		previous = &Set{}
 	}
 	missing := func(in, of *Set) []string {
 		var out []string
@@ -395,27 +395,27 @@ func (t *Table) change(tx *transaction, name string, was, now *Set) {
 		slices.Sort(out)
 		return out
 	}
-	t.elements(tx, unix.NFT_MSG_DELSETELEM, name, was, missing(now, was))
-	t.elements(tx, unix.NFT_MSG_NEWSETELEM, name, now, missing(was, now))
+	t.writeElements(tx, unix.NFT_MSG_DELSETELEM, name, previous, missing(desired, previous))
+	t.writeElements(tx, unix.NFT_MSG_NEWSETELEM, name, desired, missing(previous, desired))
 }
 
-// elements adds or removes elements, as many in a message as an attribute may hold.
-func (t *Table) elements(tx *transaction, msg uint16, name string, s *Set, keys []string) {
+// writeElements adds or deletes elements, split into messages that fit the netlink attribute size limit.
+func (t *Table) writeElements(tx *transaction, msg uint16, name string, s *Set, keys []string) {
 	flags := uint16(0)
 	if msg == unix.NFT_MSG_NEWSETELEM {
 		flags = unix.NLM_F_CREATE
 	}
-	for part := range slices.Chunk(keys, 150) { // a chain's name may take 250 bytes of 64 KiB
+	for part := range slices.Chunk(keys, 150) { // An attribute holds 64 KiB, and a chain name can take 250 bytes.
 		t.c.op(tx, msg, flags, t.family, "", func() string { return fmt.Sprintf("%d elements of set %s", len(part), name) }, func(b *buffer) {
 			b.str(unix.NFTA_SET_ELEM_LIST_TABLE, t.name)
 			b.str(unix.NFTA_SET_ELEM_LIST_SET, name)
 			list := b.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
 			for _, k := range part {
-				element(b, k, 0, s.chain(k))
+				appendElement(b, k, 0, s.chain(k))
 				if s.Interval {
-					if end := next(s.Elements[k]); end != "" {
+					if end := nextKey(s.Elements[k]); end != "" {
 						const intervalEnd = 1 // NFT_SET_ELEM_INTERVAL_END
-						element(b, end, intervalEnd, "")
+						appendElement(b, end, intervalEnd, "")
 					}
 				}
 			}
@@ -431,7 +431,7 @@ func (s *Set) chain(k string) string {
 	return s.Elements[k]
 }
 
-func element(b *buffer, key string, flags uint32, chain string) {
+func appendElement(b *buffer, key string, flags uint32, chain string) {
 	elem := b.nest(unix.NFTA_LIST_ELEM)
 	k := b.nest(unix.NFTA_SET_ELEM_KEY)
 	b.attr(unix.NFTA_DATA_VALUE, []byte(key))
@@ -451,8 +451,8 @@ func element(b *buffer, key string, flags uint32, chain string) {
 	elem()
 }
 
-// next is the key after k; "" after the last one there is.
-func next(k string) string {
+// nextKey returns k plus one, or "" on overflow.
+func nextKey(k string) string {
 	b := []byte(k)
 	for i := len(b) - 1; i >= 0; i-- {
 		if b[i]++; b[i] != 0 {
@@ -466,7 +466,7 @@ func (r *TableRule) encode() []byte {
 	w := buffer{b: make([]byte, 0, 512)}
 	list := w.nest(unix.NFTA_RULE_EXPRESSIONS)
 	for _, m := range r.Matches {
-		m.put(&w)
+		m.encode(&w)
 	}
 	list()
 	if r.Comment != "" {

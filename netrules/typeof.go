@@ -2,9 +2,9 @@ package netrules
 
 import "slices"
 
-// nft has no name for the type of a drawn number. For a set with one in its key it keeps, in the set's user data, the
-// expressions that it was declared by (typeof). Without them a rule set that `nft list ruleset` has saved would not load,
-// the operator's own firewall included. The numbers are those that nft 1.0.6 writes for such a declaration.
+// nft has no type name for the result of numgen. A set with such a key is declared with "typeof", and nft stores the
+// declaring expressions in the set's user data. Without them, a rule set saved by `nft list ruleset` would fail to
+// load, including the operator's own firewall. These constants are the values that nft 1.0.6 writes.
 const (
 	exprPayload = 7  // header, field
 	exprMeta    = 9  // key
@@ -38,7 +38,7 @@ func (k Key) typeof() []byte {
 	return append(udataNumbers(exprConcat), udata(1, parts)...)
 }
 
-// typeof is the set's user data; nil where it needs none.
+// typeof returns the set's user data, or nil if it needs none.
 func (s SetType) typeof() []byte {
 	if !slices.ContainsFunc(s.Key, func(f Field) bool { return f.typ == typeNumber }) {
 		return nil

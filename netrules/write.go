@@ -8,16 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxTransaction bounds one transaction's bytes. What is larger is written in several, in an order in which each
-// prefix is sound.
+// maxTransaction is the size limit of a transaction in bytes. A larger diff is split into several transactions, ordered
+// so that the rules are valid after each one.
 const maxTransaction = 32 << 20
 
-// write puts a diff into the kernel and remembers it. generation, unless 0, is the one the diff was made from.
+// write applies a diff and updates the cache. If generation is not 0, the write fails unless the rule set is still at
+// that generation.
 func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 	ops := d.ops()
 	type ref struct {
-		key   chainKey
-		print fingerprint
+		key  chainKey
+		hash fingerprint
 	}
 	awaited := map[uint32]ref{}
 	handles := map[ref]uint64{}
@@ -26,9 +27,9 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 		if !ok {
 			return
 		}
-		attributes(attrs, func(typ uint16, data []byte) {
+		forEachAttribute(attrs, func(typ uint16, data []byte) {
 			if typ == unix.NFTA_RULE_HANDLE {
-				handles[r] = handleOf(data)
+				handles[r] = parseHandle(data)
 			}
 		})
 	}
@@ -42,54 +43,54 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 		}
 		o := &ops[i]
 		seq := w.add(t, o)
-		if o.keep {
-			awaited[seq] = ref{o.key, o.rule.print}
+		if o.needHandle {
+			awaited[seq] = ref{o.key, o.rule.hash}
 		}
 		if len(t.b) < maxTransaction {
 			continue
 		}
 		if err := w.c.commit(t, echo); err != nil {
-			return refusals(err)
+			return asOpErrors(err)
 		}
 		w.gen++
 		t = w.c.begin(0)
 	}
 	if err := w.c.commit(t, echo); err != nil {
-		return refusals(err)
+		return asOpErrors(err)
 	}
-	if len(t.what) > 0 {
+	if len(t.descriptions) > 0 {
 		w.gen++
 	}
-	for _, f := range d.mirror {
+	for _, f := range d.onCommit {
 		f()
 	}
 	for r, h := range handles {
-		held := w.have[r.key]
-		if held == nil || h == 0 {
-			return fmt.Errorf("nf_tables gave no handle for a rule in chain %s", r.key.name)
+		cached := w.current[r.key]
+		if cached == nil || h == 0 {
+			return fmt.Errorf("nf_tables returned no handle for a rule in chain %s", r.key.name)
 		}
-		held.handles[r.print] = h
+		cached.handles[r.hash] = h
 	}
 	if len(handles) != len(awaited) {
-		return fmt.Errorf("nf_tables told %d of %d rule handles", len(handles), len(awaited))
+		return fmt.Errorf("nf_tables returned only %d of %d rule handles", len(handles), len(awaited))
 	}
-	w.count()
+	w.updateRuleCount()
 	return nil
 }
 
-func (w *Writer) count() {
+func (w *Writer) updateRuleCount() {
 	n := 0
-	for _, h := range w.have {
-		n += len(h.prints)
+	for _, h := range w.current {
+		n += len(h.fingerprints)
 		if h.handles != nil {
-			n += len(h.handles) - len(h.prints)
+			n += len(h.handles) - len(h.fingerprints)
 		}
 	}
 	w.rules.Store(int64(n))
 }
 
-// refusals turns a commit's joined error into opErrors, if it is made of nothing else.
-func refusals(err error) error {
+// asOpErrors converts a commit's joined error to opErrors if every part is an *opError.
+func asOpErrors(err error) error {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
 		return err
@@ -112,38 +113,38 @@ func refusals(err error) error {
 func (w *Writer) add(t *transaction, o *op) uint32 {
 	const create, appendTo, echo = unix.NLM_F_CREATE, unix.NLM_F_APPEND, unix.NLM_F_ECHO
 	f := w.family
-	what := func() string { return o.String() }
+	describe := func() string { return o.String() }
 	switch o.verb {
-	case opTable:
-		return w.c.op(t, unix.NFT_MSG_NEWTABLE, create, f, o.owner, what, func(b *buffer) {
+	case opNewTable:
+		return w.c.op(t, unix.NFT_MSG_NEWTABLE, create, f, o.owner, describe, func(b *buffer) {
 			b.str(unix.NFTA_TABLE_NAME, o.key.table)
 		})
 	case opDelTable:
-		return w.c.op(t, unix.NFT_MSG_DELTABLE, 0, f, o.owner, what, func(b *buffer) {
+		return w.c.op(t, unix.NFT_MSG_DELTABLE, 0, f, o.owner, describe, func(b *buffer) {
 			b.str(unix.NFTA_TABLE_NAME, o.key.table)
 		})
-	case opHook, opNewChain:
-		return w.c.op(t, unix.NFT_MSG_NEWCHAIN, create, f, o.owner, what, func(b *buffer) {
+	case opNewBaseChain, opNewChain:
+		return w.c.op(t, unix.NFT_MSG_NEWCHAIN, create, f, o.owner, describe, func(b *buffer) {
 			b.str(unix.NFTA_CHAIN_TABLE, o.key.table)
 			b.str(unix.NFTA_CHAIN_NAME, o.key.name)
 			if o.verb == opNewChain {
 				return
 			}
-			h := hooks[o.key]
+			h := builtinChains[o.key]
 			end := b.nest(unix.NFTA_CHAIN_HOOK)
 			b.u32(unix.NFTA_HOOK_HOOKNUM, h.hook)
 			b.u32(unix.NFTA_HOOK_PRIORITY, uint32(h.priority))
 			end()
-			// No policy: a new chain accepts, and one that someone has made meanwhile keeps its own.
+			// Omit the policy: a new chain defaults to accept, and a concurrently created chain keeps its own.
 			b.str(unix.NFTA_CHAIN_TYPE, h.typ)
 		})
 	case opDelChain:
-		return w.c.op(t, unix.NFT_MSG_DELCHAIN, 0, f, o.owner, what, func(b *buffer) {
+		return w.c.op(t, unix.NFT_MSG_DELCHAIN, 0, f, o.owner, describe, func(b *buffer) {
 			b.str(unix.NFTA_CHAIN_TABLE, o.key.table)
 			b.str(unix.NFTA_CHAIN_NAME, o.key.name)
 		})
 	case opFlush, opDelRule:
-		return w.c.op(t, unix.NFT_MSG_DELRULE, 0, f, o.owner, what, func(b *buffer) {
+		return w.c.op(t, unix.NFT_MSG_DELRULE, 0, f, o.owner, describe, func(b *buffer) {
 			b.str(unix.NFTA_RULE_TABLE, o.key.table)
 			b.str(unix.NFTA_RULE_CHAIN, o.key.name)
 			if o.verb == opDelRule {
@@ -155,10 +156,10 @@ func (w *Writer) add(t *transaction, o *op) uint32 {
 	if o.verb == opAppend {
 		flags |= appendTo
 	}
-	if o.keep {
+	if o.needHandle {
 		flags |= echo
 	}
-	return w.c.op(t, unix.NFT_MSG_NEWRULE, flags, f, o.owner, what, func(b *buffer) {
+	return w.c.op(t, unix.NFT_MSG_NEWRULE, flags, f, o.owner, describe, func(b *buffer) {
 		b.str(unix.NFTA_RULE_TABLE, o.key.table)
 		b.str(unix.NFTA_RULE_CHAIN, o.key.name)
 		if o.handle != 0 {
@@ -176,11 +177,11 @@ func (o *op) String() string {
 	}
 	p := "-t " + o.key.table
 	switch o.verb {
-	case opTable:
+	case opNewTable:
 		return "create table " + o.key.table
 	case opDelTable:
 		return "delete table " + o.key.table
-	case opHook:
+	case opNewBaseChain:
 		return p + " create built-in chain " + o.key.name
 	case opNewChain:
 		return p + " -N " + o.key.name

@@ -24,13 +24,13 @@ type Entry struct {
 	Rule         Rule
 }
 
-// Plan is everything one owner wants: chains of its own and entries in shared chains.
+// Plan is the desired rules of one owner, such as a Service: its own chains and its entries in shared chains.
 type Plan struct {
 	Chains []Chain
 	Shared []Entry
 }
 
-// Base is what a Writer keeps besides the owners' plans.
+// Base is the fixed rules that a Writer maintains in addition to the plans.
 type Base struct {
 	// Chains are fixed chains.
 	Chains []Chain
@@ -38,32 +38,33 @@ type Base struct {
 	Shared []Chain
 	// Jumps are rules at the head of built-in chains (INPUT, PREROUTING…) of tables nat and filter.
 	Jumps []Entry
-	// Prefixes mark the chains of plans by name: a chain with such a name that no plan has is removed by Sync.
+	// Prefixes are the name prefixes of the plans' chains. Sync removes matching chains that belong to no plan.
 	Prefixes []string
 }
 
-// OwnerErrors says whose plans the kernel refused; those owners have no rules, the others' were written.
+// OwnerErrors maps each owner whose plan the kernel rejected to the error. Those owners have no rules; the other plans
+// were written.
 type OwnerErrors map[string]error
 
 func (e OwnerErrors) Error() string {
 	for o, err := range e {
-		return fmt.Sprintf("%d refused, one of them %s: %v", len(e), o, err)
+		return fmt.Sprintf("the kernel rejected the rules of %d owners, including %s: %v", len(e), o, err)
 	}
-	return "none refused"
+	return "no rules were rejected"
 }
 
 type chainKey struct{ table, name string }
 
-// held is a chain of ours as the kernel has it.
-type held struct {
-	prints  []fingerprint          // in order
-	handles map[fingerprint]uint64 // of shared chains only
+// cachedChain is the last known kernel state of an owned chain.
+type cachedChain struct {
+	fingerprints []fingerprint          // in order
+	handles      map[fingerprint]uint64 // set only for shared chains
 }
 
 // sharedRef is one owner's entry in a shared chain.
 type sharedRef struct {
-	key   chainKey
-	print fingerprint
+	key  chainKey
+	hash fingerprint
 }
 
 // ownerState is what was written for one owner.
@@ -72,23 +73,23 @@ type ownerState struct {
 	shared []sharedRef
 }
 
-// Writer keeps rules of one family in the kernel. One caller at a time, but for Rules.
+// Writer manages the iptables rules of one IP family. Only Rules is safe for concurrent use.
 type Writer struct {
 	c      *conn
 	family Family
 	base   Base
 	shared map[chainKey]bool
 
-	plans  map[string]*Plan // wanted
-	have   map[chainKey]*held
-	owners map[string]*ownerState
-	known  bool   // have is what the kernel holds
-	gen    uint32 // the tables' generation that our last write led to, if nobody else wrote
-	mended bool
-	rules  atomic.Int64
+	plans      map[string]*Plan // desired state, by owner
+	current    map[chainKey]*cachedChain
+	owners     map[string]*ownerState
+	cacheValid bool   // current reflects the kernel's state
+	gen        uint32 // the expected generation if no other program has written
+	repaired   bool
+	rules      atomic.Int64
 
-	restUntil  time.Time // no full read on mere suspicion before then
-	checkedLag uint32    // how many transactions of others there had been when the Base was last found intact
+	cooldownUntil time.Time // the earliest time for the next speculative full read
+	checkedLag    uint32    // the number of external transactions when the Base was last found intact
 }
 
 // Open makes a Writer for the network namespace of the calling thread. Nothing is written before Sync.
@@ -104,7 +105,7 @@ func Open(f Family, base Base) (*Writer, error) {
 
 // SetBase replaces the Base; the next Sync writes it.
 func (w *Writer) SetBase(base Base) {
-	w.base, w.known, w.shared = base, false, map[chainKey]bool{}
+	w.base, w.cacheValid, w.shared = base, false, map[chainKey]bool{}
 	for _, s := range base.Shared {
 		w.shared[chainKey{s.Table, s.Name}] = true
 	}
@@ -113,14 +114,14 @@ func (w *Writer) SetBase(base Base) {
 // Close closes the socket; the rules stay.
 func (w *Writer) Close() error { return w.c.close() }
 
-// Rules is how many rules of plans and fixed chains the kernel holds.
+// Rules returns the number of installed rules in plans and fixed chains.
 func (w *Writer) Rules() int { return int(w.rules.Load()) }
 
-// Empty says whether the Writer has no plan.
+// Empty reports whether the Writer has no plans.
 func (w *Writer) Empty() bool { return len(w.plans) == 0 }
 
-// Apply replaces the plans of the owners in set and drops those in del, in one transaction. After an error nothing
-// has been written and Sync has to be called, with these plans in force.
+// Apply replaces the plans of the owners in set and removes those in del, in one transaction. After an error nothing
+// has been written, but the new plans remain the desired state, and the caller must call Sync.
 func (w *Writer) Apply(ctx context.Context, set map[string]*Plan, del []string) error {
 	for o, p := range set {
 		w.plans[o] = p
@@ -128,19 +129,19 @@ func (w *Writer) Apply(ctx context.Context, set map[string]*Plan, del []string) 
 	for _, o := range del {
 		delete(w.plans, o)
 	}
-	if !w.known {
+	if !w.cacheValid {
 		return errors.New("iptables rules have not been read yet: sync first")
 	}
 	d := newDiff(w)
 	for _, o := range slices.Sorted(keys(set)) {
-		d.own(o, set[o])
+		d.setPlan(o, set[o])
 	}
 	for _, o := range del {
-		d.disown(o)
+		d.removePlan(o)
 	}
-	d.finish()
+	d.dropUnusedChains()
 	if err := w.write(ctx, d, 0); err != nil {
-		w.known = false
+		w.cacheValid = false
 		return fmt.Errorf("write iptables rules of %d services: %w", len(set)+len(del), err)
 	}
 	return nil
@@ -156,36 +157,36 @@ func keys[V any](m map[string]V) func(func(string) bool) {
 	}
 }
 
-// Sync makes all the plans that exist: reads the kernel, writes what differs, removes chains of ours that no plan
-// has. Plans that the kernel refuses are left out and reported as OwnerErrors.
+// Sync replaces all plans. It reads the kernel's rules, writes the differences, and removes owned chains that belong to
+// no plan. Plans that the kernel rejects are skipped and reported as OwnerErrors.
 func (w *Writer) Sync(ctx context.Context, all map[string]*Plan) error {
 	w.plans = all
-	w.known = false
-	refused := OwnerErrors{}
+	w.cacheValid = false
+	rejected := OwnerErrors{}
 	const attempts = 10
 	for try := 0; ; try++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		err := w.syncOnce(ctx, refused)
+		err := w.syncOnce(ctx, rejected)
 		var ops opErrors
 		switch {
-		case err == nil && len(refused) > 0:
-			return refused
+		case err == nil && len(rejected) > 0:
+			return rejected
 		case err == nil:
 			return nil
 		case try == attempts:
 			return fmt.Errorf("sync iptables rules: %w", err)
-		case try < 2 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EBUSY)) && w.overtaken():
-			continue // someone else may have changed these tables since they were read; no owner is to blame yet
-		case errors.As(err, &ops) && ops.blame(refused):
+		case try < 2 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EBUSY)) && w.generationChanged():
+			continue // The cause may be a concurrent change, so retry before rejecting a plan.
+		case errors.As(err, &ops) && ops.recordOwners(rejected):
 			continue
 		}
 		return fmt.Errorf("sync iptables rules: %w", err)
 	}
 }
 
-// opErrors are the refusals of one transaction.
+// opErrors lists the rejected operations of one transaction.
 type opErrors []*opError
 
 func (e opErrors) Error() string {
@@ -197,58 +198,59 @@ func (e opErrors) Error() string {
 }
 func (e opErrors) Unwrap() error { return e[0] }
 
-// blame adds the owners of refused operations to refused; false if some operation had no owner, or none is new.
-func (e opErrors) blame(refused OwnerErrors) bool {
-	n := len(refused)
+// recordOwners adds the owners of the failed operations to rejected. It returns false if an operation has no owner, or
+// if no owner is new.
+func (e opErrors) recordOwners(rejected OwnerErrors) bool {
+	n := len(rejected)
 	for _, o := range e {
 		if o.owner == "" {
 			return false
 		}
-		if refused[o.owner] == nil {
-			refused[o.owner] = o
+		if rejected[o.owner] == nil {
+			rejected[o.owner] = o
 		}
 	}
-	return len(refused) > n
+	return len(rejected) > n
 }
 
-func (w *Writer) syncOnce(ctx context.Context, refused OwnerErrors) error {
+func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
 	k, err := w.read()
 	if err != nil {
 		return err
 	}
-	w.have, w.owners = map[chainKey]*held{}, map[string]*ownerState{}
+	w.current, w.owners = map[chainKey]*cachedChain{}, map[string]*ownerState{}
 	d := newDiff(w)
 	d.adopt(k)
 	for _, o := range slices.Sorted(keys(w.plans)) {
-		if refused[o] == nil {
-			d.own(o, w.plans[o])
+		if rejected[o] == nil {
+			d.setPlan(o, w.plans[o])
 		}
 	}
 	d.prune()
-	d.finish()
+	d.dropUnusedChains()
 	// The write is not tied to the generation: on a busy host, some table changes during every long read.
 	w.gen = k.generation
 	if err := w.write(ctx, d, 0); err != nil {
 		return err
 	}
-	w.known, w.mended = true, w.mended || w.gen != k.generation
-	w.rest(k)
+	w.cacheValid, w.repaired = true, w.repaired || w.gen != k.generation
+	w.startCooldown(k)
 	return nil
 }
 
-// overtaken says whether someone else has written to any table since the last read.
-func (w *Writer) overtaken() bool {
+// generationChanged reports whether another program has written to any table since the last read.
+func (w *Writer) generationChanged() bool {
 	gen, err := w.c.generation()
 	return err == nil && gen != w.gen
 }
 
-// Mended says whether a Sync has had to write since it was last asked.
-func (w *Writer) Mended() (is bool) {
-	is, w.mended = w.mended, false
-	return is
+// Mended reports whether a Sync has had to change rules since the last call.
+func (w *Writer) Mended() (repaired bool) {
+	repaired, w.repaired = w.repaired, false
+	return repaired
 }
 
-// owned says whether a chain is one that this Writer may change as a whole.
+// owned reports whether the Writer manages the whole chain.
 func (w *Writer) owned(k chainKey) bool {
 	if w.shared[k] || w.fixed(k) {
 		return true
@@ -263,35 +265,35 @@ func (w *Writer) fixed(k chainKey) bool {
 	return slices.ContainsFunc(w.base.Chains, func(c Chain) bool { return c.Table == k.table && c.Name == k.name })
 }
 
-// Drifted says whether someone else has changed tables since the last Sync or Apply: a firewall tool that was
-// restarted may have flushed everything. It costs one small request. A Writer that holds nothing has not drifted.
-// Changes of unrelated tables count too: see NeedsRepair.
+// Drifted reports whether another program has changed any table since the last Sync or Apply. A restarted firewall
+// tool, for example, may have flushed the rule set. It costs one small request, and returns false if the Writer is not
+// synced. Changes to unrelated tables count too; see NeedsRepair.
 func (w *Writer) Drifted() (bool, error) {
-	if !w.known {
+	if !w.cacheValid {
 		return false, nil
 	}
 	g, err := w.c.generation()
 	if err != nil {
-		return false, fmt.Errorf("ask for the nf_tables generation: %w", err)
+		return false, fmt.Errorf("get the nf_tables generation: %w", err)
 	}
 	return g != w.gen, nil
 }
 
-// Repair is Sync with the plans in force.
+// Repair calls Sync with the current plans.
 func (w *Writer) Repair(ctx context.Context) error { return w.Sync(ctx, w.plans) }
 
-// Has tells whether the kernel has a chain.
+// Has reports whether a chain exists in the kernel.
 func (w *Writer) Has(table, chain string) (bool, error) {
 	k, err := w.read()
 	if err != nil {
-		return false, fmt.Errorf("look for iptables chain %s: %w", chain, err)
+		return false, fmt.Errorf("look up iptables chain %s: %w", chain, err)
 	}
 	return k.chains[chainKey{table, chain}] != nil, nil
 }
 
-// Cleanup removes the Writer's chains and jumps, and a table of which nothing is left then.
+// Cleanup removes the Writer's chains and jumps, and any table that this leaves empty.
 func (w *Writer) Cleanup(ctx context.Context) error {
-	w.known, w.plans = false, map[string]*Plan{}
+	w.cacheValid, w.plans = false, map[string]*Plan{}
 	const attempts = 10
 	for try := 0; ; try++ {
 		if err := ctx.Err(); err != nil {
@@ -300,11 +302,12 @@ func (w *Writer) Cleanup(ctx context.Context) error {
 		k, err := w.read()
 		if err == nil {
 			d := newDiff(w)
-			d.remove(k)
+			d.removeAll(k)
 			if err = w.write(ctx, d, k.generation); errors.Is(err, unix.ERESTART) {
-				// A table may go only if nobody has added to it. Without the chains, the next read is short enough for that.
-				d.drop = slices.DeleteFunc(d.drop, func(o op) bool { return o.verb == opDelTable })
-				_ = w.write(ctx, d, 0) // the next try finds what is left
+				// Deleting a table is safe only if the generation is unchanged. Delete just the chains now, so that the
+				// next read is short enough to finish between other programs' writes.
+				d.deletions = slices.DeleteFunc(d.deletions, func(o op) bool { return o.verb == opDelTable })
+				_ = w.write(ctx, d, 0) // The next attempt finds anything that remains.
 			}
 		}
 		if err == nil {

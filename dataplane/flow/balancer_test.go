@@ -11,15 +11,15 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-// ownPort is one that the node itself serves, at all its addresses.
-const ownPort = 9
+// hostServerPort is the base port of servers that run on the node itself.
+const hostServerPort = 9
 
-// balancers are what packets do at the address of a load balancer that this node has, as package announce gives it.
-var balancers = []scenario{
-	{name: "a load balancer's address that the node has works from outside, from the node and from pods", run: func(w *world, n int, p dataplane.Protocol) {
-		a := w.has(n)
+// loadBalancerScenarios cover a LoadBalancer IP that is assigned to this node, as package announce does.
+var loadBalancerScenarios = []scenario{
+	{name: "assigned LoadBalancer IP is reachable from outside, the node and pods", run: func(w *world, n int, p dataplane.Protocol) {
+		a := w.assignNodeIP(n)
 		port := 1000 + uint16(n)
-		s := w.service(p, n, []*nettest.Host{w.B}, balancer(a, port))
+		s := w.service(p, n, []*nettest.Host{w.B}, withLoadBalancer(a, port))
 		w.expect(w.Client, p, w.at(a, port), nettest.Gateway, w.B)
 		w.expect(w.Node, p, w.at(a, port), "", w.B)
 		w.expect(w.A, p, w.at(a, port), "", w.B)
@@ -27,24 +27,24 @@ var balancers = []scenario{
 		w.set(w.with(s, w.Far))
 		w.expect(w.Client, p, w.at(a, port), nettest.NodeIP, w.Far)
 	}},
-	{name: "a load balancer's address with policy Local keeps the client's address and stays on the node", run: func(w *world, n int, p dataplane.Protocol) {
-		a := w.has(n)
+	{name: "LoadBalancer IP with policy Local preserves the client IP and uses local endpoints", run: func(w *world, n int, p dataplane.Protocol) {
+		a := w.assignNodeIP(n)
 		port := 1000 + uint16(n)
 		s := w.service(p, n, []*nettest.Host{w.B, w.Far}, func(s *dataplane.Service) {
-			balancer(a, port)(s)
+			withLoadBalancer(a, port)(s)
 			s.ExternalLocal = true
 		})
 		for range 4 {
 			w.expect(w.Client, p, w.at(a, port), nettest.ClientIP, w.B)
 		}
-		w.set(w.with(s, w.Far)) // none here: the address is about to go where one is
+		w.set(w.with(s, w.Far)) // No local endpoint: the IP is about to move to a node that has one.
 		w.fails(w.Client, p, w.at(a, port), "timeout")
 	}},
-	{name: "a load balancer's address that the node has admits its source ranges only", run: func(w *world, n int, p dataplane.Protocol) {
-		a := w.has(n)
+	{name: "assigned LoadBalancer IP allows only its source ranges", run: func(w *world, n int, p dataplane.Protocol) {
+		a := w.assignNodeIP(n)
 		port := 1000 + uint16(n)
 		s := w.service(p, n, []*nettest.Host{w.B}, func(s *dataplane.Service) {
-			balancer(a, port)(s)
+			withLoadBalancer(a, port)(s)
 			s.SourceRanges = []netip.Prefix{netip.MustParsePrefix(nettest.ClientIP + "/32")}
 		})
 		w.expect(w.Client, p, w.at(a, port), nettest.Gateway, w.B)
@@ -53,19 +53,19 @@ var balancers = []scenario{
 		closed.SourceRanges = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
 		w.set(&closed)
 		w.unanswered(w.Client, p, w.at(a, port))
-		w.expect(w.Node, p, w.at(a, port), "", w.B) // it speaks from the address that it speaks to
+		w.expect(w.Node, p, w.at(a, port), "", w.B) // The node uses the LoadBalancer IP as its source address.
 	}},
-	{name: "at a load balancer's address nothing but its services answers", run: func(w *world, n int, p dataplane.Protocol) {
-		a := w.has(n)
-		port, own := 1000+uint16(n), uint16(ownPort+n)
+	{name: "LoadBalancer IP exposes only its Service ports", run: func(w *world, n int, p dataplane.Protocol) {
+		a := w.assignNodeIP(n)
+		port, own := 1000+uint16(n), uint16(hostServerPort+n)
 		w.Node.ServeAt(p.String(), a, int(own))
 		w.Node.ServeAt(p.String(), w.ip(nettest.NodeIP), int(own))
 		w.expect(w.Client, p, w.at(nettest.NodeIP, own), "", w.Node)
-		s := w.service(p, n, []*nettest.Host{w.B}, balancer(a, port))
+		s := w.service(p, n, []*nettest.Host{w.B}, withLoadBalancer(a, port))
 		other := w.service(p, n+1, []*nettest.Host{w.C}, func(s *dataplane.Service) { s.NodePort = nodePortOf(n) })
 		w.expect(w.Client, p, w.at(a, port), "", w.B)
 		if !w.Client.Pings(a) {
-			w.t.Error("the address does not answer pings")
+			w.t.Error("ping of the LoadBalancer IP: got no reply, want one")
 		}
 		for _, from := range []*nettest.Host{w.Client, w.A} {
 			w.fails(from, p, w.at(a, own), "refused")
@@ -73,14 +73,14 @@ var balancers = []scenario{
 		}
 		w.expect(w.Client, p, w.at(nettest.NodeIP, own), "", w.Node)
 		w.expect(w.Client, p, w.at(nettest.NodeIP, other.NodePort), "", w.C)
-		w.remove(s) // an address that is the node's for another reason than Services
+		w.remove(s) // The IP is now an ordinary address of the node.
 		w.expect(w.Client, p, w.at(a, own), "", w.Node)
 	}},
-	{name: "services share a load balancer's address", run: func(w *world, n int, p dataplane.Protocol) {
-		a := w.has(n)
+	{name: "Services share a LoadBalancer IP", run: func(w *world, n int, p dataplane.Protocol) {
+		a := w.assignNodeIP(n)
 		port := 1000 + uint16(n)
-		s := w.service(p, n, []*nettest.Host{w.B}, balancer(a, port))
-		w.service(p, n+1, []*nettest.Host{w.C}, balancer(a, port+1))
+		s := w.service(p, n, []*nettest.Host{w.B}, withLoadBalancer(a, port))
+		w.service(p, n+1, []*nettest.Host{w.C}, withLoadBalancer(a, port+1))
 		w.expect(w.Client, p, w.at(a, port), "", w.B)
 		w.expect(w.Client, p, w.at(a, port+1), "", w.C)
 		w.remove(s)
@@ -89,9 +89,9 @@ var balancers = []scenario{
 	}},
 }
 
-func init() { scenarios = append(scenarios, balancers...) }
+func init() { scenarios = append(scenarios, loadBalancerScenarios...) }
 
-func balancer(addr string, port uint16) func(*dataplane.Service) {
+func withLoadBalancer(addr string, port uint16) func(*dataplane.Service) {
 	return func(s *dataplane.Service) {
 		s.LoadBalancerIPs = []netip.Addr{netip.MustParseAddr(addr)}
 		s.Reserved = s.LoadBalancerIPs
@@ -99,8 +99,8 @@ func balancer(addr string, port uint16) func(*dataplane.Service) {
 	}
 }
 
-// has gives the node an address on its segment until the scenario ends, with a lifetime, and returns it.
-func (w *world) has(n int) string {
+// assignNodeIP adds an address with a limited lifetime to the node's interface until the scenario ends, and returns it.
+func (w *world) assignNodeIP(n int) string {
 	w.t.Helper()
 	a := w.addr(netip.AddrFrom4([4]byte{172, 30, 0, byte(10 + n)}))
 	l, err := netlink.LinkByName("eth0")
@@ -109,7 +109,7 @@ func (w *world) has(n int) string {
 	}
 	addr := &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}, ValidLft: 600, PreferedLft: 600}
 	if a.Is6() {
-		addr.PreferedLft, addr.Flags = 0, unix.IFA_F_NODAD // or masquerading would choose it
+		addr.PreferedLft, addr.Flags = 0, unix.IFA_F_NODAD // deprecated, so that masquerading does not choose it
 	}
 	if err := netlink.AddrReplace(l, addr); err != nil {
 		w.t.Fatal(err)

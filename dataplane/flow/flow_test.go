@@ -260,7 +260,7 @@ func TestFlows(t *testing.T) {
 				}
 				for j, p := range sc.protocols(w.mode) {
 					w.t.Run(f.String()+"/"+p.String()+"/"+sc.name, func(t *testing.T) {
-						w := w.in(t).of(f)
+						w := w.in(t).forFamily(f)
 						sc.run(w, 1+i*6+j*2, p)
 						for _, s := range w.dp.Status() {
 							w.dp.Remove(s.ID)

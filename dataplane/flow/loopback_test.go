@@ -7,9 +7,9 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-// Node ports on the loopback need route_localnet, with which the kernel would take packets for 127.0.0.1 from the wire
+// Node ports on loopback need route_localnet, which makes the kernel accept packets for 127.0.0.1 from the network
 // (CVE-2020-8558).
-func TestWhatListensOnTheLoopbackIsTheNodesAlone(t *testing.T) {
+func TestLoopback_UnreachableFromOtherHosts(t *testing.T) {
 	inEveryMode(t, func(w *world) {
 		w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = nodePort })
 		w.Client.SendLoopbackTo(nettest.NodeIP)

@@ -23,33 +23,33 @@ func (w *world) switchTo(o modes.Options) {
 	w.settled()
 }
 
-func TestSwitchingModesKeepsConnectionsAndLeavesNothingOfTheOld(t *testing.T) {
+func TestSwitchMode_KeepsConnectionsAndCleansUp(t *testing.T) {
 	run := modesToRun()
-	back := slices.Clone(run)
-	slices.Reverse(back)
+	reversed := slices.Clone(run)
+	slices.Reverse(reversed)
 	w := newWorld(t, run[0])
 	s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = nodePort })
-	w.of(dataplane.IPv6).set(s)
-	type talk struct {
+	w.forFamily(dataplane.IPv6).set(s)
+	type connection struct {
 		*nettest.Talk
 		what string
 	}
-	var talks []talk
+	var connections []connection
 	var sockets []*nettest.Talk
 	datagrams := w.service(dataplane.UDP, 2, []*nettest.Host{w.B}, nil)
-	for _, mode := range slices.Concat(run, run[:1], back) { // from each to each, and at first to the same
+	for _, mode := range slices.Concat(run, run[:1], reversed) { // covers every pair of modes, starting with a switch to the same mode
 		w.switchTo(options(mode))
 		for _, f := range families {
-			w := w.of(f)
+			w := w.forFamily(f)
 			for from, to := range map[*nettest.Host]string{w.A: w.cluster(s), w.B: w.cluster(s), w.Node: w.cluster(s), w.Client: w.at(nettest.NodeIP, nodePort)} {
-				talks = append(talks, talk{from.Open("tcp", to), from.Name + " to " + to + " since mode " + mode})
+				connections = append(connections, connection{from.Open("tcp", to), from.Name + " to " + to + " since mode " + mode})
 			}
 		}
-		for _, c := range talks {
+		for _, c := range connections {
 			w.check("in mode "+mode+", "+c.what, c.Say(), "", w.B)
 		}
 		sockets = append(sockets, w.A.Open("udp", w.cluster(datagrams)))
-		for _, c := range sockets { // those of IPVS find their endpoint anew
+		for _, c := range sockets { // UDP flows that began in IPVS mode are balanced again.
 			poll.Until(t, 2*time.Minute, "datagrams in mode "+mode, func() bool { return c.Say().Who == w.B.Name })
 		}
 		if mode != modes.IPVS {
@@ -57,32 +57,32 @@ func TestSwitchingModesKeepsConnectionsAndLeavesNothingOfTheOld(t *testing.T) {
 		}
 		for _, other := range modes.All {
 			if traces := nettest.Traces(t, other); other != mode && other != modes.IPVS && len(traces) > 0 {
-				t.Errorf("in mode %s there is of mode %s: %v", mode, other, traces)
+				t.Errorf("in mode %s: got leftovers of mode %s: %v, want none", mode, other, traces)
 			} else if other == mode && len(traces) == 0 {
-				t.Errorf("found no trace of mode %s while it is in use: the check is blind", mode)
+				t.Errorf("got no kernel state of the active mode %s, so the check for leftovers is ineffective", mode)
 			}
 		}
 	}
 	w.remove(s)
-	w.unanswered(w.A, dataplane.TCP, w.cluster(s)) // nor by what IPVS keeps for its connections
-	for _, c := range talks {
+	w.unanswered(w.A, dataplane.TCP, w.cluster(s)) // The virtual servers that IPVS is draining must not answer either.
+	for _, c := range connections {
 		c.Close()
 	}
 	if run[0] != modes.IPVS {
-		poll.Until(t, 2*time.Minute, "IPVS to go with its last connection", func() bool { return len(nettest.Traces(t, modes.IPVS)) == 0 })
+		poll.Until(t, 2*time.Minute, "IPVS state to be removed after its last connection", func() bool { return len(nettest.Traces(t, modes.IPVS)) == 0 })
 	}
 }
 
-func TestOtherSettingsOfAModeAreTakenUp(t *testing.T) {
+func TestSwitchMode_AppliesChangedOptions(t *testing.T) {
 	inEveryMode(t, func(w *world) {
 		o := options(w.mode)
 		o.Scheduler, o.MasqueradeAll, o.LocalhostNodePorts = "lc", true, false
 		o.NodePortAddresses = prefixes("172.30.0.0/24", "fd00:30::/64", "127.0.0.0/8")
 		s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = nodePort })
-		w.of(dataplane.IPv6).set(s)
+		w.forFamily(dataplane.IPv6).set(s)
 		w.switchTo(o)
 		for _, f := range families {
-			w := w.of(f)
+			w := w.forFamily(f)
 			w.expect(w.A, dataplane.TCP, w.cluster(s), nettest.Gateway, w.B)
 			w.expect(w.A, dataplane.TCP, w.at(nettest.NodeIP, nodePort), "", w.B)
 			w.fails(w.A, dataplane.TCP, w.at(nettest.Gateway, nodePort), "refused")

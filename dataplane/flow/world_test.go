@@ -163,7 +163,7 @@ func (w *world) endpoints(proto dataplane.Protocol, pods ...*nettest.Host) []dat
 // set programs a version of a service and waits until it is in the kernel.
 func (w *world) set(s *dataplane.Service) {
 	w.t.Helper()
-	w.dp.Set(w.twin(s))
+	w.dp.Set(w.convertService(s))
 	w.settled()
 }
 
@@ -176,7 +176,7 @@ func (w *world) with(s *dataplane.Service, pods ...*nettest.Host) *dataplane.Ser
 
 func (w *world) remove(s *dataplane.Service) {
 	w.t.Helper()
-	w.dp.Remove(w.twin(s).ID)
+	w.dp.Remove(w.convertService(s).ID)
 	w.settled()
 }
 

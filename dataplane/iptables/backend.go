@@ -218,7 +218,7 @@ func (b *Backend) Mended() (is bool) {
 
 func (b *Backend) keepSettings() {
 	if _, err := b.kernel.Keep(settings(b.cfg, b.families[1].active)...); err != nil {
-		b.log.Warn("kernel setting for service rules could not be made", "err", err)
+		b.log.Warn("cannot set a sysctl that the Service rules need", "err", err)
 	}
 }
 

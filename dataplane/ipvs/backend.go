@@ -159,7 +159,7 @@ func (b *Backend) watchAddrs(ctx context.Context) {
 				b.look()
 			}
 		},
-		Failed: func(err error) { b.log.Debug("no word of the node's addresses from netlink", "err", err) },
+		Failed: func(err error) { b.log.Debug("cannot watch the node's addresses through netlink", "err", err) },
 	})
 }
 

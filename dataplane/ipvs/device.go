@@ -45,7 +45,7 @@ func (d *device) ensure() error {
 		err = d.h.LinkAdd(&netlink.Bridge{LinkAttrs: attrs})
 	}
 	if err != nil && !errors.Is(err, syscall.EEXIST) {
-		return fmt.Errorf("make device %s for service addresses: %w", deviceName, err)
+		return fmt.Errorf("create device %s for service addresses: %w", deviceName, err)
 	}
 	if d.link, err = d.h.LinkByName(deviceName); err != nil {
 		return fmt.Errorf("look up device %s: %w", deviceName, err)
@@ -182,7 +182,7 @@ func (b *Backend) keepSettings() {
 		want = append(slices.Clip(want), sysctl.Setting{Name: "net.bridge.bridge-nf-call-ip6tables", Value: "1", Optional: true})
 	}
 	if _, err := b.kernel.Keep(want...); err != nil {
-		b.log.Warn("kernel setting for service balancing could not be made", "err", err)
+		b.log.Warn("cannot set a sysctl that IPVS needs", "err", err)
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 )
 
-// Drain implements dataplane.Drainer. A connection needs its virtual server and that one's address. New ones never get
-// there: the other modes translate before IPVS is asked.
+// Drain implements dataplane.Drainer. It keeps the virtual servers that have open connections, and their addresses. New
+// connections never reach them, because the other modes apply DNAT before IPVS sees the packet.
 func (b *Backend) Drain(ctx context.Context) (open bool, err error) {
 	for _, f := range b.families {
 		record, err := f.set.list(setServers)
@@ -64,7 +64,7 @@ func (b *Backend) drainFamily(ctx context.Context, f *family) error {
 		if a := k.addr.Addr(); busy[k] && onDevice[a] {
 			keep.addrs = append(keep.addrs, a)
 			f.set.refs[entry{set: setAddrs, addr: a}]++
-			f.set.refs[in(setActive, k)]++ // a first packet may be on its way once more
+			f.set.refs[in(setActive, k)]++ // The connection's first packet may be retransmitted.
 		}
 	}
 	b.dev.refs = map[netip.Addr]int{}
@@ -82,22 +82,23 @@ func (b *Backend) drainFamily(ctx context.Context, f *family) error {
 	return nil
 }
 
-// busyServers are the virtual servers with a connection that has not ended. Their counters do not tell one that is just
-// beginning, or half closed, from one that is over.
+// busyServers returns the virtual servers that have open connections. It reads the connection table, because the
+// servers' counters do not distinguish opening or half-closed connections from closed ones.
 func busyServers() (map[serverKey]bool, error) {
 	file, err := os.Open("/proc/net/ip_vs_conn")
 	if err != nil {
-		return nil, fmt.Errorf("list the connections of IPVS: %w", err)
+		return nil, fmt.Errorf("list IPVS connections: %w", err)
 	}
 	defer file.Close()
 	protocols := map[string]dataplane.Protocol{"TCP": dataplane.TCP, "SCTP": dataplane.SCTP}
-	over := map[string]bool{"TIME_WAIT": true, "CLOSE": true, "CLOSED": true}
+	closedStates := map[string]bool{"TIME_WAIT": true, "CLOSE": true, "CLOSED": true}
 	busy := map[serverKey]bool{}
 	lines := bufio.NewScanner(file)
 	for lines.Scan() {
-		// Protocol; address and port of client, virtual server and destination; state. Client port 0 is a note of affinity.
+		// The columns are the protocol, the address and port of the client, virtual server and destination, and the
+		// state. Client port 0 marks a persistence template (session affinity).
 		w := strings.Fields(lines.Text())
-		if len(w) < 8 || protocols[w[0]] == 0 || w[2] == "0000" || over[w[7]] {
+		if len(w) < 8 || protocols[w[0]] == 0 || w[2] == "0000" || closedStates[w[7]] {
 			continue
 		}
 		addr, _ := netip.ParseAddr(w[3])

@@ -85,7 +85,7 @@ func (t *table) ensure(owner dataplane.ID, want server) error {
 			return err
 		}
 		if err := t.h.NewService(svc); err != nil && !errors.Is(err, syscall.EEXIST) {
-			return fmt.Errorf("make virtual server %s: %w", want.key, err)
+			return fmt.Errorf("create virtual server %s: %w", want.key, err)
 		} else if err != nil {
 			if err := t.h.UpdateService(svc); err != nil {
 				return fmt.Errorf("take over virtual server %s: %w", want.key, err)
@@ -112,7 +112,7 @@ func (t *table) ensure(owner dataplane.ID, want server) error {
 			}
 		case !until.IsZero():
 			if err := t.h.UpdateDestination(svc, destination(a, 1)); err != nil {
-				return fmt.Errorf("bring destination %s of virtual server %s back: %w", a, want.key, err)
+				return fmt.Errorf("reactivate destination %s of virtual server %s: %w", a, want.key, err)
 			}
 		}
 		v.dests[a] = time.Time{}

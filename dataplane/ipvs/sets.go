@@ -97,7 +97,7 @@ func (s *sets) number(name string) (uint16, error) {
 			}
 		}
 	}
-	return 0, errors.New("the kernel named no index")
+	return 0, errors.New("the kernel returned no set index")
 }
 
 // hold counts entries in; drop counts them out. Elements change in the kernel when a count leaves or reaches 0.

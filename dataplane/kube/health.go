@@ -73,7 +73,7 @@ func (h *healthServers) update(key string, ports []*dataplane.Service) {
 		srv.srv = &http.Server{Handler: srv, ReadHeaderTimeout: 10 * time.Second}
 		h.open[key] = srv
 		if err := srv.listen(); err != nil {
-			h.log.Warn("health check node port cannot be opened; load balancers take this node for unhealthy until it is free", "service", key, "port", port, "err", err)
+			h.log.Warn("cannot open the health check node port; load balancers consider this node unhealthy until the port is free", "service", key, "port", port, "err", err)
 		}
 	}
 	srv.local = max(len(local[dataplane.IPv4]), len(local[dataplane.IPv6])) // a pod with both counts once

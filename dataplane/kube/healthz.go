@@ -9,17 +9,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// leavingTaint is what the cluster autoscaler gives a node that it is about to remove.
-const leavingTaint = "ToBeDeletedByClusterAutoscaler"
+// toBeDeletedTaint is the taint that the cluster autoscaler puts on a node before removing it.
+const toBeDeletedTaint = "ToBeDeletedByClusterAutoscaler"
 
-// Proxy is what Healthz reports on; *dataplane.Dataplane is one.
+// Proxy provides the state that Healthz reports. *dataplane.Dataplane implements it.
 type Proxy interface {
 	Healthy() error
 	Updated() time.Time
 }
 
-// Healthz answers load balancers as kube-proxy does on port 10256 (KEP-3836). /livez fails while service rules are stuck;
-// /healthz also while the node is on its way out. node gives nil while the Node is not known.
+// Healthz serves load balancer health checks as kube-proxy does on port 10256 (KEP-3836). /livez fails while Service
+// rules cannot be synced. /healthz also fails while the node is being deleted. node returns nil until the Node is
+// known.
 func Healthz(p Proxy, node func() *corev1.Node) http.Handler {
 	answer := func(w http.ResponseWriter, eligible *bool) {
 		healthy := p.Healthy() == nil
@@ -39,7 +40,7 @@ func Healthz(p Proxy, node func() *corev1.Node) http.Handler {
 	mux.HandleFunc("/livez", func(w http.ResponseWriter, _ *http.Request) { answer(w, nil) })
 	mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) {
 		n := node()
-		eligible := n == nil || n.DeletionTimestamp == nil && !slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == leavingTaint })
+		eligible := n == nil || n.DeletionTimestamp == nil && !slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == toBeDeletedTaint })
 		answer(w, &eligible)
 	})
 	return mux

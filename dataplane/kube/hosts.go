@@ -2,24 +2,25 @@ package kube
 
 import discoveryv1 "k8s.io/api/discovery/v1"
 
-// lookAtHosts asks which hosts do not answer, and has the Services looked at again that have endpoints where that changed.
-func (w *watcher) lookAtHosts() {
+// syncUnreachableNodes refreshes the set of unreachable nodes, and requeues the Services with endpoints on a node whose
+// reachability changed.
+func (w *watcher) syncUnreachableNodes() {
 	if w.cfg.Hosts == nil {
 		return
 	}
-	now, changed := map[string]bool{}, map[string]bool{}
+	unreachable, changed := map[string]bool{}, map[string]bool{}
 	for _, n := range w.cfg.Hosts.Silent() {
-		now[n] = true
+		unreachable[n] = true
 		if !w.silent[n] {
 			changed[n] = true
 		}
 	}
 	for n := range w.silent {
-		if !now[n] {
+		if !unreachable[n] {
 			changed[n] = true
 		}
 	}
-	w.silent = now
+	w.silent = unreachable
 	if len(changed) == 0 {
 		return
 	}

@@ -130,7 +130,7 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 		told = append(told, handler.HasSyncedChecker())
 	}
 	if w.cfg.Nodes != nil {
-		stop, err := w.followZone()
+		stop, err := w.watchZone()
 		if err != nil {
 			return fmt.Errorf("watch the node: %w", err)
 		}
@@ -148,7 +148,7 @@ func Watch(ctx context.Context, cfg Config, sink Sink) error {
 	if cfg.Names != nil {
 		cfg.Names.Ready()
 	}
-	w.log.Info("services known", "services", len(w.programmed), "took", time.Since(started).Round(time.Millisecond))
+	w.log.Info("initial Services loaded", "services", len(w.programmed), "took", time.Since(started).Round(time.Millisecond))
 	for {
 		select {
 		case <-ctx.Done():
@@ -196,7 +196,7 @@ func (w *watcher) poke() {
 }
 
 func (w *watcher) drain() {
-	w.lookAtHosts()
+	w.syncUnreachableNodes()
 	w.mu.Lock()
 	keys := w.dirty
 	w.dirty = map[string]struct{}{}
@@ -215,7 +215,7 @@ func (w *watcher) reconcile(key string) {
 		svc = o.(*corev1.Service)
 		objs, err := w.eps.GetIndexer().ByIndex(byService, key)
 		if err != nil {
-			w.log.Error("endpoint slices cannot be looked up", "service", key, "err", err)
+			w.log.Error("cannot look up EndpointSlices", "service", key, "err", err)
 			return
 		}
 		for _, o := range objs {

@@ -5,7 +5,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// zone is the node's topology.kubernetes.io/zone, "" while it is not known.
+// zone returns the node's topology.kubernetes.io/zone label, or "" if it is unknown.
 func (w *watcher) zone() string {
 	if w.cfg.Nodes == nil {
 		return ""
@@ -17,16 +17,16 @@ func (w *watcher) zone() string {
 	return n.Labels[corev1.LabelTopologyZone]
 }
 
-// followZone looks at every Service again when the node's zone becomes known, or another one.
-func (w *watcher) followZone() (stop func(), err error) {
-	zoneOf := func(o any) (zone string, own bool) {
+// watchZone requeues every Service when the node's zone changes.
+func (w *watcher) watchZone() (stop func(), err error) {
+	zoneOf := func(o any) (zone string, isLocal bool) {
 		n, ok := unwrap(o).(*corev1.Node)
 		if !ok || n.Name != w.cfg.NodeName {
 			return "", false
 		}
 		return n.Labels[corev1.LabelTopologyZone], true
 	}
-	all := func() {
+	requeueAll := func() {
 		for _, o := range w.svcs.GetStore().List() {
 			w.touch(serviceKey(o))
 		}
@@ -34,19 +34,19 @@ func (w *watcher) followZone() (stop func(), err error) {
 	informer := w.cfg.Nodes.Informer()
 	reg, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(o any) {
-			if zone, own := zoneOf(o); own && zone != "" {
-				all()
+			if zone, isLocal := zoneOf(o); isLocal && zone != "" {
+				requeueAll()
 			}
 		},
 		UpdateFunc: func(old, o any) {
-			was, _ := zoneOf(old)
-			if is, own := zoneOf(o); own && is != was {
-				all()
+			oldZone, _ := zoneOf(old)
+			if newZone, isLocal := zoneOf(o); isLocal && newZone != oldZone {
+				requeueAll()
 			}
 		},
 		DeleteFunc: func(o any) {
-			if was, own := zoneOf(o); own && was != "" {
-				all()
+			if oldZone, isLocal := zoneOf(o); isLocal && oldZone != "" {
+				requeueAll()
 			}
 		},
 	})

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Pings tells whether an address answers an echo request of the host.
+// Pings reports whether the host gets a reply when it pings an address.
 func (h *Host) Pings(addr string) bool {
 	h.t.Helper()
 	var answered bool
@@ -15,11 +15,11 @@ func (h *Host) Pings(addr string) bool {
 	return answered
 }
 
-// Ping sends echo requests until one is answered or patience ends.
+// Ping sends echo requests until it gets a reply or times out.
 func (a *Agent) Ping(addr string, answered *bool) error {
 	network, echo, reply := "ip4:icmp", byte(8), byte(0)
 	if net.ParseIP(addr).To4() == nil {
-		network, echo, reply = "ip6:58", 128, 129 // RFC 4443; the kernel makes the checksum
+		network, echo, reply = "ip6:58", 128, 129 // RFC 4443; the kernel computes the checksum
 	}
 	c, err := net.ListenPacket(network, "")
 	if err != nil {
@@ -40,7 +40,7 @@ func (a *Agent) Ping(addr string, answered *bool) error {
 		for {
 			n, from, err := c.ReadFrom(b)
 			if err != nil {
-				break // again
+				break // Send another request.
 			}
 			if n >= 8 && b[0] == reply && b[4] == 't' && b[5] == 'r' && from.String() == addr {
 				*answered = true

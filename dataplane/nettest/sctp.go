@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HasSCTP tells whether this kernel has SCTP sockets. Then "sctp" is a protocol like "tcp".
+// HasSCTP reports whether the kernel supports SCTP sockets. If so, tests can pass "sctp" wherever they pass "tcp".
 func HasSCTP() bool {
 	f, _, err := sctpSocket(netip.MustParseAddrPort("127.0.0.1:0"))
 	return err == nil && f.Close() == nil
@@ -23,8 +23,8 @@ func sockaddr(a netip.AddrPort) (family int, _ unix.Sockaddr) {
 	return unix.AF_INET6, &unix.SockaddrInet6{Addr: a.Addr().As16(), Port: int(a.Port())}
 }
 
-// sctpSocket is a stream socket, which package net takes for TCP. It has one address: further ones would be told to the
-// other end, untranslated.
+// sctpSocket opens an SCTP stream socket, which package net treats as TCP. It binds a single address, because SCTP
+// would advertise additional addresses to the remote end without NAT.
 func sctpSocket(at netip.AddrPort) (*os.File, int, error) {
 	family, addr := sockaddr(at)
 	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_SCTP)
@@ -56,7 +56,7 @@ func dial(proto, to string, wait time.Duration) (net.Conn, error) {
 	if proto != "sctp" {
 		return net.DialTimeout(proto, to, wait)
 	}
-	route, err := net.Dial("udp", to) // sends nothing; tells the source address
+	route, err := net.Dial("udp", to) // finds the source address without sending a packet
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func NewStage(t testing.TB) *Stage {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
-			t.Fatalf("build the stage: %v", err)
+			t.Fatalf("set up the test network: %v", err)
 		}
 	}
 	s := &Stage{}
@@ -152,7 +152,7 @@ func spawn(t testing.TB, name string, isolated bool) *Host {
 func (h *Host) plug(here, there string) error {
 	err := netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: here}, PeerName: there, PeerNamespace: netlink.NsPid(h.pid)})
 	if err != nil {
-		return fmt.Errorf("cable to %s: %w", h.Name, err)
+		return fmt.Errorf("create veth pair to %s: %w", h.Name, err)
 	}
 	l, err := netlink.LinkByName(here)
 	if err == nil {

@@ -14,35 +14,35 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sysctl"
 )
 
-// Config is what New needs; the zero value works.
+// Config configures a Backend. The zero value is valid.
 type Config struct {
-	// ClusterCIDRs are the pods' ranges, at most one in each family. Connections to a cluster address from elsewhere
-	// are masqueraded. Without one no connection to a cluster address is.
+	// ClusterCIDRs are the pod CIDRs, at most one per IP family. Connections to a ClusterIP from outside them are
+	// masqueraded. Without a CIDR, such connections are not masqueraded.
 	ClusterCIDRs []netip.Prefix
-	// MasqueradeAll masquerades every connection to a cluster address.
+	// MasqueradeAll masquerades every connection to a ClusterIP.
 	MasqueradeAll bool
 	// MasqueradeBit is the bit of the packet mark that asks for masquerading, 0 to 31; default 14.
 	MasqueradeBit *int
 	// NodePortAddresses limits node ports to the node's addresses in these ranges; empty: all of them.
 	NodePortAddresses []netip.Prefix
-	// LocalhostNodePorts opens node ports on 127.0.0.1 too, of IPv4 (sets net.ipv4.conf.all.route_localnet).
+	// LocalhostNodePorts also opens IPv4 node ports on 127.0.0.1. It sets net.ipv4.conf.all.route_localnet.
 	LocalhostNodePorts bool
 
 	Logger *slog.Logger // default: slog.Default()
 }
 
-// loopbackNodePorts tells whether node ports are on 127.0.0.1 too.
+// loopbackNodePorts reports whether node ports are open on 127.0.0.1.
 func (c Config) loopbackNodePorts() bool {
 	return c.LocalhostNodePorts && (len(c.NodePortAddresses) == 0 || slices.ContainsFunc(c.NodePortAddresses, loopback.Overlaps))
 }
 
 // Backend implements dataplane.Backend, dataplane.Maintainer and dataplane.Mender.
 type Backend struct {
-	cfg      Config
-	families []*family // IPv4, IPv6
-	kernel   sysctl.Keeper
-	watched  time.Time // when Maintain last looked at the tables
-	count    atomic.Int64
+	cfg       Config
+	families  []*family // IPv4, IPv6
+	sysctls   sysctl.Keeper
+	lastCheck time.Time // when Maintain last checked the tables
+	count     atomic.Int64
 }
 
 // New opens the sockets, in the network namespace of the calling thread, and writes nothing.
@@ -71,8 +71,8 @@ func (b *Backend) Name() string { return "nftables" }
 // Rules counts the elements and chains in the kernel.
 func (b *Backend) Rules() int { return int(b.count.Load()) }
 
-// each does something for both families; that one fails does not hold the other up.
-func (b *Backend) each(ctx context.Context, do func(*family) error) error {
+// forEachFamily calls do for both IP families, even if the first call fails.
+func (b *Backend) forEachFamily(ctx context.Context, do func(*family) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -90,11 +90,12 @@ func (b *Backend) each(ctx context.Context, do func(*family) error) error {
 	return errors.Join(errs...)
 }
 
-// split gives each family its services; those that cannot be programmed are reported.
-func (b *Backend) split(ctx context.Context, services []*dataplane.Service, do func(*family, map[dataplane.ID]*dataplane.Service) error) error {
+// splitByFamily calls do for each IP family with its Services. Invalid Services are skipped and reported as
+// ServiceErrors.
+func (b *Backend) splitByFamily(ctx context.Context, services []*dataplane.Service, do func(*family, map[dataplane.ID]*dataplane.Service) error) error {
 	errs := dataplane.ServiceErrors{}
-	err := b.each(ctx, func(f *family) error {
-		mine := map[dataplane.ID]*dataplane.Service{}
+	err := b.forEachFamily(ctx, func(f *family) error {
+		byID := map[dataplane.ID]*dataplane.Service{}
 		for _, s := range services {
 			if s.Family != f.f {
 				continue
@@ -102,10 +103,10 @@ func (b *Backend) split(ctx context.Context, services []*dataplane.Service, do f
 			if err := s.Check(); err != nil {
 				errs[s.ID] = err
 			} else {
-				mine[s.ID] = s
+				byID[s.ID] = s
 			}
 		}
-		return do(f, mine)
+		return do(f, byID)
 	})
 	if err == nil && len(errs) > 0 {
 		return errs
@@ -115,56 +116,57 @@ func (b *Backend) split(ctx context.Context, services []*dataplane.Service, do f
 
 // Update implements dataplane.Backend: one transaction for each family concerned.
 func (b *Backend) Update(ctx context.Context, services []*dataplane.Service) error {
-	return b.split(ctx, services, func(f *family, mine map[dataplane.ID]*dataplane.Service) error {
+	return b.splitByFamily(ctx, services, func(f *family, byID map[dataplane.ID]*dataplane.Service) error {
 		switch {
-		case len(mine) == 0:
+		case len(byID) == 0:
 			return nil
-		case !f.active: // the first of its family
-			return f.sync(ctx, mine)
+		case !f.active: // These are the first Services of this IP family.
+			return f.sync(ctx, byID)
 		}
-		return f.change(ctx, mine)
+		return f.update(ctx, byID)
 	})
 }
 
 // Delete implements dataplane.Backend.
 func (b *Backend) Delete(ctx context.Context, ids []dataplane.ID) error {
-	return b.each(ctx, func(f *family) error {
+	return b.forEachFamily(ctx, func(f *family) error {
 		if !f.active {
 			return nil
 		}
-		gone := map[dataplane.ID]*dataplane.Service{}
+		deleted := map[dataplane.ID]*dataplane.Service{}
 		for _, id := range ids {
-			gone[id] = nil
+			deleted[id] = nil
 		}
-		return f.change(ctx, gone)
+		return f.update(ctx, deleted)
 	})
 }
 
 // Sync implements dataplane.Backend.
 func (b *Backend) Sync(ctx context.Context, all []*dataplane.Service) error {
-	defer b.keepSettings()
-	return b.split(ctx, all, func(f *family, mine map[dataplane.ID]*dataplane.Service) error {
+	defer b.ensureSysctls()
+	return b.splitByFamily(ctx, all, func(f *family, byID map[dataplane.ID]*dataplane.Service) error {
 		switch {
-		case len(mine) > 0 || f.active || f.f == dataplane.IPv4:
-			return f.sync(ctx, mine)
-		case !f.clean: // an earlier process may have had services of this family
+		case len(byID) > 0 || f.active || f.f == dataplane.IPv4:
+			return f.sync(ctx, byID)
+		case !f.clean: // An earlier process may have left rules of this IP family.
 			return f.cleanup(ctx)
 		}
 		return nil
 	})
 }
 
-// watchInterval is how long the loss of the table at other hands (a firewall tool that flushes) may go unnoticed.
-const watchInterval = time.Second
+// driftCheckInterval is how often Maintain checks whether another program, such as a firewall tool, has flushed the
+// table.
+const driftCheckInterval = time.Second
 
-// Maintain implements dataplane.Maintainer: it repairs what others have changed.
+// Maintain implements dataplane.Maintainer. It reverts changes that other programs made to the rules.
 func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
-	defer b.keepSettings()
-	if wait := watchInterval - time.Since(b.watched); wait > 0 {
+	defer b.ensureSysctls()
+	if wait := driftCheckInterval - time.Since(b.lastCheck); wait > 0 {
 		return wait, nil
 	}
-	b.watched = time.Now()
-	return watchInterval, b.each(ctx, func(f *family) error {
+	b.lastCheck = time.Now()
+	return driftCheckInterval, b.forEachFamily(ctx, func(f *family) error {
 		if !f.active {
 			return nil
 		}
@@ -173,43 +175,45 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 }
 
 // Mended implements dataplane.Mender.
-func (b *Backend) Mended() (is bool) {
+func (b *Backend) Mended() (repaired bool) {
 	for _, f := range b.families {
-		is, f.mended = is || f.mended, false
+		repaired, f.repaired = repaired || f.repaired, false
 	}
-	return is
+	return repaired
 }
 
-// Changed implements dataplane.Maintainer: nothing is delivered. While anybody listens to nf_tables the kernel makes a
-// message of every element that is written.
+// Changed implements dataplane.Maintainer and returns nil. The backend polls, because the kernel builds a notification
+// for every written element as long as anyone subscribes to nf_tables events.
 func (b *Backend) Changed() <-chan struct{} { return nil }
 
 const routeLocalnet = "net.ipv4.conf.all.route_localnet"
 
-// keepSettings makes what the rules need of the kernel. A read-only /proc/sys (a container) is the operator's choice.
-func (b *Backend) keepSettings() {
+// ensureSysctls sets the sysctls that the rules need. A failure is not fatal, because the operator may have made
+// /proc/sys read-only, as in a container.
+func (b *Backend) ensureSysctls() {
 	on := func(name string) sysctl.Setting { return sysctl.Setting{Name: name, Value: "1", Optional: true} }
-	// Without it the replies between pods of one bridge are not translated back.
+	// Without this sysctl, replies between pods on the same bridge bypass reverse NAT.
 	settings := []sysctl.Setting{on("net.bridge.bridge-nf-call-iptables")}
 	if b.families[1].active {
 		settings = append(settings, on("net.bridge.bridge-nf-call-ip6tables"))
 	}
-	if b.families[0].active && b.cfg.loopbackNodePorts() { // not before the rule that makes it safe
+	if b.families[0].active && b.cfg.loopbackNodePorts() { // only after the rule that protects loopback is installed
 		settings = append(settings, on(routeLocalnet))
 	}
-	if _, err := b.kernel.Keep(settings...); err != nil {
-		b.cfg.Logger.Warn("kernel setting for service rules could not be made", "err", err)
+	if _, err := b.sysctls.Keep(settings...); err != nil {
+		b.cfg.Logger.Warn("cannot set a sysctl that the Service rules need", "err", err)
 	}
 }
 
 // Cleanup implements dataplane.Backend.
 func (b *Backend) Cleanup(ctx context.Context) error {
-	return b.each(ctx, func(f *family) (err error) {
+	return b.forEachFamily(ctx, func(f *family) (err error) {
 		if f.f == dataplane.IPv4 {
-			// The setting goes before the rule that makes it safe, if there is one: else it is not ours.
-			var ours bool
-			if ours, err = f.table.Exists(); ours {
-				_, err = b.kernel.Keep(sysctl.Setting{Name: routeLocalnet, Value: "0", Optional: true})
+			// Disable route_localnet before removing the rule that protects loopback. If the table does not exist, this
+			// backend did not enable the sysctl.
+			var exists bool
+			if exists, err = f.table.Exists(); exists {
+				_, err = b.sysctls.Keep(sysctl.Setting{Name: routeLocalnet, Value: "0", Optional: true})
 			}
 		}
 		return errors.Join(err, f.cleanup(ctx))

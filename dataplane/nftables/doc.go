@@ -1,14 +1,15 @@
-// Package nftables is the dataplane backend that keeps Services as elements of a few hash maps, in the tables
-// tripod_services of the families ip and ip6. The rules over them (base.go) are the same for any number of Services.
+// Package nftables implements the nftables Service proxy mode. It stores Services as elements of a few hash maps in the
+// ip and ip6 tables named tripod_services. The rules that use the maps (base.go) are the same for any number of
+// Services.
 //
-// A front is what a client connects to: address, protocol and port, or protocol and node port. Its endpoints are in
-// numbered slots of one map, front . slot : address . port, without gaps. A connection draws slots until it hits one that
-// is filled, so no rule knows how many there are: an endpoint that comes or goes is one to three elements, none of them a
-// verdict, for which the kernel would validate the table.
+// A frontend is what a client connects to: an address, protocol and port, or a protocol and node port. Its endpoints
+// occupy consecutively numbered slots in a map from (frontend, slot) to (address, port). A new connection tries random
+// slots until it finds a filled one, so no rule depends on the number of endpoints. Adding or removing an endpoint
+// writes one to three elements. None of them is a verdict, which would make the kernel validate the whole table.
 //
-// Only session affinity, source ranges and more than 16 endpoints need a chain, reached by a verdict map (plan.go).
-// Where Services claim the same front, one has it (fronts.go).
+// A frontend needs an extra chain, reached through a verdict map, only for session affinity, source ranges or more than
+// 16 endpoints (plan.go). If several Services use the same frontend, one is chosen as its owner (frontends.go).
 //
-// An accept in this table does not overrule a drop in iptables' filter table, where Docker and ufw have theirs: two small
-// chains are kept there too (filter.go).
+// An accept in this table does not override a drop in the iptables filter table, which Docker and ufw use. The backend
+// therefore maintains two small chains there too (filter.go).
 package nftables

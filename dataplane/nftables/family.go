@@ -9,22 +9,22 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// family is the rules of one IP family. IPv6's are not written before there is an IPv6 service.
+// family manages the rules of one IP family. IPv6 rules are written only once an IPv6 Service exists.
 type family struct {
-	fronts
-	f      dataplane.Family
-	filter *netrules.Writer
-	active bool      // its rules were written
-	clean  bool      // nothing of ours is in the kernel
-	mended bool      // the table was read and then written, since the Backend was asked
-	rested time.Time // when the table may be read again on mere suspicion
+	frontendIndex
+	f             dataplane.Family
+	filter        *netrules.Writer
+	active        bool      // the rules have been written
+	clean         bool      // the kernel is known to have no rules of this backend
+	repaired      bool      // the table was repaired since the last call of Backend.Mended
+	cooldownUntil time.Time // the earliest time for the next speculative full read
 }
 
-// restFactor keeps reading the table because somebody wrote to some table below a hundredth of the time.
-const restFactor = 100
+// cooldownFactor limits speculative reads, which a write to any table can trigger, to 1% of the time.
+const cooldownFactor = 100
 
 func openFamily(f dataplane.Family, cfg Config, mark uint32) (*family, error) {
-	table, err := netrules.OpenLedger(netrules.Family(f), Table, base(f, cfg, mark))
+	table, err := netrules.OpenLedger(netrules.Family(f), Table, buildSchema(f, cfg, mark))
 	if err != nil {
 		return nil, err
 	}
@@ -32,11 +32,11 @@ func openFamily(f dataplane.Family, cfg Config, mark uint32) (*family, error) {
 	if err != nil {
 		return nil, errors.Join(err, table.Close())
 	}
-	return &family{fronts: newFronts(table), f: f, filter: filter}, nil
+	return &family{frontendIndex: newFrontendIndex(table), f: f, filter: filter}, nil
 }
 
-// change writes services, and removes those that are nil.
-func (f *family) change(ctx context.Context, services map[dataplane.ID]*dataplane.Service) error {
+// update writes the given Services, and removes those whose value is nil.
+func (f *family) update(ctx context.Context, services map[dataplane.ID]*dataplane.Service) error {
 	healthPort := func(s *dataplane.Service) uint16 {
 		if s == nil {
 			return 0
@@ -57,8 +57,8 @@ func (f *family) change(ctx context.Context, services map[dataplane.ID]*dataplan
 	switch err := f.table.Commit(); {
 	case err != nil:
 		return err
-	case f.table.Mended(): // who had a hand in the table may have had one in the filter, and no drift tells of it any more
-		f.mended = true
+	case f.table.Mended(): // The filter chains may have been modified too, and Drifted no longer reports it.
+		f.repaired = true
 		return f.sync(ctx, f.services)
 	case len(opened)+len(closed) == 0:
 		return nil
@@ -66,7 +66,7 @@ func (f *family) change(ctx context.Context, services map[dataplane.ID]*dataplan
 	return f.filter.Apply(ctx, opened, closed)
 }
 
-// sync reads the kernel and makes it hold exactly these services.
+// sync reads the kernel's state and reconciles it to exactly these Services.
 func (f *family) sync(ctx context.Context, all map[dataplane.ID]*dataplane.Service) error {
 	f.clean = false
 	opened := map[string]*netrules.Plan{}
@@ -82,7 +82,7 @@ func (f *family) sync(ctx context.Context, all map[dataplane.ID]*dataplane.Servi
 	if err := f.table.Read(); err != nil {
 		return err
 	}
-	f.rested = time.Now().Add(restFactor * time.Since(start))
+	f.cooldownUntil = time.Now().Add(cooldownFactor * time.Since(start))
 	for id := range f.services {
 		if all[id] == nil {
 			f.put(id, nil)
@@ -94,11 +94,12 @@ func (f *family) sync(ctx context.Context, all map[dataplane.ID]*dataplane.Servi
 	if err := f.table.Commit(); err != nil {
 		return err
 	}
-	f.active, f.mended = true, f.table.Mended() || f.mended
+	f.active, f.repaired = true, f.table.Mended() || f.repaired
 	return nil
 }
 
-// repair puts right what others have changed: a table that is gone at once, single elements after a rest.
+// repair reverts changes by other programs. It restores a deleted or flushed table immediately, and individual elements
+// after the cooldown.
 func (f *family) repair(ctx context.Context) error {
 	if drifted, err := f.table.Drifted(); err != nil || !drifted {
 		return err
@@ -107,7 +108,7 @@ func (f *family) repair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if gone || time.Now().After(f.rested) {
+	if gone || time.Now().After(f.cooldownUntil) {
 		return f.sync(ctx, f.services)
 	}
 	if drifted, err := f.filter.NeedsRepair(); err != nil || !drifted {
@@ -117,12 +118,13 @@ func (f *family) repair(ctx context.Context) error {
 }
 
 func (f *family) cleanup(ctx context.Context) error {
-	f.fronts, f.active = newFronts(f.table), false
-	// The filter's clean-up reads all of iptables, which takes long in that mode: not where nothing hints at its chains.
-	was, lookErr := f.table.Exists()
+	f.frontendIndex, f.active = newFrontendIndex(f.table), false
+	// Cleaning up the filter chains reads all iptables rules, which is slow in iptables mode. Skip it unless there is a
+	// sign that this backend was in use.
+	existed, existsErr := f.table.Exists()
 	rules, countErr := netrules.CountRules(netrules.Family(f.f), "filter", forwardChain)
-	err := errors.Join(lookErr, countErr, f.table.Delete())
-	if was || rules > 0 {
+	err := errors.Join(existsErr, countErr, f.table.Delete())
+	if existed || rules > 0 {
 		err = errors.Join(err, f.filter.Cleanup(ctx))
 	}
 	f.clean = err == nil

@@ -13,9 +13,9 @@ const (
 
 var accept = netrules.Action{Verb: netrules.Accept}
 
-// filterBase accepts what mode iptables does where others have made DROP the policy.
+// filterBase returns rules that accept the same traffic as iptables mode, for hosts whose filter policy is DROP.
 func filterBase(mark uint32) netrules.Base {
-	lead := func(from, comment, to string) netrules.Entry {
+	jumpEntry := func(from, comment, to string) netrules.Entry {
 		return netrules.Entry{Table: "filter", Chain: from, Rule: netrules.Rule{Comment: comment, Do: netrules.Action{Verb: netrules.Jump, Chain: to}}}
 	}
 	return netrules.Base{
@@ -26,8 +26,8 @@ func filterBase(mark uint32) netrules.Base {
 			{CTState: netrules.Related | netrules.Established, Do: accept}}}},
 		Shared: []netrules.Chain{{Table: "filter", Name: healthChain}},
 		Jumps: []netrules.Entry{
-			lead("FORWARD", "services of nft table "+Table, forwardChain),
-			lead("INPUT", "health check node ports", healthChain)},
+			jumpEntry("FORWARD", "services of nft table "+Table, forwardChain),
+			jumpEntry("INPUT", "health check node ports", healthChain)},
 	}
 }
 

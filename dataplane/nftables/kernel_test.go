@@ -24,7 +24,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// start is a new process's first Sync.
+// start creates a Backend and runs its first Sync, as a new process does.
 func start(t *testing.T, all ...*dataplane.Service) *Backend {
 	t.Helper()
 	b, err := New(Config{ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(nettest.ClusterCIDR)}})
@@ -52,16 +52,18 @@ func tables(t *testing.T) string {
 	return nft(t, "list table ip "+Table) + nft(t, "list table ip6 "+Table)
 }
 
-// meaning is the lines of the tables without what depends on their history: order, slots and tickets.
-func meaning(t *testing.T) []string {
+// normalizedTables returns the lines of the tables without the details that depend on history: order, slots and
+// affinity IDs.
+func normalizedTables(t *testing.T) []string {
 	text := regexp.MustCompile(`\. \d+ :|0x\w{8}|offset \d+|elements = |[{}\t]`).ReplaceAllString(tables(t), "")
 	lines := strings.FieldsFunc(strings.ReplaceAll(text, " ", ""), func(r rune) bool { return r == '\n' || r == ',' })
 	slices.Sort(lines)
 	return lines
 }
 
-// random is service n with any features. Services fight over external addresses and share load balancers'.
-func random(r *rand.Rand, n int) *dataplane.Service {
+// randomService returns Service number n with random features. The Services have conflicting external IPs and shared
+// LoadBalancer IPs.
+func randomService(r *rand.Rand, n int) *dataplane.Service {
 	addr := func(net, host int) netip.Addr {
 		return netip.MustParseAddr(fmt.Sprintf([]string{"10.%d.0.%d", "fd00:%d::%d"}[n%2], net, host+1))
 	}
@@ -88,19 +90,19 @@ func random(r *rand.Rand, n int) *dataplane.Service {
 	return s
 }
 
-func assorted() (all []*dataplane.Service) {
+func randomServices() (all []*dataplane.Service) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for n := range 40 {
-		all = append(all, random(r, n))
+		all = append(all, randomService(r, n))
 	}
 	return all
 }
 
-func TestAnyHistoryLeadsToWhatAFreshStartWritesAndARestartWritesNothing(t *testing.T) {
+func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 2))
 	b, now := start(t), map[dataplane.ID]*dataplane.Service{}
 	for range 200 {
-		if s := random(r, r.IntN(24)); r.IntN(4) == 0 {
+		if s := randomService(r, r.IntN(24)); r.IntN(4) == 0 {
 			delete(now, s.ID)
 			must(t, b.Delete(t.Context(), []dataplane.ID{s.ID}))
 		} else {
@@ -108,33 +110,33 @@ func TestAnyHistoryLeadsToWhatAFreshStartWritesAndARestartWritesNothing(t *testi
 			must(t, b.Update(t.Context(), []*dataplane.Service{s}))
 		}
 	}
-	all, lived := slices.Collect(maps.Values(now)), meaning(t)
-	if w := written(t, func() { start(t, all...) }); w != (writes{}) {
-		t.Errorf("a restart wrote %+v", w)
+	all, incremental := slices.Collect(maps.Values(now)), normalizedTables(t)
+	if w := countWrites(t, func() { start(t, all...) }); w != (writes{}) {
+		t.Errorf("restart: got writes %+v, want none", w)
 	}
 	must(t, b.Cleanup(t.Context()))
 	start(t, all...)
-	if fresh := meaning(t); !slices.Equal(lived, fresh) {
+	if fresh := normalizedTables(t); !slices.Equal(incremental, fresh) {
 		i := 0
-		for i < min(len(lived), len(fresh))-1 && lived[i] == fresh[i] {
+		for i < min(len(incremental), len(fresh))-1 && incremental[i] == fresh[i] {
 			i++
 		}
-		t.Errorf("the changes led to %s where a fresh start has %s", lived[i], fresh[i])
+		t.Errorf("after incremental updates: got %s, want %s as after a full sync", incremental[i], fresh[i])
 	}
 }
 
-func TestNftPrintsTheTablesAndLoadsWhatItPrinted(t *testing.T) {
-	start(t, assorted()...)
+func TestTables_NftSaveAndRestore(t *testing.T) {
+	start(t, randomServices()...)
 	if out := nft(t, "list ruleset"); !strings.Contains(out, `comment "shop/s7"`) || strings.Contains(out, "invalid type") {
 		t.Errorf("nft printed:\n%s", out)
 	}
 	nft(t, "flush ruleset\n"+tables(t))
 }
 
-func TestWhatOthersChangeIsPutRight(t *testing.T) {
-	b := start(t, assorted()...)
-	want := meaning(t)
-	for change, atOnce := range map[string]bool{
+func TestMaintain_RevertsExternalChanges(t *testing.T) {
+	b := start(t, randomServices()...)
+	want := normalizedTables(t)
+	for change, immediate := range map[string]bool{
 		"flush ruleset":                                  true,
 		"flush table ip6 T":                              true,
 		"flush map ip T endpoints":                       false,
@@ -147,34 +149,34 @@ func TestWhatOthersChangeIsPutRight(t *testing.T) {
 		"add rule ip T node tcp dport { 1, 2 } drop":     false,
 	} {
 		nft(t, strings.Replace(change, "T", Table, 1))
-		b.watched = time.Time{}
+		b.lastCheck = time.Time{}
 		for _, f := range b.families {
-			if f.rested = (time.Time{}); atOnce {
-				f.rested = time.Now().Add(time.Hour)
+			if f.cooldownUntil = (time.Time{}); immediate {
+				f.cooldownUntil = time.Now().Add(time.Hour)
 			}
 		}
 		_, err := b.Maintain(t.Context())
 		must(t, err)
-		if !slices.Equal(meaning(t), want) {
-			t.Fatalf("`nft %s` was not put right", change)
+		if !slices.Equal(normalizedTables(t), want) {
+			t.Fatalf("the change `nft %s` was not reverted", change)
 		}
 	}
 }
 
-func TestAChangeThatFindsAllRulesGoneBringsAllBack(t *testing.T) {
-	b := start(t, web(1, 1))
+func TestUpdate_RestoresFlushedRules(t *testing.T) {
+	b := start(t, webService(1, 1))
 	b.Mended()
-	must(t, b.Update(t.Context(), []*dataplane.Service{web(1, 2)}))
-	must(t, b.Sync(t.Context(), []*dataplane.Service{web(1, 2)}))
+	must(t, b.Update(t.Context(), []*dataplane.Service{webService(1, 2)}))
+	must(t, b.Sync(t.Context(), []*dataplane.Service{webService(1, 2)}))
 	if b.Mended() {
-		t.Error("something was mended though nobody had a hand in the rules")
+		t.Error("Mended() = true without an external change, want false")
 	}
 	nft(t, "flush ruleset")
-	must(t, b.Update(t.Context(), []*dataplane.Service{web(1, 3)}))
+	must(t, b.Update(t.Context(), []*dataplane.Service{webService(1, 3)}))
 	_, err := b.Maintain(t.Context())
 	must(t, err)
 	nft(t, "list chain ip filter "+forwardChain)
 	if !b.Mended() {
-		t.Error("the loss is not told")
+		t.Error("Mended() = false after a flush, want true")
 	}
 }

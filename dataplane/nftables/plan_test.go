@@ -18,8 +18,8 @@ import (
 
 type writes struct{ elements, others int }
 
-// written counts what the kernel says was added and removed during f.
-func written(t *testing.T, f func()) (w writes) {
+// countWrites counts the additions and deletions that the kernel reports while f runs.
+func countWrites(t *testing.T, f func()) (w writes) {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	must(t, err)
@@ -46,8 +46,8 @@ func written(t *testing.T, f func()) (w writes) {
 	}
 }
 
-// web has an endpoint at each of these ports of the stage's pod b.
-func web(first, last uint16) *dataplane.Service {
+// webService returns a Service with one endpoint for each port of pod B from first to last.
+func webService(first, last uint16) *dataplane.Service {
 	s := &dataplane.Service{ID: dataplane.ID{Namespace: "shop", Name: "web", Protocol: dataplane.TCP, Family: dataplane.IPv4},
 		ClusterIP: netip.MustParseAddr("10.96.0.7"), ServicePort: 80}
 	for port := first; port <= last; port++ {
@@ -56,76 +56,77 @@ func web(first, last uint16) *dataplane.Service {
 	return s
 }
 
-func TestAnEndpointCostsAFewElements(t *testing.T) {
+func TestUpdate_EndpointChangeWritesFewElements(t *testing.T) {
 	for _, n := range []uint16{10, 5000} {
-		b := start(t, web(2, n))
+		b := start(t, webService(2, n))
 		for _, c := range []struct {
 			what     string
 			s        *dataplane.Service
 			elements int
-		}{{"comes", web(1, n), 1}, {"is replaced", web(2, n+1), 2}, {"goes", web(3, n+1), 3}} {
-			if w := written(t, func() { must(t, b.Update(t.Context(), []*dataplane.Service{c.s})) }); w != (writes{elements: c.elements}) {
-				t.Errorf("one of %d %s: wrote %+v, want %d elements", n, c.what, w, c.elements)
+		}{{"is added", webService(1, n), 1}, {"is replaced", webService(2, n+1), 2}, {"is removed", webService(3, n+1), 3}} {
+			if w := countWrites(t, func() { must(t, b.Update(t.Context(), []*dataplane.Service{c.s})) }); w != (writes{elements: c.elements}) {
+				t.Errorf("one of %d endpoints %s: got writes %+v, want %d elements", n, c.what, w, c.elements)
 			}
 		}
 	}
 }
 
-func TestDrawsAreFairForAnyNumberOfEndpoints(t *testing.T) {
+func TestSelection_UniformForAnyEndpointCount(t *testing.T) {
 	for n := uint32(1); n < 5000; n++ {
-		draws := narrowDraws
-		if n > narrow {
-			draws = wideDraws(1 << bits.Len32(n-1))
+		moduli := defaultModuli
+		if n > defaultSlots {
+			moduli = largeModuli(1 << bits.Len32(n-1))
 		}
 		left, last := 1.0, 0.0 // the probabilities of no hit so far, and of the last slot
-		for _, slots := range draws {
+		for _, slots := range moduli {
 			if slots >= n {
 				last += left / float64(slots)
 			}
 			left *= 1 - float64(min(n, slots))/float64(slots)
 		}
 		if left != 0 || math.Abs(last*float64(n)-1) > 0.002 {
-			t.Fatalf("of %d endpoints the last gets %f of its share, and %f get none", n, last*float64(n), left)
+			t.Fatalf("%d endpoints: the last got %f of its share and %f of connections got no endpoint, want 1 and 0", n, last*float64(n), left)
 		}
 	}
 }
 
-// servers makes pod b answer on ports 1 to n, each by a name of its own, and gives who answers pod a at an address.
-func servers(t *testing.T, n int) (ask func(to string, times int) map[string]bool) {
+// startServers runs servers on ports 1 to n of pod B, each named after its port. The returned function connects from
+// pod A and returns the names of the servers that replied.
+func startServers(t *testing.T, n int) (ask func(to string, times int) map[string]bool) {
 	stage := nettest.NewStage(t)
 	for port := 1; port <= n; port++ {
 		stage.B.Name = fmt.Sprint(port)
 		stage.B.Serve("tcp", port)
 	}
 	return func(to string, times int) map[string]bool {
-		who := map[string]bool{}
+		responders := map[string]bool{}
 		for _, a := range stage.A.AskTimes("tcp", to, times) {
-			if who[a.Who] = true; a.Fail != "" {
-				t.Fatalf("asking %s: %s", to, a.Fail)
+			if responders[a.Who] = true; a.Fail != "" {
+				t.Fatalf("connect to %s: %s", to, a.Fail)
 			}
 		}
-		return who
+		return responders
 	}
 }
 
-func TestEveryEndpointGetsConnections(t *testing.T) {
-	ask, b := servers(t, 33), start(t)
+func TestSelection_ReachesEveryEndpoint(t *testing.T) {
+	ask, b := startServers(t, 33), start(t)
 	for _, n := range []int{16, 17, 33, 5} {
-		must(t, b.Update(t.Context(), []*dataplane.Service{web(1, uint16(n))}))
-		if who := ask("10.96.0.7:80", 25*n); len(who) != n { // by chance once in 10⁹ runs
-			t.Errorf("of %d endpoints answered %v", n, who)
+		must(t, b.Update(t.Context(), []*dataplane.Service{webService(1, uint16(n))}))
+		if responders := ask("10.96.0.7:80", 25*n); len(responders) != n { // fails by chance once in 10⁹ runs
+			t.Errorf("want replies from all %d endpoints, got %v", n, responders)
 		}
 	}
 }
 
-func TestAffinityHoldsAtAllFrontsAndOverARestartAndEnds(t *testing.T) {
-	ask, s := servers(t, 30), web(1, 30)
+func TestAffinity_SpansFrontendsAndRestartThenExpires(t *testing.T) {
+	ask, s := startServers(t, 30), webService(1, 30)
 	s.NodePort, s.AffinityTimeout = 30080, time.Hour
 	start(t, s)
 	before := ask("10.96.0.7:80", 5)
 	start(t, s)
 	if after := ask(nettest.NodeIP+":30080", 5); len(before) != 1 || fmt.Sprint(before) != fmt.Sprint(after) {
-		t.Errorf("the client was with %v and is with %v", before, after)
+		t.Errorf("got endpoints %v before the restart and %v after it, want the same single endpoint", before, after)
 	}
 	if out := nft(t, "list ruleset"); !strings.Contains(out, "10.244.1.2 . ") {
 		t.Errorf("nft does not show the client:\n%s", out)
@@ -135,26 +136,26 @@ func TestAffinityHoldsAtAllFrontsAndOverARestartAndEnds(t *testing.T) {
 	start(t, &short)
 	for end := time.Now().Add(time.Minute); fmt.Sprint(ask("10.96.0.7:80", 1)) == fmt.Sprint(before); <-time.After(3 * short.AffinityTimeout) {
 		if time.Now().After(end) {
-			t.Fatal("the affinity does not end")
+			t.Fatal("the session affinity did not expire")
 		}
 	}
 }
 
-func TestAnExternalAddressTakesNobodysClusterAddress(t *testing.T) {
-	ask, s, other := servers(t, 2), web(1, 1), web(2, 2)
+func TestFrontend_ClusterIPWinsOverExternalIP(t *testing.T) {
+	ask, s, other := startServers(t, 2), webService(1, 1), webService(2, 2)
 	other.Name, other.ClusterIP, other.ExternalIPs = "another", s.ClusterIP.Next(), []netip.Addr{s.ClusterIP}
 	b := start(t, s, other)
-	if who := ask("10.96.0.7:80", 5); who["2"] {
-		t.Error("the other service answers")
+	if responders := ask("10.96.0.7:80", 5); responders["2"] {
+		t.Error("got a reply from the Service with the external IP, want only the ClusterIP's owner")
 	}
 	must(t, b.Delete(t.Context(), []dataplane.ID{s.ID}))
-	if who := ask("10.96.0.7:80", 5); who["1"] {
-		t.Error("the service that is gone answers")
+	if responders := ask("10.96.0.7:80", 5); responders["1"] {
+		t.Error("got a reply from the deleted Service, want none")
 	}
 }
 
-func TestOthersHostPortsAreNotAtAReservedAddress(t *testing.T) {
-	stage, s := nettest.NewStage(t), web(1, 1)
+func TestReservedIP_BlocksHostPorts(t *testing.T) {
+	stage, s := nettest.NewStage(t), webService(1, 1)
 	stage.B.Serve("tcp", 1)
 	nft(t, "table ip theirs { chain c { type nat hook prerouting priority dstnat; tcp dport 81 dnat to 10.244.1.3:1; }; }")
 	defer nft(t, "delete table ip theirs")

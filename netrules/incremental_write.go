@@ -8,42 +8,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// write sends what differs of the items that were touched.
+// write sends the dirty items that differ from the kernel's state.
 func (l *Ledger) write() error {
 	t := l.t
 	tx := t.c.begin(0)
-	if !l.framed {
-		t.table(tx, unix.NFT_MSG_NEWTABLE)
-		t.table(tx, unix.NFT_MSG_DELTABLE) // made first: deleting what is not there would fail the transaction
-		t.table(tx, unix.NFT_MSG_NEWTABLE)
-		for _, s := range l.frame.Sets {
+	if !l.schemaInstalled {
+		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
+		t.tableOp(tx, unix.NFT_MSG_DELTABLE) // created first, because deleting a missing table fails the transaction
+		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
+		for _, s := range l.schema.Sets {
 			l.newSet(tx, s)
 		}
 	}
-	chains := l.chains.touched
+	chains := l.chains.dirty
 	slices.SortFunc(chains, func(a, b *Item) int { return strings.Compare(a.key, b.key) })
 	for _, c := range chains {
 		if c.stale() {
 			t.flush(tx, c.key)
 		} else if c.missing() {
-			t.newChain(tx, c.key, l.frame.Chains[c.key].Hook)
+			t.newChain(tx, c.key, l.schema.Chains[c.key].Hook)
 		}
 	}
-	for _, c := range chains { // before the elements: the kernel walks a map for each chain that begins to use it
+	for _, c := range chains { // Rules precede elements, because the kernel walks a map for each chain that starts to use it.
 		if c.missing() {
-			l.fill(tx, c.key)
+			l.writeRules(tx, c.key)
 		}
 	}
-	for _, s := range l.frame.Sets {
-		l.elements(tx, unix.NFT_MSG_DELSETELEM, s, (*Item).stale)
-		l.elements(tx, unix.NFT_MSG_NEWSETELEM, s, (*Item).missing)
+	for _, s := range l.schema.Sets {
+		l.writeElements(tx, unix.NFT_MSG_DELSETELEM, s, (*Item).stale)
+		l.writeElements(tx, unix.NFT_MSG_NEWSETELEM, s, (*Item).missing)
 	}
 	for _, c := range chains {
-		if c.holders > 0 {
+		if c.refs > 0 {
 			continue
 		}
 		delete(l.rules, c.key)
-		if c.there {
+		if c.inKernel {
 			t.c.op(tx, unix.NFT_MSG_DELCHAIN, 0, t.family, "", func() string { return "delete chain " + c.key }, func(b *buffer) {
 				b.str(unix.NFTA_CHAIN_TABLE, t.name)
 				b.str(unix.NFTA_CHAIN_NAME, c.key)
@@ -51,24 +51,24 @@ func (l *Ledger) write() error {
 		}
 	}
 	if err := t.c.commit(tx, func(uint32, []byte) {}); err != nil {
-		return refusals(err)
+		return asOpErrors(err)
 	}
-	if len(tx.what) > 0 {
+	if len(tx.descriptions) > 0 {
 		l.gen++
-		l.mended = l.mended || l.reread
+		l.repaired = l.repaired || l.reread
 	}
-	l.framed, l.reread = true, false
-	l.chains.settle()
+	l.schemaInstalled, l.reread = true, false
+	l.chains.markCommitted()
 	for _, a := range l.sets {
-		a.settle()
+		a.markCommitted()
 	}
 	return nil
 }
 
-func (l *Ledger) fill(tx *transaction, chain string) {
+func (l *Ledger) writeRules(tx *transaction, chain string) {
 	for i, rule := range l.rules[chain] {
-		what := func() string { return fmt.Sprintf("rule %d of chain %s", i+1, chain) }
-		l.t.c.op(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, l.t.family, "", what, func(b *buffer) {
+		describe := func() string { return fmt.Sprintf("rule %d of chain %s", i+1, chain) }
+		l.t.c.op(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, l.t.family, "", describe, func(b *buffer) {
 			b.str(unix.NFTA_RULE_TABLE, l.t.name)
 			b.str(unix.NFTA_RULE_CHAIN, chain)
 			b.b = append(b.b, rule...)
@@ -76,35 +76,35 @@ func (l *Ledger) fill(tx *transaction, chain string) {
 	}
 }
 
-// setShape is what the kernel tells of a set's type.
-type setShape struct{ flags, key, value uint32 }
+// setSignature is a set's flags, key type and value type as the kernel reports them.
+type setSignature struct{ flags, key, value uint32 }
 
-func (s SetType) shape() (sh setShape) {
-	sh.key, _ = s.Key.datatype()
+func (s SetType) signature() (sig setSignature) {
+	sig.key, _ = s.Key.datatype()
 	switch {
 	case s.Verdicts:
-		sh.flags, sh.value = unix.NFT_SET_MAP, unix.NFT_DATA_VERDICT
+		sig.flags, sig.value = unix.NFT_SET_MAP, unix.NFT_DATA_VERDICT
 	case s.Value != nil:
-		sh.flags = unix.NFT_SET_MAP
-		sh.value, _ = s.Value.datatype()
+		sig.flags = unix.NFT_SET_MAP
+		sig.value, _ = s.Value.datatype()
 	case s.Timed != 0:
-		sh.flags = unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL
+		sig.flags = unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL
 	}
-	return sh
+	return sig
 }
 
 func (l *Ledger) newSet(tx *transaction, s SetType) {
 	l.t.c.op(tx, unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, l.t.family, "", func() string { return "set " + s.Name }, func(b *buffer) {
-		sh := s.shape()
+		sig := s.signature()
 		_, size := s.Key.datatype()
 		b.str(unix.NFTA_SET_TABLE, l.t.name)
 		b.str(unix.NFTA_SET_NAME, s.Name)
-		b.u32(unix.NFTA_SET_ID, uint32(len(tx.what)+1))
-		b.u32(unix.NFTA_SET_FLAGS, sh.flags)
-		b.u32(unix.NFTA_SET_KEY_TYPE, sh.key)
+		b.u32(unix.NFTA_SET_ID, uint32(len(tx.descriptions)+1))
+		b.u32(unix.NFTA_SET_FLAGS, sig.flags)
+		b.u32(unix.NFTA_SET_KEY_TYPE, sig.key)
 		b.u32(unix.NFTA_SET_KEY_LEN, size)
-		if sh.value != 0 {
-			b.u32(unix.NFTA_SET_DATA_TYPE, sh.value)
+		if sig.value != 0 {
+			b.u32(unix.NFTA_SET_DATA_TYPE, sig.value)
 		}
 		if _, size := s.Value.datatype(); size != 0 {
 			b.u32(unix.NFTA_SET_DATA_LEN, size)
@@ -120,11 +120,12 @@ func (l *Ledger) newSet(tx *transaction, s SetType) {
 	})
 }
 
-// elements adds or removes those touched elements of a set that are due, as many in a message as an attribute may hold.
-func (l *Ledger) elements(tx *transaction, msg uint16, s SetType, due func(*Item) bool) {
+// writeElements adds or deletes the dirty elements of a set for which selected returns true. It splits them into
+// messages that fit the netlink attribute size limit.
+func (l *Ledger) writeElements(tx *transaction, msg uint16, s SetType, selected func(*Item) bool) {
 	var items []*Item
-	for _, it := range l.sets[s.Name].touched {
-		if due(it) {
+	for _, it := range l.sets[s.Name].dirty {
+		if selected(it) {
 			items = append(items, it)
 		}
 	}
@@ -133,16 +134,16 @@ func (l *Ledger) elements(tx *transaction, msg uint16, s SetType, due func(*Item
 		flags = unix.NLM_F_CREATE
 	}
 	tx.b = slices.Grow(tx.b, 48*len(items))
-	for part := range slices.Chunk(items, 150) { // a chain's name may take 250 bytes of 64 KiB
+	for part := range slices.Chunk(items, 150) { // An attribute holds 64 KiB, and a chain name can take 250 bytes.
 		l.t.c.op(tx, msg, flags, l.t.family, "", func() string { return fmt.Sprintf("%d elements of set %s", len(part), s.Name) }, func(b *buffer) {
 			b.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.t.name)
 			b.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
 			list := b.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
 			for _, it := range part {
 				if msg == unix.NFT_MSG_DELSETELEM {
-					element(b, it.key, 0, "")
+					appendElement(b, it.key, 0, "")
 				} else {
-					s.put(b, it.key, it.want)
+					s.encodeElement(b, it.key, it.want)
 				}
 			}
 			list()
@@ -150,9 +151,9 @@ func (l *Ledger) elements(tx *transaction, msg uint16, s SetType, due func(*Item
 	}
 }
 
-func (s *SetType) put(b *buffer, key, value string) {
+func (s *SetType) encodeElement(b *buffer, key, value string) {
 	if s.Verdicts || value == "" {
-		element(b, key, 0, value)
+		appendElement(b, key, 0, value)
 		return
 	}
 	end := b.nest(unix.NFTA_LIST_ELEM)

@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dnat translates the destination to the address in the first register and, with port, to the port behind it.
+// dnat rewrites the destination to the address in the first register and, if port is true, to the port in the register
+// after the address.
 func (w *buffer) dnat(f Family, port bool) {
 	w.expr("nat", func() {
 		w.u32(unix.NFTA_NAT_TYPE, unix.NFT_NAT_DNAT)
@@ -19,8 +20,8 @@ func (w *buffer) dnat(f Family, port bool) {
 	})
 }
 
-// TranslateBy sends the connection to the address and port that a map has for the key; without one the rule does not
-// match.
+// TranslateBy looks the key up in a map and DNATs the connection to the resulting address and port. The rule does not
+// match if the key is missing.
 func TranslateBy(f Family, k Key, set string) Match {
 	return Match{"dnat to " + k.String() + " map @" + set, func(w *buffer) {
 		k.load(w)
@@ -33,7 +34,7 @@ func TranslateBy(f Family, k Key, set string) Match {
 	}}
 }
 
-// TranslateTo sends the connection to an address and port.
+// TranslateTo DNATs the connection to an address and port.
 func TranslateTo(f Family, to netip.AddrPort) Match {
 	return Match{"dnat to " + to.String(), func(w *buffer) {
 		w.load(reg32, to.Addr().AsSlice())
@@ -42,21 +43,21 @@ func TranslateTo(f Family, to netip.AddrPort) Match {
 	}}
 }
 
-// KeepDestination translates the destination to itself. Unlike an accept, that keeps later tables from translating it.
+// KeepDestination DNATs the connection to its own destination. Unlike an accept, this prevents DNAT by later tables.
 func KeepDestination(f Family) Match {
-	return Match{"dnat to " + f.ip() + " daddr", func(w *buffer) {
+	return Match{"dnat to " + f.nftName() + " daddr", func(w *buffer) {
 		DestinationField(f).load(w, reg32)
 		w.dnat(f, false)
 	}}
 }
 
-// anyBit goes on if the first register has one of the bits.
+// anyBit matches if any of the bits is set in the first register.
 func (w *buffer) anyBit(bits uint32) {
-	w.masked(unix.NFT_REG_1, native.AppendUint32(nil, bits))
+	w.bitwiseAnd(unix.NFT_REG_1, native.AppendUint32(nil, bits))
 	w.cmp(unix.NFT_CMP_NEQ, make([]byte, 4))
 }
 
-// FlowState matches packets in one of these states, of which Translated is none: see FlowTranslated.
+// FlowState matches packets in one of these conntrack states. It does not support Translated; use FlowTranslated.
 func FlowState(s CTState) Match {
 	return Match{fmt.Sprintf("ct state %#x", uint16(s)), func(w *buffer) {
 		ctLoad(w, ctState, unix.NFT_REG_1, -1)
@@ -83,7 +84,7 @@ func HasMark(bits uint32) Match {
 	}}
 }
 
-// ChangeMark gives the bits of the packet's mark that mask has another value.
+// ChangeMark sets the bits of the packet mark that mask selects to value.
 func ChangeMark(mask, value uint32) Match {
 	return Match{fmt.Sprintf("meta mark set meta mark & %#x ^ %#x", ^mask, value), func(w *buffer) {
 		markField.load(w, unix.NFT_REG_1)
@@ -101,7 +102,7 @@ func ChangeMark(mask, value uint32) Match {
 	}}
 }
 
-// value appends an attribute that holds data of nf_tables.
+// value appends a nested NFTA_DATA_VALUE attribute.
 func (w *buffer) value(typ uint16, data []byte) {
 	end := w.nest(typ)
 	w.attr(unix.NFTA_DATA_VALUE, data)

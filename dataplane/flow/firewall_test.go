@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// policy does what `iptables -P` does, and ip6tables, until the test ends.
-func (w *world) policy(chain string, hook *nftables.ChainHook, p nftables.ChainPolicy) {
+// setChainPolicy sets a chain's policy in both IP families until the test ends, like `iptables -P`.
+func (w *world) setChainPolicy(chain string, hook *nftables.ChainHook, p nftables.ChainPolicy) {
 	c := &nftables.Conn{}
 	for _, f := range families {
 		c.AddChain(&nftables.Chain{Name: chain, Table: c.AddTable(&nftables.Table{Name: "filter", Family: nftables.TableFamily(f)}),
@@ -24,19 +24,20 @@ func (w *world) policy(chain string, hook *nftables.ChainHook, p nftables.ChainP
 		w.t.Fatal(err)
 	}
 	if p != nftables.ChainPolicyAccept {
-		w.t.Cleanup(func() { w.policy(chain, hook, nftables.ChainPolicyAccept) })
+		w.t.Cleanup(func() { w.setChainPolicy(chain, hook, nftables.ChainPolicyAccept) })
 	}
 }
 
-// As Docker and ufw have it. What pods send and get unmasqueraded is the pod network's to accept.
-func TestBesideAFirewallThatDrops(t *testing.T) {
+// Docker and ufw set the policy DROP. Accepting unmasqueraded pod traffic is the job of the pod network, not of the
+// dataplane.
+func TestFirewall_DropPolicy(t *testing.T) {
 	inEveryMode(t, func(w *world) {
 		const p, health = dataplane.TCP, 31000
-		w.policy("FORWARD", nftables.ChainHookForward, nftables.ChainPolicyDrop)
+		w.setChainPolicy("FORWARD", nftables.ChainHookForward, nftables.ChainPolicyDrop)
 		for _, f := range families {
-			w := w.of(f)
+			w := w.forFamily(f)
 			s := w.service(p, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) {
-				balancer("192.0.2.20", 80)(s)
+				withLoadBalancer("192.0.2.20", 80)(s)
 				s.NodePort, s.HealthCheckNodePort = nodePort, health
 			})
 			w.expect(w.Client, p, w.at(nettest.NodeIP, nodePort), "", w.B)
@@ -44,54 +45,54 @@ func TestBesideAFirewallThatDrops(t *testing.T) {
 			w.expect(w.Client, p, w.at("192.0.2.20", 80), "", w.Far)
 			w.fails(w.A, p, w.at(w.Far.IP, tcpPort), "timeout")
 		}
-		if w.mode == modes.IPVS { // all its Services come by INPUT, which the operator has to open
+		if w.mode == modes.IPVS { // In IPVS mode all Service traffic passes INPUT, which the operator must open.
 			return
 		}
 		w.Node.ServeAt("tcp", nettest.NodeIP, health)
-		w.policy("INPUT", nftables.ChainHookInput, nftables.ChainPolicyDrop)
+		w.setChainPolicy("INPUT", nftables.ChainHookInput, nftables.ChainPolicyDrop)
 		w.expect(w.Client, p, w.at(nettest.NodeIP, health), "", w.Node)
 		w.service(p, 1, nil, nil)
 		w.fails(w.Client, p, w.at(nettest.NodeIP, health), "timeout")
 	})
 }
 
-func TestAFlushedRuleSetComesBack(t *testing.T) {
+func TestFirewall_FlushedRulesAreRestored(t *testing.T) {
 	w := newWorld(t, modes.NFTables)
 	s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, nil)
-	w.of(dataplane.IPv6).set(s)
+	w.forFamily(dataplane.IPv6).set(s)
 	before := len(nettest.Traces(t, w.mode))
 	c := &nftables.Conn{}
 	c.FlushRuleset()
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	poll.Until(t, 2*time.Minute, "the rules", func() bool { return len(nettest.Traces(t, w.mode)) == before })
+	poll.Until(t, 2*time.Minute, "the rules to be restored", func() bool { return len(nettest.Traces(t, w.mode)) == before })
 	w.settled()
 	for _, f := range families {
-		w.expect(w.A, dataplane.TCP, w.of(f).cluster(s), "", w.B)
+		w.expect(w.A, dataplane.TCP, w.forFamily(f).cluster(s), "", w.B)
 	}
 }
 
-// A flow that was not translated at its first datagram never is, for as long as more come.
-func TestDatagramsThatBeganWhileTheRulesWereGoneFindTheirService(t *testing.T) {
+// A UDP flow whose first datagram missed DNAT stays untranslated as long as its conntrack entry is in use.
+func TestFirewall_UDPFlowRecoversAfterFlush(t *testing.T) {
 	inEveryMode(t, func(w *world) {
 		s := w.service(dataplane.UDP, 1, []*nettest.Host{w.B}, nil)
-		c := &nftables.Conn{} // as a firewall is reloaded: its own rules keep connections tracked
+		c := &nftables.Conn{} // Simulate a firewall reload. The firewall's own rules keep conntrack enabled.
 		c.FlushRuleset()
-		theirs := c.AddTable(&nftables.Table{Name: "theirs", Family: nftables.TableFamilyINet})
-		c.AddRule(&nftables.Rule{Table: theirs, Chain: c.AddChain(&nftables.Chain{Name: "c", Table: theirs}),
+		firewall := c.AddTable(&nftables.Table{Name: "theirs", Family: nftables.TableFamilyINet})
+		c.AddRule(&nftables.Rule{Table: firewall, Chain: c.AddChain(&nftables.Chain{Name: "c", Table: firewall}),
 			Exprs: []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}}})
 		if err := c.Flush(); err != nil {
 			w.t.Fatal(err)
 		}
 		socket := w.A.Open("udp", w.cluster(s))
 		defer socket.Close()
-		if socket.Say(); w.mode != modes.NFTables { // they look less often
+		if socket.Say(); w.mode != modes.NFTables { // The other modes check for drift less often.
 			w.dp.Resync()
 		}
 		poll.Until(w.t, 2*time.Minute, "an answer", func() bool { return socket.Say().Who == w.B.Name })
-		if c.DelTable(theirs); c.Flush() != nil {
-			w.t.Error("the firewall's table stays")
+		if c.DelTable(firewall); c.Flush() != nil {
+			w.t.Error("cannot delete the firewall's table")
 		}
 	})
 }

@@ -2,14 +2,14 @@ package netrules
 
 import "golang.org/x/sys/unix"
 
-// RefuseTCP ends a rule for TCP packets: their sender gets a reset.
+// RefuseTCP rejects a TCP packet with a reset.
 func RefuseTCP() Match {
 	return Match{"reject with tcp reset", func(w *buffer) {
 		w.expr("reject", func() { w.u32(unix.NFTA_REJECT_TYPE, unix.NFT_REJECT_TCP_RST) })
 	}}
 }
 
-// RefusePort ends a rule: the sender is told by ICMP that nothing is at the port.
+// RefusePort rejects a packet with an ICMP port unreachable error.
 func RefusePort(f Family) Match {
 	code := byte(3) // RFC 792
 	if f == IPv6 {

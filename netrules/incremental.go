@@ -1,0 +1,211 @@
+package netrules
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// SetType declares a set or map of an IncrementalTable.
+type SetType struct {
+	Name     string
+	Key      Key
+	Value    Key    // the value type, for a data map
+	Verdicts bool   // true for a verdict map, whose values are chains
+	Timed    uint32 // if not 0, the capacity of a dynamic set that rules fill (Key.Remember) and Read skips
+}
+
+// Schema is the fixed part of an IncrementalTable: its set declarations and permanent chains.
+type Frame struct {
+	Sets   []SetType
+	Chains map[string]TableChain
+	// Witness names a non-empty chain that Gone reads to detect a flushed or replaced table.
+	Witness string
+}
+
+// IncrementalTable manages an nftables table that is too large to compare on every change, as Table does. Elements and
+// chains are reference-counted: each stays in the kernel until every Hold has been released. The cost of Commit is
+// proportional to the number of changed items. Read adopts the state that an earlier process wrote. It is not safe for
+// concurrent use.
+type Ledger struct {
+	t      *Table // provides the socket and the message builders
+	schema Frame
+	sets   map[string]*itemStore
+	chains *itemStore          // a chain's value is the concatenated fingerprints of its rules
+	rules  map[string][][]byte // encoded rules of the referenced chains
+
+	cacheValid      bool   // the items reflect the kernel's state
+	schemaInstalled bool   // the kernel has the table, with the schema's sets and hooks
+	gen             uint32 // the expected generation if no other program has written
+	reread          bool   // the next write is the first after a Read
+	repaired        bool
+}
+
+// itemStore tracks the elements of one set, or the chains of the table.
+type itemStore struct {
+	items map[string]*Item
+	dirty []*Item
+}
+
+// Item is a reference-counted set element or chain.
+type Item struct {
+	store      *itemStore
+	key        string
+	want, have string // the desired value (if refs > 0) and the kernel's value (if inKernel)
+	refs       int32
+	inKernel   bool
+	dirty      bool
+}
+
+func (a *itemStore) item(key []byte) *Item {
+	it := a.items[string(key)]
+	if it == nil {
+		it = &Item{store: a, key: string(key)}
+		a.items[it.key] = it
+	}
+	it.markDirty()
+	return it
+}
+
+func (it *Item) markDirty() {
+	if !it.dirty {
+		it.dirty, it.store.dirty = true, append(it.store.dirty, it)
+	}
+}
+
+func (it *Item) addRef(value string) *Item {
+	it.refs++
+	it.want = value
+	return it
+}
+
+// Release drops one reference. The next Commit deletes an item that has none left.
+func (it *Item) Release() {
+	it.refs--
+	it.markDirty()
+}
+
+// stale reports whether the kernel's copy must be deleted, and missing whether the item must be written. Both are true
+// when the value has changed.
+func (it *Item) stale() bool   { return it.inKernel && (it.refs == 0 || it.have != it.want) }
+func (it *Item) missing() bool { return it.refs > 0 && (!it.inKernel || it.have != it.want) }
+
+// markCommitted records that the dirty items have been written to the kernel.
+func (a *itemStore) markCommitted() {
+	for _, it := range a.dirty {
+		it.dirty, it.inKernel, it.have = false, true, it.want
+		if it.refs == 0 {
+			delete(a.items, it.key)
+		}
+	}
+	a.dirty = nil
+}
+
+// OpenIncrementalTable opens a table in the network namespace of the calling thread. Nothing is written before Commit.
+func OpenLedger(f Family, name string, schema Frame) (*Ledger, error) {
+	t, err := OpenTable(f, name)
+	if err != nil {
+		return nil, err
+	}
+	l := &Ledger{t: t, schema: schema}
+	l.reset()
+	return l, nil
+}
+
+func (l *Ledger) reset() {
+	l.cacheValid, l.sets, l.rules = false, map[string]*itemStore{}, map[string][][]byte{}
+	l.chains = &itemStore{items: map[string]*Item{}}
+	for _, s := range l.schema.Sets {
+		l.sets[s.Name] = &itemStore{items: map[string]*Item{}}
+	}
+	for name, c := range l.schema.Chains {
+		l.HoldChain(name, c.Rules)
+	}
+}
+
+// Hold adds a reference to an element in one of the schema's sets. The value is a Tuple, a chain name or, in a plain
+// set, a comment of at most 127 bytes. If an element has several references, the latest value wins.
+func (l *Ledger) Hold(set string, key Tuple, value string) *Item {
+	return l.sets[set].item(key).addRef(value)
+}
+
+// HoldChain adds a reference to a chain and sets its rules.
+func (l *Ledger) HoldChain(name string, rules []TableRule) *Item {
+	var fingerprints []byte
+	encoded := make([][]byte, len(rules))
+	for i, r := range rules {
+		w := buffer{b: (&TableRule{Matches: r.Matches}).encode()}
+		sum := sha256.Sum256(append([]byte(r.Comment), w.b...))
+		p := fingerprint(sum[:])
+		w.attr(unix.NFTA_RULE_USERDATA, userData(r.Comment, p))
+		encoded[i], fingerprints = w.b, append(fingerprints, p[:]...)
+	}
+	l.rules[name] = encoded
+	return l.chains.item([]byte(name)).addRef(string(fingerprints))
+}
+
+// Value returns the desired value of a referenced element, or else its last known value in the kernel.
+func (l *Ledger) Value(set string, key Tuple) (string, bool) {
+	switch it := l.sets[set].items[string(key)]; {
+	case it == nil:
+		return "", false
+	case it.refs > 0:
+		return it.want, true
+	default:
+		return it.have, it.inKernel
+	}
+}
+
+// Size counts elements and chains.
+func (l *Ledger) Size() int {
+	n := len(l.chains.items)
+	for _, a := range l.sets {
+		n += len(a.items)
+	}
+	return n
+}
+
+// Commit writes the pending changes in one transaction. After an error the kernel is unchanged, and the next Commit
+// retries.
+func (l *Ledger) Commit() error {
+	if l.cacheValid && l.write() == nil {
+		return nil
+	}
+	if err := l.Read(); err != nil { // Another program may have modified the table.
+		return err
+	}
+	err := l.write()
+	if err != nil && l.schemaInstalled { // An incremental repair failed, so recreate the table.
+		l.assumeEmpty()
+		err = l.write()
+	}
+	if err == nil {
+		return nil
+	}
+	l.cacheValid = false
+	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP) {
+		err = fmt.Errorf("%w: the kernel may lack one of the modules nft_*", err)
+	}
+	return fmt.Errorf("write nf_tables table %s %s: %w", l.t.family.nftName(), l.t.name, err)
+}
+
+// Mended reports whether, since the last call, a Commit had changes to write after a Read. That includes a Read made
+// by Commit itself.
+func (l *Ledger) Mended() (repaired bool) {
+	repaired, l.repaired = l.repaired, false
+	return repaired
+}
+
+// Exists reports whether the kernel has a table of this name, regardless of who created it.
+func (l *Ledger) Exists() (bool, error) { return l.t.Exists() }
+
+// Delete removes the table, regardless of who created it, and drops all references.
+func (l *Ledger) Delete() error {
+	l.reset()
+	return l.t.Delete()
+}
+
+// Close closes the socket; the table stays.
+func (l *Ledger) Close() error { return l.t.Close() }

@@ -1,0 +1,182 @@
+package netrules
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+
+	"golang.org/x/sys/unix"
+)
+
+// Read loads the table from the kernel. The next Commit adds the missing items and deletes the unreferenced ones.
+func (l *Ledger) Read() (err error) {
+	const attempts = 20
+	for range attempts {
+		if err = l.read(); !errors.Is(err, errInterrupted) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAGAIN) {
+			break
+		}
+	}
+	if l.cacheValid = err == nil; err != nil {
+		return fmt.Errorf("read nf_tables table %s %s: %w", l.t.family.nftName(), l.t.name, err)
+	}
+	return nil
+}
+
+// Drifted reports whether another program has written to any table since Read. It costs one small request.
+func (l *Ledger) Drifted() (bool, error) {
+	gen, err := l.t.c.generation()
+	if err != nil {
+		return false, fmt.Errorf("get the nf_tables generation: %w", err)
+	}
+	return gen != l.gen, nil
+}
+
+// Gone reports whether the table was deleted, flushed or replaced by a saved copy. It reads one chain.
+func (l *Ledger) Gone() (bool, error) {
+	fingerprints, err := l.readRules(l.schema.Witness)
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return false, fmt.Errorf("look up nf_tables table %s: %w", l.t.name, err)
+	}
+	return string(fingerprints[l.schema.Witness]) != l.chains.items[l.schema.Witness].want, nil
+}
+
+// assumeEmpty marks the table and all its items as absent from the kernel.
+func (l *Ledger) assumeEmpty() {
+	l.schemaInstalled = false
+	l.chains.assumeEmpty()
+	for _, a := range l.sets {
+		a.assumeEmpty()
+	}
+}
+
+func (a *itemStore) assumeEmpty() {
+	for _, it := range a.items {
+		it.inKernel = false
+		it.markDirty()
+	}
+}
+
+func (a *itemStore) recordKernelValue(key, value []byte) {
+	it := a.item(key)
+	if it.inKernel = true; it.have != string(value) {
+		it.have = string(value)
+	}
+}
+
+func (l *Ledger) read() (err error) {
+	l.assumeEmpty()
+	l.reread = true
+	if l.gen, err = l.t.c.generation(); err != nil {
+		return err
+	}
+	chains, matches, err := l.readSchema()
+	if err != nil || !matches {
+		return err
+	}
+	fingerprints, err := l.readRules("")
+	if err != nil {
+		return err
+	}
+	for _, name := range chains {
+		l.chains.recordKernelValue([]byte(name), fingerprints[name])
+	}
+	for _, s := range l.schema.Sets {
+		if s.Timed == 0 {
+			if err := l.readElements(s); err != nil {
+				return err
+			}
+		}
+	}
+	l.schemaInstalled = true
+	return nil
+}
+
+// readSchema lists the table's chains. It also reports whether the table is active, has exactly the schema's sets, and
+// has no hooks other than the schema's.
+func (l *Ledger) readSchema() (chains []string, matches bool, err error) {
+	t := l.t
+	err = t.c.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
+		if cstring(attributeAt(b, unix.NFTA_TABLE_NAME)) == t.name {
+			matches = numberAt(b, unix.NFTA_TABLE_FLAGS)&unix.NFT_TABLE_F_DORMANT == 0
+		}
+	})
+	if err != nil || !matches {
+		return nil, false, err
+	}
+	err = t.c.dump(unix.NFT_MSG_GETCHAIN, t.family, nil, func(b []byte) {
+		if cstring(attributeAt(b, unix.NFTA_CHAIN_TABLE)) != t.name {
+			return
+		}
+		name, hook := cstring(attributeAt(b, unix.NFTA_CHAIN_NAME)), attributeAt(b, unix.NFTA_CHAIN_HOOK)
+		chains = append(chains, name)
+		if want := l.schema.Chains[name].Hook; want != nil || hook != nil {
+			have := Hook{cstring(attributeAt(b, unix.NFTA_CHAIN_TYPE)), numberAt(hook, unix.NFTA_HOOK_HOOKNUM), int32(numberAt(hook, unix.NFTA_HOOK_PRIORITY))}
+			matches = matches && want != nil && *want == have && numberAt(b, unix.NFTA_CHAIN_POLICY) == 1 // NF_ACCEPT
+		}
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	want, have := map[string]setSignature{}, map[string]setSignature{}
+	for _, s := range l.schema.Sets {
+		want[s.Name] = s.signature()
+	}
+	var selector buffer
+	selector.str(unix.NFTA_SET_TABLE, t.name)
+	err = t.c.dump(unix.NFT_MSG_GETSET, t.family, selector.b, func(b []byte) {
+		have[cstring(attributeAt(b, unix.NFTA_SET_NAME))] = setSignature{numberAt(b, unix.NFTA_SET_FLAGS), numberAt(b, unix.NFTA_SET_KEY_TYPE), numberAt(b, unix.NFTA_SET_DATA_TYPE)}
+	})
+	return chains, matches && maps.Equal(want, have), err
+}
+
+// list dumps objects of the table. It ignores interruptions by concurrent writes, because a long dump might otherwise
+// never succeed. Drifted reports such writes afterwards.
+func (l *Ledger) list(msg uint16, selector buffer, f func([]byte)) error {
+	if err := l.t.c.dump(msg, l.t.family, selector.b, f); !errors.Is(err, errInterrupted) {
+		return err
+	}
+	return nil
+}
+
+// readRules returns the rule fingerprints of one chain, or of all chains if chain is empty.
+func (l *Ledger) readRules(chain string) (map[string][]byte, error) {
+	var selector buffer
+	selector.str(unix.NFTA_RULE_TABLE, l.t.name)
+	if chain != "" {
+		selector.str(unix.NFTA_RULE_CHAIN, chain)
+	}
+	fingerprints := map[string][]byte{}
+	return fingerprints, l.list(unix.NFT_MSG_GETRULE, selector, func(b []byte) {
+		name := cstring(attributeAt(b, unix.NFTA_RULE_CHAIN))
+		p, _ := parseFingerprint(attributeAt(b, unix.NFTA_RULE_USERDATA))
+		fingerprints[name] = append(fingerprints[name], p[:]...)
+	})
+}
+
+func (l *Ledger) readElements(s SetType) error {
+	var selector buffer
+	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.t.name)
+	selector.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
+	a := l.sets[s.Name]
+	return l.list(unix.NFT_MSG_GETSETELEM, selector, func(b []byte) {
+		forEachAttribute(attributeAt(b, unix.NFTA_SET_ELEM_LIST_ELEMENTS), func(_ uint16, e []byte) {
+			var value []byte
+			if s.Value != nil {
+				value = attributeAt(e, unix.NFTA_SET_ELEM_DATA, unix.NFTA_DATA_VALUE)
+			} else if s.Verdicts {
+				value = []byte(cstring(attributeAt(e, unix.NFTA_SET_ELEM_DATA, unix.NFTA_DATA_VERDICT, unix.NFTA_VERDICT_CHAIN)))
+			} else if comment := attributeAt(e, unix.NFTA_SET_ELEM_USERDATA); len(comment) > 2 {
+				value = comment[2 : len(comment)-1]
+			}
+			a.recordKernelValue(attributeAt(e, unix.NFTA_SET_ELEM_KEY, unix.NFTA_DATA_VALUE), value)
+		})
+	})
+}
+
+func numberAt(b []byte, typ uint16) uint32 {
+	if data := attributeAt(b, typ); len(data) == 4 {
+		return binary.BigEndian.Uint32(data)
+	}
+	return 0
+}

@@ -1,0 +1,165 @@
+package netrules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// TailChain is a chain in the iptables filter table that is called from the end of a built-in chain: after other
+// programs' rules, but before a catch-all DROP or REJECT. It can accept traffic that the default policy of Docker or
+// ufw would drop, which an accept in a separate Table cannot do. Traffic that the operator blocks explicitly stays
+// blocked.
+//
+// The chain is identified by its name, regardless of who created it. The methods use the network namespace of the
+// calling thread.
+type Tail struct {
+	Family      Family
+	Hook, Chain string // Hook is INPUT, FORWARD or OUTPUT; Chain must start with TRIPOD-
+	Comment     string // the comment of the jump rule
+	Rules       []Rule // may match addresses, protocol, port, mark and state; empty removes the chain
+}
+
+// Ensure installs the chain and its jump rule, writing only the differences. If iptables-legacy is in use, it installs
+// them there too, because every packet must pass both rule sets.
+func (t Tail) Keep() error {
+	err := t.withRetry(func(w *Writer) error {
+		d, generation, err := t.changes(w)
+		if err != nil {
+			return err
+		}
+		return w.write(context.Background(), d, generation)
+	})
+	return errors.Join(err, t.ensureLegacy())
+}
+
+// Intact reports whether nf_tables already has the desired chain and jump rule. It reads a few chains, and none of the
+// Service chains.
+func (t Tail) Intact() (intact bool, err error) {
+	err = t.withRetry(func(w *Writer) error {
+		d, _, err := t.changes(w)
+		intact = err == nil && len(d.ops()) == 0
+		return err
+	})
+	return intact, err
+}
+
+// withRetry calls f with a temporary Writer, and retries if the rule set changes concurrently.
+func (t Tail) withRetry(f func(*Writer) error) error {
+	w, err := Open(t.Family, Base{})
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	for range 10 {
+		if err = f(w); !errors.Is(err, errInterrupted) && !errors.Is(err, unix.ERESTART) && !errors.Is(err, unix.ENOENT) {
+			break
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%stables chain %s: %w", t.Family.nftName(), t.Chain, err)
+	}
+	return nil
+}
+
+func (t Tail) jump() Rule { return Rule{Comment: t.Comment, Do: Action{Verb: Jump, Chain: t.Chain}} }
+
+// changes computes the diff from the kernel's state to the desired state. If generation is not 0, the diff is valid
+// only for that generation.
+func (t Tail) changes(w *Writer) (d *diff, generation uint32, err error) {
+	hook, own := chainKey{"filter", t.Hook}, chainKey{"filter", t.Chain}
+	list := func(chain string) []kernelRule {
+		rules, e := w.c.listRules(t.Family, chainKey{"filter", chain})
+		err = errors.Join(err, e)
+		return rules
+	}
+	exists := func(key chainKey) bool {
+		found, e := w.c.chainExists(t.Family, key)
+		err = errors.Join(err, e)
+		return found
+	}
+	now, err := w.c.generation()
+	w.current = map[chainKey]*cachedChain{}
+	d = newDiff(w)
+	rules, have := list(t.Hook), list(t.Chain)
+	at, surplus := t.placeJump(rules, list)
+	for _, i := range surplus {
+		d.deleteEntries = append(d.deleteEntries, op{verb: opDelRule, key: hook, handle: rules[i].handle})
+	}
+	if len(t.Rules) == 0 {
+		if len(have) > 0 || exists(own) {
+			d.dropChain(own)
+		}
+		return d, 0, err
+	}
+	if len(rules) == 0 && !exists(hook) {
+		generation = now // Do not create the built-in chain if another program has done so meanwhile, with its own policy.
+		d.tables = []op{{verb: opNewTable, key: hook}, {verb: opNewBaseChain, key: hook}}
+	}
+	if len(have) > 0 {
+		h := &cachedChain{}
+		for _, r := range have {
+			h.fingerprints = append(h.fingerprints, r.hash)
+		}
+		w.current[own] = h
+	}
+	d.ensureChain("", Chain{Table: own.table, Name: own.name, Rules: t.Rules})
+	if jump := t.jump(); at >= 0 {
+		o := op{verb: opAppend, key: hook, rule: jump.encode(t.Family), text: jump.String}
+		if at < len(rules) {
+			o.verb, o.handle = opInsert, rules[at].handle
+		}
+		d.addEntries = append(d.addEntries, o)
+	}
+	return d, generation, err
+}
+
+// placeJump returns the index in the built-in chain at which to insert the jump (-1 if no insertion is needed), and the
+// indexes of the jumps to delete.
+func (t Tail) placeJump(rules []kernelRule, list func(chain string) []kernelRule) (at int, surplus []int) {
+	at, correct := -1, -1
+	if len(t.Rules) > 0 {
+		if at = slices.IndexFunc(rules, func(r kernelRule) bool { return isCatchAllDeny(r, list, 0) }); at < 0 {
+			at = len(rules)
+		}
+		for i := at - 1; i >= 0 && strings.HasPrefix(rules[i].jump, "TRIPOD-"); i-- { // Any order among Tripod's jumps is fine.
+			if rules[i].jump == t.Chain {
+				at, correct = -1, i
+			}
+		}
+	}
+	for i, r := range rules {
+		if r.jump == t.Chain && i != correct {
+			surplus = append(surplus, i)
+		}
+	}
+	return at, surplus
+}
+
+// passThroughPrefixes are name prefixes of chains that are known not to be catch-all drops. ufw-not-local ends with a
+// DROP, but packets for this host never reach it.
+var passThroughPrefixes = []string{"KUBE-", "TRIPOD-", "CNI-", "ufw-not-local"}
+
+// isCatchAllDeny reports whether a rule, or the chain that it jumps to, drops or rejects all packets that no specific
+// rule matches.
+func isCatchAllDeny(r kernelRule, list func(chain string) []kernelRule, depth int) bool {
+	if r.unconditional != Jump {
+		return r.unconditional == Drop || r.unconditional == Reject
+	}
+	if depth > 4 || slices.ContainsFunc(passThroughPrefixes, func(p string) bool { return strings.HasPrefix(r.jump, p) }) {
+		return false
+	}
+	for _, r := range list(r.jump) {
+		if r.unconditional == Accept || r.unconditional == Return {
+			return false
+		}
+		if isCatchAllDeny(r, list, depth+1) {
+			return true
+		}
+	}
+	return false
+}
