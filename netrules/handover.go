@@ -12,7 +12,7 @@ const HookPrerouting = 0
 
 // MidstreamTCP matches TCP packets to an address that belong to a connection whose handshake this host did not see. It
 // requires nf_conntrack_tcp_loose, which is on by default.
-func Astray(to netip.Addr) Match {
+func MidstreamTCP(to netip.Addr) Match {
 	f := IPv4
 	if to.Is6() {
 		f = IPv6

@@ -18,7 +18,7 @@ type SetType struct {
 }
 
 // Schema is the fixed part of an IncrementalTable: its set declarations and permanent chains.
-type Frame struct {
+type Schema struct {
 	Sets   []SetType
 	Chains map[string]TableChain
 	// Witness names a non-empty chain that Gone reads to detect a flushed or replaced table.
@@ -29,9 +29,9 @@ type Frame struct {
 // chains are reference-counted: each stays in the kernel until every Hold has been released. The cost of Commit is
 // proportional to the number of changed items. Read adopts the state that an earlier process wrote. It is not safe for
 // concurrent use.
-type Ledger struct {
+type IncrementalTable struct {
 	t      *Table // provides the socket and the message builders
-	schema Frame
+	schema Schema
 	sets   map[string]*itemStore
 	chains *itemStore          // a chain's value is the concatenated fingerprints of its rules
 	rules  map[string][][]byte // encoded rules of the referenced chains
@@ -104,17 +104,17 @@ func (a *itemStore) markCommitted() {
 }
 
 // OpenIncrementalTable opens a table in the network namespace of the calling thread. Nothing is written before Commit.
-func OpenLedger(f Family, name string, schema Frame) (*Ledger, error) {
+func OpenIncrementalTable(f Family, name string, schema Schema) (*IncrementalTable, error) {
 	t, err := OpenTable(f, name)
 	if err != nil {
 		return nil, err
 	}
-	l := &Ledger{t: t, schema: schema}
+	l := &IncrementalTable{t: t, schema: schema}
 	l.reset()
 	return l, nil
 }
 
-func (l *Ledger) reset() {
+func (l *IncrementalTable) reset() {
 	l.cacheValid, l.sets, l.rules = false, map[string]*itemStore{}, map[string][][]byte{}
 	l.chains = &itemStore{items: map[string]*Item{}}
 	for _, s := range l.schema.Sets {
@@ -127,12 +127,12 @@ func (l *Ledger) reset() {
 
 // Hold adds a reference to an element in one of the schema's sets. The value is a Tuple, a chain name or, in a plain
 // set, a comment of at most 127 bytes. If an element has several references, the latest value wins.
-func (l *Ledger) Hold(set string, key Tuple, value string) *Item {
+func (l *IncrementalTable) Hold(set string, key Tuple, value string) *Item {
 	return l.sets[set].item(key).addRef(value)
 }
 
 // HoldChain adds a reference to a chain and sets its rules.
-func (l *Ledger) HoldChain(name string, rules []TableRule) *Item {
+func (l *IncrementalTable) HoldChain(name string, rules []TableRule) *Item {
 	var fingerprints []byte
 	encoded := make([][]byte, len(rules))
 	for i, r := range rules {
@@ -147,7 +147,7 @@ func (l *Ledger) HoldChain(name string, rules []TableRule) *Item {
 }
 
 // Value returns the desired value of a referenced element, or else its last known value in the kernel.
-func (l *Ledger) Value(set string, key Tuple) (string, bool) {
+func (l *IncrementalTable) Value(set string, key Tuple) (string, bool) {
 	switch it := l.sets[set].items[string(key)]; {
 	case it == nil:
 		return "", false
@@ -159,7 +159,7 @@ func (l *Ledger) Value(set string, key Tuple) (string, bool) {
 }
 
 // Size counts elements and chains.
-func (l *Ledger) Size() int {
+func (l *IncrementalTable) Size() int {
 	n := len(l.chains.items)
 	for _, a := range l.sets {
 		n += len(a.items)
@@ -169,7 +169,7 @@ func (l *Ledger) Size() int {
 
 // Commit writes the pending changes in one transaction. After an error the kernel is unchanged, and the next Commit
 // retries.
-func (l *Ledger) Commit() error {
+func (l *IncrementalTable) Commit() error {
 	if l.cacheValid && l.write() == nil {
 		return nil
 	}
@@ -193,19 +193,19 @@ func (l *Ledger) Commit() error {
 
 // Mended reports whether, since the last call, a Commit had changes to write after a Read. That includes a Read made
 // by Commit itself.
-func (l *Ledger) Mended() (repaired bool) {
+func (l *IncrementalTable) Mended() (repaired bool) {
 	repaired, l.repaired = l.repaired, false
 	return repaired
 }
 
 // Exists reports whether the kernel has a table of this name, regardless of who created it.
-func (l *Ledger) Exists() (bool, error) { return l.t.Exists() }
+func (l *IncrementalTable) Exists() (bool, error) { return l.t.Exists() }
 
 // Delete removes the table, regardless of who created it, and drops all references.
-func (l *Ledger) Delete() error {
+func (l *IncrementalTable) Delete() error {
 	l.reset()
 	return l.t.Delete()
 }
 
 // Close closes the socket; the table stays.
-func (l *Ledger) Close() error { return l.t.Close() }
+func (l *IncrementalTable) Close() error { return l.t.Close() }

@@ -10,7 +10,7 @@ import (
 )
 
 // Read loads the table from the kernel. The next Commit adds the missing items and deletes the unreferenced ones.
-func (l *Ledger) Read() (err error) {
+func (l *IncrementalTable) Read() (err error) {
 	const attempts = 20
 	for range attempts {
 		if err = l.read(); !errors.Is(err, errInterrupted) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAGAIN) {
@@ -24,7 +24,7 @@ func (l *Ledger) Read() (err error) {
 }
 
 // Drifted reports whether another program has written to any table since Read. It costs one small request.
-func (l *Ledger) Drifted() (bool, error) {
+func (l *IncrementalTable) Drifted() (bool, error) {
 	gen, err := l.t.c.generation()
 	if err != nil {
 		return false, fmt.Errorf("get the nf_tables generation: %w", err)
@@ -33,7 +33,7 @@ func (l *Ledger) Drifted() (bool, error) {
 }
 
 // Gone reports whether the table was deleted, flushed or replaced by a saved copy. It reads one chain.
-func (l *Ledger) Gone() (bool, error) {
+func (l *IncrementalTable) Gone() (bool, error) {
 	fingerprints, err := l.readRules(l.schema.Witness)
 	if err != nil && !errors.Is(err, unix.ENOENT) {
 		return false, fmt.Errorf("look up nf_tables table %s: %w", l.t.name, err)
@@ -42,7 +42,7 @@ func (l *Ledger) Gone() (bool, error) {
 }
 
 // assumeEmpty marks the table and all its items as absent from the kernel.
-func (l *Ledger) assumeEmpty() {
+func (l *IncrementalTable) assumeEmpty() {
 	l.schemaInstalled = false
 	l.chains.assumeEmpty()
 	for _, a := range l.sets {
@@ -64,7 +64,7 @@ func (a *itemStore) recordKernelValue(key, value []byte) {
 	}
 }
 
-func (l *Ledger) read() (err error) {
+func (l *IncrementalTable) read() (err error) {
 	l.assumeEmpty()
 	l.reread = true
 	if l.gen, err = l.t.c.generation(); err != nil {
@@ -94,7 +94,7 @@ func (l *Ledger) read() (err error) {
 
 // readSchema lists the table's chains. It also reports whether the table is active, has exactly the schema's sets, and
 // has no hooks other than the schema's.
-func (l *Ledger) readSchema() (chains []string, matches bool, err error) {
+func (l *IncrementalTable) readSchema() (chains []string, matches bool, err error) {
 	t := l.t
 	err = t.c.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
 		if cstring(attributeAt(b, unix.NFTA_TABLE_NAME)) == t.name {
@@ -132,7 +132,7 @@ func (l *Ledger) readSchema() (chains []string, matches bool, err error) {
 
 // list dumps objects of the table. It ignores interruptions by concurrent writes, because a long dump might otherwise
 // never succeed. Drifted reports such writes afterwards.
-func (l *Ledger) list(msg uint16, selector buffer, f func([]byte)) error {
+func (l *IncrementalTable) list(msg uint16, selector buffer, f func([]byte)) error {
 	if err := l.t.c.dump(msg, l.t.family, selector.b, f); !errors.Is(err, errInterrupted) {
 		return err
 	}
@@ -140,7 +140,7 @@ func (l *Ledger) list(msg uint16, selector buffer, f func([]byte)) error {
 }
 
 // readRules returns the rule fingerprints of one chain, or of all chains if chain is empty.
-func (l *Ledger) readRules(chain string) (map[string][]byte, error) {
+func (l *IncrementalTable) readRules(chain string) (map[string][]byte, error) {
 	var selector buffer
 	selector.str(unix.NFTA_RULE_TABLE, l.t.name)
 	if chain != "" {
@@ -154,7 +154,7 @@ func (l *Ledger) readRules(chain string) (map[string][]byte, error) {
 	})
 }
 
-func (l *Ledger) readElements(s SetType) error {
+func (l *IncrementalTable) readElements(s SetType) error {
 	var selector buffer
 	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.t.name)
 	selector.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)

@@ -9,7 +9,7 @@ import (
 )
 
 // write sends the dirty items that differ from the kernel's state.
-func (l *Ledger) write() error {
+func (l *IncrementalTable) write() error {
 	t := l.t
 	tx := t.c.begin(0)
 	if !l.schemaInstalled {
@@ -65,7 +65,7 @@ func (l *Ledger) write() error {
 	return nil
 }
 
-func (l *Ledger) writeRules(tx *transaction, chain string) {
+func (l *IncrementalTable) writeRules(tx *transaction, chain string) {
 	for i, rule := range l.rules[chain] {
 		describe := func() string { return fmt.Sprintf("rule %d of chain %s", i+1, chain) }
 		l.t.c.op(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, l.t.family, "", describe, func(b *buffer) {
@@ -93,7 +93,7 @@ func (s SetType) signature() (sig setSignature) {
 	return sig
 }
 
-func (l *Ledger) newSet(tx *transaction, s SetType) {
+func (l *IncrementalTable) newSet(tx *transaction, s SetType) {
 	l.t.c.op(tx, unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, l.t.family, "", func() string { return "set " + s.Name }, func(b *buffer) {
 		sig := s.signature()
 		_, size := s.Key.datatype()
@@ -122,7 +122,7 @@ func (l *Ledger) newSet(tx *transaction, s SetType) {
 
 // writeElements adds or deletes the dirty elements of a set for which selected returns true. It splits them into
 // messages that fit the netlink attribute size limit.
-func (l *Ledger) writeElements(tx *transaction, msg uint16, s SetType, selected func(*Item) bool) {
+func (l *IncrementalTable) writeElements(tx *transaction, msg uint16, s SetType, selected func(*Item) bool) {
 	var items []*Item
 	for _, it := range l.sets[s.Name].dirty {
 		if selected(it) {

@@ -13,7 +13,7 @@ import (
 
 // ensureLegacy installs the chain in the iptables-legacy filter table, which netlink cannot reach. It first checks in
 // /proc that the table exists, because running iptables-legacy would create it.
-func (t Tail) ensureLegacy() error {
+func (t TailChain) ensureLegacy() error {
 	names, _ := os.ReadFile("/proc/thread-self/net/" + t.Family.nftName() + "_tables_names") // absent if the module is not loaded
 	if !slices.Contains(strings.Fields(string(names)), "filter") {
 		return nil
@@ -33,7 +33,7 @@ func (t Tail) ensureLegacy() error {
 	return nil
 }
 
-func (t Tail) writeLegacy(ipt *iptables.IPTables) error {
+func (t TailChain) writeLegacy(ipt *iptables.IPTables) error {
 	if len(t.Rules) > 0 {
 		if err := t.writeLegacyRules(ipt); err != nil {
 			return err
@@ -68,7 +68,7 @@ func (t Tail) writeLegacy(ipt *iptables.IPTables) error {
 
 // writeLegacyRules sets the chain's rules. There are no transactions, so it adds the new rules before deleting the old
 // ones.
-func (t Tail) writeLegacyRules(ipt *iptables.IPTables) error {
+func (t TailChain) writeLegacyRules(ipt *iptables.IPTables) error {
 	lines, err := ipt.List("filter", t.Chain)
 	if err != nil {
 		if err := ipt.NewChain("filter", t.Chain); err != nil {

@@ -79,7 +79,7 @@ func BenchmarkNetlink(b *testing.B) {
 
 // measureWrites reports the cost of writing batch to a table that contains initial.
 func measureWrites(b *testing.B, write benchWriter, initial, batch benchBatch) {
-	table, err := OpenLedger(IPv4, benchTable, Frame{Sets: []SetType{benchMap}})
+	table, err := OpenIncrementalTable(IPv4, benchTable, Schema{Sets: []SetType{benchMap}})
 	noError(b, err)
 	defer table.Close()
 	populate := openOwnClient(b)

@@ -17,7 +17,7 @@ import (
 //
 // The chain is identified by its name, regardless of who created it. The methods use the network namespace of the
 // calling thread.
-type Tail struct {
+type TailChain struct {
 	Family      Family
 	Hook, Chain string // Hook is INPUT, FORWARD or OUTPUT; Chain must start with TRIPOD-
 	Comment     string // the comment of the jump rule
@@ -26,7 +26,7 @@ type Tail struct {
 
 // Ensure installs the chain and its jump rule, writing only the differences. If iptables-legacy is in use, it installs
 // them there too, because every packet must pass both rule sets.
-func (t Tail) Keep() error {
+func (t TailChain) Ensure() error {
 	err := t.withRetry(func(w *Writer) error {
 		d, generation, err := t.changes(w)
 		if err != nil {
@@ -39,7 +39,7 @@ func (t Tail) Keep() error {
 
 // Intact reports whether nf_tables already has the desired chain and jump rule. It reads a few chains, and none of the
 // Service chains.
-func (t Tail) Intact() (intact bool, err error) {
+func (t TailChain) Intact() (intact bool, err error) {
 	err = t.withRetry(func(w *Writer) error {
 		d, _, err := t.changes(w)
 		intact = err == nil && len(d.ops()) == 0
@@ -49,7 +49,7 @@ func (t Tail) Intact() (intact bool, err error) {
 }
 
 // withRetry calls f with a temporary Writer, and retries if the rule set changes concurrently.
-func (t Tail) withRetry(f func(*Writer) error) error {
+func (t TailChain) withRetry(f func(*Writer) error) error {
 	w, err := Open(t.Family, Base{})
 	if err != nil {
 		return err
@@ -66,11 +66,13 @@ func (t Tail) withRetry(f func(*Writer) error) error {
 	return nil
 }
 
-func (t Tail) jump() Rule { return Rule{Comment: t.Comment, Do: Action{Verb: Jump, Chain: t.Chain}} }
+func (t TailChain) jump() Rule {
+	return Rule{Comment: t.Comment, Do: Action{Verb: Jump, Chain: t.Chain}}
+}
 
 // changes computes the diff from the kernel's state to the desired state. If generation is not 0, the diff is valid
 // only for that generation.
-func (t Tail) changes(w *Writer) (d *diff, generation uint32, err error) {
+func (t TailChain) changes(w *Writer) (d *diff, generation uint32, err error) {
 	hook, own := chainKey{"filter", t.Hook}, chainKey{"filter", t.Chain}
 	list := func(chain string) []kernelRule {
 		rules, e := w.c.listRules(t.Family, chainKey{"filter", chain})
@@ -120,7 +122,7 @@ func (t Tail) changes(w *Writer) (d *diff, generation uint32, err error) {
 
 // placeJump returns the index in the built-in chain at which to insert the jump (-1 if no insertion is needed), and the
 // indexes of the jumps to delete.
-func (t Tail) placeJump(rules []kernelRule, list func(chain string) []kernelRule) (at int, surplus []int) {
+func (t TailChain) placeJump(rules []kernelRule, list func(chain string) []kernelRule) (at int, surplus []int) {
 	at, correct := -1, -1
 	if len(t.Rules) > 0 {
 		if at = slices.IndexFunc(rules, func(r kernelRule) bool { return isCatchAllDeny(r, list, 0) }); at < 0 {

@@ -33,7 +33,7 @@ func (k *L2Announcer) syncHandoverRules(ctx context.Context, nodes []nodeInfo) {
 		i := slices.IndexFunc(nodes, func(m nodeInfo) bool { return m.name == h.previousOwner && m.alive && m.internalIP(a).IsValid() })
 		if i >= 0 && h.releaseAt.IsZero() {
 			rules[familyIndex(a)] = append(rules[familyIndex(a)], netrules.TableRule{Comment: "connections that began at the node which had the address",
-				Matches: []netrules.Match{netrules.Astray(a), netrules.Count(), netrules.CopyTo(nodes[i].internalIP(a), h.link.Attrs().Index), netrules.Verdict(netrules.Drop, "")}})
+				Matches: []netrules.Match{netrules.MidstreamTCP(a), netrules.Count(), netrules.CopyTo(nodes[i].internalIP(a), h.link.Attrs().Index), netrules.Verdict(netrules.Drop, "")}})
 		}
 	})
 	var content [2]netrules.Content

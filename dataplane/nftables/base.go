@@ -88,15 +88,15 @@ var (
 
 // schemaBuilder builds the fixed part of one IP family's table.
 type schemaBuilder struct {
-	schema  netrules.Frame
+	schema  netrules.Schema
 	f       netrules.Family
 	cfg     Config
 	mark    uint32       // the bit that asks for masquerading
 	podCIDR netip.Prefix // the zero value if unknown
 }
 
-func buildSchema(f dataplane.Family, cfg Config, mark uint32) netrules.Frame {
-	b := &schemaBuilder{schema: netrules.Frame{Chains: map[string]netrules.TableChain{}, Witness: "services"}, f: netrules.Family(f), cfg: cfg, mark: mark}
+func buildSchema(f dataplane.Family, cfg Config, mark uint32) netrules.Schema {
+	b := &schemaBuilder{schema: netrules.Schema{Chains: map[string]netrules.TableChain{}, Witness: "services"}, f: netrules.Family(f), cfg: cfg, mark: mark}
 	if podCIDR := ofFamily(cfg.ClusterCIDRs, f); len(podCIDR) > 0 {
 		b.podCIDR = podCIDR[0]
 	}

@@ -24,7 +24,7 @@ type family struct {
 const cooldownFactor = 100
 
 func openFamily(f dataplane.Family, cfg Config, mark uint32) (*family, error) {
-	table, err := netrules.OpenLedger(netrules.Family(f), Table, buildSchema(f, cfg, mark))
+	table, err := netrules.OpenIncrementalTable(netrules.Family(f), Table, buildSchema(f, cfg, mark))
 	if err != nil {
 		return nil, err
 	}

@@ -59,12 +59,12 @@ func (c *frontendState) owner(f frontend) *dataplane.Service {
 
 // frontendIndex maps the Services of one IP family to frontends and table items.
 type frontendIndex struct {
-	table     *netrules.Ledger
+	table     *netrules.IncrementalTable
 	services  map[dataplane.ID]*dataplane.Service
 	frontends map[frontend]*frontendState
 }
 
-func newFrontendIndex(table *netrules.Ledger) frontendIndex {
+func newFrontendIndex(table *netrules.IncrementalTable) frontendIndex {
 	return frontendIndex{table, map[dataplane.ID]*dataplane.Service{}, map[frontend]*frontendState{}}
 }
 

@@ -14,7 +14,7 @@ import (
 
 // planner collects the table items of one frontend.
 type planner struct {
-	table *netrules.Ledger
+	table *netrules.IncrementalTable
 	s     *dataplane.Service
 	f     netrules.Family
 	kind  *frontendKind
@@ -24,7 +24,7 @@ type planner struct {
 
 // plan adds the elements and chains of a Service's frontend to the table, and returns the references to them. It
 // preserves existing slots and affinity IDs.
-func plan(table *netrules.Ledger, at frontend, s *dataplane.Service) []*netrules.Item {
+func plan(table *netrules.IncrementalTable, at frontend, s *dataplane.Service) []*netrules.Item {
 	p := &planner{table: table, s: s, f: netrules.Family(s.Family), kind: &addresses, key: at.key(),
 		items: make([]*netrules.Item, 0, len(s.Endpoints)+2)}
 	if !at.addr.IsValid() {

@@ -32,12 +32,12 @@ type firewall struct {
 
 	// What was written.
 	table *netrules.Table
-	tails map[string]netrules.Tail // by hook
+	tails map[string]netrules.TailChain // by hook
 }
 
 func newFirewalls(cluster []netip.Prefix) (out []*firewall) {
 	for _, f := range families {
-		out = append(out, &firewall{family: f, cluster: prefixIn(f, cluster), tails: map[string]netrules.Tail{}})
+		out = append(out, &firewall{family: f, cluster: prefixIn(f, cluster), tails: map[string]netrules.TailChain{}})
 	}
 	return out
 }
@@ -130,9 +130,9 @@ func (f *firewall) accept(hook, chain string, rules ...netrules.Rule) error {
 	for i := range rules {
 		rules[i].Do.Verb = netrules.Accept
 	}
-	t := netrules.Tail{Family: f.family, Hook: hook, Chain: chain, Comment: "tripod: pod network", Rules: rules}
+	t := netrules.TailChain{Family: f.family, Hook: hook, Chain: chain, Comment: "tripod: pod network", Rules: rules}
 	delete(f.tails, hook)
-	err := t.Keep()
+	err := t.Ensure()
 	if err == nil && len(rules) > 0 {
 		f.tails[hook] = t
 	}
