@@ -57,11 +57,13 @@ func (a *itemStore) assumeEmpty() {
 	}
 }
 
-func (a *itemStore) recordKernelValue(key, value []byte) {
+func (a *itemStore) recordKernelValue(key, value []byte) (alreadyRecorded bool) {
 	it := a.item(key)
+	alreadyRecorded = it.inKernel
 	if it.inKernel = true; it.have != string(value) {
 		it.have = string(value)
 	}
+	return alreadyRecorded
 }
 
 func (l *IncrementalTable) read() (err error) {
@@ -154,12 +156,15 @@ func (l *IncrementalTable) readRules(chain string) (map[string][]byte, error) {
 	})
 }
 
+// readElements returns errInterrupted if the dump repeats an element. The kernel resumes a dump by position, so a
+// background resize of the set's hash table makes it repeat some elements and omit others, without any flag.
 func (l *IncrementalTable) readElements(s SetType) error {
 	var selector buffer
 	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.t.name)
 	selector.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
 	a := l.sets[s.Name]
-	return l.list(unix.NFT_MSG_GETSETELEM, selector, func(b []byte) {
+	repeated := false
+	err := l.list(unix.NFT_MSG_GETSETELEM, selector, func(b []byte) {
 		forEachAttribute(attributeAt(b, unix.NFTA_SET_ELEM_LIST_ELEMENTS), func(_ uint16, e []byte) {
 			var value []byte
 			if s.Value != nil {
@@ -169,9 +174,15 @@ func (l *IncrementalTable) readElements(s SetType) error {
 			} else if comment := attributeAt(e, unix.NFTA_SET_ELEM_USERDATA); len(comment) > 2 {
 				value = comment[2 : len(comment)-1]
 			}
-			a.recordKernelValue(attributeAt(e, unix.NFTA_SET_ELEM_KEY, unix.NFTA_DATA_VALUE), value)
+			if a.recordKernelValue(attributeAt(e, unix.NFTA_SET_ELEM_KEY, unix.NFTA_DATA_VALUE), value) {
+				repeated = true
+			}
 		})
 	})
+	if err == nil && repeated {
+		return errInterrupted
+	}
+	return err
 }
 
 func numberAt(b []byte, typ uint16) uint32 {

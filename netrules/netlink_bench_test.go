@@ -130,7 +130,7 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(now.Nano())
 }
 
-func noError(b *testing.B, err error) {
+func noError(b testing.TB, err error) {
 	if err != nil {
 		b.Helper()
 		b.Fatal(err)

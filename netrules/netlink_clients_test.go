@@ -20,7 +20,7 @@ type benchWriter func(benchBatch) error
 // benchClients are the implementations that BenchmarkNetlink compares. Each keeps its socket open between writes.
 var benchClients = []struct {
 	name string
-	open func(*testing.B) benchWriter
+	open func(testing.TB) benchWriter
 }{
 	{"netrules", openOwnClient},
 	{"google", openGoogleClient},
@@ -29,7 +29,7 @@ var benchClients = []struct {
 
 const benchComment = "default/web:http"
 
-func openOwnClient(b *testing.B) benchWriter {
+func openOwnClient(b testing.TB) benchWriter {
 	c, err := dial()
 	noError(b, err)
 	b.Cleanup(func() { noError(b, c.close()) })
@@ -81,7 +81,7 @@ func enlargeBuffers(c *netlink.Conn) error {
 }
 
 // openGoogleClient uses google/nftables for both the encoding and the socket. It does not compute fingerprints.
-func openGoogleClient(b *testing.B) benchWriter {
+func openGoogleClient(b testing.TB) benchWriter {
 	c, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(enlargeBuffers))
 	noError(b, err)
 	b.Cleanup(func() { noError(b, c.CloseLasting()) })
@@ -132,7 +132,7 @@ func googleDNAT(to netip.AddrPort) []expr.Any {
 
 // openMdlayherClient uses the socket of mdlayher/netlink with this package's encoder, to measure the socket alone.
 // Like conn, it requests one acknowledgement per batch.
-func openMdlayherClient(b *testing.B) benchWriter {
+func openMdlayherClient(b testing.TB) benchWriter {
 	c, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{MessageBufferSize: 32 << 10})
 	noError(b, err)
 	b.Cleanup(func() { noError(b, c.Close()) })
