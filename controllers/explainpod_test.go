@@ -59,6 +59,6 @@ func TestExplainPod_IncludesPVCProblems(t *testing.T) {
 
 	h.withLock(func() { delete(h.volumes["a"], v.Spec.CSI.VolumeHandle) }) // as if the disk had been replaced
 	lost := "volume " + v.Spec.CSI.VolumeHandle + " is not on node a"
-	waitExplanation(claim("data"), 1, lost, "mount the disk", "delete the claim and its pod")
+	waitExplanation(claim("data"), 1, lost, "mount the disk", "delete the PVC and its pod")
 	waitExplanation(pod("of-data"), 2, lost)
 }

@@ -117,7 +117,7 @@ func TestBundle_AcceptedOnlyWithSigningKey(t *testing.T) {
 	pt.Must(t, download(t, key, unpacked))
 	pt.Refused(t, download(t, otherKey, unpacked), "NO_PUBKEY")
 	_, err := importBundle(t, otherKey, tar)
-	pt.Refused(t, err, "no key that is trusted")
+	pt.Refused(t, err, "not signed by a trusted key")
 
 	signed := pt.Run(t, "gpgv", "--homedir", t.TempDir(), "--keyring", key+".gpg", "--output", "-", filepath.Join(unpacked, "InRelease"))
 	if want := digest.FromString("#!/bin/sh\n").Encoded() + " 10 setup\n"; !strings.Contains(signed, want) {

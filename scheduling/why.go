@@ -104,7 +104,7 @@ func waits(p *corev1.Pod, x engine.Explanation) []Wait {
 			if len(p.Spec.SchedulingGates) > 0 {
 				return nil
 			}
-			return []Wait{{For: "its turn: it fits on node " + n.Node, By: "scheduler"}}
+			return []Wait{{For: "the scheduling queue: the pod fits on node " + n.Node, By: "scheduler"}}
 		}
 		prefix := ""
 		for _, r := range n.Refusals {

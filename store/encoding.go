@@ -265,7 +265,7 @@ func (f *frameReader) header() error {
 	}
 	f.sum = crc32.Update(0, castagnoli, b)
 	if string(b[:len(snapshotMagic)]) != snapshotMagic {
-		return damaged(0, "it does not begin with %q, so it is no snapshot of this store", snapshotMagic)
+		return damaged(0, "it does not begin with %q, so it is not a snapshot of this store", snapshotMagic)
 	}
 	if err := f.checksum("the header"); err != nil {
 		return err

@@ -116,7 +116,7 @@ func (c *poolObject) missingPeers(peers []string) []string {
 	missing := slices.DeleteFunc(slices.Clone(c.Spec.BGP.Peers), func(name string) bool { return slices.Contains(peers, name) })
 	switch {
 	case len(missing) > 0:
-		return []string{"there is no BGPPeer " + strings.Join(missing, ": create it, or fix spec.bgp.peers ") + ": make it, or mend spec.bgp.peers"}
+		return []string{"there is no BGPPeer " + strings.Join(missing, ", ") + ": create it, or fix spec.bgp.peers"}
 	case len(peers) == 0:
 		return []string{"there is no BGPPeer to announce it to: create one, or fix spec.announce"}
 	}

@@ -139,7 +139,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		"snapshotKeep: 0":                    "snapshotKeep: 0 is out of range (1 to 10000)",
 		"snapshotDirectory: snapshots":       `snapshotDirectory: "snapshots" is not an absolute path`,
 		"snapshotS3: {bucket: b}":            `snapshotS3.endpoint: "" is not of the form`,
-		"snapshotSSH: {address: h}":          "snapshotSSH.user: none is given",
+		"snapshotSSH: {address: h}":          "snapshotSSH.user: a value is required",
 		"workers: {deployment: 0}":           "workers.deployment: 0 is out of range (1 to 1000)",
 		"workers: {deployment: 1001}":        "workers.deployment: 1001 is out of range",
 		"workers: [deployment]":              "workers",

@@ -177,8 +177,8 @@ func checkMakeTargets(tr tree) []string {
 }
 
 var (
-	testName = regexp.MustCompile(`\bTest[A-Z][A-Za-z0-9]+\b`)
-	testFunc = regexp.MustCompile(`(?m)^func (Test[A-Z][A-Za-z0-9]+)\(`)
+	testName = regexp.MustCompile(`\bTest[A-Z]\w+\b`)
+	testFunc = regexp.MustCompile(`(?m)^func (Test[A-Z]\w+)\(`)
 )
 
 // checkTestNames finds documents that speak of tests that are not there.

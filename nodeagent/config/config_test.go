@@ -104,7 +104,7 @@ func TestWrongFilesAreRefusedByTheNameOfTheKey(t *testing.T) {
 		"storage: {pools: [{name: a, volumeGroup: /dev/b/c}]}":                    "GROUP/POOL",
 		"storage: {pools: [{name: a, overcommitRatio: -1}]}":                      "overcommitRatio -1 is not from 1",
 		"storage: {pools: [{name: a, volumeGroup: b, overcommitRatio: 2}]}":       "is for a directory",
-		"storage: {pools: [{directory: /a}]}":                                     "no name of a pool",
+		"storage: {pools: [{directory: /a}]}":                                     "invalid pool name",
 	} {
 		_, err := Parse([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
