@@ -106,7 +106,7 @@ func (n *Node) open() error {
 	}
 	if err := n.env.metrics.register(n, cfg.Registerer); err != nil {
 		close(n.env.stop)
-		n.raft.Shutdown().Error()
+		_ = n.raft.Shutdown().Error() // The registration error is the one to report.
 		return err
 	}
 	n.peers.streams.begin()

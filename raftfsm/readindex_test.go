@@ -144,7 +144,7 @@ func TestAReadLeavesASilentLeaderWhenAnotherIsKnown(t *testing.T) {
 // log0 is the log that the rig's faults put under the peer.
 func (p *peer) log0(t testing.TB) *stallLog {
 	t.Helper()
-	s, ok := p.Node.storage.logs.LogStore.(*stallLog)
+	s, ok := p.storage.logs.LogStore.(*stallLog)
 	if !ok {
 		t.Fatal("this cluster has no stallLog")
 	}
