@@ -191,7 +191,7 @@ func Control(ctx context.Context, deb archive.File) (apt.Paragraph, error) {
 			c.Stdout = &control
 		}
 		if err := c.Run(); err != nil {
-			return "", fmt.Errorf("not a valid Debian package: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
+			return "", fmt.Errorf("the file is damaged or not a valid Debian package: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
 		}
 	}
 	return apt.Paragraph(control.String()), nil
