@@ -79,7 +79,11 @@ func (p *people) manage() (proto.Message, send) {
 	case 7:
 		return to(auth, pb.AuthClient.UserDelete, &pb.AuthUserDeleteRequest{Name: p.mortal()})
 	case 8:
-		return to(auth, pb.AuthClient.UserChangePassword, &pb.AuthUserChangePasswordRequest{Name: p.mortal(), Password: string(p.pick("p", "p", "p", "q", ""))})
+		r := &pb.AuthUserChangePasswordRequest{Name: p.mortal(), Password: string(p.pick("p", "p", "p", "q", ""))}
+		if r.Name == "root" && r.Password == "" { // That would lock root out for the rest of the history.
+			r.Password = "q"
+		}
+		return to(auth, pb.AuthClient.UserChangePassword, r)
 	case 9, 10:
 		return to(auth, pb.AuthClient.UserGrantRole, &pb.AuthUserGrantRoleRequest{User: p.user(), Role: p.role()})
 	case 11:
