@@ -107,7 +107,8 @@ type Pool struct {
 	Limits    string   `json:"limits,omitempty"`  // what the pool cannot do, and why
 
 	SnapshotCount int `json:"snapshotCount,omitempty"`
-	// OvercommitRatio is how many times its disk space the pool may promise; 0: new volumes reserve their size.
+	// OvercommitRatio is the maximum ratio of provisioned size to disk space. It is 0 if new volumes reserve their full
+	// size.
 	OvercommitRatio int `json:"overcommitRatio,omitempty"`
 }
 

@@ -82,7 +82,7 @@ func TestStage_WhileProgramsAreStarted(t *testing.T) {
 	}
 }
 
-// slowPool answers when its channel is closed.
+// slowPool is a backend whose Pool method blocks until the channel is closed.
 type slowPool struct {
 	disks.Backend
 	answer <-chan struct{}
@@ -107,7 +107,7 @@ func TestPools_OneHangsAndOthersAreHealthy(t *testing.T) {
 	})
 }
 
-// inspectOnly offers the cheap way to a volume's device, and fails the test on the expensive ones.
+// inspectOnly is a backend that implements Inspect and fails the test if the more expensive Volume method is called.
 type inspectOnly struct {
 	disks.Backend
 	t *testing.T

@@ -301,8 +301,8 @@ type inspector interface {
 	Inspect(name string) (disks.Device, error)
 }
 
-// inspect is a shortcut for usage readings, which are frequent. ok is true if the volume's backend has
-// the shortcut and the volume is mounted on path; size is then that of its device.
+// inspect is the fast path for the frequent volume stats requests. ok is true if the backend implements inspector and
+// the volume is mounted on path. size is then the size of the volume's device.
 func (d *Driver) inspect(handle, path string) (raw bool, size int64, ok bool) {
 	b, name, err := d.resolveHandle(handle)
 	cheap, has := b.(inspector)

@@ -65,12 +65,12 @@ type usage struct {
 	// reserved is the space that non-sparse files occupy. shortfall is the space that they still need: holes, and
 	// shared blocks, which are reallocated when they are written to.
 	reserved, shortfall int64
-	// sparseSizes are the sizes of the sparse files, and sparseHeld the blocks that are theirs alone.
+	// sparseSizes is the total size of the sparse files, and sparseHeld is the space that their unshared blocks occupy.
 	sparseSizes, sparseHeld int64
 	volumes, snapshots      int
 }
 
-// measure adds up the pool's files. It asks for shared blocks only if withShared is set.
+// measure returns the usage of the pool's files. It accounts for shared blocks only if withShared is set.
 func (p *Pool) measure(withShared bool) (u usage, err error) {
 	for _, kind := range []string{"volumes", "snapshots", ""} {
 		pattern := p.path(kind, "*", "disk")
@@ -104,7 +104,7 @@ func (u *usage) add(kind, name string, withShared bool) error {
 	if kind == "" {
 		m.Sparse = held < f.Size // its volume.json is written last
 	}
-	// A source's shared blocks are counted at its copies.
+	// Blocks that a source shares with a copy are accounted for when the copy is counted.
 	if withShared && (kind == "" || m.From != disks.Source{}) {
 		n, err := sharedBytes(name)
 		if err != nil {

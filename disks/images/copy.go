@@ -46,8 +46,8 @@ func (p *Pool) createFromSource(ctx context.Context, spec disks.VolumeSpec, m me
 	return m.volume(spec.Name, size), p.copy(ctx, kind, from, "volumes", spec.Name, m, size, done)
 }
 
-// inherit gives a copy the properties of its source. Only a copy of a sparse file may be sparse:
-// it goes on sharing blocks, which would cost any other source its reservation.
+// inherit gives a copy the properties of its source. Only a copy of a sparse file may be sparse, because a sparse copy
+// keeps sharing blocks, which would break the space reservation of a non-sparse source.
 func (p *Pool) inherit(m, src meta) meta {
 	m.Sparse, m.SectorSize = src.Sparse && p.overcommits(), src.SectorSize
 	return m

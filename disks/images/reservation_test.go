@@ -57,7 +57,7 @@ func overwriteFile(path string, b byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// waitForUnshare returns when no snapshot of the pool is being rewritten.
+// waitForUnshare waits until the snapshot is no longer being rewritten.
 func waitForUnshare(t *testing.T, p *Pool, snapshot string) {
 	t.Helper()
 	retryAborted[disks.Snapshot](t)(func() (disks.Snapshot, error) {

@@ -10,9 +10,9 @@ import (
 
 // sectorSize returns the sector size for the device of a volume whose file is f; 0 lets the kernel choose.
 //
-// The file systems that the pool makes fit any size. What a pod writes to a raw volume may not, and the
-// kernel's choice changes with the disk and with whether the file shares blocks. So the size is recorded
-// when a raw volume is first opened.
+// The file systems that the pool creates work with any sector size, but the data that a pod writes to a raw block
+// volume may depend on it. The kernel's choice varies with the disk and with whether the file shares blocks, so the
+// size is recorded when a raw block volume is first opened.
 func (p *Pool) sectorSize(ctx context.Context, name string, m meta, f *os.File) (int, error) {
 	if m.FSType != "" || m.SectorSize != 0 {
 		return m.SectorSize, nil

@@ -16,10 +16,10 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// A write to a block that two files share needs a free block at that moment, and no file system can
-// reserve one for it. So sharing only fixes the contents of a copy; the copy is then rewritten, after
-// which it and its source are overwritten in place again. Only files that no pod uses are rewritten:
-// a new volume before it appears, and a snapshot in the background.
+// A write to a block that two files share needs a free block at that moment, and no file system can reserve one for it.
+// A reflink is therefore used only to capture the content of a copy. The copy is then rewritten, after which both files
+// can be overwritten in place again. Only files that no pod uses are rewritten: a new volume before it is added to the
+// pool, and a snapshot in the background.
 
 // extent is a range of a file whose blocks are shared.
 type extent struct {
@@ -29,7 +29,7 @@ type extent struct {
 
 // sharedExtents lists the shared ranges of a file.
 func sharedExtents(f *os.File) (all []extent, err error) {
-	// The kernel's struct fiemap, and 512 of fiemap_extent behind it: include/uapi/linux/fiemap.h
+	// The buffer is a struct fiemap followed by 512 struct fiemap_extent. See include/uapi/linux/fiemap.h.
 	const (
 		request                             = 0xc020660b
 		headSize, entrySize                 = 32, 56
@@ -95,7 +95,7 @@ func unshare(ctx context.Context, f *os.File) error {
 		if err := unix.Fdatasync(fd); err != nil {
 			return fmt.Errorf("flush %s: %w", f.Name(), err)
 		}
-		_ = unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) // only advice: spare the host's page cache
+		_ = unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) // best effort, to keep the data out of the host's page cache
 		return nil
 	}
 	for _, e := range all {
@@ -139,8 +139,8 @@ type unsharer struct {
 	pending sync.Map // names of the snapshots that have a job
 }
 
-// unshareSnapshot starts to rewrite a snapshot, if it needs that, and waits a few seconds for the end.
-// The snapshot is usable meanwhile. After a failure or a restart, Keep starts again.
+// unshareSnapshot starts rewriting a snapshot if necessary, and waits a few seconds for that to finish. The snapshot is
+// usable in the meantime. Keep retries after a failure or a restart.
 func (p *Pool) unshareSnapshot(ctx context.Context, name string) {
 	if m, _, err := p.read("snapshots", name); err != nil || m.Sparse || m.Unshared || p.checkReflink() != nil {
 		return

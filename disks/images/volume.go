@@ -27,9 +27,9 @@ type meta struct {
 	From    disks.Source `json:"from"`
 	Created time.Time    `json:"created"`
 	Owner   disks.Owner  `json:"owner,omitzero"`
-	// Sparse is set if an overcommitted pool made it: it takes blocks only when they are written.
+	// Sparse is set if an overcommitted pool created the file, whose blocks are then allocated on first write.
 	Sparse bool `json:"sparse,omitempty"`
-	// SectorSize is that of a raw volume's device, in bytes; 0 until the volume is first opened.
+	// SectorSize is the sector size of a raw block volume in bytes. It is 0 until the volume is first opened.
 	SectorSize int `json:"sectorSize,omitempty"`
 	// Unshared is set on a snapshot once it has been rewritten to blocks of its own.
 	Unshared bool `json:"unshared,omitempty"`
@@ -230,7 +230,7 @@ func disableCopyOnWrite(f *os.File) {
 	}
 }
 
-// grow extends the file to that size, if the pool has the space, and reserves its blocks unless it is sparse.
+// grow extends the file if the pool has enough space, and reserves the new blocks unless the file is sparse.
 func (p *Pool) grow(f *os.File, from, to int64, sparse bool) error {
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()

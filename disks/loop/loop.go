@@ -84,8 +84,8 @@ func Attach(ctx context.Context, f *os.File, checkOther func(*Device) error) (*D
 	return AttachWithSectorSize(ctx, f, 0, checkOther)
 }
 
-// AttachWithSectorSize is Attach for a device whose logical sectors have that many bytes. With 0 the
-// kernel chooses, by the file's alignment for direct I/O. A device that exists already keeps its size.
+// AttachWithSectorSize is like Attach, but sets the logical sector size in bytes. If sectorSize is 0, the kernel
+// derives it from the file's direct I/O alignment. An existing device keeps its sector size.
 func AttachWithSectorSize(ctx context.Context, f *os.File, sectorSize int, checkOther func(*Device) error) (*Device, error) {
 	i, err := f.Stat()
 	if err != nil {

@@ -33,7 +33,7 @@ type Config struct {
 	Thin  string // an optional thin pool in the group
 }
 
-// reportTimeout bounds vgs and lvs, which hang while any disk that LVM scans does.
+// reportTimeout limits vgs and lvs, which hang if any disk that LVM scans is unresponsive.
 const reportTimeout = 30 * time.Second
 
 // Pool implements disks.Backend with the logical volumes of a volume group.
@@ -61,8 +61,9 @@ func New(c Config) *Pool {
 	return &Pool{cfg: c, run: run, open: func(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) }}
 }
 
-// ShareGroup tells the pool that another pool of the host is in its volume group, in that thin pool or,
-// for "", in none. The pool then neither lists nor deletes the other's volumes. Call it before any other method.
+// ShareGroup records that another pool of this host uses the same volume group. thin is the other pool's thin pool, or
+// "" if it has none. This pool then neither lists nor deletes the other pool's volumes. Call ShareGroup before any
+// other method.
 func (p *Pool) ShareGroup(thin string) { p.siblings = append(p.siblings, thin) }
 
 const (

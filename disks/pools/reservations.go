@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// remeasureAfter is how long a pool's measurement is used.
+	// remeasureAfter is how long a pool's measurement is cached.
 	remeasureAfter = 5 * time.Second
 	// measureWait is how long a caller waits for a measurement. After that the previous one is used, so
 	// that a pool whose disk hangs does not stop the node from watching its other disks.

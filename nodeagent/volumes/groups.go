@@ -11,9 +11,9 @@ import (
 // gidAnnotation on a PersistentVolume names the group that has access to its files.
 const gidAnnotation = "pv.beta.kubernetes.io/gid"
 
-// SupplementalGroups returns groups and those that the pod's PersistentVolumes name in the annotation
-// pv.beta.kubernetes.io/gid. As with kubelet, every container of the pod gets them, and a value that is no group ID is
-// ignored. It is called after Prepare.
+// SupplementalGroups returns groups plus the GIDs in the pv.beta.kubernetes.io/gid annotations of the pod's
+// PersistentVolumes. As with kubelet, they apply to every container of the pod, and invalid values are ignored. Call it
+// after Prepare.
 func (m *Manager) SupplementalGroups(pod *v1.Pod, groups []int64) []int64 {
 	for i := range pod.Spec.Volumes {
 		v := &pod.Spec.Volumes[i]

@@ -10,10 +10,10 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
-// syncTool runs in a process of its own, because it waits in the kernel if the storage does not answer.
+// syncTool flushes in a separate process, because a flush blocks in the kernel if the storage is unresponsive.
 var syncTool = hosttool.Tool{Name: "sync", Package: "coreutils", Leave: true}
 
-// Flush implements kind.Stager. A block volume needs none: the kernel flushes it when its last user closes it.
+// Flush implements kind.Stager. It skips raw block volumes, which the kernel flushes when their last user closes them.
 func (m *Volumes) Flush(ctx context.Context, uid types.UID) error {
 	have, err := m.podVolumes(uid)
 	errs := []error{err}

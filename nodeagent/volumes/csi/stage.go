@@ -356,7 +356,7 @@ func (m *Volumes) checkNoOtherMounts(s stagedVolume) error {
 	if err != nil {
 		return err
 	}
-	// Below a bind mount the staging mount shows under two paths, and both go with one unmount.
+	// Below a bind mount, the staging mount is listed under two paths, and one unmount removes both.
 	own := strings.TrimPrefix(s.target, m.pluginDir())
 	if others = slices.DeleteFunc(others, func(at string) bool { return strings.Contains(at, own) }); len(others) > 0 {
 		return fmt.Errorf("volume %s is still mounted at %s: unmount it there", s.record[keySpecVolID], strings.Join(others, ", "))
@@ -364,8 +364,8 @@ func (m *Volumes) checkNoOtherMounts(s stagedVolume) error {
 	return nil
 }
 
-// BlockedUnstages describes each volume that no pod uses and that cannot leave the node, because its device is mounted
-// elsewhere. No other node can get such a volume.
+// BlockedUnstages returns a message for each unused volume that cannot be unstaged because its device is also mounted
+// at another path. Such a volume cannot move to another node.
 func (m *Volumes) BlockedUnstages() (out []string) {
 	all, err := m.allStaged()
 	used, usedErr := m.usedVolumes()

@@ -67,7 +67,7 @@ func (r *fixture) startContainer(m *volumes.Manager, pod *v1.Pod) string {
 	return got[0].HostPath
 }
 
-// releaseSpy calls before ahead of each Release.
+// releaseSpy runs a hook before each Release.
 type releaseSpy struct {
 	*Volumes
 	before func()
