@@ -1,8 +1,8 @@
 package alive
 
-// Isolated reports whether none of the hosts that this one watches counts as alive, although some did. Either they are
-// all down, or this host is cut off, which its own firewall can do too.
-// It stays true for some seconds after a partition of the network has ended, and ends at once with a firewall rule.
+// Isolated reports whether all monitored hosts that once replied have stopped replying. Either they are all down, or
+// this host is partitioned, possibly by its own firewall. It stays true for a few seconds after a network partition
+// heals, but becomes false as soon as a blocking local firewall rule is removed.
 func (w *Watch) Isolated() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

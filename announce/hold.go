@@ -15,7 +15,7 @@ const (
 	// Lifetime is how long the address outlives a holder that stopped renewing.
 	Lifetime      = 3 * time.Second
 	renewInterval = time.Second
-	// announcements are repeated, as a switch or a neighbour may lose one.
+	// Announcements are repeated, because a switch or a neighbour may drop one.
 	announceCount    = 5
 	announceInterval = 200 * time.Millisecond
 	// A slow periodic announcement reaches neighbours that missed the initial ones.
@@ -35,9 +35,8 @@ func New(addr netip.Addr, log *slog.Logger) *Holder {
 	return &Holder{addr: addr.Unmap(), log: log.With("vip", addr.String())}
 }
 
-// Hold adds the address, announces it, and keeps it until ctx ends, when it is
-// released before Hold returns. An error means that the address is not held, also
-// when the interface has been without a link for Lifetime.
+// Hold adds the address, announces it, and keeps it until ctx is cancelled. It releases the address before it returns.
+// An error means that the address is not held. Hold also fails if the interface has had no carrier for Lifetime.
 func (h *Holder) Hold(ctx context.Context) error {
 	link, err := Interface(h.addr)
 	if err != nil {

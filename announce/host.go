@@ -27,7 +27,8 @@ type Network struct {
 // Host is the network configuration of this host at one moment.
 type Host struct {
 	Networks []Network
-	// Addresses are the host's own that other machines can use, without those added by Put and temporary IPv6 ones.
+	// Addresses are the host's own externally usable addresses, excluding those added by Put and temporary IPv6
+	// addresses.
 	Addresses []netip.Addr
 
 	ipvsIndex int
@@ -36,7 +37,8 @@ type Host struct {
 // Running reports whether an interface was up and had a link when it was read.
 func Running(link netlink.Link) bool { return link.Attrs().RawFlags&unix.IFF_RUNNING != 0 }
 
-// HasLink asks the kernel whether an interface has a link now. It is true for one that is gone, which using it reports.
+// HasLink reports whether an interface currently has a carrier. It returns true for a deleted interface, because the
+// next operation on that interface reports the error.
 func HasLink(link netlink.Link) bool {
 	now, err := netlink.LinkByIndex(link.Attrs().Index)
 	return err != nil || Running(now)
@@ -86,7 +88,7 @@ func readHost(ipv6Routes bool) (*Host, error) {
 	if !ipv6Routes {
 		return h, nil
 	}
-	// An address from DHCPv6 has no network of its own (RFC 5942): router advertisements say what is on the link.
+	// A DHCPv6 address implies no on-link prefix (RFC 5942). The prefixes come from router advertisements, as routes.
 	routes, err := rtnetlink.List(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_V6) })
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)

@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// pausingLog stops the holder right after it has taken the address, for longer than the address lives. It ends the
-// holder's term when the holder next logs anything.
+// pausingLog blocks the holder right after it has acquired the address, for longer than the address's lifetime. It
+// cancels the holder's context at the next log message.
 type pausingLog struct {
 	logBuffer
 	endTerm context.CancelFunc

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// interfaceAddrs lists the addresses of each of the host's interfaces, with the lengths of their networks.
+// interfaceAddrs lists the addresses of each of the host's interfaces, with their prefix lengths.
 func interfaceAddrs() (out [][]netip.Prefix) {
 	interfaces, _ := net.Interfaces() // without them the configured next hop is used
 	for _, i := range interfaces {
@@ -22,8 +22,9 @@ func interfaceAddrs() (out [][]netip.Prefix) {
 	return out
 }
 
-// otherHop chooses the next hop for the family that a session from local does not run over. A directly attached router can
-// use only an address on its own segment, so one of the session's interface replaces a preferred address that is elsewhere.
+// otherFamilyNextHop chooses the next hop for the IP family that the session itself does not use. local is the
+// session's source address. A directly attached router can use only an on-link next hop, so if preferred is on another
+// interface, an address of the session's interface is used instead.
 func otherHop(local, preferred netip.Addr, interfaces [][]netip.Prefix) netip.Addr {
 	has := func(prefixes []netip.Prefix, a netip.Addr) bool {
 		return slices.ContainsFunc(prefixes, func(p netip.Prefix) bool { return p.Addr() == a })
@@ -32,7 +33,7 @@ func otherHop(local, preferred netip.Addr, interfaces [][]netip.Prefix) netip.Ad
 		if !has(prefixes, local) || has(prefixes, preferred) {
 			continue
 		}
-		for _, p := range prefixes { // addresses without a network are those of load balancers, which move
+		for _, p := range prefixes { // /32 and /128 addresses are load balancer IPs, which move between nodes
 			if p.Addr().BitLen() == preferred.BitLen() && p.Addr().IsGlobalUnicast() && !p.IsSingleIP() {
 				return p.Addr()
 			}

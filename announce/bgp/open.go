@@ -14,8 +14,8 @@ func malformedOpen() error {
 	return gobgp.NewMessageError(gobgp.BGP_ERROR_OPEN_MESSAGE_ERROR, 0, nil, "cannot read the router's message: the lengths in its OPEN do not add up")
 }
 
-// parseOpen reads the body of an OPEN, with only the capabilities that are used here. All others must be ignored (RFC 5492
-// section 3), whereas the library stops at the first one that it cannot parse and does not say so.
+// parseOpen parses the body of an OPEN message and keeps only the capabilities that this package uses. All others must
+// be ignored (RFC 5492 section 3), whereas gobgp silently stops at the first one that it cannot parse.
 func parseOpen(b []byte) (gobgp.BGPBody, error) {
 	if len(b) < 10 {
 		return nil, malformedOpen()

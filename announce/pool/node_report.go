@@ -9,19 +9,19 @@ import (
 // NodeReportKey is the annotation of a Node that has its NodeReport, as JSON.
 const NodeReportKey = Group + "/node-report"
 
-// NodeReportFeature is in status.declaredFeatures of a Node whose noded publishes its report and reads those of others.
-// Earlier releases overwrite that list, so the annotation that remains after a rollback does not count.
+// NodeReportFeature is in status.declaredFeatures of a Node whose noded publishes its report and reads those of other
+// nodes. Earlier releases overwrite that list, so a stale annotation is ignored after a rollback.
 const NodeReportFeature = "TripodNodeReport"
 
 // NodeReport is what a node publishes about its host's networks. Nodes use the reports to choose who announces an
 // address. The control plane uses them to keep the hosts' own addresses out of the pools, and to explain why an address
 // is not announced.
 type NodeReport struct {
-	// BootID is the host's when the report was written.
+	// BootID is the host's boot ID at the time of the report.
 	BootID string `json:"bootID"`
 	// Serving is false after a boot, until the node can handle connections to Services.
 	Serving bool `json:"serving"`
-	// Networks are directly attached to an interface that has a link; Down are those whose interfaces have none.
+	// Networks are the connected subnets of interfaces that have a carrier. Down are those of interfaces without one.
 	Networks []netip.Prefix `json:"networks,omitempty"`
 	Down     []netip.Prefix `json:"down,omitempty"`
 	// Addresses are the host's own, on any interface.

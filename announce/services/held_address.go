@@ -168,8 +168,8 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// renew renews an address, or puts it back if someone has removed it. It moves the address to another interface if its
-// own is gone or has no link. It reports whether the kernel has the address now.
+// renew renews an address, or adds it again if it was removed. It moves the address to another interface if the current
+// one is gone or has no carrier. It reports whether the address is now assigned.
 func (k *L2Announcer) renew(readHost func() (*announce.Host, error), a netip.Addr, h *heldAddress) bool {
 	putErr := announce.Put(h.link, a, Lifetime)
 	fault := putErr

@@ -42,8 +42,9 @@ type Config struct {
 	// If nil, all nodes count as reachable. The optional Changed signals that its results may have changed.
 	Alive   func(node string) bool
 	Changed <-chan struct{}
-	// Isolated says whether no other host counts as alive, so that this one may be cut off; Returning, whether a node that
-	// is not Alive answers pings again. Nil means never. Changed also delivers when Isolated changes.
+	// Isolated reports whether no other host is reachable, which suggests that this host is partitioned. Returning
+	// reports whether a node that is not yet Alive responds to pings again. If either is nil, it counts as false.
+	// Changed also signals changes of Isolated.
 	Isolated  func() bool
 	Returning func(node string) bool
 	// Serves reports whether this node can handle connections to Services. After a boot, the node acquires no address

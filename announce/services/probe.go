@@ -21,17 +21,17 @@ const (
 	probeInterval = 200 * time.Millisecond
 	// reprobeAfter is the pause in probing after a machine outside the cluster has answered.
 	reprobeAfter = 2 * time.Second
-	// trustAfter is how long another node must have been chosen for an address without reporting a conflict, before this
-	// one takes over without a probe.
+	// trustAfter is how long another node must have owned an address without reporting a conflict before this node may
+	// take the address over without a probe.
 	trustAfter = 2 * time.Second
 	// conflictCheckInterval is how often the holder of an address probes whether another machine has begun to use it.
 	conflictCheckInterval = 30 * time.Second
 )
 
-// conflict is a machine outside the cluster that uses an address.
+// conflict records that a machine outside the cluster uses an address.
 type conflict struct {
 	mac   string
-	until time.Time // when it counts as gone, unless it answers again
+	until time.Time // when the conflict expires, unless the machine replies again
 }
 
 func (c conflict) active(now time.Time) bool { return c.mac != "" && now.Before(c.until) }
@@ -54,13 +54,14 @@ type probe struct {
 	unanswered int
 	next       time.Time
 	conflict   conflict
-	err        error // of the last attempt to take the address
+	err        error // the error of the last attempt to assign the address
 }
 
-// prober decides which addresses are probed. One that comes from another node is not, so failover loses no time.
+// prober decides which addresses must be probed. An address that is taken over from another node is not probed, so that
+// failover is not delayed.
 type prober struct {
 	active map[netip.Addr]*probe
-	// trusted says from when an address may be taken without a probe.
+	// trusted holds the time from which each address may be acquired without a probe.
 	trusted map[netip.Addr]time.Time
 }
 
@@ -79,7 +80,7 @@ func (p *prober) needed(c serviceAddress, link netlink.Link, previousOwner strin
 	if at, ok := p.trusted[c.addr]; ok && !now.Before(at) {
 		return nil
 	}
-	delete(p.trusted, c.addr) // only the probe can tell now
+	delete(p.trusted, c.addr) // from now on, only the probe's result counts
 	if x == nil || x.link.Attrs().Index != link.Attrs().Index {
 		x = &probe{link: link, previousOwner: previousOwner}
 	}

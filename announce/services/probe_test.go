@@ -81,7 +81,8 @@ func TestKeeper_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
 	}
 }
 
-// After a long partition the stand-in sees the node as not Ready and asks for nothing, and the node cannot reach the API yet.
+// After a long partition, the failover node sees the old owner as NotReady and no longer probes, while the old owner
+// cannot reach the API server yet.
 func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
@@ -96,7 +97,7 @@ func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
 	isolated.Store(true)
 	changed <- struct{}{}
 	hosts[1].inNetns(t, func() error { return announce.Put(hosts[1].link, netip.MustParseAddr(web), time.Minute) })
-	poll.Until(t, time.Minute, "the node gives way while the stand-in still has the address", func() bool { return hosts[0].lifetimeOf(t, web) == 0 && hosts[1].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node yields while the failover node keeps the address", func() bool { return hosts[0].lifetimeOf(t, web) == 0 && hosts[1].lifetimeOf(t, web) > 0 })
 }
 
 // The address is on a second network, where the nodes do not ping each other, and the cluster network of one node fails.

@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// Every node receives every report. The pause after one doubles while they follow each other, as with a flapping link.
+	// Every node receives every report, so the delay between reports doubles while they are frequent, as with a
+	// flapping link.
 	minReportPause = 200 * time.Millisecond
 	maxReportPause = 5 * time.Second
 	// rescanEvery bounds how long a change without an event goes unnoticed, such as a prefix that a router advertises.
@@ -72,12 +73,13 @@ func (s *localStatus) fill(r *pool.NodeReport) bool {
 	return s.known
 }
 
-// ReporterConfig is what a Reporter needs.
+// ReporterConfig configures a Reporter.
 type ReporterConfig struct {
+	// Keeper is the L2Announcer whose status is reported.
 	Keeper *L2Announcer
 	Nodes  typedcore.NodeInterface
 	BootID string
-	// Ignore are the cluster's networks of pods and Services, of which no pool gives addresses.
+	// Ignore lists the pod and Service CIDRs. They are omitted from the report, because no pool allocates from them.
 	Ignore []netip.Prefix
 }
 
@@ -88,7 +90,7 @@ type Reporter struct {
 	host announce.HostWatcher
 }
 
-// NewReporter makes a Reporter. It touches nothing.
+// NewReporter returns a Reporter. It has no side effects.
 func NewReporter(cfg ReporterConfig) *Reporter {
 	return &Reporter{cfg: cfg, wake: cfg.Keeper.local.changed}
 }
@@ -96,7 +98,8 @@ func NewReporter(cfg ReporterConfig) *Reporter {
 // Watch follows the host's interfaces and addresses until ctx ends.
 func (r *Reporter) Watch(ctx context.Context) { r.host.Watch(ctx, r.wake.notify) }
 
-// Run publishes the report until ctx ends. The report stays then, so that a restart of noded moves no address.
+// Run publishes the report until ctx is cancelled. It leaves the report in place, so that a noded restart moves no
+// address.
 func (r *Reporter) Run(ctx context.Context) error {
 	cluster := r.cfg.Keeper.cfg.Cluster
 	informer := cluster.Nodes.Informer()
@@ -143,7 +146,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 	}
 }
 
-// publish writes the report if the Node has another, and says whether it did.
+// publish writes the report if it differs from the Node's annotation, and reports whether it did.
 func (r *Reporter) publish(ctx context.Context, cluster Cluster) (sent bool, err error) {
 	report := pool.NodeReport{BootID: r.cfg.BootID}
 	if !r.cfg.Keeper.local.fill(&report) {

@@ -56,7 +56,7 @@ func awaitReport(t *testing.T, api *fake.Clientset, name, what string, ok func(*
 	return r
 }
 
-// byPreference returns nodes a and b, first the one that has an address when both can serve it.
+// byPreference returns the names of nodes a and b, starting with the one that owns addr when both can serve it.
 func byPreference(addr string) (first, second string) {
 	if name, _ := chooseOwner(serviceAddress{addr: netip.MustParseAddr(addr)}, []nodeInfo{{name: "a", alive: true}, {name: "b", alive: true}}); name == "a" {
 		return "a", "b"
@@ -64,7 +64,7 @@ func byPreference(addr string) (first, second string) {
 	return "b", "a"
 }
 
-// setCable plugs in or pulls the cable of a segment's host.
+// setCable connects or disconnects a host of newL2Network.
 func setCable(t *testing.T, index int, plugged bool) {
 	t.Helper()
 	cable, err := netlink.LinkByName(fmt.Sprintf("port%d", index))
@@ -81,7 +81,7 @@ func (h *host) reportsProblem(want string) bool {
 	return err != nil && strings.Contains(err.Error(), want)
 }
 
-// The fake API and the nodes' liveness stand for a cluster network that stays up.
+// The fake API server and the always-alive nodes simulate a cluster network that stays up.
 func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return

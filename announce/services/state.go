@@ -41,7 +41,7 @@ type stateWriter struct {
 	busy    bool
 }
 
-// save schedules a state to be written in place of any that still waits. The state must not change afterwards.
+// save schedules a write of state, replacing any pending write. The caller must not modify state afterwards.
 func (w *stateWriter) save(state any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -13,17 +13,20 @@ import (
 	"sync/atomic"
 )
 
-// switchMarker is in the CNI configuration directory while the node changes between the built-in network and another
-// one. The runtime ignores its extension. It is a file so that a restart of noded continues the switch.
+// switchMarker is a file that exists in the CNI configuration directory while the node switches between the built-in
+// network and another CNI, so that the switch continues after a noded restart. The runtime ignores files with this
+// extension.
 const switchMarker = "10-tripod.switching"
 
-// cniSwitch is the state of a change between the built-in network and another CNI. The two allocate addresses without
-// knowing of each other, so no sandbox is created while one of the previous network could have the same address.
+// cniSwitch is the state of a switch between the built-in network and another CNI. The two allocate addresses
+// independently, so no sandbox is created while a sandbox of the previous network could have the same address.
 //
-// Towards a cluster network add-on, the old sandboxes are recreated once it is ready. Any other configuration may be a
-// stray file, so the operator is asked to remove it or to drain the node. Back to the built-in network, nothing is
-// restarted, because a configuration file may be missing only for a moment: sandboxes that fit the built-in network
-// keep their addresses, and the operator is asked to delete the other pods.
+// When the node switches to a cluster network add-on, the old sandboxes are recreated once the add-on is ready. Any
+// other configuration may be a stray file, so the operator is asked to remove it or to drain the node.
+//
+// When the node switches back to the built-in network, nothing is restarted, because a configuration file may be
+// missing only for a moment. Sandboxes that are compatible with the built-in network keep their addresses, and the
+// operator is asked to delete the other pods.
 type cniSwitch struct {
 	outdated atomic.Pointer[[]string] // IDs of the sandboxes to recreate
 	// leftovers is true while sandboxes of a network without a configuration exist. Only the sync goroutine uses it.
@@ -49,8 +52,8 @@ func removeIfExists(path string) error {
 	return nil
 }
 
-// AdmitSandbox returns why no sandbox may be created on the pod network now, or nil. It reads the host, because the
-// runtime uses a new CNI configuration at once. Any goroutine may call it.
+// AdmitSandbox returns an error if no sandbox may be created on the pod network now. It reads the host's current state,
+// because the runtime uses a new CNI configuration immediately. It is safe for concurrent use.
 func (n *Network) AdmitSandbox() error {
 	foreign, _, err := foreignConfig(n.cfg.CNIConfDir)
 	switch {
@@ -86,7 +89,7 @@ func (n *Network) setOutdated(list []sandbox) {
 	}
 }
 
-// standAside hands the pod network to another CNI. The service route and the DNS address stay.
+// switchToForeignCNI hands the pod network over to another CNI. The Service routes and the DNS address are kept.
 func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (hints []string, err error) {
 	if n.hasFile(cniFile) {
 		if err := n.beginSwitch(); err != nil {
@@ -108,7 +111,7 @@ func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (
 	var outdated []sandbox
 	switch {
 	case !n.hasFile(switchMarker):
-		if len(old) > 0 { // an earlier release switched and left them
+		if len(old) > 0 { // an earlier release switched the CNI without recreating these sandboxes
 			hints = append(hints, fmt.Sprintf("pods still have addresses of the built-in network, which %s may assign again: delete them (%s)", foreign, podNames(old)))
 		}
 		n.setOther(foreign)
@@ -125,7 +128,7 @@ func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (
 		outdated = old
 		hints = append(hints, fmt.Sprintf("the node is switching to %s: new pods wait until these have been restarted on it: %s", foreign, podNames(old)))
 	default:
-		// Only now: later, a bridge of this name belongs to the other network.
+		// Remove the bridge only at this point. After the switch, a bridge with this name belongs to the other CNI.
 		err = errors.Join(err, removeIdleBridge(), removeIfExists(filepath.Join(n.cfg.CNIConfDir, switchMarker)))
 		n.setOther(foreign)
 	}
@@ -154,8 +157,8 @@ func (n *Network) serveRunningPods(ctx context.Context, ups uplinks, tunnel bool
 	return n.apply(ctx, p)
 }
 
-// takeOver prepares the built-in network for the sandboxes that another CNI left. It must run before the built-in
-// configuration is written.
+// adoptSandboxes reserves the addresses of compatible sandboxes that another CNI left, and returns a hint about the
+// others. It must run before the built-in configuration is written.
 func (n *Network) takeOver(p plan) (hints []string, err error) {
 	n.setOutdated(nil)
 	bridge := indexes{}.of(cniBridge)
@@ -230,8 +233,8 @@ func (n *Network) leased(s sandbox) bool {
 	})
 }
 
-// reserve writes leases for the addresses of a sandbox, which host-local then releases with it. An address that another
-// sandbox has is left to that one.
+// reserve writes host-local leases for the addresses of a sandbox, which are released when the sandbox is torn down. It
+// skips an address that is already leased to a sandbox.
 func (n *Network) reserve(s sandbox) error {
 	for _, ip := range s.attachment().ips {
 		path := n.leasePath(ip)
@@ -245,8 +248,8 @@ func (n *Network) reserve(s sandbox) error {
 	return nil
 }
 
-// releaseEnded cleans up after sandboxes that ended when their network had no configuration any more. The runtime tore
-// them down with the plugins of the current network, which leaves their host ports and leases in place.
+// cleanUpTerminatedSandboxes cleans up after sandboxes that terminated after their CNI configuration was removed. The
+// runtime tore them down with the plugins of the current network, which leaves their host ports and leases in place.
 func (n *Network) releaseEnded(ctx context.Context) {
 	names := n.networkNames()
 	n.change.leftovers = false
@@ -277,10 +280,11 @@ func (n *Network) releaseEnded(ctx context.Context) {
 	}
 }
 
-// cniFingerprint changes when a CNI configuration or plugin comes or goes, and when a switch can make progress.
+// cniFingerprint returns a string that changes when a CNI configuration or plugin is added or removed, and when a
+// switch can make progress.
 func (n *Network) cniFingerprint(ctx context.Context) string {
 	var b strings.Builder
-	if n.cfg.RuntimeInfo != nil && !n.plugins.answered { // retry until the runtime has said where it searches
+	if n.cfg.RuntimeInfo != nil && !n.plugins.answered { // retry until the runtime has reported its plugin directories
 		_ = n.plugins.refresh(ctx, n.cfg.RuntimeInfo) // the next sync logs the error
 	}
 	fmt.Fprintln(&b, n.plugins.searched())

@@ -27,13 +27,13 @@ func (h *host) resultFile(network string, p *pod) string {
 	return filepath.Join(h.results, network+"-"+p.id()+"-eth0")
 }
 
-// end removes a pod as a runtime does that uses another network's plugins: only its link and namespace go.
+// terminatePod simulates a teardown with another network's plugins, which removes only the pod's link and namespace.
 func (h *host) end(network string, p *pod) {
 	p.sh("ip link del eth0")
 	h.sh("sed -i 's|%s|/run/netns/gone|' %s", p.path(), h.resultFile(network, p))
 }
 
-// moveTo makes a pod one that another network created: its result has that name, and the built-in network no lease.
+// moveTo makes a pod look as if another network had created it, by renaming its CNI result and removing its lease.
 func (h *host) moveTo(network string, p *pod) {
 	h.sh(`sed 's|"networkName":"tripod"|"networkName":"%s"|' %s >%s; rm %[2]s %[4]s`,
 		network, h.resultFile(cniName, p), h.resultFile(network, p), filepath.Join(h.leases, cniName, p.ip[ipv4]))

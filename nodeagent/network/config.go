@@ -47,8 +47,9 @@ type Config struct {
 	RuntimeInfo func(context.Context) (map[string]string, error)
 	// OnOutdatedSandboxes is called when SandboxOutdated has become true for some sandbox. It must not block. Optional.
 	OnOutdatedSandboxes func()
-	// OnTunnelSources receives, for the address of each node behind the tunnel, the address of the same family from
-	// which that node sends to this node's pods. It may keep the map and must not block. Optional.
+	// OnTunnelSources receives a map from the IP of each node that is reached through the tunnel to the source address,
+	// of the same IP family, that the node uses to reach this node's pods. It may keep the map and must not block.
+	// Optional.
 	OnTunnelSources func(map[netip.Addr]netip.Addr)
 
 	resultsDir, ipamDir string

@@ -32,8 +32,8 @@ func (n *Network) alignMTU(mtu int) (hints []string) {
 	return hints
 }
 
-// setMTU changes both ends of the pod's link, the host's end last, so that an interrupted change is repeated. A smaller
-// MTU that the pod chose itself stays.
+// setMTU sets the MTU on both ends of the pod's veth pair. It changes the host end last, so that an interrupted change
+// is retried. If the pod has set a smaller MTU itself, that is kept.
 func (a attachment) setMTU(mtu int) error {
 	ns, err := netns.GetFromPath(a.namespace)
 	if err != nil {

@@ -16,19 +16,21 @@ import (
 const (
 	// standardBinDir is where the manifests of CNI add-ons install their plugins.
 	standardBinDir = "/opt/cni/bin"
-	// linkMark separates directory and name in the target of a plugin link, and tells noded's links from an operator's.
+	// linkMark separates the directory from the file name in the target of a plugin symlink. It distinguishes noded's
+	// symlinks from an operator's.
 	linkMark = "/./"
 	// runtimeTimeout bounds the query for the runtime's CNI settings.
 	runtimeTimeout = 2 * time.Second
 )
 
-// pluginDirs makes the CNI plugins of all configured directories available where the runtime searches. containerd
-// before 2.1 searches one directory, while Debian and CNI add-ons install into two different ones. Links also serve a
-// containerd whose configuration is the operator's or an earlier release's, without a restart.
+// pluginDirs symlinks the CNI plugins of all configured directories into the directory that the runtime searches.
+// containerd before 2.1 searches only one directory, while Debian and CNI add-ons install into two different ones.
+// Symlinks need no containerd restart, and also work with a configuration written by the operator or an earlier
+// release.
 type pluginDirs struct {
 	configured []string
 	answered   bool // the runtime has answered at least once
-	// runtime is what the runtime reported last, under the names of containerd's CRI status. It is empty before that.
+	// runtime holds the settings that the runtime last reported, if any. The field names match containerd's CRI status.
 	runtime struct {
 		PluginDirs    []string
 		PluginConfDir string
@@ -50,7 +52,7 @@ func (d *pluginDirs) refresh(ctx context.Context, info func(context.Context) (ma
 	return json.Unmarshal([]byte(status["cniconfig"]), &d.runtime)
 }
 
-// searched returns the directories in which the runtime looks for plugins, or the configured ones if it has not said.
+// searched returns the runtime's plugin directories, or the configured ones if the runtime has not reported any.
 func (d *pluginDirs) searched() []string {
 	if len(d.runtime.PluginDirs) > 0 {
 		return d.runtime.PluginDirs
@@ -70,7 +72,7 @@ func (d *pluginDirs) link() error {
 	return err
 }
 
-// linkPlugins links each plugin of sources that none of the searched directories has into the first of them.
+// linkPlugins creates a symlink in searched[0] for each plugin in sources that is in none of the searched directories.
 func linkPlugins(sources, searched []string) error {
 	into := searched[0]
 	errs := []error{removeLinks(into, func(target string) bool {

@@ -72,7 +72,7 @@ func (n *Network) routeServices(ups uplinks) error {
 	return changeRoutes(have, want)
 }
 
-// holdDNSAddress makes the address of the cluster's DNS a local one, if noded serves it.
+// assignDNSAddress assigns the cluster DNS address to this host if noded serves DNS, and removes it otherwise.
 func (n *Network) holdDNSAddress() error {
 	if !n.cfg.DNS.IsValid() {
 		return removeLink(dnsBridge)

@@ -17,8 +17,9 @@ const (
 	tunnelVNI  = 1
 )
 
-// followRoutes adapts an uplink to the interfaces by which the host reaches its tunnel peers. They differ from the one
-// with the node's address where that is on a loopback interface, or another network has the route to other segments.
+// followRoutes adapts an uplink to the interfaces through which the host reaches its tunnel peers. They differ from the
+// interface with the node IP if that IP is on a loopback interface, or if another interface has the route to other
+// subnets.
 func followRoutes(up uplink, peers []tunnelPeer) uplink {
 	used := map[int]bool{}
 	for _, p := range peers {

@@ -20,9 +20,9 @@ import (
 const (
 	// ownerMarker is a file in each kubeletDir that noded manages. packaging/deb/noded.postrm looks for it too.
 	ownerMarker = ".noded"
-	// csiPlugin is the directory in which CSI drivers mount volumes themselves. It belongs to the CSI kind.
+	// csiPlugin is the directory in which CSI drivers mount volumes themselves. The CSI plugin manages it.
 	csiPlugin = "kubernetes.io~csi"
-	// pluginPrefix starts the name of every plugin's directory, and cannot start that of a volume.
+	// pluginPrefix is the prefix of every plugin directory. No valid volume name has this prefix.
 	pluginPrefix = "kubernetes.io~"
 )
 
@@ -32,8 +32,8 @@ const (
 //	volumes/PLUGIN/NAME         a bind mount of the volume
 //	volumeDevices/PLUGIN/NAME   a symbolic link to the device of a block volume
 //
-// NAME is that of the PersistentVolume for a claim, and else the volume's name in the pod. The directory holds no data,
-// so it can be added while a pod runs and removed for a downgrade. The empty kubeletDir does nothing.
+// NAME is the PersistentVolume's name for a PVC, and otherwise the volume's name in the pod. The directory holds no
+// data, so it can be added while a pod runs and removed for a downgrade. An empty kubeletDir disables the feature.
 type kubeletDir string
 
 func (m *Manager) kubeletDir(uid types.UID) kubeletDir {
@@ -54,8 +54,8 @@ func (d kubeletDir) has(name string) bool {
 
 func (d kubeletDir) owned() bool { return d != "" && d.has(ownerMarker) }
 
-// create makes the directory, unless a kubelet has left one for the same pod, which may hold data. podDir is
-// noded's own directory for the pod. It is the same one where /var/lib/kubelet is the state directory or a link to it.
+// create creates the directory, unless a kubelet has left one for the same pod, which may hold data. podDir is noded's
+// own directory for the pod. The two are the same if /var/lib/kubelet is the state directory or a symlink to it.
 func (d kubeletDir) create(podDir string) error {
 	if d == "" || d.owned() {
 		return nil
@@ -152,9 +152,9 @@ func (d kubeletDir) remove() error {
 	return nil
 }
 
-// kubeletDirs returns the pods that have a kubeletDir of noded.
+// kubeletDirs returns the pods that have a kubeletDir that noded manages.
 func (m *Manager) kubeletDirs() []types.UID {
-	entries, _ := os.ReadDir(m.KubeletPods) // a directory that is missing has none
+	entries, _ := os.ReadDir(m.KubeletPods) // a missing directory counts as empty
 	var out []types.UID
 	for _, e := range entries {
 		if uid := types.UID(e.Name()); m.kubeletDir(uid).owned() {
@@ -177,7 +177,8 @@ func (m *Manager) addToKubeletDir(ctx context.Context, pod *v1.Pod, v *v1.Volume
 	return whileWanted(ctx, func() error { return dir.add(pluginPrefix+plugin, name, place) })
 }
 
-// warnKubeletDir reports a failure to maintain a kubeletDir. The pod itself does not need it and goes on.
+// warnKubeletDir reports a failure to maintain a kubeletDir. The failure does not block the pod, which does not use the
+// directory.
 func (m *Manager) warnKubeletDir(pod *v1.Pod, err error) {
 	if err == nil {
 		return

@@ -24,7 +24,8 @@ func check(t *testing.T, errs ...error) {
 	}
 }
 
-// remoteKind stands in for NFS and iSCSI. It fails the test if it is to release a volume that is mounted elsewhere.
+// remoteKind is a fake NFS and iSCSI plugin. Its Release fails the test if a volume is still mounted in kubelet's
+// directory.
 type remoteKind struct {
 	t *testing.T
 	r *rig
@@ -123,10 +124,10 @@ func TestKubeletDir_EveryKindForBackupAndRestore(t *testing.T) {
 	}
 	check(t, r.Release(t.Context(), p.UID))
 	if got := must(os.ReadDir(agent)); len(got) > 0 {
-		t.Errorf("got %v after the pod's end, want an empty directory", got)
+		t.Errorf("got %v after Release, want an empty directory", got)
 	}
 	if got := read(t, local+"/data"); got != "backup" {
-		t.Errorf("got %q in the PersistentVolume after the pod's end, want its data", got)
+		t.Errorf("got %q in the PersistentVolume after Release, want its data", got)
 	}
 }
 
@@ -146,7 +147,7 @@ func TestKubeletDir_PodWithoutVolumesAndBlockVolume(t *testing.T) {
 	}
 }
 
-// A released noded kept the data in STATE/pods/UID/volumes/NAME and had no kubelet directory.
+// Earlier versions of noded kept the data in STATE/pods/UID/volumes/NAME and had no kubelet directory.
 func TestKubeletDir_PodFromBeforeTheUpgrade(t *testing.T) {
 	r := newKubeletRig(t)
 	p := pod(emptyDir("disk", v1.StorageMediumDefault), emptyDir("memory", v1.StorageMediumMemory))

@@ -9,8 +9,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// MountRestrictions returns which of nosuid, nodev and noexec the mountOptions of a container's PersistentVolumes ask
-// for, by the clean, absolute mount path in the container. It is called after Mounts.
+// MountRestrictions returns the nosuid, nodev and noexec flags that the mountOptions of a container's PersistentVolumes
+// set. The map key is the clean, absolute mount path in the container. Call it after Mounts.
 func (m *Manager) MountRestrictions(pod *v1.Pod, c *v1.Container) map[string][]string {
 	out := map[string][]string{}
 	for _, vm := range c.VolumeMounts {

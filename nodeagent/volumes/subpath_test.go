@@ -38,7 +38,7 @@ func TestSubPath_SpecialCasesOfKubelet(t *testing.T) {
 	}
 }
 
-// After a restore, the name of a running pod's claim can belong to another claim.
+// After a restore, the PVC name of a running pod can refer to a different PVC.
 func TestRefresh_KeepsThePersistentVolumeThatIsMounted(t *testing.T) {
 	r, ctx := newRig(t), t.Context()
 	r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: t.TempDir()}})

@@ -15,7 +15,7 @@ import (
 )
 
 // removeBindMounts removes the additional mounts of a pod's volumes: those for subPath and those in kubelet's
-// directory. It has to succeed before any kind releases a volume. Only the last unmount of a file system flushes it,
+// directory. It must succeed before any plugin releases a volume. Only the last unmount of a file system flushes it,
 // and a driver may disconnect the device right after its own unmount.
 func (m *Manager) removeBindMounts(uid types.UID) error {
 	if err := m.kubeletDir(uid).removeVolumes(); err != nil {
@@ -31,9 +31,9 @@ func (m *Manager) removeBindMounts(uid types.UID) error {
 	return nil
 }
 
-// UnmountStorage flushes and unmounts the CSI, iSCSI and NFS volumes of a pod whose processes have ended, because the
-// host shuts down and their storage may stop next. It returns when they have left the node, or ctx has ended. The
-// pod's other files, such as its emptyDir volumes, stay, and Prepare mounts everything again.
+// UnmountStorage flushes and unmounts the CSI, iSCSI and NFS volumes of a stopped pod during a host shutdown, before
+// their storage becomes unavailable. It returns when the volumes are torn down or ctx is cancelled. The pod's other
+// files, such as its emptyDir volumes, are kept, and Prepare mounts everything again.
 func (m *Manager) UnmountStorage(ctx context.Context, uid types.UID) error {
 	var errs []error
 	var stagers []kind.Stager

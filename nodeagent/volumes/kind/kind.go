@@ -88,12 +88,12 @@ type Refresher interface {
 	Refresh(context.Context, *Volume) error
 }
 
-// Stager is a Kind whose volumes are staged once for all pods of the node, and may be
-// unstaged only after Release has returned. A shutdown of the host has to wait for that.
+// Stager is a Kind whose volumes are staged once for all pods on the node. Unstaging can continue after Release has
+// returned, so a host shutdown must wait for it separately.
 type Stager interface {
 	// Flush writes a pod's unwritten data to the storage. It works without the driver,
 	// and also for volumes that stay staged for other pods.
 	Flush(context.Context, types.UID) error
-	// UnstageUnused unstages the volumes that no pod uses, and waits until they are.
+	// UnstageUnused unstages the volumes that no pod uses, and waits for that to finish.
 	UnstageUnused(context.Context) error
 }
