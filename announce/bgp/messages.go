@@ -33,7 +33,7 @@ func (t *sessionParams) offer(local netip.Addr) {
 	if t.OtherHop.IsValid() {
 		hop := t.OtherHop
 		if !t.Multihop {
-			hop = otherHop(local, hop, interfaceAddrs())
+			hop = otherFamilyNextHop(local, hop, interfaceAddrs())
 		}
 		t.nextHops[familyOf(hop)] = hop
 	}

@@ -25,7 +25,7 @@ func interfaceAddrs() (out [][]netip.Prefix) {
 // otherFamilyNextHop chooses the next hop for the IP family that the session itself does not use. local is the
 // session's source address. A directly attached router can use only an on-link next hop, so if preferred is on another
 // interface, an address of the session's interface is used instead.
-func otherHop(local, preferred netip.Addr, interfaces [][]netip.Prefix) netip.Addr {
+func otherFamilyNextHop(local, preferred netip.Addr, interfaces [][]netip.Prefix) netip.Addr {
 	has := func(prefixes []netip.Prefix, a netip.Addr) bool {
 		return slices.ContainsFunc(prefixes, func(p netip.Prefix) bool { return p.Addr() == a })
 	}

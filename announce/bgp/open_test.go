@@ -53,7 +53,7 @@ func TestOtherHop_IsOnTheSessionsInterface(t *testing.T) {
 		{p("198.51.100.2/24")},
 	}
 	for local, want := range map[string]string{"10.0.0.2": "fd00::2", "192.0.2.2": "2001:db8::2", "198.51.100.2": "fd00::2"} {
-		if got := otherHop(netip.MustParseAddr(local), netip.MustParseAddr("fd00::2"), interfaces); got.String() != want {
+		if got := otherFamilyNextHop(netip.MustParseAddr(local), netip.MustParseAddr("fd00::2"), interfaces); got.String() != want {
 			t.Errorf("session from %s: got %s, want %s", local, got, want)
 		}
 	}

@@ -66,10 +66,10 @@ type prober struct {
 }
 
 // observe notes whether another node is chosen for an address, and whether any node reports a conflict.
-func (p *prober) observe(a netip.Addr, elsewhere, disputed bool, now time.Time) {
-	if _, ok := p.trusted[a]; disputed {
+func (p *prober) observe(a netip.Addr, ownedByOtherNode, hasConflict bool, now time.Time) {
+	if _, ok := p.trusted[a]; hasConflict {
 		delete(p.trusted, a)
-	} else if elsewhere && !ok {
+	} else if ownedByOtherNode && !ok {
 		p.trusted[a] = now.Add(trustAfter)
 	}
 }

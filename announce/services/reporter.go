@@ -26,9 +26,9 @@ const (
 	// flapping link.
 	minReportPause = 200 * time.Millisecond
 	maxReportPause = 5 * time.Second
-	// rescanEvery bounds how long a change without an event goes unnoticed, such as a prefix that a router advertises.
-	rescanEvery   = time.Minute
-	reportTimeout = 5 * time.Second
+	// rescanInterval bounds how long a change without an event goes unnoticed, such as a prefix that a router advertises.
+	rescanInterval = time.Minute
+	reportTimeout  = 5 * time.Second
 	// maxReportItems bounds each list of a report, which shares 256 KiB with the Node's other annotations.
 	maxReportItems = 512
 )
@@ -112,7 +112,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 		return fmt.Errorf("watch this node's Node: %w", err)
 	}
 	defer func() { _ = informer.RemoveEventHandler(reg) }()
-	rescan := time.NewTicker(rescanEvery)
+	rescan := time.NewTicker(rescanInterval)
 	defer rescan.Stop()
 	pause, failed := minReportPause, false
 	var last time.Time

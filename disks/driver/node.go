@@ -103,7 +103,7 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 	if err := os.MkdirAll(at, 0o750); err != nil {
 		return nil, fmt.Errorf("stage %s: %w", r.GetVolumeId(), err)
 	}
-	grown, err := prepareFileSystem(ctx, v, dev)
+	needsResize, err := prepareFileSystem(ctx, v, dev)
 	if err != nil {
 		return nil, fmt.Errorf("volume %s: %w", r.GetVolumeId(), err)
 	}
@@ -114,7 +114,7 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 	if err := os.Remove(filepath.Join(at, "lost+found")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.cfg.Log.Debug("cannot remove lost+found", "volume", r.GetVolumeId(), "err", err) // it is not empty, or the volume is read-only
 	}
-	if grown {
+	if needsResize {
 		if err := filesystem.Grow(v.FSType, at, dev, v.Size); err != nil {
 			d.cfg.Log.Warn("the volume is mounted with its old size", "volume", r.GetVolumeId(), "err", err)
 		}
@@ -124,18 +124,18 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 
 // prepareFileSystem checks and repairs the file system before a mount, and reports whether it must then be expanded to
 // fill the device. It skips a file system that is still mounted, on the host or in a terminating container.
-func prepareFileSystem(ctx context.Context, v disks.Volume, dev disks.Device) (grown bool, err error) {
+func prepareFileSystem(ctx context.Context, v disks.Volume, dev disks.Device) (needsResize bool, err error) {
 	if busy, err := heldExclusively(dev.Name()); busy || err != nil {
 		return false, err
 	}
-	is, err := filesystem.ReadState(dev)
+	state, err := filesystem.ReadState(dev)
 	if err != nil {
 		return false, err
 	}
-	if is.FSType != v.FSType { // reformatting would destroy data that may still be recoverable
+	if state.FSType != v.FSType { // reformatting would destroy data that may still be recoverable
 		return false, disks.Errorf(disks.Internal, "no %s file system found on %s: its superblock is damaged; inspect it while no pod uses the volume", v.FSType, dev.Name())
 	}
-	return filesystem.CanGrow(v.FSType) == nil && is.Size < v.Size, is.Repair(ctx, dev.Name(), v.Size)
+	return filesystem.CanGrow(v.FSType) == nil && state.Size < v.Size, state.Repair(ctx, dev.Name(), v.Size)
 }
 
 // heldExclusively reports whether a block device is mounted or otherwise held exclusively.

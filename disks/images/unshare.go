@@ -33,15 +33,15 @@ func sharedExtents(f *os.File) (all []extent, err error) {
 	const (
 		request                             = 0xc020660b
 		headSize, entrySize                 = 32, 56
-		most                                = 512
+		maxExtents                          = 512
 		flagLast, flagUnwritten, flagShared = 0x1, 0x800, 0x2000
 	)
 	ne := binary.NativeEndian
 	for start := uint64(0); ; {
-		b := make([]byte, headSize+most*entrySize)
+		b := make([]byte, headSize+maxExtents*entrySize)
 		ne.PutUint64(b, start)
 		ne.PutUint64(b[8:], ^uint64(0)-start)
-		ne.PutUint32(b[24:], most)
+		ne.PutUint32(b[24:], maxExtents)
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), request, uintptr(unsafe.Pointer(&b[0]))); errno != 0 {
 			return nil, fmt.Errorf("ask which blocks %s shares: %w", f.Name(), errno)
 		}

@@ -273,7 +273,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 		if !v.incomplete || v.otherPool { // only the owning pool knows whether the creation is still in progress
 			continue
 		}
-		free, err := p.locks.Take(ctx, "removed", "", v.name)
+		unlock, err := p.locks.Take(ctx, "removed", "", v.name)
 		if err != nil {
 			continue // the creation is still in progress
 		}
@@ -283,7 +283,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 		} else if v, ok := now.find(v.name); ok && v.incomplete {
 			errs = append(errs, p.remove(ctx, v.name))
 		}
-		free()
+		unlock()
 	}
 	return errors.Join(errs...)
 }
@@ -327,21 +327,21 @@ func (p *Pool) get(ctx context.Context, name string) (logicalVolume, error) {
 // Create creates a volume.
 func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume, error) {
 	name := volumePrefix + spec.Name
-	free, err := p.locks.Take(ctx, "created", "", name)
+	unlock, err := p.locks.Take(ctx, "created", "", name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
 	if err := p.jobs.Outcome("", name); err != nil {
-		free()
+		unlock()
 		return disks.Volume{}, err
 	}
 	v, args, err := p.plan(ctx, name, spec)
 	if err != nil || args == nil {
-		free()
+		unlock()
 		return v.toVolume(), err
 	}
 	return v.toVolume(), p.jobs.Run(ctx, "created", "", name, func(ctx context.Context) error {
-		defer free()
+		defer unlock()
 		return p.createLV(ctx, v, args)
 	})
 }
@@ -485,7 +485,7 @@ func (p *Pool) extend(ctx context.Context, v logicalVolume) error {
 	if err != nil {
 		return err
 	}
-	if is, _ := now.find(v.name); is.size >= v.size {
+	if current, _ := now.find(v.name); current.size >= v.size {
 		return nil
 	}
 	_, err = p.lvm(ctx, "lvextend", "-L", strconv.FormatInt(v.size, 10)+"b", p.path(v.name))
@@ -509,11 +509,11 @@ func (p *Pool) Unsnap(ctx context.Context, name string) error {
 
 func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 	p.jobs.End("", name)
-	free, err := p.locks.Take(ctx, "deleted", "", name)
+	unlock, err := p.locks.Take(ctx, "deleted", "", name)
 	if err != nil {
 		return err
 	}
-	defer free()
+	defer unlock()
 	s, err := p.readState(ctx)
 	if err != nil {
 		return err
@@ -533,11 +533,11 @@ func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 
 // Grow expands a volume.
 func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.Volume, error) {
-	free, err := p.locks.Take(ctx, "expanded", "", volumePrefix+name)
+	unlock, err := p.locks.Take(ctx, "expanded", "", volumePrefix+name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
-	defer free()
+	defer unlock()
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()
 	s, err := p.readState(ctx)
@@ -584,11 +584,11 @@ func (p *Pool) Snapshot(name string) (disks.Snapshot, error) {
 
 // Snap creates a snapshot. LVM flushes the file system first.
 func (p *Pool) Snap(ctx context.Context, name, source string) (disks.Snapshot, error) {
-	free, err := p.locks.Take(ctx, "created", "", snapshotPrefix+name)
+	unlock, err := p.locks.Take(ctx, "created", "", snapshotPrefix+name)
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
-	defer free()
+	defer unlock()
 	if v, err := p.get(ctx, snapshotPrefix+name); err == nil {
 		if v.from.Volume != source {
 			err = disks.Errorf(disks.AlreadyExists, "pool %s has a snapshot %s of another volume, %s", p.cfg.Name, name, v.from.Volume)

@@ -8,8 +8,9 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// tunnelSources makes the ipBlocks of ingress rules treat a node's tunnel address like the node's own address. A host
-// sends to pods behind a tunnel from an address in its pod CIDR, which a block of the hosts' network does not contain.
+// tunnelSources makes the ipBlocks of ingress rules treat a node's tunnel address like its node IP. Traffic from a host
+// through the tunnel has a source address in that host's pod CIDR, which an ipBlock for the nodes' subnet would not
+// match.
 type tunnelSources struct {
 	known  bool
 	byNode map[netip.Addr]netip.Addr
@@ -17,8 +18,8 @@ type tunnelSources struct {
 	rewritten map[*netpolicy.Policy]*netpolicy.Policy
 }
 
-// SetTunnelSources gives, for the address of each node that is reached through a tunnel, the address of the same family
-// from which that node sends to this node's pods. The Guard keeps the map.
+// SetTunnelSources sets the map from the IP of each node that is reached through a tunnel to the source address, of the
+// same IP family, that the node uses to reach this node's pods. The Guard retains the map.
 func (g *Guard) SetTunnelSources(byNode map[netip.Addr]netip.Addr) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -64,7 +64,7 @@ func (n *Network) AdmitSandbox() error {
 			return fmt.Errorf("the node is switching to the CNI configuration %s, and pods still have addresses of the built-in network (%s): see `noded status` on the node", foreign, podNames(old))
 		}
 	case foreign == "" && n.hasFile(switchMarker):
-		if old := n.stranded(); len(old) > 0 {
+		if old := n.strandedSandboxes(); len(old) > 0 {
 			return errors.New(strandedAdvice(old))
 		}
 	}
@@ -90,7 +90,7 @@ func (n *Network) setOutdated(list []sandbox) {
 }
 
 // switchToForeignCNI hands the pod network over to another CNI. The Service routes and the DNS address are kept.
-func (n *Network) standAside(ctx context.Context, ups uplinks, foreign string) (hints []string, err error) {
+func (n *Network) switchToForeignCNI(ctx context.Context, ups uplinks, foreign string) (hints []string, err error) {
 	if n.hasFile(cniFile) {
 		if err := n.beginSwitch(); err != nil {
 			return nil, err
@@ -159,17 +159,17 @@ func (n *Network) serveRunningPods(ctx context.Context, ups uplinks, tunnel bool
 
 // adoptSandboxes reserves the addresses of compatible sandboxes that another CNI left, and returns a hint about the
 // others. It must run before the built-in configuration is written.
-func (n *Network) takeOver(p plan) (hints []string, err error) {
+func (n *Network) adoptSandboxes(p plan) (hints []string, err error) {
 	n.setOutdated(nil)
 	bridge := indexes{}.of(cniBridge)
-	for _, s := range n.stranded() {
+	for _, s := range n.strandedSandboxes() {
 		a := s.attachment()
 		outside := func(ip netip.Addr) bool { return !prefixIn(familyOf(ip), p.blocks).Contains(ip) }
 		if a.link != nil && a.link.Attrs().MasterIndex == bridge && !slices.ContainsFunc(a.ips, outside) {
 			err = errors.Join(err, n.reserve(s))
 		}
 	}
-	old := n.stranded()
+	old := n.strandedSandboxes()
 	if len(old) == 0 {
 		return nil, errors.Join(err, removeIfExists(filepath.Join(n.cfg.CNIConfDir, switchMarker)))
 	}
@@ -197,8 +197,8 @@ func (n *Network) splitByNetwork(foreign string) (builtIn, others []sandbox) {
 	return builtIn, others
 }
 
-// stranded returns the running sandboxes that belong to no configured network and have no lease of the built-in one.
-func (n *Network) stranded() []sandbox {
+// strandedSandboxes returns the running sandboxes that belong to no configured network and have no lease of the built-in one.
+func (n *Network) strandedSandboxes() []sandbox {
 	running, names := n.runningSandboxes(), append(n.networkNames(), cniName)
 	served := map[string]bool{} // with Multus, a sandbox has a result for each delegate too
 	for _, s := range running {
@@ -250,7 +250,7 @@ func (n *Network) reserve(s sandbox) error {
 
 // cleanUpTerminatedSandboxes cleans up after sandboxes that terminated after their CNI configuration was removed. The
 // runtime tore them down with the plugins of the current network, which leaves their host ports and leases in place.
-func (n *Network) releaseEnded(ctx context.Context) {
+func (n *Network) cleanUpTerminatedSandboxes(ctx context.Context) {
 	names := n.networkNames()
 	n.change.leftovers = false
 	for _, s := range n.sandboxes(podUIDArg) {
@@ -311,14 +311,14 @@ func (n *Network) cniFingerprint(ctx context.Context) string {
 
 // podNames lists the pods of some sandboxes for a message.
 func podNames(list []sandbox) string {
-	const most = 5
+	const maxNames = 5
 	var names []string
 	for _, s := range list {
 		names = append(names, s.arg("K8S_POD_NAMESPACE")+"/"+s.arg("K8S_POD_NAME"))
 	}
 	slices.Sort(names)
-	if names = slices.Compact(names); len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	if names = slices.Compact(names); len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 	}
 	return strings.Join(names, ", ")
 }

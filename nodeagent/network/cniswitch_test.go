@@ -28,7 +28,7 @@ func (h *host) resultFile(network string, p *pod) string {
 }
 
 // terminatePod simulates a teardown with another network's plugins, which removes only the pod's link and namespace.
-func (h *host) end(network string, p *pod) {
+func (h *host) terminatePod(network string, p *pod) {
 	p.sh("ip link del eth0")
 	h.sh("sed -i 's|%s|/run/netns/gone|' %s", p.path(), h.resultFile(network, p))
 }
@@ -77,10 +77,10 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	if !a.net.SandboxOutdated(a.pod.id()) || !a.net.SandboxOutdated(withPort.id()) {
 		t.Error("got a sandbox of the built-in network that stays, want all recreated")
 	}
-	a.end(cniName, a.pod)
+	a.terminatePod(cniName, a.pod)
 	a.sync()
 	a.expectAdmission("switching")
-	a.end(cniName, withPort)
+	a.terminatePod(cniName, withPort)
 	a.expectHint()
 	a.expectAdmission("")
 	left := a.sh("iptables-save; ip link; ip route; ls %s %s %s/%s", a.conf, a.results, a.leases, cniName)
@@ -169,7 +169,7 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 
 	// The operator wants the configuration, and drains the node.
 	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), customBridgeConfig)
-	a.end(cniName, a.pod)
+	a.terminatePod(cniName, a.pod)
 	a.expectHint()
 	a.expectAdmission("")
 }
@@ -247,7 +247,7 @@ func TestSwitch_BackKeepsPodsThatFitAndRefusesUntilTheOthersAreGone(t *testing.T
 	if a.net.SandboxOutdated(routed.id()) {
 		t.Error("got a pod restarted because a file is missing, want it left to the operator")
 	}
-	a.end("k8s-pod-network", routed)
+	a.terminatePod("k8s-pod-network", routed)
 	a.expectHint()
 	a.expectAdmission("")
 	if got := a.addPod().ip[ipv4]; got == a.pod.ip[ipv4] {

@@ -33,7 +33,7 @@ func (n *Network) routeServices(ups uplinks) error {
 	if err != nil {
 		return err
 	}
-	if err := n.holdDNSAddress(); err != nil {
+	if err := n.assignDNSAddress(); err != nil {
 		return err
 	}
 	// Earlier releases had the DNS address on this link. Remove it before adding routes, because the kernel deletes a
@@ -73,7 +73,7 @@ func (n *Network) routeServices(ups uplinks) error {
 }
 
 // assignDNSAddress assigns the cluster DNS address to this host if noded serves DNS, and removes it otherwise.
-func (n *Network) holdDNSAddress() error {
+func (n *Network) assignDNSAddress() error {
 	if !n.cfg.DNS.IsValid() {
 		return removeLink(dnsBridge)
 	}

@@ -34,12 +34,12 @@ func (n *Network) Sync(ctx context.Context) error {
 	var p plan
 	var more []string
 	if n.cfg.Mode == ModeNone || foreign != "" {
-		more, err = n.standAside(ctx, ups, foreign)
+		more, err = n.switchToForeignCNI(ctx, ups, foreign)
 	} else {
 		n.setOther("")
 		if p, err = n.build(ctx, ups); len(p.blocks) > 0 {
 			errs = append(errs, err)
-			more, err = n.takeOver(p)
+			more, err = n.adoptSandboxes(p)
 		}
 		more = append(more, n.restoreHostPorts(ctx)...)
 	}
@@ -49,7 +49,7 @@ func (n *Network) Sync(ctx context.Context) error {
 			more = append(more, n.alignMTU(p.podMTU)...)
 		}
 	}
-	n.releaseEnded(ctx)
+	n.cleanUpTerminatedSandboxes(ctx)
 	n.setHints(slices.Concat(n.lacks, hints, more, n.collectHints(foreign, shadowing, p)))
 	return err
 }

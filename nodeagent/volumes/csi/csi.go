@@ -113,30 +113,30 @@ func (v volume) key() string { return key(v.driver, v.handle) }
 // Mount stages and publishes the volume, unless it is already published.
 func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Location, error) {
 	v := newVolume(kv)
-	place := m.location(v)
+	location := m.location(v)
 	if published, err := m.isPublished(v); err != nil || published {
 		m.addDesired(v)
-		return place, err
+		return location, err
 	}
 	if _, err := m.cfg.Drivers.Get(v.driver); err != nil {
-		return place, err
+		return location, err
 	}
 	csiDriver, err := m.cfg.Describe(ctx, v.driver)
 	if err != nil {
-		return place, fmt.Errorf("CSIDriver %s: %w", v.driver, err)
+		return location, fmt.Errorf("CSIDriver %s: %w", v.driver, err)
 	}
 	if err := checkLifecycleMode(csiDriver, v); err != nil {
-		return place, err
+		return location, err
 	}
 	if v.label, err = seLinuxLabel(csiDriver, v); err != nil {
-		return place, err
+		return location, err
 	}
 	m.addDesired(v)
 	attached, err := m.waitForAttach(ctx, v, csiDriver)
 	if err != nil {
-		return place, err
+		return location, err
 	}
-	return place, m.withVolumeLock(ctx, v.key(), func(ctx context.Context) error {
+	return location, m.withVolumeLock(ctx, v.key(), func(ctx context.Context) error {
 		if published, err := m.isPublished(v); err != nil || published {
 			return err
 		}

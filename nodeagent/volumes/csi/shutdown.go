@@ -15,9 +15,9 @@ var syncTool = hosttool.Tool{Name: "sync", Package: "coreutils", Leave: true}
 
 // Flush implements kind.Stager. It skips raw block volumes, which the kernel flushes when their last user closes them.
 func (m *Volumes) Flush(ctx context.Context, uid types.UID) error {
-	have, err := m.podVolumes(uid)
+	volumes, err := m.podVolumes(uid)
 	errs := []error{err}
-	for _, h := range have {
+	for _, h := range volumes {
 		if h.block || !m.stillMounted(h.target) {
 			continue
 		}
