@@ -27,13 +27,13 @@ func (h *host) resultFile(network string, p *pod) string {
 	return filepath.Join(h.results, network+"-"+p.id()+"-eth0")
 }
 
-// end removes a pod as a runtime does that uses another network's plugins: only its link and namespace go.
-func (h *host) end(network string, p *pod) {
+// terminatePod simulates a teardown with another network's plugins, which removes only the pod's link and namespace.
+func (h *host) terminatePod(network string, p *pod) {
 	p.sh("ip link del eth0")
 	h.sh("sed -i 's|%s|/run/netns/gone|' %s", p.path(), h.resultFile(network, p))
 }
 
-// moveTo makes a pod one that another network created: its result has that name, and the built-in network no lease.
+// moveTo makes a pod look as if another network had created it, by renaming its CNI result and removing its lease.
 func (h *host) moveTo(network string, p *pod) {
 	h.sh(`sed 's|"networkName":"tripod"|"networkName":"%s"|' %s >%s; rm %[2]s %[4]s`,
 		network, h.resultFile(cniName, p), h.resultFile(network, p), filepath.Join(h.leases, cniName, p.ip[ipv4]))
@@ -77,10 +77,10 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	if !a.net.SandboxOutdated(a.pod.id()) || !a.net.SandboxOutdated(withPort.id()) {
 		t.Error("got a sandbox of the built-in network that stays, want all recreated")
 	}
-	a.end(cniName, a.pod)
+	a.terminatePod(cniName, a.pod)
 	a.sync()
 	a.expectAdmission("switching")
-	a.end(cniName, withPort)
+	a.terminatePod(cniName, withPort)
 	a.expectHint()
 	a.expectAdmission("")
 	left := a.sh("iptables-save; ip link; ip route; ls %s %s %s/%s", a.conf, a.results, a.leases, cniName)
@@ -169,7 +169,7 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 
 	// The operator wants the configuration, and drains the node.
 	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), customBridgeConfig)
-	a.end(cniName, a.pod)
+	a.terminatePod(cniName, a.pod)
 	a.expectHint()
 	a.expectAdmission("")
 }
@@ -247,7 +247,7 @@ func TestSwitch_BackKeepsPodsThatFitAndRefusesUntilTheOthersAreGone(t *testing.T
 	if a.net.SandboxOutdated(routed.id()) {
 		t.Error("got a pod restarted because a file is missing, want it left to the operator")
 	}
-	a.end("k8s-pod-network", routed)
+	a.terminatePod("k8s-pod-network", routed)
 	a.expectHint()
 	a.expectAdmission("")
 	if got := a.addPod().ip[ipv4]; got == a.pod.ip[ipv4] {
