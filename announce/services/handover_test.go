@@ -4,7 +4,7 @@ import "testing"
 
 // The node sends its gratuitous ARP as soon as the address probe ends. The forwarding rule must
 // exist by then, or the node resets the connections that began at the previous holder.
-func TestKeeper_ForwardsOpenConnectionsAsSoonAsAProbeEnds(t *testing.T) {
+func TestL2_ForwardsOpenConnectionsAsSoonAsAProbeEnds(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	first, second := byPreference(web)
 	k := h.manualAnnouncer(t, second, nil, loadBalancer("web", nil), "a", "b")

@@ -109,7 +109,7 @@ func (k *L2Announcer) assign(a netip.Addr, link netlink.Link, svc *corev1.Servic
 	k.probes.trusted[a] = now
 	k.saveState()
 	k.log.Info("load balancer address acquired", "address", a.String(), "service", svc.Namespace+"/"+svc.Name, "interface", link.Attrs().Name)
-	k.cfg.recordEvent(svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s has %s", k.cfg.NodeName, a))
+	k.cfg.recordEvent(svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s announces %s", k.cfg.NodeName, a))
 	return nil
 }
 

@@ -41,7 +41,7 @@ func (c conflict) same(mac net.HardwareAddr, now time.Time) bool {
 }
 
 func (c conflict) describe(a netip.Addr) string {
-	return fmt.Sprintf("the machine with Ethernet address %s uses %s: take the address from that machine, or have the Service ask for another (annotation %s)",
+	return fmt.Sprintf("the machine with Ethernet address %s uses %s: remove the address from that machine, or request another address for the Service (annotation %s)",
 		c.mac, a, pool.AddressesKey)
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-func TestKeeper_LeavesAddressThatAnotherMachineUses(t *testing.T) {
+func TestL2_LeavesAddressThatAnotherMachineUses(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -37,7 +37,7 @@ func TestKeeper_LeavesAddressThatAnotherMachineUses(t *testing.T) {
 	awaitReport(t, api, "a", "one conflict", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 1 })
 }
 
-func TestKeeper_ReportsMachineThatBeginsToUseAnAddress(t *testing.T) {
+func TestL2_ReportsMachineThatBeginsToUseAnAddress(t *testing.T) {
 	hosts := newL2Network(t, 2)
 	k := hosts[0].manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
 	k.advance(t, renewInterval)
@@ -51,7 +51,7 @@ func TestKeeper_ReportsMachineThatBeginsToUseAnAddress(t *testing.T) {
 	})
 }
 
-func TestKeeper_FailoverWaitsForNoProbe(t *testing.T) {
+func TestL2_FailoverWaitsForNoProbe(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	first, second := byPreference(web)
 	dead := false
@@ -66,7 +66,7 @@ func TestKeeper_FailoverWaitsForNoProbe(t *testing.T) {
 	}
 }
 
-func TestKeeper_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
+func TestL2_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", dualStack), "a")
 	var hung atomic.Bool
@@ -83,7 +83,7 @@ func TestKeeper_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
 
 // After a long partition, the failover node sees the old owner as NotReady and no longer probes, while the old owner
 // cannot reach the API server yet.
-func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
+func TestL2_OneHolderAfterLongPartition(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -101,7 +101,7 @@ func TestKeeper_OneHolderAfterLongPartition(t *testing.T) {
 }
 
 // The address is on a second network, where the nodes do not ping each other, and the cluster network of one node fails.
-func TestKeeper_OneHolderWhileClusterNetworkIsPartitioned(t *testing.T) {
+func TestL2_OneHolderWhileClusterNetworkIsPartitioned(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}

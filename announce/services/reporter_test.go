@@ -82,7 +82,7 @@ func (h *host) reportsProblem(want string) bool {
 }
 
 // The fake API server and the always-alive nodes simulate a cluster network that stays up.
-func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
+func TestL2_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -101,7 +101,7 @@ func TestKeeper_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 	poll.Until(t, time.Minute, "the address is back", only(0))
 }
 
-func TestKeeper_ReportsLostLinkOfHeldAddress(t *testing.T) {
+func TestL2_ReportsLostLinkOfHeldAddress(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
 	k.advance(t, renewInterval)
@@ -119,7 +119,7 @@ func TestKeeper_ReportsLostLinkOfHeldAddress(t *testing.T) {
 	}
 }
 
-func TestKeeper_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
+func TestL2_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -135,7 +135,7 @@ func TestKeeper_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
 	poll.Until(t, time.Minute, "only the first choice has the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 && hosts[1].lifetimeOf(t, web) == 0 })
 }
 
-func TestKeeper_OnlyNodeTakesNothingBeforeItServes(t *testing.T) {
+func TestL2_OnlyNodeTakesNothingBeforeItServes(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
 	for _, serves := range []bool{false, true} {

@@ -150,7 +150,7 @@ func (x announcers) obstacle(g pool.Allocation, endpoints map[string]bool) strin
 	if g.Way.OnSegment() {
 		for _, n := range x.nodes {
 			if n.report != nil && n.report.Conflicts[g.Addr] != "" && isReady(n.Node) {
-				return fmt.Sprintf("node %s found that the machine with Ethernet address %s uses %s: take the address from that machine, or ask for another (annotation %s)",
+				return fmt.Sprintf("node %s found that the machine with Ethernet address %s uses %s: remove the address from that machine, or request another address (annotation %s)",
 					n.Name, n.report.Conflicts[g.Addr], g.Addr, pool.AddressesKey)
 			}
 		}

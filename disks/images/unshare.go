@@ -43,7 +43,7 @@ func sharedExtents(f *os.File) (all []extent, err error) {
 		ne.PutUint64(b[8:], ^uint64(0)-start)
 		ne.PutUint32(b[24:], maxExtents)
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), request, uintptr(unsafe.Pointer(&b[0]))); errno != 0 {
-			return nil, fmt.Errorf("ask which blocks %s shares: %w", f.Name(), errno)
+			return nil, fmt.Errorf("list the shared blocks of %s: %w", f.Name(), errno)
 		}
 		n := int(ne.Uint32(b[20:]))
 		if n == 0 {
@@ -190,7 +190,7 @@ func (p *Pool) unshareIfRoom(ctx context.Context, path string) error {
 	}
 	// The space was counted for the snapshot, but others may have taken it since. The copy must not cause evictions.
 	if left := int64(st.Bavail)*st.Bsize - p.cfg.Spare(int64(st.Blocks)*st.Bsize); left < need {
-		return fmt.Errorf("its disk lacks %s", disks.Bytes(need-left))
+		return fmt.Errorf("its disk needs %s more free space", disks.Bytes(need-left))
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

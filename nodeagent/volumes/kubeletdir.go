@@ -183,6 +183,6 @@ func (m *Manager) warnKubeletDir(pod *v1.Pod, err error) {
 	if err == nil {
 		return
 	}
-	m.log.Warn("cannot show the pod's volumes in kubelet's directory", "pod", pod.Namespace+"/"+pod.Name, "err", err)
+	m.log.Warn("cannot expose the pod's volumes in kubelet's directory", "pod", pod.Namespace+"/"+pod.Name, "err", err)
 	m.warn(pod, "FailedKubeletDirectory", fmt.Sprintf("Backup programs will not find the pod's volumes in %s: %v", m.KubeletPods, err))
 }
