@@ -25,7 +25,7 @@ var errJoin = status.Error(codes.Unimplemented, "etcdserver: peers are added by 
 
 // serveEtcd serves the etcd API over gRPC and HTTP. The TCP port requires client certificates. The Unix socket, which
 // is for this process, does not.
-func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, part func(string, func(context.Context) error)) (stop func(), err error) {
+func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startComponent func(string, func(context.Context) error)) (stop func(), err error) {
 	cluster := members.New(p.node, p.store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errJoin})
 	srv := etcdapi.New(etcdapi.Config{
 		SnapshotOrigin: p.snapshots.Origin,
@@ -56,7 +56,7 @@ func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, part func(s
 		return nil, fmt.Errorf("serve etcd's API: %w", err)
 	}
 	plain := srv.TrustedGRPCServer()
-	part("etcd API", func(context.Context) error { return front.Serve(port, conf) })
-	part("etcd socket", func(context.Context) error { return plain.Serve(local) })
+	startComponent("etcd API", func(context.Context) error { return front.Serve(port, conf) })
+	startComponent("etcd socket", func(context.Context) error { return plain.Serve(local) })
 	return func() { srv.Close(); front.Stop(); plain.Stop() }, nil
 }

@@ -88,7 +88,7 @@ func TestCrossSigning_OldCATrustsNewCertificates(t *testing.T) {
 				}
 			}
 			if err := openssl(t, chain, ca.TrustPEM()); err != nil {
-				t.Errorf("%s: generation %d, with all that is trusted: %v", k.file, n+1, err)
+				t.Errorf("%s: generation %d, verified with all trusted CAs: %v", k.file, n+1, err)
 			}
 		}
 	}
@@ -211,7 +211,7 @@ func TestAdopt_CompletedAfterCrash(t *testing.T) {
 		}
 		for p, w := range want {
 			if b, err := os.ReadFile(d.file(p)); err != nil || string(b) != w {
-				t.Errorf("after %s: %s is not what it should be (%v)", order[written-1], p, err)
+				t.Errorf("after %s: %s has the wrong content (error: %v)", order[written-1], p, err)
 			}
 		}
 	}
@@ -305,7 +305,7 @@ func TestTokenKey_PublishedBeforeSigning(t *testing.T) {
 		}
 		key, err := os.ReadFile(d.SAKey())
 		if err != nil || string(key) != string(c.signs.Bundle.SAKey) {
-			t.Errorf("after %v: another key than that of generation %d signs (%v)", c.after, c.signs.Number, err)
+			t.Errorf("after %v: got a different signing key, want that of generation %d (error: %v)", c.after, c.signs.Number, err)
 		}
 		if pub, err := os.ReadFile(d.SAPub()); err != nil || strings.Count(string(pub), "BEGIN PUBLIC KEY") != 2 {
 			t.Errorf("after %v: tokens are verified by %s (%v)", c.after, pub, err)

@@ -69,9 +69,10 @@ func (o *Offline) AskMembers(ctx context.Context, clientTLS func() (*tls.Config,
 	})
 }
 
-// MayBePartitioned is for a peer that gets no read index. It tells whether the cluster may be serving without this peer:
-// another member follows a leader, or enough voters for a quorum are silent. It is false if the others answer that they have
-// no leader either, or if their hosts refuse the connection, which shows that they are down. It takes at most one second.
+// MayBePartitioned reports whether the cluster may be serving without this peer. Call it when the peer cannot get a
+// read index. It is true if another member follows a leader, or if enough voters for a quorum do not respond. It is
+// false if the others report that they have no leader either, or if their hosts refuse the connection, which shows that
+// they are down. It takes at most one second.
 func (n *Node) MayBePartitioned(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

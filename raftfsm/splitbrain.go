@@ -129,9 +129,9 @@ func (sb *splitBrainResolver) currentYield() *yieldRecord {
 	return sb.yields
 }
 
-// observe records contact with a peer of a conflicting cluster. theyWin means that that cluster should serve, provided
-// it has a quorum.
-func (sb *splitBrainResolver) observe(m Member, theirs clusterInfo, serves, acceptsPeer, theyWin bool) {
+// observe records contact with a peer of a conflicting cluster. otherWins means that the other cluster should serve,
+// provided it has a quorum.
+func (sb *splitBrainResolver) observe(m Member, theirs clusterInfo, serves, acceptsPeer, otherWins bool) {
 	own := sb.localInfo()
 	now := ConflictingCluster{Cluster: theirs.Cluster, Peer: m.ID, Name: m.Name, Address: m.PeerAddr, Replaces: slices.Contains(theirs.Replaced, own.Cluster),
 		Serves: serves, Takes: acceptsPeer, Seen: time.Now()}
@@ -146,9 +146,9 @@ func (sb *splitBrainResolver) observe(m Member, theirs clusterInfo, serves, acce
 	}
 	sb.conflicts[m.ID] = now
 	switch {
-	case !theyWin && sb.yields != nil && sb.yields.To == theirs.Cluster:
+	case !otherWins && sb.yields != nil && sb.yields.To == theirs.Cluster:
 		sb.yieldTo(nil)
-	case theyWin && serves:
+	case otherWins && serves:
 		sb.yieldTo(&yieldRecord{Cluster: own.Cluster, To: theirs.Cluster, Peer: m})
 	}
 }

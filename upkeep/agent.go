@@ -60,38 +60,38 @@ func (a Agent) Run(ctx context.Context) error {
 		if err := os.Rename(a.desiredStateFile(), taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		var w DesiredState
-		err := readJSON(taken, &w)
+		var desired DesiredState
+		err := readJSON(taken, &desired)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		if err != nil {
 			return errors.Join(fmt.Errorf("%s: %w", taken, err), os.Remove(taken))
 		}
-		if err := a.applyDesiredState(w, &r); err != nil {
+		if err := a.applyDesiredState(desired, &r); err != nil {
 			return err
 		}
 		_ = os.Remove(taken) // systemd may have removed it already when the daemon stopped
 	}
 }
 
-func (a Agent) applyDesiredState(w DesiredState, r *Report) error {
-	if r.Problem = ""; w.Apt != nil {
-		if err := a.setUpApt(w); err != nil {
+func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
+	if r.Problem = ""; desired.Apt != nil {
+		if err := a.setUpApt(desired); err != nil {
 			r.Problem = "cannot configure apt for the supply: " + err.Error()
 			a.Log.Error("cannot configure apt for the supply", "err", err)
 		}
 	}
-	if !w.Upgrading {
+	if !desired.Upgrading {
 		a.removeDownloads()
 	}
-	if w.Order != nil && w.Order.ID != r.Order {
+	if desired.Order != nil && desired.Order.ID != r.Order {
 		err := a.pinExecutable()
 		if err == nil {
-			err = writeJSON(a.file("order.json"), job{Task: *w.Order, Boot: bootID()}, 0o600)
+			err = writeJSON(a.file("order.json"), job{Task: *desired.Order, Boot: bootID()}, 0o600)
 		}
 		if err != nil {
-			*r = Report{Order: w.Order.ID, Failed: err.Error()}
+			*r = Report{Order: desired.Order.ID, Failed: err.Error()}
 		}
 	}
 	return a.report(r)
@@ -99,13 +99,13 @@ func (a Agent) applyDesiredState(w DesiredState, r *Report) error {
 
 // setUpApt writes apt's files. The upgrade that first gives a peer its own password has fetched package lists without the
 // application packages, so the lists are fetched again.
-func (a Agent) setUpApt(w DesiredState) error {
+func (a Agent) setUpApt(desired DesiredState) error {
 	_, err := os.Stat(filepath.Join(a.Root, PeerAuthFile))
-	first := err != nil && w.Apt.PeerPassword != ""
-	if err := w.Apt.write(a.Root); err != nil {
+	first := err != nil && desired.Apt.PeerPassword != ""
+	if err := desired.Apt.write(a.Root); err != nil {
 		return err
 	}
-	if first && w.Upgrading {
+	if first && desired.Upgrading {
 		if _, err := a.apt("new", "update"); err != nil {
 			a.Log.Warn("cannot update the package lists; run `apt-get update` before installing an application", "err", err)
 		}
@@ -140,10 +140,10 @@ func (a Agent) pinExecutable() error {
 func bootID() string {
 	// Include the start time of PID 1, because a host in a container shares the machine's boot ID.
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	first, _ := os.ReadFile("/proc/1/stat")
-	const started = 21
-	if f := strings.Fields(string(first)); len(f) > started {
-		return strings.TrimSpace(string(id)) + " " + f[started]
+	initStat, _ := os.ReadFile("/proc/1/stat")
+	const startTimeField = 21
+	if f := strings.Fields(string(initStat)); len(f) > startTimeField {
+		return strings.TrimSpace(string(id)) + " " + f[startTimeField]
 	}
 	return string(id)
 }

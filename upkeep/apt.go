@@ -40,7 +40,8 @@ type Apt struct {
 	Peers   []string `json:"peers"` // HOST:PORT
 	CA      []byte   `json:"ca"`
 	Keyring []byte   `json:"keyring"`
-	// Password lets a host read the packages that are not applications, and nothing else. apt's downloader runs as a user who cannot read a node's key.
+	// Password gives read access to all packages except applications, and to nothing else. A password is needed because
+	// apt's downloader runs as a user who cannot read the node's key.
 	Password string `json:"password"`
 	// PeerPassword also gives access to application packages, which may contain Secrets. It is never sent to a node.
 	PeerPassword string `json:"peerPassword,omitempty"`

@@ -118,7 +118,7 @@ func isSystemPackage(name string) bool {
 }
 
 // prepare computes the changes of a Task, and downloads the new packages and the installed versions for rollback.
-func (a Agent) prepare(o Task) (*change, error) {
+func (a Agent) prepare(task Task) (*change, error) {
 	if out, _ := run("dpkg", "--audit"); strings.Contains(out, "The following packages") && !strings.Contains(out, "locked the database") {
 		return nil, fmt.Errorf("an earlier dpkg run was interrupted: run `dpkg --configure -a` on that host\n%s", tail(out, 5))
 	}
@@ -127,12 +127,12 @@ func (a Agent) prepare(o Task) (*change, error) {
 		return nil, err
 	}
 	want := Versions{}
-	for name, version := range installedVersions(slices.Collect(maps.Keys(o.Packages))...) {
-		if to, ok := o.Packages[name]; ok && to != version {
+	for name, version := range installedVersions(slices.Collect(maps.Keys(task.Packages))...) {
+		if to, ok := task.Packages[name]; ok && to != version {
 			want[name] = to
 		}
 	}
-	if o.System {
+	if task.System {
 		newer, err := a.simulate("--with-new-pkgs", "upgrade")
 		if err != nil {
 			return nil, err

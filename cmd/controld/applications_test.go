@@ -24,8 +24,8 @@ func writeTestFile(t *testing.T, path, text string) string {
 	return path
 }
 
-// asMaintainerScript gives the test the environment of a script of the package shop 1.0, with a dpkg database in which
-// controld has a selection.
+// asMaintainerScript simulates the environment of a maintainer script of the package shop 1.0. In its dpkg database,
+// controld has the given selection state.
 func asMaintainerScript(t *testing.T, selection string) {
 	dir := t.TempDir()
 	const fields = " ok installed\nVersion: 1.0\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n\n"
@@ -34,7 +34,7 @@ func asMaintainerScript(t *testing.T, selection string) {
 	t.Setenv("DPKG_MAINTSCRIPT_PACKAGE", "shop")
 }
 
-func answering(s applications.Status) applicationsAPI {
+func fakeApplicationsAPI(s applications.Status) applicationsAPI {
 	s.Name = "shop"
 	return func(context.Context, string, url.Values) ([]applications.Status, error) {
 		return []applications.Status{s}, nil
@@ -49,7 +49,7 @@ func TestRemoveApplication_KeepsItWhenControldIsRemoved(t *testing.T) {
 			if posted = posted || method == http.MethodPost; posted {
 				return nil, nil
 			}
-			return answering(applications.Status{State: applications.Applied})(ctx, method, query)
+			return fakeApplicationsAPI(applications.Status{State: applications.Applied})(ctx, method, query)
 		}
 		err := removeApplication(t.Context(), api, io.Discard, "shop", file, false)
 		if _, statErr := os.Stat(file); err != nil || posted != wantRemoved || (statErr != nil) != wantRemoved {
@@ -68,7 +68,7 @@ func TestRemoveApplication_ExitStatus(t *testing.T) {
 		{applications.Status{State: applications.Failing, FailedHook: "post-delete"}, false},
 		{applications.Status{State: applications.Failing, Peers: []string{"another"}}, false},
 	} {
-		if err := removeApplication(t.Context(), answering(c.status), io.Discard, "shop", t.TempDir()+"/shop.yaml", false); (err != nil) != c.wantErr {
+		if err := removeApplication(t.Context(), fakeApplicationsAPI(c.status), io.Discard, "shop", t.TempDir()+"/shop.yaml", false); (err != nil) != c.wantErr {
 			t.Errorf("%+v: got %v, want an error: %t", c.status, err, c.wantErr)
 		}
 	}
@@ -78,7 +78,7 @@ func TestInstallApplication_PackageOfEarlierRelease(t *testing.T) {
 	asMaintainerScript(t, "install")
 	dir := t.TempDir()
 	writeTestFile(t, dir+"/manifests.yaml", "---\n")
-	if err := installApplication(t.Context(), answering(applications.Status{State: applications.Applied}), io.Discard, "shop", dir, dir+"/shop.yaml"); err != nil {
+	if err := installApplication(t.Context(), fakeApplicationsAPI(applications.Status{State: applications.Applied}), io.Discard, "shop", dir, dir+"/shop.yaml"); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(dir + "/shop.yaml"); err != nil || applications.VersionOf(text) != "1.0" {
@@ -92,9 +92,9 @@ func TestInstallApplication_WaitsForHookAndReportsItsFailure(t *testing.T) {
 		writeTestFile(t, dir+"/manifests.yaml", "---\n")
 		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
 			if time.Now().Before(failsAt) {
-				return answering(applications.Status{State: applications.Applying, Waiting: "waiting for the hook"})(ctx, method, query)
+				return fakeApplicationsAPI(applications.Status{State: applications.Applying, Waiting: "waiting for the hook"})(ctx, method, query)
 			}
-			return answering(applications.Status{State: applications.Failing, Problem: "the hook failed", FailedHook: "pre-install"})(ctx, method, query)
+			return fakeApplicationsAPI(applications.Status{State: applications.Failing, Problem: "the hook failed", FailedHook: "pre-install"})(ctx, method, query)
 		}
 		var out strings.Builder
 		err := installApplication(t.Context(), api, &out, "shop", dir, dir+"/shop.yaml")

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// calledByPackage reports whether a maintainer script of this package runs the command.
+// calledByPackage reports whether a maintainer script of the named Debian package is running this command.
 func calledByPackage(name string) bool { return os.Getenv("DPKG_MAINTSCRIPT_PACKAGE") == name }
 
 // dpkgField returns a field of a package in dpkg's database, or "" if it cannot be read.

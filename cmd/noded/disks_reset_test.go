@@ -16,7 +16,7 @@ import (
 func TestReset_DeletesVolumesOnlyOnRequest(t *testing.T) {
 	cfg := config.Default()
 	cfg.StateDir = t.TempDir()
-	cfg.EvictionHard = map[string]config.Value{"nodefs.available": "0", "imagefs.available": "0"} // the machine's disk may be full enough
+	cfg.EvictionHard = map[string]config.Value{"nodefs.available": "0", "imagefs.available": "0"} // the test machine's disk may be nearly full
 	pool := func() disks.Backend {
 		return pools.Open(pools.Config{Pools: []pools.Spec{{Name: disks.DefaultPool}}, StateDir: cfg.StateDir, Log: slog.Default(), Spare: func(int64) int64 { return 0 }})[disks.DefaultPool]
 	}

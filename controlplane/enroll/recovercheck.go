@@ -18,7 +18,8 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// askOthers returns a function that asks the other members of a stopped peer's cluster, with that peer's certificate.
+// askOthers returns a function that queries the state of the other members of a stopped peer's cluster. It
+// authenticates with that peer's certificate.
 func askOthers(c peer.Config, local *raftfsm.Offline) func(context.Context) []raftfsm.MemberState {
 	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
 	clientTLS := func() (*tls.Config, error) {
@@ -41,16 +42,16 @@ func askOthers(c peer.Config, local *raftfsm.Offline) func(context.Context) []ra
 	return func(ctx context.Context) []raftfsm.MemberState { return local.AskMembers(ctx, clientTLS) }
 }
 
-// checkQuorumLost returns an error if the other peers show that the cluster is alive, and otherwise prints what they
-// answered. While enough of them answer to elect a leader, it waits up to election for one.
-func checkQuorumLost(ctx context.Context, local *raftfsm.Offline, election time.Duration, out io.Writer, ask func(context.Context) []raftfsm.MemberState) error {
+// checkQuorumLost returns an error if the other peers report that the cluster is still running, and otherwise prints
+// their responses. If enough of them respond to elect a leader, it waits up to electionWait for one.
+func checkQuorumLost(ctx context.Context, local *raftfsm.Offline, electionWait time.Duration, out io.Writer, ask func(context.Context) []raftfsm.MemberState) error {
 	voters := 0
 	for _, m := range local.Members {
 		if m.Voter {
 			voters++
 		}
 	}
-	for deadline := time.Now().Add(election); ; {
+	for deadline := time.Now().Add(electionWait); ; {
 		others := ask(ctx)
 		var report strings.Builder
 		voting := 0

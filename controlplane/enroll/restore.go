@@ -92,7 +92,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	case r.id.Alone:
 		return errors.New("this host is running a test restore: end it with `controld reset --yes`, or pass --alone for another test restore")
 	}
-	if r.bare {
+	if r.newHost {
 		if err := preflight(o.Config, active); err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if r.id, err = o.Place.resolve(o.Config, r.id, say); err != nil {
 		return err
 	}
-	if v := r.id.Cluster.VIP; v != "" && (r.bare || o.Place.VIP != "") {
+	if v := r.id.Cluster.VIP; v != "" && (r.newHost || o.Place.VIP != "") {
 		if err := vipFree(ctx, v); err != nil {
 			return fmt.Errorf("%w, with --vip; if the original cluster still holds this virtual IP, use --alone for a test restore", err)
 		}
@@ -134,7 +134,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		return again(err)
 	}
 	old := &raftfsm.Offline{}
-	if r.bare && !o.Alone { // looking for a state would make files that are then put aside
+	if r.newHost && !o.Alone { // looking for a state would make files that are then put aside
 		old = fromOrigin(info.Origin)
 	} else if !o.Alone {
 		if old, err = raftfsm.ReadOffline(raftDir(o.Config), nil); err != nil {
@@ -172,7 +172,7 @@ func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restoreTar
 	switch {
 	case o.Alone:
 		say("This is a test restore on %s alone. It contacts no other peer or node, has no virtual IP, uploads no snapshots,\ncalls no webhooks, and runs neither the scheduler nor the controllers.\n", r.id.Name)
-	case r.bare:
+	case r.newHost:
 		say("This host becomes %s, the first peer of a new cluster with the snapshot's data, at revision %d. The cluster keeps\nthe CAs, networks and virtual IP of the snapshot.\n", r.id.Name, revision)
 	default:
 		say("This host's cluster is replaced by a new one with the snapshot's data, at revision %d, and %s as its first peer.\nEverything written since the snapshot is lost. %s\n", revision, r.id.Name, others(led))

@@ -44,8 +44,8 @@ type restoreTarget struct {
 	id peer.Identity
 	// doc is the snapshot's sealed document, or nil if no key on this host decrypts it.
 	doc *seal.Contents
-	// bare is true if this host was not a peer. Its CAs then come from doc.
-	bare bool
+	// newHost is true if this host was not a peer. Its CAs then come from doc.
+	newHost bool
 }
 
 // resolveTarget decides the host's identity after the restore. An existing peer keeps its identity. With the recovery
@@ -53,12 +53,12 @@ type restoreTarget struct {
 func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
 	id, err := peer.ReadIdentity(o.Config.StateDir)
-	r := restoreTarget{id: id, bare: errors.Is(err, peer.NoIdentity)}
-	if err != nil && !r.bare {
+	r := restoreTarget{id: id, newHost: errors.Is(err, peer.NoIdentity)}
+	if err != nil && !r.newHost {
 		return r, err
 	}
 	if o.RecoveryKey == "" {
-		if r.bare {
+		if r.newHost {
 			return r, errors.New("this host is not a peer of any cluster: give the cluster's recovery key with --recovery-key FILE; or put pki and peer.json of a former peer into /var/lib/controld; or run `controld init` first")
 		}
 		if own, err := seal.PeerIdentity(dir); err == nil {
@@ -80,7 +80,7 @@ func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 		return r, err
 	}
 	r.doc = &doc
-	if !r.bare {
+	if !r.newHost {
 		own, err := dir.Generations()
 		if err != nil {
 			return r, err
@@ -124,7 +124,7 @@ func (r *restoreTarget) install(c peer.Config) error {
 		}
 		r.id.ID = id.String()
 	}
-	if !r.bare {
+	if !r.newHost {
 		return nil
 	}
 	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))

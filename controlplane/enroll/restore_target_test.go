@@ -53,7 +53,7 @@ func TestRestore_NewHostBecomesPeer(t *testing.T) {
 	if ents, err := os.ReadDir(o.Config.StateDir); err != nil || len(ents) != 0 {
 		t.Errorf("got %v, %v, want an empty state directory before confirmation", ents, err)
 	}
-	if !r.bare || r.id.Name != "new" || r.id.Cluster != c.Cluster {
+	if !r.newHost || r.id.Name != "new" || r.id.Cluster != c.Cluster {
 		t.Errorf("got %+v, want a new peer of the snapshot's cluster", r.id)
 	}
 	if err := r.install(o.Config); err != nil {
@@ -76,8 +76,8 @@ func TestRestore_NewHostBecomesPeer(t *testing.T) {
 	if err := peer.WriteIdentity(o.Config.StateDir, r.id); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := o.resolveTarget(s); err != nil || r.bare {
-		t.Errorf("on the peer: got bare=%t, %v, want false", r.bare, err)
+	if r, err := o.resolveTarget(s); err != nil || r.newHost {
+		t.Errorf("on the peer: got newHost=%t, %v, want false", r.newHost, err)
 	}
 	// Without the recovery key, the peer's own CA key decrypts the document.
 	o.RecoveryKey = ""

@@ -360,8 +360,8 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 	return err
 }
 
-// releaseCordons releases the nodes after a plan has ended or stopped. A node that stopped after its drain stays cordoned. No
-// later step would correct a mistake, so the nodes are not taken from a cache.
+// releaseCordons uncordons the nodes after a plan has finished or stopped. If the plan stopped after a node's drain,
+// that node stays cordoned. The nodes are not read from a cache, because no later step would correct a mistake.
 func releaseCordons(ctx context.Context, kube kubernetes.Interface, p Plan) error {
 	nodes, err := listNodes(ctx, kube)
 	if err != nil {

@@ -33,29 +33,29 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// databaseCluster has the peers a and b, and the node "worker" on the host of a. On it runs the primary of a database whose
-// operator keeps a disruption budget at zero, and lets the pod go once the node is cordoned.
+// databaseCluster has the peers a and b, and the node "worker" on the host of a. The node runs a database primary whose
+// operator keeps a disruption budget at zero, and allows the eviction once the node is cordoned.
 type databaseCluster struct {
 	*fake.Clientset
-	t       *testing.T
-	keeper  *Coordinator
-	unwell  map[string]string // by peer
-	cached  *v1.Node          // what the cache shows instead of the node, if set
-	evicted bool
+	t           *testing.T
+	coordinator *Coordinator
+	unhealthy   map[string]string // health problems by peer name
+	cached      *v1.Node          // what the cache shows instead of the node, if set
+	evicted     bool
 }
 
 func newDatabaseCluster(t *testing.T, p Plan) *databaseCluster {
 	labels := map[string]string{"role": "primary"}
-	c := &databaseCluster{t: t, unwell: map[string]string{}, Clientset: fake.NewClientset(
+	c := &databaseCluster{t: t, unhealthy: map[string]string{}, Clientset: fake.NewClientset(
 		&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}, Status: v1.NodeStatus{Addresses: []v1.NodeAddress{{Address: "a"}},
 			Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}}}},
 		&v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "db", Name: "pg-1", Labels: labels, OwnerReferences: []metav1.OwnerReference{{Kind: "Cluster", Controller: new(true)}}},
 			Spec: v1.PodSpec{NodeName: "worker"}},
 		&policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "db", Name: "pg-primary"}, Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{MatchLabels: labels}}})}
 	s := store.New(store.Options{})
-	c.keeper = &Coordinator{Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Supply: &supply.Replicator{}, Cluster: c, Log: slog.New(slog.DiscardHandler)}
+	c.coordinator = &Coordinator{Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Supply: &supply.Replicator{}, Cluster: c, Log: slog.New(slog.DiscardHandler)}
 	p.ID, p.Request, p.Hosts = "id", Request{System: true, Drain: true}, []Host{{Role: Node, Name: "worker", Before: upkeep.Versions{"libc": "1"}}}
-	must(t, c.keeper.Records.Write(t.Context(), map[string]any{planKey: p.stored()}))
+	must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: p.stored()}))
 	return c
 }
 
@@ -65,7 +65,7 @@ func (c *databaseCluster) Snapshot() (string, error)                       { ret
 
 func (c *databaseCluster) Peers(context.Context) (peers []Member) {
 	for _, name := range []string{"a", "b"} {
-		peers = append(peers, Member{Host: Host{Role: Peer, Name: name}, Addresses: []string{name}, Unwell: c.unwell[name]})
+		peers = append(peers, Member{Host: Host{Role: Peer, Name: name}, Addresses: []string{name}, Unwell: c.unhealthy[name]})
 	}
 	return peers
 }
@@ -117,28 +117,29 @@ func (c *databaseCluster) kubectl(change func(*v1.Node)) {
 	must(c.t, err)
 }
 
-// steps runs each step on a new leader, which remembers nothing. The node answers only the preflight check.
+// steps runs each step on a new leader, with no in-memory state. The node reports only the result of the preflight
+// check.
 func (c *databaseCluster) steps(n int) Progress {
 	for range n {
-		p, err := c.keeper.Plan()
+		p, err := c.coordinator.Plan()
 		must(c.t, err)
 		if p.Stage == Preflight {
-			must(c.t, c.keeper.StoreReport(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
+			must(c.t, c.coordinator.StoreReport(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
 		}
-		_, err = c.keeper.step(c.t.Context(), &stageState{})
+		_, err = c.coordinator.step(c.t.Context(), &stageState{})
 		must(c.t, err)
 	}
-	p, err := c.keeper.Progress("id")
+	p, err := c.coordinator.Progress("id")
 	must(c.t, err)
 	return p
 }
 
 // cancel stops the plan, as a failure would, and cancels it.
 func (c *databaseCluster) cancel() {
-	p, err := c.keeper.Plan()
+	p, err := c.coordinator.Plan()
 	must(c.t, err)
 	p.Stopped = []string{"it failed"}
-	must(c.t, c.keeper.Records.Write(c.t.Context(), map[string]any{planKey: command(c.t, p, "cancel").stored()}))
+	must(c.t, c.coordinator.Records.Write(c.t.Context(), map[string]any{planKey: command(c.t, p, "cancel").stored()}))
 	c.steps(1)
 }
 
@@ -195,13 +196,13 @@ func TestCordon_IsLiftedOnlyIfTheUpgradeSetIt(t *testing.T) {
 
 func TestDrain_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 	c := newDatabaseCluster(t, Plan{Stage: Drain})
-	c.unwell["b"] = "does not answer"
+	c.unhealthy["b"] = "does not answer"
 	if p := c.steps(3); p.Stage != Drain || isMarked(c.node()) || c.evicted || !slices.EqualFunc(p.Waits, []string{"peer b does not answer"}, strings.Contains) {
 		t.Errorf("got %+v and the node %+v, want it untouched and waiting for peer b", p, c.node().Spec)
 	}
-	c.unwell = map[string]string{"a": "does not answer"} // the node's own host
+	c.unhealthy = map[string]string{"a": "does not answer"} // the node's own host
 	if p := c.steps(3); p.OrderFor(Node, "worker") == nil {
-		t.Errorf("got %+v, want an order to install", p)
+		t.Errorf("got %+v, want an install task", p)
 	}
 }
 
@@ -210,7 +211,7 @@ type withoutQuorum struct{ store.Proposer }
 func (withoutQuorum) ReadIndex(context.Context) error { return errors.New("no leader") }
 
 func TestProgress_WithoutAQuorum(t *testing.T) {
-	k := newDatabaseCluster(t, Plan{Stage: Install}).keeper
+	k := newDatabaseCluster(t, Plan{Stage: Install}).coordinator
 	k.Supply.Records = k.Records
 	k.Records.Proposer = withoutQuorum{k.Records.Proposer}
 	if p, err := k.CurrentProgress(t.Context(), ""); err == nil {
@@ -236,15 +237,15 @@ func TestOrder_OfAOneWayPlan(t *testing.T) {
 // A leader of an earlier release does not know Plan.Held and never clears it, so this test runs no step of the leader.
 func TestCommand_OrderDoesNotDependOnTheLeader(t *testing.T) {
 	for _, word := range []string{"resume", "back"} {
-		for _, unwell := range []string{"", "does not answer"} {
+		for _, problem := range []string{"", "does not answer"} {
 			c := newDatabaseCluster(t, Plan{})
-			c.unwell["b"] = unwell
+			c.unhealthy["b"] = problem
 			stopped := Plan{ID: "id", Stage: Install, Stopped: []string{"it failed"}, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": "1"}}}}
-			must(t, c.keeper.Records.Write(t.Context(), map[string]any{planKey: stopped.stored()}))
-			p, err := c.keeper.Command(t.Context(), word, nil)
+			must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: stopped.stored()}))
+			p, err := c.coordinator.Command(t.Context(), word, nil)
 			must(t, err)
-			if got, want := p.OrderFor(Peer, "a") != nil, unwell == ""; got != want {
-				t.Errorf("%s with peer b unwell %q: got an order %t, want %t", word, unwell, got, want)
+			if got, want := p.OrderFor(Peer, "a") != nil, problem == ""; got != want {
+				t.Errorf("%s with the health problem %q on peer b: got a task %t, want %t", word, problem, got, want)
 			}
 		}
 	}

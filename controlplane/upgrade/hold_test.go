@@ -37,7 +37,7 @@ func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 		"resume after a pause": func(t *testing.T, s *fakeHosts) Plan {
 			p := command(t, s.finish(command(t, advanceTo(t, s, mustPlan(t, system), "peer b", Settle), "pause"), ""), "resume")
 			if o := p.OrderFor(Peer, "c"); o != nil {
-				t.Errorf("got the order %+v before any health check, want none", o)
+				t.Errorf("got the task %+v before any health check, want none", o)
 			}
 			return p
 		},
@@ -60,7 +60,7 @@ func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 			var waits []string
 			for range 2 {
 				if p, waits = Next(p, down); p.OrderFor(h.Role, h.Name) != nil {
-					t.Fatalf("%s got the order %+v while peer b is down, want none", h, p.OrderFor(h.Role, h.Name))
+					t.Fatalf("%s got the task %+v while peer b is down, want none", h, p.OrderFor(h.Role, h.Name))
 				}
 			}
 			if len(waits) != 1 || !strings.Contains(waits[0], "peer b does not answer") {
@@ -69,9 +69,9 @@ func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 			if paused, _ := Next(command(t, p, "pause"), down); paused.Runs() {
 				t.Errorf("got %+v, want a pause to take effect while it waits", paused)
 			}
-			// A host's own trouble must not hold it up: that is how it looks while it restarts.
+			// The host's own health must not block its task, because a host is unhealthy while it restarts.
 			if p, _ = Next(p, Observation{Reports: s.reports, Peers: []string{"peer " + h.Name + " does not answer"}}); p.OrderFor(h.Role, h.Name) == nil {
-				t.Errorf("%s got no order after peer b came back: %+v", h, p)
+				t.Errorf("%s got no task after peer b recovered: %+v", h, p)
 			}
 		})
 	}

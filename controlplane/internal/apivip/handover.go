@@ -34,8 +34,8 @@ const (
 	vipMinDiskFree = 192 << 20
 )
 
-// hasLink is also false without an interface in the virtual IP's network: network managers remove the addresses of an
-// interface that loses its link.
+// hasLink reports whether the interface in the virtual IP's network has a link. It also returns false if there is no
+// such interface, because network managers remove the addresses of an interface that loses its link.
 func (v Address) hasLink() bool {
 	addr, err := netip.ParseAddr(v.IP)
 	if err != nil {
@@ -53,7 +53,7 @@ func (v Address) ServeLink(w http.ResponseWriter, _ *http.Request) {
 // handoverTask returns the task that gives up the leadership when holder, the task that holds the virtual IP, has no link.
 func (v Address) handoverTask(raft Raft, peerClient *http.Client, holder *leader.Task) *leader.Task {
 	handover := vip.Handover{
-		HasLink: func() bool { return holder.Healthy() || v.hasLink() }, // the second lists all interfaces
+		HasLink: func() bool { return holder.Healthy() || v.hasLink() }, // hasLink is slower, because it lists all interfaces
 		Candidates: func(ctx context.Context) []string {
 			return vipCandidates(ctx, peerClient, raft.ID(), raft.Status(ctx).Peers)
 		},
@@ -97,7 +97,8 @@ func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID
 	return names
 }
 
-// askVIPLink is false for a peer that does not serve the API, or runs a release without LinkPath.
+// askVIPLink asks a peer whether its interface for the virtual IP has a link. It returns false for a peer that does not
+// serve the API, or runs a release without LinkPath.
 func askVIPLink(ctx context.Context, client *http.Client, url string) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+LinkPath, nil)
 	if err != nil {

@@ -51,7 +51,7 @@ func workloadNeeds(ctx context.Context, kube kubernetes.Interface, pods []*v1.Po
 	}
 	visit := func(kind string, o metav1.Object, spec *v1.PodSpec) {
 		images := imagesOf(spec)
-		if kind != "pod" { // a pod repeats its template, and there are many
+		if kind != "pod" { // pods are numerous and only repeat their templates
 			images = append(images, operandImages(spec)...)
 		}
 		for _, image := range images {

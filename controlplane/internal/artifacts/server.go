@@ -57,7 +57,8 @@ type Server struct {
 	desired *desiredStates
 }
 
-// Open opens the blob directory. A failure is only logged, because the peer matters more than one copy of the artifacts.
+// Open opens the blob directory and returns a Server. A failure is only logged, because keeping the peer running
+// matters more than its copy of the artifacts.
 func Open(c Config) *Server {
 	blobs, err := supply.OpenBlobStore(c.Dir, c.Limit)
 	if err != nil {

@@ -26,8 +26,8 @@ type Host struct {
 	Log      *slog.Logger
 }
 
-// Ensure issues the certificates that are missing or due for renewal. If a CA has expired, the existing
-// Ensure are kept, so that the peers can still authenticate each other and rotate the CA.
+// Ensure issues the certificates that are missing or due for renewal. If a CA has expired, the existing certificates
+// are kept, so that the peers can still authenticate each other and rotate the CA.
 func (h Host) Ensure() error {
 	svc, err := h.Identity.Cluster.FirstServiceIP()
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/tripod-cluster/tripod/scheduling"
 )
 
-// runControllers runs the controllers and the scheduler on one set of caches. Each
-// controller is supervised by the manager; an error here concerns them all.
+// runControllers runs the controllers and the scheduler on shared informer caches. The controller manager supervises
+// each controller, so an error returned here affects all of them.
 func (t *Term) runControllers(ctx context.Context, ready func()) error {
 	r := t.runner
 	api, err := r.API.Await(ctx)

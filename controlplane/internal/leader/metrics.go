@@ -12,10 +12,10 @@ type Metrics struct {
 	current atomic.Pointer[prometheus.Registry]
 }
 
-// Describe sends nothing: what is collected changes with the term.
+// Describe sends no descriptors, because the set of metrics changes with each term.
 func (*Metrics) Describe(chan<- *prometheus.Desc) {}
 
-// Collect delegates to the registry of the present term.
+// Collect delegates to the registry of the current term.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	if r := m.current.Load(); r != nil {
 		r.Collect(ch)

@@ -14,9 +14,9 @@ import (
 	"github.com/tripod-cluster/tripod/controllers"
 )
 
-// evaluated are the resources whose use is more than a count of objects; the
-// controller counts the objects of all others.
-var evaluated = map[schema.GroupResource]bool{
+// evaluatedResources are the resources whose quota usage needs an evaluator. For all other resources, the controller
+// only counts the objects.
+var evaluatedResources = map[schema.GroupResource]bool{
 	{Resource: "pods"}:                                     true,
 	{Resource: "services"}:                                 true,
 	{Resource: "persistentvolumeclaims"}:                   true,
@@ -36,13 +36,13 @@ func quotaUsage(f informers.SharedInformerFactory) (controllers.QuotaUsage, erro
 	if err != nil {
 		return nil, fmt.Errorf("evaluators of resource quotas: %w", err)
 	}
-	var some []quota.Evaluator
+	var selected []quota.Evaluator
 	for _, e := range all {
-		if evaluated[e.GroupResource()] {
-			some = append(some, e)
+		if evaluatedResources[e.GroupResource()] {
+			selected = append(selected, e)
 		}
 	}
-	registry := generic.NewRegistry(some)
+	registry := generic.NewRegistry(selected)
 	return func(namespace string, spec *corev1.ResourceQuotaSpec) (corev1.ResourceList, error) {
 		return quota.CalculateUsage(namespace, spec.Scopes, spec.Hard, registry, spec.ScopeSelector)
 	}, nil

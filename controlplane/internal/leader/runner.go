@@ -18,8 +18,8 @@ import (
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 )
 
-// stopTimeout is how long the tasks of a term have to stop when it ends. A peer
-// whose tasks do not stop ends its process: two leaders must not act for long.
+// stopTimeout is how long the tasks have to stop after a term ends. If they take longer, the process exits, because two
+// peers must not act as the leader for long.
 const stopTimeout = 15 * time.Second
 
 // controllersTask is the name of the task that runs the controllers and the scheduler.
@@ -61,7 +61,7 @@ type Runner struct {
 type Term struct {
 	runner *Runner
 	reg    *prometheus.Registry
-	all    []*Task
+	tasks  []*Task
 
 	// These are guarded by runner.mu.
 	manager *controllers.Manager
@@ -73,8 +73,8 @@ func (t *Term) createTasks() []*Task {
 	if t.runner.Identity.Alone {
 		return nil
 	}
-	t.all = append([]*Task{NewTask(controllersTask, t.restartOnCAChange(t.runControllers))}, t.runner.NewTasks()...)
-	return t.all
+	t.tasks = append([]*Task{NewTask(controllersTask, t.restartOnCAChange(t.runControllers))}, t.runner.NewTasks()...)
+	return t.tasks
 }
 
 // CurrentTerm returns the running leadership term, or nil on a follower.
@@ -120,7 +120,7 @@ func (r *Runner) lead(ctx context.Context, term uint64) {
 // Status returns the health of each task, of the scheduler and of each controller.
 func (t *Term) Status() []peer.DutyStatus {
 	var out []peer.DutyStatus
-	for _, d := range t.all {
+	for _, d := range t.tasks {
 		out = append(out, d.status())
 	}
 	r := t.runner

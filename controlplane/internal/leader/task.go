@@ -27,7 +27,7 @@ type Task struct {
 	mu       sync.Mutex
 	healthy  bool
 	restarts int
-	last     error
+	lastErr  error
 }
 
 // NewTask returns a task for one leadership term. run must call ready once it is healthy.
@@ -55,7 +55,7 @@ func (t *Task) supervise(ctx context.Context, log *slog.Logger) {
 			err = errors.New("exited unexpectedly")
 		}
 		t.restarts++
-		t.last = err
+		t.lastErr = err
 		t.mu.Unlock()
 		if time.Since(started) > maxBackoff {
 			pause = initialBackoff
@@ -87,8 +87,8 @@ func (t *Task) status() peer.DutyStatus {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := peer.DutyStatus{Name: t.name, Healthy: t.healthy, Restarts: t.restarts}
-	if t.last != nil {
-		s.LastError = t.last.Error()
+	if t.lastErr != nil {
+		s.LastError = t.lastErr.Error()
 	}
 	if !t.healthy {
 		s.Message = "not running"

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// TestOneDutyThatFailsHarmsOnlyItself: one task panics, another fails, a third
-// goes on; the failing ones come back with a growing pause and say why.
+// One task panics, another fails, and a third keeps running. The failing tasks are restarted with backoff and report
+// their errors.
 func TestOneDutyThatFailsHarmsOnlyItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := slog.New(slog.NewTextHandler(io.Discard, nil))

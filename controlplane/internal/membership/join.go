@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// ServeJoin answers a host that wants to become a peer. The API server's chain
-// has authenticated it by its join token and found it in the group of peers.
+// ServeJoin handles the request of a host to join as a peer. The API server's handler chain has already authenticated
+// the join token and checked that it is a peer token.
 func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
 		peer.WriteRefusal(w, http.StatusMethodNotAllowed, fmt.Errorf("only POST is allowed"))

@@ -124,7 +124,8 @@ func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interfac
 	case q.Role == pki.RoleNode:
 		out.Apt, err = i.aptSetupCommand(tok)
 	default:
-		// The line ends up in the shell history of workers, and a peer token fetches the CA keys.
+		// Use a separate node token. The command ends up in the shell history of workers, and a peer token gives access
+		// to the CA keys.
 		var node peer.TokenResponse
 		node, err = i.issueToken(ctx, client, peer.TokenRequest{Role: pki.RoleNode, TTL: q.TTL}, true)
 		out.Apt = node.Apt

@@ -42,7 +42,7 @@ type Reporter struct {
 	LeaderTasks func() []peer.DutyStatus
 }
 
-// OfHost checks this host's network, which can change while controld runs.
+// OfHost returns the problems of this host's network configuration, which can change while controld runs.
 func (r *Reporter) OfHost() []string {
 	var problems []string
 	if own, err := net.InterfaceAddrs(); err == nil {
@@ -72,7 +72,8 @@ func (r *Reporter) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	peerhttp.Reply(w, append(r.OfHost(), failingTasks(r.Identity.Name, r.LeaderTasks())...), nil)
 }
 
-// failingTasks leaves out tasks that are merely starting, as all are after an election.
+// failingTasks returns a message for each leader task that has failed. It omits tasks that are still starting, as all
+// are after an election.
 func failingTasks(leader string, tasks []peer.DutyStatus) []string {
 	var problems []string
 	for _, d := range tasks {
@@ -83,7 +84,8 @@ func failingTasks(leader string, tasks []peer.DutyStatus) []string {
 	return problems
 }
 
-// OfOtherPeers asks the peers that answer in Raft. The others are reported as unreachable anyway.
+// OfOtherPeers fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
+// separately.
 func (r *Reporter) OfOtherPeers(ctx context.Context, peers []peer.PeerStatus) []string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -99,7 +101,8 @@ func (r *Reporter) OfOtherPeers(ctx context.Context, peers []peer.PeerStatus) []
 	return slices.Concat(found...)
 }
 
-// askProblems reports only what is certain. A peer that is slow, or runs a release without Path, has none.
+// askProblems fetches the problems of one peer. It returns nil if the peer is slow or runs a release without Path,
+// because neither proves a problem.
 func askProblems(ctx context.Context, client *http.Client, name, url string) []string {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path, nil)
 	if err != nil {
@@ -120,7 +123,8 @@ func askProblems(ctx context.Context, client *http.Client, name, url string) []s
 	return problems
 }
 
-// LacksServingCertificate tells whether a node that has been Ready for some minutes reports no valid serving certificate.
+// LacksServingCertificate reports whether a node that has been Ready for five minutes lists no valid serving
+// certificate.
 func LacksServingCertificate(n *corev1.Node, now time.Time) bool {
 	var certs []pki.Certificate
 	if json.Unmarshal([]byte(n.Annotations[pki.CertificatesAnnotation]), &certs) != nil {

@@ -120,15 +120,15 @@ func waitReason(store, api error) string {
 // WatchAPI keeps the waiting reason current until ctx is cancelled. A readiness check passes through all of the API
 // server's filters, so a ready server is checked only rarely, or when there is no leader.
 func (t *Tracker) WatchAPI(ctx context.Context, apiReady func() error) {
-	const waiting, serving, askEvery = 200 * time.Millisecond, time.Second, 10 * time.Second
-	var served time.Time // time of the last successful check; zero while not ready
+	const waitingInterval, servingInterval, apiCheckInterval = 200 * time.Millisecond, time.Second, 10 * time.Second
+	var lastReady time.Time // time of the last successful check; zero while not ready
 	for {
-		pause := serving
-		if leader := t.CheckLeader(); leader != nil || time.Since(served) >= askEvery {
+		pause := servingInterval
+		if leader := t.CheckLeader(); leader != nil || time.Since(lastReady) >= apiCheckInterval {
 			what := waitReason(leader, apiReady())
 			t.SetWaiting(what)
-			if served = time.Now(); what != "" {
-				served, pause = time.Time{}, waiting
+			if lastReady = time.Now(); what != "" {
+				lastReady, pause = time.Time{}, waitingInterval
 			}
 		}
 		select {

@@ -34,9 +34,9 @@ var (
 
 // InvalidateAttachments marks every Node in restored with attachdetach.MarkRestored and returns how many it marked.
 //
-// replaced is the state that the restore replaces, or nil if that is lost. It knows nodes and attachments that are
-// newer than the snapshot. Those that concern volumes are copied: a node that joined later may have a volume mounted,
-// and a driver has to detach what it attached later.
+// replaced is the state that the restore replaces, or nil if that is lost. It contains Nodes and VolumeAttachments that
+// are newer than the snapshot. Those that involve volumes are copied: a node that joined later may have a volume
+// mounted, and a CSI driver has to detach the volumes that it attached later.
 //
 // encryptionConfig is the path of the EncryptionConfiguration, or empty. An object that cannot be read is left as it
 // is; the error names it, and all other objects are still processed.
@@ -49,7 +49,7 @@ func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store,
 		errs = append(errs, copyNewer(ctx, c, restored, replaced))
 	}
 	marked := 0
-	errs = append(errs, each(restored, nodePrefix, func(kv *mvccpb.KeyValue) error {
+	errs = append(errs, forEachKey(restored, nodePrefix, func(kv *mvccpb.KeyValue) error {
 		node := &corev1.Node{}
 		if err := c.decode(ctx, nodeResource, kv, node); err != nil || !attachdetach.MarkRestored(node) {
 			return err
@@ -71,22 +71,22 @@ func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store,
 // replaced has.
 func copyNewer(ctx context.Context, c *codec, restored, replaced *store.Store) error {
 	return errors.Join(
-		each(replaced, attachmentPrefix, func(kv *mvccpb.KeyValue) error {
+		forEachKey(replaced, attachmentPrefix, func(kv *mvccpb.KeyValue) error {
 			va := &storagev1.VolumeAttachment{}
-			if has(restored, string(kv.Key)) {
+			if hasKey(restored, string(kv.Key)) {
 				return nil
 			}
 			if err := c.decode(ctx, attachmentResource, kv, va); err != nil {
 				return err
 			}
-			if pv := va.Spec.Source.PersistentVolumeName; pv == nil || !has(restored, volumePrefix+*pv) {
+			if pv := va.Spec.Source.PersistentVolumeName; pv == nil || !hasKey(restored, volumePrefix+*pv) {
 				return nil
 			}
 			return put(restored, kv.Key, kv.Value)
 		}),
-		each(replaced, nodePrefix, func(kv *mvccpb.KeyValue) error {
+		forEachKey(replaced, nodePrefix, func(kv *mvccpb.KeyValue) error {
 			node := &corev1.Node{}
-			if has(restored, string(kv.Key)) {
+			if hasKey(restored, string(kv.Key)) {
 				return nil
 			}
 			if err := c.decode(ctx, nodeResource, kv, node); err != nil || len(node.Status.VolumesAttached)+len(node.Status.VolumesInUse) == 0 {
@@ -96,8 +96,8 @@ func copyNewer(ctx context.Context, c *codec, restored, replaced *store.Store) e
 		}))
 }
 
-// each calls f for every key with a prefix that ends in a slash, and continues after errors.
-func each(s *store.Store, prefix string, f func(*mvccpb.KeyValue) error) error {
+// forEachKey calls f for every key under prefix, which must end in a slash. It continues after errors.
+func forEachKey(s *store.Store, prefix string, f func(*mvccpb.KeyValue) error) error {
 	found, err := s.Range(&pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefix[:len(prefix)-1] + "0")})
 	if err != nil {
 		return fmt.Errorf("list %s: %w", prefix, err)
@@ -111,7 +111,7 @@ func each(s *store.Store, prefix string, f func(*mvccpb.KeyValue) error) error {
 	return errors.Join(errs...)
 }
 
-func has(s *store.Store, key string) bool {
+func hasKey(s *store.Store, key string) bool {
 	found, err := s.Range(&pb.RangeRequest{Key: []byte(key), CountOnly: true})
 	return err == nil && found.Count > 0
 }

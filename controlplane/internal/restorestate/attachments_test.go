@@ -54,7 +54,7 @@ func storeOf(t *testing.T, values map[string][]byte) *store.Store {
 	return s
 }
 
-// expectMarked checks that a stored Node lets nobody mount, and returns its key and value.
+// expectMarked checks that a stored Node is marked so that no volume can be mounted, and returns its key and value.
 func expectMarked(t *testing.T, s *store.Store, name, config string) *mvccpb.KeyValue {
 	t.Helper()
 	found, err := s.Range(&pb.RangeRequest{Key: []byte(nodePrefix + name)})
@@ -86,7 +86,7 @@ func TestInvalidate_KeepsWhatOnlyTheReplacedStateKnows(t *testing.T) {
 	expectMarked(t, restored, "a", "")
 	expectMarked(t, restored, "joined-later", "")
 	var got []string
-	if err := each(restored, "/registry/", func(kv *mvccpb.KeyValue) error { got = append(got, string(kv.Key)); return nil }); err != nil {
+	if err := forEachKey(restored, "/registry/", func(kv *mvccpb.KeyValue) error { got = append(got, string(kv.Key)); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if want := []string{nodePrefix + "a", nodePrefix + "joined-later", volumePrefix + "v", attachmentPrefix + "moved"}; !slices.Equal(got, want) {

@@ -20,8 +20,8 @@ import (
 // protobufMagic begins every object that the API server stores as protobuf.
 var protobufMagic = []byte("k8s\x00")
 
-// awaitsCollection reports whether the garbage collector would delete a PVC because none of its owners stays. An owner
-// that cannot be found or read counts as deleted, which keeps the data.
+// awaitsCollection reports whether the garbage collector would delete a PVC because all of its owners are deleted or
+// terminating. An owner that cannot be found or read counts as deleted, so that the volume is retained.
 func awaitsCollection(ctx context.Context, c *codec, s *store.Store, claim *corev1.PersistentVolumeClaim) bool {
 	for _, ref := range claim.OwnerReferences {
 		if ref.APIVersion == "v1" && ref.Kind == "Pod" {

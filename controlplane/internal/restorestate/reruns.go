@@ -28,22 +28,25 @@ var (
 // Reruns names, as NAMESPACE/NAME, the objects in a snapshot whose work may have been done since and may be done again
 // after a restore.
 type Reruns struct {
-	// Pods run to completion and have no node yet. A node records its pods' results until it is reset.
+	// Pods are the unscheduled pods that run to completion. Scheduled pods are omitted, because a node records its
+	// pods' results until it is reset.
 	Pods []string
-	// Jobs are unfinished, and create again the pods that they created after the snapshot.
+	// Jobs are the unfinished Jobs. They will recreate the pods that they created after the snapshot.
 	Jobs []string
-	// CronJobs are not suspended, and make up for the latest run that the snapshot does not know of.
+	// CronJobs are the CronJobs that are not suspended. Each will repeat its latest run if the snapshot does not record
+	// it.
 	CronJobs []string
 }
 
-// FindReruns reads a restored state without changing it. encryptionConfig and errors are as for InvalidateAttachments.
+// FindReruns returns the objects in a restored state that may run again. It does not change the state. encryptionConfig
+// and errors are as for InvalidateAttachments.
 func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig string) (Reruns, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
 	c := &codec{config: encryptionConfig}
 	var found Reruns
 	err := errors.Join(
-		each(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
+		forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
 			pod := &corev1.Pod{}
 			err := c.decode(ctx, podResource, kv, pod)
 			if err == nil && awaitsCompletion(pod) && pod.Spec.NodeName == "" {
@@ -51,7 +54,7 @@ func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig str
 			}
 			return err
 		}),
-		each(restored, jobPrefix, func(kv *mvccpb.KeyValue) error {
+		forEachKey(restored, jobPrefix, func(kv *mvccpb.KeyValue) error {
 			job := &batchv1.Job{}
 			err := c.decode(ctx, jobResource, kv, job)
 			if err == nil && job.DeletionTimestamp == nil && !ptr.Deref(job.Spec.Suspend, false) && !jobFinished(job) {
@@ -59,7 +62,7 @@ func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig str
 			}
 			return err
 		}),
-		each(restored, cronJobPrefix, func(kv *mvccpb.KeyValue) error {
+		forEachKey(restored, cronJobPrefix, func(kv *mvccpb.KeyValue) error {
 			cronJob := &batchv1.CronJob{}
 			err := c.decode(ctx, cronJobResource, kv, cronJob)
 			if err == nil && cronJob.DeletionTimestamp == nil && !ptr.Deref(cronJob.Spec.Suspend, false) {
@@ -86,7 +89,7 @@ func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encr
 	defer cancel() // ends the connections to KMS plugins
 	c := &codec{config: encryptionConfig}
 	var kept []string
-	err := each(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
+	err := forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
 		pod, latest := &corev1.Pod{}, &corev1.Pod{}
 		if err := c.decode(ctx, podResource, kv, pod); err != nil || !awaitsCompletion(pod) {
 			return err

@@ -33,7 +33,7 @@ func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encrypt
 	defer cancel() // ends the connections to KMS plugins
 	c := &codec{config: encryptionConfig}
 	var retained []string
-	err := each(restored, volumePrefix, func(kv *mvccpb.KeyValue) error {
+	err := forEachKey(restored, volumePrefix, func(kv *mvccpb.KeyValue) error {
 		pv := &corev1.PersistentVolume{}
 		if err := c.decode(ctx, volumeResource, kv, pv); err != nil || pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
 			return err

@@ -76,10 +76,10 @@ func (m *Manager) originOf(s *raftfsm.Offline) etcddb.Origin {
 	return o
 }
 
-// caughtUp tells whether the local store holds every acknowledged write. Comparing indexes would not do: a follower's
-// commit index never exceeds the end of its own log, however far behind that is.
+// caughtUp reports whether the local store holds every acknowledged write. Comparing indexes is not enough: a
+// follower's commit index never exceeds the end of its own log, however far behind that is.
 func (m *Manager) caughtUp() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // a stop waits for this call
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // short, because shutdown waits for this call
 	defer cancel()
 	return m.Sync.Current(ctx) == nil && m.Raft.ClusterID() != 0
 }

@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// TestSystemdIsToldAfterTheEnvironmentLostItsSocket: the API server's start
-// unsets NOTIFY_SOCKET; a watchdog that then falls silent has the peer killed.
+// The API server unsets NOTIFY_SOCKET when it starts. If the watchdog pings stopped then, systemd would kill the peer.
 func TestSystemdIsToldAfterTheEnvironmentLostItsSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	l, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -29,6 +28,6 @@ func TestSystemdIsToldAfterTheEnvironmentLostItsSocket(t *testing.T) {
 	b := make([]byte, 100)
 	n, err := l.Read(b)
 	if err != nil || string(b[:n]) != "WATCHDOG=1" {
-		t.Fatalf("systemd heard %q, %v", b[:n], err)
+		t.Fatalf("got the notification %q, %v, want WATCHDOG=1", b[:n], err)
 	}
 }
