@@ -46,8 +46,8 @@ func TestTable_CountsEachTestOnce(t *testing.T) {
 	for _, want := range []string{
 		"| apps | 3 | 0 | 1 | 1 | 1 | 0 |\n| storage | 4 | 1 | 0 | 1 | 0 | 2 |\n| all | 7 | 1 | 1 | 2 | 1 | 2 |\n",
 		"| there are no disks | 1 |\n",
-		"| not looked into yet | 1 |\n",
-		"| it has not run yet, or the machine was too busy to judge it | 1 |\n",
+		"| not investigated yet | 1 |\n",
+		"| the test has not run yet, or the machine was too busy for a reliable result | 1 |\n",
 		"| " + exclusionReason("[Flaky]") + " | 1 |\n",
 	} {
 		if !strings.Contains(got, want) {

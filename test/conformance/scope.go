@@ -21,27 +21,27 @@ var exclusions = []struct {
 	names *regexp.Regexp
 }{
 	{"the feature is off by default in Kubernetes", regexp.MustCompile(`\[Feature:OffByDefault\]|\[Alpha\]|\[Feature:(NodeLogQuery|StorageVersionAPI)\]|\[DRA\].* with v1beta[12] API`)},
-	{"it stops, starts or sets up a kubelet's own process, or wants its host alone for that", regexp.MustCompile(`^e2e_node/(standalone|split_disk)_test|^e2e_node/.*(\[Serial\]|without PodReadyToStartContainersCondition)`)},
-	{"it wants kubelet's port without authentication, which Tripod's nodes do not have", regexp.MustCompile(`^e2e_node/summary_test`)},
-	{"it wants an image by the digest that upstream's registry has", regexp.MustCompile(`^e2e_node/image_id_test`)},
-	{"it is for Windows nodes", regexp.MustCompile(`\[Feature:Windows`)},
-	{"it wants a cloud, or ssh to nodes that a cloud made", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
-	{"it wants the Internet", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},
-	{"it runs CockroachDB's images, which others publish", regexp.MustCompile(`working CockroachDB cluster`)},
-	{"it wants hardware, a kernel or a program beside the cluster that the test hosts lack", regexp.MustCompile(`\[Feature:(GPUDevicePlugin|SELinux\w*|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|Flexvolumes)\]`)},
-	{"it rewrites the configuration of CoreDNS' pods, of which Tripod has none", regexp.MustCompile(`DNS configMap nameserver`)},
-	{"it measures or loads a cluster for long", regexp.MustCompile(`\[Feature:(\w+ResourceUsageTracking|PodGarbageCollector|PerformanceDNS|Networking-Performance)\]`)},
-	{"upstream does not rely on it", regexp.MustCompile(`\[Flaky\]`)},
-	{"it breaks nodes", regexp.MustCompile(`\[Disruptive\]`)},
+	{"the test stops, starts or configures the kubelet process, or needs exclusive use of its host", regexp.MustCompile(`^e2e_node/(standalone|split_disk)_test|^e2e_node/.*(\[Serial\]|without PodReadyToStartContainersCondition)`)},
+	{"the test needs kubelet's unauthenticated port, which noded does not serve", regexp.MustCompile(`^e2e_node/summary_test`)},
+	{"the test needs an image with the same digest as in upstream's registry", regexp.MustCompile(`^e2e_node/image_id_test`)},
+	{"the test needs Windows nodes", regexp.MustCompile(`\[Feature:Windows`)},
+	{"the test needs a cloud provider or SSH access to cloud nodes", regexp.MustCompile(`\[Provider:|\[Feature:KubeletCredentialProviders\]`)},
+	{"the test needs Internet access", regexp.MustCompile(`\[Feature:Networking-(IPv4|IPv6|DNS)\]`)},
+	{"the test needs third-party CockroachDB images", regexp.MustCompile(`working CockroachDB cluster`)},
+	{"the test needs hardware, a kernel feature or additional software that the test hosts lack", regexp.MustCompile(`\[Feature:(GPUDevicePlugin|SELinux\w*|KubeDNSAutoscaler|KubeProxyNFAcct|KubeletInUserNamespace|Kind|Flexvolumes)\]`)},
+	{"the test reconfigures CoreDNS pods, which Tripod does not run", regexp.MustCompile(`DNS configMap nameserver`)},
+	{"the test is a long-running performance or load test", regexp.MustCompile(`\[Feature:(\w+ResourceUsageTracking|PodGarbageCollector|PerformanceDNS|Networking-Performance)\]`)},
+	{"upstream marks the test as flaky", regexp.MustCompile(`\[Flaky\]`)},
+	{"the test disrupts nodes", regexp.MustCompile(`\[Disruptive\]`)},
 	{"the test hosts' kernel has neither an NFS server nor iSCSI", regexp.MustCompile(`\[Driver: (nfs3?|iscsi)\]|\[NFS\]|PersistentVolumes NFS|DynamicProvisioner External`)},
 	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`)},
-	{wantsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
+	{needsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
 }
 
-// wantsSidecars is the exclusion reason for tests that need SIG Storage's sidecar images. images/build does not build
+// needsSidecars is the exclusion reason for tests that need SIG Storage's sidecar images. images/build does not build
 // them; the tests run if their archives are present.
 const (
-	wantsSidecars = "it wants images of CSI drivers' sidecars, which others publish"
+	needsSidecars = "the test needs third-party CSI sidecar images"
 	sidecars      = "registry.k8s.io/sig-storage/csi-"
 )
 
@@ -64,7 +64,7 @@ func nonConformanceFilter(images iter.Seq[string]) func(name string) bool {
 	lifted := ""
 	for i := range images {
 		if strings.HasPrefix(i, sidecars) {
-			lifted = wantsSidecars
+			lifted = needsSidecars
 		}
 	}
 	return func(name string) bool {

@@ -75,7 +75,7 @@ const ofDriver = "External Storage [Driver: "
 // under its name.
 func sig(name string) string {
 	if strings.HasPrefix(name, nodeTestPrefix) {
-		return "node, of e2e_node"
+		return "node (e2e_node)"
 	}
 	if rest, ok := strings.CutPrefix(name, ofDriver); ok {
 		driver, _, _ := strings.Cut(rest, "]")

@@ -26,7 +26,7 @@ type suite struct {
 	drivers []string // definitions of CSI drivers, for which upstream has tests too
 	out     string   // directory of results
 	screen  io.Writer
-	node    *nodeRunner // not nil: the tests are of e2e_node
+	node    *nodeRunner // set only for e2e_node tests
 }
 
 // list returns the names of all tests that e2e.test holds.

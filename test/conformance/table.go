@@ -101,13 +101,13 @@ func table(r record, causes map[string]string) string {
 		}
 		switch s {
 		case failed:
-			fails[cmp.Or(causes[name], "not looked into yet")]++
+			fails[cmp.Or(causes[name], "not investigated yet")]++
 		case neverRun:
-			excluded[cmp.Or(exclusionReason(name), "it has not run yet, or the machine was too busy to judge it")]++
+			excluded[cmp.Or(exclusionReason(name), "the test has not run yet, or the machine was too busy for a reliable result")]++
 		}
 	}
 	var b strings.Builder
-	b.WriteString("\n| SIG | tests | conformance | passed | failed | skip themselves | not run |\n|---|---:|---:|---:|---:|---:|---:|\n")
+	b.WriteString("\n| SIG | tests | conformance | passed | failed | skipped | not run |\n|---|---:|---:|---:|---:|---:|---:|\n")
 	line := func(name string, c *row) {
 		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d | %d | %d |\n", name, c.all, c.conformance, c.passed, c.failed, c.skipped, c.notRun)
 	}
@@ -126,8 +126,8 @@ func table(r record, causes map[string]string) string {
 			fmt.Fprintf(&b, "| %s | %d |\n", why, of[why])
 		}
 	}
-	list("failed, because", fails)
-	list("not run, because", excluded)
+	list("cause of failure", fails)
+	list("reason for not running", excluded)
 	b.WriteString("\n")
 	return b.String()
 }
