@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// internalGroup is the group of all internal users, by which the audit policy knows them.
+// internalGroup is the group of all internal users. The audit policy matches on it.
 const internalGroup = "system:tripod:internal"
 
 // internalUsers authenticates clients of this process that act under a name of their own. Impersonation would not do:

@@ -68,7 +68,7 @@ type attempt struct {
 	applied map[*unstructured.Unstructured]bool
 	next    time.Time
 	backoff time.Duration
-	// waitingFor has been the reason to wait since waitingSince.
+	// waitingFor is what the attempt has been waiting for since waitingSince.
 	waitingFor   string
 	waitingSince time.Time
 }

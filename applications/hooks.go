@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// hookRunAnnotation marks the object of a hook with the run that created it. A leader that finds its own mark knows that
-// its predecessor started the hook, even if that was not stored any more.
+// hookRunAnnotation identifies the run that created a hook's object. From it a new leader learns that its predecessor
+// started the hook, even if the predecessor stopped before it updated the record.
 const hookRunAnnotation = "tripod.dev/hook-run"
 
 // Helm's delete policies.

@@ -12,8 +12,8 @@ import (
 // ledgerFile is in the applications directory, so that it is absent when the directory is new or not mounted.
 const ledgerFile = ".told"
 
-// ledger has the stamp with which each application of a directory was last stored in the cluster. It tells a change by
-// the operator from a difference that has another cause: a restored snapshot, a new peer ID, or a replaced directory.
+// ledger maps each application in a directory to the stamp that was last stored in the cluster. It distinguishes an
+// operator's change from a difference caused by a restored snapshot, a new peer ID, or a replaced directory.
 type ledger map[string]string
 
 // readLedger returns an empty ledger if the file is missing or damaged. Then no absent file counts as removed.

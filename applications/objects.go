@@ -211,8 +211,8 @@ func (c *objectClient) prune(ctx context.Context, r *Record, ref Ref) error {
 	return nil
 }
 
-// handOver gives an object the form that another application wants. An application that is not fully applied does that
-// itself when its turn comes, after its hooks.
+// handOver applies another application's version of an object. An application that is not fully applied does that
+// itself later, after its hooks.
 func (c *objectClient) handOver(ctx context.Context, from *Record, live *unstructured.Unstructured, claims []claim) error {
 	owner := live.GetAnnotations()[Annotation]
 	i := slices.IndexFunc(claims, func(cl claim) bool {

@@ -6,7 +6,7 @@ import (
 	"github.com/tripod-cluster/tripod/supply/apt"
 )
 
-// releaseState is what the cluster remembers of an application's lifecycle, as Helm does of a release.
+// releaseState is the stored lifecycle state of an application, like that of a Helm release.
 type releaseState struct {
 	// Deployed is the last revision whose operation succeeded. It is nil before the first, and once a deletion prunes.
 	Deployed *revision `json:"deployed,omitempty"`
@@ -22,7 +22,8 @@ type revision struct {
 	Rendering Rendering `json:"rendering"`
 }
 
-// operationType is also the second half of the names of its hook events.
+// operationType is the kind of an operation. Its value is the suffix of its hook events, such as "install" in
+// "pre-install".
 type operationType string
 
 const (
@@ -34,7 +35,7 @@ const (
 	opReapply operationType = "reapply"
 )
 
-// phase is a step of an operation. The names of the two hook phases are the first half of the names of hook events.
+// phase is a step of an operation. The values of the two hook phases are the prefixes of hook events.
 type phase string
 
 const (
@@ -47,10 +48,10 @@ const (
 
 // operation is the progress of one change of an application.
 type operation struct {
-	// ID tells this attempt's hook objects from those of earlier attempts.
+	// ID distinguishes this attempt's hook objects from those of earlier attempts.
 	ID    string        `json:"id"`
 	Type  operationType `json:"type"`
-	Stamp string        `json:"stamp"` // of the record that asked for it
+	Stamp string        `json:"stamp"` // the record's Stamp that triggered the operation
 	revision
 	Phase phase `json:"phase"`
 	// Hooks are the hooks of this phase that were started and are not cleaned up yet.

@@ -138,7 +138,7 @@ func (r *reconciler) objects(op *operation) []*unstructured.Unstructured {
 	return r.chart.objects(op.Rendering)
 }
 
-// prepare checks that the operation overwrites nothing of others, and then creates what the first hooks need.
+// prepare checks that the operation overwrites no unmanaged object, and then creates what the first hooks need.
 func (r *reconciler) prepare(ctx context.Context, op *operation) error {
 	if op.Type == opDelete {
 		return nil
@@ -199,7 +199,7 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 			errs = append(errs, fmt.Errorf("%s: %w", refOf(o), err))
 		}
 	}
-	if len(errs) > 0 { // The old objects may be all that works.
+	if len(errs) > 0 { // Keep the old objects, which may be the only working ones.
 		return errors.Join(errs...)
 	}
 	obsolete := r.obsolete(op, current)

@@ -28,7 +28,7 @@ type Status struct {
 	Name    string   `json:"name"`
 	State   string   `json:"state"`
 	Objects int      `json:"objects"`
-	Peers   []string `json:"peers"` // in whose directories it is
+	Peers   []string `json:"peers"` // the peers whose directories contain the application
 	Problem string   `json:"problem,omitempty"`
 	// Version is the version of its package, if that is known.
 	Version string `json:"version,omitempty"`

@@ -11,9 +11,9 @@ import (
 type sideClients struct {
 	// heartbeat renews the Lease and reports the Node's status. Its callers pace themselves.
 	heartbeat kubernetes.Interface
-	// tokenReviews is driven by anybody who can reach the node's API port.
+	// tokenReviews sends TokenReviews, which any client of the node's API port can trigger.
 	tokenReviews kubernetes.Interface
-	// accessReviews is driven by authenticated callers of that port.
+	// accessReviews sends SubjectAccessReviews, which only authenticated clients can trigger.
 	accessReviews kubernetes.Interface
 }
 

@@ -7,7 +7,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 )
 
-// connectNetwork adds the pod network's calls to the node agent and the policies, which are created after it.
+// connectNetwork sets the pod network's callbacks into the node agent and the policy enforcer, which are created after
+// the network.
 func (d *daemon) connectNetwork(c network.Config) network.Config {
 	c.RuntimeInfo = func(ctx context.Context) (map[string]string, error) {
 		status, err := d.agent.Pods().Runtime().Status(ctx, true)

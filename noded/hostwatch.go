@@ -21,8 +21,8 @@ const (
 	confirmations = 3
 )
 
-// restartOnChange calls changed every period, and ends with errRestart once it has returned the same description of a
-// change often enough in a row. changed returns "" while there is none.
+// restartOnChange calls changed every period, and returns errRestart once enough consecutive calls have described the
+// same change. changed returns "" while nothing has changed.
 func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what string, changed func() string) error {
 	t := time.NewTicker(period)
 	defer t.Stop()
@@ -49,8 +49,8 @@ func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what
 	}
 }
 
-// followFirstAddress ends with errRestart when the address that noded detected is no longer the host's address towards
-// the API peers. The restart updates the Node, the serving certificate, the routes and the Service rules.
+// followFirstAddress returns errRestart when the detected primary IP is no longer the address from which the host
+// reaches the API peers. The restart updates the Node, the serving certificate, the routes and the Service rules.
 func (d *daemon) followFirstAddress(ctx context.Context) error {
 	own, _ := interfaceAddresses(d.ip, networks.FamilyOf(d.ip)) // Without the list, the address counts as an ordinary one.
 	single := slices.Contains(own, netip.PrefixFrom(d.ip, d.ip.BitLen()))
@@ -107,8 +107,8 @@ func replacementAddress(c config.Config, current netip.Addr, single bool, peers 
 	return next
 }
 
-// followCapacity ends with errRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
-// the cgroups and the Node's status all go by what was measured at the start.
+// followCapacity returns errRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
+// the cgroups and the Node's status all use the capacity measured at startup.
 func (d *daemon) followCapacity(ctx context.Context) error {
 	return d.restartOnChange(ctx, capacityCheckEvery, "this host's capacity", d.agent.CapacityChange)
 }

@@ -97,7 +97,7 @@ func TestAskNetworks_ForbiddenMeansUntoldOnlyUnderTheFirstRelease(t *testing.T) 
 	for build, want := range map[int]bool{362: true, 900: false} {
 		_, err := bootstrap.AskNetworks(t.Context(), forbiddingPeer(t, build).CoreV1().RESTClient())
 		if err == nil || errors.Is(err, bootstrap.ErrNetworksUnsupported) != want {
-			t.Errorf("build %d: got %v, want ErrUntold: %v", build, err, want)
+			t.Errorf("build %d: got %v, want ErrNetworksUnsupported: %v", build, err, want)
 		}
 	}
 }

@@ -6,15 +6,16 @@ import (
 	"strconv"
 )
 
-// revisionWatch notices that the cluster's revision has gone back. That happens when the peers give up a restored or
-// recovered cluster, whose revision was raised, for the original one. A watch from a revision in the future gets
-// neither events nor an error, so every informer would keep the abandoned cluster's state.
+// revisionWatch detects a rollback of the cluster's revision. That happens when the peers return to the original
+// cluster from a restored or recovered one, whose revision was raised. A watch from a future revision gets neither
+// events nor an error, so every informer would keep the abandoned cluster's state.
 type revisionWatch struct {
-	highest uint64 // seen before the last Lease renewal ended
+	highest uint64 // the highest revision seen up to the last Lease renewal
 }
 
-// wentBack takes the resource version of a Lease that was just written, and those that the informers have reached.
-// The informers may legitimately be ahead of this write, so theirs count from the next one on.
+// wentBack reports whether the revision has decreased. written is the resource version of the Lease that was just
+// renewed, and watched are those of the informers. The informers may legitimately be ahead of this write, so their
+// versions are compared only with later writes.
 func (w *revisionWatch) wentBack(written string, watched ...string) bool {
 	revision, err := strconv.ParseUint(written, 10, 64)
 	if err != nil {
@@ -39,7 +40,7 @@ func (d *daemon) leaseRenewed(resourceVersion string) {
 	}
 }
 
-// followRevision ends with errRestart when the cluster's revision has gone back.
+// followRevision returns errRestart when the cluster's revision has decreased.
 func (d *daemon) followRevision(ctx context.Context) error {
 	var watch revisionWatch
 	for {

@@ -11,9 +11,9 @@ import (
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
 
-// nominationStatus tracks status.nominatedNodeName of a pending pod. The scheduler's
-// memory decides where a pod is nominated; the status follows it with a delay, so a
-// watch event that shows one of the scheduler's own writes must not be taken for news.
+// nominationStatus tracks status.nominatedNodeName of a pending pod. The scheduler's in-memory nomination is
+// authoritative and the status lags behind it, so a watch event for one of the scheduler's own writes must not be
+// mistaken for an external change.
 type nominationStatus struct {
 	writing sync.Mutex // held during a status write, so that the latest decision is written last
 
@@ -56,24 +56,24 @@ func (s *Scheduler) syncNomination(e *pending, old *corev1.Pod) {
 	s.setNomination(e.pod, node)
 }
 
-// setNomination reserves room for the pod on the node, or nowhere if node is empty, and
-// wakes the pods that can use the room it had reserved before. The caller holds the lock.
+// setNomination reserves resources for the pod on the node, or clears the reservation if node is empty. It requeues the
+// pods that can use the previously reserved resources. The caller holds the lock.
 func (s *Scheduler) setNomination(p *cluster.Pod, node string) {
 	before := s.cluster.NominatedOn(p.UID)
 	s.cluster.Nominate(p, node)
 	if before != node {
-		s.releaseRoom(before)
+		s.releaseReservation(before)
 	}
 }
 
-// releaseRoom wakes the pods that were refused because of a nomination on the node.
-func (s *Scheduler) releaseRoom(node string) {
+// releaseReservation requeues the pods that were rejected because of a nomination on the node.
+func (s *Scheduler) releaseReservation(node string) {
 	if n := s.cluster.Get(node); n != nil {
 		s.tell(plugin.Change{Kind: plugin.PodRemoved, Node: n})
 	}
 }
 
-// wakeNominated has the pods that are nominated on the node scheduled again.
+// wakeNominated requeues the pods that are nominated on the node.
 func (s *Scheduler) wakeNominated(n *cluster.Node) {
 	for _, p := range n.Nominated {
 		if e := s.queue.byUID[p.UID]; e != nil && e.at == waiting {
@@ -99,7 +99,7 @@ func (s *Scheduler) promise(p *cluster.Pod, n *cluster.Node) (cleared []*pending
 	}
 	s.setNomination(p, n.Name)
 	if len(cleared) > 0 {
-		s.releaseRoom(n.Name) // they may have reserved more than the pod takes
+		s.releaseReservation(n.Name) // they may have reserved more than the pod takes
 	}
 	return cleared
 }

@@ -108,7 +108,7 @@ func (p *placer) take(ctx context.Context, e *pending, prof *engine.Profile, n *
 	p.cluster.Assume(pod, node)
 	p.queue.placed(e, time.Now())
 	if nominated != node {
-		p.releaseRoom(nominated)
+		p.releaseReservation(nominated)
 	}
 	act := action{then: func() { p.bind(ctx, e, pod, node, held) }}
 	if len(held) > 0 {

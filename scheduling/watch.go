@@ -286,7 +286,7 @@ func (s *Scheduler) forgetPending(p *corev1.Pod) {
 	if name := s.cluster.NominatedOn(p.UID); name != "" {
 		s.cluster.Nominate(&cluster.Pod{Pod: p}, "")
 		if p.Spec.NodeName != name { // it will not come: the room is free for others
-			s.releaseRoom(name)
+			s.releaseReservation(name)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (c *Catalog) match(name string) (found []Item) {
 	return found
 }
 
-// find returns the items that an operator means by names. It fails if a name matches nothing.
+// find returns the items that match the names given by an operator. It fails if a name matches nothing.
 func (c *Catalog) find(names []string) (all []Item, err error) {
 	for _, name := range names {
 		found := c.match(name)

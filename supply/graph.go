@@ -15,7 +15,7 @@ func (i Item) subject() digest.Digest {
 	if i.Subject != "" || i.IsPackage() {
 		return i.Subject
 	}
-	if !strings.Contains(i.Name, ":sha256-") { // spares most names the parser
+	if !strings.Contains(i.Name, ":sha256-") { // avoids parsing most names
 		return ""
 	}
 	d := oci.TagSubject(oci.Tag(i.Name))

@@ -9,10 +9,11 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// Needs says who needs what: an image by its oci.Name or by a digest alone, a package as NAME_VERSION.
+// Needs maps each image or package in use to one of its users. An image's key is its oci.Name or a bare digest, and a
+// package's key is NAME_VERSION.
 type Needs map[string]string
 
-// Image notes that someone names an image, as a pod's spec or status does. Text that is no image reference is ignored.
+// Image records a use of an image, such as in a pod's spec or status. Invalid image references are ignored.
 func (n Needs) Image(image, who string) {
 	if _, rest, ok := strings.Cut(image, "://"); ok { // a runtime's image ID, or a URL such as oci://
 		image = rest
@@ -38,10 +39,10 @@ func (n Needs) Image(image, who string) {
 	}
 }
 
-// Package notes that someone has a package, or may go back to it.
+// Package records that a package version is installed or is needed for a rollback.
 func (n Needs) Package(name, version, who string) { n[name+"_"+version] = who }
 
-// anyVersion cannot be a Debian version.
+// anyVersion stands for every version of a package. It is not a valid Debian version.
 const anyVersion = "*"
 
 // Application notes that an application is installed. If its version is not known (""), every version of its package is needed.
@@ -49,8 +50,8 @@ func (n Needs) Application(name, version string) {
 	n.Package(name, cmp.Or(version, anyVersion), "application "+name)
 }
 
-// of returns one of those who need the item directly, or "".
-func (n Needs) of(i Item) string {
+// userOf returns one direct user of the item, or "".
+func (n Needs) userOf(i Item) string {
 	if name, version, _ := i.Package(); i.IsPackage() {
 		if i.IsApplication() {
 			return cmp.Or(n[name+"_"+version], n[name+"_"+anyVersion])
@@ -67,16 +68,16 @@ func (n Needs) of(i Item) string {
 	return who
 }
 
-// keptByOperator is who needs a pinned item.
+// keptByOperator is reported as the user of a pinned item.
 const keptByOperator = "`controld supply keep`"
 
-// neededBy returns the items that must not be removed, each with one of those who need it.
+// neededBy returns the items that must not be removed, each with one of its users.
 func (c *Catalog) neededBy(g graph, needs Needs) map[string]string {
 	needed := map[string]string{}
 	for name, i := range c.Items {
 		if i.Kept {
 			needed[name] = keptByOperator
-		} else if who := needs.of(i); who != "" {
+		} else if who := needs.userOf(i); who != "" {
 			needed[name] = who
 		}
 	}

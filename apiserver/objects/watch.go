@@ -84,9 +84,9 @@ func (r *Resource) register(ctx context.Context, w *watcher, rev int64, o storag
 	return nil
 }
 
-// checkExists fails if the cluster has not reached a revision. The client then got it from a history that the cluster has
-// given up, as with `controld follow`, and its watch would stay silent. Upstream lets such a watch wait; 410 makes every
-// kind of client list again. A peer without a quorum cannot tell, and lets the watch wait.
+// checkExists fails if the cluster has not reached a revision. Such a revision comes from a history that the cluster
+// has abandoned, as with `controld follow`, and the watch would receive no events. Upstream lets such a watch wait;
+// status 410 makes every client relist. A peer without a quorum cannot check, and lets the watch wait.
 func (r *Resource) checkExists(ctx context.Context, rev int64) error {
 	if rev <= r.c.Store.Revision() {
 		return nil

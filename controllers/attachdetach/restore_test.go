@@ -33,7 +33,8 @@ func podOn(node string) *corev1.Pod {
 	}
 }
 
-// startCluster begins with the volume attached to node a for a pod there, as a snapshot has it if restored is set.
+// startCluster starts with the volume attached to node a for a pod there. If restored is set, the nodes are marked as
+// restored from a snapshot.
 func startCluster(t *testing.T, restored bool) testCluster {
 	objects := []apiruntime.Object{
 		podOn("a"),
@@ -83,7 +84,7 @@ func (c testCluster) report(node string, inUse ...corev1.UniqueVolumeName) {
 	c.changeNode(node, func(n *corev1.Node) { n.Status.VolumesInUse = inUse })
 }
 
-// state plays the driver's attacher, and returns the nodes with an attachment and those that may mount the volume.
+// state simulates the CSI attacher, and returns the nodes with an attachment and those that may mount the volume.
 func (c testCluster) state() string {
 	ctx := c.t.Context()
 	attachments, err := c.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
@@ -142,7 +143,7 @@ func TestRestore_VolumeMovedAfterTheSnapshot(t *testing.T) {
 	c.expect("attached [a], may mount [a]")
 }
 
-// Released node agents also report a volume that they only wait for.
+// Earlier releases of noded also report a volume as in use while they are still waiting for it.
 func TestRestore_BothNodesReportTheVolume(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, true)

@@ -39,9 +39,10 @@ func (c *controller) explainNoSpace(a claimState) string {
 
 // podDemand is what a pod needs from one pool.
 type podDemand struct {
-	claims []string // that have no volume yet
+	claims []string // the pod's PVCs that have no volume yet
 	bytes  int64    // their total size
-	// node has the volume of the pod's claim pinnedBy, so the pod can run nowhere else; "": no such claim.
+	// node is the only node on which the pod can run, because it holds the volume of the PVC pinnedBy. It is empty if
+	// no PVC pins the pod.
 	node, pinnedBy string
 }
 
@@ -76,7 +77,7 @@ func (c *controller) explainNoSpaceForPod(pod *corev1.Pod, a claimState, rooms [
 		return err != nil || !matches
 	})
 	if len(usable) == 0 || pickNode(d.bytes, usable) != "" {
-		return "" // the scheduler names the obstacle
+		return "" // the scheduler reports the reason
 	}
 	if d.node != "" {
 		lack := "has just refused it"

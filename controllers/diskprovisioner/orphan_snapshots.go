@@ -122,7 +122,7 @@ func (c *controller) knownSnapshots(ctx context.Context, node string) (known map
 			continue
 		}
 		known[s.Status.SnapshotHandle], known[s.Spec.Source.SnapshotHandle] = true, true
-		if !strings.HasPrefix(s.Status.Error.Message, abandoned) {
+		if !strings.HasPrefix(s.Status.Error.Message, abandonedPrefix) {
 			known["snapshot-"+string(s.Spec.VolumeSnapshotRef.UID)] = true
 		}
 		if s.Labels[foundKey] == node {

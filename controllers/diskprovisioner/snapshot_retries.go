@@ -13,8 +13,8 @@ const (
 	retryWindow = 10 * time.Minute
 	// retryInterval is the pause between those attempts.
 	retryInterval = 10 * time.Second
-	// abandoned starts the error of a snapshot that is not tried again.
-	abandoned = "the snapshot was not taken in time and is not retried; delete the VolumeSnapshot and create a new one: "
+	// abandonedPrefix begins the error message of a snapshot that is no longer retried.
+	abandonedPrefix = "the snapshot was not taken in time and is not retried; delete the VolumeSnapshot and create a new one: "
 )
 
 // snapshotRefusals remembers when nodes last refused snapshots, by the name of the VolumeSnapshotContent.
@@ -52,11 +52,11 @@ func (c *controller) holdRefused(ctx context.Context, s *snapshotContent) (wait 
 	if _, underWay := s.Annotations[beingCreated]; underWay || s.Status.Error.Message == "" {
 		return 0, false, nil
 	}
-	if strings.HasPrefix(s.Status.Error.Message, abandoned) {
+	if strings.HasPrefix(s.Status.Error.Message, abandonedPrefix) {
 		return 0, true, nil
 	}
 	if created := s.CreationTimestamp; !created.IsZero() && c.elapsed.Lasted(created.Time) >= retryWindow {
-		return 0, true, c.markSnapshotFailed(ctx, s, abandoned+s.Status.Error.Message)
+		return 0, true, c.markSnapshotFailed(ctx, s, abandonedPrefix+s.Status.Error.Message)
 	}
 	if at, ok := c.refusals.get(s.Name); ok {
 		wait = retryInterval - c.clock.Since(at)

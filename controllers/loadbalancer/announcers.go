@@ -25,7 +25,7 @@ type nodeState struct {
 	report *pool.NodeReport
 }
 
-// nodeStates keeps the parsed reports between reconciliations, by the cache's object.
+// nodeStates caches the parsed reports between reconciliations, keyed by the informer's Node object.
 type nodeStates struct {
 	reports map[*corev1.Node]*pool.NodeReport
 }
@@ -70,7 +70,7 @@ func (c *controller) endpointNodes(s *corev1.Service) map[string]bool {
 		return nil
 	}
 	on := map[string]bool{}
-	all, _ := c.slices.EndpointSlices(s.Namespace).List(labels.SelectorFromSet(labels.Set{discoveryv1.LabelServiceName: s.Name})) // a cache has no errors
+	all, _ := c.slices.EndpointSlices(s.Namespace).List(labels.SelectorFromSet(labels.Set{discoveryv1.LabelServiceName: s.Name})) // listing a cache cannot fail
 	for _, slice := range all {
 		for _, e := range slice.Endpoints {
 			if e.NodeName != nil && (ptr.Deref(e.Conditions.Ready, true) || ptr.Deref(e.Conditions.Serving, ptr.Deref(e.Conditions.Terminating, false))) {
@@ -98,7 +98,7 @@ func readPeers(objects []any) (out []bgpPeer) {
 		}
 		u, ok := o.(*unstructured.Unstructured)
 		if !ok || apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &doc) != nil {
-			continue // the API checks its form
+			continue // the API server validates the schema
 		}
 		nodes, err := metav1.LabelSelectorAsSelector(&doc.Spec.NodeSelector)
 		if err != nil {
@@ -109,8 +109,8 @@ func readPeers(objects []any) (out []bgpPeer) {
 	return out
 }
 
-// announcers is what decides whether any node can announce an address. The nodes choose among themselves, so when none is
-// chosen, only the controller is left to report it.
+// announcers holds the state that determines whether any node can announce an address. The nodes elect the announcer
+// themselves, so only the controller can report that none was elected.
 type announcers struct {
 	nodes []nodeState
 	pools []*addressPool
@@ -133,7 +133,7 @@ func (x announcers) explain(given []pool.Allocation, endpoints map[string]bool) 
 	return strings.Join(out, "; ")
 }
 
-// requirement is a condition that an announcing node must meet, and what to say if no node does.
+// requirement is a condition that an announcing node must meet, with the message to report if no node does.
 type requirement struct {
 	met       func(nodeState) bool
 	otherwise string

@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// sharingCondition records, in its message, the terms with which a Service that may share its address got it. It shows
-	// which of two conflicting Services was edited. It is in the status because a Service's owner cannot write that.
+	// sharingCondition is the condition whose message records the sharing terms under which a Service got its address.
+	// It shows which of two conflicting Services was edited. It is in the status because a Service's owner cannot write
+	// that.
 	sharingCondition = pool.Group + "/AddressSharing"
-	// displacedKey is the annotation with the shared addresses that a Service returns to. The owner may change it: it
-	// gives no more than asking for an address does.
+	// displacedKey is the annotation that lists the shared addresses that a Service lost and may get back. The owner
+	// may edit it, because that grants no more than requesting an address does.
 	displacedKey = pool.Group + "/displaced-from"
 )
 
@@ -34,7 +35,7 @@ func (s *service) terms() string {
 	return fmt.Sprintf("granted for the share key, ports and traffic policy with digest %x", sum[:16])
 }
 
-// editRank orders the Services that have one address: those known to be unchanged keep it first, edited ones last.
+// editRank ranks the Services that share an address for keeping it: unchanged Services first, and edited ones last.
 func (s *service) editRank() int {
 	switch {
 	case s.granted == "":

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// silentRetries is how often in a row a Silent error is taken for a passing race.
+// silentRetries is how many consecutive Silent errors are treated as a transient race.
 const silentRetries = 5
 
 // keyFailures remembers the error of each key whose latest reconcile failed. The zero value is ready for use.

@@ -83,7 +83,8 @@ func sameAs(o applications.ChartObject) func(applications.ChartObject) bool {
 	}
 }
 
-// mergeRenderings lists once what both renderings have, and marks the rest. It keeps the order of each.
+// mergeRenderings merges the install and upgrade renderings, preserving the order of each. Common objects appear once,
+// and the others are marked with their rendering.
 func mergeRenderings(install, upgrade []applications.ChartObject) (merged []applications.ChartObject) {
 	add := func(only applications.Rendering, objects ...applications.ChartObject) {
 		for _, o := range objects {

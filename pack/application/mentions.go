@@ -64,8 +64,8 @@ func namesImage(key string) bool {
 	return strings.HasSuffix(strings.TrimSuffix(strings.ToLower(key), ":"), "image") || key == "imageName"
 }
 
-// looksLikeImage tells a reference from a word, a host:port and a path, all of which are valid references too. It asks
-// for a path and a version, or for one of them under a key such as "image".
+// looksLikeImage distinguishes an image reference from a word, a host:port or a path, which all parse as references
+// too. It requires a path and a version, or one of them under a key such as "image".
 func looksLikeImage(key, word string) bool {
 	named, err := reference.ParseNormalizedNamed(word)
 	if err != nil {

@@ -23,10 +23,10 @@ type spoolFile struct {
 	dir   string
 	file  *os.File
 	size  int64
-	err   error // of the write that failed
+	err   error // the error of the failed write
 }
 
-// newSpoolFile creates one in TMPDIR, or in /var/tmp because /tmp may be in memory.
+// newSpoolFile creates a spoolFile in TMPDIR, or else in /var/tmp because /tmp may be in memory.
 func (o *Opened) newSpoolFile() (*spoolFile, error) {
 	dir := cmp.Or(os.Getenv("TMPDIR"), "/var/tmp")
 	f, err := os.CreateTemp(dir, "tripod-")
@@ -62,7 +62,7 @@ func (s *spoolFile) Write(p []byte) (n int, err error) {
 	return n, s.err
 }
 
-// Spool keeps what r gives in a temporary file without a name, within Reserve and Limit.
+// Spool copies r to an unnamed temporary file, subject to Reserve and Limit.
 func (o *Opened) Spool(r io.Reader) (File, error) {
 	s, err := o.newSpoolFile()
 	if err != nil {

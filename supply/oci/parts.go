@@ -16,8 +16,9 @@ const (
 	maxManifestBytes = 32 << 20
 )
 
-// Parts are all that the image of a manifest consists of, with their sizes. An index may lack platforms, as archives of
-// one leave it, but not all. Each manifest is read once, and an image past the limits above is refused.
+// Parts returns the digests and sizes of all blobs of an image. An index may lack some platforms, as in a
+// single-platform archive, but not all of them. Each manifest is read once, and an image that exceeds the limits above
+// is rejected.
 func Parts(from Blobs, root digest.Digest) (map[digest.Digest]int64, error) {
 	w := walker{from: from, parts: map[digest.Digest]int64{}, visited: map[digest.Digest]error{}}
 	return w.parts, w.visit(root, maxDepth)

@@ -19,8 +19,8 @@ func serveLogs(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	}
 }
 
-// watchForCut wraps a connection that was dialed for a request of serveLogs.
-func watchForCut(ctx context.Context, conn net.Conn) net.Conn {
+// detectTruncation wraps a connection that was dialed for serveLogs, to detect an incomplete response.
+func detectTruncation(ctx context.Context, conn net.Conn) net.Conn {
 	if cut, ok := ctx.Value(cutKey{}).(*atomic.Bool); ok {
 		return &logConn{Conn: conn, cut: cut}
 	}

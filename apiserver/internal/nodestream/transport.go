@@ -80,7 +80,7 @@ func adapt(rt http.RoundTripper, files Files) error {
 		if err != nil {
 			return nil, err
 		}
-		return watchForCut(ctx, conn), nil
+		return detectTruncation(ctx, conn), nil
 	}
 	return nil
 }
