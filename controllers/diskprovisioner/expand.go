@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -91,7 +93,9 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		VolumeCapability: capability(v.Spec.VolumeMode, v.Spec.CSI.FSType, v.Spec.MountOptions),
 	}, response)
 	if err != nil {
-		c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", errorMessage(err))
+		if status.Code(err) != codes.Aborted { // Aborted means that the expansion is in progress
+			c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", errorMessage(err))
+		}
 		if !isRefusal(err) {
 			return 0, runtime.Silent(fmt.Errorf("volume %s: %w", v.Name, err))
 		}

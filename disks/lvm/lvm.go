@@ -531,40 +531,6 @@ func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 	return nil
 }
 
-// Grow expands a volume.
-func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.Volume, error) {
-	unlock, err := p.locks.Take(ctx, "expanded", "", volumePrefix+name)
-	if err != nil {
-		return disks.Volume{}, err
-	}
-	defer unlock()
-	p.spaceMu.Lock()
-	defer p.spaceMu.Unlock()
-	s, err := p.readState(ctx)
-	if err != nil {
-		return disks.Volume{}, err
-	}
-	v, ok := s.find(volumePrefix + name)
-	if !ok || v.incomplete {
-		return disks.Volume{}, disks.Errorf(disks.NotFound, "pool %s has no volume %s", p.cfg.Name, name)
-	}
-	if limit > 0 && v.size > limit {
-		return v.toVolume(), disks.Errorf(disks.OutOfRange, "volume %s has %s, and volumes do not shrink", name, disks.Bytes(v.size))
-	}
-	if v.size >= size {
-		return v.toVolume(), nil
-	}
-	want, err := disks.Fit(size, limit, 0, s.extentSize)
-	if err != nil || want%s.extentSize != 0 {
-		return v.toVolume(), errors.Join(err, disks.Errorf(disks.OutOfRange, "volumes of pool %s are multiples of %s", p.cfg.Name, disks.Bytes(s.extentSize)))
-	}
-	if want-v.size > s.free {
-		return v.toVolume(), disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(want-v.size))
-	}
-	v.size = want
-	return v.toVolume(), p.extend(ctx, v)
-}
-
 // Snapshots lists the pool's snapshots.
 func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
 	s, err := p.readState(context.Background())

@@ -114,6 +114,9 @@ func (r *fakeLVM) run(_ context.Context, args ...string) (string, error) {
 		r.tags = slices.DeleteFunc(r.tags, func(t string) bool { return t == value("--deltag") })
 		return "  Volume group \"tripodtest\" successfully changed\n", nil
 	case "lvs":
+		if value("-o") == "seg_pe_ranges" {
+			return "  /dev/loop0:131-131\n", nil
+		}
 		return row("lv", r.lvs)
 	case "lvcreate":
 		v := map[string]string{"lv_name": value("-n"), "lv_time": time.Now().Format("2006-01-02 15:04:05 -0700"), "pool_lv": value("--thinpool"), "lv_attr": "Vwi-a-tz--"}
@@ -156,6 +159,10 @@ func (r *fakeLVM) run(_ context.Context, args ...string) (string, error) {
 		}
 		return fmt.Sprintf("  Logical volume %q created.\n", v["lv_name"]), errors.Join(f.Truncate(parseBytes(v["lv_size"])), f.Close())
 	case "lvchange", "lvextend", "lvremove":
+		namesExtents := strings.HasPrefix(last, "/dev/loop0:")
+		if namesExtents {
+			last = args[len(args)-2]
+		}
 		i := find(last)
 		if i < 0 {
 			return failed(5, "Failed to find logical volume %q", last)
@@ -173,7 +180,14 @@ func (r *fakeLVM) run(_ context.Context, args ...string) (string, error) {
 				r.free -= n - parseBytes(v["lv_size"])
 			}
 			v["lv_size"] = strconv.FormatInt(n, 10)
-			return "", os.Truncate(filepath.Join(r.dir, v["lv_name"]), n)
+			f, err := r.open(v["lv_name"])
+			if err != nil {
+				return "", err
+			}
+			if v["pool_lv"] == "" && !namesExtents { // Arbitrary free extents hold old data.
+				_, err = f.WriteAt([]byte("x"), n-1)
+			}
+			return "", errors.Join(err, f.Truncate(n), f.Close())
 		case "lvremove":
 			if v["pool_lv"] == "" {
 				r.free += parseBytes(v["lv_size"])
