@@ -82,8 +82,9 @@ command again to resume an unfinished upgrade.`,
 	c.AddCommand(upgradeStatusCommand())
 	for _, sub := range []*cobra.Command{
 		{
-			Use:   "back",
-			Short: "Roll back the last upgrade",
+			Use:     "back",
+			Aliases: []string{"rollback"},
+			Short:   "Roll back the last upgrade",
 			Long: `Reinstall the package versions that the hosts had before the last upgrade,
 starting with the host that was upgraded last.`,
 			Example: "  controld upgrade back",
@@ -236,6 +237,8 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 	why := "\n- " + strings.Join(p.Stopped, "\n- ")
 	switch {
 	case p.Runs():
+	case p.StoppedByRestore():
+		return codeError{fmt.Errorf("%w:%s\nA restore does not change installed packages, so hosts may already have the new version", errStopped, why), exitDegraded}
 	case p.Stopped != nil && p.Stage == upgrade.Preflight:
 		return codeError{fmt.Errorf("the preflight check failed, and nothing has been changed:%s", why), exitDegraded}
 	case p.Stopped != nil:

@@ -1,18 +1,23 @@
 package main
 
 import (
+	"errors"
+	"io"
 	"strings"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 )
 
-func TestOutcome_CancelledUpgradeDoesNotClaimTheVersion(t *testing.T) {
-	for name, hosts := range map[string]int{"before the first host": 0, "during the last host": 1} {
-		p := upgrade.Plan{Stage: upgrade.Done, Hosts: make([]upgrade.Host, hosts), Notes: []string{upgrade.CancelledNote}}
-		var out strings.Builder
-		if err := printOutcome(&out, p); err != nil || strings.Contains(out.String(), "the hosts have") || !strings.Contains(out.String(), "cancelled") {
-			t.Errorf("%s: got %q, %v, want only the note that it was cancelled", name, out.String(), err)
+func TestPrintOutcome_CallsHostsUnchangedOnlyWithoutRestore(t *testing.T) {
+	for reason, want := range map[string]bool{
+		"the disk is full": true,
+		"the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`": false,
+	} {
+		err := printOutcome(io.Discard, upgrade.Plan{ID: "1", Stage: upgrade.Snapshot, Stopped: []string{reason}})
+		var exit codeError
+		if !errors.As(err, &exit) || exit.code != exitDegraded || strings.Contains(err.Error(), "unchanged") != want {
+			t.Errorf("%s: got %v; want exit code 2, and the word \"unchanged\": %t", reason, err, want)
 		}
 	}
 }

@@ -99,11 +99,17 @@ func (p Plan) Open() bool {
 // Runs reports whether the plan is open and not stopped.
 func (p Plan) Runs() bool { return p.Open() && p.Stopped == nil }
 
+const restoredReason = "the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`"
+
+// StoppedByRestore reports whether a restore or recovery stopped the plan. The plan then lacks the steps that were
+// taken after its state was saved.
+func (p Plan) StoppedByRestore() bool { return slices.Contains(p.Stopped, restoredReason) }
+
 // stopIfRestored stops a running plan that belongs to another cluster ID. A restored cluster must not resume an upgrade
 // from its snapshot without an operator.
 func (p Plan) stopIfRestored(cluster uint64) Plan {
 	if p.Runs() && p.Cluster != cluster {
-		p.Then, p.Stopped = "", []string{"the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`"}
+		p.Then, p.Stopped = "", []string{restoredReason}
 	}
 	return p
 }
@@ -371,7 +377,9 @@ var errNoUpgrade = errors.New("no upgrade is under way")
 func Command(p Plan, command string) (Plan, error) {
 	switch {
 	case command == "back" && (p.ID == "" || p.Check || p.Back && !p.Open() || p.Stage == Preflight && !p.Open()):
-		return p, errors.New("there is no upgrade to go back from")
+		return p, errors.New("there is no upgrade to roll back")
+	case command == "back" && p.StoppedByRestore() && p.Stage == Snapshot:
+		return p, errors.New("cannot roll back: the restored snapshot does not record which hosts were upgraded: run `controld upgrade cancel`, and downgrade the hosts with apt if needed")
 	case command == "back" && p.OneWay != "" && p.Stage != Preflight && p.Stage != Snapshot:
 		return p, errors.New(p.OneWay)
 	case command == "back" && !p.Back && p.Runs():

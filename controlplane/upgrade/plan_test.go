@@ -175,6 +175,17 @@ func TestPlan_StopsAfterRestore(t *testing.T) {
 	}
 }
 
+func TestRollback_RefusedAfterRestoreOfPreUpgradeSnapshot(t *testing.T) {
+	p := mustPlan(t, Request{})
+	p.Stage, p.Cluster = Snapshot, 1
+	if _, err := Command(p.stopIfRestored(1), "back"); err != nil {
+		t.Errorf("without a restore: got %v, want no error", err)
+	}
+	if _, err := Command(p.stopIfRestored(2), "back"); err == nil || !strings.Contains(err.Error(), "does not record which hosts") {
+		t.Errorf("after a restore: got %v, want a refusal because the upgraded hosts are unknown", err)
+	}
+}
+
 func TestRollback_IgnoresSkippedNode(t *testing.T) {
 	s := newFakeHosts()
 	p := s.finish(mustPlan(t, Request{Drain: true}), "node d")

@@ -17,7 +17,7 @@ const nextSuffix = "+next"
 const upgradeLimitPerHost = 5 * time.Minute
 
 // nothingToRollBack is part of the error of `controld upgrade back` after a rollback has finished.
-const nothingToRollBack = "there is no upgrade to go back from"
+const nothingToRollBack = "there is no upgrade to roll back"
 
 // upgrade upgrades the cluster. The bundle is added each time, because a restore may have rolled the supply back.
 func (r *Runner) upgrade(ctx context.Context, _ schedule.Step) error {
