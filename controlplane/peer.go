@@ -219,6 +219,10 @@ const handOverFor = 2 * time.Second
 
 // fatal exits at once, because a stuck component may prevent a clean shutdown. systemd restarts the process.
 func (p *Peer) fatal(err error) {
-	p.log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
+	if errors.Is(err, raftfsm.ErrReplaced) {
+		p.log.Warn("restarting to join the restored cluster", "error", err)
+	} else {
+		p.log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
+	}
 	os.Exit(1)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-func TestConnection_JudgesANodeByItsTunnelAddress(t *testing.T) {
+func TestConnection_UsesTunnelAddressOfNode(t *testing.T) {
 	client := fake.NewClientset()
 	p, err := openPolicies(config.Config{StateDir: t.TempDir()}, "n1", client, func() string { return "" }, slog.New(slog.DiscardHandler))
 	if err != nil {

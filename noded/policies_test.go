@@ -93,7 +93,7 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) 
 	}
 }
 
-func TestAskNetworks_ForbiddenMeansUntoldOnlyUnderTheFirstRelease(t *testing.T) {
+func TestNetworks_ForbiddenMeansUnsupportedOnlyInFirstRelease(t *testing.T) {
 	for build, want := range map[int]bool{362: true, 900: false} {
 		_, err := bootstrap.AskNetworks(t.Context(), forbiddingPeer(t, build).CoreV1().RESTClient())
 		if err == nil || errors.Is(err, bootstrap.ErrNetworksUnsupported) != want {

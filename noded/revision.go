@@ -51,11 +51,11 @@ func (d *daemon) followRevision(ctx context.Context) error {
 			if !watch.wentBack(written, d.nodes.Core().V1().Nodes().Informer().LastSyncResourceVersion(), d.svcs.Core().V1().Services().Informer().LastSyncResourceVersion()) {
 				continue
 			}
-			err := d.requestRestart("the cluster's revision has gone back", "from", watch.highest, "to", written)
+			err := d.requestRestart("the cluster's revision has decreased", "from", watch.highest, "to", written)
 			if errors.Is(err, errRestart) {
 				return err
 			}
-			d.log.Error("the cluster's revision has gone back, and this node sees no changes until noded restarts; correct noded.yaml", "err", err)
+			d.log.Error("the cluster's revision has decreased, and this node sees no changes until noded restarts; correct noded.yaml", "err", err)
 		}
 	}
 }

@@ -197,9 +197,17 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 	if err := client.Add(ctx, d.Items); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "stored on a quorum of the peers: %d packages, %d images, %s\n", packages, len(d.Items)-packages, mebibytes(all))
+	fmt.Fprintf(out, "stored on a quorum of the peers: %s, %s, %s\n", plural(packages, "package"), plural(len(d.Items)-packages, "image"), mebibytes(all))
 	if packages > 0 && !upkeep.AwaitApt(ctx) { // apt-get update may be the next command
 		fmt.Fprintln(out, "apt on this host is not configured for the supply yet: see `journalctl -u controld-upkeep`; if you ran a bundle's setup script, restart controld")
 	}
 	return nil
+}
+
+// plural formats a count with its noun, as in "1 image" and "2 images".
+func plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
 }

@@ -85,7 +85,11 @@ func printReport(w io.Writer, r backup.Report) error {
 		return err
 	}
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintf(t, "encrypted at rest\t%d objects; %d of them cannot be read with the keys of this host, %d not with the keys in the sealed document either\n", r.Encrypted, r.Unreadable, r.Lost)
+	encrypted := plural(int(r.Encrypted), "object")
+	if r.Encrypted > 0 {
+		encrypted += fmt.Sprintf("; %d unreadable with this host's keys, %d also with the keys in the snapshot", r.Unreadable, r.Lost)
+	}
+	fmt.Fprintf(t, "encrypted at rest\t%s\n", encrypted)
 	fmt.Fprintf(t, "sealed document\t%s\n", describeSealedDocument(r.Document))
 	for _, k := range r.Document.Recovery {
 		fmt.Fprintf(t, "opened by\t%s\n", k)
@@ -106,7 +110,7 @@ func describeSealedDocument(d backup.Document) string {
 	case !d.Opened:
 		return "not opened: " + d.Error
 	}
-	what := []string{fmt.Sprintf("%d CA generations", d.Authorities)}
+	what := []string{plural(d.Authorities, "CA generation")}
 	if d.Encryption {
 		what = append(what, "the encryption-at-rest keys")
 	}
@@ -134,7 +138,7 @@ func printSnapshots(out io.Writer, places []backup.PlaceStatus) {
 			newest += fmt.Sprintf("; last verified %s: %d keys", c.At.Local().Format(date), c.Keys)
 		}
 		if p.Others > 0 {
-			newest += fmt.Sprintf("; %d snapshots belong to other clusters", p.Others)
+			newest += "; " + plural(p.Others, "snapshot") + " from before a restore or from another cluster"
 		}
 		fmt.Fprintf(out, "newest snapshot (%s): %s\n", p.Place, newest)
 	}

@@ -175,7 +175,7 @@ func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restoreTar
 	case r.newHost:
 		say("This host becomes %s, the first peer of a new cluster with the snapshot's data, at revision %d. The cluster keeps\nthe CAs, networks and virtual IP of the snapshot.\n", r.id.Name, revision)
 	default:
-		say("This host's cluster is replaced by a new one with the snapshot's data, at revision %d, and %s as its first peer.\nEverything written since the snapshot is lost. %s\n", revision, r.id.Name, others(led))
+		say("A restore replaces this host's cluster with a new one that has the snapshot's data, at revision %d, and %s as its first peer.\nEverything written since the snapshot will be lost. %s\n", revision, r.id.Name, others(led))
 	}
 	if !o.Alone && o.RecoveryKey == "" && r.doc != nil && len(r.doc.Recovery) > 0 {
 		say("The recovery key from the time of the snapshot becomes valid again. If you no longer have that key, run `controld recovery-key` afterwards.\n")

@@ -210,6 +210,9 @@ func summarizeState(state string) string {
 	if strings.HasPrefix(state, "the Kubernetes API") {
 		return "the Kubernetes API is starting"
 	}
+	if strings.HasPrefix(state, "ask controld: ") { // The admin socket exists but does not answer yet.
+		return "controld is starting"
+	}
 	return state
 }
 

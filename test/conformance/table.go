@@ -67,7 +67,7 @@ func writeTable(packageDir string, r record, causes map[string]string) error {
 	before, rest, hasBegin := strings.Cut(string(page), tableBegin)
 	_, after, hasEnd := strings.Cut(rest, tableEnd)
 	if !hasBegin || !hasEnd {
-		return fmt.Errorf("%s lacks the lines %q and %q, between which the table stands", path, tableBegin, tableEnd)
+		return fmt.Errorf("%s lacks the lines %q and %q, which enclose the table", path, tableBegin, tableEnd)
 	}
 	return os.WriteFile(path, []byte(before+tableBegin+table(r, causes)+tableEnd+after), 0o644)
 }

@@ -13,7 +13,7 @@ import (
 
 // One task panics, another fails, and a third keeps running. The failing tasks are restarted with backoff and report
 // their errors.
-func TestOneDutyThatFailsHarmsOnlyItself(t *testing.T) {
+func TestTask_FailureDoesNotStopOtherTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := slog.New(slog.NewTextHandler(io.Discard, nil))
 		panics, fails, goodStarts := 0, 0, 0

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrDrill rejects a request that is not allowed during a restore drill.
-var ErrDrill = errors.New("this host is running a test restore (--alone): no host can join it")
+var ErrDrill = errors.New("this host is running a test restore (--alone), which allows no joins, upgrades or network changes")
 
 // Reply writes v as JSON, or status 503 with the error if err is not nil.
 func Reply(w http.ResponseWriter, v any, err error) {

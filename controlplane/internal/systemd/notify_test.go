@@ -9,7 +9,7 @@ import (
 )
 
 // The API server unsets NOTIFY_SOCKET when it starts. If the watchdog pings stopped then, systemd would kill the peer.
-func TestSystemdIsToldAfterTheEnvironmentLostItsSocket(t *testing.T) {
+func TestNotify_AfterSocketVariableIsUnset(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	l, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
