@@ -33,17 +33,18 @@ func (m *member) dir() string { return m.dirs[len(m.dirs)-1] }
 
 const raftDir = "member"
 
-// awaitRaftDir waits until the member has a Raft directory to lose. A member that has just replaced another one creates
-// it only after it has reached the cluster.
-func (m *member) awaitRaftDir(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 90*time.Second)
-	defer cancel()
-	return poll(ctx, func(context.Context) error {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		_, err := os.Stat(filepath.Join(m.dir(), raftDir))
-		return err
-	})
+// awaitReplacements waits until every replacement member is a voter. Before that it has no log, so the loss of another
+// member's directory would leave a majority without a log, from which Raft cannot recover. Call it with c.reconf held.
+func (c *cluster) awaitReplacements(ctx context.Context) error {
+	for _, m := range c.slots {
+		if m.gen == 0 {
+			continue
+		}
+		if err := c.awaitVoter(ctx, m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // moveRaftDirAside moves the Raft directory of a stopped member to where the final checks read it. The caller holds
@@ -61,7 +62,7 @@ func (m *member) moveRaftDirAside() (to string, err error) {
 func (c *cluster) loseRaftDir(ctx context.Context, r *rand.Rand, m *member, older bool) error {
 	c.reconf.Lock() // one at a time, and none while members change
 	defer c.reconf.Unlock()
-	if err := m.awaitRaftDir(ctx); err != nil {
+	if err := c.awaitReplacements(ctx); err != nil {
 		return err
 	}
 	gone, run := between(r, 0, time.Second), between(r, 300*time.Millisecond, 2*time.Second)
@@ -115,10 +116,8 @@ func (c *cluster) loseTwoRaftDirs(ctx context.Context, r *rand.Rand) error {
 	defer c.reconf.Unlock()
 	stays := r.IntN(members)
 	two := slices.Delete(slices.Clone(c.slots[:]), stays, stays+1)
-	for _, m := range two {
-		if err := m.awaitRaftDir(ctx); err != nil {
-			return err
-		}
+	if err := c.awaitReplacements(ctx); err != nil {
+		return err
 	}
 	for _, m := range two {
 		m.mu.Lock()
